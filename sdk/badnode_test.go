@@ -77,7 +77,7 @@ func TestTLSVerifiesTheNameAndNotItsAddress(t *testing.T) {
 	d := newClient(cfg).conns.dialer
 	l := d.dialFirst(t.Context(), []string{address}, d.open)
 	if l == nil {
-		t.Fatal(d.unreachableErrorLocked(nil))
+		t.Fatalf("dialing the certificate's address failed with %v, want a connection", d.unreachableErrorLocked(nil))
 	}
 	l.Close(ErrClosed)
 	name := "conch.test:" + port
@@ -162,7 +162,7 @@ func TestReconnectDuringElectionWaitsLittleForHungNode(t *testing.T) {
 		d.reconnecting, d.timedOut = true, true
 		l := d.dialFirst(t.Context(), []string{"n2:1", "n3:1"}, d.open)
 		if l == nil {
-			t.Fatal("no connection")
+			t.Fatal("dialFirst returned no connection, want one to the node without a leader")
 		}
 		l.Close(ErrClosed)
 		if took := time.Since(began); took > dialStagger {

@@ -25,9 +25,9 @@ func TestElectionDelay(t *testing.T) {
 		hook func(*api.Request) fault
 		want time.Duration
 	}{
-		{"a cell that knows", nil, asked},
-		{"a cell that refuses", older, 0},
-		{"nodes that disagree", func(r *api.Request) fault {
+		{"cell supports delays", nil, asked},
+		{"cell rejects delays", older, 0},
+		{"nodes disagree", func(r *api.Request) fault {
 			if ft := lost(r); ft.kill {
 				return ft
 			}
@@ -44,14 +44,14 @@ func TestElectionDelay(t *testing.T) {
 				}
 				f.withLock(func() {
 					if f.claimCount(s.ID()) != 1 || f.applied["campaign"] != 1 {
-						t.Errorf("%d candidates stand, of %d that did", f.claimCount(s.ID()), f.applied["campaign"])
+						t.Errorf("got %d candidates from %d campaigns, want 1 from 1", f.claimCount(s.ID()), f.applied["campaign"])
 					}
 				})
 				if err := l.Resign(t.Context()); err != nil {
 					t.Error(err)
 				}
 				if again := mustLead(t, s, "e", ""); again.Delay() != 0 {
-					t.Errorf("without the option the delay is %v", again.Delay())
+					t.Errorf("without the option the delay is %v, want 0", again.Delay())
 				}
 			})
 		})
@@ -89,25 +89,26 @@ func TestElectionDelayInOldCell(t *testing.T) {
 				}
 				left := max(0, wait-time.Since(began)) + 10*time.Millisecond
 				if got := durationFromMillis(q.GetWaitMs()); q != nil && (got == 0 || got > left) {
-					t.Errorf("wait limit %v: after %v, the campaign asks to wait for %v", wait, time.Since(began), got)
+					t.Errorf("wait limit %v: after %v, the campaign's wait is %v, want above 0 and at most %v",
+						wait, time.Since(began), got, left)
 				}
 				return fault{}
 			})
 			if _, err := s.Campaign(ctx, "e", nil, WithElectionDelay(time.Second), WithWait(wait)); err != nil {
-				t.Errorf("wait limit %v: %v", wait, err)
+				t.Errorf("Campaign with a wait limit of %v returned %v, want no error", wait, err)
 			}
 		})
 	}
 }
 
-// TestElectionDelayIsTold checks that an election in its lock delay reports when the delay ends.
-func TestElectionDelayIsTold(t *testing.T) {
+// TestElectionInfoReportsEndOfLockDelay checks that an election in its lock delay reports when the delay ends.
+func TestElectionInfoReportsEndOfLockDelay(t *testing.T) {
 	now := time.UnixMilli(1_700_000_000_000)
 	info := electionInfoOf(&api.ElectionInfo{DelayedMs: 1500}, now)
 	if info.DelayedUntil == nil || !info.DelayedUntil.Equal(now.Add(1500*time.Millisecond)) {
-		t.Errorf("delayed until %v", info.DelayedUntil)
+		t.Errorf("DelayedUntil is %v, want 1.5s after %v", info.DelayedUntil, now)
 	}
 	if info := electionInfoOf(&api.ElectionInfo{}, now); info.DelayedUntil != nil {
-		t.Errorf("without a delay it is delayed until %v", info.DelayedUntil)
+		t.Errorf("without a delay, DelayedUntil is %v, want nil", info.DelayedUntil)
 	}
 }

@@ -85,7 +85,7 @@ func checkDrain(t *testing.T, f *fakeCell, rival *Client, option CampaignOption,
 	ended := time.Now()
 	synctest.Wait()
 	if during != http.StatusOK || leaderStatus(&handler) != http.StatusServiceUnavailable {
-		t.Errorf("status %d during the leadership, and %d after it", during, leaderStatus(&handler))
+		t.Errorf("the HTTP status is %d during the leadership and %d after it, want 200 and 503", during, leaderStatus(&handler))
 	}
 	<-next
 	if time.Since(ended) < delay || time.Since(ended) > delay+slack {

@@ -24,15 +24,16 @@ func (f *fakeCell) checkUntouched(id SessionID) {
 	f.t.Helper()
 	f.withLock(func() {
 		if used := f.used[uint64(id)]; used != nil || f.claimCount(id) != 1 {
-			f.t.Errorf("session %d has %d claims, and was sent %+v", id, f.claimCount(id), used)
+			f.t.Errorf("another client's session %d has %d claims and got the requests %+v, want 1 claim and no requests",
+				id, f.claimCount(id), used)
 		}
 	})
 }
 
-// TestHolderComesBackToAnotherCell reconnects a lock holder to a recreated cell, in which other clients' sessions have the same IDs as
-// the holder's sessions. The holder must give up its sessions long before their deadlines, and must not act in the other clients'
+// TestHolderGivesUpSessionsInRecreatedCell reconnects a lock holder to a recreated cell, in which other clients' sessions have the same
+// IDs as the holder's sessions. The holder must give up its sessions long before their deadlines, and must not act in the other clients'
 // sessions.
-func TestHolderComesBackToAnotherCell(t *testing.T) {
+func TestHolderGivesUpSessionsInRecreatedCell(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s, waits := mustOpenSession(t, c, WithTTL(time.Minute)), mustOpenSession(t, c, WithTTL(time.Minute))
 		held := mustLock(t, s, "job")
@@ -72,7 +73,7 @@ func TestHolderComesBackToAnotherCell(t *testing.T) {
 		select {
 		case <-held.Done():
 		case <-time.After(5 * time.Second):
-			t.Fatal("it goes on believing")
+			t.Fatal("the client still reports the lock as held 5s after the cell was recreated")
 		}
 		for what, err := range map[string]error{
 			"held": held.Err(), "session": s.Err(), "queued": <-got, "unanswered": <-unanswered, "the session that waited": waits.Err(),
@@ -85,14 +86,14 @@ func TestHolderComesBackToAnotherCell(t *testing.T) {
 			f.checkUntouched(o)
 		}
 		if _, err := mustOpenSession(t, c).TryLock(t.Context(), "job"); !errors.Is(err, ErrHeld) {
-			t.Errorf("a new session gets %v", err)
+			t.Errorf("TryLock in a new session returned %v, want ErrHeld", err)
 		}
 	})
 }
 
-// TestClosesItsOwnSessionsAlone checks that a client that reconnects closes a session that expired during the outage, but does not
-// close another client's session with the same ID.
-func TestClosesItsOwnSessionsAlone(t *testing.T) {
+// TestReconnectClosesOnlyOwnExpiredSessions checks that a client that reconnects closes a session that expired during the outage, but
+// does not close another client's session with the same ID.
+func TestReconnectClosesOnlyOwnExpiredSessions(t *testing.T) {
 	for _, same := range []bool{true, false} {
 		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 			s := mustOpenSession(t, c)
@@ -110,7 +111,7 @@ func TestClosesItsOwnSessionsAlone(t *testing.T) {
 			time.Sleep(3 * time.Second)
 			if same {
 				if holders, _ := f.queueSizes("job"); holders != 0 {
-					t.Error("the session that nobody believes in is still there")
+					t.Errorf("the lock has %d holders after the client gave up its session, want 0", holders)
 				}
 				return
 			}
@@ -119,9 +120,9 @@ func TestClosesItsOwnSessionsAlone(t *testing.T) {
 	}
 }
 
-// TestNumberIsGivenAgain checks that a client can open a session in a recreated cell that reuses the ID of one of the client's old
-// sessions.
-func TestNumberIsGivenAgain(t *testing.T) {
+// TestRecreatedCellMayReuseSessionID checks that a client can open a session in a recreated cell that reuses the ID of one of the
+// client's old sessions.
+func TestRecreatedCellMayReuseSessionID(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		old := mustOpenSession(t, c)
 		whileDisconnected(f, 0, func() {
@@ -137,20 +138,20 @@ func TestNumberIsGivenAgain(t *testing.T) {
 		})
 		fresh := mustOpenSession(t, c)
 		if fresh.ID() != old.ID() {
-			t.Fatalf("session %v after %v: not what is meant", fresh.ID(), old.ID())
+			t.Fatalf("setup: the new session has ID %v, want the old session's ID %v", fresh.ID(), old.ID())
 		}
-		wantError(t, "the old one", old.Err(), ErrSessionNotFound)
+		wantError(t, "the old session", old.Err(), ErrSessionNotFound)
 		mustLock(t, fresh, "job")
 		time.Sleep(time.Minute)
 		if err := fresh.Err(); err != nil {
-			t.Errorf("the new one: %v", err)
+			t.Errorf("the new session ended with %v, want it to stay open", err)
 		}
 	})
 }
 
-// TestNothingCountsBeforeTheAttachment checks that after a reconnect, only the response to AttachSession confirms a session. Until
+// TestDeadlineIsNotExtendedBeforeReattach checks that after a reconnect, only the response to AttachSession confirms a session. Until
 // that response arrives, the session's deadline is not extended.
-func TestNothingCountsBeforeTheAttachment(t *testing.T) {
+func TestDeadlineIsNotExtendedBeforeReattach(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c, WithTTL(10*time.Second))
 		held := mustLock(t, s, "job")
@@ -165,18 +166,18 @@ func TestNothingCountsBeforeTheAttachment(t *testing.T) {
 		select {
 		case <-held.Done():
 		case <-time.After(time.Minute):
-			t.Fatal("it goes on believing")
+			t.Fatal("the client still reports the lock as held after a minute without an attach response")
 		}
 		if late := time.Since(deadline); late < 0 || late > time.Millisecond {
-			t.Errorf("it ended %v after its deadline", late)
+			t.Errorf("the lock ended %v after the session's deadline, want 0 to 1ms", late)
 		}
 		wantError(t, "a request", <-asked, ErrSessionExpired)
 	})
 }
 
-// TestComesBackToAReleasedServer checks that a client can reattach its sessions to a server of an earlier release, which does not
+// TestSessionReattachesToOlderServer checks that a client can reattach its sessions to a server of an earlier release, which does not
 // compare nonces.
-func TestComesBackToAReleasedServer(t *testing.T) {
+func TestSessionReattachesToOlderServer(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.actsAsReleased = true
 		held := mustLock(t, mustOpenSession(t, c), "job")
@@ -190,19 +191,19 @@ func TestComesBackToAReleasedServer(t *testing.T) {
 	})
 }
 
-// TestWatchEndsWithItsCell checks that a watch and an observer fail if the cell is recreated. The new cell's revisions are unrelated
+// TestWatchFailsIfCellIsRecreated checks that a watch and an observer fail if the cell is recreated. The new cell's revisions are unrelated
 // to the revisions that they have seen.
-func TestWatchEndsWithItsCell(t *testing.T) {
+func TestWatchFailsIfCellIsRecreated(t *testing.T) {
 	for _, x := range []struct {
 		name   string
 		before uint64 // the cell instance ("life") that the nodes report at first
 		after  uint64
 		ends   bool
 	}{
-		{"begun anew", 7, 8, true},
-		{"the same", 7, 7, false},
-		{"the first did not know", 0, 8, false},
-		{"the second does not know", 7, 0, false},
+		{"recreated", 7, 8, true},
+		{"same instance", 7, 7, false},
+		{"instance unknown before", 0, 8, false},
+		{"instance unknown after", 7, 0, false},
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
@@ -239,7 +240,7 @@ func TestWatchEndsWithItsCell(t *testing.T) {
 					wantError(t, what, err, ErrCellReplaced)
 					wantError(t, what, err, ErrCompacted)
 					if !strings.HasPrefix(err.Error(), what) {
-						t.Errorf("%s: it says %v", what, err)
+						t.Errorf("the error is %q, want the prefix %q", err, what)
 					}
 				}
 			})

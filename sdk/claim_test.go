@@ -31,10 +31,10 @@ func whileDisconnected(f *fakeCell, d time.Duration, do func()) {
 	f.restoreNodes()
 }
 
-// TestQueuedClaimEndsUnheard checks that after a reconnect, the client asks what happened to its queued claims. The attach response
-// lists only the claims that still exist, so it does not mention a claim that ended before the client saw a grant.
-func TestQueuedClaimEndsUnheard(t *testing.T) {
-	t.Run("its wait ran out", func(t *testing.T) {
+// TestReconnectReportsEndedQueuedClaims checks that after a reconnect, the client asks what happened to its queued claims. The attach
+// response lists only the claims that still exist, so it does not mention a claim that ended before the client saw a grant.
+func TestReconnectReportsEndedQueuedClaims(t *testing.T) {
+	t.Run("wait timed out", func(t *testing.T) {
 		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 			a, b := mustOpenSession(t, c), mustOpenSession(t, c)
 			held := mustLock(t, a, "job")
@@ -43,10 +43,10 @@ func TestQueuedClaimEndsUnheard(t *testing.T) {
 			whileDisconnected(f, 2*time.Second, func() {})
 			wantError(t, "Lock", <-got, ErrWaitTimedOut)
 			if took := time.Since(start); took > 10*time.Second {
-				t.Errorf("it was told after %v", took)
+				t.Errorf("Lock reported the timeout after %v, want at most 10s", took)
 			}
 			if held.Err() != nil || b.Err() != nil {
-				t.Errorf("the holder: %v; the session that waited: %v", held.Err(), b.Err())
+				t.Errorf("the held lock has the error %v and the waiter's session %v, want no errors", held.Err(), b.Err())
 			}
 		})
 	})
@@ -62,15 +62,15 @@ func TestQueuedClaimEndsUnheard(t *testing.T) {
 			err := <-got
 			wantError(t, "Lock", err, ErrBroken)
 			if err == nil || !strings.Contains(err.Error(), "the second, too") {
-				t.Errorf("it is told %v", err)
+				t.Errorf("Lock returned %v, want the reason of the second break", err)
 			}
 		})
 	})
 }
 
-// TestGrantEndsUnheardAndUnlisted checks that the client detects a grant that ended while it was disconnected, even if the request
+// TestEndedGrantIsDetectedWithoutClaimList checks that the client detects a grant that ended while it was disconnected, even if the request
 // that lists the session's claims fails, for example because the response is too large.
-func TestGrantEndsUnheardAndUnlisted(t *testing.T) {
+func TestEndedGrantIsDetectedWithoutClaimList(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s, other := mustOpenSession(t, c), mustOpenSession(t, c)
 		gone, stays := mustLock(t, s, "gone"), mustLock(t, s, "stays")
@@ -99,21 +99,23 @@ func TestGrantEndsUnheardAndUnlisted(t *testing.T) {
 		wantError(t, "broken", broken.Err(), ErrBroken)
 		wantError(t, "leads", leads.Err(), ErrTransferred)
 		wantError(t, "gone", gone.Err(), ErrBroken)
-		if unsure.Err() == nil || stays.Err() != nil || s.Err() != nil {
-			t.Errorf("what cannot be confirmed: %v; what stays: %v; the session: %v", unsure.Err(), stays.Err(), s.Err())
+		if unsure.Err() == nil {
+			t.Error("the lock that could not be confirmed has no error, want it to be lost")
 		}
+		wantError(t, "the lock that is still held", stays.Err(), nil)
+		wantError(t, "the session", s.Err(), nil)
 		if _, err := other.Lock(timeoutContext(t, 5*time.Second), "unsure"); err != nil {
-			t.Errorf("what could not be confirmed was not given back: %v", err)
+			t.Errorf("acquiring the unconfirmed lock in another session returned %v, want the lock to be free", err)
 		}
 		if err := stays.Unlock(t.Context()); err != nil {
-			t.Errorf("what stays is not held: %v", err)
+			t.Errorf("Unlock of the lock that is still held returned %v, want no error", err)
 		}
 	})
 }
 
-// TestGrantThatWasGoneBefore checks that a client that has received the list of its claims ignores older grants. A lagging node
+// TestStaleGrantFromLaggingNodeIsIgnored checks that a client that has received the list of its claims ignores older grants. A lagging node
 // reports a grant that had already ended when another node listed the claims.
-func TestGrantThatWasGoneBefore(t *testing.T) {
+func TestStaleGrantFromLaggingNodeIsIgnored(t *testing.T) {
 	for what, reason := range map[string]string{"lock": "it hung", "lead": "host b is drained"} {
 		t.Run(what, func(t *testing.T) {
 			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
@@ -192,15 +194,21 @@ func TestGrantThatWasGoneBefore(t *testing.T) {
 					}
 				})
 				err := <-got
-				if late == nil || listed == 0 || told == 0 {
-					t.Fatalf("not what is meant: listed %d times, the late event %v told %d times", listed, late, told)
+				if late == nil {
+					t.Fatal("setup: the cell sent no claim event to replay")
+				}
+				if listed == 0 {
+					t.Fatal("setup: no node listed the session's claims")
+				}
+				if told == 0 {
+					t.Fatal("setup: no lagging node sent the stale grant")
 				}
 				if err == nil {
-					t.Fatal("it believes in a grant that it had been told is gone")
+					t.Fatal("the client accepted a grant that the list of claims had shown to be gone")
 				}
 				wantError(t, what, err, ErrBroken)
 				if errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), reason) {
-					t.Errorf("it is told %v", err)
+					t.Errorf("the call returned %v, want the reason %q and no timeout", err, reason)
 				}
 			})
 		})

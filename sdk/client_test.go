@@ -74,7 +74,14 @@ func timeoutContext(t *testing.T, d time.Duration) context.Context {
 func wantError(t *testing.T, what string, err, target error) {
 	t.Helper()
 	if !errors.Is(err, target) {
-		t.Errorf("%s: got error %v, want one that is %q", what, err, target)
+		t.Errorf("%s: got the error %v, want %v", what, err, target)
+	}
+}
+
+func wantEqual[T comparable](t *testing.T, what string, got, want T) {
+	t.Helper()
+	if got != want {
+		t.Errorf("%s: got %+v, want %+v", what, got, want)
 	}
 }
 
@@ -93,7 +100,7 @@ func isAcquire(r *api.Request) bool { return r.GetAcquire() != nil }
 func isRelease(r *api.Request) bool { return r.GetRelease() != nil }
 func isOpen(r *api.Request) bool    { return r.GetOpenSession() != nil }
 
-func TestDialTellsWhyEachEndpointFailed(t *testing.T) {
+func TestDialReportsWhyEachEndpointFailed(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newFakeCell(t, "n1:1", "n2:1")
 		f.nodes["n1:1"].down, f.nodes["n2:1"].dropsTraffic = true, true
@@ -112,13 +119,13 @@ func TestDialTellsWhyEachEndpointFailed(t *testing.T) {
 		}
 		var u *UnreachableError
 		if !errors.As(err, &u) || len(u.Attempts) != 3 {
-			t.Errorf("got %+v, want three attempts", u)
+			t.Errorf("Dial returned the UnreachableError %+v, want one with three attempts", u)
 		}
 		f.wg.Wait()
 	})
 }
 
-func TestDialRefusesBadConfigs(t *testing.T) {
+func TestDialRejectsInvalidConfigs(t *testing.T) {
 	for name, cfg := range map[string]Config{
 		"0 endpoints":         {},
 		`must be host:port`:   {Endpoints: []string{"nowhere"}},
@@ -139,14 +146,23 @@ func TestLockAndUnlock(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		a := mustLock(t, s, "job")
-		if a.Token() == 0 || a.Name() != "job" || a.Err() != nil || a.Context().Err() != nil {
-			t.Errorf("lock %+v", a)
+		if a.Token() == 0 {
+			t.Error("the lock's token is 0, want a positive token")
 		}
+		wantEqual(t, "the lock's name", a.Name(), "job")
+		wantError(t, "the held lock", a.Err(), nil)
+		wantError(t, "the held lock's context", a.Context().Err(), nil)
 		_, err := s.TryLock(t.Context(), "job")
 		wantError(t, "TryLock", err, ErrHeld)
 		var e *Error
-		if !errors.As(err, &e) || e.Holder != s.ID() || e.Token != a.Token() || e.Since.IsZero() || !e.Definite {
-			t.Errorf("the refusal does not say who holds it: %+v", e)
+		if !errors.As(err, &e) {
+			t.Fatalf("TryLock returned %v, want an *Error", err)
+		}
+		wantEqual(t, "the rejection's Holder", e.Holder, s.ID())
+		wantEqual(t, "the rejection's Token", e.Token, a.Token())
+		wantEqual(t, "the rejection's Definite", e.Definite, true)
+		if e.Since.IsZero() {
+			t.Error("the rejection's Since is zero, want the time of the grant")
 		}
 		got := make(chan *Lock)
 		go func() {
@@ -162,10 +178,10 @@ func TestLockAndUnlock(t *testing.T) {
 		}
 		b := <-got
 		if b.Token() <= a.Token() {
-			t.Errorf("token %d after %d", b.Token(), a.Token())
+			t.Errorf("the second holder's token is %d, want more than %d", b.Token(), a.Token())
 		}
 		wantError(t, "the released lock", a.Err(), ErrReleased)
-		wantError(t, "its context", context.Cause(a.Context()), ErrReleased)
+		wantError(t, "the released lock's context", context.Cause(a.Context()), ErrReleased)
 		if err := a.Unlock(t.Context()); err != nil {
 			t.Errorf("a second Unlock: %v", err)
 		}
@@ -175,7 +191,7 @@ func TestLockAndUnlock(t *testing.T) {
 		wantError(t, "lock after close", b.Err(), ErrSessionClosed)
 		wantError(t, "unlock after close", b.Unlock(t.Context()), ErrSessionClosed)
 		if h, w := f.queueSizes("job"); h+w != 0 {
-			t.Errorf("%d holders, %d waiters are left", h, w)
+			t.Errorf("after the session closed, the lock has %d holders and %d waiters, want none", h, w)
 		}
 	})
 }
@@ -191,11 +207,11 @@ func TestLostRepliesTakeEffectOnce(t *testing.T) {
 					t.Fatalf("Unlock: %v", err)
 				}
 				f.withLock(func() {
-					if len(f.nonces) != 1 || f.applied["acquire"] != 1 || f.lastToken() != 1 {
-						t.Errorf("%d sessions, %d acquires, token %d; want one each", len(f.nonces), f.applied["acquire"], f.lastToken())
-					}
+					wantEqual(t, "sessions opened", len(f.nonces), 1)
+					wantEqual(t, "acquire requests applied", f.applied["acquire"], 1)
+					wantEqual(t, "the last token", f.lastToken(), 1)
 					if f.nodes["n2:1"].accepted == 0 {
-						t.Error("it never reconnected: the fault did not happen")
+						t.Error("setup: the client never connected to n2, so the fault did not happen")
 					}
 				})
 			})
@@ -226,16 +242,15 @@ func TestCancelledLockLeavesNoWaiter(t *testing.T) {
 				}
 				c.mu.Lock()
 				defer c.mu.Unlock()
-				if len(s.claims.bySequence) != 0 || len(c.calls.pending) != 0 || s.sequences.acked != s.sequences.lastAssigned {
-					t.Errorf("%d claims, %d calls, acknowledged %d of %d: something stays behind",
-						len(s.claims.bySequence), len(c.calls.pending), s.sequences.acked, s.sequences.lastAssigned)
-				}
+				wantEqual(t, "claims left in the session", len(s.claims.bySequence), 0)
+				wantEqual(t, "pending calls", len(c.calls.pending), 0)
+				wantEqual(t, "the last acknowledged sequence number", s.sequences.acked, s.sequences.lastAssigned)
 			})
 		})
 	}
 }
 
-func TestWaitRunsOutInTheCell(t *testing.T) {
+func TestLockWaitTimesOutInTheCell(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		mustLock(t, s, "job")
@@ -243,7 +258,7 @@ func TestWaitRunsOutInTheCell(t *testing.T) {
 		_, err := s.Lock(t.Context(), "job", WithWait(3*time.Second))
 		wantError(t, "Lock", err, ErrWaitTimedOut)
 		if took := time.Since(start); took != 3*time.Second {
-			t.Errorf("it took %v", took)
+			t.Errorf("Lock timed out after %v, want 3s", took)
 		}
 	})
 }
@@ -280,19 +295,19 @@ func TestWaitingClaimSurvivesReconnect(t *testing.T) {
 		})
 		b := <-got
 		if b.Token() != 2 || f.requestCount("acquire") != 2 {
-			t.Errorf("token %d after %d acquires", b.Token(), f.requestCount("acquire"))
+			t.Errorf("the waiter got token %d after %d acquire requests, want token 2 after 2", b.Token(), f.requestCount("acquire"))
 		}
 		<-a.Done()
 		wantError(t, "the lock broken meanwhile", a.Err(), ErrBroken)
-		wantError(t, "unlocking it", a.Unlock(t.Context()), ErrBroken)
+		wantError(t, "Unlock of the broken lock", a.Unlock(t.Context()), ErrBroken)
 		synctest.Wait()
 		if s.State() != Healthy {
-			t.Errorf("state %v after the reconnect", s.State())
+			t.Errorf("the session is %v after the reconnect, want healthy", s.State())
 		}
 	})
 }
 
-func TestUnlockGoesOnWithoutItsContext(t *testing.T) {
+func TestUnlockContinuesAfterItsContextEnds(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		l := mustLock(t, s, "job")
@@ -305,20 +320,20 @@ func TestUnlockGoesOnWithoutItsContext(t *testing.T) {
 		err := l.Unlock(timeoutContext(t, 100*time.Millisecond))
 		wantError(t, "Unlock", err, context.DeadlineExceeded)
 		if h, _ := f.queueSizes("job"); h != 1 {
-			t.Fatal("it is released already")
+			t.Fatalf("the lock has %d holders while the node rejects releases, want 1", h)
 		}
 		f.setHook("n1:1", nil)
 		if err := l.Unlock(t.Context()); err != nil {
 			t.Errorf("the second Unlock: %v", err)
 		}
 		if h, _ := f.queueSizes("job"); h != 0 {
-			t.Error("it is not released")
+			t.Errorf("the lock has %d holders after the second Unlock, want 0", h)
 		}
 	})
 }
 
-// TestLostRequestOnALiveConnection checks that the client resends a request that a node has lost while the connection stayed open.
-func TestLostRequestOnALiveConnection(t *testing.T) {
+// TestLostRequestIsResentOnLiveConnection checks that the client resends a request that a node has lost while the connection stayed open.
+func TestLostRequestIsResentOnLiveConnection(t *testing.T) {
 	for name, endpoints := range map[string]int{"one node": 1, "three": 3} {
 		t.Run(name, func(t *testing.T) {
 			withFakeCell(t, func(c *Config) { c.Endpoints = c.Endpoints[:endpoints] }, func(t *testing.T, f *fakeCell, c *Client) {
@@ -330,17 +345,17 @@ func TestLostRequestOnALiveConnection(t *testing.T) {
 					t.Error(err)
 				}
 				if took := time.Since(start); took < 20*time.Second || took > 22*time.Second {
-					t.Errorf("it took %v", took)
+					t.Errorf("Unlock with a lost request took %v, want 20s to 22s", took)
 				}
 				if h, _ := f.queueSizes("job"); h != 0 || s.Err() != nil {
-					t.Errorf("%d holders, session %v", h, s.Err())
+					t.Errorf("the lock has %d holders and the session the error %v, want 0 and no error", h, s.Err())
 				}
 			})
 		})
 	}
 }
 
-func TestUnknownOutcomeIsTold(t *testing.T) {
+func TestUnknownOutcomeIsReportedAndNotRetried(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		l := mustLock(t, s, "job")
@@ -350,7 +365,7 @@ func TestUnknownOutcomeIsTold(t *testing.T) {
 		<-l.Done()
 		wantError(t, "the lock", l.Err(), ErrBroken)
 		if f.requestCount("break_lock") != 1 {
-			t.Errorf("%d breaks", f.requestCount("break_lock"))
+			t.Errorf("the cell got %d break_lock requests, want 1", f.requestCount("break_lock"))
 		}
 		// The client retries after a rejection that guarantees that the request had no effect.
 		f.setHook("n2:1", faultOnNth(1, fault{refuse: &api.Error{Code: api.Code_NO_LEADER, Definite: true}}, func(r *api.Request) bool {
@@ -383,12 +398,12 @@ func TestUnknownOutcomeIsTold(t *testing.T) {
 			t.Errorf("Txn: %v", err)
 		}
 		if n := f.requestCount("txn") - before; n != 1 {
-			t.Errorf("the transaction took effect %d times", n)
+			t.Errorf("the transaction took effect %d times, want once", n)
 		}
 	})
 }
 
-func TestNoLeaderIsToldWhenTheWaitEnds(t *testing.T) {
+func TestTimeoutAfterRejectionsReportsErrNoLeader(t *testing.T) {
 	withFakeCell(t, func(c *Config) { c.Endpoints = c.Endpoints[:1] }, func(t *testing.T, f *fakeCell, c *Client) {
 		f.setHook("n1:1", func(r *api.Request) fault {
 			return fault{refuse: &api.Error{Code: api.Code_NO_LEADER, Message: "no leader", Definite: true}}
@@ -400,9 +415,9 @@ func TestNoLeaderIsToldWhenTheWaitEnds(t *testing.T) {
 	})
 }
 
-// TestARefusalOfARepetitionIsNotDefinite checks that the rejection of a retry is reported as an unknown outcome. The first attempt
+// TestRejectedRetryIsNotDefinite checks that the rejection of a retry is reported as an unknown outcome. The first attempt
 // took effect and its response was lost, so the rejection does not prove that nothing happened.
-func TestARefusalOfARepetitionIsNotDefinite(t *testing.T) {
+func TestRejectedRetryIsNotDefinite(t *testing.T) {
 	withFakeCell(t, func(c *Config) { c.Endpoints = c.Endpoints[:1] }, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		first := true
@@ -419,11 +434,11 @@ func TestARefusalOfARepetitionIsNotDefinite(t *testing.T) {
 		_, err := s.Txn(timeoutContext(t, 3*time.Second), Txn{Then: []Op{PutOp("a", nil)}})
 		var refused *Error
 		if !errors.As(err, &refused) || refused.Definite {
-			t.Errorf("%v: the refusal of the repetition is called definite", err)
+			t.Errorf("Txn with a rejected retry returned %v, want an *Error that is not definite", err)
 		}
 		f.withLock(func() {
 			if f.real.Ask(&api.RangeRequest{Key: []byte("a")}).GetRange().GetCount() == 0 {
-				t.Error("the first attempt had no effect: the test shows nothing")
+				t.Error("setup: the first attempt did not write the key")
 			}
 		})
 		f.setHook("n1:1", nil)
@@ -438,11 +453,11 @@ func TestLeavesANodeThatCannotServe(t *testing.T) {
 		start := time.Now()
 		mustOpenSession(t, c)
 		if took := time.Since(start); took > 3*time.Second {
-			t.Errorf("it took %v to try another node", took)
+			t.Errorf("opening a session through another node took %v, want at most 3s", took)
 		}
 		f.withLock(func() {
 			if f.nodes["n2:1"].accepted != 1 {
-				t.Error("it did not go to the next node")
+				t.Errorf("the next node accepted %d connections, want 1", f.nodes["n2:1"].accepted)
 			}
 		})
 	})
@@ -460,8 +475,8 @@ func TestLeavesASilentConnection(t *testing.T) {
 	})
 }
 
-// TestNoAnswerForWantOfALeader checks that a call that gets no response because the cell has no leader names that cause in its error.
-func TestNoAnswerForWantOfALeader(t *testing.T) {
+// TestTimeoutErrorNamesMissingLeader checks that a call that gets no response because the cell has no leader names that cause in its error.
+func TestTimeoutErrorNamesMissingLeader(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		ask := func() error {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -475,7 +490,7 @@ func TestNoAnswerForWantOfALeader(t *testing.T) {
 			f.setHook(endpoint, silent)
 		}
 		if err := ask(); strings.Contains(err.Error(), "leader") {
-			t.Errorf("%v: nothing is known of a leader", err)
+			t.Errorf("before any leader hint, Get returned %q, want an error that mentions no leader", err)
 		}
 		f.withLock(func() {
 			for _, n := range f.nodes {
@@ -486,7 +501,7 @@ func TestNoAnswerForWantOfALeader(t *testing.T) {
 			}
 		})
 		if err := ask(); !strings.Contains(err.Error(), "which has no leader") {
-			t.Errorf("%v: does not say that there is no leader", err)
+			t.Errorf("Get returned %q, want an error that says \"which has no leader\"", err)
 		}
 	})
 }
@@ -517,19 +532,19 @@ func TestFollowsTheLeaderWithoutFlapping(t *testing.T) {
 				total += n.accepted
 			}
 			if total > 7 {
-				t.Errorf("%d connections in 30 s of changing hints", total)
+				t.Errorf("the client opened %d connections in 30s of changing leader hints, want at most 7", total)
 			}
 			if len(f.nodes["n3:1"].streams) != 1 {
-				t.Error("it is not connected to the leader in the end")
+				t.Errorf("the final leader has %d connections, want 1", len(f.nodes["n3:1"].streams))
 			}
 		})
 		if s.State() != Healthy || held.Err() != nil {
-			t.Errorf("session %v, lock %v", s.State(), held.Err())
+			t.Errorf("the session is %v and the lock has the error %v, want healthy and no error", s.State(), held.Err())
 		}
 	})
 }
 
-func TestEverythingEndsWithTheClient(t *testing.T) {
+func TestCloseEndsAllCallsAndLocks(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newFakeCell(t, "n1:1")
 		c, err := Dial(t.Context(), f.clientConfig())
@@ -568,7 +583,7 @@ func TestEverythingEndsWithTheClient(t *testing.T) {
 			if errors.Is(err, ErrClosed) {
 				closed++
 			} else if !errors.Is(err, ErrSessionClosed) {
-				t.Errorf("got %v", err)
+				t.Errorf("a call in flight during Close returned %v, want ErrClosed or ErrSessionClosed", err)
 			}
 		}
 		if closed != 2 {
@@ -578,7 +593,7 @@ func TestEverythingEndsWithTheClient(t *testing.T) {
 		_, err = c.Status(t.Context())
 		wantError(t, "a call after Close", err, ErrClosed)
 		if h, _ := f.queueSizes("job"); h != 0 {
-			t.Error("the lock was not released")
+			t.Errorf("the lock has %d holders after Close, want 0", h)
 		}
 		f.wg.Wait()
 	})

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// TestClockFollowsBoot checks that the clock counts every system suspension and ignores every adjustment of the wall clock, at
-// whichever point between its clock readings they happen.
-func TestClockFollowsBoot(t *testing.T) {
+// TestClockCountsSuspensionsAndIgnoresWallClock checks that the clock counts every system suspension and ignores every adjustment of the
+// wall clock, at whichever point between its clock readings they happen.
+func TestClockCountsSuspensionsAndIgnoresWallClock(t *testing.T) {
 	for seed := range uint64(200) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		monotonic, wall, boot := time.Duration(0), 56*365*24*time.Hour, time.Hour
@@ -41,8 +41,11 @@ func TestClockFollowsBoot(t *testing.T) {
 		for range 500 {
 			before := boot
 			got := now()
-			if got < before-2*clockSlack || got > boot || got < last {
-				t.Fatalf("seed %d: the clock shows %v after %v, and the boot clock went from %v to %v", seed, got, last, before, boot)
+			if got < before-2*clockSlack || got > boot {
+				t.Fatalf("seed %d: the clock shows %v, want a boot time from %v to %v", seed, got, before-2*clockSlack, boot)
+			}
+			if got < last {
+				t.Fatalf("seed %d: the clock went backwards from %v to %v", seed, last, got)
 			}
 			last = got
 		}
@@ -53,7 +56,7 @@ func TestClockFollowsBoot(t *testing.T) {
 			now()
 		}
 		if calls > 0 {
-			t.Fatalf("seed %d: %d system calls while nothing happened", seed, calls)
+			t.Fatalf("seed %d: the clock made %d system calls without a suspension or adjustment, want 0", seed, calls)
 		}
 	}
 }

@@ -38,20 +38,21 @@ func TestCloseWaitsForTheFunctionOfLead(t *testing.T) {
 			synctest.Wait()
 			began := time.Now()
 			if err := c.Close(); err != nil || time.Since(began) != min(drain, closeGrace) {
-				t.Errorf("Close returned %v after %v", err, time.Since(began))
+				t.Errorf("Close returned %v after %v, want no error after %v", err, time.Since(began), min(drain, closeGrace))
 			}
 			l := mustLead(t, next, "site", "")
 			if took := time.Since(began); took < drain || l.Predecessor().Ended != reason {
-				t.Errorf("the next leader began after %v, and found %+v", took, l.Predecessor())
+				t.Errorf("the next leader began after %v with the predecessor %+v, want at least %v and the end reason %q",
+					took, l.Predecessor(), drain, reason)
 			}
 			wantError(t, "Lead", <-result, ErrClosed)
 		})
 	}
 }
 
-// TestCloseReleasesWhatHasReturned checks that a function that does not return in time keeps only its own lock, and that Close
+// TestCloseKeepsOnlyLocksOfRunningFunctions checks that a function that does not return in time keeps only its own lock, and that Close
 // releases the other locks.
-func TestCloseReleasesWhatHasReturned(t *testing.T) {
+func TestCloseKeepsOnlyLocksOfRunningFunctions(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		for name, drain := range map[string]time.Duration{"quick": 0, "slow": time.Minute} {
 			go c.Do(t.Context(), name, func(ctx context.Context, _ Token) error {
@@ -67,7 +68,7 @@ func TestCloseReleasesWhatHasReturned(t *testing.T) {
 		wantError(t, "Close", c.Close(), nil)
 		for name, wanted := range map[string]int{"quick": 0, "plain": 0, "slow": 1} {
 			if holders, waiters := f.queueSizes(name); holders != wanted || waiters != 0 {
-				t.Errorf("%s has %d holders and %d waiters", name, holders, waiters)
+				t.Errorf("after Close, lock %q has %d holders and %d waiters, want %d and 0", name, holders, waiters, wanted)
 			}
 		}
 		time.Sleep(time.Minute)
@@ -82,20 +83,20 @@ func TestSessionCloseInsideAFunction(t *testing.T) {
 		err := c.Do(mustLock(t, s, "a").Context(), "a", func(ctx context.Context, _ Token) error {
 			wantError(t, "Close", s.Close(context.Background()), nil)
 			if holders, _ := f.queueSizes("a"); holders != 1 || ctx.Err() == nil {
-				t.Errorf("%d holders while the function runs; its context has the error %v", holders, ctx.Err())
+				t.Errorf("while the function runs, got %d holders and the context error %v, want 1 and an error", holders, ctx.Err())
 			}
 			return nil
 		}, Reentrant())
 		wantError(t, "Do", err, ErrSessionClosed)
 		wantError(t, "second Close", s.Close(t.Context()), nil)
 		if holders, _ := f.queueSizes("a"); holders != 0 {
-			t.Error("the lock is still held")
+			t.Errorf("the lock has %d holders after the function returned, want 0", holders)
 		}
 	})
 }
 
-// TestCloseFollowsARelease checks that an Unlock that is in flight when the client closes still counts as a release.
-func TestCloseFollowsARelease(t *testing.T) {
+// TestUnlockInFlightDuringCloseCountsAsRelease checks that an Unlock that is in flight when the client closes still counts as a release.
+func TestUnlockInFlightDuringCloseCountsAsRelease(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		next, closeNext := anotherSession(t, f)
 		defer closeNext()
@@ -128,7 +129,7 @@ func TestCloseOnASlowConnection(t *testing.T) {
 		f.withLock(func() { f.nodes["n1:1"].responseDelay = closeGrace * 6 / 5 })
 		wantError(t, "Close", c.Close(), nil)
 		if _, waiters := f.queueSizes("a"); waiters != 0 {
-			t.Errorf("%d waiters stay behind", waiters)
+			t.Errorf("the lock has %d waiters after Close, want 0", waiters)
 		}
 		time.Sleep(2 * closeGrace)
 		f.withLock(func() { f.nodes["n1:1"].responseDelay = 0 })
@@ -146,7 +147,7 @@ func TestCloseWaitsForAnInnerFunction(t *testing.T) {
 				<-ctx.Done()
 				time.Sleep(closeGrace / 4)
 				if holders, _ := f.queueSizes("a"); holders != 1 {
-					t.Error("the lock was released under the inner function")
+					t.Errorf("the lock has %d holders while the inner function runs, want 1", holders)
 				}
 				return nil
 			}, Reentrant())

@@ -29,7 +29,7 @@ func newRealCluster(t testing.TB, opts ...conchtest.Option) realCluster {
 	t.Cleanup(cancel)
 	c := realCluster{conchtest.New(t, opts...), t, ctx}
 	client := c.Client()
-	c.waitUntil("level 4", func() bool {
+	c.waitUntil("feature level 4", func() bool {
 		s, err := client.Status(ctx)
 		return err == nil && s.Level >= 4
 	})
@@ -79,7 +79,7 @@ func (c realCluster) lockInBackground(
 		l, _ := s.Lock(ctx, name, opts...)
 		got <- l
 	}()
-	c.waitUntil("the claim", func() bool {
+	c.waitUntil("a waiter on lock "+name, func() bool {
 		info, err := client.ShowLock(c.ctx, name)
 		return err == nil && info.WaiterCount > 0
 	})
@@ -95,33 +95,44 @@ func (c realCluster) cacheLock(s *sdk.Session, name string) *sdk.Lock {
 
 var keepLong = sdk.KeepFor(sdk.MaxKeepFor)
 
-func TestOr(t *testing.T) {
+func TestOrGrantsOneFreeLock(t *testing.T) {
 	c := newRealCluster(t)
 	client, s := c.newSession()
 	first, second := c.mustLock(s, "gpu1", sdk.Or("gpu0")), c.mustLock(s, "gpu1", sdk.Or("gpu0"))
-	if first.Name() != "gpu0" || second.Name() != "gpu1" || len(first.Names()) != 1 {
-		t.Errorf("got %q and %q", first.Names(), second.Names())
+	if first.Name() != "gpu0" {
+		t.Errorf("the first request got lock %q, want gpu0", first.Name())
+	}
+	if second.Name() != "gpu1" {
+		t.Errorf("the second request got lock %q, want gpu1", second.Name())
+	}
+	if len(first.Names()) != 1 {
+		t.Errorf("the first request got the locks %q, want only one", first.Names())
 	}
 	if _, err := s.TryLock(c.ctx, "gpu0", sdk.Or("gpu1")); !errors.Is(err, sdk.ErrHeld) {
-		t.Errorf("try: %v", err)
+		t.Errorf("TryLock of two held locks returned %v, want ErrHeld", err)
 	}
 	// The caller holds one of the two locks, and can still be granted the other lock.
 	third := c.lockInBackground(first.Context(), client, s, "gpu0", sdk.Or("gpu1"))
 	c.must(second.Unlock(c.ctx))
 	l := <-third
-	if info, err := client.ShowLock(c.ctx, "gpu0"); l.Name() != "gpu1" || err != nil || info.WaiterCount != 0 {
-		t.Errorf("got %q, and gpu0 is %+v, %v", l.Name(), info, err)
+	if l.Name() != "gpu1" {
+		t.Errorf("the waiter got lock %q, want gpu1", l.Name())
+	}
+	if info, err := client.ShowLock(c.ctx, "gpu0"); err != nil || info.WaiterCount != 0 {
+		t.Errorf("ShowLock(gpu0) = %+v, %v, want no waiters and no error", info, err)
 	}
 	c.must(l.Unlock(c.ctx))
 	c.must(client.Do(c.ctx, "gpu0", func(ctx context.Context, token sdk.Token) error {
-		if l, ok := sdk.HeldLock(ctx); !ok || l.Name() != "gpu1" || l.Token() != token {
-			t.Errorf("the lock of the context is %v", l)
+		if l, ok := sdk.HeldLock(ctx); !ok {
+			t.Error("HeldLock found no lock in the context of Do")
+		} else if l.Name() != "gpu1" || l.Token() != token {
+			t.Errorf("HeldLock returned lock %q with token %d, want gpu1 with token %d", l.Name(), l.Token(), token)
 		}
 		return nil
 	}, sdk.Or("gpu1")))
 }
 
-func TestDeadlock(t *testing.T) {
+func TestDeadlockIsRejectedWithItsCycle(t *testing.T) {
 	c := newRealCluster(t)
 	client, importer := c.newSession()
 	_, exporter := c.newSession(sdk.WithLabels(map[string]string{"job": "export"}))
@@ -131,63 +142,70 @@ func TestDeadlock(t *testing.T) {
 
 	info, err := client.ShowLock(c.ctx, "b")
 	c.must(err)
-	if w := info.Holders[0].Waits; len(w) != 1 || w[0].Names[0] != "a" || !w[0].Under {
-		t.Errorf("the holder of b waits for %+v", w)
+	if w := info.Holders[0].Waits; len(w) != 1 {
+		t.Errorf("the holder of b has the waits %+v, want exactly one", w)
+	} else if w[0].Names[0] != "a" || !w[0].Under {
+		t.Errorf("the holder of b has the wait %+v, want a wait for a with Under set", w[0])
 	}
 	_, err = importer.Lock(a.Context(), "b")
 	var refusal *sdk.Error
-	if !errors.Is(err, sdk.ErrDeadlock) || !errors.As(err, &refusal) || len(refusal.Circle) != 2 ||
-		refusal.Circle[0].Session != exporter.ID() {
-		t.Fatalf("the claim that closes the circle: %v", err)
+	if !errors.Is(err, sdk.ErrDeadlock) || !errors.As(err, &refusal) {
+		t.Fatalf("the request that closes the cycle returned %v, want an *Error that is ErrDeadlock", err)
+	}
+	if len(refusal.Circle) != 2 {
+		t.Fatalf("the cycle is %+v, want 2 entries", refusal.Circle)
+	}
+	if got := refusal.Circle[0].Session; got != exporter.ID() {
+		t.Fatalf("the cycle begins with session %v, want %v", got, exporter.ID())
 	}
 	for _, part := range []string{
 		fmt.Sprintf(`lock "b": deadlock: "b" (held by session %d, `, exporter.ID()), "job=export", `) -> "a" (held by the caller)`,
 	} {
 		if !strings.Contains(err.Error(), part) {
-			t.Errorf("%v\nlacks %s", err, part)
+			t.Errorf("the error is %q, want it to contain %q", err, part)
 		}
 	}
 	_, child := c.newSession()
 	if _, err := child.Lock(c.ctx, "b", sdk.Under(b.Token())); !errors.Is(err, sdk.ErrDeadlock) {
-		t.Errorf("under the grant of another process: %v", err)
+		t.Errorf("Lock under another process's grant of the same lock returned %v, want ErrDeadlock", err)
 	}
 	c.must(a.Unlock(c.ctx))
 	if <-got == nil {
-		t.Error("the other caller does not go on")
+		t.Error("the other caller did not get lock a after its release")
 	}
 }
 
-func TestValueOfALock(t *testing.T) {
+func TestLockValueReachesNextHolder(t *testing.T) {
 	c := newRealCluster(t)
 	client, s := c.newSession()
 	_, next := c.newSession()
 	l := c.cacheLock(s, "import")
 	c.must(l.Proclaim(c.ctx, []byte("row 100")))
 	if err := l.Proclaim(c.ctx, make([]byte, sdk.MaxLockValue+1)); !errors.Is(err, sdk.ErrInvalid) {
-		t.Errorf("a large value: %v", err)
+		t.Errorf("Proclaim with an oversized value returned %v, want ErrInvalid", err)
 	}
 	c.must(l.Unlock(c.ctx))
 	l = c.mustLock(s, "import", keepLong)
 	if string(l.Predecessor().Value) != "row 100" {
-		t.Errorf("the next tenure of the session finds %+v", l.Predecessor())
+		t.Errorf("the session's next tenure has the predecessor %+v, want the value \"row 100\"", l.Predecessor())
 	}
 	c.must(l.Proclaim(c.ctx, []byte("row 200")))
 	if info, err := client.ShowLock(c.ctx, "import"); err != nil || string(info.Holders[0].Value) != "row 200" {
-		t.Errorf("%+v, %v", info, err)
+		t.Errorf("ShowLock = %+v, %v, want a holder with the value \"row 200\" and no error", info, err)
 	}
 	c.must(client.EndSession(c.ctx, s.ID(), "dead"))
 	reader := c.mustLock(next, "import", sdk.Shared())
 	if p := reader.Predecessor(); string(p.Value) != "row 200" || p.Ended != sdk.ReasonEnded {
-		t.Errorf("the next holder finds %+v", p)
+		t.Errorf("the next holder has the predecessor %+v, want the value \"row 200\" and the end reason %q", p, sdk.ReasonEnded)
 	}
 	if err := reader.Proclaim(c.ctx, nil); !errors.Is(err, sdk.ErrInvalid) {
-		t.Errorf("a reader: %v", err)
+		t.Errorf("Proclaim on a shared lock returned %v, want ErrInvalid", err)
 	}
 }
 
-// TestKeptLockFencesKeys checks that only the current holder of a cached lock can make fenced writes. The cell accepts every token of
+// TestCachedLockFencesKeys checks that only the current holder of a cached lock can make fenced writes. The cell accepts every token of
 // the token block, so the client has to reject the other tokens.
-func TestKeptLockFencesKeys(t *testing.T) {
+func TestCachedLockFencesKeys(t *testing.T) {
 	c := newRealCluster(t)
 	client, s := c.newSession()
 	old := c.cacheLock(s, "a")
@@ -201,21 +219,29 @@ func TestKeptLockFencesKeys(t *testing.T) {
 		c.must(err)
 		check, err := client.CheckToken(c.ctx, "a", token)
 		c.must(err)
-		if direct.Succeeded != want || nested.Results[0].Txn.Succeeded != want || check.Current != want {
-			t.Errorf("token %d in the tenure of %d: %v, %v, %v",
-				token, l.Token(), direct.Succeeded, nested.Results[0].Txn.Succeeded, check.Current)
+		for what, got := range map[string]bool{
+			"the transaction": direct.Succeeded, "the nested transaction": nested.Results[0].Txn.Succeeded, "CheckToken": check.Current,
+		} {
+			if got != want {
+				t.Errorf("while token %d is current, %s accepts token %d: got %v, want %v", l.Token(), what, token, got, want)
+			}
 		}
 	}
 	c.must(l.Unlock(c.ctx))
 	h, err := client.LockHistory(c.ctx, "a", 1)
 	c.must(err)
-	if x := h.Tenures[0]; x.Ended != sdk.ReasonReleased || x.Token != old.Token() || x.LastToken != l.Token() {
-		t.Errorf("the history has %+v", x)
+	x := h.Tenures[0]
+	if x.Ended != sdk.ReasonReleased {
+		t.Errorf("the tenure in the history ended as %q, want %q", x.Ended, sdk.ReasonReleased)
+	}
+	if x.Token != old.Token() || x.LastToken != l.Token() {
+		t.Errorf("the tenure in the history has the tokens %d to %d, want %d to %d", x.Token, x.LastToken, old.Token(), l.Token())
 	}
 }
 
-// TestContentionOfAKeptLock checks that Contended also notifies the holder of a cached lock about waiters in the holder's own session.
-func TestContentionOfAKeptLock(t *testing.T) {
+// TestCachedLockReportsLocalWaiters checks that Contended also notifies the holder of a cached lock about waiters in the holder's own
+// session.
+func TestCachedLockReportsLocalWaiters(t *testing.T) {
 	c := newRealCluster(t)
 	client, s := c.newSession()
 	l := c.cacheLock(s, "a")
@@ -226,9 +252,9 @@ func TestContentionOfAKeptLock(t *testing.T) {
 	<-got
 }
 
-// TestKeptLocksUnderFaults has goroutines of several clients use cached locks while clients are partitioned and the leader changes. An
-// exclusive holder must be the only holder, and must have a larger token than all earlier holders.
-func TestKeptLocksUnderFaults(t *testing.T) {
+// TestCachedLocksStayExclusiveUnderFaults has goroutines of several clients use cached locks while clients are partitioned and the
+// leader changes. An exclusive holder must be the only holder, and must have a larger token than all earlier holders.
+func TestCachedLocksStayExclusiveUnderFaults(t *testing.T) {
 	c := newRealCluster(t, conchtest.Nodes(3))
 	var resources [3]struct {
 		sync.Mutex
@@ -251,9 +277,17 @@ func TestKeptLocksUnderFaults(t *testing.T) {
 		}
 		count := &r.readers
 		r.Lock()
-		if r.writers > 0 || l.Token() <= r.written || (!reads && (r.readers > 0 || l.Token() <= r.newest)) {
-			t.Errorf("lock %d: token %d, reading %v, beside %d readers and %d writers, after token %d",
-				i, l.Token(), reads, r.readers, r.writers, r.newest)
+		if r.writers > 0 {
+			t.Errorf("lock %d: token %d was granted beside %d writers, want none", i, l.Token(), r.writers)
+		}
+		if l.Token() <= r.written {
+			t.Errorf("lock %d: got token %d, want more than the last writer's token %d", i, l.Token(), r.written)
+		}
+		if !reads && r.readers > 0 {
+			t.Errorf("lock %d: exclusive token %d was granted beside %d readers, want none", i, l.Token(), r.readers)
+		}
+		if !reads && l.Token() <= r.newest {
+			t.Errorf("lock %d: got exclusive token %d, want more than the newest token %d", i, l.Token(), r.newest)
 		}
 		r.newest = max(r.newest, l.Token())
 		if !reads {
@@ -292,7 +326,7 @@ func TestKeptLocksUnderFaults(t *testing.T) {
 	defer stop.Store(true)
 	progress := func() {
 		target := all.Load() + 300
-		c.waitUntil("300 tenures", func() bool { return all.Load() >= target || t.Failed() })
+		c.waitUntil("300 more grants", func() bool { return all.Load() >= target || t.Failed() })
 	}
 	for _, client := range clients {
 		progress()
@@ -300,7 +334,7 @@ func TestKeptLocksUnderFaults(t *testing.T) {
 	}
 	c.LoseLeader()
 	progress()
-	c.waitUntil("tenures that clients grant", func() bool { return local.Load() > 100 || t.Failed() })
+	c.waitUntil("over 100 grants from the clients' caches", func() bool { return local.Load() > 100 || t.Failed() })
 }
 
 // BenchmarkKeptLock locks and unlocks a cached lock that no other client wants.
@@ -313,7 +347,7 @@ func BenchmarkKeptLock(b *testing.B) {
 			for b.Loop() {
 				l, err := s.Lock(c.ctx, "a", sdk.KeepFor(d))
 				if err != nil || l.Unlock(c.ctx) != nil {
-					b.Fatal(err)
+					b.Fatalf("Lock or Unlock failed; the error of Lock is %v", err)
 				}
 			}
 		})

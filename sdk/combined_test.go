@@ -23,9 +23,9 @@ func delayedSession(t *testing.T, f *fakeCell, late time.Duration, names ...stri
 	return far, s
 }
 
-// TestTryAgainstFarCachedLock checks that TryLock or a short wait gets a lock that another client has cached, one round trip later, if
-// and only if the lock is idle.
-func TestTryAgainstFarCachedLock(t *testing.T) {
+// TestTryLockGetsIdleLockCachedByDistantClient checks that TryLock or a short wait gets a lock that another client has cached, one round
+// trip later, if and only if the lock is idle.
+func TestTryLockGetsIdleLockCachedByDistantClient(t *testing.T) {
 	const maxGrace = time.Duration(locks.MaxGrace) * time.Microsecond
 	claims := map[string]struct {
 		opts    []LockOption
@@ -61,7 +61,7 @@ func TestTryAgainstFarCachedLock(t *testing.T) {
 						_, err := near.Lock(t.Context(), "a", claim.opts...)
 						wantError(t, "lock", err, expected)
 						if time.Since(began) > limit {
-							t.Errorf("it took %v, want at most %v", time.Since(began), limit)
+							t.Errorf("Lock took %v, want at most %v", time.Since(began), limit)
 						}
 						f.withLock(func() { f.nodes["n2:1"].dropsTraffic, f.nodes["n2:1"].responseDelay = false, 0 })
 					})
@@ -71,8 +71,8 @@ func TestTryAgainstFarCachedLock(t *testing.T) {
 	}
 }
 
-// TestPredecessorIsThatOfName checks that, with And, the predecessor belongs to the lock that the caller named first.
-func TestPredecessorIsThatOfName(t *testing.T) {
+// TestPredecessorBelongsToFirstNamedLock checks that, with And, the predecessor belongs to the lock that the caller named first.
+func TestPredecessorBelongsToFirstNamedLock(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		lockAndUnlock(t, s, "a")
@@ -87,13 +87,14 @@ func TestPredecessorIsThatOfName(t *testing.T) {
 		queued := startLock(t.Context(), t, s, "b", And("a"))
 		wantError(t, "unlock", b.Unlock(t.Context()), nil)
 		if got := (<-queued).Predecessor().Token; got != b.Token() {
-			t.Errorf("after waiting: it follows token %d, want %d", got, b.Token())
+			t.Errorf("after waiting: the predecessor has token %d, want %d", got, b.Token())
 		}
 	})
 }
 
-// TestHolderPassesClaimForBoth checks that the holder of lock a gets lock b, although a request for both locks is queued ahead of it.
-func TestHolderPassesClaimForBoth(t *testing.T) {
+// TestHolderOvertakesRequestForBothLocks checks that the holder of lock a gets lock b, although a request for both locks is queued ahead
+// of it.
+func TestHolderOvertakesRequestForBothLocks(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var both <-chan *Lock
 		wantError(t, "do", c.Do(t.Context(), "a", func(ctx context.Context, _ Token) error {
@@ -102,7 +103,7 @@ func TestHolderPassesClaimForBoth(t *testing.T) {
 		}), nil)
 		synctest.Wait()
 		if len(both) == 0 {
-			t.Error("the claim for both still waits")
+			t.Error("the request for both locks still waits after both were released")
 		}
 	})
 }

@@ -19,9 +19,9 @@ func bareClient() (*Client, *conn) {
 	return c, c.conns.newConn(&link.Link{})
 }
 
-// TestResendsManyDelayed checks that a new connection rebuilds the heap of delayed calls only once, however many calls there are. The
-// resend must take less time than a quarter of the work of rebuilding the heap for each affected call.
-func TestResendsManyDelayed(t *testing.T) {
+// TestResendRebuildsRetryHeapOnce checks that a new connection rebuilds the heap of delayed calls only once, however many calls there
+// are. The resend must take less time than a quarter of the work of rebuilding the heap for each affected call.
+func TestResendRebuildsRetryHeapOnce(t *testing.T) {
 	const n = 10_000
 	c, l := bareClient()
 	now := c.cfg.Now()
@@ -55,19 +55,19 @@ func TestResendsManyDelayed(t *testing.T) {
 		}
 	}
 	if least >= 0 {
-		t.Errorf("it took %v longer than to put the heap in order %d times", least, n/8)
+		t.Errorf("the resend took %v longer than rebuilding the heap %d times, want it to be faster", least, n/8)
 	}
 	for i := range n {
 		if ca := heap.Pop(&c.calls.retries).(*call); (ca.retryAt == now) != (i < n/2) {
-			t.Fatalf("call %d in order is due %v from now", i, ca.retryAt-now)
+			t.Fatalf("call %d of the heap is due in %v, want exactly the first %d calls to be due now", i, ca.retryAt-now, n/2)
 		}
 	}
 }
 
-// TestQueueIsCompactedSeldom checks that compacting the send queue takes amortized constant time per request, even if the queue is
+// TestSendQueueCompactionIsAmortized checks that compacting the send queue takes amortized constant time per request, even if the queue is
 // full of requests that cannot be dropped because they have no call, such as watches. It also checks that requests whose callers have
 // given up do not pile up.
-func TestQueueIsCompactedSeldom(t *testing.T) {
+func TestSendQueueCompactionIsAmortized(t *testing.T) {
 	const n = 50_000
 	c, l := bareClient()
 	at, times := 0, 0
@@ -78,26 +78,30 @@ func TestQueueIsCompactedSeldom(t *testing.T) {
 			times++
 		}
 	}
-	if times > 8 || l.compactAt < n || len(l.queue) != n {
-		t.Errorf("%d requests are queued, compacted %d times and next at %d", len(l.queue), times, l.compactAt)
+	if times > 8 {
+		t.Errorf("the queue was compacted %d times, want at most 8", times)
 	}
+	if l.compactAt < n {
+		t.Errorf("the next compaction is at %d requests, want at least %d", l.compactAt, n)
+	}
+	wantEqual(t, "queued requests", len(l.queue), n)
 	for range 4 * n {
 		l.enqueueLocked(queuedRequest{req: &api.Request{}, call: &call{finished: true}})
 	}
 	if len(l.queue) > 2*n+1 {
-		t.Errorf("%d requests are queued, of which %d are waited for", len(l.queue), n)
+		t.Errorf("%d requests are queued after many were abandoned, want at most %d", len(l.queue), 2*n+1)
 	}
 	for c.conns.current = l; l.Next() != nil; {
 	}
 	l.enqueueLocked(queuedRequest{req: &api.Request{}})
 	if l.compactAt != 0 {
-		t.Errorf("an empty queue is compacted from %d on", l.compactAt)
+		t.Errorf("compactAt is %d after the queue was drained, want 0", l.compactAt)
 	}
 }
 
-// TestPausesWhenConnectionsBreak checks that the client backs off if the nodes close each connection right after the greeting, and
+// TestBacksOffWhenConnectionsKeepBreaking checks that the client backs off if the nodes close each connection right after the greeting, and
 // that it reconnects soon after they recover.
-func TestPausesWhenConnectionsBreak(t *testing.T) {
+func TestBacksOffWhenConnectionsKeepBreaking(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		broken := 0
@@ -113,7 +117,7 @@ func TestPausesWhenConnectionsBreak(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		f.withLock(func() {
 			if broken < 5 || broken > 50 {
-				t.Errorf("%d connections in 5 s", broken)
+				t.Errorf("%d connections were broken in 5s, want 5 to 50", broken)
 			}
 			for _, n := range f.nodes {
 				n.hook = nil
@@ -121,7 +125,7 @@ func TestPausesWhenConnectionsBreak(t *testing.T) {
 		})
 		time.Sleep(time.Second)
 		if s.State() != Healthy {
-			t.Errorf("a second after the cell is well again: %v, %v", s.State(), s.Err())
+			t.Errorf("the session is %v (error %v) 1s after the nodes recovered, want healthy", s.State(), s.Err())
 		}
 	})
 }
@@ -160,9 +164,9 @@ func clientWithoutWriter(t *testing.T, hook func(*api.Request) fault) (*Client, 
 	return c, l
 }
 
-// TestLonelyRequest checks that the calling goroutine writes its request itself if no other request is in flight. The test's client
-// has no writer goroutine that could write the request instead.
-func TestLonelyRequest(t *testing.T) {
+// TestCallerWritesSoleRequestItself checks that the calling goroutine writes its request itself if no other request is in flight. The
+// test's client has no writer goroutine that could write the request instead.
+func TestCallerWritesSoleRequestItself(t *testing.T) {
 	c, l := clientWithoutWriter(t, nil)
 	for range 3 {
 		if _, err := c.Put(t.Context(), "k", []byte("v")); err != nil {
@@ -170,14 +174,14 @@ func TestLonelyRequest(t *testing.T) {
 		}
 	}
 	if len(l.wake) != 0 {
-		t.Error("the writer was woken")
+		t.Error("the writer goroutine was woken although no other request was in flight")
 	}
 }
 
-// TestCompany checks that the calling goroutine leaves its request to the writer goroutine, which batches requests, if another request
-// is in flight or the request is large.
-func TestCompany(t *testing.T) {
-	for name, tt := range map[string]struct{ under, large bool }{"company": {under: true}, "large": {large: true}} {
+// TestConcurrentOrLargeRequestGoesToWriter checks that the calling goroutine leaves its request to the writer goroutine, which batches
+// requests, if another request is in flight or the request is large.
+func TestConcurrentOrLargeRequestGoesToWriter(t *testing.T) {
+	for name, tt := range map[string]struct{ under, large bool }{"concurrent": {under: true}, "large": {large: true}} {
 		t.Run(name, func(t *testing.T) {
 			got := make(chan struct{}, 1)
 			c, l := clientWithoutWriter(t, func(*api.Request) fault {
@@ -204,7 +208,7 @@ func TestCompany(t *testing.T) {
 			if tt.under {
 				<-got
 				if len(l.wake) != 0 {
-					t.Fatal("the writer was woken for a lonely request")
+					t.Fatal("the writer goroutine was woken although no other request was in flight")
 				}
 				put()
 			}
@@ -213,7 +217,7 @@ func TestCompany(t *testing.T) {
 			queued := len(l.queue)
 			c.mu.Unlock()
 			if queued != 1 {
-				t.Errorf("%d requests are left to the writer, not 1", queued)
+				t.Errorf("%d requests are queued for the writer goroutine, want 1", queued)
 			}
 		})
 	}

@@ -6,9 +6,9 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestContentionThatIsNotTold checks that the contention channel closes once, and that an error gives the reason, if the server does
-// not report waiters.
-func TestContentionThatIsNotTold(t *testing.T) {
+// TestContentionFailsIfServerDoesNotReportWaiters checks that the contention channel closes once, and that an error gives the reason, if
+// the server does not report waiters.
+func TestContentionFailsIfServerDoesNotReportWaiters(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		setHookOnAllNodes(f, func(r *api.Request) fault {
 			if r.GetWatchContention() == nil {
@@ -21,14 +21,14 @@ func TestContentionThatIsNotTold(t *testing.T) {
 		q, err := l.Contention()
 		wantError(t, "contention", err, ErrInvalid)
 		if q.Waiters != 0 {
-			t.Errorf("%+v", q)
+			t.Errorf("Contention returned %+v, want no waiters", q)
 		}
 		_ = l.Contended()
 		if l.Contended() != nil {
-			t.Error("a loop would spin on the channel")
+			t.Error("Contended keeps returning a channel, want nil so that a loop does not spin")
 		}
 		if l.Err() != nil {
-			t.Errorf("the lock: %v", l.Err())
+			t.Errorf("the lock ended with %v, want it to stay held", l.Err())
 		}
 	})
 }

@@ -52,24 +52,33 @@ func TestCredentialFile(t *testing.T) {
 	} {
 		write(x.text, x.mode)
 		text, err := c.Credential(nil)
-		if x.want == "" && (err != nil || text != strings.Trim(x.text, "\ufeff\r\n")) {
-			t.Errorf("%.10q: %q, %v", x.text, text, err)
+		if x.want == "" {
+			if want := strings.Trim(x.text, "\ufeff\r\n"); err != nil || text != want {
+				t.Errorf("file %.10q: Credential = %q, %v, want %q and no error", x.text, text, err, want)
+			}
+			continue
 		}
-		if x.want != "" && (err == nil || !strings.Contains(err.Error(), x.want) || strings.Contains(err.Error(), "secret")) {
-			t.Errorf("%.10q, mode %o: %v, want %s", x.text, x.mode, err, x.want)
+		if err == nil || !strings.Contains(err.Error(), x.want) {
+			t.Errorf("file %.10q, mode %o: Credential returned %v, want an error that says %q", x.text, x.mode, err, x.want)
+		}
+		if err != nil && strings.Contains(err.Error(), "secret") {
+			t.Errorf("file %.10q, mode %o: the error %q reveals the credential", x.text, x.mode, err)
 		}
 	}
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := c.Credential(nil); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("a missing file: got the error %v", err)
+		t.Errorf("Credential with a missing file returned %v, want os.ErrNotExist", err)
 	}
 	for _, secret := range []string{"conch_" + strings.Repeat("a", 77), "eyJ" + strings.Repeat("a", 77)} {
 		c := Config{CredentialFile: secret}
 		_, err := c.Credential(nil)
-		if err == nil || strings.Contains(err.Error(), secret) || !strings.Contains(err.Error(), "write it to a file") {
-			t.Errorf("a credential in place of its file: %v", err)
+		if err == nil || !strings.Contains(err.Error(), "write it to a file") {
+			t.Errorf("a credential in place of its file: got %v, want an error that says \"write it to a file\"", err)
+		}
+		if err != nil && strings.Contains(err.Error(), secret) {
+			t.Errorf("a credential in place of its file: the error %q reveals the credential", err)
 		}
 	}
 }
@@ -99,8 +108,11 @@ func TestMountedCredential(t *testing.T) {
 		for _, path := range []string{"token", file, "../" + filepath.Base(dir) + "/token"} {
 			c := Config{CredentialFile: path}
 			_, err := c.Credential(nil)
-			if (err == nil) != x.ok || (err != nil && !strings.Contains(fmt.Sprint(err), "readable or writable by all users")) {
-				t.Errorf("%s in %s, mode %o: %v", path, x.folder, x.mode, err)
+			if (err == nil) != x.ok {
+				t.Errorf("%s in %s, mode %o: Credential returned %v, want success: %v", path, x.folder, x.mode, err, x.ok)
+			}
+			if want := "readable or writable by all users"; err != nil && !strings.Contains(fmt.Sprint(err), want) {
+				t.Errorf("%s in %s, mode %o: the error is %q, want it to say %q", path, x.folder, x.mode, err, want)
 			}
 		}
 	}
@@ -121,13 +133,16 @@ func TestCredentialInPlainText(t *testing.T) {
 		{"allowed", Config{GetCredential: get, PlainCredential: true}, true},
 	} {
 		text, err := x.config.Credential(remoteConn{})
-		if (err == nil) != x.sent || (text != "") != x.sent || (err != nil && !strings.Contains(err.Error(), "in plain text")) {
-			t.Errorf("%s: %q, %v", x.what, text, err)
+		if (err == nil) != x.sent || (text != "") != x.sent {
+			t.Errorf("%s: Credential = %q, %v, want the credential to be sent: %v", x.what, text, err, x.sent)
+		}
+		if err != nil && !strings.Contains(err.Error(), "in plain text") {
+			t.Errorf("%s: the error is %q, want it to say \"in plain text\"", x.what, err)
 		}
 	}
 	plain := Config{GetCredential: get}
 	if text, err := plain.Credential(remoteConn{from: net.IPv4(192, 0, 2, 1)}); text == "" || err != nil {
-		t.Errorf("to an address of this machine: %q, %v", text, err)
+		t.Errorf("for an address of this machine, Credential = %q, %v, want the credential and no error", text, err)
 	}
 }
 
@@ -140,15 +155,15 @@ func TestDialWithAWrongCredential(t *testing.T) {
 		cfg.GetCredential = func() (string, error) { return "wrong", nil }
 		began := time.Now()
 		if _, err := Dial(t.Context(), cfg); !errors.Is(err, ErrUnauthenticated) || time.Since(began) > time.Second {
-			t.Errorf("after %v: %v", time.Since(began), err)
+			t.Errorf("Dial returned %v after %v, want ErrUnauthenticated within 1s", err, time.Since(began))
 		}
 		f.wg.Wait()
 	})
 }
 
-// TestReplacedCredential checks that the client reads a new credential when it next connects, and keeps its sessions and locks until
-// their deadlines while it waits for that credential.
-func TestReplacedCredential(t *testing.T) {
+// TestLocksSurviveCredentialReplacement checks that the client reads a new credential when it next connects, and keeps its sessions and
+// locks until their deadlines while it waits for that credential.
+func TestLocksSurviveCredentialReplacement(t *testing.T) {
 	shown := atomic.Value{}
 	shown.Store("old")
 	withCredential := func(c *Config) { c.GetCredential = func() (string, error) { return shown.Load().(string), nil } }
@@ -161,19 +176,19 @@ func TestReplacedCredential(t *testing.T) {
 		f.restoreNodes()
 		time.Sleep(3 * time.Second) // virtual time
 		if l.Err() != nil {
-			t.Fatalf("the lock is given up: %v", l.Err())
+			t.Fatalf("the lock ended with %v while the old credential was rejected, want it held until its deadline", l.Err())
 		}
 		shown.Store("new")
 		time.Sleep(30 * time.Second)
 		if l.Err() != nil {
-			t.Errorf("with a new credential: %v", l.Err())
+			t.Errorf("the lock ended with %v although the credential was replaced in time", l.Err())
 		}
 	})
 }
 
-// TestRejectedCredential checks that if the cell keeps rejecting the credential, watches fail with that error, and the error of a lost
-// session mentions it.
-func TestRejectedCredential(t *testing.T) {
+// TestRejectedCredentialFailsWatchesAndSessions checks that if the cell keeps rejecting the credential, watches fail with that error,
+// and the error of a lost session mentions it.
+func TestRejectedCredentialFailsWatchesAndSessions(t *testing.T) {
 	withCredential := func(c *Config) { c.GetCredential = func() (string, error) { return "old", nil } }
 	withFakeCell(t, withCredential, func(t *testing.T, f *fakeCell, c *Client) {
 		l := mustLock(t, mustOpenSession(t, c), "job")
@@ -191,16 +206,16 @@ func TestRejectedCredential(t *testing.T) {
 		f.restoreNodes()
 		time.Sleep(credentialRetryTimeout - time.Second)
 		if len(ended) > 0 {
-			t.Errorf("the watch ends too early: %v", <-ended)
+			t.Errorf("the watch ended with %v before credentialRetryTimeout, want it to keep retrying", <-ended)
 		}
 		if err := l.Err(); !errors.Is(err, ErrSessionExpired) || !strings.Contains(err.Error(), "rejects the client") {
-			t.Errorf("the lock: %v", err)
+			t.Errorf("the lock has the error %v, want ErrSessionExpired with \"rejects the client\"", err)
 		}
 		time.Sleep(5 * time.Second)
 		if len(ended) == 0 {
-			t.Error("the watch waits for ever")
+			t.Error("the watch still waits after credentialRetryTimeout, want ErrUnauthenticated")
 		} else if err := <-ended; !errors.Is(err, ErrUnauthenticated) {
-			t.Errorf("the watch: %v", err)
+			t.Errorf("the watch ended with %v, want ErrUnauthenticated", err)
 		}
 	})
 }

@@ -72,7 +72,7 @@ func newTestCertificate(t *testing.T) (tls.Certificate, *x509.CertPool) {
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, pool
 }
 
-func TestRealSockets(t *testing.T) {
+func TestDialOverTCPAndTLS(t *testing.T) {
 	cert, pool := newTestCertificate(t)
 	server := &tls.Config{Certificates: []tls.Certificate{cert}}
 	for _, tc := range []struct {
@@ -120,11 +120,11 @@ func TestDialOfAWebServer(t *testing.T) {
 	defer web.Close()
 	_, err := Dial(t.Context(), Config{Endpoints: []string{web.Listener.Addr().String()}, DialTimeout: 500 * time.Millisecond})
 	if err == nil || !strings.Contains(err.Error(), "check that this is a Conch client port") {
-		t.Errorf("Dial = %v", err)
+		t.Errorf("Dial = %v, want an error that says \"check that this is a Conch client port\"", err)
 	}
 }
 
-func TestHelloRefusals(t *testing.T) {
+func TestDialReportsRejectedHello(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newFakeCell(t, "n1:1")
 		f.nodes["n1:1"].full = true
@@ -145,13 +145,13 @@ type lateContext struct{ context.Context }
 
 func (lateContext) Deadline() (time.Time, bool) { return time.Now().Add(-time.Millisecond), true }
 
-// TestDeadlineHidesNoReason checks that an attempt that the deadline interrupts does not replace the error of an earlier attempt.
-func TestDeadlineHidesNoReason(t *testing.T) {
+// TestDialTimeoutKeepsEarlierError checks that an attempt that the deadline interrupts does not replace the error of an earlier attempt.
+func TestDialTimeoutKeepsEarlierError(t *testing.T) {
 	refused := errors.New("refused")
 	d := newClient(Config{Endpoints: []string{"n1:1"}, Now: func() time.Duration { return 0 }}).conns.dialer
 	d.handleDialError(t.Context(), "n1:1", refused)
 	d.handleDialError(lateContext{t.Context()}, "n1:1", errors.New("i/o timeout"))
 	if err := d.unreachableErrorLocked(nil); !errors.Is(err, refused) {
-		t.Errorf("%v, want the reason %q", err, refused)
+		t.Errorf("the dial error is %v, want the earlier error %q", err, refused)
 	}
 }

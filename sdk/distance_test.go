@@ -51,7 +51,7 @@ func TestSlowResponsesLeaveTimeForAnotherNode(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
 		if _, err := c.Get(ctx, "key"); err != nil {
-			t.Errorf("got %v, want the value from another node", err)
+			t.Errorf("Get returned %v, want the value from another node", err)
 		}
 	})
 }
@@ -69,7 +69,7 @@ func TestSlowNodeWithoutLeaderGetsNoExtraTime(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := c.Get(ctx, "key"); err != nil {
-			t.Errorf("got %v, want the value from another node", err)
+			t.Errorf("Get returned %v, want the value from another node", err)
 		}
 	})
 }

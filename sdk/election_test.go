@@ -51,12 +51,19 @@ func TestCampaign(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a, b := mustOpenSession(t, c), mustOpenSession(t, c)
 		one := mustLead(t, a, "e", "one")
-		if one.Name() != "e" || one.Term() != 1 || one.Token() == 0 || one.Err() != nil || one.Session() != a ||
-			one.Predecessor().Token != 0 {
-			t.Errorf("first: %+v", one.grant)
+		wantEqual(t, "the first leader's election", one.Name(), "e")
+		wantEqual(t, "the first leader's term", one.Term(), 1)
+		if one.Token() == 0 {
+			t.Error("the first leader's token is 0, want a positive token")
 		}
+		wantError(t, "the first leadership", one.Err(), nil)
+		if one.Session() != a {
+			t.Errorf("the first leadership belongs to session %v, want %v", one.Session().ID(), a.ID())
+		}
+		wantEqual(t, "the token of the first leader's predecessor", one.Predecessor().Token, 0)
 		if one.Deadline().Before(time.Now()) || one.Context().Err() != nil {
-			t.Error("it does not lead")
+			t.Errorf("the leadership has the deadline %v and the context error %v, want a future deadline and no error",
+				one.Deadline(), one.Context().Err())
 		}
 		next := campaignInBackground(t, b, "e", "two")
 		if err := one.Proclaim(t.Context(), []byte("last words")); err != nil {
@@ -74,21 +81,27 @@ func TestCampaign(t *testing.T) {
 		wantError(t, "Proclaim afterwards", one.Proclaim(t.Context(), nil), ErrResigned)
 		wantError(t, "Transfer afterwards", one.Transfer(t.Context(), b.ID()), ErrResigned)
 		two := <-next
-		if p := two.Predecessor(); two.Term() != 2 || two.Token() <= one.Token() ||
-			p.Token != one.Token() || p.Session != a.ID() || p.Ended != ReasonReleased || p.Value.String() != "last words" {
-			t.Errorf("second: term %d, predecessor %+v", two.Term(), p)
+		wantEqual(t, "the second leader's term", two.Term(), 2)
+		if two.Token() <= one.Token() {
+			t.Errorf("the second leader's token is %d, want more than %d", two.Token(), one.Token())
 		}
+		p := two.Predecessor()
+		wantEqual(t, "the predecessor's token", p.Token, one.Token())
+		wantEqual(t, "the predecessor's session", p.Session, a.ID())
+		wantEqual(t, "the predecessor's end reason", p.Ended, ReasonReleased)
+		wantEqual(t, "the predecessor's value", p.Value.String(), "last words")
 		_, err := a.Campaign(t.Context(), "e", nil, WithWait(0))
 		var held *Error
 		wantError(t, "no wait", err, ErrHeld)
-		if errors.As(err, &held) && (held.Holder != b.ID() || held.Token != two.Token()) {
-			t.Errorf("held: %+v", held)
+		if errors.As(err, &held) {
+			wantEqual(t, "the rejection's Holder", held.Holder, b.ID())
+			wantEqual(t, "the rejection's Token", held.Token, two.Token())
 		}
 		start := time.Now()
 		_, err = a.Campaign(t.Context(), "e", nil, WithWait(3*time.Second))
 		wantError(t, "short wait", err, ErrWaitTimedOut)
 		if time.Since(start) != 3*time.Second {
-			t.Errorf("waited %v", time.Since(start))
+			t.Errorf("Campaign timed out after %v, want 3s", time.Since(start))
 		}
 		// A campaign whose context ends leaves no candidate behind.
 		ctx := timeoutContext(t, time.Second)
@@ -96,7 +109,7 @@ func TestCampaign(t *testing.T) {
 		wantError(t, "given up", err, context.DeadlineExceeded)
 		synctest.Wait()
 		if _, waiting := f.queueSizes("election e"); waiting != 0 {
-			t.Errorf("%d candidates are left", waiting)
+			t.Errorf("%d candidates wait after the campaign's context ended, want 0", waiting)
 		}
 		if err := b.Close(t.Context()); err != nil {
 			t.Error(err)
@@ -123,27 +136,27 @@ func TestLeaderCommandsHappenOnce(t *testing.T) {
 		}
 		wantError(t, "handed over", one.Err(), ErrTransferred)
 		two := <-next
-		if two.Predecessor().Ended != ReasonTransferred || two.Predecessor().Value.String() != "again" || two.Term() != 2 {
-			t.Errorf("second: term %d, predecessor %+v", two.Term(), two.Predecessor())
-		}
+		wantEqual(t, "the predecessor's end reason", two.Predecessor().Ended, ReasonTransferred)
+		wantEqual(t, "the predecessor's value", two.Predecessor().Value.String(), "again")
+		wantEqual(t, "the second leader's term", two.Term(), 2)
 		f.withLock(func() {
 			for _, what := range []string{"proclaim", "transfer"} {
 				if f.applied[what] != 1 {
-					t.Errorf("%s happened %d times", what, f.applied[what])
+					t.Errorf("%s was applied %d times, want once", what, f.applied[what])
 				}
 			}
 		})
 	})
 }
 
-func TestTransferToADeadCandidate(t *testing.T) {
+func TestTransferToNonCandidateIsRejected(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a, b := mustOpenSession(t, c), mustOpenSession(t, c)
 		one := mustLead(t, a, "e", "one")
-		wantError(t, "to one that does not stand", one.Transfer(t.Context(), b.ID()), ErrNotFound)
-		wantError(t, "to nobody", one.Transfer(t.Context(), 0), ErrInvalid)
+		wantError(t, "Transfer to a session that is no candidate", one.Transfer(t.Context(), b.ID()), ErrNotFound)
+		wantError(t, "Transfer to session 0", one.Transfer(t.Context(), 0), ErrInvalid)
 		if one.Err() != nil {
-			t.Errorf("it leads no more: %v", one.Err())
+			t.Errorf("the leadership ended with %v after rejected transfers, want it to continue", one.Err())
 		}
 		if err := one.Proclaim(t.Context(), []byte("still here")); err != nil {
 			t.Error(err)
@@ -151,8 +164,8 @@ func TestTransferToADeadCandidate(t *testing.T) {
 	})
 }
 
-// TestLeaderIsOusted checks that a leader learns at once that its leadership has ended, or when it reconnects.
-func TestLeaderIsOusted(t *testing.T) {
+// TestLeaderLearnsThatItWasRemoved checks that a leader learns at once that its leadership has ended, or when it reconnects.
+func TestLeaderLearnsThatItWasRemoved(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a, b := mustOpenSession(t, c), mustOpenSession(t, c)
 		one := mustLead(t, a, "e", "one")
@@ -164,11 +177,11 @@ func TestLeaderIsOusted(t *testing.T) {
 		<-one.Done()
 		wantError(t, "handed over by an operator", one.Err(), ErrTransferred)
 		if !strings.Contains(one.Err().Error(), "maintenance") {
-			t.Errorf("the reason is missing: %v", one.Err())
+			t.Errorf("the leadership ended with %q, want the reason \"maintenance\"", one.Err())
 		}
 		two := <-next
 		if two.Token() != token {
-			t.Errorf("token %d, the operator was told %d", two.Token(), token)
+			t.Errorf("the new leader has token %d, want %d as TransferElection returned", two.Token(), token)
 		}
 		wantError(t, "another token", c.ResignElection(t.Context(), "e", one.Token(), ""), ErrTokenMismatch)
 		wantError(t, "another session", c.ResignAs(t.Context(), "e", a.ID(), two.Token(), ""), ErrNotHolder)
@@ -181,10 +194,10 @@ func TestLeaderIsOusted(t *testing.T) {
 		<-own.Done()
 		wantError(t, "resigned in its name", own.Err(), ErrResigned)
 		if !strings.Contains(own.Err().Error(), "enough") {
-			t.Errorf("the reason is missing: %v", own.Err())
+			t.Errorf("the leadership ended with %q, want the reason \"enough\"", own.Err())
 		}
 		if info, err := c.ShowElection(t.Context(), "own"); err != nil || info.Last.Ended != ReasonReleased {
-			t.Errorf("afterwards: %+v, %v", info, err)
+			t.Errorf("after ResignAs, ShowElection = %+v, %v, want a last term that ended as released", info, err)
 		}
 		_, err = c.TransferElection(t.Context(), "e", two.Token(), a.ID(), "")
 		wantError(t, "to no candidate", err, ErrNotFound)
@@ -195,17 +208,17 @@ func TestLeaderIsOusted(t *testing.T) {
 		f.disconnectAll()
 		f.withLock(func() { f.breakLeadership("e", "it hung") })
 		if two.Err() != nil {
-			t.Errorf("it cannot know: %v", two.Err())
+			t.Errorf("the disconnected leader has the error %v, want none until it reconnects", two.Err())
 		}
 		f.restoreNodes()
 		<-two.Done()
-		wantError(t, "broken unheard", two.Err(), ErrBroken)
+		wantError(t, "broken while disconnected", two.Err(), ErrBroken)
 	})
 }
 
-// TestEndedUnheardIsToldTruthfully checks that a leadership or lock that ends while its client is disconnected reports the reason that
+// TestEndReasonIsReportedAfterReconnect checks that a leadership or lock that ends while its client is disconnected reports the reason that
 // the cell has recorded. The reason arrives when the session is reattached.
-func TestEndedUnheardIsToldTruthfully(t *testing.T) {
+func TestEndReasonIsReportedAfterReconnect(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a := mustOpenSession(t, c)
 		handed, broken := mustLead(t, a, "handed", ""), mustLead(t, a, "broken", "")
@@ -219,13 +232,13 @@ func TestEndedUnheardIsToldTruthfully(t *testing.T) {
 		})
 		<-handed.Done()
 		<-broken.Done()
-		wantError(t, "handed over unheard", handed.Err(), ErrTransferred)
+		wantError(t, "transferred while disconnected", handed.Err(), ErrTransferred)
 		if !strings.Contains(handed.Err().Error(), "host a is drained") {
-			t.Errorf("it is told %v", handed.Err())
+			t.Errorf("the leadership ended with %q, want the reason \"host a is drained\"", handed.Err())
 		}
-		wantError(t, "broken unheard", broken.Err(), ErrBroken)
+		wantError(t, "broken while disconnected", broken.Err(), ErrBroken)
 		if !strings.Contains(broken.Err().Error(), "it hung") {
-			t.Errorf("it is told %v", broken.Err())
+			t.Errorf("the leadership ended with %q, want the reason \"it hung\"", broken.Err())
 		}
 	})
 }
@@ -254,7 +267,8 @@ func TestCandidatesReattach(t *testing.T) {
 			f.breakConnections(e)
 		}
 		if two := <-next; two.Term() != 2 || two.Predecessor().Token != one.Token() {
-			t.Errorf("second: term %d, predecessor %+v", two.Term(), two.Predecessor())
+			t.Errorf("the second leader has term %d and the predecessor %+v, want term 2 after token %d",
+				two.Term(), two.Predecessor(), one.Token())
 		}
 		<-one.Done()
 		if other.Err() != nil {
@@ -276,7 +290,7 @@ func TestLeadershipEndsWithItsSession(t *testing.T) {
 		<-l.Done()
 		wantError(t, "Err", l.Err(), ErrSessionExpired)
 		if after := time.Since(start); after > 900*time.Millisecond {
-			t.Errorf("it believed that it leads for %v, the cell ends it after 1s", after)
+			t.Errorf("the disconnected leader stepped down after %v, want at most 900ms of its TTL of 1s", after)
 		}
 	})
 }
@@ -318,17 +332,20 @@ func TestCampaignOptions(t *testing.T) {
 		l := mustLead(t, s, "e", "v", WithPriority(-7), WithPreemption(), WithTenure(1500*time.Microsecond), WithAging(time.Minute),
 			WithWait(time.Second), WithCandidateLabels(map[string]string{"k": "v"}))
 		f.withLock(func() {
-			if got.GetPriority() != -7 || !got.GetPreempt() || got.GetTenureMs() != 2 || got.GetAgingMs() != 60_000 ||
-				got.GetWaitMs() != 1000 ||
-				got.GetTry() || got.GetLabels()["k"] != "v" || string(got.GetValue()) != "v" {
-				t.Errorf("sent: %v", got)
-			}
+			wantEqual(t, "the request's Priority", got.GetPriority(), -7)
+			wantEqual(t, "the request's Preempt", got.GetPreempt(), true)
+			wantEqual(t, "the request's TenureMs", got.GetTenureMs(), 2)
+			wantEqual(t, "the request's AgingMs", got.GetAgingMs(), 60_000)
+			wantEqual(t, "the request's WaitMs", got.GetWaitMs(), 1000)
+			wantEqual(t, "the request's Try", got.GetTry(), false)
+			wantEqual(t, "the request's label k", got.GetLabels()["k"], "v")
+			wantEqual(t, "the request's Value", string(got.GetValue()), "v")
 		})
 		wantError(t, "Proclaim", l.Proclaim(t.Context(), make([]byte, MaxValue+1)), ErrInvalid)
 	})
 }
 
-func TestElections(t *testing.T) {
+func TestListAndShowElections(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a, b := mustOpenSession(t, c), mustOpenSession(t, c)
 		for i := range 5 {
@@ -336,14 +353,18 @@ func TestElections(t *testing.T) {
 		}
 		next := campaignInBackground(t, b, "e3", "next")
 		list, err := c.Elections(t.Context(), "e")
-		if err != nil || len(list) != 5 || list[4].Name != "e4" || list[4].Leader.Value.String() != "v" {
-			t.Errorf("Elections: %+v, %v", list, err)
+		if err != nil || len(list) != 5 {
+			t.Fatalf("Elections = %+v, %v, want 5 elections and no error", list, err)
 		}
+		wantEqual(t, "the last election's name", list[4].Name, "e4")
+		wantEqual(t, "the last election's value", list[4].Leader.Value.String(), "v")
 		info, err := c.ShowElection(t.Context(), "e3")
-		if err != nil || info.Term != 1 || len(info.Candidates) != 1 || info.CandidateCount != 1 ||
-			info.Candidates[0].Value.String() != "next" {
-			t.Errorf("ShowElection: %+v, %v", info, err)
+		if err != nil || len(info.Candidates) != 1 {
+			t.Fatalf("ShowElection = %+v, %v, want 1 candidate and no error", info, err)
 		}
+		wantEqual(t, "the election's Term", info.Term, 1)
+		wantEqual(t, "the election's CandidateCount", info.CandidateCount, 1)
+		wantEqual(t, "the candidate's value", info.Candidates[0].Value.String(), "next")
 		_, err = c.ShowElection(t.Context(), "nowhere")
 		wantError(t, "ShowElection", err, ErrNotFound)
 		out, err := json.Marshal(info)
@@ -362,7 +383,7 @@ func TestElections(t *testing.T) {
 			t.Error(err)
 		}
 		if l := <-next; l == nil || l.Term() != 2 {
-			t.Errorf("the next leader: %+v", l)
+			t.Errorf("the next leadership is %+v, want term 2", l)
 		}
 	})
 }

@@ -28,11 +28,11 @@ func TestEndDelay(t *testing.T) {
 			synctest.Wait()
 			f.withLock(func() {
 				if len(ended) != len(names) {
-					t.Errorf("the cell was told of %q, not %q", ended, names)
+					t.Errorf("the client ended the lock delays of %q, want %q", ended, names)
 				}
 				for i := range min(len(ended), len(names)) {
 					if ended[i] != names[i] {
-						t.Errorf("the cell was told of %q, not %q", ended, names)
+						t.Errorf("the client ended the lock delays of %q, want %q", ended, names)
 					}
 				}
 				ended = nil

@@ -10,8 +10,8 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestErrorsNameAThingOnce checks that an error message names the operation and its object only once.
-func TestErrorsNameAThingOnce(t *testing.T) {
+// TestErrorNamesOperationAndObjectOnce checks that an error message names the operation and its object only once.
+func TestErrorNamesOperationAndObjectOnce(t *testing.T) {
 	for _, tt := range []struct{ op, name, message, want string }{
 		{"show election", "e", `election "e": nobody ever led it`, `show election "e": nobody ever led it`},
 		{"proclaim", "e", `election "e", token 5: not the token of the leader`, `proclaim "e": token 5: not the token of the leader`},
@@ -36,11 +36,11 @@ func TestErrorsNameAThingOnce(t *testing.T) {
 		{"", "", "range: x", "range: x"},
 	} {
 		if got := (&Error{Op: tt.op, Name: tt.name, Code: CodeNotFound, Message: tt.message}).Error(); got != tt.want {
-			t.Errorf("%s, want %s", got, tt.want)
+			t.Errorf("Error() = %q, want %q", got, tt.want)
 		}
 	}
 	if got := Prefix("").displayName(); got != "" {
-		t.Errorf("the range of all keys is called %q", got)
+		t.Errorf("the display name of the range of all keys is %q, want it empty", got)
 	}
 }
 
@@ -55,7 +55,7 @@ func TestUnreachableNamesEndpointsOnce(t *testing.T) {
 	err := &UnreachableError{Attempts: []Attempt{{"127.0.0.1:7", refused}, {"h:7", fmt.Errorf("no response in time: %w", refused)}}}
 	want := "no endpoint could be reached: 127.0.0.1:7: connect: connection refused; h:7: no response in time: dial tcp 127.0.0.1:7: connect: connection refused"
 	if got := err.Error(); got != want {
-		t.Errorf("%s\nwant %s", got, want)
+		t.Errorf("Error() = %q, want %q", got, want)
 	}
 }
 
@@ -66,7 +66,11 @@ func TestRequestUnknownToTheFirstRelease(t *testing.T) {
 		Message:  "op: the request 1 asks for nothing that is known",
 		Definite: true,
 	})
-	if err.Code != CodeNotEnabled || errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "upgrade the node") {
-		t.Errorf("%s: %v", err.Code, err)
+	wantEqual(t, "the error's code", err.Code, CodeNotEnabled)
+	if errors.Is(err, ErrInvalid) {
+		t.Errorf("the error %q matches ErrInvalid, want no match", err)
+	}
+	if !strings.Contains(err.Error(), "upgrade the node") {
+		t.Errorf("the error is %q, want it to say \"upgrade the node\"", err)
 	}
 }

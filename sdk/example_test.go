@@ -25,7 +25,7 @@ func ExampleClient_Do() {
 	}, sdk.WithWait(time.Minute))
 	switch {
 	case errors.Is(err, sdk.ErrWaitTimedOut):
-		log.Print("somebody else is at it")
+		log.Print("another client holds the lock")
 	case err != nil:
 		log.Fatal(err)
 	}

@@ -288,7 +288,7 @@ func (n *fakeNode) recordRequest(r *api.Request) bool {
 		for _, k := range q.GetSessions() {
 			s := f.sessionUseOf(k.GetSession())
 			if k.GetNumber() <= s.number {
-				f.t.Errorf("session %d: keep-alive %d after %d", k.GetSession(), k.GetNumber(), s.number)
+				f.t.Errorf("session %d sent keep-alive %d after %d, want increasing numbers", k.GetSession(), k.GetNumber(), s.number)
 			}
 			s.number = k.GetNumber()
 		}
@@ -301,7 +301,7 @@ func (n *fakeNode) recordRequest(r *api.Request) bool {
 			break
 		}
 		if q.GetAcked() >= q.GetSequence() {
-			f.t.Errorf("session %d: request %d acknowledges %d", q.GetSession(), q.GetSequence(), q.GetAcked())
+			f.t.Errorf("session %d: request %d acknowledges %d, want only earlier requests", q.GetSession(), q.GetSequence(), q.GetAcked())
 		}
 		s := f.sessionUseOf(q.GetSession())
 		s.acked = max(s.acked, q.GetAcked())

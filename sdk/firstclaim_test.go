@@ -59,9 +59,10 @@ func wantState(t *testing.T, f *fakeCell, sessions, holders, waiters int) {
 	synctest.Wait()
 	var open int
 	f.withLock(func() { open = f.sessionCount() })
-	if h, w := f.queueSizes("x"); open != sessions || h != holders || w != waiters {
-		t.Errorf("got %d sessions, %d holders and %d waiters, want %d, %d and %d", open, h, w, sessions, holders, waiters)
-	}
+	h, w := f.queueSizes("x")
+	wantEqual(t, "open sessions", open, sessions)
+	wantEqual(t, "holders of lock x", h, holders)
+	wantEqual(t, "waiters of lock x", w, waiters)
 }
 
 func TestRoundTripsOfTheFirstLock(t *testing.T) {
@@ -90,7 +91,7 @@ func TestRoundTripsOfTheFirstLock(t *testing.T) {
 					return nil
 				}, WithLockDelay(time.Second), AtMost(time.Hour), WithLockLabels(map[string]string{"job": "a"}))
 				if err != nil || trips() != tc.trips+1 {
-					t.Errorf("the release: %v after %d round trips", err, trips())
+					t.Errorf("Do returned %v after %d round trips, want no error after %d", err, trips(), tc.trips+1)
 				}
 			})
 		})
@@ -101,7 +102,7 @@ func TestRoundTripsOfTheFirstCampaign(t *testing.T) {
 	withDistantCell(t, nil, func(t *testing.T, f *fakeCell, c *Client, trips func() int) {
 		err := c.Lead(t.Context(), "e", func(context.Context, Token) error {
 			if trips() != 2 || f.requestCount("campaign") != 0 {
-				t.Errorf("got %d round trips and %d separate campaigns", trips(), f.requestCount("campaign"))
+				t.Errorf("got %d round trips and %d separate campaigns, want 2 and 0", trips(), f.requestCount("campaign"))
 			}
 			return nil
 		}, WithValue([]byte("me")), WithElectionDelay(time.Second))
@@ -155,15 +156,19 @@ func TestFirstLockThatIsHeld(t *testing.T) {
 	withDistantCell(t, nil, func(t *testing.T, f *fakeCell, c *Client, trips func() int) {
 		held := mustLock(t, mustOpenSession(t, c, WithFirstLock("x")), "x")
 		_, err := mustOpenSession(t, c, WithFirstLock("x", WithWait(0))).TryLock(t.Context(), "x")
-		if e := (*Error)(nil); !errors.As(err, &e) || e.Code != CodeHeld || e.Op != "try lock" || e.Token != held.Token() {
-			t.Errorf("try-lock: got %v", err)
+		var e *Error
+		if !errors.As(err, &e) {
+			t.Fatalf("TryLock returned %v, want an *Error", err)
 		}
+		wantEqual(t, "the rejection's Code", e.Code, CodeHeld)
+		wantEqual(t, "the rejection's Op", e.Op, "try lock")
+		wantEqual(t, "the rejection's Token", e.Token, held.Token())
 		waiter := mustOpenSession(t, c, WithFirstLock("x"))
 		wantState(t, f, 3, 1, 1)
 		wantError(t, "unlock", held.Unlock(t.Context()), nil)
 		mustLock(t, waiter, "x")
 		if trips() != 5 || f.requestCount("acquire") != 0 {
-			t.Errorf("got %d round trips and %d separate lock requests", trips(), f.requestCount("acquire"))
+			t.Errorf("got %d round trips and %d separate lock requests, want 5 and 0", trips(), f.requestCount("acquire"))
 		}
 	})
 }
@@ -253,9 +258,12 @@ func TestFirstUseFailsLikeDial(t *testing.T) {
 				for _, err := range c.Watch(timeoutContext(t, time.Second), One("k")) {
 					errs = append(errs, err)
 				}
+				if dialErr == nil {
+					t.Fatal("Dial succeeded, want an error")
+				}
 				for _, err := range errs {
-					if dialErr == nil || err == nil || err.Error() != dialErr.Error() {
-						t.Errorf("got %v, want %v", err, dialErr)
+					if err == nil || err.Error() != dialErr.Error() {
+						t.Errorf("a call that connects on first use returned %v, want the error of Dial: %v", err, dialErr)
 					}
 				}
 				time.Sleep(time.Second) // Wait for the responses on closed connections.

@@ -160,9 +160,9 @@ func FuzzServer(f *testing.F) {
 	})
 }
 
-// TestSessionOfNothing checks that the client rejects an OpenSession response that no correct cell would send. A TTL of 0 once made
-// the client send keep-alives in a busy loop.
-func TestSessionOfNothing(t *testing.T) {
+// TestInvalidOpenSessionResponseIsRejected checks that the client rejects an OpenSession response that no correct cell would send. A TTL
+// of 0 once made the client send keep-alives in a busy loop.
+func TestInvalidOpenSessionResponseIsRejected(t *testing.T) {
 	for _, r := range []*api.OpenSessionResponse{
 		nil, {Session: 5}, {Session: 5, TtlMs: 1 << 63}, {TtlMs: 10_000}, {Session: 1, TtlMs: 10_000},
 	} {
@@ -187,10 +187,10 @@ func TestSessionOfNothing(t *testing.T) {
 			})
 			var refused *Error
 			if err := <-answer; !errors.As(err, &refused) || refused.Code != CodeInternal {
-				t.Errorf("%v: %v", r, err)
+				t.Errorf("NewSession with the response {%v} returned %v, want an *Error with CodeInternal", r, err)
 			}
 			if first.Err() != nil {
-				t.Errorf("the session that there was: %v", first.Err())
+				t.Errorf("the existing session ended with %v, want it to stay open", first.Err())
 			}
 		})
 	}

@@ -25,18 +25,21 @@ func TestDetach(t *testing.T) {
 						return
 					}
 					if err != nil || ttl != time.Minute {
-						t.Fatalf("RenewHandle returned %v, %v", ttl, err)
+						t.Fatalf("RenewHandle = %v, %v, want a TTL of 1m and no error", ttl, err)
 					}
 				}
 				s := mustOpenSession(t, c)
 				_, err := s.TryLock(ctx, h.Name())
 				wantError(t, "TryLock", err, ErrHeld)
 				if wasHeld, err := c.ReleaseHandle(ctx, h); !wasHeld || err != nil {
-					t.Fatalf("ReleaseHandle returned %v, %v", wasHeld, err)
+					t.Fatalf("ReleaseHandle = %v, %v, want true and no error", wasHeld, err)
 				}
 				next, err := s.TryLock(ctx, h.Name())
-				if err != nil || next.Predecessor().Token != h.Token() || next.Predecessor().Ended != ReasonReleased {
-					t.Fatalf("the next holder got %+v, %v", next, err)
+				if err != nil {
+					t.Fatalf("TryLock after ReleaseHandle: %v", err)
+				}
+				if p := next.Predecessor(); p.Token != h.Token() || p.Ended != ReasonReleased {
+					t.Fatalf("the next holder has the predecessor %+v, want token %d, released", p, h.Token())
 				}
 				checkStale(t, c, h, next)
 			})
@@ -56,8 +59,11 @@ func detachFromNewClient(t *testing.T, f *fakeCell, opts ...LockOption) Handle {
 	wantError(t, "Detach", err, nil)
 	wantError(t, "Unlock", l.Unlock(t.Context()), ErrDetached)
 	parsed, err := ParseHandle(h.String())
-	if err != nil || parsed != h || h.Token() != l.Token() {
-		t.Fatalf("%v is parsed as %v, %v", h, parsed, err)
+	if err != nil || parsed != h {
+		t.Fatalf("ParseHandle(%v) = %v, %v, want the same handle and no error", h, parsed, err)
+	}
+	if h.Token() != l.Token() {
+		t.Fatalf("the handle has token %d, want the lock's token %d", h.Token(), l.Token())
 	}
 	return parsed
 }
@@ -68,10 +74,10 @@ func checkStale(t *testing.T, c *Client, h Handle, next *Lock) {
 	_, err := c.RenewHandle(t.Context(), h, 0)
 	wantError(t, "RenewHandle", err, ErrNotHolder)
 	if wasHeld, err := c.ReleaseHandle(t.Context(), h); wasHeld || err != nil {
-		t.Errorf("ReleaseHandle returned %v, %v", wasHeld, err)
+		t.Errorf("ReleaseHandle of a stale handle = %v, %v, want false and no error", wasHeld, err)
 	}
 	if check, err := c.CheckToken(t.Context(), next.Name(), next.Token()); !check.Current || err != nil {
-		t.Errorf("the next holder lost the lock: %v", err)
+		t.Errorf("CheckToken of the next holder = %+v, %v, want a current token and no error", check, err)
 	}
 }
 
@@ -80,7 +86,7 @@ func TestHandleExpires(t *testing.T) {
 		h, began := detachFromNewClient(t, f), time.Now()
 		next := mustLock(t, mustOpenSession(t, c), "b")
 		if took := time.Since(began).Round(time.Second); took != time.Minute || next.Predecessor().Ended != ReasonExpired {
-			t.Errorf("the lock ended after %v: %+v", took, next.Predecessor())
+			t.Errorf("the detached lock ended after %v as %q, want after 1m as %q", took, next.Predecessor().Ended, ReasonExpired)
 		}
 		checkStale(t, c, h, next)
 	})
@@ -120,7 +126,7 @@ func FuzzParseHandle(f *testing.F) {
 		}
 		for i := range text {
 			if _, err := ParseHandle(text[:i]); !errors.Is(err, ErrInvalid) || h.String() != text {
-				t.Fatalf("%q is parsed as %v, and its first %d bytes with the error %v", text, h, i, err)
+				t.Fatalf("%q is parsed as %v, and its first %d bytes give the error %v, want the same text and ErrInvalid", text, h, i, err)
 			}
 		}
 	})

@@ -62,7 +62,8 @@ func TestCandidateQueuesOnlyWhileHealthy(t *testing.T) {
 			h.failing.Store(failing)
 			advanceTime(time.Second + time.Millisecond)
 			if info, err := c.ShowElection(t.Context(), "e"); err != nil || (info.CandidateCount == 0) != failing {
-				t.Fatalf("step %d: failing %t, but %d candidates: %v", i, failing, info.CandidateCount, err)
+				t.Fatalf("step %d (check failing: %t): got %d candidates and %v, want a candidate only while healthy, and no error",
+					i, failing, info.CandidateCount, err)
 			}
 		}
 		if err := first.Resign(t.Context()); err != nil {
@@ -93,7 +94,7 @@ func TestLeaderStepsDownAfterConsecutiveFailures(t *testing.T) {
 		advanceTime(time.Second / 2)
 		for i, failing := range []bool{true, true, false, true, true, true} {
 			if err := l.Err(); err != nil {
-				t.Fatalf("before check %d: %v", i, err)
+				t.Fatalf("the leadership ended with %v before check %d, want it to last until three checks fail in a row", err, i)
 			}
 			h.failing.Store(failing)
 			advanceTime(time.Second)
@@ -129,7 +130,7 @@ func TestHungLeaderStepsDown(t *testing.T) {
 		wantError(t, "leadership", l.Err(), ErrUnhealthy)
 		took, limit := time.Since(began), DefaultHealthFailures*(DefaultHealthInterval+DefaultHealthTimeout)+defaultStopTimeout
 		if took != limit || calls.Load() != 2 {
-			t.Errorf("replaced after %v and %d checks, want %v and 2", took, calls.Load(), limit)
+			t.Errorf("the hung leader was replaced after %v and %d checks, want %v and 2", took, calls.Load(), limit)
 		}
 	})
 }
@@ -144,7 +145,7 @@ func TestUnhealthyCampaignEnds(t *testing.T) {
 			err := c.Lead(t.Context(), "e", func(context.Context, Token) error { return nil }, h.campaignOption(), WithWait(wait))
 			wantError(t, "Lead", err, ErrUnhealthy)
 			if time.Since(began) != wait {
-				t.Errorf("returned after %v, want %v", time.Since(began), wait)
+				t.Errorf("Lead returned after %v, want %v", time.Since(began), wait)
 			}
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -182,7 +183,7 @@ func TestLeadReturnsAfterRecovery(t *testing.T) {
 			return nil
 		}, h.campaignOption(), WithLeaderHandler(&handler), WithElectionDelay(time.Minute))
 		if err != nil || terms != 2 {
-			t.Errorf("Lead returned %v after %d terms, want 2", err, terms)
+			t.Errorf("Lead returned %v after %d terms, want no error after 2", err, terms)
 		}
 	})
 }
@@ -218,9 +219,9 @@ func TestLoadBalancerGetsTheLockDelay(t *testing.T) {
 				end(scene{f, l, &h})
 				<-l.Done()
 				ended, after := time.Now(), leaderStatus(&handler)
-				if before != 503 || during != 200 || after != 503 {
-					t.Errorf("status %d before, %d during and %d after the leadership", before, during, after)
-				}
+				wantEqual(t, "the HTTP status before the leadership", before, 503)
+				wantEqual(t, "the HTTP status during the leadership", during, 200)
+				wantEqual(t, "the HTTP status after the leadership", after, 503)
 				_ = l.EndDelay(ctx)
 				<-next
 				if time.Since(ended) < delay || time.Since(ended) > delay+time.Second {
@@ -241,7 +242,7 @@ func TestHandlerFollowsTheLeadersOwnDeadline(t *testing.T) {
 		before := leaderStatus(&handler)
 		advanceTime(time.Millisecond)
 		if before != 200 || leaderStatus(&handler) != 503 {
-			t.Errorf("status %d before the deadline, and %d at the deadline", before, leaderStatus(&handler))
+			t.Errorf("the HTTP status is %d before the deadline and %d at the deadline, want 200 and 503", before, leaderStatus(&handler))
 		}
 	})
 }

@@ -24,9 +24,9 @@ func (valuesOnlyContext) Deadline() (t time.Time, _ bool) { return t, false }
 func (b foreignCancelContext) Done() <-chan struct{}      { return b.ends.Done() }
 func (b foreignCancelContext) Err() error                 { return b.ends.Err() }
 
-// TestLockOfACallerThatHoldsIt checks that a request is rejected if the caller would wait for a lock that it holds itself, and that
-// every caller whose wait can end gets the lock.
-func TestLockOfACallerThatHoldsIt(t *testing.T) {
+// TestWaitForOwnLockIsRejectedAsDeadlock checks that a request is rejected if the caller would wait for a lock that it holds itself, and
+// that every caller whose wait can end gets the lock.
+func TestWaitForOwnLockIsRejectedAsDeadlock(t *testing.T) {
 	derive := map[string]struct {
 		from  func(inner, outer context.Context) (context.Context, context.CancelFunc)
 		waits bool // The wait outlives the outer lock.
@@ -64,22 +64,24 @@ func TestLockOfACallerThatHoldsIt(t *testing.T) {
 					}()
 					synctest.Wait()
 					if refused := len(got) == 1; refused == d.waits {
-						t.Errorf("refused: %v", refused)
+						t.Errorf("the inner Do returned at once: got %v, want %v", refused, !d.waits)
 					}
 					return nil
 				})
 				wantError(t, "outer", err, nil)
-				if err := <-got; (d.waits && err != nil) || (!d.waits && !errors.Is(err, ErrDeadlock)) {
-					t.Errorf("inner: %v", err)
+				if d.waits {
+					wantError(t, "the inner Do that outlives the outer lock", <-got, nil)
+				} else {
+					wantError(t, "the inner Do that waits for its own lock", <-got, ErrDeadlock)
 				}
 			})
 		})
 	}
 }
 
-// TestClaimsBesideOwnLocks checks that the client rejects exactly the requests that could never be granted because of the caller's own
-// locks.
-func TestClaimsBesideOwnLocks(t *testing.T) {
+// TestRequestsBlockedByOwnLocksAreRejected checks that the client rejects exactly the requests that could never be granted because of
+// the caller's own locks.
+func TestRequestsBlockedByOwnLocksAreRejected(t *testing.T) {
 	type opts = []LockOption
 	const already = "the caller already holds it, with token 1; pass Reentrant to enter it again"
 	for name, tt := range map[string]struct {
@@ -87,7 +89,7 @@ func TestClaimsBesideOwnLocks(t *testing.T) {
 		refusal      string // the expected error; empty if the request is sent to the cell
 	}{
 		"exclusive":           {nil, nil, `lock "a": ` + already},
-		"with a bound":        {nil, opts{WithWait(time.Minute)}, `lock "a": ` + already},
+		"with a wait limit":   {nil, opts{WithWait(time.Minute)}, `lock "a": ` + already},
 		"shared in exclusive": {nil, opts{Shared()}, `lock "a": ` + already},
 		"one of several":      {nil, opts{And("b")}, `lock "a": ` + already},
 		"held with others": {
@@ -123,14 +125,18 @@ func TestClaimsBesideOwnLocks(t *testing.T) {
 				case tt.refusal != "":
 					wantError(t, "lock", err, ErrDeadlock)
 					if err != nil && err.Error() != tt.refusal {
-						t.Errorf("%v\nwant %s", err, tt.refusal)
+						t.Errorf("Lock returned %q, want %q", err, tt.refusal)
 					}
-				case errors.Is(err, ErrDeadlock) || (l != nil && l.Token() == held.Token()):
-					t.Errorf("not a claim like others: %v", err)
+				case errors.Is(err, ErrDeadlock):
+					t.Errorf("Lock returned %v, want the request to be sent to the cell", err)
+				case l != nil && l.Token() == held.Token():
+					t.Errorf("Lock returned the held lock's token %d, want a separate grant", l.Token())
 				}
-				if sent := f.requestCount("acquire"); (sent != 1 && tt.refusal != "") || (sent != 2 && tt.refusal == "") {
-					t.Errorf("%d claims were sent", sent)
+				wantSent := 2
+				if tt.refusal != "" {
+					wantSent = 1
 				}
+				wantEqual(t, "acquire requests", f.requestCount("acquire"), wantSent)
 			})
 		})
 	}
@@ -143,14 +149,14 @@ func TestClaimsBesideOwnLocks(t *testing.T) {
 		<-gone.Done()
 		_, err = s.Lock(context.WithValue(t.Context(), heldLocksContextKey{}, gone.Context().Value(heldLocksContextKey{})), "b")
 		if err != nil {
-			t.Errorf("after it was lost: %v", err)
+			t.Errorf("Lock with the context values of a lost lock returned %v, want no error", err)
 		}
 	})
 }
 
-// TestReentrant checks that a reentrant lock has the same token as the outer lock, and becomes free when the outermost holder releases
-// it.
-func TestReentrant(t *testing.T) {
+// TestReentrantLockSharesOuterGrant checks that a reentrant lock has the same token as the outer lock, and becomes free when the
+// outermost holder releases it.
+func TestReentrantLockSharesOuterGrant(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var deepest *Lock
 		err := c.Do(t.Context(), "a", func(ctx context.Context, outer Token) error {
@@ -160,14 +166,16 @@ func TestReentrant(t *testing.T) {
 					return err
 				}
 				deepest = l
-				if inner != outer || l.Token() != outer || l.Err() != nil || l.Session().Err() != nil {
-					t.Errorf("tokens %d, %d and %d; %v", outer, inner, l.Token(), l.Err())
-				}
+				wantEqual(t, "the token of the inner Do", inner, outer)
+				wantEqual(t, "the token of the innermost lock", l.Token(), outer)
+				wantError(t, "the innermost lock", l.Err(), nil)
+				wantError(t, "the innermost lock's session", l.Session().Err(), nil)
 				return nil
 			}, Reentrant())
-			if holders, waiters := f.queueSizes("a"); holders != 1 || waiters != 0 || ctx.Err() != nil {
-				t.Errorf("after the inner one: %d holders, %d waiters, %v", holders, waiters, ctx.Err())
-			}
+			holders, waiters := f.queueSizes("a")
+			wantEqual(t, "holders after the inner Do", holders, 1)
+			wantEqual(t, "waiters after the inner Do", waiters, 0)
+			wantError(t, "the outer context after the inner Do", ctx.Err(), nil)
 			l, again := mustOpenSession(t, c).Lock(ctx, "a", Reentrant())
 			if again != nil {
 				return again
@@ -181,10 +189,11 @@ func TestReentrant(t *testing.T) {
 		}, Reentrant())
 		wantError(t, "outer", err, nil)
 		<-deepest.Done()
-		wantError(t, "what was not released", deepest.Err(), ErrReleased)
-		if holders, _ := f.queueSizes("a"); holders != 0 || f.requestCount("first_lock") != 1 || f.requestCount("acquire") != 0 {
-			t.Errorf("%d hold it after %d further claims", holders, f.requestCount("acquire"))
-		}
+		wantError(t, "the inner lock that was never unlocked", deepest.Err(), ErrReleased)
+		holders, _ := f.queueSizes("a")
+		wantEqual(t, "holders after the outer Do", holders, 0)
+		wantEqual(t, "first_lock requests", f.requestCount("first_lock"), 1)
+		wantEqual(t, "acquire requests", f.requestCount("acquire"), 0)
 	})
 }
 
@@ -200,7 +209,7 @@ func TestReentrantLockIsLost(t *testing.T) {
 			}, Reentrant())
 			wantError(t, "inner", err, ErrBroken)
 			if n := f.requestCount("release"); n != 0 {
-				t.Errorf("the inner holder sent %d releases", n)
+				t.Errorf("the inner holder sent %d releases, want 0", n)
 			}
 			return nil
 		}, WithLockDelay(time.Minute))
@@ -208,9 +217,9 @@ func TestReentrantLockIsLost(t *testing.T) {
 	})
 }
 
-// TestHolderPassesAWaiterThatItBlocks checks that callers that acquire lock a before lock b never deadlock, although a request for
+// TestHolderOvertakesWaiterThatItBlocks checks that callers that acquire lock a before lock b never deadlock, although a request for
 // both locks is queued at b ahead of the holder of a.
-func TestHolderPassesAWaiterThatItBlocks(t *testing.T) {
+func TestHolderOvertakesWaiterThatItBlocks(t *testing.T) {
 	for name, opts := range map[string][]LockOption{
 		"wait": nil, "try": {WithWait(0)}, "cached": {KeepFor(time.Second)}, "shared": {Shared()},
 	} {

@@ -10,39 +10,37 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
-// TestAtMostWithoutTheCell checks that a disconnected holder loses its lock when its maximum hold time is over, without waiting for
-// its session to expire.
-func TestAtMostWithoutTheCell(t *testing.T) {
+// TestAtMostEndsLockWhileDisconnected checks that a disconnected holder loses its lock when its maximum hold time is over, without
+// waiting for its session to expire.
+func TestAtMostEndsLockWhileDisconnected(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c, WithTTL(time.Hour))
 		l, e := mustLock(t, s, "job", AtMost(time.Minute)), mustLead(t, s, "site", "", AtMost(2*time.Minute))
 		free := mustLock(t, s, "free")
 		if left := time.Until(l.Deadline()); left > time.Minute || left < time.Minute-time.Second {
-			t.Errorf("the lock can be relied upon for %v", left)
+			t.Errorf("the lock's deadline is in %v, want 59s to 1m", left)
 		}
 		f.disconnectAll()
 		began := time.Now()
 		<-l.Done()
 		if took := time.Since(began); took != time.Minute || e.Err() != nil {
-			t.Errorf("the lock ended after %v, and the leadership with %v", took, e.Err())
+			t.Errorf("the lock ended after %v, when the leadership had the error %v, want 1m and no error", took, e.Err())
 		}
 		wantError(t, "lock", l.Err(), ErrHoldExpired)
 		wantError(t, "unlock", l.Unlock(t.Context()), ErrHoldExpired)
-		if got := l.Err().Error(); got != `lock "job": the maximum hold time has passed` {
-			t.Error(got)
-		}
+		wantEqual(t, "the lock's error message", l.Err().Error(), `lock "job": the maximum hold time has passed`)
 		<-e.Done()
 		wantError(t, "leadership", e.Err(), ErrHoldExpired)
-		if s.Err() != nil || free.Err() != nil || len(s.claims.expiring) != 0 {
-			t.Errorf("the session: %v; its other lock: %v; %d grants are looked after", s.Err(), free.Err(), len(s.claims.expiring))
-		}
+		wantError(t, "the session", s.Err(), nil)
+		wantError(t, "the lock without a hold time", free.Err(), nil)
+		wantEqual(t, "grants with a running hold time", len(s.claims.expiring), 0)
 		f.restoreNodes()
 	})
 }
 
-// TestBoundsThatTheCellDoesNotKeep checks that the client releases a lock that a server of the first release has granted, because that
+// TestHoldTimesFailOnOlderServer checks that the client releases a lock that a server of the first release has granted, because that
 // server ignores hold times.
-func TestBoundsThatTheCellDoesNotKeep(t *testing.T) {
+func TestHoldTimesFailOnOlderServer(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.withLock(func() { f.actsAsReleased = true })
 		s := mustOpenSession(t, c)
@@ -54,17 +52,19 @@ func TestBoundsThatTheCellDoesNotKeep(t *testing.T) {
 		wantError(t, "queued", <-lockInBackground(t.Context(), mustOpenSession(t, c), "other", AtLeast(time.Minute)), ErrNotEnabled)
 		synctest.Wait()
 		for _, name := range []string{"job", "election site", "other"} {
-			if holders, waiters := f.queueSizes(name); waiters != 0 || (holders != 0 && name != "other") {
-				t.Errorf("%s: %d hold it, and %d wait", name, holders, waiters)
+			holders, waiters := f.queueSizes(name)
+			wantEqual(t, "waiters of "+name, waiters, 0)
+			if name != "other" {
+				wantEqual(t, "holders of "+name, holders, 0)
 			}
 		}
 		if held.Err() != nil {
-			t.Error(held.Err())
+			t.Errorf("the lock without hold times ended with %v, want it to stay held", held.Err())
 		}
 	})
 }
 
-func TestBoundsThatAreNotAllowed(t *testing.T) {
+func TestInvalidHoldTimesAreRejected(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		for _, o := range []ClaimOption{AtLeast(-1), AtLeast(MaxAtLeast + 1), AtMost(-1), AtMost(MaxAtMost + 1)} {
@@ -100,7 +100,7 @@ func TestAtMostOfALeaderThatWaited(t *testing.T) {
 			})
 			l := mustLead(t, s, "site", "", AtMost(5*time.Second))
 			if left := l.Deadline().Sub(granted); left > 5*time.Second || left < 5*time.Second-time.Millisecond {
-				t.Errorf("disconnected %v: the deadline is %v after the grant", disconnected, left)
+				t.Errorf("disconnected %v: the deadline is %v after the grant, want 4.999s to 5s", disconnected, left)
 			}
 		})
 	}
@@ -130,7 +130,7 @@ func TestAtMostAfterASlowRequest(t *testing.T) {
 			defer c.Close()
 			<-mustLock(t, mustOpenSession(t, c), "job", AtMost(500*time.Millisecond)).Done()
 			if took := time.Since(start); took != delay+500*time.Millisecond {
-				t.Errorf("with a delay of %v the lock ended after %v", delay, took)
+				t.Errorf("with a request delay of %v the lock ended after %v, want 500ms more than the delay", delay, took)
 			}
 		})
 	}

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestSessionInJSON checks that session IDs are encoded so that no JSON parser loses digits.
-func TestSessionInJSON(t *testing.T) {
+// TestSessionIDKeepsAllDigitsInJSON checks that session IDs are encoded so that no JSON parser loses digits.
+func TestSessionIDKeepsAllDigitsInJSON(t *testing.T) {
 	for id, want := range map[SessionID]string{
 		7:         `7`,
 		1 << 53:   `9007199254740992`,
@@ -20,12 +20,12 @@ func TestSessionInJSON(t *testing.T) {
 		if err == nil {
 			err = json.Unmarshal(text, &back)
 		}
-		if err != nil || string(text) != want || back != id {
-			t.Errorf("%d: %s, read as %d, %v", uint64(id), text, back, err)
-		}
+		wantError(t, fmt.Sprint("encoding and decoding session ID ", uint64(id)), err, nil)
+		wantEqual(t, "the ID in JSON", string(text), want)
+		wantEqual(t, "the decoded ID", back, id)
 	}
 	var id SessionID
 	if err := json.Unmarshal([]byte(`"x"`), &id); !strings.Contains(fmt.Sprint(err), `session "x"`) {
-		t.Errorf("a word as an ID: got the error %v", err)
+		t.Errorf("decoding a word as an ID returned %v, want an error that quotes the word", err)
 	}
 }

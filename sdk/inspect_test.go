@@ -8,8 +8,9 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestJSON pins the JSON output that scripts rely on: the field names, lists and maps that are never null, and null for an unset time.
-func TestJSON(t *testing.T) {
+// TestJSONOutputIsStable pins the JSON output that scripts rely on: the field names, lists and maps that are never null, and null for an
+// unset time.
+func TestJSONOutputIsStable(t *testing.T) {
 	at := time.UnixMilli(1_700_000_000_000).UTC()
 	info := lockInfoOf(&api.LockInfo{Name: "job", Mode: api.Mode_SHARED, Token: 7, Revision: 9, DelayedMs: 1000,
 		Holders: []*api.LockHolder{{Session: 3, Token: 7, SinceUnixMs: at.UnixMilli()}},
@@ -37,7 +38,7 @@ func TestJSON(t *testing.T) {
 	} {
 		got, err := json.Marshal(tc.value)
 		if err != nil || string(got) != tc.want {
-			t.Errorf("got  %s (%v)\nwant %s", got, err, tc.want)
+			t.Errorf("the JSON of %T differs (error %v):\ngot  %s\nwant %s", tc.value, err, got, tc.want)
 		}
 	}
 }

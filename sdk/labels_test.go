@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/bounds"
 )
 
-// TestLabels checks that each session and lock request has labels that tell operators where the client runs, in addition to the user's
-// labels.
-func TestLabels(t *testing.T) {
+// TestDefaultLabelsAreAddedToUserLabels checks that each session and lock request has labels that tell operators where the client runs,
+// in addition to the user's labels.
+func TestDefaultLabelsAreAddedToUserLabels(t *testing.T) {
 	withFakeCell(t, func(cfg *Config) { cfg.Name = "billing" }, func(t *testing.T, f *fakeCell, c *Client) {
 		sent := map[string]map[string]string{}
 		setHookOnAllNodes(f, func(r *api.Request) fault {
@@ -36,21 +36,24 @@ func TestLabels(t *testing.T) {
 		mustLead(t, s, "e", "v")
 		f.withLock(func() {
 			if l := sent["candidate"]; l != nil { // The cell copies the session's labels to a candidate.
-				t.Errorf("the labels of the candidate: %v", l)
+				t.Errorf("the campaign request has the labels %v, want none", l)
 			}
 			for what, team := range map[string]string{"session": "a", "lock": "b"} {
 				l := sent[what]
-				if l["client"] != "billing" || l["pid"] != strconv.Itoa(os.Getpid()) || l["cmd"] == "" ||
-					l["host"] != "db-1" || l["team"] != team {
-					t.Errorf("the labels of the %s: %v", what, l)
+				wanted := map[string]string{"client": "billing", "pid": strconv.Itoa(os.Getpid()), "host": "db-1", "team": team}
+				for key, want := range wanted {
+					wantEqual(t, "label "+key+" of the "+what, l[key], want)
+				}
+				if l["cmd"] == "" {
+					t.Errorf("the %s has the labels %v, want a label cmd", what, l)
 				}
 			}
 		})
 	})
 }
 
-// TestLabelsWithoutRoom checks that the user's labels take precedence over the default labels when not all labels fit.
-func TestLabelsWithoutRoom(t *testing.T) {
+// TestUserLabelsTakePrecedenceAtTheLimit checks that the user's labels take precedence over the default labels when not all labels fit.
+func TestUserLabelsTakePrecedenceAtTheLimit(t *testing.T) {
 	large := map[string]string{
 		"a": strings.Repeat("x", 256),
 		"b": strings.Repeat("x", 256),
@@ -58,13 +61,13 @@ func TestLabelsWithoutRoom(t *testing.T) {
 		"d": strings.Repeat("x", 245),
 	}
 	if got := mergeLabels(large, map[string]string{"cmd": "program", "pid": "7"}); len(got) != 5 || got["pid"] != "7" {
-		t.Errorf("1,017 bytes, and 7 left: %v", got)
+		t.Errorf("with 7 bytes left, mergeLabels = %v, want the 4 user labels and pid=7", got)
 	}
 	many := map[string]string{}
 	for i := range bounds.Labels {
 		many[strconv.Itoa(i)] = ""
 	}
 	if got := mergeLabels(many, map[string]string{"pid": "7"}); len(got) != bounds.Labels || got["pid"] != "" {
-		t.Errorf("all labels are in use: %v", got)
+		t.Errorf("with all labels in use, mergeLabels = %v, want %d labels and no pid", got, bounds.Labels)
 	}
 }

@@ -77,17 +77,21 @@ func recordReleases(f *fakeCell) (list func() []*api.ReleaseRequest) {
 	}
 }
 
-// TestKeptLockHasRisingTokens checks that the client takes the tokens of a cached lock from its token block, requests the lock again
+// TestCachedLockHasIncreasingTokens checks that the client takes the tokens of a cached lock from its token block, requests the lock again
 // when the block is used up, and releases an idle lock after the KeepFor time.
-func TestKeptLockHasRisingTokens(t *testing.T) {
+func TestCachedLockHasIncreasingTokens(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c, WithStall(time.Second))
 		first, sent := lockAndUnlock(t, s, "a"), recordReleases(f) // The first grant has no token block.
 		for i := range Token(locks.TokenBlockSize + 3) {
 			l := mustLock(t, s, "a", keepFiveSeconds)
 			p := l.Predecessor()
-			if l.Token() != first+i+1 || (i%locks.TokenBlockSize > 0 && (p.Token != first+i || p.Ended != ReasonReleased)) {
-				t.Errorf("tenure %d has token %d after %+v", i+1, l.Token(), p)
+			if l.Token() != first+i+1 {
+				t.Errorf("tenure %d has token %d, want %d", i+1, l.Token(), first+i+1)
+			}
+			if i%locks.TokenBlockSize > 0 {
+				wantEqual(t, "the predecessor's token", p.Token, first+i)
+				wantEqual(t, "the predecessor's end reason", p.Ended, ReasonReleased)
 			}
 			wantError(t, "unlock", l.Unlock(t.Context()), nil)
 			wantError(t, "released", l.Err(), ErrReleased)
@@ -97,26 +101,29 @@ func TestKeptLockHasRisingTokens(t *testing.T) {
 		time.Sleep(2 * time.Millisecond)
 		wantQueue(t, f, "a", 0, 0)
 		r := sent()
-		if f.requestCount("acquire") != 3 || len(r) != 2 || Token(r[0].Token) != first+locks.TokenBlockSize ||
-			Token(r[1].Token) != first+locks.TokenBlockSize+3 {
-			t.Errorf("%d claims, and the releases %v", f.requestCount("acquire"), r)
+		wantEqual(t, "acquire requests", f.requestCount("acquire"), 3)
+		if len(r) != 2 {
+			t.Fatalf("the client sent the releases %v, want 2", r)
 		}
+		wantEqual(t, "the first release's token", Token(r[0].Token), first+locks.TokenBlockSize)
+		wantEqual(t, "the second release's token", Token(r[1].Token), first+locks.TokenBlockSize+3)
 		wantError(t, "an idle lock does not stall", s.Err(), nil)
 		if len(s.cache.byName)+len(c.sessions.blocks)+s.cache.idle.Len()+s.claims.heldCount != 0 {
-			t.Errorf("left over: %+v, %v, %d held", s.cache.byName, c.sessions.blocks, s.claims.heldCount)
+			t.Errorf("the client still has the cached locks %+v, the token blocks %v, %d idle and %d held locks, want none",
+				s.cache.byName, c.sessions.blocks, s.cache.idle.Len(), s.claims.heldCount)
 		}
 	})
 }
 
-// TestKeptLockIsGivenBack checks that a cached lock passes to another session when the cell recalls it: at once if it is idle, and
+// TestCachedLockIsReleasedOnRecall checks that a cached lock passes to another session when the cell recalls it: at once if it is idle, and
 // otherwise after the current holder and before the next local holder.
-func TestKeptLockIsGivenBack(t *testing.T) {
+func TestCachedLockIsReleasedOnRecall(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s, other, began := sessionAllowedToCache(t, f, c, "idle", "a"), mustOpenSession(t, c), time.Now()
 		lockAndUnlock(t, s, "idle", keepFiveSeconds)
 		mustLock(t, other, "idle")
 		if time.Since(began) > 0 {
-			t.Errorf("an idle lock came after %v", time.Since(began))
+			t.Errorf("another session got the idle cached lock after %v, want no delay", time.Since(began))
 		}
 
 		first := mustLock(t, s, "a", keepFiveSeconds)
@@ -129,18 +136,18 @@ func TestKeptLockIsGivenBack(t *testing.T) {
 			wantError(t, "unlock", last.Unlock(t.Context()), nil)
 			synctest.Wait()
 			if len(next) == 0 {
-				t.Fatalf("another one is granted the lock after token %d", last.Token())
+				t.Fatalf("the next waiter in order did not get the lock after token %d was released", last.Token())
 			}
 			l := <-next
 			if l.Token() <= last.Token() {
-				t.Errorf("token %d after %d", l.Token(), last.Token())
+				t.Errorf("the next holder has token %d, want more than %d", l.Token(), last.Token())
 			}
 			last = l
 		}
 	})
 }
 
-func TestNoticeBeforeTheGrant(t *testing.T) {
+func TestRecallBeforeGrantPreventsCaching(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s, other := sessionAllowedToCache(t, f, c, "a"), mustOpenSession(t, c)
 		f.withLock(func() {
@@ -152,14 +159,14 @@ func TestNoticeBeforeTheGrant(t *testing.T) {
 		wantError(t, "unlock", (<-first).Unlock(t.Context()), nil)
 		synctest.Wait()
 		if len(rival) == 0 {
-			t.Error("the lock is kept although another claim waits")
+			t.Error("the lock stays cached although another session waits")
 		}
 	})
 }
 
-// TestNothingIsKeptInJeopardy checks that a disconnected client grants no cached lock locally, and drops the locks that it had cached,
-// because it could miss a recall from the cell.
-func TestNothingIsKeptInJeopardy(t *testing.T) {
+// TestDisconnectedClientCachesNoLocks checks that a disconnected client grants no cached lock locally, and drops the locks that it had
+// cached, because it could miss a recall from the cell.
+func TestDisconnectedClientCachesNoLocks(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := sessionAllowedToCache(t, f, c, "asked", "idle", "busy")
 		lockAndUnlock(t, s, "asked", keepFiveSeconds)
@@ -168,7 +175,7 @@ func TestNothingIsKeptInJeopardy(t *testing.T) {
 		f.disconnectAll()
 		got := startLock(t.Context(), t, s, "asked", keepFiveSeconds)
 		if len(got) > 0 {
-			t.Error("the client has granted a lock in jeopardy")
+			t.Error("Lock of a cached lock returned while the client was disconnected, want it to wait")
 		}
 		f.restoreNodes()
 		<-got
@@ -178,22 +185,22 @@ func TestNothingIsKeptInJeopardy(t *testing.T) {
 	})
 }
 
-// TestWaitsWithinTheSession checks that calls that wait locally for a cached lock of their own session have the same outcomes as calls
-// that wait in the cell.
-func TestWaitsWithinTheSession(t *testing.T) {
+// TestLocalWaitsEndLikeWaitsInTheCell checks that calls that wait locally for a cached lock of their own session have the same outcomes
+// as calls that wait in the cell.
+func TestLocalWaitsEndLikeWaitsInTheCell(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := sessionAllowedToCache(t, f, c, "a")
 		held := mustLock(t, s, "a", keepFiveSeconds)
 		_, err := s.TryLock(t.Context(), "a", keepFiveSeconds)
 		wantError(t, "try", err, ErrHeld)
 		_, err = s.Lock(t.Context(), "a", keepFiveSeconds, WithWait(time.Second))
-		wantError(t, "bounded", err, ErrWaitTimedOut)
+		wantError(t, "Lock with a wait limit", err, ErrWaitTimedOut)
 		_, err = s.Lock(timeoutContext(t, time.Second), "a", keepFiveSeconds)
 		wantError(t, "context", err, context.DeadlineExceeded)
 		_, err = s.Lock(held.Context(), "a", keepFiveSeconds)
-		wantError(t, "its own caller", err, ErrDeadlock)
+		wantError(t, "Lock by the holder", err, ErrDeadlock)
 		if n := f.requestCount("acquire"); n != 1 {
-			t.Errorf("%d claims were sent", n)
+			t.Errorf("the client sent %d acquire requests, want 1", n)
 		}
 		time.AfterFunc(time.Second, func() { _ = s.Close(context.Background()) })
 		_, err = s.Lock(t.Context(), "a", keepFiveSeconds)
@@ -215,7 +222,7 @@ func TestNestedWaitGoesToTheCell(t *testing.T) {
 		f.withLock(func() {
 			sent := f.sessionUseOf(uint64(s.ID())).requests
 			if under := sent[uint64(len(sent))].GetAcquire().GetUnder(); !slices.Equal(under, []uint64{uint64(first)}) {
-				t.Errorf("it waits under %v, and the block begins with %d", under, first)
+				t.Errorf("the nested request has Under = %v, want the block's first token %d", under, first)
 			}
 		})
 		wantError(t, "unlock", outer.Unlock(t.Context()), nil)
@@ -223,9 +230,9 @@ func TestNestedWaitGoesToTheCell(t *testing.T) {
 	})
 }
 
-// TestKeptLockOfReaders checks that shared holders of a cached lock use one grant together. After a recall, new shared requests wait
-// for the next grant.
-func TestKeptLockOfReaders(t *testing.T) {
+// TestSharedHoldersUseOneCachedGrant checks that shared holders of a cached lock use one grant together. After a recall, new shared
+// requests wait for the next grant.
+func TestSharedHoldersUseOneCachedGrant(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := sessionAllowedToCache(t, f, c, "a")
 		one, two := mustLock(t, s, "a", keepFiveSeconds, Shared()), mustLock(t, s, "a", keepFiveSeconds, Shared())
@@ -238,18 +245,18 @@ func TestKeptLockOfReaders(t *testing.T) {
 		wantError(t, "unlock", two.Unlock(t.Context()), nil)
 		w := <-writer
 		if len(late) > 0 {
-			t.Error("a reader beside the writer")
+			t.Error("a reader got the lock while the writer held it")
 		}
 		wantError(t, "unlock", w.Unlock(t.Context()), nil)
 		if a, b := <-late, <-later; a.Token() <= w.Token() || b.Token() != a.Token()+1 {
-			t.Errorf("the tokens %d and %d after %d", a.Token(), b.Token(), w.Token())
+			t.Errorf("the readers have the tokens %d and %d, want consecutive tokens above %d", a.Token(), b.Token(), w.Token())
 		}
 		wantQueue(t, f, "a", 2, 0) // The cell lets a session cache a lock only if that session was the last to release it.
 	})
 }
 
-// TestKeepForWithoutABlock checks that KeepFor has no effect if the server grants no token block, as older servers do.
-func TestKeepForWithoutABlock(t *testing.T) {
+// TestKeepForHasNoEffectWithoutTokenBlock checks that KeepFor has no effect if the server grants no token block, as older servers do.
+func TestKeepForHasNoEffectWithoutTokenBlock(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.withLock(func() { f.actsAsReleased = true })
 		s := sessionAllowedToCache(t, f, c, "a")
@@ -266,15 +273,15 @@ func TestKeepForWithoutABlock(t *testing.T) {
 	})
 }
 
-// TestBrokenKeptLockEndsItsDelay checks that the lock delay of a broken cached lock ends when no work runs under the lock: at once if
+// TestBrokenCachedLockEndsItsDelay checks that the lock delay of a broken cached lock ends when no work runs under the lock: at once if
 // it is idle, and otherwise after its last shared holder.
-func TestBrokenKeptLockEndsItsDelay(t *testing.T) {
+func TestBrokenCachedLockEndsItsDelay(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s, sent, delay := sessionAllowedToCache(t, f, c, "idle", "a"), recordReleases(f), WithLockDelay(time.Minute)
 		lockAndUnlock(t, s, "idle", keepFiveSeconds, delay)
 		f.withLock(func() { f.breakLock("idle", "a test") })
 		if r := sent(); len(r) != 1 || !r[0].Ended {
-			t.Errorf("after the break of an idle lock: %v", r)
+			t.Errorf("after the break of an idle lock, the client sent the releases %v, want one with Ended set", r)
 		}
 		readers := []*Lock{mustLock(t, s, "a", keepFiveSeconds, delay, Shared()), mustLock(t, s, "a", keepFiveSeconds, delay, Shared())}
 		f.withLock(func() { f.breakLock("a", "a test") })
@@ -283,13 +290,13 @@ func TestBrokenKeptLockEndsItsDelay(t *testing.T) {
 			wantError(t, "lost", l.Err(), ErrBroken)
 			wantError(t, "end delay", l.EndDelay(t.Context()), nil)
 			if r := sent(); len(r) != 1+i {
-				t.Errorf("after %d of 2 readers have stopped: %v", i+1, r)
+				t.Errorf("after %d of 2 readers have stopped, the client has sent the releases %v, want %d", i+1, r, 1+i)
 			}
 		}
 	})
 }
 
-func TestOtherOptionsClaimAnew(t *testing.T) {
+func TestDifferentOptionsBypassCachedLock(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := sessionAllowedToCache(t, f, c, "a")
 		for i, opt := range []LockOption{
@@ -298,7 +305,7 @@ func TestOtherOptionsClaimAnew(t *testing.T) {
 			lockAndUnlock(t, s, "a", keepFiveSeconds, opt)
 			lockAndUnlock(t, s, "a", keepFiveSeconds, opt)
 			if f.requestCount("acquire") != i+1 {
-				t.Errorf("%d claims for %d sets of options", f.requestCount("acquire"), i+1)
+				t.Errorf("the client sent %d acquire requests for %d sets of options, want one for each", f.requestCount("acquire"), i+1)
 			}
 		}
 		for _, opts := range [][]LockOption{
@@ -312,7 +319,7 @@ func TestOtherOptionsClaimAnew(t *testing.T) {
 	})
 }
 
-func TestOnlyTheNewestIdleLocksAreKept(t *testing.T) {
+func TestOnlyTheNewestIdleLocksStayCached(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		for i := range maxIdleCachedLocks + 1 {

@@ -11,8 +11,8 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// TestLoggers checks that both kinds of logger receive the same fields.
-func TestLoggers(t *testing.T) {
+// TestZerologAndSlogGetTheSameFields checks that both kinds of logger receive the same fields.
+func TestZerologAndSlogGetTheSameFields(t *testing.T) {
 	write := func(cfg Config) {
 		log := loggerOf(cfg)
 		log.Debug("hidden")
@@ -39,13 +39,13 @@ level=INFO msg="campaigning again" pause=1.5s
 		t.Errorf("slog wrote\n%swant\n%s", standard.String(), want)
 	}
 	if strings.Count(old.String(), "\n") != 2 {
-		t.Errorf("zerolog got lines beside slog: %s", old.String())
+		t.Errorf("with Slog set, zerolog's output grew to %q, want only its 2 earlier lines", old.String())
 	}
 	write(Config{}) // Without a logger, nothing is logged.
 }
 
-// TestSlogHearsOfConnections checks that a client logs its connections to a slog logger.
-func TestSlogHearsOfConnections(t *testing.T) {
+// TestConnectionsAreLoggedToSlog checks that a client logs its connections to a slog logger.
+func TestConnectionsAreLoggedToSlog(t *testing.T) {
 	var out bytes.Buffer
 	withFakeCell(t, func(cfg *Config) {
 		cfg.Slog = slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelDebug}))
@@ -54,7 +54,7 @@ func TestSlogHearsOfConnections(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !strings.Contains(out.String(), "msg=connected endpoint=") {
-			t.Errorf("the log has no connection: %s", out.String())
+			t.Errorf("the log is %q, want a line with \"msg=connected endpoint=\"", out.String())
 		}
 	})
 }

@@ -73,28 +73,28 @@ func wantHealthy(t *testing.T, sessions []*Session) {
 	t.Helper()
 	for _, s := range sessions {
 		if s.State() != Healthy {
-			t.Errorf("session %v is %v: %v", s.ID(), s.State(), s.Err())
+			t.Errorf("session %v is %v (error %v), want healthy", s.ID(), s.State(), s.Err())
 		}
 	}
 }
 
-// TestCrowdConnectsOnceToABusyNode checks that a node that responds slowly because many clients connect at once gets one connection
+// TestManyClientsConnectOnceToABusyNode checks that a node that responds slowly because many clients connect at once gets one connection
 // from each client, and that no other node gets a second connection.
-func TestCrowdConnectsOnceToABusyNode(t *testing.T) {
+func TestManyClientsConnectOnceToABusyNode(t *testing.T) {
 	withManyClients(t, 50, nil, func(f *fakeCell, dials *dialLog, sessions []*Session) {
 		f.withLock(func() { f.nodes["n2:1"].responseDelay = 800 * time.Millisecond })
 		f.killNode("n1:1")
 		time.Sleep(DefaultTTL)
 		if busy, other := len(dials.dialTimes("n2:1")), len(dials.dialTimes("n3:1")); busy != len(sessions) || other != 0 {
-			t.Errorf("%d clients made %d connections to the busy node and %d to the other", len(sessions), busy, other)
+			t.Errorf("got %d connections to the busy node and %d to the other, want %d and 0", busy, other, len(sessions))
 		}
 		wantHealthy(t, sessions)
 	})
 }
 
-// TestCrowdStaysWithASlowNode checks that when many clients reconnect at once, responses that take longer than the silence timeout do
+// TestManyClientsStayWithASlowNode checks that when many clients reconnect at once, responses that take longer than the silence timeout do
 // not make them reconnect again.
-func TestCrowdStaysWithASlowNode(t *testing.T) {
+func TestManyClientsStayWithASlowNode(t *testing.T) {
 	withManyClients(t, 20, nil, func(f *fakeCell, dials *dialLog, sessions []*Session) {
 		f.setHook("n2:1", func(r *api.Request) fault {
 			if r.GetHello() != nil {
@@ -107,14 +107,14 @@ func TestCrowdStaysWithASlowNode(t *testing.T) {
 		f.setHook("n2:1", nil)
 		time.Sleep(DefaultTTL)
 		if n := len(dials.dialTimes("n2:1")) + len(dials.dialTimes("n3:1")); n != len(sessions) {
-			t.Errorf("%d clients made %d connections", len(sessions), n)
+			t.Errorf("%d clients made %d connections, want one each", len(sessions), n)
 		}
 		wantHealthy(t, sessions)
 	})
 }
 
-// TestLargeCrowdSpreadsItsReconnects checks that the clients of a node with many connections reconnect at a rate of 2,000 per second.
-func TestLargeCrowdSpreadsItsReconnects(t *testing.T) {
+// TestManyClientsSpreadTheirReconnects checks that the clients of a node with many connections reconnect at a rate of 2,000 per second.
+func TestManyClientsSpreadTheirReconnects(t *testing.T) {
 	withManyClients(t, 300, nil, func(f *fakeCell, dials *dialLog, sessions []*Session) {
 		time.Sleep(DefaultTTL / keepAlivesPerTTL)
 		dials.reset()
@@ -122,11 +122,14 @@ func TestLargeCrowdSpreadsItsReconnects(t *testing.T) {
 		time.Sleep(time.Second)
 		times := dials.dialTimes("n2:1")
 		if len(times) != len(sessions) {
-			t.Fatalf("%d of %d clients have reconnected", len(times), len(sessions))
+			t.Fatalf("%d clients made %d connections to n2 within 1s, want one each", len(sessions), len(times))
 		}
 		median, last := times[len(times)/2], times[len(times)-1]
-		if median < 40*time.Millisecond || median > 110*time.Millisecond || last > 150*time.Millisecond {
-			t.Errorf("half of the clients reconnected within %v and all within %v, want them spread over 150ms", median, last)
+		if median < 40*time.Millisecond || median > 110*time.Millisecond {
+			t.Errorf("the median client reconnected after %v, want 40ms to 110ms", median)
+		}
+		if last > 150*time.Millisecond {
+			t.Errorf("the last client reconnected after %v, want at most 150ms", last)
 		}
 		wantHealthy(t, sessions)
 	})
@@ -144,11 +147,14 @@ func TestSecondAttemptsAreSpreadOut(t *testing.T) {
 				time.Sleep(DefaultTTL)
 				times := dials.dialTimes("n3:1")
 				if len(times) != len(sessions) {
-					t.Fatalf("%d of %d clients reached the node that responds", len(times), len(sessions))
+					t.Fatalf("%d clients made %d connections to the node that responds, want one each", len(sessions), len(times))
 				}
 				first, last := times[0], times[len(times)-1]
-				if first < tc.earliest || last > tc.latest || last-first < (tc.latest-tc.earliest)/3 {
-					t.Errorf("second attempts from %v to %v, want them spread from %v to %v", first, last, tc.earliest, tc.latest)
+				if first < tc.earliest || last > tc.latest {
+					t.Errorf("the second attempts came from %v to %v, want all within %v to %v", first, last, tc.earliest, tc.latest)
+				}
+				if minSpan := (tc.latest - tc.earliest) / 3; last-first < minSpan {
+					t.Errorf("the second attempts were spread over %v, want at least %v", last-first, minSpan)
 				}
 				wantHealthy(t, sessions)
 			})
@@ -168,27 +174,27 @@ func TestFailoverFromKilledNodesIsImmediate(t *testing.T) {
 	})
 }
 
-func TestCrowdSpreadsItsMovesToANewLeader(t *testing.T) {
+func TestManyClientsSpreadTheirMovesToANewLeader(t *testing.T) {
 	withManyClients(t, 100, nil, func(f *fakeCell, dials *dialLog, sessions []*Session) {
 		f.withLock(func() { f.nodes["n2:1"].hint = &api.LeaderHint{Node: "n3:1", Endpoint: "n3:1"} })
 		f.killNode("n1:1")
 		time.Sleep(2 * DefaultTTL)
 		times := dials.dialTimes("n3:1")
 		if len(times) != len(sessions) {
-			t.Fatalf("%d of %d clients moved to the leader", len(times), len(sessions))
+			t.Fatalf("%d clients made %d connections to the leader, want one each", len(sessions), len(times))
 		}
 		for i, third := 0, len(times)/3; i+third < len(times); i++ {
 			if span := times[i+third] - times[i]; span < 500*time.Millisecond {
-				t.Fatalf("a third of the clients moved within %v", span)
+				t.Fatalf("a third of the clients moved within %v, want at least 500ms", span)
 			}
 		}
 		wantHealthy(t, sessions)
 	})
 }
 
-// TestNewClientDoesNotWaitForTheCrowd checks that a new client tries the second endpoint after 250 ms, and is connected to the leader
+// TestNewClientConnectsWithoutSpreadDelay checks that a new client tries the second endpoint after 250 ms, and is connected to the leader
 // one second later.
-func TestNewClientDoesNotWaitForTheCrowd(t *testing.T) {
+func TestNewClientConnectsWithoutSpreadDelay(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newFakeCell(t, "n1:1", "n2:1", "n3:1")
 		defer f.wg.Wait()
@@ -200,21 +206,21 @@ func TestNewClientDoesNotWaitForTheCrowd(t *testing.T) {
 		}
 		defer c.Close()
 		if took := time.Since(began); took != 250*time.Millisecond {
-			t.Errorf("Dial took %v", took)
+			t.Errorf("Dial with a silent first endpoint took %v, want 250ms", took)
 		}
 		time.Sleep(time.Second)
 		synctest.Wait()
 		f.withLock(func() {
 			if n := len(f.nodes["n3:1"].streams); n != 1 {
-				t.Errorf("%d connections to the leader", n)
+				t.Errorf("the leader has %d connections after 1s, want 1", n)
 			}
 		})
 	})
 }
 
-// TestKeepAlivesShareAGrid checks that clients that start at unrelated times send their keep-alives at the same moments, and still
-// once per interval.
-func TestKeepAlivesShareAGrid(t *testing.T) {
+// TestKeepAlivesAreAlignedAcrossClients checks that clients that start at unrelated times send their keep-alives at the same moments,
+// and still once per interval.
+func TestKeepAlivesAreAlignedAcrossClients(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newFakeCell(t, "n1:1", "n2:1", "n3:1")
 		defer f.wg.Wait()

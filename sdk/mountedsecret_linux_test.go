@@ -17,8 +17,12 @@ func TestCredentialInReadOnlyMemory(t *testing.T) {
 	if dir := os.Getenv(mounted); dir != "" {
 		for file, ok := range map[string]bool{"/fixed/token": true, "/changing/token": false} {
 			c := Config{CredentialFile: dir + file}
-			if _, err := c.Credential(nil); (err == nil) != ok || (err != nil && !strings.Contains(fmt.Sprint(err), "by all users")) {
-				t.Errorf("%s: %v", file, err)
+			_, err := c.Credential(nil)
+			if (err == nil) != ok {
+				t.Errorf("%s: Credential returned %v, want success: %v", file, err, ok)
+			}
+			if err != nil && !strings.Contains(fmt.Sprint(err), "by all users") {
+				t.Errorf("%s: the error is %q, want it to say \"by all users\"", file, err)
 			}
 		}
 		return
@@ -35,6 +39,6 @@ mount -o remount,ro none fixed; echo mounted; exec "$2" -test.run '^TestCredenti
 		t.Skipf("file systems cannot be mounted here: %v: %s", err, out)
 	}
 	if err != nil {
-		t.Errorf("%v: %s", err, out)
+		t.Errorf("the test in the mount namespace failed with %v:\n%s", err, out)
 	}
 }

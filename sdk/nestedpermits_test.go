@@ -20,7 +20,7 @@ func TestNestedPermitsFollowAResize(t *testing.T) {
 			}
 			wantError(t, "the request beyond the capacity", c.Do(t.Context(), "x", nest, Permits(1, 2)), ErrDeadlock)
 			if depth != capacity {
-				t.Errorf("got %d permits of %d", depth, capacity)
+				t.Errorf("nested requests got %d permits, want the capacity of %d", depth, capacity)
 			}
 		})
 	}
@@ -34,7 +34,7 @@ func TestReentrantPermitsWithTheNewCapacity(t *testing.T) {
 		wantError(t, "resize", err, nil)
 		inner, err := s.Lock(outer.Context(), "x", Permits(2, 3), Reentrant())
 		if err != nil || inner.Token() != outer.Token() {
-			t.Errorf("the lock was not re-entered: %v", err)
+			t.Errorf("the reentrant Lock = %+v, %v, want the outer token %d and no error", inner, err, outer.Token())
 		}
 	})
 }

@@ -38,7 +38,7 @@ func TestHandlesAndResizesBeforeAnUpgrade(t *testing.T) {
 					}
 					wantError(t, request, err, tt.want)
 					if time.Since(began) > newCellLevelTimeout {
-						t.Errorf("returned after %v", time.Since(began))
+						t.Errorf("%s returned after %v, want at most %v", request, time.Since(began), newCellLevelTimeout)
 					}
 				})
 			})

@@ -78,7 +78,7 @@ func TestObserve(t *testing.T) {
 	})
 }
 
-func TestObserveTellsHowALeaderEnded(t *testing.T) {
+func TestObserveReportsHowALeadershipEnded(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a, b := mustOpenSession(t, c), mustOpenSession(t, c)
 		one := mustLead(t, a, "e", "one")
@@ -92,25 +92,35 @@ func TestObserveTellsHowALeaderEnded(t *testing.T) {
 			return x
 		}
 		x := pull()
-		if x.Change != Elected || x.Last != nil || !x.Time.IsZero() || x.Leader.Session != a.ID() ||
-			x.Token != one.Token() || x.Revision != one.Revision() {
-			t.Errorf("first: %+v", x)
+		wantEqual(t, "the first change's kind", x.Change, Elected)
+		wantEqual(t, "the first change's Last", x.Last, nil)
+		if !x.Time.IsZero() {
+			t.Errorf("the first change has the time %v, want zero", x.Time)
 		}
+		wantEqual(t, "the first change's leader session", x.Leader.Session, a.ID())
+		wantEqual(t, "the first change's Token", x.Token, one.Token())
+		wantEqual(t, "the first change's Revision", x.Revision, one.Revision())
 		two := campaignInBackground(t, b, "e", "two")
 		if err := one.Transfer(t.Context(), b.ID()); err != nil {
 			t.Fatal(err)
 		}
-		if x := pull(); x.Change != Elected || x.Last.Ended != ReasonTransferred || x.Last.Token != one.Token() ||
-			x.Last.Value.String() != "one" || x.Time.IsZero() {
-			t.Errorf("second: %+v", x)
+		x = pull()
+		wantEqual(t, "the kind of change after the transfer", x.Change, Elected)
+		wantEqual(t, "Last.Ended after the transfer", x.Last.Ended, ReasonTransferred)
+		wantEqual(t, "Last.Token after the transfer", x.Last.Token, one.Token())
+		wantEqual(t, "Last.Value after the transfer", x.Last.Value.String(), "one")
+		if x.Time.IsZero() {
+			t.Error("the change after the transfer has no time")
 		}
 		<-two
 		if err := c.EndSession(t.Context(), b.ID(), "test"); err != nil {
 			t.Fatal(err)
 		}
-		if x := pull(); x.Change != Vacant || x.Leader != nil || x.Last.Ended != ReasonEnded || x.Last.Session != b.ID() {
-			t.Errorf("end: %+v", x)
-		}
+		x = pull()
+		wantEqual(t, "the kind of change after the session ended", x.Change, Vacant)
+		wantEqual(t, "Leader after the session ended", x.Leader, nil)
+		wantEqual(t, "Last.Ended after the session ended", x.Last.Ended, ReasonEnded)
+		wantEqual(t, "Last.Session after the session ended", x.Last.Session, b.ID())
 	})
 }
 
@@ -142,12 +152,12 @@ func TestObserveOverReconnects(t *testing.T) {
 		expectChanges(t, all, want...)
 		cancel()
 		for x := range all {
-			t.Errorf("and then %s", x)
+			t.Errorf("the observer got the extra change %q, want no more", x)
 		}
 	})
 }
 
-func TestObservePrefixBeginsWithAll(t *testing.T) {
+func TestObservePrefixBeginsWithAllElections(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
@@ -175,8 +185,8 @@ func TestObservePrefixBeginsWithAll(t *testing.T) {
 	})
 }
 
-// TestObserveSlowly checks that a slow consumer also gets every change.
-func TestObserveSlowly(t *testing.T) {
+// TestSlowObserverGetsEveryChange checks that a slow consumer also gets every change.
+func TestSlowObserverGetsEveryChange(t *testing.T) {
 	withFakeCell(t, func(cfg *Config) { cfg.WatchBuffer = 2 }, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		l := mustLead(t, s, "e", "0")
@@ -186,7 +196,7 @@ func TestObserveSlowly(t *testing.T) {
 		for i := range n {
 			x, err, _ := next()
 			if err != nil || x.Leader.Value.String() != fmt.Sprint(i) {
-				t.Fatalf("change %d: %+v, %v", i, x, err)
+				t.Fatalf("change %d is %+v, %v, want the value %d and no error", i, x, err, i)
 			}
 			if i == 0 {
 				time.Sleep(time.Millisecond)
@@ -201,15 +211,18 @@ func TestObserveSlowly(t *testing.T) {
 	})
 }
 
-func TestObserveCompacted(t *testing.T) {
+func TestObserveFromCompactedRevisionFails(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.withLock(func() { f.writeAndCompact(5) })
 		for _, err := range c.Observe(t.Context(), "e", FromRevision(3)) {
 			wantError(t, "Observe", err, ErrCompacted)
 			var e *Error
-			if !errors.As(err, &e) || e.Revision != 6 || e.Op != "observe" || e.Name != "e" {
-				t.Errorf("error %+v", e)
+			if !errors.As(err, &e) {
+				t.Fatalf("Observe yielded %v, want an *Error", err)
 			}
+			wantEqual(t, "the error's Revision", e.Revision, 6)
+			wantEqual(t, "the error's Op", e.Op, "observe")
+			wantEqual(t, "the error's Name", e.Name, "e")
 		}
 	})
 }
@@ -236,20 +249,21 @@ func TestObserveFindsGaps(t *testing.T) {
 		wantError(t, "the second", mustLead(t, s, "e", "two").Resign(t.Context()), nil)
 		mustLead(t, s, "e", "three")
 		if x, err, _ := next(); err != nil || x.Change != Vacant {
-			t.Fatalf("end: %+v, %v", x, err)
+			t.Fatalf("the change after Resign is %+v, %v, want a vacancy and no error", x, err)
 		}
 		_, err, _ := next()
 		if err == nil || !strings.Contains(err.Error(), "a change is missing") {
-			t.Errorf("a leader was missed, and told was %v", err)
+			t.Errorf("after a skipped leader, Observe yielded %v, want an error that says \"a change is missing\"", err)
 		}
 		if _, _, ok := next(); ok {
-			t.Error("it goes on after a gap")
+			t.Error("Observe continues after it reported a gap, want it to end")
 		}
 	})
 }
 
-// TestObserveForgotten checks that an observer keeps working when the cell deletes an election and the election later starts again.
-func TestObserveForgotten(t *testing.T) {
+// TestObserveSurvivesDeletionOfElection checks that an observer keeps working when the cell deletes an election and the election later
+// starts again.
+func TestObserveSurvivesDeletionOfElection(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		told := make(chan string, 100)
@@ -266,9 +280,9 @@ func TestObserveForgotten(t *testing.T) {
 	})
 }
 
-// TestObserverForgets checks that the observer keeps no state for elections that the cell has deleted, but still detects a duplicate
-// record of such an election.
-func TestObserverForgets(t *testing.T) {
+// TestObserverKeepsNoStateForDeletedElections checks that the observer keeps no state for elections that the cell has deleted, but still
+// detects a duplicate record of such an election.
+func TestObserverKeepsNoStateForDeletedElections(t *testing.T) {
 	o := observer{from: 10, elections: map[string]observedElection{}}
 	take := func(name string, revision uint64) error {
 		b, err := (&api.ElectionInfo{
@@ -290,19 +304,19 @@ func TestObserverForgets(t *testing.T) {
 		}
 		o.handleDelete(KeyValue{Key: name, ModRevision: at + 1})
 		if err := take(name, at); !strings.Contains(fmt.Sprint(err), "it is a duplicate") {
-			t.Fatalf("a repeated record of a deleted election: got the error %v", err)
+			t.Fatalf("a repeated record of a deleted election gives %v, want an error that says \"it is a duplicate\"", err)
 		}
 	}
 	if len(o.elections) != 0 {
-		t.Errorf("it remembers %d elections that are forgotten", len(o.elections))
+		t.Errorf("the observer keeps state for %d deleted elections, want 0", len(o.elections))
 	}
 	if err := take("0", 400); err != nil {
-		t.Errorf("one that begins again: %v", err)
+		t.Errorf("the first record of a recreated election gives %v, want no error", err)
 	}
 }
 
-// TestAfter checks which election record may follow which other record.
-func TestAfter(t *testing.T) {
+// TestOrderOfElectionRecordsIsChecked checks which election record may follow which other record.
+func TestOrderOfElectionRecordsIsChecked(t *testing.T) {
 	first := observedElection{createRevision: 10, term: 1, revision: 10, token: 4, hasLeader: true}
 	for _, x := range []struct {
 		name   string
@@ -311,35 +325,35 @@ func TestAfter(t *testing.T) {
 		ok     bool
 	}{
 		{"the first leader", nil, first, true},
-		{"a first one that had led before it was watched", nil, observedElection{
+		{"a first record of an older election", nil, observedElection{
 			createRevision: 3, term: 9, revision: 12, token: 9, hasLeader: true,
 		}, true},
-		{"a first one whose beginning is not told", nil, observedElection{
+		{"a first record that skips the election's creation", nil, observedElection{
 			createRevision: 10, term: 1, revision: 11, token: 4, hasLeader: true,
 		}, false},
 		{"a proclamation", &first, observedElection{createRevision: 10, term: 1, revision: 11, token: 4, hasLeader: true}, true},
 		{"the end", &first, observedElection{createRevision: 10, term: 1, revision: 11, token: 4}, true},
 		{"the next leader", &first, observedElection{createRevision: 10, term: 2, revision: 11, token: 5, hasLeader: true}, true},
-		{"a leader too many", &first, observedElection{createRevision: 10, term: 3, revision: 11, token: 6, hasLeader: true}, false},
-		{"the end of one that was not told", &first, observedElection{createRevision: 10, term: 2, revision: 11, token: 5}, false},
+		{"a skipped term", &first, observedElection{createRevision: 10, term: 3, revision: 11, token: 6, hasLeader: true}, false},
+		{"the end of an unreported term", &first, observedElection{createRevision: 10, term: 2, revision: 11, token: 5}, false},
 		{"another leader of that term", &first, observedElection{
 			createRevision: 10, term: 1, revision: 11, token: 5, hasLeader: true,
 		}, false},
 		{"a repeat", &first, first, false},
-		{"an earlier one", &first, observedElection{createRevision: 10, term: 1, revision: 9, token: 4, hasLeader: true}, false},
+		{"an earlier revision", &first, observedElection{createRevision: 10, term: 1, revision: 9, token: 4, hasLeader: true}, false},
 		{"a vacancy twice", &observedElection{createRevision: 10, term: 1, revision: 11, token: 4}, observedElection{
 			createRevision: 10, term: 1, revision: 12, token: 4,
 		}, false},
 		{"a leader back after its end", &observedElection{createRevision: 10, term: 1, revision: 11, token: 4}, observedElection{
 			createRevision: 10, term: 1, revision: 12, token: 4, hasLeader: true,
 		}, false},
-		{"one after it was forgotten", &observedElection{createRevision: 10, term: 5, revision: 20, token: 9}, observedElection{
+		{"the first term after a deletion", &observedElection{createRevision: 10, term: 5, revision: 20, token: 9}, observedElection{
 			createRevision: 30, term: 1, revision: 30, token: 12, hasLeader: true,
 		}, true},
-		{"a later one after it was forgotten", &observedElection{createRevision: 10, term: 5, revision: 20, token: 9}, observedElection{
+		{"a later term after a deletion", &observedElection{createRevision: 10, term: 5, revision: 20, token: 9}, observedElection{
 			createRevision: 30, term: 2, revision: 31, token: 13, hasLeader: true,
 		}, false},
-		{"forgotten before it was seen", &observedElection{createRevision: 10, term: 5, revision: 20, token: 9}, observedElection{
+		{"recreated before the last record", &observedElection{createRevision: 10, term: 5, revision: 20, token: 9}, observedElection{
 			createRevision: 15, term: 1, revision: 31, token: 13, hasLeader: true,
 		}, false},
 	} {
@@ -348,21 +362,23 @@ func TestAfter(t *testing.T) {
 			before = *x.before
 		}
 		if why := x.next.checkFollows(before, x.before != nil, 10); (why == "") != x.ok {
-			t.Errorf("%s: %q", x.name, why)
+			t.Errorf("%s: checkFollows = %q, want the record to be accepted: %v", x.name, why, x.ok)
 		}
 	}
 }
 
-func TestLead(t *testing.T) {
+func TestLeadCampaignsAgainUntilWorkIsDone(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var told []string
 		runs := 0
 		err := c.Lead(t.Context(), "e", func(ctx context.Context, token Token) error {
 			runs++
 			l, ok := LeadershipOf(ctx)
-			if !ok || l.Token() != token || l.Err() != nil {
-				t.Errorf("run %d: %v", runs, l)
+			if !ok {
+				t.Fatalf("run %d: LeadershipOf found no leadership in the context", runs)
 			}
+			wantEqual(t, fmt.Sprint("the leadership's token in run ", runs), l.Token(), token)
+			wantError(t, fmt.Sprint("the leadership in run ", runs), l.Err(), nil)
 			told = append(told, fmt.Sprintf("%d after %q", l.Term(), l.Predecessor().Value))
 			switch runs {
 			case 1: // The function fails, and another candidate gets a turn.
@@ -387,16 +403,18 @@ func TestLead(t *testing.T) {
 			t.Errorf("Lead: %v", err)
 		}
 		if want := []string{`1 after ""`, `2 after "worker"`, `3 after "worker"`, `4 after "worker"`}; !slices.Equal(told, want) {
-			t.Errorf("told %q, want %q", told, want)
+			t.Errorf("the terms and their predecessors' values are %q, want %q", told, want)
 		}
 		info, err := c.ShowElection(t.Context(), "e")
-		if err != nil || info.Leader != nil || info.Last.Value.String() != "done" || info.Last.Ended != ReasonReleased {
-			t.Errorf("afterwards: %+v, %v", info, err)
+		if err != nil || info.Leader != nil {
+			t.Fatalf("after Lead, ShowElection = %+v, %v, want no leader and no error", info, err)
 		}
+		wantEqual(t, "the last leader's value", info.Last.Value.String(), "done")
+		wantEqual(t, "the last leader's end reason", info.Last.Ended, ReasonReleased)
 	})
 }
 
-func TestLeadStops(t *testing.T) {
+func TestLeadStopsOnCancellationAndPermanentErrors(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		fatal := fmt.Errorf("the disk is full: %w", ErrStop)
 		if err := c.Lead(t.Context(), "e", func(context.Context, Token) error { return fatal }); err != fatal {
@@ -416,7 +434,7 @@ func TestLeadStops(t *testing.T) {
 		<-began
 		go func() {
 			waits <- c.Lead(ctx, "e", func(context.Context, Token) error {
-				t.Error("two lead")
+				t.Error("the second Lead ran its function, want it to wait until it is cancelled")
 				return nil
 			})
 		}()
@@ -429,11 +447,11 @@ func TestLeadStops(t *testing.T) {
 		}
 		synctest.Wait()
 		if holders, waiting := f.queueSizes("election e"); holders+waiting != 0 {
-			t.Errorf("%d lead and %d wait afterwards", holders, waiting)
+			t.Errorf("after the cancellation, the election has %d leaders and %d candidates, want none", holders, waiting)
 		}
 		// Lead stops at errors that a retry cannot fix.
 		nothing := func(context.Context, Token) error {
-			t.Error("it leads")
+			t.Error("Lead ran its function, want it to fail before it is elected")
 			return nil
 		}
 		wantError(t, "bad name", c.Lead(t.Context(), "", nothing), ErrInvalid)
@@ -444,9 +462,9 @@ func TestLeadStops(t *testing.T) {
 	})
 }
 
-// TestLeadPauses checks that Lead backs off if its function fails at once, and campaigns again in a new session if it loses its
-// session.
-func TestLeadPauses(t *testing.T) {
+// TestLeadBacksOffAndReplacesLostSession checks that Lead backs off if its function fails at once, and campaigns again in a new session
+// if it loses its session.
+func TestLeadBacksOffAndReplacesLostSession(t *testing.T) {
 	withFakeCell(t, func(cfg *Config) { cfg.SessionTTL = time.Second }, func(t *testing.T, f *fakeCell, c *Client) {
 		ctx := timeoutContext(t, 5*time.Minute)
 		runs := 0
@@ -456,7 +474,7 @@ func TestLeadPauses(t *testing.T) {
 		})
 		wantError(t, "Lead", err, context.DeadlineExceeded)
 		if runs < 10 || runs > 60 {
-			t.Errorf("%d runs in five minutes", runs)
+			t.Errorf("the failing function ran %d times in five minutes, want 10 to 60", runs)
 		}
 		runs = 0
 		var last SessionID
@@ -485,13 +503,13 @@ func TestLeadPauses(t *testing.T) {
 			return ctx.Err()
 		})
 		if err != nil || runs != 3 {
-			t.Errorf("Lead: %v after %d runs", err, runs)
+			t.Errorf("Lead returned %v after %d runs, want no error after 3", err, runs)
 		}
 	})
 }
 
-// TestLeadPanics checks that Lead resigns if its function panics.
-func TestLeadPanics(t *testing.T) {
+// TestLeadResignsOnPanic checks that Lead resigns if its function panics.
+func TestLeadResignsOnPanic(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		func() {
 			defer func() {
@@ -502,7 +520,7 @@ func TestLeadPanics(t *testing.T) {
 			_ = c.Lead(t.Context(), "e", func(context.Context, Token) error { panic("oh") })
 		}()
 		if holders, _ := f.queueSizes("election e"); holders != 0 {
-			t.Error("it still leads")
+			t.Errorf("the election has %d leaders after the panic, want 0", holders)
 		}
 	})
 }
@@ -534,25 +552,28 @@ func TestObservePrefixOverCompactions(t *testing.T) {
 			}
 			want := map[bool]string{true: "v2", false: "v"}[i == 0]
 			if x.Election != fmt.Sprintf("e/%d", i) || x.Leader.Value.String() != want {
-				t.Errorf("election %d: %+v", i, x)
+				t.Errorf("change %d is %+v, want election e/%d with the value %q", i, x, i, want)
 			}
 		}
 		f.withLock(func() { f.setLeaderValue("e/0", "v3") })
-		if x, err, _ := next(); err != nil || x.Change != Proclaimed || x.Leader.Value.String() != "v3" {
-			t.Errorf("then: %+v, %v", x, err)
+		x, err, _ := next()
+		if err != nil {
+			t.Fatalf("the change after the first read: %v", err)
 		}
+		wantEqual(t, "the kind of change after the first read", x.Change, Proclaimed)
+		wantEqual(t, "the value after the first read", x.Leader.Value.String(), "v3")
 	})
 }
 
-// TestObserveAwayOverCompactions compacts the history while an observer is disconnected. The observer must continue if its election is
-// unchanged, and otherwise fail with ErrCompacted.
-func TestObserveAwayOverCompactions(t *testing.T) {
+// TestObserveAfterCompactionWhileDisconnected compacts the history while an observer is disconnected. The observer must continue if its
+// election is unchanged, and otherwise fail with ErrCompacted.
+func TestObserveAfterCompactionWhileDisconnected(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		mustLead(t, mustOpenSession(t, c), "e", "v")
 		next, stop := iter.Pull2(c.Observe(t.Context(), "e"))
 		defer stop()
 		if x, err, _ := next(); err != nil || x.Leader.Value.String() != "v" {
-			t.Fatalf("%+v, %v", x, err)
+			t.Fatalf("the first change is %+v, %v, want the value \"v\" and no error", x, err)
 		}
 		away := func(happens func()) {
 			synctest.Wait()
@@ -568,8 +589,12 @@ func TestObserveAwayOverCompactions(t *testing.T) {
 		for _, value := range []string{"v1", "v2"} {
 			away(func() {})
 			time.AfterFunc(time.Second, func() { f.withLock(func() { f.setLeaderValue("e", value) }) })
-			if x, err, _ := next(); err != nil || x.Change != Proclaimed || x.Leader.Value.String() != value {
-				t.Fatalf("%+v, %v: want %s", x, err, value)
+			x, err, _ := next()
+			if err != nil {
+				t.Fatalf("after a compaction without a missed change, Observe yielded %v, want no error", err)
+			}
+			if x.Change != Proclaimed || x.Leader.Value.String() != value {
+				t.Fatalf("the change after the reconnect is %+v, want the new value %q", x, value)
 			}
 		}
 		away(func() { f.setLeaderValue("e", "v3") })
@@ -578,9 +603,9 @@ func TestObserveAwayOverCompactions(t *testing.T) {
 	})
 }
 
-// TestObserveWhileItIsCompacted checks that the observer gets a change that happens, and is compacted, while the observer reads the
-// current state.
-func TestObserveWhileItIsCompacted(t *testing.T) {
+// TestObserveGetsChangeCompactedDuringFirstRead checks that the observer gets a change that happens, and is compacted, while the
+// observer reads the current state.
+func TestObserveGetsChangeCompactedDuringFirstRead(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		mustLead(t, mustOpenSession(t, c), "e", "v")
 		setHookOnAllNodes(f, faultOnNth(1, fault{delay: 2 * time.Millisecond}, func(r *api.Request) bool {
@@ -600,7 +625,7 @@ func TestObserveWhileItIsCompacted(t *testing.T) {
 		defer stop()
 		for _, want := range []string{"v", "v1", "v2"} {
 			if x, err, _ := next(); err != nil || x.Leader.Value.String() != want {
-				t.Fatalf("%+v, %v: want %s", x, err, want)
+				t.Fatalf("the next change is %+v, %v, want the value %q and no error", x, err, want)
 			}
 		}
 	})

@@ -41,18 +41,19 @@ func TestRangePages(t *testing.T) {
 				}
 				for _, kv := range page.KVs {
 					if kv.Key != fmt.Sprintf("k/%06d", n) {
-						t.Fatalf("key %d is %q", n, kv.Key)
+						t.Fatalf("key %d is %q, want \"k/%06d\"", n, kv.Key, n)
 					}
 					n++
 				}
 				more = page.More
 			}
-			if n != want || more != (want < keys) || len(f.ranges) != pages {
-				t.Errorf("limit %d: %d keys in %d pages, others %v", limit, n, len(f.ranges), more)
-			}
+			wantEqual(t, fmt.Sprint("keys with limit ", limit), n, want)
+			wantEqual(t, fmt.Sprint("the last page's More with limit ", limit), more, want < keys)
+			wantEqual(t, fmt.Sprint("range requests with limit ", limit), len(f.ranges), pages)
 			for i, q := range f.ranges {
 				if first := i == 0; q.GetNoCount() == first || (q.GetRevision() == revision) == first {
-					t.Errorf("page %d was asked for at revision %d, no count %v", i, q.GetRevision(), q.GetNoCount())
+					t.Errorf("the request for page %d has Revision %d and NoCount %v, want revision %d and NoCount on all but page 0",
+						i, q.GetRevision(), q.GetNoCount(), revision)
 				}
 			}
 		}
@@ -62,15 +63,15 @@ func TestRangePages(t *testing.T) {
 	})
 }
 
-// TestPages checks that the next page is prefetched while the consumer processes the current page, and that no page is requested after
-// the last page or after the consumer has stopped.
-func TestPages(t *testing.T) {
+// TestNextPageIsPrefetched checks that the next page is prefetched while the consumer processes the current page, and that no page is
+// requested after the last page or after the consumer has stopped.
+func TestNextPageIsPrefetched(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		asked, broken := 0, errors.New("broken")
 		ask := func(_ context.Context, before int) (int, bool, error) {
 			asked++
 			if before != asked-1 {
-				t.Errorf("page %d was asked for after page %d", asked, before)
+				t.Errorf("page %d was requested after page %d, want after page %d", asked, before, asked-1)
 			}
 			if asked == 9 {
 				return 0, false, broken
@@ -80,7 +81,7 @@ func TestPages(t *testing.T) {
 		for page, err := range prefetchPages(t.Context(), ask) {
 			synctest.Wait()
 			if err != nil || asked != min(page+1, 5) {
-				t.Errorf("page %d, %v: %d were asked for", page, err, asked)
+				t.Errorf("at page %d, got %d page requests and %v, want %d and no error", page, asked, err, min(page+1, 5))
 			}
 		}
 		asked = 0
@@ -90,7 +91,7 @@ func TestPages(t *testing.T) {
 			}
 		}
 		if asked != 3 {
-			t.Errorf("%d pages were asked for, of which two were used", asked)
+			t.Errorf("%d pages were requested for a consumer that stopped at page 2, want 3", asked)
 		}
 		asked = 5
 		var last error
@@ -99,7 +100,7 @@ func TestPages(t *testing.T) {
 		}) {
 		}
 		if last != broken {
-			t.Errorf("the last error is %v", last)
+			t.Errorf("the last error is %v, want %v", last, broken)
 		}
 	})
 }

@@ -110,12 +110,12 @@ func checkRejected(t *testing.T, pair [2]string, options []LockOption, reason st
 				return nil
 			}, options...)
 			if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), reason) {
-				t.Errorf("got %v, want ErrInvalid with %q", err, reason)
+				t.Errorf("Do returned %v, want ErrInvalid with %q", err, reason)
 			}
 			slices.Reverse(options)
 		}
 		if holders, waiters := f.queueSizes("b"); holders+waiters > 0 {
-			t.Errorf("%d holders and %d waiters stay behind", holders, waiters)
+			t.Errorf("after the rejections, the lock has %d holders and %d waiters, want none", holders, waiters)
 		}
 	})
 }

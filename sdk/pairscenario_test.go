@@ -112,7 +112,7 @@ func runPair(t *testing.T, pair [2]string, options []LockOption, latency time.Du
 
 		for _, name := range []string{"a", "b"} {
 			if holders, waiters := f.queueSizes(name); holders > 1 || waiters > 0 {
-				t.Errorf("lock %s ends with %d holders and %d waiters", name, holders, waiters)
+				t.Errorf("lock %s ends with %d holders and %d waiters, want at most 1 holder and no waiters", name, holders, waiters)
 			}
 		}
 		f.withLock(func() { err = f.real.Machine().Check() })
@@ -140,7 +140,7 @@ func (s *pairScenario) timeTolerance() time.Duration { return 200*time.Milliseco
 func (s *pairScenario) closePromptly() {
 	began := time.Now()
 	if err := s.subject.Close(); err != nil || time.Since(began) > closeGrace {
-		s.Errorf("Close returned %v after %v", err, time.Since(began))
+		s.Errorf("Close returned %v after %v, want no error within %v", err, time.Since(began), closeGrace)
 	}
 }
 
@@ -212,7 +212,7 @@ func (s *pairScenario) waitEndsAtGrant(giveUp func()) {
 	var waiter sync.WaitGroup
 	waiter.Go(func() {
 		if s.waitWithoutGrant(s.ctx) == nil {
-			s.Error("Do returns no error")
+			s.Error("Do returned no error although its caller gave up before the grant arrived")
 		}
 	})
 	time.Sleep(time.Second)
@@ -252,7 +252,7 @@ func (s *pairScenario) checkIdleLockIsFree(name string) {
 	l, err := mustOpenSession(s.T, s.others).TryLock(s.Context(), name)
 	s.must(err)
 	if p := l.Predecessor(); p.Ended != ReasonReleased || l.Token() <= s.newest {
-		s.Errorf("token %d follows %d, and finds the predecessor %+v", l.Token(), s.newest, p)
+		s.Errorf("the next holder has token %d and the predecessor %+v, want a token above %d after a release", l.Token(), p, s.newest)
 	}
 }
 
@@ -260,7 +260,7 @@ func (s *pairScenario) checkIdleLockIsFree(name string) {
 func (s *pairScenario) beginTenure(ctx context.Context) *Lock {
 	l, _ := HeldLock(ctx)
 	if l.Token() <= s.newest || l.Err() != nil {
-		s.Errorf("token %d follows %d; Err is %v", l.Token(), s.newest, l.Err())
+		s.Errorf("the lock has token %d and the error %v, want a token above %d and no error", l.Token(), l.Err(), s.newest)
 	}
 	s.newest = l.Token()
 	if s.hasOption("Proclaim") {
@@ -284,7 +284,7 @@ func (s *pairScenario) enterFromSiblings(ctx context.Context, l *Lock) {
 		siblings.Go(func() {
 			err := s.subject.Do(ctx, "b", func(ctx context.Context, _ Token) error {
 				if inside.Add(1) > 1 && !s.hasOption("Shared") {
-					s.Error("two siblings are inside at once")
+					s.Error("two sibling goroutines hold the reentrant lock at once")
 				}
 				defer inside.Add(-1)
 				time.Sleep(time.Millisecond)
@@ -297,13 +297,13 @@ func (s *pairScenario) enterFromSiblings(ctx context.Context, l *Lock) {
 				}, s.options...)
 			}, s.options...)
 			if err != nil && !(s.hasOption("WithWait(0)") && errors.Is(err, ErrHeld)) {
-				s.Errorf("a sibling: %v", err)
+				s.Errorf("a sibling goroutine's reentrant Do returned %v, want no error", err)
 			}
 		})
 	}
 	siblings.Wait()
 	if entered.Load() == 0 {
-		s.Error("no sibling entered")
+		s.Error("none of the sibling goroutines got the reentrant lock")
 	}
 }
 
@@ -370,30 +370,38 @@ func (s *pairScenario) runTenure(queued bool, e tenureEnding) {
 		return nil
 	}, s.options...)
 	if !errors.Is(err, e.err) || held == nil {
-		s.Fatalf("Do returned %v, want %v", err, e.err)
+		s.Fatalf("Do returned %v (its function ran: %v), want %v after running it", err, held != nil, e.err)
 	}
 	got := <-next
 	s.must(got.err)
 
 	// There is one holder at a time, and the holder learns of its loss first unless an operator intervenes. Tokens
 	// increase.
-	if e.reason != ReasonBroken && (got.subjectErr == nil || (got.overlap && e.err != ErrHoldExpired)) {
-		s.Errorf("when the successor began, the subject's Err was %v; its function ran: %v", got.subjectErr, got.overlap)
+	if e.reason != ReasonBroken {
+		if got.subjectErr == nil {
+			s.Error("the successor got the lock while the subject still reported it as held")
+		}
+		if got.overlap && e.err != ErrHoldExpired {
+			s.Error("the successor got the lock while the subject's function was still running")
+		}
 	}
 	if got.lock.Token() <= s.newest {
-		s.Errorf("token %d follows %d", got.lock.Token(), s.newest)
+		s.Errorf("the successor has token %d, want more than %d", got.lock.Token(), s.newest)
 	}
 	if e.reason == ReasonBroken && notified.Sub(caused) > s.timeTolerance() {
-		s.Errorf("the subject heard of the break after %v", notified.Sub(caused))
+		s.Errorf("the subject learned of the break after %v, want at most %v", notified.Sub(caused), s.timeTolerance())
 	}
 	if e.err == ErrHoldExpired && notified.Sub(granted) < pairAtMost {
-		s.Errorf("AtMost ended the tenure %v after the grant", notified.Sub(granted))
+		s.Errorf("AtMost ended the tenure %v after the grant, want at least %v", notified.Sub(granted), pairAtMost)
 	}
 
 	// The successor learns how the tenure ended.
 	p := got.lock.Predecessor()
-	if max(p.Token, p.LastToken) < held.Token() || p.Token > held.Token() || s.hasOption("Proclaim") != (string(p.Value) == "new") {
-		s.Errorf("the successor of token %d finds %+v", held.Token(), p)
+	if max(p.Token, p.LastToken) < held.Token() || p.Token > held.Token() {
+		s.Errorf("the successor has the predecessor %+v, want its tokens to include %d", p, held.Token())
+	}
+	if s.hasOption("Proclaim") != (string(p.Value) == "new") {
+		s.Errorf("the predecessor's value is %q, want \"new\" if and only if the subject set it", p.Value)
 	}
 	// A holder that stops at the very end of AtMost may still be in time to release.
 	if p.Ended != e.reason && !(e.err == ErrHoldExpired && p.Ended == ReasonReleased) {

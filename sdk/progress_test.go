@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// TestProgress checks that a session whose owner reports no progress ends only while it holds a lock or leadership.
-func TestProgress(t *testing.T) {
+// TestStalledSessionEndsOnlyWhileHoldingALock checks that a session whose owner reports no progress ends only while it holds a lock or
+// leadership.
+func TestStalledSessionEndsOnlyWhileHoldingALock(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c, WithStall(time.Minute))
 		time.Sleep(time.Hour) // This is like a long wait in a queue.
@@ -17,7 +18,7 @@ func TestProgress(t *testing.T) {
 			s.Progress()
 		}
 		if l.Err() != nil {
-			t.Fatalf("with progress the lock is lost: %v", l.Err())
+			t.Fatalf("the lock ended with %v although its holder reported progress", l.Err())
 		}
 		if err := l.Unlock(t.Context()); err != nil {
 			t.Fatal(err)
@@ -27,19 +28,19 @@ func TestProgress(t *testing.T) {
 		began := time.Now()
 		<-l.Done()
 		if took := time.Since(began); took.Round(time.Second) != time.Minute {
-			t.Errorf("without progress the lock ended after %v", took)
+			t.Errorf("without progress the lock ended after %v, want 1m", took)
 		}
 		s.Progress()
 		wantError(t, "lock", l.Err(), ErrStalled)
 		wantError(t, "session", s.Err(), ErrStalled)
 		synctest.Wait()
 		if holders, _ := f.queueSizes("job"); holders != 0 {
-			t.Error("the cell was not told")
+			t.Errorf("the lock has %d holders in the cell after the stall, want 0", holders)
 		}
 	})
 }
 
-func TestProgressBounds(t *testing.T) {
+func TestNegativeStallTimeoutIsRejected(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		_, err := c.NewSession(t.Context(), WithStall(-1))
 		wantError(t, "session", err, ErrInvalid)

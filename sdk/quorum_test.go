@@ -48,7 +48,7 @@ func (l *watchLog) expectLines(t *testing.T, after time.Duration, want ...string
 	defer l.mu.Unlock()
 	slices.Sort(l.lines)
 	if !slices.Equal(l.lines, want) {
-		t.Errorf("after %v: got %q, want %q", after, l.lines, want)
+		t.Errorf("after %v, the watch has delivered %q, want %q", after, l.lines, want)
 	}
 	l.lines = nil
 }
@@ -230,7 +230,7 @@ func TestQuorumProbes(t *testing.T) {
 		s := mustOpenSession(t, c)
 		time.Sleep(time.Minute)
 		if n := f.requestCount("who_am_i"); n > 1 {
-			t.Errorf("%d probes although keep-alives confirm the quorum", n)
+			t.Errorf("the client sent %d probes although keep-alives confirm the quorum, want at most 1", n)
 		}
 		if err := s.Close(t.Context()); err != nil {
 			t.Fatal(err)
@@ -238,7 +238,7 @@ func TestQuorumProbes(t *testing.T) {
 		before := f.requestCount("who_am_i")
 		time.Sleep(time.Minute)
 		if n := f.requestCount("who_am_i") - before; n != 0 {
-			t.Errorf("%d probes from a client without sessions and watches", n)
+			t.Errorf("a client without sessions and watches sent %d probes, want 0", n)
 		}
 
 		// The first release has no WhoAmI, and its greeting does not identify the cell instance ("life").
@@ -247,7 +247,8 @@ func TestQuorumProbes(t *testing.T) {
 		logWatch(t, c)
 		time.Sleep(time.Minute)
 		if f.requestCount("who_am_i") != before || f.requestCount("range") == 0 {
-			t.Errorf("probes of an old server: %d WhoAmI and %d Range requests", f.requestCount("who_am_i")-before, f.requestCount("range"))
+			t.Errorf("an old server was probed with %d WhoAmI and %d Range requests, want only Range requests",
+				f.requestCount("who_am_i")-before, f.requestCount("range"))
 		}
 	})
 }

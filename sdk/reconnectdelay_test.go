@@ -37,7 +37,7 @@ func TestReconnectDelayIsLimited(t *testing.T) {
 					longest = max(longest, c.conns.reconnectDelayLocked(failed))
 				}
 				if longest > tc.limit || longest < tc.limit/2 {
-					t.Errorf("the client waits for up to %v, want up to %v", longest, tc.limit)
+					t.Errorf("the longest reconnect delay is %v, want %v to %v", longest, tc.limit/2, tc.limit)
 				}
 			})
 		})
@@ -65,9 +65,10 @@ func TestReleaseEndsReconnectDelay(t *testing.T) {
 
 					began := time.Now()
 					err = release(t.Context(), c, s, lock)
-					if holders, _ := f.queueSizes("x"); err != nil || holders != 0 || time.Since(began) != 0 {
-						t.Errorf("after %v the lock has %d holders, and the error is %v", time.Since(began), holders, err)
-					}
+					holders, _ := f.queueSizes("x")
+					wantError(t, name, err, nil)
+					wantEqual(t, "holders after "+name, holders, 0)
+					wantEqual(t, "the duration of "+name, time.Since(began), 0)
 				})
 			}
 		})
@@ -91,7 +92,7 @@ func TestReleaseInFlightSkipsReconnectDelay(t *testing.T) {
 		began := time.Now()
 		f.killNode("n1:1")
 		if err := <-unlocked; err != nil || time.Since(began) != 0 {
-			t.Errorf("Unlock returned %v after %v", err, time.Since(began))
+			t.Errorf("Unlock returned %v after %v, want no error and no delay", err, time.Since(began))
 		}
 	})
 }

@@ -31,9 +31,9 @@ func TestReentrantNestsOnOneGoroutine(t *testing.T) {
 	})
 }
 
-// TestReentrantWaitForATurn checks that a reentrant request that waits for a sibling (another reentrant holder of the same outer lock)
-// can end in the same ways as a wait for an ordinary lock. TestOptionPairs checks that siblings exclude each other.
-func TestReentrantWaitForATurn(t *testing.T) {
+// TestReentrantWaitEndsLikeAnOrdinaryWait checks that a reentrant request that waits for a sibling (another reentrant holder of the same
+// outer lock) can end in the same ways as a wait for an ordinary lock. TestOptionPairs checks that siblings exclude each other.
+func TestReentrantWaitEndsLikeAnOrdinaryWait(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		ctx := mustLock(t, s, "a").Context()
@@ -83,7 +83,7 @@ func TestReentrantReleasesOutOfOrder(t *testing.T) {
 		for _, i := range []int{0, 2, 1} {
 			synctest.Wait()
 			if len(sibling) > 0 {
-				t.Fatalf("a sibling has entered beside lock %d", i)
+				t.Fatalf("another goroutine got the reentrant lock while inner lock %d was still held", i)
 			}
 			wantError(t, "unlock", inner[i].Unlock(ctx), nil)
 		}

@@ -24,11 +24,11 @@ func TestBackgroundRelease(t *testing.T) {
 
 	c.must(client.Do(c.ctx, "job", leave, sdk.BackgroundRelease()))
 	if _, err := other.TryLock(c.ctx, "job"); !errors.Is(err, sdk.ErrHeld) {
-		t.Fatalf("the release of a client that is cut off has arrived: %v", err)
+		t.Fatalf("TryLock returned %v while the releasing client is disconnected, want ErrHeld", err)
 	}
 	reconnect()
 	if ended := c.mustLock(other, "job").Predecessor().Ended; ended != sdk.ReasonReleased {
-		t.Errorf("the lock ended as %q", ended)
+		t.Errorf("the lock ended as %q, want %q", ended, sdk.ReasonReleased)
 	}
 
 	c.must(client.Lead(c.ctx, "chief", leave, sdk.BackgroundRelease()))
@@ -36,7 +36,7 @@ func TestBackgroundRelease(t *testing.T) {
 	l, err := other.Campaign(c.ctx, "chief", nil)
 	c.must(err)
 	if ended := l.Predecessor().Ended; ended != sdk.ReasonReleased {
-		t.Errorf("the leadership ended as %q", ended)
+		t.Errorf("the leadership ended as %q, want %q", ended, sdk.ReasonReleased)
 	}
 }
 
@@ -61,7 +61,7 @@ func TestCloseFollowsBackgroundRelease(t *testing.T) {
 	next, err := other.TryLock(c.ctx, "job")
 	c.must(err)
 	if ended := next.Predecessor().Ended; ended != sdk.ReasonReleased {
-		t.Errorf("the lock ended as %q", ended)
+		t.Errorf("the lock ended as %q, want %q", ended, sdk.ReasonReleased)
 	}
 }
 
@@ -75,7 +75,7 @@ func TestBackgroundReleasePrecedesTheNextClaim(t *testing.T) {
 		l, err := s.TryLock(c.ctx, "job", sdk.BackgroundRelease())
 		c.must(err)
 		if l.Token() <= last {
-			t.Fatalf("token %d after %d", l.Token(), last)
+			t.Fatalf("TryLock got token %d, want more than %d", l.Token(), last)
 		}
 		last = l.Token()
 		c.must(l.Unlock(c.ctx))

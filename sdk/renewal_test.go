@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// TestRenewedCredential checks that the client rereads a credential before it expires, and presents the new credential on the same
-// connection.
-func TestRenewedCredential(t *testing.T) {
+// TestCredentialIsRenewedBeforeItExpires checks that the client rereads a credential before it expires, and presents the new credential
+// on the same connection.
+func TestCredentialIsRenewedBeforeItExpires(t *testing.T) {
 	read := atomic.Int64{}
 	withCredential := func(c *Config) {
 		c.GetCredential = func() (string, error) {
@@ -26,7 +26,7 @@ func TestRenewedCredential(t *testing.T) {
 		before := read.Load()
 		time.Sleep(7 * time.Minute)
 		if n := read.Load(); n != before {
-			t.Errorf("read %d times too early", n-before)
+			t.Errorf("the credential was reread %d times in the first 7 of its 10 minutes, want 0", n-before)
 		}
 		time.Sleep(12 * time.Minute)
 		f.mu.Lock()
@@ -34,20 +34,20 @@ func TestRenewedCredential(t *testing.T) {
 		f.credential = "another" // The cell rejects the following credentials.
 		f.mu.Unlock()
 		if n := read.Load() - before; n != 2 || renewals != 2 {
-			t.Errorf("in 19 minutes read %d times and shown %d times, want 2", n, renewals)
+			t.Errorf("in 19 minutes the credential was read %d times and renewed %d times, want 2 each", n, renewals)
 		}
 		time.Sleep(8*time.Minute + 30*time.Second)
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		if f.renewals < 4 {
-			t.Errorf("shown %d times: a refused credential is not tried again", f.renewals)
+			t.Errorf("got %d renewals, want at least 4, because a rejected renewal is retried", f.renewals)
 		}
 	})
 }
 
-// TestCredentialExpires checks that the application is warned once that its access token expires soon, and is warned again after the
-// token was replaced.
-func TestCredentialExpires(t *testing.T) {
+// TestCredentialExpiryWarnsOncePerToken checks that the application is warned once that its access token expires soon, and is warned
+// again after the token was replaced.
+func TestCredentialExpiryWarnsOncePerToken(t *testing.T) {
 	told := make(chan time.Time, 9)
 	withHook := func(c *Config) { c.CredentialExpires = func(at time.Time) { told <- at } }
 	withFakeCell(t, withHook, func(t *testing.T, f *fakeCell, c *Client) {
@@ -62,11 +62,11 @@ func TestCredentialExpires(t *testing.T) {
 			f.restoreNodes()
 			time.Sleep(5 * time.Second) // virtual time
 			if len(told) != x.want {
-				t.Errorf("after connection %d: told %d times, want %d", i+1, len(told), x.want)
+				t.Errorf("after connection %d, CredentialExpires was called %d times, want %d", i+1, len(told), x.want)
 			}
 		}
 		if left := time.Until(<-told); left < 23*time.Hour || left > 24*time.Hour {
-			t.Errorf("it expires in %v", left)
+			t.Errorf("the reported expiry is in %v, want 23h to 24h", left)
 		}
 	})
 }

@@ -21,21 +21,31 @@ func TestResizeSemaphore(t *testing.T) {
 		}
 		wantError(t, "the first request", <-request(3), nil)
 		small, large := request(1), request(3)
-		if r, err := c.ResizeSemaphore(ctx, "pool", 4, ""); err != nil || r.PreviousCapacity != 3 || r.RejectedWaiters != 0 {
-			t.Fatalf("growing returned %+v, %v", r, err)
+		mustResize := func(capacity, wantPrevious, wantRejected int) {
+			t.Helper()
+			r, err := c.ResizeSemaphore(ctx, "pool", capacity, "")
+			if err != nil {
+				t.Fatalf("ResizeSemaphore to %d: %v", capacity, err)
+			}
+			if r.PreviousCapacity != wantPrevious || r.RejectedWaiters != wantRejected {
+				t.Fatalf("ResizeSemaphore to %d = %+v, want the previous capacity %d and %d rejected waiters",
+					capacity, r, wantPrevious, wantRejected)
+			}
 		}
+		mustResize(4, 3, 0)
 		wantError(t, "the waiter that fits", <-small, nil)
-		if r, err := c.ResizeSemaphore(ctx, "pool", 2, ""); err != nil || r.PreviousCapacity != 4 || r.RejectedWaiters != 1 {
-			t.Fatalf("shrinking returned %+v, %v", r, err)
-		}
+		mustResize(2, 4, 1)
 		err := <-large
 		wantError(t, "the waiter that can never fit", err, ErrCapacityMismatch)
 		if !strings.Contains(err.Error(), "resized to a capacity of 2") {
 			t.Errorf("the error does not name the resize: %v", err)
 		}
-		if info, err := c.ShowLock(ctx, "pool"); err != nil || info.Capacity != 2 || len(info.Holders) != 2 {
-			t.Errorf("ShowLock returned %+v, %v", info, err)
+		info, err := c.ShowLock(ctx, "pool")
+		if err != nil {
+			t.Fatal(err)
 		}
+		wantEqual(t, "the capacity after shrinking", info.Capacity, 2)
+		wantEqual(t, "holders after shrinking", len(info.Holders), 2)
 		wantError(t, "ForgetResize", c.ForgetResize(ctx, "pool", ""), ErrCapacityMismatch)
 	})
 }

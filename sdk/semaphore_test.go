@@ -10,7 +10,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
-func TestGateIsBoundedAndFair(t *testing.T) {
+func TestRequestSemaphoreIsLimitedAndFair(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		g := newSemaphore(2, 100)
 		for range 2 {
@@ -21,7 +21,7 @@ func TestGateIsBoundedAndFair(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if err := g.acquire(ctx, 10); !errors.Is(err, context.DeadlineExceeded) {
-			t.Fatalf("a third caller: got the error %v", err)
+			t.Fatalf("acquire without a free slot returned %v, want context.DeadlineExceeded", err)
 		}
 		order := make(chan int, 2)
 		for i := range 2 {
@@ -37,17 +37,17 @@ func TestGateIsBoundedAndFair(t *testing.T) {
 		ctx, cancel = context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if err := g.acquire(ctx, 10); !errors.Is(err, context.DeadlineExceeded) {
-			t.Fatalf("a small request behind large requests: got the error %v", err)
+			t.Fatalf("a small request behind large requests returned %v, want context.DeadlineExceeded", err)
 		}
 		g.release(10)
 		if i := <-order; i != 0 {
-			t.Error("the second got in first")
+			t.Errorf("waiter %d was admitted first, want waiter 0", i)
 		}
 		g.release(500)
 		<-order
 		g.release(500)
-		if g.freeSlots != 2 || g.freeBytes != 100 || g.waiters.Len() != 0 {
-			t.Errorf("room %d, bytes %d, %d in line", g.freeSlots, g.freeBytes, g.waiters.Len())
-		}
+		wantEqual(t, "free slots at the end", g.freeSlots, 2)
+		wantEqual(t, "free bytes at the end", g.freeBytes, 100)
+		wantEqual(t, "waiters at the end", g.waiters.Len(), 0)
 	})
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-func TestSequences(t *testing.T) {
+func TestSequenceTrackerAcknowledgesInOrder(t *testing.T) {
 	var q sequenceTracker
 	for range 4 {
 		q.next()
@@ -23,11 +23,11 @@ func TestSequences(t *testing.T) {
 	for _, step := range []struct{ resolve, acked uint64 }{{2, 0}, {1, 2}, {1, 2}, {4, 2}, {9, 2}, {3, 4}} {
 		q.resolve(step.resolve)
 		if q.acked != step.acked {
-			t.Errorf("after %d: acknowledged %d, want %d", step.resolve, q.acked, step.acked)
+			t.Errorf("after resolving %d, the acknowledged sequence number is %d, want %d", step.resolve, q.acked, step.acked)
 		}
 	}
-	if q.next() != 5 || len(q.resolved) != 1 {
-		t.Errorf("%d open", len(q.resolved))
+	if next := q.next(); next != 5 || len(q.resolved) != 1 {
+		t.Errorf("next() = %d with %d tracked sequence numbers, want 5 with 1", next, len(q.resolved))
 	}
 }
 
@@ -81,7 +81,7 @@ func TestBurstStaysWithinTheRememberedResponses(t *testing.T) {
 					return c.Do(t.Context(), fmt.Sprint("second/", i), doNothing, opts...)
 				})
 				if sent := f.requestCount("first_lock") + f.requestCount("acquire"); sent != 2*n {
-					t.Errorf("%d claims were sent for %d calls", sent, 2*n)
+					t.Errorf("%d lock requests were sent for %d calls, want one each", sent, 2*n)
 				}
 			})
 		})
@@ -106,9 +106,10 @@ func TestBurstOfCancellations(t *testing.T) {
 			time.Sleep(time.Second)
 			synctest.Wait()
 			q := &c.shared.session.sequences
-			if _, waiters := f.queueSizes("busy"); waiters != 0 || q.acked != q.lastAssigned || q.backlog.Len() != 0 {
-				t.Errorf("%d waiters; %d of %d commands are acknowledged", waiters, q.acked, q.lastAssigned)
-			}
+			_, waiters := f.queueSizes("busy")
+			wantEqual(t, "waiters after the cancellations", waiters, 0)
+			wantEqual(t, "the last acknowledged sequence number", q.acked, q.lastAssigned)
+			wantEqual(t, "commands in the backlog", q.backlog.Len(), 0)
 		})
 	}
 }
@@ -159,16 +160,20 @@ func TestBurstOfLargeResponses(t *testing.T) {
 				return err
 			})
 			got, err := c.Range(t.Context(), One("counter"))
-			if err != nil || got.KVs[0].Version != n || (!reconnect && f.requestCount("txn") == n) {
-				t.Errorf("%d transactions were sent, and the counter is %+v, %v", f.requestCount("txn"), got.KVs, err)
+			if err != nil {
+				t.Fatal(err)
+			}
+			wantEqual(t, "the counter's version", got.KVs[0].Version, n)
+			if !reconnect && f.requestCount("txn") == n {
+				t.Errorf("setup: exactly %d transactions were sent, want retries caused by the limit on stored responses", n)
 			}
 		})
 	}
 }
 
-// TestClaimsThatEndWhileTheClientIsAway checks that every caller gets the right error when many claims end during a disconnect,
+// TestManyClaimsEndWhileDisconnected checks that every caller gets the right error when many claims end during a disconnect,
 // although the cell remembers the reasons for only the last few claims of a session.
-func TestClaimsThatEndWhileTheClientIsAway(t *testing.T) {
+func TestManyClaimsEndWhileDisconnected(t *testing.T) {
 	const n = 100
 	for name, tt := range map[string]struct {
 		option LockOption

@@ -14,23 +14,23 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-func TestSessionLivesOn(t *testing.T) {
+func TestKeepAlivesKeepSessionHealthy(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c, WithTTL(MinTTL))
 		l := mustLock(t, s, "job")
 		time.Sleep(time.Minute)
-		if s.State() != Healthy || s.Err() != nil || l.Err() != nil {
-			t.Errorf("after a minute: %v, %v, %v", s.State(), s.Err(), l.Err())
-		}
+		wantEqual(t, "the session's state after a minute", s.State(), Healthy)
+		wantError(t, "the session after a minute", s.Err(), nil)
+		wantError(t, "the lock after a minute", l.Err(), nil)
 		if left := time.Until(s.Deadline()); left <= 0 || left > s.TTL()*9/10 {
-			t.Errorf("%v are left of the safe time", left)
+			t.Errorf("the session's deadline is in %v, want above 0 and at most %v", left, s.TTL()*9/10)
 		}
 	})
 }
 
-// TestHolderKnowsFirst checks that the client's deadline is nine tenths of the TTL after the last acknowledged keep-alive was sent,
-// which is before the cell expires the session.
-func TestHolderKnowsFirst(t *testing.T) {
+// TestHolderGivesUpBeforeSessionExpires checks that the client's deadline is nine tenths of the TTL after the last acknowledged
+// keep-alive was sent, which is before the cell expires the session.
+func TestHolderGivesUpBeforeSessionExpires(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c, WithTTL(9*time.Second))
 		l := mustLock(t, s, "job")
@@ -50,11 +50,11 @@ func TestHolderKnowsFirst(t *testing.T) {
 		})
 		<-l.Done()
 		if took := time.Since(acked); took != 8100*time.Millisecond {
-			t.Errorf("it ended after %v, want 8.1s", took)
+			t.Errorf("the lock ended %v after the last acknowledged keep-alive, want 8.1s", took)
 		}
 		f.withLock(func() {
 			if f.claimCount(s.ID()) != 1 {
-				t.Error("the cell let go before the holder knew")
+				t.Errorf("the session has %d claims in the cell when the holder gives up, want 1", f.claimCount(s.ID()))
 			}
 			for _, n := range f.nodes {
 				n.dropsTraffic = false
@@ -72,7 +72,7 @@ func TestHolderKnowsFirst(t *testing.T) {
 		wantError(t, "Lock", err, ErrSessionExpired)
 		<-seen
 		if !slices.Equal(states, []State{Healthy, Jeopardy, Lost}) {
-			t.Errorf("states %v", states)
+			t.Errorf("the session went through the states %v, want healthy, jeopardy and lost", states)
 		}
 	})
 }
@@ -96,9 +96,9 @@ func TestDeadlineCountsFromSending(t *testing.T) {
 	})
 }
 
-// TestLongWaiterHoldsUpNoAcknowledgements checks that a long wait for one lock does not keep the cell from discarding the stored
+// TestLongWaitDoesNotBlockAcknowledgements checks that a long wait for one lock does not keep the cell from discarding the stored
 // responses of later requests.
-func TestLongWaiterHoldsUpNoAcknowledgements(t *testing.T) {
+func TestLongWaitDoesNotBlockAcknowledgements(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		held := mustLock(t, s, "long")
@@ -118,7 +118,7 @@ func TestLongWaiterHoldsUpNoAcknowledgements(t *testing.T) {
 		}
 		f.withLock(func() {
 			if n := f.sessionUseOf(uint64(s.ID())).countUnacked(); n > 3 {
-				t.Errorf("the cell has to remember %d replies", n)
+				t.Errorf("the cell has to store %d unacknowledged responses, want at most 3", n)
 			}
 		})
 		if err := held.Unlock(t.Context()); err != nil {
@@ -128,9 +128,9 @@ func TestLongWaiterHoldsUpNoAcknowledgements(t *testing.T) {
 	})
 }
 
-// TestSuspendedMachine checks that after a system suspension, the client reports its sessions as expired even though no timer has
-// fired yet.
-func TestSuspendedMachine(t *testing.T) {
+// TestSessionExpiresAfterSystemSuspension checks that after a system suspension, the client reports its sessions as expired even though
+// no timer has fired yet.
+func TestSessionExpiresAfterSystemSuspension(t *testing.T) {
 	var suspended atomic.Int64
 	withFakeCell(t, func(c *Config) {
 		now := c.Now
@@ -142,7 +142,7 @@ func TestSuspendedMachine(t *testing.T) {
 		wantError(t, "lock", l.Err(), ErrSessionExpired)
 		wantError(t, "session", s.Err(), ErrSessionExpired)
 		if s.State() != Lost {
-			t.Errorf("state %v", s.State())
+			t.Errorf("the session is %v after the suspension, want lost", s.State())
 		}
 	})
 }
@@ -166,8 +166,9 @@ func TestLateGrantIsNotHandedOut(t *testing.T) {
 	})
 }
 
-// TestEndsItsOwnCalls checks that a lost session fails only its own calls, and not the calls of the client's many other sessions.
-func TestEndsItsOwnCalls(t *testing.T) {
+// TestLostSessionFailsOnlyItsOwnCalls checks that a lost session fails only its own calls, and not the calls of the client's many other
+// sessions.
+func TestLostSessionFailsOnlyItsOwnCalls(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a, b := mustOpenSession(t, c), mustOpenSession(t, c)
 		f.setHook("n1:1", func(r *api.Request) fault { return fault{lose: r.GetAcquire() != nil} })
@@ -187,10 +188,9 @@ func TestEndsItsOwnCalls(t *testing.T) {
 			t.Helper()
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			if len(a.calls) != wantA || len(b.calls) != wantB || len(c.calls.pending) != wantA+wantB {
-				t.Errorf("%d and %d calls in the sessions, %d in all, want %d and %d",
-					len(a.calls), len(b.calls), len(c.calls.pending), wantA, wantB)
-			}
+			wantEqual(t, "calls of session a", len(a.calls), wantA)
+			wantEqual(t, "calls of session b", len(b.calls), wantB)
+			wantEqual(t, "pending calls of the client", len(c.calls.pending), wantA+wantB)
 		}
 		books(3, 3)
 		f.withLock(func() { f.endSession(a.ID()) })
@@ -199,13 +199,13 @@ func TestEndsItsOwnCalls(t *testing.T) {
 		f.withLock(func() {
 			slices.Sort(over)
 			if !slices.Equal(over, []string{"0", "2", "4"}) {
-				t.Errorf("calls %v are over", over)
+				t.Errorf("the calls %v have returned, want [0 2 4], the calls of the ended session", over)
 			}
 		})
 	})
 }
 
-func TestReasonsAreTyped(t *testing.T) {
+func TestEndReasonsHaveDistinctErrors(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a, b := mustOpenSession(t, c), mustOpenSession(t, c)
 		la := mustLock(t, a, "a")
@@ -216,7 +216,7 @@ func TestReasonsAreTyped(t *testing.T) {
 		wantError(t, "ended session", a.Err(), ErrSessionEnded)
 		wantError(t, "its lock", la.Err(), ErrSessionEnded)
 		if errors.Is(a.Err(), ErrSessionClosed) || errors.Is(a.Err(), ErrSessionExpired) {
-			t.Error("two reasons at once")
+			t.Errorf("the session's error %q also matches ErrSessionClosed or ErrSessionExpired, want only ErrSessionEnded", a.Err())
 		}
 		lb := mustLock(t, b, "b")
 		if err := c.BreakLock(t.Context(), "b", lb.Token(), "stuck"); err != nil {
@@ -225,7 +225,7 @@ func TestReasonsAreTyped(t *testing.T) {
 		<-lb.Done()
 		wantError(t, "broken lock", lb.Err(), ErrBroken)
 		if b.Err() != nil {
-			t.Errorf("its session: %v", b.Err())
+			t.Errorf("the session ended with %v after its lock was broken, want it to stay open", b.Err())
 		}
 		// If the session ends while the client is disconnected, the attach response has the reason.
 		f.withLock(func() {
@@ -244,13 +244,13 @@ func TestReasonsAreTyped(t *testing.T) {
 		<-b.Done()
 		wantError(t, "session that the cell does not know", b.Err(), ErrSessionExpired)
 		if err := a.Close(t.Context()); err != nil {
-			t.Errorf("closing what is over: %v", err)
+			t.Errorf("Close of an ended session returned %v, want no error", err)
 		}
 	})
 }
 
-// TestCloseOfWhatExpired checks that closing an expired session returns at once.
-func TestCloseOfWhatExpired(t *testing.T) {
+// TestCloseOfExpiredSessionReturnsAtOnce checks that closing an expired session returns at once.
+func TestCloseOfExpiredSessionReturnsAtOnce(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		f.disconnectAll()
@@ -258,7 +258,7 @@ func TestCloseOfWhatExpired(t *testing.T) {
 		wantError(t, "session", s.Err(), ErrSessionExpired)
 		start := time.Now()
 		if err := s.Close(t.Context()); err != nil || time.Since(start) != 0 {
-			t.Errorf("closing it took %v and returned %v", time.Since(start), err)
+			t.Errorf("Close of an expired session returned %v after %v, want no error and no delay", err, time.Since(start))
 		}
 		f.restoreNodes()
 	})
@@ -291,19 +291,19 @@ func TestLeavesANodeThatAcknowledgesNothing(t *testing.T) {
 		f.withLock(func() { f.nodes["n1:1"].ignoresKeepAlives = true })
 		time.Sleep(30 * time.Second)
 		if s.State() != Healthy {
-			t.Errorf("state %v", s.State())
+			t.Errorf("the session is %v, want healthy", s.State())
 		}
 		f.withLock(func() {
 			if f.nodes["n2:1"].accepted == 0 {
-				t.Error("it stayed with the deaf node")
+				t.Error("the client never tried n2, although n1 acknowledges no keep-alives")
 			}
 		})
 	})
 }
 
-// TestSlowAnswersLoseNoSession checks that the client keeps a connection on which responses are merely late. If the whole cell is
+// TestSessionSurvivesSlowResponses checks that the client keeps a connection on which responses are merely late. If the whole cell is
 // slow, another node would be no faster, and the requests in flight would be lost.
-func TestSlowAnswersLoseNoSession(t *testing.T) {
+func TestSessionSurvivesSlowResponses(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c, WithTTL(500*time.Millisecond))
 		time.Sleep(5 * time.Second)
@@ -315,26 +315,26 @@ func TestSlowAnswersLoseNoSession(t *testing.T) {
 			})
 			time.Sleep(5 * time.Second)
 			if err := s.Err(); err != nil {
-				t.Fatalf("answers are %v ms late: %v", int(slow), err)
+				t.Fatalf("with responses %d ms late, the session ended with %v, want it to stay open", int(slow), err)
 			}
 			f.withLock(func() {
 				if n := f.nodes["n1:1"].accepted + f.nodes["n2:1"].accepted + f.nodes["n3:1"].accepted; n > 3 {
-					t.Errorf("answers are %v ms late: %d connections in five seconds", int(slow), n)
+					t.Errorf("with responses %d ms late, the client opened %d connections in 5s, want at most 3", int(slow), n)
 				}
 			})
 		}
 		f.withLock(func() {
 			if len(f.nodes["n1:1"].streams) != 1 {
-				t.Errorf("%d connections with the first node: it was left, or a second one stayed open", len(f.nodes["n1:1"].streams))
+				t.Errorf("the first node has %d connections, want 1", len(f.nodes["n1:1"].streams))
 			}
 		})
 	})
 }
 
-// TestMoveLosesNoSession checks that a client keeps its session when it moves to the leader while responses are late. The keep-alives
-// that are in flight during the move must count. Otherwise, a session with a short TTL would expire during the two round trips that
-// the next keep-alive takes.
-func TestMoveLosesNoSession(t *testing.T) {
+// TestSessionSurvivesMoveToLeader checks that a client keeps its session when it moves to the leader while responses are late. The
+// keep-alives that are in flight during the move must count. Otherwise, a session with a short TTL would expire during the two round
+// trips that the next keep-alive takes.
+func TestSessionSurvivesMoveToLeader(t *testing.T) {
 	for i := range 12 { // Try different moments between two keep-alives.
 		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 			s := mustOpenSession(t, c, WithTTL(500*time.Millisecond))
@@ -354,7 +354,7 @@ func TestMoveLosesNoSession(t *testing.T) {
 			}
 			f.withLock(func() {
 				if old, now := len(f.nodes["n1:1"].streams), len(f.nodes["n2:1"].streams); old != 0 || now != 1 {
-					t.Errorf("%d connections with the node before and %d with the leader", old, now)
+					t.Errorf("the previous node has %d connections and the leader %d, want 0 and 1", old, now)
 				}
 			})
 		})
@@ -375,7 +375,7 @@ func TestLeavesANodeThatGetsSlower(t *testing.T) {
 		}
 		f.withLock(func() {
 			if len(f.nodes["n1:1"].streams) != 0 {
-				t.Error("it is with the slow node yet")
+				t.Error("the client is still connected to the slow node")
 			}
 		})
 	})
@@ -394,15 +394,15 @@ func TestLeavesTheNodeThatLostTheSession(t *testing.T) {
 		wantError(t, "session", s.Err(), ErrSessionExpired)
 		f.withLock(func() {
 			if len(f.nodes["n1:1"].streams) != 0 {
-				t.Error("it is with the deaf node yet")
+				t.Error("the client is still connected to the node that acknowledges no keep-alives")
 			}
 		})
 	})
 }
 
-// TestDoubtsTheOnlyNode checks that the client keeps using a suspect node while no other node is reachable, and that Close still
-// returns at once.
-func TestDoubtsTheOnlyNode(t *testing.T) {
+// TestKeepsUsingSuspectNodeIfNoOtherIsReachable checks that the client keeps using a suspect node while no other node is reachable, and
+// that Close still returns at once.
+func TestKeepsUsingSuspectNodeIfNoOtherIsReachable(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c, WithTTL(500*time.Millisecond))
 		f.withLock(func() {
@@ -419,7 +419,7 @@ func TestDoubtsTheOnlyNode(t *testing.T) {
 		}
 		f.withLock(func() {
 			if len(f.nodes["n1:1"].streams) != 1 {
-				t.Error("it left the only node")
+				t.Errorf("the only reachable node has %d connections, want 1", len(f.nodes["n1:1"].streams))
 			}
 			f.nodes["n1:1"].ignoresKeepAlives = true
 		})
@@ -429,7 +429,7 @@ func TestDoubtsTheOnlyNode(t *testing.T) {
 			t.Error(err)
 		}
 		if took := time.Since(start); took > 100*time.Millisecond {
-			t.Errorf("Close took %v", took)
+			t.Errorf("Close took %v, want at most 100ms", took)
 		}
 	})
 }
@@ -448,7 +448,7 @@ func TestLeavesTwoNodesInTime(t *testing.T) {
 			}
 			f.withLock(func() {
 				if len(f.nodes["n3:1"].streams) != 1 {
-					t.Errorf("%d connections with the node that serves", len(f.nodes["n3:1"].streams))
+					t.Errorf("the only healthy node has %d connections, want 1", len(f.nodes["n3:1"].streams))
 				}
 			})
 		})
@@ -477,9 +477,9 @@ func TestLeavesTwoHungNodesInTime(t *testing.T) {
 	})
 }
 
-// TestKeepAliveAgainWhenTheLeaderChanges checks that a keep-alive that was lost when the leader failed is resent as soon as there is a
+// TestKeepAliveIsResentWhenTheLeaderChanges checks that a keep-alive that was lost when the leader failed is resent as soon as there is a
 // new leader.
-func TestKeepAliveAgainWhenTheLeaderChanges(t *testing.T) {
+func TestKeepAliveIsResentWhenTheLeaderChanges(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		start := time.Now()
 		s := mustOpenSession(t, c, WithTTL(9*time.Second))
@@ -503,7 +503,7 @@ func TestKeepAliveAgainWhenTheLeaderChanges(t *testing.T) {
 	})
 }
 
-func TestAbandonedOpeningIsClosed(t *testing.T) {
+func TestSessionOfAbandonedOpenIsClosed(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.setHook("n1:1", func(r *api.Request) fault { return fault{loseReply: r.GetOpenSession() != nil} })
 		_, err := c.NewSession(timeoutContext(t, 100*time.Millisecond))
@@ -519,9 +519,9 @@ func TestAbandonedOpeningIsClosed(t *testing.T) {
 	})
 }
 
-// TestSlowOpeningProvesItself checks that a session whose opening took almost its whole TTL is confirmed by a keep-alive before the
-// caller gets it.
-func TestSlowOpeningProvesItself(t *testing.T) {
+// TestSlowlyOpenedSessionIsConfirmedFirst checks that a session whose opening took almost its whole TTL is confirmed by a keep-alive
+// before the caller gets it.
+func TestSlowlyOpenedSessionIsConfirmedFirst(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		until := time.Now().Add(1200 * time.Millisecond)
 		for _, e := range []string{"n1:1", "n2:1", "n3:1"} {
@@ -534,11 +534,11 @@ func TestSlowOpeningProvesItself(t *testing.T) {
 		}
 		s := mustOpenSession(t, c, WithTTL(time.Second))
 		if s.Err() != nil || time.Until(s.Deadline()) < 450*time.Millisecond {
-			t.Errorf("%v, %v left", s.Err(), time.Until(s.Deadline()))
+			t.Errorf("the new session has the error %v and %v left, want no error and at least 450ms", s.Err(), time.Until(s.Deadline()))
 		}
 		time.Sleep(10 * time.Second)
 		if s.State() != Healthy {
-			t.Errorf("state %v", s.State())
+			t.Errorf("the session is %v after 10s, want healthy", s.State())
 		}
 	})
 }
@@ -564,7 +564,7 @@ func TestSessionOptionsAreChecked(t *testing.T) {
 	})
 }
 
-func TestDo(t *testing.T) {
+func TestDoAlwaysReleasesItsLock(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		boom := errors.New("boom")
 		var tokens []Token
@@ -577,18 +577,19 @@ func TestDo(t *testing.T) {
 				t.Errorf("Do = %v, want %v", err, result)
 			}
 		}
-		if len(f.nonces) != 1 || len(tokens) != 2 || tokens[1] <= tokens[0] {
-			t.Errorf("%d sessions, tokens %v", len(f.nonces), tokens)
+		wantEqual(t, "sessions opened by two calls of Do", len(f.nonces), 1)
+		if len(tokens) != 2 || tokens[1] <= tokens[0] {
+			t.Errorf("two calls of Do got the tokens %v, want two increasing tokens", tokens)
 		}
 		if h, _ := f.queueSizes("job"); h != 0 {
-			t.Error("it is not released")
+			t.Errorf("the lock has %d holders after Do returned, want 0", h)
 		}
 		// If the lock is lost, the context is cancelled with the reason.
 		err := c.Do(t.Context(), "job", func(ctx context.Context, token Token) error {
 			go func() { _ = c.BreakLock(t.Context(), "job", token, "test") }()
 			<-ctx.Done()
 			if !errors.Is(context.Cause(ctx), ErrBroken) {
-				t.Errorf("cause %v", context.Cause(ctx))
+				t.Errorf("the context's cause is %v, want ErrBroken", context.Cause(ctx))
 			}
 			return nil
 		})
@@ -602,7 +603,7 @@ func TestDo(t *testing.T) {
 		})
 		wantError(t, "Do", err, context.Canceled)
 		if h, _ := f.queueSizes("job"); h != 0 {
-			t.Error("it is not released after its context ended")
+			t.Errorf("the lock has %d holders after the context of Do ended, want 0", h)
 		}
 		// A panic propagates to the caller, and the lock is released.
 		func() {
@@ -610,14 +611,14 @@ func TestDo(t *testing.T) {
 			_ = c.Do(t.Context(), "job", func(context.Context, Token) error { panic("boom") })
 		}()
 		if h, _ := f.queueSizes("job"); h != 0 {
-			t.Error("it is not released after a panic")
+			t.Errorf("the lock has %d holders after a panic, want 0", h)
 		}
 	})
 }
 
-// TestSharedSessionIsRefused checks that calls that wait for the shared session get the error of the attempt to open it, and do not
-// retry. The exception is an attempt that failed because its caller's context ended.
-func TestSharedSessionIsRefused(t *testing.T) {
+// TestSharedSessionErrorReachesAllWaiters checks that calls that wait for the shared session get the error of the attempt to open it,
+// and do not retry. The exception is an attempt that failed because its caller's context ended.
+func TestSharedSessionErrorReachesAllWaiters(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		const n = 50
 		opens := 0
@@ -643,7 +644,7 @@ func TestSharedSessionIsRefused(t *testing.T) {
 		for range n {
 			go do(t.Context(), others)
 		}
-		wantError(t, "Do of who opens", <-first, context.DeadlineExceeded)
+		wantError(t, "the Do that opens the session", <-first, context.DeadlineExceeded)
 		synctest.Wait()            // One of the other callers sends the request.
 		f.breakConnections("n1:1") // That caller gets a response when it resends the request.
 		for range n {
@@ -651,13 +652,13 @@ func TestSharedSessionIsRefused(t *testing.T) {
 		}
 		f.withLock(func() {
 			if opens > 5 {
-				t.Errorf("%d callers asked %d times", n+1, opens)
+				t.Errorf("%d callers sent %d OpenSession requests, want at most 5", n+1, opens)
 			}
 		})
 	})
 }
 
-func TestManyLocksAtOnce(t *testing.T) {
+func TestConcurrentLocksStayExclusiveOverReconnects(t *testing.T) {
 	withFakeCell(t, func(c *Config) { c.MaxPending = 16 }, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		done := make(chan error)
@@ -668,7 +669,7 @@ func TestManyLocksAtOnce(t *testing.T) {
 				l, err := s.Lock(t.Context(), "job")
 				if err == nil {
 					if inside.Add(1) != 1 {
-						err = errors.New("two hold it at once")
+						err = errors.New("two goroutines hold the lock at once")
 					}
 					time.Sleep(time.Millisecond)
 					inside.Add(-1)
@@ -691,7 +692,7 @@ func TestManyLocksAtOnce(t *testing.T) {
 				t.Errorf("%d acquires and %d tokens, want %d each", f.applied["acquire"], f.lastToken(), n)
 			}
 			if f.sessionUseOf(uint64(s.ID())).countUnacked() > 100 {
-				t.Errorf("%d replies are unacknowledged", f.sessionUseOf(uint64(s.ID())).countUnacked())
+				t.Errorf("%d responses are unacknowledged, want at most 100", f.sessionUseOf(uint64(s.ID())).countUnacked())
 			}
 		})
 	})

@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/cost"
 )
 
-// TestBeatsGoTogether checks that sessions that were opened one after another send their keep-alives in shared frames, and that no
-// session expires as a result.
-func TestBeatsGoTogether(t *testing.T) {
+// TestKeepAlivesOfManySessionsShareFrames checks that sessions that were opened one after another send their keep-alives in shared
+// frames, and that no session expires as a result.
+func TestKeepAlivesOfManySessionsShareFrames(t *testing.T) {
 	const n, slots, ttl = 1100, 2, 10 * time.Second
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var all []*Session
@@ -28,7 +28,7 @@ func TestBeatsGoTogether(t *testing.T) {
 		synctest.Wait()
 		for _, s := range all {
 			if s.State() != Healthy {
-				t.Errorf("session %v is %v", s.ID(), s.State())
+				t.Errorf("session %v is %v, want healthy", s.ID(), s.State())
 			}
 		}
 		f.withLock(func() {
@@ -41,14 +41,15 @@ func TestBeatsGoTogether(t *testing.T) {
 				t.Errorf("%d keep-alives in a minute, want %d", sum, want)
 			}
 			if most := slots * 18; len(beats) > most {
-				t.Errorf("they came in %d requests, want at most %d", len(beats), most)
+				t.Errorf("the keep-alives came in %d requests, want at most %d", len(beats), most)
 			}
 		})
 	})
 }
 
-// TestBeatsPartAgain checks that keep-alives spread out again after a paused process or a broken connection has bunched them together.
-func TestBeatsPartAgain(t *testing.T) {
+// TestKeepAlivesSpreadOutAfterReconnect checks that keep-alives spread out again after a paused process or a broken connection has
+// bunched them together.
+func TestKeepAlivesSpreadOutAfterReconnect(t *testing.T) {
 	const n, slots, ttl = 2100, 4, 10 * time.Second
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		for range n {
@@ -76,9 +77,9 @@ func TestBeatsPartAgain(t *testing.T) {
 	})
 }
 
-// TestAgenda checks that the timer heap holds each session exactly once, ordered by due time, while sessions are opened, ended and
-// rescheduled.
-func TestAgenda(t *testing.T) {
+// TestTimerHeapHoldsEachSessionInOrder checks that the timer heap holds each session exactly once, ordered by due time, while sessions
+// are opened, ended and rescheduled.
+func TestTimerHeapHoldsEachSessionInOrder(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var all []*Session
 		for i := range 40 {
@@ -93,15 +94,17 @@ func TestAgenda(t *testing.T) {
 			time.Sleep(50 * time.Millisecond)
 			c.mu.Lock()
 			if len(c.sessions.timers) != len(c.sessions.byID) {
-				t.Errorf("%d sessions are in the agenda, %d live", len(c.sessions.timers), len(c.sessions.byID))
+				t.Errorf("the timer heap has %d entries for %d sessions, want one each", len(c.sessions.timers), len(c.sessions.byID))
 			}
 			for at, due := range c.sessions.timers {
 				s := c.sessions.byID[due.id]
-				if s.nextTimerAt != due.at || s.heapIndex != at || due.slot != &s.timerSlot {
-					t.Errorf("session %v at %d believes to be at %d", s.id, at, s.heapIndex)
+				wantEqual(t, fmt.Sprint("nextTimerAt of session ", s.id), s.nextTimerAt, due.at)
+				wantEqual(t, fmt.Sprint("heapIndex of session ", s.id), s.heapIndex, at)
+				if due.slot != &s.timerSlot {
+					t.Errorf("heap entry %d does not point to the timer slot of its session %v", at, s.id)
 				}
 				if at > 0 && c.sessions.timers.Less(at, (at-1)/2) {
-					t.Errorf("session %v at %d is due before the one above it", s.id, at)
+					t.Errorf("session %v at heap index %d is due before its parent", s.id, at)
 				}
 			}
 			c.mu.Unlock()
@@ -109,8 +112,9 @@ func TestAgenda(t *testing.T) {
 	})
 }
 
-// TestCostOfTending checks that a pass of the keep-alive loop over ten thousand sessions has no cost per session if no session is due.
-func TestCostOfTending(t *testing.T) {
+// TestCostOfIdleKeepAlivePass checks that a pass of the keep-alive loop over ten thousand sessions has no cost per session if no session
+// is due.
+func TestCostOfIdleKeepAlivePass(t *testing.T) {
 	c := manySessions(10_000)
 	now := c.cfg.Now()
 	c.handleTimersLocked(now)
@@ -170,7 +174,8 @@ func TestReleaseSharesAFrame(t *testing.T) {
 			}
 			f.withLock(func() {
 				if frames := f.nodes["n1:1"].frameSizes; slices.Contains(frames, 2) != (opts != nil) {
-					t.Errorf("with %d options, the frames have %v requests", len(opts), frames)
+					t.Errorf("with %d options, the frames have %v requests, want frames of 2 only with BackgroundRelease",
+						len(opts), frames)
 				}
 			})
 		})

@@ -51,7 +51,7 @@ func TestLargeReadOverSlowLink(t *testing.T) {
 				f.putKeys(slowLinkValue, "large")
 				kv, err := c.Get(timeoutContext(t, time.Minute), "large")
 				if err != nil || string(kv.Value) != slowLinkValue {
-					t.Fatalf("Get over a slow link: %v", err)
+					t.Fatalf("Get over a slow link returned %d bytes and %v, want the stored value and no error", len(kv.Value), err)
 				}
 			})
 		})

@@ -24,7 +24,7 @@ func wantUnconfirmed(t *testing.T, err error, heldFor time.Duration) *Unconfirme
 	t.Helper()
 	var u *UnconfirmedError
 	if !errors.As(err, &u) || !strings.Contains(err.Error(), `"x" may stay held for up to `+heldFor.String()) {
-		t.Fatalf("got %v, want that x may stay held for %v", err, heldFor)
+		t.Fatalf("got the error %v, want an UnconfirmedError that says x may stay held for up to %v", err, heldFor)
 	}
 	return u
 }
@@ -119,7 +119,7 @@ func TestExpiryDoesNotConfirmACancellation(t *testing.T) {
 		_, err := s.Lock(timeoutContext(t, time.Second), "x", AtLeast(time.Hour))
 		f.withLock(func() { f.endSession(s.ID()) })
 		if wantUnconfirmed(t, err, time.Hour).Wait(t.Context()) {
-			t.Error("the cancellation counts as confirmed")
+			t.Error("Wait reports the cancellation as confirmed after the session expired, want false")
 		}
 	})
 }
@@ -130,7 +130,7 @@ func TestFailedClaimWithDefaultOptionsKeepsItsError(t *testing.T) {
 		_, err := mustOpenSession(t, c).Lock(timeoutContext(t, time.Second), "x")
 		wantError(t, "lock", err, context.DeadlineExceeded)
 		if errors.As(err, new(*UnconfirmedError)) {
-			t.Errorf("got %v", err)
+			t.Errorf("Lock with default options returned the UnconfirmedError %q, want a plain timeout", err)
 		}
 	})
 }
@@ -173,14 +173,16 @@ func TestDetachWaitsForEarlierReleases(t *testing.T) {
 				_, err := l.Detach(timeoutContext(t, 500*time.Millisecond), time.Hour)
 				wantError(t, "early Detach", err, context.DeadlineExceeded)
 				if err == nil || !strings.Contains(err.Error(), `"x"`) {
-					t.Fatalf("got %v", err)
+					t.Fatalf("the early Detach returned %v, want an error that names x", err)
 				}
 				_, err = l.Detach(t.Context(), time.Hour)
 				wantError(t, "Detach", err, nil)
 				info, err := c.ShowSession(t.Context(), s.ID())
-				if err != nil || len(info.Locks) != 1 || len(info.Elections) != 0 {
-					t.Errorf("the detached session is %+v, %v", info, err)
+				if err != nil {
+					t.Fatal(err)
 				}
+				wantEqual(t, "locks of the detached session", len(info.Locks), 1)
+				wantEqual(t, "elections of the detached session", len(info.Elections), 0)
 			})
 		})
 	}
@@ -215,7 +217,7 @@ func TestFailedDetachNamesTheRaisedTTL(t *testing.T) {
 		})
 		_, err := l.Detach(timeoutContext(t, time.Second), time.Hour)
 		if err == nil || !strings.Contains(err.Error(), "held for up to 1h") {
-			t.Errorf("got %v", err)
+			t.Errorf("Detach returned %v, want an error that says \"held for up to 1h\"", err)
 		}
 		wantUnconfirmed(t, s.Close(timeoutContext(t, time.Second)), time.Hour)
 	})
@@ -257,10 +259,10 @@ func TestRejectedReleaseIsNotForgotten(t *testing.T) {
 			return fault{lose: r.GetCloseSession() != nil}
 		})
 		if e := new(Error); !errors.As(x.Unlock(t.Context()), &e) || e.Code != CodeInternal {
-			t.Fatalf("unlock: %v", e)
+			t.Fatalf("Unlock returned the *Error %v, want one with CodeInternal", e)
 		}
 		if _, err := y.Detach(t.Context(), time.Hour); err == nil || !strings.Contains(err.Error(), `may still hold "x"`) {
-			t.Errorf("detach: %v", err)
+			t.Errorf("Detach returned %v, want an error that says the session may still hold x", err)
 		}
 		wantError(t, "discard", y.Discard(t.Context()), nil)
 		wantUnconfirmed(t, s.CloseNoWait(timeoutContext(t, time.Second)), time.Hour)

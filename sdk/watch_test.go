@@ -97,19 +97,21 @@ func TestWatchFromNowMissesNothingOnceInPlace(t *testing.T) {
 		f.withLock(func() {
 			f.putKeys("w", "a")
 		})
-		if e := <-events; string(e.KV.Value) != "w" || e.Prev == nil || string(e.Prev.Value) != "v" {
-			t.Errorf("got %+v", e)
+		e := <-events
+		wantEqual(t, "the event's value", string(e.KV.Value), "w")
+		if e.Prev == nil || string(e.Prev.Value) != "v" {
+			t.Errorf("the event's Prev is %+v, want the value \"v\"", e.Prev)
 		}
 		if _, err := c.Delete(t.Context(), One("a")); err != nil {
 			t.Fatal(err)
 		}
 		if e := <-events; !e.Deleted {
-			t.Errorf("got %+v, want the deletion", e)
+			t.Errorf("the event after Delete is %+v, want a deletion", e)
 		}
 	})
 }
 
-func TestWatchTellsOfLaggingAndGoesOn(t *testing.T) {
+func TestWatchReportsLaggingAndContinues(t *testing.T) {
 	withFakeCell(t, func(c *Config) { c.WatchBuffer = 4 }, func(t *testing.T, f *fakeCell, c *Client) {
 		step, seen, lagged := make(chan struct{}), 0, 0
 		done := make(chan struct{})
@@ -125,16 +127,16 @@ func TestWatchTellsOfLaggingAndGoesOn(t *testing.T) {
 				case errors.Is(err, ErrLagging):
 					lagged++
 					if !errors.As(err, &e) || e.Revision != next {
-						t.Errorf("it is to go on from %+v, want %d", e, next)
+						t.Errorf("the lagging error is %#v, want an *Error with the next revision %d", err, next)
 					}
 					continue
 				case err != nil:
-					t.Error(err)
+					t.Errorf("Watch yielded %v, want no error but ErrLagging", err)
 					return
 				}
 				for _, ev := range b.Events {
 					if ev.KV.ModRevision != next {
-						t.Errorf("revision %d, want %d", ev.KV.ModRevision, next)
+						t.Errorf("the next event has revision %d, want %d", ev.KV.ModRevision, next)
 					}
 					next++
 					seen++
@@ -152,7 +154,7 @@ func TestWatchTellsOfLaggingAndGoesOn(t *testing.T) {
 		close(step)
 		<-done
 		if seen != 20 || lagged == 0 {
-			t.Errorf("%d events, lagged %d times", seen, lagged)
+			t.Errorf("got %d events and %d lagging errors, want 20 and at least 1", seen, lagged)
 		}
 	})
 }
@@ -186,11 +188,12 @@ func TestWatchYieldsWholeRevisions(t *testing.T) {
 			b = <-batches
 		}
 		if len(b.Events) != 7 || b.Revision != b.Events[0].KV.ModRevision {
-			t.Errorf("a batch up to revision %d with %d events", b.Revision, len(b.Events))
+			t.Errorf("the batch has revision %d and %d events, want revision %d and 7",
+				b.Revision, len(b.Events), b.Events[0].KV.ModRevision)
 		}
 		synctest.Wait()
 		if len(batches) != 0 {
-			t.Errorf("and again: %+v", <-batches)
+			t.Errorf("got the extra batch %+v, want no more", <-batches)
 		}
 	})
 }
@@ -200,11 +203,14 @@ func TestLockOf(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if info, err := LockOf(KeyValue{Key: "job", Value: value}); err != nil || info.Name != "job" || info.Token != 7 {
-		t.Errorf("LockOf = %+v, %v", info, err)
+	info, err := LockOf(KeyValue{Key: "job", Value: value})
+	if err != nil {
+		t.Fatal(err)
 	}
+	wantEqual(t, "the lock's name", info.Name, "job")
+	wantEqual(t, "the lock's token", info.Token, 7)
 	if _, err := LockOf(KeyValue{Key: "job", Value: []byte("x")}); !strings.Contains(fmt.Sprint(err), "is not a lock record") {
-		t.Errorf("an invalid record: got the error %v", err)
+		t.Errorf("LockOf an invalid record returned %v, want an error that says \"is not a lock record\"", err)
 	}
 }
 
@@ -224,35 +230,37 @@ func TestWatchEndsWithAReason(t *testing.T) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if len(c.watches.all)+len(c.watches.byRequestID) != 0 {
-			t.Error("a watch stays behind")
+			t.Errorf("the client still has %d watches and %d watch requests, want none", len(c.watches.all), len(c.watches.byRequestID))
 		}
 	})
 }
 
-func TestKeys(t *testing.T) {
+func TestKeyValueOperations(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		_, err := c.Get(t.Context(), "a")
 		wantError(t, "Get", err, ErrNotFound)
 		rev := mustPut(t, c, "a")
 		kv, err := c.Get(t.Context(), "a")
-		if err != nil || string(kv.Value) != "v" || kv.ModRevision != rev {
-			t.Errorf("Get = %+v, %v", kv, err)
-		}
+		wantError(t, "Get after Put", err, nil)
+		wantEqual(t, "the key's value", string(kv.Value), "v")
+		wantEqual(t, "the key's ModRevision", kv.ModRevision, rev)
 		res, err := c.Txn(t.Context(), Txn{
 			If:   []Compare{ModRevisionIs("a", Equal, rev+1)},
 			Then: []Op{PutOp("a", []byte("no"))},
 			Else: []Op{PutOp("b", []byte("yes"))},
 		})
-		if err != nil || res.Succeeded || len(res.Results) != 1 || res.Results[0].Put == nil {
-			t.Errorf("Txn = %+v, %v", res, err)
+		wantError(t, "Txn", err, nil)
+		wantEqual(t, "Succeeded of a Txn with a false condition", res.Succeeded, false)
+		if len(res.Results) != 1 || res.Results[0].Put == nil {
+			t.Errorf("Txn has the results %+v, want one result of a put", res.Results)
 		}
 		all, err := c.Range(t.Context(), Prefix(""))
-		if err != nil || len(all.KVs) != 2 || all.Count != 2 {
-			t.Errorf("Range = %+v, %v", all, err)
-		}
+		wantError(t, "Range", err, nil)
+		wantEqual(t, "keys returned by Range", len(all.KVs), 2)
+		wantEqual(t, "the Count of Range", all.Count, 2)
 		del, err := c.Delete(t.Context(), Prefix("a"))
 		if err != nil || del.Deleted != 1 {
-			t.Errorf("Delete = %+v, %v", del, err)
+			t.Errorf("Delete = %+v, %v, want 1 deleted key and no error", del, err)
 		}
 		_, err = c.Put(t.Context(), "big", make([]byte, 5<<20))
 		wantError(t, "Put of 5 MiB", err, ErrInvalid)
@@ -272,9 +280,9 @@ func TestPrefix(t *testing.T) {
 	}
 }
 
-// TestQuietWatch checks that a watch from an old revision reports progress up to the current revision, even if no key in its range has
-// changed and no new write happens.
-func TestQuietWatch(t *testing.T) {
+// TestIdleWatchReportsProgress checks that a watch from an old revision reports progress up to the current revision, even if no key in
+// its range has changed and no new write happens.
+func TestIdleWatchReportsProgress(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var last uint64
 		f.withLock(func() {
@@ -285,7 +293,7 @@ func TestQuietWatch(t *testing.T) {
 		})
 		for batch, err := range c.Watch(timeoutContext(t, 30*time.Second), One("here"), FromRevision(2), WithProgress()) {
 			if err != nil {
-				t.Fatalf("it was never said that everything up to revision %d was delivered: %v", last, err)
+				t.Fatalf("the watch ended with %v, want it to report progress up to revision %d", err, last)
 			}
 			if batch.Revision == last {
 				return

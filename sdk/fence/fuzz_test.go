@@ -32,23 +32,29 @@ func FuzzGuard(f *testing.F) {
 				return nil
 			})
 			if wrote != (err == nil) {
-				t.Fatalf("%q %d: %v, wrote %v", r, token, err, wrote)
+				t.Fatalf("Do(%q, %d) returned %v and wrote: %v, want a write exactly when there is no error", r, token, err, wrote)
 			}
-			if wrote && (token < last[r] || token == 0 || token > maxToken) {
-				t.Fatalf("%q: %d was let through after %d", r, token, last[r])
+			if wrote && token < last[r] {
+				t.Fatalf("resource %q: token %d was accepted after the larger token %d", r, token, last[r])
+			}
+			if wrote && token == 0 {
+				t.Fatalf("resource %q: the invalid token 0 was accepted", r)
+			}
+			if wrote && token > maxToken {
+				t.Fatalf("resource %q: token %d was accepted, although it is above maxToken", r, token)
 			}
 			if wrote {
 				last[r] = token
 			}
 			if stale := (*StaleError)(nil); errors.As(err, &stale) && stale.Seen <= token {
-				t.Fatalf("%q: %d is called stale after %d", r, token, stale.Seen)
+				t.Fatalf("resource %q: token %d was rejected as stale, although the largest token seen is %d", r, token, stale.Seen)
 			}
 			if g.Seen(r) != last[r] {
-				t.Fatalf("%q: it has seen %d, let through was %d", r, g.Seen(r), last[r])
+				t.Fatalf("Seen(%q) = %d, want the last accepted token %d", r, g.Seen(r), last[r])
 			}
 		}
 		if len(last) > 1 {
-			t.Fatalf("a guard of one resource knows %d", len(last))
+			t.Fatalf("the guard accepted %d resources, want at most its limit of 1", len(last))
 		}
 	})
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-func TestGuardRefusesSmallerTokens(t *testing.T) {
+func TestGuardRejectsSmallerTokens(t *testing.T) {
 	var g Guard
 	for _, step := range []struct {
 		resource string
@@ -32,11 +32,13 @@ func TestGuardRefusesSmallerTokens(t *testing.T) {
 		}
 	}
 	var stale *StaleError
-	if err := g.Check("file", 2); !errors.As(err, &stale) || stale.Seen != 9 || stale.Token != 2 {
-		t.Errorf("got %+v", stale)
+	if err := g.Check("file", 2); !errors.As(err, &stale) {
+		t.Errorf("Check with token 2 returned %v, want a StaleError", err)
+	} else if stale.Seen != 9 || stale.Token != 2 {
+		t.Errorf("the StaleError has Seen %d and Token %d, want 9 and 2", stale.Seen, stale.Token)
 	}
 	if g.Seen("file") != 9 {
-		t.Errorf("seen %d", g.Seen("file"))
+		t.Errorf("Seen = %d, want 9", g.Seen("file"))
 	}
 }
 
@@ -49,7 +51,7 @@ func TestOnlyAFarLowerTokenSuggestsAReset(t *testing.T) {
 	}
 }
 
-func TestGuardIsBounded(t *testing.T) {
+func TestGuardLimitsItsResources(t *testing.T) {
 	g := NewGuard(2)
 	for _, r := range []string{"a", "b"} {
 		if err := g.Check(r, 7); err != nil {
@@ -57,14 +59,14 @@ func TestGuardIsBounded(t *testing.T) {
 		}
 	}
 	if err := g.Check("c", 7); !errors.Is(err, ErrFull) {
-		t.Errorf("got %v, want ErrFull", err)
+		t.Errorf("Check of a third resource returned %v, want ErrFull", err)
 	}
 	if err := g.Check("a", 8); err != nil {
-		t.Errorf("a known resource: %v", err)
+		t.Errorf("Check of a known resource in a full guard returned %v, want no error", err)
 	}
 	g.Forget("a")
 	if err := g.Check("c", 7); err != nil {
-		t.Errorf("after Forget: %v", err)
+		t.Errorf("Check of a new resource after Forget returned %v, want no error", err)
 	}
 }
 
@@ -81,7 +83,7 @@ func TestGuardDoIsAtomicWithTheWrite(t *testing.T) {
 				return nil
 			})
 			if err != nil && !errors.Is(err, ErrStale) {
-				t.Error(err)
+				t.Errorf("Do with token %d returned %v, want no error or ErrStale", token, err)
 			}
 		})
 	}
@@ -92,6 +94,6 @@ func TestGuardDoIsAtomicWithTheWrite(t *testing.T) {
 		}
 	}
 	if len(written) == 0 || written[len(written)-1] != 200 {
-		t.Errorf("the largest token was not written: %v", written)
+		t.Errorf("the written tokens are %v, want 200 as the last", written)
 	}
 }

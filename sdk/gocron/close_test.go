@@ -30,10 +30,10 @@ func TestCloseDoesNotHandOverUnderAJob(t *testing.T) {
 		}
 		_ = e.Task("job", func(ctx context.Context, _ Run) error {
 			if err := e.Close(context.Background()); err != nil || !errors.Is(context.Cause(ctx), ErrClosed) {
-				t.Errorf("Close returned %v, and the job's context ended with %v", err, context.Cause(ctx))
+				t.Errorf("Close returned %v and the job's context ended with %v, want no error and ErrClosed", err, context.Cause(ctx))
 			}
 			if err := try(); !errors.Is(err, sdk.ErrHeld) {
-				t.Errorf("another candidate while the job runs: %v", err)
+				t.Errorf("another candidate's campaign returned %v while the job runs, want ErrHeld", err)
 			}
 			return nil
 		})(t.Context())
@@ -51,15 +51,15 @@ func TestCloseDoesNotHandOverUnderAJob(t *testing.T) {
 		}
 		err = l.Task("job", func(ctx context.Context, _ Run) error {
 			if err := errors.Join(l.Close(context.Background()), client.Close()); err != nil || ctx.Err() == nil {
-				t.Errorf("Close returned %v, and the job's context has the error %v", err, ctx.Err())
+				t.Errorf("Close returned %v and the job's context has the error %v, want no error and an ended context", err, ctx.Err())
 			}
 			if info, err := dialCluster(t).ShowLock(timeoutContext(t), prefix+"job"); err != nil || len(info.Holders) != 1 {
-				t.Errorf("the lock while the job runs: %+v, %v", info, err)
+				t.Errorf("while the job runs, ShowLock = %+v, %v, want 1 holder and no error", info, err)
 			}
 			return nil
 		})(t.Context())
 		if !errors.Is(err, sdk.ErrSessionClosed) {
-			t.Errorf("the job returned %v", err)
+			t.Errorf("the job returned %v, want ErrSessionClosed", err)
 		}
 	})
 }

@@ -26,12 +26,12 @@ func newTestElector(t *testing.T, election string) (*Elector, *sdk.Client) {
 	return e, c
 }
 
-func TestOneOfTwoLeads(t *testing.T) {
+func TestOnlyOneOfTwoElectorsLeads(t *testing.T) {
 	name := uniqueName(t)
 	first, _ := newTestElector(t, name)
 	l, err := first.Lead(timeoutContext(t))
 	if err != nil || first.IsLeader(t.Context()) != nil {
-		t.Fatalf("the first does not lead: %v, %v", err, first.IsLeader(t.Context()))
+		t.Fatalf("the first elector's Lead returned %v and IsLeader %v, want no errors", err, first.IsLeader(t.Context()))
 	}
 	second, client := newTestElector(t, name)
 	for ctx := timeoutContext(t); ; { // Wait until the elector is a candidate.
@@ -44,20 +44,26 @@ func TestOneOfTwoLeads(t *testing.T) {
 		}
 	}
 	if err := second.IsLeader(t.Context()); !errors.Is(err, ErrNotLeader) {
-		t.Errorf("the second: %v, want ErrNotLeader", err)
+		t.Errorf("the second elector's IsLeader returned %v, want ErrNotLeader", err)
 	}
 	if err := first.Close(timeoutContext(t)); err != nil {
 		t.Fatal(err)
 	}
 	if err := first.IsLeader(t.Context()); !errors.Is(err, ErrNotLeader) || !errors.Is(err, ErrClosed) {
-		t.Errorf("a closed one: %v", err)
+		t.Errorf("IsLeader after Close returned %v, want both ErrNotLeader and ErrClosed", err)
 	}
 	if _, err := first.Lead(timeoutContext(t)); !errors.Is(err, ErrClosed) {
-		t.Errorf("a closed one: %v", err)
+		t.Errorf("Lead after Close returned %v, want ErrClosed", err)
 	}
 	m, err := second.Lead(timeoutContext(t))
-	if err != nil || second.IsLeader(t.Context()) != nil || m.Token() <= l.Token() {
-		t.Errorf("the second does not lead: %v, %v", err, second.IsLeader(t.Context()))
+	if err != nil {
+		t.Fatalf("the second elector's Lead: %v", err)
+	}
+	if err := second.IsLeader(t.Context()); err != nil {
+		t.Errorf("the second elector's IsLeader returned %v, want no error", err)
+	}
+	if m.Token() <= l.Token() {
+		t.Errorf("the second leader has token %d, want more than %d", m.Token(), l.Token())
 	}
 }
 
@@ -74,7 +80,7 @@ func TestTickRunsOnceAcrossLeaders(t *testing.T) {
 		e.ticks.now = func() time.Time { return now.Add(7 * time.Second) } // The scheduler is 7 s late.
 		tasks[e] = e.Task("job", func(_ context.Context, r Run) error {
 			if r.Token == 0 || !r.Due.Equal(now) {
-				t.Errorf("it was told of %+v", r)
+				t.Errorf("the job got the run %+v, want a token and the due time %v", r, now)
 			}
 			ran++
 			return nil
@@ -93,20 +99,20 @@ func TestTickRunsOnceAcrossLeaders(t *testing.T) {
 	}
 	a := leads()
 	if err := tasks[a](t.Context()); err != nil || ran != 1 {
-		t.Fatalf("the leader: %v, ran %d times", err, ran)
+		t.Fatalf("the leader's task returned %v after %d runs, want no error after 1", err, ran)
 	}
 	if err := tasks[a](t.Context()); !errors.Is(err, ErrRan) || ran != 1 {
-		t.Errorf("again in the same tick: %v, ran %d times", err, ran)
+		t.Errorf("a second call in the same tick returned %v after %d runs, want ErrRan after 1", err, ran)
 	}
 	if err := a.Close(timeoutContext(t)); err != nil {
 		t.Fatal(err)
 	}
 	if err := tasks[a](t.Context()); !errors.Is(err, ErrNotLeader) || ran != 1 {
-		t.Errorf("who does not lead: %v, ran %d times", err, ran)
+		t.Errorf("a closed elector's task returned %v after %d runs, want ErrNotLeader after 1", err, ran)
 	}
 	b := leads()
 	if err := tasks[b](t.Context()); !errors.Is(err, ErrRan) || ran != 1 {
-		t.Errorf("the next leader in the same tick: %v, ran %d times", err, ran)
+		t.Errorf("the next leader's task in the same tick returned %v after %d runs, want ErrRan after 1", err, ran)
 	}
 	b.ticks.now = func() time.Time { return now.Add(55 * time.Second) } // The clock of b is ahead.
 	err := b.Task("job", func(context.Context, Run) error {
@@ -114,11 +120,11 @@ func TestTickRunsOnceAcrossLeaders(t *testing.T) {
 		return nil
 	})(t.Context())
 	if err != nil || ran != 2 {
-		t.Errorf("the next tick: %v, ran %d times", err, ran)
+		t.Errorf("the task of the next tick returned %v after %d runs, want no error after 2", err, ran)
 	}
 }
 
-func TestJobEndsWithTheLead(t *testing.T) {
+func TestJobIsCancelledWhenLeadershipEnds(t *testing.T) {
 	name := uniqueName(t)
 	e, client := newTestElector(t, name)
 	l, err := e.Lead(timeoutContext(t))
@@ -133,15 +139,15 @@ func TestJobEndsWithTheLead(t *testing.T) {
 		case <-ctx.Done():
 			return nil
 		case <-timeoutContext(t).Done():
-			return errors.New("the job was not told")
+			return errors.New("the job's context was not cancelled")
 		}
 	})(t.Context())
 	if !errors.Is(err, sdk.ErrBroken) {
-		t.Errorf("the job: %v, want the reason of the loss", err)
+		t.Errorf("the job returned %v, want ErrBroken, the reason of the loss", err)
 	}
 	again, err := e.Lead(timeoutContext(t))
 	if err != nil || again.Token() <= l.Token() {
-		t.Errorf("it does not stand again: %v", err)
+		t.Errorf("Lead after the loss = %v, %v, want a token above %d and no error", again, err, l.Token())
 	}
 }
 
@@ -182,21 +188,21 @@ func TestSchedulersWithElectors(t *testing.T) {
 				first = r
 			}
 			if r != first {
-				t.Errorf("%+v ran beside %+v", r, first)
+				t.Errorf("the job ran as %+v, want the same scheduler and token as at first, %+v", r, first)
 			}
 		case <-timeoutContext(t).Done():
-			t.Fatalf("%d ticks ran", i)
+			t.Fatalf("%d ticks ran before the timeout, want 5", i)
 		}
 	}
 }
 
-func TestBadConfig(t *testing.T) {
+func TestInvalidConfigsAreRejected(t *testing.T) {
 	c := dialCluster(t)
 	if _, err := NewElector(c, ElectorConfig{Election: "x"}); !strings.Contains(fmt.Sprint(err), "Every") {
-		t.Errorf("an elector without Every: got the error %v", err)
+		t.Errorf("NewElector without Every returned %v, want an error that names Every", err)
 	}
 	if _, err := NewElector(c, ElectorConfig{Every: time.Second}); !strings.Contains(fmt.Sprint(err), "Election is required") {
-		t.Errorf("an elector without an election: got the error %v", err)
+		t.Errorf("NewElector without an election returned %v, want an error that says \"Election is required\"", err)
 	}
 	for want, configs := range map[string][]LockerConfig{
 		"invalid Every": {{}, {Every: time.Millisecond}},
@@ -204,7 +210,7 @@ func TestBadConfig(t *testing.T) {
 	} {
 		for _, cfg := range configs {
 			if _, err := NewLocker(c, cfg); !strings.Contains(fmt.Sprint(err), want) {
-				t.Errorf("a locker of %+v: got %v, want %q", cfg, err, want)
+				t.Errorf("NewLocker(%+v) returned %v, want an error that says %q", cfg, err, want)
 			}
 		}
 	}
@@ -213,9 +219,9 @@ func TestBadConfig(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := e.Lead(timeoutContext(t)); !errors.Is(err, sdk.ErrInvalid) {
-		t.Errorf("an election with a control character: %v", err)
+		t.Errorf("Lead with a control character in the name returned %v, want ErrInvalid", err)
 	}
 	if err := e.IsLeader(t.Context()); !errors.Is(err, ErrNotLeader) || !errors.Is(err, sdk.ErrInvalid) {
-		t.Errorf("an election with a control character: %v", err)
+		t.Errorf("IsLeader with a control character in the name returned %v, want both ErrNotLeader and ErrInvalid", err)
 	}
 }

@@ -31,8 +31,9 @@ func newTestLocker(t *testing.T, prefix string, every time.Duration) (*Locker, *
 // tests set.
 func noClock(sdk.RangeResult) once.Clock { return once.Clock{} }
 
-// TestProcessWithAWrongClock checks that a process whose clock is years ahead does not keep other processes from running later ticks.
-func TestProcessWithAWrongClock(t *testing.T) {
+// TestWrongClockDoesNotBlockLaterTicks checks that a process whose clock is years ahead does not keep other processes from running later
+// ticks.
+func TestWrongClockDoesNotBlockLaterTicks(t *testing.T) {
 	prefix := uniqueName(t) + "/"
 	wrong, _ := newTestLocker(t, prefix, time.Second)
 	right, _ := newTestLocker(t, prefix, time.Second)
@@ -43,7 +44,7 @@ func TestProcessWithAWrongClock(t *testing.T) {
 		t.Fatal(err)
 	}
 	if due := held.(*heldLock).Due; time.Until(due) > time.Minute {
-		t.Errorf("the tick was due at %v", due)
+		t.Errorf("the tick is due at %v, want at most a minute from now", due)
 	}
 	if err := held.Unlock(t.Context()); err != nil {
 		t.Fatal(err)
@@ -55,13 +56,13 @@ func TestProcessWithAWrongClock(t *testing.T) {
 			return
 		}
 		if !errors.Is(err, ErrRan) {
-			t.Fatal(err)
+			t.Fatalf("Lock with the correct clock returned %v, want no error or ErrRan", err)
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
 }
 
-func TestOneOfTwoLocks(t *testing.T) {
+func TestOnlyOneOfTwoLockersRunsATick(t *testing.T) {
 	name := uniqueName(t)
 	now := time.Date(2026, 3, 14, 12, 0, 0, 0, time.UTC)
 	a, client := newTestLocker(t, name+"/", time.Minute)
@@ -74,10 +75,10 @@ func TestOneOfTwoLocks(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := b.Lock(t.Context(), "job"); !errors.Is(err, ErrLocked) {
-		t.Errorf("beside a holder: %v, want ErrLocked", err)
+		t.Errorf("Lock of a held job returned %v, want ErrLocked", err)
 	}
 	if other, err := b.Lock(t.Context(), "another job"); err != nil {
-		t.Errorf("another job: %v", err)
+		t.Errorf("Lock of another job returned %v, want no error", err)
 	} else if err := other.Unlock(t.Context()); err != nil {
 		t.Error(err)
 	}
@@ -88,7 +89,7 @@ func TestOneOfTwoLocks(t *testing.T) {
 		t.Errorf("the same tick with the lock free: %v, want ErrRan", err)
 	}
 	if l, err := client.ShowLock(timeoutContext(t), name+"/job"); err == nil && len(l.Holders) > 0 {
-		t.Errorf("a refused tick left the lock held: %+v", l)
+		t.Errorf("a rejected tick left the lock held: %+v", l)
 	}
 	b.ticks.now = func() time.Time { return now.Add(time.Minute) }
 	held, err = b.Lock(t.Context(), "job")
@@ -98,7 +99,7 @@ func TestOneOfTwoLocks(t *testing.T) {
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := held.Unlock(over); err != nil {
-		t.Errorf("unlock as a scheduler does that stops: %v", err)
+		t.Errorf("Unlock with a cancelled context returned %v, want no error", err)
 	}
 	a.ticks.now = func() time.Time { return now.Add(20 * time.Second) }
 	if _, err := a.Lock(t.Context(), "job"); !errors.Is(err, ErrRan) {
@@ -106,7 +107,7 @@ func TestOneOfTwoLocks(t *testing.T) {
 	}
 }
 
-func TestLockedTask(t *testing.T) {
+func TestTaskFailsWithoutItsLock(t *testing.T) {
 	name := uniqueName(t)
 	l, client := newTestLocker(t, name+"/", time.Hour)
 	task := l.Task("job", func(ctx context.Context, r Run) error {
@@ -124,10 +125,10 @@ func TestLockedTask(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := task(t.Context()); !errors.Is(err, sdk.ErrBroken) {
-		t.Errorf("a lock that was broken: %v, want the reason of the loss", err)
+		t.Errorf("the task returned %v after its lock was broken, want ErrBroken", err)
 	}
 	if err := held.Unlock(t.Context()); !errors.Is(err, sdk.ErrBroken) {
-		t.Errorf("unlock: %v", err)
+		t.Errorf("Unlock of the broken lock returned %v, want ErrBroken", err)
 	}
 }
 
@@ -141,7 +142,7 @@ func TestRunsAreRecorded(t *testing.T) {
 	}
 	failed := errors.New("failed")
 	if err := l.Task("job", func(context.Context, Run) error { return failed })(t.Context()); !errors.Is(err, failed) {
-		t.Error(err)
+		t.Errorf("the task returned %v, want the job's error %q", err, failed)
 	}
 	if err := held.Unlock(t.Context()); err != nil {
 		t.Error(err)
@@ -152,8 +153,20 @@ func TestRunsAreRecorded(t *testing.T) {
 	}
 	r, err := once.Parse(kv.Value)
 	last := r.Last()
-	if err != nil || last == nil || last.Exit == nil || *last.Exit != 1 || last.Ended == nil || last.Host == "" || last.Under != "" {
-		t.Errorf("%s, %v", kv.Value, err)
+	if err != nil || last == nil {
+		t.Fatalf("the record is %s (error %v), want a record with a run", kv.Value, err)
+	}
+	if last.Exit == nil || *last.Exit != 1 {
+		t.Errorf("the record is %s, want a run with exit code 1", kv.Value)
+	}
+	if last.Ended == nil {
+		t.Errorf("the record is %s, want a run with an end time", kv.Value)
+	}
+	if last.Host == "" {
+		t.Errorf("the record is %s, want a run with a host", kv.Value)
+	}
+	if last.Under != "" {
+		t.Errorf("the run has Under = %q, want it empty", last.Under)
 	}
 }
 
@@ -187,9 +200,9 @@ func TestPauseDuringARun(t *testing.T) {
 	}
 }
 
-// TestLockerGoesOnInAnotherSession checks that a Locker opens a new session at the next tick if an operator has ended its session, and
+// TestLockerReplacesEndedSession checks that a Locker opens a new session at the next tick if an operator has ended its session, and
 // that a closed Locker acquires no lock.
-func TestLockerGoesOnInAnotherSession(t *testing.T) {
+func TestLockerReplacesEndedSession(t *testing.T) {
 	name := uniqueName(t)
 	l, client := newTestLocker(t, name+"/", time.Hour)
 	held, err := l.Lock(t.Context(), "a")
@@ -203,16 +216,16 @@ func TestLockerGoesOnInAnotherSession(t *testing.T) {
 	select {
 	case <-lock.Done():
 	case <-timeoutContext(t).Done():
-		t.Fatal("the loss was not noticed")
+		t.Fatal("the lock did not end after its session was ended")
 	}
 	if _, err := l.Lock(t.Context(), "b"); err != nil {
-		t.Errorf("after the session was ended: %v", err)
+		t.Errorf("Lock after the session was ended returned %v, want no error", err)
 	}
 	if err := l.Close(timeoutContext(t)); err != nil {
 		t.Error(err)
 	}
 	if _, err := l.Lock(t.Context(), "c"); !errors.Is(err, ErrClosed) {
-		t.Errorf("closed: %v", err)
+		t.Errorf("Lock after Close returned %v, want ErrClosed", err)
 	}
 }
 
@@ -240,7 +253,7 @@ func TestSchedulersWithLockers(t *testing.T) {
 			defer mu.Unlock()
 			ticks[r.Due]++
 			if tokens[r.Token] {
-				t.Errorf("token %d came twice", r.Token)
+				t.Errorf("two runs got the same token %d", r.Token)
 			}
 			tokens[r.Token] = true
 			if len(ticks) == 6 {
@@ -257,13 +270,13 @@ func TestSchedulersWithLockers(t *testing.T) {
 	select {
 	case <-done:
 	case <-timeoutContext(t).Done():
-		t.Error("too few ticks ran")
+		t.Error("fewer than 6 ticks ran before the timeout")
 	}
 	mu.Lock()
 	defer mu.Unlock()
 	for at, n := range ticks {
 		if n != 1 {
-			t.Errorf("the tick of %v ran %d times", at, n)
+			t.Errorf("the tick of %v ran %d times, want once", at, n)
 		}
 	}
 }

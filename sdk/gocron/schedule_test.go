@@ -91,24 +91,24 @@ func TestCronSchedules(t *testing.T) {
 					}
 					runs++
 					if seen[r.Due] {
-						t.Errorf("the tick of %v came twice as that of %v", at, r.Due)
+						t.Errorf("the tick of %v has the due time %v, which an earlier run already had", at, r.Due)
 					}
 					seen[r.Due] = true
 					if x.late < 15*time.Second && !r.Due.Equal(at) {
-						t.Errorf("the tick of %v came as that of %v", at, r.Due)
+						t.Errorf("the run has the due time %v, want the tick's time %v", r.Due, at)
 					}
 				}
 				if runs != 1 {
-					t.Errorf("the tick of %v ran %d times", at, runs)
+					t.Errorf("the tick of %v ran %d times, want once", at, runs)
 				}
 			}
 		})
 	}
 }
 
-// TestRandomStarts covers interval jobs, whose ticks count from each process's random start time. Together, the processes must run the
-// job once per interval, also after the process that ran it has exited. A single process must miss no tick.
-func TestRandomStarts(t *testing.T) {
+// TestIntervalJobRunsOncePerInterval covers interval jobs, whose ticks count from each process's random start time. Together, the
+// processes must run the job once per interval, also after the process that ran it has exited. A single process must miss no tick.
+func TestIntervalJobRunsOncePerInterval(t *testing.T) {
 	const every = time.Minute
 	rng := rand.New(rand.NewPCG(3, 4))
 	for _, n := range []int{1, 2, 3, 6} {
@@ -140,7 +140,7 @@ func TestRandomStarts(t *testing.T) {
 				}
 				if len(runs) > 0 {
 					if gap := a.at.Sub(runs[len(runs)-1]); gap < every/2 || gap > 2*every+time.Second {
-						t.Errorf("%v passed between two runs", gap)
+						t.Errorf("%v passed between two runs, want %v to %v", gap, every/2, 2*every+time.Second)
 					}
 				}
 				if dues[r.Due] {
@@ -149,16 +149,19 @@ func TestRandomStarts(t *testing.T) {
 				dues[r.Due] = true
 				runs = append(runs, a.at)
 			}
-			if got := len(runs); got > intervals+1 || got < intervals-2 || (n == 1 && got != intervals) {
-				t.Errorf("%d runs in %d intervals", got, intervals)
+			if got := len(runs); got > intervals+1 || got < intervals-2 {
+				t.Errorf("got %d runs in %d intervals, want %d to %d", got, intervals, intervals-2, intervals+1)
+			}
+			if n == 1 && len(runs) != intervals {
+				t.Errorf("a single process had %d runs in %d intervals, want one in each", len(runs), intervals)
 			}
 		})
 	}
 }
 
-// TestBesideTheFirstRelease checks that processes of the first release and current processes can share a schedule during a rolling
-// upgrade. The first release stores and compares the nearest multiple of Every.
-func TestBesideTheFirstRelease(t *testing.T) {
+// TestScheduleIsSharedWithFirstRelease checks that processes of the first release and current processes can share a schedule during a
+// rolling upgrade. The first release stores and compares the nearest multiple of Every.
+func TestScheduleIsSharedWithFirstRelease(t *testing.T) {
 	const every = time.Hour
 	for _, minute := range []int{0, 10, 29, 31, 50} {
 		t.Run(fmt.Sprint(minute), func(t *testing.T) {
@@ -198,7 +201,7 @@ func TestBesideTheFirstRelease(t *testing.T) {
 					}
 				}
 				if runs != 1 {
-					t.Errorf("the tick of %v ran %d times", at, runs)
+					t.Errorf("the tick of %v ran %d times, want once", at, runs)
 				}
 			}
 		})

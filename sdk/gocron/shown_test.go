@@ -36,8 +36,8 @@ func schedule(client *sdk.Client, report func()) error {
 
 var reported = make(chan struct{})
 
-// TestShown checks that the package documentation begins with the code above, and that this code runs the job.
-func TestShown(t *testing.T) {
+// TestPackageDocExampleRuns checks that the package documentation begins with the code above, and that this code runs the job.
+func TestPackageDocExampleRuns(t *testing.T) {
 	if err := schedule(conchcron.Dial(t), func() { reported <- struct{}{} }); err != nil {
 		t.Fatal(err)
 	}
@@ -51,6 +51,6 @@ func TestShown(t *testing.T) {
 	}
 	example := strings.ReplaceAll(regexp.MustCompile(`(?m)(?:^//\t.*\n)+`).FindString(string(about)), "//\t", "\t")
 	if example == "" || !strings.Contains(string(source), example) {
-		t.Errorf("it begins with something else:\n%s", example)
+		t.Errorf("the first example of doc.go is missing, or is not in shown_test.go:\n%s", example)
 	}
 }

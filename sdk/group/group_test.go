@@ -10,8 +10,9 @@ import (
 	"github.com/conch-lock/conch/sdk/group"
 )
 
-// TestMemberDies checks that a member leaves the group when its session ends, and that its name becomes available again.
-func TestMemberDies(t *testing.T) {
+// TestMemberLeavesWhenItsSessionEnds checks that a member leaves the group when its session ends, and that its name becomes available
+// again.
+func TestMemberLeavesWhenItsSessionEnds(t *testing.T) {
 	client, err := dial(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -30,14 +31,14 @@ func TestMemberDies(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := g.Join(t.Context(), second, "x", nil); !errors.Is(err, group.ErrTaken) {
-		t.Errorf("a second member x: %v", err)
+		t.Errorf("a second Join as x returned %v, want ErrTaken", err)
 	}
 	if _, err := other.Join(t.Context(), second, "x", nil); err != nil {
-		t.Errorf("another group: %v", err)
+		t.Errorf("Join as x in another group returned %v, want no error", err)
 	}
 	for members, err := range g.Members(t.Context()) {
 		if err != nil || len(members) != 1 {
-			t.Fatalf("%v, %v", members, err)
+			t.Fatalf("Members yielded %v, %v, want 1 member and no error", members, err)
 		}
 		seen := &members[0]
 		for what, err := range map[string]error{
@@ -46,7 +47,7 @@ func TestMemberDies(t *testing.T) {
 			"part":  seen.Part(t.Context()),
 		} {
 			if !errors.Is(err, group.ErrForeign) {
-				t.Errorf("%s by another process: %v", what, err)
+				t.Errorf("%s on another process's member returned %v, want ErrForeign", what, err)
 			}
 		}
 		break
@@ -58,7 +59,7 @@ func TestMemberDies(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := g.Join(t.Context(), second, "x", nil); err != nil {
-		t.Errorf("after the end of its session: %v", err)
+		t.Errorf("Join as x after the first member's session ended returned %v, want no error", err)
 	}
 }
 
@@ -121,6 +122,6 @@ func TestCostOfABarrier(t *testing.T) {
 	few, many := cost(100), cost(300)
 	t.Logf("%d bytes for 100 members, %d for 300", few, many)
 	if many > 9*few {
-		t.Errorf("300 members cost %.1f times as much as 100", float64(many)/float64(few))
+		t.Errorf("300 members cost %.1f times as much as 100, want at most 9 times", float64(many)/float64(few))
 	}
 }

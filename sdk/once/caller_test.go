@@ -86,34 +86,56 @@ func newFakeCluster(t *testing.T) (*fakeCluster, *Caller) {
 	return c, caller
 }
 
-func TestPauseJustBeforeTheStart(t *testing.T) {
+func (c *fakeCluster) wantRuns(t *testing.T, what string, want int) {
+	t.Helper()
+	if c.runs != want {
+		t.Errorf("%s: the command ran %d times, want %d", what, c.runs, want)
+	}
+}
+
+func TestPauseJustBeforeTheStartSkipsTheRun(t *testing.T) {
 	c, caller := newFakeCluster(t)
 	c.afterRead = c.pauseJob
 	var skipped *Skipped
-	if err := caller.Call(); !errors.As(err, &skipped) || skipped.Pause == nil || c.runs != 0 {
-		t.Errorf("got %v after %d runs, want a skipped call", err, c.runs)
+	if err := caller.Call(); !errors.As(err, &skipped) || skipped.Pause == nil {
+		t.Errorf("Call returned %v, want a call that is skipped because of the pause", err)
 	}
+	c.wantRuns(t, "a paused job", 0)
 	caller.Extra = true
-	err := caller.Call()
-	if r, _ := Parse(c.record); err != nil || c.runs != 1 || !r.Paused(c.now) {
-		t.Errorf("a manual run must run and preserve the pause: %v, %d runs, %s", err, c.runs, c.record)
+	if err := caller.Call(); err != nil {
+		t.Errorf("a manual run of a paused job returned %v, want no error", err)
+	}
+	c.wantRuns(t, "a manual run", 1)
+	if r, _ := Parse(c.record); !r.Paused(c.now) {
+		t.Errorf("the record after a manual run is %s, want the job to stay paused", c.record)
 	}
 }
 
 func TestPauseDuringARunStopsRetries(t *testing.T) {
 	c, caller := newFakeCluster(t)
 	c.duringRun, c.exit, caller.Retry = c.pauseJob, 3, true
-	err := caller.Call()
-	if r, _ := Parse(c.record); !errors.Is(err, errFailed) || c.runs != 1 || !r.Paused(c.now) || r.Last().Exit == nil {
-		t.Errorf("got %v after %d runs, and the record %s", err, c.runs, c.record)
+	if err := caller.Call(); !errors.Is(err, errFailed) {
+		t.Errorf("Call returned %v, want the command's failure", err)
+	}
+	c.wantRuns(t, "a job that is paused during its run", 1)
+	r, _ := Parse(c.record)
+	if !r.Paused(c.now) {
+		t.Fatalf("the record is %s, want the job to stay paused", c.record)
+	}
+	if r.Last().Exit == nil {
+		t.Errorf("the record is %s, want the run's exit code", c.record)
 	}
 }
 
-func TestRemovalDuringARun(t *testing.T) {
+func TestRemovalDuringARunStopsRetries(t *testing.T) {
 	c, caller := newFakeCluster(t)
 	c.duringRun, c.exit, caller.Retry = func() { c.record, c.changed = nil, true }, 3, true
-	if err := caller.Call(); !errors.Is(err, errFailed) || c.runs != 1 || c.record != nil {
-		t.Errorf("got %v after %d runs, and the record %s", err, c.runs, c.record)
+	if err := caller.Call(); !errors.Is(err, errFailed) {
+		t.Errorf("Call returned %v, want the command's failure", err)
+	}
+	c.wantRuns(t, "a job that is removed during its run", 1)
+	if c.record != nil {
+		t.Errorf("the record is %s, want the job to stay removed", c.record)
 	}
 }
 
@@ -126,7 +148,7 @@ func TestClockSkew(t *testing.T) {
 	}{
 		{"the cluster is hours behind", 0, -3 * time.Hour, 0, 0, &ClockSkewError{Skew: 3 * time.Hour, Skipped: true}},
 		{"the caller is hours behind", -3 * time.Hour, time.Hour, 0, 1, &ClockSkewError{Skew: -4 * time.Hour}},
-		{"and the run fails", -3 * time.Hour, time.Hour, 3, 1, &ClockSkewError{Skew: -4 * time.Hour, Err: errFailed}},
+		{"a failed run with skew", -3 * time.Hour, time.Hour, 3, 1, &ClockSkewError{Skew: -4 * time.Hour, Err: errFailed}},
 		{"hours within one period", 3 * time.Hour, 0, 0, 1, nil},
 		{"a minute", 0, -time.Minute, 0, 1, nil},
 	} {
@@ -135,8 +157,13 @@ func TestClockSkew(t *testing.T) {
 		c.now, c.exit, caller.Now = c.now.Add(tt.cluster), tt.exit, func() time.Time { return called }
 		err := caller.Call()
 		got, _ := err.(*ClockSkewError)
-		if c.runs != tt.runs || (err == nil) != (tt.want == nil) || (tt.want != nil && (got == nil || *got != *tt.want)) {
-			t.Errorf("%s: got %#v after %d runs", tt.name, err, c.runs)
+		c.wantRuns(t, tt.name, tt.runs)
+		if tt.want == nil {
+			if err != nil {
+				t.Errorf("%s: Call returned %v, want no error", tt.name, err)
+			}
+		} else if got == nil || *got != *tt.want {
+			t.Errorf("%s: Call returned %#v, want %#v", tt.name, err, tt.want)
 		}
 	}
 }
@@ -146,7 +173,8 @@ func TestClockSkewInAManualRun(t *testing.T) {
 	called := c.now
 	c.now, caller.Extra, caller.Now = c.now.Add(-3*time.Hour), true, func() time.Time { return called }
 	var skew *ClockSkewError
-	if err := caller.Call(); !errors.As(err, &skew) || skew.Skipped || c.runs != 1 {
-		t.Errorf("got %v after %d runs, want one run and a ClockSkewError", err, c.runs)
+	if err := caller.Call(); !errors.As(err, &skew) || skew.Skipped {
+		t.Errorf("Call returned %#v, want a ClockSkewError without Skipped", err)
 	}
+	c.wantRuns(t, "a manual run with clock skew", 1)
 }

@@ -54,7 +54,7 @@ func TestQueuedCallLeavesOnceItHasNothingToRun(t *testing.T) {
 		caller.Schedule, caller.Now = nightly.Schedule, func() time.Time { return c.now }
 		caller.Cell = &busyCluster{c, func() { tt.event(c, caller.Schedule) }}
 		if err := caller.Call(); err == nil || err.Error() != tt.want {
-			t.Errorf("%s: got %v, want %q", tt.name, err, tt.want)
+			t.Errorf("%s: Call returned %v, want the error %q", tt.name, err, tt.want)
 		}
 	}
 }

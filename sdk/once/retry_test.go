@@ -121,9 +121,16 @@ func skippedRun(t *testing.T, err error) Run {
 	t.Helper()
 	var skipped *Skipped
 	if !errors.As(err, &skipped) || skipped.Pause != nil {
-		t.Fatalf("got %v, want a skipped call with a run", err)
+		t.Fatalf("Call returned %v, want a skipped call with a run", err)
 	}
 	return skipped.Run
+}
+
+func (f *sharedJob) wantStarts(t *testing.T, want int) {
+	t.Helper()
+	if len(f.starts) != want {
+		t.Errorf("the command's starts are %v, want %d", f.starts, want)
+	}
 }
 
 func TestAttemptsShareTheLimitAndTheBackoff(t *testing.T) {
@@ -146,7 +153,7 @@ func TestAttemptsShareTheLimitAndTheBackoff(t *testing.T) {
 			t.Errorf("the runs started after %d seconds, want %d", times, want)
 		}
 		if run := skippedRun(t, f.startCall("d", Caller{Attempts: 4}, commandExiting(0, 0))()); run.Attempt != 4 || run.MaxAttempts != 4 {
-			t.Errorf("a later call found %+v", run)
+			t.Errorf("a later call found the run %+v, want attempt 4 of 4", run)
 		}
 		time.Sleep(time.Hour)
 		if err := f.startCall("d", Caller{Attempts: 4}, commandExiting(0, 0))(); err != nil {
@@ -172,8 +179,13 @@ func TestResultAfterOwnFailure(t *testing.T) {
 				first, second := f.startCall("a", options, command), f.startCall("b", options, command)
 				err := first()
 				_ = second()
-				if tt.wantsOwn != errors.Is(err, errFailed) || (!tt.wantsOwn && *skippedRun(t, err).Exit != tt.secondExit) {
-					t.Errorf("got %v", err)
+				if tt.wantsOwn != errors.Is(err, errFailed) {
+					t.Fatalf("the first call returned %v, want its own failure: %v", err, tt.wantsOwn)
+				}
+				if !tt.wantsOwn {
+					if exit := *skippedRun(t, err).Exit; exit != tt.secondExit {
+						t.Errorf("the first call reports exit code %d, want the second run's %d", exit, tt.secondExit)
+					}
 				}
 			})
 		})
@@ -184,9 +196,13 @@ func TestBackoffEndsWithThePeriod(t *testing.T) {
 	withSharedJob(t, func(t *testing.T, f *sharedJob) {
 		command := commandExiting(time.Hour-500*time.Millisecond, 5)
 		first, second := f.startCall("a", Caller{Attempts: 3}, command), f.startCall("b", Caller{Attempts: 3}, command)
-		if err := first(); !errors.Is(err, errFailed) || skippedRun(t, second()).Host != "a" || len(f.starts) != 1 {
-			t.Errorf("got %v after the runs %v", err, f.starts)
+		if err := first(); !errors.Is(err, errFailed) {
+			t.Fatalf("the first call returned %v, want the command's failure", err)
 		}
+		if host := skippedRun(t, second()).Host; host != "a" {
+			t.Errorf("the second call reports a run on host %q, want a", host)
+		}
+		f.wantStarts(t, 1)
 	})
 }
 
@@ -197,7 +213,8 @@ func TestRetryWithoutLimitBacksOffAlone(t *testing.T) {
 		first := f.startCall("a", Caller{Retry: true}, command)
 		time.Sleep(4 * time.Second)
 		if err := f.startCall("b", Caller{Retry: true}, command)(); err != nil || skippedRun(t, first()).Host != "b" {
-			t.Errorf("the second caller got %v", err)
+			t.Errorf("the second call returned %v after the starts %v, want no error, and the first call to report host b's run",
+				err, f.starts)
 		}
 		want := []commandStart{{"a", 0}, {"a", time.Second}, {"a", 3 * time.Second}, {"b", 4 * time.Second}}
 		if !slices.Equal(f.starts, want) {
@@ -206,7 +223,7 @@ func TestRetryWithoutLimitBacksOffAlone(t *testing.T) {
 	})
 }
 
-func TestJoin(t *testing.T) {
+func TestJoinReportsResultOfRunningJob(t *testing.T) {
 	lost := func(Run) Ending {
 		time.Sleep(time.Minute)
 		return Ending{Exit: 70, Err: errFailed, Lost: true}
@@ -225,9 +242,13 @@ func TestJoin(t *testing.T) {
 				first := f.startCall("a", Caller{}, tt.command)
 				run := skippedRun(t, f.startCall("b", Caller{Join: true}, tt.command)())
 				_ = first()
-				if (run.Ended == nil) != (tt.exit < 0) || (tt.exit >= 0 && *run.Exit != tt.exit) || len(f.starts) != 1 {
-					t.Errorf("joined %+v after the runs %v", run, f.starts)
+				if (run.Ended == nil) != (tt.exit < 0) {
+					t.Fatalf("the joined run has the end time %v, want an end time unless the run was lost", run.Ended)
 				}
+				if tt.exit >= 0 && *run.Exit != tt.exit {
+					t.Errorf("the joined run has exit code %d, want %d", *run.Exit, tt.exit)
+				}
+				f.wantStarts(t, 1)
 			})
 		})
 	}
@@ -244,9 +265,16 @@ func TestJoinKeepsItsPeriod(t *testing.T) {
 		}
 		_ = running()
 		first, second, third := joined[0](), joined[1](), joined[2]()
-		if *skippedRun(t, first).Exit != 4 || !errors.Is(second, ErrPeriodEnded) || third != nil || len(f.starts) != 2 {
-			t.Errorf("got %v, %v and %v after the runs %v", first, second, third, f.starts)
+		if exit := *skippedRun(t, first).Exit; exit != 4 {
+			t.Errorf("the call of the first period reports exit code %d, want 4", exit)
 		}
+		if !errors.Is(second, ErrPeriodEnded) {
+			t.Errorf("the call of the second period returned %v, want ErrPeriodEnded", second)
+		}
+		if third != nil {
+			t.Errorf("the call of the third period returned %v, want no error", third)
+		}
+		f.wantStarts(t, 2)
 	})
 }
 
@@ -270,7 +298,7 @@ func TestOnlyTheNewestFailedRunKeepsStderr(t *testing.T) {
 				got = append(got, run.Stderr)
 			}
 			if err != nil || !slices.Equal(got, step.want) {
-				t.Errorf("after exit code %d the record has %q, %v", step.exit, got, err)
+				t.Errorf("after exit code %d, the runs have the stderr %q (error %v), want %q", step.exit, got, err, step.want)
 			}
 			time.Sleep(time.Hour)
 		}

@@ -201,7 +201,7 @@ func (l *simulatedGrant) Run(r Run) Ending {
 		w.t.Errorf("the period from %v is started again", r.Begin)
 	}
 	if now, _ := Parse(w.record); now.Last() == nil || now.Last().Exit != nil {
-		w.t.Errorf("the run for the period from %v is not written down", r.Begin)
+		w.t.Errorf("the run for the period from %v started before it was recorded", r.Begin)
 	}
 	if w.done {
 		w.t.Errorf("the period from %v is started after its success", r.Begin)
@@ -223,10 +223,10 @@ func (w *simulatedCell) endCommand() {
 	w.running = false
 }
 
-// TestSimulation simulates two hundred machines whose clocks differ from each other and from the cell's clock by up to a minute. Each
-// machine calls at the start of each of many days by its own clock, some call again later, and a third of them die midway. Half of the
-// calls do not know the cell's clock. Each day's job must start once, or with Retry until it has succeeded.
-func TestSimulation(t *testing.T) {
+// TestJobRunsOncePerDayDespiteSkewAndCrashes simulates two hundred machines whose clocks differ from each other and from the cell's
+// clock by up to a minute. Each machine calls at the start of each of many days by its own clock, some call again later, and a third of
+// them die midway. Half of the calls do not know the cell's clock. Each day's job must start once, or with Retry until it has succeeded.
+func TestJobRunsOncePerDayDespiteSkewAndCrashes(t *testing.T) {
 	for _, retry := range []bool{false, true} {
 		name := "once"
 		if retry {
@@ -278,7 +278,7 @@ func runSimulation(t *testing.T, retry bool) {
 					err = c.Call()
 				}
 				if skipped := new(Skipped); err != nil && !errors.As(err, &skipped) && !errors.Is(err, errFailed) {
-					t.Errorf("a call returned %v", err)
+					t.Errorf("Call returned %v, want no error, a skipped call or the command's failure", err)
 				}
 			})
 		}
@@ -286,10 +286,14 @@ func runSimulation(t *testing.T, retry bool) {
 		r, err := Parse(w.record)
 		last := r.Last()
 		switch {
-		case err != nil || last == nil || !last.Begin.Equal(day.Begin) || last.Missed > 0:
-			t.Fatalf("the newest run is %+v, %v; want one of the day from %v", last, err, day.Begin)
+		case err != nil || last == nil:
+			t.Fatalf("the record is %s (error %v), want a run of the day from %v", w.record, err, day.Begin)
+		case !last.Begin.Equal(day.Begin):
+			t.Fatalf("the newest run is %+v, want one of the day from %v", last, day.Begin)
+		case last.Missed > 0:
+			t.Fatalf("the newest run is %+v, want no missed periods before it", last)
 		case w.starts == 0 && last.Exit != nil:
-			t.Fatalf("%+v is written down and was not started", last)
+			t.Fatalf("the run %+v is recorded with an exit code, but its command never started", last)
 		case retry && !last.Succeeded():
 			t.Fatalf("no run of the day from %v has succeeded: %+v", day.Begin, last)
 		}

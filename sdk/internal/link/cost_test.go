@@ -47,7 +47,7 @@ func TestCostOfFrame(t *testing.T) {
 	})
 	cost.AtMost(t, fmt.Sprintf("allocations of a frame of %d requests", n), allocs, allocsOfFrame)
 	if conn.n < 101*n*20 {
-		t.Errorf("%d bytes were written", conn.n)
+		t.Errorf("%d bytes were written, want at least %d", conn.n, 101*n*20)
 	}
 }
 
@@ -68,8 +68,8 @@ func TestCostOfDecoding(t *testing.T) {
 	allocs := testing.AllocsPerRun(100, func() {
 		fresh := new(api.ServerFrames)
 		if err := decode(shapes, b, fresh); err != nil || len(fresh.Responses) != n {
-			t.Fatal(len(fresh.Responses), err)
+			t.Fatalf("decode gave %d responses and %v, want %d and no error", len(fresh.Responses), err, n)
 		}
 	}) / n
-	cost.AtMost(t, "allocations of an answer that is decoded", allocs, allocsOfAnswers)
+	cost.AtMost(t, "allocations per decoded response", allocs, allocsOfAnswers)
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestStreamInPieces checks that a message that is split into several chunks arrives unchanged.
-func TestStreamInPieces(t *testing.T) {
+// TestChunkedMessageArrivesUnchanged checks that a message that is split into several chunks arrives unchanged.
+func TestChunkedMessageArrivesUnchanged(t *testing.T) {
 	w, far := newStreamPair(t)
 	for _, n := range []int{0, 1, 64<<10 - 20, 64 << 10, 300 << 10, 1 << 20, 5} {
 		value := strings.Repeat("x", n)
@@ -38,7 +38,7 @@ func TestStreamInPieces(t *testing.T) {
 			}
 			if packet.Kind == drpcwire.KindInvoke {
 				if string(packet.Data) != streamMethod {
-					t.Errorf("invoked %q", packet.Data)
+					t.Errorf("the stream invoked the method %q, want %q", packet.Data, streamMethod)
 				}
 				continue
 			}
@@ -47,7 +47,8 @@ func TestStreamInPieces(t *testing.T) {
 				t.Fatal(err)
 			}
 			if r := got.GetRequests()[0]; r.GetId() != uint64(n)+1 || r.GetHello().GetClient() != value {
-				t.Errorf("%d bytes arrived as request %d with %d bytes", n, r.GetId(), len(r.GetHello().GetClient()))
+				t.Errorf("got request %d with %d bytes, want request %d with the %d bytes sent",
+					r.GetId(), len(r.GetHello().GetClient()), n+1, n)
 			}
 			break
 		}
@@ -81,8 +82,8 @@ func (h *header) Read([]byte) (int, error) {
 	return 0, io.EOF
 }
 
-// TestStreamReceives checks which packets end a stream, and which packets are skipped.
-func TestStreamReceives(t *testing.T) {
+// TestStreamSkipsOrEndsOnEachPacketKind checks which packets end a stream, and which packets are skipped.
+func TestStreamSkipsOrEndsOnEachPacketKind(t *testing.T) {
 	message, err := (&api.ServerFrames{Responses: []*api.Response{{Id: 9}}}).MarshalVT()
 	if err != nil {
 		t.Fatal(err)
@@ -124,22 +125,26 @@ func TestStreamReceives(t *testing.T) {
 			frames, err := newStream(near, api.NewShapes()).receive()
 			switch {
 			case tt.fine:
-				if err != nil || len(frames.GetResponses()) != 1 || frames.GetResponses()[0].GetId() != 9 {
-					t.Errorf("received %v, %v", frames, err)
+				if err != nil {
+					t.Fatalf("receive returned %v, want the message", err)
+				}
+				if got := frames.GetResponses(); len(got) != 1 || got[0].GetId() != 9 {
+					t.Errorf("received the responses %v, want one with ID 9", got)
 				}
 			case err == nil:
-				t.Errorf("received %v", frames)
+				t.Errorf("receive returned %v, want an error", frames)
 			case tt.is != nil && !errors.Is(err, tt.is):
-				t.Errorf("ended by %v, not %v", err, tt.is)
+				t.Errorf("the stream ended with %v, want %v", err, tt.is)
 			case tt.code != 0 && drpcerr.Code(err) != uint64(tt.code):
-				t.Errorf("ended by %v with code %d, not %d", err, drpcerr.Code(err), tt.code)
+				t.Errorf("the stream ended with %v and code %d, want code %d", err, drpcerr.Code(err), tt.code)
 			}
 		})
 	}
 }
 
-// TestHostileFrames checks that a message is rejected before decoding if it would need far more memory or stack than its encoded size.
-func TestHostileFrames(t *testing.T) {
+// TestOversizedFramesAreRejectedBeforeDecoding checks that a message is rejected before decoding if it would need far more memory or
+// stack than its encoded size.
+func TestOversizedFramesAreRejectedBeforeDecoding(t *testing.T) {
 	result := &api.OpResult{}
 	for range api.MaxNesting {
 		result = &api.OpResult{Result: &api.OpResult_Txn{Txn: &api.TxnResponse{Results: []*api.OpResult{result, {
@@ -160,7 +165,7 @@ func TestHostileFrames(t *testing.T) {
 		"cannot be read":            bytes.Repeat([]byte{0xff}, 1000),
 	} {
 		if err := decode(shapes, b, new(api.ServerFrames)); !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("got %v, want %q", err, want)
+			t.Errorf("decode returned %v, want an error that says %q", err, want)
 		}
 	}
 }
