@@ -6,8 +6,8 @@ import (
 	"github.com/conch-lock/conch/conchtest"
 )
 
-// TestCell checks that clients of two cells can hold locks with the same name at the same time.
-func TestCell(t *testing.T) {
+// TestCellsHaveSeparateLocks checks that clients of two cells can hold locks with the same name at the same time.
+func TestCellsHaveSeparateLocks(t *testing.T) {
 	c := conchtest.New(t)
 	for _, name := range []string{"billing", "orders"} {
 		s, err := c.Cell(name).NewSession(t.Context())
@@ -15,7 +15,7 @@ func TestCell(t *testing.T) {
 			t.Fatal(err)
 		}
 		if l, err := s.TryLock(t.Context(), "job"); err != nil || l.Token() != 1 {
-			t.Fatalf("%s: %v, %v", name, l, err)
+			t.Fatalf("cell %s: TryLock = %v, %v, want token 1 and no error", name, l, err)
 		}
 	}
 }

@@ -49,27 +49,29 @@ func lost(t *testing.T, l *sdk.Lock, reason error) {
 		t.Fatalf("lock %s is still held", l.Name())
 	}
 	if !errors.Is(l.Err(), reason) {
-		t.Errorf("the lock ended with %v, want one that is %q", l.Err(), reason)
+		t.Errorf("the lock ended with %v, want %v", l.Err(), reason)
 	}
 }
 
-// TestReady checks that all features of this version work as soon as the cluster has started.
-func TestReady(t *testing.T) {
+// TestNewClusterHasAllFeatures checks that all features of this version work as soon as the cluster has started.
+func TestNewClusterHasAllFeatures(t *testing.T) {
 	sizes(t, func(t *testing.T, c *conchtest.Cluster) {
 		s, err := c.Client().NewSession(within(t))
 		if err != nil {
 			t.Fatal(err)
 		}
 		if _, err := s.Lock(within(t), "a", sdk.AtMost(time.Hour)); err != nil {
-			t.Errorf("a lock with a feature of the newest level: %v", err)
+			t.Errorf("Lock with AtMost returned %v, want all features to be enabled", err)
 		}
 		for _, e := range c.Endpoints() { // Each node serves requests by itself.
 			client, err := sdk.Dial(within(t), sdk.Config{Endpoints: []string{e}, IgnoreLeader: true})
 			if err != nil {
 				t.Fatal(err)
 			}
-			if l, err := client.ShowLock(within(t), "a"); err != nil || len(l.Holders) != 1 || l.Holders[0].Session != s.ID() {
-				t.Errorf("%s shows %+v, %v", e, l, err)
+			if l, err := client.ShowLock(within(t), "a"); err != nil {
+				t.Errorf("ShowLock at %s: %v", e, err)
+			} else if len(l.Holders) != 1 || l.Holders[0].Session != s.ID() {
+				t.Errorf("%s shows the holders %+v, want only session %v", e, l.Holders, s.ID())
 			}
 			if err := client.Close(); err != nil {
 				t.Error(err)
@@ -78,36 +80,36 @@ func TestReady(t *testing.T) {
 	})
 }
 
-func TestExpire(t *testing.T) {
+func TestExpireEndsOnlyOneSession(t *testing.T) {
 	sizes(t, func(t *testing.T, c *conchtest.Cluster) {
 		a, b := c.Client(), c.Client()
 		l, other := hold(t, a, "x"), hold(t, a, "y")
 		c.Expire(l.Session().ID())
 		next := hold(t, b, "x")
 		if next.Token() <= l.Token() {
-			t.Errorf("token %d after %d", next.Token(), l.Token())
+			t.Errorf("the next holder has token %d, want more than %d", next.Token(), l.Token())
 		}
 		lost(t, l, sdk.ErrSessionExpired)
 		if err := other.Unlock(within(t)); err != nil {
-			t.Errorf("a lock of another session of that client: %v", err)
+			t.Errorf("Unlock in another session of the same client returned %v, want no error", err)
 		}
 		if err := next.Unlock(within(t)); err != nil {
-			t.Errorf("a lock of another client: %v", err)
+			t.Errorf("Unlock by another client returned %v, want no error", err)
 		}
 	})
 }
 
-func TestBreak(t *testing.T) {
+func TestBreakEndsLockButNotSession(t *testing.T) {
 	c := conchtest.New(t)
 	l := hold(t, c.Client(), "x")
 	c.Break("x")
 	lost(t, l, sdk.ErrBroken)
 	if err := l.Session().Err(); err != nil {
-		t.Errorf("the session ended: %v", err)
+		t.Errorf("the session ended with %v after Break, want it to stay open", err)
 	}
 }
 
-func TestLoseLeader(t *testing.T) {
+func TestLocksSurviveLoseLeader(t *testing.T) {
 	sizes(t, func(t *testing.T, c *conchtest.Cluster) {
 		client := c.Client()
 		l := hold(t, client, "x", sdk.WithTTL(time.Hour)) // On an overloaded machine, an election can outlast the default TTL.
@@ -122,7 +124,7 @@ func TestLoseLeader(t *testing.T) {
 			before := leader()
 			c.LoseLeader()
 			if now := leader(); now == before && len(c.Endpoints()) > 1 {
-				t.Errorf("%s leads again", now)
+				t.Errorf("%s is still the leader after LoseLeader, want another node", now)
 			}
 		}
 		if err := l.Unlock(within(t)); err != nil {
@@ -131,22 +133,22 @@ func TestLoseLeader(t *testing.T) {
 	})
 }
 
-func TestDisconnect(t *testing.T) {
+func TestDisconnectExpiresOnlyShortSessions(t *testing.T) {
 	c := conchtest.New(t)
 	client := c.Client()
 	short, long := hold(t, client, "short", sdk.WithTTL(2*time.Second)), hold(t, client, "long")
 	reconnect := c.Disconnect(client)
 	next := hold(t, c.Client(), "short") // This returns once the cell has expired the session.
 	if short.Err() == nil {
-		t.Error("two clients hold the lock")
+		t.Error("the disconnected client still reports the lock as held after another client got it")
 	}
 	lost(t, short, sdk.ErrSessionExpired)
 	if state := long.Session().State(); state != sdk.Jeopardy {
-		t.Errorf("the other session is %v while its client is cut off", state)
+		t.Errorf("the other session is %v while its client is disconnected, want %v", state, sdk.Jeopardy)
 	}
 	reconnect()
 	if err := long.Unlock(within(t)); err != nil {
-		t.Errorf("a lock of a session with time left: %v", err)
+		t.Errorf("after the reconnect, Unlock in the session with the long TTL returned %v, want no error", err)
 	}
 	if err := next.Unlock(within(t)); err != nil {
 		t.Error(err)
@@ -173,17 +175,17 @@ func TestCloseLeavesNothing(t *testing.T) {
 	for runtime.NumGoroutine() > before {
 		if time.Now().After(deadline) {
 			buf := make([]byte, 1<<20)
-			t.Fatalf("%d goroutines before, %d after:\n%s", before, runtime.NumGoroutine(), buf[:runtime.Stack(buf, true)])
+			t.Fatalf("%d goroutines run after Close, want at most %d:\n%s", runtime.NumGoroutine(), before, buf[:runtime.Stack(buf, true)])
 		}
 		runtime.Gosched()
 	}
 }
 
-// TestMisuse checks that invalid operations are rejected with a reason.
-func TestMisuse(t *testing.T) {
+// TestInvalidOperationsAreRejected checks that invalid operations are rejected with a reason.
+func TestInvalidOperationsAreRejected(t *testing.T) {
 	for _, n := range []int{-1, 0, 6} {
 		if _, err := conchtest.Start(conchtest.Nodes(n)); err == nil || !strings.Contains(err.Error(), "must be between 1 and 5") {
-			t.Errorf("%d nodes: %v", n, err)
+			t.Errorf("Start with %d nodes returned %v, want an error that says \"must be between 1 and 5\"", n, err)
 		}
 	}
 	c, err := conchtest.Start()
@@ -205,7 +207,7 @@ func TestMisuse(t *testing.T) {
 		func() {
 			defer func() {
 				if said := fmt.Sprint(recover()); !strings.Contains(said, want) {
-					t.Errorf("got %q, want %q", said, want)
+					t.Errorf("the call panicked with %q, want %q in it", said, want)
 				}
 			}()
 			f()
@@ -213,7 +215,7 @@ func TestMisuse(t *testing.T) {
 	}
 	hold(t, foreign, "x") // A rejected operation leaves the cluster unchanged.
 	if err := errors.Join(c.Close(), c.Close()); err != nil {
-		t.Errorf("closed twice: %v", err)
+		t.Errorf("calling Close twice returned %v, want no error", err)
 	}
 }
 

@@ -30,8 +30,8 @@ func runImport(ctx context.Context, _ sdk.Token) error {
 	return context.Cause(ctx)
 }
 
-// TestShown checks that the documentation shows TestImportStops exactly as it is in this file.
-func TestShown(t *testing.T) {
+// TestDocsShowTheExampleTest checks that the documentation shows TestImportStops exactly as it is in this file.
+func TestDocsShowTheExampleTest(t *testing.T) {
 	source, err := os.ReadFile("shown_test.go")
 	if err != nil {
 		t.Fatal(err)
@@ -52,7 +52,7 @@ func TestShown(t *testing.T) {
 		}
 	}
 	if !found {
-		t.Error("the test is not shown")
+		t.Error("no page of the docs has an example marked \"conchtest/shown_test.go has it\"")
 	}
 	about, err := os.ReadFile("doc.go")
 	if err != nil {
@@ -61,6 +61,6 @@ func TestShown(t *testing.T) {
 	example := strings.Join(regexp.MustCompile(`(?m)^//\t(.*\n)`).FindAllString(strings.SplitAfter(string(about), "//\t}\n")[0], -1), "")
 	example = strings.ReplaceAll(example, "//\t", "")
 	if example == "" || !strings.Contains(string(source), "\n"+example+"\n") {
-		t.Errorf("the documentation of the package begins with something else:\n%s", example)
+		t.Errorf("the first example of doc.go is missing, or is not in shown_test.go:\n%s", example)
 	}
 }
