@@ -24,7 +24,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func TestRuns(t *testing.T) {
+func TestExampleScriptsSucceed(t *testing.T) {
 	bin := t.TempDir()
 	conch, err := cluster.Build(t.Context(), t.TempDir())
 	if err == nil {
@@ -35,7 +35,7 @@ func TestRuns(t *testing.T) {
 	}
 	testcache.Disable()
 	if said, err := exec.CommandContext(t.Context(), "go", "build", "-o", bin, "./batchjob", "./shards").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, said)
+		t.Fatalf("building the examples failed with %v:\n%s", err, said)
 	}
 	for name, says := range map[string]string{
 		"backup": "one backup was made", "shards": "all 20 jobs are booked once", "batchjob": "orders-0012.csv",
@@ -58,7 +58,7 @@ func TestRuns(t *testing.T) {
 			said, err := run.CombinedOutput()
 			t.Logf("%s", said)
 			if err != nil || !strings.Contains(string(said), says) {
-				t.Errorf("it must end well and say %q: %v", says, err)
+				t.Errorf("%s/run ended with %v and the output above, want exit code 0 and %q in the output", name, err, says)
 			}
 		})
 	}

@@ -82,8 +82,9 @@ func TestRunnersCompete(t *testing.T) {
 		runners = append(runners, cmd)
 	}
 	for i, cmd := range runners {
-		if err := cmd.Wait(); err != nil && !(i == 1 && killed) {
-			t.Errorf("runner r%d: %v", i+1, err)
+		err := cmd.Wait()
+		if wasKilled := i == 1 && killed; err != nil && !wasKilled {
+			t.Errorf("runner r%d ended with %v, want exit code 0", i+1, err)
 		}
 	}
 	if !killed {
@@ -93,7 +94,7 @@ func TestRunnersCompete(t *testing.T) {
 		t.Error(err)
 	}
 	if left, err := s.pendingFiles(); err != nil || len(left) > 0 {
-		t.Errorf("%d files are left in the inbox (%v)", len(left), err)
+		t.Errorf("%d files are left in the inbox (error %v), want none", len(left), err)
 	}
 }
 
@@ -116,11 +117,11 @@ func TestWithoutLockUpdatesAreLost(t *testing.T) {
 	wg.Wait()
 	err := checkLedger(s, io.Discard)
 	if err == nil || !strings.Contains(err.Error(), "is in done/ but appears 0 times in the ledger") {
-		t.Errorf("no update was lost: %v", err)
+		t.Errorf("checkLedger returned %v, want it to report a file that is missing from the ledger", err)
 	}
 }
 
-func TestLedgerRefusesAnOlderToken(t *testing.T) {
+func TestLedgerRejectsAnOlderToken(t *testing.T) {
 	s := newFilledStore(t, 2)
 	writeAs := func(file string, token sdk.Token) error {
 		l, err := s.readLedger()
@@ -140,13 +141,13 @@ func TestLedgerRefusesAnOlderToken(t *testing.T) {
 	before, _ := os.ReadFile(s.ledgerPath())
 	err := writeAs("orders-0002.csv", 5)
 	if !errors.Is(err, fence.ErrStale) {
-		t.Errorf("token 5 after 9: %v, want it refused", err)
+		t.Errorf("a write with token 5 after 9 returned %v, want ErrStale", err)
 	}
 	if after, _ := os.ReadFile(s.ledgerPath()); string(after) != string(before) {
-		t.Error("the refused write changed the ledger")
+		t.Error("the rejected write changed the ledger")
 	}
 	if err := writeAs("orders-0002.csv", 10); err != nil {
-		t.Errorf("token 10 after 9: %v", err)
+		t.Errorf("a write with token 10 after 9 returned %v, want no error", err)
 	}
 }
 
@@ -168,7 +169,7 @@ func TestStaleWriteAfterTheSuccessorsReadIsRejected(t *testing.T) {
 	cancel()
 	successor := runner{store: s, name: "successor", out: io.Discard}
 	if _, err := successor.processNextFile(stopped, 6); !errors.Is(err, context.Canceled) {
-		t.Fatalf("the successor: %v, want it stopped before its write", err)
+		t.Fatalf("the successor returned %v, want context.Canceled before its write", err)
 	}
 	if err := s.writeLedger(stale, 5); !errors.Is(err, fence.ErrStale) {
 		t.Errorf("token 5 after token 6 has read: %v, want ErrStale", err)
@@ -178,9 +179,9 @@ func TestStaleWriteAfterTheSuccessorsReadIsRejected(t *testing.T) {
 	}
 }
 
-// TestBookedFileIsOnlyMoved covers a runner that died after updating the ledger and before moving the file. The file must
+// TestProcessedFileIsOnlyMoved covers a runner that died after updating the ledger and before moving the file. The file must
 // not be processed twice.
-func TestBookedFileIsOnlyMoved(t *testing.T) {
+func TestProcessedFileIsOnlyMoved(t *testing.T) {
 	s := newFilledStore(t, 1)
 	r := runner{store: s, name: "r", out: io.Discard}
 	if _, err := r.processNextFile(t.Context(), 3); err != nil {
@@ -201,12 +202,12 @@ func TestBookedFileIsOnlyMoved(t *testing.T) {
 }
 
 // Under conch lock a runner uses the token that it is given, and detects a concurrent runner.
-func TestBookUnderConchLock(t *testing.T) {
+func TestRunnerUnderConchLockUsesItsToken(t *testing.T) {
 	s := newFilledStore(t, 2)
 	t.Setenv("CONCH_TOKEN", "")
 	r := runner{store: s, name: "r", out: io.Discard}
 	if err := r.runUnderConchLock(t.Context()); !errors.Is(err, errUsage) {
-		t.Errorf("without a token: %v", err)
+		t.Errorf("runUnderConchLock without a token returned %v, want errUsage", err)
 	}
 	t.Setenv("CONCH_TOKEN", "7")
 	var beside error
@@ -218,50 +219,55 @@ func TestBookUnderConchLock(t *testing.T) {
 		return len(p), nil
 	})
 	if err := r.runUnderConchLock(t.Context()); err != nil || r.processed != 2 {
-		t.Errorf("%d files were processed: %v", r.processed, err)
+		t.Errorf("runUnderConchLock returned %v after %d files, want no error after 2", err, r.processed)
 	}
 	if !errors.Is(beside, errConcurrentRunner) {
-		t.Errorf("a second runner beside it: %v", beside)
+		t.Errorf("a concurrent runner returned %v, want errConcurrentRunner", beside)
 	}
 	if l, err := s.readLedger(); err != nil || l.token != 7 {
-		t.Errorf("the ledger has token %d (%v)", l.token, err)
+		t.Errorf("the ledger has token %d (error %v), want 7", l.token, err)
 	}
 }
 
-func TestLostLockBooksNothing(t *testing.T) {
+func TestRunnerWritesNothingAfterLosingItsLock(t *testing.T) {
 	s := newFilledStore(t, 1)
 	ctx, lose := context.WithCancelCause(t.Context())
 	lose(sdk.ErrSessionExpired)
 	r := runner{store: s, name: "r", out: io.Discard}
 	if _, err := r.processNextFile(ctx, 3); !errors.Is(err, sdk.ErrSessionExpired) {
-		t.Errorf("got %v, want the reason for which the lock was lost", err)
+		t.Errorf("processNextFile returned %v, want ErrSessionExpired, the reason why the lock was lost", err)
 	}
 	l, err := s.readLedger()
-	if err != nil || len(l.files) > 0 || len(l.totals) > 0 {
-		t.Errorf("the ledger is %+v (%v), want nothing processed", l, err)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(l.files) > 0 || len(l.totals) > 0 {
+		t.Errorf("the ledger is %+v, want no files and no totals", l)
 	}
 }
 
-func TestBadFilesAreNamed(t *testing.T) {
+func TestErrorsNameTheInvalidFileAndLine(t *testing.T) {
 	s := newFilledStore(t, 1)
 	for _, bad := range []string{"2026-11-01,Ada\n", "2026-11-01,Ada,1.50\n", "yesterday,Ada,5\n", "2026-11-01,,5\n"} {
 		if err := os.WriteFile(s.inboxPath("orders-0000.csv"), []byte("2026-11-01,Ada,7\n"+bad), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := readOrders(s.inboxPath("orders-0000.csv")); err == nil ||
-			!strings.Contains(err.Error(), "orders-0000.csv") || !strings.Contains(err.Error(), "line 2") {
-			t.Errorf("%q: %v, want an error that names the file and the line", bad, err)
+		_, err := readOrders(s.inboxPath("orders-0000.csv"))
+		for _, want := range []string{"orders-0000.csv", "line 2"} {
+			if err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("readOrders with the line %q returned %v, want an error that says %q", bad, err, want)
+			}
 		}
 	}
 	if err := os.WriteFile(s.ledgerPath(), []byte("token,1\ntotal,2026-11-01,Ada,x,5\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := s.readLedger(); err == nil || !strings.Contains(err.Error(), "line 2") {
-		t.Errorf("a damaged ledger: %v", err)
+		t.Errorf("readLedger of a damaged ledger returned %v, want an error that names line 2", err)
 	}
 }
 
-func TestUsage(t *testing.T) {
+func TestInvalidUsageIsRejected(t *testing.T) {
 	for _, args := range [][]string{
 		{}, {"dance"}, {"run"}, {"fill", "--dir", "x", "--files", "0"}, {"check", "--dir", "x", "y"}, {"run", "--bogus"},
 	} {

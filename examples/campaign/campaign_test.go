@@ -53,7 +53,7 @@ func TestCampaign(t *testing.T) {
 			"): expired; the last number was 2", "the numbers are correct: 30 unique numbers from a, then c, then b",
 		} {
 			if !strings.Contains(out.String(), want) {
-				t.Errorf("it does not say %q", want)
+				t.Errorf("the demonstration's output does not contain %q", want)
 			}
 		}
 	})
@@ -89,41 +89,41 @@ func TestCampaign(t *testing.T) {
 	}
 
 	// A stale primary issues no numbers.
-	t.Run("a late primary", func(t *testing.T) {
+	t.Run("a stale primary", func(t *testing.T) {
 		l, old := lead(t)
 		for want := uint64(1); want <= 3; want++ {
 			if n, err := old.issueNumber(ctx); err != nil || n != want {
-				t.Fatalf("got %d, %v, want %d", n, err, want)
+				t.Fatalf("issueNumber = %d, %v, want %d", n, err, want)
 			}
 		}
 		// A cancelled request may or may not have used up a number. Later requests get different numbers.
 		gaveUp, cancel := context.WithCancel(ctx)
 		cancel()
 		if n, err := old.issueNumber(gaveUp); !errors.Is(err, context.Canceled) {
-			t.Errorf("a cancelled request returned %d: got the error %v", n, err)
+			t.Errorf("a cancelled issueNumber = %d, %v, want context.Canceled", n, err)
 		}
 		if n, err := old.issueNumber(ctx); err != nil || n != 4 {
-			t.Errorf("got %d, %v, want 4", n, err)
+			t.Errorf("issueNumber after a cancelled request = %d, %v, want 4", n, err)
 		}
 		if err := client.ResignElection(ctx, electionName, l.Token(), "test"); err != nil {
 			t.Fatal(err)
 		}
 		if n, err := old.issueNumber(ctx); !errors.Is(err, errNotPrimary) {
-			t.Errorf("a late primary handed out %d, %v", n, err)
+			t.Errorf("issueNumber of a removed primary = %d, %v, want errNotPrimary", n, err)
 		}
 		m, young := lead(t)
 		if n, err := young.issueNumber(ctx); err != nil || n != 5 {
-			t.Errorf("got %d, %v, want 5", n, err)
+			t.Errorf("issueNumber of the new primary = %d, %v, want 5", n, err)
 		}
 		if n, err := old.issueNumber(ctx); !errors.Is(err, errNotPrimary) {
-			t.Errorf("a late primary handed out %d, %v", n, err)
+			t.Errorf("issueNumber of a replaced primary = %d, %v, want errNotPrimary", n, err)
 		}
 		// A transfer to an unknown candidate is rejected, and the primary keeps leading.
 		if err := young.transferLeadership(ctx, 999_999); !errors.Is(err, sdk.ErrNotFound) {
-			t.Errorf("handed over to nobody: %v", err)
+			t.Errorf("a transfer to an unknown candidate returned %v, want ErrNotFound", err)
 		}
 		if n, err := young.issueNumber(ctx); err != nil || n != 6 {
-			t.Errorf("got %d, %v, want 6", n, err)
+			t.Errorf("issueNumber after the rejected transfer = %d, %v, want 6", n, err)
 		}
 		if err := m.Resign(ctx); err != nil {
 			t.Error(err)
@@ -141,7 +141,7 @@ func TestCampaign(t *testing.T) {
 			return w.Code, w.Body.String()
 		}
 		if code, said := ask(); code != http.StatusServiceUnavailable {
-			t.Errorf("without a primary it answers %d %s", code, said)
+			t.Errorf("without a primary, the member responds with %d %q, want 503", code, said)
 		}
 		l, p := lead(t)
 		leader.setPrimary(p)
@@ -150,7 +150,7 @@ func TestCampaign(t *testing.T) {
 		}
 		for code, said := ask(); code != http.StatusOK; code, said = ask() { // on a busy machine a request may time out
 			if ctx.Err() != nil {
-				t.Fatalf("it answers %d %s", code, said)
+				t.Fatalf("with a primary, the member still responds with %d %q, want 200", code, said)
 			}
 		}
 	})
@@ -162,7 +162,7 @@ func TestCampaign(t *testing.T) {
 			w := httptest.NewRecorder()
 			ask(w, httptest.NewRequest(http.MethodPost, "/?to=x", nil))
 			if w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), "s is not the primary") {
-				t.Errorf("a standby answered %d %s", w.Code, w.Body)
+				t.Errorf("a standby responded with %d %q, want 503 and \"s is not the primary\"", w.Code, w.Body)
 			}
 		}
 	})
@@ -186,7 +186,7 @@ func TestCheckDetectsViolations(t *testing.T) {
 	}
 }
 
-func TestUsage(t *testing.T) {
+func TestInvalidUsageIsRejected(t *testing.T) {
 	for _, args := range [][]string{{}, {"dance"}, {"serve"}, {"handover"}, {"show", "y"}, {"follow", "--bogus"}} {
 		if err := runCommand(t.Context(), args, io.Discard); !errors.Is(err, errUsage) {
 			t.Errorf("%q: %v, want invalid usage", args, err)

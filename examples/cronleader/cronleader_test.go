@@ -41,7 +41,7 @@ func demoOutput(t *testing.T, args ...string) (string, error) {
 }
 
 // Three workers use a real cluster, and the active worker is killed twice.
-func TestOneRunsAlsoWhenItIsKilled(t *testing.T) {
+func TestTicksRunOnceWhenActiveWorkerIsKilled(t *testing.T) {
 	binary, err := cluster.Build(t.Context(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -53,17 +53,17 @@ func TestOneRunsAlsoWhenItIsKilled(t *testing.T) {
 				t.Error(err)
 			}
 			if strings.Count(out, "*** killed the active worker") != 2 || !strings.Contains(out, "the ticks are correct: ") {
-				t.Error("nobody was killed, or nothing checked")
+				t.Errorf("the demonstration printed %q, want two killed workers and \"the ticks are correct\"", out)
 			}
 		})
 	}
 }
 
 // Without coordination, every worker runs every tick, and the check must detect that.
-func TestWithoutAgreementTicksRunTwice(t *testing.T) {
+func TestWithoutCoordinationTicksRunTwice(t *testing.T) {
 	_, err := demoOutput(t, "--by", byNothing, "--kills", "0", "--every", "300ms")
 	if err == nil || !strings.Contains(err.Error(), "ran in w") {
-		t.Errorf("every tick ran once: %v", err)
+		t.Errorf("the demonstration returned %v, want an error about a tick that ran in two workers", err)
 	}
 }
 
@@ -99,7 +99,7 @@ func TestCheckDetectsViolations(t *testing.T) {
 	}
 }
 
-func TestLateWorkerIsRefused(t *testing.T) {
+func TestStaleWorkerIsRejected(t *testing.T) {
 	db, err := openDatabase(t.Context(), filepath.Join(t.TempDir(), "ticks.db"))
 	if err != nil {
 		t.Fatal(err)
@@ -112,14 +112,14 @@ func TestLateWorkerIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := write(4); !errors.Is(err, fence.ErrStale) {
-		t.Errorf("an older token: %v, want it refused", err)
+		t.Errorf("a write with an older token returned %v, want ErrStale", err)
 	}
 	if all, err := readRuns(t.Context(), db); err != nil || len(all) != 3 {
-		t.Errorf("%d rows (%v): the refused one was written", len(all), err)
+		t.Errorf("the database has %d runs (error %v), want 3, without the rejected run", len(all), err)
 	}
 }
 
-func TestUsage(t *testing.T) {
+func TestInvalidUsageIsRejected(t *testing.T) {
 	for _, args := range [][]string{
 		{}, {"dance"}, {"run"}, {"check"}, {"run", "--db", "x", "--by", "luck"}, {"run", "--db", "x", "--every", "1ms"},
 		{"show", "y"}, {"run", "--bogus"},

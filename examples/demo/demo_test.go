@@ -41,8 +41,13 @@ func TestVerificationCanFail(t *testing.T) {
 
 func wantError(t *testing.T, what string, err error, want string) {
 	t.Helper()
-	if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
-		t.Errorf("%s: %v, want %q", what, err, want)
+	switch {
+	case want == "":
+		if err != nil {
+			t.Errorf("%s: got the error %v, want none", what, err)
+		}
+	case err == nil || !strings.Contains(err.Error(), want):
+		t.Errorf("%s: got the error %v, want one that says %q", what, err, want)
 	}
 }
 
@@ -53,7 +58,7 @@ func TestTokensOfLedger(t *testing.T) {
 	}
 	got, err := readLedgerTokens(file)
 	if err != nil || !slices.Equal(got, []sdk.Token{3, 7}) {
-		t.Errorf("got %v (%v)", got, err)
+		t.Errorf("readLedgerTokens = %v, %v, want [3 7] and no error", got, err)
 	}
 }
 
@@ -68,6 +73,6 @@ func TestSetupFailuresAreReported(t *testing.T) {
 	d.conch = "/bin/false"
 	wantError(t, "a server that ends", d.runFailover(ctx), "ended before it was ready")
 	if left, err := os.ReadDir(temp); err != nil || len(left) > 0 {
-		t.Errorf("left behind: %v (%v)", left, err)
+		t.Errorf("the temporary directory contains %v (error %v), want it empty", left, err)
 	}
 }

@@ -35,9 +35,9 @@ func forEachDatabase(t *testing.T, test func(t *testing.T, dsn string)) {
 	t.Run("postgres", func(t *testing.T) { test(t, postgres.StartForTest(t).DSN("conch", "postgres")) })
 }
 
-// TestRace runs the whole demonstration with real processes, on a real cluster, for both databases. With fencing no update
-// may be lost, and without fencing an update must be lost.
-func TestRace(t *testing.T) {
+// TestFencingPreventsLostUpdate runs the whole demonstration with real processes, on a real cluster, for both databases. With fencing no
+// update may be lost, and without fencing an update must be lost.
+func TestFencingPreventsLostUpdate(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	binary, err := cluster.Build(ctx, t.TempDir())
@@ -96,7 +96,8 @@ func TestCheckBalance(t *testing.T) {
 				t.Fatal(err)
 			}
 			if err := checkBalance(t.Context(), s, c.order, func(string, ...any) {}); (err == nil) != (cents == c.want) {
-				t.Errorf("%s with --fence %s, resuming %s: %v", formatCents(cents), c.fence, c.order, err)
+				t.Errorf("checkBalance of %s with --fence %s, resuming %s, returned %v, want only %s to be accepted",
+					formatCents(cents), c.fence, c.order, err, formatCents(c.want))
 			}
 		}
 	}
@@ -133,9 +134,9 @@ func TestWriteChecksTheToken(t *testing.T) {
 	})
 }
 
-// TestConcurrentTokens checks that the transaction with the largest token writes last, in whatever order the transactions
+// TestLargestTokenWritesLast checks that the transaction with the largest token writes last, in whatever order the transactions
 // arrive.
-func TestConcurrentTokens(t *testing.T) {
+func TestLargestTokenWritesLast(t *testing.T) {
 	forEachDatabase(t, func(t *testing.T, dsn string) {
 		db := openPreparedDatabase(t, dsn)
 		var wg sync.WaitGroup
@@ -143,7 +144,7 @@ func TestConcurrentTokens(t *testing.T) {
 			wg.Go(func() {
 				err := writeBalance(t.Context(), db, "a", int64(token), token, true)
 				if err != nil && !errors.Is(err, fence.ErrStale) {
-					t.Errorf("token %d: %v", token, err)
+					t.Errorf("the write with token %d returned %v, want no error or ErrStale", token, err)
 				}
 			})
 		}
@@ -168,7 +169,7 @@ func TestRollbackForgetsTheToken(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := writeBalance(t.Context(), db, "a", 3, 3, true); err != nil {
-			t.Errorf("after the rollback: %v", err)
+			t.Errorf("a write with token 3 after token 9 was rolled back returned %v, want no error", err)
 		}
 	})
 }
@@ -176,11 +177,11 @@ func TestRollbackForgetsTheToken(t *testing.T) {
 func TestMissingAccountIsNamed(t *testing.T) {
 	db := openPreparedDatabase(t, filepath.Join(t.TempDir(), "accounts.db"))
 	if _, err := readBalance(t.Context(), db, "nobody"); err == nil || !strings.Contains(err.Error(), `"nobody"`) {
-		t.Errorf("got %v", err)
+		t.Errorf("readBalance of a missing account returned %v, want an error that names the account", err)
 	}
 }
 
-func TestUsage(t *testing.T) {
+func TestInvalidUsageIsRejected(t *testing.T) {
 	for _, args := range [][]string{
 		{}, {"dance"}, {"write"}, {"prepare"}, {"race", "--fence", "maybe"}, {"race", "x"}, {"write", "--dsn", "x", "--account", ""},
 	} {

@@ -197,7 +197,7 @@ func testBalance(t *testing.T, endpoints, driver, dsn string, db *sql.DB, r fenc
 	b.pauseAt("written")
 	if driver == "mysql" && r != checkOnlyRule {
 		c.allowNextStep()
-		poll.Eventually(t, "C waits for B", func() bool {
+		poll.Eventually(t, "worker C to block behind worker B", func() bool {
 			return queryInt(t, db, "SELECT count(*) FROM information_schema.processlist WHERE info LIKE 'INSERT INTO conch_fence%'") > 0
 		})
 		b.mustRunTo("committed")
@@ -225,7 +225,7 @@ func testBalance(t *testing.T, endpoints, driver, dsn string, db *sql.DB, r fenc
 	}
 }
 
-func TestBalance(t *testing.T) {
+func TestPausedWorkersLoseNoUpdate(t *testing.T) {
 	t.Parallel()
 	server := startPostgres(t)
 	endpoints := startConch(t, server.conch)

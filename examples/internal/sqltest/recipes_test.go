@@ -54,7 +54,7 @@ func (s shell) runScript(script string) (string, error) {
 func (s shell) mustRun(t *testing.T, script string) {
 	t.Helper()
 	if out, err := s.runScript(script); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("the script failed with %v, and printed:\n%s", err, out)
 	}
 }
 
@@ -101,8 +101,14 @@ func TestPostgresRecipes(t *testing.T) {
 				t.Helper()
 				out, err := sh.runScript(script)
 				rows := queryInt(t, db, "SELECT count(*) FROM orders")
-				if (err == nil) != (wantError == "") || !strings.Contains(out, wantError) || rows != wantRows {
-					t.Fatalf("%s: %v and %d rows, want %q and %d rows\n%s", script, err, rows, wantError, wantRows, out)
+				if (err == nil) != (wantError == "") {
+					t.Fatalf("%s returned %v, want a failure: %t\n%s", script, err, wantError != "", out)
+				}
+				if !strings.Contains(out, wantError) {
+					t.Fatalf("%s printed %q, want %q in it", script, out, wantError)
+				}
+				if rows != wantRows {
+					t.Fatalf("after %s the table has %d rows, want %d\n%s", script, rows, wantRows, out)
 				}
 			}
 

@@ -62,7 +62,7 @@ func fencedWrite(ctx context.Context, db *sql.DB, resource string, token sdk.Tok
 	return tx.Commit()
 }
 
-func TestSQLRefusesSmallerTokens(t *testing.T) {
+func TestSQLRejectsSmallerTokens(t *testing.T) {
 	forEachDatabase(t, func(t *testing.T, db *sql.DB) {
 		for _, step := range []struct {
 			resource string
@@ -84,11 +84,11 @@ func TestSQLRefusesSmallerTokens(t *testing.T) {
 		}
 		var stale *fence.StaleError
 		if err := fencedWrite(t.Context(), db, "accounts", 7); !errors.As(err, &stale) || stale.Seen != 1<<63-1 {
-			t.Errorf("got %+v", stale)
+			t.Errorf("a write with token 7 returned %v, want a StaleError that has seen the largest token", err)
 		}
 		var n int
 		if err := db.QueryRow(`SELECT count(*) FROM written`).Scan(&n); err != nil || n != 5 {
-			t.Errorf("%d rows are written (%v), want 5: a refused write left something", n, err)
+			t.Errorf("the table has %d rows (error %v), want 5, without the rejected writes", n, err)
 		}
 	})
 }
@@ -106,18 +106,18 @@ func TestSQLForgetsATokenThatWasRolledBack(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := fencedWrite(t.Context(), db, "accounts", 3); err != nil {
-			t.Errorf("after the rollback: %v", err)
+			t.Errorf("a write with token 3 after token 9 was rolled back returned %v, want no error", err)
 		}
 	})
 }
 
-func TestSQLWritersInAnyOrder(t *testing.T) {
+func TestSQLKeepsLargestTokenOfConcurrentWriters(t *testing.T) {
 	forEachDatabase(t, func(t *testing.T, db *sql.DB) {
 		var wg sync.WaitGroup
 		for token := sdk.Token(1); token <= 30; token++ {
 			wg.Go(func() {
 				if err := fencedWrite(t.Context(), db, "accounts", token); err != nil && !errors.Is(err, fence.ErrStale) {
-					t.Errorf("token %d: %v", token, err)
+					t.Errorf("the write with token %d returned %v, want no error or ErrStale", token, err)
 				}
 			})
 		}
@@ -141,7 +141,7 @@ func wantBlocked(t *testing.T, advance func(context.Context) error) {
 		err := advance(ctx)
 		cancel()
 		if !errors.Is(err, context.DeadlineExceeded) || timeout > time.Minute {
-			t.Fatalf("got %v, want a timeout that names the other transaction", err)
+			t.Fatalf("Advance returned %v, want a timeout that names the other transaction", err)
 		}
 		if strings.Contains(err.Error(), "another transaction has locked the fence") {
 			return

@@ -179,7 +179,7 @@ func runPostgresTraps(t *testing.T, server *pgServer, traps map[string]string, s
 						err = fmt.Errorf("%w: %s", err, failure.Hint)
 					}
 					if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
-						t.Fatalf("%s: got %v", strings.TrimSpace(line), err)
+						t.Fatalf("%s: got the error %v, want %q (empty means success)", strings.TrimSpace(line), err, want)
 					}
 				}
 			})
@@ -188,7 +188,7 @@ func runPostgresTraps(t *testing.T, server *pgServer, traps map[string]string, s
 }
 
 // On MySQL and SQLite, Advance waits for a paused transaction, outlasts the database's own timeout, and names the cause.
-func TestAdvanceWaits(t *testing.T) {
+func TestAdvanceWaitsForPausedTransaction(t *testing.T) {
 	t.Parallel()
 	for _, driver := range []string{"sqlite", "mysql"} {
 		t.Run(driver, func(t *testing.T) {
@@ -243,10 +243,10 @@ func TestMySQLTraps(t *testing.T) {
 	db := openDB(t, "mysql", dsn)
 	requireNoError(t, fence.SQL{}.Create(ctx, db))
 	if err := (fence.SQL{}).Advance(ctx, db, "Report", 9); !strings.Contains(fmt.Sprint(err), "use fence.MySQL") {
-		t.Errorf("fence.SQL on MariaDB: %v", err)
+		t.Errorf("fence.SQL.Advance on MariaDB returned %v, want an error that says \"use fence.MySQL\"", err)
 	}
 	requireNoError(t, f.Advance(ctx, db, "Report", 9))
 	if err := f.Advance(ctx, db, "report", 5); !strings.Contains(fmt.Sprint(err), "ALTER TABLE") {
-		t.Errorf("a column that ignores case: %v", err)
+		t.Errorf("Advance with a column that ignores case returned %v, want an error that suggests ALTER TABLE", err)
 	}
 }
