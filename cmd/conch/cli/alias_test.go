@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// TestRenamedFlag checks that both names of a renamed flag work on the command line, in the environment and in the
+// TestRenamedFlagAcceptsBothNames checks that both names of a renamed flag work on the command line, in the environment and in the
 // configuration file, in that order of precedence, and that the help shows only the current name.
-func TestRenamedFlag(t *testing.T) {
+func TestRenamedFlagAcceptsBothNames(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "conch.toml")
 	for _, tt := range []struct{ flag, variable, line, want string }{
 		{flag: "--bootstrap-without=n2", want: "n2"},
@@ -32,14 +32,14 @@ func TestRenamedFlag(t *testing.T) {
 		interruptOnOutput(a)
 		args := strings.Fields("serve --name n1 --data-dir /d --initial-cluster n1=a:1,n2=b:1,n3=c:1,n4=d:1,n5=e:1 " + tt.flag)
 		if code := runCommandLine(a, append(args, "--config", file)); code != 0 {
-			t.Fatalf("%+v: exit code %d: %s", tt, code, errs)
+			t.Fatalf("serve with %+v: got exit code %d, want 0; stderr: %s", tt, code, errs)
 		}
 		if got := strings.Join(nodes[0].spec.FoundWithout, ","); got != tt.want {
-			t.Errorf("%+v: the node bootstraps without %q", tt, got)
+			t.Errorf("serve with %+v: the node bootstraps without %q, want %q", tt, got, tt.want)
 		}
 	}
 	help := execute(nil, "serve", "--help", "--long").out
 	if strings.Contains(help, "found-without") || !strings.Contains(help, "--bootstrap-without") {
-		t.Errorf("the help:\n%s", help)
+		t.Errorf("the help must show --bootstrap-without and not found-without, got:\n%s", help)
 	}
 }

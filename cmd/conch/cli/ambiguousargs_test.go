@@ -12,11 +12,11 @@ import (
 // usageMessage runs an invalid command line, and returns the first line of the error message.
 func usageMessage(t *testing.T, args ...string) string {
 	t.Helper()
-	a, out, errs := newTestApp(nil, errors.New("a cluster was asked"), nil)
+	a, out, errs := newTestApp(nil, errors.New("unexpected connection to a cluster"), nil)
 	code := runCommandLine(a, args)
 	first, _, _ := strings.Cut(errs.String(), "\n")
 	if code != 64 || out.Len() > 0 {
-		t.Errorf("conch %s: exit status %d, want 64; stdout %.60q, stderr %s", app.ShellQuote(args), code, out, errs)
+		t.Errorf("conch %s: got exit code %d and stdout %.60q, want 64 and none; stderr: %s", app.ShellQuote(args), code, out, errs)
 	}
 	if strings.Contains(first, `\n`) || strings.Contains(first, `\t`) {
 		t.Errorf("conch %s: %s: escaped white space in a message", app.ShellQuote(args), first)
@@ -24,9 +24,9 @@ func usageMessage(t *testing.T, args ...string) string {
 	return strings.TrimPrefix(first, "conch: ")
 }
 
-// TestCommandWithoutDashes checks that the flags of a command that follows without -- are not parsed as conch's own flags.
+// TestCommandWithoutDashesIsRejected checks that the flags of a command that follows without -- are not parsed as conch's own flags.
 // The command must not run, and the exit code and the message must say so.
-func TestCommandWithoutDashes(t *testing.T) {
+func TestCommandWithoutDashesIsRejected(t *testing.T) {
 	for _, command := range []string{"lock", "elect", "kv watch"} {
 		conch := strings.Fields(command)
 		for _, tt := range []struct{ args, says []string }{
@@ -41,34 +41,34 @@ func TestCommandWithoutDashes(t *testing.T) {
 		} {
 			got := usageMessage(t, append(slices.Clone(conch), tt.args...)...)
 			if want := "put -- before the command: conch " + command + " " + tt.says[0]; got != want {
-				t.Errorf("%s\nwant %s", got, want)
+				t.Errorf("the usage error is %q, want %q", got, want)
 			}
 		}
 	}
 	got := usageMessage(t, append([]string{"lock", "x", "rm"}, slices.Repeat([]string{"a-file"}, 10000)...)...)
 	if len(got) > 2*app.MaxEchoedCommandBytes || !strings.HasSuffix(got, "…") {
-		t.Errorf("a message of %d bytes", len(got))
+		t.Errorf("the usage error has %d bytes, want at most %d, ending in an ellipsis: %.200q", len(got), 2*app.MaxEchoedCommandBytes, got)
 	}
 }
 
-// TestCommandWithDashes checks that valid command lines are not mistaken for ones with a missing --.
-func TestCommandWithDashes(t *testing.T) {
+// TestCommandWithDashesIsAccepted checks that valid command lines are not mistaken for ones with a missing --.
+func TestCommandWithDashesIsAccepted(t *testing.T) {
 	for _, args := range []string{
 		"lock x --try -- df -h", "lock --try x -- df -h", "lock --wait 1s -E 5 x --ttl 1s -- df",
 		"lock -E5 x -- df", "elect --value v x -- df", "--timeout 1s lock x -- df a b",
 	} {
 		if cmd, err := checkAmbiguousArgs(newRootCommand(&app.App{}), strings.Fields(args)); err != nil {
-			t.Errorf("conch %s: %v of %s", args, err, cmd.CommandPath())
+			t.Errorf("conch %s: got the error %v for %s, want none", args, err, cmd.CommandPath())
 		}
 	}
 	for _, args := range []string{"lock --help", "lock x --help", "lock x -h", "elect x --help", "help lock", "help locks show", "help"} {
 		if got := execute(nil, strings.Fields(args)...); got.code != 0 || !strings.Contains(got.out, "Usage:") {
-			t.Errorf("conch %s: exit status %d, %s", args, got.code, got.err)
+			t.Errorf("conch %s: got %v, want exit code 0 and %q in stdout", args, got, "Usage:")
 		}
 	}
 }
 
-func TestMistypedCommand(t *testing.T) {
+func TestMistypedCommandGetsSuggestion(t *testing.T) {
 	for args, want := range map[string]string{
 		"unlock x --token 5":       `unknown command "unlock": did you mean conch locks break?`,
 		"lokc x -- df -h":          `unknown command "lokc": did you mean conch lock?`,
@@ -92,12 +92,12 @@ func TestMistypedCommand(t *testing.T) {
 		"locks break x --reson no": "unknown flag: --reson: did you mean --reason?",
 	} {
 		if got := usageMessage(t, strings.Fields(args)...); got != want {
-			t.Errorf("conch %s: %s\nwant %s", args, got, want)
+			t.Errorf("conch %s: the usage error is %q, want %q", args, got, want)
 		}
 	}
 	got := execute(nil, "-o", "json", "unlock")
 	if got.err != `{"code":"USAGE","message":"unknown command \"unlock\": did you mean conch locks break?","definite":true}`+"\n" {
-		t.Errorf("as JSON: %s", got.err)
+		t.Errorf("conch -o json unlock: stderr is %q, want a JSON USAGE error that suggests conch locks break", got.err)
 	}
 }
 
@@ -116,7 +116,7 @@ func FuzzWords(f *testing.F) {
 		f.Fatal(err)
 	}
 	if err := lock.ParseFlags([]string{"x", "--try", "df", "--try", "7", "--try"}); err != nil {
-		f.Fatalf("the valid seed: %v", err)
+		f.Fatalf("the valid seed does not parse: %v", err)
 	}
 	f.Fuzz(func(t *testing.T, picks []byte) {
 		var args []string
@@ -140,7 +140,7 @@ func FuzzWords(f *testing.F) {
 			want = want[:dash]
 		}
 		if !slices.Equal(got, want) {
-			t.Fatalf("%q: words %q, want %q", args, got, want)
+			t.Fatalf("the positional arguments of %q are %q, want %q", args, got, want)
 		}
 	})
 }

@@ -96,15 +96,29 @@ func TestAuditReports(t *testing.T) {
 	got := execute(c, "audit", "--name", "db/", "--identity", "team-a/ann", "--since", "24h")
 	asked := memcell.Asked[*api.AuditRequest](c)
 	q := asked[len(asked)-1]
-	if got.err != "" || q.Name != "db/" || q.Identity != "team-a/ann" || q.SinceUnixMs != millisBeforeNoon(24*time.Hour) ||
-		q.FromRevision != 0 || q.WaitMs != 0 {
-		t.Errorf("it asked %v: %s", q, got.err)
+	if got.err != "" {
+		t.Errorf("audit with filters: stderr is %q, want none", got.err)
+	}
+	if q.Name != "db/" {
+		t.Errorf("audit with filters: the request has the name %q, want db/", q.Name)
+	}
+	if q.Identity != "team-a/ann" {
+		t.Errorf("audit with filters: the request has the identity %q, want team-a/ann", q.Identity)
+	}
+	if q.SinceUnixMs != millisBeforeNoon(24*time.Hour) {
+		t.Errorf("audit with filters: the request starts at %d ms, want %d", q.SinceUnixMs, millisBeforeNoon(24*time.Hour))
+	}
+	if q.FromRevision != 0 {
+		t.Errorf("audit with filters: the request starts at revision %d, want 0", q.FromRevision)
+	}
+	if q.WaitMs != 0 {
+		t.Errorf("audit with filters: the request waits for %d ms, want 0", q.WaitMs)
 	}
 	if got := execute(c, "audit", "--since", "yesterday"); got.code != 64 {
-		t.Errorf("exit status %d: %s", got.code, got.err)
+		t.Errorf("audit --since yesterday: got %v, want exit code 64", got)
 	}
 	memcell.Fail[*api.AuditRequest](c, memcell.Refuse(api.Code_PERMISSION_DENIED, "refused"))
 	if got := execute(c, "audit", "-f"); got.code != 1 || got.err != "conch: audit: refused\n" {
-		t.Errorf("exit status %d, %q", got.code, got.err)
+		t.Errorf("audit -f without permission: got %v, want exit code 1 and stderr %q", got, "conch: audit: refused\n")
 	}
 }

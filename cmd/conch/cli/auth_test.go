@@ -132,51 +132,62 @@ func TestAuthReports(t *testing.T) {
 	checkGolden(t, "auth.txt", script.String())
 }
 
-// TestFirstAdministrator checks that the first administrator's access token is either printed once or written to its own
+// TestFirstAdminTokenIsPrintedOrSaved checks that the first administrator's access token is either printed once or written to its own
 // file.
-func TestFirstAdministrator(t *testing.T) {
+func TestFirstAdminTokenIsPrintedOrSaved(t *testing.T) {
 	c := clitest.NewCell(t)
 	got := execute(c, "auth", "enable")
-	if got.code != 0 || !strings.HasPrefix(got.out, "conch_") || strings.Contains(got.err, strings.TrimSpace(got.out)) {
-		t.Errorf("%d, %q, %q", got.code, got.out, got.err)
+	checkExit(t, "auth enable", got, 0)
+	if !strings.HasPrefix(got.out, "conch_") {
+		t.Errorf("auth enable: stdout is %q, want text that starts with %q", got.out, "conch_")
+	}
+	if strings.Contains(got.err, strings.TrimSpace(got.out)) {
+		t.Errorf("auth enable: stderr is %q, want no %q in it", got.err, strings.TrimSpace(got.out))
 	}
 	if asked := memcell.Asked[*api.ChangeRightsRequest](c); len(asked) != 1 || len(asked[0].Changes) != 3 {
-		t.Errorf("the access token, its role and the mode are not one change: %v", asked)
+		t.Errorf("auth enable sent %v, want 1 request with 3 changes: the access token, its role and the mode", asked)
 	}
 	if got := execute(c, "kv", "put", "k", "v"); got.code != 1 || !strings.Contains(got.err, "anonymous") {
-		t.Errorf("without the access token: %d, %q", got.code, got.err)
+		t.Errorf("kv put without the access token: got %v, want exit code 1 and %q in stderr", got, "anonymous")
 	}
 	file := filepath.Join(t.TempDir(), "admin.token")
 	got = execute(clitest.NewCell(t), "auth", "enable", "--out", file)
 	text, err := os.ReadFile(file)
-	if got.code != 0 || err != nil || !strings.HasPrefix(string(text), "conch_") || strings.Contains(got.out+got.err, string(text[:40])) {
-		t.Errorf("%d, %q, %q, %v", got.code, got.out, got.err, err)
+	checkExit(t, "auth enable --out", got, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !strings.HasPrefix(string(text), "conch_") {
+		t.Fatalf("the token file contains %q, want the prefix conch_", text)
+	}
+	if strings.Contains(got.out+got.err, string(text[:40])) {
+		t.Errorf("auth enable --out printed the access token: %v", got)
 	}
 	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("%v, %v", info.Mode(), err)
+		t.Errorf("Stat of the token file = %v, %v, want mode 0600 and no error", info.Mode(), err)
 	}
 	if got := execute(clitest.NewCell(t), "auth", "enable", "--out", file); got.code != 1 || !strings.Contains(got.err, "file exists") {
-		t.Errorf("%d, %q", got.code, got.err)
+		t.Errorf("auth enable --out with an existing file: got %v, want exit code 1 and %q in stderr", got, "file exists")
 	}
 	c = clitest.NewCell(t)
 	open := c.Session(map[string]string{"host": "a"})
 	if got := execute(c, "auth", "enable"); got.code != 1 ||
 		!strings.Contains(got.err, fmt.Sprintf("1 session open, such as session %d (host=a)", open)) {
-		t.Errorf("%d, %q", got.code, got.err)
+		t.Errorf("auth enable with an open session: got %v, want exit code 1 and an error that names session %d", got, open)
 	}
 	// A credential that cannot be created leaves no file behind.
 	c.FailAll(memcell.Refuse(api.Code_PERMISSION_DENIED, "no"))
 	other := filepath.Join(t.TempDir(), "x.token")
 	if got := execute(c, "auth", "credential", "create", "x", "--out", other); got.code != 1 {
-		t.Errorf("%d, %q", got.code, got.err)
+		t.Errorf("a rejected auth credential create: got %v, want exit code 1", got)
 	}
 	if _, err := os.Stat(other); err == nil {
-		t.Error("the access token of a refused credential is on the disk")
+		t.Error("the token file of a rejected credential was left on the disk")
 	}
 	// If the outcome is unknown, the file is kept, because its token may have replaced all other tokens.
 	err = app.SaveTokenAndCreate("--out", other, "secret", func() error { return fmt.Errorf("administer cell: %w", sdk.ErrUnknownOutcome) })
 	if text, _ := os.ReadFile(other); string(text) != "secret\n" ||
 		!strings.Contains(fmt.Sprint(err), "x.token because its access token may be valid") {
-		t.Errorf("the file has %q after: %v", text, err)
+		t.Errorf("after an unknown outcome, the file has %q and the error is %v, want the token and a note that it may be valid", text, err)
 	}
 }

@@ -12,7 +12,7 @@ import (
 
 // Package e2e tests the commands for cells against real nodes.
 
-func TestEnableNamesOpenCells(t *testing.T) {
+func TestAuthEnableListsUnprotectedCells(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		c.Set(&api.ListCellsResponse{Cells: []*api.CellInfo{
 			{Name: "default"}, {Name: "billing"}, {Name: "closed", Rights: api.RightsMode_RIGHTS_ON},
@@ -20,12 +20,12 @@ func TestEnableNamesOpenCells(t *testing.T) {
 		}})
 		const want = "is not enforced in: billing, orders; enable it for each cell, for example: conch --cell billing auth enable --out billing.token\n"
 		if got := execute(c, "auth", "enable"); got.code != 0 || !strings.Contains(got.err, want) {
-			t.Errorf("exit status %d, %s", got.code, got.err)
+			t.Errorf("auth enable: got %v, want exit code 0 and %q in stderr", got, want)
 		}
 	})
 }
 
-func TestFewReplicasAreSaid(t *testing.T) {
+func TestMoveWarnsOfTooFewReplicas(t *testing.T) {
 	for _, tt := range []struct{ line, before, then, says string }{
 		{"cells move orders --on n1,n2", "n1 n2 n3", "n1 n2", "cell orders now runs on 2 nodes instead of 3"},
 		{"members drain n3", "n1 n2 n3", "n1 n2", "cell orders now runs on 2 nodes instead of 3"},
@@ -45,22 +45,23 @@ func TestFewReplicasAreSaid(t *testing.T) {
 				return memcell.Answer(&api.ChangeCellResponse{})
 			})
 			got := execute(c, strings.Fields(tt.line)...)
-			if got.code != 0 || !strings.Contains(got.err, tt.says) || (tt.says == "" && got.err != "") {
-				t.Errorf("%s: exit status %d, %s", tt.line, got.code, got.err)
+			checkExit(t, tt.line, got, 0, tt.says)
+			if tt.says == "" && got.err != "" {
+				t.Errorf("%s: stderr is %q, want none", tt.line, got.err)
 			}
 		})
 	}
 }
 
-func TestListOneCell(t *testing.T) {
+func TestCellFlagFiltersCellListing(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		c.Set(&api.ListCellsResponse{Cells: []*api.CellInfo{{Name: "default"}, {Name: "billing"}, {Name: "orders"}}})
 		got := execute(c, "--cell", "orders", "cells", "ls")
 		if !strings.Contains(got.out, "orders") || strings.Contains(got.out, "billing") {
-			t.Errorf("with --cell: %+v", got)
+			t.Errorf("cells ls with --cell orders: got %v, want orders and not billing", got)
 		}
 		if got := executeWith(c, map[string]string{"CONCH_CELL": "orders"}, "cells", "ls"); !strings.Contains(got.out, "billing") {
-			t.Errorf("with CONCH_CELL: %+v", got)
+			t.Errorf("cells ls with CONCH_CELL=orders: got %v, want %q in stdout", got, "billing")
 		}
 	})
 }
@@ -76,7 +77,7 @@ func TestDrainNamesTheCellsThatStay(t *testing.T) {
 		memcell.Fail[*api.ChangeCellRequest](c, memcell.Answer(&api.ChangeCellResponse{}))
 		got := execute(c, "members", "drain", "n3")
 		if got.code != 0 || !strings.Contains(got.err, "until you run conch members remove n3: orders\n") {
-			t.Errorf("got %+v", got)
+			t.Errorf("members drain: got %v, want exit code 0 and %q in stderr", got, "until you run conch members remove n3: orders\n")
 		}
 	})
 }
@@ -110,19 +111,21 @@ func TestMoveWarnsOfFrontends(t *testing.T) {
 				return memcell.Answer(&api.ChangeCellResponse{})
 			})
 			got := execute(c, strings.Fields(tt.line)...)
-			if got.code != 0 || !strings.Contains(got.err, tt.says) || (tt.says == "" && got.err != "") {
-				t.Errorf("%s: exit code %d, %s", tt.line, got.code, got.err)
+			checkExit(t, tt.line, got, 0, tt.says)
+			if tt.says == "" && got.err != "" {
+				t.Errorf("%s: stderr is %q, want none", tt.line, got.err)
 			}
 		})
 	}
 }
 
-func TestUnknownCell(t *testing.T) {
+func TestUnknownCellIsReported(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		memcell.Fail[*api.Hello](c, memcell.Refuse(api.Code_CELL_NOT_FOUND, "no such cell"))
 		got := execute(c, "--cell", "nope", "--endpoints", "n1:1,n2:1,n3:1", "status")
 		if got.code != app.ExitNoCluster || got.err != `conch: cell "nope" not found: list the cells with conch cells ls`+"\n" {
-			t.Errorf("exit status %d, %s", got.code, got.err)
+			t.Errorf("status of an unknown cell: got %v, want exit code %d and stderr %q",
+				got, app.ExitNoCluster, `conch: cell "nope" not found: list the cells with conch cells ls`+"\n")
 		}
 	})
 }

@@ -148,7 +148,7 @@ func TestNoCommandIgnoresTheCell(t *testing.T) {
 			only := func(cell string) bool { return slices.Equal(cells, []string{cell}) }
 			var ok bool
 			switch s := app.ScopeOf(cmd); {
-			case app.CommandPath(cmd) == "logout": // there is no saved login; see TestSavedLoginOfACell
+			case app.CommandPath(cmd) == "logout": // there is no saved login; see TestEachCellHasItsOwnLoginFile
 				ok = len(cells) == 0
 			case app.CommandPath(cmd) == "cron": // only its calls connect; see TestCronPassesItsSettingsOn
 				ok = got.code == 0
@@ -163,13 +163,13 @@ func TestNoCommandIgnoresTheCell(t *testing.T) {
 			case s == app.ScopeAllCells:
 				ok = only(app.DefaultCell) && strings.Contains(got.err, "not only to --cell team")
 			case s == app.ScopeListing:
-				ok = got.code != app.ExitUsage && len(cells) == 1 // see TestListOneCell
+				ok = got.code != app.ExitUsage && len(cells) == 1 // see TestCellFlagFiltersCellListing
 			default:
 				ok = got.code == app.ExitUsage && len(cells) == 0 && strings.Contains(got.err, "--cell team")
 			}
 			if !ok {
-				t.Errorf("conch %s, with the cell team from %s: reached %q, exit code %d: %s",
-					strings.Join(args, " "), source, cells, got.code, got.err)
+				t.Errorf("conch %s, with the cell team from %s: reached the cells %q with %v, which violates its scope (%v)",
+					strings.Join(args, " "), source, cells, got, app.ScopeOf(cmd))
 			}
 		}
 	}
@@ -179,7 +179,7 @@ func TestNoCommandIgnoresTheCell(t *testing.T) {
 	walk(root)
 }
 
-func TestSourcesOfTheCell(t *testing.T) {
+func TestPrecedenceOfCellSettings(t *testing.T) {
 	p := newCellProbe(t)
 	for _, tt := range []struct{ file, variable, line, want string }{
 		{"cell = 'team'", "other", "status", "other"},
@@ -196,19 +196,23 @@ func TestSourcesOfTheCell(t *testing.T) {
 		}
 		got, cells := p.runCommand(map[string]string{"CONCH_CONFIG": file, "CONCH_CELL": tt.variable}, strings.Fields(tt.line)...)
 		if strings.Join(cells, " ") != tt.want || (got.code == app.ExitUsage) != (tt.want == "") {
-			t.Errorf("%+v: reached %q, exit code %d: %s", tt, cells, got.code, got.err)
+			t.Errorf("%+v: reached the cells %q with %v, want %q, and a usage error only if that is empty", tt, cells, got, tt.want)
 		}
 	}
 }
 
 // Logging out of one cell must not use the saved token of another cell.
-func TestSavedLoginOfACell(t *testing.T) {
+func TestEachCellHasItsOwnLoginFile(t *testing.T) {
 	a, _, _ := newTestApp(nil, nil, nil)
 	a.ConfigDir = func() (string, error) { return "config", nil }
 	a.Global = app.GlobalFlags{Endpoints: []string{app.DefaultEndpoint}, Cell: app.DefaultCell}
 	first, err := a.LoginFile()
 	a.Global.Cell = "team"
-	if second, err2 := a.LoginFile(); err != nil || err2 != nil || first == second {
-		t.Errorf("the files are %q and %q: %v, %v", first, second, err, err2)
+	second, err2 := a.LoginFile()
+	if err != nil || err2 != nil {
+		t.Errorf("LoginFile returned the errors %v and %v, want none", err, err2)
+	}
+	if first == second {
+		t.Errorf("both cells use the login file %q, want different files", first)
 	}
 }

@@ -19,11 +19,11 @@ func TestCertsCreate(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "certs")
 	got := execute(nil, "certs", "create", "--dir", dir, "--node", "n1=10.0.0.1,one.example", "--client", "ann")
 	if got.code != 0 || !strings.Contains(got.out, "ann.pem") {
-		t.Fatalf("%d %s %s", got.code, got.out, got.err)
+		t.Fatalf("certs create: got %v, want exit code 0 and %q in stdout", got, "ann.pem")
 	}
 	// Create more certificates with the same CA.
 	if got := execute(nil, "certs", "create", "--dir", dir, "--node", "n2=10.0.0.2", "-o", "json"); got.code != 0 {
-		t.Fatalf("%d %s", got.code, got.err)
+		t.Fatalf("certs create with an existing CA: got %v, want exit code 0", got)
 	}
 	for _, name := range []string{"n1", "n2"} {
 		files := func(file string) string { return filepath.Join(dir, file) }
@@ -48,7 +48,7 @@ func TestCertsCreate(t *testing.T) {
 			t.Error("clients are not asked for a certificate")
 		}
 		if info, err := os.Stat(files(name + ".key")); err != nil || info.Mode().Perm() != 0o600 {
-			t.Errorf("%v %v", info.Mode(), err)
+			t.Errorf("Stat of %s.key = %v, %v, want mode 0600 and no error", name, info.Mode(), err)
 		}
 	}
 	for args, want := range map[string]string{
@@ -62,7 +62,7 @@ func TestCertsCreate(t *testing.T) {
 	} {
 		got := execute(nil, append([]string{"certs", "create", "--dir", dir}, strings.Fields(args)...)...)
 		if got.code == 0 || !strings.Contains(got.err, want) {
-			t.Errorf("%s: %d %s, want %q", args, got.code, got.err, want)
+			t.Errorf("certs create %s: got %v, want a nonzero exit code and %q in stderr", args, got, want)
 		}
 	}
 }
@@ -74,7 +74,7 @@ func TestCertsRenew(t *testing.T) {
 	if got := execute(
 		nil, "certs", "create", "--dir", dir, "--node", "n1=10.0.0.1,one.example", "--client", "ann", "--lifetime", "2h",
 	); got.code != 0 {
-		t.Fatalf("%d %s", got.code, got.err)
+		t.Fatalf("certs create: got %v, want exit code 0", got)
 	}
 	file := func(name string) string { return filepath.Join(dir, name) }
 	g := app.GlobalFlags{Cell: app.DefaultCell, Cert: file("n1.pem"), Key: file("n1.key"), CACert: file("nodes-ca.pem")}
@@ -86,23 +86,31 @@ func TestCertsRenew(t *testing.T) {
 	}
 	before := s.Peer.ClientConfig().Certificates[0].Leaf
 	got := execute(nil, "certs", "renew", "--dir", dir, "--lifetime", "48h")
-	if got.code != 0 || !strings.Contains(got.out, "node n1") || !strings.Contains(got.out, "client ann") ||
-		strings.Contains(got.out, "-ca") {
-		t.Fatalf("%d %s %s", got.code, got.out, got.err)
+	if got.code != 0 {
+		t.Fatalf("certs renew: got exit code %d, want 0; stderr: %s", got.code, got.err)
+	}
+	if !strings.Contains(got.out, "node n1") {
+		t.Fatalf("certs renew: stdout is %q, want %q in it", got.out, "node n1")
+	}
+	if !strings.Contains(got.out, "client ann") {
+		t.Fatalf("certs renew: stdout is %q, want %q in it", got.out, "client ann")
+	}
+	if strings.Contains(got.out, "-ca") {
+		t.Fatalf("certs renew: stdout is %q, want no %q in it", got.out, "-ca")
 	}
 	if changed, err := s.Peer.Reload(); !changed || err != nil {
-		t.Fatalf("the node took the new certificate: %v, %v", changed, err)
+		t.Fatalf("Reload after the renewal = %v, %v, want true and no error", changed, err)
 	}
 	after := s.Peer.ClientConfig().Certificates[0].Leaf
 	if err := coordinator.CheckCertificate("conch", "n1", "10.0.0.1", after); err != nil {
 		t.Error(err)
 	}
 	if longer := after.NotAfter.Sub(before.NotAfter); longer.Round(time.Hour) != 46*time.Hour {
-		t.Errorf("it is valid for %v longer", longer)
+		t.Errorf("the renewed certificate expires %v later than the old one, want 46h", longer)
 	}
 	// The new lifetime is two days, as before.
 	if got := execute(nil, "certs", "renew", "--dir", dir); got.code != 0 || !strings.Contains(got.out, "2026-03-16") {
-		t.Errorf("%d %s %s", got.code, got.out, got.err)
+		t.Errorf("certs renew without --lifetime: got %v, want exit code 0 and %q in stdout", got, "2026-03-16")
 	}
 	// A node does not have the private key of a CA.
 	if err := os.Remove(file("nodes-ca.key")); err != nil {
@@ -113,17 +121,18 @@ func TestCertsRenew(t *testing.T) {
 	}
 	if got := execute(nil, "certs", "renew", "--dir", dir); got.code != 1 ||
 		!strings.Contains(got.err, "run this command where you ran conch certs create, not on a node") {
-		t.Errorf("%d %s", got.code, got.err)
+		t.Errorf("certs renew without the CA keys: got %v, want exit code 1 and %q in stderr",
+			got, "run this command where you ran conch certs create, not on a node")
 	}
 }
 
-// TestCertsRenewFilesAsPeopleKeepThem renews files in the forms in which users keep them. No certificate may be skipped
+// TestCertsRenewHandlesEditedAndCombinedFiles renews files in the forms in which users keep them. No certificate may be skipped
 // silently, and no file may lose its other contents.
-func TestCertsRenewFilesAsPeopleKeepThem(t *testing.T) {
+func TestCertsRenewHandlesEditedAndCombinedFiles(t *testing.T) {
 	t.Chdir(t.TempDir())
 	got := execute(nil, "certs", "create", "--dir", ".", "--node", "n1=10.0.0.1", "--node", "n2=10.0.0.2", "--client", "ann")
 	if got.code != 0 {
-		t.Fatalf("%d %s", got.code, got.err)
+		t.Fatalf("certs create: got %v, want exit code 0", got)
 	}
 	read := func(name string) string {
 		t.Helper()
@@ -142,8 +151,13 @@ func TestCertsRenewFilesAsPeopleKeepThem(t *testing.T) {
 	renew := func(code int, out, said string, flags ...string) {
 		t.Helper()
 		got := execute(nil, append([]string{"certs", "renew", "--dir", "."}, flags...)...)
-		if got.code != code || !strings.Contains(got.out, out) || !strings.Contains(got.err, said) || (said == "" && got.err != "") {
-			t.Errorf("exit status %d, %s%s; want %d, %q and %q", got.code, got.out, got.err, code, out, said)
+		what := "certs renew " + strings.Join(flags, " ")
+		checkExit(t, what, got, code, said)
+		if !strings.Contains(got.out, out) {
+			t.Errorf("%s: stdout is %q, want %q in it", what, got.out, out)
+		}
+		if said == "" && got.err != "" {
+			t.Errorf("%s: stderr is %q, want none", what, got.err)
 		}
 	}
 	for _, name := range []string{"n1.pem", "nodes-ca.pem", "nodes-ca.key"} { // as an editor on Windows saves them
@@ -153,11 +167,22 @@ func TestCertsRenewFilesAsPeopleKeepThem(t *testing.T) {
 	write("ann.pem", key+before+authority)
 	write("key.pem", key)
 	renew(0, "node n1", "")
-	if after := read("ann.pem"); !strings.HasPrefix(after, key) || !strings.HasSuffix(after, authority) || strings.Contains(after, before) {
-		t.Errorf("a file with the key and the authority has now\n%s", after)
+	after := read("ann.pem")
+	if !strings.HasPrefix(after, key) {
+		t.Errorf("the renewed file no longer starts with its key:\n%s", after)
 	}
-	if info, err := os.Stat("ann.pem"); err != nil || (runtime.GOOS != "windows" && info.Mode().Perm() != 0o600) {
-		t.Errorf("a file with a key: %v, %v", info, err)
+	if !strings.HasSuffix(after, authority) {
+		t.Errorf("the renewed file no longer ends with its CA certificate:\n%s", after)
+	}
+	if strings.Contains(after, before) {
+		t.Errorf("the renewed file still has the old certificate:\n%s", after)
+	}
+	info, err := os.Stat("ann.pem")
+	if err != nil {
+		t.Fatalf("cannot stat the renewed file: %v", err)
+	}
+	if runtime.GOOS != "windows" && info.Mode().Perm() != 0o600 {
+		t.Errorf("the renewed file with a key has the mode %v, want 0600", info.Mode())
 	}
 	renew(0, "node n2", "expires earlier than requested, together with its CA", "--lifetime", "9000d")
 	write("n2.pem", read("n2.pem")[:100])

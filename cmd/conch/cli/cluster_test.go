@@ -58,7 +58,7 @@ func startCluster(t *testing.T, args ...string) *testCluster {
 	case text := <-line:
 		endpoints, ok := strings.CutPrefix(text, "ready ")
 		if !ok {
-			t.Fatalf("conch dev printed %q and said: %s", text, errs.String())
+			t.Fatalf("conch dev printed %q, want a line that starts with \"ready \"; stderr: %s", text, errs.String())
 		}
 		c.endpoints = strings.TrimSpace(endpoints)
 	case <-time.After(waitTimeout):
@@ -76,10 +76,10 @@ func (c *testCluster) stopAndCheck() {
 	hung := time.AfterFunc(waitTimeout, func() { _ = c.cmd.Process.Signal(syscall.SIGQUIT) }) // SIGQUIT prints the stacks.
 	defer hung.Stop()
 	if err := c.cmd.Wait(); err != nil {
-		c.t.Errorf("conch dev: %v", err)
+		c.t.Errorf("conch dev ended with %v after SIGTERM, want exit code 0", err)
 	}
 	if left, _ := os.ReadDir(c.tmp); len(left) > 0 {
-		c.t.Errorf("conch dev left its data: %v", left)
+		c.t.Errorf("conch dev left the temporary files %v, want none", left)
 	}
 }
 
@@ -113,7 +113,7 @@ func runToExit(t *testing.T, cmd *exec.Cmd) commandResult {
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	if err := cmd.Run(); cmd.ProcessState == nil {
-		t.Fatal(err)
+		t.Fatalf("cannot start %q: %v", cmd.Args, err)
 	}
 	return commandResult{codeOfProcess(cmd), out.String(), errs.String()}
 }
@@ -131,7 +131,7 @@ func (c *testCluster) mustRun(args ...string) string {
 	c.t.Helper()
 	got := c.runCommand(args...)
 	if got.code != 0 {
-		c.t.Fatalf("conch %s: exit status %d: %s", strings.Join(args, " "), got.code, got.err)
+		c.t.Fatalf("conch %s: got %v, want exit code 0", strings.Join(args, " "), got)
 	}
 	return got.out
 }
@@ -141,14 +141,14 @@ func (c *testCluster) mustRunJSON(into any, args ...string) {
 	c.t.Helper()
 	text := c.mustRun(append([]string{"-o", "json"}, args...)...)
 	if err := json.Unmarshal([]byte(text), into); err != nil {
-		c.t.Fatalf("conch %s: %v in %s", strings.Join(args, " "), err, text)
+		c.t.Fatalf("conch %s printed %q, want valid JSON: %v", strings.Join(args, " "), text, err)
 	}
 }
 
 // leaderEndpoint returns the endpoint of the Raft leader.
 func (c *testCluster) leaderEndpoint() (endpoint string) {
 	c.t.Helper()
-	waitUntil(c.t, "a node leads", func() bool {
+	waitUntil(c.t, "a node is the Raft leader", func() bool {
 		var status struct {
 			Nodes []struct{ Role, Endpoint string }
 		}
@@ -168,7 +168,7 @@ func waitUntil(t *testing.T, what string, condition func() bool) {
 	t.Helper()
 	for end := time.Now().Add(waitTimeout); !condition(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("waited %v in vain until %s", waitTimeout, what)
+			t.Fatalf("timed out after %v waiting until %s", waitTimeout, what)
 		}
 	}
 }
@@ -236,6 +236,14 @@ func (h *holderProcess) commandEnv(name string) string {
 	return ""
 }
 
+// checkCommandEnv checks an environment variable of the wrapped command.
+func (h *holderProcess) checkCommandEnv(t *testing.T, name, want string) {
+	t.Helper()
+	if got := h.commandEnv(name); got != want {
+		t.Errorf("the wrapped command has %s=%q, want %q", name, got, want)
+	}
+}
+
 // waitForExit waits until the conch process exits.
 func (h *holderProcess) waitForExit() commandResult {
 	h.t.Helper()
@@ -271,7 +279,7 @@ type electionJSON struct {
 	}
 }
 
-func TestCluster(t *testing.T) {
+func TestCommandsAgainstDevCluster(t *testing.T) {
 	begin := time.Now()
 	c := startCluster(t)
 	t.Logf("ready after %v", time.Since(begin))
@@ -280,74 +288,82 @@ func TestCluster(t *testing.T) {
 		h := c.holdLock("backup", "--label", "job=nightly")
 		var lock lockJSON
 		c.mustRunJSON(&lock, "locks", "show", "backup")
-		if len(lock.Holders) != 1 || lock.Holders[0].Labels["job"] != "nightly" ||
-			lock.Holders[0].Labels["pid"] != strconv.Itoa(h.cmd.Process.Pid) {
-			t.Errorf("locks show: %+v", lock)
+		if len(lock.Holders) != 1 {
+			t.Errorf("locks show lists the holders %+v, want 1", lock.Holders)
+		} else {
+			labels := lock.Holders[0].Labels
+			if labels["job"] != "nightly" {
+				t.Errorf("the holder's label job is %q, want nightly", labels["job"])
+			}
+			if labels["pid"] != strconv.Itoa(h.cmd.Process.Pid) {
+				t.Errorf("the holder's label pid is %q, want %d", labels["pid"], h.cmd.Process.Pid)
+			}
 		}
 		token := strconv.FormatUint(lock.Token, 10)
 		if got := c.runCommand("token", "check", "backup", token); got.code != 0 {
-			t.Errorf("token check: exit status %d: %s%s", got.code, got.out, got.err)
+			t.Errorf("token check of the current token: got %v, want exit code 0", got)
 		}
 		if got := c.runCommand("token", "check", "backup", "999999"); got.code != 1 {
-			t.Errorf("token check of a wrong one: exit status %d: %s%s", got.code, got.out, got.err)
+			t.Errorf("token check of a wrong token: got %v, want exit code 1", got)
 		}
 		if out := c.mustRun("locks", "ls"); !strings.Contains(out, "backup") {
-			t.Errorf("locks ls: %s", out)
+			t.Errorf("locks ls: got %q, want %q in the output", out, "backup")
 		}
 		got := c.runCommand("lock", "backup", "--try", "--", "true")
-		if got.code != 75 || !strings.Contains(got.err, "backup is held by session ") ||
-			!strings.Contains(got.err, "token "+token+", you would be 1st") {
-			t.Errorf("try: exit status %d: %s", got.code, got.err)
-		}
+		checkExit(t, "lock --try of a held lock", got, 75, "backup is held by session ", "token "+token+", you would be 1st")
 		if got := c.runCommand("lock", "backup", "--wait", "50ms", "-E", "9", "--", "true"); got.code != 9 ||
 			!strings.Contains(got.err, "held by session ") {
-			t.Errorf("wait: exit status %d: %s", got.code, got.err)
+			t.Errorf("lock --wait of a held lock: got %v, want exit code 9 and %q in stderr", got, "held by session ")
 		}
 		if err := os.WriteFile(filepath.Join(h.dir, "end"), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if got := h.waitForExit(); got.code != 0 || got.err != "" {
-			t.Errorf("holder: exit status %d: %s", got.code, got.err)
+			t.Errorf("the holder: got %v, want exit code 0 and empty stderr", got)
 		}
 		var history struct{ Tenures []struct{ Ended string } }
 		c.mustRunJSON(&history, "locks", "history", "backup")
 		if len(history.Tenures) != 1 || history.Tenures[0].Ended != "released" {
-			t.Errorf("history: %+v", history)
+			t.Errorf("the history is %+v, want 1 tenure that ended as released", history)
 		}
 		if got := c.runCommand("token", "check", "backup", token); got.code != 1 {
-			t.Errorf("token check after the release: exit status %d: %s%s", got.code, got.out, got.err)
+			t.Errorf("token check after the release: got %v, want exit code 1", got)
 		}
 	})
 
-	t.Run("what others and the log are told", func(t *testing.T) {
+	t.Run("command label and --quiet", func(t *testing.T) {
 		for flags, want := range map[string]string{"": "sh", "--show-args": "sh -c env | grep ^CONCH_ > env; "} {
 			h := c.holdLock("told"+flags, append([]string{"--label", "job=nightly"}, strings.Fields(flags)...)...)
 			var lock lockJSON
 			c.mustRunJSON(&lock, "locks", "show", "told"+flags)
-			if got := lock.Holders[0].Labels["cmd"]; !strings.HasPrefix(got, want) || (flags == "" && got != want) {
-				t.Errorf("%s: the command is shown as %q, want %q", flags, got, want)
+			shown := lock.Holders[0].Labels["cmd"]
+			if !strings.HasPrefix(shown, want) {
+				t.Errorf("with the flags %q, the label cmd is %q, want the prefix %q", flags, shown, want)
+			}
+			if flags == "" && shown != want {
+				t.Errorf("without --show-args, the label cmd is %q, want %q", shown, want)
 			}
 			if got := c.runCommand("lock", "told"+flags, "--try", "-E", "0", "--quiet", "--", "true"); got != (commandResult{}) {
-				t.Errorf("held, with --quiet: %+v", got)
+				t.Errorf("lock --try -E 0 --quiet of a held lock: got %v, want exit code 0 and no output", got)
 			}
 			_ = h.cmd.Process.Signal(syscall.SIGTERM)
 			h.waitForExit()
 		}
 		got := c.runCommand("lock", "told", "--quiet", "--", "sh", "-c", "echo out; echo wrong >&2; exit 3")
 		if got != (commandResult{3, "out\n", "wrong\n"}) {
-			t.Errorf("the output of a command under --quiet: %+v", got)
+			t.Errorf("lock --quiet: got %v, want the command's own exit code 3, stdout and stderr", got)
 		}
 	})
 
-	t.Run("exit status", func(t *testing.T) {
+	t.Run("exit code", func(t *testing.T) {
 		for script, want := range map[string]int{"exit 3": 3, "kill -KILL $$": 137} {
 			if got := c.runCommand("lock", "x", "--", "sh", "-c", script); got.code != want {
-				t.Errorf("%s: exit status %d, want %d: %s", script, got.code, want, got.err)
+				t.Errorf("lock with the command %q: got %v, want exit code %d", script, got, want)
 			}
 		}
 	})
 
-	t.Run("exit status without a reader of messages", func(t *testing.T) {
+	t.Run("exit code when stderr is a closed pipe", func(t *testing.T) {
 		h := c.holdLock("unread")
 		defer func() {
 			_ = h.cmd.Process.Signal(syscall.SIGTERM)
@@ -363,20 +379,22 @@ func TestCluster(t *testing.T) {
 		cmd.Stderr = write
 		_ = cmd.Run()
 		if code := codeOfProcess(cmd); code != 75 {
-			t.Errorf("exit status %d, want 75", code)
+			t.Errorf("lock --try of a held lock: got exit code %d, want 75", code)
 		}
 	})
 
-	t.Run("broken", func(t *testing.T) {
+	t.Run("broken lock stops the command", func(t *testing.T) {
 		h := c.holdLock("broken")
 		var lock lockJSON
 		c.mustRunJSON(&lock, "locks", "show", "broken")
 		if got := c.runCommand("locks", "break", "broken", "--token", "999999", "--reason", "test"); got.code != 1 || !h.isAlive() {
-			t.Errorf("break with a wrong token: exit status %d, %s", got.code, got.err)
+			t.Errorf("locks break with a wrong token: got %v, command running: %t; want exit code 1 and true", got, h.isAlive())
 		}
 		c.mustRun("locks", "break", "broken", "--token", strconv.FormatUint(lock.Token, 10), "--reason", "test")
-		if got := h.waitForExit(); got.code != 70 || !strings.Contains(got.err, "lost lock broken") || h.isAlive() {
-			t.Errorf("exit status %d: %s", got.code, got.err)
+		got := h.waitForExit()
+		checkExit(t, "the holder of the broken lock", got, 70, "lost lock broken")
+		if h.isAlive() {
+			t.Error("the holder of the broken lock: the command is still running")
 		}
 	})
 
@@ -388,38 +406,41 @@ func TestCluster(t *testing.T) {
 		c.mustRunJSON(&lock, "locks", "show", "ended")
 		c.mustRun("sessions", "end", strconv.FormatUint(lock.Holders[0].Session, 10), "--reason", "test")
 		got := h.waitForExit()
-		if got.code != 70 || h.isAlive() ||
-			!regexp.MustCompile(`: session \d+ was ended by an operator \(\S+@\S+\): test; `).MatchString(got.err) {
-			t.Errorf("exit status %d: %s", got.code, got.err)
+		checkExit(t, "the holder of the ended session", got, 70)
+		if h.isAlive() {
+			t.Error("the holder of the ended session: the command is still running")
+		}
+		if !regexp.MustCompile(`: session \d+ was ended by an operator \(\S+@\S+\): test; `).MatchString(got.err) {
+			t.Errorf("the holder of the ended session: stderr is %q, want the session, the operator and the reason in it", got.err)
 		}
 	})
 
-	t.Run("killed", func(t *testing.T) {
+	t.Run("killed holder frees the lock", func(t *testing.T) {
 		h := c.holdLock("killed", "--ttl", "3s")
 		if err := h.cmd.Process.Kill(); err != nil {
 			t.Fatal(err)
 		}
 		h.waitForExit()
-		waitUntil(t, "the command is gone", func() bool { return !h.isAlive() })
+		waitUntil(t, "the command has exited", func() bool { return !h.isAlive() })
 		if got := c.runCommand("lock", "killed", "--wait", "3m", "--", "true"); got.code != 0 {
-			t.Errorf("exit status %d: %s", got.code, got.err)
+			t.Errorf("lock after the holder was killed: got %v, want exit code 0", got)
 		}
 	})
 
-	t.Run("stopped past its time to live", func(t *testing.T) {
+	t.Run("holder paused for longer than its TTL", func(t *testing.T) {
 		h := c.holdLock("stopped", "--ttl", "3s")
 		if err := h.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
 			t.Fatal(err)
 		}
 		waitUntil(t, "the guard stops the command", func() bool { return !h.isAlive() })
 		if got := c.runCommand("lock", "stopped", "--wait", "3m", "--", "true"); got.code != 0 {
-			t.Errorf("next one: exit status %d: %s", got.code, got.err)
+			t.Errorf("lock after the holder was paused: got %v, want exit code 0", got)
 		}
 		if err := h.cmd.Process.Signal(syscall.SIGCONT); err != nil {
 			t.Fatal(err)
 		}
 		if got := h.waitForExit(); got.code != 70 {
-			t.Errorf("exit status %d: %s", got.code, got.err)
+			t.Errorf("the resumed holder: got %v, want exit code 70", got)
 		}
 	})
 
@@ -429,7 +450,7 @@ func TestCluster(t *testing.T) {
 		if err := waiter.Start(); err != nil {
 			t.Fatal(err)
 		}
-		waitUntil(t, "it is in line", func() bool {
+		waitUntil(t, "the waiter is in the queue", func() bool {
 			var lock lockJSON
 			c.mustRunJSON(&lock, "locks", "show", "busy")
 			return len(lock.Waiters) == 1
@@ -437,12 +458,12 @@ func TestCluster(t *testing.T) {
 		_ = waiter.Process.Signal(syscall.SIGINT)
 		_ = waiter.Wait()
 		if code := codeOfProcess(waiter); code != 130 {
-			t.Errorf("exit status %d, want 130", code)
+			t.Errorf("the interrupted waiter: got exit code %d, want 130", code)
 		}
 		var lock lockJSON
 		c.mustRunJSON(&lock, "locks", "show", "busy")
 		if len(lock.Waiters) != 0 || !h.isAlive() {
-			t.Errorf("it is still in line: %+v", lock)
+			t.Errorf("after the interrupt, the waiters are %+v, holder running: %t; want none and true", lock.Waiters, h.isAlive())
 		}
 	})
 
@@ -450,22 +471,22 @@ func TestCluster(t *testing.T) {
 		h := c.holdLock("left", "--and", "right")
 		for _, name := range []string{"left", "right"} {
 			if got := c.runCommand("lock", name, "--try", "--", "true"); got.code != 75 {
-				t.Errorf("%s: exit status %d: %s", name, got.code, got.err)
+				t.Errorf("lock --try of the held lock %s: got %v, want exit code 75", name, got)
 			}
 		}
 		_ = h.cmd.Process.Signal(syscall.SIGTERM)
 		if got := h.waitForExit(); got.code != 143 {
-			t.Errorf("exit status %d: %s", got.code, got.err)
+			t.Errorf("the holder after SIGTERM: got %v, want exit code 143", got)
 		}
 	})
 
 	t.Run("shared", func(t *testing.T) {
 		c.holdLock("doc", "--shared")
 		if got := c.runCommand("lock", "doc", "--shared", "--try", "--", "true"); got.code != 0 {
-			t.Errorf("shared beside shared: exit status %d: %s", got.code, got.err)
+			t.Errorf("a shared request for a shared lock: got %v, want exit code 0", got)
 		}
 		if got := c.runCommand("lock", "doc", "--try", "--", "true"); got.code != 75 {
-			t.Errorf("exclusive beside shared: exit status %d: %s", got.code, got.err)
+			t.Errorf("an exclusive request for a shared lock: got %v, want exit code 75", got)
 		}
 	})
 
@@ -480,20 +501,20 @@ func TestCluster(t *testing.T) {
 				got := runToExit(t, c.newCommand("lock", "count", "--", "sh",
 					"-c", `n=$(cat "$0"); sleep 0.01; echo $((n+1)) > "$0"; echo $CONCH_TOKEN >> "$0.tokens"`, file))
 				if got.code != 0 {
-					t.Errorf("exit status %d: %s", got.code, got.err)
+					t.Errorf("an increment under the lock: got %v, want exit code 0", got)
 				}
 			})
 		}
 		all.Wait()
 		if got, _ := os.ReadFile(file); string(got) != "10\n" {
-			t.Errorf("counted to %q, not 10", got)
+			t.Errorf("the counter is %q, want 10", got)
 		}
 		tokens, _ := os.ReadFile(file + ".tokens")
 		last := 0
 		for _, word := range strings.Fields(string(tokens)) {
 			token, err := strconv.Atoi(word)
 			if err != nil || token <= last {
-				t.Errorf("tokens %q do not rise", tokens)
+				t.Errorf("the tokens are %q, want strictly increasing numbers", tokens)
 				break
 			}
 			last = token
@@ -513,16 +534,16 @@ func TestCluster(t *testing.T) {
 		lines := bufio.NewScanner(out)
 		for _, want := range []string{"granted exclusive to session ", "released by session "} {
 			if !lines.Scan() || !strings.Contains(lines.Text(), want) {
-				t.Errorf("line %q, want %q", lines.Text(), want)
+				t.Errorf("locks watch printed %q, want a line with %q", lines.Text(), want)
 			}
 		}
 		_ = watch.Process.Signal(syscall.SIGINT)
 		if err := watch.Wait(); err != nil {
-			t.Errorf("an interrupted watch: %v", err)
+			t.Errorf("locks watch ended with %v after SIGINT, want exit code 0", err)
 		}
 	})
 
-	t.Run("an election from standing to history", func(t *testing.T) {
+	t.Run("an election from campaign to history", func(t *testing.T) {
 		observe := c.newCommand("elections", "observe", "primary")
 		out, err := observe.StdoutPipe()
 		if err != nil {
@@ -535,7 +556,7 @@ func TestCluster(t *testing.T) {
 		next := func(want string) {
 			t.Helper()
 			if !lines.Scan() || !strings.Contains(lines.Text(), want) {
-				t.Errorf("observed %q, want %q", lines.Text(), want)
+				t.Errorf("elections observe printed %q, want a line with %q", lines.Text(), want)
 			}
 		}
 		next("no leader")
@@ -546,7 +567,7 @@ func TestCluster(t *testing.T) {
 		standing := func(n int) electionJSON {
 			t.Helper()
 			var e electionJSON
-			waitUntil(t, fmt.Sprintf("%d wait", n), func() bool {
+			waitUntil(t, fmt.Sprintf("%d candidates are waiting", n), func() bool {
 				c.mustRunJSON(&e, "elections", "show", "primary")
 				return len(e.Candidates) == n
 			})
@@ -557,26 +578,28 @@ func TestCluster(t *testing.T) {
 		standing(1)
 		d := c.startHolder("elect", "primary", "--value", "d", "--ttl", "6s", "--kill-after", "100ms")
 		e := standing(2)
-		if e.Leader.Value != "a" || a.commandEnv("CONCH_TOKEN") != strconv.FormatUint(e.Token, 10) ||
-			a.commandEnv("CONCH_SESSION") != strconv.FormatUint(e.Leader.Session, 10) || a.commandEnv("CONCH_ELECTION") != "primary" {
-			t.Errorf("elections show: %+v; the command has token %s of session %s",
-				e, a.commandEnv("CONCH_TOKEN"), a.commandEnv("CONCH_SESSION"))
+		if e.Leader.Value != "a" {
+			t.Errorf("the leader's value is %q, want a", e.Leader.Value)
 		}
+		a.checkCommandEnv(t, "CONCH_TOKEN", strconv.FormatUint(e.Token, 10))
+		a.checkCommandEnv(t, "CONCH_SESSION", strconv.FormatUint(e.Leader.Session, 10))
+		a.checkCommandEnv(t, "CONCH_ELECTION", "primary")
 		next("  a")
 		got := c.runCommand("elect", "primary", "--try", "--", "true")
 		if got.code != 75 || !strings.Contains(got.err, "primary is led by session ") {
-			t.Errorf("try: exit status %d: %s", got.code, got.err)
+			t.Errorf("elect --try while another candidate leads: got %v, want exit code 75 and %q in stderr",
+				got, "primary is led by session ")
 		}
 		if got := c.runCommand("elect", "primary", "--wait", "50ms", "-E", "9", "--", "true"); got.code != 9 ||
 			!strings.Contains(got.err, "led by session ") {
-			t.Errorf("wait: exit status %d: %s", got.code, got.err)
+			t.Errorf("elect --wait while another candidate leads: got %v, want exit code 9 and %q in stderr", got, "led by session ")
 		}
 
 		// 2. A command that runs under the leadership sets the leader's value.
 		proclaim := c.newCommand("elections", "proclaim", "primary", "a, ready")
 		proclaim.Env = append(proclaim.Env, "CONCH_ELECTION=primary", "CONCH_TOKEN="+a.commandEnv("CONCH_TOKEN"))
 		if got := runToExit(t, proclaim); got.code != 0 {
-			t.Errorf("proclaim: exit status %d: %s", got.code, got.err)
+			t.Errorf("elections proclaim: got %v, want exit code 0", got)
 		}
 		next("  a, ready")
 
@@ -590,7 +613,7 @@ func TestCluster(t *testing.T) {
 			"no history of a lock":                {"locks", "history", "nobody-ever-held"},
 		} {
 			if got := c.runCommand(args...); got.code != 1 {
-				t.Errorf("%q: exit status %d: %s (%s)", args, got.code, got.err, says)
+				t.Errorf("conch %q: got %v, want exit code 1 (%s)", args, got, says)
 			}
 		}
 
@@ -600,12 +623,10 @@ func TestCluster(t *testing.T) {
 		d.waitForCommand()
 		next("no leader, the last one transferred")
 		next("  d")
-		if d.commandEnv("CONCH_PREDECESSOR_ENDED") != "transferred" || d.commandEnv("CONCH_PREDECESSOR_VALUE") != "a, ready" ||
-			d.commandEnv("CONCH_PREDECESSOR_TOKEN") != a.commandEnv("CONCH_TOKEN") {
-			t.Errorf("d was told of its predecessor: %s, %q, %s",
-				d.commandEnv("CONCH_PREDECESSOR_ENDED"), d.commandEnv("CONCH_PREDECESSOR_VALUE"), d.commandEnv("CONCH_PREDECESSOR_TOKEN"))
-		}
-		waitUntil(t, "the command of a is gone", func() bool { return !a.isAlive() })
+		d.checkCommandEnv(t, "CONCH_PREDECESSOR_ENDED", "transferred")
+		d.checkCommandEnv(t, "CONCH_PREDECESSOR_VALUE", "a, ready")
+		d.checkCommandEnv(t, "CONCH_PREDECESSOR_TOKEN", a.commandEnv("CONCH_TOKEN"))
+		waitUntil(t, "the command of a has exited", func() bool { return !a.isAlive() })
 		standing(2)
 
 		// 5. The leader is killed. The next candidate leads, and learns how its predecessor's term ended.
@@ -619,7 +640,7 @@ func TestCluster(t *testing.T) {
 		next("no leader, the last one expired")
 		next("  b")
 		if b.commandEnv("CONCH_PREDECESSOR_ENDED") != "expired" || b.commandEnv("CONCH_PREDECESSOR_VALUE") != "d" {
-			t.Errorf("b was told of its predecessor: %s, %q",
+			t.Errorf("the predecessor of b ended as %q with the value %q, want expired and d",
 				b.commandEnv("CONCH_PREDECESSOR_ENDED"), b.commandEnv("CONCH_PREDECESSOR_VALUE"))
 		}
 
@@ -628,19 +649,17 @@ func TestCluster(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := b.waitForExit(); got.code != 0 || got.err != "" {
-			t.Errorf("b: exit status %d: %s", got.code, got.err)
+			t.Errorf("candidate b: got %v, want exit code 0 and empty stderr", got)
 		}
 		a.waitForCommand()
 		next("  a")
 		_ = a.cmd.Process.Signal(syscall.SIGTERM)
-		if got := a.waitForExit(); got.code != 143 || !strings.Contains(got.err, "lost leadership of primary: ") ||
-			!strings.Contains(got.err, "; campaigning again\n") {
-			t.Errorf("a: exit status %d: %s", got.code, got.err)
-		}
+		got = a.waitForExit()
+		checkExit(t, "candidate a after SIGTERM", got, 143, "lost leadership of primary: ", "; campaigning again\n")
 		next("no leader, the last one released")
 		_ = observe.Process.Signal(syscall.SIGINT)
 		if err := observe.Wait(); err != nil {
-			t.Errorf("an interrupted observer: %v", err)
+			t.Errorf("elections observe ended with %v after SIGINT, want exit code 0", err)
 		}
 
 		var history struct {
@@ -653,15 +672,18 @@ func TestCluster(t *testing.T) {
 		told := ""
 		for i, x := range history.Tenures {
 			told += x.Value + " " + x.Ended + "; "
-			if x.Term != uint64(i+1) || (i > 0 && x.Token <= history.Tenures[i-1].Token) {
-				t.Errorf("terms and tokens do not rise: %+v", history.Tenures)
+			if x.Term != uint64(i+1) {
+				t.Errorf("tenure %d has the term %d, want %d", i, x.Term, i+1)
+			}
+			if i > 0 && x.Token <= history.Tenures[i-1].Token {
+				t.Errorf("tenure %d has the token %d, want more than the previous %d", i, x.Token, history.Tenures[i-1].Token)
 			}
 		}
-		if told != "a, ready transferred; d expired; b released; a released; " {
-			t.Errorf("history: %s", told)
+		if want := "a, ready transferred; d expired; b released; a released; "; told != want {
+			t.Errorf("the history is %q, want %q", told, want)
 		}
 		if out := c.mustRun("elections", "ls", "prim"); !strings.Contains(out, "primary  4 ") {
-			t.Errorf("elections ls: %s", out)
+			t.Errorf("elections ls: got %q, want %q in the output", out, "primary  4 ")
 		}
 	})
 
@@ -669,8 +691,10 @@ func TestCluster(t *testing.T) {
 		h := c.startHolder("elect", "short", "--once")
 		h.waitForCommand()
 		c.mustRun("elections", "resign", "short", "--reason", "test")
-		if got := h.waitForExit(); got.code != 70 || !strings.Contains(got.err, "lost leadership of short") || h.isAlive() {
-			t.Errorf("exit status %d: %s", got.code, got.err)
+		got := h.waitForExit()
+		checkExit(t, "elect --once after a forced resignation", got, 70, "lost leadership of short")
+		if h.isAlive() {
+			t.Error("elect --once after a forced resignation: the command is still running")
 		}
 	})
 
@@ -682,15 +706,17 @@ func TestCluster(t *testing.T) {
 			cmd.Env = append(cmd.Env, name+"="+h.commandEnv(name))
 		}
 		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("%v: %s", err, out)
+			t.Fatalf("elections resign failed: %v: %s", err, out)
 		}
-		if got := h.waitForExit(); got.code != 70 || !strings.Contains(got.err, "enough") || h.isAlive() {
-			t.Errorf("exit status %d: %s", got.code, got.err)
+		got := h.waitForExit()
+		checkExit(t, "elect --once after its own resignation", got, 70, "enough")
+		if h.isAlive() {
+			t.Error("elect --once after its own resignation: the command is still running")
 		}
 		var history struct{ Tenures []struct{ Ended string } }
 		c.mustRunJSON(&history, "elections", "history", "own")
 		if len(history.Tenures) != 1 || history.Tenures[0].Ended != "released" {
-			t.Errorf("history: %+v", history)
+			t.Errorf("the history is %+v, want 1 tenure that ended as released", history)
 		}
 	})
 
@@ -699,10 +725,10 @@ func TestCluster(t *testing.T) {
 		low.waitForCommand()
 		high := c.startHolder("elect", "ranked", "--value", "high", "--priority", "5", "--preempt")
 		high.waitForCommand()
-		waitUntil(t, "the command of low is gone", func() bool { return !low.isAlive() })
+		waitUntil(t, "the command of the preempted leader has exited", func() bool { return !low.isAlive() })
 	})
 
-	t.Run("standings", func(t *testing.T) {
+	t.Run("state changes of a candidate", func(t *testing.T) {
 		stand := c.newCommand("elect", "watched", "-o", "json", "--value", "v")
 		out, err := stand.StdoutPipe()
 		if err != nil {
@@ -714,7 +740,7 @@ func TestCluster(t *testing.T) {
 		lines := bufio.NewScanner(out)
 		for i, want := range []string{"candidate", "leader", "lost", "candidate", "leader"} {
 			if !lines.Scan() || !strings.Contains(lines.Text(), `"standing":"`+want+`"`) {
-				t.Errorf("line %q, want %s", lines.Text(), want)
+				t.Errorf("elect printed %q, want the state %s", lines.Text(), want)
 			}
 			if i == 1 {
 				c.mustRun("elections", "resign", "watched")
@@ -722,7 +748,7 @@ func TestCluster(t *testing.T) {
 		}
 		_ = stand.Process.Signal(syscall.SIGINT)
 		if !lines.Scan() || !strings.Contains(lines.Text(), `"resigned"`) {
-			t.Errorf("line %q, want resigned", lines.Text())
+			t.Errorf("elect printed %q after SIGINT, want the state resigned", lines.Text())
 		}
 		if err := stand.Wait(); err != nil {
 			t.Error(err)
@@ -752,10 +778,10 @@ func TestCluster(t *testing.T) {
 			other = "n2"
 		}
 		if out := c.mustRun("leader", "transfer", other); out != "led by "+other+"\n" {
-			t.Errorf("leader transfer: %s", out)
+			t.Errorf("leader transfer: got %q, want %q", out, "led by "+other+"\n")
 		}
 		if out := c.mustRun("hash"); !strings.HasSuffix(out, "all equal\n") {
-			t.Errorf("hash: %s", out)
+			t.Errorf("hash: got %q, want output that ends with %q", out, "all equal\n")
 		}
 		c.mustRun("sessions", "ls")
 	})
@@ -763,51 +789,51 @@ func TestCluster(t *testing.T) {
 	t.Run("keys", func(t *testing.T) {
 		c.mustRun("kv", "put", "k", "1", "--if-absent")
 		if got := c.runCommand("kv", "put", "k", "2", "--if-absent"); got.code != 1 {
-			t.Errorf("exit status %d: %s", got.code, got.err)
+			t.Errorf("kv put --if-absent of an existing key: got %v, want exit code 1", got)
 		}
 		if out := c.mustRun("kv", "get", "k"); out != "1\n" {
-			t.Errorf("kv get: %q", out)
+			t.Errorf("kv get: got %q, want %q", out, "1\n")
 		}
 		txn := c.newCommand("kv", "txn")
 		txn.Stdin = strings.NewReader("if value k = 1\nput k 3\nget k\n")
 		if got := runToExit(t, txn); got.code != 0 {
-			t.Errorf("txn: exit status %d: %s%s", got.code, got.out, got.err)
+			t.Errorf("kv txn with a true condition: got %v, want exit code 0", got)
 		}
 		c.mustRun("kv", "del", "k", "--if-value", "3")
 		if got := c.runCommand("kv", "get", "k"); got.code != 1 {
-			t.Errorf("exit status %d: %s", got.code, got.err)
+			t.Errorf("kv get of a deleted key: got %v, want exit code 1", got)
 		}
 		if out := c.mustRun("kv", "history", "k"); strings.Count(out, "\n") != 3 || !strings.HasSuffix(out, "delete k\n") {
-			t.Errorf("history: %s", out)
+			t.Errorf("kv history printed %q, want 3 lines, the last with the deletion", out)
 		}
 		txn = c.newCommand("kv", "txn", "-o", "json")
 		txn.Stdin = strings.NewReader("if version dir/a = 0\nput dir/a 1\nput dir/b 2\nget prefix dir/\n")
 		if got := runToExit(t, txn); got.code != 0 || !strings.Contains(got.out, `"keys":[{"key":"dir/a"`) {
-			t.Errorf("txn: exit status %d: %s%s", got.code, got.out, got.err)
+			t.Errorf("kv txn with get prefix: got %v, want exit code 0 and %q in stdout", got, `"keys":[{"key":"dir/a"`)
 		}
 		txn = c.newCommand("kv", "txn", "-o", "json")
 		txn.Stdin = strings.NewReader("del prefix dir/\n")
 		if got := runToExit(t, txn); got.code != 0 || !strings.Contains(got.out, `"deleted":2`) {
-			t.Errorf("txn: exit status %d: %s%s", got.code, got.out, got.err)
+			t.Errorf("kv txn with del prefix: got %v, want exit code 0 and %q in stdout", got, `"deleted":2`)
 		}
 		for _, k := range []string{"s/1", "s/2", "s/3"} {
 			c.mustRun("kv", "put", k, "v")
 		}
 		if out := c.mustRun("kv", "get", "s/", "--prefix", "--count-only"); out != "3\n" {
-			t.Errorf("count: %q", out)
+			t.Errorf("kv get --count-only: got %q, want %q", out, "3\n")
 		}
 		if out := c.mustRun("kv", "get", "s/", "--prefix", "--keys-only", "--descending", "--limit", "2"); out != "s/3\ns/2\n" {
-			t.Errorf("descending: %q", out)
+			t.Errorf("kv get --descending: got %q, want %q", out, "s/3\ns/2\n")
 		}
 		c.mustRun("kv", "compact")
 		if got := c.runCommand("kv", "watch", "k", "--from-revision", "1"); got.code != 1 || !strings.Contains(got.err, "compacted") {
-			t.Errorf("watch of what is gone: exit status %d: %s%s", got.code, got.out, got.err)
+			t.Errorf("kv watch from a compacted revision: got %v, want exit code 1 and %q in stderr", got, "compacted")
 		}
 	})
 
-	t.Run("values as typed", func(t *testing.T) { checkValuesRoundTrip(t, c) })
-	t.Run("a put over a lost answer", func(t *testing.T) { checkPutWithLostResponse(t, c) })
-	t.Run("keys of a user", func(t *testing.T) { checkKVEdgeCases(t, c) })
+	t.Run("values round-trip", func(t *testing.T) { checkValuesRoundTrip(t, c) })
+	t.Run("put with a lost response", func(t *testing.T) { checkPutWithLostResponse(t, c) })
+	t.Run("kv edge cases", func(t *testing.T) { checkKVEdgeCases(t, c) })
 
 	t.Run("a command for each change of a key", func(t *testing.T) {
 		dir := t.TempDir()
@@ -827,7 +853,8 @@ func TestCluster(t *testing.T) {
 		_ = watch.Wait()
 		seen, _ := os.ReadFile(filepath.Join(dir, "seen"))
 		if want := "put 1 none\nput 2 1\ndelete none 2\nput last none\n"; string(seen) != want || watch.ProcessState.ExitCode() != 5 {
-			t.Errorf("exit status %d, saw %q, want %q: %s", watch.ProcessState.ExitCode(), seen, want, errs.String())
+			t.Errorf("kv watch: got exit code %d and the events %q, want 5 and %q; stderr: %s",
+				watch.ProcessState.ExitCode(), seen, want, errs.String())
 		}
 	})
 
@@ -840,7 +867,7 @@ func TestCluster(t *testing.T) {
 
 	c.stopAndCheck()
 	if got := c.runCommand("status", "--timeout", "500ms"); got.code != 69 {
-		t.Errorf("status without a cluster: exit status %d: %s", got.code, got.err)
+		t.Errorf("status without a cluster: got %v, want exit code 69", got)
 	}
 }
 
@@ -854,7 +881,7 @@ func TestDevKeepsItsData(t *testing.T) {
 	c.stopAndCheck()
 	c = startCluster(t, args...)
 	if out := c.mustRun("kv", "get", "k"); out != "kept\n" {
-		t.Errorf("kv get: %q", out)
+		t.Errorf("kv get after the restart: got %q, want %q", out, "kept\n")
 	}
 }
 
@@ -875,6 +902,6 @@ func freePort(t *testing.T) int {
 			return port
 		}
 	}
-	t.Fatal("no two ports are free")
+	t.Fatal("found no free pair of client and peer ports in 100 attempts")
 	return 0
 }

@@ -20,16 +20,16 @@ func TestLossIgnoresTheCommandOfAnotherCell(t *testing.T) {
 	}
 	c.mustRun("locks", "break", "x", "--cell", "a", "--token", loser.commandEnv("CONCH_TOKEN"), "--reason", "a test")
 	if got := loser.waitForExit(); got.code != 70 || strings.Contains(got.err, "daemon") {
-		t.Errorf("exit status %d, stderr %s", got.code, got.err)
+		t.Errorf("the holder of the broken lock: got %v, want exit code 70 and no %q in stderr", got, "daemon")
 	}
 	if !other.isAlive() {
 		t.Error("the command of the other cell was stopped")
 	}
 }
 
-// TestGrantsUnderALock checks that the CONCH_UNDER of an enclosing command neither sets --under, nor widens a grant by replacing the
-// user's path.
-func TestGrantsUnderALock(t *testing.T) {
+// TestAuthGrantIgnoresInheritedConchUnder checks that the CONCH_UNDER of an enclosing command neither sets --under, nor
+// widens a grant by replacing the user's path.
+func TestAuthGrantIgnoresInheritedConchUnder(t *testing.T) {
 	c := startCluster(t, "--nodes", "1")
 	conch, err := os.Executable()
 	if err != nil {
@@ -51,7 +51,7 @@ func TestGrantsUnderALock(t *testing.T) {
 		lock := c.newCommand("lock", "deploy", "--", "sh", "-c", tt.script, conch)
 		lock.Env = append(lock.Env, "CONCH_UNDER=outside")
 		if got := runToExit(t, lock); got.code != tt.code || !strings.Contains(got.out+got.err, tt.says) {
-			t.Errorf("%s: exit status %d: %s%s", tt.script, got.code, got.out, got.err)
+			t.Errorf("%s: got %v, want exit code %d and %q in the output", tt.script, got, tt.code, tt.says)
 		}
 	}
 }

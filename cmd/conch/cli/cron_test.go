@@ -50,9 +50,11 @@ func TestCronChecksTheFlagsOfAJob(t *testing.T) {
 		"# conch: a\n@daily root /bin/true\n# conch: b": `"root" is a user and not a program`,
 	} {
 		got := checkCrontab(lines + "\n@daily true\n")
-		if (got.code == app.ExitUsage) != (want != "") || (got.code == 0) != (want == "") || !strings.Contains(got.err, want) {
-			t.Errorf("%q: exit code %d, %s; want %q", lines, got.code, got.err, want)
+		wantCode := 0
+		if want != "" {
+			wantCode = app.ExitUsage
 		}
+		checkExit(t, "cron --check of "+lines, got, wantCode, want)
 	}
 }
 
@@ -66,8 +68,10 @@ func TestCronRejectsItsOwnInvalidFlags(t *testing.T) {
 		a, _, errs := newTestApp(nil, nil, map[string]string{"TZ": "UTC"})
 		a.In = strings.NewReader("# conch: a\n@daily true\n")
 		code := runCommandLine(a, strings.Fields("cron - "+flags))
-		if (code == app.ExitUsage) != (want != "") || (code == 0) != (want == "") || !strings.Contains(errs.String(), want) {
-			t.Errorf("%s: exit code %d, %s; want %q", flags, code, errs, want)
+		wantCode := 0
+		if want != "" {
+			wantCode = app.ExitUsage
 		}
+		checkExit(t, "cron "+flags, commandResult{code: code, err: errs.String()}, wantCode, want)
 	}
 }

@@ -26,8 +26,17 @@ func TestWatchCommandsReportDisconnect(t *testing.T) {
 		})
 		code := runCommandLine(a, args)
 		lines := strings.Split(strings.TrimSpace(errs.String()), "\n")
-		if code != 0 || len(lines) != 2 || !strings.HasPrefix(lines[0], "conch: disconnected") || strings.Count(out.String(), "\n") != 1 {
-			t.Errorf("conch %q: exit code %d\nstdout: %s\nstderr: %s", args, code, out, errs)
+		if code != 0 {
+			t.Errorf("conch %q: got exit code %d, want 0; stderr: %s", args, code, errs)
+		}
+		if len(lines) != 2 {
+			t.Errorf("conch %q: stderr has the lines %q, want 2", args, lines)
+		}
+		if !strings.HasPrefix(lines[0], "conch: disconnected") {
+			t.Errorf("conch %q: the first line of stderr is %q, want a report of the disconnect", args, lines[0])
+		}
+		if strings.Count(out.String(), "\n") != 1 {
+			t.Errorf("conch %q: stdout is %q, want 1 line", args, out)
 		}
 	}
 }

@@ -95,14 +95,14 @@ func documentationPages(t *testing.T) []docexamples.Page {
 	t.Helper()
 	all, err := docexamples.Pages("../../..")
 	if err != nil || len(all) == 0 {
-		t.Fatalf("%d pages, %v", len(all), err)
+		t.Fatalf("found %d documentation pages with the error %v, want at least 1 and no error", len(all), err)
 	}
 	return all
 }
 
-// TestShownCommandsAreRight runs the example commands through a shell, and checks that conch rejects none of them as a
+// TestShownCommandsAreValid runs the example commands through a shell, and checks that conch rejects none of them as a
 // usage error.
-func TestShownCommandsAreRight(t *testing.T) {
+func TestShownCommandsAreValid(t *testing.T) {
 	bash, err := exec.LookPath("bash")
 	if err != nil {
 		t.Skip("bash is missing")
@@ -125,7 +125,7 @@ func TestShownCommandsAreRight(t *testing.T) {
 	}
 	all := allShellExamples(t)
 	if len(all) < 80 {
-		t.Fatalf("%d examples: some are not found", len(all))
+		t.Fatalf("found %d shell examples, want at least 80", len(all))
 	}
 	t.Chdir(home) // The commands write their files here.
 	for _, it := range all {
@@ -138,7 +138,7 @@ func TestShownCommandsAreRight(t *testing.T) {
 		said, _ := shell.CombinedOutput() // The error is ignored because jq and other programs are missing.
 		calls, err := os.ReadDir(recorded)
 		if err != nil || len(calls) == 0 {
-			t.Errorf("%s: %s\nthe shell ran no conch: %s", it.where, it.text, said)
+			t.Errorf("%s: the example did not run conch (%v):\n%s\nthe shell printed: %s", it.where, err, it.text, said)
 		}
 		for _, call := range calls {
 			text, err := os.ReadFile(filepath.Join(recorded, call.Name()))
@@ -152,7 +152,7 @@ func TestShownCommandsAreRight(t *testing.T) {
 			code, errs := runAgainstRejectingCluster(t, words[0], words[1:])
 			lacksInput := strings.Contains(errs, "missing S3 credentials") || strings.Contains(errs, os.DevNull+" has no job ")
 			if code == app.ExitUsage && !lacksInput {
-				t.Errorf("%s: %s\n%s", it.where, it.text, errs)
+				t.Errorf("%s: conch rejects the example as a usage error:\n%s\n%s", it.where, it.text, errs)
 			}
 		}
 	}
@@ -194,8 +194,8 @@ func runAgainstRejectingCluster(t *testing.T, input string, args []string) (code
 	return runCommandLine(a, args), said.String()
 }
 
-// TestShownSettingsAreRight checks that the settings in the documentation are valid node settings.
-func TestShownSettingsAreRight(t *testing.T) {
+// TestShownSettingsAreValid checks that the settings in the documentation are valid node settings.
+func TestShownSettingsAreValid(t *testing.T) {
 	found := 0
 	for _, page := range documentationPages(t) {
 		for _, e := range page.Examples {
@@ -209,11 +209,12 @@ func TestShownSettingsAreRight(t *testing.T) {
 			}
 			code, errs := runAgainstRejectingCluster(t, "", []string{"serve", "--config", path})
 			if code != app.ExitFailed || !strings.Contains(errs, "not started") {
-				t.Errorf("%s:%d: exit status %d, %s", page.Name, e.Line, code, errs)
+				t.Errorf("serve with the settings of %s:%d: got exit code %d and stderr %q, want %d and \"not started\"",
+					page.Name, e.Line, code, errs, app.ExitFailed)
 			}
 		}
 	}
 	if found == 0 {
-		t.Error("no settings are shown")
+		t.Error("found no TOML example in the documentation")
 	}
 }

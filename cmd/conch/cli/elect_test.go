@@ -27,15 +27,21 @@ func TestElectRunsTheCommand(t *testing.T) {
 	},
 		"elect", "primary", "--", "sh", "-c", `env | grep ^CONCH_ | grep -v ^CONCH_UNDER= | sort > "$0"; exit 3`, file)
 	led := leaderTenures(c, "primary")
-	if got.code != 3 || got.err != "" || describeEndReasons(led) != "ended released" {
-		t.Fatalf("exit status %d, stderr %s, terms: %s", got.code, got.err, describeEndReasons(led))
+	if got.code != 3 {
+		t.Fatalf("elect: got exit code %d, want 3; stderr: %s", got.code, got.err)
+	}
+	if got.err != "" {
+		t.Fatalf("elect: stderr is %q, want none", got.err)
+	}
+	if describeEndReasons(led) != "ended released" {
+		t.Fatalf("elect: the terms ended as %q, want \"ended released\"", describeEndReasons(led))
 	}
 	env, _ := os.ReadFile(file)
 	want := fmt.Sprintf("CONCH_ELECTION=primary\nCONCH_ENDPOINTS=127.0.0.1:1,127.0.0.1:2\nCONCH_PREDECESSOR_ENDED=ended\nCONCH_PREDECESSOR_REASON=a test\n"+
 		"CONCH_PREDECESSOR_TOKEN=%d\nCONCH_PREDECESSOR_VALUE=half done\nCONCH_SESSION=%d\nCONCH_TOKEN=%d\n",
 		before.Token, led[1].Session, led[1].Token)
 	if string(env) != want {
-		t.Errorf("environment\n%swant\n%s", env, want)
+		t.Errorf("the command's environment is\n%swant\n%s", env, want)
 	}
 	awaitSessions(t, c)
 }
@@ -51,7 +57,7 @@ func TestElectWithoutLockDelay(t *testing.T) {
 	})
 	got := execute(c, "elect", "x", "--", "sh", "-c", "exit 3")
 	if got.code != 3 || strings.Count(got.err, "leading without a lock delay") != 1 {
-		t.Errorf("exit status %d, stderr %s", got.code, got.err)
+		t.Errorf("elect: got %v, want exit code 3 and 1 warning about leading without a lock delay", got)
 	}
 }
 
@@ -66,52 +72,57 @@ func handOver(c *memcell.Node) {
 // last of n runs.
 const countRunsScript = `cd "$0"; trap "exit 0" TERM; echo x >> runs; touch "run$(wc -l < runs | tr -d ' ')"; [ $(wc -l < runs) -lt $1 ] || exit 4; while :; do sleep 0.05; done`
 
-func TestElectStandsAgain(t *testing.T) {
+func TestElectCampaignsAgainAfterLoss(t *testing.T) {
 	dir, c := t.TempDir(), clitest.NewCell(t)
 	whenFileExists(t, filepath.Join(dir, "run1"), func() { handOver(c) })
 	got := execute(c, "elect", "x", "--kill-after", waitTimeout.String(), "--", "sh", "-c", countRunsScript, dir, "2")
 	if got.code != 4 ||
 		!strings.HasPrefix(got.err, "conch: lost leadership of x: handed over by an operator: a test; stopped sh; campaigning again\n") {
-		t.Errorf("exit status %d, stderr %s", got.code, got.err)
+		t.Errorf("elect: got %v, want exit code 4 and a first line that reports the transfer and the new campaign", got)
 	}
 	led := leaderTenures(c, "x")
 	if ended := describeEndReasons(led); !strings.HasPrefix(ended, "transferred") || !strings.HasSuffix(ended, " released") {
-		t.Fatalf("terms: %s", ended)
+		t.Fatalf("the terms ended as %q, want transferred first and released last", ended)
 	}
 	if slices.ContainsFunc(memcell.Asked[*api.ResignRequest](c), func(q *api.ResignRequest) bool {
 		return q.Token == led[0].Token && !q.Ended
 	}) {
-		t.Error("it resigned a lost leadership")
+		t.Error("conch resigned a leadership that it had already lost")
 	}
 }
 
-func TestElectOnce(t *testing.T) {
+func TestElectOnceExitsAfterLoss(t *testing.T) {
 	dir, c := t.TempDir(), clitest.NewCell(t)
 	whenFileExists(t, filepath.Join(dir, "run1"), func() {
 		c.Ask(&api.ResignRequest{Name: "x", Token: c.Election("x").GetToken(), Reason: "a test"})
 	})
 	got := execute(c, "elect", "x", "--once", "--", "sh", "-c", countRunsScript, dir, "2")
-	if got.code != 70 || !strings.Contains(got.err, "conch: lost leadership of x: ") || strings.Contains(got.err, "again") {
-		t.Errorf("exit status %d, stderr %s", got.code, got.err)
+	checkExit(t, "elect --once", got, 70, "conch: lost leadership of x: ")
+	if strings.Contains(got.err, "again") {
+		t.Errorf("elect --once: stderr is %q, want no %q in it", got.err, "again")
 	}
 }
 
-// TestElectTerminatedAndLost checks that a SIGTERM that was forwarded to the command still takes effect if the leadership
+// TestElectHonorsSIGTERMAfterLoss checks that a SIGTERM that was forwarded to the command still takes effect if the leadership
 // is lost before the command exits.
-func TestElectTerminatedAndLost(t *testing.T) {
+func TestElectHonorsSIGTERMAfterLoss(t *testing.T) {
 	dir, c := t.TempDir(), clitest.NewCell(t)
 	whenFileExists(t, filepath.Join(dir, "runs"), signalOnce(syscall.SIGTERM))
 	whenFileExists(t, filepath.Join(dir, "told"), func() { c.End(c.Sessions()...) })
 	got := execute(c, "elect", "x", "--kill-after", "1h", "--lock-delay", "0s", "--", "sh", "-c",
 		`cd "$0"; trap "touch told" TERM; echo x >> runs; while :; do sleep 0.01; done`, dir)
-	if got.code != 70 || !strings.HasPrefix(got.err, "conch: lost leadership of x: ") || strings.Contains(got.err, "again") {
-		t.Errorf("exit status %d, stderr %s", got.code, got.err)
+	checkExit(t, "elect", got, 70)
+	if !strings.HasPrefix(got.err, "conch: lost leadership of x: ") {
+		t.Errorf("elect: stderr is %q, want text that starts with %q", got.err, "conch: lost leadership of x: ")
+	}
+	if strings.Contains(got.err, "again") {
+		t.Errorf("elect: stderr is %q, want no %q in it", got.err, "again")
 	}
 }
 
-// TestElectAfterALostSession checks that conch campaigns in a new session after losing its session, even if opening the
+// TestElectOpensNewSessionAfterLoss checks that conch campaigns in a new session after losing its session, even if opening the
 // new session takes a while.
-func TestElectAfterALostSession(t *testing.T) {
+func TestElectOpensNewSessionAfterLoss(t *testing.T) {
 	dir, c := t.TempDir(), clitest.NewCell(t)
 	var refused atomic.Bool
 	whenFileExists(t, filepath.Join(dir, "run1"), func() {
@@ -125,12 +136,19 @@ func TestElectAfterALostSession(t *testing.T) {
 	})
 	got := execute(c, "elect", "x", "--lock-delay", "0s", "--", "sh", "-c", countRunsScript, dir, "2")
 	ended := describeEndReasons(leaderTenures(c, "x"))
-	if got.code != 4 || !refused.Load() || ended != "ended released" || strings.Count(got.err, "campaigning again") != 1 {
-		t.Errorf("exit status %d, terms: %s, stderr %s", got.code, ended, got.err)
+	checkExit(t, "elect", got, 4)
+	if !refused.Load() {
+		t.Error("elect: conch opened no new session after the loss")
+	}
+	if ended != "ended released" {
+		t.Errorf("elect: the terms ended as %q, want \"ended released\"", ended)
+	}
+	if strings.Count(got.err, "campaigning again") != 1 {
+		t.Errorf("elect: stderr is %q, want \"campaigning again\" once", got.err)
 	}
 }
 
-func TestElectExitStatus(t *testing.T) {
+func TestElectExitCodes(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		fault func(*memcell.Node)
@@ -140,10 +158,10 @@ func TestElectExitStatus(t *testing.T) {
 	}{
 		{"led", nil, "x --try -- true", 75, "conch: x is led by session $S (host=a) since 12:00:00, token $T"},
 		{"led, as success", nil, "x --try -E 0 -- true", 0, "is led by"},
-		{"wait ran out", nil, "x --wait 1s -- true", 75, "x: timed out waiting for the leadership: led by session $S"},
-		{"wait ran out, without a leader", rejectClaims(api.Code_WAIT_TIMED_OUT, ""), "y --wait 1s -- true", 75, "timed out"},
+		{"wait timed out", nil, "x --wait 1s -- true", 75, "x: timed out waiting for the leadership: led by session $S"},
+		{"wait timed out, without a leader", rejectClaims(api.Code_WAIT_TIMED_OUT, ""), "y --wait 1s -- true", 75, "timed out"},
 		{
-			"another interval", func(c *memcell.Node) { c.Campaign(&api.CampaignRequest{Name: "y", AgingMs: 60_000}) },
+			"different aging interval", func(c *memcell.Node) { c.Campaign(&api.CampaignRequest{Name: "y", AgingMs: 60_000}) },
 			"y --aging 2m -- true", 1, "aging",
 		},
 		{"unknown command", nil, "x -- no-such-command-of-conch", 127, "no-such-command-of-conch"},
@@ -157,8 +175,9 @@ func TestElectExitStatus(t *testing.T) {
 					tt.fault(c)
 				}
 				got, says := execute(c, strings.Fields("elect "+tt.args)...), expandClaim(leader, tt.says)
-				if got.code != tt.code || !strings.Contains(got.err, says) || got.out != "" {
-					t.Errorf("exit status %d, stdout %q, stderr %s\nwant %d, %s", got.code, got.out, got.err, tt.code, says)
+				checkExit(t, "elect "+tt.args, got, tt.code, says)
+				if got.out != "" {
+					t.Errorf("stdout is %q, want none", got.out)
 				}
 			})
 		})
@@ -174,13 +193,14 @@ func TestSignalEndsTheCandidacy(t *testing.T) {
 	})
 	got := execute(c, "elect", "x", "--", "true")
 	if got.code != 143 || !strings.Contains(got.err, "leadership of x: stopped waiting: terminated") {
-		t.Errorf("exit status %d, stderr %s", got.code, got.err)
+		t.Errorf("a waiting candidate after SIGTERM: got %v, want exit code 143 and %q in stderr",
+			got, "leadership of x: stopped waiting: terminated")
 	}
 	awaitSessions(t, c, leader.Session)
 }
 
-// TestStandings checks that conch elect without a command prints each change of its state.
-func TestStandings(t *testing.T) {
+// TestElectWithoutCommandPrintsStateChanges checks that conch elect without a command prints each change of its state.
+func TestElectWithoutCommandPrintsStateChanges(t *testing.T) {
 	for format, want := range map[string][2]string{
 		"text": {
 			"x candidate\nx leader $T\nx lost $T campaign \"x\": handed over by an operator: a test\n",
@@ -213,15 +233,21 @@ func TestStandings(t *testing.T) {
 		})
 		code := runCommandLine(a, []string{"elect", "x", "--value", "v", "-o", format})
 		ended := describeEndReasons(leaderTenures(c, "x"))
-		if code != 0 || ended != "transferred ended released" || out.String() != expandClaim(led[0], want[0])+expandClaim(led[1], want[1]) {
-			t.Errorf("exit status %d, terms: %s, stdout\n%swant\n%s", code, ended, out, want)
+		if code != 0 {
+			t.Errorf("elect -o %s: got exit code %d, want 0", format, code)
+		}
+		if ended != "transferred ended released" {
+			t.Fatalf("elect -o %s: the terms ended as %q, want \"transferred ended released\"; stdout:\n%s", format, ended, out)
+		}
+		if want := expandClaim(led[0], want[0]) + expandClaim(led[1], want[1]); out.String() != want {
+			t.Errorf("elect -o %s: stdout is\n%swant\n%s", format, out, want)
 		}
 	}
 }
 
-// TestActsForTheLeader checks that commands that run under conch elect act on their own leadership, and that other
-// commands act on the current leadership.
-func TestActsForTheLeader(t *testing.T) {
+// TestElectionCommandsPickOwnOrCurrentLeadership checks that commands that run under conch elect act on their own
+// leadership, and that other commands act on the current leadership.
+func TestElectionCommandsPickOwnOrCurrentLeadership(t *testing.T) {
 	// $S and $T are the session and token of the leader, and 60 is another token. The candidates have the values b, c, d and d.
 	const own, stale, other = "CONCH_ELECTION=primary CONCH_TOKEN=$T", "CONCH_ELECTION=primary CONCH_TOKEN=60",
 		"CONCH_ELECTION=another CONCH_TOKEN=60"
@@ -259,24 +285,25 @@ func TestActsForTheLeader(t *testing.T) {
 			got, led := executeWith(c, env, strings.Fields("elections "+args)...), leaderTenures(c, "primary")
 			then := strings.TrimSpace(fmt.Sprintf("%s: %s %s",
 				c.Election("primary").GetLeader().GetValue(), describeEndReasons(led), led[0].Reason))
-			if got.code != tt.code || then != tt.then || !strings.Contains(got.err, tt.says) {
-				t.Errorf("%s %s: exit status %d, then %q, want %q; %s", tt.env, tt.args, got.code, then, tt.then, got.err)
+			checkExit(t, fmt.Sprintf("%s with %q", tt.args, tt.env), got, tt.code, tt.says)
+			if then != tt.then {
+				t.Errorf("%s with %q: the leader's value and the end reasons are %q, want %q", tt.args, tt.env, then, tt.then)
 			}
 		})
 	}
 }
 
-func TestObserveEndsWithTheReason(t *testing.T) {
+func TestObserveReportsWhyItFailed(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		c.Campaign(&api.CampaignRequest{Name: "x"})
 		c.Ask(&api.CompactRequest{Revision: c.Put("k", "", 0)})
 		got := execute(c, "elections", "observe", "x", "--from-revision", "1")
 		if got.code != 1 || !strings.Contains(got.err, "compacted") {
-			t.Errorf("exit status %d, %s", got.code, got.err)
+			t.Errorf("elections observe from a compacted revision: got %v, want exit code 1 and %q in stderr", got, "compacted")
 		}
 		makeLeaderless(c)
 		if got := execute(c, "elections", "ls"); got.code != 69 {
-			t.Errorf("exit status %d, %s", got.code, got.err)
+			t.Errorf("elections ls without a Raft leader: got %v, want exit code 69", got)
 		}
 	})
 }
@@ -285,14 +312,16 @@ func TestObserveEndsWithTheReason(t *testing.T) {
 // it, or fails with --must-exist.
 func TestObserveOfAnUnknownElection(t *testing.T) {
 	got := execute(clitest.NewCell(t), "elections", "observe", "nobody", "--must-exist")
-	if got.code != 1 || got.out != "" || !strings.HasPrefix(got.err, `conch: observe "nobody": `) {
-		t.Errorf("exit status %d: %s%s", got.code, got.out, got.err)
+	checkExit(t, "observe --must-exist", got, 1)
+	if got.out != "" {
+		t.Errorf("observe --must-exist: stdout is %q, want none", got.out)
 	}
-	if got := executeAndFollow(clitest.NewCell(t), 1, "elections", "observe", "nobody"); got.code != 0 ||
-		!strings.Contains(got.err, `observe "nobody": `) || !strings.Contains(got.err, "waiting for its first leader") {
-		t.Errorf("exit status %d: %s%s", got.code, got.out, got.err)
+	if !strings.HasPrefix(got.err, `conch: observe "nobody": `) {
+		t.Errorf("observe --must-exist: stderr is %q, want text that starts with %q", got.err, `conch: observe "nobody": `)
 	}
+	got = executeAndFollow(clitest.NewCell(t), 1, "elections", "observe", "nobody")
+	checkExit(t, "observe", got, 0, `observe "nobody": `, "waiting for its first leader")
 	if got := execute(clitest.NewCell(t), "elections", "observe", "x", "--prefix", "--must-exist"); got.code != 64 {
-		t.Errorf("exit status %d: %s", got.code, got.err)
+		t.Errorf("observe --prefix --must-exist: got %v, want exit code 64", got)
 	}
 }

@@ -31,7 +31,7 @@ func TestElectFollowsTheHealthCommand(t *testing.T) {
 		}
 	}
 	if ended := describeEndReasons(leaderTenures(c, "x")); got.code != 4 || ended != "released released" {
-		t.Errorf("exit code %d, terms: %s", got.code, ended)
+		t.Errorf("got exit code %d and terms that ended as %q, want 4 and \"released released\"", got.code, ended)
 	}
 }
 
@@ -48,7 +48,8 @@ func TestUnhealthyCandidateReportsItsState(t *testing.T) {
 	code := runCommandLine(a,
 		[]string{"elect", "x", "--health-cmd", `test -e "$HEALTHY"`, "--health-interval", "10ms", "--health-timeout", "1m"})
 	if code != 0 || !strings.HasPrefix(out.String(), "x unhealthy exit code 1\nx candidate\nx leader ") {
-		t.Errorf("exit code %d, stdout:\n%s", code, out)
+		t.Errorf("elect: got exit code %d and stdout %q, want exit code 0 and stdout that starts with %q",
+			code, out, "x unhealthy exit code 1\nx candidate\nx leader ")
 	}
 }
 
@@ -76,7 +77,7 @@ func TestElectHealthErrors(t *testing.T) {
 	} {
 		got := execute(clitest.NewCell(t), strings.Fields("elect x "+tt.args+" -- true")...)
 		if got.code != tt.code || !strings.Contains(got.err, tt.says) {
-			t.Errorf("%s: exit code %d, want %d and %q: %s", tt.args, got.code, tt.code, tt.says, got.err)
+			t.Errorf("elect %s: got %v, want exit code %d and %q in stderr", tt.args, got, tt.code, tt.says)
 		}
 	}
 }
@@ -89,7 +90,8 @@ func TestTimeoutDoesNotCutTheHealthCheck(t *testing.T) {
 		got := execute(clitest.NewCell(t), "elect", "x", flag, "--timeout", "1s", "--health-cmd", "sleep 1000",
 			"--health-timeout", "1500ms", "--", "true")
 		if got.code != app.ExitNotAcquired || !strings.Contains(got.err, "the health check failed: timed out after 1.5s") {
-			t.Errorf("%s: %+v", flag, got)
+			t.Errorf("elect %s: got %v, want exit code %d and %q in stderr",
+				flag, got, app.ExitNotAcquired, "the health check failed: timed out after 1.5s")
 		}
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 )
 
-func TestMistypedVariables(t *testing.T) {
+func TestMistypedVariableGetsSuggestion(t *testing.T) {
 	for variable, meant := range map[string]string{
 		"CONCH_ENDPOINT":         "CONCH_ENDPOINTS",
 		"CONCH_TIMEOUTS":         "CONCH_TIMEOUT",
@@ -26,11 +26,11 @@ func TestMistypedVariables(t *testing.T) {
 		}
 		a, _, errs := newTestApp(nil, nil, map[string]string{variable: "1"})
 		if code := runCommandLine(a, []string{"version"}); code != 0 || errs.String() != want {
-			t.Errorf("%s: exit status %d, it says %q, want %q", variable, code, errs, want)
+			t.Errorf("version with %s set: got exit code %d and stderr %q, want exit code 0 and stderr %q", variable, code, errs, want)
 		}
 	}
 	a, _, errs := newTestApp(clitest.NewCell(t), nil, map[string]string{"CONCH_ENDPOINT": "a:1"})
 	if code := runCommandLine(a, []string{"lock", "x", "--quiet", "--", "true"}); code != 0 || errs.Len() > 0 {
-		t.Errorf("with --quiet: exit status %d, it says %q", code, errs)
+		t.Errorf("lock --quiet with a mistyped variable: got exit code %d and stderr %q, want exit code 0 and empty stderr", code, errs)
 	}
 }

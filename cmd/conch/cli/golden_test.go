@@ -45,7 +45,7 @@ func checkGoldenFile(t *testing.T, path, text string) {
 		t.Fatalf("%v (go test -update writes it)", err)
 	}
 	if text != string(want) {
-		t.Errorf("%s differs (go test -update writes it anew):\n%s\nwant:\n%s", path, text, want)
+		t.Errorf("the output differs from %s (go test -update rewrites the file):\n%s\nwant:\n%s", path, text, want)
 	}
 }
 
@@ -65,7 +65,7 @@ func TestHelp(t *testing.T) {
 			}
 			got := execute(nil, append(words, "--help", "--long")...)
 			if got.code != 0 || got.err != "" {
-				t.Errorf("exit status %d, stderr %s", got.code, got.err)
+				t.Errorf("--help --long: got %v, want exit code 0 and empty stderr", got)
 			}
 			checkGolden(t, filepath.Join("help", name+".txt"), got.out)
 		})
@@ -406,7 +406,7 @@ func TestReports(t *testing.T) {
 	checkGolden(t, "reports.txt", script.String())
 }
 
-func TestNothingToReport(t *testing.T) {
+func TestEmptyListingsSaySo(t *testing.T) {
 	c := clitest.NewCell(t)
 	c.Set(&api.LockHistoryResponse{}, &api.ElectionHistoryResponse{}) // The names are known, but their histories are empty.
 	for command, want := range map[string]string{
@@ -422,15 +422,15 @@ func TestNothingToReport(t *testing.T) {
 		"elections history x":       "no recorded leader of x\n",
 	} {
 		if got := execute(c, strings.Fields(command)...); got.code != 0 || got.out != want {
-			t.Errorf("%s: exit status %d, %q, want %q", command, got.code, got.out, want)
+			t.Errorf("conch %s: got %v, want exit code 0 and stdout %q", command, got, want)
 		}
 	}
 	if got := execute(clitest.NewCell(t), "kv", "get", "k"); got.code != 1 || !strings.Contains(got.err, `get "k": no such key`) {
-		t.Errorf("kv get: exit status %d, %s", got.code, got.err)
+		t.Errorf("kv get of a missing key: got %v, want exit code 1 and %q in stderr", got, `get "k": no such key`)
 	}
 }
 
-func TestWriteConditions(t *testing.T) {
+func TestFailedConditionWritesNothing(t *testing.T) {
 	c := clitest.NewCell(t)
 	first, last := c.Put("k", "1", 0), c.Put("k", "2", 0)
 	got := execute(c, "kv", "put", "k", "v", "--if-mod-revision", fmt.Sprint(first))
@@ -438,13 +438,13 @@ func TestWriteConditions(t *testing.T) {
 		got.err != fmt.Sprintf(
 			`conch: put "k": condition failed, nothing was written: the key was last modified at revision %d and has version 2`+"\n", last,
 		) {
-		t.Errorf("exit status %d, stderr %s", got.code, got.err)
+		t.Errorf("kv put with an old revision: got %v, want exit code 1 and a failed condition at revision %d, version 2", got, last)
 	}
 	if got := execute(c, "kv", "get", "k"); got.out != "2\n" {
-		t.Errorf("the value is %q", got.out)
+		t.Errorf("kv get after the failed put: got %v, want stdout %q", got, "2\n")
 	}
 	if got := execute(c, "kv", "del", "other", "--if-value", ""); got.code != 1 || !strings.Contains(got.err, "the key does not exist") {
-		t.Errorf("exit status %d, stderr %s", got.code, got.err)
+		t.Errorf("kv del --if-value of a missing key: got %v, want exit code 1 and %q in stderr", got, "the key does not exist")
 	}
 }
 
@@ -486,7 +486,7 @@ func TestKeyWatchAndHistory(t *testing.T) {
 		got := execute(c, "kv", "history", "k")
 		want := fmt.Sprintf("%d  put k = old\n12:00:00  %d  put k = new\n12:00:00  %d  delete k\n", old, put, deleted)
 		if got.out != want || got.code != 0 {
-			t.Errorf("history: exit status %d, %s%s\nwant %s", got.code, got.out, got.err, want)
+			t.Errorf("kv history: got %v, want stdout %q and exit code 0", got, want)
 		}
 	})
 	c := clitest.NewCell(t)
@@ -501,8 +501,12 @@ func TestKeyWatchAndHistory(t *testing.T) {
 		seen, _ := os.ReadFile(file)
 		want := fmt.Sprintf("put k %d new %s %s\ndelete k %d none %s %s\n",
 			put, before[0], processEndpoint, deleted, before[1], processEndpoint)
-		if got.code != 4 || string(seen) != want || got.err != fmt.Sprintf("conch: sh failed with exit code 4 at revision %d\n", deleted) {
-			t.Errorf("watch %s: exit status %d, %q want %q; stderr %s", prev, got.code, seen, want, got.err)
+		checkExit(t, "kv watch "+prev, got, 4)
+		if string(seen) != want {
+			t.Errorf("kv watch %s: the command saw %q, want %q", prev, seen, want)
+		}
+		if want := fmt.Sprintf("conch: sh failed with exit code 4 at revision %d\n", deleted); got.err != want {
+			t.Errorf("kv watch %s: stderr is %q, want %q", prev, got.err, want)
 		}
 	}
 	got := executeAndFollow(c, 1, "kv", "watch", "k", from, "--prev", "-o", "json")
@@ -510,12 +514,12 @@ func TestKeyWatchAndHistory(t *testing.T) {
 		fmt.Sprintf(`Z","key":"k","value":"new","create_revision":%d,"mod_revision":%d,"version":2,"session":0,`+
 			`"prev":{"key":"k","value":"old","create_revision":%[1]d,"mod_revision":%[1]d,"version":1,"session":0}}`, old, put)
 	if first, _, _ := strings.Cut(got.out, "\n"); !strings.HasPrefix(first, head) || !strings.HasSuffix(first, tail) {
-		t.Errorf("watch: %s, want %s…%s", got.out, head, tail)
+		t.Errorf("the first line of kv watch -o json is %s, want %s…%s", first, head, tail)
 	}
 }
 
-// TestWatchFallsBehind checks that a watch that has fallen behind continues, and that any other error ends the watch.
-func TestWatchFallsBehind(t *testing.T) {
+// TestWatchResumesAfterFallingBehind checks that a watch that has fallen behind continues, and that any other error ends the watch.
+func TestWatchResumesAfterFallingBehind(t *testing.T) {
 	c := clitest.NewCell(t)
 	put := c.Put("k", "v", 0)
 	memcell.On(c, func(q *api.WatchRequest) memcell.Fault {
@@ -525,17 +529,20 @@ func TestWatchFallsBehind(t *testing.T) {
 		return memcell.Fault{}
 	})
 	got := executeAndFollow(c, 1, "kv", "watch", "k")
-	if got.code != 0 || !strings.HasSuffix(got.out, fmt.Sprintf("  %d  put k = v\n", put)) ||
-		got.err != fmt.Sprintf("conch: the watch fell behind; resuming at revision %d\n", put) {
-		t.Errorf("exit status %d, %s, %s", got.code, got.out, got.err)
+	checkExit(t, "kv watch", got, 0)
+	if want := fmt.Sprintf("  %d  put k = v\n", put); !strings.HasSuffix(got.out, want) {
+		t.Errorf("kv watch: stdout is %q, want the suffix %q", got.out, want)
+	}
+	if want := fmt.Sprintf("conch: the watch fell behind; resuming at revision %d\n", put); got.err != want {
+		t.Errorf("kv watch: stderr is %q, want %q", got.err, want)
 	}
 	c.Ask(&api.CompactRequest{Revision: c.Put("k", "w", 0)})
 	if got := execute(c, "kv", "watch", "k", "--from-revision", "1"); got.code != 1 || !strings.Contains(got.err, "compacted") {
-		t.Errorf("exit status %d, %s, %s", got.code, got.out, got.err)
+		t.Errorf("kv watch from a compacted revision: got %v, want exit code 1 and %q in stderr", got, "compacted")
 	}
 }
 
-func TestErrorsOfTheCell(t *testing.T) {
+func TestClusterErrorsAsJSON(t *testing.T) {
 	for _, tt := range []struct {
 		refusal *api.Error
 		dialErr error // used if refusal is nil
@@ -557,46 +564,55 @@ func TestErrorsOfTheCell(t *testing.T) {
 		a, _, errs := newTestApp(c, tt.dialErr, nil)
 		code := runCommandLine(a, strings.Fields("locks break x --token 5 --reason r -o json"))
 		if code != tt.code || errs.String() != tt.json+"\n" {
-			t.Errorf("exit status %d, %s\nwant %d, %s", code, errs, tt.code, tt.json)
+			t.Errorf("locks break: got exit code %d and stderr %q, want exit code %d and stderr %q", code, errs, tt.code, tt.json+"\n")
 		}
 	}
 }
 
-func TestBench(t *testing.T) {
+func TestBenchCommand(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		c.FailAll(memcell.Fault{Delay: time.Millisecond}) // Without a delay, no time would pass.
 		for _, load := range []string{"own", "contended", "kv"} {
 			got := execute(c, "bench", load, "--clients", "2", "--duration", "20500us", "-o", "json")
-			if got.code != 0 || !strings.Contains(got.out, `"load":"`+load+`","clients":2,`) || !strings.Contains(got.out, `"p99":`) {
-				t.Errorf("%s: exit status %d, %s%s", load, got.code, got.out, got.err)
+			checkExit(t, "bench "+load, got, 0)
+			for _, want := range []string{`"load":"` + load + `","clients":2,`, `"p99":`} {
+				if !strings.Contains(got.out, want) {
+					t.Errorf("bench %s: stdout is %q, want %q in it", load, got.out, want)
+				}
 			}
 		}
 		if keys := execute(c, "kv", "get", "conch-bench/", "--prefix"); keys.out != "no keys\n" || len(c.Sessions()) > 0 {
-			t.Errorf("it left the sessions %v, and %s", c.Sessions(), keys.out)
+			t.Errorf("bench left the sessions %v and the keys %q, want none", c.Sessions(), keys.out)
 		}
 		memcell.Fail[*api.TxnRequest](c, memcell.Refuse(api.Code_INTERNAL, "out of order"))
 		got := execute(c, "bench", "kv", "--clients", "2", "--duration", "10s")
 		if got.code != 1 || !strings.Contains(got.err, "out of order") {
-			t.Errorf("exit status %d, %s", got.code, got.err)
+			t.Errorf("bench with failing transactions: got %v, want exit code 1 and %q in stderr", got, "out of order")
 		}
 	})
 }
 
-func TestCompletion(t *testing.T) {
+func TestCompletionScripts(t *testing.T) {
 	for _, shell := range []string{"bash", "zsh", "fish", "powershell"} {
 		if got := execute(nil, "completion", shell); got.code != 0 || !strings.Contains(got.out, "conch") {
-			t.Errorf("%s: exit status %d", shell, got.code)
+			t.Errorf("completion %s: got %v, want exit code 0 and %q in stdout", shell, got, "conch")
 		}
 	}
 }
 
-func TestVersion(t *testing.T) {
+func TestVersionFlagMatchesVersionCommand(t *testing.T) {
 	for _, format := range []string{"text", "json"} {
 		want := execute(nil, "version", "-o", format)
 		a, out, errs := newTestApp(nil, nil, map[string]string{"CONCH_VERSION": "2.1"}) // Container images often set such a variable.
 		code := runCommandLine(a, []string{"--version", "-o", format})
-		if code != 0 || out.String() != want.out || (!strings.Contains(want.out, "conch ") && format == "text") {
-			t.Errorf("exit status %d, %s%s, want %s", code, out, errs, want.out)
+		if code != 0 {
+			t.Errorf("--version -o %s: got exit code %d, want 0; stderr: %s", format, code, errs)
+		}
+		if out.String() != want.out {
+			t.Errorf("--version -o %s: stdout is %q, want %q", format, out, want.out)
+		}
+		if !strings.Contains(want.out, "conch ") && format == "text" {
+			t.Errorf("--version -o %s: conch version printed %q, want \"conch \" in it", format, want.out)
 		}
 	}
 }

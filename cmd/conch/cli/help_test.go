@@ -11,23 +11,36 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestShortHelp checks that the help starts with the usage and examples, and includes the explanation only with --long.
-func TestShortHelp(t *testing.T) {
+// TestHelpShowsExplanationOnlyWithLong checks that the help starts with the usage and examples, and includes the explanation
+// only with --long.
+func TestHelpShowsExplanationOnlyWithLong(t *testing.T) {
 	var walk func(c *cobra.Command)
 	walk = func(c *cobra.Command) {
 		words := strings.Fields(c.CommandPath())[1:]
 		short, long := execute(nil, append(words, "--help")...).out, execute(nil, append(words, "--help", "--long")...).out
 		lines := strings.Split(short, "\n")
-		if at := slices.Index(lines, "Examples:"); lines[2] != "Usage:" || at < 0 || at > 6 || strings.Contains(long, "[=") {
-			t.Errorf("%s --help:\n%s", c.CommandPath(), short)
+		at := slices.Index(lines, "Examples:")
+		if lines[2] != "Usage:" {
+			t.Errorf("%s --help: the third line is %q, want \"Usage:\"", c.CommandPath(), lines[2])
+		}
+		if at < 0 || at > 6 {
+			t.Errorf("%s --help: \"Examples:\" is at line index %d, want 0 to 6:\n%s", c.CommandPath(), at, short)
+		}
+		if strings.Contains(long, "[=") {
+			t.Errorf("%s --help: the long help shows an optional flag value with \"[=\":\n%s", c.CommandPath(), long)
 		}
 		first, globals, _ := strings.Cut(short, "\nGlobal flags:\n")
 		if !strings.Contains(globals, "-o, --output") || strings.Contains(globals, "--endpoints") == (c.GroupID == groupServer) {
-			t.Errorf("%s --help lacks the common global flags:\n%s", c.CommandPath(), short)
+			t.Errorf("%s --help must list --output, and --endpoints unless it is a server command, got:\n%s", c.CommandPath(), short)
 		}
-		if !strings.HasPrefix(long, first) || !strings.Contains(long, c.Long) ||
-			(c.Long != "" && strings.Contains(short, c.Long)) {
-			t.Errorf("%s --help --long is not the short help and the explanation:\n%s", c.CommandPath(), long)
+		if !strings.HasPrefix(long, first) {
+			t.Errorf("%s: the long help does not start with the short help:\n%s", c.CommandPath(), long)
+		}
+		if !strings.Contains(long, c.Long) {
+			t.Errorf("%s: the long help lacks the explanation:\n%s", c.CommandPath(), long)
+		}
+		if c.Long != "" && strings.Contains(short, c.Long) {
+			t.Errorf("%s: the short help includes the explanation:\n%s", c.CommandPath(), short)
 		}
 		for _, below := range c.Commands() {
 			walk(below)
@@ -35,30 +48,37 @@ func TestShortHelp(t *testing.T) {
 	}
 	walk(newRootCommand(&app.App{}))
 	if got := execute(nil, "help", "lock", "--long"); got != execute(nil, "lock", "--help", "--long") {
-		t.Errorf("conch help lock --long: %+v", got)
+		t.Errorf("conch help lock --long: got %v, want the same as conch lock --help --long", got)
 	}
 	got := execute(nil, "lock", "x", "--long", "--", "true")
 	if got.code != app.ExitUsage || !strings.Contains(got.err, "conch lock --help --long") {
-		t.Errorf("--long without --help: %+v", got)
+		t.Errorf("--long without --help: got %v, want exit code %d and %q in stderr", got, app.ExitUsage, "conch lock --help --long")
 	}
 }
 
-// TestWelcome checks that conch without arguments succeeds, and prints advice that matches the state of the cluster.
-func TestWelcome(t *testing.T) {
+// TestNoArgumentsPrintsAdvice checks that conch without arguments succeeds, and prints advice that matches the state of the cluster.
+func TestNoArgumentsPrintsAdvice(t *testing.T) {
 	for err, says := range map[error]string{
 		sdk.ErrUnreachable:     "No cluster is reachable at 127.0.0.1:7654.\n\n  conch dev",
 		sdk.ErrUnauthenticated: "conch login", sdk.ErrNoLeader: "has no leader",
 	} {
 		a, out, errs := newTestApp(nil, err, nil)
-		if code := runCommandLine(a, []string{}); code != 0 || errs.Len() > 0 || !strings.Contains(out.String(), says) {
-			t.Errorf("%v: status %d\n%s%s", err, code, out, errs)
+		code := runCommandLine(a, []string{})
+		if code != 0 {
+			t.Errorf("conch with the dial error %q: got exit code %d, want 0; stderr: %s", err, code, errs)
+		}
+		if errs.Len() > 0 {
+			t.Errorf("conch with the dial error %q: stderr is %q, want none", err, errs)
+		}
+		if !strings.Contains(out.String(), says) {
+			t.Errorf("conch with the dial error %q: stdout is %q, want %q in it", err, out, says)
 		}
 	}
 }
 
-// TestNamesCompleted checks that shell completion offers the names in the cell, except for names that the shell would
+// TestCompletionOffersNamesFromCluster checks that shell completion offers the names in the cell, except for names that the shell would
 // expand.
-func TestNamesCompleted(t *testing.T) {
+func TestCompletionOffersNamesFromCluster(t *testing.T) {
 	c := startCluster(t, "--nodes", "1")
 	for _, name := range []string{"backup", "back/größe", "back$(echo)", "back up", "deploy"} {
 		c.mustRun("lock", name, "--", "true")
@@ -72,14 +92,14 @@ func TestNamesCompleted(t *testing.T) {
 		cmd := c.newCommand(append([]string{"__complete"}, strings.Split(typed, " ")...)...)
 		cmd.Env = append(cmd.Env, "CONCH_TIMEOUT=2m")
 		if got := runToExit(t, cmd); got.code != 0 || strings.Join(strings.Fields(got.out), " ") != want {
-			t.Errorf("conch %s: %+v, want %s", typed, got, want)
+			t.Errorf("completion of %q: got %v, want exit code 0 and %q", typed, got, want)
 		}
 	}
 	if got := c.mustRun("--timeout", "2m"); !strings.Contains(got, "1 of 1 nodes healthy") || !strings.Contains(got, "conch lock NAME") {
-		t.Errorf("conch alone: %s", got)
+		t.Errorf("conch without arguments printed %q, want \"1 of 1 nodes healthy\" and \"conch lock NAME\" in it", got)
 	}
 	a, out, _ := newTestApp(nil, sdk.ErrUnreachable, nil)
 	if code := runCommandLine(a, []string{"__complete", "lock", ""}); code != 0 || out.String() != ":4\n" {
-		t.Errorf("without a cluster: status %d, %s", code, out)
+		t.Errorf("completion without a cluster: got exit code %d and stdout %q, want exit code 0 and stdout %q", code, out, ":4\n")
 	}
 }

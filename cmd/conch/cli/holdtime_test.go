@@ -15,8 +15,8 @@ type historyJSON struct {
 	}
 }
 
-// TestAtMost checks that the command is stopped after the duration of --at-most, and that the next holder then starts.
-func TestAtMost(t *testing.T) {
+// TestAtMostStopsTheCommand checks that the command is stopped after the duration of --at-most, and that the next holder then starts.
+func TestAtMostStopsTheCommand(t *testing.T) {
 	c := startCluster(t)
 	for _, command := range []string{"lock", "elect"} {
 		args := []string{command, "hangs", "--at-most", "300ms", "--kill-after", "100ms"}
@@ -25,14 +25,15 @@ func TestAtMost(t *testing.T) {
 		}
 		got := c.runCommand(append(args, "--", "sleep", "1000")...)
 		if got.code != 70 || !strings.Contains(got.err, "hangs: the maximum hold time has passed; ") {
-			t.Errorf("%s: exit status %d: %s", command, got.code, got.err)
+			t.Errorf("%s --at-most: got %v, want exit code 70 and %q in stderr", command, got, "hangs: the maximum hold time has passed; ")
 		}
 		c.mustRun(command, "hangs", "--", "true")
 	}
 }
 
-// TestAtLeast checks that nobody else acquires the lock for the duration of --at-least, however soon the command exits.
-func TestAtLeast(t *testing.T) {
+// TestAtLeastKeepsTheLockAfterExit checks that nobody else acquires the lock for the duration of --at-least, however soon
+// the command exits.
+func TestAtLeastKeepsTheLockAfterExit(t *testing.T) {
 	const least = 1500 * time.Millisecond
 	const shown = least - 50*time.Millisecond // The history uses wall-clock time, which the nodes adjust.
 	c := startCluster(t)
@@ -41,18 +42,25 @@ func TestAtLeast(t *testing.T) {
 			began := time.Now()
 			c.mustRun(tt.command, "short", "--at-least", "1h", "--", "true")
 			if took := time.Since(began); took > waitTimeout {
-				t.Errorf("it took %v, and should not stay", took)
+				t.Errorf("with --at-least 1h, conch took %v to exit, want at most %v", took, waitTimeout)
 			}
 			if got := c.runCommand(tt.command, "short", "--try", "-E", "9", "--", "true"); got.code != 9 {
-				t.Errorf("a try within the hour: exit status %d, %s", got.code, got.err)
+				t.Errorf("--try within the minimum hold time: got %v, want exit code 9", got)
 			}
 
 			c.mustRun(tt.command, "next", "--at-least", least.String(), "--", "sleep", "0.5")
 			c.mustRun(tt.command, "next", "--", "true")
 			var h historyJSON
 			c.mustRunJSON(&h, tt.history, "history", "next")
-			if n := len(h.Tenures); n != 2 || h.Tenures[0].Ended != "released" || h.Tenures[1].FromTime.Sub(h.Tenures[0].FromTime) < shown {
-				t.Errorf("the next one should begin %v later: %+v", least, h)
+			n := len(h.Tenures)
+			if n != 2 {
+				t.Fatalf("the history has %d tenures, want 2: %+v", n, h)
+			}
+			if h.Tenures[0].Ended != "released" {
+				t.Errorf("the first tenure ended as %q, want released", h.Tenures[0].Ended)
+			}
+			if h.Tenures[1].FromTime.Sub(h.Tenures[0].FromTime) < shown {
+				t.Errorf("the tenures are %+v, want the second to begin at least %v after the first", h.Tenures, shown)
 			}
 		})
 
@@ -60,7 +68,7 @@ func TestAtLeast(t *testing.T) {
 			first := c.startHolder(tt.command, "line", "--at-least", least.String())
 			first.waitForCommand()
 			second := c.startHolder(tt.command, "line")
-			waitUntil(t, "another one waits", func() bool {
+			waitUntil(t, "the second client is in the queue", func() bool {
 				var at struct{ Waiters, Candidates []any }
 				c.mustRunJSON(&at, tt.history, "show", "line")
 				return len(at.Waiters)+len(at.Candidates) == 1
@@ -70,13 +78,13 @@ func TestAtLeast(t *testing.T) {
 					t.Fatal(err)
 				}
 				if got := h.waitForExit(); got.code != 0 {
-					t.Errorf("exit status %d: %s", got.code, got.err)
+					t.Errorf("a holder whose command ended: got %v, want exit code 0", got)
 				}
 			}
 			var h historyJSON
 			c.mustRunJSON(&h, tt.history, "history", "line")
 			if n := len(h.Tenures); n < 2 || h.Tenures[n-1].FromTime.Sub(h.Tenures[0].FromTime) < shown {
-				t.Errorf("the next one should begin %v later: %+v", least, h)
+				t.Errorf("the tenures are %+v, want 2 or more, the last beginning at least %v after the first", h.Tenures, shown)
 			}
 		})
 	}

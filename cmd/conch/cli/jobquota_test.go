@@ -12,8 +12,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestJobQuota checks that the quota of a path's job records follows the key limits of the path, and never stops existing jobs.
-func TestJobQuota(t *testing.T) {
+// TestJobQuotaFollowsKeyLimitsOfPath checks that the quota of a path's job records follows the key limits of the path, and
+// never stops existing jobs.
+func TestJobQuotaFollowsKeyLimitsOfPath(t *testing.T) {
 	c := startCluster(t, "--nodes", "1")
 	dir := t.TempDir()
 	as := func(who, line string) []string {
@@ -57,8 +58,14 @@ func TestJobQuota(t *testing.T) {
 		{"ann", "set a/sub/ --keys 3", "ask an administrator of the cell to run conch --cell default", "a/sub/", sdk.Amounts{Keys: 3}},
 	} {
 		got := c.runCommand(as(step.who, "auth quota "+step.command)...)
-		if got.code != 0 || !strings.Contains(got.err, step.says) || (step.says == "" && got.err != "") {
-			t.Fatalf("%s: exit code %d and the message %q, want 0 and %q", step.command, got.code, got.err, step.says)
+		if got.code != 0 {
+			t.Fatalf("%s: got %v, want exit code 0", step.command, got)
+		}
+		if !strings.Contains(got.err, step.says) {
+			t.Fatalf("%s: stderr is %q, want %q in it", step.command, got.err, step.says)
+		}
+		if step.says == "" && got.err != "" {
+			t.Fatalf("%s: stderr is %q, want none", step.command, got.err)
 		}
 		if limits := limitsOf("admin", step.path); limits != step.want {
 			t.Fatalf("after %s, %s has the limits %+v, want %+v", step.command, step.path, limits, step.want)

@@ -32,12 +32,12 @@ func (c *testCluster) mustWrite(input string, args ...string) string {
 		return !strings.Contains(got.err, sdk.ErrUnknownOutcome.Error())
 	})
 	if got.code != 0 {
-		c.t.Fatalf("conch %s: exit status %d: %s", strings.Join(args, " "), got.code, got.err)
+		c.t.Fatalf("conch %s: got %v, want exit code 0", strings.Join(args, " "), got)
 	}
 	return got.out
 }
 
-// checkKVEdgeCases is the part of TestCluster that checks edge cases of the kv commands.
+// checkKVEdgeCases is the part of TestCommandsAgainstDevCluster that checks edge cases of the kv commands.
 func checkKVEdgeCases(t *testing.T, c *testCluster) {
 	// The history of a key that has not changed recently, while other keys have changed.
 	c.mustRun("kv", "put", "quiet", "1")
@@ -46,14 +46,15 @@ func checkKVEdgeCases(t *testing.T, c *testCluster) {
 	watch := testenv.StartStopwatch(t)
 	for range 2 {
 		if out := c.mustRun("kv", "history", "quiet"); !strings.HasSuffix(out, "put quiet = 1\n") {
-			t.Errorf("history: %q", out)
+			t.Errorf("kv history: got %q, want output that ends with %q", out, "put quiet = 1\n")
 		}
 	}
 	got := c.runCommand("kv", "history", "nobody")
 	if got.code != 1 || !strings.Contains(got.err, `history "nobody": no version of this key is recorded`) {
-		t.Errorf("history of an unknown key: exit status %d: %s", got.code, got.err)
+		t.Errorf("kv history of an unknown key: got %v, want exit code 1 and %q in stderr",
+			got, `history "nobody": no version of this key is recorded`)
 	}
-	watch.AtMost(t, 4*time.Second, "reading three histories, which wait for no mark of progress,")
+	watch.AtMost(t, 4*time.Second, "reading three histories, which must not wait for a progress notification,")
 
 	// Future revisions, including the next revision.
 	future := strconv.FormatUint(last.Revision+1000, 10)
@@ -63,23 +64,19 @@ func checkKVEdgeCases(t *testing.T, c *testCluster) {
 		{"kv", "compact", future},
 	} {
 		got := c.runCommand(args...)
-		if got.code != 1 || !strings.Contains(got.err, "not happened yet") || !strings.Contains(got.err, future) {
-			t.Errorf("%v: exit status %d: %s", args, got.code, got.err)
-		}
+		checkExit(t, fmt.Sprintf("conch %q", args), got, 1, "not happened yet", future)
 	}
 
 	// A failed condition is a definite rejection.
-	if got := c.runCommand("kv", "put", "quiet", "2", "--if-mod-revision", "1", "-o", "json"); got.code != 1 ||
-		!strings.Contains(got.err, `"code":"CONDITION_FAILED"`) || !strings.Contains(got.err, `"definite":true`) {
-		t.Errorf("put: exit status %d: %s", got.code, got.err)
-	}
+	got = c.runCommand("kv", "put", "quiet", "2", "--if-mod-revision", "1", "-o", "json")
+	checkExit(t, "kv put with a false condition", got, 1, `"code":"CONDITION_FAILED"`, `"definite":true`)
 
 	// More data than one response can carry.
 	large := strings.Repeat("x", 1<<20)
 	for i := range 4 {
 		out := c.mustWrite(large, "kv", "put", fmt.Sprintf("large/%d", i), "-", "-o", "json")
 		if err := json.Unmarshal([]byte(out), &last); err != nil {
-			t.Fatalf("put: %v in %s", err, out)
+			t.Fatalf("kv put printed %q, want valid JSON: %v", out, err)
 		}
 	}
 	for _, args := range [][]string{
@@ -90,8 +87,14 @@ func checkKVEdgeCases(t *testing.T, c *testCluster) {
 			More bool
 		}
 		c.mustRunJSON(&list, append([]string{"kv", "get", "large/", "--prefix"}, args...)...)
-		if len(list.Keys) != 4 || list.More || list.Keys[0].Key != map[bool]string{false: "large/0", true: "large/3"}[len(args) == 3] {
-			t.Errorf("%v: %+v", args, list)
+		first := map[bool]string{false: "large/0", true: "large/3"}[len(args) == 3]
+		if len(list.Keys) != 4 {
+			t.Errorf("kv get --prefix %q lists %+v, want 4 keys", args, list.Keys)
+		} else if list.Keys[0].Key != first {
+			t.Errorf("kv get --prefix %q lists %s first, want %s", args, list.Keys[0].Key, first)
+		}
+		if list.More {
+			t.Errorf("kv get --prefix %q reports more keys, want a complete list", args)
 		}
 	}
 	c.mustWrite("", "kv", "del", "large/", "--prefix")
@@ -100,10 +103,11 @@ func checkKVEdgeCases(t *testing.T, c *testCluster) {
 	long := "put cut 1\n" + strings.Repeat("# "+strings.Repeat("x", 1<<20)+"\n", 4) + "del cut\nput cut 2\n"
 	if got := c.runWithInput(long, "kv", "txn"); got.code != 64 ||
 		!strings.Contains(got.err, "the transaction on standard input must be at most") {
-		t.Errorf("txn: exit status %d: %s", got.code, got.err)
+		t.Errorf("kv txn with oversized input: got %v, want exit code 64 and %q in stderr",
+			got, "the transaction on standard input must be at most")
 	}
 	if got := c.runCommand("kv", "get", "cut"); got.code != 1 {
-		t.Errorf("a part of a transaction was run: %s", got.out)
+		t.Errorf("kv get of a key from the rejected transaction: got %v, want exit code 1", got)
 	}
 
 	// Every compare, and all operations in both branches.
@@ -119,30 +123,30 @@ func checkKVEdgeCases(t *testing.T, c *testCluster) {
 		"if value t = 1\nif value t != 2\nif version t = 1\nif version t < 2\nif create t = %d\nif mod t = %d\nif mod t > 1\n"+
 			"if session owned = %d\nif session t = 0\nif version none = 0\nif lock fence = %d\n",
 		key.Create_revision, key.Mod_revision, owner, token)
-	if got := c.runWithInput(
-		compares+"put t 2\nput new n\nget t\nget prefix new\ndel owned\nelse\nput wrong 1\n", "kv", "txn", "-o", "json",
-	); got.code != 0 ||
-		!strings.Contains(got.out, `"succeeded":true,"results":[{"put":true},{"put":true},{"keys":[{"key":"t","value":"2"`) ||
-		!strings.Contains(got.out, `{"deleted":1}`) {
-		t.Errorf("txn: exit status %d: %s%s", got.code, got.out, got.err)
+	checkTxn := func(what, input string, code int, inStdout ...string) {
+		t.Helper()
+		got := c.runWithInput(input, "kv", "txn", "-o", "json")
+		checkExit(t, what, got, code)
+		for _, want := range inStdout {
+			if !strings.Contains(got.out, want) {
+				t.Errorf("%s: stdout is %s, want %s in it", what, got.out, want)
+			}
+		}
 	}
-	if got := c.runWithInput(
-		fmt.Sprintf("if lock fence = %d\nput wrong 1\nelse\nget t\nput t 3\ndel prefix ne\n", token+1), "kv", "txn", "-o", "json",
-	); got.code != 1 ||
-		!strings.Contains(got.out, `"succeeded":false,"results":[{"keys":[{"key":"t","value":"2"`) ||
-		!strings.Contains(got.out, `{"put":true},{"deleted":1}`) {
-		t.Errorf("txn: exit status %d: %s%s", got.code, got.out, got.err)
-	}
+	checkTxn("kv txn with true conditions", compares+"put t 2\nput new n\nget t\nget prefix new\ndel owned\nelse\nput wrong 1\n", 0,
+		`"succeeded":true,"results":[{"put":true},{"put":true},{"keys":[{"key":"t","value":"2"`, `{"deleted":1}`)
+	checkTxn("kv txn with a wrong token", fmt.Sprintf("if lock fence = %d\nput wrong 1\nelse\nget t\nput t 3\ndel prefix ne\n", token+1), 1,
+		`"succeeded":false,"results":[{"keys":[{"key":"t","value":"2"`, `{"put":true},{"deleted":1}`)
 	for _, k := range []string{"wrong", "new", "owned"} {
 		if got := c.runCommand("kv", "get", k); got.code != 1 {
-			t.Errorf("kv get %s: exit status %d: %s", k, got.code, got.out)
+			t.Errorf("kv get of the absent key %s: got %v, want exit code 1", k, got)
 		}
 	}
 	if err := os.WriteFile(filepath.Join(h.dir, "end"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if got := h.waitForExit(); got.code != 0 {
-		t.Errorf("the holder of the lock: exit status %d: %s", got.code, got.err)
+		t.Errorf("the holder of the lock: got %v, want exit code 0", got)
 	}
 
 	// Compacting again without a revision is not an error.
@@ -152,14 +156,14 @@ func checkKVEdgeCases(t *testing.T, c *testCluster) {
 	c.mustRunJSON(&status, "status")
 	if got := c.runCommand("kv", "compact", strconv.FormatUint(status.Compacted_revision, 10)); got.code != 1 ||
 		!strings.Contains(got.err, "compacted") {
-		t.Errorf("compact: exit status %d: %s", got.code, got.err)
+		t.Errorf("kv compact of a compacted revision: got %v, want exit code 1 and %q in stderr", got, "compacted")
 	}
 
 	// With --prefix, an empty KEY selects all keys, for del as for get.
 	if out := c.mustRun("kv", "del", "", "--prefix"); !strings.HasPrefix(out, "deleted ") || out == "deleted 0\n" {
-		t.Errorf("del: %q", out)
+		t.Errorf("kv del of all keys printed %q, want a count above 0", out)
 	}
 	if out := c.mustRun("kv", "get", "", "--prefix", "--keys-only"); strings.Contains(out, "quiet") {
-		t.Errorf("keys that were deleted: %q", out)
+		t.Errorf("kv get after deleting all keys: got %q, want no %q in output", out, "quiet")
 	}
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
-// TestLongListing checks that a listing may take longer than --timeout, which limits the wait for each page. A terminal
-// shows the progress, which is erased afterwards.
-func TestLongListing(t *testing.T) {
+// TestSlowListingShowsProgressAndTimesOutPerPage checks that a listing may take longer than --timeout, which limits the wait
+// for each page. A terminal shows the progress, which is erased afterwards.
+func TestSlowListingShowsProgressAndTimesOutPerPage(t *testing.T) {
 	for name, tc := range map[string]struct {
 		pause     time.Duration
 		terminals string // which streams are terminals: e for standard error, o for standard output
@@ -27,14 +27,14 @@ func TestLongListing(t *testing.T) {
 			terminals: "eo",
 			shown:     "\r1 locks so far\r2 locks so far\r3 locks so far\r              \r",
 		},
-		"slow without anybody": {pause: 4 * time.Second},
+		"slow without a terminal": {pause: 4 * time.Second},
 		"into a file": {
 			pause:     4 * time.Second,
 			terminals: "e",
 			args:      " -o json",
 			shown:     "\r1 locks so far\r2 locks so far\r3 locks so far\r              \r",
 		},
-		"what is written soon": {pause: 4 * time.Second, terminals: "eo", args: " -o json"},
+		"JSON streamed to a terminal": {pause: 4 * time.Second, terminals: "eo", args: " -o json"},
 		"too slow": {
 			pause: 6 * time.Second,
 			code:  app.ExitNoCluster,
@@ -54,8 +54,14 @@ func TestLongListing(t *testing.T) {
 				a.Now = time.Now
 				a.ErrTerminal, a.OutTerminal = strings.Contains(tc.terminals, "e"), strings.Contains(tc.terminals, "o")
 				code := runCommandLine(a, strings.Fields("locks ls"+tc.args))
-				if code != tc.code || errs.String() != tc.shown || strings.Contains(out.String(), "zz") != (code == 0) {
-					t.Errorf("exit status %d, %q on standard error, output:\n%s", code, errs, out)
+				if code != tc.code {
+					t.Errorf("locks ls: got exit code %d, want %d; stderr: %s", code, tc.code, errs)
+				}
+				if errs.String() != tc.shown {
+					t.Errorf("locks ls: stderr is %q, want %q", errs, tc.shown)
+				}
+				if strings.Contains(out.String(), "zz") != (code == 0) {
+					t.Errorf("locks ls: stdout is %q with exit code %d, want the last lock zz exactly if the code is 0", out, code)
 				}
 			})
 		})

@@ -11,9 +11,10 @@ import (
 	"testing"
 )
 
-// TestNodeHere checks that commands on a node's machine find the node through its configuration file, and that the first
-// administrator is created through the socket in its data directory. A reset must find that directory too.
-func TestNodeHere(t *testing.T) {
+// TestCommandsFindLocalNodeThroughConfigFile checks that commands on a node's machine find the node through its
+// configuration file, and that the first administrator is created through the socket in its data directory. A reset must
+// find that directory too.
+func TestCommandsFindLocalNodeThroughConfigFile(t *testing.T) {
 	dir := t.TempDir()
 	settings := filepath.Join(dir, "conch.toml")
 	text := fmt.Sprintf("data-dir = %q\nlisten-client = \"127.0.0.1:%d\"\nlisten-peer = \"127.0.0.1:%d\"\nadmin-by-socket = true\n",
@@ -30,7 +31,7 @@ func TestNodeHere(t *testing.T) {
 		t.Helper()
 		got := runToExit(t, here(args...))
 		if got.code != 0 {
-			t.Fatalf("conch %s: exit status %d: %s", strings.Join(args, " "), got.code, got.err)
+			t.Fatalf("conch %s: got %v, want exit code 0", strings.Join(args, " "), got)
 		}
 		return got.out
 	}
@@ -45,31 +46,33 @@ func TestNodeHere(t *testing.T) {
 			t.Fatal(err)
 		}
 		if line, err := bufio.NewReader(out).ReadString('\n'); !strings.HasPrefix(line, "ready ") {
-			t.Errorf("conch serve printed %q, %v", line, err)
+			t.Errorf("conch serve printed %q (%v), want a line that starts with \"ready \"", line, err)
 		}
 		return func() {
 			_ = node.Process.Signal(syscall.SIGTERM)
 			if err := node.Wait(); err != nil {
-				t.Errorf("conch serve: %v", err)
+				t.Errorf("conch serve ended with %v after SIGTERM, want exit code 0", err)
 			}
 		}
 	}
 	stop := serve()
 	if status := must("status"); !strings.Contains(status, "led by n1") {
-		t.Errorf("conch status: %s", status)
+		t.Errorf("conch status printed %q, want \"led by n1\" in it", status)
 	}
 	first, second := filepath.Join(dir, "first"), filepath.Join(dir, "second")
 	if got := runToExit(t, here("auth", "enable", "--out", first)); got.code != 0 || !strings.Contains(got.err, "--listen-metrics") {
-		t.Fatalf("conch auth enable: exit status %d: %s", got.code, got.err)
+		t.Fatalf("conch auth enable: got %v, want exit code 0 and %q in stderr", got, "--listen-metrics")
 	}
 	if who := must("auth", "whoami", "--credential-file", first); !strings.Contains(who, "admin, ") {
-		t.Errorf("conch auth whoami: %s", who)
+		t.Errorf("conch auth whoami printed %q, want the identity admin", who)
 	}
 	stop()
 	must("auth", "reset", "--out", second)
 	stop = serve()
 	defer stop()
-	waitUntil(t, "the reset is over", func() bool { return runToExit(t, here("auth", "whoami", "--credential-file", second)).code == 0 })
+	waitUntil(t, "the new token is accepted", func() bool {
+		return runToExit(t, here("auth", "whoami", "--credential-file", second)).code == 0
+	})
 	if got := runToExit(t, here("auth", "whoami", "--credential-file", first)); got.code == 0 {
 		t.Errorf("the old access token is accepted: %s", got.out)
 	}

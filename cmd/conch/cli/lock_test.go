@@ -23,8 +23,14 @@ func TestLockRunsTheCommand(t *testing.T) {
 	got := executeWith(c, map[string]string{"CONCH_ENDPOINTS": "127.0.0.1:1,127.0.0.1:2", "CONCH_TOKEN": "an older one"},
 		"lock", "backup", "--", "sh", "-c", `env | grep ^CONCH_ | sed 's/^CONCH_UNDER=.* /CONCH_UNDER=/' | sort > "$0"; exit 3`, file)
 	held := lockTenures(c, "backup")
-	if got.code != 3 || got.err != "" || describeEndReasons(held) != "broken released" {
-		t.Fatalf("exit status %d, stderr %s, grants: %s", got.code, got.err, describeEndReasons(held))
+	if got.code != 3 {
+		t.Fatalf("lock: got exit code %d, want 3; stderr: %s", got.code, got.err)
+	}
+	if got.err != "" {
+		t.Fatalf("lock: stderr is %q, want none", got.err)
+	}
+	if describeEndReasons(held) != "broken released" {
+		t.Fatalf("lock: the grants ended as %q, want \"broken released\"", describeEndReasons(held))
 	}
 	env, _ := os.ReadFile(file)
 	want := fmt.Sprintf(
@@ -32,14 +38,14 @@ func TestLockRunsTheCommand(t *testing.T) {
 			"CONCH_PREDECESSOR_REASON=host b\tis \"gone\"\nCONCH_PREDECESSOR_TOKEN=%d\nCONCH_SESSION=%d\nCONCH_TOKEN=%d\nCONCH_UNDER=%[3]d\n",
 		before.Token, held[1].Session, held[1].Token)
 	if string(env) != want {
-		t.Errorf("environment\n%swant\n%s", env, want)
+		t.Errorf("the command's environment is\n%swant\n%s", env, want)
 	}
 	awaitSessions(t, c, before.Session)
 }
 
-// TestOuterSessions checks that a command knows all sessions that it runs under, so that it can detect that it is waiting
+// TestCommandReceivesOuterSessions checks that a command knows all sessions that it runs under, so that it can detect that it is waiting
 // for itself.
-func TestOuterSessions(t *testing.T) {
+func TestCommandReceivesOuterSessions(t *testing.T) {
 	for _, tt := range []struct {
 		env  map[string]string
 		want string
@@ -54,7 +60,8 @@ func TestOuterSessions(t *testing.T) {
 			file, c := filepath.Join(t.TempDir(), "env"), clitest.NewCell(t)
 			got := executeWith(c, tt.env, command, "x", "--", "sh", "-c", `echo "$CONCH_SESSION ${CONCH_OUTER_SESSIONS--}" > "$0"`, file)
 			if seen, _ := os.ReadFile(file); got.code != 0 || string(seen) != fmt.Sprintln(own(c), tt.want) {
-				t.Errorf("conch %s with %v: exit status %d, %q, want its own and %q; %s", command, tt.env, got.code, seen, tt.want, got.err)
+				t.Errorf("conch %s with %v: got %v and the sessions %q, want exit code 0, its own session and %q",
+					command, tt.env, got, seen, tt.want)
 			}
 		}
 	}
@@ -65,21 +72,22 @@ func describeHolder(holder memcell.Claim) string {
 	return fmt.Sprintf("by session %d since 12:00:00, token %d", holder.Session, holder.Token)
 }
 
-// TestWhichOfSeveralLocks checks that the error for a request of several locks names the lock that is held.
-func TestWhichOfSeveralLocks(t *testing.T) {
+// TestMultiLockErrorNamesTheHeldLock checks that the error for a request of several locks names the lock that is held.
+func TestMultiLockErrorNamesTheHeldLock(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		y, z := c.Claim("y"), c.Claim("z")
 		for said, want := range map[uint64]string{0: "y is held " + describeHolder(y), z.Session: "z is held " + describeHolder(z)} {
 			memcell.Fail[*api.AcquireRequest](c, memcell.Answer(&api.Error{Code: api.Code_HELD, Definite: true, Holder: said, Position: 1}))
 			got := execute(c, "lock", "x", "--and", "y", "--and", "z", "--try", "--", "true")
 			if got.code != 75 || got.err != "conch: "+want+", you would be 1st in line\n" {
-				t.Errorf("exit status %d, %s, want %s", got.code, got.err, want)
+				t.Errorf("lock --try of three locks: got %v, want exit code 75 and stderr %q",
+					got, "conch: "+want+", you would be 1st in line\n")
 			}
 		}
 	})
 }
 
-func TestLockExitStatus(t *testing.T) {
+func TestLockExitCodes(t *testing.T) {
 	const held = "held by session $S (host=a pid=123) since 12:00:00, token $T"
 	for _, tt := range []struct {
 		name  string
@@ -89,17 +97,17 @@ func TestLockExitStatus(t *testing.T) {
 		says  string
 	}{
 		{"held", nil, "--try -- true", 75, "conch: backup is " + held + ", you would be 3rd in line\n"},
-		{"held, other status", nil, "--try -E 9 -- true", 9, "is held by"},
+		{"held, custom exit code", nil, "--try -E 9 -- true", 9, "is held by"},
 		{"held, as success", nil, "--try -E 0 -- true", 0, "is held by"},
 		{"held, as JSON", nil, "--try -o json -- true", 75, `{"code":"HELD","message":"backup is ` + held + `, you would be 3rd in line",` +
 			`"definite":true,"holder":$S,"token":$T,"since":"2026-03-14T12:00:00Z","position":3}` + "\n"},
-		{"wait ran out", nil, "--wait 1s -- true", 75, "conch: backup: timed out waiting for the lock: " + held + "\n"},
-		{"wait ran out, with the place", func(c *memcell.Node) {
+		{"wait timed out", nil, "--wait 1s -- true", 75, "conch: backup: timed out waiting for the lock: " + held + "\n"},
+		{"wait timed out, with position", func(c *memcell.Node) {
 			memcell.Fail[*api.AcquireRequest](c, memcell.Answer(&api.Error{Code: api.Code_WAIT_TIMED_OUT, Definite: true, Position: 3}))
 		}, "--wait 1s -- true", 75, "conch: backup: timed out waiting for the lock: " + held + ", you were 3rd in line\n"},
 		{"no leader", makeLeaderless, "-- true", 69, "no leader"},
 		{
-			"refused by the server", rejectClaims(api.Code_INVALID_ARGUMENT, "permits: not yet"),
+			"rejected by the server", rejectClaims(api.Code_INVALID_ARGUMENT, "permits: not yet"),
 			"--permits 1 --capacity 2 -- true", 64, "permits: not yet",
 		},
 		{"a limit", rejectClaims(api.Code_LIMIT_REACHED, "too much"), "-- true", 1, "too much"},
@@ -120,12 +128,13 @@ func TestLockExitStatus(t *testing.T) {
 					tt.fault(c)
 				}
 				got, says := execute(c, strings.Fields("lock backup "+tt.args)...), expandClaim(holder, tt.says)
-				if got.code != tt.code || !strings.Contains(got.err, says) || got.out != "" {
-					t.Errorf("exit status %d, stdout %q, stderr %s\nwant %d, %s", got.code, got.out, got.err, tt.code, says)
+				checkExit(t, "lock backup "+tt.args, got, tt.code, says)
+				if got.out != "" {
+					t.Errorf("stdout is %q, want none", got.out)
 				}
 				for _, q := range memcell.Asked[*api.AcquireRequest](c) {
 					if want := strings.HasPrefix(tt.args, "--try"); q.Try != want {
-						t.Errorf("try %t, want %t", q.Try, want)
+						t.Errorf("the request has Try = %t, want %t", q.Try, want)
 					}
 				}
 			})
@@ -149,11 +158,11 @@ func rejectClaims(code api.Code, message string) func(*memcell.Node) {
 	}
 }
 
-func TestLockUnreachable(t *testing.T) {
+func TestLockFailsIfClusterIsUnreachable(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		c.Down(true)
 		if got := execute(c, "lock", "x", "--", "true"); got.code != 69 || !strings.Contains(got.err, "no endpoint") {
-			t.Errorf("exit status %d, stderr %s", got.code, got.err)
+			t.Errorf("lock without a reachable node: got %v, want exit code 69 and %q in stderr", got, "no endpoint")
 		}
 	})
 }
@@ -164,7 +173,8 @@ func TestLossStopsTheCommand(t *testing.T) {
 	got := execute(c, "lock", "x", "--kill-after", "1h", "--", "sh", "-c",
 		`cd "$0"; trap "touch stopped; exit 0" TERM; touch runs; while :; do sleep 0.01; done`, dir)
 	if got.code != 70 || got.err != "conch: lost lock x: broken by an operator: a test; stopped sh\n" {
-		t.Errorf("exit status %d, stderr %s", got.code, got.err)
+		t.Errorf("the holder of the broken lock: got %v, want exit code 70 and stderr %q",
+			got, "conch: lost lock x: broken by an operator: a test; stopped sh\n")
 	}
 	if !fileExists(dir, "stopped") {
 		t.Error("the command did not get SIGTERM")
@@ -174,13 +184,13 @@ func TestLossStopsTheCommand(t *testing.T) {
 	})
 	asked := memcell.Asked[*api.ReleaseRequest](c)
 	if len(asked) == 0 || slices.ContainsFunc(asked, func(q *api.ReleaseRequest) bool { return !q.Ended }) {
-		t.Errorf("a lost lock was released, or its delay not ended: %v", asked)
+		t.Errorf("the release requests are %v, want at least 1, and Ended set in each", asked)
 	}
 }
 
-// TestTryAndWaitFromTheEnvironment checks that --try or --wait on the command line overrides the other option in the
+// TestTryAndWaitFlagsOverrideEnvironment checks that --try or --wait on the command line overrides the other option in the
 // environment.
-func TestTryAndWaitFromTheEnvironment(t *testing.T) {
+func TestTryAndWaitFlagsOverrideEnvironment(t *testing.T) {
 	for _, tt := range []struct {
 		env  map[string]string
 		args string
@@ -195,23 +205,23 @@ func TestTryAndWaitFromTheEnvironment(t *testing.T) {
 			c.Claim("x")
 			got := executeWith(c, tt.env, strings.Fields("lock x "+tt.args+" -- true")...)
 			if got.code != tt.code || !strings.Contains(got.err, tt.says) {
-				t.Errorf("%v %v: exit status %d, %s", tt.env, tt.args, got.code, got.err)
+				t.Errorf("lock %s with %v: got %v, want exit code %d and %q in stderr", tt.args, tt.env, got, tt.code, tt.says)
 			}
 		})
 	}
 }
 
-func TestUnconfirmedReleaseIsSaid(t *testing.T) {
+func TestUnconfirmedReleaseIsReported(t *testing.T) {
 	c := clitest.NewCell(t)
 	memcell.Fail[*api.ReleaseRequest](c, memcell.Refuse(api.Code_INTERNAL, "out of order"))
 	got := execute(c, "lock", "x", "--", "true")
 	if got.code != 0 || !strings.Contains(got.err, "did not confirm the release") {
-		t.Errorf("exit status %d, stderr %s", got.code, got.err)
+		t.Errorf("lock with a failing release: got %v, want exit code 0 and %q in stderr", got, "did not confirm the release")
 	}
 }
 
-// TestSignalEndsTheRelease checks that Ctrl-C after the command has exited ends the wait for an unreachable cluster.
-func TestSignalEndsTheRelease(t *testing.T) {
+// TestSignalEndsTheWaitForRelease checks that Ctrl-C after the command has exited ends the wait for an unreachable cluster.
+func TestSignalEndsTheWaitForRelease(t *testing.T) {
 	c, interrupt := clitest.NewCell(t), signalOnce(syscall.SIGINT)
 	memcell.On(c, func(*api.ReleaseRequest) memcell.Fault {
 		interrupt()
@@ -219,16 +229,15 @@ func TestSignalEndsTheRelease(t *testing.T) {
 	})
 	began := time.Now()
 	got := execute(c, "lock", "x", "--timeout", "1h", "--", "true")
-	if got.code != 130 || !strings.Contains(got.err, "did not confirm the release") || time.Since(began) > waitTimeout {
-		t.Errorf("exit status %d after %v, stderr %s", got.code, time.Since(began), got.err)
+	checkExit(t, "lock after SIGINT", got, 130, "did not confirm the release")
+	if took := time.Since(began); took > waitTimeout {
+		t.Errorf("lock took %v to exit after SIGINT, want at most %v", took, waitTimeout)
 	}
 }
 
-func TestLeftoversAreNamed(t *testing.T) {
+func TestLeftoverProcessesAreReported(t *testing.T) {
 	got := execute(clitest.NewCell(t), "lock", "x", "--", "sh", "-c", "sleep 1000 & exit 2")
-	if got.code != 2 || !strings.Contains(got.err, "stopped the processes that sh left behind: ") || !strings.Contains(got.err, "(sleep)") {
-		t.Errorf("exit status %d, stderr %s", got.code, got.err)
-	}
+	checkExit(t, "lock with a background process", got, 2, "stopped the processes that sh left behind: ", "(sleep)")
 }
 
 func TestSignalEndsTheWait(t *testing.T) {
@@ -240,7 +249,7 @@ func TestSignalEndsTheWait(t *testing.T) {
 	})
 	got := execute(c, "lock", "x", "--", "true")
 	if got.code != 143 || !strings.Contains(got.err, "lock x: stopped waiting: terminated") {
-		t.Errorf("exit status %d, stderr %s", got.code, got.err)
+		t.Errorf("a waiter after SIGTERM: got %v, want exit code 143 and %q in stderr", got, "lock x: stopped waiting: terminated")
 	}
 	awaitSessions(t, c, holder.Session)
 }
@@ -258,25 +267,31 @@ func TestHoldWithoutACommand(t *testing.T) {
 		})
 		code := runCommandLine(a, []string{"lock", "x", "--and", "y", "-o", format})
 		ended := describeEndReasons(slices.Concat(lockTenures(c, "x"), lockTenures(c, "y")))
-		if code != 0 || out.String() != expandClaim(held, want) || ended != "released released" {
-			t.Errorf("exit status %d, stdout %q want %q, grants: %s", code, out, expandClaim(held, want), ended)
+		if code != 0 {
+			t.Errorf("lock -o %s: got exit code %d, want 0", format, code)
+		}
+		if want := expandClaim(held, want); out.String() != want {
+			t.Errorf("lock -o %s: stdout is %q, want %q", format, out, want)
+		}
+		if ended != "released released" {
+			t.Errorf("lock -o %s: the grants ended as %q, want \"released released\"", format, ended)
 		}
 	}
 }
 
-func TestHoldIsLost(t *testing.T) {
+func TestLockWithoutCommandReportsLoss(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		time.AfterFunc(time.Second, func() { c.Down(true) })
 		got := execute(c, "lock", "x")
 		want := "conch: lost lock x: no response from the cluster for 9s (TTL 10s)\n"
 		if got.code != 70 || got.err != want {
-			t.Errorf("exit status %d, stderr %s", got.code, got.err)
+			t.Errorf("a disconnected holder: got %v, want exit code 70 and stderr %q", got, want)
 		}
 	})
 }
 
-// TestTellsWhomItWaitsFor checks that a user at a terminal soon learns who holds the lock.
-func TestTellsWhomItWaitsFor(t *testing.T) {
+// TestWaiterAtTerminalIsShownTheHolder checks that a user at a terminal soon learns who holds the lock.
+func TestWaiterAtTerminalIsShownTheHolder(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		holder := c.Claim("x")
 		c.Claim("x")
@@ -286,7 +301,8 @@ func TestTellsWhomItWaitsFor(t *testing.T) {
 		if code != 75 || !strings.HasPrefix(
 			errs.String(), "conch: waiting, 2nd in line: x is held "+describeHolder(holder)+"\nconch: x: timed out waiting for the lock",
 		) {
-			t.Errorf("exit status %d, stderr %s", code, errs)
+			t.Errorf("lock --wait: got exit code %d and stderr %q, want 75, a line with the position and the holder, then the timeout",
+				code, errs)
 		}
 	})
 }

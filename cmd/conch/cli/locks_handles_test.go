@@ -10,15 +10,22 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
-func TestHandleCommands(t *testing.T) {
+func TestLockHandleCommands(t *testing.T) {
 	c := clitest.NewCell(t)
 	got := execute(c, "locks", "acquire", "deploy", "--ttl", "30m", "-o", "json")
 	var held struct {
 		Handle string
 		Token  uint64
 	}
-	if err := json.Unmarshal([]byte(got.out), &held); err != nil || got.code != 0 || held.Token != c.Lock("deploy").GetToken() {
-		t.Fatalf("%+v: %v", got, err)
+	err := json.Unmarshal([]byte(got.out), &held)
+	if err != nil {
+		t.Fatalf("locks acquire: got %v, want JSON on stdout: %v", got, err)
+	}
+	if got.code != 0 {
+		t.Fatalf("locks acquire: got %v, want exit code 0", got)
+	}
+	if held.Token != c.Lock("deploy").GetToken() {
+		t.Fatalf("locks acquire: the printed token is %d, want the lock's token %d", held.Token, c.Lock("deploy").GetToken())
 	}
 	words := strings.NewReplacer("HANDLE", held.Handle, "CUT", held.Handle[:len(held.Handle)-1], "TOKEN", fmt.Sprint(held.Token))
 	for _, step := range []struct {

@@ -12,8 +12,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestLogin checks that a login is saved in a file that only its owner can read, and is sent only to the same cell.
-func TestLogin(t *testing.T) {
+// TestLoginIsSavedPrivatelyForOneCluster checks that a login is saved in a file that only its owner can read, and is sent
+// only to the same cell.
+func TestLoginIsSavedPrivatelyForOneCluster(t *testing.T) {
 	dir := t.TempDir()
 	var shown []string
 	at := func(stdin string, args ...string) commandResult {
@@ -45,38 +46,44 @@ func TestLogin(t *testing.T) {
 		return commandResult{runCommandLine(a, args), out.String(), errs.String()}
 	}
 	got := at("right horse\r\n", "login", "ann")
-	if got.code != 0 || !strings.Contains(got.out, "logged in as ann") || strings.Contains(got.out+got.err, "conch_of") {
-		t.Fatalf("%+v", got)
+	if got.code != 0 {
+		t.Fatalf("login: got exit code %d, want 0; stderr: %s", got.code, got.err)
+	}
+	if !strings.Contains(got.out, "logged in as ann") {
+		t.Fatalf("login: stdout is %q, want %q in it", got.out, "logged in as ann")
+	}
+	if strings.Contains(got.out+got.err, "conch_of") {
+		t.Fatalf("login: the output is %q, want no %q in it", got.out+got.err, "conch_of")
 	}
 	files, err := filepath.Glob(filepath.Join(dir, "conch", "logins", "*"))
 	files = slices.DeleteFunc(files, func(name string) bool { return filepath.Ext(name) == ".lock" })
 	if err != nil || len(files) != 1 {
-		t.Fatalf("%q, %v", files, err)
+		t.Fatalf("the login files are %q (%v), want 1 and no error", files, err)
 	}
 	if info, err := os.Stat(files[0]); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("%v, %v", info.Mode(), err)
+		t.Errorf("Stat of the login file = %v, %v, want mode 0600 and no error", info.Mode(), err)
 	}
 	at("", "auth", "whoami")
 	at("", "auth", "whoami", "--endpoints", "192.0.2.1:7654")
 	if got := at("", "logout"); got.code != 0 || !strings.Contains(got.out, "logged out") {
-		t.Errorf("%+v", got)
+		t.Errorf("logout: got %v, want exit code 0 and %q in stdout", got, "logged out")
 	}
 	at("", "auth", "whoami")
 	if got := strings.Join(shown, ","); got != "conch_of_ann,," { // logout parses the saved login and finds no access token in it.
-		t.Errorf("shown: %q", got)
+		t.Errorf("the connections used the credentials %q, want conch_of_ann for the first, and none for the other two", got)
 	}
 	for _, x := range []struct {
 		stdin string
 		want  string
 	}{{"wrong horse", "the name or the password is wrong"}, {"", "a single non-empty line"}, {"right\nhorse", "a single non-empty line"}} {
 		if got := at(x.stdin, "login", "ann"); got.code == 0 || !strings.Contains(got.err, x.want) {
-			t.Errorf("%q: %+v", x.stdin, got)
+			t.Errorf("login with the password %q: got %v, want a nonzero exit code and %q in stderr", x.stdin, got, x.want)
 		}
 	}
 	if got := at("short", "auth", "password", "set", "ann"); got.code != 64 || !strings.Contains(got.err, "8 to 1024") {
-		t.Errorf("%+v", got)
+		t.Errorf("auth password set with a short password: got %v, want exit code 64 and %q in stderr", got, "8 to 1024")
 	}
 	if got := at("right horse", "auth", "password", "set", "ann"); got.code != 0 {
-		t.Errorf("%+v", got)
+		t.Errorf("auth password set: got %v, want exit code 0", got)
 	}
 }

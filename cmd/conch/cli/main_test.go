@@ -44,6 +44,24 @@ type commandResult struct {
 	out, err string
 }
 
+// String formats the result for a failure message.
+func (r commandResult) String() string {
+	return fmt.Sprintf("exit code %d (stdout %q, stderr %q)", r.code, r.out, r.err)
+}
+
+// checkExit checks the exit code of a command, and that its standard error contains each of the given texts.
+func checkExit(t *testing.T, what string, got commandResult, code int, inStderr ...string) {
+	t.Helper()
+	if got.code != code {
+		t.Errorf("%s: got %v, want exit code %d", what, got, code)
+	}
+	for _, want := range inStderr {
+		if !strings.Contains(got.err, want) {
+			t.Errorf("%s: stderr is %q, want %q in it", what, got.err, want)
+		}
+	}
+}
+
 // processEndpoint is the endpoint of the in-memory cells of this process. After a loss, conch recognizes a command's processes by
 // the endpoints, lock, session and token in their environment. The last three are the same in concurrent runs of a test.
 var processEndpoint = fmt.Sprintf("test-%d:7654", os.Getpid())

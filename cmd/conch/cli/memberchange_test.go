@@ -13,9 +13,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestMembersEnd checks that a membership change never hangs. It fails after --timeout, or when the cell has had no leader
+// TestMemberChangeTimesOut checks that a membership change never hangs. It fails after --timeout, or when the cell has had no leader
 // for that long.
-func TestMembersEnd(t *testing.T) {
+func TestMemberChangeTimesOut(t *testing.T) {
 	const id = "00000000000000ab"
 	none := &api.StatusResponse{}
 	silent := &api.StatusResponse{Leader: "n1", Nodes: []*api.NodeStatus{{Id: id, Learner: true}}}
@@ -32,12 +32,12 @@ func TestMembersEnd(t *testing.T) {
 		"a slow change": {
 			silent, "remove n3 --timeout 20s", app.ExitFailed, 20 * time.Second, "timed out before the node was removed",
 		},
-		"a change without end": {silent, "remove n3", app.ExitFailed, 70 * time.Second, "timed out before the node was removed"},
-		"a new member is away": {silent, "add n4 127.0.0.1:7", app.ExitFailed, 70 * time.Second, "has been unreachable for"},
-		"a long way to the vote": {
+		"a change that never completes": {silent, "remove n3", app.ExitFailed, 70 * time.Second, "timed out before the node was removed"},
+		"a new member is unreachable":   {silent, "add n4 127.0.0.1:7", app.ExitFailed, 70 * time.Second, "has been unreachable for"},
+		"a learner that is slow to catch up": {
 			alive, "add n4 127.0.0.1:7 --timeout 3m", app.ExitFailed, 3 * time.Minute, "timed out before the node was added",
 		},
-		"no leader before it votes": {none, "replace n4", app.ExitNoCluster, 5 * time.Second, "has no leader"},
+		"no leader during a replacement": {none, "replace n4", app.ExitNoCluster, 5 * time.Second, "has no leader"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
@@ -51,8 +51,9 @@ func TestMembersEnd(t *testing.T) {
 				begun := time.Now()
 				o := execute(c, append([]string{"members"}, strings.Fields(x.args)...)...)
 				took := time.Since(begun)
-				if o.code != x.status || took < x.took || took > x.took+time.Second || !strings.Contains(o.err, x.says) {
-					t.Errorf("status %d after %v: %s", o.code, took, o.err)
+				checkExit(t, "members "+x.args, o, x.status, x.says)
+				if took < x.took || took > x.took+time.Second {
+					t.Errorf("the command took %v, want %v to %v", took, x.took, x.took+time.Second)
 				}
 			})
 		})
@@ -73,7 +74,7 @@ func TestMemberChangeSkipsAnEmptyNode(t *testing.T) {
 			return clitest.Dial(ctx, nodes[cfg.Endpoints[0]], cfg)
 		}
 		if code := runCommandLine(a, []string{"members", "replace", "n1", "--endpoints", "127.0.0.1:1,127.0.0.1:2"}); code != 0 {
-			t.Errorf("exit code %d: %s%s", code, out, errs)
+			t.Errorf("members replace: got exit code %d, want 0: %s%s", code, out, errs)
 		}
 	})
 }

@@ -18,9 +18,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestSettingsAsTyped checks that a value has the same meaning on the command line, in the environment and in the
+// TestSettingsAreNormalizedFromEverySource checks that a value has the same meaning on the command line, in the environment and in the
 // configuration file.
-func TestSettingsAsTyped(t *testing.T) {
+func TestSettingsAreNormalizedFromEverySource(t *testing.T) {
 	typed := map[string]string{
 		"name": "n1", "data-dir": "/d", "listen-client": "http://127.0.0.1:1/", "listen-peer": " 127.0.0.1:2",
 		"advertise-peer": "http://127.0.0.1:2",
@@ -60,16 +60,16 @@ func TestSettingsAsTyped(t *testing.T) {
 		useFakeNodes(a, &nodes, func(*fakeNode) error { return nil })
 		interruptOnOutput(a)
 		if code := runCommandLine(a, tt.args); code != 0 {
-			t.Errorf("%s: exit status %d: %s", where, code, errs)
+			t.Errorf("serve with settings from the %s: got exit code %d, want 0; stderr: %s", where, code, errs)
 			continue
 		}
 		if got := nodes[0].spec.Serve; !reflect.DeepEqual(got, want) {
-			t.Errorf("%s: %+v\nwant %+v", where, got, want)
+			t.Errorf("the settings from the %s are %+v\nwant %+v", where, got, want)
 		}
 	}
 }
 
-func TestFlagsAsTyped(t *testing.T) {
+func TestGlobalFlagsAreNormalized(t *testing.T) {
 	for _, tt := range []struct {
 		args []string
 		env  map[string]string
@@ -88,15 +88,22 @@ func TestFlagsAsTyped(t *testing.T) {
 			return clitest.Dial(ctx, c, cfg)
 		}
 		code := runCommandLine(a, tt.args)
-		if code != 0 || !strings.HasPrefix(out.String(), "{") || dialled.DialTimeout != time.Minute ||
-			!slices.Equal(dialled.Endpoints, []string{"a:1", "b:2"}) {
-			t.Errorf("%q %q: exit status %d, timeout %v, endpoints %q, %s%s",
-				tt.args, tt.env, code, dialled.DialTimeout, dialled.Endpoints, out, errs)
+		if code != 0 {
+			t.Errorf("conch %q with %q: got exit code %d, want 0; stderr: %s", tt.args, tt.env, code, errs)
+		}
+		if !strings.HasPrefix(out.String(), "{") {
+			t.Errorf("conch %q with %q: stdout is %q, want text that starts with %q", tt.args, tt.env, out, "{")
+		}
+		if dialled.DialTimeout != time.Minute {
+			t.Errorf("conch %q with %q: the timeout is %v, want 1m", tt.args, tt.env, dialled.DialTimeout)
+		}
+		if !slices.Equal(dialled.Endpoints, []string{"a:1", "b:2"}) {
+			t.Errorf("conch %q with %q: the endpoints are %q, want a:1 and b:2", tt.args, tt.env, dialled.Endpoints)
 		}
 	}
 }
 
-// checkValuesRoundTrip is the part of TestCluster that checks that get returns exactly what put stored.
+// checkValuesRoundTrip is the part of TestCommandsAgainstDevCluster that checks that get returns exactly what put stored.
 func checkValuesRoundTrip(t *testing.T, c *testCluster) {
 	for _, tt := range []struct{ args, key, value string }{
 		{"typed -5", "typed", "-5"}, {"typed -5 --session 0", "typed", "-5"}, {"--timeout 20s typed -.5e3", "typed", "-.5e3"},
@@ -104,23 +111,23 @@ func checkValuesRoundTrip(t *testing.T, c *testCluster) {
 	} {
 		c.mustRun(append([]string{"kv", "put"}, strings.Fields(tt.args)...)...)
 		if got := c.mustRun("kv", "get", "--raw", tt.key); got != tt.value {
-			t.Errorf("kv put %s: %q came out", tt.args, got)
+			t.Errorf("after kv put %s, kv get printed %q, want %q", tt.args, got, tt.value)
 		}
 	}
 	for _, value := range []string{"no line end", "line end\n", "", "\x00\xff\ufeff\r\n"} {
 		if got := c.runWithInput(value, "kv", "put", "bytes", "-"); got.code != 0 {
-			t.Fatal(got.err)
+			t.Fatalf("kv put of %q: got %v, want exit code 0", value, got)
 		}
 		if got := c.mustRun("kv", "get", "bytes", "--raw", "-o", "json"); got != value {
-			t.Errorf("%q came out as %q", value, got)
+			t.Errorf("kv get --raw printed %q, want the stored value %q", got, value)
 		}
 	}
 	if got := c.runWithInput("\ufeffput 'x y' 1\r\nput z 2\r\n", "kv", "txn"); got.code != 0 || c.mustRun("kv", "get", "x y") != "1\n" {
-		t.Errorf("a transaction from an editor: exit status %d: %s", got.code, got.err)
+		t.Errorf("kv txn with a BOM and CRLF: got %v, want exit code 0 and the value 1 stored under \"x y\"", got)
 	}
 }
 
-// checkPutWithLostResponse is the part of TestCluster that checks that a put is retried after a lost response, and takes
+// checkPutWithLostResponse is the part of TestCommandsAgainstDevCluster that checks that a put is retried after a lost response, and takes
 // effect once.
 func checkPutWithLostResponse(t *testing.T, c *testCluster) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -141,8 +148,12 @@ func checkPutWithLostResponse(t *testing.T, c *testCluster) {
 	got := runToExit(t, conchCommand("kv", "put", "lost", "a value to lose", "--endpoints", l.Addr().String(), "--timeout", "20s"))
 	var key struct{ Version uint64 }
 	c.mustRunJSON(&key, "kv", "get", "lost", "-o", "json")
-	if got.code != 0 || !lost.Load() || key.Version != 1 {
-		t.Errorf("exit status %d, an answer was lost: %v, version %d: %s", got.code, lost.Load(), key.Version, got.err)
+	checkExit(t, "kv put", got, 0)
+	if !lost.Load() {
+		t.Error("kv put: the proxy dropped no response")
+	}
+	if key.Version != 1 {
+		t.Errorf("kv put: the key has version %d, want 1", key.Version)
 	}
 }
 
@@ -182,10 +193,10 @@ func forwardAndDropResponse(client net.Conn, endpoints, mark string, lost *atomi
 	}
 }
 
-func TestNumbersAsTyped(t *testing.T) {
+func TestParseNumberIgnoresSpacesAndQuotes(t *testing.T) {
 	for _, text := range []string{"5", " 5 ", "5\r", `"5"`} { // Such values come from a file with Windows line endings, for example.
 		if n, err := app.ParseNumber("TOKEN", text); n != 5 || err != nil {
-			t.Errorf("%q: %d, %v", text, n, err)
+			t.Errorf("ParseNumber(%q) = %d, %v, want 5 and no error", text, n, err)
 		}
 	}
 }

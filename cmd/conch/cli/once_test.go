@@ -51,7 +51,7 @@ func nightlyRun(daysAgo, exit int) once.Run {
 	return r
 }
 
-func TestOnce(t *testing.T) {
+func TestOnceRunsOncePerPeriod(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		run   once.Run
@@ -61,10 +61,10 @@ func TestOnce(t *testing.T) {
 		says  string
 	}{
 		{"yesterday's run does not count", nightlyRun(1, 0), "", 3, true, ""},
-		{"today's does", nightlyRun(0, 0), "", 0, false, "backup: skipped, already ran on a at 00:00:01"},
-		{"and -E tells", nightlyRun(0, 0), "-E 7 --quiet", 7, false, ""},
-		{"also when it failed", nightlyRun(0, 1), "", 0, false, "and failed with exit code 1"},
-		{"or was lost", nightlyRun(0, -1), "", 0, false, "skipped, already started"},
+		{"today's run counts", nightlyRun(0, 0), "", 0, false, "backup: skipped, already ran on a at 00:00:01"},
+		{"-E sets the exit code of a skipped run", nightlyRun(0, 0), "-E 7 --quiet", 7, false, ""},
+		{"a failed run counts", nightlyRun(0, 1), "", 0, false, "and failed with exit code 1"},
+		{"a lost run counts", nightlyRun(0, -1), "", 0, false, "skipped, already started"},
 		{"a day begins at --at", nightlyRun(0, 0), "--at 11:30", 0, false, "skipped, already ran"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -74,22 +74,26 @@ func TestOnce(t *testing.T) {
 				"-c", `echo "$CONCH_LOCK $CONCH_TOKEN $CONCH_PERIOD" > "$0"; exit 3`, file)
 			got := execute(c, args...)
 			ran, _ := os.ReadFile(file)
-			if got.code != tt.code || (len(ran) > 0) != tt.ran || !strings.Contains(got.err, tt.says) || (tt.says == "" && got.err != "") {
-				t.Errorf("exit status %d, ran %q, said %q", got.code, ran, got.err)
+			checkExit(t, "once", got, tt.code, tt.says)
+			if (len(ran) > 0) != tt.ran {
+				t.Errorf("once: the command wrote %q, want it to run: %t", ran, tt.ran)
+			}
+			if tt.says == "" && got.err != "" {
+				t.Errorf("once: stderr is %q, want none", got.err)
 			}
 			held := lockTenures(c, "backup")
 			if describeEndReasons(held) != "released" {
-				t.Fatalf("grants: %s", describeEndReasons(held))
+				t.Fatalf("the grants ended as %q, want \"released\"", describeEndReasons(held))
 			}
 			if tt.ran && string(ran) != fmt.Sprintf("backup %d 2026-03-14T00:00:00Z\n", held[0].Token) {
-				t.Errorf("the command saw %q", ran)
+				t.Errorf("the command saw %q, want the lock backup, token %d and the period 2026-03-14T00:00:00Z", ran, held[0].Token)
 			}
 		})
 	}
 }
 
-// TestOnceLostBeforeTheStart checks that the command does not start if the lock is lost before the run is recorded.
-func TestOnceLostBeforeTheStart(t *testing.T) {
+// TestOnceDoesNotStartAfterLosingLock checks that the command does not start if the lock is lost before the run is recorded.
+func TestOnceDoesNotStartAfterLosingLock(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "ran")
 	c := cellWithRuns(t, nightlyRun(1, 0))
 	breakOnce := sync.OnceFunc(func() { c.Break("backup") })
@@ -99,8 +103,9 @@ func TestOnceLostBeforeTheStart(t *testing.T) {
 	})
 	got := execute(c, "once", "backup", "--every", "24h", "--", "touch", file)
 	_, err := os.Stat(file)
-	if !errors.Is(err, os.ErrNotExist) || got.code != run.ExitLost || !strings.Contains(got.err, "the lock was lost") {
-		t.Errorf("exit status %d, %s; the file: %v", got.code, got.err, err)
+	checkExit(t, "once", got, run.ExitLost, "the lock was lost")
+	if !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("once: Stat of the command's file returned %v, want ErrNotExist: the command must not start", err)
 	}
 }
 
@@ -112,24 +117,24 @@ func TestOnceInterruptedIsNotRepeated(t *testing.T) {
 	got := execute(c, "once", "backup", "--every", "24h", "--retry", "--", "sh", "-c", script,
 		strconv.Itoa(os.Getpid()), filepath.Join(t.TempDir(), "ran"))
 	if claims := len(lockTenures(c, "backup")); got.code != 20 || claims != 1 {
-		t.Errorf("exit status %d after %d claims of the lock, %s; want that of the interrupted command, 20, after one",
-			got.code, claims, got.err)
+		t.Errorf("once after SIGINT: got %v after %d grants, want the command's exit code 20 after 1", got, claims)
 	}
 }
 
-// TestOnceRun checks that a manual run belongs to the current period, and fails unless an earlier run has recorded the
-// schedule.
-func TestOnceRun(t *testing.T) {
+// TestManualRunBelongsToCurrentPeriod checks that a manual run belongs to the current period, and fails unless an earlier
+// run has recorded the schedule.
+func TestManualRunBelongsToCurrentPeriod(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "ran")
 	c := cellWithRuns(t, nightlyRun(0, 1))
 	got := execute(c, "once", "run", "backup", "--", "sh", "-c", `echo "$CONCH_LOCK $CONCH_PERIOD" > "$0"`, file)
 	if ran, err := os.ReadFile(file); got.code != 0 || string(ran) != "backup 2026-03-14T00:00:00Z\n" {
-		t.Errorf("exit status %d, the command saw %q, %v, %s", got.code, ran, err, got.err)
+		t.Errorf("once run: got %v, and the command saw %q (%v); want exit code 0, the lock backup and today's period", got, ran, err)
 	}
 	c.Delete(once.Key("backup"))
 	got = execute(c, "once", "run", "backup", "--", "true")
 	if got.code != app.ExitFailed || !strings.Contains(got.err, "the job has not run yet: check the name with conch once ls") {
-		t.Errorf("without a run before: exit status %d, %s", got.code, got.err)
+		t.Errorf("once run of a job without a record: got %v, want exit code %d and %q in stderr",
+			got, app.ExitFailed, "the job has not run yet: check the name with conch once ls")
 	}
 }
 
@@ -137,12 +142,12 @@ func TestOnceSaysWhyItRepeats(t *testing.T) {
 	c := cellWithRuns(t, nightlyRun(1, 0))
 	got := execute(c, "once", "backup", "--every", "1s", "--retry", "--", "sh", "-c", "exit 3")
 	if want := "backup, attempt 1: exit code 3; retrying in this period"; got.code != 3 || !strings.Contains(got.err, want) {
-		t.Errorf("exit status %d, %s; want %s", got.code, got.err, want)
+		t.Errorf("once --retry: got %v, want exit code 3 and %q in stderr", got, want)
 	}
 }
 
-// TestOnceInAnUnknownTimeZone checks that an unknown time zone is rejected, because Go would silently use UTC instead.
-func TestOnceInAnUnknownTimeZone(t *testing.T) {
+// TestOnceRejectsUnknownTimeZone checks that an unknown time zone is rejected, because Go would silently use UTC instead.
+func TestOnceRejectsUnknownTimeZone(t *testing.T) {
 	for _, tt := range []struct {
 		tz, every string
 		code      int
@@ -155,8 +160,11 @@ func TestOnceInAnUnknownTimeZone(t *testing.T) {
 	} {
 		a, _, errs := newTestApp(cellWithRuns(t, nightlyRun(1, 0)), nil, map[string]string{"TZ": tt.tz})
 		code := runCommandLine(a, []string{"once", "backup", "--every", tt.every, "--", "true"})
-		if code != tt.code || (code != 0 && !strings.Contains(errs.String(), "unknown time zone TZ="+tt.tz)) {
-			t.Errorf("TZ=%s, every %s: exit status %d, %s; want %d", tt.tz, tt.every, code, errs, tt.code)
+		if code != tt.code {
+			t.Errorf("TZ=%s, --every %s: got exit code %d, want %d; stderr: %s", tt.tz, tt.every, code, tt.code, errs)
+		}
+		if code != 0 && !strings.Contains(errs.String(), "unknown time zone TZ="+tt.tz) {
+			t.Errorf("TZ=%s, --every %s: stderr is %q, want an error that names the unknown time zone", tt.tz, tt.every, errs)
 		}
 	}
 }
@@ -180,7 +188,8 @@ func TestOnceStatus(t *testing.T) {
 	for _, line := range []string{"once status backup", "once backup --every 24h -- true"} {
 		got := execute(c, strings.Fields(line)...)
 		if got.code != app.ExitFailed || !strings.Contains(got.err, `key "once/backup": not a job record`) {
-			t.Errorf("%s, with nonsense in the key: exit status %d, %s", line, got.code, got.err)
+			t.Errorf("%s with an invalid record: got %v, want exit code %d and %q in stderr",
+				line, got, app.ExitFailed, `key "once/backup": not a job record`)
 		}
 	}
 }
@@ -205,26 +214,27 @@ func TestOnceJobNamedLikeACommand(t *testing.T) {
 			got := execute(cellWithRuns(t, nightlyRun(1, 0)),
 				append(strings.Fields(line), "--", "sh", "-c", `echo "$CONCH_LOCK" > "$0"`, file)...)
 			if ran, _ := os.ReadFile(file); got.code != 0 || string(ran) != name+"\n" {
-				t.Errorf("conch %s: exit status %d, ran as %q: %s", line, got.code, ran, got.err)
+				t.Errorf("conch %s: got %v, and the command saw the lock %q; want exit code 0 and %q", line, got, ran, name)
 			}
 		}
 	}
 }
 
-// TestOnceRunWithASchedule inserts run into a crontab line, and checks that the error says which flags to remove.
-func TestOnceRunWithASchedule(t *testing.T) {
+// TestOnceRunRejectsScheduleFlags inserts run into a crontab line, and checks that the error says which flags to remove.
+func TestOnceRunRejectsScheduleFlags(t *testing.T) {
 	for _, line := range []string{"once run backup --every 24h --at 02:30 -- true", "once run --every=24h backup -- true"} {
 		got := execute(nil, strings.Fields(line)...)
 		if got.code != app.ExitUsage ||
 			!strings.Contains(got.err, "conch once run uses the schedule of the job's last run: remove --every") {
-			t.Errorf("%s: exit status %d, %s", line, got.code, got.err)
+			t.Errorf("conch %s: got %v, want exit code %d and %q in stderr",
+				line, got, app.ExitUsage, "conch once run uses the schedule of the job's last run: remove --every")
 		}
 	}
 }
 
-// TestOnceForeignKey covers a job's key that another program has written. The key is left out of the list, and no run
+// TestOnceRejectsKeyOfAnotherProgram covers a job's key that another program has written. The key is left out of the list, and no run
 // overwrites it.
-func TestOnceForeignKey(t *testing.T) {
+func TestOnceRejectsKeyOfAnotherProgram(t *testing.T) {
 	for _, value := range []string{`{"owner":"me"}`, `{"at_ms":0,"runs":[{"called":"2026-01-01T00:00:00Z","moved_ms":5000}]}`} {
 		for line, want := range map[string]int{
 			"once ls":                        0,

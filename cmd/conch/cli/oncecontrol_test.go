@@ -13,8 +13,8 @@ import (
 	"github.com/conch-lock/conch/sdk/once"
 )
 
-// TestOnceControl follows one job through a failure, a pause and its removal.
-func TestOnceControl(t *testing.T) {
+// TestOncePauseResumeAndRemove follows one job through a failure, a pause and its removal.
+func TestOncePauseResumeAndRemove(t *testing.T) {
 	c := cellWithRuns(t, nightlyRun(1, 3))
 	c.StopWallClock()
 	c.Set(&api.StatusResponse{Level: 5})
@@ -46,7 +46,7 @@ func TestOnceControl(t *testing.T) {
 		{"audit", 0, "remove keys once/backup"},
 	} {
 		if got := execute(c, strings.Fields(step.line)...); got.code != step.code || !strings.Contains(got.out+got.err, step.output) {
-			t.Errorf("conch %s: exit code %d, %s%s; want %d, %s", step.line, got.code, got.out, got.err, step.code, step.output)
+			t.Errorf("conch %s: got %v, want exit code %d and %q in the output", step.line, got, step.code, step.output)
 		}
 	}
 }
@@ -56,7 +56,7 @@ func TestOnceControlNeedsAnUpgradedCluster(t *testing.T) {
 	c := cellWithRuns(t, nightlyRun(1, 0))
 	c.Set(&api.StatusResponse{Level: 4})
 	if got := execute(c, "once", "pause", "backup"); got.code != app.ExitFailed || !strings.Contains(got.err, "upgrade the nodes") {
-		t.Errorf("exit code %d, %s", got.code, got.err)
+		t.Errorf("once pause at feature level 4: got %v, want exit code %d and %q in stderr", got, app.ExitFailed, "upgrade the nodes")
 	}
 }
 
@@ -68,7 +68,7 @@ func TestStatusCheckIgnoresJobs(t *testing.T) {
 		JobWarnings: []*api.Look{{What: "job", Name: "backup", Text: "job backup failed"}},
 	})
 	if got := execute(c, "status", "--check"); got.code != 0 || !strings.Contains(got.out, "job backup failed") {
-		t.Errorf("exit code %d, %s%s", got.code, got.out, got.err)
+		t.Errorf("status --check with a failed job: got %v, want exit code 0 and %q in stdout", got, "job backup failed")
 	}
 }
 
@@ -77,7 +77,7 @@ func TestOnceRmRemovesAnEmptyRecord(t *testing.T) {
 	c := cellWithRuns(t)
 	c.Set(&api.StatusResponse{Level: 5})
 	if got := execute(c, "once", "rm", "backup"); got.code != 0 || strings.Contains(execute(c, "once", "ls").out, "backup") {
-		t.Errorf("exit code %d, %s%s", got.code, got.out, got.err)
+		t.Errorf("once rm: got %v, want exit code 0 and the job gone from once ls", got)
 	}
 }
 
@@ -99,8 +99,13 @@ func TestOnceRmRemovesTheLastTick(t *testing.T) {
 		c.Put(once.Key("backup"), string(record), 0)
 		c.Put("backup/last", tt.value, 0)
 		got := execute(c, "once", "rm", "backup")
-		if removed := execute(c, "kv", "get", "backup/last").code != 0; got.code != 0 || got.err != "" || removed != tt.removed {
-			t.Errorf("%s: %+v; the key was removed: %t", name, got, removed)
+		removed := execute(c, "kv", "get", "backup/last").code != 0
+		checkExit(t, name, got, 0)
+		if got.err != "" {
+			t.Errorf("%s: stderr is %q, want none", name, got.err)
+		}
+		if removed != tt.removed {
+			t.Errorf("%s: backup/last was removed: %t, want %t", name, removed, tt.removed)
 		}
 	}
 }
@@ -136,6 +141,6 @@ func TestPauseSurvivesTheStartOfAnOldRun(t *testing.T) {
 	got := execute(c, "once", "pause", "backup")
 	endRun()
 	if status := execute(c, "once", "status", "backup"); got.code != 0 || !strings.Contains(status.out, "paused by") {
-		t.Errorf("exit code %d, %s%s; status: %s", got.code, got.out, got.err, status.out)
+		t.Errorf("once pause: got %v and then the status %q, want exit code 0 and a paused job", got, status.out)
 	}
 }

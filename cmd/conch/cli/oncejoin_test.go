@@ -38,19 +38,24 @@ func TestOnceJoinExitCodes(t *testing.T) {
 		}
 		got := execute(c, strings.Fields("once backup --every 24h --join "+tt.flags+" -- false")...)
 		if got.code != tt.code || !strings.Contains(got.err, tt.says) {
-			t.Errorf("%s: exit code %d, %s; want %d, %s", tt.name, got.code, got.err, tt.code, tt.says)
+			t.Errorf("%s: got %v, want exit code %d and %q in stderr", tt.name, got, tt.code, tt.says)
 		}
 	}
 }
 
-func TestOnceAttempts(t *testing.T) {
+func TestOnceAttemptsLimitsRetries(t *testing.T) {
 	c, file := clitest.NewCell(t), filepath.Join(t.TempDir(), "runs")
 	got := execute(c, "once", "backup", "--every", "24h", "--attempts", "2", "--", "sh", "-c", `echo >>"$0"; exit 3`, file)
-	if runs, _ := os.ReadFile(file); got.code != 3 || len(runs) != 2 || strings.Count(got.err, "retrying") != 1 {
-		t.Errorf("exit code %d after %d runs: %s", got.code, len(runs), got.err)
+	runs, _ := os.ReadFile(file)
+	checkExit(t, "once --attempts 2", got, 3)
+	if len(runs) != 2 {
+		t.Errorf("once --attempts 2: the command ran %d times, want 2", len(runs))
+	}
+	if strings.Count(got.err, "retrying") != 1 {
+		t.Errorf("once --attempts 2: stderr is %q, want \"retrying\" once", got.err)
 	}
 	if status := execute(c, "once", "status", "backup"); !strings.Contains(status.out, "exit code 3, 2nd run of 2") {
-		t.Errorf("status: %s", status.out)
+		t.Errorf("once status: got %v, want %q in stdout", status, "exit code 3, 2nd run of 2")
 	}
 }
 
@@ -59,6 +64,6 @@ func TestOnceStatusEscapesStderr(t *testing.T) {
 	failed.Stderr = "disk\tfull\r\n\x1b[2Jgone"
 	got := execute(cellWithRuns(t, failed), "once", "status", "backup")
 	if want := "standard error of the run started at 00:00:01:\n  | disk    full\n  | \\x1b[2Jgone\n"; !strings.HasSuffix(got.out, want) {
-		t.Errorf("got %s, want the end %s", got.out, want)
+		t.Errorf("once status: got %v, want stdout that ends with %q", got, want)
 	}
 }

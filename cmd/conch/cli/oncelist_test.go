@@ -52,7 +52,7 @@ func TestTimeoutAppliesToEachRequestOfListing(t *testing.T) {
 					return memcell.Fault{Delay: tc.delay}
 				})
 				if got := execute(c, strings.Fields(tc.line)...); got.code != tc.code || !strings.Contains(got.out+got.err, tc.want) {
-					t.Errorf("exit code %d, %s%s; want %d, %s", got.code, got.out, got.err, tc.code, tc.want)
+					t.Errorf("got %v, want exit code %d and %q in the output", got, tc.code, tc.want)
 				}
 			})
 		})

@@ -49,14 +49,14 @@ func TestPauseByPrefix(t *testing.T) {
 		{"once rm --prefix db/", app.ExitUsage, "unknown flag: --prefix"},
 	} {
 		if got := execute(c, strings.Fields(step.line)...); got.code != step.code || !strings.Contains(got.out+got.err, step.output) {
-			t.Errorf("conch %s: exit code %d, %s%s; want %d, %s", step.line, got.code, got.out, got.err, step.code, step.output)
+			t.Errorf("conch %s: got %v, want exit code %d and %q in the output", step.line, got, step.code, step.output)
 		}
 	}
 	if got := execute(c, "once", "pause", "--prefix", ""); got.code != 0 || strings.Count(got.out, "paused") != 4 {
-		t.Errorf("the empty prefix must select all jobs: %+v", got)
+		t.Errorf("once pause with an empty prefix: got %v, want exit code 0 and all 4 jobs paused", got)
 	}
 	if got := execute(c, "once", "pause", ""); got.code != app.ExitUsage || !strings.Contains(got.err, "invalid NAME") {
-		t.Errorf("an empty name without --prefix: %+v", got)
+		t.Errorf("once pause with an empty name: got %v, want exit code %d and %q in stderr", got, app.ExitUsage, "invalid NAME")
 	}
 }
 
@@ -70,8 +70,8 @@ func TestPauseByPrefixContinuesAfterARejection(t *testing.T) {
 		return memcell.Fault{}
 	})
 	got := execute(c, "once", "pause", "--prefix", "")
-	if got.code != app.ExitFailed || got.out != "paused a until it is resumed\npaused c until it is resumed\n" ||
-		!strings.Contains(got.err, "cannot pause 1 of 3 jobs") || !strings.Contains(got.err, `job "b"`) {
-		t.Errorf("%+v", got)
+	checkExit(t, "once pause --prefix", got, app.ExitFailed, "cannot pause 1 of 3 jobs", `job "b"`)
+	if got.out != "paused a until it is resumed\npaused c until it is resumed\n" {
+		t.Errorf("once pause --prefix: stdout is %q, want %q", got.out, "paused a until it is resumed\npaused c until it is resumed\n")
 	}
 }

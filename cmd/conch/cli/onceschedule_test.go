@@ -34,7 +34,7 @@ func TestOnceCronPeriodAndZone(t *testing.T) {
 			command := []string{"--", "sh", "-c", `echo "$CONCH_PERIOD" >> "$0"`, file}
 			for range 2 { // The job has the name of a subcommand.
 				if got := executeWith(cell, c.env, slices.Concat([]string{"once", "pause"}, c.flags, command)...); got.code != 0 {
-					t.Fatalf("exit code %d: %s", got.code, got.err)
+					t.Fatalf("once: got %v, want exit code 0", got)
 				}
 			}
 			want := c.want + "\n"
@@ -49,13 +49,13 @@ func TestOnceCronPeriodAndZone(t *testing.T) {
 	}
 }
 
-func TestOnceRejectsSchedules(t *testing.T) {
+func TestOnceRejectsInvalidSchedules(t *testing.T) {
 	call := func(flags string) commandResult {
 		args := slices.Concat([]string{"once", "backup"}, strings.Split(flags, "|"), []string{"--", "true"})
 		return executeWith(clitest.NewCell(t), map[string]string{"TZ": "UTC"}, args...)
 	}
 	if got := call("--cron|0 0 29 2 *|--tz|Europe/Rome|--grace|1s"); got.code != 0 {
-		t.Fatalf("exit code %d: %s", got.code, got.err)
+		t.Fatalf("once with a valid schedule: got %v, want exit code 0", got)
 	}
 	for flags, want := range map[string]string{
 		"--cron|0 0 30 2 *":              `invalid --cron "0 0 30 2 *": never due`,
@@ -70,7 +70,7 @@ func TestOnceRejectsSchedules(t *testing.T) {
 		"--cron|@daily|--grace|0s":       "--grace must be between 1s and 366d",
 	} {
 		if got := call(flags); got.code != app.ExitUsage || !strings.Contains(got.err, want) {
-			t.Errorf("%s: exit code %d, %s; want %q", flags, got.code, got.err, want)
+			t.Errorf("once with %s: got %v, want exit code %d and %q in stderr", flags, got, app.ExitUsage, want)
 		}
 	}
 }
@@ -83,29 +83,32 @@ func TestOnceCheckReportsLateAndUnknownJobs(t *testing.T) {
 		return execute(cellWithRuns(t, run), append([]string{"once"}, args...)...)
 	}
 	if got := check(13*time.Hour, "ls", "--check", "back"); got.code != 0 || !strings.Contains(got.out, "@daily (UTC)") {
-		t.Errorf("within the grace time: %+v", got)
+		t.Errorf("once ls --check within the grace time: got %v, want exit code 0 and %q in stdout", got, "@daily (UTC)")
 	}
 	got := check(time.Hour, "ls", "--check")
 	if got.code != app.ExitFailed || !strings.Contains(got.err, "job backup is late for its run of 2026-03-14 00:00:00 UTC") {
-		t.Errorf("after the grace time: %+v", got)
+		t.Errorf("once ls --check after the grace time: got %v, want exit code %d and %q in stderr",
+			got, app.ExitFailed, "job backup is late for its run of 2026-03-14 00:00:00 UTC")
 	}
 	if got := check(time.Hour, "ls", "-o", "json"); got.code != 0 || !strings.Contains(got.out, `"late":true`) {
-		t.Errorf("as JSON: %+v", got)
+		t.Errorf("once ls -o json after the grace time: got %v, want exit code 0 and %q in stdout", got, `"late":true`)
 	}
 	if got := check(time.Hour, "status", "backup"); !strings.Contains(got.out, "backup: @daily (UTC)\nlate: a run was due at 00:00:00") {
-		t.Errorf("the job's status: %+v", got)
+		t.Errorf("once status after the grace time: got %v, want %q in stdout",
+			got, "backup: @daily (UTC)\nlate: a run was due at 00:00:00")
 	}
 	if got := check(13*time.Hour, "ls", "--check", "bakup"); got.code != app.ExitFailed ||
 		!strings.Contains(got.err, `starts with "bakup"`) {
-		t.Errorf("a misspelled name: %+v", got)
+		t.Errorf("once ls --check with a misspelled name: got %v, want exit code %d and %q in stderr",
+			got, app.ExitFailed, `starts with "bakup"`)
 	}
 	foreign := clitest.NewCell(t)
 	foreign.Put(once.Key("backup"), "not a record", 0)
 	named, all := execute(foreign, "once", "ls", "--check", "backup"), execute(foreign, "once", "ls", "--check")
 	if named.code != 1 || all.code != 1 {
-		t.Errorf("with an invalid record: %+v with a name, %+v without", named, all)
+		t.Errorf("once ls --check with an invalid record: got %v with a name and %v without, want exit code 1 for both", named, all)
 	}
 	if got := execute(clitest.NewCell(t), "once", "ls", "--check"); got.code != 0 {
-		t.Errorf("without any job: %+v", got)
+		t.Errorf("once ls --check without any job: got %v, want exit code 0", got)
 	}
 }

@@ -7,13 +7,14 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 )
 
-// TestRecoverWithoutData checks that recovery is rejected on a node that has lost its data.
-func TestRecoverWithoutData(t *testing.T) {
+// TestRecoverIsRejectedWithoutData checks that recovery is rejected on a node that has lost its data.
+func TestRecoverIsRejectedWithoutData(t *testing.T) {
 	empty := t.TempDir()
 	for _, dir := range []string{empty, empty + "/none"} {
 		got := execute(nil, "members", "recover", "--data-dir", dir)
 		if got.code != app.ExitFailed || !strings.Contains(got.err, "run this command on a node that still has its data") {
-			t.Errorf("%s: exit status %d, %s", dir, got.code, got.err)
+			t.Errorf("members recover in %s: got %v, want exit code %d and %q in stderr",
+				dir, got, app.ExitFailed, "run this command on a node that still has its data")
 		}
 	}
 }

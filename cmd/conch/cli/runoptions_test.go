@@ -15,9 +15,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
-// TestQuiet checks that with --quiet, only the exit code reports conch's outcome. Problems that would otherwise recur
-// unnoticed on every run are still printed.
-func TestQuiet(t *testing.T) {
+// TestQuietPrintsOnlyRecurringProblems checks that with --quiet, only the exit code reports conch's outcome. Problems that
+// would otherwise recur unnoticed on every run are still printed.
+func TestQuietPrintsOnlyRecurringProblems(t *testing.T) {
 	taken := func(c *memcell.Node) {
 		c.Claim("x")
 		c.Campaign(&api.CampaignRequest{Name: "x"})
@@ -68,7 +68,7 @@ func TestQuiet(t *testing.T) {
 
 		{"wrong flag", "lock x --tty 1s -- true", nil, 64, "unknown flag: --tty"},
 		{"wrong value", "lock x --ttl 1ms -- true", nil, 64, "--ttl must be between"},
-		{"refused as wrong", "lock x -- true", rejectClaims(api.Code_INVALID_ARGUMENT, "not like this"), 64, "not like this"},
+		{"rejected as invalid", "lock x -- true", rejectClaims(api.Code_INVALID_ARGUMENT, "not like this"), 64, "not like this"},
 		{"no --", "lock x df -h", nil, 64, "put -- before the command"},
 		{"no such program", "lock x -- no-such-command-of-conch", nil, 127, "cannot run no-such-command-of-conch"},
 	} {
@@ -78,34 +78,35 @@ func TestQuiet(t *testing.T) {
 				tt.prepare(c)
 			}
 			got := execute(c, append([]string{args[0], "--quiet"}, args[1:]...)...)
-			if got.code != tt.code || (got.err == "") != (tt.says == "") || !strings.Contains(got.err, tt.says) {
-				t.Errorf("exit status %d, stderr %q, want %d, %q", got.code, got.err, tt.code, tt.says)
+			checkExit(t, tt.args, got, tt.code, tt.says)
+			if tt.says == "" && got.err != "" {
+				t.Errorf("stderr is %q, want none", got.err)
 			}
 		})
 	}
 }
 
-// TestOwnLabels checks that the session's labels show the program's name, and show its arguments only on request.
-func TestOwnLabels(t *testing.T) {
+// TestLabelsShowArgumentsOnlyOnRequest checks that the session's labels show the program's name, and show its arguments only on request.
+func TestLabelsShowArgumentsOnlyOnRequest(t *testing.T) {
 	cmd := []string{"/opt/job/run.sh", "--password", "secret"}
 	if got := app.ProcessLabels(cmd, false)["cmd"]; got != "run.sh" {
-		t.Errorf("cmd=%q", got)
+		t.Errorf("the label cmd is %q, want run.sh", got)
 	}
 	if got := app.ProcessLabels(cmd, true)["cmd"]; got != "/opt/job/run.sh --password secret" {
-		t.Errorf("with its arguments: cmd=%q", got)
+		t.Errorf("with --show-args, the label cmd is %q, want the whole command line %q", got, cmd)
 	}
 	for _, word := range cmd[1:] {
 		for k, v := range app.ProcessLabels(cmd, false) {
 			if strings.Contains(v, word) {
-				t.Errorf("the argument %s is in %s=%s", word, k, v)
+				t.Errorf("without --show-args, the argument %s appears in the label %s=%s", word, k, v)
 			}
 		}
 	}
 }
 
-// TestTryUnderItself checks that conch reports, even with --quiet, that an outer command holds the lock, because --try
+// TestNestedTryReportsOuterHolder checks that conch reports, even with --quiet, that an outer command holds the lock, because --try
 // would then fail every time.
-func TestTryUnderItself(t *testing.T) {
+func TestNestedTryReportsOuterHolder(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		for _, tt := range []struct {
 			command, is string
@@ -115,17 +116,17 @@ func TestTryUnderItself(t *testing.T) {
 				tt.command, "x", "--try", "-E", "0", "--quiet", "--", "true")
 			if got.code != 0 || got.err != "conch: x is "+tt.is+" "+describeHolder(tt.outer)+
 				", you would be 1st in line: this command already runs under that holder\n" {
-				t.Errorf("%s: exit status %d, %s", tt.command, got.code, got.err)
+				t.Errorf("%s --try: got %v, want exit code 0 and a message that the command already runs under the holder", tt.command, got)
 			}
 		}
 	})
 }
 
-// TestNeverTwoAtOnce checks that a command that ignores SIGTERM is killed before the next holder starts, however the lock
-// was lost.
-func TestNeverTwoAtOnce(t *testing.T) {
+// TestCommandIsKilledBeforeNextHolderStarts checks that a command that ignores SIGTERM is killed before the next holder
+// starts, however the lock was lost.
+func TestCommandIsKilledBeforeNextHolderStarts(t *testing.T) {
 	c := startCluster(t, "--nodes", "1")
-	waitUntil(t, "the cell keeps delays of elections", func() bool {
+	waitUntil(t, "the cluster is at feature level 3 or higher", func() bool {
 		var status struct{ Level int }
 		c.mustRunJSON(&status, "status")
 		return status.Level >= 3
@@ -175,7 +176,7 @@ func TestNeverTwoAtOnce(t *testing.T) {
 			got := c.runCommand(append(next, "--", "sh", "-c", `if kill -0 "$0" 2>/dev/null; then echo both run; fi`,
 				strconv.Itoa(h.pid))...)
 			if got.code != 0 || got.out != "" {
-				t.Errorf("the next one: exit status %d, %s%s", got.code, got.out, got.err)
+				t.Errorf("the next holder: got %v, want exit code 0 and empty stdout", got)
 			}
 		})
 	}

@@ -75,7 +75,7 @@ func interruptOnOutput(a *app.App) {
 	})
 }
 
-func TestServeSettingsFromEverywhere(t *testing.T) {
+func TestServeSettingsPrecedence(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "conch.toml")
 	text := `
 name = "n2"
@@ -97,20 +97,32 @@ n2 = "127.0.0.1:3"
 	useFakeNodes(a, &nodes, func(*fakeNode) error { return nil })
 	interruptOnOutput(a)
 	if code := runCommandLine(a, []string{"serve", "--name", "n1"}); code != 0 {
-		t.Fatalf("exit status %d, stderr %s", code, errs)
+		t.Fatalf("serve: got exit code %d and stderr %q, want exit code 0", code, errs)
 	}
 	if out.String() != "ready 127.0.0.1:1\n" {
-		t.Errorf("stdout %q", out)
+		t.Errorf("stdout is %q, want the line \"ready 127.0.0.1:1\"", out)
 	}
 	s := nodes[0].spec
-	if s.Name != "n1" || s.DataDir != "/from/env" || s.ListenPeer != "127.0.0.1:2" || s.LogLevel != "debug" || s.LogFormat != "json" {
-		t.Errorf("settings %+v: flag beats environment beats file beats default", s.Serve)
+	if s.Name != "n1" {
+		t.Errorf("the name is %q, want n1 from the flag", s.Name)
+	}
+	if s.DataDir != "/from/env" {
+		t.Errorf("the data directory is %q, want /from/env from the environment", s.DataDir)
+	}
+	if s.ListenPeer != "127.0.0.1:2" {
+		t.Errorf("the peer address is %q, want 127.0.0.1:2 from the file", s.ListenPeer)
+	}
+	if s.LogLevel != "debug" {
+		t.Errorf("the log level is %q, want debug from the file", s.LogLevel)
+	}
+	if s.LogFormat != "json" {
+		t.Errorf("the log format is %q, want the default json", s.LogFormat)
 	}
 	if s.Zone != "a" || s.LeaderZone != "b" {
 		t.Errorf("zone %q and leader zone %q, want a and b", s.Zone, s.LeaderZone)
 	}
 	if want := []config.Node{{Name: "n1", Peer: "127.0.0.1:2"}, {Name: "n2", Peer: "127.0.0.1:3"}}; !slices.Equal(s.InitialCluster, want) {
-		t.Errorf("cluster %v", s.InitialCluster)
+		t.Errorf("the initial cluster is %v, want %v", s.InitialCluster, want)
 	}
 }
 
@@ -136,8 +148,15 @@ func TestServeSingleNode(t *testing.T) {
 				cluster += m.Name + "=" + m.Peer
 			}
 		}
-		if cluster != tt.cluster || (code == 0) != (tt.cluster != "") || (code != 0 && code != 64) {
-			t.Errorf("%s: exit status %d, cluster %q, want %q; %s", tt.args, code, cluster, tt.cluster, errs)
+		if cluster != tt.cluster {
+			t.Errorf("serve %s: the initial cluster is %q, want %q", tt.args, cluster, tt.cluster)
+		}
+		wantCode := 0
+		if tt.cluster == "" {
+			wantCode = 64
+		}
+		if code != wantCode {
+			t.Errorf("serve %s: got exit code %d, want %d; stderr: %s", tt.args, code, wantCode, errs)
 		}
 	}
 }
@@ -153,7 +172,7 @@ func TestServeWithEmptyZoneVariable(t *testing.T) {
 	}
 }
 
-func TestServeNamesTheSource(t *testing.T) {
+func TestServeErrorNamesSourceOfSetting(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "conch.toml")
 	write := func(text string) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
@@ -172,18 +191,18 @@ func TestServeNamesTheSource(t *testing.T) {
 		{"file", `name = "n6"`, nil, nil, file + `: name: "n6": must be one of the nodes in`},
 		{"missing", "", nil, nil, "--name: the node name must not be empty"},
 		{"unknown key", `nmae = "n1"`, nil, nil, file + `: unknown key "nmae": did you mean "name"?`},
-		{"not of its type", `join = "perhaps"`, nil, nil, file + `: join: "perhaps": must be`},
-		{"founded without a stranger", "", nil, []string{"--name", "n1", "--found-without", "n4"},
+		{"wrong type", `join = "perhaps"`, nil, nil, file + `: join: "perhaps": must be`},
+		{"bootstrap without an unknown node", "", nil, []string{"--name", "n1", "--found-without", "n4"},
 			`--found-without: "n4": must be another node in initial-cluster`},
-		{"founded without itself", "", map[string]string{"CONCH_FOUND_WITHOUT": "n1"}, []string{"--name", "n1"},
+		{"bootstrap without itself", "", map[string]string{"CONCH_FOUND_WITHOUT": "n1"}, []string{"--name", "n1"},
 			`CONCH_FOUND_WITHOUT: "n1": must be another node`},
-		{"founded without a majority", "", nil, []string{"--name", "n1", "--initial-cluster", "n1=a:1,n2=b:1", "--found-without", "n2"},
+		{"bootstrap without quorum", "", nil, []string{"--name", "n1", "--initial-cluster", "n1=a:1,n2=b:1", "--found-without", "n2"},
 			"a majority of the 2 nodes"},
 		{"invalid zone", `zone = "eu/1"`, nil, []string{"--name", "n1"}, file + `: zone: "eu/1": a zone name must be 1 to 64 letters`},
 		{"invalid leader zone", "", map[string]string{"CONCH_LEADER_ZONE": "a,b"}, []string{"--name", "n1", "--zone", "a"},
 			`CONCH_LEADER_ZONE: "a,b": a zone name must be`},
 		{"leader zone without a zone", "", nil, []string{"--name", "n1", "--leader-zone", "a"}, `--leader-zone: "a": requires --zone`},
-		{"two of one name", "", nil, []string{"--name", "n1", "--initial-cluster", "n1=a:1,n1=b:1"}, "node names must be unique"},
+		{"duplicate name", "", nil, []string{"--name", "n1", "--initial-cluster", "n1=a:1,n1=b:1"}, "node names must be unique"},
 		{"not a list of nodes", "", nil, []string{"--name", "n1", "--initial-cluster", "n1"},
 			"--initial-cluster: \"n1\": \"n1\" must be NAME=HOST:PORT"},
 	}
@@ -191,15 +210,15 @@ func TestServeNamesTheSource(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			write(tt.file)
 			a, _, errs := newTestApp(nil, nil, tt.env)
-			a.StartNode = func(host.Spec) (host.Node, error) { return nil, errors.New("it was started") }
+			a.StartNode = func(host.Spec) (host.Node, error) { return nil, errors.New("the node was started unexpectedly") }
 			if code := runCommandLine(a, append(slices.Clone(base), tt.args...)); code != 64 || !strings.Contains(errs.String(), tt.says) {
-				t.Errorf("exit status %d, stderr %s\nwant 64, %s", code, errs, tt.says)
+				t.Errorf("serve: got exit code %d and stderr %q, want exit code 64 and %q in stderr", code, errs, tt.says)
 			}
 		})
 	}
 }
 
-func TestServeReportsItsEnd(t *testing.T) {
+func TestServeReportsWhyNodeFailed(t *testing.T) {
 	args := []string{"serve", "--name", "n1", "--data-dir", "/d", "--initial-cluster", "n1=127.0.0.1:2"}
 	a, _, errs := newTestApp(nil, nil, nil)
 	var nodes []*fakeNode
@@ -209,29 +228,31 @@ func TestServeReportsItsEnd(t *testing.T) {
 		return nil
 	})
 	if code := runCommandLine(a, args); code != 1 || !strings.Contains(errs.String(), "the node stopped: the disk is full") {
-		t.Errorf("exit status %d, stderr %s", code, errs)
+		t.Errorf("serve with a node that stops: got exit code %d and stderr %q, want exit code 1 and %q in stderr",
+			code, errs, "the node stopped: the disk is full")
 	}
 	a, _, errs = newTestApp(nil, nil, nil)
 	useFakeNodes(a, &nodes, func(*fakeNode) error { return errors.New("the data is another node's") })
 	if code := runCommandLine(a, args); code != 1 || !strings.Contains(errs.String(), "the data is another node's") {
-		t.Errorf("exit status %d, stderr %s", code, errs)
+		t.Errorf("serve with a node that cannot start: got exit code %d and stderr %q, want exit code 1 and %q in stderr",
+			code, errs, "the data is another node's")
 	}
 }
 
-func TestDev(t *testing.T) {
+func TestDevStartsNodesAndCleansUp(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	a, out, errs := newTestApp(nil, nil, nil)
 	var nodes []*fakeNode
 	useFakeNodes(a, &nodes, func(n *fakeNode) error { return os.MkdirAll(n.spec.DataDir, 0o700) })
 	interruptOnOutput(a)
 	if code := runCommandLine(a, []string{"dev", "--nodes", "2", "--listen", "127.0.0.1:0"}); code != 0 {
-		t.Fatalf("exit status %d, stderr %s", code, errs)
+		t.Fatalf("dev: got exit code %d and stderr %q, want exit code 0", code, errs)
 	}
 	if want := "ready " + nodes[0].spec.ListenClient + "," + nodes[1].spec.ListenClient + "\n"; out.String() != want {
 		t.Errorf("stdout %q, want %q", out, want)
 	}
 	if left, _ := os.ReadDir(os.Getenv("TMPDIR")); len(left) > 0 {
-		t.Errorf("temporary data is left: %v", left)
+		t.Errorf("dev left the temporary files %v, want none", left)
 	}
 	for _, n := range nodes {
 		select {
@@ -255,12 +276,18 @@ func TestDevStopsWhatItStarted(t *testing.T) {
 		return os.MkdirAll(n.spec.DataDir, 0o700)
 	})
 	code := runCommandLine(a, []string{"dev", "--listen", "127.0.0.1:0"})
-	if code != 1 || !strings.Contains(errs.String(), "start node n2: no room") || out.Len() > 0 {
-		t.Errorf("exit status %d, stdout %s, stderr %s", code, out, errs)
+	if code != 1 {
+		t.Errorf("dev with a node that cannot start: got exit code %d, want 1; stderr: %s", code, errs)
+	}
+	if !strings.Contains(errs.String(), "start node n2: no room") {
+		t.Errorf("dev with a node that cannot start: stderr is %q, want %q in it", errs, "start node n2: no room")
+	}
+	if out.Len() > 0 {
+		t.Errorf("dev with a node that cannot start: stdout is %q, want none", out)
 	}
 	<-nodes[0].done
 	if left, _ := os.ReadDir(os.Getenv("TMPDIR")); len(left) > 0 {
-		t.Errorf("temporary data is left: %v", left)
+		t.Errorf("dev left the temporary files %v, want none", left)
 	}
 }
 
@@ -273,11 +300,11 @@ func TestDevPortInUse(t *testing.T) {
 	a, _, errs := newTestApp(nil, nil, nil)
 	if code := runCommandLine(a, []string{"dev", "--listen", l.Addr().String()}); code != 1 ||
 		!strings.Contains(errs.String(), "dev: node n1: listen tcp "+l.Addr().String()+": bind: address already in use") {
-		t.Errorf("exit status %d, stderr %s", code, errs)
+		t.Errorf("dev: got exit code %d and stderr %q, want 1 and an error that %s is in use", code, errs, l.Addr())
 	}
 }
 
-func TestDevNodeEnds(t *testing.T) {
+func TestDevFailsWhenNodeStops(t *testing.T) {
 	a, _, errs := newTestApp(nil, nil, nil)
 	var nodes []*fakeNode
 	useFakeNodes(a, &nodes, func(n *fakeNode) error {
@@ -289,6 +316,7 @@ func TestDevNodeEnds(t *testing.T) {
 	})
 	code := runCommandLine(a, []string{"dev", "--listen", "127.0.0.1:0"})
 	if code != 1 || !strings.Contains(errs.String(), "stopped: fsync failed") {
-		t.Errorf("exit status %d, stderr %s", code, errs)
+		t.Errorf("dev with a node that stops: got exit code %d and stderr %q, want exit code 1 and %q in stderr",
+			code, errs, "stopped: fsync failed")
 	}
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 )
 
-// TestBackupThatCannotBeRead checks that the error for input that is not a backup says what the input is, and that a
+// TestUnreadableBackupIsExplained checks that the error for input that is not a backup says what the input is, and that a
 // stalled pipe fails after --timeout.
-func TestBackupThatCannotBeRead(t *testing.T) {
+func TestUnreadableBackupIsExplained(t *testing.T) {
 	var packed bytes.Buffer
 	if err := gzip.NewWriter(&packed).Close(); err != nil {
 		t.Fatal(err)
@@ -39,7 +39,8 @@ func TestBackupThatCannotBeRead(t *testing.T) {
 			a.In = tt.in
 			code := runCommandLine(a, strings.Fields("snapshot "+command+" "+tt.args))
 			if code != tt.code || !strings.Contains(said.String(), tt.says) {
-				t.Errorf("%s %s: exit status %d, %s", command, tt.args, code, said)
+				t.Errorf("snapshot %s %s: got exit code %d and stderr %q, want exit code %d and %q in stderr",
+					command, tt.args, code, said.String(), tt.code, tt.says)
 			}
 		}
 		_ = writer.Close()

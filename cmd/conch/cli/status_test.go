@@ -11,16 +11,16 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
-// TestStatusCheck checks that the exit code of conch status --check reports the cell's health. Without the flag, the exit
-// code is 0 if any node has responded.
-func TestStatusCheck(t *testing.T) {
+// TestStatusCheckExitCodeReportsHealth checks that the exit code of conch status --check reports the cell's health. Without
+// the flag, the exit code is 0 if any node has responded.
+func TestStatusCheckExitCodeReportsHealth(t *testing.T) {
 	for name, x := range map[string]struct {
 		status *api.StatusResponse // nil if the node is down
 		check  int
 		plain  int
 		says   string
 	}{
-		"well": {&api.StatusResponse{Leader: "n1", Nodes: []*api.NodeStatus{{Name: "n1", Healthy: true}}}, 0, 0, ""},
+		"healthy": {&api.StatusResponse{Leader: "n1", Nodes: []*api.NodeStatus{{Name: "n1", Healthy: true}}}, 0, 0, ""},
 		"only the clients have warnings": {&api.StatusResponse{
 			Leader: "n1", Looks: []*api.Look{{What: "held"}, {What: "expiring"}, {What: "lost"}}, JobWarnings: []*api.Look{{What: "job"}},
 		}, 0, 0, ""},
@@ -34,17 +34,17 @@ func TestStatusCheck(t *testing.T) {
 		"no leader": {&api.StatusResponse{
 			Nodes: []*api.NodeStatus{{Name: "n1", Healthy: true}},
 		}, 69, 0, "the cluster has no leader"},
-		"no node that answers": {nil, 69, 69, ""},
+		"no node responds": {nil, 69, 69, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 				c.Set(x.status)
 				c.Down(x.status == nil)
 				if got := execute(c, "status", "--check"); got.code != x.check || !strings.Contains(got.err, x.says) {
-					t.Errorf("with --check: exit status %d, %s", got.code, got.err)
+					t.Errorf("status --check: got %v, want exit code %d and %q in stderr", got, x.check, x.says)
 				}
 				if got := execute(c, "status"); got.code != x.plain {
-					t.Errorf("without: exit status %d, %s", got.code, got.err)
+					t.Errorf("status: got %v, want exit code %d", got, x.plain)
 				}
 			})
 		})
@@ -52,10 +52,10 @@ func TestStatusCheck(t *testing.T) {
 }
 
 // An abandoned election is shown without failing the check, until it is cleared or its loss leaves the history.
-func TestStatusOfACluster(t *testing.T) {
+func TestStatusShowsAbandonedElection(t *testing.T) {
 	c := startCluster(t, "--nodes", "1")
 	if got := c.runCommand("status", "--check"); got.code != 0 {
-		t.Errorf("a cluster that has just begun: %d %s", got.code, got.out)
+		t.Errorf("status --check of a new cluster: got %v, want exit code 0", got)
 	}
 	const warning = "election primary has had no leader"
 	for _, remedy := range [][]string{{"elect", "primary", "--", "true"}, {"kv", "compact"}} {
@@ -78,13 +78,13 @@ func TestStatusOfACluster(t *testing.T) {
 					return
 				}
 				if time.Now().After(end) {
-					t.Fatalf("with the remedy %v: want exit code 0 and a warning: %v; got %d %s", remedy, want, got.code, got.out)
+					t.Fatalf("status --check with the remedy %v: got %v, want exit code 0 and the warning shown: %t", remedy, got, want)
 				}
 			}
 		}
 		awaitWarning(true)
 		if got := c.runCommand(remedy...); got.code != 0 {
-			t.Fatalf("conch %v: %s", remedy, got.err)
+			t.Fatalf("conch %v: got %v, want exit code 0", remedy, got)
 		}
 		awaitWarning(false)
 	}

@@ -13,9 +13,9 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 )
 
-// TestVerbsOfOtherTools checks that a hint names the command with the same meaning, and never tells the user to run a
+// TestVerbsOfOtherToolsGetSuggestions checks that a hint names the command with the same meaning, and never tells the user to run a
 // name as a program.
-func TestVerbsOfOtherTools(t *testing.T) {
+func TestVerbsOfOtherToolsGetSuggestions(t *testing.T) {
 	const job = " (to run a job: conch once NAME --every DURATION -- CMD)"
 	for args, want := range map[string]string{
 		"kv set a b":             `unknown command "set": did you mean conch kv put?`,
@@ -38,7 +38,7 @@ func TestVerbsOfOtherTools(t *testing.T) {
 		"serve --found-withou x": "unknown flag: --found-withou",
 	} {
 		if got := usageMessage(t, strings.Fields(args)...); got != want {
-			t.Errorf("conch %s: %s\nwant %s", args, got, want)
+			t.Errorf("conch %s: the usage error is %q, want %q", args, got, want)
 		}
 	}
 }
@@ -55,7 +55,7 @@ func TestHintsForListingJobs(t *testing.T) {
 		"cron pause backup": `there is no crontab file "pause": did you mean conch once pause?`,
 	} {
 		if got := usageMessage(t, strings.Fields(args)...); got != want {
-			t.Errorf("conch %s: %s\nwant %s", args, got, want)
+			t.Errorf("conch %s: the usage error is %q, want %q", args, got, want)
 		}
 	}
 }
@@ -70,8 +70,8 @@ func TestCrontabMayBeNamedLikeAVerb(t *testing.T) {
 	}
 }
 
-// TestListAlias checks that list is accepted wherever ls is.
-func TestListAlias(t *testing.T) {
+// TestListIsAliasOfLs checks that list is accepted wherever ls is.
+func TestListIsAliasOfLs(t *testing.T) {
 	root, found := newRootCommand(&app.App{}), 0
 	var walk func(c *cobra.Command)
 	walk = func(c *cobra.Command) {
@@ -79,7 +79,7 @@ func TestListAlias(t *testing.T) {
 			found++
 			args := append(strings.Fields(c.Parent().CommandPath())[1:], "list")
 			if got, _, err := root.Find(args); err != nil || got != c {
-				t.Errorf("conch %s runs %s: %v", strings.Join(args, " "), got.CommandPath(), err)
+				t.Errorf("conch %s resolves to %s (%v), want %s", strings.Join(args, " "), got.CommandPath(), err, c.CommandPath())
 			}
 		}
 		for _, below := range c.Commands() {
@@ -93,11 +93,11 @@ func TestListAlias(t *testing.T) {
 	c := clitest.NewCell(t)
 	for _, group := range []string{"locks", "once"} {
 		if ls, list := execute(c, group, "ls"), execute(c, group, "list"); ls.code != 0 || ls != list {
-			t.Errorf("conch %s: ls gives %+v, and list %+v", group, ls, list)
+			t.Errorf("conch %s: got %v for ls and %v for list, want exit code 0 and equal results", group, ls, list)
 		}
 	}
 	got := execute(c, "once", "list", "--every", "1h", "--", "true")
 	if got.code != 0 || !slices.Contains(strings.Fields(execute(c, "once", "ls").out), "list") {
-		t.Errorf("a job called list: %+v", got)
+		t.Errorf("once with a job named list: got %v, want exit code 0 and the job in once ls", got)
 	}
 }

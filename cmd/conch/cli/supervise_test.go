@@ -22,9 +22,9 @@ func requireHandlerDetection(t *testing.T) {
 	}
 }
 
-// TestOnContention checks that a command receives the --on-contention signal when others wait for the lock, and then gives
+// TestOnContentionSignalsTheCommand checks that a command receives the --on-contention signal when others wait for the lock, and then gives
 // the lock up.
-func TestOnContention(t *testing.T) {
+func TestOnContentionSignalsTheCommand(t *testing.T) {
 	c := startCluster(t)
 	for _, command := range []string{"lock", "elect"} {
 		t.Run(command, func(t *testing.T) {
@@ -36,10 +36,10 @@ trap 'echo > `+dir+`/gaveway; exit 3' USR1
 echo > `+dir+`/runs
 while :; do sleep 0.05; done`)
 			}()
-			waitUntil(t, "the first one runs", func() bool { return fileExists(dir, "runs") })
+			waitUntil(t, "the first holder's command runs", func() bool { return fileExists(dir, "runs") })
 			c.mustRun(command, "busy", "--", "true")
 			if got := <-first; got.code != 3 || !fileExists(dir, "gaveway") {
-				t.Errorf("the first one: exit status %d: %s", got.code, got.err)
+				t.Errorf("the first holder: got %v, signal handled: %t; want exit code 3 and true", got, fileExists(dir, "gaveway"))
 			}
 		})
 	}
@@ -50,9 +50,9 @@ func fileExists(dir, name string) bool {
 	return err == nil
 }
 
-// TestContentionIsNotTold checks that conch warns once if the node cannot report contention, and that the command keeps
+// TestOnContentionWarnsIfUnsupported checks that conch warns once if the node cannot report contention, and that the command keeps
 // running.
-func TestContentionIsNotTold(t *testing.T) {
+func TestOnContentionWarnsIfUnsupported(t *testing.T) {
 	c, said := clitest.NewCell(t), filepath.Join(t.TempDir(), "said")
 	memcell.Fail[*api.WatchContentionRequest](c, memcell.Refuse(api.Code_NOT_ENABLED, "upgrade it"))
 	a, _, errs := newTestApp(c, nil, nil)
@@ -60,13 +60,14 @@ func TestContentionIsNotTold(t *testing.T) {
 	code := runCommandLine(a,
 		[]string{"lock", "x", "--on-contention", "TERM", "--", "sh", "-c", `until [ -e "$0" ]; do sleep 0.01; done`, said})
 	if code != 0 || errs.String() != `conch: lock x: --on-contention has no effect: watch contention "x": upgrade it`+"\n" {
-		t.Errorf("exit status %d: %s", code, errs)
+		t.Errorf("lock: got exit code %d and stderr %q, want exit code 0 and stderr %q",
+			code, errs, `conch: lock x: --on-contention has no effect: watch contention "x": upgrade it`+"\n")
 	}
 }
 
-// TestWatchFile checks that a command loses its lock if its watched file does not change, even though conch renews the
+// TestStaleWatchFileLosesTheLock checks that a command loses its lock if its watched file does not change, even though conch renews the
 // session.
-func TestWatchFile(t *testing.T) {
+func TestStaleWatchFileLosesTheLock(t *testing.T) {
 	c := startCluster(t)
 	const stale = 1500 * time.Millisecond
 	file := filepath.Join(t.TempDir(), "progress")
@@ -75,17 +76,17 @@ func TestWatchFile(t *testing.T) {
 		fmt.Sprintf(`for i in 1 2 3 4 5 6 7 8; do echo $i >> %s; sleep 0.2; done; exec sleep 1000`, file))
 	want := fmt.Sprintf("lost lock hangs: %s was not modified for %v; stopped sh", file, stale)
 	if got.code != 70 || !strings.Contains(got.err, want) {
-		t.Errorf("exit status %d: %s; want %s", got.code, got.err, want)
+		t.Errorf("lock --watch-file: got %v, want exit code 70 and %q in stderr", got, want)
 	}
 	if took := time.Since(began); took < 7*200*time.Millisecond+stale/2 { // the last change is 1.4 s after the start
-		t.Errorf("it was stopped after %v, while it made progress", took)
+		t.Errorf("the command was stopped after %v, while it was still modifying the file", took)
 	}
 	c.mustRun("lock", "hangs", "--", "true")
 }
 
-// TestWatchFileThatIsNotThere checks that the messages distinguish a missing file from an unchanged file, both before and
+// TestMissingWatchFileIsReported checks that the messages distinguish a missing file from an unchanged file, both before and
 // when the lock is lost.
-func TestWatchFileThatIsNotThere(t *testing.T) {
+func TestMissingWatchFileIsReported(t *testing.T) {
 	c := startCluster(t)
 	dir := t.TempDir()
 	absent := filepath.Join(dir, "jbo.log") + " does not exist"
@@ -106,19 +107,19 @@ func TestWatchFileThatIsNotThere(t *testing.T) {
 			}
 			want := "lost lock hangs: " + absent + ", but must be modified every 2s; stopped sh"
 			if got.code != 70 || !strings.Contains(got.err, want) {
-				t.Errorf("exit status %d: %s; want %s", got.code, got.err, want)
+				t.Errorf("lock --watch-file: got %v, want exit code 70 and %q in stderr", got, want)
 			}
 			if want := "--watch-file: " + absent + "; giving up lock hangs unless the file is modified within 2s"; tt.warned &&
 				!strings.Contains(got.err, want) {
-				t.Errorf("it did not warn before: %s; want %s", got.err, want)
+				t.Errorf("stderr is %q, want the early warning %q in it", got.err, want)
 			}
 		})
 	}
 }
 
-// TestContentionFromTheStart checks that the signal is sent only once the command has installed its handler, however long
+// TestContentionSignalWaitsForHandler checks that the signal is sent only once the command has installed its handler, however long
 // others have waited by then. The signal must not kill the command's child processes.
-func TestContentionFromTheStart(t *testing.T) {
+func TestContentionSignalWaitsForHandler(t *testing.T) {
 	requireHandlerDetection(t)
 	c := startCluster(t)
 	dir := t.TempDir()
@@ -134,17 +135,21 @@ done`)
 		cmd.Dir = dir
 		first <- runToExit(t, cmd)
 	}()
-	waitUntil(t, "the first one runs", func() bool { return fileExists(dir, "runs") })
+	waitUntil(t, "the first holder's command runs", func() bool { return fileExists(dir, "runs") })
 	c.mustRun("lock", "busy", "--", "true")
-	if got := <-first; got.code != 0 || !fileExists(dir, "gaveway") || fileExists(dir, "disturbed") {
-		t.Errorf("exit status %d, gave way: %v, a step was ended: %v: %s",
-			got.code, fileExists(dir, "gaveway"), fileExists(dir, "disturbed"), got.err)
+	got := <-first
+	checkExit(t, "the first holder", got, 0)
+	if !fileExists(dir, "gaveway") {
+		t.Error("the first holder: the command's signal handler did not run")
+	}
+	if fileExists(dir, "disturbed") {
+		t.Error("the first holder: the signal killed a child process of the command")
 	}
 }
 
-// TestContentionThatIsNotHandled checks that a command without a handler for the signal gets some time to work, and is
+// TestUnhandledContentionSignalTerminatesCommand checks that a command without a handler for the signal gets some time to work, and is
 // then terminated together with its child processes.
-func TestContentionThatIsNotHandled(t *testing.T) {
+func TestUnhandledContentionSignalTerminatesCommand(t *testing.T) {
 	requireHandlerDetection(t)
 	c := startCluster(t)
 	dir := t.TempDir()
@@ -153,16 +158,16 @@ func TestContentionThatIsNotHandled(t *testing.T) {
 		first <- c.runCommand("lock", "busy", "--on-contention", "TERM", "--", "sh",
 			"-c", `echo > "$0/runs"; sleep 1.5; echo > "$0/worked"; sleep 1000; :`, dir)
 	}()
-	waitUntil(t, "the first one runs", func() bool { return fileExists(dir, "runs") })
+	waitUntil(t, "the first holder's command runs", func() bool { return fileExists(dir, "runs") })
 	c.mustRun("lock", "busy", "--", "true")
 	if got := <-first; got.code != 128+15 || !fileExists(dir, "worked") {
-		t.Errorf("exit status %d, worked: %v: %s", got.code, fileExists(dir, "worked"), got.err)
+		t.Errorf("the first holder: got %v, first step completed: %t; want exit code 143 and true", got, fileExists(dir, "worked"))
 	}
 }
 
-// TestContentionAmongCalls checks that other calls of conch once for the same job do not count as contention, but that a
+// TestCallsOfSameJobAreNotContention checks that other calls of conch once for the same job do not count as contention, but that a
 // conch lock queued behind them does.
-func TestContentionAmongCalls(t *testing.T) {
+func TestCallsOfSameJobAreNotContention(t *testing.T) {
 	c := startCluster(t)
 	dir := t.TempDir()
 	calls := make(chan commandResult, 2)
@@ -177,17 +182,17 @@ while :; do sleep 0.05; done`, dir)
 	go call()
 	waitUntil(t, "the job runs", func() bool { return fileExists(dir, "begun") })
 	go call()
-	waitUntil(t, "the job has gone on for a while", func() bool { return fileExists(dir, "undisturbed") || fileExists(dir, "gaveway") })
+	waitUntil(t, "the job has slept or got SIGTERM", func() bool { return fileExists(dir, "undisturbed") || fileExists(dir, "gaveway") })
 	if fileExists(dir, "gaveway") {
-		t.Fatal("the job gave way to another call for it")
+		t.Fatal("the job got the contention signal because of another call for the same job")
 	}
 	c.mustRun("lock", "job", "--", "true")
 	for range 2 {
 		if got := <-calls; got.code != 0 {
-			t.Errorf("exit status %d: %s", got.code, got.err)
+			t.Errorf("once: got %v, want exit code 0", got)
 		}
 	}
 	if begun, _ := os.ReadFile(filepath.Join(dir, "begun")); string(begun) != "\n" || !fileExists(dir, "gaveway") {
-		t.Errorf("begun %d times, gave way: %v", len(begun), fileExists(dir, "gaveway"))
+		t.Errorf("the job started %d times, contention signal handled: %t; want 1 and true", len(begun), fileExists(dir, "gaveway"))
 	}
 }

@@ -34,21 +34,21 @@ func newFakeSystemd(t *testing.T) *fakeSystemd {
 }
 
 // nextMessage returns the next notification, or "" if none arrives within the timeout.
-func (m *fakeSystemd) nextMessage(patience time.Duration) string {
+func (m *fakeSystemd) nextMessage(timeout time.Duration) string {
 	m.t.Helper()
 	b := make([]byte, 1000)
-	if err := m.conn.SetReadDeadline(time.Now().Add(patience)); err != nil {
+	if err := m.conn.SetReadDeadline(time.Now().Add(timeout)); err != nil {
 		m.t.Fatal(err)
 	}
 	n, err := m.conn.Read(b)
 	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
-		m.t.Fatal(err)
+		m.t.Fatalf("cannot read from the notification socket: %v", err)
 	}
 	return string(b[:n])
 }
 
-// TestHangup sends SIGHUP to a node that a service manager has started.
-func TestHangup(t *testing.T) {
+// TestSIGHUPReloadsLogLevel sends SIGHUP to a node that a service manager has started.
+func TestSIGHUPReloadsLogLevel(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "conch.toml")
 	write := func(text string) {
 		t.Helper()
@@ -66,7 +66,7 @@ func TestHangup(t *testing.T) {
 	hear := func(want string) {
 		t.Helper()
 		if got := m.nextMessage(10 * time.Second); !strings.HasPrefix(got, want) {
-			t.Fatalf("heard %q, want %q; %s", got, want, errs)
+			t.Fatalf("systemd received %q, want the prefix %q; stderr: %s", got, want, errs)
 		}
 	}
 	hangup := func() {
@@ -82,25 +82,25 @@ func TestHangup(t *testing.T) {
 	hangup()
 	n := nodes[0]
 	if level := zerolog.Level(n.level.Load()); level != zerolog.DebugLevel {
-		t.Errorf("the level is %v", level)
+		t.Errorf("the log level after the reload is %v, want debug", level)
 	}
 	write("log-level = \"loud\"\n")
 	hangup()
 	if level := zerolog.Level(n.level.Load()); level != zerolog.DebugLevel {
-		t.Errorf("after a wrong file the level is %v", level)
+		t.Errorf("the log level after reloading an invalid file is %v, want debug as before", level)
 	}
 	if err := syscall.Kill(os.Getpid(), syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
 	hear("STOPPING=1")
 	if code := <-ended; code != 0 {
-		t.Errorf("exit status %d, %s", code, errs)
+		t.Errorf("serve after SIGTERM: got exit code %d and stderr %q, want exit code 0", code, errs)
 	}
 }
 
-// TestFirstMachine checks that the first of three nodes tells systemd what it is waiting for and counts as started, so
+// TestWaitingNodeNotifiesSystemd checks that the first of three nodes tells systemd what it is waiting for and counts as started, so
 // that `systemctl enable --now` returns and the operator can go on to the next machine.
-func TestFirstMachine(t *testing.T) {
+func TestWaitingNodeNotifiesSystemd(t *testing.T) {
 	t.Parallel()
 	m := newFakeSystemd(t)
 	port := freePort(t)
@@ -119,18 +119,18 @@ func TestFirstMachine(t *testing.T) {
 	for !strings.Contains(heard, "READY=1") {
 		next := m.nextMessage(waitTimeout)
 		if next == "" {
-			t.Fatalf("systemd still waits, and heard %s", heard)
+			t.Fatalf("systemd received no READY=1, only %q", heard)
 		}
 		heard += next + "\n"
 	}
 	if !strings.Contains(heard, "STATUS=starting: ") ||
 		!strings.Contains(heard, "waiting for n2 at 127.0.0.1:1: unreachable, n3 at 127.0.0.1:2") {
-		t.Errorf("systemd heard %s", heard)
+		t.Errorf("systemd received %q, want a starting status that lists n2 and n3 as awaited", heard)
 	}
 }
 
-// TestWatchdog checks that a node whose main loop is stalled sends no watchdog notifications.
-func TestWatchdog(t *testing.T) {
+// TestStalledNodeSkipsWatchdog checks that a node whose main loop is stalled sends no watchdog notifications.
+func TestStalledNodeSkipsWatchdog(t *testing.T) {
 	m := newFakeSystemd(t)
 	m.env["WATCHDOG_USEC"] = "60000"
 	a, _, errs := newTestApp(nil, nil, m.env)
@@ -143,19 +143,19 @@ func TestWatchdog(t *testing.T) {
 		got = m.nextMessage(10 * time.Second)
 	}
 	if got != "WATCHDOG=1" {
-		t.Fatalf("heard %q", got)
+		t.Fatalf("systemd received %q, want WATCHDOG=1", got)
 	}
 	nodes[0].hangs.Store(true)
 	for m.nextMessage(200*time.Millisecond) != "" { // Drain the messages that were already in flight.
 	}
 	nodes[0].hangs.Store(false)
 	if got := m.nextMessage(10 * time.Second); got != "WATCHDOG=1" {
-		t.Errorf("heard %q after it went on", got)
+		t.Errorf("systemd received %q after the main loop resumed, want WATCHDOG=1", got)
 	}
 	if err := syscall.Kill(os.Getpid(), syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
 	if code := <-ended; code != 0 {
-		t.Errorf("exit status %d, %s", code, errs)
+		t.Errorf("serve after SIGTERM: got exit code %d and stderr %q, want exit code 0", code, errs)
 	}
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 )
 
-// TestNarrowRights checks that each command works with only the permission for its purpose, whatever other requests it
-// sends to the cell.
-func TestNarrowRights(t *testing.T) {
+// TestCommandsNeedOnlyTheirOwnPermission checks that each command works with only the permission for its purpose, whatever
+// other requests it sends to the cell.
+func TestCommandsNeedOnlyTheirOwnPermission(t *testing.T) {
 	c := startCluster(t, "--nodes", "1")
 	dir := t.TempDir()
 	file := func(name string) string { return filepath.Join(dir, name) }
@@ -19,11 +19,11 @@ func TestNarrowRights(t *testing.T) {
 	as := func(who string, args ...string) []string {
 		return append([]string{"--credential-file", file(who)}, args...)
 	}
-	for _, who := range []string{"team", "keeper"} {
+	for _, who := range []string{"team", "maintainer"} {
 		c.mustRun(as("admin", "auth", "credential", "create", who, "--out", file(who))...)
 	}
-	c.mustRun(as("admin", "auth", "role", "set", "keeper", "admin cluster")...)
-	c.mustRun(as("admin", "auth", "grant", "add", "keeper", "keeper")...)
+	c.mustRun(as("admin", "auth", "role", "set", "maintainer", "admin cluster")...)
+	c.mustRun(as("admin", "auth", "grant", "add", "maintainer", "maintainer")...)
 	c.mustRun(as("admin", "auth", "grant", "add", "client", "team", "--under", "team")...)
 
 	c.mustRun(as("team", "kv", "put", "team/k", "first")...)
@@ -31,9 +31,9 @@ func TestNarrowRights(t *testing.T) {
 	for _, x := range []struct{ who, command, shows string }{
 		{"team", "kv history team/k", "first"},
 		{"team", "settings", "2.0 GiB"},
-		{"keeper", "settings", "2.0 GiB"},
-		{"keeper", "hash", "all equal"},
-		{"keeper", "kv compact", "compacted up to revision 3"},
+		{"maintainer", "settings", "2.0 GiB"},
+		{"maintainer", "hash", "all equal"},
+		{"maintainer", "kv compact", "compacted up to revision 3"},
 		{"team", "kv history team/k", "second"},
 	} {
 		if got := c.mustRun(as(x.who, strings.Fields(x.command)...)...); !strings.Contains(got, x.shows) {
@@ -41,14 +41,16 @@ func TestNarrowRights(t *testing.T) {
 		}
 	}
 	if got := c.runCommand(as("team", "hash")...); !strings.Contains(got.err, "conch: hash: team may not") {
-		t.Errorf("conch hash without the right to it: %s", got.err)
+		t.Errorf("conch hash without permission: got %v, want %q in stderr", got, "conch: hash: team may not")
 	}
 }
 
-// TestEmptyKeys checks that an empty --keys file is an error, and does not cause the keys to be fetched from the issuer.
-func TestEmptyKeys(t *testing.T) {
+// TestEmptyIssuerKeysFileIsRejected checks that an empty --keys file is an error, and does not cause the keys to be fetched
+// from the issuer.
+func TestEmptyIssuerKeysFileIsRejected(t *testing.T) {
 	got := execute(clitest.NewCell(t), "auth", "issuer", "add", "ci", "--url", "https://ci.example", "--keys", os.DevNull)
 	if got.code == 0 || !strings.Contains(got.err, "--keys: the file /dev/null is empty") {
-		t.Errorf("exit status %d: %s", got.code, got.err)
+		t.Errorf("auth issuer add with an empty --keys file: got %v, want a nonzero exit code and %q in stderr",
+			got, "--keys: the file /dev/null is empty")
 	}
 }

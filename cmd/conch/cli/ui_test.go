@@ -13,8 +13,9 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 )
 
-// TestUI checks that conch opens the web UI of the first node that serves it, and prints the URL if there is no browser.
-func TestUI(t *testing.T) {
+// TestUIOpensFirstNodeWithWebUI checks that conch opens the web UI of the first node that serves it, and prints the URL if
+// there is no browser.
+func TestUIOpensFirstNodeWithWebUI(t *testing.T) {
 	page := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer page.Close()
 	old := httptest.NewServer(http.NotFoundHandler())
@@ -26,7 +27,7 @@ func TestUI(t *testing.T) {
 		code        int
 		opens, says string
 	}{
-		{"the first that has one", "--endpoints " + without + "," + with, nil, app.ExitSuccess, page.URL + "/", ""},
+		{"the first node with a web UI", "--endpoints " + without + "," + with, nil, app.ExitSuccess, page.URL + "/", ""},
 		{"another cell", "--cell billing --endpoints " + with, nil, app.ExitSuccess, page.URL + "/cells/billing/", ""},
 		{"the address alone", "--print --endpoints " + with, nil, app.ExitSuccess, "", ""},
 		{"without a browser", "--endpoints " + with, errors.New("there is no display"), app.ExitSuccess, page.URL +
@@ -43,16 +44,19 @@ func TestUI(t *testing.T) {
 				return x.browser
 			}
 			code := runCommandLine(a, append([]string{"ui"}, strings.Fields(x.args)...))
-			if code != x.code || opened != x.opens || !strings.Contains(messages.String(), x.says) ||
-				(code == app.ExitSuccess) != (out.String() == cmp.Or(x.opens, page.URL+"/")+"\n") {
-				t.Errorf("status %d, opened %q, printed %q, said %q", code, opened, out.String(), messages.String())
+			checkExit(t, "ui", commandResult{code, out.String(), messages.String()}, x.code, x.says)
+			if opened != x.opens {
+				t.Errorf("the browser opened %q, want %q", opened, x.opens)
+			}
+			if url := cmp.Or(x.opens, page.URL+"/"); (code == app.ExitSuccess) != (out.String() == url+"\n") {
+				t.Errorf("stdout is %q with exit code %d, want %s exactly if the code is 0", out.String(), code, url)
 			}
 		})
 	}
 }
 
-// TestNoPage checks that the error explains how to set other endpoints if no node is reachable.
-func TestNoPage(t *testing.T) {
+// TestUnreachableWebUISuggestsEndpoints checks that the error explains how to set other endpoints if no node is reachable.
+func TestUnreachableWebUISuggestsEndpoints(t *testing.T) {
 	var messages strings.Builder
 	a := app.New()
 	a.Err, a.Getenv = &messages, func(string) (string, bool) { return "", false }
@@ -62,6 +66,6 @@ func TestNoPage(t *testing.T) {
 		messages.String(),
 		"cannot reach the web UI on any node: connection refused; if the cluster runs elsewhere, set --endpoints or CONCH_ENDPOINTS",
 	) {
-		t.Errorf("said %q", messages.String())
+		t.Errorf("the error is %q, want the cause and a hint to set --endpoints or CONCH_ENDPOINTS", messages.String())
 	}
 }

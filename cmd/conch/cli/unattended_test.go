@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 )
 
-// TestHoldingIsExplained covers conch lock without a command, which appears to hang. At a terminal, conch must explain
+// TestLockWithoutCommandExplainsItself covers conch lock without a command, which appears to hang. At a terminal, conch must explain
 // what it is doing. A name that is also a subcommand gets a hint about the likely typo, with or without a terminal.
-func TestHoldingIsExplained(t *testing.T) {
+func TestLockWithoutCommandExplainsItself(t *testing.T) {
 	const until = " until you press Ctrl-C; to run a command instead, use conch "
 	for _, tt := range []struct {
 		line     string
@@ -37,8 +37,12 @@ func TestHoldingIsExplained(t *testing.T) {
 		})
 		a.ErrTerminal = tt.terminal
 		runCommandLine(a, strings.Fields(tt.line))
-		if said := errs.String(); !strings.Contains(said, tt.says) || (tt.says == "" && strings.Contains(said, "Ctrl-C")) {
-			t.Errorf("conch %s, at a terminal: %v: it said %q, want %q", tt.line, tt.terminal, said, tt.says)
+		said := errs.String()
+		if !strings.Contains(said, tt.says) {
+			t.Errorf("conch %s (terminal: %t): stderr is %q, want %q in it", tt.line, tt.terminal, said, tt.says)
+		}
+		if tt.says == "" && strings.Contains(said, "Ctrl-C") {
+			t.Errorf("conch %s (terminal: %t): stderr is %q, want no hint about Ctrl-C", tt.line, tt.terminal, said)
 		}
 	}
 }
@@ -55,7 +59,7 @@ func TestScriptThatLocksItself(t *testing.T) {
 		}
 	}
 	if line == "" {
-		t.Fatal("the documentation has no such line")
+		t.Fatal("the documentation has no example with \"|| exec conch lock report\"")
 	}
 	c := startCluster(t)
 	dir := t.TempDir()
@@ -77,13 +81,18 @@ func TestScriptThatLocksItself(t *testing.T) {
 	inherited.Path, inherited.Args = script, []string{script, "a b", ""}
 	inherited.Env = append(inherited.Env, path, "CONCH_LOCK=report", "CONCH_TOKEN="+old, "CONCH_SESSION=1")
 	got := runToExit(t, inherited)
-	if token, ok := strings.CutSuffix(got.out, "<a b><>"); got.code != 0 || !ok || token == "<"+old+">" {
-		t.Errorf("with the environment of an earlier run: exit status %d, it printed %q: %s", got.code, got.out, got.err)
+	token, ok := strings.CutSuffix(got.out, "<a b><>")
+	checkExit(t, "the script with the environment of an earlier run", got, 0)
+	if !ok {
+		t.Errorf("the script with the environment of an earlier run: stdout is %q, want the arguments <a b><> at the end", got.out)
+	}
+	if token == "<"+old+">" {
+		t.Errorf("the script with the environment of an earlier run: the script ran with the inherited token %s, want a new one", old)
 	}
 
 	within := c.newCommand("lock", "report", "--", script)
 	within.Env = append(within.Env, path)
 	if got := runToExit(t, within); got.code != app.ExitNotAcquired || got.out != "" {
-		t.Errorf("beside a holder whose environment it has: exit status %d, it printed %q: %s", got.code, got.out, got.err)
+		t.Errorf("the script under the current holder: got %v, want exit code %d and empty stdout", got, app.ExitNotAcquired)
 	}
 }

@@ -165,12 +165,14 @@ func TestUsageErrors(t *testing.T) {
 	for _, tt := range tests {
 		name := strings.Join(tt.args, " ")
 		t.Run(name[:min(len(name), 60)], func(t *testing.T) {
-			a, out, errs := newTestApp(nil, errors.New("a cluster was asked"), nil)
-			if code := runCommandLine(a, tt.args); code != 64 || !strings.Contains(errs.String(), tt.says) || out.Len() > 0 {
-				t.Errorf("exit status %d, stdout %q, stderr %s\nwant 64, %s", code, out, errs, tt.says)
+			a, out, errs := newTestApp(nil, errors.New("unexpected connection to a cluster"), nil)
+			code := runCommandLine(a, tt.args)
+			checkExit(t, "conch", commandResult{code, out.String(), errs.String()}, 64, tt.says)
+			if out.Len() > 0 {
+				t.Errorf("stdout is %q, want none", out)
 			}
 			if !strings.HasPrefix(errs.String(), "conch: ") || !strings.HasSuffix(errs.String(), " --help.\n") {
-				t.Errorf("stderr %q: want the message and where to read on", errs)
+				t.Errorf("stderr is %q, want the prefix \"conch: \" and a final pointer to --help", errs)
 			}
 		})
 	}
@@ -185,7 +187,7 @@ func TestURLAfterFenceIsNotQuoted(t *testing.T) {
 		"once --fence postgresql+asyncpg://user:SECRET@host/db x --every 1h -- true",
 		"once run x -o json --fence jdbc:postgresql://host/db?password=SECRET -- true",
 	} {
-		a, _, errs := newTestApp(nil, errors.New("a cluster was asked"), nil)
+		a, _, errs := newTestApp(nil, errors.New("unexpected connection to a cluster"), nil)
 		code := runCommandLine(a, strings.Fields(line))
 		if code != 64 || !strings.Contains(errs.String(), "CONCH_FENCE_URL") {
 			t.Errorf("%s: got exit code %d and %q, want 64 and the name of the variable", line, code, errs)
@@ -201,14 +203,15 @@ func TestUsageErrorAsJSON(t *testing.T) {
 		app, _, errs := newTestApp(nil, nil, map[string]string{"CONCH_OUTPUT": "json"})
 		code := runCommandLine(app, a)
 		if code != 64 || errs.String() != `{"code":"USAGE","message":"NAME is missing","definite":true}`+"\n" {
-			t.Errorf("%q: exit status %d, stderr %s", a, code, errs)
+			t.Errorf("conch %q: got exit code %d and stderr %q, want exit code 64 and stderr %q",
+				a, code, errs, `{"code":"USAGE","message":"NAME is missing","definite":true}`+"\n")
 		}
 	}
 }
 
-// TestEnvironment checks that a flag overrides its environment variable, and that the error for an invalid variable names
-// the variable.
-func TestEnvironment(t *testing.T) {
+// TestFlagOverridesEnvironmentVariable checks that a flag overrides its environment variable, and that the error for an
+// invalid variable names the variable.
+func TestFlagOverridesEnvironmentVariable(t *testing.T) {
 	env := map[string]string{
 		"CONCH_TTL": "3s", "CONCH_LABEL": "a=1,b=2", "CONCH_TRY": "true", "CONCH_CONFLICT_EXIT_CODE": "7",
 		"CONCH_TOKEN": "5", "CONCH_TIMEOUT": "",
@@ -234,17 +237,19 @@ func TestEnvironment(t *testing.T) {
 	}
 	a, _, errs := newTestApp(nil, nil, map[string]string{"CONCH_TTL": "often"})
 	if code := runCommandLine(a, []string{"lock", "x"}); code != 64 || !strings.Contains(errs.String(), `CONCH_TTL="often": `) {
-		t.Errorf("exit status %d, stderr %s", code, errs)
+		t.Errorf("lock with an invalid CONCH_TTL: got exit code %d and stderr %q, want exit code 64 and %q in stderr",
+			code, errs, `CONCH_TTL="often": `)
 	}
 }
 
-// TestChildEnvironmentIsNoFlag checks that the variables that conch sets for a command under a lock are not read as flags
+// TestChildVariablesAreNotReadAsFlags checks that the variables that conch sets for a command under a lock are not read as flags
 // by nested conch commands.
-func TestChildEnvironmentIsNoFlag(t *testing.T) {
+func TestChildVariablesAreNotReadAsFlags(t *testing.T) {
 	env := map[string]string{"CONCH_TOKEN": "91", "CONCH_SESSION": "17", "CONCH_LOCK": "x"}
 	a, _, errs := newTestApp(nil, nil, env)
 	code := runCommandLine(a, []string{"locks", "break", "y", "--reason", "r"})
 	if code != 64 || !strings.Contains(errs.String(), "--token is required") {
-		t.Errorf("exit status %d, stderr %s", code, errs)
+		t.Errorf("locks break with an inherited CONCH_TOKEN: got exit code %d and stderr %q, want exit code 64 and %q in stderr",
+			code, errs, "--token is required")
 	}
 }

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// TestWatchUnderNohup checks that a watch command survives the closing of its terminal if SIGHUP was ignored at startup,
+// TestWatchSurvivesIgnoredSIGHUP checks that a watch command survives the closing of its terminal if SIGHUP was ignored at startup,
 // and exits cleanly on SIGTERM.
-func TestWatchUnderNohup(t *testing.T) {
+func TestWatchSurvivesIgnoredSIGHUP(t *testing.T) {
 	c := startCluster(t, "--nodes", "1")
 	self, err := os.Executable()
 	if err != nil {
@@ -30,7 +30,7 @@ func TestWatchUnderNohup(t *testing.T) {
 	for _, sig := range []syscall.Signal{syscall.SIGHUP, syscall.SIGTERM} {
 		c.mustRun("kv", "put", "key", "value")
 		if _, err := lines.ReadString('\n'); err != nil {
-			t.Fatalf("before %v: %v", sig, err)
+			t.Fatalf("kv watch printed no event before the signal %q: %v", sig, err)
 		}
 		if err := cmd.Process.Signal(sig); err != nil {
 			t.Fatal(err)
