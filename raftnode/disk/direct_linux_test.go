@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// TestDirect checks that a log is written with direct I/O if the file system supports it, and otherwise with a write and a sync. Both
-// ways must store the same bytes.
-func TestDirect(t *testing.T) {
+// TestDirectIOAndFallbackStoreSameBytes checks that a log is written with direct I/O if the file system supports it, and otherwise with a
+// write and a sync. Both ways must store the same bytes.
+func TestDirectIOAndFallbackStoreSameBytes(t *testing.T) {
 	for name, break_ := range map[string]func(d *directWriter){
 		"direct": func(*directWriter) {},
 		// Direct I/O from an unaligned buffer fails on a disk, but works on an in-memory file system.
@@ -42,7 +42,8 @@ func TestDirect(t *testing.T) {
 				must(t, probe.Close())
 			}
 			if f.direct.disabled != (err != nil) {
-				t.Errorf("direct writes are off: %t, where opening such a file says: %v", f.direct.disabled, err)
+				t.Errorf("direct writes are disabled: %t, want %t, because opening with O_DIRECT returned %v",
+					f.direct.disabled, err != nil, err)
 			}
 			if name == "renamed, then used" {
 				must(t, OS{}.Rename(path, path+"2"))
@@ -51,7 +52,7 @@ func TestDirect(t *testing.T) {
 			must(t, WriteSync(f, []byte(second), int64(len(first))))
 			off, want := f.direct.disabled, err != nil || strings.Contains("cannot be opened, renamed, then used", name)
 			if off != want && name != "odd memory" {
-				t.Errorf("direct writes are off: %t", off)
+				t.Errorf("after the second write, direct writes are disabled: %t, want %t", off, want)
 			}
 			expect(t, f, first+second+strings.Repeat("\x00", 3*BlockBytes-len(first)-len(second)))
 		})

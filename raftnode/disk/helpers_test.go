@@ -17,7 +17,7 @@ func write(t testing.TB, f File, s string, off int64) {
 	t.Helper()
 	n, err := f.WriteAt([]byte(s), off)
 	if err != nil || n != len(s) {
-		t.Fatalf("write: %d, %v", n, err)
+		t.Fatalf("WriteAt = %d, %v, want %d bytes and no error", n, err, len(s))
 	}
 }
 
@@ -26,10 +26,14 @@ func expect(t testing.TB, f File, want string) {
 	size, err := f.Size()
 	must(t, err)
 	got := make([]byte, size)
-	if n, err := f.ReadAt(got, 0); n != len(got) || (err != nil && err != io.EOF) {
-		t.Fatalf("read: %d of %d, %v", n, size, err)
+	n, err := f.ReadAt(got, 0)
+	if err != nil && err != io.EOF {
+		t.Fatalf("ReadAt failed after %d of %d bytes: %v", n, size, err)
+	}
+	if n != len(got) {
+		t.Fatalf("ReadAt read %d bytes, want %d", n, size)
 	}
 	if !bytes.Equal(got, []byte(want)) {
-		t.Fatalf("content %q, want %q", got, want)
+		t.Fatalf("the file contains %q, want %q", got, want)
 	}
 }

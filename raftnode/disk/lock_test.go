@@ -12,8 +12,8 @@ import (
 	"testing"
 )
 
-// TestLockOtherProcess runs this test in a second process, which tries to take a lock that the first process holds.
-func TestLockOtherProcess(t *testing.T) {
+// TestLockExcludesOtherProcess runs this test in a second process, which tries to take a lock that the first process holds.
+func TestLockExcludesOtherProcess(t *testing.T) {
 	if name := os.Getenv("DISK_TEST_LOCK"); name != "" {
 		_, err := OS{}.Lock(name)
 		fmt.Println("locked:", errors.Is(err, ErrLocked), err)
@@ -23,14 +23,14 @@ func TestLockOtherProcess(t *testing.T) {
 	lock, err := OS{}.Lock(name)
 	must(t, err)
 	second := func() string {
-		cmd := exec.Command(os.Args[0], "-test.run=^TestLockOtherProcess$")
+		cmd := exec.Command(os.Args[0], "-test.run=^TestLockExcludesOtherProcess$")
 		cmd.Env = append(os.Environ(), "DISK_TEST_LOCK="+name)
 		out, err := cmd.CombinedOutput()
 		must(t, err)
 		return string(out)
 	}
 	if out := second(); !strings.Contains(out, "locked: true") || !strings.Contains(out, fmt.Sprintf("(process %d)", os.Getpid())) {
-		t.Fatalf("the other process got past the lock, or was not told who has it: %s", out)
+		t.Fatalf("the other process printed %q, want \"locked: true\" and the holder's process ID, %d", out, os.Getpid())
 	}
 	must(t, lock.Close())
 	if out := second(); !strings.Contains(out, "locked: false <nil>") {

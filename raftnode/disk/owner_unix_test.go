@@ -14,8 +14,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-// TestOwner checks that a node that runs as the owner of a directory can use the files that root creates there.
-func TestOwner(t *testing.T) {
+// TestFilesCreatedByRootGetDirectoryOwner checks that a node that runs as the owner of a directory can use the files that root creates
+// there.
+func TestFilesCreatedByRootGetDirectoryOwner(t *testing.T) {
 	testenv.RequireRoot(t, "it creates files for other users")
 	const conch = 65532
 	dir := t.TempDir()
@@ -41,14 +42,14 @@ func TestOwner(t *testing.T) {
 			t.Fatal(err)
 		}
 		if owner := info.Sys().(*syscall.Stat_t); owner.Uid != conch || owner.Gid != conch {
-			t.Errorf("%s belongs to %d:%d", name, owner.Uid, owner.Gid)
+			t.Errorf("%s belongs to %d:%d, want %d:%d", name, owner.Uid, owner.Gid, conch, conch)
 		}
 	}
 }
 
-// TestOwnerOfTheNearestFolder checks that a data directory can be inside a directory of a third user, such as a home directory or a
+// TestFilesGetOwnerOfNearestDirectory checks that a data directory can be inside a directory of a third user, such as a home directory or a
 // mount point.
-func TestOwnerOfTheNearestFolder(t *testing.T) {
+func TestFilesGetOwnerOfNearestDirectory(t *testing.T) {
 	testenv.RequireRoot(t, "it creates files for other users")
 	const ann, conch = 65531, 65532
 	for _, owner := range []int{conch, 0} {
@@ -69,17 +70,17 @@ func TestOwnerOfTheNearestFolder(t *testing.T) {
 			info, err := os.Stat(filepath.Join(dir, name))
 			must(t, err)
 			if uid, gid := ownerOf(info); uid != owner || gid != owner {
-				t.Errorf("%s in a folder of %d belongs to %d:%d", name, owner, uid, gid)
+				t.Errorf("%s belongs to %d:%d, want the directory's owner, %d:%d", name, uid, gid, owner, owner)
 			}
 		}
 		if _, err := (OS{}).Open(filepath.Join(dir, "none", "file")); !errors.Is(err, fs.ErrNotExist) {
-			t.Errorf("a folder that is not there: %v", err)
+			t.Errorf("Open in a missing directory = %v, want %v", err, fs.ErrNotExist)
 		}
 	}
 }
 
-// TestLinks checks that the owner of a directory cannot use links to make root access other files.
-func TestLinks(t *testing.T) {
+// TestRootDoesNotFollowLinksOutOfDirectory checks that the owner of a directory cannot use links to make root access other files.
+func TestRootDoesNotFollowLinksOutOfDirectory(t *testing.T) {
 	testenv.RequireRoot(t, "it opens files in another user's directory")
 	const conch = 65532
 	outside, dir := t.TempDir(), t.TempDir()
@@ -100,16 +101,16 @@ func TestLinks(t *testing.T) {
 			_, err := OS{}.Lock(filepath.Join(dir, "lock"))
 			return err
 		}(),
-		"create in a folder": func() error {
+		"create": func() error {
 			_, err := OS{}.Create(filepath.Join(dir, "folder", "new"))
 			return err
 		}(),
-		"remove from it":      OS{}.Remove(filepath.Join(dir, "folder", "secret")),
-		"rename in it":        OS{}.Rename(filepath.Join(dir, "folder", "secret"), filepath.Join(dir, "folder", "other")),
-		"make a folder in it": OS{}.MkdirAll(filepath.Join(dir, "folder", "new")),
+		"remove": OS{}.Remove(filepath.Join(dir, "folder", "secret")),
+		"rename": OS{}.Rename(filepath.Join(dir, "folder", "secret"), filepath.Join(dir, "folder", "other")),
+		"mkdir":  OS{}.MkdirAll(filepath.Join(dir, "folder", "new")),
 	} {
 		if err == nil || !strings.Contains(err.Error(), "as root, conch does not follow") {
-			t.Errorf("%s through a link out of the folder: %v", what, err)
+			t.Errorf("%s through a link that leaves the directory = %v, want \"as root, conch does not follow\"", what, err)
 		}
 	}
 	for _, name := range []string{"file", "hard"} { // A new file replaces the link.
@@ -126,9 +127,9 @@ func TestLinks(t *testing.T) {
 	info, err := os.Stat(secret)
 	must(t, err)
 	if uid, _ := ownerOf(info); string(b) != "root's" || uid != 0 {
-		t.Errorf("the file outside has %q and belongs to %d", b, uid)
+		t.Errorf("the file outside the directory contains %q and belongs to user %d, want \"root's\" and user 0", b, uid)
 	}
 	if names, err := os.ReadDir(outside); err != nil || len(names) != 1 {
-		t.Errorf("outside are %v, %v", names, err)
+		t.Errorf("ReadDir of the outside directory = %v, %v, want only the original file", names, err)
 	}
 }

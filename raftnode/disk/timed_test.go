@@ -12,8 +12,8 @@ import (
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-// TestTimed checks that every sync, and no other operation, is reported with its file and duration.
-func TestTimed(t *testing.T) {
+// TestTimedReportsOnlySyncs checks that every sync, and no other operation, is reported with its file and duration.
+func TestTimedReportsOnlySyncs(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		mem := memdisk.New()
 		mem.SetHook(func(op memdisk.Op) error {
@@ -40,10 +40,10 @@ func TestTimed(t *testing.T) {
 			}
 		}
 		if _, err := fs.Open("b"); !errors.Is(err, os.ErrNotExist) {
-			t.Errorf("a missing file: got the error %v", err)
+			t.Errorf("Open of a missing file = %v, want %v", err, os.ErrNotExist)
 		}
 		if want := []string{"a 1s", "a 1s"}; !slices.Equal(told, want) {
-			t.Errorf("%q: want %q", told, want)
+			t.Errorf("the reported syncs are %q, want %q", told, want)
 		}
 	})
 }
