@@ -7,6 +7,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"syscall"
@@ -51,7 +52,7 @@ func commit(t testing.TB, fs disk.FS, dir string, m Meta, data []byte, piece int
 		n, err := w.Write(p)
 		must(t, err)
 		if n != len(p) {
-			t.Fatalf("wrote %d of %d", n, len(p))
+			t.Fatalf("Write wrote %d bytes, want %d", n, len(p))
 		}
 	}
 	path, err := w.Commit()
@@ -70,7 +71,7 @@ func verify(fs disk.FS, path string) error {
 	return err
 }
 
-func TestRoundTrip(t *testing.T) {
+func TestContentAndMetadataAreReadBack(t *testing.T) {
 	for name, fs := range map[string]disk.FS{"mem": newDir(t), "os": disk.OS{}} {
 		dir := testDir
 		if name == "os" {
@@ -86,25 +87,24 @@ func TestRoundTrip(t *testing.T) {
 			got, err := io.ReadAll(r)
 			must(t, err)
 			if !bytes.Equal(got, data) {
-				t.Fatalf("%d bytes: read %d others", n, len(got))
+				t.Fatalf("the %d bytes that were read differ from the %d bytes that were written", len(got), n)
 			}
-			g := r.Meta()
-			if g.Index != m.Index || g.Term != m.Term || !bytes.Equal(g.Conf, m.Conf) || g.Cluster != m.Cluster || g.Group != m.Group {
-				t.Fatalf("meta %+v, want %+v", g, m)
+			if g := r.Meta(); !reflect.DeepEqual(g, m) {
+				t.Fatalf("Meta = %+v, want %+v", g, m)
 			}
 			must(t, r.Close())
 			r, err = Open(fs, path) // The first reader is at its end, and fails even when open.
 			must(t, err)
 			must(t, r.Close())
 			if _, err := r.Read(make([]byte, 1)); !errors.Is(err, ErrFinished) {
-				t.Fatalf("a read after Close: got the error %v", err)
+				t.Fatalf("Read after Close = %v, want %v", err, ErrFinished)
 			}
 		}
 	}
 }
 
-// TestSameBytes checks that the file's bytes depend only on the snapshot's metadata and content.
-func TestSameBytes(t *testing.T) {
+// TestFileDoesNotDependOnWriteSizes checks that the file's bytes depend only on the snapshot's metadata and content.
+func TestFileDoesNotDependOnWriteSizes(t *testing.T) {
 	m := newDir(t)
 	data := content(2*BlockBytes + 5)
 	var first []byte
@@ -115,14 +115,14 @@ func TestSameBytes(t *testing.T) {
 			first = got
 		}
 		if !bytes.Equal(got, first) {
-			t.Fatalf("pieces of %d bytes make other bytes", piece)
+			t.Fatalf("writes of %d bytes produce a different file than writes of 1 byte", piece)
 		}
 	}
 }
 
-// TestEveryDamage flips every bit, zeroes every sector, and truncates the file to every length. A read must never reach the end
-// successfully with content that differs from what was written.
-func TestEveryDamage(t *testing.T) {
+// TestEveryCorruptionIsDetected flips every bit, zeroes every sector, and truncates the file to every length. A read must never reach the
+// end successfully with content that differs from what was written.
+func TestEveryCorruptionIsDetected(t *testing.T) {
 	m := newDir(t)
 	data := content(6000)
 	path := commit(t, m, testDir, testMeta, data, 100)
@@ -136,10 +136,16 @@ func TestEveryDamage(t *testing.T) {
 		err := verify(m, path)
 		var corrupt *CorruptError
 		if !errors.As(err, &corrupt) {
-			t.Fatalf("%s: %v", what, err)
+			t.Fatalf("%s: reading the damaged snapshot returned %v, want a CorruptError", what, err)
 		}
-		if corrupt.File != path || corrupt.Reason == "" || corrupt.Offset > int64(len(good)) {
-			t.Fatalf("%s: %#v", what, corrupt)
+		if corrupt.File != path {
+			t.Fatalf("%s: the error names the file %q, want %q", what, corrupt.File, path)
+		}
+		if corrupt.Reason == "" {
+			t.Fatalf("%s: the error has no reason: %#v", what, corrupt)
+		}
+		if corrupt.Offset > int64(len(good)) {
+			t.Fatalf("%s: the error names the offset %d, want at most %d", what, corrupt.Offset, len(good))
 		}
 	}
 	for bit := range len(good) * 8 {
@@ -161,7 +167,7 @@ func TestEveryDamage(t *testing.T) {
 	check(append(bytes.Clone(good), 0), "a byte more")
 }
 
-func TestSwappedBlocks(t *testing.T) {
+func TestSwappedBlocksAreDetected(t *testing.T) {
 	m := newDir(t)
 	path := commit(t, m, testDir, testMeta, content(3*BlockBytes), 4096)
 	p, err := m.ReadFile(path)
@@ -175,7 +181,7 @@ func TestSwappedBlocks(t *testing.T) {
 	r, err := Open(m, path)
 	must(t, err)
 	if n, err := r.Read(make([]byte, 100)); n != 0 || !strings.Contains(fmt.Sprint(err), "checksum mismatch in block 0") {
-		t.Fatalf("handed out %d bytes of a block that does not check: %v", n, err)
+		t.Fatalf("Read of a swapped block = %d, %v, want 0 bytes and \"checksum mismatch in block 0\"", n, err)
 	}
 }
 
@@ -206,15 +212,18 @@ func TestCrashAtEveryOperation(t *testing.T) {
 			crashes++
 			infos, err := List(c, testDir)
 			must(t, err)
-			if len(infos) == 0 || (infos[len(infos)-1].Index != old.Index && !committed) {
-				t.Fatalf("before %v %s: the old snapshot is gone: %v", op.Kind, op.Name, infos)
+			if len(infos) == 0 {
+				t.Fatalf("a crash before %v %s left no snapshot, want at least one", op.Kind, op.Name)
+			}
+			if infos[len(infos)-1].Index != old.Index && !committed {
+				t.Fatalf("a crash before %v %s left the snapshots %v, want the old one among them", op.Kind, op.Name, infos)
 			}
 			if committed && infos[0].Index != testMeta.Index {
-				t.Fatalf("before %v %s: the committed snapshot is gone: %v", op.Kind, op.Name, infos)
+				t.Fatalf("a crash before %v %s left the snapshots %v, want the committed one first", op.Kind, op.Name, infos)
 			}
 			for _, info := range infos {
 				if err := verify(c, filepath.Join(testDir, info.Name)); err != nil {
-					t.Fatalf("before %v %s: %v", op.Kind, op.Name, err)
+					t.Fatalf("a crash before %v %s left an unreadable snapshot: %v", op.Kind, op.Name, err)
 				}
 			}
 			must(t, Clean(c, testDir))
@@ -224,11 +233,11 @@ func TestCrashAtEveryOperation(t *testing.T) {
 	committed = run(m)
 	m.SetHook(nil)
 	if crashes < 100 {
-		t.Fatalf("only %d crashes", crashes)
+		t.Fatalf("%d crashes were simulated, want at least 100", crashes)
 	}
 }
 
-func TestFailuresLeaveNothing(t *testing.T) {
+func TestFailedSnapshotLeavesNoFile(t *testing.T) {
 	for _, kind := range []memdisk.OpKind{memdisk.OpCreate, memdisk.OpWrite, memdisk.OpSync, memdisk.OpRename, memdisk.OpSyncDir} {
 		m := newDir(t)
 		m.Inject(memdisk.Fault{Kind: kind, Err: syscall.ENOSPC, Short: 10})
@@ -238,19 +247,19 @@ func TestFailuresLeaveNothing(t *testing.T) {
 			_, err = w.Commit()
 			w.Abort()
 			if _, again := w.Commit(); again == nil {
-				t.Fatalf("%v: committed after a failure", kind)
+				t.Fatalf("a second Commit succeeded after a failed %v, want an error", kind)
 			}
 		}
 		if !errors.Is(err, syscall.ENOSPC) {
-			t.Fatalf("%v: %v", kind, err)
+			t.Fatalf("writing a snapshot with a failing %v returned %v, want %v", kind, err, syscall.ENOSPC)
 		}
 		if infos, _ := List(m, testDir); len(infos) > 0 && kind != memdisk.OpSyncDir {
-			t.Fatalf("%v: left %v", kind, infos)
+			t.Fatalf("a failed %v left the snapshots %v, want none", kind, infos)
 		}
 		must(t, Clean(m, testDir))
 		names, _ := m.List(testDir)
 		if len(names) > 0 && kind != memdisk.OpSyncDir {
-			t.Fatalf("%v: left %v", kind, names)
+			t.Fatalf("a failed %v left the files %v after Clean, want none", kind, names)
 		}
 	}
 	m := newDir(t)
@@ -258,17 +267,17 @@ func TestFailuresLeaveNothing(t *testing.T) {
 	must(t, err)
 	w.Abort()
 	if _, err := w.Write([]byte("x")); !errors.Is(err, ErrFinished) {
-		t.Fatalf("write after abort: %v", err)
+		t.Fatalf("Write after Abort = %v, want %v", err, ErrFinished)
 	}
 	if names, _ := m.List(testDir); len(names) > 0 {
-		t.Fatalf("abort left %v", names)
+		t.Fatalf("Abort left the files %v, want none", names)
 	}
 	w, err = Create(m, testDir, Meta{Conf: make([]byte, MaxConfBytes)})
 	must(t, err)
 	w.Abort()
 	_, err = Create(m, testDir, Meta{Conf: make([]byte, MaxConfBytes+1)})
 	if !strings.Contains(fmt.Sprint(err), "membership record too large") {
-		t.Fatalf("one byte more: got the error %v", err)
+		t.Fatalf("Create with one byte more than MaxConfBytes = %v, want \"membership record too large\"", err)
 	}
 }
 
@@ -282,14 +291,20 @@ func TestListAndClean(t *testing.T) {
 	must(t, m.WriteFile(testDir+"/"+baseName(400, 1)+tempSuffix, nil))
 	infos, err := List(m, testDir)
 	must(t, err)
-	if len(infos) != 3 || infos[0].Index != 300 || infos[0].Term != 3 || infos[2].Index != 100 {
-		t.Fatalf("listed %v", infos)
+	if len(infos) != 3 {
+		t.Fatalf("List = %v, want 3 snapshots", infos)
+	}
+	if infos[0].Index != 300 || infos[0].Term != 3 {
+		t.Fatalf("the first listed snapshot is %+v, want index 300 and term 3", infos[0])
+	}
+	if infos[2].Index != 100 {
+		t.Fatalf("the last listed snapshot is %+v, want index 100", infos[2])
 	}
 	must(t, Clean(m, testDir))
 	names, err := m.List(testDir)
 	must(t, err)
 	if len(names) != 4 || slices.ContainsFunc(names, func(s string) bool { return strings.HasSuffix(s, tempSuffix) }) {
-		t.Fatalf("files after Clean: %v", names)
+		t.Fatalf("the files after Clean are %v, want 4 files, none of them temporary", names)
 	}
 }
 
@@ -318,7 +333,7 @@ func FuzzOpen(f *testing.F) {
 		again, err := m.ReadFile(commit(t, m, testDir, r.Meta(), data, 1<<20))
 		must(t, err)
 		if !bytes.Equal(again, p) {
-			t.Fatal("a file was accepted that no writer makes")
+			t.Fatal("an accepted file differs from the file that a writer produces for the same content")
 		}
 	})
 }
