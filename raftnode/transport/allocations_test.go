@@ -44,12 +44,12 @@ func TestCostOfMessages(t *testing.T) {
 			t.Fatal(err)
 		}
 		if written < 101*len(b) {
-			t.Errorf("%d bytes were written", written)
+			t.Errorf("%s: %d bytes were written, want at least %d for 101 messages", m.what, written, 101*len(b))
 		}
 		var back frame
 		cost.AtMost(t, "allocations of "+m.what+" that arrives", testing.AllocsPerRun(100, func() {
 			if err := c.decode(b, &back); err != nil || len(back.msg.GetEntries()) != len(m.msg.GetEntries()) {
-				t.Fatal(err)
+				t.Fatalf("decode returned %d entries, %v, want %d and no error", len(back.msg.GetEntries()), err, len(m.msg.GetEntries()))
 			}
 		}), m.most)
 	}

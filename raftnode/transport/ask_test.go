@@ -14,8 +14,9 @@ import (
 	"storj.io/drpc/drpcmanager"
 )
 
-// TestAsk checks that a node responds to a request from a node that is not its peer, and learns the sender's node ID and directory ID.
-func TestAsk(t *testing.T) {
+// TestAskWorksWithoutBeingAPeer checks that a node responds to a request from a node that is not its peer, and learns the sender's node ID
+// and directory ID.
+func TestAskWorksWithoutBeingAPeer(t *testing.T) {
 	checkLeaks(t)
 	b := startNode(t, 2, nil)
 	b.SetPeers(map[raftnode.NodeID][]string{3: {"127.0.0.1:1"}})
@@ -35,26 +36,28 @@ func TestAsk(t *testing.T) {
 	for range 50 { // This exceeds the limit of concurrent handshakes.
 		got, err := a.Ask(t.Context(), 9, to, []byte("how?"))
 		if err != nil || string(got) != "9 0000000000000001 77 how?" {
-			t.Fatalf("the answer is %q, %v", got, err)
+			t.Fatalf("Ask = %q, %v, want \"9 0000000000000001 77 how?\" and no error", got, err)
 		}
 	}
 	var refused *RefusedError
 	_, err = a.Ask(t.Context(), 9, to, []byte("fail"))
 	if !errors.As(err, &refused) || !strings.Contains(refused.Text, "there is no answer") {
-		t.Errorf("a question without an answer: %v", err)
+		t.Errorf("Ask with a failing handler = %v, want a RefusedError with the handler's message", err)
 	}
 	if _, err := a.Ask(t.Context(), 9, raftnode.Member{ID: 5, Address: b.addr}, nil); !errors.As(err, &refused) ||
 		refused.Refusal != RefusedNode {
-		t.Errorf("another node than the one at the address: %v", err)
+		t.Errorf("Ask for node 5 at the address of node 2 = %v, want a RefusedError with RefusedNode", err)
 	}
-	pollUntil(t, func() bool { return b.Stats().Connections == 0 }, func() string { return fmt.Sprintf("%+v", b.Stats()) })
+	pollUntil(t, func() bool { return b.Stats().Connections == 0 }, func() string {
+		return fmt.Sprintf("the statistics are %+v, want no open connection", b.Stats())
+	})
 	if known := len(b.Stats().Peers); known != 1 {
-		t.Errorf("asking made a peer: there are %d", known)
+		t.Errorf("the node has %d peers after the requests, want still 1", known)
 	}
 }
 
-// TestAskEnds checks that Ask does not hang on a node that is unresponsive or down.
-func TestAskEnds(t *testing.T) {
+// TestAskEndsOnTimeoutOrCancellation checks that Ask does not hang on a node that is unresponsive or down.
+func TestAskEndsOnTimeoutOrCancellation(t *testing.T) {
 	checkLeaks(t)
 	a := startNode(t, 1, func(c *Config) { c.HandshakeTimeout = 50 * time.Millisecond })
 	silent := listenTCP(t, "127.0.0.1:0")
@@ -62,7 +65,7 @@ func TestAskEnds(t *testing.T) {
 	var timeout net.Error
 	_, err := a.Ask(t.Context(), 1, raftnode.Member{ID: 2, Address: silent.Addr().String()}, nil)
 	if !errors.As(err, &timeout) || !timeout.Timeout() {
-		t.Errorf("a silent node: %v", err)
+		t.Errorf("Ask to an unresponsive node = %v, want a timeout", err)
 	}
 	slow := startNode(t, 2, nil)
 	asked, answer := make(chan bool), make(chan bool)
@@ -77,13 +80,13 @@ func TestAskEnds(t *testing.T) {
 		cancel()
 	}()
 	if _, err := startNode(t, 3, nil).Ask(ctx, 1, raftnode.Member{ID: 2, Address: slow.addr}, nil); err == nil {
-		t.Error("a question that was given up has an answer")
+		t.Error("a canceled Ask succeeded, want an error")
 	}
 	close(answer)
 }
 
-// TestAskTakenBack checks that a connection that is closed before it sends its request is not counted as rejected.
-func TestAskTakenBack(t *testing.T) {
+// TestAbandonedAskIsNotCountedAsRejected checks that a connection that is closed before it sends its request is not counted as rejected.
+func TestAbandonedAskIsNotCountedAsRejected(t *testing.T) {
 	checkLeaks(t)
 	a, b := startNode(t, 1, nil), startNode(t, 2, nil)
 	p := newPeer(a.Transport, 2, b.addr)
@@ -93,14 +96,17 @@ func TestAskTakenBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.close()
-	pollUntil(t, func() bool { return b.Stats().Connections == 0 }, func() string { return fmt.Sprintf("%+v", b.Stats()) })
+	pollUntil(t, func() bool { return b.Stats().Connections == 0 }, func() string {
+		return fmt.Sprintf("the statistics are %+v, want no open connection", b.Stats())
+	})
 	if s := b.Stats(); s.Refused != 0 {
-		t.Errorf("%d connections were refused", s.Refused)
+		t.Errorf("%d connections were counted as rejected, want 0", s.Refused)
 	}
 }
 
-// TestAskReleased covers a node of release 690a838, which rejects the Ask method with this exact message before it reads the hello.
-func TestAskReleased(t *testing.T) {
+// TestAskRecognizesReleaseWithoutTheMethod covers a node of release 690a838, which rejects the Ask method with this exact message before it
+// reads the hello.
+func TestAskRecognizesReleaseWithoutTheMethod(t *testing.T) {
 	l := listenTCP(t, "127.0.0.1:0")
 	defer l.Close()
 	go func() {
@@ -120,6 +126,6 @@ func TestAskReleased(t *testing.T) {
 	}()
 	_, err := startNode(t, 1, nil).Ask(t.Context(), 1, raftnode.Member{ID: 2, Address: l.Addr().String()}, nil)
 	if !errors.Is(err, raftnode.ErrUnknownQuestion) {
-		t.Errorf("a released node: %v", err)
+		t.Errorf("Ask to a node without the method = %v, want %v", err, raftnode.ErrUnknownQuestion)
 	}
 }

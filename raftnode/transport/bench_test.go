@@ -87,8 +87,8 @@ func BenchmarkSnapshot(b *testing.B) {
 		x.SendSnapshot(1, snapshotMessage(1, 2, 1), func() (io.ReadCloser, error) {
 			return io.NopCloser(io.LimitReader(zeros{}, 64<<20)), nil
 		})
-		if end := receiveOrFail(b, x.ended, "the end"); end.err != nil {
-			b.Fatal(end.err)
+		if end := receiveOrFail(b, x.ended, "the SnapshotSent call"); end.err != nil {
+			b.Fatalf("sending the snapshot failed: %v", end.err)
 		}
 	}
 }

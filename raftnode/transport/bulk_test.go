@@ -85,8 +85,10 @@ func forEachLink(t *testing.T, change func(*Config, *bulkFaults), test func(t *t
 			if got := receiveOrFail(t, b.got, "the first large append"); !bytes.Equal(got.msg.GetEntries()[0].GetData(), largeEntry) {
 				t.Fatal("the large entry arrived with other content, want it unchanged")
 			}
-			if got, want := b.connectionsFrom(1), 2+stripesPerPeer; link.distant && !faults.refuse.Load() && got != want {
-				t.Fatalf("the distant peer has %d connections, want %d", got, want)
+			if link.distant && !faults.refuse.Load() {
+				if got, want := b.connectionsFrom(1), 2+stripesPerPeer; got != want {
+					t.Fatalf("the distant peer has %d connections, want %d", got, want)
+				}
 			}
 			test(t, a, b, faults)
 		})
@@ -161,7 +163,7 @@ func TestLostBulkConnectionIsReplaced(t *testing.T) {
 				}
 				pollUntil(t, func() bool {
 					return receiveOrFail(t, a.unreachable, "the report of the lost append") == destination{7, 2}
-				}, nil)
+				}, func() string { return "group 7 was not told that node 2 is unreachable" })
 
 				a.Send(7, appendMessage(1, 2, 1, largeEntry))
 				if got := receiveOrFail(t, b.got, "the repeated append"); got.group != 7 {

@@ -24,20 +24,24 @@ func TestReconnectsAfterRestart(t *testing.T) {
 		if err := b.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if id := receiveOrFail(t, a.lost, "the loss"); id != 2 {
-			t.Fatalf("lost node %v", id)
+		if id := receiveOrFail(t, a.lost, "the PeerLost call"); id != 2 {
+			t.Fatalf("PeerLost reported node %v, want node 2", id)
 		}
-		a.waitFor(t, 2, "gone", func(s PeerStats) bool { return !s.Connected })
+		a.waitFor(t, 2, "disconnected", func(s PeerStats) bool { return !s.Connected })
 		b = startNodeOn(t, listenTCP(t, b.addr), 2, nil)
 		b.SetPeers(map[raftnode.NodeID][]string{1: {a.addr}})
-		a.waitFor(t, 2, "back", func(s PeerStats) bool { return s.Connected && s.Receiving })
+		a.waitFor(t, 2, "connected again", func(s PeerStats) bool { return s.Connected && s.Receiving })
 		a.Send(1, heartbeatMessage(1, 2, restart))
 		if got := receiveOrFail(t, b.got, "a message after the restart"); got.msg.GetCommit() != restart {
-			t.Errorf("got %v", got.msg)
+			t.Errorf("the restarted node received %v, want the heartbeat with commit index %d", got.msg, restart)
 		}
 	}
-	if s, _ := a.statsOf(2); s.Broken != 3 || s.Silent != 0 || s.LastError != "" {
-		t.Errorf("stats: %+v", s)
+	s, _ := a.statsOf(2)
+	if s.Broken != 3 || s.Silent != 0 {
+		t.Errorf("the statistics count %d broken and %d silent connections, want 3 and 0", s.Broken, s.Silent)
+	}
+	if s.LastError != "" {
+		t.Errorf("LastError is %q after the reconnect, want none", s.LastError)
 	}
 }
 
@@ -94,13 +98,13 @@ func TestKilledProcessIsReportedAtOnce(t *testing.T) {
 	if err := cmd.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	receiveOrFail(t, a.lost, "the loss")
+	receiveOrFail(t, a.lost, "the PeerLost call")
 	watch.AtMost(t, 500*time.Millisecond, "the report of a kill")
 	_ = cmd.Wait()
 	// The connection is marked as closed before the disconnect is counted.
 	counted := func(s PeerStats) bool { return !s.Connected && s.Broken+s.Silent > 0 }
-	if s := a.waitFor(t, 2, "gone", counted); s.Broken != 1 || s.Silent != 0 {
-		t.Errorf("stats: %+v", s)
+	if s := a.waitFor(t, 2, "disconnected", counted); s.Broken != 1 || s.Silent != 0 {
+		t.Errorf("the statistics count %d broken and %d silent connections, want 1 and 0", s.Broken, s.Silent)
 	}
 }
 
@@ -196,8 +200,8 @@ func TestEitherDirectionReportsTheBreak(t *testing.T) {
 			} else {
 				toA.closeConns()
 			}
-			receiveOrFail(t, a.lost, "the loss at one end")
-			receiveOrFail(t, b.lost, "the loss at the other")
+			receiveOrFail(t, a.lost, "the PeerLost call on node 1")
+			receiveOrFail(t, b.lost, "the PeerLost call on node 2")
 			for _, n := range []*node{a, b} {
 				n.waitFor(t, 3-n.id, "connected again", func(s PeerStats) bool { return s.Connected && s.Receiving })
 			}
@@ -205,7 +209,7 @@ func TestEitherDirectionReportsTheBreak(t *testing.T) {
 	}
 }
 
-func TestSilenceIsNotALoss(t *testing.T) {
+func TestSilentPeerIsNotReportedAsLost(t *testing.T) {
 	a, b := startNode(t, 1, func(c *Config) {
 		c.WriteTimeout = 100 * time.Millisecond
 		c.HandshakeTimeout = 100 * time.Millisecond
@@ -223,28 +227,28 @@ func TestSilenceIsNotALoss(t *testing.T) {
 	})
 	a.waitFor(t, 2, "failing to reconnect", func(s PeerStats) bool { return s.DialFailures > 0 })
 	if len(a.lost) != 0 {
-		t.Error("silence was reported as a loss")
+		t.Error("a silent peer was reported as lost, want no PeerLost call")
 	}
-	receiveOrFail(t, a.unreachable, "notice of what was dropped")
+	receiveOrFail(t, a.unreachable, "the Unreachable call for the dropped messages")
 
 	// The peer's process has exited in the meantime, which the first refused connection attempt reveals.
 	_ = toB.Close()
 	toB.setMuted(false)
 	toB.closeConns()
-	receiveOrFail(t, a.lost, "the loss")
+	receiveOrFail(t, a.lost, "the PeerLost call")
 }
 
 func TestRemovedPeerIsCutOff(t *testing.T) {
 	a, b := startConnectedPair(t, nil)
 	a.SetPeers(map[raftnode.NodeID][]string{3: {"127.0.0.1:1"}})
 	expect := "node 0000000000000002 is not a member, according to node 0000000000000001"
-	b.waitFor(t, 1, "refused", func(s PeerStats) bool { return !s.Connected && !s.Receiving && strings.Contains(s.LastError, expect) })
+	b.waitFor(t, 1, "rejected", func(s PeerStats) bool { return !s.Connected && !s.Receiving && strings.Contains(s.LastError, expect) })
 	if len(a.lost) != 0 {
-		t.Error("the removal was reported as a loss")
+		t.Error("a removed peer was reported as lost, want no PeerLost call")
 	}
 	a.Send(1, heartbeatMessage(1, 2, 1))
-	if n := receiveOrFail(t, a.unreachable, "notice"); n != (destination{1, 2}) {
-		t.Errorf("notice %v", n)
+	if n := receiveOrFail(t, a.unreachable, "the Unreachable call"); n != (destination{1, 2}) {
+		t.Errorf("Unreachable reported %v, want group 1 and node 2", n)
 	}
 }
 
@@ -258,11 +262,11 @@ func TestPeerThatMovedIsFound(t *testing.T) {
 	a.Send(1, heartbeatMessage(1, 2, 1))
 	receiveOrFail(t, b.got, "a message")
 	if len(a.lost) != 0 {
-		t.Error("the move was reported as a loss")
+		t.Error("a peer with a new address was reported as lost, want no PeerLost call")
 	}
 }
 
-func TestCloseEndsEverythingUnderLoad(t *testing.T) {
+func TestCloseUnderLoadStopsAllGoroutines(t *testing.T) {
 	checkLeaks(t)
 	a, b := startConnectedPair(t, nil)
 	stop := make(chan struct{})
@@ -289,7 +293,7 @@ func TestCloseEndsEverythingUnderLoad(t *testing.T) {
 		t.Error(err)
 	}
 	if err := a.Close(); err != nil {
-		t.Errorf("closed again: %v", err)
+		t.Errorf("the second Close = %v, want no error", err)
 	}
 	if err := b.Close(); err != nil {
 		t.Error(err)
@@ -312,6 +316,6 @@ func TestConfigIsChecked(t *testing.T) {
 		}
 	}
 	if _, err := l.Accept(); !isClosed(err) {
-		t.Errorf("the listener was left open: %v", err)
+		t.Errorf("Accept after New failed = %v, want the error of a closed listener", err)
 	}
 }

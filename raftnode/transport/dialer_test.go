@@ -12,9 +12,9 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// TestSilentNameServer checks that an unresponsive DNS server uses up only part of a connection attempt's time, and that a host that
-// was resolved earlier is still reached.
-func TestSilentNameServer(t *testing.T) {
+// TestDialUsesLastAddressIfDNSIsUnresponsive checks that an unresponsive DNS server uses up only part of a connection attempt's time, and
+// that a host that was resolved earlier is still reached.
+func TestDialUsesLastAddressIfDNSIsUnresponsive(t *testing.T) {
 	server, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -35,28 +35,28 @@ func TestSilentNameServer(t *testing.T) {
 	name := net.JoinHostPort("n2.conch.invalid.", port)
 	watch := testenv.StartStopwatch(t)
 	if _, err := d.dial(t.Context(), name); !strings.Contains(fmt.Sprint(err), "lookup n2.conch.invalid") {
-		t.Fatalf("without a name server: got the error %v", err)
+		t.Fatalf("dial with an unresponsive DNS server = %v, want a lookup error for n2.conch.invalid", err)
 	}
-	watch.AtMost(t, 20*timeout, "a name without a name server")
+	watch.AtMost(t, 20*timeout, "a dial with an unresponsive DNS server")
 	d.lastResolved[name] = l.Addr().String()
 	c, err := d.dial(t.Context(), name)
 	if err != nil {
-		t.Fatalf("the address that was found last is not used: %v", err)
+		t.Fatalf("dial did not fall back to the last resolved address: %v", err)
 	}
 	_ = c.Close()
 }
 
-// TestSecondAddress checks that the transport tries each address of a peer, and keeps using the address that worked.
-func TestSecondAddress(t *testing.T) {
+// TestWorkingAddressOfPeerIsFoundAndKept checks that the transport tries each address of a peer, and keeps using the address that worked.
+func TestWorkingAddressOfPeerIsFoundAndKept(t *testing.T) {
 	a, b := startNode(t, 1, nil), startNode(t, 2, nil)
 	b.SetPeers(map[raftnode.NodeID][]string{1: {a.addr}})
 	a.SetPeers(map[raftnode.NodeID][]string{2: {"127.0.0.1:1", b.addr}})
 	pollUntil(t, func() bool {
 		s, _ := a.statsOf(2)
 		return s.Connected && s.Address == b.addr
-	}, func() string { return "no connection" })
+	}, func() string { return "the node did not connect to the peer's second address" })
 	a.SetPeers(map[raftnode.NodeID][]string{2: {"127.0.0.1:2", b.addr}})
 	if s, _ := a.statsOf(2); !s.Connected || s.Address != b.addr {
-		t.Errorf("a new address beside it ended the connection: %+v", s)
+		t.Errorf("after the peer's other address changed, the statistics are %+v, want a connection to %s", s, b.addr)
 	}
 }

@@ -51,7 +51,7 @@ func seedFrames(tb testing.TB) [][]byte {
 func FuzzFrame(f *testing.F) {
 	for _, b := range seedFrames(f) {
 		if err := (&codec{maxMessageBytes: maxMessageBytes}).decode(b, new(frame)); err != nil {
-			f.Fatalf("the valid seed: %v", err)
+			f.Fatalf("decode rejected a valid seed: %v", err)
 		}
 		f.Add(b)
 	}
@@ -60,7 +60,7 @@ func FuzzFrame(f *testing.F) {
 		var got frame
 		var err error
 		if n := allocatedBytes(func() { err = c.decode(b, &got) }); n > 128*len(b)+64<<10 {
-			t.Fatalf("%d bytes took %d", len(b), n)
+			t.Fatalf("decoding %d bytes allocated %d bytes, want at most %d", len(b), n, 128*len(b)+64<<10)
 		}
 		_, _ = decodeHello(&got)
 		if err != nil {
@@ -72,20 +72,26 @@ func FuzzFrame(f *testing.F) {
 		}
 		var twice frame
 		if err := c.decode(again, &twice); err != nil {
-			t.Fatalf("%x became %x: %v", b, again, err)
+			t.Fatalf("%x was re-encoded as %x, which does not decode: %v", b, again, err)
 		}
-		if got.kind != twice.kind || got.group != twice.group || !bytes.Equal(got.data, twice.data) || !proto.Equal(got.msg, twice.msg) {
-			t.Fatalf("%x became %x", b, again)
+		if got.kind != twice.kind || got.group != twice.group {
+			t.Fatalf("%x has kind %d and group %v after re-encoding, want %d and %v", b, twice.kind, twice.group, got.kind, got.group)
+		}
+		if !bytes.Equal(got.data, twice.data) {
+			t.Fatalf("%x has the data %x after re-encoding, want %x", b, twice.data, got.data)
+		}
+		if !proto.Equal(got.msg, twice.msg) {
+			t.Fatalf("%x has the message %v after re-encoding, want %v", b, twice.msg, got.msg)
 		}
 	})
 }
 
-// TestLargeMessagesAreMeasured checks that a message that would need far more memory than its encoded size is rejected before
-// decoding, and that a leader's normal messages are accepted.
-func TestLargeMessagesAreMeasured(t *testing.T) {
+// TestMessagesThatNeedTooMuchMemoryAreRejected checks that a message that would need far more memory than its encoded size is rejected
+// before decoding, and that a leader's normal messages are accepted.
+func TestMessagesThatNeedTooMuchMemoryAreRejected(t *testing.T) {
 	fields := (&raftpb.Message{}).ProtoReflect().Descriptor().Fields()
 	if fields.ByNumber(fieldEntries).Name() != "entries" || fields.ByNumber(fieldResponses).Name() != "responses" {
-		t.Fatal("the fields of a message have other numbers")
+		t.Fatalf("the fields %d and %d of raftpb.Message are no longer entries and responses", fieldEntries, fieldResponses)
 	}
 	c := &codec{maxMessageBytes: maxMessageBytes}
 	header := binary.AppendUvarint([]byte{byte(kindRaft)}, 1)
@@ -103,8 +109,11 @@ func TestLargeMessagesAreMeasured(t *testing.T) {
 	} {
 		var err error
 		n := allocatedBytes(func() { err = c.decode(append(bytes.Clone(header), x.body...), &frame{}) })
-		if err == nil || !strings.Contains(err.Error(), x.want) || n > len(x.body)+1<<20 {
-			t.Errorf("%s: %v, and %d bytes", name, err, n)
+		if err == nil || !strings.Contains(err.Error(), x.want) {
+			t.Errorf("%s: decode = %v, want an error that contains %q", name, err, x.want)
+		}
+		if n > len(x.body)+1<<20 {
+			t.Errorf("%s: decode allocated %d bytes, want at most %d", name, n, len(x.body)+1<<20)
 		}
 	}
 	full := &raftpb.Message{Type: raftpb.MsgApp.Enum()}
@@ -116,6 +125,6 @@ func TestLargeMessagesAreMeasured(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := c.decode(b, &frame{}); err != nil {
-		t.Errorf("the most that a leader sends: %v", err)
+		t.Errorf("decode rejected a message with the maximum number of entries: %v", err)
 	}
 }

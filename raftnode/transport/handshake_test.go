@@ -17,7 +17,7 @@ import (
 	"storj.io/drpc/drpcwire"
 )
 
-func TestUnidentifiedAreRefused(t *testing.T) {
+func TestNodeWithWrongIdentityIsRejected(t *testing.T) {
 	cluster := func(id uint64) func(*testing.T, *node) {
 		return func(t *testing.T, b *node) {
 			a := newRecorder()
@@ -55,7 +55,7 @@ func TestUnidentifiedAreRefused(t *testing.T) {
 			b := startNode(t, 2, nil)
 			try(t, b)
 			if len(b.got) != 0 || b.Stats().Refused == 0 {
-				t.Errorf("stats: %+v", b.Stats())
+				t.Errorf("the node received %d messages and rejected %d connections, want 0 and at least 1", len(b.got), b.Stats().Refused)
 			}
 		})
 	}
@@ -63,12 +63,12 @@ func TestUnidentifiedAreRefused(t *testing.T) {
 
 func expectRefusal(t *testing.T, n *node, to raftnode.NodeID, text string) {
 	t.Helper()
-	n.waitFor(t, to, "refused", func(s PeerStats) bool { return strings.Contains(s.LastError, text) })
+	n.waitFor(t, to, "rejected", func(s PeerStats) bool { return strings.Contains(s.LastError, text) })
 	if s, _ := n.statsOf(to); s.Connects != 0 {
-		t.Errorf("connected: %+v", s)
+		t.Errorf("the rejected node connected %d times, want 0: %+v", s.Connects, s)
 	}
 	if len(n.lost) != 0 {
-		t.Error("a refusal was reported as a loss")
+		t.Error("a peer that rejected the connection was reported as lost, want no PeerLost call")
 	}
 }
 
@@ -94,7 +94,7 @@ func TestHelloIsChecked(t *testing.T) {
 	b := startNode(t, 2, nil)
 	good := hello{version: protocolVersion, cluster: testCluster, from: 1, to: 2}
 	if err := handshakeWith(t, b, rpcMessages, good.encode()); err != nil {
-		t.Fatalf("a good hello was refused: %v", err)
+		t.Fatalf("a valid hello was rejected: %v", err)
 	}
 	old, odd := good, good
 	old.version = 77
@@ -113,15 +113,15 @@ func TestHelloIsChecked(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			refused := asRejection(2, handshakeWith(t, b, c.rpc, c.data))
 			if refused == nil || refused.Refusal != c.why {
-				t.Errorf("answer %v, want refusal %d", refused, c.why)
+				t.Errorf("the handshake ended with the rejection %v, want rejection code %d", refused, c.why)
 			}
 		})
 	}
 }
 
-// TestMoreThanAHello checks that a peer that sends more messages before it has received the welcome is rejected, and does not block
-// other handshakes.
-func TestMoreThanAHello(t *testing.T) {
+// TestMessagesBeforeWelcomeAreRejected checks that a peer that sends more messages before it has received the welcome is rejected, and does
+// not block other handshakes.
+func TestMessagesBeforeWelcomeAreRejected(t *testing.T) {
 	checkLeaks(t)
 	b := startNode(t, 2, func(c *Config) { c.HandshakeTimeout = 5 * time.Second })
 	raw, err := net.Dial("tcp", b.addr)
@@ -152,21 +152,21 @@ func TestMoreThanAHello(t *testing.T) {
 		}
 	}
 	if asRejection(2, err) == nil || asRejection(2, err).Refusal != RefusedMessage {
-		t.Errorf("answer %v, want refusal %d", err, RefusedMessage)
+		t.Errorf("the handshake ended with %v, want rejection code %d", err, RefusedMessage)
 	}
 	if err := handshakeWith(t, b, rpcMessages, data[1:]); err != nil {
-		t.Errorf("a good hello was refused then: %v", err)
+		t.Errorf("a valid hello on a later connection was rejected: %v", err)
 	}
 }
 
-func TestNodeWithoutPeersListensToItsCluster(t *testing.T) {
+func TestNodeWithoutPeersAcceptsNodesOfItsCluster(t *testing.T) {
 	joining, leader := startNode(t, 2, nil), startNode(t, 1, nil)
 	leader.SetPeers(map[raftnode.NodeID][]string{2: {joining.addr}})
 	leader.waitFor(t, 2, "connected", func(s PeerStats) bool { return s.Connected })
 	leader.Send(1, heartbeatMessage(1, 2, 1))
 	receiveOrFail(t, joining.got, "a message")
 	if joining.SendPayload(1, 1, []byte("x")) {
-		t.Error("took a payload for a node whose address it does not know")
+		t.Error("SendPayload to a node without a known address = true, want false")
 	}
 	// Setting the peers' addresses does not disturb the connection.
 	joining.SetPeers(map[raftnode.NodeID][]string{1: {leader.addr}, 2: {joining.addr}})
@@ -174,10 +174,10 @@ func TestNodeWithoutPeersListensToItsCluster(t *testing.T) {
 	leader.Send(1, heartbeatMessage(1, 2, 2))
 	receiveOrFail(t, joining.got, "a message")
 	if s, _ := leader.statsOf(2); s.Connects != 1 {
-		t.Errorf("the leader connected %d times", s.Connects)
+		t.Errorf("the leader connected %d times, want once", s.Connects)
 	}
 	if _, known := joining.statsOf(2); known {
-		t.Error("a node is its own peer")
+		t.Error("the node lists itself as a peer")
 	}
 }
 
@@ -218,7 +218,7 @@ func TestRandomBytesDoNoHarm(t *testing.T) {
 		return fmt.Sprintf("want only the connections of the peer, got %+v", b.Stats())
 	})
 	if s, _ := a.statsOf(2); s.Connects != 1 {
-		t.Errorf("the peer's connection was disturbed: %+v", s)
+		t.Errorf("the peer connected %d times, want once: %+v", s.Connects, s)
 	}
 }
 
@@ -237,22 +237,22 @@ func TestSilentConnectionsAreBoundedAndEnded(t *testing.T) {
 		conns[i] = c
 	}
 	pollUntil(t, func() bool { return b.Stats().Limited == 8 }, func() string {
-		return fmt.Sprintf("8 of 12 connections should be turned away: %+v", b.Stats())
+		return fmt.Sprintf("the statistics are %+v, want 8 of 12 connections closed by the handshake limit", b.Stats())
 	})
 	for _, c := range conns {
 		_ = c.SetReadDeadline(time.Now().Add(waitTimeout))
 		if _, err := c.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Fatalf("a silent connection was kept open: %v", err)
+			t.Fatalf("Read on a silent connection = %v, want the node to have closed it", err)
 		}
 	}
 	// The node accepts handshakes again.
 	if err := handshakeWith(t, b, rpcMessages, hello{version: protocolVersion, cluster: testCluster, from: 1, to: 2}.encode()); err != nil {
-		t.Errorf("a good hello was refused: %v", err)
+		t.Errorf("a valid hello after the silent connections was rejected: %v", err)
 	}
 }
 
-// TestUnidentifiedDoNotKeepNodesOut checks that a peer can connect while silent connections occupy all handshake slots.
-func TestUnidentifiedDoNotKeepNodesOut(t *testing.T) {
+// TestSilentConnectionsDoNotBlockPeers checks that a peer can connect while silent connections occupy all handshake slots.
+func TestSilentConnectionsDoNotBlockPeers(t *testing.T) {
 	b := startNode(t, 2, func(c *Config) {
 		c.HandshakeTimeout = time.Hour
 		c.MaxHandshakes, c.MaxConnections = 4, 6
@@ -266,23 +266,25 @@ func TestUnidentifiedDoNotKeepNodesOut(t *testing.T) {
 		defer c.Close()
 		conns = append(conns, c)
 	}
-	pollUntil(t, func() bool { return b.Stats().Accepted == 20 }, func() string { return fmt.Sprintf("%+v", b.Stats()) })
+	pollUntil(t, func() bool { return b.Stats().Accepted == 20 }, func() string {
+		return fmt.Sprintf("the statistics are %+v, want 20 accepted connections", b.Stats())
+	})
 	if err := handshakeWith(t, b, rpcMessages, hello{version: protocolVersion, cluster: testCluster, from: 1, to: 2}.encode()); err != nil {
-		t.Errorf("a node among unidentified connections: %v", err)
+		t.Errorf("a valid hello was rejected while silent connections held all slots: %v", err)
 	}
 	// The oldest silent connections were closed to admit the peer.
 	_ = conns[0].SetReadDeadline(time.Now().Add(waitTimeout))
 	if _, err := conns[0].Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("the oldest unidentified connection is still there: %v", err)
+		t.Errorf("Read on the oldest silent connection = %v, want the node to have closed it", err)
 	}
 	if s := b.Stats(); s.Limited < 16 || s.Connections > 6 {
-		t.Errorf("%+v", s)
+		t.Errorf("%d connections were limited and %d are open, want at least 16 and at most 6", s.Limited, s.Connections)
 	}
 }
 
-// TestOtherDirectoryIsRefused covers the data directory ID that each node sends in its handshake. If the peer does not admit that ID,
-// the node must learn that it is expelled, and none of its messages may be delivered.
-func TestOtherDirectoryIsRefused(t *testing.T) {
+// TestNodeWithAnotherDirectoryIsExpelled covers the data directory ID that each node sends in its handshake. If the peer does not admit
+// that ID, the node must learn that it is expelled, and none of its messages may be delivered.
+func TestNodeWithAnotherDirectoryIsExpelled(t *testing.T) {
 	a, b := startNode(t, 1, nil), startNode(t, 2, nil)
 	var asked atomic.Uint64
 	b.recorder.mu.Lock()
@@ -294,17 +296,19 @@ func TestOtherDirectoryIsRefused(t *testing.T) {
 	a.self.Directory = 77 // The node has not connected to any peer yet.
 	a.SetPeers(map[raftnode.NodeID][]string{2: {b.addr}})
 	b.SetPeers(map[raftnode.NodeID][]string{1: {a.addr}})
-	err := receiveOrFail(t, a.expelled, "being expelled")
+	err := receiveOrFail(t, a.expelled, "the Expelled call")
 	var refused *RefusedError
-	if !errors.As(err, &refused) || refused.Refusal != RefusedDirectory || refused.Peer != 2 {
-		t.Errorf("expelled with: %v", err)
+	if !errors.As(err, &refused) {
+		t.Errorf("the node was expelled with %v, want a RefusedError", err)
+	} else if refused.Refusal != RefusedDirectory || refused.Peer != 2 {
+		t.Errorf("the node was expelled with code %d by node %v, want code %d by node 2", refused.Refusal, refused.Peer, RefusedDirectory)
 	}
 	if got := asked.Load(); got != 1<<32|77 {
-		t.Errorf("asked for node %d with directory %d, want node 1 with 77", got>>32, uint32(got))
+		t.Errorf("Admit was called for node %d with directory %d, want node 1 with directory 77", got>>32, uint32(got))
 	}
 	a.Send(1, heartbeatMessage(1, 2, 1))
 	if s, _ := b.statsOf(1); s.ReceivedMessages != 0 || s.Receiving {
-		t.Errorf("taken from an expelled node: %+v", s)
+		t.Errorf("the statistics for the expelled node are %+v, want no received message and no inbound connection", s)
 	}
 }
 
@@ -313,7 +317,7 @@ func TestRemovedNodeIsExpelled(t *testing.T) {
 	a, b := startNode(t, removedNode, nil), startNode(t, 2, nil)
 	b.SetPeers(map[raftnode.NodeID][]string{3: {"127.0.0.1:1"}})
 	a.SetPeers(map[raftnode.NodeID][]string{2: {b.addr}})
-	if err := receiveOrFail(t, a.expelled, "being expelled"); !errors.Is(err, raftnode.ErrRemoved) {
-		t.Errorf("expelled with: %v", err)
+	if err := receiveOrFail(t, a.expelled, "the Expelled call"); !errors.Is(err, raftnode.ErrRemoved) {
+		t.Errorf("the node was expelled with %v, want %v", err, raftnode.ErrRemoved)
 	}
 }

@@ -254,7 +254,7 @@ func (n *node) waitFor(t testing.TB, id raftnode.NodeID, what string, ok func(Pe
 		last = s
 		return known && ok(s)
 	}, func() string {
-		return fmt.Sprintf("node %v never saw peer %v %s: %+v\n%s", n.id, id, what, last, n.log)
+		return fmt.Sprintf("node %v does not report peer %v as %q; last statistics: %+v\n%s", n.id, id, what, last, n.log)
 	})
 	return last
 }
@@ -265,7 +265,7 @@ func pollUntil(t testing.TB, ok func() bool, failure func() string) {
 	deadline := time.Now().Add(waitTimeout)
 	for !ok() {
 		if time.Now().After(deadline) {
-			t.Fatal(failure())
+			t.Fatalf("timed out after %v: %s", waitTimeout, failure())
 		}
 		time.Sleep(time.Millisecond)
 	}
@@ -277,7 +277,7 @@ func receiveOrFail[T any](t testing.TB, from <-chan T, what string) T {
 	case v := <-from:
 		return v
 	case <-time.After(waitTimeout):
-		t.Fatalf("waited %v for %s", waitTimeout, what)
+		t.Fatalf("timed out after %v waiting for %s", waitTimeout, what)
 		panic("not reached")
 	}
 }

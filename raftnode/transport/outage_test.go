@@ -11,8 +11,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
-// TestOutageWarning checks that a restarting peer causes no warning, and a peer that stays away causes one.
-func TestOutageWarning(t *testing.T) {
+// TestOnlyLongOutageLogsWarning checks that a restarting peer causes no warning, and a peer that stays away causes one.
+func TestOnlyLongOutageLogsWarning(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		p, current := &peer{log: zerolog.New(&log)}, &outage{}
@@ -23,10 +23,10 @@ func TestOutageWarning(t *testing.T) {
 			return bytes.Count(log.Bytes(), []byte(`"info"`)), bytes.Count(log.Bytes(), []byte(`"warn"`))
 		}
 		if infos, warnings := failFor(outageWarningDelay); infos != 1 || warnings != 0 {
-			t.Errorf("during a restart:\n%s", &log)
+			t.Errorf("a short outage logged %d info and %d warning lines, want 1 and 0:\n%s", infos, warnings, &log)
 		}
 		if infos, warnings := failFor(time.Minute); infos != 1 || warnings != 1 {
-			t.Errorf("during a long outage:\n%s", &log)
+			t.Errorf("a long outage logged %d info and %d warning lines, want 1 and 1:\n%s", infos, warnings, &log)
 		}
 	})
 }

@@ -19,34 +19,37 @@ func TestMessagesArriveInOrderAndUnchanged(t *testing.T) {
 		sent[i] = appendMessage(1, 2, uint64(i), fmt.Appendf(nil, "entry %d", i))
 		a.Send(7, sent[i])
 		if !a.SendPayload(9, 2, fmt.Appendf(nil, "payload %d", i)) {
-			t.Fatalf("payload %d not taken", i)
+			t.Fatalf("SendPayload of payload %d = false, want true", i)
 		}
 	}
 	raft, app := 0, 0
 	for raft+app < 2*n {
 		got := receiveOrFail(t, b.got, "a message")
 		if got.from != 1 {
-			t.Fatalf("from node %v", got.from)
+			t.Fatalf("a message arrived from node %v, want node 1", got.from)
 		}
 		if got.msg != nil {
 			if got.group != 7 || !proto.Equal(got.msg, sent[raft]) {
-				t.Fatalf("group %v, message %d: got %v, want %v", got.group, raft, got.msg, sent[raft])
+				t.Fatalf("message %d arrived for group %v as %v, want group 7 and %v", raft, got.group, got.msg, sent[raft])
 			}
 			raft++
 			continue
 		}
 		if want := fmt.Sprintf("payload %d", app); got.group != 9 || string(got.payload) != want {
-			t.Fatalf("group %v, payload %q, want %q", got.group, got.payload, want)
+			t.Fatalf("the payload %q arrived for group %v, want %q for group 9", got.payload, got.group, want)
 		}
 		app++
 	}
 	b.Send(7, heartbeatMessage(2, 1, 5))
-	if got := receiveOrFail(t, a.got, "an answer"); got.msg.GetCommit() != 5 || got.from != 2 {
-		t.Fatalf("got %v", got)
+	if got := receiveOrFail(t, a.got, "a heartbeat in the other direction"); got.msg.GetCommit() != 5 || got.from != 2 {
+		t.Fatalf("got %v from node %v, want the heartbeat with commit index 5 from node 2", got.msg, got.from)
 	}
-	s := a.waitFor(t, 2, "measured", func(s PeerStats) bool { return s.RoundTrip > 0 })
-	if s.SentMessages != 2*n || s.SentBytes == 0 || s.QueuedMessages != 0 || s.QueuedBytes != 0 {
-		t.Errorf("stats: %+v", s)
+	s := a.waitFor(t, 2, "having a round-trip time", func(s PeerStats) bool { return s.RoundTrip > 0 })
+	if s.SentMessages != 2*n || s.SentBytes == 0 {
+		t.Errorf("the statistics count %d sent messages of %d bytes, want %d messages and some bytes", s.SentMessages, s.SentBytes, 2*n)
+	}
+	if s.QueuedMessages != 0 || s.QueuedBytes != 0 {
+		t.Errorf("%d messages of %d bytes are still queued, want none", s.QueuedMessages, s.QueuedBytes)
 	}
 }
 
@@ -72,7 +75,7 @@ func TestEntriesAreSharedBetweenPeers(t *testing.T) {
 	}
 }
 
-func TestWhatIsQueuedTogetherIsFlushedTogether(t *testing.T) {
+func TestQueuedMessagesShareOneFlush(t *testing.T) {
 	// The connection waits in the backlog of a listener that nobody serves yet,
 	// so all messages are queued before the first can be written.
 	later := listenTCP(t, "127.0.0.1:0")
@@ -85,46 +88,50 @@ func TestWhatIsQueuedTogetherIsFlushedTogether(t *testing.T) {
 	b := startNodeOn(t, later, 2, nil)
 	for i := range uint64(n) {
 		if got := receiveOrFail(t, b.got, "a message"); got.msg.GetCommit() != i {
-			t.Fatalf("message %d arrived as number %d", got.msg.GetCommit(), i)
+			t.Fatalf("message %d arrived, want message %d", got.msg.GetCommit(), i)
 		}
 	}
 	if s, _ := a.statsOf(2); s.Flushes != 1 || s.SentMessages != n {
-		t.Errorf("%d messages in %d flushes, want 1: %+v", s.SentMessages, s.Flushes, s)
+		t.Errorf("%d messages were sent in %d flushes, want %d in 1: %+v", s.SentMessages, s.Flushes, n, s)
 	}
 }
 
-func TestTooLargeIsRefused(t *testing.T) {
+func TestOversizedMessagesAreDropped(t *testing.T) {
 	a, b := startConnectedPair(t, nil)
 	const max = maxMessageBytes
 	if a.SendPayload(1, 2, make([]byte, max)) {
-		t.Error("a payload that is too large with its head was taken")
+		t.Error("SendPayload of a payload that exceeds the limit with its header = true, want false")
 	}
 	a.Send(4, appendMessage(1, 2, 1, make([]byte, max+1)))
-	if n := receiveOrFail(t, a.unreachable, "notice"); n != (destination{4, 2}) {
-		t.Errorf("notice %v", n)
+	if n := receiveOrFail(t, a.unreachable, "the Unreachable call"); n != (destination{4, 2}) {
+		t.Errorf("Unreachable reported %v, want group 4 and node 2", n)
 	}
 	// This message is too large only after marshaling, so the writer detects it.
 	a.Send(5, appendMessage(1, 2, 1, make([]byte, max-10)))
-	if n := receiveOrFail(t, a.unreachable, "notice"); n != (destination{5, 2}) {
-		t.Errorf("notice %v", n)
+	if n := receiveOrFail(t, a.unreachable, "the Unreachable call"); n != (destination{5, 2}) {
+		t.Errorf("Unreachable reported %v, want group 5 and node 2", n)
 	}
-	if s, _ := a.statsOf(2); s.DroppedTooLarge != 3 || !s.Connected || s.Connects != 1 {
-		t.Errorf("stats: %+v", s)
+	s, _ := a.statsOf(2)
+	if s.DroppedTooLarge != 3 {
+		t.Errorf("%d messages were dropped as too large, want 3", s.DroppedTooLarge)
+	}
+	if !s.Connected || s.Connects != 1 {
+		t.Errorf("the node is connected: %v, after %d connects, want the first connection to stay open", s.Connected, s.Connects)
 	}
 	// A payload of the maximum size arrives, on the same connection.
 	payload := bytes.Repeat([]byte("conch"), max)[:max-2]
 	if !a.SendPayload(1, 2, payload) {
-		t.Fatal("the largest payload was not taken")
+		t.Fatal("SendPayload of the largest payload = false, want true")
 	}
 	if got := receiveOrFail(t, b.got, "the payload"); !bytes.Equal(got.payload, payload) {
-		t.Error("the largest payload arrived changed")
+		t.Error("the largest payload arrived with other content, want it unchanged")
 	}
 	if s, _ := a.statsOf(2); s.Connects != 1 {
-		t.Errorf("connected %d times", s.Connects)
+		t.Errorf("the node connected %d times, want once", s.Connects)
 	}
 }
 
-func TestFullQueueDropsAndSaysSo(t *testing.T) {
+func TestFullQueueDropsMessagesAndReportsIt(t *testing.T) {
 	dead := listenTCP(t, "127.0.0.1:0") // Connections stay in this listener's backlog.
 	defer dead.Close()
 	a := startNode(t, 1, func(c *Config) {
@@ -135,32 +142,36 @@ func TestFullQueueDropsAndSaysSo(t *testing.T) {
 	a.SetPeers(map[raftnode.NodeID][]string{2: {dead.Addr().String()}})
 	for i := range 10 {
 		if !a.SendPayload(1, 2, []byte("x")) {
-			t.Fatalf("payload %d was not taken", i)
+			t.Fatalf("SendPayload of payload %d, within the queue's limit, = false, want true", i)
 		}
 	}
 	if a.SendPayload(1, 2, []byte("x")) {
-		t.Error("one payload more than the limit was taken")
+		t.Error("SendPayload beyond the queue's limit = true, want false")
 	}
 	for range 20 {
 		a.Send(6, appendMessage(1, 2, 1, make([]byte, 1000)))
 	}
-	if n := receiveOrFail(t, a.unreachable, "notice"); n != (destination{6, 2}) {
-		t.Errorf("notice %v", n)
+	if n := receiveOrFail(t, a.unreachable, "the Unreachable call"); n != (destination{6, 2}) {
+		t.Errorf("Unreachable reported %v, want group 6 and node 2", n)
 	}
 	before, _ := a.statsOf(2)
 	if before.QueuedBytes > 10_000+2000 || before.DroppedFull < 10 {
-		t.Errorf("stats: %+v", before)
+		t.Errorf("%d bytes are queued and %d messages were dropped, want at most 12000 and at least 10",
+			before.QueuedBytes, before.DroppedFull)
 	}
 	// A full bulk queue still leaves room for heartbeats.
 	a.Send(6, heartbeatMessage(1, 2, 1))
 	if after, _ := a.statsOf(2); after.QueuedMessages != before.QueuedMessages+1 || after.DroppedFull != before.DroppedFull {
-		t.Errorf("heartbeat not queued: before %+v, after %+v", before, after)
+		t.Errorf("after a heartbeat, %d messages are queued and %d were dropped, want %d and %d",
+			after.QueuedMessages, after.DroppedFull, before.QueuedMessages+1, before.DroppedFull)
 	}
 	// An unknown peer is also reported as unreachable.
 	a.Send(6, heartbeatMessage(1, 99, 1))
-	pollUntil(t, func() bool { return receiveOrFail(t, a.unreachable, "notice") == destination{6, 99} }, nil)
+	pollUntil(t, func() bool { return receiveOrFail(t, a.unreachable, "the Unreachable call") == destination{6, 99} }, func() string {
+		return "group 6 was not told that the unknown node 99 is unreachable"
+	})
 	if a.SendPayload(1, 99, []byte("x")) {
-		t.Error("payload for an unknown node was taken")
+		t.Error("SendPayload to an unknown node = true, want false")
 	}
 }
 
@@ -183,7 +194,7 @@ func slowReceiver(t *testing.T, size int) {
 	sent := uint64(0)
 	for {
 		if s, _ := a.statsOf(2); s.QueuedBytes > 4<<20 {
-			t.Fatalf("queue of %d bytes", s.QueuedBytes)
+			t.Fatalf("%d bytes are queued, want at most %d", s.QueuedBytes, 4<<20)
 		} else if s.DroppedFull > 0 {
 			break
 		}
@@ -193,13 +204,13 @@ func slowReceiver(t *testing.T, size int) {
 	close(release)
 	dropped, _ := a.statsOf(2)
 	for i := range sent - dropped.DroppedFull {
-		if got := receiveOrFail(t, b.got, "what was queued"); got.msg.GetIndex() != i {
-			t.Fatalf("message %d arrived as number %d", got.msg.GetIndex(), i)
+		if got := receiveOrFail(t, b.got, "a queued message"); got.msg.GetIndex() != i {
+			t.Fatalf("message %d arrived, want message %d", got.msg.GetIndex(), i)
 		}
 	}
 }
 
-func TestPanicOfReceiverCostsTheConnectionOnly(t *testing.T) {
+func TestReceiverPanicClosesOnlyTheConnection(t *testing.T) {
 	a, b := startConnectedPair(t, nil)
 	b.onMessage(func(m *raftpb.Message) {
 		if m.GetCommit() == 13 {
@@ -210,22 +221,22 @@ func TestPanicOfReceiverCostsTheConnectionOnly(t *testing.T) {
 	a.waitFor(t, 2, "connected again", func(s PeerStats) bool { return s.Connects == 2 && s.Connected })
 	a.Send(1, heartbeatMessage(1, 2, 14))
 	if got := receiveOrFail(t, b.got, "the next message"); got.msg.GetCommit() != 14 {
-		t.Errorf("got %v", got.msg)
+		t.Errorf("the message after the panic is %v, want the heartbeat with commit index 14", got.msg)
 	}
 	if n := b.Stats().Panics; n != 1 {
-		t.Errorf("%d panics counted", n)
+		t.Errorf("the statistics count %d panics, want 1", n)
 	}
 	if len(a.lost) != 0 {
 		t.Error("a connection ended on purpose was reported as a lost peer")
 	}
 }
 
-func TestMessageOfSomebodyElseEndsTheConnection(t *testing.T) {
+func TestMessageWithWrongSenderClosesTheConnection(t *testing.T) {
 	a, b := startConnectedPair(t, nil)
 	a.Send(1, heartbeatMessage(3, 2, 1))
 	a.waitFor(t, 2, "connected again", func(s PeerStats) bool { return s.Connects == 2 && s.Connected })
 	if len(b.got) != 0 {
-		t.Error("the message was handed on")
+		t.Error("a message with another node as its sender was delivered, want it dropped")
 	}
 }
 
@@ -238,34 +249,38 @@ func TestUrgentOvertakesBulk(t *testing.T) {
 	q := testQueue()
 	for i := range 100 {
 		if !q.put(LaneBulk, frame{group: raftnode.GroupID(i), queueBytes: 30_000}) {
-			t.Fatal("full")
+			t.Fatalf("the queue rejected bulk message %d, want it to accept 100", i)
 		}
 	}
 	first := q.take(nil)
 	if n := len(first); n == 0 || n*30_000 > batchBulkBytes {
-		t.Fatalf("a batch of %d messages: a heartbeat would wait behind all of them", n)
+		t.Fatalf("the first batch has %d bulk messages, want 1 to %d", n, batchBulkBytes/30_000)
 	}
 	q.put(LaneApp, frame{kind: kindApp, queueBytes: 1})
 	q.put(LaneUrgent, frame{kind: kindRaft, queueBytes: 1})
 	second := q.take(nil)
 	if second[0].kind != kindRaft || second[1].kind != kindApp {
-		t.Fatalf("kinds %d, %d first", second[0].kind, second[1].kind)
+		t.Fatalf("the batch starts with the kinds %d and %d, want %d (urgent) and %d (application)",
+			second[0].kind, second[1].kind, kindRaft, kindApp)
 	}
 	next := raftnode.GroupID(0)
 	for batch := append(first, second[2:]...); len(batch) > 0; batch = q.take(nil) {
 		for _, f := range batch {
 			if f.group != next {
-				t.Fatalf("%d came where %d was due", f.group, next)
+				t.Fatalf("took message %d, want message %d", f.group, next)
 			}
 			next++
 		}
 	}
-	if m, b := q.size(); next != 100 || m != 0 || b != 0 {
-		t.Fatalf("took %d, left %d messages, %d bytes", next, m, b)
+	if next != 100 {
+		t.Fatalf("took %d bulk messages, want 100", next)
+	}
+	if m, b := q.size(); m != 0 || b != 0 {
+		t.Fatalf("%d messages of %d bytes are still queued, want none", m, b)
 	}
 }
 
-func TestLaneKeepsOrderAndLimitsWhileItMoves(t *testing.T) {
+func TestLaneKeepsOrderAndLimitsUnderLoad(t *testing.T) {
 	l := laneQueue{limits: LaneLimits{Messages: 7, Bytes: 100}}
 	put, taken := 0, 0
 	for round := range 1000 {
@@ -273,37 +288,40 @@ func TestLaneKeepsOrderAndLimitsWhileItMoves(t *testing.T) {
 			put++
 		}
 		if n := len(l.items) - l.head; n > 7 || l.bytes > 100 {
-			t.Fatalf("%d messages, %d bytes", n, l.bytes)
+			t.Fatalf("the lane holds %d messages of %d bytes, want at most 7 messages and 100 bytes", n, l.bytes)
 		}
 		for _, f := range l.take(nil, 1+round%5, 1000) {
 			if f.group != raftnode.GroupID(taken) {
-				t.Fatalf("%d came where %d was due", f.group, taken)
+				t.Fatalf("took message %d, want message %d", f.group, taken)
 			}
 			taken++
 		}
 	}
 	if cap(l.items) > 64 {
-		t.Errorf("the lane grew to %d places for 7 messages", cap(l.items))
+		t.Errorf("the lane has a capacity of %d for 7 messages, want at most 64", cap(l.items))
 	}
 }
 
 func TestAMessageLargerThanItsLaneFitsAlone(t *testing.T) {
 	l := laneQueue{limits: LaneLimits{Messages: 7, Bytes: 100}}
 	if !l.put(frame{queueBytes: 1000}) || l.put(frame{queueBytes: 1}) {
-		t.Error("want the first taken, the second refused")
+		t.Errorf("the lane holds %d bytes, want it to accept the message of 1000 bytes and to reject the next", l.bytes)
 	}
 }
 
-func TestClearTellsGroupsOfRaftMessages(t *testing.T) {
+func TestClearReportsGroupsOfDroppedRaftMessages(t *testing.T) {
 	r := newRouter(new(Config{}.withDefaults()))
 	q := r.main
 	q.put(LaneBulk, frame{kind: kindRaft, group: 3, queueBytes: 1})
 	q.put(LaneApp, frame{kind: kindApp, group: 4, queueBytes: 1})
 	var groups []raftnode.GroupID
 	if n := r.clear(func(g raftnode.GroupID) { groups = append(groups, g) }); n != 2 {
-		t.Errorf("%d dropped", n)
+		t.Errorf("clear dropped %d messages, want 2", n)
 	}
-	if len(groups) != 1 || groups[0] != 3 || len(q.take(nil)) != 0 {
-		t.Errorf("groups %v", groups)
+	if len(groups) != 1 || groups[0] != 3 {
+		t.Errorf("clear reported the groups %v, want only group 3", groups)
+	}
+	if left := len(q.take(nil)); left != 0 {
+		t.Errorf("%d frames are queued after clear, want none", left)
 	}
 }

@@ -78,20 +78,33 @@ func TestSnapshotArrivesWhole(t *testing.T) {
 		c := newRandomContent(size, nil)
 		a.SendSnapshot(8, snapshotMessage(1, 2, 42), c.open)
 		s := receiveOrFail(t, got, "the snapshot")
-		if s.group != 8 || s.from != 1 || s.index != 42 || s.bytes != int64(size) || s.err != nil || !bytes.Equal(s.sum, c.sum.Sum(nil)) {
-			t.Errorf("%d bytes: got %+v", size, s)
+		if s.group != 8 || s.from != 1 {
+			t.Errorf("%d bytes: the snapshot arrived for group %v from node %v, want group 8 and node 1", size, s.group, s.from)
 		}
-		if end := receiveOrFail(t, a.ended, "the end"); end != (snapshotEnd{8, 2, 42, nil}) {
-			t.Errorf("%d bytes: ended %+v", size, end)
+		if s.index != 42 {
+			t.Errorf("%d bytes: the snapshot arrived with index %d, want 42", size, s.index)
+		}
+		if s.bytes != int64(size) || s.err != nil {
+			t.Errorf("the receiver read %d bytes, %v, want %d bytes and no error", s.bytes, s.err, size)
+		}
+		if want := c.sum.Sum(nil); !bytes.Equal(s.sum, want) {
+			t.Errorf("%d bytes: the received content has the checksum %x, want %x", size, s.sum, want)
+		}
+		if end := receiveOrFail(t, a.ended, "the SnapshotSent call"); end != (snapshotEnd{8, 2, 42, nil}) {
+			t.Errorf("%d bytes: the sender's result is %+v, want group 8, node 2, index 42 and no error", size, end)
 		}
 		receiveOrFail(t, c.closed, "the source to be closed")
 	}
-	if s, _ := a.statsOf(2); s.SnapshotsSent != 5 || s.SnapshotsFailed != 0 || s.Connects != 1 {
-		t.Errorf("stats: %+v", s)
+	s, _ := a.statsOf(2)
+	if s.SnapshotsSent != 5 || s.SnapshotsFailed != 0 {
+		t.Errorf("the statistics count %d sent and %d failed snapshots, want 5 and 0", s.SnapshotsSent, s.SnapshotsFailed)
+	}
+	if s.Connects != 1 {
+		t.Errorf("the main connection was opened %d times, want once", s.Connects)
 	}
 }
 
-func TestMessagesPassASnapshot(t *testing.T) {
+func TestSnapshotDoesNotBlockMessages(t *testing.T) {
 	a, b := startConnectedPair(t, nil)
 	begun, release := make(chan struct{}), make(chan struct{})
 	b.onSnapshot(func(_ raftnode.GroupID, _ raftnode.NodeID, _ *raftpb.Message, r io.Reader) error {
@@ -103,19 +116,19 @@ func TestMessagesPassASnapshot(t *testing.T) {
 	a.SendSnapshot(8, snapshotMessage(1, 2, 42), newRandomContent(20<<20, nil).open)
 	receiveOrFail(t, begun, "the snapshot")
 	a.Send(8, heartbeatMessage(1, 2, 1))
-	receiveOrFail(t, b.got, "a heartbeat while a snapshot stands still")
+	receiveOrFail(t, b.got, "a heartbeat during a stalled snapshot")
 
 	// A group can send only one snapshot at a time.
 	a.SendSnapshot(8, snapshotMessage(1, 2, 43), func() (io.ReadCloser, error) {
-		t.Error("opened")
+		t.Error("the source of a second concurrent snapshot was opened, want a rejection before that")
 		return nil, io.EOF
 	})
-	if end := receiveOrFail(t, a.ended, "the refusal"); end.index != 43 || !errors.Is(end.err, ErrBusy) {
-		t.Errorf("ended %+v", end)
+	if end := receiveOrFail(t, a.ended, "the rejection of the second snapshot"); end.index != 43 || !errors.Is(end.err, ErrBusy) {
+		t.Errorf("the snapshot at index %d ended with %v, want index 43 and %v", end.index, end.err, ErrBusy)
 	}
 	close(release)
-	if end := receiveOrFail(t, a.ended, "the end"); end.index != 42 || end.err != nil {
-		t.Errorf("ended %+v", end)
+	if end := receiveOrFail(t, a.ended, "the SnapshotSent call"); end.index != 42 || end.err != nil {
+		t.Errorf("the snapshot at index %d ended with %v, want index 42 and no error", end.index, end.err)
 	}
 }
 
@@ -156,7 +169,7 @@ func TestAbortedSnapshotFailsOnBothSides(t *testing.T) {
 			got := make(chan error, 1)
 			b.onSnapshot(func(_ raftnode.GroupID, _ raftnode.NodeID, _ *raftpb.Message, r io.Reader) error {
 				if _, err := io.CopyN(io.Discard, r, 1<<20); err != nil {
-					t.Errorf("failed early: %v", err)
+					t.Errorf("reading the first MiB, before the injected failure, failed: %v", err)
 				}
 				if c.during != nil {
 					c.during(a, b)
@@ -172,46 +185,46 @@ func TestAbortedSnapshotFailsOnBothSides(t *testing.T) {
 			if len(c.got) > 0 {
 				err := receiveOrFail(t, got, "the receiver's error")
 				if !errors.Is(err, ErrAborted) || errors.Is(err, io.EOF) {
-					t.Errorf("receiver saw %v, want an ErrAborted", err)
+					t.Errorf("the receiver got the error %v, want ErrAborted and not io.EOF", err)
 				}
 				for _, want := range c.got {
 					if err == nil || !strings.Contains(err.Error(), want) {
-						t.Errorf("receiver saw %v, want %q", err, want)
+						t.Errorf("the receiver got the error %v, want it to contain %q", err, want)
 					}
 				}
 			}
-			end := receiveOrFail(t, a.ended, "the end")
+			end := receiveOrFail(t, a.ended, "the SnapshotSent call")
 			if end.err == nil {
-				t.Error("the sender was told that the snapshot arrived")
+				t.Error("the sender was told that the snapshot arrived, want an error")
 			}
 			for _, want := range c.sent {
 				if end.err == nil || !strings.Contains(end.err.Error(), want) {
-					t.Errorf("sender saw %v, want %q", end.err, want)
+					t.Errorf("the sender got the error %v, want it to contain %q", end.err, want)
 				}
 			}
 		})
 	}
 }
 
-func TestSnapshotThatStandsStillIsGivenUp(t *testing.T) {
+func TestStalledSnapshotIsAborted(t *testing.T) {
 	a, b := startConnectedPair(t, func(c *Config) { c.SnapshotStallTimeout = 100 * time.Millisecond })
 	got := make(chan receivedSnapshot, 1)
 	b.onSnapshot(reportSnapshotsTo(got))
 	r, w := io.Pipe() // This source never delivers data.
 	a.SendSnapshot(8, snapshotMessage(1, 2, 42), func() (io.ReadCloser, error) { return r, nil })
 	if s := receiveOrFail(t, got, "the receiver's error"); !errors.Is(s.err, ErrAborted) {
-		t.Errorf("receiver saw %v", s.err)
+		t.Errorf("the receiver got the error %v, want %v", s.err, ErrAborted)
 	}
 	go func() {
 		_, _ = w.Write(make([]byte, 1))
 		_ = w.Close()
 	}()
-	if end := receiveOrFail(t, a.ended, "the end"); end.err == nil {
-		t.Error("the sender was told that the snapshot arrived")
+	if end := receiveOrFail(t, a.ended, "the SnapshotSent call"); end.err == nil {
+		t.Error("the sender was told that the snapshot arrived, want an error")
 	}
 }
 
-func TestSlowRestoreIsWaitedFor(t *testing.T) {
+func TestSlowRestoreDoesNotTimeOut(t *testing.T) {
 	a, b := startConnectedPair(t, func(c *Config) { c.SnapshotStallTimeout = 500 * time.Millisecond })
 	b.onSnapshot(func(_ raftnode.GroupID, _ raftnode.NodeID, _ *raftpb.Message, r io.Reader) error {
 		_, err := io.Copy(io.Discard, r)
@@ -219,12 +232,12 @@ func TestSlowRestoreIsWaitedFor(t *testing.T) {
 		return err
 	})
 	a.SendSnapshot(8, snapshotMessage(1, 2, 42), newRandomContent(100, nil).open)
-	if end := receiveOrFail(t, a.ended, "the end"); end.err != nil {
-		t.Errorf("ended %+v", end)
+	if end := receiveOrFail(t, a.ended, "the SnapshotSent call"); end.err != nil {
+		t.Errorf("a snapshot with a slow restore ended with %v, want no error", end.err)
 	}
 }
 
-func TestSnapshotThatCannotBeSent(t *testing.T) {
+func TestUnsendableSnapshotReportsItsCause(t *testing.T) {
 	a := startNode(t, 1, nil)
 	gone := listenTCP(t, "127.0.0.1:0")
 	_ = gone.Close()
@@ -232,22 +245,22 @@ func TestSnapshotThatCannotBeSent(t *testing.T) {
 	broken := errors.New("no such snapshot")
 
 	a.SendSnapshot(8, snapshotMessage(1, 3, 1), nil)
-	if end := receiveOrFail(t, a.ended, "the end"); end.to != 3 || !errors.Is(end.err, ErrUnknownPeer) {
-		t.Errorf("unknown peer: %+v", end)
+	if end := receiveOrFail(t, a.ended, "the SnapshotSent call"); end.to != 3 || !errors.Is(end.err, ErrUnknownPeer) {
+		t.Errorf("the snapshot for node %v ended with %v, want node 3 and %v", end.to, end.err, ErrUnknownPeer)
 	}
 	a.SendSnapshot(8, snapshotMessage(1, 2, 1), func() (io.ReadCloser, error) { return nil, broken })
-	if end := receiveOrFail(t, a.ended, "the end"); !errors.Is(end.err, broken) {
-		t.Errorf("source that does not open: %+v", end)
+	if end := receiveOrFail(t, a.ended, "the SnapshotSent call"); !errors.Is(end.err, broken) {
+		t.Errorf("a snapshot whose source does not open ended with %v, want %v", end.err, broken)
 	}
 	c := newRandomContent(1, nil)
 	a.SendSnapshot(8, snapshotMessage(1, 2, 1), c.open)
-	if end := receiveOrFail(t, a.ended, "the end"); !errors.Is(end.err, syscall.ECONNREFUSED) {
-		t.Errorf("nobody there: %+v", end)
+	if end := receiveOrFail(t, a.ended, "the SnapshotSent call"); !errors.Is(end.err, syscall.ECONNREFUSED) {
+		t.Errorf("a snapshot for a peer that is down ended with %v, want %v", end.err, syscall.ECONNREFUSED)
 	}
 	receiveOrFail(t, c.closed, "the source to be closed")
 }
 
-func TestReceiverMayStopAtTheEnd(t *testing.T) {
+func TestReceiverMustReadWholeSnapshot(t *testing.T) {
 	for name, c := range map[string]struct {
 		read int64
 		ok   bool
@@ -262,9 +275,12 @@ func TestReceiverMayStopAtTheEnd(t *testing.T) {
 				return err
 			})
 			a.SendSnapshot(8, snapshotMessage(1, 2, 42), newRandomContent(300_000, nil).open)
-			end := receiveOrFail(t, a.ended, "the end")
-			if (end.err == nil) != c.ok || (end.err != nil && !strings.Contains(fmt.Sprint(end.err), "the receiver accepted a snapshot")) {
-				t.Errorf("ended %+v", end)
+			end := receiveOrFail(t, a.ended, "the SnapshotSent call")
+			if c.ok && end.err != nil {
+				t.Errorf("the snapshot ended with %v, want no error", end.err)
+			}
+			if want := "the receiver accepted a snapshot"; !c.ok && !strings.Contains(fmt.Sprint(end.err), want) {
+				t.Errorf("the snapshot ended with %v, want an error that contains %q", end.err, want)
 			}
 		})
 	}

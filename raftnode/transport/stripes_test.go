@@ -35,10 +35,10 @@ func TestFramesOfEverySizeSurviveStripes(t *testing.T) {
 		}
 		var got frame
 		if err := bulk.receive(&got); err != nil {
-			t.Fatalf("a frame of %d bytes: %v", encodedBytes, err)
+			t.Fatalf("receiving a frame of %d bytes failed: %v", encodedBytes, err)
 		}
 		if !bytes.Equal(got.data, want) {
-			t.Errorf("a payload of %d bytes arrived as %d other bytes", len(want), len(got.data))
+			t.Errorf("a payload of %d bytes arrived as %d other bytes, want it unchanged", len(want), len(got.data))
 		}
 	}
 }

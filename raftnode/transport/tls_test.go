@@ -84,22 +84,22 @@ func TestMutualTLS(t *testing.T) {
 	}
 	for i := range uint64(100) {
 		if got := receiveOrFail(t, b.got, "a message"); got.msg.GetCommit() != i {
-			t.Fatalf("got %v", got.msg)
+			t.Fatalf("got %v, want the heartbeat with commit index %d", got.msg, i)
 		}
 	}
 	got := make(chan receivedSnapshot, 1)
 	b.onSnapshot(reportSnapshotsTo(got))
 	a.SendSnapshot(8, snapshotMessage(1, 2, 42), newRandomContent(1<<20, nil).open)
 	if s := receiveOrFail(t, got, "a snapshot"); s.err != nil || s.bytes != 1<<20 {
-		t.Errorf("snapshot: %+v", s)
+		t.Errorf("the receiver read %d bytes of the snapshot, %v, want %d bytes and no error", s.bytes, s.err, 1<<20)
 	}
-	if end := receiveOrFail(t, a.ended, "the end"); end.err != nil {
-		t.Errorf("snapshot: %v", end.err)
+	if end := receiveOrFail(t, a.ended, "the SnapshotSent call"); end.err != nil {
+		t.Errorf("sending the snapshot failed: %v", end.err)
 	}
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
 	}
-	receiveOrFail(t, a.lost, "the loss")
+	receiveOrFail(t, a.lost, "the PeerLost call")
 }
 
 func TestCertificatesAreChecked(t *testing.T) {
@@ -108,7 +108,7 @@ func TestCertificatesAreChecked(t *testing.T) {
 		dialer func(*Config)
 		want   string
 	}{
-		"signed by somebody else": {other.configureTLS(t, ca, 1), "tls: "},
+		"signed by another CA": {other.configureTLS(t, ca, 1), "tls: "},
 		"of another node": {
 			ca.configureTLS(t, ca, 5), "the certificate does not belong to node 0000000000000001: it names node-0000000000000005",
 		},
@@ -123,11 +123,11 @@ func TestCertificatesAreChecked(t *testing.T) {
 			a, b := startNode(t, 1, c.dialer), startNode(t, 2, ca.configureTLS(t, ca, 2))
 			b.SetPeers(map[raftnode.NodeID][]string{1: {a.addr}})
 			a.SetPeers(map[raftnode.NodeID][]string{2: {b.addr}})
-			a.waitFor(t, 2, "refused", func(s PeerStats) bool {
+			a.waitFor(t, 2, "rejected", func(s PeerStats) bool {
 				return s.DialFailures > 0 && strings.Contains(s.LastError, c.want)
 			})
 			if s, _ := a.statsOf(2); s.Connects != 0 {
-				t.Errorf("connected: %+v", s)
+				t.Errorf("the rejected node connected %d times, want 0: %+v", s.Connects, s)
 			}
 		})
 	}
@@ -168,8 +168,8 @@ func TestTLSMigration(t *testing.T) {
 	}
 }
 
-// TestPlainIdle checks that only an open connection without TLS keeps the idle time at 0.
-func TestPlainIdle(t *testing.T) {
+// TestPlainIdleCountsOnlyConnectionsWithoutTLS checks that only an open connection without TLS keeps the idle time at 0.
+func TestPlainIdleCountsOnlyConnectionsWithoutTLS(t *testing.T) {
 	ca := newTestCA(t)
 	acceptor := startNode(t, 2, func(c *Config) {
 		ca.configureTLS(t, ca, 2)(c)
@@ -195,13 +195,13 @@ func TestPlainIdle(t *testing.T) {
 	}
 }
 
-// TestUnidentifiedCannotProveThemselves checks that a node without configured peers, which normally accepts every node of its cluster,
-// rejects a node whose certificate it has nothing to verify against.
-func TestUnidentifiedCannotProveThemselves(t *testing.T) {
+// TestNodeWithoutPeersRejectsUnverifiableCertificate checks that a node without configured peers, which normally accepts every node of its
+// cluster, rejects a node whose certificate it has nothing to verify against.
+func TestNodeWithoutPeersRejectsUnverifiableCertificate(t *testing.T) {
 	ca := newTestCA(t)
 	a, b := startNode(t, 1, ca.configureTLS(t, ca, 1)), startNode(t, 2, ca.configureTLS(t, ca, 2))
 	a.SetPeers(map[raftnode.NodeID][]string{2: {b.addr}})
-	a.waitFor(t, 2, "refused", func(s PeerStats) bool {
+	a.waitFor(t, 2, "rejected", func(s PeerStats) bool {
 		return strings.Contains(s.LastError, "node 0000000000000001 is not a member, according to node 0000000000000002")
 	})
 }
