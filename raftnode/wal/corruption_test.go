@@ -57,15 +57,20 @@ func (d *damageLog) openWithFile(t *testing.T, path string, data []byte) ([]Entr
 	} else {
 		var corrupt *CorruptError
 		if !errors.As(err, &corrupt) {
-			t.Fatalf("not a CorruptError: %v", err)
+			t.Fatalf("Open of a damaged log = %v, want a CorruptError", err)
 		}
-		if !strings.HasPrefix(corrupt.File, testDir) || corrupt.Offset < 0 || corrupt.Offset > int64(len(d.files[path])) ||
-			corrupt.Reason == "" {
-			t.Fatalf("an error that does not say where: %#v", corrupt)
+		if !strings.HasPrefix(corrupt.File, testDir) {
+			t.Fatalf("the error names the file %q, want a file in %s", corrupt.File, testDir)
+		}
+		if size := int64(len(d.files[path])); corrupt.Offset < 0 || corrupt.Offset > size {
+			t.Fatalf("the error names the offset %d, want 0 to %d: %v", corrupt.Offset, size, err)
+		}
+		if corrupt.Reason == "" {
+			t.Fatalf("the error has no reason: %#v", corrupt)
 		}
 		after, _ := d.m.ReadFile(path)
 		if !bytes.Equal(after, data) {
-			t.Fatalf("the file was changed although it was refused: %v", err)
+			t.Fatalf("Open changed %s although it rejected the log with %v", path, err)
 		}
 	}
 	requireNoError(t, d.m.WriteFile(path, d.files[path]))
@@ -77,7 +82,8 @@ func (d *damageLog) checkNothingLost(t *testing.T, path string, data []byte, wha
 	t.Helper()
 	got, err := d.openWithFile(t, path, data)
 	if err == nil && !equalEntries(got, d.entries) {
-		t.Fatalf("%s of %s: opened with %s of %d entries, silently", what, path, summarizeEntries(got), len(d.entries))
+		t.Fatalf("%s of %s: Open returned the entries %s, want an error or all %d unchanged",
+			what, path, summarizeEntries(got), len(d.entries))
 	}
 	return err != nil
 }
@@ -90,7 +96,7 @@ func samplingStride(step int) int {
 	return 1
 }
 
-func TestEveryBitFlip(t *testing.T) {
+func TestNoBitFlipLosesEntriesSilently(t *testing.T) {
 	for name, d := range map[string]*damageLog{
 		"one segment":    newDamageLog(t, 64<<10, 58<<10, true),
 		"four segments":  newDamageLog(t, MinSegment, 58<<10, true),
@@ -113,14 +119,14 @@ func TestEveryBitFlip(t *testing.T) {
 					l, c, err := Open(d.m, testDir, d.o)
 					if err != nil {
 						if corrupt := (*CorruptError)(nil); !errors.As(err, &corrupt) {
-							t.Fatalf("bit %d of %s: %v", bit, path, err)
+							t.Fatalf("with bit %d of %s flipped, Open = %v, want a CorruptError", bit, path, err)
 						}
 						refused++
 						flip()
 						continue
 					}
 					if !equalEntries(c.Entries, d.entries) {
-						t.Fatalf("bit %d of %s: opened with %s of %d entries, silently",
+						t.Fatalf("with bit %d of %s flipped, Open returned the entries %s, want an error or all %d unchanged",
 							bit, path, summarizeEntries(c.Entries), len(d.entries))
 					}
 					requireNoError(t, l.Close())
@@ -128,18 +134,18 @@ func TestEveryBitFlip(t *testing.T) {
 				}
 				// A failed Open changes nothing. Every flip was reverted, so the file must equal the original.
 				if now, err := d.m.ReadFile(path); err != nil || !bytes.Equal(now, data) {
-					t.Fatalf("%s was changed although it was refused: %v", path, err)
+					t.Fatalf("%s differs from the original (read error: %v), want a failed Open to change nothing", path, err)
 				}
 			}
 			t.Logf("%d flips, %d refused, none lost anything", flips, refused)
 			if refused < flips/2 {
-				t.Fatal("most of the log is in use, so most flips have to be refused")
+				t.Fatalf("Open rejected %d of %d flips, want at least half, because most of the log is in use", refused, flips)
 			}
 		})
 	}
 }
 
-func TestEveryZeroedSector(t *testing.T) {
+func TestNoZeroedSectorLosesEntriesSilently(t *testing.T) {
 	for _, segment := range []int64{64 << 10, MinSegment} {
 		// Try many lengths, so that the log ends at many different offsets in a sector.
 		for n := int64(0); n < 40; n += int64(samplingStride(8)) {
@@ -155,9 +161,9 @@ func TestEveryZeroedSector(t *testing.T) {
 	}
 }
 
-// TestUnsealedLosesOnlyTheLast shows why Seal is needed. Without Seal, corruption of the last frame, and only of that frame, is
+// TestUnsealedLogLosesOnlyItsLastFrame shows why Seal is needed. Without Seal, corruption of the last frame, and only of that frame, is
 // mistaken for a torn write.
-func TestUnsealedLosesOnlyTheLast(t *testing.T) {
+func TestUnsealedLogLosesOnlyItsLastFrame(t *testing.T) {
 	d := newDamageLog(t, 64<<10, 50<<10, false)
 	data := d.files[d.last]
 	lost := 0
@@ -171,20 +177,21 @@ func TestUnsealedLosesOnlyTheLast(t *testing.T) {
 		case equalEntries(got, d.entries[:n-1]) && at >= d.ends[n-2] && at < d.ends[n-1]:
 			lost++
 		default:
-			t.Fatalf("flip at %d: %s of %d entries", at, summarizeEntries(got), n)
+			t.Fatalf("with a flip at offset %d, Open returned the entries %s of %d, want a loss only of a damaged last frame",
+				at, summarizeEntries(got), n)
 		}
 	}
 	if lost == 0 {
-		t.Fatal("nothing lost: then Seal is not needed, and the package comment wrong")
+		t.Fatal("no flip lost the last frame, want at least one: otherwise Seal is unnecessary, and the package comment is wrong")
 	}
 }
 
-func TestEveryTruncation(t *testing.T) {
+func TestTruncatedSegmentIsCorrupt(t *testing.T) {
 	for _, segment := range []int64{64 << 10, MinSegment} {
 		d := newDamageLog(t, segment, 58<<10, segment == MinSegment)
 		for path, data := range d.files {
 			if _, err := d.openWithFile(t, path, data); err != nil {
-				t.Fatalf("the intact log: %v", err)
+				t.Fatalf("Open of the intact log failed: %v", err)
 			}
 			for size := 0; size < len(data); size += samplingStride(13) {
 				if _, err := d.openWithFile(t, path, data[:size]); !errors.As(err, new(*CorruptError)) {
@@ -195,9 +202,9 @@ func TestEveryTruncation(t *testing.T) {
 	}
 }
 
-// TestEveryZeroFill zeroes the log from each offset to its end, which is what a torn write looks like. Open must truncate the log
-// after the last complete frame, and continue there. In any segment but the last, the zeros must be reported as corruption.
-func TestEveryZeroFill(t *testing.T) {
+// TestZeroedTailIsTreatedAsTornWrite zeroes the log from each offset to its end, which is what a torn write looks like. Open must truncate
+// the log after the last complete frame, and continue there. In any segment but the last, the zeros must be reported as corruption.
+func TestZeroedTailIsTreatedAsTornWrite(t *testing.T) {
 	d := newDamageLog(t, 64<<10, 58<<10, false)
 	data := d.files[d.last]
 	for at := 0; at < len(data); at += samplingStride(11) {
@@ -213,15 +220,17 @@ func TestEveryZeroFill(t *testing.T) {
 			// Open may fail only if the segment header is damaged, because the header was durable before the file got its name.
 			var corrupt *CorruptError
 			if !errors.As(err, &corrupt) || at > headerBytes+segmentHeaderBytes {
-				t.Fatalf("zeros from %d: %v", at, err)
+				t.Fatalf("with zeros from offset %d, Open = %v, want an error only for a damaged header, and then a CorruptError", at, err)
 			}
 			continue
 		}
 		if !equalEntries(c.Entries, d.entries[:whole]) {
-			t.Fatalf("zeros from %d: %s, want the first %d", at, summarizeEntries(c.Entries), whole)
+			t.Fatalf("with zeros from offset %d, Open returned the entries %s, want the first %d", at, summarizeEntries(c.Entries), whole)
 		}
-		if whole > 0 && at < len(data)-4096 && (c.Torn > 0) != (len(bytes.TrimRight(damaged[d.ends[whole-1]:], "\x00")) > 0) {
-			t.Fatalf("zeros from %d: %d bytes torn", at, c.Torn)
+		if whole > 0 && at < len(data)-4096 {
+			if wantTorn := len(bytes.TrimRight(damaged[d.ends[whole-1]:], "\x00")) > 0; (c.Torn > 0) != wantTorn {
+				t.Fatalf("with zeros from offset %d, Open reported %d torn bytes, want a torn tail: %v", at, c.Torn, wantTorn)
+			}
 		}
 		if at%16 == 0 {
 			checkStillAppends(t, d.m, l, d.o, c)
@@ -251,7 +260,8 @@ func checkStillAppends(t *testing.T, m *memdisk.Disk, l *Log, o Options, c Conte
 	requireNoError(t, l.Append(Batch{Entries: more, Sync: true}))
 	l, again := reopenLog(t, m, l, o)
 	if !equalEntries(again.Entries, append(c.Entries[:len(c.Entries):len(c.Entries)], more...)) || again.Torn != 0 {
-		t.Fatalf("after going on: %s, %d torn; had %s", summarizeEntries(again.Entries), again.Torn, summarizeEntries(c.Entries))
+		t.Fatalf("after an append, the reopened log has the entries %s and %d torn bytes, want %s, 2 more entries and no torn bytes",
+			summarizeEntries(again.Entries), again.Torn, summarizeEntries(c.Entries))
 	}
 	requireNoError(t, l.Close())
 }
@@ -271,31 +281,37 @@ func TestTornTailIsNeverRead(t *testing.T) {
 	l, c := reopenLog(t, m, l, o)
 	wantEntries(t, c.Entries, makeEntries(1, 1, 1))
 	if c.Torn == 0 {
-		t.Fatal("nothing torn")
+		t.Fatal("Open reported no torn bytes, want a torn tail")
 	}
 	requireNoError(t, l.Append(Batch{Entries: makeEntries(2, 2, 1), Sync: true})) // the same bytes again
 	_, c = reopenLog(t, m, l, o)
 	wantEntries(t, c.Entries, makeEntries(1, 2, 1))
 }
 
-func TestMissingSegment(t *testing.T) {
+func TestMissingSegmentIsReportedAsCorruption(t *testing.T) {
 	d := newDamageLog(t, MinSegment, 58<<10, true)
 	for path, data := range d.files {
 		requireNoError(t, d.m.Remove(path))
 		_, _, err := Open(d.m, testDir, d.o)
 		var corrupt *CorruptError
-		if !errors.As(err, &corrupt) || corrupt.File != path || !strings.Contains(err.Error(), "missing") {
-			t.Fatalf("without %s: %v", path, err)
+		if !errors.As(err, &corrupt) {
+			t.Fatalf("Open without %s = %v, want a CorruptError", path, err)
+		}
+		if corrupt.File != path {
+			t.Fatalf("the error names the file %s, want the missing segment %s", corrupt.File, path)
+		}
+		if !strings.Contains(err.Error(), "missing") {
+			t.Fatalf("Open without %s = %v, want an error that contains \"missing\"", path, err)
 		}
 		requireNoError(t, d.m.WriteFile(path, data))
 	}
 }
 
-func TestErrorSaysWhatToDo(t *testing.T) {
+func TestCorruptErrorNamesPlaceAndRemedy(t *testing.T) {
 	err := &CorruptError{File: "/a/1.wal", Offset: 42, Reason: "bad"}
 	for _, part := range []string{"/a/1.wal", "42", "bad", "nothing was changed", "Do not truncate or delete"} {
 		if !strings.Contains(err.Error(), part) {
-			t.Errorf("%q lacks %q", err, part)
+			t.Errorf("the error is %q, want it to contain %q", err, part)
 		}
 	}
 }

@@ -105,7 +105,8 @@ func (d *crashDriver) runRandomOp() {
 		requireNoError(d.t, err)
 		d.l = l
 		if !cur.matches(c) {
-			d.t.Fatalf("reopened without a crash: %s", summarizeEntries(c.Entries))
+			d.t.Fatalf("the log has mark %d, state %q and the entries %s after a clean reopen, want %d, %q and %s",
+				c.Base, c.State, summarizeEntries(c.Entries), cur.base.Index, cur.state, summarizeEntries(cur.entries))
 		}
 		return
 	}
@@ -192,7 +193,7 @@ func TestCrashAtEveryOperation(t *testing.T) {
 			}
 			t.Logf("%d crashes, %d torn tails", crashes, torn)
 			if torn == 0 {
-				t.Fatal("no tail was ever torn: the test tests little")
+				t.Fatalf("none of %d crashes left a torn tail, want at least one", crashes)
 			}
 		})
 	}
@@ -218,7 +219,7 @@ func (d *crashDriver) recoverAndCompare(c *memdisk.Disk, rng *rand.Rand, op memd
 	}
 	_, found, err := Open(c, testDir, o)
 	if err != nil {
-		d.t.Fatalf("crash before %+v: %v", op, err)
+		d.t.Fatalf("Open failed after a crash before %+v: %v", op, err)
 	}
 	if !slices.ContainsFunc(d.possibleStates, func(m model) bool { return m.matches(found) }) {
 		d.t.Fatalf(
@@ -230,8 +231,15 @@ func (d *crashDriver) recoverAndCompare(c *memdisk.Disk, rng *rand.Rand, op memd
 	c.Crash(memdisk.DropUnsynced())
 	l, again, err := Open(c, testDir, o)
 	requireNoError(d.t, err)
-	if !equalEntries(again.Entries, found.Entries) || !bytes.Equal(again.State, found.State) || again.Base != found.Base {
-		d.t.Fatalf("crash before %+v: what Open returned was not durable", op)
+	if !equalEntries(again.Entries, found.Entries) {
+		d.t.Fatalf("crash before %+v: a second crash left the entries %s, want %s as Open returned them",
+			op, summarizeEntries(again.Entries), summarizeEntries(found.Entries))
+	}
+	if !bytes.Equal(again.State, found.State) {
+		d.t.Fatalf("crash before %+v: a second crash left the state %q, want %q", op, again.State, found.State)
+	}
+	if again.Base != found.Base {
+		d.t.Fatalf("crash before %+v: a second crash left the mark at %d, want %d", op, again.Base, found.Base)
 	}
 	if rng.IntN(4) == 0 {
 		checkStillAppends(d.t, c, l, o, again)

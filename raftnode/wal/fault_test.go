@@ -12,16 +12,16 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
-// TestFailedSyncEndsTheLog checks that a sync that failed is never tried again,
+// TestFailedSyncIsNeverRetried checks that a sync that failed is never tried again,
 // and that nothing reaches the disk after it.
-func TestFailedSyncEndsTheLog(t *testing.T) {
+func TestFailedSyncIsNeverRetried(t *testing.T) {
 	m := memdisk.New()
 	l, _ := openLog(t, m, smallSegments)
 	requireNoError(t, l.Append(Batch{Entries: makeEntries(1, 2, 1), Sync: true}))
 	m.Inject(memdisk.Fault{Kind: memdisk.OpSync})
 	err := l.Append(Batch{Entries: makeEntries(3, 4, 1), Sync: true})
 	if !errors.Is(err, syscall.EIO) {
-		t.Fatalf("append: %v", err)
+		t.Fatalf("Append with a failing sync = %v, want %v", err, syscall.EIO)
 	}
 	ops := m.Ops()
 	for name, again := range map[string]error{
@@ -29,12 +29,12 @@ func TestFailedSyncEndsTheLog(t *testing.T) {
 		"mark": l.Mark(2, 1), "release": l.Release(1), "seal": l.Seal(),
 	} {
 		if again != err {
-			t.Errorf("%s after the failure: %v", name, again)
+			t.Errorf("%s after the failed sync = %v, want the first error, %v", name, again, err)
 		}
 	}
 	requireNoError(t, l.Close())
 	if m.Ops() != ops {
-		t.Fatal("the disk was touched after a failed sync")
+		t.Fatalf("the log ran %d disk operations after a failed sync, want none", m.Ops()-ops)
 	}
 
 	// A new process finds the unsynced bytes in the page cache. If Open returns them, they must be durable by then, although the first
@@ -44,13 +44,13 @@ func TestFailedSyncEndsTheLog(t *testing.T) {
 	_, after := openLog(t, m, smallSegments)
 	wantEntries(t, after.Entries, c.Entries)
 	if len(after.Entries) < 2 {
-		t.Fatal("acknowledged entries are gone")
+		t.Fatalf("the log has %d entries after the crash, want at least the 2 acknowledged entries", len(after.Entries))
 	}
 }
 
-// TestFailuresAreFinal fails every kind of disk operation at every place where the log performs it. The log must fail permanently, and
-// all acknowledged data must survive.
-func TestFailuresAreFinal(t *testing.T) {
+// TestDiskFailuresArePermanent fails every kind of disk operation at every place where the log performs it. The log must fail permanently,
+// and all acknowledged data must survive.
+func TestDiskFailuresArePermanent(t *testing.T) {
 	for _, kind := range []memdisk.OpKind{
 		memdisk.OpWrite, memdisk.OpSync, memdisk.OpRename, memdisk.OpSyncDir, memdisk.OpCreate, memdisk.OpRemove,
 	} {
@@ -77,25 +77,29 @@ func TestFailuresAreFinal(t *testing.T) {
 			if err != nil {
 				failed++
 				if again := l.Append(Batch{Sync: true}); again != err || !errors.Is(err, syscall.EIO) {
-					t.Fatalf("%v %d: %v, then %v", kind, nth, err, again)
+					t.Fatalf("%v number %d failed: the log returned %v and then %v, want the same EIO error twice", kind, nth, err, again)
 				}
 			}
 			m.ClearFaults()
 			m.Crash(memdisk.DropUnsynced())
 			_, c := openLog(t, m, smallSegments)
-			if n := len(c.Entries); acked > c.Base && (n == 0 || c.Entries[n-1].Index < acked) {
-				t.Fatalf("%v %d: %d was acknowledged, found %s", kind, nth, acked, summarizeEntries(c.Entries))
+			if acked <= c.Base {
+				continue
+			}
+			if n := len(c.Entries); n == 0 || c.Entries[n-1].Index < acked {
+				t.Fatalf("%v number %d failed: the log has the entries %s, want the acknowledged entry %d",
+					kind, nth, summarizeEntries(c.Entries), acked)
 			}
 		}
 		if failed == 0 {
-			t.Errorf("no %v ever failed", kind)
+			t.Errorf("no injected %v failure made the log fail, want at least one", kind)
 		}
 	}
 }
 
-// TestFullDisk fills the disk. The log must warn one segment in advance, reject a batch that does not fit as a whole, and continue
-// when there is space again.
-func TestFullDisk(t *testing.T) {
+// TestFullDiskWarnsAndRejectsWholeBatch fills the disk. The log must warn one segment in advance, reject a batch that does not fit as a
+// whole, and continue when there is space again.
+func TestFullDiskWarnsAndRejectsWholeBatch(t *testing.T) {
 	for _, early := range []memdisk.OpKind{memdisk.OpWrite, memdisk.OpSync} {
 		m := memdisk.New()
 		l, _ := openLog(t, m, smallSegments)
@@ -114,21 +118,24 @@ func TestFullDisk(t *testing.T) {
 			}
 			all = append(all, e)
 			if !l.Stats().NoSpace {
-				t.Fatalf("%v: no warning after %d appends", early, i)
+				t.Fatalf("disk full at %v: Stats.NoSpace is false after %d appends, want true", early, i)
 			}
 			requireNoError(t, l.Seal())
 		}
-		if !errors.Is(err, ErrNoSpace) || !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "the batch was not written") {
-			t.Fatalf("%v: %v", early, err)
+		if !errors.Is(err, ErrNoSpace) || !errors.Is(err, syscall.ENOSPC) {
+			t.Fatalf("disk full at %v: Append = %v, want both ErrNoSpace and ENOSPC", early, err)
+		}
+		if want := "the batch was not written"; !strings.Contains(err.Error(), want) {
+			t.Fatalf("disk full at %v: Append = %v, want an error that contains %q", early, err, want)
 		}
 		if len(all) < 15 {
-			t.Fatalf("%v: only %d appends went into a segment", early, len(all))
+			t.Fatalf("disk full at %v: %d appends fit into the segment, want at least 15", early, len(all))
 		}
 		requireNoError(t, l.Close())
 		l, c := openLog(t, m, smallSegments) // The disk is still full, but the existing entries can be read.
 		wantEntries(t, c.Entries, all)
 		if c.Torn != 0 {
-			t.Fatalf("%v: %d bytes were half written", early, c.Torn)
+			t.Fatalf("disk full at %v: Open reported %d torn bytes, want 0", early, c.Torn)
 		}
 		requireNoError(t, l.Close())
 		m.SetFreeSpace(-1)
@@ -138,25 +145,25 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-// TestSpaceComesBack checks that the disk-full warning clears without a restart.
-func TestSpaceComesBack(t *testing.T) {
+// TestFullDiskWarningClearsWithoutRestart checks that the disk-full warning clears without a restart.
+func TestFullDiskWarningClearsWithoutRestart(t *testing.T) {
 	m := memdisk.New()
 	l, _ := openLog(t, m, smallSegments)
 	m.SetFreeSpace(100)
 	requireNoError(t, l.Append(Batch{Entries: makeEntries(1, 1, 1), Sync: true}))
 	if !l.Stats().NoSpace {
-		t.Fatal("no warning")
+		t.Fatal("Stats.NoSpace is false on a full disk, want true")
 	}
 	m.SetFreeSpace(-1)
 	requireNoError(t, l.Retry())
 	if l.Stats().NoSpace {
-		t.Fatal("the warning stays")
+		t.Fatal("Stats.NoSpace is still true after space was freed, want false")
 	}
 }
 
-// TestReserve checks that Reserve reports before an append whether the data fits on a full disk, and that the log detects freed space
-// without an append.
-func TestReserve(t *testing.T) {
+// TestReserveReportsWhetherDataFits checks that Reserve reports before an append whether the data fits on a full disk, and that the log
+// detects freed space without an append.
+func TestReserveReportsWhetherDataFits(t *testing.T) {
 	m := memdisk.New()
 	l, _ := openLog(t, m, smallSegments)
 	m.SetFreeSpace(1000)
@@ -165,45 +172,51 @@ func TestReserve(t *testing.T) {
 	for ; l.Reserve(need + spare); last++ {
 		requireNoError(t, l.Append(Batch{Entries: []Entry{{Index: last + 1, Term: 1, Data: make([]byte, 300)}}, Sync: true}))
 	}
-	if free := l.segments[0].size - l.writeOffset; !l.Stats().NoSpace || last == 0 || free < spare || free > need+spare+100 {
-		t.Fatalf("%d appends, %d bytes free, no space: %v", last, free, l.Stats().NoSpace)
+	if !l.Stats().NoSpace {
+		t.Fatal("Stats.NoSpace is false after Reserve failed, want true")
+	}
+	if last == 0 {
+		t.Fatal("the first Reserve failed, want at least one append to fit")
+	}
+	if free := l.segments[0].size - l.writeOffset; free < spare || free > need+spare+100 {
+		t.Fatalf("%d bytes of the segment are free after Reserve failed, want %d to %d", free, spare, need+spare+100)
 	}
 	for term := range 5 {
 		before := m.Ops()
-		if l.Reserve(need+spare) || m.Ops() != before {
-			t.Fatalf("a full disk has room, or is asked for it: %d operations", m.Ops()-before)
+		if reserved := l.Reserve(need + spare); reserved || m.Ops() != before {
+			t.Fatalf("Reserve on a full disk = %v after %d disk operations, want false after none", reserved, m.Ops()-before)
 		}
 		requireNoError(t, l.Append(Batch{State: []byte{byte(term)}, Sync: true})) // This write uses the spare bytes.
 	}
 	m.SetFreeSpace(-1)
 	requireNoError(t, l.Retry())
-	if !l.Reserve(need+spare) || l.Stats().NoSpace {
-		t.Fatal("room was not found")
+	if reserved := l.Reserve(need + spare); !reserved || l.Stats().NoSpace {
+		t.Fatalf("after space was freed, Reserve = %v and Stats.NoSpace = %v, want true and false", reserved, l.Stats().NoSpace)
 	}
 	requireNoError(t, l.Append(Batch{Entries: makeEntries(last+1, last+100, 1), Sync: true}))
 	_, c := reopenLog(t, m, l, smallSegments)
 	if n := len(c.Entries); n != int(last)+100 {
-		t.Fatalf("%d entries, want %d", n, last+100)
+		t.Fatalf("the reopened log has %d entries, want %d", n, last+100)
 	}
 }
 
-func TestNewLogOnFullDisk(t *testing.T) {
+func TestNewLogOnFullDiskLeavesNoSegment(t *testing.T) {
 	m := memdisk.New()
 	m.SetFreeSpace(1000)
 	if _, _, err := Open(m, testDir, smallSegments); !errors.Is(err, ErrNoSpace) {
-		t.Fatalf("open: %v", err)
+		t.Fatalf("Open on a full disk = %v, want %v", err, ErrNoSpace)
 	}
 	if names, _ := m.List(testDir); len(names) != 1 || names[0] != lockName {
-		t.Fatalf("left %v", names)
+		t.Fatalf("the failed Open left the files %v, want only %s", names, lockName)
 	}
 	m.SetFreeSpace(-1)
 	if _, c := openLog(t, m, smallSegments); !c.New {
-		t.Fatal("not new")
+		t.Fatal("Contents.New is false after a failed first Open, want true")
 	}
 }
 
-// TestUnreadable checks that an I/O error is not reported as corruption.
-func TestUnreadable(t *testing.T) {
+// TestReadErrorIsNotCorruption checks that an I/O error is not reported as corruption.
+func TestReadErrorIsNotCorruption(t *testing.T) {
 	m := memdisk.New()
 	l, _ := openLog(t, m, smallSegments)
 	requireNoError(t, l.Close())
@@ -211,8 +224,14 @@ func TestUnreadable(t *testing.T) {
 		m.Inject(memdisk.Fault{Kind: memdisk.OpRead, Nth: nth})
 		_, _, err := Open(m, testDir, smallSegments)
 		var corrupt *CorruptError
-		if !errors.Is(err, syscall.EIO) || errors.As(err, &corrupt) || !strings.Contains(err.Error(), segmentName(1)) {
-			t.Fatalf("read %d: %v", nth, err)
+		if !errors.Is(err, syscall.EIO) {
+			t.Fatalf("read %d failed: Open = %v, want %v", nth, err, syscall.EIO)
+		}
+		if errors.As(err, &corrupt) {
+			t.Fatalf("read %d failed: Open = %v, want an error that is not a CorruptError", nth, err)
+		}
+		if !strings.Contains(err.Error(), segmentName(1)) {
+			t.Fatalf("read %d failed: Open = %v, want an error that names %s", nth, err, segmentName(1))
 		}
 	}
 }
@@ -246,7 +265,7 @@ func FuzzOpen(f *testing.F) {
 		requireNoError(t, m.WriteFile(filepath.Join(testDir, segmentName(1)), p))
 		l, c, err := Open(m, testDir, smallSegments)
 		if isValid && err != nil {
-			t.Fatalf("the valid seed: %v", err)
+			t.Fatalf("Open rejected a valid seed: %v", err)
 		}
 		if err != nil {
 			return
@@ -274,13 +293,16 @@ func FuzzFrames(f *testing.F) {
 		requireNoError(t, l.write(frame, false))
 		requireNoError(t, l.Close())
 		l, c, err := Open(m, testDir, smallSegments)
-		if bytes.Equal(payload, valid.encode(nil, false)) && (err != nil || !equalEntries(c.Entries, valid.Entries)) {
-			t.Fatalf("the valid seed: %v, %v", c.Entries, err)
+		if bytes.Equal(payload, valid.encode(nil, false)) {
+			if err != nil {
+				t.Fatalf("Open rejected the valid seed: %v", err)
+			}
+			wantEntries(t, c.Entries, valid.Entries)
 		}
 		if err != nil {
 			var corrupt *CorruptError
 			if !errors.As(err, &corrupt) {
-				t.Fatal(err)
+				t.Fatalf("Open = %v, want no error or a CorruptError", err)
 			}
 			return
 		}

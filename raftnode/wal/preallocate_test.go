@@ -38,9 +38,9 @@ func countPreallocationOps(m *memdisk.Disk) *int {
 	return &n
 }
 
-// TestPreparedBeside checks that no append writes to the next segment while background preallocation runs. If the background task
-// never runs, the append that needs the segment preallocates it.
-func TestPreparedBeside(t *testing.T) {
+// TestAppendsLeavePreallocationToBackground checks that no append writes to the next segment while background preallocation runs. If the
+// background task never runs, the append that needs the segment preallocates it.
+func TestAppendsLeavePreallocationToBackground(t *testing.T) {
 	for _, runs := range []bool{true, false} {
 		t.Run(fmt.Sprint("runs ", runs), func(t *testing.T) {
 			m, d := memdisk.New(), deferredTasks{}
@@ -52,10 +52,14 @@ func TestPreparedBeside(t *testing.T) {
 				before, segments := *touched, l.Stats().Segments
 				requireNoError(t, l.Append(Batch{Entries: []Entry{e}, Sync: true}))
 				all = append(all, e)
-				if rotated := l.Stats().Segments > segments; !rotated && *touched != before {
-					t.Fatalf("append %d wrote %d times to the next segment", i, *touched-before)
-				} else if rotated && runs && *touched-before != 2 { // Only the segment header is written.
-					t.Fatalf("append %d began a segment with %d operations on it, want 2", i, *touched-before)
+				rotated, ops := l.Stats().Segments > segments, *touched-before
+				if !rotated && ops != 0 {
+					t.Fatalf("append %d ran %d operations on the next segment, want none", i, ops)
+				}
+				if rotated && runs {
+					if ops != 2 { // Only the segment header is written.
+						t.Fatalf("append %d began a segment with %d operations on it, want 2", i, ops)
+					}
 				}
 				if runs {
 					d.runTasks()
@@ -68,9 +72,9 @@ func TestPreparedBeside(t *testing.T) {
 	}
 }
 
-// TestPreparedBesideFails checks that a failed background preallocation step is noticed when it has finished, and fails the log
-// permanently. A full disk only sets a warning.
-func TestPreparedBesideFails(t *testing.T) {
+// TestFailedPreallocationIsFatalUnlessDiskIsFull checks that a failed background preallocation step is noticed when it has finished, and
+// fails the log permanently. A full disk only sets a warning.
+func TestFailedPreallocationIsFatalUnlessDiskIsFull(t *testing.T) {
 	for _, kind := range []memdisk.OpKind{memdisk.OpWrite, memdisk.OpSync} {
 		for _, wrong := range []error{syscall.EIO, syscall.ENOSPC} {
 			t.Run(fmt.Sprint(kind, " ", wrong), func(t *testing.T) {
@@ -83,20 +87,20 @@ func TestPreparedBesideFails(t *testing.T) {
 				if wrong == syscall.EIO {
 					err := l.Preallocate()
 					if again := l.Append(Batch{Entries: makeEntries(2, 2, 1), Sync: true}); !errors.Is(err, syscall.EIO) || again != err {
-						t.Fatalf("when it has ended: %v; the next append: %v", err, again)
+						t.Fatalf("Preallocate = %v and the next Append = %v, want the same EIO error from both", err, again)
 					}
 					requireNoError(t, l.Close())
 					return
 				}
 				requireNoError(t, l.Append(Batch{Entries: makeEntries(2, 2, 1), Sync: true}))
 				if !l.Stats().NoSpace {
-					t.Error("no warning")
+					t.Error("Stats.NoSpace is false after the preallocation hit a full disk, want true")
 				}
 				requireNoError(t, l.Retry())
 				d.runTasks()
 				requireNoError(t, l.Append(Batch{Entries: makeEntries(3, 3, 1), Sync: true}))
 				if l.Stats().NoSpace {
-					t.Error("the warning stays")
+					t.Error("Stats.NoSpace is still true after a successful retry, want false")
 				}
 				requireNoError(t, l.Close())
 				_, c := openLog(t, m, smallSegments)
@@ -106,8 +110,9 @@ func TestPreparedBesideFails(t *testing.T) {
 	}
 }
 
-// TestPreparedByAnother appends while other goroutines preallocate, for the race detector. Close must wait for those goroutines.
-func TestPreparedByAnother(t *testing.T) {
+// TestConcurrentPreallocationKeepsEntries appends while other goroutines preallocate, for the race detector. Close must wait for those
+// goroutines.
+func TestConcurrentPreallocationKeepsEntries(t *testing.T) {
 	m := memdisk.New()
 	var others sync.WaitGroup
 	o := smallSegments
@@ -125,15 +130,16 @@ func TestPreparedByAnother(t *testing.T) {
 	wantEntries(t, c.Entries, all)
 }
 
-// TestSegmentsGrow checks that each segment is twice as large as the previous segment, and is preallocated while a ninth of the
+// TestSegmentsDoubleInSize checks that each segment is twice as large as the previous segment, and is preallocated while a ninth of the
 // previous segment is still free.
-func TestSegmentsGrow(t *testing.T) {
+func TestSegmentsDoubleInSize(t *testing.T) {
 	l, _ := openLog(t, memdisk.New(), Options{SegmentBytes: 20 << 20})
 	data := make([]byte, 16<<10)
 	for i := uint64(1); len(l.segments) < 3; i++ {
 		requireNoError(t, l.Append(Batch{Entries: []Entry{{Index: i, Term: 1, Data: data}}}))
 		if active := l.Stats().Active; int64(l.FreeBytes()) < active/9 && l.next.size < l.nextSegmentSize() {
-			t.Fatalf("%d of %d bytes are left, and %d of the next %d are prepared", l.FreeBytes(), active, l.next.size, l.nextSegmentSize())
+			t.Fatalf("%d of %d bytes are free, and %d bytes of the next segment are preallocated, want all %d",
+				l.FreeBytes(), active, l.next.size, l.nextSegmentSize())
 		}
 	}
 	for i, want := range []int64{8 << 20, 16 << 20, 20 << 20} {
@@ -143,16 +149,16 @@ func TestSegmentsGrow(t *testing.T) {
 	}
 }
 
-// TestGrowingReservation reserves a batch of several segments in small pieces, as a follower does when it handles a backlog of
+// TestGrowingReservationNeedsFewSyncs reserves a batch of several segments in small pieces, as a follower does when it handles a backlog of
 // messages in one turn. The number of syncs must not grow with the number of pieces.
-func TestGrowingReservation(t *testing.T) {
+func TestGrowingReservationNeedsFewSyncs(t *testing.T) {
 	m := memdisk.New()
 	l, _ := openLog(t, m, smallSegments)
 	const piece = 256
 	total, before := 6*int(smallSegments.SegmentBytes), l.Stats().Syncs
 	for n := piece; n <= total; n += piece {
 		if !l.Reserve(n) {
-			t.Fatalf("no space for %d bytes", n)
+			t.Fatalf("Reserve(%d) = false on an empty disk, want true", n)
 		}
 	}
 	if syncs := l.Stats().Syncs - before; syncs > 4 {
@@ -175,13 +181,13 @@ func TestLargeReservationOnNearlyFullDisk(t *testing.T) {
 	l, _ := openLog(t, m, smallSegments)
 	segment := int(smallSegments.SegmentBytes)
 	if !l.Reserve(segment - 2<<10) {
-		t.Fatal("no space on an empty disk")
+		t.Fatal("Reserve = false on an empty disk, want true")
 	}
 	requireNoError(t, l.Preallocate())
 	m.SetFreeSpace(int64(segment / 2))
 	want := l.next.size + int64(segment/2)
-	if !l.Reserve(segment+1<<10) || l.Full() {
-		t.Fatalf("the reservation failed although it fits; full: %v", l.Full())
+	if reserved := l.Reserve(segment + 1<<10); !reserved || l.Full() {
+		t.Fatalf("for a reservation that fits, Reserve = %v and Full = %v, want true and false", reserved, l.Full())
 	}
 	requireNoError(t, l.Append(Batch{Entries: []Entry{{Index: 1, Term: 1, Data: make([]byte, segment)}}, Sync: true}))
 	if got := l.Stats().Active; got != want {

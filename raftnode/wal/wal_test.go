@@ -56,7 +56,7 @@ func equalEntries(a, b []Entry) bool {
 func wantEntries(t testing.TB, got, want []Entry) {
 	t.Helper()
 	if !equalEntries(got, want) {
-		t.Fatalf("entries %s, want %s", summarizeEntries(got), summarizeEntries(want))
+		t.Fatalf("the log has the entries %s, want %s, with the same data", summarizeEntries(got), summarizeEntries(want))
 	}
 }
 
@@ -70,8 +70,11 @@ func summarizeEntries(es []Entry) string {
 func TestAppendAndReopen(t *testing.T) {
 	m := memdisk.New()
 	l, c := openLog(t, m, Options{SegmentBytes: 64 << 10})
-	if !c.New || c.State != nil || len(c.Entries) > 0 {
-		t.Fatalf("a new log has %+v", c)
+	if !c.New {
+		t.Fatal("Contents.New of a new log is false, want true")
+	}
+	if c.State != nil || len(c.Entries) > 0 {
+		t.Fatalf("a new log has the state %#v and %d entries, want nil and 0", c.State, len(c.Entries))
 	}
 	requireNoError(t, l.Append(Batch{State: []byte("one"), Entries: makeEntries(1, 10, 1)}))
 	requireNoError(t, l.Append(Batch{Entries: makeEntries(8, 12, 2), Sync: true})) // replaces 8 to 10
@@ -79,8 +82,14 @@ func TestAppendAndReopen(t *testing.T) {
 	requireNoError(t, l.Append(Batch{Entries: []Entry{{Index: 13, Term: 2, Data: []byte{}}}}))
 	requireNoError(t, l.Append(Batch{Sync: true}))
 	l, c = reopenLog(t, m, l, Options{SegmentBytes: 16 << 10})
-	if c.New || c.State == nil || len(c.State) != 0 || c.Base != 0 || c.Torn != 0 {
-		t.Fatalf("contents %+v", c)
+	if c.New {
+		t.Fatal("Contents.New of a reopened log is true, want false")
+	}
+	if c.State == nil || len(c.State) != 0 {
+		t.Fatalf("the state is %#v, want empty but not nil", c.State)
+	}
+	if c.Base != 0 || c.Torn != 0 {
+		t.Fatalf("the log has its mark at %d and %d torn bytes, want 0 and 0", c.Base, c.Torn)
 	}
 	want := append(append(makeEntries(1, 7, 1), makeEntries(8, 12, 2)...), Entry{Index: 13, Term: 2})
 	wantEntries(t, c.Entries, want)
@@ -91,21 +100,24 @@ func TestAppendAndReopen(t *testing.T) {
 	l, c = reopenLog(t, m, l, Options{})
 	wantEntries(t, c.Entries, append(want, makeEntries(14, 14, 3)...))
 	if string(c.State) != "two" {
-		t.Fatalf("state %q", c.State)
+		t.Fatalf("the state is %q, want \"two\"", c.State)
 	}
-	if s := l.Stats(); l.first != 1 || l.last != 14 || s.Segments != 1 || s.Bytes != 64<<10 {
-		t.Fatalf("entries %d to %d, stats %+v", l.first, l.last, s)
+	if l.first != 1 || l.last != 14 {
+		t.Fatalf("the log has the entries %d to %d, want 1 to 14", l.first, l.last)
+	}
+	if s := l.Stats(); s.Segments != 1 || s.Bytes != 64<<10 {
+		t.Fatalf("the log has %d segments and %d bytes, want 1 and %d", s.Segments, s.Bytes, 64<<10)
 	}
 	requireNoError(t, l.Close())
 	if err := l.Append(Batch{Sync: true}); !errors.Is(err, ErrClosed) {
-		t.Fatalf("append after close: %v", err)
+		t.Fatalf("Append after Close = %v, want %v", err, ErrClosed)
 	}
 	if err := l.Close(); !errors.Is(err, ErrClosed) {
-		t.Fatalf("second close: %v", err)
+		t.Fatalf("the second Close = %v, want %v", err, ErrClosed)
 	}
 }
 
-func TestMark(t *testing.T) {
+func TestMarkKeepsOnlyMatchingEntries(t *testing.T) {
 	m := memdisk.New()
 	l, _ := openLog(t, m, smallSegments)
 	requireNoError(t, l.Append(Batch{Entries: makeEntries(1, 10, 1), Sync: true}))
@@ -113,30 +125,34 @@ func TestMark(t *testing.T) {
 	requireNoError(t, l.Mark(4, 1)) // The mark matches the log, as for a local snapshot, so the entries stay.
 	l, c := reopenLog(t, m, l, smallSegments)
 	if c.Base != 4 || c.BaseTerm != 1 {
-		t.Fatalf("mark %d, %d", c.Base, c.BaseTerm)
+		t.Fatalf("the mark has index %d and term %d, want 4 and 1", c.Base, c.BaseTerm)
 	}
 	wantEntries(t, c.Entries, makeEntries(1, 10, 1))
 
 	requireNoError(t, l.Mark(8, 2)) // The log has another term at index 8, so its entries are discarded.
 	l, c = reopenLog(t, m, l, smallSegments)
-	if c.Base != 8 || c.BaseTerm != 2 || len(c.Entries) != 0 {
-		t.Fatalf("%+v", c)
+	if c.Base != 8 || c.BaseTerm != 2 {
+		t.Fatalf("the mark has index %d and term %d, want 8 and 2", c.Base, c.BaseTerm)
 	}
+	wantEntries(t, c.Entries, nil)
 
 	// The mark is past the end of the log.
 	requireNoError(t, l.Append(Batch{Mark: Mark{20, 3}, State: []byte("s"), Entries: makeEntries(21, 22, 3), Sync: true}))
 	l, c = reopenLog(t, m, l, smallSegments)
-	if c.Base != 20 || c.BaseTerm != 3 || string(c.State) != "s" {
-		t.Fatalf("%+v", c)
+	if c.Base != 20 || c.BaseTerm != 3 {
+		t.Fatalf("the mark has index %d and term %d, want 20 and 3", c.Base, c.BaseTerm)
+	}
+	if string(c.State) != "s" {
+		t.Fatalf("the state is %q, want \"s\"", c.State)
 	}
 	wantEntries(t, c.Entries, makeEntries(21, 22, 3))
 	requireNoError(t, l.Mark(20, 3)) // Repeating the mark changes nothing.
 	if err := l.Mark(19, 3); !errors.Is(err, ErrInvalid) {
-		t.Fatalf("a mark went back: %v", err)
+		t.Fatalf("Mark below the current mark = %v, want %v", err, ErrInvalid)
 	}
 }
 
-func TestInvalidIsRefusedForGood(t *testing.T) {
+func TestInvalidBatchFailsLogPermanently(t *testing.T) {
 	for name, b := range map[string]Batch{
 		"gap":             {Entries: makeEntries(12, 12, 1)},
 		"index 0":         {Entries: []Entry{{Index: 0, Term: 1}}},
@@ -156,10 +172,10 @@ func TestInvalidIsRefusedForGood(t *testing.T) {
 			requireNoError(t, l.Mark(3, 1))
 			err := l.Append(b)
 			if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "nothing was written") {
-				t.Fatalf("error %v", err)
+				t.Fatalf("Append of the invalid batch = %v, want ErrInvalid with \"nothing was written\"", err)
 			}
 			if again := l.Append(Batch{Entries: makeEntries(11, 11, 1), Sync: true}); again != err {
-				t.Fatalf("the log went on after %v: %v", err, again)
+				t.Fatalf("Append after the invalid batch = %v, want the first error, %v", again, err)
 			}
 			_, c := reopenLog(t, m, l, smallSegments)
 			wantEntries(t, c.Entries, makeEntries(1, 10, 1))
@@ -167,7 +183,7 @@ func TestInvalidIsRefusedForGood(t *testing.T) {
 	}
 }
 
-func TestSegmentsAndRelease(t *testing.T) {
+func TestReleaseRemovesSegmentsUpToMark(t *testing.T) {
 	m := memdisk.New()
 	l, _ := openLog(t, m, smallSegments)
 	var all []Entry
@@ -179,27 +195,30 @@ func TestSegmentsAndRelease(t *testing.T) {
 	}
 	before := l.Stats()
 	if before.Segments < 9 {
-		t.Fatalf("%d segments", before.Segments)
+		t.Fatalf("the log has %d segments, want at least 9", before.Segments)
 	}
 	requireNoError(t, l.Release(100))
 	if s := l.Stats(); s.Segments != before.Segments {
-		t.Fatal("released without a mark")
+		t.Fatalf("Release without a mark left %d segments, want all %d", s.Segments, before.Segments)
 	}
 	requireNoError(t, l.Mark(120, 3))
 	requireNoError(t, l.Release(100))
 	first := l.first
-	if s := l.Stats(); first <= 1 || first > 101 || s.Segments >= before.Segments {
-		t.Fatalf("after release: entries from %d on, %+v", first, s)
+	if first <= 1 || first > 101 {
+		t.Fatalf("the first entry after Release(100) is %d, want 2 to 101", first)
+	}
+	if s := l.Stats(); s.Segments >= before.Segments {
+		t.Fatalf("Release left %d segments, want fewer than %d", s.Segments, before.Segments)
 	}
 	l, c := reopenLog(t, m, l, smallSegments)
 	if c.Base != 120 || string(c.State) != "state 200" {
-		t.Fatalf("%d %q", c.Base, c.State)
+		t.Fatalf("the log has its mark at %d and the state %q, want 120 and \"state 200\"", c.Base, c.State)
 	}
 	wantEntries(t, c.Entries, all[first-1:])
 	requireNoError(t, l.Release(500)) // Release stops at the mark.
 	l, c = reopenLog(t, m, l, smallSegments)
 	if c.Entries[0].Index > 121 || c.Entries[0].Index <= first {
-		t.Fatalf("entries from %d", c.Entries[0].Index)
+		t.Fatalf("the first entry after a Release beyond the mark is %d, want %d to 121", c.Entries[0].Index, first+1)
 	}
 
 	// A batch that is larger than a segment gets its own segment.
@@ -213,40 +232,40 @@ func TestSegmentsAndRelease(t *testing.T) {
 	requireNoError(t, l.Mark(1000, 9))
 	requireNoError(t, l.Release(1000))
 	if s := l.Stats(); s.Segments != 1 && s.Segments != 2 {
-		t.Fatalf("%d segments after a reset", s.Segments)
+		t.Fatalf("%d segments remain after a mark beyond the end of the log, want 1 or 2", s.Segments)
 	}
 	requireNoError(t, l.Append(Batch{Entries: makeEntries(1001, 1002, 9), Sync: true}))
 	_, c = reopenLog(t, m, l, smallSegments)
 	wantEntries(t, c.Entries, makeEntries(1001, 1002, 9))
 }
 
-func TestLockedAndIdentity(t *testing.T) {
+func TestOpenChecksLockIdentityAndOptions(t *testing.T) {
 	m := memdisk.New()
 	o := smallSegments
 	o.Identity = 7
 	l, _ := openLog(t, m, o)
 	if _, _, err := Open(m, testDir, o); !errors.Is(err, disk.ErrLocked) {
-		t.Fatalf("second open: %v", err)
+		t.Fatalf("Open of a log that is in use = %v, want %v", err, disk.ErrLocked)
 	}
 	requireNoError(t, l.Append(Batch{Entries: makeEntries(1, 1, 1), Sync: true}))
 	requireNoError(t, l.Close())
 	if _, _, err := Open(m, testDir, smallSegments); !errors.Is(err, ErrIdentity) {
-		t.Fatalf("another group's log: %v", err)
+		t.Fatalf("Open of another group's log = %v, want %v", err, ErrIdentity)
 	}
 	if _, _, err := Open(m, testDir, Options{SegmentBytes: 1}); !errors.Is(err, ErrInvalid) {
-		t.Fatalf("tiny segments: %v", err)
+		t.Fatalf("Open with segments of 1 byte = %v, want %v", err, ErrInvalid)
 	}
 	_, c := openLog(t, m, o) // The failed attempts left no lock behind.
 	wantEntries(t, c.Entries, makeEntries(1, 1, 1))
 }
 
-// TestLockedOnDisk checks that an open log is also locked on a real disk.
-func TestLockedOnDisk(t *testing.T) {
+// TestOpenLogIsLockedOnRealDisk checks that an open log is also locked on a real disk.
+func TestOpenLogIsLockedOnRealDisk(t *testing.T) {
 	dir := t.TempDir()
 	l, _, err := Open(disk.OS{}, dir, smallSegments)
 	requireNoError(t, err)
 	if _, _, err := Open(disk.OS{}, dir, smallSegments); !errors.Is(err, disk.ErrLocked) {
-		t.Fatalf("second open: %v", err)
+		t.Fatalf("Open of a log that is in use = %v, want %v", err, disk.ErrLocked)
 	}
 	requireNoError(t, l.Append(Batch{Entries: makeEntries(1, 300, 1), Sync: true}))
 	requireNoError(t, l.Seal())
@@ -257,9 +276,9 @@ func TestLockedOnDisk(t *testing.T) {
 	requireNoError(t, l.Close())
 }
 
-// TestSegmentOfStateAlone covers a segment that is started by a hard state without entries, and a segment that holds only hard states.
-// The log's contents must survive a crash, and the removal of the earlier segments.
-func TestSegmentOfStateAlone(t *testing.T) {
+// TestSegmentWithOnlyHardStatesSurvivesCrash covers a segment that is started by a hard state without entries, and a segment that holds
+// only hard states. The log's contents must survive a crash, and the removal of the earlier segments.
+func TestSegmentWithOnlyHardStatesSurvivesCrash(t *testing.T) {
 	m := memdisk.New()
 	l, _ := openLog(t, m, smallSegments)
 	all := makeEntries(1, 20, 1)
@@ -270,14 +289,14 @@ func TestSegmentOfStateAlone(t *testing.T) {
 			state = fmt.Appendf(nil, "term %d of segment %d", i, segments)
 			requireNoError(t, l.Append(Batch{State: state, Sync: true}))
 			if i > 1<<16 {
-				t.Fatal("the log begins no other segment")
+				t.Fatalf("the log has %d segments after %d hard states, want %d", l.Stats().Segments, i+1, segments)
 			}
 		}
 	}
 	holds := func(what string, c Contents, want []Entry) {
 		t.Helper()
 		if string(c.State) != string(state) {
-			t.Errorf("%s: the state is %q, and was %q", what, c.State, state)
+			t.Errorf("%s: the state is %q, want %q", what, c.State, state)
 		}
 		wantEntries(t, c.Entries, want)
 	}
@@ -286,22 +305,22 @@ func TestSegmentOfStateAlone(t *testing.T) {
 		m.Crash(memdisk.DropUnsynced())
 		var c Contents
 		l, c = openLog(t, m, smallSegments)
-		holds(fmt.Sprintf("cut off in segment %d", segments), c, all)
+		holds(fmt.Sprintf("after a crash in segment %d", segments), c, all)
 		if n := l.Stats().Segments; n != segments {
-			t.Fatalf("%d segments, %d were begun", n, segments)
+			t.Fatalf("the log has %d segments after the crash, want %d", n, segments)
 		}
 	}
 	requireNoError(t, l.Mark(20, 1))
 	votes(4)
 	requireNoError(t, l.Release(20))
 	if n := l.Stats().Segments; n != 1 {
-		t.Errorf("%d segments are left: the others have nothing that is needed", n)
+		t.Errorf("%d segments remain after Release, want 1", n)
 	}
 	m.Crash(memdisk.DropUnsynced())
 	l, c := openLog(t, m, smallSegments)
 	holds("with one segment left", c, nil)
 	if l.Stats().Base != 20 {
-		t.Errorf("the mark is at %d", l.Stats().Base)
+		t.Errorf("the mark is at %d, want 20", l.Stats().Base)
 	}
 	requireNoError(t, l.Append(Batch{Entries: makeEntries(21, 22, 2), Sync: true}))
 	l, c = reopenLog(t, m, l, smallSegments)
@@ -321,7 +340,7 @@ func TestAppendAllocatesNothing(t *testing.T) {
 		}
 		requireNoError(t, l.Append(Batch{State: state, Entries: es, Sync: true}))
 	}); n != 0 {
-		t.Fatalf("%v allocations an append", n)
+		t.Fatalf("Append makes %v allocations, want 0", n)
 	}
 }
 
