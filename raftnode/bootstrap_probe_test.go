@@ -11,9 +11,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
-// TestJoinAwaitsFirstAnswers checks that a node that has lost its data does not join under its old ID just because a recently added
-// member responds first.
-func TestJoinAwaitsFirstAnswers(t *testing.T) {
+// TestJoinWaitsForFirstProbeResponses checks that a node that has lost its data does not join under its old ID just because a recently
+// added member responds first.
+func TestJoinWaitsForFirstProbeResponses(t *testing.T) {
 	for delay, joins := range map[time.Duration]bool{firstResponsesTimeout / 2: false, time.Hour: true} {
 		bubble.Test(t, func(t *testing.T) {
 			var wg sync.WaitGroup
@@ -40,7 +40,8 @@ func TestJoinAwaitsFirstAnswers(t *testing.T) {
 				}
 			}
 			if _, _, err := f.run(ctx); errors.Is(err, ErrStopped) == joins {
-				t.Errorf("the older member answers after %v: %v; want to join: %v", delay, err, joins)
+				t.Errorf("the older member responds after %v: the bootstrap ended with the error %v, want the node to join: %v",
+					delay, err, joins)
 			}
 		})
 	}

@@ -17,8 +17,9 @@ func listOf(ids ...int) []Member {
 	return out
 }
 
-// TestDecide checks how n1, a node without data, decides to start, based on the probe responses of the other nodes.
-func TestDecide(t *testing.T) {
+// TestBootstrapDecisionFollowsProbeResponses checks how n1, a node without data, decides to start, based on the probe responses of the
+// other nodes.
+func TestBootstrapDecisionFollowsProbeResponses(t *testing.T) {
 	three := listOf(1, 2, 3)
 	empty := probeResponse{Stage: stageEmpty, InitialMembers: encodeMembers(three)}
 	agreed := probeResponse{Stage: stageAgreed, InitialMembers: encodeMembers(three)}
@@ -41,11 +42,11 @@ func TestDecide(t *testing.T) {
 		want    bootstrapStep
 		why     string
 	}{
-		{name: "nobody has answered", want: stepWait,
+		{name: "no node has responded", want: stepWait,
 			why: "waiting for n2 at host2: unreachable, n3 at host3: unreachable; start them"},
 		{name: "one is missing", answers: []probeResponse{empty, gone}, want: stepWait,
 			why: "waiting for n3 at host3: unreachable; start it, or use --bootstrap-without n3"},
-		{name: "one refuses", answers: []probeResponse{empty, {probeError: "unreachable (it is another node)"}}, want: stepWait,
+		{name: "one rejects the probe", answers: []probeResponse{empty, {probeError: "unreachable (it is another node)"}}, want: stepWait,
 			why: "waiting for n3 at host3: unreachable (it is another node); start it, or use --bootstrap-without n3"},
 		{name: "all are empty", answers: []probeResponse{empty, empty}, want: stepAgree},
 		{
@@ -78,14 +79,14 @@ func TestDecide(t *testing.T) {
 		{name: "another one is missing", without: []NodeID{3}, answers: []probeResponse{gone, empty}, want: stepWait,
 			why: "waiting for n2 at host2: unreachable; start it"},
 		{
-			name:    "the one left out has another cell",
+			name:    "the skipped node belongs to another cluster",
 			without: []NodeID{3},
 			answers: []probeResponse{empty, member(senderNotMember)},
 			want:    stepWait,
 			why:     "n3 already belongs to a cluster",
 		},
 		{
-			name:    "the one left out has another list",
+			name:    "the skipped node has another list",
 			without: []NodeID{3},
 			answers: []probeResponse{empty, other},
 			want:    stepWait,
@@ -113,12 +114,12 @@ func TestDecide(t *testing.T) {
 			want:    stepWait,
 			why:     "n3 at host3, which is starting",
 		},
-		{name: "a stage of a later program", answers: []probeResponse{empty, {Stage: "waning"}}, want: stepWait, why: "n3 at host3"},
+		{name: "a stage of a newer version", answers: []probeResponse{empty, {Stage: "waning"}}, want: stepWait, why: "n3 at host3"},
 
-		{name: "a cell without this node", answers: []probeResponse{member(senderNotMember), empty}, want: stepWait,
+		{name: "a cluster without this node", answers: []probeResponse{member(senderNotMember), empty}, want: stepWait,
 			why: "n2 already belongs to a cluster with the members n2, and this node is not a member: run conch members add n1 host1, or correct --initial-cluster"},
 		{
-			name:    "a cell without this node, after it has agreed",
+			name:    "a cluster without this node, after it has agreed",
 			agreed:  three,
 			answers: []probeResponse{member(senderNotMember), agreed},
 			want:    stepWait,
@@ -131,28 +132,28 @@ func TestDecide(t *testing.T) {
 			why:     "restore the original directory (is the disk mounted?), or run conch members replace n1",
 		},
 		{
-			name:    "a lost directory that one does not know",
+			name:    "a lost directory that only one peer detects",
 			answers: []probeResponse{member(senderIsMember), member(senderHasOtherDirectory)},
 			want:    stepWait,
 			why:     "n3 knows this node with a different data directory",
 		},
-		{name: "a founder that never began", answers: []probeResponse{member(senderIsMember, 1, 2, 3), gone}, want: stepJoin},
-		{name: "a member of a cell that began without asking", answers: []probeResponse{member(senderIsMember), gone}, want: stepJoin},
+		{name: "an initial member without a bootstrap", answers: []probeResponse{member(senderIsMember, 1, 2, 3), gone}, want: stepJoin},
+		{name: "a cluster that bootstrapped without probing", answers: []probeResponse{member(senderIsMember), gone}, want: stepJoin},
 		{
-			name:    "the others have begun",
+			name:    "the others have bootstrapped",
 			agreed:  three,
 			answers: []probeResponse{member(senderIsMember, 1, 2, 3), gone},
 			want:    stepBootstrap,
 		},
 		{
-			name:    "the others have begun with another list",
+			name:    "the others have bootstrapped with another list",
 			agreed:  three,
 			answers: []probeResponse{member(senderIsMember, 1, 2), gone},
 			want:    stepWait,
 			why:     "start this node with an empty directory",
 		},
 		{
-			name:    "one has begun and one has another cell",
+			name:    "one has bootstrapped and one belongs to another cluster",
 			agreed:  three,
 			answers: []probeResponse{member(senderIsMember, 1, 2, 3), member(senderNotMember)},
 			want:    stepBootstrap,
@@ -167,7 +168,7 @@ func TestDecide(t *testing.T) {
 		},
 		{name: "a released node and one that is missing", answers: []probeResponse{released, gone}, want: stepWait, why: "n3 at host3"},
 		{
-			name:    "a released node and a cell without this node",
+			name:    "a released node and a cluster without this node",
 			answers: []probeResponse{released, member(senderNotMember)},
 			want:    stepWait,
 			why:     "n3 already belongs to a cluster",
@@ -193,8 +194,15 @@ func TestDecide(t *testing.T) {
 				q.responses[NodeID(i+2)] = a
 			}
 			next, why := q.decide()
-			if next != x.want || !strings.Contains(why, x.why) || (why == "") != (x.want != stepWait) {
-				t.Errorf("step %d, %q; want %d, %q", next, why, x.want, x.why)
+			if next != x.want {
+				t.Errorf("decide returned step %d (%q), want step %d", next, why, x.want)
+			}
+			if !strings.Contains(why, x.why) {
+				t.Errorf("decide returned the reason %q, want it to contain %q", why, x.why)
+			}
+			if (why == "") != (x.want != stepWait) {
+				t.Errorf("decide returned the reason %q, want a reason if and only if the node must wait (here: %v)",
+					why, x.want == stepWait)
 			}
 		})
 	}
@@ -207,9 +215,9 @@ type bootstrapModelNode struct {
 	bootstrapState
 }
 
-// TestFoundingIsUnique simulates bootstraps in which responses arrive late, nodes restart at any moment, and operators change the
-// nodes' member lists. Two different lists that share a node must never both be bootstrapped.
-func TestFoundingIsUnique(t *testing.T) {
+// TestOverlappingMemberListsNeverBothBootstrap simulates bootstraps in which responses arrive late, nodes restart at any moment, and
+// operators change the nodes' member lists. Two different lists that share a node must never both be bootstrapped.
+func TestOverlappingMemberListsNeverBothBootstrap(t *testing.T) {
 	lists := [][]Member{listOf(1), listOf(1, 2), listOf(2, 3), listOf(1, 2, 3), listOf(1, 2, 3), listOf(1, 2, 4), listOf(1, 2, 3, 4)}
 	foundings := map[int]int{} // the number of bootstraps, by cluster size
 	for seed := range uint64(5_000) {
@@ -283,15 +291,15 @@ func TestFoundingIsUnique(t *testing.T) {
 			foundings[len(a)]++
 			for other, b := range founded {
 				if name != other && slices.ContainsFunc(a, func(m Member) bool { return slices.Contains(b, m) }) {
-					t.Fatalf("seed %d: cells of %s and of %s were founded", seed, name, other)
+					t.Fatalf("seed %d: two clusters that share a node were bootstrapped, with the members %s and %s", seed, name, other)
 				}
 			}
 		}
 	}
-	t.Logf("foundings by the number of their nodes: %v", foundings)
+	t.Logf("bootstraps by cluster size: %v", foundings)
 	for nodes := range 4 {
 		if foundings[nodes+1] == 0 {
-			t.Errorf("no cell of %d nodes was ever founded", nodes+1)
+			t.Errorf("no run bootstrapped a cluster of %d nodes, want at least one", nodes+1)
 		}
 	}
 }

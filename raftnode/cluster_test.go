@@ -141,7 +141,7 @@ func (n *simNode) checkApplied(e Entry) {
 	if first, ok := n.c.committed[e.Index]; !ok {
 		n.c.committed[e.Index] = what
 	} else if first != what {
-		n.c.t.Fatalf("node %v applies %q at %d: another applied %q", n.id, what, e.Index, first)
+		n.c.t.Fatalf("node %v applied %q at index %d, want %q, which another node applied there", n.id, what, e.Index, first)
 	}
 	fmt.Fprintf(n.c.trace, "%v/%v/%d/%s\n", n.c.now, n.id, e.Index, what)
 }
@@ -302,10 +302,10 @@ func (n *simNode) runTurn() {
 	}
 	n.due = max(n.due, n.busy)
 	for _, trouble := range n.machine.violations {
-		n.c.t.Fatalf("node %v: %s", n.id, trouble)
+		n.c.t.Fatalf("node %v broke the state machine's contract: %s", n.id, trouble)
 	}
 	if n.due < n.c.now {
-		n.c.t.Fatalf("node %v wants a turn at %v: it is %v", n.id, n.due, n.c.now)
+		n.c.t.Fatalf("node %v scheduled its next turn at %v, want no earlier than the current time %v", n.id, n.due, n.c.now)
 	}
 }
 
@@ -358,7 +358,7 @@ func (c *simCluster) runUntil(what string, limit time.Duration, holds func() boo
 					c.t.Logf("node %v: down: %v", n.id, n.err)
 				}
 			}
-			c.t.Fatalf("after %v: %s did not happen", limit, what)
+			c.t.Fatalf("timed out after %v of simulated time waiting for %s", limit, what)
 		}
 		c.runNextEvent()
 	}
@@ -392,7 +392,7 @@ func (n *simNode) proposeValues(values ...string) {
 // waitAppliedEverywhere waits until all running nodes have applied a value.
 func (c *simCluster) waitAppliedEverywhere(value string) {
 	c.t.Helper()
-	c.runUntil(fmt.Sprintf("applying %q everywhere", value), 10*time.Second, func() bool {
+	c.runUntil(fmt.Sprintf("all running nodes to apply %q", value), 10*time.Second, func() bool {
 		for _, n := range c.nodes {
 			if n.isUp() && !slices.Contains(n.machine.values, value) {
 				return false

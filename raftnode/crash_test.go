@@ -30,7 +30,7 @@ func intFromEnv(t *testing.T, name string, otherwise int) int {
 	}
 	n, err := strconv.Atoi(text)
 	if err != nil || n < 1 {
-		t.Fatalf("%s=%q: a number from 1 on is wanted", name, text)
+		t.Fatalf("%s=%q, want a positive integer", name, text)
 	}
 	return n
 }
@@ -102,7 +102,7 @@ func (s *nodeStorage) runUntilApplied() error {
 			return err
 		}
 		if now > time.Minute {
-			return fmt.Errorf("it does not lead after %v", now)
+			return fmt.Errorf("the only voter is not the leader after %v", now)
 		}
 	}
 	return nil
@@ -112,7 +112,7 @@ func (s *nodeStorage) runUntilApplied() error {
 func (a *acknowledgedState) checkSurvived(t *testing.T, fs *memdisk.Disk, goOn bool) error {
 	s := &nodeStorage{t: t, fs: fs}
 	if err := s.openAll(func() {}); err != nil {
-		return fmt.Errorf("it does not start: %w", err)
+		return fmt.Errorf("the node does not start: %w", err)
 	}
 	defer func() { _ = s.replica.Close() }()
 	if a.directory != 0 && s.dir.self.Directory != a.directory {
@@ -124,16 +124,16 @@ func (a *acknowledgedState) checkSurvived(t *testing.T, fs *memdisk.Disk, goOn b
 		}
 	}
 	if a.begun && !s.begun {
-		return fmt.Errorf("the cell is not known to have begun here")
+		return fmt.Errorf("the data directory no longer records that the cell was bootstrapped")
 	}
 	if term := s.replica.log.hardState.GetTerm(); term < a.term {
-		return fmt.Errorf("term %d: it was %d", term, a.term)
+		return fmt.Errorf("the stored term is %d, but before the crash it was %d", term, a.term)
 	}
 	if err := s.runUntilApplied(); err != nil {
 		return err
 	}
 	if n := len(a.applied); len(s.machine.values) < n || !slices.Equal(s.machine.values[:n], a.applied) {
-		return fmt.Errorf("applied is %d values, acknowledged were %d", len(s.machine.values), n)
+		return fmt.Errorf("the %d applied values do not start with the %d values that were acknowledged", len(s.machine.values), n)
 	}
 	if !goOn {
 		return nil
@@ -141,10 +141,10 @@ func (a *acknowledgedState) checkSurvived(t *testing.T, fs *memdisk.Disk, goOn b
 	s.machine.queue = append(s.machine.queue, []byte("after"))
 	for now := time.Minute; s.machine.values == nil || s.machine.values[len(s.machine.values)-1] != "after"; now += 10 * time.Millisecond {
 		if _, err := s.replica.Turn(now, Inputs{}); err != nil {
-			return fmt.Errorf("it does not go on: %w", err)
+			return fmt.Errorf("a turn after the restart failed: %w", err)
 		}
 		if now > 2*time.Minute {
-			return fmt.Errorf("it does not go on")
+			return fmt.Errorf("a value that was proposed after the restart was not applied within a minute")
 		}
 	}
 	return nil
@@ -276,16 +276,16 @@ func crashTrace(t *testing.T, seed uint64, operations int, wrong func(*acknowled
 		}
 	}
 	if failure == nil && s.replica.log.snapshot.GetMetadata().GetIndex() < 20 {
-		t.Errorf("seed %d: the trace has no snapshots worth the name: %+v", seed, s.replica.Status())
+		t.Errorf("seed %d: the trace took no snapshot at index 20 or later; status: %+v", seed, s.replica.Status())
 	}
 	s.fs.SetHook(nil)
 	_ = s.replica.Close()
 	return crashes, failure
 }
 
-// TestCrashOfTheWholeDirectory cuts the power before every disk operation of a node: writes of its identity, known peers, log and
+// TestAcknowledgedStateSurvivesPowerCuts cuts the power before every disk operation of a node: writes of its identity, known peers, log and
 // snapshots, and the removal of obsolete files. Everything that the node has acknowledged must survive.
-func TestCrashOfTheWholeDirectory(t *testing.T) {
+func TestAcknowledgedStateSurvivesPowerCuts(t *testing.T) {
 	operations, seeds := intFromEnv(t, crashOperations, 250), intFromEnv(t, crashSeeds, 1)
 	for seed := range uint64(seeds) {
 		crashes, err := crashTrace(t, seed, operations, nil)
@@ -293,7 +293,7 @@ func TestCrashOfTheWholeDirectory(t *testing.T) {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
 		if crashes < 5*operations {
-			t.Errorf("seed %d: only %d crashes", seed, crashes)
+			t.Errorf("seed %d: %d crashes were simulated, want at least %d", seed, crashes, 5*operations)
 		}
 		t.Logf("seed %d: %d operations, %d crashes", seed, operations, crashes)
 	}
@@ -303,19 +303,19 @@ func TestCrashOfTheWholeDirectory(t *testing.T) {
 // on disk.
 func TestCrashTraceFindsLosses(t *testing.T) {
 	if _, err := crashTrace(t, 3, 250, func(*acknowledgedState) {}); err != nil {
-		t.Fatalf("without a loss: %v", err)
+		t.Fatalf("the trace without a simulated loss failed: %v", err)
 	}
 	for want, wrong := range map[string]func(*acknowledgedState){
-		"acknowledged were":    func(a *acknowledgedState) { a.applied = append(slices.Clone(a.applied), "lost") },
-		"it was admitted with": func(a *acknowledgedState) { a.peers = map[NodeID]uint64{99: 1} },
+		"that were acknowledged": func(a *acknowledgedState) { a.applied = append(slices.Clone(a.applied), "lost") },
+		"it was admitted with":   func(a *acknowledgedState) { a.peers = map[NodeID]uint64{99: 1} },
 		"the directory has the number": func(a *acknowledgedState) {
 			a.directory |= 1 << 40
 			a.directory ^= 2
 		},
-		"not known to have begun": func(a *acknowledgedState) { a.begun = true },
-		"it was 1048576":          func(a *acknowledgedState) { a.term += 1 << 20 },
+		"no longer records": func(a *acknowledgedState) { a.begun = true },
+		"it was 1048576":    func(a *acknowledgedState) { a.term += 1 << 20 },
 	} {
 		_, err := crashTrace(t, 3, 120, wrong)
-		wantError(t, "a loss", err, want)
+		wantError(t, "the trace with a simulated loss", err, want)
 	}
 }

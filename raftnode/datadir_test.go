@@ -10,7 +10,7 @@ import (
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-func TestDataDirectoryIsOneNodes(t *testing.T) {
+func TestDataDirectoryBelongsToOneNode(t *testing.T) {
 	f := &hostCluster{t: t, net: newMemNetwork(), fs: []*memdisk.Disk{memdisk.New()}}
 	h, err := NewHost(f.hostConfig(0))
 	if err != nil {
@@ -18,7 +18,7 @@ func TestDataDirectoryIsOneNodes(t *testing.T) {
 	}
 	// Two hosts cannot use the directory at the same time.
 	if _, err := NewHost(f.hostConfig(0)); !errors.Is(err, disk.ErrLocked) {
-		t.Errorf("a second host in the same directory: %v", err)
+		t.Errorf("NewHost in a directory that is in use = %v, want %v", err, disk.ErrLocked)
 	}
 	if err := h.Close(); err != nil {
 		t.Fatal(err)
@@ -30,7 +30,7 @@ func TestDataDirectoryIsOneNodes(t *testing.T) {
 		cfg := f.hostConfig(0)
 		change(&cfg.Identity)
 		if _, err := NewHost(cfg); !errors.Is(err, ErrWrongDir) {
-			t.Errorf("as %+v: %v", cfg.Identity, err)
+			t.Errorf("NewHost with the other identity %+v = %v, want %v", cfg.Identity, err, ErrWrongDir)
 		}
 	}
 	// A corrupt identity file is an error, and the directory is not treated as new.
@@ -38,19 +38,19 @@ func TestDataDirectoryIsOneNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := NewHost(f.hostConfig(0)); err == nil || !strings.Contains(err.Error(), "corrupt") {
-		t.Errorf("with a damaged identity: %v", err)
+		t.Errorf("NewHost with a corrupt identity file = %v, want an error that contains \"corrupt\"", err)
 	}
 	if err := f.fs[0].FlipBit("/data/identity", 20, 1); err != nil {
 		t.Fatal(err)
 	}
 	h, err = NewHost(f.hostConfig(0))
 	if err != nil {
-		t.Fatalf("with everything as it was: %v", err)
+		t.Fatalf("NewHost failed after the identity file was repaired: %v", err)
 	}
 	for _, cell := range []string{"", "Default", "a/b", "..", strings.Repeat("x", 64)} {
 		_, err := h.StartGroup(GroupConfig{ID: 1, Cell: cell, Machine: &recordingMachine{}})
 		if !strings.Contains(fmt.Sprint(err), "invalid cell name") {
-			t.Errorf("cell name %q: got the error %v", cell, err)
+			t.Errorf("StartGroup with the cell name %q = %v, want an \"invalid cell name\" error", cell, err)
 		}
 	}
 	if err := h.Close(); err != nil {
@@ -58,9 +58,9 @@ func TestDataDirectoryIsOneNodes(t *testing.T) {
 	}
 }
 
-// TestFloor checks that once a minimum feature level is stored in the data directory, an older binary rejects the directory, and a
-// binary that supports the level opens it.
-func TestFloor(t *testing.T) {
+// TestMinimumFeatureLevelRejectsOlderBinary checks that once a minimum feature level is stored in the data directory, an older binary
+// rejects the directory, and a binary that supports the level opens it.
+func TestMinimumFeatureLevelRejectsOlderBinary(t *testing.T) {
 	fs, self := memdisk.New(), Identity{Cluster: 1, Node: 2, Name: "a"}
 	if err := fs.MkdirAll("/d"); err != nil {
 		t.Fatal(err)
@@ -74,17 +74,23 @@ func TestFloor(t *testing.T) {
 	}
 	fs.Crash(memdisk.DropUnsynced())
 	if _, err := openDataDir(fs, "/d", self, 2); !errors.Is(err, ErrOldProgram) {
-		t.Errorf("a program of level 2 gets %v", err)
+		t.Errorf("openDataDir at feature level 2 = %v, want %v", err, ErrOldProgram)
 	}
 	d, err = openDataDir(fs, "/d", self, 4)
-	if err != nil || d.minLevel() != 3 || !d.cellInitialized("default") {
-		t.Errorf("a program of level 4 gets %v, floor %d", err, d.minLevel())
+	if err != nil {
+		t.Fatalf("openDataDir at feature level 4 failed: %v", err)
+	}
+	if got := d.minLevel(); got != 3 {
+		t.Errorf("the minimum feature level after the crash is %d, want 3", got)
+	}
+	if !d.cellInitialized("default") {
+		t.Error("the cell is no longer marked as initialized after the crash")
 	}
 }
 
-// TestRemovalOfTheIDBeforeAnInvitation covers a node that replaces a learner, and still runs with the learner's ID for a moment after
+// TestRemovalOfOldIDLeavesInvitedNodeRunning covers a node that replaces a learner, and still runs with the learner's ID for a moment after
 // its invitation. The removal of that ID must not mark the data directory as removed, because the directory already has a new ID.
-func TestRemovalOfTheIDBeforeAnInvitation(t *testing.T) {
+func TestRemovalOfOldIDLeavesInvitedNodeRunning(t *testing.T) {
 	fs, self := memdisk.New(), Identity{Cluster: 1, Node: 2, Name: "n2"}
 	if err := fs.MkdirAll("/d"); err != nil {
 		t.Fatal(err)
@@ -99,6 +105,6 @@ func TestRemovalOfTheIDBeforeAnInvitation(t *testing.T) {
 	h := &Host{cfg: HostConfig{Identity: self}, dir: d}
 	h.Expelled(1, ErrRemoved)
 	if _, err := openDataDir(fs, "/d", self, 3); err != nil || h.fatalErr != nil {
-		t.Errorf("the next start: %v; the running node: %v", err, h.fatalErr)
+		t.Errorf("the next start returned %v and the running node has the fatal error %v, want no errors", err, h.fatalErr)
 	}
 }

@@ -27,7 +27,7 @@ func oneFarNode(far NodeID, roundTrip time.Duration) func(a, b NodeID) time.Dura
 	}
 }
 
-func TestEveryNodeReadsAtADistance(t *testing.T) {
+func TestEveryNodeReadsOverHighLatencyLinks(t *testing.T) {
 	for _, roundTrip := range []time.Duration{100 * time.Millisecond, 150 * time.Millisecond, 300 * time.Millisecond} {
 		c := newSimCluster(t, 1, 3, smallTuning())
 		c.waitForLeader()
@@ -55,7 +55,7 @@ func TestEveryNodeReadsAtADistance(t *testing.T) {
 	}
 }
 
-func TestElectionsAtADistanceTakeOneTerm(t *testing.T) {
+func TestElectionsOverHighLatencyLinksTakeOneTerm(t *testing.T) {
 	const runs, wantAtLeast = 20, 19
 	for _, members := range []int{3, 5} {
 		for _, roundTrip := range []time.Duration{30 * time.Millisecond, 80 * time.Millisecond, 150 * time.Millisecond} {
@@ -147,7 +147,7 @@ func TestTransferWaitsForALargeEntry(t *testing.T) {
 	}
 }
 
-func TestSlowDiskAtADistance(t *testing.T) {
+func TestLeadershipMovesOnlyIfDiskIsSlowerThanNetwork(t *testing.T) {
 	const roundTrip = 150 * time.Millisecond
 	for _, tt := range []struct {
 		leaderSync, followerSync time.Duration

@@ -24,37 +24,37 @@ func (duplicateReportingPeer) Close() error                 { return nil }
 func (w duplicateReportingPeer) Ask(_ context.Context, _ GroupID, _ Member, b []byte) ([]byte, error) {
 	var q probeRequest
 	if err := json.Unmarshal(b, &q); err != nil || q.Process == nil {
-		return nil, errors.New("an unexpected question")
+		return nil, errors.New("an unexpected probe request")
 	}
 	return json.Marshal(probeResponse{Stage: stageStarting, Name: "n2", Duplicate: w.seen()})
 }
 
-// TestSingle checks that a node with data starts without delay, unless its peers keep hearing from another process with the same node
-// ID.
-func TestSingle(t *testing.T) {
+// TestNodeStartsUnlessItsDuplicateIsRunning checks that a node with data starts without delay, unless its peers keep hearing from another
+// process with the same node ID.
+func TestNodeStartsUnlessItsDuplicateIsRunning(t *testing.T) {
 	for name, x := range map[string]struct {
-		seen  func(since time.Duration) *duplicateNode // The argument is the time since the node started.
-		twin  bool
-		least time.Duration
-		most  time.Duration
+		seen      func(since time.Duration) *duplicateNode // The argument is the time since the node started.
+		duplicate bool
+		least     time.Duration
+		most      time.Duration
 	}{
-		"nobody": {func(time.Duration) *duplicateNode { return nil }, false, 0, 0},
-		"it has ended": {func(d time.Duration) *duplicateNode {
+		"no duplicate": {func(time.Duration) *duplicateNode { return nil }, false, 0, 0},
+		"the duplicate has exited": {func(d time.Duration) *duplicateNode {
 			return &duplicateNode{LastSeenAgoMillis: (d + 100*time.Millisecond).Milliseconds()}
 		}, false, 500 * time.Millisecond, 1500 * time.Millisecond},
-		"it ends now": {func(d time.Duration) *duplicateNode {
+		"the duplicate exits during the start": {func(d time.Duration) *duplicateNode {
 			if d > 400*time.Millisecond {
 				return nil
 			}
 			return &duplicateNode{LastSeenAgoMillis: 50}
 		}, false, 400 * time.Millisecond, time.Second},
-		"it runs": {func(time.Duration) *duplicateNode {
+		"the duplicate is running": {func(time.Duration) *duplicateNode {
 			return &duplicateNode{LastSeenAgoMillis: 50, Address: "10.0.0.3:7754"}
 		}, true, 500 * time.Millisecond, 2 * time.Second},
-		"an older one starts, too": {func(time.Duration) *duplicateNode {
+		"an older duplicate is starting": {func(time.Duration) *duplicateNode {
 			return &duplicateNode{ProcessID: 9, UptimeMillis: 1 << 20, LastSeenAgoMillis: 50}
 		}, true, 500 * time.Millisecond, 2 * time.Second},
-		"a younger one starts": {func(time.Duration) *duplicateNode {
+		"a younger duplicate is starting": {func(time.Duration) *duplicateNode {
 			return &duplicateNode{ProcessID: 9, UptimeMillis: -1, LastSeenAgoMillis: 50}
 		}, false, 0, 0},
 	} {
@@ -70,7 +70,7 @@ func TestSingle(t *testing.T) {
 					})
 				}
 				h, err := open(func() *duplicateNode {
-					t.Error("a node without data asks")
+					t.Error("a node without data probed its peer for duplicates, want no probe")
 					return nil
 				})
 				if err == nil {
@@ -80,54 +80,74 @@ func TestSingle(t *testing.T) {
 					t.Fatal(err)
 				}
 				h, err = open(func() *duplicateNode { return x.seen(time.Since(begun)) })
-				if errors.Is(err, ErrDuplicateNode) != x.twin || (err != nil && !x.twin) {
-					t.Errorf("%v", err)
+				if x.duplicate && !errors.Is(err, ErrDuplicateNode) {
+					t.Errorf("NewHost = %v, want %v", err, ErrDuplicateNode)
+				}
+				if !x.duplicate && err != nil {
+					t.Errorf("NewHost = %v, want no error", err)
 				}
 				if took := time.Since(begun); took < x.least || took > x.most {
-					t.Errorf("it took %v, and %v to %v are right", took, x.least, x.most)
+					t.Errorf("NewHost took %v, want %v to %v", took, x.least, x.most)
 				}
 				if err == nil {
 					err = h.Close()
 				}
-				if err != nil && !x.twin {
-					t.Error(err)
+				if err != nil && !x.duplicate {
+					t.Errorf("starting and closing the host failed: %v", err)
 				}
 			})
 		})
 	}
 }
 
-// TestSightings checks that a node reports two processes with the same node ID to each other, and forgets a process that has exited.
-func TestSightings(t *testing.T) {
+// TestProcessTrackerReportsDuplicates checks that a node reports two processes with the same node ID to each other, and forgets a process
+// that has exited.
+func TestProcessTrackerReportsDuplicates(t *testing.T) {
 	s := newProcessTracker()
 	starting := processInfo{ID: 3, Starting: true}
 	first := processInfo{ID: 1, UptimeMillis: 5000}
 	second := processInfo{ID: 2, UptimeMillis: 4000}
 	s.recordMessage(7, time.Second)
-	if got := s.findDuplicate(7, starting, 2*time.Second); got == nil || got.ProcessID != 0 || got.LastSeenAgoMillis != 1000 {
-		t.Errorf("before it connects, a process learns that the node is connected: %+v", got)
+	got := s.findDuplicate(7, starting, 2*time.Second)
+	if got == nil {
+		t.Fatal("a starting process was told of no duplicate, want the process that is connected")
+	}
+	if got.ProcessID != 0 || got.LastSeenAgoMillis != 1000 {
+		t.Errorf("a starting process was told of the duplicate %+v, want process ID 0, last seen 1000 ms ago", got)
 	}
 	s.recordDisconnect(7)
 	if got := s.findDuplicate(7, processInfo{ID: 4, Starting: true}, 2*time.Second); got != nil {
-		t.Errorf("both processes have ended: %+v", got)
+		t.Errorf("after both processes exited, findDuplicate = %+v, want nil", got)
 	}
 	s.recordDisconnect(7)
 	s.recordMessage(7, 3*time.Second)
 	if got := s.findDuplicate(7, first, 3*time.Second); got != nil {
-		t.Errorf("the connection is its own: %+v", got)
+		t.Errorf("for the process that owns the connection, findDuplicate = %+v, want nil", got)
 	}
-	got := s.findDuplicate(7, second, 4*time.Second)
-	if got == nil || got.ProcessID != 1 || got.UptimeMillis != 6000 || !second.startedAfter(*got) {
-		t.Errorf("the second one is younger: %+v", got)
+	got = s.findDuplicate(7, second, 4*time.Second)
+	if got == nil {
+		t.Fatal("the second process was told of no duplicate, want the first process")
 	}
-	if got := s.findDuplicate(7, processInfo{ID: 1, UptimeMillis: 7000}, 5*time.Second); got == nil ||
-		got.ProcessID != 2 || first.startedAfter(*got) {
-		t.Errorf("the first one is older: %+v", got)
+	if got.ProcessID != 1 || got.UptimeMillis != 6000 {
+		t.Errorf("the second process was told of the duplicate %+v, want process ID 1 with an uptime of 6000 ms", got)
+	}
+	if !second.startedAfter(*got) {
+		t.Errorf("the second process does not count as younger than the first, %+v", got)
+	}
+	got = s.findDuplicate(7, processInfo{ID: 1, UptimeMillis: 7000}, 5*time.Second)
+	if got == nil {
+		t.Fatal("the first process was told of no duplicate, want the second process")
+	}
+	if got.ProcessID != 2 {
+		t.Errorf("the first process was told of the duplicate %+v, want process ID 2", got)
+	}
+	if first.startedAfter(*got) {
+		t.Errorf("the first process counts as younger than the second, %+v, want older", got)
 	}
 	if got := s.findDuplicate(7, processInfo{ID: 1, UptimeMillis: 7000}, time.Minute); got != nil {
-		t.Errorf("it was long ago: %+v", got)
+		t.Errorf("long after the second process was last seen, findDuplicate = %+v, want nil", got)
 	}
 	if got := s.findDuplicate(8, first, time.Minute); got != nil {
-		t.Errorf("another node: %+v", got)
+		t.Errorf("for another node ID, findDuplicate = %+v, want nil", got)
 	}
 }

@@ -37,7 +37,7 @@ func TestFailStopAtEveryOperation(t *testing.T) {
 	for _, lead := range []bool{true, false} {
 		for _, kind := range kinds[:2] {
 			if what := fmt.Sprintf("%v of a leader: %v", kind, lead); ended[what] < 10 {
-				t.Errorf("%s: only %d failures ended a node", what, ended[what])
+				t.Errorf("%s: %d injected failures were tried, want at least 10", what, ended[what])
 			}
 		}
 	}
@@ -74,13 +74,16 @@ func failOperation(t *testing.T, lead bool, kind memdisk.OpKind, nth int) string
 	replica := n.replica
 	n.machine.onApply = func(e Entry) {
 		if ofLog {
-			t.Errorf("%v %d: entry %d was applied after the failure", kind, nth, e.Index)
+			t.Errorf("%v number %d failed, but entry %d was applied afterwards", kind, nth, e.Index)
 		}
 		n.checkApplied(e)
 	}
 	n.c.onSend = func(from *simNode, m *raftpb.Message) {
-		if from == n && ofLog && reliesOnDisk(m) {
-			t.Errorf("%v %d: a %v was sent after the failure", kind, nth, m.GetType())
+		if from != n || !ofLog {
+			return
+		}
+		if reliesOnDisk(m) {
+			t.Errorf("%v number %d failed, but a %v was sent afterwards", kind, nth, m.GetType())
 		}
 	}
 	var acknowledged []string
@@ -104,17 +107,17 @@ func failOperation(t *testing.T, lead bool, kind memdisk.OpKind, nth int) string
 		return ""
 	}
 	if n.isUp() {
-		t.Errorf("%v %d of a leader %v: the node goes on", kind, nth, lead)
+		t.Errorf("%v number %d failed (on the leader: %v), but the node keeps running", kind, nth, lead)
 		return "went on"
 	}
 	if !errors.Is(n.err, syscall.EIO) {
-		t.Errorf("%v %d: it ended with %v", kind, nth, n.err)
+		t.Errorf("%v number %d failed: the node stopped with %v, want %v", kind, nth, n.err, syscall.EIO)
 	}
 	if _, err := replica.Turn(c.now+time.Second, Inputs{}); !errors.Is(err, n.err) {
-		t.Errorf("%v %d: another turn gives %v", kind, nth, err)
+		t.Errorf("%v number %d failed: a later turn returned %v, want the first error, %v", kind, nth, err, n.err)
 	}
 	if len(after) > 0 {
-		t.Errorf("%v %d: afterwards it did %v", kind, nth, after)
+		t.Errorf("%v number %d failed: the node then ran the disk operations %v, want none", kind, nth, after)
 	}
 	// The other nodes continue, and the failed node restarts with everything that it had acknowledged.
 	c.onSend = nil
@@ -122,14 +125,14 @@ func failOperation(t *testing.T, lead bool, kind memdisk.OpKind, nth int) string
 	n.fs.Crash(memdisk.DropUnsynced())
 	n.startReplica()
 	if n.err != nil {
-		t.Errorf("%v %d: it does not start again: %v", kind, nth, n.err)
+		t.Errorf("%v number %d failed: the node does not restart: %v", kind, nth, n.err)
 		return "did not start"
 	}
 	c.waitForLeader().proposeValues("end")
 	c.waitAppliedEverywhere("end")
 	for _, x := range c.nodes {
 		if len(x.machine.values) < len(acknowledged) || !slices.Equal(x.machine.values[:len(acknowledged)], acknowledged) {
-			t.Errorf("%v %d: node %v lost what was acknowledged", kind, nth, x.id)
+			t.Errorf("%v number %d failed: node %v lost acknowledged values", kind, nth, x.id)
 		}
 	}
 	return "ended"

@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
-// TestFullFollower checks that a follower whose disk is too full for entries keeps running and voting, and catches up when there is
-// space again.
-func TestFullFollower(t *testing.T) {
+// TestFollowerWithFullDiskVotesAndCatchesUp checks that a follower whose disk is too full for entries keeps running and voting, and catches
+// up when there is space again.
+func TestFollowerWithFullDiskVotesAndCatchesUp(t *testing.T) {
 	c := newSimCluster(t, 60, 3, smallTuning())
 	l := c.waitForLeader()
 	f := c.nodeByID(l.id%3 + 1)
@@ -22,10 +22,13 @@ func TestFullFollower(t *testing.T) {
 		c.runFor(100 * time.Millisecond)
 	}
 	if !f.isUp() || !f.replica.Status().Log.NoSpace {
-		t.Fatalf("the follower ended (%v) or does not know that its disk is full", f.err)
+		t.Fatalf("the follower is up: %v (error: %v), want it to run and to report a full disk", f.isUp(), f.err)
 	}
-	if have, all := len(f.machine.values), len(l.machine.values); all != 100 || have == 0 || have > 50 {
-		t.Fatalf("it has %d values, the leader %d", have, all)
+	if all := len(l.machine.values); all != 100 {
+		t.Fatalf("the leader applied %d values, want 100", all)
+	}
+	if have := len(f.machine.values); have == 0 || have > 50 {
+		t.Fatalf("the follower with the full disk applied %d values, want 1 to 50", have)
 	}
 
 	// The full follower's vote counts, and the other follower becomes the leader once it has caught up.
@@ -36,12 +39,13 @@ func TestFullFollower(t *testing.T) {
 	c.waitForLeader().proposeValues("end")
 	c.waitAppliedEverywhere("end")
 	if f.replica.Status().Log.NoSpace {
-		t.Error("its disk still counts as full")
+		t.Error("the follower still reports a full disk after space was freed")
 	}
 }
 
-// TestAllFull checks that the group stalls while all disks are full, and continues without a restart when there is space again.
-func TestAllFull(t *testing.T) {
+// TestGroupResumesAfterAllDisksWereFull checks that the group stalls while all disks are full, and continues without a restart when there
+// is space again.
+func TestGroupResumesAfterAllDisksWereFull(t *testing.T) {
 	c := newSimCluster(t, 61, 3, smallTuning())
 	l := c.waitForLeader()
 	for _, n := range c.nodes {
@@ -53,13 +57,16 @@ func TestAllFull(t *testing.T) {
 		c.runFor(100 * time.Millisecond)
 		acknowledged = slices.Clone(l.machine.values)
 	}
-	if n := len(acknowledged); n == 0 || n > 50 || len(l.machine.dropped) == 0 {
-		t.Fatalf("%d values committed on full disks, %d dropped", n, len(l.machine.dropped))
+	if n := len(acknowledged); n == 0 || n > 50 {
+		t.Fatalf("%d values were committed on full disks, want 1 to 50", n)
+	}
+	if len(l.machine.dropped) == 0 {
+		t.Fatal("no proposal was dropped while all disks were full, want at least one")
 	}
 	c.runFor(time.Minute)
 	for _, n := range c.nodes {
 		if !n.isUp() {
-			t.Fatalf("node %v ended: %v", n.id, n.err)
+			t.Fatalf("node %v stopped while its disk was full: %v", n.id, n.err)
 		}
 		n.fs.SetFreeSpace(-1)
 	}
@@ -68,7 +75,7 @@ func TestAllFull(t *testing.T) {
 	c.waitAppliedEverywhere("end")
 	for _, n := range c.nodes {
 		if !slices.Equal(n.machine.values[:len(acknowledged)], acknowledged) {
-			t.Errorf("node %v lost what was acknowledged", n.id)
+			t.Errorf("node %v lost acknowledged values", n.id)
 		}
 	}
 }

@@ -165,7 +165,7 @@ func FuzzStep(f *testing.F) {
 			for range 50 {
 				out, err := n.replica.Turn(c.now, in)
 				if err != nil {
-					t.Fatalf("the replica ended: %v", err)
+					t.Fatalf("a peer message stopped the replica: %v", err)
 				}
 				in = Inputs{}
 				turns++
@@ -173,7 +173,7 @@ func FuzzStep(f *testing.F) {
 					break
 				}
 				if turns > 10_000 {
-					t.Fatal("it never comes to rest")
+					t.Fatal("the replica is still busy after 10,000 turns, want it to become idle")
 				}
 			}
 		}
@@ -184,7 +184,7 @@ func FuzzStep(f *testing.F) {
 		n.fs.Crash(memdisk.DropUnsynced())
 		n.startReplica()
 		if n.err != nil {
-			t.Fatalf("it does not start with what it took in: %v", n.err)
+			t.Fatalf("the node does not restart with the data that it accepted: %v", n.err)
 		}
 		_ = n.replica.Close()
 	})
@@ -203,7 +203,7 @@ func FuzzSpool(f *testing.F) {
 		f.Fatal(err)
 	}
 	if _, err := Spool(newSpoolDisk(f), spoolDir, 7, 1, m, bytes.NewReader(content)); err != nil {
-		f.Fatalf("the valid seed: %v", err)
+		f.Fatalf("Spool rejected the valid seed: %v", err)
 	}
 	f.Add(message, content)
 	f.Add(message, content[:len(content)/2])
@@ -221,15 +221,16 @@ func FuzzSpool(f *testing.F) {
 		path, err = Spool(fs, spoolDir, 7, 1, m, strings.NewReader(string(content)))
 		runtime.ReadMemStats(&after)
 		if used := after.TotalAlloc - before.TotalAlloc; used > uint64(128*(len(message)+len(content))+4<<20) {
-			t.Fatalf("%d bytes took %d", len(message)+len(content), used)
+			t.Fatalf("Spool allocated %d bytes for %d bytes of input, want at most 128 times the input plus 4 MiB",
+				used, len(message)+len(content))
 		}
 		names, _ := fs.List(snapshotDir(spoolDir))
 		if err != nil {
 			if !errors.Is(err, ErrBadMessage) && !errors.Is(err, errIncompleteSnapshot) {
-				t.Fatalf("got %v, want a bad message or an incomplete snapshot", err)
+				t.Fatalf("Spool = %v, want a bad message or an incomplete snapshot", err)
 			}
 			if len(names) > 0 {
-				t.Fatalf("%v, and it left %v", err, names)
+				t.Fatalf("Spool failed with %v and left the files %v, want none", err, names)
 			}
 			return
 		}
@@ -239,7 +240,8 @@ func FuzzSpool(f *testing.F) {
 		}
 		again, err := io.ReadAll(r)
 		if err != nil || !bytes.Equal(again, content) {
-			t.Fatalf("what was taken is another one: %v", err)
+			t.Fatalf("reading the spooled snapshot returned %d bytes, %v, want the same %d bytes that were received",
+				len(again), err, len(content))
 		}
 	})
 }
@@ -279,12 +281,12 @@ func FuzzDataDir(f *testing.F) {
 		if d, err := openDataDir(fs, "/d", self, 0); err == nil {
 			_ = d.cellInitialized("default")
 			if d.self.Directory == 0 && !right {
-				t.Fatal("a directory without a number")
+				t.Fatal("openDataDir accepted an identity file without a directory ID")
 			}
 		}
 		if a, err := openPeerRegistry(fs, "/d"); err == nil {
 			if err := a.admit(3, 5); err != nil && !errors.Is(err, ErrOtherDirectory) {
-				t.Fatal(err)
+				t.Fatalf("admit = %v, want no error or %v", err, ErrOtherDirectory)
 			}
 		}
 	})

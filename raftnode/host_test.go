@@ -93,7 +93,7 @@ func (f *hostCluster) waitUntil(what string, holds func() bool) {
 	f.t.Helper()
 	for begin := time.Now(); !holds(); time.Sleep(5 * time.Millisecond) {
 		if time.Since(begin) > 20*time.Second {
-			f.t.Fatalf("%s did not happen", what)
+			f.t.Fatalf("timed out after 20s waiting for %s", what)
 		}
 	}
 }
@@ -119,9 +119,10 @@ func (f *hostCluster) proposeValue(i int, v string) {
 	}
 }
 
-// TestHostWithASlowDiskHandsOver checks that a real host measures its disk latency, and transfers the leadership when its disk becomes
-// slow. With a very slow disk, it must do so before a session with a TTL of 5 s is at risk. A short burst of slow syncs is no reason.
-func TestHostWithASlowDiskHandsOver(t *testing.T) {
+// TestHostWithASlowDiskTransfersLeadership checks that a real host measures its disk latency, and transfers the leadership when its disk
+// becomes slow. With a very slow disk, it must do so before a session with a TTL of 5 s is at risk. A short burst of slow syncs is no
+// reason.
+func TestHostWithASlowDiskTransfersLeadership(t *testing.T) {
 	for _, disk := range []struct {
 		syncTime, slowFor time.Duration
 		moves             bool
@@ -148,7 +149,7 @@ func TestHostWithASlowDiskHandsOver(t *testing.T) {
 				return time.Since(began) > 2500*time.Millisecond
 			})
 			if moved := f.waitForLeader() != l; moved != disk.moves {
-				t.Errorf("syncs of %v for %v: the leadership moved: %v", disk.syncTime, disk.slowFor, moved)
+				t.Errorf("syncs of %v for %v: the leadership moved: %v, want %v", disk.syncTime, disk.slowFor, moved, disk.moves)
 			}
 			f.fs[l].SetHook(nil)
 			f.proposeValue(f.waitForLeader(), "the end")
@@ -168,7 +169,7 @@ func (f *hostCluster) hasApplied(i int, v string) bool {
 
 func (f *hostCluster) waitAppliedEverywhere(v string) {
 	f.t.Helper()
-	f.waitUntil("applying "+v, func() bool {
+	f.waitUntil(fmt.Sprintf("all running nodes to apply %q", v), func() bool {
 		for i := range f.groups {
 			if f.hosts[i] != nil && !f.hasApplied(i, v) {
 				return false
@@ -193,30 +194,30 @@ func TestGroupsReplicate(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := <-read; err != nil {
-			t.Errorf("read: %v", err)
+			t.Errorf("a read on a follower failed: %v", err)
 		}
 		// Application messages arrive, including a message to the sender itself.
 		for i := range 3 {
 			if !f.groups[l].Send(NodeID(i+1), []byte("hello")) {
-				t.Errorf("a message to node %d was refused", i+1)
+				t.Errorf("Send to node %d = false, want true", i+1)
 			}
-			f.waitUntil("the message", func() bool {
+			f.waitUntil("the application message to arrive", func() bool {
 				got := make(chan int, 1)
 				_ = f.groups[i].Do(func() { got <- len(f.machines[i].received) })
 				return <-got == 1
 			})
 		}
 		if f.groups[l].Send(9, []byte("nobody")) {
-			t.Error("a message to nobody was accepted")
+			t.Error("Send to the unknown node 9 = true, want false")
 		}
 		// The leadership moves to the requested node.
 		to := NodeID((l+1)%3 + 1)
 		if err := f.groups[l].TransferLeader(context.Background(), to); err != nil {
-			t.Errorf("transfer: %v", err)
+			t.Errorf("the leadership transfer failed: %v", err)
 		}
 		f.waitForLeader()
 		if f.groups[l].Status().Leader != to {
-			t.Errorf("%v leads instead of %v", f.groups[l].Status().Leader, to)
+			t.Errorf("the leader after the transfer is node %v, want node %v", f.groups[l].Status().Leader, to)
 		}
 	})
 }
@@ -234,7 +235,7 @@ func TestHostStopsAndStartsAgain(t *testing.T) {
 		f.stopHost(l)
 		next := f.waitForLeader()
 		if d := time.Since(begin); d > 500*time.Millisecond {
-			t.Errorf("without the leader it took %v to get another", d)
+			t.Errorf("the election after the leader stopped took %v, want at most 500ms", d)
 		}
 		for i := range 40 {
 			f.proposeValue(next, fmt.Sprint("w", i))
@@ -247,10 +248,10 @@ func TestHostStopsAndStartsAgain(t *testing.T) {
 		}
 		f.stopHost(l)
 		if err := f.groups[l].Err(); !errors.Is(err, ErrStopped) {
-			t.Errorf("a stopped group says %v", err)
+			t.Errorf("Err of a stopped group = %v, want %v", err, ErrStopped)
 		}
 		if err := f.groups[l].Do(func() {}); !errors.Is(err, ErrStopped) {
-			t.Errorf("a stopped group takes work: %v", err)
+			t.Errorf("Do on a stopped group = %v, want %v", err, ErrStopped)
 		}
 	})
 }
@@ -270,21 +271,21 @@ func TestNewMemberJoins(t *testing.T) {
 			t.Fatal(err)
 		}
 		f.waitAppliedEverywhere("before")
-		f.waitUntil("catching up", func() bool {
+		f.waitUntil("the learner to catch up and be promoted", func() bool {
 			err := f.groups[l].ChangeMembers(ctx, ChangeRequest{Kind: Promote, Member: m})
 			if err != nil && !errors.Is(err, ErrNotCaughtUp) {
-				t.Fatal(err)
+				t.Fatalf("promoting the learner = %v, want no error or %v", err, ErrNotCaughtUp)
 			}
 			return err == nil
 		})
-		f.waitUntil("four voters", func() bool {
+		f.waitUntil("the new node to see four voters", func() bool {
 			s := f.groups[3].Status()
 			return len(s.Members) == 4 && s.Role == Follower && !slices.ContainsFunc(s.Members, func(m Member) bool { return m.Learner })
 		})
 	})
 }
 
-func TestFailedGroupSaysWhy(t *testing.T) {
+func TestFailedGroupReportsItsError(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newHostCluster(t, 1)
 		l := f.waitForLeader()
@@ -297,8 +298,12 @@ func TestFailedGroupSaysWhy(t *testing.T) {
 			t.Fatal(err)
 		}
 		<-f.groups[0].Done()
-		if err := f.groups[0].Err(); err == nil || errors.Is(err, ErrStopped) || !strings.Contains(err.Error(), "log") {
-			t.Errorf("the group ended with %v", err)
+		err := f.groups[0].Err()
+		if err == nil || !strings.Contains(err.Error(), "log") {
+			t.Errorf("the group ended with %v, want an error that names the log", err)
+		}
+		if errors.Is(err, ErrStopped) {
+			t.Errorf("the group ended with %v, want the disk failure instead of ErrStopped", err)
 		}
 		<-read
 	})
@@ -313,13 +318,13 @@ func TestInboxIsBounded(t *testing.T) {
 		}
 	}
 	if refused != maxInboxPayloads {
-		t.Errorf("%d of %d payloads were refused", refused, 2*maxInboxPayloads)
+		t.Errorf("%d of %d payloads were rejected, want %d", refused, 2*maxInboxPayloads, maxInboxPayloads)
 	}
 	if err := b.addPayload(PeerPayload{1, make([]byte, maxInboxBytes)}); !errors.Is(err, ErrBusy) {
-		t.Errorf("a payload beyond the bytes: %v", err)
+		t.Errorf("adding a payload that exceeds the byte limit = %v, want %v", err, ErrBusy)
 	}
 	in, _ := b.take(Inputs{}, nil)
 	if len(in.Payloads) != maxInboxPayloads || b.addPayload(PeerPayload{1, []byte("x")}) != nil {
-		t.Error("an emptied inbox has no room")
+		t.Errorf("take returned %d payloads, want %d and an inbox that accepts payloads again", len(in.Payloads), maxInboxPayloads)
 	}
 }

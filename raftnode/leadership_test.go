@@ -15,14 +15,14 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
-func TestBrokenConnectionFindsNewLeaderSoon(t *testing.T) {
+func TestBrokenConnectionSpeedsUpElection(t *testing.T) {
 	for seed := range uint64(20) {
 		c := newSimCluster(t, seed, 3, smallTuning())
 		l := c.waitForLeader()
 		c.runFor(time.Second)
 		l.crashNode(memdisk.DropUnsynced(), true)
 		if d := c.runUntil("another leader", 5*time.Second, func() bool { return c.waitForLeader() != nil }); d > 400*time.Millisecond {
-			t.Errorf("seed %d: it took %v", seed, d)
+			t.Errorf("seed %d: the election after the leader's crash took %v, want at most 400ms", seed, d)
 		}
 	}
 }
@@ -56,9 +56,9 @@ func TestEarlyCampaignAfterVote(t *testing.T) {
 	}
 }
 
-// TestRejectionAfterVote delivers a candidate's vote request and its rejection of the voter's own pre-vote in one turn. The rejection
-// brings no newer term than the vote did, so the voter must not campaign early.
-func TestRejectionAfterVote(t *testing.T) {
+// TestRejectedPreVoteCausesNoEarlyCampaign delivers a candidate's vote request and its rejection of the voter's own pre-vote in one turn.
+// The rejection brings no newer term than the vote did, so the voter must not campaign early.
+func TestRejectedPreVoteCausesNoEarlyCampaign(t *testing.T) {
 	c := newSimCluster(t, 1, 3, smallTuning())
 	l := c.waitForLeader()
 	c.runFor(time.Second)
@@ -77,11 +77,11 @@ func TestRejectionAfterVote(t *testing.T) {
 	}
 	voter.runTurn()
 	if took := c.runUntil("a campaign", 5*time.Second, campaigns); took <= voter.replica.cfg.Tuning.CampaignJitter {
-		t.Errorf("the voter campaigned %v after its vote", took)
+		t.Errorf("the voter campaigned %v after its vote, want more than %v", took, voter.replica.cfg.Tuning.CampaignJitter)
 	}
 }
 
-func TestBrokenConnectionOfOneFollowerDisturbsNobody(t *testing.T) {
+func TestBrokenConnectionOfOneFollowerKeepsLeader(t *testing.T) {
 	c := newSimCluster(t, 2, 3, smallTuning())
 	l := c.waitForLeader()
 	c.runFor(time.Second)
@@ -95,7 +95,7 @@ func TestBrokenConnectionOfOneFollowerDisturbsNobody(t *testing.T) {
 	}
 	c.runFor(3 * time.Second)
 	if l.machine.leaderTerm != term {
-		t.Errorf("the leader of term %d leads in term %d", term, l.machine.leaderTerm)
+		t.Errorf("the leader's term is %d (0: no longer the leader), want it to stay %d", l.machine.leaderTerm, term)
 	}
 }
 
@@ -113,22 +113,22 @@ func TestSilentLeaderIsReplaced(t *testing.T) {
 	c.runUntil("another leader", 5*time.Second, func() bool {
 		return slices.ContainsFunc(c.nodes, func(n *simNode) bool { return n != l && n.machine.leaderTerm != 0 })
 	})
-	c.runUntil("the old leader stepping down", 5*time.Second, func() bool { return l.machine.leaderTerm == 0 })
+	c.runUntil("the old leader to step down", 5*time.Second, func() bool { return l.machine.leaderTerm == 0 })
 	if !slices.Equal(l.machine.unknown, []string{"lost"}) {
-		t.Errorf("the outcome of %q is unknown", l.machine.unknown)
+		t.Errorf("the proposals with an unknown outcome are %q, want only \"lost\"", l.machine.unknown)
 	}
 	c.unblockLinks()
-	c.runUntil("one leader", 5*time.Second, func() bool { return l.machine.leader != 0 })
+	c.runUntil("the old leader to learn of the new one", 5*time.Second, func() bool { return l.machine.leader != 0 })
 	c.waitForLeader().proposeValues("after")
 	c.waitAppliedEverywhere("after")
 	if slices.Contains(l.machine.values, "lost") {
-		t.Error("what only the cut off leader had was applied")
+		t.Error("an entry that only the partitioned leader had was applied")
 	}
 }
 
-// TestLeaderOfAFormerLifeIsVotedFor restarts a leader before any follower has noticed its failure, so that it requests their votes.
-// Messages from before the restart that are still in flight must not keep the followers from voting for it.
-func TestLeaderOfAFormerLifeIsVotedFor(t *testing.T) {
+// TestRestartedLeaderIsElectedDespiteOldHeartbeats restarts a leader before any follower has noticed its failure, so that it requests their
+// votes. Messages from before the restart that are still in flight must not keep the followers from voting for it.
+func TestRestartedLeaderIsElectedDespiteOldHeartbeats(t *testing.T) {
 	for seed := range uint64(10) {
 		c := newSimCluster(t, seed, 3, smallTuning())
 		l := c.waitForLeader()
@@ -168,14 +168,14 @@ func TestLeaderOfAFormerLifeIsVotedFor(t *testing.T) {
 			})
 		}
 		if d := c.runUntil("a leader", 10*time.Second, func() bool { return l.machine.leaderTerm != 0 }); d > 3*time.Second {
-			t.Errorf("seed %d: it took %v", seed, d)
+			t.Errorf("seed %d: the restarted leader was elected after %v, want at most 3s", seed, d)
 		}
 	}
 }
 
-// TestRequestForAVoteThatComesLate checks that a follower ignores a vote request that arrives after its sender's first heartbeat as
+// TestLateVoteRequestIsIgnored checks that a follower ignores a vote request that arrives after its sender's first heartbeat as
 // the leader.
-func TestRequestForAVoteThatComesLate(t *testing.T) {
+func TestLateVoteRequestIsIgnored(t *testing.T) {
 	c := newSimCluster(t, 1, 3, smallTuning())
 	l := c.waitForLeader()
 	l.proposeValues("before")
@@ -199,13 +199,13 @@ func TestRequestForAVoteThatComesLate(t *testing.T) {
 	f.due = c.now
 	c.runFor(time.Millisecond)
 	if s := f.replica.Status(); s.Term != term+1 || s.Leader != x.id {
-		t.Errorf("term %d, leader %v: want %d and %v", s.Term, s.Leader, term+1, x.id)
+		t.Errorf("the follower has term %d and leader %v, want term %d and leader %v", s.Term, s.Leader, term+1, x.id)
 	}
 }
 
-// TestPausedFollowerDoesNotDisturb checks that a follower that resumes after a pause processes its leader's queued messages, and does
+// TestPausedFollowerStartsNoElection checks that a follower that resumes after a pause processes its leader's queued messages, and does
 // not start an election because of the pause.
-func TestPausedFollowerDoesNotDisturb(t *testing.T) {
+func TestPausedFollowerStartsNoElection(t *testing.T) {
 	c := newSimCluster(t, 4, 3, smallTuning())
 	l := c.waitForLeader()
 	c.runFor(time.Second)
@@ -216,20 +216,20 @@ func TestPausedFollowerDoesNotDisturb(t *testing.T) {
 	n.paused = false
 	n.runTurn()
 	if n.replica.leadership.role != Follower {
-		t.Errorf("after its pause the follower is a %v", n.replica.leadership.role)
+		t.Errorf("the node's role after its pause is %v, want %v", n.replica.leadership.role, Follower)
 	}
 	c.runFor(3 * time.Second)
 	if l.machine.leaderTerm != term {
-		t.Errorf("the leader of term %d leads in term %d", term, l.machine.leaderTerm)
+		t.Errorf("the leader's term is %d (0: no longer the leader), want it to stay %d", l.machine.leaderTerm, term)
 	}
 	if s := n.replica.Status(); s.Late == 0 {
-		t.Error("the pause was not noticed")
+		t.Error("Status.Late is 0 after the pause, want more")
 	}
 }
 
-// TestElectionRefusedForItsTerm covers the case in which the only node with the complete log has the oldest term. Its first vote
+// TestCandidateWithOldTermRetriesEarly covers the case in which the only node with the complete log has the oldest term. Its first vote
 // request is rejected because of the term, and it must retry without waiting for another election timeout.
-func TestElectionRefusedForItsTerm(t *testing.T) {
+func TestCandidateWithOldTermRetriesEarly(t *testing.T) {
 	for seed := range uint64(10) {
 		c := newSimCluster(t, seed, 3, smallTuning())
 		l := c.waitForLeader()
@@ -245,15 +245,16 @@ func TestElectionRefusedForItsTerm(t *testing.T) {
 		short.due = c.now
 		c.runFor(time.Millisecond)
 		c.unblockLinks()
-		c.runUntil("the refusal", 10*time.Second, func() bool { return whole.replica.log.hardState.GetTerm() == term })
+		c.runUntil("the rejection's newer term", 10*time.Second, func() bool { return whole.replica.log.hardState.GetTerm() == term })
 		election := whole.replica.leadership.electionTimeout()
 		if took := c.runUntil("a leader", 10*time.Second, func() bool { return whole.replica.leadership.leading }); took > election {
-			t.Errorf("seed %d: a leader %v after the refusal, an election time is %v", seed, took, election)
+			t.Errorf("seed %d: the node became the leader %v after the rejection, want at most the election timeout, %v",
+				seed, took, election)
 		}
 	}
 }
 
-func TestTransfer(t *testing.T) {
+func TestOnlyLeaderTransfersLeadership(t *testing.T) {
 	c := newSimCluster(t, 6, 3, smallTuning())
 	l := c.waitForLeader()
 	c.runFor(time.Second)
@@ -263,19 +264,19 @@ func TestTransfer(t *testing.T) {
 	l.due = c.now
 	c.runUntil("the new leader", 5*time.Second, func() bool { return c.nodeByID(to).machine.leaderTerm != 0 && l.machine.leader == to })
 	if result != nil {
-		t.Errorf("transfer: %v", result)
+		t.Errorf("the transfer ended with %v, want success", result)
 	}
 	// Only the leader can transfer the leadership.
 	l.in.Transfers = []TransferRequest{{To: 0, Done: func(err error) { result = err }}}
 	l.runTurn()
 	if !errors.Is(result, ErrNotLeader) {
-		t.Errorf("transfer by a follower: %v", result)
+		t.Errorf("a transfer by a follower ended with %v, want %v", result, ErrNotLeader)
 	}
 }
 
-// TestTransferToOneThatIsCutOffStopsNobody checks that repeated requests to transfer the leadership to a partitioned node do not stall
-// the group. Raft accepts no proposals during a transfer.
-func TestTransferToOneThatIsCutOffStopsNobody(t *testing.T) {
+// TestTransferToPartitionedNodeDoesNotBlockWrites checks that repeated requests to transfer the leadership to a partitioned node do not
+// stall the group. Raft accepts no proposals during a transfer.
+func TestTransferToPartitionedNodeDoesNotBlockWrites(t *testing.T) {
 	c := newSimCluster(t, 7, 3, smallTuning())
 	l := c.waitForLeader()
 	to := l.id%3 + 1
@@ -295,20 +296,20 @@ func TestTransferToOneThatIsCutOffStopsNobody(t *testing.T) {
 		before := l.machine.index
 		l.proposeValues(fmt.Sprintf("meanwhile %d", i))
 		l.due = c.now
-		c.runUntil("a proposal", 100*time.Millisecond, func() bool { return l.machine.index > before })
+		c.runUntil("a commit during the transfer", 100*time.Millisecond, func() bool { return l.machine.index > before })
 		if answered {
-			t.Error("the hand-over ended before the proposal did: it proves nothing")
+			t.Error("the transfer ended before the proposal was applied, want it to be still pending")
 		}
-		c.runUntil("an answer", 5*time.Second, func() bool { return answered })
+		c.runUntil("the result of the transfer", 5*time.Second, func() bool { return answered })
 	}
 	if refused != 5 {
-		t.Errorf("%d of 5 hand-overs were refused because the node was not heard of", refused)
+		t.Errorf("%d transfers failed with ErrTransferFailed and ErrNotCaughtUp, want all 5", refused)
 	}
 }
 
-// TestTransferOfALeadThatIsLost checks that a transfer that has not started yet succeeds if the leadership moves as requested for
-// another reason.
-func TestTransferOfALeadThatIsLost(t *testing.T) {
+// TestPendingTransferSucceedsIfLeadershipMoves checks that a transfer that has not started yet succeeds if the leadership moves as
+// requested for another reason.
+func TestPendingTransferSucceedsIfLeadershipMoves(t *testing.T) {
 	for _, anybody := range []bool{false, true} {
 		c := newSimCluster(t, 9, 3, smallTuning())
 		l := c.waitForLeader()
@@ -326,9 +327,9 @@ func TestTransferOfALeadThatIsLost(t *testing.T) {
 				Term: proto.Uint64(n.replica.log.hardState.GetTerm() + 1),
 			}})
 		})
-		c.runUntil("an answer", 5*time.Second, func() bool { return answered })
+		c.runUntil("the result of the transfer", 5*time.Second, func() bool { return answered })
 		if result != nil {
-			t.Errorf("anybody %v: %v", anybody, result)
+			t.Errorf("the transfer (to any voter: %v) ended with %v, want success", anybody, result)
 		}
 	}
 }
@@ -341,17 +342,17 @@ func TestTransferToADeadNodeFails(t *testing.T) {
 	result := error(nil)
 	l.in.Transfers = []TransferRequest{{To: to, Done: func(err error) { result = err }}}
 	l.due = c.now
-	c.runUntil("an answer", 5*time.Second, func() bool { return result != nil })
+	c.runUntil("the transfer to fail", 5*time.Second, func() bool { return result != nil })
 	if !errors.Is(result, ErrTransferFailed) {
-		t.Errorf("transfer: %v", result)
+		t.Errorf("the transfer to a crashed node ended with %v, want %v", result, ErrTransferFailed)
 	}
 	l.proposeValues("after")
 	c.waitAppliedEverywhere("after")
 }
 
-// TestTransfersAreNotPassedOn checks that a transfer request that arrives in the turn in which the node loses the leadership fails,
+// TestTransferRequestsAreNotForwarded checks that a transfer request that arrives in the turn in which the node loses the leadership fails,
 // and is not forwarded to the new leader in the name of the target node.
-func TestTransfersAreNotPassedOn(t *testing.T) {
+func TestTransferRequestsAreNotForwarded(t *testing.T) {
 	c := newSimCluster(t, 9, 3, smallTuning())
 	l := c.waitForLeader()
 	c.runFor(time.Second)
@@ -372,13 +373,13 @@ func TestTransfersAreNotPassedOn(t *testing.T) {
 	})
 	c.runUntil("the end of the transfer", 5*time.Second, func() bool { return result != nil })
 	if !errors.Is(result, ErrTransferFailed) {
-		t.Errorf("a transfer asked for while the lead is lost: %v", result)
+		t.Errorf("a transfer that was requested as the leadership was lost ended with %v, want %v", result, ErrTransferFailed)
 	}
 }
 
-// TestSlowLeaderHandsOver checks that a leader with a slow disk transfers the leadership if the other nodes form a quorum without it.
-// The leadership must not move back and forth if all disks are slow.
-func TestSlowLeaderHandsOver(t *testing.T) {
+// TestLeaderWithSlowDiskTransfersLeadership checks that a leader with a slow disk transfers the leadership if the other nodes form a quorum
+// without it. The leadership must not move back and forth if all disks are slow.
+func TestLeaderWithSlowDiskTransfersLeadership(t *testing.T) {
 	for _, slow := range []struct {
 		name           string
 		nodes, members int // nodes is the number of slow nodes, starting with the leader.
@@ -400,10 +401,10 @@ func TestSlowLeaderHandsOver(t *testing.T) {
 			c.runFor(150 * time.Millisecond)
 		}
 		if moved := c.waitForLeader() != l; moved != slow.moves {
-			t.Errorf("%s slow: the lead moved: %v", slow.name, moved)
+			t.Errorf("slow disks on %s: the leadership moved: %v, want %v", slow.name, moved, slow.moves)
 		}
 		if slow.moves && c.waitForLeader().slow != 0 {
-			t.Errorf("%s slow: a slow one leads", slow.name)
+			t.Errorf("slow disks on %s: the leader has a slow disk, want a node with a fast disk", slow.name)
 		}
 	}
 }
@@ -421,7 +422,7 @@ func TestEquallySlowDisksKeepTheirLeader(t *testing.T) {
 		l.proposeValues(fmt.Sprint(i))
 		c.runFor(5 * median)
 		if c.waitForLeader() != l {
-			t.Fatalf("the leadership moved at write %d", i)
+			t.Fatalf("the leadership moved at write %d, want it to stay while all disks are equally slow", i)
 		}
 	}
 }

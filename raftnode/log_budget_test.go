@@ -33,8 +33,8 @@ func (s *zeroSource) Next(buf []byte) ([]byte, bool) {
 	return buf[:n], s.left == 0
 }
 
-// TestLogFollowsState writes 12 MiB of entries, and checks the log in memory and the number of snapshots.
-func TestLogFollowsState(t *testing.T) {
+// TestLogBudgetFollowsStateSize writes 12 MiB of entries, and checks the log in memory and the number of snapshots.
+func TestLogBudgetFollowsStateSize(t *testing.T) {
 	const entry, entries = 64 << 10, 192
 	for _, x := range []struct {
 		name                 string
@@ -59,11 +59,11 @@ func TestLogFollowsState(t *testing.T) {
 				seen[n.replica.Status().Snapshot] = true
 				// The margin is for the entries that arrive while a snapshot is written.
 				if size := entryBytes(n.replica.log.entries); size > x.maxMemory+x.maxMemory/4 {
-					t.Fatalf("after %d entries, the log has %d bytes in memory", i+1, size)
+					t.Fatalf("after %d entries, the log has %d bytes in memory, want at most %d", i+1, size, x.maxMemory+x.maxMemory/4)
 				}
 			}
 			if got := len(seen) - 1; got != x.snapshots {
-				t.Errorf("%d snapshots, want %d", got, x.snapshots)
+				t.Errorf("%d snapshots were taken, want %d", got, x.snapshots)
 			}
 			if x.state.bytes > minLogBudget {
 				return
@@ -72,14 +72,14 @@ func TestLogFollowsState(t *testing.T) {
 			n.startReplica()
 			c.waitForLeader()
 			if size := entryBytes(n.replica.log.entries); size > x.maxMemory {
-				t.Errorf("after a restart, the log has %d bytes in memory", size)
+				t.Errorf("after a restart, the log has %d bytes in memory, want at most %d", size, x.maxMemory)
 			}
 		})
 	}
 }
 
-// TestTrimLogWithLaggingFollower checks that a leader keeps entries beyond its budget only while a responsive follower needs them.
-func TestTrimLogWithLaggingFollower(t *testing.T) {
+// TestLogIsKeptOnlyForResponsiveFollower checks that a leader keeps entries beyond its budget only while a responsive follower needs them.
+func TestLogIsKeptOnlyForResponsiveFollower(t *testing.T) {
 	for name, cutOff := range map[string]bool{"slow follower": false, "cut-off follower": true} {
 		t.Run(name, func(t *testing.T) {
 			c := newSimCluster(t, 66, 3, Tuning{SnapshotPause: -1})
@@ -99,12 +99,13 @@ func TestTrimLogWithLaggingFollower(t *testing.T) {
 			c.runFor(100 * time.Millisecond)
 			trimIndex := leader.replica.snapshots.trimIndex
 			if trimIndex <= needed || log.baseIndex >= needed {
-				t.Fatalf("the budget ends at %d and the log starts after %d, but the follower needs entry %d",
+				t.Fatalf("the budget ends at %d and the log starts after %d, want the follower's next entry, %d, between them",
 					trimIndex, log.baseIndex, needed)
 			}
-			c.runUntil("trimming the log", 10*time.Second, func() bool { return log.baseIndex >= trimIndex })
+			c.runUntil("the log to be trimmed", 10*time.Second, func() bool { return log.baseIndex >= trimIndex })
 			if hasTrimmed := follower.replica.log.lastIndex() >= trimIndex; hasTrimmed == cutOff {
-				t.Errorf("the log was trimmed up to %d while the follower had %d entries", trimIndex, follower.replica.log.lastIndex())
+				t.Errorf("the log was trimmed up to %d when the follower's last index was %d, want the follower to have caught up: %v",
+					trimIndex, follower.replica.log.lastIndex(), !cutOff)
 			}
 			follower.slow = 0
 			c.unblockLinks()

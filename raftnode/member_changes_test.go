@@ -21,7 +21,7 @@ func (n *simNode) changeMembers(kind ChangeKind, m Member) error {
 		Kind: kind, Member: m, Force: true, Done: func(err error) { result, done = err, true },
 	})
 	n.due = n.c.now
-	n.c.runUntil(fmt.Sprintf("%v %v", kind, m.ID), 30*time.Second, func() bool { return done })
+	n.c.runUntil(fmt.Sprintf("the result of the membership change (%v, node %v)", kind, m.ID), 30*time.Second, func() bool { return done })
 	return result
 }
 
@@ -34,51 +34,51 @@ func TestAddPromoteRemove(t *testing.T) {
 	fourth := c.addNode(4, nil)
 	new := Member{ID: 4, Name: "n4", Address: "n4:1"}
 	if err := l.changeMembers(Promote, new); !errors.Is(err, ErrBadChange) {
-		t.Errorf("promote a stranger: %v", err)
+		t.Errorf("promoting a node that is not a member = %v, want %v", err, ErrBadChange)
 	}
 	if err := l.changeMembers(AddLearner, new); err != nil {
-		t.Fatalf("add: %v", err)
+		t.Fatalf("adding the learner failed: %v", err)
 	}
 	if err := l.changeMembers(AddLearner, new); !errors.Is(err, ErrBadChange) {
-		t.Errorf("add twice: %v", err)
+		t.Errorf("adding the learner again = %v, want %v", err, ErrBadChange)
 	}
 	c.waitAppliedEverywhere("v29")
 	if s := fourth.replica.Status(); s.Role != Learner {
-		t.Errorf("the new node is a %v", s.Role)
+		t.Errorf("the new node's role is %v, want %v", s.Role, Learner)
 	}
 	c.runFor(time.Second) // The leader learns the learner's progress.
 	if err := l.changeMembers(Promote, new); err != nil {
-		t.Fatalf("promote: %v", err)
+		t.Fatalf("promoting the learner failed: %v", err)
 	}
-	c.runUntil("the promotion everywhere", 5*time.Second, func() bool {
+	c.runUntil("all nodes to apply the promotion", 5*time.Second, func() bool {
 		return !slices.ContainsFunc(c.nodes, func(n *simNode) bool {
 			return len(n.replica.applied.members.conf.GetVoters()) != 4 || n.replica.applied.members.isJoint()
 		})
 	})
 	if s := fourth.replica.Status(); s.Role != Follower {
-		t.Errorf("the promoted node is a %v", s.Role)
+		t.Errorf("the promoted node's role is %v, want %v", s.Role, Follower)
 	}
 	for _, n := range c.nodes {
 		if i := slices.Index(n.members, new); i < 0 {
-			t.Errorf("node %v knows the members %+v", n.id, n.members)
+			t.Errorf("node %v has the members %+v, want them to include %+v", n.id, n.members, new)
 		}
 	}
 	// The leader removes itself. Another node takes over, and reports when the change is complete.
 	if err := l.changeMembers(Remove, Member{ID: l.id}); !errors.Is(err, ErrUnknownOutcome) {
-		t.Fatalf("remove: %v", err)
+		t.Fatalf("the leader's removal of itself = %v, want %v", err, ErrUnknownOutcome)
 	}
 	c.runUntil("another leader", 10*time.Second, func() bool {
 		return slices.ContainsFunc(c.nodes, func(n *simNode) bool { return n != l && n.machine.leaderTerm != 0 })
 	})
 	if l.machine.leaderTerm != 0 {
-		t.Error("the removed leader leads")
+		t.Error("the removed node is still the leader")
 	}
 	next := c.waitForLeader()
 	if err := next.changeMembers(Remove, Member{ID: l.id}); err != nil {
-		t.Fatalf("remove, asked again: %v", err)
+		t.Fatalf("repeating the removal on the new leader failed: %v", err)
 	}
 	if err := next.changeMembers(AddLearner, Member{ID: l.id, Name: "again"}); !errors.Is(err, ErrBadChange) {
-		t.Errorf("an id used again: %v", err)
+		t.Errorf("adding a learner with a removed ID = %v, want %v", err, ErrBadChange)
 	}
 	l.crashNode(memdisk.KeepUnsynced(), true)
 	next.proposeValues("after")
@@ -89,27 +89,33 @@ func TestAddPromoteRemove(t *testing.T) {
 			n.crashNode(memdisk.DropUnsynced(), false)
 			n.startReplica()
 			if n.err != nil {
-				t.Fatal(n.err)
+				t.Fatalf("node %v does not restart: %v", n.id, n.err)
 			}
 		}
 	}
 	c.waitForLeader().proposeValues("restarted")
 	c.waitAppliedEverywhere("restarted")
 	for _, n := range c.nodes {
-		if n.isUp() && (len(n.members) != 3 || !n.replica.applied.members.wasRemoved(l.id)) {
-			t.Errorf("node %v: members %+v, removed %v", n.id, n.members, n.replica.applied.members.removed)
+		if !n.isUp() {
+			continue
+		}
+		if len(n.members) != 3 {
+			t.Errorf("node %v has the members %+v after its restart, want 3 members", n.id, n.members)
+		}
+		if !n.replica.applied.members.wasRemoved(l.id) {
+			t.Errorf("node %v lists %v as removed, want node %v among them", n.id, n.replica.applied.members.removed, l.id)
 		}
 	}
 }
 
-// TestMembersAreChanging checks that a leader reports a pending membership change from its proposal until its completion, even if the
-// caller has given up.
-func TestMembersAreChanging(t *testing.T) {
+// TestLeaderReportsPendingMembershipChange checks that a leader reports a pending membership change from its proposal until its completion,
+// even if the caller has given up.
+func TestLeaderReportsPendingMembershipChange(t *testing.T) {
 	c := newSimCluster(t, 26, 3, snapshotTuning())
 	l := c.waitForLeader()
 	c.runFor(time.Second)
 	if members, changing := l.replica.Members(); changing || len(members) != 3 {
-		t.Fatalf("of %v it says changing %v", members, changing)
+		t.Fatalf("before any change, Members = %v, %v, want 3 members and no pending change", members, changing)
 	}
 	c.addNode(4, nil)
 	c.blockLinks(l.id, 1, 2, 3)
@@ -118,28 +124,28 @@ func TestMembersAreChanging(t *testing.T) {
 	c.runNextEvent()
 	for _, when := range []string{"is proposed", "was given up, and is in the log"} {
 		if members, changing := l.replica.Members(); !changing || len(members) != 3 {
-			t.Fatalf("of %v it says changing %v when a change %s", members, changing, when)
+			t.Fatalf("when a change %s, Members = %v, %v, want 3 members and a pending change", when, members, changing)
 		}
 		if l.replica.changes.pending != nil {
 			l.replica.changes.finishPending(ErrUnknownOutcome)
 		}
 	}
 	c.unblockLinks()
-	c.runUntil("the change", 10*time.Second, func() bool {
+	c.runUntil("the membership change to complete", 10*time.Second, func() bool {
 		members, changing := c.waitForLeader().replica.Members()
 		return !changing && len(members) == 4
 	})
 }
 
-// TestRemovedMemberIsNotHeard checks that a removed member cannot trigger an election, even with a newer term, the newest log, and the
-// flag of a leadership transfer. Its messages do not indicate a bug, so they are not counted as invalid.
-func TestRemovedMemberIsNotHeard(t *testing.T) {
+// TestRemovedMemberCannotTriggerElection checks that a removed member cannot trigger an election, even with a newer term, the newest log,
+// and the flag of a leadership transfer. Its messages do not indicate a bug, so they are not counted as invalid.
+func TestRemovedMemberCannotTriggerElection(t *testing.T) {
 	c := newSimCluster(t, 22, 3, smallTuning())
 	l := c.waitForLeader()
 	c.runFor(livenessWindow) // The leader hears from all voters.
 	gone := c.nodeByID(l.id%3 + 1)
 	if err := l.changeMembers(Remove, Member{ID: gone.id}); err != nil {
-		t.Fatalf("remove: %v", err)
+		t.Fatalf("removing a follower failed: %v", err)
 	}
 	l.proposeValues("without it")
 	c.runFor(time.Second)
@@ -153,9 +159,12 @@ func TestRemovedMemberIsNotHeard(t *testing.T) {
 			Index: new(before.Last + 10), LogTerm: new(before.Term + 9), Context: []byte(transferContext),
 		}})
 		n.runTurn()
-		if after := n.replica.Status(); after.Term != before.Term || after.Leader != before.Leader || n.replica.invalidMessages != refused {
-			t.Errorf("node %v: term %d and leader %v, then %d and %v; %d messages refused",
-				n.id, before.Term, before.Leader, after.Term, after.Leader, n.replica.invalidMessages-refused)
+		if after := n.replica.Status(); after.Term != before.Term || after.Leader != before.Leader {
+			t.Errorf("node %v has term %d and leader %v after the removed member's vote request, want still term %d and leader %v",
+				n.id, after.Term, after.Leader, before.Term, before.Leader)
+		}
+		if n.replica.invalidMessages != refused {
+			t.Errorf("node %v counted %d more invalid messages, want 0", n.id, n.replica.invalidMessages-refused)
 		}
 	}
 }
@@ -171,13 +180,13 @@ func TestLearnerThatLagsIsNotPromoted(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := l.changeMembers(Promote, Member{ID: 9}); !errors.Is(err, ErrNotCaughtUp) {
-		t.Errorf("promote a node that was never heard of: %v", err)
+		t.Errorf("promoting a learner that never responded = %v, want %v", err, ErrNotCaughtUp)
 	}
 	if err := c.nodeByID(l.id%3+1).changeMembers(Remove, Member{ID: 9}); !errors.Is(err, ErrNotLeader) {
-		t.Errorf("a change by a follower: %v", err)
+		t.Errorf("a membership change on a follower = %v, want %v", err, ErrNotLeader)
 	}
 	if err := l.changeMembers(Remove, Member{ID: 9}); err != nil {
-		t.Errorf("remove a node that was never heard of: %v", err)
+		t.Errorf("removing a learner that never responded failed: %v", err)
 	}
 }
 
@@ -196,7 +205,7 @@ func TestLearnerWithoutSnapshotIsNotPromoted(t *testing.T) {
 	}
 	c.runFor(5 * time.Second)
 	if err := l.changeMembers(Promote, Member{ID: 4}); !errors.Is(err, ErrNotCaughtUp) {
-		t.Errorf("promote a node that waits for a snapshot: %v", err)
+		t.Errorf("promoting a learner that waits for a snapshot = %v, want %v", err, ErrNotCaughtUp)
 	}
 	// The group tolerates the loss of one of its three voters in the meantime.
 	c.nodeByID(l.id%3+1).crashNode(memdisk.KeepUnsynced(), false)
@@ -209,13 +218,13 @@ func TestLearnerWithoutSnapshotIsNotPromoted(t *testing.T) {
 	})
 	c.runFor(time.Second)
 	if err := l.changeMembers(Promote, Member{ID: 4}); err != nil {
-		t.Errorf("promote a node that has all: %v", err)
+		t.Errorf("promoting a learner that has caught up failed: %v", err)
 	}
 }
 
-// TestRemovedMemberIsNotNeeded stops a member as soon as its removal is complete, along with the leader, which may be the only node
+// TestElectionDoesNotNeedRemovedMember stops a member as soon as its removal is complete, along with the leader, which may be the only node
 // that knows of the completion. The remaining nodes must elect a leader without the removed member's vote.
-func TestRemovedMemberIsNotNeeded(t *testing.T) {
+func TestElectionDoesNotNeedRemovedMember(t *testing.T) {
 	for seed := range uint64(20) {
 		c := newSimCluster(t, seed, 4, smallTuning())
 		l := c.waitForLeader()
@@ -226,7 +235,7 @@ func TestRemovedMemberIsNotNeeded(t *testing.T) {
 		l.in.Changes = append(l.in.Changes, ChangeRequest{Kind: Remove, Member: Member{ID: gone.id}, Force: true, Done: func(err error) {
 			done = true
 			if err != nil {
-				t.Errorf("remove: %v", err)
+				t.Errorf("seed %d: removing a follower failed: %v", seed, err)
 			}
 		}})
 		l.due = c.now
@@ -236,7 +245,7 @@ func TestRemovedMemberIsNotNeeded(t *testing.T) {
 		gone.crashNode(memdisk.KeepUnsynced(), true)
 		l.crashNode(memdisk.KeepUnsynced(), true)
 		c.unblockLinks()
-		c.runUntil("a leader of the two of three that are left", 20*time.Second, func() bool {
+		c.runUntil("the two remaining voters to elect a leader", 20*time.Second, func() bool {
 			return slices.ContainsFunc(c.nodes, func(n *simNode) bool { return n.isUp() && n.machine.leaderTerm != 0 })
 		})
 	}
@@ -329,9 +338,9 @@ func (c *simCluster) proposeUntilChangeEnds(l *simNode) {
 	})
 }
 
-// TestRemoveBesideABrokenConnection checks that a voter whose process has just exited counts as down. That voter can be removed at
+// TestVoterWithBrokenConnectionCountsAsDown checks that a voter whose process has just exited counts as down. That voter can be removed at
 // once, but no other voter can, not even by force.
-func TestRemoveBesideABrokenConnection(t *testing.T) {
+func TestVoterWithBrokenConnectionCountsAsDown(t *testing.T) {
 	c := newSimCluster(t, 28, 3, smallTuning())
 	l := c.waitForLeader()
 	c.runFor(time.Second)
@@ -340,22 +349,23 @@ func TestRemoveBesideABrokenConnection(t *testing.T) {
 	c.runFor(5 * time.Millisecond)
 	err := l.replica.changes.checkAllowed(c.now, ChangeRequest{Kind: Remove, Member: Member{ID: other.id}, Force: true})
 	if !errors.Is(err, ErrQuorum) {
-		t.Errorf("remove the voter that is needed: %v", err)
+		t.Errorf("removing the voter that the quorum needs = %v, want %v", err, ErrQuorum)
 	}
 	if err := l.changeMembers(Remove, Member{ID: gone.id}); err != nil {
-		t.Errorf("remove the voter that has ended: %v", err)
+		t.Errorf("removing the crashed voter failed: %v", err)
 	}
 }
 
-func TestLastVoterStays(t *testing.T) {
+func TestLastVoterCannotBeRemoved(t *testing.T) {
 	c := newSimCluster(t, 22, 1, smallTuning())
 	if err := c.waitForLeader().changeMembers(Remove, Member{ID: 1}); !errors.Is(err, ErrBadChange) {
-		t.Errorf("remove the only voter: %v", err)
+		t.Errorf("removing the only voter = %v, want %v", err, ErrBadChange)
 	}
 }
 
-// TestReplace checks that a member that has lost its disk is removed in the same change that promotes its replacement.
-func TestReplace(t *testing.T) {
+// TestPromotionRemovesReplacedMember checks that a member that has lost its disk is removed in the same change that promotes its
+// replacement.
+func TestPromotionRemovesReplacedMember(t *testing.T) {
 	c := newSimCluster(t, 27, 3, snapshotTuning())
 	l := c.waitForLeader()
 	l.proposeValues(numberedValues("v", 30)...)
@@ -369,7 +379,7 @@ func TestReplace(t *testing.T) {
 	c.addNode(4, nil)
 	m := Member{ID: 4, Name: "n4", Address: "n4:1"}
 	if err := l.changeMembers(AddLearner, m); err != nil {
-		t.Fatalf("add: %v", err)
+		t.Fatalf("adding the learner failed: %v", err)
 	}
 	c.runFor(time.Second)
 	var outcome error
@@ -380,15 +390,22 @@ func TestReplace(t *testing.T) {
 	l.due = c.now
 	c.runUntil("the replacement", 10*time.Second, func() bool { return done })
 	if outcome != nil {
-		t.Fatal(outcome)
+		t.Fatalf("the replacement failed: %v", outcome)
 	}
-	if v := l.replica.Status().Voters; len(v) != 3 || slices.Contains(v, gone.id) || !slices.Contains(v, 4) {
-		t.Errorf("the voters are %v", v)
+	voters := l.replica.Status().Voters
+	if len(voters) != 3 {
+		t.Errorf("the voters are %v, want 3 voters", voters)
+	}
+	if slices.Contains(voters, gone.id) {
+		t.Errorf("the voters are %v, want them without the replaced node %v", voters, gone.id)
+	}
+	if !slices.Contains(voters, 4) {
+		t.Errorf("the voters are %v, want the new node 4 among them", voters)
 	}
 }
 
-// TestQuorumOfAChange checks that a live voter cannot be removed while another voter is unresponsive.
-func TestQuorumOfAChange(t *testing.T) {
+// TestRemovalThatLosesQuorumIsRejected checks that a live voter cannot be removed while another voter is unresponsive.
+func TestRemovalThatLosesQuorumIsRejected(t *testing.T) {
 	c := newSimCluster(t, 28, 3, snapshotTuning())
 	l := c.waitForLeader()
 	l.proposeValues("v")
@@ -404,31 +421,31 @@ func TestQuorumOfAChange(t *testing.T) {
 	silent.crashNode(memdisk.KeepUnsynced(), false)
 	c.runFor(2 * time.Second)
 	if err := l.changeMembers(Remove, Member{ID: live.id}); !errors.Is(err, ErrQuorum) {
-		t.Errorf("remove the live one: %v", err)
+		t.Errorf("removing a live voter while another is down = %v, want %v", err, ErrQuorum)
 	}
 	if err := l.changeMembers(Remove, Member{ID: silent.id}); err != nil {
-		t.Errorf("remove the silent one: %v", err)
+		t.Errorf("removing the voter that is down failed: %v", err)
 	}
 }
 
-// TestNewLeaderCountsItsVoters checks that a new leader does not treat a voter as down while the voter's first response is still in
-// flight.
-func TestNewLeaderCountsItsVoters(t *testing.T) {
+// TestNewLeaderWaitsForFirstResponsesOfVoters checks that a new leader does not treat a voter as down while the voter's first response is
+// still in flight.
+func TestNewLeaderWaitsForFirstResponsesOfVoters(t *testing.T) {
 	c := newSimCluster(t, 28, 3, smallTuning())
 	l := c.waitForLeader()
 	c.runFor(2 * time.Second)
 	late := c.nodeByID(l.id%3 + 1)
 	changes, remove := &l.replica.changes, ChangeRequest{Kind: Remove, Member: Member{ID: late.id}}
 	if changes.leaderSince == 0 {
-		t.Error("the leader has not noted when it began")
+		t.Error("leaderSince is 0, want the time at which the node became the leader")
 	}
 	changes.leaderSince = c.now
 	delete(changes.lastResponses, late.id)
 	if err := changes.checkAllowed(c.now, remove); !errors.Is(err, ErrChangeInProgress) {
-		t.Errorf("before its answer: %v", err)
+		t.Errorf("removing a voter before its first response = %v, want %v", err, ErrChangeInProgress)
 	}
 	c.runFor(livenessWindow / 2)
 	if err := changes.checkAllowed(c.now, remove); !errors.Is(err, ErrNoFailureTolerance) {
-		t.Errorf("after its answer: %v", err)
+		t.Errorf("removing a voter after its first response = %v, want %v", err, ErrNoFailureTolerance)
 	}
 }

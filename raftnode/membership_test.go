@@ -25,8 +25,14 @@ func TestMembershipEncoding(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !slices.Equal(back.encode(), b) || !slices.Equal(back.nodes, m.nodes) || !slices.Equal(back.removed, m.removed) {
-		t.Errorf("%+v came back as %+v", m, back)
+	if again := back.encode(); !slices.Equal(again, b) {
+		t.Errorf("the decoded membership encodes as %x, want %x", again, b)
+	}
+	if !slices.Equal(back.nodes, m.nodes) {
+		t.Errorf("the decoded members are %+v, want %+v", back.nodes, m.nodes)
+	}
+	if !slices.Equal(back.removed, m.removed) {
+		t.Errorf("the decoded removed IDs are %v, want %v", back.removed, m.removed)
 	}
 	for i := range b {
 		want := "is corrupt"
@@ -60,14 +66,14 @@ func FuzzDecodeMembership(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if m, err := decodeMembership(b); err == nil {
 			if _, err := decodeMembership(m.encode()); err != nil {
-				t.Errorf("%x: what was decoded cannot be: %v", b, err)
+				t.Errorf("input %x: the decoded membership cannot be encoded and decoded again: %v", b, err)
 			}
 		}
 	})
 }
 
-// TestChangerOf checks that changerOf builds the same configuration as the Raft library's confchange.Restore.
-func TestChangerOf(t *testing.T) {
+// TestChangerOfMatchesRaftLibrary checks that changerOf builds the same configuration as the Raft library's confchange.Restore.
+func TestChangerOfMatchesRaftLibrary(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var cs raftpb.ConfState
 		ids := rapid.Permutation([]uint64{1, 2, 3, 4, 5, 6, 7, 8, 9}).Draw(t, "ids")
@@ -89,7 +95,7 @@ func TestChangerOf(t *testing.T) {
 			*cs.AutoLeave = rapid.Bool().Draw(t, "auto")
 		}
 		if err := validateConf(&cs); err != nil {
-			t.Fatalf("%v: %v", &cs, err)
+			t.Fatalf("validateConf rejected the valid configuration %v: %v", &cs, err)
 		}
 		cfg, progress, err := confchange.Restore(confchange.Changer{Tracker: tracker.MakeProgressTracker(1, 0), LastIndex: 1}, &cs)
 		if err != nil {
@@ -107,7 +113,7 @@ func TestChangerOf(t *testing.T) {
 			return l
 		}
 		if got, want := learns(got.Progress), learns(progress); !maps.Equal(got, want) {
-			t.Errorf("%v: who learns is %v, want %v", &cs, got, want)
+			t.Errorf("%v: the learner flags by node are %v, want %v", &cs, got, want)
 		}
 	})
 }

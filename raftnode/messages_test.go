@@ -86,9 +86,9 @@ func badMessages() map[string]*raftpb.Message {
 	}
 }
 
-// TestBadMessagesAreRefused checks that leaders and followers reject every invalid message with a specific error, and that the message
+// TestInvalidMessagesAreRejected checks that leaders and followers reject every invalid message with a specific error, and that the message
 // has no effect.
-func TestBadMessagesAreRefused(t *testing.T) {
+func TestInvalidMessagesAreRejected(t *testing.T) {
 	for name, m := range badMessages() {
 		for _, lead := range []bool{true, false} {
 			c := newSimCluster(t, 30, 3, smallTuning())
@@ -125,51 +125,63 @@ func TestBadMessagesAreRefused(t *testing.T) {
 				members:       n.replica.applied.members,
 			}.check(from, m)
 			if !errors.Is(err, ErrBadMessage) {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: validation returned %v, want %v", name, err, ErrBadMessage)
 				continue
 			}
 			before := n.replica.Status()
 			n.in.Messages = append(n.in.Messages, PeerMessage{From: from, Message: m})
 			n.runTurn()
-			if after := n.replica.Status(); after.Term != before.Term || after.Role != before.Role || after.Last != before.Last {
-				t.Errorf("%s: it had an effect: %+v, then %+v", name, before, after)
+			after := n.replica.Status()
+			if after.Term != before.Term {
+				t.Errorf("%s: the term after the invalid message is %d, want still %d", name, after.Term, before.Term)
+			}
+			if after.Role != before.Role {
+				t.Errorf("%s: the role after the invalid message is %v, want still %v", name, after.Role, before.Role)
+			}
+			if after.Last != before.Last {
+				t.Errorf("%s: the last index after the invalid message is %d, want still %d", name, after.Last, before.Last)
+			}
+			if from == 0 || m.GetType() == raftpb.MsgSnap {
+				continue
 			}
 			defect := !errors.Is(err, errNotMember) // A correct peer can cause errNotMember during a membership change.
-			if counted := n.replica.invalidMessages > before.Refused; from != 0 && m.GetType() != raftpb.MsgSnap && counted != defect {
-				t.Errorf("%s: counted: %v, want %v", name, counted, defect)
+			if counted := n.replica.invalidMessages > before.Refused; counted != defect {
+				t.Errorf("%s: the message was counted as invalid: %v, want %v", name, counted, defect)
 			}
 		}
 	}
 }
 
-// TestMessagesBeforeTheFirstMembers checks that a replica that is not bootstrapped yet, and so knows no members, drops their messages
-// without counting them as invalid.
-func TestMessagesBeforeTheFirstMembers(t *testing.T) {
+// TestMessagesBeforeBootstrapAreDroppedUncounted checks that a replica that is not bootstrapped yet, and so knows no members, drops their
+// messages without counting them as invalid.
+func TestMessagesBeforeBootstrapAreDroppedUncounted(t *testing.T) {
 	l := newSimCluster(t, 5, 3, smallTuning()).waitForLeader()
 	r, from := l.replica, l.id%3+1
 	r.applied.members = membership{}
 	for _, kind := range []raftpb.MessageType{raftpb.MsgTimeoutNow, raftpb.MsgPreVoteResp, raftpb.MsgAppResp, raftpb.MsgHeartbeatResp} {
 		m := &raftpb.Message{Type: kind.Enum(), From: new(uint64(from)), To: new(uint64(l.id)), Term: new(r.log.hardState.GetTerm())}
-		if r.validateMessage(from, m) || r.invalidMessages != 0 {
-			t.Errorf("a %v is taken, or counted: %d", kind, r.invalidMessages)
+		if accepted := r.validateMessage(from, m); accepted || r.invalidMessages != 0 {
+			t.Errorf("validateMessage of a %v = %v with %d messages counted as invalid, want false and 0",
+				kind, accepted, r.invalidMessages)
 		}
 	}
 }
 
-// TestSenderIsTheConnection checks that the sender of a message is identified by its connection.
-func TestSenderIsTheConnection(t *testing.T) {
+// TestSenderMustMatchConnection checks that the sender of a message is identified by its connection.
+func TestSenderMustMatchConnection(t *testing.T) {
 	c := newSimCluster(t, 31, 3, smallTuning())
 	m := &raftpb.Message{Type: raftpb.MsgVote.Enum(), From: new(uint64(2)), To: new(uint64(1)), Term: new(uint64(2))}
 	if c.nodes[0].replica.validateMessage(3, m) {
-		t.Error("node 3 speaks for node 2")
+		t.Error("a message from node 2 was accepted on the connection of node 3")
 	}
 	if !c.nodes[0].replica.validateMessage(2, m) {
-		t.Error("node 2 does not speak for itself")
+		t.Error("a message from node 2 was rejected on the connection of node 2")
 	}
 }
 
-// TestGoodMessagesPass checks that validation accepts every message that Raft itself sends. All other tests depend on that.
-func TestGoodMessagesPass(t *testing.T) {
+// TestValidationAcceptsAllMessagesOfRaft checks that validation accepts every message that Raft itself sends. All other tests depend on
+// that.
+func TestValidationAcceptsAllMessagesOfRaft(t *testing.T) {
 	for seed := range uint64(5) {
 		c := newSimCluster(t, seed, 3, snapshotTuning())
 		c.loss = 0.1
@@ -182,7 +194,7 @@ func TestGoodMessagesPass(t *testing.T) {
 		}
 		for _, n := range c.nodes {
 			if n.replica.invalidMessages > 0 {
-				t.Errorf("seed %d: node %v refused %d messages", seed, n.id, n.replica.invalidMessages)
+				t.Errorf("seed %d: node %v counted %d messages as invalid, want 0", seed, n.id, n.replica.invalidMessages)
 			}
 		}
 	}

@@ -24,8 +24,9 @@ func (*peerRecorder) Ask(context.Context, GroupID, Member, []byte) ([]byte, erro
 	return nil, syscall.ECONNREFUSED
 }
 
-// TestFollow checks that a member that was offline connects to the nodes that have replaced its peers, also after its next restart.
-func TestFollow(t *testing.T) {
+// TestLearnedPeerAddressesSurviveRestart checks that a member that was offline connects to the nodes that have replaced its peers, also
+// after its next restart.
+func TestLearnedPeerAddressesSurviveRestart(t *testing.T) {
 	fs := memdisk.New()
 	for range 2 {
 		transport := &peerRecorder{}
@@ -46,7 +47,7 @@ func TestFollow(t *testing.T) {
 			}
 		}
 		if got := transport.peers[22]; !slices.Equal(got, []string{"a:2"}) || transport.peers[1] != nil {
-			t.Errorf("peers: %v", transport.peers)
+			t.Errorf("the transport's peers are %v, want node 22 at a:2 and no address for the node itself", transport.peers)
 		}
 		if err := h.Close(); err != nil {
 			t.Fatal(err)
@@ -54,8 +55,8 @@ func TestFollow(t *testing.T) {
 	}
 }
 
-// TestTrouble checks that a member without a leader reports the cause and a remedy.
-func TestTrouble(t *testing.T) {
+// TestMemberWithoutLeaderReportsCauseAndRemedy checks that a member without a leader reports the cause and a remedy.
+func TestMemberWithoutLeaderReportsCauseAndRemedy(t *testing.T) {
 	members := []Member{{ID: 1, Name: "n1"}, {ID: 2, Name: "n2"}, {ID: 3, Name: "n3"}, {ID: 4, Name: "copy", Learner: true}}
 	knows, empty := probeResponse{Stage: stageMember, SenderStatus: senderIsMember}, probeResponse{Stage: stageEmpty}
 	from := func(name string, a probeResponse) probeResponse {
@@ -89,8 +90,12 @@ func TestTrouble(t *testing.T) {
 		for _, a := range x.answers {
 			f.add(a)
 		}
-		if got := f.reason(); !strings.Contains(got, x.says) || (x.says == "" && got != "") {
-			t.Errorf("%s: %q, want %q", name, got, x.says)
+		got := f.reason()
+		if !strings.Contains(got, x.says) {
+			t.Errorf("%s: the diagnosis is %q, want it to contain %q", name, got, x.says)
+		}
+		if x.says == "" && got != "" {
+			t.Errorf("%s: the diagnosis is %q, want none", name, got)
 		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
-func TestAdmissionRemembers(t *testing.T) {
+func TestPeerWithAnotherDirectoryIsRejected(t *testing.T) {
 	fs := memdisk.New()
 	if err := fs.MkdirAll("/data"); err != nil {
 		t.Fatal(err)
@@ -29,30 +29,30 @@ func TestAdmissionRemembers(t *testing.T) {
 	for node, directory := range map[NodeID]uint64{2: 22, 3: 33} {
 		for range 2 {
 			if err := a.admit(node, directory); err != nil {
-				t.Fatalf("node %v with directory %d: %v", node, directory, err)
+				t.Fatalf("admitting node %v with directory %d failed: %v", node, directory, err)
 			}
 		}
 	}
 	for _, a := range []*peerRegistry{a, open()} {
 		if err := a.admit(2, 23); !errors.Is(err, ErrOtherDirectory) {
-			t.Errorf("node 2 with another directory: %v", err)
+			t.Errorf("admitting node 2 with another directory = %v, want %v", err, ErrOtherDirectory)
 		}
 		if err := a.admit(2, 22); err != nil {
-			t.Errorf("node 2 with its own again: %v", err)
+			t.Errorf("admitting node 2 with its own directory again failed: %v", err)
 		}
 	}
 	if err := fs.FlipBit("/data/peers", 10, 1); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := openPeerRegistry(fs, "/data"); err == nil || !strings.Contains(err.Error(), "/data/peers is corrupt") {
-		t.Errorf("a damaged file: %v", err)
+		t.Errorf("openPeerRegistry with a corrupt file = %v, want an error that contains \"/data/peers is corrupt\"", err)
 	}
 }
 
-// TestFoundersKnowEachOther checks that the initial members learn each other's directory IDs during bootstrap, before any connection.
-// A node that follows already bootstrapped members may have heard from only one of them. Until a node has data, it may see several
-// directory IDs for one peer, and the last ID counts.
-func TestFoundersKnowEachOther(t *testing.T) {
+// TestInitialMembersLearnDirectoryIDs checks that the initial members learn each other's directory IDs during bootstrap, before any
+// connection. A node that follows already bootstrapped members may have heard from only one of them. Until a node has data, it may see
+// several directory IDs for one peer, and the last ID counts.
+func TestInitialMembersLearnDirectoryIDs(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newHostCluster(t, 3)
 		f.proposeValue(f.waitForLeader(), "x")
@@ -61,15 +61,18 @@ func TestFoundersKnowEachOther(t *testing.T) {
 			others := 0
 			for j, other := range f.hosts {
 				number, known := h.registry.directoryIDOf(NodeID(j + 1))
-				if known && (i == j || number != other.cfg.Identity.Directory) {
-					t.Errorf("node %d knows node %d with directory %x", i+1, j+1, number)
+				if !known {
+					continue
 				}
-				if known {
-					others++
+				if i == j {
+					t.Errorf("node %d has itself in its peer registry, with directory %x", i+1, number)
+				} else if want := other.cfg.Identity.Directory; number != want {
+					t.Errorf("node %d knows node %d with directory %x, want %x", i+1, j+1, number, want)
 				}
+				others++
 			}
 			if others == 0 {
-				t.Errorf("node %d knows no other", i+1)
+				t.Errorf("node %d knows the directory ID of no peer, want at least one", i+1)
 			}
 		}
 	})
@@ -82,8 +85,14 @@ func TestFoundersKnowEachOther(t *testing.T) {
 	if err := a.finalize(map[NodeID]uint64{3: 33}); err != nil {
 		t.Fatal(err)
 	}
-	if a.admit(2, 23) != nil || a.admit(3, 33) != nil || !errors.Is(a.admit(2, 22), ErrOtherDirectory) {
-		t.Errorf("it knows %v", a.directoryIDs)
+	if err := a.admit(2, 23); err != nil {
+		t.Errorf("admitting node 2 with its last provisional directory failed: %v", err)
+	}
+	if err := a.admit(3, 33); err != nil {
+		t.Errorf("admitting node 3 with the directory given to finalize failed: %v", err)
+	}
+	if err := a.admit(2, 22); !errors.Is(err, ErrOtherDirectory) {
+		t.Errorf("admitting node 2 with its earlier provisional directory = %v, want %v", err, ErrOtherDirectory)
 	}
 }
 
@@ -109,7 +118,7 @@ func TestAdmissionIsDurable(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := a.admit(2, 23); !errors.Is(err, ErrOtherDirectory) {
-		t.Errorf("after a crash: %v", err)
+		t.Errorf("admitting node 2 with another directory after a crash = %v, want %v", err, ErrOtherDirectory)
 	}
 }
 
@@ -134,28 +143,28 @@ func TestExpelledNodeWithoutDataAwaitsAnInvitation(t *testing.T) {
 			t.Error("the node still receives messages under the old member's id")
 		}
 		if a := h.handleInvite(f.groups[2], &inviteRequest{Name: "n3"}); a.Stage != stageJoining || a.RejectReason != "" {
-			t.Errorf("the invitation got %+v", a)
+			t.Errorf("the response to the invitation is %+v, want the stage %q and no rejection", a, stageJoining)
 		}
 		<-f.groups[2].Done()
 		if err := f.groups[2].Err(); !errors.Is(err, ErrInvited) {
-			t.Errorf("the node stopped with: %v", err)
+			t.Errorf("the node stopped with %v, want %v", err, ErrInvited)
 		}
 	})
 }
 
-func TestExpelledNodeEnds(t *testing.T) {
+func TestExpelledNodeStops(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newHostCluster(t, 3)
 		f.waitForLeader()
 		f.hosts[0].Expelled(2, errors.New("node 2 says so"))
 		<-f.groups[0].Done()
 		if err := f.groups[0].Err(); !errors.Is(err, ErrOtherDirectory) || !strings.Contains(err.Error(), "node 2 says so") {
-			t.Errorf("it ended with: %v", err)
+			t.Errorf("the group ended with %v, want ErrOtherDirectory with the reason \"node 2 says so\"", err)
 		}
 		// No other group can start on the expelled node either.
 		_, err := f.hosts[0].StartGroup(GroupConfig{ID: 2, Cell: "other", Initial: f.initialMembers(), Machine: &recordingMachine{}})
 		if !errors.Is(err, ErrOtherDirectory) {
-			t.Errorf("another group: %v", err)
+			t.Errorf("StartGroup on the expelled node = %v, want %v", err, ErrOtherDirectory)
 		}
 		f.stopHost(0)
 		f.proposeValue(f.waitForLeader(), "x")
@@ -163,33 +172,34 @@ func TestExpelledNodeEnds(t *testing.T) {
 	})
 }
 
-func TestFailureToTakeNoteOfANodeIsFinal(t *testing.T) {
+func TestFailedWriteOfPeerRegistryStopsNode(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newHostCluster(t, 1)
 		f.waitForLeader()
 		f.fs[0].Inject(memdisk.Fault{Kind: memdisk.OpSync, Name: "peers"})
 		if err := f.hosts[0].Admit(2, 22); !strings.Contains(fmt.Sprint(err), "cannot write /data/peers") {
-			t.Errorf("a failed sync: got the error %v", err)
+			t.Errorf("Admit with a failing sync = %v, want an error that contains \"cannot write /data/peers\"", err)
 		}
 		<-f.groups[0].Done()
 		if err := f.groups[0].Err(); errors.Is(err, ErrStopped) {
-			t.Errorf("it ended with: %v", err)
+			t.Errorf("the group ended with %v, want the write failure instead of ErrStopped", err)
 		}
 	})
 }
 
-// TestFullDiskOutlastsNewPeers checks that a node with a full disk keeps running when a node joins the cluster or changes its address.
-func TestFullDiskOutlastsNewPeers(t *testing.T) {
+// TestNodeWithFullDiskSurvivesPeerChanges checks that a node with a full disk keeps running when a node joins the cluster or changes its
+// address.
+func TestNodeWithFullDiskSurvivesPeerChanges(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newHostCluster(t, 1)
 		f.waitForLeader()
 		h := f.hosts[0]
 		f.fs[0].SetFreeSpace(0)
 		if err := h.Admit(2, 22); !errors.Is(err, syscall.ENOSPC) {
-			t.Errorf("admitting a node whose directory ID cannot be stored: got the error %v", err)
+			t.Errorf("Admit on a full disk = %v, want %v", err, syscall.ENOSPC)
 		}
 		if err := h.Moved([]AdvertisedAddress{{Node: 2, Name: "n2", Address: "n2:7754", Start: 1}}); err != nil {
-			t.Errorf("a new address: %v", err)
+			t.Errorf("Moved on a full disk failed: %v", err)
 		}
 		synctest.Wait()
 		if err := f.groups[0].Err(); err != nil {
@@ -197,18 +207,24 @@ func TestFullDiskOutlastsNewPeers(t *testing.T) {
 		}
 		f.fs[0].SetFreeSpace(-1)
 		if err := h.Admit(2, 22); err != nil {
-			t.Fatalf("with free space: %v", err)
+			t.Fatalf("Admit failed after space was freed: %v", err)
 		}
 		stored, err := openPeerRegistry(f.fs[0], "/data")
-		if err != nil || stored.directoryIDs[2] != 22 || stored.addressOf(2).Address != "n2:7754" {
-			t.Errorf("stored %+v, %v", stored, err)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := stored.directoryIDs[2]; got != 22 {
+			t.Errorf("the stored directory ID of node 2 is %d, want 22", got)
+		}
+		if got := stored.addressOf(2).Address; got != "n2:7754" {
+			t.Errorf("the stored address of node 2 is %q, want n2:7754", got)
 		}
 	})
 }
 
-// TestLostDataIsNotBegunAgain checks that a node whose files were deleted, completely or in part, does not bootstrap again under the
-// same identity.
-func TestLostDataIsNotBegunAgain(t *testing.T) {
+// TestNodeThatLostDataDoesNotBootstrapAgain checks that a node whose files were deleted, completely or in part, does not bootstrap again
+// under the same identity.
+func TestNodeThatLostDataDoesNotBootstrapAgain(t *testing.T) {
 	remove := func(t *testing.T, fs *memdisk.Disk, dir string) {
 		t.Helper()
 		names, err := fs.List(dir)
@@ -258,7 +274,7 @@ func TestLostDataIsNotBegunAgain(t *testing.T) {
 					_ = h.Close()
 				}
 				if err == nil || !strings.Contains(err.Error(), x.want) {
-					t.Errorf("it started again: %v, want %q", err, x.want)
+					t.Errorf("the start after the data loss returned %v, want an error that contains %q", err, x.want)
 				}
 			})
 		})

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// TestQuorumRule checks the cases of the table under "Remove a node" in docs/operations.md.
-func TestQuorumRule(t *testing.T) {
+// TestMembershipChangeMustKeepQuorum checks the cases of the table under "Remove a node" in docs/operations.md.
+func TestMembershipChangeMustKeepQuorum(t *testing.T) {
 	const now = time.Minute
 	for _, tt := range []struct {
 		what          string
@@ -43,7 +43,7 @@ func TestQuorumRule(t *testing.T) {
 		}
 		err := heard.checkQuorumAfterChange(voters, votersAfter(voters, tt.joins, tt.leaves), 1, now, tt.force)
 		if !errors.Is(err, tt.want) {
-			t.Errorf("%s: %v, want %v", tt.what, err, tt.want)
+			t.Errorf("%s: checkQuorumAfterChange = %v, want %v", tt.what, err, tt.want)
 		}
 	}
 }

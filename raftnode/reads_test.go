@@ -14,7 +14,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
-func TestReadRounds(t *testing.T) {
+func TestReadQueueConfirmsRetriesAndExpiresReads(t *testing.T) {
 	r := readQueue{retryInterval: 100 * time.Millisecond, timeout: time.Second, limit: 10, nonce: 5}
 	var answers []string
 	read := func(name string) func(error) {
@@ -34,7 +34,7 @@ func TestReadRounds(t *testing.T) {
 	// Without a response, the retry uses a new request context and includes all waiting reads.
 	second := slices.Clone(r.startRound(100 * time.Millisecond))
 	if second == nil || slices.Equal(first, second) {
-		t.Fatalf("the round is tried again with context %x after %x", second, first)
+		t.Fatalf("the retry has the context %x, want a new context that differs from %x", second, first)
 	}
 	r.add(0, []func(error){read("c")})
 	// The response to the first attempt arrives late. It confirms read a, but not read b, which arrived after that attempt.
@@ -50,20 +50,20 @@ func TestReadRounds(t *testing.T) {
 	}
 	r.release(7)
 	if !slices.Equal(answers, []string{"a", "b"}) {
-		t.Fatalf("after entry 7: %q", answers)
+		t.Fatalf("the reads %q completed after entry 7 was applied, want a and b", answers)
 	}
 	r.expire(2 * time.Second)
 	if len(answers) != 3 || r.count() != 0 {
-		t.Errorf("after the time is over: %q, %d wait", answers, r.count())
+		t.Errorf("after the timeout, the reads %q have ended and %d are waiting, want 3 ended and 0 waiting", answers, r.count())
 	}
 	r.add(0, []func(error){read("d")})
 	r.fail(errors.New("over"))
 	if answers[len(answers)-1] != "d: over" {
-		t.Errorf("at the end: %q", answers)
+		t.Errorf("the results after fail are %q, want the last to be \"d: over\"", answers)
 	}
 }
 
-func TestReadsSeeEverythingBefore(t *testing.T) {
+func TestReadsSeeAllEarlierWrites(t *testing.T) {
 	c := newSimCluster(t, 8, 3, smallTuning())
 	for round := range 5 {
 		l := c.waitForLeader()
@@ -75,14 +75,14 @@ func TestReadsSeeEverythingBefore(t *testing.T) {
 			n.in.Reads = append(n.in.Reads, func(err error) {
 				answered++
 				if err != nil {
-					t.Errorf("read: %v", err)
+					t.Errorf("a read on node %v failed: %v", n.id, err)
 				} else if !slices.Contains(n.machine.values, value) {
 					t.Errorf("node %v: a read that began after %q was applied does not see it", n.id, value)
 				}
 			})
 			n.due = c.now
 		}
-		c.runUntil("the reads", 5*time.Second, func() bool { return answered == 3 })
+		c.runUntil("the reads of all nodes to complete", 5*time.Second, func() bool { return answered == 3 })
 		// The next round reads right after a change of leader.
 		l.in.Transfers = []TransferRequest{{Done: func(error) {}}}
 		l.due = c.now
@@ -102,7 +102,7 @@ func TestReadsOfACutOffLeaderFail(t *testing.T) {
 	result := errors.New("no answer")
 	l.in.Reads = append(l.in.Reads, func(err error) { result = err })
 	l.due = c.now
-	c.runUntil("a new value", 10*time.Second, func() bool {
+	c.runUntil("another leader", 10*time.Second, func() bool {
 		for _, n := range c.nodes {
 			if n != l && n.machine.leaderTerm != 0 {
 				n.proposeValues("new")
@@ -111,9 +111,9 @@ func TestReadsOfACutOffLeaderFail(t *testing.T) {
 		}
 		return false
 	})
-	c.runUntil("an answer", 5*time.Second, func() bool { return result == nil || errors.Is(result, ErrReadTimeout) })
+	c.runUntil("the result of the read", 5*time.Second, func() bool { return result == nil || errors.Is(result, ErrReadTimeout) })
 	if !errors.Is(result, ErrReadTimeout) {
-		t.Errorf("read of a cut off leader: %v", result)
+		t.Errorf("the read on a partitioned leader ended with %v, want %v", result, ErrReadTimeout)
 	}
 }
 
@@ -135,7 +135,7 @@ func TestReadsOfAReplacedLeaderFail(t *testing.T) {
 				n.due = c.now
 			}
 		}
-		c.runUntil("a new value", time.Second, func() bool {
+		c.runUntil("a new leader to commit a value", time.Second, func() bool {
 			for _, n := range c.nodes {
 				if n != l && n.machine.leaderTerm != 0 && len(n.machine.values) == 1 && len(n.machine.queue) == 0 {
 					n.proposeValues("new")
@@ -144,22 +144,23 @@ func TestReadsOfAReplacedLeaderFail(t *testing.T) {
 			return slices.ContainsFunc(c.nodes, func(n *simNode) bool { return slices.Contains(n.machine.values, "new") })
 		})
 		if l.machine.leaderTerm == 0 || slices.Contains(l.machine.values, "new") {
-			t.Fatalf("seed %d: node %v leads term %d and has %q: it was to have noticed nothing",
+			t.Fatalf("seed %d: the old leader %v has the leader term %d and the values %q, want it to still lead and to lack \"new\"",
 				seed, l.id, l.machine.leaderTerm, l.machine.values)
 		}
 		result := errors.New("no answer")
 		l.in.Reads = append(l.in.Reads, func(err error) { result = err })
 		l.due = c.now
-		c.runUntil("an answer", 5*time.Second, func() bool { return result == nil || errors.Is(result, ErrReadTimeout) })
+		c.runUntil("the result of the read", 5*time.Second, func() bool { return result == nil || errors.Is(result, ErrReadTimeout) })
 		if result == nil {
-			t.Errorf("seed %d: the old leader answered a read from %q: another one had written %q before", seed, l.machine.values, "new")
+			t.Errorf("seed %d: the old leader served a read from %q after a new leader wrote \"new\", want a timeout",
+				seed, l.machine.values)
 		}
 	}
 }
 
-// TestReadsAreNotPassedOn checks that a node that is no longer the leader does not forward a read request in the name of the original
-// sender, because no peer would accept such a message. The sender retries instead.
-func TestReadsAreNotPassedOn(t *testing.T) {
+// TestReadRequestsAreNotForwarded checks that a node that is no longer the leader does not forward a read request in the name of the
+// original sender, because no peer would accept such a message. The sender retries instead.
+func TestReadRequestsAreNotForwarded(t *testing.T) {
 	c := newSimCluster(t, 9, 3, smallTuning())
 	l := c.waitForLeader()
 	c.runFor(time.Second)
@@ -179,7 +180,7 @@ func TestReadsAreNotPassedOn(t *testing.T) {
 	c.runFor(time.Second)
 	result := errors.New("no answer")
 	asks.in.Reads = append(asks.in.Reads, func(err error) { result = err })
-	c.runUntil("a read of the node that asked", 5*time.Second, func() bool { return result == nil })
+	c.runUntil("a successful read on the original sender", 5*time.Second, func() bool { return result == nil })
 }
 
 // TestReadsAfterRestartOfSingleVoter restarts the only voter after it has acknowledged a write, but before its disk or the
@@ -204,7 +205,7 @@ func TestReadsAfterRestartOfSingleVoter(t *testing.T) {
 					voter.slow = slowSync
 					c.blockLinks(1, 2)
 					voter.proposeValues("new")
-					c.runUntil("the write is acknowledged", time.Second, func() bool {
+					c.runUntil("the write to be acknowledged", time.Second, func() bool {
 						return slices.Contains(voter.machine.values, "new")
 					})
 					voter.crashNode(memdisk.KeepUnsynced(), false)
@@ -221,7 +222,7 @@ func TestReadsAfterRestartOfSingleVoter(t *testing.T) {
 						}
 					})
 					n.due = c.now
-					c.runUntil("the read returns", 150*time.Millisecond, func() bool { return done })
+					c.runUntil("the read to return", 150*time.Millisecond, func() bool { return done })
 				})
 			}
 		}
@@ -242,6 +243,6 @@ func TestReadsAreBounded(t *testing.T) {
 	}
 	c.nodes[0].runTurn()
 	if busy != 5 {
-		t.Errorf("%d of 15 reads were refused; expected were 5", busy)
+		t.Errorf("%d of 15 reads were rejected with ErrBusy, want 5", busy)
 	}
 }

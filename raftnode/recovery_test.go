@@ -31,7 +31,7 @@ func TestSnapshotsAreTheSameEverywhere(t *testing.T) {
 	compared := 0
 	for _, n := range c.nodes {
 		if len(n.replica.snapshots.files) != maxRetainedSnapshots {
-			t.Errorf("node %v keeps %d snapshots", n.id, len(n.replica.snapshots.files))
+			t.Errorf("node %v keeps %d snapshots, want %d", n.id, len(n.replica.snapshots.files), maxRetainedSnapshots)
 		}
 		for _, f := range n.replica.snapshots.files {
 			b, err := n.fs.ReadFile(f.path)
@@ -41,7 +41,7 @@ func TestSnapshotsAreTheSameEverywhere(t *testing.T) {
 			if other, seen := files[f.path]; seen {
 				compared++
 				if other != string(b) {
-					t.Errorf("node %v has another %s", n.id, f.path)
+					t.Errorf("the snapshot %s of node %v differs from the same snapshot of another node", f.path, n.id)
 				}
 			}
 			files[f.path] = string(b)
@@ -62,11 +62,11 @@ func TestDamagedSnapshotFallsBackToTheOneBefore(t *testing.T) {
 		c.runFor(100 * time.Millisecond)
 	}
 	if names, err := n.fs.List("/data/g/log"); err != nil || slices.Contains(names, "0000000000000001.wal") {
-		t.Fatalf("nothing was removed from the log: %q, %v", names, err)
+		t.Fatalf("listing the log returned %q, %v, want the first segment to be removed", names, err)
 	}
 	files := slices.Clone(n.replica.snapshots.files)
 	if len(files) != 2 {
-		t.Fatalf("%d snapshots", len(files))
+		t.Fatalf("the node keeps %d snapshots, want 2", len(files))
 	}
 	n.crashNode(memdisk.KeepUnsynced(), false)
 	if err := n.fs.FlipBit(files[0].path, 200, 3); err != nil {
@@ -74,11 +74,11 @@ func TestDamagedSnapshotFallsBackToTheOneBefore(t *testing.T) {
 	}
 	n.startReplica()
 	if n.err != nil {
-		t.Fatalf("with a whole snapshot before the damaged one: %v", n.err)
+		t.Fatalf("the node does not start from the intact older snapshot: %v", n.err)
 	}
 	c.waitForLeader()
 	if !slices.Equal(n.machine.values, want) {
-		t.Errorf("restored %d values", len(n.machine.values))
+		t.Errorf("the %d restored values differ from the %d proposed values", len(n.machine.values), len(want))
 	}
 	// If both snapshots are corrupt, the start fails with an error that names the files. The node may have taken a new snapshot in the
 	// meantime.
@@ -93,7 +93,7 @@ func TestDamagedSnapshotFallsBackToTheOneBefore(t *testing.T) {
 	}
 	n.startReplica()
 	if n.err == nil || !strings.Contains(n.err.Error(), files[1].path) {
-		t.Errorf("without any whole snapshot: %v", n.err)
+		t.Errorf("the start without an intact snapshot returned %v, want an error that names %s", n.err, files[1].path)
 	}
 }
 
@@ -115,7 +115,7 @@ func TestCrashAtEveryDiskOperation(t *testing.T) {
 				points++
 			}
 			if points < 100 {
-				t.Errorf("only %d operations were tried", points)
+				t.Errorf("%d crash points were tried, want at least 100", points)
 			}
 			t.Logf("%d crash points", points)
 		})
@@ -157,20 +157,21 @@ func crashAt(t *testing.T, at uint64, survival memdisk.Survival) bool {
 		t.Fatalf("crash at operation %d: the replica does not start: %v", at, n.err)
 	}
 	if s := n.replica.Status(); s.Snapshot > s.Log.Base {
-		t.Fatalf("crash at operation %d: the snapshot at %d is used, the log knows the one at %d", at, s.Snapshot, s.Log.Base)
+		t.Fatalf("crash at operation %d: the replica uses the snapshot at %d, want none after the log's mark at %d",
+			at, s.Snapshot, s.Log.Base)
 	}
 	c.waitForLeader()
 	if len(n.machine.values) < len(applied) || !slices.Equal(n.machine.values[:len(applied)], applied) {
-		t.Fatalf("crash at operation %d: applied was %q, after it %q", at, applied, n.machine.values)
+		t.Fatalf("crash at operation %d: the values after the restart are %q, want them to start with %q", at, n.machine.values, applied)
 	}
 	n.proposeValues("after")
 	c.waitAppliedEverywhere("after")
 	return true
 }
 
-// TestChaos crashes nodes at random operations, breaks connections, drops, duplicates and delays messages, and compacts the logs
-// constantly. No two replicas may ever apply different entries, and all replicas must make progress in the end.
-func TestChaos(t *testing.T) {
+// TestReplicasAgreeUnderRandomFaults crashes nodes at random operations, breaks connections, drops, duplicates and delays messages, and
+// compacts the logs constantly. No two replicas may ever apply different entries, and all replicas must make progress in the end.
+func TestReplicasAgreeUnderRandomFaults(t *testing.T) {
 	seeds := uint64(30)
 	if !tier.Includes(tier.CI) {
 		seeds = 5
@@ -257,7 +258,7 @@ func runRandomFaults(t *testing.T, seed uint64) {
 	c.waitAppliedEverywhere("end")
 	for _, n := range c.nodes {
 		if !slices.Equal(n.machine.values[:len(acknowledged)], acknowledged) {
-			t.Fatalf("seed %d: node %v has lost what was applied before", seed, n.id)
+			t.Fatalf("seed %d: node %v lost values that were applied earlier", seed, n.id)
 		}
 	}
 }

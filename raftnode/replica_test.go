@@ -17,10 +17,10 @@ func TestElectsAndReplicates(t *testing.T) {
 	c.waitAppliedEverywhere("v99")
 	for _, n := range c.nodes {
 		if want := numberedValues("v", 100); !slices.Equal(n.machine.values, want) {
-			t.Errorf("node %v applied %q", n.id, n.machine.values)
+			t.Errorf("node %v applied %q, want %q", n.id, n.machine.values, want)
 		}
 		if n != l && n.machine.leader != l.id {
-			t.Errorf("node %v was told that %v leads, not %v", n.id, n.machine.leader, l.id)
+			t.Errorf("node %v was told that node %v is the leader, want node %v", n.id, n.machine.leader, l.id)
 		}
 	}
 }
@@ -28,8 +28,8 @@ func TestElectsAndReplicates(t *testing.T) {
 func TestOneVoterLeadsAtOnce(t *testing.T) {
 	c := newSimCluster(t, 1, 1, smallTuning())
 	// The leader syncs its vote and its first entry.
-	if d := c.runUntil("leading", time.Second, func() bool { return c.nodes[0].machine.leaderTerm != 0 }); d > 2*writeDuration {
-		t.Errorf("it took %v", d)
+	if d := c.runUntil("a leader", time.Second, func() bool { return c.nodes[0].machine.leaderTerm != 0 }); d > 2*writeDuration {
+		t.Errorf("the only voter became the leader after %v, want at most %v", d, 2*writeDuration)
 	}
 }
 
@@ -44,7 +44,7 @@ func TestSameSeedSameHistory(t *testing.T) {
 		return c.trace.Sum64()
 	}
 	if a, b := history(), history(); a != b {
-		t.Errorf("two runs differ: %x and %x", a, b)
+		t.Errorf("two runs with the same seed have the trace hashes %x and %x, want equal hashes", a, b)
 	}
 }
 
@@ -56,13 +56,19 @@ func TestFailStopOnSync(t *testing.T) {
 	l.proposeValues("doomed")
 	l.in.Reads = append(l.in.Reads, func(err error) { read = err })
 	r := l.replica
-	c.runUntil("the failure", time.Second, func() bool { return !l.isUp() })
+	c.runUntil("the leader to stop", time.Second, func() bool { return !l.isUp() })
 	first := l.err
 	if _, err := r.Turn(c.now+time.Second, Inputs{}); !errors.Is(err, first) {
-		t.Errorf("a later turn returns %v, the first returned %v", err, first)
+		t.Errorf("a later turn returned %v, want the first error, %v", err, first)
 	}
-	if read == nil || l.machine.leaderTerm != 0 || !slices.Equal(l.machine.unknown, []string{"doomed"}) {
-		t.Errorf("after the failure: read %v, leads %d, unknown %q", read, l.machine.leaderTerm, l.machine.unknown)
+	if read == nil {
+		t.Error("a pending read succeeded although the sync failed")
+	}
+	if l.machine.leaderTerm != 0 {
+		t.Errorf("the node still leads in term %d after the failed sync", l.machine.leaderTerm)
+	}
+	if !slices.Equal(l.machine.unknown, []string{"doomed"}) {
+		t.Errorf("the proposals with an unknown outcome are %q, want only \"doomed\"", l.machine.unknown)
 	}
 	if slices.Contains(l.machine.values, "doomed") {
 		t.Error("an entry was applied that may not be on disk")

@@ -44,7 +44,8 @@ func TestReserveSurvivesLargeWrites(t *testing.T) {
 			}
 			proposeLarge(writes)
 			if !f.replica.Status().Log.NoSpace || len(l.machine.queue) == 0 {
-				t.Errorf("full disk reported: %v; %d large entries wait", f.replica.Status().Log.NoSpace, len(l.machine.queue))
+				t.Errorf("the follower reports a full disk: %v, and %d large entries are queued, want true and at least 1",
+					f.replica.Status().Log.NoSpace, len(l.machine.queue))
 			}
 			commit := func(v string) {
 				l.proposeValues(v)

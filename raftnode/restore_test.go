@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
-// TestInterruptedRestore stops a restore before each disk operation, by a kill and by a power cut. A node must then find the complete
-// state, refuse the directory, or find none of the restored data.
-func TestInterruptedRestore(t *testing.T) {
+// TestInterruptedRestoreIsNeverPartlyVisible stops a restore before each disk operation, by a kill and by a power cut. A node must then
+// find the complete state, refuse the directory, or find none of the restored data.
+func TestInterruptedRestoreIsNeverPartlyVisible(t *testing.T) {
 	self := Identity{Cluster: 7, Node: 1, Name: "n1"}
 	fs := memdisk.New()
 	var leftovers []*memdisk.Disk
@@ -40,7 +40,7 @@ func TestInterruptedRestore(t *testing.T) {
 		case err != nil && strings.Contains(err.Error(), "a restore into /d is unfinished"):
 			refused++
 		case err != nil:
-			t.Fatalf("step %d: %v", i/2, err)
+			t.Fatalf("step %d: openDataDir = %v, want no error or an unfinished restore", i/2, err)
 		case d.stored.Joined && slices.ContainsFunc(snapshots, func(name string) bool { return strings.HasSuffix(name, ".snap") }):
 			complete++
 		case d.stored.Joined || uploadsErr == nil:
@@ -48,11 +48,11 @@ func TestInterruptedRestore(t *testing.T) {
 		}
 	}
 	if refused == 0 || complete == 0 {
-		t.Errorf("%d directories were refused, and %d were complete", refused, complete)
+		t.Errorf("%d directories were rejected and %d were complete, want at least one of each", refused, complete)
 	}
 }
 
-func TestUnfinishedRestoreOfOlderVersion(t *testing.T) {
+func TestUnfinishedRestoreOfOlderVersionIsRejected(t *testing.T) {
 	fs, self := memdisk.New(), Identity{Cluster: 7, Node: 1, Name: "n1"}
 	if err := errors.Join(fs.MkdirAll("/empty"), fs.MkdirAll("/d/"+uploadsDir)); err != nil {
 		t.Fatal(err)

@@ -8,9 +8,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// TestRoutes checks that a message of a group with incarnation numbers arrives unchanged, and only at the incarnation that it is
-// addressed to.
-func TestRoutes(t *testing.T) {
+// TestMessageReachesOnlyItsIncarnation checks that a message of a group with incarnation numbers arrives unchanged, and only at the
+// incarnation that it is addressed to.
+func TestMessageReachesOnlyItsIncarnation(t *testing.T) {
 	const a, b NodeID = 0xa0001234, 0xb0005678
 	replicaOn := func(node, other NodeID, stay uint16) *Group {
 		h := &Host{cfg: HostConfig{Identity: Identity{Node: node}}, groups: map[GroupID]*Group{}}
@@ -37,23 +37,23 @@ func TestRoutes(t *testing.T) {
 
 	group, sent := incarnationOutbox{from}.toNodeMessage(m)
 	if NodeID(sent.GetFrom()) != a || NodeID(sent.GetTo()) != b {
-		t.Fatalf("it travels from %x to %x", sent.GetFrom(), sent.GetTo())
+		t.Fatalf("the message is sent from %x to %x, want the node IDs %v and %v", sent.GetFrom(), sent.GetTo(), a, b)
 	}
 	if g, id := from.host.resolveRecipient(group, b); g != from || id != to.self {
-		t.Errorf("its loss is reported for %v", id)
+		t.Errorf("resolveRecipient returned replica %v (in the sender's group: %v), want replica %v in that group", id, g == from, to.self)
 	}
 	g, id := to.host.resolveSender(group, a)
 	if g != to {
-		t.Fatal("it does not arrive")
+		t.Fatal("the message does not reach the group that it is addressed to")
 	}
 	g.restoreReplicaIDs(id, sent)
 	if !proto.Equal(sent, m) {
-		t.Errorf("%v arrives as %v", m, sent)
+		t.Errorf("the message arrives as %v, want %v", sent, m)
 	}
 	if g, _ := replicaOn(b, a, 5).host.resolveSender(group, a); g != nil {
-		t.Error("it arrives at a later stay")
+		t.Error("the message reaches a later incarnation than the one that it is addressed to")
 	}
 	if g, _ := to.host.resolveSender(maxIncarnationGroupID, a); g != nil {
-		t.Error("a message without stays arrives")
+		t.Error("a message without incarnation numbers reaches a group that has them")
 	}
 }

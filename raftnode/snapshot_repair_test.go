@@ -64,8 +64,8 @@ func TestLeaderReplacesItsDamagedSnapshot(t *testing.T) {
 				c.unblockLinks()
 				c.waitAppliedEverywhere(fmt.Sprint("v", count-1))
 				if c.waitForLeader() != l || behind.machine.restores < 2 {
-					t.Fatalf("the follower restored %d snapshots, and the leader changed from %v to %v",
-						behind.machine.restores, l.id, c.waitForLeader().id)
+					t.Fatalf("the follower restored %d snapshots and node %v leads, want at least 2 and still node %v",
+						behind.machine.restores, c.waitForLeader().id, l.id)
 				}
 				if left, err := snapshot.List(store.cfg.FS, store.dir()); err != nil || len(left) != 1 {
 					t.Errorf("the leader has the snapshots %v (%v), want only the new one", left, err)

@@ -27,27 +27,27 @@ func TestLaggingFollowerGetsSnapshot(t *testing.T) {
 		c.runFor(20 * time.Millisecond)
 	}
 	if s := l.replica.Status(); s.First < 20 || s.Snapshot < 20 {
-		t.Fatalf("the log was not compacted: %+v", s)
+		t.Fatalf("the leader's first index is %d and its snapshot is at %d, want both at least 20", s.First, s.Snapshot)
 	}
 	c.unblockLinks()
 	c.waitAppliedEverywhere("v49")
 	if behind.machine.restores < 2 { // The first restore happens at startup.
-		t.Errorf("the follower restored %d snapshots", behind.machine.restores)
+		t.Errorf("the follower restored %d snapshots, want at least 2", behind.machine.restores)
 	}
 	if want := numberedValues("v", 50); !slices.Equal(behind.machine.values, want) {
-		t.Errorf("after the snapshot the follower has %q", behind.machine.values)
+		t.Errorf("after the snapshot, the follower has %q, want %q", behind.machine.values, want)
 	}
-	c.runUntil("the holds to end", 5*time.Second, func() bool { return len(l.replica.snapshotSends.holds) == 0 })
+	c.runUntil("the leader to release its snapshot holds", 5*time.Second, func() bool { return len(l.replica.snapshotSends.holds) == 0 })
 	// The follower restarts from the snapshot that it received.
 	behind.crashNode(memdisk.DropUnsynced(), true)
 	behind.startReplica()
 	if behind.err != nil {
-		t.Fatal(behind.err)
+		t.Fatalf("the follower does not restart from the received snapshot: %v", behind.err)
 	}
 	c.waitForLeader().proposeValues("again")
 	c.waitAppliedEverywhere("again")
 	if want := append(numberedValues("v", 50), "again"); !slices.Equal(behind.machine.values, want) {
-		t.Errorf("after the restart the follower has %q", behind.machine.values)
+		t.Errorf("after the restart, the follower has %q, want %q", behind.machine.values, want)
 	}
 }
 
@@ -65,11 +65,11 @@ func TestFailedSnapshotIsSentAgain(t *testing.T) {
 	c.unblockLinks()
 	c.waitAppliedEverywhere("v49")
 	if l.failSnapshots != 0 {
-		t.Errorf("%d of two snapshots were not sent", l.failSnapshots)
+		t.Errorf("%d of the 2 injected snapshot failures were not triggered, want 0", l.failSnapshots)
 	}
 }
 
-func TestDamagedStreamIsRefused(t *testing.T) {
+func TestDamagedSnapshotStreamIsRejected(t *testing.T) {
 	c := newSimCluster(t, 16, 1, snapshotTuning())
 	n := c.waitForLeader()
 	n.proposeValues(numberedValues("value", 40)...)
@@ -84,7 +84,7 @@ func TestDamagedStreamIsRefused(t *testing.T) {
 		return err
 	}
 	if err := spool(m, content); err != nil {
-		t.Fatalf("the intact stream: %v", err)
+		t.Fatalf("Spool rejected the intact stream: %v", err)
 	}
 	for i := range content {
 		bad := slices.Clone(content)
@@ -115,9 +115,9 @@ func newSpoolDisk(t testing.TB) *memdisk.Disk {
 	return fs
 }
 
-// TestReceivedSnapshotOfTheEntryThatIsBeingTaken checks that a snapshot from the leader and a local snapshot that is being written for
+// TestReceivedAndLocalSnapshotOfSameIndexCoexist checks that a snapshot from the leader and a local snapshot that is being written for
 // the same index do not interfere with each other.
-func TestReceivedSnapshotOfTheEntryThatIsBeingTaken(t *testing.T) {
+func TestReceivedAndLocalSnapshotOfSameIndexCoexist(t *testing.T) {
 	tuning := snapshotTuning()
 	tuning.SnapshotEntries = 1 << 40
 	c := newSimCluster(t, 18, 3, tuning)
@@ -125,14 +125,14 @@ func TestReceivedSnapshotOfTheEntryThatIsBeingTaken(t *testing.T) {
 	n := c.nodeByID(l.id%3 + 1)
 	l.proposeValues(numberedValues("v", 40)...)
 	c.waitAppliedEverywhere("v39")
-	c.runUntil("the same end", 5*time.Second, func() bool { return n.replica.applied.index == l.replica.applied.index })
+	c.runUntil("the follower to catch up", 5*time.Second, func() bool { return n.replica.applied.index == l.replica.applied.index })
 	index := l.replica.applied.index
 	if err := l.replica.snapshots.begin(c.now); err != nil {
 		t.Fatal(err)
 	}
 	c.runUntil("the leader's snapshot", 5*time.Second, func() bool { return l.replica.Status().Snapshot == index })
 	if n.replica.applied.index != index {
-		t.Fatalf("the other node is at %d, not at %d", n.replica.applied.index, index)
+		t.Fatalf("the follower's applied index is %d, want %d", n.replica.applied.index, index)
 	}
 	if err := n.replica.snapshots.begin(c.now); err != nil {
 		t.Fatal(err)
@@ -154,15 +154,15 @@ func TestReceivedSnapshotOfTheEntryThatIsBeingTaken(t *testing.T) {
 		_, err = io.Copy(io.Discard, file)
 	}
 	if err != nil {
-		t.Errorf("its snapshot: %v", err)
+		t.Errorf("the follower's snapshot cannot be read: %v", err)
 	}
 	if names, _ := n.fs.List("/data/g/snapshots"); slices.ContainsFunc(names, func(s string) bool { return strings.HasSuffix(s, ".tmp") }) {
-		t.Errorf("what was received is still there: %v", names)
+		t.Errorf("the snapshot directory holds %v, want no temporary file", names)
 	}
 }
 
-// TestSnapshotIsTriedAgain checks that a snapshot is retried if its final sync fails because the disk is full.
-func TestSnapshotIsTriedAgain(t *testing.T) {
+// TestSnapshotIsRetriedAfterFullDisk checks that a snapshot is retried if its final sync fails because the disk is full.
+func TestSnapshotIsRetriedAfterFullDisk(t *testing.T) {
 	tuning := snapshotTuning()
 	tuning.SnapshotEntries, tuning.SnapshotBytes = 1<<40, 4<<10
 	c := newSimCluster(t, 19, 1, tuning)
@@ -170,7 +170,7 @@ func TestSnapshotIsTriedAgain(t *testing.T) {
 	l.fs.Inject(memdisk.Fault{Kind: memdisk.OpSync, Name: ".snap.tmp", Err: errNoSpace})
 	for i := 0; !l.replica.snapshots.diskFull; i++ {
 		if i == 1000 {
-			t.Fatal("no snapshot was refused")
+			t.Fatal("no snapshot hit the full disk within 1000 entries")
 		}
 		l.proposeValues(fmt.Sprintf("v%d %x", i, make([]byte, 100)))
 		c.runFor(10 * time.Millisecond)

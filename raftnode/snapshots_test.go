@@ -91,9 +91,9 @@ func (k *snapshotNode) hasTemporaryFile(t *testing.T) bool {
 	return slices.ContainsFunc(names, func(s string) bool { return strings.HasSuffix(s, ".tmp") })
 }
 
-// TestPiecesAreApart checks that the replica pauses between two chunks of a snapshot, and schedules no turn before the pause is over.
-// The pause gets shorter as the next snapshot gets closer.
-func TestPiecesAreApart(t *testing.T) {
+// TestSnapshotChunksArePaced checks that the replica pauses between two chunks of a snapshot, and schedules no turn before the pause is
+// over. The pause gets shorter as the next snapshot gets closer.
+func TestSnapshotChunksArePaced(t *testing.T) {
 	const pause = 10 * time.Millisecond
 	k := newSnapshotNode(t, pause, 1<<30)
 	out := k.runTurn(t, 0)
@@ -103,11 +103,11 @@ func TestPiecesAreApart(t *testing.T) {
 	}
 	for range 5 {
 		if out.Busy || out.Next != k.now+pause {
-			t.Fatalf("it is %v: the next turn is to be at %v, at once: %v", k.now, out.Next, out.Busy)
+			t.Fatalf("the next turn is at %v (busy: %v), want %v and not busy", out.Next, out.Busy, k.now+pause)
 		}
 		out = k.runTurn(t, 0)
 		if k.snapshots.writer.unsyncedBytes != one {
-			t.Fatalf("%d bytes were written in one pause, the first time %d", k.snapshots.writer.unsyncedBytes, one)
+			t.Fatalf("the snapshot has %d bytes during the pause, want still %d", k.snapshots.writer.unsyncedBytes, one)
 		}
 	}
 	k.snapshots.bytesSinceSnapshot = k.snapshots.logBudget() * 3 / 4
@@ -116,18 +116,18 @@ func TestPiecesAreApart(t *testing.T) {
 		t.Fatal("nothing was written after the pause")
 	}
 	if want := k.now + pause/2; out.Next != want {
-		t.Errorf("with three quarters of the next snapshot's entries applied the next piece is due at %v, not at %v", out.Next, want)
+		t.Errorf("with three quarters of the log budget used, the next chunk is due at %v, want %v", out.Next, want)
 	}
 	k.snapshots.bytesSinceSnapshot = 2 * k.cfg.Tuning.SnapshotBytes
 	out = k.runTurn(t, pause)
 	if !out.Busy {
-		t.Errorf("the next snapshot is due, and this one waits until %v", out.Next)
+		t.Errorf("the next chunk waits until %v although the next snapshot is due, want no pause", out.Next)
 	}
 }
 
-// TestPartsAreSynced checks that a large snapshot is synced periodically in the background, and that writing continues after each
-// sync.
-func TestPartsAreSynced(t *testing.T) {
+// TestLargeSnapshotIsSyncedPeriodically checks that a large snapshot is synced periodically in the background, and that writing continues
+// after each sync.
+func TestLargeSnapshotIsSyncedPeriodically(t *testing.T) {
 	k := newSnapshotNode(t, -1, 3*snapshotChunkBytes)
 	syncs := 0
 	for k.snapshots.writer != nil {
@@ -136,42 +136,45 @@ func TestPartsAreSynced(t *testing.T) {
 			syncs++
 			out = k.runTurn(t, 0)
 			if out.Busy {
-				t.Fatal("it asks for turns while it waits for the disk")
+				t.Fatal("the replica is busy while it waits for the snapshot's sync, want it to be idle")
 			}
 			k.runBackground()
 		}
 		if syncs > 100 {
-			t.Fatal("it does not end")
+			t.Fatal("the snapshot is not finished after 100 syncs")
 		}
 	}
 	if syncs < 3 {
-		t.Errorf("%d syncs of eight pieces", syncs)
+		t.Errorf("a snapshot of eight chunks was synced %d times, want at least 3", syncs)
 	}
 	if k.Status().Snapshot != k.applied.index {
-		t.Errorf("the newest snapshot is of %d, not of %d", k.Status().Snapshot, k.applied.index)
+		t.Errorf("the newest snapshot is at index %d, want %d", k.Status().Snapshot, k.applied.index)
 	}
 }
 
-// TestSyncEndsNoPause checks that the pause between two chunks of a snapshot continues during and after a background sync.
-func TestSyncEndsNoPause(t *testing.T) {
+// TestSnapshotSyncDoesNotEndPause checks that the pause between two chunks of a snapshot continues during and after a background sync.
+func TestSnapshotSyncDoesNotEndPause(t *testing.T) {
 	const pause = 10 * time.Millisecond
 	k := newSnapshotNode(t, pause, 1)
 	k.runTurn(t, 0)
 	k.runBackground()
 	out := k.runTurn(t, pause/2)
-	if want := k.now + pause/2; out.Busy || out.Next != want || k.snapshots.writer.syncing != nil {
-		t.Errorf("the next turn is to be at %v, at once: %v: want %v", out.Next, out.Busy, want)
+	if want := k.now + pause/2; out.Busy || out.Next != want {
+		t.Errorf("the next turn is at %v (busy: %v), want %v and not busy", out.Next, out.Busy, want)
+	}
+	if k.snapshots.writer.syncing != nil {
+		t.Error("the sync still counts as running after it has finished")
 	}
 }
 
-// TestGivenUpWhileItSyncs checks that a snapshot that is aborted during a background sync leaves no file, whether or not the sync has
-// finished.
-func TestGivenUpWhileItSyncs(t *testing.T) {
+// TestSnapshotAbortedDuringSyncLeavesNoFile checks that a snapshot that is aborted during a background sync leaves no file, whether or not
+// the sync has finished.
+func TestSnapshotAbortedDuringSyncLeavesNoFile(t *testing.T) {
 	for _, ended := range []bool{false, true} {
 		k := newSnapshotNode(t, -1, 1)
 		k.runTurn(t, 0)
 		if k.snapshots.writer.syncing == nil {
-			t.Fatal("no sync is under way")
+			t.Fatal("no background sync is running after the first chunk, want one")
 		}
 		if ended {
 			k.runBackground()
@@ -179,14 +182,14 @@ func TestGivenUpWhileItSyncs(t *testing.T) {
 		k.snapshots.abort()
 		k.runBackground()
 		if k.hasTemporaryFile(t) || k.snapshots.writer != nil {
-			t.Errorf("with the sync ended before: %v: it is still there", ended)
+			t.Errorf("the aborted snapshot left its temporary file or its writer (the sync finished before the abort: %v)", ended)
 		}
 	}
 }
 
-// TestFailedSyncOfAPart checks that a full disk during an intermediate sync postpones the snapshot, as it does during the final sync.
-// Any other error stops the node.
-func TestFailedSyncOfAPart(t *testing.T) {
+// TestFailedSnapshotSyncIsFatalUnlessDiskIsFull checks that a full disk during an intermediate sync postpones the snapshot, as it does
+// during the final sync. Any other error stops the node.
+func TestFailedSnapshotSyncIsFatalUnlessDiskIsFull(t *testing.T) {
 	for _, failure := range []error{syscall.ENOSPC, syscall.EIO} {
 		k := newSnapshotNode(t, -1, 1)
 		k.runTurn(t, 0)
@@ -199,16 +202,20 @@ func TestFailedSyncOfAPart(t *testing.T) {
 		k.runBackground()
 		k.fs.SetHook(nil)
 		_, err := k.Turn(k.now, Inputs{})
-		if full := failure == syscall.ENOSPC; full != (err == nil) || (!full && !errors.Is(err, failure)) {
-			t.Fatalf("%v ends in %v", failure, err)
+		if failure == syscall.ENOSPC {
+			if err != nil {
+				t.Fatalf("the turn after a sync on a full disk returned %v, want no error", err)
+			}
+		} else if !errors.Is(err, failure) {
+			t.Fatalf("the turn after a failed sync returned %v, want %v", err, failure)
 		}
 		if k.hasTemporaryFile(t) || k.snapshots.writer != nil {
-			t.Errorf("after %v the file is still there", failure)
+			t.Errorf("the snapshot left its temporary file or its writer after its sync failed with %v", failure)
 		}
 	}
 }
 
-func TestNoRoomForSnapshotIsNoFailure(t *testing.T) {
+func TestFullDiskPostponesSnapshot(t *testing.T) {
 	c := newSimCluster(t, 15, 1, snapshotTuning())
 	n := c.waitForLeader()
 	n.fs.Inject(memdisk.Fault{Kind: memdisk.OpWrite, Name: "snapshots", Err: errNoSpace, Always: true})
@@ -218,7 +225,7 @@ func TestNoRoomForSnapshotIsNoFailure(t *testing.T) {
 		t.Fatalf("the replica stopped: %v", n.err)
 	}
 	if s := n.replica.Status(); s.Snapshot != firstIndex {
-		t.Fatalf("a snapshot at %d", s.Snapshot)
+		t.Fatalf("the newest snapshot on a full disk is at index %d, want still %d", s.Snapshot, firstIndex)
 	}
 	n.fs.ClearFaults()
 	c.runUntil("a snapshot", time.Minute, func() bool { return n.replica.Status().Snapshot > firstIndex })
@@ -247,7 +254,7 @@ func TestNoSnapshotBelowTheMarkOfTheLog(t *testing.T) {
 		c.runNextEvent()
 	}
 	if turns < 2 {
-		t.Fatalf("%d turns applied the log up to its mark: no snapshot could be due before that", turns)
+		t.Fatalf("the log was replayed up to its mark in %d turns, want at least 2, so that a snapshot is due earlier", turns)
 	}
 	c.runUntil("a snapshot after the mark", time.Second, func() bool { return !n.isUp() || n.replica.snapshots.files[0].index > mark })
 	if !n.isUp() {

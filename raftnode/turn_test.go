@@ -56,12 +56,12 @@ func newLoggedReplica(t *testing.T) (*Replica, *actionLog, *recordingMachine) {
 func (d *actionLog) expectActions(t *testing.T, what string, want ...string) {
 	t.Helper()
 	if !slices.Equal(d.lines, want) {
-		t.Errorf("%s:\n did %q\nwant %q", what, d.lines, want)
+		t.Errorf("%s: the replica's actions are\n     %q,\nwant %q", what, d.lines, want)
 	}
 	d.lines = nil
 }
 
-func TestOrderOfAFollowersTurn(t *testing.T) {
+func TestFollowerSyncsBeforeItResponds(t *testing.T) {
 	r, d, _ := newLoggedReplica(t)
 	// One message carries entries and also marks them as committed.
 	m := &raftpb.Message{
@@ -87,7 +87,7 @@ func TestOrderOfAFollowersTurn(t *testing.T) {
 	d.expectActions(t, "a vote", "sync", "send MsgVoteResp")
 }
 
-func TestOrderOfALeadersTurn(t *testing.T) {
+func TestLeaderSendsSyncsAndAppliesInOrder(t *testing.T) {
 	r, d, m := newLoggedReplica(t)
 	turn := func(messages ...*raftpb.Message) {
 		t.Helper()
@@ -105,7 +105,7 @@ func TestOrderOfALeadersTurn(t *testing.T) {
 	turn(&raftpb.Message{Type: raftpb.MsgVoteResp.Enum(), Term: new(uint64(2))})
 	turn(&raftpb.Message{Type: raftpb.MsgAppResp.Enum(), Term: new(uint64(2)), Index: new(uint64(2))})
 	if m.leaderTerm != 2 {
-		t.Fatalf("it leads in term %d", m.leaderTerm)
+		t.Fatalf("the leader term is %d (0: not the leader), want 2", m.leaderTerm)
 	}
 	d.lines = nil
 	m.queue = [][]byte{[]byte("a"), []byte("b")}
@@ -114,8 +114,11 @@ func TestOrderOfALeadersTurn(t *testing.T) {
 	d.expectActions(t, "proposals", "send MsgApp", "sync")
 	turn(&raftpb.Message{Type: raftpb.MsgAppResp.Enum(), Term: new(uint64(2)), Index: new(uint64(4))})
 	// The commit needs no disk write. The two entries are applied before the followers are told of the commit.
-	if len(d.lines) < 2 || d.lines[0] != "apply a" || d.lines[1] != "apply b" || slices.Contains(d.lines, "sync") {
-		t.Errorf("an acknowledgement: did %q", d.lines)
+	if len(d.lines) < 2 || !slices.Equal(d.lines[:2], []string{"apply a", "apply b"}) {
+		t.Errorf("the actions after an acknowledgement are %q, want \"apply a\" and \"apply b\" first", d.lines)
+	}
+	if slices.Contains(d.lines, "sync") {
+		t.Errorf("the actions after an acknowledgement are %q, want no sync", d.lines)
 	}
 	d.lines = nil
 
@@ -125,7 +128,8 @@ func TestOrderOfALeadersTurn(t *testing.T) {
 	d.lines = nil
 	m.onApply = func(e Entry) {
 		if m.leaderTerm != 0 || !slices.Equal(m.unknown, []string{"late"}) {
-			t.Errorf("entry %d of term %d is applied before the loss is known", e.Index, e.Term)
+			t.Errorf("entry %d of term %d was applied with the leader term %d and the unknown outcomes %q, want 0 and only \"late\"",
+				e.Index, e.Term, m.leaderTerm, m.unknown)
 		}
 		d.lines = append(d.lines, "apply "+string(e.Data))
 	}
@@ -156,7 +160,7 @@ func newLoggedLeader(t *testing.T) (*Replica, *actionLog, *recordingMachine, fun
 	turn(0, &raftpb.Message{Type: raftpb.MsgVoteResp.Enum(), Term: new(uint64(2))})
 	turn(0, ackMessage(2))
 	if m.leaderTerm != 2 {
-		t.Fatalf("it leads in term %d", m.leaderTerm)
+		t.Fatalf("the leader term is %d (0: not the leader), want 2", m.leaderTerm)
 	}
 	d.lines = nil
 	return r, d, m, turn
@@ -166,9 +170,9 @@ func ackMessage(index uint64) *raftpb.Message {
 	return &raftpb.Message{Type: raftpb.MsgAppResp.Enum(), Term: new(uint64(2)), Index: new(index)}
 }
 
-// TestRoundsGather checks that proposals that arrive while a large replication round is in flight wait for its commit. They are sent
-// in the turn that learns of the commit, before the disk write starts.
-func TestRoundsGather(t *testing.T) {
+// TestProposalsAreBatchedBehindLargeRound checks that proposals that arrive while a large replication round is in flight wait for its
+// commit. They are sent in the turn that learns of the commit, before the disk write starts.
+func TestProposalsAreBatchedBehindLargeRound(t *testing.T) {
 	_, d, m, turn := newLoggedLeader(t)
 	big := strings.Repeat("a", largeBatchBytes)
 	m.queue = [][]byte{[]byte(big)}
@@ -177,34 +181,34 @@ func TestRoundsGather(t *testing.T) {
 
 	m.queue = [][]byte{[]byte("b")}
 	if out := turn(time.Microsecond); out.Next > time.Millisecond {
-		t.Errorf("the next turn is at %v, after the time to gather", out.Next)
+		t.Errorf("the next turn is at %v, want no later than the end of the batching delay, 1ms", out.Next)
 	}
 	m.queue = append(m.queue, []byte("c"))
 	turn(2 * time.Microsecond)
-	d.expectActions(t, "while it is under way")
+	d.expectActions(t, "while the first round is in flight")
 
 	// Node 2 acknowledges the first round. The new commit index travels with the second round, not in a separate message. Node 3 is
 	// being probed, and gets nothing until it has responded.
 	turn(3*time.Microsecond, ackMessage(3))
-	d.expectActions(t, "its commit", "send MsgApp", "sync", "apply "+big)
+	d.expectActions(t, "the commit of the first round", "send MsgApp", "sync", "apply "+big)
 	if want := []string{"b", "c"}; !slices.Equal(m.proposed, want) {
 		t.Errorf("proposed %q, want %q", m.proposed, want)
 	}
 }
 
-// TestGatheringEnds checks that a replication round that is not committed in time stops delaying later proposals.
-func TestGatheringEnds(t *testing.T) {
+// TestBatchingDelayIsLimited checks that a replication round that is not committed in time stops delaying later proposals.
+func TestBatchingDelayIsLimited(t *testing.T) {
 	_, d, m, turn := newLoggedLeader(t)
 	m.queue = [][]byte{[]byte(strings.Repeat("a", largeBatchBytes))}
 	turn(0)
 	m.queue = [][]byte{[]byte("b")}
 	turn(time.Millisecond - 1)
 	if len(m.queue) == 0 {
-		t.Error("it did not wait")
+		t.Error("the proposal was sent before the batching delay ended")
 	}
 	d.lines = nil
 	turn(time.Millisecond)
-	d.expectActions(t, "after the time to gather", "send MsgApp", "sync")
+	d.expectActions(t, "after the batching delay", "send MsgApp", "sync")
 }
 
 // TestSmallRoundsOverlap checks that a replication round with few requests does not delay later proposals.
@@ -217,19 +221,20 @@ func TestSmallRoundsOverlap(t *testing.T) {
 	}
 }
 
-// TestTurnForTheMachine checks that the replica schedules a turn for the time at which the state machine wants to propose again.
-func TestTurnForTheMachine(t *testing.T) {
+// TestTurnIsScheduledForStateMachine checks that the replica schedules a turn for the time at which the state machine wants to propose
+// again.
+func TestTurnIsScheduledForStateMachine(t *testing.T) {
 	_, _, m, turn := newLoggedLeader(t)
 	m.proposeAgain = 3 * time.Millisecond
 	if out := turn(0); out.Next != m.proposeAgain {
 		t.Errorf("the next turn is at %v, want %v", out.Next, m.proposeAgain)
 	}
 	if out := turn(m.proposeAgain); out.Next <= m.proposeAgain {
-		t.Errorf("after it, the next turn is at %v", out.Next)
+		t.Errorf("the turn at %v scheduled the next turn at %v, want a later time", m.proposeAgain, out.Next)
 	}
 }
 
-func TestSuperseded(t *testing.T) {
+func TestCommitNoticeIsSupersededByLaterAppend(t *testing.T) {
 	app := func(to, index, commit uint64, entries int) *raftpb.Message {
 		return &raftpb.Message{
 			Type:    raftpb.MsgApp.Enum(),
@@ -245,35 +250,35 @@ func TestSuperseded(t *testing.T) {
 		later []*raftpb.Message
 		want  bool
 	}{
-		{"news before entries", app(2, 5, 5, 0), []*raftpb.Message{app(3, 5, 5, 1), app(2, 5, 5, 1)}, true},
-		{"news and no more", app(2, 5, 5, 0), nil, false},
+		{"a commit notice before entries", app(2, 5, 5, 0), []*raftpb.Message{app(3, 5, 5, 1), app(2, 5, 5, 1)}, true},
+		{"a commit notice alone", app(2, 5, 5, 0), nil, false},
 		{"entries to another", app(2, 5, 5, 0), []*raftpb.Message{app(3, 5, 5, 1)}, false},
 		{"entries", app(2, 5, 5, 1), []*raftpb.Message{app(2, 6, 5, 1)}, false},
 		{"a probe elsewhere", app(2, 4, 5, 0), []*raftpb.Message{app(2, 5, 5, 1)}, false},
-		{"older news later", app(2, 5, 5, 0), []*raftpb.Message{app(2, 5, 4, 1)}, false},
+		{"an older commit index later", app(2, 5, 5, 0), []*raftpb.Message{app(2, 5, 4, 1)}, false},
 		{"a heartbeat", &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), To: new(uint64(2))}, []*raftpb.Message{app(2, 5, 5, 1)}, false},
 	} {
 		if commitSuperseded(c.m, c.later) != c.want {
-			t.Errorf("%s: want %v", c.what, c.want)
+			t.Errorf("%s: commitSuperseded = %v, want %v", c.what, !c.want, c.want)
 		}
 	}
 }
 
-// TestNewsWaits checks that a follower on which no request is waiting learns of a commit with the next replication round, or after a
-// short delay.
-func TestNewsWaits(t *testing.T) {
+// TestCommitNoticeToIdleFollowerIsDelayed checks that a follower on which no request is waiting learns of a commit with the next
+// replication round, or after a short delay.
+func TestCommitNoticeToIdleFollowerIsDelayed(t *testing.T) {
 	_, d, m, turn := newLoggedLeader(t)
 	m.lazyFollower = 2
 	m.queue = [][]byte{[]byte("a")}
 	turn(0)
 	d.expectActions(t, "a round", "send MsgApp", "sync")
 	out := turn(time.Microsecond, ackMessage(3))
-	d.expectActions(t, "its commit", "apply a")
+	d.expectActions(t, "the commit of the round", "apply a")
 	if want := time.Microsecond + time.Millisecond; out.Next != want {
 		t.Errorf("the next turn is at %v, want %v", out.Next, want)
 	}
 	turn(out.Next - 1)
-	d.expectActions(t, "too early")
+	d.expectActions(t, "before the delay is over")
 	turn(out.Next)
 	d.expectActions(t, "when the delay is over", "send MsgApp")
 
@@ -283,9 +288,9 @@ func TestNewsWaits(t *testing.T) {
 	m.queue = [][]byte{[]byte("c")}
 	d.lines = nil
 	turn(out.Next + time.Microsecond)
-	d.expectActions(t, "the next round brings it", "send MsgApp", "sync")
+	d.expectActions(t, "the next round, which carries the commit index", "send MsgApp", "sync")
 	turn(out.Next + 2*time.Millisecond)
-	d.expectActions(t, "nothing is left to tell")
+	d.expectActions(t, "after the follower has the commit index")
 
 	m.lazyFollower = 0
 	turn(out.Next+2*time.Millisecond, ackMessage(5))

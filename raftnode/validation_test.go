@@ -21,8 +21,12 @@ import (
 // wantError reports a failure unless err contains text. An empty text means that err must be nil.
 func wantError(t testing.TB, what string, err error, text string) {
 	t.Helper()
-	if (err == nil) != (text == "") || !strings.Contains(fmt.Sprint(err), text) {
-		t.Errorf("%s: got the error %v, want %q", what, err, text)
+	if text == "" {
+		if err != nil {
+			t.Errorf("%s: got the error %v, want none", what, err)
+		}
+	} else if err == nil || !strings.Contains(err.Error(), text) {
+		t.Errorf("%s: got the error %v, want an error that contains %q", what, err, text)
 	}
 }
 
@@ -150,7 +154,7 @@ func TestInboxLimits(t *testing.T) {
 	}
 }
 
-func TestLogBounds(t *testing.T) {
+func TestLogRejectsIndexesOutOfRange(t *testing.T) {
 	l := &raftLog{baseIndex: 4, baseTerm: 1, entries: []*raftpb.Entry{{Index: new(uint64(5)), Term: new(uint64(2))}}}
 	for index, want := range map[uint64]error{3: raft.ErrCompacted, 4: nil, 5: nil, 6: raft.ErrUnavailable} {
 		if _, err := l.Term(index); err != want {
@@ -166,7 +170,7 @@ func TestLogBounds(t *testing.T) {
 	}
 }
 
-func TestPreviousEntryOfAppend(t *testing.T) {
+func TestPreviousEntryOfAppendIsValidated(t *testing.T) {
 	for _, tt := range []struct {
 		index, term uint64
 		want        string

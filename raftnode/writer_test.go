@@ -58,7 +58,7 @@ func appendMessage(from, term, index, logTerm, commit uint64, values ...string) 
 	return m
 }
 
-func TestPromisesWaitForTheirOwnSync(t *testing.T) {
+func TestAcknowledgementsWaitForTheirOwnSync(t *testing.T) {
 	_, d, w, turn := heldFollower(t)
 	step := func(what string, m *raftpb.Message, want ...string) {
 		t.Helper()
@@ -73,21 +73,21 @@ func TestPromisesWaitForTheirOwnSync(t *testing.T) {
 	}
 	step("an entry", appendMessage(2, 2, 1, 1, 1, "a"))
 	step("its commit, before it is on this disk", appendMessage(2, 2, 2, 2, 2))
-	step("one more", appendMessage(2, 2, 2, 2, 2, "b"))
-	step("and a third", appendMessage(2, 2, 3, 2, 3, "c"))
+	step("a second entry", appendMessage(2, 2, 2, 2, 2, "b"))
+	step("a third entry", appendMessage(2, 2, 3, 2, 3, "c"))
 	w.Wait()
 	step("the first write has ended", nil, "sync", "send MsgAppResp", "send MsgAppResp", "apply a")
 	w.Wait()
-	step("the second one has both other entries", nil, "sync", "send MsgAppResp", "send MsgAppResp", "apply b")
+	step("the second write, of both entries, has ended", nil, "sync", "send MsgAppResp", "send MsgAppResp", "apply b")
 	step("a commit alone", appendMessage(2, 2, 4, 2, 4), "send MsgAppResp", "apply c")
 	if w.write != nil {
-		t.Error("a commit alone is written")
+		t.Error("a new commit index without entries started a disk write, want none")
 	}
 }
 
-// TestEntriesAreReplacedOnTheirWay checks that a new leader can replace an entry that is being written to disk, and an entry that is
-// queued behind that write.
-func TestEntriesAreReplacedOnTheirWay(t *testing.T) {
+// TestNewLeaderReplacesEntriesThatAreBeingWritten checks that a new leader can replace an entry that is being written to disk, and an entry
+// that is queued behind that write.
+func TestNewLeaderReplacesEntriesThatAreBeingWritten(t *testing.T) {
 	r, d, _, turn := heldFollower(t)
 	err := errors.Join(
 		turn(appendMessage(2, 2, 1, 1, 1, "a", "lost")), turn(appendMessage(2, 2, 3, 2, 1, "lost too")),
@@ -111,7 +111,7 @@ func TestEntriesAreReplacedOnTheirWay(t *testing.T) {
 	}
 }
 
-func TestNothingIsPromisedAfterAFailedWrite(t *testing.T) {
+func TestNothingIsAcknowledgedAfterAFailedWrite(t *testing.T) {
 	r, d, w, turn := heldFollower(t)
 	if err := errors.Join(turn(appendMessage(2, 2, 1, 1, 2, "a")), turn(appendMessage(2, 2, 2, 2, 3, "b"))); err != nil {
 		t.Fatal(err)
@@ -119,7 +119,7 @@ func TestNothingIsPromisedAfterAFailedWrite(t *testing.T) {
 	r.cfg.FS.(*memdisk.Disk).SetHook(func(memdisk.Op) error { return syscall.EIO })
 	w.Wait()
 	if err := turn(); !errors.Is(err, syscall.EIO) || w.write != nil {
-		t.Errorf("the turn after a failed write: %v; it began another one: %v", err, w.write != nil)
+		t.Errorf("the turn after a failed write returned %v and started another write: %v, want EIO and false", err, w.write != nil)
 	}
 	d.expectActions(t, "after a failed write")
 }
@@ -134,7 +134,7 @@ func TestLeaderWithAHungDiskIsReplaced(t *testing.T) {
 	c.runUntil("another leader", 3*time.Second, func() bool { return c.waitForLeader() != l })
 }
 
-func TestIdleSessionCostsOneSyncAnEntry(t *testing.T) {
+func TestInfrequentEntriesNeedOneSyncEach(t *testing.T) {
 	c := newSimCluster(t, 63, 3, Tuning{})
 	l := c.waitForLeader()
 	c.runFor(2 * sealAfter)
@@ -153,20 +153,22 @@ func TestIdleSessionCostsOneSyncAnEntry(t *testing.T) {
 	}
 	for _, n := range c.nodes {
 		if syncs[n.id] != 20 {
-			t.Errorf("node %v synced %d times for 20 entries in 10 s", n.id, syncs[n.id])
+			t.Errorf("node %v synced %d times for 20 entries in 10 s, want 20", n.id, syncs[n.id])
 		}
 	}
 }
 
-// TestLogIsSealed checks that the log is sealed after an idle period and by Close, so that corruption of the last entry is detected.
-func TestLogIsSealed(t *testing.T) {
+// TestLogIsSealedWhenIdleOrClosed checks that the log is sealed after an idle period and by Close, so that corruption of the last entry is
+// detected.
+func TestLogIsSealedWhenIdleOrClosed(t *testing.T) {
 	for name, seal := range map[string]func(*simCluster, *simNode){
 		"silence": func(c *simCluster, n *simNode) {
 			c.runFor(sealAfter + 200*time.Millisecond)
 			frames := n.replica.Status().Log.Frames
 			c.runFor(3 * sealAfter)
 			if n.replica.Status().Log.Frames != frames {
-				t.Error("a sealed log is sealed again")
+				t.Errorf("the idle log has %d frames, want still %d: a sealed log must not be sealed again",
+					n.replica.Status().Log.Frames, frames)
 			}
 		},
 		"Close": func(_ *simCluster, n *simNode) {
@@ -191,7 +193,7 @@ func TestLogIsSealed(t *testing.T) {
 		}
 		n.startReplica()
 		if n.err == nil || !strings.Contains(n.err.Error(), "is corrupt") {
-			t.Errorf("%s: a start with a damaged last entry: %v", name, n.err)
+			t.Errorf("%s: the start with a corrupt last entry returned %v, want an error that contains \"is corrupt\"", name, n.err)
 		}
 	}
 }
@@ -209,8 +211,15 @@ func TestVotesFitIntoAFullFirstSegment(t *testing.T) {
 			c.runFor(5 * time.Millisecond)
 		}
 	}
-	if s := f.replica.Status(); !s.Log.NoSpace || s.Log.Active > 8<<20 || s.Last >= l.replica.Status().Last {
-		t.Fatalf("the follower's log is not full: %+v", s)
+	s := f.replica.Status()
+	if !s.Log.NoSpace {
+		t.Fatalf("the follower does not report a full disk: %+v", s)
+	}
+	if s.Log.Active > 8<<20 {
+		t.Fatalf("the follower's Log.Active is %d, want at most %d", s.Log.Active, 8<<20)
+	}
+	if last := l.replica.Status().Last; s.Last >= last {
+		t.Fatalf("the follower's last index is %d, want less than the leader's %d", s.Last, last)
 	}
 	before := f.replica.Status().Term
 	for range 50 {
@@ -220,13 +229,13 @@ func TestVotesFitIntoAFullFirstSegment(t *testing.T) {
 		l, third = third, l
 	}
 	if !f.isUp() || f.replica.Status().Term < before+50 {
-		t.Errorf("the full node did not follow 50 elections: %v", f.err)
+		t.Errorf("the node with the full disk is up: %v (error: %v), want it to run and reach term %d", f.isUp(), f.err, before+50)
 	}
 }
 
-// TestWriterFollowsTheDisk checks that a turn waits for its disk write while the disk is fast, and switches to background writes after
-// a limited number of slow writes.
-func TestWriterFollowsTheDisk(t *testing.T) {
+// TestSlowDiskSwitchesToBackgroundWrites checks that a turn waits for its disk write while the disk is fast, and switches to background
+// writes after a limited number of slow writes.
+func TestSlowDiskSwitchesToBackgroundWrites(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		origin, woken := time.Now(), 0
 		w := &asyncWriter{now: func() time.Duration { return time.Since(origin) }, wake: func() { woken++ }}
@@ -237,7 +246,7 @@ func TestWriterFollowsTheDisk(t *testing.T) {
 				began := time.Now()
 				w.Start(func() { time.Sleep(takes) })
 				if waited := time.Since(began) > 0; waited != waits {
-					t.Fatalf("write %d of %v: the turn waited: %v", i, takes, waited)
+					t.Fatalf("write %d, which takes %v: Start waited for the write: %v, want %v", i, takes, waited, waits)
 				}
 				w.Wait()
 				if !waits {
@@ -251,7 +260,7 @@ func TestWriterFollowsTheDisk(t *testing.T) {
 		expect(inlineWritesAfterFastWrite, 2*fastWriteThreshold, true)
 		expect(3, 2*fastWriteThreshold, false)
 		if woken != beside {
-			t.Errorf("%d turns were caused by %d writes beside them", woken, beside)
+			t.Errorf("the writer woke the replica %d times, want %d, once for each background write", woken, beside)
 		}
 	})
 }
