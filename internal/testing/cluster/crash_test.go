@@ -11,9 +11,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-// TestCrashesIn checks that every panic and data race in a log is found, together with the lines that follow it, and that
+// TestPanicsAndRacesAreFoundInLog checks that every panic and data race in a log is found, together with the lines that follow it, and that
 // nothing else is reported.
-func TestCrashesIn(t *testing.T) {
+func TestPanicsAndRacesAreFoundInLog(t *testing.T) {
 	const quiet = `{"level":"info","message":"a value may say \"panic\": or panic: and fatal error: x"}` + "\n" +
 		"conch: serve: the node ended: panic: is only a word here\n" +
 		"SIGQUIT: quit\nPC=0x1 m=0\n\ngoroutine 1 [running]:\npanic({0x1, 0x2})\n"
@@ -35,23 +35,23 @@ func TestCrashesIn(t *testing.T) {
 	} {
 		found, read, err := findCrashes(strings.NewReader(c.log))
 		if err != nil || len(found) != len(c.found) {
-			t.Errorf("%s: %d crashes %q, %v: want %d", name, len(found), found, err, len(c.found))
+			t.Errorf("%s: findCrashes = %q, %v, want %d crashes and no error", name, found, err, len(c.found))
 			continue
 		}
 		if want := int64(strings.LastIndex(c.log, "\n") + 1); read != want {
-			t.Errorf("%s: %d bytes were read: want %d", name, read, want)
+			t.Errorf("%s: findCrashes read %d bytes, want %d", name, read, want)
 		}
 		for i, want := range c.found {
 			if !strings.HasPrefix(found[i], want) || strings.Contains(found[i], "not of it") {
-				t.Errorf("%s: found %q: want %q", name, found[i], want)
+				t.Errorf("%s: the crash report is %q, want it to start with %q and to have no unrelated line", name, found[i], want)
 			}
 		}
 	}
 }
 
-// TestCrashIsSeen checks that a node's panic is reported once, with the exit status and the output, and so is a node that
+// TestNodeCrashIsReportedOnce checks that a node's panic is reported once, with the exit code and the output, and so is a node that
 // a signal terminates.
-func TestCrashIsSeen(t *testing.T) {
+func TestNodeCrashIsReportedOnce(t *testing.T) {
 	dir := t.TempDir()
 	program := filepath.Join(dir, "crasher")
 	script := "#!/bin/sh\necho \"conch: options $GORACE\" >&2\n[ -e " + dir + "/calm ] && kill -9 $$\necho panic: boom >&2\nexit 2\n"
@@ -65,7 +65,7 @@ func TestCrashIsSeen(t *testing.T) {
 	defer c.Close()
 	n := c.Nodes()[0]
 	if found, err := n.Crashes(); len(found) > 0 || err != nil {
-		t.Errorf("before it was started: %q, %v", found, err)
+		t.Errorf("Crashes before the first start = %q, %v, want none and no error", found, err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
@@ -75,13 +75,13 @@ func TestCrashIsSeen(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got, err := n.Ended(ctx); got != code || err != nil {
-			t.Errorf("exit status %d, %v: want %d", got, err, code)
+			t.Errorf("Ended = %d, %v, want exit code %d and no error", got, err, code)
 		}
 		if found, err := n.Crashes(); len(found) != crashes || err != nil {
-			t.Errorf("crashes %q, %v: want %d", found, err, crashes)
+			t.Errorf("Crashes = %q, %v, want %d crashes and no error", found, err, crashes)
 		}
 		if last, err := n.LastPlainMessage(); !strings.HasSuffix(last, "halt_on_error=1") || err != nil {
-			t.Errorf("its last words are %q, %v: a race has to end it", last, err)
+			t.Errorf("LastPlainMessage = %q, %v, want it to end in halt_on_error=1, so that a data race stops the node", last, err)
 		}
 	}
 	life(2, 1)

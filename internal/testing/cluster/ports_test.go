@@ -37,12 +37,12 @@ func TestClosedClusterReleasesItsPorts(t *testing.T) {
 	}
 	ports := c.ports
 	if reservePort(ports[0]) == nil {
-		t.Fatal("the port of a node that has not started is free")
+		t.Fatal("the port of a node that has not started could be reserved again, want the cluster to hold it")
 	}
 	c.Close()
 	for _, port := range ports {
 		if _, ok := reservedPorts.Load(port); ok {
-			t.Errorf("port %d is still reserved", port)
+			t.Errorf("port %d is still reserved after Close, want it released", port)
 		}
 	}
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-// TestMute checks that a node's output reaches its log, except while the node is muted and nobody reads the output. After
-// the node has exited, the log has all its output, whether or not it was muted.
-func TestMute(t *testing.T) {
+// TestOutputReachesLogUnlessNodeIsMuted checks that a node's output reaches its log, except while the node is muted and nobody reads the
+// output. After the node has exited, the log has all its output, whether or not it was muted.
+func TestOutputReachesLogUnlessNodeIsMuted(t *testing.T) {
 	if _, err := exec.LookPath("sh"); err != nil {
 		t.Skip("there is no shell")
 	}
@@ -42,7 +42,7 @@ func TestMute(t *testing.T) {
 		t.Helper()
 		for since, was := time.Now(), size(); size() == was; time.Sleep(time.Millisecond) {
 			if time.Since(since) > testenv.Timeout {
-				t.Fatal("the log does not grow")
+				t.Fatalf("timed out after %v waiting for the node's log to grow", testenv.Timeout)
 			}
 		}
 	}
@@ -66,7 +66,7 @@ func TestMute(t *testing.T) {
 			}
 			still++
 			if ctx.Err() != nil {
-				t.Fatal("the log of a muted node grows on")
+				t.Fatal("timed out waiting for the log of a muted node to stop growing")
 			}
 		}
 		if !muted {
@@ -84,10 +84,10 @@ func TestMute(t *testing.T) {
 	}
 	for i, l := range strings.Split(strings.TrimSuffix(string(b), "\n"), "\n") {
 		if !strings.HasPrefix(l, "a line to read ") {
-			t.Fatalf("line %d is %q", i, l)
+			t.Fatalf("line %d of the log is %q, want it to start with \"a line to read \"", i, l)
 		}
 	}
 	if err := (&Node{}).Mute(); !strings.Contains(fmt.Sprint(err), "does not write to a pipe") {
-		t.Errorf("muting a node without a pipe: got the error %v", err)
+		t.Errorf("Mute of a node without a pipe = %v, want an error that contains \"does not write to a pipe\"", err)
 	}
 }

@@ -33,7 +33,7 @@ func newRepository(t *testing.T, exempt string, files map[string]string) string 
 		}
 	}
 	if output, err := exec.Command("git", "init", "--quiet", root).CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, output)
+		t.Fatalf("git init failed: %v\n%s", err, output)
 	}
 	return root
 }
@@ -49,28 +49,28 @@ func TestFindFiles(t *testing.T) {
 	}
 	for lang, want := range map[language][]string{python: {"a b/tool", "new.py"}, javaScript: {"web.mjs"}, shell: {"lib.sh", "run"}} {
 		if !slices.Equal(files[lang], want) {
-			t.Errorf("got %q, want %q", files[lang], want)
+			t.Errorf("findFiles returned %q for language %v, want %q", files[lang], lang, want)
 		}
 	}
 }
 
 func TestExemptFileMustExist(t *testing.T) {
 	if _, err := findFiles(newRepository(t, "moved.py\n", map[string]string{})); err == nil || !strings.Contains(err.Error(), "moved.py") {
-		t.Errorf("got %v", err)
+		t.Errorf("findFiles with a missing exempt file = %v, want an error that names moved.py", err)
 	}
 }
 
-func TestJavaScriptThatOxlintIgnores(t *testing.T) {
+func TestJavaScriptThatOxlintIgnoresIsAnError(t *testing.T) {
 	for _, file := range []string{"script", "lib.min.js"} {
 		_, err := findFiles(newRepository(t, "", map[string]string{file: "#!/usr/bin/env node\n"}))
 		if err == nil || !strings.Contains(err.Error(), "ignore "+file) {
-			t.Errorf("%s: got %v", file, err)
+			t.Errorf("findFiles = %v, want an error that contains %q", err, "ignore "+file)
 		}
 	}
 }
 
-// TestLinters shows that each linter, with the repository's settings, accepts good files and rejects bad files.
-func TestLinters(t *testing.T) {
+// TestLintersAcceptGoodAndRejectBadFiles shows that each linter, with the repository's settings, accepts good files and rejects bad files.
+func TestLintersAcceptGoodAndRejectBadFiles(t *testing.T) {
 	tier.Require(t, tier.CI, "it needs ruff, mypy, oxlint and shellcheck")
 	testcache.Disable() // Child processes read the settings.
 	repository, err := filepath.Abs("../../..")
@@ -99,13 +99,13 @@ func TestLinters(t *testing.T) {
 			}
 			var output bytes.Buffer
 			if err := lintRepository(newRepository(t, "old.py\n", good), []linter{l}, &output); err != nil {
-				t.Errorf("good files: %v\n%s", err, &output)
+				t.Errorf("the linter rejected the good files: %v\n%s", err, &output)
 			}
 			for file := range bad[l.name()] {
 				output.Reset()
 				err := lintRepository(newRepository(t, "", bad[l.name()]), []linter{l}, &output)
 				if err == nil || !strings.Contains(output.String(), file) {
-					t.Errorf("%s was not reported: %v\n%s", file, err, &output)
+					t.Errorf("linting the bad file returned %v, want an error and output that names %s:\n%s", err, file, &output)
 				}
 			}
 		})

@@ -29,17 +29,17 @@ func TestCrashLosesWhatIsNotSynced(t *testing.T) {
 
 	m.Crash(DropUnsynced())
 	if _, err := f.WriteAt([]byte("x"), 0); !errors.Is(err, ErrCrashed) {
-		t.Fatalf("a handle outlived the crash: %v", err)
+		t.Fatalf("WriteAt on a handle from before the crash = %v, want %v", err, ErrCrashed)
 	}
 	if got := readFile(t, m, "/kept"); got != "durable" {
-		t.Fatalf("after the crash: %q", got)
+		t.Fatalf("the file contains %q after the crash, want \"durable\"", got)
 	}
 	if _, err := m.ReadFile("/unnamed"); !errors.Is(err, fs.ErrNotExist) {
-		t.Fatalf("a name outlived the crash without a sync of its directory: %v", err)
+		t.Fatalf("ReadFile of a file whose directory was not synced before the crash = %v, want %v", err, fs.ErrNotExist)
 	}
 }
 
-func TestCrashTakesBackNames(t *testing.T) {
+func TestCrashUndoesUnsyncedDirectoryChanges(t *testing.T) {
 	m := New()
 	must(t, m.WriteFile("/a", []byte("A")))
 	must(t, m.WriteFile("/b", []byte("B")))
@@ -52,19 +52,19 @@ func TestCrashTakesBackNames(t *testing.T) {
 		c := m.Clone()
 		c.Crash(Survival{Keep: func(n int) int { return kept }})
 		if got := dumpFiles(t, c); got != want {
-			t.Errorf("%d of 3 changes kept: %s, want %s", kept, got, want)
+			t.Errorf("with %d of 3 changes kept, the files are %s, want %s", kept, got, want)
 		}
 	}
 	must(t, m.SyncDir("/"))
 	m.Crash(DropUnsynced())
 	if got := dumpFiles(t, m); got != "c=A" {
-		t.Errorf("after SyncDir: %s", got)
+		t.Errorf("after SyncDir and a crash, the files are %s, want c=A", got)
 	}
 }
 
-// TestCrashKeepsSectors checks that after a crash, each sector holds one complete version that was written to it, and that
+// TestCrashKeepsWholeSectors checks that after a crash, each sector holds one complete version that was written to it, and that
 // every version occurs.
-func TestCrashKeepsSectors(t *testing.T) {
+func TestCrashKeepsWholeSectors(t *testing.T) {
 	m := New()
 	must(t, m.WriteFile("/f", sectorsOf("aaa")))
 	f, err := m.Open("/f")
@@ -79,7 +79,7 @@ func TestCrashKeepsSectors(t *testing.T) {
 		c.Crash(KeepSome(rng))
 		data := []byte(readFile(t, c, "/f"))
 		if len(data) != 3*disk.SectorBytes && len(data) != 4*disk.SectorBytes {
-			t.Fatalf("size %d", len(data))
+			t.Fatalf("the file has %d bytes after the crash, want 3 or 4 sectors of %d bytes", len(data), disk.SectorBytes)
 		}
 		var shape strings.Builder
 		for s := range slices.Chunk(data, disk.SectorBytes/2) {
@@ -90,7 +90,7 @@ func TestCrashKeepsSectors(t *testing.T) {
 		}
 		got := shape.String()
 		if !slices.Contains([]string{"aa", "bb", "bc"}, got[:2]) || !slices.Contains([]string{"aa", "bb", "cb"}, got[2:4]) {
-			t.Fatalf("sectors %s never were like this", got)
+			t.Fatalf("the half sectors are %s after the crash, want only versions that were written", got)
 		}
 		seen[got] = true
 	}
@@ -100,7 +100,7 @@ func TestCrashKeepsSectors(t *testing.T) {
 	k := m.Clone()
 	k.Crash(KeepUnsynced())
 	if readFile(t, k, "/f") != readFile(t, m, "/f") {
-		t.Error("KeepUnsynced lost something")
+		t.Error("the file differs after a crash with KeepUnsynced, want it unchanged")
 	}
 }
 
@@ -120,11 +120,11 @@ func TestCrashTearsTheLastWrite(t *testing.T) {
 	}
 	for n := range 6 {
 		if !seen["firstsecond"[:5+n]] {
-			t.Errorf("never torn after %d bytes", n)
+			t.Errorf("no crash tore the last write after %d bytes, want every length to occur", n)
 		}
 	}
 	if len(seen) != 6 {
-		t.Errorf("torn in a way that cannot be: %v", seen)
+		t.Errorf("the crashes left the contents %v, want only the 6 that end within the last write", seen)
 	}
 }
 
@@ -138,12 +138,12 @@ func TestFailedSyncIsNotRepaired(t *testing.T) {
 	mustWrite(t, f, string(sectorsOf("bb")), 0)
 	m.Inject(Fault{Kind: OpSync})
 	if err := f.Sync(); !errors.Is(err, syscall.EIO) {
-		t.Fatalf("sync: %v", err)
+		t.Fatalf("Sync with an injected fault = %v, want %v", err, syscall.EIO)
 	}
 	mustWrite(t, f, "c", disk.SectorBytes)
 	must(t, f.Sync())
 	if got := readFile(t, m, "/f"); got[0] != 'b' {
-		t.Fatal("the failed sync changed what is read")
+		t.Fatalf("the first byte after the failed sync is %q, want the written byte 'b'", got[0])
 	}
 	m.Crash(DropUnsynced())
 	want := string(sectorsOf("a")) + "c" + string(sectorsOf("b"))[1:]
@@ -152,19 +152,19 @@ func TestFailedSyncIsNotRepaired(t *testing.T) {
 	}
 }
 
-func TestFaults(t *testing.T) {
+func TestInjectedFaultsTakeEffect(t *testing.T) {
 	m := New()
 	f, err := m.Create("/f")
 	must(t, err)
 	m.Inject(Fault{Kind: OpWrite, Name: "f", Nth: 2, Short: 3})
 	mustWrite(t, f, "hello", 0)
 	if n, err := f.WriteAt([]byte("world"), 5); n != 3 || !errors.Is(err, syscall.EIO) {
-		t.Fatalf("short write: %d, %v", n, err)
+		t.Fatalf("WriteAt with an injected short write = %d, %v, want 3, %v", n, err, syscall.EIO)
 	}
 	expectContent(t, f, "hellowor")
 	m.SetFreeSpace(4)
 	if n, err := f.WriteAt([]byte("0123456789"), 6); n != 6 || !errors.Is(err, syscall.ENOSPC) {
-		t.Fatalf("write on a full disk: %d, %v", n, err)
+		t.Fatalf("WriteAt on a full disk = %d, %v, want 6, %v", n, err, syscall.ENOSPC)
 	}
 	mustWrite(t, f, "ab", 10) // overwriting existing bytes needs no free space
 	m.SetFreeSpace(-1)
@@ -173,7 +173,7 @@ func TestFaults(t *testing.T) {
 	m.Inject(Fault{Kind: OpRead, Always: true})
 	for range 2 {
 		if _, err := f.ReadAt(make([]byte, 1), 0); !errors.Is(err, syscall.EIO) {
-			t.Fatalf("read: %v", err)
+			t.Fatalf("ReadAt with a permanent fault = %v, want %v", err, syscall.EIO)
 		}
 	}
 	m.ClearFaults()
@@ -181,14 +181,14 @@ func TestFaults(t *testing.T) {
 	must(t, m.FlipBit("/f", 0, 0))
 	must(t, m.ZeroSector("/f", 0))
 	if err := m.FlipBit("/f", 1000, 0); !errors.Is(err, fs.ErrInvalid) {
-		t.Fatalf("flip past the end: %v", err)
+		t.Fatalf("FlipBit past the end of the file = %v, want %v", err, fs.ErrInvalid)
 	}
 	if got := readFile(t, m, "/f"); got != string(make([]byte, 30)) {
-		t.Fatalf("zeroed: %q", got)
+		t.Fatalf("the file contains %q after ZeroSector, want 30 zero bytes", got)
 	}
 }
 
-func TestHook(t *testing.T) {
+func TestHookSeesAndCanFailOperations(t *testing.T) {
 	m := New()
 	var trace []string
 	m.SetHook(func(op Op) error {
@@ -206,19 +206,19 @@ func TestHook(t *testing.T) {
 	mustWrite(t, f, "x", 0)
 	must(t, m.SyncDir("/"))
 	if err := m.Remove("/f"); !errors.Is(err, syscall.EROFS) {
-		t.Fatalf("remove: %v", err)
+		t.Fatalf("Remove = %v, want the hook's error, %v", err, syscall.EROFS)
 	}
 	if err := f.Sync(); !errors.Is(err, ErrCrashed) {
-		t.Fatalf("sync over a crash: %v", err)
+		t.Fatalf("Sync with a crash in the hook = %v, want %v", err, ErrCrashed)
 	}
 	if got := readFile(t, m, "/f"); got != "" {
-		t.Fatalf("content %q", got)
+		t.Fatalf("the file contains %q after the crash, want it empty", got)
 	}
 	if want := []string{"create", "write", "syncdir", "remove", "sync"}; !slices.Equal(trace, want) {
-		t.Fatalf("trace %q, want %q", trace, want)
+		t.Fatalf("the hook saw the operations %q, want %q", trace, want)
 	}
 	if m.Ops() != 5 {
-		t.Fatalf("%d operations", m.Ops())
+		t.Fatalf("Ops = %d, want 5", m.Ops())
 	}
 }
 

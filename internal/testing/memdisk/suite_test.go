@@ -13,8 +13,8 @@ import (
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-// TestFS checks that both file system implementations behave in the same way.
-func TestFS(t *testing.T) {
+// TestMemoryDiskBehavesLikeRealDisk checks that both file system implementations behave in the same way.
+func TestMemoryDiskBehavesLikeRealDisk(t *testing.T) {
 	t.Run("os", func(t *testing.T) { testFS(t, disk.OS{}, t.TempDir()) })
 	t.Run("mem", func(t *testing.T) { testFS(t, New(), "/data") })
 }
@@ -26,19 +26,19 @@ func testFS(t *testing.T, fsys disk.FS, root string) {
 	name := filepath.Join(dir, "f")
 
 	if _, err := fsys.Open(name); !errors.Is(err, fs.ErrNotExist) {
-		t.Fatalf("open of a missing file: %v", err)
+		t.Fatalf("Open of a missing file = %v, want %v", err, fs.ErrNotExist)
 	}
 	if _, err := fsys.Create(filepath.Join(root, "nowhere", "f")); !errors.Is(err, fs.ErrNotExist) {
-		t.Fatalf("create in a missing directory: %v", err)
+		t.Fatalf("Create in a missing directory = %v, want %v", err, fs.ErrNotExist)
 	}
 	if _, err := fsys.List(filepath.Join(root, "nowhere")); !errors.Is(err, fs.ErrNotExist) {
-		t.Fatalf("list of a missing directory: %v", err)
+		t.Fatalf("List of a missing directory = %v, want %v", err, fs.ErrNotExist)
 	}
 	if err := fsys.Remove(name); !errors.Is(err, fs.ErrNotExist) {
-		t.Fatalf("remove of a missing file: %v", err)
+		t.Fatalf("Remove of a missing file = %v, want %v", err, fs.ErrNotExist)
 	}
 	if err := fsys.Rename(name, name+"2"); !errors.Is(err, fs.ErrNotExist) {
-		t.Fatalf("rename of a missing file: %v", err)
+		t.Fatalf("Rename of a missing file = %v, want %v", err, fs.ErrNotExist)
 	}
 
 	f, err := fsys.Create(name)
@@ -47,22 +47,22 @@ func testFS(t *testing.T, fsys disk.FS, root string) {
 	mustWrite(t, f, "J", 4)
 	must(t, f.Sync())
 	if size, err := f.Size(); err != nil || size != 8 {
-		t.Fatalf("size %d, %v", size, err)
+		t.Fatalf("Size = %d, %v, want 8 and no error", size, err)
 	}
 	expectContent(t, f, "\x00\x00\x00hJllo")
 	buf := make([]byte, 4)
 	if n, err := f.ReadAt(buf, 6); n != 2 || err != io.EOF {
-		t.Fatalf("short read: %d, %v", n, err)
+		t.Fatalf("ReadAt across the end of the file = %d, %v, want 2, EOF", n, err)
 	}
 	if n, err := f.ReadAt(buf, 8); n != 0 || err != io.EOF {
-		t.Fatalf("read past the end: %d, %v", n, err)
+		t.Fatalf("ReadAt past the end of the file = %d, %v, want 0, EOF", n, err)
 	}
 	must(t, f.Close())
 	if err := f.Close(); !errors.Is(err, fs.ErrClosed) {
-		t.Fatalf("a second close: got the error %v", err)
+		t.Fatalf("the second Close = %v, want %v", err, fs.ErrClosed)
 	}
 	if _, err := f.WriteAt([]byte("x"), 0); !errors.Is(err, fs.ErrClosed) {
-		t.Fatalf("write after close: %v", err)
+		t.Fatalf("WriteAt after Close = %v, want %v", err, fs.ErrClosed)
 	}
 
 	other := filepath.Join(dir, "e")
@@ -82,13 +82,13 @@ func testFS(t *testing.T, fsys disk.FS, root string) {
 	expectContent(t, g, "")
 	must(t, g.Close())
 	if err := fsys.Rename(other, filepath.Join(root, "e")); !errors.Is(err, fs.ErrInvalid) {
-		t.Fatalf("rename into another directory: %v", err)
+		t.Fatalf("Rename into another directory = %v, want %v", err, fs.ErrInvalid)
 	}
 
 	lock, err := fsys.Lock(filepath.Join(dir, "LOCK"))
 	must(t, err)
 	if _, err := fsys.Lock(filepath.Join(dir, "LOCK")); !errors.Is(err, disk.ErrLocked) {
-		t.Fatalf("second lock: %v", err)
+		t.Fatalf("the second Lock = %v, want %v", err, disk.ErrLocked)
 	}
 	must(t, lock.Close())
 	lock, err = fsys.Lock(filepath.Join(dir, "LOCK"))
@@ -98,15 +98,15 @@ func testFS(t *testing.T, fsys disk.FS, root string) {
 	names, err := fsys.List(dir)
 	must(t, err)
 	if want := []string{"LOCK", "e"}; !slices.Equal(names, want) {
-		t.Fatalf("list: %q, want %q", names, want)
+		t.Fatalf("List = %q, want %q", names, want)
 	}
 	must(t, fsys.Remove(other))
 	names, _ = fsys.List(dir)
 	if !slices.Equal(names, []string{"LOCK"}) {
-		t.Fatalf("list after remove: %q", names)
+		t.Fatalf("List after Remove = %q, want only LOCK", names)
 	}
 	if err := fsys.MkdirAll(filepath.Join(dir, "LOCK")); err == nil || !strings.Contains(err.Error(), "is not a directory") {
-		t.Fatalf("a directory over a file: got the error %v", err)
+		t.Fatalf("MkdirAll over a file = %v, want an error that contains \"is not a directory\"", err)
 	}
 }
 
@@ -121,7 +121,7 @@ func mustWrite(t testing.TB, f disk.File, s string, off int64) {
 	t.Helper()
 	n, err := f.WriteAt([]byte(s), off)
 	if err != nil || n != len(s) {
-		t.Fatalf("write: %d, %v", n, err)
+		t.Fatalf("WriteAt = %d, %v, want %d bytes and no error", n, err, len(s))
 	}
 }
 
@@ -130,10 +130,14 @@ func expectContent(t testing.TB, f disk.File, want string) {
 	size, err := f.Size()
 	must(t, err)
 	got := make([]byte, size)
-	if n, err := f.ReadAt(got, 0); n != len(got) || (err != nil && err != io.EOF) {
-		t.Fatalf("read: %d of %d, %v", n, size, err)
+	n, err := f.ReadAt(got, 0)
+	if err != nil && err != io.EOF {
+		t.Fatalf("ReadAt failed after %d of %d bytes: %v", n, size, err)
+	}
+	if n != len(got) {
+		t.Fatalf("ReadAt read %d bytes, want %d", n, size)
 	}
 	if !bytes.Equal(got, []byte(want)) {
-		t.Fatalf("content %q, want %q", got, want)
+		t.Fatalf("the file contains %q, want %q", got, want)
 	}
 }

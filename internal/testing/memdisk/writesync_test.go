@@ -11,9 +11,9 @@ import (
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-// TestWriteSync checks that both implementations keep the guarantees of WriteSync when it is mixed with other writes, and
-// compares the file contents with a byte array.
-func TestWriteSync(t *testing.T) {
+// TestWriteSyncMixesWithOtherWrites checks that both implementations keep the guarantees of WriteSync when it is mixed with other writes,
+// and compares the file contents with a byte array.
+func TestWriteSyncMixesWithOtherWrites(t *testing.T) {
 	for seed := range uint64(20) {
 		testWriteSync(t, disk.OS{}, t.TempDir(), seed)
 		testWriteSync(t, New(), "/", seed)
@@ -66,28 +66,28 @@ func testWriteSync(t *testing.T, fsys disk.FS, dir string, seed uint64) {
 	expectContent(t, f, string(want))
 	must(t, f.Close())
 	if err := disk.WriteSync(f, []byte("x"), 0); !errors.Is(err, fs.ErrClosed) {
-		t.Fatalf("WriteSync after close: %v", err)
+		t.Fatalf("WriteSync after Close = %v, want %v", err, fs.ErrClosed)
 	}
 }
 
-// TestWriteSyncRefuses checks that the in-memory disk rejects uses of WriteSync that are not guaranteed to be safe on a
+// TestWriteSyncRejectsUnsafeUses checks that the in-memory disk rejects uses of WriteSync that are not guaranteed to be safe on a
 // real disk.
-func TestWriteSyncRefuses(t *testing.T) {
+func TestWriteSyncRejectsUnsafeUses(t *testing.T) {
 	m := New()
 	f, err := m.Create("/f")
 	must(t, err)
 	mustWrite(t, f, "0123456789", 0)
 	if err := disk.WriteSync(f, []byte("x"), 10); !errors.Is(err, fs.ErrInvalid) {
-		t.Errorf("beside bytes that are not synced: %v", err)
+		t.Errorf("WriteSync next to unsynced bytes = %v, want %v", err, fs.ErrInvalid)
 	}
 	must(t, f.Sync())
 	if err := disk.WriteSync(f, []byte("x"), 8); !errors.Is(err, fs.ErrInvalid) {
-		t.Errorf("before bytes that are not zero: %v", err)
+		t.Errorf("WriteSync before bytes that are not zero = %v, want %v", err, fs.ErrInvalid)
 	}
 	must(t, disk.WriteSync(f, []byte("x"), 9))
 	must(t, m.SyncDir("/"))
 	m.Crash(DropUnsynced())
 	if got, err := m.ReadFile("/f"); err != nil || !bytes.Equal(got, []byte("012345678x")) {
-		t.Errorf("after a crash: %q, %v", got, err)
+		t.Errorf("ReadFile after a crash = %q, %v, want \"012345678x\" and no error", got, err)
 	}
 }

@@ -60,7 +60,7 @@ func runsWhole(in tier.Tier, p goPackage) bool {
 func TestEveryPackageBelongsToATier(t *testing.T) {
 	packages := testedPackages(t, os.DirFS("../../.."))
 	if !slices.Contains(packages, goPackage{".", "sdk"}) || !slices.Contains(packages, goPackage{"sdk/gocron", "."}) {
-		t.Fatalf("the search misses known packages: %v", packages)
+		t.Fatalf("found the packages %v, want sdk and sdk/gocron among them", packages)
 	}
 	for _, p := range packages {
 		first := tier.Quick
@@ -82,7 +82,7 @@ func TestEveryPackageBelongsToATier(t *testing.T) {
 func TestNewModuleBelongsToNoTier(t *testing.T) {
 	packages := testedPackages(t, fstest.MapFS{"go.mod": {}, "sdk/new/go.mod": {}, "sdk/new/sub/a_test.go": {}})
 	if want := []goPackage{{"sdk/new", "sub"}}; !slices.Equal(packages, want) {
-		t.Fatalf("found %v, want %v", packages, want)
+		t.Fatalf("found the packages %v, want %v", packages, want)
 	}
 	if runsWhole(tier.Full, packages[0]) {
 		t.Error("a module that the plan does not name counts as tested")
@@ -106,8 +106,11 @@ func TestEveryPatternMatches(t *testing.T) {
 
 func TestSelectSteps(t *testing.T) {
 	steps, err := selectSteps(planSteps(tier.CI), []string{"race", "build"})
-	if err != nil || len(steps) != 2 || steps[0].name != "build" || steps[1].name != "race" {
-		t.Errorf("got %v, %v", steps, err)
+	if err != nil || len(steps) != 2 {
+		t.Fatalf("selectSteps = %v, %v, want 2 steps and no error", steps, err)
+	}
+	if steps[0].name != "build" || steps[1].name != "race" {
+		t.Errorf("the selected steps are %s and %s, want build and race, in the order of the plan", steps[0].name, steps[1].name)
 	}
 	if _, err := selectSteps(planSteps(tier.Quick), []string{"race"}); err == nil || !strings.Contains(err.Error(), "unit") {
 		t.Errorf("the error for an unknown step does not list the steps: %v", err)

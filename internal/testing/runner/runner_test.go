@@ -92,13 +92,13 @@ func TestSummaryOfFailuresAndSkips(t *testing.T) {
 		step{name: "last", command: []string{"echo", "last step ran"}},
 	)
 	if passed {
-		t.Error("the run passed")
+		t.Error("a run with failing steps passed, want it to fail")
 	}
 	const failureMessage = "seed 77, short true, step it's set"
 	requireContains(t, progress, "first step failed", "last step ran", failureMessage, "undefinedName")
 	for _, noise := range []string{"output of a passing test", "ignoredName"} {
 		if strings.Contains(progress, noise) {
-			t.Errorf("%q is in the output:\n%s", noise, progress)
+			t.Errorf("the progress output contains %q, want it hidden:\n%s", noise, progress)
 		}
 	}
 	requireContains(t, summary,
@@ -126,7 +126,7 @@ func TestRerunCommandKeepsSettings(t *testing.T) {
 	got := rerunCommands(r, []string{"RAPID_SEED=5", "HOME=/home", "GOFLAGS=-vet=off -ldflags=-w", "REQUIRE_HISTORY=1", "TEST_FULL="})
 	want := `GOFLAGS='-vet=off -ldflags=-w' RAPID_SEED=5 REQUIRE_HISTORY=1 go test -race -timeout=60m -count=1 -run '^(TestA|TestB)$' m/p`
 	if len(got) != 1 || got[0] != want {
-		t.Errorf("got %q, want %q", got, want)
+		t.Errorf("rerunCommands = %q, want only %q", got, want)
 	}
 }
 
@@ -172,7 +172,7 @@ func TestOnlyAFreshBinaryIsTested(t *testing.T) {
 		requireContains(t, summary, "test has <"+want+">")
 		requireContains(t, progress, "command has <>")
 		if passed != (build == "true") {
-			t.Errorf("after the build command %q, passed is %v", build, passed)
+			t.Errorf("with the build command %q, the run passed: %v, want %v", build, passed, build == "true")
 		}
 	}
 }

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestDisable checks the mechanism against the installed go command, which does not document it.
-func TestDisable(t *testing.T) {
+// TestDisablePreventsCachedResults checks the mechanism against the installed go command, which does not document it.
+func TestDisablePreventsCachedResults(t *testing.T) {
 	Disable()
 	source, err := os.ReadFile("testcache.go")
 	if err != nil {
@@ -41,7 +41,7 @@ func TestDisable(t *testing.T) {
 		cmd.Env = append(cmd.Environ(), "GOFLAGS="+strings.ReplaceAll(os.Getenv("GOFLAGS"), "-count=1", ""))
 		output, err = cmd.CombinedOutput()
 		if err != nil {
-			t.Fatalf("%v\n%s", err, output)
+			t.Fatalf("go test of the sample module failed: %v\n%s", err, output)
 		}
 	}
 	for pkg, want := range map[string]bool{"control": true, "intest": false, "inmain": false} {

@@ -26,17 +26,25 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// TestUsual checks that settings inherited from nohup, a strict umask or the user's environment do not reach the processes
-// of a test.
-func TestUsual(t *testing.T) {
+// TestResetDropsInheritedSettings checks that settings inherited from nohup, a strict umask or the user's environment do not reach the
+// processes of a test.
+func TestResetDropsInheritedSettings(t *testing.T) {
 	cmd := exec.Command("sh", "-c", `trap '' HUP INT; umask 077; exec "$0"`, os.Args[0])
 	cmd.Env = append(os.Environ(), childTestVariable+"=1",
 		"CONCH_ENDPOINTS=of the user", "CONCH_BINARY=of the test", "http_proxy=of the user", "HTTPS_PROXY=of the user", "LC_ALL=C")
 	b, err := cmd.CombinedOutput()
 	out := string(b)
-	if err != nil || !strings.HasPrefix(out, "heard\n0022\n") || strings.Contains(out, "of the user") ||
-		!strings.Contains(out, "CONCH_BINARY=of the test") {
-		t.Errorf("%v: %s", err, out)
+	if err != nil {
+		t.Fatalf("the child process failed: %v\n%s", err, out)
+	}
+	if !strings.HasPrefix(out, "heard\n0022\n") {
+		t.Errorf("the shell printed %q, want \"heard\" from its SIGHUP handler and then the umask 0022", out)
+	}
+	if strings.Contains(out, "of the user") {
+		t.Errorf("the user's endpoint or proxy variables reached the shell, want them removed:\n%s", out)
+	}
+	if !strings.Contains(out, "CONCH_BINARY=of the test") {
+		t.Errorf("CONCH_BINARY did not reach the shell, want it kept:\n%s", out)
 	}
 }
 
@@ -48,8 +56,8 @@ type failureRecorder struct {
 
 func (r *failureRecorder) Errorf(string, ...any) { r.failed = true }
 
-// TestStopwatch checks that a slow operation fails a test on an idle machine, but not on a busy machine.
-func TestStopwatch(t *testing.T) {
+// TestStopwatchExcusesSchedulingDelay checks that a slow operation fails a test on an idle machine, but not on a busy machine.
+func TestStopwatchExcusesSchedulingDelay(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := StartStopwatch(t)
 		time.Sleep(10 * time.Second)
@@ -58,12 +66,12 @@ func TestStopwatch(t *testing.T) {
 			w.AtMost(r, most, "it")
 			return r.failed
 		}
-		if fails(11*time.Second) || !fails(9*time.Second) {
-			t.Error("10 s should be more than 9 s, and less than 11 s")
+		if at11, at9 := fails(11*time.Second), fails(9*time.Second); at11 || !at9 {
+			t.Errorf("after 10 s, AtMost fails for 11 s: %v, and for 9 s: %v, want false and true", at11, at9)
 		}
 		w.schedulingDelay.Add(int64(time.Second))
-		if fails(9*time.Second) || !fails(4*time.Second) {
-			t.Error("a second that the machine was busy should excuse 5 s")
+		if at9, at4 := fails(9*time.Second), fails(4*time.Second); at9 || !at4 {
+			t.Errorf("after 10 s with 1 s of scheduling delay, AtMost fails for 9 s: %v, and for 4 s: %v, want false and true", at9, at4)
 		}
 		if got := w.Adjusted(); got != 5*time.Second {
 			t.Errorf("Adjusted() = %v, want 5s", got)

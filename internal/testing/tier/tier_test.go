@@ -49,7 +49,7 @@ func TestIsNamed(t *testing.T) {
 		"TestLonger":         false,
 	} {
 		if got := isNamed("TestLong", pattern); got != want {
-			t.Errorf("-run %q: got %v, want %v", pattern, got, want)
+			t.Errorf("isNamed(TestLong, %q) = %v, want %v", pattern, got, want)
 		}
 	}
 }

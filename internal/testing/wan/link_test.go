@@ -39,7 +39,7 @@ func TestFullBufferDropsPackets(t *testing.T) {
 	}
 }
 
-func TestLossDropsItsShare(t *testing.T) {
+func TestLossDropsConfiguredShareOfPackets(t *testing.T) {
 	if got := len(arrivals(t, Link{Loss: 0.25}, 4000)); got < 2800 || got > 3200 {
 		t.Errorf("%d of 4000 packets arrived at a loss of 25 %%, want about 3000", got)
 	}
