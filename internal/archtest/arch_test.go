@@ -211,23 +211,26 @@ var mapRanges = map[string]string{
 func TestImportDirection(t *testing.T) {
 	for _, p := range packages(t) {
 		if p.Error != nil {
-			t.Errorf("%s: %s", p.ImportPath, p.Error.Err)
+			t.Errorf("go list cannot load %s: %s", p.ImportPath, p.Error.Err)
 		}
 		for _, imported := range p.Imports {
 			if why := forbidden(p.path(), imported); why != "" {
-				t.Errorf("%s imports %s: %s", p.path(), imported, why)
+				t.Errorf("%s must not import %s: %s", p.path(), imported, why)
 			}
 		}
+		if below(p.ImportPath, module+"/chaos") {
+			continue
+		}
 		for _, imported := range slices.Concat(p.TestImports, p.XTestImports) {
-			if below(imported, module+"/chaos") && !below(p.ImportPath, module+"/chaos") && imported != releasedPath {
-				t.Errorf("a test of %s imports %s: what breaks things is driven from chaos, nobody leans on it", p.path(), imported)
+			if below(imported, module+"/chaos") && imported != releasedPath {
+				t.Errorf("a test of %s must not import %s: tests outside chaos may import only chaos/released", p.path(), imported)
 			}
 		}
 	}
 	// The examples are a module of their own, so go list does not show them here.
 	sources := goFiles(t, "examples")
 	if len(sources) == 0 {
-		t.Error("no source of an example was found: is the folder examples gone?")
+		t.Error("found no Go file in the directory examples, want at least one")
 	}
 	for _, file := range sources {
 		parsed, err := parser.ParseFile(token.NewFileSet(), filepath.Join(root, file), nil, parser.ImportsOnly)
@@ -237,7 +240,7 @@ func TestImportDirection(t *testing.T) {
 		for _, spec := range parsed.Imports {
 			imported, _ := strconv.Unquote(spec.Path.Value)
 			if why := forbidden(filepath.ToSlash(filepath.Dir(file)), imported); why != "" {
-				t.Errorf("%s imports %s: %s", file, imported, why)
+				t.Errorf("%s must not import %s: %s", file, imported, why)
 			}
 		}
 	}
@@ -269,23 +272,23 @@ func TestImportDirectionSeesBadImports(t *testing.T) {
 		{"cmd/conch/cli/data", "cmd/conch/cli/clitest"},
 	} {
 		if forbidden(bad[0], module+"/"+bad[1]) == "" {
-			t.Errorf("%s may import %s", bad[0], bad[1])
+			t.Errorf("the rules allow %s to import %s, want that forbidden", bad[0], bad[1])
 		}
 	}
 	for _, good := range [][2]string{
 		{"coordinator", "coordinator/machine"}, {"cmd/conch", "sdk"}, {"chaos/sim", "coordinator/cell"}, {"sdk/fence", "sdk"},
 	} {
 		if why := forbidden(good[0], module+"/"+good[1]); why != "" {
-			t.Errorf("%s may not import %s: %s", good[0], good[1], why)
+			t.Errorf("the rules forbid %s to import %s (%s), want that allowed", good[0], good[1], why)
 		}
 	}
 	if why := forbidden("raftnode", "fmt"); why != "" {
-		t.Errorf("the rule is about this module alone: %s", why)
+		t.Errorf("the rules forbid raftnode to import fmt (%s), want packages outside this module allowed", why)
 	}
 }
 
-// TestOnlyTheFrontHasGRPC checks that a program that embeds a node or uses the client does not link gRPC.
-func TestOnlyTheFrontHasGRPC(t *testing.T) {
+// TestOnlyTheEtcdFrontendImportsGRPC checks that a program that embeds a node or uses the client does not link gRPC.
+func TestOnlyTheEtcdFrontendImportsGRPC(t *testing.T) {
 	found := false
 	for _, p := range packages(t) {
 		for _, imported := range p.Imports {
@@ -294,17 +297,17 @@ func TestOnlyTheFrontHasGRPC(t *testing.T) {
 			}
 			found = true
 			if !below(p.path(), "etcd") && imported != "go.etcd.io/etcd/api/v3/mvccpb" {
-				t.Errorf("%s imports %s: that is for package etcd", p.path(), imported)
+				t.Errorf("%s must not import %s: only the etcd frontend may", p.path(), imported)
 			}
 		}
 	}
 	if !found {
-		t.Error("no package imports gRPC: this test looks for something else")
+		t.Error("found no import of gRPC or etcd, want at least one: update the import paths in this test")
 	}
 }
 
-// TestOnlyTheCommandHasPgx checks that a program that embeds a node or uses the client does not link a PostgreSQL driver.
-func TestOnlyTheCommandHasPgx(t *testing.T) {
+// TestOnlyTheCommandImportsPgx checks that a program that embeds a node or uses the client does not link a PostgreSQL driver.
+func TestOnlyTheCommandImportsPgx(t *testing.T) {
 	var importers []string
 	for _, p := range packages(t) {
 		if slices.ContainsFunc(p.Imports, func(imported string) bool { return below(imported, "github.com/jackc") }) {

@@ -38,18 +38,18 @@ func checkCycles(t *testing.T, checkedPackages []pkg, limit int) {
 		}
 		checked, err := c.types(p.ImportPath)
 		if err != nil {
-			t.Fatalf("%s: %v", p.path(), err)
+			t.Fatalf("type-checking %s failed: %v", p.path(), err)
 		}
 		for _, cycle := range findCycles(checked) {
 			found++
 			t.Logf("%s: %v", p.path(), cycle)
 			if len(cycle) > limit {
-				t.Errorf("%s: %d types point at each other: at most %d may", p.path(), len(cycle), limit)
+				t.Errorf("%s: the %d types %v point at each other in a cycle, want at most %d", p.path(), len(cycle), cycle, limit)
 			}
 		}
 	}
 	if found == 0 {
-		t.Error("there is no cycle at all: this test looks for something else")
+		t.Error("found no type cycle at all, want at least one: check that findCycles still works")
 	}
 }
 

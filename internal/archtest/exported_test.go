@@ -30,7 +30,7 @@ func TestExportedNames(t *testing.T) {
 		}
 		imported, err := compiled.Import(p.ImportPath)
 		if err != nil {
-			t.Fatalf("%s: %v", p.path(), err)
+			t.Fatalf("cannot load the type information of %s: %v", p.path(), err)
 		}
 		for _, name := range exportedNames(imported) {
 			got = append(got, p.path()+"."+name)

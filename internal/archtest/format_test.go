@@ -21,7 +21,7 @@ func TestFormatting(t *testing.T) {
 		}
 		formatted, err := format.Source(source)
 		if err != nil {
-			t.Errorf("%s: %v", file, err)
+			t.Errorf("gofmt cannot parse %s: %v", file, err)
 		} else if !bytes.Equal(source, formatted) {
 			t.Errorf("%s is not formatted: run gofmt -w %[1]s", file)
 		}

@@ -48,7 +48,7 @@ func TestHintsAreQuoted(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, problem := range hintProblems(t, string(source), used) {
-			t.Errorf("%s:%s", file, problem)
+			t.Errorf("invalid command hint at %s:%s", file, problem)
 		}
 	}
 	for text := range textsWithoutHint {
@@ -202,12 +202,13 @@ func TestWebUIHintsAreQuoted(t *testing.T) {
 		for _, match := range scriptHint.FindAllStringSubmatch(string(source), -1) {
 			found++
 			value := match[1]
-			if !strings.HasPrefix(value, "quoted(") && !strings.HasSuffix(value, ".token") && !strings.HasSuffix(value, ".session") {
+			isNumber := strings.HasSuffix(value, ".token") || strings.HasSuffix(value, ".session")
+			if !strings.HasPrefix(value, "quoted(") && !isNumber {
 				t.Errorf("%s: %s} is not quoted: use conch() or quoted() of shell.js", filepath.Base(file), match[0])
 			}
 		}
 	}
 	if found == 0 {
-		t.Error("the web UI inserts no value into a command: this test looks for something else")
+		t.Error("found no value that the web UI inserts into a command, want at least one: update scriptHint")
 	}
 }

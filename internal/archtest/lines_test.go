@@ -21,15 +21,15 @@ const (
 	maxColumnsBesideLiteral = 60
 )
 
-// TestLines checks that no line of any module is too dense or too long.
-func TestLines(t *testing.T) {
+// TestNoLineIsTooDenseOrTooLong checks that no line of any module is too dense or too long.
+func TestNoLineIsTooDenseOrTooLong(t *testing.T) {
 	for _, file := range goFiles(t, ".") {
 		source, err := os.ReadFile(filepath.Join(root, file))
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, problem := range lineProblems(t, string(source)) {
-			t.Errorf("%s:%s", file, problem)
+			t.Errorf("style violation at %s:%s", file, problem)
 		}
 	}
 }

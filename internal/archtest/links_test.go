@@ -17,9 +17,9 @@ var (
 	notAnchor = regexp.MustCompile(`[^\pL\pN _-]`)
 )
 
-// TestLinks checks that every link between documentation pages points to an existing file, and to an existing heading if
+// TestLinksBetweenPagesResolve checks that every link between documentation pages points to an existing file, and to an existing heading if
 // it has an anchor.
-func TestLinks(t *testing.T) {
+func TestLinksBetweenPagesResolve(t *testing.T) {
 	pages, err := docexamples.Pages(root)
 	if err != nil {
 		t.Fatal(err)
@@ -37,8 +37,10 @@ func TestLinks(t *testing.T) {
 				file = path.Base(p.Name)
 			}
 			file = path.Join(path.Dir(p.Name), file)
-			if _, err := os.Stat(path.Join(root, file)); err != nil || (anchor != "" && !anchors[file+"#"+anchor]) {
-				t.Errorf("%s: the link to %s leads nowhere", p.Name, l[1])
+			if _, err := os.Stat(path.Join(root, file)); err != nil {
+				t.Errorf("%s: the link to %s is broken: %v", p.Name, l[1], err)
+			} else if anchor != "" && !anchors[file+"#"+anchor] {
+				t.Errorf("%s: the link to %s is broken: %s has no such heading", p.Name, l[1], file)
 			}
 		}
 	}

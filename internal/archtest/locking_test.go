@@ -35,12 +35,13 @@ func TestClientLockingConvention(t *testing.T) {
 				checked++
 			}
 			for _, call := range lockingViolations(f) {
-				t.Errorf("%v: %s must not call %s here", positions.Position(call.Pos()), f.Name, types.ExprString(call.Fun))
+				t.Errorf("%v: %s must not call %s here: a function named ...Locked or ...AndUnlock runs with the mutex held",
+					positions.Position(call.Pos()), f.Name, types.ExprString(call.Fun))
 			}
 		}
 	}
 	if checked == 0 {
-		t.Error("no function needs the mutex: the convention has changed")
+		t.Error("found no function named ...Locked or ...AndUnlock in sdk, want at least one: update this test to the new convention")
 	}
 }
 

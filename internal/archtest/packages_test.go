@@ -90,7 +90,7 @@ func packages(t *testing.T) []pkg {
 		t.Fatal(err)
 	}
 	if len(all) < 10 {
-		t.Fatalf("go list found only %d packages in this module", len(all))
+		t.Fatalf("go list found %d packages in this module, want at least 10", len(all))
 	}
 	return all
 }

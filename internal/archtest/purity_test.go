@@ -44,8 +44,8 @@ var impureImports = map[string]string{
 	"os":           "files and the environment differ from node to node: bytes go through io.Reader and io.Writer",
 	"reflect":      "it ranges over maps without being seen to",
 	"runtime":      "the state of the process is no input",
-	"sync":         "one goroutine owns the state: a mutex means that somebody else touches it",
-	"sync/atomic":  "one goroutine owns the state: an atomic means that somebody else touches it",
+	"sync":         "one goroutine owns the state: a mutex means that another goroutine touches it",
+	"sync/atomic":  "one goroutine owns the state: an atomic means that another goroutine touches it",
 	"unsafe":       "addresses differ from process to process",
 
 	"github.com/rs/zerolog": "a logger may block, and what it writes is an output that nobody replicates",
@@ -55,8 +55,8 @@ var impureImports = map[string]string{
 // time it is comes in with the entry of the log.
 var timeAllowed = []string{"Duration", "Nanosecond", "Microsecond", "Millisecond", "Second", "Minute", "Hour"}
 
-// TestPurity enforces the rule that the state machine is a pure function of the log.
-func TestPurity(t *testing.T) {
+// TestStateMachinePackagesArePure enforces the rule that the state machine is a pure function of the log.
+func TestStateMachinePackagesArePure(t *testing.T) {
 	exports := exportData(t)
 	used := make(map[string]bool)
 	checked := 0
@@ -73,22 +73,22 @@ func TestPurity(t *testing.T) {
 		}
 		findings, err := c.check(p.ImportPath)
 		if err != nil {
-			t.Fatalf("%s: %v", p.path(), err)
+			t.Fatalf("type-checking %s failed: %v", p.path(), err)
 		}
 		for _, f := range findings {
 			if reason, ok := mapRanges[f.rangeOver]; ok && f.rangeOver != "" && reason != "" {
 				used[f.rangeOver] = true
 				continue
 			}
-			t.Error(f)
+			t.Errorf("%s must be deterministic: %v", p.path(), f)
 		}
 	}
 	if checked < 6 {
-		t.Errorf("%d pure packages were checked: more were expected", checked)
+		t.Errorf("%d pure packages were checked, want at least 6", checked)
 	}
 	for place := range mapRanges {
 		if !used[place] {
-			t.Errorf("mapRanges allows %q, which is not there any more: take it out", place)
+			t.Errorf("mapRanges allows %q, which no longer exists: remove the entry", place)
 		}
 	}
 }
@@ -117,20 +117,20 @@ func TestPuritySeesBadSource(t *testing.T) {
 		}
 	}
 	if len(wanted) < 10 {
-		t.Fatalf("%s has %d lines that want a finding: more were expected", file, len(wanted))
+		t.Fatalf("%s has %d lines with a want comment, want at least 10", file, len(wanted))
 	}
 	for _, f := range findings {
 		want, ok := wanted[f.at.Line]
 		switch {
 		case !ok:
-			t.Errorf("not wanted: %v", f)
+			t.Errorf("got a finding on a line without a want comment: %v", f)
 		case !strings.Contains(f.String(), want):
-			t.Errorf("want %q in: %v", want, f)
+			t.Errorf("the finding is %q, want it to contain %q", f, want)
 		}
 		delete(wanted, f.at.Line)
 	}
 	for line, want := range wanted {
-		t.Errorf("%s:%d was not found: %s", file, line, want)
+		t.Errorf("%s:%d has no finding, want one that contains %q", file, line, want)
 	}
 }
 

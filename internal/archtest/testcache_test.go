@@ -64,7 +64,7 @@ func TestGoCommandRuleCanFail(t *testing.T) {
 			files["p/p_test.go"] = "package " + c.pkg + ";" + c.test
 		}
 		if got := cacheableGoCommands(t, files); len(got) != c.want {
-			t.Errorf("%s: found %v, want %d", name, got, c.want)
+			t.Errorf("%s: found cacheable go commands at %v, want %d of them", name, got, c.want)
 		}
 	}
 }
