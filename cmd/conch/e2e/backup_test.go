@@ -25,9 +25,9 @@ import (
 	"github.com/conch-lock/conch/sdk/fence"
 )
 
-// TestRestore takes a backup from a follower under load, kills all nodes, and restores the cluster from the backup. The
-// other nodes must join the restored cluster, and old data directories, sessions, watches and tokens must be rejected.
-func TestRestore(t *testing.T) {
+// TestRestoreRejectsStateOfOldCluster takes a backup from a follower under load, kills all nodes, and restores the cluster from the
+// backup. The other nodes must join the restored cluster, and old data directories, sessions, watches and tokens must be rejected.
+func TestRestoreRejectsStateOfOldCluster(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t)
 	client := dialCluster(t, c)
@@ -72,20 +72,20 @@ func TestRestore(t *testing.T) {
 		t.Helper()
 		o := runConch(timeoutContext(t, time.Minute), "", nil, append([]string{"snapshot", "-o", "json"}, args...)...)
 		if o.code != 0 {
-			t.Fatalf("conch snapshot %q: exit status %d: %s", args, o.code, o.errors)
+			t.Fatalf("conch snapshot %q exited with code %d, want 0: %s", args, o.code, o.errors)
 		}
 		return o
 	}
 	o := runConch(timeoutContext(t, time.Minute), "", nil, "kv", "put", "mine", "of the session",
 		"--session", session.ID().String(), endpointsFlag(c))
 	if o.code != 0 {
-		t.Fatalf("conch kv put: exit status %d: %s", o.code, o.errors)
+		t.Fatalf("conch kv put exited with code %d, want 0: %s", o.code, o.errors)
 	}
 	run("save", file, "--endpoints", follower)
 	var saved struct{ Keys, Revision, Token int64 }
 	must(t, json.Unmarshal([]byte(run("verify", file).out), &saved))
 	if saved.Keys < least {
-		t.Errorf("the backup has %d keys, and %d were acknowledged before", saved.Keys, least)
+		t.Errorf("the backup has %d keys, want at least the %d that were acknowledged before it", saved.Keys, least)
 	}
 
 	// 2. The cluster grants another lock, which the backup lacks. Then all nodes are lost.
@@ -112,7 +112,7 @@ func TestRestore(t *testing.T) {
 	var restored struct{ Keys int64 }
 	must(t, json.Unmarshal(said, &restored))
 	if restored.Keys != saved.Keys-1 {
-		t.Errorf("%d keys were restored, and the backup has %d, of which one belonged to a session", restored.Keys, saved.Keys)
+		t.Errorf("%d keys were restored, want %d: all keys of the backup except the session's key", restored.Keys, saved.Keys-1)
 	}
 	must(t, n1.Start())
 	must(t, n1.Ready(timeoutContext(t, time.Minute)))
@@ -121,7 +121,7 @@ func TestRestore(t *testing.T) {
 	run("restore", file, "--data-dir", n3.Data, "--name", n3.Name, "--peer", n3.Peer)
 	must(t, n3.Start())
 	if code, err := n3.Ended(timeoutContext(t, time.Minute)); code != 78 || err != nil {
-		t.Errorf("a second cell from the same backup: exit status %d, %v", code, err)
+		t.Errorf("a second node restored from the same backup ended with exit code %d, %v, want 78 and no error", code, err)
 	}
 	n3.Data = lostData
 	must(t, n2.Start())
@@ -129,7 +129,7 @@ func TestRestore(t *testing.T) {
 	longerThanElection, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 	defer cancel()
 	if err := n2.Ready(longerThanElection); err == nil {
-		t.Error("a node with the data of the lost cluster serves")
+		t.Error("a node with the data of the lost cluster became ready, want it to serve no requests")
 	}
 	must(t, n2.Kill())
 	others, err := sdk.Dial(timeoutContext(t, 10*time.Second), sdk.Config{Endpoints: []string{n1.Endpoint}})
@@ -139,7 +139,7 @@ func TestRestore(t *testing.T) {
 	must(t, n2.Start())
 	waitForNotReady(t, n2, "conch members add n2")
 	if o := runConch(timeoutContext(t, time.Minute), "", nil, "members", "add", n2.Name, n2.Peer, "--endpoints", n1.Endpoint); o.code != 0 {
-		t.Fatalf("conch members add: exit status %d: %s", o.code, o.errors)
+		t.Fatalf("conch members add exited with code %d, want 0: %s", o.code, o.errors)
 	}
 	must(t, n2.Ready(timeoutContext(t, time.Minute)))
 	must(t, os.RemoveAll(n3.Data))
@@ -156,24 +156,24 @@ func TestRestore(t *testing.T) {
 	mustReceive(t, "the old holder to lose its lock", held.Done())
 	watch.AtMost(t, 20*time.Second, "stopping the old holder")
 	if err := mustReceive(t, "the old watch to end", watched); !errors.Is(err, sdk.ErrCellReplaced) {
-		t.Errorf("the old watch ended with %v", err)
+		t.Errorf("the old watch ended with %v, want ErrCellReplaced", err)
 	}
 	fresh := cluster.MustOpenSession(t, others)
 	for _, name := range []string{"job", "later"} {
 		l, err := fresh.Lock(timeoutContext(t, 20*time.Second), name)
 		must(t, err)
 		if err := guard.Check("disk", l.Token()); err != nil {
-			t.Errorf("the new holder of %s is refused: %v", name, err)
+			t.Errorf("the fencing guard rejected the new holder of %s: %v", name, err)
 		}
 	}
 	for _, old := range []*sdk.Lock{held, lost} {
 		if err := guard.Check("disk", old.Token()); !errors.Is(err, fence.ErrStale) {
-			t.Errorf("an old holder writes with token %d: %v", old.Token(), err)
+			t.Errorf("the fencing check of the old token %d returned %v, want ErrStale", old.Token(), err)
 		}
 	}
 	found, err := others.Get(timeoutContext(t, 10*time.Second), fmt.Sprintf("key%08d", least))
 	if err != nil || string(found.Value) != strconv.FormatInt(least, 10) {
-		t.Errorf("key %d: %+v, %v", least, found, err)
+		t.Errorf("Get of key %d after the restore = %+v, %v, want the value %[1]d and no error", least, found, err)
 	}
 	checkSameState(t, c, others)
 }
@@ -220,7 +220,7 @@ func TestScheduledBackups(t *testing.T) {
 				return
 			}
 		}
-		t.Fatalf("it does not say %q", what)
+		t.Fatalf("the output of conch snapshot save --every ended without a line that contains %q", what)
 	}
 	for range 3 {
 		says("saved " + dir)
@@ -235,7 +235,7 @@ func TestScheduledBackups(t *testing.T) {
 	for lines.Scan() { // Read the remaining output.
 	}
 	if err := save.Wait(); err != nil {
-		t.Errorf("after SIGTERM: %v", err)
+		t.Errorf("after SIGTERM, conch snapshot save ended with %v, want exit code 0", err)
 	}
 	kept, err := filepath.Glob(filepath.Join(dir, "conch-*.snapshot"))
 	must(t, err)
@@ -243,9 +243,9 @@ func TestScheduledBackups(t *testing.T) {
 	must(t, err)
 	// The other three are the unrelated file, the lock file and the file that records the order of the backups.
 	if len(kept) != 2 || len(all) != 5 {
-		t.Errorf("these files are there: %v", all)
+		t.Errorf("the directory has %d backups among the files %v, want 2 backups among 5 files", len(kept), all)
 	}
 	if o := runConch(timeoutContext(t, 30*time.Second), "", nil, "snapshot", "verify", kept[1]); o.code != 0 {
-		t.Errorf("conch snapshot verify: %+v", o)
+		t.Errorf("conch snapshot verify = %+v, want exit code 0", o)
 	}
 }

@@ -25,7 +25,7 @@ func TestOnlyStoredBackupsCount(t *testing.T) {
 	must(t, run("cells", "create", "billing").err())
 
 	if o := run("snapshot", "save", "--all-cells", "s3://backups/conch.snapshot"); o.code != 1 {
-		t.Fatalf("the storage rejects uploads: %+v", o)
+		t.Fatalf("a backup to a storage that rejects uploads = %+v, want exit code 1", o)
 	}
 	must(t, run("snapshot", "save", "--all-cells", "conch.snapshot").err())
 	for _, cell := range []string{"default", "billing"} {

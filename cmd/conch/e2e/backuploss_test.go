@@ -81,7 +81,7 @@ func testBackupsSurviveLoss(t *testing.T, program, scope string) {
 		cmd := exec.CommandContext(timeoutContext(t, time.Minute), program, strings.Fields(save)...)
 		cmd.Dir, cmd.Env = f.dir, append(os.Environ(), f.env...)
 		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("%v: %s", err, out)
+			t.Fatalf("conch %s failed: %v: %s", save, err, out)
 		}
 		return len(f.listBackups()) == 2
 	})
@@ -95,8 +95,13 @@ func testBackupsSurviveLoss(t *testing.T, program, scope string) {
 	}
 	f.mustRun("snapshot save backups --keep 2 --all-cells")
 	list := f.listBackups()
-	if len(list) < 4 || !list[0].BeforeLoss || !list[1].BeforeLoss || list[2].BeforeLoss {
-		t.Fatalf("the backups are %+v", list)
+	if len(list) < 4 {
+		t.Fatalf("there are %d backups, want at least 4: %+v", len(list), list)
+	}
+	for i, want := range []bool{true, true, false} {
+		if list[i].BeforeLoss != want {
+			t.Fatalf("backup %d has BeforeLoss %t, want %t: %+v", i, list[i].BeforeLoss, want, list)
+		}
 	}
 	good, empty := list[1].File, list[len(list)-1].File
 	f.expectOutput(0, "snapshot ls backups", "before a loss", good, "default")
@@ -117,7 +122,7 @@ func testBackupsSurviveLoss(t *testing.T, program, scope string) {
 	}
 	for _, e := range f.listBackups() {
 		if e.BeforeLoss || !e.Time.After(list[1].Time) {
-			t.Errorf("after the restore: %+v", e)
+			t.Errorf("after the restore, the backup %+v remains, want only backups after %v without BeforeLoss", e, list[1].Time)
 		}
 	}
 	f.expectOutput(0, "snapshot restore backups --data-dir again", "with 1 key")
@@ -166,7 +171,7 @@ func TestRestoreFromBadBackup(t *testing.T) {
 		must(t, cmd.Start())
 		_, err = stdin.Write(step.input)
 		must(t, err)
-		waitFor(t, step.written, func() bool {
+		waitFor(t, "the restore to create "+step.written, func() bool {
 			_, err := os.Stat(filepath.Join(n.Data, step.written))
 			return err == nil
 		})
@@ -174,8 +179,13 @@ func TestRestoreFromBadBackup(t *testing.T) {
 		_ = cmd.Wait() // the error is the signal
 		must(t, n.Start())
 		code, err := n.Ended(timeoutContext(t, time.Minute))
-		if said, _ := n.LastPlainMessage(); err != nil || code == 0 || !strings.Contains(said, "is unfinished") {
-			t.Fatalf("the node ended with %d, %v: %s", code, err, said)
+		said, _ := n.LastPlainMessage()
+		if err != nil {
+			t.Fatalf("the node did not exit after an interrupted restore: %v: %s", err, said)
+		}
+		if code == 0 || !strings.Contains(said, "is unfinished") {
+			t.Fatalf("after an interrupted restore, the node exited with code %d and %q, want a failure with %q",
+				code, said, "is unfinished")
 		}
 	}
 	f.mustRun("%s", restore+"intact")

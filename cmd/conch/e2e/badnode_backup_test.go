@@ -45,7 +45,7 @@ func TestBackupWithACredentialThatACutOffNodeLacks(t *testing.T) {
 	must(t, run(c.addresses[:1], "", "auth", "enable", "--now", "--data-dir", c.bad.Data, "--out", admin).err())
 	c.peerProxy.setMode(proxyDrops)
 	must(t, run(c.addresses[1:], admin, "auth", "credential", "create", "admin", "--out", newer).err())
-	waitFor(t, "the node is stale", func() bool {
+	waitFor(t, "the node to log that it is stale", func() bool {
 		log, err := os.ReadFile(c.bad.LogFile)
 		return err == nil && strings.Contains(string(log), "node is stale")
 	})

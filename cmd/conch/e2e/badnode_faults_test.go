@@ -246,7 +246,7 @@ func (c *faultyCluster) storeKeyAndLock(t *testing.T, cell string) *sdk.Client {
 // restartBadNode returns as soon as the node accepts connections.
 func (c *faultyCluster) restartBadNode(t *testing.T) {
 	must(t, c.bad.Start())
-	waitFor(t, "the node listens", func() bool {
+	waitFor(t, "the restarted node to accept connections", func() bool {
 		conn, err := net.Dial("tcp", c.bad.Endpoint)
 		return err == nil && conn.Close() == nil
 	})

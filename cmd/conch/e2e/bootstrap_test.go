@@ -16,9 +16,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestEditedList runs a single-node cell, changes its node list to three nodes, and starts all three. The two new nodes
-// must not bootstrap, because two cells with the same name would then grant the same locks.
-func TestEditedList(t *testing.T) {
+// TestEditedNodeListBootstrapsNoSecondCluster runs a single-node cell, changes its node list to three nodes, and starts all three.
+// The two new nodes must not bootstrap, because two cells with the same name would then grant the same locks.
+func TestEditedNodeListBootstrapsNoSecondCluster(t *testing.T) {
 	tier.Require(t, tier.CI, "it repeats a test of chaos/founding with real processes")
 	t.Parallel()
 	c := prepareCluster(t)
@@ -32,7 +32,7 @@ func TestEditedList(t *testing.T) {
 	must(t, err)
 	must(t, n1.Signal(os.Interrupt))
 	if code, err := n1.Ended(timeoutContext(t, time.Minute)); code != 0 || err != nil {
-		t.Fatalf("%s was told to stop: exit status %d, %v", n1.Name, code, err)
+		t.Fatalf("after SIGINT, %s ended with exit code %d, %v, want 0 and no error", n1.Name, code, err)
 	}
 
 	n1.Members = all
@@ -45,18 +45,19 @@ func TestEditedList(t *testing.T) {
 		o := runConch(timeoutContext(t, 30*time.Second), "", nil, "--timeout=1s", "--endpoints="+n.Endpoint,
 			"lock", "L", "--try", "--", "true")
 		if o.code != 69 {
-			t.Errorf("through %s the lock has another holder than token %d: exit status %d: %s", n.Name, held.Token(), o.code, o.errors)
+			t.Errorf("conch lock --try through %s, while token %d holds the lock, exited with code %d, want 69: %s",
+				n.Name, held.Token(), o.code, o.errors)
 		}
 	}
 	o := runConch(timeoutContext(t, 30*time.Second), "", nil, "--endpoints="+n1.Endpoint, "lock", "L", "--try", "--", "true")
 	if o.code != 75 {
-		t.Errorf("through %s the lock is not held any more: exit status %d: %s", n1.Name, o.code, o.errors)
+		t.Errorf("conch lock --try through %s exited with code %d, want 75 for a held lock: %s", n1.Name, o.code, o.errors)
 	}
 }
 
-// TestWipedData checks that a node whose data directory is gone waits and says what to do, while the other nodes keep
-// working. The node can be stopped, and rejoins once its directory is back.
-func TestWipedData(t *testing.T) {
+// TestNodeWithoutItsDataWaitsAndSaysWhy checks that a node whose data directory is gone waits and says what to do, while the other
+// nodes keep working. The node can be stopped, and rejoins once its directory is back.
+func TestNodeWithoutItsDataWaitsAndSaysWhy(t *testing.T) {
 	tier.Require(t, tier.CI, "it repeats a test of chaos/founding with real processes")
 	t.Parallel()
 	c := startCluster(t)
@@ -67,11 +68,11 @@ func TestWipedData(t *testing.T) {
 	must(t, n3.Start())
 	waitForNotReady(t, n3, "restore the original directory")
 	if o := runConch(timeoutContext(t, 30*time.Second), "", nil, "lock", "meanwhile", endpointsFlag(c), "--", "true"); o.code != 0 {
-		t.Errorf("the others do not go on: exit status %d: %s", o.code, o.errors)
+		t.Errorf("conch lock on the two remaining nodes exited with code %d, want 0: %s", o.code, o.errors)
 	}
 	must(t, n3.Signal(os.Interrupt))
 	if code, err := n3.Ended(timeoutContext(t, time.Minute)); code != 0 || err != nil {
-		t.Errorf("%s was told to stop while it waited: exit status %d, %v", n3.Name, code, err)
+		t.Errorf("after SIGINT, the waiting node %s ended with exit code %d, %v, want 0 and no error", n3.Name, code, err)
 	}
 	n3.Data = kept
 	startAll(t, c)
@@ -92,19 +93,19 @@ func waitForNotReady(t *testing.T, n *cluster.Node, why string) {
 		_ = r.Body.Close()
 		last = fmt.Sprintf("%s: %s (%v)", r.Status, text, err)
 		if r.StatusCode == http.StatusOK {
-			t.Fatalf("%s serves: want that it waits because %q", n.Name, why)
+			t.Fatalf("%s is ready, want /readyz to fail with %q", n.Name, why)
 		}
 		if strings.Contains(string(text), why) {
 			return
 		}
 	}
-	t.Fatalf("%s does not say that it waits because %q: %s", n.Name, why, last)
+	t.Fatalf("timed out waiting for /readyz of %s to fail with %q; the last response was %s", n.Name, why, last)
 }
 
-// TestFoundingWithReleasedNodes bootstraps a cluster with nodes of the first release, which do not support the query for
+// TestBootstrapWithFirstRelease bootstraps a cluster with nodes of the first release, which do not support the query for
 // their bootstrap state and bootstrap immediately. Current nodes must bootstrap with them. If all its peers run that
 // release, a current node behaves as they do: after losing its data, it is rejected by the peers and stops.
-func TestFoundingWithReleasedNodes(t *testing.T) {
+func TestBootstrapWithFirstRelease(t *testing.T) {
 	t.Parallel()
 	old := released.All[0].NeedProgram(t)
 	c := prepareCluster(t)
@@ -121,7 +122,7 @@ func TestFoundingWithReleasedNodes(t *testing.T) {
 	n3.Data = filepath.Join(t.TempDir(), "empty")
 	must(t, n3.Start())
 	if code, err := n3.Ended(timeoutContext(t, time.Minute)); code != 1 || err != nil {
-		t.Errorf("%s without its data: exit status %d, %v", n3.Name, code, err)
+		t.Errorf("%s without its data ended with exit code %d, %v, want 1 and no error", n3.Name, code, err)
 	}
 	checkStderr(t, n3, "different data directory than before", "Restore the original directory")
 }

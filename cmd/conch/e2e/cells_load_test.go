@@ -61,7 +61,7 @@ func (cs *lockCyclers) addClient(c *sdk.Client, ttl, between time.Duration) {
 				last, err = l.Token(), l.Unlock(cs.ctx)
 			}
 			if err != nil && cs.ctx.Err() == nil {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("a lock and unlock cycle of %s failed: %v", name, err)
 				return
 			}
 			cycles.Add(1)
@@ -80,7 +80,7 @@ func (cs *lockCyclers) waitForProgress() {
 		from = append(from, n.Load())
 	}
 	for i, n := range cs.cycles {
-		cs.f.waitUntil("locks to be taken", func() bool { return n.Load() >= from[i]+2 || cs.f.t.Failed() })
+		cs.f.waitUntil("two more lock cycles of each client", func() bool { return n.Load() >= from[i]+2 || cs.f.t.Failed() })
 	}
 }
 
@@ -98,9 +98,9 @@ func (cs *lockCyclers) stopAll() time.Duration {
 	return time.Duration(cs.longest.Load()).Round(time.Millisecond)
 }
 
-// TestLongCellsApart floods one cell, fills the quota of a second and damages a third. No session in any other cell may
+// TestLongCellsAreIsolatedFromFaults floods one cell, fills the quota of a second and damages a third. No session in any other cell may
 // end.
-func TestLongCellsApart(t *testing.T) {
+func TestLongCellsAreIsolatedFromFaults(t *testing.T) {
 	tier.Require(t, tier.Full, "saturates the CPU with a flood of writes")
 	f := newMultiCellCluster(t, cluster.Config{})
 	for _, how := range []string{"calm", "flooded", "filled --quota 2MiB", "damaged"} {
@@ -131,7 +131,7 @@ func TestLongCellsApart(t *testing.T) {
 		_, err = filled.Put(timeoutContext(t, time.Minute), fmt.Sprint("k", i), value)
 	}
 	if !errors.Is(err, sdk.ErrNoSpace) {
-		t.Errorf("the cell was not filled: %v", err)
+		t.Errorf("the writes that fill the quota ended with %v, want ErrNoSpace", err)
 	}
 	f.waitUntil("the flood to write 128 values", func() bool { return written.Load() >= 128 && time.Now().After(floodUntil) })
 	end()
@@ -140,7 +140,7 @@ func TestLongCellsApart(t *testing.T) {
 	must(t, n2.Kill())
 	f.corruptLog(n2, "damaged")
 	f.startNodes(n2)
-	f.waitUntil("the problems to be named", func() bool {
+	f.waitUntil("conch cells ls to report the damaged cell and the full cell", func() bool {
 		all := f.listCells()
 		return strings.Contains(all["damaged"].Problem, "failed on n2") &&
 			strings.Contains(all["filled"].Problem, "writes that add data are rejected")
@@ -150,8 +150,8 @@ func TestLongCellsApart(t *testing.T) {
 	t.Logf("%d values of 64 KiB in the flood; the longest cycle in another cell took %v", written.Load(), others.stopAll())
 }
 
-// TestLongCellsKilled kills a node while 64 cells are in use, and checks that the node rejoins all of them.
-func TestLongCellsKilled(t *testing.T) {
+// TestLongCellsRecoverFromKilledNode kills a node while 64 cells are in use, and checks that the node rejoins all of them.
+func TestLongCellsRecoverFromKilledNode(t *testing.T) {
 	tier.Require(t, tier.Full, "saturates the CPU with 64 cells")
 	f := newMultiCellCluster(t, cluster.Config{})
 	first, all := f.dialCell("default"), f.newLockCyclers()
@@ -166,7 +166,7 @@ func TestLongCellsKilled(t *testing.T) {
 	must(t, f.nodeNamed("n1").Kill())
 	all.waitForProgress()
 	f.startNodes(f.nodeNamed("n1"))
-	f.waitUntil("all cells to be well", func() bool {
+	f.waitUntil("all 65 cells to be healthy", func() bool {
 		list, err := first.Cells(timeoutContext(t, time.Minute))
 		return err == nil && len(list) == 65 && !slices.ContainsFunc(list, func(c sdk.Cell) bool { return !c.Settled || c.Problem != "" })
 	})
@@ -174,8 +174,8 @@ func TestLongCellsKilled(t *testing.T) {
 	t.Logf("the longest cycle took %v", all.stopAll())
 }
 
-// TestLongCellsMoved checks that 10,000 sessions survive when their cell is moved off its leader's node and back.
-func TestLongCellsMoved(t *testing.T) {
+// TestLongCellsKeepSessionsWhenMoved checks that 10,000 sessions survive when their cell is moved off its leader's node and back.
+func TestLongCellsKeepSessionsWhenMoved(t *testing.T) {
 	tier.Require(t, tier.Full, "saturates the CPU with 10,000 sessions")
 	f := newMultiCellCluster(t, cluster.Config{Nodes: 4})
 	f.mustRun("cells create orders --on n1,n2,n3")
@@ -207,21 +207,21 @@ func TestLongCellsMoved(t *testing.T) {
 	f.mustRun("cells move orders n4 %s", leader)
 	took := time.Since(began)
 	safe := time.Now().Add(9 * time.Second) // Only a keep-alive that is sent from now on can extend a deadline past this time.
-	f.waitUntil("each session to be renewed or over", func() bool {
+	f.waitUntil("each session to be renewed or to end", func() bool {
 		return !slices.ContainsFunc(sessions, func(s *sdk.Session) bool { return s.Err() == nil && !s.Deadline().After(safe) })
 	})
 	f.waitCellsHealthy("orders")
 	if i := slices.IndexFunc(sessions, func(s *sdk.Session) bool { return s.Err() != nil }); i >= 0 {
-		t.Errorf("session %v: %v", sessions[i].ID(), sessions[i].Err())
+		t.Errorf("session %v ended while its cell was moved: %v", sessions[i].ID(), sessions[i].Err())
 	}
 	if got := f.listCells()["orders"].Sessions; got != uint64(len(sessions))+1 {
-		t.Errorf("the cell has %d sessions", got)
+		t.Errorf("the cell has %d sessions after the moves, want %d", got, len(sessions)+1)
 	}
 	t.Logf("both moves took %v, the longest cycle %v", took.Round(time.Millisecond), probe.stopAll())
 }
 
-// TestLongCellsGuide runs the examples of every client in the cell billing. The examples must leave the default cell unchanged.
-func TestLongCellsGuide(t *testing.T) {
+// TestLongCellsRunClientExamples runs the examples of every client in the cell billing. The examples must leave the default cell unchanged.
+func TestLongCellsRunClientExamples(t *testing.T) {
 	tier.Require(t, tier.Full, "runs the examples of the clients a second time")
 	t.Parallel()
 	setup := docexamples.Example{Language: "sh", Text: `conch dev &
@@ -307,7 +307,7 @@ func newCPULimiter(t *testing.T) (bind func(*cluster.Node)) {
 		made = append(made, dir)
 		for _, x := range slices.Concat(limits, [][2]string{{"cgroup.procs", strconv.Itoa(n.Pid())}}) {
 			if err := os.WriteFile(filepath.Join(dir, x[0]), []byte(x[1]), 0); err != nil {
-				t.Fatalf("%v: this needs root, and the controller cpu in %s", err, root)
+				t.Fatalf("limiting the CPU failed: %v: this needs root, and the cpu controller in %s", err, root)
 			}
 		}
 	}

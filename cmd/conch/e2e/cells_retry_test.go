@@ -45,9 +45,9 @@ func (c lossyConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// TestLostAnswersAboutCells checks that a change whose response is lost is not applied again after another operator has
+// TestCellChangeWithLostResponseAppliesOnce checks that a change whose response is lost is not applied again after another operator has
 // changed the cell.
-func TestLostAnswersAboutCells(t *testing.T) {
+func TestCellChangeWithLostResponseAppliesOnce(t *testing.T) {
 	tier.Require(t, tier.CI, "starts many commands")
 	t.Parallel()
 	f := newMultiCellCluster(t, cluster.Config{})
@@ -66,7 +66,7 @@ func TestLostAnswersAboutCells(t *testing.T) {
 			defer network.recovered.Store(nil)
 			network.recovered.Store(&mended)
 			go func() { result <- change(client) }()
-			f.waitUntil("the change to happen", happened)
+			f.waitUntil("the change to be applied", happened)
 			meanwhile()
 		}()
 		return <-result
@@ -80,8 +80,11 @@ func TestLostAnswersAboutCells(t *testing.T) {
 	err := lose(func(c *sdk.Client) error { return c.CreateCell(ctx, "c", sdk.CellConfig{}) }, exists, func() {
 		f.mustRun("cells delete c --force")
 	})
-	if err != nil || exists() {
-		t.Fatalf("a repeated creation: %v; the deleted cell is back: %v", err, exists())
+	if err != nil {
+		t.Fatalf("the retried CreateCell = %v, want no error", err)
+	}
+	if exists() {
+		t.Fatal("the retried CreateCell created the deleted cell again")
 	}
 	again()
 	token, _, _ := sdk.NewCredential(rights.Administrator, 0)
@@ -102,7 +105,7 @@ func TestLostAnswersAboutCells(t *testing.T) {
 		{"admin", func(c *sdk.Client) error { return c.AdministerCell(ctx, "c", token) }, administered, anew},
 	} {
 		if err := lose(c.change, c.happened, c.meanwhile); !errors.Is(err, sdk.ErrUnknownOutcome) {
-			t.Errorf("%s: %v; want an unknown outcome", c.name, err)
+			t.Errorf("%s with a lost response returned %v, want ErrUnknownOutcome", c.name, err)
 		}
 		f.waitUntil("the new cell, unchanged by "+c.name, func() bool { return f.listCells()["c"].Follows })
 	}

@@ -84,7 +84,7 @@ func (f *multiCellCluster) startNodes(nodes ...*cluster.Node) {
 func (f *multiCellCluster) waitHealthy(nodes int) {
 	f.t.Helper()
 	for _, n := range f.Nodes() {
-		f.waitUntil("healthy nodes", func() bool {
+		f.waitUntil(fmt.Sprintf("%s to report %d healthy nodes", n.Name, nodes), func() bool {
 			return !n.Running() || strings.Contains(f.runCommand("status --endpoints %s", n.Endpoint).out, fmt.Sprintf(" %d of ", nodes))
 		})
 	}
@@ -103,7 +103,7 @@ func (f *multiCellCluster) mustRun(format string, args ...any) string {
 	f.t.Helper()
 	o := f.runCommand(format, args...)
 	if o.code != 0 {
-		f.t.Fatalf("conch %s: status %d: %s", fmt.Sprintf(format, args...), o.code, o.errors)
+		f.t.Fatalf("conch %s exited with code %d, want 0: %s", fmt.Sprintf(format, args...), o.code, o.errors)
 	}
 	return o.out
 }
@@ -111,17 +111,17 @@ func (f *multiCellCluster) mustRun(format string, args ...any) string {
 // retryUntilAccepted repeats a command that is rejected until the nodes know of each other.
 func (f *multiCellCluster) retryUntilAccepted(format string, args ...any) {
 	f.t.Helper()
-	f.waitUntil("conch "+format, func() bool { return f.runCommand(format, args...).code == 0 })
+	f.waitUntil("conch "+fmt.Sprintf(format, args...)+" to succeed", func() bool { return f.runCommand(format, args...).code == 0 })
 }
 
 // expectRejected repeats a command that must fail, until the error has the given reason. During an election the reason
 // differs.
 func (f *multiCellCluster) expectRejected(reason, format string, args ...any) {
 	f.t.Helper()
-	f.waitUntil("a refusal with "+reason, func() bool {
+	f.waitUntil(fmt.Sprintf("conch %s to fail with %q", fmt.Sprintf(format, args...), reason), func() bool {
 		o := f.runCommand(format, args...)
 		if o.code == 0 {
-			f.t.Fatalf("conch %s succeeds; want a refusal with %q", fmt.Sprintf(format, args...), reason)
+			f.t.Fatalf("conch %s succeeded, want a rejection with %q", fmt.Sprintf(format, args...), reason)
 		}
 		return strings.Contains(o.errors, reason)
 	})
@@ -149,7 +149,7 @@ func (f *multiCellCluster) listCells() map[string]sdk.Cell {
 func (f *multiCellCluster) waitCellsHealthy(names ...string) {
 	f.t.Helper()
 	for _, name := range names {
-		f.waitUntil(name+" to be well", func() bool {
+		f.waitUntil("cell "+name+" to be healthy, with equal replicas", func() bool {
 			c := f.listCells()[name]
 			return c.Settled && c.Problem == "" && strings.Contains(f.runCommand("--cell %s hash", name).out, "all equal")
 		})
@@ -184,8 +184,14 @@ func (f *multiCellCluster) holdLock(c *sdk.Client, name string) *sdk.Lock {
 func (f *multiCellCluster) checkHeld(c *sdk.Client, l *sdk.Lock) {
 	f.t.Helper()
 	info, err := c.ShowLock(timeoutContext(f.t, time.Minute), l.Name())
-	if err != nil || info.Token != l.Token() || l.Err() != nil {
-		f.t.Fatalf("%s with token %v: %+v, %v, %v", l.Name(), l.Token(), info, err, l.Err())
+	if err != nil {
+		f.t.Fatalf("ShowLock(%q) failed: %v; the holder's error is %v", l.Name(), err, l.Err())
+	}
+	if info.Token != l.Token() {
+		f.t.Fatalf("lock %s has token %v, want the holder's token %v: %+v", l.Name(), info.Token, l.Token(), info)
+	}
+	if err := l.Err(); err != nil {
+		f.t.Fatalf("the client has lost lock %s with token %v: %v", l.Name(), l.Token(), err)
 	}
 }
 
@@ -193,7 +199,7 @@ func (f *multiCellCluster) checkHeld(c *sdk.Client, l *sdk.Lock) {
 // the request must never succeed.
 func (f *multiCellCluster) expectHTTPResponse(n *cluster.Node, method, path, body string, status int, has string) {
 	f.t.Helper()
-	f.waitUntil(fmt.Sprintf("%d with %q for %s %s", status, has, method, path), func() bool {
+	f.waitUntil(fmt.Sprintf("status %d with %q for %s %s", status, has, method, path), func() bool {
 		q, err := http.NewRequestWithContext(timeoutContext(f.t, time.Minute), method, "http://"+n.Endpoint+path, strings.NewReader(body))
 		must(f.t, err)
 		q.Close = true // Nodes are killed between requests.
@@ -203,7 +209,7 @@ func (f *multiCellCluster) expectHTTPResponse(n *cluster.Node, method, path, bod
 		text, err := io.ReadAll(resp.Body)
 		must(f.t, err)
 		if resp.StatusCode == http.StatusOK && status != http.StatusOK {
-			f.t.Fatalf("%s %s: %.300s; want %d", method, path, text, status)
+			f.t.Fatalf("%s %s returned status 200 with %.300s, want status %d", method, path, text, status)
 		}
 		return resp.StatusCode == status && strings.Contains(resp.Header.Get("Location")+string(text), has)
 	})
@@ -216,7 +222,7 @@ func (f *multiCellCluster) ensureZnode(n *cluster.Node, path string) string {
 	must(f.t, err)
 	defer conn.Close()
 	var data []byte
-	f.waitUntil("ZooKeeper's door", func() bool {
+	f.waitUntil("the ZooKeeper frontend to serve "+path, func() bool {
 		_, err = conn.Create(path, []byte("made at "+n.Name), 0, zk.WorldACL(zk.PermAll))
 		if err == nil || errors.Is(err, zk.ErrNodeExists) {
 			data, _, err = conn.Get(path)
@@ -229,7 +235,7 @@ func (f *multiCellCluster) ensureZnode(n *cluster.Node, path string) string {
 // waitCellRemoved waits until a node has no files of a cell.
 func (f *multiCellCluster) waitCellRemoved(n *cluster.Node, cell string) {
 	f.t.Helper()
-	f.waitUntil("the files of "+cell+" to go", func() bool {
+	f.waitUntil(n.Name+" to delete the files of cell "+cell, func() bool {
 		_, err := os.Stat(filepath.Join(n.Data, "cells", cell))
 		return errors.Is(err, fs.ErrNotExist)
 	})
@@ -240,7 +246,7 @@ func (f *multiCellCluster) corruptLog(n *cluster.Node, cell string) {
 	f.t.Helper()
 	files, err := filepath.Glob(filepath.Join(n.Data, "cells", cell, "log", "*"))
 	if err != nil || len(files) == 0 {
-		f.t.Fatalf("%s has no log of %s: %v", n.Name, cell, err)
+		f.t.Fatalf("%s has no log file of cell %s, want at least one (error: %v)", n.Name, cell, err)
 	}
 	for _, name := range files {
 		file, err := os.OpenFile(name, os.O_WRONLY, 0)
@@ -250,8 +256,8 @@ func (f *multiCellCluster) corruptLog(n *cluster.Node, cell string) {
 	}
 }
 
-// TestCells follows the life cycle of cells in a cluster, from their creation to the reuse of a deleted cell's name.
-func TestCells(t *testing.T) {
+// TestCellLifeCycle follows the life cycle of cells in a cluster, from their creation to the reuse of a deleted cell's name.
+func TestCellLifeCycle(t *testing.T) {
 	t.Parallel()
 	f := newMultiCellCluster(t, cluster.Config{Args: []string{"--etcd-cell", "billing", "--zookeeper-cell", "billing"}})
 	n1, n2, n3 := f.nodeNamed("n1"), f.nodeNamed("n2"), f.nodeNamed("n3")
@@ -271,8 +277,15 @@ func TestCells(t *testing.T) {
 	f.mustRun("--cell billing kv put k billing")
 	f.mustRun("kv put k default")
 	f.waitCellsHealthy("billing", "orders")
-	if c := f.listCells()["billing"]; c.Sessions != 1 || c.Locks != 1 || c.QuotaBytes != 64<<20 || len(c.Endpoints) != 3 {
-		t.Errorf("billing: %+v", c)
+	listed := f.listCells()["billing"]
+	if listed.Sessions != 1 || listed.Locks != 1 {
+		t.Errorf("cell billing has %d sessions and %d locks, want 1 of each", listed.Sessions, listed.Locks)
+	}
+	if listed.QuotaBytes != 64<<20 {
+		t.Errorf("cell billing has a quota of %d bytes, want 64 MiB", listed.QuotaBytes)
+	}
+	if len(listed.Endpoints) != 3 {
+		t.Errorf("cell billing has the endpoints %v, want 3", listed.Endpoints)
 	}
 
 	// 2. The cell is also reachable through the other APIs.
@@ -290,9 +303,9 @@ func TestCells(t *testing.T) {
 		400, "are managed through the cell default")
 	f.expectHTTPResponse(n1, "GET", "/cells/billing/", "", 200, "<title>")
 	f.expectHTTPResponse(n2, "POST", "/v3/kv/range?cell=default", `{"key":"aw=="}`, 200, `"value":"YmlsbGluZw=="`)
-	f.ensureZnode(n2, "/door")
-	f.expectHTTPResponse(n1, "GET", "/keys/zk%2F%2Fdoor?cell=billing", "", 200, "made at n2")
-	f.expectHTTPResponse(n1, "GET", "/keys/zk%2F%2Fdoor", "", 404, "NOT_FOUND")
+	f.ensureZnode(n2, "/znode")
+	f.expectHTTPResponse(n1, "GET", "/keys/zk%2F%2Fznode?cell=billing", "", 200, "made at n2")
+	f.expectHTTPResponse(n1, "GET", "/keys/zk%2F%2Fznode", "", 404, "NOT_FOUND")
 	f.expectHTTPResponse(n2, "GET", "/metrics", "", 200, `conch_cell_failed{cell="billing"} 0`)
 	f.expectHTTPResponse(n2, "GET", "/metrics", "", 200, `conch_raft_term{cell="orders"}`)
 
@@ -300,7 +313,7 @@ func TestCells(t *testing.T) {
 	must(t, n2.Kill())
 	f.corruptLog(n2, "billing")
 	f.startNodes(n2)
-	f.waitUntil("the damage to be named", func() bool {
+	f.waitUntil("conch cells ls to suggest a repair of the damaged replica", func() bool {
 		return strings.Contains(f.listCells()["billing"].Problem, "conch cells move billing n2 n2")
 	})
 	f.expectHTTPResponse(n2, "GET", "/keys/put?cell=orders", "", 200, `"value":"v"`)
@@ -329,22 +342,22 @@ func TestCells(t *testing.T) {
 		f.retryUntilAccepted("cells create billing %s", how)
 		next := f.holdLock(f.dialCell("billing"), "other")
 		if next.Token() <= l.Token() {
-			t.Errorf("create %s: token %v after %v", how, next.Token(), l.Token())
+			t.Errorf("the cell that was recreated with the flags %q issued token %v, want more than %v", how, next.Token(), l.Token())
 		}
 		l = next
 	}
 	const above = 1 << 50
 	f.mustRun("cells create ahead --on n1 --above %d", uint64(above))
 	if token := f.holdLock(f.dialCell("ahead"), "other").Token(); token <= above {
-		t.Errorf("create --above %d: token %v", uint64(above), token)
+		t.Errorf("the cell that was created with --above %d issued token %v, want a larger one", uint64(above), token)
 	}
 	f.mustRun("cells delete ahead --force")
 	f.waitCellsHealthy("billing")
 	if got := f.mustRun("--cell billing kv get k --raw"); got != "billing" {
-		t.Errorf("the restored key is %q", got)
+		t.Errorf("the restored key is %q, want \"billing\"", got)
 	}
-	if got := f.ensureZnode(n1, "/door"); got != "made at n2" {
-		t.Errorf("ZooKeeper's door shows %q in the restored cell", got)
+	if got := f.ensureZnode(n1, "/znode"); got != "made at n2" {
+		t.Errorf("the znode in the restored cell has the data %q, want \"made at n2\"", got)
 	}
 	f.checkHeld(first, outside)
 
@@ -361,13 +374,13 @@ func TestCells(t *testing.T) {
 	f.mustRun("--cell secret kv get k --credential-file again.token")
 	f.expectRejected("access token", "--cell secret kv get k --credential-file secret.token")
 	if audit := f.mustRun("audit"); !strings.Contains(audit, "cell secret") {
-		t.Errorf("the audit lacks the cell:\n%s", audit)
+		t.Errorf("the audit log does not contain \"cell secret\":\n%s", audit)
 	}
 }
 
-// TestFleet checks that cells that run on only some of the nodes can be moved, are found by clients, and survive the loss
+// TestCellsOnSubsetsOfNodes checks that cells that run on only some of the nodes can be moved, are found by clients, and survive the loss
 // of the default cell.
-func TestFleet(t *testing.T) {
+func TestCellsOnSubsetsOfNodes(t *testing.T) {
 	tier.Require(t, tier.CI, "runs six nodes")
 	t.Parallel()
 	f := newMultiCellCluster(t, cluster.Config{Nodes: 6})
@@ -420,15 +433,15 @@ func TestFleet(t *testing.T) {
 
 	// 4. The default cell is recovered in place, on a node that is not one of its voters.
 	if out := f.mustRun("members recover --data-dir %s", n4.Data); !strings.Contains(out, "only voter of default") {
-		t.Errorf("recover says:\n%s", out)
+		t.Errorf("the output of conch members recover does not contain \"only voter of default\":\n%s", out)
 	}
 	f.mustRun("--cell orders snapshot save stopped.snapshot --data-dir %s", n4.Data)
 	f.startNodes(n4, n3, f.nodeNamed("n5"))
 	if got := f.mustRun("kv get before --raw --endpoints %s", n3.Endpoint); got != "lost" {
-		t.Errorf("the recovered key is %q", got)
+		t.Errorf("the recovered key is %q, want \"lost\"", got)
 	}
 	if got := f.mustRun("members ls"); strings.Count(got, "\nn") != 5 {
-		t.Errorf("the members are not those from before:\n%s", got)
+		t.Errorf("conch members ls does not list the 5 members from before the recovery:\n%s", got)
 	}
 	f.mustRun("members remove n1")
 	f.mustRun("members remove n2")

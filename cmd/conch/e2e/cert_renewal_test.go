@@ -124,7 +124,7 @@ func TestRenewedCertificates(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := n.Ready(timeoutContext(t, 30*time.Second)); err != nil {
-		t.Errorf("a node that is started again is not let in: %v", err)
+		t.Errorf("a node that was restarted after the first certificate expired did not become ready: %v", err)
 	}
 	waitForSuccess(t, "three healthy nodes", func() error {
 		got := runConch(timeoutContext(t, 30*time.Second), "", nil, "status", endpointsFlag(c), "--cacert", ca.filePath("ca.crt"))
@@ -136,8 +136,8 @@ func TestRenewedCertificates(t *testing.T) {
 	})
 }
 
-// TestNodeWithoutReaders checks that a node survives SIGHUP and the exit of the processes that read its output.
-func TestNodeWithoutReaders(t *testing.T) {
+// TestNodeSurvivesSIGHUPAndClosedOutput checks that a node survives SIGHUP and the exit of the processes that read its output.
+func TestNodeSurvivesSIGHUPAndClosedOutput(t *testing.T) {
 	requireShell(t)
 	t.Parallel()
 	c := prepareCluster(t) // only needed for its ports
@@ -156,7 +156,7 @@ func TestNodeWithoutReaders(t *testing.T) {
 		t.Fatal(err)
 	}
 	if line, err := bufio.NewReader(out).ReadString('\n'); err != nil || line != "ready "+address+"\n" {
-		t.Fatalf("%q, %v", line, err)
+		t.Fatalf("the node's first line is %q, %v, want \"ready %s\" and no error", line, err, address)
 	}
 	for _, pipe := range []io.Closer{out, log} {
 		if err := pipe.Close(); err != nil {
@@ -169,20 +169,20 @@ func TestNodeWithoutReaders(t *testing.T) {
 		}
 		got := runConch(timeoutContext(t, 30*time.Second), t.TempDir(), nil, "lock", "a", "--endpoints", address, "--", "true")
 		if got.code != 0 {
-			t.Fatalf("conch lock: %+v", got)
+			t.Fatalf("conch lock after the node's SIGHUP = %+v, want exit code 0", got)
 		}
 	}
 	if err := node.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
 	if err := node.Wait(); err != nil {
-		t.Errorf("the node stopped with %v", err)
+		t.Errorf("after SIGTERM, the node ended with %v, want exit code 0", err)
 	}
 }
 
-// TestLockWithoutReaders checks that conch still returns its command's exit code if it prints a message while nobody reads
+// TestLockKeepsExitCodeWithClosedStderr checks that conch still returns its command's exit code if it prints a message while nobody reads
 // its standard error.
-func TestLockWithoutReaders(t *testing.T) {
+func TestLockKeepsExitCodeWithClosedStderr(t *testing.T) {
 	requireShell(t)
 	t.Parallel()
 	c := startCluster(t)
@@ -199,6 +199,6 @@ func TestLockWithoutReaders(t *testing.T) {
 	lock.Stderr = write
 	_ = lock.Run()
 	if shellStatus(lock.ProcessState) != 3 {
-		t.Errorf("the status is %d, want that of the command, 3", shellStatus(lock.ProcessState))
+		t.Errorf("conch lock exited with code %d, want the command's exit code 3", shellStatus(lock.ProcessState))
 	}
 }

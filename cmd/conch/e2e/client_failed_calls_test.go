@@ -23,10 +23,10 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestPythonAndNodeFailedCalls drops the responses to lock requests that the cluster grants. Only a request with default
+// TestPythonAndNodeCancelClaimOnLostResponse drops the responses to lock requests that the cluster grants. Only a request with default
 // options may be sent together with OpenSession. Any other request must be cancelled, or the error must say how long its
 // lock may stay held.
-func TestPythonAndNodeFailedCalls(t *testing.T) {
+func TestPythonAndNodeCancelClaimOnLostResponse(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for calls to time out")
 	t.Parallel()
 	c := startCluster(t)
@@ -64,17 +64,18 @@ await conch[process.argv[1]](process.argv[2], JSON.parse(process.argv[3])).catch
 						append(program[:len(program):len(program)], row.call, name, row.options))
 					server.Close()
 					if proxy.claimWithOpen != row.withOpen || !strings.Contains(out, "the response was lost") {
-						t.Fatalf("the claim came with OpenSession: %v, want %v; output: %s", proxy.claimWithOpen, row.withOpen, out)
+						t.Fatalf("the claim came with OpenSession: %v, and the output is %q, want %v and \"the response was lost\"",
+							proxy.claimWithOpen, out, row.withOpen)
 					}
 					if strings.Contains(out, name+" may stay held for up to 3610 s") != row.cancelIsLost {
-						t.Errorf("the cancellation was lost: %v; the error is: %s", row.cancelIsLost, out)
+						t.Errorf("the error is %q; want a warning that the lock may stay held for up to 3610 s: %v", out, row.cancelIsLost)
 					}
 					if row.call != "lock" || row.withOpen {
 						return
 					}
 					session := cluster.MustOpenSession(t, operator)
 					if _, err := session.TryLock(t.Context(), name); (err != nil) != row.cancelIsLost {
-						t.Errorf("the cancellation was lost: %v; the next caller got: %v", row.cancelIsLost, err)
+						t.Errorf("the next caller's TryLock = %v; want an error: %v", err, row.cancelIsLost)
 					}
 				})
 			})
@@ -125,7 +126,7 @@ console.log(await conch.resize("node", 4).then(() => "done", (e) => e.code));`},
 				defer server.Close()
 				got := strings.TrimSpace(runClientProgram(t, server.Listener.Addr().String(), program))
 				if got != row.want || requests.Load() != row.requests {
-					t.Errorf("got %s after %d requests, want %s after %d", got, requests.Load(), row.want, row.requests)
+					t.Errorf("resize ended with %s after %d requests, want %s after %d", got, requests.Load(), row.want, row.requests)
 				}
 			})
 		}
@@ -138,7 +139,7 @@ func runClientProgram(t *testing.T, endpoint string, command []string) string {
 	cmd.Env = append(cmd.Environ(), "CONCH_ENDPOINTS="+endpoint, "PYTHONPATH=python", "PYTHONDONTWRITEBYTECODE=1")
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("the %s program failed: %v: %s", command[0], err, out)
 	}
 	return string(out)
 }

@@ -231,7 +231,7 @@ func TestClientJobRules(t *testing.T) {
 			var outcomes []jobOutcome
 			must(t, json.Unmarshal(output, &outcomes))
 			if len(outcomes) != len(calls) {
-				t.Fatalf("got %d outcomes for %d calls", len(outcomes), len(calls))
+				t.Fatalf("the client returned %d outcomes, want %d, one for each call", len(outcomes), len(calls))
 			}
 			for i, call := range calls {
 				got, want := outcomes[i], wants[i]

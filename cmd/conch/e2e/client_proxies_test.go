@@ -95,7 +95,7 @@ func startHTTPProxy(t *testing.T, address, config, program string, flags []strin
 			t.Logf("the log of %s:\n%s", program, &log)
 		}
 	})
-	waitForSuccess(t, program, func() error {
+	waitForSuccess(t, program+" to accept connections", func() error {
 		conn, err := net.Dial("tcp", address)
 		if err != nil {
 			return err

@@ -156,7 +156,7 @@ func newRelayedSuite(t *testing.T, c *cluster.Cluster) *clientSuite {
 	for ctx, first, leader := timeoutContext(t, time.Minute), s.c.Nodes()[0].Name, ""; leader != first; {
 		leader, err = s.operator.TransferLeader(ctx, first)
 		if ctx.Err() != nil {
-			t.Fatalf("%s does not become the leader: %v", first, err)
+			t.Fatalf("timed out transferring the leadership to %s; the last error is %v", first, err)
 		}
 	}
 	return s
@@ -191,7 +191,7 @@ func (s *clientSuite) runCases(t *testing.T, drivers []clientDriver, clients, ca
 	s.hasOldNodes = status.Level < 6
 	datadriven.RunTestFromString(t, cases, func(t *testing.T, d *datadriven.TestData) string {
 		if answer, err := s.runSharedStep(t, d); err != nil {
-			t.Fatalf("%s: %v", d.Pos, err)
+			t.Fatalf("the step at %s failed: %v", d.Pos, err)
 		} else if answer != "" {
 			return answer
 		}
@@ -530,7 +530,7 @@ func startDriverProcess(t *testing.T, endpoints []string, clients, client string
 		}
 		_ = cmd.Wait() // The process was killed.
 		if complaints.Len() > 0 {
-			t.Errorf("the client for %s: %s", client, complaints.String())
+			t.Errorf("the %s driver wrote to stderr, want no output there: %s", client, complaints.String())
 		}
 	})
 	return p
@@ -561,7 +561,7 @@ func (p *driverProcess) readResponse(claim string) (string, error) {
 			about, text, _ := strings.Cut(line, " ")
 			p.early[about] = text
 		case <-time.After(testenv.Timeout):
-			return "", fmt.Errorf("no answer about %s", claim)
+			return "", fmt.Errorf("timed out waiting for the driver's response about %s", claim)
 		}
 	}
 	text := p.early[claim]
@@ -571,7 +571,7 @@ func (p *driverProcess) readResponse(claim string) (string, error) {
 		c := p.claims[claim]
 		c.token = sdk.Token(n)
 		if err != nil || c.token <= p.newest[c.name] {
-			return "", fmt.Errorf("%s was granted with token %s, after %d", c.name, number, p.newest[c.name])
+			return "", fmt.Errorf("%s was granted with token %s, want a number above %d", c.name, number, p.newest[c.name])
 		}
 		p.claims[claim], p.newest[c.name] = c, c.token
 		return "granted", nil

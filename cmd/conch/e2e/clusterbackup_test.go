@@ -81,15 +81,15 @@ func TestClusterBackup(t *testing.T) {
 		f.mustRun("members add --learner=%t %s %s --endpoints %s", i >= 2, n.Name, n.Peer, n1.Endpoint)
 	}
 	for cell, nodes := range map[string]string{"default": "n1 n2 n3", "billing": "n1 n2 n3", "orders": "n4 n5"} {
-		f.waitUntil(cell+" on "+nodes, func() bool {
+		f.waitUntil("cell "+cell+" to settle on "+nodes, func() bool {
 			c := f.listCells()[cell]
 			return c.Settled && strings.Join(c.Nodes, " ") == nodes
 		})
 		if got := f.mustRun("--cell %s kv get k --raw", cell); got != cell {
-			t.Errorf("cell %s has the value %q", cell, got)
+			t.Errorf("the restored key in cell %s is %q, want %[1]q", cell, got)
 		}
 		if token := uint64(f.holdLock(f.dialCell(cell), "after the backup").Token()); token <= tokens[cell] {
-			t.Errorf("cell %s: token %d after %d", cell, token, tokens[cell])
+			t.Errorf("the restored cell %s issued token %d, want more than %d", cell, token, tokens[cell])
 		}
 	}
 	f.waitCellsHealthy("billing", "orders")
@@ -131,7 +131,9 @@ func TestClusterBackupWithAuthentication(t *testing.T) {
 	// 1. The administrator of default saves the cell, the team keeps its token, and both audit logs have the backup.
 	f.expectOutput(0, root+"snapshot save --all-cells all", "2 cells")
 	f.expectOutput(0, team+"audit -o json", "door/cluster-backup", "authorized in cell default for admin")
-	f.waitUntil("the event in default", func() bool { return strings.Contains(f.mustRun(root+"audit -o json"), `"reason":"backup"`) })
+	f.waitUntil("the backup in the audit log of default", func() bool {
+		return strings.Contains(f.mustRun(root+"audit -o json"), `"reason":"backup"`)
+	})
 	f.expectOutput(1, root+"--cell team snapshot save plain")
 	f.expectOutput(1, "--credential-file admin snapshot save --all-cells denied")
 
@@ -141,7 +143,7 @@ func TestClusterBackupWithAuthentication(t *testing.T) {
 	o := runConch(timeoutContext(t, time.Minute), f.dir, f.env, "--credential-file", "root", "auth", "role",
 		"set", "saver", "read snapshots")
 	if o.code != 0 {
-		t.Fatal(o.errors)
+		t.Fatalf("conch auth role set exited with code %d, want 0: %s", o.code, o.errors)
 	}
 	f.mustRun(root + "auth grant add saver timer")
 	f.expectOutput(1, "--credential-file timer snapshot save --all-cells partial", "cell team is missing")
@@ -152,7 +154,7 @@ func TestClusterBackupWithAuthentication(t *testing.T) {
 		timeoutContext(t, time.Minute), f.dir, []string{"CONCH_DATA_DIR=" + n1.Data, "CONCH_LISTEN_CLIENT=" + n1.Endpoint},
 		"snapshot", "save", "--all-cells", "local",
 	); o.code != 0 {
-		t.Errorf("through the socket in the data directory: %+v", o)
+		t.Errorf("a backup through the socket in the data directory = %+v, want exit code 0", o)
 	}
 
 	// 3. cells create --from has the warnings and options of a restore.

@@ -111,7 +111,7 @@ func stopNode(t *testing.T, n *cluster.Node) {
 	t.Helper()
 	must(t, n.Signal(syscall.SIGTERM))
 	if code, err := n.Ended(timeoutContext(t, time.Minute)); code != 0 || err != nil {
-		t.Fatalf("%s stopped with exit code %d: %v", n.Name, code, err)
+		t.Fatalf("after SIGTERM, %s ended with exit code %d, %v, want 0 and no error", n.Name, code, err)
 	}
 }
 
@@ -156,7 +156,7 @@ func (w *fencedWriter) tryWrite(ctx context.Context, last sdk.Token) sdk.Token {
 		return last
 	}
 	if lock.Token() <= last {
-		w.f.t.Errorf("cell %s: fencing token %v follows %v", w.cell, lock.Token(), last)
+		w.f.t.Errorf("cell %s issued fencing token %v, want more than the previous token %v", w.cell, lock.Token(), last)
 	}
 	key := fmt.Sprint("written/", lock.Token())
 	if _, err := w.client.Put(ctx, key, make([]byte, 4<<10)); err == nil {
@@ -191,7 +191,7 @@ func (w *fencedWriter) checkWrites() {
 	w.mu.Unlock()
 	for _, key := range keys {
 		if _, err := w.client.Get(timeoutContext(t, time.Minute), key); err != nil {
-			t.Fatalf("cell %s: acknowledged write %s: %v", w.cell, key, err)
+			t.Fatalf("cell %s: reading the acknowledged write %s failed: %v", w.cell, key, err)
 		}
 	}
 	t.Logf("cell %s has all %d acknowledged writes", w.cell, len(keys))

@@ -70,8 +70,8 @@ func scriptEnv(c *cluster.Cluster) []string {
 	return []string{"CONCH_ENDPOINTS=" + strings.Join(c.Endpoints(), ","), "CONCH=" + binary}
 }
 
-// TestNodeCancelledAtGrant checks that a waiter that is aborted at the moment of its grant does not become the predecessor.
-func TestNodeCancelledAtGrant(t *testing.T) {
+// TestNodeAbortedWaiterIsNoPredecessor checks that a waiter that is aborted at the moment of its grant does not become the predecessor.
+func TestNodeAbortedWaiterIsNoPredecessor(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t)
 	runNode(t, c, nodeCancelledAtGrant)
@@ -93,8 +93,8 @@ stop.abort();
 await assert.rejects(waiter, { name: "AbortError" });
 `
 
-// TestManyCallers checks that one client serves more tasks than the process may open files.
-func TestManyCallers(t *testing.T) {
+// TestClientServesMoreTasksThanFileLimit checks that one client serves more tasks than the process may open files.
+func TestClientServesMoreTasksThanFileLimit(t *testing.T) {
 	tier.Require(t, tier.Full, "takes thousands of locks")
 	t.Parallel()
 	c := startCluster(t)

@@ -28,7 +28,7 @@ const competitors = 20
 // updatesPerPhase is how many updates must succeed before each kill of the leader, and again before its restart.
 const updatesPerPhase = competitors
 
-// counterWorkload returns the minimum number of leader kills and the minimum duration of TestCounter.
+// counterWorkload returns the minimum number of leader kills and the minimum duration of TestNoUpdateIsLostWhileLeadersAreKilled.
 func counterWorkload(t *testing.T) (minKills int, minLength time.Duration) {
 	minKills = 3
 	if tier.Includes(tier.CI) {
@@ -47,9 +47,9 @@ func counterWorkload(t *testing.T) (minKills int, minLength time.Duration) {
 	return minKills, minLength
 }
 
-// TestCounter checks that twenty competing commands lose no update of a file while the leader is
+// TestNoUpdateIsLostWhileLeadersAreKilled checks that twenty competing commands lose no update of a file while the leader is
 // repeatedly killed and restarted.
-func TestCounter(t *testing.T) {
+func TestNoUpdateIsLostWhileLeadersAreKilled(t *testing.T) {
 	requireShell(t)
 	minKills, minLength := counterWorkload(t)
 	if minLength == 0 { // A long run saturates the CPU, so it runs alone.
@@ -117,9 +117,9 @@ func startIncrements(t *testing.T, c *cluster.Cluster, dir string) (updates *ato
 	return updates, stop
 }
 
-// TestCounterWithoutLock checks that the test setup detects lost updates: without the lock, the same commands must lose
+// TestUpdatesAreLostWithoutLock checks that the test setup detects lost updates: without the lock, the same commands must lose
 // some.
-func TestCounterWithoutLock(t *testing.T) {
+func TestUpdatesAreLostWithoutLock(t *testing.T) {
 	requireShell(t)
 	t.Parallel()
 	dir := newCounterDir(t)
@@ -130,14 +130,14 @@ func TestCounterWithoutLock(t *testing.T) {
 				cmd := exec.CommandContext(t.Context(), "sh", "-c", incrementScript)
 				cmd.Dir, cmd.Env = dir, append(os.Environ(), "CONCH_TOKEN="+strconv.Itoa(token+1))
 				if out, err := cmd.CombinedOutput(); err != nil {
-					t.Errorf("%v: %s", err, out)
+					t.Errorf("the increment script failed: %v: %s", err, out)
 				}
 			}
 		})
 	}
 	wg.Wait()
 	if _, _, err := countUpdates(dir); err == nil || !strings.Contains(err.Error(), "lost update") {
-		t.Errorf("no update was lost: %v", err)
+		t.Errorf("the check of the updates without a lock returned %v, want a lost update", err)
 	}
 }
 

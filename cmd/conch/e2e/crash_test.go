@@ -12,8 +12,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestKillAll kills all nodes at once under load, and checks that every acknowledged write is present after the restart.
-func TestKillAll(t *testing.T) {
+// TestAcknowledgedWritesSurviveKillingAllNodes kills all nodes at once under load, and checks that every acknowledged write is
+// present after the restart.
+func TestAcknowledgedWritesSurviveKillingAllNodes(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t)
 	checkAcknowledgedSurvives(t, c, 3, func() error {
@@ -70,12 +71,12 @@ func checkAcknowledgedSurvives(t *testing.T, c *cluster.Cluster, rounds int, cra
 	}
 	for name, token := range all.granted {
 		if token >= lock.Token() {
-			t.Errorf("token %d of %q was given before token %d", token, name, lock.Token())
+			t.Errorf("the new token is %d, want more than the earlier token %d of %q", lock.Token(), token, name)
 		}
 	}
 	for i, s := range sessions {
 		if err := s.Err(); err != nil {
-			t.Errorf("session %d: %v", i, err)
+			t.Errorf("session %d did not survive the crashes: %v", i, err)
 		}
 	}
 	checkSameState(t, c, client)
@@ -102,7 +103,7 @@ func (a *acknowledgedOps) lockAndRecord(ctx context.Context, t *testing.T, s *sd
 	lock, err := s.Lock(ctx, name)
 	if err != nil {
 		if !errors.Is(err, context.Canceled) {
-			t.Errorf("lock %q: %v", name, err)
+			t.Errorf("Lock(%q) = %v, want no error or context.Canceled", name, err)
 		}
 		return
 	}
@@ -120,7 +121,7 @@ func (a *acknowledgedOps) lockAndRecord(ctx context.Context, t *testing.T, s *sd
 	}
 	if err := lock.Unlock(ctx); err != nil {
 		if !errors.Is(err, context.Canceled) {
-			t.Errorf("unlock %q: %v", name, err)
+			t.Errorf("Unlock of %q = %v, want no error or context.Canceled", name, err)
 		}
 		return
 	}
@@ -145,7 +146,7 @@ func (a *acknowledgedOps) checkAgainstCell(t *testing.T, client *sdk.Client) {
 	}
 	for name, token := range a.granted {
 		if other, twice := tokens[token]; twice {
-			t.Errorf("token %d was given twice: for %q and for %q", token, other, name)
+			t.Errorf("token %d was issued twice: for %q and for %q", token, other, name)
 		}
 		tokens[token] = name
 		holders := now[name].Holders
@@ -169,8 +170,12 @@ func (a *acknowledgedOps) checkAgainstCell(t *testing.T, client *sdk.Client) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if len(h.Tenures) != 1 || h.Tenures[0].Token != token || h.Tenures[0].Ended != sdk.ReasonReleased {
-			t.Errorf("%q: its history is %+v, want one tenure with token %d, released", name, h.Tenures, token)
+		if len(h.Tenures) != 1 {
+			t.Errorf("the history of %q is %+v, want one tenure", name, h.Tenures)
+			continue
+		}
+		if got := h.Tenures[0]; got.Token != token || got.Ended != sdk.ReasonReleased {
+			t.Errorf("the tenure of %q is %+v, want token %d, released", name, got, token)
 		}
 	}
 }

@@ -12,9 +12,9 @@ import (
 	"testing"
 )
 
-// TestFormsOfFiles checks that the clients in other languages read access tokens and certificates in the forms that
+// TestClientsReadCredentialFileEncodings checks that the clients in other languages read access tokens and certificates in the forms that
 // editors, Windows and Kubernetes produce, or report what is wrong.
-func TestFormsOfFiles(t *testing.T) {
+func TestClientsReadCredentialFileEncodings(t *testing.T) {
 	t.Parallel()
 	s := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_ = json.NewEncoder(w).Encode(map[string]any{"kvs": []any{map[string]string{"value": r.Header.Get("Authorization")}}})
@@ -29,7 +29,7 @@ func TestFormsOfFiles(t *testing.T) {
 		t.Run(client.name, func(t *testing.T) {
 			requirePrograms(t, client.name)
 			for _, x := range []struct{ what, token, authority, want string }{
-				{"as written here", "secret\n", authority, "Bearer secret"},
+				{"plain text", "secret\n", authority, "Bearer secret"},
 				{"a byte-order mark and CRLF", "\ufeffsecret \r\n", "\ufeff" +
 					strings.ReplaceAll(authority, "\n", "\r\n"), "Bearer secret"},
 				{"UTF-16", wide("secret\r\n"), authority, "must be text in UTF-8"},
@@ -47,7 +47,7 @@ func TestFormsOfFiles(t *testing.T) {
 					"CONCH_ENDPOINTS="+s.Listener.Addr().String(),
 					"CONCH_CREDENTIAL_FILE="+filepath.Join(dir, "token"), "CONCH_CACERT="+filepath.Join(dir, "ca"), "CONCH_CERT=")
 				if out, _ := c.CombinedOutput(); !strings.Contains(string(out), x.want) {
-					t.Errorf("%s, %s: %s, want %s", client.name, x.what, out, x.want)
+					t.Errorf("%s, %s: the client printed %q, want it to contain %q", client.name, x.what, out, x.want)
 				}
 			}
 		})

@@ -139,8 +139,8 @@ func declareLastDueTime(t *testing.T, client *sdk.Client, job, expression, zoneN
 // anHourAgo returns a schedule that was due an hour ago, and is not due again for a year.
 func anHourAgo() string { return time.Now().UTC().Add(-time.Hour).Format("4 15 2 1 * ") }
 
-// TestCron follows two replicas through a catch-up, a reload and a stop. It waits for no due time.
-func TestCron(t *testing.T) {
+// TestCronCatchesUpReloadsAndStops follows two replicas through a catch-up, a reload and a stop. It waits for no due time.
+func TestCronCatchesUpReloadsAndStops(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	requireShell(t)
 	t.Parallel()
@@ -185,7 +185,7 @@ WORD = "two words"
 	a.awaitExit(t, 0)
 	a.awaitLog(t, "exit code 3")
 	if runs := fileText(dir, "runs"); runs != "a|two words|100%\n" {
-		t.Errorf("the commands wrote %q", runs)
+		t.Errorf("the commands wrote %q, want %q", runs, "a|two words|100%\n")
 	}
 
 	// A new replica takes the second attempt, and its second signal stops the command.
@@ -231,7 +231,7 @@ func TestCronSurvivesCrashes(t *testing.T) {
 		replicas[name] = startCron(t, dir, name, endpointsFlag(c))
 	}
 	awaitFinished := func(n int) {
-		waitFor(t, "a run", func() bool { return len(strings.Fields(fileText(dir, "finished"))) >= n })
+		waitFor(t, fmt.Sprint(n, " finished runs"), func() bool { return len(strings.Fields(fileText(dir, "finished"))) >= n })
 	}
 	killLeader := func() {
 		leader, err := c.Leader(timeoutContext(t, time.Minute))
@@ -261,7 +261,7 @@ func TestCronSurvivesCrashes(t *testing.T) {
 		want += due.Add(i*time.Minute).Format(time.RFC3339) + "\n"
 	}
 	if started, finished := fileText(dir, "started"), fileText(dir, "finished"); finished != want || strings.Count(started, "\n") != 4 {
-		t.Errorf("started:\n%sfinished:\n%swant one more start than:\n%s", started, finished, want)
+		t.Errorf("the started runs are:\n%sthe finished runs are:\n%swant 4 started runs, and these finished:\n%s", started, finished, want)
 	}
 	status := runConch(timeoutContext(t, time.Minute), dir, nil, "once", "ls", "--check", "tick", endpointsFlag(c))
 	must(t, status.err())

@@ -150,8 +150,8 @@ func TestCronJobsCanOpenTheirOutput(t *testing.T) {
 	}
 }
 
-// TestCronRunTreatsOutputAlike checks that a job that is started by hand gets the same output as a scheduled job.
-func TestCronRunTreatsOutputAlike(t *testing.T) {
+// TestManualCronRunGetsScheduledOutputSetup checks that a job that is started by hand gets the same output as a scheduled job.
+func TestManualCronRunGetsScheduledOutputSetup(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	requireShell(t)
 	t.Parallel()

@@ -39,7 +39,7 @@ func TestDamageIsReported(t *testing.T) {
 		waitForSuccess(t, "the check of another node to say "+text, func() error {
 			got := runConch(timeoutContext(t, time.Minute), "", nil, "status", "--check", "--endpoints="+other.Endpoint)
 			if got.code != code || !strings.Contains(got.out+got.errors, text) {
-				return fmt.Errorf("%+v", got)
+				return fmt.Errorf("conch status --check = %+v, want exit code %d and that text", got, code)
 			}
 			return nil
 		})

@@ -209,8 +209,11 @@ func TestDifferencesFromCronAreReported(t *testing.T) {
 		if (got.code != 0) != p.rejected {
 			t.Errorf("%s: the check exited with code %d, want a rejection: %t", p.name, got.code, p.rejected)
 		}
-		if !strings.Contains(got.errors, p.message) || (p.message == "" && got.errors != "") {
-			t.Errorf("%s: the check said %q, want %q", p.name, got.errors, p.message)
+		if !strings.Contains(got.errors, p.message) {
+			t.Errorf("%s: conch cron --check printed %q, want it to contain %q", p.name, got.errors, p.message)
+		}
+		if p.message == "" && got.errors != "" {
+			t.Errorf("%s: conch cron --check printed %q, want no message", p.name, got.errors)
 		}
 	}
 }

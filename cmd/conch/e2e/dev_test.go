@@ -41,7 +41,7 @@ func TestDevIsReadySoon(t *testing.T) {
 		lines := bufio.NewScanner(out)
 		if !lines.Scan() {
 			_ = cmd.Wait()
-			t.Fatalf("conch dev said nothing: %s", complaints.String())
+			t.Fatalf("conch dev printed no ready line; stderr: %s", complaints.String())
 		}
 		took = append(took, time.Since(began))
 		watch.AtMost(t, bound, "conch dev until it is ready")
@@ -51,19 +51,19 @@ func TestDevIsReadySoon(t *testing.T) {
 		}
 		o := runConch(timeoutContext(t, 20*time.Second), temp, nil, "lock", "first", "--endpoints="+endpoints, "--", "true")
 		if o.code != 0 {
-			t.Errorf("after ready, conch lock ended with %d: %s", o.code, o.errors)
+			t.Errorf("after the ready line, conch lock exited with code %d, want 0: %s", o.code, o.errors)
 		}
 		if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
 			t.Error(err)
 		}
 		if lines.Scan() {
-			t.Errorf("conch dev also said %q", lines.Text())
+			t.Errorf("conch dev printed %q after its ready line, want nothing more", lines.Text())
 		}
 		if err := cmd.Wait(); err != nil {
-			t.Errorf("conch dev, told to stop: %v: %s", err, complaints.String())
+			t.Errorf("after SIGTERM, conch dev ended with %v, want exit code 0: %s", err, complaints.String())
 		}
 		if left, err := os.ReadDir(temp); err != nil || len(left) > 0 {
-			t.Errorf("conch dev left %v in the temporary folder (%v)", left, err)
+			t.Errorf("after conch dev, the temporary directory has %v (error: %v), want it empty", left, err)
 		}
 	}
 	t.Logf("conch dev with three nodes is ready after %v (median of %v)", medianDuration(took), roundDurations(took))

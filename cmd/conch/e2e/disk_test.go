@@ -49,7 +49,7 @@ func TestDiskFull(t *testing.T) {
 	if o := runConch(
 		timeoutContext(t, 30*time.Second), "", nil, endpointsFlag(c), "status",
 	); !strings.Contains(o.out, "2 of 3 nodes healthy") || !strings.Contains(o.out, "disk-full") {
-		t.Errorf("with a full disk, conch status says: %s%s", o.out, o.errors)
+		t.Errorf("with a full disk, conch status printed %q, want \"2 of 3 nodes healthy\" and \"disk-full\"", o.out+o.errors)
 	}
 	freeDisk(t, disks[full])
 	must(t, c.Healthy(timeoutContext(t, time.Minute)))
@@ -66,20 +66,20 @@ func TestDiskFull(t *testing.T) {
 		cancel()
 		refused = errors.Is(err, sdk.ErrOverloaded)
 		if err != nil && !refused && !errors.Is(err, sdk.ErrUnknownOutcome) {
-			t.Fatalf("with full disks: %v", err)
+			t.Fatalf("a write with full disks returned %v, want no error, ErrOverloaded or ErrUnknownOutcome", err)
 		}
 	}
 	o := runConch(timeoutContext(t, 30*time.Second), "", nil, "--timeout", "1s", endpointsFlag(c), "kv", "put", "k", "v")
 	if o.code == 0 || !strings.Contains(o.errors, "no disk space is left on n") {
-		t.Errorf("with full disks: exit status %d: %s", o.code, o.errors)
+		t.Errorf("with full disks, conch kv put exited with code %d and %q, want a failure that names a full node", o.code, o.errors)
 	}
 	o = runConch(timeoutContext(t, time.Minute), "", nil, endpointsFlag(c), "snapshot", "save", filepath.Join(t.TempDir(), "backup"))
 	if o.code != 0 {
-		t.Errorf("a backup with full disks: exit status %d: %s", o.code, o.errors)
+		t.Errorf("with full disks, conch snapshot save exited with code %d, want 0: %s", o.code, o.errors)
 	}
 	select {
 	case <-held.Done():
-		t.Errorf("a lock was lost: %v", held.Err())
+		t.Errorf("the lock was lost while the disks were full: %v", held.Err())
 	case <-time.After(15 * time.Second): // longer than the session would survive without the cell
 	}
 	for _, d := range disks {
@@ -92,14 +92,14 @@ func TestDiskFull(t *testing.T) {
 	checkSameState(t, c, client)
 	for i, n := range c.Nodes() {
 		if n.Pid() != pids[i] {
-			t.Errorf("%s was restarted", n.Name)
+			t.Errorf("%s has process ID %d, want %d: no node may restart", n.Name, n.Pid(), pids[i])
 		}
 	}
 }
 
-// TestDiskThatFails makes the leader's disk fail. The leader must exit with an error message and be replaced, and every
+// TestLeaderWithFailedDiskIsReplaced makes the leader's disk fail. The leader must exit with an error message and be replaced, and every
 // write that it acknowledged must survive.
-func TestDiskThatFails(t *testing.T) {
+func TestLeaderWithFailedDiskIsReplaced(t *testing.T) {
 	tier.Require(t, tier.CI, "needs root to mount disk images")
 	t.Parallel()
 	c, disks := startOnDisks(t)
@@ -114,11 +114,11 @@ func TestDiskThatFails(t *testing.T) {
 	must(t, disks[leader].cutPower()) // From here on, every operation on the disk returns an I/O error.
 	for range 20 {
 		if err := w.putNext(timeoutContext(t, 20*time.Second)); err != nil && !errors.Is(err, sdk.ErrUnknownOutcome) {
-			t.Error(err)
+			t.Errorf("a write after the leader's disk failed returned %v, want no error or ErrUnknownOutcome", err)
 		}
 	}
 	if code, err := leader.Ended(timeoutContext(t, 30*time.Second)); code != 1 || err != nil {
-		t.Errorf("%s with a broken disk: exit status %d, %v", leader.Name, code, err)
+		t.Errorf("%s with a broken disk ended with exit code %d, %v, want 1 and no error", leader.Name, code, err)
 	}
 	checkStderr(t, leader, "the node stopped", "input/output error", leader.Data)
 	w.checkKeys(t)
@@ -203,7 +203,7 @@ func (w *keyWriter) waitForProgress(t *testing.T) {
 			return
 		}
 		if ctx.Err() != nil || !errors.Is(err, sdk.ErrUnknownOutcome) {
-			t.Fatalf("nothing is acknowledged: %v", err)
+			t.Fatalf("no write was acknowledged; the last error is %v", err)
 		}
 	}
 }
@@ -214,13 +214,13 @@ func (w *keyWriter) checkKeys(t *testing.T) {
 	for key, acked := range w.acked {
 		got, err := w.client.Get(timeoutContext(t, 20*time.Second), key)
 		if err != nil {
-			t.Errorf("%s: %v", key, err)
+			t.Errorf("reading the acknowledged key %s failed: %v", key, err)
 			continue
 		}
 		number, _, _ := bytes.Cut(got.Value, []byte(" "))
 		var n int
 		if _, err := fmt.Sscan(string(number), &n); err != nil || n < acked {
-			t.Errorf("%s has write %q: write %d was acknowledged", key, number, acked)
+			t.Errorf("%s has the value of write %q, want the acknowledged write %d or a later one", key, number, acked)
 		}
 	}
 }

@@ -105,7 +105,7 @@ func runDocExamples(t *testing.T, root string, pages []docexamples.Page) {
 	steps, subnets := make([][]exampleStep, len(pages)), make([]loopbackSubnet, len(pages))
 	for i, p := range pages {
 		if loose := regexp.MustCompile(`\n\n    (bin/|cd|conch|curl|go|make).*`).FindString(p.Text); loose != "" {
-			t.Errorf("%s: no test finds this example, since it stands in no fenced block: %s", p.Name, loose)
+			t.Errorf("%s: this example is not in a fenced block, so no test runs it: %s", p.Name, loose)
 		}
 		subnets[i] = newLoopbackSubnet(t)
 		for _, e := range p.Examples {
@@ -121,7 +121,7 @@ func runDocExamples(t *testing.T, root string, pages []docexamples.Page) {
 	must(t, err)
 	build.Args, build.Dir = append(build.Args, sources...), repository
 	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("the examples in Go: %v\n%s", err, out)
+		t.Fatalf("building the Go examples failed: %v\n%s", err, out)
 	}
 	must(t, os.Symlink(binary, filepath.Join(dir, "conch")))
 	must(t, os.WriteFile(filepath.Join(dir, "make"), []byte("#!/bin/sh\n"), 0o700)) // The binary is already built.
@@ -179,7 +179,7 @@ func clientHeaderExamples(t *testing.T, root string) docexamples.Page {
 		plain := regexp.MustCompile(`(?m)^ \* ?`).ReplaceAllString(string(text), "") // This strips the prefix of a JavaScript comment.
 		example := regexp.MustCompile(`(?m)^    import .*\n(?:    .*\n|\n)+`).FindString(plain)
 		if example == "" {
-			t.Errorf("%s begins with no example", c.file)
+			t.Errorf("the header comment of %s has no example, want one", c.file)
 		}
 		example = regexp.MustCompile(`(?m)^    `).ReplaceAllString(example, "")
 		page.Examples = append(page.Examples, docexamples.Example{
@@ -200,7 +200,7 @@ func packageDocExamples(t *testing.T, root string) docexamples.Page {
 		about, _, _ := strings.Cut(string(text), "\n// # ")
 		example := regexp.MustCompile(`(?m)(?:^//\t.*\n)+`).FindString(about)
 		if example == "" {
-			t.Errorf("the documentation of %s begins with no example", name)
+			t.Errorf("the package comment of %s has no example before its first heading, want one", name)
 		}
 		page.Examples = append(page.Examples, docexamples.Example{
 			Line: i + 1, Language: "go", Text: regexp.MustCompile(`(?m)^//\t`).ReplaceAllString(example, ""),
@@ -232,7 +232,7 @@ func commandsOf(t *testing.T, dir string, subnet loopbackSubnet, p docexamples.P
 		}
 		return ""
 	default:
-		t.Errorf("%s:%d: no test knows examples in %s", p.Name, e.Line, e.Language)
+		t.Errorf("%s:%d: the example has the language %q, which no test can run", p.Name, e.Line, e.Language)
 		return ""
 	}
 	switch e.Language {
@@ -321,7 +321,7 @@ func runInShell(t *testing.T, dir string, env []string, begin string, steps []ex
 	shell.Stdout, shell.Stderr = out, out
 	err = shell.Run()
 	if killed := shell.Cancel(); killed != nil && !errors.Is(killed, syscall.ESRCH) { // This kills the background processes.
-		t.Error(killed)
+		t.Errorf("killing the background processes returned %v, want no error or ESRCH", killed)
 	}
 	printed, readErr := os.ReadFile(file)
 	must(t, readErr)
@@ -329,10 +329,10 @@ func runInShell(t *testing.T, dir string, env []string, begin string, steps []ex
 	said := strings.Split(string(printed), mark+"\n")[1:]
 	for i, s := range steps {
 		if i >= len(said)-1 {
-			t.Fatalf("line %d: this step does not end: %v\n%s", s.example.Line, err, s.example.Text)
+			t.Fatalf("line %d: the shell ended with %v before it finished this example:\n%s", s.example.Line, err, s.example.Text)
 		}
 		if missing := s.example.Missing(said[i]); missing != "" {
-			t.Errorf("line %d: %q is missing after\n%s\nIt printed\n%s", s.example.Line, missing, s.example.Text, said[i])
+			t.Errorf("line %d: the output lacks %q. The example is\n%s\nIt printed\n%s", s.example.Line, missing, s.example.Text, said[i])
 		}
 	}
 	if err != nil {

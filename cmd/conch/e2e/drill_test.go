@@ -46,7 +46,7 @@ func readDrillSteps(t *testing.T) (steps []exampleStep) {
 		}
 	}
 	if len(steps) < 8 {
-		t.Fatalf("the fire drill has only %d steps", len(steps))
+		t.Fatalf("the fire drill has %d steps, want at least 8", len(steps))
 	}
 	return steps
 }

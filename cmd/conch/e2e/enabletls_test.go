@@ -59,8 +59,14 @@ func TestEnableTLS(t *testing.T) {
 	releaseSecure()
 	succeeded := stopLoad()
 	lines, value, err := countUpdates(counter)
-	if err != nil || lines != succeeded || value != succeeded || succeeded == 0 {
-		t.Errorf("%d commands succeeded, the log has %d lines and the counter is %d: %v", succeeded, lines, value, err)
+	if err != nil {
+		t.Errorf("the check of the counter's updates failed: %v", err)
+	}
+	if lines != succeeded || value != succeeded {
+		t.Errorf("the log has %d lines and the counter is %d, want %d, the number of successful commands", lines, value, succeeded)
+	}
+	if succeeded == 0 {
+		t.Error("no command succeeded during the procedure, want at least one")
 	}
 	if status := d.run("status", endpointsFlag(d.cluster)); strings.Contains(status, "PLAIN") {
 		t.Errorf("the status still mentions plain connections:\n%s", status)
@@ -113,7 +119,7 @@ func (d *tlsDrill) run(args ...string) string {
 // await repeats a command until it succeeds.
 func (d *tlsDrill) await(args ...string) {
 	d.t.Helper()
-	waitForSuccess(d.t, strings.Join(args, " "), func() error {
+	waitForSuccess(d.t, "conch "+strings.Join(args, " ")+" to succeed", func() error {
 		return runConch(timeoutContext(d.t, time.Minute), "", d.clientEnv(), append(args, endpointsFlag(d.cluster))...).err()
 	})
 }

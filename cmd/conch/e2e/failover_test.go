@@ -70,7 +70,7 @@ func TestFailOver(t *testing.T) {
 			o := runConch(ctx, t.TempDir(), nil, "lock", fmt.Sprintf("fresh/%d", i), "--timeout="+testenv.Timeout.String(),
 				endpointsFlag(c), "--", "true")
 			if o.code != 0 {
-				t.Fatalf("conch lock ended with %d: %s", o.code, o.errors)
+				t.Fatalf("after the leader was killed, conch lock exited with code %d, want 0: %s", o.code, o.errors)
 			}
 			fresh = append(fresh, time.Since(killed))
 			watch.AtMost(t, maxFresh, "conch lock after the kill of the leader")
@@ -81,7 +81,8 @@ func TestFailOver(t *testing.T) {
 			t.Fatal(err)
 		}
 		if now := highestTerm(t, c); next == leader || now <= term {
-			t.Errorf("kill %d: %s led in term %d, now %s leads in term %d: that was no fail-over", i, leader.Name, term, next.Name, now)
+			t.Errorf("after kill %d, %s leads in term %d, want another node than %s and a term above %d",
+				i, next.Name, now, leader.Name, term)
 		}
 
 		if err := leader.Start(); err != nil {
@@ -92,14 +93,14 @@ func TestFailOver(t *testing.T) {
 		}
 	}
 	if err := session.Err(); err != nil {
-		t.Errorf("the session was lost on the way: %v", err)
+		t.Errorf("the session was lost during the failovers: %v", err)
 	}
 	all := slices.Concat(known, fresh)
 	t.Logf("from SIGKILL of the leader to the next grant: median %v of %d", medianDuration(all), kills)
 	t.Logf("  by a client that was there: %v", roundDurations(known))
 	t.Logf("  by a conch lock that was started then, to its end: %v", roundDurations(fresh))
 	if got := medianDuration(adjusted); got > maxMedian {
-		t.Errorf("the median, adjusted for a busy machine, is %v: want at most %v", got, maxMedian)
+		t.Errorf("the median failover time, adjusted for a busy machine, is %v, want at most %v", got, maxMedian)
 	}
 }
 
@@ -129,9 +130,9 @@ func roundDurations(all []time.Duration) []time.Duration {
 	return out
 }
 
-// TestWithoutMajority checks that long-running commands report within --timeout that the cell has no leader, and say what
-// still works without one.
-func TestWithoutMajority(t *testing.T) {
+// TestCommandsReportLostQuorumWithinTimeout checks that long-running commands report within --timeout that the cell has no leader,
+// and say what still works without one.
+func TestCommandsReportLostQuorumWithinTimeout(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for timeouts")
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir()})
@@ -149,7 +150,7 @@ func TestWithoutMajority(t *testing.T) {
 	} {
 		o := runConch(timeoutContext(t, 10*time.Second), "", nil, append(x.args, endpointsFlag(c), "--timeout=3s")...)
 		if o.code != 69 || !strings.Contains(o.errors, x.says) {
-			t.Errorf("conch %q: exit status %d: %s", x.args, o.code, o.errors)
+			t.Errorf("without a quorum, conch %q exited with code %d and %q, want 69 and %q", x.args, o.code, o.errors, x.says)
 		}
 	}
 }

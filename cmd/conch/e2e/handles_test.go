@@ -137,7 +137,7 @@ func TestResizeAcrossFailover(t *testing.T) {
 	restart = r.killLeader()
 	r.runCommand(0, "resize render 1")
 	if err := large.Wait(); err == nil || !strings.Contains(rejection.String(), "resized to a capacity of 1") {
-		t.Errorf("the waiter for two permits ended with %v: %s", err, rejection)
+		t.Errorf("the waiter for two permits ended with %v and %q, want a failure with \"resized to a capacity of 1\"", err, rejection)
 	}
 	r.runCommand(0, "renew "+first)
 	r.runCommand(0, "release "+first)

@@ -15,9 +15,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestHandOverTakesAsLongAsTheCommand has an operator break a lock or transfer a leadership. The next command must start
+// TestNextCommandStartsWhenPreviousExits has an operator break a lock or transfer a leadership. The next command must start
 // as soon as the previous command has exited, and not an hour later, when the lock delay ends.
-func TestHandOverTakesAsLongAsTheCommand(t *testing.T) {
+func TestNextCommandStartsWhenPreviousExits(t *testing.T) {
 	requireShell(t)
 	t.Parallel()
 	c := startCluster(t)
@@ -31,7 +31,7 @@ func TestHandOverTakesAsLongAsTheCommand(t *testing.T) {
 				return all
 			}
 			if !sleepContext(ctx, 10*time.Millisecond) {
-				t.Fatalf("the next command did not begin; the log has %q", text)
+				t.Fatalf("timed out waiting for the next command: the log has %q, want at least %d words", text, n)
 			}
 		}
 	}
@@ -69,7 +69,7 @@ func TestHandOverTakesAsLongAsTheCommand(t *testing.T) {
 			l, err = client.ShowElection(ctx, "primary")
 			done(err)
 			if !sleepContext(ctx, 10*time.Millisecond) {
-				t.Fatalf("no candidate waits: %+v", l)
+				t.Fatalf("timed out waiting for a candidate; the election is %+v", l)
 			}
 		}
 		return l
@@ -86,6 +86,6 @@ func TestHandOverTakesAsLongAsTheCommand(t *testing.T) {
 	run("elect", "primary", "--priority=5", "--preempt")
 	got, want := words(10), strings.Fields("began ended began began ended began ended began ended began")
 	if !slices.Equal(got[:10], want) {
-		t.Errorf("the commands wrote %q, not %q", got, want)
+		t.Errorf("the commands wrote %q, want the first ten words to be %q", got, want)
 	}
 }

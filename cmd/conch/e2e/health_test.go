@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"fmt"
 	"os"
 	"strings"
 	"syscall"
@@ -29,7 +30,7 @@ func TestMaintenanceWithSeveralCells(t *testing.T) {
 	}
 	f.retryUntilAccepted("members ok-to-stop n3")
 	if o := f.runCommand("members ok-to-stop n3"); !strings.Contains(o.out, "while n3 is down: solo") {
-		t.Fatalf("the small cell is not named: %+v", o)
+		t.Fatalf("conch members ok-to-stop n3 = %+v, want the output to contain \"while n3 is down: solo\"", o)
 	}
 	expect("members ok-to-stop n9", 1, "no node")
 
@@ -62,10 +63,10 @@ func TestOKToStopAsksAllMembers(t *testing.T) {
 	f.mustRun("auth credential create viewer --out reader.token --credential-file admin.token")
 	expect := func(node string, code int, text string) {
 		t.Helper()
-		f.waitUntil(text, func() bool {
+		f.waitUntil(fmt.Sprintf("conch members ok-to-stop %s to exit with code %d and %q", node, code, text), func() bool {
 			o := f.runCommand("members ok-to-stop %s --endpoints %s --credential-file reader.token", node, n1.Endpoint)
 			if o.code == 0 && code != 0 {
-				t.Fatalf("%s must not stop: %+v", node, o)
+				t.Fatalf("conch members ok-to-stop %s = %+v, want exit code %d", node, o, code)
 			}
 			return o.code == code && strings.Contains(o.out, text)
 		})

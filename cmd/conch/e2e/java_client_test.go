@@ -25,7 +25,7 @@ func requireJava(t *testing.T) {
 	t.Helper()
 	err := javaclient.Check(filepath.Join(repository, "clients"))
 	if err != nil && os.Getenv(javaclient.RequireVariable) != "" {
-		t.Fatal(err)
+		t.Fatalf("%s is set, but the Java client is unavailable: %v", javaclient.RequireVariable, err)
 	}
 	if err != nil {
 		t.Skip(err)
@@ -67,7 +67,7 @@ func TestJavaWithReleasedNodes(t *testing.T) {
 	cmd.Dir, cmd.Env = filepath.Join(repository, "clients", "java"), append(os.Environ(), "CONCH="+program, "CONCH_IS_RELEASED=1")
 	out, err := cmd.CombinedOutput()
 	if err != nil || !regexp.MustCompile(`Tests run: [1-9]\d*, .*Skipped: 0, .*RequestsTest`).Match(out) {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("Maven ended with %v, want success and a run of RequestsTest without skipped tests:\n%s", err, out)
 	}
 }
 
@@ -88,7 +88,7 @@ func TestJavaOnNewJDK(t *testing.T) {
 	cmd.Dir, cmd.Env = filepath.Join(repository, "clients", "java"), append(os.Environ(), "CONCH="+binary)
 	out, err := cmd.CombinedOutput()
 	if err != nil || !regexp.MustCompile(`Tests run: [1-9]\d*, .*Skipped: 0, .*PoolTest`).Match(out) {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("Maven ended with %v, want success and a run of PoolTest without skipped tests:\n%s", err, out)
 	}
 }
 
@@ -122,7 +122,7 @@ func TestJavaPackage(t *testing.T) {
 		cmd := exec.CommandContext(ctx, "java", arguments...)
 		cmd.Dir, cmd.Env = project, env
 		if out, err := cmd.CombinedOutput(); err != nil || string(out) != want {
-			t.Errorf("%s: got %q, %v; want %q", arguments, out, err, want)
+			t.Errorf("java %s printed %q, %v, want %q and no error", arguments, out, err, want)
 		}
 	}
 }
@@ -139,6 +139,6 @@ func TestJavaFindsItsCell(t *testing.T) {
 		javaclient.Command(".", "Driver"), "CONCH_CELL=solo")
 	must(t, p.sendRequest("call", map[string]any{"do": "get", "key": "key"}))
 	if got, err := p.readResponse("call"); got != "value" {
-		t.Errorf("got %q, %v; want the value in the cell", got, err)
+		t.Errorf("get in the cell solo = %q, %v, want \"value\"", got, err)
 	}
 }

@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -122,7 +123,7 @@ func (r *recipe) waitForAll(processes ...*exec.Cmd) {
 	r.Helper()
 	for _, cmd := range processes {
 		if err := cmd.Wait(); err != nil {
-			r.Fatalf("%s: %v", cmd.Args[2], err)
+			r.Fatalf("the script %q ended with %v, want exit code 0", cmd.Args[2], err)
 		}
 	}
 }
@@ -133,7 +134,7 @@ func (r *recipe) recordedCalls() []string { return strings.Fields(fileText(r.dir
 
 func (r *recipe) awaitCalls(n int) {
 	r.Helper()
-	waitFor(r.T, "the recipe's programs", func() bool { return len(r.recordedCalls()) >= n })
+	waitFor(r.T, fmt.Sprint(n, " calls of the recipe's programs"), func() bool { return len(r.recordedCalls()) >= n })
 }
 
 func (r *recipe) wantCalls(n int, text string) {
@@ -181,7 +182,7 @@ func (r *recipe) runAsSystemCron(text string) {
 	r.waitForAll(r.startShell(script), r.startShell(script))
 	r.wantCalls(1, text)
 	if mail := fileText(r.dir, "mail"); mail != "" {
-		r.Errorf("cron would mail %q", mail)
+		r.Errorf("the line printed %q, which cron would mail, want no output", mail)
 	}
 }
 
@@ -208,7 +209,7 @@ func (r *recipe) runAsUnit(text string) {
 	must(r.T, second.Process.Signal(syscall.SIGTERM))
 	r.waitForAll(first, second)
 	if calls := r.recordedCalls(); !slices.Equal(calls, []string{"app", "stopped", "app", "stopped"}) {
-		r.Errorf("got the calls %q", calls)
+		r.Errorf("the unit made the calls %q, want app, stopped, app, stopped", calls)
 	}
 }
 
@@ -217,6 +218,6 @@ func (r *recipe) runAsFirstLine(text string) {
 	r.waitForAll(r.startShell(r.writeExecutable("script",
 		"#!/bin/sh\n"+text+`echo "$CONCH_LOCK:$*" >>calls; "$0" second; echo $? >>calls`) + " first"))
 	if calls := r.recordedCalls(); !slices.Equal(calls, []string{"report:first", "75"}) {
-		r.Errorf("got the calls %q", calls)
+		r.Errorf("the script recorded %q, want report:first and the exit code 75 of its second copy", calls)
 	}
 }

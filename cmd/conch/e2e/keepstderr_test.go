@@ -30,7 +30,7 @@ echo data; head -c 300000 /dev/zero | tr '\0' x >&2; echo ' disk full' >&2; exit
 		"--keep-stderr", "--leftovers", "leave", "--", "sh", "-c", script)
 	cmd.Dir, cmd.Stderr = dir, stderr
 	if out, err := cmd.Output(); string(out) != "data\n" || cmd.ProcessState.ExitCode() != 3 {
-		t.Fatalf("the command printed %q: %v", out, err)
+		t.Fatalf("conch once printed %q and ended with %v, want %q and exit code 3", out, err, "data\n")
 	}
 	written := strings.Repeat("x", 300000) + " disk full\n"
 	must(t, os.WriteFile(filepath.Join(dir, "go"), nil, 0o600))
@@ -42,7 +42,7 @@ echo data; head -c 300000 /dev/zero | tr '\0' x >&2; echo ' disk full' >&2; exit
 	got := runConch(timeoutContext(t, time.Minute), dir, nil, "once", "status", "dump", endpointsFlag(c), "--timeout", "1m", "-o", "json")
 	must(t, json.Unmarshal([]byte(got.out), &status))
 	if len(status.Runs) != 1 || status.Runs[0].Stderr != written[len(written)-2048:] {
-		t.Errorf("the record has %s", got.out)
+		t.Errorf("the job's status is %s, want one run with the last 2048 bytes of stderr", got.out)
 	}
 }
 
@@ -57,12 +57,18 @@ func TestKeepStderrOfALostRun(t *testing.T) {
 		"--every", "8784h", "--timeout", "1m", "--keep-stderr",
 		"--", "sh", "-c", script, binary)
 	if got.code != 70 {
-		t.Fatalf("got %+v", got)
+		t.Fatalf("conch once with a broken lock = %+v, want exit code 70", got)
 	}
 	var status struct{ Runs []once.Run }
 	got = runConch(timeoutContext(t, time.Minute), dir, nil, "once", "status", "dump", endpointsFlag(c), "--timeout", "1m", "-o", "json")
 	must(t, json.Unmarshal([]byte(got.out), &status))
-	if len(status.Runs) != 1 || status.Runs[0].Ended != nil || !strings.HasPrefix(status.Runs[0].Stderr, "no response\n") {
-		t.Errorf("the record has %s", got.out)
+	if len(status.Runs) != 1 {
+		t.Fatalf("the job has %d runs, want 1: %s", len(status.Runs), got.out)
+	}
+	if ended := status.Runs[0].Ended; ended != nil {
+		t.Errorf("the lost run has the end time %v, want none", ended)
+	}
+	if stderr := status.Runs[0].Stderr; !strings.HasPrefix(stderr, "no response\n") {
+		t.Errorf("the lost run has the stderr %q, want the prefix %q", stderr, "no response\n")
 	}
 }

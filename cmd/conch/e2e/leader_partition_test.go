@@ -13,9 +13,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestSilentLeader measures how soon a new lock can be acquired after the leader's network goes silent. No connection is
-// closed or refused. Packets are dropped, so the other nodes notice only the missing heartbeats.
-func TestSilentLeader(t *testing.T) {
+// TestFailoverAfterLeaderIsPartitioned measures how soon a new lock can be acquired after the leader's network goes silent. No
+// connection is closed or refused. Packets are dropped, so the other nodes notice only the missing heartbeats.
+func TestFailoverAfterLeaderIsPartitioned(t *testing.T) {
 	tier.Require(t, tier.CI, "needs root for network namespaces")
 	parallelUnlessFull(t)
 	const rounds = 5
@@ -58,7 +58,7 @@ func TestSilentLeader(t *testing.T) {
 		took, adjusted = append(took, time.Since(since)), append(adjusted, watch.Adjusted())
 		net.setPortSilent(t, port, false)
 		if err != nil {
-			t.Fatalf("round %d: no lock after the leader fell silent: %v", i, err)
+			t.Fatalf("round %d: Lock failed after the leader was partitioned: %v", i, err)
 		}
 		if err := session.Err(); err != nil {
 			t.Errorf("round %d: the session was lost: %v", i, err)
@@ -66,7 +66,7 @@ func TestSilentLeader(t *testing.T) {
 	}
 	t.Logf("from the silence of the leader's network to the next grant: median %v of %v", medianDuration(took), roundDurations(took))
 	if got := medianDuration(adjusted); got > maxMedian {
-		t.Errorf("the median, adjusted for a busy machine, is %v: want at most %v", got, maxMedian)
+		t.Errorf("the median time to the next grant, adjusted for a busy machine, is %v, want at most %v", got, maxMedian)
 	}
 }
 
@@ -88,7 +88,7 @@ func newBridgedNetwork(t *testing.T, n int) *bridgedNetwork {
 	subnet := fmt.Sprintf("10.%d.%d", 200+id/250%50, id%250)
 	if out, err := exec.Command("ip", "link", "add", bridge, "type", "bridge").CombinedOutput(); err != nil {
 		if os.Getenv("REQUIRE_NETWORK") != "" {
-			t.Fatalf("a bridge cannot be made here: %v: %s", err, out)
+			t.Fatalf("REQUIRE_NETWORK is set, but creating a network bridge failed: %v: %s", err, out)
 		}
 		t.Skipf("cannot create a network bridge: run the test with CAP_NET_ADMIN: %v: %s", err, out)
 	}

@@ -202,7 +202,7 @@ func TestHAProxyFollowsTheLeader(t *testing.T) {
 	}
 }
 
-func TestSidecarSaysWhyItLeaves(t *testing.T) {
+func TestSidecarReportsExitOfItsParent(t *testing.T) {
 	requireShell(t)
 	t.Parallel()
 	c := startCluster(t)
@@ -211,6 +211,6 @@ func TestSidecarSaysWhyItLeaves(t *testing.T) {
 	starter.Dir = t.TempDir()
 	said, err := starter.CombinedOutput() // This also waits for conch, which has the same standard error.
 	if err != nil || !strings.Contains(string(said), "the process that started conch has exited") {
-		t.Errorf("got %q, %v", said, err)
+		t.Errorf("the script printed %q, %v, want \"the process that started conch has exited\" and no error", said, err)
 	}
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestLogReserve checks that a node can still write to its log on a full file system. The other disk tests use ext4.
-func TestLogReserve(t *testing.T) {
+// TestLogIsWritableOnFullFileSystem checks that a node can still write to its log on a full file system. The other disk tests use ext4.
+func TestLogIsWritableOnFullFileSystem(t *testing.T) {
 	tier.Require(t, tier.CI, "needs root to mount a disk image")
 	testenv.RequireRoot(t, "it mounts a disk image")
 	t.Parallel()

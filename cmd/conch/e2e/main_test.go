@@ -153,7 +153,7 @@ func dialCluster(t *testing.T, c *cluster.Cluster) *sdk.Client {
 	return client
 }
 
-// shellStatus is the exit status that a script sees: 128+n after a death by signal n.
+// shellStatus is the exit code that a script sees: 128+n after a death by signal n.
 func shellStatus(p *os.ProcessState) int {
 	if status, ok := p.Sys().(syscall.WaitStatus); ok && status.Signaled() {
 		return 128 + int(status.Signal())
@@ -220,7 +220,7 @@ func checkSameState(t *testing.T, c *cluster.Cluster, client *sdk.Client) {
 		}
 		select {
 		case <-ctx.Done():
-			t.Fatalf("not every node told its hash: %+v: %v", h.Nodes, err)
+			t.Fatalf("timed out waiting for every node to report its state hash: %+v, %v", h.Nodes, err)
 		case <-time.After(50 * time.Millisecond):
 		}
 	}
@@ -235,7 +235,7 @@ func checkStderr(t *testing.T, n *cluster.Node, wants ...string) {
 	}
 	for _, want := range wants {
 		if !strings.Contains(last, want) {
-			t.Errorf("%s does not say %q: %s", n.Name, want, last)
+			t.Errorf("the last message of %s is %q, want it to contain %q", n.Name, last, want)
 		}
 	}
 }

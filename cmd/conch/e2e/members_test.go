@@ -14,9 +14,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestMembers changes the membership while a session holds a lock. One node is added, one loses its disk and is replaced,
-// one moves to another address, and one is removed. The lock must stay held throughout.
-func TestMembers(t *testing.T) {
+// TestLockSurvivesMembershipChanges changes the membership while a session holds a lock. One node is added, one loses its disk and
+// is replaced, one moves to another address, and one is removed. The lock must stay held throughout.
+func TestLockSurvivesMembershipChanges(t *testing.T) {
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 5})
 	must(t, err)
@@ -43,7 +43,7 @@ func TestMembers(t *testing.T) {
 	changed := func(args ...string) {
 		t.Helper()
 		if o := change(args...); o.code != 0 {
-			t.Fatalf("conch members %q: exit status %d: %s", args, o.code, o.errors)
+			t.Fatalf("conch members %q exited with code %d, want 0: %s", args, o.code, o.errors)
 		}
 	}
 
@@ -73,7 +73,7 @@ func TestMembers(t *testing.T) {
 	must(t, n3.Ready(timeoutContext(t, time.Minute)))
 	for _, n := range waitForVoters(t, client, 4) {
 		if n.Name == n3.Name && n.Peer != spare {
-			t.Errorf("n3 is said to be at %s, and is at %s", n.Peer, spare)
+			t.Errorf("the status has the peer address %s for n3, want its new address %s", n.Peer, spare)
 		}
 	}
 
@@ -81,7 +81,7 @@ func TestMembers(t *testing.T) {
 	changed("remove", n4.Name)
 	for range 2 {
 		if code, err := n4.Ended(timeoutContext(t, time.Minute)); code != 78 || err != nil {
-			t.Errorf("the removed node ended with status %d, %v", code, err)
+			t.Errorf("the removed node ended with exit code %d, %v, want 78 and no error", code, err)
 		}
 		checkStderr(t, n4, "removed from the cluster", "conch members add n4")
 		must(t, n4.Start())
@@ -89,11 +89,13 @@ func TestMembers(t *testing.T) {
 
 	// 5. A change that would lose the quorum is rejected, and the error gives the numbers of voters.
 	if o := change("remove", "n2"); o.code != 1 || !strings.Contains(o.errors, "2 of 2 voters are reachable and quorum is 2") {
-		t.Errorf("remove a live one of three: exit status %d: %s", o.code, o.errors)
+		t.Errorf("removing a live node of three exited with code %d and %q, want 1 and \"2 of 2 voters are reachable and quorum is 2\"",
+			o.code, o.errors)
 	}
 	must(t, n3.Kill())
 	if o := change("remove", "n2", "--force"); o.code != 1 || !strings.Contains(o.errors, "1 of 2 voters are reachable and quorum is 2") {
-		t.Errorf("remove a live one while another one is down: exit status %d: %s", o.code, o.errors)
+		t.Errorf("removing a live node while n3 is down exited with code %d and %q, want 1 and %q",
+			o.code, o.errors, "1 of 2 voters are reachable and quorum is 2")
 	}
 
 	// 6. The leader, which also handles the request, is removed. The last member cannot be removed.
@@ -102,10 +104,10 @@ func TestMembers(t *testing.T) {
 	changed("remove", leader, "--force")
 	o := change("remove", leaderName(t, client), "--force")
 	if o.code != 1 || !strings.Contains(o.errors, "cannot remove the last member") {
-		t.Errorf("remove the last one: exit status %d: %s", o.code, o.errors)
+		t.Errorf("removing the last node exited with code %d and %q, want 1 and \"cannot remove the last member\"", o.code, o.errors)
 	}
 	if check, err := client.CheckToken(timeoutContext(t, 10*time.Second), "kept", held.Token()); err != nil || !check.Current {
-		t.Errorf("the lock was lost: %+v, %v", check, err)
+		t.Errorf("CheckToken after the membership changes = %+v, %v, want a current token and no error", check, err)
 	}
 }
 
@@ -134,7 +136,7 @@ func waitForVoters(t *testing.T, client *sdk.Client, want int) []sdk.NodeStatus 
 			return s.Nodes
 		}
 	}
-	t.Fatalf("there are no %d healthy nodes with a vote: %s", want, last)
+	t.Fatalf("timed out waiting for exactly %d nodes, all of them healthy voters; the last status was %s", want, last)
 	return nil
 }
 
@@ -158,16 +160,19 @@ func TestRequestsToUnjoinedNode(t *testing.T) {
 		}
 		must(t, json.NewDecoder(response.Body).Decode(&got))
 		must(t, response.Body.Close())
-		if got.Code != "NO_LEADER" || !got.Definite || !strings.Contains(got.Message, tc.want) {
-			t.Errorf("%s: got %+v, want a definite NO_LEADER that says %q", tc.method, got, tc.want)
+		if got.Code != "NO_LEADER" || !got.Definite {
+			t.Errorf("%s returned %+v, want a definite NO_LEADER", tc.method, got)
+		}
+		if !strings.Contains(got.Message, tc.want) {
+			t.Errorf("%s returned the message %q, want it to contain %q", tc.method, got.Message, tc.want)
 		}
 	}
 }
 
-// TestRejoin runs nodes whose settings differ only in their names, as in a StatefulSet. The nodes start late and in any
+// TestNodesRejoinWithoutOperator runs nodes whose settings differ only in their names, as in a StatefulSet. The nodes start late and in any
 // order, lose their disks one after another, and are joined by new nodes, all without an operator's command.
-func TestRejoin(t *testing.T) {
-	tier.Require(t, tier.CI, "repeats TestMembers with automatic rejoining")
+func TestNodesRejoinWithoutOperator(t *testing.T) {
+	tier.Require(t, tier.CI, "repeats TestLockSurvivesMembershipChanges with automatic rejoining")
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 4, Args: []string{"--rejoin"}})
 	must(t, err)

@@ -16,9 +16,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestNodeShortOfMemory fills a cell in which one node has little memory. That node must survive: the cell rejects further
-// growth with the reason, and accepts writes again after a deletion.
-func TestNodeShortOfMemory(t *testing.T) {
+// TestLowMemoryNodeStopsGrowthAndSurvives fills a cell in which one node has little memory. That node must survive: the cell rejects
+// further growth with the reason, and accepts writes again after a deletion.
+func TestLowMemoryNodeStopsGrowthAndSurvives(t *testing.T) {
 	tier.Require(t, tier.Full, "writes hundreds of megabytes")
 	t.Parallel()
 	c := prepareCluster(t)
@@ -35,15 +35,15 @@ func TestNodeShortOfMemory(t *testing.T) {
 		err = put(fmt.Sprint("load/", written))
 	}
 	if !errors.Is(err, sdk.ErrNoSpace) || !strings.Contains(err.Error(), "node n2 is close to its memory limit") {
-		t.Fatalf("write %d: %v", written, err)
+		t.Fatalf("write %d returned %v, want ErrNoSpace with \"node n2 is close to its memory limit\"", written, err)
 	}
 	t.Logf("after %d values of 900 KiB: %v", written, err)
 	o := runConch(timeoutContext(t, 10*time.Second), "", nil, "status", endpointsFlag(c))
 	if !strings.Contains(o.out, "n2 is LOW ON MEMORY") {
-		t.Errorf("conch status: %s%s", o.out, o.errors)
+		t.Errorf("the output of conch status does not contain \"n2 is LOW ON MEMORY\":\n%s%s", o.out, o.errors)
 	}
 	if log, err := os.ReadFile(small.LogFile); !strings.Contains(string(log), "this node is low on memory") {
-		t.Errorf("the log of n2 does not say it: %v", err)
+		t.Errorf("the log of n2 does not contain \"this node is low on memory\" (read error: %v)", err)
 	}
 
 	again := func(passing error, f func() error) {
@@ -74,7 +74,7 @@ func TestNodeShortOfMemory(t *testing.T) {
 	})
 	again(sdk.ErrNoSpace, func() error { return put("k") })
 	if !small.Running() {
-		t.Error("the small node has ended")
+		t.Error("the node with little memory has exited, want it running")
 	}
 	checkSameState(t, c, client)
 }
@@ -148,7 +148,7 @@ func measureState(t *testing.T, mib uint64) {
 	must(t, late.Start())
 	must(t, c.Healthy(timeoutContext(t, 5*time.Minute)))
 	if log, err := os.ReadFile(late.LogFile); !strings.Contains(string(log), "snapshot installed") {
-		t.Errorf("the node has not taken over a state: %v", err)
+		t.Errorf("the log of the restarted node does not contain \"snapshot installed\" (read error: %v)", err)
 	}
 	s := status()
 	for _, n := range s.Nodes {
@@ -157,11 +157,11 @@ func measureState(t *testing.T, mib uint64) {
 		t.Logf("quota %d MiB, state %d MiB, limit %d MiB: %s needs %d MiB, and has used %d MiB at most",
 			mib, s.StateBytes>>20, limit, n.Name, n.MemoryBytes>>20, peak)
 		if peak > limit {
-			t.Errorf("%s used more than its limit", n.Name)
+			t.Errorf("the peak memory of %s is %d MiB, want at most %d MiB", n.Name, peak, limit)
 		}
 	}
 	if s.ShortOfMemory != "" {
-		t.Errorf("%s is short of memory", s.ShortOfMemory)
+		t.Errorf("the status reports that %s is low on memory, want no such node", s.ShortOfMemory)
 	}
 }
 

@@ -35,14 +35,14 @@ func runNodeTests(t *testing.T, node, pattern string, env []string) {
 	}
 }
 
-// TestNodeUnits runs the tests of the Node client that need no cluster.
-func TestNodeUnits(t *testing.T) {
+// TestNodeClientWithoutCluster runs the tests of the Node client that need no cluster.
+func TestNodeClientWithoutCluster(t *testing.T) {
 	t.Parallel()
 	runNodeTests(t, "node", "*.test.mjs", nil)
 }
 
-// TestNodeWithCluster runs the tests of the Node client that need a cluster.
-func TestNodeWithCluster(t *testing.T) {
+// TestNodeClientWithCluster runs the tests of the Node client that need a cluster.
+func TestNodeClientWithCluster(t *testing.T) {
 	requirePrograms(t, "node")
 	t.Parallel()
 	runNodeTests(t, "node", "cluster/*.test.mjs", scriptEnv(startCluster(t)))
@@ -99,7 +99,7 @@ func installNodePackage(t *testing.T) string {
 	mustRunProgram(t, dir, env, "npm", "pack", "--silent", absolutePath(t, filepath.Join(repository, "clients", "node")))
 	packed, err := filepath.Glob(dir + "/conch-client-*.tgz")
 	if err != nil || len(packed) != 1 {
-		t.Fatalf("npm pack made %q, %v", packed, err)
+		t.Fatalf("npm pack created %q (error: %v), want one archive", packed, err)
 	}
 	mustRunProgram(t, dir, env, "npm", "install", "--silent", "--offline", "--no-audit", "--no-fund", packed[0])
 	return dir

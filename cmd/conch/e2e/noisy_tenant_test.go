@@ -118,7 +118,7 @@ var noisyWorkloads = []struct {
 	{"etcd's gateway: a whole prefix", 30, func(c *noisyTenant, ctx context.Context, _ int) error {
 		return c.httpPost(ctx, "/v3/kv/range", `{"key":"`+encodeBase64("team-a/")+`","range_end":"`+encodeBase64("team-a0")+`"}`)
 	}},
-	{"the page: many tabs", 90, func(c *noisyTenant, ctx context.Context, i int) error {
+	{"web UI: many tabs", 90, func(c *noisyTenant, ctx context.Context, i int) error {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
 		return c.httpPost(ctx, "/page/stream", fmt.Sprintf(`{"view":"locks","search":"%d","rows":200}`, i))
@@ -133,9 +133,9 @@ const (
 
 func encodeBase64(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
 
-// TestCarelessTenant checks that a tenant cannot harm another tenant, however it tries to use up resources. The other
+// TestNoisyTenantDoesNotHarmOthers checks that a tenant cannot harm another tenant, however it tries to use up resources. The other
 // tenant must keep its sessions, have no request rejected, and wait only slightly longer than before.
-func TestCarelessTenant(t *testing.T) {
+func TestNoisyTenantDoesNotHarmOthers(t *testing.T) {
 	tier.Require(t, tier.Full, "saturates the CPU for over a minute")
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 1, Args: []string{"--quota=128MiB"}})
 	must(t, err)
@@ -150,7 +150,7 @@ func TestCarelessTenant(t *testing.T) {
 			o := runConch(timeoutContext(t, 30*time.Second), dir, nil,
 				append([]string{endpointsFlag(c), "--credential-file", filepath.Join(dir, "admin")}, args...)...)
 			if o.code != 0 {
-				t.Fatalf("conch %q: %s", args, o.errors)
+				t.Fatalf("conch %q exited with code %d, want 0: %s", args, o.code, o.errors)
 			}
 		}
 		path := filepath.Join(dir, name)
@@ -171,14 +171,14 @@ func TestCarelessTenant(t *testing.T) {
 	bad := newNoisyTenant(t, node.Endpoint, token("team-a", "reader"), as)
 	good := newQuietTenant(t, as(token("team-b")))
 	good.node = node.Pid()
-	t.Run("whole answers", bad.checkFullRange)
+	t.Run("complete etcd ranges", bad.checkFullRange)
 	for _, way := range noisyWorkloads {
 		t.Run(way.name, func(t *testing.T) {
 			before := good.measureLatency(t, time.Second, minSamples)
 			stop := bad.startLoad(t, way.clients, way.ask)
 			during := good.measureLatency(t, 3*time.Second, minSamples)
 			asked := stop()
-			t.Logf("%v; before: %v; the careless one asked %s", during, before, asked)
+			t.Logf("%v; before: %v; the noisy tenant sent requests %s", during, before, asked)
 			allowed := time.Duration(min(during.slowdown, maxSlowdown) * float64(maxAddedDelay))
 			if delay := during.median - before.median; delay > allowed {
 				t.Errorf("the median latency of the other tenant rose by %v, want at most %v", delay, allowed)
@@ -233,8 +233,14 @@ func (c *noisyTenant) checkFullRange(t *testing.T) {
 		})
 		must(t, err)
 		want := smallKeys + largeKeys + 1
-		if len(r.Kvs) != want || r.Count != int64(want) || r.More || r.Header.GetRevision() == 0 {
-			t.Errorf("by %v: %d keys, counted %d, more %v: want %d", target, len(r.Kvs), r.Count, r.More, want)
+		if len(r.Kvs) != want || r.Count != int64(want) {
+			t.Errorf("the range sorted by %v has %d keys and the count %d, want %d", target, len(r.Kvs), r.Count, want)
+		}
+		if r.More {
+			t.Errorf("the range sorted by %v has More set, want a complete response", target)
+		}
+		if r.Header.GetRevision() == 0 {
+			t.Errorf("the range sorted by %v has revision 0 in its header, want a revision", target)
 		}
 		if !slices.IsSortedFunc(r.Kvs, func(a, b *mvccpb.KeyValue) int {
 			if target == pb.RangeRequest_MOD {
@@ -242,7 +248,7 @@ func (c *noisyTenant) checkFullRange(t *testing.T) {
 			}
 			return bytes.Compare(a.Key, b.Key)
 		}) {
-			t.Errorf("by %v: not in this order", target)
+			t.Errorf("the keys of the range are not in ascending order of %v", target)
 		}
 	}
 }

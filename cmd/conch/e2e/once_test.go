@@ -20,9 +20,9 @@ import (
 // onceWorkload is the minimum amount of work in a test of conch once.
 type onceWorkload struct{ periods, calls int }
 
-// TestOnce has four machines call conch once in every period. Some calls are killed with SIGKILL at
+// TestOnceRunsAtMostOncePerPeriod has four machines call conch once in every period. Some calls are killed with SIGKILL at
 // various moments, and no period has two runs.
-func TestOnce(t *testing.T) {
+func TestOnceRunsAtMostOncePerPeriod(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for several periods")
 	t.Parallel()
 	workload := onceWorkload{periods: 4, calls: 60}
@@ -32,14 +32,14 @@ func TestOnce(t *testing.T) {
 	began := callOnce(t, []string{"--every", "2s"}, `echo $CONCH_PERIOD >> began`, workload)
 	for period, n := range began {
 		if n > 1 {
-			t.Errorf("the period from %s was started %d times", period, n)
+			t.Errorf("the job ran %d times in the period from %s, want once", n, period)
 		}
 	}
 }
 
-// TestOnceRetry makes the first run of each period fail. Retries must follow until one succeeds, and two must never run at
+// TestOnceRetriesWithoutOverlap makes the first run of each period fail. Retries must follow until one succeeds, and two must never run at
 // once.
-func TestOnceRetry(t *testing.T) {
+func TestOnceRetriesWithoutOverlap(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for several periods")
 	requirePrograms(t, "flock")
 	t.Parallel()
@@ -109,7 +109,7 @@ func startCallers(t *testing.T, dir string, args []string) (calls *atomic.Int64,
 				cmd.Dir = dir
 				if err := cmd.Start(); err != nil {
 					if calling.Err() == nil {
-						t.Error(err)
+						t.Errorf("starting conch once failed: %v", err)
 					}
 					return
 				}

@@ -65,13 +65,13 @@ func TestHistoryNamesOperator(t *testing.T) {
 	must(t, ann.BreakLock(ctx, "team/broken", broken.Token(), "it hangs"))
 	<-broken.Done()
 	if !strings.Contains(broken.Err().Error(), operator) {
-		t.Errorf("the holder is told: %v", broken.Err())
+		t.Errorf("the holder's error is %q, want it to name %q", broken.Err(), operator)
 	}
 	must(t, ann.ResignElection(ctx, "team/primary", leadership.Token(), "it hangs"))
 	must(t, ann.EndSession(ctx, session.ID(), "it hangs"))
 	<-session.Done()
 	if !strings.Contains(session.Err().Error(), operator) {
-		t.Errorf("the session's owner is told: %v", session.Err())
+		t.Errorf("the session's error is %q, want it to name %q", session.Err(), operator)
 	}
 	killLeaderWithAuth(ctx, t, c, filepath.Join(dir, "admin"))
 
@@ -81,12 +81,12 @@ func TestHistoryNamesOperator(t *testing.T) {
 	} {
 		for _, viewer := range []string{"job", "ann", "guest"} {
 			if o := as(viewer, view...); !strings.Contains(o.out, " by "+operator+": it hangs") {
-				t.Errorf("%s runs %q: %+v", viewer, view, o)
+				t.Errorf("conch %q as %s = %+v, want the output to contain \"by %s: it hangs\"", view, viewer, o, operator)
 			}
 		}
 	}
 	next := as("job", "lock", "team/broken", "--", "sh", "-c", `echo "$CONCH_PREDECESSOR_BY_IDENTITY as $CONCH_PREDECESSOR_BY"`)
 	if next.out != operator+"\n" {
-		t.Errorf("the next holder: %+v", next)
+		t.Errorf("the next holder's command = %+v, want it to print %q", next, operator)
 	}
 }

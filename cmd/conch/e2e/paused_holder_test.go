@@ -97,9 +97,9 @@ func (r *fencedResource) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	}
 }
 
-// TestStoppedHolder pauses a holder and all its processes beyond its TTL. The next holder must acquire the lock, and the
+// TestPausedHolderIsFencedOff pauses a holder and all its processes beyond its TTL. The next holder must acquire the lock, and the
 // first holder's late write must be rejected.
-func TestStoppedHolder(t *testing.T) {
+func TestPausedHolderIsFencedOff(t *testing.T) {
 	t.Parallel()
 	if _, err := os.Stat("/proc/self/stat"); err != nil {
 		t.Skip("/proc is needed to find the processes of a command: run the test on Linux")
@@ -130,7 +130,8 @@ func TestStoppedHolder(t *testing.T) {
 	}
 	t.Logf("the next holder got in %v after the first, with a TTL of 3s, was stopped", time.Since(stopped).Round(time.Millisecond))
 	if code := second.waitForExit(t); code != 0 || !strings.HasPrefix(second.out.String(), "200") {
-		t.Errorf("the second ended with %d: %s%s", code, second.out.String(), second.errors.String())
+		t.Errorf("the second holder exited with code %d and printed %q, want 0 and HTTP status 200; stderr: %s",
+			code, second.out.String(), second.errors.String())
 	}
 
 	// 4. The first holder's command resumes before anything can kill it, and writes.
@@ -140,18 +141,18 @@ func TestStoppedHolder(t *testing.T) {
 	case err := <-r.refusals:
 		t.Logf("the late write: %v", err)
 	case <-time.After(testenv.Timeout):
-		t.Error("the late write was not refused, or never came")
+		t.Error("timed out waiting for the resource to reject the first holder's late write")
 	}
 
 	// 5. Then conch resumes and reports that the lock was lost.
 	signalAll(t, family[:2], syscall.SIGCONT)
 	if code := first.waitForExit(t); code != 70 || !strings.Contains(first.errors.String(), "lost") {
-		t.Errorf("the first ended with %d, want 70 and a message: %s", code, first.errors.String())
+		t.Errorf("the first holder exited with code %d and %q, want 70 and a message with \"lost\"", code, first.errors.String())
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if fmt.Sprint(r.written, r.refused) != "[2] [1]" {
-		t.Errorf("tokens %v were written and %v refused, want 2 and 1", r.written, r.refused)
+		t.Errorf("the resource accepted the tokens %v and rejected %v, want [2] and [1]", r.written, r.refused)
 	}
 }
 

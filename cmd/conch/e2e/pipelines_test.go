@@ -36,7 +36,7 @@ func pipelineSteps(t *testing.T, heading, start string) (steps []pipelineStep) {
 		}
 	}
 	if len(steps) < 3 {
-		t.Fatalf("the example for %s has only the steps %q", heading, steps)
+		t.Fatalf("the example for %s has the steps %q, want at least 3", heading, steps)
 	}
 	return steps
 }
@@ -69,7 +69,7 @@ func (p *pipelineRun) stepCommand(step pipelineStep) *exec.Cmd {
 
 func (p *pipelineRun) runStep(step pipelineStep) {
 	if out, err := p.stepCommand(step).CombinedOutput(); err != nil {
-		p.t.Errorf("%s: %v: %s", step.script, err, out)
+		p.t.Errorf("the step %q failed: %v: %s", step.script, err, out)
 	}
 }
 
@@ -106,7 +106,7 @@ func TestGitHubExample(t *testing.T) {
 	info, err := r.client.ShowLock(timeoutContext(t, testenv.Timeout), "deploy")
 	must(t, err)
 	if got := info.Holders[0].Labels["run"]; got != "https://ci.example/team/app/actions/runs/7" {
-		t.Errorf("the lock names the run %q", got)
+		t.Errorf("the holder's label run is %q, want https://ci.example/team/app/actions/runs/7", got)
 	}
 }
 

@@ -36,7 +36,7 @@ func TestPlanRunOverHTTP(t *testing.T) {
 		text, err := io.ReadAll(response.Body)
 		must(t, err)
 		if response.StatusCode != http.StatusOK || json.Unmarshal(text, &plan) != nil {
-			t.Fatalf("%s %s: %s: %s", method, path, response.Status, text)
+			t.Fatalf("%s %s returned %s with %s, want 200 with JSON", method, path, response.Status, text)
 		}
 		return plan
 	}
@@ -50,11 +50,17 @@ func TestPlanRunOverHTTP(t *testing.T) {
 	ended := send("POST", "/cells/billing/text/conch.v1.Jobs/PlanRun",
 		fmt.Sprintf(`{"name":"team/backup","cron":%q,"token":7,"state":%q,"ended":true,"exitCode":3}`, expression, started.State))
 	send("PUT", "/keys/once%2Fteam%2Fbackup?cell=billing", ended.Record)
-	if other := send("GET", route, ""); started.Action != "RUN" || ended.Action != "DONE" || other.Action != "RUN" {
-		t.Errorf("the actions are %s and %s, and %s in the default cell", started.Action, ended.Action, other.Action)
+	if started.Action != "RUN" {
+		t.Errorf("the action before the run is %s, want RUN", started.Action)
+	}
+	if ended.Action != "DONE" {
+		t.Errorf("the action after the run is %s, want DONE", ended.Action)
+	}
+	if other := send("GET", route, ""); other.Action != "RUN" {
+		t.Errorf("the action in the default cell is %s, want RUN", other.Action)
 	}
 	got := run("--cell", "billing", "once", "team/backup", "--cron", expression, "--tz", "UTC", "--", "false")
 	if !strings.Contains(got.errors, "skipped, already ran on a") || !strings.Contains(got.errors, "exit code 3") {
-		t.Errorf("conch once says: %s", got.errors)
+		t.Errorf("conch once printed %q, want \"skipped, already ran on a\" and \"exit code 3\"", got.errors)
 	}
 }

@@ -90,10 +90,10 @@ func checkPowerCutWorks(t *testing.T, d *loopDisk) {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(safe); err != nil {
-		t.Fatalf("what was fsynced is gone after the cut: %v", err)
+		t.Fatalf("the fsynced file is missing after the simulated power cut: %v", err)
 	}
 	if _, err := os.Stat(unsafe); !errors.Is(err, fs.ErrNotExist) {
-		t.Fatalf("what was not fsynced is there after the cut (%v): it cuts nothing", err)
+		t.Fatalf("Stat of the unsynced file after the simulated power cut = %v, want ErrNotExist", err)
 	}
 }
 
@@ -132,7 +132,7 @@ func newLoopDisk(t *testing.T, name string) *loopDisk {
 	}()
 	if err != nil {
 		if os.Getenv(requirePowerCut) != "" {
-			t.Fatalf("power cannot be cut here: %v", err)
+			t.Fatalf("%s is set, but a power cut cannot be simulated here: %v", requirePowerCut, err)
 		}
 		t.Skipf("power cannot be cut here: %v", err)
 	}

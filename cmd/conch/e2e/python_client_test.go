@@ -43,7 +43,7 @@ func pythonWith(t *testing.T, module string) string {
 		}
 	}
 	if strings.Contains(os.Getenv("REQUIRE_CLIENTS"), "python3") {
-		t.Fatalf("python3 has no module %s, and REQUIRE_CLIENTS asks for it", module)
+		t.Fatalf("python3 has no module %s, but REQUIRE_CLIENTS requires the Python tests", module)
 	}
 	t.Skipf("python3 has no module %s: install it to run this test", module)
 	return ""

@@ -11,9 +11,9 @@ import (
 	"time"
 )
 
-// TestPythonProcess checks that threads exclude each other with a lock, that the lock object is reusable, and that a child
-// process does not hold its parent's lock.
-func TestPythonProcess(t *testing.T) {
+// TestPythonLockAcrossThreadsAndForks checks that threads exclude each other with a lock, that the lock object is reusable, and that
+// a child process does not hold its parent's lock.
+func TestPythonLockAcrossThreadsAndForks(t *testing.T) {
 	requirePrograms(t, "python3")
 	t.Parallel()
 	mustRunProgram(t, t.TempDir(), []string{
@@ -89,9 +89,9 @@ assert next(values) is None and next(leaders) is None
 `)
 }
 
-// TestPythonTasks checks that asyncio tasks exclude each other with a reusable lock, and that a task that is cancelled
+// TestPythonLockAcrossAsyncioTasks checks that asyncio tasks exclude each other with a reusable lock, and that a task that is cancelled
 // while it waits never acquires the lock.
-func TestPythonTasks(t *testing.T) {
+func TestPythonLockAcrossAsyncioTasks(t *testing.T) {
 	requirePrograms(t, "python3")
 	t.Parallel()
 	mustRunProgram(t, t.TempDir(), []string{

@@ -11,9 +11,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestLostMajority first checks that a clone of a node exits while the original is running. Then two of three nodes lose
+// TestRecoveryAfterMajorityLosesDisks first checks that a clone of a node exits while the original is running. Then two of three nodes lose
 // their disks. They must print the recovery command, and the recovered cluster must have the third node's keys.
-func TestLostMajority(t *testing.T) {
+func TestRecoveryAfterMajorityLosesDisks(t *testing.T) {
 	tier.Require(t, tier.CI, "restarts nodes many times")
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 4})
@@ -42,7 +42,7 @@ func TestLostMajority(t *testing.T) {
 	clone.Name, clone.Members = n3.Name, strings.Join(append(members[:2:2], n3.Name+"="+clone.Peer), ",")
 	must(t, clone.Start())
 	if code, err := clone.Ended(timeoutContext(t, time.Minute)); code != 1 || err != nil {
-		t.Errorf("the copy of n3: exit status %d, %v", code, err)
+		t.Errorf("the copy of n3 ended with exit code %d, %v, want 1 and no error", code, err)
 	}
 	must(t, n3.Ready(timeoutContext(t, time.Minute)))
 
@@ -58,7 +58,7 @@ func TestLostMajority(t *testing.T) {
 	// 3. The cluster is recovered from n1.
 	must(t, n1.Kill())
 	if o := runConch(timeoutContext(t, time.Minute), "", nil, "members", "recover", "--data-dir", n1.Data); o.code != 0 {
-		t.Fatalf("conch members recover: exit status %d: %s", o.code, o.errors)
+		t.Fatalf("conch members recover exited with code %d, want 0: %s", o.code, o.errors)
 	}
 	must(t, n1.Start())
 	for _, n := range three {
@@ -66,7 +66,7 @@ func TestLostMajority(t *testing.T) {
 	}
 	waitForVoters(t, client, 3)
 	if got, err := client.Get(timeoutContext(t, 10*time.Second), "key"); err != nil || string(got.Value) != "value" {
-		t.Errorf("the key: %+v, %v", got, err)
+		t.Errorf("Get after the recovery = %+v, %v, want \"value\" and no error", got, err)
 	}
 }
 

@@ -32,7 +32,7 @@ func TestRecoverCell(t *testing.T) {
 	})
 	o := f.runCommand("--cell team members recover --data-dir %s", n3.Data)
 	if o.code == 0 || !strings.Contains(o.errors, "still has a quorum") {
-		t.Fatalf("the recovery of a healthy cell: %+v", o)
+		t.Fatalf("conch members recover of a cell with a quorum = %+v, want a failure with \"still has a quorum\"", o)
 	}
 	f.mustRun("--cell team kv put lost unseen")
 	old := f.holdLock(f.dialCell("team", n4), "job").Token()
@@ -45,7 +45,7 @@ func TestRecoverCell(t *testing.T) {
 	team := f.dialCell("team", n3)
 	held := f.holdLock(team, "job")
 	if held.Token() <= old {
-		t.Errorf("the token is %v after %v", held.Token(), old)
+		t.Errorf("the recovered cell issued token %v, want more than %v", held.Token(), old)
 	}
 	f.waitUntil("new replicas in place of the lost ones", func() bool {
 		return strings.Count(f.runCommand("--cell team members ls --endpoints %s", n3.Endpoint).out, "\nn") == 3
@@ -55,12 +55,12 @@ func TestRecoverCell(t *testing.T) {
 	must(t, n3.Kill())
 	f.startNodes(n4, n5)
 	if o := f.runCommand("--cell team kv get lost --timeout 3s --endpoints %s,%s", n4.Endpoint, n5.Endpoint); o.code == 0 {
-		t.Fatalf("the old replicas serve the cell: %+v", o)
+		t.Fatalf("a read from the old replicas = %+v, want a failure", o)
 	}
 	f.startNodes(n3)
 	f.waitCellsHealthy("team")
 	if got := f.mustRun("--cell team kv get kept --raw --endpoints %s", n5.Endpoint); got != "before" {
-		t.Errorf("the recovered key is %q", got)
+		t.Errorf("the recovered key is %q, want \"before\"", got)
 	}
 	f.checkHeld(team, held)
 	f.checkHeld(first, unaffected)
@@ -82,7 +82,7 @@ func TestRecoverAllCells(t *testing.T) {
 	_, command, found := strings.Cut(steps, "   conch ")
 	command, _, _ = strings.Cut(command, "#")
 	if !found || !strings.Contains(command, "--cell team") {
-		t.Fatalf("the steps do not recover the cell:\n%s", steps)
+		t.Fatalf("conch members recover printed no command with --cell team as its first step:\n%s", steps)
 	}
 	f.mustRun("%s", command)
 	f.startNodes(n1)
@@ -92,12 +92,12 @@ func TestRecoverAllCells(t *testing.T) {
 		f.mustRun("members replace %s --force --endpoints %s", n.Name, n1.Endpoint)
 	}
 	if got := f.mustRun("members ls -o json"); strings.Count(got, `"learner":false`) != 3 {
-		t.Fatalf("the members are:\n%s", got)
+		t.Fatalf("conch members ls does not list exactly 3 voters:\n%s", got)
 	}
 	f.waitCellsHealthy("default", "team")
 	must(t, n1.Kill())
 	f.retryUntilAccepted("kv put after recovery")
 	if got := f.mustRun("--cell team kv get kept --raw"); got != "before" {
-		t.Errorf("the recovered key is %q", got)
+		t.Errorf("the recovered key is %q, want \"before\"", got)
 	}
 }

@@ -31,7 +31,7 @@ func TestRecoverRefusesWorkingCluster(t *testing.T) {
 	must(t, c.Launch(timeoutContext(t, time.Minute)))
 	n1, n2, n3 := c.Nodes()[0], c.Nodes()[1], c.Nodes()[2]
 	trust, addresses := "--cacert="+ca.filePath("ca.crt"), filepath.Join(n3.Data, "members")
-	waitForSuccess(t, "authentication", func() error {
+	waitForSuccess(t, "conch auth enable to succeed", func() error {
 		return runConch(timeoutContext(t, time.Minute), "", nil, "auth", "enable", "--out", ca.filePath("admin.token"),
 			trust, endpointsFlag(c)).err()
 	})
@@ -43,7 +43,7 @@ func TestRecoverRefusesWorkingCluster(t *testing.T) {
 	refused := func(reason string, flags ...string) {
 		t.Helper()
 		if o := recoverN3(flags...); o.code != 1 || !strings.Contains(o.errors, reason) {
-			t.Fatalf("with %v: got %+v, want a refusal with %q", flags, o, reason)
+			t.Fatalf("conch members recover %v = %+v, want exit code 1 and %q", flags, o, reason)
 		}
 	}
 	waitFor(t, "a leader without n3", func() bool {

@@ -13,17 +13,17 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestClusterBegunAnew deletes all data while a holder is briefly disconnected. The nodes bootstrap a new cluster at the
+// TestHolderStopsWhenClusterIsRecreated deletes all data while a holder is briefly disconnected. The nodes bootstrap a new cluster at the
 // same addresses, which reissues the holder's session ID and token. When the holder reconnects, it must stop before
-// anybody else acquires the lock, and must not affect the new owner of its session ID.
-func TestClusterBegunAnew(t *testing.T) {
+// another client acquires the lock, and must not affect the new owner of its session ID.
+func TestHolderStopsWhenClusterIsRecreated(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t)
 	var away atomic.Bool
 	holder, err := sdk.Dial(timeoutContext(t, 10*time.Second), sdk.Config{
 		Endpoints: c.Endpoints(), Dial: func(ctx context.Context, endpoint string) (net.Conn, error) {
 			if away.Load() {
-				return nil, errors.New("the holder is away")
+				return nil, errors.New("the holder is disconnected")
 			}
 			return new(net.Dialer).DialContext(ctx, "tcp", endpoint)
 		},
@@ -85,7 +85,7 @@ func TestClusterBegunAnew(t *testing.T) {
 	}
 	owner := open(others)
 	if owner.ID() != old.ID() {
-		t.Fatalf("the first session has the number %v, and that of the old cluster %v: not what is meant", owner.ID(), old.ID())
+		t.Fatalf("the new cluster's first session has the ID %v, want the old session's ID %v for this test", owner.ID(), old.ID())
 	}
 	kept, err := owner.Lock(timeoutContext(t, 10*time.Second), "other")
 	if err != nil {
@@ -94,27 +94,27 @@ func TestClusterBegunAnew(t *testing.T) {
 
 	// 2. The holder reconnects and stops.
 	if err := held.Err(); err != nil {
-		t.Fatalf("it has stopped before: %v", err)
+		t.Fatalf("the holder lost its lock before it reconnected: %v", err)
 	}
 	watch := testenv.StartStopwatch(t)
 	away.Store(false)
 	mustReceive(t, "the holder to lose its lock", held.Done())
 	watch.AtMost(t, 20*time.Second, "stopping the holder")
 	if err := held.Err(); !errors.Is(err, sdk.ErrSessionNotFound) {
-		t.Errorf("the lock ended with %v", err)
+		t.Errorf("the lock ended with %v, want ErrSessionNotFound", err)
 	}
 
 	watch = testenv.StartStopwatch(t)
 	if err := mustReceive(t, "the watch to end", watched); !errors.Is(err, sdk.ErrCellReplaced) {
-		t.Errorf("the watch ended with %v", err)
+		t.Errorf("the watch ended with %v, want ErrCellReplaced", err)
 	}
 	watch.AtMost(t, 20*time.Second, "ending the watch")
 
 	// 3. A third session acquires the lock. The new owner of the session ID still holds its own lock.
 	if _, err := open(others).TryLock(timeoutContext(t, 10*time.Second), "job"); err != nil {
-		t.Errorf("the lock is not free: %v", err)
+		t.Errorf("TryLock of the old holder's lock in the new cluster = %v, want no error", err)
 	}
 	if err := kept.Unlock(timeoutContext(t, 10*time.Second)); err != nil || owner.Err() != nil {
-		t.Errorf("the new owner of the number: its lock %v, its session %v", err, owner.Err())
+		t.Errorf("the new owner of the session ID has Unlock = %v and the session error %v, want no errors", err, owner.Err())
 	}
 }

@@ -75,7 +75,7 @@ func (f *mixedVersionCallers) runProgram(program string, args ...string) string 
 	cmd.Env = append(os.Environ(), "TZ=UTC")
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		f.t.Errorf("%s %v: %v: %s", program, args, err, out)
+		f.t.Errorf("%s %v failed: %v: %s", program, args, err, out)
 	}
 	return string(out)
 }
@@ -95,7 +95,7 @@ func (f *mixedVersionCallers) expectOneRun(job, when string, programs ...string)
 	f.t.Helper()
 	for i, program := range programs {
 		if ran := f.callJob(program, job) == 1; ran != (i == 0) {
-			f.t.Errorf("%s, call %d by %s: ran is %t", when, i+1, program, ran)
+			f.t.Errorf("%s: call %d by %s ran the job: %t, want %t", when, i+1, program, ran, i == 0)
 		}
 	}
 }
@@ -134,11 +134,11 @@ func (f *mixedVersionCallers) checkEveryOrder() {
 	calls.Wait()
 	slices.Sort(runs)
 	if !slices.Equal(runs, []int{0, 0, 0, 1}) {
-		f.t.Errorf("four concurrent calls had %v runs", runs)
+		f.t.Errorf("four concurrent calls ran the job %v times, want one run in total", runs)
 	}
 	for _, program := range []string{binary, f.old} {
 		if listed := f.runProgram(program, "once", "ls", "-o", "json"); !strings.Contains(listed, `"failed":0,"missed":0}`) {
-			f.t.Errorf("%s lists %s", program, listed)
+			f.t.Errorf("%s once ls printed %s, want no failed and no missed runs", program, listed)
 		}
 	}
 }

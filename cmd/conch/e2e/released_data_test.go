@@ -60,18 +60,21 @@ func TestReleasedData(t *testing.T) {
 			for i, words := range reports {
 				u.runCommand(words)
 				if got := u.results[i]; got.code != 0 || want[i].code != 0 {
-					t.Errorf("%s: status %d, in the release %d", words, got.code, want[i].code)
+					t.Errorf("conch %s exited with code %d, and with %d in the release, want 0 in both", words, got.code, want[i].code)
 				}
 				for _, d := range findDifferences("", want[i].output, u.results[i].output) {
-					t.Errorf("%s: %s", words, d)
+					t.Errorf("the output of conch %s differs from the release: %s", words, d)
 				}
 			}
 			if now := readHistory(t, client); !reflect.DeepEqual(now, before) {
-				t.Errorf("the past is read as %+v, not %+v", now, before)
+				t.Errorf("the history after the upgrade is %+v, want %+v", now, before)
 			}
 			info, err := client.ShowLock(timeoutContext(t, 10*time.Second), "held")
-			if err != nil || len(info.Holders) != 1 || info.Holders[0].Token != lock.Token() {
-				t.Errorf("the lock with token %d is held by %+v: %v", lock.Token(), info.Holders, err)
+			if err != nil {
+				t.Fatalf("ShowLock after the upgrade failed: %v", err)
+			}
+			if len(info.Holders) != 1 || info.Holders[0].Token != lock.Token() {
+				t.Errorf("the holders after the upgrade are %+v, want one with token %d", info.Holders, lock.Token())
 			}
 		})
 	}

@@ -48,7 +48,7 @@ func (f *declaredJobs) checkReleasedCaller(job string, keepsField bool, call fun
 		f.t.Errorf("%s: the declared job did not run", job)
 	}
 	if record := f.readRecord(job); strings.Contains(record, `"declared"`) != keepsField {
-		f.t.Errorf("%s: keeping the declaration should be %t, but the record is %s", job, keepsField, record)
+		f.t.Errorf("%s: the record is %s; want it to keep the declaration: %t", job, record, keepsField)
 	}
 	if call(false) {
 		f.t.Errorf("%s: the job ran twice", job)
@@ -94,7 +94,7 @@ func (f *declaredJobs) checkReleasedCommands(old string) {
 	f.expect(old, "once run new -- true", 1, "has not run yet")
 	f.expect(old, "once rm new", 0, "removed new")
 	if record := f.readRecord("new"); record != "" {
-		f.t.Errorf("the removed job has the record %s", record)
+		f.t.Errorf("the removed job has the record %s, want none", record)
 	}
 }
 

@@ -213,7 +213,7 @@ func (f *frontends) readDurable() []frontendRead {
 	f.t.Helper()
 	large := f.httpRequest("GET", strings.Replace(terraformState, "prod", "large", 1), "", 200)
 	if large != largeTerraformState {
-		f.t.Errorf("the large Terraform state has %d bytes, want %d, or other content", len(large), len(largeTerraformState))
+		f.t.Errorf("the large Terraform state (%d bytes) differs from the stored one (%d bytes)", len(large), len(largeTerraformState))
 	}
 	conn := f.dialZooKeeper()
 	defer conn.Close()
@@ -237,8 +237,10 @@ func (f *frontends) readDurable() []frontendRead {
 // readLeased reads the data that belongs to sessions.
 func (f *frontends) readLeased() []frontendRead {
 	f.t.Helper()
-	if ttl, err := strconv.Atoi(f.redisCommand("TTL jobs:report")); err != nil || ttl <= 0 || ttl > 3600 {
-		f.t.Errorf("the Redis lock has a TTL of %d s: %v", ttl, err)
+	if ttl, err := strconv.Atoi(f.redisCommand("TTL jobs:report")); err != nil {
+		f.t.Errorf("the TTL of the Redis lock is not a number: %v", err)
+	} else if ttl <= 0 || ttl > 3600 {
+		f.t.Errorf("the Redis lock has a TTL of %d s, want 1 to 3600 s", ttl)
 	}
 	return []frontendRead{
 		f.checkRead("etcd keys of a lease", f.httpRequest("POST", "/v3/kv/range",
@@ -272,7 +274,7 @@ func (f *frontends) checkRead(request, response string, wants ...string) fronten
 	f.t.Helper()
 	for _, want := range wants {
 		if !strings.Contains(response, want) {
-			f.t.Errorf("%s: %s lacks %s", request, response, want)
+			f.t.Errorf("%s: the response is %s, want it to contain %s", request, response, want)
 		}
 	}
 	var parsed any
@@ -346,8 +348,11 @@ func (f *frontends) redisCommand(command string) string {
 	_, err = io.WriteString(conn, request)
 	must(f.t, err)
 	lines := bufio.NewScanner(conn)
-	if !lines.Scan() || strings.HasPrefix(lines.Text(), "-") || lines.Text() == "$-1" {
-		f.t.Fatalf("%s: %q, %v", command, lines.Text(), lines.Err())
+	if !lines.Scan() {
+		f.t.Fatalf("the Redis command %s got no response (error: %v)", command, lines.Err())
+	}
+	if strings.HasPrefix(lines.Text(), "-") || lines.Text() == "$-1" {
+		f.t.Fatalf("the Redis command %s returned %q, want neither an error nor nil", command, lines.Text())
 	}
 	if first := lines.Text(); first[0] != '$' {
 		return first[1:]

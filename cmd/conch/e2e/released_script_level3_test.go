@@ -87,7 +87,7 @@ func (u *scriptUser) normalizeList(name, identity string) {
 	u.t.Helper()
 	out := u.results[len(u.results)-1].output.(map[string]any)["out"].([]any)
 	if len(out) == 0 {
-		u.t.Fatalf("there are no %s", name)
+		u.t.Fatalf("the last command printed no JSON, want a list of %s", name)
 	}
 	of := func(item any) string { return item.(map[string]any)["identity"].(string) }
 	list := out[0].(map[string]any)[name].([]any)

@@ -32,7 +32,7 @@ func (u *scriptUser) acquireHandle(words string) string {
 	u.runCommand("locks acquire " + words)
 	last := u.results[len(u.results)-1]
 	if last.code != 0 {
-		u.t.Fatalf("locks acquire %s: exit code %d: %v", words, last.code, last.output)
+		u.t.Fatalf("conch locks acquire %s exited with code %d, want 0: %v", words, last.code, last.output)
 	}
 	return last.output.(map[string]any)["out"].([]any)[0].(map[string]any)["handle"].(string)
 }

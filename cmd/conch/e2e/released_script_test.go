@@ -244,7 +244,7 @@ func (u *scriptUser) postJSON(method, request string, args ...any) map[string]an
 	defer r.Body.Close()
 	answer := make(map[string]any)
 	if err := json.NewDecoder(r.Body).Decode(&answer); err != nil {
-		u.t.Fatalf("%s: status %d: %v", method, r.StatusCode, err)
+		u.t.Fatalf("decoding the response of %s (status %d) as JSON failed: %v", method, r.StatusCode, err)
 	}
 	u.recordResult("POST "+method+" "+request, r.StatusCode, []any{answer}, nil)
 	return answer
@@ -323,7 +323,7 @@ func (u *scriptUser) runWithInput(input, words string, more ...string) {
 	cmd := u.newCommand(u.program, words, more...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(input), &out, &errs
 	if err := cmd.Run(); cmd.ProcessState == nil {
-		u.t.Fatal(err)
+		u.t.Fatalf("starting conch %s failed: %v", words, err)
 	}
 	u.recordResult(words, shellStatus(cmd.ProcessState), parseJSONLines(out.Bytes()), parseJSONLines(errs.Bytes()))
 }
@@ -352,7 +352,7 @@ func (u *scriptUser) pollCommand(words string, wanted func(said []any) bool) {
 	for {
 		out, err := u.newCommand(u.program, words).Output()
 		if err != nil {
-			u.t.Fatalf("%s: %v", words, err)
+			u.t.Fatalf("conch %s failed: %v", words, err)
 		}
 		said := parseJSONLines(out)
 		if wanted(said) {
@@ -361,7 +361,7 @@ func (u *scriptUser) pollCommand(words string, wanted func(said []any) bool) {
 		}
 		select {
 		case <-ctx.Done():
-			u.t.Fatalf("%s: it stays %s", words, out)
+			u.t.Fatalf("timed out waiting for the expected output of conch %s; the last output was %s", words, out)
 		case <-time.After(10 * time.Millisecond):
 		}
 	}
@@ -388,7 +388,7 @@ func (u *scriptUser) readLines(p *backgroundProcess, lines int) (out []any) {
 	for range lines {
 		line, err := p.lines.ReadBytes('\n')
 		if err != nil {
-			u.t.Fatalf("%s: %v: %s", p.description, err, p.errs.String())
+			u.t.Fatalf("reading the next line of conch %s failed: %v; stderr: %s", p.description, err, p.errs.String())
 		}
 		out = append(out, parseJSONLines(line)...)
 	}
@@ -420,7 +420,7 @@ func (u *scriptUser) waitForCommand(p *backgroundProcess) {
 	for {
 		line, err := p.lines.ReadString('\n')
 		if err != nil {
-			u.t.Fatalf("%s: %v: %s", p.description, err, p.errs.String())
+			u.t.Fatalf("reading the environment of the command of conch %s failed: %v; stderr: %s", p.description, err, p.errs.String())
 		}
 		name, value, ok := strings.Cut(strings.TrimSpace(line), "=")
 		if !ok {

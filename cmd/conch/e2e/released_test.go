@@ -44,8 +44,8 @@ func releasedScript(t *testing.T, r released.Release) {
 		level                int
 		inCI                 bool
 	}{
-		{"both of today", binary, binary, newest, true},
-		{"the same at the released level", binary, binary, r.Level, false},
+		{"current client and server", binary, binary, newest, true},
+		{"current versions at the released level", binary, binary, r.Level, false},
 		{"released client", then, binary, newest, true},
 		{"released server", binary, then, 0, true},
 	} {
@@ -56,18 +56,19 @@ func releasedScript(t *testing.T, r released.Release) {
 			t.Parallel()
 			got := runCompatScript(t, r, pair.client, pair.server, pair.level)
 			if len(got) != len(want) {
-				t.Fatalf("%d answers, not %d", len(got), len(want))
+				t.Fatalf("the script recorded %d results, want %d as with the release", len(got), len(want))
 			}
 			for i, a := range want {
 				if got[i].code != a.code {
-					t.Errorf("%s: status %d, the release has %d: %v", a.request, got[i].code, a.code, got[i].output)
+					t.Errorf("%s: the exit code or HTTP status is %d, want %d as in the release: %v",
+						a.request, got[i].code, a.code, got[i].output)
 				}
 				said := withoutJobQuotaEvent(got[i].output)
 				if r.Level < 4 {
 					said = withoutBackupEnds(said)
 				}
 				for _, difference := range findDifferences("", a.output, said) {
-					t.Errorf("%s: %s", a.request, difference)
+					t.Errorf("the output of %s differs from the release: %s", a.request, difference)
 				}
 			}
 		})
@@ -237,7 +238,7 @@ func checkEveryFieldCovered(t *testing.T, r released.Release, answers []recorded
 		}
 	}
 	if !slices.Equal(missing, uncoveredFields[r]) {
-		t.Errorf("the script does not see these fields of the release: %q", missing)
+		t.Errorf("the release's fields that the script does not cover are %q, want %q", missing, uncoveredFields[r])
 	}
 }
 
@@ -289,8 +290,8 @@ func fieldNames(t *testing.T, root string) []string {
 	return slices.Compact(out)
 }
 
-// TestDifferences checks that findDifferences reports missing and changed values at any depth, and ignores added fields.
-func TestDifferences(t *testing.T) {
+// TestFindDifferences checks that findDifferences reports missing and changed values at any depth, and ignores added fields.
+func TestFindDifferences(t *testing.T) {
 	then := parseJSONLines([]byte(`{"locks":[{"name":"a","mode":"shared","token":5}],"more":false}`))
 	for now, want := range map[string]string{
 		`{"locks":[{"name":"a","mode":"shared","token":7,"new":1}],"more":false,"new":1}`: "",
@@ -302,7 +303,7 @@ func TestDifferences(t *testing.T) {
 		`{"locks":[],"more":false}`: `[0].locks is [], the release has [{"mode":"shared","name":"a","token":5}]`,
 	} {
 		if got := strings.Join(findDifferences("", any(then), any(parseJSONLines([]byte(now)))), "; "); got != want {
-			t.Errorf("%s: %q, want %q", now, got, want)
+			t.Errorf("findDifferences for %s = %q, want %q", now, got, want)
 		}
 	}
 }

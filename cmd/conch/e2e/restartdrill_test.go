@@ -108,7 +108,7 @@ func TestRollingRestartDrill(t *testing.T) {
 				finished, output := d.runLoop(loop)
 				t.Logf("finished: %v; restarted: %v\n%s", finished, d.restarted, output)
 				if fault.harmless && len(d.restarted) != len(d.Nodes()) {
-					t.Errorf("the loop has stopped after %v", d.restarted)
+					t.Errorf("the loop restarted %v, want all %d nodes, because the fault is harmless", d.restarted, len(d.Nodes()))
 				}
 				if slices.Contains(d.restarted, d.bad.Name) && !strings.Contains(output, fault.warning) {
 					t.Errorf("%s was restarted without the warning %q", d.bad.Name, fault.warning)

@@ -41,15 +41,16 @@ func TestRollingRestart(t *testing.T) {
 			took := time.Since(begin)
 			r, err := http.Get("http://" + n.Endpoint + "/readyz")
 			if err != nil {
-				t.Fatalf("round %d: all are healthy after %v, and %s is not there: %v", round, took, n.Name, err)
+				t.Fatalf("round %d: conch status reported 3 healthy nodes after %v, but %s is unreachable: %v", round, took, n.Name, err)
 			}
 			_ = r.Body.Close()
 			if r.StatusCode != http.StatusOK {
-				t.Fatalf("round %d: all are healthy after %v, and %s is not ready: %s", round, took, n.Name, r.Status)
+				t.Fatalf("round %d: conch status reported 3 healthy nodes after %v, but /readyz of %s returned %s, want 200",
+					round, took, n.Name, r.Status)
 			}
 			_, err = client.Put(timeoutContext(t, 10*time.Second), "written", []byte("x"))
 			if err != nil && !errors.Is(err, sdk.ErrUnknownOutcome) {
-				t.Errorf("round %d: a write after the restart of %s: %v", round, n.Name, err)
+				t.Errorf("round %d: a write after the restart of %s returned %v, want no error or ErrUnknownOutcome", round, n.Name, err)
 			}
 			t.Logf("%s, %v: all are healthy after %v", n.Name, how, took.Round(time.Millisecond))
 		}

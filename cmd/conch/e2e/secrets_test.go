@@ -60,7 +60,7 @@ func TestNoSecretLeaks(t *testing.T) {
 		out, err := command(credential, stdin, args...).CombinedOutput()
 		outputs["conch "+strings.Join(args, " ")] = out
 		if (err != nil) != fails {
-			t.Fatalf("conch %q: %v\n%s", args, err, out)
+			t.Fatalf("conch %q ended with %v; want a failure: %t\n%s", args, err, fails, out)
 		}
 	}
 	run(false, "", "", "auth", "enable", "--now", "--out", "admin.token")
@@ -158,22 +158,22 @@ func TestNoSecretLeaks(t *testing.T) {
 	}
 	for what, secret := range secrets {
 		if bytes.Contains(backup, secret) {
-			t.Errorf("a backup has %s", what)
+			t.Errorf("the backup leaks %s", what)
 		}
 	}
 	if !bytes.Contains(backup, []byte(value)) {
-		t.Error("a backup lacks the value of a key: the search finds nothing")
+		t.Error("the backup does not contain the value of a key, so the search for secrets in it proves nothing")
 	}
 	secrets["the value of a key"] = []byte(value)
 	for where, text := range outputs {
 		for what, secret := range secrets {
 			if bytes.Contains(text, secret) {
-				t.Errorf("%s has %s", where, what)
+				t.Errorf("%s leaks %s", where, what)
 			}
 		}
 	}
 	if !bytes.Contains(outputs["conch audit"], []byte("break locks held")) {
-		t.Errorf("the audit lacks what was done:\n%s", outputs["conch audit"])
+		t.Errorf("the audit log does not contain \"break locks held\":\n%s", outputs["conch audit"])
 	}
 }
 

@@ -11,9 +11,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestSettings checks that a cell's bootstrap settings reach all nodes, that the quota error names the remedy, and that
-// changed settings survive a restart with different flags.
-func TestSettings(t *testing.T) {
+// TestSettingsReachAllNodesAndSurviveRestart checks that a cell's bootstrap settings reach all nodes, that the quota error names the
+// remedy, and that changed settings survive a restart with different flags.
+func TestSettingsReachAllNodesAndSurviveRestart(t *testing.T) {
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Args: []string{"--quota", "4MiB", "--history-age", "2h"}})
 	must(t, err)
@@ -36,9 +36,13 @@ func TestSettings(t *testing.T) {
 	for i := 0; err == nil && i < 50; i++ {
 		err = cluster.Put(timeoutContext(t, 30*time.Second), client, fmt.Sprint("k", i), make([]byte, 500<<10))
 	}
-	if !errors.Is(err, sdk.ErrNoSpace) || !strings.Contains(err.Error(), "until it is below 3.8 MiB") ||
-		!strings.Contains(err.Error(), "conch settings") {
-		t.Errorf("at the quota: %v", err)
+	if !errors.Is(err, sdk.ErrNoSpace) {
+		t.Fatalf("the writes that fill the quota ended with %v, want ErrNoSpace", err)
+	}
+	for _, want := range []string{"until it is below 3.8 MiB", "conch settings"} {
+		if !strings.Contains(err.Error(), want) {
+			t.Errorf("the quota error is %q, want it to contain %q", err, want)
+		}
 	}
 	settings(`"quota_bytes":16777216`, "--quota", "16MiB")
 	cluster.MustPut(t, client, "k", []byte("x"))

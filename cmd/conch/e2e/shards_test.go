@@ -92,7 +92,7 @@ func (g *shardGroup) isRunning(pid int) bool {
 // awaitOwners waits until the running commands belong to the given workers, which are in alphabetical order.
 func (g *shardGroup) awaitOwners(want ...string) {
 	g.t.Helper()
-	waitForSuccess(g.t, "the owners", func() error {
+	waitForSuccess(g.t, "the expected owners of the shards", func() error {
 		var got []string
 		for shard := range 4 {
 			if c := g.command(shard); g.isRunning(c.pid) {
@@ -184,7 +184,7 @@ func TestShardsBeyondAQuotaCauseAWarning(t *testing.T) {
 	g.startWorker("a", 4, "--credential-file", "small.token")
 	g.awaitLog("a", "cannot campaign")
 	const warning = "3 of 4 shards have no owner"
-	waitFor(t, warning, func() bool { return strings.Contains(g.conch("status"), warning) })
+	waitFor(t, "conch status to report "+warning, func() bool { return strings.Contains(g.conch("status"), warning) })
 
 	g.startWorker("b", 4, "--credential-file", "large.token")
 	g.awaitOwners("a", "b", "b", "b")
@@ -274,7 +274,7 @@ func TestUnhealthyWorkerLeavesItsGroup(t *testing.T) {
 	g.touch("sick.b")
 	g.awaitOwners()
 	const warning = "election team/orders/0 has no leader: its last leader failed its health check"
-	waitFor(t, warning, func() bool { return strings.Contains(g.conch("status"), warning) })
+	waitFor(t, "conch status to report "+warning, func() bool { return strings.Contains(g.conch("status"), warning) })
 
 	must(t, os.Remove(filepath.Join(g.dir, "sick.a")))
 	g.awaitOwners("a", "a")

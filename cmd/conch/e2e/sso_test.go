@@ -16,9 +16,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestLoginElsewhere logs a user in at an OIDC provider, with a browser and with a device code. The login must be renewed
+// TestSSOLoginIsRenewedUntilLogout logs a user in at an OIDC provider, with a browser and with a device code. The login must be renewed
 // before it expires, until the user logs out.
-func TestLoginElsewhere(t *testing.T) {
+func TestSSOLoginIsRenewedUntilLogout(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for logins to be renewed")
 	requireShell(t)
 	t.Parallel()
@@ -38,7 +38,7 @@ func TestLoginElsewhere(t *testing.T) {
 	run := func(want string, args ...string) {
 		t.Helper()
 		if out, err := command(args...).CombinedOutput(); err != nil || !strings.Contains(string(out), want) {
-			t.Fatalf("conch %q: %v\n%s", args, err, out)
+			t.Fatalf("conch %q printed %q and ended with %v, want %q and no error", args, out, err, want)
 		}
 	}
 	run("", "auth", "enable", "--now", "--out", "admin.token")
@@ -64,12 +64,12 @@ func TestLoginElsewhere(t *testing.T) {
 		}
 	}
 	if err := login.Wait(); err != nil || !strings.Contains(out.String(), "logged in as work/ann@work.example") {
-		t.Fatalf("%v: %s%s", err, out, said)
+		t.Fatalf("conch login --sso printed %q and ended with %v, want a login as work/ann@work.example; stderr: %s", out, err, said)
 	}
 	run("work/ann@work.example", "auth", "whoami")
 	run("", "lock", "job", "--", "true")
 	if n := p.Count("refresh_token"); n != 0 {
-		t.Errorf("the login is renewed %d times, too early", n)
+		t.Errorf("the fresh login was renewed %d times, want 0", n)
 	}
 
 	p.Lock()
@@ -83,10 +83,10 @@ func TestLoginElsewhere(t *testing.T) {
 	run("logged out", "logout")
 	run("anonymous", "auth", "whoami")
 	if p.Revoked == "" || p.Revoked != p.Refresh {
-		t.Error("the provider has not forgotten the login")
+		t.Errorf("after the logout, the provider has revoked %q, want the refresh token %q", p.Revoked, p.Refresh)
 	}
 	if left, _ := filepath.Glob(filepath.Join(dir, "conch", "logins", "*")); len(left) > 0 {
-		t.Errorf("left: %q", left)
+		t.Errorf("the saved logins after the logout are %q, want none", left)
 	}
 }
 
@@ -103,6 +103,6 @@ func browseTo(ctx context.Context, t *testing.T, client *http.Client, address st
 	}
 	defer answer.Body.Close()
 	if text, _ := io.ReadAll(answer.Body); !strings.Contains(string(text), "You are logged in") {
-		t.Errorf("the browser shows %s", text)
+		t.Errorf("the browser shows %q, want it to contain \"You are logged in\"", text)
 	}
 }

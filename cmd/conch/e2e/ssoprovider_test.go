@@ -124,8 +124,8 @@ func fetchBody(
 	return response, text
 }
 
-// TestRealProvider runs single sign-on against oidc-provider, which rotates refresh tokens and revokes a login if one is reused.
-func TestRealProvider(t *testing.T) {
+// TestSSOWithRealOIDCProvider runs single sign-on against oidc-provider, which rotates refresh tokens and revokes a login if one is reused.
+func TestSSOWithRealOIDCProvider(t *testing.T) {
 	tier.Require(t, tier.Full, "installs oidc-provider from npm")
 	requireShell(t)
 	if _, err := exec.LookPath("npm"); err != nil {
@@ -155,7 +155,7 @@ func TestRealProvider(t *testing.T) {
 	ageLogin := func(expired bool) {
 		files, _ := filepath.Glob(filepath.Join(dir, "conch", "logins", "*.sso"))
 		if len(files) != 1 {
-			t.Fatalf("saved logins: %q", files)
+			t.Fatalf("the saved logins are %q, want one", files)
 		}
 		text, err := os.ReadFile(files[0])
 		must(t, err)
@@ -184,7 +184,7 @@ func TestRealProvider(t *testing.T) {
 		}
 		commands.Wait()
 		if n := p.tokenRequests.Load() - before; n != 1 || t.Failed() {
-			t.Fatalf("four commands made %d renewals", n)
+			t.Fatalf("four concurrent commands made %d renewals, want 1 and no earlier failure", n)
 		}
 	}
 	must(t, run("auth", "enable", "--now", "--out", "admin"))
@@ -255,7 +255,7 @@ func checkWebLogin(ctx context.Context, t *testing.T, p *realProvider, webUI str
 		body := `{"provider": "work"` + fmt.Sprintf(fields, args...) + "}"
 		response, text := fetchBody(ctx, t, p.Client(), http.MethodPost, webUI+"/page/account", body, http.Header{"Origin": {webUI}})
 		if response.StatusCode != wantStatus {
-			t.Fatalf("status %d, want %d: %s", response.StatusCode, wantStatus, text)
+			t.Fatalf("POST /page/account returned status %d, want %d: %s", response.StatusCode, wantStatus, text)
 		}
 		_ = json.Unmarshal(text, &result) // an error response has other types
 		return result
@@ -270,7 +270,8 @@ func checkWebLogin(ctx context.Context, t *testing.T, p *realProvider, webUI str
 	for range 2 {
 		first, second := account(http.StatusOK, `, "refresh": %q`, refresh), account(http.StatusOK, `, "refresh": %q`, refresh)
 		if first["refresh_token"] == refresh || first["refresh_token"] != second["refresh_token"] {
-			t.Fatalf("the refresh token %q was rotated to %q and %q", refresh, first["refresh_token"], second["refresh_token"])
+			t.Fatalf("two tabs rotated the refresh token %q to %q and %q, want the same new token",
+				refresh, first["refresh_token"], second["refresh_token"])
 		}
 		refresh = first["refresh_token"]
 	}

@@ -15,9 +15,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestRefusedStarts checks that a node that is started with invalid data, ports or settings reports the problem and exits,
+// TestNodeReportsStartupErrors checks that a node that is started with invalid data, ports or settings reports the problem and exits,
 // while the other nodes keep working.
-func TestRefusedStarts(t *testing.T) {
+func TestNodeReportsStartupErrors(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a node with twelve wrong configurations")
 	requireShell(t)
 	t.Parallel()
@@ -41,7 +41,7 @@ func TestRefusedStarts(t *testing.T) {
 		t.Fatal(err)
 	}
 	if code, err := n3.Ended(timeoutContext(t, time.Minute)); code != 0 || err != nil {
-		t.Fatalf("%s was told to stop: exit status %d, %v", n3.Name, code, err)
+		t.Fatalf("after SIGINT, %s ended with exit code %d, %v, want 0 and no error", n3.Name, code, err)
 	}
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -73,19 +73,19 @@ func TestRefusedStarts(t *testing.T) {
 		{"data in use", 1, func(t *testing.T, _ string, settings map[string]string) {
 			settings["name"], settings["data-dir"] = n1.Name, n1.Data
 		}, []string{"cannot use data directory " + n1.Data, "locked by another process"}},
-		{"a bit of the log", 1, func(t *testing.T, dir string, _ map[string]string) {
+		{"flipped bit in the log", 1, func(t *testing.T, dir string, _ map[string]string) {
 			flipBit(t, filepath.Join(dir, log), 500)
 		}, []string{log, "is corrupt at byte ", "nothing was changed", "restore it from an intact copy"}},
-		{"a bit of the snapshot", 1, func(t *testing.T, dir string, _ map[string]string) {
+		{"flipped bit in the snapshot", 1, func(t *testing.T, dir string, _ map[string]string) {
 			files, err := filepath.Glob(filepath.Join(dir, snapshots, "*.snap"))
 			if err != nil || len(files) == 0 {
-				t.Fatalf("no snapshots: %v", err)
+				t.Fatalf("the node has no snapshot file, want at least one (error: %v)", err)
 			}
 			for _, f := range files {
 				flipBit(t, f, 150)
 			}
 		}, []string{snapshots, "is corrupt at byte ", "nothing was changed", "restore it from an intact copy"}},
-		{"a bit of the identity", 1, func(t *testing.T, dir string, _ map[string]string) {
+		{"flipped bit in the identity", 1, func(t *testing.T, dir string, _ map[string]string) {
 			flipBit(t, filepath.Join(dir, "identity"), 20)
 		}, []string{"identity is corrupt", "restore the file from a copy"}},
 		{"client port in use", 1, func(t *testing.T, _ string, settings map[string]string) {
@@ -94,10 +94,10 @@ func TestRefusedStarts(t *testing.T) {
 		{"peer port in use", 1, func(t *testing.T, _ string, settings map[string]string) {
 			settings["listen-peer"] = taken.Addr().String()
 		}, []string{"cannot open the peer port on " + taken.Addr().String(), "address already in use"}},
-		{"two nodes of one name", 64, func(t *testing.T, _ string, settings map[string]string) {
+		{"duplicate node name", 64, func(t *testing.T, _ string, settings map[string]string) {
 			settings["initial-cluster"] += ",n1=127.0.0.1:1"
 		}, []string{"--initial-cluster", `the name "n1" is used twice`}},
-		{"a folder that is a file", 1, func(t *testing.T, dir string, _ map[string]string) {
+		{"data directory is a file", 1, func(t *testing.T, dir string, _ map[string]string) {
 			must(t, os.RemoveAll(dir))
 			must(t, os.WriteFile(dir, nil, 0o600))
 		}, []string{"create data directory", "not a directory"}},
@@ -105,7 +105,7 @@ func TestRefusedStarts(t *testing.T) {
 		t.Run(x.name, func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "data")
 			if out, err := exec.Command("cp", "-a", n3.Data, dir).CombinedOutput(); err != nil {
-				t.Fatalf("%v: %s", err, out)
+				t.Fatalf("copying the data directory failed: %v: %s", err, out)
 			}
 			settings := map[string]string{
 				"name": n3.Name, "data-dir": dir, "listen-client": n3.Endpoint, "listen-peer": n3.Peer,
@@ -118,21 +118,21 @@ func TestRefusedStarts(t *testing.T) {
 			}
 			o := runConch(timeoutContext(t, 30*time.Second), "", nil, args...)
 			if o.code != x.code {
-				t.Errorf("exit status %d, want %d", o.code, x.code)
+				t.Errorf("conch serve exited with code %d, want %d", o.code, x.code)
 			}
 			for _, w := range x.want {
 				if !strings.Contains(o.errors, w) {
-					t.Errorf("it does not say %q", w)
+					t.Errorf("the stderr of conch serve does not contain %q", w)
 				}
 			}
 			if strings.Contains(o.out, "ready") {
-				t.Error("it served")
+				t.Errorf("conch serve printed %q, want it to exit before it is ready", o.out)
 			}
 			if t.Failed() {
-				t.Logf("it said:\n%s", o.errors)
+				t.Logf("the stderr of conch serve:\n%s", o.errors)
 			}
 			if o := runConch(timeoutContext(t, 30*time.Second), "", nil, "lock", "meanwhile", endpointsFlag(c), "--", "true"); o.code != 0 {
-				t.Errorf("the others do not go on: exit status %d: %s", o.code, o.errors)
+				t.Errorf("conch lock on the two other nodes exited with code %d, want 0: %s", o.code, o.errors)
 			}
 		})
 	}
@@ -142,9 +142,9 @@ func TestRefusedStarts(t *testing.T) {
 	checkSameState(t, c, client)
 }
 
-// TestUnreachable checks that a client that cannot reach any node promptly reports which endpoints it tried and why each
-// failed.
-func TestUnreachable(t *testing.T) {
+// TestClientReportsUnreachableEndpoints checks that a client that cannot reach any node promptly reports which endpoints it tried
+// and why each failed.
+func TestClientReportsUnreachableEndpoints(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for timeouts")
 	t.Parallel()
 	silent, err := net.Listen("tcp", "127.0.0.1:0") // This listener accepts connections and never responds.
@@ -163,11 +163,11 @@ func TestUnreachable(t *testing.T) {
 			append([]string{"--timeout", "1s", "--endpoints", closed + "," + silent.Addr().String()}, command...)...)
 		watch.AtMost(t, 4*time.Second, fmt.Sprint(command, ", with a --timeout of 1s,"))
 		if o.code != 69 || o.out != "" {
-			t.Errorf("%v: exit status %d, printed %q", command, o.code, o.out)
+			t.Errorf("conch %v exited with code %d and printed %q, want 69 and no output", command, o.code, o.out)
 		}
 		for _, want := range []string{closed, "connection refused", silent.Addr().String()} {
 			if !strings.Contains(o.errors, want) {
-				t.Errorf("%v: it does not say %q: %s", command, want, o.errors)
+				t.Errorf("the error of conch %v is %q, want it to contain %q", command, o.errors, want)
 			}
 		}
 	}
@@ -192,7 +192,7 @@ func flipBit(t *testing.T, file string, at int64) {
 	defer f.Close()
 	b := make([]byte, 1)
 	if _, err := f.ReadAt(b, at); err != nil {
-		t.Fatalf("%s, byte %d: %v", file, at, err)
+		t.Fatalf("reading byte %d of %s failed: %v", at, file, err)
 	}
 	b[0] ^= 1
 	if _, err := f.WriteAt(b, at); err != nil {

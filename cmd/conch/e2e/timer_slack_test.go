@@ -37,7 +37,7 @@ func TestTimerSlack(t *testing.T) {
 			t.Fatal(err)
 		}
 		if ns, err := strconv.Atoi(strings.TrimSpace(string(b))); err != nil || ns != 1_000_000 {
-			t.Errorf("thread %s has a slack of %s ns, %v", thread.Name(), b, err)
+			t.Errorf("thread %s has a timer slack of %q ns (error: %v), want 1000000", thread.Name(), b, err)
 		}
 	}
 }

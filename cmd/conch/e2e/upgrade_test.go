@@ -20,11 +20,11 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestUpgrade upgrades three nodes from a release to the current version, one by one, under load and with rollbacks in
-// between. No session may be lost, no request may fail, tokens must increase, and all data that the release wrote must be
-// readable. Then the feature level rises, and the released binary can no longer open the data. If the release has the
-// newest level, all nodes are rolled back instead. A release that supports cells is upgraded with several cells; see upgradeCells.
-func TestUpgrade(t *testing.T) {
+// TestRollingUpgradeAndRollbackUnderLoad upgrades three nodes from a release to the current version, one by one, under load and with
+// rollbacks in between. No session may be lost, no request may fail, tokens must increase, and all data that the release wrote must
+// be readable. Then the feature level rises, and the released binary can no longer open the data. If the release has the newest
+// level, all nodes are rolled back instead. A release that supports cells is upgraded with several cells; see upgradeCells.
+func TestRollingUpgradeAndRollbackUnderLoad(t *testing.T) {
 	t.Parallel()
 	for _, r := range released.All {
 		t.Run(r.Commit, func(t *testing.T) {
@@ -116,7 +116,7 @@ func runUpgrade(t *testing.T, r released.Release) {
 		t.Logf("%d requests; tokens up to %d", l.done.Load(), l.newest)
 	}
 	if now := readHistory(t, client); !reflect.DeepEqual(now, past) {
-		t.Errorf("what the release wrote is read as %+v, not %+v", now, past)
+		t.Errorf("the history after the upgrade is %+v, want %+v", now, past)
 	}
 }
 
@@ -127,7 +127,7 @@ func replaceBinary(t *testing.T, n *cluster.Node, program string, env ...string)
 		t.Fatal(err)
 	}
 	if code, err := n.Ended(timeoutContext(t, 30*time.Second)); err != nil || code != 0 {
-		t.Fatalf("%s ended with status %d: %v", n.Name, code, err)
+		t.Fatalf("after SIGTERM, %s ended with exit code %d, %v, want 0 and no error", n.Name, code, err)
 	}
 	n.Binary, n.Env = program, env
 	if err := n.Start(); err != nil {
@@ -158,7 +158,8 @@ func awaitCellLevel(t *testing.T, n *cluster.Node, cell string, level int, waits
 			last = fmt.Sprintf("level %d, which waits for %q", s.Level, s.LevelWaits)
 		}
 		if !sleepContext(ctx, 50*time.Millisecond) {
-			t.Fatalf("the level of %s is to be %d and to wait for %q; conch status last said %s", cell, level, waits, last)
+			t.Fatalf("timed out waiting for cell %s to have level %d, which waits for %q; conch status last reported %s",
+				cell, level, waits, last)
 		}
 	}
 }
@@ -196,7 +197,7 @@ func checkOldBinaryRejectsData(t *testing.T, n *cluster.Node, r released.Release
 	}
 	lines := strings.Split(strings.TrimSpace(string(log)), "\n")
 	if last := lines[len(lines)-1]; code != status || !strings.Contains(last, why) {
-		t.Errorf("the released program ended with status %d and said: %s", code, last)
+		t.Errorf("the released binary exited with code %d and %q, want %d and %q", code, last, status, why)
 	}
 	n.Binary = now
 	if err := n.Start(); err != nil {
@@ -352,11 +353,11 @@ func (l *upgradeLoad) writeUnderLock(s *sdk.Session, key, value string) {
 		return
 	}
 	if !l.turns.TryLock() {
-		l.t.Errorf("two hold the lock at once, one of them with token %d", lock.Token())
+		l.t.Errorf("two sessions hold the lock at once, one of them with token %d", lock.Token())
 		return
 	}
 	if lock.Token() <= l.newest {
-		l.t.Errorf("token %d was given after token %d", lock.Token(), l.newest)
+		l.t.Errorf("the lock was granted with token %d, want more than the previous token %d", lock.Token(), l.newest)
 	}
 	l.newest = lock.Token()
 	if l.mustRequest("put", func(ctx context.Context) error { return cluster.Put(ctx, l.client, key, []byte(value)) }) {
@@ -371,7 +372,7 @@ func (l *upgradeLoad) mustRequest(what string, send func(context.Context) error)
 	ctx, cancel := context.WithTimeout(context.Background(), testenv.ScaleTimeout(10*time.Second))
 	defer cancel()
 	if err := send(ctx); err != nil {
-		l.t.Errorf("%s: %v", what, err)
+		l.t.Errorf("a %s request failed during the upgrade: %v", what, err)
 		return false
 	}
 	l.done.Add(1)
@@ -389,7 +390,7 @@ func (l *upgradeLoad) transferLeader(node string) {
 		}
 		l.t.Logf("%s does not lead yet: %v", node, err)
 		if !sleepContext(ctx, 50*time.Millisecond) {
-			l.t.FailNow()
+			l.t.Fatalf("timed out transferring the leadership to %s", node)
 		}
 	}
 }
@@ -400,7 +401,7 @@ func (l *upgradeLoad) waitForProgress(t *testing.T) {
 	ctx := timeoutContext(t, 30*time.Second)
 	for enough := l.done.Load() + 100; l.done.Load() < enough; {
 		if !sleepContext(ctx, 10*time.Millisecond) {
-			t.Fatalf("%d requests were acknowledged, and no more", l.done.Load())
+			t.Fatalf("timed out with %d acknowledged requests, want %d", l.done.Load(), enough)
 		}
 	}
 }
@@ -416,21 +417,32 @@ func (l *upgradeLoad) stopAndVerify(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if len(info.Holders) != 1 || info.Holders[0].Token != lock.Token() || lock.Err() != nil || l.sessions[i].Err() != nil {
-			t.Errorf("%s was lost: %v, %v, held by %+v", lock.Name(), lock.Err(), l.sessions[i].Err(), info.Holders)
+		if len(info.Holders) != 1 || info.Holders[0].Token != lock.Token() {
+			t.Errorf("the holders of %s are %+v, want one with token %d", lock.Name(), info.Holders, lock.Token())
+		}
+		if err := lock.Err(); err != nil {
+			t.Errorf("the client lost %s during the upgrade: %v", lock.Name(), err)
+		}
+		if err := l.sessions[i].Err(); err != nil {
+			t.Errorf("the session that holds %s ended during the upgrade: %v", lock.Name(), err)
 		}
 	}
-	if led, err := l.client.ShowElection(ctx, "led"); err != nil || led.Leader == nil ||
-		led.Leader.Token != l.leader.Token() || l.leader.Err() != nil {
-		t.Errorf("the leadership was lost: %v, %v, %+v", l.leader.Err(), err, led)
+	if led, err := l.client.ShowElection(ctx, "led"); err != nil {
+		t.Errorf("ShowElection after the upgrade failed: %v", err)
+	} else if led.Leader == nil || led.Leader.Token != l.leader.Token() {
+		t.Errorf("the election's leader after the upgrade is %+v, want one with token %d", led.Leader, l.leader.Token())
+	}
+	if err := l.leader.Err(); err != nil {
+		t.Errorf("the client lost its leadership during the upgrade: %v", err)
 	}
 	for _, p := range l.commands {
 		if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-			t.Errorf("%s: %v", p.description, err)
+			t.Errorf("sending SIGTERM to conch %s failed: %v", p.description, err)
 		}
 		_ = p.cmd.Wait()
 		if shellStatus(p.cmd.ProcessState) != 128+int(syscall.SIGTERM) {
-			t.Errorf("%s ended with status %d: %s", p.description, shellStatus(p.cmd.ProcessState), p.errs.String())
+			t.Errorf("after SIGTERM, conch %s exited with code %d, want 143: %s",
+				p.description, shellStatus(p.cmd.ProcessState), p.errs.String())
 		}
 	}
 	read, err := l.client.Range(ctx, sdk.Prefix("written/"))
@@ -442,6 +454,6 @@ func (l *upgradeLoad) stopAndVerify(t *testing.T) {
 		now[kv.Key] = string(kv.Value)
 	}
 	if !reflect.DeepEqual(now, l.written) {
-		t.Errorf("%d keys were written, and %d are there, or their values differ", len(l.written), len(now))
+		t.Errorf("the cell has %d keys, want exactly the %d written keys with their acknowledged values", len(now), len(l.written))
 	}
 }

@@ -39,8 +39,8 @@ var programLanguages = []programLanguage{
 	{"node", "test/programs", []string{".mjs", ".cjs"}, []string{"node"}},
 }
 
-// TestUserPrograms runs short programs, written as users of the released clients write them, with each released client
-// and with the current one. The standard output and the exit code must be the same.
+// TestUserProgramsBehaveAsWithReleasedClients runs short programs, written as users of the released clients write them, with each
+// released client and with the current one. The standard output and the exit code must be the same.
 //
 // A program finds its client in the directory CONCH_CLIENT_DIR, which is also PYTHONPATH. CONCH names the conch binary.
 // Each client has a node of its own, which the programs of a language share, so a program needs its own lock names.
@@ -49,7 +49,7 @@ var programLanguages = []programLanguage{
 // The file differences.txt beside the programs lists the intended differences, one on a line, as in
 // "exit_stack.py 1.1.0 1.2.0: the reason". A line that begins with "#" is a comment. If a program differs from every
 // release, a file such as exit_stack.py.out has its expected output.
-func TestUserPrograms(t *testing.T) {
+func TestUserProgramsBehaveAsWithReleasedClients(t *testing.T) {
 	tier.Require(t, tier.CI, "runs every program with the client of each release")
 	t.Parallel()
 	for _, language := range programLanguages {
@@ -178,8 +178,11 @@ func (r programRunner) run(t *testing.T, path string) programOutcome {
 	cmd.WaitDelay = 10 * time.Second // A child process may keep the output open.
 	err := cmd.Run()
 	var exit *exec.ExitError
-	if ctx.Err() != nil || (err != nil && !errors.As(err, &exit)) {
-		t.Fatalf("the program did not finish with %q: %v\n%s%s", r.env, err, &stdout, &stderr)
+	if ctx.Err() != nil {
+		t.Fatalf("the program timed out with the environment %q: %v\n%s%s", r.env, err, &stdout, &stderr)
+	}
+	if err != nil && !errors.As(err, &exit) {
+		t.Fatalf("running the program with the environment %q failed: %v\n%s%s", r.env, err, &stdout, &stderr)
 	}
 	return programOutcome{stdout: stdout.String(), stderr: stderr.String(), exitCode: cmd.ProcessState.ExitCode()}
 }
