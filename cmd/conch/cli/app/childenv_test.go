@@ -9,9 +9,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// TestWayToTheClusterIsHandedDown checks that nested conch commands reach the same cluster. This includes TLS, a different
+// TestNestedCommandsInheritConnectionSettings checks that nested conch commands reach the same cluster. This includes TLS, a different
 // working directory, and conch kv watch, where CONCH_KEY is the key of the event.
-func TestWayToTheClusterIsHandedDown(t *testing.T) {
+func TestNestedCommandsInheritConnectionSettings(t *testing.T) {
 	for _, name := range []string{"CONCH_CACERT", "CONCH_CERT", "CONCH_CELL"} {
 		t.Setenv(name, "of an outer command")
 	}
@@ -28,7 +28,7 @@ func TestWayToTheClusterIsHandedDown(t *testing.T) {
 	for _, kv := range a.ChildEnvironment(nil, "CONCH_EVENT=put") {
 		name, value, _ := strings.Cut(kv, "=")
 		if _, twice := told[name]; twice {
-			t.Errorf("%s is there twice", name)
+			t.Errorf("the child's environment sets %s twice", name)
 		}
 		told[name] = value
 	}
@@ -42,23 +42,34 @@ func TestWayToTheClusterIsHandedDown(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := inner.Global
-	if strings.Join(got.Endpoints, ",") != "a:1,b:2" || got.Cell != DefaultCell || got.CACert != filepath.Join(dir, "ca.pem") ||
-		got.Cert != "/tls/c.pem" || got.Key != filepath.Join(dir, "c.key") {
-		t.Errorf("an inner command has %+v", got)
+	if strings.Join(got.Endpoints, ",") != "a:1,b:2" {
+		t.Errorf("the nested command has the endpoints %q, want a:1 and b:2", got.Endpoints)
+	}
+	if got.Cell != DefaultCell {
+		t.Errorf("the nested command has the cell %q, want %q", got.Cell, DefaultCell)
+	}
+	if got.CACert != filepath.Join(dir, "ca.pem") {
+		t.Errorf("the nested command has --cacert %q, want ca.pem in %s", got.CACert, dir)
+	}
+	if got.Cert != "/tls/c.pem" {
+		t.Errorf("the nested command has --cert %q, want /tls/c.pem", got.Cert)
+	}
+	if got.Key != filepath.Join(dir, "c.key") {
+		t.Errorf("the nested command has --key %q, want c.key in %s", got.Key, dir)
 	}
 
 	a.Global.CACert, a.Global.Cert, a.Global.Key = "", "", ""
 	for _, kv := range a.ChildEnvironment(nil) {
 		if strings.HasPrefix(kv, "CONCH_C") || strings.HasPrefix(kv, tlsKeyVariable) {
-			t.Errorf("without TLS it has %s", kv)
+			t.Errorf("without TLS, the child's environment has %s, want no TLS or cell variable", kv)
 		}
 	}
 	delete(told, tlsKeyVariable)
 	if value, ok := inner.lookupFlagEnv(cmd.Flags().Lookup("key")); ok {
-		t.Errorf("the key of an event is taken for --key %s", value)
+		t.Errorf("under kv watch, --key is read from the event's key as %q, want it unset", value)
 	}
 	delete(told, EventVariable)
 	if value, _ := inner.lookupFlagEnv(cmd.Flags().Lookup("key")); value != "of an event" {
-		t.Errorf("--key from CONCH_KEY is %q", value)
+		t.Errorf("outside kv watch, --key is %q, want the value of CONCH_KEY, \"of an event\"", value)
 	}
 }

@@ -16,30 +16,36 @@ func FuzzArguments(f *testing.F) {
 	f.Add("\x00", strings.Repeat("k", 65)+"=v", "18446744073709551615", "1ns")
 	_, err := ParseNumber("N", "7")
 	if err := errors.Join(err, CheckName("NAME", "a"), ParseLabels(map[string]string{}, []string{"k=v", "k=v"})); err != nil {
-		f.Fatalf("the valid seed: %v", err)
+		f.Fatalf("the valid seed is rejected: %v", err)
 	}
 	f.Fuzz(func(t *testing.T, name, label, number, command string) {
 		if CheckName("NAME", name) == nil && (name == "" || !bounds.Text(name, bounds.Name)) {
-			t.Fatalf("the name %q passed", name)
+			t.Fatalf("CheckName accepted %q, which is empty or outside the API's limits", name)
 		}
 		into := map[string]string{}
 		if ParseLabels(into, []string{label, label}) == nil {
 			for k, v := range into {
-				if k == "" || len(k) > bounds.LabelKey || len(v) > bounds.LabelValue || !utf8.ValidString(k+v) {
-					t.Fatalf("the label %q=%q passed", k, v)
+				if k == "" || len(k) > bounds.LabelKey {
+					t.Fatalf("ParseLabels accepted the key %q, want 1 to %d bytes", k, bounds.LabelKey)
+				}
+				if len(v) > bounds.LabelValue {
+					t.Fatalf("ParseLabels accepted a value of %d bytes, want at most %d", len(v), bounds.LabelValue)
+				}
+				if !utf8.ValidString(k + v) {
+					t.Fatalf("ParseLabels accepted %q=%q, which is not valid UTF-8", k, v)
 				}
 			}
 		}
 		if n, err := ParseNumber("N", number); err == nil && n == 0 {
-			t.Fatalf("%q is %d", number, n)
+			t.Fatalf("ParseNumber(%q) = %d, want a positive number or an error", number, n)
 		}
 		if s := TruncateLabelValue(command); !bounds.Text(s, bounds.LabelValue) {
-			t.Fatalf("%q became %q", command, s)
+			t.Fatalf("TruncateLabelValue(%q) = %q, which is not a valid label value", command, s)
 		}
 		for _, withArgs := range []bool{false, true} {
 			for k, v := range ProcessLabels([]string{command, name}, withArgs) {
 				if len(k) > bounds.LabelKey || !bounds.Text(v, bounds.LabelValue) {
-					t.Fatalf("own label %q=%q", k, v)
+					t.Fatalf("ProcessLabels returned %q=%q, which is outside the API's limits", k, v)
 				}
 			}
 		}

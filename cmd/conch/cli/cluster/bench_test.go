@@ -11,8 +11,8 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestDeleteAll checks that the keys that a benchmark left behind are deleted in batches, however many there are.
-func TestDeleteAll(t *testing.T) {
+// TestBenchKeysAreDeletedInBatches checks that the keys that a benchmark left behind are deleted in batches, however many there are.
+func TestBenchKeysAreDeletedInBatches(t *testing.T) {
 	for keys, want := range map[int]int{0: 0, 1: 1, 10: 1, 11: 2, 95: 10} {
 		clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 			c.Put("l", "stays", 0)
@@ -25,8 +25,15 @@ func TestDeleteAll(t *testing.T) {
 			})
 			err := deleteAll(clitest.ClientOf(t, c), sdk.Prefix("k/"), time.Minute)
 			left := c.Ask(&api.RangeRequest{Key: []byte("k"), RangeEnd: []byte("m")}).GetRange().GetKvs()
-			if txns := len(memcell.Asked[*api.TxnRequest](c)); err != nil || len(left) != 1 || string(left[0].Key) != "l" || txns != want {
-				t.Errorf("%d keys: %v are left after %d transactions, want %d: %v", keys, left, txns, want, err)
+			txns := len(memcell.Asked[*api.TxnRequest](c))
+			if err != nil {
+				t.Errorf("with %d keys: deleteAll failed: %v", keys, err)
+			}
+			if len(left) != 1 || string(left[0].Key) != "l" {
+				t.Errorf("with %d keys: the remaining keys are %v, want only l", keys, left)
+			}
+			if txns != want {
+				t.Errorf("with %d keys: got %d transactions, want %d", keys, txns, want)
 			}
 		})
 	}

@@ -23,14 +23,14 @@ func FuzzTxn(f *testing.F) {
 	const valid = "if lock backup = 7\nput k v\nelse\nget k\n"
 	f.Add(valid)
 	if txn, err := parseTxn(strings.NewReader(valid)); err != nil || len(txn.Else) != 1 {
-		f.Fatalf("the valid seed: %+v, %v", txn, err)
+		f.Fatalf("the valid seed parses as %+v, %v, want 1 else operation and no error", txn, err)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		txn, err := parseTxn(strings.NewReader(text))
 		if err != nil {
 			var u *app.UsageError
 			if !errors.As(err, &u) && len(text) < maxTxnInputBytes {
-				t.Fatalf("%q: %v is no error of usage", text, err)
+				t.Fatalf("parseTxn(%q) returned %v, want a UsageError", text, err)
 			}
 			return
 		}
@@ -45,13 +45,13 @@ func FuzzTxn(f *testing.F) {
 			}
 		}
 		if n := len(txn.If) + len(txn.Then) + len(txn.Else); n == 0 || n > lines {
-			t.Fatalf("%q: %d conditions and operations of %d lines", text, n, lines)
+			t.Fatalf("parseTxn(%q) has %d conditions and operations, want 1 to %d, the number of lines", text, n, lines)
 		}
 		// Quoting must round-trip: splitting a line, quoting the words and splitting again gives the same words.
 		for line := range strings.Lines(text) {
 			words, err := splitWords(line)
 			if err != nil {
-				t.Fatalf("%q passed before: %v", line, err)
+				t.Fatalf("splitWords rejects the line %q, which parseTxn accepted: %v", line, err)
 			}
 			var quoted []string
 			for _, w := range words {
@@ -59,7 +59,7 @@ func FuzzTxn(f *testing.F) {
 			}
 			again, err := splitWords(strings.Join(quoted, " "))
 			if err != nil || strings.Join(again, "\x00") != strings.Join(words, "\x00") {
-				t.Fatalf("%q: %q, and quoted %q, %v", line, words, again, err)
+				t.Fatalf("the quoted words of %q split into %q, %v, want %q", line, again, err, words)
 			}
 		}
 	})
@@ -68,8 +68,17 @@ func FuzzTxn(f *testing.F) {
 func TestParseTxn(t *testing.T) {
 	good := "# a comment\nif lock backup = 91\nif value \"a key\" != \"x\\n\"\nif version k > 0\n\nput k \"some value\"\nput k v 17\nget k\nget prefix k/\nelse\ndel k\ndel prefix \"\"\n"
 	txn, err := parseTxn(strings.NewReader(good))
-	if err != nil || len(txn.If) != 3 || len(txn.Then) != 4 || len(txn.Else) != 2 {
-		t.Errorf("%v: %d conditions, %d and %d operations", err, len(txn.If), len(txn.Then), len(txn.Else))
+	if err != nil {
+		t.Fatalf("parseTxn rejects the valid transaction: %v", err)
+	}
+	if len(txn.If) != 3 {
+		t.Errorf("got %d conditions, want 3", len(txn.If))
+	}
+	if len(txn.Then) != 4 {
+		t.Errorf("got %d operations before else, want 4", len(txn.Then))
+	}
+	if len(txn.Else) != 2 {
+		t.Errorf("got %d operations after else, want 2", len(txn.Else))
 	}
 	for text, says := range map[string]string{
 		"put k":               `line 1 of standard input: cannot parse "put k": expected put KEY VALUE`,
@@ -86,25 +95,28 @@ func TestParseTxn(t *testing.T) {
 		"\n#\n":               "no transaction",
 	} {
 		_, err := parseTxn(strings.NewReader(text))
-		if err == nil || !strings.Contains(err.Error(), says) || app.ExitCodeOf(err) != app.ExitUsage {
-			t.Errorf("%q: error %v, want %s", text, err, says)
+		if err == nil || !strings.Contains(err.Error(), says) {
+			t.Errorf("parseTxn(%q) returned %v, want %q in the error", text, err, says)
+		}
+		if app.ExitCodeOf(err) != app.ExitUsage {
+			t.Errorf("the error for %q has the exit code %d, want %d", text, app.ExitCodeOf(err), app.ExitUsage)
 		}
 	}
 }
 
-func TestQuotesOfTransactions(t *testing.T) {
+func TestSplitWordsHandlesQuotes(t *testing.T) {
 	for line, want := range map[string][]string{
 		`put 'a b' 'c "d" \n'`: {"put", "a b", `c "d" \n`}, `put a ''`: {"put", "a", ""},
 		"put a it's": {"put", "a", "it's"}, `put "it's" 'x'  `: {"put", "it's", "x"},
 	} {
 		if got, err := splitWords(line); !slices.Equal(got, want) || err != nil {
-			t.Errorf("%s: %q, %v, want %q", line, got, err, want)
+			t.Errorf("splitWords(%q) = %q, %v, want %q", line, got, err, want)
 		}
 	}
 	for _, line := range []string{"put a 'b", "put a 'it's'", "'", "put 'a'b"} {
 		got, err := splitWords(line)
 		if err == nil || !strings.Contains(err.Error(), "use double quotes for a word that contains a single quote") {
-			t.Errorf("%s: %q, %v", line, got, err)
+			t.Errorf("splitWords(%q) = %q, %v, want an error that suggests double quotes", line, got, err)
 		}
 	}
 }

@@ -35,8 +35,14 @@ func TestCronKeepsTheLastValidFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		jobs := file.reload()
-		if jobs[0].Name != step.job || !strings.Contains(errs.String(), step.logs) || (step.logs == "" && errs.Len() > 0) {
-			t.Errorf("step %d: got job %s and the log %q", i, jobs[0].Name, errs)
+		if jobs[0].Name != step.job {
+			t.Errorf("step %d: the loaded job is %s, want %s", i, jobs[0].Name, step.job)
+		}
+		if !strings.Contains(errs.String(), step.logs) {
+			t.Errorf("step %d: the log is %q, want %q in it", i, errs, step.logs)
+		}
+		if step.logs == "" && errs.Len() > 0 {
+			t.Errorf("step %d: the log is %q, want it empty", i, errs)
 		}
 		errs.Reset()
 	}
@@ -52,7 +58,7 @@ func TestCronPassesItsSettingsOn(t *testing.T) {
 	got := jobEnvironment(a, &crontab.Job{Variables: []string{"WORD=first", "WORD=second"}})
 	slices.Sort(got)
 	if want := []string{"CONCH_CELL=team", "CONCH_ENDPOINTS=127.0.0.1:1", "INHERITED=yes", "WORD=second"}; !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
+		t.Errorf("the job's environment is %q, want %q", got, want)
 	}
 }
 
@@ -62,7 +68,7 @@ func resolveJobs(t *testing.T, env map[string]string, text string) []crontab.Job
 	a, _ := clitest.NewApp(env)
 	file := &crontabFile{app: a}
 	if problems := file.use("CRON_TZ=UTC\n" + text); problems != nil {
-		t.Fatal(problems)
+		t.Fatalf("the crontab has the problems %q, want none", problems)
 	}
 	return file.jobs
 }
@@ -76,7 +82,7 @@ func TestCronDoesNotQuoteAURLAfterFence(t *testing.T) {
 	}
 }
 
-func TestCronDefaults(t *testing.T) {
+func TestCronDefaultFlagsFollowScheduleAndOptions(t *testing.T) {
 	for _, c := range []struct {
 		text string
 		env  map[string]string
@@ -94,7 +100,7 @@ func TestCronDefaults(t *testing.T) {
 		{"# conch: a\n@daily", map[string]string{"CONCH_LEFTOVERS": "end"}, "--ttl=5m0s"},
 	} {
 		if got := strings.Join(resolveJobs(t, c.env, c.text+" true")[0].Defaults, " "); got != c.want {
-			t.Errorf("%q with %v: got %q, want %q", c.text, c.env, got, c.want)
+			t.Errorf("%q with %v: the default flags are %q, want %q", c.text, c.env, got, c.want)
 		}
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-func TestHeldAt(t *testing.T) {
+func TestLockListHostFilterAndSortFlag(t *testing.T) {
 	l := sdk.LockInfo{Holders: []sdk.Holder{{}, {Labels: map[string]string{"host": "DB-1.example.com"}}}}
 	for host, want := range map[string]bool{
 		"DB-1.example.com": true,
@@ -16,11 +16,11 @@ func TestHeldAt(t *testing.T) {
 		"db-1.example.org": false,
 	} {
 		if isHeldByHost(l, host) != want {
-			t.Errorf("--host %s: want %v", host, want)
+			t.Errorf("isHeldByHost(%q) = %t, want %t", host, !want, want)
 		}
 	}
 	var order lockOrder
 	if err := order.Set("Held"); err != nil || order != "held" {
-		t.Errorf("--sort Held: %q, %v", order, err)
+		t.Errorf("--sort Held is parsed as %q, %v, want held and no error", order, err)
 	}
 }

@@ -37,8 +37,12 @@ func TestFindZoneName(t *testing.T) {
 		{filepath.Join(dir, "missing"), named, time.UTC, ""},
 	} {
 		got := findZoneName(c.dataFile, c.nameFile, c.local, clitest.Noon)
-		if (got == nil) != (c.want == "") || (got != nil && got.String() != c.want) {
-			t.Errorf("%+v: got %v", c, got)
+		if c.want == "" {
+			if got != nil {
+				t.Errorf("findZoneName(%s, %s, %v) = %v, want nil", c.dataFile, c.nameFile, c.local, got)
+			}
+		} else if got == nil || got.String() != c.want {
+			t.Errorf("findZoneName(%s, %s, %v) = %v, want %s", c.dataFile, c.nameFile, c.local, got, c.want)
 		}
 	}
 }

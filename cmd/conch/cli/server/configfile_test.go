@@ -25,7 +25,7 @@ func TestNodeAcceptsCellInFile(t *testing.T) {
 	a.Global.Register(root.PersistentFlags())
 	_, err := applyConfigFile(serve, file)
 	if err != nil || a.Global.Cell != app.DefaultCell {
-		t.Errorf("the node would start with the cell %q: %v", a.Global.Cell, err)
+		t.Errorf("after applyConfigFile, the cell is %q and the error %v, want %q and none", a.Global.Cell, err, app.DefaultCell)
 	}
 }
 
@@ -54,7 +54,7 @@ func TestEveryFlagHasItsTypeInFile(t *testing.T) {
 			}
 			serve := ServeCommand()
 			if _, err := applyConfigFile(serve, file); err != nil {
-				t.Errorf("%s = %s: %v", f.Name, value, err)
+				t.Errorf("the setting %s = %s is rejected: %v", f.Name, value, err)
 			} else if got := serve.Flags().Lookup(f.Name).Value.String(); got != sample.want {
 				t.Errorf("%s = %s sets the flag to %s, want %s", f.Name, value, got, sample.want)
 			}
@@ -62,9 +62,9 @@ func TestEveryFlagHasItsTypeInFile(t *testing.T) {
 	})
 }
 
-func TestChanged(t *testing.T) {
+func TestChangedKeysListsEditsAdditionsAndRemovals(t *testing.T) {
 	got := changedKeys(map[string]string{"a": "1", "b": "1", "c": "1"}, map[string]string{"a": "1", "b": "2", "d": "1"})
 	if want := []string{"b", "c", "d"}; !slices.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
+		t.Errorf("changedKeys = %v, want %v", got, want)
 	}
 }

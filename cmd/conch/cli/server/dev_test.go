@@ -17,14 +17,17 @@ func TestDevKeepsItsNumberOfNodes(t *testing.T) {
 		}
 	}
 	err := recordOrCheckNodeCount(dir, 5)
-	if err == nil || app.ExitCodeOf(err) != app.ExitUsage ||
-		!strings.Contains(err.Error(), "--nodes 5 does not match the cluster in --data-dir "+dir+", which has 3: use --nodes 3") {
-		t.Errorf("five nodes over the data of three: %v", err)
+	want := "--nodes 5 does not match the cluster in --data-dir " + dir + ", which has 3: use --nodes 3"
+	if err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("5 nodes on the data of 3: got the error %v, want %q in it", err, want)
+	}
+	if code := app.ExitCodeOf(err); code != app.ExitUsage {
+		t.Errorf("5 nodes on the data of 3: got exit code %d, want %d", code, app.ExitUsage)
 	}
 	if err := os.WriteFile(filepath.Join(dir, nodeCountFile), []byte("many"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if err := recordOrCheckNodeCount(dir, 3); err == nil || !strings.Contains(err.Error(), `"many"`) {
-		t.Errorf("a damaged note: %v", err)
+		t.Errorf("with a damaged node count file: got the error %v, want one that quotes \"many\"", err)
 	}
 }

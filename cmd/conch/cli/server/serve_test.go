@@ -14,7 +14,7 @@ func TestPlainFlagsNeedTLS(t *testing.T) {
 	all := config.Serve{AcceptPlainClients: true, AcceptPlainPeers: true, DialPlainPeers: true}
 	err := checkPlainFlags(all, host.TLS{Client: set, Peer: set})
 	if err != nil {
-		t.Fatalf("all flags with TLS on both ports: %v", err)
+		t.Fatalf("checkPlainFlags rejects all flags with TLS on both ports: %v", err)
 	}
 	for want, err := range map[string]error{
 		"--accept-plain-clients requires TLS on the client port": checkPlainFlags(all, host.TLS{Peer: set}),
@@ -22,7 +22,7 @@ func TestPlainFlagsNeedTLS(t *testing.T) {
 		"--dial-plain-peers requires --accept-plain-peers":       checkPlainFlags(config.Serve{DialPlainPeers: true}, host.TLS{Peer: set}),
 	} {
 		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("got %v, want %q", err, want)
+			t.Errorf("checkPlainFlags returned %v, want %q in the error", err, want)
 		}
 	}
 }
