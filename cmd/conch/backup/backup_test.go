@@ -63,8 +63,9 @@ func rejectingHandler(status int, code, message string) http.HandlerFunc {
 	}
 }
 
-// TestCopy checks that Copy skips a node that returns no backup, and rejects an incomplete backup with the reason.
-func TestCopy(t *testing.T) {
+// TestCopyFailsOverAndRejectsIncompleteBackups checks that Copy skips a node that returns no backup, and rejects an
+// incomplete backup with the reason.
+func TestCopyFailsOverAndRejectsIncompleteBackups(t *testing.T) {
 	file := sampleBackup(t, "conch", time.Now())
 	gives := func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(file) }
 	for _, c := range []struct {
@@ -73,19 +74,19 @@ func TestCopy(t *testing.T) {
 		is       error
 		says     string
 	}{
-		{"the second gives one", []http.HandlerFunc{rejectingHandler(503, "NO_LEADER", "none"), gives}, nil, ""},
+		{"the second node returns a backup", []http.HandlerFunc{rejectingHandler(503, "NO_LEADER", "none"), gives}, nil, ""},
 		{"the first release", []http.HandlerFunc{http.NotFound}, sdk.ErrNotEnabled, "too old to support backups"},
 		{"no leader", []http.HandlerFunc{rejectingHandler(503, "NO_LEADER", "nobody leads")}, sdk.ErrNoLeader, "nobody leads"},
 		{
 			"another cell", []http.HandlerFunc{rejectingHandler(404, "CELL_NOT_FOUND", "no such cell"), gives},
 			sdk.ErrCellNotFound, "no such cell",
 		},
-		{"given up", []http.HandlerFunc{func(w http.ResponseWriter, _ *http.Request) {
+		{"aborted by the node", []http.HandlerFunc{func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Trailer", coordinator.BackupError)
 			_, _ = w.Write(file[:100_000])
 			w.Header().Set(coordinator.BackupError, "too slow")
 		}}, nil, "too slow"},
-		{"cut", []http.HandlerFunc{func(w http.ResponseWriter, _ *http.Request) {
+		{"connection lost", []http.HandlerFunc{func(w http.ResponseWriter, _ *http.Request) {
 			_, _ = w.Write(file[:100_000])
 			panic(http.ErrAbortHandler)
 		}}, nil, "lost the connection"},
@@ -99,26 +100,38 @@ func TestCopy(t *testing.T) {
 			var out bytes.Buffer
 			b, err := newTestSource(t, c.handlers...).Copy(t.Context(), &out)
 			if c.says == "" {
-				if err != nil || b.Revision != 7 || b.Bytes != int64(len(file)) || !bytes.Equal(out.Bytes(), file) {
-					t.Errorf("%+v, %d bytes, %v", b, out.Len(), err)
+				if err != nil {
+					t.Fatalf("Copy failed: %v", err)
+				}
+				if b.Revision != 7 {
+					t.Errorf("the backup has revision %d, want 7", b.Revision)
+				}
+				if b.Bytes != int64(len(file)) {
+					t.Errorf("the backup reports %d bytes, want %d", b.Bytes, len(file))
+				}
+				if !bytes.Equal(out.Bytes(), file) {
+					t.Errorf("the %d copied bytes differ from the %d bytes that the node sent", out.Len(), len(file))
 				}
 				return
 			}
-			if err == nil || !strings.Contains(err.Error(), c.says) || (c.is != nil && !errors.Is(err, c.is)) {
-				t.Errorf("got %v, want %q", err, c.says)
+			if err == nil || !strings.Contains(err.Error(), c.says) {
+				t.Errorf("Copy returned the error %v, want %q in it", err, c.says)
+			}
+			if c.is != nil && !errors.Is(err, c.is) {
+				t.Errorf("Copy returned the error %v, want it to wrap %v", err, c.is)
 			}
 		})
 	}
 	s := newTestSource(t, gives)
 	s.Endpoints = []string{"127.0.0.1:1"}
 	if _, err := s.Copy(t.Context(), io.Discard); !errors.Is(err, sdk.ErrUnreachable) || !strings.Contains(err.Error(), "127.0.0.1:1") {
-		t.Errorf("nobody there: %v", err)
+		t.Errorf("Copy from an unreachable node returned %v, want ErrUnreachable with the endpoint", err)
 	}
 	ctx, cancel := context.WithCancelCause(t.Context())
 	stopped := errors.New("told to stop")
 	cancel(stopped)
 	if _, err := s.Copy(ctx, io.Discard); !errors.Is(err, stopped) {
-		t.Errorf("stopped: %v", err)
+		t.Errorf("Copy with a canceled context returned %v, want the cause %q", err, stopped)
 	}
 }
 
@@ -129,8 +142,8 @@ func (fullDiskWriter) Write([]byte) (int, error) {
 	return 0, &fs.PathError{Op: "write", Path: "/backup/.part", Err: syscall.ENOSPC}
 }
 
-// TestUnwritten checks that a write error names the file and the cause, and not the node that the backup comes from.
-func TestUnwritten(t *testing.T) {
+// TestWriteErrorNamesFileAndCause checks that a write error names the file and the cause, and not the node that the backup comes from.
+func TestWriteErrorNamesFileAndCause(t *testing.T) {
 	file := sampleBackup(t, "conch", time.Now())
 	s := newTestSource(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(file) })
 	toFull := func(io.Writer) (Backup, error) { return s.Copy(t.Context(), fullDiskWriter{}) }
@@ -156,11 +169,11 @@ func TestUnwritten(t *testing.T) {
 		{func() (Backup, error) { return Save(toFull, filepath.Join(plain, "x")) }, "cannot write " + plain + "/x: not a directory"},
 	} {
 		if _, err := c.save(); err == nil || err.Error() != c.want {
-			t.Errorf("got  %v\nwant %s", err, c.want)
+			t.Errorf("saving returned the error %v, want %q", err, c.want)
 		}
 	}
 	if got := listFileNames(t, dir); !slices.Equal(got, []string{dirLockFile, "plain"}) {
-		t.Errorf("%v are left", got)
+		t.Errorf("the directory has the files %v, want only %s and plain", got, dirLockFile)
 	}
 }
 
@@ -177,8 +190,8 @@ func listFileNames(t *testing.T, dir string) []string {
 	return out
 }
 
-// TestSave checks that a failed Save keeps the existing file and leaves no other file behind.
-func TestSave(t *testing.T) {
+// TestFailedSaveKeepsExistingFile checks that a failed Save keeps the existing file and leaves no other file behind.
+func TestFailedSaveKeepsExistingFile(t *testing.T) {
 	dir := t.TempDir()
 	file, link := filepath.Join(dir, "backup"), filepath.Join(dir, "link")
 	content := sampleBackup(t, "conch", time.Now())
@@ -188,14 +201,14 @@ func TestSave(t *testing.T) {
 	}
 	bad := errors.New("no")
 	if b, err := Save(good, file); err != nil || b.File != file {
-		t.Fatalf("%+v, %v", b, err)
+		t.Fatalf("Save = %+v, %v, want the file %s and no error", b, err, file)
 	}
 	_, err := Save(func(out io.Writer) (Backup, error) {
 		_, _ = out.Write([]byte("part"))
 		return Backup{}, bad
 	}, file)
 	if !errors.Is(err, bad) {
-		t.Error(err)
+		t.Errorf("Save returned %v, want the getter's error %q", err, bad)
 	}
 	if err := os.Symlink("backup", link); err != nil {
 		t.Fatal(err)
@@ -208,25 +221,25 @@ func TestSave(t *testing.T) {
 		t.Fatal(err)
 	}
 	if b, err := Save(good, ahead); err != nil || b.File != filepath.Join(dir, "later") {
-		t.Errorf("a link to a file that is not there yet: %+v, %v", b, err)
+		t.Errorf("Save through a dangling link = %+v, %v, want the link's target \"later\" and no error", b, err)
 	}
 	if _, err := Save(good, os.DevNull); err == nil || !strings.Contains(err.Error(), "not a regular file") {
-		t.Errorf("a device: %v", err)
+		t.Errorf("Save to a device returned %v, want \"not a regular file\"", err)
 	}
 	if target, err := os.Readlink(link); err != nil || target != "backup" {
-		t.Errorf("the link: %q, %v", target, err)
+		t.Errorf("after Save, the link points to %q (%v), want \"backup\" as before", target, err)
 	}
 	if got, err := os.ReadFile(file); err != nil || !bytes.Equal(got, content) {
-		t.Errorf("%d bytes, %v", len(got), err)
+		t.Errorf("the file has %d bytes (%v), want the %d bytes of the successful backup", len(got), err, len(content))
 	}
 	if got := listFileNames(t, dir); !slices.Equal(got, []string{"ahead", "backup", "later", "link"}) {
-		t.Errorf("%v", got)
+		t.Errorf("the directory has the files %v, want ahead, backup, later and link", got)
 	}
 }
 
-// TestSeries checks that pruning keeps this cluster's newest backups, and leaves alone files that the Series did not
-// write.
-func TestSeries(t *testing.T) {
+// TestPruneKeepsNewestBackupsAndForeignFiles checks that pruning keeps this cluster's newest backups, and leaves alone files
+// that the Series did not write.
+func TestPruneKeepsNewestBackupsAndForeignFiles(t *testing.T) {
 	dir := t.TempDir()
 	begin := time.Date(2026, 3, 14, 12, 0, 0, 0, time.UTC)
 	add := func(s *Series, cluster string, at time.Time) {
@@ -264,14 +277,14 @@ func TestSeries(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := OpenSeries(dir, 2); !errors.Is(err, disk.ErrLocked) {
-		t.Errorf("a second one: %v", err)
+		t.Errorf("a second OpenSeries returned %v, want ErrLocked", err)
 	}
 	add(s, "other", begin)
 	for i := range 4 {
 		add(s, "conch", begin.Add(time.Duration(i+1)*time.Hour))
 	}
 	if newest, err := s.Newest(""); err != nil || !newest.Equal(begin.Add(4*time.Hour)) {
-		t.Errorf("newest: %v, %v", newest, err)
+		t.Errorf("Newest = %v, %v, want %v", newest, err, begin.Add(4*time.Hour))
 	}
 	if err := s.Close(); err != nil {
 		t.Error(err)
@@ -281,15 +294,16 @@ func TestSeries(t *testing.T) {
 	}, foreign...)
 	slices.Sort(want)
 	if got := listFileNames(t, dir); !slices.Equal(got, want) {
-		t.Errorf("%v, want %v", got, want)
+		t.Errorf("after pruning, the directory has %v, want %v", got, want)
 	}
 	if _, err := OpenSeries(filepath.Join(dir, "missing"), 2); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("a directory that is not there: %v", err)
+		t.Errorf("OpenSeries of a missing directory returned %v, want ErrNotExist", err)
 	}
 }
 
-// TestWrongClock checks that pruning keeps the backups that were made last, regardless of the times in their names.
-func TestWrongClock(t *testing.T) {
+// TestPruneOrdersBackupsDespiteWrongClock checks that pruning keeps the backups that were made last, regardless of the times
+// in their names.
+func TestPruneOrdersBackupsDespiteWrongClock(t *testing.T) {
 	dir := t.TempDir()
 	s, err := OpenSeries(dir, 3)
 	if err != nil {
@@ -312,16 +326,16 @@ func TestWrongClock(t *testing.T) {
 		made = append(made, b.File)
 		left, err := s.names()
 		if want := made[max(0, len(made)-3):]; err != nil || !slices.Equal(left, want) {
-			t.Fatalf("after %s: %v, %v, want %v", b.File, left, err, want)
+			t.Fatalf("after adding %s, the series has %v (%v), want %v", b.File, left, err, want)
 		}
 		if newest, err := s.Newest(""); err != nil || !newest.Equal(at) {
-			t.Errorf("newest: %v, %v, want %v", newest, err, at)
+			t.Errorf("Newest = %v, %v, want %v", newest, err, at)
 		}
 	}
 }
 
-// TestFolderWithAnOddName checks that a directory name is not interpreted as a glob pattern.
-func TestFolderWithAnOddName(t *testing.T) {
+// TestDirectoryNameIsNotAGlobPattern checks that a directory name is not interpreted as a glob pattern.
+func TestDirectoryNameIsNotAGlobPattern(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "backups [old")
 	partial := filepath.Join(dir, dirLockFile+"-1.part")
 	if err := os.Mkdir(dir, 0o700); err != nil {
@@ -336,6 +350,6 @@ func TestFolderWithAnOddName(t *testing.T) {
 	}
 	defer s.Close()
 	if _, err := os.Stat(partial); err == nil {
-		t.Error("the partial file of a crash stays")
+		t.Error("OpenSeries did not remove the partial file that a crash left behind")
 	}
 }

@@ -74,7 +74,7 @@ func startSeaweedFS(t *testing.T) map[string]string {
 			return env
 		}
 		if time.Since(begun) > testenv.Timeout {
-			t.Fatalf("%v\n%s", err, log.Bytes())
+			t.Fatalf("cannot create a bucket within %v: %v\nSeaweedFS logged:\n%s", testenv.Timeout, err, log.Bytes())
 		}
 	}
 }
@@ -91,8 +91,9 @@ func openTestBucket(t *testing.T, env map[string]string, name string) *Bucket {
 	return b
 }
 
-// TestBucket saves a backup to object storage and reads it back. A failed backup must leave the existing object unchanged.
-func TestBucket(t *testing.T) {
+// TestBucketRoundTripAndFailedSave saves a backup to object storage and reads it back. A failed backup must leave the
+// existing object unchanged.
+func TestBucketRoundTripAndFailedSave(t *testing.T) {
 	t.Parallel() // the storage takes some seconds to start
 	env := startSeaweedFS(t)
 	one := openTestBucket(t, env, "s3://backups/a/one")
@@ -104,10 +105,10 @@ func TestBucket(t *testing.T) {
 			return Backup{}, err
 		})
 		if err != nil || b.File != "s3://backups/a/one" {
-			t.Fatalf("%+v, %v", b, err)
+			t.Fatalf("Save = %+v, %v, want the file s3://backups/a/one and no error", b, err)
 		}
 		if got := readBackup(t, one); !bytes.Equal(got, content) {
-			t.Errorf("%d bytes of %d", len(got), len(content))
+			t.Errorf("the %d bytes read back differ from the %d bytes saved", len(got), len(content))
 		}
 	}
 	for _, failure := range []error{errors.New("no leader"), io.ErrUnexpectedEOF} {
@@ -117,15 +118,15 @@ func TestBucket(t *testing.T) {
 				return Backup{}, failure
 			})
 			if !errors.Is(err, failure) {
-				t.Errorf("after %d bytes: %v, want %v", len(begin), err, failure)
+				t.Errorf("Save with a failure after %d bytes returned %v, want %v", len(begin), err, failure)
 			}
 		}
 	}
 	if got := readBackup(t, one); !bytes.Equal(got, want) {
-		t.Error("a failure has changed the backup")
+		t.Error("a failed Save changed the existing backup")
 	}
 	if _, err := openTestBucket(t, env, "s3://backups/none").Open(); err == nil || !strings.Contains(err.Error(), "s3://backups/none") {
-		t.Errorf("what is not there: %v", err)
+		t.Errorf("Open of a missing object returned %v, want an error that names s3://backups/none", err)
 	}
 
 	series := openTestBucket(t, env, "s3://backups/a/").OpenSeries(2)
@@ -145,8 +146,12 @@ func TestBucket(t *testing.T) {
 		made = append(made, b.File)
 		time.Sleep(time.Second) // The storage's timestamps have a resolution of one second.
 	}
-	if left, err := series.names(); err != nil || !slices.Equal(left, made[2:]) || path.Base(left[0]) != "conch-20260103T000000Z.snapshot" {
-		t.Errorf("%v, %v, want %v", left, err, made[2:])
+	left, err := series.names()
+	if err != nil || !slices.Equal(left, made[2:]) {
+		t.Fatalf("after pruning, the series has %v (%v), want %v", left, err, made[2:])
+	}
+	if path.Base(left[0]) != "conch-20260103T000000Z.snapshot" {
+		t.Errorf("the oldest backup is %s, want conch-20260103T000000Z.snapshot", left[0])
 	}
 }
 
@@ -164,8 +169,8 @@ func readBackup(t *testing.T, b *Bucket) []byte {
 	return content
 }
 
-// TestBucketSilent checks that each operation times out or fails if the storage does not respond or is unreachable.
-func TestBucketSilent(t *testing.T) {
+// TestBucketFailsIfStorageDoesNotRespond checks that each operation times out or fails if the storage does not respond or is unreachable.
+func TestBucketFailsIfStorageDoesNotRespond(t *testing.T) {
 	silent := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
 	defer silent.Close()
 	gone := httptest.NewServer(nil)
@@ -179,16 +184,16 @@ func TestBucketSilent(t *testing.T) {
 			return Backup{}, err
 		})
 		if err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("save to %s: %v", address, err)
+			t.Errorf("Save to %s returned %v, want %q in the error", address, err, says)
 		}
 		if _, err := b.Open(); err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("read from %s: %v", address, err)
+			t.Errorf("Open from %s returned %v, want %q in the error", address, err, says)
 		}
 	}
 }
 
-// TestBucketNames checks that missing or invalid settings are reported before any connection is made.
-func TestBucketNames(t *testing.T) {
+// TestOpenBucketRejectsInvalidSettings checks that missing or invalid settings are reported before any connection is made.
+func TestOpenBucketRejectsInvalidSettings(t *testing.T) {
 	env := map[string]string{"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b"}
 	for _, x := range []struct{ name, variable, value, says string }{
 		{"s3:///x", "", "", "s3://BUCKET/NAME"},
@@ -203,14 +208,14 @@ func TestBucketNames(t *testing.T) {
 			return env[name], true
 		}, time.Second)
 		if err == nil || !strings.Contains(err.Error(), x.says) {
-			t.Errorf("%s with %s=%q: %v", x.name, x.variable, x.value, err)
+			t.Errorf("OpenBucket(%s) with %s=%q returned %v, want %q in the error", x.name, x.variable, x.value, err, x.says)
 		}
 	}
 }
 
-// TestBucketVariables checks that values may end with a line break, as they do when they come from a Windows file or from
-// a secret.
-func TestBucketVariables(t *testing.T) {
+// TestBucketVariablesMayEndWithLineBreak checks that values may end with a line break, as they do when they come from a
+// Windows file or from a secret.
+func TestBucketVariablesMayEndWithLineBreak(t *testing.T) {
 	shown := make(chan string, 1)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		shown <- r.Header.Get("Authorization")
@@ -220,10 +225,10 @@ func TestBucketVariables(t *testing.T) {
 	b := openTestBucket(t, map[string]string{"AWS_ACCESS_KEY_ID": "conch\r", "AWS_SECRET_ACCESS_KEY": "secret\n",
 		"AWS_REGION": "eu-west-1\r", "AWS_ENDPOINT_URL": s.URL + "\r"}, "s3://backups/one")
 	if _, err := b.Open(); !strings.Contains(fmt.Sprint(err), "key does not exist") || len(shown) == 0 {
-		t.Fatalf("%v, after %d requests", err, len(shown))
+		t.Fatalf("Open returned %v after %d requests, want \"key does not exist\" after 1", err, len(shown))
 	}
 	if got := <-shown; !strings.Contains(got, "Credential=conch/") || !strings.Contains(got, "/eu-west-1/") {
-		t.Errorf("the request is signed with %q", got)
+		t.Errorf("the request is signed with %q, want the access key conch and the region eu-west-1", got)
 	}
 }
 
@@ -247,18 +252,25 @@ func TestClusterBackupsInBucket(t *testing.T) {
 		}
 	}
 	names, err := s.names()
-	if all, _ := s.namesInScope(allCellsScope); err != nil || len(names) != 6 || len(all) != 2 || !slices.Contains(all, last.File) {
-		t.Errorf("the series has %v, %v", names, err)
+	all, _ := s.namesInScope(allCellsScope)
+	if err != nil || len(names) != 6 {
+		t.Errorf("the series has %v (%v), want 6 backups and no error", names, err)
+	}
+	if len(all) != 2 {
+		t.Errorf("the cluster backups are %v, want 2", all)
+	}
+	if !slices.Contains(all, last.File) {
+		t.Errorf("the cluster backups are %v, want %s among them", all, last.File)
 	}
 	newest, err := s.NewestClusterBackup()
 	if err != nil {
 		t.Fatal(err)
 	}
 	if cells, err := readAll(readBackup(t, openTestBucket(t, env, newest))); err != nil || summarizeCells(cells) != "default a b" {
-		t.Errorf("%s has %v, %v", newest, cells, err)
+		t.Errorf("%s has the cells %v (%v), want default, a and b", newest, cells, err)
 	}
 	if !openTestBucket(t, env, newest).Exists() || openTestBucket(t, env, "s3://backups/none").Exists() {
-		t.Error("Exists is wrong")
+		t.Errorf("Exists must be true for %s and false for s3://backups/none, but one result differs", newest)
 	}
 	testLoss(t, openTestBucket(t, env, "s3://backups/lost/").OpenSeries(2))
 }

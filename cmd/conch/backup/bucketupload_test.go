@@ -99,8 +99,8 @@ func decodeSignedChunks(body []byte) (data []byte) {
 	}
 }
 
-// TestInterruptedUpload checks that no incomplete upload remains, whichever request is interrupted.
-func TestInterruptedUpload(t *testing.T) {
+// TestInterruptedUploadIsAborted checks that no incomplete upload remains, whichever request is interrupted.
+func TestInterruptedUploadIsAborted(t *testing.T) {
 	for _, interruptAt := range []int{1, 2, 3} { // the requests that start the upload, send its part and complete it
 		ctx, interrupt := context.WithCancel(t.Context())
 		var requests atomic.Int32
@@ -113,8 +113,14 @@ func TestInterruptedUpload(t *testing.T) {
 		}}
 		_, err := s.openBucket(ctx, t, "s3://backups/one").Save((&fakeCluster{at: noon}).cellGetter("default"))
 		s.mu.Lock()
-		if !errors.Is(err, context.Canceled) || s.uploading || len(s.objects) > 0 {
-			t.Errorf("request %d: %v; an upload remains: %v", interruptAt, err, s.uploading)
+		if !errors.Is(err, context.Canceled) {
+			t.Errorf("interrupt at request %d: Save returned %v, want context.Canceled", interruptAt, err)
+		}
+		if s.uploading {
+			t.Errorf("interrupt at request %d: an incomplete upload remains", interruptAt)
+		}
+		if len(s.objects) > 0 {
+			t.Errorf("interrupt at request %d: the bucket has %d objects, want none", interruptAt, len(s.objects))
 		}
 		s.mu.Unlock()
 		interrupt()
@@ -124,8 +130,10 @@ func TestInterruptedUpload(t *testing.T) {
 func TestFailedAbortIsReported(t *testing.T) {
 	s := &fakeS3{deny: func(r *http.Request) bool { return r.Method != http.MethodPost }}
 	_, err := s.openBucket(t.Context(), t, "s3://backups/one").Save((&fakeCluster{at: noon}).cellGetter("default"))
-	if err == nil || !strings.Contains(err.Error(), "cannot write s3://backups/one") || !strings.Contains(err.Error(), "cannot abort") {
-		t.Error(err)
+	for _, want := range []string{"cannot write s3://backups/one", "cannot abort"} {
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("Save returned %v, want %q in the error", err, want)
+		}
 	}
 }
 
@@ -150,8 +158,11 @@ func TestPruneReportsDenials(t *testing.T) {
 		pruned := pruneErr == nil && len(s.objects) == 2
 		reported := pruneErr != nil && len(s.objects) == 4 && strings.Contains(pruneErr.Error(), want) &&
 			strings.Contains(pruneErr.Error(), "AccessDenied")
-		if (want == "" && !pruned) || (want != "" && !reported) {
-			t.Errorf("%q: %d backups, %v", want, len(s.objects), pruneErr)
+		if want == "" && !pruned {
+			t.Errorf("Prune left %d backups and returned %v, want 2 and no error", len(s.objects), pruneErr)
+		}
+		if want != "" && !reported {
+			t.Errorf("Prune left %d backups and returned %v, want 4 and an error with %q and AccessDenied", len(s.objects), pruneErr, want)
 		}
 	}
 }

@@ -85,7 +85,7 @@ func summarizeCells(cells []Cell) string {
 	return strings.Join(list, " ")
 }
 
-func TestAllCells(t *testing.T) {
+func TestClusterBackupRecordsStaleAndMissingCells(t *testing.T) {
 	noLeader := &sdk.Error{Code: sdk.CodeNoLeader}
 	for _, tt := range []struct {
 		name, cell string
@@ -107,24 +107,35 @@ func TestAllCells(t *testing.T) {
 			var file bytes.Buffer
 			b, err := (&fakeCluster{faults: map[string][]error{tt.cell: tt.faults}}).clusterGetter()(&file)
 			if got := summarizeCells(b.Cells); got != tt.want || (err != nil) != (tt.want == "") {
-				t.Fatalf("saved %q, %v; want %q", got, err, tt.want)
+				t.Fatalf("saved the cells %q with the error %v, want %q, and an error only if that is empty", got, err, tt.want)
 			}
 			cells, err := readAll(file.Bytes())
-			if (tt.want == "" && err == nil) ||
-				(tt.want != "" && (err != nil || !slices.Equal(cells, b.Cells) || b.Bytes != int64(file.Len()))) {
-				t.Errorf("read %+v, %v; saved %+v", cells, err, b)
+			if tt.want == "" {
+				if err == nil {
+					t.Errorf("the failed backup is readable with the cells %+v, want an error", cells)
+				}
+				return
+			}
+			if err != nil {
+				t.Fatalf("cannot read the backup: %v", err)
+			}
+			if !slices.Equal(cells, b.Cells) {
+				t.Errorf("read the cells %+v, want the saved cells %+v", cells, b.Cells)
+			}
+			if b.Bytes != int64(file.Len()) {
+				t.Errorf("the backup reports %d bytes, want the file's %d", b.Bytes, file.Len())
 			}
 		})
 	}
 }
 
-// TestInterruptedClusterBackup checks that an interrupted backup does not record the remaining cells as missing.
-func TestInterruptedClusterBackup(t *testing.T) {
+// TestInterruptedClusterBackupFails checks that an interrupted backup does not record the remaining cells as missing.
+func TestInterruptedClusterBackupFails(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	c := &fakeCluster{faults: map[string][]error{"a": {context.Canceled}}}
 	if b, err := AllCells(ctx, c.backUpCell, false)(io.Discard); !errors.Is(err, context.Canceled) {
-		t.Errorf("got %+v, %v", b, err)
+		t.Errorf("the interrupted backup returned %+v, %v, want context.Canceled", b, err)
 	}
 }
 
@@ -136,33 +147,33 @@ func sampleArchive(t testing.TB) []byte {
 	return file.Bytes()
 }
 
-func TestDamagedArchive(t *testing.T) {
+func TestDamagedArchiveIsRejected(t *testing.T) {
 	file := sampleArchive(t)
 	if _, err := readAll(file); err != nil {
-		t.Fatalf("the intact file: %v", err)
+		t.Fatalf("cannot read the intact file: %v", err)
 	}
 	damage := regexp.MustCompile("corrupt|was aborted|of format version")
 	for i := range file {
 		if _, err := readAll(file[:i]); !strings.Contains(fmt.Sprint(err), "the file is truncated") {
-			t.Fatalf("the first %d of %d bytes: got the error %v", i, len(file), err)
+			t.Fatalf("reading the first %d of %d bytes returned %v, want \"the file is truncated\"", i, len(file), err)
 		}
 		for _, flip := range []byte{1, frameEnd ^ frameAbort} {
 			damaged := bytes.Clone(file)
 			damaged[i] ^= flip
 			if _, err := readAll(damaged); !damage.MatchString(fmt.Sprint(err)) {
-				t.Fatalf("a change of byte %d: got the error %v", i, err)
+				t.Fatalf("reading with byte %d changed returned %v, want an error that matches %q", i, err, damage)
 			}
 		}
 	}
 	if _, err := readAll(append(file, 0)); !strings.Contains(fmt.Sprint(err), "unexpected data after the end") {
-		t.Errorf("a byte after the end: got the error %v", err)
+		t.Errorf("reading with an extra byte returned %v, want \"unexpected data after the end\"", err)
 	}
 }
 
 func FuzzReader(f *testing.F) {
 	f.Add(sampleArchive(f))
 	if cells, err := readAll(sampleArchive(f)); err != nil || len(cells) != 3 {
-		f.Fatalf("the valid seed: %+v, %v", cells, err)
+		f.Fatalf("the valid seed has the cells %+v (%v), want 3 and no error", cells, err)
 	}
 	f.Fuzz(func(t *testing.T, file []byte) {
 		if cells, err := readAll(file); err == nil && bytes.HasPrefix(file, []byte(archiveMagic)) && len(cells) == 0 {
@@ -197,8 +208,8 @@ func wantFiles(t *testing.T, s *Series, want ...string) {
 	}
 }
 
-// TestSharedDirectory saves several cells and clusters into one directory within the same second.
-func TestSharedDirectory(t *testing.T) {
+// TestCellsAndClustersShareADirectory saves several cells and clusters into one directory within the same second.
+func TestCellsAndClustersShareADirectory(t *testing.T) {
 	s, add := openSeries(t, 2)
 	c, other := &fakeCluster{name: "conch", at: noon}, &fakeCluster{name: "other", at: noon}
 	files := []string{
@@ -210,14 +221,14 @@ func TestSharedDirectory(t *testing.T) {
 	files = append(slices.Delete(files, 5, 6), add(c.cellGetter("a")))
 	wantFiles(t, s, files...)
 	if at, err := s.Newest(ScopeOf("b", false)); err != nil || !at.Equal(noon) {
-		t.Errorf("the schedule of cell b resumes from %v, %v", at, err)
+		t.Errorf("Newest of cell b = %v, %v, want %v", at, err, noon)
 	}
 	if newest, err := s.NewestClusterBackup(); err != nil || newest != files[4] {
-		t.Errorf("the newest cluster backup is %s, %v", newest, err)
+		t.Errorf("NewestClusterBackup = %s, %v, want %s", newest, err, files[4])
 	}
 	add(other.clusterGetter())
 	if newest, err := s.NewestClusterBackup(); !strings.Contains(fmt.Sprint(err), `belongs to cluster "other"`) {
-		t.Errorf("chose %s among the backups of two clusters: got the error %v", newest, err)
+		t.Errorf("NewestClusterBackup with two clusters = %q, %v, want an error that names the cluster \"other\"", newest, err)
 	}
 }
 
@@ -250,7 +261,7 @@ func TestLastCopyOfACellStays(t *testing.T) {
 	add(failing(2))
 	wantFiles(t, s, good, stale, add(failing(2)))
 	if _, err := Save(RequireAllCells(failing(2), good), good); err == nil || !strings.Contains(err.Error(), "lacks cell a") {
-		t.Errorf("replacing a file with an incomplete backup: %v", err)
+		t.Errorf("replacing a file with an incomplete backup returned %v, want \"lacks cell a\"", err)
 	}
 	wantFiles(t, s, add(failing(0)))
 }

@@ -61,23 +61,30 @@ func (h *backupHistory) expectFiles(lost, current []string) {
 	wantFiles(h.t, h.series, slices.Concat(lost, current)...)
 	list, err := h.series.List()
 	if err != nil || len(list) != len(lost)+len(current) {
-		h.t.Fatalf("listed %+v, %v", list, err)
+		h.t.Fatalf("List = %+v, %v, want %d backups and no error", list, err, len(lost)+len(current))
 	}
 	for _, e := range list {
-		if e.BeforeLoss != slices.Contains(lost, e.File) || !slices.Equal(e.Cells, []string{"default", "a", "b"}) || e.Problem != "" {
-			h.t.Errorf("listed %+v", e)
+		if e.BeforeLoss != slices.Contains(lost, e.File) {
+			h.t.Errorf("%s: BeforeLoss is %t, want %t", e.File, e.BeforeLoss, !e.BeforeLoss)
+		}
+		if !slices.Equal(e.Cells, []string{"default", "a", "b"}) {
+			h.t.Errorf("%s: the cells are %v, want default, a and b", e.File, e.Cells)
+		}
+		if e.Problem != "" {
+			h.t.Errorf("%s: the problem is %q, want none", e.File, e.Problem)
 		}
 	}
 	newest, err := h.series.NewestClusterBackup()
 	if len(lost) == 0 {
 		if err != nil || newest != current[len(current)-1] {
-			h.t.Errorf("the newest backup is %s, %v", newest, err)
+			h.t.Errorf("NewestClusterBackup = %s, %v, want %s", newest, err, current[len(current)-1])
 		}
 		return
 	}
 	var loss *LossError
 	if !errors.As(err, &loss) || *loss != (LossError{Newest: current[len(current)-1], Older: lost[len(lost)-1]}) {
-		h.t.Errorf("the newest backup is %q, %v", newest, err)
+		h.t.Errorf("NewestClusterBackup = %q, %v, want a LossError with the newest %s and the older %s",
+			newest, err, current[len(current)-1], lost[len(lost)-1])
 	}
 	if !slices.Equal(h.lost, lost) {
 		h.t.Errorf("OnLoss got %v, want %v", h.lost, lost)
@@ -100,12 +107,12 @@ func testLoss(t *testing.T, s *Series) {
 	h.expectFiles(nil, h.saveBackups(3)[1:])
 }
 
-func TestLoss(t *testing.T) {
+func TestBackupsFromBeforeDataLossAreKept(t *testing.T) {
 	s, _ := openSeries(t, 2)
 	testLoss(t, s)
 }
 
-func TestLossWithoutIncarnation(t *testing.T) {
+func TestDataLossIsDetectedWithoutIncarnation(t *testing.T) {
 	s, _ := openSeries(t, 2)
 	h := newBackupHistory(t, s)
 	h.cluster.lineage = lineage.Lineage{}
@@ -115,8 +122,8 @@ func TestLossWithoutIncarnation(t *testing.T) {
 	h.expectFiles(old, h.saveBackups(1))
 }
 
-// TestLossBeforeOtherBackups checks older backups that are unreadable, or have only the default cell.
-func TestLossBeforeOtherBackups(t *testing.T) {
+// TestDataLossIsDetectedWithPartialOlderBackups checks older backups that are unreadable, or have only the default cell.
+func TestDataLossIsDetectedWithPartialOlderBackups(t *testing.T) {
 	for name, spoil := range map[string]func(h *backupHistory, file string) error{
 		"unreadable": func(_ *backupHistory, file string) error { return os.Truncate(file, 3) },
 		"default alone": func(h *backupHistory, file string) error {
@@ -132,7 +139,7 @@ func TestLossBeforeOtherBackups(t *testing.T) {
 			}
 			want := h.saveBackups(1)[0]
 			if got, err := s.NewestClusterBackup(); err != nil || got != want {
-				t.Fatalf("without a loss: got %s, %v", got, err)
+				t.Fatalf("NewestClusterBackup without a loss = %s, %v, want %s", got, err, want)
 			}
 			h.recreateCluster()
 			if err := os.Remove(want); err != nil {
@@ -140,13 +147,13 @@ func TestLossBeforeOtherBackups(t *testing.T) {
 			}
 			h.saveBackups(1)
 			if got, err := s.NewestClusterBackup(); !errors.As(err, new(*LossError)) {
-				t.Errorf("after a loss: got %s, %v", got, err)
+				t.Errorf("NewestClusterBackup after a loss = %s, %v, want a LossError", got, err)
 			}
 		})
 	}
 }
 
-func TestListOddFiles(t *testing.T) {
+func TestListShowsTruncatedAndIncompleteBackups(t *testing.T) {
 	s, add := openSeries(t, 9)
 	c := &fakeCluster{name: "conch", at: noon}
 	truncated := add(c.clusterGetter())
@@ -157,22 +164,42 @@ func TestListOddFiles(t *testing.T) {
 	_, err := Save(c.cellGetter("b"), filepath.Join(dir, "by-hand"))
 	err = errors.Join(err, os.Truncate(truncated, 600), os.WriteFile(filepath.Join(dir, "notes"), []byte("mine"), 0o600))
 	list, listErr := s.List()
-	if err != nil || listErr != nil || len(list) != 3 {
-		t.Fatalf("listed %+v, %v, %v", list, err, listErr)
+	if err != nil {
+		t.Fatalf("cannot prepare the files: %v", err)
 	}
-	if e := list[0]; !strings.Contains(e.Problem, "is truncated") || e.Bytes != 600 || e.Cluster != "conch" || !e.Time.Equal(noon) {
-		t.Errorf("the truncated backup: %+v", e)
+	if listErr != nil || len(list) != 3 {
+		t.Fatalf("List = %+v, %v, want 3 backups and no error", list, listErr)
+	}
+	e := list[0]
+	if !strings.Contains(e.Problem, "is truncated") {
+		t.Errorf("the truncated backup has the problem %q, want \"is truncated\" in it", e.Problem)
+	}
+	if e.Bytes != 600 {
+		t.Errorf("the truncated backup has %d bytes, want 600", e.Bytes)
+	}
+	if e.Cluster != "conch" {
+		t.Errorf("the truncated backup has the cluster %q, want conch", e.Cluster)
+	}
+	if !e.Time.Equal(noon) {
+		t.Errorf("the truncated backup has the time %v, want %v", e.Time, noon)
 	}
 	if e := list[1]; !slices.Equal(e.Cells, []string{"default", "b"}) || !slices.Equal(e.MissingCells, []string{"a"}) {
-		t.Errorf("the incomplete backup: %+v", e)
+		t.Errorf("the incomplete backup has the cells %v and lacks %v, want [default b] and [a]", e.Cells, e.MissingCells)
 	}
-	if e := list[2]; filepath.Base(e.File) != "by-hand" || !slices.Equal(e.Cells, []string{"b"}) || e.AllCells {
-		t.Errorf("the backup of one cell: %+v", e)
+	e = list[2]
+	if filepath.Base(e.File) != "by-hand" {
+		t.Errorf("the last backup is %s, want the file by-hand", e.File)
+	}
+	if !slices.Equal(e.Cells, []string{"b"}) {
+		t.Errorf("the backup of cell b has the cells %v, want only b", e.Cells)
+	}
+	if e.AllCells {
+		t.Error("the backup of cell b is listed as a backup of all cells")
 	}
 }
 
-// TestCopiedBackups checks how backups that an operator has copied into the directory are ordered among the other backups.
-func TestCopiedBackups(t *testing.T) {
+// TestCopiedBackupsAreOrderedByTime checks how backups that an operator has copied into the directory are ordered among the other backups.
+func TestCopiedBackupsAreOrderedByTime(t *testing.T) {
 	s, _ := openSeries(t, 3)
 	elsewhere, _ := openSeries(t, 3)
 	h := newBackupHistory(t, s)

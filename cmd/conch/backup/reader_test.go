@@ -18,19 +18,19 @@ func TestDamageSparesOtherCells(t *testing.T) {
 		}
 	}
 	if len(starts) != len(cells)+1 {
-		t.Fatalf("the parts start at %v", starts)
+		t.Fatalf("the parts start at the offsets %v, want %d parts: the cells and the manifest", starts, len(cells)+1)
 	}
 	check := func(damaged []byte, from, to int) {
 		t.Helper()
 		_, err := readAll(damaged)
 		var damage *DamageError
 		if !errors.As(err, &damage) {
-			t.Fatalf("bytes %d to %d: got the error %v", from, to, err)
+			t.Fatalf("reading with bytes %d to %d damaged returned %v, want a DamageError", from, to, err)
 		}
 		for i, name := range cells {
 			touched := from < starts[i+1] && to > starts[i]
 			if !touched && !slices.Contains(damage.Intact, name) {
-				t.Fatalf("bytes %d to %d spoil cell %s: %v", from, to, name, err)
+				t.Fatalf("with bytes %d to %d damaged, the untouched cell %s is not reported as intact: %v", from, to, name, err)
 			}
 			if to <= starts[len(cells)] && slices.Contains(damage.Intact, name) == slices.Contains(damage.Damaged, name) {
 				t.Fatalf("bytes %d to %d: cell %s must be either intact or damaged: %v", from, to, name, err)

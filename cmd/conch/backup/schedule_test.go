@@ -13,9 +13,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
-// TestSchedule runs for hours of virtual time, in which backups succeed, fail and hang. Each event is recorded with the
-// time since the start.
-func TestSchedule(t *testing.T) {
+// TestScheduleRetriesAndReportsOverdueBackups runs for hours of virtual time, in which backups succeed, fail and hang. Each
+// event is recorded with the time since the start.
+func TestScheduleRetriesAndReportsOverdueBackups(t *testing.T) {
 	dir := t.TempDir()
 	bubble.Test(t, func(t *testing.T) {
 		series, err := OpenSeries(dir, 9)
@@ -57,7 +57,7 @@ func TestSchedule(t *testing.T) {
 			attempts = how
 			s.Run(ctx)
 			if len(attempts) != 0 {
-				t.Errorf("%d attempts are missing", len(attempts))
+				t.Errorf("the schedule did not make the attempts %q, want all of %q", attempts, how)
 			}
 		}
 		run(4*time.Hour+30*time.Minute, "save", "fail", "fail", "save", "hang")
@@ -76,7 +76,7 @@ func TestSchedule(t *testing.T) {
 			"6h0m0s saved",
 		}
 		if !slices.Equal(events, want) {
-			t.Errorf("%q, want %q", events, want)
+			t.Errorf("the events are %q, want %q", events, want)
 		}
 	})
 }
@@ -96,7 +96,7 @@ func TestScheduleBeginsWithoutItsStorage(t *testing.T) {
 		s := &Schedule{Series: &Series{store: unreachableStore{}}, Every: time.Hour, Failed: func(error, time.Duration) { failed++ }}
 		s.Run(ctx)
 		if failed != 3 {
-			t.Errorf("%d attempts in two and a half minutes", failed)
+			t.Errorf("got %d failed attempts in two and a half minutes, want 3", failed)
 		}
 	})
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
-// TestTimed checks that a slow pipe is waited for, and that a stalled pipe times out.
-func TestTimed(t *testing.T) {
+// TestTimedIOFailsOnlyWhenPipeStalls checks that a slow pipe is waited for, and that a stalled pipe times out.
+func TestTimedIOFailsOnlyWhenPipeStalls(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r, w := io.Pipe()
 		go func() {
@@ -21,8 +21,11 @@ func TestTimed(t *testing.T) {
 			}
 		}()
 		got, err := io.ReadAll(TimedReader(r, 5*time.Second))
-		if string(got) != "xxx" || err == nil || err.Error() != "received no data for 5s" {
-			t.Errorf("read %q, %v", got, err)
+		if string(got) != "xxx" {
+			t.Errorf("read %q from the slow pipe, want xxx", got)
+		}
+		if err == nil || err.Error() != "received no data for 5s" {
+			t.Errorf("reading the stalled pipe returned %v, want \"received no data for 5s\"", err)
 		}
 		_ = w.Close()
 
@@ -34,8 +37,11 @@ func TestTimed(t *testing.T) {
 			}
 		}()
 		n, err := TimedWriter(w, 5*time.Second).Write(make([]byte, 4*writeChunkBytes))
-		if n != 3*writeChunkBytes || err == nil || !strings.Contains(err.Error(), "was not read for 5s") {
-			t.Errorf("wrote %d bytes, %v", n, err)
+		if n != 3*writeChunkBytes {
+			t.Errorf("wrote %d bytes to the slow pipe, want %d", n, 3*writeChunkBytes)
+		}
+		if err == nil || !strings.Contains(err.Error(), "was not read for 5s") {
+			t.Errorf("writing to the stalled pipe returned %v, want \"was not read for 5s\"", err)
 		}
 		_ = r.Close()
 
@@ -43,7 +49,7 @@ func TestTimed(t *testing.T) {
 		want := strings.Repeat("backup", writeChunkBytes)
 		if _, err := io.Copy(TimedWriter(&out, time.Second), TimedReader(strings.NewReader(want), time.Second)); err != nil ||
 			out.String() != want {
-			t.Errorf("copied %d of %d bytes, %v", out.Len(), len(want), err)
+			t.Errorf("copied %d bytes with the error %v, want the %d input bytes unchanged and no error", out.Len(), err, len(want))
 		}
 	})
 }
