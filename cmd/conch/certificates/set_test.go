@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"encoding/pem"
+	"fmt"
 	"math/big"
 	"os"
 	"path/filepath"
@@ -113,9 +114,21 @@ func (f certificateDir) openSet() *Set {
 	return s
 }
 
-// TestRenew checks that Reload accepts valid replacements. It must reject files that are worse than the current ones, and
-// keep serving the current certificates.
-func TestRenew(t *testing.T) {
+// checkError checks that err contains the text want, or that err is nil if want is empty.
+func checkError(t *testing.T, what string, err error, want string) {
+	t.Helper()
+	if want == "" {
+		if err != nil {
+			t.Errorf("%s returned %v, want no error", what, err)
+		}
+	} else if err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("%s returned %v, want %q in the error", what, err, want)
+	}
+}
+
+// TestReloadAcceptsOnlyValidReplacements checks that Reload accepts valid replacements. It must reject files that are worse
+// than the current ones, and keep serving the current certificates.
+func TestReloadAcceptsOnlyValidReplacements(t *testing.T) {
 	ca, other := newTestCA(t), newTestCA(t)
 	cert, key := ca.issueKeyPair(t, time.Hour)
 	newCert, newKey := ca.issueKeyPair(t, time.Hour)
@@ -130,16 +143,16 @@ func TestRenew(t *testing.T) {
 		refused                string // a part of the error; empty if the files are accepted
 	}{
 		{"renewed", newCert, newKey, nil, ""},
-		{"another authority in addition", nil, nil, both, ""},
+		{"an additional CA", nil, nil, both, ""},
 		{"all at once", strange, strangeKey, other.pem, ""},
 		{"the certificate alone", newCert, nil, nil, "private key does not match"},
 		{"the key alone", nil, newKey, nil, "private key does not match"},
 		{"half of a certificate", newCert[:len(newCert)/2], newKey, nil, "0 of 1 PEM blocks are complete"},
-		{"half of the authorities", nil, nil, both[:len(both)-40], "1 of 2 PEM blocks are complete"},
+		{"half of the CAs", nil, nil, both[:len(both)-40], "1 of 2 PEM blocks are complete"},
 		{"empty", []byte{}, newKey, nil, "--cert"},
-		{"no authorities", nil, nil, []byte{}, "contains no PEM certificate"},
-		{"an expired one", oldCert, oldKey, nil, "the certificate expired on"},
-		{"of an unknown authority", strange, strangeKey, nil, "peers would reject the certificate"},
+		{"no CAs", nil, nil, []byte{}, "contains no PEM certificate"},
+		{"an expired certificate", oldCert, oldKey, nil, "the certificate expired on"},
+		{"from an unknown CA", strange, strangeKey, nil, "peers would reject the certificate"},
 		{"of another host", elsewhere, elsewhereKey, nil, "is valid for elsewhere, not localhost"},
 		{"for servers alone", forServers, forServersKey, nil, "lacks the extended key usage clientAuth"},
 	} {
@@ -148,35 +161,35 @@ func TestRenew(t *testing.T) {
 			f.writeFiles(cert, key, ca.pem)
 			s := f.openSet()
 			if changed, err := s.Reload(); changed || err != nil {
-				t.Fatalf("the same files: changed %v, %v", changed, err)
+				t.Fatalf("Reload of unchanged files = %v, %v, want false and no error", changed, err)
 			}
 			before := s.ServerConfig()
 			f.writeFiles(x.cert, x.key, x.authorities)
 			changed, err := s.Reload()
-			if x.refused == "" && (!changed || err != nil || s.ServerConfig() == before) {
-				t.Errorf("changed %v, %v", changed, err)
+			accepted := x.refused == ""
+			if changed != accepted {
+				t.Errorf("Reload reports a change: %t, want %t", changed, accepted)
 			}
-			if x.refused != "" && (changed || err == nil || !strings.Contains(err.Error(), x.refused) || s.ServerConfig() != before) {
-				t.Errorf("changed %v, %v; want %q", changed, err, x.refused)
+			checkError(t, "Reload", err, x.refused)
+			if replaced := s.ServerConfig() != before; replaced != accepted {
+				t.Errorf("the server's TLS configuration was replaced: %t, want %t", replaced, accepted)
 			}
 			if err := s.Problem(); err != nil {
-				t.Errorf("after one reload, the problem is already %v", err)
+				t.Errorf("after one reload, the problem is %v, want none yet", err)
 			}
 			_, _ = s.Reload()
-			if err := s.Problem(); (err == nil) != (x.refused == "") || (err != nil && !strings.Contains(err.Error(), x.refused)) {
-				t.Errorf("after two reloads, the problem is %v, want %q", err, x.refused)
-			}
+			checkError(t, "Problem after two reloads", s.Problem(), x.refused)
 			f.writeFiles(cert, key, ca.pem)
 			if _, err := s.Reload(); err != nil || s.Problem() != nil {
-				t.Errorf("after the repair: %v, and the problem is %v", err, s.Problem())
+				t.Errorf("after the repair, Reload returned %v and Problem %v, want no errors", err, s.Problem())
 			}
 		})
 	}
 }
 
-// TestBadRenewalOfExpiredCertificate checks that a node whose certificate has expired loads any replacement, but still
+// TestBadRenewalOfExpiredCertificateIsReported checks that a node whose certificate has expired loads any replacement, but still
 // reports a replacement that its peers would reject.
-func TestBadRenewalOfExpiredCertificate(t *testing.T) {
+func TestBadRenewalOfExpiredCertificateIsReported(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		ca, f := newTestCA(t), certificateDir{t, t.TempDir()}
 		cert, key := ca.issueKeyPair(t, time.Minute)
@@ -191,13 +204,13 @@ func TestBadRenewalOfExpiredCertificate(t *testing.T) {
 			}
 		}
 		if err := s.Problem(); err == nil || !strings.Contains(err.Error(), "peers would reject the certificate") {
-			t.Errorf("the problem is %v", err)
+			t.Errorf("the problem is %v, want \"peers would reject the certificate\"", err)
 		}
 	})
 }
 
-// TestSwappedLinks updates the files as Kubernetes does, by replacing a symbolic link to their directory.
-func TestSwappedLinks(t *testing.T) {
+// TestReloadFollowsSwappedSymlink updates the files as Kubernetes does, by replacing a symbolic link to their directory.
+func TestReloadFollowsSwappedSymlink(t *testing.T) {
 	ca := newTestCA(t)
 	dir := t.TempDir()
 	for _, version := range []string{"1", "2"} {
@@ -220,11 +233,11 @@ func TestSwappedLinks(t *testing.T) {
 		t.Fatal(err)
 	}
 	if changed, err := s.Reload(); !changed || err != nil {
-		t.Errorf("changed %v, %v", changed, err)
+		t.Errorf("Reload after the link was swapped = %v, %v, want true and no error", changed, err)
 	}
 }
 
-func TestForNodes(t *testing.T) {
+func TestPeerCertificateNeedsBothKeyUsages(t *testing.T) {
 	ca := newTestCA(t)
 	server, client := x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth
 	for _, x := range []struct {
@@ -238,9 +251,6 @@ func TestForNodes(t *testing.T) {
 		f := certificateDir{t, t.TempDir()}
 		cert, key := ca.issueKeyPair(t, time.Hour, x.usage...)
 		f.writeFiles(cert, key, ca.pem)
-		err := f.openSet().CheckPeerUsage()
-		if (x.says == "" && err != nil) || (x.says != "" && (err == nil || !strings.Contains(err.Error(), x.says))) {
-			t.Errorf("%v: got %v, want %q", x.usage, err, x.says)
-		}
+		checkError(t, fmt.Sprintf("CheckPeerUsage with the usages %v", x.usage), f.openSet().CheckPeerUsage(), x.says)
 	}
 }
