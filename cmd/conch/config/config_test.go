@@ -18,25 +18,32 @@ func good() Serve {
 	}
 }
 
-// TestListed checks that a node that asks to join the cluster need not be in the initial cluster list, provided that it
+// TestRejoiningNodeListsItself checks that a node that asks to join the cluster need not be in the initial cluster list, provided that it
 // advertises its address.
-func TestListed(t *testing.T) {
+func TestRejoiningNodeListsItself(t *testing.T) {
 	s := good()
 	s.Name, s.Rejoin, s.AdvertisePeer = "n4", true, "10.0.0.4:7754"
 	listed := s.WithSelfListed()
-	if err := listed.Check(); err != nil || len(listed.InitialCluster) != 4 || len(s.InitialCluster) != 3 {
-		t.Errorf("%v: %v", listed.InitialCluster, err)
+	err := listed.Check()
+	if err != nil {
+		t.Errorf("Check rejects the settings with the node listed: %v", err)
+	}
+	if len(listed.InitialCluster) != 4 {
+		t.Errorf("WithSelfListed lists %v, want 4 nodes", listed.InitialCluster)
+	}
+	if len(s.InitialCluster) != 3 {
+		t.Errorf("the original settings list %v, want their 3 nodes unchanged", s.InitialCluster)
 	}
 	if again := listed.WithSelfListed(); len(again.InitialCluster) != 4 {
-		t.Errorf("listed twice: %v", again.InitialCluster)
+		t.Errorf("a second WithSelfListed lists %v, want 4 nodes as before", again.InitialCluster)
 	}
 	s.Rejoin = false
 	if err := s.WithSelfListed().Check(); !strings.Contains(fmt.Sprint(err), "must be one of the nodes in initial-cluster") {
-		t.Errorf("an unlisted node that does not ask to join: got the error %v", err)
+		t.Errorf("Check of an unlisted node that does not ask to join returned %v, want \"must be one of the nodes\"", err)
 	}
 }
 
-func TestCheck(t *testing.T) {
+func TestCheckValidatesServeSettings(t *testing.T) {
 	tests := []struct {
 		name   string
 		change func(*Serve)
@@ -52,8 +59,8 @@ func TestCheck(t *testing.T) {
 		{"long name", func(s *Serve) { s.Name = strings.Repeat("n", 65) }, "a node name must be 1 to 64"},
 		{"name not in cluster", func(s *Serve) { s.Name = "n4" },
 			`name: "n4": must be one of the nodes in initial-cluster (n1=127.0.0.1:7754,n2=127.0.0.1:7755,n3=[::1]:7756)`},
-		{"no folder", func(s *Serve) { s.DataDir = "" }, "data-dir: must be set"},
-		{"root folder", func(s *Serve) { s.DataDir = "/.." }, `data-dir: "/..": must be a directory that only this node uses`},
+		{"no directory", func(s *Serve) { s.DataDir = "" }, "data-dir: must be set"},
+		{"root directory", func(s *Serve) { s.DataDir = "/.." }, `data-dir: "/..": must be a directory that only this node uses`},
 		{"no listen-client", func(s *Serve) { s.ListenClient = "" }, "listen-client: must be set to HOST:PORT"},
 		{"no port", func(s *Serve) { s.ListenClient = "localhost" }, `listen-client: "localhost": must be HOST:PORT`},
 		{"port too large", func(s *Serve) { s.ListenPeer = "localhost:65536" },
@@ -66,8 +73,8 @@ func TestCheck(t *testing.T) {
 			`advertise-client: "[::]:7654": must be a specific address`},
 		{"no cluster", func(s *Serve) { s.InitialCluster = nil },
 			"initial-cluster: must list 1 to 15 nodes as comma-separated NAME=HOST:PORT, got 0"},
-		{"two of one name", func(s *Serve) { s.InitialCluster[1].Name = "n1" }, `the name "n1" is used twice`},
-		{"two of one address", func(s *Serve) { s.InitialCluster[1].Peer = "127.0.0.1:7754" },
+		{"duplicate name", func(s *Serve) { s.InitialCluster[1].Name = "n1" }, `the name "n1" is used twice`},
+		{"duplicate address", func(s *Serve) { s.InitialCluster[1].Peer = "127.0.0.1:7754" },
 			`nodes "n1" and "n2" have the same address 127.0.0.1:7754`},
 		{"peer without port", func(s *Serve) { s.InitialCluster[1].Peer = "h" }, `initial-cluster: "h": must be HOST:PORT`},
 		{"peer at port 0", func(s *Serve) { s.InitialCluster[1].Peer = "h:0" }, "the port must be between 1 and 65535"},
@@ -80,7 +87,7 @@ func TestCheck(t *testing.T) {
 		}, ""},
 		{"name with a port", func(s *Serve) { s.AllowHosts = []string{"conch.example:7654"} },
 			`allow-host: "conch.example:7654": must be a host name`},
-		{"anybody's name", func(s *Serve) { s.AllowHosts = []string{"conch.*"} }, `allow-host: "conch.*": must be a host name`},
+		{"wildcard domain", func(s *Serve) { s.AllowHosts = []string{"conch.*"} }, `allow-host: "conch.*": must be a host name`},
 		{"part of a label", func(s *Serve) { s.AllowHosts = []string{"conch.a*.svc"} }, `allow-host: "conch.a*.svc": must be a host name`},
 		{"any name", func(s *Serve) { s.AllowHosts = []string{"*.example"} }, `allow-host: "*.example": must be a host name`},
 		{"other sites", func(s *Serve) { s.AllowOrigins = []string{"https://app.example", "http://localhost:3000", "*"} }, ""},
@@ -98,19 +105,19 @@ func TestCheck(t *testing.T) {
 			err := s.Check()
 			if tt.want == "" {
 				if err != nil {
-					t.Fatalf("refused: %v", err)
+					t.Fatalf("Check rejects valid settings: %v", err)
 				}
 				return
 			}
 			var e *Error
 			if !errors.As(err, &e) || !strings.Contains(err.Error(), tt.want) {
-				t.Fatalf("error %v\nwant %s", err, tt.want)
+				t.Fatalf("Check returned %v, want a config Error with %q", err, tt.want)
 			}
 		})
 	}
 }
 
-func TestSingle(t *testing.T) {
+func TestAsSingleNode(t *testing.T) {
 	for _, tt := range []struct{ name, listen, want, refused string }{
 		{"", "127.0.0.1:7754", "n1=127.0.0.1:7754", ""},
 		{"solo", "10.0.0.1:7754", "solo=10.0.0.1:7754", ""},
@@ -131,7 +138,7 @@ func TestSingle(t *testing.T) {
 		}.AsSingleNode()
 		if tt.refused != "" {
 			if err == nil || !strings.Contains(err.Error(), tt.refused) {
-				t.Errorf("%+v: %v", tt, err)
+				t.Errorf("AsSingleNode with listen-peer %q returned %v, want %q in the error", tt.listen, err, tt.refused)
 			}
 			continue
 		}
@@ -139,7 +146,7 @@ func TestSingle(t *testing.T) {
 			err = s.Check()
 		}
 		if got := formatCluster(s.InitialCluster); got != tt.want || err != nil {
-			t.Errorf("%+v: %s, %v", tt, got, err)
+			t.Errorf("AsSingleNode with listen-peer %q gives the cluster %s, %v, want %s and no error", tt.listen, got, err, tt.want)
 		}
 	}
 }
@@ -147,14 +154,14 @@ func TestSingle(t *testing.T) {
 func TestParseCluster(t *testing.T) {
 	got, err := ParseCluster("n1=a:1, n2=b:2")
 	if want := []Node{{"n1", "a:1"}, {"n2", "b:2"}}; err != nil || !slices.Equal(got, want) {
-		t.Errorf("got %v, %v", got, err)
+		t.Errorf("ParseCluster = %v, %v, want %v", got, err, want)
 	}
 	if _, err := ParseCluster("n1=a:1,b:2"); err == nil || !strings.Contains(err.Error(), `"b:2" must be NAME=HOST:PORT`) {
-		t.Errorf("error %v", err)
+		t.Errorf("ParseCluster with an unnamed node returned %v, want an error that b:2 must be NAME=HOST:PORT", err)
 	}
 }
 
-func TestFile(t *testing.T) {
+func TestReadFileParsesAndRejectsSettings(t *testing.T) {
 	known := Schema{
 		KeyAllowHost: "stringSlice", KeyName: "string", KeyDataDir: "string", KeyListenClient: "string", KeyInitialCluster: "string",
 		KeyJoin: "bool", KeyFoundWithout: "stringSlice", KeyMaxLevel: "int",
@@ -173,7 +180,7 @@ func TestFile(t *testing.T) {
 		{"a level", "max-level = 2", map[string]string{"max-level": "2"}, ""},
 		{"names of hosts", `allow-host = ["a.example", "b.example"]`, map[string]string{"allow-host": "a.example,b.example"}, ""},
 		{"empty", "", map[string]string{}, ""},
-		{"slip of the pen", `listen-clinet = "x"`, nil, `unknown key "listen-clinet": did you mean "listen-client"?`},
+		{"misspelled key", `listen-clinet = "x"`, nil, `unknown key "listen-clinet": did you mean "listen-client"?`},
 		{"unknown", `colour = "red"`, nil,
 			`unknown key "colour": valid keys are allow-host, data-dir, initial-cluster, join, listen-client, max-level, name`},
 		{"syntax", "name = \"n1\"\nname = = 3\n", nil, "line 2"},
@@ -199,8 +206,11 @@ func TestFile(t *testing.T) {
 			}
 			got, err := ReadFile(path, known)
 			if tt.err != "" {
-				if err == nil || !strings.Contains(err.Error(), tt.err) || !strings.Contains(err.Error(), path) {
-					t.Fatalf("error %v, want %s with the path", err, tt.err)
+				if err == nil || !strings.Contains(err.Error(), tt.err) {
+					t.Fatalf("ReadFile returned %v, want %q in the error", err, tt.err)
+				}
+				if !strings.Contains(err.Error(), path) {
+					t.Fatalf("ReadFile returned %v, want the path %s in the error", err, path)
 				}
 				return
 			}
@@ -208,7 +218,7 @@ func TestFile(t *testing.T) {
 				t.Fatal(err)
 			}
 			if len(got) != len(tt.want) {
-				t.Fatalf("got %v, want %v", got, tt.want)
+				t.Fatalf("ReadFile = %v, want %v", got, tt.want)
 			}
 			for k, v := range tt.want {
 				if got[k] != v {
@@ -218,29 +228,29 @@ func TestFile(t *testing.T) {
 		})
 	}
 	if _, err := ReadFile("/no/such/file", known); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("error %v, want one that says the file is not there", err)
+		t.Errorf("ReadFile of a missing file returned %v, want ErrNotExist", err)
 	}
 }
 
-func TestDistance(t *testing.T) {
+func TestEditDistance(t *testing.T) {
 	for _, tt := range []struct {
 		a, b string
 		want int
 	}{{"", "", 0}, {"abc", "abc", 0}, {"abc", "acb", 1}, {"abcd", "badc", 2}, {"kitten", "sitting", 3}, {"", "xy", 2}} {
 		if got := EditDistance(tt.a, tt.b); got != tt.want {
-			t.Errorf("Distance(%q, %q) = %d, want %d", tt.a, tt.b, got, tt.want)
+			t.Errorf("EditDistance(%q, %q) = %d, want %d", tt.a, tt.b, got, tt.want)
 		}
 	}
 }
 
-func TestNearest(t *testing.T) {
+func TestClosestMatches(t *testing.T) {
 	known := []string{"lock", "locks", "elect", "elections", "kv", "status"}
 	for word, want := range map[string][]string{
 		"lokc": {"lock"}, "unlock": {"lock"}, "loks": {"locks"}, "electon": {"elect", "elections"}, "vk": {"kv"},
 		"st": {"status"}, "ls": nil, "s": nil, "": nil, "nonsense": nil, strings.Repeat("x", 1<<20): nil,
 	} {
 		if got := ClosestMatches(word, known); !slices.Equal(got, want) {
-			t.Errorf("Nearest(%.20q) = %q, want %q", word, got, want)
+			t.Errorf("ClosestMatches(%.20q) = %q, want %q", word, got, want)
 		}
 	}
 }

@@ -21,31 +21,31 @@ func FuzzFile(f *testing.F) {
 	f.Add("nane = \"\"\"\nx\"\"\"")
 	f.Add("a = " + strings.Repeat("[", 60))
 	if settings, err := parse("conch.toml", valid, knownKeys); err != nil || len(settings) != 3 {
-		f.Fatalf("the valid seed: %v, %v", settings, err)
+		f.Fatalf("the valid seed parses as %v, %v, want 3 settings and no error", settings, err)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		settings, err := parse("conch.toml", text, knownKeys)
 		if err != nil {
 			if len(err.Error()) > 16<<10 {
-				t.Fatalf("a message of %d bytes", len(err.Error()))
+				t.Fatalf("the error message has %d bytes, want at most 16 KiB", len(err.Error()))
 			}
 			return
 		}
 		for k, v := range settings {
 			if !knownKeys.has(k) {
-				t.Fatalf("%q became the setting %s = %q", text, k, v)
+				t.Fatalf("parse(%q) returned the unknown setting %s = %q", text, k, v)
 			}
 		}
 	})
 }
 
-// TestDeepFile checks that a very deeply nested file is rejected without overflowing the stack.
-func TestDeepFile(t *testing.T) {
+// TestDeeplyNestedFileIsRejected checks that a very deeply nested file is rejected without overflowing the stack.
+func TestDeeplyNestedFileIsRejected(t *testing.T) {
 	for _, text := range []string{
 		"a = " + strings.Repeat("[", 1<<20-8), strings.Repeat("[", 1<<20), "a = " + strings.Repeat("{a=", 1<<18),
 	} {
 		if _, err := parse("conch.toml", text, knownKeys); err == nil || !strings.Contains(err.Error(), "brackets") {
-			t.Errorf("%.20q…: %v", text, err)
+			t.Errorf("parse(%.20q…) returned %v, want an error about brackets", text, err)
 		}
 	}
 }
@@ -64,7 +64,7 @@ func FuzzServe(f *testing.F) {
 		return s, s.Check()
 	}
 	if _, err := configure("n1", "n1=127.0.0.1:7754,n2=h:2", "127.0.0.1:7654", "[::1]:7754", "", "/var/lib/conch"); err != nil {
-		f.Fatalf("the valid seed: %v", err)
+		f.Fatalf("the valid seed is rejected: %v", err)
 	}
 	f.Fuzz(func(t *testing.T, name, cluster, client, peer, advertise, dir string) {
 		s, err := configure(name, cluster, client, peer, advertise, dir)
@@ -72,12 +72,18 @@ func FuzzServe(f *testing.F) {
 			return
 		}
 		nodes := s.InitialCluster
-		if !slices.ContainsFunc(nodes, func(n Node) bool { return n.Name == name }) || len(nodes) > maxNodes || len(name) > maxNodeName {
-			t.Fatalf("%+v passed", s)
+		if !slices.ContainsFunc(nodes, func(n Node) bool { return n.Name == name }) {
+			t.Fatalf("Check accepted the name %q, which is not in the initial cluster %v", name, nodes)
+		}
+		if len(nodes) > maxNodes {
+			t.Fatalf("Check accepted %d nodes, want at most %d", len(nodes), maxNodes)
+		}
+		if len(name) > maxNodeName {
+			t.Fatalf("Check accepted a name of %d bytes, want at most %d", len(name), maxNodeName)
 		}
 		for _, n := range nodes {
 			if CheckAddress("peer", n.Peer) != nil {
-				t.Fatalf("%+v passed", s)
+				t.Fatalf("Check accepted the invalid peer address %q in %+v", n.Peer, s)
 			}
 		}
 	})

@@ -13,11 +13,11 @@ func TestWithHostName(t *testing.T) {
 	} {
 		s, err := Serve{AdvertiseClient: advertised}.WithHostName(func() (string, error) { return "box", nil })
 		if err != nil || s.AdvertiseClient != want {
-			t.Errorf("%q: got %q, %v; want %q", advertised, s.AdvertiseClient, err, want)
+			t.Errorf("WithHostName turns %q into %q, %v, want %q", advertised, s.AdvertiseClient, err, want)
 		}
 	}
 	_, err := Serve{AdvertiseClient: ":7654"}.WithHostName(func() (string, error) { return "", errors.New("no name") })
 	if !strings.Contains(fmt.Sprint(err), "host name is unknown: no name") {
-		t.Errorf("without a host name: got the error %v", err)
+		t.Errorf("WithHostName with a failing lookup returned %v, want \"host name is unknown: no name\"", err)
 	}
 }

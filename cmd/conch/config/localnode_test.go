@@ -2,7 +2,7 @@ package config
 
 import "testing"
 
-func TestFindHere(t *testing.T) {
+func TestFindLocalNode(t *testing.T) {
 	tls := func(more map[string]string) map[string]string {
 		more["cert"], more["key"], more["cacert"] = "node.crt", "node.key", "ca.crt"
 		return more
@@ -30,7 +30,7 @@ func TestFindHere(t *testing.T) {
 		}},
 	} {
 		if got := FindLocalNode(func(key string) string { return x.settings[key] }); got != x.want {
-			t.Errorf("%s: %+v, want %+v", x.what, got, x.want)
+			t.Errorf("%s: FindLocalNode = %+v, want %+v", x.what, got, x.want)
 		}
 	}
 }

@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// TestSlips checks that the error for a line in another format's syntax contains the corrected line, and that the file
-// parses with that correction.
-func TestSlips(t *testing.T) {
+// TestSyntaxErrorSuggestsCorrectedLine checks that the error for a line in another format's syntax contains the corrected
+// line, and that the file parses with that correction.
+func TestSyntaxErrorSuggestsCorrectedLine(t *testing.T) {
 	for line, want := range map[string]string{
 		`name = n1`:                                `name = "n1"`,
 		`name = n1 # it's ours`:                    `name = "n1"`,
@@ -43,10 +43,10 @@ func TestSlips(t *testing.T) {
 	} {
 		_, err := parse("conch.toml", "log-level = \"info\"\n"+line+"\nlog-format = \"text\"\n", knownKeys)
 		if err == nil || !strings.HasSuffix(err.Error(), " "+want) {
-			t.Errorf("%s\n got %v\nwant %s", line, err, want)
+			t.Errorf("parsing the line %q returned %v, want an error that ends with %q", line, err, want)
 		}
 		if _, err := parse("conch.toml", strings.ReplaceAll(want, " and ", "\n"), knownKeys); err != nil {
-			t.Errorf("the remedy for %s: %v", line, err)
+			t.Errorf("the suggested correction of %q does not parse: %v", line, err)
 		}
 	}
 	for text, want := range map[string]string{
@@ -62,7 +62,7 @@ func TestSlips(t *testing.T) {
 		"name = \"n1\"\nname = \"n1\"":                          "line 2",
 	} {
 		if _, err := parse("conch.toml", text, knownKeys); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s\n got %v\nwant %s", text, err, want)
+			t.Errorf("parse(%q) returned %v, want %q in the error", text, err, want)
 		}
 	}
 }

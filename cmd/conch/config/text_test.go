@@ -5,15 +5,21 @@ import (
 	"testing"
 )
 
-func TestSecret(t *testing.T) {
+func TestParseSecret(t *testing.T) {
 	for text, want := range map[string]string{
 		"pass": "pass", "pass\n": "pass", "pass\r\n\r\n": "pass", "pass\n\n \t\n": "pass", "\npass\n": "pass",
 		"pass\r": "pass", " pa ss \n\n": " pa ss ",
 		"": "", "\n\n": "", " \n \n": "", "pass\nword\n": "", "pass\n\nword": "",
 	} {
 		got, err := ParseSecret([]byte(text))
-		if got != want || (err != nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), "a single non-empty line")) {
-			t.Errorf("%q: got %q, %v; want %q", text, got, err, want)
+		if got != want {
+			t.Errorf("ParseSecret(%q) = %q, want %q", text, got, want)
+		}
+		if (err != nil) != (want == "") {
+			t.Errorf("ParseSecret(%q) returned the error %v, want an error: %t", text, err, want == "")
+		}
+		if err != nil && !strings.Contains(err.Error(), "a single non-empty line") {
+			t.Errorf("ParseSecret(%q) returned %v, want \"a single non-empty line\" in the error", text, err)
 		}
 	}
 }
