@@ -211,7 +211,7 @@ func jobsOf(t *testing.T, text string) []Job {
 	t.Helper()
 	file := Parse(text, testMachine{})
 	if file.Errors != nil {
-		t.Fatal(file.Errors)
+		t.Fatalf("the crontab has the errors %v, want none", file.Errors)
 	}
 	for i := range file.Jobs {
 		job := &file.Jobs[i]

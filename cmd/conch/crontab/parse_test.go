@@ -72,7 +72,7 @@ func inUTF16(order binary.AppendByteOrder, text string) string {
 	return string(raw)
 }
 
-func TestFilesAsPeopleSaveThem(t *testing.T) {
+func TestParseAcceptsAnyEncodingAndLineEnding(t *testing.T) {
 	want := File{Jobs: []Job{
 		{
 			Name: "db/backup", Flags: []string{"--attempts", "3", "--label", "team=data base"}, Line: 4,
@@ -107,17 +107,24 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 		"capitalized comments":  with("# conch: ", "#  Conch : "),
 	} {
 		if got := parseBytes(t, raw); !reflect.DeepEqual(got, want) {
-			t.Errorf("%s: got %+v", name, got)
+			t.Errorf("%s: Parse = %+v, want %+v", name, got, want)
 		}
 	}
 }
 
-// TestProblems replaces lines 2 and 3 of a valid file with invalid ones, and checks the reported problems.
-func TestProblems(t *testing.T) {
+// TestParseReportsErrorsAndWarnings replaces lines 2 and 3 of a valid file with invalid ones, and checks the reported problems.
+func TestParseReportsErrorsAndWarnings(t *testing.T) {
 	const name, job = "# conch: b\n", "0 3 * * * true"
 	parse := func(lines string) File { return parseBytes(t, "# title\n"+lines+"\n# conch: a\n"+job) }
-	if got := parse(name + job); len(got.Jobs) != 2 || got.Errors != nil || got.Warnings != nil {
-		t.Fatalf("the valid file: %+v", got)
+	got := parse(name + job)
+	if len(got.Jobs) != 2 {
+		t.Fatalf("the valid file has %d jobs, want 2; errors: %v", len(got.Jobs), got.Errors)
+	}
+	if got.Errors != nil {
+		t.Fatalf("the valid file has the errors %v, want none", got.Errors)
+	}
+	if got.Warnings != nil {
+		t.Fatalf("the valid file has the warnings %v, want none", got.Warnings)
 	}
 	for _, tt := range []struct{ lines, want string }{
 		{"\n" + job, `error 3: the job has no name: put the comment "# conch: NAME"`},
@@ -190,7 +197,7 @@ func TestProblems(t *testing.T) {
 			got = append(got, fmt.Sprintf("warning %d: %s", w.Line, w.Text))
 		}
 		if len(got) != min(len(tt.want), 1) || !strings.HasPrefix(strings.Join(got, ""), tt.want) {
-			t.Errorf("%.80q: got %q, want %q", tt.lines, got, tt.want)
+			t.Errorf("%.80q has the problems %q, want only %q", tt.lines, got, tt.want)
 		}
 	}
 }
@@ -202,7 +209,7 @@ func TestHomeNeedsNoWarningIfTheCommandsChangeTheirDirectory(t *testing.T) {
 	}
 }
 
-func TestLimits(t *testing.T) {
+func TestParseEnforcesSizeLimits(t *testing.T) {
 	repeat := func(n int, format string) (text string) {
 		for i := range n {
 			text += fmt.Sprintf(format, i)
@@ -211,19 +218,22 @@ func TestLimits(t *testing.T) {
 	}
 	for format, limit := range map[string]int{"# conch: j%d\n* * * * * true\n": MaxJobs, "V%d=x\n": MaxVariables} {
 		within, beyond := parseBytes(t, repeat(limit, format)), parseBytes(t, repeat(limit+1, format))
-		if within.Errors != nil || len(beyond.Errors) != 1 || !strings.Contains(beyond.Errors[0].Text, "more than 1000") {
-			t.Errorf("%q: got %v and %v", format, within.Errors, beyond.Errors)
+		if within.Errors != nil {
+			t.Errorf("%q: at the limit, the errors are %v, want none", format, within.Errors)
+		}
+		if len(beyond.Errors) != 1 || !strings.Contains(beyond.Errors[0].Text, "more than 1000") {
+			t.Errorf("%q: above the limit, the errors are %v, want 1 with \"more than 1000\"", format, beyond.Errors)
 		}
 	}
 	if got := parseBytes(t, repeat(100, "nonsense %d\n")); len(got.Errors) != maxProblems {
-		t.Errorf("got %d errors", len(got.Errors))
+		t.Errorf("100 invalid lines gave %d errors, want the limit of %d", len(got.Errors), maxProblems)
 	}
 	if _, err := Read(strings.NewReader(strings.Repeat("#", MaxFileBytes))); err != nil {
 		t.Error(err)
 	}
 	_, err := Read(strings.NewReader(strings.Repeat("#", MaxFileBytes+1)))
 	if err == nil || !strings.Contains(err.Error(), "larger than 1 MiB") {
-		t.Errorf("a large file: %v", err)
+		t.Errorf("Read of an oversized file returned %v, want \"larger than 1 MiB\"", err)
 	}
 }
 
@@ -234,22 +244,33 @@ func FuzzParse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		file, lines := Parse(text, testMachine{}), lineEnd.Split(text, -1)
 		for _, p := range slices.Concat(file.Errors, file.Warnings) {
-			if p.Line < 1 || p.Line > len(lines) || p.Text == "" {
-				t.Fatalf("the problem %+v in %d lines", p, len(lines))
+			if p.Line < 1 || p.Line > len(lines) {
+				t.Fatalf("the problem %+v has a line outside 1 to %d", p, len(lines))
+			}
+			if p.Text == "" {
+				t.Fatalf("the problem in line %d has no text", p.Line)
 			}
 		}
 		names := map[string]bool{}
 		for _, j := range file.Jobs {
 			words := slices.Concat([]string{j.Name, j.Expression, j.Command}, j.Flags, j.Variables)
-			if names[j.Name] || j.Name == "" || j.Name[0] == '-' || j.Command == "" || j.Command[0] == '*' ||
-				strings.ContainsAny(strings.Join(words, ""), "\x00\r\n") {
-				t.Fatalf("accepted %+v", j)
+			if names[j.Name] {
+				t.Fatalf("Parse accepted the name %q twice", j.Name)
+			}
+			if j.Name == "" || j.Name[0] == '-' {
+				t.Fatalf("Parse accepted the name %q, which is empty or looks like a flag", j.Name)
+			}
+			if j.Command == "" || j.Command[0] == '*' {
+				t.Fatalf("Parse accepted the command %q, which is empty or looks like a schedule field", j.Command)
+			}
+			if strings.ContainsAny(strings.Join(words, ""), "\x00\r\n") {
+				t.Fatalf("Parse accepted a job with a NUL byte or a line break: %q", words)
 			}
 			names[j.Name] = true
 		}
 		again := Parse(strings.Join(lines, "\r\n"), testMachine{})
 		if len(again.Jobs) != len(file.Jobs) || !slices.Equal(again.Errors, file.Errors) {
-			t.Fatalf("with CRLF: got %+v instead of %+v", again, file)
+			t.Fatalf("with CRLF, Parse = %+v, want as many jobs and the same errors as in %+v", again, file)
 		}
 	})
 }

@@ -47,7 +47,7 @@ func TestTickFindsDueTimes(t *testing.T) {
 			got += "due"
 		}
 		if got != c.want {
-			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
+			t.Errorf("%s: the job's state is %q, want %q", c.name, got, c.want)
 		}
 	}
 }
@@ -106,7 +106,7 @@ func TestMaxRunningLimitsTheCallsOfEachReplica(t *testing.T) {
 		replicas := []*fakeReplica{c.startReplica("a", text, 2), c.startReplica("b", text, 2)}
 		c.advanceTo("31m") // The last four jobs start after their grace time.
 		if len(c.runs) != 12 {
-			c.t.Errorf("12 jobs had these runs: %v", c.runs)
+			c.t.Errorf("the runs are %v, want 12, one for each job", c.runs)
 		}
 		for _, r := range replicas {
 			if r.peakCalls != 2 {

@@ -80,7 +80,7 @@ func TestRemovedJobReturnsWithoutMissedPeriods(t *testing.T) {
 	})
 }
 
-func TestCatchUp(t *testing.T) {
+func TestRestartCatchesUpOnlyWithinGraceTime(t *testing.T) {
 	for _, test := range []struct {
 		name, before, restart string
 		want                  []string
@@ -106,7 +106,7 @@ func TestCatchUp(t *testing.T) {
 	}
 }
 
-func TestOutageAtADueTime(t *testing.T) {
+func TestOutageDelaysRunUntilGraceTimeEnds(t *testing.T) {
 	for end, want := range map[string][]string{"19m50s": {"1s 0 in 19m50s..19m51s"}, "20m5s": nil} {
 		t.Run(end, func(t *testing.T) {
 			simulate(t, func(c *fakeCluster) {
@@ -249,7 +249,7 @@ func TestOverloadedReplicaLogsEachDueTimeThatItMisses(t *testing.T) {
 		missed := 2*jobs - len(c.runs)
 		logged := strings.Count(strings.Join(r.log, "\n"), "not called for 00:10:00, because it was still waiting")
 		if logged == 0 || logged < missed-minStarting { // A call that is starting at 00:11 counts for that due time.
-			c.t.Errorf("%d due times had no run, and %d were logged", missed, logged)
+			c.t.Errorf("%d of %d missed due times were logged, want at least 1 and all but %d", logged, missed, minStarting)
 		}
 	})
 }

@@ -109,9 +109,10 @@ type year struct {
 	outageEnd time.Time // of the cluster
 }
 
-// TestSimulatedYear runs three replicas with skewed clocks through daylight saving time, restarts, suspensions and outages. Each due
-// time must run exactly once, or be reported as late from the end of its grace time. No other time may be reported.
-func TestSimulatedYear(t *testing.T) {
+// TestEachDueTimeOfAYearRunsOnceOrIsReported runs three replicas with skewed clocks through daylight saving time, restarts,
+// suspensions and outages. Each due time must run exactly once, or be reported as late from the end of its grace time. No
+// other time may be reported.
+func TestEachDueTimeOfAYearRunsOnceOrIsReported(t *testing.T) {
 	zones := []string{"Europe/Berlin"}
 	if tier.Includes(tier.Full) {
 		zones = append(zones, "America/Santiago", "Australia/Lord_Howe", "America/New_York")
@@ -262,7 +263,7 @@ func (y *year) step(s *jobState, now time.Time, skew time.Duration) {
 	case d.isCall:
 		caller := once.Caller{Cell: j, Schedule: s.job.Schedule, Now: func() time.Time { return now }}
 		if err := caller.Call(); err != nil { // A call that is skipped has cost a process for nothing.
-			y.t.Fatalf("at %v, %s: %v", now, s.job.Name, err)
+			y.t.Fatalf("at %v, the call of %s returned %v, want a run", now, s.job.Name, err)
 		}
 		s.owed = time.Time{}
 	}
@@ -318,6 +319,6 @@ func (y *year) checkDueTimes() {
 	}
 	y.t.Logf("%d due times, of which %d were reported as late", total, late)
 	if late < total/50 || late > total/2 {
-		y.t.Error("the faults are too rare or too frequent to show both outcomes")
+		y.t.Errorf("%d of %d due times were late, want 2%% to 50%% so that both outcomes are covered", late, total)
 	}
 }
