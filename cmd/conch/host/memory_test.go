@@ -13,7 +13,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
-func TestMemoryOfCgroup(t *testing.T) {
+func TestCgroupMemoryLimit(t *testing.T) {
 	files := func(pairs ...string) fstest.MapFS {
 		m := fstest.MapFS{}
 		for i := 0; i < len(pairs); i += 2 {
@@ -45,7 +45,7 @@ func TestMemoryOfCgroup(t *testing.T) {
 		{"a group out of sight", files(own, "0::/../b\n"), 0},
 	} {
 		if got, err := cgroupMemoryLimit(x.files); got != x.want || err != nil {
-			t.Errorf("%s: %d bytes (%v), want %d", x.name, got, err, x.want)
+			t.Errorf("%s: cgroupMemoryLimit = %d, %v, want %d", x.name, got, err, x.want)
 		}
 	}
 }

@@ -40,8 +40,12 @@ func newSpec(t *testing.T, caFile string) Spec {
 
 func expectError(t *testing.T, what string, err error, want string) {
 	t.Helper()
-	if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
-		t.Errorf("%s: got %v, want %q", what, err, want)
+	if want == "" {
+		if err != nil {
+			t.Errorf("%s: got the error %v, want none", what, err)
+		}
+	} else if err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("%s: got the error %v, want %q in it", what, err, want)
 	}
 }
 
