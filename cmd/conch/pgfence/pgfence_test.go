@@ -32,7 +32,7 @@ func TestSourcesOfSettingsTakePrecedenceInOrder(t *testing.T) {
 	} {
 		config, _, err := loadConfig(environment(c.env...))
 		if err != nil {
-			t.Errorf("%q: %v", c.env, err)
+			t.Errorf("loadConfig with %q failed: %v", c.env, err)
 		} else if config.Host != c.want {
 			t.Errorf("%q: got the host %s, want %s", c.env, config.Host, c.want)
 		}
@@ -55,7 +55,7 @@ func TestInvalidURLIsExplainedWithoutItsPassword(t *testing.T) {
 	} {
 		got := fmt.Sprint(CheckConfig(environment("CONCH_FENCE_URL=" + url)))
 		if !strings.Contains(got, want) {
-			t.Errorf("%s: got %q, want %q", url, got, want)
+			t.Errorf("CheckConfig of %s returned %q, want %q in the error", url, got, want)
 		}
 		if strings.Contains(got, "SECRET") {
 			t.Errorf("%s: got %q, want no password", url, got)
@@ -82,7 +82,7 @@ func FuzzPasswordStaysSecret(f *testing.F) {
 	})
 }
 
-func TestNestedTokens(t *testing.T) {
+func TestNestedFenceTokensAreJoined(t *testing.T) {
 	longest := strings.Repeat("1,", 25) + "10"
 	for _, c := range []struct{ outer, cell, want, wantError string }{
 		{"", "", "7", ""},
@@ -94,7 +94,7 @@ func TestNestedTokens(t *testing.T) {
 	} {
 		got, err := joinTokens(environment("CONCH_FENCE_TOKENS="+c.outer, "CONCH_FENCE_CELL="+c.cell), Holder{Cell: "a", Token: 7})
 		if got != c.want || !strings.Contains(fmt.Sprint(err), c.wantError) {
-			t.Errorf("under %q: got %q and %v, want %q and %q", c.outer, got, err, c.want, c.wantError)
+			t.Errorf("under the tokens %q, joinTokens = %q, %v, want %q and %q in the error", c.outer, got, err, c.want, c.wantError)
 		}
 	}
 }
@@ -113,7 +113,7 @@ func TestCommandKeepsItsOptionsWithoutTheOuterToken(t *testing.T) {
 		got := commandEnv(environment("PGOPTIONS="+c.options), "a", "3,7", c.acceptsOptions)
 		want := append([]string{"CONCH_FENCE_TOKENS=3,7", "CONCH_FENCE_CELL=a", "PGAPPNAME=conch:3,7"}, c.want...)
 		if !slices.Equal(got, want) {
-			t.Errorf("PGOPTIONS=%s: got %q, want %q", c.options, got, want)
+			t.Errorf("with PGOPTIONS=%s, the command's environment is %q, want %q", c.options, got, want)
 		}
 	}
 }
