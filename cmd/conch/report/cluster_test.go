@@ -7,8 +7,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestHashes checks that a node without a hash neither hides a mismatch between the other nodes nor counts as a mismatch.
-func TestHashes(t *testing.T) {
+// TestMissingHashIsNeitherMatchNorMismatch checks that a node without a hash neither hides a mismatch between the other
+// nodes nor counts as a mismatch.
+func TestMissingHashIsNeitherMatchNorMismatch(t *testing.T) {
 	a, b, none := sdk.NodeHash{Name: "a", Hash: "1f"}, sdk.NodeHash{Name: "b", Hash: "2f"}, sdk.NodeHash{Name: "c", Error: "it starts"}
 	for _, c := range []struct {
 		h    sdk.Hashes
@@ -24,7 +25,7 @@ func TestHashes(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := out.String(); !strings.HasSuffix(got, "\n"+c.want+"\n") {
-			t.Errorf("%+v:\n%swant %s", c.h.Nodes, got, c.want)
+			t.Errorf("the report for %+v is\n%swant the last line %q", c.h.Nodes, got, c.want)
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestDuration(t *testing.T) {
+func TestDurationFormat(t *testing.T) {
 	for d, want := range map[time.Duration]string{
 		0:                             "0µs",
 		850 * time.Microsecond:        "850µs",
@@ -28,7 +28,7 @@ func TestDuration(t *testing.T) {
 	}
 }
 
-func TestOrdinal(t *testing.T) {
+func TestOrdinalSuffixes(t *testing.T) {
 	for n, want := range map[int]string{
 		1: "1st", 2: "2nd", 3: "3rd", 4: "4th", 11: "11th", 12: "12th", 13: "13th", 21: "21st", 102: "102nd", 111: "111th",
 	} {
@@ -38,7 +38,7 @@ func TestOrdinal(t *testing.T) {
 	}
 }
 
-func TestBytes(t *testing.T) {
+func TestBytesUsesBinaryUnits(t *testing.T) {
 	for n, want := range map[uint64]string{0: "0 B", 1023: "1023 B", 1024: "1.0 KiB", 2 << 30: "2.0 GiB", math.MaxUint64: "16.0 EiB"} {
 		if got := Bytes(n); got != want {
 			t.Errorf("Bytes(%d) = %s, want %s", n, got, want)
@@ -57,14 +57,14 @@ func TestPercentile(t *testing.T) {
 		}
 	}
 	if got := percentile(all[:1], 0.5); got != 1 {
-		t.Errorf("of one: %d", got)
+		t.Errorf("the median of one sample is %d, want that sample, 1", got)
 	}
 	if got := percentile(nil, 0.5); got != 0 {
-		t.Errorf("of none: %d", got)
+		t.Errorf("the median of no samples is %d, want 0", got)
 	}
 }
 
-func TestClock(t *testing.T) {
+func TestFormatTime(t *testing.T) {
 	now := time.Date(2026, 3, 14, 12, 0, 0, 0, time.UTC)
 	p := &Printer{Now: func() time.Time { return now }, Zone: time.UTC}
 	for _, tt := range []struct {
@@ -72,16 +72,16 @@ func TestClock(t *testing.T) {
 		want string
 	}{{now, "12:00:00"}, {now.Add(-13 * time.Hour), "2026-03-13 23:00:00"}, {time.Time{}, ""}} {
 		if got := p.FormatTime(tt.at); got != tt.want {
-			t.Errorf("Clock(%v) = %s, want %s", tt.at, got, tt.want)
+			t.Errorf("FormatTime(%v) = %s, want %s", tt.at, got, tt.want)
 		}
 	}
 }
 
-// TestExplainOnOneLine checks that a multi-line error is printed as one line, without escaped white space.
-func TestExplainOnOneLine(t *testing.T) {
+// TestDescribeErrorUsesOneLine checks that a multi-line error is printed as one line, without escaped white space.
+func TestDescribeErrorUsesOneLine(t *testing.T) {
 	err := fmt.Errorf("serve: %w\n\n\tsee\tthe log\n", errors.Join(errors.New("first"), errors.New("second \x1b[31m")))
 	p := &Printer{Now: time.Now, Zone: time.UTC}
 	if got, want := p.DescribeError(err), `serve: first; second \x1b[31m; see the log`; got != want {
-		t.Errorf("%s\nwant %s", got, want)
+		t.Errorf("DescribeError = %q, want %q", got, want)
 	}
 }

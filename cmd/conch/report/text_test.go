@@ -45,24 +45,24 @@ var texts = map[string]string{
 	"❤\ufe0f\ufe0e\u200d🌈":            `❤` + "\ufe0f" + `\ufe0e\u200d🌈`,
 }
 
-// TestText checks that untrusted text cannot hide characters, reverse the adjacent text or move the cursor.
-func TestText(t *testing.T) {
+// TestEscapeRevealsHiddenCharacters checks that untrusted text cannot hide characters, reverse the adjacent text or move the cursor.
+func TestEscapeRevealsHiddenCharacters(t *testing.T) {
 	for s, want := range texts {
 		if got := Escape(s); got != want {
-			t.Errorf("Text(%+q) = %+q, want %+q", s, got, want)
+			t.Errorf("Escape(%+q) = %+q, want %+q", s, got, want)
 		}
 		if got := Escape(Escape(s)); got != Escape(s) {
-			t.Errorf("Text(%+q) is escaped twice: %+q", s, got)
+			t.Errorf("escaping %+q twice gives %+q, want %+q as after once", s, got, Escape(s))
 		}
 	}
 	if got := Escape("a\xff\xe2\x80"); got != `a\xff\xe2\x80` {
-		t.Errorf("bytes that are no text: %s", got)
+		t.Errorf("Escape of invalid UTF-8 = %+q, want each invalid byte as a hex escape", got)
 	}
 }
 
-// TestHiddenCharacters checks that the list of invisible characters has every character that Unicode classifies as
+// TestInvisibleListCoversUnicodeCategories checks that the list of invisible characters has every character that Unicode classifies as
 // ignorable, a control, a space or a direction mark.
-func TestHiddenCharacters(t *testing.T) {
+func TestInvisibleListCoversUnicodeCategories(t *testing.T) {
 	// These are the ordinary space, and signs that stand before or around numbers.
 	visible := parseRanges("20 600-605 6dd 70f 890-891 8e2 110bd 110cd")
 	lists := loadCharacterClasses()
@@ -70,28 +70,28 @@ func TestHiddenCharacters(t *testing.T) {
 		hides := unicode.In(c, unicode.Other_Default_Ignorable_Code_Point, unicode.Variation_Selector,
 			unicode.Cc, unicode.Cf, unicode.Co, unicode.Z, unicode.Bidi_Control)
 		if hides && !visible.contains(c) && !lists.invisible.contains(c) {
-			t.Errorf("%U is not in the list", c)
+			t.Errorf("%U is invisible according to Unicode, but is missing from the list of invisible characters", c)
 		}
 		if lists.invisible.contains(c) && (lists.joining.contains(c) || lists.emoji.contains(c)) {
-			t.Errorf("%U is hidden and joined", c)
+			t.Errorf("%U is listed as invisible, and also as a joining character or an emoji", c)
 		}
 	}
 	for _, l := range []runeRanges{lists.invisible, lists.joining, lists.emoji} {
 		if !slices.IsSortedFunc(l, func(a, b [2]rune) int { return int(a[0] - b[1]) }) {
-			t.Errorf("%x is not in order", l)
+			t.Errorf("the ranges %x are not sorted", l)
 		}
 	}
 }
 
-// TestTextOfThePage checks that the web UI escapes text in the same way.
-func TestTextOfThePage(t *testing.T) {
+// TestWebUIEscapesTextLikeCLI checks that the web UI escapes text in the same way.
+func TestWebUIEscapesTextLikeCLI(t *testing.T) {
 	script, err := os.ReadFile(pageText)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for name, list := range map[string]string{"hidden": invisibleRanges, "joining": joiningScriptRanges, "pictures": emojiRanges} {
 		if !strings.Contains(string(script), "const "+name+" = ranges('"+list+"');") {
-			t.Errorf("%s has another list %q than %s", pageText, name, list)
+			t.Errorf("the list %q in %s differs from the Go list %q", name, pageText, list)
 		}
 	}
 	node, err := exec.LookPath("node")
@@ -121,33 +121,33 @@ func TestTextOfThePage(t *testing.T) {
 		err = json.Unmarshal(said, &out)
 	}
 	if err != nil || len(out) != len(in) {
-		t.Fatalf("%d of %d texts: %v", len(out), len(in), err)
+		t.Fatalf("the web UI's function returned %d texts (%v), want %d and no error", len(out), err, len(in))
 	}
 	for i, s := range in {
 		if want := Escape(s); out[i] != want {
-			t.Errorf("the page shows %+q as %+q, and a table as %+q", s, out[i], want)
+			t.Errorf("the web UI escapes %+q as %+q, want %+q as from Escape", s, out[i], want)
 		}
 	}
 }
 
-// TestLines checks that the log preserves exact values, and escapes the characters that would be invisible to a reader of
-// the file.
-func TestLines(t *testing.T) {
+// TestLogEscaperKeepsValuesExact checks that the log preserves exact values, and escapes the characters that would be
+// invisible to a reader of the file.
+func TestLogEscaperKeepsValuesExact(t *testing.T) {
 	const name = "größe \u202edorp \U000e0041\ufe0f"
 	var out bytes.Buffer
 	log := zerolog.New(NewLogEscaper(&out))
 	log.Info().Str("name", name).Msg("audit")
 	if want := `{"level":"info","name":"größe \u202edorp \udb40\udc41\ufe0f","message":"audit"}` + "\n"; out.String() != want {
-		t.Errorf("%s\nwant %s", &out, want)
+		t.Errorf("the JSON log line is %q, want %q", &out, want)
 	}
 	var line struct{ Name string }
 	if err := json.Unmarshal(out.Bytes(), &line); err != nil || line.Name != name {
-		t.Errorf("%+q, %v", line.Name, err)
+		t.Errorf("the logged name decodes as %+q, %v, want %+q", line.Name, err, name)
 	}
 	out.Reset()
 	log = zerolog.New(zerolog.ConsoleWriter{Out: NewLogEscaper(&out), NoColor: true})
 	log.Info().Str("name", "prod\ufe0f").Msg("audit\u202e")
 	if s := out.String(); strings.ContainsAny(s, "\ufe0f\u202e") || strings.Count(s, "\n") != 1 {
-		t.Errorf("%+q", s)
+		t.Errorf("the text log is %+q, want 1 line without invisible characters", s)
 	}
 }

@@ -10,8 +10,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestAttention checks that every warning is a sentence, and that the status fits into 100 columns whatever the names are.
-func TestAttention(t *testing.T) {
+// TestWarningsAreShownWithin100Columns checks that every warning is a sentence, and that the status fits into 100 columns
+// whatever the names are.
+func TestWarningsAreShownWithin100Columns(t *testing.T) {
 	now := time.Date(2026, 3, 14, 12, 0, 0, 0, time.UTC)
 	ago, soon := now.Add(-14*time.Hour), now.Add(3*time.Second)
 	for _, name := range []string{"n3", "conch-3." + strings.Repeat("namespace", 5)} {
@@ -72,7 +73,7 @@ func TestAttention(t *testing.T) {
 			}
 			joined := strings.Join(strings.Fields(out.String()), " ")
 			if !strings.Contains(joined, "warnings: ") || !strings.Contains(joined, strings.TrimSpace(x.want)) {
-				t.Errorf("%+v: want %q in\n%s", x.look, x.want, &out)
+				t.Errorf("the status for %+v is\n%swant \"warnings: \" and %q in it", x.look, &out, x.want)
 			}
 			for line := range strings.Lines(out.String()) {
 				if utf8.RuneCountInString(strings.TrimRight(line, "\n")) > 100 && strings.Contains(strings.TrimSpace(line), " ") {
@@ -83,8 +84,8 @@ func TestAttention(t *testing.T) {
 	}
 }
 
-// TestMajorityAway checks that the status of a cell without a leader names the nodes that are missing for a quorum.
-func TestMajorityAway(t *testing.T) {
+// TestQuorumLossWarningNamesMissingNodes checks that the status of a cell without a leader names the nodes that are missing for a quorum.
+func TestQuorumLossWarningNamesMissingNodes(t *testing.T) {
 	up, away := sdk.NodeStatus{Name: "n1", Role: "candidate"}, sdk.NodeStatus{Name: "n2", Role: "unknown"}
 	for _, x := range []struct {
 		leader string
@@ -100,20 +101,24 @@ func TestMajorityAway(t *testing.T) {
 		},
 	} {
 		list := New(&strings.Builder{}, false).Warnings(sdk.Status{Leader: x.leader, Nodes: x.nodes})
-		if got := strings.Join(list, "\n"); !strings.Contains(got, x.want) || (x.want == "" && got != "") {
-			t.Errorf("%+v: %q", x, got)
+		got := strings.Join(list, "\n")
+		if !strings.Contains(got, x.want) {
+			t.Errorf("with the leader %q and the nodes %+v: the warnings are %q, want %q in them", x.leader, x.nodes, got, x.want)
+		}
+		if x.want == "" && got != "" {
+			t.Errorf("with the leader %q and the nodes %+v: the warnings are %q, want none", x.leader, x.nodes, got)
 		}
 	}
 }
 
-// TestNoSpareWithoutALeader checks that the status of a cell without a leader does not say how many more nodes may fail.
-func TestNoSpareWithoutALeader(t *testing.T) {
+// TestNoFailureToleranceIsShownWithoutLeader checks that the status of a cell without a leader does not say how many more nodes may fail.
+func TestNoFailureToleranceIsShownWithoutLeader(t *testing.T) {
 	s := sdk.Status{
 		Nodes: []sdk.NodeStatus{{Name: "n1", Role: "candidate", State: "leaderless"}},
 		Looks: []sdk.Look{{What: "node", Name: "n1"}},
 	}
 	if list := New(&strings.Builder{}, false).Warnings(s); len(list) != 1 || list[0] != "n1: leaderless" {
-		t.Errorf("%q", list)
+		t.Errorf("the warnings are %q, want only \"n1: leaderless\"", list)
 	}
 }
 
@@ -126,7 +131,7 @@ func TestStatusOfANewCluster(t *testing.T) {
 	}
 	for _, want := range []string{"cluster is not formed yet", " conch auth enable\n"} {
 		if !strings.Contains(out.String(), want) {
-			t.Errorf("it does not say %q:\n%s", want, &out)
+			t.Errorf("the status lacks %q:\n%s", want, &out)
 		}
 	}
 }
@@ -150,7 +155,7 @@ func TestLevelOnlyDuringUpgrade(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !strings.Contains(out.String(), tt.want) || strings.Contains(out.String(), "level") != tt.level {
-			t.Errorf("want %q, and the level shown: %v\n%s", tt.want, tt.level, &out)
+			t.Errorf("the status is\n%swant %q in it, and the feature level shown: %t", &out, tt.want, tt.level)
 		}
 	}
 }
