@@ -58,8 +58,15 @@ func TestExitWaitsForTheCancellation(t *testing.T) {
 					a := newTestProgram(c, func(string) {})
 					a.PrintHeld = func(string, string) {}
 					err := run(t, a, Request{Description: "lock x", Try: true, TTL: time.Minute, AtLeast: time.Hour})
-					if err == nil || strings.Count(err.Error(), warning) > 1 || strings.Contains(err.Error(), warning) == confirmed {
-						t.Errorf("got %v", err)
+					if err == nil {
+						t.Fatal("the request succeeded without a response, want an error")
+					}
+					want := 1
+					if confirmed {
+						want = 0
+					}
+					if got := strings.Count(err.Error(), warning); got != want {
+						t.Errorf("the error %q has the warning %q %d times, want %d", err, warning, got, want)
 					}
 					if confirmed && len(c.Sessions()) > 0 {
 						t.Error("the session is still open")
@@ -82,8 +89,12 @@ func TestUnconfirmedReleaseIsReportedOnceDespiteQuiet(t *testing.T) {
 			t.Fatal(err)
 		}
 		l.unlock(h)
-		if err := p.closeAndReport(nil); err != nil || len(lines) != 1 || !strings.Contains(lines[0], "did not confirm the release") {
-			t.Errorf("got %v and %q", err, lines)
+		err = p.closeAndReport(nil)
+		if err != nil {
+			t.Errorf("closeAndReport failed: %v", err)
+		}
+		if len(lines) != 1 || !strings.Contains(lines[0], "did not confirm the release") {
+			t.Errorf("the messages are %q, want 1 with \"did not confirm the release\"", lines)
 		}
 	})
 }
@@ -101,8 +112,12 @@ func TestExitReportsAnUnconfirmedResignation(t *testing.T) {
 			t.Fatal(err)
 		}
 		p.release(l, l.Resign)
-		if err := p.closeAndReport(nil); err != nil || len(lines) != 1 || !strings.Contains(lines[0], `"x" may stay held for up to`) {
-			t.Errorf("got %v and %q", err, lines)
+		err = p.closeAndReport(nil)
+		if err != nil {
+			t.Errorf("closeAndReport failed: %v", err)
+		}
+		if len(lines) != 1 || !strings.Contains(lines[0], `"x" may stay held for up to`) {
+			t.Errorf("the messages are %q, want 1 warning that x may stay held", lines)
 		}
 	})
 }
@@ -113,8 +128,14 @@ func TestFailedDetachReleasesTheLock(t *testing.T) {
 		memcell.Fail[*api.RenewHandleRequest](c, memcell.Fault{Lose: true})
 		r := Request{Description: "lock x", TTL: time.Hour, AtLeast: time.Hour}
 		err := Acquire(t.Context(), newTestProgram(c, func(string) {}), r, Claim{Names: []string{"x"}})
-		if exitCodeOf(err) != ExitNoCluster || !strings.Contains(err.Error(), "released again") || c.Claim("x").Token == 0 {
-			t.Errorf("got %v, and the lock %v", err, c.Lock("x"))
+		if exitCodeOf(err) != ExitNoCluster {
+			t.Fatalf("Acquire returned %v with exit code %d, want %d", err, exitCodeOf(err), ExitNoCluster)
+		}
+		if !strings.Contains(err.Error(), "released again") {
+			t.Errorf("Acquire returned %v, want \"released again\" in the error", err)
+		}
+		if c.Claim("x").Token == 0 {
+			t.Errorf("another client cannot acquire the lock, want it released: %v", c.Lock("x"))
 		}
 	})
 }
@@ -128,7 +149,7 @@ func TestLockThatCannotBePrintedIsNotBlocked(t *testing.T) {
 		a.Results = report.New(writer, false)
 		err := Lock(t.Context(), a, Request{TTL: time.Minute, AtLeast: time.Hour}, Claim{Names: []string{"x"}})
 		if !errors.Is(err, io.ErrClosedPipe) || c.Claim("x").Token == 0 {
-			t.Errorf("got %v, and the lock %v", err, c.Lock("x"))
+			t.Errorf("Lock returned %v and the lock is %v, want ErrClosedPipe and a lock that another client can acquire", err, c.Lock("x"))
 		}
 	})
 }
@@ -142,7 +163,7 @@ func TestOnceWarnsOfAStartThatMayBeRecorded(t *testing.T) {
 		r := Request{Cmd: []string{"true"}, TTL: 10 * time.Second}
 		err := Once(t.Context(), a, r, Job{Name: "x", Schedule: once.Schedule{Every: time.Hour, Zone: time.UTC}})
 		if err == nil || !strings.Contains(said, "true was not started, but the cluster may count this period's run of x as started") {
-			t.Errorf("got %v and %q", err, said)
+			t.Errorf("Once returned %v and printed %q, want an error and a warning that the run may count as started", err, said)
 		}
 	})
 }

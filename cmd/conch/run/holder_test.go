@@ -14,8 +14,8 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestLossNamesItOnce checks that the message about a lost lock or leadership names the lock or election only once.
-func TestLossNamesItOnce(t *testing.T) {
+// TestLossMessageNamesTheLockOnce checks that the message about a lost lock or leadership names the lock or election only once.
+func TestLossMessageNamesTheLockOnce(t *testing.T) {
 	for _, tt := range []struct{ op, name, message, want string }{
 		{"lock", "x", `broken by an operator (root@a): why`, "broken by an operator (root@a): why"},
 		{"lock", "x", `lock "x": broken by an operator`, "broken by an operator"},
@@ -25,7 +25,7 @@ func TestLossNamesItOnce(t *testing.T) {
 	} {
 		err := (&Request{Description: "lock x"}).newLossError(&sdk.Error{Op: tt.op, Name: tt.name, Message: tt.message}, ": %v")
 		if want := "lost lock x: " + tt.want; err.Error() != want {
-			t.Errorf("%q, want %q", err, want)
+			t.Errorf("the loss error is %q, want %q", err, want)
 		}
 	}
 }
@@ -35,14 +35,14 @@ type expiredTenure struct{ Tenure }
 
 func (expiredTenure) Err() error { return sdk.ErrSessionExpired }
 
-func TestQuietNamesWhatRunsOn(t *testing.T) {
+func TestUnstoppableProcessIsReportedDespiteQuiet(t *testing.T) {
 	var errs string
 	a := newTestProgram(nil, func(line string) { errs += line })
 	a.Quiet = true
 	under := holder{waiter: &waiter{program: a, request: &Request{Description: "lock x"}}, tenure: expiredTenure{}}
 	under.warnUnstoppable([]child.Process{{PID: 9, Name: "backup"}}, true)
 	if !strings.Contains(errs, "lost lock x, but cannot stop process 9 (backup") {
-		t.Errorf("it says %q", errs)
+		t.Errorf("the messages are %q, want a warning that process 9 (backup) cannot be stopped", errs)
 	}
 }
 
@@ -72,14 +72,14 @@ func TestLockDelayCoversTheEndOfTheCommand(t *testing.T) {
 		}
 		r.Cmd = nil
 		if delay := r.effectiveLockDelay(); delay != 0 && !strings.Contains(tt.flags, "--lock-delay") {
-			t.Errorf("%q without a command: a lock delay of %v", tt.flags, delay)
+			t.Errorf("%q without a command: the lock delay is %v, want 0", tt.flags, delay)
 		}
 	}
 }
 
-// TestTimeOfTheCommandAfterALoss checks that the command's time to exit counts from the deadline if the deadline has
+// TestKillDeadlineAfterLoss checks that the command's time to exit counts from the deadline if the deadline has
 // passed, however late that is noticed. A leader that has resigned gets the full --kill-after.
-func TestTimeOfTheCommandAfterALoss(t *testing.T) {
+func TestKillDeadlineAfterLoss(t *testing.T) {
 	r := &Request{KillAfter: time.Minute}
 	for _, tt := range []struct {
 		name     string
@@ -89,12 +89,12 @@ func TestTimeOfTheCommandAfterALoss(t *testing.T) {
 	}{
 		{"broken", time.Hour, sdk.ErrBroken, 10 * time.Second},
 		{"expired", 0, sdk.ErrSessionExpired, 10 * time.Second},
-		{"expired during a standstill", -30 * time.Second, sdk.ErrSessionExpired, -20 * time.Second},
+		{"expired during a pause", -30 * time.Second, sdk.ErrSessionExpired, -20 * time.Second},
 		{"resigned", time.Hour, sdk.ErrResigned, time.Minute},
 	} {
 		got := time.Until(r.killDeadline(time.Now().Add(tt.deadline), tt.why, 10*time.Second+lockDelayMargin))
 		if got > tt.want || got < tt.want-5*time.Second {
-			t.Errorf("%s: %v, want %v", tt.name, got, tt.want)
+			t.Errorf("%s: the command is killed in %v, want %v or up to 5s less", tt.name, got, tt.want)
 		}
 	}
 }
@@ -106,7 +106,7 @@ func newTestHolder(t *testing.T, cmd ...string) (*memcell.Node, *holder) {
 	if err := r.lookUpCommand(); err != nil {
 		t.Fatal(err)
 	}
-	c, p := newTestWaiter(t, r, func(line string) { t.Errorf("it says %s", line) })
+	c, p := newTestWaiter(t, r, func(line string) { t.Errorf("conch printed %q, want no message", line) })
 	l, err := p.session.Lock(t.Context(), "x")
 	if err != nil {
 		t.Fatal(err)
@@ -114,13 +114,13 @@ func newTestHolder(t *testing.T, cmd ...string) (*memcell.Node, *holder) {
 	return c, &holder{waiter: p, tenure: l, lockDelay: r.effectiveLockDelay()}
 }
 
-func TestLossBeforeTheStart(t *testing.T) {
+func TestCommandDoesNotStartAfterLoss(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "started")
 	c, s := newTestHolder(t, "touch", file)
 	c.End(c.Sessions()...)
 	<-s.tenure.Done()
 	if err := s.run(); exitCodeOf(err) != ExitLost || !strings.Contains(err.Error(), "lost lock x before touch was started") {
-		t.Errorf("exit status %d, %v", exitCodeOf(err), err)
+		t.Errorf("run returned %v with exit code %d, want %d and a loss before touch was started", err, exitCodeOf(err), ExitLost)
 	}
 	if _, err := os.Stat(file); err == nil {
 		t.Error("the command was started without the lock")
@@ -145,6 +145,6 @@ func TestDeadlineStopsTheCommand(t *testing.T) {
 	_, s := newTestHolder(t, "sh", "-c", `trap "" TERM; touch "$0"; while :; do sleep 0.01; done`, file)
 	s.tenure, s.request.TTL = overdueTenure{s.tenure, file}, sdk.MinTTL // With the minimum TTL, the deadline is checked frequently.
 	if err := s.run(); exitCodeOf(err) != ExitLost || err.Error() != "lost lock x: the lease expired; killed sh" {
-		t.Errorf("exit status %d, %v", exitCodeOf(err), err)
+		t.Errorf("run returned %v with exit code %d, want %d and \"the lease expired; killed sh\"", err, exitCodeOf(err), ExitLost)
 	}
 }

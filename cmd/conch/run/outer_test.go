@@ -15,7 +15,7 @@ func TestIsFromOtherCell(t *testing.T) {
 		"OTHER=1 0123abcd 7":   false,
 	} {
 		if got := own.isFromOtherCell(entry, 7); got != want {
-			t.Errorf("%s: got %t, want %t", entry, got, want)
+			t.Errorf("isFromOtherCell(%q) = %t, want %t", entry, got, want)
 		}
 	}
 }

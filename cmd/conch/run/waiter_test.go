@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -25,7 +26,7 @@ type waitResult struct {
 }
 
 func (w waitResult) String() string {
-	return fmt.Sprintf("exit status %d after %v: %v\n%s", exitCodeOf(w.err), w.took, w.err, strings.Join(w.lines, "\n"))
+	return fmt.Sprintf("exit code %d after %v: %v\n%s", exitCodeOf(w.err), w.took, w.err, strings.Join(w.lines, "\n"))
 }
 
 const exitNotAcquired = 75
@@ -74,8 +75,8 @@ func scheduleOutage(c *memcell.Node, from, length time.Duration) {
 	time.AfterFunc(from+length, func() { c.Down(false) })
 }
 
-// TestWaitThroughAnOutage checks that a lock request keeps waiting through an outage, for as long as --wait allows.
-func TestWaitThroughAnOutage(t *testing.T) {
+// TestWaitContinuesThroughAnOutage checks that a lock request keeps waiting through an outage, for as long as --wait allows.
+func TestWaitContinuesThroughAnOutage(t *testing.T) {
 	const from, length = 61 * time.Second, 8 * time.Minute // The last keep-alive before the outage is sent at 60 s.
 	var holder memcell.Claim
 	var back time.Duration // when the request was queued again
@@ -90,17 +91,28 @@ func TestWaitThroughAnOutage(t *testing.T) {
 		})
 		time.AfterFunc(11*time.Minute, func() { s.c.Break("x") }) // This breaks the lock of the client that queued during the outage.
 	})
-	if w.err != nil || w.took != 11*time.Minute || back < from+length || back > from+length+5*time.Second || len(w.lines) != 3 {
-		t.Fatalf("without --wait, back after %v: %v", back, w)
+	if w.err != nil || w.took != 11*time.Minute {
+		t.Fatalf("without --wait, want the lock after 11m, got %v", w)
+	}
+	if back < from+length || back > from+length+5*time.Second {
+		t.Fatalf("the request was queued again after %v, want %v or up to 5s later", back, from+length)
+	}
+	if len(w.lines) != 3 {
+		t.Fatalf("got the messages %q, want 3", w.lines)
 	}
 	lost := w.lines[1]
-	if !strings.HasPrefix(lost, "1m9s conch: lock x: lost the queue position: ") ||
-		!strings.Contains(lost, "no response from the cluster") || !strings.HasSuffix(lost, "; rejoining the queue") {
-		t.Errorf("it said %q", lost)
+	if !strings.HasPrefix(lost, "1m9s conch: lock x: lost the queue position: ") {
+		t.Errorf("the second message is %q, want it to report the lost queue position at 1m9s", lost)
+	}
+	if !strings.Contains(lost, "no response from the cluster") {
+		t.Errorf("the second message is %q, want the cause \"no response from the cluster\" in it", lost)
+	}
+	if !strings.HasSuffix(lost, "; rejoining the queue") {
+		t.Errorf("the second message is %q, want it to end with \"; rejoining the queue\"", lost)
 	}
 	want := fmt.Sprintf("%v conch: waiting, 2nd in line: x is held %s", (back + 5*time.Second).Round(time.Second), describeHolder(holder))
 	if w.lines[2] != want {
-		t.Errorf("the new place in line is not told: %v\nwant %s", w, want)
+		t.Errorf("the third message is %q, want the new queue position: %q", w.lines[2], want)
 	}
 	for _, most := range []time.Duration{10 * time.Second, 5 * time.Minute} {
 		w := runWait(t, time.Hour, func(s *waitSetup) {
@@ -108,9 +120,14 @@ func TestWaitThroughAnOutage(t *testing.T) {
 			s.Wait = most
 			scheduleOutage(s.c, 5*time.Second, time.Hour)
 		})
-		if exitCodeOf(w.err) != exitNotAcquired || w.took < most || w.took > most+2*waitTimeoutSlack ||
-			!strings.Contains(w.err.Error(), "expired while the cluster was unreachable") {
-			t.Errorf("with --wait %v: %v", most, w)
+		if exitCodeOf(w.err) != exitNotAcquired {
+			t.Fatalf("with --wait %v: want exit code %d, got %v", most, exitNotAcquired, w)
+		}
+		if w.took < most || w.took > most+2*waitTimeoutSlack {
+			t.Errorf("with --wait %v: the wait took %v, want %v to %v", most, w.took, most, most+2*waitTimeoutSlack)
+		}
+		if !strings.Contains(w.err.Error(), "expired while the cluster was unreachable") {
+			t.Errorf("with --wait %v: the error is %q, want \"expired while the cluster was unreachable\" in it", most, w.err)
 		}
 	}
 	w = runWait(t, 3*time.Minute, func(s *waitSetup) {
@@ -119,12 +136,12 @@ func TestWaitThroughAnOutage(t *testing.T) {
 		scheduleOutage(s.c, from, time.Minute)
 	})
 	if w.err != nil || w.took != 3*time.Minute {
-		t.Errorf("an outage that is shorter than --wait: %v", w)
+		t.Errorf("with an outage shorter than --wait, want the lock after 3m, got %v", w)
 	}
 }
 
-// TestWhatIsLeftToWait checks that a request that is queued again waits only for the remainder of --wait.
-func TestWhatIsLeftToWait(t *testing.T) {
+// TestRequeuedRequestWaitsOnlyForRemainder checks that a request that is queued again waits only for the remainder of --wait.
+func TestRequeuedRequestWaitsOnlyForRemainder(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		_, p := newTestWaiter(t, &Request{Wait: time.Minute, HasWait: true}, func(string) {})
 		var waits []time.Duration
@@ -133,29 +150,32 @@ func TestWhatIsLeftToWait(t *testing.T) {
 			time.Sleep(25 * time.Second)
 			return 0, sdk.ErrSessionExpired
 		})
-		if exitCodeOf(err) != 0 || len(waits) != 3 || waits[0] != time.Minute || waits[1] != 35*time.Second-minRetryBackoff ||
-			waits[2] != 10*time.Second-3*minRetryBackoff {
-			t.Errorf("%v, then %v", waits, err)
+		if code := exitCodeOf(err); code != 0 {
+			t.Errorf("acquireWithRetry returned %v with exit code %d, want 0", err, code)
+		}
+		want := []time.Duration{time.Minute, 35*time.Second - minRetryBackoff, 10*time.Second - 3*minRetryBackoff}
+		if !slices.Equal(waits, want) {
+			t.Errorf("the attempts had the wait limits %v, want %v", waits, want)
 		}
 	})
 }
 
 // The first contact must come within --timeout, whatever --wait says.
-func TestFirstContact(t *testing.T) {
+func TestFirstContactIsLimitedByTimeout(t *testing.T) {
 	for _, most := range []time.Duration{0, time.Hour} {
 		w := runWait(t, time.Hour, func(s *waitSetup) {
 			memcell.Fail[*api.OpenSessionRequest](s.c, memcell.Fault{Lose: true})
 			s.Wait = most
 		})
 		if !errors.Is(w.err, context.DeadlineExceeded) || w.took != 5*time.Second {
-			t.Errorf("with --wait %v: %v", most, w)
+			t.Errorf("with --wait %v, want DeadlineExceeded after 5s, got %v", most, w)
 		}
 	}
 }
 
-// TestSilenceGrows checks that a long wait soon prints who holds the lock, and then repeats the message at growing
+// TestWaitMessagesRepeatAtGrowingIntervals checks that a long wait soon prints who holds the lock, and then repeats the message at growing
 // intervals.
-func TestSilenceGrows(t *testing.T) {
+func TestWaitMessagesRepeatAtGrowingIntervals(t *testing.T) {
 	var holder memcell.Claim
 	forHours := func(terminal, quiet bool) waitResult {
 		return runWait(t, 3*time.Hour, func(s *waitSetup) {
@@ -171,17 +191,26 @@ func TestSilenceGrows(t *testing.T) {
 	for terminal, after := range map[bool]string{false: "5s", true: "1s"} {
 		w := forHours(terminal, false)
 		first := after + " conch: waiting, 1st in line: x is held " + describeHolder(holder)
-		if w.err != nil || len(w.lines) != 6 || w.lines[0] != first || !strings.HasPrefix(w.lines[1], "10m") {
-			t.Errorf("at a terminal %t: %v", terminal, w)
+		if w.err != nil {
+			t.Errorf("with terminal = %t: the wait failed: %v", terminal, w.err)
+		}
+		if len(w.lines) != 6 {
+			t.Fatalf("with terminal = %t: got the messages %q, want 6", terminal, w.lines)
+		}
+		if w.lines[0] != first {
+			t.Errorf("with terminal = %t: the first message is %q, want %q", terminal, w.lines[0], first)
+		}
+		if !strings.HasPrefix(w.lines[1], "10m") {
+			t.Errorf("with terminal = %t: the second message is %q, want it after 10m", terminal, w.lines[1])
 		}
 	}
 	if w := forHours(true, true); w.err != nil || len(w.lines) > 0 {
-		t.Errorf("with --quiet: %v", w)
+		t.Errorf("with --quiet, want the lock and no messages, got %v", w)
 	}
 }
 
-// TestObstacles checks that the waiting message names whatever blocks the request.
-func TestObstacles(t *testing.T) {
+// TestWaitMessageNamesTheBlocker checks that the waiting message names whatever blocks the request.
+func TestWaitMessageNamesTheBlocker(t *testing.T) {
 	under := func(s *waitSetup, outer memcell.Claim) (says string) {
 		s.a.Getenv = lookupEnvIn(map[string]string{"CONCH_SESSION": fmt.Sprint(outer.Session), "CONCH_LOCK": "x"})
 		return "deadlock: x is held " + describeHolder(outer) + ", and this command already runs under that lock"
@@ -242,22 +271,25 @@ func TestObstacles(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var says string
 			w := runWait(t, 6*time.Second, func(s *waitSetup) { says = prepare(s) })
-			if w.err != nil || len(w.lines) != 1 || w.lines[0] != "5s conch: "+says {
-				t.Errorf("%v\nwant %s", w, says)
+			if w.err != nil {
+				t.Errorf("the wait failed: %v", w.err)
+			}
+			if len(w.lines) != 1 || w.lines[0] != "5s conch: "+says {
+				t.Errorf("the messages are %q, want only %q", w.lines, "5s conch: "+says)
 			}
 		})
 	}
 }
 
-// TestSlowWayToTheCluster checks that the delay before the first waiting message counts from when the request is queued.
-func TestSlowWayToTheCluster(t *testing.T) {
+// TestWaitMessageDelayStartsWhenQueued checks that the delay before the first waiting message counts from when the request is queued.
+func TestWaitMessageDelayStartsWhenQueued(t *testing.T) {
 	var holder memcell.Claim
 	w := runWait(t, time.Minute, func(s *waitSetup) {
 		holder, s.a.Timeout = s.c.Claim("x"), 10*time.Second
 		memcell.Fail[*api.OpenSessionRequest](s.c, memcell.Fault{Delay: 8 * time.Second})
 	})
 	if len(w.lines) != 1 || w.lines[0] != "13s conch: waiting, 1st in line: x is held "+describeHolder(holder) {
-		t.Errorf("%v", w)
+		t.Errorf("the messages are %q, want only the queue position and the holder, after 13s", w.lines)
 	}
 }
 
@@ -293,14 +325,14 @@ func TestCandidateLearnsOfTheLeader(t *testing.T) {
 			says := prepare(c, p.program, leader)
 			said := p.printWaitStatus(t.Context(), (&electRun{waiter: p, election: &Candidacy{Name: "x"}}).findBlocker)
 			if !said || errs != "conch: "+says+"\n" {
-				t.Errorf("%s: %t, %s, want %s", name, said, errs, says)
+				t.Errorf("%s: printWaitStatus returned %t and printed %q, want true and %q", name, said, errs, says)
 			}
 		})
 	}
 }
 
-// TestSignalRacesTheGrant checks that a lock that is granted at the same moment as a signal arrives is released.
-func TestSignalRacesTheGrant(t *testing.T) {
+// TestGrantThatRacesASignalIsReleased checks that a lock that is granted at the same moment as a signal arrives is released.
+func TestGrantThatRacesASignalIsReleased(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c, p := newTestWaiter(t, &Request{Description: "lock x"}, func(string) {})
 		signals := make(chan os.Signal, 1)
@@ -313,18 +345,22 @@ func TestSignalRacesTheGrant(t *testing.T) {
 			return h, err
 		}, l.findBlocker, l.unlock)
 		held := c.Ask(&api.LockHistoryRequest{Name: "x"}).GetLockHistory().GetTenures()
-		if exitCodeOf(err) != 143 || len(held) != 1 || held[0].Ended != api.EndReason_END_RELEASED {
-			t.Errorf("exit status %d, %v", exitCodeOf(err), held)
+		if exitCodeOf(err) != 143 {
+			t.Errorf("waitFor returned %v with exit code %d, want 143", err, exitCodeOf(err))
+		}
+		if len(held) != 1 || held[0].Ended != api.EndReason_END_RELEASED {
+			t.Errorf("the tenures are %v, want 1 that ended as released", held)
 		}
 	})
 }
 
-// TestStandingAgainWithoutACluster checks that a candidate that has campaigned before retries while the cluster is
+// TestOnlyEarlierCandidateRetriesDuringOutage checks that a candidate that has campaigned before retries while the cluster is
 // unavailable, and that a new candidate gives up.
-func TestStandingAgainWithoutACluster(t *testing.T) {
+func TestOnlyEarlierCandidateRetriesDuringOutage(t *testing.T) {
 	for _, err := range []error{sdk.ErrUnreachable, sdk.ErrNoLeader, context.DeadlineExceeded} {
 		if !shouldCampaignAgain(err, true) || shouldCampaignAgain(err, false) {
-			t.Errorf("%v: %t after it stood, %t before", err, shouldCampaignAgain(err, true), shouldCampaignAgain(err, false))
+			t.Errorf("shouldCampaignAgain(%v) = %t after an earlier campaign and %t without one, want true and false",
+				err, shouldCampaignAgain(err, true), shouldCampaignAgain(err, false))
 		}
 	}
 }
