@@ -32,8 +32,18 @@ func savedLogin(t *testing.T, validFor time.Duration) (*openid.Provider, File) {
 func requireRenewedOnce(t *testing.T, p *openid.Provider, file File) {
 	t.Helper()
 	l, err := file.read()
-	if renewals := p.Count("refresh_token"); err != nil || renewals != 1 || l.Token == "old" || l.RefreshToken != p.Refresh {
-		t.Fatalf("after %d renewals: %+v, %v", renewals, l, err)
+	renewals := p.Count("refresh_token")
+	if err != nil {
+		t.Fatalf("cannot read the saved login: %v", err)
+	}
+	if renewals != 1 {
+		t.Fatalf("the provider got %d renewals, want 1", renewals)
+	}
+	if l.Token == "old" {
+		t.Fatal("the saved login still has the old token")
+	}
+	if l.RefreshToken != p.Refresh {
+		t.Fatalf("the saved refresh token is %q, want the provider's %q", l.RefreshToken, p.Refresh)
 	}
 }
 
@@ -45,7 +55,7 @@ func TestConcurrentCommandsShareOneRenewal(t *testing.T) {
 			r := &Renewer{File: file}
 			defer r.Close(func() {})
 			if token, err := r.Token(); err != nil || token == "old" {
-				t.Errorf("%q, %v", token, err)
+				t.Errorf("Token = %q, %v, want a renewed token and no error", token, err)
 			}
 		})
 	}
@@ -53,8 +63,8 @@ func TestConcurrentCommandsShareOneRenewal(t *testing.T) {
 	requireRenewedOnce(t, p, file)
 }
 
-// TestSilentProvider checks that a valid token is used at once, and that the next command does not try again.
-func TestSilentProvider(t *testing.T) {
+// TestValidTokenIsUsedWhileProviderHangs checks that a valid token is used at once, and that the next command does not try again.
+func TestValidTokenIsUsedWhileProviderHangs(t *testing.T) {
 	p, file := savedLogin(t, time.Hour)
 	p.Before = func(r *http.Request) { <-r.Context().Done() }
 	for _, renews := range []bool{true, false} {
@@ -63,8 +73,11 @@ func TestSilentProvider(t *testing.T) {
 		r.mu.Lock()
 		running := r.running != nil
 		r.mu.Unlock()
-		if token != "old" || err != nil || running != renews {
-			t.Errorf("%q, %v; a renewal is running: %v", token, err, running)
+		if token != "old" || err != nil {
+			t.Errorf("Token = %q, %v, want the old token and no error", token, err)
+		}
+		if running != renews {
+			t.Errorf("a renewal is running: %t, want %t", running, renews)
 		}
 		r.Close(func() { t.Error("the exit waits, although no refresh token was sent") })
 	}
@@ -85,19 +98,19 @@ func TestExitWaitsForSentRefreshToken(t *testing.T) {
 		return func() { exitDelays.Add(-1) }
 	}}
 	if token, err := r.Token(); token != "old" || err != nil {
-		t.Fatalf("%q, %v", token, err)
+		t.Fatalf("Token = %q, %v, want the old token and no error", token, err)
 	}
 	<-received
 	during := exitDelays.Load()
 	r.Close(func() { close(respond) })
 	requireRenewedOnce(t, p, file)
 	if after := exitDelays.Load(); during != 1 || after != 0 {
-		t.Errorf("%d exit delays during the request, and %d after it", during, after)
+		t.Errorf("got %d exit delays during the request and %d after it, want 1 and 0", during, after)
 	}
 }
 
-// TestRenewsWithoutBeingAsked checks that a long-running command keeps its login fresh between two connections.
-func TestRenewsWithoutBeingAsked(t *testing.T) {
+// TestLoginIsRenewedInTheBackground checks that a long-running command keeps its login fresh between two connections.
+func TestLoginIsRenewedInTheBackground(t *testing.T) {
 	p, file := savedLogin(t, time.Hour)
 	p.TokenLifetime = 2 * time.Second
 	r := &Renewer{File: file}
@@ -119,15 +132,15 @@ func TestRefreshTokenSurvivesBadResponse(t *testing.T) {
 	_, err := r.Token()
 	r.Close(func() {})
 	if err == nil || !strings.Contains(err.Error(), "run conch login --sso") {
-		t.Errorf("an expired login: %v", err)
+		t.Errorf("Token of an expired login returned %v, want a hint to run conch login --sso", err)
 	}
 	if l, err := file.read(); err != nil || l.RefreshToken != "second" {
-		t.Errorf("%+v, %v", l, err)
+		t.Errorf("the saved login is %+v (%v), want the refresh token \"second\"", l, err)
 	}
 }
 
-// TestLogoutDuringRenewal checks that a logout gets the newest refresh token to revoke, and that no login is left.
-func TestLogoutDuringRenewal(t *testing.T) {
+// TestLogoutDuringRenewalGetsNewestToken checks that a logout gets the newest refresh token to revoke, and that no login is left.
+func TestLogoutDuringRenewalGetsNewestToken(t *testing.T) {
 	p, file := savedLogin(t, time.Hour)
 	received := make(chan struct{})
 	p.Before = func(r *http.Request) {
@@ -143,7 +156,13 @@ func TestLogoutDuringRenewal(t *testing.T) {
 	removed, err := file.Remove(t.Context())
 	r.Close(func() {})
 	left, _ := filepath.Glob(string(file) + "*")
-	if err != nil || removed.RefreshToken == "first" || len(left) > 0 {
-		t.Errorf("removed %+v, %v; left %q", removed, err, left)
+	if err != nil {
+		t.Fatalf("Remove failed: %v", err)
+	}
+	if removed.RefreshToken == "first" {
+		t.Error("Remove returned the refresh token from before the renewal, want the newest")
+	}
+	if len(left) > 0 {
+		t.Errorf("the files %q remain after the logout, want none", left)
 	}
 }

@@ -41,8 +41,12 @@ func TestPollForTokens(t *testing.T) {
 				}
 				return &tokenResponse{}, nil
 			})
-			if fmt.Sprint(pauses) != x.pauses || (err == nil) != (x.failure == "") || !strings.Contains(fmt.Sprint(err), x.failure) {
-				t.Errorf("%v: pauses %v, want %s; error %v", x.responses, pauses, x.pauses, err)
+			if fmt.Sprint(pauses) != x.pauses {
+				t.Errorf("with the responses %v: the pauses are %v, want %s", x.responses, pauses, x.pauses)
+			}
+			if (err == nil) != (x.failure == "") || !strings.Contains(fmt.Sprint(err), x.failure) {
+				t.Errorf("with the responses %v: pollForTokens returned %v, want %q in the error, or no error if that is empty",
+					x.responses, err, x.failure)
 			}
 		})
 	}
@@ -54,12 +58,15 @@ func FuzzParseTokenResponse(f *testing.F) {
 	f.Add(200, []byte(`{"error": "slow_down"}`))
 	f.Add(502, []byte(`<html>`))
 	if _, err := parseTokenResponse(200, []byte(valid)); err != nil {
-		f.Fatalf("the valid seed: %v", err)
+		f.Fatalf("the valid seed is rejected: %v", err)
 	}
 	f.Fuzz(func(t *testing.T, status int, body []byte) {
 		tokens, err := parseTokenResponse(status, body)
-		if (tokens == nil) != errors.As(err, new(*providerError)) || (tokens != nil && status/100 != 2) {
-			t.Errorf("%+v, %v", tokens, err)
+		if (tokens == nil) != errors.As(err, new(*providerError)) {
+			t.Errorf("parseTokenResponse = %+v, %v, want either tokens or a providerError", tokens, err)
+		}
+		if tokens != nil && status/100 != 2 {
+			t.Errorf("parseTokenResponse accepted HTTP status %d, want only 2xx", status)
 		}
 	})
 }
