@@ -10,11 +10,11 @@ func loadZone(t *testing.T, name string) *time.Location {
 	t.Helper()
 	data, err := readZone(name)
 	if err != nil {
-		t.Fatalf("%s: %v", name, err)
+		t.Fatalf("cannot read the zone %s: %v", name, err)
 	}
 	zone, err := time.LoadLocationFromTZData(name, []byte(data))
 	if err != nil {
-		t.Fatalf("%s: %v", name, err)
+		t.Fatalf("cannot parse the zone %s: %v", name, err)
 	}
 	return zone
 }
@@ -35,7 +35,7 @@ func TestEveryZoneLoads(t *testing.T) {
 	}
 }
 
-func TestRulesOf2026(t *testing.T) {
+func TestZoneDataHasRulesOf2026(t *testing.T) {
 	for name, want := range map[string]int{"America/Vancouver": 19, "America/Edmonton": 18, "Africa/Casablanca": 12, "Europe/Berlin": 11} {
 		if got := time.Date(2026, 12, 15, 12, 0, 0, 0, loadZone(t, name)).UTC().Hour(); got != want {
 			t.Errorf("noon in %s on 15 December 2026 is at %d:00 UTC, want %d:00", name, got, want)
@@ -43,9 +43,9 @@ func TestRulesOf2026(t *testing.T) {
 	}
 }
 
-func TestUnknownZone(t *testing.T) {
+func TestUnknownZoneIsRejected(t *testing.T) {
 	if _, err := readZone("Europe/Atlantis"); err != syscall.ENOENT {
-		t.Errorf("got %v, want ENOENT", err)
+		t.Errorf("readZone of an unknown zone returned %v, want ENOENT", err)
 	}
 	for _, name := range []string{"Europe", "", ".", "../UTC", "Europe//Rome"} {
 		if _, err := readZone(name); err == nil {
