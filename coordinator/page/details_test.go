@@ -19,9 +19,9 @@ func campaignOp(session, sequence int, value, host string) *machine.Campaign {
 	}
 }
 
-// TestHostPage checks that a host's view lists the items whose host label matches the whole name, even if only their
+// TestHostViewMatchesWholeHostLabel checks that a host's view lists the items whose host label matches the whole name, even if only their
 // session has the label.
-func TestHostPage(t *testing.T) {
+func TestHostViewMatchesWholeHostLabel(t *testing.T) {
 	s := newPageHarness(t)
 	bare, longer := acquireOp(1, 2, "bare"), acquireOp(1, 3, "other")
 	bare.Labels, longer.Labels = nil, sessions.Labels{{Key: "host", Value: "host-20"}}
@@ -33,17 +33,17 @@ func TestHostPage(t *testing.T) {
 			got[i] = strings.Join(p.tables[name].keys, " ")
 		}
 		if c := p.objects["cell"].(cellSummary); got != want || c.Locks != 3 {
-			t.Errorf("%s has %q, want %q; the head counts %d locks of 3", host, got, want, c.Locks)
+			t.Errorf("host %s lists %q and the header counts %d locks, want %q and 3", host, got, c.Locks, want)
 		}
 	}
 	if got := s.nextFrame(Request{View: "locks", Search: "ci-1"}).tables["locks"].keys; !slices.Equal(got, []string{"bare"}) {
-		t.Errorf("a search for the host of a session finds %q", got)
+		t.Errorf("a search for the host of a session finds the locks %q, want only bare", got)
 	}
 }
 
-// TestSessionAndElectionPages checks that the views of a session and of an election show their claims, and that a session
+// TestSessionAndElectionViewsShowClaims checks that the views of a session and of an election show their claims, and that a session
 // which the user may not see is reported as not found.
-func TestSessionAndElectionPages(t *testing.T) {
+func TestSessionAndElectionViewsShowClaims(t *testing.T) {
 	s := newPageHarness(t)
 	s.applyOps(acquireOp(2, 1, "deploy"), acquireOp(1, 1, "deploy"), campaignOp(1, 2, "a", "db-1"), campaignOp(2, 2, "b", "db-2"))
 	p := s.nextFrame(Request{View: "session", Name: "1"})
@@ -52,27 +52,35 @@ func TestSessionAndElectionPages(t *testing.T) {
 		claims = append(claims, r.(claimRow).Verb+" "+r.(claimRow).Name)
 	}
 	f := p.objects["session"].(sessionDetails)
-	if !f.Found || f.Identity != "team-a/ci" || !slices.Equal(claims, []string{"waits for deploy", "leads primary"}) {
-		t.Errorf("session 1 is %+v, and %q", f, claims)
+	if !f.Found || f.Identity != "team-a/ci" {
+		t.Errorf("session 1 is %+v, want it found with identity team-a/ci", f)
+	}
+	if want := []string{"waits for deploy", "leads primary"}; !slices.Equal(claims, want) {
+		t.Errorf("the claims of session 1 are %q, want %q", claims, want)
 	}
 	for _, name := range []string{"2", "99"} {
 		p = s.nextFrame(Request{View: "session", Name: name})
-		if f := p.objects["session"].(sessionDetails); f.Found || f.Identity != "" || len(p.tables["claims"].rows) > 0 {
-			t.Errorf("session %s is shown: %+v", name, f)
+		if f := p.objects["session"].(sessionDetails); f.Found || f.Identity != "" {
+			t.Errorf("session %s is %+v, want it not found and without an identity", name, f)
+		}
+		if rows := p.tables["claims"].rows; len(rows) > 0 {
+			t.Errorf("session %s shows the claims %+v, want none", name, rows)
 		}
 	}
 	p = s.nextFrame(Request{View: "election", Name: "primary"})
-	if f, queue := p.objects["election"].(electionDetails), p.tables["queue"]; !f.Found || f.Value != "a" ||
-		!slices.Equal(queue.keys, []string{"2/2"}) {
-		t.Errorf("the election is %+v, with candidates %q", f, queue.keys)
+	if f := p.objects["election"].(electionDetails); !f.Found || f.Value != "a" {
+		t.Errorf("the election is %+v, want it found with value a", f)
+	}
+	if got := p.tables["queue"].keys; !slices.Equal(got, []string{"2/2"}) {
+		t.Errorf("the waiting candidates are %q, want only 2/2", got)
 	}
 	if f := s.nextFrame(Request{View: "election", Name: "none"}).objects["election"].(electionDetails); f.Found || f.Name != "none" {
-		t.Errorf("an election without candidates: %+v", f)
+		t.Errorf("an election without candidates is %+v, want it not found and named none", f)
 	}
 }
 
-// TestRightsOfDetails checks that the detail view of an item needs the same permissions as the list of such items.
-func TestRightsOfDetails(t *testing.T) {
+// TestDetailViewNeedsPermissionOfItsList checks that the detail view of an item needs the same permissions as the list of such items.
+func TestDetailViewNeedsPermissionOfItsList(t *testing.T) {
 	s := newPageHarness(t)
 	none := Among{Has: func(string) bool { return false }}
 	s.part = &Part{Version: 1, Locks: none, Elections: none, Sessions: none}
@@ -83,14 +91,14 @@ func TestRightsOfDetails(t *testing.T) {
 		r.Header.Set("Authorization", "Bearer x")
 		s.serveStream(w, r)
 		if w.Code != http.StatusForbidden {
-			t.Errorf("view %s: status %d", view, w.Code)
+			t.Errorf("view %s responds with HTTP status %d, want 403", view, w.Code)
 		}
 	}
 }
 
-// TestRecent checks that the overview lists recently released locks, newest first, as far as the reader's permissions
-// allow.
-func TestRecent(t *testing.T) {
+// TestOverviewListsRecentlyReleasedLocks checks that the overview lists recently released locks, newest first, as far as the reader's
+// permissions allow.
+func TestOverviewListsRecentlyReleasedLocks(t *testing.T) {
 	s := newPageHarness(t)
 	at := time.Now().Add(-time.Hour)
 	s.applyOpsAt(at, acquireOp(1, 1, "a/first"), acquireOp(1, 2, "b/second"), acquireOp(1, 3, "a/held"))
@@ -98,15 +106,15 @@ func TestRecent(t *testing.T) {
 	s.applyOps(&machine.Break{Name: "b/second", Token: 2, Reason: "it hangs"})
 	recent := s.nextFrame(Request{View: "overview"}).tables["recent"]
 	if !slices.Equal(recent.keys, []string{"b/second", "a/first"}) {
-		t.Fatalf("held last: %q", recent.keys)
+		t.Fatalf("the recently released locks are %q, want b/second and a/first", recent.keys)
 	}
 	broken, released := recent.rows[0].(recentRow), recent.rows[1].(recentRow)
 	if broken.Ended != "broken" || released.Until-released.Since != 60_000 {
-		t.Errorf("%+v", recent.rows)
+		t.Errorf("the recent rows are %+v, want the first broken and the second held for 60000 ms", recent.rows)
 	}
 	under := Among{Has: func(name string) bool { return strings.HasPrefix(name, "a/") }}
 	s.part = &Part{Version: 1, Locks: under, Elections: under, Sessions: under}
 	if got := s.nextFrame(Request{View: "overview"}).tables["recent"].keys; !slices.Equal(got, []string{"a/first"}) {
-		t.Errorf("with limited rights: %q", got)
+		t.Errorf("a reader restricted to a/ sees the recent locks %q, want only a/first", got)
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestHandleIsNoSilentHolder checks that a long step of a pipeline causes no warning, which would fail conch status --check.
-func TestHandleIsNoSilentHolder(t *testing.T) {
+// TestDetachedHandleCausesNoExpiryWarning checks that a long step of a pipeline causes no warning, which would fail conch status --check.
+func TestDetachedHandleCausesNoExpiryWarning(t *testing.T) {
 	s := newPageHarness(t)
 	s.applyOps(&machine.OpenSession{Nonce: sessions.Nonce{3}, TTL: 500}, &machine.OpenSession{Nonce: sessions.Nonce{4}, TTL: 500})
 	s.applyOps(acquireOp(3, 1, "deploy"), acquireOp(4, 1, "backup"),

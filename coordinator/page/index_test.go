@@ -11,13 +11,13 @@ import (
 
 func constantText(s string) func() string { return func() string { return s } }
 
-func TestOrders(t *testing.T) {
+func TestIndexSortOrders(t *testing.T) {
 	r := newSortedIndex(10)
 	lists := map[Order]*List{}
 	for o := ByName; o <= ByUrgent; o++ {
 		l, made := r.List(Key{Order: o})
 		if !made {
-			t.Fatalf("order %d: the list was there already", o)
+			t.Fatalf("List returned an existing list for order %d, want a new list", o)
 		}
 		lists[o] = l
 	}
@@ -34,38 +34,38 @@ func TestOrders(t *testing.T) {
 		ByWaiting: "deploy free etl backup", ByFirst: "free deploy etl backup", ByUrgent: "etl free backup deploy",
 	} {
 		if got := strings.Join(lists[o].Names(0, 10, false), " "); got != want {
-			t.Errorf("order %d: %s, want %s", o, got, want)
+			t.Errorf("order %d lists %q, want %q", o, got, want)
 		}
 	}
 	if got := lists[ByName].Names(1, 2, true); !slices.Equal(got, []string{"etl", "deploy"}) {
-		t.Errorf("two from the second on, in reverse: %v", got)
+		t.Errorf("Names(1, 2, reverse) = %v, want [etl deploy]", got)
 	}
 	for _, first := range []int{4, 1000, -1} {
 		if got := lists[ByName].Names(first, 2, false); got != nil {
-			t.Errorf("from %d on: %v", first, got)
+			t.Errorf("Names(%d, 2) = %v, want nil for an offset out of range", first, got)
 		}
 	}
 }
 
-func TestLimit(t *testing.T) {
+func TestFullIndexIgnoresNewEntries(t *testing.T) {
 	r := newSortedIndex(2)
 	l, _ := r.List(Key{})
 	for _, name := range []string{"a", "b", "c", "a"} {
 		r.Set(Entry{Name: name, Waiting: 1}, constantText(""))
 	}
 	if got := l.Names(0, 9, false); !slices.Equal(got, []string{"a", "b"}) || !r.Full() {
-		t.Errorf("%v are listed, full %t", got, r.Full())
+		t.Errorf("the index lists %v and Full = %t, want [a b] and true", got, r.Full())
 	}
 	r.Remove("a")
 	r.Set(Entry{Name: "c"}, constantText(""))
 	if got := l.Names(0, 9, false); !slices.Equal(got, []string{"b", "c"}) {
-		t.Errorf("%v are listed once there is room", got)
+		t.Errorf("after removing a and adding c, the index lists %v, want [b c]", got)
 	}
 }
 
-// TestAnyChanges checks that after any change, every list equals the result of sorting and searching all items from
-// scratch.
-func TestAnyChanges(t *testing.T) {
+// TestIndexMatchesFullSortAfterRandomChanges checks that after any change, every list equals the result of sorting and searching all
+// items from scratch.
+func TestIndexMatchesFullSortAfterRandomChanges(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		r, things, texts := newSortedIndex(50), map[string]Entry{}, map[string]string{}
 		keys := []Key{{Order: ByWaiting}, {Order: BySince, Search: "a"}, {Order: ByName, Search: "b team=x"}}
@@ -80,7 +80,7 @@ func TestAnyChanges(t *testing.T) {
 				k := keys[rapid.IntRange(0, 2).Draw(t, "list")]
 				r.Drop(k)
 				if _, made := r.List(k); !made {
-					t.Fatal("a list was there after it was dropped")
+					t.Fatal("List returned an existing list after Drop, want a new list")
 				}
 				for name := range things {
 					r.UpdateSortKey(things[name], constantText(texts[name]))
@@ -117,11 +117,11 @@ func TestAnyChanges(t *testing.T) {
 			})
 			got := l.Names(0, 100, false)
 			if len(got) != len(want) || l.Len() != len(want) {
-				t.Fatalf("%v: %v, want %d things", k, got, len(want))
+				t.Fatalf("list %v has the names %v and Len = %d, want %d entries", k, got, l.Len(), len(want))
 			}
 			for i, e := range want {
 				if got[i] != e.Name {
-					t.Fatalf("%v: %v, want %s at place %d", k, got, e.Name, i)
+					t.Fatalf("list %v has the names %v, want %s at index %d", k, got, e.Name, i)
 				}
 			}
 		}

@@ -42,7 +42,7 @@ func TestJobWarnings(t *testing.T) {
 	}
 	put("team-b/backup", 3)
 	if texts := jobTexts(nil); len(texts) != warnings.MaxPerKind+1 || !strings.Contains(texts[warnings.MaxPerKind], "(281)") {
-		t.Errorf("an unrestricted viewer sees %q", texts)
+		t.Errorf("an unrestricted viewer sees the warnings %q, want %d and a last one that counts 281 more", texts, warnings.MaxPerKind)
 	}
 	nothing := Among{Has: func(string) bool { return false }}
 	teamB := &Part{
@@ -53,7 +53,7 @@ func TestJobWarnings(t *testing.T) {
 	}
 	const want = "job team-b/backup failed with exit code 3 (last run on h1): see conch once status team-b/backup"
 	if texts := jobTexts(teamB); len(texts) != 1 || texts[0] != want {
-		t.Errorf("team-b sees %q", texts)
+		t.Errorf("team-b sees the warnings %q, want only %q", texts, want)
 	}
 	for name, want := range map[string]string{"": "[team-b/backup] 0", "team-b/backup": "[team-b/backup] 1", "team-a/001": "[] 0"} {
 		viewer := &tab{request: Request{View: jobsView, Name: name, visiblePart: teamB}}
@@ -64,7 +64,7 @@ func TestJobWarnings(t *testing.T) {
 	}
 	put("team-b/backup", 0)
 	if texts := jobTexts(teamB); len(texts) != 0 {
-		t.Errorf("after a successful run, team-b sees %q", texts)
+		t.Errorf("after a successful run, team-b sees the warnings %q, want none", texts)
 	}
 }
 
@@ -75,7 +75,7 @@ func TestJobTableIsSearchedAndPaged(t *testing.T) {
 			`"end":"2027-01-11T02:30:00Z","cron":"30 2 * * 1-5","tz":"UTC","host":"Host-%d","exit":%d}]}`, i%2, i/1199*3))
 		summary, ok := jobrecord.Summarize(record)
 		if !ok {
-			t.Fatal(err)
+			t.Fatalf("Summarize returned no summary for record %d (error from Parse: %v)", i, err)
 		}
 		s.Jobs = append(s.Jobs, jobindex.Job{Name: fmt.Sprintf("a/%04d", i), Summary: &summary})
 	}
@@ -98,7 +98,13 @@ func TestJobTableIsSearchedAndPaged(t *testing.T) {
 	}
 	row := newJobRow(s.Jobs[1199], s.Now)
 	monday := time.Date(2027, 1, 11, 2, 30, 0, 0, time.UTC).UnixMilli()
-	if row.Problem != "failed with exit code 3" || row.NextDue != monday || row.Last.Result != "exit code 3" {
-		t.Errorf("the failed job is %+v with the last run %+v, want exit code 3 and a next run on Monday", row, row.Last)
+	if want := "failed with exit code 3"; row.Problem != want {
+		t.Errorf("the problem of the failed job is %q, want %q", row.Problem, want)
+	}
+	if row.NextDue != monday {
+		t.Errorf("the failed job is next due at %d, want %d (Monday)", row.NextDue, monday)
+	}
+	if want := "exit code 3"; row.Last.Result != want {
+		t.Errorf("the result of the last run is %q, want %q", row.Last.Result, want)
 	}
 }

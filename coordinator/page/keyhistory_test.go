@@ -27,8 +27,9 @@ func scanVersions(s *pageHarness, h *keyHistory) (versions *table, steps int) {
 	return f.tables["versions"], steps
 }
 
-// TestKeyHistory checks that a scan that follows the changes and a new scan both list the versions that are still readable.
-func TestKeyHistory(t *testing.T) {
+// TestKeyHistoryListsReadableVersions checks that a scan that follows the changes and a new scan both list the versions that are still
+// readable.
+func TestKeyHistoryListsReadableVersions(t *testing.T) {
 	s := newPageHarness(t)
 	following := &keyHistory{key: "k"}
 	expect := func(want string) {
@@ -44,7 +45,7 @@ func TestKeyHistory(t *testing.T) {
 				}
 			}
 			if strings.Join(got, " ") != want || versions.total != len(got) {
-				t.Errorf("got %q of %d versions, want %q", got, versions.total, want)
+				t.Errorf("the history lists %q with a total of %d, want %q and a total that matches", got, versions.total, want)
 			}
 		}
 	}
@@ -77,13 +78,31 @@ func TestKeyHistoryPages(t *testing.T) {
 	before := uint64(0)
 	for seen := 0; seen < versions; {
 		page, steps := scanVersions(s, &keyHistory{key: "k", beforeRevision: before})
-		if page.total != versions || page.firstRow != seen || len(page.rows) != min(versionRows, versions-seen) || steps < 2 {
-			t.Fatalf("after %d versions: %d rows from %d of %d, in %d steps", seen, len(page.rows), page.firstRow, page.total, steps)
+		if page.total != versions {
+			t.Fatalf("the page after %d versions has a total of %d, want %d", seen, page.total, versions)
+		}
+		if page.firstRow != seen {
+			t.Fatalf("the page starts at row %d, want %d", page.firstRow, seen)
+		}
+		if want := min(versionRows, versions-seen); len(page.rows) != want {
+			t.Fatalf("the page after %d versions has %d rows, want %d", seen, len(page.rows), want)
+		}
+		if steps < 2 {
+			t.Fatalf("the scan after %d versions took %d steps, want at least 2", seen, steps)
 		}
 		for _, row := range page.rows {
 			row := row.(versionRow)
-			if int(row.Version) != versions-seen || row.Millis == 0 || len(row.Preview) != maxPreviewBytes || row.Size <= 1000 {
-				t.Fatalf("after %d versions: %+v", seen, row)
+			if int(row.Version) != versions-seen {
+				t.Fatalf("row %d has version %d, want %d", seen, row.Version, versions-seen)
+			}
+			if row.Millis == 0 {
+				t.Fatalf("row %d has no timestamp", seen)
+			}
+			if len(row.Preview) != maxPreviewBytes {
+				t.Fatalf("row %d has a preview of %d bytes, want %d", seen, len(row.Preview), maxPreviewBytes)
+			}
+			if row.Size <= 1000 {
+				t.Fatalf("row %d has size %d, want more than 1000", seen, row.Size)
 			}
 			before = uint64(row.Revision)
 			seen++
@@ -91,18 +110,24 @@ func TestKeyHistoryPages(t *testing.T) {
 	}
 }
 
-func TestKeyRequest(t *testing.T) {
+func TestKeyViewRequestIsValidated(t *testing.T) {
 	read := func(encoded string) (Request, error) {
 		return readRequest(strings.NewReader(fmt.Sprintf(`{"view":"key","key":%q,"before":"7"}`, encoded)))
 	}
 	longest := strings.Repeat("\xff", store.MaxKey)
 	q, err := read(base64.StdEncoding.EncodeToString([]byte(longest)))
-	if err != nil || q.authorizedView() != KeyViewPrefix+longest || q.history.beforeRevision != 7 {
-		t.Errorf("the longest key: %v", err)
+	if err != nil {
+		t.Fatalf("a request for the longest key was rejected: %v", err)
+	}
+	if got := q.authorizedView(); got != KeyViewPrefix+longest {
+		t.Errorf("the authorized view is %.40q (%d bytes), want %q followed by the whole key", got, len(got), KeyViewPrefix)
+	}
+	if q.history.beforeRevision != 7 {
+		t.Errorf("beforeRevision = %d, want 7", q.history.beforeRevision)
 	}
 	for _, encoded := range []string{"", "not base64", base64.StdEncoding.EncodeToString([]byte(longest + "x"))} {
 		if _, err := read(encoded); !strings.Contains(fmt.Sprint(err), "invalid key") {
-			t.Errorf("the key %.20q: got the error %v", encoded, err)
+			t.Errorf("a request for the key %.20q returned %v, want an invalid key error", encoded, err)
 		}
 	}
 }

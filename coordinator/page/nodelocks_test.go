@@ -7,7 +7,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/store"
 )
 
-func TestLocksOfNodes(t *testing.T) {
+func TestLocksViewShowsZooKeeperLocks(t *testing.T) {
 	s := newPageHarness(t)
 	for _, p := range []store.PutOp{
 		{Key: "zk/jobs//b-lock-", Value: []byte("node\ntwo"), Session: 2}, {Key: "zk/jobs//a-lock-", Session: 1},
@@ -17,6 +17,6 @@ func TestLocksOfNodes(t *testing.T) {
 	}
 	want := keyLockRow{Name: "zk/jobs/", Session: 2, Value: "two", Waiting: 1}
 	if rows := s.nextFrame(Request{View: "locks"}).tables[KeyLocks].rows; len(rows) != 1 || rows[0] != want {
-		t.Errorf("%+v, want %+v", rows, want)
+		t.Errorf("the key-based locks are %+v, want only %+v", rows, want)
 	}
 }

@@ -104,7 +104,7 @@ func (s *pageHarness) applyOpsAt(now time.Time, ops ...machine.Op) {
 	s.Changed(out.Changes)
 	for _, r := range out.Results {
 		if r.Reply.Code != machine.OK {
-			s.t.Fatalf("%v: %s", r.Reply.Code, r.Reply.Message)
+			s.t.Fatalf("a command was rejected with code %v (%s), want OK", r.Reply.Code, r.Reply.Message)
 		}
 	}
 }
@@ -143,39 +143,47 @@ func (s *pageHarness) nextFrame(q Request) *frame {
 			return p
 		}
 	}
-	s.t.Fatal("the lists are never complete")
+	s.t.Fatal("the lists are still incomplete after 10000 calls of renderFrame")
 	return nil
 }
 
-// TestPart checks that a reader with limited permissions sees only the permitted items, in all lists and counts.
-func TestPart(t *testing.T) {
+// TestRestrictedReaderSeesOnlyPermittedItems checks that a reader with limited permissions sees only the permitted items, in all lists
+// and counts.
+func TestRestrictedReaderSeesOnlyPermittedItems(t *testing.T) {
 	s := newPageHarness(t)
 	s.applyOps(acquireOp(1, 1, "a/x"), acquireOp(1, 2, "b/x"), acquireOp(2, 1, "b/y"), acquireOp(2, 2, "a/x"))
 	under := Among{Has: func(name string) bool { return strings.HasPrefix(name, "a/") }}
 	s.part = &Part{Version: 1, Locks: under, Elections: under, Sessions: Among{Has: func(name string) bool { return SessionOf(name) == 1 }}}
 	for _, q := range []Request{{View: "overview"}, {View: "locks"}, {View: "locks", Search: "x"}, {View: "sessions"}} {
 		p := s.nextFrame(q)
-		if c := p.objects["cell"].(cellSummary); !c.Restricted || c.Locks != 1 || c.Elections != 0 || (q.Search == "" && c.Sessions != 1) {
-			t.Errorf("%+v: %+v", q, c)
+		c := p.objects["cell"].(cellSummary)
+		if !c.Restricted {
+			t.Errorf("request %+v: the summary is not marked as restricted", q)
+		}
+		if c.Locks != 1 || c.Elections != 0 {
+			t.Errorf("request %+v: the summary counts %d locks and %d elections, want 1 and 0", q, c.Locks, c.Elections)
+		}
+		if q.Search == "" && c.Sessions != 1 {
+			t.Errorf("request %+v: the summary counts %d sessions, want 1", q, c.Sessions)
 		}
 		if l := p.tables["locks"]; l != nil && !slices.Equal(l.keys, []string{"a/x"}) {
-			t.Errorf("%+v: locks %q", q, l.keys)
+			t.Errorf("request %+v lists the locks %q, want only a/x", q, l.keys)
 		}
 		if l := p.tables["sessions"]; l != nil && !slices.Equal(l.keys, []string{"1"}) {
-			t.Errorf("%+v: sessions %q", q, l.keys)
+			t.Errorf("request %+v lists the sessions %q, want only 1", q, l.keys)
 		}
 		if p.tables[KeyLocks] != nil {
-			t.Errorf("%+v: it shows locks of etcd's clients", q)
+			t.Errorf("request %+v has a table of key-based locks, want none for a restricted reader", q)
 		}
 	}
 	s.part = nil
 	if c := s.nextFrame(Request{View: "locks"}).objects["cell"].(cellSummary); c.Restricted || c.Locks != 3 {
-		t.Errorf("beside it, another reader sees %+v", c)
+		t.Errorf("an unrestricted reader sees the summary %+v, want 3 locks and no restriction", c)
 	}
 }
 
-// TestManyLocks checks that with 100,000 locks, the cost of a tick depends only on the changes and on the visible rows.
-func TestManyLocks(t *testing.T) {
+// TestFrameReadsOnlyChangedLocks checks that with 100,000 locks, the cost of a tick depends only on the changes and on the visible rows.
+func TestFrameReadsOnlyChangedLocks(t *testing.T) {
 	const many = 100_000
 	s := newPageHarness(t)
 	for i := 0; i < many; i += 50 {
@@ -189,11 +197,17 @@ func TestManyLocks(t *testing.T) {
 	s.mu.Lock()
 	soon, whole := s.renderFrame(&tab{request: q, lists: q.neededLists()}, true)
 	s.mu.Unlock()
-	if whole || !soon.objects["cell"].(cellSummary).Loading || len(soon.tables["locks"].keys) == 0 {
-		t.Errorf("the first rows come only when all locks are read: %+v", soon)
+	if whole {
+		t.Error("the first frame is complete, want it sent before all locks are read")
+	}
+	if !soon.objects["cell"].(cellSummary).Loading {
+		t.Error("the first frame has Loading = false, want true")
+	}
+	if len(soon.tables["locks"].keys) == 0 {
+		t.Error("the first frame has no rows, want the locks that were read so far")
 	}
 	if s.nextFrame(q).objects["cell"].(cellSummary).Loading {
-		t.Error("all locks are read, and the page does not know it")
+		t.Error("Loading = true after all locks were read, want false")
 	}
 	reads := 0
 	read := s.catalog.locks.read
@@ -209,7 +223,7 @@ func TestManyLocks(t *testing.T) {
 		first string
 	}{
 		{"nothing has changed", func() *frame { return s.nextFrame(Request{View: "locks"}) }, 0, many, ""},
-		{"somebody waits", func() *frame {
+		{"another client waits", func() *frame {
 			s.applyOps(acquireOp(2, 1, "job/077777"))
 			return s.nextFrame(Request{View: "locks"})
 		}, 1, many, "job/077777"},
@@ -219,16 +233,24 @@ func TestManyLocks(t *testing.T) {
 			"the same search", func() *frame { return s.nextFrame(Request{View: "locks", Search: "job/0777 team=data"}) },
 			0, 100, "job/077777",
 		},
-		{"one is released", func() *frame {
+		{"the waiter cancels", func() *frame {
 			s.applyOps(&machine.Cancel{Request: machine.Request{Session: 2, Sequence: 2}, Claim: 1})
 			return s.nextFrame(Request{View: "locks"})
 		}, 1, many, ""},
 	} {
 		reads = 0
 		locks := x.do().tables["locks"]
-		if reads != x.reads || locks.total != x.total || len(locks.keys) > 100 || (x.first != "" && locks.keys[0] != x.first) {
-			t.Errorf("%s: %d locks were read, %d are listed, %d shown, the first is %s\nwant %d, %d, at most 100, %q",
-				x.what, reads, locks.total, len(locks.keys), locks.keys[0], x.reads, x.total, x.first)
+		if reads != x.reads {
+			t.Errorf("%s: %d locks were read, want %d", x.what, reads, x.reads)
+		}
+		if locks.total != x.total {
+			t.Errorf("%s: the table has a total of %d locks, want %d", x.what, locks.total, x.total)
+		}
+		if len(locks.keys) > 100 {
+			t.Errorf("%s: %d rows are shown, want at most 100", x.what, len(locks.keys))
+		}
+		if x.first != "" && locks.keys[0] != x.first {
+			t.Errorf("%s: the first row is %s, want %s", x.what, locks.keys[0], x.first)
 		}
 	}
 }
@@ -257,9 +279,9 @@ func BenchmarkOpen(b *testing.B) {
 	}
 }
 
-// TestLockPage checks that a lock's view shows its holder, the other locks of the holder's claim, and a part of the queue.
-// Identities are shown only if the user may see their sessions.
-func TestLockPage(t *testing.T) {
+// TestLockViewShowsHolderAndQueue checks that a lock's view shows its holder, the other locks of the holder's claim, and a part of the
+// queue. Identities are shown only if the user may see their sessions.
+func TestLockViewShowsHolderAndQueue(t *testing.T) {
 	s := newPageHarness(t)
 	taken := acquireOp(1, 1, "deploy", "stage")
 	taken.Delay = 5500
@@ -269,25 +291,42 @@ func TestLockPage(t *testing.T) {
 	}
 	p := s.nextFrame(Request{View: "lock", Name: "deploy", First: 100, Rows: 20})
 	l, holders, queue := p.objects["lock"].(lockDetails), p.tables["holders"], p.tables["queue"]
-	if !l.Found || !l.MayBreak || l.Waiting != 150 || l.NextHost != "host-2" || len(holders.rows) != 1 ||
-		queue.total != 150 || queue.firstRow != 100 || len(queue.rows) != 20 {
-		t.Errorf("%+v, %d holders, %d of %d waiters from %d on", l, len(holders.rows), len(queue.rows), queue.total, queue.firstRow)
+	if !l.Found || !l.MayBreak {
+		t.Errorf("the lock has Found = %t and MayBreak = %t, want both true", l.Found, l.MayBreak)
+	}
+	if l.Waiting != 150 || l.NextHost != "host-2" {
+		t.Errorf("the lock has %d waiters and next host %q, want 150 and host-2", l.Waiting, l.NextHost)
+	}
+	if len(holders.rows) != 1 {
+		t.Errorf("the view shows %d holders, want 1", len(holders.rows))
+	}
+	if queue.total != 150 {
+		t.Errorf("the queue has a total of %d waiters, want 150", queue.total)
+	}
+	if queue.firstRow != 100 || len(queue.rows) != 20 {
+		t.Errorf("the queue shows %d rows from row %d, want 20 from row 100", len(queue.rows), queue.firstRow)
 	}
 	h := holders.rows[0].(holderRow)
-	if !slices.Equal(h.OtherLocks, []string{"stage"}) || h.Token != 1 || h.Delay != 5500 || h.Identity != "team-a/ci" {
-		t.Errorf("the holder: %+v", h)
+	if !slices.Equal(h.OtherLocks, []string{"stage"}) {
+		t.Errorf("the holder's other locks are %q, want only stage", h.OtherLocks)
+	}
+	if h.Token != 1 || h.Delay != 5500 {
+		t.Errorf("the holder has token %d and lock delay %d, want 1 and 5500", h.Token, h.Delay)
+	}
+	if h.Identity != "team-a/ci" {
+		t.Errorf("the holder's identity is %q, want team-a/ci", h.Identity)
 	}
 	if w := queue.rows[0].(waiterRow); w.Sequence != 101 || w.Identity != "" {
-		t.Errorf("the first row has waiter %+v", w)
+		t.Errorf("the first waiter shown is %+v, want sequence 101 and a hidden identity", w)
 	}
 	if l := s.nextFrame(Request{View: "lock", Name: "secret"}).objects["lock"].(lockDetails); l.Found || l.MayBreak {
-		t.Errorf("a lock that nobody has: %+v", l)
+		t.Errorf("the free lock named secret has Found = %t and MayBreak = %t, want both false", l.Found, l.MayBreak)
 	}
 }
 
-// TestWaitsOfAHolder checks that a lock's view shows what its holder is waiting for, without the names that the reader may
+// TestLockViewShowsWhatHolderWaitsFor checks that a lock's view shows what its holder is waiting for, without the names that the reader may
 // not see.
-func TestWaitsOfAHolder(t *testing.T) {
+func TestLockViewShowsWhatHolderWaitsFor(t *testing.T) {
 	s := newPageHarness(t)
 	again, under := acquireOp(1, 3, "a/x"), acquireOp(1, 4, "a/y", "b")
 	again.Keep, under.Under = true, []locks.Token{3}
@@ -299,15 +338,21 @@ func TestWaitsOfAHolder(t *testing.T) {
 	for part, want := range map[*Part][]string{nil: {"a/y", "b"}, some: {"a/y", ""}} {
 		s.part = part
 		h := s.nextFrame(Request{View: "lock", Name: "a/x"}).tables["holders"].rows[0].(holderRow)
-		if !h.Cached || len(h.Waits) != 1 || !h.Waits[0].Nested || !slices.Equal(h.Waits[0].Names, want) {
-			t.Errorf("the holder is %+v, and waits for %q", h, want)
+		if !h.Cached {
+			t.Error("the holder has Cached = false, want true")
+		}
+		if len(h.Waits) != 1 {
+			t.Fatalf("the holder has the waits %+v, want 1", h.Waits)
+		}
+		if w := h.Waits[0]; !w.Nested || !slices.Equal(w.Names, want) {
+			t.Errorf("the holder's wait is %+v, want a nested wait for %q", w, want)
 		}
 	}
 }
 
-// TestSearch checks that a search finds the names and labels of all holders and waiters, and reports matches in other
+// TestSearchMatchesNamesAndLabels checks that a search finds the names and labels of all holders and waiters, and reports matches in other
 // views.
-func TestSearch(t *testing.T) {
+func TestSearchMatchesNamesAndLabels(t *testing.T) {
 	s := newPageHarness(t)
 	s.applyOps(acquireOp(1, 1, "deploy"), acquireOp(2, 1, "deploy"), acquireOp(1, 2, "Backup/main"))
 	for i := range 2 {
@@ -324,13 +369,14 @@ func TestSearch(t *testing.T) {
 		p := s.nextFrame(Request{View: "locks", Search: search})
 		f := p.objects["cell"].(cellSummary)
 		if got := [3]int{f.Locks, f.Elections, f.Sessions}; got != want || p.tables["locks"].total != want[0] {
-			t.Errorf("%q: %v locks, elections and sessions, %d rows; want %v", search, got, p.tables["locks"].total, want)
+			t.Errorf("search %q finds %v locks, elections and sessions, and %d rows, want %v and %d rows",
+				search, got, p.tables["locks"].total, want, want[0])
 		}
 	}
 }
 
-// TestLook checks that warnings are collected from all locks, and are ordered by importance.
-func TestLook(t *testing.T) {
+// TestWarningsAreOrderedByImportance checks that warnings are collected from all locks, and are ordered by importance.
+func TestWarningsAreOrderedByImportance(t *testing.T) {
 	s := newPageHarness(t)
 	at := yesterday()
 	for i, minutes := range []int{5, 7, 6} {
@@ -349,13 +395,17 @@ func TestLook(t *testing.T) {
 	s.applyOps(&machine.EndSession{Session: 3, Why: locks.Ended})
 	p := s.nextFrame(Request{View: "overview"})
 	if got := p.tables["look"].keys; !slices.Equal(got, []string{"node/n2", "held/deploy", "lost/primary"}) {
-		t.Fatalf("these need a look: %v", got)
+		t.Fatalf("the warnings are %v, want [node/n2 held/deploy lost/primary]", got)
 	}
-	if r := p.tables["look"].rows[1].(warnings.Warning); r.TypicalHold != 6*60_000 || r.Waiting != 1 || r.Host != "host-1" {
-		t.Errorf("%+v", r)
+	held := p.tables["look"].rows[1].(warnings.Warning)
+	if held.TypicalHold != 6*60_000 {
+		t.Errorf("the warning about deploy has a typical hold time of %d ms, want 360000", held.TypicalHold)
+	}
+	if held.Waiting != 1 || held.Host != "host-1" {
+		t.Errorf("the warning about deploy has %d waiters and host %q, want 1 and host-1", held.Waiting, held.Host)
 	}
 	if r := p.tables["look"].rows[2].(warnings.Warning); time.Since(time.UnixMilli(r.Since)).Abs() > time.Minute || r.Term != 1 {
-		t.Errorf("an election that has just lost its leader: %+v", r)
+		t.Errorf("the warning about the lost leader is %+v, want term 1 and Since within a minute of now", r)
 	}
 	// conch status gets the same warnings. With limited permissions, it gets only the warnings about permitted items.
 	names := func(part *Part) (list []string) {
@@ -365,20 +415,20 @@ func TestLook(t *testing.T) {
 		return list
 	}
 	if got := names(nil); !slices.Equal(got, p.tables["look"].keys) {
-		t.Errorf("conch status shows %v", got)
+		t.Errorf("Look returns the warnings %v, want those of the overview, %v", got, p.tables["look"].keys)
 	}
 	only := func(name string) Among { return Among{Has: func(n string) bool { return n == name }} }
 	got := names(&Part{Version: 1, Locks: only("deploy"), Elections: only(""), Sessions: only("")})
 	if !slices.Equal(got, []string{"node/n2", "held/deploy"}) {
-		t.Errorf("with limited rights conch status shows %v", got)
+		t.Errorf("Look returns the warnings %v to a restricted reader, want [node/n2 held/deploy]", got)
 	}
 	if r := p.tables["look"].rows[0].(warnings.Warning); r.FailureTolerance != 0 {
-		t.Errorf("with two of three nodes, %d more may fail", r.FailureTolerance)
+		t.Errorf("the failure tolerance with two of three nodes up is %d, want 0", r.FailureTolerance)
 	}
 }
 
-// TestStream checks that a browser receives all rows first, and then only changes.
-func TestStream(t *testing.T) {
+// TestStreamSendsAllRowsThenOnlyChanges checks that a browser receives all rows first, and then only changes.
+func TestStreamSendsAllRowsThenOnlyChanges(t *testing.T) {
 	s := newPageHarness(t)
 	s.applyOps(acquireOp(1, 1, "a"), acquireOp(1, 2, "b"))
 	mux := http.NewServeMux()
@@ -411,31 +461,38 @@ func TestStream(t *testing.T) {
 				return e
 			}
 		}
-		t.Fatalf("the stream has ended: %v", lines.Err())
+		t.Fatalf("the stream ended before the next event (error: %v)", lines.Err())
 		return e
 	}
-	if e := next(); !slices.Equal(e.Tables["locks"].Keys, []string{"a", "b"}) || len(e.Tables["locks"].Rows) != 2 ||
-		e.Facts["cell"] == nil {
-		t.Fatalf("at first: %+v", e)
+	first := next()
+	if l := first.Tables["locks"]; !slices.Equal(l.Keys, []string{"a", "b"}) || len(l.Rows) != 2 {
+		t.Fatalf("the first event has the keys %q and %d rows, want a and b with 2 rows", l.Keys, len(l.Rows))
+	}
+	if first.Facts["cell"] == nil {
+		t.Fatal("the first event has no cell summary")
 	}
 	s.applyOps(acquireOp(2, 1, "b"))
 	e := next()
 	for len(e.Tables) == 0 {
 		e = next()
 	}
-	if l := e.Tables["locks"]; l.Keys != nil || len(l.Rows) != 1 || !strings.Contains(string(l.Rows["b"]), `"waiting":1`) {
-		t.Errorf("somebody waits for b: %+v", l)
+	l := e.Tables["locks"]
+	if l.Keys != nil {
+		t.Errorf("the update has the keys %q, want none because the order is unchanged", l.Keys)
+	}
+	if len(l.Rows) != 1 || !strings.Contains(string(l.Rows["b"]), `"waiting":1`) {
+		t.Errorf("the update has the rows %s, want only b with 1 waiter", l.Rows)
 	}
 	cancel()
 	for deadline := time.Now().Add(testenv.Timeout); s.tabs.Load() != 0; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatal("the stream goes on after its browser has gone")
+			t.Fatal("the stream is still open after the browser disconnected")
 		}
 	}
 }
 
-// TestRightsOfATab checks that a tab's stream ends when the tab's permissions shrink or grow.
-func TestRightsOfATab(t *testing.T) {
+// TestStreamEndsWhenPermissionsChange checks that a tab's stream ends when the tab's permissions shrink or grow.
+func TestStreamEndsWhenPermissionsChange(t *testing.T) {
 	s := newPageHarness(t)
 	mux := http.NewServeMux()
 	s.Register(mux)
@@ -448,11 +505,11 @@ func TestRightsOfATab(t *testing.T) {
 		}
 		body := bufio.NewReader(resp.Body)
 		if _, err := body.ReadString('\n'); err != nil {
-			t.Fatalf("before %q is hidden: %v", hidden, err)
+			t.Fatalf("reading the stream before view %q is hidden: %v", hidden, err)
 		}
 		s.hidden.Store(hidden)
 		if _, err := io.Copy(io.Discard, body); err != nil {
-			t.Errorf("%q is hidden: %v", hidden, err)
+			t.Errorf("after view %q was hidden, the stream failed with %v, want a clean end", hidden, err)
 		}
 		_ = resp.Body.Close()
 		if hidden == "locks" { // otherwise the next tab could not be opened
@@ -461,8 +518,8 @@ func TestRightsOfATab(t *testing.T) {
 	}
 }
 
-// TestRestored checks that an open tab continues with the new state when the state is replaced by a snapshot.
-func TestRestored(t *testing.T) {
+// TestViewFollowsRestoredSnapshot checks that an open tab continues with the new state when the state is replaced by a snapshot.
+func TestViewFollowsRestoredSnapshot(t *testing.T) {
 	s, other := newPageHarness(t), newPageHarness(t)
 	s.applyOps(acquireOp(1, 1, "old"))
 	s.nextFrame(Request{View: "locks"})
@@ -483,17 +540,17 @@ func TestRestored(t *testing.T) {
 	s.Restored()
 	s.mu.Unlock()
 	if got := s.nextFrame(Request{View: "locks"}).tables["locks"].keys; !slices.Equal(got, []string{"new"}) {
-		t.Errorf("after the snapshot: %v", got)
+		t.Errorf("the locks after the restore are %v, want [new]", got)
 	}
 	s.applyOps(acquireOp(1, 2, "newer"))
 	if got := s.nextFrame(Request{View: "locks"}).tables["locks"].keys; len(got) != 2 {
-		t.Errorf("after a change of the new state: %v", got)
+		t.Errorf("the locks after a grant in the restored state are %v, want 2", got)
 	}
 }
 
-func TestBadRequests(t *testing.T) {
+func TestInvalidStreamRequestsAreRejected(t *testing.T) {
 	for body, says := range map[string]string{
-		``: "invalid JSON", `{"view":"locks","more":1}`: "unknown field", `{"view":"doors"}`: "locks",
+		``: "invalid JSON", `{"view":"locks","more":1}`: "unknown field", `{"view":"other"}`: "locks",
 		`{"view":"locks","order":"up"}`: "waiting",
 		`{"view":"locks","rows":201}`:   "between 1 and 200", `{"view":"locks","first":-1}`: "must not be negative",
 		`{"view":"lock"}`:     "name is empty",
@@ -502,14 +559,14 @@ func TestBadRequests(t *testing.T) {
 		`{"view":"locks","search":"` + strings.Repeat("x", 257) + `"}`: "at most 256",
 	} {
 		if _, err := readRequest(strings.NewReader(body)); err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("%.40s: %v, want %q", body, err, says)
+			t.Errorf("readRequest(%.40s) returned %v, want an error that contains %q", body, err, says)
 		}
 	}
 }
 
-// TestAssets checks that static files are served with a content security policy that allows no third-party code, and are
-// not sent again if the browser's copy is current.
-func TestAssets(t *testing.T) {
+// TestAssetHeadersCachingAndSize checks that static files are served with a content security policy that allows no third-party code,
+// and are not sent again if the browser's copy is current.
+func TestAssetHeadersCachingAndSize(t *testing.T) {
 	get := func(path, tag string) *http.Response {
 		r := httptest.NewRequest(http.MethodGet, path, nil)
 		r.Header.Set("Accept-Encoding", "gzip")
@@ -527,9 +584,14 @@ func TestAssets(t *testing.T) {
 	var firstLoad, onDemand int64
 	for name, file := range readAssets() {
 		r := get("/page/"+name, "")
-		if r.StatusCode != 200 || r.Header.Get("Content-Type") == "" ||
-			!strings.HasPrefix(r.Header.Get("Content-Security-Policy"), "default-src 'none'") {
-			t.Errorf("%s: %d %v", name, r.StatusCode, r.Header)
+		if r.StatusCode != 200 {
+			t.Errorf("GET %s responds with HTTP status %d, want 200", name, r.StatusCode)
+		}
+		if r.Header.Get("Content-Type") == "" {
+			t.Errorf("%s is served without a Content-Type", name)
+		}
+		if policy := r.Header.Get("Content-Security-Policy"); !strings.HasPrefix(policy, "default-src 'none'") {
+			t.Errorf("%s has the content security policy %q, want it to start with default-src 'none'", name, policy)
 		}
 		if inFirstLoad(name) {
 			firstLoad += r.ContentLength
@@ -542,22 +604,25 @@ func TestAssets(t *testing.T) {
 			}
 		}
 		if again := get("/page/"+name, r.Header.Get("ETag")); again.StatusCode != http.StatusNotModified {
-			t.Errorf("%s is sent again: %d", name, again.StatusCode)
+			t.Errorf("GET %s with its current ETag responds with HTTP status %d, want 304", name, again.StatusCode)
 		}
 	}
 	t.Logf("first load: %d bytes; on demand: %d bytes", firstLoad, onDemand)
 	if firstLoad > maxFirstLoadBytes || onDemand > maxOnDemandBytes {
-		t.Errorf("the compressed files must have at most %d bytes in the first load, and %d bytes on demand",
-			maxFirstLoadBytes, maxOnDemandBytes)
+		t.Errorf("the compressed files have %d bytes in the first load and %d on demand, want at most %d and %d",
+			firstLoad, onDemand, maxFirstLoadBytes, maxOnDemandBytes)
 	}
-	if get("/", "").Header.Get("Content-Type") != "text/html; charset=utf-8" || get("/page/none.js", "").StatusCode != 404 {
-		t.Error("the root is no page, or a missing file is one")
+	if got, want := get("/", "").Header.Get("Content-Type"), "text/html; charset=utf-8"; got != want {
+		t.Errorf("GET / has Content-Type %q, want %q", got, want)
+	}
+	if got := get("/page/none.js", "").StatusCode; got != 404 {
+		t.Errorf("GET of a missing file responds with HTTP status %d, want 404", got)
 	}
 }
 
-// TestKeyLocks checks that the locks view also shows the key-based locks of etcd clients, both those that existed when the
+// TestLocksViewShowsEtcdLocks checks that the locks view also shows the key-based locks of etcd clients, both those that existed when the
 // page was opened and later ones.
-func TestKeyLocks(t *testing.T) {
+func TestLocksViewShowsEtcdLocks(t *testing.T) {
 	s := newPageHarness(t)
 	put := func(key, value string, session uint64) store.Op {
 		return store.Op{Put: &store.PutOp{Key: key, Value: []byte(value), Session: session}}
@@ -570,7 +635,7 @@ func TestKeyLocks(t *testing.T) {
 			rows = append(rows, r.(keyLockRow))
 		}
 		if !slices.Equal(rows, want) {
-			t.Errorf("locks made of keys: %+v, want %+v", rows, want)
+			t.Errorf("the key-based locks for search %q are %+v, want %+v", search, rows, want)
 		}
 	}
 	change(put("jobs/other", "", 2), put("jobs/1", "", 0))
@@ -598,8 +663,8 @@ func TestKeyLocks(t *testing.T) {
 	shows("", keyLockRow{Name: "night", Waiting: maxQueueKeys})
 }
 
-// TestTabsTakeTurns checks that only one tab at a time has work queued on the event loop, however many tabs are open.
-func TestTabsTakeTurns(t *testing.T) {
+// TestOnlyOneTabQueuesWorkOnEventLoop checks that only one tab at a time has work queued on the event loop, however many tabs are open.
+func TestOnlyOneTabQueuesWorkOnEventLoop(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var waiting atomic.Int64
 		p := New(Config{Do: func(ctx context.Context, _ func()) bool {
@@ -614,7 +679,7 @@ func TestTabsTakeTurns(t *testing.T) {
 		}
 		synctest.Wait()
 		if waiting.Load() != 1 {
-			t.Errorf("%d tabs have work on the loop", waiting.Load())
+			t.Errorf("%d tabs have work queued on the event loop, want 1", waiting.Load())
 		}
 	})
 }

@@ -61,7 +61,7 @@ func TestShardsWithoutOwnerCauseOneWarning(t *testing.T) {
 	s.expectWarnings(nil)
 }
 
-func TestBriefLeadersAreNoOwners(t *testing.T) {
+func TestShardWithOnlyBriefLeadersCausesWarning(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(time.Second) }) // The store's background goroutine ends at its next tick.
 		s := newPageHarness(t)

@@ -16,9 +16,9 @@ import (
 // axeScriptPath is the path of the accessibility checker axe-core, which make page-types installs.
 const axeScriptPath = "../../../tools/page/node_modules/axe-core/axe.min.js"
 
-// TestAccessible checks that no view, state or dialog violates WCAG 2.2 at level A or AA. It covers the light and dark
+// TestViewsHaveNoWCAGViolations checks that no view, state or dialog violates WCAG 2.2 at level A or AA. It covers the light and dark
 // themes on a desktop and, unless -short is set, on a phone.
-func TestAccessible(t *testing.T) {
+func TestViewsHaveNoWCAGViolations(t *testing.T) {
 	source, err := os.ReadFile(axeScriptPath)
 	if err != nil && os.Getenv("REQUIRE_BROWSER") == "" {
 		t.Skip("axe-core is not there: make page-types installs it")
@@ -44,7 +44,7 @@ func TestAccessible(t *testing.T) {
 		for _, dark := range []bool{false, true} {
 			w.runSteps(func() error { return tab.setDarkMode(dark) })
 			for _, fault := range accessibilityViolations(t, tab, string(source)) {
-				t.Errorf("%s, dark %t: %s", where, dark, fault)
+				t.Errorf("%s (dark theme: %t) has an accessibility violation: %s", where, dark, fault)
 			}
 		}
 	}
@@ -75,7 +75,7 @@ func TestAccessible(t *testing.T) {
 		return tab.eval("document.getElementById('search').removeAttribute('aria-label'); document.getElementById('search').removeAttribute('placeholder')")
 	})
 	if len(accessibilityViolations(t, tab, string(source))) == 0 {
-		t.Error("a field without a name is not found: the check does not work")
+		t.Error("axe-core reports no violation for an input without a label, want at least one")
 	}
 	// Check the page without a leader, and then with its node down.
 	tab = w.openTab(0, "#/lock/deploy", desktop)
@@ -120,9 +120,9 @@ func accessibilityViolations(t *testing.T, tab *Tab, source string) []string {
 	return list
 }
 
-// TestManyLocks checks that the web UI stays small and responsive with 100,000 locks and 10,000 waiters. Timings are only
+// TestUIStaysSmallWithManyLocks checks that the web UI stays small and responsive with 100,000 locks and 10,000 waiters. Timings are only
 // logged, and never fail the test.
-func TestManyLocks(t *testing.T) {
+func TestUIStaysSmallWithManyLocks(t *testing.T) {
 	tier.Require(t, tier.Full, "creates 100,000 locks and takes minutes")
 	w := newUIHarness(t)
 	s := w.openSession("batch")
@@ -159,18 +159,21 @@ func TestManyLocks(t *testing.T) {
 	}
 	rows, err := evalValue[int](tab, "document.querySelectorAll('tr').length")
 	if err != nil || rows > 200 {
-		t.Errorf("the page has %d rows, %v", rows, err)
+		t.Errorf("number of table rows = %d, %v, want at most 200 and no error", rows, err)
 	}
 	sent, err := evalValue[int](tab,
 		"performance.getEntriesByType('resource').filter((r) => !r.name.includes('stream')).reduce((n, r) => n + r.transferSize, 0)")
-	if err != nil || sent == 0 || sent > 65_000 {
-		t.Errorf("the files of the page took %d bytes, %v", sent, err)
+	if err != nil {
+		t.Fatalf("measuring the transferred bytes: %v", err)
+	}
+	if sent == 0 || sent > 65_000 {
+		t.Errorf("the browser loaded %d bytes of files, want 1 to 65000", sent)
 	}
 	before := heap()
 	for range 60 { // each round changes what is on the screen
 		l, err := waits.TryLock(t.Context(), "changing")
 		if err != nil && !strings.Contains(err.Error(), "held") {
-			t.Fatal(err)
+			t.Fatalf("TryLock returned %v, want no error or an error that says the lock is held", err)
 		}
 		w.runSteps(func() error { return tab.eval("location.hash = '#/locks?order=name&q=changing'") }, waitForText(tab, "changing"))
 		if l != nil {

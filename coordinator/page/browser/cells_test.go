@@ -6,9 +6,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestCells checks that the page header links to another cell, and that the web UI then shows and breaks that cell's lock,
-// not the lock of the same name in `default`.
-func TestCells(t *testing.T) {
+// TestSwitchingCellsShowsAndBreaksTheirLocks checks that the page header links to another cell, and that the web UI then shows and
+// breaks that cell's lock, not the lock of the same name in `default`.
+func TestSwitchingCellsShowsAndBreaksTheirLocks(t *testing.T) {
 	w := newUIHarness(t)
 	inDefault := w.holdLock("of-default", "deploy")
 	w.runSteps(func() error { return w.runConch("cells", "create", "billing", "--timeout", "1m") })
@@ -31,6 +31,7 @@ func TestCells(t *testing.T) {
 		pressKeys(tab, "Tab", "m", "Tab", "Tab", "Enter"), waitForText(tab, "while held by of-billing"),
 	)
 	if l := w.lockInfo("deploy"); len(l.Holders) != 1 || l.Token != inDefault.Token() {
-		t.Errorf("the lock in default has changed: %+v", l)
+		t.Errorf("the lock in cell default has %d holders and token %d, want 1 holder and token %d",
+			len(l.Holders), l.Token, inDefault.Token())
 	}
 }

@@ -83,8 +83,9 @@ func logIn(t *Tab, tokenFile string) func() error {
 	}
 }
 
-// TestKeysAndAudit uses the key browser and the audit log by keyboard, first without authentication and then as three identities.
-func TestKeysAndAudit(t *testing.T) {
+// TestKeyBrowserAndAuditLogByKeyboard uses the key browser and the audit log by keyboard, first without authentication and then as
+// three identities.
+func TestKeyBrowserAndAuditLogByKeyboard(t *testing.T) {
 	w := newUIHarness(t)
 	w.putNumbered("many/%03d", 205)
 	w.putKeys("team-a/limit", "first", "team-a/limit", "second", "team-b/secret", "hidden", "shared", "for all", "shared2", "hidden",
@@ -95,7 +96,7 @@ func TestKeysAndAudit(t *testing.T) {
 	tab := w.openTab(0, "", desktop)
 	w.runSteps(waitForText(tab, "Raft leader"))
 	if i := slices.IndexFunc(tab.requestURLs(), func(address string) bool { return strings.HasSuffix(address, "/keylist.js") }); i >= 0 {
-		t.Error("the overview loads the key browser")
+		t.Error("the overview loaded keylist.js, want it loaded only by the key browser")
 	}
 	w.runSteps( // folders and pages
 		pressKeys(tab, "7"), waitForRows(tab, "many/,odd/,shared,shared2,team-a/,team-b/"), waitForText(tab, "for all"),
@@ -197,7 +198,7 @@ func TestKeyAndAuditScripts(t *testing.T) {
 		if got := evalModule(
 			t, tab, "bytes.js", fmt.Sprintf("btoa(m.unescapeKey(m.escapeKey(atob(%q))))", encode(name)),
 		); got != `"`+encode(name)+`"` {
-			t.Errorf("the key %q comes back as %s in base64", name, got)
+			t.Errorf("escaping and unescaping the key %q gives %s in base64, want %q", name, got, encode(name))
 		}
 		var rules, want []string
 		for _, r := range []rights.Range{
@@ -211,7 +212,7 @@ func TestKeyAndAuditScripts(t *testing.T) {
 		got := evalModule(t, tab, "keyranges.js",
 			fmt.Sprintf("%s.flatMap((rule) => m.rangesOfRules([rule])).flatMap((r) => [btoa(r.from), btoa(r.to)])", rulesJSON))
 		if got != string(wantJSON) {
-			t.Errorf("%q: got %s, want %s", rules, got, wantJSON)
+			t.Errorf("rangesOfRules(%q) = %s, want %s", rules, got, wantJSON)
 		}
 	}
 	// Each log is a number of events and their revisions: empty, at page boundaries, in one revision, and with the jump of a restore.
@@ -239,13 +240,15 @@ func TestKeyAndAuditScripts(t *testing.T) {
 			return JSON.stringify(seen.reverse()) === JSON.stringify(log);
 		})()`, log.events, log.revision, log.maxProbes))
 		if got != "true" {
-			t.Errorf("paging through %d events at the revisions %s: %s", log.events, log.revision, got)
+			t.Errorf("paging through %d events at the revisions %s returned %s, want true (all events in order)",
+				log.events, log.revision, got)
 		}
 	}
 }
 
-// TestManyKeys pages through large data while the leader is killed, and checks that a second cell shows its own data.
-func TestManyKeys(t *testing.T) {
+// TestKeyBrowserPagesThroughLeaderFailover pages through large data while the leader is killed, and checks that a second cell shows
+// its own data.
+func TestKeyBrowserPagesThroughLeaderFailover(t *testing.T) {
 	tier.Require(t, tier.Full, "writes 100,000 keys")
 	w := newUIHarness(t)
 	w.putNumbered("big/%06d", 100_000)

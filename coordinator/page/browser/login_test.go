@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// TestLogin checks that the web UI asks for a login when access control is enabled, and offers the actions that the user
-// is permitted to perform.
-func TestLogin(t *testing.T) {
+// TestLoginOffersOnlyPermittedActions checks that the web UI asks for a login when access control is enabled, and offers the actions
+// that the user is permitted to perform.
+func TestLoginOffersOnlyPermittedActions(t *testing.T) {
 	w := newUIHarness(t)
 	w.holdLock("ci-runner-07", "deploy")
 	dir := t.TempDir()
@@ -69,6 +69,6 @@ func TestLogin(t *testing.T) {
 	)
 	cookies, err := evalValue[string](tab, "document.cookie + JSON.stringify(localStorage)")
 	if err != nil || strings.Contains(cookies, "conch_") {
-		t.Errorf("the access token is kept beyond the tab: %s, %v", cookies, err)
+		t.Errorf("cookies and localStorage = %s, %v, want no access token and no error", cookies, err)
 	}
 }

@@ -45,14 +45,18 @@ func TestBreakByKeyboard(t *testing.T) {
 			waitForText(tab, "Lock broken: ci-runner-07 no longer holds it."), waitForText(tab, "Held by ci-runner-03"),
 			waitForText(tab, "job of yesterday hangs"),
 		)
-		if l := w.lockInfo(name); l.Token == seen || len(l.Holders) != 1 || l.Holders[0].Labels["host"] != "ci-runner-03" {
-			t.Errorf("%s: %+v", name, l)
+		l := w.lockInfo(name)
+		if l.Token == seen {
+			t.Errorf("lock %s still has token %d after the break, want a new token", name, seen)
+		}
+		if len(l.Holders) != 1 || l.Holders[0].Labels["host"] != "ci-runner-03" {
+			t.Errorf("the holders of lock %s after the break are %+v, want only ci-runner-03", name, l.Holders)
 		}
 	}
 }
 
-// TestChangedUnderTheDialog checks that a confirmation dialog does not break a grant that the user has not seen.
-func TestChangedUnderTheDialog(t *testing.T) {
+// TestDialogDoesNotBreakNewerGrant checks that a confirmation dialog does not break a grant that the user has not seen.
+func TestDialogDoesNotBreakNewerGrant(t *testing.T) {
 	w := newUIHarness(t)
 	held := w.holdLock("ci-runner-07", "deploy", sdk.And("stage"))
 	w.queueForLock("ci-runner-03", "deploy")
@@ -66,12 +70,13 @@ func TestChangedUnderTheDialog(t *testing.T) {
 		waitUntil(tab, "document.querySelector('dialog[open]')"),
 	)
 	if l := w.lockInfo("deploy"); len(l.Holders) != 1 || l.Holders[0].Labels["host"] != "ci-runner-03" {
-		t.Errorf("%+v", l)
+		t.Errorf("the holders after the rejected break are %+v, want only ci-runner-03", l.Holders)
 	}
 }
 
-// TestGrantShows checks that a new grant appears on the page promptly, and does not disturb a user who is typing.
-func TestGrantShows(t *testing.T) {
+// TestNewGrantAppearsWithoutDisturbingTyping checks that a new grant appears on the page promptly, and does not disturb a user who is
+// typing.
+func TestNewGrantAppearsWithoutDisturbingTyping(t *testing.T) {
 	w := newUIHarness(t)
 	w.holdLock("a-1", "first")
 	tab := w.openTab(0, "#/locks", desktop)
@@ -86,8 +91,8 @@ func TestGrantShows(t *testing.T) {
 	w.runSteps(waitUntil(tab, "document.activeElement.id === 'search' && document.activeElement.value === 'host=' && document.activeElement.selectionStart === 1 && document.activeElement.selectionEnd === 3"))
 }
 
-// TestRowsStay checks that rows keep their order while a row has the focus, but their contents stay current.
-func TestRowsStay(t *testing.T) {
+// TestRowsKeepOrderWhileFocused checks that rows keep their order while a row has the focus, but their contents stay current.
+func TestRowsKeepOrderWhileFocused(t *testing.T) {
 	w := newUIHarness(t)
 	w.holdLock("a-1", "a")
 	w.holdLock("b-1", "b")
@@ -112,8 +117,8 @@ func TestRowsStay(t *testing.T) {
 		order("a b"), waitUntil(tab, "document.activeElement.textContent === 'b'"))
 }
 
-// TestHolderLabels checks that the lock view shows every label of every holder as text, on a phone too.
-func TestHolderLabels(t *testing.T) {
+// TestLockViewShowsAllHolderLabels checks that the lock view shows every label of every holder as text, on a phone too.
+func TestLockViewShowsAllHolderLabels(t *testing.T) {
 	w := newUIHarness(t)
 	for host, ticket := range map[string]string{"reader-1": "OPS-17", "reader-2": "<b>OPS-18</b>"} {
 		labels := map[string]string{"ticket": ticket} // The holder also has the labels of its session.
@@ -128,22 +133,22 @@ func TestHolderLabels(t *testing.T) {
 	}
 }
 
-// TestSingleKeys checks that single-key shortcuts can be disabled, and stay disabled after a reload.
-func TestSingleKeys(t *testing.T) {
+// TestSingleKeyShortcutsCanBeDisabled checks that single-key shortcuts can be disabled, and stay disabled after a reload.
+func TestSingleKeyShortcutsCanBeDisabled(t *testing.T) {
 	w := newUIHarness(t)
 	tab := w.openTab(0, "#/locks", desktop)
 	loaded := waitUntil(tab, "document.querySelector('footer input') && document.getElementById('state').textContent === 'live'")
 	w.runSteps(loaded, clickElement(tab, "footer input"), func() error { return tab.eval("location.reload()") },
 		loaded, waitUntil(tab, "!document.querySelector('footer input').checked"), pressKeys(tab, "5"))
 	if view, err := evalValue[string](tab, "location.hash"); err != nil || view != "#/locks" {
-		t.Errorf("a key that is off leads to %s, %v", view, err)
+		t.Errorf("location.hash after a disabled shortcut = %q, %v, want #/locks and no error", view, err)
 	}
 	w.runSteps(clickElement(tab, "footer input"), pressKeys(tab, "5"), waitUntil(tab, "location.hash === '#/cluster'"))
 }
 
-// TestJobs checks that the views show the runs of conch once, and that a job's name, output and pause are rendered as
+// TestJobViewsShowRunsAsText checks that the views show the runs of conch once, and that a job's name, output and pause are rendered as
 // text.
-func TestJobs(t *testing.T) {
+func TestJobViewsShowRunsAsText(t *testing.T) {
 	w := newUIHarness(t)
 	w.runSteps(
 		func() error { return w.runConch("once", "nightly/<b>", "--every", "24h", "--", "true") },
@@ -151,7 +156,7 @@ func TestJobs(t *testing.T) {
 			err := w.runConch("once", "report", "--cron", "0 * * * *", "--tz", "UTC", "--keep-stderr", "--",
 				"sh", "-c", "echo '<i>no such table</i>' >&2; exit 3")
 			if err == nil {
-				t.Error("the status of the job is lost")
+				t.Error("conch once succeeded, want it to fail because its command exits with code 3")
 			}
 			return nil
 		},
@@ -171,9 +176,9 @@ func TestJobs(t *testing.T) {
 	)
 }
 
-// TestNothingHeld checks that the web UI shows how to get started on a new cell, and shows the finished jobs of a cell
+// TestOverviewWithoutActiveLocks checks that the web UI shows how to get started on a new cell, and shows the finished jobs of a cell
 // that has some.
-func TestNothingHeld(t *testing.T) {
+func TestOverviewWithoutActiveLocks(t *testing.T) {
 	w := newUIHarness(t)
 	tab := w.openTab(0, "", desktop)
 	w.runSteps(waitForText(tab, "conch lock --endpoints "+w.nodes.Nodes()[0].Endpoint+" hello -- sleep 60"))
@@ -184,8 +189,8 @@ func TestNothingHeld(t *testing.T) {
 		waitForText(tab, "Authentication is disabled"), waitForText(tab, "3 of 3 nodes are up"))
 }
 
-// TestActions ends a session and transfers the leadership of an election in the web UI.
-func TestActions(t *testing.T) {
+// TestTransferLeadershipAndEndSession ends a session and transfers the leadership of an election in the web UI.
+func TestTransferLeadershipAndEndSession(t *testing.T) {
 	w := newUIHarness(t)
 	a, b := w.openSession("db-1"), w.openSession("db-2")
 	if _, err := a.Campaign(t.Context(), "primary", []byte("10.0.0.1:5432"), sdk.WithCandidateLabels(hostLabels("db-1"))); err != nil {
@@ -207,13 +212,13 @@ func TestActions(t *testing.T) {
 	select {
 	case <-b.Done():
 	case <-time.After(stepTimeout):
-		t.Error("the session goes on")
+		t.Errorf("the session is still open %v after it was ended in the web UI", stepTimeout)
 	}
 }
 
-// TestNodeKilled checks that the web UI reports the loss of its node and continues on another node. While there is no
+// TestUIFailsOverWhenItsNodeIsKilled checks that the web UI reports the loss of its node and continues on another node. While there is no
 // leader, the web UI offers no actions.
-func TestNodeKilled(t *testing.T) {
+func TestUIFailsOverWhenItsNodeIsKilled(t *testing.T) {
 	w := newUIHarness(t)
 	w.holdLock("ci-runner-07", "deploy")
 	tab := w.openTab(0, "#/lock/deploy", desktop)
@@ -243,9 +248,9 @@ func TestNodeKilled(t *testing.T) {
 		waitUntil(tab, "!document.querySelector('[data-break]')"))
 }
 
-// TestHiddenText checks that invisible and text-reversing characters are made visible, and that a lock with such
+// TestInvisibleCharactersAreEscaped checks that invisible and text-reversing characters are made visible, and that a lock with such
 // characters in its name can be broken. Text in other languages is shown unchanged.
-func TestHiddenText(t *testing.T) {
+func TestInvisibleCharactersAreEscaped(t *testing.T) {
 	w := newUIHarness(t)
 	const name, shown = "pay/\u202edorp/bd", `pay/\u202edorp/bd`
 	w.holdLock("prod\u200b", name)
@@ -262,9 +267,9 @@ func TestHiddenText(t *testing.T) {
 		waitUntil(tab, `!/[\u200b\u202e]/.test(document.documentElement.outerHTML)`))
 }
 
-// TestNamesStayText checks that user-supplied names and labels are never interpreted as code or URLs, and that a page from
-// another origin cannot change anything.
-func TestNamesStayText(t *testing.T) {
+// TestScriptInjectionAndCrossOriginRequestsFail checks that user-supplied names and labels are never interpreted as code or URLs, and
+// that a page from another origin cannot change anything.
+func TestScriptInjectionAndCrossOriginRequestsFail(t *testing.T) {
 	w := newUIHarness(t)
 	const evil = `<img src=x onerror=alert(1)>`
 	lock := w.holdLock(evil, evil)

@@ -59,7 +59,7 @@ func TestPictures(t *testing.T) {
 			}
 			t.Logf("%s, %s: %d bytes", x.name, scheme, len(shot))
 			if len(shot) > maxScreenshotBytes {
-				t.Errorf("%s, %s: the picture has %d bytes, at most %d are wanted", x.name, scheme, len(shot), maxScreenshotBytes)
+				t.Errorf("%s, %s: the screenshot has %d bytes, want at most %d", x.name, scheme, len(shot), maxScreenshotBytes)
 			}
 		}
 		stop()
@@ -72,8 +72,8 @@ const overlappingRowsScript = `[...document.querySelectorAll('tbody tr')].filter
 	return cells.some((a, i) => cells.slice(i + 1).some((b) => a.left < b.right - 1 && b.left < a.right - 1 && a.top < b.bottom - 1 && b.top < a.bottom - 1));
 }).map((row) => row.innerText).join('; ')`
 
-// TestFits checks that no view is wider than its window, and that long names are not cut off.
-func TestFits(t *testing.T) {
+// TestViewsFitTheirWindow checks that no view is wider than its window, and that long names are not cut off.
+func TestViewsFitTheirWindow(t *testing.T) {
 	const name = "billing/europe/invoices-and-credit-notes/nightly-consolidation-of-all-subsidiaries"
 	const long = "worker-with-a-long-name-01.eu-central-1.internal"
 	browser, address := newBrowser(t), serveDemoCluster(t, lockScenario{
@@ -108,15 +108,15 @@ func TestFits(t *testing.T) {
 			}
 			width, err := evalValue[int64](tab, "document.documentElement.scrollWidth")
 			if err != nil || width > s.width {
-				t.Errorf("%s takes %d pixels of %d, %v", x.view, width, s.width, err)
+				t.Errorf("width of view %s = %d, %v, want at most %d pixels and no error", x.view, width, err, s.width)
 			}
 			cut, err := evalValue[string](tab, `[...document.querySelectorAll('td:not(.cut)')].filter((c) => c.checkVisibility() && c.scrollWidth > c.clientWidth).map((c) => c.innerText).join('; ')`)
 			if err != nil || cut != "" {
-				t.Errorf("%s in %d pixels cuts off: %s, %v", x.view, s.width, cut, err)
+				t.Errorf("truncated cells of view %s at %d pixels = %q, %v, want none and no error", x.view, s.width, cut, err)
 			}
 			over, err := evalValue[string](tab, overlappingRowsScript)
 			if err != nil || over != "" {
-				t.Errorf("%s in %d pixels has cells over each other: %s, %v", x.view, s.width, over, err)
+				t.Errorf("rows with overlapping cells in view %s at %d pixels = %q, %v, want none and no error", x.view, s.width, over, err)
 			}
 		}
 		stop()

@@ -151,7 +151,7 @@ func TestRenderer(t *testing.T) {
 				t.Fatal(err)
 			}
 			if got, want := toJSON(t, got), toJSON(t, test.want); got != want {
-				t.Errorf("got  %s\nwant %s", got, want)
+				t.Errorf("the script returned %s, want %s", got, want)
 			}
 		})
 	}

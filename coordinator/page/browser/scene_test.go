@@ -83,7 +83,7 @@ func (s *demoCluster) applyEntry(at time.Time, elapsed sessions.Duration, ops ..
 	var replies []machine.Reply
 	for _, r := range s.m.Commit().Results {
 		if r.Reply.Code != machine.OK {
-			s.t.Fatalf("%v: %s", r.Reply.Code, r.Reply.Message)
+			s.t.Fatalf("a command was rejected with code %v (%s), want OK", r.Reply.Code, r.Reply.Message)
 		}
 		replies = append(replies, r.Reply)
 	}

@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// TestTenant checks that an identity that is restricted to a path sees its own part in each view, and no counts of items
-// that it may not see.
-func TestTenant(t *testing.T) {
+// TestRestrictedIdentitySeesOnlyItsPath checks that an identity that is restricted to a path sees its own part in each view, and no
+// counts of items that it may not see.
+func TestRestrictedIdentitySeesOnlyItsPath(t *testing.T) {
 	w := newUIHarness(t)
 	w.holdLock("host-a", "team-a/job")
 	w.holdLock("host-b", "team-b/job")
@@ -66,11 +66,11 @@ func TestTenant(t *testing.T) {
 			t.Fatal(err)
 		}
 		if strings.Contains(text, "team-a/job") != listed {
-			t.Errorf("view %s: %s", view, text)
+			t.Errorf("view %s shows team-a/job: %t, want %t; its text is: %s", view, !listed, listed, text)
 		}
 		for _, hidden := range []string{"team-b", "host-b", "Data size", "0 %", "Disk free", "Certificate"} {
 			if strings.Contains(text, hidden) {
-				t.Errorf("view %s has %q: %s", view, hidden, text)
+				t.Errorf("view %s shows %q, want it hidden from team-a/ann; its text is: %s", view, hidden, text)
 			}
 		}
 	}

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// TestWays checks that names link to their views, that Enter opens the only match of a search, and that rows can be tapped
-// on a phone.
-func TestWays(t *testing.T) {
+// TestNavigationByLinksSearchAndTaps checks that names link to their views, that Enter opens the only match of a search, and that rows
+// can be tapped on a phone.
+func TestNavigationByLinksSearchAndTaps(t *testing.T) {
 	browser, address := newBrowser(t), serveDemoCluster(t)
 	w := &uiHarness{t: t}
 	tab, stop, err := openBrowserTab(browser, address+"/#/locks", desktop)
@@ -43,8 +43,20 @@ func TestWays(t *testing.T) {
 			"import('./page/head.js').then((m) => { window.hues = ['production', 'eu-prod', 'staging', 'preprod', 'conch'].map(m.hue); })")
 	}, waitUntil(tab, "window.hues"))
 	hues, err := evalValue[[]int](tab, "window.hues")
-	if err != nil || hues[0] != hues[1] || hues[2] != hues[3] || hues[0] == hues[2] || hues[4] < 140 {
-		t.Errorf("production twice, staging twice and another cluster have the hues %v, %v", hues, err)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if hues[0] != hues[1] {
+		t.Errorf("production has hue %d and eu-prod has hue %d, want the same", hues[0], hues[1])
+	}
+	if hues[2] != hues[3] {
+		t.Errorf("staging has hue %d and preprod has hue %d, want the same", hues[2], hues[3])
+	}
+	if hues[0] == hues[2] {
+		t.Errorf("production and staging both have hue %d, want different hues", hues[0])
+	}
+	if hues[4] < 140 {
+		t.Errorf("the cluster named conch has hue %d, want at least 140", hues[4])
 	}
 
 	small, stop, err := openBrowserTab(browser, address+"/#/sessions", phone)
@@ -61,13 +73,13 @@ func TestWays(t *testing.T) {
 		waitForText(small, "TTL:"), waitForText(small, "End session…"),
 	)
 	if faults := slices.Concat(tab.pageFaults(), small.pageFaults()); len(faults) > 0 {
-		t.Errorf("the page has faults: %q", faults)
+		t.Errorf("the browser reported errors: %q", faults)
 	}
 }
 
-// TestCommandsToCopy checks that a shell reads each name in a copyable command literally, and executes no part of the
+// TestCopyableCommandsQuoteNames checks that a shell reads each name in a copyable command literally, and executes no part of the
 // name.
-func TestCommandsToCopy(t *testing.T) {
+func TestCopyableCommandsQuoteNames(t *testing.T) {
 	names := []string{"it's $(echo a) `echo b` \\ \"c\" *;d", "-x", "=ls", "~", "a\u202e'b\\n"}
 	var more []lockScenario
 	for i, name := range names {
@@ -100,7 +112,7 @@ func TestCommandsToCopy(t *testing.T) {
 			want = slices.Insert(want, 4, "--")
 		}
 		if got := strings.Split(string(out), "\x00"); err != nil || !slices.Equal(got, want) {
-			t.Errorf("%s gives %q, want %q, %v", line, got, want, err)
+			t.Errorf("the arguments of %s = %q, %v, want %q and no error", line, got, err, want)
 		}
 	}
 	w.runSteps(

@@ -159,11 +159,11 @@ func (w *uiHarness) openTab(node int, view string, s windowSize) *Tab {
 		}
 		for _, address := range tab.requestURLs() {
 			if !slices.ContainsFunc(hosts, func(host string) bool { return strings.HasPrefix(address, host+"/") }) {
-				w.t.Errorf("the page asked another host: %s", address)
+				w.t.Errorf("the web UI requested %s, want requests only to %q", address, hosts)
 			}
 		}
 		for _, fault := range tab.pageFaults() {
-			w.t.Errorf("the page has a fault: %s", fault)
+			w.t.Errorf("the browser reported an error: %s", fault)
 		}
 		stop()
 	})
