@@ -2,8 +2,9 @@ package rights
 
 import "testing"
 
-// TestBlocksStay checks that a blocked identity stays blocked when its records are removed, unless the same request unblocks it.
-func TestBlocksStay(t *testing.T) {
+// TestBlockSurvivesRemovalOfIdentity checks that a blocked identity stays blocked when its records are removed, unless the same
+// request unblocks it.
+func TestBlockSurvivesRemovalOfIdentity(t *testing.T) {
 	b := newTableWithAdmin(t)
 	rm := Change{Item: &Identity{Name: "cert/ann"}, Remove: true}
 	block, accept := setChange(&Identity{Name: "cert/ann", Blocked: true, ByCertificate: true}), setChange(&Identity{Name: "cert/ann"})
@@ -21,21 +22,32 @@ func TestBlocksStay(t *testing.T) {
 			b.mustApply("admin", x.first...)
 			b.mustApply("admin", b.table.KeepBlocks(x.changes)...)
 			if b.table.Blocked("cert/ann") != x.blocked {
-				t.Errorf("blocked: %v", !x.blocked)
+				t.Errorf("Blocked = %v, want %v", !x.blocked, x.blocked)
 			}
 			if i, _ := get[*Identity](b.table, KeyIdentity+"cert/ann"); x.blocked && !i.ByCertificate {
-				t.Error("the record of the identity has changed")
+				t.Error("the blocked identity has ByCertificate = false, want its record unchanged")
 			}
 		})
 	}
 }
 
-// TestBlock checks that a restored cell can block identities from the start, including an identity without any permissions.
-func TestBlock(t *testing.T) {
+// TestBlockAppliesToUnknownIdentities checks that a restored cell can block identities from the start, including an identity without
+// any permissions.
+func TestBlockAppliesToUnknownIdentities(t *testing.T) {
 	b := newTableWithAdmin(t)
 	next, rows, err := b.table.Block([]string{"cert/ann", "team-a/cron"})
-	if err != nil || len(rows) < 2 || !next.Blocked("cert/ann") || !next.Blocked("team-a/cron") ||
-		next.Restriction() == b.table.Restriction() {
-		t.Errorf("%v, %v", rows, err)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(rows) < 2 {
+		t.Errorf("Block returned %d rows, want at least 2", len(rows))
+	}
+	for _, identity := range []string{"cert/ann", "team-a/cron"} {
+		if !next.Blocked(identity) {
+			t.Errorf("%s is not blocked after Block", identity)
+		}
+	}
+	if next.Restriction() == b.table.Restriction() {
+		t.Errorf("Restriction is still %v after Block, want it changed", next.Restriction())
 	}
 }

@@ -54,10 +54,10 @@ func (b *storedTable) expectRejected(kind error, by string, changes ...Change) {
 	b.t.Helper()
 	was := b.table
 	if err := b.applyChanges(by, changes...); !errors.Is(err, kind) {
-		b.t.Errorf("%v, want %v", err, kind)
+		b.t.Errorf("the change by %s returned the error %v, want %v", by, err, kind)
 	}
 	if b.table != was {
-		b.t.Error("a refused change changed the table")
+		b.t.Error("a rejected change modified the table")
 	}
 }
 
@@ -76,13 +76,13 @@ func newTableWithAdmin(t *testing.T) *storedTable {
 	return b
 }
 
-func TestFirstAdministrator(t *testing.T) {
+func TestAuthenticationRequiresAnAdministrator(t *testing.T) {
 	b := newStoredTable(t)
 	b.expectRejected(ErrDenied, Anonymous, setChange(&Settings{Mode: On}))
 	b.expectRejected(ErrDenied, Anonymous, setChange(&Settings{Mode: On}), setChange(&Grant{To: "admin", Role: "admin"}))
 	b = newTableWithAdmin(t)
 	if b.table.AuthRevision() == 0 || b.table.Mode() != On {
-		t.Errorf("%v, judged at %d", b.table.Mode(), b.table.AuthRevision())
+		t.Errorf("the mode is %v and AuthRevision is %d, want %v and a revision above 0", b.table.Mode(), b.table.AuthRevision(), On)
 	}
 	// A second caller cannot make itself an administrator.
 	b.expectRejected(ErrDenied, Anonymous, setChange(testCredential("b1", "me")), setChange(&Grant{To: "me", Role: "admin"}))
@@ -92,11 +92,11 @@ func TestFirstAdministrator(t *testing.T) {
 	b.mustApply("admin", removeChange(testCredential("a1", "")))
 	b.mustApply("admin", setChange(&Settings{Mode: Off}))
 	if b.table.Open(b.now) {
-		t.Error("after rights are off, anybody may change them")
+		t.Error("Open = true after authentication was disabled, want false: permissions must stay protected")
 	}
 }
 
-func TestGrants(t *testing.T) {
+func TestGrantScopeAndDelegation(t *testing.T) {
 	b := newTableWithAdmin(t)
 	b.mustApply("admin",
 		setChange(&Grant{To: "team-a/", Role: "client", Within: Under("team-a")}),
@@ -135,7 +135,7 @@ func TestGrants(t *testing.T) {
 	b.expectRejected(ErrDenied, "team-a/lead", setChange(testCredential("c3", "team-a/boss")))
 }
 
-func TestBadChanges(t *testing.T) {
+func TestInvalidChangesAreRejected(t *testing.T) {
 	b := newTableWithAdmin(t)
 	b.expectRejected(ErrMissing, "admin", setChange(&Grant{To: "x", Role: "none"}))
 	b.expectRejected(ErrMissing, "admin", removeChange(&Grant{To: "x", Role: "client"}))
@@ -155,13 +155,17 @@ func TestBadChanges(t *testing.T) {
 	b.expectRejected(ErrInvalid, "admin", removeChange(&Settings{}))
 	for i := range MaxGrants {
 		err := b.applyChanges("admin", setChange(&Grant{To: "x", Role: "client", Within: Exactly(strings.Repeat("x", i+1))}))
-		if last := i == MaxGrants-1; last != errors.Is(err, ErrLimit) || (!last && err != nil) {
-			t.Fatalf("grant %d: %v", i+2, err)
+		last := i == MaxGrants-1
+		if last && !errors.Is(err, ErrLimit) {
+			t.Fatalf("adding grant %d returned %v, want ErrLimit", i+2, err)
+		}
+		if !last && err != nil {
+			t.Fatalf("adding grant %d returned %v, want no error", i+2, err)
 		}
 	}
 }
 
-func TestCredentials(t *testing.T) {
+func TestOnlyValidCredentialsAuthenticate(t *testing.T) {
 	b := newTableWithAdmin(t)
 	c := testCredential("c1", "x")
 	c.Expires = 500
@@ -169,34 +173,41 @@ func TestCredentials(t *testing.T) {
 	b.mustApply("admin", setChange(c)) // Repeating the change succeeds.
 	who, ok := b.table.Identify("c1", c.Hash, 1499)
 	if who != "x" || !ok {
-		t.Errorf("%q, %v", who, ok)
+		t.Errorf("Identify just before the expiry = %q, %v, want x and true", who, ok)
 	}
 	if _, ok := b.table.Identify("c1", c.Hash, 1500); ok {
-		t.Error("an expired credential is taken")
+		t.Error("an expired credential was accepted")
 	}
 	if _, ok := b.table.Identify("c1", [32]byte{2}, 1); ok {
-		t.Error("a wrong secret is taken")
+		t.Error("a wrong secret was accepted")
 	}
 	if _, ok := b.table.Identify("c2", c.Hash, 1); ok {
-		t.Error("an unknown credential is taken")
+		t.Error("an unknown credential was accepted")
 	}
 	judged := b.table.AuthRevision()
 	b.mustApply("admin", setChange(&Grant{To: "x", Role: "reader"}))
 	if b.table.AuthRevision() != judged {
-		t.Error("more rights count as a restriction")
+		t.Errorf("AuthRevision is %d after a grant was added, want it unchanged at %d", b.table.AuthRevision(), judged)
 	}
 	b.mustApply("admin", setChange(&Identity{Name: "x", Blocked: true}))
 	if _, ok := b.table.Identify("c1", c.Hash, 1); ok || b.table.AuthRevision() <= judged {
-		t.Error("a blocked identity is taken, or blocking it is no restriction")
+		t.Errorf("after the block, Identify succeeds: %t and AuthRevision is %d, want false and more than %d",
+			ok, b.table.AuthRevision(), judged)
 	}
 	b.mustApply("admin", removeChange(&Identity{Name: "x"}))
-	if b.table.Credential("c1") != nil || b.table.PermissionsOf("x").MayAcquireOrWrite() || b.table.Blocked("x") {
-		t.Error("something is left of a removed identity")
+	if b.table.Credential("c1") != nil {
+		t.Error("the removed identity still has its credential")
+	}
+	if b.table.PermissionsOf("x").MayAcquireOrWrite() {
+		t.Error("the removed identity may still acquire or write")
+	}
+	if b.table.Blocked("x") {
+		t.Error("the removed identity is still blocked")
 	}
 }
 
-// TestTablesComeBackFromTheirRows checks that a table can be restored from its rows, and that changes do not modify older tables.
-func TestTablesComeBackFromTheirRows(t *testing.T) {
+// TestTableIsRestoredFromItsRows checks that a table can be restored from its rows, and that changes do not modify older tables.
+func TestTableIsRestoredFromItsRows(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		b := newTableWithAdmin(t)
 		names := []string{"x", "team/a", "team/b", "team/"}
@@ -221,11 +232,11 @@ func TestTablesComeBackFromTheirRows(t *testing.T) {
 			encoded := AppendChanges(nil, []Change{c})
 			r := record.NewReader(encoded)
 			if again := ReadChanges(r); r.Done() != nil || string(AppendChanges(nil, again)) != string(encoded) {
-				rt.Fatalf("%+v became %+v: %v", c, again, r.Err())
+				rt.Fatalf("the change %+v was decoded as %+v, %v, want the same change and no error", c, again, r.Err())
 			}
 			_ = b.applyChanges("admin", c)
 			if !maps.Equal(before, rowsOf(was)) {
-				rt.Fatal("a change changed the table before it")
+				rt.Fatal("a change modified the previous table, which must be immutable")
 			}
 		}
 		restored, err := Restore(func(f func(key, row string) error) error {
@@ -239,10 +250,23 @@ func TestTablesComeBackFromTheirRows(t *testing.T) {
 		if err != nil {
 			rt.Fatal(err)
 		}
-		if !maps.Equal(rowsOf(restored), b.rows) || !maps.Equal(rowsOf(b.table), b.rows) ||
-			restored.settings != b.table.settings || restored.bytes != b.table.bytes || restored.roleCount != b.table.roleCount ||
-			restored.Quotas() != b.table.Quotas() {
-			rt.Errorf("%+v came back as %+v", b.table, restored)
+		if got := rowsOf(restored); !maps.Equal(got, b.rows) {
+			rt.Errorf("the restored table has the rows %q, want the stored rows %q", got, b.rows)
+		}
+		if got := rowsOf(b.table); !maps.Equal(got, b.rows) {
+			rt.Errorf("the original table has the rows %q, want the stored rows %q", got, b.rows)
+		}
+		if restored.settings != b.table.settings {
+			rt.Errorf("the restored table has the settings %+v, want %+v", restored.settings, b.table.settings)
+		}
+		if restored.bytes != b.table.bytes {
+			rt.Errorf("the restored table counts %d bytes, want %d", restored.bytes, b.table.bytes)
+		}
+		if restored.roleCount != b.table.roleCount {
+			rt.Errorf("the restored table counts %d roles, want %d", restored.roleCount, b.table.roleCount)
+		}
+		if restored.Quotas() != b.table.Quotas() {
+			rt.Errorf("the restored table counts %d quotas, want %d", restored.Quotas(), b.table.Quotas())
 		}
 	})
 }
@@ -275,7 +299,7 @@ func FuzzRows(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, key, row string) {
 		if x, err := readItem(key, row); err == nil && x.Key() != key {
-			t.Errorf("%q has the key %q", key, x.Key())
+			t.Errorf("the item read from key %q has the key %q, want the same", key, x.Key())
 		}
 		r := record.NewReader([]byte(row))
 		if changes := ReadChanges(r); r.Done() == nil && CheckChanges(changes) == nil {
@@ -284,8 +308,8 @@ func FuzzRows(f *testing.F) {
 	})
 }
 
-// TestAge checks that a credential that expired between a backup and its restore stays expired.
-func TestAge(t *testing.T) {
+// TestAgeExpiresCredentialsAfterRestore checks that a credential that expired between a backup and its restore stays expired.
+func TestAgeExpiresCredentialsAfterRestore(t *testing.T) {
 	b := newTableWithAdmin(t)
 	brief, long := testCredential("c1", "x"), testCredential("c2", "x")
 	brief.Expires, long.Expires = 500, 5000
@@ -297,15 +321,17 @@ func TestAge(t *testing.T) {
 		}
 	}
 	if len(rows) != 3 || next.AuthRevision() <= b.table.AuthRevision() { // two credentials and the restriction
-		t.Errorf("%d rows", len(rows))
+		t.Errorf("Age changed %d rows and AuthRevision is %d, want 3 rows and more than %d",
+			len(rows), next.AuthRevision(), b.table.AuthRevision())
 	}
 	if same, rows := b.table.Age(-5); same != b.table || rows != nil {
-		t.Error("a clock that is behind changes something")
+		t.Errorf("Age(-5) returned the same table: %t, and the rows %v, want the same table and no rows", same == b.table, rows)
 	}
 }
 
-// TestResetAll checks that after a restore with a reset, only the new administrator has a credential, while roles and grants are kept.
-func TestResetAll(t *testing.T) {
+// TestResetAllKeepsOnlyTheNewCredential checks that after a restore with a reset, only the new administrator has a credential, while
+// roles and grants are kept.
+func TestResetAllKeepsOnlyTheNewCredential(t *testing.T) {
 	var table *Table
 	at := Moment{Now: 5, Millis: 7}
 	next, _, err := table.Change("", at, []Change{
@@ -318,18 +344,28 @@ func TestResetAll(t *testing.T) {
 		t.Fatal(err)
 	}
 	if list := next.Administrators(); !slices.Equal(list, []string{"admin", "ann"}) {
-		t.Errorf("administrators: %q", list)
+		t.Errorf("the administrators are %q, want admin and ann", list)
 	}
 	reset, rows, err := next.ResetAll(at, &Credential{ID: "new", Identity: Administrator})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if reset.Credential("a") != nil || reset.Credential("b") != nil || reset.Password("ann") != nil || reset.Credential("new") == nil {
-		t.Errorf("%+v", rows)
+	for id, want := range map[string]bool{"a": false, "b": false, "new": true} {
+		if got := reset.Credential(id) != nil; got != want {
+			t.Errorf("credential %q exists after the reset: %t, want %t", id, got, want)
+		}
 	}
-	if reset.Mode() != On || len(reset.Administrators()) != 2 || reset.AuthRevision() <= next.AuthRevision() {
-		t.Errorf("mode %v, administrators %q, restriction %d after %d",
-			reset.Mode(), reset.Administrators(), reset.AuthRevision(), next.AuthRevision())
+	if reset.Password("ann") != nil {
+		t.Error("ann still has a password after the reset")
+	}
+	if reset.Mode() != On {
+		t.Errorf("the mode after the reset is %v, want %v", reset.Mode(), On)
+	}
+	if list := reset.Administrators(); len(list) != 2 {
+		t.Errorf("the administrators after the reset are %q, want 2", list)
+	}
+	if reset.AuthRevision() <= next.AuthRevision() {
+		t.Errorf("AuthRevision after the reset is %d, want more than %d", reset.AuthRevision(), next.AuthRevision())
 	}
 	// Restoring the rows gives the same table.
 	kept := map[string][]byte{}
@@ -351,22 +387,31 @@ func TestResetAll(t *testing.T) {
 		}
 		return nil
 	})
-	if err != nil || again.Credential("a") != nil || again.Credential("new") == nil || again.AuthRevision() != reset.AuthRevision() {
-		t.Errorf("%v, %+v", err, again)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if again.Credential("a") != nil {
+		t.Error("the restored table has the credential that the reset removed")
+	}
+	if again.Credential("new") == nil {
+		t.Error("the restored table lacks the new credential")
+	}
+	if again.AuthRevision() != reset.AuthRevision() {
+		t.Errorf("the restored table has AuthRevision %d, want %d", again.AuthRevision(), reset.AuthRevision())
 	}
 }
 
-// TestRefusalTellsTheRemedy checks that the denial tells an anonymous client to present a token, whichever permission it lacks. For
-// other clients, the denial names their identity.
-func TestRefusalTellsTheRemedy(t *testing.T) {
+// TestDenialMessageNamesRemedyOrIdentity checks that the denial tells an anonymous client to present a token, whichever permission it
+// lacks. For other clients, the denial names their identity.
+func TestDenialMessageNamesRemedyOrIdentity(t *testing.T) {
 	need := Need{Locks, Acquire, Exactly("x")}
 	if text := need.Refusal(Anonymous); !strings.Contains(text, "anonymous may not acquire locks exactly x: show an access token") {
-		t.Error(text)
+		t.Errorf("the denial for an anonymous client is %q, want it to name the permission and ask for an access token", text)
 	}
 	if text := need.Refusal("team-a/cron"); text != "team-a/cron may not acquire locks exactly x" {
-		t.Error(text)
+		t.Errorf("the denial for team-a/cron is %q, want only the identity and the missing permission", text)
 	}
 	if text := (Need{Locks, Acquire, Exactly(strings.Repeat("x", 2*maxDenialBytes))}).Refusal("me"); len(text) > maxDenialBytes+50 {
-		t.Errorf("%d bytes", len(text))
+		t.Errorf("the denial for a long name has %d bytes, want at most %d", len(text), maxDenialBytes+50)
 	}
 }

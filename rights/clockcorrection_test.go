@@ -2,9 +2,9 @@ package rights
 
 import "testing"
 
-// TestSetBack corrects a wall clock that was ahead. Revoked tokens must stay revoked, and valid tokens must stay valid. A new
-// revocation must apply to older tokens, and an older revocation must not reject new tokens.
-func TestSetBack(t *testing.T) {
+// TestSetBackPreservesRevocations corrects a wall clock that was ahead. Revoked tokens must stay revoked, and valid tokens must stay
+// valid. A new revocation must apply to older tokens, and an older revocation must not reject new tokens.
+func TestSetBackPreservesRevocations(t *testing.T) {
 	b := newTableWithAdmin(t) // The table's clock is at 5.
 	at := func(millis int64, changes ...Change) {
 		t.Helper()
@@ -23,24 +23,27 @@ func TestSetBack(t *testing.T) {
 		t.Errorf("%d records changed, want 4", len(rows))
 	}
 	b.table = back
-	if valid("revoked") || !valid("kept") || !valid("after") {
-		t.Errorf("valid: revoked %t, kept %t, after %t", valid("revoked"), valid("kept"), valid("after"))
+	for id, want := range map[string]bool{"revoked": false, "kept": true, "after": true} {
+		if got := valid(id); got != want {
+			t.Errorf("token %q is valid after SetBack: %t, want %t", id, got, want)
+		}
 	}
 	if before := b.table.RevokedBefore("x"); before != 10 {
 		t.Errorf("tokens from before %d are revoked, want 10", before)
 	}
 	at(20, setChange(&Revocation{Of: "y"}))
 	if valid("kept") {
-		t.Error("a new revocation does not reach a token that was made while the time was ahead")
+		t.Error("a token that was created while the clock was ahead is still valid after a new revocation")
 	}
 	if again, rows := b.table.SetBack(20); len(rows) != 0 || again != b.table {
-		t.Errorf("%d records changed for nothing", len(rows))
+		t.Errorf("SetBack to the current time changed %d records (same table: %t), want 0 and the same table", len(rows), again == b.table)
 	}
 	b.table, _ = b.table.SetBack(-1000)
 	if valid("revoked") || !valid("after") {
-		t.Errorf("valid before 1970: revoked %t, after %t", valid("revoked"), valid("after"))
+		t.Errorf(`after SetBack(-1000), the tokens "revoked" and "after" are valid: %t and %t, want false and true`,
+			valid("revoked"), valid("after"))
 	}
 	if none, _ := (*Table)(nil).SetBack(1); none != nil {
-		t.Error("a table from nothing")
+		t.Error("SetBack on a nil table returned a table, want nil")
 	}
 }

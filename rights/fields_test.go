@@ -9,9 +9,9 @@ import (
 	"github.com/conch-lock/conch/record"
 )
 
-// TestFields checks that the numbered fields of records survive encoding, both in a change and in a row, and that corrupt fields are
-// rejected.
-func TestFields(t *testing.T) {
+// TestNumberedFieldsRoundTripAndRejectCorruption checks that the numbered fields of records survive encoding, both in a change and in
+// a row, and that corrupt fields are rejected.
+func TestNumberedFieldsRoundTripAndRejectCorruption(t *testing.T) {
 	list := []Change{
 		setChange(&Role{Name: "r"}), setChange(&Grant{To: "x", Role: "r", Until: 7}),
 		removeChange(&Grant{To: "y", Role: "r"}), setChange(&Grant{To: "z", Role: "r"}),
@@ -27,11 +27,11 @@ func TestFields(t *testing.T) {
 	}
 	got, err := read(more)
 	if err != nil || !reflect.DeepEqual(got, list) {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("the decoded changes = %+v, %v, want %+v and no error", got, err, list)
 	}
 	for _, c := range list {
 		if x, err := readItem(c.Item.Key(), string(encodeRow(c.Item))); err != nil || !reflect.DeepEqual(x, c.Item) {
-			t.Errorf("%+v became %+v, %v", c.Item, x, err)
+			t.Errorf("the decoded row = %+v, %v, want %+v and no error", x, err, c.Item)
 		}
 	}
 	for want, bad := range map[string][]byte{
@@ -48,32 +48,35 @@ func TestFields(t *testing.T) {
 	}
 }
 
-// TestQuotaOfEach checks that the most specific quota that covers an identity applies, and that a change keeps the limits that it does
-// not mention.
-func TestQuotaOfEach(t *testing.T) {
+// TestMostSpecificPerIdentityQuotaApplies checks that the most specific quota that covers an identity applies, and that a change keeps
+// the limits that it does not mention.
+func TestMostSpecificPerIdentityQuotaApplies(t *testing.T) {
 	b := newTableWithAdmin(t)
 	each := func(of string, n uint64) Change { return setChange(&Quota{Of: of, Each: Amounts{OpenSessions: n}}) }
 	b.mustApply("admin", each(Everybody, 9), each("a/", 5), setChange(testQuota("b", OpenSessions, 100)),
 		setChange(testQuota("c/", OpenSessions, 50)), setChange(testQuota("d/", HeldLocks, 50)))
 	for identity, want := range map[string]uint64{"x": 9, "a/x": 5, "a/y/z": 5, "b": 0, "c/x": 0, "d/x": 9} {
 		if got := b.table.ForEach(identity, OpenSessions); got != want {
-			t.Errorf("%s may have %d, want %d", identity, got, want)
+			t.Errorf("the session limit of %s is %d, want %d", identity, got, want)
 		}
 	}
 	if n := b.table.Quotas(); n != 3 {
-		t.Errorf("%d quotas of what is had together", n)
+		t.Errorf("Quotas = %d, want 3 quotas with shared limits", n)
 	}
 	b.mustApply("admin", setChange(testQuota("a/", HeldLocks, 7)))
 	b.mustApply("admin", each("a/", 6))
-	if q := b.table.Quota("a/"); q.Limits[HeldLocks] != 7 || q.Each[OpenSessions] != 6 || b.table.Quotas() != 4 {
-		t.Errorf("%+v", q)
+	if q := b.table.Quota("a/"); q.Limits[HeldLocks] != 7 || q.Each[OpenSessions] != 6 {
+		t.Errorf("the quota of a/ is %+v, want 7 locks in total and 6 sessions for each identity", q)
+	}
+	if n := b.table.Quotas(); n != 4 {
+		t.Errorf("Quotas = %d, want 4 quotas with shared limits", n)
 	}
 	wantError(t, "a valid quota", each("a/", 6).check(), "")
 	for _, q := range []*Quota{
 		{Of: "a", Each: Amounts{OpenSessions: 1}}, {Of: "a/", Each: Amounts{RequestRate: 1}}, {Of: "a/", Each: Amounts{KeyBytes: 1}},
 	} {
 		if err := setChange(q).check(); !strings.Contains(fmt.Sprint(err), "can be limited for each identity under a path") {
-			t.Errorf("%+v: got the error %v", q, err)
+			t.Errorf("checking the quota %+v returned %v, want an error that lists the valid per-identity limits", q, err)
 		}
 	}
 }

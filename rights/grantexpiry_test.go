@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// TestGrantsEnd checks that a grant with a lifetime expires, does not count as the required permanent administrator, and can be
-// extended, shortened or made permanent.
-func TestGrantsEnd(t *testing.T) {
+// TestGrantWithLifetimeExpires checks that a grant with a lifetime expires, does not count as the required permanent administrator,
+// and can be extended, shortened or made permanent.
+func TestGrantWithLifetimeExpires(t *testing.T) {
 	b := newTableWithAdmin(t)
 	grant := func(lasts int64) Change { return setChange(&Grant{To: "ann", Role: "operator", Until: lasts}) }
 	end := func(now int64) []*Grant {
@@ -26,12 +26,19 @@ func TestGrantsEnd(t *testing.T) {
 	b.mustApply("admin", grant(500), setChange(&Grant{To: "bob", Role: "client", Until: 700}))
 	wants(b.now + 500)
 	if over := end(b.now + 499); len(over) != 0 || !b.table.Has("ann", "operator") {
-		t.Errorf("%+v ended early", over)
+		t.Errorf("before the expiry, the grants %+v ended and ann is an operator: %t, want none and true",
+			over, b.table.Has("ann", "operator"))
 	}
 	before := b.table.AuthRevision()
 	over := end(b.now + 500)
-	if len(over) != 1 || over[0].To != "ann" || b.table.Has("ann", "operator") || b.table.AuthRevision() == before {
-		t.Errorf("%+v ended", over)
+	if len(over) != 1 || over[0].To != "ann" {
+		t.Errorf("the grants that ended are %+v, want only ann's", over)
+	}
+	if b.table.Has("ann", "operator") {
+		t.Error("ann is still an operator after the grant expired")
+	}
+	if b.table.AuthRevision() == before {
+		t.Errorf("AuthRevision is still %d after the grant expired, want it changed", before)
 	}
 	wants(b.now + 700)
 
@@ -40,7 +47,7 @@ func TestGrantsEnd(t *testing.T) {
 	wants(b.now + 100)
 	b.mustApply("admin", grant(0))
 	if over := end(b.now + 10_000); len(over) != 1 || !b.table.Has("ann", "operator") {
-		t.Errorf("%+v ended, and the lasting grant is there: %v", over, b.table.Has("ann", "operator"))
+		t.Errorf("the grants %+v ended and ann's permanent grant exists: %v, want 1 grant and true", over, b.table.Has("ann", "operator"))
 	}
 
 	b.mustApply("admin", setChange(testCredential("c9", "eve")), setChange(&Grant{To: "eve", Role: "admin", Until: 900}))
@@ -49,6 +56,6 @@ func TestGrantsEnd(t *testing.T) {
 	aged, rows := b.table.Age(899)
 	at, _ := aged.NextEnd()
 	if at != b.now+1 || !slices.ContainsFunc(rows, func(r Row) bool { return r.Key == (&Grant{To: "eve", Role: "admin"}).Key() }) {
-		t.Errorf("after a restore the grant ends at %d", at)
+		t.Errorf("after Age, the grant ends at %d and the changed rows are %v, want %d and a row for eve's grant", at, rows, b.now+1)
 	}
 }

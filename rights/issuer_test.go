@@ -1,13 +1,13 @@
 package rights
 
 import (
-	"strings"
+	"fmt"
 	"testing"
 )
 
-// TestIssuersWithOneURL checks that issuers can share a URL if their audiences or keys differ and the command sets Apart, which is new
-// in feature level 4.
-func TestIssuersWithOneURL(t *testing.T) {
+// TestIssuersMayShareURLIfAudienceOrKeysDiffer checks that issuers can share a URL if their audiences or keys differ and the command
+// sets Apart, which is new in feature level 4.
+func TestIssuersMayShareURLIfAudienceOrKeysDiffer(t *testing.T) {
 	issuer := func(name, audience, keys string, apart bool) *Issuer {
 		return &Issuer{Name: name, URL: "https://kubernetes.default.svc", Audience: audience, Keys: keys, Apart: apart}
 	}
@@ -27,11 +27,9 @@ func TestIssuersWithOneURL(t *testing.T) {
 		if err == nil {
 			table = next
 		}
-		if (err == nil) != (x.want == "") || (err != nil && !strings.Contains(err.Error(), x.want)) {
-			t.Errorf("%+v: %v, want %s", *x.issuer, err, x.want)
-		}
+		wantError(t, fmt.Sprintf("adding the issuer %+v", *x.issuer), err, x.want)
 	}
 	if n := len(table.Issuers()); n != 3 {
-		t.Errorf("%d issuers", n)
+		t.Errorf("the table has %d issuers, want 3", n)
 	}
 }

@@ -2,8 +2,9 @@ package rights
 
 import "testing"
 
-// TestRuns checks that the permission to acquire a lock allows writing the record of its job's runs, but no other key.
-func TestRuns(t *testing.T) {
+// TestLockPermissionCoversOnlyItsJobRecord checks that the permission to acquire a lock allows writing the record of its job's runs,
+// but no other key.
+func TestLockPermissionCoversOnlyItsJobRecord(t *testing.T) {
 	b := newTableWithAdmin(t)
 	b.mustApply("admin", setChange(&Role{"locker", []Rule{{Locks, Acquire, Everything}}}),
 		setChange(&Role{"watcher", []Rule{{Locks, Observe, Everything}}}),
@@ -25,13 +26,13 @@ func TestRuns(t *testing.T) {
 	} {
 		need := Need{Keys, x.verb, Exactly(x.key)}
 		if got := b.table.EffectivePermissions(x.who).May(need); got != x.judged {
-			t.Errorf("%s, %v: %v, want %v", x.who, need, got, x.judged)
+			t.Errorf("the effective permissions of %s allow %v: %v, want %v", x.who, need, got, x.judged)
 		}
 		if b.table.PermissionsOf(x.who).May(need) {
-			t.Errorf("%s may %v in the state machine, which is closed", x.who, need)
+			t.Errorf("PermissionsOf(%s) allows %v, want only EffectivePermissions to cover job records", x.who, need)
 		}
 	}
 	if !b.table.EffectivePermissions("ann").May(Need{Keys, Read, Beginning(Runs)}) {
-		t.Error("the list of all jobs is not covered by the right to see all locks")
+		t.Error("an identity that may observe all locks may not list all jobs, want it allowed")
 	}
 }

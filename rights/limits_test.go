@@ -9,8 +9,11 @@ import (
 // wantError reports a failure unless err contains text. An empty text means that err must be nil.
 func wantError(t testing.TB, what string, err error, text string) {
 	t.Helper()
-	if (err == nil) != (text == "") || !strings.Contains(fmt.Sprint(err), text) {
-		t.Errorf("%s: got the error %v, want %q", what, err, text)
+	if text == "" && err != nil {
+		t.Errorf("%s returned the error %v, want none", what, err)
+	}
+	if text != "" && !strings.Contains(fmt.Sprint(err), text) {
+		t.Errorf("%s returned the error %v, want one that contains %q", what, err, text)
 	}
 }
 

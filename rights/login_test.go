@@ -20,55 +20,58 @@ func (b *storedTable) isValidCredential(id string) bool {
 	return ok
 }
 
-// TestLogin checks that a login is valid until it has been unused for an hour, or until the password changes.
-func TestLogin(t *testing.T) {
+// TestLoginEndsWhenIdleOrPasswordChanges checks that a login is valid until it has been unused for an hour, or until the password changes.
+func TestLoginEndsWhenIdleOrPasswordChanges(t *testing.T) {
 	b := newTableWithAdmin(t)
 	if err := b.logIn("l1", "ann"); !errors.Is(err, ErrDenied) {
-		t.Errorf("without a password: %v", err)
+		t.Errorf("the login of an identity without a password returned %v, want ErrDenied", err)
 	}
 	b.mustApply("admin", setChange(passwordOf("ann", 1)))
 	judged, changes := b.table.AuthRevision(), b.table.Changes()
 	if err := b.logIn("l1", "ann"); err != nil || !b.isValidCredential("l1") {
-		t.Fatalf("%v, valid: %v", err, b.isValidCredential("l1"))
+		t.Fatalf("the login returned %v and is valid: %v, want no error and true", err, b.isValidCredential("l1"))
 	}
 	if b.table.AuthRevision() != judged {
-		t.Error("a login restricts somebody")
+		t.Errorf("AuthRevision is %d after a login, want it unchanged at %d", b.table.AuthRevision(), judged)
 	}
 	if b.table.Changes() != changes {
-		t.Error("a login counts as a change of rights")
+		t.Errorf("Changes is %d after a login, want it unchanged at %d", b.table.Changes(), changes)
 	}
 	if err := b.logIn("l1", "ann"); err != nil {
-		t.Errorf("repeated: %v", err)
+		t.Errorf("repeating the login failed: %v", err)
 	}
 	if x := b.table.Credential("l1"); x.Due(b.now) || !x.Due(b.now+LoginLasts/2) {
-		t.Error("it is renewed at another time than after a while")
+		t.Errorf("the renewal is due at once: %t, and after half the lifetime: %t, want false and true",
+			x.Due(b.now), x.Due(b.now+LoginLasts/2))
 	}
 	b.now += LoginLasts - 1
 	if err := b.logIn("l1", ""); err != nil {
-		t.Errorf("used: %v", err)
+		t.Errorf("renewing the login just before its expiry failed: %v", err)
 	}
 	b.now += LoginLasts - 1
 	if !b.isValidCredential("l1") {
-		t.Error("use did not renew it")
+		t.Error("the login expired although it was renewed")
 	}
 	b.now++
 	if err := b.logIn("l1", ""); b.isValidCredential("l1") || !errors.Is(err, ErrMissing) {
-		t.Errorf("it never ends, or is renewed too late: %v", err)
+		t.Errorf("renewing an expired login returned %v and the login is valid: %t, want ErrMissing and false",
+			err, b.isValidCredential("l1"))
 	}
 	if err := b.logIn("l2", "ann"); err != nil || b.table.Credential("l1") != nil {
-		t.Errorf("%v, or what is over stays in the table", err)
+		t.Errorf("a new login returned %v and the expired login is %+v, want no error and nil", err, b.table.Credential("l1"))
 	}
 	b.mustApply("admin", setChange(passwordOf("ann", 3)))
 	if b.isValidCredential("l2") || b.table.AuthRevision() == judged {
-		t.Error("a login outlives its password")
+		t.Errorf("after a password change, the login is valid: %t and AuthRevision is %d, want false and a revision other than %d",
+			b.isValidCredential("l2"), b.table.AuthRevision(), judged)
 	}
 	if err := b.logIn("l3", "ann"); !errors.Is(err, ErrDenied) {
-		t.Errorf("with the old password: %v", err)
+		t.Errorf("a login with the old password returned %v, want ErrDenied", err)
 	}
 }
 
-// TestManyLogins checks that the least recently used login is evicted at the limit.
-func TestManyLogins(t *testing.T) {
+// TestLeastRecentlyUsedLoginIsEvicted checks that the least recently used login is evicted at the limit.
+func TestLeastRecentlyUsedLoginIsEvicted(t *testing.T) {
 	b := newTableWithAdmin(t)
 	b.mustApply("admin", setChange(passwordOf("ann", 1)), setChange(passwordOf("bob", 1)))
 	for i := range MaxLogins {
@@ -84,14 +87,14 @@ func TestManyLogins(t *testing.T) {
 	}
 	for id, want := range map[string]bool{"l0": true, "l1": false, "l2": true, "new": true, "bob's": true} {
 		if b.isValidCredential(id) != want {
-			t.Errorf("%s is valid: %v", id, !want)
+			t.Errorf("login %s is valid: %v, want %v", id, !want, want)
 		}
 	}
 }
 
-// TestPasswordOfAdministrator checks that a password is a sufficient credential for a cell's administrator. Until authentication is
-// enabled, other identities can still be given passwords.
-func TestPasswordOfAdministrator(t *testing.T) {
+// TestPasswordSufficesForAdministrator checks that a password is a sufficient credential for a cell's administrator. Until
+// authentication is enabled, other identities can still be given passwords.
+func TestPasswordSufficesForAdministrator(t *testing.T) {
 	b := newStoredTable(t)
 	b.mustApply(Anonymous, setChange(passwordOf("admin", 1)), setChange(&Grant{To: "admin", Role: "admin"}))
 	b.mustApply(Anonymous, setChange(passwordOf("ann", 1)))
@@ -106,20 +109,20 @@ func TestPasswordOfAdministrator(t *testing.T) {
 	b.expectRejected(ErrMissing, "admin", removeChange(passwordOf("nobody", 1)))
 }
 
-// TestRoleRule checks that changing one rule of a role keeps the other rules.
-func TestRoleRule(t *testing.T) {
+// TestChangingOneRuleKeepsTheOthers checks that changing one rule of a role keeps the other rules.
+func TestChangingOneRuleKeepsTheOthers(t *testing.T) {
 	b := newTableWithAdmin(t)
 	rule := func(verbs Verbs, names Range) *RoleRule { return &RoleRule{"r", Rule{Keys, verbs, names}} }
 	b.expectRejected(ErrMissing, "admin", setChange(rule(Read, Exactly("a"))))
 	b.mustApply("admin", setChange(&Role{Name: "r"}), setChange(&Grant{To: "x", Role: "r"}))
 	b.mustApply("admin", setChange(rule(Read, Exactly("a"))), setChange(rule(Read, Exactly("b"))), setChange(rule(Write, Exactly("a"))))
 	if got := fmt.Sprint(b.table.Role("r").Rules); got != "[write keys exactly a read keys exactly b]" {
-		t.Error(got)
+		t.Errorf("the rules are %s, want [write keys exactly a read keys exactly b]", got)
 	}
 	b.expectRejected(ErrMissing, "admin", removeChange(rule(Read, Under("a"))))
 	b.mustApply("admin", removeChange(rule(Read, Exactly("a"))))
 	if got := fmt.Sprint(b.table.Role("r").Rules); got != "[read keys exactly b]" {
-		t.Error(got)
+		t.Errorf("the rules after the removal are %s, want [read keys exactly b]", got)
 	}
 	b.expectRejected(ErrInvalid, "admin", setChange(&RoleRule{"client", Rule{Keys, Read, Everything}}))
 }

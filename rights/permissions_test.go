@@ -6,7 +6,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestNames(t *testing.T) {
+func TestRuleAllowsOnlyItsVerbsAndNames(t *testing.T) {
 	for _, x := range []struct {
 		rule string
 		need Need
@@ -43,10 +43,10 @@ func TestNames(t *testing.T) {
 	}
 }
 
-func TestBeginningEndsAfterAllNames(t *testing.T) {
+func TestBeginningCoversAllNamesWithPrefix(t *testing.T) {
 	for prefix, end := range map[string]string{"": "", "a": "b", "a\xff": "b", "\xff\xff": ""} {
 		if r := Beginning(prefix); r.To != end || r.From != prefix {
-			t.Errorf("the names that begin with %q are %q", prefix, r)
+			t.Errorf("Beginning(%q) is from %q to %q, want from %q to %q", prefix, r.From, r.To, prefix, end)
 		}
 	}
 }
@@ -64,9 +64,9 @@ func drawRange(t *rapid.T) Range {
 	return r
 }
 
-// TestAllowedNamesAreThoseOfSomeRule checks that a range is allowed if and only if each name in it is allowed by some rule. The test's
+// TestRangeIsAllowedIfRulesCoverEveryName checks that a range is allowed if and only if each name in it is allowed by some rule. The test's
 // names cover every case that a range boundary can distinguish.
-func TestAllowedNamesAreThoseOfSomeRule(t *testing.T) {
+func TestRangeIsAllowedIfRulesCoverEveryName(t *testing.T) {
 	var names []string
 	for _, a := range []string{"", "a", "b", "c"} {
 		for _, b := range []string{"", "a", "b", "c"} {
@@ -107,12 +107,13 @@ func TestAllowedNamesAreThoseOfSomeRule(t *testing.T) {
 	})
 }
 
-// TestIssuerOfAPath checks that the administrator of a path sees the issuers that authenticate identities under that path.
-func TestIssuerOfAPath(t *testing.T) {
+// TestPathAdministratorSeesOnlyItsIssuers checks that the administrator of a path sees the issuers that authenticate identities under
+// that path.
+func TestPathAdministratorSeesOnlyItsIssuers(t *testing.T) {
 	h := newHeld([]Rule{{Identities, Admin, Under("k8s/team-a")}})
 	for name, want := range map[string]bool{"k8s": true, "ci": false, "k8s2": false} {
 		if h.Sees(&Issuer{Name: name}) != want {
-			t.Errorf("issuer %s: want %v", name, want)
+			t.Errorf("the administrator of k8s/team-a sees issuer %s: %v, want %v", name, !want, want)
 		}
 	}
 }
@@ -125,7 +126,7 @@ func BenchmarkMay(b *testing.B) {
 	h := newHeld(rules)
 	for b.Loop() {
 		if !h.May(Need{Locks, Acquire, Exactly("bb/x")}) {
-			b.Fatal("refused")
+			b.Fatal("May denied acquiring bb/x, want it allowed")
 		}
 	}
 }

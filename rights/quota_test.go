@@ -11,7 +11,7 @@ func testQuota(of string, r Resource, n uint64) *Quota {
 	return q
 }
 
-func TestQuotas(t *testing.T) {
+func TestQuotaChangesAreAuthorizedAndValidated(t *testing.T) {
 	b := newTableWithAdmin(t)
 	b.mustApply("admin", setChange(testCredential("t1", "team-a/admin")),
 		setChange(&Grant{To: "team-a/admin", Role: "admin", Within: Under("team-a")}))
@@ -27,11 +27,17 @@ func TestQuotas(t *testing.T) {
 	b.mustApply("team-a/admin", setChange(testQuota("team-a/ci/", OpenSessions, 20)), setChange(testQuota("team-a/cron", OpenSessions, 1)))
 	b.expectRejected(ErrMissing, "admin", removeChange(testQuota("team-c/", OpenSessions, 0)))
 	b.mustApply("admin", removeChange(testQuota(Everybody, OpenSessions, 0)))
-	if b.table.Quotas() != 4 || b.table.Quota(Everybody) != nil || b.table.Quota("team-a/ci/").Limits[OpenSessions] != 20 {
-		t.Errorf("%d quotas", b.table.Quotas())
+	if n := b.table.Quotas(); n != 4 {
+		t.Errorf("the table has %d quotas, want 4", n)
+	}
+	if q := b.table.Quota(Everybody); q != nil {
+		t.Errorf("the removed quota is %+v, want nil", q)
+	}
+	if n := b.table.Quota("team-a/ci/").Limits[OpenSessions]; n != 20 {
+		t.Errorf("the session limit of team-a/ci/ is %d, want 20", n)
 	}
 	if b.table.Restriction() != restricted {
-		t.Error("a quota makes nodes judge all requests again")
+		t.Errorf("Restriction is %v after quota changes, want it unchanged at %v", b.table.Restriction(), restricted)
 	}
 	if n := b.table.Changes() - changes; n != 2 {
 		t.Errorf("%d requests changed something, want 2", n)
@@ -45,9 +51,7 @@ func TestQuotas(t *testing.T) {
 		"a/b/":       "",
 	} {
 		err := (Change{Item: testQuota(of, OpenSessions, 1)}).check()
-		if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
-			t.Errorf("%q: %v, want %q", of, err, want)
-		}
+		wantError(t, `checking a quota of "`+of+`"`, err, want)
 	}
 	for want, q := range map[string]*Quota{
 		"it has no limit":     {Of: "a"},
@@ -55,12 +59,12 @@ func TestQuotas(t *testing.T) {
 		"at most":             testQuota("a", HeldLocks, MaxLimit+1),
 	} {
 		if err := (Change{Item: q}).check(); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v, want %q", err, want)
+			t.Errorf("checking the quota %+v returned %v, want an error that contains %q", q, err, want)
 		}
 	}
 }
 
-func TestWider(t *testing.T) {
+func TestWiderReturnsParentPath(t *testing.T) {
 	for _, chain := range []string{"a/b/c a/b/ a/ /", "anonymous /", "cert/x cert/ /", "/registry/x/ /registry/ /"} {
 		names := strings.Fields(chain)
 		for i, name := range names {
@@ -69,7 +73,7 @@ func TestWider(t *testing.T) {
 				want = names[i+1]
 			}
 			if got := Wider(name); got != want {
-				t.Errorf("above %s is %q, want %q", name, got, want)
+				t.Errorf("Wider(%q) = %q, want %q", name, got, want)
 			}
 		}
 	}

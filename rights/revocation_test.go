@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// TestRevocation checks that a revocation invalidates the access tokens and logins from before a given time, for one identity or a
-// whole path, and that newer ones are accepted.
-func TestRevocation(t *testing.T) {
+// TestRevocationInvalidatesOlderTokens checks that a revocation invalidates the access tokens and logins from before a given time, for
+// one identity or a whole path, and that newer ones are accepted.
+func TestRevocationInvalidatesOlderTokens(t *testing.T) {
 	b := newTableWithAdmin(t)
 	// These credentials are created at time 5.
 	b.mustApply("admin", setChange(testCredential("old", "team-a/cron")), setChange(testCredential("far", "team-b/cron")))
@@ -16,23 +16,24 @@ func TestRevocation(t *testing.T) {
 	judged := b.table.AuthRevision()
 	b.mustApply("admin", revoke("team-a/", 6))
 	if valid("old") || !valid("far") {
-		t.Errorf("revoked: %v, another: %v", !valid("old"), !valid("far"))
+		t.Errorf("after revoking team-a/, the tokens of team-a and team-b are valid: %v and %v, want false and true",
+			valid("old"), valid("far"))
 	}
 	if b.table.AuthRevision() == judged {
-		t.Error("what was judged before is not judged again")
+		t.Errorf("AuthRevision is still %d after a revocation, want it changed", judged)
 	}
 	b.mustApply("admin", revoke("team-a/", 0)) // 0 revokes everything up to now.
 	if !valid("old") {
-		t.Error("a token that is as old as its revocation is refused")
+		t.Error("a token that was created at the time of the revocation is rejected, want it valid")
 	}
 	b.mustApply("admin", revoke("team-a/cron", 6), removeChange(&Revocation{Of: "team-a/"}),
 		removeChange(&Identity{Name: "team-a/cron"}), setChange(testCredential("old", "team-a/cron")))
 	if valid("old") {
-		t.Error("the revocation ended with the other records of the identity")
+		t.Error("a revoked token is valid after its identity was removed, want the revocation to remain")
 	}
 	b.mustApply("admin", removeChange(&Revocation{Of: "team-a/cron"}))
 	if !valid("old") {
-		t.Error("a token is refused after its revocation was lifted")
+		t.Error("a token is rejected after its revocation was removed")
 	}
 
 	b.expectRejected(ErrDenied, "admin", revoke(Everybody, 6)) // No administrator would be left.

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestRules(t *testing.T) {
+func TestParseAndFormatRule(t *testing.T) {
 	for _, x := range []struct {
 		text string
 		want Rule
@@ -20,15 +20,15 @@ func TestRules(t *testing.T) {
 	} {
 		r, err := ParseRule(x.text)
 		if err != nil || r != x.want {
-			t.Errorf("%s: %+v, %v", x.text, r, err)
+			t.Errorf("ParseRule(%q) = %+v, %v, want %+v and no error", x.text, r, err, x.want)
 		}
 		if r.String() != x.text {
-			t.Errorf("%s is spelt %s", x.text, r)
+			t.Errorf("the parsed rule is formatted as %q, want %q", r, x.text)
 		}
 	}
 }
 
-func TestWrongRulesSayWhatIsAllowed(t *testing.T) {
+func TestInvalidRuleErrorSaysWhatIsAllowed(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                                    "unknown resource kind",
 		"acquire":                             "unknown resource kind",
@@ -48,7 +48,7 @@ func TestWrongRulesSayWhatIsAllowed(t *testing.T) {
 		"read keys exactly " + longName(5000): "1 to 4096",
 	} {
 		if _, err := ParseRule(text); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%.50q: %v, want %q", text, err, want)
+			t.Errorf("ParseRule(%.50q) returned %v, want an error that contains %q", text, err, want)
 		}
 	}
 }
@@ -62,7 +62,7 @@ func FuzzParseRule(f *testing.F) {
 		"observe identities everything", `write keys under "a"`,
 	} {
 		if _, err := ParseRule(seed); err != nil {
-			f.Fatalf("the valid seed %s: %v", seed, err)
+			f.Fatalf("the valid seed %s was rejected: %v", seed, err)
 		}
 		f.Add(seed)
 	}
@@ -73,7 +73,7 @@ func FuzzParseRule(f *testing.F) {
 			return
 		}
 		if again, err := ParseRule(r.String()); err != nil || again != r {
-			t.Errorf("%q is spelt %q, which is %+v: %v", text, r, again, err)
+			t.Errorf("%q is formatted as %q, which parses to %+v, %v, want the same rule and no error", text, r, again, err)
 		}
 	})
 }

@@ -2,7 +2,7 @@ package rights
 
 import "testing"
 
-func TestSpacesBetweenVerbs(t *testing.T) {
+func TestParseRuleAllowsSpacesBetweenVerbs(t *testing.T) {
 	const want = "read,write keys exactly a, b"
 	plain, err := ParseRule(want)
 	if err != nil {
@@ -10,7 +10,7 @@ func TestSpacesBetweenVerbs(t *testing.T) {
 	}
 	for _, text := range []string{"read, write keys exactly a, b", " read ,write keys exactly a, b", "read  ,  write  keys exactly a, b"} {
 		if got, err := ParseRule(text); err != nil || got != plain {
-			t.Errorf("%q: got %v, %v; want %s", text, got, err, want)
+			t.Errorf("ParseRule(%q) = %v, %v, want %s and no error", text, got, err, want)
 		}
 	}
 }

@@ -18,13 +18,14 @@ func TestExpiresSoon(t *testing.T) {
 	} {
 		c := &Credential{Created: 1000, Expires: int64(x.lasts * day), Login: x.login}
 		if got := c.ExpiresSoon(Moment{Now: int64(x.old * day), Millis: 1000 + int64(x.old*day/1000)}); got != x.want {
-			t.Errorf("%+v: %v", x, got)
+			t.Errorf("ExpiresSoon = %v for a lifetime of %v days at age %v (login: %t), want %v", got, x.lasts, x.old, x.login, x.want)
 		}
 	}
 }
 
-// TestExpiring checks that expiring access tokens are listed in the order of their expiry, also after tokens were added and removed.
-func TestExpiring(t *testing.T) {
+// TestExpiringListsTokensInOrderOfExpiry checks that expiring access tokens are listed in the order of their expiry, also after tokens
+// were added and removed.
+func TestExpiringListsTokensInOrderOfExpiry(t *testing.T) {
 	change := func(table *Table, id string, expires int64, remove bool) *Table {
 		t.Helper()
 		next, _, err := table.Change("", Moment{}, []Change{{Item: &Credential{ID: id, Identity: "x", Expires: expires}, Remove: remove}})
@@ -46,7 +47,7 @@ func TestExpiring(t *testing.T) {
 			return true
 		})
 		if fmt.Sprint(got) != x.want {
-			t.Errorf("from %d: %v, want %s", x.now, got, x.want)
+			t.Errorf("Expiring(%d) lists %v, want %s", x.now, got, x.want)
 		}
 	}
 }

@@ -14,27 +14,33 @@ func example(seed byte) Token {
 	return New(random)
 }
 
-func TestTokenIsReadAgain(t *testing.T) {
+func TestTokenRoundTripsAndPrintsNoSecret(t *testing.T) {
 	token := example(7)
 	text := token.Reveal()
 	again, err := Parse(text)
 	if err != nil || again != token {
-		t.Fatalf("%s: %v", text, err)
+		t.Fatalf("Parse(%q) = %v, %v, want the original token and no error", text, again, err)
 	}
-	if again.ID() == "" || again.ID() == example(8).ID() || again.Hash() == example(8).Hash() {
-		t.Error("two tokens have one id or hash")
+	if again.ID() == "" {
+		t.Error("the token has an empty ID")
+	}
+	if again.ID() == example(8).ID() {
+		t.Errorf("two different tokens have the same ID %s", again.ID())
+	}
+	if again.Hash() == example(8).Hash() {
+		t.Errorf("two different tokens have the same hash %x", again.Hash())
 	}
 	for _, format := range []string{"%v", "%+v", "%s", "%q", "%#v"} {
 		if said := fmt.Sprintf(format, token); strings.Contains(text, said) || !strings.Contains(said, token.ID()) {
-			t.Errorf("%s of a token is %s", format, said)
+			t.Errorf("format %s prints the token as %s, want a redacted text that contains the ID %s", format, said, token.ID())
 		}
 	}
 }
 
-func TestDamagedTokenIsRefused(t *testing.T) {
+func TestCorruptTokenIsRejected(t *testing.T) {
 	text := example(1).Reveal()
 	if _, err := Parse(text); err != nil {
-		t.Fatalf("the intact token: %v", err)
+		t.Fatalf("Parse rejected the intact token: %v", err)
 	}
 	damaged := []string{
 		"", "conch_", "conch___", text + "a", text[:len(text)-1], strings.ToUpper(text), " " + text, text + "\n", text + "_",
@@ -49,7 +55,7 @@ func TestDamagedTokenIsRefused(t *testing.T) {
 	for _, d := range damaged {
 		_, err := Parse(d)
 		if !strings.Contains(fmt.Sprint(err), "must be an access token") && !strings.Contains(fmt.Sprint(err), "checksum does not match") {
-			t.Errorf("%q: got the error %v", d, err)
+			t.Errorf("Parse(%q) returned %v, want an error about the format or the checksum", d, err)
 		} else if len(d) > 8 && strings.Contains(err.Error(), d[7:]) {
 			t.Errorf("the error repeats the token: %v", err)
 		}
@@ -61,11 +67,11 @@ func FuzzParse(f *testing.F) {
 	f.Add(example(1).Reveal())
 	f.Add("conch_a_b_c")
 	if _, err := Parse(example(1).Reveal()); err != nil {
-		f.Fatalf("the valid seed: %v", err)
+		f.Fatalf("the valid seed was rejected: %v", err)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		if token, err := Parse(text); err == nil && token.Reveal() != text {
-			t.Errorf("%q became %q", text, token.Reveal())
+			t.Errorf("Parse(%q).Reveal() = %q, want the same text", text, token.Reveal())
 		}
 	})
 }
