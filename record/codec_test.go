@@ -87,8 +87,9 @@ func (s *sample) appended() (b, block []byte) {
 	return b, block
 }
 
-// TestCodec checks that an Encoder produces the same bytes as the Append functions, and that a Decoder restores the value.
-func TestCodec(t *testing.T) {
+// TestCodecMatchesAppendAndRoundTrips checks that an Encoder produces the same bytes as the Append functions, and that a Decoder
+// restores the value.
+func TestCodecMatchesAppendAndRoundTrips(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		s := rapid.Make[sample]().Draw(rt, "sample")
 		s.Value, s.Names = append([]byte(nil), s.Value...), append([]string(nil), s.Names[:min(len(s.Names), 2)]...)
@@ -97,10 +98,10 @@ func TestCodec(t *testing.T) {
 		s.On = s.Next != nil
 		b, block := s.appended()
 		if got := s.serialize(Encoder([]byte("x"))).Encoded(); string(got) != "x"+string(b) {
-			rt.Fatalf("%x: want 78%x", got, b)
+			rt.Fatalf("the encoded record is %x, want 78%x", got, b)
 		}
 		if got := s.fields(Encoder([]byte("x"))).Encoded(); string(got) != "x"+string(block) {
-			rt.Fatalf("block %x: want 78%x", got, block)
+			rt.Fatalf("the encoded block is %x, want 78%x", got, block)
 		}
 		var got sample
 		r := NewReader(b)
@@ -111,12 +112,12 @@ func TestCodec(t *testing.T) {
 		}
 		clear(b) // The decoded value must not share memory with the input.
 		if err != nil || !reflect.DeepEqual(got, s) {
-			rt.Fatalf("%+v became %+v: %v", s, got, err)
+			rt.Fatalf("the decoded sample = %+v, %v, want %+v and no error", got, err, s)
 		}
 	})
 }
 
-func TestDecoderRefuses(t *testing.T) {
+func TestDecoderRejectsInvalidRecords(t *testing.T) {
 	for _, c := range []struct {
 		sample sample
 		level  uint8
@@ -128,18 +129,18 @@ func TestDecoderRefuses(t *testing.T) {
 		r := NewReader(c.sample.serialize(Encoder(nil)).Encoded())
 		new(sample).serialize(DecoderAt(r, c.level))
 		if err := r.Done(); err == nil || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%+v at level %d: %v: want %q", c.sample, c.level, err, c.want)
+			t.Errorf("decoding %+v at level %d returned %v, want an error that contains %q", c.sample, c.level, err, c.want)
 		}
 	}
 	if err := ReadFields(AppendField(nil, OfLock, ""), FieldReader(new(sample).fields)); !errors.Is(err, ErrField) {
-		t.Errorf("a field of another record: %v", err)
+		t.Errorf("reading a field of another record returned %v, want ErrField", err)
 	}
 	if err := ReadFields(AppendField(nil, Ended, ""), FieldReader(new(sample).fields)); err != nil {
-		t.Fatalf("a flag: %v", err)
+		t.Fatalf("a valid flag was rejected: %v", err)
 	}
 	err := ReadFields(AppendField(nil, Ended, "x"), FieldReader(new(sample).fields))
 	if !strings.Contains(fmt.Sprint(err), "1 bytes too many") {
-		t.Errorf("a flag with a value: got the error %v", err)
+		t.Errorf(`reading a flag with a value returned %v, want an error that contains "1 bytes too many"`, err)
 	}
 }
 
@@ -155,6 +156,6 @@ func TestEncoderAllocatesNothing(t *testing.T) {
 		}
 	})
 	if b, block := s.appended(); allocs != 0 || !bytes.Equal(got, append(b, block...)) {
-		t.Errorf("%v allocations for %x", allocs, got)
+		t.Errorf("encoding took %v allocations and gave %x, want 0 and %x%x", allocs, got, b, block)
 	}
 }

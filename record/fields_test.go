@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestBlocks(t *testing.T) {
+func TestFieldBlockRoundTripAndErrors(t *testing.T) {
 	block := AppendField(AppendField(nil, RightsFields, "abc"), GrantUntil, AppendInt(nil, int64(-5)))
 	row := AppendBlock([]byte{1}, block)
 	var text string
@@ -25,11 +25,14 @@ func TestBlocks(t *testing.T) {
 	r := NewReader(row)
 	r.Byte()
 	r.Block(read)
-	if r.Done() != nil || text != "abc" || n != -5 {
-		t.Errorf("%q, %d, %v", text, n, r.Err())
+	if err := r.Done(); err != nil {
+		t.Errorf("reading a valid block failed: %v", err)
+	}
+	if text != "abc" || n != -5 {
+		t.Errorf("the fields are %q and %d, want abc and -5", text, n)
 	}
 	if b := AppendBlock([]byte{1}, nil); len(b) != 1 {
-		t.Errorf("an empty block takes %d bytes", len(b)-1)
+		t.Errorf("an empty block takes %d bytes, want 0", len(b)-1)
 	}
 	for _, x := range []struct {
 		block []byte
@@ -42,14 +45,17 @@ func TestBlocks(t *testing.T) {
 		{AppendField(nil, 9999, "x"), "field 9999 is not known"},
 	} {
 		err := ReadFields(x.block, read)
-		if err == nil || !strings.Contains(err.Error(), x.want) || errors.Is(err, ErrField) != strings.Contains(x.want, "known") {
-			t.Errorf("%x: %v, want %q", x.block, err, x.want)
+		if err == nil || !strings.Contains(err.Error(), x.want) {
+			t.Errorf("ReadFields(%x) returned %v, want an error that contains %q", x.block, err, x.want)
+		}
+		if got, want := errors.Is(err, ErrField), strings.Contains(x.want, "known"); got != want {
+			t.Errorf("the error %v of ReadFields(%x) is ErrField: %t, want %t", err, x.block, got, want)
 		}
 	}
 }
 
-// TestBlockLevel checks that a block requires the feature level of its newest field, wherever that field is.
-func TestBlockLevel(t *testing.T) {
+// TestBlockLevelIsThatOfNewestField checks that a block requires the feature level of its newest field, wherever that field is.
+func TestBlockLevelIsThatOfNewestField(t *testing.T) {
 	defer func(level uint8) { fieldLevels[GrantUntil] = level }(fieldLevels[GrantUntil])
 	fieldLevels[GrantUntil] = 9
 	older, newer := AppendField(nil, IssuerApart, ""), AppendField(nil, GrantUntil, "\x02")
@@ -71,7 +77,7 @@ func TestBlockLevel(t *testing.T) {
 		"nested newer field": {nested(older, newer), 9},
 	} {
 		if got := BlockLevel(test.block); got != test.want {
-			t.Errorf("%s: level %d, want %d", name, got, test.want)
+			t.Errorf("%s: BlockLevel = %d, want %d", name, got, test.want)
 		}
 	}
 }
@@ -84,14 +90,14 @@ func FuzzBlock(f *testing.F) {
 		return true
 	})
 	if err != nil || fields != 2 {
-		f.Fatalf("the valid seed: %d fields, %v", fields, err)
+		f.Fatalf("reading the valid seed gave %d fields, %v, want 2 and no error", fields, err)
 	}
 	f.Add(valid)
 	f.Fuzz(func(t *testing.T, block []byte) {
 		last := Field(0)
 		_ = ReadFields(block, func(f Field, v *Reader) bool {
 			if f <= last || v.Len() > len(block) {
-				t.Errorf("field %d of %d bytes behind field %d", f, v.Len(), last)
+				t.Errorf("field %d has %d bytes, want a number above %d and at most %d bytes", f, v.Len(), last, len(block))
 			}
 			last = f
 			v.Rest()

@@ -9,14 +9,29 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestRoundTrip(t *testing.T) {
+// values holds one result of each method of a Reader.
+type values struct {
+	Uint   uint64
+	Int    int64
+	Text   string
+	Byte   byte
+	Bool   bool
+	Count  int
+	Uint32 uint32
+}
+
+// DEL
+func TestValuesRoundTripAndTruncationIsDetected(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		u, i := rapid.Uint64().Draw(rt, "u"), rapid.Int64().Draw(rt, "i")
 		s, v := rapid.String().Draw(rt, "s"), rapid.Bool().Draw(rt, "v")
 		b := AppendBool(AppendString(AppendInt(AppendUint(nil, u), i), s), v)
 		r := NewReader(b)
-		if gu, gi, gs, gv := r.Uint(), r.Int(), r.String(), r.Bool(); gu != u || gi != i || gs != s || gv != v || r.Done() != nil {
-			rt.Fatalf("%d %d %q %v became %d %d %q %v: %v", u, i, s, v, gu, gi, gs, gv, r.Err())
+		if got, want := [...]any{r.Uint(), r.Int(), r.String(), r.Bool()}, [...]any{u, i, s, v}; got != want {
+			rt.Fatalf("the decoded values are %#v, want %#v (error: %v)", got, want, r.Err())
+		}
+		if err := r.Done(); err != nil {
+			rt.Fatalf("Done returned %v after all values were read, want no error", err)
 		}
 		for cut := range b {
 			r.Reset(b[:cut])
@@ -25,13 +40,13 @@ func TestRoundTrip(t *testing.T) {
 			_ = r.String()
 			r.Bool()
 			if err := r.Done(); !strings.Contains(fmt.Sprint(err), "record: byte") {
-				rt.Fatalf("%d of %d bytes: got the error %v", cut, len(b), err)
+				rt.Fatalf("reading %d of %d bytes returned %v, want an error that names the byte offset", cut, len(b), err)
 			}
 		}
 	})
 }
 
-func TestErrors(t *testing.T) {
+func TestReaderReportsErrorAndThenReturnsZeros(t *testing.T) {
 	for _, x := range []struct {
 		b    []byte
 		read func(*Reader)
@@ -48,10 +63,11 @@ func TestErrors(t *testing.T) {
 		r := NewReader(x.b)
 		x.read(r)
 		if err := r.Done(); err == nil || err.Error() != x.want {
-			t.Errorf("%x: %v, %q is wanted", x.b, err, x.want)
+			t.Errorf("reading %x returned the error %v, want %q", x.b, err, x.want)
 		}
-		if r.Uint() != 0 || r.Int() != 0 || r.String() != "" || r.Byte() != 0 || r.Bool() || r.Count() != 0 {
-			t.Errorf("%x: something was read after the error", x.b)
+		got := values{Uint: r.Uint(), Int: r.Int(), Text: r.String(), Byte: r.Byte(), Bool: r.Bool(), Count: r.Count()}
+		if got != (values{}) {
+			t.Errorf("after the error in %x, the reader returned %+v, want only zero values", x.b, got)
 		}
 	}
 }
@@ -61,8 +77,11 @@ func FuzzReader(f *testing.F) {
 	valid := []byte{1, 2, 3, 1, 1, 'x', 0, 7}
 	f.Add(valid, []byte{0, 1, 2, 3, 4, 5, 6})
 	r := NewReader(valid)
-	if r.Uint() != 1 || r.Int() != 1 || r.Byte() != 3 || !r.Bool() || string(r.Bytes()) != "x" || r.Count() != 0 || r.Uint32() != 7 {
-		f.Fatalf("the valid seed: %v", r.Err())
+	got := values{
+		Uint: r.Uint(), Int: r.Int(), Byte: r.Byte(), Bool: r.Bool(), Text: string(r.Bytes()), Count: r.Count(), Uint32: r.Uint32(),
+	}
+	if want := (values{Uint: 1, Int: 1, Byte: 3, Bool: true, Text: "x", Uint32: 7}); got != want {
+		f.Fatalf("the valid seed was read as %+v, want %+v (error: %v)", got, want, r.Err())
 	}
 	f.Fuzz(func(t *testing.T, b, how []byte) {
 		r := NewReader(b)
@@ -79,17 +98,20 @@ func FuzzReader(f *testing.F) {
 				r.Bool()
 			case 4:
 				if n := len(r.Bytes()); n > before {
-					t.Fatalf("%d bytes of %d", n, before)
+					t.Fatalf("Bytes returned %d bytes, want at most the %d that remained", n, before)
 				}
 			case 5:
 				if n := r.Count(); n > before {
-					t.Fatalf("%d elements in %d bytes", n, before)
+					t.Fatalf("Count returned %d elements, want at most the %d bytes that remained", n, before)
 				}
 			case 6:
 				r.Uint32()
 			}
-			if r.Len() > before || (r.Err() != nil && r.Len() > 0) {
-				t.Fatalf("%d bytes left of %d, %v", r.Len(), before, r.Err())
+			if r.Len() > before {
+				t.Fatalf("%d bytes remain after a read, want at most %d", r.Len(), before)
+			}
+			if r.Err() != nil && r.Len() > 0 {
+				t.Fatalf("%d bytes remain after the error %v, want 0", r.Len(), r.Err())
 			}
 		}
 	})
