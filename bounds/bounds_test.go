@@ -8,7 +8,7 @@ import (
 	"github.com/conch-lock/conch/locks"
 )
 
-// FuzzName: clients refuse the very names that the cell refuses.
+// FuzzName checks that clients reject exactly the names that the server rejects.
 func FuzzName(f *testing.F) {
 	for _, name := range []string{
 		"", "a", "zürich/日本", "a\nb", "\xff", "\u0085", strings.Repeat("x", bounds.Name), strings.Repeat("x", bounds.Name+1),
@@ -16,11 +16,11 @@ func FuzzName(f *testing.F) {
 		f.Add(name)
 	}
 	if err := bounds.CheckName("zürich/日本"); err != nil {
-		f.Fatalf("the valid seed: %v", err)
+		f.Fatalf("the valid seed was rejected: %v", err)
 	}
 	f.Fuzz(func(t *testing.T, name string) {
 		if client, cell := bounds.CheckName(name), locks.Name(name).Check(); (client == nil) != (cell == nil) {
-			t.Errorf("%q: a client says %v, and the cell %v", name, client, cell)
+			t.Errorf("for the name %q, the client returns %v and the server %v, want both or neither to reject it", name, client, cell)
 		}
 	})
 }
