@@ -40,7 +40,8 @@ func TestDifferentialCommands(t *testing.T) {
 			for i, words := range commands {
 				history = append(history, fmt.Sprintf("client %d, %d of %d: %q → %s", client, i+1, len(commands), words, want[i]))
 				if got[i] != want[i] {
-					t.Fatalf("-seed %d: the last command returned %s on Conch:\n%s", seed, got[i], strings.Join(history, "\n"))
+					t.Fatalf("-seed %d: the last command returned %s on Conch, want %s as on Redis:\n%s",
+						seed, got[i], want[i], strings.Join(history, "\n"))
 				}
 			}
 		}

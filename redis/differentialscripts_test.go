@@ -22,7 +22,7 @@ func TestDifferentialScripts(t *testing.T) {
 			got = ours.sendPipeline(t, eval)[0]
 		}
 		if got != want {
-			t.Fatalf("-seed %d:\n%s\nConch: %s\nRedis: %s", seed, source, got, want)
+			t.Fatalf("-seed %d: the result of this script differs from that of Redis:\n%s\nConch: %s\nRedis: %s", seed, source, got, want)
 		}
 		scripts++
 		if want[0] == '-' {
@@ -31,6 +31,6 @@ func TestDifferentialScripts(t *testing.T) {
 	})
 	t.Logf("%d of %d scripts ended with an error", failed, scripts)
 	if scripts >= 100 && failed > scripts/3 {
-		t.Error("too many scripts end with an error, which hides their results")
+		t.Errorf("%d of %d scripts ended with an error, which hides their results, want at most a third", failed, scripts)
 	}
 }

@@ -27,21 +27,21 @@ func dialRedis(t *testing.T, n *frontendtest.Node) *frontendtest.Redis {
 
 func expectNoSessions(t *testing.T, n *frontendtest.Node) {
 	t.Helper()
-	poll.Eventually(t, "the end of the sessions without a key", func() bool {
+	poll.Eventually(t, "all sessions without a key to end", func() bool {
 		return !slices.ContainsFunc(n.Sessions(), func(s *api.SessionInfo) bool { return s.GetKeyCount() == 0 })
 	})
 }
 
-func TestCommands(t *testing.T) {
+func TestCommandRepliesMatchTranscript(t *testing.T) {
 	n := startNode(t)
 	dialRedis(t, n).ExpectFile("testdata/commands.txt", true)
 	if left := n.Keys(keyPrefix); len(left) > 0 {
-		t.Errorf("keys are left: %v", left)
+		t.Errorf("the keys that remain after the commands are %v, want none", left)
 	}
 	expectNoSessions(t, n) // A leaked session could last for a month.
 }
 
-func TestKeysEnd(t *testing.T) {
+func TestKeysExpireNoEarlierThanTheirTTL(t *testing.T) {
 	n := startNode(t)
 	c, began := dialRedis(t, n), time.Now()
 	c.Expect("SET short a PX 1 → +OK", "SET extended a PX 3600000 → +OK", "PEXPIRE extended 700 → :1", "SET kept a EX 3600 → +OK")
@@ -49,18 +49,18 @@ func TestKeysEnd(t *testing.T) {
 		name  string
 		least time.Duration
 	}{{"short", 500 * time.Millisecond}, {"extended", 700 * time.Millisecond}} {
-		poll.Eventually(t, "the end of "+key.name, func() bool { return c.Do("GET", key.name) == "$-1" })
+		poll.Eventually(t, "the expiry of the key "+key.name, func() bool { return c.Do("GET", key.name) == "$-1" })
 		if took := time.Since(began); took < key.least {
-			t.Errorf("%s has ended after %v", key.name, took)
+			t.Errorf("the key %s expired after %v, want at least %v", key.name, took, key.least)
 		}
 	}
 	if got := n.Value("redis/kept"); got != "a" {
-		t.Errorf("the key in the cell has %q", got)
+		t.Errorf("the stored value of redis/kept is %q, want a", got)
 	}
 }
 
-// TestOneAtATime has clients of three nodes compete for a lock, and increment a counter in a Lua script.
-func TestOneAtATime(t *testing.T) {
+// TestLocksAndScriptsAreAtomicAcrossNodes has clients of three nodes compete for a lock, and increment a counter in a Lua script.
+func TestLocksAndScriptsAreAtomicAcrossNodes(t *testing.T) {
 	t.Parallel()
 	nodes := frontendtest.Cluster(t, 3, Front("default"))
 	const clients, rounds = 6, 5
@@ -85,11 +85,11 @@ func TestOneAtATime(t *testing.T) {
 	all.Wait()
 	for round := range rounds {
 		if winners[round] != 1 {
-			t.Errorf("lock %d has %d holders", round, winners[round])
+			t.Errorf("lock %d has %d holders, want 1", round, winners[round])
 		}
 	}
 	if len(counts) != clients*rounds {
-		t.Errorf("%d different counts, want %d: %v", len(counts), clients*rounds, counts)
+		t.Errorf("the increments returned %d distinct values, want %d: %v", len(counts), clients*rounds, counts)
 	}
 	expectNoSessions(t, nodes[0])
 
@@ -100,7 +100,7 @@ func TestOneAtATime(t *testing.T) {
 	c.Expect("SET k v NX → -MASTERDOWN…", "PING → closed")
 }
 
-func TestWatchSeesOthers(t *testing.T) {
+func TestWatchAbortsExecAfterAnotherClientWrites(t *testing.T) {
 	n := startNode(t)
 	a, b := dialRedis(t, n), dialRedis(t, n)
 	a.Expect("WATCH lock → +OK", "MULTI → +OK", "SET lock a → +QUEUED")
@@ -108,7 +108,7 @@ func TestWatchSeesOthers(t *testing.T) {
 	a.Expect("EXEC → *-1", "GET lock → $1 b")
 }
 
-func TestForeignSessionStays(t *testing.T) {
+func TestDeleteKeepsSessionOfAnotherClient(t *testing.T) {
 	n := startNode(t)
 	s := frontendtest.Ask[*api.OpenSessionResponse](n, &api.OpenSessionRequest{
 		Nonce: []byte("0123456789abcdef"), TtlMs: 3_600_000,
@@ -117,11 +117,11 @@ func TestForeignSessionStays(t *testing.T) {
 	// The connection closes only after its remaining work is done.
 	dialRedis(t, n).Expect("DEL k → :1", "QUIT → +OK", "PING → closed")
 	if len(n.Sessions()) != 1 {
-		t.Error("the session of another client was closed")
+		t.Errorf("the sessions after DEL are %v, want the other client's session to remain", n.Sessions())
 	}
 }
 
-func TestWire(t *testing.T) {
+func TestPartialOversizedAndMalformedCommands(t *testing.T) {
 	n := startNode(t)
 	c := dialRedis(t, n)
 	// Replies do not wait for the rest of the next command.
@@ -132,7 +132,7 @@ func TestWire(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := c.Reply(); got != step[1] {
-			t.Errorf("after %q: %s, want %s", step[0], got, step[1])
+			t.Errorf("the reply after sending %q is %s, want %s", step[0], got, step[1])
 		}
 	}
 	c.Expect("SET k "+strings.Repeat("v", 2<<20)+" → -ERR command too large…", "MULTI → +OK")
@@ -145,13 +145,13 @@ func TestWire(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := c.Reply(); !strings.HasPrefix(got, "-ERR protocol error") || c.Reply() != "closed" {
-		t.Errorf("bytes that are no command: %s", got)
+		t.Errorf("the reply to malformed input is %s, want a protocol error and then a closed connection", got)
 	}
 
 	idle := dialRedis(t, n)
 	idle.Expect("PING → +PONG")
 	if err := n.Stop(t.Context()); err != nil || idle.Reply() != "closed" {
-		t.Errorf("a connection outlives its node: %v", err)
+		t.Errorf("stopping the node returned %v, want no error and the idle connection closed", err)
 	}
 }
 
@@ -172,13 +172,13 @@ func TestInlineCommands(t *testing.T) {
 		}
 		for _, want := range replies {
 			if got := c.Reply(); got != want {
-				t.Errorf("%q: got %s, want %s", input, got, want)
+				t.Errorf("the reply to %q is %s, want %s", input, got, want)
 			}
 		}
 	}
 }
 
-func TestRights(t *testing.T) {
+func TestAuthenticationAndPermissions(t *testing.T) {
 	n := startNode(t)
 	const secret = `"` + frontendtest.Password + `"`
 	early := dialRedis(t, n)
@@ -208,7 +208,7 @@ func TestRights(t *testing.T) {
 		Items: api.RightsItems_RIGHTS_CREDENTIALS, Name: "pool",
 	}).GetItems()
 	if len(logins) != 1 {
-		t.Fatalf("%d logins, want 1", len(logins))
+		t.Fatalf("the pool has %d logins, want 1", len(logins))
 	}
 
 	// A connection outlives its login.
@@ -220,15 +220,18 @@ func TestRights(t *testing.T) {
 	}
 }
 
-func TestScriptsAreForgotten(t *testing.T) {
+func TestScriptCacheStaysWithinLimits(t *testing.T) {
 	s := newScriptCache()
 	for i := range 2 * maxScripts {
 		if _, refusal := s.load(t.Context(), "return "+strconv.Itoa(i)+strings.Repeat(" ", i%2*8000)); refusal != nil {
-			t.Fatal(refusal)
+			t.Fatalf("loading script %d was rejected: %v", i, refusal)
 		}
 	}
-	if len(s.byHash) > maxScripts || s.sourceBytes > maxScriptBytes || len(s.byHash) == 0 {
-		t.Errorf("%d scripts of %d bytes", len(s.byHash), s.sourceBytes)
+	if n := len(s.byHash); n == 0 || n > maxScripts {
+		t.Errorf("the cache holds %d scripts, want 1 to %d", n, maxScripts)
+	}
+	if s.sourceBytes > maxScriptBytes {
+		t.Errorf("the cache holds %d bytes of scripts, want at most %d", s.sourceBytes, maxScriptBytes)
 	}
 }
 
@@ -253,11 +256,17 @@ func FuzzCommands(f *testing.F) {
 			resp.Append(nil, reply, 3)
 		}
 		if text == valid && len(v.changes()) != 1 {
-			t.Fatalf("the valid seed made the changes %+v", v.changes())
+			t.Fatalf("the valid seed made the changes %+v, want 1", v.changes())
 		}
 		for _, e := range v.changes() {
-			if !strings.HasPrefix(e.key, keyPrefix) || e.ttlMillis < keepTTL || (e.ttlMillis == keepTTL && e.stored.session == 0) {
-				t.Errorf("a change that the cell cannot make: %+v", e)
+			if !strings.HasPrefix(e.key, keyPrefix) {
+				t.Errorf("a command changed the key %q, want the prefix %q", e.key, keyPrefix)
+			}
+			if e.ttlMillis < keepTTL {
+				t.Errorf("the change %+v has a TTL of %d ms, want at least %d", e, e.ttlMillis, keepTTL)
+			}
+			if e.ttlMillis == keepTTL && e.stored.session == 0 {
+				t.Errorf("the change %+v keeps the TTL of a key that has no session", e)
 			}
 		}
 	})

@@ -28,8 +28,9 @@ func expectPipeline(t *testing.T, c *frontendtest.Redis, lines ...string) {
 	for i, line := range lines {
 		_, want, _ := strings.Cut(line, " → ")
 		prefix, open := strings.CutSuffix(want, "…")
-		if got := c.Reply(); got != want && !(open && strings.HasPrefix(got, prefix)) {
-			t.Fatalf("command %d, %.100s: got %.200s", i+1, line, got)
+		got := c.Reply()
+		if matches := got == want || (open && strings.HasPrefix(got, prefix)); !matches {
+			t.Fatalf("the reply to command %d (%.100s) is %.200s, want %s", i+1, line, got, want)
 		}
 	}
 }
@@ -56,7 +57,7 @@ func TestPipelineSharesCommits(t *testing.T) {
 		before := currentRevision(n)
 		expectPipeline(t, c, lines...)
 		if commits := currentRevision(n) - before; commits > locks/4 {
-			t.Errorf("%s: %d commits for %d locks", round[0], commits, locks)
+			t.Errorf("the pipeline of %s took %d commits for %d locks, want at most %d", round[0], commits, locks, locks/4)
 		}
 	}
 	expectNoSessions(t, n)
@@ -84,8 +85,8 @@ func TestPipelineFailsOnlyTheCommandAtFault(t *testing.T) {
 		"NONSENSE → -ERR unknown command…", "GET a/n → $1 3")
 }
 
-// TestPipelinesOnOneKey has the pipelines of three nodes increment one counter, so that their batches conflict.
-func TestPipelinesOnOneKey(t *testing.T) {
+// TestConflictingPipelinesKeepOrder has the pipelines of three nodes increment one counter, so that their batches conflict.
+func TestConflictingPipelinesKeepOrder(t *testing.T) {
 	t.Parallel()
 	const each = 40
 	nodes := frontendtest.Cluster(t, 3, Front("default"))
@@ -106,13 +107,13 @@ func TestPipelinesOnOneKey(t *testing.T) {
 	all.Wait()
 	for i, count := range slices.Sorted(slices.Values(slices.Concat(counts...))) {
 		if count != i+1 || !slices.IsSorted(counts[i%len(nodes)]) {
-			t.Fatalf("the counts are not unique and in order: %v", counts)
+			t.Fatalf("the INCR replies by node are %v, want each number from 1 exactly once, ascending on each node", counts)
 		}
 	}
 }
 
-// TestKeyWithTTLNeverFreezes changes a key more often than its session can store responses.
-func TestKeyWithTTLNeverFreezes(t *testing.T) {
+// TestKeyWithTTLAcceptsUnlimitedWrites changes a key more often than its session can store responses.
+func TestKeyWithTTLAcceptsUnlimitedWrites(t *testing.T) {
 	n := startNode(t)
 	c := dialRedis(t, n)
 	c.Expect("SET n 0 EX 3600 → +OK")

@@ -26,7 +26,7 @@ func writeEchoes(t *testing.T, conn net.Conn, total int) (commands int) {
 	command := fmt.Appendf(nil, "*2\r\n$4\r\nECHO\r\n$%d\r\n%s\r\n", echoBytes, bytes.Repeat([]byte("x"), echoBytes))
 	for ; commands < total/echoBytes; commands++ {
 		if _, err := conn.Write(command); err != nil {
-			t.Errorf("command %d: %v", commands, err)
+			t.Errorf("writing command %d: %v", commands, err)
 			break
 		}
 	}
@@ -39,23 +39,23 @@ func readEchoes(t *testing.T, in *bufio.Reader, n int) (echoes int, other string
 	for ; echoes < n; echoes++ {
 		line, err := in.ReadString('\n')
 		if err != nil {
-			t.Fatalf("reply %d: %v", echoes, err)
+			t.Fatalf("reading the header of reply %d: %v", echoes, err)
 		}
 		if line != fmt.Sprintf("$%d\r\n", echoBytes) {
 			return echoes, line
 		}
 		if _, err := in.Discard(echoBytes + 2); err != nil {
-			t.Fatalf("reply %d: %v", echoes, err)
+			t.Fatalf("reading the body of reply %d: %v", echoes, err)
 		}
 	}
 	return echoes, ""
 }
 
-func TestPipelineThatIsWrittenBeforeAnyRead(t *testing.T) {
+func TestPipelineWrittenBeforeAnyReadGetsAllReplies(t *testing.T) {
 	conn := dialRedis(t, startNode(t)).Conn
 	sent := writeEchoes(t, conn, maxUnreadBytes/2)
 	if got, other := readEchoes(t, bufio.NewReader(conn), sent); got != sent {
-		t.Errorf("got %d of %d replies, and then %q", got, sent, other)
+		t.Errorf("got %d ECHO replies and then %q, want all %d", got, other, sent)
 	}
 }
 
@@ -66,10 +66,11 @@ func TestPipelineBeyondTheLimitGetsAnError(t *testing.T) {
 	in := bufio.NewReader(conn)
 	got, other := readEchoes(t, in, sent)
 	if got*echoBytes < maxUnreadBytes-echoBytes || !strings.HasPrefix(other, "-ERR too many unread replies") {
-		t.Errorf("got %d of %d replies, and then %q", got, sent, other)
+		t.Errorf("got %d of %d ECHO replies and then %q, want at least %d and then an error about too many unread replies",
+			got, sent, other, maxUnreadBytes/echoBytes-1)
 	}
 	if _, err := in.ReadByte(); err != io.EOF {
-		t.Errorf("after the error: got %v, want the end of the connection", err)
+		t.Errorf("a read after the error reply returned %v, want EOF", err)
 	}
 }
 
@@ -81,7 +82,7 @@ func TestPipelineOfAReadingClientHasNoLimit(t *testing.T) {
 	go func() { written <- writeEchoes(t, conn, total) }()
 	got, other := readEchoes(t, bufio.NewReader(conn), total/echoBytes)
 	if sent := <-written; got != sent {
-		t.Errorf("got %d of %d replies, and then %q", got, sent, other)
+		t.Errorf("got %d ECHO replies and then %q, want all %d", got, other, sent)
 	}
 }
 
@@ -96,7 +97,7 @@ func TestSlowPipelineOutlastsTheWriteTimeout(t *testing.T) {
 		sent += writeEchoes(t, conn, echoBytes)
 	}
 	if got, other := readEchoes(t, bufio.NewReader(conn), sent); got != sent {
-		t.Errorf("got %d of %d replies, and then %q", got, sent, other)
+		t.Errorf("got %d ECHO replies and then %q, want all %d", got, other, sent)
 	}
 }
 

@@ -20,7 +20,7 @@ func command(words ...string) []byte {
 	return Append(nil, list, 2)
 }
 
-func TestRead(t *testing.T) {
+func TestReadRejectsTruncatedAndMalformedInput(t *testing.T) {
 	for in, want := range map[string]error{
 		"":                                io.EOF,
 		"\r\n*0\r\n":                      io.EOF,
@@ -42,7 +42,7 @@ func TestRead(t *testing.T) {
 		"*" + strings.Repeat("1", 10_000): ErrProtocol,
 	} {
 		if _, err := Read(bufio.NewReader(strings.NewReader(in))); !errors.Is(err, want) {
-			t.Errorf("%.40q: %v, want %v", in, err, want)
+			t.Errorf("Read(%.40q) returned the error %v, want %v", in, err, want)
 		}
 	}
 }
@@ -54,7 +54,7 @@ func TestReadInline(t *testing.T) {
 		`AUTH "a b\x41\n\"\xz" 'c\'\n' "" x"y z"` + "\r\n": {"AUTH", "a bA\n\"xz", `c'\n`, "", "xy z"},
 	} {
 		if got, err := Read(bufio.NewReader(strings.NewReader(in))); err != nil || !slices.Equal(got, want) {
-			t.Errorf("%q: got %q, %v, want %q", in, got, err, want)
+			t.Errorf("Read(%q) = %q, %v, want %q and no error", in, got, err, want)
 		}
 	}
 }
@@ -68,7 +68,7 @@ func FuzzBuffered(f *testing.F) {
 	}
 	valid := bufio.NewReader(bytes.NewReader(command("SET", "k", "a\r\nb")))
 	if _, err := valid.Peek(1); err != nil || !Buffered(valid) {
-		f.Fatalf("the valid seed is not buffered: %v", err)
+		f.Fatalf("Buffered = %t for the valid seed (error from Peek: %v), want true and no error", Buffered(valid), err)
 	}
 	f.Fuzz(func(t *testing.T, input string) {
 		errWaited := errors.New("waited for more input")
@@ -76,9 +76,12 @@ func FuzzBuffered(f *testing.F) {
 		_, _ = r.Peek(1) // fills the buffer
 		buffered := Buffered(r)
 		words, err := Read(r)
-		if (buffered && errors.Is(err, errWaited)) ||
-			(!buffered && err == nil && len(input) < r.Size() && input == string(command(words...))) {
-			t.Errorf("%q: Buffered reports %v, and Read returns %q, %v", input, buffered, words, err)
+		if buffered && errors.Is(err, errWaited) {
+			t.Errorf("Buffered = true for %q, but Read waited for more input", input)
+		}
+		isWholeCommand := err == nil && len(input) < r.Size() && input == string(command(words...))
+		if !buffered && isWholeCommand {
+			t.Errorf("Buffered = false for the whole command %q, want true", input)
 		}
 	})
 }
@@ -89,15 +92,15 @@ func TestLargeCommandIsSkipped(t *testing.T) {
 		command(make([]string, MaxWords+1)...), command(fits...))))
 	for range 2 {
 		if _, err := Read(in); err != ErrTooLarge {
-			t.Fatal(err)
+			t.Fatalf("reading an oversized command returned %v, want ErrTooLarge", err)
 		}
 	}
 	if words, err := Read(in); err != nil || !slices.Equal(words, fits) {
-		t.Errorf("the next command has %d words: %v", len(words), err)
+		t.Errorf("reading the next command gave %d words, %v, want the 3 words that were sent and no error", len(words), err)
 	}
 }
 
-func TestAppend(t *testing.T) {
+func TestAppendEncodesRESP2AndRESP3(t *testing.T) {
 	for _, c := range []struct {
 		reply      Reply
 		two, three string
@@ -112,7 +115,7 @@ func TestAppend(t *testing.T) {
 	} {
 		for version, want := range map[int]string{2: c.two, 3: c.three} {
 			if got := strings.ReplaceAll(string(Append(nil, c.reply, version)), "\r\n", "|"); got != want {
-				t.Errorf("%#v in RESP%d: %s, want %s", c.reply, version, got, want)
+				t.Errorf("%#v is encoded in RESP%d as %s, want %s", c.reply, version, got, want)
 			}
 		}
 	}
@@ -124,7 +127,7 @@ func FuzzRead(f *testing.F) {
 	f.Add(command("SET", "k", "", "NX"))
 	f.Add([]byte("*0\r\n\n*1\n$4\nPING\r\n*2\r\n$3\r\nGET\r\n$300000\r\n"))
 	if words, err := Read(bufio.NewReader(bytes.NewReader(command("SET", "k", "", "NX")))); err != nil || len(words) != 4 {
-		f.Fatalf("the valid seed: %q, %v", words, err)
+		f.Fatalf("reading the valid seed = %q, %v, want 4 words and no error", words, err)
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		whole, cut := bufio.NewReader(bytes.NewReader(data)), bufio.NewReader(iotest.OneByteReader(bytes.NewReader(data)))
@@ -132,18 +135,21 @@ func FuzzRead(f *testing.F) {
 			words, err := Read(whole)
 			same, err2 := Read(cut)
 			if !slices.Equal(words, same) || (err == nil) != (err2 == nil) {
-				t.Fatalf("%q, %v at once, and %q, %v in bytes", words, err, same, err2)
+				t.Fatalf("Read = %q, %v for the whole input and %q, %v byte by byte, want the same", words, err, same, err2)
 			}
 			if err == ErrTooLarge {
 				continue
 			} else if err != nil {
 				return
 			}
-			if len(words) == 0 || len(words) > MaxWords || len(strings.Join(words, "")) > MaxBytes {
-				t.Fatalf("%d words are out of bounds", len(words))
+			if len(words) == 0 || len(words) > MaxWords {
+				t.Fatalf("the command has %d words, want 1 to %d", len(words), MaxWords)
+			}
+			if n := len(strings.Join(words, "")); n > MaxBytes {
+				t.Fatalf("the command has %d bytes, want at most %d", n, MaxBytes)
 			}
 			if again, err := Read(bufio.NewReader(bytes.NewReader(command(words...)))); err != nil || !slices.Equal(again, words) {
-				t.Fatalf("%q reads as %q, %v", words, again, err)
+				t.Fatalf("reading the re-encoded command = %q, %v, want %q and no error", again, err, words)
 			}
 		}
 	})

@@ -36,7 +36,7 @@ func outcome(source string) string {
 	return strings.TrimSpace(strings.ReplaceAll(string(resp.Append(nil, reply, 2)), "\r\n", " "))
 }
 
-func TestScripts(t *testing.T) {
+func TestScriptResultsAndErrors(t *testing.T) {
 	for _, script := range []struct{ source, want string }{
 		{`return {1, "a", true, false, 3.9, {ok="fine"}, nil, 8}`, "*6 :1 $1 a :1 $-1 :3 +fine"},
 		{`return redis.call("set", KEYS[1], 1798223092123, 0.5, ARGV[2]+1)`, "$25 set,k,1798223092123,0.5,4"},
@@ -67,48 +67,48 @@ func TestScripts(t *testing.T) {
 	} {
 		source, want := script.source, script.want
 		if got := outcome(source); !strings.HasPrefix(got, want) {
-			t.Errorf("%.100s\n got %.200s\nwant %s", source, got, want)
+			t.Errorf("the script %.100s\nreturned %.200s\nwant the prefix %s", source, got, want)
 		}
 	}
 }
 
-func TestWhatIsMissing(t *testing.T) {
+func TestSandboxHidesUnsafeFunctionsAndEarlierRuns(t *testing.T) {
 	for _, name := range strings.Fields("os io debug package require load loadstring loadfile dofile print module _G getfenv setfenv " +
 		"getmetatable setmetatable rawset collectgarbage coroutine channel newproxy xpcall cjson") {
 		if got := outcome("return " + name); !strings.Contains(got, "nonexistent global variable '"+name+"'") {
-			t.Errorf("%s: %s", name, got)
+			t.Errorf("reading the global %s returned %s, want an error about a nonexistent global variable", name, got)
 		}
 	}
 	for _, call := range []string{`string.match("a", "a")`, `("a"):gsub("a", "b")`, `("a"):gmatch("a")`, `("a"):find("a*")`} {
 		if got := outcome("return " + call); !strings.Contains(got, "string patterns are not supported") {
-			t.Errorf("%s: %s", call, got)
+			t.Errorf("%s returned %s, want an error that string patterns are not supported", call, got)
 		}
 	}
 	for _, member := range []string{`("").__index`, `("").dump`, `("").gfind`, `table.sort`, `math.randomseed`} {
 		if got := outcome("return type(" + member + ")"); got != "$3 nil" {
-			t.Errorf("%s: %s", member, got)
+			t.Errorf("type(%s) returned %s, want $3 nil", member, got)
 		}
 	}
 	outcome(`x = 1 string.len = nil`)
 	if got := outcome(`return {pcall(function() return x end) == false, ("ab"):len()}`); got != "*2 :1 :2" {
-		t.Errorf("a run sees the one before: %s", got)
+		t.Errorf("a script returned %s after another script changed the globals, want *2 :1 :2 (no change is visible)", got)
 	}
 }
 
-func TestTimeIsBounded(t *testing.T) {
+func TestEndlessScriptIsStopped(t *testing.T) {
 	for _, source := range []string{
 		`while true do end`,
 		`while true do pcall(function() while true do end end) end`,
 		`local function f() return f() end return f()`,
 	} {
 		if got := outcome(source); !strings.HasPrefix(got, "ended: the script") {
-			t.Errorf("%s: %s", source, got)
+			t.Errorf("the endless script %s returned %s, want it to be stopped", source, got)
 		}
 	}
 }
 
-// TestMemoryIsBounded measures the allocations of scripts that would use all memory, each through a different Lua construct.
-func TestMemoryIsBounded(t *testing.T) {
+// TestScriptMemoryIsLimited measures the allocations of scripts that would use all memory, each through a different Lua construct.
+func TestScriptMemoryIsLimited(t *testing.T) {
 	const big = `local s, t = ("x"):rep(200000), {} `
 	for _, source := range []string{
 		`local s = "x" while true do s = s .. s end`,
@@ -141,7 +141,8 @@ func TestMemoryIsBounded(t *testing.T) {
 		runtime.ReadMemStats(&after)
 		// The total includes garbage, such as the old arrays of growing lists.
 		if used := after.TotalAlloc - before.TotalAlloc; !strings.HasPrefix(got, "ended: ") || used > 5*MaxMemory {
-			t.Errorf("%s: %d MiB, %.100s", source, used>>20, got)
+			t.Errorf("the script %s allocated %d MiB and returned %.100s, want it stopped within %d MiB",
+				source, used>>20, got, 5*MaxMemory>>20)
 		}
 	}
 }
@@ -150,14 +151,14 @@ func TestMemoryIsBounded(t *testing.T) {
 func FuzzScript(f *testing.F) {
 	const valid = `if redis.call("get", KEYS[1]) ~= ARGV[1] then return {string.format("%d", #ARGV) .. "x"} end`
 	if got := outcome(valid); got != "*1 $2 2x" {
-		f.Fatalf("the valid seed: %s", got)
+		f.Fatalf("the valid seed returned %s, want *1 $2 2x", got)
 	}
 	f.Add(valid)
 	f.Add(`if redis.call("get", KEYS[1]) == ARGV[1] then return {string.format("%d", #ARGV) .. "x"} end`)
 	f.Add(`local t = {f = function(...) return ... end} for k, v in pairs(t) do t[k] = v(1) end repeat until t`)
 	f.Fuzz(func(t *testing.T, source string) {
 		if got := outcome(source); got == "" {
-			t.Error("no outcome")
+			t.Error("the script produced neither a reply nor an error")
 		}
 	})
 }
@@ -168,14 +169,14 @@ func FuzzParseNumber(f *testing.F) {
 		f.Add(seed)
 	}
 	if n, ok := parseNumber(" -0x.8p1 "); !ok || n != -1 {
-		f.Fatalf("the valid seed: %v, %v", n, ok)
+		f.Fatalf("parseNumber of the valid seed = %v, %v, want -1 and true", n, ok)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		parseUnsigned(text, 16)
 		if n, ok := parseNumber(text); ok {
 			formatted := formatNumber(lua.LNumber(n))
 			if again, ok := parseNumber(formatted); !ok || formatNumber(lua.LNumber(again)) != formatted {
-				t.Errorf("%q is formatted as %q, which is parsed as %v, %v", text, formatted, again, ok)
+				t.Errorf("%q is formatted as %q, which is parsed as %v, %v, want the same number and true", text, formatted, again, ok)
 			}
 		}
 	})
