@@ -52,7 +52,7 @@ func call(t *testing.T, method, url, body string) (int, map[string]any) {
 	}
 	var answer map[string]any
 	if err := json.Unmarshal(b, &answer); err != nil {
-		t.Fatalf("%s %s: %d %s: %v", method, url, r.StatusCode, b, err)
+		t.Fatalf("%s %s returned %d %s, want a JSON object: %v", method, url, r.StatusCode, b, err)
 	}
 	return r.StatusCode, answer
 }
@@ -80,7 +80,7 @@ func follow(t *testing.T, method, url string) *following {
 	t.Cleanup(func() { _ = r.Body.Close() })
 	if r.StatusCode != http.StatusOK {
 		b, _ := io.ReadAll(r.Body)
-		t.Fatalf("%s %s: %d %s", method, url, r.StatusCode, b)
+		t.Fatalf("%s %s returned %d %s, want status 200", method, url, r.StatusCode, b)
 	}
 	return &following{t: t, lines: bufio.NewScanner(r.Body), close: cancel}
 }
@@ -100,7 +100,7 @@ func (f *following) next() (event string, data map[string]any) {
 			return event, data
 		}
 	}
-	f.t.Fatalf("the stream is over: %v", f.lines.Err())
+	f.t.Fatalf("the stream ended before the next event (error: %v)", f.lines.Err())
 	return "", nil
 }
 
@@ -109,7 +109,7 @@ func (f *following) expect(event string) map[string]any {
 	f.t.Helper()
 	got, data := f.next()
 	if got != event {
-		f.t.Fatalf("event %s %v, want %s", got, data, event)
+		f.t.Fatalf("the next event is %s %v, want %s", got, data, event)
 	}
 	return data
 }

@@ -14,9 +14,9 @@ var update = flag.Bool("update", false, "rewrite docs/openapi.json")
 
 const descriptionFile = "../docs/openapi.json"
 
-// TestDescription checks that the OpenAPI file matches the protobuf definitions and the routes, and that a node serves the same
+// TestOpenAPIMatchesRoutes checks that the OpenAPI file matches the protobuf definitions and the routes, and that a node serves the same
 // document.
-func TestDescription(t *testing.T) {
+func TestOpenAPIMatchesRoutes(t *testing.T) {
 	if *update {
 		if err := os.WriteFile(descriptionFile, buildOpenAPI(), 0o644); err != nil {
 			t.Fatal(err)
@@ -27,7 +27,7 @@ func TestDescription(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(file, buildOpenAPI()) {
-		t.Error("docs/openapi.json is not what the contract says: go test ./rest -run TestDescription -update rewrites it")
+		t.Error("docs/openapi.json differs from the API definition: run go test ./rest -run TestOpenAPIMatchesRoutes -update")
 	}
 	_, node := newNode(t)
 	_, served := call(t, "GET", node+"/openapi.json", "")
@@ -38,7 +38,7 @@ func TestDescription(t *testing.T) {
 	schemas := served["components"].(map[string]any)["schemas"].(map[string]any)
 	for _, r := range strings.Split(string(text), `"$ref":"#/components/schemas/`)[1:] {
 		if name, _, _ := strings.Cut(r, `"`); schemas[name] == nil {
-			t.Errorf("there is no schema %s", name)
+			t.Errorf("the OpenAPI document refers to the schema %s, but does not define it", name)
 		}
 	}
 	// Responses conform to their schemas.
@@ -60,11 +60,11 @@ func TestDescription(t *testing.T) {
 			schema = ok["content"].(map[string]any)["application/json"].(map[string]any)["schema"].(map[string]any)
 		}
 		if err := conforms(schemas, schema, answer); err != nil {
-			t.Errorf("%s: %v in %v", path, err, answer)
+			t.Errorf("the response to GET %s violates its schema: %v; the response is %v", path, err, answer)
 		}
 	}
 	if conforms(schemas, map[string]any{"$ref": "#/components/schemas/Error"}, map[string]any{"code": 1.0}) == nil {
-		t.Error("a code that is a number conforms")
+		t.Error("the schema check accepted an error with a numeric code, want it rejected")
 	}
 }
 

@@ -14,8 +14,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/inproc"
 )
 
-// TestRoutes calls each non-streaming route in turn.
-func TestRoutes(t *testing.T) {
+// TestNonStreamingRoutes calls each non-streaming route in turn.
+func TestNonStreamingRoutes(t *testing.T) {
 	_, node := newNode(t)
 	owner := follow(t, "POST", node+"/sessions?labels=app=x")
 	session := owner.expect("opened")["session"]
@@ -57,19 +57,19 @@ func TestRoutes(t *testing.T) {
 		path := strings.Replace(x.path, "S", fmt.Sprint(session), 1)
 		status, answer := call(t, x.method, node+path, x.body)
 		if status != x.status || !strings.Contains(fmt.Sprint(answer), x.text) {
-			t.Errorf("%s %s: %d %v, want %d %s", x.method, path, status, answer, x.status, x.text)
+			t.Errorf("%s %s returned %d %v, want %d and a body that contains %q", x.method, path, status, answer, x.status, x.text)
 		}
 	}
 	if broken := owner.expect("claim"); !strings.Contains(fmt.Sprint(broken), "CLAIM_BROKEN") {
-		t.Errorf("a lock of the session was broken: %v", broken)
+		t.Errorf("the claim event after the break is %v, want CLAIM_BROKEN", broken)
 	}
 	if lost := owner.expect("lost"); lost["code"] != "SESSION_OVER" {
-		t.Errorf("a session that was closed: %v", lost)
+		t.Errorf("the lost event of the closed session is %v, want code SESSION_OVER", lost)
 	}
 }
 
-// TestWait checks that a client misses no change if it long-polls after the revision of each response.
-func TestWait(t *testing.T) {
+// TestLongPollMissesNoChange checks that a client misses no change if it long-polls after the revision of each response.
+func TestLongPollMissesNoChange(t *testing.T) {
 	_, node := newNode(t)
 	_, none := call(t, "GET", node+"/locks/a", "")
 	changes := follow(t, "GET", node+"/locks/a")
@@ -80,33 +80,33 @@ func TestWait(t *testing.T) {
 	holder.expect("granted")
 	status, held := call(t, "GET", fmt.Sprintf("%s/locks/a?after=%.0f", node, none["revision"]), "")
 	if status != http.StatusOK || !strings.Contains(fmt.Sprint(held), "token:1") {
-		t.Errorf("after revision %v: %d %v", none["revision"], status, held)
+		t.Errorf("the long poll after revision %v returned %d %v, want 200 with token 1", none["revision"], status, held)
 	}
 	if lock := changes.expect("changed"); !strings.Contains(fmt.Sprint(lock), "token:1") {
-		t.Errorf("changed: %v", lock)
+		t.Errorf("the lock's changed event is %v, want token 1", lock)
 	}
 	holder.close()
 	if status, free := call(t, "GET", fmt.Sprintf("%s/locks/a?after=%s", node, held["revision"]), ""); status != http.StatusNotFound {
-		t.Errorf("after revision %v: %d %v", held["revision"], status, free)
+		t.Errorf("the long poll after revision %v returned %d %v, want 404 for the released lock", held["revision"], status, free)
 	}
 	changes.expect("gone")
 	call(t, "PUT", node+"/keys/k", "v")
 	if shown := key.expect("changed"); !strings.Contains(fmt.Sprint(shown), "value:v") {
-		t.Errorf("the key: %v", shown)
+		t.Errorf("the key's changed event is %v, want value v", shown)
 	}
 	if status, e := call(t, "GET", node+"/locks/a?after=soon", ""); status != http.StatusBadRequest ||
 		e["code"] != api.Code_INVALID_ARGUMENT.String() {
-		t.Errorf("a revision that is none: %d %v", status, e)
+		t.Errorf("a long poll with after=soon returned %d %v, want 400 with code INVALID_ARGUMENT", status, e)
 	}
 	leader := follow(t, "POST", node+"/elections/e?value=one")
 	if leads := leader.expect("granted"); leads["term"] != "1" {
-		t.Errorf("the leader: %v", leads)
+		t.Errorf("the leader's granted event is %v, want term 1", leads)
 	}
 }
 
-// TestSilence checks that idle streams and long polls send heartbeats, so that proxies keep the connection. After a heartbeat,
-// the status is 200 even if the final result is an error.
-func TestSilence(t *testing.T) {
+// TestIdleStreamsSendHeartbeats checks that idle streams and long polls send heartbeats, so that proxies keep the connection. After a
+// heartbeat, the status is 200 even if the final result is an error.
+func TestIdleStreamsSendHeartbeats(t *testing.T) {
 	_, node := newNode(t)
 	holder := follow(t, "POST", node+"/locks/a?ttlMs=3600000")
 	revision := holder.expect("granted")["revision"]
@@ -118,7 +118,7 @@ func TestSilence(t *testing.T) {
 			}
 		}
 		if s.lines.Err() != nil {
-			t.Fatal(s.lines.Err())
+			t.Fatalf("reading the heartbeats of an idle stream: %v", s.lines.Err())
 		}
 	}
 	r, err := http.Get(fmt.Sprintf("%s/locks/a?after=%v", node, revision))
@@ -128,25 +128,31 @@ func TestSilence(t *testing.T) {
 	defer r.Body.Close()
 	begin := make([]byte, 3)
 	if _, err := io.ReadFull(r.Body, begin); err != nil || string(begin) != "   " {
-		t.Fatalf("while nothing changes: %q %v", begin, err)
+		t.Fatalf("the start of an idle long poll = %q, %v, want three spaces as heartbeats and no error", begin, err)
 	}
 	holder.close()
 	var e map[string]any
 	err = json.NewDecoder(r.Body).Decode(&e)
-	if err != nil || r.StatusCode != http.StatusOK || e["code"] != "LOCK_NOT_FOUND" || e["revision"] == nil {
-		t.Errorf("the lock is gone: %d %v %v", r.StatusCode, e, err)
+	if err != nil {
+		t.Fatalf("decoding the long poll's response: %v", err)
+	}
+	if r.StatusCode != http.StatusOK {
+		t.Errorf("the long poll has status %d after its heartbeats, want 200", r.StatusCode)
+	}
+	if e["code"] != "LOCK_NOT_FOUND" || e["revision"] == nil {
+		t.Errorf("the long poll returned %v after the release, want code LOCK_NOT_FOUND and a revision", e)
 	}
 }
 
-// TestEventsWithoutLeader checks that an event stream responds with status 200 even without a leader, because a browser stops
+// TestEventStreamOpensWithoutLeader checks that an event stream responds with status 200 even without a leader, because a browser stops
 // reconnecting after any other status.
-func TestEventsWithoutLeader(t *testing.T) {
+func TestEventStreamOpensWithoutLeader(t *testing.T) {
 	t.Parallel()
 	configs := clusterConfigs(t, 2)
 	node := inproc.Run(t, configs[0])
 	url := "http://" + node.ClientAddress() + "/locks/a"
 	if e := follow(t, "GET", url).expect("over"); e["code"] != "NO_LEADER" {
-		t.Errorf("without a leader: %v", e)
+		t.Errorf("the stream's last event without a leader is %v, want code NO_LEADER", e)
 	}
 	inproc.Run(t, configs[1])
 	if err := node.AwaitReady(t.Context()); err != nil {
@@ -155,8 +161,8 @@ func TestEventsWithoutLeader(t *testing.T) {
 	follow(t, "GET", url).expect("gone")
 }
 
-// TestNodeThatStarts checks that a request waits until the nodes have bootstrapped their cell.
-func TestNodeThatStarts(t *testing.T) {
+// TestRequestWaitsForBootstrap checks that a request waits until the nodes have bootstrapped their cell.
+func TestRequestWaitsForBootstrap(t *testing.T) {
 	configs := clusterConfigs(t, 2)
 	url := "http://" + inproc.Run(t, configs[0]).ClientAddress() + "/locks"
 	asked, answered := make(chan bool), make(chan bool)
@@ -175,7 +181,7 @@ func TestNodeThatStarts(t *testing.T) {
 		}
 		defer r.Body.Close()
 		if r.StatusCode != http.StatusOK {
-			t.Errorf("the status is %s", r.Status)
+			t.Errorf("a request that was sent before the bootstrap returned %s, want 200", r.Status)
 		}
 	}()
 	<-asked

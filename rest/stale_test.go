@@ -24,7 +24,7 @@ func TestStaleNodeEndsLongPolls(t *testing.T) {
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		if _, e := call(t, "PUT", acquire, ""); e["code"] != "UNKNOWN_OUTCOME" {
-			t.Errorf("waiting acquire: %v", e)
+			t.Errorf("the waiting acquire returned %v after the quorum was lost, want code UNKNOWN_OUTCOME", e)
 		}
 	})
 	for queued := false; !queued; {
@@ -35,14 +35,14 @@ func TestStaleNodeEndsLongPolls(t *testing.T) {
 	_ = nodes[1].Close()
 	wg.Go(func() {
 		if _, e := call(t, "GET", poll, ""); e["code"] != "NO_LEADER" {
-			t.Errorf("open long poll: %v", e)
+			t.Errorf("the open long poll returned %v after the quorum was lost, want code NO_LEADER", e)
 		}
 	})
 	if e := events.expect("over"); e["code"] != "NO_LEADER" {
-		t.Errorf("event stream: %v", e)
+		t.Errorf("the event stream ended with %v after the quorum was lost, want code NO_LEADER", e)
 	}
 	wg.Wait()
 	if status, e := call(t, "GET", poll, ""); status != http.StatusServiceUnavailable || e["code"] != "NO_LEADER" {
-		t.Errorf("new long poll: %d %v", status, e)
+		t.Errorf("a new long poll without a quorum returned %d %v, want 503 with code NO_LEADER", status, e)
 	}
 }
