@@ -36,12 +36,12 @@ func TestEachMachineHasItsOwnName(t *testing.T) {
 	} {
 		for node := range nodes {
 			if got := name(node, x.remote, "192.0.2.100", x.header, x.value); got != x.want {
-				t.Errorf("%+v: %s", x, got)
+				t.Errorf("the machine name for %s with header %q = %q is %s, want %s", x.remote, x.header, x.value, got, x.want)
 			}
 		}
 	}
 	if a, b := name(0, "127.0.0.1:1000", "127.0.0.1", "", ""), name(1, "127.0.0.1:1000", "127.0.0.1", "", ""); a == b {
-		t.Errorf("the local clients of two nodes are both %s", a)
+		t.Errorf("the local clients of two nodes are both named %s, want different names", a)
 	}
 }
 
@@ -59,12 +59,12 @@ func TestReachableAddress(t *testing.T) {
 			Nodes: []*api.NodeStatus{{Name: "n1", Peer: "192.0.2.1:7754"}, {Name: "n2", Peer: x.peer}},
 		}
 		if got := reachableAddress(parseIP(x.client), status); got != x.want {
-			t.Errorf("%+v: %s", x, got)
+			t.Errorf("reachableAddress for client %s and peer address %q = %s, want %s", x.client, x.peer, got, x.want)
 		}
 	}
 }
 
-func TestStartOfTooz(t *testing.T) {
+func TestToozStartupRequestsSucceed(t *testing.T) {
 	_, c := startNode(t)
 	self, _ := c.sendRequest("GET agent/self", "")
 	_, rest, _ := strings.Cut(self, `"Member":{"Addr":"127.0.0.1","Name":"`)
@@ -101,10 +101,12 @@ func TestSessionWithoutTTLIsLogged(t *testing.T) {
 	c := startNodeWith(t, Config{}, func(cfg *coordinator.Config) { cfg.Log = &log })
 	c.createSession(`{"Name":"timed","TTL":"10s"}`)
 	c.createSession(`{"Name":"forever"}`)
-	poll.Eventually(t, "the warning", func() bool { return log.contains(`"name":"forever"`) && log.contains("--consul-require-ttl") })
+	poll.Eventually(t, "the warning about the session without a TTL", func() bool {
+		return log.contains(`"name":"forever"`) && log.contains("--consul-require-ttl")
+	})
 }
 
-func TestRequireTTL(t *testing.T) {
+func TestRequireTTLRejectsSessionsWithoutTTL(t *testing.T) {
 	c := startNodeWith(t, Config{RequireTTL: true}, func(*coordinator.Config) {})
 	for _, body := range []string{"", "{}", `{"TTL":""}`, `{"TTL":"0s"}`} {
 		c.expectResponse("PUT session/create", body, "400 the session has no TTL")
@@ -124,7 +126,7 @@ func TestTokenPassesHostCheck(t *testing.T) {
 		}
 		_ = r.Body.Close()
 		if r.StatusCode != want {
-			t.Errorf("with the token %q: %s", token, r.Status)
+			t.Errorf("a request with an unknown Host and the token %q returned %s, want %d", token, r.Status, want)
 		}
 	}
 }

@@ -35,16 +35,16 @@ func (c client) keyIndex(key string) uint64 {
 	index := c.getEntry(key).ModifyIndex
 	want := fmt.Sprintf(`"ModifyIndex":%d}`, index)
 	if header := c.expectResponse("GET kv/"+key, "", want); header != strconv.FormatUint(index, 10) {
-		c.t.Errorf("%s has the index %d in the body and %s in the header", key, index, header)
+		c.t.Errorf("%s has the index %d in the body and %s in the header, want the same", key, index, header)
 	}
 	c.expectResponse("GET kv/"+key+"?recurse", "", want)
 	c.expectTxn(want, operation{Verb: verbCheckIndex, Key: key, Index: index})
 	return index
 }
 
-// TestOneIndex checks that a key's index rises exactly when the key or its lock changes. The test runs at the newest feature level,
-// and at the level of a rolling upgrade.
-func TestOneIndex(t *testing.T) {
+// TestIndexRisesOnlyWhenKeyOrLockChanges checks that a key's index rises exactly when the key or its lock changes. The test runs at
+// the newest feature level, and at the level of a rolling upgrade.
+func TestIndexRisesOnlyWhenKeyOrLockChanges(t *testing.T) {
 	for _, level := range []int{unlockLevel - 1, 0} {
 		t.Run(fmt.Sprint("max level ", level), func(t *testing.T) {
 			c := startNodeWith(t, Config{}, func(cfg *coordinator.Config) { cfg.MaxLevel = level })
@@ -73,14 +73,15 @@ func TestOneIndex(t *testing.T) {
 				c.expectResponse(step.request, step.body, "200 true")
 				index := c.keyIndex("k")
 				if index < last || (index > last) != step.changes {
-					t.Fatalf("%s %s: the index went from %d to %d", step.request, step.body, last, index)
+					t.Fatalf("%s %s moved the index from %d to %d, want an increase: %t, and no decrease",
+						step.request, step.body, last, index, step.changes)
 				}
 				if step.changes && last != 0 {
 					c.expectResponse(fmt.Sprint("PUT kv/k?cas=", last), "stale", "200 false")
 					c.expectResponse(fmt.Sprint("DELETE kv/k?cas=", last), "", "200 false")
 				}
 				if !step.changes && c.expectResponse("GET kv/?recurse&wait=20ms&index="+list, "", "200 ") != list {
-					t.Errorf("%s %s has woken a watch of the tree", step.request, step.body)
+					t.Errorf("%s %s changed nothing, but woke a blocking query on the tree", step.request, step.body)
 				}
 				last = index
 			}
@@ -112,7 +113,7 @@ func TestIndexOfLostKeyIsStable(t *testing.T) {
 		}))
 	}
 	if again := c.expectResponse("GET kv/?recurse&wait=500ms&index="+list, "", "200 "); again != list {
-		t.Errorf("the end of the lock delay has woken a watch: index %s, was %s", again, list)
+		t.Errorf("a blocking query returned index %s after the lock delay ended, want it unchanged at %s", again, list)
 	}
 	i := 0
 	poll.Eventually(t, "the removal of the lock's record", func() bool {
@@ -122,13 +123,13 @@ func TestIndexOfLostKeyIsStable(t *testing.T) {
 		return lock() == nil
 	})
 	if index := c.keyIndex("k"); index != lost {
-		t.Errorf("the index went from %d to %d", lost, index)
+		t.Errorf("the key's index is %d after the compaction, want it unchanged at %d", index, lost)
 	}
 }
 
-// TestReleasedKeyOfVersion1 covers a key stored by version 1.0.0, which left the fencing token in a key after a release and later
+// TestKeyStoredByVersion1StaysUsable covers a key stored by version 1.0.0, which left the fencing token in a key after a release and later
 // writes.
-func TestReleasedKeyOfVersion1(t *testing.T) {
+func TestKeyStoredByVersion1StaysUsable(t *testing.T) {
 	n, c := startNode(t)
 	frontendtest.Ask[*api.TxnResponse](n, &api.TxnRequest{
 		Success: []*api.Op{frontend.Put("consul/k", []byte("\x00conch flags 3 token 9\nold"), 0)},
@@ -142,9 +143,9 @@ func TestReleasedKeyOfVersion1(t *testing.T) {
 	c.expectResponse("PUT kv/k?acquire="+c.createSession(""), "", "200 true")
 }
 
-// TestEqualAcquiresDoNotFillTheSession checks that a session survives many identical acquires. A session stores at most 1,024
+// TestRepeatedAcquiresDoNotFillTheSession checks that a session survives many identical acquires. A session stores at most 1,024
 // responses, and these acquires create no new revision that would acknowledge them.
-func TestEqualAcquiresDoNotFillTheSession(t *testing.T) {
+func TestRepeatedAcquiresDoNotFillTheSession(t *testing.T) {
 	_, c := startNode(t)
 	acquire := "PUT kv/k?acquire=" + c.createSession("")
 	c.expectResponse(acquire, "me", "200 true")
@@ -153,7 +154,7 @@ func TestEqualAcquiresDoNotFillTheSession(t *testing.T) {
 		all.Go(func() {
 			for range 50 {
 				if got, _ := c.sendRequest(acquire, "me"); got != "200 true" {
-					t.Error(got)
+					t.Errorf("a repeated acquire returned %s, want 200 true", got)
 					return
 				}
 			}
@@ -163,7 +164,7 @@ func TestEqualAcquiresDoNotFillTheSession(t *testing.T) {
 	c.expectResponse(acquire, "new", "200 true")
 }
 
-func TestLockEndsInTheRevisionOfItsKey(t *testing.T) {
+func TestLockAndKeyChangeInOneRevision(t *testing.T) {
 	n, c := startNode(t)
 	s := c.createSession("")
 	for _, request := range []string{"PUT kv/t/k?release=" + s, "DELETE kv/t/k", "DELETE kv/t/?recurse"} {
@@ -171,7 +172,8 @@ func TestLockEndsInTheRevisionOfItsKey(t *testing.T) {
 		before := revisionOf(n)
 		c.expectResponse(request, "", "200 true")
 		if after := revisionOf(n); after != before+1 || holderOf(n, "t/k") != nil {
-			t.Errorf("%s took %d revisions, and left the holder %v", request, after-before, holderOf(n, "t/k"))
+			t.Errorf("%s took %d revisions and left the holder %v, want 1 revision and no holder",
+				request, after-before, holderOf(n, "t/k"))
 		}
 	}
 }
@@ -188,7 +190,7 @@ func TestDeleteRacesWithAcquire(t *testing.T) {
 		all.Go(func() {
 			for round := range 15 {
 				if got, _ := c.sendRequest(request, fmt.Sprint(round)); got != "200 true" {
-					t.Errorf("%s: %s", request, got)
+					t.Errorf("%s returned %s, want 200 true", request, got)
 				}
 			}
 		})
@@ -197,14 +199,15 @@ func TestDeleteRacesWithAcquire(t *testing.T) {
 	for i := range 6 {
 		key := fmt.Sprint("t/", i)
 		if got, _ := c.sendRequest("GET kv/"+key, ""); strings.Contains(got, "Session") != (holderOf(n, key) != nil) {
-			t.Errorf("%s is %s, and its lock has the holder %v", key, got, holderOf(n, key))
+			t.Errorf("the key %s is %s and its lock has the holder %v, want a session exactly if there is a holder",
+				key, got, holderOf(n, key))
 		}
 	}
 }
 
-// TestFailedAcquireLeavesRetryItsLock checks that a request keeps its lock if a quota rejects another request of the same session that
-// shares the grant.
-func TestFailedAcquireLeavesRetryItsLock(t *testing.T) {
+// TestRejectedAcquireKeepsLockOfConcurrentAcquire checks that a request keeps its lock if a quota rejects another request of the same
+// session that shares the grant.
+func TestRejectedAcquireKeepsLockOfConcurrentAcquire(t *testing.T) {
 	n, c := startNode(t)
 	n.EnableRights()
 	c.token = n.Token("admin")
@@ -215,13 +218,13 @@ func TestFailedAcquireLeavesRetryItsLock(t *testing.T) {
 		var failing sync.WaitGroup
 		failing.Go(func() {
 			if got, _ := c.sendRequest(acquire, strings.Repeat("x", 3000)); !strings.HasPrefix(got, "429 ") {
-				t.Errorf("beyond the quota: %s", got)
+				t.Errorf("an acquire that exceeds the quota returned %s, want status 429", got)
 			}
 		})
 		got, _ := c.sendRequest(acquire, "")
 		failing.Wait()
 		if holder := holderOf(n, fmt.Sprint(i)); got != "200 true" || holder == nil {
-			t.Fatalf("the response is %s, and the holder %v", got, holder)
+			t.Fatalf("the acquire within the quota returned %s and the holder is %v, want 200 true and a holder", got, holder)
 		}
 	}
 }
@@ -247,7 +250,7 @@ func TestReleaseInFullCell(t *testing.T) {
 	}
 }
 
-func TestWritesOfOtherIdentities(t *testing.T) {
+func TestHeldKeysAreProtectedFromOtherIdentities(t *testing.T) {
 	n, ann := startNode(t)
 	n.EnableRights()
 	n.Grant("ann", "client", "under consul/a")
@@ -272,7 +275,12 @@ func TestWritesOfOtherIdentities(t *testing.T) {
 	ann.expectResponse("DELETE kv/a/?recurse", "", "200 true")
 	ann.expectResponse("PUT kv/a/k?acquire="+s, "v", "200 true")
 	admin.expectResponse("DELETE kv/a/?recurse", "", "200 true")
-	if broken := n.Audited("break"); holderOf(n, "a/k") != nil || holderOf(n, "a/own") != nil || len(broken) != 1 {
-		t.Errorf("holder %v, audit log %v", holderOf(n, "a/k"), broken)
+	for _, key := range []string{"a/k", "a/own"} {
+		if holder := holderOf(n, key); holder != nil {
+			t.Errorf("%s has the holder %v after the tree was deleted, want none", key, holder)
+		}
+	}
+	if broken := n.Audited("break"); len(broken) != 1 {
+		t.Errorf("the audit log has the breaks %v, want 1", broken)
 	}
 }

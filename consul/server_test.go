@@ -51,7 +51,7 @@ func (c client) expectResponse(request, body, want string) string {
 	c.t.Helper()
 	got, index := c.sendRequest(request, body)
 	if !strings.Contains(got, want) {
-		c.t.Fatalf("%.200s: %.400s\nwant %s", request, got, want)
+		c.t.Fatalf("%.200s returned %.400s\nwant a response that contains %s", request, got, want)
 	}
 	return index
 }
@@ -61,7 +61,7 @@ func (c client) createSession(body string) string {
 	got, _ := c.sendRequest("PUT session/create", body)
 	var s session
 	if err := json.Unmarshal([]byte(strings.TrimPrefix(got, "200 ")), &s); err != nil || len(s.ID) != 36 {
-		c.t.Fatalf("a session for %s: %s", body, got)
+		c.t.Fatalf("creating a session with the body %q returned %s, want 200 and an ID of 36 characters", body, got)
 	}
 	return s.ID
 }
@@ -71,19 +71,19 @@ func (c client) getEntry(key string) (e kvEntry) {
 	got, _ := c.sendRequest("GET kv/"+key, "")
 	var list []kvEntry
 	if err := json.Unmarshal([]byte(strings.TrimPrefix(got, "200 ")), &list); err != nil || len(list) != 1 {
-		c.t.Fatalf("%s: %s", key, got)
+		c.t.Fatalf("GET kv/%s returned %s, want 200 and one entry", key, got)
 	}
 	return list[0]
 }
 
-func TestKeys(t *testing.T) {
+func TestKeyValueOperations(t *testing.T) {
 	n, c := startNode(t)
 	c.expectResponse("GET kv/?keys", "", "200 []")
 	c.expectResponse("GET kv/a/b", "", "404 ")
 	c.expectResponse("PUT kv/a/b?cas=0", "one", "200 true")
 	c.expectResponse("PUT kv/a/b?cas=0", "two", "200 false")
 	if got := n.Value("consul/a/b"); got != "one" {
-		t.Errorf("the key in the cell has %q", got)
+		t.Errorf("the stored value of consul/a/b is %q, want one", got)
 	}
 	index := c.expectResponse("GET kv/a/b", "", `[{"LockIndex":0,"Key":"a/b","Flags":0,"Value":"b25l","CreateIndex"`)
 	c.expectResponse("PUT kv/a/b?flags=18446744073709551615&cas="+index, "two\n", "200 true")
@@ -103,7 +103,7 @@ func TestKeys(t *testing.T) {
 	c.expectResponse("GET kv/a/?recurse", "", "404 ")
 	c.expectResponse("GET kv/?keys", "", `["ab"]`)
 	if got := n.Audited("delete"); len(got) != 1 {
-		t.Errorf("in the audit: %v", got)
+		t.Errorf("the audit log has the deletions %v, want 1", got)
 	}
 
 	for i := range 5 { // more than one page of keys
@@ -112,7 +112,7 @@ func TestKeys(t *testing.T) {
 	c.expectResponse("GET kv/large/?recurse", "", `"Key":"large/4"`)
 }
 
-func TestBadRequests(t *testing.T) {
+func TestInvalidRequestsAreRejected(t *testing.T) {
 	_, c := startNode(t)
 	s := c.createSession("")
 	for _, bad := range [][3]string{
@@ -139,7 +139,7 @@ func TestBadRequests(t *testing.T) {
 	}
 }
 
-func TestLocks(t *testing.T) {
+func TestAcquireReleaseAndSessionEnd(t *testing.T) {
 	n, c := startNode(t)
 	a := c.createSession(`{"Name":"a","Node":"db-1","TTL":"1h","LockDelay":60,"Checks":["serfHealth"]}`)
 	b := c.createSession(`{"lockdelay":"0s","Behavior":"delete"}`)
@@ -151,12 +151,16 @@ func TestLocks(t *testing.T) {
 	c.expectResponse("PUT kv/lock?acquire="+b, "b", "200 false")
 	c.expectResponse("PUT kv/lock?release="+b, "b", "200 false")
 	c.expectResponse("PUT kv/lock", "plain", "200 true")
-	if e := c.getEntry("lock"); e.Session != a || e.LockIndex != first.LockIndex || string(e.Value) != "plain" {
-		t.Errorf("held: %+v", e)
+	held := c.getEntry("lock")
+	if held.Session != a || held.LockIndex != first.LockIndex {
+		t.Errorf("the held key has session %q and LockIndex %d, want %q and %d", held.Session, held.LockIndex, a, first.LockIndex)
+	}
+	if string(held.Value) != "plain" {
+		t.Errorf("the held key has the value %q after a plain write, want plain", held.Value)
 	}
 	c.expectResponse("PUT kv/lock?release="+a, "done", "200 true")
 	if e := c.getEntry("lock"); e.Session != "" || string(e.Value) != "done" {
-		t.Errorf("released: %+v", e)
+		t.Errorf("the released key has session %q and value %q, want no session and the value done", e.Session, e.Value)
 	}
 
 	// Deleting a key releases its lock, without a lock delay.
@@ -167,7 +171,7 @@ func TestLocks(t *testing.T) {
 		c.expectResponse("PUT kv/lock?release="+b, "", "200 true")
 	}
 	if e := c.getEntry("lock"); e.LockIndex <= first.LockIndex {
-		t.Errorf("the token has not grown: %+v", e)
+		t.Errorf("LockIndex is %d after further acquires, want more than %d", e.LockIndex, first.LockIndex)
 	}
 
 	// The end of a session releases or deletes its keys, and starts its lock delay.
@@ -181,7 +185,7 @@ func TestLocks(t *testing.T) {
 	c.expectResponse("PUT session/destroy/"+b, "", "200 true")
 	c.expectResponse("GET kv/?keys", "", `["delayed","lock"]`)
 	if e := c.getEntry("delayed"); e.Session != "" || len(n.Sessions()) > 0 {
-		t.Errorf("after the end of its session: %+v", e)
+		t.Errorf("after both sessions were destroyed, the key has session %q and the sessions are %v, want none", e.Session, n.Sessions())
 	}
 }
 
@@ -196,7 +200,7 @@ func TestSessionLastsThroughManyLocks(t *testing.T) {
 			for range 25 {
 				for _, how := range []string{"acquire", "release"} {
 					if got, _ := c.sendRequest(fmt.Sprintf("PUT kv/%d?%s=%s", i, how, s), ""); got != "200 true" {
-						t.Errorf("%s: %s", how, got)
+						t.Errorf("%s of key %d returned %s, want 200 true", how, i, got)
 						return
 					}
 				}
@@ -206,8 +210,8 @@ func TestSessionLastsThroughManyLocks(t *testing.T) {
 	all.Wait()
 }
 
-// TestCachedLocks checks that a lock that a Go client has cached can be acquired if and only if the lock is idle.
-func TestCachedLocks(t *testing.T) {
+// TestCachedLockIsAcquiredOnlyIfIdle checks that a lock that a Go client has cached can be acquired if and only if the lock is idle.
+func TestCachedLockIsAcquiredOnlyIfIdle(t *testing.T) {
 	n, c := startNode(t)
 	s := c.createSession(`{"TTL":"1h"}`)
 	cachedlock.Hold(t, n.ClientAddress(), "consul/used")
@@ -218,7 +222,7 @@ func TestCachedLocks(t *testing.T) {
 	c.expectResponse("PUT kv/idle?acquire="+s, "a", "200 true")
 }
 
-func TestOneWins(t *testing.T) {
+func TestOnlyOneConcurrentAcquireSucceeds(t *testing.T) {
 	_, c := startNode(t)
 	answers := make([]string, 8)
 	var all sync.WaitGroup
@@ -230,12 +234,12 @@ func TestOneWins(t *testing.T) {
 	}
 	all.Wait()
 	slices.Sort(answers)
-	if answers[0] != "200 false" || answers[6] != "200 false" || answers[7] != "200 true" {
-		t.Errorf("answers: %v", answers)
+	if want := append(slices.Repeat([]string{"200 false"}, 7), "200 true"); !slices.Equal(answers, want) {
+		t.Errorf("the concurrent acquires returned %q, want %q", answers, want)
 	}
 }
 
-func TestWaits(t *testing.T) {
+func TestBlockingQueriesAndSessionExpiry(t *testing.T) {
 	n, c := startNode(t)
 	// after starts a blocking query, makes a change, and checks that the query's response contains a text.
 	after := func(read string, change func(), want string) {
@@ -245,7 +249,8 @@ func TestWaits(t *testing.T) {
 		began := time.Now()
 		again := c.expectResponse("GET "+read+"&wait=50ms&index="+index, "", "")
 		if again != index || time.Since(began) < 50*time.Millisecond {
-			t.Errorf("%s without a change: index %s after %v, want %s", read, again, time.Since(began), index)
+			t.Errorf("the query %s without a change returned index %s after %v, want %s after at least 50ms",
+				read, again, time.Since(began), index)
 		}
 		go func() {
 			got, _ := c.sendRequest("GET "+read+"&index="+index, "")
@@ -253,7 +258,7 @@ func TestWaits(t *testing.T) {
 		}()
 		change()
 		if got := <-answer; !strings.Contains(got, want) {
-			t.Errorf("%s: %s, want %s", read, got, want)
+			t.Errorf("the blocking query %s returned %s, want a response that contains %s", read, got, want)
 		}
 		c.expectResponse("GET "+read+"&index="+index, "", want) // The change happened before the query.
 	}
@@ -277,11 +282,11 @@ func TestWaits(t *testing.T) {
 		return got == "200 []"
 	})
 	if took := time.Since(began); took < 2*time.Second {
-		t.Errorf("a session of 1s has ended after %v", took)
+		t.Errorf("a session with a TTL of 1s expired after %v, want at least 2s", took)
 	}
 }
 
-func TestCutOffHolderLearnsIt(t *testing.T) {
+func TestBlockingQueryFailsWhenQuorumIsLost(t *testing.T) {
 	t.Parallel()
 	nodes := frontendtest.Cluster(t, 3, Front("default"))
 	c, other := client{t: t, url: "http://" + nodes[0].ClientAddress()}, client{t: t, url: "http://" + nodes[1].ClientAddress()}
@@ -296,11 +301,11 @@ func TestCutOffHolderLearnsIt(t *testing.T) {
 	c.expectResponse("GET kv/lock?wait=50ms&index="+index, "", s)
 	_, _ = nodes[1].Close(), nodes[2].Close()
 	if got := <-answer; !strings.HasPrefix(got, "500 ") {
-		t.Errorf("on a node without a majority: %s", got)
+		t.Errorf("a blocking query on a node without a quorum returned %s, want status 500", got)
 	}
 }
 
-func TestRights(t *testing.T) {
+func TestAuthenticationAndPermissions(t *testing.T) {
 	n, stranger := startNode(t)
 	stranger.token = "b1gs33cr3t-of-the-old-consul"
 	stranger.expectResponse("PUT kv/b/k", "", "200 true")
@@ -331,6 +336,6 @@ func TestRights(t *testing.T) {
 	bob.expectResponse("PUT kv/a/k?acquire="+bob.createSession(""), "", "200 true")
 	admin.expectResponse("PUT session/destroy/"+s, "", "200 true")
 	if broken, ended := n.Audited("break"), n.Audited("end"); !slices.Equal(broken, []string{"admin consul/a/k"}) || len(ended) != 1 {
-		t.Errorf("in the audit: %v and %v", broken, ended)
+		t.Errorf("the audit log has the breaks %v and ended sessions %v, want admin's break of consul/a/k and 1 session", broken, ended)
 	}
 }

@@ -43,7 +43,7 @@ func holderOf(n *frontendtest.Node, key string) *api.LockHolder {
 	return nil
 }
 
-func TestTxn(t *testing.T) {
+func TestTxnOperationsAndLimits(t *testing.T) {
 	n, c := startNode(t)
 	revision := revisionOf(n) + 1
 	c.expectTxn(fmt.Sprintf(`"Key":"t/a","Flags":0,"Value":"MQ==","CreateIndex":%d,"ModifyIndex":%[1]d}}],"Errors":null}`, revision),
@@ -59,7 +59,7 @@ func TestTxn(t *testing.T) {
 		setOp("t/b", "3"), setOp("t/c", "4"), operation{Verb: verbGetTree, Key: "t/"})
 	c.expectResponse("GET kv/t/?keys", "", `["t/b","t/c"]`)
 	if got := revisionOf(n); got != revision+1 {
-		t.Errorf("revision %d, want %d", got, revision+1)
+		t.Errorf("the revision after replacing the tree is %d, want %d", got, revision+1)
 	}
 
 	// The keys of a transaction may be larger than one native response.
@@ -91,7 +91,7 @@ func TestTxnWithLocks(t *testing.T) {
 	// A tree that is deleted and locked again keeps only the new lock.
 	c.expectTxn("200 ", with(verbDeleteTree, "", ""), with(verbLock, "x", a), setOp("data", "1"))
 	if holderOf(n, "x") == nil || holderOf(n, "y") != nil {
-		t.Errorf("holders: %v and %v", holderOf(n, "x"), holderOf(n, "y"))
+		t.Errorf("x has the holder %v and y has %v, want only x to be held", holderOf(n, "x"), holderOf(n, "y"))
 	}
 
 	// After the end of its session, the holder cannot write. A failed transaction keeps none of its locks.
@@ -99,7 +99,7 @@ func TestTxnWithLocks(t *testing.T) {
 	c.expectTxn("failed session check", with(verbCheckSession, "x", a), setOp("data", "3"))
 	c.expectTxn(`{"OpIndex":0,"What":"failed to lock key \"x\" due to lock delay"}`, with(verbLock, "x", b), with(verbLock, "free", b))
 	if h := holderOf(n, "free"); h != nil {
-		t.Errorf("the failed transaction holds %v", h)
+		t.Errorf("the failed transaction left the holder %v, want none", h)
 	}
 	c.expectResponse("GET kv/data?raw", "", "200 1")
 }
@@ -115,9 +115,13 @@ func TestTxnUnderContention(t *testing.T) {
 				got, _ := c.sendRequest("PUT txn", txnBody(setOp("a", value), setOp("b", value)))
 				read, _ := c.sendRequest("PUT txn", txnBody(operation{Verb: verbGet, Key: "a"}, operation{Verb: verbGetTree, Key: "b"}))
 				var r txnResponse
-				if err := json.Unmarshal([]byte(read[4:]), &r); err != nil || got[:3] != "200" || len(r.Results) != 2 ||
-					string(r.Results[0].KV.Value) != string(r.Results[1].KV.Value) {
-					t.Errorf("wrote %s, read %s", got, read)
+				if got[:3] != "200" {
+					t.Errorf("the writing transaction returned %s, want status 200", got)
+				}
+				if err := json.Unmarshal([]byte(read[4:]), &r); err != nil || len(r.Results) != 2 {
+					t.Errorf("the reading transaction returned %s (decoding error: %v), want 2 results", read, err)
+				} else if a, b := string(r.Results[0].KV.Value), string(r.Results[1].KV.Value); a != b {
+					t.Errorf("one transaction read a = %q and b = %q, want equal values", a, b)
 				}
 			}
 		})
@@ -132,7 +136,7 @@ func FuzzTxn(f *testing.F) {
 	const valid = `[{"KV":{"Verb":"delete","Key":"a"}},{"KV":{"Verb":"set","Key":"a","Value":"eA=="}}]`
 	f.Add(valid)
 	if ops, _, e := parseTxn([]byte(valid)); e != nil || len(ops) != 2 {
-		f.Fatalf("the valid seed: %+v, %v", ops, e)
+		f.Fatalf("parsing the valid seed = %+v, %v, want 2 operations and no error", ops, e)
 	}
 	f.Fuzz(func(t *testing.T, body string) {
 		ops, _, _ := parseTxn([]byte(body))
@@ -144,8 +148,9 @@ func FuzzTxn(f *testing.F) {
 		for _, put := range p.buildRequest().GetSuccess() {
 			for _, other := range p.buildRequest().GetSuccess() {
 				key, d := string(put.GetPut().GetKey()), other.GetDelete()
-				if key != "" && (key == string(d.GetKey()) || (string(d.GetKey()) <= key && key < string(d.GetRangeEnd()))) {
-					t.Errorf("%q is put and deleted", key)
+				deleted := key == string(d.GetKey()) || (string(d.GetKey()) <= key && key < string(d.GetRangeEnd()))
+				if key != "" && deleted {
+					t.Errorf("the native transaction both puts and deletes the key %q", key)
 				}
 			}
 		}
@@ -161,8 +166,11 @@ func FuzzStoredValue(f *testing.F) {
 		got.decodeValue([]byte(value)) // Native clients can store any bytes.
 		got = kvEntry{}
 		got.decodeValue((&kvEntry{Value: []byte(value), Flags: flags, LockIndex: token, released: released}).encodeValue())
-		if string(got.Value) != value || got.Flags != flags || got.LockIndex != token || got.released != released {
-			t.Errorf("read %+v", got)
+		if string(got.Value) != value || got.Flags != flags {
+			t.Errorf("the decoded entry has value %q and flags %d, want %q and %d", got.Value, got.Flags, value, flags)
+		}
+		if got.LockIndex != token || got.released != released {
+			t.Errorf("the decoded entry has LockIndex %d and released = %t, want %d and %t", got.LockIndex, got.released, token, released)
 		}
 	})
 }
