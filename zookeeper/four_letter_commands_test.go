@@ -9,22 +9,23 @@ import (
 	"github.com/conch-lock/conch/zookeeper/znode"
 )
 
-// TestConfig checks that a new cell lists its nodes without client addresses, and that the setting adds them.
-func TestConfig(t *testing.T) {
+// TestConfigListsClientAddressesOnlyIfEnabled checks that a new cell lists its nodes without client addresses, and that the setting
+// adds them.
+func TestConfigListsClientAddressesOnlyIfEnabled(t *testing.T) {
 	t.Parallel()
 	nodes := frontendtest.Cluster(t, 2, Front("default"))
 	p := sendConnect(t, nodes[0], connectRequest{timeoutMillis: 12_000})
 	config := p.mustSucceed(readPathOp(opGetData, znode.Config, true)).Text()
 	if strings.Count(config, ":participant\n") != 2 || strings.Contains(sendFourLetterCommand(t, nodes[0], "conf"), ";") {
-		t.Errorf("a new cell has the configuration %q", config)
+		t.Errorf("a new cell has the configuration %q, want 2 participants and no client address, also in the output of conf", config)
 	}
 	frontendtest.Ask[*api.ConfigureResponse](nodes[0], &api.ConfigureRequest{ZookeeperAddresses: "on"})
 	p.receiveMessage()
 	if len(p.events) != 1 || p.events[0] != "set "+znode.Config {
-		t.Errorf("the setting causes the events %q", p.events)
+		t.Errorf("enabling the addresses caused the events %q, want only set %s", p.events, znode.Config)
 	}
 	if config := p.mustSucceed(readPathOp(opGetData, znode.Config, false)).
 		Text(); !strings.Contains(config, ":participant;"+nodes[1].ClientAddress()+"\n") {
-		t.Errorf("with the setting, the configuration is %q", config)
+		t.Errorf("with addresses enabled, the configuration is %q, want it to list %s", config, nodes[1].ClientAddress())
 	}
 }

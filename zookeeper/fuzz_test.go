@@ -27,7 +27,7 @@ func FuzzWire(f *testing.F) {
 		f.Add(encodeMessage(1, q)[4:])
 	}
 	if q := parseRequest(encodeMessage(1, createOp("/a", 0))[4:]); q.parseErr != nil || len(q.writes) != 1 {
-		f.Fatalf("the valid seed: %+v", q)
+		f.Fatalf("the valid seed was parsed as %+v, want 1 write and no error", q)
 	}
 	n := startNode(f)
 	f.Fuzz(func(t *testing.T, body []byte) {

@@ -11,7 +11,7 @@ import (
 	"github.com/conch-lock/conch/zookeeper/znode"
 )
 
-func TestACLs(t *testing.T) {
+func TestACLsRestrictOtherClients(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	ann, eve := openSession(t, n), openSession(t, n)
@@ -19,7 +19,7 @@ func TestACLs(t *testing.T) {
 	ann.expectRejected([]any{opCreate, "/own", "", own, 0}, tree.InvalidACL)
 	eve.mustSucceed(authOp("ann:guess"))
 	if eve.zxid != 0 {
-		t.Errorf("addauth tells of revision %d before the client has set its watches again", eve.zxid)
+		t.Errorf("the response to addauth has zxid %d, want 0 because the client has not restored its watches yet", eve.zxid)
 	}
 	eve.mustSucceed([]any{opAddWatch, "/", 1}, []any{opAddWatch, "/own", 0})
 	ann.mustSucceed(authOp("ann:secret"), []any{opCreate, "/own", "", own, 0}, createOp("/own/open", 0), setDataOp("/own", "", -1))
@@ -34,16 +34,16 @@ func TestACLs(t *testing.T) {
 	ann.mustSucceed([]any{opSetACL, "/own", append(own, znode.Entry{Perms: znode.Read, Scheme: "world", ID: "anyone"}), 0})
 	hidden, shown := parseACL(eve.mustSucceed([]any{opGetACL, "/own"})), parseACL(ann.mustSucceed([]any{opGetACL, "/own"}))
 	if hidden[0].ID != "ann:x" || shown[0].ID != znode.DigestOf("ann:secret") {
-		t.Errorf("a reader sees %v, and the owner %v", hidden, shown)
+		t.Errorf("a reader sees the ACL %v and the owner sees %v, want the digest masked as ann:x only for the reader", hidden, shown)
 	}
 	if r := ann.mustSucceed([]any{opWhoAmI}); r.Int() != 2 || r.Text()+r.Text()+r.Text()+r.Text() != "ip127.0.0.1digestann" {
-		t.Error("whoAmI lacks the address or the name")
+		t.Error("whoAmI did not return exactly the identities ip 127.0.0.1 and digest ann")
 	}
 	eve.expectRejected([]any{opAuth, 0, "kerberos", "eve"}, tree.AuthFailed)
 	eve.readUntilClosed()
 }
 
-func TestRights(t *testing.T) {
+func TestAuthenticationAndPermissions(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	early := openSession(t, n)
@@ -60,7 +60,7 @@ func TestRights(t *testing.T) {
 	stranger.expectRejected(authOp("ann:wrong"), tree.AuthFailed)
 	stranger.readUntilClosed()
 	if said := sendFourLetterCommand(t, n, "stat"); strings.Contains(said, "127.0.0.1") || !strings.Contains(said, "Node count: 0") {
-		t.Errorf("a stranger is told %q", said)
+		t.Errorf("stat returned %q to an unauthenticated client, want no client address and a node count of 0", said)
 	}
 
 	p := openSession(t, n)
@@ -73,7 +73,7 @@ func TestRights(t *testing.T) {
 	}
 	p.expectEvents("children /team")
 	if p.statZnode("/team/e").Owner != p.session {
-		t.Errorf("the node of session %d: %+v", p.session, p.statZnode("/team/e"))
+		t.Errorf("the ephemeral znode has owner %d, want session %d", p.statZnode("/team/e").Owner, p.session)
 	}
 
 	thief := sendConnect(t, n, p.connectRequest)
@@ -82,7 +82,7 @@ func TestRights(t *testing.T) {
 	p.mustSucceed(authOp("admin:"+frontendtest.Password), authOp("any:"+n.Token("ann")),
 		deleteOp("/team/box/0000000000"), []any{opGetEphemerals, "/"})
 	p.expectRejected(createOp("/other/a", 0), tree.NoAuth) // The session belongs to ann.
-	poll.Eventually(t, "the door to delete the container", func() bool { return !p.znodeExists("/team/box") })
+	poll.Eventually(t, "the frontend to delete the container", func() bool { return !p.znodeExists("/team/box") })
 
 	early = sendConnect(t, n, early.connectRequest) // opened while authentication was disabled
 	early.mustSucceed(ann, createOp("/team/late", tree.Ephemeral), []any{opClose})
@@ -90,6 +90,6 @@ func TestRights(t *testing.T) {
 	p.expectRejected(createOp("/team/c", 0), tree.QuotaExceeded)
 	p.mustSucceed(deleteOp("/team/a"))
 	if p.znodeExists("/team/early") {
-		t.Error("the node of a closed session is there")
+		t.Error("the ephemeral znode still exists after its session was closed")
 	}
 }

@@ -15,9 +15,9 @@ import (
 	"github.com/conch-lock/conch/zookeeper/znode"
 )
 
-// TestContendedWrites checks that a write that depends on a busy znode needs only a few attempts. The test counts how many writes of
-// other clients, on all nodes, are committed for each such write.
-func TestContendedWrites(t *testing.T) {
+// TestContendedWriteIsNotStarved checks that a write that depends on a busy znode needs only a few attempts. The test counts how many
+// writes of other clients, on all nodes, are committed for each such write.
+func TestContendedWriteIsNotStarved(t *testing.T) {
 	t.Parallel()
 	nodes := frontendtest.Cluster(t, 3, Front("default"))
 	openSession(t, nodes[0]).mustSucceed(createOp("/hot", 0))
@@ -64,7 +64,7 @@ func putRequest(key string) *api.TxnRequest {
 
 func skipNone(uint64) bool { return false }
 
-func TestReservations(t *testing.T) {
+func TestReservationBlocksUntilReleasedOrExpired(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var rs reservationTable
 		reserve := fmt.Sprintf("reserve %x", hashKey([]byte("a")))
@@ -79,11 +79,15 @@ func TestReservations(t *testing.T) {
 		first, second, began := rs.byRevision[10], rs.byRevision[11], time.Now()
 		rs.apply(12, "release a")
 		if err := first.wait(t.Context()); err != nil || time.Since(began) != 0 {
-			t.Errorf("a released reservation holds a write for %v: %v", time.Since(began), err)
+			t.Errorf("waiting for a released reservation took %v and returned %v, want no delay and no error", time.Since(began), err)
 		}
 		err := second.wait(t.Context())
-		if err != nil || time.Since(began) != reservationTTL || len(rs.blockingReservations(putRequest("a"), skipNone)) != 0 {
-			t.Errorf("an abandoned reservation holds a write for %v: %v", time.Since(began), err)
+		if err != nil || time.Since(began) != reservationTTL {
+			t.Errorf("waiting for an abandoned reservation took %v and returned %v, want %v and no error",
+				time.Since(began), err, reservationTTL)
+		}
+		if n := len(rs.blockingReservations(putRequest("a"), skipNone)); n != 0 {
+			t.Errorf("%d reservations block a write after they expired, want 0", n)
 		}
 		for i := range uint64(maxReservations + 1) {
 			rs.apply(100+i, reserve)
@@ -106,10 +110,10 @@ func FuzzReservations(f *testing.F) {
 		kept.expires = time.Now().Add(time.Hour)
 		rs.apply(2, value)
 		if value == "release 1" && rs.byRevision[1] != nil {
-			t.Error("the valid seed released nothing")
+			t.Error(`reservation 1 still exists after "release 1"`)
 		}
 		if rs.byRevision[1] != kept && !slices.Contains([]byte(value), '1') {
-			t.Errorf("%q has ended reservation 1", value)
+			t.Errorf("the value %q ended reservation 1, although it does not name it", value)
 		}
 	})
 }

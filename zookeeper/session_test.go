@@ -12,25 +12,31 @@ import (
 	"github.com/conch-lock/conch/zookeeper/tree"
 )
 
-func TestSessions(t *testing.T) {
+func TestSessionResumesOnAnotherNodeUntilClosed(t *testing.T) {
 	t.Parallel()
 	nodes := frontendtest.Cluster(t, 3, Front("default"))
 	first := sendConnect(t, nodes[0], connectRequest{timeoutMillis: 600_000})
 	first.mustSucceed(createOp("/e", tree.Ephemeral))
 	if first.timeoutMillis != 60_000 || !first.hasReadOnlyFlag {
-		t.Errorf("%+v", first.connectRequest)
+		t.Errorf("the connect response is %+v, want a timeout of 60000 ms and the read-only flag", first.connectRequest)
 	}
 	for _, wrong := range [][]byte{nil, make([]byte, 16), first.password[1:]} {
 		p := sendConnect(t, nodes[1], connectRequest{timeoutMillis: 9000, session: first.session, password: wrong})
 		if p.session != 0 || p.timeoutMillis != 0 {
-			t.Errorf("the password %x gets %+v", wrong, p.connectRequest)
+			t.Errorf("resuming with the wrong password %x returned %+v, want session 0 and timeout 0", wrong, p.connectRequest)
 		}
 	}
 	// A write from the previous connection must not take effect once the client has reconnected.
 	second := sendConnect(t, nodes[1], first.connectRequest)
 	first.sendRequests(createOp("/late", 0))
-	if said := first.readUntilClosed(); said != "" || second.session != first.session || !second.znodeExists("/e") {
-		t.Errorf("the old connection got %q, and the new one %+v", said, second.connectRequest)
+	if said := first.readUntilClosed(); said != "" {
+		t.Errorf("the old connection received %q, want it closed without a response", said)
+	}
+	if second.session != first.session {
+		t.Errorf("the new connection has session %d, want %d", second.session, first.session)
+	}
+	if !second.znodeExists("/e") {
+		t.Error("the ephemeral znode /e is missing after the session was resumed")
 	}
 	third := sendConnect(t, nodes[1], first.connectRequest)
 	second.readUntilClosed()
@@ -41,7 +47,8 @@ func TestSessions(t *testing.T) {
 	third.mustSucceed(createOp("/f", tree.Ephemeral), []any{opClose})
 	third.readUntilClosed()
 	if p := sendConnect(t, nodes[2], first.connectRequest); p.session != 0 || len(nodes[0].Keys("zk//e")) != 0 {
-		t.Errorf("a closed session: %+v", p.connectRequest)
+		t.Errorf("resuming a closed session returned session %d and its ephemeral keys are %v, want 0 and none",
+			p.session, nodes[0].Keys("zk//e"))
 	}
 
 	p := openSession(t, nodes[2])
@@ -49,7 +56,7 @@ func TestSessions(t *testing.T) {
 	p.readUntilClosed()
 }
 
-func TestSilentClient(t *testing.T) {
+func TestSessionOfSilentClientExpires(t *testing.T) {
 	t.Parallel()
 	n := frontendtest.Start(t, NewFront(Config{Cell: "default", MinSessionTimeout: time.Second}))
 	w := openSession(t, n)
@@ -63,12 +70,13 @@ func TestSilentClient(t *testing.T) {
 		w.mustSucceed([]any{opSync, "/"})
 	}
 	w.expectEvents("created /e", "deleted /e")
-	if r := jute.NewReader(welcome); r.Int() != 36 || r.Int() != 0 || r.Int() != 1000 {
-		t.Errorf("a client without the flag for read-only servers, which asks for 1 ms, gets %x", welcome)
+	r := jute.NewReader(welcome)
+	if got, want := [3]int32{r.Int(), r.Int(), r.Int()}, [3]int32{36, 0, 1000}; got != want {
+		t.Errorf("the connect response has the length, protocol version and timeout %v, want %v", got, want)
 	}
 }
 
-func TestSessionTimeouts(t *testing.T) {
+func TestSessionTimeoutIsNegotiated(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	for requested, want := range map[int32]int32{-1: 4000, 1000: 4000, 4001: 4001, 60_001: 60_000} {
@@ -80,13 +88,13 @@ func TestSessionTimeouts(t *testing.T) {
 	p := sendConnect(t, n, connectRequest{timeoutMillis: 50_000})
 	p.connectRequest.timeoutMillis = 9000
 	if again := sendConnect(t, n, p.connectRequest); again.timeoutMillis != 50_000 {
-		t.Errorf("a session of 50 s is resumed with %d ms", again.timeoutMillis)
+		t.Errorf("the resumed session has a timeout of %d ms, want its original 50000", again.timeoutMillis)
 	}
 	password := []byte("sixteen  letters")
 	old := frontendtest.Ask[*api.OpenSessionResponse](n, &api.OpenSessionRequest{Nonce: password, TtlMs: 50_000})
 	again := sendConnect(t, n, connectRequest{timeoutMillis: 50_000, session: old.GetSession(), password: password})
 	if again.timeoutMillis != 50_000 {
-		t.Errorf("a session of 50 s without a margin is resumed with %d ms", again.timeoutMillis)
+		t.Errorf("the resumed session without an expiry margin has a timeout of %d ms, want 50000", again.timeoutMillis)
 	}
 }
 
@@ -112,9 +120,9 @@ func TestSessionLastsItsTimeout(t *testing.T) {
 	}
 }
 
-// TestCutOff checks that a node without a quorum stops responding early enough for its client to notice before the session can
-// expire.
-func TestCutOff(t *testing.T) {
+// TestNodeWithoutQuorumStopsAnsweringPings checks that a node without a quorum stops responding early enough for its client to notice
+// before the session can expire.
+func TestNodeWithoutQuorumStopsAnsweringPings(t *testing.T) {
 	t.Parallel()
 	nodes := frontendtest.Cluster(t, 2, Front("default"))
 	const timeout = 6 * time.Second
@@ -128,11 +136,13 @@ func TestCutOff(t *testing.T) {
 			break
 		}
 		if asked.Sub(cut) > timeout/3 {
-			t.Fatalf("a ping is answered %v after the majority was lost", asked.Sub(cut))
+			t.Fatalf("a ping was answered %v after the quorum was lost, want no response after %v", asked.Sub(cut), timeout/3)
 		}
 	}
 	p.readUntilClosed()
-	poll.Eventually(t, "the node to say so", func() bool { return sendFourLetterCommand(t, nodes[0], "srvr") == notServingMessage })
+	poll.Eventually(t, "srvr to report that the node is not serving", func() bool {
+		return sendFourLetterCommand(t, nodes[0], "srvr") == notServingMessage
+	})
 }
 
 func sendFourLetterCommand(t *testing.T, n *frontendtest.Node, word string) string {
@@ -141,7 +151,7 @@ func sendFourLetterCommand(t *testing.T, n *frontendtest.Node, word string) stri
 	return p.readUntilClosed()
 }
 
-func TestWords(t *testing.T) {
+func TestFourLetterCommands(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	openSession(t, n).mustSucceed(createOp("/a", 0))
@@ -152,7 +162,7 @@ func TestWords(t *testing.T) {
 		"wchs": "wchs is not supported: see conch status", "a\x1b[m": `a\x1b[m is not`,
 	} {
 		if got := sendFourLetterCommand(t, n, word); !strings.Contains(got, want) {
-			t.Errorf("%q: %q lacks %q", word, got, want)
+			t.Errorf("the command %q returned %q, want it to contain %q", word, got, want)
 		}
 	}
 }

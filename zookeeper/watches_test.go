@@ -18,7 +18,7 @@ import (
 	"github.com/conch-lock/conch/zookeeper/znode"
 )
 
-func TestWatches(t *testing.T) {
+func TestOneTimeAndPersistentWatchesFire(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	p, w := openSession(t, n), openSession(t, n)
@@ -49,9 +49,9 @@ func TestWatches(t *testing.T) {
 	w.expectEvents("deleted /a/x/y", "set /", "created /a/e", "deleted /a/e")
 }
 
-// TestEventsAndAnswers checks that, while a znode changes constantly, a watch's event follows the response that set the watch
-// and precedes any response with newer data.
-func TestEventsAndAnswers(t *testing.T) {
+// TestWatchEventsAreOrderedWithResponses checks that, while a znode changes constantly, a watch's event follows the response that set
+// the watch and precedes any response with newer data.
+func TestWatchEventsAreOrderedWithResponses(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	p, w := openSession(t, n), openSession(t, n)
@@ -63,14 +63,18 @@ func TestEventsAndAnswers(t *testing.T) {
 	}
 	for last := ""; last != strconv.Itoa(writes); {
 		got := w.mustSucceed(readPathOp(opGetData, "/n", true)).Text()
-		if want := last != "" && got != last; (len(w.events) == 1) != want || len(w.events) > 1 {
-			t.Fatalf("%q came between the data %q and %q", w.events, last, got)
+		want := 0
+		if last != "" && got != last {
+			want = 1
+		}
+		if len(w.events) != want {
+			t.Fatalf("the events between the reads of %q and %q are %q, want %d", last, got, w.events, want)
 		}
 		last, w.events = got, nil
 	}
 }
 
-func TestSetWatches(t *testing.T) {
+func TestSetWatchesReportsMissedChanges(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	p, w := openSession(t, n), openSession(t, n)
@@ -109,8 +113,9 @@ func (p *rawClient) watchMissing(count int) {
 	}
 }
 
-// TestManyWatches checks that the watch limit of a native stream does not apply, and that watches end with their connection.
-func TestManyWatches(t *testing.T) {
+// TestNativeWatchLimitDoesNotApply checks that the watch limit of a native stream does not apply, and that watches end with their
+// connection.
+func TestNativeWatchLimitDoesNotApply(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	p := openSession(t, n)
@@ -123,8 +128,9 @@ func TestManyWatches(t *testing.T) {
 	})
 }
 
-// TestWatchLimit checks that a watch beyond the limit closes the connection without a response, and that the session survives.
-func TestWatchLimit(t *testing.T) {
+// TestWatchBeyondLimitClosesConnection checks that a watch beyond the limit closes the connection without a response, and that the
+// session survives.
+func TestWatchBeyondLimitClosesConnection(t *testing.T) {
 	tier.Require(t, tier.Full, "sets 250,000 watches")
 	t.Parallel()
 	n := startNode(t)
@@ -134,14 +140,14 @@ func TestWatchLimit(t *testing.T) {
 	p.expectEvents("created /249999")
 	p.sendRequests(readPathOp(opGetData, "/", true))
 	if said := p.readUntilClosed(); said != "" {
-		t.Errorf("the read past the limit gets the response %x", said)
+		t.Errorf("the read beyond the watch limit received %x, want the connection closed without a response", said)
 	}
 	if !sendConnect(t, n, p.connectRequest).znodeExists("/249999") {
 		t.Error("the session has lost its ephemeral znode")
 	}
 }
 
-func TestWatchUsage(t *testing.T) {
+func TestWatchCountAndByteLimits(t *testing.T) {
 	for name, fill := range map[string]func(*connWatches){
 		"connection":       func(ws *connWatches) { ws.usage.count.Store(maxWatches - 1) },
 		"connection bytes": func(ws *connWatches) { ws.usage.bytes.Store(maxWatchBytes - 2) },
@@ -151,7 +157,7 @@ func TestWatchUsage(t *testing.T) {
 		ws := newWatches(&conn{cellClient: cellClient{server: &server{}}})
 		fill(ws)
 		if err := errors.Join(ws.add(watchKey{"/a", dataWatch}, 1, nil), ws.add(watchKey{"/a", dataWatch}, 2, nil)); err != nil {
-			t.Errorf("%s: the last watch within the limit: %v", name, err)
+			t.Errorf("%s: the last watch within the limit was rejected: %v", name, err)
 		}
 		err := ws.add(watchKey{"/a", childWatch}, 2, nil)
 		if _, answerable := toZooKeeperCode(err); !strings.Contains(fmt.Sprint(err), "too many watches") || answerable {
@@ -160,8 +166,8 @@ func TestWatchUsage(t *testing.T) {
 	}
 }
 
-// TestDispatch checks that a change reaches only the connections whose watches it can affect.
-func TestDispatch(t *testing.T) {
+// TestChangeReachesOnlyAffectedWatches checks that a change reaches only the connections whose watches it can affect.
+func TestChangeReachesOnlyAffectedWatches(t *testing.T) {
 	for _, test := range []struct {
 		change znodeChange
 		want   []watchKey

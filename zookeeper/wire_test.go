@@ -143,7 +143,7 @@ func (p *rawClient) readFrame() *jute.Reader {
 		_, err = io.ReadFull(p.conn, b)
 	}
 	if err != nil {
-		p.t.Fatalf("no message: %v", err)
+		p.t.Fatalf("reading the next message: %v", err)
 	}
 	return jute.NewReader(b)
 }
@@ -168,7 +168,7 @@ func (p *rawClient) expectResponse(want tree.Code) *jute.Reader {
 	p.t.Helper()
 	for {
 		if code, r := p.receiveMessage(); r != nil && code != want {
-			p.t.Fatalf("the answer is %d, want %d", code, want)
+			p.t.Fatalf("the response has the code %d, want %d", code, want)
 		} else if r != nil {
 			return r
 		}
@@ -226,7 +226,7 @@ func (p *rawClient) expectEvents(want ...string) {
 	p.t.Helper()
 	p.mustSucceed([]any{opSync, "/"})
 	if !slices.Equal(p.events, want) {
-		p.t.Fatalf("events %q, want %q", p.events, want)
+		p.t.Fatalf("the watch events are %q, want %q", p.events, want)
 	}
 	p.events = nil
 }
@@ -236,7 +236,7 @@ func (p *rawClient) readUntilClosed() string {
 	p.t.Helper()
 	b, err := io.ReadAll(p.conn)
 	if os.IsTimeout(err) {
-		p.t.Fatal("the connection stays open")
+		p.t.Fatal("the connection is still open at the deadline, want the node to close it")
 	}
 	return string(b)
 }

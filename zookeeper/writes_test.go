@@ -13,7 +13,7 @@ import (
 	"github.com/conch-lock/conch/zookeeper/znode"
 )
 
-func TestNodes(t *testing.T) {
+func TestZnodeOperationsAndErrorCodes(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	p := openSession(t, n)
@@ -44,44 +44,55 @@ func TestNodes(t *testing.T) {
 	}
 	none, empty := p.mustSucceed(readPathOp(opGetData, "/a/none", false)).Bytes(), p.mustSucceed(readPathOp(opGetData, "/a", false)).Bytes()
 	if none != nil || empty == nil {
-		t.Errorf("no data is %#v, and empty data %#v", none, empty)
+		t.Errorf("null data is read as %#v and empty data as %#v, want nil and a non-nil slice", none, empty)
 	}
 	if got := p.mustSucceed(createOp("/a/", tree.Sequential)).Text(); got != "/a/0000000002" {
-		t.Errorf("the third child is %s", got)
+		t.Errorf("the third child is named %s, want /a/0000000002", got)
 	}
 	p.mustSucceed(deleteOp("/a/none"))
 	pzxid := p.zxid
 	s := decodeStat(p.mustSucceed(setDataOp("/a", "data", 0)))
-	if s != p.statZnode("/a") || s.Version != 1 || s.Cversion != 4 || s.Children != 2 || s.Length != 4 ||
-		s.Pzxid != pzxid || s.Mzxid != p.zxid || s.Ctime == 0 {
-		t.Errorf("%+v, and read %+v", s, p.statZnode("/a"))
+	if read := p.statZnode("/a"); s != read {
+		t.Errorf("setData returned the stat %+v and exists returned %+v, want the same", s, read)
+	}
+	if s.Version != 1 || s.Length != 4 {
+		t.Errorf("/a has Version %d and Length %d, want 1 and 4", s.Version, s.Length)
+	}
+	if s.Cversion != 4 || s.Children != 2 {
+		t.Errorf("/a has Cversion %d and %d children, want 4 and 2", s.Cversion, s.Children)
+	}
+	if s.Pzxid != pzxid || s.Mzxid != p.zxid {
+		t.Errorf("/a has Pzxid %d and Mzxid %d, want %d and %d", s.Pzxid, s.Mzxid, pzxid, p.zxid)
+	}
+	if s.Ctime == 0 {
+		t.Error("/a has no creation time")
 	}
 	s.Aversion++
 	if got := decodeStat(p.mustSucceed([]any{opSetACL, "/a", znode.Open(), 0})); got != s || p.statZnode("/a") != s {
-		t.Errorf("a new ACL changes more than its version: %+v, want %+v", got, s)
+		t.Errorf("setACL returned the stat %+v, want it and a later read to be %+v", got, s)
 	}
 	got := p.mustSucceed([]any{opGetEphemerals, "/a"}).Texts()
 	if !slices.Equal(got, []string{"/a/e"}) || p.statZnode("/a/e").Owner != p.session {
-		t.Errorf("ephemeral nodes %q, of %d", got, p.statZnode("/a/e").Owner)
+		t.Errorf("the ephemeral znodes are %q and /a/e has owner %d, want only /a/e and %d", got, p.statZnode("/a/e").Owner, p.session)
 	}
 	if all := p.mustSucceed([]any{opGetAllChildrenNumber, "/"}).Int(); all != 6 {
-		t.Errorf("%d nodes are below the root", all)
+		t.Errorf("%d znodes are below the root, want 6", all)
 	}
 	frontendtest.Ask[*api.TxnResponse](n, &api.TxnRequest{
 		Success: []*api.Op{{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte("zk//plain"), Value: []byte("x\ny")}}}},
 	})
 	if got := p.mustSucceed(readPathOp(opGetData, "/plain", false)).Text(); got != "x\ny" ||
 		decodeStat(p.mustSucceed(setDataOp("/plain", "z", -1))).Version != 1 {
-		t.Errorf("a key of another API is %q", got)
+		t.Errorf(`a key that another API wrote has the data %q, want "x\ny", and version 1 after setData`, got)
 	}
 	if got := p.mustSucceed(setDataOp("/", "root", 0), readPathOp(opGetChildren, "/", false)).
 		Texts(); !slices.Equal(got, []string{"a", "plain", "zookeeper"}) || p.statZnode("/").Version != 1 {
-		t.Errorf("the root has %q: %+v", got, p.statZnode("/"))
+		t.Errorf("the root has the children %q and the stat %+v, want a, plain and zookeeper, and version 1", got, p.statZnode("/"))
 	}
 }
 
-// TestWritesSentAhead checks that pipelined writes get independent results, in order, and share few revisions.
-func TestWritesSentAhead(t *testing.T) {
+// TestPipelinedWritesAreOrderedAndBatched checks that pipelined writes get independent results, in order, and share few revisions.
+func TestPipelinedWritesAreOrderedAndBatched(t *testing.T) {
 	t.Parallel()
 	p := openSession(t, startNode(t))
 	p.sendRequests(createOp("/q", 0), createOp("/q/a", 0), createOp("/q/a", 0), createOp("/x/y", 0),
@@ -90,24 +101,24 @@ func TestWritesSentAhead(t *testing.T) {
 		p.expectResponse(want)
 	}
 	if got := p.expectResponse(tree.OK).Text(); got != "1" {
-		t.Errorf("the read between the writes has %q", got)
+		t.Errorf("the read between the writes returned %q, want 1", got)
 	}
 	p.expectResponse(tree.OK)
 	before := p.zxid
 	p.sendRequests(slices.Repeat([][]any{createOp("/q/n", tree.Sequential)}, 300)...)
 	for i := range 300 {
 		if got, want := p.expectResponse(tree.OK).Text(), fmt.Sprintf("/q/n%010d", i+1); got != want {
-			t.Fatalf("%s, want %s", got, want)
+			t.Fatalf("the sequential znode is named %s, want %s", got, want)
 		}
 	}
 	if p.zxid-before > 30 || p.statZnode("/q").Children != 300 {
-		t.Errorf("%d children took %d revisions", p.statZnode("/q").Children, p.zxid-before)
+		t.Errorf("creating %d children took %d revisions, want 300 children and at most 30", p.statZnode("/q").Children, p.zxid-before)
 	}
 }
 
-// TestRaces checks that clients that concurrently write one znode, or create children of one parent, get each version and each
-// sequence number exactly once.
-func TestRaces(t *testing.T) {
+// TestConcurrentWritesGetUniqueNumbers checks that clients that concurrently write one znode, or create children of one parent, get
+// each version and each sequence number exactly once.
+func TestConcurrentWritesGetUniqueNumbers(t *testing.T) {
 	t.Parallel()
 	nodes := frontendtest.Cluster(t, 3, Front("default"))
 	var peers []*rawClient
@@ -128,16 +139,22 @@ func TestRaces(t *testing.T) {
 			}
 		}
 		if created != 1 {
-			t.Fatalf("%d clients have created one node", created)
+			t.Fatalf("%d clients created the same znode, want 1", created)
 		}
 	}
 	peers[0].expectEvents()
-	if s := peers[0].statZnode("/r"); len(versions) != 60 || !versions[60] || len(names) != 60 || s.Version != 60 || s.Cversion != 60 {
-		t.Errorf("%d versions and %d names: %+v", len(versions), len(names), s)
+	if len(versions) != 60 || !versions[60] {
+		t.Errorf("the writes returned the versions %v, want 60 distinct versions that include 60", versions)
+	}
+	if len(names) != 60 {
+		t.Errorf("the sequential creates returned %d distinct names, want 60", len(names))
+	}
+	if s := peers[0].statZnode("/r"); s.Version != 60 || s.Cversion != 60 {
+		t.Errorf("/r has Version %d and Cversion %d, want 60 and 60", s.Version, s.Cversion)
 	}
 }
 
-func TestMulti(t *testing.T) {
+func TestMultiIsAtomicAndSeesItsOwnWrites(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	p, w := openSession(t, n), openSession(t, n)
@@ -149,7 +166,7 @@ func TestMulti(t *testing.T) {
 	}
 	got := codes(createOp("/m", 0), []any{opCheck, "/m", 1}, deleteOp("/m"))
 	if !slices.Equal(got, []tree.Code{tree.OK, tree.BadVersion, tree.NotTried}) || p.znodeExists("/m") {
-		t.Errorf("a multi that fails: %d", got)
+		t.Errorf("the failing multi returned the codes %d, want OK, BadVersion and NotTried, and /m not created", got)
 	}
 	// A znode that is created and deleted again counts in the parent's Cversion, and a later operation can refer to a sequential
 	// znode.
@@ -157,34 +174,50 @@ func TestMulti(t *testing.T) {
 		createOp("/m", 0), createOp("/m/a", 0), deleteOp("/m/a"), createOp("/m/s", tree.Sequential),
 		setDataOp("/m/s0000000001", "x", 0), setDataOp("/m", "y", 0), setDataOp("/m", "z", 1),
 	); got != nil {
-		t.Fatal(got)
+		t.Fatalf("a valid multi failed with the codes %d", got)
 	}
-	if s := p.statZnode("/m"); s.Version != 2 || s.Cversion != 3 || s.Children != 1 || p.statZnode("/m/s0000000001").Version != 1 {
-		t.Errorf("%+v", s)
+	parent := p.statZnode("/m")
+	if parent.Version != 2 {
+		t.Errorf("/m has Version %d, want 2", parent.Version)
+	}
+	if parent.Cversion != 3 || parent.Children != 1 {
+		t.Errorf("/m has Cversion %d and %d children, want 3 and 1", parent.Cversion, parent.Children)
+	}
+	if got := p.statZnode("/m/s0000000001").Version; got != 1 {
+		t.Errorf("the sequential child has Version %d, want 1", got)
 	}
 	w.mustSucceed([]any{opAddWatch, "/m", 1})
 	codes(deleteOp("/m/s0000000001"), deleteOp("/m"), createOp("/m", 0), createOp("/m/s", tree.Sequential))
 	born := p.zxid
 	w.expectEvents("deleted /m/s0000000001", "deleted /m", "created /m", "created /m/s0000000000")
 	s := decodeStat(p.mustSucceed(setDataOp("/m", "", -1)))
-	if s != p.statZnode("/m") || s.Czxid != born || s.Version != 1 || s.Cversion != 1 {
-		t.Errorf("a node that was created anew in revision %d: %+v", born, p.statZnode("/m"))
+	if read := p.statZnode("/m"); s != read {
+		t.Errorf("setData returned the stat %+v and exists returned %+v, want the same", s, read)
+	}
+	if s.Czxid != born {
+		t.Errorf("the recreated znode has Czxid %d, want %d", s.Czxid, born)
+	}
+	if s.Version != 1 || s.Cversion != 1 {
+		t.Errorf("the recreated znode has Version %d and Cversion %d, want 1 and 1", s.Version, s.Cversion)
 	}
 	p.mustSucceed(createOp("/m/s0000000002", 0))
 	p.expectRejected(createOp("/m/s", tree.Sequential), tree.NodeExists)
 	if got := codes(createOp("/m/s", tree.Sequential), deleteOp("/none")); !slices.Equal(got, []tree.Code{tree.NodeExists, tree.NotTried}) {
-		t.Errorf("a multi whose sequential name is taken: %d", got)
+		t.Errorf("a multi whose sequential name is taken returned the codes %d, want NodeExists and NotTried", got)
 	}
 	p.mustSucceed(multiOp(opMulti), multiOp(opMulti, []any{opCheck, "/m", 1}))
 
 	r := p.mustSucceed(multiOp(opMultiRead, readPathOp(opGetChildren, "/m", false), readPathOp(opGetData, "/none", false)))
 	_, _, _, names := r.Int(), r.Bool(), r.Int(), r.Texts()
-	if len(names) != 2 || opcode(r.Int()) != opError || r.Bool() || tree.Code(r.Int()) != tree.NoNode {
-		t.Errorf("a multiRead has the children %q, and not the missing node", names)
+	if len(names) != 2 {
+		t.Errorf("multiRead returned the children %q, want 2", names)
+	}
+	if got, want := [...]any{opcode(r.Int()), r.Bool(), tree.Code(r.Int())}, [...]any{opError, false, tree.NoNode}; got != want {
+		t.Errorf("the multiRead result for the missing znode has the opcode, done flag and code %v, want %v", got, want)
 	}
 }
 
-func TestBounds(t *testing.T) {
+func TestMultiAndMessageSizeLimits(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	p := openSession(t, n)
@@ -198,13 +231,13 @@ func TestBounds(t *testing.T) {
 	p.expectRejected(multiOp(opMulti, append(deletes, deleteOp("/many"))...), tree.BadArguments)
 	p.mustSucceed(multiOp(opMulti, deletes...))
 	if p.statZnode("/many").Children != 0 {
-		t.Errorf("%+v", p.statZnode("/many"))
+		t.Errorf("/many has %d children after all were deleted, want 0", p.statZnode("/many").Children)
 	}
 	for range 4 { // The names of these znodes exceed what one transaction can return.
 		p.mustSucceed(multiOp(opMulti, slices.Repeat([][]any{createOp("/many/"+long, tree.Sequential)}, maxMultiOps)...))
 	}
 	if got := p.mustSucceed(readPathOp(opGetChildren, "/many", false)).Texts(); len(got) != 4*maxMultiOps {
-		t.Errorf("%d children", len(got))
+		t.Errorf("getChildren returned %d children, want %d", len(got), 4*maxMultiOps)
 	}
 	big := strings.Repeat("x", maxMessageBytes-100)
 	for _, path := range []string{"/1", "/2", "/3"} {
@@ -213,23 +246,23 @@ func TestBounds(t *testing.T) {
 	p.sendRequests(readPathOp(opGetData, "/1", false), readPathOp(opGetData, "/2", false), readPathOp(opGetData, "/3", false))
 	for range 3 {
 		if got := p.expectResponse(tree.OK).Text(); got != big {
-			t.Errorf("%d bytes", len(got))
+			t.Errorf("getData returned %d bytes that differ from the %d bytes written", len(got), len(big))
 		}
 	}
 	p.writeBytes([]byte{0, 0x10, 0, 0})
 	p.readUntilClosed()
 }
 
-func TestContainersAndTTLs(t *testing.T) {
+func TestEmptyContainersAndExpiredZnodesAreDeleted(t *testing.T) {
 	t.Parallel()
 	p := openSession(t, startNode(t))
 	ttl := func(path string, ms int64) []any { return []any{opCreateTTL, path, "", znode.Open(), tree.WithTTL, ms} }
 	p.mustSucceed(createOp("/unused", tree.Container), createOp("/used", tree.Container), createOp("/used/a", 0),
 		ttl("/long", 3_600_000), multiOp(opMulti, ttl("/parent", 1), createOp("/parent/a", 0)))
 	p.mustSucceed(createOp("/emptied", tree.Container), createOp("/emptied/a", 0), deleteOp("/emptied/a"), ttl("/short", 1))
-	poll.Eventually(t, "the nodes that are due to go", func() bool { return !p.znodeExists("/emptied") && !p.znodeExists("/short") })
+	poll.Eventually(t, "the deletion of /emptied and /short", func() bool { return !p.znodeExists("/emptied") && !p.znodeExists("/short") })
 	got := p.mustSucceed(readPathOp(opGetChildren, "/", false)).Texts()
 	if !slices.Equal(got, []string{"long", "parent", "unused", "used", "zookeeper"}) {
-		t.Errorf("%q are left", got)
+		t.Errorf("the remaining znodes are %q, want long, parent, unused, used and zookeeper", got)
 	}
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/locks"
 )
 
-// TestValue checks that a znode decodes as it was encoded, whichever record it overwrites, and that new data leaves the fixed part of
-// the value unchanged.
-func TestValue(t *testing.T) {
+// TestZnodeEncodingRoundTrips checks that a znode decodes as it was encoded, whichever record it overwrites, and that new data leaves
+// the fixed part of the value unchanged.
+func TestZnodeEncodingRoundTrips(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.Make[Node]().Draw(t, "node")
 		n.ACL = append(n.ACL, Open()...)
@@ -31,11 +31,11 @@ func TestValue(t *testing.T) {
 			}
 		}
 		if got := Of(r); !reflect.DeepEqual(*got, n) || locks.NodeData(string(r.Value)) != string(n.Data) {
-			t.Fatalf("%q is read as %+v, want %+v", r.Value, got, n)
+			t.Fatalf("%q is decoded as %+v, and as %q by locks.NodeData, want %+v", r.Value, got, locks.NodeData(string(r.Value)), n)
 		}
 		n.Data, n.Version, n.Changed, n.Mzxid = []byte("new"), n.Version+1, n.Changed+1, 0
 		if anew := bytes.Contains(r.Value, []byte(" anew")); !anew && !bytes.Equal(Fixed(n.Value(r)), Fixed(r.Value)) {
-			t.Fatalf("%q follows %q", n.Value(r), r.Value)
+			t.Fatalf("new data changed the value from %q to %q, want the fixed part unchanged", r.Value, n.Value(r))
 		}
 	})
 }
@@ -46,30 +46,36 @@ func FuzzKeysAndValues(f *testing.F) {
 	}
 	f.Add(Key("/a/b/c"))
 	if path, ok := PathOf(Key("/a/b/c")); !ok || !Valid(path) {
-		f.Fatalf("the valid seed: %q, %v", path, ok)
+		f.Fatalf("PathOf of the valid seed = %q, %v, want a valid path and true", path, ok)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
 		if path, ok := PathOf(s); ok && Key(path) != s {
-			t.Errorf("the key %q is the node %q, whose key is %q", s, path, Key(path))
+			t.Errorf("Key(%q) = %q, want %q, the key that the path came from", path, Key(path), s)
 		}
 		if Valid(s) && !InSystem(s) {
 			if path, _ := PathOf(Key(s)); path != s {
-				t.Errorf("the key of %q is that of %q", s, path)
+				t.Errorf("PathOf(Key(%q)) = %q, want the same path", s, path)
 			}
 			if name, _ := locks.ParseZnodeLockKey(Children(s) + "0000000001"); name+"/" != Children(s) {
-				t.Errorf("the queue of %q is %q", s, name)
+				t.Errorf("the lock name for the children of %q is %q, want %q without its last slash", s, name, Children(s))
 			}
 		}
 		n := Of(Record{Value: []byte(s), Version: 1})
-		if len(n.ACL) == 0 || !bytes.HasSuffix([]byte(s), n.Data) || !bytes.HasPrefix([]byte(s), Fixed([]byte(s))) {
-			t.Errorf("%q is read as %+v", s, n)
+		if len(n.ACL) == 0 {
+			t.Errorf("%q is decoded as a znode without an ACL", s)
+		}
+		if !bytes.HasSuffix([]byte(s), n.Data) {
+			t.Errorf("%q is decoded with the data %q, want a suffix of the value", s, n.Data)
+		}
+		if fixed := Fixed([]byte(s)); !bytes.HasPrefix([]byte(s), fixed) {
+			t.Errorf("Fixed(%q) = %q, want a prefix of the value", s, fixed)
 		}
 	})
 }
 
 // TestDigestOf checks that the digest of super:test equals the output of ZooKeeper's own tool.
 func TestDigestOf(t *testing.T) {
-	if got := DigestOf("super:test"); got != "super:D/InIHSb7yEEbrWz8b9l71RjZJU=" {
-		t.Error(got)
+	if got, want := DigestOf("super:test"), "super:D/InIHSb7yEEbrWz8b9l71RjZJU="; got != want {
+		t.Errorf("the digest of super:test is %s, want %s", got, want)
 	}
 }
