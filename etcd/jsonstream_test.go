@@ -42,7 +42,7 @@ func TestWatchOverJSON(t *testing.T) {
 		{`"watch_id":"-1"`, ""},
 	} {
 		if !answers.Scan() || !strings.Contains(answers.Text(), x.want) {
-			t.Fatalf("%s (%v), want %s", answers.Text(), answers.Err(), x.want)
+			t.Fatalf("the next response is %q (error: %v), want it to contain %s", answers.Text(), answers.Err(), x.want)
 		}
 		ask(x.next)
 	}

@@ -17,16 +17,16 @@ import (
 )
 
 var (
-	seed = flag.Uint64("seed", 1, "first seed of TestWatches")
-	runs = flag.Int("runs", 15, "random clients of TestWatches")
+	seed = flag.Uint64("seed", 1, "first seed of TestWatchesWithRandomClients")
+	runs = flag.Int("runs", 15, "random clients of TestWatchesWithRandomClients")
 )
 
-// TestWatches runs random clients against a store, the node's watch hub and the stream logic, without a network. Watches fall behind,
-// and large revisions arrive in parts.
-func TestWatches(t *testing.T) {
+// TestWatchesWithRandomClients runs random clients against a store, the node's watch hub and the stream logic, without a network.
+// Watches fall behind, and large revisions arrive in parts.
+func TestWatchesWithRandomClients(t *testing.T) {
 	for i := range uint64(*runs) {
 		if err := reader.Run(*seed+i, 300, newDesk(t, *seed+i)); err != nil {
-			t.Fatalf("-seed %d -runs 1: %v", *seed+i, err)
+			t.Fatalf("the random client failed (reproduce with -seed %d -runs 1): %v", *seed+i, err)
 		}
 	}
 }
@@ -80,7 +80,7 @@ func (d *desk) Room(bytes int) bool { return d.bytes == 0 || d.bytes+bytes <= 1<
 func (d *desk) Tell(id uint64, r *api.WatchResponse) {
 	if n := len(r.GetEvents()); n > 0 {
 		if d.part != 0 && d.part != id {
-			d.t.Errorf("events of watch %d between the parts of a revision for watch %d", id, d.part)
+			d.t.Errorf("events of watch %d were sent between the fragments of a revision for watch %d", id, d.part)
 		}
 		d.part = 0
 		if r.GetEvents()[n-1].GetKv().GetModRevision() > r.GetRevision() {
@@ -102,7 +102,7 @@ func (d *desk) say(r *api.Response) {
 	d.said = append(d.said, r)
 	d.bytes += r.SizeVT()
 	if d.bytes > 4<<20 {
-		d.t.Errorf("%d bytes wait for a client that reads slowly", d.bytes)
+		d.t.Errorf("%d bytes are queued for a slow client, want at most 4 MiB", d.bytes)
 	}
 }
 

@@ -76,8 +76,8 @@ func (o *old) dial(t *testing.T) *Etcd {
 	return e
 }
 
-// TestEarlyProgress checks that reading ends when the changes have arrived, and not when etcd first reports progress.
-func TestEarlyProgress(t *testing.T) {
+// TestChangesIgnoresPrematureProgress checks that reading ends when the changes have arrived, and not when etcd first reports progress.
+func TestChangesIgnoresPrematureProgress(t *testing.T) {
 	kv := &mvccpb.KeyValue{Key: []byte("k"), ModRevision: 5}
 	for name, change := range map[string]*mvccpb.Event{"none": nil, "put": {Kv: kv}, "delete": {Type: mvccpb.Event_DELETE, Kv: kv}} {
 		t.Run(name, func(t *testing.T) {
@@ -91,19 +91,22 @@ func TestEarlyProgress(t *testing.T) {
 			}
 			revision, err := (&old{revision: 9, change: change}).dial(t).
 				Changes(t.Context(), last, Follow{Range: Prefix("k"), After: 3, Each: each})
-			if err != nil || revision != 9 || told != (change != nil) {
-				t.Errorf("up to revision %d, a change was told: %t, %v", revision, told, err)
+			if err != nil || revision != 9 {
+				t.Errorf("Changes = %d, %v, want revision 9 and no error", revision, err)
+			}
+			if want := change != nil; told != want {
+				t.Errorf("Changes delivered a change: %t, want %t", told, want)
 			}
 		})
 	}
 }
 
-// TestRestored checks that a restored etcd is detected when the watch starts, before it reuses the lost revisions for other
-// changes.
-func TestRestored(t *testing.T) {
+// TestChangesDetectsRestoredEtcd checks that a restored etcd is detected when the watch starts, before it reuses the lost revisions
+// for other changes.
+func TestChangesDetectsRestoredEtcd(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	if _, err := (&old{revision: 9}).dial(t).Changes(ctx, t.Context(), Follow{Range: Prefix("k"), After: 20}); !errors.Is(err, ErrOlder) {
-		t.Errorf("%v, want %v", err, ErrOlder)
+		t.Errorf("Changes after a revision that etcd does not have returned %v, want %v", err, ErrOlder)
 	}
 }

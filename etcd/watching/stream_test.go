@@ -34,27 +34,27 @@ func events(revision uint64, n int) []*mvccpb.Event {
 	return slices.Repeat([]*mvccpb.Event{{Kv: &mvccpb.KeyValue{ModRevision: int64(revision)}}}, n)
 }
 
-// TestOrder checks that updates which arrive during a fragmented revision wait until the client has the last fragment.
-func TestOrder(t *testing.T) {
+// TestUpdatesWaitForLastFragment checks that updates which arrive during a fragmented revision wait until the client has the last fragment.
+func TestUpdatesWaitForLastFragment(t *testing.T) {
 	s := New()
 	want := func(out Step, list ...string) {
 		t.Helper()
 		if got := spell(out); !slices.Equal(got, list) {
-			t.Errorf("%q, want %q", got, list)
+			t.Errorf("the client is sent %q, want %q", got, list)
 		}
 	}
 	for range 3 {
 		create := &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("k"), Fragment: true}}
 		want(s.Ask(&pb.WatchRequest{RequestUnion: create}, 5))
 		if !s.Busy() {
-			t.Error("another request may be answered before the creation")
+			t.Error("Busy = false while a watch is being created, want true so that later requests wait")
 		}
 		s.Hear([]Heard{{Watch: s.lastNumber, Started: true, Revision: 5}}, 5)
 	}
 	want(s.Hear([]Heard{{Watch: 2, Events: events(6, 1), Revision: 6}, {Watch: 1, Events: events(7, 2), Revision: 6}}, 7),
 		"1 at 6: 1 events", "0 at 7: 2 events of more")
 	if !s.Busy() {
-		t.Error("a request may be answered between fragments")
+		t.Error("Busy = false between the fragments of a revision, want true so that requests wait")
 	}
 	want(s.Hear([]Heard{{Watch: 2, Events: events(7, 1), Revision: 7}, {Watch: 3, End: &End{Compacted: 7}}, {Revision: 7}}, 7))
 	want(s.Hear([]Heard{{Watch: 1, Events: events(7, 1), Revision: 7}}, 8),
@@ -64,9 +64,9 @@ func TestOrder(t *testing.T) {
 	want(s.Hear([]Heard{{Watch: 1, Events: events(8, 1), Revision: 8}}, 8))
 }
 
-// TestSizes checks that a slow reader's backlog is split between revisions, and also within a revision if the watch allows
-// fragments.
-func TestSizes(t *testing.T) {
+// TestBacklogIsSplitIntoLimitedResponses checks that a slow reader's backlog is split between revisions, and also within a revision if
+// the watch allows fragments.
+func TestBacklogIsSplitIntoLimitedResponses(t *testing.T) {
 	for fragments, want := range map[bool][]string{
 		true:  {"0 at 7: 2 events of more", "0 at 7: 2 events", "0 at 9: 2 events"},
 		false: {"0 at 6: 1 events", "0 at 7: 3 events", "0 at 9: 2 events"},
@@ -82,7 +82,7 @@ func TestSizes(t *testing.T) {
 			heard = append(heard, h)
 		}
 		if got := spell(s.Hear(heard, 9)); !slices.Equal(got, want) {
-			t.Errorf("fragments %t: %q, want %q", fragments, got, want)
+			t.Errorf("with Fragment = %t, the client is sent %q, want %q", fragments, got, want)
 		}
 	}
 }
