@@ -52,7 +52,8 @@ func (c client) sendRequest(request, body string, headers ...string) (int, strin
 	}
 	defer r.Body.Close()
 	if (r.StatusCode == http.StatusUnauthorized) != strings.HasPrefix(r.Header.Get("WWW-Authenticate"), "Basic ") {
-		c.t.Errorf("%s: %s with the challenge %q", request, r.Status, r.Header.Get("WWW-Authenticate"))
+		c.t.Errorf("%s returned %s with the challenge %q, want a Basic challenge exactly with status 401",
+			request, r.Status, r.Header.Get("WWW-Authenticate"))
 	}
 	answer, err := io.ReadAll(r.Body)
 	return r.StatusCode, string(answer), err
@@ -60,8 +61,12 @@ func (c client) sendRequest(request, body string, headers ...string) (int, strin
 
 func (c client) expectResponse(request, body string, status int, part string, headers ...string) {
 	c.t.Helper()
-	if got, answer, err := c.sendRequest(request, body, headers...); err != nil || got != status || !strings.Contains(answer, part) {
-		c.t.Fatalf("%s %.60s: %d %.300s, %v; want %d %.60s", request, body, got, answer, err, status, part)
+	got, answer, err := c.sendRequest(request, body, headers...)
+	if err != nil {
+		c.t.Fatalf("%s %.60s failed: %v", request, body, err)
+	}
+	if got != status || !strings.Contains(answer, part) {
+		c.t.Fatalf("%s %.60s returned %d %.300s, want %d and a body that contains %.60q", request, body, got, answer, status, part)
 	}
 }
 
@@ -77,7 +82,7 @@ func largeState(seed byte, parts int) string {
 	return `{"noise":"` + base64.StdEncoding.EncodeToString(noise) + `"}`
 }
 
-func TestRuns(t *testing.T) {
+func TestLockWriteAndUnlockState(t *testing.T) {
 	n, c := startNode(t)
 	c.expectResponse("GET", "", 404, "")
 	c.expectResponse("LOCK", lockInfoJSON("one"), 200, "")
@@ -92,7 +97,7 @@ func TestRuns(t *testing.T) {
 	c.expectResponse("UNLOCK", lockInfoJSON("one"), 200, "")
 	c.expectResponse("POST ?ID=one", `{"serial":9}`, 409, "no longer holds lock")
 	if got := n.Value("terraform/a/prod"); got != `{"serial":1}` {
-		t.Errorf("the key has %s", got)
+		t.Errorf(`the stored state is %s, want {"serial":1}`, got)
 	}
 
 	c.expectResponse("PUT", `{"serial":2}`, 200, "") // a write with -lock=false
@@ -100,7 +105,7 @@ func TestRuns(t *testing.T) {
 	c.expectResponse("DELETE ?lock", lockInfoJSON("three"), 200, "")
 	c.expectResponse("GET", "", 200, `{"serial":2}`)
 	if broken := n.Audited("break"); len(broken) > 0 {
-		t.Errorf("broken: %v", broken)
+		t.Errorf("the audit log has the breaks %v before any force-unlock, want none", broken)
 	}
 	// the force-unlock bodies of Terraform and of OpenTofu
 	for _, forced := range []string{"", `{"ID":"dead","Who":"","Created":"0001-01-01T00:00:00Z"}`} {
@@ -111,12 +116,18 @@ func TestRuns(t *testing.T) {
 	c.expectResponse("DELETE", "", 200, "")
 	c.expectResponse("GET", "", 404, "")
 	broken, deleted, left := n.Audited("break"), n.Audited("delete"), n.Sessions()
-	if len(broken) != 2 || len(deleted) != 1 || len(left) > 0 {
-		t.Errorf("in the audit: %v and %v; sessions: %v", broken, deleted, left)
+	if len(broken) != 2 {
+		t.Errorf("the audit log has the breaks %v, want 2", broken)
+	}
+	if len(deleted) != 1 {
+		t.Errorf("the audit log has the deletions %v, want 1", deleted)
+	}
+	if len(left) > 0 {
+		t.Errorf("the sessions that remain are %v, want none", left)
 	}
 }
 
-func TestOtherClientsKeepRunsOut(t *testing.T) {
+func TestNativeLockBlocksTerraform(t *testing.T) {
 	n, c := startNode(t)
 	s := frontendtest.Ask[*api.OpenSessionResponse](n, &api.OpenSessionRequest{
 		Nonce: []byte("0123456789abcdef"), TtlMs: 3_600_000,
@@ -131,11 +142,11 @@ func TestOtherClientsKeepRunsOut(t *testing.T) {
 	c.expectResponse("POST ?ID=token-1", "{}", 409, "")
 	c.expectResponse("UNLOCK", `{"ID":"token-1"}`, 200, "")
 	if len(n.Sessions()) != 1 {
-		t.Error("the session of another client was closed")
+		t.Errorf("the sessions after UNLOCK are %v, want the other client's session to remain", n.Sessions())
 	}
 }
 
-func TestBadRequests(t *testing.T) {
+func TestInvalidRequestsAreRejected(t *testing.T) {
 	_, c := startNode(t)
 	c.expectResponse("POST", `{"serial":1}`, 200, "")
 	for _, body := range []string{"", "[]", `{"serial":`, "conch: gzip"} {
@@ -161,7 +172,7 @@ func TestBadRequests(t *testing.T) {
 		strings.Repeat("i", maxLockIDBytes), long), 200, "")
 }
 
-func TestLargeStates(t *testing.T) {
+func TestLargeStatesAreReplacedAtomically(t *testing.T) {
 	n, c := startNode(t)
 	const parts = "terraform/a/prod//"
 	states := []string{largeState(1, 2), largeState(2, 1), `{"serial":3}`}
@@ -193,7 +204,7 @@ func TestLargeStates(t *testing.T) {
 	}
 	close(done)
 	if err := <-read; err != nil {
-		t.Errorf("a reader has seen something else than a state: %v", err)
+		t.Errorf("a concurrent GET did not return a complete state: %v", err)
 	}
 
 	// An interrupted write leaves the old state, and the next write removes the parts that a dead node has left behind.
@@ -201,7 +212,7 @@ func TestLargeStates(t *testing.T) {
 	n.EnableRights()
 	c = c.withCredentials("admin", frontendtest.Password)
 	n.Limit("terraform/", &api.RightsAmounts{KeyBytes: 7 * chunkBytes / 2})
-	poll.Eventually(t, "the count of the quota", func() bool {
+	poll.Eventually(t, "the quota to count the stored state", func() bool {
 		quotas := frontendtest.Ask[*api.ListRightsResponse](n, &api.ListRightsRequest{Items: api.RightsItems_RIGHTS_QUOTAS}).GetItems()
 		return slices.ContainsFunc(quotas, func(q *api.RightsItem) bool { return q.GetQuota().GetUsed().GetKeyBytes() > 2*chunkBytes })
 	})
@@ -209,7 +220,7 @@ func TestLargeStates(t *testing.T) {
 	c.expectResponse("GET", "", 200, states[0])
 	keys := n.Keys(parts)
 	if len(keys) != 3 {
-		t.Fatalf("%d parts, want 3", len(keys))
+		t.Fatalf("%d parts are stored after the rejected write, want 3", len(keys))
 	}
 
 	// A state that another client has corrupted is never sent as if it were intact.
@@ -218,15 +229,15 @@ func TestLargeStates(t *testing.T) {
 	value[len(value)-5]++ // Corrupt the checksum.
 	frontendtest.Ask[*api.TxnResponse](n, &api.TxnRequest{Success: []*api.Op{frontend.Put(last, value, 0)}})
 	if _, _, err := c.sendRequest("GET", ""); !errors.Is(err, io.ErrUnexpectedEOF) {
-		t.Errorf("a damaged state: got the error %v", err)
+		t.Errorf("reading a corrupt state returned the error %v, want %v", err, io.ErrUnexpectedEOF)
 	}
 	c.expectResponse("DELETE", "", 200, "")
 	if left := n.Keys(keyPrefix); len(left) > 0 {
-		t.Errorf("left: %v", left)
+		t.Errorf("the keys that remain after DELETE are %v, want none", left)
 	}
 }
 
-func TestRights(t *testing.T) {
+func TestAuthenticationAndPermissions(t *testing.T) {
 	n, stranger := startNode(t)
 	n.EnableRights()
 	n.Grant("ann", "client", "under terraform/a")
@@ -250,12 +261,12 @@ func TestRights(t *testing.T) {
 	bob.expectResponse("LOCK", lockInfoJSON("two"), 200, "")
 	stranger.withCredentials("admin", frontendtest.Password).expectResponse("UNLOCK", `{"ID":"two"}`, 200, "")
 	if got, left := n.Audited("break"), n.Sessions(); !slices.Equal(got, []string{"admin terraform/a/prod"}) || len(left) > 0 {
-		t.Errorf("in the audit: %v; sessions: %v", got, left)
+		t.Errorf("the audit log has the breaks %v and the sessions are %v, want only admin's break and no session", got, left)
 	}
 }
 
-// TestCachedLocks checks that a run gets a lock that a Go client has cached if and only if the lock is idle.
-func TestCachedLocks(t *testing.T) {
+// TestCachedLockIsAcquiredOnlyIfIdle checks that a run gets a lock that a Go client has cached if and only if the lock is idle.
+func TestCachedLockIsAcquiredOnlyIfIdle(t *testing.T) {
 	n, c := startNode(t)
 	used := cachedlock.Hold(t, n.ClientAddress(), "terraform/a/prod")
 	c.expectResponse("LOCK", lockInfoJSON("one"), 423, `"ID":"token-`)
