@@ -52,8 +52,8 @@ func alertTestFiles(t *testing.T) []string {
 	return files
 }
 
-// TestAlerts runs the unit tests of the alerts with Prometheus.
-func TestAlerts(t *testing.T) {
+// TestAlertsPassPromtoolUnitTests runs the unit tests of the alerts with Prometheus.
+func TestAlertsPassPromtoolUnitTests(t *testing.T) {
 	requirePrograms(t, "promtool")
 	dir := t.TempDir()
 	must(t, copyFile(alertsFile, filepath.Join(dir, "alerts.yaml")))
@@ -116,7 +116,7 @@ func TestAlertsKeepClustersApart(t *testing.T) {
 			for _, label := range []string{"job", "namespace", "kubernetes_namespace", "app", "conch_cluster"} {
 				listed := slices.Contains(strings.Split(m[2], ", "), label)
 				if kept := (m[1] == "by" && listed) || (m[1] == "without" && !listed); !kept {
-					t.Errorf("%s: %q drops the label %s", rule.Alert, m[0], label)
+					t.Errorf("alert %s: the aggregation %q drops the label %s, which merges clusters", rule.Alert, m[0], label)
 				}
 			}
 		}

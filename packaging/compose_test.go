@@ -47,9 +47,20 @@ func TestComposeConfig(t *testing.T) {
 	for name, s := range services {
 		published := s.Ports[0].HostIP + ":" + s.Ports[0].Published
 		ports[published] = true
-		if s.Image != "conch:"+cli.Release || s.Environment["CONCH_NAME"] != name || s.Volumes[0].Source != name ||
-			s.Ports[0].HostIP != "127.0.0.1" || s.Environment["CONCH_ADVERTISE_CLIENT"] != name+":7654" {
-			t.Errorf("%s needs the current image, its own name and volume, a loopback port, and must advertise its name: %+v", name, s)
+		if want := "conch:" + cli.Release; s.Image != want {
+			t.Errorf("service %s has the image %s, want %s", name, s.Image, want)
+		}
+		if got := s.Environment["CONCH_NAME"]; got != name {
+			t.Errorf("service %s has CONCH_NAME %q, want its own name", name, got)
+		}
+		if got := s.Volumes[0].Source; got != name {
+			t.Errorf("service %s uses the volume %q, want its own name", name, got)
+		}
+		if got := s.Ports[0].HostIP; got != "127.0.0.1" {
+			t.Errorf("service %s publishes its port on %q, want 127.0.0.1", name, got)
+		}
+		if got, want := s.Environment["CONCH_ADVERTISE_CLIENT"], name+":7654"; got != want {
+			t.Errorf("service %s advertises %q, want %q", name, got, want)
 		}
 	}
 	if len(services) != 3 || len(ports) != 3 {
@@ -57,9 +68,9 @@ func TestComposeConfig(t *testing.T) {
 	}
 }
 
-// TestComposeCluster starts the services without a container engine, in a private network namespace with one loopback address
+// TestComposeClusterBecomesHealthy starts the services without a container engine, in a private network namespace with one loopback address
 // for each service. The health check must fail until the cluster has formed, and must pass afterwards.
-func TestComposeCluster(t *testing.T) {
+func TestComposeClusterBecomesHealthy(t *testing.T) {
 	testenv.RequireRoot(t, "it creates a network namespace")
 	services, binary := composeServices(t), filepath.Join(unpackArchive(t), "conch")
 	root := scratchRoot(t)
@@ -84,6 +95,6 @@ func TestComposeCluster(t *testing.T) {
 	script += "timeout 120 sh -c 'until " + healthChecks[0] + "; do sleep 0.1; done'\n" +
 		"conch lock first --endpoints n2:7654 -- sh -c 'echo token $CONCH_TOKEN'"
 	if out := runInRoot(t, root, script); !strings.Contains(out, "token 1\n") {
-		t.Errorf("the cluster granted no lock:\n%s", out)
+		t.Errorf("the output lacks \"token 1\", want the cluster to grant a lock:\n%s", out)
 	}
 }

@@ -198,7 +198,7 @@ func (m *machine) run(t *testing.T, script string) string {
 	t.Helper()
 	out, err := m.try(script)
 	if err != nil {
-		t.Fatalf("%s: %s: %v\n%s", m.name, script, err, out)
+		t.Fatalf("on %s, the script %s failed: %v\n%s", m.name, script, err, out)
 	}
 	return out
 }

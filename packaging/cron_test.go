@@ -18,8 +18,9 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli"
 )
 
-// TestCronManifest checks that the pods are admitted, and that their command reads a valid crontab from the ConfigMap.
-func TestCronManifest(t *testing.T) {
+// TestCronManifestReadsCrontabFromConfigMap checks that the pods are admitted, and that their command reads a valid crontab from the
+// ConfigMap.
+func TestCronManifestReadsCrontabFromConfigMap(t *testing.T) {
 	text, err := os.ReadFile("files/kubernetes/cron.yaml")
 	must(t, err)
 	objects := decodeManifest(t, string(text))
@@ -27,14 +28,23 @@ func TestCronManifest(t *testing.T) {
 	checkRestricted(t, &apps.StatefulSet{Spec: apps.StatefulSetSpec{Template: template}})
 	container, volume := template.Spec.Containers[0], template.Spec.Volumes[0]
 	mount, file := container.VolumeMounts[0], container.Command[2]
-	if volume.ConfigMap.Name != files.Name || mount.Name != volume.Name || mount.SubPath != "" || mount.MountPath != path.Dir(file) {
-		t.Errorf("%s does not follow the ConfigMap", file)
+	if volume.ConfigMap.Name != files.Name {
+		t.Errorf("the volume refers to the ConfigMap %q, want %q", volume.ConfigMap.Name, files.Name)
+	}
+	if mount.Name != volume.Name {
+		t.Errorf("the container mounts the volume %q, want %q", mount.Name, volume.Name)
+	}
+	if mount.SubPath != "" {
+		t.Errorf("the mount has the subPath %q, want none so that it follows changes of the ConfigMap", mount.SubPath)
+	}
+	if mount.MountPath != path.Dir(file) {
+		t.Errorf("the volume is mounted at %s, want the directory of %s", mount.MountPath, file)
 	}
 	var out strings.Builder
 	app := cli.New()
 	app.In, app.Out, app.Err = strings.NewReader(files.Data[path.Base(file)]), &out, &out
 	if code := app.Run([]string{container.Command[1], "--check", "-"}); code != 0 || !strings.Contains(out.String(), "app/cleanup") {
-		t.Errorf("exit code %d: %s", code, &out)
+		t.Errorf("checking the crontab exited with code %d and printed %q, want 0 and the job app/cleanup", code, &out)
 	}
 }
 
@@ -44,7 +54,7 @@ func TestCronUnitRunsJobsAsCronDoes(t *testing.T) {
 	must(t, err)
 	for _, setting := range []string{"User=root", "WorkingDirectory=-~"} {
 		if !strings.Contains(string(unit), "\n"+setting+"\n") {
-			t.Errorf("the unit lacks %s", setting)
+			t.Errorf("conch-cron.service lacks the setting %s", setting)
 		}
 	}
 }

@@ -14,8 +14,9 @@ import (
 	"testing"
 )
 
-// TestOtherSystems: the program compiles for macOS, FreeBSD and Windows. Checking its types takes seconds, and building it minutes.
-func TestOtherSystems(t *testing.T) {
+// TestBinaryTypeChecksForOtherSystems checks that the binary compiles for macOS, FreeBSD and Windows. Checking its types takes
+// seconds, whereas building it takes minutes.
+func TestBinaryTypeChecksForOtherSystems(t *testing.T) {
 	for _, system := range []target{{"darwin", "arm64"}, {"freebsd", "amd64"}, {"windows", "amd64"}} {
 		list := exec.Command("go", "list", "-deps", "-json=ImportPath,Dir,GoFiles,ImportMap", "./cmd/conch")
 		list.Dir, list.Stderr = "..", os.Stderr
@@ -38,13 +39,14 @@ func TestOtherSystems(t *testing.T) {
 				sources = append(sources, source)
 			}
 			config := types.Config{
-				Importer: p, Sizes: types.SizesFor("gc", system.arch), Error: func(err error) { t.Errorf("%s: %v", system, err) },
+				Importer: p, Sizes: types.SizesFor("gc", system.arch),
+				Error:            func(err error) { t.Errorf("type error for %s: %v", system, err) },
 				IgnoreFuncBodies: !strings.HasPrefix(p.ImportPath, "github.com/conch-lock/"),
 			}
 			checked[p.ImportPath], _ = config.Check(p.ImportPath, files, sources, nil) // Error has them all
 		}
 		if checked["github.com/conch-lock/conch/cmd/conch"] == nil {
-			t.Errorf("%s: the program was not checked", system)
+			t.Errorf("cmd/conch was not type-checked for %s", system)
 		}
 	}
 }

@@ -24,8 +24,8 @@ var _, _ = concurrency.NewMutex, sdk.Dial
 func main() { println(clientv3.OpGet("key").IsGet(), sdk.ErrInvalid.Error()) }
 `
 
-// TestBesideEtcdClient adds the SDK to a program that has an older etcd client, and applies each documented fix.
-func TestBesideEtcdClient(t *testing.T) {
+// TestSDKBuildsWithOlderEtcdClient adds the SDK to a program that has an older etcd client, and applies each documented fix.
+func TestSDKBuildsWithOlderEtcdClient(t *testing.T) {
 	tier.Require(t, tier.Full, "downloads and compiles three versions of etcd's client")
 	checkout, err := filepath.Abs("..")
 	must(t, err)
@@ -41,7 +41,7 @@ go mod tidy
 `+exampleByReason(t, "docs/go-client.md", fix)+`go run .
 go list -m go.etcd.io/etcd/client/v3`, "CLIENT="+client, "CHECKOUT="+checkout)
 				if kept := strings.HasSuffix(out, " "+client+"\n"); kept != strings.HasPrefix(fix, "keeps") {
-					t.Errorf("the program has the wrong version of etcd's client:\n%s", out)
+					t.Errorf("the program still has version %s of etcd's client: %t, want %t:\n%s", client, kept, !kept, out)
 				}
 			})
 		}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"flag"
+	"fmt"
 	"maps"
 	"os"
 	"os/exec"
@@ -22,8 +23,9 @@ import (
 
 var update = flag.Bool("update", false, "write files/kubernetes/conch.yaml anew from the chart")
 
-// TestChart: the manifest is what the Helm chart makes without settings.
-func TestChart(t *testing.T) {
+// TestChartRendersManifestAndSettings checks that the manifest equals the Helm chart rendered with its defaults, and that the chart
+// applies settings.
+func TestChartRendersManifestAndSettings(t *testing.T) {
 	const manifest = "files/kubernetes/conch.yaml"
 	made := "# kubectl apply -f conch.yaml, or install the Helm chart, of which this is the result.\n" + renderChart(t, nil)
 	if *update {
@@ -32,7 +34,7 @@ func TestChart(t *testing.T) {
 	b, err := os.ReadFile(manifest)
 	must(t, err)
 	if string(b) != made {
-		t.Errorf("%s differs from the chart: go test . -run TestChart -update", manifest)
+		t.Errorf("%s differs from the rendered chart: run go test . -run TestChartRendersManifestAndSettings -update", manifest)
 	}
 	other := renderChart(t, map[string]any{
 		"imagePullSecrets": []map[string]string{{"name": "login"}}, "replicas": 5, "scheme": "HTTPS",
@@ -45,11 +47,18 @@ func TestChart(t *testing.T) {
 	checkRestricted(t, decodeManifest(t, made)["StatefulSet"].(*apps.StatefulSet))
 	pod := set.Spec.Template.Spec
 	c := pod.Containers[0]
-	if *set.Spec.Replicas != 5 || pod.ImagePullSecrets[0].Name != "login" || c.LivenessProbe.HTTPGet.Scheme != "HTTPS" ||
-		c.Env[len(c.Env)-1].Value != "/tls/tls.crt" ||
-		c.VolumeMounts[1].Name != "tls" || pod.Volumes[0].Secret.SecretName != "conch" ||
-		*set.Spec.VolumeClaimTemplates[0].Spec.StorageClassName != "fast" {
-		t.Errorf("the settings are not in\n%s", other)
+	for _, s := range []struct{ setting, got, want string }{
+		{"replicas", fmt.Sprint(*set.Spec.Replicas), "5"},
+		{"imagePullSecrets", pod.ImagePullSecrets[0].Name, "login"},
+		{"scheme", string(c.LivenessProbe.HTTPGet.Scheme), "HTTPS"},
+		{"env", c.Env[len(c.Env)-1].Value, "/tls/tls.crt"},
+		{"volumeMounts", c.VolumeMounts[1].Name, "tls"},
+		{"volumes", pod.Volumes[0].Secret.SecretName, "conch"},
+		{"storageClass", *set.Spec.VolumeClaimTemplates[0].Spec.StorageClassName, "fast"},
+	} {
+		if s.got != s.want {
+			t.Errorf("the setting %s is rendered as %q, want %q", s.setting, s.got, s.want)
+		}
 	}
 }
 
@@ -117,15 +126,15 @@ func renderChart(t *testing.T, settings map[string]any) string {
 	return out.String()
 }
 
-// TestUnit: systemd finds little that the node could do without.
-func TestUnit(t *testing.T) {
+// TestUnitPassesSystemdSecurityCheck checks that systemd-analyze rates the exposure of the node's unit as low.
+func TestUnitPassesSystemdSecurityCheck(t *testing.T) {
 	analyze, err := exec.LookPath("systemd-analyze")
 	if err != nil {
 		t.Skip("systemd-analyze is missing")
 	}
 	out, err := exec.Command(analyze, "security", "--offline=true", "--threshold=30", "--no-pager", "files/conch.service").CombinedOutput()
 	if err != nil {
-		t.Errorf("%v\n%s", err, out)
+		t.Errorf("systemd-analyze security returned %v, want conch.service within the exposure threshold of 30:\n%s", err, out)
 	}
 }
 
@@ -141,13 +150,13 @@ func TestUnitsKeepRestarting(t *testing.T) {
 	}
 }
 
-// TestKubernetes decodes the manifests as Kubernetes does: no field is unknown or of another type.
-func TestKubernetes(t *testing.T) {
+// TestManifestIsValidAndAllowsSlowStart decodes the manifests as Kubernetes does: no field is unknown or of another type.
+func TestManifestIsValidAndAllowsSlowStart(t *testing.T) {
 	b, err := os.ReadFile("files/kubernetes/conch.yaml")
 	must(t, err)
 	pod := decodeManifest(t, string(b))["StatefulSet"].(*apps.StatefulSet).Spec.Template.Spec.Containers[0]
 	if pod.StartupProbe == nil || pod.StartupProbe.PeriodSeconds*pod.StartupProbe.FailureThreshold < 600 {
-		t.Error("a node that reads a large state is killed")
+		t.Errorf("the startup probe is %+v, want it to allow at least 600 s for loading a large state", pod.StartupProbe)
 	}
 }
 
@@ -170,12 +179,12 @@ func decodeManifest(t *testing.T, manifest string) map[string]any {
 		must(t, yaml.Unmarshal([]byte(d), &head))
 		empty := kinds[head.APIVersion+" "+head.Kind]
 		if empty == nil {
-			t.Errorf("an object of the kind %+v", head)
+			t.Errorf("the manifest has an object of the unexpected kind %+v", head)
 			continue
 		}
 		object := empty()
 		if err := yaml.UnmarshalStrict([]byte(d), object); err != nil {
-			t.Errorf("%s: %v", head.Kind, err)
+			t.Errorf("the %s in the manifest is invalid: %v", head.Kind, err)
 		}
 		objects[head.Kind] = object
 	}

@@ -18,9 +18,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-// TestImage unpacks the image and runs it as a container does: with nothing else in its
+// TestImageStartsAsItsOwnUser unpacks the image and runs it as a container does: with nothing else in its
 // root, as its own user, and with a network of its own.
-func TestImage(t *testing.T) {
+func TestImageStartsAsItsOwnUser(t *testing.T) {
 	testenv.RequireRoot(t, "it changes the root directory and the user")
 	dir := t.TempDir()
 	unpack := func(to string, r io.Reader) {
@@ -29,7 +29,7 @@ func TestImage(t *testing.T) {
 		cmd := exec.Command("tar", "-x", "-C", to)
 		cmd.Stdin = r
 		if out, err := cmd.CombinedOutput(); err != nil || len(out) > 0 {
-			t.Fatalf("tar: %v\n%s", err, out)
+			t.Fatalf("tar returned %v and printed %q, want a silent success", err, out)
 		}
 	}
 	archive, err := os.Open(filepath.Join(buildTestRelease(t), "conch-"+testVersion+"-image.tar"))
@@ -39,14 +39,14 @@ func TestImage(t *testing.T) {
 
 	if saved, err := os.ReadFile(filepath.Join(dir, "layout", "manifest.json")); err != nil ||
 		!strings.Contains(string(saved), `"conch:`+testVersion+`"`) {
-		t.Errorf("docker load does not name the image conch:%s: %s, %v", testVersion, saved, err)
+		t.Errorf("manifest.json = %s, %v, want it to name the image conch:%s for docker load", saved, err, testVersion)
 	}
 	index, err := layout.ImageIndexFromPath(filepath.Join(dir, "layout"))
 	must(t, err)
 	top, err := index.IndexManifest()
 	must(t, err)
 	if len(top.Manifests) != 1 {
-		t.Fatalf("the archive has %d images, and programs ask which one", len(top.Manifests))
+		t.Fatalf("the archive has %d images, want 1 so that tools need no choice", len(top.Manifests))
 	}
 	platforms, err := index.ImageIndex(top.Manifests[0].Digest)
 	must(t, err)
@@ -69,7 +69,7 @@ func TestImage(t *testing.T) {
 	// Go finds the authorities there.
 	if roots, err := os.ReadFile(filepath.Join(root, "etc/ssl/certs/ca-certificates.crt")); err != nil ||
 		!x509.NewCertPool().AppendCertsFromPEM(roots) {
-		t.Errorf("public certificates cannot be verified: %v", err)
+		t.Errorf("the image has no usable CA certificates (error from reading them: %v)", err)
 	}
 
 	args := append(config.Config.Entrypoint, config.Config.Cmd...)
@@ -86,6 +86,7 @@ func TestImage(t *testing.T) {
 	host, err := os.Hostname()
 	must(t, err)
 	if err := cmd.Wait(); err != nil || line != "ready "+host+":7654\n" {
-		t.Errorf("the container says %q and ends: %v\n%s", line, err, log.String())
+		t.Errorf("the container printed %q and ended with %v, want %q and a clean exit:\n%s",
+			line, err, "ready "+host+":7654\n", log.String())
 	}
 }

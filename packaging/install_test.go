@@ -14,9 +14,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-// TestInstall installs the Debian package into a root of its own, runs the node as the
+// TestDebianPackageInstallsRunsAndUninstalls installs the Debian package into a root of its own, runs the node as the
 // unit does, and removes the package.
-func TestInstall(t *testing.T) {
+func TestDebianPackageInstallsRunsAndUninstalls(t *testing.T) {
 	testenv.RequireRoot(t, "it installs a package")
 	if _, err := exec.LookPath("dpkg"); err != nil {
 		t.Skip("dpkg is not on PATH: install it to run this test")
@@ -38,7 +38,7 @@ func TestInstall(t *testing.T) {
 	}
 
 	if out := in("dpkg -i /conch.deb"); !strings.Contains(out, "systemctl enable --now conch") {
-		t.Errorf("installing says: %s", out)
+		t.Errorf("dpkg -i printed %q, want the advice to run systemctl enable --now conch", out)
 	}
 	in("test -s /usr/share/man/man1/conch-lock.1 && test -s /usr/share/doc/conch/NOTICE")
 	run := func(name string) string { // as systemd does
@@ -63,13 +63,13 @@ wait $! $node
 `)
 	for _, want := range []string{"locked with ready 10.0.0.1:7654", "saved /var/lib/conch-backup/conch-"} {
 		if !strings.Contains(out, want) {
-			t.Errorf("it says %q, and not %q", out, want)
+			t.Errorf("the installed node and backup printed %q, want it to contain %q", out, want)
 		}
 	}
 	if out := in(
 		"dpkg -r conch && ! command -v conch && test -e /etc/conch.toml",
 	); !strings.Contains(out, "The data in /var/lib/conch stays") {
-		t.Errorf("removing says: %s", out)
+		t.Errorf("dpkg -r printed %q, want a notice that the data in /var/lib/conch stays", out)
 	}
 	in("dpkg -P conch && ! test -e /etc/conch.toml && test -d /var/lib/conch/cells")
 }
@@ -82,7 +82,7 @@ func runInRoot(t *testing.T, root, script string) string {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Chroot: root, Cloneflags: syscall.CLONE_NEWNET}
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		t.Fatalf("%s: %v\n%s", script, err, out)
+		t.Fatalf("the script %s failed: %v\n%s", script, err, out)
 	}
 	return string(out)
 }

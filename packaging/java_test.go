@@ -20,7 +20,7 @@ func TestJavaPackages(t *testing.T) {
 	must(t, buildJavaClient(r, source))
 	for _, suffix := range []string{".pom", ".jar", "-sources.jar", "-javadoc.jar"} {
 		if name := "conch-client-9.0.0-rc.1" + suffix; !slices.Contains(r.names, name) {
-			t.Errorf("%s is not among %q", name, r.names)
+			t.Errorf("the built files are %q, want %s among them", r.names, name)
 		}
 	}
 	pom, err := os.ReadFile(filepath.Join(r.out, "conch-client-9.0.0-rc.1.pom"))
@@ -34,7 +34,7 @@ func TestJavaPackages(t *testing.T) {
 	for _, file := range jar.File {
 		isClass := strings.HasSuffix(file.Name, ".class") && file.Name != "module-info.class"
 		if isClass && !strings.HasPrefix(file.Name, "io/github/conchlock/conch/") {
-			t.Errorf("the jar has the class %s", file.Name)
+			t.Errorf("the jar has the class %s, want only classes under io/github/conchlock/conch/", file.Name)
 		}
 	}
 	for _, name := range []string{"io/github/conchlock/conch/internal/api/Request.class", "META-INF/LICENSE", "module-info.class"} {
@@ -52,8 +52,8 @@ func TestJavaPackages(t *testing.T) {
 	}
 }
 
-// TestJavaVersions checks the POMs that packaging does not build.
-func TestJavaVersions(t *testing.T) {
+// TestOtherPOMsUseCurrentClientVersion checks the POMs that packaging does not build.
+func TestOtherPOMsUseCurrentClientVersion(t *testing.T) {
 	for _, pom := range []string{"../clients/java/bench/pom.xml", "../clients/java/frameworks/pom.xml", "../examples/springboot/pom.xml"} {
 		text, err := os.ReadFile(pom)
 		must(t, err)

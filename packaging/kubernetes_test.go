@@ -117,7 +117,7 @@ func (p *podRunner) stopPods(list ...int) {
 	}
 	for _, i := range list {
 		if err := p.running[i].Wait(); err != nil {
-			p.t.Errorf("conch-%d ended: %v", i, err)
+			p.t.Errorf("pod conch-%d ended with %v after SIGTERM, want exit code 0", i, err)
 		}
 		delete(p.running, i)
 	}
@@ -135,13 +135,14 @@ func (p *podRunner) waitForMembers(what string, names ...string) {
 		said = string(out)
 		if time.Now().After(end) {
 			logs, _ := exec.Command("sh", "-c", "tail -n 15 "+p.root+"/log-*").CombinedOutput()
-			p.t.Fatalf("%s: the members are %s, %v; want %s\n%s", what, said, err, want, logs)
+			p.t.Fatalf("after %s, the healthy members are %q (error: %v), want %q\n%s", what, said, err, want, logs)
 		}
 	}
 }
 
-// TestScaling: a node leaves the cluster when its StatefulSet leaves it out, and only then. Scaled up again, it is back.
-func TestScaling(t *testing.T) {
+// TestMembersFollowStatefulSetScaling checks that a node leaves the cluster only when its StatefulSet is scaled down, and rejoins when
+// the StatefulSet is scaled up again.
+func TestMembersFollowStatefulSetScaling(t *testing.T) {
 	testenv.RequireRoot(t, "it runs pods in namespaces")
 	if _, err := exec.LookPath("jq"); err != nil {
 		t.Skip("jq is not on PATH: install it to run this test")
@@ -152,25 +153,25 @@ func TestScaling(t *testing.T) {
 		p.startPod(i)
 	}
 	three := []string{"conch-0", "conch-1", "conch-2"}
-	p.waitForMembers("the first start", three...)
+	p.waitForMembers("the bootstrap", three...)
 	p.stopPods(2)
 	p.startPod(2)
-	p.waitForMembers("a restart, or another machine", three...)
+	p.waitForMembers("the restart of a pod", three...)
 	p.replicas.Store(0)
 	p.stopPods(0, 1, 2)
 	p.replicas.Store(3)
 	for i := range 3 {
 		p.startPod(i)
 	}
-	p.waitForMembers("scaled to 0 and back", three...)
+	p.waitForMembers("scaling to 0 and back", three...)
 	p.replicas.Store(2)
 	p.stopPods(2)
-	p.waitForMembers("scaled down", "conch-0", "conch-1")
+	p.waitForMembers("scaling down to 2", "conch-0", "conch-1")
 	p.replicas.Store(4)
 	p.startPod(2)
 	p.startPod(3)
-	p.waitForMembers("scaled up", append(three, "conch-3")...)
+	p.waitForMembers("scaling up to 4", append(three, "conch-3")...)
 	p.replicas.Store(1)
 	p.stopPods(1, 2, 3)
-	p.waitForMembers("scaled down to one", "conch-0")
+	p.waitForMembers("scaling down to 1", "conch-0")
 }

@@ -10,25 +10,25 @@ import (
 	"testing"
 )
 
-func TestChoose(t *testing.T) {
+func TestSelectTargets(t *testing.T) {
 	for list, want := range map[string]string{
 		"": fmt.Sprint(targets), "darwin-arm64, linux-amd64": "[darwin-arm64 linux-amd64]",
 		"linux": "there are no packages for \"linux\"", "this,": "no packages for \"\"",
 	} {
 		some, err := selectTargets(list)
 		if got := fmt.Sprint(some, err); !strings.Contains(got, want) {
-			t.Errorf("%q: %s, want %s", list, got, want)
+			t.Errorf("selectTargets(%q) = %s, want it to contain %s", list, got, want)
 		}
 	}
 	if this := (target{runtime.GOOS, runtime.GOARCH}); slices.Contains(targets, this) {
 		if some, err := selectTargets("this"); err != nil || !slices.Equal(some, []target{this}) {
-			t.Errorf("this: %v, %v", some, err)
+			t.Errorf(`selectTargets("this") = %v, %v, want only %v and no error`, some, err, this)
 		}
 	}
 }
 
-// A folder has the results of one run alone, so that dist/conch_*.deb is one package.
-func TestTidy(t *testing.T) {
+// A directory has the artifacts of only one run, so that dist/conch_*.deb matches one package.
+func TestOnlyArtifactsOfPreviousRunAreRemoved(t *testing.T) {
 	out := t.TempDir()
 	for _, name := range []string{"conch_1.deb", "mine"} {
 		must(t, os.WriteFile(filepath.Join(out, name), nil, 0o600))
@@ -38,7 +38,8 @@ func TestTidy(t *testing.T) {
 	must(t, os.WriteFile(filepath.Join(out, "conch_2.deb"), nil, 0o600))
 	must(t, removeOldArtifacts(out))
 	left, err := filepath.Glob(filepath.Join(out, "*"))
-	if err != nil || len(left) != 3 || strings.Contains(fmt.Sprint(left), "conch_1") {
-		t.Errorf("left are %v, %v", left, err)
+	must(t, err)
+	if len(left) != 3 || strings.Contains(fmt.Sprint(left), "conch_1") {
+		t.Errorf("the remaining files are %v, want 3 files without conch_1.deb", left)
 	}
 }

@@ -44,9 +44,9 @@ while (!existsSync("stop")) {
 }'`
 )
 
-// TestMainJob installs Conch in every documented way, in an empty directory outside the checkout, and runs the main job with
-// the installation. The installations from a git URL use the last commit.
-func TestMainJob(t *testing.T) {
+// TestEveryInstallationSurvivesLeaderFailover installs Conch in every documented way, in an empty directory outside the checkout, and
+// runs the main job with the installation. The installations from a git URL use the last commit.
+func TestEveryInstallationSurvivesLeaderFailover(t *testing.T) {
 	tier.Require(t, tier.Full, "builds a release, and installs from a clone of the repository")
 	release, repository := buildTestRelease(t), "file://"+bareClone(t)
 	const (
@@ -164,8 +164,14 @@ func checkLedger(t *testing.T, lines []string) {
 		var name string
 		var token uint64
 		_, err := fmt.Sscanf(lines[i], "begin %s %d", &name, &token)
-		if err != nil || token <= previous || i+1 == len(lines) || lines[i+1] != fmt.Sprintf("end %s %d", name, token) {
-			t.Fatalf("after token %d, the ledger continues with %q", previous, lines[i:min(i+2, len(lines))])
+		if err != nil {
+			t.Fatalf("line %d of the ledger is %q, want begin NAME TOKEN: %v", i+1, lines[i], err)
+		}
+		if token <= previous {
+			t.Fatalf("line %d of the ledger has token %d, want more than %d", i+1, token, previous)
+		}
+		if want := fmt.Sprintf("end %s %d", name, token); i+1 == len(lines) || lines[i+1] != want {
+			t.Fatalf("the ledger continues at line %d with %q, want %q as the second line", i+1, lines[i:min(i+2, len(lines))], want)
 		}
 		previous = token
 	}

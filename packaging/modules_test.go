@@ -46,8 +46,8 @@ var _ = conchcron.NewLocker
 func main() { println(sdk.ErrInvalid.Error()) }
 `
 
-// TestGetReleased imports both modules from the release alone.
-func TestGetReleased(t *testing.T) {
+// TestGoGetFromReleaseProxy imports both modules from the release alone.
+func TestGoGetFromReleaseProxy(t *testing.T) {
 	dir := t.TempDir()
 	runBash(t, dir, `tar xzf "$FROM"`, "FROM="+filepath.Join(buildTestRelease(t), "conch-"+testVersion+"-goproxy.tar.gz"))
 	user := t.TempDir()
@@ -57,7 +57,7 @@ go get github.com/conch-lock/conch@latest github.com/conch-lock/conch/sdk/gocron
 go run .
 go list -m github.com/conch-lock/conch`, isolatedGoEnv(t, "file://"+dir+"/goproxy")...)
 	if !strings.HasSuffix(out, "github.com/conch-lock/conch v"+testVersion+"\n") {
-		t.Errorf("%s", out)
+		t.Errorf("the output does not end with the module version v%s:\n%s", testVersion, out)
 	}
 }
 
@@ -73,14 +73,14 @@ func bareClone(t *testing.T) string {
 	return repository
 }
 
-// TestGetPrivate runs the documented commands that import Conch from a private copy of the repository.
-func TestGetPrivate(t *testing.T) {
+// TestGoGetFromPrivateRepository runs the documented commands that import Conch from a private copy of the repository.
+func TestGoGetFromPrivateRepository(t *testing.T) {
 	tier.Require(t, tier.Full, "builds two programs from a clone of the repository")
 	repository := bareClone(t)
 	const theirs = "https://git.example.com/you/conch"
 	lines := exampleByReason(t, "docs/go-client.md", "needs the address of your copy")
 	if !strings.Contains(lines, theirs) {
-		t.Fatalf("the lines name no copy at %s:\n%s", theirs, lines)
+		t.Fatalf("the example in docs/go-client.md does not contain the URL %s:\n%s", theirs, lines)
 	}
 	lines = strings.ReplaceAll(lines, theirs, "file://"+repository)
 	user := t.TempDir()
@@ -93,9 +93,9 @@ func TestGetPrivate(t *testing.T) {
 	runBash(t, user, "go mod init user\n"+lines+"go build", isolatedGoEnv(t)...)
 }
 
-// TestRequiredCommit: users of sdk/gocron get the commit of Conch that its go.mod names, and not this one. That commit declares
-// all that sdk/gocron uses of packages sdk and once.
-func TestRequiredCommit(t *testing.T) {
+// TestGocronRequiresRecentEnoughCommit checks that the commit of Conch that sdk/gocron/go.mod requires declares everything that
+// sdk/gocron uses of the packages sdk and once. Users of sdk/gocron get that commit, not the current commit.
+func TestGocronRequiresRecentEnoughCommit(t *testing.T) {
 	mod, err := os.ReadFile("../sdk/gocron/go.mod")
 	must(t, err)
 	commit, err := module.PseudoVersionRev(strings.Fields(string(conchRequirement.Find(mod)))[1])

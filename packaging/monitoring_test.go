@@ -17,9 +17,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
-// TestMonitoring has Prometheus evaluate the alerts and the queries of the dashboard against
+// TestAlertsAndDashboardMatchRealMetrics has Prometheus evaluate the alerts and the queries of the dashboard against
 // the metrics of a real cluster: no alert fires, and each query finds something.
-func TestMonitoring(t *testing.T) {
+func TestAlertsAndDashboardMatchRealMetrics(t *testing.T) {
 	requirePrograms(t, "promtool")
 	dir := t.TempDir()
 	write := func(name string, content any) {
@@ -67,7 +67,7 @@ func dashboardQueries(t *testing.T) (all []string) {
 		}
 	}
 	if len(all) < 10 {
-		t.Fatalf("the dashboard has %d queries", len(all))
+		t.Fatalf("the dashboard has %d queries, want at least 10", len(all))
 	}
 	return all
 }

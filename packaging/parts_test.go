@@ -49,8 +49,8 @@ func TestPackageParts(t *testing.T) {
 	}
 }
 
-// TestHelm renders the packaged chart with Helm itself.
-func TestHelm(t *testing.T) {
+// TestHelmRendersPackagedChart renders the packaged chart with Helm itself.
+func TestHelmRendersPackagedChart(t *testing.T) {
 	requirePrograms(t, "helm")
 	dir, archive := packageParts(t).out, "conch-"+cli.Release+".tgz"
 	runBash(t, dir, "helm lint --strict "+archive)
@@ -58,7 +58,7 @@ func TestHelm(t *testing.T) {
 	set := decodeManifest(t, strings.TrimPrefix(manifest, "---\n"))["StatefulSet"].(*apps.StatefulSet)
 	checkRestricted(t, set)
 	if image := set.Spec.Template.Spec.Containers[0].Image; set.Name != "locks" || image != "conch:"+cli.Release {
-		t.Errorf("the release locks has the StatefulSet %q with the image %q", set.Name, image)
+		t.Errorf("the Helm release has the StatefulSet %q with the image %q, want locks and conch:%s", set.Name, image, cli.Release)
 	}
 	manifest = runBash(t, dir, "helm template locks "+archive+" --set zones.enabled=true,zones.leader=eu-1a 2>/dev/null")
 	checkZones(t, decodeManifest(t, strings.TrimPrefix(manifest, "---\n"))["StatefulSet"].(*apps.StatefulSet), "eu-1a")

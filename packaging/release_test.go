@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
 	"net/http"
 	"net/http/httptest"
@@ -95,7 +96,7 @@ func runBash(t *testing.T, dir, script string, env ...string) string {
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), env...)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		t.Fatalf("%s: %v\n%s", script, err, out)
+		t.Fatalf("the script %s failed: %v\n%s", script, err, out)
 	}
 	return string(out)
 }
@@ -121,7 +122,7 @@ func findExample(t *testing.T, page string, wanted func(docexamples.Example) boo
 			return p.Examples[i].Text
 		}
 	}
-	t.Fatalf("%s has no such example", page)
+	t.Fatalf("%s lacks the example that this test runs", page)
 	return ""
 }
 
@@ -132,8 +133,8 @@ until grep -q ready ready; do sleep 0.1; done
 export CONCH_ENDPOINTS=$(cut -d' ' -f2 ready)
 `
 
-// TestFirstLines runs the download commands of docs/installation.md against this release, and takes a first lock.
-func TestFirstLines(t *testing.T) {
+// TestDocumentedDownloadCommandsWork runs the download commands of docs/installation.md against this release, and takes a first lock.
+func TestDocumentedDownloadCommandsWork(t *testing.T) {
 	server := httptest.NewServer(http.FileServer(http.Dir(buildTestRelease(t))))
 	defer server.Close()
 	lines := strings.ReplaceAll(exampleByReason(t, "docs/installation.md", "once there is a release"),
@@ -143,15 +144,15 @@ conch version
 conch lock first -- conch locks show first`)
 	if !strings.HasPrefix(out[max(0, strings.Index(out, "conch "+testVersion)):], "conch "+testVersion+" ") ||
 		!strings.Contains(out, "first: held, exclusive") {
-		t.Errorf("the download commands print\n%s", out)
+		t.Errorf("the download commands printed\n%s\nwant version %s and the lock first held exclusively", out, testVersion)
 	}
 }
 
-// TestSums: the files are whole, and the signature is by the key that the variable named.
-func TestSums(t *testing.T) {
+// TestReleaseChecksumsAndSignature checks that the files match their checksums, and that the key in SIGNING_KEY has signed the checksums.
+func TestReleaseChecksumsAndSignature(t *testing.T) {
 	dir := buildTestRelease(t)
 	if out := runBash(t, dir, "sha256sum --check SHA256SUMS"); strings.Count(out, ": OK") != 24 {
-		t.Errorf("want the sums of 24 files, 12 of them for Java:\n%s", out)
+		t.Errorf("sha256sum verified %d files, want 24, of which 12 are for Java:\n%s", strings.Count(out, ": OK"), out)
 	}
 	open := func(name string) *os.File {
 		t.Helper()
@@ -166,12 +167,12 @@ func TestSums(t *testing.T) {
 		t.Fatal("the private key is in the release")
 	}
 	if _, err := openpgp.CheckArmoredDetachedSignature(keys, open("SHA256SUMS"), open("SHA256SUMS.asc"), nil); err != nil {
-		t.Errorf("the signature: %v", err)
+		t.Errorf("the signature of SHA256SUMS is invalid: %v", err)
 	}
 }
 
-// TestComponents: the list names what is linked.
-func TestComponents(t *testing.T) {
+// TestSBOMListsLinkedModules checks that the software bill of materials names the linked modules and the release version.
+func TestSBOMListsLinkedModules(t *testing.T) {
 	f, err := os.Open(filepath.Join(buildTestRelease(t), "conch-"+testVersion+".cdx.json"))
 	must(t, err)
 	defer f.Close()
@@ -179,11 +180,11 @@ func TestComponents(t *testing.T) {
 	must(t, cyclonedx.NewBOMDecoder(f, cyclonedx.BOMFileFormatJSON).Decode(&bom))
 	for _, name := range []string{"std", "go.etcd.io/raft/v3"} {
 		if !slices.ContainsFunc(*bom.Components, func(c cyclonedx.Component) bool { return c.Name == name && c.Version != "" }) {
-			t.Errorf("%s is missing", name)
+			t.Errorf("the SBOM has no component %s with a version", name)
 		}
 	}
 	if bom.Metadata.Component.Version != testVersion {
-		t.Errorf("it is about version %s", bom.Metadata.Component.Version)
+		t.Errorf("the SBOM describes version %s, want %s", bom.Metadata.Component.Version, testVersion)
 	}
 }
 
@@ -195,15 +196,15 @@ func unpackArchive(t *testing.T) string {
 	return filepath.Join(to, "conch")
 }
 
-// TestFormula: the formula has the sum of the archive.
-func TestFormula(t *testing.T) {
+// TestHomebrewFormulaHasArchiveChecksum checks that the Homebrew formula has the checksum and the URL of the archive.
+func TestHomebrewFormulaHasArchiveChecksum(t *testing.T) {
 	dir := buildTestRelease(t)
 	text, err := os.ReadFile(filepath.Join(dir, "conch.rb"))
 	must(t, err)
 	sum, err := (&artifacts{out: dir}).fileSHA256(target{runtime.GOOS, runtime.GOARCH}.archiveName())
 	must(t, err)
 	if !strings.Contains(string(text), sum) || !strings.Contains(string(text), "/releases/download/v"+testVersion+"/") {
-		t.Errorf("%s", text)
+		t.Errorf("the formula is\n%s\nwant the checksum %s and a download URL for v%s", text, sum, testVersion)
 	}
 	if ruby, err := exec.LookPath("ruby"); err == nil {
 		runBash(t, dir, ruby+" -c conch.rb")
@@ -216,8 +217,8 @@ func TestChangelogHasTheComingRelease(t *testing.T) {
 	}
 }
 
-// TestNotes: the section of the changelog stands by itself.
-func TestNotes(t *testing.T) {
+// TestReleaseNotesAreExtractedFromChangelog checks that the release notes are the version's section of the changelog, with absolute links.
+func TestReleaseNotesAreExtractedFromChangelog(t *testing.T) {
 	for changelog, want := range map[string]string{
 		"# Changelog\n\n## Unreleased\n\n- new, see [A](docs/a.md)\n\n## 1.2.2\n\n- old\n": "# Conch 1.2.3\n\n- new, see [A](" +
 			repositoryURL + "/blob/v1.2.3/docs/a.md)\n",
@@ -231,24 +232,36 @@ func TestNotes(t *testing.T) {
 		must(t, os.WriteFile(filepath.Join(source, "CHANGELOG.md"), []byte(changelog), 0o600))
 		err := writeReleaseNotes(r, source)
 		got, _ := os.ReadFile(filepath.Join(r.out, "conch-1.2.3-changes.md"))
-		if string(got) != want || (err == nil) != (want != "") || (err != nil && !strings.Contains(err.Error(), "has no section")) {
-			t.Errorf("%q: %q, %v", changelog, got, err)
+		if string(got) != want {
+			t.Errorf("the release notes for the changelog %q are %q, want %q", changelog, got, want)
+		}
+		if want != "" && err != nil {
+			t.Errorf("the changelog %q was rejected: %v", changelog, err)
+		}
+		if want == "" && !strings.Contains(fmt.Sprint(err), "has no section") {
+			t.Errorf("the changelog %q gave the error %v, want one about a missing section", changelog, err)
 		}
 	}
 }
 
-func TestReleasedAs(t *testing.T) {
+func TestReleaseVersionIsValidated(t *testing.T) {
 	for wanted, want := range map[string]string{"0.9.0": "0.9.0", "v1.0.0-rc.1": "1.0.0-rc.1", "1.0": "", "latest": "", "1.0.0; rm": "",
 		"0.09.0": "", "1.0.0-nightly": "", "2.0.0": ""} {
 		got, err := releaseVersion(wanted)
-		if got != want || (err == nil) != (want != "") || (err != nil && !strings.Contains(err.Error(), "is below 2.0.0 and like")) {
-			t.Errorf("%q: %q, %v", wanted, got, err)
+		if got != want {
+			t.Errorf("releaseVersion(%q) = %q, want %q", wanted, got, want)
+		}
+		if want != "" && err != nil {
+			t.Errorf("the valid version %q was rejected: %v", wanted, err)
+		}
+		if want == "" && !strings.Contains(fmt.Sprint(err), "is below 2.0.0 and like") {
+			t.Errorf("releaseVersion(%q) returned the error %v, want one that describes the valid versions", wanted, err)
 		}
 	}
 }
 
-// TestPreRelease: the files of a release candidate have names that pip installs and that the page of a release keeps.
-func TestPreRelease(t *testing.T) {
+// TestPreReleaseFileNames checks that the files of a release candidate have names that pip accepts and that a release page does not change.
+func TestPreReleaseFileNames(t *testing.T) {
 	work := t.TempDir()
 	r := &artifacts{out: t.TempDir(), version: "1.0.0-rc.1"}
 	for _, name := range []string{
@@ -267,12 +280,12 @@ func TestPreRelease(t *testing.T) {
 		want = append(want, "conch_client-1.0.0rc1-py3-none-any.whl", "conch_client-1.0.0rc1.tar.gz")
 	}
 	if !slices.Equal(r.names, want) {
-		t.Errorf("the files are %q, and not %q", r.names, want)
+		t.Errorf("the built files are %q, want %q", r.names, want)
 	}
 }
 
-// TestCommitted: all files of a release are made of the same source.
-func TestCommitted(t *testing.T) {
+// TestReleaseRequiresCleanTree checks that uncommitted changes are rejected, so that all files of a release come from the same source.
+func TestReleaseRequiresCleanTree(t *testing.T) {
 	if _, err := exec.LookPath("git"); err != nil {
 		t.Skip("git is missing")
 	}
@@ -283,28 +296,32 @@ func TestCommitted(t *testing.T) {
 	must(t, requireCleanTree(clone))
 	runBash(t, clone, "echo 2 >source")
 	if err := requireCleanTree(clone); err == nil || !strings.Contains(err.Error(), "M source") {
-		t.Errorf("a clone with a change: %v", err)
+		t.Errorf("requireCleanTree returned %v for a modified clone, want an error that names the modified file", err)
 	}
 }
 
-// TestSigner: a key that cannot sign is refused before anything is built.
-func TestSigner(t *testing.T) {
+// TestInvalidSigningKeyIsRejected checks that a key that cannot sign is rejected before anything is built.
+func TestInvalidSigningKeyIsRejected(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "key")
 	getenv := func(name string) string { return map[string]string{"SIGNING_KEY": file}[name] }
 	for content, want := range map[string]string{"": "is no armored key", string(newKey(t)): ""} {
 		must(t, os.WriteFile(file, []byte(content), 0o600))
-		if _, err := loadSigner(getenv); (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
-			t.Errorf("%.20q: %v, want %q", content, err, want)
+		_, err := loadSigner(getenv)
+		if want == "" && err != nil {
+			t.Errorf("a valid signing key was rejected: %v", err)
+		}
+		if want != "" && !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("loading the key %.20q returned %v, want an error that contains %q", content, err, want)
 		}
 	}
 	must(t, os.Remove(file))
 	if _, err := loadSigner(getenv); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("a file that is not there: %v", err)
+		t.Errorf("loading a missing key file returned %v, want %v", err, fs.ErrNotExist)
 	}
 }
 
-// TestVersions: the clients have the version of the program.
-func TestVersions(t *testing.T) {
+// TestClientsAndChartHaveCurrentVersion checks that the clients, the Compose file and the chart have the version of the binary.
+func TestClientsAndChartHaveCurrentVersion(t *testing.T) {
 	text, err := os.ReadFile("../clients/node/package.json")
 	must(t, err)
 	var node struct{ Version string }
@@ -318,9 +335,13 @@ func TestVersions(t *testing.T) {
 	if !strings.Contains(string(compose), "conch:"+cli.Release+"}") {
 		t.Errorf("files/compose.yaml must default to the image conch:%s", cli.Release)
 	}
-	if node.Version != cli.Release || !strings.Contains(string(python), `"`+cli.Release+`"`) ||
-		strings.Count(string(chart), "ersion: "+cli.Release+"\n") != 2 {
-		t.Errorf("conch has version %s; clients/node/package.json, clients/python/src/conch/__init__.py and files/chart/Chart.yaml need the same",
-			cli.Release)
+	if node.Version != cli.Release {
+		t.Errorf("clients/node/package.json has version %s, want %s", node.Version, cli.Release)
+	}
+	if !strings.Contains(string(python), `"`+cli.Release+`"`) {
+		t.Errorf("clients/python/src/conch/__init__.py lacks the version %s", cli.Release)
+	}
+	if n := strings.Count(string(chart), "ersion: "+cli.Release+"\n"); n != 2 {
+		t.Errorf("files/chart/Chart.yaml has the version %s %d times, want 2 (version and appVersion)", cli.Release, n)
 	}
 }

@@ -141,7 +141,8 @@ func (r *reader) follow(t *testing.T, m *machine, block docexamples.Example, rep
 			return
 		}
 		if !repeat || time.Now().After(deadline) {
-			t.Fatalf("%s:%d on %s: error %v, missing line %q, output:\n%s", tutorialPage, block.Line, m.name, err, missing, out)
+			t.Fatalf("the block at %s:%d on %s returned the error %v and lacks the line %q, want neither; output:\n%s",
+				tutorialPage, block.Line, m.name, err, missing, out)
 		}
 	}
 }
@@ -169,8 +170,11 @@ func (r *reader) runs(t *testing.T) []jobRun {
 	t.Helper()
 	out, err := r.enter(t, r.machines[0], "conch once status demo/report -o json")
 	var status struct{ Runs []jobRun }
-	if err != nil || json.Unmarshal([]byte(out), &status) != nil || len(status.Runs) == 0 {
-		t.Fatalf("conch once status printed %s (%v), want the job's runs", out, err)
+	if err != nil {
+		t.Fatalf("conch once status failed: %v\n%s", err, out)
+	}
+	if err := json.Unmarshal([]byte(out), &status); err != nil || len(status.Runs) == 0 {
+		t.Fatalf("conch once status printed %s (decoding error: %v), want the job's runs", out, err)
 	}
 	return status.Runs
 }

@@ -14,9 +14,9 @@ func TestReleaseNeedsCurrentTimeZones(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := checkTimeZoneAge(packaged.AddDate(1, 0, -1)); err != nil {
-		t.Errorf("rules that are less than a year old: %v", err)
+		t.Errorf("time zone rules that are less than a year old were rejected: %v", err)
 	}
 	if err := checkTimeZoneAge(packaged.AddDate(1, 0, 1)); err == nil || !strings.Contains(err.Error(), "run make tzdata") {
-		t.Errorf("rules that are over a year old: got %v, want the advice to run make tzdata", err)
+		t.Errorf("checking time zone rules that are over a year old returned %v, want the advice to run make tzdata", err)
 	}
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-// TestUpgrade installs this release over the package of the last one, whose node runs with settings and data of its own.
-// No question is asked, although both the user and the package have changed conch.toml.
-func TestUpgrade(t *testing.T) {
+// TestPackageUpgradeKeepsSettingsAndData installs this release over the package of the last one, whose node runs with settings and
+// data of its own. No question is asked, although both the user and the package have changed conch.toml.
+func TestPackageUpgradeKeepsSettingsAndData(t *testing.T) {
 	testenv.RequireRoot(t, "it installs a package")
 	if _, err := exec.LookPath("dpkg"); err != nil {
 		t.Skip("dpkg is not on PATH: install it to run this test")
