@@ -27,7 +27,7 @@ func mustParse(t testing.TB, expression string, zone *time.Location) *Schedule {
 	t.Helper()
 	s, err := Parse(expression, zone)
 	if err != nil {
-		t.Fatalf("%s: %v", expression, err)
+		t.Fatalf("parsing the valid expression %q: %v", expression, err)
 	}
 	return s
 }
@@ -68,7 +68,8 @@ func TestDueTimesEqualDebianCron(t *testing.T) {
 			backwards = slices.Insert(backwards, 0, strconv.Itoa(int(due.Sub(from).Minutes())))
 		}
 		if !slices.Equal(forwards, want) || !slices.Equal(backwards, want) {
-			t.Errorf("%s in %s from %v:\nNext   %v\nLatest %v\ncron   %v", s, zone, from, forwards, backwards, want)
+			t.Errorf("the due times of %s in %s, in minutes from %v, differ from Debian's cron:\nNext   %v\nLatest %v\nwant   %v",
+				s, zone, from, forwards, backwards, want)
 		}
 	}
 	if compared != 181 {
@@ -96,13 +97,14 @@ func TestDueTimesEqualSystemd(t *testing.T) {
 		out, err := cmd.Output()
 		times := regexp.MustCompile(`(\S+ \S+) UTC`).FindAllStringSubmatch(string(out), -1)
 		if err != nil || len(times) != 30 {
-			t.Fatalf("%s: %v: %s", calendar, err, out)
+			t.Fatalf("systemd-analyze calendar %s printed %d times and returned %v, want 30 and no error:\n%s",
+				calendar, len(times), err, out)
 		}
 		s, due := mustParse(t, expression, time.UTC), calendarStart
 		for _, want := range times {
 			due = s.Next(due)
 			if due.Format(time.DateTime) != want[1] {
-				t.Fatalf("%s: got %v, but systemd has %s", expression, due, want[1])
+				t.Fatalf("%s is next due at %v, want %s as in systemd", expression, due, want[1])
 			}
 		}
 	}
@@ -143,7 +145,7 @@ func TestRejectedExpressions(t *testing.T) {
 	} {
 		mustParse(t, c.valid, newYork)
 		if _, err := Parse(c.invalid, newYork); err == nil || !strings.Contains(err.Error(), c.reason) {
-			t.Errorf("%q: got %v, want %q", c.invalid, err, c.reason)
+			t.Errorf("Parse(%q) returned %v, want an error that contains %q", c.invalid, err, c.reason)
 		}
 	}
 }
@@ -164,7 +166,7 @@ func TestShortestGap(t *testing.T) {
 		"0 0 1-7 * */7": 28 * day,
 	} {
 		if got := mustParse(t, expression, time.UTC).ShortestGap(); got != want {
-			t.Errorf("%s: got %v, want %v", expression, got, want)
+			t.Errorf("ShortestGap of %s = %v, want %v", expression, got, want)
 		}
 	}
 }
@@ -187,15 +189,25 @@ func FuzzSchedule(f *testing.F) {
 			return
 		}
 		latest, next := s.Latest(now), s.Next(now)
-		if latest.After(now) || !next.After(now) || !s.Next(latest).Equal(next) || !s.Latest(next).Equal(next) {
-			t.Fatalf("at %v: Latest is %v, and Next is %v", now, latest, next)
+		if latest.After(now) || !next.After(now) {
+			t.Fatalf("at %v, Latest = %v and Next = %v, want Latest <= now < Next", now, latest, next)
 		}
-		if gap := s.ShortestGap(); gap < time.Minute || (s.zone == time.UTC && gap > next.Sub(latest)) {
-			t.Fatalf("the shortest gap is %v, but %v follows %v", gap, next, latest)
+		if got := s.Next(latest); !got.Equal(next) {
+			t.Fatalf("Next(%v) = %v, want %v", latest, got, next)
+		}
+		if got := s.Latest(next); !got.Equal(next) {
+			t.Fatalf("Latest(%v) = %v, want the due time itself", next, got)
+		}
+		gap := s.ShortestGap()
+		if gap < time.Minute {
+			t.Fatalf("ShortestGap = %v, want at least 1m", gap)
+		}
+		if s.zone == time.UTC && gap > next.Sub(latest) {
+			t.Fatalf("ShortestGap = %v, want at most the gap from %v to %v", gap, latest, next)
 		}
 		end := now.Add(2 * day)
 		if scanned := scanMinutes(s, now, end); !scanned.Equal(next) && (!scanned.IsZero() || next.Before(end)) {
-			t.Fatalf("after %v: Next is %v, but the scan finds %v", now, next, scanned)
+			t.Fatalf("Next(%v) = %v, want %v as found by a scan of every minute (zero: none within 2 days)", now, next, scanned)
 		}
 	})
 }

@@ -12,8 +12,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
-// TestRace gives each address, or each connection to a load balancer, one of the behaviors good, degraded, hung, dead and denied.
-func TestRace(t *testing.T) {
+// TestRacePrefersHealthyNode gives each address, or each connection to a load balancer, one of the behaviors good, degraded, hung,
+// dead and denied.
+func TestRacePrefersHealthyNode(t *testing.T) {
 	const stagger = 250 * time.Millisecond
 	for _, c := range []struct {
 		form, nodes, avoid string
@@ -74,8 +75,11 @@ func TestRace(t *testing.T) {
 					got = result
 					open.Add(-1)
 				}
-				if took := time.Since(began); got != c.want || took != c.took || open.Load() != 0 {
-					t.Errorf("got %q after %v with %d leaked results, want %q after %v", got, took, open.Load(), c.want, c.took)
+				if took := time.Since(began); got != c.want || took != c.took {
+					t.Errorf("the race ended with %q after %v, want %q after %v", got, took, c.want, c.took)
+				}
+				if n := open.Load(); n != 0 {
+					t.Errorf("%d results were neither returned nor discarded, want 0", n)
 				}
 			})
 		})
@@ -142,7 +146,7 @@ func TestRaceIsNotDelayedByHungLookupsAndNodes(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				winner, took, failure := runNamedRace(t, strings.Fields(endpoints)...)
 				if winner != "good" {
-					t.Fatalf("got no winner and the error %v, want the good node", failure)
+					t.Fatalf("the race had no winner and the error %v, want the good node", failure)
 				}
 				if took != want {
 					t.Errorf("the race took %v, want %v", took, want)
@@ -156,7 +160,7 @@ func TestRaceReportsHungLookup(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		_, _, failure := runNamedRace(t, "slow-name:1")
 		if want := "lookup slow-name: no response from the name server"; failure == nil || failure.Error() != want {
-			t.Errorf("got the error %v, want %q", failure, want)
+			t.Errorf("the race reported the error %v, want %q", failure, want)
 		}
 	})
 }

@@ -14,18 +14,18 @@ func TestKeyMutex(t *testing.T) {
 		first, waited := keys.Lock(t.Context(), "a")
 		other, waitedToo := keys.Lock(t.Context(), "b")
 		if waited || waitedToo {
-			t.Error("waited for a free key")
+			t.Errorf("Lock reported waiting for the free keys a and b: %t and %t, want false for both", waited, waitedToo)
 		}
 		ended, end := context.WithCancel(t.Context())
 		end()
 		if done, _ := keys.Lock(ended, "a"); done != nil {
-			t.Error("locked a key twice")
+			t.Error("Lock with a canceled context acquired a key that is already held")
 		}
 		second := make(chan func(), 1)
 		go func() {
 			done, waited := keys.Lock(t.Context(), "a")
 			if !waited {
-				t.Error("the second has not waited")
+				t.Error("the second Lock of a held key reported waited = false, want true")
 			}
 			second <- done
 		}()
@@ -37,18 +37,18 @@ func TestKeyMutex(t *testing.T) {
 		(<-second)()
 		other()
 		if len(keys.byKey) != 0 {
-			t.Errorf("entries remain: %v", keys.byKey)
+			t.Errorf("the entries after all keys were unlocked are %v, want none", keys.byKey)
 		}
 	})
 }
 
-func TestTexts(t *testing.T) {
-	for _, c := range [][2]string{
+func TestTruncateLabelAndPrefixEnd(t *testing.T) {
+	for i, c := range [][2]string{
 		{TruncateLabel("a\nb", 9), "a b"}, {TruncateLabel("aäb", 2), "a"}, {TruncateLabel("a\xff", 9), "a\ufffd"},
 		{PrefixEnd("a/"), "a0"}, {PrefixEnd("a\xff\xff"), "b"},
 	} {
 		if c[0] != c[1] {
-			t.Errorf("%q, want %q", c[0], c[1])
+			t.Errorf("call %d in the table returned %q, want %q", i+1, c[0], c[1])
 		}
 	}
 }

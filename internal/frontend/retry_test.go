@@ -9,7 +9,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
-func TestRetry(t *testing.T) {
+func TestRetryAttemptsAndFinalError(t *testing.T) {
 	noLeader, denied := Errorf(api.Code_NO_LEADER, "no leader"), Errorf(api.Code_PERMISSION_DENIED, "denied")
 	unknown := &api.Error{Code: api.Code_UNKNOWN_OUTCOME}
 	slowDown := &api.Error{Code: api.Code_OVERLOADED, Definite: true, RetryAfterMs: 60_000}
@@ -36,9 +36,12 @@ func TestRetry(t *testing.T) {
 				attempts++
 				return c.errors[min(attempts, len(c.errors))-1]
 			})
-			if e.GetCode() != c.want || e.GetDefinite() != c.definite || attempts != c.attempts {
-				t.Errorf("%s: got %v after %d attempts, want %v (definite: %v) after %d",
-					c.name, e, attempts, c.want, c.definite, c.attempts)
+			if e.GetCode() != c.want || e.GetDefinite() != c.definite {
+				t.Errorf("%s: retry returned %v (definite: %v), want %v (definite: %v)",
+					c.name, e.GetCode(), e.GetDefinite(), c.want, c.definite)
+			}
+			if attempts != c.attempts {
+				t.Errorf("%s: retry made %d attempts, want %d", c.name, attempts, c.attempts)
 			}
 		})
 	}

@@ -58,8 +58,9 @@ func loseLeader(info *api.CellInfo) {
 	info.Replicas[0].Role, info.Replicas[0].Voters = "candidate", nil
 }
 
-// TestVoterThatReportsAsLearner checks that a node cannot be stopped while the cell may need its vote, whatever role it reports.
-func TestVoterThatReportsAsLearner(t *testing.T) {
+// TestPossibleVoterCannotStopDespiteLearnerRole checks that a node cannot be stopped while the cell may need its vote, whatever role
+// it reports.
+func TestPossibleVoterCannotStopDespiteLearnerRole(t *testing.T) {
 	for name, tc := range map[string]struct {
 		change  func(team *api.CellInfo)
 		blocked bool
@@ -85,7 +86,7 @@ func TestVoterThatReportsAsLearner(t *testing.T) {
 	}
 }
 
-func TestEvaluate(t *testing.T) {
+func TestEvaluateReportsProblemsAndBlockedStops(t *testing.T) {
 	for name, x := range map[string]struct {
 		change  func(*cluster)
 		problem string // part of the last problem; empty if the cluster is healthy
@@ -169,7 +170,7 @@ func TestEvaluate(t *testing.T) {
 				problem = p.GetText()
 			}
 			if !strings.Contains(problem, x.problem) || (problem == "") != (x.problem == "") {
-				t.Errorf("the problem is %q; want %q", problem, x.problem)
+				t.Errorf("the last problem is %q, want it to contain %q (empty: no problem)", problem, x.problem)
 			}
 			var blocked []string
 			for _, n := range c.status.Nodes {
@@ -178,7 +179,7 @@ func TestEvaluate(t *testing.T) {
 				}
 			}
 			if got := strings.Join(blocked, " "); got != x.blocked {
-				t.Errorf("must not stop: %q; want %q", got, x.blocked)
+				t.Errorf("the nodes that must not stop are %q, want %q", got, x.blocked)
 			}
 			p := r.Replication("n3")
 			for list, cells := range map[string][]string{
@@ -196,11 +197,11 @@ func TestStopNamesSmallCellsAndLostQuorums(t *testing.T) {
 	c := newCluster()
 	c.others = []*api.CellInfo{cellOn("solo", 1), {Name: "lost", Nodes: []string{"n3", "n4", "n5"}}}
 	if s := c.evaluate().Stop("n1"); len(s.Blocking) > 0 || fmt.Sprint(s.SmallCells, s.NoQuorum) != "[solo] [lost]" {
-		t.Errorf("%+v", s)
+		t.Errorf("Stop(n1) = %+v, want no blocking cell, the small cell solo, and the cell lost without a quorum", s)
 	}
 }
 
-func TestWarningsOfACell(t *testing.T) {
+func TestCellWarningsAreLimitedAndFiltered(t *testing.T) {
 	c := newCluster()
 	c.stop("n3")
 	for i := range 2 * maxCellWarnings {
@@ -208,25 +209,30 @@ func TestWarningsOfACell(t *testing.T) {
 	}
 	r := c.evaluate()
 	if list := r.Warnings(DefaultCell, true, nil); len(list) != maxCellWarnings+1 || !strings.Contains(list[maxCellWarnings].Text, "(22)") {
-		t.Errorf("the default cell shows %v", list)
+		t.Errorf("the default cell shows the warnings %v, want %d and a last one that counts 22 more", list, maxCellWarnings)
 	}
 	if list := r.Warnings(DefaultCell, false, nil); len(list) != 1 || strings.Contains(list[0].String(), "secret") {
-		t.Errorf("a client without permission sees %v", list)
+		t.Errorf("a client without permission sees the warnings %v, want 1 that names no other cell", list)
 	}
 	if list := r.Warnings("team", true, nil); len(list) != 1 || list[0].Cell != "team" {
-		t.Errorf("team shows %v", list)
+		t.Errorf("cell team shows the warnings %v, want only its own", list)
 	}
 	if list := r.Warnings("team", true, []*api.Look{{What: "node", Name: "n3"}}); len(list) != 0 {
-		t.Errorf("team repeats the warning about the node: %v", list)
+		t.Errorf("cell team shows the warnings %v, want none because its node already has a warning", list)
 	}
 }
 
-func TestClusterOfOlderNodes(t *testing.T) {
+func TestEvaluateUsesStatusOfOlderNodes(t *testing.T) {
 	r := Evaluate(&api.StatusResponse{Level: 2, Leader: "n1", Nodes: []*api.NodeStatus{
 		{Name: "n1", Role: "leader", Healthy: true}, {Name: "n2", Role: "follower", Healthy: true}, {Name: "n3", Role: "unknown"},
 	}}, nil)
-	if len(r.Stop("n2").Blocking) != 1 || len(r.Stop("n3").Blocking) != 0 || r.Cells[0].FailureTolerance() != 0 {
-		t.Errorf("n2: %+v, n3: %+v", r.Stop("n2"), r.Stop("n3"))
+	for node, want := range map[string]int{"n2": 1, "n3": 0} {
+		if got := r.Stop(node).Blocking; len(got) != want {
+			t.Errorf("the cells that block stopping %s are %v, want %d", node, got, want)
+		}
+	}
+	if got := r.Cells[0].FailureTolerance(); got != 0 {
+		t.Errorf("the failure tolerance is %d, want 0", got)
 	}
 }
 
@@ -234,8 +240,11 @@ func FuzzFrontendCell(f *testing.F) {
 	f.Add("etcd-cell=none redis-cell=a", "team")
 	f.Fuzz(func(t *testing.T, settings, cell string) {
 		fields := strings.Fields(cell)
-		if len(fields) == 1 && fields[0] != disabled && FrontendCell(settings+" redis-cell="+fields[0], "redis") != fields[0] {
-			t.Errorf("the last setting does not count after %q", settings)
+		if len(fields) != 1 || fields[0] == disabled {
+			return
+		}
+		if got := FrontendCell(settings+" redis-cell="+fields[0], "redis"); got != fields[0] {
+			t.Errorf("FrontendCell = %q after the settings %q, want %q from the last setting", got, settings, fields[0])
 		}
 	})
 }

@@ -103,7 +103,8 @@ func TestStopNeedsProof(t *testing.T) {
 				}
 			}
 			if got := strings.Join(blocked, " "); got != x.blocked || !strings.Contains(strings.Join(reasons, "\n"), x.reason) {
-				t.Errorf("must not stop: %q, because %q; want %q, because %q", got, reasons, x.blocked, x.reason)
+				t.Errorf("the nodes that must not stop are %q with the reasons %q, want %q with the reason %q",
+					got, reasons, x.blocked, x.reason)
 			}
 		})
 	}
@@ -139,7 +140,8 @@ func TestStopCombinesViews(t *testing.T) {
 			for range 2 {
 				j := x.evidence.Stop(x.node)
 				if got := fmt.Sprint(j.Blocking, j.NoQuorum, j.Unknown); got != x.want {
-					t.Errorf("got %s, want %s: %q", got, x.want, j.Reasons)
+					t.Errorf("the blocking cells, cells without a quorum and unknown nodes are %s, want %s (reasons: %q)",
+						got, x.want, j.Reasons)
 				}
 				slices.Reverse(x.evidence.Views)
 			}
@@ -147,12 +149,12 @@ func TestStopCombinesViews(t *testing.T) {
 	}
 }
 
-func TestStopNotes(t *testing.T) {
+func TestStopReportsUnprovenNodesAndRestartProblems(t *testing.T) {
 	c := provenCluster(3)
 	c.first.Replicas[2].Proof, c.team.Replicas[2].Proof = nil, nil
 	c.first.Replicas[1].Proof.RestartProblems = []string{DiskIsFull}
 	j := Evidence{Views: []*Report{c.view()}}.Stop("n2")
 	if got := fmt.Sprint(j.Blocking, j.Unproven, j.RestartProblems); got != "[] [n3] [its disk is full]" || j.Proven {
-		t.Errorf("with an older n3 and a full disk on n2: %+v", j)
+		t.Errorf("Stop(n2) = %+v, want no blocking cell, n3 unproven, a full disk as restart problem, and Proven = false", j)
 	}
 }

@@ -8,10 +8,10 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestCorrectedClock simulates machines with correct clocks that call for a job while the cell's clock is sometimes wrong.
-// From the first call after the cell's clock is corrected, each period gets a run, and a period that already had a run
-// gets no second run.
-func TestCorrectedClock(t *testing.T) {
+// TestEachPeriodRunsOnceAfterClockCorrection simulates machines with correct clocks that call for a job while the cell's clock is
+// sometimes wrong. From the first call after the cell's clock is corrected, each period gets a run, and a period that already had a
+// run gets no second run.
+func TestEachPeriodRunsOnceAfterClockCorrection(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		every := rapid.SampledFrom([]time.Duration{time.Minute, time.Hour, 24 * time.Hour, 7 * 24 * time.Hour}).Draw(t, "every")
 		s := Schedule{Every: every, At: 150 * time.Minute, Zone: zone(t, rapid.SampledFrom(zones).Draw(t, "zone"))}
@@ -47,7 +47,8 @@ func TestCorrectedClock(t *testing.T) {
 			run, due := r.Next(s, s.Called(now, clock.Now), false)
 			t.Logf("called at %v, the cell is off by %v and was moved by %v, told %t, due %t", now, off, moved, told, due)
 			if had := ran[p.Begin]; off == 0 && told && due == had {
-				t.Fatalf("called at %v: due is %t, the period from %v had a run: %t; the last is %+v", now, due, p.Begin, had, r.Last())
+				t.Fatalf("a call at %v is due: %t, want %t (the period from %v had a run: %t; the last run is %+v)",
+					now, due, !had, p.Begin, had, r.Last())
 			}
 			if due {
 				run.At(now, clock)
@@ -58,9 +59,9 @@ func TestCorrectedClock(t *testing.T) {
 	})
 }
 
-// TestCorrectedHistory checks that the history shows corrected runs in their true periods, and counts no period as missed
-// only because of a wrong clock.
-func TestCorrectedHistory(t *testing.T) {
+// TestClockCorrectionMovesRunsToTruePeriods checks that the history shows corrected runs in their true periods, and counts no period
+// as missed only because of a wrong clock.
+func TestClockCorrectionMovesRunsToTruePeriods(t *testing.T) {
 	s := Schedule{Every: 24 * time.Hour, Zone: time.UTC}
 	night := time.Date(2031, 6, 1, 0, 0, 1, 0, time.UTC)
 	var r Record
@@ -71,7 +72,7 @@ func TestCorrectedHistory(t *testing.T) {
 		r.Correct(s.Zone, clock)
 		run, due := r.Next(s, clock.Now, false)
 		if !due {
-			t.Fatalf("no run %v after the first", call.at)
+			t.Fatalf("a call %v after the first is not due, want a run", call.at)
 		}
 		run.At(clock.Now, clock)
 		r.Put(s, run)
@@ -81,13 +82,13 @@ func TestCorrectedHistory(t *testing.T) {
 		got += fmt.Sprintf("%s, run %d, %d missed before; ", run.Begin.Format(time.DateOnly), run.Attempt, run.Missed)
 	}
 	if want := "2031-06-01, run 2, 0 missed before; 2031-06-02, run 1, 0 missed before; 2031-06-04, run 1, 1 missed before; "; got != want {
-		t.Errorf("got %s\nwant %s", got, want)
+		t.Errorf("the history is %s\nwant %s", got, want)
 	}
 }
 
-// TestRunInTheFuture checks that a run that was recorded a year ahead does not block the runs of later nights, even if no
-// correction is recorded with it.
-func TestRunInTheFuture(t *testing.T) {
+// TestRunRecordedInTheFutureBlocksNoLaterRun checks that a run that was recorded a year ahead does not block the runs of later nights,
+// even if no correction is recorded with it.
+func TestRunRecordedInTheFutureBlocksNoLaterRun(t *testing.T) {
 	const year = 365 * 24 * time.Hour
 	s := Schedule{Every: 24 * time.Hour, Zone: time.UTC}
 	night := time.Date(2031, 6, 1, 0, 0, 1, 0, time.UTC)
@@ -103,15 +104,16 @@ func TestRunInTheFuture(t *testing.T) {
 			r.Put(s, Run{Period: s.Period(night.Add(year)), Attempt: 1, Started: night.Add(year), Called: tt.called})
 			r.Correct(s.Zone, Clock{night.Add(later), tt.moved})
 			if run, due := r.Next(s, night.Add(later), false); due != want || run.Missed != 0 {
-				t.Errorf("recorded %s, called %v later: due is %t, with %d missed", name, later, due, run.Missed)
+				t.Errorf("recorded %s, a call %v later is due: %t with %d missed periods, want %t with 0",
+					name, later, due, run.Missed, want)
 			}
 		}
 	}
 }
 
-// TestRunReturnsWithTheClock checks that a run that a released version recorded moves with a clock that is set back by
+// TestRunMovesBackWhenClockIsCorrected checks that a run that a released version recorded moves with a clock that is set back by
 // mistake, and moves back when the clock is corrected.
-func TestRunReturnsWithTheClock(t *testing.T) {
+func TestRunMovesBackWhenClockIsCorrected(t *testing.T) {
 	s := Schedule{Every: time.Hour, Zone: time.UTC}
 	nine := time.Date(2031, 6, 1, 9, 0, 1, 0, time.UTC)
 	var r Record
@@ -119,6 +121,6 @@ func TestRunReturnsWithTheClock(t *testing.T) {
 	r.Correct(s.Zone, Clock{nine.Add(10*time.Minute - 3*time.Hour), -3 * time.Hour})
 	r.Correct(s.Zone, Clock{nine.Add(20 * time.Minute), 0})
 	if _, due := r.Next(s, nine.Add(20*time.Minute), false); due || !r.Last().Begin.Equal(s.Period(nine).Begin) {
-		t.Errorf("due is %t, and the run counts for %v", due, r.Last().Period)
+		t.Errorf("the job is due: %t and the run's period begins at %v, want false and %v", due, r.Last().Begin, s.Period(nine).Begin)
 	}
 }

@@ -64,10 +64,10 @@ func TestCronPeriodLastsUntilTheNextDueTime(t *testing.T) {
 		}
 	}
 	if gap, n := r.Missed(due.Add(17*day + time.Hour)); n != 4 || !gap.End.Equal(due.Add(17*day)) {
-		t.Errorf("a week later, %d periods are missed until %v", n, gap.End)
+		t.Errorf("a week later, %d periods are missed until %v, want 4 until %v", n, gap.End, due.Add(17*day))
 	}
 	if _, n := r.Missed(due.AddDate(10, 0, 0)); n != maxCountedPeriods {
-		t.Errorf("ten years later, %d periods are missed", n)
+		t.Errorf("ten years later, %d periods are missed, want the limit of %d", n, maxCountedPeriods)
 	}
 }
 
@@ -79,22 +79,29 @@ func TestLockTimeout(t *testing.T) {
 	} {
 		for _, s := range schedules {
 			if got := LockTimeout(s, friday); got != want {
-				t.Errorf("%+v: got %v, want %v", s, got, want)
+				t.Errorf("LockTimeout(%+v) = %v, want %v", s, got, want)
 			}
 		}
 	}
 }
 
 func TestParseCronNeedsANamedZone(t *testing.T) {
-	if s, err := ParseCron("* * * * *", nil); err != nil || s.Zone != time.UTC || s.Grace != 30*time.Second || s.Check() != nil {
-		t.Errorf("without a zone: %+v, %v", s, err)
+	s, err := ParseCron("* * * * *", nil)
+	if err != nil {
+		t.Fatalf("ParseCron without a zone failed: %v", err)
+	}
+	if s.Zone != time.UTC || s.Grace != 30*time.Second {
+		t.Errorf("the schedule has the zone %v and the grace time %v, want UTC and 30s", s.Zone, s.Grace)
+	}
+	if err := s.Check(); err != nil {
+		t.Errorf("Check rejected the parsed schedule: %v", err)
 	}
 	for reason, zone := range map[string]*time.Location{
 		"differs between machines": time.FixedZone("Local", 0),
 		"unknown time zone":        time.FixedZone("office", 3600),
 	} {
 		if _, err := ParseCron("@daily", zone); err == nil || !strings.Contains(err.Error(), reason) {
-			t.Errorf("%v: got %v, want %q", zone, err, reason)
+			t.Errorf("ParseCron in the zone %v returned %v, want an error that contains %q", zone, err, reason)
 		}
 	}
 }
@@ -121,7 +128,7 @@ func TestChangedCronRunsOncePerDay(t *testing.T) {
 			}
 		}
 		if summary, _ := Summarize(r); runs != [3]int{21, 21, 21} || summary.MissedPeriods != 0 {
-			t.Errorf("%s: %v runs, %d missed", name, runs, summary.MissedPeriods)
+			t.Errorf("%s: the three phases had %v runs and %d missed periods, want 21 each and 0", name, runs, summary.MissedPeriods)
 		}
 	}
 }
@@ -160,8 +167,11 @@ func TestChangedScheduleInventsNoMissedRuns(t *testing.T) {
 				counted += r.Last().Missed
 			}
 		}
-		if counted > uncalled || (old == current && counted != uncalled) {
-			t.Fatalf("%d periods count as missed, but %d had no call", counted, uncalled)
+		if counted > uncalled {
+			t.Fatalf("%d periods count as missed, want at most the %d that had no call", counted, uncalled)
+		}
+		if old == current && counted != uncalled {
+			t.Fatalf("%d periods of an unchanged schedule count as missed, want the %d that had no call", counted, uncalled)
 		}
 	})
 }
@@ -183,7 +193,7 @@ func TestMissedPeriodsAcrossAChange(t *testing.T) {
 		first := friday.Add(clockTime(2, 30))
 		callAt(t, &r, c.old, first)
 		if ran := callAt(t, &r, c.current, first.Add(c.after)); !ran || r.Last().Missed != c.want {
-			t.Errorf("%s: ran %t with %d missed, want %d", name, ran, r.Last().Missed, c.want)
+			t.Errorf("%s: the job ran: %t with %d missed periods, want true with %d", name, ran, r.Last().Missed, c.want)
 		}
 	}
 }
@@ -201,11 +211,12 @@ func TestClockCorrectionKeepsEachRunsSchedule(t *testing.T) {
 	r.Put(hourly, run)
 	r.Correct(time.UTC, Clock{Now: called.Add(time.Minute)})
 	if summary, _ := Summarize(r); summary.MissedPeriods != 0 || !r.Last().Begin.Equal(friday.Add(2*day+clockTime(9, 0))) {
-		t.Errorf("%d missed, and the last period is %v", summary.MissedPeriods, r.Last().Period)
+		t.Errorf("%d periods are missed and the last period begins at %v, want 0 and %v",
+			summary.MissedPeriods, r.Last().Begin, friday.Add(2*day+clockTime(9, 0)))
 	}
 }
 
-func TestLateJobs(t *testing.T) {
+func TestJobIsLateOnlyAfterItsGraceTime(t *testing.T) {
 	withGrace := func(s Schedule, grace time.Duration) Schedule {
 		s.Grace = grace
 		return s
@@ -236,13 +247,13 @@ func TestLateJobs(t *testing.T) {
 		s, _ := Summarize(r)
 		end := first.Add(c.quiet)
 		if before, after := s.Problem(end, false), s.Problem(end.Add(time.Second), false); before != "" || after != c.problem {
-			t.Errorf("%s: %q, and a second later %q; want %q only then", name, before, after, c.problem)
+			t.Errorf("%s: the problem is %q at the deadline and %q a second later, want none and then %q", name, before, after, c.problem)
 		}
 	}
 }
 
 // A record may come from a machine with other time zone data, or from any client that may write the key.
-func TestUnusableRecordedCron(t *testing.T) {
+func TestJobWithUnusableRecordedCronStillRuns(t *testing.T) {
 	for _, change := range []func(*Run){
 		func(r *Run) { r.Zone = "Mars/Olympus" }, func(r *Run) { r.Cron = "0 0 30 2 *" }, func(r *Run) { r.GraceMillis = 1 << 62 },
 	} {
@@ -251,8 +262,14 @@ func TestUnusableRecordedCron(t *testing.T) {
 		callAt(t, &r, s, friday)
 		change(r.Last())
 		summary, _ := Summarize(r)
-		if !summary.IsLate(friday.Add(day+2*time.Hour)) || callAt(t, &r, s, friday.Add(time.Hour)) || !callAt(t, &r, s, friday.Add(day)) {
-			t.Errorf("the job is not late, or does not run once per day: %+v", r.Runs)
+		if !summary.IsLate(friday.Add(day + 2*time.Hour)) {
+			t.Errorf("the job is not late after 26 hours, want it late; its runs are %+v", r.Runs)
+		}
+		if callAt(t, &r, s, friday.Add(time.Hour)) {
+			t.Errorf("the daily job ran again after an hour; its runs are %+v", r.Runs)
+		}
+		if !callAt(t, &r, s, friday.Add(day)) {
+			t.Errorf("the daily job did not run on the next day; its runs are %+v", r.Runs)
 		}
 	}
 }

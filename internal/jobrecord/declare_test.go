@@ -23,7 +23,7 @@ func declareAt(t *testing.T, r *Record, expression string, since time.Time) Sche
 	t.Helper()
 	s := cronIn(t, expression, "UTC")
 	if !Declare(r, s, since) {
-		t.Fatalf("declaring %q changes nothing", expression)
+		t.Fatalf("Declare(%q) = false, want it to change the record", expression)
 	}
 	*r = reparse(t, *r)
 	return s
@@ -56,7 +56,7 @@ func TestDeclarationFormat(t *testing.T) {
 	const want = `{"version":2,"every_ms":86400000,"runs":[],` +
 		`"declared":{"cron":"30 2 * * *","tz":"UTC","grace_ms":600000,"since":"2027-01-01T00:00:00Z"}}`
 	if value, _ := r.Encode(); string(value) != want {
-		t.Errorf("got %s, want %s", value, want)
+		t.Errorf("the encoded record is %s, want %s", value, want)
 	}
 }
 
@@ -73,7 +73,7 @@ func TestRestartDeclaresNothing(t *testing.T) {
 	checkMonitoring(t, r, friday.Add(3*time.Hour), friday.Add(clockTime(2, 30)), false, 0)
 	callAt(t, &r, s, friday.Add(clockTime(2, 30)))
 	if r.declared != nil {
-		t.Errorf("the first run leaves the declaration %+v", r.declared)
+		t.Errorf("the declaration after the first run is %+v, want nil", r.declared)
 	}
 	if Declare(&r, s, friday.Add(3*time.Hour)) {
 		t.Error("the schedule of the last run is declared again")
@@ -160,7 +160,7 @@ func TestWasScheduled(t *testing.T) {
 	check := func(offset time.Duration, want bool) {
 		t.Helper()
 		if got := WasScheduled(&r, friday.Add(offset)); got != want {
-			t.Errorf("at %v after midnight: got %v, want %v", offset, got, want)
+			t.Errorf("WasScheduled at %v after midnight = %v, want %v", offset, got, want)
 		}
 	}
 	check(0, false)

@@ -7,9 +7,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestFloating checks that callers with different phases run once in each period of a floating schedule, and that no
-// period is missed as long as one caller calls in time.
-func TestFloating(t *testing.T) {
+// TestFloatingScheduleRunsOncePerPeriod checks that callers with different phases run once in each period of a floating schedule, and
+// that no period is missed as long as one caller calls in time.
+func TestFloatingScheduleRunsOncePerPeriod(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := Schedule{
 			Every:    time.Duration(rapid.SampledFrom([]int{10, 1000, 3_600_000}).Draw(t, "every")) * time.Millisecond,
@@ -31,18 +31,18 @@ func TestFloating(t *testing.T) {
 					continue
 				}
 				if run.Missed > 0 {
-					t.Fatalf("%d periods are missed before %v", run.Missed, at)
+					t.Fatalf("%d periods are missed before %v, want 0", run.Missed, at)
 				}
 				r.Put(s, run)
 				ran = append(ran, at)
 			}
 		}
 		if n := len(ran); n < periods-2 || n > periods+1 {
-			t.Fatalf("%d runs in %d periods", n, periods)
+			t.Fatalf("the job ran %d times in %d periods, want %d to %d", n, periods, periods-2, periods+1)
 		}
 		for i := 1; i < len(ran); i++ {
 			if gap := ran[i].Sub(ran[i-1]); gap < s.Every/2 {
-				t.Fatalf("two runs in %v", gap)
+				t.Fatalf("two runs are %v apart, want at least %v", gap, s.Every/2)
 			}
 		}
 	})

@@ -36,7 +36,7 @@ func TestLargestRecordLeavesSpaceForLaterFields(t *testing.T) {
 	extended := strings.ReplaceAll(string(value), `{"begin"`, `{"later":"`+strings.Repeat("x", 512)+`","begin"`)
 	t.Logf("%d bytes, and %d bytes with later fields", len(value), len(extended))
 	if parsed, err := Parse([]byte(extended)); err != nil || len(parsed.Runs) != MaxRuns {
-		t.Errorf("got %d runs and the error %v, want %d runs", len(parsed.Runs), err, MaxRuns)
+		t.Errorf("parsing the extended record gave %d runs and the error %v, want %d runs and no error", len(parsed.Runs), err, MaxRuns)
 	}
 }
 
@@ -57,7 +57,7 @@ func TestParseLimits(t *testing.T) {
 			t.Errorf("%s: a value at the limit is rejected: %v", want, err)
 		}
 		if _, err := Parse([]byte(c.build(c.limit + 1))); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("above the limit, got %v, want %q", err, want)
+			t.Errorf("parsing a value above the limit returned %v, want an error that contains %q", err, want)
 		}
 	}
 	if _, err := Parse([]byte(start + `"x":"` + strings.Repeat(`\"[{,\\`, 5000) + `"}`)); err != nil {
@@ -68,6 +68,6 @@ func TestParseLimits(t *testing.T) {
 func TestEncodeRejectsWhatParseRejects(t *testing.T) {
 	r := Record{EveryMillis: 1000, Runs: []Run{{Host: strings.Repeat("<", MaxBytes/5)}}}
 	if _, err := r.Encode(); err == nil || !strings.Contains(err.Error(), "exceed the limit") {
-		t.Errorf("got %v, want an error about the size", err)
+		t.Errorf("encoding an oversized record returned %v, want an error about the size", err)
 	}
 }

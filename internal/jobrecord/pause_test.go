@@ -25,9 +25,9 @@ func callOldVersion(t *rapid.T, value []byte, s Schedule, now time.Time) []byte 
 	return value
 }
 
-// TestPauses mixes pauses with calls of this version and of version 1.0. No call runs during a pause, no period runs twice, and
-// a period counts as missed only if it had neither a run nor a pause.
-func TestPauses(t *testing.T) {
+// TestPauseStopsCurrentAndOldCallers mixes pauses with calls of this version and of version 1.0. No call runs during a pause, no
+// period runs twice, and a period counts as missed only if it had neither a run nor a pause.
+func TestPauseStopsCurrentAndOldCallers(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := Schedule{Every: rapid.SampledFrom([]time.Duration{time.Minute, 24 * time.Hour}).Draw(t, "every"), At: 150 * time.Minute}
 		now := time.Date(2026, 3, 14, 2, 30, 1, 0, time.UTC)
@@ -48,7 +48,7 @@ func TestPauses(t *testing.T) {
 			}
 			period, isPaused, runs := s.periodIndex(now), now.Before(pausedUntil), false
 			if r.Paused(now) != isPaused {
-				t.Fatalf("at %v, paused is %v: %s", now, !isPaused, value)
+				t.Fatalf("Paused(%v) = %v, want %v; the record is %s", now, !isPaused, isPaused, value)
 			}
 			switch action := rapid.SampledFrom([]string{"pause", "resume", "call", "old call"}).Draw(t, "action"); {
 			case action == "pause":
@@ -62,7 +62,7 @@ func TestPauses(t *testing.T) {
 				var run Run
 				run, runs = r.Next(s, now, false)
 				if runs == ran[period] {
-					t.Fatalf("at %v, due is %v: %s", now, runs, value)
+					t.Fatalf("the job is due at %v: %v, want %v; the record is %s", now, runs, !runs, value)
 				} else if runs {
 					run.Started = now
 					r.Put(s, run)
@@ -73,8 +73,11 @@ func TestPauses(t *testing.T) {
 					r, _ = Parse(written)
 				}
 			}
-			if runs && (isPaused || ran[period]) {
-				t.Fatalf("the job runs at %v: %s", now, value)
+			if runs && isPaused {
+				t.Fatalf("the job ran at %v during a pause; the record is %s", now, value)
+			}
+			if runs && ran[period] {
+				t.Fatalf("the job ran at %v for the second time in its period; the record is %s", now, value)
 			}
 			ran[period] = ran[period] || runs
 			value, _ = r.Encode()
@@ -88,14 +91,18 @@ func TestPauses(t *testing.T) {
 			summary, _ := Summarize(r)
 			_, sinceLastRun := r.Missed(now)
 			isExact := onlyCurrentVersion && s.Every <= maxFixedLengthPeriod // Other counts may be too low.
-			if got := summary.MissedPeriods + sinceLastRun; got > want || (isExact && got != want) {
-				t.Fatalf("at %v, %d periods count as missed, want %d: %s", now, got, want, value)
+			got := summary.MissedPeriods + sinceLastRun
+			if got > want {
+				t.Fatalf("at %v, %d periods count as missed, want at most %d; the record is %s", now, got, want, value)
+			}
+			if isExact && got != want {
+				t.Fatalf("at %v, %d periods count as missed, want %d; the record is %s", now, got, want, value)
 			}
 		}
 	})
 }
 
-func TestProblem(t *testing.T) {
+func TestProblemDescribesFailedLostAndMissedRuns(t *testing.T) {
 	start := time.Date(2026, 3, 14, 0, 0, 0, 0, time.UTC)
 	hourly := Schedule{Every: time.Hour}
 	for _, tt := range []struct {
@@ -127,7 +134,7 @@ func TestProblem(t *testing.T) {
 		}
 		s, _ := Summarize(r)
 		if got := s.Problem(r.Last().Started.Add(tt.after), tt.running); got != tt.want {
-			t.Errorf("%s: got %q, want %q", tt.name, got, tt.want)
+			t.Errorf("%s: Problem = %q, want %q", tt.name, got, tt.want)
 		}
 	}
 }
@@ -142,7 +149,7 @@ func TestPauseDoesNotClearMissedPeriods(t *testing.T) {
 	summary, _ := Summarize(r)
 	for hours, want := range map[time.Duration]string{5: "", 6: "has missed 2 periods", 7: "has missed 3 periods"} {
 		if got := summary.Problem(start.Add(hours*time.Hour), false); got != want {
-			t.Errorf("after %d hours: got %q, want %q", hours, got, want)
+			t.Errorf("after %d hours, Problem = %q, want %q", hours, got, want)
 		}
 	}
 }

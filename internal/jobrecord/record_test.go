@@ -2,6 +2,7 @@ package jobrecord
 
 import (
 	"cmp"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -27,10 +28,14 @@ var parsed = map[string]string{
 	`{"every_ms":1000,"at_ms":-1,"runs":[{}]}`:                               "not a valid time of day",
 }
 
-func TestParse(t *testing.T) {
+func TestParseAcceptsOnlyValidRecords(t *testing.T) {
 	for value, want := range parsed {
-		if _, err := Parse([]byte(value)); (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
-			t.Errorf("%s: %v, want %q", value, err, want)
+		_, err := Parse([]byte(value))
+		if want == "" && err != nil {
+			t.Errorf("the valid record %s was rejected: %v", value, err)
+		}
+		if want != "" && !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("Parse(%s) returned %v, want an error that contains %q", value, err, want)
 		}
 	}
 }
@@ -40,7 +45,7 @@ func TestParse(t *testing.T) {
 func FuzzParse(f *testing.F) {
 	for value, problem := range parsed {
 		if _, err := Parse([]byte(value)); problem == "" && err != nil {
-			f.Fatalf("the valid seed %s: %v", value, err)
+			f.Fatalf("the valid seed %s was rejected: %v", value, err)
 		}
 		f.Add([]byte(value))
 	}
@@ -84,11 +89,11 @@ func useRecord(t *testing.T, value []byte, clock Clock) {
 	declared, hourly := r, cronIn(t, "0 * * * *", "UTC")
 	first, second := Declare(&declared, hourly, now), Declare(&declared, hourly, now)
 	if first && second && declared.activeDeclaration() != nil {
-		t.Error("a schedule is declared twice")
+		t.Error("declaring the same schedule twice changed the record both times, want only the first time")
 	}
 	for _, s := range []Schedule{{Every: time.Second, Floating: true}, {Every: 24 * time.Hour}} {
 		if run, due := r.Next(s, now, true); due && run.Attempt == 1 && !run.End.After(now) {
-			t.Errorf("a call at %v starts a run for %v", now, run.Period)
+			t.Errorf("a call at %v starts a first attempt for the period %v, which has already ended", now, run.Period)
 		}
 	}
 }

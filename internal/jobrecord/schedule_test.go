@@ -46,21 +46,21 @@ func TestPeriodsCoverTime(t *testing.T) {
 		}
 		next := s.Period(p.End)
 		if !next.Begin.Equal(p.End) {
-			t.Fatalf("the period until %v is followed by one from %v", p.End, next.Begin)
+			t.Fatalf("the period after the one until %v begins at %v, want no gap or overlap", p.End, next.Begin)
 		}
 		if last := s.Period(next.Begin.Add(-1)); last != p {
-			t.Fatalf("right before %v it is %v, want %v", next.Begin, last, p)
+			t.Fatalf("the period right before %v is %v, want %v", next.Begin, last, p)
 		}
 		if length := p.End.Sub(p.Begin); s.Every <= time.Hour && length != s.Every {
-			t.Fatalf("a period of %v, want %v", length, s.Every)
+			t.Fatalf("the period lasts %v, want %v", length, s.Every)
 		}
 		if n := s.Between(p.End, next.End); next.End.Sub(next.Begin) > 0 && n < 1 {
-			t.Fatalf("%d periods from %v to %v", n, p.End, next.End)
+			t.Fatalf("Between(%v, %v) = %d periods, want at least 1", p.End, next.End, n)
 		}
 	})
 }
 
-func TestSummerTime(t *testing.T) {
+func TestPeriodsAcrossDaylightSavingChanges(t *testing.T) {
 	berlin := zone(t, "Europe/Berlin")
 	for _, tt := range []struct {
 		every, at time.Duration
@@ -113,11 +113,12 @@ func TestStartedPeriodsAreDisjoint(t *testing.T) {
 			again := run.Attempt > 1
 			switch {
 			case again && (!retry || last.Succeeded() || !at.Before(run.End) || run.Period != last.Period):
-				t.Fatalf("%+v is repeated at %v after %+v", run, at, last)
+				t.Fatalf("the run %+v at %v is a retry, want one only on request (%t) and in the period of the failed run %+v",
+					run, at, retry, last)
 			case !again && run.Begin.Before(last.End) && (run.Begin.Sub(last.Begin) <= s.Every/2 || after < zoneChangeWindowRuns):
-				t.Fatalf("%+v begins before the end of %+v, %d runs after another such", run, last, after)
+				t.Fatalf("the period of %+v begins before that of %+v has ended, %d runs after the previous overlap", run, last, after)
 			case !again && (at.Before(run.Begin) || !at.Before(run.End)):
-				t.Fatalf("%+v is not the period of %v", run, at)
+				t.Fatalf("the period of the new run %+v does not contain the time of the call, %v", run, at)
 			}
 			after++
 			if !again && run.Begin.Sub(last.Begin) < s.Every-min(maxFixedLengthPeriod, s.Every/8) {
@@ -130,20 +131,20 @@ func TestStartedPeriodsAreDisjoint(t *testing.T) {
 	})
 }
 
-// TestEndOfALeapYear covers a quirk of package time, which gives the last day of some leap years a zone that ends before
+// TestPeriodsAtTheEndOfALeapYear covers a quirk of package time, which gives the last day of some leap years a zone that ends before
 // that day.
-func TestEndOfALeapYear(t *testing.T) {
+func TestPeriodsAtTheEndOfALeapYear(t *testing.T) {
 	berlin := zone(t, "Europe/Berlin")
 	s := Schedule{Every: 24 * time.Hour, At: hours(2.5), Zone: berlin}
 	for day := range 8 {
 		begin := time.Date(2040, time.December, 28+day, 2, 30, 0, 0, berlin)
 		if p := s.Period(begin.Add(time.Hour)); !p.Begin.Equal(begin) || p.End.Sub(p.Begin) != 24*time.Hour {
-			t.Errorf("a period from %v to %v, want a day from %v", p.Begin, p.End, begin)
+			t.Errorf("the period is from %v to %v, want a day from %v", p.Begin, p.End, begin)
 		}
 	}
 }
 
-func TestChangedSchedule(t *testing.T) {
+func TestChangeFromDailyToHourlyRunsAtOnce(t *testing.T) {
 	day := Schedule{Every: 24 * time.Hour} // a schedule without a zone uses UTC
 	hour := Schedule{Every: time.Hour, Zone: time.UTC}
 	noon := time.Date(2026, 3, 14, 12, 0, 0, 0, time.UTC)
@@ -151,25 +152,29 @@ func TestChangedSchedule(t *testing.T) {
 	run, _ := r.Next(day, noon, false)
 	r.Put(day, run)
 	if _, ok := r.Next(day, noon.Add(11*time.Hour), false); ok {
-		t.Error("a day has two runs")
+		t.Error("the daily job is due a second time on the same day")
 	}
-	if run, ok := r.Next(hour, noon, false); !ok || !run.Begin.Equal(noon) || run.Missed != 0 {
-		t.Errorf("after a change from a day to an hour: %+v, %t; want the hour from noon, and none missed", run, ok)
+	run, ok := r.Next(hour, noon, false)
+	if !ok || !run.Begin.Equal(noon) {
+		t.Errorf("after a change from daily to hourly, the job is due: %t for the period from %v, want true from %v", ok, run.Begin, noon)
 	}
-	run, ok := r.Next(day, noon.Add(72*time.Hour), false)
+	if run.Missed != 0 {
+		t.Errorf("after a change from daily to hourly, %d periods are missed, want 0", run.Missed)
+	}
+	run, ok = r.Next(day, noon.Add(72*time.Hour), false)
 	if !ok || run.Missed != 2 {
-		t.Errorf("three days later: %+v, %t; want 2 missed", run, ok)
+		t.Errorf("three days later, the job is due: %t with %d missed periods, want true with 2", ok, run.Missed)
 	}
 	if since, n := r.Missed(noon.Add(72 * time.Hour)); n != 2 || !since.Begin.Equal(noon.Add(12*time.Hour)) {
-		t.Errorf("%d missed since %v, want 2", n, since.Begin)
+		t.Errorf("%d periods are missed since %v, want 2 since %v", n, since.Begin, noon.Add(12*time.Hour))
 	}
 }
 
 func hours(h float64) time.Duration { return time.Duration(h * float64(time.Hour)) }
 
-// TestMovedSchedule checks that a nightly job that is moved to an earlier or later time runs every night, and that
+// TestMovedNightlyJobRunsOncePerNight checks that a nightly job that is moved to an earlier or later time runs every night, and that
 // machines which still have the old crontab start no second run.
-func TestMovedSchedule(t *testing.T) {
+func TestMovedNightlyJobRunsOncePerNight(t *testing.T) {
 	midnight := time.Date(2026, 3, 14, 0, 0, 0, 0, time.UTC)
 	for _, tt := range []struct {
 		from, to float64   // hours after midnight
@@ -194,7 +199,8 @@ func TestMovedSchedule(t *testing.T) {
 				}
 				if run, due := r.Next(s, now, false); due {
 					if run.Missed > 0 {
-						t.Errorf("from %v to %v: %d missed at %v", tt.from, tt.to, run.Missed, since)
+						t.Errorf("after a move from hour %v to hour %v, the run at %v has %d missed periods, want 0",
+							tt.from, tt.to, since, run.Missed)
 					}
 					r.Put(s, run)
 					value, err := r.Encode()
@@ -210,14 +216,14 @@ func TestMovedSchedule(t *testing.T) {
 			}
 		}
 		if !slices.Equal(ran, tt.runs) {
-			t.Errorf("from %v to %v it ran at %v, want %v", tt.from, tt.to, ran, tt.runs)
+			t.Errorf("after a move from hour %v to hour %v, the job ran at the hours %v, want %v", tt.from, tt.to, ran, tt.runs)
 		}
 	}
 }
 
-// TestChangedZone checks that each night has exactly one run after the machines have moved to another time zone. Machines
-// that always have different zones run the job once a day.
-func TestChangedZone(t *testing.T) {
+// TestJobRunsOncePerNightAfterZoneChange checks that each night has exactly one run after the machines have moved to another time
+// zone. Machines that always have different zones run the job once a day.
+func TestJobRunsOncePerNightAfterZoneChange(t *testing.T) {
 	zones := []string{"Europe/Berlin", "America/Los_Angeles", "Asia/Tokyo", "Pacific/Auckland", "UTC", "Pacific/Kiritimati"}
 	const days = 40
 	ran := func(calls func(day int) []string) (gaps []time.Duration) {
@@ -250,22 +256,23 @@ func TestChangedZone(t *testing.T) {
 			})
 			for _, gap := range moved {
 				if gap <= 11*time.Hour || gap >= 48*time.Hour {
-					t.Errorf("from %s to %s: two runs in %v", from, to, gap)
+					t.Errorf("after a move from %s to %s, two runs are %v apart, want between 11h and 48h", from, to, gap)
 				}
 			}
 		}
 	}
 	if runs := len(ran(func(int) []string { return zones })); runs > days+days/zoneChangeWindowRuns+1 {
-		t.Errorf("%d runs in %d days by machines in many time zones", runs, days)
+		t.Errorf("machines in many time zones ran the job %d times in %d days, want at most %d",
+			runs, days, days+days/zoneChangeWindowRuns+1)
 	}
 	if runs := len(ran(func(int) []string { return zones[2:3] })) + 1; runs != days {
-		t.Errorf("%d runs in %d days", runs, days)
+		t.Errorf("machines in one time zone ran the job %d times, want %d", runs, days)
 	}
 }
 
-// TestExtraRun checks that a manual run is an additional run in the current period, and that the next period still gets
-// its own run. A manual run that fails after a successful run is not retried.
-func TestExtraRun(t *testing.T) {
+// TestManualRunDoesNotReplaceNextScheduledRun checks that a manual run is an additional run in the current period, and that the next
+// period still gets its own run. A manual run that fails after a successful run is not retried.
+func TestManualRunDoesNotReplaceNextScheduledRun(t *testing.T) {
 	day := Schedule{Every: 24 * time.Hour, At: hours(2.5), Zone: time.UTC}
 	var r Record
 	night := time.Date(2026, 3, 14, 2, 30, 0, 0, time.UTC)
@@ -274,30 +281,33 @@ func TestExtraRun(t *testing.T) {
 	r.Put(day, first)
 	again := ExtraRun(&r, LastSchedule(&r, time.UTC), night.Add(8*time.Hour))
 	if again.Period != first.Period || again.Attempt != 2 {
-		t.Errorf("%+v after %+v", again, first)
+		t.Errorf("the manual run is attempt %d of the period %v, want attempt 2 of %v", again.Attempt, again.Period, first.Period)
 	}
 	failed := 1
 	again.Exit = &failed
 	r.Put(day, again)
 	if run, due := r.Next(day, night.Add(9*time.Hour), true); due {
-		t.Errorf("a retry follows: %+v", run)
+		t.Errorf("the retry %+v is due after a failed manual run, want none because the period had a successful run", run)
 	}
 	if run, due := r.Next(day, night.Add(24*time.Hour), false); !due || run.Missed > 0 {
-		t.Errorf("the next night: %+v, %t", run, due)
+		t.Errorf("the next night, the job is due: %t with %d missed periods, want true with 0", due, run.Missed)
 	}
 	late := ExtraRun(&r, LastSchedule(&r, time.UTC), night.Add(56*time.Hour)) // neither the second nor the third night had a run
-	if late.Attempt != 1 || late.Missed != 1 || !late.Begin.Equal(night.Add(48*time.Hour)) {
-		t.Errorf("after two nights without a run: %+v", late)
+	if late.Attempt != 1 || late.Missed != 1 {
+		t.Errorf("the late manual run is attempt %d with %d missed periods, want 1 and 1", late.Attempt, late.Missed)
+	}
+	if want := night.Add(48 * time.Hour); !late.Begin.Equal(want) {
+		t.Errorf("the period of the late manual run begins at %v, want %v", late.Begin, want)
 	}
 	r.Put(day, late)
 	if _, due := r.Next(day, night.Add(57*time.Hour), false); due {
-		t.Error("the night has a second run")
+		t.Error("the job is due again in the period of the manual run")
 	}
 }
 
-// TestChangedScheduleRightAfterARun checks that a call with a different schedule starts no second run right after a run
+// TestChangedScheduleStartsNoImmediateSecondRun checks that a call with a different schedule starts no second run right after a run
 // whose period began long before.
-func TestChangedScheduleRightAfterARun(t *testing.T) {
+func TestChangedScheduleStartsNoImmediateSecondRun(t *testing.T) {
 	day := Schedule{Every: 24 * time.Hour, At: hours(2.5), Zone: time.UTC}
 	now := time.Date(2026, 3, 14, 1, 37, 0, 0, time.UTC)
 	for _, other := range []Schedule{
@@ -308,10 +318,10 @@ func TestChangedScheduleRightAfterARun(t *testing.T) {
 		run.At(now, Clock{Now: now})
 		r.Put(day, run)
 		if again, due := r.Next(other, now.Add(time.Minute), false); due {
-			t.Errorf("%+v is due a minute after %+v", again, run)
+			t.Errorf("the run %+v is due a minute after the run %+v, want no second run", again, run)
 		}
 		if _, due := r.Next(other, now.Add(25*time.Hour), false); !due {
-			t.Errorf("%+v runs nothing a day later", other)
+			t.Errorf("the schedule %+v is not due 25 hours later, want a run", other)
 		}
 	}
 }
@@ -324,21 +334,25 @@ func TestRecordIsBounded(t *testing.T) {
 		at := time.Unix(int64(i)*60, 0)
 		run, ok := r.Next(s, at, false)
 		if !ok {
-			t.Fatalf("no run at %v", at)
+			t.Fatalf("the job is not due at %v, want a run every minute", at)
 		}
 		r.Put(s, run)
 	}
 	if len(r.Runs) != MaxRuns || r.Last().Begin.Unix() != 60*(3*MaxRuns-1) {
-		t.Errorf("%d runs, the last from %v; want the newest %d", len(r.Runs), r.Last().Begin, MaxRuns)
+		t.Errorf("the record has %d runs, the last from %v, want the newest %d", len(r.Runs), r.Last().Begin, MaxRuns)
 	}
 	value, err := r.Encode()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if again, err := Parse(value); err != nil || len(again.Runs) != MaxRuns || !again.Last().Begin.Equal(r.Last().Begin) {
-		t.Errorf("read again: %d runs, %v", len(again.Runs), err)
+	again, err := Parse(value)
+	if err != nil || len(again.Runs) != MaxRuns {
+		t.Fatalf("parsing the encoded record gave %d runs, %v, want %d and no error", len(again.Runs), err, MaxRuns)
+	}
+	if got, want := again.Last().Begin, r.Last().Begin; !got.Equal(want) {
+		t.Errorf("the last parsed run begins at %v, want %v", got, want)
 	}
 	if _, err := Parse([]byte("x")); !strings.Contains(fmt.Sprint(err), "not a job record") {
-		t.Errorf("invalid JSON: got the error %v", err)
+		t.Errorf(`parsing invalid JSON returned %v, want an error that contains "not a job record"`, err)
 	}
 }

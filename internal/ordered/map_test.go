@@ -5,10 +5,10 @@ import (
 	"testing"
 )
 
-func TestSeek(t *testing.T) {
+func TestSeekIteratesInKeyOrder(t *testing.T) {
 	m := NewMap[int, string]()
 	if _, ok := m.Seek(0); ok {
-		t.Error("an empty map has an entry")
+		t.Error("Seek found an entry in an empty map")
 	}
 	m.Set(30, "c")
 	m.Set(10, "a")
@@ -19,7 +19,7 @@ func TestSeek(t *testing.T) {
 			got = append(got, cursor.Value())
 		}
 		if !slices.Equal(got, want) {
-			t.Errorf("from %d: got %q, want %q", from, got, want)
+			t.Errorf("the values from key %d on are %q, want %q", from, got, want)
 		}
 	}
 }
@@ -31,9 +31,9 @@ func TestCloneIsIndependent(t *testing.T) {
 	clone.Set(1, "changed")
 	original.Set(2, "b")
 	if got := original.Values(); !slices.Equal(got, []string{"a", "b"}) {
-		t.Errorf("the original has %q", got)
+		t.Errorf("the original has the values %q, want a and b", got)
 	}
 	if got := clone.Values(); !slices.Equal(got, []string{"changed"}) {
-		t.Errorf("the clone has %q", got)
+		t.Errorf(`the clone has the values %q, want only "changed"`, got)
 	}
 }

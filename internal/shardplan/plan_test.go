@@ -98,13 +98,26 @@ func FuzzParseElectionName(f *testing.F) {
 	for _, name := range []string{"a/0", "a/b/1023", "a/1024", "a/01", "a/+1", "a/-1", "/1", "1", "a/workers", ""} {
 		f.Add(name)
 	}
-	if group, shard, ok := ParseElectionName("a/b/1023"); group != "a/b" || shard != 1023 || !ok {
-		f.Fatalf("a/b/1023 is parsed as %q, %d, %v; want a/b, 1023, true", group, shard, ok)
+	group, shard, ok := ParseElectionName("a/b/1023")
+	if !ok {
+		f.Fatal("the valid seed a/b/1023 was rejected")
+	}
+	if group != "a/b" || shard != 1023 {
+		f.Fatalf("a/b/1023 is parsed as shard %d of %q, want shard 1023 of a/b", shard, group)
 	}
 	f.Fuzz(func(t *testing.T, name string) {
 		group, shard, ok := ParseElectionName(name)
-		if ok && (ElectionName(group, shard) != name || group == "" || shard < 0 || shard >= MaxShards) {
-			t.Errorf("%q is parsed as shard %d of %q, which has another name or does not exist", name, shard, group)
+		if !ok {
+			return
+		}
+		if got := ElectionName(group, shard); got != name {
+			t.Errorf("%q is parsed as shard %d of %q, which is named %q, want the same name", name, shard, group, got)
+		}
+		if group == "" {
+			t.Errorf("%q is parsed with an empty group name", name)
+		}
+		if shard < 0 || shard >= MaxShards {
+			t.Errorf("%q is parsed as shard %d, want 0 to %d", name, shard, MaxShards-1)
 		}
 	})
 }

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestFormat(t *testing.T) {
+func TestFormatQuotesValuesForTheShell(t *testing.T) {
 	for _, c := range []struct {
 		template string
 		values   []string

@@ -22,8 +22,8 @@ func written(f func(w *Writer)) []byte {
 	return b.Bytes()
 }
 
-// TestCalls checks that a server reads calls one after another, even when the client abandons a call.
-func TestCalls(t *testing.T) {
+// TestReaderContinuesAfterAbandonedCall checks that a server reads calls one after another, even when the client abandons a call.
+func TestReaderContinuesAfterAbandonedCall(t *testing.T) {
 	large := strings.Repeat("x", 300_000)
 	r := NewReader(bytes.NewReader(written(func(w *Writer) {
 		w.OpenFirstCall("first")
@@ -39,14 +39,18 @@ func TestCalls(t *testing.T) {
 	})), 1<<20)
 	call := func(number uint64, method string) {
 		t.Helper()
-		if c, err := r.NextCall(); c.Number != number || c.Method != method || err != nil {
-			t.Fatalf("call %v, %v: want %d %q", c, err, number, method)
+		c, err := r.NextCall()
+		if err != nil {
+			t.Fatalf("reading call %d: %v", number, err)
+		}
+		if c.Number != number || c.Method != method {
+			t.Fatalf("the next call has number %d and method %q, want %d and %q", c.Number, c.Method, number, method)
 		}
 	}
 	message := func(text string, want error) {
 		t.Helper()
 		if b, err := r.NextMessage(); string(b) != text || !errors.Is(err, want) {
-			t.Fatalf("%d bytes, %v: want %d, %v", len(b), err, len(text), want)
+			t.Fatalf("NextMessage = %.20q (%d bytes), %v, want %.20q (%d bytes), %v", b, len(b), err, text, len(text), want)
 		}
 	}
 	call(1, "first")
@@ -60,22 +64,31 @@ func TestCalls(t *testing.T) {
 	message("", context.Canceled)
 	call(5, "third")
 	if _, err := r.NextMessage(); drpcerr.Code(err) != 7 {
-		t.Fatalf("the reason is %v", err)
+		t.Fatalf("NextMessage returned %v, want the client's error with code 7", err)
 	}
 	if _, err := r.NextCall(); !errors.Is(err, io.EOF) {
-		t.Fatalf("at the end: %v", err)
+		t.Fatalf("NextCall at the end of the input returned %v, want EOF", err)
 	}
 	r.Drain()
 }
 
-// TestLargeMessage checks that a message for a slow reader is not copied as a whole.
-func TestLargeMessage(t *testing.T) {
+// TestLargeMessageIsWrittenInChunks checks that a message for a slow reader is not copied as a whole.
+func TestLargeMessageIsWrittenInChunks(t *testing.T) {
 	var writes sizes
 	w := NewWriter(&writes)
 	w.OpenFirstCall("m")
 	w.Add(drpcwire.KindMessage, make([]byte, 3<<20))
-	if err := w.Flush(); err != nil || writes.sum < 3<<20 || writes.largest > 2*flushThresholdBytes || cap(w.buf) > 3*flushThresholdBytes {
-		t.Errorf("%d bytes in writes of %d at the most, with a buffer of %d: %v", writes.sum, writes.largest, cap(w.buf), err)
+	if err := w.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	if writes.sum < 3<<20 {
+		t.Errorf("%d bytes were written, want at least 3 MiB", writes.sum)
+	}
+	if writes.largest > 2*flushThresholdBytes {
+		t.Errorf("the largest write has %d bytes, want at most %d", writes.largest, 2*flushThresholdBytes)
+	}
+	if cap(w.buf) > 3*flushThresholdBytes {
+		t.Errorf("the buffer has a capacity of %d bytes, want at most %d", cap(w.buf), 3*flushThresholdBytes)
 	}
 }
 
@@ -100,10 +113,10 @@ func FuzzReader(f *testing.F) {
 	})
 	r := NewReader(bytes.NewReader(valid), 1<<10)
 	if _, err := r.NextCall(); err != nil {
-		f.Fatalf("the valid seed: %v", err)
+		f.Fatalf("reading the first call of the valid seed: %v", err)
 	}
 	if m, err := r.NextMessage(); err != nil || string(m) != "message" {
-		f.Fatalf("the valid seed: %q, %v", m, err)
+		f.Fatalf(`the first message of the valid seed = %q, %v, want "message" and no error`, m, err)
 	}
 	f.Add(valid)
 	f.Add([]byte(drpcmigrate.DRPCHeader))
@@ -116,14 +129,14 @@ func FuzzReader(f *testing.F) {
 				break
 			}
 			if call.Number <= last {
-				t.Fatalf("call %d after call %d", call.Number, last)
+				t.Fatalf("call %d follows call %d, want increasing numbers", call.Number, last)
 			}
 			last = call.Number
 			for err == nil {
 				var m []byte
 				m, err = r.NextMessage()
 				if len(m) > most {
-					t.Fatalf("a message of %d bytes", len(m))
+					t.Fatalf("NextMessage returned %d bytes, want at most %d", len(m), most)
 				}
 			}
 			r.AwaitCancel()

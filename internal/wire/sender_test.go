@@ -65,7 +65,7 @@ func (q *queue) next() (bool, error) {
 	return true, err
 }
 
-// fill writes with Now until the kernel does not accept everything.
+// fill writes with WriteInline until the kernel does not accept everything.
 func (q *queue) fill(t *testing.T) (written []byte) {
 	t.Helper()
 	for i := byte(0); ; i++ {
@@ -78,9 +78,9 @@ func (q *queue) fill(t *testing.T) (written []byte) {
 	}
 }
 
-// TestOrder checks that WriteInline never blocks, that the writer goroutine writes the rest, and that all messages arrive
-// in queue order.
-func TestOrder(t *testing.T) {
+// TestWriteInlineNeverBlocksAndKeepsOrder checks that WriteInline never blocks, that the writer goroutine writes the rest, and that
+// all messages arrive in queue order.
+func TestWriteInlineNeverBlocksAndKeepsOrder(t *testing.T) {
 	near, far := pair(t)
 	direct := 0
 	w := NewSender(near, near, func(n int) { direct += n })
@@ -92,7 +92,7 @@ func TestOrder(t *testing.T) {
 	q.put([]byte("the end"))
 	want = append(want, "the end"...)
 	if w.WriteInline(q.next) {
-		t.Fatal("Now wrote past bytes that the kernel did not accept")
+		t.Fatal("WriteInline = true while earlier bytes are still unwritten, want false")
 	}
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan error, 1)
@@ -102,7 +102,7 @@ func TestOrder(t *testing.T) {
 	}()
 	got := make([]byte, len(want))
 	if _, err := io.ReadFull(far, got); err != nil || !bytes.Equal(got, want) {
-		t.Errorf("%d bytes did not arrive in order: %v", len(want), err)
+		t.Errorf("the peer did not receive the %d bytes in order (read error: %v)", len(want), err)
 	}
 	stop()
 	if err := <-done; err != nil {
@@ -110,13 +110,13 @@ func TestOrder(t *testing.T) {
 	}
 	q.put([]byte("late"))
 	if w.WriteInline(q.next) || len(q.pieces) != 1 {
-		t.Error("Now wrote after the end of Run")
+		t.Errorf("WriteInline after the end of Run left %d messages queued, want it to return false and leave 1", len(q.pieces))
 	}
 }
 
-// TestBothWrite checks that no message is lost or duplicated when the goroutines that queue messages and the writer
+// TestConcurrentWritersLoseNoMessage checks that no message is lost or duplicated when the goroutines that queue messages and the writer
 // goroutine take turns writing.
-func TestBothWrite(t *testing.T) {
+func TestConcurrentWritersLoseNoMessage(t *testing.T) {
 	const writers, each = 8, 500
 	near, far := pair(t)
 	w := NewSender(near, near, func(int) {})
@@ -153,8 +153,8 @@ func TestBothWrite(t *testing.T) {
 	}
 }
 
-// TestLostRest checks that nothing more is written after a failed write.
-func TestLostRest(t *testing.T) {
+// TestNothingIsWrittenAfterFailedWrite checks that nothing more is written after a failed write.
+func TestNothingIsWrittenAfterFailedWrite(t *testing.T) {
 	near, _ := pair(t)
 	w := NewSender(near, near, func(int) {})
 	q := newQueue(w)
@@ -163,19 +163,19 @@ func TestLostRest(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := w.Run(t.Context(), q.wake, nil, q.next); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Fatalf("a connection that accepts nothing: got the error %v", err)
+		t.Fatalf("Run on a connection past its deadline returned %v, want %v", err, os.ErrDeadlineExceeded)
 	}
 	if err := near.SetWriteDeadline(time.Time{}); err != nil {
 		t.Fatal(err)
 	}
 	if n, err := w.Write([]byte("the end")); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("%d bytes were written after lost ones: got the error %v", n, err)
+		t.Errorf("Write after a failed write = %d, %v, want the error %v", n, err, os.ErrDeadlineExceeded)
 	}
 }
 
-// TestError checks that an error from the Next callback in WriteInline stops the writer goroutine, and that nothing is
-// written afterwards.
-func TestError(t *testing.T) {
+// TestCallbackErrorStopsTheWriter checks that an error from the Next callback in WriteInline stops the writer goroutine, and that
+// nothing is written afterwards.
+func TestCallbackErrorStopsTheWriter(t *testing.T) {
 	near, _ := pair(t)
 	w := NewSender(near, near, func(int) {})
 	failed, calls := errors.New("failed"), 0
@@ -185,38 +185,38 @@ func TestError(t *testing.T) {
 	}
 	for range 2 {
 		if w.WriteInline(next) {
-			t.Error("Now hid an error from the writer goroutine")
+			t.Error("WriteInline = true after its callback failed, want false so that the writer goroutine gets the error")
 		}
 	}
 	if err := w.Run(t.Context(), nil, nil, next); err != failed || calls != 1 {
-		t.Errorf("%v after %d calls, want %v after 1", err, calls, failed)
+		t.Errorf("Run returned %v after %d calls of the callback, want %v after 1", err, calls, failed)
 	}
 }
 
-func TestClosedConnection(t *testing.T) {
+func TestWriteToClosedConnectionFails(t *testing.T) {
 	near, _ := pair(t)
 	w := NewSender(near, near, func(int) {})
 	near.Close()
 	q := newQueue(w)
 	q.put([]byte("x"))
 	if w.WriteInline(q.next) {
-		t.Error("a write to a closed connection worked")
+		t.Error("WriteInline = true on a closed connection, want false")
 	}
 	if err := w.Run(t.Context(), q.wake, nil, q.next); !errors.Is(err, net.ErrClosed) {
-		t.Errorf("error %v, want %v", err, net.ErrClosed)
+		t.Errorf("Run on a closed connection returned %v, want %v", err, net.ErrClosed)
 	}
 }
 
-// TestOtherConnections checks that WriteInline writes nothing to a connection on which any write may block.
-func TestOtherConnections(t *testing.T) {
+// TestWriteInlineSkipsBlockingConnections checks that WriteInline writes nothing to a connection on which any write may block.
+func TestWriteInlineSkipsBlockingConnections(t *testing.T) {
 	a, b := net.Pipe()
 	defer a.Close()
 	defer b.Close()
 	w := NewSender(a, a, func(int) {})
 	if w.WriteInline(func() (bool, error) {
-		t.Error("called")
+		t.Error("WriteInline called its callback for a pipe, on which a write may block")
 		return false, nil
 	}) {
-		t.Error("Now wrote to a pipe")
+		t.Error("WriteInline = true for a pipe, want false")
 	}
 }
