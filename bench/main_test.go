@@ -55,7 +55,7 @@ func runComparison(ctx context.Context, t *testing.T, stages ...options) string 
 	}
 	left, err := os.ReadDir(o.data)
 	if err != nil || len(left) > 0 {
-		t.Errorf("left behind: %v, %v", left, err)
+		t.Errorf("the data directory after the run has %v (error %v), want it empty", left, err)
 	}
 	text, err := os.ReadFile(filepath.Join(o.out, "results.md"))
 	if err != nil {
@@ -80,11 +80,11 @@ func TestWholeRunInMemory(t *testing.T) {
 		"20 sessions idle, TTL 1s", "SIGKILL of the leader", "SIGSTOP of the leader", "256 bytes and fdatasync", "64 bytes over loopback",
 	} {
 		if !strings.Contains(text, want) {
-			t.Errorf("%q is not in the page", want)
+			t.Errorf("the results lack %q", want)
 		}
 	}
 	if strings.Contains(text, "failed") {
-		t.Error("something failed")
+		t.Error(`the results contain "failed", want no failed workload`)
 	}
 	if t.Failed() {
 		t.Log(text)
@@ -98,7 +98,7 @@ func (*missingSystem) Prepare(context.Context, string) error {
 	return &system.MissingError{What: "the thing", How: "get it"}
 }
 
-func TestMissingSystemIsANote(t *testing.T) {
+func TestMissingSystemIsNotedInResults(t *testing.T) {
 	o := smallOptions(t, "-work", "cycles")
 	o.systems = []string{"memory", "missing"}
 	o.findSystem = func(name string) system.System {
@@ -108,16 +108,16 @@ func TestMissingSystemIsANote(t *testing.T) {
 		return &memory.System{}
 	}
 	if text := runComparison(t.Context(), t, o); !strings.Contains(text, "the thing is missing; to have it: get it") {
-		t.Error(text)
+		t.Errorf("the results lack the note about the missing system:\n%s", text)
 	}
 	o.systems = []string{"missing"}
 	if err := runStages(t.Context(), o); !strings.Contains(fmt.Sprint(err), "no system is here") {
-		t.Errorf("a comparison of nothing: got the error %v", err)
+		t.Errorf("a run with only a missing system returned %v, want an error with %q", err, "no system is here")
 	}
 }
 
-// TestTwoRunsDoNotMix checks that a second run is rejected while the first is running, and succeeds afterwards.
-func TestTwoRunsDoNotMix(t *testing.T) {
+// TestConcurrentRunIsRejected checks that a second run is rejected while the first is running, and succeeds afterwards.
+func TestConcurrentRunIsRejected(t *testing.T) {
 	o := smallOptions(t, "-work", "cycles")
 	o.systems, o.findSystem = []string{"memory"}, func(string) system.System { return &memory.System{} }
 	for _, dir := range []string{o.cache, o.out} {
@@ -126,12 +126,12 @@ func TestTwoRunsDoNotMix(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := runStages(t.Context(), o); err == nil || !strings.Contains(err.Error(), "another run") {
-			t.Errorf("with %s in use: %v", dir, err)
+			t.Errorf("a run with %s in use returned %v, want an error with %q", dir, err, "another run")
 		}
 		release()
 	}
 	if text := runComparison(t.Context(), t, o); !strings.Contains(text, "load average at the beginning of round 1: ") {
-		t.Errorf("no load average:\n%s", text)
+		t.Errorf("the results lack the load average of round 1:\n%s", text)
 	}
 }
 
@@ -169,7 +169,7 @@ func TestFailedWorkloadFailsTheRun(t *testing.T) {
 	}
 	err := runStages(t.Context(), o)
 	if err == nil || !strings.Contains(err.Error(), "1 failed") {
-		t.Errorf("a workload that failed: %v", err)
+		t.Errorf("a run with a failed workload returned %v, want an error with %q", err, "1 failed")
 	}
 	text, err := os.ReadFile(filepath.Join(o.out, "results.md"))
 	if err != nil {
@@ -177,7 +177,7 @@ func TestFailedWorkloadFailsTheRun(t *testing.T) {
 	}
 	for _, want := range []string{"not today", "own lock, 4 clients", "Memory, cheapest"} {
 		if !strings.Contains(string(text), want) {
-			t.Errorf("%q is not in the page:\n%s", want, text)
+			t.Errorf("the results lack %q:\n%s", want, text)
 		}
 	}
 }
@@ -191,25 +191,31 @@ func TestSeveralHoldersEndTheRun(t *testing.T) {
 		return &customLockSystem{lock: func(string) error { return nil }}
 	}
 	if err := runStages(t.Context(), o); !errors.Is(err, load.ErrHolders) {
-		t.Errorf("several holders: %v", err)
+		t.Errorf("a run in which a lock has several holders returned %v, want %v", err, load.ErrHolders)
 	}
 	text, err := os.ReadFile(filepath.Join(o.out, "results.md"))
-	if err != nil || !strings.Contains(string(text), "cut short") || strings.Contains(string(text), "keys,") {
-		t.Errorf("%v:\n%s", err, text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !strings.Contains(string(text), "cut short") {
+		t.Errorf("the results do not say that the run was cut short:\n%s", text)
+	}
+	if strings.Contains(string(text), "keys,") {
+		t.Errorf("the results include the kv workload, want the run to stop before that workload:\n%s", text)
 	}
 }
 
-func TestLimitEndsTheRun(t *testing.T) {
+func TestTimeLimitEndsTheRun(t *testing.T) {
 	o := smallOptions(t, "-work", "cycles", "-time", "1h")
 	o.systems, o.findSystem = []string{"memory"}, func(string) system.System { return &memory.System{} }
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()
 	if err := runStages(ctx, o); err == nil {
-		t.Error("a run that was cut short is no error")
+		t.Error("a run that was cut short returned no error")
 	}
 	text, err := os.ReadFile(filepath.Join(o.out, "results.md"))
 	if err != nil || !strings.Contains(string(text), "cut short") {
-		t.Errorf("%v: %s", err, text)
+		t.Errorf("the results do not say that the run was cut short (read error %v):\n%s", err, text)
 	}
 }
 
@@ -225,11 +231,11 @@ func TestWholeRunOfConch(t *testing.T) {
 		"20 separate clients", "SIGKILL of a holder",
 	} {
 		if !strings.Contains(text, want) {
-			t.Errorf("%q is not in the page", want)
+			t.Errorf("the results lack %q", want)
 		}
 	}
 	if strings.Contains(text, "failed") {
-		t.Error("something failed")
+		t.Error(`the results contain "failed", want no failed workload`)
 	}
 	if t.Failed() {
 		t.Log(text)
@@ -280,11 +286,11 @@ func TestBuildsTakeTurns(t *testing.T) {
 	const first, second, idle = "start start conch other conch other conch other ",
 		"start start other conch other conch other conch ", "start start start start"
 	if want := strings.Fields(first + second + idle); !slices.Equal(used, want) {
-		t.Errorf("used %v; want %v", used, want)
+		t.Errorf("the order of cluster starts and connections is %v, want %v", used, want)
 	}
 	for _, want := range []string{"own lock, 4 clients", "20 sessions idle", "round 2"} {
 		if !strings.Contains(text, want) {
-			t.Errorf("%q is not in the page:\n%s", want, text)
+			t.Errorf("the results lack %q:\n%s", want, text)
 		}
 	}
 }
@@ -311,7 +317,7 @@ func TestWindowsAlternateBetweenBuilds(t *testing.T) {
 	text := runComparison(t.Context(), t, o)
 	// After the warm-up, the windows run in the order AB BA AB BA, so there is one switch per window.
 	if want := "start" + strings.Repeat(" conch other", 6) + " conch"; strings.Join(used, " ") != want {
-		t.Errorf("used %v, want %v", used, want)
+		t.Errorf("the builds were used in the order %v, want %v", used, want)
 	}
 	if !strings.Contains(text, "× ±") {
 		t.Errorf("the results lack a margin:\n%s", text)
@@ -345,11 +351,11 @@ func TestReportStages(t *testing.T) {
 		}
 	}
 	if _, err := parseStages(append(args, "-work", "cycles")); !strings.Contains(fmt.Sprint(err), "-work") {
-		t.Errorf("-report with -work: got the error %v", err)
+		t.Errorf("-report with -work returned %v, want an error that names -work", err)
 	}
 }
 
-func TestPeersFollowTheBuildsInEachRound(t *testing.T) {
+func TestOtherSystemsRunAfterTheBuildsInEachRound(t *testing.T) {
 	o := smallOptions(t, "-work", "cycles", "-rounds", "2", "-time", "10ms")
 	var used []string
 	o.cycleClients, o.systems = []int{1}, append(slices.Clone(builds), "etcd")
@@ -357,14 +363,14 @@ func TestPeersFollowTheBuildsInEachRound(t *testing.T) {
 	runComparison(t.Context(), t, o)
 	const first, second = "start start conch other conch other start etcd etcd ", "start start other conch other conch start etcd etcd"
 	if want := strings.Fields(first + second); !slices.Equal(used, want) {
-		t.Errorf("used %v; want %v", used, want)
+		t.Errorf("the order of cluster starts and connections is %v, want %v", used, want)
 	}
 }
 
-func TestBadOptions(t *testing.T) {
+func TestInvalidOptionsAreRejected(t *testing.T) {
 	common := []string{"-cache", t.TempDir(), "-sessions", "20", "-reconnect-clients", "20"}
 	if _, err := parseOptions(common); err != nil {
-		t.Fatalf("valid options: %v", err)
+		t.Fatalf("valid options were rejected: %v", err)
 	}
 	for want, lines := range map[string][]string{
 		"is none of":          {"-systems consul", "-work everything"},
@@ -377,18 +383,18 @@ func TestBadOptions(t *testing.T) {
 	} {
 		for _, line := range lines {
 			if _, err := parseOptions(slices.Concat(common, strings.Fields(line))); !strings.Contains(fmt.Sprint(err), want) {
-				t.Errorf("%s: got %v, want %q", line, err, want)
+				t.Errorf("parseOptions(%q) returned %v, want an error with %q", line, err, want)
 			}
 		}
 	}
 }
 
-func TestDataInMemoryIsRefused(t *testing.T) {
+func TestInMemoryDataDirectoryIsRejected(t *testing.T) {
 	const shm = "/dev/shm"
 	if inMemory, err := isInMemoryFS(shm); err != nil || !inMemory {
 		t.Skipf("%s is not in memory here: %v", shm, err)
 	}
 	if _, err := parseOptions([]string{"-cache", t.TempDir(), "-data", shm}); !strings.Contains(fmt.Sprint(err), "is in memory") {
-		t.Errorf("data in memory: got the error %v", err)
+		t.Errorf("-data %s returned %v, want an error with %q", shm, err, "is in memory")
 	}
 }
