@@ -24,7 +24,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func TestQuorum(t *testing.T) {
+func TestQuorumCommitsUntilANodeIsKilled(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	q := &floor.Quorum{Node: []string{os.Args[0], "node"}}
@@ -43,28 +43,28 @@ func TestQuorum(t *testing.T) {
 		t.Fatal(err)
 	}
 	if samples[0].Value < 1 {
-		t.Errorf("%+v", samples)
+		t.Errorf("the commit rate is %v, want at least 1; the samples are %+v", samples[0].Value, samples)
 	}
 	// A baseline with a broken node is invalid, so commits must fail once the leader notices the killed node.
 	cluster.Servers()[0].Kill()
 	for err == nil {
 		_, err = f.Clients[0].Lock(ctx, "")
 		if ctx.Err() != nil {
-			t.Fatal("it goes on committing after a part of it broke")
+			t.Fatal("commits did not fail before the timeout, although a node was killed")
 		}
 	}
 }
 
-func TestParts(t *testing.T) {
+func TestFdatasyncAndLoopbackLatencies(t *testing.T) {
 	synced, err := floor.Fdatasync(t.TempDir(), 50*time.Millisecond)
 	if err != nil || len(synced) == 0 {
-		t.Fatalf("%v, %v", synced, err)
+		t.Fatalf("Fdatasync = %v, %v, want at least one latency and no error", synced, err)
 	}
 	tripped, err := floor.Loopback(50 * time.Millisecond)
 	if err != nil || len(tripped) == 0 {
-		t.Fatalf("%v, %v", tripped, err)
+		t.Fatalf("Loopback = %v, %v, want at least one latency and no error", tripped, err)
 	}
 	if tripped[0] <= 0 || tripped[0] > tripped[len(tripped)-1] {
-		t.Errorf("from %v to %v", tripped[0], tripped[len(tripped)-1])
+		t.Errorf("the loopback latencies go from %v to %v, want them positive and ascending", tripped[0], tripped[len(tripped)-1])
 	}
 }
