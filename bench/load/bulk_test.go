@@ -48,17 +48,23 @@ func (c *blockingClient) Lock(context.Context, string) (func(context.Context) er
 	return func(context.Context) error { return nil }, nil
 }
 
-// TestOnlookerGoesOn checks that the latency probe starts new acquires while earlier ones still wait, and that its result
-// reports a failure.
-func TestOnlookerGoesOn(t *testing.T) {
+// TestLatencyProbeContinuesWhileAcquiresWait checks that the latency probe starts new acquires while earlier ones still wait, and that
+// its result reports a failure.
+func TestLatencyProbeContinuesWhileAcquiresWait(t *testing.T) {
 	const hang = 3
 	client := &blockingClient{free: make(chan struct{}), left: hang}
 	waits := startLatencyProbe(t, client)
 	<-client.free
-	if w, err := waits(t.Context()); err != nil || w.Failed != "" || len(w.Times) < hang {
-		t.Fatalf("%+v, %v", w, err)
+	w, err := waits(t.Context())
+	if err != nil {
+		t.Fatal(err)
 	}
-	w, err := load.Waits{}, error(nil)
+	if w.Failed != "" {
+		t.Fatalf("the probe reports the failure %q, want none", w.Failed)
+	}
+	if len(w.Times) < hang {
+		t.Fatalf("the probe reports %d latencies, want at least %d", len(w.Times), hang)
+	}
 	waits = startLatencyProbe(t, &failingClient{})
 	for w.Failed == "" {
 		w, err = waits(t.Context())
@@ -67,11 +73,11 @@ func TestOnlookerGoesOn(t *testing.T) {
 		}
 	}
 	if w.Failed != errBroken.Error() {
-		t.Errorf("%q", w.Failed)
+		t.Errorf("the probe reports the failure %q, want %q", w.Failed, errBroken)
 	}
 }
 
-func TestCrowd(t *testing.T) {
+func TestCrowdWorkload(t *testing.T) {
 	ctx, sys, cluster, clients := startMemorySystem(t, 0, 1)
 	dial := func(ctx context.Context, n int) (*system.Fleet, error) { return sys.Dial(ctx, nil, 0, n, 0) }
 	x := load.Crowd{
@@ -89,11 +95,15 @@ func TestCrowd(t *testing.T) {
 	works := make(map[string]bool)
 	for _, s := range samples {
 		works[s.Row.Work] = true
-		if s.Value < 0 || (s.Value == 0 && strings.HasSuffix(s.Row.Work, "release locks") && s.Row.Unit != "") {
-			t.Errorf("%+v", s)
+		if s.Value < 0 {
+			t.Errorf("the sample %+v is negative", s)
+		}
+		needsValue := strings.HasSuffix(s.Row.Work, "release locks") && s.Row.Unit != ""
+		if needsValue && s.Value == 0 {
+			t.Errorf("the sample %+v is 0, want a positive value for releasing locks", s)
 		}
 	}
 	if len(works) != 13 || len(samples) != 7*len(works) {
-		t.Errorf("%d samples of %v", len(samples), works)
+		t.Errorf("got %d samples of %d workloads, want 7 samples each of 13 workloads: %v", len(samples), len(works), works)
 	}
 }

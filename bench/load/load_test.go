@@ -52,11 +52,11 @@ func sampleValue(t *testing.T, samples []table.Sample, measure string) float64 {
 			return s.Value
 		}
 	}
-	t.Fatalf("no %q in %+v", measure, samples)
+	t.Fatalf("no sample has the measure %q: %+v", measure, samples)
 	return 0
 }
 
-func TestCycles(t *testing.T) {
+func TestCyclesWorkload(t *testing.T) {
 	for recipe := range 2 {
 		ctx, _, cluster, clients := startMemorySystem(t, recipe, 8)
 		samples, err := load.Cycles(ctx, shortTiming, cluster, clients)
@@ -64,10 +64,10 @@ func TestCycles(t *testing.T) {
 			t.Fatal(err)
 		}
 		if v := sampleValue(t, samples, "acquire+release"); v <= 0 {
-			t.Errorf("%v cycles a second", v)
+			t.Errorf("recipe %d: the rate is %v cycles a second, want more than 0", recipe, v)
 		}
 		if v := sampleValue(t, samples, "memory of all servers then"); v <= 0 || v > 100 {
-			t.Errorf("%v MB", v)
+			t.Errorf("recipe %d: the servers use %v MB of memory, want more than 0 and at most 100", recipe, v)
 		}
 	}
 }
@@ -92,10 +92,10 @@ func TestRateAndLatency(t *testing.T) {
 	// mean. The check allows more, because some cycles are not counted.
 	rate, median := sampleValue(t, samples, "acquire+release"), sampleValue(t, samples, "acquire, median")
 	if most := 2 / took.Seconds(); rate > most+10 || rate <= 0 {
-		t.Errorf("%v cycles a second of at most %v", rate, most)
+		t.Errorf("the rate is %v cycles a second, want more than 0 and at most %v", rate, most+10)
 	}
 	if mean := 2 * 1000 / rate; median < 5 || median > 4*mean {
-		t.Errorf("median of %v ms, where each takes 5 ms, and %v ms on average", median, mean)
+		t.Errorf("the median latency is %v ms, want between 5 ms and four times the mean of %v ms", median, mean)
 	}
 }
 
@@ -117,7 +117,7 @@ func TestErrorFailsTheWorkload(t *testing.T) {
 	b.left.Store(10)
 	samples, err := load.Cycles(ctx, shortTiming, cluster, append(clients, b))
 	if !errors.Is(err, errBroken) || samples != nil {
-		t.Fatalf("%v, %v", samples, err)
+		t.Fatalf("Cycles with a failing client = %v, %v, want no samples and the error %q", samples, err, errBroken)
 	}
 }
 
@@ -125,19 +125,22 @@ func TestDeadServerFailsTheWorkload(t *testing.T) {
 	ctx, _, cluster, clients := startMemorySystem(t, 0, 2)
 	cluster.Servers()[2].Kill()
 	if _, err := load.Cycles(ctx, shortTiming, cluster, clients); err == nil || !strings.Contains(err.Error(), "memory n3") {
-		t.Fatalf("the usage of a server is missing: %v", err)
+		t.Fatalf("Cycles with a killed server returned %v, want an error that names memory n3", err)
 	}
 }
 
-func TestHandOver(t *testing.T) {
+func TestHandOverWorkload(t *testing.T) {
 	ctx, _, cluster, clients := startMemorySystem(t, 0, 9)
 	samples, err := load.HandOver(ctx, shortTiming, cluster, clients)
 	if err != nil {
 		t.Fatal(err)
 	}
 	rate, median := sampleValue(t, samples, "hand-overs"), sampleValue(t, samples, "release called to next holder knowing, median")
-	if mean := 1000 / rate; rate <= 0 || median <= 0 || median > 4*mean { // This holds however busy the machine is.
-		t.Errorf("%v a second, and a median of %v ms", rate, median)
+	if rate <= 0 {
+		t.Errorf("the rate is %v handovers a second, want more than 0", rate)
+	}
+	if mean := 1000 / rate; median <= 0 || median > 4*mean { // This holds however busy the machine is.
+		t.Errorf("the median handover takes %v ms, want more than 0 and at most four times the mean of %v ms", median, mean)
 	}
 }
 
@@ -156,11 +159,11 @@ func TestTwoHoldersAreFound(t *testing.T) {
 	}
 	_, err := load.HandOver(ctx, load.Timing{Length: 5 * time.Second}, cluster, clients)
 	if !errors.Is(err, load.ErrHolders) {
-		t.Fatalf("two holders were not found: %v", err)
+		t.Fatalf("HandOver with a lock that excludes no client returned %v, want %v", err, load.ErrHolders)
 	}
 }
 
-func TestKV(t *testing.T) {
+func TestKVWorkload(t *testing.T) {
 	ctx, _, cluster, clients := startMemorySystem(t, 0, 4)
 	samples, err := load.KV(ctx, shortTiming, cluster, clients)
 	if err != nil {
@@ -168,15 +171,15 @@ func TestKV(t *testing.T) {
 	}
 	for _, what := range []string{"linearizable reads", "linearizable writes"} {
 		if v := sampleValue(t, samples, what); v <= 0 {
-			t.Errorf("%v %s a second", v, what)
+			t.Errorf("the rate is %v %s a second, want more than 0", v, what)
 		}
 	}
 	if _, err := load.KV(ctx, shortTiming, cluster, []system.Client{slowClient{}}); !errors.Is(err, system.ErrNotOffered) {
-		t.Errorf("a client without keys: %v", err)
+		t.Errorf("KV with a client that has no key-value API returned %v, want %v", err, system.ErrNotOffered)
 	}
 }
 
-func TestObservers(t *testing.T) {
+func TestObserversWorkload(t *testing.T) {
 	ctx, _, _, clients := startMemorySystem(t, 0, 12)
 	samples, err := load.Observers(ctx, shortTiming, clients)
 	if err != nil {
@@ -184,14 +187,17 @@ func TestObservers(t *testing.T) {
 	}
 	last := sampleValue(t, samples, "the same to the last observer, median")
 	median := sampleValue(t, samples, "resign called to the median observer knowing, median")
-	if median <= 0 || last < median || last > maxPlausibleMillis {
-		t.Errorf("median observer %v ms, last %v ms", median, last)
+	if median <= 0 {
+		t.Errorf("the median observer was notified after %v ms, want more than 0", median)
+	}
+	if last < median || last > maxPlausibleMillis {
+		t.Errorf("the last observer was notified after %v ms, want between the median of %v ms and %v ms", last, median, maxPlausibleMillis)
 	}
 }
 
-// TestCommits checks that the baseline's commit latencies appear in the rows of the workloads for which they are the lower
-// bound.
-func TestCommits(t *testing.T) {
+// TestCommitLatenciesShareTheRowsOfWorkloads checks that the baseline's commit latencies appear in the rows of the workloads for which
+// they are the lower bound.
+func TestCommitLatenciesShareTheRowsOfWorkloads(t *testing.T) {
 	ctx, _, cluster, clients := startMemorySystem(t, 0, 12)
 	commits := []system.Client{slowClient{5 * time.Millisecond}}
 	queued, err := load.Queued(ctx, shortTiming, cluster, commits[0], 11)
@@ -215,16 +221,19 @@ func TestCommits(t *testing.T) {
 		of[s.Row] = true
 	}
 	for _, s := range append(queued, rested...) {
-		if !of[s.Row] || s.Value < 5 || s.Value > maxPlausibleMillis {
-			t.Errorf("%+v: a commit takes 5 ms", s)
+		if !of[s.Row] {
+			t.Errorf("the baseline has the row %+v, which neither HandOver nor Observers has", s.Row)
+		}
+		if s.Value < 5 || s.Value > maxPlausibleMillis {
+			t.Errorf("the row %+v has %v ms, want between 5 ms (one commit) and %v ms", s.Row, s.Value, maxPlausibleMillis)
 		}
 	}
 	if len(queued) != 2 || len(rested) != 2 {
-		t.Errorf("%v, %v", queued, rested)
+		t.Errorf("Queued returned %v and Rested returned %v, want 2 samples each", queued, rested)
 	}
 }
 
-func TestScale(t *testing.T) {
+func TestScaleWorkload(t *testing.T) {
 	ctx, _, cluster, clients := startMemorySystem(t, 0, 3)
 	const locks = 300
 	samples, err := load.Scale(ctx, shortTiming, cluster, clients, locks)
@@ -236,7 +245,7 @@ func TestScale(t *testing.T) {
 		"acquire of another between snapshots, median", "restart of a killed follower, to serving",
 	} {
 		if v := sampleValue(t, samples, measure); v <= 0 {
-			t.Errorf("%s: %v", measure, v)
+			t.Errorf("the measure %q is %v, want more than 0", measure, v)
 		}
 	}
 }
@@ -254,8 +263,8 @@ type noServers struct{ system.Cluster }
 
 func (noServers) Servers() []*process.Process { return nil }
 
-// TestRunIn checks that the warm-up continues while a system gets faster, and ends at its time limit.
-func TestRunIn(t *testing.T) {
+// TestWarmUpLastsUntilSpeedIsStableOrTimeIsUp checks that the warm-up continues while a system gets faster, and ends at its time limit.
+func TestWarmUpLastsUntilSpeedIsStableOrTimeIsUp(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const window = 200 * time.Millisecond
 		w := &warmingClient{}
@@ -264,7 +273,7 @@ func TestRunIn(t *testing.T) {
 			t.Fatal(err)
 		}
 		if left := time.Duration(w.took.Load()); left > 10*time.Millisecond {
-			t.Errorf("the warm-up ended while a lock took %v and the next lock less", left)
+			t.Errorf("the warm-up ended while a lock still took %v and was getting faster, want at most 10ms", left)
 		}
 		w.took.Store(int64(40 * time.Millisecond))
 		took, err := load.RunIn(t.Context(), window, 50*time.Millisecond, noServers{}, []system.Client{w})
@@ -274,21 +283,21 @@ func TestRunIn(t *testing.T) {
 	})
 }
 
-func TestIdle(t *testing.T) {
+func TestIdleWorkload(t *testing.T) {
 	ctx, sys, cluster, _ := startMemorySystem(t, 0, 1)
 	samples, err := load.Idle(ctx, 50*time.Millisecond, cluster, sys, 0, 10, 50*time.Millisecond)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if v := sampleValue(t, samples, "lost"); v != 0 {
-		t.Errorf("%v lost", v)
+		t.Errorf("%v idle sessions were lost, want 0", v)
 	}
 	if _, err := load.Idle(ctx, 0, cluster, sys, 1, 10, 0); !errors.Is(err, system.ErrNotOffered) {
-		t.Errorf("a recipe without sessions: %v", err)
+		t.Errorf("Idle with a recipe that has no sessions returned %v, want %v", err, system.ErrNotOffered)
 	}
 }
 
-func TestFailOver(t *testing.T) {
+func TestFailOverWorkload(t *testing.T) {
 	ctx, _, cluster, clients := startMemorySystem(t, 0, 2)
 	for _, fault := range []load.Fault{load.Killed, load.Stopped, load.Killed} {
 		watch, began := testenv.StartStopwatch(t), time.Now()
@@ -305,13 +314,13 @@ func TestFailOver(t *testing.T) {
 		}
 		for _, p := range cluster.Servers() {
 			if !p.Running() {
-				t.Errorf("%s: %s does not run afterwards", fault, p.Name())
+				t.Errorf("%s: %s is not running after the failover, want it restarted", fault, p.Name())
 			}
 		}
 	}
 }
 
-func TestCrash(t *testing.T) {
+func TestCrashWorkload(t *testing.T) {
 	ctx, _, _, clients := startMemorySystem(t, 0, 2)
 	const ttl = 60 * time.Millisecond
 	// The holder's lock is released one TTL after the holder was killed.
@@ -324,13 +333,13 @@ func TestCrash(t *testing.T) {
 		t.Fatal(err)
 	}
 	if v := sampleValue(t, samples, "to the next holder knowing"); v < 60 || v > maxPlausibleMillis {
-		t.Errorf("%v ms after a time to live of %v", v, ttl)
+		t.Errorf("the next holder got the lock after %v ms, want between the TTL of %v and %v ms", v, ttl, maxPlausibleMillis)
 	}
 	// Crash must detect a holder that does not really hold the lock.
 	none := func(context.Context, string, time.Duration) (func(), error) { return func() {}, nil }
 	_, err = load.Crash(ctx, none, clients[1], "crash", ttl)
 	if !strings.Contains(fmt.Sprint(err), "granted while another process held it") {
-		t.Errorf("nobody held the lock: got the error %v", err)
+		t.Errorf("Crash with a holder that takes no lock returned %v, want an error that the lock was granted while held", err)
 	}
 }
 
@@ -341,7 +350,7 @@ func TestQuantile(t *testing.T) {
 	}
 	for share, want := range map[float64]float64{0: 1, 0.5: 51, 0.99: 100, 1: 100} {
 		if got := table.Quantile(times, share); math.Abs(got-want) > 1e-9 {
-			t.Errorf("%v of 1 to 100 ms: %v, not %v", share, got, want)
+			t.Errorf("the %v quantile of 1 to 100 ms is %v, want %v", share, got, want)
 		}
 	}
 }

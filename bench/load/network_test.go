@@ -79,16 +79,22 @@ func TestNetworkCountsRoundTrips(t *testing.T) {
 			roundTrips string
 		}{{"connect and first lock", 121, "4+2"}, {"acquire", 61, "2+1"}, {"release", 62, "2+1"}, {"handover", 41, "1+1"}}
 		if len(samples) != 2*len(want)+1 {
-			t.Fatalf("got the samples %+v", samples)
+			t.Fatalf("got %d samples, want %d: %+v", len(samples), 2*len(want)+1, samples)
 		}
 		for i, w := range want {
 			took, count := samples[2*i], samples[2*i+1]
-			if took.Row.Measure != w.step || took.Value != w.millis || count.Text != w.roundTrips {
-				t.Errorf("%s: got %v ms and %s, want %+v", took.Row.Measure, took.Value, count.Text, w)
+			if took.Row.Measure != w.step {
+				t.Errorf("step %d is %q, want %q", i, took.Row.Measure, w.step)
+			}
+			if took.Value != w.millis {
+				t.Errorf("%s took %v ms, want %v", w.step, took.Value, w.millis)
+			}
+			if count.Text != w.roundTrips {
+				t.Errorf("%s took %s round trips, want %s", w.step, count.Text, w.roundTrips)
 			}
 		}
 		if follower := samples[len(samples)-1]; follower.Value != 162 {
-			t.Errorf("at a follower: got %+v, want 162 ms", follower)
+			t.Errorf("the first lock at a follower has the sample %+v, want 162 ms", follower)
 		}
 	})
 }

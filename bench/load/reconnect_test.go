@@ -38,7 +38,7 @@ func reconnectingFleet(clients ...reconnectingClient) *system.Fleet {
 	return fleet
 }
 
-func TestReconnect(t *testing.T) {
+func TestReconnectWorkload(t *testing.T) {
 	ctx, _, cluster, _ := startMemorySystem(t, 0, 1)
 	fleet := reconnectingFleet(
 		reconnectingClient{slowClient: slowClient{20 * time.Millisecond}},
@@ -50,10 +50,10 @@ func TestReconnect(t *testing.T) {
 		t.Fatal(err)
 	}
 	if cluster.Servers()[0].Running() {
-		t.Error("the leader still runs")
+		t.Error("the leader is still running after Reconnect, want it killed")
 	}
 	if v := sampleValue(t, samples, "until the last client has its lock"); v < 20 || v > maxPlausibleMillis {
-		t.Errorf("the last client took %v ms, want at least 20", v)
+		t.Errorf("the last client took %v ms, want between 20 and %v", v, maxPlausibleMillis)
 	}
 	for measure, want := range map[string]float64{"sessions lost": 2, "connections made until the last lock": 3} {
 		if got := sampleValue(t, samples, measure); got != want {
@@ -66,6 +66,6 @@ func TestReconnectFailsOnErrorOfLiveSession(t *testing.T) {
 	ctx, _, cluster, _ := startMemorySystem(t, 0, 1)
 	_, err := load.Reconnect(ctx, cluster, reconnectingFleet(reconnectingClient{err: errBroken}), time.Millisecond)
 	if !errors.Is(err, errBroken) {
-		t.Errorf("got %v, want %v", err, errBroken)
+		t.Errorf("Reconnect returned %v, want %v", err, errBroken)
 	}
 }
