@@ -15,7 +15,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-func TestLife(t *testing.T) {
+func TestStartKillAndRestart(t *testing.T) {
 	p, err := process.Start(process.Spec{
 		Name: "one", Path: "/bin/sh", Args: []string{"-c", "echo hello; exec sleep 100"}, Log: filepath.Join(t.TempDir(), "log"),
 	})
@@ -23,7 +23,7 @@ func TestLife(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !p.Running() {
-		t.Fatal(p.Complaint("it does not run"))
+		t.Fatalf("Running = false after Start, want true: %v", p.Complaint("it does not run"))
 	}
 	// Right after exec, a process has no memory of its own yet.
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
@@ -31,7 +31,7 @@ func TestLife(t *testing.T) {
 	if err := system.Until(ctx, func(context.Context) error {
 		u, err := process.Of(p.PID())
 		if err == nil && u.Memory <= 0 {
-			err = fmt.Errorf("usage %+v", u)
+			err = fmt.Errorf("the usage of the process is %+v, want memory above 0", u)
 		}
 		return err
 	}); err != nil {
@@ -39,13 +39,13 @@ func TestLife(t *testing.T) {
 	}
 	p.Kill()
 	if p.Running() {
-		t.Error("it runs after Kill")
+		t.Error("Running = true after Kill, want false")
 	}
 	if err := syscall.Kill(p.PID(), 0); err == nil {
-		t.Error("its id is still taken")
+		t.Errorf("process %d still exists after Kill", p.PID())
 	}
 	if _, err := process.Each([]*process.Process{p}); err == nil {
-		t.Error("the usage of a process that has ended is not missed")
+		t.Error("Each returned no error for a process that has exited")
 	}
 	again, err := p.Again()
 	if err != nil {
@@ -53,7 +53,7 @@ func TestLife(t *testing.T) {
 	}
 	defer again.Kill()
 	if again.PID() == p.PID() || !again.Running() {
-		t.Error("it was not started again")
+		t.Errorf("after Again the PID is %d and Running = %v, want a PID other than %d and true", again.PID(), again.Running(), p.PID())
 	}
 }
 
@@ -68,7 +68,7 @@ func TestComplaintQuotesTheLog(t *testing.T) {
 	text := p.Complaint("it does not serve").Error()
 	for _, want := range []string{"one", "it does not serve", "exit status 3", "no such disk"} {
 		if !strings.Contains(text, want) {
-			t.Errorf("%q is not in %q", want, text)
+			t.Errorf("Complaint = %q, want it to contain %q", text, want)
 		}
 	}
 }
@@ -91,7 +91,7 @@ func TestUsageCountsCPU(t *testing.T) {
 			return
 		}
 	}
-	t.Error("20 s of work are no CPU")
+	t.Errorf("the reported CPU time grew by less than 50ms during a busy loop of %v", testenv.Timeout)
 }
 
 func TestAddressesDiffer(t *testing.T) {
@@ -102,7 +102,7 @@ func TestAddressesDiffer(t *testing.T) {
 	seen := make(map[string]bool)
 	for _, a := range all {
 		if seen[a] || !strings.HasPrefix(a, "127.0.0.1:") {
-			t.Errorf("%s in %v", a, all)
+			t.Errorf("the address %s is a duplicate or not on 127.0.0.1; all addresses: %v", a, all)
 		}
 		seen[a] = true
 	}
