@@ -63,7 +63,7 @@ func TestDataSentBeforeCloseArrives(t *testing.T) {
 		_, _ = caller.Write([]byte("last"))
 		_ = caller.CloseWrite()
 		if got, err := io.ReadAll(node); err != nil || string(got) != "last" {
-			t.Errorf("got %q, %v", got, err)
+			t.Errorf("the node read %q, %v, want %q and no error", got, err, "last")
 		}
 		_ = node.CloseWrite()
 		_, _ = io.Copy(io.Discard, caller)
@@ -95,7 +95,11 @@ func TestNetworkDelaysOnlyItsKindOfLink(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer node.Close()
-	if got, err := io.ReadAll(node); err != nil || string(got) != "hello" || time.Since(begin) < 3*testDelay {
-		t.Errorf("got %q, %v after %v; want hello after at least %v", got, err, time.Since(begin), 3*testDelay)
+	got, err := io.ReadAll(node)
+	if err != nil || string(got) != "hello" {
+		t.Errorf("the node read %q, %v, want %q and no error", got, err, "hello")
+	}
+	if took := time.Since(begin); took < 3*testDelay {
+		t.Errorf("the data arrived after %v, want at least %v", took, 3*testDelay)
 	}
 }
