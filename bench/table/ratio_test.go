@@ -27,8 +27,11 @@ func windowed(ratio func(round, window int) float64) *table.Set {
 
 func TestRatioIgnoresStalledWindows(t *testing.T) {
 	r, ok := windowed(func(_, window int) float64 { return []float64{0.01, 1.1, 1.1, 1.1, 1.1, 1.1}[window] }).Compare(rate, "Them")
-	if !ok || !near(r.Mean, 1.1) || !near(r.Margin, 0) {
-		t.Errorf("got %+v, %v; want 1.1 without a margin", r, ok)
+	if !ok {
+		t.Fatal("Compare found no ratio, want 1.1")
+	}
+	if !near(r.Mean, 1.1) || !near(r.Margin, 0) {
+		t.Errorf("the ratio is %v ± %v, want 1.1 ± 0", r.Mean, r.Margin)
 	}
 }
 

@@ -30,22 +30,22 @@ func filled() *table.Set {
 func TestMedianAndRatio(t *testing.T) {
 	s := filled()
 	if v, ok := s.Median(rate, "Us"); !ok || v != 200 {
-		t.Errorf("median %v, %v", v, ok)
+		t.Errorf("Median of the rate = %v, %v, want 200, true", v, ok)
 	}
 	if v, ok := s.Compare(rate, "Them"); !ok || !near(v.Mean, 4) {
-		t.Errorf("four times the rate is %v, %v", v, ok)
+		t.Errorf("Compare of the rate = %+v, %v, want a mean of 4 and true", v, ok)
 	}
 	if v, ok := s.Compare(latency, "Them"); !ok || !near(v.Mean, 0.5) {
-		t.Errorf("twice the latency is %v, %v", v, ok)
+		t.Errorf("Compare of the latency = %+v, %v, want a mean of 0.5 and true", v, ok)
 	}
 	if _, ok := s.Compare(early, "Ground"); ok {
-		t.Error("a ratio to what was not measured")
+		t.Error("Compare returned a ratio for a row that the first column has not measured")
 	}
 }
 
-// TestRoundsAreCompared checks that the ratios are affected neither by a machine that gets slower from round to round, nor
+// TestRatiosAreComputedWithinEachRound checks that the ratios are affected neither by a machine that gets slower from round to round, nor
 // by a round in which one of the two systems was not measured.
-func TestRoundsAreCompared(t *testing.T) {
+func TestRatiosAreComputedWithinEachRound(t *testing.T) {
 	s := table.New([]string{"b"}, []string{"Us", "Them"})
 	for round, slow := range []float64{1, 2, 16} {
 		s.Round(round)
@@ -55,32 +55,32 @@ func TestRoundsAreCompared(t *testing.T) {
 		}
 	}
 	if v, ok := s.Compare(latency, "Them"); !ok || !near(v.Mean, 3) {
-		t.Errorf("three times in each round is %v, %v", v, ok)
+		t.Errorf("Compare of the latency = %+v, %v, want a mean of 3 and true", v, ok)
 	}
 	if v, _ := s.Median(latency, "Them"); v != 27 {
-		t.Errorf("the median of 6 and 48 is %v", v)
+		t.Errorf("the median of 6 and 48 is %v, want 27", v)
 	}
 }
 
-func TestLikeForLike(t *testing.T) {
+func TestLikeForLikeRatio(t *testing.T) {
 	s := filled()
 	s.Like("Them", "Us, as they do it")
 	if _, ok := s.CompareLike(rate, "Them"); ok {
-		t.Error("a ratio to what was not measured")
+		t.Error("CompareLike returned a ratio before the like-for-like column was measured")
 	}
 	s.Add("Us, as they do it", []table.Sample{{Row: rate, Value: 100}})
 	if v, ok := s.CompareLike(rate, "Them"); !ok || !near(v.Mean, 2) {
-		t.Errorf("twice the rate is %v, %v", v, ok)
+		t.Errorf("CompareLike of the rate = %+v, %v, want a mean of 2 and true", v, ok)
 	}
 	if v, ok := s.Compare(rate, "Them"); !ok || !near(v.Mean, 4) {
-		t.Errorf("four times the rate of the first column is %v, %v", v, ok)
+		t.Errorf("Compare of the rate = %+v, %v, want a mean of 4 and true", v, ok)
 	}
 	page := string(s.Markdown(table.Header{}))
 	for _, want := range []string{
 		"50.0 (4.00×; like 2.00×)", "1.00 (0.500×)", "Of Them, after \"like\", how many times better Us, as they do it is",
 	} {
 		if !strings.Contains(page, want) {
-			t.Errorf("%q is not in the page:\n%s", want, page)
+			t.Errorf("the page lacks %q:\n%s", want, page)
 		}
 	}
 }
@@ -97,10 +97,10 @@ func TestMarkdown(t *testing.T) {
 |  | latency, ms | 2.00 [1.00–3.00] | 1.00 (0.500×) | – |
 `
 	if !strings.Contains(page, want) {
-		t.Errorf("the page is\n%s", page)
+		t.Errorf("the page is\n%s\nwant it to contain\n%s", page, want)
 	}
 	if strings.Count(page, "twice") != 1 {
-		t.Errorf("the note is not there once:\n%s", page)
+		t.Errorf("the repeated note occurs %d times, want once:\n%s", strings.Count(page, "twice"), page)
 	}
 }
 
@@ -136,26 +136,36 @@ func TestJSON(t *testing.T) {
 	if err := json.Unmarshal(b, &out); err != nil {
 		t.Fatal(err)
 	}
-	if len(out.Columns) != 3 || len(out.Rows) != 3 || out.Rows[1].Measure != "rate" {
-		t.Fatalf("%s", b)
+	if len(out.Columns) != 3 || len(out.Rows) != 3 {
+		t.Fatalf("the JSON has %d columns and %d rows, want 3 of each:\n%s", len(out.Columns), len(out.Rows), b)
 	}
-	if us := out.Rows[1].Values["Us"]; us.Median != 200 || us.Ratio != nil || len(us.Rounds) != 3 {
-		t.Errorf("%+v", us)
+	if out.Rows[1].Measure != "rate" {
+		t.Fatalf("the second row has the measure %q, want rate:\n%s", out.Rows[1].Measure, b)
+	}
+	us := out.Rows[1].Values["Us"]
+	if us.Median != 200 {
+		t.Errorf("the first column has the median %v, want 200", us.Median)
+	}
+	if us.Ratio != nil {
+		t.Errorf("the first column has the ratio %v, want none", *us.Ratio)
+	}
+	if len(us.Rounds) != 3 {
+		t.Errorf("the first column has the rounds %v, want 3 rounds", us.Rounds)
 	}
 	if them := out.Rows[1].Values["Them"]; them.Ratio == nil || !near(*them.Ratio, 4) {
-		t.Errorf("%+v", them)
+		t.Errorf("the rate of the column Them has no ratio or a wrong ratio, want 4:\n%s", b)
 	}
 }
 
-func TestNumber(t *testing.T) {
+func TestNumberFormatting(t *testing.T) {
 	for v, want := range map[float64]string{
 		0: "0", 0.01234: "0.0123", 1.5: "1.50", 12.34: "12.3", 123.4: "123", 1234: "1,230", 1234567: "1,230,000", 999.6: "1,000",
 	} {
 		if got := table.Number(v); got != want {
-			t.Errorf("%v is %s, not %s", v, got, want)
+			t.Errorf("Number(%v) = %q, want %q", v, got, want)
 		}
 	}
 	if got := table.Whole(10000); got != "10,000" {
-		t.Error(got)
+		t.Errorf("Whole(10000) = %q, want %q", got, "10,000")
 	}
 }
