@@ -17,37 +17,53 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// TestRun checks that a passing test is no violation, and that a skipped or missing test is a violation.
-func TestRun(t *testing.T) {
+// TestSkippedOrMissingTestIsAViolation checks that a passing test is no violation, and that a skipped or missing test is a violation.
+func TestSkippedOrMissingTestIsAViolation(t *testing.T) {
 	for name, want := range map[string]string{
-		"TestCounted":       "",
-		"TestSkipped":       "was not run",
-		"TestThatIsNowhere": "was not run",
+		"TestCountersParseTestOutput": "",
+		"TestSkippedOnPurpose":        "was not run",
+		"TestThatIsNowhere":           "was not run",
 	} {
 		var out bytes.Buffer
 		done, err := longTest{pkg: ".", name: name}.runGoTest(t.Context(), &out)
-		if err != nil || len(done.Found) != min(1, len(want)) || (len(done.Found) > 0 && !strings.Contains(done.Found[0].What, want)) {
-			t.Errorf("%s: %v, %+v, want %q\n%s", name, err, done.Found, want, out.Bytes())
+		if err != nil {
+			t.Errorf("running %s returned %v, want no error\n%s", name, err, out.Bytes())
+			continue
+		}
+		if n := min(1, len(want)); len(done.Found) != n {
+			t.Errorf("running %s gave the violations %+v, want %d\n%s", name, done.Found, n, out.Bytes())
+			continue
+		}
+		if len(done.Found) > 0 && !strings.Contains(done.Found[0].What, want) {
+			t.Errorf("running %s gave the violation %q, want it to contain %q\n%s", name, done.Found[0].What, want, out.Bytes())
 		}
 	}
 }
 
-func TestSkipped(t *testing.T) { t.Skip("it is there to be skipped") }
+func TestSkippedOnPurpose(t *testing.T) {
+	t.Skip("TestSkippedOrMissingTestIsAViolation needs a skipped test")
+}
 
-// TestCounted checks that the counters match the output of the tests that they parse.
-func TestCounted(t *testing.T) {
+// TestCountersParseTestOutput checks that the counters match the output of the tests that they parse.
+func TestCountersParseTestOutput(t *testing.T) {
 	done := runs.New()
 	countCrashes([]byte("    crash_test.go:286: seed 0: 1000 operations, 9594 crashes"), done)
 	countFailover([]byte("counter_test.go:85: 7 updates by 3 competing commands in 9s, the leader killed 2 times, no update lost\n"+
 		"failover_test.go:79: from SIGKILL of the leader to the next grant: median 1.2s of 5\n"), done)
 	n := countExecutions([]byte("fuzz: elapsed: 3s, execs: 5 (1/sec)\nfuzz: elapsed: 6s, execs: 10 (1/sec)\n"))
-	if done.Counts[runs.Crashes] != 9594 || done.TotalFaults() != 7 || n != 10 {
-		t.Errorf("%+v, %d inputs", done, n)
+	if got := done.Counts[runs.Crashes]; got != 9594 {
+		t.Errorf("counted %d crashes, want 9594", got)
+	}
+	if got := done.TotalFaults(); got != 7 {
+		t.Errorf("counted %d faults, want 7", got)
+	}
+	if n != 10 {
+		t.Errorf("counted %d fuzz inputs, want 10", n)
 	}
 }
 
-// TestTargets checks that known fuzz targets are found exactly once.
-func TestTargets(t *testing.T) {
+// TestFuzzTargetsAreFoundOnce checks that known fuzz targets are found exactly once.
+func TestFuzzTargetsAreFoundOnce(t *testing.T) {
 	t.Chdir("..")
 	all, err := findFuzzTargets(".")
 	if err != nil {
@@ -55,16 +71,16 @@ func TestTargets(t *testing.T) {
 	}
 	for _, want := range []fuzzTarget{{"./coordinator", "FuzzStream"}, {"./raftnode/wal", "FuzzOpen"}} {
 		if n := len(slices.DeleteFunc(slices.Clone(all), func(x fuzzTarget) bool { return x != want })); n != 1 {
-			t.Errorf("%v was found %d times", want, n)
+			t.Errorf("the fuzz target %v was found %d times, want once", want, n)
 		}
 	}
 	if len(all) < 20 {
-		t.Errorf("%d targets: want all", len(all))
+		t.Errorf("found %d fuzz targets, want at least 20", len(all))
 	}
 }
 
-// TestTimeShare checks that the remaining time is divided among the layers by weight.
-func TestTimeShare(t *testing.T) {
+// TestTimeIsSharedByLayerWeight checks that the remaining time is divided among the layers by weight.
+func TestTimeIsSharedByLayerWeight(t *testing.T) {
 	lane := []layer{{name: "a", weight: 1}, {name: "b", weight: 4}, {name: "c", weight: 1}}
 	left, got := time.Minute, []time.Duration{}
 	for i := range lane {
@@ -72,26 +88,26 @@ func TestTimeShare(t *testing.T) {
 		left -= got[i]
 	}
 	if want := []time.Duration{10 * time.Second, 40 * time.Second, 10 * time.Second}; !slices.Equal(got, want) {
-		t.Errorf("%v: want %v", got, want)
+		t.Errorf("the layers' shares of a minute are %v, want %v", got, want)
 	}
 	if of := timeShare(lane, 1, 8*time.Hour); of != maxLayerTime {
-		t.Errorf("of a long night: %v", of)
+		t.Errorf("a layer's share of 8 hours is %v, want the limit of %v", of, maxLayerTime)
 	}
 }
 
-// TestLayers checks that every layer has a weight and runs an existing subcommand.
-func TestLayers(t *testing.T) {
+// TestEveryLayerHasAWeightAndASubcommand checks that every layer has a weight and runs an existing subcommand.
+func TestEveryLayerHasAWeightAndASubcommand(t *testing.T) {
 	for _, l := range allLayers(true, sim.Length) {
 		args := l.command(time.Minute, 3, "x")
 		if l.weight == 0 || !slices.ContainsFunc(subcommands, func(k subcommand) bool { return k.name == args[0] }) {
-			t.Errorf("%q is run as %q", l.name, args)
+			t.Errorf("layer %q has the weight %v and runs %q, want a nonzero weight and an existing subcommand", l.name, l.weight, args)
 		}
 	}
 }
 
-// TestReport checks that a layer that cannot run is dropped, and that its failures are violations. A fault that never occurred in a
-// long run is also a violation.
-func TestReport(t *testing.T) {
+// TestBrokenLayersAndMissingFaultsAreViolations checks that a layer that cannot run is dropped, and that its failures are violations. A
+// fault that never occurred in a long run is also a violation.
+func TestBrokenLayersAndMissingFaultsAreViolations(t *testing.T) {
 	bad := layer{
 		name:    "bad",
 		weight:  1,
@@ -100,14 +116,14 @@ func TestReport(t *testing.T) {
 	r := &layerRunner{dir: t.TempDir(), end: time.Now().Add(time.Hour), tallies: map[string]*runs.Tally{}}
 	r.runLane(t.Context(), []layer{bad})
 	if n := len(r.tallies["bad"].Found); n != maxQuickFailures {
-		t.Errorf("%d failures: want %d", n, maxQuickFailures)
+		t.Errorf("a layer that cannot run has %d violations, want %d", n, maxQuickFailures)
 	}
 	r.tallies["idle"] = &runs.Tally{Faults: map[string]uint64{"kill": 2, "ring": 0}, Judged: map[string]uint64{"beliefs": 0}}
 	enough := func(yes bool) func(*runs.Tally) bool { return func(*runs.Tally) bool { return yes } }
 	if found := r.sumResults([]layer{{name: "idle", expectsFullCoverage: enough(true)}}).Found; len(found) != 2 {
-		t.Errorf("nothing was judged, and no ring came: %+v", found)
+		t.Errorf("a long run has the violations %+v, want 2: a fault and a kind of case that never occurred", found)
 	}
 	if found := r.sumResults([]layer{{name: "idle", expectsFullCoverage: enough(false)}, bad}).Found; len(found) != maxQuickFailures {
-		t.Errorf("there was no time for it: %+v", found)
+		t.Errorf("a short run has the violations %+v, want only the %d failures of the bad layer", found, maxQuickFailures)
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/conch-lock/conch/chaos/runs"
 )
 
-// TestProcesses checks that a batch starts no process without a seed, because such a process would fail.
-func TestProcesses(t *testing.T) {
+// TestBatchStartsNoProcessWithoutASeed checks that a batch starts no process without a seed, because such a process would fail.
+func TestBatchStartsNoProcessWithoutASeed(t *testing.T) {
 	for _, c := range []struct {
 		seeds uint64
 		jobs  int
@@ -23,13 +23,13 @@ func TestProcesses(t *testing.T) {
 	}
 }
 
-// TestBudget checks that at least one seed runs even without time, so that an empty run cannot look like a success.
-func TestBudget(t *testing.T) {
+// TestOneSeedRunsWithoutTimeBudget checks that at least one seed runs even without time, so that an empty run cannot look like a success.
+func TestOneSeedRunsWithoutTimeBudget(t *testing.T) {
 	b := seedBatch{From: 1, Seeds: 5, Step: 1, MaxViolations: 1, Length: time.Second, Budget: 1}
 	done := newTally()
 	b.runSeeds(done)
 	if done.Counts[runs.Seeds] != 1 || done.Counts[virtualSecondsCounter] == 0 {
-		t.Errorf("%v", done.Counts)
+		t.Errorf("the counts are %v, want 1 seed and some virtual time", done.Counts)
 	}
 }
 
@@ -51,7 +51,7 @@ func TestInvalidSimFlags(t *testing.T) {
 		"-report " + filepath.Join(dir, "none", "report.json"): false,
 	} {
 		if _, err := parseSimFlags(strings.Fields(line)); (err == nil) != sound {
-			t.Errorf("%s: %v", line, err)
+			t.Errorf("parseSimFlags(%q) returned %v, want an error: %v", line, err, !sound)
 		}
 	}
 }
@@ -60,7 +60,7 @@ func TestInvalidSimFlags(t *testing.T) {
 func TestReplayInvalidSeed(t *testing.T) {
 	for _, seed := range []string{"", "42 nodes=0", "42 length=2s faults=999"} {
 		if code := replaySeed(seed); code != 2 {
-			t.Errorf("%q: exit status %d", seed, code)
+			t.Errorf("replaySeed(%q) returned exit code %d, want 2", seed, code)
 		}
 	}
 }

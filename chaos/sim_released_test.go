@@ -13,25 +13,28 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestBesideRelease checks that the released state machines match the current state machine in whole runs, and that a reworded reply
-// is detected.
-func TestBesideRelease(t *testing.T) {
+// TestSimulationMatchesReleasedStateMachines checks that the released state machines match the current state machine in whole runs, and
+// that a reworded reply is detected.
+func TestSimulationMatchesReleasedStateMachines(t *testing.T) {
 	tier.Require(t, tier.Full, "it builds the simulation twice with the released state machines")
 	source := released.NeedMachines(t)
 	out, err := simulate(t, source)
 	matched := regexp.MustCompile(`(\d+)  entries with the same outcome`).FindStringSubmatch(out)
-	if err != nil || matched == nil || len(matched[1]) < 4 {
-		t.Errorf("%v, or little was compared:\n%s", err, out)
+	if err != nil {
+		t.Errorf("the simulation with the released state machines failed: %v\n%s", err, out)
+	}
+	if matched == nil || len(matched[1]) < 4 {
+		t.Errorf("the simulation does not report at least 1,000 entries with the same outcome:\n%s", out)
 	}
 
 	const file, was = "chaos/released/code/690a838/coordinator/machine/apply.go", "was not granted before its wait ended"
 	text := source.Added[file]
 	source.Added[file] = strings.ReplaceAll(text, was, "was not granted in time")
 	if source.Added[file] == text {
-		t.Fatalf("%q is not in %s", was, file)
+		t.Fatalf("the text to reword, %q, is not in %s", was, file)
 	}
 	if out, err := simulate(t, source); err == nil || !strings.Contains(out, string(sim.AsReleased)) {
-		t.Errorf("a reworded reply was not found: %v\n%s", err, out)
+		t.Errorf("with a reworded reply the simulation returned %v, want a violation of %q:\n%s", err, sim.AsReleased, out)
 	}
 }
 
