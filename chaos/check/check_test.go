@@ -11,11 +11,11 @@ import (
 	"testing"
 )
 
-// TestValidHistory checks that a valid history has no violations.
-func TestValidHistory(t *testing.T) {
+// TestValidHistoryHasNoViolations checks that a valid history has no violations.
+func TestValidHistoryHasNoViolations(t *testing.T) {
 	h := validHistory()
 	for _, v := range RunAll(h).Violations {
-		t.Error(v)
+		t.Errorf("the valid history has a violation, want none: %v", v)
 	}
 }
 
@@ -26,7 +26,7 @@ func findOperation(h *History, kind Kind, is func(o *Operation) bool) *Operation
 			return o
 		}
 	}
-	panic("the sound history has no such operation")
+	panic("the valid history has no such operation")
 }
 
 func hasToken(n uint64) func(o *Operation) bool {
@@ -36,7 +36,7 @@ func hasToken(n uint64) func(o *Operation) bool {
 func findChange(h *History, is func(c *Change) bool) *Change {
 	i := slices.IndexFunc(h.Audit, func(c Change) bool { return is(&c) })
 	if i < 0 {
-		panic("the sound history has no such change")
+		panic("the valid history has no such change")
 	}
 	return &h.Audit[i]
 }
@@ -67,8 +67,8 @@ func readsValue(value string) func(o *Operation) bool {
 
 func deleteAt[T any](list []T, i int) []T { return slices.Delete(list, i, i+1) }
 
-// TestBroken checks that each checker finds the violations that it is meant to find.
-func TestBroken(t *testing.T) {
+// TestCheckersDetectViolations checks that each checker finds the violations that it is meant to find.
+func TestCheckersDetectViolations(t *testing.T) {
 	for _, c := range []struct {
 		checker, what string
 		break_        func(h *History)
@@ -79,25 +79,25 @@ func TestBroken(t *testing.T) {
 		{"audit", "the end is missing", func(h *History) { h.Audit = h.Audit[:len(h.Audit)-1] }},
 		{"audit", "a version is skipped", func(h *History) { findKeyChange(h, "2").Record.Version++ }},
 		{"audit", "another create revision", func(h *History) { findKeyChange(h, "2").Record.Create++ }},
-		{"audit", "what is not there is deleted", func(h *History) { findKeyChange(h, "5").Deleted = true }},
-		{"tokens", "a smaller one later", func(h *History) { findLockChange(h, "x", 1).Lock.Holders[0].Token = 50 }},
-		{"tokens", "answered twice", func(h *History) { findOperation(h, Acquire, hasToken(3)).Token = 2 }},
-		{"tokens", "answered in another order than that of revisions", func(h *History) {
+		{"audit", "a nonexistent key is deleted", func(h *History) { findKeyChange(h, "5").Deleted = true }},
+		{"tokens", "a later grant has a smaller token", func(h *History) { findLockChange(h, "x", 1).Lock.Holders[0].Token = 50 }},
+		{"tokens", "one token in two responses", func(h *History) { findOperation(h, Acquire, hasToken(3)).Token = 2 }},
+		{"tokens", "tokens are not in revision order", func(h *History) {
 			a, b := findOperation(h, Acquire, hasToken(4)), findOperation(h, Acquire, hasToken(5))
 			a.Token, b.Token = 5, 4
 		}},
-		{"tokens", "a hold changes hands", func(h *History) {
+		{"tokens", "a token moves to another session", func(h *History) {
 			c := findChange(h, func(c *Change) bool {
 				return c.Space == SpaceLocks && len(c.Lock.Holders) == 2 && c.Lock.Mode == Shared
 			})
 			c.Lock.Holders = slices.Clone(c.Lock.Holders)
 			c.Lock.Holders[0].Session = 7
 		}},
-		{"tokens", "one comes back", func(h *History) {
+		{"tokens", "an ended token reappears", func(h *History) {
 			c := findLockChange(h, "x", 3)
 			c.Lock.Holders = []Holder{{Session: 1, Token: 1}}
 		}},
-		{"tokens", "smaller though asked for later, with no revisions", func(h *History) {
+		{"tokens", "a later request gets a smaller token, without revisions", func(h *History) {
 			a, b := findOperation(h, Acquire, hasToken(1)), findOperation(h, Acquire, hasToken(4))
 			a.Token, b.Token = 4, 1
 			a.Revision, b.Revision = 0, 0
@@ -106,8 +106,8 @@ func TestBroken(t *testing.T) {
 			findKeyChange(h, "4").Record.Value = "2"
 			findKeyChange(h, "2").Record.Key = "k"
 		}},
-		{"exactly once", "written though it was refused", func(h *History) { findOperation(h, Keys, writesValue("4")).Outcome = Refused }},
-		{"grants", "it is not in the audit", func(h *History) { findOperation(h, Acquire, hasToken(3)).Token = 88 }},
+		{"exactly once", "a rejected write took effect", func(h *History) { findOperation(h, Keys, writesValue("4")).Outcome = Refused }},
+		{"grants", "a grant is not in the audit", func(h *History) { findOperation(h, Acquire, hasToken(3)).Token = 88 }},
 		{"grants", "at another revision", func(h *History) { findOperation(h, Acquire, hasToken(3)).Revision++ }},
 		{"grants", "to another session", func(h *History) { findOperation(h, Acquire, hasToken(3)).Session = 2 }},
 		{"grants", "one of two locks", func(h *History) {
@@ -139,15 +139,15 @@ func TestBroken(t *testing.T) {
 		{"grants", "a release at another revision", func(h *History) { findOperation(h, Release, hasToken(3)).Revision++ }},
 		{"grants", "a proclamation is lost", func(h *History) { findOperation(h, Proclaim, nil).Value = "nothing" }},
 		{"grants", "another term", func(h *History) { findOperation(h, Campaign, nil).Term++ }},
-		{"grants", "refused for no holder", func(h *History) {
+		{"grants", "a rejection names an unknown holder", func(h *History) {
 			findOperation(h, Acquire, func(o *Operation) bool { return o.Code == "HELD" }).Token = 66
 		}},
-		{"grants", "refused for one that had ended before", func(h *History) {
+		{"grants", "a rejection names a holder that had ended", func(h *History) {
 			o := findOperation(h, Acquire, func(o *Operation) bool { return o.Code == "HELD" })
 			end := findOperation(h, Release, hasToken(2)) // This release ends the holder that the response names.
 			o.Invoke, o.Return = end.Return+ms/4, end.Return+ms/2
 		}},
-		{"grants", "a release is refused to the holder", func(h *History) {
+		{"grants", "the holder's release is rejected", func(h *History) {
 			o := *findOperation(h, Release, hasToken(3))
 			got := findOperation(h, Acquire, hasToken(3))
 			o.Outcome, o.Code, o.Revision = Refused, "NOT_HOLDER", 0
@@ -162,7 +162,7 @@ func TestBroken(t *testing.T) {
 			}
 			h.Operations = append(h.Operations, o, timeline)
 		}},
-		{"grants", "a proclamation is refused to the leader", func(h *History) {
+		{"grants", "the leader's proclamation is rejected", func(h *History) {
 			o := *findOperation(h, Proclaim, nil)
 			timeline := Operation{
 				Kind:     Keys,
@@ -175,14 +175,14 @@ func TestBroken(t *testing.T) {
 			o.Outcome, o.Code, o.Revision, o.Invoke = Refused, "NOT_HOLDER", 0, o.Return
 			h.Operations = append(h.Operations, o, timeline)
 		}},
-		{"grants", "refused for one that came after", func(h *History) {
+		{"grants", "a rejection names a later holder", func(h *History) {
 			o := findOperation(h, Acquire, func(o *Operation) bool { return o.Code == "HELD" })
 			first := findOperation(h, Acquire, hasToken(1))
 			o.Invoke, o.Return = first.Invoke-ms/2, first.Invoke-ms/4
 		}},
 		{"keys", "a stale read", func(h *History) { findOperation(h, Keys, readsValue("1")).Revision += 2 }},
 		{"keys", "another value", func(h *History) { findOperation(h, Keys, readsValue("7")).Result.Results[0].Records[0].Value = "4" }},
-		{"keys", "a compare is answered wrong", func(h *History) {
+		{"keys", "a compare has the wrong result", func(h *History) {
 			o := findOperation(h, Keys, writesValue("3"))
 			o.Result = &Result{Succeeded: true, Results: []KeyResult{{}}}
 		}},
@@ -193,14 +193,14 @@ func TestBroken(t *testing.T) {
 			o.Revision = 3
 			h.Operations = append(h.Operations, o)
 		}},
-		{"keys", "two of one revision", func(h *History) {
+		{"keys", "two writes have one revision", func(h *History) {
 			findOperation(h, Keys, writesValue("2")).Revision = findOperation(h, Keys, writesValue("1")).Revision
 		}},
-		{"keys", "an unknown one before it was asked for", func(h *History) {
+		{"keys", "a write of unknown outcome precedes its request", func(h *History) {
 			o := findOperation(h, Keys, func(o *Operation) bool { return o.Outcome == Unknown })
 			o.Invoke = h.Operations[len(h.Operations)-1].Return + ms
 		}},
-		{"keys", "the end of a session leaves one", func(h *History) {
+		{"keys", "a key outlives its session", func(h *History) {
 			c := findChange(h, func(c *Change) bool { return c.Deleted && c.Record.Key == "mine" })
 			c.Record.Key = "k"
 		}},
@@ -211,11 +211,11 @@ func TestBroken(t *testing.T) {
 			findOperation(h, Keys, writesValue("4")).Revision = findOperation(h, Keys, writesValue("2")).Revision
 		}},
 		{"watches", "a change is missing", func(h *History) { h.Watches[0].Deliveries = deleteAt(h.Watches[0].Deliveries, 1) }},
-		{"watches", "the last is missing", func(h *History) {
+		{"watches", "the last changes are missing", func(h *History) {
 			d := h.Watches[1].Deliveries
 			h.Watches[1].Deliveries = d[:len(d)-2]
 		}},
-		{"watches", "twice", func(h *History) {
+		{"watches", "a duplicate delivery", func(h *History) {
 			h.Watches[0].Deliveries = slices.Insert(h.Watches[0].Deliveries, 1, h.Watches[0].Deliveries[0])
 		}},
 		{"watches", "out of order", func(h *History) {
@@ -233,13 +233,13 @@ func TestBroken(t *testing.T) {
 				}
 			}
 		}},
-		{"watches", "not in its range", func(h *History) { h.Watches[0].Key, h.Watches[0].End = "l", "m" }},
+		{"watches", "a change outside the range", func(h *History) { h.Watches[0].Key, h.Watches[0].End = "l", "m" }},
 		{"watches", "another previous version", func(h *History) {
 			h.Watches[0].Deliveries[1].Changes[0].Prev = nil
 		}},
 		{"watches", "another value", func(h *History) { h.Watches[0].Deliveries[0].Changes[0].Record.Value = "9" }},
 		{"watches", "resumed too late", func(h *History) { h.Watches[1].Deliveries[3].Resumed += 4 }},
-		{"watches", "a bookmark that is not true", func(h *History) { h.Watches[1].Deliveries[0].Revision += 4 }},
+		{"watches", "a bookmark ahead of the changes", func(h *History) { h.Watches[1].Deliveries[0].Revision += 4 }},
 		{"watches", "a leader is missing", func(h *History) { h.Watches[2].Deliveries = deleteAt(h.Watches[2].Deliveries, 1) }},
 		{"watches", "another leader", func(h *History) {
 			c := &h.Watches[2].Deliveries[0].Changes[0]
@@ -247,8 +247,8 @@ func TestBroken(t *testing.T) {
 			e.Token++
 			c.Election = &e
 		}},
-		{"never early", "its lock went before", func(h *History) { h.Sessions[0].Safe = firstReportedEnd(h, 4) + 6*ms }},
-		{"never early", "its lock went before, by another watcher", func(h *History) {
+		{"never early", "a lock ends before the safe time", func(h *History) { h.Sessions[0].Safe = firstReportedEnd(h, 4) + 6*ms }},
+		{"never early", "another watcher sees a lock end early", func(h *History) {
 			h.Sessions[0].Safe = firstReportedEnd(h, 4)
 			w := h.Watches[1]
 			w.Deliveries = slices.Clone(w.Deliveries)
@@ -257,34 +257,34 @@ func TestBroken(t *testing.T) {
 			}
 			h.Watches = append(h.Watches, w)
 		}},
-		{"never early", "its lead went before", func(h *History) { h.Sessions[1].Safe = firstReportedEnd(h, 7) + 6*ms }},
-		{"never early", "its key went before", func(h *History) {
+		{"never early", "a leadership ends before the safe time", func(h *History) { h.Sessions[1].Safe = firstReportedEnd(h, 7) + 6*ms }},
+		{"never early", "a key is deleted before the safe time", func(h *History) {
 			h.Watches = h.Watches[:1] // Keep only the watch of keys.
 			h.Sessions[0].Safe = firstReportedEnd(h, 4) + 6*ms
 		}},
-		{"never early", "its key went before it was closed", func(h *History) {
+		{"never early", "a key is deleted before its session is closed", func(h *History) {
 			h.Watches = h.Watches[:1] // Keep only the watch of keys.
 			h.Sessions[0].Safe, h.Sessions[0].Closed = firstReportedEnd(h, 4)+9*ms, firstReportedEnd(h, 4)+6*ms
 		}},
-		{"grants", "a release is refused and took effect", func(h *History) {
+		{"grants", "a rejected release took effect", func(h *History) {
 			o := findOperation(h, Release, hasToken(3))
 			o.Outcome, o.Code, o.Revision = Refused, "NOT_HOLDER", 0
 		}},
-		{"grants", "resigning is refused and took effect", func(h *History) {
+		{"grants", "a rejected resignation took effect", func(h *History) {
 			o := findOperation(h, Resign, nil)
 			o.Outcome, o.Code, o.Revision = Refused, "NOT_HOLDER", 0
 		}},
-		{"grants", "handing over is refused and took effect", func(h *History) {
+		{"grants", "a rejected transfer took effect", func(h *History) {
 			o := findOperation(h, Resign, nil)
 			findChange(h,
 				func(c *Change) bool { return c.Space == SpaceElections && c.Election.Leader == nil }).Election.Last.Ended = "transferred"
 			o.Kind, o.Outcome, o.Code, o.Revision = Transfer, Refused, "NOT_HOLDER", 0
 		}},
-		{"grants", "a proclamation is refused and took effect", func(h *History) {
+		{"grants", "a rejected proclamation took effect", func(h *History) {
 			o := findOperation(h, Proclaim, nil)
 			o.Outcome, o.Code, o.Revision = Refused, "NOT_HOLDER", 0
 		}},
-		{"beliefs", "two at a time", func(h *History) {
+		{"beliefs", "two holders at once", func(h *History) {
 			findOperation(h, Acquire, hasToken(1)).Until = findOperation(h, Acquire, hasToken(3)).Return + 1
 		}},
 		{"beliefs", "exclusive beside shared", func(h *History) {
@@ -306,26 +306,26 @@ func TestBroken(t *testing.T) {
 		{"beliefs", "two leaders", func(h *History) {
 			findOperation(h, Campaign, nil).Until = findOperation(h, Campaign, func(o *Operation) bool { return o.Term == 2 }).Return + 1
 		}},
-		{"beliefs", "in what is taken away a moment later", func(h *History) {
+		{"beliefs", "two holders before the break is requested", func(h *History) {
 			x := &h.Interventions[0]
 			x.Invoke = findOperation(h, Acquire, func(o *Operation) bool { return o.Session == 13 }).Return + 1
 		}},
 		{"interventions", "a break did not happen", func(h *History) { h.Interventions[0].Token++ }},
-		{"interventions", "of another lock", func(h *History) { h.Interventions[0].Name = "x" }},
-		{"interventions", "it ended otherwise", func(h *History) {
+		{"interventions", "a break of another lock", func(h *History) { h.Interventions[0].Name = "x" }},
+		{"interventions", "a broken lock has another end reason", func(h *History) {
 			findChange(h, func(c *Change) bool {
 				return c.Space == SpaceLocks && c.Record.Key == "w" && len(c.Lock.Ended) == 1
 			}).Lock.Ended[0].Ended = "released"
 		}},
-		{"interventions", "it ended later than it was acknowledged", func(h *History) {
+		{"interventions", "a lock ends after its break was acknowledged", func(h *History) {
 			x := &h.Interventions[0]
 			x.Invoke, x.Return = findOperation(h, Acquire, func(o *Operation) bool { return o.Session == 12 }).Invoke-ms/2, 0
 		}},
 		{"interventions", "without a request", func(h *History) { h.Interventions = deleteAt(h.Interventions, 0) }},
-		{"interventions", "it was refused, and happened", func(h *History) {
+		{"interventions", "a rejected break took effect", func(h *History) {
 			h.Interventions[0].Outcome, h.Interventions[0].Code = Refused, "TOKEN_MISMATCH"
 		}},
-		{"interventions", "a session that was ended goes on", func(h *History) {
+		{"interventions", "an ended session continues", func(h *History) {
 			i := slices.IndexFunc(h.Interventions, func(x Intervention) bool { return x.Kind == EndSession })
 			h.Interventions[i].Session, h.Interventions[i].Return = 16, h.Interventions[i].Invoke
 		}},
@@ -335,7 +335,7 @@ func TestBroken(t *testing.T) {
 			})
 			h.Audit = deleteAt(h.Audit, i)
 		}},
-		{"interventions", "a current token is refused", func(h *History) {
+		{"interventions", "a current token is rejected", func(h *History) {
 			got := findOperation(h, Acquire, func(o *Operation) bool { return o.Session == 13 })
 			x := &h.Interventions[1]
 			x.Token = got.Token
@@ -349,7 +349,7 @@ func TestBroken(t *testing.T) {
 				Return:   got.Return + ms/2,
 			})
 		}},
-		{"interventions", "another one is notified", func(h *History) { h.Notices[0].Token++ }},
+		{"interventions", "a notice has another token", func(h *History) { h.Notices[0].Token++ }},
 		{"interventions", "a waiting client is notified about another lock", func(h *History) {
 			h.Notices[0].Name, h.Notices[0].Token = "x", 0
 		}},
@@ -364,12 +364,12 @@ func TestBroken(t *testing.T) {
 			for _, k := range Checkers() {
 				if k.Name == c.checker {
 					if len(k.Check(h)) == 0 {
-						t.Error("nothing was found")
+						t.Errorf("the checker %q found no violation in the invalid history, want at least one", c.checker)
 					}
 					return
 				}
 			}
-			t.Fatal("there is no such checker")
+			t.Fatalf("there is no checker named %q", c.checker)
 		})
 	}
 }
@@ -382,7 +382,7 @@ func TestEveryCheckerIsTested(t *testing.T) {
 	}
 	for _, c := range Checkers() {
 		if !bytes.Contains(source, []byte("{\""+c.Name+"\", ")) {
-			t.Errorf("no history breaks %q", c.Name)
+			t.Errorf("TestCheckersDetectViolations has no invalid history for the checker %q", c.Name)
 		}
 	}
 }
@@ -402,23 +402,23 @@ func firstReportedEnd(h *History, session uint64) Time {
 // counts only the kinds that it declares.
 func TestEveryCaseKindIsCounted(t *testing.T) {
 	for _, c := range RunAll(validHistory()).Unexercised() {
-		t.Errorf("the sound history has nothing of it: %v", c)
+		t.Errorf("the valid history has no case of the kind %v, want at least one", c)
 	}
 	j := RunAll(&History{AuditFrom: 2, AuditTo: 1})
 	if idle := j.Unexercised(); len(idle) != len(j.Counts) {
-		t.Errorf("of nothing something was judged: %v", j.Counts)
+		t.Errorf("the case counts of an empty history are %v, want 0 for every kind", j.Counts)
 	}
 	for _, c := range Checkers() {
 		for what := range c.run(validHistory()).cases {
 			if !slices.Contains(c.CaseKinds, what) {
-				t.Errorf("%s counts %q and does not say so", c.Name, what)
+				t.Errorf("the checker %q counts cases of the kind %q, which is not in its CaseKinds", c.Name, what)
 			}
 		}
 	}
 }
 
-// TestExcused checks that unusual but valid histories have no violations.
-func TestExcused(t *testing.T) {
+// TestUnusualValidHistoriesHaveNoViolations checks that unusual but valid histories have no violations.
+func TestUnusualValidHistoriesHaveNoViolations(t *testing.T) {
 	for what, change := range map[string]func(h *History){
 		"a watch whose history was compacted": func(h *History) {
 			d := h.Watches[0].Deliveries
@@ -434,12 +434,12 @@ func TestExcused(t *testing.T) {
 			o.Invoke, o.Return = h.Operations[len(h.Operations)-1].Return+ms, h.Operations[len(h.Operations)-1].Return+2*ms
 			h.Operations = append(h.Operations, o)
 		},
-		"strangers whose claims are not known": func(h *History) {
+		"other clients whose requests are not recorded": func(h *History) {
 			i := slices.IndexFunc(h.Operations, func(o Operation) bool { return o.Kind == Acquire && o.Outcome == Unknown })
 			h.Operations = deleteAt(h.Operations, i)
 			h.Strangers = true
 		},
-		"a key that went because its session was closed": func(h *History) {
+		"a key deleted by the close of its session": func(h *History) {
 			h.Watches = h.Watches[:1] // Keep only the watch of keys.
 			h.Sessions[0].Safe, h.Sessions[0].Closed = firstReportedEnd(h, 4)+9*ms, firstReportedEnd(h, 4)-ms
 		},
@@ -450,7 +450,7 @@ func TestExcused(t *testing.T) {
 			h.Operations = append(h.Operations, Operation{Client: "c9", Kind: Keys, Session: 9, Txn: &x, Outcome: Unknown, Return: Forever})
 			h.Sessions[0].Safe = first + 9*ms
 		},
-		"a lead that is reported as the last one long after": func(h *History) { h.Sessions[1].Safe = firstReportedEnd(h, 7) },
+		"a leadership whose end is reported at its safe time": func(h *History) { h.Sessions[1].Safe = firstReportedEnd(h, 7) },
 		"a break with an unknown outcome": func(h *History) {
 			h.Interventions[0].Outcome, h.Interventions[0].Return = Unknown, Forever
 		},
@@ -476,7 +476,7 @@ func TestExcused(t *testing.T) {
 				At:      o.Until,
 			})
 		},
-		"resigning refused, as an operator did it for the leader": func(h *History) {
+		"a resignation rejected after an operator resigned for the leader": func(h *History) {
 			i := slices.IndexFunc(h.Interventions, func(x Intervention) bool { return x.Kind == ResignAs })
 			x := h.Interventions[i]
 			h.Operations = append(h.Operations, Operation{
@@ -484,27 +484,27 @@ func TestExcused(t *testing.T) {
 				Invoke: x.Return, Return: x.Return + ms/4, Outcome: Refused, Code: "NOT_HOLDER",
 			})
 		},
-		"a release refused after another one of unknown outcome": func(h *History) {
+		"a release rejected after a release of unknown outcome": func(h *History) {
 			o := findOperation(h, Release, hasToken(3))
 			again := *o
 			again.Outcome, again.Revision, again.Return = Unknown, 0, Forever
 			o.Outcome, o.Code, o.Revision = Refused, "NOT_HOLDER", 0
 			h.Operations = append(h.Operations, again)
 		},
-		"beliefs that touch": func(h *History) {
+		"a hold that begins exactly when another ends": func(h *History) {
 			findOperation(h, Acquire, hasToken(1)).Until = findOperation(h, Acquire, hasToken(2)).Return
 		},
 	} {
 		h := validHistory()
 		change(h)
 		for _, v := range RunAll(h).Violations {
-			t.Errorf("%s: %v", what, v)
+			t.Errorf("%s: got a violation, want none: %v", what, v)
 		}
 	}
 }
 
-// TestWriteRead checks that a history is unchanged after encoding and decoding.
-func TestWriteRead(t *testing.T) {
+// TestHistoryEncodingRoundTrip checks that a history is unchanged after encoding and decoding.
+func TestHistoryEncodingRoundTrip(t *testing.T) {
 	h := validHistory()
 	var b bytes.Buffer
 	if err := h.Write(&b); err != nil {
@@ -515,9 +515,9 @@ func TestWriteRead(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !reflect.DeepEqual(h, back) {
-		t.Error("what was read is not what was written")
+		t.Error("the decoded history differs from the encoded history")
 	}
 	if _, err := Read(strings.NewReader("{")); !errors.Is(err, io.ErrUnexpectedEOF) {
-		t.Errorf("half a history: got the error %v", err)
+		t.Errorf("Read of a truncated history returned %v, want %v", err, io.ErrUnexpectedEOF)
 	}
 }

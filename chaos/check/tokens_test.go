@@ -25,7 +25,7 @@ func TestTokensOfCachedLocks(t *testing.T) {
 		sound bool
 	}{
 		"below a grant of another lock": {[]Operation{op(Reuse, "a", 20, 11, 10)}, checkTokens, true},
-		"twice":                         {[]Operation{op(Reuse, "a", 20, 11, 10), op(Reuse, "a", 30, 11, 10)}, checkTokens, false},
+		"one token twice":               {[]Operation{op(Reuse, "a", 20, 11, 10), op(Reuse, "a", 30, 11, 10)}, checkTokens, false},
 		"after the next grant":          {[]Operation{op(Acquire, "a", 20, 301, 0), op(Reuse, "a", 30, 11, 10)}, checkTokens, false},
 		"beyond its block":              {[]Operation{op(Reuse, "a", 20, 300, 10)}, checkTokens, false},
 		"one after the other":           {[]Operation{op(Reuse, "a", 20, 11, 10)}, checkMutualExclusion, true},
@@ -33,7 +33,7 @@ func TestTokensOfCachedLocks(t *testing.T) {
 	} {
 		found := Checker{check: tt.check}.Check(&History{Operations: append([]Operation{block, other}, tt.more...)})
 		if len(found) == 0 != tt.sound {
-			t.Errorf("%s: %v", what, found)
+			t.Errorf("%s: got the violations %v, want a violation: %v", what, found, !tt.sound)
 		}
 	}
 }
