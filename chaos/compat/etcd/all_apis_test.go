@@ -184,9 +184,9 @@ func (u *activity) awaitStart(h *multiAPINode) {
 	select {
 	case <-u.begun:
 	case <-u.over:
-		h.Fatalf("%s: %v", u.name, u.err)
+		h.Fatalf("%s ended before the cluster accepted the operation: %v", u.name, u.err)
 	case <-time.After(waitTimeout):
-		h.Fatalf("%s: it does not begin", u.name)
+		h.Fatalf("%s did not start within %v", u.name, waitTimeout)
 	}
 }
 
@@ -364,8 +364,8 @@ var waiters = map[string]func(h *multiAPINode, identity, name string) *activity{
 			return readEvents(r, err, begun)
 		})
 	},
-	"the page": func(h *multiAPINode, identity, name string) *activity {
-		return h.startActivity("the page", func(ctx context.Context, begun func()) error {
+	"the web UI": func(h *multiAPINode, identity, name string) *activity {
+		return h.startActivity("the web UI", func(ctx context.Context, begun func()) error {
 			r, err := h.sendHTTP(ctx, identity, "POST", "/page/stream", `{"view": "locks"}`)
 			return readEvents(r, err, begun)
 		})

@@ -13,17 +13,18 @@ import (
 	"go.uber.org/zap"
 )
 
-// TestRights checks that an etcd client can log in with an access token as its password, and is authorized like any other client.
-func TestRights(t *testing.T) {
+// TestLoginWithAccessToken checks that an etcd client can log in with an access token as its password, and is authorized like any other
+// client.
+func TestLoginWithAccessToken(t *testing.T) {
 	endpoint := startOwnCluster(t, 1).Endpoints()[0]
 	if r := must[*clientv3.AuthStatusResponse](t)(dialEtcd(t, endpoint).AuthStatus(timeoutContext(t))); r.Enabled {
-		t.Error("rights are on at first")
+		t.Error("AuthStatus reports that authentication is enabled in a new cluster, want disabled")
 	}
 	file := filepath.Join(t.TempDir(), "admin.token")
 	out, err := exec.CommandContext(timeoutContext(t), must[string](t)(binary()), "auth", "enable", "--now",
 		"--out", file, "--endpoints", endpoint).CombinedOutput()
 	if err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("conch auth enable failed: %v: %s", err, out)
 	}
 	token := strings.TrimSpace(string(must[[]byte](t)(os.ReadFile(file))))
 	login := func(password string) (*clientv3.Client, error) {
@@ -37,21 +38,21 @@ func TestRights(t *testing.T) {
 	}
 	stranger := dialEtcd(t, endpoint)
 	if _, err := stranger.Put(timeoutContext(t), "k", "v"); !errors.Is(err, rpctypes.ErrUserEmpty) {
-		t.Errorf("a stranger writes: %v", err)
+		t.Errorf("Put without a login returned %v, want %v", err, rpctypes.ErrUserEmpty)
 	}
 	if r := <-stranger.Watch(timeoutContext(t), "k"); r.Err() == nil || !strings.Contains(r.Err().Error(), "user name is empty") {
-		t.Errorf("a stranger watches: %v", r.Err())
+		t.Errorf("Watch without a login returned %v, want an error with %q", r.Err(), "user name is empty")
 	}
 	if r := must[*clientv3.AuthStatusResponse](t)(stranger.AuthStatus(timeoutContext(t))); !r.Enabled {
-		t.Error("rights are off")
+		t.Error("AuthStatus reports that authentication is disabled after conch auth enable, want enabled")
 	}
 	if _, err := login("secret"); !errors.Is(err, rpctypes.ErrAuthFailed) {
-		t.Errorf("a wrong password: %v", err)
+		t.Errorf("a login with a wrong password returned %v, want %v", err, rpctypes.ErrAuthFailed)
 	}
 	admin := must[*clientv3.Client](t)(login(token))
 	defer func() { _ = admin.Close() }()
 	must[*clientv3.PutResponse](t)(admin.Put(timeoutContext(t), "k", "v"))
 	if e := nextEvents(t, admin.Watch(timeoutContext(t), "k", clientv3.WithRev(2)), 1)[0]; string(e.Kv.Value) != "v" {
-		t.Errorf("event: %v", e)
+		t.Errorf("the administrator's watch delivered %v, want the value v", e)
 	}
 }

@@ -23,9 +23,10 @@ func (h *multiAPINode) openIdleConn(first string) net.Conn {
 	return c
 }
 
-// TestCrowdedPort checks that a flood of idle connections ends neither the locks nor the waits of other clients, whichever API they
-// use. Then one client fills all connection slots with connections that are in use, and other clients must still be able to connect.
-func TestCrowdedPort(t *testing.T) {
+// TestConnectionFloodSparesOtherClients checks that a flood of idle connections ends neither the locks nor the waits of other clients,
+// whichever API they use. Then one client fills all connection slots with connections that are in use, and other clients must still be
+// able to connect.
+func TestConnectionFloodSparesOtherClients(t *testing.T) {
 	const most = 96
 	h := newMultiAPINode(t, sdk.RightsOn, func(cfg *coordinator.Config) { cfg.MaxConnections = most })
 	h.addIdentity("team-b/job", "admin")
@@ -48,7 +49,7 @@ func TestCrowdedPort(t *testing.T) {
 		for _, u := range all {
 			select {
 			case <-u.over:
-				t.Errorf("%s: %s is over: %v", after, u.name, u.err)
+				t.Errorf("after %s: %s ended with %v, want it to continue", after, u.name, u.err)
 			default:
 			}
 		}
@@ -80,24 +81,30 @@ func TestCrowdedPort(t *testing.T) {
 		full = r.StatusCode != http.StatusOK
 		if full {
 			b, _ := io.ReadAll(r.Body)
-			if r.StatusCode != http.StatusServiceUnavailable || !strings.Contains(string(b), "too many connections") ||
-				!strings.Contains(string(b), "team-a/leak has") {
-				t.Errorf("on a full node: %d %s", r.StatusCode, b)
+			if r.StatusCode != http.StatusServiceUnavailable {
+				t.Errorf("a full node responded with status %d, want 503: %s", r.StatusCode, b)
+			}
+			for _, want := range []string{"too many connections", "team-a/leak has"} {
+				if !strings.Contains(string(b), want) {
+					t.Errorf("a full node responded with %q, want it to contain %q", b, want)
+				}
 			}
 		}
 	}
 	if !full {
-		t.Error("the node never gets full")
+		t.Errorf("the node accepted %d connections that hold locks, want a rejection at the limit of %d", 2*most, most)
 	}
 	refused := h.sdkConfig("team-a/leak")
 	refused.DialTimeout = time.Second
 	c, err := sdk.Dial(timeoutContext(t), refused)
 	if err == nil { // The JSON keep-alive occupies one slot for a moment, and has released it since the node was full.
 		defer c.Close()
-		c, err = sdk.Dial(timeoutContext(t), refused)
+		_, err = sdk.Dial(timeoutContext(t), refused)
 	}
-	if err == nil || !strings.Contains(err.Error(), "too many connections") || strings.Contains(err.Error(), "TLS") {
-		t.Errorf("a client without a place: %v, %v", c, err)
+	if err == nil || !strings.Contains(err.Error(), "too many connections") {
+		t.Errorf("Dial of a full node returned %v, want an error with %q", err, "too many connections")
+	} else if strings.Contains(err.Error(), "TLS") {
+		t.Errorf("Dial of a full node returned %v, want an error that does not mention TLS", err)
 	}
 	well("locks of another client")
 	must[sdk.Status](t)(h.dialSDK("root").Status(timeoutContext(t)))

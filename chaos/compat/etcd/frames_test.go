@@ -44,9 +44,9 @@ func (t *recordingConn) countFrames() map[http2.FrameType]int {
 	}
 }
 
-// TestFrames checks that a node sends only the responses to calls, and no other frames. Estimating each connection's bandwidth would
-// cost a ping and its acknowledgement for each call.
-func TestFrames(t *testing.T) {
+// TestNodeSendsNoExtraHTTP2Frames checks that a node sends only the responses to calls, and no other frames. Estimating each
+// connection's bandwidth would cost a ping and its acknowledgement for each call.
+func TestNodeSendsNoExtraHTTP2Frames(t *testing.T) {
 	_, endpoint := sharedClient(t)
 	var tapped recordingConn
 	conn := must[*grpc.ClientConn](t)(grpc.NewClient("passthrough:///"+endpoint, grpc.WithTransportCredentials(insecure.NewCredentials()),
@@ -61,8 +61,12 @@ func TestFrames(t *testing.T) {
 			Range(timeoutContext(t), &etcdserverpb.RangeRequest{Key: []byte("frames")}))
 	}
 	got := tapped.countFrames()
-	if got[http2.FrameData] != calls || got[http2.FrameHeaders] != 2*calls || got[http2.FramePing] != 0 ||
-		got[http2.FrameWindowUpdate] > 1 {
-		t.Errorf("%v after %d calls", got, calls)
+	for frame, want := range map[http2.FrameType]int{http2.FrameData: calls, http2.FrameHeaders: 2 * calls, http2.FramePing: 0} {
+		if got[frame] != want {
+			t.Errorf("the node sent %d %v frames for %d calls, want %d", got[frame], frame, calls, want)
+		}
+	}
+	if n := got[http2.FrameWindowUpdate]; n > 1 {
+		t.Errorf("the node sent %d WINDOW_UPDATE frames for %d calls, want at most 1", n, calls)
 	}
 }

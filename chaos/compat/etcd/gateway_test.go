@@ -23,61 +23,80 @@ func postJSON(t *testing.T, endpoint, path, body string) (code int, answer map[s
 		err = json.Unmarshal(text, &answer)
 	}
 	if err != nil {
-		t.Fatalf("%s: %v: %s", path, err, text)
+		t.Fatalf("reading the JSON response of %s: %v: %s", path, err, text)
 	}
 	return r.StatusCode, answer
 }
 
 func b64(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
 
-func TestGateway(t *testing.T) {
+func TestJSONGateway(t *testing.T) {
 	_, endpoint := sharedClient(t)
 	key, value := b64("gateway/a"), b64("v")
 	// 1. Numbers are strings, bytes are base64, and field names are the names in the protobuf definitions.
 	code, granted := postJSON(t, endpoint, "/v3/lease/grant", `{"TTL": 60}`)
 	id, _ := granted["ID"].(string)
-	if code != 200 || id == "" || granted["TTL"] != "60" {
-		t.Fatalf("grant: %d, %v", code, granted)
+	if code != 200 {
+		t.Fatalf("the lease grant returned status %d, want 200: %v", code, granted)
+	}
+	if id == "" || granted["TTL"] != "60" {
+		t.Fatalf(`the lease grant returned %v, want an ID and the TTL "60" as strings`, granted)
 	}
 	code, put := postJSON(t, endpoint, "/v3/kv/put", `{"key": "`+key+`", "value": "`+value+`", "lease": "`+id+`", "unknown": 1}`)
 	header, _ := put["header"].(map[string]any)
 	revision, _ := header["revision"].(string)
-	if code != 200 || revision == "" || header["cluster_id"] == "" || header["raft_term"] == "" {
-		t.Errorf("put: %d, %v", code, put)
+	if code != 200 {
+		t.Errorf("the put returned status %d, want 200: %v", code, put)
+	}
+	if revision == "" {
+		t.Errorf("the header of the put is %v, want a revision as a string", header)
+	}
+	if header["cluster_id"] == "" || header["raft_term"] == "" {
+		t.Errorf("the header of the put is %v, want a nonempty cluster_id and raft_term", header)
 	}
 	_, found := postJSON(t, endpoint, "/v3/kv/range", `{"key": "`+key+`"}`)
 	kvs, _ := found["kvs"].([]any)
-	if len(kvs) != 1 || found["count"] != "1" || found["more"] != nil {
-		t.Fatalf("range: %v", found)
+	if len(kvs) != 1 {
+		t.Fatalf("the range returned %d keys, want 1: %v", len(kvs), found)
+	}
+	if found["count"] != "1" || found["more"] != nil {
+		t.Fatalf(`the range returned count %#v and more %#v, want "1" and no field more`, found["count"], found["more"])
 	}
 	kv := kvs[0].(map[string]any)
-	if kv["key"] != key || kv["value"] != value || kv["lease"] != id || kv["create_revision"] != header["revision"] {
-		t.Errorf("record: %v", kv)
+	for field, want := range map[string]any{"key": key, "value": value, "lease": id, "create_revision": header["revision"]} {
+		if kv[field] != want {
+			t.Errorf("the field %s of the record is %#v, want %#v", field, kv[field], want)
+		}
 	}
 	// 2. A transaction can use the names of enum values.
 	_, txn := postJSON(t, endpoint, "/v3/kv/txn", `{
 		"compare": [{"target": "CREATE", "result": "GREATER", "key": "`+key+`", "create_revision": "0"}],
 		"success": [{"request_delete_range": {"key": "`+key+`"}}]}`)
 	if txn["succeeded"] != true {
-		t.Errorf("txn: %v", txn)
+		t.Errorf("the transaction returned %v, want succeeded to be true", txn)
 	}
 	if _, older := postJSON(t, endpoint, "/v3beta/kv/range", `{"key": "`+key+`"}`); older["header"] == nil {
-		t.Errorf("range by an older path: %v", older)
+		t.Errorf("a range at /v3beta returned %v, want a response with a header", older)
 	}
 	// 3. An older URL path works, and an error has all the fields that clients look for.
 	postJSON(t, endpoint, "/v3/kv/lease/revoke", `{"ID": "`+id+`"}`)
 	code, refused := postJSON(t, endpoint, "/v3/lease/revoke", `{"ID": "`+id+`"}`)
 	text := "etcdserver: requested lease not found"
-	if code != 404 || refused["error"] != text || refused["message"] != text || refused["code"] != 5.0 {
-		t.Errorf("refusal: %d, %v", code, refused)
+	if code != 404 {
+		t.Errorf("revoking a revoked lease returned status %d, want 404", code)
+	}
+	for field, want := range map[string]any{"error": text, "message": text, "code": 5.0} {
+		if refused[field] != want {
+			t.Errorf("the field %s of the error response is %#v, want %#v", field, refused[field], want)
+		}
 	}
 	if code, _ := postJSON(t, endpoint, "/v3/kv/range", `{"key": 1}`); code != 400 {
-		t.Errorf("a key that is a number: %d", code)
+		t.Errorf("a range with a number as its key returned status %d, want 400", code)
 	}
 }
 
-// TestGatewayWatch checks that a watch continues after the request body has ended.
-func TestGatewayWatch(t *testing.T) {
+// TestGatewayWatchOutlivesRequestBody checks that a watch continues after the request body has ended.
+func TestGatewayWatchOutlivesRequestBody(t *testing.T) {
 	_, endpoint := sharedClient(t)
 	r, err := http.Post("http://"+endpoint+"/v3/watch", "application/json",
 		strings.NewReader(`{"create_request": {"key": "`+b64("gateway/w")+`"}}`))
@@ -94,10 +113,10 @@ func TestGatewayWatch(t *testing.T) {
 	}) {
 		t.Helper()
 		if !lines.Scan() {
-			t.Fatal("the watch is over: ", lines.Err())
+			t.Fatalf("the watch ended with the error %v, want another line", lines.Err())
 		}
 		if err := json.Unmarshal(lines.Bytes(), &got); err != nil {
-			t.Fatalf("%v: %s", err, lines.Bytes())
+			t.Fatalf("a line of the watch is not valid JSON: %v: %s", err, lines.Bytes())
 		}
 		return got
 	}
@@ -107,7 +126,7 @@ func TestGatewayWatch(t *testing.T) {
 	for _, value := range []string{b64("1"), b64("2")} {
 		postJSON(t, endpoint, "/v3/kv/put", `{"key": "`+b64("gateway/w")+`", "value": "`+value+`"}`)
 		if got := line().Result.Events; len(got) != 1 || got[0].Kv.Value != value {
-			t.Errorf("events: %+v, want %s", got, value)
+			t.Errorf("the watch delivered the events %+v, want one with the value %s", got, value)
 		}
 	}
 }

@@ -32,9 +32,9 @@ type httpCase struct {
 // clusterSpecificFields are the JSON fields whose values differ between any two clusters.
 var clusterSpecificFields = map[string]bool{"cluster_id": true, "member_id": true, "raft_term": true}
 
-// TestExchanges sends the same requests to etcd and to a Conch node. The node must respond with the same status, and with every field
-// that etcd sends. Errors must also have the field names that older versions of etcd use.
-func TestExchanges(t *testing.T) {
+// TestHTTPResponsesMatchEtcd sends the same requests to etcd and to a Conch node. The node must respond with the same status, and with
+// every field that etcd sends. Errors must also have the field names that older versions of etcd use.
+func TestHTTPResponsesMatchEtcd(t *testing.T) {
 	key, value := b64("k"), b64("v")
 	theirs, ours := startRealEtcd(t), startOwnCluster(t, 1).Endpoints()[0]
 	for _, x := range []httpCase{
@@ -48,7 +48,7 @@ func TestExchanges(t *testing.T) {
 		{what: "put", path: "/v3/kv/put", body: `{"key":"` + key + `","value":"` + value + `"}`},
 		{what: "range", path: "/v3/kv/range", body: `{"key":"` + key + `"}`},
 		{what: "an older path", path: "/v3beta/kv/range", body: `{"key":"` + key + `"}`},
-		{what: "a path that is no more", path: "/v3alpha/kv/range", body: `{}`},
+		{what: "a removed path", path: "/v3alpha/kv/range", body: `{}`},
 		{what: "names in camel case", path: "/v3/kv/range", body: `{"key":"` + key + `","keysOnly":true}`},
 		{what: "unknown fields", path: "/v3/kv/range", body: `{"key":"` + key + `","x":{"y":[1]}}`},
 		{what: "an unknown name of an enumeration", path: "/v3/kv/range", body: `{"key":"` + key + `","sort_order":"X"}`},
@@ -69,7 +69,7 @@ func TestExchanges(t *testing.T) {
 			header: map[string]string{"Grpc-Metadata-Hasleader": "true"},
 		},
 		{
-			what:   "a timeout that is over",
+			what:   "an expired timeout",
 			path:   "/v3/kv/range",
 			body:   `{"key":"` + key + `"}`,
 			header: map[string]string{"Grpc-Timeout": "1n"},
@@ -84,7 +84,7 @@ func TestExchanges(t *testing.T) {
 
 		{what: "no key", path: "/v3/kv/range", body: `{}`},
 		{what: "a key that is a number", path: "/v3/kv/range", body: `{"key":1}`, differs: "says what is wrong with it"},
-		{what: "a key that is no base64", path: "/v3/kv/range", body: `{"key":"***"}`, differs: "says what is wrong with it"},
+		{what: "a key that is not base64", path: "/v3/kv/range", body: `{"key":"***"}`, differs: "says what is wrong with it"},
 		{what: "half a message", path: "/v3/kv/range", body: `{"key":`, differs: "says what is wrong with it"},
 		{what: "no message", path: "/v3/kv/range", body: `x`, differs: "says what is wrong with it"},
 		{what: "a list", path: "/v3/kv/range", body: `[]`, differs: "says what is wrong with it"},
@@ -103,9 +103,9 @@ func TestExchanges(t *testing.T) {
 			body:    `{"key":"` + key + `","value":"` + b64(strings.Repeat("x", 1<<23)) + `"}`,
 			differs: "names the limit",
 		},
-		{what: "a revision to come", path: "/v3/kv/range", body: `{"key":"` + key + `","revision":"99"}`},
+		{what: "a future revision", path: "/v3/kv/range", body: `{"key":"` + key + `","revision":"99"}`},
 		{what: "an unknown path", path: "/v3/kv/no", body: `{}`},
-		{what: "a path with a slash behind it", path: "/v3/kv/range/", body: `{}`},
+		{what: "a path with a trailing slash", path: "/v3/kv/range/", body: `{}`},
 		{what: "another method", method: "GET", path: "/v3/kv/range"},
 		{what: "PUT", method: "PUT", path: "/v3/kv/range", body: `{}`},
 
@@ -113,7 +113,7 @@ func TestExchanges(t *testing.T) {
 		{what: "a lease twice", path: "/v3/lease/grant", body: `{"TTL":"600","ID":"7777777"}`},
 		{what: "a keep-alive", path: "/v3/lease/keepalive", body: `{"ID":"7777777"}`},
 		{what: "two keep-alives", path: "/v3/lease/keepalive", body: `{"ID":"7777777"}{"ID":"7777777"}`},
-		{what: "a keep-alive of no lease", path: "/v3/lease/keepalive", body: `{"ID":"5"}`},
+		{what: "a keep-alive of an unknown lease", path: "/v3/lease/keepalive", body: `{"ID":"5"}`},
 		{what: "the leases", path: "/v3/lease/leases"},
 		{what: "a key of the lease", path: "/v3/kv/put", body: `{"key":"` + b64("l") + `","value":"","lease":7777777}`},
 		{what: "the keys of a lease", path: "/v3/kv/lease/timetolive", body: `{"ID":"7777777","keys":true}`},
@@ -125,10 +125,10 @@ func TestExchanges(t *testing.T) {
 		},
 		{what: "a lock that is held", path: "/v3/lock/lock", body: `{"name":"` + key + `","lease":7777777}`},
 		{what: "an election", path: "/v3/election/campaign", body: `{"name":"` + b64("e") + `","lease":7777777,"value":"` + value + `"}`},
-		{what: "its leader", path: "/v3/election/leader", body: `{"name":"` + b64("e") + `"}`},
+		{what: "the leader of an election", path: "/v3/election/leader", body: `{"name":"` + b64("e") + `"}`},
 		{what: "changes of the leader", path: "/v3/election/observe", body: `{"name":"` + b64("e") + `"}`, lines: 1},
-		{what: "the end of a lease", path: "/v3/kv/lease/revoke", body: `{"ID":"7777777"}`},
-		{what: "the end of no lease", path: "/v3/lease/revoke", body: `{"ID":"7777777"}`},
+		{what: "revoking a lease", path: "/v3/kv/lease/revoke", body: `{"ID":"7777777"}`},
+		{what: "revoking an unknown lease", path: "/v3/lease/revoke", body: `{"ID":"7777777"}`},
 
 		{
 			what: "a transaction",
@@ -139,7 +139,7 @@ func TestExchanges(t *testing.T) {
 			"failure":[{"request_delete_range":{"key":"` + key + `"}}]}`,
 		},
 		{what: "a transaction with an empty operation", path: "/v3/kv/txn", body: `{"success":[{}]}`},
-		{what: "a compaction to come", path: "/v3/kv/compaction", body: `{"revision":"99"}`},
+		{what: "a compaction of a future revision", path: "/v3/kv/compaction", body: `{"revision":"99"}`},
 		{what: "a deletion", path: "/v3/kv/deleterange", body: `{"key":"` + key + `","prev_kv":true}`},
 
 		{what: "a watch", path: "/v3/watch", body: `{"create_request":{"key":"` + key + `"}}`, lines: 1},
@@ -150,22 +150,22 @@ func TestExchanges(t *testing.T) {
 			lines: 2,
 		},
 		{
-			what:  "a watch of a revision to come",
+			what:  "a watch from a future revision",
 			path:  "/v3/watch",
 			body:  `{"create_request":{"key":"` + key + `","start_revision":"99"}}`,
 			lines: 1,
 		},
 		{
-			what:  "a watch of nothing",
+			what:  "a watch of an empty range",
 			path:  "/v3/watch",
 			body:  `{"create_request":{"key":"` + b64("b") + `","range_end":"` + b64("a") + `"}}`,
 			lines: 1,
 		},
 
 		{what: "an election without a leader", path: "/v3/election/leader", body: `{"name":"` + key + `"}`},
-		{what: "a proclamation of nobody", path: "/v3/election/proclaim", body: `{}`},
-		{what: "unlock what is not locked", path: "/v3/lock/unlock", body: `{"key":"` + key + `"}`},
-		{what: "a login without rights", path: "/v3/auth/authenticate", body: `{"name":"a","password":"b"}`},
+		{what: "a proclamation without a leader key", path: "/v3/election/proclaim", body: `{}`},
+		{what: "unlocking a key that is not locked", path: "/v3/lock/unlock", body: `{"key":"` + key + `"}`},
+		{what: "a login while authentication is disabled", path: "/v3/auth/authenticate", body: `{"name":"a","password":"b"}`},
 		{what: "an unknown user", path: "/v3/auth/user/get", body: `{"name":"nobody"}`},
 
 		{what: "range without a body", path: "/v3/kv/range"},
@@ -181,8 +181,8 @@ func TestExchanges(t *testing.T) {
 	}
 }
 
-// TestExchangesWithRights is like TestExchanges, with authentication enabled.
-func TestExchangesWithRights(t *testing.T) {
+// TestHTTPResponsesMatchEtcdWithAuth is like TestHTTPResponsesMatchEtcd, with authentication enabled.
+func TestHTTPResponsesMatchEtcdWithAuth(t *testing.T) {
 	key := b64("k")
 	theirs, ours := startRealEtcd(t), startOwnCluster(t, 1).Endpoints()[0]
 	all := map[string]string{theirs: "", ours: ""} // the token of a user who may read one key
@@ -194,7 +194,7 @@ func TestExchangesWithRights(t *testing.T) {
 			{"user/grant", `{"user":"ann","role":"r"}`}, {"enable", `{}`},
 		} {
 			if code, answer := postJSON(t, endpoint, "/v3/auth/"+q[0], q[1]); code != http.StatusOK {
-				t.Fatalf("%s: %s: %v", endpoint, q, answer)
+				t.Fatalf("%s: the auth request %s returned status %d, want 200: %v", endpoint, q, code, answer)
 			}
 		}
 		_, granted := postJSON(t, endpoint, "/v3/auth/authenticate", `{"name":"ann","password":"secret"}`)
@@ -210,24 +210,24 @@ func TestExchangesWithRights(t *testing.T) {
 		{what: "a keep-alive without a token", path: "/v3/lease/keepalive", body: `{"ID":"5"}`},
 		{what: "health", method: "GET", path: "/health"},
 
-		{what: "what the user may do", path: "/v3/kv/range", body: `{"key":"` + key + `"}`, token: all},
-		{what: "what it may not", path: "/v3/kv/put", body: `{"key":"` + key + `"}`, token: all},
+		{what: "a permitted read", path: "/v3/kv/range", body: `{"key":"` + key + `"}`, token: all},
+		{what: "a forbidden write", path: "/v3/kv/put", body: `{"key":"` + key + `"}`, token: all},
 		{
-			what:  "a watch of what it may not see",
+			what:  "a forbidden watch",
 			path:  "/v3/watch",
 			body:  `{"create_request":{"key":"` + b64("x") + `"}}`,
 			token: all,
 			lines: 1,
 		},
 		{what: "users", path: "/v3/auth/user/list", token: all},
-		{what: "itself", path: "/v3/auth/user/get", body: `{"name":"ann"}`, token: all},
+		{what: "a user reads its own record", path: "/v3/auth/user/get", body: `{"name":"ann"}`, token: all},
 	} {
 		t.Run(x.what, func(t *testing.T) { x.compareResponses(t, theirs, ours) })
 	}
 }
 
-// TestHealthService queries the health service of etcd and of Conch, as Kubernetes probes do.
-func TestHealthService(t *testing.T) {
+// TestHealthServiceMatchesEtcd queries the health service of etcd and of Conch, as Kubernetes probes do.
+func TestHealthServiceMatchesEtcd(t *testing.T) {
 	ask := func(endpoint string) (told []string) {
 		conn := must[*grpc.ClientConn](t)(grpc.NewClient(endpoint, grpc.WithTransportCredentials(insecure.NewCredentials())))
 		defer func() { _ = conn.Close() }()
@@ -246,7 +246,7 @@ func TestHealthService(t *testing.T) {
 	}
 	_, ours := sharedClient(t)
 	if want, got := ask(startRealEtcd(t)), ask(ours); !slices.Equal(want, got) {
-		t.Errorf("%q, etcd says %q", got, want)
+		t.Errorf("Conch's health service returned %q, want %q as from etcd", got, want)
 	}
 }
 
@@ -256,13 +256,13 @@ func (x httpCase) compareResponses(t *testing.T, theirs, ours string) {
 	status, want := x.sendTo(t, theirs)
 	got, found := x.sendTo(t, ours)
 	if got != status {
-		t.Errorf("status %d, etcd has %d\nConch: %s\netcd:  %s", got, status, found, want)
+		t.Errorf("Conch returned status %d, want %d as from etcd\nConch: %s\netcd:  %s", got, status, found, want)
 		return
 	}
 	if wrong := diffResponses(want, found); len(wrong) > 0 && x.differs == "" {
-		t.Errorf("%s\nConch: %s\netcd:  %s", strings.Join(wrong, "; "), found, want)
+		t.Errorf("the responses differ: %s\nConch: %s\netcd:  %s", strings.Join(wrong, "; "), found, want)
 	} else if len(wrong) == 0 && x.differs != "" {
-		t.Errorf("both say %s: the difference is no more: %s", found, x.differs)
+		t.Errorf("both servers returned %s, want the listed difference: %s", found, x.differs)
 	}
 }
 
@@ -290,7 +290,7 @@ func (x httpCase) sendTo(t *testing.T, endpoint string) (status int, text string
 	for range x.lines {
 		var line json.RawMessage
 		if err := values.Decode(&line); err != nil {
-			t.Fatalf("%s: %v behind %s", endpoint, err, out.String())
+			t.Fatalf("%s: reading the stream failed with %v after the lines %q, want %d lines", endpoint, err, out.String(), x.lines)
 		}
 		_, _ = fmt.Fprintln(&out, string(line))
 	}
@@ -356,9 +356,9 @@ func compareValues(path string, want, got any) (list []string) {
 	return list
 }
 
-// TestClusterID checks that a recreated cluster gets a new ID, and that a restart keeps the ID. Patroni and other clients leave a node
-// whose term is lower than a term that they have seen for the same cluster ID.
-func TestClusterID(t *testing.T) {
+// TestClusterIDChangesOnlyWhenRecreated checks that a recreated cluster gets a new ID, and that a restart keeps the ID. Patroni and
+// other clients leave a node whose term is lower than a term that they have seen for the same cluster ID.
+func TestClusterIDChangesOnlyWhenRecreated(t *testing.T) {
 	id := func(c *cluster.Cluster) any {
 		t.Helper()
 		_, answer := postJSON(t, c.Endpoints()[0], "/v3/kv/range", `{"key":"aw=="}`)
@@ -371,12 +371,12 @@ func TestClusterID(t *testing.T) {
 		t.Fatal(err)
 	}
 	if after := id(first); after != before {
-		t.Errorf("the id was %v before a restart, and is %v", before, after)
+		t.Errorf("the cluster ID after a restart is %v, want %v as before", after, before)
 	}
 	if err := errors.Join(first.KillAll(), os.RemoveAll(first.Nodes()[0].Data), first.Start(timeoutContext(t))); err != nil {
 		t.Fatal(err)
 	}
 	if anew := id(first); anew == nil || anew == before {
-		t.Errorf("the id was %v, and is %v after a new beginning at the same addresses", before, anew)
+		t.Errorf("the ID of the recreated cluster is %v, want an ID other than %v", anew, before)
 	}
 }

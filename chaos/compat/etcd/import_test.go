@@ -50,8 +50,8 @@ func runEtcd(t *testing.T, cfg *embed.Config) (stop func()) {
 	return stop
 }
 
-// TestImport migrates from etcd to Conch while etcd is being written to.
-func TestImport(t *testing.T) {
+// TestImportFollowsConcurrentWrites migrates from etcd to Conch while etcd is being written to.
+func TestImportFollowsConcurrentWrites(t *testing.T) {
 	address := startRealEtcd(t)
 	from := dialEtcd(t, address)
 	to, endpoint := sharedClient(t)
@@ -81,13 +81,19 @@ func TestImport(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := c.Wait(); err != nil {
-		t.Fatalf("%v: %s", err, said.String())
+		t.Fatalf("conch import etcd failed: %v: %s", err, said.String())
 	}
 	var result struct {
 		Revision, Leased int64
 	}
-	if err := json.Unmarshal(out.Bytes(), &result); err != nil || result.Revision < last || result.Leased != 1 {
-		t.Errorf("%v: %s, the last revision is %d", err, out.String(), last)
+	if err := json.Unmarshal(out.Bytes(), &result); err != nil {
+		t.Errorf("the output of the import is not valid JSON: %v: %s", err, out.String())
+	}
+	if result.Revision < last {
+		t.Errorf("the import reports revision %d, want at least %d", result.Revision, last)
+	}
+	if result.Leased != 1 {
+		t.Errorf("the import reports %d keys with a lease, want 1", result.Leased)
 	}
 	all := func(c *clientv3.Client) (list []string) {
 		for _, kv := range must[*clientv3.GetResponse](t)(c.Get(timeoutContext(t), "", clientv3.WithPrefix())).Kvs {
@@ -100,7 +106,7 @@ func TestImport(t *testing.T) {
 	want, got := all(from), all(to)
 	want = want[:len(want)-1]
 	if strings.Join(want, "\n") != strings.Join(got, "\n") { // Every key except "other" is copied.
-		t.Errorf("%d keys, want %d", len(got), len(want))
+		t.Errorf("the %d keys and values in Conch differ from the %d that the import should copy from etcd", len(got), len(want))
 	}
 }
 
@@ -148,7 +154,7 @@ func startImport(t *testing.T, from string, args ...string) *importProcess {
 // awaitMessage waits until the command has printed a text to stderr.
 func (i *importProcess) awaitMessage(t *testing.T, text string) {
 	t.Helper()
-	poll.Eventually(t, text, func() bool { return strings.Contains(i.stderr.String(), text) })
+	poll.Eventually(t, fmt.Sprintf("the import to print %q", text), func() bool { return strings.Contains(i.stderr.String(), text) })
 }
 
 // expectExit waits for the command to exit, and checks its exit code and output.
@@ -156,7 +162,7 @@ func (i *importProcess) expectExit(t *testing.T, status int, text string) {
 	t.Helper()
 	_ = i.Wait() // The exit code is checked below.
 	if all := i.stdout.String() + i.stderr.String(); i.ProcessState.ExitCode() != status || !strings.Contains(all, text) {
-		t.Errorf("status %d, want %d and %q: %s", i.ProcessState.ExitCode(), status, text, all)
+		t.Errorf("the import ended with exit code %d, want %d and output with %q:\n%s", i.ProcessState.ExitCode(), status, text, all)
 	}
 }
 
@@ -168,8 +174,9 @@ func (i *importProcess) interrupt(t *testing.T) {
 	}
 }
 
-// TestImportAgain checks that a second import deletes the keys that were deleted in etcd since the first import, and no other keys.
-func TestImportAgain(t *testing.T) {
+// TestSecondImportRemovesKeysDeletedInEtcd checks that a second import deletes the keys that were deleted in etcd since the first
+// import, and no other keys.
+func TestSecondImportRemovesKeysDeletedInEtcd(t *testing.T) {
 	address := startRealEtcd(t)
 	from := dialEtcd(t, address)
 	to, _ := sharedClient(t)
@@ -252,8 +259,9 @@ func TestImportLongKeys(t *testing.T) {
 	i.expectExit(t, 0, "import complete: all writes to etcd were copied")
 }
 
-// TestImportEnds checks that an import with --follow ends when it is interrupted, and reports whether all writes were copied.
-func TestImportEnds(t *testing.T) {
+// TestInterruptedImportReportsCompleteness checks that an import with --follow ends when it is interrupted, and reports whether all
+// writes were copied.
+func TestInterruptedImportReportsCompleteness(t *testing.T) {
 	t.Parallel() // The test mostly waits.
 	const all, some = "import complete: all writes to etcd were copied", "import incomplete"
 	t.Run("idle", func(t *testing.T) {
@@ -280,7 +288,7 @@ func TestImportEnds(t *testing.T) {
 			{"enable", `{}`},
 		} {
 			if code, answer := postJSON(t, address, "/v3/auth/"+q[0], q[1]); code != 200 {
-				t.Fatalf("%s: %v", q, answer)
+				t.Fatalf("the auth request %s returned status %d, want 200: %v", q, code, answer)
 			}
 		}
 		secret := filepath.Join(t.TempDir(), "password")
@@ -297,12 +305,12 @@ func TestImportEnds(t *testing.T) {
 			token: map[string]string{address: root["token"].(string)},
 		}
 		if code, answer := change.sendTo(t, address); code != 200 {
-			t.Fatal(answer)
+			t.Fatalf("the password change returned status %d, want 200: %s", code, answer)
 		}
 		i.interrupt(t)
 		i.expectExit(t, 0, all)
 	})
-	t.Run("away", func(t *testing.T) {
+	t.Run("etcd is unreachable", func(t *testing.T) {
 		cfg := etcdConfig(t)
 		stop := runEtcd(t, cfg)
 		address := cfg.ListenClientUrls[0].Host
@@ -335,6 +343,6 @@ func TestImportWithoutUser(t *testing.T) {
 	out, err := exec.CommandContext(timeoutContext(t), program, "import", "etcd", "--from", address, "--endpoints", endpoint).
 		CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "--from-user") {
-		t.Errorf("%v: %s", err, out)
+		t.Errorf("the import without a user returned %v and printed %q, want a failure that names --from-user", err, out)
 	}
 }

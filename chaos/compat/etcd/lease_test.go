@@ -19,30 +19,30 @@ func grantLease(t *testing.T, c *clientv3.Client, id, ttl int64) (*etcdserverpb.
 		LeaseGrant(timeoutContext(t), &etcdserverpb.LeaseGrantRequest{ID: id, TTL: ttl})
 }
 
-// TestChosenLeases checks that a client can choose a lease ID, and can reuse the ID after the lease was revoked.
-func TestChosenLeases(t *testing.T) {
+// TestClientCanChooseAndReuseLeaseID checks that a client can choose a lease ID, and can reuse the ID after the lease was revoked.
+func TestClientCanChooseAndReuseLeaseID(t *testing.T) {
 	c, _ := sharedClient(t)
 	for _, id := range []int64{4000, 3000, -7, 1 << 62} {
 		l := must[*etcdserverpb.LeaseGrantResponse](t)(grantLease(t, c, id, 100))
 		if l.ID != id || l.TTL != 100 {
-			t.Errorf("lease %d: %v", id, l)
+			t.Errorf("granting lease %d returned the ID %d and the TTL %d, want the same ID and 100", id, l.ID, l.TTL)
 		}
 		if _, err := grantLease(t, c, id, 100); !errors.Is(rpctypes.Error(err), rpctypes.ErrLeaseExist) {
-			t.Errorf("lease %d, again: %v", id, err)
+			t.Errorf("granting lease %d again returned %v, want %v", id, err, rpctypes.ErrLeaseExist)
 		}
 		must[*clientv3.LeaseRevokeResponse](t)(c.Revoke(timeoutContext(t), clientv3.LeaseID(id)))
 		must[*etcdserverpb.LeaseGrantResponse](t)(grantLease(t, c, id, 100))
 		must[*clientv3.LeaseRevokeResponse](t)(c.Revoke(timeoutContext(t), clientv3.LeaseID(id)))
 	}
 	if _, err := grantLease(t, c, 0, 9_000_000_001); !errors.Is(rpctypes.Error(err), rpctypes.ErrLeaseTTLTooLarge) {
-		t.Errorf("a TTL beyond the largest: %v", err)
+		t.Errorf("a grant with a TTL above the maximum returned %v, want %v", err, rpctypes.ErrLeaseTTLTooLarge)
 	}
 	if l := must[*etcdserverpb.LeaseGrantResponse](t)(grantLease(t, c, 0, 9_000_000_000)); l.ID>>53 != 0 || uint32(l.ID) < 1<<30 {
-		t.Errorf("lease %d: it is not a number of JSON, or its low half means a short time", l.ID)
+		t.Errorf("the generated lease ID is %#x, want an ID below 2^53 (exact in JSON) whose low 32 bits are at least 2^30", l.ID)
 	}
 }
 
-func TestLeaseOfKeys(t *testing.T) {
+func TestLeaseListsAndDeletesAttachedKeys(t *testing.T) {
 	c, _ := sharedClient(t)
 	l := must[*clientv3.LeaseGrantResponse](t)(c.Grant(timeoutContext(t), 900))
 	const n = 2500
@@ -61,28 +61,37 @@ func TestLeaseOfKeys(t *testing.T) {
 	for _, k := range r.Keys {
 		got = append(got, string(k))
 	}
-	if !slices.Equal(got, want) || r.GrantedTTL != 900 || r.TTL >= 900 || r.TTL < 700 {
-		t.Errorf("TTL %d of %d, %d keys", r.TTL, r.GrantedTTL, len(got))
+	if !slices.Equal(got, want) {
+		t.Errorf("TimeToLive lists %d keys, want exactly the %d attached keys in order", len(got), len(want))
+	}
+	if r.GrantedTTL != 900 {
+		t.Errorf("the granted TTL is %d, want 900", r.GrantedTTL)
+	}
+	if r.TTL >= 900 || r.TTL < 700 {
+		t.Errorf("the remaining TTL is %d, want 700 to 899", r.TTL)
 	}
 	before := must[*clientv3.GetResponse](t)(c.Get(timeoutContext(t), "leased/", clientv3.WithPrefix(), clientv3.WithCountOnly()))
 	over := must[*clientv3.LeaseRevokeResponse](t)(c.Revoke(timeoutContext(t), l.ID))
 	after := must[*clientv3.GetResponse](t)(c.Get(timeoutContext(t), "leased/", clientv3.WithPrefix(), clientv3.WithCountOnly()))
-	if before.Count != n || after.Count != 0 || over.Header.Revision != before.Header.Revision+1 {
-		t.Errorf("%d keys at revision %d, %d after %d", before.Count, before.Header.Revision, after.Count, over.Header.Revision)
+	if before.Count != n || after.Count != 0 {
+		t.Errorf("there are %d keys before the revocation and %d after it, want %d and 0", before.Count, after.Count, n)
+	}
+	if over.Header.Revision != before.Header.Revision+1 {
+		t.Errorf("the revocation has revision %d, want %d", over.Header.Revision, before.Header.Revision+1)
 	}
 	if r := must[*clientv3.LeaseTimeToLiveResponse](t)(c.TimeToLive(timeoutContext(t), l.ID)); r.TTL != -1 {
-		t.Errorf("TTL of a lease that was ended: %d", r.TTL)
+		t.Errorf("the TTL of a revoked lease is %d, want -1", r.TTL)
 	}
 	if _, err := c.Revoke(timeoutContext(t), l.ID); !errors.Is(err, rpctypes.ErrLeaseNotFound) {
-		t.Errorf("revoked again: %v", err)
+		t.Errorf("Revoke of a revoked lease returned %v, want %v", err, rpctypes.ErrLeaseNotFound)
 	}
 	if _, err := c.KeepAliveOnce(timeoutContext(t), l.ID); !errors.Is(err, rpctypes.ErrLeaseNotFound) {
-		t.Errorf("kept alive after its end: %v", err)
+		t.Errorf("KeepAliveOnce of a revoked lease returned %v, want %v", err, rpctypes.ErrLeaseNotFound)
 	}
 }
 
-// TestKeepAlive keeps many leases alive over a client's single keep-alive stream, and lets one lease expire.
-func TestKeepAlive(t *testing.T) {
+// TestOnlyLeasesWithoutKeepAlivesExpire keeps many leases alive over a client's single keep-alive stream, and lets one lease expire.
+func TestOnlyLeasesWithoutKeepAlivesExpire(t *testing.T) {
 	t.Parallel() // The test mostly waits.
 	c, _ := sharedClient(t)
 	var kept []clientv3.LeaseID
@@ -106,8 +115,8 @@ func TestKeepAlive(t *testing.T) {
 	}
 }
 
-// TestLeaseLeases checks that the leases that expire soonest are listed first.
-func TestLeaseLeases(t *testing.T) {
+// TestLeasesAreListedByExpiry checks that the leases that expire soonest are listed first.
+func TestLeasesAreListedByExpiry(t *testing.T) {
 	c, _ := sharedClient(t)
 	var want []clientv3.LeaseID
 	for _, ttl := range []int64{3000, 2000, 4000} {
@@ -121,12 +130,12 @@ func TestLeaseLeases(t *testing.T) {
 		}
 	}
 	if !slices.Equal(got, want) {
-		t.Errorf("%v, want %v", got, want)
+		t.Errorf("the leases are listed in the order %v, want %v", got, want)
 	}
 }
 
-// TestKeepAliveAgain checks that back-to-back keep-alives get correct responses, also after the lease was revoked.
-func TestKeepAliveAgain(t *testing.T) {
+// TestBackToBackKeepAlives checks that back-to-back keep-alives get correct responses, also after the lease was revoked.
+func TestBackToBackKeepAlives(t *testing.T) {
 	c, _ := sharedClient(t)
 	l := must[*clientv3.LeaseGrantResponse](t)(c.Grant(timeoutContext(t), 60))
 	s := must[etcdserverpb.Lease_LeaseKeepAliveClient](t)(etcdserverpb.NewLeaseClient(c.ActiveConnection()).
@@ -140,12 +149,12 @@ func TestKeepAliveAgain(t *testing.T) {
 	}
 	for range 100 {
 		if ttl := told(); ttl != 60 {
-			t.Fatalf("TTL %d", ttl)
+			t.Fatalf("a keep-alive returned the TTL %d, want 60", ttl)
 		}
 	}
 	must[*clientv3.LeaseRevokeResponse](t)(c.Revoke(timeoutContext(t), l.ID))
 	if ttl := told(); ttl != 0 {
-		t.Errorf("TTL %d after the end of the lease", ttl)
+		t.Errorf("a keep-alive of a revoked lease returned the TTL %d, want 0", ttl)
 	}
 }
 
@@ -166,7 +175,7 @@ func TestKeepAlivesKeepTheirOrder(t *testing.T) {
 			}
 			for _, id := range ids {
 				if r := must[*etcdserverpb.LeaseKeepAliveResponse](t)(s.Recv()); r.ID != id || r.TTL != 600 {
-					t.Fatalf("of %v, lease %d was answered with a TTL of %d in the place of %d", ids, r.ID, r.TTL, id)
+					t.Fatalf("the keep-alives for %v got a response for lease %d with TTL %d, want lease %d and 600", ids, r.ID, r.TTL, id)
 				}
 			}
 		}

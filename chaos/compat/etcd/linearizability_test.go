@@ -163,7 +163,7 @@ func (r *recorder) recordWatch(t *testing.T, c *clientv3.Client, upto uint64) []
 	for last := uint64(0); last < upto; {
 		answer := nextResponse(t, answers)
 		if answer.Err() != nil {
-			t.Fatal(answer.Err())
+			t.Fatalf("the watch failed after revision %d, want events up to revision %d: %v", last, upto, answer.Err())
 		}
 		changes := changesOf(answer.Events)
 		last = changes[len(changes)-1].Revision
@@ -210,8 +210,8 @@ func disruptLeaders(ctx context.Context, t *testing.T, nodes *cluster.Cluster) {
 	}
 }
 
-// TestHistory checks that the responses to etcd clients are linearizable while nodes are killed and paused.
-func TestHistory(t *testing.T) {
+// TestLinearizableWhileLeadersFail checks that the responses to etcd clients are linearizable while nodes are killed and paused.
+func TestLinearizableWhileLeadersFail(t *testing.T) {
 	t.Parallel() // The test mostly waits.
 	nodes := startOwnCluster(t, 3)
 	r := &recorder{begin: time.Now()}
@@ -245,11 +245,11 @@ func TestHistory(t *testing.T) {
 	r.history.Audit, r.history.AuditFrom, r.history.AuditTo = r.recordWatch(t, c, uint64(last)), 2, uint64(last)
 	judged := check.RunAll(&r.history)
 	for _, v := range judged.Violations[:min(len(judged.Violations), 10)] {
-		t.Error(v)
+		t.Errorf("the history has a violation: %v", v)
 	}
 	t.Logf("%d operations, %d revisions", len(r.history.Operations), last)
 	if !r.hasEnoughOperations() {
-		t.Error("too little happened, or nothing went wrong: it proves little")
+		t.Errorf("the history has %d operations, want at least 100, including one with an unknown outcome", len(r.history.Operations))
 	}
 	if os.Getenv("KEEP_HISTORY") != "" && t.Failed() {
 		file := must[*os.File](t)(os.Create(os.Getenv("KEEP_HISTORY")))

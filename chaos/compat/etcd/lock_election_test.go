@@ -24,15 +24,15 @@ func newEtcdSession(t *testing.T, c *clientv3.Client) *concurrency.Session {
 	return s
 }
 
-// TestMutex checks that etcd's concurrency library and etcd's lock service operate on the same lock.
-func TestMutex(t *testing.T) {
+// TestMutexAndLockServiceExcludeEachOther checks that etcd's concurrency library and etcd's lock service operate on the same lock.
+func TestMutexAndLockServiceExcludeEachOther(t *testing.T) {
 	c, endpoint := sharedClient(t)
 	service := v3lockpb.NewLockClient(c.ActiveConnection())
 	const name = "mutex"
 	var holders, rounds atomic.Int64
 	hold := func() {
 		if n := holders.Add(1); n != 1 {
-			t.Errorf("%d hold the lock", n)
+			t.Errorf("%d clients hold the lock at once, want 1", n)
 		}
 		time.Sleep(time.Millisecond)
 		rounds.Add(1)
@@ -69,12 +69,13 @@ func TestMutex(t *testing.T) {
 	}
 	all.Wait()
 	if rounds.Load() != 60 {
-		t.Errorf("%d rounds of 60", rounds.Load())
+		t.Errorf("the lock was held %d times, want 60", rounds.Load())
 	}
 }
 
-// TestLockGivenUp checks that a caller that gives up leaves the queue, and that its key does not block other callers.
-func TestLockGivenUp(t *testing.T) {
+// TestCancelledLockRequestLeavesTheQueue checks that a caller that gives up leaves the queue, and that its key does not block other
+// callers.
+func TestCancelledLockRequestLeavesTheQueue(t *testing.T) {
 	c, endpoint := sharedClient(t)
 	service := v3lockpb.NewLockClient(c.ActiveConnection())
 	lock := func(ctx context.Context, s *concurrency.Session) (*v3lockpb.LockResponse, error) {
@@ -85,26 +86,26 @@ func TestLockGivenUp(t *testing.T) {
 		short, cancel := context.WithTimeout(t.Context(), time.Duration(ms)*time.Millisecond)
 		defer cancel()
 		if _, err := lock(short, newEtcdSession(t, c)); err == nil {
-			t.Fatal("two hold the lock")
+			t.Fatal("Lock succeeded while another client held the lock")
 		}
 	}
 	out, err := exec.CommandContext(timeoutContext(t), must[string](t)(binary()), "locks", "keys", "given",
 		"--endpoints", endpoint).Output()
 	if err != nil || !strings.Contains(string(out), "given-up") {
-		t.Errorf("conch locks keys: %v, %s", err, out)
+		t.Errorf("conch locks keys printed %q (error %v), want the lock given-up", out, err)
 	}
 	must[*v3lockpb.UnlockResponse](t)(service.Unlock(timeoutContext(t), &v3lockpb.UnlockRequest{Key: held.Key}))
 	must[*v3lockpb.LockResponse](t)(lock(timeoutContext(t), newEtcdSession(t, c)))
 }
 
-func TestElection(t *testing.T) {
+func TestElectionService(t *testing.T) {
 	c, _ := sharedClient(t)
 	service := v3electionpb.NewElectionClient(c.ActiveConnection())
 	name := []byte("election")
 	if _, err := service.Leader(
 		timeoutContext(t), &v3electionpb.LeaderRequest{Name: name},
 	); !strings.Contains(fmt.Sprint(err), "no leader") {
-		t.Errorf("before the first campaign: got the error %v", err)
+		t.Errorf("Leader before the first campaign returned %v, want an error with %q", err, "no leader")
 	}
 	observed := must[v3electionpb.Election_ObserveClient](t)(service.Observe(timeoutContext(t), &v3electionpb.LeaderRequest{Name: name}))
 	led := must[*v3electionpb.CampaignResponse](t)(service.Campaign(timeoutContext(t), &v3electionpb.CampaignRequest{
@@ -132,12 +133,12 @@ func TestElection(t *testing.T) {
 	sees("second")
 	_, err := service.Proclaim(timeoutContext(t), &v3electionpb.ProclaimRequest{Leader: led.Leader, Value: []byte("late")})
 	if !strings.Contains(fmt.Sprint(err), "not leader") {
-		t.Errorf("a proclamation after resigning: got the error %v", err)
+		t.Errorf("Proclaim after Resign returned %v, want an error with %q", err, "not leader")
 	}
 }
 
-// TestLeaderKilled checks that clients notice only a pause when the leader node is killed.
-func TestLeaderKilled(t *testing.T) {
+// TestSessionsAndWatchesSurviveFailover checks that clients notice only a pause when the leader node is killed.
+func TestSessionsAndWatchesSurviveFailover(t *testing.T) {
 	nodes := startOwnCluster(t, 3)
 	c := dialEtcd(t, nodes.Endpoints()...)
 	s := newEtcdSession(t, c)
@@ -178,7 +179,7 @@ func TestLeaderKilled(t *testing.T) {
 	for len(seen) < n {
 		for _, e := range nextEvents(t, w, 1) {
 			if e.Kv.ModRevision <= last {
-				t.Fatalf("revision %d after %d", e.Kv.ModRevision, last)
+				t.Fatalf("the watch delivered revision %d after %d, want increasing revisions", e.Kv.ModRevision, last)
 			}
 			last = e.Kv.ModRevision
 			seen[string(e.Kv.Key)] = true
@@ -189,10 +190,10 @@ func TestLeaderKilled(t *testing.T) {
 	}
 	select {
 	case <-s.Done():
-		t.Error("the session has ended")
+		t.Error("the session ended during the failover, want it to survive")
 	default:
 	}
 	if r := must[*clientv3.TxnResponse](t)(c.Txn(timeoutContext(t)).If(m.IsOwner()).Commit()); !r.Succeeded {
-		t.Error("the lock was lost")
+		t.Error("the lock was lost during the failover, want it to stay held")
 	}
 }

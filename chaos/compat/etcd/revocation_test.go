@@ -21,16 +21,16 @@ var revocations = map[string]func(h *multiAPINode, identity string) sdk.RightsCh
 		return sdk.SetIdentity(sdk.IdentityRecord{Name: identity, Blocked: true})
 	},
 	"it is removed": func(_ *multiAPINode, identity string) sdk.RightsChange { return sdk.RemoveIdentity(identity) },
-	"its grant is taken back": func(_ *multiAPINode, identity string) sdk.RightsChange {
+	"its role grant is removed": func(_ *multiAPINode, identity string) sdk.RightsChange {
 		return sdk.Take(sdk.RoleGrant{Identity: identity, Role: "works"})
 	},
-	"its role loses what it allows": func(*multiAPINode, string) sdk.RightsChange {
+	"its role loses its permissions": func(*multiAPINode, string) sdk.RightsChange {
 		return sdk.SetRole("works", "read keys under nothing")
 	},
 }
 
-// TestWithdrawn checks that an identity's waits and watches end at once on every API, however its access is revoked.
-func TestWithdrawn(t *testing.T) {
+// TestRevocationEndsWaitsAndWatches checks that an identity's waits and watches end at once on every API, however its access is revoked.
+func TestRevocationEndsWaitsAndWatches(t *testing.T) {
 	for name, withdraw := range revocations {
 		t.Run(name, func(t *testing.T) {
 			h := newMultiAPINode(t, sdk.RightsOn)
@@ -51,7 +51,7 @@ func TestWithdrawn(t *testing.T) {
 				case <-u.over:
 					t.Logf("%s: %v", u.name, u.err)
 				case <-limit:
-					t.Errorf("%s goes on", u.name)
+					t.Errorf("%s continues after the identity's access was revoked, want it to end", u.name)
 					limit = time.After(0)
 				}
 			}
@@ -59,9 +59,9 @@ func TestWithdrawn(t *testing.T) {
 	}
 }
 
-// TestTrialEndsNothing checks that enabling dry-run authorization does not disturb clients without any permissions, and that such
+// TestDryRunAuthDisturbsNoClient checks that enabling dry-run authorization does not disturb clients without any permissions, and that such
 // clients can still start new requests.
-func TestTrialEndsNothing(t *testing.T) {
+func TestDryRunAuthDisturbsNoClient(t *testing.T) {
 	h := newMultiAPINode(t, sdk.RightsOff)
 	h.changeRights(h.root, h.newCredential("nobody"))
 	root := must[*sdk.Session](t)(h.root.NewSession(timeoutContext(t)))
@@ -84,7 +84,7 @@ func TestTrialEndsNothing(t *testing.T) {
 	for _, u := range all {
 		select {
 		case <-u.over:
-			t.Errorf("%s is over: %v", u.name, u.err)
+			t.Errorf("%s ended with %v in dry-run mode, want it to continue", u.name, u.err)
 		default:
 		}
 	}

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// TestWatchOnStaleNode checks that a node without a quorum ends its watch streams, and that clientv3 resumes its watches.
-func TestWatchOnStaleNode(t *testing.T) {
+// TestNodeWithoutQuorumEndsWatchStreams checks that a node without a quorum ends its watch streams, and that clientv3 resumes its watches.
+func TestNodeWithoutQuorumEndsWatchStreams(t *testing.T) {
 	t.Parallel()
 	nodes := startOwnCluster(t, 2)
 	c := dialEtcd(t, nodes.Endpoints()[0])
@@ -35,7 +35,7 @@ func TestWatchOnStaleNode(t *testing.T) {
 		t.Errorf("the stream ended with %v, want Unavailable", err)
 	}
 	if r := nextResponse(t, strict); !errors.Is(r.Err(), rpctypes.ErrNoLeader) {
-		t.Errorf("the watch that requires a leader ended with %v", r.Err())
+		t.Errorf("the watch that requires a leader ended with %v, want %v", r.Err(), rpctypes.ErrNoLeader)
 	}
 	if err := other.Start(); err != nil {
 		t.Fatal(err)

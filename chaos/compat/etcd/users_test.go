@@ -15,19 +15,19 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// TestUsers checks that users and roles can be created, used and deleted through etcd's API alone.
-func TestUsers(t *testing.T) {
+// TestUserAndRoleManagement checks that users and roles can be created, used and deleted through etcd's API alone.
+func TestUserAndRoleManagement(t *testing.T) {
 	endpoint := startOwnCluster(t, 1).Endpoints()[0]
 	c := dialEtcd(t, endpoint)
 	refused := func(want error, f func(ctx context.Context) error) {
 		t.Helper()
 		if err := f(timeoutContext(t)); !errors.Is(err, want) {
-			t.Errorf("%v, want %v", err, want)
+			t.Errorf("the request returned %v, want %v", err, want)
 		}
 	}
 	proxied := metadata.AppendToOutgoingContext(timeoutContext(t), "x-forwarded-for", "203.0.113.9")
 	if _, err := c.UserAdd(proxied, "root", "of a stranger"); err == nil || !strings.Contains(err.Error(), "forwarded by a proxy") {
-		t.Errorf("a client behind a proxy makes the first administrator: %v", err)
+		t.Errorf("adding the first administrator through a proxy returned %v, want an error with %q", err, "forwarded by a proxy")
 	}
 	refused(rpctypes.ErrRootUserNotExist, func(ctx context.Context) error {
 		_, err := c.AuthEnable(ctx)
@@ -64,7 +64,7 @@ func TestUsers(t *testing.T) {
 	before := revision(c)
 	must[*clientv3.AuthRoleAddResponse](t)(c.RoleAdd(timeoutContext(t), "idle"))
 	if after := revision(c); before == 0 || after != before+1 {
-		t.Errorf("the revision of the rights was %d, and is %d after a new role", before, after)
+		t.Errorf("the auth revision is %d before a new role and %d after it, want a positive revision that rises by 1", before, after)
 	}
 
 	login := func(user, password string) *clientv3.Client {
@@ -108,7 +108,8 @@ func TestUsers(t *testing.T) {
 	must[*clientv3.DefragmentResponse](t)(admin.Defragment(timeoutContext(t), endpoint))
 	r := <-ann.Watch(timeoutContext(t), "job/", clientv3.WithFromKey())
 	if r.Err() == nil || r.Err().Error() != rpctypes.ErrGRPCPermissionDenied.Error() {
-		t.Errorf("a watch of others' keys: %v", r.Err()) // Older clients compare the whole error text.
+		// Older clients compare the whole error text.
+		t.Errorf("a watch of forbidden keys returned %v, want exactly %v", r.Err(), rpctypes.ErrGRPCPermissionDenied)
 	}
 	must[*clientv3.PutResponse](t)(ann.Put(timeoutContext(t), "job/1", "v"))
 	refused(rpctypes.ErrPermissionDenied, func(ctx context.Context) error {
@@ -120,14 +121,15 @@ func TestUsers(t *testing.T) {
 		return err
 	})
 	if r := must[*clientv3.AuthUserGetResponse](t)(ann.UserGet(timeoutContext(t), "ann")); fmt.Sprint(r.Roles) != "[jobs]" {
-		t.Errorf("the roles of ann: %q", r.Roles)
+		t.Errorf("ann has the roles %q, want only jobs", r.Roles)
 	}
-	if r := must[*clientv3.AuthRoleGetResponse](t)(ann.RoleGet(timeoutContext(t), "jobs")); len(r.Perm) != 1 ||
-		string(r.Perm[0].Key) != "job/" || string(r.Perm[0].RangeEnd) != "job0" {
-		t.Errorf("the permissions of jobs: %v", r.Perm)
+	if r := must[*clientv3.AuthRoleGetResponse](t)(ann.RoleGet(timeoutContext(t), "jobs")); len(r.Perm) != 1 {
+		t.Errorf("the role jobs has the permissions %v, want 1 permission", r.Perm)
+	} else if string(r.Perm[0].Key) != "job/" || string(r.Perm[0].RangeEnd) != "job0" {
+		t.Errorf("the permission of the role jobs covers %q to %q, want job/ to job0", r.Perm[0].Key, r.Perm[0].RangeEnd)
 	}
 	if r := must[*clientv3.AuthUserListResponse](t)(admin.UserList(timeoutContext(t))); fmt.Sprint(r.Users) != "[ann root]" {
-		t.Errorf("users: %q", r.Users)
+		t.Errorf("UserList returned %q, want ann and root", r.Users)
 	}
 	refused(rpctypes.ErrInvalidAuthMgmt, func(ctx context.Context) error {
 		_, err := admin.UserDelete(ctx, "root")
@@ -147,7 +149,7 @@ func TestUsers(t *testing.T) {
 	answer := must[*http.Response](t)(http.DefaultClient.Do(q))
 	defer answer.Body.Close()
 	if text := must[[]byte](t)(io.ReadAll(answer.Body)); !strings.Contains(string(text), `"count":"1"`) {
-		t.Errorf("%d %s", answer.StatusCode, text)
+		t.Errorf("a gateway request with a bare token returned status %d and %s, want a count of 1", answer.StatusCode, text)
 	}
 
 	must[*clientv3.AuthRoleRevokePermissionResponse](t)(admin.RoleRevokePermission(timeoutContext(t), "jobs", "job/", "job0"))

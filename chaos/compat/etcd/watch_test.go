@@ -17,11 +17,11 @@ func nextResponse(t *testing.T, w clientv3.WatchChan) clientv3.WatchResponse {
 	select {
 	case r, ok := <-w:
 		if !ok {
-			t.Fatal("the watch is over")
+			t.Fatal("the watch channel was closed, want another response")
 		}
 		return r
 	case <-time.After(waitTimeout):
-		t.Fatal("the watch does not answer")
+		t.Fatalf("the watch delivered no response within %v", waitTimeout)
 	}
 	return clientv3.WatchResponse{}
 }
@@ -32,63 +32,74 @@ func nextEvents(t *testing.T, w clientv3.WatchChan, n int) (list []*clientv3.Eve
 	for len(list) < n {
 		r := nextResponse(t, w)
 		if r.Err() != nil {
-			t.Fatal(r.Err())
+			t.Fatalf("the watch failed after %d of %d events: %v", len(list), n, r.Err())
 		}
 		list = append(list, r.Events...)
 	}
 	return list
 }
 
-func TestWatchFromThePast(t *testing.T) {
+func TestWatchFromPastRevision(t *testing.T) {
 	c, _ := sharedClient(t)
 	first := must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "past/a", "1")).Header.Revision
 	must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "past/a", "2"))
 	must[*clientv3.DeleteResponse](t)(c.Delete(timeoutContext(t), "past/a"))
 	w := c.Watch(timeoutContext(t), "past/", clientv3.WithPrefix(), clientv3.WithRev(first), clientv3.WithPrevKV())
 	list := nextEvents(t, w, 3)
-	if !list[0].IsCreate() || list[0].Kv.ModRevision != first || !list[1].IsModify() || string(list[1].PrevKv.Value) != "1" ||
-		list[2].Type != clientv3.EventTypeDelete || string(list[2].PrevKv.Value) != "2" || len(list[2].Kv.Value) != 0 ||
-		list[2].Kv.CreateRevision != 0 {
-		t.Errorf("events: %v", list)
+	if !list[0].IsCreate() || list[0].Kv.ModRevision != first {
+		t.Errorf("the first event is %v, want a creation at revision %d", list[0], first)
+	}
+	if !list[1].IsModify() || string(list[1].PrevKv.Value) != "1" {
+		t.Errorf("the second event is %v, want a modification with the previous value 1", list[1])
+	}
+	if list[2].Type != clientv3.EventTypeDelete || string(list[2].PrevKv.Value) != "2" {
+		t.Errorf("the third event is %v, want a deletion with the previous value 2", list[2])
+	}
+	if len(list[2].Kv.Value) != 0 || list[2].Kv.CreateRevision != 0 {
+		t.Errorf("the deletion has the value %q and the create revision %d, want neither", list[2].Kv.Value, list[2].Kv.CreateRevision)
 	}
 	only := c.Watch(timeoutContext(t), "past/a", clientv3.WithRev(first), clientv3.WithFilterPut())
 	if e := nextEvents(t, only, 1)[0]; e.Type != clientv3.EventTypeDelete {
-		t.Errorf("without puts: %v", e)
+		t.Errorf("a watch that filters out puts delivered %v, want a deletion", e)
 	}
 }
 
-// TestWatchTheFuture checks that a watch from a future revision waits for that revision, and sees no earlier events.
-func TestWatchTheFuture(t *testing.T) {
+// TestWatchFromFutureRevision checks that a watch from a future revision waits for that revision, and sees no earlier events.
+func TestWatchFromFutureRevision(t *testing.T) {
 	c, _ := sharedClient(t)
 	now := must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "future/a", "0")).Header.Revision
 	w := c.Watch(timeoutContext(t), "future/a", clientv3.WithRev(now+3), clientv3.WithCreatedNotify())
 	if r := nextResponse(t, w); !r.Created || r.Header.Revision > now {
-		t.Errorf("created: %+v", r)
+		t.Errorf("the first response is %+v, want a creation notice at revision %d or earlier", r, now)
 	}
 	for i := range 4 {
 		must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "future/a", fmt.Sprint(i+1)))
 	}
 	if e := nextEvents(t, w, 1)[0]; e.Kv.ModRevision < now+3 || string(e.Kv.Value) < "3" {
-		t.Errorf("first event: %v, the watch begins at %d", e, now+3)
+		t.Errorf("the first event is %v, want at least revision %d and the value 3", e, now+3)
 	}
 }
 
-func TestWatchCompacted(t *testing.T) {
+func TestWatchFromCompactedRevision(t *testing.T) {
 	c, _ := sharedClient(t)
 	first := must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "compacted", "1")).Header.Revision
 	last := must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "compacted", "2")).Header.Revision
 	must[*clientv3.CompactResponse](t)(c.Compact(timeoutContext(t), last))
 	r := nextResponse(t, c.Watch(timeoutContext(t), "compacted", clientv3.WithRev(first)))
-	if !r.Canceled || r.CompactRevision != last || r.Err() != rpctypes.ErrCompacted {
-		t.Errorf("watch from %d: %+v, %v; compacted is %d", first, r, r.Err(), last)
+	if !r.Canceled || r.Err() != rpctypes.ErrCompacted {
+		t.Errorf("a watch from a compacted revision has Canceled = %v and the error %v, want true and %v",
+			r.Canceled, r.Err(), rpctypes.ErrCompacted)
+	}
+	if r.CompactRevision != last {
+		t.Errorf("the watch reports the compact revision %d, want %d", r.CompactRevision, last)
 	}
 	// A watch can start at the compacted revision, but the previous values are gone.
 	e := nextEvents(t, c.Watch(timeoutContext(t), "compacted", clientv3.WithRev(last), clientv3.WithPrevKV()), 1)[0]
 	if e.Kv.ModRevision != last || e.PrevKv != nil {
-		t.Errorf("watch from %d: %v", last, e)
+		t.Errorf("a watch from the compact revision delivered %v, want revision %d without a previous value", e, last)
 	}
 	if _, err := c.Get(timeoutContext(t), "compacted", clientv3.WithRev(first)); err != rpctypes.ErrCompacted {
-		t.Errorf("get at %d: %v", first, err)
+		t.Errorf("Get at the compacted revision %d returned %v, want %v", first, err, rpctypes.ErrCompacted)
 	}
 }
 
@@ -104,11 +115,11 @@ func TestWatchLargeRevision(t *testing.T) {
 			nextResponse(t, w)
 			must[*clientv3.DeleteResponse](t)(c.Delete(timeoutContext(t), "large/", clientv3.WithPrefix()))
 			if r := nextResponse(t, w); len(r.Events) != 100 {
-				t.Errorf("%d events in the first answer: all 100 are of one revision", len(r.Events))
+				t.Errorf("the first response has %d events, want all 100 of the revision", len(r.Events))
 			}
 			putKeys(t, c, "large/", 34, 30_000)
 			if r := nextResponse(t, w); len(r.Events) != 34 {
-				t.Errorf("%d events of 1 MB in the second answer: all 34 are of one revision", len(r.Events))
+				t.Errorf("the second response has %d events, want all 34 of the revision", len(r.Events))
 			}
 		})
 	}
@@ -143,21 +154,32 @@ func TestWatchIDs(t *testing.T) {
 		{wanted: 2, got: -1, refused: true}, {wanted: 0, end: "ids", got: -1, refused: true}, {wanted: 0, end: "\x00", got: 4},
 	} {
 		r := createWatch(t, s, &etcdserverpb.WatchCreateRequest{Key: a, RangeEnd: []byte(x.end), WatchId: x.wanted})
-		if r.WatchId != x.got || !r.Created || r.Canceled != x.refused || (r.CancelReason != "") != x.refused {
-			t.Errorf("%+v: %v", x, r)
+		if r.WatchId != x.got {
+			t.Errorf("case %+v: the watch ID is %d, want %d", x, r.WatchId, x.got)
+		}
+		if !r.Created {
+			t.Errorf("case %+v: the response has Created = false, want true", x)
+		}
+		if r.Canceled != x.refused || (r.CancelReason != "") != x.refused {
+			t.Errorf("case %+v: got Canceled = %v and the reason %q, want a cancellation with a reason: %v",
+				x, r.Canceled, r.CancelReason, x.refused)
 		}
 	}
 	cancel := &etcdserverpb.WatchRequest_CancelRequest{CancelRequest: &etcdserverpb.WatchCancelRequest{WatchId: 2}}
 	if err := s.Send(&etcdserverpb.WatchRequest{RequestUnion: cancel}); err != nil {
 		t.Fatal(err)
 	}
-	if r := must[*etcdserverpb.WatchResponse](t)(s.Recv()); r.WatchId != 2 || !r.Canceled || r.Created {
-		t.Errorf("cancelled: %v", r)
+	r := must[*etcdserverpb.WatchResponse](t)(s.Recv())
+	if r.WatchId != 2 {
+		t.Errorf("the response to a cancel request has the watch ID %d, want 2", r.WatchId)
+	}
+	if !r.Canceled || r.Created {
+		t.Errorf("the response to a cancel request has Canceled = %v and Created = %v, want true and false", r.Canceled, r.Created)
 	}
 }
 
-// TestWatchProgress checks that a progress response for all watches of a stream arrives after all earlier events.
-func TestWatchProgress(t *testing.T) {
+// TestWatchProgressFollowsEarlierEvents checks that a progress response for all watches of a stream arrives after all earlier events.
+func TestWatchProgressFollowsEarlierEvents(t *testing.T) {
 	c, _ := sharedClient(t)
 	first := must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "progress/0", "v")).Header.Revision
 	putKeys(t, c, "progress/", 2000, 10)
@@ -174,8 +196,14 @@ func TestWatchProgress(t *testing.T) {
 	for {
 		r := must[*etcdserverpb.WatchResponse](t)(s.Recv())
 		if r.WatchId == -1 {
-			if seen != last || r.Header.Revision < last || len(r.Events) != 0 {
-				t.Errorf("progress at revision %d after events up to %d, the last is %d", r.Header.Revision, seen, last)
+			if seen != last {
+				t.Errorf("the progress response came after the events up to revision %d, want up to %d", seen, last)
+			}
+			if r.Header.Revision < last {
+				t.Errorf("the progress response has revision %d, want at least %d", r.Header.Revision, last)
+			}
+			if len(r.Events) != 0 {
+				t.Errorf("the progress response has %d events, want 0", len(r.Events))
 			}
 			return
 		}
@@ -192,13 +220,13 @@ func TestWatchProgressNotify(t *testing.T) {
 	nextEvents(t, w, 1)
 	for range 2 {
 		if r := nextResponse(t, w); !r.IsProgressNotify() || r.Header.Revision < last {
-			t.Errorf("%+v, want progress up to %d", r, last)
+			t.Errorf("the idle watch delivered %+v, want a progress notification at revision %d or later", r, last)
 		}
 	}
 }
 
-// TestWatchSlowReader checks that a client that reads slowly misses no event.
-func TestWatchSlowReader(t *testing.T) {
+// TestSlowWatcherMissesNoEvent checks that a client that reads slowly misses no event.
+func TestSlowWatcherMissesNoEvent(t *testing.T) {
 	t.Parallel() // The test mostly waits.
 	c, _ := sharedClient(t)
 	s := openWatchStream(t, c)
@@ -212,11 +240,11 @@ func TestWatchSlowReader(t *testing.T) {
 	for seen < rounds*each {
 		r := must[*etcdserverpb.WatchResponse](t)(s.Recv())
 		if r.Canceled {
-			t.Fatalf("cancelled after %d events: %v", seen, r)
+			t.Fatalf("the slow watch was cancelled after %d of %d events: %v", seen, rounds*each, r)
 		}
 		for _, e := range r.Events {
 			if e.Kv.ModRevision < last {
-				t.Fatalf("revision %d after %d", e.Kv.ModRevision, last)
+				t.Fatalf("the watch delivered revision %d after %d, want revisions in order", e.Kv.ModRevision, last)
 			}
 			last = e.Kv.ModRevision
 			seen++

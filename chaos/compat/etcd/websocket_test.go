@@ -19,7 +19,7 @@ func exchangeMessages(t *testing.T, endpoint, path string, protocols, messages [
 	}
 	defer func() { _ = c.CloseNow() }()
 	if len(protocols) > 0 && c.Subprotocol() != "Bearer" {
-		t.Errorf("%s: the protocol is %q", endpoint, c.Subprotocol())
+		t.Errorf("%s chose the subprotocol %q, want Bearer", endpoint, c.Subprotocol())
 	}
 	for _, m := range messages {
 		if err := c.Write(timeoutContext(t), websocket.MessageText, []byte(m)); err != nil {
@@ -33,15 +33,15 @@ func exchangeMessages(t *testing.T, endpoint, path string, protocols, messages [
 			break
 		}
 		if err != nil {
-			t.Fatalf("%s: %v behind %q", endpoint, err, told)
+			t.Fatalf("%s: reading the WebSocket failed with %v after the messages %q, want %d messages", endpoint, err, told, want)
 		}
 		told = append(told, string(m))
 	}
 	return strings.Join(told, "\n")
 }
 
-// TestWebSockets checks that browsers can use the gateway over WebSockets, with the same messages as with etcd.
-func TestWebSockets(t *testing.T) {
+// TestWebSocketResponsesMatchEtcd checks that browsers can use the gateway over WebSockets, with the same messages as with etcd.
+func TestWebSocketResponsesMatchEtcd(t *testing.T) {
 	key := b64("k")
 	theirs, ours := startRealEtcd(t), startOwnCluster(t, 1).Endpoints()[0]
 	for _, endpoint := range []string{theirs, ours} {
@@ -65,7 +65,7 @@ func TestWebSockets(t *testing.T) {
 			want := exchangeMessages(t, theirs, x.path, x.protocols, x.messages, x.answers)
 			got := exchangeMessages(t, ours, x.path, x.protocols, x.messages, x.answers)
 			if wrong := diffResponses(want, got); len(wrong) > 0 {
-				t.Errorf("%s\nConch: %s\netcd:  %s", strings.Join(wrong, "; "), got, want)
+				t.Errorf("the responses differ: %s\nConch: %s\netcd:  %s", strings.Join(wrong, "; "), got, want)
 			}
 		})
 	}
@@ -73,13 +73,13 @@ func TestWebSockets(t *testing.T) {
 	for _, body := range []string{`{"key":"` + key + `"}`, `{}`, `{"key":1}`} {
 		_, want := httpCase{path: "/v3/kv/range", body: body}.sendTo(t, ours)
 		if got := exchangeMessages(t, ours, "/v3/kv/range", nil, []string{body}, 0); got != strings.TrimSpace(want) {
-			t.Errorf("%s: %s, want %s", body, got, want)
+			t.Errorf("the range %s returned %s over a WebSocket, want %s as over HTTP", body, got, want)
 		}
 	}
 }
 
-// TestOtherSites checks that with --allow-origin '*', Conch sends the same CORS responses as etcd.
-func TestOtherSites(t *testing.T) {
+// TestCORSHeadersMatchEtcd checks that with --allow-origin '*', Conch sends the same CORS responses as etcd.
+func TestCORSHeadersMatchEtcd(t *testing.T) {
 	theirs, ours := startRealEtcd(t), startOwnCluster(t, 1, "--allow-origin", "*").Endpoints()[0]
 	ask := func(endpoint, method string) (status int, headers []string) {
 		t.Helper()
@@ -98,8 +98,15 @@ func TestOtherSites(t *testing.T) {
 	}
 	for _, method := range []string{http.MethodPost, http.MethodOptions} {
 		status, want := ask(theirs, method)
-		if code, got := ask(ours, method); code != status || !slices.Equal(got, want) || len(want) == 0 {
-			t.Errorf("%s: %d %q, etcd says %d %q", method, code, got, status, want)
+		code, got := ask(ours, method)
+		if code != status {
+			t.Errorf("%s: Conch returned status %d, want %d as from etcd", method, code, status)
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("%s: Conch sent the CORS headers %q, want %q as from etcd", method, got, want)
+		}
+		if len(want) == 0 {
+			t.Errorf("%s: etcd sent no CORS headers, so there is nothing to compare", method)
 		}
 	}
 }
