@@ -12,10 +12,10 @@ import (
 	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
-// TestElection runs two controller managers, which elect a leader through a Lease. The elected manager must stay the leader when the
-// cell's leader node is killed, and the other manager must take over when the elected manager is killed. Each manager must act on the
-// stored objects.
-func TestElection(t *testing.T) {
+// TestControllerManagerLeaderElection runs two controller managers, which elect a leader through a Lease. The elected manager must stay
+// the leader when the cell's leader node is killed, and the other manager must take over when the elected manager is killed. Each
+// manager must act on the stored objects.
+func TestControllerManagerLeaderElection(t *testing.T) {
 	s := sharedControlPlane(t)
 	path := findProgram(t, "kube-controller-manager")
 	s.cached.mustCall(t, http.MethodPost, "/api/v1/namespaces", nil, object{Metadata: metadata{Name: "work"}}, nil)
@@ -60,7 +60,7 @@ func TestElection(t *testing.T) {
 		t.Fatal(err)
 	}
 	// The API server does not repeat a write that it has sent on a broken connection, so a write must succeed before the deployment.
-	poll.Eventually(t, "a write after the end of a node", func() bool {
+	poll.Eventually(t, "a write to succeed after the failover", func() bool {
 		probe := object{Metadata: metadata{Name: "probe"}}
 		err := s.cached.callJSON(timeoutContext(t), http.MethodPost, "/api/v1/namespaces", nil, probe, nil)
 		return err == nil || statusCode(err) == http.StatusConflict
@@ -68,7 +68,7 @@ func TestElection(t *testing.T) {
 	s.deployPods(t, "second")
 	poll.Eventually(t, "the leader to renew its lease", func() bool { return s.readLease(t).renewed != before.renewed })
 	if now := s.readLease(t); now.holder != before.holder || now.changes != before.changes {
-		t.Errorf("%+v leads after the end of a node, before that %+v", now, before)
+		t.Errorf("the Lease after the failover is %+v, want the same holder and transitions as in %+v", now, before)
 	}
 	if err := s.cell.Launch(timeoutContext(t)); err != nil {
 		t.Fatal(err)
@@ -76,13 +76,13 @@ func TestElection(t *testing.T) {
 
 	first.kill()
 	delete(managers, first.log)
-	poll.Eventually(t, "the other one to lead", func() bool { return leads() != nil })
+	poll.Eventually(t, "the other controller manager to lead", func() bool { return leads() != nil })
 	if now := s.readLease(t); now.holder == before.holder || now.changes != before.changes+1 {
-		t.Errorf("%+v leads after the end of %+v", now, before)
+		t.Errorf("the Lease after its holder was killed is %+v, want another holder and one more transition than in %+v", now, before)
 	}
 	s.deployPods(t, "third")
 	s.cached.mustCall(t, http.MethodDelete, "/api/v1/namespaces/work", nil, nil, nil)
-	poll.Eventually(t, "the end of the namespace with all that is in it", func() bool {
+	poll.Eventually(t, "the deletion of the namespace and its objects", func() bool {
 		return statusCode(s.uncached.callJSON(timeoutContext(t), http.MethodGet, "/api/v1/namespaces/work",
 			nil, nil, nil)) == http.StatusNotFound
 	})

@@ -51,7 +51,7 @@ func TestExampleManifest(t *testing.T) {
 	build := exec.CommandContext(t.Context(), "go", "build", "-o", dir, "./campaign")
 	build.Dir = examples
 	if said, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, said)
+		t.Fatalf("building examples/campaign failed: %v\n%s", err, said)
 	}
 	s.cached.mustCall(t, http.MethodPost, "/api/v1/namespaces", nil, object{Metadata: metadata{Name: "example"}}, nil)
 	s.cached.applyManifest(t, "example", examples+"/campaign/kubernetes.yaml")
@@ -72,7 +72,7 @@ func TestExampleManifest(t *testing.T) {
 			return n != 0
 		})
 		if n <= last {
-			t.Errorf("%s gives %d after %d", address, n, last)
+			t.Errorf("%s returned the number %d after %d, want increasing numbers", address, n, last)
 		}
 		last = n
 	}
@@ -88,7 +88,7 @@ func TestExampleManifest(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := members[0].Wait(); err != nil {
-		t.Errorf("the primary ended: %v", err)
+		t.Errorf("the primary ended with %v after SIGTERM, want exit code 0", err)
 	}
 	next(addresses[1])
 	next(addresses[2])
@@ -122,7 +122,7 @@ func (s *apiServer) applyManifest(t *testing.T, namespace, file string) {
 		said, _ := io.ReadAll(a.Body)
 		_ = a.Body.Close()
 		if a.StatusCode != http.StatusCreated {
-			t.Fatalf("the %s is refused: %s", head[2], said)
+			t.Fatalf("creating the %s returned status %d, want 201: %s", head[2], a.StatusCode, said)
 		}
 	}
 }

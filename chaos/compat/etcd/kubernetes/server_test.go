@@ -205,7 +205,7 @@ func nextEvent(t *testing.T, events <-chan event) (e event, ok bool) {
 	case e, ok = <-events:
 		return e, ok
 	case <-time.After(waitTimeout):
-		t.Fatal("the watch tells nothing")
+		t.Fatalf("the watch delivered no event within %v", waitTimeout)
 	}
 	return e, false
 }

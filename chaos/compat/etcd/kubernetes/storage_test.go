@@ -47,7 +47,7 @@ func (s *controlPlane) createNamespace(t *testing.T, name string) (path string) 
 	s.cached.mustCall(t, http.MethodPost, "/api/v1/namespaces", nil, object{Metadata: metadata{Name: name}}, nil)
 	path = fmt.Sprintf(widgets, name)
 	for _, api := range []*apiServer{s.cached, s.uncached} {
-		poll.Eventually(t, "the new kind", func() bool {
+		poll.Eventually(t, "the API server to serve widgets", func() bool {
 			return api.callJSON(timeoutContext(t), http.MethodGet, path, nil, nil, nil) == nil
 		})
 	}
@@ -83,8 +83,9 @@ func forEachParallel(t *testing.T, n int, f func(i int) error) {
 	}
 }
 
-// TestManyObjects lists many objects in pages that all have the same revision, and deletes some objects by a selector.
-func TestManyObjects(t *testing.T) {
+// TestPaginationAndDeletionOfManyObjects lists many objects in pages that all have the same revision, and deletes some objects by a
+// selector.
+func TestPaginationAndDeletionOfManyObjects(t *testing.T) {
 	s := sharedControlPlane(t)
 	path := s.createNamespace(t, "many")
 	filler := strings.Repeat("x", payloadBytes)
@@ -101,13 +102,13 @@ func TestManyObjects(t *testing.T) {
 		var l objectList
 		api.mustCall(t, http.MethodGet, path, url.Values{"labelSelector": {"part"}}, nil, &l)
 		if len(l.Items) != objectCount-objectCount/objectGroups {
-			t.Errorf("%d objects are left of %d after one in %d was deleted", len(l.Items), objectCount, objectGroups)
+			t.Errorf("%d objects remain after the deletion by selector, want %d", len(l.Items), objectCount-objectCount/objectGroups)
 		}
 	}
 }
 
-// checkPagination lists the objects of TestManyObjects in pages, and adds an object after each page. The added objects must not appear
-// in any page. It returns false if the servers compact the list's revision too early.
+// checkPagination lists the objects of TestPaginationAndDeletionOfManyObjects in pages, and adds an object after each page. The added
+// objects must not appear in any page. It returns false if the servers compact the list's revision too early.
 func checkPagination(t *testing.T, api *apiServer, path, name string) bool {
 	t.Helper()
 	at, old := "", 0
@@ -124,14 +125,14 @@ func checkPagination(t *testing.T, api *apiServer, path, name string) bool {
 			at = l.Metadata.ResourceVersion
 		}
 		if l.Metadata.ResourceVersion != at {
-			t.Errorf("%s: a page is of revision %s, the first one of %s", name, l.Metadata.ResourceVersion, at)
+			t.Errorf("%s: a page has revision %s, want %s as the first page has", name, l.Metadata.ResourceVersion, at)
 		}
 		for _, o := range l.Items {
 			if o.Metadata.Labels["part"] != "" {
 				old++
 			}
 			if o.Metadata.Annotations["after"] == at {
-				t.Errorf("%s: %s was written after revision %s", name, o.Metadata.Name, at)
+				t.Errorf("%s: the list at revision %s includes %s, which was written later", name, at, o.Metadata.Name)
 			}
 		}
 		if l.Metadata.Continue == "" {
@@ -148,9 +149,9 @@ func checkPagination(t *testing.T, api *apiServer, path, name string) bool {
 	return true
 }
 
-// TestConflicts has many writers change one object, through both API servers. No change may be lost, and a watch must report each
-// change once, in order.
-func TestConflicts(t *testing.T) {
+// TestConflictingUpdatesLoseNoChange has many writers change one object, through both API servers. No change may be lost, and a watch
+// must report each change once, in order.
+func TestConflictingUpdatesLoseNoChange(t *testing.T) {
 	s := sharedControlPlane(t)
 	path := s.createNamespace(t, "conflicts")
 	var made object
@@ -181,21 +182,24 @@ func TestConflicts(t *testing.T) {
 		}
 	})
 	if refusals == 0 {
-		t.Error("no writer was refused")
+		t.Error("no update was rejected with a conflict, want at least one")
 	}
 	for name, events := range told {
 		for want := 1; want <= changes; want++ {
 			e, ok := nextEvent(t, events)
-			if !ok || e.Type != "MODIFIED" || e.Object.Spec["count"] != float64(want) {
-				t.Fatalf("%s: event %d: %+v, the watch goes on: %v", name, want, e, ok)
+			if !ok {
+				t.Fatalf("%s: the watch ended before event %d of %d", name, want, changes)
+			}
+			if e.Type != "MODIFIED" || e.Object.Spec["count"] != float64(want) {
+				t.Fatalf("%s: event %d is %+v, want MODIFIED with the count %d", name, want, e, want)
 			}
 		}
 	}
 }
 
-// TestReadsAfterWrites checks that a list that an API server serves from its cache includes the writes of another API server. The
-// server relies on the progress notifications of its watches for that.
-func TestReadsAfterWrites(t *testing.T) {
+// TestCachedListSeesWritesOfOtherServer checks that a list that an API server serves from its cache includes the writes of another API
+// server. The server relies on the progress notifications of its watches for that.
+func TestCachedListSeesWritesOfOtherServer(t *testing.T) {
 	s := sharedControlPlane(t)
 	path := s.createNamespace(t, "reads")
 	for i := range 20 {
@@ -203,13 +207,13 @@ func TestReadsAfterWrites(t *testing.T) {
 		var l objectList
 		s.cached.mustCall(t, http.MethodGet, path, nil, nil, &l)
 		if len(l.Items) != i+1 {
-			t.Fatalf("%d objects right after %d were written", len(l.Items), i+1)
+			t.Fatalf("the cached list has %d objects right after the write, want %d", len(l.Items), i+1)
 		}
 	}
 }
 
-// TestBookmarks checks that an idle watch receives bookmarks, and that a watch can start with all existing objects.
-func TestBookmarks(t *testing.T) {
+// TestWatchBookmarksAndInitialEvents checks that an idle watch receives bookmarks, and that a watch can start with all existing objects.
+func TestWatchBookmarksAndInitialEvents(t *testing.T) {
 	s := sharedControlPlane(t)
 	path := s.createNamespace(t, "bookmarks")
 	var made, later object
@@ -222,8 +226,10 @@ func TestBookmarks(t *testing.T) {
 		"allowWatchBookmarks": {"true"},
 		"timeoutSeconds":      {"12"},
 	})
-	if e, ok := nextEvent(t, quiet); !ok || e.Type != "BOOKMARK" || revisionOf(t, e.Object) < revisionOf(t, later) {
-		t.Errorf("%+v, %v: want a bookmark at %s or later", e, ok, later.Metadata.ResourceVersion)
+	if e, ok := nextEvent(t, quiet); !ok {
+		t.Error("the idle watch ended without an event, want a bookmark")
+	} else if e.Type != "BOOKMARK" || revisionOf(t, e.Object) < revisionOf(t, later) {
+		t.Errorf("the idle watch delivered %+v, want a bookmark at revision %s or later", e, later.Metadata.ResourceVersion)
 	}
 	all := s.cached.startWatch(t, path, url.Values{
 		"sendInitialEvents":    {"true"},
@@ -231,10 +237,10 @@ func TestBookmarks(t *testing.T) {
 		"allowWatchBookmarks":  {"true"},
 	})
 	if e, _ := nextEvent(t, all); e.Type != "ADDED" || e.Object.Metadata.Name != "w" {
-		t.Errorf("first event: %+v", e)
+		t.Errorf("the first event is %+v, want ADDED for the object w", e)
 	}
 	if e, _ := nextEvent(t, all); e.Type != "BOOKMARK" || e.Object.Metadata.Annotations["k8s.io/initial-events-end"] != "true" {
-		t.Errorf("after the initial events: %+v", e)
+		t.Errorf("the second event is %+v, want the bookmark that ends the initial events", e)
 	}
 }
 
@@ -247,9 +253,9 @@ func revisionOf(t *testing.T, o object) int {
 	return n
 }
 
-// TestCompaction has the API servers compact the storage every few seconds. After a compaction, a paginated list must continue with a
-// new token, and a watch from an earlier revision must be rejected as too old.
-func TestCompaction(t *testing.T) {
+// TestListAndWatchAfterCompaction has the API servers compact the storage every few seconds. After a compaction, a paginated list must
+// continue with a new token, and a watch from an earlier revision must be rejected as too old.
+func TestListAndWatchAfterCompaction(t *testing.T) {
 	s := sharedControlPlane(t)
 	path := s.createNamespace(t, "compaction")
 	for i := range 4 {
@@ -270,9 +276,9 @@ func TestCompaction(t *testing.T) {
 	var second objectList
 	s.uncached.mustCall(t, http.MethodGet, path, rest, nil, &second)
 	if len(second.Items) != 2 || second.Items[0].Metadata.Name != "w2" {
-		t.Errorf("the second page with the new token: %+v", second.Items)
+		t.Errorf("the second page with the new token is %+v, want 2 objects, starting with w2", second.Items)
 	}
-	poll.Eventually(t, "the refusal of a watch from there", func() bool {
+	poll.Eventually(t, "the rejection of a watch from the compacted revision", func() bool {
 		old := s.uncached.startWatch(t, path, url.Values{"resourceVersion": {first.Metadata.ResourceVersion}, "timeoutSeconds": {"1"}})
 		e, told := nextEvent(t, old)
 		return told && e.Type == "ERROR" && e.Object.Code == http.StatusGone
@@ -288,19 +294,19 @@ func TestLargeObject(t *testing.T) {
 	var back object
 	s.uncached.mustCall(t, http.MethodGet, path+"/large", nil, nil, &back)
 	if back.Data["text"] != text {
-		t.Errorf("%d bytes came back of %d", len(back.Data["text"]), len(text))
+		t.Errorf("the %d bytes that were read differ from the %d bytes that were written", len(back.Data["text"]), len(text))
 	}
 }
 
-// TestEventsEnd checks that a Kubernetes Event is stored with a lease, and is deleted when the lease expires.
-func TestEventsEnd(t *testing.T) {
+// TestEventExpiresWithItsLease checks that a Kubernetes Event is stored with a lease, and is deleted when the lease expires.
+func TestEventExpiresWithItsLease(t *testing.T) {
 	s := sharedControlPlane(t)
 	const path = "/api/v1/namespaces/default/events"
 	s.cached.mustCall(t, http.MethodPost, path, nil, object{
 		Metadata: metadata{Name: "short"}, InvolvedObject: map[string]string{"namespace": "default"},
 	}, nil)
 	s.uncached.mustCall(t, http.MethodGet, path+"/short", nil, nil, nil)
-	poll.Eventually(t, "the end of the event", func() bool {
+	poll.Eventually(t, "the Event to expire", func() bool {
 		return statusCode(s.uncached.callJSON(timeoutContext(t), http.MethodGet, path+"/short", nil, nil, nil)) == http.StatusNotFound
 	})
 }
