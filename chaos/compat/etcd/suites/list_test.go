@@ -2,12 +2,13 @@ package main
 
 import "testing"
 
-// TestReasons checks that every exclusion has a reason, and that sample tests are excluded or included as intended.
-func TestReasons(t *testing.T) {
+// TestExclusionsHaveReasonsAndMatchIntendedTests checks that every exclusion has a reason, and that sample tests are excluded or
+// included as intended.
+func TestExclusionsHaveReasonsAndMatchIntendedTests(t *testing.T) {
 	for _, s := range suites {
 		for _, w := range s.exclusions {
 			if w.reason == "" {
-				t.Errorf("%s: %v has no reason", s.name, w.names)
+				t.Errorf("suite %s: the exclusion %v has no reason", s.name, w.names)
 			}
 		}
 	}
@@ -19,7 +20,7 @@ func TestReasons(t *testing.T) {
 		"TestKVPut":              false,
 	} {
 		if (suites[0].exclusionReason(test) != "") != left {
-			t.Errorf("%s is left out: %v", test, !left)
+			t.Errorf("%s is excluded: %v, want %v", test, !left, left)
 		}
 	}
 }
