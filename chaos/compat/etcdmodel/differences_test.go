@@ -75,13 +75,13 @@ func TestDifferences(t *testing.T) {
 		t.Run(d.name, func(t *testing.T) {
 			model, s := startEtcd(t), newStore(t)
 			if got := model.execute(d.op); got.refused != d.etcd {
-				t.Errorf("etcd: %q, not %q: the difference is gone or another one", got.refused, d.etcd)
+				t.Errorf("etcd's rejection is %q, want %q (empty means accepted): the listed difference has changed", got.refused, d.etcd)
 			}
 			if got := s.execute(d.op); got.refused != d.ours {
-				t.Errorf("conch: %q, not %q: the difference is gone or another one", got.refused, d.ours)
+				t.Errorf("Conch's rejection is %q, want %q: the listed difference has changed", got.refused, d.ours)
 			}
 			if d.reason == "" {
-				t.Error("it has no reason")
+				t.Error("the listed difference has no reason")
 			}
 		})
 	}

@@ -47,7 +47,7 @@ func serveEtcd(t *testing.T) *embed.Etcd {
 	select {
 	case <-server.Server.ReadyNotify():
 	case <-time.After(testenv.Timeout):
-		t.Fatal("etcd is not ready")
+		t.Fatalf("etcd was not ready within %v", testenv.Timeout)
 	}
 	return server
 }
@@ -168,7 +168,7 @@ func (e *etcdSystem) convertTxnResponse(r *etcdserverpb.TxnResponse) result {
 		case one.GetResponseTxn() != nil:
 			out.results = append(out.results, e.convertTxnResponse(one.GetResponseTxn()))
 		default:
-			e.t.Fatalf("etcd answered %v", one)
+			e.t.Fatalf("the transaction has a response of an unknown type: %v", one)
 		}
 	}
 	return out
@@ -216,6 +216,6 @@ func (e *etcdSystem) classifyError(err error) result {
 			}
 		}
 	}
-	e.t.Fatalf("etcd answered %v (%T)", err, err)
+	e.t.Fatalf("the etcd client returned %v (%T), which is not a known kind of rejection", err, err)
 	return result{}
 }

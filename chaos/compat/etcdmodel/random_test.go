@@ -20,19 +20,20 @@ var (
 	steps = flag.Int("steps", 400, "operations of a sequence")
 )
 
-func TestRandomStore(t *testing.T) {
+func TestRandomOperationsOnStoreMatchEtcd(t *testing.T) {
 	for n := range *runs {
 		compareRandomSequence(t, *seed+uint64(n), func(t *testing.T) system { return newStore(t) })
 	}
 }
 
-func TestRandomCell(t *testing.T) {
+func TestRandomOperationsViaSDKMatchEtcd(t *testing.T) {
 	tier.Require(t, tier.CI, "starts real servers")
 	compareRandomSequence(t, *seed, func(t *testing.T) system { return newSDKSystem(t) })
 }
 
-// TestRandomFront sends random requests to a cell with etcd's client. The responses must not differ from etcd's responses.
-func TestRandomFront(t *testing.T) {
+// TestRandomOperationsViaFrontendMatchEtcd sends random requests to a cell with etcd's client. The responses must not differ from
+// etcd's responses.
+func TestRandomOperationsViaFrontendMatchEtcd(t *testing.T) {
 	tier.Require(t, tier.CI, "starts real servers")
 	compareRandomSequence(t, *seed, func(t *testing.T) system { return newEtcdFrontend(t) })
 }
@@ -72,7 +73,7 @@ func compareRandomSequence(t *testing.T, seed uint64, other func(*testing.T) sys
 			o := g.nextOp()
 			want, got := normalizeOrder(o, model.execute(o)), normalizeOrder(o, other.execute(o))
 			if !reflect.DeepEqual(coarsenRejection(other, want), got) {
-				t.Fatalf("seed %d, step %d: %v\netcd:  %+v\nconch: %+v", seed, n, o, want, got)
+				t.Fatalf("seed %d, step %d: the results of %v differ\netcd:  %+v\nconch: %+v", seed, n, o, want, got)
 			}
 			refusals[want.refused]++
 			if want.refused == "" {
@@ -85,7 +86,7 @@ func compareRandomSequence(t *testing.T, seed uint64, other func(*testing.T) sys
 		t.Logf("at revision %d, compacted up to %d; by refusal: %v", g.revision, g.compacted, refusals)
 		for _, word := range []string{"", compacted, future, duplicate, absent} {
 			if *steps >= 400 && refusals[word] == 0 {
-				t.Errorf("the sequence had nothing that is %q: it tests too little", word)
+				t.Errorf("no operation of the sequence had the rejection %q (empty means accepted), want at least one", word)
 			}
 		}
 	})

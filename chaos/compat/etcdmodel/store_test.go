@@ -133,6 +133,6 @@ func (s *storeSystem) classifyError(err error) result {
 			return result{refused: word}
 		}
 	}
-	s.t.Fatalf("the store answered %v", err)
+	s.t.Fatalf("the store returned %v, which is not a known kind of rejection", err)
 	return result{}
 }
