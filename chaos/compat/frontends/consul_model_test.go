@@ -196,7 +196,8 @@ func (r *consulRun) compareStep(what, key string, watchTree bool, action func(*c
 	outcome := action(r.consul)
 	want, got := outcome+r.consul.describeState(key, watchTree), action(r.conch)+r.conch.describeState(key, watchTree)
 	if got != want {
-		r.t.Fatalf("after\n%s\nConch: %s\nConsul: %s", strings.Join(r.log[max(0, len(r.log)-15):], "\n"), got, want)
+		r.t.Fatalf("the outcomes differ after the steps\n%s\nConch: %s\nConsul: %s",
+			strings.Join(r.log[max(0, len(r.log)-15):], "\n"), got, want)
 	}
 	return outcome
 }
@@ -325,8 +326,11 @@ func TestConsulDifferential(t *testing.T) {
 			r.checkLockDelay()
 		})
 	}
+	if ran < 4 {
+		return // Fewer seeds need not reach every outcome.
+	}
 	for _, kind := range []string{"txn ", "cas 200 ", "lock 200 ", "unlock 200 ", "delete-cas 200 "} {
-		if ran >= 4 && (outcomes[kind+"true"] == 0 || outcomes[kind+"false"] == 0) {
+		if outcomes[kind+"true"] == 0 || outcomes[kind+"false"] == 0 {
 			t.Errorf("%s did not both succeed and fail: the outcomes are %q", kind, slices.Sorted(maps.Keys(outcomes)))
 		}
 	}

@@ -26,14 +26,14 @@ func TestTofuWithConsulBackend(t *testing.T) {
 	first.awaitBegun()
 	if out, err := second.tofuCommand("apply", "-auto-approve").CombinedOutput(); err == nil ||
 		!strings.Contains(string(out), "Error acquiring the state lock") {
-		t.Errorf("a second apply while the first one runs: %v: %s", err, out)
+		t.Errorf("a second apply during the first returned %v, want a failure to acquire the state lock:\n%s", err, out)
 	}
 	first.writeFile("open", "")
 	if out, err := wait(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("the first apply failed: %v: %s", err, out)
 	}
 	if got := second.runTofu("output", "-raw", "text"); got != "first" {
-		t.Errorf("the saved output is %q", got)
+		t.Errorf("the saved output is %q, want %q", got, "first")
 	}
 
 	second.writeFile("load", strings.Repeat(rand.Text(), 15_000)) // The state contains this text twice.
@@ -41,6 +41,6 @@ func TestTofuWithConsulBackend(t *testing.T) {
 	chunks, _, err := consulClient(t, c.Endpoints()[0], token).KV().Keys("team/prod/tfstate.", "", nil)
 	must(t, err)
 	if got := first.runTofu("output", "-raw", "text"); got != "large" || len(chunks) < 2 {
-		t.Errorf("the saved output is %q, in the chunks %q", got, chunks)
+		t.Errorf("the saved output is %q in the chunks %q, want %q in at least 2 chunks", got, chunks, "large")
 	}
 }

@@ -85,7 +85,7 @@ func TestConsulGoClient(t *testing.T) {
 			contest.awaitTurns(t, all)
 			contest.mu.Lock()
 			if len(contest.failures) > 0 {
-				t.Errorf("without a fault: %v", contest.failures)
+				t.Errorf("the clients had the failures %v before any fault, want none", contest.failures)
 			}
 			contest.mu.Unlock()
 			for i := 0; i < 3 && tier.Includes(tier.Full); i++ {
@@ -112,7 +112,7 @@ func TestConsulHolderLearnsOfABreak(t *testing.T) {
 	select {
 	case <-lost:
 	case <-timeoutContext(t).Done():
-		t.Error("the holder goes on")
+		t.Error("the holder was not notified that its lock was broken")
 	}
 }
 
@@ -122,12 +122,12 @@ func runConsulScript(t *testing.T, address, token, dir, lines string) string {
 	cmd.Dir = dir
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		t.Errorf("%s: %v: %s", lines, err, out)
+		t.Errorf("the script %q failed: %v: %s", lines, err, out)
 	}
 	return string(out)
 }
 
-func TestConsulLock(t *testing.T) {
+func TestConsulLockCommandLimitsHolders(t *testing.T) {
 	requireProgram(t, "consul")
 	c, token := startWithAuth(t, "ann", "consul/jobs")
 	for _, limit := range []int{1, 2} {
@@ -149,7 +149,8 @@ func TestConsulLock(t *testing.T) {
 			most = max(most, inside)
 		}
 		if most != limit || strings.Count(string(log), "out") != 3 {
-			t.Errorf("with -n %d: %q", limit, log)
+			t.Errorf("consul lock -n %d had at most %d holders at once and logged %q, want %d holders and 3 completed runs",
+				limit, most, log, limit)
 		}
 	}
 }
@@ -181,21 +182,21 @@ func startConsul(t *testing.T) string {
 	must(t, agent.Start())
 	t.Cleanup(func() { _ = agent.Wait() })
 	address := net.JoinHostPort("127.0.0.1", strconv.Itoa(ports[0]))
-	poll.Eventually(t, "a Consul that gives sessions", func() bool {
+	poll.Eventually(t, "Consul to create a session", func() bool {
 		_, _, err := consulClient(t, address, "").Session().Create(nil, nil)
 		return err == nil
 	})
 	return address
 }
 
-// TestConsulAnswersAlike compares the output of the consul command against Consul and against Conch, ignoring the indexes.
-func TestConsulAnswersAlike(t *testing.T) {
+// TestConsulCommandOutputMatchesConsul compares the output of the consul command against Consul and against Conch, ignoring the indexes.
+func TestConsulCommandOutputMatchesConsul(t *testing.T) {
 	requireFullTier(t)
 	address := startConsul(t)
 	index := regexp.MustCompile(`(Create|Modify)Index +\d+`)
 	want := index.ReplaceAllString(runConsulScript(t, address, "", t.TempDir(), consulScript), "index")
 	got := index.ReplaceAllString(runConsulScript(t, startCluster(t, 1).Endpoints()[0], "", t.TempDir(), consulScript), "index")
 	if got != want || !strings.Contains(got, "Imported: a/with space") {
-		t.Errorf("Conch:\n%s\nConsul:\n%s", got, want)
+		t.Errorf("the script's output must be the same for both servers, and include the imported keys\nConch:\n%s\nConsul:\n%s", got, want)
 	}
 }

@@ -30,11 +30,17 @@ func findOverlap(all []tenure, limit int) []tenure {
 	return nil
 }
 
-func TestJudge(t *testing.T) {
+func TestFindOverlap(t *testing.T) {
 	at := func(from, to int64) tenure { return tenure{from: time.Unix(from, 0), to: time.Unix(to, 0)} }
 	all := []tenure{at(5, 6), at(0, 9), at(1, 2), at(9, 10)}
-	if len(findOverlap(all, 1)) != 2 || findOverlap(all, 2) != nil || findOverlap([]tenure{at(1, 2), at(2, 3), at(3, 2)}, 1) != nil {
-		t.Error("the judge misses an overlap, or sees one where there is none")
+	if got := findOverlap(all, 1); len(got) != 2 {
+		t.Errorf("findOverlap with a limit of 1 = %v, want 2 overlapping tenures", got)
+	}
+	if got := findOverlap(all, 2); got != nil {
+		t.Errorf("findOverlap with a limit of 2 = %v, want nil", got)
+	}
+	if got := findOverlap([]tenure{at(1, 2), at(2, 3), at(3, 2)}, 1); got != nil {
+		t.Errorf("findOverlap of adjacent and empty tenures = %v, want nil", got)
 	}
 }
 
@@ -104,7 +110,7 @@ func (c *lockContest) whileHeld(t *testing.T, f func()) {
 	case c.inside <- inside:
 		<-done
 	case <-timeoutContext(t).Done():
-		t.Fatal("no client gets the lock")
+		t.Fatal("no client acquired the lock before the timeout")
 	}
 }
 
@@ -113,7 +119,7 @@ func (c *lockContest) awaitTurns(t *testing.T, clients []string) {
 	t.Helper()
 	since := time.Now()
 	for _, who := range clients {
-		poll.Eventually(t, "a turn of "+who, func() bool {
+		poll.Eventually(t, "client "+who+" to hold the lock", func() bool {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			return slices.ContainsFunc(c.tenures, func(x tenure) bool { return x.who == who && x.from.After(since) })
@@ -127,6 +133,6 @@ func (c *lockContest) checkExclusion(t *testing.T, limit int) {
 	c.running.Wait()
 	t.Logf("%d turns; the last failure of each client: %.80v", len(c.tenures), c.failures)
 	if held := findOverlap(c.tenures, limit); held != nil {
-		t.Errorf("more than %d at once: %v", limit, held)
+		t.Errorf("%d clients held the lock at once, want at most %d: %v", len(held), limit, held)
 	}
 }

@@ -141,7 +141,7 @@ func withRedislock(t *testing.T, s lockSettings) locker {
 			err = lock.Refresh(t.Context(), 2*s.ttl(), nil)
 			if err == nil {
 				if left, _ := lock.TTL(t.Context()); left <= s.ttl() || left > 2*s.ttl() {
-					err = fmt.Errorf("%v are left", left)
+					err = fmt.Errorf("the TTL after Refresh is %v, want more than %v and at most %v", left, s.ttl(), 2*s.ttl())
 				}
 			}
 		case "give":

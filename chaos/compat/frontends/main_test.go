@@ -100,7 +100,7 @@ func startCluster(t *testing.T, nodes int) *testCluster {
 		c.Close()
 		for _, n := range c.Nodes() {
 			if crashes, err := n.Crashes(); len(crashes) > 0 || err != nil {
-				t.Errorf("%s: %v, %v", n.Name, crashes, err)
+				t.Errorf("the log of %s has the crashes %v (error %v), want none", n.Name, crashes, err)
 			}
 		}
 	})

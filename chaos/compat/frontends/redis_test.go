@@ -30,16 +30,16 @@ func TestRedisLibraries(t *testing.T) {
 				{0, "give", "yes"}, {1, "take", "yes"}, {0, "take", "no"}, {1, "give", "yes"},
 			} {
 				if got := clients[x.client](x.step); got != x.want {
-					t.Fatalf("client %d, %s: %s, want %s", x.client, x.step, got, x.want)
+					t.Fatalf("the step %q of client %d returned %q, want %q", x.step, x.client, got, x.want)
 				}
 			}
 		})
 	}
 }
 
-// TestRedisOverKilledNodes has clients of several libraries compete for one lock, with the nodes as their Redis Sentinels. The leader
-// is killed while the lock is held. In the full tier, each node is killed twice.
-func TestRedisOverKilledNodes(t *testing.T) {
+// TestRedisLockIsExclusiveWhileNodesAreKilled has clients of several libraries compete for one lock, with the nodes as their Redis
+// Sentinels. The leader is killed while the lock is held. In the full tier, each node is killed twice.
+func TestRedisLockIsExclusiveWhileNodesAreKilled(t *testing.T) {
 	t.Parallel() // The test mostly waits.
 	c := startCluster(t, 3)
 	s := lockSettings{Addresses: c.Endpoints(), Name: "shared", Seconds: 3}
@@ -82,8 +82,8 @@ func TestRedisOverKilledNodes(t *testing.T) {
 	}
 }
 
-// TestRedisAnswersAlike sends the commands of the Redis frontend's own test to a real Redis.
-func TestRedisAnswersAlike(t *testing.T) {
+// TestRealRedisGivesTheExpectedResponses sends the commands of the Redis frontend's own test to a real Redis.
+func TestRealRedisGivesTheExpectedResponses(t *testing.T) {
 	requireProgram(t, "redis-server")
 	dir, err := os.MkdirTemp("", "redis") // The path of a Unix socket must be short.
 	must(t, err)

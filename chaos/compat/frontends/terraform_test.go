@@ -93,7 +93,7 @@ func (w *terraformDir) startApply(args ...string) (wait func() (string, error)) 
 
 func (w *terraformDir) awaitBegun() {
 	w.t.Helper()
-	poll.Eventually(w.t, "the provisioner", func() bool { return os.Remove(filepath.Join(w.dir, "begun")) == nil })
+	poll.Eventually(w.t, "the provisioner to start", func() bool { return os.Remove(filepath.Join(w.dir, "begun")) == nil })
 }
 
 // blockingLockID checks that a plan fails because the state is locked, and returns the ID of the lock.
@@ -102,30 +102,30 @@ func (w *terraformDir) blockingLockID() string {
 	out, err := w.tofuCommand("plan").CombinedOutput()
 	id := regexp.MustCompile(`already locked:\s+ID=(\S+)`).FindSubmatch(out)
 	if err == nil || id == nil {
-		w.t.Fatalf("a plan beside an apply: %v: %s", err, out)
+		w.t.Fatalf("a plan during an apply returned %v, want a failure that names the ID of the lock:\n%s", err, out)
 	}
 	return string(id[1])
 }
 
-func TestTofuRunsAtOnce(t *testing.T) {
+func TestConcurrentTofuRunsAreSerialized(t *testing.T) {
 	requireProgram(t, "tofu")
 	c, token := startWithAuth(t, "ann", "terraform/team")
 	a, b := newTerraformDir(t, c, password), newTerraformDir(t, c, token)
 	first := a.startApply("-var", "text=first", "-var", "gate=open")
 	a.awaitBegun()
 	if id, shown := b.blockingLockID(), c.runConch("", "locks", "show", "terraform/team/prod", "-o", "json"); !strings.Contains(shown, id) {
-		t.Errorf("the lock %s is not shown: %s", id, shown)
+		t.Errorf("conch locks show lacks the lock ID %s:\n%s", id, shown)
 	}
 	second := b.startApply("-var", "text=second", "-lock-timeout=3m")
 	a.writeFile("open", "")
 	if out, err := first(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("the first apply failed: %v: %s", err, out)
 	}
 	if out, err := second(); err != nil || !strings.Contains(out, `"first" -> "second"`) {
-		t.Fatalf("the second run has not begun with the state of the first: %v: %s", err, out)
+		t.Fatalf("the second apply returned %v, want it to succeed and to start from the state of the first:\n%s", err, out)
 	}
 	if got := c.runConch("", "kv", "get", "terraform/team/prod"); !strings.Contains(got, `"second"`) {
-		t.Errorf("the state: %s", got)
+		t.Errorf("the stored state lacks the output of the second apply:\n%s", got)
 	}
 }
 
@@ -138,17 +138,17 @@ func TestTofuForceUnlock(t *testing.T) {
 	a.awaitBegun()
 	id := b.blockingLockID()
 	if out, err := b.tofuCommand("force-unlock", "-force", "another-id").CombinedOutput(); err == nil {
-		t.Errorf("unlocked with another id: %s", out)
+		t.Errorf("force-unlock with a wrong lock ID succeeded, want an error:\n%s", out)
 	}
 	b.runTofu("force-unlock", "-force", id)
 	b.runTofu("apply", "-auto-approve", "-var", "text=fresh")
 	a.writeFile("open", "")
 	if out, err := hanging(); err == nil || !strings.Contains(out, "errored.tfstate") {
-		t.Errorf("the run that has lost its lock: %v: %s", err, out)
+		t.Errorf("the apply that lost its lock returned %v, want a failure that names errored.tfstate:\n%s", err, out)
 	}
 	got, audit := b.runTofu("output", "-raw", "text"), c.runConch("", "audit")
 	if got != "fresh" || !strings.Contains(audit, "force-unlock of "+id) {
-		t.Errorf("the state has %q, and the audit %s", got, audit)
+		t.Errorf("the saved output is %q, want %q, and the audit log must have the force-unlock of %s:\n%s", got, "fresh", id, audit)
 	}
 }
 
@@ -168,10 +168,10 @@ func TestTofuLargeState(t *testing.T) {
 	must(t, c.Launch(timeoutContext(t)))
 	w.writeFile("open", "")
 	if out, err := wait(); err != nil {
-		t.Fatalf("%v: %.3000s", err, out)
+		t.Fatalf("the apply failed after a node was restarted: %v: %.3000s", err, out)
 	}
 	if !strings.HasPrefix(c.runConch("", "kv", "get", "terraform/team/prod"), "conch: gzip") {
-		t.Error("the state is not in parts")
+		t.Errorf("the key of the large state lacks the prefix %q, which marks a state that is stored in parts", "conch: gzip")
 	}
 	w.writeFile("main.tf", strings.Replace(terraformConfig, `"http"`, `"local"`, 1))
 	w.runTofu("init", "-migrate-state", "-force-copy")
@@ -179,12 +179,12 @@ func TestTofuLargeState(t *testing.T) {
 	w.writeFile("main.tf", terraformConfig)
 	w.runTofu("init", "-migrate-state", "-force-copy")
 	if !strings.Contains(newTerraformDir(t, c, password).runTofu("state", "pull"), load) {
-		t.Error("the state has changed on its way")
+		t.Error("the state lacks its large value after the migration to a local backend and back")
 	}
 }
 
-// TestLargestState replaces and deletes a state that has more parts than one transaction may delete.
-func TestLargestState(t *testing.T) {
+// TestLargestStateIsReplacedAndDeleted replaces and deletes a state that has more parts than one transaction may delete.
+func TestLargestStateIsReplacedAndDeleted(t *testing.T) {
 	requireFullTier(t)
 	c := startCluster(t, 1)
 	noise := make([]byte, 95<<20)
@@ -200,11 +200,17 @@ func TestLargestState(t *testing.T) {
 		must(t, err)
 		got, err := io.ReadAll(r.Body)
 		_ = r.Body.Close()
-		if err != nil || r.StatusCode != http.StatusOK || string(got) != step.want {
-			t.Fatalf("%s: %s, %v: %.300s", step.method, r.Status, err, got)
+		if err != nil {
+			t.Fatalf("reading the response to %s: %v", step.method, err)
+		}
+		if r.StatusCode != http.StatusOK {
+			t.Fatalf("%s returned status %s, want 200: %.300s", step.method, r.Status, got)
+		}
+		if string(got) != step.want {
+			t.Fatalf("%s returned %d bytes (%.300q), want %d bytes (%.300q)", step.method, len(got), got, len(step.want), step.want)
 		}
 	}
 	if left := c.runConch("", "kv", "get", "terraform/", "--prefix", "--keys-only"); strings.Contains(left, "terraform/") {
-		t.Errorf("left: %s", left)
+		t.Errorf("the keys that remain after the deletion are %q, want none", left)
 	}
 }
