@@ -15,9 +15,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
-// TestPatroni checks that the primary keeps its role when Conch's leader is killed, and that the replica takes over when the
+// TestPatroniFailover checks that the primary keeps its role when Conch's leader is killed, and that the replica takes over when the
 // primary's machine dies.
-func TestPatroni(t *testing.T) {
+func TestPatroniFailover(t *testing.T) {
 	requireProgram(t, "patroni")
 	initdb, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
 	if len(initdb) == 0 {

@@ -14,9 +14,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
-// TestVault checks that secrets survive, and that one server is active, when first Conch's leader and then the active Vault
+// TestVaultFailover checks that secrets survive, and that one server is active, when first Conch's leader and then the active Vault
 // server are killed.
-func TestVault(t *testing.T) {
+func TestVaultFailover(t *testing.T) {
 	requireProgram(t, "vault")
 	for _, backend := range []string{"etcd", "zookeeper", "consul"} {
 		t.Run(backend, func(t *testing.T) {
@@ -79,12 +79,12 @@ func (v *vaultPair) initialize() {
 		RootToken string `json:"root_token"`
 	}
 	if json.Unmarshal([]byte(text), &secrets) != nil || len(secrets.Keys) != 1 {
-		v.t.Fatalf("initialize: %s", text)
+		v.t.Fatalf("initializing Vault returned %q, want JSON with one unseal key", text)
 	}
 	v.token = secrets.RootToken
 	for _, s := range v.servers {
 		if text, ok := s.call(http.MethodPut, "/v1/sys/unseal", "", `{"key":"`+secrets.Keys[0]+`"}`); !ok {
-			v.t.Fatalf("unseal: %s", text)
+			v.t.Fatalf("unsealing Vault failed: %s", text)
 		}
 	}
 }
