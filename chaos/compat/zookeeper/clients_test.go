@@ -14,18 +14,19 @@ import (
 	"github.com/go-zookeeper/zk"
 )
 
-// TestSameAnswers has clients send the same requests to Conch and to ZooKeeper, and compares the responses.
-func TestSameAnswers(t *testing.T) {
+// TestClientTranscriptsMatchZooKeeper has clients send the same requests to Conch and to ZooKeeper, and compares the responses.
+func TestClientTranscriptsMatchZooKeeper(t *testing.T) {
 	theirs := startZooKeeper(t)
 	ours := joinEndpoints(startConch(t, 1))
 	compare := func(t *testing.T, least int, transcript func(address string) []string) {
 		want, got := transcript(theirs), transcript(ours)
 		if len(want) < least || len(got) != len(want) {
-			t.Fatalf("ZooKeeper gives %d lines, and Conch %d:\n%s", len(want), len(got), strings.Join(got[:min(len(got), 50)], "\n"))
+			t.Fatalf("the transcript has %d lines for ZooKeeper and %d for Conch, want equal counts of at least %d; Conch's begins:\n%s",
+				len(want), len(got), least, strings.Join(got[:min(len(got), 50)], "\n"))
 		}
 		for i := range want {
 			if got[i] != want[i] {
-				t.Fatalf("line %d:\nConch:     %s\nZooKeeper: %s", i+1, got[i], want[i])
+				t.Fatalf("line %d of the transcripts differs:\nConch:     %s\nZooKeeper: %s", i+1, got[i], want[i])
 			}
 		}
 	}
@@ -150,8 +151,8 @@ func randomCalls(t *testing.T, address string, calls int) (lines []string) {
 
 func pathOf(request any) string { return reflect.ValueOf(request).Elem().FieldByName("Path").String() }
 
-// TestClientInC writes and reads with the shell of ZooKeeper's C library.
-func TestClientInC(t *testing.T) {
+// TestCClientWritesAndReads writes and reads with the shell of ZooKeeper's C library.
+func TestCClientWritesAndReads(t *testing.T) {
 	const shell = "/usr/lib/zookeeper/bin/cli_mt"
 	requirePrograms(t, shell)
 	address := joinEndpoints(startConch(t, 1))

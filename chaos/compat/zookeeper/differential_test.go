@@ -126,7 +126,7 @@ func (d *differentialRun) sendToBoth(who int, requests ...request) {
 func (d *differentialRun) compareResults(what string, who int, action func(*rawSession) []string) {
 	want, got := action(d.sessions[who][0]), action(d.sessions[who][1])
 	if !slices.Equal(got, want) {
-		d.t.Fatalf("%s\nZooKeeper: %q\nConch:     %q\nafter:\n%s",
+		d.t.Fatalf("the results differ: %s\nZooKeeper: %q\nConch:     %q\nafter:\n%s",
 			what, want, got, strings.Join(d.history[max(0, len(d.history)-20):], "\n"))
 	}
 	if len(want) > 0 {

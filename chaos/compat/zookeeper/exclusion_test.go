@@ -39,14 +39,14 @@ func checkTurns(lines string) (turns map[string]int, err error) {
 	return turns, nil
 }
 
-func TestJudge(t *testing.T) {
+func TestCheckTurnsDetectsOverlapAndQueueJumping(t *testing.T) {
 	for lines, sound := range map[string]bool{
 		"enter a lock 1\nenter b latch 1\nleave a lock\nenter b lock 2\n": true,
 		"enter a lock 1\nenter b lock 2\n":                                false,
 		"enter a lock 2\nleave a lock\nenter b lock 1\n":                  false,
 	} {
 		if _, err := checkTurns(lines); (err == nil) != sound {
-			t.Errorf("%q: %v", lines, err)
+			t.Errorf("checkTurns(%q) returned %v, want an error: %v", lines, err, !sound)
 		}
 	}
 }
@@ -59,7 +59,7 @@ func killInTurn(t *testing.T, c *cluster.Cluster, lines func() string, locks ...
 		t.Helper()
 		before := must[map[string]int](t)(checkTurns(lines()))
 		for _, lock := range locks {
-			poll.Eventually(t, "more turns of the "+lock, func() bool {
+			poll.Eventually(t, "30 more acquisitions of the "+lock, func() bool {
 				return must[map[string]int](t)(checkTurns(lines()))[lock] >= before[lock]+30
 			})
 		}

@@ -29,13 +29,13 @@ var (
 // portsPerTest covers the largest cluster of the suite: three servers with three ports each.
 const portsPerTest = 9
 
-// TestGoSuite runs the integration tests of the Go zk library, each in its own process and with its own servers.
-func TestGoSuite(t *testing.T) {
+// TestGoZKIntegrationSuite runs the integration tests of the Go zk library, each in its own process and with its own servers.
+func TestGoZKIntegrationSuite(t *testing.T) {
 	dir := t.TempDir()
 	suite := buildGoSuite(t, dir)
 	tests := strings.Fields(runProgram(t, suite, "-test.list", "^TestIntegration_"))
 	if len(tests) < 28 {
-		t.Fatalf("the suite has only %q", tests)
+		t.Fatalf("the suite has %d tests, want at least 28: %q", len(tests), tests)
 	}
 	for _, test := range tests {
 		name := strings.TrimPrefix(test, "TestIntegration_")
@@ -53,7 +53,7 @@ func TestGoSuite(t *testing.T) {
 			p := startBackground(t, cmd)
 			<-p.done
 			if !cmd.ProcessState.Success() {
-				t.Fatal(cmd.ProcessState)
+				t.Fatalf("%s ended with %v, want exit code 0", test, cmd.ProcessState)
 			}
 		})
 	}

@@ -57,12 +57,12 @@ func testImport(t *testing.T, source string) {
 	program := must[string](t)(binary())
 	args := []string{"import", "zookeeper", "--from", source, "--path", "/app", "--endpoints", target, "--timeout", "1m"}
 	if out, err := exec.Command(program, args...).CombinedOutput(); err == nil || !strings.Contains(string(out), "--from-user") {
-		t.Fatalf("without a user: %v: %s", err, out)
+		t.Fatalf("the import without a user returned %v and printed %q, want a failure that names --from-user", err, out)
 	}
 	args = append(args, "--from-user", "ann", "--from-password-file", writeFile(t, t.TempDir(), "password", "secret\n"))
 	assertContains(t, runProgram(t, program, append(args, "--dry-run")...), "156 nodes", "skipped 1 ephemeral", "/app/surplus")
 	if there, _, _ := to.Exists("/app/own"); there {
-		t.Fatal("a dry run has written")
+		t.Fatal("/app/own exists in the target after a dry run, want no writes")
 	}
 
 	p := startBackground(t, exec.Command(program, append(args, "--follow", "--delete")...))
@@ -85,18 +85,20 @@ func testImport(t *testing.T, source string) {
 	p.awaitOutput(t, "import complete")
 	<-p.done
 	if !p.ProcessState.Success() {
-		t.Fatal(p.ProcessState)
+		t.Fatalf("the interrupted import ended with %v, want exit code 0", p.ProcessState)
 	}
 	if got, want := dumpTree(t, to, "/app"), dumpTree(t, from, "/app"); got != want {
-		t.Errorf("the copy:\n%s\nthe source:\n%s", got, want)
+		t.Errorf("the imported tree is\n%s\nwant the source tree\n%s", got, want)
 	}
-	if other, _, _ := to.Exists("/other"); other || create(to, "/app/queue/n", "", zk.FlagSequence) != "/app/queue/n0000000150" {
-		t.Error("a node outside of the path is copied, or the numbers do not go on")
+	if other, _, _ := to.Exists("/other"); other {
+		t.Error("/other was imported, although it is outside --path /app")
+	} else if got := create(to, "/app/queue/n", "", zk.FlagSequence); got != "/app/queue/n0000000150" {
+		t.Errorf("the next sequential znode after the import is %s, want /app/queue/n0000000150", got)
 	}
 }
 
-// TestWayBack runs the rollback program from docs/compatibility/zookeeper.md.
-func TestWayBack(t *testing.T) {
+// TestDocumentedRollbackToZooKeeper runs the rollback program from docs/compatibility/zookeeper.md.
+func TestDocumentedRollbackToZooKeeper(t *testing.T) {
 	requirePrograms(t, python, "/usr/lib/python3/dist-packages/kazoo")
 	page := must[[]byte](t)(os.ReadFile("../../../docs/compatibility/zookeeper.md"))
 	_, program, _ := strings.Cut(string(page), "```python (chaos/compat/zookeeper runs it)\n")
@@ -109,6 +111,6 @@ func TestWayBack(t *testing.T) {
 	must[string](t)(to.Create("/app", []byte("old"), 0, openACL))
 	runProgram(t, python, "-c", program, ours, theirs, "/app")
 	if data, _, err := to.Get("/app/a/b"); string(data) != "/app/a/b" {
-		t.Errorf("%q, %v", data, err)
+		t.Errorf("after the rollback /app/a/b has the data %q in ZooKeeper (error %v), want %q", data, err, "/app/a/b")
 	}
 }

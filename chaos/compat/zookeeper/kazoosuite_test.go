@@ -83,14 +83,14 @@ func TestKazooSuite(t *testing.T) {
 	}
 	outcomes := pytest(args...)
 	if len(outcomes) < 250 {
-		t.Errorf("only %d tests ran", len(outcomes))
+		t.Errorf("%d of kazoo's tests ran, want at least 250", len(outcomes))
 	}
 	for _, name := range slices.Sorted(maps.Keys(outcomes)) {
 		t.Run(name, func(t *testing.T) {
 			if outcome := outcomes[name]; outcome == "SKIPPED" {
 				t.Skip("kazoo skips it")
 			} else if outcome != "PASSED" {
-				t.Error(outcome)
+				t.Errorf("pytest reports %s, want PASSED", outcome)
 			}
 		})
 	}

@@ -62,7 +62,7 @@ func (s *rawSession) connect() {
 	s.sendMessages([]any{0, s.zxid, 40_000, s.id, append(s.password, make([]byte, 16-len(s.password))...), false})
 	r := s.readMessage()
 	if _, timeout := r.Int(), r.Int(); timeout != 40_000 {
-		s.t.Fatalf("%s grants a session of %d ms", s.address, timeout)
+		s.t.Fatalf("%s granted a session timeout of %d ms, want 40000", s.address, timeout)
 	}
 	s.id, s.password = r.Long(), r.Bytes()
 }

@@ -82,7 +82,7 @@ func requirePrograms(t testing.TB, names ...string) {
 			_, err = os.Stat(name)
 		}
 		if err != nil && os.Getenv("REQUIRE_ZOOKEEPER") != "" {
-			t.Fatalf("%s is missing", name)
+			t.Fatalf("REQUIRE_ZOOKEEPER is set, but %s is missing", name)
 		} else if err != nil {
 			t.Skipf("%s is missing: doc.go names its package", name)
 		}
@@ -222,7 +222,7 @@ func assertContains(t testing.TB, text string, parts ...string) {
 	t.Helper()
 	for _, part := range parts {
 		if !strings.Contains(text, part) {
-			t.Fatalf("%q is missing in:\n%s", part, text)
+			t.Fatalf("the text lacks %q:\n%s", part, text)
 		}
 	}
 }
