@@ -43,9 +43,12 @@ func TestSeeds(t *testing.T) {
 	for _, name := range slices.Sorted(maps.Keys(tally)) {
 		t.Logf("%8d %s", tally[name], name)
 	}
+	if *seeds < 150 || found != 0 {
+		return // A short or failed run need not reach every situation.
+	}
 	for _, name := range situations {
-		if *seeds >= 150 && found == 0 && tally[name] == 0 {
-			t.Errorf("in no seed: %s", name)
+		if tally[name] == 0 {
+			t.Errorf("the situation %q occurred in none of %d seeds, want at least once", name, *seeds)
 		}
 	}
 }
@@ -62,13 +65,13 @@ func TestRegressionSeeds(t *testing.T) {
 	}
 }
 
-func TestASeedRepeatsItsRun(t *testing.T) {
+func TestSameSeedGivesSameRun(t *testing.T) {
 	for seed := range uint64(3) {
 		var first, second bytes.Buffer
 		Run(seed, Tally{}, &first)
 		Run(seed, Tally{}, &second)
 		if first.Len() == 0 || !bytes.Equal(first.Bytes(), second.Bytes()) {
-			t.Errorf("seed %d has two runs", seed)
+			t.Errorf("two runs of seed %d wrote %d and %d bytes, want identical, nonempty traces", seed, first.Len(), second.Len())
 		}
 	}
 }
