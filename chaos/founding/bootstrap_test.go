@@ -60,7 +60,7 @@ func (f *testCluster) awaitReady(nodes ...*node) time.Duration {
 		select {
 		case <-x.runningServer().Ready():
 		case <-time.After(time.Minute):
-			f.t.Fatalf("%s is not ready: %v\n%s", x.name, x.checkReady(), strings.Join(x.log.lines, ""))
+			f.t.Fatalf("%s is not ready after a minute: %v\n%s", x.name, x.checkReady(), strings.Join(x.log.lines, ""))
 		}
 	}
 	return time.Since(began)
@@ -80,7 +80,7 @@ func (f *testCluster) expectWaiting(x *node, why string) {
 	for range 60 {
 		time.Sleep(time.Second)
 		if err := x.checkReady(); err == nil || !strings.Contains(err.Error(), why) {
-			f.t.Fatalf("%s: %v; want %q", x.name, err, why)
+			f.t.Fatalf("the readiness check of %s returned %v, want an error with %q", x.name, err, why)
 		}
 	}
 	logged := 0
@@ -90,7 +90,7 @@ func (f *testCluster) expectWaiting(x *node, why string) {
 		}
 	}
 	if logged < 1 || logged > 2 {
-		f.t.Errorf("%s has logged %d times in a minute that it waits", x.name, logged)
+		f.t.Errorf("%s logged %d times in a minute that it is waiting for peers, want once or twice", x.name, logged)
 	}
 }
 
@@ -115,7 +115,7 @@ func (f *testCluster) expectOneCell() {
 		leaders = f.leaders()
 	}
 	if leaders[""] || len(leaders) != 1 {
-		f.t.Errorf("the leaders are %v", leaders)
+		f.t.Errorf("the nodes follow the leaders %v, want all nodes to follow the same leader", leaders)
 	}
 }
 
@@ -127,23 +127,23 @@ func withTestCluster(t *testing.T, f func(t *testing.T, f *testCluster)) {
 	})
 }
 
-// TestFounding checks that the cell bootstraps as soon as the last node starts, however late that is.
-func TestFounding(t *testing.T) {
+// TestBootstrapCompletesWhenLastNodeStarts checks that the cell bootstraps as soon as the last node starts, however late that is.
+func TestBootstrapCompletesWhenLastNodeStarts(t *testing.T) {
 	withTestCluster(t, func(t *testing.T, f *testCluster) {
 		for _, i := range []int{1, 2, 0} {
 			time.Sleep(7300 * time.Millisecond)
 			f.nodes[i].startServer()
 		}
 		if took := f.awaitReady(f.nodes...); took > 500*time.Millisecond {
-			t.Errorf("with the last node it took %v", took)
+			t.Errorf("the nodes were ready %v after the last node started, want at most 500ms", took)
 		}
 		f.expectOneCell()
 	})
 }
 
-// TestEditedList starts a node that already has its own cell with a member list of three. The other nodes must not bootstrap a second
-// cell of the same name.
-func TestEditedList(t *testing.T) {
+// TestEditedMemberListBootstrapsNoSecondCluster starts a node that already has its own cell with a member list of three. The other
+// nodes must not bootstrap a second cell of the same name.
+func TestEditedMemberListBootstrapsNoSecondCluster(t *testing.T) {
 	withTestCluster(t, func(t *testing.T, f *testCluster) {
 		n1, n2, n3 := f.nodes[0], f.nodes[1], f.nodes[2]
 		n1.setMembers("n1")
@@ -160,7 +160,7 @@ func TestEditedList(t *testing.T) {
 			f.expectWaiting(x, "n1 already belongs to a cluster with the members n1, and this node is not a member")
 		}
 		if !strings.Contains(strings.Join(n1.log.lines, ""), `"initial_cluster":"n1, n2, n3","members":"n1"`) {
-			t.Error("n1 does not say that its list does not count")
+			t.Error("the log of n1 does not report that --initial-cluster (n1, n2, n3) differs from the members (n1)")
 		}
 		// Starting over repairs the cluster.
 		n1.stopServer()
@@ -170,9 +170,9 @@ func TestEditedList(t *testing.T) {
 	})
 }
 
-// TestOldDirectory checks that a node without its data directory waits while the other nodes continue, and rejoins when the directory
-// is back.
-func TestOldDirectory(t *testing.T) {
+// TestNodeWaitsForItsLostDataDirectory checks that a node without its data directory waits while the other nodes continue, and rejoins
+// when the directory is back.
+func TestNodeWaitsForItsLostDataDirectory(t *testing.T) {
 	withTestCluster(t, func(t *testing.T, f *testCluster) {
 		for _, x := range f.nodes {
 			x.startServer()
@@ -192,8 +192,8 @@ func TestOldDirectory(t *testing.T) {
 	})
 }
 
-// TestAnotherList checks that nodes do not bootstrap until their member lists are the same.
-func TestAnotherList(t *testing.T) {
+// TestBootstrapWaitsForEqualMemberLists checks that nodes do not bootstrap until their member lists are the same.
+func TestBootstrapWaitsForEqualMemberLists(t *testing.T) {
 	withTestCluster(t, func(t *testing.T, f *testCluster) {
 		n3 := f.nodes[2]
 		n3.setMembers("n1", "n3", "n4")
@@ -208,9 +208,9 @@ func TestAnotherList(t *testing.T) {
 	})
 }
 
-// TestFoundWithout checks that two of three nodes wait for the third node until --found-without names that node. The third node joins
-// if it starts later.
-func TestFoundWithout(t *testing.T) {
+// TestBootstrapWithoutAMissingNode checks that two of three nodes wait for the third node until --found-without names that node. The
+// third node joins if it starts later.
+func TestBootstrapWithoutAMissingNode(t *testing.T) {
 	withTestCluster(t, func(t *testing.T, f *testCluster) {
 		n1, n2, n3 := f.nodes[0], f.nodes[1], f.nodes[2]
 		n1.startServer()
@@ -229,9 +229,9 @@ func TestFoundWithout(t *testing.T) {
 	})
 }
 
-// TestReleasedCell covers two of three nodes that bootstrapped with a released binary, which writes no file of founders. The third
-// node first starts after all nodes were upgraded.
-func TestReleasedCell(t *testing.T) {
+// TestLateNodeJoinsClusterBootstrappedByRelease covers two of three nodes that bootstrapped with a released binary, which writes no
+// file of founders. The third node first starts after all nodes were upgraded.
+func TestLateNodeJoinsClusterBootstrappedByRelease(t *testing.T) {
 	withTestCluster(t, func(t *testing.T, f *testCluster) {
 		n1, n2 := f.nodes[0], f.nodes[1]
 		n1.bootstrapWithout = []string{"n3"}
@@ -250,8 +250,8 @@ func TestReleasedCell(t *testing.T) {
 	})
 }
 
-// TestFoundingSurvivesCrashes cuts the power of nodes at any moment of the bootstrap, and checks that exactly one cell results.
-func TestFoundingSurvivesCrashes(t *testing.T) {
+// TestBootstrapSurvivesCrashes cuts the power of nodes at any moment of the bootstrap, and checks that exactly one cell results.
+func TestBootstrapSurvivesCrashes(t *testing.T) {
 	for seed := range uint64(40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			withTestCluster(t, func(t *testing.T, f *testCluster) {

@@ -43,17 +43,18 @@ func send(t *testing.T, c net.Conn, text string) {
 	}
 }
 
-// TestEnds checks that a peer learns at once of an exited process, but learns of a power cut only after the host has restarted.
-func TestEnds(t *testing.T) {
+// TestPeerSeesExitAtOnceAndPowerCutAfterRestart checks that a peer learns at once of an exited process, but learns of a power cut only
+// after the host has restarted.
+func TestPeerSeesExitAtOnceAndPowerCutAfterRestart(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n, a, b, here, _ := connectHosts(t)
 		n.stopHost(b, false)
 		begin := time.Now()
 		if _, err := here.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) || time.Since(begin) > 100*time.Millisecond {
-			t.Errorf("the other process ended: %v after %v", err, time.Since(begin))
+			t.Errorf("Read after the peer exited returned %v after %v, want ECONNRESET within 100ms", err, time.Since(begin))
 		}
 		if _, err := a.dial(context.Background(), "b:1"); !errors.Is(err, syscall.ECONNREFUSED) {
-			t.Errorf("dialing a closed port: %v", err)
+			t.Errorf("dialing a closed port returned %v, want ECONNREFUSED", err)
 		}
 		n, _, b, here, _ = connectHosts(t)
 		n.stopHost(b, true)
@@ -61,19 +62,19 @@ func TestEnds(t *testing.T) {
 		time.AfterFunc(2*time.Second, func() { n.bootHost("b") })
 		send(t, here, "hello")
 		if _, err := here.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) || time.Since(begin) < 2*time.Second {
-			t.Errorf("the other machine came back: %v after %v", err, time.Since(begin))
+			t.Errorf("Read after the peer lost power returned %v after %v, want ECONNRESET after the restart at 2s", err, time.Since(begin))
 		}
 	})
 }
 
-// TestWindow checks that a peer that does not read blocks the writer until the write deadline.
-func TestWindow(t *testing.T) {
+// TestPeerThatDoesNotReadBlocksWriter checks that a peer that does not read blocks the writer until the write deadline.
+func TestPeerThatDoesNotReadBlocksWriter(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		_, _, _, here, there := connectHosts(t)
 		_ = here.SetWriteDeadline(time.Now().Add(time.Second))
 		sent, err := here.Write(make([]byte, 2*windowSize))
 		if !errors.Is(err, os.ErrDeadlineExceeded) || sent != windowSize {
-			t.Errorf("%d bytes were taken by one that does not read, then %v", sent, err)
+			t.Errorf("Write to a peer that does not read = %d, %v, want %d, %v", sent, err, windowSize, os.ErrDeadlineExceeded)
 		}
 		_ = here.SetWriteDeadline(time.Time{})
 		go func() { _, _ = io.CopyN(io.Discard, there, 2*windowSize) }()
@@ -85,7 +86,7 @@ func TestWindow(t *testing.T) {
 		time.Sleep(time.Second)
 		_ = here.Close()
 		if _, err := there.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("after a close with bytes unread: %v", err)
+			t.Errorf("Read after the peer closed with unread data returned %v, want ECONNRESET", err)
 		}
 	})
 }
