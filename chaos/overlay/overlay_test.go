@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestBuild checks that replacements apply in order for one build, and that a missing text is an error.
-func TestBuild(t *testing.T) {
+// TestBuildAppliesReplacements checks that replacements apply in order for one build, and that a missing text is an error.
+func TestBuildAppliesReplacements(t *testing.T) {
 	root := t.TempDir()
 	for name, text := range map[string]string{
 		"go.mod": "module hello\n\ngo 1.26\n", "main.go": "package main\n\nfunc main() { println(greeting) }\n",
@@ -34,7 +34,7 @@ func TestBuild(t *testing.T) {
 		t.Fatal(err)
 	}
 	if output, err := exec.Command(program).CombinedOutput(); err != nil || string(output) != "added true 7\ngood night\n" {
-		t.Errorf("it says %q, %v", output, err)
+		t.Errorf("the built program printed %q (error %v), want %q", output, err, "added true 7\ngood night\n")
 	}
 	flags, err := Flags(root, t.TempDir(), greeting("morning", "night"))
 	if err != nil {
@@ -43,27 +43,27 @@ func TestBuild(t *testing.T) {
 	cmd := exec.Command("go", slices.Concat([]string{"run"}, flags, []string{"."})...)
 	cmd.Dir = root
 	if output, err := cmd.CombinedOutput(); err != nil || string(output) != "added true 7\ngood night\n" {
-		t.Errorf("with the flags alone it says %q, %v", output, err)
+		t.Errorf("go run with the overlay flags printed %q (error %v), want %q", output, err, "added true 7\ngood night\n")
 	}
 	for what, c := range map[string]struct {
 		source Source
 		says   string
 	}{
-		"a text that is not there": {greeting("evening", "night"), "is not in it"},
-		"a file that is not there": {Source{Module: map[string]File{"none.go": {}}}, "no such file"},
-		"no Go":                    {greeting("morning\"", ""), "build ."},
+		"a missing text":  {greeting("evening", "night"), "is not in it"},
+		"a missing file":  {Source{Module: map[string]File{"none.go": {}}}, "no such file"},
+		"invalid Go code": {greeting("morning\"", ""), "build ."},
 	} {
 		if err := Build(t.Context(), root, ".", program, c.source); err == nil || !strings.Contains(err.Error(), c.says) {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: Build returned %v, want an error with %q", what, err, c.says)
 		}
 	}
 	if b, err := os.ReadFile(filepath.Join(root, "greeting.go")); err != nil || !strings.Contains(string(b), "morning") {
-		t.Errorf("the source itself has changed: %q, %v", b, err)
+		t.Errorf("after the builds the source file has %q (error %v), want it unchanged", b, err)
 	}
 }
 
-// TestFailingSync checks that the replacements of FailingSync match the current source.
-func TestFailingSync(t *testing.T) {
+// TestFailingSyncMatchesCurrentSource checks that the replacements of FailingSync match the current source.
+func TestFailingSyncMatchesCurrentSource(t *testing.T) {
 	root, err := Root(t.Context())
 	if err != nil {
 		t.Fatal(err)
