@@ -12,7 +12,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-func TestImporters(t *testing.T) {
+func TestTransitiveAndTestOnlyImporters(t *testing.T) {
 	home := &goPackage{ImportPath: "home", XTestImports: []string{"home"}}
 	importer := &goPackage{ImportPath: "importer", Imports: []string{"home"}}
 	direct := &goPackage{ImportPath: "direct", TestImports: []string{"home"}}
@@ -26,8 +26,8 @@ func TestImporters(t *testing.T) {
 	}
 }
 
-// TestHandful enables a few bugs that the simulation finds immediately.
-func TestHandful(t *testing.T) {
+// TestSimulationFindsSampleOfBugs enables a few bugs that the simulation finds immediately.
+func TestSimulationFindsSampleOfBugs(t *testing.T) {
 	tier.Require(t, tier.Full, "it builds the simulation with the bugs in it")
 	t.Chdir("../..")
 	var out bytes.Buffer
@@ -39,7 +39,7 @@ func TestHandful(t *testing.T) {
 		bug.LogNotSynced, bug.ExpiresEarly, bug.TokensAgain, bug.SharedBesideExclusive, bug.TermNotCounted,
 	})
 	if err != nil {
-		t.Fatalf("%v\n%s", err, out.Bytes())
+		t.Fatalf("the search for bugs failed: %v\n%s", err, out.Bytes())
 	}
 	t.Logf("\n%s", out.Bytes())
 	for _, res := range results {
@@ -64,7 +64,7 @@ func TestFailureName(t *testing.T) {
 		{"ok\n", ""},
 	} {
 		if got := failureName([]byte(c.out)); got != c.want {
-			t.Errorf("%q: got %q, want %q", c.out, got, c.want)
+			t.Errorf("failureName(%q) = %q, want %q", c.out, got, c.want)
 		}
 	}
 }
@@ -81,15 +81,16 @@ func TestBugsCompile(t *testing.T) {
 	}
 }
 
-// TestPlaces checks that every bug fits the source, and that the importers of its package are found, the nearest first.
-func TestPlaces(t *testing.T) {
+// TestBugsApplyToSourceAndImportersAreFound checks that every bug fits the source, and that the importers of its package are found, the
+// nearest first.
+func TestBugsApplyToSourceAndImportersAreFound(t *testing.T) {
 	t.Chdir("../..")
 	r := &runner{binDir: t.TempDir()}
 	if err := r.prepareBuild(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if at := r.bugPackages[bug.ExpiresEarly]; at != "sessions" {
-		t.Errorf("%s stands in %s", bug.ExpiresEarly, at)
+		t.Errorf("the bug %s is in the package %q, want sessions", bug.ExpiresEarly, at)
 	}
 	var names []string
 	for _, p := range transitiveImporters(r.packages, packageAt(r.packages, "sessions")) {
@@ -99,16 +100,16 @@ func TestPlaces(t *testing.T) {
 		bug.FrameUnchecked: "damage", bug.SkippedAtLag: "", bug.FenceOpen: "",
 	} {
 		if name, _ := r.extraLayer(packageAt(r.packages, r.bugPackages[b])); name != want {
-			t.Errorf("%s meets %q beside the simulation, want %q", b, name, want)
+			t.Errorf("the extra layer for the bug %s is %q, want %q", b, name, want)
 		}
 	}
 	if i, j := slices.Index(names, "locks"), slices.Index(names, "coordinator"); i < 0 || j < i {
-		t.Errorf("on sessions lean %v", names)
+		t.Errorf("the importers of sessions are %v, want locks before coordinator", names)
 	}
 }
 
-// TestFindingNeedsTheBug checks that a layer that also fails without the bug has found nothing.
-func TestFindingNeedsTheBug(t *testing.T) {
+// TestFailureWithoutTheBugIsNoFinding checks that a layer that also fails without the bug has found nothing.
+func TestFailureWithoutTheBugIsNoFinding(t *testing.T) {
 	const bugged = `[ -z "$` + bug.Environment + `" ] && exit 0; `
 	for script, want := range map[string]string{
 		bugged + `echo VIOLATION: seed 3; exit 1`:                      "seed 3",
@@ -120,7 +121,7 @@ func TestFindingNeedsTheBug(t *testing.T) {
 	} {
 		l := &layer{name: "script", program: "sh", args: []string{"-c", script}, timeout: time.Hour}
 		if f, err := l.findBug(t.Context(), bug.LogNotSynced); !strings.Contains(fmt.Sprint(f, err), want) {
-			t.Errorf("%s: %v, %v, want %s", script, f, err, want)
+			t.Errorf("findBug with the script %q = %v, %v, want a result with %q", script, f, err, want)
 		}
 	}
 }
