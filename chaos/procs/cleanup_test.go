@@ -27,8 +27,8 @@ func deadPid(t *testing.T) int {
 	return cmd.Process.Pid
 }
 
-// TestOrphaned checks that only the resources of an exited process are recognized as orphaned.
-func TestOrphaned(t *testing.T) {
+// TestOnlyResourcesOfExitedProcessAreOrphaned checks that only the resources of an exited process are recognized as orphaned.
+func TestOnlyResourcesOfExitedProcessAreOrphaned(t *testing.T) {
 	dead, alive := deadPid(t), os.Getpid()
 	for name, want := range map[string]bool{
 		fmt.Sprintf("cpb_%d", dead): true, fmt.Sprintf("cpb_%d", alive): false,
@@ -37,7 +37,7 @@ func TestOrphaned(t *testing.T) {
 		"cpb_": false, "eth0": false, "lo": false, "cpb_0": false, fmt.Sprintf("cpb%d", dead): false, fmt.Sprintf("xcpb_%d", dead): false,
 	} {
 		if got := isOrphaned(name); got != want {
-			t.Errorf("%s: %v: want %v", name, got, want)
+			t.Errorf("isOrphaned(%q) = %v, want %v", name, got, want)
 		}
 	}
 }
@@ -68,13 +68,13 @@ func TestOrphanedDisks(t *testing.T) {
 	fmt.Fprintf(&mounts, "/dev/sda1 %s/n2.disk ext4 rw 0 0\n/dev/loop4 %s/data ext4 rw 0 0\n",
 		strings.ReplaceAll(dead, " ", `\040`), strings.ReplaceAll(dead, " ", `\040`))
 	if got, want := orphanedDisks(mounts.String()), []string{filepath.Join(dead, "n1.disk")}; !slices.Equal(got, want) {
-		t.Errorf("%q: want %q", got, want)
+		t.Errorf("orphanedDisks = %q, want %q", got, want)
 	}
 }
 
-// TestFolders checks that only the directories of killed runs are removed, and not the directories of live runs or of runs with
-// findings.
-func TestFolders(t *testing.T) {
+// TestOnlyDirectoriesOfKilledRunsAreRemoved checks that only the directories of killed runs are removed, and not the directories of
+// live runs or of runs with findings.
+func TestOnlyDirectoriesOfKilledRunsAreRemoved(t *testing.T) {
 	parent, dead := t.TempDir(), deadPid(t)
 	var left, removed []string
 	for _, c := range []struct {
@@ -108,22 +108,25 @@ func TestFolders(t *testing.T) {
 	got, err := filepath.Glob(filepath.Join(parent, "*"))
 	slices.Sort(left)
 	want := slices.DeleteFunc(left, func(d string) bool { return d == filepath.Join(parent, "conch-procs-killed") })
-	if err != nil || !slices.Equal(got, want) || len(removed) != 1 {
-		t.Errorf("left are %q, removed %q: want %q (%v)", got, removed, want, err)
+	if err != nil || !slices.Equal(got, want) {
+		t.Errorf("the remaining directories are %q (error %v), want %q", got, err, want)
+	}
+	if len(removed) != 1 {
+		t.Errorf("the reported removals are %q, want 1", removed)
 	}
 }
 
-// TestNoFolder checks that a run that cannot start leaves no directory behind.
-func TestNoFolder(t *testing.T) {
+// TestFailedStartLeavesNoDirectory checks that a run that cannot start leaves no directory behind.
+func TestFailedStartLeavesNoDirectory(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("TMPDIR", dir)
 	t.Setenv(cluster.BinaryVariable, "")
 	t.Setenv("PATH", "") // Without the go command, the run cannot build conch.
 	cfg := config{nodes: 3, seed: 1, out: io.Discard, loopback: true}
 	if _, err := runChaos(context.Background(), cfg); !errors.Is(err, exec.ErrNotFound) {
-		t.Fatalf("got the error %v, want %v", err, exec.ErrNotFound)
+		t.Fatalf("a run without the go command returned %v, want %v", err, exec.ErrNotFound)
 	}
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
-		t.Errorf("it left %v (%v)", left, err)
+		t.Errorf("the run left %v in TMPDIR (error %v), want nothing", left, err)
 	}
 }

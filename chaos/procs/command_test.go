@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// TestCommand checks that the printed replay command reproduces the configuration.
-func TestCommand(t *testing.T) {
+// TestReplayCommandReproducesConfig checks that the printed replay command reproduces the configuration.
+func TestReplayCommandReproducesConfig(t *testing.T) {
 	t.Setenv("CONCH_BINARY", "")
 	for _, line := range []string{
 		"-for 30s -seed 7 -power",
@@ -30,21 +30,21 @@ func TestCommand(t *testing.T) {
 		want.dir = "somewhere"
 		command, ok := strings.CutPrefix(want.replayCommand(), "go run ./chaos procs ")
 		if !ok {
-			t.Fatalf("%q", want.replayCommand())
+			t.Fatalf("the replay command is %q, want the prefix %q", want.replayCommand(), "go run ./chaos procs ")
 		}
 		parse(&got, command)
 		want.dir = "" // Each run has its own directory.
 		if got != want {
-			t.Errorf("%q became %q: %+v and not %+v", line, command, got, want)
+			t.Errorf("the flags %q are replayed as %q, which parses to %+v, want %+v", line, command, got, want)
 		}
 	}
 	c := config{binary: "a folder/it's"}
 	if got := c.replayCommand(); !strings.Contains(got, `-binary 'a folder/it'\''s'`) {
-		t.Errorf("a path with a blank: %s", got)
+		t.Errorf("the replay command is %s, want the path of the binary quoted for the shell", got)
 	}
 	t.Setenv("CONCH_BINARY", "bin/x")
 	if got := (config{length: time.Minute}).replayCommand(); !strings.HasPrefix(got, "CONCH_BINARY=bin/x go run") {
-		t.Errorf("with a program from the environment: %s", got)
+		t.Errorf("the replay command is %q, want the prefix %q", got, "CONCH_BINARY=bin/x go run")
 	}
 }
 
@@ -64,11 +64,11 @@ func TestCanDiscardDir(t *testing.T) {
 	}{
 		{what: "all went well", ctx: t.Context(), nodes: true, want: true},
 		{what: "a violation", ctx: t.Context(), nodes: true, r: report{violations: []string{"x"}}},
-		{what: "it could not go on", ctx: t.Context(), nodes: true, r: report{abortErr: some}},
-		{what: "broken off", ctx: ended, nodes: true, err: some, want: true},
-		{what: "broken off after something was seen", ctx: ended, nodes: true, wrong: true, err: some},
+		{what: "the run was aborted", ctx: t.Context(), nodes: true, r: report{abortErr: some}},
+		{what: "cancelled", ctx: ended, nodes: true, err: some, want: true},
+		{what: "cancelled after a violation", ctx: ended, nodes: true, wrong: true, err: some},
 		{what: "a node does not start", ctx: t.Context(), nodes: true, err: some},
-		{what: "nothing could be built, or no disk be made", ctx: t.Context(), err: some, want: true},
+		{what: "the setup failed before any node started", ctx: t.Context(), err: some, want: true},
 	} {
 		r := newRunner(c.ctx, config{nodes: 3, dir: t.TempDir()})
 		r.started = c.nodes
@@ -76,7 +76,7 @@ func TestCanDiscardDir(t *testing.T) {
 			r.history.Violation("something")
 		}
 		if got := r.canDiscardDir(&c.r, c.err); got != c.want {
-			t.Errorf("%s: %v, want %v", c.what, got, c.want)
+			t.Errorf("%s: canDiscardDir = %v, want %v", c.what, got, c.want)
 		}
 	}
 }

@@ -13,7 +13,7 @@ func TestOnlyTheCancellationWarningIsExpected(t *testing.T) {
 	const hint = "(Use `node --trace-warnings ...` to show where the warning was created)\n"
 	const failure = "(node:7) Warning: something else\n"
 	if got := cancellationWarning.ReplaceAllString(warning+"(node:7) ConchWarning: "+warning+hint+failure, ""); got != failure {
-		t.Errorf("got %q, want %q", got, failure)
+		t.Errorf("the output without the cancellation warnings is %q, want %q", got, failure)
 	}
 }
 

@@ -21,23 +21,23 @@ func TestUnexpectedExit(t *testing.T) {
 		may   []expectedExit
 		wrong string
 	}{
-		"in good order":              {0, "", []expectedExit{exitClean}, ""},
-		"asked to, and it failed":    {1, full, []expectedExit{exitClean}, "exit status 1"},
-		"asked to, and it panicked":  {2, "", []expectedExit{exitClean}, "exit status 2"},
-		"asked to, and it had raced": {66, "", []expectedExit{exitClean}, "exit status 66"},
-		"killed":                     {137, "", []expectedExit{exitKilled}, ""},
-		"it was gone before":         {0, "", []expectedExit{exitKilled}, "exit status 0"},
-		"a full disk":                {1, full, []expectedExit{exitDiskFull}, ""},
-		"and it went in peace":       {0, full, []expectedExit{exitDiskFull}, "exit status 0"},
-		"and it panicked":            {2, full, []expectedExit{exitDiskFull}, "exit status 2"},
-		"another reason":             {1, "conch: serve: the node ended: the state is odd", []expectedExit{exitDiskFull}, "another reason"},
-		"no reason":                  {1, "", []expectedExit{exitDiskFull}, "another reason"},
-		"no files, or no room":       {1, full, []expectedExit{exitTooManyFiles, exitDiskFull}, ""},
-		"a segmentation fault":       {139, "", []expectedExit{exitTooManyFiles, exitKilled}, "exit status 139"},
+		"clean shutdown":            {0, "", []expectedExit{exitClean}, ""},
+		"error at shutdown":         {1, full, []expectedExit{exitClean}, "exit status 1"},
+		"panic at shutdown":         {2, "", []expectedExit{exitClean}, "exit status 2"},
+		"data race at shutdown":     {66, "", []expectedExit{exitClean}, "exit status 66"},
+		"killed":                    {137, "", []expectedExit{exitKilled}, ""},
+		"exited before the kill":    {0, "", []expectedExit{exitKilled}, "exit status 0"},
+		"a full disk":               {1, full, []expectedExit{exitDiskFull}, ""},
+		"clean exit on a full disk": {0, full, []expectedExit{exitDiskFull}, "exit status 0"},
+		"panic on a full disk":      {2, full, []expectedExit{exitDiskFull}, "exit status 2"},
+		"another reason":            {1, "conch: serve: the node ended: the state is odd", []expectedExit{exitDiskFull}, "another reason"},
+		"no reason":                 {1, "", []expectedExit{exitDiskFull}, "another reason"},
+		"one of two expected exits": {1, full, []expectedExit{exitTooManyFiles, exitDiskFull}, ""},
+		"a segmentation fault":      {139, "", []expectedExit{exitTooManyFiles, exitKilled}, "exit status 139"},
 	} {
 		got := describeUnexpectedExit(c.code, c.last, c.may...)
 		if (got == "") != (c.wrong == "") || !strings.Contains(got, c.wrong) {
-			t.Errorf("%s: %q: want %q", name, got, c.wrong)
+			t.Errorf("%s: describeUnexpectedExit = %q, want a text with %q (empty for an expected exit)", name, got, c.wrong)
 		}
 	}
 }
@@ -78,11 +78,11 @@ func TestCrashesAreViolations(t *testing.T) {
 			"trap 'echo panic: boom >&2; exit 2' TERM\necho ready now\nwhile :; do sleep 0.01; done\n",
 			[]string{"exit status 2", "panic: boom"},
 		},
-		"one was caught": {
+		"a recovered panic": {
 			"trap 'exit 0' TERM\necho '{\"level\":\"error\",\"panic\":\"boom\"}' >&2\necho ready now\nwhile :; do sleep 0.01; done\n",
 			[]string{`"panic":"boom"`},
 		},
-		"it raced": {
+		"a data race": {
 			"trap 'echo WARNING: DATA RACE >&2; exit 66' TERM\necho ready now\nwhile :; do sleep 0.01; done\n",
 			[]string{"exit status 66", "DATA RACE"},
 		},
@@ -97,27 +97,27 @@ func TestCrashesAreViolations(t *testing.T) {
 		r.checkLogsForCrashes()
 		found := r.history.Violations()
 		if len(found) != len(c.wrong) {
-			t.Errorf("%s: %q: want %q", name, found, c.wrong)
+			t.Errorf("%s: the violations are %q, want one for each of %q", name, found, c.wrong)
 			continue
 		}
 		for i, want := range c.wrong {
 			if !strings.Contains(found[i], want) {
-				t.Errorf("%s: %q: want %q", name, found[i], want)
+				t.Errorf("%s: violation %d is %q, want it to contain %q", name, i, found[i], want)
 			}
 		}
 	}
 }
 
-// TestNodeThatDoesNotStart checks that a node that fails to start is a violation, and does not abort the run unchecked.
-func TestNodeThatDoesNotStart(t *testing.T) {
+// TestFailedNodeStartIsAViolation checks that a node that fails to start is a violation, and does not abort the run unchecked.
+func TestFailedNodeStartIsAViolation(t *testing.T) {
 	r := crashRun(t, "echo panic: at once >&2; exit 2\n")
 	if _, err := r.node(0).Ended(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if err := r.restartNodes(t.Context(), 0); err != nil {
-		t.Errorf("%v: want a violation", err)
+		t.Errorf("restartNodes returned %v, want no error, because a failed start is a violation", err)
 	}
 	if found := r.history.Violations(); len(found) != 1 || !strings.Contains(found[0], "at once") {
-		t.Errorf("%q: want that it does not start, and what it said", found)
+		t.Errorf("the violations are %q, want one that quotes the node's panic", found)
 	}
 }

@@ -73,7 +73,7 @@ func TestLogsWithoutLeaderAreAnError(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := readLeaderViews([]*cluster.Node{node}); (err == nil) != understood {
-			t.Errorf("%s: error %v, but understood should be %v", log, err, understood)
+			t.Errorf("readLeaderViews of the log %s returned %v, want an error: %v", log, err, !understood)
 		}
 	}
 }

@@ -58,11 +58,12 @@ func TestEveryFaultKindIsInjected(t *testing.T) {
 		counts, noEffect := n.faultCounts()
 		for _, c := range n.kinds {
 			if counts[c.kind] == 0 {
-				t.Errorf("%q never took effect: %v, in vain %v", c.kind, counts, noEffect)
+				t.Errorf("the fault %q never took effect; faults with an effect: %v, without an effect: %v", c.kind, counts, noEffect)
 			}
 		}
 		if noEffect["vain at first"] != 3 || counts["one"] < 5 {
-			t.Errorf("%v, in vain %v", counts, noEffect)
+			t.Errorf("the faults with an effect are %v, want at least 5 of the kind one; those without an effect are %v, want 3 of %q",
+				counts, noEffect, "vain at first")
 		}
 	})
 }

@@ -41,13 +41,13 @@ func TestCheckLosses(t *testing.T) {
 		}, true},
 		"its client was stopped":              {nil, []outage{{client: "c", from: 95 * time.Second, to: 99 * time.Second}}, true},
 		"another client was stopped":          {nil, []outage{{client: "d", from: 95 * time.Second, to: 99 * time.Second}}, false},
-		"the only node that it goes to":       {func(l *recorder.Loss) { l.Pinned = "n1" }, []outage{node("n1", 90, 99)}, true},
-		"another one than its only node":      {func(l *recorder.Loss) { l.Pinned = "n2" }, []outage{node("n1", 90, 99)}, false},
-		"a short one, with one node of three": {func(l *recorder.Loss) { l.TTL = time.Second }, []outage{node("n1", 90, 99)}, true},
-		"the only node at the other end of a link": {func(l *recorder.Loss) { l.Pinned = "n2" }, []outage{
+		"its pinned node was down":            {func(l *recorder.Loss) { l.Pinned = "n1" }, []outage{node("n1", 90, 99)}, true},
+		"another node than its own was down":  {func(l *recorder.Loss) { l.Pinned = "n2" }, []outage{node("n1", 90, 99)}, false},
+		"a short TTL, with one node of three": {func(l *recorder.Loss) { l.TTL = time.Second }, []outage{node("n1", 90, 99)}, true},
+		"the link to its pinned node was cut": {func(l *recorder.Loss) { l.Pinned = "n2" }, []outage{
 			{nodes: []string{"n1"}, cutPeer: "n2", from: 95 * time.Second, to: 97 * time.Second},
 		}, true},
-		"the other end, for who can go elsewhere": {nil, []outage{
+		"a cut link, and no pinned node": {nil, []outage{
 			{nodes: []string{"n1"}, cutPeer: "n2", from: 95 * time.Second, to: 97 * time.Second},
 		}, false},
 		"a node that did not run for long counts": {nil, []outage{node("n1", 90, 99), stall("n2", 97000, 98100)}, true},
@@ -61,8 +61,8 @@ func TestCheckLosses(t *testing.T) {
 		"four seconds, a node and a stall": {
 			func(l *recorder.Loss) { l.TTL = 4 * time.Second }, []outage{node("n1", 90, 99), stall("", 97000, 97160)}, true,
 		},
-		"four seconds, and a node":           {func(l *recorder.Loss) { l.TTL = 4 * time.Second }, []outage{node("n1", 90, 99)}, false},
-		"a short one, with everything sound": {func(l *recorder.Loss) { l.TTL = time.Second }, []outage{node("n1", 80, 90)}, false},
+		"four seconds, and a node":            {func(l *recorder.Loss) { l.TTL = 4 * time.Second }, []outage{node("n1", 90, 99)}, false},
+		"a short TTL, with all nodes healthy": {func(l *recorder.Loss) { l.TTL = time.Second }, []outage{node("n1", 80, 90)}, false},
 	} {
 		l := lost
 		if c.change != nil {
@@ -70,7 +70,7 @@ func TestCheckLosses(t *testing.T) {
 		}
 		bad, excuses := checkLosses([]recorder.Loss{l}, c.outages, 3)
 		if got := len(bad) == 0; got != c.excused || got != (excuses == 1) {
-			t.Errorf("%s: excused=%v (%d): want %v", name, got, excuses, c.excused)
+			t.Errorf("%s: got the violations %q and %d excused losses, want the loss to be excused: %v", name, bad, excuses, c.excused)
 		}
 	}
 }
@@ -86,7 +86,7 @@ func TestHostStallTime(t *testing.T) {
 		{0, 100, 50}, {4, 5, 1}, {5, 10, 0}, {15, 55, 30}, {100, 300, 100}, {60, 95, 0}, {300, 400, 0},
 	} {
 		if got := hostStallTime(list, c.from, c.to); got != c.want {
-			t.Errorf("between %d and %d: %d: want %d", c.from, c.to, got, c.want)
+			t.Errorf("the stall time between %d and %d is %d, want %d", c.from, c.to, got, c.want)
 		}
 	}
 }
@@ -97,10 +97,10 @@ func TestThreadWaits(t *testing.T) {
 		t.Skip("/proc has no scheduler statistics: use a kernel with CONFIG_SCHED_INFO")
 	}
 	if waits := threadWaits(os.Getpid()); len(waits) == 0 {
-		t.Error("the threads of this process are missing")
+		t.Error("threadWaits returned no threads for this process, want at least one")
 	}
 	if waits := threadWaits(0); len(waits) != 0 {
-		t.Errorf("of no process: %v", waits)
+		t.Errorf("threadWaits of a nonexistent process = %v, want no threads", waits)
 	}
 }
 
@@ -117,18 +117,18 @@ func TestNoticesReachTheJournal(t *testing.T) {
 	p.recordMessage(m, map[int]int{})
 	bad := check.RunAll(j.History()).Violations
 	if len(bad) != 1 || bad[0].Checker != "interventions" {
-		t.Errorf("a client is notified of what no operator did, and found is %v", bad)
+		t.Errorf("a notice without an operator's request gives the violations %v, want one from the interventions checker", bad)
 	}
 }
 
-// TestRefusedHolder checks that a violation in a client process is a violation of the run.
-func TestRefusedHolder(t *testing.T) {
+// TestViolationInClientProcessFailsTheRun checks that a violation in a client process is a violation of the run.
+func TestViolationInClientProcessFailsTheRun(t *testing.T) {
 	j := recorder.NewJournal()
 	p := &clientProcess{worker: newWorker(clientSpec{}, j)}
 	var line bytes.Buffer
 	(&pipeSink{out: json.NewEncoder(&line)}).Count(recorder.HolderRejectedCounter)
 	p.readMessages(&line)
 	if found := j.Violations(); len(found) != 1 || found[0] != recorder.HolderRejectedCounter {
-		t.Errorf("found %q", found)
+		t.Errorf("the violations are %q, want only %q", found, recorder.HolderRejectedCounter)
 	}
 }

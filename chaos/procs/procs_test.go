@@ -67,21 +67,30 @@ func shortRun(t *testing.T, binary, requiredFault string) {
 	}
 	r, err := runChaos(t.Context(), cfg)
 	if err != nil {
-		t.Fatalf("%v\n%s", err, out.Bytes())
+		t.Fatalf("the chaos run failed: %v\n%s", err, out.Bytes())
 	}
 	r.print(&out)
 	if len(r.violations) > 0 || r.abortErr != nil {
-		t.Fatalf("%s", out.Bytes())
+		t.Fatalf("the run has %d violations and the abort error %v, want neither:\n%s", len(r.violations), r.abortErr, out.Bytes())
 	}
 	t.Logf("%s", out.Bytes())
-	if writes := r.operations[protectedWrites]; r.historySize < want.operations || r.revisions < want.revisions || writes < want.writes {
-		t.Errorf("%d operations, %d revisions and %d writes were checked, want at least %+v", r.historySize, r.revisions, writes, want)
+	if r.historySize < want.operations {
+		t.Errorf("%d operations were checked, want at least %d", r.historySize, want.operations)
 	}
-	if r.faultKinds() < want.faultKinds || (requiredFault != "" && r.faults[requiredFault] == 0) {
-		t.Errorf("the faults were %v, want at least %+v", r.faults, want)
+	if r.revisions < want.revisions {
+		t.Errorf("%d revisions were checked, want at least %d", r.revisions, want.revisions)
+	}
+	if writes := r.operations[protectedWrites]; writes < want.writes {
+		t.Errorf("%d protected writes were checked, want at least %d", writes, want.writes)
+	}
+	if r.faultKinds() < want.faultKinds {
+		t.Errorf("the faults were %v, want at least %d kinds", r.faults, want.faultKinds)
+	}
+	if requiredFault != "" && r.faults[requiredFault] == 0 {
+		t.Errorf("the faults were %v, want %q at least once", r.faults, requiredFault)
 	}
 	if sum := r.toTally(); sum.Counts[runs.Checked] == 0 || sum.FaultKinds() != uint64(r.faultKinds()) {
-		t.Errorf("its tally: %+v", sum)
+		t.Errorf("the tally of the run is %+v, want some checked operations and %d kinds of faults", sum, r.faultKinds())
 	}
 }
 
@@ -90,12 +99,12 @@ func skipPart(t *testing.T, part, remedy string, cause error) {
 	t.Run(part, func(t *testing.T) { t.Skipf("%v: %s", cause, remedy) })
 }
 
-// TestLoopbackPlan checks that a run without namespaces or disks does not choose faults that need them.
-func TestLoopbackPlan(t *testing.T) {
+// TestLoopbackRunOmitsNetworkAndDiskFaults checks that a run without namespaces or disks does not choose faults that need them.
+func TestLoopbackRunOmitsNetworkAndDiskFaults(t *testing.T) {
 	for _, c := range (&faultFactory{nodeSet: &nodeSet{}}).availableKinds() {
 		switch c.kind {
 		case "isolated", "one way", "flapping", "power cut", "disk full", "disk stalled", "a sync fails":
-			t.Errorf("%q is chosen without a network or disks of its own", c.kind)
+			t.Errorf("the fault %q is available in a run without network namespaces or disks, want it excluded", c.kind)
 		}
 	}
 }

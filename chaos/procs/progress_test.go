@@ -21,16 +21,16 @@ func TestProgressOverdue(t *testing.T) {
 		took, held time.Duration
 		late       bool
 	}{
-		"just in time":                           {progressTimeout, 0, false},
-		"later":                                  {progressTimeout + 1, 0, true},
-		"the machine was held up for the rest":   {progressTimeout + 5, 5, false},
-		"and not for all of it":                  {progressTimeout + 6, 5, true},
-		"at last, and it was held up all along":  {maxProgressWait, maxProgressWait, false},
-		"later than that, whatever held it up":   {maxProgressWait + 1, maxProgressWait, true},
-		"nothing has passed, and all of it held": {0, 0, false},
+		"just in time":                          {progressTimeout, 0, false},
+		"later":                                 {progressTimeout + 1, 0, true},
+		"a host stall covers the excess":        {progressTimeout + 5, 5, false},
+		"a host stall is too short":             {progressTimeout + 6, 5, true},
+		"at the maximum wait, always stalled":   {maxProgressWait, maxProgressWait, false},
+		"past the maximum wait, always stalled": {maxProgressWait + 1, maxProgressWait, true},
+		"no time has passed":                    {0, 0, false},
 	} {
 		if progressOverdue(c.took, c.held) != c.late {
-			t.Errorf("%s: %v, of which %v were held up: too late: %v", name, c.took, c.held, !c.late)
+			t.Errorf("%s: progressOverdue(%v, %v) = %v, want %v", name, c.took, c.held, !c.late, c.late)
 		}
 	}
 }
@@ -47,9 +47,9 @@ func namedRunner(t *testing.T, nodes int) *runner {
 	return r
 }
 
-// TestProgress checks that a client is reported if it is not served in time after all faults have healed. This holds for in-process
-// clients and client processes, whatever they were served earlier.
-func TestProgress(t *testing.T) {
+// TestUnservedClientsAreReported checks that a client is reported if it is not served in time after all faults have healed. This holds
+// for in-process clients and client processes, whatever they were served earlier.
+func TestUnservedClientsAreReported(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // The timeout ends the wait if nothing is reported.
 	defer cancel()
 	client := func(name string) *worker {
@@ -78,19 +78,19 @@ func TestProgress(t *testing.T) {
 	out := &report{}
 	r.awaitProgress(short, out, late)
 	if len(out.violations) != 0 || out.stuck {
-		t.Errorf("the machine was held up, and found is %q", out.violations)
+		t.Errorf("during a host stall the violations are %q and stuck is %v, want none and false", out.violations, out.stuck)
 	}
 	over()
 
 	r.outages = &outageLog{}
 	waiting := r.unservedClients(map[*worker]int64{r.workers[0]: 7, r.workers[1]: 7, r.processes[0].worker: 7})
 	if !slices.Equal(waiting, []string{"alone", "apart"}) {
-		t.Errorf("waiting are %q", waiting)
+		t.Errorf("the unserved clients are %q, want alone and apart", waiting)
 	}
 	r.workers, r.processes = r.workers[1:], nil
 	r.awaitProgress(ctx, out, now())
 	if len(out.violations) != 0 || out.slowestRecovery == 0 {
-		t.Errorf("after %v: found %q", out.slowestRecovery, out.violations)
+		t.Errorf("the violations are %q and the slowest recovery is %v, want none and more than 0", out.violations, out.slowestRecovery)
 	}
 }
 
@@ -124,7 +124,8 @@ func TestLongHoldDoesNotFailProgress(t *testing.T) {
 	out := &report{}
 	r.awaitProgress(ctx, out, now()-yieldAfter)
 	if len(out.violations) != 0 || out.slowestRecovery < yieldAfter {
-		t.Errorf("after %v: found %q", out.slowestRecovery, out.violations)
+		t.Errorf("the violations are %q and the slowest recovery is %v, want none and at least %v",
+			out.violations, out.slowestRecovery, yieldAfter)
 	}
 	if holder.mustYield() {
 		t.Error("the yield file still exists after every client was served")
@@ -140,7 +141,10 @@ func TestStoppedNodesExcuseOnlyLaterLosses(t *testing.T) {
 	}
 	losses = append(losses, recorder.Loss{Client: "later", TTL: 5 * time.Second, At: now() + 4*time.Second})
 	bad, excused := checkLosses(losses, r.outages.listOutages(), 3)
-	if excused != 1 || len(bad) != 1 || !strings.Contains(bad[0], "earlier") {
-		t.Errorf("%d losses were excused, and the violations are %q", excused, bad)
+	if excused != 1 {
+		t.Errorf("%d losses were excused, want 1", excused)
+	}
+	if len(bad) != 1 || !strings.Contains(bad[0], "earlier") {
+		t.Errorf("the violations are %q, want only the earlier loss", bad)
 	}
 }

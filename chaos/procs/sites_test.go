@@ -27,8 +27,8 @@ func parseFlags(t *testing.T, line string) config {
 	return cfg
 }
 
-// TestSteadySites makes one large write from each site, on the worst links that Conch supports.
-func TestSteadySites(t *testing.T) {
+// TestLargeWritesFromDistantSites makes one large write from each site, on the worst links that Conch supports.
+func TestLargeWritesFromDistantSites(t *testing.T) {
 	tier.Require(t, tier.Full, "runs real processes for a minute")
 	wan.Require(t)
 	binary, err := cluster.Build(t.Context(), t.TempDir())
@@ -40,11 +40,11 @@ func TestSteadySites(t *testing.T) {
 	cfg.binary, cfg.out, cfg.withoutJava = binary, &out, true
 	r, err := runChaos(t.Context(), cfg)
 	if err != nil {
-		t.Fatalf("%v\n%s", err, out.Bytes())
+		t.Fatalf("the chaos run failed: %v\n%s", err, out.Bytes())
 	}
 	r.print(&out)
 	if len(r.violations) > 0 || r.abortErr != nil {
-		t.Fatalf("%s", out.Bytes())
+		t.Fatalf("the run has %d violations and the abort error %v, want neither:\n%s", len(r.violations), r.abortErr, out.Bytes())
 	}
 	if got := r.operations[largeWrites]; got != 3 {
 		t.Errorf("the run made %d large writes, want 3", got)
