@@ -8,7 +8,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-func TestSameState(t *testing.T) {
+func TestCheckSameState(t *testing.T) {
 	hashes := func(list ...string) sdk.Hashes {
 		h := sdk.Hashes{Equal: true}
 		for _, x := range list {
@@ -24,18 +24,21 @@ func TestSameState(t *testing.T) {
 		got   sdk.Hashes
 		sound bool
 	}{
-		"the same":                        {hashes("a", "a", "a"), true},
-		"one differs":                     {hashes("a", "a", "b"), false},
-		"the first differs":               {hashes("b", "a", "a"), false},
-		"one has not answered":            {silent, false},
-		"one says nothing":                {hashes("a", "", "a"), false},
-		"no node says anything":           {hashes("", "", ""), false},
-		"one is missing":                  {hashes("a", "a"), false},
-		"the cell says that they are not": {unequal, false},
+		"the same":                       {hashes("a", "a", "a"), true},
+		"one differs":                    {hashes("a", "a", "b"), false},
+		"the first differs":              {hashes("b", "a", "a"), false},
+		"a node has not responded":       {silent, false},
+		"a node has no hash":             {hashes("a", "", "a"), false},
+		"no node has a hash":             {hashes("", "", ""), false},
+		"one is missing":                 {hashes("a", "a"), false},
+		"the cluster reports a mismatch": {unequal, false},
 	} {
 		err := CheckSameState(c.got, 3)
-		if (err == nil) != c.sound || (err != nil && !strings.Contains(fmt.Sprint(err), "have not reported one hash")) {
-			t.Errorf("%s: %v", name, err)
+		if (err == nil) != c.sound {
+			t.Errorf("%s: CheckSameState returned %v, want an error: %v", name, err, !c.sound)
+		}
+		if want := "have not reported one hash"; err != nil && !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: CheckSameState returned %v, want an error with %q", name, err, want)
 		}
 	}
 }

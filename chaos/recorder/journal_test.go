@@ -14,7 +14,7 @@ func TestMayBeRevoked(t *testing.T) {
 	j := NewJournal()
 	id := j.beginIntervention(check.Intervention{Kind: check.BreakLock, Token: 4})
 	if !j.MayBeRevoked(1, 4) {
-		t.Error("what is not answered yet may have been done")
+		t.Error("MayBeRevoked = false while a break of the token is pending, want true")
 	}
 	j.endIntervention(id, check.Intervention{Kind: check.BreakLock, Token: 4, Outcome: check.Refused})
 	j.beginIntervention(check.Intervention{Kind: check.Transfer, Token: 5, Session: 9})
@@ -24,7 +24,7 @@ func TestMayBeRevoked(t *testing.T) {
 		doomed         bool
 	}{{1, 4, false}, {1, 5, true}, {1, 0, false}, {9, 0, false}, {9, 6, false}, {7, 4, true}, {7, 0, true}, {0, 0, false}} {
 		if j.MayBeRevoked(x.session, x.token) != x.doomed {
-			t.Errorf("an operator may have taken token %d away, or have ended session %d: %v", x.token, x.session, !x.doomed)
+			t.Errorf("MayBeRevoked(session %d, token %d) = %v, want %v", x.session, x.token, !x.doomed, x.doomed)
 		}
 	}
 }
@@ -51,9 +51,10 @@ func (g fakeGrant) Done() <-chan struct{} {
 	return c
 }
 
-// TestHold checks that a client believes in a grant until the client checks the grant, but never beyond the deadline. It also checks
-// that a rejected token of a holder is a violation, unless the holder has lost the lock or an operator may have revoked the lock.
-func TestHold(t *testing.T) {
+// TestHoldRecordsItsEndAndRejectedTokens checks that a client believes in a grant until the client checks the grant, but never beyond
+// the deadline. It also checks that a rejected token of a holder is a violation, unless the holder has lost the lock or an operator may
+// have revoked the lock.
+func TestHoldRecordsItsEndAndRejectedTokens(t *testing.T) {
 	const newest = sdk.Token(5)
 	began, over := time.Now(), errors.New("over")
 	now := func() check.Time { return time.Since(began) + time.Hour }
@@ -62,13 +63,13 @@ func TestHold(t *testing.T) {
 		from, to time.Duration // Relative to now.
 		wrong    string
 	}{
-		"held":                     {fakeGrant{token: newest, deadline: began.Add(time.Hour)}, 0, time.Minute, ""},
-		"over before its deadline": {fakeGrant{token: newest - 1, err: over, deadline: began.Add(time.Hour)}, 0, time.Minute, ""},
-		"over before its client looks": {fakeGrant{
+		"held":                      {fakeGrant{token: newest, deadline: began.Add(time.Hour)}, 0, time.Minute, ""},
+		"ended before its deadline": {fakeGrant{token: newest - 1, err: over, deadline: began.Add(time.Hour)}, 0, time.Minute, ""},
+		"deadline passed before the check": {fakeGrant{
 			token: newest - 1, err: over, deadline: began.Add(-5 * time.Second),
 		}, -6 * time.Second, -4 * time.Second, ""},
-		"refused, and held":   {fakeGrant{token: newest - 1, deadline: began.Add(time.Hour)}, 0, time.Minute, HolderRejectedCounter},
-		"refused, and broken": {fakeGrant{token: newest - 2, deadline: began.Add(time.Hour)}, 0, time.Minute, ""},
+		"rejected while held":  {fakeGrant{token: newest - 1, deadline: began.Add(time.Hour)}, 0, time.Minute, HolderRejectedCounter},
+		"rejected after break": {fakeGrant{token: newest - 2, deadline: began.Add(time.Hour)}, 0, time.Minute, ""},
 	} {
 		j, alarms := NewJournal(), 0
 		j.OnViolation = func() { alarms++ }
@@ -80,10 +81,11 @@ func TestHold(t *testing.T) {
 		j.Begin(check.Operation{})
 		w.Hold(t.Context(), c.grant, time.Millisecond, "y")
 		if until := j.Operations()[0].Until - time.Hour; until < c.from || until > c.to {
-			t.Errorf("%s: it believed until %v from now", what, until)
+			t.Errorf("%s: the recorded hold ends %v from now, want between %v and %v", what, until, c.from, c.to)
 		}
 		if found := strings.Join(j.Violations(), ""); found != c.wrong || (alarms > 0) != (found != "") {
-			t.Errorf("%s: found %q, %d alarms", what, found, alarms)
+			t.Errorf("%s: got the violations %q and %d calls of OnViolation, want %q, and calls only with a violation",
+				what, found, alarms, c.wrong)
 		}
 	}
 }
