@@ -51,8 +51,8 @@ func (r Release) guarantees(dir string) bool {
 	return r.Level >= 4 || top == "sdk" || top == "conchtest"
 }
 
-// TestAPI checks that code which compiles with the packages of a release also compiles with today's packages.
-func TestAPI(t *testing.T) {
+// TestGoAPIIsCompatibleWithReleases checks that code which compiles with the packages of a release also compiles with today's packages.
+func TestGoAPIIsCompatibleWithReleases(t *testing.T) {
 	t.Parallel()
 	tool := buildAPICompare(t)
 	root := repositoryRoot(t)
@@ -61,8 +61,11 @@ func TestAPI(t *testing.T) {
 			r.RequireTier(t)
 			source := r.NeedSource(t)
 			modules := importablePackages(t, source, r.guarantees)
-			if !slices.Contains(modules["."], "sdk") || (r.Level >= 4 && len(modules["."]) < 40) {
-				t.Fatalf("too few packages were found: %v", modules)
+			if !slices.Contains(modules["."], "sdk") {
+				t.Fatalf("the importable packages of the release are %v, want sdk among them", modules)
+			}
+			if r.Level >= 4 && len(modules["."]) < 40 {
+				t.Fatalf("the root module of the release has %d importable packages, want at least 40: %v", len(modules["."]), modules)
 			}
 			for _, dir := range slices.Sorted(maps.Keys(modules)) {
 				t.Run(path.Join("conch", dir), func(t *testing.T) {
@@ -74,7 +77,7 @@ func TestAPI(t *testing.T) {
 						changes = withoutAllowed(t, changes, r.allowedChanges())
 					}
 					for _, change := range slices.DeleteFunc(changes, r.allowsUnexportedField) {
-						t.Error(change)
+						t.Errorf("incompatible API change since the release: %s", change)
 					}
 				})
 			}
@@ -94,7 +97,7 @@ func withoutAllowed(t *testing.T, changes, allowedChanges []string) []string {
 	return changes
 }
 
-// TestAPIChangesAreFound runs the discovery and the comparison of TestAPI on two versions of a small repository.
+// TestAPIChangesAreFound runs the discovery and the comparison of TestGoAPIIsCompatibleWithReleases on two versions of a small repository.
 func TestAPIChangesAreFound(t *testing.T) {
 	t.Parallel()
 	tool := buildAPICompare(t)
@@ -194,7 +197,7 @@ func isLibrary(t *testing.T, dir string) bool {
 	}
 	p, err := build.ImportDir(dir, 0)
 	if _, empty := errors.AsType[*build.NoGoError](err); err != nil && !empty {
-		t.Fatal(err)
+		t.Fatalf("reading the Go package in %s: %v", dir, err)
 	}
 	return len(p.GoFiles) > 0 && !p.IsCommand()
 }

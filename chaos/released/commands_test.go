@@ -11,9 +11,9 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli"
 )
 
-// TestCommands checks that every command and flag of the releases still exists, with the same shorthand, type, default
-// and environment variable.
-func TestCommands(t *testing.T) {
+// TestCommandsAreCompatibleWithReleases checks that every command and flag of the releases still exists, with the same shorthand, type,
+// default and environment variable.
+func TestCommandsAreCompatibleWithReleases(t *testing.T) {
 	t.Parallel()
 	current := commandlist.Lines(cli.New().Commands())
 	for _, r := range All {
@@ -27,11 +27,11 @@ func TestCommands(t *testing.T) {
 			}
 			old := strings.Split(strings.TrimSpace(string(out)), "\n")
 			if len(old) < 400 {
-				t.Fatalf("the released conch has only %d lines", len(old))
+				t.Fatalf("the released conch lists %d commands and flags, want at least 400", len(old))
 			}
 			for _, line := range missingLines(old, current) {
 				if !slices.ContainsFunc(r.correctedDefaults(), func(c string) bool { return strings.HasPrefix(line, c) }) {
-					t.Errorf("today's conch lacks: %s", line)
+					t.Errorf("a command or flag of the release was removed or changed: %s", line)
 				}
 			}
 		})

@@ -14,8 +14,8 @@ import (
 // japicmpVersion is a version for which Maven Central has the jar with dependencies.
 const japicmpVersion = "0.23.1"
 
-// TestJavaAPI checks that code which compiles or links with the jars of a release also does so with today's jars.
-func TestJavaAPI(t *testing.T) {
+// TestJavaAPIIsCompatibleWithReleases checks that code which compiles or links with the jars of a release also does so with today's jars.
+func TestJavaAPIIsCompatibleWithReleases(t *testing.T) {
 	tier.Require(t, tier.CI, "it builds the released Java client")
 	t.Parallel()
 	today := filepath.Join(repositoryRoot(t), "clients")
@@ -35,7 +35,7 @@ func TestJavaAPI(t *testing.T) {
 				}
 				old := moduleJar(r.NeedJavaBuild(t, module), module)
 				if report, err := compareJars(t, tool, old, moduleJar(today, module)); err != nil {
-					t.Errorf("japicmp: %v\n%s", err, report)
+					t.Errorf("japicmp failed or found an incompatible change since the release: %v\n%s", err, report)
 				}
 			})
 		}
@@ -55,7 +55,7 @@ func TestJavaAPI(t *testing.T) {
 func skipWithoutJava(t *testing.T, missing error) {
 	t.Helper()
 	if missing != nil && os.Getenv(javaclient.RequireVariable) != "" {
-		t.Fatal(missing)
+		t.Fatalf("%s is set, but a prerequisite of the Java tests is missing: %v", javaclient.RequireVariable, missing)
 	}
 	if missing != nil {
 		t.Skip(missing)

@@ -10,9 +10,9 @@ import (
 	"testing"
 )
 
-// TestOpenAPI checks that every HTTP route, parameter, status code, JSON field and enum value of the releases still
+// TestOpenAPIIsCompatibleWithReleases checks that every HTTP route, parameter, status code, JSON field and enum value of the releases still
 // exists with the same type, and that no existing route has a new required input.
-func TestOpenAPI(t *testing.T) {
+func TestOpenAPIIsCompatibleWithReleases(t *testing.T) {
 	read := func(t *testing.T, root string) []string {
 		text, err := os.ReadFile(filepath.Join(root, "docs", "openapi.json"))
 		if err != nil {
@@ -24,10 +24,10 @@ func TestOpenAPI(t *testing.T) {
 		t.Run(r.Commit, func(t *testing.T) {
 			old := read(t, r.NeedSource(t))
 			if len(old) < 500 {
-				t.Fatalf("the released description has only %d facts", len(old))
+				t.Fatalf("the released OpenAPI description has %d facts, want at least 500", len(old))
 			}
 			for _, change := range openAPIChanges(old, read(t, repositoryRoot(t))) {
-				t.Error(change)
+				t.Errorf("incompatible HTTP API change since the release: %s", change)
 			}
 		})
 	}
@@ -45,8 +45,11 @@ func TestOpenAPIChangesAreFound(t *testing.T) {
 		{`"name": "p"`, `"name": "p", "required": true`, "newly required: paths /a get parameters query:p required = true"},
 	} {
 		changes := openAPIChanges(openAPIFacts(t, old), openAPIFacts(t, strings.Replace(old, test.from, test.to, 1)))
-		if (test.want == "" && len(changes) > 0) || (test.want != "" && !slices.Contains(changes, test.want)) {
-			t.Errorf("%s replaced by %s: got %q, want %q", test.from, test.to, changes, test.want)
+		if test.want == "" && len(changes) > 0 {
+			t.Errorf("replacing %s by %s gives the changes %q, want none", test.from, test.to, changes)
+		}
+		if test.want != "" && !slices.Contains(changes, test.want) {
+			t.Errorf("replacing %s by %s gives the changes %q, want %q among them", test.from, test.to, changes, test.want)
 		}
 	}
 }

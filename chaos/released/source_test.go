@@ -12,28 +12,28 @@ import (
 	"testing"
 )
 
-// TestMachines checks that the packages of each release import each other at their overlay paths.
-func TestMachines(t *testing.T) {
+// TestReleasedPackagesImportOnlyTheirOwnRelease checks that the packages of each release import each other at their overlay paths.
+func TestReleasedPackagesImportOnlyTheirOwnRelease(t *testing.T) {
 	added := NeedMachines(t).Added
 	for _, r := range All {
 		for _, name := range []string{"record", "locks", "coordinator/store", "coordinator/machine"} {
 			if !slices.ContainsFunc(slices.Collect(maps.Keys(added)), func(file string) bool {
 				return filepath.ToSlash(filepath.Dir(file)) == r.overlayDir()+"/"+name
 			}) {
-				t.Errorf("%s: nothing of package %s was added", r, name)
+				t.Errorf("%s: the overlay has no file of the package %s", r, name)
 			}
 		}
 		for name, text := range added {
 			rest := strings.ReplaceAll(text, module+"/"+r.overlayDir(), "")
 			if strings.HasPrefix(name, r.overlayDir()) && strings.Contains(rest, `"`+module) {
-				t.Errorf("%s imports a package of another program", name)
+				t.Errorf("%s imports a Conch package from outside its own release", name)
 			}
 		}
 	}
 }
 
-// TestOnce checks that a cached path is not created again, and that a failed attempt is not cached.
-func TestOnce(t *testing.T) {
+// TestCreateOnceCachesOnlySuccess checks that a cached path is not created again, and that a failed attempt is not cached.
+func TestCreateOnceCachesOnlySuccess(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "cache", "thing")
 	calls := 0
 	thing := func(err error) func(string) error {
@@ -46,21 +46,24 @@ func TestOnce(t *testing.T) {
 		}
 	}
 	if _, err := createOnce(path, thing(os.ErrInvalid)); err != os.ErrInvalid {
-		t.Errorf("it failed: %v", err)
+		t.Errorf("createOnce with a failing function returned %v, want %v", err, os.ErrInvalid)
 	}
 	for range 2 {
 		if got, err := createOnce(path, thing(nil)); got != path || err != nil {
-			t.Errorf("%s, %v", got, err)
+			t.Errorf("createOnce = %q, %v, want %q and no error", got, err, path)
 		}
 	}
+	if calls != 2 {
+		t.Errorf("the create function was called %d times, want 2: one failure and one success", calls)
+	}
 	// The cache has the file and its lock.
-	if left, err := os.ReadDir(filepath.Dir(path)); calls != 2 || len(left) != 2 || err != nil {
-		t.Errorf("it was made %d times, and the cache has %v: %v", calls, left, err)
+	if left, err := os.ReadDir(filepath.Dir(path)); len(left) != 2 || err != nil {
+		t.Errorf("the cache has %v (error %v), want the file and its lock", left, err)
 	}
 }
 
-// TestOnceConcurrently checks that callers which need the same path at the same time create it only once.
-func TestOnceConcurrently(t *testing.T) {
+// TestCreateOnceWithConcurrentCallers checks that callers which need the same path at the same time create it only once.
+func TestCreateOnceWithConcurrentCallers(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("the cache has no file lock on Windows")
 	}
@@ -84,6 +87,6 @@ func TestOnceConcurrently(t *testing.T) {
 	}
 	done.Wait()
 	if calls.Load() != 1 {
-		t.Errorf("the file was created %d times", calls.Load())
+		t.Errorf("the file was created %d times, want once", calls.Load())
 	}
 }

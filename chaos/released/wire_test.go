@@ -21,9 +21,9 @@ import (
 	"github.com/conch-lock/conch/etcd/queue"
 )
 
-// TestWire checks that every method, field and enum value of the released contracts still has the same number, name, type and
-// cardinality.
-func TestWire(t *testing.T) {
+// TestWireProtocolIsCompatibleWithReleases checks that every method, field and enum value of the released contracts still has the same
+// number, name, type and cardinality.
+func TestWireProtocolIsCompatibleWithReleases(t *testing.T) {
 	for _, c := range []struct {
 		generated  string // The file with the generated code.
 		current    protoreflect.FileDescriptor
@@ -40,16 +40,16 @@ func TestWire(t *testing.T) {
 			t.Run(r.Commit+"/"+c.current.Path(), func(t *testing.T) {
 				old := describeContract(releasedWire(t, filepath.Join(r.NeedSource(t), c.generated)))
 				if len(old) < c.minLines {
-					t.Fatalf("the released contract has only %d lines", len(old))
+					t.Fatalf("the description of the released proto file has %d lines, want at least %d", len(old), c.minLines)
 				}
 				for _, line := range missingLines(old, describeContract(c.current)) {
-					t.Errorf("today's contract lacks: %s", line)
+					t.Errorf("a part of the released protocol was removed or changed: %s", line)
 				}
 			})
 		}
 	}
 	if got := missingLines([]string{"a = 1", "b = 2"}, []string{"a = 1", "b = 3", "c = 4"}); !slices.Equal(got, []string{"b = 2"}) {
-		t.Errorf("the comparison finds that %q are missing", got)
+		t.Errorf("missingLines = %q, want only %q", got, "b = 2")
 	}
 }
 
