@@ -80,6 +80,6 @@ func (s situations) checkLevel3(t *testing.T) {
 
 func (s situations) requireOccurred(t *testing.T, what string) {
 	if s[what] == 0 {
-		t.Errorf("it never came up: %s", what)
+		t.Errorf("the situation %q never occurred in the random logs, so it was not compared", what)
 	}
 }

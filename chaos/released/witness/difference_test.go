@@ -5,8 +5,9 @@ import (
 	"testing"
 )
 
-// TestDifference checks that a difference is reported with its field path, and that fields that the release lacks are ignored.
-func TestDifference(t *testing.T) {
+// TestFirstDifferenceNamesTheField checks that a difference is reported with its field path, and that fields that the release lacks are
+// ignored.
+func TestFirstDifferenceNamesTheField(t *testing.T) {
 	type text string
 	type was struct {
 		Name   string
@@ -39,8 +40,12 @@ func TestDifference(t *testing.T) {
 			List []*struct{ N int64 }
 		}{"a", one(7)}, ".Sum: there is none today"},
 	} {
-		if got := firstDifference(released, x.today); got != x.want && (x.want == "" || !strings.HasPrefix(got, x.want)) {
-			t.Errorf("%+v: %q, want %q", x.today, got, x.want)
+		got := firstDifference(released, x.today)
+		if x.want == "" && got != "" {
+			t.Errorf("the first difference to %+v is %q, want none", x.today, got)
+		}
+		if !strings.HasPrefix(got, x.want) {
+			t.Errorf("the first difference to %+v is %q, want the prefix %q", x.today, got, x.want)
 		}
 	}
 }

@@ -21,7 +21,7 @@ import (
 func TestSameAsReleased(t *testing.T) {
 	if !Available {
 		if said, err := runRebuilt(t, released.NeedMachines(t)); err != nil {
-			t.Fatalf("%v\n%s", err, said)
+			t.Fatalf("the test failed in the build with the released state machines: %v\n%s", err, said)
 		}
 		return
 	}
@@ -48,8 +48,8 @@ func TestSameAsReleased(t *testing.T) {
 	}
 }
 
-// TestSeesDifference checks that a single changed word or number in a release is detected.
-func TestSeesDifference(t *testing.T) {
+// TestChangeInAReleaseIsDetected checks that a single changed word or number in a release is detected.
+func TestChangeInAReleaseIsDetected(t *testing.T) {
 	if Available {
 		t.Skip("it builds this package itself")
 	}
@@ -71,10 +71,10 @@ func TestSeesDifference(t *testing.T) {
 		text := source.Added[file]
 		source.Added[file] = strings.Replace(text, x.was, x.is, 1)
 		if source.Added[file] == text {
-			t.Fatalf("%q is not in %s", x.was, file)
+			t.Fatalf("the text to replace, %q, is not in %s", x.was, file)
 		}
 		if said, err := runRebuilt(t, source); err == nil || !strings.Contains(said, x.release+": ") {
-			t.Errorf("%s: it was not found that it has %q: %v\n%s", file, x.is, err, said)
+			t.Errorf("with %q in %s the comparison returned %v, want a difference from release %s:\n%s", x.is, file, err, x.release, said)
 		}
 	}
 }
