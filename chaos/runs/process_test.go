@@ -14,8 +14,8 @@ import (
 	"github.com/conch-lock/conch/chaos/runs"
 )
 
-// TestExecute checks that a grandchild process is killed when the command exits, and when the context ends.
-func TestExecute(t *testing.T) {
+// TestExecuteKillsGrandchildProcesses checks that a grandchild process is killed when the command exits, and when the context ends.
+func TestExecuteKillsGrandchildProcesses(t *testing.T) {
 	const child = `sh -c 'exec 3> "$1"; echo up >&3; while :; do sleep 0.1 3>&-; done' sh "$1" & `
 	for name, c := range map[string]struct {
 		script string
@@ -45,7 +45,7 @@ func TestExecute(t *testing.T) {
 			defer f.Close()
 			lines := bufio.NewReader(f)
 			if said, err := lines.ReadString('\n'); said != "up\n" {
-				t.Fatalf("%q, %v", said, err)
+				t.Fatalf("the grandchild process wrote %q (error %v), want %q", said, err, "up\n")
 			}
 			if c.cancel != nil {
 				cancel(c.cancel)
@@ -53,12 +53,17 @@ func TestExecute(t *testing.T) {
 				t.Fatal(err)
 			}
 			err = <-result
-			if (err != nil) != (c.says != "") || (err != nil && !strings.Contains(err.Error(), c.says)) ||
-				(c.cancel == runs.ErrHung && !errors.Is(err, runs.ErrHung)) {
-				t.Errorf("%v: want %q", err, c.says)
+			if wantErr := c.says != ""; (err != nil) != wantErr {
+				t.Errorf("Execute returned %v, want an error: %v", err, wantErr)
+			}
+			if err != nil && !strings.Contains(err.Error(), c.says) {
+				t.Errorf("Execute returned %v, want an error with %q", err, c.says)
+			}
+			if c.cancel == runs.ErrHung && !errors.Is(err, runs.ErrHung) {
+				t.Errorf("Execute returned %v, want an error that wraps ErrHung", err)
 			}
 			if _, err := lines.ReadByte(); err == nil { // The pipe reaches EOF when the child exits.
-				t.Error("it goes on")
+				t.Error("the grandchild's pipe has more data after Execute returned, want EOF")
 			}
 		})
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/conch-lock/conch/chaos/runs"
 )
 
-// TestTally checks that the reports of two layers add up, and that faults and cases missing from both are listed.
-func TestTally(t *testing.T) {
+// TestTalliesAddUp checks that the reports of two layers add up, and that faults and cases missing from both are listed.
+func TestTalliesAddUp(t *testing.T) {
 	dir := t.TempDir()
 	sum := runs.New()
 	for name, one := range map[string]*runs.Tally{
@@ -40,25 +40,41 @@ func TestTally(t *testing.T) {
 		sum.Add(read)
 	}
 	sum.Add(nil)
-	if sum.TotalFaults() != 7 || sum.Faults["kill"] != 3 || sum.Vain["split"] != 3 || sum.Counts[runs.Checked] != 12 ||
-		sum.Counts[runs.Crashes] != 1 || sum.Active != 3.5 {
-		t.Errorf("%+v", sum)
+	for _, c := range []struct {
+		what      string
+		got, want uint64
+	}{
+		{"faults", sum.TotalFaults(), 7},
+		{"kinds of faults", sum.FaultKinds(), 2},
+		{"kills", sum.Faults["kill"], 3},
+		{"splits without an effect", sum.Vain["split"], 3},
+		{"checked operations", sum.Counts[runs.Checked], 12},
+		{"crashes", sum.Counts[runs.Crashes], 1},
+	} {
+		if c.got != c.want {
+			t.Errorf("the sum has %d %s, want %d", c.got, c.what, c.want)
+		}
 	}
-	never := sum.MissingFaults()
-	if !slices.Equal(never, []string{"split"}) || !slices.Equal(sum.MissingCases(), []string{"beliefs"}) || sum.FaultKinds() != 2 {
-		t.Errorf("never: %q; faults of %d kinds", never, sum.FaultKinds())
+	if sum.Active != 3.5 {
+		t.Errorf("the sum has Active = %v, want 3.5", sum.Active)
+	}
+	if got := sum.MissingFaults(); !slices.Equal(got, []string{"split"}) {
+		t.Errorf("MissingFaults = %q, want only split", got)
+	}
+	if got := sum.MissingCases(); !slices.Equal(got, []string{"beliefs"}) {
+		t.Errorf("MissingCases = %q, want only beliefs", got)
 	}
 	if _, err := runs.Read(filepath.Join(dir, "none")); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("a missing file: got the error %v", err)
+		t.Errorf("Read of a missing file returned %v, want %v", err, os.ErrNotExist)
 	}
 }
 
-// TestWritable checks that an unwritable file is detected in advance, and that the check neither creates nor changes a file.
-func TestWritable(t *testing.T) {
+// TestCheckWritable checks that an unwritable file is detected in advance, and that the check neither creates nor changes a file.
+func TestCheckWritable(t *testing.T) {
 	dir := t.TempDir()
 	for file, want := range map[string]error{dir: syscall.EISDIR, filepath.Join(dir, "none", "x"): os.ErrNotExist} {
 		if err := runs.CheckWritable(file); !errors.Is(err, want) {
-			t.Errorf("%s: got %v, want %v", file, err, want)
+			t.Errorf("CheckWritable(%q) returned %v, want %v", file, err, want)
 		}
 	}
 	there := filepath.Join(dir, "there")
@@ -71,9 +87,9 @@ func TestWritable(t *testing.T) {
 		}
 	}
 	if b, err := os.ReadFile(there); string(b) != "of the run before" {
-		t.Errorf("it has become %q, %v", b, err)
+		t.Errorf("after CheckWritable the existing file has %q (error %v), want it unchanged", b, err)
 	}
 	if left, err := os.ReadDir(dir); len(left) != 1 {
-		t.Errorf("it left %v, %v", left, err)
+		t.Errorf("after CheckWritable the directory has %v (error %v), want only the existing file", left, err)
 	}
 }
