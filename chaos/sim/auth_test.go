@@ -9,13 +9,13 @@ import (
 	"github.com/conch-lock/conch/coordinator/store"
 )
 
-// TestRightsChange runs seeds in which clients lose and gain permissions while they work.
-func TestRightsChange(t *testing.T) {
+// TestSeedsWithChangingPermissions runs seeds in which clients lose and gain permissions while they work.
+func TestSeedsWithChangingPermissions(t *testing.T) {
 	var all Tally
 	for s := *from; s < *from+max(4, uint64(*seeds)/10); s++ {
 		r, err := Run(Config{Seed: s, Work: Auth})
 		if err != nil {
-			t.Fatalf("%v", err)
+			t.Fatal(err)
 		}
 		all.Add(&r.Tally)
 	}
@@ -25,13 +25,13 @@ func TestRightsChange(t *testing.T) {
 		watchResumed, watchConfirmed, streamEnded,
 	} {
 		if all.Situations[s] == 0 {
-			t.Errorf("it never happened: %v", s)
+			t.Errorf("no seed reached the situation %q", s)
 		}
 	}
 }
 
-// TestSight checks that the checker detects a watch that omits, invents or duplicates an event.
-func TestSight(t *testing.T) {
+// TestWatchCheckerDetectsWrongEvents checks that the checker detects a watch that omits, invents or duplicates an event.
+func TestWatchCheckerDetectsWrongEvents(t *testing.T) {
 	var history []store.Event
 	for i, key := range []string{"a", "b", "c", "b"} {
 		history = append(history, store.Event{Record: store.Record{Key: key, Mod: uint64(i + 2), Value: key}})
@@ -44,21 +44,21 @@ func TestSight(t *testing.T) {
 		upTo   uint64
 		right  bool
 	}{
-		"all":                  {[]*api.WatchEvent{event("b", 3), event("b", 5)}, 5, true},
-		"a part":               {[]*api.WatchEvent{event("b", 3)}, 4, true},
-		"one is absent":        {[]*api.WatchEvent{event("b", 3)}, 5, false},
-		"a gap":                {[]*api.WatchEvent{event("b", 5)}, 5, false},
-		"twice":                {[]*api.WatchEvent{event("b", 3), event("b", 3)}, 3, false},
-		"of others":            {[]*api.WatchEvent{event("a", 2)}, 2, false},
-		"with a record before": {[]*api.WatchEvent{{Kv: event("b", 3).Kv, Prev: event("b", 2).Kv}}, 3, false},
-		"invented":             {[]*api.WatchEvent{event("b", 3), event("b", 5), event("b", 6)}, 6, false},
+		"all":                 {[]*api.WatchEvent{event("b", 3), event("b", 5)}, 5, true},
+		"a part":              {[]*api.WatchEvent{event("b", 3)}, 4, true},
+		"the last is missing": {[]*api.WatchEvent{event("b", 3)}, 5, false},
+		"a gap":               {[]*api.WatchEvent{event("b", 5)}, 5, false},
+		"a duplicate event":   {[]*api.WatchEvent{event("b", 3), event("b", 3)}, 3, false},
+		"another key's event": {[]*api.WatchEvent{event("a", 2)}, 2, false},
+		"an unrequested Prev": {[]*api.WatchEvent{{Kv: event("b", 3).Kv, Prev: event("b", 2).Kv}}, 3, false},
+		"invented":            {[]*api.WatchEvent{event("b", 3), event("b", 5), event("b", 6)}, 6, false},
 	} {
 		s := &watchedRange{key: "b"}
 		if err := s.checkResponse(history, &api.WatchResponse{Started: true, Revision: 1}); err != nil {
 			t.Fatal(err)
 		}
 		if err := s.checkResponse(history, &api.WatchResponse{Events: x.events, Revision: x.upTo}); (err == nil) != x.right {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: checkResponse returned %v, want a violation: %v", name, err, !x.right)
 		}
 	}
 }

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// TestParse checks that the output of String parses back to the same configuration, and that input that would silently mean something
+// TestParseConfig checks that the output of String parses back to the same configuration, and that input that would silently mean something
 // else is rejected.
-func TestParse(t *testing.T) {
+func TestParseConfig(t *testing.T) {
 	for _, c := range []Config{
 		{Seed: 42}, {Seed: 42, Only: []int{}},
 		{
@@ -27,7 +27,7 @@ func TestParse(t *testing.T) {
 		},
 	} {
 		if back, err := Parse(c.String()); err != nil || back.String() != c.String() {
-			t.Errorf("%v: %v, %v", c, back, err)
+			t.Errorf("Parse(%q) = %v, %v, want the same configuration and no error", c, back, err)
 		}
 	}
 	for _, s := range []string{
@@ -46,24 +46,24 @@ func TestParse(t *testing.T) {
 	}
 }
 
-// TestUnplanned checks that selecting a fault that is not in the run's plan is an ordinary error, not a violation.
-func TestUnplanned(t *testing.T) {
+// TestSelectingAnUnplannedFaultIsAnError checks that selecting a fault that is not in the run's plan is an ordinary error, not a violation.
+func TestSelectingAnUnplannedFaultIsAnError(t *testing.T) {
 	c := Config{Seed: 42, Length: 6 * time.Second}
 	_, plan := c.faultPlan()
 	n := len(plan)
 	if n == 0 {
-		t.Fatal("it has no faults")
+		t.Fatal("the plan of seed 42 has no faults, want at least one")
 	}
 	for _, only := range [][]int{{n}, {0, 999}, {-1}} {
 		c.Only = only
 		_, err := Run(c)
 		var v *Violation
 		if err == nil || errors.As(err, &v) {
-			t.Errorf("faults %v of %d: %v", only, n, err)
+			t.Errorf("Run with the faults %v of a plan of %d returned %v, want an error that is not a violation", only, n, err)
 		}
 	}
 	c.Only = []int{n - 1}
 	if r, err := Run(c); err != nil || r.Planned != n {
-		t.Errorf("%v, %d faults planned: want %d", err, r.Planned, n)
+		t.Errorf("Run with only the last fault planned %d faults and returned %v, want %d and no error", r.Planned, err, n)
 	}
 }

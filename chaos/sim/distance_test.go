@@ -74,8 +74,14 @@ func TestDistanceCheck(t *testing.T) {
 			if want == "" {
 				return // The world's cleanup reports a violation.
 			}
-			if w.failed == nil || w.failed.Property != Distance || !strings.Contains(w.failed.What, want) {
-				t.Errorf("got %v, want a violation with %q", w.failed, want)
+			if w.failed == nil {
+				t.Fatalf("the checker found no violation, want one with %q", want)
+			}
+			if w.failed.Property != Distance {
+				t.Errorf("the violated property is %v, want %v", w.failed.Property, Distance)
+			}
+			if !strings.Contains(w.failed.What, want) {
+				t.Errorf("the violation is %q, want it to contain %q", w.failed.What, want)
 			}
 			w.failed = nil
 		})

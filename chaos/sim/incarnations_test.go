@@ -8,8 +8,8 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// TestStaying has nodes leave a cell and rejoin it, while messages from their earlier incarnations still arrive.
-func TestStaying(t *testing.T) {
+// TestSeedsWithRejoiningNodes has nodes leave a cell and rejoin it, while messages from their earlier incarnations still arrive.
+func TestSeedsWithRejoiningNodes(t *testing.T) {
 	var all Tally
 	for s := *from; s < *from+max(3, uint64(*seeds)/8); s++ {
 		r, err := Run(Config{Seed: s, Work: Incarnations})
@@ -21,14 +21,14 @@ func TestStaying(t *testing.T) {
 	for _, s := range []coverage.Situation{cameBack, earlierStayHeard} {
 		t.Logf("%v: %d times", s, all.Situations[s])
 		if all.Situations[s] == 0 {
-			t.Errorf("it never happened: %v", s)
+			t.Errorf("no seed reached the situation %q", s)
 		}
 	}
 }
 
-// TestProgressOfAnEarlierStay checks that the checker detects a leader that mistakes the progress of a node's earlier incarnation for
-// the progress of the next incarnation.
-func TestProgressOfAnEarlierStay(t *testing.T) {
+// TestProgressOfAnEarlierIncarnationIsDetected checks that the checker detects a leader that mistakes the progress of a node's earlier
+// incarnation for the progress of the next incarnation.
+func TestProgressOfAnEarlierIncarnationIsDetected(t *testing.T) {
 	w := newQuietWith(t, Config{Seed: 1, Work: Incarnations | Exclusive})
 	w.until(t, "a leader", 10*time.Second, func() bool { return w.currentLeader() != nil })
 	old := w.nodes[0]
@@ -39,11 +39,14 @@ func TestProgressOfAnEarlierStay(t *testing.T) {
 	}
 	leader := w.currentLeader().replica.Status()
 	leader.Followers = []raftnode.FollowerStatus{{Node: old.next.id}}
-	if err := w.checkFollowerProgress(leader); err != nil || !raftnode.SameNode(old.id, old.next.id) || old.id == old.next.id {
-		t.Fatalf("%v comes back as %v: %v", old.id, old.next.id, err)
+	if err := w.checkFollowerProgress(leader); err != nil {
+		t.Fatalf("a rejoined follower without progress is a violation, want none: %v", err)
+	}
+	if !raftnode.SameNode(old.id, old.next.id) || old.id == old.next.id {
+		t.Fatalf("node %v rejoined as %v, want a new incarnation of the same node", old.id, old.next.id)
 	}
 	leader.Followers[0].Match = leader.Last
 	if w.checkFollowerProgress(leader) == nil {
-		t.Error("a node without a log is taken for one that has all entries")
+		t.Error("the checker accepts a leader that credits a follower with all entries, although the follower has no log")
 	}
 }

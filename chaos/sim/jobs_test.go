@@ -49,7 +49,7 @@ func TestCorrectClocksPrevail(t *testing.T) {
 			voters = append(voters, n)
 		}
 		if got := w.correctClocksPrevail(voters); got != want {
-			t.Errorf("voters %q: got %v, want %v", states, got, want)
+			t.Errorf("correctClocksPrevail for the voters %q = %v, want %v", states, got, want)
 		}
 	}
 }

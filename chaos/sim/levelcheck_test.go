@@ -8,42 +8,49 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// TestStranded checks that the checker detects a member that reaches a log entry that its binary does not support, but ignores a node
-// that was removed before that entry.
-func TestStranded(t *testing.T) {
+// TestMemberWithUnsupportedEntryIsDetected checks that the checker detects a member that reaches a log entry that its binary does not
+// support, but ignores a node that was removed before that entry.
+func TestMemberWithUnsupportedEntryIsDetected(t *testing.T) {
 	two, three := []raftnode.Member{{ID: 1}, {ID: 2}}, []raftnode.Member{{ID: 1}, {ID: 2}, {ID: 3, Learner: true}}
 	c := &levelCheck{}
-	wantNoViolation(t, "no stranded node", c.checkMembers(20, three))
+	wantNoViolation(t, "no incompatible node", c.checkMembers(20, three))
 	c.recordIncompatible(3, 17)
 	wantNoViolation(t, "members before that entry", c.checkMembers(16, three))
-	wantNoViolation(t, "one that was removed", c.checkMembers(17, two))
-	wantViolation(t, "a learner", c.checkMembers(17, three))
+	wantNoViolation(t, "an incompatible node that was removed", c.checkMembers(17, two))
+	wantViolation(t, "an incompatible learner", c.checkMembers(17, three))
 }
 
-// TestLateRise checks that the feature level must rise soon after all members support it, as long as the leader stays the same.
-func TestLateRise(t *testing.T) {
+// TestLateFeatureLevelRiseIsDetected checks that the feature level must rise soon after all members support it, as long as the leader
+// stays the same.
+func TestLateFeatureLevelRiseIsDetected(t *testing.T) {
 	const second = time.Second
 	c := &levelCheck{}
 	wantNoViolation(t, "a member is missing", c.checkRiseTime(5*second, 0, 2, false))
-	wantNoViolation(t, "all are there", c.checkRiseTime(10*second, 0, 2, true))
+	wantNoViolation(t, "all members support the level", c.checkRiseTime(10*second, 0, 2, true))
 	wantNoViolation(t, "in time", c.checkRiseTime(12*second, 0, 2, true))
 	wantViolation(t, "late", c.checkRiseTime(12*second+1, 0, 2, true))
 	wantNoViolation(t, "another leader", c.checkRiseTime(13*second, 11*second, 2, true))
-	wantNoViolation(t, "risen", c.checkRiseTime(20*second, 0, machine.Newest, true))
-	wantNoViolation(t, "a member went", c.checkRiseTime(30*second, 0, 2, false))
-	wantNoViolation(t, "and came back", c.checkRiseTime(31*second, 0, 2, true))
+	wantNoViolation(t, "the level has risen", c.checkRiseTime(20*second, 0, machine.Newest, true))
+	wantNoViolation(t, "a member left", c.checkRiseTime(30*second, 0, 2, false))
+	wantNoViolation(t, "the member returned", c.checkRiseTime(31*second, 0, 2, true))
 }
 
-// TestOlderProgramIsRefused downgrades a node after the feature level has risen. The node must run the current version anyway, because
-// its data directory rejects the released version.
-func TestOlderProgramIsRefused(t *testing.T) {
+// TestDataDirectoryRejectsOlderBinary downgrades a node after the feature level has risen. The node must run the current version
+// anyway, because its data directory rejects the released version.
+func TestDataDirectoryRejectsOlderBinary(t *testing.T) {
 	w := newQuiet(t, 5)
-	w.until(t, "the rise", 20*time.Second, func() bool { return w.witness.machine.Level() == machine.Newest })
+	w.until(t, "the newest feature level", 20*time.Second, func() bool { return w.witness.machine.Level() == machine.Newest })
 	n := w.nodes[1]
 	n.stop()
 	n.version, n.chosen = releasedVersion, true
 	n.start()
-	if n.version != currentVersion || !n.up || w.tally.Situations[directoryRefused] != 1 {
-		t.Errorf("it runs %v, up %v", n.version, n.up)
+	if n.version != currentVersion {
+		t.Errorf("after the downgrade the node runs version %v, want the current version %v", n.version, currentVersion)
+	}
+	if !n.up {
+		t.Error("the node is down after the downgrade, want it up")
+	}
+	if got := w.tally.Situations[directoryRefused]; got != 1 {
+		t.Errorf("the data directory rejected the released version %d times, want once", got)
 	}
 }

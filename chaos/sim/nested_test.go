@@ -8,9 +8,9 @@ import (
 	"github.com/conch-lock/conch/chaos/sim/invariants"
 )
 
-// TestNesting checks that runs with claims for several locks reach two situations: a claim overtakes a waiter that its caller
+// TestSeedsWithNestedClaims checks that runs with claims for several locks reach two situations: a claim overtakes a waiter that its caller
 // blocks, and a cancelled grant passes its predecessor on to the next holder.
-func TestNesting(t *testing.T) {
+func TestSeedsWithNestedClaims(t *testing.T) {
 	var all Tally
 	wanted := []coverage.Situation{invariants.NestedClaimPassed, invariants.NestedClaimPassedAfterWaiting, invariants.PredecessorInherited}
 	isMissing := func(s coverage.Situation) bool { return all.Situations[s] == 0 }
@@ -24,7 +24,7 @@ func TestNesting(t *testing.T) {
 	}
 	for _, s := range wanted {
 		if isMissing(s) {
-			t.Errorf("it never happened: %v", s)
+			t.Errorf("no seed reached the situation %q", s)
 		}
 	}
 }

@@ -7,10 +7,10 @@ func TestRegressionSeeds(t *testing.T) {
 	for _, g := range RegressionSeeds() {
 		c, err := Parse(g.Run)
 		if err != nil || g.Reason == "" {
-			t.Fatalf("%+v: %v", g, err)
+			t.Fatalf("the regression seed %q has the parse error %v and the reason %q, want no error and a reason", g.Run, err, g.Reason)
 		}
 		if _, err := Run(c); err != nil {
-			t.Errorf("%v\nit failed once before: %s", err, g.Reason)
+			t.Errorf("%v\nthis regression seed was kept for: %s", err, g.Reason)
 		}
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/conch-lock/conch/chaos/sim/invariants"
 )
 
-// TestResizing checks that runs with semaphores reach every situation of a resize.
-func TestResizing(t *testing.T) {
+// TestSeedsWithSemaphoreResizes checks that runs with semaphores reach every situation of a resize.
+func TestSeedsWithSemaphoreResizes(t *testing.T) {
 	var all Tally
 	for s := *from; s < *from+max(5, uint64(*seeds)/8); s++ {
 		r, err := Run(Config{Seed: s, Work: Permits, Versions: AllCurrent, Pace: 1})
@@ -19,7 +19,7 @@ func TestResizing(t *testing.T) {
 	}
 	for _, s := range []coverage.Situation{invariants.GrantedByResize, invariants.RejectedByResize, invariants.HeldOverCapacity} {
 		if all.Situations[s] == 0 {
-			t.Errorf("it never happened: %v", s)
+			t.Errorf("no seed reached the situation %q", s)
 		}
 	}
 }

@@ -33,33 +33,33 @@ func TestSeeds(t *testing.T) {
 		}
 		r, err := Run(cfg)
 		if err != nil {
-			t.Fatalf("%v", err)
+			t.Fatal(err)
 		}
 		all.Add(&r.Tally)
 	}
 	t.Logf("not met in %d seeds: %q", *seeds, all.Missing())
 }
 
-// TestOneDownOrSlow checks that clients of the other nodes wait at most three times as long as usual for a lock while one node is down
-// or slow, or while a session with many locks ends. A noisy tenant must not slow them down much either.
-func TestOneDownOrSlow(t *testing.T) {
+// TestSeedsWithOneNodeDownOrSlow checks that clients of the other nodes wait at most three times as long as usual for a lock while one
+// node is down or slow, or while a session with many locks ends. A noisy tenant must not slow them down much either.
+func TestSeedsWithOneNodeDownOrSlow(t *testing.T) {
 	var all Tally
 	for s := *from; s < *from+max(10, uint64(*seeds)/4); s++ {
 		r, err := Run(Config{Seed: s, Work: Degradation})
 		if err != nil {
-			t.Fatalf("%v", err)
+			t.Fatal(err)
 		}
 		all.Add(&r.Tally)
 	}
 	for _, s := range []coverage.Situation{oneDown, slowFollower, slowLeader, largeSessionEnded, noisyTenantMeasured} {
 		if all.Situations[s] == 0 {
-			t.Errorf("it never happened: %v", s)
+			t.Errorf("no seed reached the situation %q", s)
 		}
 	}
 }
 
-// TestReplay checks that the same seed produces the same run, down to the last event.
-func TestReplay(t *testing.T) {
+// TestSameSeedGivesSameRun checks that the same seed produces the same run, down to the last event.
+func TestSameSeedGivesSameRun(t *testing.T) {
 	for _, cfg := range []Config{{Seed: 42}, {Seed: 45, Work: Watching}, {Seed: 46, Work: Auth}} {
 		a, err := Run(cfg)
 		if err != nil {
@@ -69,15 +69,24 @@ func TestReplay(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if a.Trace != b.Trace || a.Events != b.Events || a.Entries != b.Entries || a.Tally != b.Tally {
-			t.Fatalf("two runs of one seed differ: %+v and %+v", a, b)
+		if a.Trace != b.Trace {
+			t.Fatalf("two runs of %v have the traces %v and %v, want the same", cfg, a.Trace, b.Trace)
+		}
+		if a.Events != b.Events {
+			t.Fatalf("two runs of %v have %d and %d events, want the same", cfg, a.Events, b.Events)
+		}
+		if a.Entries != b.Entries {
+			t.Fatalf("two runs of %v have %d and %d entries, want the same", cfg, a.Entries, b.Entries)
+		}
+		if a.Tally != b.Tally {
+			t.Fatalf("two runs of %v have the tallies %+v and %+v, want the same", cfg, a.Tally, b.Tally)
 		}
 	}
 }
 
-// TestDamaged runs seeds that corrupt files. In some runs, a node must refuse to start and name the corrupt file. In other runs, a
-// node must recover from an older snapshot without help from its peers.
-func TestDamaged(t *testing.T) {
+// TestSeedsWithCorruptFiles runs seeds that corrupt files. In some runs, a node must refuse to start and name the corrupt file. In
+// other runs, a node must recover from an older snapshot without help from its peers.
+func TestSeedsWithCorruptFiles(t *testing.T) {
 	var sum Tally
 	for seed := range uint64(10) {
 		r, err := Run(Config{Seed: seed + 1, Work: Corruption})
@@ -90,13 +99,13 @@ func TestDamaged(t *testing.T) {
 	}
 	for _, s := range []coverage.Situation{damaged, damagedAlone, damageRefused, damageRepaired, diskLost} {
 		if sum.Situations[s] == 0 {
-			t.Errorf("this never happened: %v", s)
+			t.Errorf("no seed reached the situation %q", s)
 		}
 	}
 }
 
-// TestKeeping checks that in runs with lock caching, clients grant cached locks locally, and the cell recalls such locks.
-func TestKeeping(t *testing.T) {
+// TestSeedsWithCachedLocks checks that in runs with lock caching, clients grant cached locks locally, and the cell recalls such locks.
+func TestSeedsWithCachedLocks(t *testing.T) {
 	var all Tally
 	for s := *from; s < *from+max(5, uint64(*seeds)/8); s++ {
 		r, err := Run(Config{Seed: s, Work: Caching, Versions: AllCurrent, Pace: 1})
@@ -110,7 +119,7 @@ func TestKeeping(t *testing.T) {
 		invariants.AnyOfGrantedAfterWaiting,
 	} {
 		if all.Situations[s] == 0 {
-			t.Errorf("it never happened: %v", s)
+			t.Errorf("no seed reached the situation %q", s)
 		}
 	}
 }

@@ -26,8 +26,11 @@ func TestLagCheck(t *testing.T) {
 			applied, newest := history.entries(second)
 			err = check.checkLag(applied, newest, time.Second)
 		}
-		if (err != nil) != history.rejected || (err != nil && !strings.Contains(fmt.Sprint(err), "has lacked entry")) {
-			t.Errorf("%s: got %v, want a rejection: %t", history.name, err, history.rejected)
+		if (err != nil) != history.rejected {
+			t.Errorf("%s: checkLag returned %v, want a violation: %t", history.name, err, history.rejected)
+		}
+		if want := "has lacked entry"; err != nil && !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: checkLag returned %v, want a violation with %q", history.name, err, want)
 		}
 	}
 }
@@ -58,7 +61,7 @@ func TestCutOffNodeEvictsWatchers(t *testing.T) {
 			w.cutOff(n, d, c.in, c.out)
 			w.runUntil(w.now + d) // the checker fails the run if the node keeps a watch
 			if got := w.tally.Situations[watcherEvicted]; got < 2 {
-				t.Errorf("%d watchers were sent away, want 2", got)
+				t.Errorf("%d watchers were evicted, want at least 2", got)
 			}
 		})
 	}
@@ -75,6 +78,6 @@ func TestLeaderChangeEvictsNoWatcher(t *testing.T) {
 	w.currentLeader().pause(time.Minute) // no connection breaks, so the followers wait for a whole election timeout
 	w.runUntil(w.now + maxLag)
 	if got := w.tally.Situations[watcherEvicted]; got != 0 {
-		t.Errorf("%d watchers were sent away", got)
+		t.Errorf("%d watchers were evicted during a leader change, want 0", got)
 	}
 }

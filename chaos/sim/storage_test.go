@@ -10,7 +10,7 @@ import (
 	"github.com/conch-lock/conch/raftnode/wal"
 )
 
-func TestNamed(t *testing.T) {
+func TestNamesCorruptFile(t *testing.T) {
 	for _, x := range []struct {
 		err   error
 		named bool
@@ -25,14 +25,14 @@ func TestNamed(t *testing.T) {
 		{fmt.Errorf("open: %w", syscall.ENOSPC), false},
 	} {
 		if namesCorruptFile(x.err) != x.named {
-			t.Errorf("%v: names the damage: %v", x.err, !x.named)
+			t.Errorf("namesCorruptFile(%q) = %v, want %v", x.err, !x.named, x.named)
 		}
 	}
 }
 
-// TestRefusalWithoutAName checks that a node with corrupt data may refuse to start only if it names what is corrupt, and that a node
-// with intact data may not refuse to start at all.
-func TestRefusalWithoutAName(t *testing.T) {
+// TestFailedStartMustNameACorruptFile checks that a node with corrupt data may refuse to start only if it names what is corrupt, and
+// that a node with intact data may not refuse to start at all.
+func TestFailedStartMustNameACorruptFile(t *testing.T) {
 	for _, x := range []struct {
 		what    string
 		damaged bool
@@ -40,14 +40,14 @@ func TestRefusalWithoutAName(t *testing.T) {
 	}{
 		{"damaged, without a reason", true, errors.New("something is wrong")},
 		{"not damaged, without a reason", false, errors.New("something is wrong")},
-		{"not damaged, for damage", false, &wal.CorruptError{File: "1.wal"}},
+		{"not damaged, with a corruption error", false, &wal.CorruptError{File: "1.wal"}},
 	} {
 		w := &world{}
 		n := w.newNode()
 		n.corruptedSinceStart, n.mayHoldCorruption = x.damaged, x.damaged
 		n.startFailed(x.err)
 		if w.failed == nil || w.failed.Property != Damage {
-			t.Errorf("%s: %v", x.what, w.failed)
+			t.Errorf("%s: the failed start gives the violation %v, want a violation of %v", x.what, w.failed, Damage)
 		}
 	}
 }

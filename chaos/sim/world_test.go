@@ -36,7 +36,7 @@ func newQuietWith(t *testing.T, cfg Config) *world {
 		w.witness.close()
 		crand.Reader = old
 		if w.failed != nil {
-			t.Error(w.failed)
+			t.Errorf("the simulation found a violation, want none: %v", w.failed)
 		}
 	})
 	w.createActors()
@@ -48,14 +48,14 @@ func (w *world) until(t *testing.T, what string, within time.Duration, holds fun
 	t.Helper()
 	for end := w.now + within; !holds(); w.runUntil(w.now + time.Millisecond) {
 		if w.now > end || w.failed != nil {
-			t.Fatalf("%s did not happen within %v: %v", what, within, w.failed)
+			t.Fatalf("gave up waiting for %s (time limit %v, violation: %v)", what, within, w.failed)
 		}
 	}
 }
 
-// TestDoubledMessagesShareNothing checks that both copies of a duplicated message are equal, even if the receiver modifies the first
+// TestDuplicatedMessagesShareNoMemory checks that both copies of a duplicated message are equal, even if the receiver modifies the first
 // copy. Raft modifies a read request that it forwards to the leader.
-func TestDoubledMessagesShareNothing(t *testing.T) {
+func TestDuplicatedMessagesShareNoMemory(t *testing.T) {
 	w := newQuiet(t, 1)
 	from, to := w.nodes[0], w.nodes[1]
 	to.paused = time.Hour // The paused node's messages stay queued, where the test can see them.
@@ -88,28 +88,28 @@ func TestDoubledMessagesShareNothing(t *testing.T) {
 		come := func(n int) func() bool {
 			return func() bool { return len(reads()) >= n && len(payloads()) >= n }
 		}
-		w.until(t, "the first", 5*time.Second, come(1))
+		w.until(t, "the first copy", 5*time.Second, come(1))
 		m, p := reads()[0], payloads()[0]
 		*m.To, m.Entries[0].Data[0], p[0] = 77, 'y', 'q'
-		w.until(t, "the second", 5*time.Second, come(2))
+		w.until(t, "the second copy", 5*time.Second, come(2))
 		if m := reads()[1]; m.GetTo() != 2 || string(m.Entries[0].Data) != "x" {
-			t.Fatalf("the second message was %v", m)
+			t.Fatalf("the second copy of the message is %v, want the recipient 2 and the data x", m)
 		}
 		if p := payloads()[1]; string(p) != "payload" {
-			t.Fatalf("the second payload was %q", p)
+			t.Fatalf("the second copy of the payload is %q, want %q", p, "payload")
 		}
 	}
 }
 
-// TestOperatorWaitsForItsAnswer checks that the simulated operator does not mistake the timeout of an old request, whose leader has
-// crashed, for the response to a new request.
-func TestOperatorWaitsForItsAnswer(t *testing.T) {
+// TestOperatorIgnoresTimeoutOfOldRequest checks that the simulated operator does not mistake the timeout of an old request, whose
+// leader has crashed, for the response to a new request.
+func TestOperatorIgnoresTimeoutOfOldRequest(t *testing.T) {
 	w := newQuiet(t, 2)
 	w.until(t, "a leader", 10*time.Second, func() bool { return w.currentLeader() != nil })
 	o, first := w.operator, w.currentLeader()
 	begun := w.now
 	o.requestChange(first, raftnode.AddLearner, w.newNode(), nil)
-	w.until(t, "the first answer", 5*time.Second, func() bool { return !o.changePending })
+	w.until(t, "the first response", 5*time.Second, func() bool { return !o.changePending })
 	first.crash("in the test")
 	w.until(t, "another leader", 9*time.Second, func() bool { return w.currentLeader() != nil && w.currentLeader() != first })
 	next := w.currentLeader()
@@ -117,7 +117,8 @@ func TestOperatorWaitsForItsAnswer(t *testing.T) {
 	o.requestChange(next, raftnode.AddLearner, w.newNode(), nil)
 	w.runUntil(begun + 11*time.Second)
 	if !o.changePending || o.outcomeUnknown {
-		t.Errorf("asking %v, in doubt %v", o.changePending, o.outcomeUnknown)
+		t.Errorf("the second request has changePending = %v and outcomeUnknown = %v, want true and false",
+			o.changePending, o.outcomeUnknown)
 	}
 }
 
@@ -134,13 +135,20 @@ func TestOperatorReplacesTheNewNodeToo(t *testing.T) {
 	next.refused = true
 	o.replaceNode(next)
 	w.until(t, "both replacements", 30*time.Second, func() bool { return len(o.goals) == 0 })
-	if voters := w.knownVoters(); len(voters) != 3 || slices.Contains(voters, old) || slices.Contains(voters, next) {
-		t.Errorf("%d voters, the old node among them: %v", len(voters), slices.Contains(voters, old))
+	voters := w.knownVoters()
+	if len(voters) != 3 {
+		t.Errorf("the cluster has %d voters, want 3", len(voters))
+	}
+	if slices.Contains(voters, old) {
+		t.Error("the replaced node is still a voter")
+	}
+	if slices.Contains(voters, next) {
+		t.Error("the lost new node is still a voter")
 	}
 }
 
-// TestProbeFindsACellOfNoUse checks that the probe detects a cell that responds to no write after all faults have ended.
-func TestProbeFindsACellOfNoUse(t *testing.T) {
+// TestProbeDetectsUnavailableCluster checks that the probe detects a cell that responds to no write after all faults have ended.
+func TestProbeDetectsUnavailableCluster(t *testing.T) {
 	w := newQuiet(t, 3)
 	w.until(t, "a leader", 10*time.Second, func() bool { return w.currentLeader() != nil })
 	w.runUntil(w.now + 2*time.Second)
@@ -152,14 +160,14 @@ func TestProbeFindsACellOfNoUse(t *testing.T) {
 	w.probe = newProbe(w)
 	w.runUntil(w.now + recoveryTimeout)
 	if w.failed == nil || w.failed.Property != FastRecovery {
-		t.Errorf("a cell without a quorum: %v", w.failed)
+		t.Errorf("a cluster without a quorum gives the violation %v, want a violation of %v", w.failed, FastRecovery)
 	}
 	w.failed = nil
 }
 
-// TestSnapshotAtANodeThatEnds checks that the sender of a snapshot gets an error, and does not wait forever, when the receiver's
-// process exits.
-func TestSnapshotAtANodeThatEnds(t *testing.T) {
+// TestSnapshotSenderGetsErrorWhenReceiverExits checks that the sender of a snapshot gets an error, and does not wait forever, when the
+// receiver's process exits.
+func TestSnapshotSenderGetsErrorWhenReceiverExits(t *testing.T) {
 	w := newQuiet(t, 4)
 	w.until(t, "a leader", 10*time.Second, func() bool { return w.currentLeader() != nil })
 	for _, end := range []func(*node){(*node).stop, func(n *node) { n.crash("in the test") }} {
@@ -169,23 +177,24 @@ func TestSnapshotAtANodeThatEnds(t *testing.T) {
 		to.in.Snapshots = []raftnode.ReceivedSnapshot{{Done: func(err error) { ended = err }}}
 		end(to)
 		if ended == nil {
-			t.Error("its sender got no result")
+			t.Error("the sender of a snapshot got no error when the receiver exited")
 		}
 	}
 }
 
-// TestLastFrameOfLittle covers a segment that was truncated to a few bytes, and so has no frame whose corruption could be detected.
-func TestLastFrameOfLittle(t *testing.T) {
+// TestLastFrameOfTruncatedSegment covers a segment that was truncated to a few bytes, and so has no frame whose corruption could be
+// detected.
+func TestLastFrameOfTruncatedSegment(t *testing.T) {
 	for n := range 32 {
 		if at := lastFrame(make([]byte, n)); at != 0 {
-			t.Errorf("of %d bytes the last frame begins at %d", n, at)
+			t.Errorf("lastFrame of %d zero bytes = %d, want 0", n, at)
 		}
 	}
 }
 
-// TestEventOnAnotherStream checks that the checker detects an event that is sent on a stream other than the stream on which its
+// TestEventOnWrongStreamIsDetected checks that the checker detects an event that is sent on a stream other than the stream on which its
 // session was attached.
-func TestEventOnAnotherStream(t *testing.T) {
+func TestEventOnWrongStreamIsDetected(t *testing.T) {
 	w := newQuiet(t, 5)
 	c := w.clients[0]
 	w.until(t, "an attached session", 20*time.Second, func() bool {
@@ -195,12 +204,12 @@ func TestEventOnAnotherStream(t *testing.T) {
 	s.pushed[c.session] = c.stream
 	s.checkEventRouting(events)
 	if w.failed != nil {
-		t.Fatalf("an event on its stream: %v", w.failed)
+		t.Fatalf("an event on the session's own stream is a violation, want none: %v", w.failed)
 	}
 	s.pushed[c.session] = &stream{}
 	s.checkEventRouting(events)
 	if w.failed == nil || w.failed.Property != Notified {
-		t.Errorf("an event on another stream: %v", w.failed)
+		t.Errorf("an event on another stream gives the violation %v, want a violation of %v", w.failed, Notified)
 	}
 	w.failed = nil
 }
