@@ -24,16 +24,16 @@ func (c *AuthChecker) takeBack(index uint64, g *rights.Grant) {
 	c.applyChanges(index, &machine.ChangeRights{Changes: []rights.Change{{Item: g, Remove: true}}})
 }
 
-func TestAdoptionCheck(t *testing.T) {
+func TestAuthCheckerOnSessionAdoption(t *testing.T) {
 	c, open := NewAuthChecker(nil), &machine.OpenSession{}
 	c.owners[1] = ""
 	c.changes(2, &rights.Settings{Mode: rights.On})
 	if err := c.checkOpen(open, 1, "team/a"); err != nil {
-		t.Errorf("adoption without permissions: %v", err)
+		t.Errorf("an adoption without permissions is a violation, want none: %v", err)
 	}
 	c.owners[1], c.adopted[1] = "team/a", true
 	if err := c.checkOpen(open, 1, "team/a"); err != nil {
-		t.Errorf("retry of the adoption: %v", err)
+		t.Errorf("a retry of the adoption is a violation, want none: %v", err)
 	}
 	if c.checkOpen(open, 1, "team/b") == nil {
 		t.Error("a second identity adopts the session, and the checker accepts that")
@@ -43,9 +43,9 @@ func TestAdoptionCheck(t *testing.T) {
 	}
 }
 
-// TestRightsCheck checks that the checker detects a request that takes effect without permission, and accepts a request that had
-// permission when it took effect.
-func TestRightsCheck(t *testing.T) {
+// TestAuthCheckerDetectsUnauthorizedCommands checks that the checker detects a request that takes effect without permission, and
+// accepts a request that had permission when it took effect.
+func TestAuthCheckerDetectsUnauthorizedCommands(t *testing.T) {
 	c := NewAuthChecker(nil)
 	acquire := func(name locks.Name) error {
 		return c.checkCommand(&machine.Acquire{Request: machine.Request{Session: 1}, Items: []locks.Item{{Name: name}}}, "team/a")
@@ -54,51 +54,42 @@ func TestRightsCheck(t *testing.T) {
 		return c.checkGrant(locks.ClaimID{Session: 1}, rights.Locks, []locks.Name{name})
 	}
 	c.owners[1] = "team/a"
-	if acquire("x") != nil {
-		t.Error("rights are off, and an acquire needs one")
-	}
+	wantNoViolation(t, "an acquire while authentication is disabled", acquire("x"))
 	c.changes(2, &rights.Settings{Mode: rights.On})
 	opened := func() error { return c.checkCommand(&machine.OpenSession{}, "team/a") }
 	c.beginEntry()
-	if acquire("x") == nil || waited("x") == nil || opened() == nil {
-		t.Error("an acquire or a session without a grant is not noticed")
-	}
+	wantViolation(t, "an acquire without a permission", acquire("x"))
+	wantViolation(t, "a grant to a waiter without a permission", waited("x"))
+	wantViolation(t, "a new session without a permission", opened())
 	grant := &rights.Grant{To: "team/", Role: "client", Within: rights.Exactly("x")}
 	c.changes(3, grant)
-	if acquire("x") != nil || acquire("y") == nil || opened() != nil {
-		t.Error("a grant for x counts for y, or not for x")
-	}
+	wantNoViolation(t, "an acquire of x with a permission for x", acquire("x"))
+	wantViolation(t, "an acquire of y with a permission for x", acquire("y"))
+	wantNoViolation(t, "a new session with a permission for x", opened())
 	broken := &machine.Break{Name: "x"}
-	if c.checkCommand(broken, "team/a") == nil ||
-		c.checkCommand(&machine.Resign{Leadership: machine.Leadership{Name: "x"}}, "team/a") == nil {
-		t.Error("an operator's command without the right to it is not noticed")
-	}
+	wantViolation(t, "a break without the operator role", c.checkCommand(broken, "team/a"))
+	wantViolation(t, "a forced resignation without the operator role",
+		c.checkCommand(&machine.Resign{Leadership: machine.Leadership{Name: "x"}}, "team/a"))
 	c.beginEntry()
 	c.takeBack(4, grant)
-	if acquire("x") == nil || waited("x") != nil {
-		t.Error("in the entry that takes a grant back, a command after it is allowed, or a claim before it is not")
-	}
+	wantViolation(t, "an acquire after a revocation in the same entry", acquire("x"))
+	wantNoViolation(t, "a grant to a waiter in the entry of the revocation", waited("x"))
 	c.beginEntry()
-	if waited("x") == nil {
-		t.Error("a claim is granted in a later entry, and that is not noticed")
-	}
+	wantViolation(t, "a grant to a waiter in an entry after the revocation", waited("x"))
 	c.changes(5, grant, &rights.Identity{Name: "team/a", Blocked: true})
-	if acquire("x") == nil || c.checkCommand(&machine.Release{Request: machine.Request{Session: 1}}, "team/a") == nil {
-		t.Error("a blocked identity takes or gives back something, and that is not noticed")
-	}
+	wantViolation(t, "an acquire of a blocked identity", acquire("x"))
+	wantViolation(t, "a release of a blocked identity", c.checkCommand(&machine.Release{Request: machine.Request{Session: 1}}, "team/a"))
 	c.changes(6, &rights.Identity{Name: "team/a"}, &rights.Grant{To: "team/a", Role: "operator"})
-	if acquire("x") != nil || c.checkCommand(broken, "team/a") != nil {
-		t.Error("what a grant allows is taken for forbidden")
-	}
+	wantNoViolation(t, "an acquire after the identity was unblocked", acquire("x"))
+	wantNoViolation(t, "a break with the operator role", c.checkCommand(broken, "team/a"))
 	delete(c.owners, 1)
-	if acquire("x") == nil || waited("x") != nil {
-		t.Error("a session from before takes something new, or what it waited for is forbidden")
-	}
+	wantViolation(t, "an acquire of a session without an owner", acquire("x"))
+	wantNoViolation(t, "a grant to a waiting session without an owner", waited("x"))
 }
 
-// TestShownAndRefused checks that the checker evaluates the reads that a node serves or denies against the permissions at the node's
-// last applied entry.
-func TestShownAndRefused(t *testing.T) {
+// TestAuthCheckerOnServedAndDeniedReads checks that the checker evaluates the reads that a node serves or denies against the
+// permissions at the node's last applied entry.
+func TestAuthCheckerOnServedAndDeniedReads(t *testing.T) {
 	c := NewAuthChecker(nil)
 	low := &rights.Grant{To: "a", Role: "reader", Within: rights.Range{From: "k1", To: "k3"}}
 	high := &rights.Grant{To: "a", Role: "reader", Within: rights.Range{From: "k3"}}
@@ -122,15 +113,15 @@ func TestShownAndRefused(t *testing.T) {
 	} {
 		need := machine.ReadPermission(x.space, x.key, x.end)
 		if err := c.CheckRead("a", need, x.applied, 0); (err == nil) != x.shown {
-			t.Errorf("%v at entry %d is shown: %v", need, x.applied, err)
+			t.Errorf("CheckRead of %v at entry %d returned %v, want a violation: %v", need, x.applied, err, !x.shown)
 		}
 		err := c.CheckDenial("a", need, x.applied, func(b *Policy) error { return b.CheckPermission("a", need) })
 		if (err == nil) != x.denied {
-			t.Errorf("%v at entry %d is refused: %v", need, x.applied, err)
+			t.Errorf("CheckDenial of %v at entry %d returned %v, want a violation: %v", need, x.applied, err, !x.denied)
 		}
 	}
 	c.RecordAcknowledgement(22)
 	if c.CheckRead("a", machine.ReadPermission(store.Keys, "k1", ""), 19, c.AckedIndex) == nil {
-		t.Error("a read is answered by older rights than were acknowledged, and that is not noticed")
+		t.Error("the checker accepts a read that was authorized with permissions older than the last acknowledged change")
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-func TestDelayCheck(t *testing.T) {
+func TestDelayChecker(t *testing.T) {
 	first, second := locks.ClaimID{Session: 1, Sequence: 1}, locks.ClaimID{Session: 2, Sequence: 1}
 	after := func(why locks.EndReason, pause sessions.Duration, token locks.Token) error {
 		c := NewDelayChecker()
@@ -20,20 +20,21 @@ func TestDelayCheck(t *testing.T) {
 		c.recordGrant(second, token)
 		held := locks.Record{Holders: []locks.Holder{{Token: 5}}}
 		wantNoViolation(t, "the first grant", c.checkLockRecord("a", held))
-		wantNoViolation(t, "it again", c.checkLockRecord("a", held))
+		wantNoViolation(t, "the same record again", c.checkLockRecord("a", held))
 		c.now = sessions.Second
 		wantNoViolation(t, "its end", c.checkLockRecord("a", locks.Record{Ended: []locks.Tenure{{Token: 5, Ended: why}}}))
 		c.now = sessions.Second + pause
 		return c.checkLockRecord("a", locks.Record{Holders: []locks.Holder{{Token: token}}})
 	}
 	wantViolation(t, "a grant during the delay", after(locks.Expired, 99*sessions.Millisecond, 6))
-	wantNoViolation(t, "a grant after it", after(locks.Expired, 100*sessions.Millisecond, 6))
+	wantNoViolation(t, "a grant after the delay", after(locks.Expired, 100*sessions.Millisecond, 6))
 	wantNoViolation(t, "a grant after a release", after(locks.Released, 0, 6))
 	wantViolation(t, "the same token again", after(locks.Broken, 0, 5))
 }
 
-// TestDelayEndsEarly checks that a holder that has lost its lock may end its own lock delay, but not another holder's delay.
-func TestDelayEndsEarly(t *testing.T) {
+// TestHolderMayEndOnlyItsOwnLockDelay checks that a holder that has lost its lock may end its own lock delay, but not another holder's
+// delay.
+func TestHolderMayEndOnlyItsOwnLockDelay(t *testing.T) {
 	next := func(stopped ...locks.Token) error {
 		c := NewDelayChecker()
 		ended := locks.Record{}
@@ -49,13 +50,13 @@ func TestDelayEndsEarly(t *testing.T) {
 		}
 		return c.checkLockRecord("a", locks.Record{Holders: []locks.Holder{{Token: 9}}})
 	}
-	wantViolation(t, "a grant while one of them runs", next(6))
+	wantViolation(t, "a grant while one former holder still runs", next(6))
 	wantNoViolation(t, "a grant after both have ended", next(5, 6))
 }
 
-// TestElectionDelayCheck checks that the checker allows no new leader during the lock delay of a lost leadership. A leader that
+// TestDelayCheckerOnElections checks that the checker allows no new leader during the lock delay of a lost leadership. A leader that
 // resigns causes no delay.
-func TestElectionDelayCheck(t *testing.T) {
+func TestDelayCheckerOnElections(t *testing.T) {
 	operator := &locks.Note{Reason: "x"}
 	for _, x := range []struct {
 		what  string
@@ -86,8 +87,11 @@ func TestElectionDelayCheck(t *testing.T) {
 		wantNoViolation(t, "its end", c.checkElectionRecord("e", elections.Record{Token: 5, Ended: true, Last: x.last}))
 		c.now = sessions.Time(sessions.Second + x.pause*sessions.Millisecond)
 		err := c.checkElectionRecord("e", leads(6))
-		if (err == nil) != x.sound || (err != nil && !strings.Contains(fmt.Sprint(err), "a delay was to last")) {
-			t.Errorf("%s, and the next after %d ms: %v", x.what, x.pause, err)
+		if (err == nil) != x.sound {
+			t.Errorf("%s, with the next leader after %d ms: got %v, want a violation: %v", x.what, x.pause, err, !x.sound)
+		}
+		if want := "a delay was to last"; err != nil && !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s, with the next leader after %d ms: got %v, want a violation with %q", x.what, x.pause, err, want)
 		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-func TestLeaders(t *testing.T) {
+func TestElectionCheckerOnLeaderSuccession(t *testing.T) {
 	as := func(create, mod uint64) store.Record { return store.Record{Key: "e", Create: create, Mod: mod} }
 	lead := func(term, token, since uint64) elections.Record {
 		return elections.Record{Term: term, Token: locks.Token(token), Leader: &elections.Leader{Revision: since}}
@@ -47,15 +47,15 @@ func TestLeaders(t *testing.T) {
 	} {
 		l := NewElectionChecker(nil)
 		if err := l.checkRecord(as(5, 5), lead(1, 5, 5)); err != nil {
-			t.Fatalf("the first: %v", err)
+			t.Fatalf("the first leader is a violation, want none: %v", err)
 		}
 		if err := l.checkRecord(as(5, 6), x.second); (err != nil) != x.broken {
-			t.Errorf("%s: %v", x.what, err)
+			t.Errorf("%s: checkRecord returned %v, want a violation: %v", x.what, err, x.broken)
 		}
 	}
 }
 
-func TestCarriedOut(t *testing.T) {
+func TestAcknowledgedLeaderRequestsMustTakeEffect(t *testing.T) {
 	record := func(r elections.Record) []store.Event {
 		if r.Leader != nil {
 			r.Leader.Aging = sessions.Second
@@ -82,21 +82,21 @@ func TestCarriedOut(t *testing.T) {
 		sound   bool
 	}{
 		{"a proclamation", proclaim("v"), fine, said, true},
-		{"one that is lost", proclaim("v"), fine, nil, false},
-		{"one of another revision", proclaim("v"), machine.Reply{Revision: 4}, said, false},
+		{"a lost proclamation", proclaim("v"), fine, nil, false},
+		{"another revision", proclaim("v"), machine.Reply{Revision: 4}, said, false},
 		{"another value", proclaim("w"), fine, said, false},
-		{"one with another token", &machine.Proclaim{
+		{"another token", &machine.Proclaim{
 			Leadership: machine.Leadership{Name: "e", Token: 6}, Value: []byte("v"),
 		}, fine, said, false},
-		{"one without a leader", proclaim("v"), fine, gone, false},
+		{"no leader", proclaim("v"), fine, gone, false},
 		{"a resignation", &machine.Resign{Leadership: as}, fine, gone, true},
-		{"one that did nothing", &machine.Resign{Leadership: as}, fine, said, false},
+		{"a resignation without an effect", &machine.Resign{Leadership: as}, fine, said, false},
 		{"the end of a delay", &machine.Resign{Leadership: as, Ended: true}, fine, next, true},
 		{"a leader that handed over", &machine.Transfer{Leadership: as}, fine, gone, true},
-		{"one that still leads", &machine.Transfer{Leadership: as}, fine, said, false},
+		{"a transfer without an effect", &machine.Transfer{Leadership: as}, fine, said, false},
 	} {
 		if err := checkLeaderRequest(x.op, x.p, x.changes); (err == nil) != x.sound {
-			t.Errorf("%s: %v", x.what, err)
+			t.Errorf("%s: checkLeaderRequest of %T returned %v, want a violation: %v", x.what, x.op, err, !x.sound)
 		}
 	}
 }

@@ -8,13 +8,13 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-func TestFirstCome(t *testing.T) {
+func TestFIFOChecker(t *testing.T) {
 	id := func(n int) locks.ClaimID { return locks.ClaimID{Session: sessions.ID(n), Sequence: 1} }
 	a, b := locks.Item{Name: "a"}, locks.Item{Name: "b"}
 	begin := func() *FIFOChecker {
 		f := NewFIFOChecker(nil)
 		f.enqueueClaim(id(1), []locks.Item{a})
-		wantNoViolation(t, "at once", f.checkGrant(id(1)))
+		wantNoViolation(t, "an immediate grant", f.checkGrant(id(1)))
 		f.enqueueClaim(id(2), []locks.Item{a, b})
 		f.enqueueClaim(id(3), []locks.Item{b})
 		f.enqueueClaim(id(4), []locks.Item{a})
@@ -22,17 +22,17 @@ func TestFirstCome(t *testing.T) {
 		return f
 	}
 	f := begin()
-	wantNoViolation(t, "the first", f.checkGrant(id(2)))
+	wantNoViolation(t, "the first waiter", f.checkGrant(id(2)))
 	wantNoViolation(t, "another lock", f.checkGrant(id(4)))
-	wantNoViolation(t, "the last", f.checkGrant(id(3)))
+	wantNoViolation(t, "the last waiter", f.checkGrant(id(3)))
 	wantNoViolation(t, "granted again", f.checkGrant(id(2)))
 	f = begin()
-	wantViolation(t, "the second of one lock", f.checkGrant(id(3)))
+	wantViolation(t, "the second waiter for b goes first", f.checkGrant(id(3)))
 	f = begin()
-	wantViolation(t, "the second of the other", f.checkGrant(id(4)))
+	wantViolation(t, "the second waiter for a goes first", f.checkGrant(id(4)))
 	f = begin()
 	f.enqueueClaim(id(5), []locks.Item{b})
-	wantViolation(t, "at once, past others", f.checkGrant(id(5)))
+	wantViolation(t, "a new claim overtakes the waiters", f.checkGrant(id(5)))
 	f = begin()
 	f.removeClaim(id(2))
 	wantNoViolation(t, "after a cancellation", f.checkGrant(id(3)))
@@ -42,8 +42,8 @@ func TestFirstCome(t *testing.T) {
 	wantNoViolation(t, "after the end of a session", f.checkGrant(id(4)))
 }
 
-// TestPassingCheck checks that a claim may, and must, overtake exactly the waiters that its caller blocks.
-func TestPassingCheck(t *testing.T) {
+// TestClaimOvertakesOnlyWaitersItsCallerBlocks checks that a claim may, and must, overtake exactly the waiters that its caller blocks.
+func TestClaimOvertakesOnlyWaitersItsCallerBlocks(t *testing.T) {
 	held := map[locks.Name][]locks.Holder{"a": {{Token: 1}}, "z": {{Token: 2}}}
 	holders := func(n locks.Name) []locks.Holder { return held[n] }
 	for name, test := range map[string]struct {

@@ -10,14 +10,14 @@ import (
 func wantViolation(t *testing.T, what string, err error) {
 	t.Helper()
 	if err == nil {
-		t.Errorf("%s: no violation was found", what)
+		t.Errorf("%s: the checker found no violation, want one", what)
 	}
 }
 
 func wantNoViolation(t *testing.T, what string, err error) {
 	t.Helper()
 	if err != nil {
-		t.Errorf("%s: %v", what, err)
+		t.Errorf("%s: the checker found a violation, want none: %v", what, err)
 	}
 }
 

@@ -6,7 +6,7 @@ import (
 	"github.com/conch-lock/conch/locks"
 )
 
-func TestCompatible(t *testing.T) {
+func TestIncompatibleHoldersAreDetected(t *testing.T) {
 	h := func(mode locks.Mode, permits, of uint32) locks.Holder {
 		return locks.Holder{Mode: mode, Permits: permits, Capacity: of}
 	}
@@ -15,8 +15,8 @@ func TestCompatible(t *testing.T) {
 		holds  []locks.Holder
 		broken bool
 	}{
-		{"one", []locks.Holder{h(locks.Exclusive, 0, 0)}, false},
-		{"two", []locks.Holder{h(locks.Exclusive, 0, 0), h(locks.Exclusive, 0, 0)}, true},
+		{"one exclusive holder", []locks.Holder{h(locks.Exclusive, 0, 0)}, false},
+		{"two exclusive holders", []locks.Holder{h(locks.Exclusive, 0, 0), h(locks.Exclusive, 0, 0)}, true},
 		{"readers", []locks.Holder{h(locks.Shared, 0, 0), h(locks.Shared, 0, 0)}, false},
 		{"a reader and a writer", []locks.Holder{h(locks.Shared, 0, 0), h(locks.Exclusive, 0, 0)}, true},
 		{"permits", []locks.Holder{h(locks.Permits, 2, 4), h(locks.Permits, 2, 4)}, false},
@@ -24,7 +24,7 @@ func TestCompatible(t *testing.T) {
 		{"two capacities", []locks.Holder{h(locks.Permits, 1, 4), h(locks.Permits, 1, 5)}, true},
 	} {
 		if err := checkCompatible(locks.Record{Holders: x.holds}); (err != nil) != x.broken {
-			t.Errorf("%s: %v", x.what, err)
+			t.Errorf("%s: checkCompatible returned %v, want a violation: %v", x.what, err, x.broken)
 		}
 	}
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestForced checks that the checker detects an operator's command that reports success without ending the tenure, and a holder that
-// is not notified.
-func TestForced(t *testing.T) {
+// TestInterventionChecker checks that the checker detects an operator's command that reports success without ending the tenure, and a
+// holder that is not notified.
+func TestInterventionChecker(t *testing.T) {
 	m := machine.New(machine.Limits{})
 	defer m.Close()
 	c := NewInterventionChecker()
@@ -48,38 +48,41 @@ func TestForced(t *testing.T) {
 		p := out.Results[0].Reply
 		o, ok := forcedEndOf(op, m.Level())
 		if p.Code != machine.OK || !ok {
-			t.Fatalf("%T: code %d: %s", op, p.Code, p.Message)
+			t.Fatalf("%T has the reply code %d (%s) and counts as a forced end: %v, want OK and true", op, p.Code, p.Message, ok)
 		}
 		if err := c.checkForcedEnd(o, p.Revision, out); err != nil {
-			t.Errorf("%T: %v", op, err)
+			t.Errorf("a correctly applied %T is a violation, want none: %v", op, err)
 		}
 		silent := out
 		silent.Events = nil
 		if err := c.checkForcedEnd(o, p.Revision, silent); !strings.Contains(fmt.Sprint(err), "is not notified") {
-			t.Errorf("%T, without an event: %v", op, err)
+			t.Errorf("%T without an event: got %v, want a violation with %q", op, err, "is not notified")
 		}
 		holder := sessions.ID(1)
 		if o.token == 3 {
 			holder = 2
 		}
-		wantNoViolation(t, "it ended before", checkerAfterSessionEnd(t, holder, p.Revision-1).checkForcedEnd(o, p.Revision, silent))
-		wantViolation(t, "it ended later", checkerAfterSessionEnd(t, holder, p.Revision).checkForcedEnd(o, p.Revision, silent))
-		wantViolation(t, "another one ended", checkerAfterSessionEnd(t, 3-holder, p.Revision-1).checkForcedEnd(o, p.Revision, silent))
+		wantNoViolation(t, "no event, session ended earlier",
+			checkerAfterSessionEnd(t, holder, p.Revision-1).checkForcedEnd(o, p.Revision, silent))
+		wantViolation(t, "no event, session ended later",
+			checkerAfterSessionEnd(t, holder, p.Revision).checkForcedEnd(o, p.Revision, silent))
+		wantViolation(t, "no event, another session ended",
+			checkerAfterSessionEnd(t, 3-holder, p.Revision-1).checkForcedEnd(o, p.Revision, silent))
 		idle := out
 		idle.Changes = nil
 		if err := c.checkForcedEnd(o, p.Revision, idle); !strings.Contains(fmt.Sprint(err), "did not do it") {
-			t.Errorf("%T, nothing done: %v", op, err)
+			t.Errorf("%T without a change: got %v, want a violation with %q", op, err, "did not do it")
 		}
 		if err := c.checkForcedEnd(o, p.Revision+1, out); !strings.Contains(fmt.Sprint(err), "did not do it") {
-			t.Errorf("%T, at another revision: %v", op, err)
+			t.Errorf("%T at another revision: got %v, want a violation with %q", op, err, "did not do it")
 		}
 		o.token++
 		if err := c.checkForcedEnd(o, p.Revision, out); !strings.Contains(fmt.Sprint(err), "did not do it") {
-			t.Errorf("%T, another token: %v", op, err)
+			t.Errorf("%T with another token: got %v, want a violation with %q", op, err, "did not do it")
 		}
 	}
 	if _, ok := forcedEndOf(&machine.Resign{Leadership: machine.Leadership{Request: request(1, 3), Name: "e", Token: 2}}, m.Level()); ok {
-		t.Error("a leader that resigns is taken for an operator")
+		t.Error("forcedEndOf treats a leader's own resignation as an operator's command")
 	}
 }
 

@@ -7,8 +7,8 @@ import (
 	"github.com/conch-lock/conch/locks"
 )
 
-// TestKeyCheck checks that the checker detects each way in which a key-value response can be wrong.
-func TestKeyCheck(t *testing.T) {
+// TestKeyChecker checks that the checker detects each way in which a key-value response can be wrong.
+func TestKeyChecker(t *testing.T) {
 	old := store.Record{Key: "key-0", Value: "1", Create: 2, Mod: 2, Version: 1}
 	put := store.Record{Key: "key-0", Value: "2", Create: 2, Mod: 3, Version: 2, Session: 9}
 	// begin returns a checker for a cell in which revision 3 overwrites a key that revision 2 has written.
@@ -47,19 +47,19 @@ func TestKeyCheck(t *testing.T) {
 
 	c := begin(put)
 	wantNoViolation(t, "a put that all compares allow", c.checkTxn(txn(guard, newer), answer(old, put)))
-	wantViolation(t, "a second one that made its revision", c.checkTxn(txn(guard, newer), answer(old, put)))
-	wantNoViolation(t, "its entry",
+	wantViolation(t, "a second put at the same revision", c.checkTxn(txn(guard, newer), answer(old, put)))
+	wantNoViolation(t, "the entry of the put",
 		c.checkEntryEnd([]store.Event{{Record: put, Prev: old}}, func(uint64) bool { return true }, func(uint64) bool { return true }))
 	wantViolation(t, "a key that outlives its session",
 		c.checkEntryEnd(nil, func(uint64) bool { return false }, func(uint64) bool { return false }))
 	failed := &store.TxnResult{Revision: 3, Results: []store.OpResult{{Range: &store.RangeResult{Records: []store.Record{put}, Count: 1}}}}
 	wantNoViolation(t, "a compare that fails", c.checkTxn(txn(absent), failed))
 	wantNoViolation(t, "a guard that fails", c.checkTxn(txn(other), failed))
-	wantViolation(t, "one that should have succeeded", c.checkTxn(txn(newer), failed))
+	wantViolation(t, "a true compare that fails", c.checkTxn(txn(newer), failed))
 	wantNoViolation(t, "a read at its revision", c.CheckRead(2, "key-0", old))
 	wantNoViolation(t, "a read of nothing", c.CheckRead(2, "key-1", store.Record{}))
 	wantViolation(t, "an old value", c.CheckRead(3, "key-0", old))
-	wantViolation(t, "nothing where there is something", c.CheckRead(3, "key-0", store.Record{}))
+	wantViolation(t, "a read that misses an existing key", c.CheckRead(3, "key-0", store.Record{}))
 
 	for what, x := range map[string]struct {
 		txn *store.Txn
@@ -108,12 +108,12 @@ func TestKeyCheck(t *testing.T) {
 	wantNoViolation(t, "a deletion", c.checkTxn(drop, dropped(1, old)))
 	wantNoViolation(t, "a deletion's entry",
 		c.checkEntryEnd([]store.Event{gone}, func(uint64) bool { return false }, func(uint64) bool { return false }))
-	wantNoViolation(t, "a deletion of what is gone", c.checkTxn(drop, dropped(0)))
+	wantNoViolation(t, "a deletion of a deleted key", c.checkTxn(drop, dropped(0)))
 	again := dropped(1, old)
 	again.Revision = 4
-	wantViolation(t, "a deletion of what is gone that deleted something", c.checkTxn(drop, again))
+	wantViolation(t, "a key that is deleted twice", c.checkTxn(drop, again))
 	c = deleted()
-	wantViolation(t, "a deletion without what was there", c.checkTxn(drop, dropped(1)))
+	wantViolation(t, "a deletion without the previous record", c.checkTxn(drop, dropped(1)))
 	c = begin(put)
 	wantViolation(t, "a put without a request",
 		c.checkEntryEnd([]store.Event{{Record: put, Prev: old}}, func(uint64) bool { return true }, func(uint64) bool { return true }))
@@ -123,6 +123,6 @@ func TestKeyCheck(t *testing.T) {
 	wantNoViolation(t, "a deletion with its session",
 		c.checkEntryEnd([]store.Event{owned}, func(uint64) bool { return false }, func(uint64) bool { return false }))
 	c = deleted()
-	wantViolation(t, "one while its session lives",
+	wantViolation(t, "a deletion while the key's session lives",
 		c.checkEntryEnd([]store.Event{owned}, func(uint64) bool { return true }, func(uint64) bool { return true }))
 }

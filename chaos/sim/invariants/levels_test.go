@@ -9,17 +9,18 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestKnown checks that the checker detects a feature level that decreases, and a command that needs a higher level than the cell has.
-func TestKnown(t *testing.T) {
+// TestFeatureLevelViolationsAreDetected checks that the checker detects a feature level that decreases, and a command that needs a
+// higher level than the cell has.
+func TestFeatureLevelViolationsAreDetected(t *testing.T) {
 	plain, named := []Command{{Op: &machine.Break{}}}, []Command{{Op: &machine.Break{By: "x"}}}
 	wantNoViolation(t, "a command of the release", checkLevel(2, 2, plain))
-	wantNoViolation(t, "one of level 3 at the rise", checkLevel(3, 2, named))
-	wantViolation(t, "one of level 3 below it", checkLevel(2, 2, named))
-	wantViolation(t, "a fall", checkLevel(2, 3, plain))
+	wantNoViolation(t, "a command of level 3 as the level rises to 3", checkLevel(3, 2, named))
+	wantViolation(t, "a command of level 3 at level 2", checkLevel(2, 2, named))
+	wantViolation(t, "a decreasing level", checkLevel(2, 3, plain))
 }
 
-// TestLost checks that the checker detects a session or a claim that disappears without an event.
-func TestLost(t *testing.T) {
+// TestLostSessionOrClaimIsDetected checks that the checker detects a session or a claim that disappears without an event.
+func TestLostSessionOrClaimIsDetected(t *testing.T) {
 	m := machine.New(machine.Limits{})
 	defer m.Close()
 	b := (&machine.Header{}).Append(nil)
@@ -37,15 +38,15 @@ func TestLost(t *testing.T) {
 	m.Commit()
 	had := sessionsAndClaims(m, slices.Values([]sessions.ID{1, 2}))
 	if len(had) != 3 {
-		t.Fatalf("the session, its lock and its leadership are %v", had)
+		t.Fatalf("sessionsAndClaims = %v, want 3: the session, its lock and its leadership", had)
 	}
-	wantNoViolation(t, "all are there", checkNothingLost(had, m, nil, nil))
+	wantNoViolation(t, "nothing is missing", checkNothingLost(had, m, nil, nil))
 	for _, gone := range []locks.ClaimID{{Session: 2}, {Session: 1, Sequence: 3}} {
 		with := append(had, gone)
-		wantViolation(t, "one that is gone", checkNothingLost(with, m, nil, nil))
-		wantNoViolation(t, "one that ended",
+		wantViolation(t, "a session or claim is missing", checkNothingLost(with, m, nil, nil))
+		wantNoViolation(t, "a missing session or claim has an end event",
 			checkNothingLost(with, m, nil, []machine.Event{{Kind: machine.SessionOver, Session: gone.Session}}))
-		wantNoViolation(t, "one that was given back",
+		wantNoViolation(t, "a missing session or claim has a release",
 			checkNothingLost(with, m, []Command{{Op: &machine.Release{Request: machine.Request{Session: gone.Session}}}}, nil))
 	}
 }

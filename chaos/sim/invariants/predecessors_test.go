@@ -7,7 +7,7 @@ import (
 	"github.com/conch-lock/conch/locks"
 )
 
-func TestPredecessorCheck(t *testing.T) {
+func TestPredecessorChecker(t *testing.T) {
 	crashed, cancelled := locks.Tenure{Token: 1, Ended: locks.Expired}, locks.Tenure{Token: 2, Ended: locks.Released}
 	judge := func(received locks.Tenure) error {
 		c := NewPredecessorChecker(nil)
@@ -19,5 +19,5 @@ func TestPredecessorCheck(t *testing.T) {
 	}
 	wantNoViolation(t, "the last real holder", judge(crashed))
 	wantViolation(t, "the cancelled grant", judge(cancelled))
-	wantViolation(t, "that of another lock", judge(locks.Tenure{}))
+	wantViolation(t, "the predecessor of another lock", judge(locks.Tenure{}))
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/conch-lock/conch/locks"
 )
 
-// TestResizeCheck checks that the checker accepts holders that exceed a reduced capacity, but no other violation of a capacity.
-func TestResizeCheck(t *testing.T) {
+// TestResizeChecker checks that the checker accepts holders that exceed a reduced capacity, but no other violation of a capacity.
+func TestResizeChecker(t *testing.T) {
 	var c ResizeChecker
 	c.beginEntry()
 	c.recordResize(2, 10)
@@ -29,12 +29,12 @@ func TestResizeCheck(t *testing.T) {
 		"the resize is lost":       {11, locks.Record{Holders: []locks.Holder{holder(1, 11)}}, false},
 	} {
 		if err := c.checkRecord(test.record, test.revision); (err == nil) != test.valid {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: checkRecord returned %v, want a violation: %v", name, err, !test.valid)
 		}
 	}
 	for permits, valid := range map[uint32]bool{2: false, 3: true} {
 		if err := c.checkRejection([]locks.Item{{Name: ResizableSemaphore, Permits: permits}}); (err == nil) != valid {
-			t.Errorf("the rejection of %d permits: %v", permits, err)
+			t.Errorf("checkRejection of %d permits returned %v, want a violation: %v", permits, err, !valid)
 		}
 	}
 }

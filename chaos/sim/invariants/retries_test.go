@@ -7,35 +7,35 @@ import (
 	"github.com/conch-lock/conch/locks"
 )
 
-func TestOnceCheck(t *testing.T) {
+func TestRetryChecker(t *testing.T) {
 	c := NewRetryChecker()
 	id, claim := locks.ClaimID{Session: 1, Sequence: 1}, locks.ClaimID{Session: 1, Sequence: 2}
 	answered := func(id locks.ClaimID, origin uint64, p machine.Reply) (bool, error) {
 		return c.checkReply(id, origin, id == claim, p)
 	}
 	_, err := answered(id, 1, machine.Reply{Revision: 7})
-	wantNoViolation(t, "an answer", err)
+	wantNoViolation(t, "the first reply", err)
 	if again, err := answered(id, 2, machine.Reply{Revision: 7}); err != nil || !again {
-		t.Errorf("the same through another node: %v, %v", again, err)
+		t.Errorf("checkReply of the same reply through another node = %v, %v, want true (a retry) and no violation", again, err)
 	}
 	_, err = answered(id, 1, machine.Reply{Revision: 8})
 	wantViolation(t, "a second effect", err)
 	_, err = answered(id, 1, machine.Reply{Code: machine.NotHolder, Revision: 7})
 	wantViolation(t, "another outcome", err)
 	_, err = answered(id, 1, machine.Reply{Code: machine.SequenceTooOld, Revision: 9})
-	wantNoViolation(t, "forgotten", err)
+	wantNoViolation(t, "a retry whose reply was forgotten", err)
 
 	granted := machine.Reply{Claim: &machine.ClaimState{ID: claim, Granted: true, Token: 4, Revision: 7}}
 	_, err = answered(claim, 1, machine.Reply{Claim: &machine.ClaimState{ID: claim}})
 	wantNoViolation(t, "a claim that waits", err)
 	_, err = answered(claim, 1, granted)
-	wantNoViolation(t, "and is granted", err)
+	wantNoViolation(t, "the claim is granted", err)
 	other := *granted.Claim
 	other.Token = 5
 	_, err = answered(claim, 1, machine.Reply{Claim: &other})
 	wantViolation(t, "another token", err)
 	_, err = answered(claim, 1, machine.Reply{Code: machine.ClaimCancelled, Revision: 9})
-	wantNoViolation(t, "and ends", err)
+	wantNoViolation(t, "the claim ends", err)
 	_, err = answered(claim, 1, granted)
-	wantViolation(t, "and comes back", err)
+	wantViolation(t, "the ended claim is granted again", err)
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-func TestUseCheck(t *testing.T) {
+func TestSequenceChecker(t *testing.T) {
 	c := NewSequenceChecker()
 	release := func(q sessions.Sequence, name locks.Name, l machine.Level, p machine.Reply) (bool, error) {
 		as := machine.Request{Session: 1, Sequence: q}
@@ -19,12 +19,12 @@ func TestUseCheck(t *testing.T) {
 	other, err := release(1, "a", 4, machine.Reply{})
 	wantNoViolation(t, "its repetition", err)
 	if other {
-		t.Error("a repetition is taken for another request")
+		t.Error("the checker treats a repeated request as a different request")
 	}
 	other, err = release(1, "b", 4, machine.Reply{Code: machine.InvalidArgument})
-	wantNoViolation(t, "another request, refused", err)
+	wantNoViolation(t, "another request, rejected", err)
 	if !other {
-		t.Error("another request is taken for a repetition")
+		t.Error("the checker treats a different request with the same sequence number as a repetition")
 	}
 	_, err = release(1, "b", 4, machine.Reply{})
 	wantViolation(t, "another request, answered as the first", err)

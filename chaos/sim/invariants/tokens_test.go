@@ -6,13 +6,13 @@ import (
 	"github.com/conch-lock/conch/locks"
 )
 
-func TestTokenCheck(t *testing.T) {
+func TestTokenChecker(t *testing.T) {
 	c := NewTokenChecker()
 	a, b := locks.ClaimID{Session: 1, Sequence: 1}, locks.ClaimID{Session: 1, Sequence: 2}
-	wantNoViolation(t, "the first", c.checkGrant(a, 5))
-	wantNoViolation(t, "it again", c.checkGrant(a, 5))
+	wantNoViolation(t, "the first grant", c.checkGrant(a, 5))
+	wantNoViolation(t, "the same grant again", c.checkGrant(a, 5))
 	wantViolation(t, "another token for a claim", c.checkGrant(a, 6))
 	wantViolation(t, "a token that was used", c.checkGrant(b, 5))
 	wantViolation(t, "a smaller token", c.checkGrant(b, 4))
-	wantNoViolation(t, "a larger one", c.checkGrant(b, 6))
+	wantNoViolation(t, "a larger token", c.checkGrant(b, 6))
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-func TestWaitCheck(t *testing.T) {
+func TestWaitChecker(t *testing.T) {
 	id := locks.ClaimID{Session: 1, Sequence: 1}
 	at := func(ms int64) sessions.Time { return sessions.Time(ms) * sessions.Millisecond }
 	// begin returns a checker with a claim that starts a 50 ms wait at 100 ms, followed by log entries at the given times.
@@ -29,21 +29,21 @@ func TestWaitCheck(t *testing.T) {
 	wantViolation(t, "still waiting", c.checkOverdue())
 	wantNoViolation(t, "granted by the entry that ends it", c.endWait(id, true, machine.OK))
 	c = begin(160, 161)
-	wantViolation(t, "granted after that", c.endWait(id, true, machine.OK))
+	wantViolation(t, "granted an entry after the timeout", c.endWait(id, true, machine.OK))
 	c = begin(120, 150)
-	wantNoViolation(t, "over in time", c.endWait(id, false, machine.WaitTimedOut))
+	wantNoViolation(t, "timed out on time", c.endWait(id, false, machine.WaitTimedOut))
 	c = begin(120, 149)
-	wantViolation(t, "over too early", c.endWait(id, false, machine.WaitTimedOut))
+	wantViolation(t, "timed out too early", c.endWait(id, false, machine.WaitTimedOut))
 	c = begin(500, 501)
 	wantNoViolation(t, "withdrawn", c.endWait(id, false, machine.ClaimCancelled))
 	c = NewWaitChecker(nil)
 	c.startWait(id, 0)
 	c.beginEntry(at(1<<40), at(1<<40))
-	wantNoViolation(t, "one that waits for ever", c.checkOverdue())
-	wantViolation(t, "the end of its time", c.endWait(id, false, machine.WaitTimedOut))
+	wantNoViolation(t, "a claim without a timeout", c.checkOverdue())
+	wantViolation(t, "a claim without a timeout times out", c.endWait(id, false, machine.WaitTimedOut))
 }
 
-func TestGraceCheck(t *testing.T) {
+func TestWaitCheckerOnGracePeriods(t *testing.T) {
 	id := claimNumber(1)
 	after := func(reported bool, at sessions.Time) *WaitChecker {
 		c := NewWaitChecker(nil)
@@ -57,10 +57,10 @@ func TestGraceCheck(t *testing.T) {
 	}
 	c := after(false, sessions.Second)
 	wantNoViolation(t, "waiting for the client", c.checkOverdue())
-	wantViolation(t, "refused without a report", c.endWait(id, false, machine.Held))
+	wantViolation(t, "rejected without a report", c.endWait(id, false, machine.Held))
 	c = after(true, sessions.Second)
 	wantViolation(t, "waiting after a report", c.checkOverdue())
-	wantNoViolation(t, "refused after a report", c.endWait(id, false, machine.Held))
+	wantNoViolation(t, "rejected after a report", c.endWait(id, false, machine.Held))
 	c = after(false, locks.MaxGrace)
 	wantViolation(t, "waiting beyond the limit", c.checkOverdue())
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestForgotten checks that a claim at the head of its queues does not keep waiting for available locks.
-func TestForgotten(t *testing.T) {
+// TestMissedWakeupIsDetected checks that a claim at the head of its queues does not keep waiting for available locks.
+func TestMissedWakeupIsDetected(t *testing.T) {
 	id := func(n int) locks.ClaimID { return locks.ClaimID{Session: sessions.ID(n), Sequence: 1} }
 	shared := locks.Item{Name: "a", Mode: locks.Shared}
 	permits := locks.Item{Name: "a", Mode: locks.Permits, Permits: 2, Capacity: 5}
@@ -23,17 +23,17 @@ func TestForgotten(t *testing.T) {
 	}{
 		"no claim":                {nil, nil, "", true},
 		"a free lock":             {[][]locks.Item{{{Name: "a"}}}, nil, "", false},
-		"one that is held":        {[][]locks.Item{{{Name: "a"}}}, map[locks.Name][]locks.Holder{"a": {{}}}, "", true},
-		"one that is delayed":     {[][]locks.Item{{{Name: "a"}}}, nil, "a", true},
+		"a held lock":             {[][]locks.Item{{{Name: "a"}}}, map[locks.Name][]locks.Holder{"a": {{}}}, "", true},
+		"a delayed lock":          {[][]locks.Item{{{Name: "a"}}}, nil, "a", true},
 		"shared beside shared":    {[][]locks.Item{{shared}}, map[locks.Name][]locks.Holder{"a": {holder(shared)}}, "", false},
 		"shared beside exclusive": {[][]locks.Item{{shared}}, map[locks.Name][]locks.Holder{"a": {{}}}, "", true},
-		"permits that there are":  {[][]locks.Item{{permits}}, map[locks.Name][]locks.Holder{"a": {holder(permits)}}, "", false},
-		"permits that there are not": {[][]locks.Item{{permits}}, map[locks.Name][]locks.Holder{
+		"enough permits":          {[][]locks.Item{{permits}}, map[locks.Name][]locks.Holder{"a": {holder(permits)}}, "", false},
+		"too few permits": {[][]locks.Item{{permits}}, map[locks.Name][]locks.Holder{
 			"a": {holder(permits), holder(permits)},
 		}, "", true},
 		"one of two is held": {[][]locks.Item{{{Name: "a"}, {Name: "b"}}}, map[locks.Name][]locks.Holder{"b": {{}}}, "", true},
 		"both are free":      {[][]locks.Item{{{Name: "a"}, {Name: "b"}}}, nil, "", false},
-		"behind one that waits for b": {[][]locks.Item{{{Name: "a"}, {Name: "b"}}, {{Name: "a"}}}, map[locks.Name][]locks.Holder{
+		"behind a waiter for b": {[][]locks.Item{{{Name: "a"}, {Name: "b"}}, {{Name: "a"}}}, map[locks.Name][]locks.Holder{
 			"b": {{}},
 		}, "", true},
 	} {
