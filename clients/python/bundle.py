@@ -31,6 +31,8 @@ class Module:
                     raise ValueError(f"{path.name}:{node.lineno}: imports must precede all definitions")
                 start = node.end_lineno or 0
             else:
+                if any(isinstance(child, ast.ImportFrom) and child.level for child in ast.walk(node)):
+                    raise ValueError(f"{path.name}:{node.lineno}: a nested import can hide a cycle: move it to the top of the module")
                 self.names.update(defined_names(node))
         self.code = "\n".join(lines[start:]).strip("\n")
 
@@ -44,8 +46,6 @@ class Module:
             self.dependencies.append(node.module or "")
         elif isinstance(node, ast.ImportFrom):
             self.imports.update((node.module or "", alias.name) for alias in node.names)
-        elif isinstance(node, ast.If):  # if TYPE_CHECKING, with the imports that would form a cycle
-            return all(isinstance(child, ast.ImportFrom) and child.level for child in node.body)
         else:
             return isinstance(node, ast.Expr) and node.lineno == 1
         return True

@@ -837,6 +837,252 @@ def _format_address(address: Tuple[Any, ...]) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
+# ---- _messages.py ----
+# Converts between Python values and the JSON of requests and responses.
+
+@dataclass(frozen=True)
+class Predecessor:
+    """Describes how the previous holder of a lock, or the previous leader of an election, ended."""
+
+    token: int
+    session: str
+    ended: str  # released, transferred, closed, expired, ended or broken
+    value: str  # the last value that the holder set, with invalid UTF-8 replaced
+    reason: str  # the operator's reason, if an operator ended the hold
+    by: str  # that operator's name, as reported by the operator's client
+    by_identity: str  # that operator's authenticated identity, if it is known
+
+
+@dataclass(frozen=True)
+class Candidate:
+    """A candidate that is waiting to be elected."""
+
+    session: str
+    value: str
+    priority: int
+    labels: Mapping[str, str]
+
+
+def _in_cell(path: str, cell: str) -> str:
+    """Return a path with the parameter for a cell; none is needed for the first one."""
+    return f"{path}{'&' if '?' in path else '?'}cell={quote(cell, safe='')}" if cell else path
+
+
+def _parse_answer(status: int, text: bytes) -> Optional[Dict[str, Any]]:
+    """Return the JSON of a node's response. None: it is not of Conch. A proxy's own errors may be JSON too."""
+    try:
+        answer = json.loads(text)
+    except ValueError:
+        return None
+    return answer if isinstance(answer, dict) and (status not in (502, 503, 504) or "definite" in answer) else None
+
+
+def _is_cut_short(status: int, text: bytes) -> bool:
+    """Report whether invalid JSON is the start of a node's response. A proxy that speaks HTTP/1.0 takes a node's failure for the end."""
+    start = text.lstrip()[:1]
+    return start == b"{" or (status == 200 and not start)
+
+
+def _lossy_value(message: Mapping[str, Any]) -> str:
+    """Return the value of a holder or candidate, with invalid UTF-8 replaced."""
+    return message.get("value") or base64.b64decode(message.get("valueBase64", "")).decode(errors="replace")
+
+
+def _http_error(error: Mapping[str, Any]) -> Dict[str, Any]:
+    """Convert the error HELD from its form within a response to the form of an HTTP error."""
+    details = {field: error[field] for field in ("code", "message", "definite") if field in error}
+    details.update({field: int(error[field]) for field in ("holder", "token", "position", "revision") if field in error})
+    if "sinceUnixMs" in error:
+        details["since"] = _format_time(int(error["sinceUnixMs"]))
+    if "holderLabels" in error:
+        details["holder_labels"] = error["holderLabels"]
+    return details
+
+
+def _path(kind: str, name: str) -> str:
+    return f"/{kind}/{quote(_utf8(name), safe='').replace('.', '%2E')}"
+
+
+def _utf8(text: str) -> bytes:
+    """Encode text. That of a file's name may have bytes in it that are none."""
+    if not isinstance(text, str):
+        raise TypeError(f"{text!r} is {type(text).__name__}, not str")
+    try:
+        return text.encode()
+    except UnicodeEncodeError as e:
+        raise ConchError("INVALID_ARGUMENT", f"{text[max(0, e.start - 50) : e.end]!r} is not text in UTF-8") from None
+
+
+def _text_of(name: str, found: Optional[List[Any]]) -> Optional[str]:
+    if found and "valueBase64" in found[0]:
+        raise ConchError("INVALID_ARGUMENT", f"{name}: its value is not text")
+    return found[0].get("value", "") if found else None
+
+
+def _read_or_missing(request: Callable[..., Any], *arguments: Any) -> Any:
+    """Return the answer to a read. If there is no such key or election, the answer has only the revision."""
+    try:
+        return request(*arguments)
+    except ConchError as e:
+        if e.code != "NOT_FOUND":
+            raise
+        return e.details
+
+
+# ---- _options.py ----
+# Checks the options of locks and elections, and converts them to the fields of a request.
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack as Unpack
+else:
+
+    class Unpack:
+        """Stands in for typing.Unpack, which needs Python 3.11, when a program resolves the annotations."""
+
+        def __class_getitem__(cls, options: object) -> object:
+            return Any
+
+
+_Duration = Union[float, timedelta]  # a number counts seconds
+_OnLost = Union[Callable[[Lost], object], Callable[[], object], None]
+_MAX_LABELS, _MAX_LABEL_BYTES = 16, 1024  # in one request, as the cluster allows
+
+
+@dataclass(frozen=True)
+class _Options:
+    """What a lock object requests at each acquisition."""
+
+    kind: str  # locks or elections
+    name: str
+    fields: Mapping[str, Any]  # of the request
+    wait: Optional[float]
+    ttl: float
+    on_lost: _OnLost
+    cancel_on_loss: bool
+
+    @property
+    def items(self) -> List[Mapping[str, Any]]:
+        """The requested locks, or the election."""
+        items: List[Mapping[str, Any]] = self.fields.get("items", [self.fields])
+        return items
+
+    @property
+    def exclusive(self) -> bool:
+        """Whether the request can have only one holder at a time."""
+        return self.items[0].get("mode", "EXCLUSIVE") == "EXCLUSIVE" and not self.fields.get("any")
+
+    def excludes(self, other: _Options) -> bool:
+        """Report whether this request cannot be granted while the other request is held."""
+        if self.kind != other.kind or self.fields.get("any") or other.fields.get("any") or self.fields.get("preempt"):
+            return False
+        if not {item["name"] for item in self.items} & {item["name"] for item in other.items}:
+            return False
+        mine, theirs = self.items[0], other.items[0]
+        if "permits" in mine and "permits" in theirs:
+            return bool(mine["permits"] + theirs["permits"] > mine["capacity"])
+        return not mine.get("mode") == theirs.get("mode") == "SHARED"
+
+
+def _accepts(function: Callable[..., Any], count: int) -> bool:
+    """Report whether a function can be called with so many arguments. Some built-in functions have no signature, and count as able."""
+    try:
+        signature = inspect.signature(function, follow_wrapped=False)  # a decorator may supply further arguments
+    except (TypeError, ValueError):
+        return True
+    try:
+        signature.bind(*[None] * count)
+    except TypeError:
+        return False
+    return True
+
+
+def _check_on_lost(name: str, on_lost: _OnLost) -> None:
+    if on_lost is not None and not (callable(on_lost) and (_accepts(on_lost, 1) or _accepts(on_lost, 0))):
+        raise TypeError(f"{name}: on_lost must be a function that takes the error Lost, or no argument; got {on_lost!r}")
+
+
+def _names(option: str, names: Iterable[str]) -> List[str]:
+    if isinstance(names, (str, bytes)):
+        raise TypeError(f"{option} is {names!r}, not a list of names")
+    return [_utf8(name).decode() for name in names]
+
+
+def _items(
+    name: str, shared: bool, or_: Iterable[str], and_: Iterable[str], permits: Optional[int], capacity: Optional[int]
+) -> Dict[str, Any]:
+    """Return the fields of a request that say which locks to acquire, and in which mode."""
+    alternatives, additional = _names("or_", or_), _names("and_", and_)
+    if alternatives and additional:
+        raise _invalid(name, "and_ and or_ cannot be combined: request all of the locks, or one of them")
+    mode: Dict[str, Any] = {"mode": "SHARED" if shared else "EXCLUSIVE"}
+    if capacity is not None:
+        if shared:
+            raise _invalid(name, "shared and capacity cannot be combined: request a shared lock, or permits of a semaphore")
+        mode = {"mode": "PERMITS", "permits": 1 if permits is None else permits, "capacity": capacity}
+        if not 1 <= mode["permits"] <= capacity:
+            raise _invalid(name, f"cannot request {mode['permits']} of {capacity} permits: must be between 1 and the capacity")
+    elif permits is not None:
+        raise _invalid(name, "permits requires capacity, the semaphore's total number of permits")
+    items = [{"name": n, **mode} for n in (name, *alternatives, *additional)]
+    return {"items": items, "any": True} if alternatives else {"items": items}
+
+
+def _seconds(duration: _Duration) -> float:
+    return duration.total_seconds() if isinstance(duration, timedelta) else duration
+
+
+def _timeout_seconds(timeout: Optional[_Duration]) -> Optional[float]:
+    return None if timeout is None else _seconds(timeout)
+
+
+def _millis(name: str, option: str, duration: _Duration) -> int:
+    """Convert a duration to milliseconds. A positive duration never becomes 0, which would disable the option."""
+    seconds = _seconds(duration)
+    if not 0 <= seconds < math.inf:
+        raise _invalid(name, f"{option} must be a non-negative number of seconds, got {seconds}")
+    return max(1, round(seconds * 1000)) if seconds else 0
+
+
+def _claim_fields(
+    name: str, labels: Optional[Mapping[str, str]], lock_delay: _Duration, at_least: _Duration, at_most: _Duration
+) -> Dict[str, Any]:
+    """Return the request fields for the options that locks and elections have in common."""
+    fields = {
+        "labels": {_utf8(k).decode(): _utf8(v).decode() for k, v in (labels or {}).items()},
+        "lockDelayMs": _millis(name, "lock_delay", lock_delay),
+        "atLeastMs": _millis(name, "at_least", at_least),
+        "atMostMs": _millis(name, "at_most", at_most),
+    }
+    return {field: value for field, value in fields.items() if value}
+
+
+def _labels() -> Mapping[str, str]:
+    """Return what tells operators who holds a lock, as the conch command does."""
+    return _labels_of_process(os.getpid())
+
+
+@functools.lru_cache(maxsize=1)
+def _labels_of_process(process: int) -> Mapping[str, str]:
+    labels = {"host": socket.gethostname(), "pid": str(process), "cmd": os.path.basename(sys.argv[0] if sys.argv else "")}
+    try:
+        labels["user"] = getpass.getuser()
+    except (ImportError, KeyError, OSError):
+        pass  # a container may have users without names
+    return {k: v.encode("utf-8", "replace")[:200].decode("utf-8", "ignore") for k, v in labels.items() if v}
+
+
+def _with_defaults(given: Mapping[str, str], defaults: Mapping[str, str]) -> Dict[str, str]:
+    """Add default labels to those that the user has given, as far as the cluster's limits allow."""
+    labels = dict(given)
+    size = len(_utf8("".join([*labels, *labels.values()])))
+    for key, value in defaults.items():
+        added = len((key + value).encode())
+        if key not in labels and len(labels) < _MAX_LABELS and size + added <= _MAX_LABEL_BYTES:
+            labels[key] = value
+            size += added
+    return labels
+
+
 # ---- _config.py ----
 # Reads endpoints, the access token and the TLS files.
 
@@ -949,98 +1195,6 @@ def _new_tls_context(authorities: Optional[bytes], cert: Optional[str], key: Opt
         except ssl.SSLError as e:
             raise ValueError(f"{cert} with the key {key}: PEM in UTF-8 is needed, without a byte-order mark: {e}") from e
     return context
-
-
-# ---- _messages.py ----
-# Converts between Python values and the JSON of requests and responses.
-
-@dataclass(frozen=True)
-class Predecessor:
-    """Describes how the previous holder of a lock, or the previous leader of an election, ended."""
-
-    token: int
-    session: str
-    ended: str  # released, transferred, closed, expired, ended or broken
-    value: str  # the last value that the holder set, with invalid UTF-8 replaced
-    reason: str  # the operator's reason, if an operator ended the hold
-    by: str  # that operator's name, as reported by the operator's client
-    by_identity: str  # that operator's authenticated identity, if it is known
-
-
-@dataclass(frozen=True)
-class Candidate:
-    """A candidate that is waiting to be elected."""
-
-    session: str
-    value: str
-    priority: int
-    labels: Mapping[str, str]
-
-
-def _in_cell(path: str, cell: str) -> str:
-    """Return a path with the parameter for a cell; none is needed for the first one."""
-    return f"{path}{'&' if '?' in path else '?'}cell={quote(cell, safe='')}" if cell else path
-
-
-def _parse_answer(status: int, text: bytes) -> Optional[Dict[str, Any]]:
-    """Return the JSON of a node's response. None: it is not of Conch. A proxy's own errors may be JSON too."""
-    try:
-        answer = json.loads(text)
-    except ValueError:
-        return None
-    return answer if isinstance(answer, dict) and (status not in (502, 503, 504) or "definite" in answer) else None
-
-
-def _is_cut_short(status: int, text: bytes) -> bool:
-    """Report whether invalid JSON is the start of a node's response. A proxy that speaks HTTP/1.0 takes a node's failure for the end."""
-    start = text.lstrip()[:1]
-    return start == b"{" or (status == 200 and not start)
-
-
-def _lossy_value(message: Mapping[str, Any]) -> str:
-    """Return the value of a holder or candidate, with invalid UTF-8 replaced."""
-    return message.get("value") or base64.b64decode(message.get("valueBase64", "")).decode(errors="replace")
-
-
-def _http_error(error: Mapping[str, Any]) -> Dict[str, Any]:
-    """Convert the error HELD from its form within a response to the form of an HTTP error."""
-    details = {field: error[field] for field in ("code", "message", "definite") if field in error}
-    details.update({field: int(error[field]) for field in ("holder", "token", "position", "revision") if field in error})
-    if "sinceUnixMs" in error:
-        details["since"] = _format_time(int(error["sinceUnixMs"]))
-    if "holderLabels" in error:
-        details["holder_labels"] = error["holderLabels"]
-    return details
-
-
-def _path(kind: str, name: str) -> str:
-    return f"/{kind}/{quote(_utf8(name), safe='').replace('.', '%2E')}"
-
-
-def _utf8(text: str) -> bytes:
-    """Encode text. That of a file's name may have bytes in it that are none."""
-    if not isinstance(text, str):
-        raise TypeError(f"{text!r} is {type(text).__name__}, not str")
-    try:
-        return text.encode()
-    except UnicodeEncodeError as e:
-        raise ConchError("INVALID_ARGUMENT", f"{text[max(0, e.start - 50) : e.end]!r} is not text in UTF-8") from None
-
-
-def _text_of(name: str, found: Optional[List[Any]]) -> Optional[str]:
-    if found and "valueBase64" in found[0]:
-        raise ConchError("INVALID_ARGUMENT", f"{name}: its value is not text")
-    return found[0].get("value", "") if found else None
-
-
-def _read_or_missing(request: Callable[..., Any], *arguments: Any) -> Any:
-    """Return the answer to a read. If there is no such key or election, the answer has only the revision."""
-    try:
-        return request(*arguments)
-    except ConchError as e:
-        if e.code != "NOT_FOUND":
-            raise
-        return e.details
 
 
 # ---- _workers.py ----
@@ -1549,6 +1703,164 @@ def _unsupported(endpoint: str, feature: str, answer: Optional[Mapping[str, Any]
     return ConchError("NOT_ENABLED", f"{endpoint} runs a version that does not support {feature!r} in requests: upgrade all nodes", answer)
 
 
+# ---- _hold_state.py ----
+# The part of a hold that keep-alives and long polls need: its session, its deadlines and why it has ended.
+
+class _HoldState:
+    """What the cluster knows of one claim, and whether the claim is over. No method sends a request."""
+
+    def __init__(self, transport: _Transport, options: _Options, on_end: Callable[[], None]) -> None:
+        self.transport = transport
+        self.kind, self.name, self.ttl = options.kind, options.name, options.ttl
+        self.session = ""
+        self.opened = math.inf  # when the session was opened
+        self.renewing = False  # the monitor keeps the session alive
+        self.deadline = math.inf  # until when the session is safe
+        self.max_hold_deadline = math.inf  # when at_most ends the hold
+        self.token = 0  # until it is held
+        self.method = "Acquire" if self.kind == "locks" else "Campaign"
+        self.request: Optional[Dict[str, Any]] = None  # repeating it tells what became of the claim; None: unsent or refused
+        self.ended = _Event()
+        self._reasons: Dict[str, Tuple[str, str]] = {}  # has the code and text of the first reason, which setdefault decides
+        self._transferring = False  # a transfer is in flight, or has succeeded
+        self._on_end = on_end
+
+    def is_live(self) -> bool:
+        """Report whether the claim is still requested or held. A deadline that has passed ends it."""
+        if not self._reasons:
+            now = _now()
+            if now >= self.deadline:
+                self.end("SESSION_OVER", "the cluster was not reached in time")
+            elif now >= self.max_hold_deadline:
+                self.end("CLAIM_EXPIRED", "its maximum hold time (at_most) is over")
+        return not self._reasons
+
+    def end(self, code: str, why: str) -> None:
+        """End the claim for its user, with the first reason. Its keep-alives stop."""
+        if self._transferring and code in ("CLAIM_CANCELLED", "NOT_HOLDER"):  # the long poll was faster than the response
+            code, why = "CLAIM_TRANSFERRED", "the leadership was transferred"
+        self._reasons.setdefault("first", (code, why))
+        self.ended.set()
+        self._on_end()
+
+    def compare(self) -> Dict[str, Any]:
+        """Return the condition of a transaction that the claim is held."""
+        return {"target": "HELD_LOCK", "key": self.name, "number": self.token}
+
+
+# ---- _observer.py ----
+# Finds out that the cluster has ended a hold, and why.
+
+_REPOLL_SPREAD = 1.0  # seconds over which holders spread their new long polls after a node has failed
+
+
+class _Observer:
+    """Follows one hold with a long poll, if the client has one to spare, and checks it when the client probes."""
+
+    def __init__(self, hold: _HoldState) -> None:
+        self.hold = hold
+        self.interrupter = _Interrupter(hold.ended)  # of the long poll for the grant, and then of that for the end of the claim
+        self._poll: Optional[_Job[None]] = None
+        self._poll_due = math.inf
+        self._revision = ""  # up to which the claim is known to be held
+
+    def granted(self, revision: str) -> None:
+        self._revision, self._poll_due = revision, _now() + _POLL_DELAY
+
+    def start_poll_if_due(self, pool: _Pool) -> float:
+        """Return when to be called again, apart from the monitor's regular ticks."""
+        if _now() < self._poll_due:
+            return self._poll_due
+        if (not self._poll or self._poll.done.is_set) and pool.has_free_slot():
+            self._poll = pool.submit(_Job(self._listen))
+        return math.inf
+
+    def follow(self) -> None:
+        """Move the long poll to the node that the client's other requests go to."""
+        if self.hold.transport.has_left(self.interrupter):
+            self.interrupter.interrupt()
+
+    def expire(self, pool: _Pool) -> None:
+        """End the claim because the cluster has ended its session. Looking up the reason must not delay other keep-alives."""
+        hold = self.hold
+        hold.renewing = False
+        if hold.token and hold.is_live() and pool.has_free_slot():
+            pool.submit(_Job(lambda: hold.end("SESSION_OVER", self._reason())), inline=True)
+        else:
+            hold.end("SESSION_OVER", "the cluster has ended the session")
+
+    def verify(self, timeout: float) -> None:
+        """Read whether the claim is still held, and end it if not. It raises ConchError if no node with a quorum answers."""
+        hold = self.hold
+        token, held = hold.token, None
+        try:  # this read needs no permission
+            session = hold.transport.attempt("ShowSession", {"session": hold.session}, timeout, probe=True)["session"]
+            held = hold.name in session.get(hold.kind, [])
+        except ConchError as e:
+            if e.code in _RENEWED:
+                raise
+        if token and not held:
+            try:
+                self._ask_for_end(timeout)
+            finally:
+                if held is False:  # also if the request for the reason was rejected
+                    hold.end("NOT_HOLDER", "another may hold it")
+
+    def _listen(self) -> None:
+        with contextlib.suppress(ConchError, _OutOfDescriptors):
+            self._poll_until_released()
+            self._ask_for_end(self.hold.transport.timeout())
+        self._poll_due = _now() + _PROBE
+
+    def _poll_until_released(self) -> None:
+        hold = self.hold
+        path = _path(hold.kind, hold.name) + "?after="
+        while not hold.ended.is_set:
+            try:
+                shown = hold.transport.poll(path + self._revision, None, _LISTEN, self.interrupter)
+            except ConchError as e:
+                if e.code in ("LOCK_NOT_FOUND", "NOT_FOUND"):
+                    return
+                if e.code not in _REPEAT:
+                    raise
+                hold.ended.wait(_random.uniform(0, _REPOLL_SPREAD))
+                continue
+            if shown:
+                holders = shown["lock"].get("holders", []) if "lock" in shown else [shown["election"].get("leader", {})]
+                if not any(h.get("token") == str(hold.token) for h in holders):
+                    return
+                self._revision = shown["revision"]
+                hold.ended.wait(len(holders) / 200)  # many may hold it, and come and go
+
+    def _ask_for_end(self, timeout: float) -> None:
+        """Repeat the claim, whose answer says how it has ended. It raises ConchError if no node with a quorum answers."""
+        hold = self.hold
+        if hold.ended.is_set:
+            return
+        try:
+            hold.transport.attempt(hold.method, hold.request, timeout, probe=True)
+        except ConchError as e:
+            if e.code.startswith("CLAIM_"):
+                hold.end(e.code, e.message)
+            elif e.code.startswith("SESSION_"):
+                hold.end("SESSION_OVER", self._reason())
+            elif e.code in _RENEWED:
+                raise
+
+    def _reason(self) -> str:
+        """Return why the cluster has ended the session, with what an operator gave as the reason."""
+        hold = self.hold
+        method, timeout = "LockHistory" if hold.kind == "locks" else "ElectionHistory", min(hold.ttl / 6, hold.transport.timeout())
+        try:
+            tenures = hold.transport.attempt(method, {"name": hold.name, "limit": 100}, timeout)["tenures"]
+        except (ConchError, KeyError):
+            tenures = []
+        for tenure in tenures:
+            if tenure["token"] == str(hold.token) and tenure.get("reason"):
+                return f"its session was ended by an operator ({tenure.get('by', '')}): {tenure['reason']}"
+        return "the cluster has ended the session"
+
+
 # ---- _sessions.py ----
 # Keeps the sessions of a client alive, and checks that their locks are still held.
 
@@ -1561,8 +1873,9 @@ _MAX_UPKEEP = 64  # keep-alives in flight, of which there is one for each TTL, a
 class _Sessions:
     """The periodic requests for the holds of a client. The monitor calls schedule, which starts those that are due."""
 
-    def __init__(self, transport: _Transport) -> None:
+    def __init__(self, transport: _Transport, lookups: _Pool) -> None:
         self._transport = transport
+        self._lookups = lookups  # finds out why a session has ended
         self._pool = _Pool(_MAX_UPKEEP, _LONG_LINGER)
         self._copies = _Pool(2 * _MAX_UPKEEP)  # of keep-alives
         self._last_failed = False  # the last keep-alive may have gone to a node that hangs or is cut off
@@ -1573,18 +1886,18 @@ class _Sessions:
         self._first_probed = 0  # the index of the hold with which a round of probes begins
         self.may_batch = True  # until the cluster refuses: a batch needs permission to observe both locks and elections
 
-    def schedule(self, holds: List[_Hold], on_done: Callable[[], None]) -> float:
-        """Start the requests that are due for these holds, and return when the next one is due."""
+    def schedule(self, observers: List[_Observer], on_done: Callable[[], None]) -> float:
+        """Start the requests that are due for the holds of these observers, and return when the next one is due."""
         self._running = {key: job for key, job in self._running.items() if not job.done.is_set}
-        groups: Dict[float, List[_Hold]] = {}
-        for hold in holds:
-            groups.setdefault(hold.ttl, []).append(hold)
+        groups: Dict[float, List[_Observer]] = {}
+        for observer in observers:
+            groups.setdefault(observer.hold.ttl, []).append(observer)
         due = math.inf
         for ttl, group in groups.items():
-            renewal = min(hold.deadline for hold in group) - ttl * (_SAFE - 1 / 3)  # a third of the TTL after the last one was sent
+            renewal = min(o.hold.deadline for o in group) - ttl * (_SAFE - 1 / 3)  # a third of the TTL after the last one was sent
             due = min(due, self._start_if_due(ttl, renewal, functools.partial(self._keep_alive, group), on_done))
-        probe = max(self._probe_due, min(hold.opened for hold in holds) + self._probe_interval(holds))
-        return min(due, self._start_if_due(None, probe, functools.partial(self._probe, holds), on_done))
+        probe = max(self._probe_due, min(o.hold.opened for o in observers) + self._probe_interval(observers))
+        return min(due, self._start_if_due(None, probe, functools.partial(self._probe, observers), on_done))
 
     def _start_if_due(self, key: Optional[float], due: float, work: Callable[[], None], on_done: Callable[[], None]) -> float:
         if key not in self._running:
@@ -1595,34 +1908,35 @@ class _Sessions:
             self._pool.submit(job, inline=True)
         return math.inf
 
-    def _keep_alive(self, holds: List[_Hold]) -> None:
-        holds.sort(key=lambda hold: hold.deadline)
-        for i in range(0, len(holds), _MAX_KEEP_ALIVES):
-            if not self.renew(holds[i : i + _MAX_KEEP_ALIVES]):
+    def _keep_alive(self, observers: List[_Observer]) -> None:
+        observers.sort(key=lambda o: o.hold.deadline)
+        for i in range(0, len(observers), _MAX_KEEP_ALIVES):
+            if not self.renew(observers[i : i + _MAX_KEEP_ALIVES]):
                 return
 
-    def renew(self, holds: List[_Hold]) -> bool:
+    def renew(self, observers: List[_Observer]) -> bool:
         """Send one keep-alive for sessions of the same TTL. False: it failed, and the pause before the next one is over."""
-        ttl, sent = holds[0].ttl, _now()
+        ttl, sent = observers[0].hold.ttl, _now()
         number = next(self._numbers)
-        body = {"sessions": [{"session": h.session, "number": number} for h in holds]}
+        body = {"sessions": [{"session": o.hold.session, "number": number} for o in observers]}
         try:
             answer = self._send(body, min(ttl / 3, max(ttl / 6, 2 * self._transport.latency)))
         except ConchError as e:
             self._last_failed = e.code != "OVERLOADED"
             if e.code not in _RENEWED:
-                for hold in holds:
-                    hold.end(e.code, e.message)
+                for observer in observers:
+                    observer.hold.end(e.code, e.message)
             _pause(_jitter(min(1.0, ttl / 20)))
             return False
         self._last_failed = False
         alive = {a["session"] for a in answer.get("alive", [])}
-        for hold in holds:
+        for observer in observers:
+            hold = observer.hold
             if hold.session not in alive:
-                hold.observer.expire()
+                observer.expire(self._lookups)
             elif hold.is_live():  # an answer after the deadline does not bring the claim back
                 hold.deadline = sent + ttl * _SAFE
-                hold.observer.follow()
+                observer.follow()
         return True
 
     def _send(self, body: Mapping[str, Any], timeout: float) -> Dict[str, Any]:
@@ -1649,39 +1963,39 @@ class _Sessions:
             for interrupter in interrupters:
                 interrupter.interrupt()
 
-    def _probe_interval(self, holds: List[_Hold]) -> float:
-        locks = sum(1 for hold in holds if hold.token and hold.kind == "locks")
+    def _probe_interval(self, observers: List[_Observer]) -> float:
+        locks = sum(1 for o in observers if o.hold.token and o.hold.kind == "locks")
         return _BATCH_PROBE if self.may_batch and locks > _MAX_LOCK_POLLS else _PROBE
 
-    def _probe(self, holds: List[_Hold]) -> None:
+    def _probe(self, observers: List[_Observer]) -> None:
         """Check with linearizable reads that the node has a quorum and that the locks are held, whatever long polls deliver."""
         began, first = _now(), self._first_probed
         timeout = min(self._transport.timeout(self._probe_failures), _PROBE_TIMEOUT)
-        held = [h for h in holds[first:] + holds[:first] if h.token]
-        self._probe_due = began + self._probe_interval(holds)
+        held = [o for o in observers[first:] + observers[:first] if o.hold.token]
+        self._probe_due = began + self._probe_interval(observers)
         try:
-            (held or holds)[0].observer.verify(timeout)
-            for hold in holds:
-                hold.observer.follow()
+            (held or observers)[0].verify(timeout)
+            for observer in observers:
+                observer.follow()
             for i in range(1, len(held), _MAX_COMPARES):
                 self._verify(held[i : i + _MAX_COMPARES], timeout, self.may_batch and len(held) > _MAX_LOCK_POLLS)
             self._probe_failures = 0
         except ConchError as e:
             if e.code == "OVERLOADED":  # begin the next round elsewhere, so that every holder gets its turn
-                self._probe_due, self._probe_failures, self._first_probed = _now() + _PROBE, 0, _random.randrange(len(holds))
+                self._probe_due, self._probe_failures, self._first_probed = _now() + _PROBE, 0, _random.randrange(len(observers))
                 return
             self.may_batch = self.may_batch and e.code in _RENEWED
             self._probe_failures += 1
             self._probe_due = _now() + _jitter(min(_PAUSE * self._probe_failures, _MAX_PAUSE))
 
-    def _verify(self, holds: List[_Hold], timeout: float, batches: bool) -> None:
+    def _verify(self, observers: List[_Observer], timeout: float, batches: bool) -> None:
         """End the holds that the cluster has ended. One transaction checks many, and bisection finds the lost ones."""
-        holds = [h for h in holds if h.is_live()]
-        if len(holds) <= 4 or not batches:
-            for hold in holds:
-                hold.observer.verify(timeout)
-        elif not self._transport.attempt("Txn", {"compares": [h.compare() for h in holds]}, timeout, probe=True).get("succeeded"):
-            for half in holds[: len(holds) // 2], holds[len(holds) // 2 :]:
+        observers = [o for o in observers if o.hold.is_live()]
+        if len(observers) <= 4 or not batches:
+            for observer in observers:
+                observer.verify(timeout)
+        elif not self._transport.attempt("Txn", {"compares": [o.hold.compare() for o in observers]}, timeout, probe=True).get("succeeded"):
+            for half in observers[: len(observers) // 2], observers[len(observers) // 2 :]:
                 self._verify(half, timeout, batches)
 
 
@@ -1704,7 +2018,7 @@ class _Runtime:
         self.polls = _Pool(self.max_polls)  # of leaders and watches
         self.lock_polls = _Pool(min(_MAX_LOCK_POLLS, self.max_polls))
         self.admission = _Gate(_MIN_WAITERS, self.max_polls * 3 // 4)  # to the cluster's queues; further waiters queue here
-        self.sessions = _Sessions(transport)
+        self.sessions = _Sessions(transport, self.releases)
         self.separate_until = -math.inf  # until when sessions open without their claims
         # Each function warns of a lock request that an outage has interrupted, and whose waiter still tries to withdraw it.
         self.unconfirmed: Dict[Callable[[], None], None] = {}
@@ -1712,6 +2026,10 @@ class _Runtime:
     def check_open(self) -> None:
         if self.transport.closed.is_set:
             raise _client_closed()
+
+    def polls_for(self, kind: str) -> _Pool:
+        """Return the pool for the long poll of a held lock or a leadership."""
+        return self.lock_polls if kind == "locks" and self.sessions.may_batch else self.polls
 
     async def request(self, work: Callable[[], _T], blocking: bool) -> _T:
         """Return the result of work, which sends requests."""
@@ -1739,383 +2057,29 @@ class _Runtimes:
         return self.current.transport
 
 
-# ---- _monitor.py ----
-# The thread that looks after every acquisition of the process, whatever has become of its caller.
-
-_MIN_PAUSE = 0.001  # seconds; without a pause, a monitor that is a greenlet would keep its requests from running
-_MIN_TICK = 0.1  # seconds for which the monitor ignores changes, so that short holds do not wake it
-_MAX_TICK = 1.0  # seconds after which it looks again in any case, since the machine may have been suspended
-
-
-class _Monitor:
-    """Repeats these steps while the process has holds. It sends no request itself, so a node that hangs delays none of them.
-
-    1. Give back the holds that nobody can release any more.
-    2. End the holds whose deadline has passed, which tells their holders.
-    3. Start the long polls, keep-alives and probes that are due.
-    """
-
-    def __init__(self) -> None:
-        self.holds: Dict[_Hold, None] = {}
-        self._process = os.getpid()
-        self._pool = _Pool(1, _LONG_LINGER)
-        self._running = False
-        self._changed = _Event()
-
-    def add(self, hold: _Hold) -> None:
-        self.holds[hold] = None
-        if not self._running:
-            job = self._pool.submit(_Job(self._run))
-            if job.done.is_set:
-                job.result()  # raises if no thread could be started
-
-    def wake(self) -> None:
-        self._changed.set()
-
-    def _run(self) -> None:
-        while self.holds and self._process == os.getpid():
-            self._running = True
-            try:
-                self._changed = _Event()
-                due = self._inspect()
-                _pause(max(_MIN_PAUSE, min(due - _now(), _MIN_TICK)))
-                if self.holds:
-                    self._changed.wait(due - _now())
-            finally:
-                self._running = False
-        if self._process != os.getpid():  # a child has inherited this greenlet, and perhaps greenlets that wait for these holds
-            for hold in list(self.holds):
-                hold.ended.set()
-
-    def _inspect(self) -> float:
-        """Do what is due, and return when to look again."""
-        due = _now() + _MAX_TICK
-        renewed: Dict[_Runtime, List[_Hold]] = {}
-        for hold in list(self.holds):
-            guarded = hold.guard is not None  # before report_loss, which tells no caller whose acquire has yet to return
-            abandoned = hold.is_abandoned()  # before given_back, because a with statement gives its hold back before it abandons it
-            if hold.scoped and hold.delivered and not hold.given_back:
-                _warn_of_missing_exit(hold, abandoned)
-            if abandoned or hold.given_back:
-                hold.give_back()
-            elif not hold.is_live():
-                hold.ended.set()  # the thread that ended it may have been interrupted
-                hold.report_loss()
-                hold.observer.interrupter.interrupt()
-                if not guarded:  # only a call of release is left
-                    self.holds.pop(hold, None)
-            elif hold.renewing:
-                renewed.setdefault(hold.runtime, []).append(hold)
-                due = min(due, hold.deadline, hold.max_hold_deadline, hold.observer.start_poll_if_due())
-        for runtime, holds in renewed.items():
-            due = min(due, runtime.sessions.schedule(holds, self.wake))
-        return due
-
-
-def _warn_of_missing_exit(hold: _Hold, abandoned: bool) -> None:
-    guard = hold.guard
-    if not guard or not guard.is_over() or guard.was_exited():
-        return
-    if abandoned:
-        _log_later(logging.WARNING, "releasing %r, whose __exit__ was not called; acquire() needs no reference", hold.name)
-    elif guard.lost_its_statement() and guard.keeps_hold() and not guard.warned:
-        guard.warned = True
-        advice = "it stays held until release() is called, or its object is garbage collected"
-        _log_later(logging.WARNING, "keeping %r, whose with statement or ExitStack is gone without calling __exit__; %s", hold.name, advice)
-
-
-_monitors: Dict[int, _Monitor] = {}  # by process ID
-
-
-def _monitor() -> _Monitor:
-    process = os.getpid()
-    return _monitors.get(process) or _monitors.setdefault(process, _Monitor())
-
-
-# ---- _observer.py ----
-# Finds out that the cluster has ended a hold, and why.
-
-_REPOLL_SPREAD = 1.0  # seconds over which holders spread their new long polls after a node has failed
-
-
-class _Observer:
-    """Follows one hold with a long poll, if the client has one to spare, and checks it when the client probes."""
-
-    def __init__(self, hold: _Hold) -> None:
-        self._hold = hold
-        self.interrupter = _Interrupter(hold.ended)  # of the long poll for the grant, and then of that for the end of the claim
-        self._poll: Optional[_Job[None]] = None
-        self._poll_due = math.inf
-        self._revision = ""  # up to which the claim is known to be held
-
-    def granted(self, revision: str) -> None:
-        self._revision, self._poll_due = revision, _now() + _POLL_DELAY
-
-    def start_poll_if_due(self) -> float:
-        """Return when to be called again, apart from the monitor's regular ticks."""
-        if _now() < self._poll_due:
-            return self._poll_due
-        runtime = self._hold.runtime
-        pool = runtime.lock_polls if self._hold.kind == "locks" and runtime.sessions.may_batch else runtime.polls
-        if (not self._poll or self._poll.done.is_set) and pool.has_free_slot():
-            self._poll = pool.submit(_Job(self._listen))
-        return math.inf
-
-    def follow(self) -> None:
-        """Move the long poll to the node that the client's other requests go to."""
-        if self._hold.transport.has_left(self.interrupter):
-            self.interrupter.interrupt()
-
-    def expire(self) -> None:
-        """End the claim because the cluster has ended its session. Looking up the reason must not delay other keep-alives."""
-        hold, releases = self._hold, self._hold.runtime.releases
-        hold.renewing = False
-        if hold.token and hold.is_live() and releases.has_free_slot():
-            releases.submit(_Job(lambda: hold.end("SESSION_OVER", self._reason())), inline=True)
-        else:
-            hold.end("SESSION_OVER", "the cluster has ended the session")
-
-    def verify(self, timeout: float) -> None:
-        """Read whether the claim is still held, and end it if not. It raises ConchError if no node with a quorum answers."""
-        hold = self._hold
-        token, held = hold.token, None
-        try:  # this read needs no permission
-            session = hold.transport.attempt("ShowSession", {"session": hold.session}, timeout, probe=True)["session"]
-            held = hold.name in session.get(hold.kind, [])
-        except ConchError as e:
-            if e.code in _RENEWED:
-                raise
-        if token and not held:
-            try:
-                self._ask_for_end(timeout)
-            finally:
-                if held is False:  # also if the request for the reason was rejected
-                    hold.end("NOT_HOLDER", "another may hold it")
-
-    def _listen(self) -> None:
-        with contextlib.suppress(ConchError, _OutOfDescriptors):
-            self._poll_until_released()
-            self._ask_for_end(self._hold.transport.timeout())
-        self._poll_due = _now() + _PROBE
-
-    def _poll_until_released(self) -> None:
-        hold = self._hold
-        path = _path(hold.kind, hold.name) + "?after="
-        while not hold.ended.is_set:
-            try:
-                shown = hold.transport.poll(path + self._revision, None, _LISTEN, self.interrupter)
-            except ConchError as e:
-                if e.code in ("LOCK_NOT_FOUND", "NOT_FOUND"):
-                    return
-                if e.code not in _REPEAT:
-                    raise
-                hold.ended.wait(_random.uniform(0, _REPOLL_SPREAD))
-                continue
-            if shown:
-                holders = shown["lock"].get("holders", []) if "lock" in shown else [shown["election"].get("leader", {})]
-                if not any(h.get("token") == str(hold.token) for h in holders):
-                    return
-                self._revision = shown["revision"]
-                hold.ended.wait(len(holders) / 200)  # many may hold it, and come and go
-
-    def _ask_for_end(self, timeout: float) -> None:
-        """Repeat the claim, whose answer says how it has ended. It raises ConchError if no node with a quorum answers."""
-        hold = self._hold
-        if hold.ended.is_set:
-            return
-        try:
-            hold.transport.attempt(hold.method, hold.request, timeout, probe=True)
-        except ConchError as e:
-            if e.code.startswith("CLAIM_"):
-                hold.end(e.code, e.message)
-            elif e.code.startswith("SESSION_"):
-                hold.end("SESSION_OVER", self._reason())
-            elif e.code in _RENEWED:
-                raise
-
-    def _reason(self) -> str:
-        """Return why the cluster has ended the session, with what an operator gave as the reason."""
-        hold = self._hold
-        method, timeout = "LockHistory" if hold.kind == "locks" else "ElectionHistory", min(hold.ttl / 6, hold.transport.timeout())
-        try:
-            tenures = hold.transport.attempt(method, {"name": hold.name, "limit": 100}, timeout)["tenures"]
-        except (ConchError, KeyError):
-            tenures = []
-        for tenure in tenures:
-            if tenure["token"] == str(hold.token) and tenure.get("reason"):
-                return f"its session was ended by an operator ({tenure.get('by', '')}): {tenure['reason']}"
-        return "the cluster has ended the session"
-
-
-# ---- _options.py ----
-# Checks the options of locks and elections, and converts them to the fields of a request.
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack as Unpack
-else:
-
-    class Unpack:
-        """Stands in for typing.Unpack, which needs Python 3.11, when a program resolves the annotations."""
-
-        def __class_getitem__(cls, options: object) -> object:
-            return Any
-
-
-_Duration = Union[float, timedelta]  # a number counts seconds
-_OnLost = Union[Callable[[Lost], object], Callable[[], object], None]
-_MAX_LABELS, _MAX_LABEL_BYTES = 16, 1024  # in one request, as the cluster allows
-
-
-@dataclass(frozen=True)
-class _Options:
-    """What a lock object requests at each acquisition."""
-
-    kind: str  # locks or elections
-    name: str
-    fields: Mapping[str, Any]  # of the request
-    wait: Optional[float]
-    ttl: float
-    on_lost: _OnLost
-    cancel_on_loss: bool
-
-    @property
-    def items(self) -> List[Mapping[str, Any]]:
-        """The requested locks, or the election."""
-        items: List[Mapping[str, Any]] = self.fields.get("items", [self.fields])
-        return items
-
-    @property
-    def exclusive(self) -> bool:
-        """Whether the request can have only one holder at a time."""
-        return self.items[0].get("mode", "EXCLUSIVE") == "EXCLUSIVE" and not self.fields.get("any")
-
-    def excludes(self, other: _Options) -> bool:
-        """Report whether this request cannot be granted while the other request is held."""
-        if self.kind != other.kind or self.fields.get("any") or other.fields.get("any") or self.fields.get("preempt"):
-            return False
-        if not {item["name"] for item in self.items} & {item["name"] for item in other.items}:
-            return False
-        mine, theirs = self.items[0], other.items[0]
-        if "permits" in mine and "permits" in theirs:
-            return bool(mine["permits"] + theirs["permits"] > mine["capacity"])
-        return not mine.get("mode") == theirs.get("mode") == "SHARED"
-
-
-def _accepts(function: Callable[..., Any], count: int) -> bool:
-    """Report whether a function can be called with so many arguments. Some built-in functions have no signature, and count as able."""
-    try:
-        signature = inspect.signature(function, follow_wrapped=False)  # a decorator may supply further arguments
-    except (TypeError, ValueError):
-        return True
-    try:
-        signature.bind(*[None] * count)
-    except TypeError:
-        return False
-    return True
-
-
-def _check_on_lost(name: str, on_lost: _OnLost) -> None:
-    if on_lost is not None and not (callable(on_lost) and (_accepts(on_lost, 1) or _accepts(on_lost, 0))):
-        raise TypeError(f"{name}: on_lost must be a function that takes the error Lost, or no argument; got {on_lost!r}")
-
-
-def _names(option: str, names: Iterable[str]) -> List[str]:
-    if isinstance(names, (str, bytes)):
-        raise TypeError(f"{option} is {names!r}, not a list of names")
-    return [_utf8(name).decode() for name in names]
-
-
-def _items(
-    name: str, shared: bool, or_: Iterable[str], and_: Iterable[str], permits: Optional[int], capacity: Optional[int]
-) -> Dict[str, Any]:
-    """Return the fields of a request that say which locks to acquire, and in which mode."""
-    alternatives, additional = _names("or_", or_), _names("and_", and_)
-    if alternatives and additional:
-        raise _invalid(name, "and_ and or_ cannot be combined: request all of the locks, or one of them")
-    mode: Dict[str, Any] = {"mode": "SHARED" if shared else "EXCLUSIVE"}
-    if capacity is not None:
-        if shared:
-            raise _invalid(name, "shared and capacity cannot be combined: request a shared lock, or permits of a semaphore")
-        mode = {"mode": "PERMITS", "permits": 1 if permits is None else permits, "capacity": capacity}
-        if not 1 <= mode["permits"] <= capacity:
-            raise _invalid(name, f"cannot request {mode['permits']} of {capacity} permits: must be between 1 and the capacity")
-    elif permits is not None:
-        raise _invalid(name, "permits requires capacity, the semaphore's total number of permits")
-    items = [{"name": n, **mode} for n in (name, *alternatives, *additional)]
-    return {"items": items, "any": True} if alternatives else {"items": items}
-
-
-def _seconds(duration: _Duration) -> float:
-    return duration.total_seconds() if isinstance(duration, timedelta) else duration
-
-
-def _timeout_seconds(timeout: Optional[_Duration]) -> Optional[float]:
-    return None if timeout is None else _seconds(timeout)
-
-
-def _millis(name: str, option: str, duration: _Duration) -> int:
-    """Convert a duration to milliseconds. A positive duration never becomes 0, which would disable the option."""
-    seconds = _seconds(duration)
-    if not 0 <= seconds < math.inf:
-        raise _invalid(name, f"{option} must be a non-negative number of seconds, got {seconds}")
-    return max(1, round(seconds * 1000)) if seconds else 0
-
-
-def _claim_fields(
-    name: str, labels: Optional[Mapping[str, str]], lock_delay: _Duration, at_least: _Duration, at_most: _Duration
-) -> Dict[str, Any]:
-    """Return the request fields for the options that locks and elections have in common."""
-    fields = {
-        "labels": {_utf8(k).decode(): _utf8(v).decode() for k, v in (labels or {}).items()},
-        "lockDelayMs": _millis(name, "lock_delay", lock_delay),
-        "atLeastMs": _millis(name, "at_least", at_least),
-        "atMostMs": _millis(name, "at_most", at_most),
-    }
-    return {field: value for field, value in fields.items() if value}
-
-
-def _labels() -> Mapping[str, str]:
-    """Return what tells operators who holds a lock, as the conch command does."""
-    return _labels_of_process(os.getpid())
-
-
-@functools.lru_cache(maxsize=1)
-def _labels_of_process(process: int) -> Mapping[str, str]:
-    labels = {"host": socket.gethostname(), "pid": str(process), "cmd": os.path.basename(sys.argv[0] if sys.argv else "")}
-    try:
-        labels["user"] = getpass.getuser()
-    except (ImportError, KeyError, OSError):
-        pass  # a container may have users without names
-    return {k: v.encode("utf-8", "replace")[:200].decode("utf-8", "ignore") for k, v in labels.items() if v}
-
-
-def _with_defaults(given: Mapping[str, str], defaults: Mapping[str, str]) -> Dict[str, str]:
-    """Add default labels to those that the user has given, as far as the cluster's limits allow."""
-    labels = dict(given)
-    size = len(_utf8("".join([*labels, *labels.values()])))
-    for key, value in defaults.items():
-        added = len((key + value).encode())
-        if key not in labels and len(labels) < _MAX_LABELS and size + added <= _MAX_LABEL_BYTES:
-            labels[key] = value
-            size += added
-    return labels
-
-
 # ---- _hold.py ----
 # One acquisition of a lock or a leadership: its state, its writes and its release.
 
 _OPENING_GRACE = 0.25  # seconds for which a withdrawal waits for the response to OpenSession, before it asks for the session itself
 
 
-class _Hold:
+class _HoldMonitor(Protocol):
+    """What a hold needs of the monitor of its process."""
+
+    def wake(self) -> None: ...
+
+    def remove(self, hold: _Hold) -> None: ...
+
+
+class _Hold(_HoldState):
     """A hold is requested, then held, and then lost or released. It never comes back from these two.
 
     Its methods that send requests run on worker threads. The others may also run on a caller's thread.
     """
 
-    def __init__(self, runtime: _Runtime, options: _Options, owner: _Caller, waiter: _Caller, scoped: bool) -> None:
-        self.runtime, self.transport, self.options = runtime, runtime.transport, options
-        self.kind, self.name, self.ttl = options.kind, options.name, options.ttl
+    def __init__(self, runtime: _Runtime, monitor: _HoldMonitor, options: _Options, owner: _Caller, waiter: _Caller, scoped: bool) -> None:
+        super().__init__(runtime.transport, options, monitor.wake)
+        self.runtime, self.options, self._monitor = runtime, options, monitor
         self.process = os.getpid()
 
         # Who uses the hold.
@@ -2132,32 +2096,21 @@ class _Hold:
         self.on_loss: Optional[Callable[[Lost], None]] = None
         self.on_closed: Optional[Callable[[_Hold], None]] = None
 
-        # What the cluster knows of it.
-        self.session = ""
-        self.opened = math.inf  # when the session was opened
-        self.renewing = False  # the monitor keeps the session alive
-        self.deadline = math.inf  # until when the session is safe
-        self.max_hold_deadline = math.inf  # when at_most ends the hold
-        self.token = 0  # until it is held
+        # Its requests, and their results.
         self.names: List[str] = []  # of all granted locks
         self.grant: Mapping[str, Any] = {}  # the response that granted the claim
-        self.method = "Acquire" if self.kind == "locks" else "Campaign"
-        self.request: Optional[Dict[str, Any]] = None  # repeating it tells what became of the claim; None: unsent or refused
         self.opening: Optional[Dict[str, Any]] = None  # finds the session while an OpenSession with the claim has no response
         self.writing = threading.Lock()  # held while the session is opened or writes
         self.sequences = itertools.count(1)  # of the requests that change something
         self.needs_release = False  # closing the session is not enough, because it would not count as a release
         self._has_temporary_keys = False
-        self._transferring = False  # a transfer is in flight, or has succeeded
 
         # How it ends.
-        self.ended = _Event()
         self.observer = _Observer(self)
         self.opening_interrupter = _Interrupter(_Event())
         self.closing: _Job[None] = _Job(self._close)
         self.withdrawal_pending = False  # the cluster has not confirmed the withdrawal of the claim
         self.left_behind = ""  # says what may then stay held
-        self._reasons: Dict[str, Tuple[str, str]] = {}  # has the code and text of the first reason, which setdefault decides
         self._reporting = threading.Lock()  # taken by the thread that reports the loss
         self._warning = threading.Lock()  # taken by the thread that warns of left_behind
         self._closing_submitted = False
@@ -2171,16 +2124,6 @@ class _Hold:
     def decide_delivery(self, deliver: bool) -> bool:
         """Report whether the caller gets the hold. The caller and Client.close may race for that, and the first of them decides."""
         return self._delivery.setdefault("first", deliver)
-
-    def is_live(self) -> bool:
-        """Report whether the claim is still requested or held. A deadline that has passed ends it."""
-        if not self._reasons:
-            now = _now()
-            if now >= self.deadline:
-                self.end("SESSION_OVER", "the cluster was not reached in time")
-            elif now >= self.max_hold_deadline:
-                self.end("CLAIM_EXPIRED", "its maximum hold time (at_most) is over")
-        return not self._reasons
 
     def over(self) -> Optional[Lost]:
         """Return why the claim is over; None: it is not."""
@@ -2200,14 +2143,6 @@ class _Hold:
         """Report whether nobody will release the hold. The guard is read again last, because acquire may remove it meanwhile."""
         guard = self.guard
         return guard is not None and guard.is_over() and not (self.delivered and guard.keeps_hold()) and self.guard is guard
-
-    def end(self, code: str, why: str) -> None:
-        """End the claim for its user, with the first reason. Its keep-alives stop."""
-        if self._transferring and code in ("CLAIM_CANCELLED", "NOT_HOLDER"):  # the long poll was faster than the response
-            code, why = "CLAIM_TRANSFERRED", "the leadership was transferred"
-        self._reasons.setdefault("first", (code, why))
-        self.ended.set()
-        _monitor().wake()
 
     def report_loss(self) -> None:
         """Log that the hold was lost and tell its holder, once. The holder's own release or transfer is no loss."""
@@ -2231,10 +2166,6 @@ class _Hold:
             self.end("NOT_HOLDER", "it was released")
             self.runtime.releases.submit(self.closing, inline=True)
             self._closing_submitted = True
-
-    def compare(self) -> Dict[str, Any]:
-        """Return the condition of a transaction that the claim is held."""
-        return {"target": "HELD_LOCK", "key": self.name, "number": self.token}
 
     def put(self, key: str, value: str, temporary: bool) -> None:
         self._has_temporary_keys = self._has_temporary_keys or temporary
@@ -2302,7 +2233,7 @@ class _Hold:
                 self.on_closed(self)
             for ticket in self.tickets:
                 ticket.leave()
-            _monitor().holds.pop(self, None)
+            self._monitor.remove(self)
 
     def _release(self, until: float) -> bool:
         """Report whether the claim was released. If it was lost, say that the holder's work has stopped, which ends the lock delay."""
@@ -2474,6 +2405,102 @@ class _Holds:
         return last.owner() is not caller or last.releaser == hold.owner
 
 
+# ---- _monitor.py ----
+# The thread that looks after every acquisition of the process, whatever has become of its caller.
+
+_MIN_PAUSE = 0.001  # seconds; without a pause, a monitor that is a greenlet would keep its requests from running
+_MIN_TICK = 0.1  # seconds for which the monitor ignores changes, so that short holds do not wake it
+_MAX_TICK = 1.0  # seconds after which it looks again in any case, since the machine may have been suspended
+
+
+class _Monitor:
+    """Repeats these steps while the process has holds. It sends no request itself, so a node that hangs delays none of them.
+
+    1. Give back the holds that nobody can release any more.
+    2. End the holds whose deadline has passed, which tells their holders.
+    3. Start the long polls, keep-alives and probes that are due.
+    """
+
+    def __init__(self) -> None:
+        self.holds: Dict[_Hold, None] = {}
+        self._process = os.getpid()
+        self._pool = _Pool(1, _LONG_LINGER)
+        self._running = False
+        self._changed = _Event()
+
+    def add(self, hold: _Hold) -> None:
+        self.holds[hold] = None
+        if not self._running:
+            job = self._pool.submit(_Job(self._run))
+            if job.done.is_set:
+                job.result()  # raises if no thread could be started
+
+    def remove(self, hold: _Hold) -> None:
+        self.holds.pop(hold, None)
+
+    def wake(self) -> None:
+        self._changed.set()
+
+    def _run(self) -> None:
+        while self.holds and self._process == os.getpid():
+            self._running = True
+            try:
+                self._changed = _Event()
+                due = self._inspect()
+                _pause(max(_MIN_PAUSE, min(due - _now(), _MIN_TICK)))
+                if self.holds:
+                    self._changed.wait(due - _now())
+            finally:
+                self._running = False
+        if self._process != os.getpid():  # a child has inherited this greenlet, and perhaps greenlets that wait for these holds
+            for hold in list(self.holds):
+                hold.ended.set()
+
+    def _inspect(self) -> float:
+        """Do what is due, and return when to look again."""
+        due = _now() + _MAX_TICK
+        renewed: Dict[_Runtime, List[_Observer]] = {}
+        for hold in list(self.holds):
+            guarded = hold.guard is not None  # before report_loss, which tells no caller whose acquire has yet to return
+            abandoned = hold.is_abandoned()  # before given_back, because a with statement gives its hold back before it abandons it
+            if hold.scoped and hold.delivered and not hold.given_back:
+                _warn_of_missing_exit(hold, abandoned)
+            if abandoned or hold.given_back:
+                hold.give_back()
+            elif not hold.is_live():
+                hold.ended.set()  # the thread that ended it may have been interrupted
+                hold.report_loss()
+                hold.observer.interrupter.interrupt()
+                if not guarded:  # only a call of release is left
+                    self.remove(hold)
+            elif hold.renewing:
+                renewed.setdefault(hold.runtime, []).append(hold.observer)
+                due = min(due, hold.deadline, hold.max_hold_deadline, hold.observer.start_poll_if_due(hold.runtime.polls_for(hold.kind)))
+        for runtime, observers in renewed.items():
+            due = min(due, runtime.sessions.schedule(observers, self.wake))
+        return due
+
+
+def _warn_of_missing_exit(hold: _Hold, abandoned: bool) -> None:
+    guard = hold.guard
+    if not guard or not guard.is_over() or guard.was_exited():
+        return
+    if abandoned:
+        _log_later(logging.WARNING, "releasing %r, whose __exit__ was not called; acquire() needs no reference", hold.name)
+    elif guard.lost_its_statement() and guard.keeps_hold() and not guard.warned:
+        guard.warned = True
+        advice = "it stays held until release() is called, or its object is garbage collected"
+        _log_later(logging.WARNING, "keeping %r, whose with statement or ExitStack is gone without calling __exit__; %s", hold.name, advice)
+
+
+_monitors: Dict[int, _Monitor] = {}  # by process ID
+
+
+def _monitor() -> _Monitor:
+    process = os.getpid()
+    return _monitors.get(process) or _monitors.setdefault(process, _Monitor())
+
+
 # ---- _acquisition.py ----
 # The requests from the opening of a hold's session to its grant.
 
@@ -2584,7 +2611,7 @@ class _Acquisition:
             hold.deadline = unconfirmed = _now() + hold.ttl  # until a keep-alive tells
             while hold.deadline == unconfirmed:
                 hold.check()
-                self._runtime.sessions.renew([hold])
+                self._runtime.sessions.renew([hold.observer])
         hold.opened = _now()
         hold.renewing = True
         _monitor().wake()
@@ -2916,7 +2943,7 @@ class _Lock:
         return [h for h in holds if h.kind == self.options.kind == "locks" and self._is_active_here(h)]
 
     def _new_hold(self, scope: _Scope, caller: _Caller, waiter: _Caller, blocking: bool, scoped: bool) -> _Hold:
-        hold = _Hold(self.runtimes.current, self.options, caller, waiter, scoped)
+        hold = _Hold(self.runtimes.current, _monitor(), self.options, caller, waiter, scoped)
         hold.guard, hold.on_closed = scope.guard, self.holds.remove
         hold.blocked_thread = threading.current_thread() if blocking else None
         if self.options.on_lost or self.options.cancel_on_loss:

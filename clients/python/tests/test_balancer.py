@@ -55,11 +55,11 @@ class Node(BaseHTTPRequestHandler):
 def balancer(monkeypatch):
     """Has the function renew, which sends one keep-alive for a session whose TTL is so long that no timeout matters."""
     monkeypatch.setattr(_sessions, "_jitter", lambda _: 0)
-    observer = SimpleNamespace(follow=lambda: None)
-    hold = SimpleNamespace(session="1", ttl=6 * TIMEOUT, observer=observer, is_live=lambda: True)
+    hold = SimpleNamespace(session="1", ttl=6 * TIMEOUT, is_live=lambda: True)
+    observer = SimpleNamespace(hold=hold, follow=lambda: None)
     with Balancer([NO_LEADER, ALIVE, ALIVE]) as server, conch.Client(f"127.0.0.1:{server.server_port}") as client:
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
-        server.renew = lambda: client._runtimes.current.sessions.renew([hold])
+        server.renew = lambda: client._runtimes.current.sessions.renew([observer])
         yield server
         server.shutdown()
 

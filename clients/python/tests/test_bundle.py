@@ -29,6 +29,7 @@ def test_modules_are_short():
         ("import json as j", "must not rename"),
         ("b = 2\nimport json", "imports must precede"),
         ("from .__init__ import a", "import cycle"),
+        ("if a:\n    from .__init__ import a", "nested import can hide a cycle"),
     ],
 )
 def test_what_one_namespace_cannot_have(tmp_path, code, problem):

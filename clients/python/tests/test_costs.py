@@ -95,7 +95,7 @@ until(lambda: len(batches) >= 24)
 until(lambda: threading.active_count() <= 20 and sockets() <= 50)
 assert sum(1 for lock in locks if lock._hold().observer._poll) >= 16
 sessions = client._runtimes.current.sessions
-assert sessions._probe_interval([lock._hold() for lock in locks]) == 1
+assert sessions._probe_interval([lock._hold().observer for lock in locks]) == 1
 last = [lock for lock in locks if not lock._hold().observer._poll][-1]
 break_lock(last)
 until(lambda: not last.locked())

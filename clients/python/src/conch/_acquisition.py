@@ -129,7 +129,7 @@ class _Acquisition:
             hold.deadline = unconfirmed = _now() + hold.ttl  # until a keep-alive tells
             while hold.deadline == unconfirmed:
                 hold.check()
-                self._runtime.sessions.renew([hold])
+                self._runtime.sessions.renew([hold.observer])
         hold.opened = _now()
         hold.renewing = True
         _monitor().wake()

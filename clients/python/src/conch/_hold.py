@@ -5,11 +5,10 @@ from __future__ import annotations
 import contextlib
 import itertools
 import logging
-import math
 import os
 import threading
 import weakref
-from typing import Any, Callable, Dict, List, Mapping, Optional, Tuple
+from typing import Any, Callable, Dict, List, Mapping, Optional, Protocol
 
 from ._callers import _Caller
 from ._clock import _now
@@ -17,8 +16,8 @@ from ._connections import _Interrupter
 from ._errors import ConchError, Lost, _log
 from ._events import _Event, _Ticket
 from ._guard import _Guard
+from ._hold_state import _HoldState
 from ._limits import _FIRST, _LEAST, _RENEWED, _REPEAT
-from ._monitor import _monitor
 from ._observer import _Observer
 from ._options import _Options
 from ._runtime import _Runtime
@@ -27,15 +26,23 @@ from ._workers import _Job, _log_later, _workers
 _OPENING_GRACE = 0.25  # seconds for which a withdrawal waits for the response to OpenSession, before it asks for the session itself
 
 
-class _Hold:
+class _HoldMonitor(Protocol):
+    """What a hold needs of the monitor of its process."""
+
+    def wake(self) -> None: ...
+
+    def remove(self, hold: _Hold) -> None: ...
+
+
+class _Hold(_HoldState):
     """A hold is requested, then held, and then lost or released. It never comes back from these two.
 
     Its methods that send requests run on worker threads. The others may also run on a caller's thread.
     """
 
-    def __init__(self, runtime: _Runtime, options: _Options, owner: _Caller, waiter: _Caller, scoped: bool) -> None:
-        self.runtime, self.transport, self.options = runtime, runtime.transport, options
-        self.kind, self.name, self.ttl = options.kind, options.name, options.ttl
+    def __init__(self, runtime: _Runtime, monitor: _HoldMonitor, options: _Options, owner: _Caller, waiter: _Caller, scoped: bool) -> None:
+        super().__init__(runtime.transport, options, monitor.wake)
+        self.runtime, self.options, self._monitor = runtime, options, monitor
         self.process = os.getpid()
 
         # Who uses the hold.
@@ -52,32 +59,21 @@ class _Hold:
         self.on_loss: Optional[Callable[[Lost], None]] = None
         self.on_closed: Optional[Callable[[_Hold], None]] = None
 
-        # What the cluster knows of it.
-        self.session = ""
-        self.opened = math.inf  # when the session was opened
-        self.renewing = False  # the monitor keeps the session alive
-        self.deadline = math.inf  # until when the session is safe
-        self.max_hold_deadline = math.inf  # when at_most ends the hold
-        self.token = 0  # until it is held
+        # Its requests, and their results.
         self.names: List[str] = []  # of all granted locks
         self.grant: Mapping[str, Any] = {}  # the response that granted the claim
-        self.method = "Acquire" if self.kind == "locks" else "Campaign"
-        self.request: Optional[Dict[str, Any]] = None  # repeating it tells what became of the claim; None: unsent or refused
         self.opening: Optional[Dict[str, Any]] = None  # finds the session while an OpenSession with the claim has no response
         self.writing = threading.Lock()  # held while the session is opened or writes
         self.sequences = itertools.count(1)  # of the requests that change something
         self.needs_release = False  # closing the session is not enough, because it would not count as a release
         self._has_temporary_keys = False
-        self._transferring = False  # a transfer is in flight, or has succeeded
 
         # How it ends.
-        self.ended = _Event()
         self.observer = _Observer(self)
         self.opening_interrupter = _Interrupter(_Event())
         self.closing: _Job[None] = _Job(self._close)
         self.withdrawal_pending = False  # the cluster has not confirmed the withdrawal of the claim
         self.left_behind = ""  # says what may then stay held
-        self._reasons: Dict[str, Tuple[str, str]] = {}  # has the code and text of the first reason, which setdefault decides
         self._reporting = threading.Lock()  # taken by the thread that reports the loss
         self._warning = threading.Lock()  # taken by the thread that warns of left_behind
         self._closing_submitted = False
@@ -91,16 +87,6 @@ class _Hold:
     def decide_delivery(self, deliver: bool) -> bool:
         """Report whether the caller gets the hold. The caller and Client.close may race for that, and the first of them decides."""
         return self._delivery.setdefault("first", deliver)
-
-    def is_live(self) -> bool:
-        """Report whether the claim is still requested or held. A deadline that has passed ends it."""
-        if not self._reasons:
-            now = _now()
-            if now >= self.deadline:
-                self.end("SESSION_OVER", "the cluster was not reached in time")
-            elif now >= self.max_hold_deadline:
-                self.end("CLAIM_EXPIRED", "its maximum hold time (at_most) is over")
-        return not self._reasons
 
     def over(self) -> Optional[Lost]:
         """Return why the claim is over; None: it is not."""
@@ -120,14 +106,6 @@ class _Hold:
         """Report whether nobody will release the hold. The guard is read again last, because acquire may remove it meanwhile."""
         guard = self.guard
         return guard is not None and guard.is_over() and not (self.delivered and guard.keeps_hold()) and self.guard is guard
-
-    def end(self, code: str, why: str) -> None:
-        """End the claim for its user, with the first reason. Its keep-alives stop."""
-        if self._transferring and code in ("CLAIM_CANCELLED", "NOT_HOLDER"):  # the long poll was faster than the response
-            code, why = "CLAIM_TRANSFERRED", "the leadership was transferred"
-        self._reasons.setdefault("first", (code, why))
-        self.ended.set()
-        _monitor().wake()
 
     def report_loss(self) -> None:
         """Log that the hold was lost and tell its holder, once. The holder's own release or transfer is no loss."""
@@ -151,10 +129,6 @@ class _Hold:
             self.end("NOT_HOLDER", "it was released")
             self.runtime.releases.submit(self.closing, inline=True)
             self._closing_submitted = True
-
-    def compare(self) -> Dict[str, Any]:
-        """Return the condition of a transaction that the claim is held."""
-        return {"target": "HELD_LOCK", "key": self.name, "number": self.token}
 
     def put(self, key: str, value: str, temporary: bool) -> None:
         self._has_temporary_keys = self._has_temporary_keys or temporary
@@ -222,7 +196,7 @@ class _Hold:
                 self.on_closed(self)
             for ticket in self.tickets:
                 ticket.leave()
-            _monitor().holds.pop(self, None)
+            self._monitor.remove(self)
 
     def _release(self, until: float) -> bool:
         """Report whether the claim was released. If it was lost, say that the holder's work has stopped, which ends the lock delay."""

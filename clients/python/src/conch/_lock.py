@@ -120,7 +120,7 @@ class _Lock:
         return [h for h in holds if h.kind == self.options.kind == "locks" and self._is_active_here(h)]
 
     def _new_hold(self, scope: _Scope, caller: _Caller, waiter: _Caller, blocking: bool, scoped: bool) -> _Hold:
-        hold = _Hold(self.runtimes.current, self.options, caller, waiter, scoped)
+        hold = _Hold(self.runtimes.current, _monitor(), self.options, caller, waiter, scoped)
         hold.guard, hold.on_closed = scope.guard, self.holds.remove
         hold.blocked_thread = threading.current_thread() if blocking else None
         if self.options.on_lost or self.options.cancel_on_loss:

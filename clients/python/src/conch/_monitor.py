@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import logging
 import os
-from typing import TYPE_CHECKING, Dict, List
+from typing import Dict, List
 
 from ._clock import _now
 from ._events import _Event, _pause
+from ._hold import _Hold
+from ._observer import _Observer
 from ._runtime import _Runtime
 from ._workers import _LONG_LINGER, _Job, _log_later, _Pool
-
-if TYPE_CHECKING:
-    from ._hold import _Hold
 
 _MIN_PAUSE = 0.001  # seconds; without a pause, a monitor that is a greenlet would keep its requests from running
 _MIN_TICK = 0.1  # seconds for which the monitor ignores changes, so that short holds do not wake it
@@ -41,6 +40,9 @@ class _Monitor:
             if job.done.is_set:
                 job.result()  # raises if no thread could be started
 
+    def remove(self, hold: _Hold) -> None:
+        self.holds.pop(hold, None)
+
     def wake(self) -> None:
         self._changed.set()
 
@@ -62,7 +64,7 @@ class _Monitor:
     def _inspect(self) -> float:
         """Do what is due, and return when to look again."""
         due = _now() + _MAX_TICK
-        renewed: Dict[_Runtime, List[_Hold]] = {}
+        renewed: Dict[_Runtime, List[_Observer]] = {}
         for hold in list(self.holds):
             guarded = hold.guard is not None  # before report_loss, which tells no caller whose acquire has yet to return
             abandoned = hold.is_abandoned()  # before given_back, because a with statement gives its hold back before it abandons it
@@ -75,12 +77,12 @@ class _Monitor:
                 hold.report_loss()
                 hold.observer.interrupter.interrupt()
                 if not guarded:  # only a call of release is left
-                    self.holds.pop(hold, None)
+                    self.remove(hold)
             elif hold.renewing:
-                renewed.setdefault(hold.runtime, []).append(hold)
-                due = min(due, hold.deadline, hold.max_hold_deadline, hold.observer.start_poll_if_due())
-        for runtime, holds in renewed.items():
-            due = min(due, runtime.sessions.schedule(holds, self.wake))
+                renewed.setdefault(hold.runtime, []).append(hold.observer)
+                due = min(due, hold.deadline, hold.max_hold_deadline, hold.observer.start_poll_if_due(hold.runtime.polls_for(hold.kind)))
+        for runtime, observers in renewed.items():
+            due = min(due, runtime.sessions.schedule(observers, self.wake))
         return due
 
 

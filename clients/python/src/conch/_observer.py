@@ -4,17 +4,15 @@ from __future__ import annotations
 
 import contextlib
 import math
-from typing import TYPE_CHECKING, Optional
+from typing import Optional
 
 from ._clock import _now, _random
 from ._connections import _Interrupter, _OutOfDescriptors
 from ._errors import ConchError
+from ._hold_state import _HoldState
 from ._limits import _LISTEN, _POLL_DELAY, _PROBE, _RENEWED, _REPEAT
 from ._messages import _path
-from ._workers import _Job
-
-if TYPE_CHECKING:
-    from ._hold import _Hold
+from ._workers import _Job, _Pool
 
 _REPOLL_SPREAD = 1.0  # seconds over which holders spread their new long polls after a node has failed
 
@@ -22,8 +20,8 @@ _REPOLL_SPREAD = 1.0  # seconds over which holders spread their new long polls a
 class _Observer:
     """Follows one hold with a long poll, if the client has one to spare, and checks it when the client probes."""
 
-    def __init__(self, hold: _Hold) -> None:
-        self._hold = hold
+    def __init__(self, hold: _HoldState) -> None:
+        self.hold = hold
         self.interrupter = _Interrupter(hold.ended)  # of the long poll for the grant, and then of that for the end of the claim
         self._poll: Optional[_Job[None]] = None
         self._poll_due = math.inf
@@ -32,33 +30,31 @@ class _Observer:
     def granted(self, revision: str) -> None:
         self._revision, self._poll_due = revision, _now() + _POLL_DELAY
 
-    def start_poll_if_due(self) -> float:
+    def start_poll_if_due(self, pool: _Pool) -> float:
         """Return when to be called again, apart from the monitor's regular ticks."""
         if _now() < self._poll_due:
             return self._poll_due
-        runtime = self._hold.runtime
-        pool = runtime.lock_polls if self._hold.kind == "locks" and runtime.sessions.may_batch else runtime.polls
         if (not self._poll or self._poll.done.is_set) and pool.has_free_slot():
             self._poll = pool.submit(_Job(self._listen))
         return math.inf
 
     def follow(self) -> None:
         """Move the long poll to the node that the client's other requests go to."""
-        if self._hold.transport.has_left(self.interrupter):
+        if self.hold.transport.has_left(self.interrupter):
             self.interrupter.interrupt()
 
-    def expire(self) -> None:
+    def expire(self, pool: _Pool) -> None:
         """End the claim because the cluster has ended its session. Looking up the reason must not delay other keep-alives."""
-        hold, releases = self._hold, self._hold.runtime.releases
+        hold = self.hold
         hold.renewing = False
-        if hold.token and hold.is_live() and releases.has_free_slot():
-            releases.submit(_Job(lambda: hold.end("SESSION_OVER", self._reason())), inline=True)
+        if hold.token and hold.is_live() and pool.has_free_slot():
+            pool.submit(_Job(lambda: hold.end("SESSION_OVER", self._reason())), inline=True)
         else:
             hold.end("SESSION_OVER", "the cluster has ended the session")
 
     def verify(self, timeout: float) -> None:
         """Read whether the claim is still held, and end it if not. It raises ConchError if no node with a quorum answers."""
-        hold = self._hold
+        hold = self.hold
         token, held = hold.token, None
         try:  # this read needs no permission
             session = hold.transport.attempt("ShowSession", {"session": hold.session}, timeout, probe=True)["session"]
@@ -76,11 +72,11 @@ class _Observer:
     def _listen(self) -> None:
         with contextlib.suppress(ConchError, _OutOfDescriptors):
             self._poll_until_released()
-            self._ask_for_end(self._hold.transport.timeout())
+            self._ask_for_end(self.hold.transport.timeout())
         self._poll_due = _now() + _PROBE
 
     def _poll_until_released(self) -> None:
-        hold = self._hold
+        hold = self.hold
         path = _path(hold.kind, hold.name) + "?after="
         while not hold.ended.is_set:
             try:
@@ -101,7 +97,7 @@ class _Observer:
 
     def _ask_for_end(self, timeout: float) -> None:
         """Repeat the claim, whose answer says how it has ended. It raises ConchError if no node with a quorum answers."""
-        hold = self._hold
+        hold = self.hold
         if hold.ended.is_set:
             return
         try:
@@ -116,7 +112,7 @@ class _Observer:
 
     def _reason(self) -> str:
         """Return why the cluster has ended the session, with what an operator gave as the reason."""
-        hold = self._hold
+        hold = self.hold
         method, timeout = "LockHistory" if hold.kind == "locks" else "ElectionHistory", min(hold.ttl / 6, hold.transport.timeout())
         try:
             tenures = hold.transport.attempt(method, {"name": hold.name, "limit": 100}, timeout)["tenures"]

@@ -30,7 +30,7 @@ class _Runtime:
         self.polls = _Pool(self.max_polls)  # of leaders and watches
         self.lock_polls = _Pool(min(_MAX_LOCK_POLLS, self.max_polls))
         self.admission = _Gate(_MIN_WAITERS, self.max_polls * 3 // 4)  # to the cluster's queues; further waiters queue here
-        self.sessions = _Sessions(transport)
+        self.sessions = _Sessions(transport, self.releases)
         self.separate_until = -math.inf  # until when sessions open without their claims
         # Each function warns of a lock request that an outage has interrupted, and whose waiter still tries to withdraw it.
         self.unconfirmed: Dict[Callable[[], None], None] = {}
@@ -38,6 +38,10 @@ class _Runtime:
     def check_open(self) -> None:
         if self.transport.closed.is_set:
             raise _client_closed()
+
+    def polls_for(self, kind: str) -> _Pool:
+        """Return the pool for the long poll of a held lock or a leadership."""
+        return self.lock_polls if kind == "locks" and self.sessions.may_batch else self.polls
 
     async def request(self, work: Callable[[], _T], blocking: bool) -> _T:
         """Return the result of work, which sends requests."""

@@ -6,18 +6,16 @@ import contextlib
 import functools
 import itertools
 import math
-from typing import TYPE_CHECKING, Any, Callable, Dict, List, Mapping, Optional
+from typing import Any, Callable, Dict, List, Mapping, Optional
 
 from ._clock import _jitter, _now, _random
 from ._connections import _Interrupter
 from ._errors import ConchError
 from ._events import _block, _Event, _pause
 from ._limits import _MAX_LOCK_POLLS, _MAX_PAUSE, _PAUSE, _PROBE, _PROBE_TIMEOUT, _RENEWED, _SAFE
+from ._observer import _Observer
 from ._transport import _Transport
 from ._workers import _LONG_LINGER, _Job, _Pool
-
-if TYPE_CHECKING:
-    from ._hold import _Hold
 
 _BATCH_PROBE = 1.0  # seconds between the checks of a client that has locks without a long poll
 _MAX_KEEP_ALIVES = 1024  # sessions in one request, as the cluster allows
@@ -28,8 +26,9 @@ _MAX_UPKEEP = 64  # keep-alives in flight, of which there is one for each TTL, a
 class _Sessions:
     """The periodic requests for the holds of a client. The monitor calls schedule, which starts those that are due."""
 
-    def __init__(self, transport: _Transport) -> None:
+    def __init__(self, transport: _Transport, lookups: _Pool) -> None:
         self._transport = transport
+        self._lookups = lookups  # finds out why a session has ended
         self._pool = _Pool(_MAX_UPKEEP, _LONG_LINGER)
         self._copies = _Pool(2 * _MAX_UPKEEP)  # of keep-alives
         self._last_failed = False  # the last keep-alive may have gone to a node that hangs or is cut off
@@ -40,18 +39,18 @@ class _Sessions:
         self._first_probed = 0  # the index of the hold with which a round of probes begins
         self.may_batch = True  # until the cluster refuses: a batch needs permission to observe both locks and elections
 
-    def schedule(self, holds: List[_Hold], on_done: Callable[[], None]) -> float:
-        """Start the requests that are due for these holds, and return when the next one is due."""
+    def schedule(self, observers: List[_Observer], on_done: Callable[[], None]) -> float:
+        """Start the requests that are due for the holds of these observers, and return when the next one is due."""
         self._running = {key: job for key, job in self._running.items() if not job.done.is_set}
-        groups: Dict[float, List[_Hold]] = {}
-        for hold in holds:
-            groups.setdefault(hold.ttl, []).append(hold)
+        groups: Dict[float, List[_Observer]] = {}
+        for observer in observers:
+            groups.setdefault(observer.hold.ttl, []).append(observer)
         due = math.inf
         for ttl, group in groups.items():
-            renewal = min(hold.deadline for hold in group) - ttl * (_SAFE - 1 / 3)  # a third of the TTL after the last one was sent
+            renewal = min(o.hold.deadline for o in group) - ttl * (_SAFE - 1 / 3)  # a third of the TTL after the last one was sent
             due = min(due, self._start_if_due(ttl, renewal, functools.partial(self._keep_alive, group), on_done))
-        probe = max(self._probe_due, min(hold.opened for hold in holds) + self._probe_interval(holds))
-        return min(due, self._start_if_due(None, probe, functools.partial(self._probe, holds), on_done))
+        probe = max(self._probe_due, min(o.hold.opened for o in observers) + self._probe_interval(observers))
+        return min(due, self._start_if_due(None, probe, functools.partial(self._probe, observers), on_done))
 
     def _start_if_due(self, key: Optional[float], due: float, work: Callable[[], None], on_done: Callable[[], None]) -> float:
         if key not in self._running:
@@ -62,34 +61,35 @@ class _Sessions:
             self._pool.submit(job, inline=True)
         return math.inf
 
-    def _keep_alive(self, holds: List[_Hold]) -> None:
-        holds.sort(key=lambda hold: hold.deadline)
-        for i in range(0, len(holds), _MAX_KEEP_ALIVES):
-            if not self.renew(holds[i : i + _MAX_KEEP_ALIVES]):
+    def _keep_alive(self, observers: List[_Observer]) -> None:
+        observers.sort(key=lambda o: o.hold.deadline)
+        for i in range(0, len(observers), _MAX_KEEP_ALIVES):
+            if not self.renew(observers[i : i + _MAX_KEEP_ALIVES]):
                 return
 
-    def renew(self, holds: List[_Hold]) -> bool:
+    def renew(self, observers: List[_Observer]) -> bool:
         """Send one keep-alive for sessions of the same TTL. False: it failed, and the pause before the next one is over."""
-        ttl, sent = holds[0].ttl, _now()
+        ttl, sent = observers[0].hold.ttl, _now()
         number = next(self._numbers)
-        body = {"sessions": [{"session": h.session, "number": number} for h in holds]}
+        body = {"sessions": [{"session": o.hold.session, "number": number} for o in observers]}
         try:
             answer = self._send(body, min(ttl / 3, max(ttl / 6, 2 * self._transport.latency)))
         except ConchError as e:
             self._last_failed = e.code != "OVERLOADED"
             if e.code not in _RENEWED:
-                for hold in holds:
-                    hold.end(e.code, e.message)
+                for observer in observers:
+                    observer.hold.end(e.code, e.message)
             _pause(_jitter(min(1.0, ttl / 20)))
             return False
         self._last_failed = False
         alive = {a["session"] for a in answer.get("alive", [])}
-        for hold in holds:
+        for observer in observers:
+            hold = observer.hold
             if hold.session not in alive:
-                hold.observer.expire()
+                observer.expire(self._lookups)
             elif hold.is_live():  # an answer after the deadline does not bring the claim back
                 hold.deadline = sent + ttl * _SAFE
-                hold.observer.follow()
+                observer.follow()
         return True
 
     def _send(self, body: Mapping[str, Any], timeout: float) -> Dict[str, Any]:
@@ -116,37 +116,37 @@ class _Sessions:
             for interrupter in interrupters:
                 interrupter.interrupt()
 
-    def _probe_interval(self, holds: List[_Hold]) -> float:
-        locks = sum(1 for hold in holds if hold.token and hold.kind == "locks")
+    def _probe_interval(self, observers: List[_Observer]) -> float:
+        locks = sum(1 for o in observers if o.hold.token and o.hold.kind == "locks")
         return _BATCH_PROBE if self.may_batch and locks > _MAX_LOCK_POLLS else _PROBE
 
-    def _probe(self, holds: List[_Hold]) -> None:
+    def _probe(self, observers: List[_Observer]) -> None:
         """Check with linearizable reads that the node has a quorum and that the locks are held, whatever long polls deliver."""
         began, first = _now(), self._first_probed
         timeout = min(self._transport.timeout(self._probe_failures), _PROBE_TIMEOUT)
-        held = [h for h in holds[first:] + holds[:first] if h.token]
-        self._probe_due = began + self._probe_interval(holds)
+        held = [o for o in observers[first:] + observers[:first] if o.hold.token]
+        self._probe_due = began + self._probe_interval(observers)
         try:
-            (held or holds)[0].observer.verify(timeout)
-            for hold in holds:
-                hold.observer.follow()
+            (held or observers)[0].verify(timeout)
+            for observer in observers:
+                observer.follow()
             for i in range(1, len(held), _MAX_COMPARES):
                 self._verify(held[i : i + _MAX_COMPARES], timeout, self.may_batch and len(held) > _MAX_LOCK_POLLS)
             self._probe_failures = 0
         except ConchError as e:
             if e.code == "OVERLOADED":  # begin the next round elsewhere, so that every holder gets its turn
-                self._probe_due, self._probe_failures, self._first_probed = _now() + _PROBE, 0, _random.randrange(len(holds))
+                self._probe_due, self._probe_failures, self._first_probed = _now() + _PROBE, 0, _random.randrange(len(observers))
                 return
             self.may_batch = self.may_batch and e.code in _RENEWED
             self._probe_failures += 1
             self._probe_due = _now() + _jitter(min(_PAUSE * self._probe_failures, _MAX_PAUSE))
 
-    def _verify(self, holds: List[_Hold], timeout: float, batches: bool) -> None:
+    def _verify(self, observers: List[_Observer], timeout: float, batches: bool) -> None:
         """End the holds that the cluster has ended. One transaction checks many, and bisection finds the lost ones."""
-        holds = [h for h in holds if h.is_live()]
-        if len(holds) <= 4 or not batches:
-            for hold in holds:
-                hold.observer.verify(timeout)
-        elif not self._transport.attempt("Txn", {"compares": [h.compare() for h in holds]}, timeout, probe=True).get("succeeded"):
-            for half in holds[: len(holds) // 2], holds[len(holds) // 2 :]:
+        observers = [o for o in observers if o.hold.is_live()]
+        if len(observers) <= 4 or not batches:
+            for observer in observers:
+                observer.verify(timeout)
+        elif not self._transport.attempt("Txn", {"compares": [o.hold.compare() for o in observers]}, timeout, probe=True).get("succeeded"):
+            for half in observers[: len(observers) // 2], observers[len(observers) // 2 :]:
                 self._verify(half, timeout, batches)
