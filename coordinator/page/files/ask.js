@@ -12,14 +12,23 @@ export async function ask(path, request, headers) {
     method: 'POST', body: JSON.stringify(request), headers: { 'Content-Type': 'application/json', ...headers }, cache: 'no-store',
   });
   const text = await response.text();
-  let answer = { code: '', message: text };
-  try {
-    answer = JSON.parse(text);
-  } catch {
-    // Only an error is no JSON, and its text says enough.
-  }
-  if (!response.ok) throw Object.assign(new Error(answer.message), { code: answer.code });
+  const answer = parseObject(text);
+  if (!response.ok) throw Object.assign(new Error(answer?.message ?? text), { code: answer?.code ?? '' });
+  if (!answer) throw new Error('The response is not valid JSON. A proxy may have replaced it or cut it off.');
   return answer;
+}
+
+/**
+ * @param {string} text
+ * @returns {any} the JSON object in the text, or undefined if the text is anything else
+ */
+function parseObject(text) {
+  try {
+    const value = JSON.parse(text);
+    return value?.constructor === Object ? value : undefined;
+  } catch {
+    return undefined;
+  }
 }
 
 /** What to tell people of an error of ask. @param {unknown} e */
