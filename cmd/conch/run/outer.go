@@ -45,9 +45,40 @@ const UnderVariable = "CONCH_UNDER"
 
 var enclosingCommandPattern = regexp.MustCompile(`^\d+ [0-9a-f]{8}( \d+)+$`)
 
+// enclosingCommand is the content of UnderVariable.
+type enclosingCommand struct {
+	pid          int
+	cellChecksum string
+	tokens       []sdk.Token // at least one; the command's own token is the last
+}
+
+// parseEnclosingCommand parses a value of UnderVariable. It returns false if no conch command wrote the value.
+func parseEnclosingCommand(value string) (enclosingCommand, bool) {
+	if !enclosingCommandPattern.MatchString(value) {
+		return enclosingCommand{}, false
+	}
+	words := strings.Fields(value)
+	pid, err := strconv.Atoi(words[0])
+	if err != nil {
+		return enclosingCommand{}, false
+	}
+	command := enclosingCommand{pid: pid, cellChecksum: words[1]}
+	for _, word := range words[2:] {
+		token, err := strconv.ParseUint(word, 10, 64)
+		if err != nil {
+			return enclosingCommand{}, false
+		}
+		command.tokens = append(command.tokens, sdk.Token(token))
+	}
+	return command, true
+}
+
 // DescribesEnclosingCommand reports whether a conch command wrote this value of UnderVariable. Users set the same variable to a
 // path, for the --under flag.
-func DescribesEnclosingCommand(value string) bool { return enclosingCommandPattern.MatchString(value) }
+func DescribesEnclosingCommand(value string) bool {
+	_, ok := parseEnclosingCommand(value)
+	return ok
+}
 
 // deadlockRecheckDelay is how long to wait after ErrDeadlock before checking again that the enclosing command still waits for
 // this process. That command may have been about to end.
@@ -59,23 +90,13 @@ func (a *Program) cellChecksum() string {
 }
 
 // outerTokens returns the tokens of the locks that enclosing conch commands hold until this process has ended.
-func (a *Program) outerTokens() (tokens []sdk.Token) {
+func (a *Program) outerTokens() []sdk.Token {
 	value, _ := a.Getenv(UnderVariable)
-	words := strings.Fields(value)
-	if len(words) < 3 || words[1] != a.cellChecksum() {
+	outer, ok := parseEnclosingCommand(value)
+	if !ok || outer.cellChecksum != a.cellChecksum() || !isAwaitedBy(outer.pid) {
 		return nil
 	}
-	if pid, err := strconv.Atoi(words[0]); err != nil || !isAwaitedBy(pid) {
-		return nil
-	}
-	for _, w := range words[2:] {
-		t, err := strconv.ParseUint(w, 10, 64)
-		if err != nil {
-			return nil
-		}
-		tokens = append(tokens, sdk.Token(t))
-	}
-	return tokens
+	return outer.tokens
 }
 
 // underEnv returns the UnderVariable entry for a child that runs under the lock with the token own.
@@ -90,11 +111,11 @@ func (a *Program) underEnv(own sdk.Token) string {
 // isFromOtherCell reports whether an environment entry is the UnderVariable of a holder that got the same token in another cell.
 func (a *Program) isFromOtherCell(entry string, token sdk.Token) bool {
 	value, ok := strings.CutPrefix(entry, UnderVariable+"=")
-	if !ok || !DescribesEnclosingCommand(value) {
+	if !ok {
 		return false
 	}
-	words := strings.Fields(value)
-	return words[1] != a.cellChecksum() && words[len(words)-1] == token.String()
+	holder, ok := parseEnclosingCommand(value)
+	return ok && holder.cellChecksum != a.cellChecksum() && holder.tokens[len(holder.tokens)-1] == token
 }
 
 // isAwaitedBy reports whether the conch process with the given ID cannot continue until this process has ended. That process
