@@ -155,9 +155,6 @@ func (r *Report) Cell(name string) *Cell {
 	return nil
 }
 
-// Responded reports whether a node responded to the survey.
-func (r *Report) Responded(node string) bool { return r.responded[node] }
-
 // Healthy reports whether the cell has a leader, and its voters are exactly the assigned nodes and have all caught up.
 func (c *Cell) Healthy() bool {
 	return c.Leader != "" && len(c.missing())+len(c.nonMemberNodes) == 0 && !c.changing()

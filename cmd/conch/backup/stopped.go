@@ -7,12 +7,7 @@ import (
 	"github.com/conch-lock/conch/coordinator"
 )
 
-// FromStoppedNode returns a Getter that backs up the default cell from the data directory of a stopped node.
-func FromStoppedNode(dir, cluster string) Getter {
-	return FromStoppedNodeCell(dir, cluster, coordinator.DefaultCell)
-}
-
-// FromStoppedNodeCell is [FromStoppedNode] for any cell that the node hosts.
+// FromStoppedNodeCell returns a Getter that backs up a cell from the data directory of a stopped node.
 func FromStoppedNodeCell(dir, cluster, cell string) Getter {
 	return func(out io.Writer) (Backup, error) {
 		read, write := io.Pipe()
