@@ -276,7 +276,7 @@ var bugs = [...]struct{ name, breaks string }{
 	TermNotCounted:   {"term-not-counted", "a new leader begins no new term"},
 	AnybodyIsLeader:  {"anybody-is-leader", "a session that is not the leader can set the value, resign or transfer"},
 	ProclamationLost: {"proclamation-lost", "a proclamation is acknowledged and forgotten"},
-	HandoverNotTold:  {"handover-not-told", "a leader is not told that somebody else leads in its place"},
+	HandoverNotTold:  {"handover-not-told", "a leader is not told that another candidate leads in its place"},
 
 	CompareIgnored:      {"compare-ignored", "a transaction succeeds whatever it compares"},
 	TxnHalfDone:         {"txn-half-done", "a transaction executes only its first operation"},

@@ -42,9 +42,9 @@ func (d Frontends) Check() error {
 	if t := d.ZooKeeperMinTimeout; t != 0 && (t < time.Second || t > time.Minute) {
 		return invalidSetting(KeyZooKeeperMinTimeout, t.String(), "must be between 1s and 1m")
 	}
-	for _, door := range d.settings() {
-		if bounds.CheckCell(cmp.Or(door.cell, door.defaultCell)) != nil {
-			return invalidSetting(door.key, door.cell,
+	for _, frontend := range d.settings() {
+		if bounds.CheckCell(cmp.Or(frontend.cell, frontend.defaultCell)) != nil {
+			return invalidSetting(frontend.key, frontend.cell,
 				"must be a cell name (lowercase letters, digits and hyphens) to enable the API, or %s to disable it", NoCell)
 		}
 	}
@@ -54,9 +54,9 @@ func (d Frontends) Check() error {
 // String lists the settings that are not the default, such as "etcd-cell=billing".
 func (d Frontends) String() string {
 	var list []string
-	for _, door := range d.settings() {
-		if cmp.Or(door.cell, door.defaultCell) != door.defaultCell {
-			list = append(list, door.key+"="+door.cell)
+	for _, frontend := range d.settings() {
+		if cmp.Or(frontend.cell, frontend.defaultCell) != frontend.defaultCell {
+			list = append(list, frontend.key+"="+frontend.cell)
 		}
 	}
 	return strings.Join(list, " ")
