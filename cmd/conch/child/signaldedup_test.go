@@ -93,9 +93,15 @@ func TestSignalToConchAndGuardReachesCommand(t *testing.T) {
 		c.waitForExit()
 	})
 	t.Run("handler without children in a service", func(t *testing.T) {
-		c := startConch(t, countSIGTERMScript, "INVOCATION_ID=1")
+		c := startConch(t, `trap 'echo x > continued' CONT; `+countSIGTERMScript, "INVOCATION_ID=1")
 		c.waitForPIDs(1)
 		terminateProcesses(t, c.cmd.Process.Pid, c.guardPID())
+		// The window for duplicates starts when the guard handles the signal, which can be late on a busy machine. SIGCONT takes
+		// the same path after SIGTERM, and is never suppressed.
+		if err := c.cmd.Process.Signal(unix.SIGCONT); err != nil {
+			t.Fatal(err)
+		}
+		c.waitUntil("the command has received SIGCONT", func() bool { return c.readFile("continued") != "" })
 		time.Sleep(broadcastWindowBefore + 2*broadcastWindowAfter)
 		terminateProcesses(t, c.cmd.Process.Pid, c.guardPID())
 		c.waitUntil("the command has received the repeated SIGTERM", func() bool { return c.readFile("heard") != "" })
