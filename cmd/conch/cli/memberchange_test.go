@@ -17,7 +17,8 @@ import (
 // for that long.
 func TestMemberChangeTimesOut(t *testing.T) {
 	const id = "00000000000000ab"
-	none := &api.StatusResponse{}
+	unjoined := &api.StatusResponse{}
+	none := &api.StatusResponse{Nodes: []*api.NodeStatus{{Name: "n1"}}}
 	silent := &api.StatusResponse{Leader: "n1", Nodes: []*api.NodeStatus{{Id: id, Learner: true}}}
 	alive := &api.StatusResponse{Leader: "n1", Nodes: []*api.NodeStatus{{Id: id, Learner: true, State: "catching-up"}}}
 	for name, x := range map[string]struct {
@@ -27,8 +28,10 @@ func TestMemberChangeTimesOut(t *testing.T) {
 		took   time.Duration
 		says   string
 	}{
-		"no leader":            {none, "remove n3", app.ExitNoCluster, 5 * time.Second, "conch members recover"},
-		"no leader, --timeout": {none, "remove n3 --timeout 3s", app.ExitNoCluster, 3 * time.Second, "has no leader"},
+		"no leader":                    {none, "remove n3", app.ExitNoCluster, 5 * time.Second, "conch members recover"},
+		"before the bootstrap":         {unjoined, "remove n3", app.ExitNoCluster, 5 * time.Second, "has not joined a cluster yet"},
+		"a drain before the bootstrap": {unjoined, "drain n3", app.ExitNoCluster, 0, "has not joined a cluster yet"},
+		"no leader, --timeout":         {none, "remove n3 --timeout 3s", app.ExitNoCluster, 3 * time.Second, "has no leader"},
 		"a slow change": {
 			silent, "remove n3 --timeout 20s", app.ExitFailed, 20 * time.Second, "timed out before the node was removed",
 		},

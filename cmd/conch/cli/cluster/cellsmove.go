@@ -116,6 +116,9 @@ func markDrained(ctx context.Context, a *app.App, node string) error {
 		if err != nil {
 			return err
 		}
+		if len(s.Nodes) == 0 {
+			return app.ExitWith(app.ExitNoCluster, errUnjoined)
+		}
 		if !slices.ContainsFunc(s.Nodes, func(n sdk.NodeStatus) bool { return n.Name == node }) {
 			return fmt.Errorf("the cluster has no node %s: see conch members ls", app.Quote(node))
 		}

@@ -34,6 +34,10 @@ type memberChange struct {
 // errLeaderless cancels a membership change when the cell has had no leader for too long.
 var errLeaderless = errors.New("the cluster has no leader")
 
+// errUnjoined reports that the responding node belongs to no cluster, so it knows nothing about the members.
+var errUnjoined = errors.New("the responding node has not joined a cluster yet: " +
+	"connect to another node, or wait for the bootstrap, which conch status describes")
+
 // run sends the membership change, waits for the node's vote if required, and then waits for the other cells. An explicit
 // --timeout limits the whole change. Otherwise run gives up once the cell has had no leader for the default timeout.
 func (change memberChange) run(ctx context.Context, a *app.App) error {
@@ -126,6 +130,7 @@ type leaderWatch struct {
 	cancel     context.CancelCauseFunc
 	wg         sync.WaitGroup
 	lastLeader string // the leader at the last poll; empty if there was none
+	unjoined   bool   // at the last poll, the responding node belonged to no cluster
 }
 
 // watchLeader returns a context that ends when the cell has had no leader for the given time.
@@ -138,7 +143,7 @@ func watchLeader(ctx context.Context, c *sdk.Client, timeout time.Duration) (con
 			if ctx.Err() != nil {
 				return
 			}
-			w.lastLeader = s.Leader
+			w.lastLeader, w.unjoined = s.Leader, err == nil && len(s.Nodes) == 0
 			if err == nil && s.Leader != "" {
 				led = time.Now()
 			}
@@ -162,6 +167,9 @@ func (w *leaderWatch) stop() {
 
 // timeoutError returns the error for an abandoned membership change, depending on whether the cell had a leader.
 func (w *leaderWatch) timeoutError(done string) error {
+	if w.unjoined {
+		return app.ExitWith(app.ExitNoCluster, fmt.Errorf("the node was not %s: %w", done, errUnjoined))
+	}
 	if w.lastLeader == "" {
 		return app.ExitWith(app.ExitNoCluster, fmt.Errorf("the node was not %s: the cluster has no leader, and may have lost quorum. "+
 			"Start the nodes that conch status shows as unreachable. The responding node may only be cut off, so check that no other node "+
