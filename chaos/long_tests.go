@@ -45,7 +45,7 @@ func runCrashes(args []string) int {
 	f := runs.NewFlags("crashes")
 	operations := f.Uint("operations", 1000, "number of disk operations")
 	return f.Run(args, func() error { return nil }, func(ctx context.Context) (*runs.Tally, error) {
-		return longTest{pkg: "./raftnode", name: "TestCrashOfTheWholeDirectory",
+		return longTest{pkg: "./raftnode", name: "TestAcknowledgedStateSurvivesPowerCuts",
 			env: []string{fmt.Sprint("CONCH_CRASH_OPERATIONS=", *operations)}, count: countCrashes}.runGoTest(ctx, os.Stdout)
 	})
 }
@@ -55,7 +55,7 @@ func runOverload(args []string) int {
 	f := runs.NewFlags("overload")
 	length := f.Duration("for", 15*time.Second, "how long the abusive clients run")
 	return f.Run(args, requirePositive(length), func(ctx context.Context) (*runs.Tally, error) {
-		return longTest{pkg: "./coordinator", name: "TestOverloadIsOver",
+		return longTest{pkg: "./coordinator", name: "TestRecoveryFromOverload",
 			env: []string{"CONCH_OVERLOAD=" + length.String()}}.runGoTest(ctx, os.Stdout)
 	})
 }

@@ -19,7 +19,7 @@
 // # Environment variables
 //
 //	CONCH_BINARY       a conch binary to test; by default TestMain builds one
-//	CONCH_E2E_LENGTH   the minimum duration of TestCounter, such as 10m
+//	CONCH_E2E_LENGTH   the minimum duration of TestNoUpdateIsLostWhileLeadersAreKilled, such as 10m
 //	CONCH_E2E_QUOTA    the quotas of TestMemoryOfState in MiB, such as 64,256
 //	REQUIRE_HISTORY    fail instead of skipping if the clone lacks a release
 //	REQUIRE_NETWORK    fail instead of skipping if network namespaces are unavailable

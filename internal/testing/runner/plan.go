@@ -65,12 +65,12 @@ func ciSteps() []step {
 		// One step runs both linters, because they compile the same test packages. The exceptions have large dependencies.
 		{name: "lint-go", command: makeTargets("vet", "staticcheck", "NO_VET=packaging", "NO_STATICCHECK=examples")},
 		{name: "demo", command: makeTargets("demo", "demo-cut")},
-		goTest("race-sdk", "", []string{"sdk"}, "-race", "-skip=TestOptionPairs|TestBurst|TestLargeCrowd"),
+		goTest("race-sdk", "", []string{"sdk"}, "-race", "-skip=TestOptionPairs|TestBurst|TestManyClientsSpread"),
 		goTest("race-raftnode", "", []string{"raftnode"}, "-race", "-short", "-skip=TestFailStopAtEveryOperation"),
 		goTest("portable-supervisor", "", []string{"cmd/conch/child"}, portableSupervisor,
-			"-run=TestExitStatus|TestSignalsReach|TestLoss|TestDeadlineHolds|TestNoOrphan|TestLeftoversAreStopped|Key|Terminal|Process"),
+			"-run=TestExitCodeOf|TestSignalsReach|KillTimer|TestLoss|TestDeadlineHolds|TestNoOrphan|TestLeftoversAreStopped|ConchAndGuard|Key|Terminal|Process"),
 		goTest("gocron", "sdk/gocron", []string{"./..."}),
-		goTest("race-wal", "", []string{"raftnode/wal"}, "-race", "-short", "-run=TestPrepared|TestLocked"),
+		goTest("race-wal", "", []string{"raftnode/wal"}, "-race", "-short", "-run=Preallocation|TestOpenChecksLock|TestOpenLogIsLocked"),
 		{name: "lint-other", command: makeTargets("lint-other", "page-types")},
 		{name: "tidy", command: makeTargets("check-tidy")},
 	}
