@@ -9,6 +9,7 @@
 //   - Only a few packages instantiate B-trees, which are slow to compile (btree_test.go).
 //   - All Go files are formatted (format_test.go).
 //   - Lines are short, and hold one statement (lines_test.go).
+//   - A failing check says which fact is wrong (testchecks_test.go).
 //   - Tests that run the go command are never cached (testcache_test.go).
 //   - Links between Markdown files resolve (links_test.go).
 //
