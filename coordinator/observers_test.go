@@ -101,7 +101,7 @@ func TestObserversMissNothingAcrossRaftLeaderKills(t *testing.T) {
 		change(cfg)
 		cfg.Log = nil // hundreds of connections come and go
 	})
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), 4*time.Minute+time.Duration(count)*time.Second) // for a hung test
 	defer cancel()
 	candidates := dialSDK(t, endpoints)
 
