@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/rights"
 )
 
@@ -35,12 +36,12 @@ func (r *syncBuffer) String() string {
 	return r.text.String()
 }
 
-// atNewestLevel waits until the cell is at the newest feature level, which supports access control.
+// atNewestLevel waits until the cell is at the newest feature level.
 func atNewestLevel(t *testing.T, s *Server) {
 	t.Helper()
-	eventually(t, "feature level 3", func() bool {
+	eventually(t, "the newest feature level", func() bool {
 		level := make(chan bool, 1)
-		return s.defaultCell.loop.Group.Do(func() { level <- s.defaultCell.cell.Machine().Level() >= 3 }) == nil && <-level
+		return s.defaultCell.loop.Group.Do(func() { level <- s.defaultCell.cell.Machine().Level() == machine.Newest }) == nil && <-level
 	})
 }
 

@@ -2,10 +2,10 @@ package coordinator
 
 import (
 	"bytes"
-	"context"
 	"encoding/binary"
 	"errors"
 	"net"
+	"os"
 	"runtime"
 	"slices"
 	"strings"
@@ -251,7 +251,7 @@ func TestMemoryForPartialMessagesIsLimited(t *testing.T) {
 	}
 	eventually(t, "six stalled connections to be closed", func() bool { return port.Stats().CrowdedOut >= 6 })
 	_ = conns[0].SetReadDeadline(time.Now().Add(waitTimeout))
-	if _, err := conns[0].Read(make([]byte, 1)); err == nil || errors.Is(err, context.DeadlineExceeded) {
+	if _, err := conns[0].Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("reading from the longest stalled connection got the error %v, want the server to close it", err)
 	}
 	good.mustPut("k", "v")

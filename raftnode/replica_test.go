@@ -51,7 +51,7 @@ func TestSameSeedSameHistory(t *testing.T) {
 func TestFailStopOnSync(t *testing.T) {
 	c := newSimCluster(t, 10, 3, smallTuning())
 	l := c.waitForLeader()
-	read := errors.New("no answer")
+	var read error
 	l.fs.Inject(memdisk.Fault{Kind: memdisk.OpSync})
 	l.proposeValues("doomed")
 	l.in.Reads = append(l.in.Reads, func(err error) { read = err })
@@ -62,7 +62,7 @@ func TestFailStopOnSync(t *testing.T) {
 		t.Errorf("a later turn returned %v, want the first error, %v", err, first)
 	}
 	if read == nil {
-		t.Error("a pending read succeeded although the sync failed")
+		t.Error("a pending read succeeded or got no response although the sync failed, want an error")
 	}
 	if l.machine.leaderTerm != 0 {
 		t.Errorf("the node still leads in term %d after the failed sync", l.machine.leaderTerm)

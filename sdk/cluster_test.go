@@ -249,7 +249,9 @@ func TestCachedLockReportsLocalWaiters(t *testing.T) {
 	got := c.lockInBackground(c.ctx, client, s, "a", keepLong)
 	<-contended
 	c.must(l.Unlock(c.ctx))
-	<-got
+	if <-got == nil {
+		t.Error("the waiter's Lock failed after the release, want it to get the lock")
+	}
 }
 
 // TestCachedLocksStayExclusiveUnderFaults has goroutines of several clients use cached locks while clients are partitioned and the

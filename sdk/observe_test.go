@@ -214,7 +214,9 @@ func TestSlowObserverGetsEveryChange(t *testing.T) {
 func TestObserveFromCompactedRevisionFails(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.withLock(func() { f.writeAndCompact(5) })
+		yielded := 0
 		for _, err := range c.Observe(t.Context(), "e", FromRevision(3)) {
+			yielded++
 			wantError(t, "Observe", err, ErrCompacted)
 			var e *Error
 			if !errors.As(err, &e) {
@@ -224,6 +226,7 @@ func TestObserveFromCompactedRevisionFails(t *testing.T) {
 			wantEqual(t, "the error's Op", e.Op, "observe")
 			wantEqual(t, "the error's Name", e.Name, "e")
 		}
+		wantEqual(t, "the number of yielded errors", yielded, 1)
 	})
 }
 

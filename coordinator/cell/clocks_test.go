@@ -106,7 +106,8 @@ func TestTimeRecoversAfterClocksAreCorrected(t *testing.T) {
 			}
 			c.advanceClocks(6 * time.Second)
 			m := c.cells[1].Machine()
-			if wrong := c.clockError(); (wrong-off).Abs() > time.Second || time.Duration(m.Moved())*time.Millisecond-off > time.Second {
+			moved := time.Duration(m.Moved()) * time.Millisecond
+			if wrong := c.clockError(); (wrong-off).Abs() > time.Second || (moved-off).Abs() > time.Second {
 				t.Fatalf("%d nodes, a majority of clocks off by %v: the cell's time is off by %v and moved by %d ms, want that offset",
 					n, off, wrong, m.Moved())
 			}

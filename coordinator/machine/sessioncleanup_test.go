@@ -147,7 +147,7 @@ func TestSimultaneousExpiriesSpanSeveralEntries(t *testing.T) {
 			}
 		}
 	}
-	if left := a.m.Sessions().Len(); left != 0 && a.m.Now() < MaxElapsed {
+	if left := a.m.Sessions().Len(); left != 0 {
 		t.Errorf("%d sessions remain after their TTL, want 0", left)
 	}
 }

@@ -203,7 +203,7 @@ func TestCrashAtEveryOperation(t *testing.T) {
 	m := newDir(t)
 	commit(t, m, testDir, old, data[:10], 10)
 	committed, crashes := false, 0
-	m.SetHook(func(op memdisk.Op) error {
+	crashBefore := func(op memdisk.Op) error {
 		for i := range 12 {
 			c := m.Clone()
 			c.Crash([]memdisk.Survival{
@@ -229,9 +229,11 @@ func TestCrashAtEveryOperation(t *testing.T) {
 			must(t, Clean(c, testDir))
 		}
 		return nil
-	})
+	}
+	m.SetHook(crashBefore)
 	committed = run(m)
 	m.SetHook(nil)
+	must(t, crashBefore(memdisk.Op{Name: "after the commit"}))
 	if crashes < 100 {
 		t.Fatalf("%d crashes were simulated, want at least 100", crashes)
 	}

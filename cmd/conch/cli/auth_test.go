@@ -163,8 +163,10 @@ func TestFirstAdminTokenIsPrintedOrSaved(t *testing.T) {
 	if strings.Contains(got.out+got.err, string(text[:40])) {
 		t.Errorf("auth enable --out printed the access token: %v", got)
 	}
-	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("Stat of the token file = %v, %v, want mode 0600 and no error", info.Mode(), err)
+	if info, err := os.Stat(file); err != nil {
+		t.Error(err)
+	} else if info.Mode().Perm() != 0o600 {
+		t.Errorf("the token file has the mode %v, want 0600", info.Mode())
 	}
 	if got := execute(clitest.NewCell(t), "auth", "enable", "--out", file); got.code != 1 || !strings.Contains(got.err, "file exists") {
 		t.Errorf("auth enable --out with an existing file: got %v, want exit code 1 and %q in stderr", got, "file exists")

@@ -47,8 +47,10 @@ func TestCertsCreate(t *testing.T) {
 		if s.Client.ServerConfig().ClientCAs == nil {
 			t.Error("clients are not asked for a certificate")
 		}
-		if info, err := os.Stat(files(name + ".key")); err != nil || info.Mode().Perm() != 0o600 {
-			t.Errorf("Stat of %s.key = %v, %v, want mode 0600 and no error", name, info.Mode(), err)
+		if info, err := os.Stat(files(name + ".key")); err != nil {
+			t.Error(err)
+		} else if info.Mode().Perm() != 0o600 {
+			t.Errorf("%s.key has the mode %v, want 0600", name, info.Mode())
 		}
 	}
 	for args, want := range map[string]string{

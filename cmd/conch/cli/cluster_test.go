@@ -612,8 +612,8 @@ func TestCommandsAgainstDevCluster(t *testing.T) {
 			"no history of an election":           {"elections", "history", "nobody-ever-led"},
 			"no history of a lock":                {"locks", "history", "nobody-ever-held"},
 		} {
-			if got := c.runCommand(args...); got.code != 1 {
-				t.Errorf("conch %q: got %v, want exit code 1 (%s)", args, got, says)
+			if got := c.runCommand(args...); got.code != 1 || !strings.Contains(got.err, says) {
+				t.Errorf("conch %q: got %v, want exit code 1 and %q in stderr", args, got, says)
 			}
 		}
 

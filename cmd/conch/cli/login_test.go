@@ -60,8 +60,10 @@ func TestLoginIsSavedPrivatelyForOneCluster(t *testing.T) {
 	if err != nil || len(files) != 1 {
 		t.Fatalf("the login files are %q (%v), want 1 and no error", files, err)
 	}
-	if info, err := os.Stat(files[0]); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("Stat of the login file = %v, %v, want mode 0600 and no error", info.Mode(), err)
+	if info, err := os.Stat(files[0]); err != nil {
+		t.Error(err)
+	} else if info.Mode().Perm() != 0o600 {
+		t.Errorf("the login file has the mode %v, want 0600", info.Mode())
 	}
 	at("", "auth", "whoami")
 	at("", "auth", "whoami", "--endpoints", "192.0.2.1:7654")

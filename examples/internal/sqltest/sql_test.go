@@ -18,25 +18,16 @@ import (
 	"github.com/conch-lock/conch/sdk/fence"
 )
 
-// forEachDatabase runs a test against every available database.
-func forEachDatabase(t *testing.T, test func(t *testing.T, db *sql.DB)) {
-	t.Run("sqlite", func(t *testing.T) {
-		file := filepath.Join(t.TempDir(), "data.db")
-		test(t, openFreshDB(t, "sqlite", "file:"+file+"?_pragma=busy_timeout(20000)&_txlock=immediate"))
-	})
-}
-
-func openFreshDB(t *testing.T, driver, dsn string) *sql.DB {
+// openSQLite returns a new database with the table "written".
+func openSQLite(t *testing.T) *sql.DB {
 	t.Helper()
-	db, err := sql.Open(driver, dsn)
+	db, err := sql.Open("sqlite", "file:"+filepath.Join(t.TempDir(), "data.db")+"?_pragma=busy_timeout(20000)&_txlock=immediate")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = db.Close() })
-	for _, q := range []string{`DROP TABLE IF EXISTS conch_fence`, `DROP TABLE IF EXISTS written`, `CREATE TABLE written (token BIGINT)`} {
-		if _, err := db.Exec(q); err != nil {
-			t.Fatal(err)
-		}
+	if _, err := db.Exec(`CREATE TABLE written (token BIGINT)`); err != nil {
+		t.Fatal(err)
 	}
 	for range 2 { // the second call finds the table already created
 		if err := (fence.SQL{}).Create(t.Context(), db); err != nil {
@@ -63,73 +54,70 @@ func fencedWrite(ctx context.Context, db *sql.DB, resource string, token sdk.Tok
 }
 
 func TestSQLRejectsSmallerTokens(t *testing.T) {
-	forEachDatabase(t, func(t *testing.T, db *sql.DB) {
-		for _, step := range []struct {
-			resource string
-			token    sdk.Token
-			want     error
-		}{
-			{"accounts", 5, nil},
-			{"accounts", 5, nil},
-			{"accounts", 4, fence.ErrStale},
-			{"accounts", 9, nil},
-			{"accounts", 5, fence.ErrStale},
-			{"other", 1, nil},
-			{"accounts", 0, fence.ErrInvalid},
-			{"accounts", 1<<63 - 1, nil},
-		} {
-			if err := fencedWrite(t.Context(), db, step.resource, step.token); !errors.Is(err, step.want) {
-				t.Errorf("token %d of %q: %v, want %v", step.token, step.resource, err, step.want)
-			}
+	db := openSQLite(t)
+	for _, step := range []struct {
+		resource string
+		token    sdk.Token
+		want     error
+	}{
+		{"accounts", 5, nil},
+		{"accounts", 5, nil},
+		{"accounts", 4, fence.ErrStale},
+		{"accounts", 9, nil},
+		{"accounts", 5, fence.ErrStale},
+		{"other", 1, nil},
+		{"accounts", 0, fence.ErrInvalid},
+		{"accounts", 1<<63 - 1, nil},
+	} {
+		if err := fencedWrite(t.Context(), db, step.resource, step.token); !errors.Is(err, step.want) {
+			t.Errorf("token %d of %q: %v, want %v", step.token, step.resource, err, step.want)
 		}
-		var stale *fence.StaleError
-		if err := fencedWrite(t.Context(), db, "accounts", 7); !errors.As(err, &stale) || stale.Seen != 1<<63-1 {
-			t.Errorf("a write with token 7 returned %v, want a StaleError that has seen the largest token", err)
-		}
-		var n int
-		if err := db.QueryRow(`SELECT count(*) FROM written`).Scan(&n); err != nil || n != 5 {
-			t.Errorf("the table has %d rows (error %v), want 5, without the rejected writes", n, err)
-		}
-	})
+	}
+	var stale *fence.StaleError
+	if err := fencedWrite(t.Context(), db, "accounts", 7); !errors.As(err, &stale) || stale.Seen != 1<<63-1 {
+		t.Errorf("a write with token 7 returned %v, want a StaleError that has seen the largest token", err)
+	}
+	var n int
+	if err := db.QueryRow(`SELECT count(*) FROM written`).Scan(&n); err != nil || n != 5 {
+		t.Errorf("the table has %d rows (error %v), want 5, without the rejected writes", n, err)
+	}
 }
 
 func TestSQLForgetsATokenThatWasRolledBack(t *testing.T) {
-	forEachDatabase(t, func(t *testing.T, db *sql.DB) {
-		tx, err := db.Begin()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := (fence.SQL{}).Check(t.Context(), tx, "accounts", 9); err != nil {
-			t.Fatal(err)
-		}
-		if err := tx.Rollback(); err != nil {
-			t.Fatal(err)
-		}
-		if err := fencedWrite(t.Context(), db, "accounts", 3); err != nil {
-			t.Errorf("a write with token 3 after token 9 was rolled back returned %v, want no error", err)
-		}
-	})
+	db := openSQLite(t)
+	tx, err := db.Begin()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := (fence.SQL{}).Check(t.Context(), tx, "accounts", 9); err != nil {
+		t.Fatal(err)
+	}
+	if err := tx.Rollback(); err != nil {
+		t.Fatal(err)
+	}
+	if err := fencedWrite(t.Context(), db, "accounts", 3); err != nil {
+		t.Errorf("a write with token 3 after token 9 was rolled back returned %v, want no error", err)
+	}
 }
 
 func TestSQLKeepsLargestTokenOfConcurrentWriters(t *testing.T) {
-	forEachDatabase(t, func(t *testing.T, db *sql.DB) {
-		var wg sync.WaitGroup
-		for token := sdk.Token(1); token <= 30; token++ {
-			wg.Go(func() {
-				if err := fencedWrite(t.Context(), db, "accounts", token); err != nil && !errors.Is(err, fence.ErrStale) {
-					t.Errorf("the write with token %d returned %v, want no error or ErrStale", token, err)
-				}
-			})
-		}
-		wg.Wait()
-		var last int64
-		if err := db.QueryRow(`SELECT token FROM conch_fence WHERE resource = $1`, "accounts").Scan(&last); err != nil || last != 30 {
-			t.Errorf("the largest token noted is %d (%v), want 30", last, err)
-		}
-		if err := db.QueryRow(`SELECT max(token) FROM written`).Scan(&last); err != nil || last != 30 {
-			t.Errorf("the largest token written is %d (%v), want 30", last, err)
-		}
-	})
+	db := openSQLite(t)
+	var wg sync.WaitGroup
+	for token := sdk.Token(1); token <= 30; token++ {
+		wg.Go(func() {
+			if err := fencedWrite(t.Context(), db, "accounts", token); err != nil && !errors.Is(err, fence.ErrStale) {
+				t.Errorf("the write with token %d returned %v, want no error or ErrStale", token, err)
+			}
+		})
+	}
+	wg.Wait()
+	var last int64
+	if err := db.QueryRow(`SELECT token FROM conch_fence WHERE resource = $1`, "accounts").Scan(&last); err != nil || last != 30 {
+		t.Errorf("the largest token noted is %d (%v), want 30", last, err)
+	}
+	if err := db.QueryRow(`SELECT max(token) FROM written`).Scan(&last); err != nil || last != 30 {
+		t.Errorf("the largest token written is %d (%v), want 30", last, err)
+	}
 }
 
 // wantBlocked checks that advance times out with an error that names the cause. On a busy machine, a short timeout can
