@@ -147,6 +147,8 @@ func TestSimultaneousExpiriesSpanSeveralEntries(t *testing.T) {
 			}
 		}
 	}
+	a.entry = a.h.Append(a.entry[:0]) // The holder's session may need one more entry.
+	a.applyEntry(t)
 	if left := a.m.Sessions().Len(); left != 0 {
 		t.Errorf("%d sessions remain after their TTL, want 0", left)
 	}

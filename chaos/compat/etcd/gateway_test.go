@@ -51,8 +51,10 @@ func TestJSONGateway(t *testing.T) {
 	if revision == "" {
 		t.Errorf("the header of the put is %v, want a revision as a string", header)
 	}
-	if header["cluster_id"] == "" || header["raft_term"] == "" {
-		t.Errorf("the header of the put is %v, want a nonempty cluster_id and raft_term", header)
+	for _, field := range []string{"cluster_id", "raft_term"} {
+		if value, _ := header[field].(string); value == "" {
+			t.Errorf("the header of the put is %v, want %s as a string", header, field)
+		}
 	}
 	_, found := postJSON(t, endpoint, "/v3/kv/range", `{"key": "`+key+`"}`)
 	kvs, _ := found["kvs"].([]any)

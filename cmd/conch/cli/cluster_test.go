@@ -605,12 +605,12 @@ func TestCommandsAgainstDevCluster(t *testing.T) {
 
 		// 3. Invalid operations are reported and change nothing.
 		for says, args := range map[string][]string{
-			"not the token of the current leader": {"elections", "proclaim", "primary", "x", "--token", "999999"},
-			"not the token":                       {"elections", "resign", "primary", "--token", "999999"},
-			"999999":                              {"elections", "transfer", "primary", "--to", "999999"},
-			"no election":                         {"elections", "show", "nobody-ever-led"},
-			"no history of an election":           {"elections", "history", "nobody-ever-led"},
-			"no history of a lock":                {"locks", "history", "nobody-ever-held"},
+			"not the token of the leader": {"elections", "proclaim", "primary", "x", "--token", "999999"},
+			"not the token":               {"elections", "resign", "primary", "--token", "999999"},
+			"999999":                      {"elections", "transfer", "primary", "--to", "999999"},
+			`show election "nobody-ever-led": it never had a leader`: {"elections", "show", "nobody-ever-led"},
+			`history "nobody-ever-led": it never had a leader`:       {"elections", "history", "nobody-ever-led"},
+			"it was never held": {"locks", "history", "nobody-ever-held"},
 		} {
 			if got := c.runCommand(args...); got.code != 1 || !strings.Contains(got.err, says) {
 				t.Errorf("conch %q: got %v, want exit code 1 and %q in stderr", args, got, says)
