@@ -79,5 +79,13 @@ func TestMemberChangeSkipsAnEmptyNode(t *testing.T) {
 		if code := runCommandLine(a, []string{"members", "replace", "n1", "--endpoints", "127.0.0.1:1,127.0.0.1:2"}); code != 0 {
 			t.Errorf("members replace: got exit code %d, want 0: %s%s", code, out, errs)
 		}
+		memcell.On(member, func(*api.ChangeCellRequest) memcell.Fault { return memcell.Answer(&api.ChangeCellResponse{}) })
+		memcell.On(member, func(*api.ListCellsRequest) memcell.Fault { return memcell.Answer(&api.ListCellsResponse{}) })
+		dial := a.Dial
+		a, out, errs = newTestApp(member, nil, nil)
+		a.Dial = dial
+		if code := runCommandLine(a, []string{"members", "drain", "n1", "--endpoints", "127.0.0.1:1,127.0.0.1:2"}); code != 0 {
+			t.Errorf("members drain: got exit code %d, want 0: %s%s", code, out, errs)
+		}
 	})
 }

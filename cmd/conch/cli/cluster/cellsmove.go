@@ -75,6 +75,10 @@ conch cells create --on, conch cells move, conch members promote or conch member
 		Args:    app.ExactArgs("NAME"),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
 			node, moved := args[0], []string{}
+			// A node that is about to be added lists no cells, so the drain would seem to be complete.
+			if err := dropUnjoinedEndpoints(ctx, a); err != nil {
+				return err
+			}
 			if err := markDrained(ctx, a, node); err != nil {
 				return err
 			}

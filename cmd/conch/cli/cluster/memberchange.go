@@ -90,31 +90,51 @@ func connectToMember(ctx context.Context, a *app.App) (*sdk.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	all := cfg.Endpoints
-	dial := func(endpoints []string, timeout time.Duration) (*sdk.Client, error) {
-		ctx, cancel := context.WithTimeout(ctx, timeout)
-		defer cancel()
-		cfg.Endpoints = endpoints
-		return a.Dial(ctx, cfg)
-	}
-	c, err := dial(all, a.Global.Timeout)
-	if err != nil || len(all) < 2 || !isUnjoined(ctx, c) {
+	c, err := dialEndpoints(ctx, a, cfg, a.Global.Timeout)
+	if err != nil || len(cfg.Endpoints) < 2 || !isUnjoined(ctx, c) {
 		return c, err
 	}
-	var members []string
-	for _, endpoint := range all {
-		if probe, err := dial([]string{endpoint}, memberProbeTimeout); err == nil {
+	cfg.Endpoints = memberEndpoints(ctx, a, cfg)
+	if len(cfg.Endpoints) == 0 {
+		return c, nil
+	}
+	_ = c.Close()
+	return dialEndpoints(ctx, a, cfg, a.Global.Timeout)
+}
+
+func dialEndpoints(ctx context.Context, a *app.App, cfg sdk.Config, timeout time.Duration) (*sdk.Client, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return a.Dial(ctx, cfg)
+}
+
+// memberEndpoints returns the endpoints whose nodes respond and belong to a cluster.
+func memberEndpoints(ctx context.Context, a *app.App, cfg sdk.Config) (members []string) {
+	for _, endpoint := range cfg.Endpoints {
+		cfg.Endpoints = []string{endpoint}
+		if probe, err := dialEndpoints(ctx, a, cfg, memberProbeTimeout); err == nil {
 			if !isUnjoined(ctx, probe) {
 				members = append(members, endpoint)
 			}
 			_ = probe.Close()
 		}
 	}
-	if len(members) == 0 {
-		return c, nil
+	return members
+}
+
+// dropUnjoinedEndpoints limits the command's later connections to members, if an endpoint has one.
+func dropUnjoinedEndpoints(ctx context.Context, a *app.App) error {
+	if len(a.Global.Endpoints) < 2 {
+		return nil
 	}
-	_ = c.Close()
-	return dial(members, a.Global.Timeout)
+	cfg, err := a.ClientConfig()
+	if err != nil {
+		return err
+	}
+	if members := memberEndpoints(ctx, a, cfg); len(members) > 0 {
+		a.Global.Endpoints = members
+	}
+	return nil
 }
 
 // isUnjoined reports whether the node of a connection says that it belongs to no cluster.
