@@ -26,18 +26,18 @@ const DefaultCell = machine.DefaultCell
 
 // cellSettings holds the fields of [Config] that the server of a cell uses. See Config for their meaning.
 type cellSettings struct {
-	Name, Cluster, DataDir, Version          string
-	AdvertiseClient, AdvertisePeer, Doors    string
-	FS                                       disk.FS
-	ClientTLS                                func() *tls.Config
-	AdminBySocket                            bool
-	Limits                                   machine.Limits
-	Settings                                 store.Settings
-	Tuning                                   raftnode.Tuning
-	MaxLevel, MaxQueueBytes, maxRecheckBurst int
-	Patience, WatchStall, HandOver           time.Duration
-	idleTimeout, timeSlice                   time.Duration
-	maxBackupMemory                          int64
+	Name, Cluster, DataDir, Version           string
+	AdvertiseClient, AdvertisePeer, Frontends string
+	FS                                        disk.FS
+	ClientTLS                                 func() *tls.Config
+	AdminBySocket                             bool
+	Limits                                    machine.Limits
+	Settings                                  store.Settings
+	Tuning                                    raftnode.Tuning
+	MaxLevel, MaxQueueBytes, maxRecheckBurst  int
+	Patience, WatchStall, HandOver            time.Duration
+	idleTimeout, timeSlice                    time.Duration
+	maxBackupMemory                           int64
 
 	exposedAddress string // see Config.exposedAddress
 }

@@ -133,7 +133,7 @@ func newCellServer(cfg cellConfig) *cellServer {
 		Exposed:        cfg.exposedAddress,
 		Version:        cfg.Version,
 		Settings:       cfg.Settings,
-		Doors:          cfg.Doors,
+		Doors:          cfg.Frontends,
 		Replicas:       cfg.replicaReports,
 		Now:            l.Now,
 		Wall:           wall,

@@ -347,7 +347,7 @@ func CheckCertificate(cluster, node, host string, certificate *x509.Certificate)
 func (c *Config) cellSettings() cellSettings {
 	return cellSettings{
 		Name: c.Name, Cluster: c.Cluster, DataDir: c.DataDir, Version: c.Version,
-		AdvertiseClient: c.AdvertiseClient, AdvertisePeer: c.AdvertisePeer, Doors: c.Doors, FS: c.FS,
+		AdvertiseClient: c.AdvertiseClient, AdvertisePeer: c.AdvertisePeer, Frontends: c.Doors, FS: c.FS,
 		ClientTLS: c.ClientTLS, AdminBySocket: c.AdminBySocket, Limits: c.Limits, Settings: c.Settings,
 		Tuning: c.Tuning, MaxLevel: c.MaxLevel, MaxQueueBytes: c.MaxQueueBytes, maxRecheckBurst: c.maxRecheckBurst,
 		Patience: c.Patience, WatchStall: c.WatchStall, HandOver: c.HandOver,

@@ -92,7 +92,9 @@ func TestObserveReportsHowALeadershipEnded(t *testing.T) {
 			return x
 		}
 		x := pull()
-		wantEqual(t, "the first change's kind", x.Change, Elected)
+		if x.Change != Elected {
+			t.Fatalf("the first change's kind is %v, want %v", x.Change, Elected)
+		}
 		wantEqual(t, "the first change's Last", x.Last, nil)
 		if !x.Time.IsZero() {
 			t.Errorf("the first change has the time %v, want zero", x.Time)
@@ -105,7 +107,9 @@ func TestObserveReportsHowALeadershipEnded(t *testing.T) {
 			t.Fatal(err)
 		}
 		x = pull()
-		wantEqual(t, "the kind of change after the transfer", x.Change, Elected)
+		if x.Change != Elected {
+			t.Fatalf("the kind of change after the transfer is %v, want %v", x.Change, Elected)
+		}
 		wantEqual(t, "Last.Ended after the transfer", x.Last.Ended, ReasonTransferred)
 		wantEqual(t, "Last.Token after the transfer", x.Last.Token, one.Token())
 		wantEqual(t, "Last.Value after the transfer", x.Last.Value.String(), "one")
@@ -117,7 +121,9 @@ func TestObserveReportsHowALeadershipEnded(t *testing.T) {
 			t.Fatal(err)
 		}
 		x = pull()
-		wantEqual(t, "the kind of change after the session ended", x.Change, Vacant)
+		if x.Change != Vacant {
+			t.Fatalf("the kind of change after the session ended is %v, want %v", x.Change, Vacant)
+		}
 		wantEqual(t, "Leader after the session ended", x.Leader, nil)
 		wantEqual(t, "Last.Ended after the session ended", x.Last.Ended, ReasonEnded)
 		wantEqual(t, "Last.Session after the session ended", x.Last.Session, b.ID())
@@ -563,7 +569,9 @@ func TestObservePrefixOverCompactions(t *testing.T) {
 		if err != nil {
 			t.Fatalf("the change after the first read: %v", err)
 		}
-		wantEqual(t, "the kind of change after the first read", x.Change, Proclaimed)
+		if x.Change != Proclaimed {
+			t.Fatalf("the kind of change after the first read is %v, want %v", x.Change, Proclaimed)
+		}
 		wantEqual(t, "the value after the first read", x.Leader.Value.String(), "v3")
 	})
 }
