@@ -21,7 +21,8 @@ func TestContendedWriteIsNotStarved(t *testing.T) {
 	t.Parallel()
 	nodes := frontendtest.Cluster(t, 3, Front("default"))
 	openSession(t, nodes[0]).mustSucceed(createOp("/hot", 0))
-	const writers, rounds, maxOvertakes = 6, 7, 12
+	// In some rounds the write's node lags behind the other two nodes, so the median needs many rounds.
+	const writers, rounds, maxOvertakes = 6, 31, 12
 	for name, test := range map[string]struct{ load, request []any }{
 		"create and delete": {createOp("/hot/n", tree.Sequential), multiOp(opMulti, createOp("/hot/probe", 0), deleteOp("/hot/probe"))},
 		"set twice":         {setDataOp("/hot", "", -1), multiOp(opMulti, setDataOp("/hot", "a", -1), setDataOp("/hot", "b", -1))},
