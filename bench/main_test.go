@@ -67,7 +67,7 @@ func runComparison(ctx context.Context, t *testing.T, stages ...options) string 
 	return string(text)
 }
 
-func TestWholeRunInMemory(t *testing.T) {
+func TestRunOnInMemorySystemReportsItsWorkloads(t *testing.T) {
 	o := smallOptions(t, "-rounds", "2")
 	// This workload needs a process that can be killed.
 	o.workloads = slices.DeleteFunc(o.workloads, func(k string) bool { return k == "crash" })
@@ -98,7 +98,7 @@ func (*missingSystem) Prepare(context.Context, string) error {
 	return &system.MissingError{What: "the thing", How: "get it"}
 }
 
-func TestMissingSystemIsNotedInResults(t *testing.T) {
+func TestResultsMentionUnavailableSystem(t *testing.T) {
 	o := smallOptions(t, "-work", "cycles")
 	o.systems = []string{"memory", "missing"}
 	o.findSystem = func(name string) system.System {
@@ -182,9 +182,9 @@ func TestFailedWorkloadFailsTheRun(t *testing.T) {
 	}
 }
 
-// TestSeveralHoldersEndTheRun checks that the run stops if a lock has several holders at once, because nothing else about
+// TestMutualExclusionViolationAbortsTheRun checks that the run stops if a lock has several holders at once, because nothing else about
 // such a system is worth measuring.
-func TestSeveralHoldersEndTheRun(t *testing.T) {
+func TestMutualExclusionViolationAbortsTheRun(t *testing.T) {
 	o := smallOptions(t, "-work", "handover,kv,cycles", "-rounds", "50", "-time", "1s")
 	o.waiters = []int{16}
 	o.systems, o.findSystem = []string{"memory"}, func(string) system.System {
@@ -219,7 +219,7 @@ func TestTimeLimitEndsTheRun(t *testing.T) {
 	}
 }
 
-func TestWholeRunOfConch(t *testing.T) {
+func TestRunOnConchServersReportsItsWorkloads(t *testing.T) {
 	tier.Require(t, tier.Full, "runs nine workloads against real servers")
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
@@ -242,7 +242,7 @@ func TestWholeRunOfConch(t *testing.T) {
 	}
 }
 
-func TestCompatibleAPIColumns(t *testing.T) {
+func TestResultsHaveColumnsForEtcdAndZooKeeperAPIs(t *testing.T) {
 	tier.Require(t, tier.Full, "runs four workloads against real servers")
 	o := smallOptions(t, "-systems", "conch-etcd,conch-zookeeper", "-nodes", "1", "-work", "contention,api,watches,leases", "-time", "1s")
 	o.warmUpWindow = o.maxWarmUp // a short window may pass without a completed cycle
@@ -276,8 +276,8 @@ func (b *fakeBuild) Dial(ctx context.Context, endpoints []string, recipe, client
 	return b.System.Dial(ctx, endpoints, recipe, clients, ttl)
 }
 
-// TestBuildsTakeTurns checks that each round starts new clusters, and that the builds take turns to go first.
-func TestBuildsTakeTurns(t *testing.T) {
+// TestBuildOrderAlternatesBetweenRounds checks that each round starts new clusters, and that the builds take turns to go first.
+func TestBuildOrderAlternatesBetweenRounds(t *testing.T) {
 	o := smallOptions(t, "-work", "cycles,idle", "-rounds", "2", "-time", "10ms")
 	var used []string
 	o.cycleClients, o.systems = []int{1, 4}, builds
@@ -309,7 +309,7 @@ func (b *windowBuild) Lock(context.Context, string) (func(context.Context) error
 	return func(context.Context) error { return nil }, nil
 }
 
-func TestWindowsAlternateBetweenBuilds(t *testing.T) {
+func TestMeasurementWindowsAlternateBetweenBuilds(t *testing.T) {
 	o := smallOptions(t, "-work", "cycles", "-windows", "10", "-time", "1ms")
 	var used []string
 	o.cycleClients, o.systems = []int{1}, builds
@@ -324,7 +324,7 @@ func TestWindowsAlternateBetweenBuilds(t *testing.T) {
 	}
 }
 
-func TestStagesShareOneTable(t *testing.T) {
+func TestResultsOfAllStagesAppearInOneTable(t *testing.T) {
 	first := smallOptions(t, "-work", "kv", "-time", "1ms")
 	first.maxWarmUp = time.Millisecond
 	first.systems, first.findSystem = []string{"memory"}, func(string) system.System { return &memory.System{} }
@@ -336,7 +336,7 @@ func TestStagesShareOneTable(t *testing.T) {
 	}
 }
 
-func TestReportStages(t *testing.T) {
+func TestReportFlagSelectsPredefinedStages(t *testing.T) {
 	args := []string{"-report", "-cache", t.TempDir(), "-sessions", "20", "-reconnect-clients", "20"}
 	stages, err := parseStages(append(args, "-held", "1000"))
 	if err != nil {

@@ -76,10 +76,11 @@ func runFailover(args []string) int {
 		if output, err := build.CombinedOutput(); err != nil {
 			return nil, fmt.Errorf("build conch: %w\n%s", err, output)
 		}
-		// The race detector makes servers several times slower. They need minutes for TestDiskFull, cannot keep up
+		// The race detector makes servers several times slower. They need minutes to fill a disk, cannot keep up
 		// with the load of TestLongCells, and leave no CPU for more parallel tests.
 		t := longTest{
-			pkg: "./cmd/conch/e2e", args: []string{"-parallel", "2", "-skip", "^(TestDiskFull|TestLongCells.*)$"}, count: countFailover,
+			pkg: "./cmd/conch/e2e", count: countFailover,
+			args: []string{"-parallel", "2", "-skip", "^(TestClusterKeepsLocksAndRecoversWhenDisksFillUp|TestLongCells.*)$"},
 			env: []string{
 				"CONCH_BINARY=" + program, "CONCH_E2E_LENGTH=" + length.String(), tier.FullVariable + "=1",
 				"GORACE=atexit_sleep_ms=0", // By default, each command's supervisor sleeps for 1 s at its exit, while the lock is held.

@@ -21,7 +21,7 @@ func TestMain(m *testing.M) {
 func TestSkippedOrMissingTestIsAViolation(t *testing.T) {
 	for name, want := range map[string]string{
 		"TestCountersParseTestOutput": "",
-		"TestSkippedOnPurpose":        "was not run",
+		"TestFixtureThatAlwaysSkips":  "was not run",
 		"TestThatIsNowhere":           "was not run",
 	} {
 		var out bytes.Buffer
@@ -40,7 +40,7 @@ func TestSkippedOrMissingTestIsAViolation(t *testing.T) {
 	}
 }
 
-func TestSkippedOnPurpose(t *testing.T) {
+func TestFixtureThatAlwaysSkips(t *testing.T) {
 	t.Skip("TestSkippedOrMissingTestIsAViolation needs a skipped test")
 }
 
@@ -79,8 +79,8 @@ func TestFuzzTargetsAreFoundOnce(t *testing.T) {
 	}
 }
 
-// TestTimeIsSharedByLayerWeight checks that the remaining time is divided among the layers by weight.
-func TestTimeIsSharedByLayerWeight(t *testing.T) {
+// TestTimeBudgetIsSplitAmongTestLayersByWeight checks that the remaining time is divided among the layers by weight.
+func TestTimeBudgetIsSplitAmongTestLayersByWeight(t *testing.T) {
 	lane := []layer{{name: "a", weight: 1}, {name: "b", weight: 4}, {name: "c", weight: 1}}
 	left, got := time.Minute, []time.Duration{}
 	for i := range lane {

@@ -33,8 +33,8 @@ func TestOneSeedRunsWithoutTimeBudget(t *testing.T) {
 	}
 }
 
-// TestInvalidSimFlags checks that invalid flags and an unwritable report file are rejected before anything runs.
-func TestInvalidSimFlags(t *testing.T) {
+// TestInvalidSimFlagsAreRejected checks that invalid flags and an unwritable report file are rejected before anything runs.
+func TestInvalidSimFlagsAreRejected(t *testing.T) {
 	dir := t.TempDir()
 	for line, sound := range map[string]bool{
 		"-seed 42":                 true,
@@ -56,8 +56,8 @@ func TestInvalidSimFlags(t *testing.T) {
 	}
 }
 
-// TestReplayInvalidSeed checks that an invalid run is not reported as a violation.
-func TestReplayInvalidSeed(t *testing.T) {
+// TestReplayOfInvalidSeedIsAUsageError checks that an invalid run is not reported as a violation.
+func TestReplayOfInvalidSeedIsAUsageError(t *testing.T) {
 	for _, seed := range []string{"", "42 nodes=0", "42 length=2s faults=999"} {
 		if code := replaySeed(seed); code != 2 {
 			t.Errorf("replaySeed(%q) returned exit code %d, want 2", seed, code)

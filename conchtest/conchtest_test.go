@@ -155,9 +155,9 @@ func TestDisconnectExpiresOnlyShortSessions(t *testing.T) {
 	}
 }
 
-// TestCloseLeavesNothing checks that Close leaves nothing of the cluster behind, even if a client is disconnected and no
+// TestCloseLeaksNoGoroutines checks that Close leaves nothing of the cluster behind, even if a client is disconnected and no
 // client was closed.
-func TestCloseLeavesNothing(t *testing.T) {
+func TestCloseLeaksNoGoroutines(t *testing.T) {
 	before := runtime.NumGoroutine()
 	c, err := conchtest.Start(conchtest.Nodes(3))
 	if err != nil {

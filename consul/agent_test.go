@@ -17,7 +17,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
-func TestEachMachineHasItsOwnName(t *testing.T) {
+func TestAgentNameIsDerivedFromClientAddress(t *testing.T) {
 	t.Parallel()
 	nodes := inproc.Cluster(t, inproc.Configs(t, 2, Front("default")))
 	name := func(node int, remote, local, header, value string) string {
@@ -45,8 +45,9 @@ func TestEachMachineHasItsOwnName(t *testing.T) {
 	}
 }
 
-// TestReachableAddress checks that Vault on the machine of a node does not advertise a loopback address to other machines.
-func TestReachableAddress(t *testing.T) {
+// TestAgentAdvertisesPeerHostInsteadOfLoopback checks that Vault on the machine of a node does not advertise a loopback address to
+// other machines.
+func TestAgentAdvertisesPeerHostInsteadOfLoopback(t *testing.T) {
 	for _, x := range []struct{ client, peer, want string }{
 		{"127.0.0.1", "192.0.2.2:7754", "192.0.2.2"},
 		{"::1", "n2.example:7754", "n2.example"},
@@ -114,7 +115,7 @@ func TestRequireTTLRejectsSessionsWithoutTTL(t *testing.T) {
 	c.createSession(`{"TTL":"10s"}`)
 }
 
-func TestTokenPassesHostCheck(t *testing.T) {
+func TestUnknownHostHeaderIsAcceptedOnlyWithToken(t *testing.T) {
 	n, _ := startNode(t)
 	for token, want := range map[string]int{"": http.StatusForbidden, "any": http.StatusNotFound} {
 		q, _ := http.NewRequestWithContext(t.Context(), "GET", "http://"+n.ClientAddress()+"/v1/kv/k", nil)

@@ -95,9 +95,9 @@ func TestIndexRisesOnlyWhenKeyOrLockChanges(t *testing.T) {
 	}
 }
 
-// TestIndexOfLostKeyIsStable checks that a key's index stays the same after the key has lost its lock, although the lock's record
-// changes when the lock delay ends, and is later removed by compaction.
-func TestIndexOfLostKeyIsStable(t *testing.T) {
+// TestKeyIndexStaysStableAfterLockIsLost checks that a key's index stays the same after the key has lost its lock, although the lock's
+// record changes when the lock delay ends, and is later removed by compaction.
+func TestKeyIndexStaysStableAfterLockIsLost(t *testing.T) {
 	n, c := startNode(t)
 	s := c.createSession(`{"LockDelay":"300ms"}`)
 	c.expectResponse("PUT kv/k?acquire="+s, "", "200 true")
@@ -143,9 +143,9 @@ func TestKeyStoredByVersion1StaysUsable(t *testing.T) {
 	c.expectResponse("PUT kv/k?acquire="+c.createSession(""), "", "200 true")
 }
 
-// TestRepeatedAcquiresDoNotFillTheSession checks that a session survives many identical acquires. A session stores at most 1,024
-// responses, and these acquires create no new revision that would acknowledge them.
-func TestRepeatedAcquiresDoNotFillTheSession(t *testing.T) {
+// TestRepeatedAcquiresDoNotExhaustStoredResponseLimit checks that a session survives many identical acquires. A session stores at most
+// 1,024 responses, and these acquires create no new revision that would acknowledge them.
+func TestRepeatedAcquiresDoNotExhaustStoredResponseLimit(t *testing.T) {
 	_, c := startNode(t)
 	acquire := "PUT kv/k?acquire=" + c.createSession("")
 	c.expectResponse(acquire, "me", "200 true")
@@ -178,8 +178,8 @@ func TestLockAndKeyChangeInOneRevision(t *testing.T) {
 	}
 }
 
-// TestDeleteRacesWithAcquire checks that deleting a busy tree succeeds, and leaves no lock without its key.
-func TestDeleteRacesWithAcquire(t *testing.T) {
+// TestTreeDeleteRacingWithAcquireLeavesNoOrphanedLock checks that deleting a busy tree succeeds, and leaves no lock without its key.
+func TestTreeDeleteRacingWithAcquireLeavesNoOrphanedLock(t *testing.T) {
 	n, c := startNode(t)
 	var all sync.WaitGroup
 	for i := range 6 {
@@ -229,7 +229,7 @@ func TestRejectedAcquireKeepsLockOfConcurrentAcquire(t *testing.T) {
 	}
 }
 
-func TestReleaseInFullCell(t *testing.T) {
+func TestReleaseSucceedsWhenStorageQuotaIsExhausted(t *testing.T) {
 	c := startNodeWith(t, Config{}, func(cfg *coordinator.Config) { cfg.Limits.Store.QuotaBytes = 1 << 20 })
 	s := c.createSession(`{"TTL":"1h"}`)
 	for _, key := range []string{"same", "larger", "deleted"} {

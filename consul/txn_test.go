@@ -80,7 +80,7 @@ func TestTxnOperationsAndLimits(t *testing.T) {
 	c.expectResponse("PUT txn", "[]", `200 {"Results":[]`)
 }
 
-func TestTxnWithLocks(t *testing.T) {
+func TestTxnLocksKeysAndChecksSessionsAtomically(t *testing.T) {
 	n, c := startNode(t)
 	a, b := c.createSession(`{"LockDelay":"1m"}`), c.createSession("")
 	with := func(verb, key, session string) operation { return operation{Verb: verb, Key: key, Session: session} }
@@ -104,8 +104,8 @@ func TestTxnWithLocks(t *testing.T) {
 	c.expectResponse("GET kv/data?raw", "", "200 1")
 }
 
-// TestTxnUnderContention checks that transactions are atomic, and that all concurrent writers of the same keys succeed.
-func TestTxnUnderContention(t *testing.T) {
+// TestConcurrentTxnsAreAtomicAndAllSucceed checks that transactions are atomic, and that all concurrent writers of the same keys succeed.
+func TestConcurrentTxnsAreAtomicAndAllSucceed(t *testing.T) {
 	_, c := startNode(t)
 	var all sync.WaitGroup
 	for writer := range 8 {

@@ -166,9 +166,9 @@ func TestBackupOfSlowReaderIsAborted(t *testing.T) {
 	}
 }
 
-// TestBackupOfStoppedNode checks that a backup of a stopped node's data directory is complete and leaves the directory
-// unchanged. The directory of a running node is rejected.
-func TestBackupOfStoppedNode(t *testing.T) {
+// TestOfflineBackupIsCompleteAndLeavesDataDirUnchanged checks that a backup of a stopped node's data directory is complete and leaves
+// the directory unchanged. The directory of a running node is rejected.
+func TestOfflineBackupIsCompleteAndLeavesDataDirUnchanged(t *testing.T) {
 	c := newTestCluster(t, 1, nil)
 	client := connectClient(t, c.addressOf(0))
 	var last uint64
@@ -273,9 +273,9 @@ func TestDamagedBackupsAndBadRequestsAreRejected(t *testing.T) {
 	}
 }
 
-// TestRestoredAccessTokens checks that a restore lists the access tokens that become valid again, unless it revokes them
-// all by setting a new administrator.
-func TestRestoredAccessTokens(t *testing.T) {
+// TestRestoreListsOrRevokesAccessTokensFromBackup checks that a restore lists the access tokens that become valid again, unless it
+// revokes them all by setting a new administrator.
+func TestRestoreListsOrRevokesAccessTokensFromBackup(t *testing.T) {
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)
 	c := newTestCluster(t, 1, nil)
 	atNewestLevel(t, c.nodes[0])

@@ -12,7 +12,7 @@ import (
 )
 
 // A client without credentials cannot take over, read or delete a cell with authentication through an open `default`.
-func TestProtectedCellWithOpenDefault(t *testing.T) {
+func TestCellAuthenticationCannotBeBypassedViaDefaultCell(t *testing.T) {
 	s := newTestCluster(t, 1, nil).nodes[0]
 	createCells(t, s, "team", "other", "open")
 	dial := func(cfg sdk.Config, token string) *sdk.Client {

@@ -8,9 +8,9 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestLowMemoryStopsOneCell checks that a node that is low on memory stops the cell that used up the memory, and no other
-// cell.
-func TestLowMemoryStopsOneCell(t *testing.T) {
+// TestLowMemoryStopsOnlyTheCellThatExhaustedIt checks that a node that is low on memory stops the cell that used up the memory, and no
+// other cell.
+func TestLowMemoryStopsOnlyTheCellThatExhaustedIt(t *testing.T) {
 	s := newMemNode(t, nil).Server
 	createCells(t, s, "big", "small")
 	for _, name := range []string{"big", "small"} {

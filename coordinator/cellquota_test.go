@@ -7,7 +7,7 @@ import (
 )
 
 // A cell enforces the maximum quota also while `default` has no quorum.
-func TestMaxCellQuota(t *testing.T) {
+func TestMaxCellQuotaIsEnforcedEvenWithoutDefaultCellQuorum(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	s := c.nodes[0]
 	configure := func(cell string, q *api.ConfigureRequest, want api.Code) {

@@ -25,7 +25,7 @@ func warningsOf(t *testing.T, s *Server, cell string) string {
 }
 
 // The status, the metrics and the probes agree about a cell that fails, and the nodes stay ready.
-func TestHealthOfAllCells(t *testing.T) {
+func TestStatusMetricsAndProbesAgreeOnFailedCell(t *testing.T) {
 	c := newTestCluster(t, 3, func(cfg *Config) { cfg.Doors = "redis-cell=team" })
 	s := c.nodes[0]
 	expect := func(node int, path string, code int, text string) {

@@ -86,8 +86,9 @@ func TestContentionEventsReachOnlySubscribedHolders(t *testing.T) {
 	})
 }
 
-// TestSDKReportsContentionAtFollower checks that the SDK reports contention for locks and elections to a holder at a follower.
-func TestSDKReportsContentionAtFollower(t *testing.T) {
+// TestSDKReportsContentionToHolderConnectedToFollower checks that the SDK reports contention for locks and elections to a holder at a
+// follower.
+func TestSDKReportsContentionToHolderConnectedToFollower(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	first := dialSDK(t, []string{c.addressOf(c.anyFollower()), c.addressOf(c.waitForLeader())})
 	s, err := first.NewSession(t.Context())

@@ -13,7 +13,7 @@ func newTestFileBudget(limit uint64) *fileBudget {
 	return &fileBudget{fileLimit: func() uint64 { return limit }, wanted: Config{}.withDefaults().MaxConnections, log: zerolog.Nop()}
 }
 
-func TestConnectionsLeaveFilesForCells(t *testing.T) {
+func TestConnectionLimitReservesFileDescriptorsForCells(t *testing.T) {
 	for _, c := range []struct {
 		limit       uint64
 		cells, want int
@@ -27,7 +27,7 @@ func TestConnectionsLeaveFilesForCells(t *testing.T) {
 	}
 }
 
-func TestNewCellNeedsFiles(t *testing.T) {
+func TestNewCellIsRejectedWithoutFreeFileDescriptors(t *testing.T) {
 	b := newTestFileBudget(512)
 	limit, inUse := b.start(0), 0
 	b.setConnections = func(connections int) bool {

@@ -45,7 +45,7 @@ func checkOpenedWithoutClaim(t *testing.T, r *api.OpenSessionResponse) {
 	}
 }
 
-func TestFirstClaimNeedsItsPermission(t *testing.T) {
+func TestAcquireInOpenSessionNeedsLockPermission(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	m := b.server.cell.Machine()
 	r := b.sendRequest(b.loginAs("me"), openWithLock()).GetOpenSession()
@@ -67,7 +67,7 @@ func TestFirstClaimNeedsItsPermission(t *testing.T) {
 	}
 }
 
-func TestUnsupportedOrInvalidFirstClaimIsSkipped(t *testing.T) {
+func TestOpenSessionSkipsUnsupportedOrInvalidAcquire(t *testing.T) {
 	for name, c := range map[string]struct {
 		level  machine.Level
 		change func(*api.AcquireRequest)
@@ -94,7 +94,7 @@ func TestUnsupportedOrInvalidFirstClaimIsSkipped(t *testing.T) {
 
 // A client races two connections to one node, and has sent its request with the hello of the connection that lost. The session's
 // events must reach the winner, although the loser is the newer stream.
-func TestLosingConnectionGetsNoEvents(t *testing.T) {
+func TestSessionEventsReachWinnerOfConnectionRace(t *testing.T) {
 	for _, loserFirst := range []bool{true, false} {
 		b := newCellHarness(t)
 		b.applyEntry((&machine.Header{Level: machine.Newest}).Append(nil))
@@ -118,7 +118,7 @@ func TestLosingConnectionGetsNoEvents(t *testing.T) {
 	}
 }
 
-func TestFirstClaimOverHTTP(t *testing.T) {
+func TestOpenSessionAcquiresLockOverHTTP(t *testing.T) {
 	node := newMemNode(t, nil)
 	stream := node.connectClient()
 	eventually(t, "the newest feature level", func() bool {

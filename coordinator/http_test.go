@@ -115,8 +115,9 @@ func TestCallsProbesAndMetricsOverHTTP(t *testing.T) {
 	}
 }
 
-// TestTextOverHTTP checks that keys and values under the /text path are plain text, or base64 if they are not valid text.
-func TestTextOverHTTP(t *testing.T) {
+// TestHTTPTextPathEncodesKeysAndValuesAsTextOrBase64 checks that keys and values under the /text path are plain text, or base64 if they
+// are not valid text.
+func TestHTTPTextPathEncodesKeysAndValuesAsTextOrBase64(t *testing.T) {
 	node := newMemNode(t, nil)
 	call := func(method, body string, status int) string {
 		t.Helper()

@@ -105,7 +105,7 @@ func TestDeclaredJobIsInMetricsAndStatus(t *testing.T) {
 	}
 }
 
-func TestPlanDoesNotWaitForAnotherTenant(t *testing.T) {
+func TestJobRunPlanningIsSerializedPerTenant(t *testing.T) {
 	planner := &runPlanner{}
 	doneA := planner.awaitTurn("team-a")
 	doneB := planner.awaitTurn("team-b")

@@ -62,9 +62,9 @@ func (b *cellHarness) presentCredential(credential string) (*stream, *api.Respon
 	return st, b.sendRequest(st, &api.Request{Id: 1, Op: &api.Request_Hello{Hello: &api.Hello{Credential: credential}}})
 }
 
-// TestStreamRenewsJWTAndEndsWithIssuerTrust checks that a stream with a JWT from a trusted issuer continues with a newer token of the same
-// identity, and is closed when the issuer is no longer trusted.
-func TestStreamRenewsJWTAndEndsWithIssuerTrust(t *testing.T) {
+// TestStreamRenewsJWTAndClosesWhenIssuerIsUntrusted checks that a stream with a JWT from a trusted issuer continues with a newer token
+// of the same identity, and is closed when the issuer is no longer trusted.
+func TestStreamRenewsJWTAndClosesWhenIssuerIsUntrusted(t *testing.T) {
 	sign, issuer := newIssuer(t)
 	token := func(subject string, lasts time.Duration) string { return sign(subject, lasts, nil) }
 	b := newAuthHarness(t, rights.On, "client")

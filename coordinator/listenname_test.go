@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestAdvertisesListenName(t *testing.T) {
+func TestNodeAdvertisesHostOfListenAddress(t *testing.T) {
 	for listen, want := range map[string]string{"localhost:0": "localhost", "127.0.0.1:0": "127.0.0.1"} {
 		cfg := Config{ListenClient: listen, ListenPeer: "127.0.0.1:0"}
 		if err := cfg.openListeners(); err != nil {

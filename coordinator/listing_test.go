@@ -21,9 +21,9 @@ func callUnary[R any](b *cellHarness, q any) (R, int) {
 	return r.(R), b.turns - turns
 }
 
-// TestLargeResponsesAreBuiltInShortTurns checks that a response that covers many records is built in many short turns of the
+// TestLargeResponsesAreBuiltInShortEventLoopIterations checks that a response that covers many records is built in many short turns of the
 // event loop, and that one page takes a single turn.
-func TestLargeResponsesAreBuiltInShortTurns(t *testing.T) {
+func TestLargeResponsesAreBuiltInShortEventLoopIterations(t *testing.T) {
 	const (
 		keys     = 40_000
 		sessions = 60

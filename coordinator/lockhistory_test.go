@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/coordinator/store"
 )
 
-// TestTenuresAfterCompaction checks that the last tenures of a lock and its typical hold time are still shown after its
+// TestLockTenuresAreStillShownAfterCompaction checks that the last tenures of a lock and its typical hold time are still shown after its
 // history was compacted.
-func TestTenuresAfterCompaction(t *testing.T) {
+func TestLockTenuresAreStillShownAfterCompaction(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()
 	session := a.openSession(time.Minute)

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestOnlyLeaderRecordsLockTimes checks that only the leader of three nodes records lock times in its metrics.
-func TestOnlyLeaderRecordsLockTimes(t *testing.T) {
+// TestOnlyLeaderRecordsLockDurationMetrics checks that only the leader of three nodes records lock times in its metrics.
+func TestOnlyLeaderRecordsLockDurationMetrics(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	s, err := dialSDK(t, []string{c.addressOf(0)}).NewSession(t.Context())
 	if err != nil {

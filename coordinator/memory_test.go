@@ -73,7 +73,7 @@ func TestGrowthIsRejectedWhileFollowerIsLowOnMemory(t *testing.T) {
 	eventually(t, "a write to be accepted after the node is gone", func() bool { return !refused(a) })
 }
 
-func TestProcessMemoryFollowsAllocations(t *testing.T) {
+func TestMeasuredProcessMemoryTracksAllocations(t *testing.T) {
 	needed := func() uint64 {
 		runtime.GC()
 		n, _ := sysinfo.ProcessMemory()
@@ -84,8 +84,11 @@ func TestProcessMemoryFollowsAllocations(t *testing.T) {
 	held := bytes.Repeat([]byte("x"), size)
 	with := needed()
 	runtime.KeepAlive(held)
-	if after := needed(); with < before+size*9/10 || after > with-size*9/10 {
-		t.Errorf("memory use is %d bytes, %d with an allocation of %d, and %d after freeing it, want steps of at least 90 %% of its size",
-			before, with, size, after)
+	after := needed()
+	if with < before+size*9/10 {
+		t.Errorf("allocating %d bytes changed the memory use from %d to %d, want a rise of at least %d", size, before, with, size*9/10)
+	}
+	if after > with-size*9/10 {
+		t.Errorf("freeing %d bytes changed the memory use from %d to %d, want a drop of at least %d", size, with, after, size*9/10)
 	}
 }

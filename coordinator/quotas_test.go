@@ -113,8 +113,9 @@ func TestRateLimitedTenantDoesNotSlowOthers(t *testing.T) {
 	})
 }
 
-// TestEachSessionGetsOneFreeProbePerPeriod checks that a tenant gets one free probe per open session and period, and no other free read.
-func TestEachSessionGetsOneFreeProbePerPeriod(t *testing.T) {
+// TestRateLimitExemptsOneProbePerSessionAndPeriod checks that a tenant gets one free probe per open session and period, and no other
+// free read.
+func TestRateLimitExemptsOneProbePerSessionAndPeriod(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		b := newAuthHarness(t, rights.On, "client")
 		b.setQuota("me", rights.Amounts{rights.RequestRate: 1})

@@ -12,7 +12,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/peers"
 )
 
-func TestForwardingAndReattaching(t *testing.T) {
+func TestFollowerForwardsRequestsAndSessionReattachesElsewhere(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	leader, follower := c.waitForLeader(), c.anyFollower()
 	a, b := connectClient(t, c.addressOf(follower)), connectClient(t, c.addressOf(leader))
@@ -118,7 +118,7 @@ func TestWaitersAreGrantedAfterRaftLeaderKill(t *testing.T) {
 	}
 }
 
-func TestStatusHashAndTransfer(t *testing.T) {
+func TestFollowerServesStatusHashAndLeadershipTransfer(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	a := connectClient(t, c.addressOf(c.anyFollower()))
 	session := a.openSession(30 * time.Second)
@@ -207,7 +207,7 @@ func TestDeadNodeIsReportedAsUnhealthy(t *testing.T) {
 	}
 }
 
-func TestRequestsWithoutLeader(t *testing.T) {
+func TestLeaderlessNodeServesOnlyStatusAndSerializableReads(t *testing.T) {
 	c := newTestCluster(t, 3, func(cfg *Config) {
 		cfg.Patience = time.Second
 		cfg.Tuning.ReadTimeout = time.Second

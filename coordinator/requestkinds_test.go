@@ -18,9 +18,9 @@ func kindNamed(name string) *service.Kind {
 	panic(name + " is no kind of request")
 }
 
-// TestEveryRequestHasOneKind checks that every API request has exactly one row in the table of request kinds, under its protocol name, and
-// that every unary method has a row that handles it.
-func TestEveryRequestHasOneKind(t *testing.T) {
+// TestRequestKindTableListsEveryAPIRequestOnce checks that every API request has exactly one row in the table of request kinds, under
+// its protocol name, and that every unary method has a row that handles it.
+func TestRequestKindTableListsEveryAPIRequestOnce(t *testing.T) {
 	ops := (&api.Request{}).ProtoReflect().Descriptor().Oneofs().ByName("op").Fields()
 	for i := range ops.Len() {
 		req := emptyRequestFor(ops.Get(i))

@@ -146,9 +146,9 @@ func TestBackupIsAbortedWhenPermissionIsRevoked(t *testing.T) {
 	b.stopAndCheck(writer)
 }
 
-// TestCommandIsReauthorizedAfterRestriction checks that a command that was authorized before a restriction is authorized again
+// TestPendingCommandIsReauthorizedAfterPermissionsShrink checks that a command that was authorized before a restriction is authorized again
 // when it is applied, and is rejected only if the restriction affects it.
-func TestCommandIsReauthorizedAfterRestriction(t *testing.T) {
+func TestPendingCommandIsReauthorizedAfterPermissionsShrink(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	mine, foreign := b.openSession("me"), b.openSession("other")
 	st, other := b.loginAs("me"), b.loginAs("other")
@@ -249,9 +249,9 @@ func TestRemoteClientCannotCreateFirstAdministrator(t *testing.T) {
 	b.stopAndCheck()
 }
 
-// TestRestrictionGrantsNoForbiddenWaitingClaim checks that a restriction ends waiting claims on several locks without granting
+// TestRevokingPermissionsGrantsNoLockToForbiddenWaiter checks that a restriction ends waiting claims on several locks without granting
 // other claims that it also forbids.
-func TestRestrictionGrantsNoForbiddenWaitingClaim(t *testing.T) {
+func TestRevokingPermissionsGrantsNoLockToForbiddenWaiter(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	mine, foreign := b.openSession("me"), b.openSession("other")
 	claim := func(session uint64, sequence sessions.Sequence, names ...locks.Name) machine.Reply {
@@ -278,9 +278,9 @@ func TestRestrictionGrantsNoForbiddenWaitingClaim(t *testing.T) {
 	b.stopAndCheck()
 }
 
-// TestOtherIdentitiesSessionsNeedPermission checks that the list of a client's own sessions contains no other sessions, and that
+// TestViewingSessionsOfOtherIdentitiesNeedsPermission checks that the list of a client's own sessions contains no other sessions, and that
 // the names in another identity's session are shown only to callers who may see them.
-func TestOtherIdentitiesSessionsNeedPermission(t *testing.T) {
+func TestViewingSessionsOfOtherIdentitiesNeedsPermission(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	mine, foreign := b.openSession("me"), b.openSession("other")
 	st, other, root := b.loginAs("me"), b.loginAs("other"), b.loginAs("root")

@@ -24,9 +24,9 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-// TestStreamScripts replays client requests, and compares everything that node n1 sends to each client with the expected output,
-// in order: responses, events, notices, rejections and stream closes. Each file in testdata/streams runs on its own node, in
-// virtual time. The node is the first of three members, and every proposal is applied immediately.
+// TestClientStreamsMatchGoldenScripts replays client requests, and compares everything that node n1 sends to each client with the
+// expected output, in order: responses, events, notices, rejections and stream closes. Each file in testdata/streams runs on its own
+// node, in virtual time. The node is the first of three members, and every proposal is applied immediately.
 //
 //	begin [rights=off|trial|on] [queue=BYTES] [decode=locks|elections]
 //	                            starts the node; queue limits each client's send queue. The identities root, me and other have
@@ -43,7 +43,7 @@ import (
 //	leave A                     the client A disconnects
 //	restored                    the node's state is replaced by a snapshot
 //	stop                        the node stops and ends all pending requests
-func TestStreamScripts(t *testing.T) {
+func TestClientStreamsMatchGoldenScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata/streams", func(t *testing.T, path string) {
 		inVirtualTime(t, func(t *testing.T) {
 			var s *scriptRunner

@@ -9,8 +9,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestLeaderZoneWithSlowDisk checks that leadership does not return to a node that gave it up because of its disk.
-func TestLeaderZoneWithSlowDisk(t *testing.T) {
+// TestLeadershipDoesNotReturnSoonToNodeWithSlowDisk checks that leadership does not return to a node that gave it up because of its disk.
+func TestLeadershipDoesNotReturnSoonToNodeWithSlowDisk(t *testing.T) {
 	tier.Require(t, tier.CI, "watches the leader for longer than the delay of the leader zone")
 	var slow atomic.Bool
 	c := newTestCluster(t, 3, func(cfg *Config) {

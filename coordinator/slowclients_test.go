@@ -75,9 +75,9 @@ func checkSlowReader(t *testing.T, ranges uint64, configure func(*Config)) {
 	good.mustPut("k", "v")
 }
 
-// TestSlowWatcherGetsLaggingAndResumes checks that a watcher that has stopped reading gets LAGGING and the revision to resume from once it
-// reads again. Its other requests continue to work.
-func TestSlowWatcherGetsLaggingAndResumes(t *testing.T) {
+// TestSlowWatcherGetsLaggingErrorWithResumeRevision checks that a watcher that has stopped reading gets LAGGING and the revision to
+// resume from once it reads again. Its other requests continue to work.
+func TestSlowWatcherGetsLaggingErrorWithResumeRevision(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		node := newMemNode(t, func(cfg *Config) {
 			cfg.MaxQueueBytes = 8 << 20
@@ -147,9 +147,9 @@ func untilLagging(c *testClient, watch, next uint64) uint64 {
 	}
 }
 
-// TestWatcherBehindCompaction checks that a watcher that falls behind the retained history gets an error, instead of
+// TestWatcherBehindCompactionGetsError checks that a watcher that falls behind the retained history gets an error, instead of
 // skipping the dropped revisions.
-func TestWatcherBehindCompaction(t *testing.T) {
+func TestWatcherBehindCompactionGetsError(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) {
 		cfg.MaxQueueBytes = 8 << 20
 		cfg.WatchStall = time.Minute

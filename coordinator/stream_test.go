@@ -8,7 +8,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/service"
 )
 
-func TestFirstRequestIsHello(t *testing.T) {
+func TestStreamRejectsFirstRequestOtherThanHello(t *testing.T) {
 	node := newMemNode(t, nil)
 	conn := node.dialDRPC()
 	stream, err := api.NewDRPCConchClient(conn).Stream(t.Context())

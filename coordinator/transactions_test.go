@@ -44,9 +44,9 @@ func repeatOp(op *api.Op, n int) (ops []*api.Op) {
 	return ops
 }
 
-// TestLongTransactionsRunInShortTurns checks that other requests are served while a transaction reads a lot of data, and that the part
-// which every node applies is short. The response must reflect a single point in time.
-func TestLongTransactionsRunInShortTurns(t *testing.T) {
+// TestLongTransactionDoesNotBlockOtherRequests checks that other requests are served while a transaction reads a lot of data, and that
+// the part which every node applies is short. The response must reflect a single point in time.
+func TestLongTransactionDoesNotBlockOtherRequests(t *testing.T) {
 	const keys, ranges = 2000, 50
 	b := newHarnessWithKeys(t, keys, 2<<10)
 	check := func(what string, r *api.TxnResponse, turns int, want ...string) {

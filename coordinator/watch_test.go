@@ -92,7 +92,7 @@ func TestWatchReplaysFiltersAndCancels(t *testing.T) {
 	}
 }
 
-func TestManyWatchesOnOneStream(t *testing.T) {
+func TestOneStreamServesThousandsOfWatches(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()
 	const n = 2000

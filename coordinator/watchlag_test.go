@@ -137,9 +137,9 @@ func (d *writeHistory) expectedEvents(revision uint64, prev bool, keys ...string
 	return list
 }
 
-// TestWatchFromEveryRevision checks that a watch starts at exactly the requested revision, whether that revision is in the
+// TestWatchStartsExactlyAtRequestedRevision checks that a watch starts at exactly the requested revision, whether that revision is in the
 // past or is the next revision, and then continues with new events.
-func TestWatchFromEveryRevision(t *testing.T) {
+func TestWatchStartsExactlyAtRequestedRevision(t *testing.T) {
 	b := newCellHarness(t)
 	d := newWriteHistory(b, 0)
 	before := b.newestRevision()

@@ -11,9 +11,9 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestScripts runs testdata/*.txt. Every directive except show, list, history and restore is one step, and times are in milliseconds.
-// Run with -rewrite to replace the expected output with the actual output.
-func TestScripts(t *testing.T) {
+// TestElectionTableMatchesGoldenScripts runs testdata/*.txt. Every directive except show, list, history and restore is one step, and
+// times are in milliseconds. Run with -rewrite to replace the expected output with the actual output.
+func TestElectionTableMatchesGoldenScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		if strings.Contains(path, "fuzz") || strings.Contains(path, "rapid") {
 			return

@@ -11,7 +11,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-func TestTermsOutOfRangeAreRejected(t *testing.T) {
+func TestOutOfRangePriorityTenureAndAgingAreRejected(t *testing.T) {
 	for want, list := range map[string][]Terms{
 		"":               {{}, {Priority: MinPriority, Aging: MinAging}, {Priority: MaxPriority, Tenure: MaxTenure, Aging: MaxAging}},
 		"priority":       {{Priority: MinPriority - 1}, {Priority: MaxPriority + 1}},
@@ -42,7 +42,7 @@ func storedElection(t testing.TB, aging sessions.Duration) (record, row []byte) 
 	return c.store.records["a"], slices.Collect(maps.Values(c.store.rows))[0]
 }
 
-func TestRestoreNeedsOneAgingInterval(t *testing.T) {
+func TestRestoreRejectsCandidateWithDifferentAgingInterval(t *testing.T) {
 	record, _ := storedElection(t, MinAging)
 	for aging, want := range map[sessions.Duration]string{MinAging: "", DefaultAging: "candidate 2 has an aging interval"} {
 		_, row := storedElection(t, aging)

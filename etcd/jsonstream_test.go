@@ -12,8 +12,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-// TestWatchOverJSON checks that a client can send further requests on an HTTP/1.1 stream after it has read earlier responses.
-func TestWatchOverJSON(t *testing.T) {
+// TestJSONWatchStreamAcceptsRequestsAfterResponses checks that a client can send further requests on an HTTP/1.1 stream after it has
+// read earlier responses.
+func TestJSONWatchStreamAcceptsRequestsAfterResponses(t *testing.T) {
 	s := inproc.Cluster(t, inproc.Configs(t, 1, New))[0]
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()

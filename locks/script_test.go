@@ -11,8 +11,8 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestScripts runs testdata/*.txt. Each block is one step of a lock table at the given time, followed by the changes that the
-// step made:
+// TestLockTableMatchesGoldenScripts runs testdata/*.txt. Each block is one step of a lock table at the given time, followed by the
+// changes that the step made:
 //
 //	claim SESSION SEQUENCE LOCK[:shared|:PERMITS/CAPACITY]… [any] [try] [wait=N] [delay=N] [least=N] [most=N] [now=N]
 //	release SESSION LOCK TOKEN | break LOCK TOKEN | cancel SESSION SEQUENCE
@@ -22,7 +22,7 @@ import (
 //	show              prints the holders and waiters
 //
 // A claim with under=N means that the caller keeps the grant with token N while it waits.
-func TestScripts(t *testing.T) {
+func TestLockTableMatchesGoldenScripts(t *testing.T) {
 	paths, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(paths) == 0 {
 		t.Fatalf("found %d scripts in testdata, error %v, want at least one", len(paths), err)

@@ -42,7 +42,7 @@ func composeServices(t *testing.T) map[string]composeService {
 	return config.Services
 }
 
-func TestComposeConfig(t *testing.T) {
+func TestComposeServicesHaveOwnNameVolumeAndPort(t *testing.T) {
 	services, ports := composeServices(t), map[string]bool{}
 	for name, s := range services {
 		published := s.Ports[0].HostIP + ":" + s.Ports[0].Published

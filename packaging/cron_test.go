@@ -48,8 +48,8 @@ func TestCronManifestReadsCrontabFromConfigMap(t *testing.T) {
 	}
 }
 
-// TestCronUnitRunsJobsAsCronDoes checks that the jobs get HOME and start there, so that they find files such as .pgpass.
-func TestCronUnitRunsJobsAsCronDoes(t *testing.T) {
+// TestCronUnitSetsHomeAndStartsJobsInIt checks that the jobs get HOME and start there, so that they find files such as .pgpass.
+func TestCronUnitSetsHomeAndStartsJobsInIt(t *testing.T) {
 	unit, err := os.ReadFile("files/conch-cron.service")
 	must(t, err)
 	for _, setting := range []string{"User=root", "WorkingDirectory=-~"} {
@@ -79,9 +79,9 @@ func TestCronUnitWaitsForMountsAndUsers(t *testing.T) {
 	}
 }
 
-// TestCronUnitSendsTheFirstSIGTERM checks that ExecStop signals the main process, and waits for its exit. Only then is systemd's
-// own SIGTERM the second signal, which conch cron forwards to the jobs.
-func TestCronUnitSendsTheFirstSIGTERM(t *testing.T) {
+// TestCronUnitExecStopSignalsMainProcessAndWaits checks that ExecStop signals the main process, and waits for its exit. Only then is
+// systemd's own SIGTERM the second signal, which conch cron forwards to the jobs.
+func TestCronUnitExecStopSignalsMainProcessAndWaits(t *testing.T) {
 	line := strings.ReplaceAll(strings.TrimPrefix(cronUnitSetting(t, "ExecStop"), "-"), "$$", "$")
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -62,8 +62,9 @@ func TestChartRendersManifestAndSettings(t *testing.T) {
 	}
 }
 
-// TestChartWithZones checks that zones.enabled spreads the pods over the zones, and passes each pod its zone.
-func TestChartWithZones(t *testing.T) {
+// TestChartSpreadsPodsOverZonesAndPassesZoneToEachPod checks that zones.enabled spreads the pods over the zones, and passes each pod
+// its zone.
+func TestChartSpreadsPodsOverZonesAndPassesZoneToEachPod(t *testing.T) {
 	manifest := renderChart(t, map[string]any{"zones": map[string]any{"enabled": true, "leader": "1"}})
 	checkZones(t, decodeManifest(t, manifest)["StatefulSet"].(*apps.StatefulSet), "1")
 	if renderChart(t, map[string]any{"zones": nil}) != renderChart(t, nil) {

@@ -12,8 +12,9 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli"
 )
 
-// TestJavaPackages builds the jars for a pre-release. A class outside the client's package could conflict with an application's.
-func TestJavaPackages(t *testing.T) {
+// TestJavaClientBuildProducesSelfContainedJarsAndPOM builds the jars for a pre-release. A class outside the client's package could
+// conflict with an application's.
+func TestJavaClientBuildProducesSelfContainedJarsAndPOM(t *testing.T) {
 	requirePrograms(t, "mvn")
 	r, source := &artifacts{out: t.TempDir(), version: "9.0.0-rc.1"}, t.TempDir()
 	must(t, copySources(source))
@@ -52,8 +53,8 @@ func TestJavaPackages(t *testing.T) {
 	}
 }
 
-// TestOtherPOMsUseCurrentClientVersion checks the POMs that packaging does not build.
-func TestOtherPOMsUseCurrentClientVersion(t *testing.T) {
+// TestUnpackagedPOMsUseCurrentClientVersion checks the POMs that packaging does not build.
+func TestUnpackagedPOMsUseCurrentClientVersion(t *testing.T) {
 	for _, pom := range []string{"../clients/java/bench/pom.xml", "../clients/java/frameworks/pom.xml", "../examples/springboot/pom.xml"} {
 		text, err := os.ReadFile(pom)
 		must(t, err)

@@ -34,7 +34,7 @@ func packageParts(t *testing.T) *artifacts {
 	return r
 }
 
-func TestPackageParts(t *testing.T) {
+func TestMakePackageSkipsOnlyPythonClientIfPythonIsMissing(t *testing.T) {
 	requirePrograms(t, "python3")
 	want := []string{
 		"conch-client-" + cli.Release + ".tgz", "conch-" + cli.Release + ".tgz",
@@ -64,8 +64,8 @@ func TestHelmRendersPackagedChart(t *testing.T) {
 	checkZones(t, decodeManifest(t, strings.TrimPrefix(manifest, "---\n"))["StatefulSet"].(*apps.StatefulSet), "eu-1a")
 }
 
-// TestRootPackageJSON checks that npm installs the same package from a git URL as from the tarball.
-func TestRootPackageJSON(t *testing.T) {
+// TestRootPackageJSONMatchesNodeClientPackageJSON checks that npm installs the same package from a git URL as from the tarball.
+func TestRootPackageJSONMatchesNodeClientPackageJSON(t *testing.T) {
 	read := func(file, prefix string) (fields map[string]any) {
 		t.Helper()
 		readYAML(t, file, &fields) // JSON is YAML

@@ -211,7 +211,7 @@ func TestHomebrewFormulaHasArchiveChecksum(t *testing.T) {
 	}
 }
 
-func TestChangelogHasTheComingRelease(t *testing.T) {
+func TestChangelogHasSectionForUpcomingRelease(t *testing.T) {
 	for _, coming := range []string{cli.Release, cli.Release + "-rc.1"} {
 		must(t, writeReleaseNotes(&artifacts{out: t.TempDir(), version: coming}, ".."))
 	}
@@ -260,8 +260,9 @@ func TestReleaseVersionIsValidated(t *testing.T) {
 	}
 }
 
-// TestPreReleaseFileNames checks that the files of a release candidate have names that pip accepts and that a release page does not change.
-func TestPreReleaseFileNames(t *testing.T) {
+// TestPreReleaseFileNamesAreValidForPipAndReleasePage checks that the files of a release candidate have names that pip accepts and that
+// a release page does not change.
+func TestPreReleaseFileNamesAreValidForPipAndReleasePage(t *testing.T) {
 	work := t.TempDir()
 	r := &artifacts{out: t.TempDir(), version: "1.0.0-rc.1"}
 	for _, name := range []string{

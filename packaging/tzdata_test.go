@@ -8,7 +8,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/tzdata"
 )
 
-func TestReleaseNeedsCurrentTimeZones(t *testing.T) {
+func TestReleaseRejectsTimeZoneDataOlderThanOneYear(t *testing.T) {
 	packaged, err := time.Parse(time.DateOnly, tzdata.Date)
 	if err != nil {
 		t.Fatal(err)

@@ -299,9 +299,9 @@ func TestAcknowledgedStateSurvivesPowerCuts(t *testing.T) {
 	}
 }
 
-// TestCrashTraceFindsLosses checks that the crash test detects data loss. Each case claims that slightly more was acknowledged than is
-// on disk.
-func TestCrashTraceFindsLosses(t *testing.T) {
+// TestPowerCutCheckerDetectsLostAcknowledgedState checks that the crash test detects data loss. Each case claims that slightly more was
+// acknowledged than is on disk.
+func TestPowerCutCheckerDetectsLostAcknowledgedState(t *testing.T) {
 	if _, err := crashTrace(t, 3, 250, func(*acknowledgedState) {}); err != nil {
 		t.Fatalf("the trace without a simulated loss failed: %v", err)
 	}

@@ -82,9 +82,9 @@ func TestElectionsOverHighLatencyLinksTakeOneTerm(t *testing.T) {
 	}
 }
 
-// TestRivalWithoutQuorumDoesNotBlockAnElection gives the node with the lowest ID links that only send, so that its pre-votes reach
+// TestCandidateThatCannotReceiveDoesNotBlockElection gives the node with the lowest ID links that only send, so that its pre-votes reach
 // all nodes and never succeed.
-func TestRivalWithoutQuorumDoesNotBlockAnElection(t *testing.T) {
+func TestCandidateThatCannotReceiveDoesNotBlockElection(t *testing.T) {
 	for seed := range uint64(20) {
 		c := newSimCluster(t, seed, 3, smallTuning())
 		c.roundTrip = equalDistances(150 * time.Millisecond)
@@ -96,7 +96,7 @@ func TestRivalWithoutQuorumDoesNotBlockAnElection(t *testing.T) {
 	}
 }
 
-func TestLeadershipStaysInItsSite(t *testing.T) {
+func TestLeadershipMovesToNearbyNodeRatherThanDistantNode(t *testing.T) {
 	for name, endLeadership := range map[string]func(*simNode){
 		"transfer": func(n *simNode) {
 			n.in.Transfers = []TransferRequest{{Done: func(error) {}}}
@@ -119,8 +119,9 @@ func TestLeadershipStaysInItsSite(t *testing.T) {
 	}
 }
 
-// TestTransferWaitsForALargeEntry holds back all appends for longer than Raft allows for a transfer, as a large entry on a slow link does.
-func TestTransferWaitsForALargeEntry(t *testing.T) {
+// TestLeadershipTransferWaitsForReplicationOfLargeEntry holds back all appends for longer than Raft allows for a transfer, as a large
+// entry on a slow link does.
+func TestLeadershipTransferWaitsForReplicationOfLargeEntry(t *testing.T) {
 	for _, named := range []bool{false, true} {
 		c := newSimCluster(t, 1, 3, smallTuning())
 		old := c.waitForLeader()

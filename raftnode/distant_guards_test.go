@@ -89,7 +89,7 @@ func (n *guardedNode) run(t *testing.T, n2, n3 remotePeer, during func(*Host)) e
 	return nil
 }
 
-func TestStartupGuardsWaitForDistantPeers(t *testing.T) {
+func TestSplitBrainAndDuplicateChecksWaitForHighLatencyPeers(t *testing.T) {
 	const noSplitCheck, noDuplicateCheck = "belongs to a separate cluster", "runs with a copy of this data directory"
 	member := probeResponse{SenderStatus: senderIsMember}
 	seesCopy := probeResponse{SenderStatus: senderIsMember, Duplicate: &duplicateNode{LastSeenAgoMillis: 50}}
@@ -130,9 +130,9 @@ func TestStartupGuardsWaitForDistantPeers(t *testing.T) {
 	}
 }
 
-// TestRunningCopyIsDetectedThroughDistantPeers lets a node lose one connection each second, as when it and its copy displace each other at
-// a far peer.
-func TestRunningCopyIsDetectedThroughDistantPeers(t *testing.T) {
+// TestDuplicateNodeIsDetectedThroughHighLatencyPeers lets a node lose one connection each second, as when it and its copy displace each
+// other at a far peer.
+func TestDuplicateNodeIsDetectedThroughHighLatencyPeers(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		olderCopy := &duplicateNode{ProcessID: 9, UptimeMillis: 1 << 30}
 		peer := remotePeer{delay: farProbeTime, response: probeResponse{SenderStatus: senderIsMember, Duplicate: olderCopy}}

@@ -15,11 +15,11 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestFailStopAtEveryOperation fails each disk operation of a leader and of a follower, one operation per run. After a failed log
-// operation, the node must not acknowledge, apply or access the disk any more. After a failed snapshot operation, on which no
-// acknowledgement depends, the node must stop within one more turn. The node must keep the error, and all acknowledged data must
-// survive.
-func TestFailStopAtEveryOperation(t *testing.T) {
+// TestNodeStopsWithoutDataLossWhenAnyDiskOperationFails fails each disk operation of a leader and of a follower, one operation per run.
+// After a failed log operation, the node must not acknowledge, apply or access the disk any more. After a failed snapshot operation, on
+// which no acknowledgement depends, the node must stop within one more turn. The node must keep the error, and all acknowledged data
+// must survive.
+func TestNodeStopsWithoutDataLossWhenAnyDiskOperationFails(t *testing.T) {
 	tier.Require(t, tier.CI, "it injects a failure into each of several hundred disk operations")
 	kinds := []memdisk.OpKind{memdisk.OpWrite, memdisk.OpSync, memdisk.OpCreate, memdisk.OpRename, memdisk.OpSyncDir, memdisk.OpRemove}
 	ended := map[string]int{}

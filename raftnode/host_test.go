@@ -179,7 +179,7 @@ func (f *hostCluster) waitAppliedEverywhere(v string) {
 	})
 }
 
-func TestGroupsReplicate(t *testing.T) {
+func TestGroupReplicatesServesReadsAndTransfersLeadership(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newHostCluster(t, 3)
 		l := f.waitForLeader()
@@ -309,7 +309,7 @@ func TestFailedGroupReportsItsError(t *testing.T) {
 	})
 }
 
-func TestInboxIsBounded(t *testing.T) {
+func TestInboxRejectsPayloadsBeyondCountAndByteLimits(t *testing.T) {
 	b := inbox{signal: func() {}}
 	refused := 0
 	for range 2 * maxInboxPayloads {

@@ -27,9 +27,9 @@ func TestBrokenConnectionSpeedsUpElection(t *testing.T) {
 	}
 }
 
-// TestEarlyCampaignAfterVote checks that a follower that lost its leader gives the candidate that it voted for time to win, and
-// campaigns early if that candidate stays silent. A rejected candidate causes no delay.
-func TestEarlyCampaignAfterVote(t *testing.T) {
+// TestVoterCampaignsEarlyIfItsCandidateStaysSilent checks that a follower that lost its leader gives the candidate that it voted for
+// time to win, and campaigns early if that candidate stays silent. A rejected candidate causes no delay.
+func TestVoterCampaignsEarlyIfItsCandidateStaysSilent(t *testing.T) {
 	for seed := range uint64(20) {
 		c := newSimCluster(t, seed, 3, smallTuning())
 		l := c.waitForLeader()

@@ -25,7 +25,7 @@ func (n *simNode) changeMembers(kind ChangeKind, m Member) error {
 	return result
 }
 
-func TestAddPromoteRemove(t *testing.T) {
+func TestMembersCanBeAddedPromotedAndRemoved(t *testing.T) {
 	c := newSimCluster(t, 20, 3, snapshotTuning())
 	l := c.waitForLeader()
 	l.proposeValues(numberedValues("v", 30)...)
@@ -251,9 +251,9 @@ func TestElectionDoesNotNeedRemovedMember(t *testing.T) {
 	}
 }
 
-// TestLeaderCrashAtEndOfRemoval crashes a busy leader when only the removed voter has been told that its removal is committed. The
-// others still need its vote, and it no longer campaigns, so its log must not be longer than theirs.
-func TestLeaderCrashAtEndOfRemoval(t *testing.T) {
+// TestLeaderIsElectedAfterLeaderCrashAtEndOfVoterRemoval crashes a busy leader when only the removed voter has been told that its
+// removal is committed. The others still need its vote, and it no longer campaigns, so its log must not be longer than theirs.
+func TestLeaderIsElectedAfterLeaderCrashAtEndOfVoterRemoval(t *testing.T) {
 	for _, size := range []int{2, 4} {
 		for seed := range uint64(20) {
 			c := newSimCluster(t, seed, size, smallTuning())
@@ -285,9 +285,9 @@ func TestLeaderCrashAtEndOfRemoval(t *testing.T) {
 	}
 }
 
-// TestLeaderCutOffAtEndOfOwnRemoval loses the messages in which a busy leader announces that its own removal is committed. The
-// remaining voter still needs the leader's vote, so the leader's log must not be longer.
-func TestLeaderCutOffAtEndOfOwnRemoval(t *testing.T) {
+// TestLastVoterIsElectedAfterPartitionDuringLeaderRemoval loses the messages in which a busy leader announces that its own removal is
+// committed. The remaining voter still needs the leader's vote, so the leader's log must not be longer.
+func TestLastVoterIsElectedAfterPartitionDuringLeaderRemoval(t *testing.T) {
 	for seed := range uint64(20) {
 		c := newSimCluster(t, seed, 2, smallTuning())
 		l := c.waitForLeader()
@@ -310,9 +310,9 @@ func TestLeaderCutOffAtEndOfOwnRemoval(t *testing.T) {
 	}
 }
 
-// TestOwnRemovalAfterFailedTransfer checks that a leader completes its own removal although a failed leadership transfer made Raft
-// drop the entry that leaves the joint configuration.
-func TestOwnRemovalAfterFailedTransfer(t *testing.T) {
+// TestLeaderCompletesOwnRemovalAfterFailedTransfer checks that a leader completes its own removal although a failed leadership transfer
+// made Raft drop the entry that leaves the joint configuration.
+func TestLeaderCompletesOwnRemovalAfterFailedTransfer(t *testing.T) {
 	c := newSimCluster(t, 1, 5, smallTuning())
 	l := c.waitForLeader()
 	c.runFor(time.Second)

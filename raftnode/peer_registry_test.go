@@ -12,7 +12,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
-func TestPeerWithAnotherDirectoryIsRejected(t *testing.T) {
+func TestPeerWithChangedDataDirectoryIDIsRejected(t *testing.T) {
 	fs := memdisk.New()
 	if err := fs.MkdirAll("/data"); err != nil {
 		t.Fatal(err)
@@ -96,8 +96,8 @@ func TestInitialMembersLearnDirectoryIDs(t *testing.T) {
 	}
 }
 
-// TestAdmissionIsDurable checks that a node still knows an admitted peer after a crash.
-func TestAdmissionIsDurable(t *testing.T) {
+// TestAdmittedPeerIsRememberedAfterCrash checks that a node still knows an admitted peer after a crash.
+func TestAdmittedPeerIsRememberedAfterCrash(t *testing.T) {
 	fs := memdisk.New()
 	if err := fs.MkdirAll("/data"); err != nil {
 		t.Fatal(err)

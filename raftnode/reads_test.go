@@ -183,9 +183,10 @@ func TestReadRequestsAreNotForwarded(t *testing.T) {
 	c.runUntil("a successful read on the original sender", 5*time.Second, func() bool { return result == nil })
 }
 
-// TestReadsAfterRestartOfSingleVoter restarts the only voter after it has acknowledged a write, but before its disk or the
-// learner knows that the write is committed. Every later read must see the write, and must not need a retry once the voter leads.
-func TestReadsAfterRestartOfSingleVoter(t *testing.T) {
+// TestReadsSeeAcknowledgedWriteAfterSingleVoterRestarts restarts the only voter after it has acknowledged a write, but before its disk
+// or the learner knows that the write is committed. Every later read must see the write, and must not need a retry once the voter
+// leads.
+func TestReadsSeeAcknowledgedWriteAfterSingleVoterRestarts(t *testing.T) {
 	for _, reader := range []NodeID{1, 2} {
 		for _, slowSync := range []time.Duration{0, 5 * time.Millisecond, 20 * time.Millisecond} {
 			for seed := range uint64(10) {
@@ -229,7 +230,7 @@ func TestReadsAfterRestartOfSingleVoter(t *testing.T) {
 	}
 }
 
-func TestReadsAreBounded(t *testing.T) {
+func TestReadsBeyondPendingLimitFailWithErrBusy(t *testing.T) {
 	tuning := smallTuning()
 	tuning.MaxReads = 10
 	c := newSimCluster(t, 9, 3, tuning)

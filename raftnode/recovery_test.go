@@ -20,7 +20,7 @@ func snapshotTuning() Tuning {
 	return t
 }
 
-func TestSnapshotsAreTheSameEverywhere(t *testing.T) {
+func TestSnapshotsAtSameIndexAreIdenticalOnAllReplicas(t *testing.T) {
 	c := newSimCluster(t, 12, 3, snapshotTuning())
 	l := c.waitForLeader()
 	for i := range 30 {
@@ -97,9 +97,9 @@ func TestDamagedSnapshotFallsBackToTheOneBefore(t *testing.T) {
 	}
 }
 
-// TestCrashAtEveryDiskOperation cuts the power at every disk operation, and loses all or part of the unsynced data. The replica must
-// restart, and must not lose any applied entry.
-func TestCrashAtEveryDiskOperation(t *testing.T) {
+// TestReplicaKeepsAppliedEntriesAfterCrashAtAnyDiskOperation cuts the power at every disk operation, and loses all or part of the
+// unsynced data. The replica must restart, and must not lose any applied entry.
+func TestReplicaKeepsAppliedEntriesAfterCrashAtAnyDiskOperation(t *testing.T) {
 	survivals := map[string]func(*rand.Rand) memdisk.Survival{
 		"drop": func(*rand.Rand) memdisk.Survival { return memdisk.DropUnsynced() },
 		"some": memdisk.KeepSome,

@@ -10,7 +10,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
-func TestElectsAndReplicates(t *testing.T) {
+func TestClusterElectsLeaderAndReplicatesEntries(t *testing.T) {
 	c := newSimCluster(t, 1, 3, smallTuning())
 	l := c.waitForLeader()
 	l.proposeValues(numberedValues("v", 100)...)
@@ -33,7 +33,7 @@ func TestOneVoterLeadsAtOnce(t *testing.T) {
 	}
 }
 
-func TestSameSeedSameHistory(t *testing.T) {
+func TestSimulationWithSameSeedProducesSameHistory(t *testing.T) {
 	history := func() uint64 {
 		c := newSimCluster(t, 5, 3, smallTuning())
 		c.loss = 0.05
@@ -48,7 +48,7 @@ func TestSameSeedSameHistory(t *testing.T) {
 	}
 }
 
-func TestFailStopOnSync(t *testing.T) {
+func TestLeaderStopsAfterFailedSync(t *testing.T) {
 	c := newSimCluster(t, 10, 3, smallTuning())
 	l := c.waitForLeader()
 	var read error

@@ -9,9 +9,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
-// TestReserveSurvivesLargeWrites fills disks at several ages of the log, and then proposes far more than the reserve. Small
-// entries must still commit, and the large entries must follow once there is space.
-func TestReserveSurvivesLargeWrites(t *testing.T) {
+// TestLargeWritesOnFullDiskLeaveReserveForSmallEntries fills disks at several ages of the log, and then proposes far more than the
+// reserve. Small entries must still commit, and the large entries must follow once there is space.
+func TestLargeWritesOnFullDiskLeaveReserveForSmallEntries(t *testing.T) {
 	const writes = 12
 	large := func() []byte { return make([]byte, 1500<<10) }
 	for _, x := range []struct {

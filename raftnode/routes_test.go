@@ -8,9 +8,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// TestMessageReachesOnlyItsIncarnation checks that a message of a group with incarnation numbers arrives unchanged, and only at the
-// incarnation that it is addressed to.
-func TestMessageReachesOnlyItsIncarnation(t *testing.T) {
+// TestMessageReachesOnlyAddressedGroupIncarnation checks that a message of a group with incarnation numbers arrives unchanged, and only
+// at the incarnation that it is addressed to.
+func TestMessageReachesOnlyAddressedGroupIncarnation(t *testing.T) {
 	const a, b NodeID = 0xa0001234, 0xb0005678
 	replicaOn := func(node, other NodeID, stay uint16) *Group {
 		h := &Host{cfg: HostConfig{Identity: Identity{Node: node}}, groups: map[GroupID]*Group{}}

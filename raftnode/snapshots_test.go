@@ -152,8 +152,9 @@ func TestLargeSnapshotIsSyncedPeriodically(t *testing.T) {
 	}
 }
 
-// TestSnapshotSyncDoesNotEndPause checks that the pause between two chunks of a snapshot continues during and after a background sync.
-func TestSnapshotSyncDoesNotEndPause(t *testing.T) {
+// TestSnapshotSyncDoesNotEndPauseBetweenChunks checks that the pause between two chunks of a snapshot continues during and after a
+// background sync.
+func TestSnapshotSyncDoesNotEndPauseBetweenChunks(t *testing.T) {
 	const pause = 10 * time.Millisecond
 	k := newSnapshotNode(t, pause, 1)
 	k.runTurn(t, 0)
@@ -231,9 +232,10 @@ func TestFullDiskPostponesSnapshot(t *testing.T) {
 	c.runUntil("a snapshot", time.Minute, func() bool { return n.replica.Status().Snapshot > firstIndex })
 }
 
-// TestNoSnapshotBelowTheMarkOfTheLog covers a node that has lost its newest snapshot and restarts from the previous snapshot. While it
-// replays the log, it must take no snapshot below the log's snapshot mark, because the log does not let its mark move backwards.
-func TestNoSnapshotBelowTheMarkOfTheLog(t *testing.T) {
+// TestReplayTakesNoSnapshotBelowSnapshotIndexOfWAL covers a node that has lost its newest snapshot and restarts from the previous
+// snapshot. While it replays the log, it must take no snapshot below the log's snapshot mark, because the log does not let its mark
+// move backwards.
+func TestReplayTakesNoSnapshotBelowSnapshotIndexOfWAL(t *testing.T) {
 	tuning := snapshotTuning()
 	tuning.SegmentBytes, tuning.SnapshotEntries = 1<<20, 25
 	c := newSimCluster(t, 19, 1, tuning)

@@ -87,7 +87,7 @@ func TestFollowerSyncsBeforeItResponds(t *testing.T) {
 	d.expectActions(t, "a vote", "sync", "send MsgVoteResp")
 }
 
-func TestLeaderSendsSyncsAndAppliesInOrder(t *testing.T) {
+func TestLeaderSendsBeforeSyncAndAppliesBeforeAnnouncingCommit(t *testing.T) {
 	r, d, m := newLoggedReplica(t)
 	turn := func(messages ...*raftpb.Message) {
 		t.Helper()
@@ -170,9 +170,9 @@ func ackMessage(index uint64) *raftpb.Message {
 	return &raftpb.Message{Type: raftpb.MsgAppResp.Enum(), Term: new(uint64(2)), Index: new(index)}
 }
 
-// TestProposalsAreBatchedBehindLargeRound checks that proposals that arrive while a large replication round is in flight wait for its
-// commit. They are sent in the turn that learns of the commit, before the disk write starts.
-func TestProposalsAreBatchedBehindLargeRound(t *testing.T) {
+// TestProposalsAreBatchedDuringLargeReplicationRound checks that proposals that arrive while a large replication round is in flight
+// wait for its commit. They are sent in the turn that learns of the commit, before the disk write starts.
+func TestProposalsAreBatchedDuringLargeReplicationRound(t *testing.T) {
 	_, d, m, turn := newLoggedLeader(t)
 	big := strings.Repeat("a", largeBatchBytes)
 	m.queue = [][]byte{[]byte(big)}
@@ -211,8 +211,8 @@ func TestBatchingDelayIsLimited(t *testing.T) {
 	d.expectActions(t, "after the batching delay", "send MsgApp", "sync")
 }
 
-// TestSmallRoundsOverlap checks that a replication round with few requests does not delay later proposals.
-func TestSmallRoundsOverlap(t *testing.T) {
+// TestSmallReplicationRoundDoesNotDelayLaterProposals checks that a replication round with few requests does not delay later proposals.
+func TestSmallReplicationRoundDoesNotDelayLaterProposals(t *testing.T) {
 	_, d, m, turn := newLoggedLeader(t)
 	for range 3 {
 		m.queue = [][]byte{[]byte("a")}
@@ -221,9 +221,9 @@ func TestSmallRoundsOverlap(t *testing.T) {
 	}
 }
 
-// TestTurnIsScheduledForStateMachine checks that the replica schedules a turn for the time at which the state machine wants to propose
-// again.
-func TestTurnIsScheduledForStateMachine(t *testing.T) {
+// TestReplicaWakesWhenStateMachineWantsToPropose checks that the replica schedules a turn for the time at which the state machine wants
+// to propose again.
+func TestReplicaWakesWhenStateMachineWantsToPropose(t *testing.T) {
 	_, _, m, turn := newLoggedLeader(t)
 	m.proposeAgain = 3 * time.Millisecond
 	if out := turn(0); out.Next != m.proposeAgain {

@@ -30,7 +30,7 @@ func wantError(t testing.TB, what string, err error, text string) {
 	}
 }
 
-func TestTuningLimits(t *testing.T) {
+func TestTuningRejectsValuesOutOfRange(t *testing.T) {
 	for want, tunings := range map[string][]Tuning{
 		"": {
 			{}, {ElectionTicks: 4}, {ElectionTicks: 1000}, {MaxProposal: 4 << 20},
@@ -110,7 +110,7 @@ func TestIncarnationNumbersAreValidated(t *testing.T) {
 	})
 }
 
-func TestInboxLimits(t *testing.T) {
+func TestFullInboxRejectsCallbacksMessagesAndTransfers(t *testing.T) {
 	fill := func(t *testing.T, limit int, add func() error, accepted error) {
 		t.Helper()
 		for i := range limit {
@@ -200,7 +200,7 @@ func TestTransferNeedsAnotherVoter(t *testing.T) {
 	wantError(t, "to the new voter", transfer(2), "")
 }
 
-func TestMemberChangeLimits(t *testing.T) {
+func TestMembershipChangeRejectsUnknownNodeAndTooManyMembers(t *testing.T) {
 	c := newSimCluster(t, 22, 3, smallTuning())
 	changes := c.waitForLeader().replica.changes
 	c.runFor(time.Second) // The leader hears from all voters.
@@ -222,9 +222,9 @@ func TestMemberChangeLimits(t *testing.T) {
 	wantError(t, "too many members", check(AddLearner, 1000), "too many members")
 }
 
-// TestChangeEndsWithLeadership checks that the caller of a membership change learns of a lost leadership at once, not after the
-// change's timeout.
-func TestChangeEndsWithLeadership(t *testing.T) {
+// TestMembershipChangeFailsAtOnceWhenLeadershipIsLost checks that the caller of a membership change learns of a lost leadership at
+// once, not after the change's timeout.
+func TestMembershipChangeFailsAtOnceWhenLeadershipIsLost(t *testing.T) {
 	c := newSimCluster(t, 23, 3, smallTuning())
 	l := c.waitForLeader()
 	wantError(t, "with a quorum", l.changeMembers(AddLearner, Member{ID: 4}), "")

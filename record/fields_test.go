@@ -54,8 +54,8 @@ func TestFieldBlockRoundTripAndErrors(t *testing.T) {
 	}
 }
 
-// TestBlockLevelIsThatOfNewestField checks that a block requires the feature level of its newest field, wherever that field is.
-func TestBlockLevelIsThatOfNewestField(t *testing.T) {
+// TestBlockRequiresFeatureLevelOfItsNewestField checks that a block requires the feature level of its newest field, wherever that field is.
+func TestBlockRequiresFeatureLevelOfItsNewestField(t *testing.T) {
 	defer func(level uint8) { fieldLevels[GrantUntil] = level }(fieldLevels[GrantUntil])
 	fieldLevels[GrantUntil] = 9
 	older, newer := AppendField(nil, IssuerApart, ""), AppendField(nil, GrantUntil, "\x02")

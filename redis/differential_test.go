@@ -27,9 +27,9 @@ var (
 	seedCount = flag.Uint64("seeds", 0, "number of seeds of each differential test; 0 means the test's default")
 )
 
-// TestDifferentialCommands sends random commands to Conch and to a real Redis, alone and in pipelines, and compares the
-// replies. Between pipelines, a second client changes keys.
-func TestDifferentialCommands(t *testing.T) {
+// TestRandomCommandsGetSameRepliesAsFromRealRedis sends random commands to Conch and to a real Redis, alone and in pipelines, and
+// compares the replies. Between pipelines, a second client changes keys.
+func TestRandomCommandsGetSameRepliesAsFromRealRedis(t *testing.T) {
 	conch, redis := startBoth(t)
 	clients := [][2]*rawClient{{conch(), redis()}, {conch(), redis()}}
 	forSeeds(t, 100, func(seed uint64, r *rand.Rand) {

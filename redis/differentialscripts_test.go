@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestDifferentialScripts compares the results of random Lua scripts with those of a real Redis.
-func TestDifferentialScripts(t *testing.T) {
+// TestRandomLuaScriptsGetSameResultsAsFromRealRedis compares the results of random Lua scripts with those of a real Redis.
+func TestRandomLuaScriptsGetSameResultsAsFromRealRedis(t *testing.T) {
 	conch, redis := startBoth(t)
 	ours, theirs := conch(), redis()
 	scripts, failed := 0, 0

@@ -11,9 +11,9 @@ import (
 	"github.com/conch-lock/conch/internal/frontend/frontendtest"
 )
 
-// TestWriteAbandonedBehindAnotherIsDropped checks that a DEL is dropped if its client gives up while the DEL waits for another
+// TestQueuedWriteIsDroppedIfItsClientGivesUp checks that a DEL is dropped if its client gives up while the DEL waits for another
 // connection's write to the same key.
-func TestWriteAbandonedBehindAnotherIsDropped(t *testing.T) {
+func TestQueuedWriteIsDroppedIfItsClientGivesUp(t *testing.T) {
 	t.Parallel()
 	var f *server
 	n := frontendtest.Start(t, func(local *coordinator.Local) coordinator.Frontend {

@@ -39,7 +39,7 @@ func currentRevision(n *frontendtest.Node) uint64 {
 	return frontendtest.Ask[*api.RangeResponse](n, &api.RangeRequest{Key: []byte(keyPrefix)}).GetRevision()
 }
 
-func TestPipelineSharesCommits(t *testing.T) {
+func TestPipelinedCommandsAreBatchedIntoFewCommits(t *testing.T) {
 	n := startNode(t)
 	c := dialRedis(t, n)
 	const locks = 3 * maxKeysPerBatch

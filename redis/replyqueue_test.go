@@ -59,7 +59,7 @@ func TestPipelineWrittenBeforeAnyReadGetsAllReplies(t *testing.T) {
 	}
 }
 
-func TestPipelineBeyondTheLimitGetsAnError(t *testing.T) {
+func TestPipelineBeyondUnreadReplyLimitGetsErrorAndIsClosed(t *testing.T) {
 	tier.Require(t, tier.CI, "it waits for a client that does not read")
 	conn := dialRedis(t, startNode(t)).Conn
 	sent := writeEchoes(t, conn, 2*maxUnreadBytes)
@@ -86,7 +86,7 @@ func TestPipelineOfAReadingClientHasNoLimit(t *testing.T) {
 	}
 }
 
-func TestSlowPipelineOutlastsTheWriteTimeout(t *testing.T) {
+func TestSlowlySentPipelineGetsAllRepliesDespiteWriteTimeout(t *testing.T) {
 	tier.Require(t, tier.Full, "it writes for longer than the write timeout")
 	conn := dialRedis(t, startNode(t)).Conn
 	sent := writeEchoes(t, conn, maxUnreadBytes/2)

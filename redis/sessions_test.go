@@ -9,7 +9,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
-func TestHeldLocksSurviveFullCell(t *testing.T) {
+func TestHeldLocksCanBeRenewedAndReleasedWhenStorageIsFull(t *testing.T) {
 	n := startNode(t)
 	c := dialRedis(t, n)
 	c.Expect("SET lock me NX EX 600 → +OK", "SET short me EX 600 → +OK", "ZADD permits 1 a 2 b → :2", "EXPIRE permits 600 → :1")
@@ -29,7 +29,7 @@ func TestHeldLocksSurviveFullCell(t *testing.T) {
 	poll.Eventually(t, "the expiry of a key whose TTL was shortened", func() bool { return c.Do("GET", "short") == "$-1" })
 }
 
-func TestHeldLockSurvivesFullQuota(t *testing.T) {
+func TestHeldLockCanBeRenewedAndReleasedAtSessionQuota(t *testing.T) {
 	n := startNode(t)
 	n.EnableRights()
 	n.Grant("ann", "client", "under redis")

@@ -59,9 +59,9 @@ func TestLockIsHeldWhileConnectionIsOpen(t *testing.T) {
 	})
 }
 
-// TestAlternativeLocksAndDeadlockDetection checks that a connection gets the first free lock of several, and is denied a lock that its
-// caller holds.
-func TestAlternativeLocksAndDeadlockDetection(t *testing.T) {
+// TestConnectionGetsFirstFreeLockAndDeadlockIsRejected checks that a connection gets the first free lock of several, and is denied a
+// lock that its caller holds.
+func TestConnectionGetsFirstFreeLockAndDeadlockIsRejected(t *testing.T) {
 	_, node := newNode(t)
 	poll.Eventually(t, "feature level 4", func() bool {
 		_, status := call(t, "POST", node+"/conch.v1.Conch/Status", "{}")
@@ -107,9 +107,9 @@ func TestOtherRequestsCanUseSessionOfConnection(t *testing.T) {
 	use(http.StatusOK, "DELETE", fmt.Sprintf("/locks/b?sequence=2&token=%v&", token))
 }
 
-// TestLostEventNamesItsCause checks that the client learns why it has lost its lock, and that a stopping node lets the session expire
+// TestLockLostEventNamesItsCause checks that the client learns why it has lost its lock, and that a stopping node lets the session expire
 // after its TTL.
-func TestLostEventNamesItsCause(t *testing.T) {
+func TestLockLostEventNamesItsCause(t *testing.T) {
 	s, node := newNode(t)
 	waits := follow(t, "POST", node+"/locks/a")
 	waits.expect("granted")

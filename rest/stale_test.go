@@ -10,7 +10,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/inproc"
 )
 
-func TestStaleNodeEndsLongPolls(t *testing.T) {
+func TestNodeWithoutQuorumEndsLongPollsAndEventStreams(t *testing.T) {
 	t.Parallel()
 	nodes := inproc.Cluster(t, clusterConfigs(t, 2))
 	node := "http://" + nodes[0].ClientAddress()

@@ -2,9 +2,9 @@ package rights
 
 import "testing"
 
-// TestBlockSurvivesRemovalOfIdentity checks that a blocked identity stays blocked when its records are removed, unless the same
-// request unblocks it.
-func TestBlockSurvivesRemovalOfIdentity(t *testing.T) {
+// TestIdentityStaysBlockedAfterItsRecordsAreRemoved checks that a blocked identity stays blocked when its records are removed, unless
+// the same request unblocks it.
+func TestIdentityStaysBlockedAfterItsRecordsAreRemoved(t *testing.T) {
 	b := newTableWithAdmin(t)
 	rm := Change{Item: &Identity{Name: "cert/ann"}, Remove: true}
 	block, accept := setChange(&Identity{Name: "cert/ann", Blocked: true, ByCertificate: true}), setChange(&Identity{Name: "cert/ann"})
@@ -31,9 +31,9 @@ func TestBlockSurvivesRemovalOfIdentity(t *testing.T) {
 	}
 }
 
-// TestBlockAppliesToUnknownIdentities checks that a restored cell can block identities from the start, including an identity without
-// any permissions.
-func TestBlockAppliesToUnknownIdentities(t *testing.T) {
+// TestIdentityWithoutPermissionsCanBeBlockedOnRestore checks that a restored cell can block identities from the start, including an
+// identity without any permissions.
+func TestIdentityWithoutPermissionsCanBeBlockedOnRestore(t *testing.T) {
 	b := newTableWithAdmin(t)
 	next, rows, err := b.table.Block([]string{"cert/ann", "team-a/cron"})
 	if err != nil {

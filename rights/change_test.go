@@ -76,7 +76,7 @@ func newTableWithAdmin(t *testing.T) *storedTable {
 	return b
 }
 
-func TestAuthenticationRequiresAnAdministrator(t *testing.T) {
+func TestEnabledAuthenticationRequiresAtLeastOneAdministrator(t *testing.T) {
 	b := newStoredTable(t)
 	b.expectRejected(ErrDenied, Anonymous, setChange(&Settings{Mode: On}))
 	b.expectRejected(ErrDenied, Anonymous, setChange(&Settings{Mode: On}), setChange(&Grant{To: "admin", Role: "admin"}))
@@ -308,8 +308,9 @@ func FuzzRows(f *testing.F) {
 	})
 }
 
-// TestAgeExpiresCredentialsAfterRestore checks that a credential that expired between a backup and its restore stays expired.
-func TestAgeExpiresCredentialsAfterRestore(t *testing.T) {
+// TestCredentialThatExpiredSinceBackupIsInvalidAfterRestore checks that a credential that expired between a backup and its restore
+// stays expired.
+func TestCredentialThatExpiredSinceBackupIsInvalidAfterRestore(t *testing.T) {
 	b := newTableWithAdmin(t)
 	brief, long := testCredential("c1", "x"), testCredential("c2", "x")
 	brief.Expires, long.Expires = 500, 5000

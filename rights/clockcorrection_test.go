@@ -2,9 +2,9 @@ package rights
 
 import "testing"
 
-// TestSetBackPreservesRevocations corrects a wall clock that was ahead. Revoked tokens must stay revoked, and valid tokens must stay
-// valid. A new revocation must apply to older tokens, and an older revocation must not reject new tokens.
-func TestSetBackPreservesRevocations(t *testing.T) {
+// TestSettingClockBackPreservesRevocations corrects a wall clock that was ahead. Revoked tokens must stay revoked, and valid tokens
+// must stay valid. A new revocation must apply to older tokens, and an older revocation must not reject new tokens.
+func TestSettingClockBackPreservesRevocations(t *testing.T) {
 	b := newTableWithAdmin(t) // The table's clock is at 5.
 	at := func(millis int64, changes ...Change) {
 		t.Helper()

@@ -17,7 +17,7 @@ func wantError(t testing.TB, what string, err error, text string) {
 	}
 }
 
-func TestRecordCountLimits(t *testing.T) {
+func TestRoleQuotaAndRevocationCountsAreLimited(t *testing.T) {
 	for name, tt := range map[string]struct {
 		limit int
 		item  func(i int) Item
@@ -39,13 +39,13 @@ func TestRecordCountLimits(t *testing.T) {
 	}
 }
 
-func TestCheckChanges(t *testing.T) {
+func TestCheckChangesRejectsUnknownAuthMode(t *testing.T) {
 	valid := setChange(&Settings{Mode: On})
 	wantError(t, "a known mode", CheckChanges([]Change{valid}), "")
 	wantError(t, "an unknown mode", CheckChanges([]Change{valid, setChange(&Settings{Mode: On + 1})}), "is not known")
 }
 
-func TestLoginLimits(t *testing.T) {
+func TestLoginRejectsInvalidIDOrIdentityLength(t *testing.T) {
 	id, identity := strings.Repeat("a", 64), strings.Repeat("b", MaxIdentity)
 	wantError(t, "the longest names", (&Login{ID: id, Identity: identity}).Check(), "")
 	wantError(t, "no ID", (&Login{Identity: "ann"}).Check(), "an id of 0 bytes")
@@ -53,9 +53,9 @@ func TestLoginLimits(t *testing.T) {
 	wantError(t, "a long identity", (&Login{ID: "a", Identity: identity + "b"}).Check(), "an identity of 257")
 }
 
-// TestPasswordDoesNotEscalate checks that a caller cannot gain permissions by setting a password. A caller that sets an identity's
-// password can act as that identity.
-func TestPasswordDoesNotEscalate(t *testing.T) {
+// TestSettingPasswordCannotEscalatePrivileges checks that a caller cannot gain permissions by setting a password. A caller that sets an
+// identity's password can act as that identity.
+func TestSettingPasswordCannotEscalatePrivileges(t *testing.T) {
 	b := newTableWithAdmin(t)
 	b.mustApply("admin",
 		setChange(&Grant{To: "team/lead", Role: "admin", Within: Under("team")}),

@@ -92,9 +92,9 @@ func TestLeastRecentlyUsedLoginIsEvicted(t *testing.T) {
 	}
 }
 
-// TestPasswordSufficesForAdministrator checks that a password is a sufficient credential for a cell's administrator. Until
+// TestAdministratorNeedsNoCredentialBesidesPassword checks that a password is a sufficient credential for a cell's administrator. Until
 // authentication is enabled, other identities can still be given passwords.
-func TestPasswordSufficesForAdministrator(t *testing.T) {
+func TestAdministratorNeedsNoCredentialBesidesPassword(t *testing.T) {
 	b := newStoredTable(t)
 	b.mustApply(Anonymous, setChange(passwordOf("admin", 1)), setChange(&Grant{To: "admin", Role: "admin"}))
 	b.mustApply(Anonymous, setChange(passwordOf("ann", 1)))

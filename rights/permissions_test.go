@@ -43,7 +43,7 @@ func TestRuleAllowsOnlyItsVerbsAndNames(t *testing.T) {
 	}
 }
 
-func TestBeginningCoversAllNamesWithPrefix(t *testing.T) {
+func TestPrefixRangeCoversAllNamesWithPrefix(t *testing.T) {
 	for prefix, end := range map[string]string{"": "", "a": "b", "a\xff": "b", "\xff\xff": ""} {
 		if r := Beginning(prefix); r.To != end || r.From != prefix {
 			t.Errorf("Beginning(%q) is from %q to %q, want from %q to %q", prefix, r.From, r.To, prefix, end)

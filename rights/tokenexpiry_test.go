@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestExpiresSoon(t *testing.T) {
+func TestCredentialExpiresSoonOnlyNearEndOfLifetime(t *testing.T) {
 	const day = 24 * 3600 * 1_000_000
 	for _, x := range []struct {
 		lasts, old float64 // in days

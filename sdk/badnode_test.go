@@ -26,7 +26,7 @@ func dialName(t *testing.T, f *fakeCell, addresses func() []string) *Client {
 	return c
 }
 
-func TestHolderMovesToAnotherAddressOfItsName(t *testing.T) {
+func TestHolderFailsOverToAnotherAddressOfSameDNSName(t *testing.T) {
 	for name, later := range map[string][]string{"same addresses": {"n1", "n2"}, "new address": {"n3"}} {
 		t.Run(name, func(t *testing.T) {
 			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, _ *Client) {
@@ -47,9 +47,9 @@ func TestHolderMovesToAnotherAddressOfItsName(t *testing.T) {
 	}
 }
 
-// TestRequestLeavesNodeThatOnlyAnswersPings checks that a client moves a request away from a partitioned node, which still responds to
-// pings but blocks all other requests.
-func TestRequestLeavesNodeThatOnlyAnswersPings(t *testing.T) {
+// TestRequestFailsOverFromNodeThatOnlyAnswersPings checks that a client moves a request away from a partitioned node, which still
+// responds to pings but blocks all other requests.
+func TestRequestFailsOverFromNodeThatOnlyAnswersPings(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.setHook("n1:1", func(r *api.Request) fault {
 			if r.GetCancelWatch() != nil || r.GetHello() != nil {
@@ -65,7 +65,7 @@ func TestRequestLeavesNodeThatOnlyAnswersPings(t *testing.T) {
 	})
 }
 
-func TestTLSVerifiesTheNameAndNotItsAddress(t *testing.T) {
+func TestTLSVerifiesHostNameInsteadOfResolvedAddress(t *testing.T) {
 	cert, pool := newTestCertificate(t) // The certificate is valid for 127.0.0.1.
 	address := serveOnLoopback(t, &tls.Config{Certificates: []tls.Certificate{cert}})
 	host, port, _ := net.SplitHostPort(address)
@@ -153,9 +153,9 @@ func TestHolderSkipsLeaderlessNodeAfterHungLeader(t *testing.T) {
 	}
 }
 
-// TestReconnectDuringElectionWaitsLittleForHungNode checks that a client settles for a node without a leader soon, if the only
+// TestReconnectSoonAcceptsLeaderlessNodeIfOtherNodeHangs checks that a client settles for a node without a leader soon, if the only
 // other candidate hangs.
-func TestReconnectDuringElectionWaitsLittleForHungNode(t *testing.T) {
+func TestReconnectSoonAcceptsLeaderlessNodeIfOtherNodeHangs(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.withLock(func() { f.nodes["n2:1"].hint, f.nodes["n3:1"].dropsTraffic = &api.LeaderHint{}, true })
 		d, began := newClient(c.cfg).conns.dialer, time.Now()

@@ -8,10 +8,10 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestElectionDelay checks that a candidate gets the lock delay that it requests, or no delay if the cell does not support delays. The
-// campaign must create exactly one candidate, even if one node accepted it, the response was lost, and the next node does not know the
-// new feature level yet.
-func TestElectionDelay(t *testing.T) {
+// TestCampaignGetsRequestedLockDelayIfClusterSupportsIt checks that a candidate gets the lock delay that it requests, or no delay if
+// the cell does not support delays. The campaign must create exactly one candidate, even if one node accepted it, the response was
+// lost, and the next node does not know the new feature level yet.
+func TestCampaignGetsRequestedLockDelayIfClusterSupportsIt(t *testing.T) {
 	const asked = 1500 * time.Millisecond
 	older := func(r *api.Request) fault {
 		if r.GetCampaign().GetLockDelayMs() != 0 {
@@ -58,8 +58,8 @@ func TestElectionDelay(t *testing.T) {
 	}
 }
 
-// TestElectionDelayInNewCell checks that a campaign keeps its lock delay if the cell enables delays a moment later.
-func TestElectionDelayInNewCell(t *testing.T) {
+// TestCampaignWaitsForNewClusterToEnableLockDelays checks that a campaign keeps its lock delay if the cell enables delays a moment later.
+func TestCampaignWaitsForNewClusterToEnableLockDelays(t *testing.T) {
 	const asked = 1500 * time.Millisecond
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s, enabledAt := mustOpenSession(t, c), time.Now().Add(newCellLevelTimeout*9/10)
@@ -75,8 +75,9 @@ func TestElectionDelayInNewCell(t *testing.T) {
 	})
 }
 
-// TestElectionDelayInOldCell checks that waiting for a cell to enable lock delays stays within the caller's time limits.
-func TestElectionDelayInOldCell(t *testing.T) {
+// TestCampaignWaitForLockDelaySupportRespectsTimeouts checks that waiting for a cell to enable lock delays stays within the caller's
+// time limits.
+func TestCampaignWaitForLockDelaySupportRespectsTimeouts(t *testing.T) {
 	for _, wait := range []time.Duration{time.Millisecond, 500 * time.Millisecond, 5 * time.Second} {
 		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 			s, began := mustOpenSession(t, c), time.Now()

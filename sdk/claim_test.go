@@ -68,9 +68,9 @@ func TestReconnectReportsEndedQueuedClaims(t *testing.T) {
 	})
 }
 
-// TestEndedGrantIsDetectedWithoutClaimList checks that the client detects a grant that ended while it was disconnected, even if the request
-// that lists the session's claims fails, for example because the response is too large.
-func TestEndedGrantIsDetectedWithoutClaimList(t *testing.T) {
+// TestReconnectDetectsLostLockEvenIfListingClaimsFails checks that the client detects a grant that ended while it was disconnected,
+// even if the request that lists the session's claims fails, for example because the response is too large.
+func TestReconnectDetectsLostLockEvenIfListingClaimsFails(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s, other := mustOpenSession(t, c), mustOpenSession(t, c)
 		gone, stays := mustLock(t, s, "gone"), mustLock(t, s, "stays")

@@ -196,7 +196,7 @@ func TestLockAndUnlock(t *testing.T) {
 	})
 }
 
-func TestLostRepliesTakeEffectOnce(t *testing.T) {
+func TestRequestsTakeEffectOnceDespiteLostResponses(t *testing.T) {
 	for name, match := range map[string]func(*api.Request) bool{"open": isOpen, "acquire": isAcquire, "release": isRelease} {
 		t.Run(name, func(t *testing.T) {
 			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
@@ -415,9 +415,9 @@ func TestTimeoutAfterRejectionsReportsErrNoLeader(t *testing.T) {
 	})
 }
 
-// TestRejectedRetryIsNotDefinite checks that the rejection of a retry is reported as an unknown outcome. The first attempt
+// TestRejectedRetryIsReportedAsUnknownOutcome checks that the rejection of a retry is reported as an unknown outcome. The first attempt
 // took effect and its response was lost, so the rejection does not prove that nothing happened.
-func TestRejectedRetryIsNotDefinite(t *testing.T) {
+func TestRejectedRetryIsReportedAsUnknownOutcome(t *testing.T) {
 	withFakeCell(t, func(c *Config) { c.Endpoints = c.Endpoints[:1] }, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		first := true
@@ -445,7 +445,7 @@ func TestRejectedRetryIsNotDefinite(t *testing.T) {
 	})
 }
 
-func TestLeavesANodeThatCannotServe(t *testing.T) {
+func TestClientFailsOverFromLeaderlessNode(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.setHook("n1:1", func(r *api.Request) fault {
 			return fault{refuse: &api.Error{Code: api.Code_NO_LEADER, Definite: true}}
@@ -463,7 +463,7 @@ func TestLeavesANodeThatCannotServe(t *testing.T) {
 	})
 }
 
-func TestLeavesASilentConnection(t *testing.T) {
+func TestClientFailsOverFromSilentNode(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		f.withLock(func() { f.nodes["n1:1"].dropsTraffic = true })
@@ -506,7 +506,7 @@ func TestTimeoutErrorNamesMissingLeader(t *testing.T) {
 	})
 }
 
-func TestFollowsTheLeaderWithoutFlapping(t *testing.T) {
+func TestClientFollowsLeaderWithoutFlapping(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		held := mustLock(t, s, "job")

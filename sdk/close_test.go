@@ -19,10 +19,10 @@ func anotherSession(t *testing.T, f *fakeCell) (*Session, func() error) {
 	return mustOpenSession(t, c), c.Close
 }
 
-// TestCloseWaitsForTheFunctionOfLead checks that after Close, the next leader takes over once the function passed to Lead has
-// returned: at once if it returns within the grace period of Close, and otherwise after the TTL. TestOptionPairs checks the same for
-// Do.
-func TestCloseWaitsForTheFunctionOfLead(t *testing.T) {
+// TestCloseKeepsLeadershipWhileLeadCallbackRuns checks that after Close, the next leader takes over once the function passed to Lead has
+// returned: at once if it returns within the grace period of Close, and otherwise after the TTL. TestOptionPairsPreserveLockGuarantees
+// checks the same for Do.
+func TestCloseKeepsLeadershipWhileLeadCallbackRuns(t *testing.T) {
 	for drain, reason := range map[time.Duration]EndReason{closeGrace / 2: ReasonReleased, 3 * closeGrace: ReasonExpired} {
 		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 			next, closeNext := anotherSession(t, f)
@@ -50,9 +50,9 @@ func TestCloseWaitsForTheFunctionOfLead(t *testing.T) {
 	}
 }
 
-// TestCloseKeepsOnlyLocksOfRunningFunctions checks that a function that does not return in time keeps only its own lock, and that Close
+// TestCloseKeepsOnlyLocksOfRunningCallbacks checks that a function that does not return in time keeps only its own lock, and that Close
 // releases the other locks.
-func TestCloseKeepsOnlyLocksOfRunningFunctions(t *testing.T) {
+func TestCloseKeepsOnlyLocksOfRunningCallbacks(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		for name, drain := range map[string]time.Duration{"quick": 0, "slow": time.Minute} {
 			go c.Do(t.Context(), name, func(ctx context.Context, _ Token) error {
@@ -75,9 +75,9 @@ func TestCloseKeepsOnlyLocksOfRunningFunctions(t *testing.T) {
 	})
 }
 
-// TestSessionCloseInsideAFunction checks that a session stays open in the cell while a function holds one of its locks reentrantly
-// from another session, even if that function itself closes the session.
-func TestSessionCloseInsideAFunction(t *testing.T) {
+// TestSessionCloseIsDeferredWhileReentrantCallbackRuns checks that a session stays open in the cell while a function holds one of its
+// locks reentrantly from another session, even if that function itself closes the session.
+func TestSessionCloseIsDeferredWhileReentrantCallbackRuns(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		err := c.Do(mustLock(t, s, "a").Context(), "a", func(ctx context.Context, _ Token) error {
@@ -111,9 +111,9 @@ func TestUnlockInFlightDuringCloseCountsAsRelease(t *testing.T) {
 	})
 }
 
-// TestCloseOnASlowConnection checks that the locks are released without waiting for the TTL, even if responses take longer than Close
-// waits, and however many waiters Close has to cancel.
-func TestCloseOnASlowConnection(t *testing.T) {
+// TestCloseReleasesLocksDespiteSlowResponses checks that the locks are released without waiting for the TTL, even if responses take
+// longer than Close waits, and however many waiters Close has to cancel.
+func TestCloseReleasesLocksDespiteSlowResponses(t *testing.T) {
 	withDelayedCell(t, func(t *testing.T, f *fakeCell, c *Client) {
 		next, closeNext := anotherSession(t, f)
 		defer closeNext()
@@ -138,9 +138,9 @@ func TestCloseOnASlowConnection(t *testing.T) {
 	})
 }
 
-// TestCloseWaitsForAnInnerFunction checks that Close releases a lock only after the functions that hold it reentrantly have returned
-// too.
-func TestCloseWaitsForAnInnerFunction(t *testing.T) {
+// TestCloseKeepsLockUntilReentrantCallbacksReturn checks that Close releases a lock only after the functions that hold it reentrantly
+// have returned too.
+func TestCloseKeepsLockUntilReentrantCallbacksReturn(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		go c.Do(t.Context(), "a", func(ctx context.Context, _ Token) error {
 			go c.Do(ctx, "a", func(ctx context.Context, _ Token) error {

@@ -95,7 +95,7 @@ func (c realCluster) cacheLock(s *sdk.Session, name string) *sdk.Lock {
 
 var keepLong = sdk.KeepFor(sdk.MaxKeepFor)
 
-func TestOrGrantsOneFreeLock(t *testing.T) {
+func TestOrOptionGrantsOneFreeLock(t *testing.T) {
 	c := newRealCluster(t)
 	client, s := c.newSession()
 	first, second := c.mustLock(s, "gpu1", sdk.Or("gpu0")), c.mustLock(s, "gpu1", sdk.Or("gpu0"))
@@ -203,9 +203,9 @@ func TestLockValueReachesNextHolder(t *testing.T) {
 	}
 }
 
-// TestCachedLockFencesKeys checks that only the current holder of a cached lock can make fenced writes. The cell accepts every token of
-// the token block, so the client has to reject the other tokens.
-func TestCachedLockFencesKeys(t *testing.T) {
+// TestOnlyCurrentHolderOfCachedLockCanMakeFencedWrites checks that only the current holder of a cached lock can make fenced writes. The
+// cell accepts every token of the token block, so the client has to reject the other tokens.
+func TestOnlyCurrentHolderOfCachedLockCanMakeFencedWrites(t *testing.T) {
 	c := newRealCluster(t)
 	client, s := c.newSession()
 	old := c.cacheLock(s, "a")

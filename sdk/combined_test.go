@@ -71,8 +71,9 @@ func TestTryLockGetsIdleLockCachedByDistantClient(t *testing.T) {
 	}
 }
 
-// TestPredecessorBelongsToFirstNamedLock checks that, with And, the predecessor belongs to the lock that the caller named first.
-func TestPredecessorBelongsToFirstNamedLock(t *testing.T) {
+// TestMultiLockReportsPreviousHolderOfFirstNamedLock checks that, with And, the predecessor belongs to the lock that the caller named
+// first.
+func TestMultiLockReportsPreviousHolderOfFirstNamedLock(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		lockAndUnlock(t, s, "a")
@@ -92,9 +93,9 @@ func TestPredecessorBelongsToFirstNamedLock(t *testing.T) {
 	})
 }
 
-// TestHolderOvertakesRequestForBothLocks checks that the holder of lock a gets lock b, although a request for both locks is queued ahead
-// of it.
-func TestHolderOvertakesRequestForBothLocks(t *testing.T) {
+// TestHolderGetsSecondLockAheadOfWaiterForBothLocks checks that the holder of lock a gets lock b, although a request for both locks is
+// queued ahead of it.
+func TestHolderGetsSecondLockAheadOfWaiterForBothLocks(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var both <-chan *Lock
 		wantError(t, "do", c.Do(t.Context(), "a", func(ctx context.Context, _ Token) error {

@@ -99,9 +99,9 @@ func TestSendQueueCompactionIsAmortized(t *testing.T) {
 	}
 }
 
-// TestBacksOffWhenConnectionsKeepBreaking checks that the client backs off if the nodes close each connection right after the greeting, and
-// that it reconnects soon after they recover.
-func TestBacksOffWhenConnectionsKeepBreaking(t *testing.T) {
+// TestClientBacksOffWhenConnectionsKeepBreaking checks that the client backs off if the nodes close each connection right after the
+// greeting, and that it reconnects soon after they recover.
+func TestClientBacksOffWhenConnectionsKeepBreaking(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		broken := 0
@@ -164,9 +164,9 @@ func clientWithoutWriter(t *testing.T, hook func(*api.Request) fault) (*Client, 
 	return c, l
 }
 
-// TestCallerWritesSoleRequestItself checks that the calling goroutine writes its request itself if no other request is in flight. The
+// TestSoleRequestBypassesWriterGoroutine checks that the calling goroutine writes its request itself if no other request is in flight. The
 // test's client has no writer goroutine that could write the request instead.
-func TestCallerWritesSoleRequestItself(t *testing.T) {
+func TestSoleRequestBypassesWriterGoroutine(t *testing.T) {
 	c, l := clientWithoutWriter(t, nil)
 	for range 3 {
 		if _, err := c.Put(t.Context(), "k", []byte("v")); err != nil {

@@ -6,9 +6,9 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestContentionFailsIfServerDoesNotReportWaiters checks that the contention channel closes once, and that an error gives the reason, if
-// the server does not report waiters.
-func TestContentionFailsIfServerDoesNotReportWaiters(t *testing.T) {
+// TestContentionWatchFailsIfServerDoesNotReportWaiters checks that the contention channel closes once, and that an error gives the
+// reason, if the server does not report waiters.
+func TestContentionWatchFailsIfServerDoesNotReportWaiters(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		setHookOnAllNodes(f, func(r *api.Request) fault {
 			if r.GetWatchContention() == nil {

@@ -83,9 +83,9 @@ func TestCredentialFile(t *testing.T) {
 	}
 }
 
-// TestMountedCredential checks that a world-readable credential file is accepted only if Kubernetes mounted it. Kubernetes lets all
-// users of a container read a mounted Secret.
-func TestMountedCredential(t *testing.T) {
+// TestWorldReadableCredentialIsAcceptedFromKubernetesMount checks that a world-readable credential file is accepted only if Kubernetes
+// mounted it. Kubernetes lets all users of a container read a mounted Secret.
+func TestWorldReadableCredentialIsAcceptedFromKubernetesMount(t *testing.T) {
 	for _, x := range []struct {
 		folder string
 		mode   os.FileMode
@@ -118,9 +118,9 @@ func TestMountedCredential(t *testing.T) {
 	}
 }
 
-// TestCredentialInPlainText checks that a credential is sent without TLS only to the local machine, unless the configuration allows
-// more.
-func TestCredentialInPlainText(t *testing.T) {
+// TestCredentialIsSentWithoutTLSOnlyToLocalhostByDefault checks that a credential is sent without TLS only to the local machine, unless
+// the configuration allows more.
+func TestCredentialIsSentWithoutTLSOnlyToLocalhostByDefault(t *testing.T) {
 	get := func() (string, error) { return "secret", nil }
 	for _, x := range []struct {
 		what   string
@@ -146,8 +146,8 @@ func TestCredentialInPlainText(t *testing.T) {
 	}
 }
 
-// TestDialWithAWrongCredential checks that Dial fails at once, not after its timeout, if the credential is rejected.
-func TestDialWithAWrongCredential(t *testing.T) {
+// TestDialFailsAtOnceWithWrongCredential checks that Dial fails at once, not after its timeout, if the credential is rejected.
+func TestDialFailsAtOnceWithWrongCredential(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newFakeCell(t, "n1:1", "n2:1", "n3:1")
 		f.credential = "right"

@@ -114,8 +114,8 @@ func TestDialOverTCPAndTLS(t *testing.T) {
 	}
 }
 
-// TestDialOfAWebServer checks that Dial reports when another program, not Conch, listens on the port.
-func TestDialOfAWebServer(t *testing.T) {
+// TestDialReportsThatEndpointIsNotConchServer checks that Dial reports when another program, not Conch, listens on the port.
+func TestDialReportsThatEndpointIsNotConchServer(t *testing.T) {
 	web := httptest.NewServer(http.NotFoundHandler())
 	defer web.Close()
 	_, err := Dial(t.Context(), Config{Endpoints: []string{web.Listener.Addr().String()}, DialTimeout: 500 * time.Millisecond})

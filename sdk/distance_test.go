@@ -10,8 +10,8 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestClientStaysOnDistantFollower checks that a healthy node is not suspected because its reads take two long round trips.
-func TestClientStaysOnDistantFollower(t *testing.T) {
+// TestClientStaysOnHealthyHighLatencyFollower checks that a healthy node is not suspected because its reads take two long round trips.
+func TestClientStaysOnHealthyHighLatencyFollower(t *testing.T) {
 	for _, latency := range []time.Duration{600 * time.Millisecond, 900 * time.Millisecond} {
 		t.Run(latency.String(), func(t *testing.T) {
 			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
@@ -39,8 +39,8 @@ func TestClientStaysOnDistantFollower(t *testing.T) {
 	}
 }
 
-// TestSlowResponsesLeaveTimeForAnotherNode checks that the scaled stall timeout has a limit.
-func TestSlowResponsesLeaveTimeForAnotherNode(t *testing.T) {
+// TestStallTimeoutIsCappedDespiteHighLatency checks that the scaled stall timeout has a limit.
+func TestStallTimeoutIsCappedDespiteHighLatency(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.putKeys("value", "key")
 		synctest.Wait() // The client has adopted its connection.
@@ -56,7 +56,7 @@ func TestSlowResponsesLeaveTimeForAnotherNode(t *testing.T) {
 	})
 }
 
-func TestSlowNodeWithoutLeaderGetsNoExtraTime(t *testing.T) {
+func TestHighLatencyDoesNotDelayFailoverFromLeaderlessNode(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.putKeys("value", "key")
 		synctest.Wait() // The client has adopted its connection.
@@ -74,9 +74,9 @@ func TestSlowNodeWithoutLeaderGetsNoExtraTime(t *testing.T) {
 	})
 }
 
-// TestWaitForFeatureLevelAtADistance checks that a request outlasts the start of a cell whose nodes are far apart, and that a caller
-// with a short timeout still learns that an old cell lacks the feature.
-func TestWaitForFeatureLevelAtADistance(t *testing.T) {
+// TestRequestWaitsForFeatureLevelInHighLatencyCluster checks that a request outlasts the start of a cell whose nodes are far apart, and
+// that a caller with a short timeout still learns that an old cell lacks the feature.
+func TestRequestWaitsForFeatureLevelInHighLatencyCluster(t *testing.T) {
 	requests := map[string]func(context.Context, *Client, *Session) error{
 		"lock": func(ctx context.Context, _ *Client, s *Session) error {
 			_, err := s.Lock(ctx, "job", AtLeast(time.Second))

@@ -118,9 +118,9 @@ func TestCampaign(t *testing.T) {
 	})
 }
 
-// TestLeaderCommandsHappenOnce checks that a leader's commands take effect exactly once, although responses are lost and connections
-// break.
-func TestLeaderCommandsHappenOnce(t *testing.T) {
+// TestLeaderCommandsTakeEffectOnceDespiteLostResponses checks that a leader's commands take effect exactly once, although responses are
+// lost and connections break.
+func TestLeaderCommandsTakeEffectOnceDespiteLostResponses(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a, b := mustOpenSession(t, c), mustOpenSession(t, c)
 		setHookOnAllNodes(f, faultOnNth(1, fault{loseReply: true, kill: true}, isCampaign))
@@ -243,9 +243,9 @@ func TestEndReasonIsReportedAfterReconnect(t *testing.T) {
 	})
 }
 
-// TestCandidatesReattach checks that after a reconnect, a candidate learns that it was elected, and a leader learns that it still
-// leads.
-func TestCandidatesReattach(t *testing.T) {
+// TestCandidateAndLeaderLearnTheirStatusAfterReconnect checks that after a reconnect, a candidate learns that it was elected, and a
+// leader learns that it still leads.
+func TestCandidateAndLeaderLearnTheirStatusAfterReconnect(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a, b := mustOpenSession(t, c), mustOpenSession(t, c)
 		one := mustLead(t, a, "e", "one")

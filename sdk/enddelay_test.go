@@ -9,9 +9,9 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestEndDelay checks that the client tells the cell when the work under a lost grant has stopped: on EndDelay, when the function
-// passed to Do or Lead returns, and when the session campaigns again.
-func TestEndDelay(t *testing.T) {
+// TestClientEndsLockDelayOnceWorkUnderLostLockStops checks that the client tells the cell when the work under a lost grant has stopped:
+// on EndDelay, when the function passed to Do or Lead returns, and when the session campaigns again.
+func TestClientEndsLockDelayOnceWorkUnderLostLockStops(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var ended []string // the names of the locks and elections
 		f.setHook("n1:1", func(r *api.Request) fault {

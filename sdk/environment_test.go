@@ -88,7 +88,7 @@ func TestConfigFromEnvNamesTheInvalidVariable(t *testing.T) {
 	}
 }
 
-func TestConfigFromEnvFollowsRenewedCertificates(t *testing.T) {
+func TestConfigFromEnvReloadsRenewedCertificates(t *testing.T) {
 	t.Chdir(t.TempDir())
 	writeKeyPair(t, "client", "first")
 	cfg, err := configWithEnv(t, "CERT=client.pem", "TLS_KEY=client.key", "KEY=config/limit")

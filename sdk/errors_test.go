@@ -44,8 +44,8 @@ func TestErrorNamesOperationAndObjectOnce(t *testing.T) {
 	}
 }
 
-// TestUnreachableNamesEndpointsOnce checks that the error message names each unreachable endpoint only once.
-func TestUnreachableNamesEndpointsOnce(t *testing.T) {
+// TestUnreachableErrorNamesEachEndpointOnce checks that the error message names each unreachable endpoint only once.
+func TestUnreachableErrorNamesEachEndpointOnce(t *testing.T) {
 	refused := &net.OpError{
 		Op:   "dial",
 		Net:  "tcp",
@@ -59,8 +59,8 @@ func TestUnreachableNamesEndpointsOnce(t *testing.T) {
 	}
 }
 
-// TestRequestUnknownToTheFirstRelease covers a node of the first release, which rejects an unknown request as malformed.
-func TestRequestUnknownToTheFirstRelease(t *testing.T) {
+// TestUnknownRequestErrorFromOldServerMapsToNotEnabled covers a node of the first release, which rejects an unknown request as malformed.
+func TestUnknownRequestErrorFromOldServerMapsToNotEnabled(t *testing.T) {
 	err := errorFromWire("add member", "n4", &api.Error{
 		Code:     api.Code_INVALID_ARGUMENT,
 		Message:  "op: the request 1 asks for nothing that is known",

@@ -65,7 +65,7 @@ func wantState(t *testing.T, f *fakeCell, sessions, holders, waiters int) {
 	wantEqual(t, "waiters of lock x", w, waiters)
 }
 
-func TestRoundTripsOfTheFirstLock(t *testing.T) {
+func TestFirstLockTakesExpectedNumberOfRoundTrips(t *testing.T) {
 	for _, tc := range []struct {
 		name           string
 		change         func(*fakeCell, *Config)
@@ -98,7 +98,7 @@ func TestRoundTripsOfTheFirstLock(t *testing.T) {
 	}
 }
 
-func TestRoundTripsOfTheFirstCampaign(t *testing.T) {
+func TestFirstCampaignTakesTwoRoundTrips(t *testing.T) {
 	withDistantCell(t, nil, func(t *testing.T, f *fakeCell, c *Client, trips func() int) {
 		err := c.Lead(t.Context(), "e", func(context.Context, Token) error {
 			if trips() != 2 || f.requestCount("campaign") != 0 {
@@ -112,7 +112,7 @@ func TestRoundTripsOfTheFirstCampaign(t *testing.T) {
 	})
 }
 
-func TestCloseNoWait(t *testing.T) {
+func TestCloseNoWaitSavesRoundTripOnlyIfLocksAreReleased(t *testing.T) {
 	for _, release := range []bool{true, false} {
 		withDistantCell(t, nil, func(t *testing.T, f *fakeCell, c *Client, trips func() int) {
 			s := mustOpenSession(t, c, WithFirstLock("x"))
@@ -128,9 +128,9 @@ func TestCloseNoWait(t *testing.T) {
 	}
 }
 
-// TestCloseNoWaitWaitsForTheKeysOfASession checks that the keys attached to a session are gone when the client has closed. A command
+// TestCloseNoWaitStillWaitsIfSessionOwnsKeys checks that the keys attached to a session are gone when the client has closed. A command
 // under conch lock or conch elect can attach such keys, and they must be gone when conch exits.
-func TestCloseNoWaitWaitsForTheKeysOfASession(t *testing.T) {
+func TestCloseNoWaitStillWaitsIfSessionOwnsKeys(t *testing.T) {
 	for _, campaign := range []bool{false, true} {
 		withDistantCell(t, nil, func(t *testing.T, f *fakeCell, c *Client, trips func() int) {
 			s := mustOpenSession(t, c)
@@ -152,7 +152,7 @@ func TestCloseNoWaitWaitsForTheKeysOfASession(t *testing.T) {
 	}
 }
 
-func TestFirstLockThatIsHeld(t *testing.T) {
+func TestWithFirstLockQueuesOrFailsIfLockIsHeld(t *testing.T) {
 	withDistantCell(t, nil, func(t *testing.T, f *fakeCell, c *Client, trips func() int) {
 		held := mustLock(t, mustOpenSession(t, c, WithFirstLock("x")), "x")
 		_, err := mustOpenSession(t, c, WithFirstLock("x", WithWait(0))).TryLock(t.Context(), "x")
@@ -173,7 +173,7 @@ func TestFirstLockThatIsHeld(t *testing.T) {
 	})
 }
 
-func TestOtherOptionsReplaceTheFirstLock(t *testing.T) {
+func TestLockWithDifferentOptionsReplacesWithFirstLockGrant(t *testing.T) {
 	withDistantCell(t, nil, func(t *testing.T, f *fakeCell, c *Client, _ func() int) {
 		s := mustOpenSession(t, c, WithFirstLock("x"))
 		mustLock(t, s, "y")
@@ -183,7 +183,7 @@ func TestOtherOptionsReplaceTheFirstLock(t *testing.T) {
 	})
 }
 
-func TestFirstLockExecutesOnce(t *testing.T) {
+func TestWithFirstLockAcquiresOnceDespiteRetries(t *testing.T) {
 	for name, change := range map[string]func(*fakeNode){
 		"another endpoint wins the race": func(n *fakeNode) { n.responseDelay = time.Second },
 		"the connection breaks":          func(n *fakeNode) { n.hook = faultOnNth(1, fault{loseReply: true, kill: true}, isOpen) },
@@ -240,7 +240,7 @@ func TestAbandonedFirstLockIsNotResent(t *testing.T) {
 		})
 }
 
-func TestFirstUseFailsLikeDial(t *testing.T) {
+func TestConnectOnFirstUseReturnsSameErrorsAsDial(t *testing.T) {
 	for name, change := range map[string]func(*fakeCell, *Config){
 		"unreachable":      func(_ *fakeCell, c *Config) { c.Endpoints = []string{"n4:1"} },
 		"silent":           func(f *fakeCell, c *Config) { f.nodes["n1:1"].dropsTraffic, c.Endpoints = true, c.Endpoints[:1] },
@@ -272,7 +272,7 @@ func TestFirstUseFailsLikeDial(t *testing.T) {
 	}
 }
 
-func TestNextCallConnectsAfterAFailure(t *testing.T) {
+func TestConnectOnFirstUseRetriesAfterFirstCallTimesOut(t *testing.T) {
 	withDistantCell(t, nil, func(t *testing.T, f *fakeCell, c *Client, _ func() int) {
 		f.disconnectAll()
 		impatient := make(chan error)

@@ -6,7 +6,7 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-func TestForceBreakIsNeverAPlainBreakOnAnOlderNode(t *testing.T) {
+func TestForceBreakFailsAndKeepsLockOnOlderNode(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		a, b := mustLock(t, s, "a"), mustLock(t, s, "b")

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// TestDetach checks, for each lock option, that a detached lock outlives its client, that another client can renew and
-// release it, and that the stale handle does not affect the next holder.
-func TestDetach(t *testing.T) {
+// TestDetachedLockOutlivesClientAndWorksFromAnotherClient checks, for each lock option, that a detached lock outlives its client, that
+// another client can renew and release it, and that the stale handle does not affect the next holder.
+func TestDetachedLockOutlivesClientAndWorksFromAnotherClient(t *testing.T) {
 	for _, row := range pairOptions {
 		if row.option == nil || row.name == "KeepFor" {
 			continue
@@ -81,7 +81,7 @@ func checkStale(t *testing.T, c *Client, h Handle, next *Lock) {
 	}
 }
 
-func TestHandleExpires(t *testing.T) {
+func TestDetachedLockExpiresAfterItsTTL(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		h, began := detachFromNewClient(t, f), time.Now()
 		next := mustLock(t, mustOpenSession(t, c), "b")
@@ -92,7 +92,7 @@ func TestHandleExpires(t *testing.T) {
 	})
 }
 
-func TestDetachIsRejected(t *testing.T) {
+func TestInvalidDetachAndReleaseHandleCallsAreRejected(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		ctx, s := t.Context(), mustOpenSession(t, c)
 		first, second := mustLock(t, s, "a"), mustLock(t, s, "b")

@@ -86,7 +86,7 @@ func TestCandidateQueuesOnlyWhileHealthy(t *testing.T) {
 	})
 }
 
-func TestLeaderStepsDownAfterConsecutiveFailures(t *testing.T) {
+func TestLeaderStepsDownAfterConsecutiveFailedHealthChecks(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var h switchedHealth
 		l := mustLead(t, mustOpenSession(t, c), "e", "", h.campaignOption())
@@ -135,7 +135,7 @@ func TestHungLeaderStepsDown(t *testing.T) {
 	})
 }
 
-func TestUnhealthyCampaignEnds(t *testing.T) {
+func TestUnhealthyCandidateStopsWaitingOnTimeoutOrSessionEnd(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var h switchedHealth
 		h.failing.Store(true)
@@ -164,7 +164,7 @@ func TestUnhealthyCampaignEnds(t *testing.T) {
 	})
 }
 
-func TestLeadReturnsAfterRecovery(t *testing.T) {
+func TestLeadRegainsLeadershipAfterHealthCheckRecovers(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var h switchedHealth
 		var handler LeaderHandler
@@ -188,9 +188,9 @@ func TestLeadReturnsAfterRecovery(t *testing.T) {
 	})
 }
 
-// TestLoadBalancerGetsTheLockDelay checks that the HTTP handler responds with 503 for the whole lock delay before the next leader
-// takes over, however the leadership ends.
-func TestLoadBalancerGetsTheLockDelay(t *testing.T) {
+// TestLeaderHandlerReturns503ThroughoutLockDelay checks that the HTTP handler responds with 503 for the whole lock delay before the
+// next leader takes over, however the leadership ends.
+func TestLeaderHandlerReturns503ThroughoutLockDelay(t *testing.T) {
 	const delay = 20 * time.Second
 	type scene struct {
 		f      *fakeCell
@@ -232,7 +232,7 @@ func TestLoadBalancerGetsTheLockDelay(t *testing.T) {
 	}
 }
 
-func TestHandlerFollowsTheLeadersOwnDeadline(t *testing.T) {
+func TestLeaderHandlerReturns503AtDeadlineWhileDisconnected(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var handler LeaderHandler
 		l := mustLead(t, mustOpenSession(t, c), "e", "", WithLeaderHandler(&handler))

@@ -197,9 +197,9 @@ func TestReentrantLockSharesOuterGrant(t *testing.T) {
 	})
 }
 
-// TestReentrantLockIsLost checks that an inner holder learns why the lock was lost, and does not end the lock delay, because the outer
-// holder may still be running.
-func TestReentrantLockIsLost(t *testing.T) {
+// TestInnerReentrantHolderLearnsOfLossAndKeepsLockDelay checks that an inner holder learns why the lock was lost, and does not end the
+// lock delay, because the outer holder may still be running.
+func TestInnerReentrantHolderLearnsOfLossAndKeepsLockDelay(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		err := c.Do(t.Context(), "a", func(outer context.Context, _ Token) error {
 			err := c.Do(outer, "a", func(ctx context.Context, _ Token) error {
@@ -217,9 +217,9 @@ func TestReentrantLockIsLost(t *testing.T) {
 	})
 }
 
-// TestHolderOvertakesWaiterThatItBlocks checks that callers that acquire lock a before lock b never deadlock, although a request for
-// both locks is queued at b ahead of the holder of a.
-func TestHolderOvertakesWaiterThatItBlocks(t *testing.T) {
+// TestOrderedLockingDoesNotDeadlockWithMultiLockWaiter checks that callers that acquire lock a before lock b never deadlock, although a
+// request for both locks is queued at b ahead of the holder of a.
+func TestOrderedLockingDoesNotDeadlockWithMultiLockWaiter(t *testing.T) {
 	for name, opts := range map[string][]LockOption{
 		"wait": nil, "try": {WithWait(0)}, "cached": {KeepFor(time.Second)}, "shared": {Shared()},
 	} {

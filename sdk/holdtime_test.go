@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
-// TestAtMostEndsLockWhileDisconnected checks that a disconnected holder loses its lock when its maximum hold time is over, without
+// TestMaxHoldTimeEndsLockWhileDisconnected checks that a disconnected holder loses its lock when its maximum hold time is over, without
 // waiting for its session to expire.
-func TestAtMostEndsLockWhileDisconnected(t *testing.T) {
+func TestMaxHoldTimeEndsLockWhileDisconnected(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c, WithTTL(time.Hour))
 		l, e := mustLock(t, s, "job", AtMost(time.Minute)), mustLead(t, s, "site", "", AtMost(2*time.Minute))
@@ -78,10 +78,10 @@ func TestInvalidHoldTimesAreRejected(t *testing.T) {
 	})
 }
 
-// TestAtMostOfALeaderThatWaited checks that a leader with AtMost stops when the cell ends its leadership. It must not stop later if
-// responses are delayed, or earlier because it waited in the queue, even if it was disconnected when it was elected. TestOptionPairs
-// checks the same for locks.
-func TestAtMostOfALeaderThatWaited(t *testing.T) {
+// TestMaxHoldTimeOfLeaderExcludesTimeInQueue checks that a leader with AtMost stops when the cell ends its leadership. It must not stop
+// later if responses are delayed, or earlier because it waited in the queue, even if it was disconnected when it was elected.
+// TestOptionPairsPreserveLockGuarantees checks the same for locks.
+func TestMaxHoldTimeOfLeaderExcludesTimeInQueue(t *testing.T) {
 	for _, disconnected := range []bool{false, true} {
 		withDelayedCell(t, func(t *testing.T, f *fakeCell, c *Client) {
 			first, s := mustOpenSession(t, c), mustOpenSession(t, c, WithTTL(time.Hour))
@@ -106,9 +106,9 @@ func TestAtMostOfALeaderThatWaited(t *testing.T) {
 	}
 }
 
-// TestAtMostAfterASlowRequest checks that the time that a request takes to reach the cell is not permanently deducted from the maximum
-// hold time.
-func TestAtMostAfterASlowRequest(t *testing.T) {
+// TestMaxHoldTimeIsNotShortenedBySlowRequest checks that the time that a request takes to reach the cell is not permanently deducted
+// from the maximum hold time.
+func TestMaxHoldTimeIsNotShortenedBySlowRequest(t *testing.T) {
 	for _, delay := range []time.Duration{300 * time.Millisecond, 900 * time.Millisecond} {
 		bubble.Test(t, func(t *testing.T) {
 			node, start := memcell.NewNode(t, time.Now()), time.Now()

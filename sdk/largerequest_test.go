@@ -8,9 +8,9 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestLargeWriteIsSentOnce lets a follower need four seconds for a large write. The client must neither suspect that node nor move
+// TestSlowLargeWriteIsNotResent lets a follower need four seconds for a large write. The client must neither suspect that node nor move
 // to the leader meanwhile, because a second copy would delay the keep-alives of the whole cell again.
-func TestLargeWriteIsSentOnce(t *testing.T) {
+func TestSlowLargeWriteIsNotResent(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c, WithTTL(time.Minute))
 		var copies atomic.Int64

@@ -147,7 +147,7 @@ func TestCachedLockIsReleasedOnRecall(t *testing.T) {
 	})
 }
 
-func TestRecallBeforeGrantPreventsCaching(t *testing.T) {
+func TestLockIsNotCachedIfRecalledBeforeGrant(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s, other := sessionAllowedToCache(t, f, c, "a"), mustOpenSession(t, c)
 		f.withLock(func() {
@@ -185,9 +185,9 @@ func TestDisconnectedClientCachesNoLocks(t *testing.T) {
 	})
 }
 
-// TestLocalWaitsEndLikeWaitsInTheCell checks that calls that wait locally for a cached lock of their own session have the same outcomes
-// as calls that wait in the cell.
-func TestLocalWaitsEndLikeWaitsInTheCell(t *testing.T) {
+// TestLocalWaitForCachedLockHasSameOutcomesAsServerWait checks that calls that wait locally for a cached lock of their own session have
+// the same outcomes as calls that wait in the cell.
+func TestLocalWaitForCachedLockHasSameOutcomesAsServerWait(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := sessionAllowedToCache(t, f, c, "a")
 		held := mustLock(t, s, "a", keepFiveSeconds)
@@ -209,9 +209,9 @@ func TestLocalWaitsEndLikeWaitsInTheCell(t *testing.T) {
 	})
 }
 
-// TestNestedWaitGoesToTheCell checks that a caller that holds one cached lock waits for another lock in the cell, which must see that
-// dependency. The cell must not mistake a later holder of the first lock for that caller.
-func TestNestedWaitGoesToTheCell(t *testing.T) {
+// TestHolderOfCachedLockWaitsForSecondLockOnServer checks that a caller that holds one cached lock waits for another lock in the cell,
+// which must see that dependency. The cell must not mistake a later holder of the first lock for that caller.
+func TestHolderOfCachedLockWaitsForSecondLockOnServer(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := sessionAllowedToCache(t, f, c, "a", "b")
 		mustLock(t, s, "b", keepFiveSeconds)
@@ -273,9 +273,9 @@ func TestKeepForHasNoEffectWithoutTokenBlock(t *testing.T) {
 	})
 }
 
-// TestBrokenCachedLockEndsItsDelay checks that the lock delay of a broken cached lock ends when no work runs under the lock: at once if
-// it is idle, and otherwise after its last shared holder.
-func TestBrokenCachedLockEndsItsDelay(t *testing.T) {
+// TestLockDelayOfBrokenCachedLockEndsOnceLockIsIdle checks that the lock delay of a broken cached lock ends when no work runs under the
+// lock: at once if it is idle, and otherwise after its last shared holder.
+func TestLockDelayOfBrokenCachedLockEndsOnceLockIsIdle(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s, sent, delay := sessionAllowedToCache(t, f, c, "idle", "a"), recordReleases(f), WithLockDelay(time.Minute)
 		lockAndUnlock(t, s, "idle", keepFiveSeconds, delay)
@@ -334,9 +334,9 @@ func TestOnlyTheNewestIdleLocksStayCached(t *testing.T) {
 	})
 }
 
-// TestOrOnAnOlderServer checks that Or fails with ErrNotEnabled on an older server, which would ignore the option and grant all the
-// locks.
-func TestOrOnAnOlderServer(t *testing.T) {
+// TestOrOptionFailsWithErrNotEnabledOnOlderServer checks that Or fails with ErrNotEnabled on an older server, which would ignore the
+// option and grant all the locks.
+func TestOrOptionFailsWithErrNotEnabledOnOlderServer(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.withLock(func() { f.actsAsReleased = true })
 		s := mustOpenSession(t, c)

@@ -135,7 +135,7 @@ func TestManyClientsSpreadTheirReconnects(t *testing.T) {
 	})
 }
 
-func TestSecondAttemptsAreSpreadOut(t *testing.T) {
+func TestManyClientsJitterTheirSecondConnectionAttempts(t *testing.T) {
 	for _, tc := range []struct{ timeout, earliest, latest time.Duration }{
 		{timeout: defaultDialTimeout, earliest: 900 * time.Millisecond, latest: 1250 * time.Millisecond},
 		{timeout: 2 * time.Second, earliest: 375 * time.Millisecond, latest: 500 * time.Millisecond},
@@ -169,7 +169,7 @@ func TestFailoverFromKilledNodesIsImmediate(t *testing.T) {
 		f.killNode("n1:1")
 		synctest.Wait()
 		if times := dials.dialTimes("n3:1"); !slices.Equal(times, []time.Duration{0}) {
-			t.Errorf("connections to the last node after %v, want one at once", times)
+			t.Errorf("the client dialed the last node n3 at the times %v, want [0s], one immediate dial", times)
 		}
 	})
 }
@@ -192,9 +192,9 @@ func TestManyClientsSpreadTheirMovesToANewLeader(t *testing.T) {
 	})
 }
 
-// TestNewClientConnectsWithoutSpreadDelay checks that a new client tries the second endpoint after 250 ms, and is connected to the leader
-// one second later.
-func TestNewClientConnectsWithoutSpreadDelay(t *testing.T) {
+// TestNewClientConnectsWithoutReconnectJitter checks that a new client tries the second endpoint after 250 ms, and is connected to the
+// leader one second later.
+func TestNewClientConnectsWithoutReconnectJitter(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newFakeCell(t, "n1:1", "n2:1", "n3:1")
 		defer f.wg.Wait()

@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-// TestCredentialInReadOnlyMemory covers credential files on a read-only in-memory mount, which is how Docker secrets and single files
-// of a Kubernetes Secret are mounted.
-func TestCredentialInReadOnlyMemory(t *testing.T) {
+// TestWorldReadableCredentialIsAcceptedOnReadOnlyTmpfs covers credential files on a read-only in-memory mount, which is how Docker
+// secrets and single files of a Kubernetes Secret are mounted.
+func TestWorldReadableCredentialIsAcceptedOnReadOnlyTmpfs(t *testing.T) {
 	const mounted = "CONCH_TEST_MOUNTED"
 	if dir := os.Getenv(mounted); dir != "" {
 		for file, ok := range map[string]bool{"/fixed/token": true, "/changing/token": false} {
@@ -29,7 +29,7 @@ func TestCredentialInReadOnlyMemory(t *testing.T) {
 	}
 	const script = `set -e; cd "$1"
 for d in fixed changing; do mkdir $d; mount -t tmpfs none $d; echo secret >$d/token; chmod 644 $d/token; done
-mount -o remount,ro none fixed; echo mounted; exec "$2" -test.run '^TestCredentialInReadOnlyMemory$'`
+mount -o remount,ro none fixed; echo mounted; exec "$2" -test.run '^TestWorldReadableCredentialIsAcceptedOnReadOnlyTmpfs$'`
 	dir := t.TempDir()
 	c := exec.Command("unshare", "--map-root-user", "--mount", "sh", "-c", script, "sh", dir, os.Args[0])
 	c.Env = append(os.Environ(), mounted+"="+dir)

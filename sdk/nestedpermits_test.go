@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// TestNestedPermitsFollowAResize checks that the capacity in the cell decides how many nested requests are granted. Each request asks
-// for one permit and states a capacity of 2.
-func TestNestedPermitsFollowAResize(t *testing.T) {
+// TestNestedSemaphoreRequestsObeyResizedCapacity checks that the capacity in the cell decides how many nested requests are granted.
+// Each request asks for one permit and states a capacity of 2.
+func TestNestedSemaphoreRequestsObeyResizedCapacity(t *testing.T) {
 	for _, capacity := range []int{2, 3, 8} {
 		withFakeCell(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
 			_, err := c.ResizeSemaphore(t.Context(), "x", capacity, "")
@@ -26,7 +26,7 @@ func TestNestedPermitsFollowAResize(t *testing.T) {
 	}
 }
 
-func TestReentrantPermitsWithTheNewCapacity(t *testing.T) {
+func TestReentrantSemaphoreRequestAcceptsResizedCapacity(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		outer := mustLock(t, s, "x", Permits(2, 2))
@@ -39,9 +39,9 @@ func TestReentrantPermitsWithTheNewCapacity(t *testing.T) {
 	})
 }
 
-// TestResizeToTheCapacityInUseStaysInForce checks that a resize to the current capacity, which changes nothing at first, outlasts the
-// holders like any other resize.
-func TestResizeToTheCapacityInUseStaysInForce(t *testing.T) {
+// TestSemaphoreResizeToCurrentCapacityOutlastsHolders checks that a resize to the current capacity, which changes nothing at first,
+// outlasts the holders like any other resize.
+func TestSemaphoreResizeToCurrentCapacityOutlastsHolders(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
 		ctx, s := t.Context(), mustOpenSession(t, c)
 		l := mustLock(t, s, "x", Permits(1, 1))

@@ -130,8 +130,9 @@ func TestObserveReportsHowALeadershipEnded(t *testing.T) {
 	})
 }
 
-// TestObserveOverReconnects checks that an observer gets every change once and in order, although its connection breaks repeatedly.
-func TestObserveOverReconnects(t *testing.T) {
+// TestObserverGetsEveryChangeOnceAcrossReconnects checks that an observer gets every change once and in order, although its connection
+// breaks repeatedly.
+func TestObserverGetsEveryChangeOnceAcrossReconnects(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
@@ -163,7 +164,7 @@ func TestObserveOverReconnects(t *testing.T) {
 	})
 }
 
-func TestObservePrefixBeginsWithAllElections(t *testing.T) {
+func TestObservePrefixFirstReportsAllExistingElections(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
@@ -236,8 +237,8 @@ func TestObserveFromCompactedRevisionFails(t *testing.T) {
 	})
 }
 
-// TestObserveFindsGaps checks that the observer detects changes that the cell has skipped.
-func TestObserveFindsGaps(t *testing.T) {
+// TestObserverDetectsSkippedChanges checks that the observer detects changes that the cell has skipped.
+func TestObserverDetectsSkippedChanges(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		one := mustLead(t, s, "e", "one")
@@ -534,9 +535,9 @@ func TestLeadResignsOnPanic(t *testing.T) {
 	})
 }
 
-// TestObservePrefixOverCompactions covers a compaction between two pages of the observer's initial read. All pages must come from one
-// revision.
-func TestObservePrefixOverCompactions(t *testing.T) {
+// TestObservePrefixReadsOneRevisionDespiteCompaction covers a compaction between two pages of the observer's initial read. All pages
+// must come from one revision.
+func TestObservePrefixReadsOneRevisionDespiteCompaction(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		for i := range 5 { // three pages
@@ -576,9 +577,9 @@ func TestObservePrefixOverCompactions(t *testing.T) {
 	})
 }
 
-// TestObserveAfterCompactionWhileDisconnected compacts the history while an observer is disconnected. The observer must continue if its
-// election is unchanged, and otherwise fail with ErrCompacted.
-func TestObserveAfterCompactionWhileDisconnected(t *testing.T) {
+// TestObserverResumesAfterCompactionOnlyIfElectionIsUnchanged compacts the history while an observer is disconnected. The observer must
+// continue if its election is unchanged, and otherwise fail with ErrCompacted.
+func TestObserverResumesAfterCompactionOnlyIfElectionIsUnchanged(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		mustLead(t, mustOpenSession(t, c), "e", "v")
 		next, stop := iter.Pull2(c.Observe(t.Context(), "e"))

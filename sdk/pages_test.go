@@ -11,9 +11,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
-// TestRangePages checks that the pages of a range read return the keys of a single revision, in order and up to the limit, and that
-// the cell counts the keys only once.
-func TestRangePages(t *testing.T) {
+// TestRangePagesReturnKeysOfOneRevisionInOrder checks that the pages of a range read return the keys of a single revision, in order and
+// up to the limit, and that the cell counts the keys only once.
+func TestRangePagesReturnKeysOfOneRevisionInOrder(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		const keys = 2*keyPageSize + 500
 		f.mu.Lock()

@@ -68,9 +68,9 @@ var rejectedPairs = map[[2]string]string{
 	{"ResizeSemaphore", "Proclaim"}: "exclusive",
 }
 
-// TestOptionPairs combines every option and every pair of options with every way in which a lock can end, with prompt and with late
-// responses. The guarantees in docs/semantics.md define the expected results; see pairScenario.
-func TestOptionPairs(t *testing.T) {
+// TestOptionPairsPreserveLockGuarantees combines every option and every pair of options with every way in which a lock can end, with
+// prompt and with late responses. The guarantees in docs/semantics.md define the expected results; see pairScenario.
+func TestOptionPairsPreserveLockGuarantees(t *testing.T) {
 	for i, first := range pairOptions {
 		for _, second := range pairOptions[i:] {
 			pair := [2]string{first.name, second.name}
@@ -120,8 +120,8 @@ func checkRejected(t *testing.T, pair [2]string, options []LockOption, reason st
 	})
 }
 
-// TestEveryLockOptionHasARow fails for an exported option that TestOptionPairs does not try.
-func TestEveryLockOptionHasARow(t *testing.T) {
+// TestPairwiseOptionTestCoversEveryLockOption fails for an exported option that TestOptionPairsPreserveLockGuarantees does not try.
+func TestPairwiseOptionTestCoversEveryLockOption(t *testing.T) {
 	rows := map[string]bool{}
 	for _, row := range pairOptions {
 		rows[row.name] = true

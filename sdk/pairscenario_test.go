@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// pairScenario is one run of TestOptionPairs. The subject is the client that uses the options, on a node whose responses
-// may be delayed. The subject has a previous holder and a successor, which both use another node and no options.
+// pairScenario is one run of TestOptionPairsPreserveLockGuarantees. The subject is the client that uses the options, on a node whose
+// responses may be delayed. The subject has a previous holder and a successor, which both use another node and no options.
 type pairScenario struct {
 	*testing.T
 	cell    *fakeCell

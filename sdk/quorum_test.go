@@ -66,9 +66,9 @@ func logWatch(t *testing.T, c *Client) *watchLog {
 	return l
 }
 
-// TestLeavesStaleNode checks that the client leaves a node without a quorum on its own. Like the released servers, the fake nodes do
-// not disconnect their clients.
-func TestLeavesStaleNode(t *testing.T) {
+// TestClientFailsOverFromNodeWithoutQuorum checks that the client leaves a node without a quorum on its own. Like the released servers,
+// the fake nodes do not disconnect their clients.
+func TestClientFailsOverFromNodeWithoutQuorum(t *testing.T) {
 	faults := map[string]func(*fakeCell){
 		"cut off":     func(f *fakeCell) { f.nodes["n1:1"].cutOff = true },
 		"hung":        func(f *fakeCell) { f.nodes["n1:1"].dropsTraffic = true },
@@ -139,7 +139,7 @@ func behindLoadBalancer(cfg *Config) {
 	}
 }
 
-func TestLeavesStaleNodeBehindLoadBalancer(t *testing.T) {
+func TestWatchFailsOverFromPartitionedNodeBehindLoadBalancer(t *testing.T) {
 	withFakeCell(t, behindLoadBalancer, func(t *testing.T, f *fakeCell, c *Client) {
 		l := logWatch(t, c)
 		f.withLock(func() {
@@ -224,7 +224,7 @@ func TestLeaderChangeDisturbsNoWatch(t *testing.T) {
 	})
 }
 
-func TestQuorumProbes(t *testing.T) {
+func TestClientProbesQuorumOnlyWhenNeeded(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		time.Sleep(quorumInterval / 2)
 		s := mustOpenSession(t, c)

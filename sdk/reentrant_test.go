@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// TestReentrantNestsOnOneGoroutine checks that nested reentrant calls on one goroutine do not deadlock if they pass on the outer
-// holder's context instead of the context of their own lock.
-func TestReentrantNestsOnOneGoroutine(t *testing.T) {
+// TestNestedReentrantLocksOnOneGoroutineDoNotDeadlock checks that nested reentrant calls on one goroutine do not deadlock if they pass
+// on the outer holder's context instead of the context of their own lock.
+func TestNestedReentrantLocksOnOneGoroutineDoNotDeadlock(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		ctx := mustLock(t, s, "a").Context()
@@ -32,7 +32,8 @@ func TestReentrantNestsOnOneGoroutine(t *testing.T) {
 }
 
 // TestReentrantWaitEndsLikeAnOrdinaryWait checks that a reentrant request that waits for a sibling (another reentrant holder of the same
-// outer lock) can end in the same ways as a wait for an ordinary lock. TestOptionPairs checks that siblings exclude each other.
+// outer lock) can end in the same ways as a wait for an ordinary lock. TestOptionPairsPreserveLockGuarantees checks that siblings
+// exclude each other.
 func TestReentrantWaitEndsLikeAnOrdinaryWait(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
@@ -55,7 +56,7 @@ func TestReentrantWaitEndsLikeAnOrdinaryWait(t *testing.T) {
 	})
 }
 
-func TestReentrantReadersEnterTogether(t *testing.T) {
+func TestReentrantSharedLocksCanBeHeldConcurrently(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		ctx := mustLock(t, s, "a", Shared()).Context()
@@ -65,9 +66,9 @@ func TestReentrantReadersEnterTogether(t *testing.T) {
 	})
 }
 
-// TestReentrantReleasesOutOfOrder checks that one goroutine can release its reentrant locks in any order, and that other reentrant
-// requests wait until all of these locks are released.
-func TestReentrantReleasesOutOfOrder(t *testing.T) {
+// TestReentrantLocksCanBeReleasedInAnyOrder checks that one goroutine can release its reentrant locks in any order, and that other
+// reentrant requests wait until all of these locks are released.
+func TestReentrantLocksCanBeReleasedInAnyOrder(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		ctx := mustLock(t, s, "a").Context()

@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestBackgroundRelease checks that a background release does not block while the cell is unreachable, and that it arrives once the
-// cell is reachable again.
-func TestBackgroundRelease(t *testing.T) {
+// TestBackgroundReleaseDoesNotBlockAndArrivesAfterOutage checks that a background release does not block while the cell is unreachable,
+// and that it arrives once the cell is reachable again.
+func TestBackgroundReleaseDoesNotBlockAndArrivesAfterOutage(t *testing.T) {
 	c := newRealCluster(t, conchtest.Nodes(1))
 	client := c.Dial(sdk.Config{SessionTTL: time.Minute})
 	_, other := c.newSession()
@@ -40,9 +40,9 @@ func TestBackgroundRelease(t *testing.T) {
 	}
 }
 
-// TestCloseFollowsBackgroundRelease checks that a background release followed by Close ends the lock as released, not as a result of
-// its session's end.
-func TestCloseFollowsBackgroundRelease(t *testing.T) {
+// TestCloseAfterBackgroundReleaseEndsLockAsReleased checks that a background release followed by Close ends the lock as released, not
+// as a result of its session's end.
+func TestCloseAfterBackgroundReleaseEndsLockAsReleased(t *testing.T) {
 	c := newRealCluster(t, conchtest.Nodes(1))
 	client, s := c.newSession()
 	_, other := c.newSession()

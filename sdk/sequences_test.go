@@ -64,9 +64,9 @@ func withDelayedCell(t *testing.T, test func(t *testing.T, f *fakeCell, c *Clien
 	})
 }
 
-// TestBurstStaysWithinTheRememberedResponses checks that any number of goroutines can share a client, and that the cell never rejects
-// a command because the session has too many stored responses.
-func TestBurstStaysWithinTheRememberedResponses(t *testing.T) {
+// TestBurstOfRequestsStaysWithinStoredResponseLimit checks that any number of goroutines can share a client, and that the cell never
+// rejects a command because the session has too many stored responses.
+func TestBurstOfRequestsStaysWithinStoredResponseLimit(t *testing.T) {
 	n := manyCommands
 	if tier.Includes(tier.Full) {
 		n = 50_000
@@ -88,9 +88,9 @@ func TestBurstStaysWithinTheRememberedResponses(t *testing.T) {
 	}
 }
 
-// TestBurstOfCancellations checks that cancelled lock requests leave nothing behind and block nothing, whether they are queued in the
-// cell, in flight, or not yet sent.
-func TestBurstOfCancellations(t *testing.T) {
+// TestBurstOfCancelledLockRequestsLeavesNothingBehind checks that cancelled lock requests leave nothing behind and block nothing,
+// whether they are queued in the cell, in flight, or not yet sent.
+func TestBurstOfCancelledLockRequestsLeavesNothingBehind(t *testing.T) {
 	for _, after := range []time.Duration{0, time.Second} {
 		withDelayedCell(t, func(t *testing.T, f *fakeCell, c *Client) {
 			mustLock(t, mustOpenSession(t, c), "busy")
@@ -114,8 +114,9 @@ func TestBurstOfCancellations(t *testing.T) {
 	}
 }
 
-// TestBurstUnderAQuota checks that commands that the cell delays, for example under a request quota, neither fail nor block releases.
-func TestBurstUnderAQuota(t *testing.T) {
+// TestBurstOfThrottledRequestsNeitherFailsNorBlocksReleases checks that commands that the cell delays, for example under a request
+// quota, neither fail nor block releases.
+func TestBurstOfThrottledRequestsNeitherFailsNorBlocksReleases(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s, start, admitted := mustOpenSession(t, c), time.Now(), 0
 		f.setHook("n1:1", func(r *api.Request) fault {
@@ -139,9 +140,10 @@ func TestBurstUnderAQuota(t *testing.T) {
 	})
 }
 
-// TestBurstOfLargeResponses covers responses so large that a session reaches its byte limit for stored responses long before its count
-// limit. Each transaction must still take effect exactly once, even if the connection breaks while transactions are in flight.
-func TestBurstOfLargeResponses(t *testing.T) {
+// TestBurstOfTxnsWithLargeResponsesAppliesEachTxnOnce covers responses so large that a session reaches its byte limit for stored
+// responses long before its count limit. Each transaction must still take effect exactly once, even if the connection breaks while
+// transactions are in flight.
+func TestBurstOfTxnsWithLargeResponsesAppliesEachTxnOnce(t *testing.T) {
 	const n = 50
 	for _, reconnect := range []bool{false, true} {
 		withDelayedCell(t, func(t *testing.T, f *fakeCell, c *Client) {
@@ -171,9 +173,9 @@ func TestBurstOfLargeResponses(t *testing.T) {
 	}
 }
 
-// TestManyClaimsEndWhileDisconnected checks that every caller gets the right error when many claims end during a disconnect,
-// although the cell remembers the reasons for only the last few claims of a session.
-func TestManyClaimsEndWhileDisconnected(t *testing.T) {
+// TestCallersGetRightErrorsIfManyClaimsEndWhileDisconnected checks that every caller gets the right error when many claims end during a
+// disconnect, although the cell remembers the reasons for only the last few claims of a session.
+func TestCallersGetRightErrorsIfManyClaimsEndWhileDisconnected(t *testing.T) {
 	const n = 100
 	for name, tt := range map[string]struct {
 		option LockOption

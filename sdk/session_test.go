@@ -77,9 +77,9 @@ func TestHolderGivesUpBeforeSessionExpires(t *testing.T) {
 	})
 }
 
-// TestDeadlineCountsFromSending checks that a delayed acknowledgement extends the deadline from the time when the keep-alive was sent,
-// not from its own arrival.
-func TestDeadlineCountsFromSending(t *testing.T) {
+// TestSessionDeadlineCountsFromKeepAliveSendTime checks that a delayed acknowledgement extends the deadline from the time when the
+// keep-alive was sent, not from its own arrival.
+func TestSessionDeadlineCountsFromKeepAliveSendTime(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		start := time.Now()
 		s := mustOpenSession(t, c, WithTTL(9*time.Second))
@@ -96,9 +96,9 @@ func TestDeadlineCountsFromSending(t *testing.T) {
 	})
 }
 
-// TestLongWaitDoesNotBlockAcknowledgements checks that a long wait for one lock does not keep the cell from discarding the stored
+// TestLongLockWaitDoesNotRetainLaterStoredResponses checks that a long wait for one lock does not keep the cell from discarding the stored
 // responses of later requests.
-func TestLongWaitDoesNotBlockAcknowledgements(t *testing.T) {
+func TestLongLockWaitDoesNotRetainLaterStoredResponses(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		held := mustLock(t, s, "long")
@@ -147,8 +147,8 @@ func TestSessionExpiresAfterSystemSuspension(t *testing.T) {
 	})
 }
 
-// TestLateGrantIsNotHandedOut checks that the caller does not get a grant that arrives after the session's deadline.
-func TestLateGrantIsNotHandedOut(t *testing.T) {
+// TestGrantAfterSessionDeadlineIsNotReturnedToCaller checks that the caller does not get a grant that arrives after the session's deadline.
+func TestGrantAfterSessionDeadlineIsNotReturnedToCaller(t *testing.T) {
 	var suspended atomic.Int64
 	withFakeCell(t, func(c *Config) {
 		now := c.Now
@@ -283,9 +283,9 @@ func TestKeepAlivesAreBatched(t *testing.T) {
 	})
 }
 
-// TestLeavesANodeThatAcknowledgesNothing checks that the client leaves a node that responds but acknowledges no keep-alives, because
-// that node may be partitioned from the others.
-func TestLeavesANodeThatAcknowledgesNothing(t *testing.T) {
+// TestClientFailsOverFromNodeThatAcknowledgesNoKeepAlives checks that the client leaves a node that responds but acknowledges no
+// keep-alives, because that node may be partitioned from the others.
+func TestClientFailsOverFromNodeThatAcknowledgesNoKeepAlives(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		f.withLock(func() { f.nodes["n1:1"].ignoresKeepAlives = true })
@@ -361,9 +361,9 @@ func TestSessionSurvivesMoveToLeader(t *testing.T) {
 	}
 }
 
-// TestLeavesANodeThatGetsSlower checks that the client leaves a node that keeps getting slower, while the other nodes are healthy,
-// before the session expires.
-func TestLeavesANodeThatGetsSlower(t *testing.T) {
+// TestClientFailsOverFromSlowingNodeBeforeSessionExpires checks that the client leaves a node that keeps getting slower, while the
+// other nodes are healthy, before the session expires.
+func TestClientFailsOverFromSlowingNodeBeforeSessionExpires(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c, WithTTL(500*time.Millisecond))
 		for slow := range 400 {
@@ -381,9 +381,9 @@ func TestLeavesANodeThatGetsSlower(t *testing.T) {
 	})
 }
 
-// TestLeavesTheNodeThatLostTheSession checks that the client still switches to another node if its session expires during the search
-// for that node. The end of the session does not mean that the old node has recovered.
-func TestLeavesTheNodeThatLostTheSession(t *testing.T) {
+// TestClientCompletesFailoverEvenIfSessionExpires checks that the client still switches to another node if its session expires during
+// the search for that node. The end of the session does not mean that the old node has recovered.
+func TestClientCompletesFailoverEvenIfSessionExpires(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c, WithTTL(500*time.Millisecond))
 		f.withLock(func() {
@@ -400,9 +400,9 @@ func TestLeavesTheNodeThatLostTheSession(t *testing.T) {
 	})
 }
 
-// TestKeepsUsingSuspectNodeIfNoOtherIsReachable checks that the client keeps using a suspect node while no other node is reachable, and
-// that Close still returns at once.
-func TestKeepsUsingSuspectNodeIfNoOtherIsReachable(t *testing.T) {
+// TestClientKeepsUsingSuspectNodeIfNoOtherIsReachable checks that the client keeps using a suspect node while no other node is
+// reachable, and that Close still returns at once.
+func TestClientKeepsUsingSuspectNodeIfNoOtherIsReachable(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c, WithTTL(500*time.Millisecond))
 		f.withLock(func() {
@@ -434,9 +434,9 @@ func TestKeepsUsingSuspectNodeIfNoOtherIsReachable(t *testing.T) {
 	})
 }
 
-// TestLeavesTwoNodesInTime checks that a client fails over from two nodes that acknowledge no keep-alives quickly enough to keep a
-// session with the minimum TTL.
-func TestLeavesTwoNodesInTime(t *testing.T) {
+// TestSessionWithMinimumTTLSurvivesTwoFailovers checks that a client fails over from two nodes that acknowledge no keep-alives quickly
+// enough to keep a session with the minimum TTL.
+func TestSessionWithMinimumTTLSurvivesTwoFailovers(t *testing.T) {
 	for i := range 10 { // Try different moments between two keep-alives.
 		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 			s := mustOpenSession(t, c, WithTTL(500*time.Millisecond))
@@ -455,9 +455,9 @@ func TestLeavesTwoNodesInTime(t *testing.T) {
 	}
 }
 
-// TestLeavesTwoHungNodesInTime checks the margin that docs/semantics.md states. Two nodes accept the client and then acknowledge no
-// keep-alives, and the two reconnects together take almost a fifteenth of the TTL.
-func TestLeavesTwoHungNodesInTime(t *testing.T) {
+// TestFailoverFromTwoHungNodesMeetsDocumentedMargin checks the margin that docs/semantics.md states. Two nodes accept the client and
+// then acknowledge no keep-alives, and the two reconnects together take almost a fifteenth of the TTL.
+func TestFailoverFromTwoHungNodesMeetsDocumentedMargin(t *testing.T) {
 	const ttl = 5 * time.Second
 	dialSlowly := func(cfg *Config) {
 		dial := cfg.Dial
@@ -503,7 +503,7 @@ func TestKeepAliveIsResentWhenTheLeaderChanges(t *testing.T) {
 	})
 }
 
-func TestSessionOfAbandonedOpenIsClosed(t *testing.T) {
+func TestSessionIsClosedIfCallerGivesUpWhileOpeningIt(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.setHook("n1:1", func(r *api.Request) fault { return fault{loseReply: r.GetOpenSession() != nil} })
 		_, err := c.NewSession(timeoutContext(t, 100*time.Millisecond))
@@ -519,9 +519,9 @@ func TestSessionOfAbandonedOpenIsClosed(t *testing.T) {
 	})
 }
 
-// TestSlowlyOpenedSessionIsConfirmedFirst checks that a session whose opening took almost its whole TTL is confirmed by a keep-alive
-// before the caller gets it.
-func TestSlowlyOpenedSessionIsConfirmedFirst(t *testing.T) {
+// TestSlowlyOpenedSessionIsRenewedBeforeItIsReturned checks that a session whose opening took almost its whole TTL is confirmed by a
+// keep-alive before the caller gets it.
+func TestSlowlyOpenedSessionIsRenewedBeforeItIsReturned(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		until := time.Now().Add(1200 * time.Millisecond)
 		for _, e := range []string{"n1:1", "n2:1", "n3:1"} {
@@ -543,7 +543,7 @@ func TestSlowlyOpenedSessionIsConfirmedFirst(t *testing.T) {
 	})
 }
 
-func TestSessionOptionsAreChecked(t *testing.T) {
+func TestInvalidSessionOptionsAndLockArgumentsAreRejected(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		for _, o := range []SessionOption{
 			WithTTL(499 * time.Millisecond), WithTTL(24*time.Hour + 1), WithTTL(time.Second + 1),

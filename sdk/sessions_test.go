@@ -155,9 +155,9 @@ func BenchmarkTend(b *testing.B) {
 	}
 }
 
-// TestReleaseSharesAFrame checks that a background release and the next lock request travel in one frame. A synchronous release cannot
-// share that frame.
-func TestReleaseSharesAFrame(t *testing.T) {
+// TestBackgroundReleaseSharesFrameWithNextLockRequest checks that a background release and the next lock request travel in one frame. A
+// synchronous release cannot share that frame.
+func TestBackgroundReleaseSharesFrameWithNextLockRequest(t *testing.T) {
 	for _, opts := range [][]LockOption{nil, {BackgroundRelease()}} {
 		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 			s := mustOpenSession(t, c)

@@ -6,9 +6,9 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestSettingsChangeIsNotRepeated checks that the client sends a change of the settings only once if the connection breaks. A late
-// copy could undo a later change.
-func TestSettingsChangeIsNotRepeated(t *testing.T) {
+// TestSettingsChangeIsNotResentAfterDisconnect checks that the client sends a change of the settings only once if the connection
+// breaks. A late copy could undo a later change.
+func TestSettingsChangeIsNotResentAfterDisconnect(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.setHook("n1:1", faultOnNth(1, fault{loseReply: true, kill: true}, func(r *api.Request) bool { return r.GetConfigure() != nil }))
 		_, err := c.Configure(t.Context(), Settings{QuotaBytes: 64 << 20})

@@ -39,8 +39,9 @@ func useSlowLink(cfg *Config) {
 	}
 }
 
-// TestLargeReadOverSlowLink checks that the client does not change nodes forever while a response takes longer than a quorum check.
-func TestLargeReadOverSlowLink(t *testing.T) {
+// TestLargeReadCompletesOverSlowLink checks that the client does not change nodes forever while a response takes longer than a quorum
+// check.
+func TestLargeReadCompletesOverSlowLink(t *testing.T) {
 	for _, endpoints := range []int{1, 3} {
 		t.Run(fmt.Sprintf("%d endpoints", endpoints), func(t *testing.T) {
 			configure := func(cfg *Config) {

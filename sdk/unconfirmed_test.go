@@ -29,9 +29,9 @@ func wantUnconfirmed(t *testing.T, err error, heldFor time.Duration) *Unconfirme
 	return u
 }
 
-// TestOnlyAHarmlessClaimOpensASession checks that the request that opens a session includes the first claim only if that claim is
-// harmless when abandoned. A caller that gives up before its session has opened cannot cancel the claim.
-func TestOnlyAHarmlessClaimOpensASession(t *testing.T) {
+// TestOpenSessionIncludesFirstClaimOnlyIfSafeToAbandon checks that the request that opens a session includes the first claim only if
+// that claim is harmless when abandoned. A caller that gives up before its session has opened cannot cancel the claim.
+func TestOpenSessionIncludesFirstClaimOnlyIfSafeToAbandon(t *testing.T) {
 	for name, tt := range map[string]struct {
 		opts []SessionOption
 		sent bool
@@ -60,9 +60,9 @@ func TestOnlyAHarmlessClaimOpensASession(t *testing.T) {
 	}
 }
 
-// TestFailedClaimIsCancelled has the cell grant a claim whose client then receives no more responses. The call's error must say what
-// may stay held. Once the cell is reachable again, the claim must end without waiting for its minimum hold time.
-func TestFailedClaimIsCancelled(t *testing.T) {
+// TestClaimWithLostResponseIsCancelledAfterOutage has the cell grant a claim whose client then receives no more responses. The call's
+// error must say what may stay held. Once the cell is reachable again, the claim must end without waiting for its minimum hold time.
+func TestClaimWithLostResponseIsCancelledAfterOutage(t *testing.T) {
 	for name, tt := range map[string]struct {
 		ttl, atLeast, timeout time.Duration
 		err                   error
@@ -108,9 +108,9 @@ func TestFailedClaimIsCancelled(t *testing.T) {
 	}
 }
 
-// TestExpiryDoesNotConfirmACancellation covers a session that expires with a grant that its caller never received. The expiry does not
-// waive the grant's minimum hold time.
-func TestExpiryDoesNotConfirmACancellation(t *testing.T) {
+// TestSessionExpiryDoesNotConfirmClaimCancellation covers a session that expires with a grant that its caller never received. The
+// expiry does not waive the grant's minimum hold time.
+func TestSessionExpiryDoesNotConfirmClaimCancellation(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		setHookOnAllNodes(f, func(r *api.Request) fault {
@@ -124,7 +124,7 @@ func TestExpiryDoesNotConfirmACancellation(t *testing.T) {
 	})
 }
 
-func TestFailedClaimWithDefaultOptionsKeepsItsError(t *testing.T) {
+func TestLockTimeoutWithDefaultOptionsIsNotUnconfirmedError(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
 		mustLock(t, mustOpenSession(t, c), "x")
 		_, err := mustOpenSession(t, c).Lock(timeoutContext(t, time.Second), "x")
@@ -135,7 +135,7 @@ func TestFailedClaimWithDefaultOptionsKeepsItsError(t *testing.T) {
 	})
 }
 
-func TestLeadReportsAnUnconfirmedWithdrawal(t *testing.T) {
+func TestLeadReturnsUnconfirmedErrorIfCampaignResponseIsLost(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		setHookOnAllNodes(f, func(r *api.Request) fault { return fault{loseReply: r.GetCampaign() != nil} })
 		err := c.Lead(timeoutContext(t, time.Second), "x", func(context.Context, Token) error { return nil }, AtLeast(time.Hour))
@@ -208,7 +208,7 @@ func TestCloseNoWaitWaitsForEarlierReleases(t *testing.T) {
 	}
 }
 
-func TestFailedDetachNamesTheRaisedTTL(t *testing.T) {
+func TestFailedDetachReportsHowLongLockMayStayHeld(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		l := mustLock(t, s, "x")
@@ -246,9 +246,9 @@ func TestDiscardWaivesTheMinimumHoldTime(t *testing.T) {
 	})
 }
 
-// TestRejectedReleaseIsNotForgotten checks that the client neither skips nor postpones closing the session after the cell has rejected
-// a release, because only the end of the session frees the lock then.
-func TestRejectedReleaseIsNotForgotten(t *testing.T) {
+// TestSessionIsClosedWithoutDelayAfterRejectedRelease checks that the client neither skips nor postpones closing the session after the
+// cell has rejected a release, because only the end of the session frees the lock then.
+func TestSessionIsClosedWithoutDelayAfterRejectedRelease(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c, WithTTL(time.Hour))
 		x, y := mustLock(t, s, "x"), mustLock(t, s, "y")

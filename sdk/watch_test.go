@@ -21,8 +21,9 @@ func mustPut(t *testing.T, c *Client, key string) uint64 {
 	return res.Revision
 }
 
-// TestWatchResumes checks that a watch sees every change once and in order, although its connection breaks repeatedly.
-func TestWatchResumes(t *testing.T) {
+// TestWatchGetsEveryChangeOnceAcrossReconnects checks that a watch sees every change once and in order, although its connection breaks
+// repeatedly.
+func TestWatchGetsEveryChangeOnceAcrossReconnects(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		put := func(key string) uint64 { // put writes exactly once, even if connections break.
@@ -70,7 +71,7 @@ func TestWatchResumes(t *testing.T) {
 	})
 }
 
-func TestWatchFromNowMissesNothingOnceInPlace(t *testing.T) {
+func TestEstablishedWatchGetsChangeMadeWhileDisconnected(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		mustPut(t, c, "a")
 		inPlace, events := make(chan struct{}), make(chan Event, 10)
@@ -198,7 +199,7 @@ func TestWatchYieldsWholeRevisions(t *testing.T) {
 	})
 }
 
-func TestLockOf(t *testing.T) {
+func TestLockOfDecodesLockRecordFromKeyValue(t *testing.T) {
 	value, err := (&api.LockInfo{Name: "job", Token: 7}).MarshalVT()
 	if err != nil {
 		t.Fatal(err)
@@ -214,7 +215,7 @@ func TestLockOf(t *testing.T) {
 	}
 }
 
-func TestWatchEndsWithAReason(t *testing.T) {
+func TestWatchEndsWithErrorOnCompactionOrTimeout(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		mustPut(t, c, "a")
 		f.withLock(func() { f.writeAndCompact(3) })
@@ -267,7 +268,7 @@ func TestKeyValueOperations(t *testing.T) {
 	})
 }
 
-func TestPrefix(t *testing.T) {
+func TestPrefixReturnsKeyRangeCoveringPrefix(t *testing.T) {
 	for prefix, want := range map[string]KeyRange{
 		"":         {"\x00", "\x00"},
 		"a":        {"a", "b"},

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestChangesHookSeesTheOldRow checks that a snapshot in progress can save a session's row before the row changes.
-func TestChangesHookSeesTheOldRow(t *testing.T) {
+// TestSnapshotHookSeesSessionRowBeforeChange checks that a snapshot in progress can save a session's row before the row changes.
+func TestSnapshotHookSeesSessionRowBeforeChange(t *testing.T) {
 	for name, change := range map[string]func(*Table, ID){
 		"keep-alive": func(table *Table, id ID) { table.RecordKeepAlive(id, 500*Millisecond) },
 		"new owner":  func(table *Table, id ID) { table.Own(id, "worker") },

@@ -10,9 +10,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestRepliesAgainstModel checks that a table stores the same responses as a plain map, minus the acknowledged responses, also across
-// restarts.
-func TestRepliesAgainstModel(t *testing.T) {
+// TestStoredResponsesMatchMapModel checks that a table stores the same responses as a plain map, minus the acknowledged responses, also
+// across restarts.
+func TestStoredResponsesMatchMapModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		table := NewTable(10)
 		s, err := table.Open(Nonce{1}, Second, nil, 0, 1)
@@ -66,8 +66,8 @@ func TestRepliesAgainstModel(t *testing.T) {
 	})
 }
 
-// TestDeadlinesAgainstModel checks that sessions expire in the order of their deadlines and IDs.
-func TestDeadlinesAgainstModel(t *testing.T) {
+// TestSessionsExpireInOrderOfDeadlineAndID checks that sessions expire in the order of their deadlines and IDs.
+func TestSessionsExpireInOrderOfDeadlineAndID(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		table := NewTable(1000)
 		type one struct {

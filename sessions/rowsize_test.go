@@ -7,8 +7,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestRowBytesMatchesAppend protects the size of the state, which must not change when a node restores a snapshot.
-func TestRowBytesMatchesAppend(t *testing.T) {
+// TestReportedRowSizeMatchesEncodedSize protects the size of the state, which must not change when a node restores a snapshot.
+func TestReportedRowSizeMatchesEncodedSize(t *testing.T) {
 	number := rapid.Uint64()
 	text := rapid.Map(rapid.SampledFrom([]int{0, 1, 127, 128, 16383, 16384}), func(n int) string { return strings.Repeat("x", n) })
 	label := rapid.Custom(func(rt *rapid.T) Label { return Label{text.Draw(rt, "key"), text.Draw(rt, "value")} })

@@ -10,7 +10,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 )
 
-// TestScripts runs testdata/*.txt. Each block is one step:
+// TestSessionTableMatchesGoldenScripts runs testdata/*.txt. Each block is one step:
 //
 //	open NONCE ttl=MS now=MS                      opens a session
 //	hear SESSION NUMBER now=MS                    records a keep-alive
@@ -20,7 +20,7 @@ import (
 //	end SESSION                                   ends a session
 //	due                                           prints the session that expires next
 //	restore                                       replaces the table with a table restored from its rows
-func TestScripts(t *testing.T) {
+func TestSessionTableMatchesGoldenScripts(t *testing.T) {
 	paths, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(paths) == 0 {
 		t.Fatalf("found %d scripts in testdata, error %v, want at least one", len(paths), err)

@@ -65,7 +65,7 @@ func putRequest(key string) *api.TxnRequest {
 
 func skipNone(uint64) bool { return false }
 
-func TestReservationBlocksUntilReleasedOrExpired(t *testing.T) {
+func TestKeyReservationBlocksWritesUntilReleasedOrExpired(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var rs reservationTable
 		reserve := fmt.Sprintf("reserve %x", hashKey([]byte("a")))

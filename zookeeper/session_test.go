@@ -98,9 +98,9 @@ func TestSessionTimeoutIsNegotiated(t *testing.T) {
 	}
 }
 
-// TestSessionLastsItsTimeout checks that the cell keeps a session for the whole timeout after each ping and each write,
-// without any further help from the client's node.
-func TestSessionLastsItsTimeout(t *testing.T) {
+// TestSessionLastsFullTimeoutAfterEachPingAndWrite checks that the cell keeps a session for the whole timeout after each ping and each
+// write, without any further help from the client's node.
+func TestSessionLastsFullTimeoutAfterEachPingAndWrite(t *testing.T) {
 	t.Parallel()
 	for name, request := range map[string][]any{"ping": {opPing}, "write": setDataOp("/", "", -1)} {
 		t.Run(name, func(t *testing.T) {

@@ -200,8 +200,9 @@ func TestChangeReachesOnlyAffectedWatches(t *testing.T) {
 	}
 }
 
-// TestChildWatchAfterAddAuth checks that an ACL hides the events of a child watch only until the client satisfies the ACL.
-func TestChildWatchAfterAddAuth(t *testing.T) {
+// TestACLHidesChildWatchEventsOnlyUntilAddAuth checks that an ACL hides the events of a child watch only until the client satisfies the
+// ACL.
+func TestACLHidesChildWatchEventsOnlyUntilAddAuth(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	p, w := openSession(t, n), openSession(t, n)
@@ -229,8 +230,9 @@ func TestOutdatedACLHidesNoEvent(t *testing.T) {
 	}
 }
 
-// TestWatchPermissions checks that a client gets events only while it has the permission to read their keys.
-func TestWatchPermissions(t *testing.T) {
+// TestWatchDeliversEventsOnlyWhileClientHasReadPermission checks that a client gets events only while it has the permission to read
+// their keys.
+func TestWatchDeliversEventsOnlyWhileClientHasReadPermission(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	openSession(t, n).mustSucceed(createOp("/team", 0), createOp("/team/a", 0))

@@ -116,9 +116,9 @@ func TestPipelinedWritesAreOrderedAndBatched(t *testing.T) {
 	}
 }
 
-// TestConcurrentWritesGetUniqueNumbers checks that clients that concurrently write one znode, or create children of one parent, get
-// each version and each sequence number exactly once.
-func TestConcurrentWritesGetUniqueNumbers(t *testing.T) {
+// TestConcurrentWritesGetUniqueVersionsAndSequenceNumbers checks that clients that concurrently write one znode, or create children of
+// one parent, get each version and each sequence number exactly once.
+func TestConcurrentWritesGetUniqueVersionsAndSequenceNumbers(t *testing.T) {
 	t.Parallel()
 	nodes := frontendtest.Cluster(t, 3, Front("default"))
 	var peers []*rawClient

@@ -24,7 +24,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func TestQuorumCommitsUntilANodeIsKilled(t *testing.T) {
+func TestQuorumBaselineCommitsUntilANodeIsKilled(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	q := &floor.Quorum{Node: []string{os.Args[0], "node"}}
@@ -55,7 +55,7 @@ func TestQuorumCommitsUntilANodeIsKilled(t *testing.T) {
 	}
 }
 
-func TestFdatasyncAndLoopbackLatencies(t *testing.T) {
+func TestFdatasyncAndLoopbackBaselinesReturnLatencies(t *testing.T) {
 	synced, err := floor.Fdatasync(t.TempDir(), 50*time.Millisecond)
 	if err != nil || len(synced) == 0 {
 		t.Fatalf("Fdatasync = %v, %v, want at least one latency and no error", synced, err)

@@ -56,7 +56,7 @@ func sampleValue(t *testing.T, samples []table.Sample, measure string) float64 {
 	return 0
 }
 
-func TestCyclesWorkload(t *testing.T) {
+func TestAcquireReleaseWorkload(t *testing.T) {
 	for recipe := range 2 {
 		ctx, _, cluster, clients := startMemorySystem(t, recipe, 8)
 		samples, err := load.Cycles(ctx, shortTiming, cluster, clients)
@@ -80,7 +80,7 @@ func (s slowClient) Lock(context.Context, string) (func(context.Context) error, 
 	return func(context.Context) error { return nil }, nil
 }
 
-func TestRateAndLatency(t *testing.T) {
+func TestMeasuredRateAndLatencyMatchClientDelay(t *testing.T) {
 	ctx, _, cluster, _ := startMemorySystem(t, 0, 1)
 	const took = 5 * time.Millisecond
 	timing := load.Timing{Length: 500 * time.Millisecond}
@@ -151,7 +151,7 @@ func (nonExclusiveClient) Lock(context.Context, string) (func(context.Context) e
 	return func(context.Context) error { return nil }, nil
 }
 
-func TestTwoHoldersAreFound(t *testing.T) {
+func TestHandOverWorkloadDetectsConcurrentHolders(t *testing.T) {
 	ctx, _, cluster, _ := startMemorySystem(t, 0, 1)
 	var clients []system.Client
 	for range 16 {
@@ -195,9 +195,9 @@ func TestObserversWorkload(t *testing.T) {
 	}
 }
 
-// TestCommitLatenciesShareTheRowsOfWorkloads checks that the baseline's commit latencies appear in the rows of the workloads for which
+// TestBaselineCommitLatenciesAppearInWorkloadRows checks that the baseline's commit latencies appear in the rows of the workloads for which
 // they are the lower bound.
-func TestCommitLatenciesShareTheRowsOfWorkloads(t *testing.T) {
+func TestBaselineCommitLatenciesAppearInWorkloadRows(t *testing.T) {
 	ctx, _, cluster, clients := startMemorySystem(t, 0, 12)
 	commits := []system.Client{slowClient{5 * time.Millisecond}}
 	queued, err := load.Queued(ctx, shortTiming, cluster, commits[0], 11)

@@ -55,7 +55,7 @@ func (s *distantSystem) Lock(context.Context, string) (func(context.Context) err
 	}, nil
 }
 
-func TestNetworkMarksUnconfirmedCount(t *testing.T) {
+func TestNetworkWorkloadMarksUncertainRoundTripCount(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := &distantSystem{held: make(chan struct{}, 1), stall: time.Second}
 		network := load.Network{System: s, Cluster: s, SetDelays: func(d relay.Delays) { s.delays = d }, Runs: 2}
@@ -65,7 +65,7 @@ func TestNetworkMarksUnconfirmedCount(t *testing.T) {
 	})
 }
 
-func TestNetworkCountsRoundTrips(t *testing.T) {
+func TestNetworkWorkloadCountsRoundTrips(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := &distantSystem{held: make(chan struct{}, 1)}
 		network := load.Network{System: s, Cluster: s, SetDelays: func(d relay.Delays) { s.delays = d }, Runs: 2}

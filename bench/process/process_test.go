@@ -57,7 +57,7 @@ func TestStartKillAndRestart(t *testing.T) {
 	}
 }
 
-func TestComplaintQuotesTheLog(t *testing.T) {
+func TestProcessErrorIncludesExitStatusAndLog(t *testing.T) {
 	p, err := process.Start(process.Spec{
 		Name: "one", Path: "/bin/sh", Args: []string{"-c", "echo no such disk >&2; exit 3"}, Log: filepath.Join(t.TempDir(), "log"),
 	})
@@ -94,7 +94,7 @@ func TestUsageCountsCPU(t *testing.T) {
 	t.Errorf("the reported CPU time grew by less than 50ms during a busy loop of %v", testenv.Timeout)
 }
 
-func TestAddressesDiffer(t *testing.T) {
+func TestAllocatedLoopbackAddressesAreDistinct(t *testing.T) {
 	all, err := process.Addresses(9)
 	if err != nil {
 		t.Fatal(err)

@@ -70,7 +70,7 @@ func TestDataSentBeforeCloseArrives(t *testing.T) {
 	})
 }
 
-func TestNetworkDelaysOnlyItsKindOfLink(t *testing.T) {
+func TestClientLinkGetsClientDelayNotPeerDelay(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -27,8 +27,8 @@ func TestBadFlagsAreRejected(t *testing.T) {
 	}
 }
 
-// TestMeasurementsCrossTheLinks checks that no figure is below the round trips that its operation needs.
-func TestMeasurementsCrossTheLinks(t *testing.T) {
+// TestMeasuredLatenciesIncludeRoundTripsBetweenSites checks that no figure is below the round trips that its operation needs.
+func TestMeasuredLatenciesIncludeRoundTripsBetweenSites(t *testing.T) {
 	tier.Require(t, tier.Full, "runs real processes in network namespaces")
 	wan.Require(t)
 	s, dir := &conch.System{}, t.TempDir()

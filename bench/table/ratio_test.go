@@ -25,7 +25,7 @@ func windowed(ratio func(round, window int) float64) *table.Set {
 	return s
 }
 
-func TestRatioIgnoresStalledWindows(t *testing.T) {
+func TestRatioIgnoresOutlierMeasurements(t *testing.T) {
 	r, ok := windowed(func(_, window int) float64 { return []float64{0.01, 1.1, 1.1, 1.1, 1.1, 1.1}[window] }).Compare(rate, "Them")
 	if !ok {
 		t.Fatal("Compare found no ratio, want 1.1")
@@ -35,7 +35,7 @@ func TestRatioIgnoresStalledWindows(t *testing.T) {
 	}
 }
 
-func TestMarginGrowsWhenRoundsDiffer(t *testing.T) {
+func TestErrorMarginGrowsWhenRoundsDiffer(t *testing.T) {
 	noise := []float64{1.1, 1 / 1.1}
 	byWindow := windowed(func(_, window int) float64 { return noise[window%2] })
 	byRound := windowed(func(round, _ int) float64 { return noise[round%2] })
@@ -51,7 +51,7 @@ func TestMarginGrowsWhenRoundsDiffer(t *testing.T) {
 	}
 }
 
-func TestTextReplacesValueAndRatio(t *testing.T) {
+func TestSampleTextIsShownInsteadOfValueAndRatio(t *testing.T) {
 	s := table.New([]string{"b"}, []string{"Us", "Them"})
 	s.Add("Us", []table.Sample{{Row: latency, Value: 3, Text: "2+1"}})
 	s.Add("Them", []table.Sample{{Row: latency, Value: 6, Text: "4+2"}})

@@ -85,7 +85,7 @@ func TestLikeForLikeRatio(t *testing.T) {
 	}
 }
 
-func TestMarkdown(t *testing.T) {
+func TestMarkdownShowsMediansRangesAndRatios(t *testing.T) {
 	page := string(filled().Markdown(table.Header{
 		Machine: []string{"two cores"}, Settings: []table.SettingsOf{{System: "us", Lines: []string{"defaults"}}},
 		Recipes: map[string]string{"Us": "plain"},
@@ -104,7 +104,7 @@ func TestMarkdown(t *testing.T) {
 	}
 }
 
-func TestEachRoundIsListed(t *testing.T) {
+func TestMarkdownListsPerRoundValuesOfMarkedRows(t *testing.T) {
 	lost := table.Row{Kind: "a", Work: "work", Measure: "lost", Better: table.Less, EachRound: true}
 	s := filled()
 	for round, v := range []float64{0, 1234, 0} {
@@ -117,7 +117,7 @@ func TestEachRoundIsListed(t *testing.T) {
 	}
 }
 
-func TestJSON(t *testing.T) {
+func TestJSONContainsMediansRatiosAndRounds(t *testing.T) {
 	b, err := filled().JSON(table.Header{})
 	if err != nil {
 		t.Fatal(err)

@@ -398,9 +398,9 @@ func firstReportedEnd(h *History, session uint64) Time {
 	return first
 }
 
-// TestEveryCaseKindIsCounted checks that the valid history has cases of every kind, that an empty history has none, and that a checker
-// counts only the kinds that it declares.
-func TestEveryCaseKindIsCounted(t *testing.T) {
+// TestCheckersCountEveryDeclaredKindOfCase checks that the valid history has cases of every kind, that an empty history has none, and
+// that a checker counts only the kinds that it declares.
+func TestCheckersCountEveryDeclaredKindOfCase(t *testing.T) {
 	for _, c := range RunAll(validHistory()).Unexercised() {
 		t.Errorf("the valid history has no case of the kind %v, want at least one", c)
 	}

@@ -2,9 +2,9 @@ package check
 
 import "testing"
 
-// TestTokensOfCachedLocks checks that tenures from a client's cache are ordered within their lock, and that no other grant has their
-// tokens.
-func TestTokensOfCachedLocks(t *testing.T) {
+// TestCheckersVerifyTokensAndExclusionOfCachedLocks checks that tenures from a client's cache are ordered within their lock, and that
+// no other grant has their tokens.
+func TestCheckersVerifyTokensAndExclusionOfCachedLocks(t *testing.T) {
 	op := func(kind Kind, name string, at Time, token, grant uint64) Operation {
 		return Operation{
 			Kind:    kind,

@@ -208,9 +208,9 @@ func TestBootstrapWaitsForEqualMemberLists(t *testing.T) {
 	})
 }
 
-// TestBootstrapWithoutAMissingNode checks that two of three nodes wait for the third node until --found-without names that node. The
-// third node joins if it starts later.
-func TestBootstrapWithoutAMissingNode(t *testing.T) {
+// TestBootstrapWaitsForMissingNodeUnlessExcluded checks that two of three nodes wait for the third node until --found-without names
+// that node. The third node joins if it starts later.
+func TestBootstrapWaitsForMissingNodeUnlessExcluded(t *testing.T) {
 	withTestCluster(t, func(t *testing.T, f *testCluster) {
 		n1, n2, n3 := f.nodes[0], f.nodes[1], f.nodes[2]
 		n1.startServer()
@@ -229,9 +229,9 @@ func TestBootstrapWithoutAMissingNode(t *testing.T) {
 	})
 }
 
-// TestLateNodeJoinsClusterBootstrappedByRelease covers two of three nodes that bootstrapped with a released binary, which writes no
+// TestLateNodeJoinsClusterBootstrappedByOlderRelease covers two of three nodes that bootstrapped with a released binary, which writes no
 // file of founders. The third node first starts after all nodes were upgraded.
-func TestLateNodeJoinsClusterBootstrappedByRelease(t *testing.T) {
+func TestLateNodeJoinsClusterBootstrappedByOlderRelease(t *testing.T) {
 	withTestCluster(t, func(t *testing.T, f *testCluster) {
 		n1, n2 := f.nodes[0], f.nodes[1]
 		n1.bootstrapWithout = []string{"n3"}

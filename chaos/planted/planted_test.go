@@ -49,8 +49,8 @@ func TestSimulationFindsSampleOfBugs(t *testing.T) {
 	}
 }
 
-// TestFailureName checks that the failed seed or test is extracted from a layer's output.
-func TestFailureName(t *testing.T) {
+// TestFailedSeedOrTestIsExtractedFromOutput checks that the failed seed or test is extracted from a layer's output.
+func TestFailedSeedOrTestIsExtractedFromOutput(t *testing.T) {
 	for _, c := range []struct{ out, want string }{
 		{"VIOLATION: seed 12, at 3s: two leaders\nreplay: …\n", "seed 12"},
 		{"=== RUN   TestA\n    a_test.go:3: no\n    --- FAIL: TestA/b (0.00s)\n--- FAIL: TestA (0.00s)\n", "TestA/b"},
@@ -108,8 +108,8 @@ func TestBugsApplyToSourceAndImportersAreFound(t *testing.T) {
 	}
 }
 
-// TestFailureWithoutTheBugIsNoFinding checks that a layer that also fails without the bug has found nothing.
-func TestFailureWithoutTheBugIsNoFinding(t *testing.T) {
+// TestFailureThatAlsoOccursWithoutBugIsNotADetection checks that a layer that also fails without the bug has found nothing.
+func TestFailureThatAlsoOccursWithoutBugIsNotADetection(t *testing.T) {
 	const bugged = `[ -z "$` + bug.Environment + `" ] && exit 0; `
 	for script, want := range map[string]string{
 		bugged + `echo VIOLATION: seed 3; exit 1`:                      "seed 3",

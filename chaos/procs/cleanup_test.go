@@ -42,8 +42,8 @@ func TestOnlyResourcesOfExitedProcessAreOrphaned(t *testing.T) {
 	}
 }
 
-// TestOrphanedDisks checks that a disk is orphaned only if the owner file beside it names an exited process.
-func TestOrphanedDisks(t *testing.T) {
+// TestDiskIsOrphanedOnlyIfOwnerProcessExited checks that a disk is orphaned only if the owner file beside it names an exited process.
+func TestDiskIsOrphanedOnlyIfOwnerProcessExited(t *testing.T) {
 	root := t.TempDir()
 	folder := func(name string, pid int) string {
 		dir := filepath.Join(root, name)

@@ -48,8 +48,8 @@ func TestReplayCommandReproducesConfig(t *testing.T) {
 	}
 }
 
-// TestCanDiscardDir checks that the directory of a run is kept exactly if it may explain a failure.
-func TestCanDiscardDir(t *testing.T) {
+// TestRunDirectoryIsKeptOnlyIfItMayExplainAFailure checks that the directory of a run is kept exactly if it may explain a failure.
+func TestRunDirectoryIsKeptOnlyIfItMayExplainAFailure(t *testing.T) {
 	ended, end := context.WithCancel(t.Context())
 	end()
 	some := errors.New("some error")

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestOnlyTheCancellationWarningIsExpected(t *testing.T) {
+func TestOutputFilterRemovesOnlyCancellationWarnings(t *testing.T) {
 	const warning = "the cluster did not confirm the cancellation, so boss may stay held for up to 2.5 s\n"
 	const hint = "(Use `node --trace-warnings ...` to show where the warning was created)\n"
 	const failure = "(node:7) Warning: something else\n"
@@ -17,7 +17,7 @@ func TestOnlyTheCancellationWarningIsExpected(t *testing.T) {
 	}
 }
 
-func TestCheckCommands(t *testing.T) {
+func TestCommandFailureWithHealthyQuorumIsAViolation(t *testing.T) {
 	const s = time.Second
 	failed := []failedCommand{{line: "lock job", from: 100 * s, to: 105 * s, outcome: "exit status 69"}}
 	node := func(name string, from, to instant) outage { return outage{nodes: []string{name}, from: from, to: to} }

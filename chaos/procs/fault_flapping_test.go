@@ -12,9 +12,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
-// TestFlappingLeaderExcusesOnlyCutOffFollowers checks whether a 4 s session may be lost at second 6, while the link of n1 flaps.
-// The first case is modelled on a run of "chaos procs -nodes 5 -power -seed 1798557640001". A seed does not repeat the timing.
-func TestFlappingLeaderExcusesOnlyCutOffFollowers(t *testing.T) {
+// TestLeaderLinkFlapAllowsSessionLossOnlyAtCutOffFollowers checks whether a 4 s session may be lost at second 6, while the link of n1
+// flaps. The first case is modelled on a run of "chaos procs -nodes 5 -power -seed 1798557640001". A seed does not repeat the timing.
+func TestLeaderLinkFlapAllowsSessionLossOnlyAtCutOffFollowers(t *testing.T) {
 	began, from := time.Now(), now()
 	change := func(second time.Duration, cell, leader string, term int) string {
 		return fmt.Sprintf(`{"cell":%q,"leader_name":%q,"term":%d,"time":%q,"message":"leader changed"}`+"\n",
@@ -61,8 +61,8 @@ func TestFlappingLeaderExcusesOnlyCutOffFollowers(t *testing.T) {
 	}
 }
 
-// TestLogsWithoutLeaderAreAnError checks that a run fails if the checker no longer understands the nodes' logs.
-func TestLogsWithoutLeaderAreAnError(t *testing.T) {
+// TestNodeLogsWithoutParsableLeaderChangeAreAnError checks that a run fails if the checker no longer understands the nodes' logs.
+func TestNodeLogsWithoutParsableLeaderChangeAreAnError(t *testing.T) {
 	for log, understood := range map[string]bool{
 		`{"cell":"default","leader_name":"n1","term":2,"message":"leader changed"}`: true,
 		`{"cell":"default","leader_name":"n1","term":2,"message":"new leader"}`:     false,

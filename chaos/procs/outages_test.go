@@ -13,7 +13,7 @@ import (
 	"github.com/conch-lock/conch/chaos/recorder"
 )
 
-func TestCheckLosses(t *testing.T) {
+func TestSessionLossIsAViolationUnlessAnOutageExplainsIt(t *testing.T) {
 	lost := recorder.Loss{Client: "c", Session: 1, TTL: 5 * time.Second, At: 100 * time.Second}
 	node := func(n string, from, to int) outage {
 		return outage{nodes: []string{n}, from: time.Duration(from) * time.Second, to: time.Duration(to) * time.Second}
@@ -75,8 +75,9 @@ func TestCheckLosses(t *testing.T) {
 	}
 }
 
-// TestHostStallTime checks that overlapping stalls count once, and that only the time inside the interval counts.
-func TestHostStallTime(t *testing.T) {
+// TestHostStallTimeCountsOverlappingStallsOnce checks that overlapping stalls count once, and that only the time inside the interval
+// counts.
+func TestHostStallTimeCountsOverlappingStallsOnce(t *testing.T) {
 	list := []outage{
 		{hostStall: true, from: 50, to: 60}, {hostStall: true, from: 10, to: 30}, {hostStall: true, from: 20, to: 25},
 		{hostStall: true, from: 25, to: 40},
@@ -91,8 +92,8 @@ func TestHostStallTime(t *testing.T) {
 	}
 }
 
-// TestThreadWaits checks that the kernel reports how long a thread waits for a CPU.
-func TestThreadWaits(t *testing.T) {
+// TestSchedulerWaitTimesAreReadForLiveProcessOnly checks that the kernel reports how long a thread waits for a CPU.
+func TestSchedulerWaitTimesAreReadForLiveProcessOnly(t *testing.T) {
 	if _, err := os.Stat("/proc/self/schedstat"); err != nil {
 		t.Skip("/proc has no scheduler statistics: use a kernel with CONFIG_SCHED_INFO")
 	}
@@ -104,8 +105,8 @@ func TestThreadWaits(t *testing.T) {
 	}
 }
 
-// TestNoticesReachTheJournal checks that the notices of a client process are checked.
-func TestNoticesReachTheJournal(t *testing.T) {
+// TestClientProcessReportOfBrokenLockReachesChecker checks that the notices of a client process are checked.
+func TestClientProcessReportOfBrokenLockReachesChecker(t *testing.T) {
 	j := recorder.NewJournal()
 	p := &clientProcess{worker: newWorker(clientSpec{}, j)}
 	var line bytes.Buffer

@@ -24,8 +24,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// TestShortRun injects faults into three nodes for a few seconds. As root it also breaks their network.
-func TestShortRun(t *testing.T) {
+// TestShortChaosRunFindsNoViolations injects faults into three nodes for a few seconds. As root it also breaks their network.
+func TestShortChaosRunFindsNoViolations(t *testing.T) {
 	tier.Require(t, tier.CI, "saturates the CPU with real processes")
 	binary, err := cluster.Build(t.Context(), t.TempDir())
 	if err != nil {
@@ -34,8 +34,9 @@ func TestShortRun(t *testing.T) {
 	shortRun(t, binary, "")
 }
 
-// TestShortRunWithFailingSyncs is TestShortRun with a binary in which a sync of the log can fail.
-func TestShortRunWithFailingSyncs(t *testing.T) {
+// TestShortChaosRunWithFailingSyncsFindsNoViolations is TestShortChaosRunFindsNoViolations with a binary in which a sync of the log can
+// fail.
+func TestShortChaosRunWithFailingSyncsFindsNoViolations(t *testing.T) {
 	tier.Require(t, tier.Full, "builds a variant of conch")
 	testcache.Disable()
 	t.Setenv(cluster.BinaryVariable, "") // Without a binary, the run builds the variant.

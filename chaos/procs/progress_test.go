@@ -16,7 +16,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-func TestProgressOverdue(t *testing.T) {
+func TestHostStallsExtendProgressTimeoutUpToALimit(t *testing.T) {
 	for name, c := range map[string]struct {
 		took, held time.Duration
 		late       bool
@@ -101,9 +101,9 @@ func (permanentGrant) ID() int               { return 0 }
 func (permanentGrant) Err() error            { return nil }
 func (permanentGrant) Done() <-chan struct{} { return nil }
 
-// TestLongHoldDoesNotFailProgress checks that a client is not reported merely because it waits behind a long hold, and that later
-// holds run their full length again.
-func TestLongHoldDoesNotFailProgress(t *testing.T) {
+// TestWaitBehindLongLockHoldPassesProgressCheck checks that a client is not reported merely because it waits behind a long hold, and
+// that later holds run their full length again.
+func TestWaitBehindLongLockHoldPassesProgressCheck(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // The timeout ends the wait if the holder does not yield.
 	var holding sync.WaitGroup
 	defer holding.Wait()
@@ -132,8 +132,9 @@ func TestLongHoldDoesNotFailProgress(t *testing.T) {
 	}
 }
 
-// TestStoppedNodesExcuseOnlyLaterLosses checks that the diagnostics of a stuck run neither add lost sessions to the report nor hide any.
-func TestStoppedNodesExcuseOnlyLaterLosses(t *testing.T) {
+// TestStoppingNodesForDiagnosticsExplainsOnlyLaterSessionLosses checks that the diagnostics of a stuck run neither add lost sessions to
+// the report nor hide any.
+func TestStoppingNodesForDiagnosticsExplainsOnlyLaterSessionLosses(t *testing.T) {
 	r := namedRunner(t, 3)
 	losses := []recorder.Loss{{Client: "earlier", TTL: 5 * time.Second, At: now() - time.Second}}
 	for i := range 3 {

@@ -33,7 +33,7 @@ func TestShardLedgerRejectsOverlapsAndOldTokens(t *testing.T) {
 	}
 }
 
-func TestNoStallExcusesAnOverlapEarlyInAMove(t *testing.T) {
+func TestShardOverlapWithinLockDelayIsAViolationDespiteHostStall(t *testing.T) {
 	const s = time.Second
 	for after, want := range map[time.Duration]int{shardLockDelay / 2: 1, shardLockDelay: 0} {
 		var l shardLedger

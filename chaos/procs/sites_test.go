@@ -27,8 +27,8 @@ func parseFlags(t *testing.T, line string) config {
 	return cfg
 }
 
-// TestLargeWritesFromDistantSites makes one large write from each site, on the worst links that Conch supports.
-func TestLargeWritesFromDistantSites(t *testing.T) {
+// TestLargeWritesFromDistantSitesCauseNoViolations makes one large write from each site, on the worst links that Conch supports.
+func TestLargeWritesFromDistantSitesCauseNoViolations(t *testing.T) {
 	tier.Require(t, tier.Full, "runs real processes for a minute")
 	wan.Require(t)
 	binary, err := cluster.Build(t.Context(), t.TempDir())
@@ -51,7 +51,7 @@ func TestLargeWritesFromDistantSites(t *testing.T) {
 	}
 }
 
-func TestSiteFlags(t *testing.T) {
+func TestInvalidMultiSiteFlagsAreRejected(t *testing.T) {
 	for line, want := range map[string]string{
 		"":                       "<nil>",
 		"-sites -steady":         "<nil>",
@@ -69,7 +69,7 @@ func TestSiteFlags(t *testing.T) {
 	}
 }
 
-func TestOnlyLaterElectionsAreViolations(t *testing.T) {
+func TestStableTermCheckIgnoresElectionsBeforeItsStart(t *testing.T) {
 	views := []leaderView{
 		{leader: "n1", term: 2, from: time.Second, to: 5 * time.Second},
 		{leader: "n2", term: 3, from: 5 * time.Second, to: math.MaxInt64},

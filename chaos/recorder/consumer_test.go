@@ -8,7 +8,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-func TestCheckSameState(t *testing.T) {
+func TestStateCheckRequiresSameHashFromEveryNode(t *testing.T) {
 	hashes := func(list ...string) sdk.Hashes {
 		h := sdk.Hashes{Equal: true}
 		for _, x := range list {

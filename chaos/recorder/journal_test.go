@@ -10,7 +10,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-func TestMayBeRevoked(t *testing.T) {
+func TestJournalTracksWhichLocksOperatorMayHaveRevoked(t *testing.T) {
 	j := NewJournal()
 	id := j.beginIntervention(check.Intervention{Kind: check.BreakLock, Token: 4})
 	if !j.MayBeRevoked(1, 4) {
@@ -51,10 +51,10 @@ func (g fakeGrant) Done() <-chan struct{} {
 	return c
 }
 
-// TestHoldRecordsItsEndAndRejectedTokens checks that a client believes in a grant until the client checks the grant, but never beyond
-// the deadline. It also checks that a rejected token of a holder is a violation, unless the holder has lost the lock or an operator may
-// have revoked the lock.
-func TestHoldRecordsItsEndAndRejectedTokens(t *testing.T) {
+// TestJournalRecordsEndOfLockHoldAndRejectedTokens checks that a client believes in a grant until the client checks the grant, but
+// never beyond the deadline. It also checks that a rejected token of a holder is a violation, unless the holder has lost the lock or an
+// operator may have revoked the lock.
+func TestJournalRecordsEndOfLockHoldAndRejectedTokens(t *testing.T) {
 	const newest = sdk.Token(5)
 	began, over := time.Now(), errors.New("over")
 	now := func() check.Time { return time.Since(began) + time.Hour }

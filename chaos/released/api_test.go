@@ -97,8 +97,9 @@ func withoutAllowed(t *testing.T, changes, allowedChanges []string) []string {
 	return changes
 }
 
-// TestAPIChangesAreFound runs the discovery and the comparison of TestGoAPIIsCompatibleWithReleases on two versions of a small repository.
-func TestAPIChangesAreFound(t *testing.T) {
+// TestGoAPIDiffReportsOnlyBreakingChanges runs the discovery and the comparison of TestGoAPIIsCompatibleWithReleases on two versions of
+// a small repository.
+func TestGoAPIDiffReportsOnlyBreakingChanges(t *testing.T) {
 	t.Parallel()
 	tool := buildAPICompare(t)
 	const goMod = "module example.com/m\n\ngo 1.26\n"

@@ -33,7 +33,7 @@ func TestOpenAPIIsCompatibleWithReleases(t *testing.T) {
 	}
 }
 
-func TestOpenAPIChangesAreFound(t *testing.T) {
+func TestOpenAPIDiffReportsOnlyBreakingChanges(t *testing.T) {
 	const old = `{"paths": {"/a": {"get": {"summary": "A", "parameters": [{"in": "query", "name": "p", "schema": {"enum": ["X"]}}]}}}}`
 	for _, test := range []struct{ from, to, want string }{
 		{`"A"`, `"B"`, ""},

@@ -62,8 +62,8 @@ func TestCreateOnceCachesOnlySuccess(t *testing.T) {
 	}
 }
 
-// TestCreateOnceWithConcurrentCallers checks that callers which need the same path at the same time create it only once.
-func TestCreateOnceWithConcurrentCallers(t *testing.T) {
+// TestConcurrentCreateOnceCallsCreatePathOnce checks that callers which need the same path at the same time create it only once.
+func TestConcurrentCreateOnceCallsCreatePathOnce(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("the cache has no file lock on Windows")
 	}

@@ -11,8 +11,9 @@ import (
 	"github.com/conch-lock/conch/chaos/runs"
 )
 
-// TestTalliesAddUp checks that the reports of two layers add up, and that faults and cases missing from both are listed.
-func TestTalliesAddUp(t *testing.T) {
+// TestMergedReportsSumCountsAndListMissingFaults checks that the reports of two layers add up, and that faults and cases missing from
+// both are listed.
+func TestMergedReportsSumCountsAndListMissingFaults(t *testing.T) {
 	dir := t.TempDir()
 	sum := runs.New()
 	for name, one := range map[string]*runs.Tally{

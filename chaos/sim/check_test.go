@@ -29,7 +29,7 @@ func wantNoViolation(t *testing.T, what string, err error) {
 	}
 }
 
-func TestLogCheck(t *testing.T) {
+func TestLogCheckDetectsDivergenceGapsAndIncompleteLeader(t *testing.T) {
 	c := &logCheck{}
 	apply := func(n raftnode.NodeID, index, term, sum uint64) error {
 		_, err := c.checkEntry(n, index, term, sum)
@@ -47,7 +47,7 @@ func TestLogCheck(t *testing.T) {
 	wantNoViolation(t, "a leader that was voted for before", checkLeaderCompleteness(c, 3, 2, 2))
 }
 
-func TestRaftCheck(t *testing.T) {
+func TestRaftCheckDetectsLeaderVoteAndMembershipViolations(t *testing.T) {
 	c := newRaftCheck()
 	wantNoViolation(t, "a leader", c.checkLeader(1, 5))
 	wantNoViolation(t, "the same leader again", c.checkLeader(1, 5))
@@ -66,15 +66,16 @@ func TestRaftCheck(t *testing.T) {
 	wantViolation(t, "a promise in an earlier term", c.checkPromise(1, 6, 0))
 }
 
-func TestSnapshotCheck(t *testing.T) {
+func TestSnapshotCheckDetectsDifferentSnapshotsAtSameIndex(t *testing.T) {
 	c := snapshotCheck{map[uint64]uint64{}}
 	wantNoViolation(t, "the first", c.checkSnapshot(1, 10, 77))
 	wantNoViolation(t, "the same", c.checkSnapshot(2, 10, 77))
 	wantViolation(t, "other bytes", c.checkSnapshot(3, 10, 78))
 }
 
-// TestOnlyAwaitedMessagesCountAsStale checks that a delayed message counts as stale only if an election or a write waits for it.
-func TestOnlyAwaitedMessagesCountAsStale(t *testing.T) {
+// TestDelayedMessageIsStaleOnlyIfElectionOrWriteAwaitsIt checks that a delayed message counts as stale only if an election or a write
+// waits for it.
+func TestDelayedMessageIsStaleOnlyIfElectionOrWriteAwaitsIt(t *testing.T) {
 	n := newNetwork(rand.New(rand.NewPCG(1, 2)))
 	well := func(id raftnode.NodeID) bool { return id == 1 }
 	vote, read := &raftpb.Message{Type: raftpb.MsgVoteResp.Enum()}, &raftpb.Message{Type: raftpb.MsgReadIndex.Enum()}
@@ -97,7 +98,7 @@ func TestOnlyAwaitedMessagesCountAsStale(t *testing.T) {
 	}
 }
 
-func TestRecoveryTimeCheck(t *testing.T) {
+func TestRecoveryTimeCheckDetectsLateLeaderOrWrite(t *testing.T) {
 	const election = 950 * time.Millisecond // This is one second on the slowest clock.
 	wantNoViolation(t, "a leader from before", checkRecoveryTime(-time.Hour, 10*time.Millisecond, election, 0))
 	wantNoViolation(t, "both just in time", checkRecoveryTime(3*time.Second, 4*time.Second, election, 0))
@@ -109,7 +110,7 @@ func TestRecoveryTimeCheck(t *testing.T) {
 	wantViolation(t, "a leader after many terms", checkRecoveryTime(8*time.Second, 8*time.Second, election, 9))
 }
 
-func TestSessionLifetimeCheck(t *testing.T) {
+func TestSessionLifetimeCheckDetectsEarlyAndLateExpiry(t *testing.T) {
 	c := lifetimeCheck{sessions: map[sessions.ID]*sessionLifetime{1: {ttl: time.Second, safe: 900 * time.Millisecond}}}
 	c.recordKeepAlive(1, 1900*time.Millisecond, time.Second)
 	wantViolation(t, "an early end", c.checkNotEarly(1, 1800*time.Millisecond))
@@ -125,7 +126,7 @@ func TestSessionLifetimeCheck(t *testing.T) {
 	wantViolation(t, "an end that waited too long for a leader", c.checkNotLate(1, 7*time.Second, 0, 600*time.Millisecond, false))
 }
 
-func TestSlowdownCheck(t *testing.T) {
+func TestSlowdownCheckAllowsAtMostThreefoldLatency(t *testing.T) {
 	took := func(most int) []time.Duration {
 		var l []time.Duration
 		for i := range 1000 {
@@ -145,7 +146,7 @@ func TestRealTimeCheckDetectsStaleResponse(t *testing.T) {
 	wantNoViolation(t, "a current response", c.checkResponse("a read", 9, c.newest))
 }
 
-func TestBeliefsConflict(t *testing.T) {
+func TestIncompatibleLockHoldsOfClientsConflict(t *testing.T) {
 	b := func(mode locks.Mode, permits uint32, names ...locks.Name) *belief {
 		b := &belief{}
 		for _, n := range names {
@@ -171,7 +172,7 @@ func TestBeliefsConflict(t *testing.T) {
 	}
 }
 
-func TestFailedSyncCheck(t *testing.T) {
+func TestCheckerDetectsAckOrRetryAfterFailedLogSync(t *testing.T) {
 	failed := failedFile{file: "log/1.wal", op: memdisk.OpSync}
 	wantViolation(t, "a promise after a failed sync", failed.checkMayPromise())
 	wantViolation(t, "a second sync", failed.checkNotRetried(memdisk.Op{Kind: memdisk.OpSync, Name: "log/1.wal"}))
@@ -180,7 +181,7 @@ func TestFailedSyncCheck(t *testing.T) {
 	wantNoViolation(t, "nothing failed", failedFile{}.checkMayPromise())
 }
 
-func TestSilentLogLossCheck(t *testing.T) {
+func TestLogLossCheckDetectsLostOrChangedEntriesAndVotes(t *testing.T) {
 	log := func(base uint64, entries ...uint64) wal.Contents {
 		c := wal.Contents{State: []byte("s"), Base: base, BaseTerm: 1}
 		for _, i := range entries {

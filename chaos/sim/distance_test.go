@@ -23,7 +23,7 @@ func appendOf(index uint64, bytes int) *raftpb.Message {
 	return &raftpb.Message{Type: raftpb.MsgApp.Enum(), Index: &index, Entries: []*raftpb.Entry{{Data: make([]byte, bytes)}}}
 }
 
-func TestOnlyTheMainConnectionOvertakesALargeAppend(t *testing.T) {
+func TestHeartbeatOvertakesLargeAppendButNextAppendDoesNot(t *testing.T) {
 	g := cornerGeography()
 	large, _ := g.sendMessage(0, appendOf(1, 1_250_000), 1, 2)
 	if want := time.Second + envelopeLatency; large < want {
@@ -52,8 +52,8 @@ func TestPayloadsOfOneTypeKeepTheirOrder(t *testing.T) {
 	}
 }
 
-// TestDistanceCheck checks that a healthy cell passes, and that each kind of trouble is a violation.
-func TestDistanceCheck(t *testing.T) {
+// TestSlowLinkCheckDetectsTimeoutElectionAndSessionLoss checks that a healthy cell passes, and that each kind of trouble is a violation.
+func TestSlowLinkCheckDetectsTimeoutElectionAndSessionLoss(t *testing.T) {
 	for want, trouble := range map[string]func(*world){
 		"":                   func(*world) {},
 		"no response within": func(w *world) { w.nodes[0].paused = time.Hour },

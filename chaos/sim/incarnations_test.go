@@ -26,9 +26,9 @@ func TestSeedsWithRejoiningNodes(t *testing.T) {
 	}
 }
 
-// TestProgressOfAnEarlierIncarnationIsDetected checks that the checker detects a leader that mistakes the progress of a node's earlier
-// incarnation for the progress of the next incarnation.
-func TestProgressOfAnEarlierIncarnationIsDetected(t *testing.T) {
+// TestCheckerDetectsLeaderWithStaleProgressOfRejoinedNode checks that the checker detects a leader that mistakes the progress of a
+// node's earlier incarnation for the progress of the next incarnation.
+func TestCheckerDetectsLeaderWithStaleProgressOfRejoinedNode(t *testing.T) {
 	w := newQuietWith(t, Config{Seed: 1, Work: Incarnations | Exclusive})
 	w.until(t, "a leader", 10*time.Second, func() bool { return w.currentLeader() != nil })
 	old := w.nodes[0]

@@ -9,8 +9,9 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// TestCorrectClocksPrevail checks that the job checker excuses only a missing majority of correct clocks, and the documented limit.
-func TestCorrectClocksPrevail(t *testing.T) {
+// TestJobCheckerDeterminesWhetherCorrectClocksAreAMajority checks that the job checker excuses only a missing majority of correct
+// clocks, and the documented limit.
+func TestJobCheckerDeterminesWhetherCorrectClocksAreAMajority(t *testing.T) {
 	// Each letter is a voter: c has a correct clock, w has a wrong clock, d is down, p is paused, i cannot receive from the first
 	// voter, and o cannot send to it. P is paused and has a wrong clock.
 	for states, want := range map[string]bool{

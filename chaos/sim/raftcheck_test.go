@@ -6,7 +6,7 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-func TestQuorumsOverlap(t *testing.T) {
+func TestCheckerDetectsMembershipChangeWithDisjointQuorums(t *testing.T) {
 	of := func(ids ...raftnode.NodeID) []raftnode.NodeID { return ids }
 	for name, x := range map[string]struct {
 		before, after quorums

@@ -15,9 +15,9 @@ func TestRegressionSeeds(t *testing.T) {
 	}
 }
 
-// TestRegressionSeedsKeepTheirLinks checks that no seed draws distant nodes unless its run says so. A seed that found a defect
-// between near nodes would no longer reach it.
-func TestRegressionSeedsKeepTheirLinks(t *testing.T) {
+// TestRegressionSeedsUseDistantLinksOnlyIfSpecified checks that no seed draws distant nodes unless its run says so. A seed that found a
+// defect between near nodes would no longer reach it.
+func TestRegressionSeedsUseDistantLinksOnlyIfSpecified(t *testing.T) {
 	for _, g := range RegressionSeeds() {
 		c, err := Parse(g.Run)
 		if err != nil {

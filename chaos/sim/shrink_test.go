@@ -45,8 +45,9 @@ func TestShrinkFindsMinimalFailure(t *testing.T) {
 	}
 }
 
-// TestShrinkKeepsTheProperty checks that a smaller run that violates another property is not mistaken for the same failure.
-func TestShrinkKeepsTheProperty(t *testing.T) {
+// TestShrinkRejectsRunThatViolatesAnotherProperty checks that a smaller run that violates another property is not mistaken for the same
+// failure.
+func TestShrinkRejectsRunThatViolatesAnotherProperty(t *testing.T) {
 	fails := func(c Config) error { return &Violation{Property: Progress, At: time.Second} }
 	v := Shrinker{run: fails}.Shrink(&Violation{Config: Config{Seed: 9}, Property: Beliefs, At: time.Second})
 	if v.Property != Beliefs || v.Config.Clients != 0 {

@@ -22,9 +22,9 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// TestSeeds runs a range of seeds, and logs which situations they did not reach. A run of the nightly size has to reach all
-// situations.
-func TestSeeds(t *testing.T) {
+// TestSeedsViolateNoInvariant runs a range of seeds, and logs which situations they did not reach. A run of the nightly size has to
+// reach all situations.
+func TestSeedsViolateNoInvariant(t *testing.T) {
 	var all Tally
 	for s := *from; s < *from+uint64(*seeds); s++ {
 		cfg := Config{Seed: s}

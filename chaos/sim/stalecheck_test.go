@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestLagCheck(t *testing.T) {
+func TestLagCheckDetectsNodeThatStaysBehind(t *testing.T) {
 	for _, history := range []struct {
 		name     string
 		entries  func(second uint64) (applied, newest uint64)

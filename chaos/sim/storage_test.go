@@ -10,7 +10,7 @@ import (
 	"github.com/conch-lock/conch/raftnode/wal"
 )
 
-func TestNamesCorruptFile(t *testing.T) {
+func TestCorruptionErrorsAreDistinguishedFromOtherStartErrors(t *testing.T) {
 	for _, x := range []struct {
 		err   error
 		named bool

@@ -122,9 +122,9 @@ func TestOperatorIgnoresTimeoutOfOldRequest(t *testing.T) {
 	}
 }
 
-// TestOperatorReplacesTheNewNodeToo checks that the simulated operator completes the replacement of a node even if the new node is
-// lost before the old node has left.
-func TestOperatorReplacesTheNewNodeToo(t *testing.T) {
+// TestOperatorCompletesReplacementAfterLosingNewNode checks that the simulated operator completes the replacement of a node even if the
+// new node is lost before the old node has left.
+func TestOperatorCompletesReplacementAfterLosingNewNode(t *testing.T) {
 	w := newQuiet(t, 6)
 	w.until(t, "a leader", 10*time.Second, func() bool { return w.currentLeader() != nil })
 	o, old := w.operator, w.nodes[0]
@@ -182,9 +182,9 @@ func TestSnapshotSenderGetsErrorWhenReceiverExits(t *testing.T) {
 	}
 }
 
-// TestLastFrameOfTruncatedSegment covers a segment that was truncated to a few bytes, and so has no frame whose corruption could be
+// TestTruncatedLogSegmentHasNoLastFrame covers a segment that was truncated to a few bytes, and so has no frame whose corruption could be
 // detected.
-func TestLastFrameOfTruncatedSegment(t *testing.T) {
+func TestTruncatedLogSegmentHasNoLastFrame(t *testing.T) {
 	for n := range 32 {
 		if at := lastFrame(make([]byte, n)); at != 0 {
 			t.Errorf("lastFrame of %d zero bytes = %d, want 0", n, at)

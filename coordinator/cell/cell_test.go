@@ -186,9 +186,9 @@ func TestUnsentRequestIsKnownToHaveNoEffect(t *testing.T) {
 	expectOutcome(t, b, "code 15")
 }
 
-// TestOutcomesAreTrueAcrossLeaderChanges loses the leader in each state that a request can be in. Every reported outcome must be
-// true, and no request may take effect twice.
-func TestOutcomesAreTrueAcrossLeaderChanges(t *testing.T) {
+// TestReportedOutcomesMatchEffectsAcrossLeaderChanges loses the leader in each state that a request can be in. Every reported outcome
+// must be true, and no request may take effect twice.
+func TestReportedOutcomesMatchEffectsAcrossLeaderChanges(t *testing.T) {
 	const (
 		held     = "held"     // no leader was known
 		sent     = "sent"     // the message is in flight

@@ -174,8 +174,9 @@ func TestLateEntryDoesNotMoveTimeBack(t *testing.T) {
 	}
 }
 
-// TestWallTimeWithMissingClockReadings checks the time of a node that does not know all clocks. Times are in seconds after the true time.
-func TestWallTimeWithMissingClockReadings(t *testing.T) {
+// TestWallTimeIsEstimatedFromIncompleteClockReadings checks the time of a node that does not know all clocks. Times are in seconds
+// after the true time.
+func TestWallTimeIsEstimatedFromIncompleteClockReadings(t *testing.T) {
 	for name, tc := range map[string]struct {
 		members             int
 		leading, entryIsOld bool
@@ -230,10 +231,10 @@ func TestPausedLeaderDoesNotTrustItsOwnClock(t *testing.T) {
 	}
 }
 
-// TestEveryNodeReportsTimeWithItsCorrection checks the time on every node while a majority of clocks goes wrong and is corrected, which the
-// nodes notice at different moments. A job that is recorded with a wrong time but without the matching correction is never
-// moved back, and skips all periods until that time.
-func TestEveryNodeReportsTimeWithItsCorrection(t *testing.T) {
+// TestWallTimeAndClockCorrectionAreReportedTogether checks the time on every node while a majority of clocks goes wrong and is
+// corrected, which the nodes notice at different moments. A job that is recorded with a wrong time but without the matching correction
+// is never moved back, and skips all periods until that time.
+func TestWallTimeAndClockCorrectionAreReportedTogether(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		c := newSkewedCluster(t, rapid.SampledFrom([]int{1, 3}).Draw(rt, "nodes"))
 		check := func() {
@@ -258,9 +259,9 @@ func TestEveryNodeReportsTimeWithItsCorrection(t *testing.T) {
 	})
 }
 
-// TestCorrectedClockFormsNoMajority corrects a node's clock, stops that node from responding, and then makes another clock
+// TestStaleReadingOfCorrectedClockFormsNoMajority corrects a node's clock, stops that node from responding, and then makes another clock
 // wrong. The two clocks were never wrong at the same time, so they must not form a majority.
-func TestCorrectedClockFormsNoMajority(t *testing.T) {
+func TestStaleReadingOfCorrectedClockFormsNoMajority(t *testing.T) {
 	for _, tc := range []struct{ off, reachableFor time.Duration }{
 		{time.Hour, 300 * time.Millisecond}, {-time.Hour, 300 * time.Millisecond},
 		{time.Hour, 0}, {-time.Hour, 0}, // No other node learns of the correction.
@@ -299,9 +300,9 @@ func TestMajorityOfClocksOverridesTheLeader(t *testing.T) {
 	}
 }
 
-// TestMajorityTimeHoldsDuringAClockPoll checks that the time of a majority holds between the responses to a poll, also if that
+// TestWallTimeFollowsMajorityWhileClockPollIsPending checks that the time of a majority holds between the responses to a poll, also if that
 // time differs from the node's own clock and from the last entry.
-func TestMajorityTimeHoldsDuringAClockPoll(t *testing.T) {
+func TestWallTimeFollowsMajorityWhileClockPollIsPending(t *testing.T) {
 	const hourMillis = 3_600_000
 	for _, entryLagMillis := range []int64{3000, hourMillis} {
 		clocks := newClockSync(&sharedState{now: clockPollInterval})

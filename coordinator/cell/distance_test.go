@@ -48,7 +48,7 @@ func TestLongRoundTripsDoNotStallClusterTime(t *testing.T) {
 	}
 }
 
-func TestLargeCommandIsForwardedAgainLater(t *testing.T) {
+func TestForwardingRetryDelayGrowsWithCommandSize(t *testing.T) {
 	for valueBytes, want := range map[int]time.Duration{100: 2500 * time.Millisecond, 900 << 10: 6500 * time.Millisecond} {
 		c := newCluster(t, 2, nil)
 		c.electLeader(1)

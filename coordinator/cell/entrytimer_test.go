@@ -216,9 +216,9 @@ func TestClusterTimeSkipsAFailover(t *testing.T) {
 	}
 }
 
-// TestEntryIsProposedAtADeadline checks that an entry is proposed in the turn in which a deadline is reached, whatever the tick
-// interval is, so that the session of a silent client expires on time.
-func TestEntryIsProposedAtADeadline(t *testing.T) {
+// TestEntryIsProposedAsSoonAsSessionDeadlineIsReached checks that an entry is proposed in the turn in which a deadline is reached,
+// whatever the tick interval is, so that the session of a silent client expires on time.
+func TestEntryIsProposedAsSoonAsSessionDeadlineIsReached(t *testing.T) {
 	c := newLeaderWithSession(t, 60_000)
 	b := c.submitOp(1, acquireOp(1, 1, "a"))
 	op := acquireOp(1, 2, "a")

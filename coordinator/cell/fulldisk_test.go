@@ -44,9 +44,9 @@ func TestReleaseOvertakesWritesWhenDisksAreFull(t *testing.T) {
 	}
 }
 
-// TestFullDisksAllowRepairCommands checks that full disks block none of the commands that a backup, a membership change or a
-// login waits for.
-func TestFullDisksAllowRepairCommands(t *testing.T) {
+// TestFullDisksAllowBackupMembershipAndLoginCommands checks that full disks block none of the commands that a backup, a membership
+// change or a login waits for.
+func TestFullDisksAllowBackupMembershipAndLoginCommands(t *testing.T) {
 	c := newCluster(t, 2, func(cfg *Config) { cfg.Refuses = func(machine.Op) error { return errors.New("no space") } })
 	c.electLeader(1)
 	c.cells[1].SetDisksFull(true)

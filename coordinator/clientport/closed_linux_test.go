@@ -7,7 +7,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
-func TestPeerClosedBehindUnreadData(t *testing.T) {
+func TestPeerCloseIsDetectedDespiteUnreadData(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -14,7 +14,7 @@ func (bufferedConn) Read(p []byte) (int, error) { return len(p), nil }
 func (bufferedConn) Close() error               { return nil }
 func (bufferedConn) RemoteAddr() net.Addr       { return &net.TCPAddr{} }
 
-func TestReadAfterCloseReservesNothing(t *testing.T) {
+func TestReadAfterCloseReservesNoMemory(t *testing.T) {
 	budget := newInboundBudget(8<<20, 0)
 	listener := &Listener{pauses: &pauseDetector{}, limiter: newConnLimiter(1)}
 	c := &Conn{Conn: bufferedConn{}, raw: bufferedConn{}, bytesIn: new(atomic.Uint64), inbound: budget, listener: listener}

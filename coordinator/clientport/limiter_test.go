@@ -68,9 +68,9 @@ func (h *testLimiter) fill(name string, weight EvictionCost) (all []*Conn) {
 	return all
 }
 
-// TestUnadmittedConnectionsAreEvictedFirst checks that a new connection evicts the oldest unadmitted connection of the address that has the
-// most, and never an admitted connection.
-func TestUnadmittedConnectionsAreEvictedFirst(t *testing.T) {
+// TestNewConnectionEvictsOnlyConnectionsAwaitingAdmission checks that a new connection evicts the oldest unadmitted connection of the
+// address that has the most, and never an admitted connection.
+func TestNewConnectionEvictsOnlyConnectionsAwaitingAdmission(t *testing.T) {
 	h := newTestLimiter(t, 16)
 	client, _, _ := h.requestSlot(LongLived, Client{Name: "ann"}, Idle)
 	lonely, _ := h.connect("10.0.0.1")

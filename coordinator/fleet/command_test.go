@@ -43,7 +43,7 @@ func someCluster() Cluster {
 	return k
 }
 
-func TestCommandChoosesNodesOrRejectsTheRequest(t *testing.T) {
+func TestCellChangeChoosesNodesOrIsRejected(t *testing.T) {
 	const create, move, remove = api.CellChange_CREATE_CELL, api.CellChange_MOVE_CELL, api.CellChange_DELETE_CELL
 	for _, c := range []struct {
 		q    *api.ChangeCellRequest
@@ -82,9 +82,9 @@ func TestCommandChoosesNodesOrRejectsTheRequest(t *testing.T) {
 	}
 }
 
-// TestCreateCommandCarriesTheCounterFloor checks which number a new cell must exceed. Below level 5 the command carries the
+// TestCreateCellCommandSetsLowerBoundForCounters checks which number a new cell must exceed. Below level 5 the command carries the
 // watermark, and needs a backup for a number of the user.
-func TestCreateCommandCarriesTheCounterFloor(t *testing.T) {
+func TestCreateCellCommandSetsLowerBoundForCounters(t *testing.T) {
 	const now = 1_800_000_000_000
 	for _, test := range []struct {
 		level  machine.Level

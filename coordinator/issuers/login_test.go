@@ -70,8 +70,8 @@ func TestRepeatedRenewalGetsSameTokenUntilLogout(t *testing.T) {
 	}
 }
 
-// TestOutageIsNoRejection checks that only a definite rejection makes the web UI drop its refresh token.
-func TestOutageIsNoRejection(t *testing.T) {
+// TestProviderOutageIsNotTreatedAsRejectedRefreshToken checks that only a definite rejection makes the web UI drop its refresh token.
+func TestProviderOutageIsNotTreatedAsRejectedRefreshToken(t *testing.T) {
 	p, issuer := newLoginIssuer(t)
 	var renewals Renewals
 	for _, x := range []struct {

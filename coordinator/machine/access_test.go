@@ -52,9 +52,9 @@ func TestTxnNeedsPermissionsOfBothBranches(t *testing.T) {
 	}
 }
 
-// TestNumberedPutNeedsKeyAndCounterPermissions checks that a numbered put needs write permission for every key that it may
+// TestSequentialKeyPutNeedsKeyAndCounterPermissions checks that a numbered put needs write permission for every key that it may
 // create, and read and write permission for its counter.
-func TestNumberedPutNeedsKeyAndCounterPermissions(t *testing.T) {
+func TestSequentialKeyPutNeedsKeyAndCounterPermissions(t *testing.T) {
 	n := (&Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "q", Counter: "n", Numbered: true}}}}}).Access()
 	want := []rights.Need{
 		{Kind: rights.Keys, Verb: rights.Write, Names: rights.OfKeys("q0", "q:")},

@@ -54,8 +54,9 @@ func TestCommandAuthorizedBeforeRevocationIsRejected(t *testing.T) {
 	}
 }
 
-// TestBlockingEndsWaitsButKeepsHeldLocks checks that blocking an identity ends its waiting claims, but not the locks that it holds.
-func TestBlockingEndsWaitsButKeepsHeldLocks(t *testing.T) {
+// TestBlockingAnIdentityEndsItsWaitsButKeepsItsLocks checks that blocking an identity ends its waiting claims, but not the locks that
+// it holds.
+func TestBlockingAnIdentityEndsItsWaitsButKeepsItsLocks(t *testing.T) {
 	r := newEnforcingReplica(t)
 	now := r.m.Rights().AuthRevision()
 	mine := r.applyAuthorizedAt(t, now, openSessionOp(1, "a/x")).Session

@@ -7,7 +7,7 @@ import (
 )
 
 // The authentication mode of a cell and the maximum quota are read back from the stored rows.
-func TestPlatformSettingsAreStored(t *testing.T) {
+func TestCellAuthModeAndMaxQuotaArePersisted(t *testing.T) {
 	l := newDirectoryDriver(t)
 	number := l.mustChange(&ChangeCell{Change: CreateCell, Name: "team"}).Number
 	for i, mode := range []rights.Mode{rights.On, rights.Off} {

@@ -123,9 +123,9 @@ func seatsOf(c *CellRow) string {
 	return fmt.Sprintf("wanted%s, leaving%s, left%s", text(c.Wanted), text(c.Leaving), text(c.Left))
 }
 
-// TestSeatsGoFromWantedToLeavingToLeft checks that a seat (a cell's replica on a node) goes through the states wanted, leaving
-// and left, and is then removed. A node that is assigned to the cell again gets a new seat.
-func TestSeatsGoFromWantedToLeavingToLeft(t *testing.T) {
+// TestReplicaAssignmentGoesFromWantedToLeavingToLeft checks that a seat (a cell's replica on a node) goes through the states wanted,
+// leaving and left, and is then removed. A node that is assigned to the cell again gets a new seat.
+func TestReplicaAssignmentGoesFromWantedToLeavingToLeft(t *testing.T) {
 	l := newDirectoryDriver(t)
 	l.applyOp(&NoteNodes{Nodes: someNodes, At: 1})
 	if d := l.m.Directory(); !reflect.DeepEqual(d, &Directory{}) {
@@ -255,9 +255,9 @@ func TestTokensIncreaseWhenACellIsRecreated(t *testing.T) {
 	create("c")
 }
 
-// TestInitialStateOfACell checks that the initial state of a cell has its access control settings and its quota, is identical on
-// every node, and adopts each administrator only once.
-func TestInitialStateOfACell(t *testing.T) {
+// TestNewCellStartsWithSameAuthAndQuotaOnEveryNode checks that the initial state of a cell has its access control settings and its
+// quota, is identical on every node, and adopts each administrator only once.
+func TestNewCellStartsWithSameAuthAndQuotaOnEveryNode(t *testing.T) {
 	l, key := newDirectoryDriver(t), Key{ID: "first", Hash: [32]byte{1}}
 	l.applyOp(&ResetRights{ID: "root"})
 	l.applyOp(&ChangeRights{By: rights.Administrator, Changes: []rights.Change{{Item: &rights.Settings{Mode: rights.On}}}})

@@ -28,7 +28,7 @@ func (l *directoryDriver) noteNodes(removed string, voters ...string) {
 	l.applyOp(&NoteNodes{Nodes: nodes, At: index})
 }
 
-func TestNodeStaysDrainedUntilNamedOrPromoted(t *testing.T) {
+func TestNodeStaysDrainedUntilAssignedPromotedOrReadded(t *testing.T) {
 	for name, tt := range map[string]struct {
 		then    func(l *directoryDriver)
 		drained bool
@@ -84,7 +84,7 @@ func TestRecoveryRecordsFormerVoters(t *testing.T) {
 }
 
 // A recovered cell must not accept an access token again that it has adopted and revoked.
-func TestRecoveryKeepsAdoptions(t *testing.T) {
+func TestRecoveryRemembersWhichAdministratorsWereInstalled(t *testing.T) {
 	l := newDirectoryDriver(t)
 	l.applyOp(&Adopt{Number: 1, Administrator: Key{ID: "old"}})
 	if err := l.m.Renew(Renewal{Life: 1, Millis: l.millis, InPlace: true}); err != nil || l.m.Adopted() != 1 {

@@ -49,7 +49,7 @@ func newOpeningReplica(t *testing.T, maxNonces int) *replica {
 	return r
 }
 
-func TestFirstClaimExecutesOnce(t *testing.T) {
+func TestRetriedOpenSessionAcquiresItsLockOnlyOnce(t *testing.T) {
 	r := newOpeningReplica(t, 0)
 	holder, waiter := openWithLock(1, openingMillis), openWithLock(2, openingMillis)
 	first := applyOps(t, r.m, holder, waiter)
@@ -86,7 +86,7 @@ func TestFirstClaimExecutesOnce(t *testing.T) {
 	}
 }
 
-func TestForgottenNoncesOpenNoSession(t *testing.T) {
+func TestReplayedOpenSessionIsRejectedAfterNonceEviction(t *testing.T) {
 	r := newOpeningReplica(t, 3)
 	var ended []Op
 	openAndClose := func(createdMillis uint64) {
@@ -118,7 +118,7 @@ func TestForgottenNoncesOpenNoSession(t *testing.T) {
 	wantRejected("after the clock was set back", 1)
 }
 
-func TestOpeningNeedsARecentNonce(t *testing.T) {
+func TestOpenSessionWithAcquireNeedsRecentNonce(t *testing.T) {
 	r := newOpeningReplica(t, 0)
 	for i, c := range []struct {
 		createdMillis uint64
@@ -137,7 +137,7 @@ func TestOpeningNeedsARecentNonce(t *testing.T) {
 	}
 }
 
-func TestFirstClaimHasTheOwnerAndLabelsOfItsSession(t *testing.T) {
+func TestAcquireInOpenSessionInheritsOwnerAndLabels(t *testing.T) {
 	r := newQuotaReplica(t, &rights.Quota{Of: "ann", Limits: rights.Amounts{rights.OpenSessions: 2, rights.HeldLocks: 1}})
 	setWallTime(t, r.m, openingMillis)
 	var ops []Op
@@ -175,7 +175,7 @@ func TestFirstClaimHasTheOwnerAndLabelsOfItsSession(t *testing.T) {
 	}
 }
 
-func TestFirstClaimNeedsLevel5(t *testing.T) {
+func TestAcquireInOpenSessionNeedsFeatureLevel5(t *testing.T) {
 	o := openWithLock(1, openingMillis)
 	if got := MinLevel(o); got != 5 {
 		t.Errorf("MinLevel of an OpenSession with a first claim = %d, want 5", got)
@@ -185,9 +185,9 @@ func TestFirstClaimNeedsLevel5(t *testing.T) {
 	}
 }
 
-// TestEarlyNonceStaysRejected checks that a request that was rejected because its client's clock is ahead still opens no
-// session once the cluster reaches that time.
-func TestEarlyNonceStaysRejected(t *testing.T) {
+// TestFutureDatedNonceStaysRejectedAfterClockCatchesUp checks that a request that was rejected because its client's clock is ahead
+// still opens no session once the cluster reaches that time.
+func TestFutureDatedNonceStaysRejectedAfterClockCatchesUp(t *testing.T) {
 	m := New(Limits{Nonces: 4})
 	defer m.Close()
 	const early = openingMillis + 15_000

@@ -9,7 +9,7 @@ import (
 	"github.com/conch-lock/conch/record"
 )
 
-func TestRulesNumberReplacesFlags(t *testing.T) {
+func TestEntryHeaderDerivesFlagsFromRulesVersion(t *testing.T) {
 	want := Header{
 		Level: 6, Corrects: true, rules: newestRules,
 		Digests: true, ClaimLabels: true, Losses: true, LockRules: true, Summarize: true, RecordOperators: true,
@@ -24,7 +24,7 @@ func TestRulesNumberReplacesFlags(t *testing.T) {
 	}
 }
 
-func TestUnknownRulesStopTheNode(t *testing.T) {
+func TestApplyFailsOnUnknownRulesVersion(t *testing.T) {
 	apply := func(level Level, rules rulesNumber) error {
 		entry := (&Header{Level: 6, rules: rules}).Append(nil)
 		entry[0] = byte(level)

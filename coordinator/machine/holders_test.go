@@ -30,9 +30,9 @@ func (a *entryApplier) holdRepeatedly(t *testing.T, from, to int, how locks.Item
 	}
 }
 
-// TestCostOfSharedHolders checks that an acquire and a release write the same amount of data with one, a hundred and a
-// thousand other holders.
-func TestCostOfSharedHolders(t *testing.T) {
+// TestCostOfSharedLockInBytesWrittenIsIndependentOfHolders checks that an acquire and a release write the same amount of data with one,
+// a hundred and a thousand other holders.
+func TestCostOfSharedLockInBytesWrittenIsIndependentOfHolders(t *testing.T) {
 	for _, how := range []locks.Item{{Name: "many", Mode: locks.Shared}, {Name: "many", Mode: locks.Permits, Permits: 1, Capacity: 2000}} {
 		for _, others := range []int{1, 100, 1000} {
 			a := newEntryApplier(t, 2)

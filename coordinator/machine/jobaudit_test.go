@@ -8,8 +8,8 @@ import (
 	"github.com/conch-lock/conch/coordinator/store"
 )
 
-// TestJobAuditMatchesTheChange checks that a client can add an event only about the job record that it changes.
-func TestJobAuditMatchesTheChange(t *testing.T) {
+// TestClientCanAddAuditEventOnlyForJobThatItChanges checks that a client can add an event only about the job record that it changes.
+func TestClientCanAddAuditEventOnlyForJobThatItChanges(t *testing.T) {
 	put, del := store.Op{Put: &store.PutOp{Key: "once/a"}}, store.Op{Delete: &store.DeleteOp{Key: "once/a"}}
 	for name, tt := range map[string]struct {
 		action Action

@@ -16,7 +16,7 @@ type renumberedOp struct {
 
 func (o *renumberedOp) kind() byte { return o.number }
 
-func TestNewCommandKindsDecodeOnlyAtTheOpenLevel(t *testing.T) {
+func TestNewCommandKindsDecodeOnlyAtUnreleasedFeatureLevel(t *testing.T) {
 	newRenumbered := func(kind byte) Op { return &renumberedOp{number: kind} }
 	for kind := int(kindReleaseHandle) + 1; kind <= 255; kind++ {
 		op := &renumberedOp{Release{Request: Request{Session: 1, Sequence: 2}, Name: "a", Token: 3, Ended: true}, byte(kind)}
@@ -37,7 +37,7 @@ func TestNewCommandKindsDecodeOnlyAtTheOpenLevel(t *testing.T) {
 	}
 }
 
-func TestShortKindAfterEscapeIsRejected(t *testing.T) {
+func TestDecodeRejectsOneByteCommandKindInExtendedEncoding(t *testing.T) {
 	if _, err := Decode([]byte{kindHash, 1, 1}); err != nil {
 		t.Fatal(err)
 	}

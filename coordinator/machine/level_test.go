@@ -67,8 +67,8 @@ const openLevel = closedLevel + 1
 // openTables lists the row tables that are new in the open level.
 const openTables = ""
 
-// TestClosedLevelsKeepTheirFields checks that the closed levels have exactly their released fields.
-func TestClosedLevelsKeepTheirFields(t *testing.T) {
+// TestReleasedFeatureLevelsKeepTheirFields checks that the closed levels have exactly their released fields.
+func TestReleasedFeatureLevelsKeepTheirFields(t *testing.T) {
 	declared := declaredConstants(t, "../../record", "Field")
 	for level, fields := range closedFields {
 		for name, number := range fields {
@@ -91,8 +91,8 @@ func TestClosedLevelsKeepTheirFields(t *testing.T) {
 	}
 }
 
-// TestClosedLevelsKeepTheirRulesNumber checks that entries of a closed level have a rules number that its releases know.
-func TestClosedLevelsKeepTheirRulesNumber(t *testing.T) {
+// TestReleasedFeatureLevelsKeepTheirRulesVersion checks that entries of a closed level have a rules number that its releases know.
+func TestReleasedFeatureLevelsKeepTheirRulesVersion(t *testing.T) {
 	var h Header
 	if _, err := h.read((&Header{Level: closedLevel}).Append(nil)); err != nil {
 		t.Fatal(err)
@@ -103,9 +103,9 @@ func TestClosedLevelsKeepTheirRulesNumber(t *testing.T) {
 	}
 }
 
-// TestNewestLevelHasAnAddition checks that Newest rises only together with new data, because a higher level ends the rollback
-// to the last release.
-func TestNewestLevelHasAnAddition(t *testing.T) {
+// TestNewestFeatureLevelRisesOnlyWithFormatChange checks that Newest rises only together with new data, because a higher level ends the
+// rollback to the last release.
+func TestNewestFeatureLevelRisesOnlyWithFormatChange(t *testing.T) {
 	hasAddition := openTables != "" || newestRules > closedRules
 	for kind := range byte(math.MaxUint8) {
 		hasAddition = hasAddition || (newOp(kind) != nil && kindLevel(kind) == openLevel)
@@ -122,8 +122,8 @@ func TestNewestLevelHasAnAddition(t *testing.T) {
 	}
 }
 
-// TestClosedLevelsKeepTheirCommandKinds checks that the closed levels have exactly their released kinds of commands.
-func TestClosedLevelsKeepTheirCommandKinds(t *testing.T) {
+// TestReleasedFeatureLevelsKeepTheirCommandKinds checks that the closed levels have exactly their released kinds of commands.
+func TestReleasedFeatureLevelsKeepTheirCommandKinds(t *testing.T) {
 	kind := byte(1)
 	for level, ops := range closedKinds {
 		for _, op := range ops {
@@ -149,9 +149,9 @@ func TestClosedLevelsKeepTheirCommandKinds(t *testing.T) {
 	}
 }
 
-// TestClosedLevelsUseOnlyReleasedTables checks that every row table is assigned to a level, and that a state of a closed level has rows
-// only in released tables.
-func TestClosedLevelsUseOnlyReleasedTables(t *testing.T) {
+// TestReleasedFeatureLevelsUseOnlyReleasedTables checks that every row table is assigned to a level, and that a state of a closed level
+// has rows only in released tables.
+func TestReleasedFeatureLevelsUseOnlyReleasedTables(t *testing.T) {
 	var declared []byte
 	for name, literal := range declaredConstants(t, ".", "store.Table") {
 		letter, err := strconv.Unquote(literal)
@@ -226,9 +226,9 @@ func declaredConstants(t *testing.T, dir, typeName string) map[string]string {
 	return values
 }
 
-// TestCellFromBackupStartsAtTheLevelOfItsRow checks that a cell which is created from a backup begins at the level of its row,
+// TestCellFromBackupStartsAtFeatureLevelSetAtCreation checks that a cell which is created from a backup begins at the level of its row,
 // which all nodes support, and that a backup of a higher level is rejected.
-func TestCellFromBackupStartsAtTheLevelOfItsRow(t *testing.T) {
+func TestCellFromBackupStartsAtFeatureLevelSetAtCreation(t *testing.T) {
 	for _, test := range []struct {
 		backup, row Level
 		rejected    bool

@@ -70,11 +70,11 @@ func stateAfter(m *Machine) string {
 	return fmt.Sprintf("%x", sum[:6])
 }
 
-// TestAdditionsAreRecorded checks that the recorded logs cover every feature of an unreleased feature level that the
+// TestRecordedLogsCoverUnreleasedFeatures checks that the recorded logs cover every feature of an unreleased feature level that the
 // random commands use.
-func TestAdditionsAreRecorded(t *testing.T) {
+func TestRecordedLogsCoverUnreleasedFeatures(t *testing.T) {
 	if missing := unrecordedAdditions(t); len(missing) > 0 {
-		t.Fatalf("no recorded log has %q: go test ./coordinator/machine -run TestRecorded -record NAME records one", missing)
+		t.Fatalf("no recorded log has %q: go test ./coordinator/machine -run TestRecordedLogsKeepTheirEffect -record NAME records one", missing)
 	}
 }
 

@@ -12,9 +12,9 @@ import (
 
 const year2027 = 1_800_000_000_000 // in milliseconds since 1970
 
-// TestRenewResetsSessionsAndCountersOfAnyState calls Renew on states that were built from random entries. The new state must
+// TestRestoreDropsSessionsAndRenewsCountersOfAnyState calls Renew on states that were built from random entries. The new state must
 // satisfy the invariants, have no sessions, claims or session-owned keys, have new counter values, and be restorable.
-func TestRenewResetsSessionsAndCountersOfAnyState(t *testing.T) {
+func TestRestoreDropsSessionsAndRenewsCountersOfAnyState(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		limits := testLimits(0)
 		r := &replica{m: New(limits), limit: limits}
@@ -173,9 +173,9 @@ func TestRestoreCapsTheLockDelayOfALongLease(t *testing.T) {
 	}
 }
 
-// TestTokenBlocksStayBelowTheNextRestore checks that a renewed cell grants the token blocks for cached locks only after time
+// TestLockCachingIsSuspendedRightAfterRestore checks that a renewed cell grants the token blocks for cached locks only after time
 // has passed, because its counters start where a restore at that time would start.
-func TestTokenBlocksStayBelowTheNextRestore(t *testing.T) {
+func TestLockCachingIsSuspendedRightAfterRestore(t *testing.T) {
 	m := New(Limits{})
 	defer m.Close()
 	if err := m.Renew(Renewal{Life: 7, Millis: year2027}); err != nil {

@@ -19,7 +19,7 @@ func holdFor(t *testing.T, m *Machine, nonce byte, delayMillis uint64, items ...
 	return p.Claim.Token
 }
 
-func TestForcedBreakEndsTheWaitAfterARestore(t *testing.T) {
+func TestForcedBreakEndsLockDelayCausedByRestore(t *testing.T) {
 	m := newMachine(t)
 	permit := locks.Item{Name: "pool", Mode: locks.Permits, Permits: 1, Capacity: 2}
 	both := holdFor(t, m, 1, 0, locks.Item{Name: "a"}, locks.Item{Name: "b"})

@@ -16,7 +16,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestScripts runs testdata/*.txt. Each block is one step:
+// TestStateMachineMatchesGoldenScripts runs testdata/*.txt. Each block is one step:
 //
 //	limits sessions=N claims=N of-session=N waiters=N audit=N quota=BYTES   must come first
 //	entry [level=N] [later=MS] [corrects=MS] [elapsed=MS] [heard=SESSION:NUMBER,…] [repeat=N] [from=IDENTITY]
@@ -50,7 +50,7 @@ import (
 //	audit [revision=R]   the events from a revision on
 //
 // The output of an entry follows it, in order: replies, then events; a repeated entry has no output.
-func TestScripts(t *testing.T) {
+func TestStateMachineMatchesGoldenScripts(t *testing.T) {
 	paths, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(paths) == 0 {
 		t.Fatalf("found %d scripts in testdata, error %v, want at least one", len(paths), err)

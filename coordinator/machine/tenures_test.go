@@ -146,9 +146,9 @@ func TestTenuresOutliveHistory(t *testing.T) {
 	}
 }
 
-// TestTenuresAreBounded checks that the oldest tenure rows are dropped beyond a limit on their number, size or age. A lock
-// that changes holders often has no such rows.
-func TestTenuresAreBounded(t *testing.T) {
+// TestTenureRowsAreLimitedByCountSizeAndAge checks that the oldest tenure rows are dropped beyond a limit on their number, size or age.
+// A lock that changes holders often has no such rows.
+func TestTenureRowsAreLimitedByCountSizeAndAge(t *testing.T) {
 	name := func(i int) locks.Name { return locks.Name(fmt.Sprintf("job/%08d", i)) }
 	run := func(x *tenureRecorder, n int) {
 		t.Helper()

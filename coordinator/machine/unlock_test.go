@@ -65,7 +65,7 @@ func TestTxnUnlocksMatchingLocksInOneRevision(t *testing.T) {
 	}
 }
 
-func TestUnlocksNeedPermissionsAndLevel(t *testing.T) {
+func TestTxnUnlocksNeedPermissionsAndFeatureLevel5(t *testing.T) {
 	op := &Txn{Unlocks: []Unlock{{Name: "a", Client: "consul", Break: true}}}
 	if err := op.check(); !strings.Contains(fmt.Sprint(err), "with unlocks must put or delete a key") {
 		t.Errorf("check of a read-only transaction with unlocks = %v, want an error that requires a put or delete", err)

@@ -142,9 +142,9 @@ func (h *restoreHistory) restoreAtRandom() (string, *Machine) {
 	return "cells create --from", h.cell
 }
 
-// TestCountersRiseOverAnyRestores checks that every restore continues above all counters that were used before, whichever
+// TestCountersIncreaseAcrossAnySequenceOfRestores checks that every restore continues above all counters that were used before, whichever
 // backup it takes and however soon it follows another restore. No restore may end up ahead of the watermark.
-func TestCountersRiseOverAnyRestores(t *testing.T) {
+func TestCountersIncreaseAcrossAnySequenceOfRestores(t *testing.T) {
 	for seed := range uint64(40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := &restoreHistory{directoryDriver: newDirectoryDriver(t), rng: rand.New(rand.NewPCG(seed, 1)), level: 4}

@@ -79,8 +79,8 @@ func TestSessionAndElectionViewsShowClaims(t *testing.T) {
 	}
 }
 
-// TestDetailViewNeedsPermissionOfItsList checks that the detail view of an item needs the same permissions as the list of such items.
-func TestDetailViewNeedsPermissionOfItsList(t *testing.T) {
+// TestDetailViewNeedsSamePermissionsAsListView checks that the detail view of an item needs the same permissions as the list of such items.
+func TestDetailViewNeedsSamePermissionsAsListView(t *testing.T) {
 	s := newPageHarness(t)
 	none := Among{Has: func(string) bool { return false }}
 	s.part = &Part{Version: 1, Locks: none, Elections: none, Sessions: none}

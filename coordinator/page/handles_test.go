@@ -29,7 +29,7 @@ func TestDetachedHandleCausesNoExpiryWarning(t *testing.T) {
 	}
 }
 
-func TestRowsShowWhenAHandleExpires(t *testing.T) {
+func TestLockRowsShowExpiryTimeOfDetachedHandle(t *testing.T) {
 	s := newPageHarness(t)
 	s.applyOps(&machine.OpenSession{Nonce: sessions.Nonce{3}, TTL: 500}, &machine.OpenSession{Nonce: sessions.Nonce{4}, TTL: 500})
 	s.applyOps(acquireOp(3, 1, "deploy"), acquireOp(4, 1, "backup"),

@@ -14,8 +14,9 @@ import (
 	"github.com/conch-lock/conch/internal/jobrecord"
 )
 
-// TestJobWarnings checks that warnings name failed jobs, are limited in number, and neither name nor count hidden jobs.
-func TestJobWarnings(t *testing.T) {
+// TestFailedJobWarningsAreLimitedAndFilteredByPermission checks that warnings name failed jobs, are limited in number, and neither name
+// nor count hidden jobs.
+func TestFailedJobWarningsAreLimitedAndFilteredByPermission(t *testing.T) {
 	s := newPageHarness(t)
 	s.cfg.Jobs = jobindex.New(jobindex.Config{
 		Do:      s.cfg.Do,

@@ -66,7 +66,7 @@ func TestKeyHistoryListsReadableVersions(t *testing.T) {
 	expect("d@2")
 }
 
-func TestKeyHistoryPages(t *testing.T) {
+func TestKeyHistoryIsPagedNewestFirst(t *testing.T) {
 	s := newPageHarness(t)
 	const versions = 2*versionRows + 20
 	for i := range versions {

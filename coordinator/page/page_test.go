@@ -182,8 +182,9 @@ func TestRestrictedReaderSeesOnlyPermittedItems(t *testing.T) {
 	}
 }
 
-// TestFrameReadsOnlyChangedLocks checks that with 100,000 locks, the cost of a tick depends only on the changes and on the visible rows.
-func TestFrameReadsOnlyChangedLocks(t *testing.T) {
+// TestViewUpdateReadsOnlyChangedAndVisibleLocks checks that with 100,000 locks, the cost of a tick depends only on the changes and on
+// the visible rows.
+func TestViewUpdateReadsOnlyChangedAndVisibleLocks(t *testing.T) {
 	const many = 100_000
 	s := newPageHarness(t)
 	for i := 0; i < many; i += 50 {

@@ -81,13 +81,13 @@ func TestShardWithOnlyBriefLeadersCausesWarning(t *testing.T) {
 	})
 }
 
-func TestStartingWorkerCausesNoWarning(t *testing.T) {
+func TestStartingShardWorkerCausesNoWarning(t *testing.T) {
 	s := newPageHarness(t)
 	s.applyOpsAt(time.Now().Add(time.Minute), permitOp(1, threeShards)) // A slow test stays within the grace time.
 	s.expectWarnings(nil)
 }
 
-func TestWorkersPermitIsNeverOverdue(t *testing.T) {
+func TestShardWorkerPermitCausesNoLongHoldWarning(t *testing.T) {
 	for _, c := range []struct {
 		labels sessions.Labels
 		want   []string

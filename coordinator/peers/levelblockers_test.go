@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// TestMissingLevelReportIsRetriedOnlyAtStartup checks that a missing level report causes a retry only just after a node has started.
-// The nodes of the test never report their levels.
-func TestMissingLevelReportIsRetriedOnlyAtStartup(t *testing.T) {
+// TestFeatureLevelErrorIsRetryableOnlyJustAfterNodeStart checks that a missing level report causes a retry only just after a node has
+// started. The nodes of the test never report their levels.
+func TestFeatureLevelErrorIsRetryableOnlyJustAfterNodeStart(t *testing.T) {
 	c := newSilentTrio(t, 0, machine.Released)
 	check := func(wantRetry bool, cause string) {
 		t.Helper()
@@ -50,8 +50,8 @@ func TestMissingLevelReportIsRetriedOnlyAtStartup(t *testing.T) {
 	check(false, "n3 runs an older version")
 }
 
-// TestLevelReportCountsBeforeTheFirstTick checks that a level report counts although it arrives while the cell's clock is still 0.
-func TestLevelReportCountsBeforeTheFirstTick(t *testing.T) {
+// TestFeatureLevelReportIsAcceptedBeforeFirstTick checks that a level report counts although it arrives while the cell's clock is still 0.
+func TestFeatureLevelReportIsAcceptedBeforeFirstTick(t *testing.T) {
 	c := newSilentTrio(t, 0, machine.Released)
 	sender := cell.New(cell.Config{
 		Self: 2, Boot: 1, Wall: func() int64 { return 1_800_000_000_000 },

@@ -8,7 +8,7 @@ import (
 )
 
 // The memory limit is 10,000, so the reserve is 400, and each of the four cells has a share of 100.
-func TestLowMemoryStopsTheGrowingCellsFirst(t *testing.T) {
+func TestLowMemoryBlocksWritesOfGrowingCellsFirst(t *testing.T) {
 	type step struct {
 		needed  uint64
 		changes cellSizes

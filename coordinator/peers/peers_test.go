@@ -291,7 +291,7 @@ func TestMembershipChangeIsForwardedToTheLeader(t *testing.T) {
 	}
 }
 
-func TestAbandonedSurveysAreEvicted(t *testing.T) {
+func TestAbandonedReplicaStatusQueriesAreEvicted(t *testing.T) {
 	c := newTrio(t)
 	n := c.nodes[0]
 	for range 2 * maxSurveys {
@@ -308,9 +308,9 @@ func TestAbandonedSurveysAreEvicted(t *testing.T) {
 	}
 }
 
-// TestSurveyWaitsForSilentNode checks that a distant node whose reports are late still counts, and that a node without a connection
-// delays a survey only briefly.
-func TestSurveyWaitsForSilentNode(t *testing.T) {
+// TestReplicaStatusQueryWaitsLongerForConnectedNode checks that a distant node whose reports are late still counts, and that a node
+// without a connection delays a survey only briefly.
+func TestReplicaStatusQueryWaitsLongerForConnectedNode(t *testing.T) {
 	for connected, want := range map[bool]time.Duration{true: time.Second, false: 250 * time.Millisecond} {
 		c := newTrio(t)
 		here := c.nodes[0]

@@ -67,7 +67,7 @@ func (n *node) checkTransfers(t *testing.T, when string, want ...raftnode.NodeID
 	}
 }
 
-func TestZoneLastsUntilNodeReportsWithoutIt(t *testing.T) {
+func TestNodeZoneIsRememberedUntilNodeReportsNoZone(t *testing.T) {
 	c := newTrio(t)
 	c.label("", "a", "b", "c")
 	c.pass(reportInterval)
@@ -100,7 +100,7 @@ func TestLeaderRelaysZonesOfLearners(t *testing.T) {
 	c.nodes[3].checkZones(t, "n5 has lost its zone", "a,b,c,a,")
 }
 
-func TestStatusHasRoundTripsOnlyWithZones(t *testing.T) {
+func TestStatusShowsRoundTripTimesOnlyWhenZonesAreSet(t *testing.T) {
 	c := newTrio(t)
 	check := func(when, want string) {
 		t.Helper()
@@ -144,7 +144,7 @@ func TestLeadershipReturnsToLeaderZone(t *testing.T) {
 	leader.checkTransfers(t, "after the interval", 2, 3)
 }
 
-func TestUnstableVoterGetsNoLeadership(t *testing.T) {
+func TestLeadershipIsNotTransferredToFlappingVoter(t *testing.T) {
 	c := newTrio(t)
 	c.label("b", "a", "b", "c")
 	for range 5 {
@@ -156,7 +156,7 @@ func TestUnstableVoterGetsNoLeadership(t *testing.T) {
 	c.nodes[0].checkTransfers(t, "n2 is cut off every 5 s")
 }
 
-func TestLeaderStaysWithoutAPreferredVoter(t *testing.T) {
+func TestLeadershipStaysUnlessLeaderZonePrefersAnotherVoter(t *testing.T) {
 	for name, label := range map[string]func(c *trio){
 		"no leader zone":                func(c *trio) { c.label("", "a", "b", "c", "b") },
 		"the leader is in the zone":     func(c *trio) { c.label("a", "a", "a", "c", "b") },
@@ -173,7 +173,7 @@ func TestLeaderStaysWithoutAPreferredVoter(t *testing.T) {
 	}
 }
 
-func TestSlowDiskWithdrawsFromLeaderZone(t *testing.T) {
+func TestSlowDiskDelaysLeadershipReturnToLeaderZone(t *testing.T) {
 	c := newTrio(t)
 	c.label("b", "a", "b", "c")
 	c.nodes[1].slowDiskAt = c.now

@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestAdoptionOpensNoSession checks that the adoption of a session that has just ended opens no new session, whatever the clock shows.
-// A machine without a real-time clock starts in the first seconds of 1970.
-func TestAdoptionOpensNoSession(t *testing.T) {
+// TestTakeoverOfEndedSessionOpensNoNewSession checks that the adoption of a session that has just ended opens no new session, whatever
+// the clock shows. A machine without a real-time clock starts in the first seconds of 1970.
+func TestTakeoverOfEndedSessionOpensNoNewSession(t *testing.T) {
 	for _, wallMillis := range []int64{4000, 1_800_000_000_000} {
 		n := newNodeWith(t, 1, func(cfg *cell.Config) { cfg.Wall = func() int64 { return wallMillis } })
 		n.enableAuth()
@@ -31,9 +31,9 @@ func TestAdoptionOpensNoSession(t *testing.T) {
 	}
 }
 
-// TestAdoptionBelowLevel5NeedsPermission checks that an identity that may not open a session cannot open one through an adoption,
-// at a level whose commands have no creation time.
-func TestAdoptionBelowLevel5NeedsPermission(t *testing.T) {
+// TestSessionTakeoverBelowFeatureLevel5NeedsPermission checks that an identity that may not open a session cannot open one through an
+// adoption, at a level whose commands have no creation time.
+func TestSessionTakeoverBelowFeatureLevel5NeedsPermission(t *testing.T) {
 	for identity, want := range map[string]bool{"me": true, "stranger": false} {
 		n := newNodeWith(t, 1, func(cfg *cell.Config) { cfg.MaxLevel = 4 })
 		n.enableAuth()
@@ -45,9 +45,9 @@ func TestAdoptionBelowLevel5NeedsPermission(t *testing.T) {
 	}
 }
 
-// TestOnlyTheNewOwnerAttachesDuringAdoption checks that only the new owner attaches a session that was adopted while the request
+// TestOnlyNewOwnerAttachesDuringSessionTakeover checks that only the new owner attaches a session that was adopted while the request
 // waited for its read. An owner whose credential expired meanwhile must not be told that the session has ended.
-func TestOnlyTheNewOwnerAttachesDuringAdoption(t *testing.T) {
+func TestOnlyNewOwnerAttachesDuringSessionTakeover(t *testing.T) {
 	for _, tc := range []struct {
 		identity string
 		expires  bool

@@ -31,9 +31,9 @@ func putRevisions(s *Store, n int, record func(i int) (key string, value []byte)
 	tx.Commit()
 }
 
-// TestCompressedHistory checks which chunks are compressed, and that readers, snapshots and restored stores see the same events
-// either way. Each history spans several pieces of a snapshot.
-func TestCompressedHistory(t *testing.T) {
+// TestHistoryCompressionPreservesEvents checks which chunks are compressed, and that readers, snapshots and restored stores see the
+// same events either way. Each history spans several pieces of a snapshot.
+func TestHistoryCompressionPreservesEvents(t *testing.T) {
 	source := rand.NewChaCha8([32]byte{})
 	random := func(size int) []byte {
 		b := make([]byte, size)
@@ -87,9 +87,9 @@ func TestCompressedHistory(t *testing.T) {
 	}
 }
 
-// TestCostOfPastRead checks that a read at a past revision does not keep the decompressed history in memory, although each chunk
-// changes a key in its range.
-func TestCostOfPastRead(t *testing.T) {
+// TestCostOfPastRevisionReadInMemory checks that a read at a past revision does not keep the decompressed history in memory, although
+// each chunk changes a key in its range.
+func TestCostOfPastRevisionReadInMemory(t *testing.T) {
 	const chunks = 500
 	s := New(Options{})
 	defer s.Close()

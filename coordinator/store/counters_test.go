@@ -19,7 +19,7 @@ func applyTxn(s *Store, txn Txn) (TxnResult, error) {
 
 func numberedPut(key string) Op { return Op{Put: &PutOp{Key: key, Counter: "n", Numbered: true}} }
 
-func TestNumberedPuts(t *testing.T) {
+func TestNumberedPutAppendsCounterValueToKey(t *testing.T) {
 	s := New(Options{})
 	defer s.Close()
 	nested := &Txn{

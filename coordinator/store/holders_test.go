@@ -132,8 +132,8 @@ func completeEvents(t *rapid.T, l *HolderLists, events []Event, was []map[string
 	}
 }
 
-// TestHoldersSpaceIsHiddenFromUsers checks that users cannot read the internal Holders space.
-func TestHoldersSpaceIsHiddenFromUsers(t *testing.T) {
+// TestInternalHoldersKeyspaceIsHiddenFromUsers checks that users cannot read the internal Holders space.
+func TestInternalHoldersKeyspaceIsHiddenFromUsers(t *testing.T) {
 	s := New(testOptions)
 	defer s.Close()
 	_, err := s.Range(Query{Space: Holders, Key: "a"})

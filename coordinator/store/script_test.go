@@ -10,9 +10,9 @@ import (
 	"github.com/cockroachdb/datadriven"
 )
 
-// TestScripts runs testdata/*.txt. Each directive that writes creates its own revision, and arguments of the form
+// TestStoreMatchesGoldenScripts runs testdata/*.txt. Each directive that writes creates its own revision, and arguments of the form
 // name=value set fields. Run with -rewrite to replace the expected output with the actual output.
-func TestScripts(t *testing.T) {
+func TestStoreMatchesGoldenScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		if strings.Contains(path, "fuzz") {
 			return

@@ -160,9 +160,9 @@ func (s *slow) End(id uint64, e *api.Error) {
 	s.told = append(s.told, fmt.Sprintf("%d: %v", id, e.GetCode()))
 }
 
-// TestConfirmWaitsUntilAllWatchesCatchUp checks that a sink is told when its watches have received all events, even if it reads
+// TestProgressReportWaitsUntilAllWatchesCatchUp checks that a sink is told when its watches have received all events, even if it reads
 // slowly, and not before all its watches have started.
-func TestConfirmWaitsUntilAllWatchesCatchUp(t *testing.T) {
+func TestProgressReportWaitsUntilAllWatchesCatchUp(t *testing.T) {
 	s := store.New(store.Options{})
 	var steps []func()
 	now := time.Duration(0)

@@ -128,7 +128,7 @@ func (w *resumeWorld) resume(q *api.WatchRequest, meanwhile func()) bool {
 	return w.ended == nil
 }
 
-func TestResumePastCompaction(t *testing.T) {
+func TestWatchResumesPastCompactionOnlyIfNoEventIsLost(t *testing.T) {
 	put := func(w *resumeWorld) { w.change("/db/leader", false) }
 	remove := func(w *resumeWorld) { w.change("/db/leader", true) }
 	nothing := func(*resumeWorld) {}

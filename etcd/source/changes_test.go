@@ -76,8 +76,9 @@ func (o *old) dial(t *testing.T) *Etcd {
 	return e
 }
 
-// TestChangesIgnoresPrematureProgress checks that reading ends when the changes have arrived, and not when etcd first reports progress.
-func TestChangesIgnoresPrematureProgress(t *testing.T) {
+// TestReadingChangesIgnoresPrematureProgressNotification checks that reading ends when the changes have arrived, and not when etcd
+// first reports progress.
+func TestReadingChangesIgnoresPrematureProgressNotification(t *testing.T) {
 	kv := &mvccpb.KeyValue{Key: []byte("k"), ModRevision: 5}
 	for name, change := range map[string]*mvccpb.Event{"none": nil, "put": {Kv: kv}, "delete": {Type: mvccpb.Event_DELETE, Kv: kv}} {
 		t.Run(name, func(t *testing.T) {
@@ -101,9 +102,9 @@ func TestChangesIgnoresPrematureProgress(t *testing.T) {
 	}
 }
 
-// TestChangesDetectsRestoredEtcd checks that a restored etcd is detected when the watch starts, before it reuses the lost revisions
+// TestReadingChangesDetectsRestoredEtcd checks that a restored etcd is detected when the watch starts, before it reuses the lost revisions
 // for other changes.
-func TestChangesDetectsRestoredEtcd(t *testing.T) {
+func TestReadingChangesDetectsRestoredEtcd(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	if _, err := (&old{revision: 9}).dial(t).Changes(ctx, t.Context(), Follow{Range: Prefix("k"), After: 20}); !errors.Is(err, ErrOlder) {

@@ -42,7 +42,7 @@ func newFilledStore(t *testing.T, files int) store {
 
 // Four processes compete for the inbox of a real cluster; one of them is
 // killed with SIGKILL while it works on a file.
-func TestRunnersCompete(t *testing.T) {
+func TestLedgerStaysCorrectWhenCompetingRunnerIsKilled(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	binary, err := cluster.Build(ctx, t.TempDir())
@@ -179,9 +179,9 @@ func TestStaleWriteAfterTheSuccessorsReadIsRejected(t *testing.T) {
 	}
 }
 
-// TestProcessedFileIsOnlyMoved covers a runner that died after updating the ledger and before moving the file. The file must
-// not be processed twice.
-func TestProcessedFileIsOnlyMoved(t *testing.T) {
+// TestFileAlreadyInLedgerIsMovedWithoutReprocessing covers a runner that died after updating the ledger and before moving the file. The
+// file must not be processed twice.
+func TestFileAlreadyInLedgerIsMovedWithoutReprocessing(t *testing.T) {
 	s := newFilledStore(t, 1)
 	r := runner{store: s, name: "r", out: io.Discard}
 	if _, err := r.processNextFile(t.Context(), 3); err != nil {

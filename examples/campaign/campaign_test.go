@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func TestCampaign(t *testing.T) {
+func TestOnlyCurrentPrimaryIssuesNumbersAcrossFailovers(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	binary, err := cluster.Build(ctx, t.TempDir())
@@ -168,7 +168,7 @@ func TestCampaign(t *testing.T) {
 	})
 }
 
-func TestCheckDetectsViolations(t *testing.T) {
+func TestNumberCheckerDetectsDuplicatesStallsAndWrongPrimaries(t *testing.T) {
 	at := func(n uint64, from string, second int64) number { return number{n, from, time.Unix(second, 0)} }
 	for says, numbers := range map[string][]number{
 		"1 from b came after 1 from a":      {at(1, "a", 1), at(1, "b", 2)},

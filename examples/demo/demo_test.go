@@ -14,7 +14,7 @@ import (
 )
 
 // The demonstration must be able to fail.
-func TestVerificationCanFail(t *testing.T) {
+func TestVerificationRejectsMissingAndOutOfOrderTokens(t *testing.T) {
 	for _, c := range []struct {
 		what   string
 		tokens []sdk.Token
@@ -51,7 +51,7 @@ func wantError(t *testing.T, what string, err error, want string) {
 	}
 }
 
-func TestTokensOfLedger(t *testing.T) {
+func TestReadLedgerTokensReturnsTokenOfEachFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "ledger.csv")
 	if err := os.WriteFile(file, []byte("token,7\nfile,a.csv,3,50\nfile,b.csv,7,50\ntotal,2026-11-01,Ada,2,30\n"), 0o644); err != nil {
 		t.Fatal(err)

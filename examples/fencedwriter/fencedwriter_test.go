@@ -155,7 +155,7 @@ func TestLargestTokenWritesLast(t *testing.T) {
 	})
 }
 
-func TestRollbackForgetsTheToken(t *testing.T) {
+func TestRolledBackTransactionDoesNotAdvanceFence(t *testing.T) {
 	forEachDatabase(t, func(t *testing.T, dsn string) {
 		db := openPreparedDatabase(t, dsn)
 		tx, err := db.BeginTx(t.Context(), nil)
@@ -174,7 +174,7 @@ func TestRollbackForgetsTheToken(t *testing.T) {
 	})
 }
 
-func TestMissingAccountIsNamed(t *testing.T) {
+func TestReadBalanceErrorNamesMissingAccount(t *testing.T) {
 	db := openPreparedDatabase(t, filepath.Join(t.TempDir(), "accounts.db"))
 	if _, err := readBalance(t.Context(), db, "nobody"); err == nil || !strings.Contains(err.Error(), `"nobody"`) {
 		t.Errorf("readBalance of a missing account returned %v, want an error that names the account", err)

@@ -207,8 +207,8 @@ var mapRanges = map[string]string{
 	"coordinator/watch: *index.forEachCandidate: ws.ranges":        sortedWatches,
 }
 
-// TestImportDirection enforces the rule that imports point in one direction.
-func TestImportDirection(t *testing.T) {
+// TestImportsFollowLayeringRules enforces the rule that imports point in one direction.
+func TestImportsFollowLayeringRules(t *testing.T) {
 	for _, p := range packages(t) {
 		if p.Error != nil {
 			t.Errorf("go list cannot load %s: %s", p.ImportPath, p.Error.Err)
@@ -246,8 +246,8 @@ func TestImportDirection(t *testing.T) {
 	}
 }
 
-// TestImportDirectionSeesBadImports makes sure that the rule can fail.
-func TestImportDirectionSeesBadImports(t *testing.T) {
+// TestLayeringRulesRejectForbiddenImports makes sure that the rule can fail.
+func TestLayeringRulesRejectForbiddenImports(t *testing.T) {
 	for _, bad := range [][2]string{
 		{"raftnode", "coordinator/machine"},
 		{"raftnode/wal", "locks"},
@@ -306,8 +306,8 @@ func TestOnlyTheEtcdFrontendImportsGRPC(t *testing.T) {
 	}
 }
 
-// TestOnlyTheCommandImportsPgx checks that a program that embeds a node or uses the client does not link a PostgreSQL driver.
-func TestOnlyTheCommandImportsPgx(t *testing.T) {
+// TestEmbeddedNodeAndClientDoNotLinkPgx checks that a program that embeds a node or uses the client does not link a PostgreSQL driver.
+func TestEmbeddedNodeAndClientDoNotLinkPgx(t *testing.T) {
 	var importers []string
 	for _, p := range packages(t) {
 		if slices.ContainsFunc(p.Imports, func(imported string) bool { return below(imported, "github.com/jackc") }) {

@@ -10,9 +10,9 @@ import (
 // btreeUsers are the packages that create B-trees, and so compile their methods.
 var btreeUsers = []string{"internal/ordered", "rights", "coordinator/store", "coordinator/watch", "coordinator/service", "coordinator/page"}
 
-// TestBTreesAreHidden checks that no other package recompiles the generic B-tree methods, which would double the build
-// time after a change in the core. Package ordered has the explanation.
-func TestBTreesAreHidden(t *testing.T) {
+// TestGenericBTreeIsCompiledOnlyInPackageOrdered checks that no other package recompiles the generic B-tree methods, which would double
+// the build time after a change in the core. Package ordered has the explanation.
+func TestGenericBTreeIsCompiledOnlyInPackageOrdered(t *testing.T) {
 	exports := exportData(t)
 	for _, p := range packages(t) {
 		archive := exports[p.ImportPath]

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestBubblesAreSafeForTheRaceDetector checks, in all modules, that only package bubble starts a bubble of testing/synctest.
-func TestBubblesAreSafeForTheRaceDetector(t *testing.T) {
+// TestOnlyPackageBubbleStartsSynctestBubbles checks, in all modules, that only package bubble starts a bubble of testing/synctest.
+func TestOnlyPackageBubbleStartsSynctestBubbles(t *testing.T) {
 	const owner = "internal/testing/bubble"
 	call := regexp.MustCompile(`\bsynctest\.Test\(`)
 	foundInOwner := false

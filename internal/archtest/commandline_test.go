@@ -18,7 +18,7 @@ const (
 // appMethodPattern matches the declaration of a method of App.
 var appMethodPattern = regexp.MustCompile(`(?m)^func \((\w+ )?\*?App\) `)
 
-func TestCommandLineStaysSplit(t *testing.T) {
+func TestCLIPackagesAndAppTypeStayWithinSizeLimits(t *testing.T) {
 	appMethods := 0
 	for _, p := range packages(t) {
 		if !below(p.path(), "cmd/conch/cli") {

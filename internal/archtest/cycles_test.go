@@ -14,13 +14,13 @@ const maxCycleTypes = 4
 // maxClientCycleTypes replaces maxCycleTypes for the Go client, whose API leads from a session to its locks and back.
 const maxClientCycleTypes = 12
 
-// TestNoLargeTypeCycle enforces maxCycleTypes in the importable packages of the server.
-func TestNoLargeTypeCycle(t *testing.T) {
+// TestServerHasNoLargeTypeReferenceCycle enforces maxCycleTypes in the importable packages of the server.
+func TestServerHasNoLargeTypeReferenceCycle(t *testing.T) {
 	checkCycles(t, serverPackages(t), maxCycleTypes)
 }
 
-// TestNoLargeTypeCycleInClient enforces maxClientCycleTypes in the package sdk.
-func TestNoLargeTypeCycleInClient(t *testing.T) {
+// TestClientHasNoLargeTypeReferenceCycle enforces maxClientCycleTypes in the package sdk.
+func TestClientHasNoLargeTypeReferenceCycle(t *testing.T) {
 	client := slices.DeleteFunc(slices.Clone(packages(t)), func(p pkg) bool { return p.path() != "sdk" })
 	checkCycles(t, client, maxClientCycleTypes)
 }

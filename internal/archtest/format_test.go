@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestFormatting checks that gofmt would change no file of any module.
-func TestFormatting(t *testing.T) {
+// TestAllFilesAreFormattedWithGofmt checks that gofmt would change no file of any module.
+func TestAllFilesAreFormattedWithGofmt(t *testing.T) {
 	for _, file := range goFiles(t, ".") {
 		if strings.HasSuffix(file, ".pb.go") {
 			continue

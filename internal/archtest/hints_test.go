@@ -33,8 +33,8 @@ var textsWithoutHint = map[string]string{
 	"conch \x00 \x00/\x00":                 "it is the output of conch version",
 }
 
-// TestHintsAreQuoted checks that every command in a message takes its values through package shellcmd.
-func TestHintsAreQuoted(t *testing.T) {
+// TestSuggestedCommandsShellQuoteTheirArguments checks that every command in a message takes its values through package shellcmd.
+func TestSuggestedCommandsShellQuoteTheirArguments(t *testing.T) {
 	used := map[string]bool{}
 	for _, file := range goFiles(t, ".") {
 		isTool := slices.ContainsFunc([]string{"bench", "chaos", "examples", "packaging", "internal/testing"}, func(dir string) bool {
@@ -58,7 +58,7 @@ func TestHintsAreQuoted(t *testing.T) {
 	}
 }
 
-func TestHintRuleCanFail(t *testing.T) {
+func TestShellQuotingRuleRejectsUnquotedArguments(t *testing.T) {
 	for _, c := range []struct{ accepted, rejected string }{
 		{`f("see %s", shellcmd.Format("conch once status %s", n))`, `f("see conch once status %s", n)`},
 		{`f("see conch sessions end %d", n)`, `f("see conch sessions end %d --reason %[2]q", n, r)`},
@@ -190,8 +190,8 @@ func isShellcmdCall(e ast.Expr, function string) bool {
 // scriptHint finds a command or flag with an inserted value in JavaScript, and captures the start of the value.
 var scriptHint = regexp.MustCompile(`(?:\bconch(?: [-\w]+)*|[\x60 ]--[a-z-]+) \$\{([^}]*)`)
 
-// TestWebUIHintsAreQuoted checks that the web UI inserts only quoted words and numbers into commands.
-func TestWebUIHintsAreQuoted(t *testing.T) {
+// TestWebUISuggestedCommandsShellQuoteTheirArguments checks that the web UI inserts only quoted words and numbers into commands.
+func TestWebUISuggestedCommandsShellQuoteTheirArguments(t *testing.T) {
 	files, _ := filepath.Glob(filepath.Join(root, "coordinator/page/files/*.js"))
 	found := 0
 	for _, file := range files {

@@ -93,10 +93,10 @@ func TestStateMachinePackagesArePure(t *testing.T) {
 	}
 }
 
-// TestPuritySeesBadSource makes sure that the checker can fail: every line of
+// TestPurityCheckerReportsImpureCode makes sure that the checker can fail: every line of
 // testdata/impure.go that ends in a comment "want: words" must be
 // found with those words in the reason, and no other line.
-func TestPuritySeesBadSource(t *testing.T) {
+func TestPurityCheckerReportsImpureCode(t *testing.T) {
 	const file = "testdata/impure.go"
 	c := newChecker("testdata", exportData(t))
 	if err := c.parse(file); err != nil {

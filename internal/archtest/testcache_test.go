@@ -13,9 +13,9 @@ import (
 	"testing"
 )
 
-// TestGoCommandDisablesCache checks, in all modules, that code which runs the go command for a test reaches
+// TestCodeThatRunsGoCommandDisablesTestCache checks, in all modules, that code which runs the go command for a test reaches
 // testcache.Disable. Otherwise go test would report a cached result after a change that only the child process sees.
-func TestGoCommandDisablesCache(t *testing.T) {
+func TestCodeThatRunsGoCommandDisablesTestCache(t *testing.T) {
 	sources := map[string]string{}
 	for _, file := range goFiles(t, ".") {
 		source, err := os.ReadFile(path.Join(root, file))
@@ -29,8 +29,8 @@ func TestGoCommandDisablesCache(t *testing.T) {
 	}
 }
 
-// TestGoCommandRuleCanFail runs the rule on small packages.
-func TestGoCommandRuleCanFail(t *testing.T) {
+// TestCacheRuleReportsGoCommandWithCachingEnabled runs the rule on small packages.
+func TestCacheRuleReportsGoCommandWithCachingEnabled(t *testing.T) {
 	const (
 		build    = `func f() { exec.Command("go", args...) }`
 		testMain = `func TestMain() { testcache.Disable() }`

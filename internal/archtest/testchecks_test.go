@@ -27,8 +27,8 @@ var (
 	messageWord     = regexp.MustCompile(`[A-Za-z]{2}`)
 )
 
-// TestChecksExplainTheirFailures checks that the output of a failing test shows which fact is wrong.
-func TestChecksExplainTheirFailures(t *testing.T) {
+// TestAssertionsHaveDescriptiveFailureMessages checks that the output of a failing test shows which fact is wrong.
+func TestAssertionsHaveDescriptiveFailureMessages(t *testing.T) {
 	for _, file := range goFiles(t, ".") {
 		if !strings.HasSuffix(file, "_test.go") {
 			continue
@@ -43,7 +43,7 @@ func TestChecksExplainTheirFailures(t *testing.T) {
 	}
 }
 
-func TestCheckRulesCanFail(t *testing.T) {
+func TestAssertionRulesRejectBareMessagesAndCompoundConditions(t *testing.T) {
 	for _, c := range []struct{ accepted, rejected, problem string }{
 		{`t.Errorf("got %+v, want none", s)`, `t.Errorf("%+v\n", s)`, messageWithoutWords},
 		{`w.t.Fatal("no leader")`, `w.t.Fatal(status["leader"])`, messageWithoutWords},

@@ -110,7 +110,7 @@ func TestDueTimesEqualSystemd(t *testing.T) {
 	}
 }
 
-func TestRejectedExpressions(t *testing.T) {
+func TestInvalidExpressionsAreRejectedWithReason(t *testing.T) {
 	newYork := loadZone(t, "America/New_York")
 	for _, c := range []struct{ valid, invalid, reason string }{
 		{"0 0 29 2 *", "0 0 30 2 *", "never due: none of its months has such a day"},

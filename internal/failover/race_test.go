@@ -12,9 +12,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
-// TestRacePrefersHealthyNode gives each address, or each connection to a load balancer, one of the behaviors good, degraded, hung,
-// dead and denied.
-func TestRacePrefersHealthyNode(t *testing.T) {
+// TestConnectionRacePrefersHealthyNode gives each address, or each connection to a load balancer, one of the behaviors good, degraded,
+// hung, dead and denied.
+func TestConnectionRacePrefersHealthyNode(t *testing.T) {
 	const stagger = 250 * time.Millisecond
 	for _, c := range []struct {
 		form, nodes, avoid string
@@ -133,7 +133,7 @@ func runNamedRace(t *testing.T, endpoints ...string) (winner string, took time.D
 	return winner, time.Since(began), failure
 }
 
-func TestRaceIsNotDelayedByHungLookupsAndNodes(t *testing.T) {
+func TestConnectionRaceIsNotDelayedByHungLookupsAndNodes(t *testing.T) {
 	for endpoints, want := range map[string]time.Duration{
 		"slow-name:1 good:1":    250 * time.Millisecond,
 		"slow-name:1 to-good:1": 250 * time.Millisecond,
@@ -156,7 +156,7 @@ func TestRaceIsNotDelayedByHungLookupsAndNodes(t *testing.T) {
 	}
 }
 
-func TestRaceReportsHungLookup(t *testing.T) {
+func TestConnectionRaceReportsHungDNSLookup(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		_, _, failure := runNamedRace(t, "slow-name:1")
 		if want := "lookup slow-name: no response from the name server"; failure == nil || failure.Error() != want {
@@ -165,7 +165,7 @@ func TestRaceReportsHungLookup(t *testing.T) {
 	})
 }
 
-func TestRaceEndsDespiteEndlessRedirects(t *testing.T) {
+func TestConnectionRaceEndsDespiteEndlessRedirects(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		if _, took, _ := runNamedRace(t, "endless:1"); took != 0 {
 			t.Errorf("the race took %v, want it to end at the limit of redirects", took)

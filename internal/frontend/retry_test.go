@@ -9,7 +9,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
-func TestRetryAttemptsAndFinalError(t *testing.T) {
+func TestRetryRepeatsTransientErrorsAndReturnsLastError(t *testing.T) {
 	noLeader, denied := Errorf(api.Code_NO_LEADER, "no leader"), Errorf(api.Code_PERMISSION_DENIED, "denied")
 	unknown := &api.Error{Code: api.Code_UNKNOWN_OUTCOME}
 	slowDown := &api.Error{Code: api.Code_OVERLOADED, Definite: true, RetryAfterMs: 60_000}

@@ -58,9 +58,9 @@ func loseLeader(info *api.CellInfo) {
 	info.Replicas[0].Role, info.Replicas[0].Voters = "candidate", nil
 }
 
-// TestPossibleVoterCannotStopDespiteLearnerRole checks that a node cannot be stopped while the cell may need its vote, whatever role
+// TestStopCheckBlocksLearnerThatMayStillBeVoter checks that a node cannot be stopped while the cell may need its vote, whatever role
 // it reports.
-func TestPossibleVoterCannotStopDespiteLearnerRole(t *testing.T) {
+func TestStopCheckBlocksLearnerThatMayStillBeVoter(t *testing.T) {
 	for name, tc := range map[string]struct {
 		change  func(team *api.CellInfo)
 		blocked bool
@@ -193,7 +193,7 @@ func TestEvaluateReportsProblemsAndBlockedStops(t *testing.T) {
 	}
 }
 
-func TestStopNamesSmallCellsAndLostQuorums(t *testing.T) {
+func TestStopCheckListsSmallCellsAndCellsWithoutQuorum(t *testing.T) {
 	c := newCluster()
 	c.others = []*api.CellInfo{cellOn("solo", 1), {Name: "lost", Nodes: []string{"n3", "n4", "n5"}}}
 	if s := c.evaluate().Stop("n1"); len(s.Blocking) > 0 || fmt.Sprint(s.SmallCells, s.NoQuorum) != "[solo] [lost]" {
@@ -222,7 +222,7 @@ func TestCellWarningsAreLimitedAndFiltered(t *testing.T) {
 	}
 }
 
-func TestEvaluateUsesStatusOfOlderNodes(t *testing.T) {
+func TestEvaluateHandlesStatusFromOlderVersions(t *testing.T) {
 	r := Evaluate(&api.StatusResponse{Level: 2, Leader: "n1", Nodes: []*api.NodeStatus{
 		{Name: "n1", Role: "leader", Healthy: true}, {Name: "n2", Role: "follower", Healthy: true}, {Name: "n3", Role: "unknown"},
 	}}, nil)

@@ -57,7 +57,7 @@ func cutOffView(node string) *Report {
 	return c.view()
 }
 
-func TestStopNeedsProof(t *testing.T) {
+func TestStopCheckNeedsWritableConnectedRemainingQuorum(t *testing.T) {
 	for name, x := range map[string]struct {
 		teamSize uint32
 		change   func(*cluster)
@@ -110,7 +110,7 @@ func TestStopNeedsProof(t *testing.T) {
 	}
 }
 
-func TestStopCombinesViews(t *testing.T) {
+func TestStopCheckCombinesReportsFromSeveralNodes(t *testing.T) {
 	majority := provenCluster(3)
 	majority.stop("n3")
 	formerLeader := provenCluster(3) // has a stale view from before the election, in which everything is healthy
@@ -149,7 +149,7 @@ func TestStopCombinesViews(t *testing.T) {
 	}
 }
 
-func TestStopReportsUnprovenNodesAndRestartProblems(t *testing.T) {
+func TestStopCheckReportsUnverifiedNodesAndRestartProblems(t *testing.T) {
 	c := provenCluster(3)
 	c.first.Replicas[2].Proof, c.team.Replicas[2].Proof = nil, nil
 	c.first.Replicas[1].Proof.RestartProblems = []string{DiskIsFull}

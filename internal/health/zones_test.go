@@ -27,7 +27,7 @@ func healthyCellOn(name string, nodes ...string) *api.CellInfo {
 	return info
 }
 
-func TestZoneProblems(t *testing.T) {
+func TestUnsafeZonePlacementIsReportedAsProblem(t *testing.T) {
 	for _, tc := range []struct{ name, zones, on, want string }{
 		{"no zones", "-----", "n1 n2 n4", ""},
 		{"a voter has no zone yet", "ab-a-", "n1 n4 n5", ""},
@@ -58,7 +58,7 @@ func TestZoneProblems(t *testing.T) {
 	}
 }
 
-func TestDefaultCellWithQuorumInOneZone(t *testing.T) {
+func TestZoneWarningForDefaultCellSuggestsMembersCommand(t *testing.T) {
 	c := zonedCluster("abcaa")
 	c.first = cellOn(DefaultCell, 5)
 	c.status.Nodes[3].Learner, c.status.Nodes[4].Learner = false, false

@@ -71,7 +71,7 @@ func TestCronPeriodLastsUntilTheNextDueTime(t *testing.T) {
 	}
 }
 
-func TestLockTimeout(t *testing.T) {
+func TestLockTimeoutIsPeriodLengthCappedAtOneYear(t *testing.T) {
 	for want, schedules := range map[time.Duration][]Schedule{
 		time.Hour: {{Every: time.Hour}},
 		3 * day:   {cronIn(t, "0 0 * * 1-5", "UTC")},
@@ -107,7 +107,7 @@ func TestParseCronNeedsANamedZone(t *testing.T) {
 }
 
 // The old schedule is active for three weeks, then both, then the new schedule.
-func TestChangedCronRunsOncePerDay(t *testing.T) {
+func TestDailyJobRunsOncePerDayAcrossCronChange(t *testing.T) {
 	nightly := cronIn(t, "30 2 * * *", "UTC")
 	for name, c := range map[string]struct{ old, current Schedule }{
 		"later":        {nightly, cronIn(t, "0 3 * * *", "UTC")},
@@ -134,7 +134,7 @@ func TestChangedCronRunsOncePerDay(t *testing.T) {
 }
 
 // The machines call at every due time of the schedule that is installed, except during an outage.
-func TestChangedScheduleInventsNoMissedRuns(t *testing.T) {
+func TestScheduleChangeCausesNoFalseMissedRuns(t *testing.T) {
 	schedules := []Schedule{
 		cronIn(t, "30 2 * * *", "UTC"), cronIn(t, "30 2 * * 1-5", "Asia/Tokyo"), cronIn(t, "0 3 * * 0,6", "UTC"),
 		cronIn(t, "@weekly", "UTC"), cronIn(t, "0 9-17 * * *", "UTC"), cronIn(t, "15 0-8 * * *", "UTC"),
@@ -176,7 +176,7 @@ func TestChangedScheduleInventsNoMissedRuns(t *testing.T) {
 	})
 }
 
-func TestMissedPeriodsAcrossAChange(t *testing.T) {
+func TestMissedPeriodsAreCountedAcrossScheduleChange(t *testing.T) {
 	floating := func(every time.Duration) Schedule { return Schedule{Every: every, Floating: true} }
 	nightly := cronIn(t, "30 2 * * *", "UTC")
 	for name, c := range map[string]struct {

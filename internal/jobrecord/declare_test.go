@@ -50,7 +50,7 @@ func checkMonitoring(t *testing.T, r Record, now, wantNext time.Time, wantLate b
 	}
 }
 
-func TestDeclarationFormat(t *testing.T) {
+func TestDeclaredScheduleIsEncodedAsExpectedJSON(t *testing.T) {
 	var r Record
 	declareAt(t, &r, "30 2 * * *", friday)
 	const want = `{"version":2,"every_ms":86400000,"runs":[],` +
@@ -60,7 +60,7 @@ func TestDeclarationFormat(t *testing.T) {
 	}
 }
 
-func TestRestartDeclaresNothing(t *testing.T) {
+func TestDeclaringUnchangedScheduleIsNoOp(t *testing.T) {
 	var r Record
 	s := declareAt(t, &r, "30 2 * * *", friday)
 	if Declare(&r, s, friday.Add(time.Hour)) {
@@ -110,7 +110,7 @@ func TestChangedScheduleSetsTheNextDueTime(t *testing.T) {
 	}
 }
 
-func TestDeclaredDueTimeThatGetsNoRunIsNotLate(t *testing.T) {
+func TestJobIsNotLateForDueTimeSkippedAfterScheduleChange(t *testing.T) {
 	var r Record
 	callAt(t, &r, cronIn(t, "0 0 * * *", "UTC"), friday)
 	s := declareAt(t, &r, "0 1 * * *", friday.Add(time.Minute))
@@ -154,7 +154,7 @@ func TestJobWithoutGraceTimeIsNotOverdueWithinItsPeriod(t *testing.T) {
 	checkMonitoring(t, r, friday.Add(day+2*time.Hour), friday.Add(day+5*time.Hour), false, 0)
 }
 
-func TestWasScheduled(t *testing.T) {
+func TestWasScheduledUsesScheduleInEffectAtThatTime(t *testing.T) {
 	var r Record
 	declareAt(t, &r, "0 * * * *", friday.Add(time.Minute))
 	check := func(offset time.Duration, want bool) {
@@ -176,7 +176,7 @@ func TestWasScheduled(t *testing.T) {
 	check(clockTime(2, 45), true)
 }
 
-func TestPauseOfDeclaredJob(t *testing.T) {
+func TestPauseBeforeFirstRunCountsPeriodsAsPausedNotMissed(t *testing.T) {
 	var declared Record
 	s := declareAt(t, &declared, "0 0 * * *", friday.Add(-time.Hour))
 
@@ -196,7 +196,7 @@ func TestPauseOfDeclaredJob(t *testing.T) {
 	}
 }
 
-func TestResumeWithinTheLastRunsPeriodMissesNoDeclaredDueTime(t *testing.T) {
+func TestPauseAfterScheduleChangeCausesNoMissedPeriods(t *testing.T) {
 	var r Record
 	callAt(t, &r, cronIn(t, "0 0 1 * *", "UTC"), friday)
 	declareAt(t, &r, "0 0 * * *", friday.Add(time.Hour))

@@ -40,7 +40,7 @@ func TestLargestRecordLeavesSpaceForLaterFields(t *testing.T) {
 	}
 }
 
-func TestParseLimits(t *testing.T) {
+func TestParseEnforcesSizeCountAndDepthLimits(t *testing.T) {
 	const start = `{"every_ms":1000,`
 	for want, c := range map[string]struct {
 		build func(n int) string

@@ -25,9 +25,9 @@ func callOldVersion(t *rapid.T, value []byte, s Schedule, now time.Time) []byte 
 	return value
 }
 
-// TestPauseStopsCurrentAndOldCallers mixes pauses with calls of this version and of version 1.0. No call runs during a pause, no
-// period runs twice, and a period counts as missed only if it had neither a run nor a pause.
-func TestPauseStopsCurrentAndOldCallers(t *testing.T) {
+// TestPauseBlocksRunsFromCurrentAndOlderVersions mixes pauses with calls of this version and of version 1.0. No call runs during a
+// pause, no period runs twice, and a period counts as missed only if it had neither a run nor a pause.
+func TestPauseBlocksRunsFromCurrentAndOlderVersions(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := Schedule{Every: rapid.SampledFrom([]time.Duration{time.Minute, 24 * time.Hour}).Draw(t, "every"), At: 150 * time.Minute}
 		now := time.Date(2026, 3, 14, 2, 30, 1, 0, time.UTC)

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestRepeatKeepsTheLatestFailure(t *testing.T) {
+func TestRerunKeepsLatestFailureOfItsPeriod(t *testing.T) {
 	var r Record
 	s, now, token := Schedule{Every: day}, friday, uint64(0)
 	attempt := func(host string, exit *int, stderr string) *Failure {

@@ -35,9 +35,9 @@ func drawTime(t *rapid.T) time.Time {
 	return time.UnixMilli(rapid.Int64Range(0, 100*366*24*3600*1000).Draw(t, "ms"))
 }
 
-// TestPeriodsCoverTime checks that periods follow each other without gaps, and that every time lies within the period that
+// TestPeriodsHaveNoGapsOrOverlaps checks that periods follow each other without gaps, and that every time lies within the period that
 // is computed for it.
-func TestPeriodsCoverTime(t *testing.T) {
+func TestPeriodsHaveNoGapsOrOverlaps(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s, at := drawSchedule(t, zones), drawTime(t)
 		p := s.Period(at)
@@ -60,7 +60,7 @@ func TestPeriodsCoverTime(t *testing.T) {
 	})
 }
 
-func TestPeriodsAcrossDaylightSavingChanges(t *testing.T) {
+func TestPeriodBoundariesAreCorrectAcrossDaylightSavingChanges(t *testing.T) {
 	berlin := zone(t, "Europe/Berlin")
 	for _, tt := range []struct {
 		every, at time.Duration
@@ -131,9 +131,9 @@ func TestStartedPeriodsAreDisjoint(t *testing.T) {
 	})
 }
 
-// TestPeriodsAtTheEndOfALeapYear covers a quirk of package time, which gives the last day of some leap years a zone that ends before
-// that day.
-func TestPeriodsAtTheEndOfALeapYear(t *testing.T) {
+// TestDailyPeriodsLast24HoursAtEndOfLeapYear covers a quirk of package time, which gives the last day of some leap years a zone that
+// ends before that day.
+func TestDailyPeriodsLast24HoursAtEndOfLeapYear(t *testing.T) {
 	berlin := zone(t, "Europe/Berlin")
 	s := Schedule{Every: 24 * time.Hour, At: hours(2.5), Zone: berlin}
 	for day := range 8 {

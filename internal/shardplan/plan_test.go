@@ -36,7 +36,7 @@ func settle(workers []uint64, shards []Shard) []Shard {
 	return settled
 }
 
-func TestSharesDifferByAtMostOne(t *testing.T) {
+func TestShardCountsOfWorkersDifferByAtMostOne(t *testing.T) {
 	forRandomStates(func(_ *rand.Rand, workers []uint64, shards []Shard) {
 		shares := make([]int, len(workers))
 		for _, owner := range Assign(workers, shards) {
@@ -52,7 +52,7 @@ func TestSharesDifferByAtMostOne(t *testing.T) {
 	})
 }
 
-func TestMovesInAnyOrderKeepThePlan(t *testing.T) {
+func TestAssignmentStaysStableWhileShardsMoveInAnyOrder(t *testing.T) {
 	forRandomStates(func(r *rand.Rand, workers []uint64, shards []Shard) {
 		want := Assign(workers, shards)
 		for step, i := range r.Perm(len(shards)) {

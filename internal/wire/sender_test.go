@@ -173,9 +173,9 @@ func TestNothingIsWrittenAfterFailedWrite(t *testing.T) {
 	}
 }
 
-// TestCallbackErrorStopsTheWriter checks that an error from the Next callback in WriteInline stops the writer goroutine, and that
+// TestErrorFromNextCallbackStopsWriter checks that an error from the Next callback in WriteInline stops the writer goroutine, and that
 // nothing is written afterwards.
-func TestCallbackErrorStopsTheWriter(t *testing.T) {
+func TestErrorFromNextCallbackStopsWriter(t *testing.T) {
 	near, _ := pair(t)
 	w := NewSender(near, near, func(int) {})
 	failed, calls := errors.New("failed"), 0

@@ -185,9 +185,9 @@ func TestSwappedBlocksAreDetected(t *testing.T) {
 	}
 }
 
-// TestCrashAtEveryOperation checks that after a crash, every file with a snapshot's name is complete, and that a committed snapshot
-// survives.
-func TestCrashAtEveryOperation(t *testing.T) {
+// TestCrashAtAnyDiskOperationLeavesOnlyCompleteSnapshots checks that after a crash, every file with a snapshot's name is complete, and
+// that a committed snapshot survives.
+func TestCrashAtAnyDiskOperationLeavesOnlyCompleteSnapshots(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 6))
 	old, data := testMeta, content(2*BlockBytes+100)
 	old.Index--
@@ -283,7 +283,7 @@ func TestFailedSnapshotLeavesNoFile(t *testing.T) {
 	}
 }
 
-func TestListAndClean(t *testing.T) {
+func TestListSortsNewestFirstAndCleanRemovesTemporaryFiles(t *testing.T) {
 	m := newDir(t)
 	for i := uint64(1); i <= 3; i++ {
 		commit(t, m, testDir, Meta{Index: i * 100, Term: i}, nil, 1)

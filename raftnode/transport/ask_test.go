@@ -104,9 +104,9 @@ func TestAbandonedAskIsNotCountedAsRejected(t *testing.T) {
 	}
 }
 
-// TestAskRecognizesReleaseWithoutTheMethod covers a node of release 690a838, which rejects the Ask method with this exact message before it
-// reads the hello.
-func TestAskRecognizesReleaseWithoutTheMethod(t *testing.T) {
+// TestAskRecognizesOlderReleaseThatDoesNotSupportAsk covers a node of release 690a838, which rejects the Ask method with this exact
+// message before it reads the hello.
+func TestAskRecognizesOlderReleaseThatDoesNotSupportAsk(t *testing.T) {
 	l := listenTCP(t, "127.0.0.1:0")
 	defer l.Close()
 	go func() {

@@ -102,7 +102,7 @@ var largeEntry = func() []byte {
 	return b
 }()
 
-func TestLargeMessagesDelayOnlyTheirOwnFlow(t *testing.T) {
+func TestLargeMessagesDelayOnlyMessagesOfSameGroupAndType(t *testing.T) {
 	forEachLink(t, nil, func(t *testing.T, a, b *node, faults *bulkFaults) {
 		faults.stall.Lock()
 		resume := sync.OnceFunc(faults.stall.Unlock)
@@ -183,9 +183,9 @@ func TestLostBulkConnectionIsReplaced(t *testing.T) {
 	}
 }
 
-// TestIdleBulkConnectionIsReplaced closes a stripe, if the link has stripes. Nothing repeats a payload, so the node must not need a
-// message to notice the loss.
-func TestIdleBulkConnectionIsReplaced(t *testing.T) {
+// TestBulkConnectionLostWhileIdleIsReplaced closes a stripe, if the link has stripes. Nothing repeats a payload, so the node must not
+// need a message to notice the loss.
+func TestBulkConnectionLostWhileIdleIsReplaced(t *testing.T) {
 	forEachLink(t, nil, func(t *testing.T, a, b *node, faults *bulkFaults) {
 		a.Send(1, appendMessage(1, 2, 1, nil))
 		receiveOrFail(t, b.got, "the append that waits until the bulk connection is idle")
@@ -216,7 +216,7 @@ func TestBulkConnectionEndsWithTheMainConnection(t *testing.T) {
 	})
 }
 
-func TestRefusedBulkConnectionLosesNothing(t *testing.T) {
+func TestRefusedBulkConnectionFallsBackToMainConnection(t *testing.T) {
 	refuse := func(_ *Config, faults *bulkFaults) { faults.refuse.Store(true) }
 	forEachLink(t, refuse, func(t *testing.T, a, b *node, faults *bulkFaults) {
 		a.Send(1, appendMessage(1, 2, 1, largeEntry))

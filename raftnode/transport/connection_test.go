@@ -185,7 +185,7 @@ func (p *proxy) closeConns() {
 	p.conns = nil
 }
 
-func TestEitherDirectionReportsTheBreak(t *testing.T) {
+func TestBrokenConnectionInEitherDirectionReportsPeerLost(t *testing.T) {
 	for _, which := range []string{"to the peer", "from the peer"} {
 		t.Run(which, func(t *testing.T) {
 			a, b := startNode(t, 1, nil), startNode(t, 2, nil)
@@ -252,7 +252,7 @@ func TestRemovedPeerIsCutOff(t *testing.T) {
 	}
 }
 
-func TestPeerThatMovedIsFound(t *testing.T) {
+func TestTransportReconnectsWhenPeerAddressIsUpdated(t *testing.T) {
 	a, b := startConnectedPair(t, nil)
 	moved := newProxy(t, b.addr)
 	a.SetPeers(map[raftnode.NodeID][]string{2: {moved.Addr().String()}})

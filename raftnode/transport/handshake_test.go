@@ -181,7 +181,7 @@ func TestNodeWithoutPeersAcceptsNodesOfItsCluster(t *testing.T) {
 	}
 }
 
-func TestRandomBytesDoNoHarm(t *testing.T) {
+func TestConnectionsWithRandomBytesAreClosedWithoutAffectingPeer(t *testing.T) {
 	checkLeaks(t)
 	a, b := startConnectedPair(t, func(c *Config) { c.HandshakeTimeout = time.Second })
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -282,9 +282,9 @@ func TestSilentConnectionsDoNotBlockPeers(t *testing.T) {
 	}
 }
 
-// TestNodeWithAnotherDirectoryIsExpelled covers the data directory ID that each node sends in its handshake. If the peer does not admit
-// that ID, the node must learn that it is expelled, and none of its messages may be delivered.
-func TestNodeWithAnotherDirectoryIsExpelled(t *testing.T) {
+// TestNodeWithChangedDataDirectoryIDIsExpelled covers the data directory ID that each node sends in its handshake. If the peer does not
+// admit that ID, the node must learn that it is expelled, and none of its messages may be delivered.
+func TestNodeWithChangedDataDirectoryIDIsExpelled(t *testing.T) {
 	a, b := startNode(t, 1, nil), startNode(t, 2, nil)
 	var asked atomic.Uint64
 	b.recorder.mu.Lock()

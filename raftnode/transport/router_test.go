@@ -145,7 +145,7 @@ func TestBusyFlowReturnsToTheMainConnection(t *testing.T) {
 	})
 }
 
-func TestRepeatedProbeIsSentOnce(t *testing.T) {
+func TestRouterSendsRepeatedLargeAppendOnceUntilConfirmed(t *testing.T) {
 	r := newRouter(new(Config{}.withDefaults()))
 	probe := frame{kind: kindRaft, group: 1, msg: appendMessage(1, 2, 7, nil), queueBytes: 1 << 20}
 	for round := range 2 {
@@ -160,7 +160,7 @@ func TestRepeatedProbeIsSentOnce(t *testing.T) {
 	}
 }
 
-func TestRouterIgnoresForeignMarkers(t *testing.T) {
+func TestRouterIgnoresConfirmationsOfUnknownMarkers(t *testing.T) {
 	r := newRouter(new(Config{}.withDefaults()))
 	r.put(frame{kind: kindRaft, group: raftnode.GroupID(1), msg: appendMessage(1, 2, 7, nil), queueBytes: 1 << 20})
 	for _, marker := range [][]byte{

@@ -53,9 +53,9 @@ func TestMessagesArriveInOrderAndUnchanged(t *testing.T) {
 	}
 }
 
-// TestEntriesAreSharedBetweenPeers shows, when run with -race, that the connection writers only read entries. Raft shares entries
-// between messages, its own log and the disk writer.
-func TestEntriesAreSharedBetweenPeers(t *testing.T) {
+// TestSendingSameEntriesToSeveralPeersCausesNoDataRace shows, when run with -race, that the connection writers only read entries. Raft
+// shares entries between messages, its own log and the disk writer.
+func TestSendingSameEntriesToSeveralPeersCausesNoDataRace(t *testing.T) {
 	a, b, c := startNode(t, 1, nil), startNode(t, 2, nil), startNode(t, 3, nil)
 	connectNodes(t, a, b, c)
 	entries := appendMessage(1, 2, 1, bytes.Repeat([]byte("x"), 300)).Entries
@@ -175,7 +175,7 @@ func TestFullQueueDropsMessagesAndReportsIt(t *testing.T) {
 	}
 }
 
-func TestSlowReceiverBoundsTheSender(t *testing.T) {
+func TestSlowReceiverDoesNotGrowSendQueueBeyondLimit(t *testing.T) {
 	// The writer goroutine writes large messages, and the flushing goroutine writes small messages.
 	for _, size := range []int{64 << 10, 4 << 10} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) { slowReceiver(t, size) })
@@ -245,7 +245,7 @@ func testQueue() *sendQueue {
 	return newSendQueue(l, l, l)
 }
 
-func TestUrgentOvertakesBulk(t *testing.T) {
+func TestQueueSendsUrgentMessagesBeforeBulkMessages(t *testing.T) {
 	q := testQueue()
 	for i := range 100 {
 		if !q.put(LaneBulk, frame{group: raftnode.GroupID(i), queueBytes: 30_000}) {
@@ -302,7 +302,7 @@ func TestLaneKeepsOrderAndLimitsUnderLoad(t *testing.T) {
 	}
 }
 
-func TestAMessageLargerThanItsLaneFitsAlone(t *testing.T) {
+func TestEmptyLaneQueueAcceptsOneMessageAboveByteLimit(t *testing.T) {
 	l := laneQueue{limits: LaneLimits{Messages: 7, Bytes: 100}}
 	if !l.put(frame{queueBytes: 1000}) || l.put(frame{queueBytes: 1}) {
 		t.Errorf("the lane holds %d bytes, want it to accept the message of 1000 bytes and to reject the next", l.bytes)

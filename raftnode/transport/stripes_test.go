@@ -24,7 +24,7 @@ func stripedBuffers(maxBytes int) *frameStream {
 	return streams[0]
 }
 
-func TestFramesOfEverySizeSurviveStripes(t *testing.T) {
+func TestFramesFragmentedOverParallelConnectionsArriveUnchanged(t *testing.T) {
 	const overhead = 2 // the kind and the group
 	bulk := stripedBuffers(maxMessageBytes)
 	sizes := []int{10, fragmentBytes, fragmentBytes + 1, 2 * fragmentBytes, 2*fragmentBytes + 1, 7 * fragmentBytes, 10}

@@ -168,8 +168,8 @@ func TestTLSMigration(t *testing.T) {
 	}
 }
 
-// TestPlainIdleCountsOnlyConnectionsWithoutTLS checks that only an open connection without TLS keeps the idle time at 0.
-func TestPlainIdleCountsOnlyConnectionsWithoutTLS(t *testing.T) {
+// TestPlainIdleIsZeroOnlyWhileNonTLSConnectionIsOpen checks that only an open connection without TLS keeps the idle time at 0.
+func TestPlainIdleIsZeroOnlyWhileNonTLSConnectionIsOpen(t *testing.T) {
 	ca := newTestCA(t)
 	acceptor := startNode(t, 2, func(c *Config) {
 		ca.configureTLS(t, ca, 2)(c)

@@ -161,9 +161,9 @@ func TestNoZeroedSectorLosesEntriesSilently(t *testing.T) {
 	}
 }
 
-// TestUnsealedLogLosesOnlyItsLastFrame shows why Seal is needed. Without Seal, corruption of the last frame, and only of that frame, is
-// mistaken for a torn write.
-func TestUnsealedLogLosesOnlyItsLastFrame(t *testing.T) {
+// TestCorruptionIsUndetectedOnlyInLastFrameOfUnsealedLog shows why Seal is needed. Without Seal, corruption of the last frame, and only
+// of that frame, is mistaken for a torn write.
+func TestCorruptionIsUndetectedOnlyInLastFrameOfUnsealedLog(t *testing.T) {
 	d := newDamageLog(t, 64<<10, 50<<10, false)
 	data := d.files[d.last]
 	lost := 0

@@ -146,10 +146,10 @@ func (d *crashDriver) randomBatch(cur model) Batch {
 	return b
 }
 
-// TestCrashAtEveryOperation appends random batches, and cuts the power in several ways before every disk operation. The recovered log
-// must hold all acknowledged batches, optionally followed by some later batches in order. A crash must never be mistaken for
-// corruption. Some recoveries are interrupted by another crash.
-func TestCrashAtEveryOperation(t *testing.T) {
+// TestAcknowledgedBatchesSurviveCrashAtAnyDiskOperation appends random batches, and cuts the power in several ways before every disk
+// operation. The recovered log must hold all acknowledged batches, optionally followed by some later batches in order. A crash must
+// never be mistaken for corruption. Some recoveries are interrupted by another crash.
+func TestAcknowledgedBatchesSurviveCrashAtAnyDiskOperation(t *testing.T) {
 	seeds, steps := uint64(6), 250
 	if !tier.Includes(tier.Full) {
 		seeds, steps = 2, 60

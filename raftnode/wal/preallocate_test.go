@@ -174,9 +174,9 @@ func TestGrowingReservationNeedsFewSyncs(t *testing.T) {
 	}
 }
 
-// TestLargeReservationOnNearlyFullDisk checks that a reservation succeeds if the disk has space for it, but not for a doubled segment.
-// All the space that the attempt took must stay usable.
-func TestLargeReservationOnNearlyFullDisk(t *testing.T) {
+// TestReservationSucceedsIfDiskLacksSpaceForDoubledSegment checks that a reservation succeeds if the disk has space for it, but not for
+// a doubled segment. All the space that the attempt took must stay usable.
+func TestReservationSucceedsIfDiskLacksSpaceForDoubledSegment(t *testing.T) {
 	m := memdisk.New()
 	l, _ := openLog(t, m, smallSegments)
 	segment := int(smallSegments.SegmentBytes)

@@ -117,7 +117,7 @@ func TestAppendAndReopen(t *testing.T) {
 	}
 }
 
-func TestMarkKeepsOnlyMatchingEntries(t *testing.T) {
+func TestSnapshotMarkDiscardsEntriesUnlessIndexAndTermMatch(t *testing.T) {
 	m := memdisk.New()
 	l, _ := openLog(t, m, smallSegments)
 	requireNoError(t, l.Append(Batch{Entries: makeEntries(1, 10, 1), Sync: true}))
@@ -183,7 +183,7 @@ func TestInvalidBatchFailsLogPermanently(t *testing.T) {
 	}
 }
 
-func TestReleaseRemovesSegmentsUpToMark(t *testing.T) {
+func TestReleaseRemovesSegmentsUpToSnapshotMark(t *testing.T) {
 	m := memdisk.New()
 	l, _ := openLog(t, m, smallSegments)
 	var all []Entry

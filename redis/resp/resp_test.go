@@ -86,7 +86,7 @@ func FuzzBuffered(f *testing.F) {
 	})
 }
 
-func TestLargeCommandIsSkipped(t *testing.T) {
+func TestReadRejectsOversizedCommandAndReadsNextCommand(t *testing.T) {
 	fits := []string{"SET", "k", strings.Repeat("v", MaxBytes-4)}
 	in := bufio.NewReader(bytes.NewReader(slices.Concat(command("SET", "kk", fits[2]),
 		command(make([]string, MaxWords+1)...), command(fits...))))

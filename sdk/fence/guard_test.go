@@ -42,7 +42,7 @@ func TestGuardRejectsSmallerTokens(t *testing.T) {
 	}
 }
 
-func TestOnlyAFarLowerTokenSuggestsAReset(t *testing.T) {
+func TestStaleErrorSuggestsResetOnlyForFarLowerToken(t *testing.T) {
 	for token, want := range map[sdk.Token]bool{1: true, 499: true, 500: false, 999: false} {
 		err := &StaleError{"file", token, 1000}
 		if got := strings.Contains(err.Error(), "reset the fence"); got != want {
@@ -51,7 +51,7 @@ func TestOnlyAFarLowerTokenSuggestsAReset(t *testing.T) {
 	}
 }
 
-func TestGuardLimitsItsResources(t *testing.T) {
+func TestGuardLimitsNumberOfTrackedResources(t *testing.T) {
 	g := NewGuard(2)
 	for _, r := range []string{"a", "b"} {
 		if err := g.Check(r, 7); err != nil {

@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestCloseDoesNotHandOverUnderAJob checks that other processes stay excluded until a job returns, even if the job closes its Elector
-// or Locker and then the client.
-func TestCloseDoesNotHandOverUnderAJob(t *testing.T) {
+// TestCloseKeepsOtherProcessesExcludedUntilJobReturns checks that other processes stay excluded until a job returns, even if the job
+// closes its Elector or Locker and then the client.
+func TestCloseKeepsOtherProcessesExcludedUntilJobReturns(t *testing.T) {
 	t.Run("elector", func(t *testing.T) {
 		t.Parallel()
 		name := uniqueName(t)

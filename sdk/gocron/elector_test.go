@@ -151,8 +151,8 @@ func TestJobIsCancelledWhenLeadershipEnds(t *testing.T) {
 	}
 }
 
-// TestSchedulersWithElectors checks that only one of three real gocron schedulers runs the job.
-func TestSchedulersWithElectors(t *testing.T) {
+// TestOnlyOneOfThreeSchedulersWithElectorsRunsJob checks that only one of three real gocron schedulers runs the job.
+func TestOnlyOneOfThreeSchedulersWithElectorsRunsJob(t *testing.T) {
 	name := uniqueName(t)
 	type run struct {
 		who   int

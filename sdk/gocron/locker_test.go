@@ -170,8 +170,8 @@ func TestRunsAreRecorded(t *testing.T) {
 	}
 }
 
-// TestPauseDuringARun checks that the end of a run preserves a pause, and that later ticks obey the pause.
-func TestPauseDuringARun(t *testing.T) {
+// TestPauseDuringRunPersistsAndSkipsLaterTicks checks that the end of a run preserves a pause, and that later ticks obey the pause.
+func TestPauseDuringRunPersistsAndSkipsLaterTicks(t *testing.T) {
 	name := uniqueName(t)
 	l, client := newTestLocker(t, name+"/", time.Hour)
 	held, err := l.Lock(t.Context(), "job")
@@ -229,8 +229,8 @@ func TestLockerReplacesEndedSession(t *testing.T) {
 	}
 }
 
-// TestSchedulersWithLockers checks that three real gocron schedulers together run every tick exactly once.
-func TestSchedulersWithLockers(t *testing.T) {
+// TestSchedulersWithLockersRunEachTickExactlyOnce checks that three real gocron schedulers together run every tick exactly once.
+func TestSchedulersWithLockersRunEachTickExactlyOnce(t *testing.T) {
 	name := uniqueName(t)
 	const every = 200 * time.Millisecond
 	var mu sync.Mutex

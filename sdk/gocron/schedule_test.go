@@ -49,9 +49,9 @@ func (p *schedulerProcess) tryTick(t *testing.T, at time.Time) (Run, bool) {
 	return run, true
 }
 
-// TestCronSchedules covers cron schedules, which are due at the same times in all processes, each by its own clock. The clocks differ
-// by a few seconds, and the schedulers fire late.
-func TestCronSchedules(t *testing.T) {
+// TestCronTickRunsOnceDespiteClockSkewAndLateSchedulers covers cron schedules, which are due at the same times in all processes, each
+// by its own clock. The clocks differ by a few seconds, and the schedulers fire late.
+func TestCronTickRunsOnceDespiteClockSkewAndLateSchedulers(t *testing.T) {
 	for _, x := range []struct {
 		crontab string
 		every   time.Duration

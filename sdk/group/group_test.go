@@ -63,8 +63,9 @@ func TestMemberLeavesWhenItsSessionEnds(t *testing.T) {
 	}
 }
 
-// TestMeetOthersThatHaveLeft checks that the last member to arrive sees all other members, including members that have already left.
-func TestMeetOthersThatHaveLeft(t *testing.T) {
+// TestLastMemberToArriveSeesMembersThatAlreadyLeft checks that the last member to arrive sees all other members, including members that
+// have already left.
+func TestLastMemberToArriveSeesMembersThatAlreadyLeft(t *testing.T) {
 	client, err := dial(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -89,9 +90,9 @@ func TestMeetOthersThatHaveLeft(t *testing.T) {
 	}
 }
 
-// TestCostOfABarrier checks that three times as many members cost at most nine times as much, because each member of a barrier is
-// notified of every other member. The test measures allocations, which do not depend on the machine.
-func TestCostOfABarrier(t *testing.T) {
+// TestCostOfBarrierInAllocationsIsAtMostQuadratic checks that three times as many members cost at most nine times as much, because each
+// member of a barrier is notified of every other member. The test measures allocations, which do not depend on the machine.
+func TestCostOfBarrierInAllocationsIsAtMostQuadratic(t *testing.T) {
 	client, err := dial(t.Context())
 	if err != nil {
 		t.Fatal(err)

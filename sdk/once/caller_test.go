@@ -127,7 +127,7 @@ func TestPauseDuringARunStopsRetries(t *testing.T) {
 	}
 }
 
-func TestRemovalDuringARunStopsRetries(t *testing.T) {
+func TestJobRemovalDuringRunStopsRetries(t *testing.T) {
 	c, caller := newFakeCluster(t)
 	c.duringRun, c.exit, caller.Retry = func() { c.record, c.changed = nil, true }, 3, true
 	if err := caller.Call(); !errors.Is(err, errFailed) {
@@ -139,7 +139,7 @@ func TestRemovalDuringARunStopsRetries(t *testing.T) {
 	}
 }
 
-func TestClockSkew(t *testing.T) {
+func TestCallReportsClockSkewThatChangesThePeriod(t *testing.T) {
 	for _, tt := range []struct {
 		name            string
 		caller, cluster time.Duration // the offsets of the two clocks from the true time
@@ -168,7 +168,7 @@ func TestClockSkew(t *testing.T) {
 	}
 }
 
-func TestClockSkewInAManualRun(t *testing.T) {
+func TestManualRunExecutesAndReportsClockSkew(t *testing.T) {
 	c, caller := newFakeCluster(t)
 	called := c.now
 	c.now, caller.Extra, caller.Now = c.now.Add(-3*time.Hour), true, func() time.Time { return called }

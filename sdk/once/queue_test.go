@@ -28,7 +28,7 @@ func (c *busyCluster) LockUnless(check func() error) (Lock, error) {
 	return c.Lock()
 }
 
-func TestQueuedCallLeavesOnceItHasNothingToRun(t *testing.T) {
+func TestQueuedCallStopsWaitingIfJobIsPausedOrStartedElsewhere(t *testing.T) {
 	startRun := func(c *fakeCluster, s Schedule) {
 		r, _ := Parse(c.record)
 		run, _ := r.Next(s, c.now, false)

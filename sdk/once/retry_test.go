@@ -133,7 +133,7 @@ func (f *sharedJob) wantStarts(t *testing.T, want int) {
 	}
 }
 
-func TestAttemptsShareTheLimitAndTheBackoff(t *testing.T) {
+func TestHostsShareAttemptLimitAndBackoff(t *testing.T) {
 	withSharedJob(t, func(t *testing.T, f *sharedJob) {
 		var results []func() error
 		for _, host := range []string{"a", "b", "c"} {
@@ -162,7 +162,7 @@ func TestAttemptsShareTheLimitAndTheBackoff(t *testing.T) {
 	})
 }
 
-func TestResultAfterOwnFailure(t *testing.T) {
+func TestFailedCallReportsRemoteRetryOnlyIfSuccessfulOrJoined(t *testing.T) {
 	for _, tt := range []struct {
 		name       string
 		join       bool
@@ -192,7 +192,7 @@ func TestResultAfterOwnFailure(t *testing.T) {
 	}
 }
 
-func TestBackoffEndsWithThePeriod(t *testing.T) {
+func TestRetryIsSkippedIfPeriodEndsDuringBackoff(t *testing.T) {
 	withSharedJob(t, func(t *testing.T, f *sharedJob) {
 		command := commandExiting(time.Hour-500*time.Millisecond, 5)
 		first, second := f.startCall("a", Caller{Attempts: 3}, command), f.startCall("b", Caller{Attempts: 3}, command)
@@ -206,15 +206,18 @@ func TestBackoffEndsWithThePeriod(t *testing.T) {
 	})
 }
 
-// TestRetryWithoutLimitBacksOffAlone pins the timing of version 1.1, on which scripts with their own timeout or retry loop depend.
-func TestRetryWithoutLimitBacksOffAlone(t *testing.T) {
+// TestUnlimitedRetryBackoffDoesNotDelayOtherHosts pins the timing of version 1.1, on which scripts with their own timeout or retry loop
+// depend.
+func TestUnlimitedRetryBackoffDoesNotDelayOtherHosts(t *testing.T) {
 	withSharedJob(t, func(t *testing.T, f *sharedJob) {
 		command := commandExiting(0, 5, 5, 5, 0)
 		first := f.startCall("a", Caller{Retry: true}, command)
 		time.Sleep(4 * time.Second)
-		if err := f.startCall("b", Caller{Retry: true}, command)(); err != nil || skippedRun(t, first()).Host != "b" {
-			t.Errorf("the second call returned %v after the starts %v, want no error, and the first call to report host b's run",
-				err, f.starts)
+		if err := f.startCall("b", Caller{Retry: true}, command)(); err != nil {
+			t.Fatalf("the second call returned %v, want no error; the command started at %v", err, f.starts)
+		}
+		if host := skippedRun(t, first()).Host; host != "b" {
+			t.Errorf("the first call reported a run on host %q, want b", host)
 		}
 		want := []commandStart{{"a", 0}, {"a", time.Second}, {"a", 3 * time.Second}, {"b", 4 * time.Second}}
 		if !slices.Equal(f.starts, want) {
@@ -254,8 +257,8 @@ func TestJoinReportsResultOfRunningJob(t *testing.T) {
 	}
 }
 
-// TestJoinKeepsItsPeriod has one call in each of three periods wait for a run of the first period.
-func TestJoinKeepsItsPeriod(t *testing.T) {
+// TestJoiningCallReportsOnlyResultOfItsOwnPeriod has one call in each of three periods wait for a run of the first period.
+func TestJoiningCallReportsOnlyResultOfItsOwnPeriod(t *testing.T) {
 	withSharedJob(t, func(t *testing.T, f *sharedJob) {
 		running := f.startCall("a", Caller{}, commandExiting(150*time.Minute, 4))
 		var joined []func() error

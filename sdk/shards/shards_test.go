@@ -16,7 +16,7 @@ import (
 	"github.com/conch-lock/conch/sdk/shards"
 )
 
-func TestJoinMovesOnlyTheNewShare(t *testing.T) {
+func TestJoinMovesOnlyShardsAssignedToNewWorker(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		f.threeWorkers()
 		d := f.join("d", 6)
@@ -66,7 +66,7 @@ func TestIdleWorkersSendOnlyKeepAlives(t *testing.T) {
 	})
 }
 
-func TestWorkersBeyondTheShardsStandBy(t *testing.T) {
+func TestSurplusWorkersStandByUntilShardIsFree(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		a := f.join("a", 2)
 		f.join("b", 2)
@@ -78,7 +78,7 @@ func TestWorkersBeyondTheShardsStandBy(t *testing.T) {
 	})
 }
 
-func TestWorkerWithAnotherCountWaits(t *testing.T) {
+func TestWorkerWithDifferentShardCountWaitsForOldWorkersToLeave(t *testing.T) {
 	for _, isResized := range []bool{false, true} {
 		for _, isCrash := range []bool{false, true} {
 			t.Run(fmt.Sprintf("resized=%v,crash=%v", isResized, isCrash), func(t *testing.T) {
@@ -147,7 +147,7 @@ func TestWorkerOverItsQuotaKeepsNoShard(t *testing.T) {
 	})
 }
 
-func TestBorrowedShardReturns(t *testing.T) {
+func TestPreemptedShardReturnsToWorkerAfterPreemptorResigns(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		_, b, _ := f.threeWorkers()
 		shard := f.shardsOf(b)[0]
@@ -168,7 +168,7 @@ func TestBorrowedShardReturns(t *testing.T) {
 	})
 }
 
-func TestLostPermitStopsAllShards(t *testing.T) {
+func TestWorkerStopsAllShardsWhenItLosesSemaphorePermit(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		f.join("a", 3)
 		f.expectShares(time.Second, "a=3")

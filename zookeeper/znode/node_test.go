@@ -73,8 +73,8 @@ func FuzzKeysAndValues(f *testing.F) {
 	})
 }
 
-// TestDigestOf checks that the digest of super:test equals the output of ZooKeeper's own tool.
-func TestDigestOf(t *testing.T) {
+// TestACLDigestMatchesZooKeeperOutput checks that the digest of super:test equals the output of ZooKeeper's own tool.
+func TestACLDigestMatchesZooKeeperOutput(t *testing.T) {
 	if got, want := DigestOf("super:test"), "super:D/InIHSb7yEEbrWz8b9l71RjZJU="; got != want {
 		t.Errorf("the digest of super:test is %s, want %s", got, want)
 	}

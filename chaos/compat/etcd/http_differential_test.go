@@ -356,9 +356,9 @@ func compareValues(path string, want, got any) (list []string) {
 	return list
 }
 
-// TestClusterIDChangesOnlyWhenRecreated checks that a recreated cluster gets a new ID, and that a restart keeps the ID. Patroni and
-// other clients leave a node whose term is lower than a term that they have seen for the same cluster ID.
-func TestClusterIDChangesOnlyWhenRecreated(t *testing.T) {
+// TestClusterIDChangesOnlyWhenClusterIsRecreated checks that a recreated cluster gets a new ID, and that a restart keeps the ID.
+// Patroni and other clients leave a node whose term is lower than a term that they have seen for the same cluster ID.
+func TestClusterIDChangesOnlyWhenClusterIsRecreated(t *testing.T) {
 	id := func(c *cluster.Cluster) any {
 		t.Helper()
 		_, answer := postJSON(t, c.Endpoints()[0], "/v3/kv/range", `{"key":"aw=="}`)

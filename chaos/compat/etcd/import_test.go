@@ -233,8 +233,9 @@ func TestSecondImportRemovesKeysDeletedInEtcd(t *testing.T) {
 	have("a owned")
 }
 
-// TestImportLongKeys checks that the longest key that fits is copied, and that a longer key is reported for as long as etcd has it.
-func TestImportLongKeys(t *testing.T) {
+// TestImportCopiesLongestKeyAndReportsOversizedKey checks that the longest key that fits is copied, and that a longer key is reported
+// for as long as etcd has it.
+func TestImportCopiesLongestKeyAndReportsOversizedKey(t *testing.T) {
 	address := startRealEtcd(t)
 	from := dialEtcd(t, address)
 	to, _ := sharedClient(t)
@@ -331,8 +332,9 @@ func TestInterruptedImportReportsCompleteness(t *testing.T) {
 	})
 }
 
-// TestImportWithoutUser checks that an import without a user name reports what is missing if etcd has authentication enabled.
-func TestImportWithoutUser(t *testing.T) {
+// TestImportFromEtcdWithAuthRequiresFromUserFlag checks that an import without a user name reports what is missing if etcd has
+// authentication enabled.
+func TestImportFromEtcdWithAuthRequiresFromUserFlag(t *testing.T) {
 	address := startRealEtcd(t)
 	from := dialEtcd(t, address)
 	must[*clientv3.AuthUserAddResponse](t)(from.UserAdd(timeoutContext(t), "root", "secret"))

@@ -149,7 +149,7 @@ func getJSON(t *testing.T, url string, v any) int {
 	return r.StatusCode
 }
 
-func TestVersionAndHealth(t *testing.T) {
+func TestVersionAndHealthEndpoints(t *testing.T) {
 	_, endpoint := sharedClient(t)
 	var version struct{ Etcdserver, Etcdcluster string }
 	code := getJSON(t, "http://"+endpoint+"/version", &version)

@@ -134,8 +134,8 @@ func TestLeasesAreListedByExpiry(t *testing.T) {
 	}
 }
 
-// TestBackToBackKeepAlives checks that back-to-back keep-alives get correct responses, also after the lease was revoked.
-func TestBackToBackKeepAlives(t *testing.T) {
+// TestBackToBackKeepAlivesReturnCorrectTTL checks that back-to-back keep-alives get correct responses, also after the lease was revoked.
+func TestBackToBackKeepAlivesReturnCorrectTTL(t *testing.T) {
 	c, _ := sharedClient(t)
 	l := must[*clientv3.LeaseGrantResponse](t)(c.Grant(timeoutContext(t), 60))
 	s := must[etcdserverpb.Lease_LeaseKeepAliveClient](t)(etcdserverpb.NewLeaseClient(c.ActiveConnection()).

@@ -29,8 +29,9 @@ var revocations = map[string]func(h *multiAPINode, identity string) sdk.RightsCh
 	},
 }
 
-// TestRevocationEndsWaitsAndWatches checks that an identity's waits and watches end at once on every API, however its access is revoked.
-func TestRevocationEndsWaitsAndWatches(t *testing.T) {
+// TestAccessRevocationEndsWaitsAndWatches checks that an identity's waits and watches end at once on every API, however its access is
+// revoked.
+func TestAccessRevocationEndsWaitsAndWatches(t *testing.T) {
 	for name, withdraw := range revocations {
 		t.Run(name, func(t *testing.T) {
 			h := newMultiAPINode(t, sdk.RightsOn)

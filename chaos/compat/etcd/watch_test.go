@@ -103,9 +103,9 @@ func TestWatchFromCompactedRevision(t *testing.T) {
 	}
 }
 
-// TestWatchLargeRevision checks that a revision that exceeds one message of the cell arrives whole, or in fragments for clients that
-// request them.
-func TestWatchLargeRevision(t *testing.T) {
+// TestWatchDeliversLargeRevisionWholeOrInFragments checks that a revision that exceeds one message of the cell arrives whole, or in
+// fragments for clients that request them.
+func TestWatchDeliversLargeRevisionWholeOrInFragments(t *testing.T) {
 	c, _ := sharedClient(t)
 	for name, options := range map[string][]clientv3.OpOption{"whole": nil, "in parts": {clientv3.WithFragment()}} {
 		t.Run(name, func(t *testing.T) {
@@ -141,7 +141,7 @@ func createWatch(t *testing.T, s etcdserverpb.Watch_WatchClient, r *etcdserverpb
 	return must[*etcdserverpb.WatchResponse](t)(s.Recv())
 }
 
-func TestWatchIDs(t *testing.T) {
+func TestWatchIDsAreUniqueWithinStream(t *testing.T) {
 	c, _ := sharedClient(t)
 	s := openWatchStream(t, c)
 	a := []byte("ids/a")

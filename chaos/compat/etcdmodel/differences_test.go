@@ -68,9 +68,9 @@ var differences = []difference{
 	},
 }
 
-// TestDifferences checks that each listed difference from etcd still exists, so that the list matches exactly what the random
-// sequences avoid.
-func TestDifferences(t *testing.T) {
+// TestListedDifferencesFromEtcdStillExist checks that each listed difference from etcd still exists, so that the list matches exactly
+// what the random sequences avoid.
+func TestListedDifferencesFromEtcdStillExist(t *testing.T) {
 	for _, d := range differences {
 		t.Run(d.name, func(t *testing.T) {
 			model, s := startEtcd(t), newStore(t)

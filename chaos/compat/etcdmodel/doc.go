@@ -5,8 +5,8 @@
 // The timing of watch events differs between servers, so watches are not compared directly. Instead, random clients watch Conch
 // and etcd, and package etcd/watching/reader checks what each client received.
 //
-// The package contains only tests. The generator avoids the cases in which Conch differs on purpose. TestDifferences and
-// docs/compatibility/etcd.md list those cases, with the reasons.
+// The package contains only tests. The generator avoids the cases in which Conch differs on purpose.
+// TestListedDifferencesFromEtcdStillExist and docs/compatibility/etcd.md list those cases, with the reasons.
 //
 //	go test ./...                            # a few sequences
 //	go test -run Random -runs 100 -steps 1000 .

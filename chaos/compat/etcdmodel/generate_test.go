@@ -80,7 +80,7 @@ func (g *generator) randomOp(level int) op {
 	case n < 55:
 		key := g.randomKey()
 		end := g.randomEnd(key)
-		if level > 1 && end == "\x00" { // See TestDifferences.
+		if level > 1 && end == "\x00" { // See TestListedDifferencesFromEtcdStillExist.
 			end = "\xff\xff"
 		}
 		return op{kind: del, key: key, end: end, prev: g.chance(50)}

@@ -16,8 +16,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestRandomWatches checks everything that Conch sends to a client with random watches. No fault is accepted.
-func TestRandomWatches(t *testing.T) {
+// TestRandomWatchesOnConchPassWatchChecker checks everything that Conch sends to a client with random watches. No fault is accepted.
+func TestRandomWatchesOnConchPassWatchChecker(t *testing.T) {
 	tier.Require(t, tier.CI, "starts real servers")
 	checkRandomWatches(t, newEtcdFrontend)
 }

@@ -17,7 +17,7 @@ import (
 	consul "github.com/hashicorp/consul/api"
 )
 
-var consulSeeds = flag.Int("consul.seeds", 4, "number of seeds for TestConsulDifferential")
+var consulSeeds = flag.Int("consul.seeds", 4, "number of seeds for TestRandomConsulOperationsMatchConsul")
 
 // consulKeys are the keys that a run uses, and consulTrees are the prefixes.
 var consulKeys, consulTrees = []string{"a", "a/b", "a/c", "ab", "b"}, []string{"a", "a/", "b", "c"}
@@ -288,9 +288,9 @@ func (r *consulRun) checkLockDelay() {
 	}
 }
 
-// TestConsulDifferential runs the same random keys, sessions, locks, transactions and blocking queries on Consul and on Conch.
-// Each seed is a subtest.
-func TestConsulDifferential(t *testing.T) {
+// TestRandomConsulOperationsMatchConsul runs the same random keys, sessions, locks, transactions and blocking queries on Consul and on
+// Conch. Each seed is a subtest.
+func TestRandomConsulOperationsMatchConsul(t *testing.T) {
 	requireFullTier(t)
 	original, conch := startConsul(t), startCluster(t, 1).Endpoints()[0]
 	outcomes, ran := map[string]int{}, 0

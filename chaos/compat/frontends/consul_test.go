@@ -101,7 +101,7 @@ func TestConsulGoClient(t *testing.T) {
 	}
 }
 
-func TestConsulHolderLearnsOfABreak(t *testing.T) {
+func TestConsulHolderIsNotifiedWhenOperatorBreaksLock(t *testing.T) {
 	c, token := startWithAuth(t, "ann", "consul/jobs")
 	l, err := consulClient(t, c.Endpoints()[0], token).LockKey("jobs/leader")
 	must(t, err)

@@ -15,8 +15,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestRedisLibraries has two clients of each library share a lock, with authentication enabled.
-func TestRedisLibraries(t *testing.T) {
+// TestRedisLibraryClientsShareALockWithAuth has two clients of each library share a lock, with authentication enabled.
+func TestRedisLibraryClientsShareALockWithAuth(t *testing.T) {
 	c, _ := startWithAuth(t, "default", "redis")
 	for name, open := range libraries {
 		t.Run(name, func(t *testing.T) {
@@ -82,8 +82,8 @@ func TestRedisLockIsExclusiveWhileNodesAreKilled(t *testing.T) {
 	}
 }
 
-// TestRealRedisGivesTheExpectedResponses sends the commands of the Redis frontend's own test to a real Redis.
-func TestRealRedisGivesTheExpectedResponses(t *testing.T) {
+// TestRedisFrontendTestCasesPassOnRealRedis sends the commands of the Redis frontend's own test to a real Redis.
+func TestRedisFrontendTestCasesPassOnRealRedis(t *testing.T) {
 	requireProgram(t, "redis-server")
 	dir, err := os.MkdirTemp("", "redis") // The path of a Unix socket must be short.
 	must(t, err)

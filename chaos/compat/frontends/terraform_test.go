@@ -152,8 +152,9 @@ func TestTofuForceUnlock(t *testing.T) {
 	}
 }
 
-// TestTofuLargeState applies a large state while a node is killed, and then migrates the state to a local backend and back.
-func TestTofuLargeState(t *testing.T) {
+// TestLargeTofuStateSurvivesNodeKillAndMigration applies a large state while a node is killed, and then migrates the state to a local
+// backend and back.
+func TestLargeTofuStateSurvivesNodeKillAndMigration(t *testing.T) {
 	requireFullTier(t)
 	requireProgram(t, "tofu")
 	c := startCluster(t, 3)
@@ -183,8 +184,8 @@ func TestTofuLargeState(t *testing.T) {
 	}
 }
 
-// TestLargestStateIsReplacedAndDeleted replaces and deletes a state that has more parts than one transaction may delete.
-func TestLargestStateIsReplacedAndDeleted(t *testing.T) {
+// TestLargestTerraformStateIsReplacedAndDeleted replaces and deletes a state that has more parts than one transaction may delete.
+func TestLargestTerraformStateIsReplacedAndDeleted(t *testing.T) {
 	requireFullTier(t)
 	c := startCluster(t, 1)
 	noise := make([]byte, 95<<20)

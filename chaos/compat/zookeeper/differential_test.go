@@ -12,18 +12,18 @@ import (
 )
 
 var (
-	firstSeed = flag.Uint64("zookeeper.seed", 1, "the first seed of TestDifferential")
-	seedCount = flag.Uint64("zookeeper.seeds", 20, "how many seeds TestDifferential runs")
+	firstSeed = flag.Uint64("zookeeper.seed", 1, "the first seed of TestResponsesToRandomRequestsMatchZooKeeper")
+	seedCount = flag.Uint64("zookeeper.seeds", 20, "how many seeds TestResponsesToRandomRequestsMatchZooKeeper runs")
 )
 
 const stepsPerSeed = 250
 
-// TestDifferential sends the same random requests to ZooKeeper and to Conch, from two sessions, and compares every
-// response and every watch event.
+// TestResponsesToRandomRequestsMatchZooKeeper sends the same random requests to ZooKeeper and to Conch, from two sessions, and compares
+// every response and every watch event.
 //
 // The requests avoid the differences that docs/compatibility/zookeeper.md lists, and those between ZooKeeper 3.8 and
 // 3.9. So odd seeds use watches, and even seeds use unreadable znodes and multis that change a znode several times.
-func TestDifferential(t *testing.T) {
+func TestResponsesToRandomRequestsMatchZooKeeper(t *testing.T) {
 	servers := [2]string{startZooKeeper(t), startConch(t, 3).Endpoints()[0]}
 	for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {

@@ -3,7 +3,8 @@
 //	go test .                              the CI tier, which needs only Go
 //	TEST_FULL=1 go test -timeout 40m -v .  all tests, with a line for each third-party test
 //
-// TestDifferential compares Conch with a real ZooKeeper. The flags -zookeeper.seed and -zookeeper.seeds choose its seeds.
+// TestResponsesToRandomRequestsMatchZooKeeper compares Conch with a real ZooKeeper. The flags -zookeeper.seed and -zookeeper.seeds
+// choose its seeds.
 //
 // A test that needs a program which is missing says so and is skipped; REQUIRE_ZOOKEEPER=1 makes that a failure.
 // Debian has the programs in zookeeper, zookeeper-bin, libcurator-recipes-java, default-jdk-headless, python3-kazoo,

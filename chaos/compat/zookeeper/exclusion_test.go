@@ -39,7 +39,7 @@ func checkTurns(lines string) (turns map[string]int, err error) {
 	return turns, nil
 }
 
-func TestCheckTurnsDetectsOverlapAndQueueJumping(t *testing.T) {
+func TestLockCheckerDetectsOverlapAndQueueJumping(t *testing.T) {
 	for lines, sound := range map[string]bool{
 		"enter a lock 1\nenter b latch 1\nleave a lock\nenter b lock 2\n": true,
 		"enter a lock 1\nenter b lock 2\n":                                false,
@@ -81,21 +81,21 @@ func killInTurn(t *testing.T, c *cluster.Cluster, lines func() string, locks ...
 	t.Logf("turns: %v", must[map[string]int](t)(checkTurns(lines())))
 }
 
-func TestKazooLockWhileNodesDie(t *testing.T) {
+func TestKazooLockIsExclusiveWhileNodesAreKilled(t *testing.T) {
 	requirePrograms(t, python, "/usr/lib/python3/dist-packages/kazoo")
 	c := startConch(t, 3)
 	killInTurn(t, c, startBackground(t, exec.Command(python, "testdata/turns.py", joinEndpoints(c))).output, "lock")
 }
 
-func TestCuratorWhileNodesDie(t *testing.T) {
+func TestCuratorMutexAndLatchAreExclusiveWhileNodesAreKilled(t *testing.T) {
 	requirePrograms(t, "javac", jarDir+"curator-recipes.jar")
 	c := startConch(t, 3)
 	killInTurn(t, c, startBackground(t, exec.Command("java", javaArgs("Turns.java", joinEndpoints(c))...)).output, "mutex", "latch")
 }
 
-// TestGoLockWhileNodesDie uses the lock of the Go zk library while nodes are killed. That lock leaves its znode behind when a call
-// fails, so the client continues with a new session, and the queue waits until the old session expires.
-func TestGoLockWhileNodesDie(t *testing.T) {
+// TestGoZKLockIsExclusiveWhileNodesAreKilled uses the lock of the Go zk library while nodes are killed. That lock leaves its znode
+// behind when a call fails, so the client continues with a new session, and the queue waits until the old session expires.
+func TestGoZKLockIsExclusiveWhileNodesAreKilled(t *testing.T) {
 	c := startConch(t, 3)
 	var mu sync.Mutex
 	var lines strings.Builder

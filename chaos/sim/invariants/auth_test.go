@@ -24,7 +24,7 @@ func (c *AuthChecker) takeBack(index uint64, g *rights.Grant) {
 	c.applyChanges(index, &machine.ChangeRights{Changes: []rights.Change{{Item: g, Remove: true}}})
 }
 
-func TestAuthCheckerOnSessionAdoption(t *testing.T) {
+func TestAuthCheckerLetsOneIdentityTakeOverUnownedSession(t *testing.T) {
 	c, open := NewAuthChecker(nil), &machine.OpenSession{}
 	c.owners[1] = ""
 	c.changes(2, &rights.Settings{Mode: rights.On})
@@ -87,9 +87,9 @@ func TestAuthCheckerDetectsUnauthorizedCommands(t *testing.T) {
 	wantNoViolation(t, "a grant to a waiting session without an owner", waited("x"))
 }
 
-// TestAuthCheckerOnServedAndDeniedReads checks that the checker evaluates the reads that a node serves or denies against the
+// TestAuthCheckerDetectsWronglyServedOrDeniedReads checks that the checker evaluates the reads that a node serves or denies against the
 // permissions at the node's last applied entry.
-func TestAuthCheckerOnServedAndDeniedReads(t *testing.T) {
+func TestAuthCheckerDetectsWronglyServedOrDeniedReads(t *testing.T) {
 	c := NewAuthChecker(nil)
 	low := &rights.Grant{To: "a", Role: "reader", Within: rights.Range{From: "k1", To: "k3"}}
 	high := &rights.Grant{To: "a", Role: "reader", Within: rights.Range{From: "k3"}}

@@ -10,7 +10,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-func TestDelayChecker(t *testing.T) {
+func TestDelayCheckerDetectsGrantDuringLockDelay(t *testing.T) {
 	first, second := locks.ClaimID{Session: 1, Sequence: 1}, locks.ClaimID{Session: 2, Sequence: 1}
 	after := func(why locks.EndReason, pause sessions.Duration, token locks.Token) error {
 		c := NewDelayChecker()
@@ -32,9 +32,9 @@ func TestDelayChecker(t *testing.T) {
 	wantViolation(t, "the same token again", after(locks.Broken, 0, 5))
 }
 
-// TestHolderMayEndOnlyItsOwnLockDelay checks that a holder that has lost its lock may end its own lock delay, but not another holder's
-// delay.
-func TestHolderMayEndOnlyItsOwnLockDelay(t *testing.T) {
+// TestDelayCheckerLetsHolderEndOnlyItsOwnLockDelay checks that a holder that has lost its lock may end its own lock delay, but not
+// another holder's delay.
+func TestDelayCheckerLetsHolderEndOnlyItsOwnLockDelay(t *testing.T) {
 	next := func(stopped ...locks.Token) error {
 		c := NewDelayChecker()
 		ended := locks.Record{}
@@ -54,9 +54,9 @@ func TestHolderMayEndOnlyItsOwnLockDelay(t *testing.T) {
 	wantNoViolation(t, "a grant after both have ended", next(5, 6))
 }
 
-// TestDelayCheckerOnElections checks that the checker allows no new leader during the lock delay of a lost leadership. A leader that
-// resigns causes no delay.
-func TestDelayCheckerOnElections(t *testing.T) {
+// TestDelayCheckerDetectsNewLeaderDuringLockDelay checks that the checker allows no new leader during the lock delay of a lost
+// leadership. A leader that resigns causes no delay.
+func TestDelayCheckerDetectsNewLeaderDuringLockDelay(t *testing.T) {
 	operator := &locks.Note{Reason: "x"}
 	for _, x := range []struct {
 		what  string

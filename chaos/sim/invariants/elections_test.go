@@ -10,7 +10,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-func TestElectionCheckerOnLeaderSuccession(t *testing.T) {
+func TestElectionCheckerDetectsInvalidLeaderSuccession(t *testing.T) {
 	as := func(create, mod uint64) store.Record { return store.Record{Key: "e", Create: create, Mod: mod} }
 	lead := func(term, token, since uint64) elections.Record {
 		return elections.Record{Term: term, Token: locks.Token(token), Leader: &elections.Leader{Revision: since}}
@@ -55,7 +55,7 @@ func TestElectionCheckerOnLeaderSuccession(t *testing.T) {
 	}
 }
 
-func TestAcknowledgedLeaderRequestsMustTakeEffect(t *testing.T) {
+func TestElectionCheckerDetectsAcknowledgedRequestWithoutEffect(t *testing.T) {
 	record := func(r elections.Record) []store.Event {
 		if r.Leader != nil {
 			r.Leader.Aging = sessions.Second

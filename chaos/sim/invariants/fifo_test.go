@@ -42,8 +42,8 @@ func TestFIFOChecker(t *testing.T) {
 	wantNoViolation(t, "after the end of a session", f.checkGrant(id(4)))
 }
 
-// TestClaimOvertakesOnlyWaitersItsCallerBlocks checks that a claim may, and must, overtake exactly the waiters that its caller blocks.
-func TestClaimOvertakesOnlyWaitersItsCallerBlocks(t *testing.T) {
+// TestFIFOCheckerLetsNestedClaimSkipBlockedWaiters checks that a claim may, and must, overtake exactly the waiters that its caller blocks.
+func TestFIFOCheckerLetsNestedClaimSkipBlockedWaiters(t *testing.T) {
 	held := map[locks.Name][]locks.Holder{"a": {{Token: 1}}, "z": {{Token: 2}}}
 	holders := func(n locks.Name) []locks.Holder { return held[n] }
 	for name, test := range map[string]struct {

@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestInterventionChecker checks that the checker detects an operator's command that reports success without ending the tenure, and a
-// holder that is not notified.
-func TestInterventionChecker(t *testing.T) {
+// TestCheckerDetectsIneffectiveOrUnnotifiedForcedRelease checks that the checker detects an operator's command that reports success
+// without ending the tenure, and a holder that is not notified.
+func TestCheckerDetectsIneffectiveOrUnnotifiedForcedRelease(t *testing.T) {
 	m := machine.New(machine.Limits{})
 	defer m.Close()
 	c := NewInterventionChecker()

@@ -7,8 +7,8 @@ import (
 	"github.com/conch-lock/conch/locks"
 )
 
-// TestKeyChecker checks that the checker detects each way in which a key-value response can be wrong.
-func TestKeyChecker(t *testing.T) {
+// TestKeyCheckerDetectsWrongKeyValueResponses checks that the checker detects each way in which a key-value response can be wrong.
+func TestKeyCheckerDetectsWrongKeyValueResponses(t *testing.T) {
 	old := store.Record{Key: "key-0", Value: "1", Create: 2, Mod: 2, Version: 1}
 	put := store.Record{Key: "key-0", Value: "2", Create: 2, Mod: 3, Version: 2, Session: 9}
 	// begin returns a checker for a cell in which revision 3 overwrites a key that revision 2 has written.

@@ -7,7 +7,7 @@ import (
 	"github.com/conch-lock/conch/locks"
 )
 
-func TestPredecessorChecker(t *testing.T) {
+func TestPredecessorCheckerDetectsWrongPreviousHolder(t *testing.T) {
 	crashed, cancelled := locks.Tenure{Token: 1, Ended: locks.Expired}, locks.Tenure{Token: 2, Ended: locks.Released}
 	judge := func(received locks.Tenure) error {
 		c := NewPredecessorChecker(nil)

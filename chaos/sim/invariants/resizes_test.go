@@ -6,8 +6,9 @@ import (
 	"github.com/conch-lock/conch/locks"
 )
 
-// TestResizeChecker checks that the checker accepts holders that exceed a reduced capacity, but no other violation of a capacity.
-func TestResizeChecker(t *testing.T) {
+// TestResizeCheckerAllowsExcessHoldersOnlyAfterSemaphoreShrinks checks that the checker accepts holders that exceed a reduced capacity,
+// but no other violation of a capacity.
+func TestResizeCheckerAllowsExcessHoldersOnlyAfterSemaphoreShrinks(t *testing.T) {
 	var c ResizeChecker
 	c.beginEntry()
 	c.recordResize(2, 10)

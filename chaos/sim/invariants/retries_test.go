@@ -7,7 +7,7 @@ import (
 	"github.com/conch-lock/conch/locks"
 )
 
-func TestRetryChecker(t *testing.T) {
+func TestRetryCheckerDetectsInconsistentRepliesToRetries(t *testing.T) {
 	c := NewRetryChecker()
 	id, claim := locks.ClaimID{Session: 1, Sequence: 1}, locks.ClaimID{Session: 1, Sequence: 2}
 	answered := func(id locks.ClaimID, origin uint64, p machine.Reply) (bool, error) {

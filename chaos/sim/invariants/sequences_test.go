@@ -8,7 +8,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-func TestSequenceChecker(t *testing.T) {
+func TestSequenceCheckerRequiresRejectionOfReusedSequenceNumber(t *testing.T) {
 	c := NewSequenceChecker()
 	release := func(q sessions.Sequence, name locks.Name, l machine.Level, p machine.Reply) (bool, error) {
 		as := machine.Request{Session: 1, Sequence: q}

@@ -6,7 +6,7 @@ import (
 	"github.com/conch-lock/conch/locks"
 )
 
-func TestTokenChecker(t *testing.T) {
+func TestTokenCheckerRequiresIncreasingFencingTokens(t *testing.T) {
 	c := NewTokenChecker()
 	a, b := locks.ClaimID{Session: 1, Sequence: 1}, locks.ClaimID{Session: 1, Sequence: 2}
 	wantNoViolation(t, "the first grant", c.checkGrant(a, 5))

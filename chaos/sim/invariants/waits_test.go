@@ -8,7 +8,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-func TestWaitChecker(t *testing.T) {
+func TestWaitCheckerDetectsEarlyOrMissedWaitTimeouts(t *testing.T) {
 	id := locks.ClaimID{Session: 1, Sequence: 1}
 	at := func(ms int64) sessions.Time { return sessions.Time(ms) * sessions.Millisecond }
 	// begin returns a checker with a claim that starts a 50 ms wait at 100 ms, followed by log entries at the given times.
@@ -43,7 +43,7 @@ func TestWaitChecker(t *testing.T) {
 	wantViolation(t, "a claim without a timeout times out", c.endWait(id, false, machine.WaitTimedOut))
 }
 
-func TestWaitCheckerOnGracePeriods(t *testing.T) {
+func TestWaitCheckerLimitsGracePeriodOfTryLockOnCachedLock(t *testing.T) {
 	id := claimNumber(1)
 	after := func(reported bool, at sessions.Time) *WaitChecker {
 		c := NewWaitChecker(nil)
@@ -65,9 +65,10 @@ func TestWaitCheckerOnGracePeriods(t *testing.T) {
 	wantViolation(t, "waiting beyond the limit", c.checkOverdue())
 }
 
-// TestGrantAfterReportOfUse checks a grant that follows the report that a cached lock is in use, in entries that all have the same
-// time. The grant is valid only in the entry of the report, and only if the grace period was still running.
-func TestGrantAfterReportOfUse(t *testing.T) {
+// TestWaitCheckerDetectsLateGrantOfCachedLockReportedInUse checks a grant that follows the report that a cached lock is in use, in
+// entries that all have the same time. The grant is valid only in the entry of the report, and only if the grace period was still
+// running.
+func TestWaitCheckerDetectsLateGrantOfCachedLockReportedInUse(t *testing.T) {
 	id := locks.ClaimID{Session: 1, Sequence: 1}
 	reportAt := func(at sessions.Time) *WaitChecker {
 		c := NewWaitChecker(nil)

@@ -1,7 +1,8 @@
 <?xml version="1.0" encoding="UTF-8"?>
 <!--
   An application's view of the installed adapters. It has no parent, and is not a module of the build, so that Maven resolves its
-  dependencies from the published POMs. TestJavaFrameworks runs it with each JDK, with and without the profile "previous".
+  dependencies from the published POMs. TestJavaAdaptersWorkInFrameworks runs it with each JDK,
+  with and without the profile "previous".
 -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>

@@ -1,4 +1,4 @@
-"""Once-per-period jobs. The Go test TestClientJobRules compares their decisions with those of the Go package."""
+"""Once-per-period jobs. A test in cmd/conch/e2e compares their decisions with those of the Go package."""
 
 import asyncio
 import json

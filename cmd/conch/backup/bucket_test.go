@@ -232,8 +232,8 @@ func TestBucketVariablesMayEndWithLineBreak(t *testing.T) {
 	}
 }
 
-// TestClusterBackupsInBucket checks names, pruning and the choice of the newest backup in object storage.
-func TestClusterBackupsInBucket(t *testing.T) {
+// TestClusterBackupsInBucketAreListedAndPruned checks names, pruning and the choice of the newest backup in object storage.
+func TestClusterBackupsInBucketAreListedAndPruned(t *testing.T) {
 	t.Parallel() // the storage takes some seconds to start
 	env := startSeaweedFS(t)
 	s, c := openTestBucket(t, env, "s3://backups/a/").OpenSeries(2), &fakeCluster{at: noon}

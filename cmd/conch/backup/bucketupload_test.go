@@ -127,7 +127,7 @@ func TestInterruptedUploadIsAborted(t *testing.T) {
 	}
 }
 
-func TestFailedAbortIsReported(t *testing.T) {
+func TestFailureToAbortUploadIsReported(t *testing.T) {
 	s := &fakeS3{deny: func(r *http.Request) bool { return r.Method != http.MethodPost }}
 	_, err := s.openBucket(t.Context(), t, "s3://backups/one").Save((&fakeCluster{at: noon}).cellGetter("default"))
 	for _, want := range []string{"cannot write s3://backups/one", "cannot abort"} {
@@ -137,8 +137,8 @@ func TestFailedAbortIsReported(t *testing.T) {
 	}
 }
 
-// TestPruneReportsDenials checks that Prune either leaves the number of backups to keep, or says why it cannot.
-func TestPruneReportsDenials(t *testing.T) {
+// TestPruneReportsAccessDeniedErrors checks that Prune either leaves the number of backups to keep, or says why it cannot.
+func TestPruneReportsAccessDeniedErrors(t *testing.T) {
 	for want, deny := range map[string]func(*http.Request) bool{
 		"":                          func(*http.Request) bool { return false },
 		"cannot read an old backup": func(r *http.Request) bool { return r.Method == http.MethodGet && r.URL.RawQuery == "" },

@@ -208,8 +208,8 @@ func wantFiles(t *testing.T, s *Series, want ...string) {
 	}
 }
 
-// TestCellsAndClustersShareADirectory saves several cells and clusters into one directory within the same second.
-func TestCellsAndClustersShareADirectory(t *testing.T) {
+// TestBackupsOfSeveralCellsAndClustersCoexistInOneDirectory saves several cells and clusters into one directory within the same second.
+func TestBackupsOfSeveralCellsAndClustersCoexistInOneDirectory(t *testing.T) {
 	s, add := openSeries(t, 2)
 	c, other := &fakeCluster{name: "conch", at: noon}, &fakeCluster{name: "other", at: noon}
 	files := []string{
@@ -232,8 +232,8 @@ func TestCellsAndClustersShareADirectory(t *testing.T) {
 	}
 }
 
-// TestPruneNamesWithoutCell checks the backups of earlier versions, whose names have no cell.
-func TestPruneNamesWithoutCell(t *testing.T) {
+// TestPruneHandlesLegacyFileNamesWithoutCellName checks the backups of earlier versions, whose names have no cell.
+func TestPruneHandlesLegacyFileNamesWithoutCellName(t *testing.T) {
 	s, add := openSeries(t, 1)
 	c := &fakeCluster{at: noon}
 	file := add(c.cellGetter("a"))
@@ -246,8 +246,8 @@ func TestPruneNamesWithoutCell(t *testing.T) {
 	wantFiles(t, s, first, add(c.cellGetter("a")))
 }
 
-// TestLastCopyOfACellStays checks that neither pruning nor replacing a file removes the last good copy of a cell.
-func TestLastCopyOfACellStays(t *testing.T) {
+// TestLastGoodBackupOfACellIsNeverRemoved checks that neither pruning nor replacing a file removes the last good copy of a cell.
+func TestLastGoodBackupOfACellIsNeverRemoved(t *testing.T) {
 	s, add := openSeries(t, 1)
 	c := &fakeCluster{at: noon}
 	failing := func(attempts int) Getter {

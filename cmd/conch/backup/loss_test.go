@@ -112,7 +112,7 @@ func TestBackupsFromBeforeDataLossAreKept(t *testing.T) {
 	testLoss(t, s)
 }
 
-func TestDataLossIsDetectedWithoutIncarnation(t *testing.T) {
+func TestDataLossIsDetectedFromRevisionAlone(t *testing.T) {
 	s, _ := openSeries(t, 2)
 	h := newBackupHistory(t, s)
 	h.cluster.lineage = lineage.Lineage{}

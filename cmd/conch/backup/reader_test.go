@@ -7,8 +7,9 @@ import (
 	"testing"
 )
 
-// TestDamageSparesOtherCells damages every position of a cluster backup. Each cell whose own bytes are untouched must stay readable.
-func TestDamageSparesOtherCells(t *testing.T) {
+// TestUndamagedCellsOfCorruptBackupStayReadable damages every position of a cluster backup. Each cell whose own bytes are untouched
+// must stay readable.
+func TestUndamagedCellsOfCorruptBackupStayReadable(t *testing.T) {
 	file := sampleArchive(t)
 	cells := []string{"default", "a", "b"}
 	var starts []int // the offsets of each cell and of the manifest

@@ -87,8 +87,8 @@ type unreachableStore struct{ store }
 func (unreachableStore) names() ([]string, error)   { return nil, errors.New("it is away") }
 func (unreachableStore) add(Getter) (Backup, error) { return Backup{}, errors.New("it is away") }
 
-// TestScheduleBeginsWithoutItsStorage covers a machine that starts before its backup storage is available.
-func TestScheduleBeginsWithoutItsStorage(t *testing.T) {
+// TestScheduleRetriesIfStorageIsUnavailableAtStartup covers a machine that starts before its backup storage is available.
+func TestScheduleRetriesIfStorageIsUnavailableAtStartup(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 150*time.Second)
 		defer cancel()

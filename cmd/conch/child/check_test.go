@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestRunCheck(t *testing.T) {
+func TestCheckCommandFailureReportsExitStatusAndOutput(t *testing.T) {
 	for line, want := range map[string]string{
 		`[ "$NAME" = x ]`:                   "",
 		`sleep 1000 & echo fine`:            "",

@@ -73,9 +73,9 @@ func readOrdersUntilStop(t *testing.T, b *outbox, socket *os.File) (all []order)
 	}
 }
 
-// TestOutboxDropsOnlySupersededOrders checks that the queue for a guard that does not read is bounded, and that only
+// TestOutboxDropsOnlySupersededMessagesToGuard checks that the queue for a guard that does not read is bounded, and that only
 // superseded orders are dropped.
-func TestOutboxDropsOnlySupersededOrders(t *testing.T) {
+func TestOutboxDropsOnlySupersededMessagesToGuard(t *testing.T) {
 	ours, theirs := socketPair(t)
 	b := &outbox{socket: ours}
 	fit := fillOutbox(t, b)
@@ -179,9 +179,9 @@ func TestSignalDoesNotRestartGuardKillTimer(t *testing.T) {
 	}
 }
 
-// TestPendingOrdersAreSentLater checks that the guard eventually receives orders that did not fit into the socket buffer,
+// TestQueuedMessagesEventuallyReachGuard checks that the guard eventually receives orders that did not fit into the socket buffer,
 // even if no deadline updates follow.
-func TestPendingOrdersAreSentLater(t *testing.T) {
+func TestQueuedMessagesEventuallyReachGuard(t *testing.T) {
 	ours, theirs := socketPair(t)
 	r := &runner{spec: Spec{KillAfter: waitTimeout}, orders: outbox{socket: ours}}
 	fillOutbox(t, &r.orders)

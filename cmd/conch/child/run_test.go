@@ -122,7 +122,7 @@ func TestRunsWithLowOpenFileLimit(t *testing.T) {
 	}
 }
 
-func TestSignalsReachTheGroup(t *testing.T) {
+func TestSignalsAreForwardedToProcessGroup(t *testing.T) {
 	for name, sig := range map[string]unix.Signal{
 		"INT": unix.SIGINT, "TERM": unix.SIGTERM, "HUP": unix.SIGHUP,
 		"QUIT": unix.SIGQUIT, "USR1": unix.SIGUSR1, "USR2": unix.SIGUSR2,
@@ -196,7 +196,7 @@ func TestIgnoredSignalStaysIgnored(t *testing.T) {
 	}
 }
 
-func TestLossStopsTheGroup(t *testing.T) {
+func TestLockLossTerminatesProcessGroup(t *testing.T) {
 	c := startConch(t, `sleep 1000 & echo $! >> pids; echo $$ >> pids; wait`)
 	pids := c.waitForPIDs(2)
 	c.loseLock()
@@ -207,7 +207,7 @@ func TestLossStopsTheGroup(t *testing.T) {
 	c.waitUntilDead(pids...)
 }
 
-func TestLossLetsTheCommandCleanUp(t *testing.T) {
+func TestLockLossLetsTheCommandCleanUp(t *testing.T) {
 	c := startConch(t, `trap 'echo bye > bye; exit 5' TERM; echo $$ >> pids; while :; do sleep 0.01; done`)
 	c.waitForPIDs(1)
 	c.loseLock()
@@ -219,7 +219,7 @@ func TestLossLetsTheCommandCleanUp(t *testing.T) {
 	}
 }
 
-func TestLossKillsProcessesThatIgnoreSIGTERM(t *testing.T) {
+func TestLockLossKillsProcessesThatIgnoreSIGTERM(t *testing.T) {
 	// One process ignores SIGTERM, and another is outside the process group.
 	c := startConch(t, `trap '' TERM; echo $$ >> pids
 		`+detachPrefix+`sh -c 'trap "" TERM; echo $$ >> pids; while :; do sleep 0.01; done' &
@@ -237,7 +237,7 @@ func TestLossKillsProcessesThatIgnoreSIGTERM(t *testing.T) {
 	c.waitUntilDead(pids...)
 }
 
-func TestLossReachesAStoppedCommand(t *testing.T) {
+func TestLockLossTerminatesSuspendedCommand(t *testing.T) {
 	c := startConch(t, `trap 'exit 5' TERM; echo $$ >> pids; kill -STOP $$; exit 1`)
 	pid := c.waitForPIDs(1)[0]
 	c.waitUntil("the command is stopped", func() bool { return processState(pid) == "T" })
@@ -255,7 +255,7 @@ func processState(pid int) string {
 	return state
 }
 
-func TestDeadlineHoldsWhileConchIsStopped(t *testing.T) {
+func TestCommandIsTerminatedAtDeadlineWhileConchIsSuspended(t *testing.T) {
 	c := startConch(t, `echo $$ >> pids; exec sleep 1000`, "CHILD_ROLLING=1s")
 	pids := c.waitForPIDs(1)
 	c.sendSignal(unix.SIGSTOP)
@@ -371,7 +371,7 @@ func TestGuardOutlivesSignalsMeantForConch(t *testing.T) {
 	}
 }
 
-func TestLeftoversAreStopped(t *testing.T) {
+func TestBackgroundChildrenAreTerminatedAfterCommandExits(t *testing.T) {
 	c := startConch(t, `sleep 1000 & echo $! >> pids; `+detachPrefix+`sleep 1000 & echo $! >> pids; exit 3`)
 	code, result := c.waitForExit()
 	if code != 3 || result != "code=3 lost=false killed=false guard-died=false left=2" {
@@ -380,7 +380,7 @@ func TestLeftoversAreStopped(t *testing.T) {
 	c.waitUntilDead(c.waitForPIDs(2)...)
 }
 
-func TestLeftoverThatEndsByItselfIsLeftAlone(t *testing.T) {
+func TestBackgroundChildMayFinishWithinGracePeriod(t *testing.T) {
 	c := startConch(t, `(sleep 0.1; echo done > tail) & exit 3`)
 	code, result := c.waitForExit()
 	if code != 3 || !strings.Contains(result, "left=0") {
@@ -391,7 +391,7 @@ func TestLeftoverThatEndsByItselfIsLeftAlone(t *testing.T) {
 	}
 }
 
-func TestLossKillsRunningLeftovers(t *testing.T) {
+func TestLockLossKillsBackgroundChildren(t *testing.T) {
 	// The background process writes its PID only after CMD has exited, because it is not a leftover process before then.
 	c := startConch(t, `sh -c 'trap "" TERM; while kill -0 '$$' 2>/dev/null; do sleep 0.01; done; echo $$ >> pids; while :; do sleep 0.01; done' & exit 0`,
 		"CHILD_KILL_AFTER=50ms")

@@ -53,7 +53,7 @@ func TestKillTimeCountsFromDeadlineAfterPause(t *testing.T) {
 	c.waitForExit()
 }
 
-func TestLeftoversAreWaitedFor(t *testing.T) {
+func TestWaitOptionWaitsForBackgroundChildren(t *testing.T) {
 	c := startConch(t, `sh -c 'echo $$ >> pids; while [ ! -e end ]; do sleep 0.01; done; echo done > tail' & exit 3`,
 		"CHILD_LEFTOVERS=wait")
 	pids := c.waitForPIDs(1)
@@ -70,9 +70,9 @@ func TestLeftoversAreWaitedFor(t *testing.T) {
 	}
 }
 
-// TestLossOrSignalEndsWaitForLeftovers checks that the wait for leftover processes ends in the same ways as the command: when the lock
-// is lost, or on a signal.
-func TestLossOrSignalEndsWaitForLeftovers(t *testing.T) {
+// TestLockLossOrSignalEndsWaitForBackgroundChildren checks that the wait for leftover processes ends in the same ways as the command:
+// when the lock is lost, or on a signal.
+func TestLockLossOrSignalEndsWaitForBackgroundChildren(t *testing.T) {
 	daemon := detachPrefix + `sh -c 'echo $$ >> pids; exec sleep 1000' & exit 0`
 	c := startConch(t, daemon, "CHILD_LEFTOVERS=wait")
 	pids := c.waitForPIDs(1)
@@ -94,7 +94,7 @@ func TestLossOrSignalEndsWaitForLeftovers(t *testing.T) {
 	c.waitUntilDead(pids...)
 }
 
-func TestLeftoversAreLeftRunning(t *testing.T) {
+func TestLeaveOptionKeepsBackgroundChildrenRunning(t *testing.T) {
 	c := startConch(t, detachPrefix+
 		`sh -c 'echo $$ >> pids; exec sleep 1000' >/dev/null 2>&1 & while [ ! -s pids ]; do sleep 0.01; done; exit 3`,
 		"CHILD_LEFTOVERS=leave")
@@ -109,9 +109,9 @@ func TestLeftoversAreLeftRunning(t *testing.T) {
 	}
 }
 
-// TestLossKillsLeftoversDespiteLeaveOption checks that losing the lock also kills the processes that would be left running after a
-// normal exit.
-func TestLossKillsLeftoversDespiteLeaveOption(t *testing.T) {
+// TestLockLossKillsBackgroundChildrenDespiteLeaveOption checks that losing the lock also kills the processes that would be left running
+// after a normal exit.
+func TestLockLossKillsBackgroundChildrenDespiteLeaveOption(t *testing.T) {
 	c := startConch(t, detachPrefix+`sleep 1000 & echo $! >> pids; echo $$ >> pids; wait`, "CHILD_LEFTOVERS=leave")
 	pids := c.waitForPIDs(2)
 	c.loseLock()
@@ -197,9 +197,9 @@ func rootProgram(t *testing.T) (dir string) {
 	return dir
 }
 
-// TestReportsProcessItMayNotSignal checks that a process that conch may not signal is reported with its user when the lock is
+// TestUnkillableProcessIsReportedOnLockLoss checks that a process that conch may not signal is reported with its user when the lock is
 // lost, and is not counted as killed. The process runs until the test kills it.
-func TestReportsProcessItMayNotSignal(t *testing.T) {
+func TestUnkillableProcessIsReportedOnLockLoss(t *testing.T) {
 	dir := rootProgram(t)
 	asRoot := `./root -e '$) = 0; $( = 0; $< = 0; $> = 0; $ENV{PATH} = "/bin:/usr/bin"; open(F, ">>pids"); print F "$$\n"; close(F); exec "/bin/sleep", "1000"'`
 	for name, script := range map[string]string{"the command": "exec " + asRoot, "a child of it": asRoot + "; exit 0"} {
@@ -255,8 +255,8 @@ func TestReportsProcessItMayNotSignal(t *testing.T) {
 	}
 }
 
-// TestReportsCommandHiddenInProc checks that the command is reported even if /proc hides other users' processes.
-func TestReportsCommandHiddenInProc(t *testing.T) {
+// TestCommandIsReportedEvenIfProcfsHidesIt checks that the command is reported even if /proc hides other users' processes.
+func TestCommandIsReportedEvenIfProcfsHidesIt(t *testing.T) {
 	dir := rootProgram(t)
 	if out, err := exec.Command("unshare", "-m", "mount", "-t", "proc", "-o", "hidepid=2", "proc", "/proc").CombinedOutput(); err != nil {
 		t.Skipf("/proc cannot be mounted here: %v: %s", err, out)
@@ -345,8 +345,8 @@ func TestWarningsRepeatAtGrowingIntervals(t *testing.T) {
 	}
 }
 
-// TestNoticesParentExit checks that conch without a command notices when its parent process exits.
-func TestNoticesParentExit(t *testing.T) {
+// TestConchWithoutCommandDetectsParentExit checks that conch without a command notices when its parent process exits.
+func TestConchWithoutCommandDetectsParentExit(t *testing.T) {
 	for name, tt := range map[string]struct {
 		script string
 		hears  bool

@@ -103,9 +103,9 @@ func (s *terminalProcess) typeKeys(keys string) {
 	}
 }
 
-// TestTerminalIsHandedOver checks that conch gives the terminal to the command at startup if conch is alone in its process
+// TestCommandGetsTerminalAtStartup checks that conch gives the terminal to the command at startup if conch is alone in its process
 // group.
-func TestTerminalIsHandedOver(t *testing.T) {
+func TestCommandGetsTerminalAtStartup(t *testing.T) {
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -117,7 +117,7 @@ func TestTerminalIsHandedOver(t *testing.T) {
 	s.waitForText("result: code=0")
 }
 
-func TestInterruptKeyReachesTheCommand(t *testing.T) {
+func TestCtrlCReachesTheCommand(t *testing.T) {
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -128,9 +128,9 @@ func TestInterruptKeyReachesTheCommand(t *testing.T) {
 	s.waitForText("result: code=130")
 }
 
-// TestTerminalIsHandedOverOnDemand covers a script, whose shell shares conch's process group. The command gets the
+// TestCommandInScriptGetsTerminalOnFirstUse covers a script, whose shell shares conch's process group. The command gets the
 // terminal when it first uses it, and the shell gets the terminal back afterwards.
-func TestTerminalIsHandedOverOnDemand(t *testing.T) {
+func TestCommandInScriptGetsTerminalOnFirstUse(t *testing.T) {
 	s := startOnTerminal(t, "/bin/sh", "-c", `"$CONCH" sh -c 'echo ready; read x; echo "got <$x>"'; read y; echo "then <$y>"`)
 	s.waitForText("ready")
 	s.typeKeys("one\n")
@@ -140,8 +140,8 @@ func TestTerminalIsHandedOverOnDemand(t *testing.T) {
 	s.waitForText("then <two>")
 }
 
-// TestInterruptKeyIsForwardedInAScript checks that Ctrl-C reaches conch and is forwarded if the command does not have the terminal.
-func TestInterruptKeyIsForwardedInAScript(t *testing.T) {
+// TestCtrlCIsForwardedInAScript checks that Ctrl-C reaches conch and is forwarded if the command does not have the terminal.
+func TestCtrlCIsForwardedInAScript(t *testing.T) {
 	s := startOnTerminal(t, "/bin/sh",
 		"-c", `trap : INT; "$CONCH" sh -c 'trap "exit 9" INT; echo ready; while :; do sleep 0.01; done'; echo "status $?"`)
 	s.waitForText("ready")
@@ -149,8 +149,8 @@ func TestInterruptKeyIsForwardedInAScript(t *testing.T) {
 	s.waitForText("status 9")
 }
 
-// TestStopKeySuspendsJobUntilResumed checks that Ctrl-Z stops the job from the shell's point of view, and that fg resumes the job.
-func TestStopKeySuspendsJobUntilResumed(t *testing.T) {
+// TestCtrlZSuspendsJobUntilResumed checks that Ctrl-Z stops the job from the shell's point of view, and that fg resumes the job.
+func TestCtrlZSuspendsJobUntilResumed(t *testing.T) {
 	bash, err := exec.LookPath("bash")
 	if err != nil {
 		t.Skip("no bash here")
@@ -171,9 +171,9 @@ func TestStopKeySuspendsJobUntilResumed(t *testing.T) {
 	s.waitForText("result: code=0")
 }
 
-// TestStopKeyIsIgnoredWithoutAShell checks that Ctrl-Z has no effect if conch is a session leader, because no shell could resume
+// TestCtrlZIsIgnoredWithoutAShell checks that Ctrl-Z has no effect if conch is a session leader, because no shell could resume
 // it.
-func TestStopKeyIsIgnoredWithoutAShell(t *testing.T) {
+func TestCtrlZIsIgnoredWithoutAShell(t *testing.T) {
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -185,8 +185,8 @@ func TestStopKeyIsIgnoredWithoutAShell(t *testing.T) {
 	s.waitForText("got <still here>")
 }
 
-// TestInterruptKeyEndsTheScript checks that Ctrl-C ends the script that runs conch, as it would without conch.
-func TestInterruptKeyEndsTheScript(t *testing.T) {
+// TestCtrlCEndsTheCallingScript checks that Ctrl-C ends the script that runs conch, as it would without conch.
+func TestCtrlCEndsTheCallingScript(t *testing.T) {
 	bash, err := exec.LookPath("bash")
 	if err != nil {
 		t.Skip("no bash here")

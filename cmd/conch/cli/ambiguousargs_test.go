@@ -24,9 +24,9 @@ func usageMessage(t *testing.T, args ...string) string {
 	return strings.TrimPrefix(first, "conch: ")
 }
 
-// TestCommandWithoutDashesIsRejected checks that the flags of a command that follows without -- are not parsed as conch's own flags.
-// The command must not run, and the exit code and the message must say so.
-func TestCommandWithoutDashesIsRejected(t *testing.T) {
+// TestChildCommandWithoutDoubleDashIsRejected checks that the flags of a command that follows without -- are not parsed as conch's own
+// flags. The command must not run, and the exit code and the message must say so.
+func TestChildCommandWithoutDoubleDashIsRejected(t *testing.T) {
 	for _, command := range []string{"lock", "elect", "kv watch"} {
 		conch := strings.Fields(command)
 		for _, tt := range []struct{ args, says []string }{
@@ -51,8 +51,8 @@ func TestCommandWithoutDashesIsRejected(t *testing.T) {
 	}
 }
 
-// TestCommandWithDashesIsAccepted checks that valid command lines are not mistaken for ones with a missing --.
-func TestCommandWithDashesIsAccepted(t *testing.T) {
+// TestValidCommandLineIsNotRejectedForMissingDoubleDash checks that valid command lines are not mistaken for ones with a missing --.
+func TestValidCommandLineIsNotRejectedForMissingDoubleDash(t *testing.T) {
 	for _, args := range []string{
 		"lock x --try -- df -h", "lock --try x -- df -h", "lock --wait 1s -E 5 x --ttl 1s -- df",
 		"lock -E5 x -- df", "elect --value v x -- df", "--timeout 1s lock x -- df a b",

@@ -98,7 +98,7 @@ func withAuthResponses(c *memcell.Node) {
 	)
 }
 
-func TestAuthReports(t *testing.T) {
+func TestAuthCommandOutputMatchesGoldenFile(t *testing.T) {
 	var script strings.Builder
 	for _, line := range []string{
 		"auth status", "auth status -o json", "auth whoami", "auth whoami -o json", "auth role ls", "auth role ls -o json",

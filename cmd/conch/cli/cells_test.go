@@ -25,7 +25,7 @@ func TestAuthEnableListsUnprotectedCells(t *testing.T) {
 	})
 }
 
-func TestMoveWarnsOfTooFewReplicas(t *testing.T) {
+func TestCellMoveWarnsOfTooFewReplicas(t *testing.T) {
 	for _, tt := range []struct{ line, before, then, says string }{
 		{"cells move orders --on n1,n2", "n1 n2 n3", "n1 n2", "cell orders now runs on 2 nodes instead of 3"},
 		{"members drain n3", "n1 n2 n3", "n1 n2", "cell orders now runs on 2 nodes instead of 3"},
@@ -66,7 +66,7 @@ func TestCellFlagFiltersCellListing(t *testing.T) {
 	})
 }
 
-func TestDrainNamesTheCellsThatStay(t *testing.T) {
+func TestDrainListsCellsThatRemainOnNode(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		voters := []string{"n1", "n2", "n3"}
 		c.Set(&api.ListCellsResponse{Cells: []*api.CellInfo{
@@ -82,7 +82,7 @@ func TestDrainNamesTheCellsThatStay(t *testing.T) {
 	})
 }
 
-func TestMoveWarnsOfFrontends(t *testing.T) {
+func TestCellMoveWarnsWhenLeavingNodeThatServesItsFrontend(t *testing.T) {
 	for _, tt := range []struct{ line, then, says string }{
 		{
 			"cells move orders n1 n4", "n2 n3 n4",

@@ -121,8 +121,8 @@ var quotedString = regexp.MustCompile(`"[^"]*"`)
 // exampleHost matches the addresses in examples, which a test must not contact.
 var exampleHost = regexp.MustCompile(`(://)[^/\s]+|[\w.-]+\.[\w-]+:\d+`)
 
-// TestNoCommandIgnoresTheCell runs every command with a cell from each source, and checks the behaviour of the command's scope.
-func TestNoCommandIgnoresTheCell(t *testing.T) {
+// TestNoCommandSilentlyIgnoresCellSetting runs every command with a cell from each source, and checks the behaviour of the command's scope.
+func TestNoCommandSilentlyIgnoresCellSetting(t *testing.T) {
 	p, file := newCellProbe(t), filepath.Join(t.TempDir(), "conch.toml")
 	if err := os.WriteFile(file, []byte("cell = 'team'\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -138,7 +138,7 @@ func TestNoCommandIgnoresTheCell(t *testing.T) {
 		}
 		for source, env := range sources {
 			if app.ScopeOf(cmd) == app.ScopeServer && source == "the file" {
-				continue // the server would start; see TestNodeAcceptsCellInFile
+				continue // the server would start; see TestServeIgnoresCellSettingInConfigFile
 			}
 			args, isFlag := p.validArguments(cmd), env == nil
 			if isFlag {
@@ -150,7 +150,7 @@ func TestNoCommandIgnoresTheCell(t *testing.T) {
 			switch s := app.ScopeOf(cmd); {
 			case app.CommandPath(cmd) == "logout": // there is no saved login; see TestEachCellHasItsOwnLoginFile
 				ok = len(cells) == 0
-			case app.CommandPath(cmd) == "cron": // only its calls connect; see TestCronPassesItsSettingsOn
+			case app.CommandPath(cmd) == "cron": // only its calls connect; see TestCronPassesFlagsAndVariablesToJobEnvironment
 				ok = got.code == 0
 			case s == app.ScopeCell:
 				ok = only("team") || (len(cells) == 0 && got.code == app.ExitFailed && strings.Contains(got.err, `no data of cell "team"`))

@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// TestLossIgnoresTheCommandOfAnotherCell checks that a holder that loses its lock does not take the command of another holder for its
-// own work, although the lock, the session and the token are the same in both cells.
-func TestLossIgnoresTheCommandOfAnotherCell(t *testing.T) {
+// TestLockLossIgnoresProcessesOfHolderInAnotherCell checks that a holder that loses its lock does not take the command of another
+// holder for its own work, although the lock, the session and the token are the same in both cells.
+func TestLockLossIgnoresProcessesOfHolderInAnotherCell(t *testing.T) {
 	c := startCluster(t, "--nodes", "1")
 	c.mustRun("cells", "create", "a")
 	c.mustRun("cells", "create", "b")

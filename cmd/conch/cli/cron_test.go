@@ -32,7 +32,7 @@ CRON_TZ=Europe/Berlin
 		formatTranscript("cron --check - -o json", checkCrontab(invalid, "-o", "json")))
 }
 
-func TestCronChecksTheFlagsOfAJob(t *testing.T) {
+func TestCronCheckValidatesJobFlagsAndVariables(t *testing.T) {
 	for lines, want := range map[string]string{
 		"# conch: a --at-most 1h --ttl 30s --cell team": "",
 		"# conch: a --at-most 1":                        "for seconds",

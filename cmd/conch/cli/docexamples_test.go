@@ -69,7 +69,7 @@ func allShellExamples(t *testing.T) (out []shellExample) {
 				blocks = append(blocks, e.Text)
 			case "crontab":
 				if strings.Contains(e.Text, "# conch:") {
-					continue // TestJobRecipes in package e2e runs this example.
+					continue // TestDocumentedJobRecipesRun in package e2e runs this example.
 				}
 				blocks = append(blocks, regexp.MustCompile(`(?m)^((\S+ +){5}|[A-Z_]+=.*$)`).ReplaceAllString(e.Text, ""))
 			case "ini": // a systemd unit
@@ -100,9 +100,9 @@ func documentationPages(t *testing.T) []docexamples.Page {
 	return all
 }
 
-// TestShownCommandsAreValid runs the example commands through a shell, and checks that conch rejects none of them as a
+// TestShownExampleCommandsCauseNoUsageError runs the example commands through a shell, and checks that conch rejects none of them as a
 // usage error.
-func TestShownCommandsAreValid(t *testing.T) {
+func TestShownExampleCommandsCauseNoUsageError(t *testing.T) {
 	bash, err := exec.LookPath("bash")
 	if err != nil {
 		t.Skip("bash is missing")
@@ -177,7 +177,7 @@ func runAgainstRejectingCluster(t *testing.T, input string, args []string) (code
 	a, _, said := newTestApp(c, nil, env)
 	a.In = strings.NewReader(cmp.Or(input, "typed at the terminal\n"))
 	a.StartNode = func(host.Spec) (host.Node, error) { return nil, errors.New("not started") }
-	if args[0] == "cron" { // would run until a signal; TestJobRecipes in package e2e runs the files
+	if args[0] == "cron" { // would run until a signal; TestDocumentedJobRecipesRun in package e2e runs the files
 		args = slices.DeleteFunc(args, func(arg string) bool { return strings.Contains(arg, "crontab") })
 		args = append(args, os.DevNull)
 		if !slices.Contains(args, "--run") { // --run excludes --check, and stops because the file lacks the job.
@@ -194,8 +194,8 @@ func runAgainstRejectingCluster(t *testing.T, input string, args []string) (code
 	return runCommandLine(a, args), said.String()
 }
 
-// TestShownSettingsAreValid checks that the settings in the documentation are valid node settings.
-func TestShownSettingsAreValid(t *testing.T) {
+// TestShownSettingsInDocsAreValidNodeSettings checks that the settings in the documentation are valid node settings.
+func TestShownSettingsInDocsAreValidNodeSettings(t *testing.T) {
 	found := 0
 	for _, page := range documentationPages(t) {
 		for _, e := range page.Examples {

@@ -46,8 +46,9 @@ func TestElectRunsTheCommand(t *testing.T) {
 	awaitSessions(t, c)
 }
 
-// TestElectWithoutLockDelay checks that a free election is won, with a warning, in a cluster that has not enabled lock delays.
-func TestElectWithoutLockDelay(t *testing.T) {
+// TestElectWinsWithWarningIfClusterLacksLockDelays checks that a free election is won, with a warning, in a cluster that has not
+// enabled lock delays.
+func TestElectWinsWithWarningIfClusterLacksLockDelays(t *testing.T) {
 	c := clitest.NewCell(t)
 	memcell.On(c, func(q *api.CampaignRequest) memcell.Fault {
 		if q.GetLockDelayMs() != 0 {
@@ -91,7 +92,7 @@ func TestElectCampaignsAgainAfterLoss(t *testing.T) {
 	}
 }
 
-func TestElectOnceExitsAfterLoss(t *testing.T) {
+func TestElectWithOnceFlagExitsAfterLeadershipLoss(t *testing.T) {
 	dir, c := t.TempDir(), clitest.NewCell(t)
 	whenFileExists(t, filepath.Join(dir, "run1"), func() {
 		c.Ask(&api.ResignRequest{Name: "x", Token: c.Election("x").GetToken(), Reason: "a test"})
@@ -184,7 +185,7 @@ func TestElectExitCodes(t *testing.T) {
 	}
 }
 
-func TestSignalEndsTheCandidacy(t *testing.T) {
+func TestSIGTERMStopsWaitingElectionCandidate(t *testing.T) {
 	c, terminate := clitest.NewCell(t), signalOnce(syscall.SIGTERM)
 	leader := c.Campaign(&api.CampaignRequest{Name: "x"})
 	memcell.On(c, func(*api.CampaignRequest) memcell.Fault {
@@ -308,9 +309,9 @@ func TestObserveReportsWhyItFailed(t *testing.T) {
 	})
 }
 
-// TestObserveOfAnUnknownElection checks that observe reports an election that never had a leader as unknown and waits for
-// it, or fails with --must-exist.
-func TestObserveOfAnUnknownElection(t *testing.T) {
+// TestObserveWaitsForUnknownElectionUnlessMustExistIsSet checks that observe reports an election that never had a leader as unknown and
+// waits for it, or fails with --must-exist.
+func TestObserveWaitsForUnknownElectionUnlessMustExistIsSet(t *testing.T) {
 	got := execute(clitest.NewCell(t), "elections", "observe", "nobody", "--must-exist")
 	checkExit(t, "observe --must-exist", got, 1)
 	if got.out != "" {

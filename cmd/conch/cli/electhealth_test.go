@@ -14,7 +14,7 @@ import (
 )
 
 // The command is stopped when the check fails, and started again when the check succeeds.
-func TestElectFollowsTheHealthCommand(t *testing.T) {
+func TestElectStopsAndRestartsCommandAsHealthCheckChanges(t *testing.T) {
 	dir, c := t.TempDir(), clitest.NewCell(t)
 	// The check fails from the first run until the leadership has ended, which the check sees in CONCH_TOKEN.
 	check := `cd "$DIR"; [ "$CONCH_ELECTION" = x ] || exit 9; [ -n "$CONCH_TOKEN" ] || rm -f run1; [ ! -e run1 ] || { echo disk full; exit 2; }`
@@ -53,7 +53,7 @@ func TestUnhealthyCandidateReportsItsState(t *testing.T) {
 	}
 }
 
-func TestElectHealthErrors(t *testing.T) {
+func TestElectReportsFailedHealthCheckAndInvalidHealthFlags(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -82,9 +82,9 @@ func TestElectHealthErrors(t *testing.T) {
 	}
 }
 
-// TestTimeoutDoesNotCutTheHealthCheck checks that a hanging health check runs until --health-timeout, because --timeout
+// TestTimeoutFlagDoesNotLimitHealthCheck checks that a hanging health check runs until --health-timeout, because --timeout
 // only limits the time to reach the cluster.
-func TestTimeoutDoesNotCutTheHealthCheck(t *testing.T) {
+func TestTimeoutFlagDoesNotLimitHealthCheck(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for two health checks to time out")
 	for _, flag := range []string{"--try", "--wait=0s"} {
 		got := execute(clitest.NewCell(t), "elect", "x", flag, "--timeout", "1s", "--health-cmd", "sleep 1000",

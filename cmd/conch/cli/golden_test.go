@@ -362,8 +362,9 @@ func addSampleLeaders(c *memcell.Node) {
 		}}))
 }
 
-// TestReports runs the commands in testdata/reports.txt against the sample cell, and compares their output with that file.
-func TestReports(t *testing.T) {
+// TestCommandOutputMatchesGoldenFile runs the commands in testdata/reports.txt against the sample cell, and compares their output with
+// that file.
+func TestCommandOutputMatchesGoldenFile(t *testing.T) {
 	var script strings.Builder
 	commands := []string{
 		"locks ls", "locks ls -o json", "locks ls --host a", "locks ls --sort held --limit 2", "locks ls --sort waiting",
@@ -406,7 +407,7 @@ func TestReports(t *testing.T) {
 	checkGolden(t, "reports.txt", script.String())
 }
 
-func TestEmptyListingsSaySo(t *testing.T) {
+func TestEmptyListingsPrintExplicitEmptyResult(t *testing.T) {
 	c := clitest.NewCell(t)
 	c.Set(&api.LockHistoryResponse{}, &api.ElectionHistoryResponse{}) // The names are known, but their histories are empty.
 	for command, want := range map[string]string{
@@ -430,7 +431,7 @@ func TestEmptyListingsSaySo(t *testing.T) {
 	}
 }
 
-func TestFailedConditionWritesNothing(t *testing.T) {
+func TestKVPutWithFailedConditionWritesNothing(t *testing.T) {
 	c := clitest.NewCell(t)
 	first, last := c.Put("k", "1", 0), c.Put("k", "2", 0)
 	got := execute(c, "kv", "put", "k", "v", "--if-mod-revision", fmt.Sprint(first))
@@ -542,7 +543,7 @@ func TestWatchResumesAfterFallingBehind(t *testing.T) {
 	}
 }
 
-func TestClusterErrorsAsJSON(t *testing.T) {
+func TestClusterErrorsArePrintedAsJSON(t *testing.T) {
 	for _, tt := range []struct {
 		refusal *api.Error
 		dialErr error // used if refusal is nil

@@ -43,9 +43,9 @@ func TestLockRunsTheCommand(t *testing.T) {
 	awaitSessions(t, c, before.Session)
 }
 
-// TestCommandReceivesOuterSessions checks that a command knows all sessions that it runs under, so that it can detect that it is waiting
-// for itself.
-func TestCommandReceivesOuterSessions(t *testing.T) {
+// TestNestedCommandReceivesSessionsOfEnclosingLocks checks that a command knows all sessions that it runs under, so that it can detect
+// that it is waiting for itself.
+func TestNestedCommandReceivesSessionsOfEnclosingLocks(t *testing.T) {
 	for _, tt := range []struct {
 		env  map[string]string
 		want string
@@ -167,7 +167,7 @@ func TestLockFailsIfClusterIsUnreachable(t *testing.T) {
 	})
 }
 
-func TestLossStopsTheCommand(t *testing.T) {
+func TestLockLossStopsTheCommand(t *testing.T) {
 	dir, c := t.TempDir(), clitest.NewCell(t)
 	whenFileExists(t, filepath.Join(dir, "runs"), func() { c.Break("x") })
 	got := execute(c, "lock", "x", "--kill-after", "1h", "--", "sh", "-c",
@@ -240,7 +240,7 @@ func TestLeftoverProcessesAreReported(t *testing.T) {
 	checkExit(t, "lock with a background process", got, 2, "stopped the processes that sh left behind: ", "(sleep)")
 }
 
-func TestSignalEndsTheWait(t *testing.T) {
+func TestSIGTERMEndsWaitForLock(t *testing.T) {
 	c, terminate := clitest.NewCell(t), signalOnce(syscall.SIGTERM)
 	holder := c.Claim("x")
 	memcell.On(c, func(*api.AcquireRequest) memcell.Fault {
@@ -254,7 +254,7 @@ func TestSignalEndsTheWait(t *testing.T) {
 	awaitSessions(t, c, holder.Session)
 }
 
-func TestHoldWithoutACommand(t *testing.T) {
+func TestLockWithoutCommandHoldsUntilInterrupted(t *testing.T) {
 	for format, want := range map[string]string{"text": "x y $T\n", "json": `{"name":"x","names":["y"],"token":$T,"session":$S}` + "\n"} {
 		c, interrupt := clitest.NewCell(t), signalOnce(syscall.SIGINT)
 		a, out, _ := newTestApp(c, nil, nil)

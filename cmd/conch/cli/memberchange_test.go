@@ -63,7 +63,7 @@ func TestMemberChangeTimesOut(t *testing.T) {
 	}
 }
 
-func TestMemberChangeSkipsAnEmptyNode(t *testing.T) {
+func TestMemberChangeSkipsEndpointThatKnowsNoMembers(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, member *memcell.Node) {
 		const id = "00000000000000ab"
 		empty := clitest.NewCell(t)

@@ -109,9 +109,9 @@ func TestOnceDoesNotStartAfterLosingLock(t *testing.T) {
 	}
 }
 
-// TestOnceInterruptedIsNotRepeated checks that Ctrl-C ends conch once even if the command handles the signal and exits
+// TestOnceDoesNotRetryAfterInterrupt checks that Ctrl-C ends conch once even if the command handles the signal and exits
 // with its own code, as rsync does.
-func TestOnceInterruptedIsNotRepeated(t *testing.T) {
+func TestOnceDoesNotRetryAfterInterrupt(t *testing.T) {
 	c := cellWithRuns(t, nightlyRun(1, 0))
 	script := `[ ! -e "$1" ] || exit 0; touch "$1"; trap "exit 20" INT; kill -INT "$0"; while :; do sleep 0.05; done`
 	got := execute(c, "once", "backup", "--every", "24h", "--retry", "--", "sh", "-c", script,
@@ -138,7 +138,7 @@ func TestManualRunBelongsToCurrentPeriod(t *testing.T) {
 	}
 }
 
-func TestOnceSaysWhyItRepeats(t *testing.T) {
+func TestOnceReportsFailedAttemptWhenRetrying(t *testing.T) {
 	c := cellWithRuns(t, nightlyRun(1, 0))
 	got := execute(c, "once", "backup", "--every", "1s", "--retry", "--", "sh", "-c", "exit 3")
 	if want := "backup, attempt 1: exit code 3; retrying in this period"; got.code != 3 || !strings.Contains(got.err, want) {
@@ -194,9 +194,9 @@ func TestOnceStatus(t *testing.T) {
 	}
 }
 
-// TestOnceJobNamedLikeACommand checks that with --every, the argument after once is a job name even if it is also the name
+// TestOnceAcceptsSubcommandNameAsJobName checks that with --every, the argument after once is a job name even if it is also the name
 // of a subcommand.
-func TestOnceJobNamedLikeACommand(t *testing.T) {
+func TestOnceAcceptsSubcommandNameAsJobName(t *testing.T) {
 	names := []string{"help", "ls", "run"}
 	a, _, _ := newTestApp(nil, nil, nil)
 	once, _, err := newRootCommand(a).Find([]string{"once"})

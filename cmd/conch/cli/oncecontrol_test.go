@@ -51,8 +51,8 @@ func TestOncePauseResumeAndRemove(t *testing.T) {
 	}
 }
 
-// TestOnceControlNeedsAnUpgradedCluster checks that no change reaches a node that would not audit it.
-func TestOnceControlNeedsAnUpgradedCluster(t *testing.T) {
+// TestOncePauseRequiresUpgradedCluster checks that no change reaches a node that would not audit it.
+func TestOncePauseRequiresUpgradedCluster(t *testing.T) {
 	c := cellWithRuns(t, nightlyRun(1, 0))
 	c.Set(&api.StatusResponse{Level: 4})
 	if got := execute(c, "once", "pause", "backup"); got.code != app.ExitFailed || !strings.Contains(got.err, "upgrade the nodes") {
@@ -60,7 +60,7 @@ func TestOnceControlNeedsAnUpgradedCluster(t *testing.T) {
 	}
 }
 
-func TestStatusCheckIgnoresJobs(t *testing.T) {
+func TestStatusCheckPassesDespiteFailedJob(t *testing.T) {
 	c := clitest.NewCell(t)
 	c.Set(&api.StatusResponse{
 		Leader:      "n1",
@@ -81,8 +81,9 @@ func TestOnceRmRemovesAnEmptyRecord(t *testing.T) {
 	}
 }
 
-// TestOnceRmRemovesTheLastTick checks that rm deletes the key NAME/last if sdk/gocron has written it, and never a user's key.
-func TestOnceRmRemovesTheLastTick(t *testing.T) {
+// TestOnceRmDeletesLastRunKeyOnlyIfWrittenByGocron checks that rm deletes the key NAME/last if sdk/gocron has written it, and never a
+// user's key.
+func TestOnceRmDeletesLastRunKeyOnlyIfWrittenByGocron(t *testing.T) {
 	for name, tt := range map[string]struct {
 		at      *int64
 		value   string
@@ -110,9 +111,9 @@ func TestOnceRmRemovesTheLastTick(t *testing.T) {
 	}
 }
 
-// TestPauseSurvivesTheStartOfAnOldRun pauses a job after a caller of version 1.0 has acquired the lock and read the record. That
+// TestJobPauseSurvivesConcurrentRunByOldVersion pauses a job after a caller of version 1.0 has acquired the lock and read the record. That
 // caller then writes its own copy of the record twice: at the start of its run, and at the end.
-func TestPauseSurvivesTheStartOfAnOldRun(t *testing.T) {
+func TestJobPauseSurvivesConcurrentRunByOldVersion(t *testing.T) {
 	c := cellWithRuns(t, nightlyRun(1, 0))
 	c.Set(&api.StatusResponse{Level: 5})
 	c.Claim("backup")

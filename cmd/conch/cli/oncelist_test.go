@@ -59,7 +59,7 @@ func TestTimeoutAppliesToEachRequestOfListing(t *testing.T) {
 	}
 }
 
-func TestInvalidRecordIsListedAndHidesNoJob(t *testing.T) {
+func TestOnceLsReportsInvalidRecordAndListsOtherJobs(t *testing.T) {
 	c := withJobs(t, "z")
 	c.Put(once.Key("broken"), `{"every_ms":-1}`, 0)
 	c.Put(once.Key("odd-lock"), `{"every_ms":1000,"runs":[{"end":"2999-01-01T00:00:00Z","token":7,"under":"\n"}]}`, 0)

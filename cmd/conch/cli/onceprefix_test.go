@@ -25,7 +25,7 @@ func withJobs(t *testing.T, names ...string) *memcell.Node {
 	return c
 }
 
-func TestPauseByPrefix(t *testing.T) {
+func TestOncePausesAndResumesJobsByPrefix(t *testing.T) {
 	c := withJobs(t, "db/dump", "db/old", "db/vacuum", "mail")
 	c.Put(once.Key("db/foreign"), "not a job", 0)
 	for _, step := range []struct {

@@ -13,7 +13,7 @@ import (
 	"github.com/conch-lock/conch/sdk/once"
 )
 
-func TestOnceCronPeriodAndZone(t *testing.T) {
+func TestOnceComputesPeriodFromScheduleAndTimeZone(t *testing.T) {
 	type env = map[string]string
 	weekdays := []string{"--cron", "30 2 * * 1-5"} // The tests run on a Saturday.
 	for name, c := range map[string]struct {

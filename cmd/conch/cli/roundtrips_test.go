@@ -13,7 +13,7 @@ import (
 
 // After connecting, a command waits for one round trip to get its lock, and for one to release it. Each takes a second of
 // virtual time here. A request that is not safe to abandon waits for its session first.
-func TestRoundTripsOfACommand(t *testing.T) {
+func TestLockAndElectTakeTwoOrThreeRoundTrips(t *testing.T) {
 	for args, want := range map[string]time.Duration{
 		"lock x":       2,
 		"lock x --try": 2,

@@ -126,10 +126,10 @@ n2 = "127.0.0.1:3"
 	}
 }
 
-// TestServeSingleNode checks that the error for an invalid setting names the setting's source, and that a single node
-// needs neither a name nor a node list. An empty list, as from an unset shell variable, must not start a single-node
+// TestServeDefaultsToSingleNodeButRejectsEmptyNodeList checks that the error for an invalid setting names the setting's source, and
+// that a single node needs neither a name nor a node list. An empty list, as from an unset shell variable, must not start a single-node
 // cluster.
-func TestServeSingleNode(t *testing.T) {
+func TestServeDefaultsToSingleNodeButRejectsEmptyNodeList(t *testing.T) {
 	for _, tt := range []struct{ args, cluster string }{
 		{"--data-dir /d", "n1=127.0.0.1:7754"},
 		{"--data-dir /d --name solo --listen-peer 127.0.0.1:2", "solo=127.0.0.1:2"},
@@ -161,8 +161,8 @@ func TestServeSingleNode(t *testing.T) {
 	}
 }
 
-// TestServeWithEmptyZoneVariable checks that a pod without a zone label starts, although the Helm chart sets a leader zone.
-func TestServeWithEmptyZoneVariable(t *testing.T) {
+// TestServeStartsWithEmptyZoneVariable checks that a pod without a zone label starts, although the Helm chart sets a leader zone.
+func TestServeStartsWithEmptyZoneVariable(t *testing.T) {
 	a, _, errs := newTestApp(nil, nil, map[string]string{"CONCH_ZONE": "", "CONCH_LEADER_ZONE": "a"})
 	var nodes []*fakeNode
 	useFakeNodes(a, &nodes, func(*fakeNode) error { return nil })
@@ -263,9 +263,9 @@ func TestDevStartsNodesAndCleansUp(t *testing.T) {
 	}
 }
 
-// TestDevStopsWhatItStarted checks that the nodes that have started are stopped if a later node fails, and that nothing is
+// TestDevStopsStartedNodesWhenLaterNodeFails checks that the nodes that have started are stopped if a later node fails, and that nothing is
 // left behind.
-func TestDevStopsWhatItStarted(t *testing.T) {
+func TestDevStopsStartedNodesWhenLaterNodeFails(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	a, out, errs := newTestApp(nil, nil, nil)
 	var nodes []*fakeNode
@@ -291,7 +291,7 @@ func TestDevStopsWhatItStarted(t *testing.T) {
 	}
 }
 
-func TestDevPortInUse(t *testing.T) {
+func TestDevFailsIfPortIsInUse(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

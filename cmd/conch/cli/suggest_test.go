@@ -43,8 +43,8 @@ func TestVerbsOfOtherToolsGetSuggestions(t *testing.T) {
 	}
 }
 
-// TestHintsForListingJobs checks that the commands that a newcomer tries for jobs point to conch once.
-func TestHintsForListingJobs(t *testing.T) {
+// TestGuessedJobCommandsSuggestConchOnce checks that the commands that a newcomer tries for jobs point to conch once.
+func TestGuessedJobCommandsSuggestConchOnce(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for args, want := range map[string]string{
 		"jobs":              `unknown command "jobs": did you mean conch once ls?`,
@@ -60,7 +60,7 @@ func TestHintsForListingJobs(t *testing.T) {
 	}
 }
 
-func TestCrontabMayBeNamedLikeAVerb(t *testing.T) {
+func TestCronAcceptsCrontabFileNamedLs(t *testing.T) {
 	t.Chdir(t.TempDir())
 	if err := os.WriteFile("ls", []byte("# conch: backup\n@daily true\n"), 0o600); err != nil {
 		t.Fatal(err)

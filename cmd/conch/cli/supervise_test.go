@@ -65,9 +65,9 @@ func TestOnContentionWarnsIfUnsupported(t *testing.T) {
 	}
 }
 
-// TestStaleWatchFileLosesTheLock checks that a command loses its lock if its watched file does not change, even though conch renews the
-// session.
-func TestStaleWatchFileLosesTheLock(t *testing.T) {
+// TestCommandLosesLockWhenWatchedFileStopsChanging checks that a command loses its lock if its watched file does not change, even
+// though conch renews the session.
+func TestCommandLosesLockWhenWatchedFileStopsChanging(t *testing.T) {
 	c := startCluster(t)
 	const stale = 1500 * time.Millisecond
 	file := filepath.Join(t.TempDir(), "progress")

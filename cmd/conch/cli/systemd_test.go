@@ -129,8 +129,8 @@ func TestWaitingNodeNotifiesSystemd(t *testing.T) {
 	}
 }
 
-// TestStalledNodeSkipsWatchdog checks that a node whose main loop is stalled sends no watchdog notifications.
-func TestStalledNodeSkipsWatchdog(t *testing.T) {
+// TestStalledNodeSendsNoWatchdogNotifications checks that a node whose main loop is stalled sends no watchdog notifications.
+func TestStalledNodeSendsNoWatchdogNotifications(t *testing.T) {
 	m := newFakeSystemd(t)
 	m.env["WATCHDOG_USEC"] = "60000"
 	a, _, errs := newTestApp(nil, nil, m.env)

@@ -47,9 +47,9 @@ func TestLockWithoutCommandExplainsItself(t *testing.T) {
 	}
 }
 
-// TestScriptThatLocksItself runs the documented line with which a script locks itself. The script must acquire its own
-// lock, even if it inherits the environment of an earlier holder or of the current holder.
-func TestScriptThatLocksItself(t *testing.T) {
+// TestSelfLockingScriptAcquiresLockDespiteInheritedVariables runs the documented line with which a script locks itself. The script must
+// acquire its own lock, even if it inherits the environment of an earlier holder or of the current holder.
+func TestSelfLockingScriptAcquiresLockDespiteInheritedVariables(t *testing.T) {
 	var line string
 	for _, page := range documentationPages(t) {
 		for _, e := range page.Examples {

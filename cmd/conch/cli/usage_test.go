@@ -178,7 +178,7 @@ func TestUsageErrors(t *testing.T) {
 	}
 }
 
-func TestURLAfterFenceIsNotQuoted(t *testing.T) {
+func TestUsageErrorHidesDatabasePasswordGivenToFenceFlag(t *testing.T) {
 	for _, line := range []string{
 		"lock x --fence postgres://user:SECRET@host/db -- true",
 		"lock x --fence postgres://user:SECRET@host/db true",
@@ -198,7 +198,7 @@ func TestURLAfterFenceIsNotQuoted(t *testing.T) {
 	}
 }
 
-func TestUsageErrorAsJSON(t *testing.T) {
+func TestUsageErrorIsPrintedAsJSON(t *testing.T) {
 	for _, a := range [][]string{{"-o", "json", "locks", "show"}, {"locks", "show"}} {
 		app, _, errs := newTestApp(nil, nil, map[string]string{"CONCH_OUTPUT": "json"})
 		code := runCommandLine(app, a)

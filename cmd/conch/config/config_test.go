@@ -18,9 +18,9 @@ func good() Serve {
 	}
 }
 
-// TestRejoiningNodeListsItself checks that a node that asks to join the cluster need not be in the initial cluster list, provided that it
-// advertises its address.
-func TestRejoiningNodeListsItself(t *testing.T) {
+// TestRejoiningNodeIsAddedToInitialClusterList checks that a node that asks to join the cluster need not be in the initial cluster
+// list, provided that it advertises its address.
+func TestRejoiningNodeIsAddedToInitialClusterList(t *testing.T) {
 	s := good()
 	s.Name, s.Rejoin, s.AdvertisePeer = "n4", true, "10.0.0.4:7754"
 	listed := s.WithSelfListed()

@@ -202,7 +202,7 @@ func TestParseReportsErrorsAndWarnings(t *testing.T) {
 	}
 }
 
-func TestHomeNeedsNoWarningIfTheCommandsChangeTheirDirectory(t *testing.T) {
+func TestParseDoesNotWarnAboutHOMEIfCommandsChangeDirectory(t *testing.T) {
 	file := parseBytes(t, "HOME=/srv\n# conch: a\n@daily cd && ./job\n# conch: b\n@daily cd; ./job\n# conch: c\n@daily (cd /tmp && ./job)")
 	if len(file.Jobs) != 3 || file.Warnings != nil {
 		t.Errorf("got %d jobs and the warnings %v, want 3 jobs and no warning", len(file.Jobs), file.Warnings)

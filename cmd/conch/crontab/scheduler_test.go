@@ -75,7 +75,7 @@ func TestStopWaitsForCommandsAndForwardsASecondSignal(t *testing.T) {
 	})
 }
 
-func TestKilledCallIsLogged(t *testing.T) {
+func TestKilledJobProcessIsLogged(t *testing.T) {
 	simulate(t, func(c *fakeCluster) {
 		r := c.startReplica("a", line("job", nightly, "1h 0"), 0)
 		c.advanceTo("11m")
@@ -85,7 +85,7 @@ func TestKilledCallIsLogged(t *testing.T) {
 	})
 }
 
-func TestRemovedLineIsLoggedWithTheCommandThatRetiresIt(t *testing.T) {
+func TestRemovingCrontabLineLogsOnceRmHint(t *testing.T) {
 	simulate(t, func(c *fakeCluster) {
 		r := c.startReplica("a", line("kept", nightly, "1s 0")+line("'old job'", nightly, "2s 0"), 0)
 		c.advanceTo("1m")
@@ -100,7 +100,7 @@ func TestRemovedLineIsLoggedWithTheCommandThatRetiresIt(t *testing.T) {
 	}
 }
 
-func TestMaxRunningLimitsTheCallsOfEachReplica(t *testing.T) {
+func TestMaxRunningLimitsConcurrentJobsPerReplica(t *testing.T) {
 	simulate(t, func(c *fakeCluster) {
 		text := nightlyJobs(12, "", "10m 0")
 		replicas := []*fakeReplica{c.startReplica("a", text, 2), c.startReplica("b", text, 2)}
@@ -116,7 +116,7 @@ func TestMaxRunningLimitsTheCallsOfEachReplica(t *testing.T) {
 	})
 }
 
-func TestManyJobsAreSpreadOverDistantReplicas(t *testing.T) {
+func TestJobsAreSpreadOverReplicasDespiteNetworkLatency(t *testing.T) {
 	simulate(t, func(c *fakeCluster) {
 		const jobs = 150
 		c.latency = 50 * time.Millisecond

@@ -25,7 +25,7 @@ func (c *fakeCluster) expectWrites(when string, want int) {
 	}
 }
 
-func TestLosingReplicasStartNoProcess(t *testing.T) {
+func TestOnlyOneReplicaStartsProcessForDueJob(t *testing.T) {
 	simulate(t, func(c *fakeCluster) {
 		text := line("job --attempts=3", nightly, "5m 0")
 		c.startReplica("a", text, 0)
@@ -39,7 +39,7 @@ func TestLosingReplicasStartNoProcess(t *testing.T) {
 	})
 }
 
-func TestJobIsDeclaredOnlyWhenItsScheduleChanges(t *testing.T) {
+func TestJobScheduleIsWrittenOnlyWhenNewOrChanged(t *testing.T) {
 	simulate(t, func(c *fakeCluster) {
 		c.startReplica("a", line("job", nightly, "1s 0"), 0)
 		c.advanceTo("2s")
@@ -56,7 +56,7 @@ func TestJobIsDeclaredOnlyWhenItsScheduleChanges(t *testing.T) {
 	})
 }
 
-func TestReplicasWithDifferentFilesDoNotKeepWriting(t *testing.T) {
+func TestReplicasWithConflictingSchedulesEachWriteOnlyOnce(t *testing.T) {
 	simulate(t, func(c *fakeCluster) {
 		c.startReplica("a", line("job --attempts=5", nightly, "1s 1"), 0)
 		c.advanceTo("10m30s")
@@ -66,7 +66,7 @@ func TestReplicasWithDifferentFilesDoNotKeepWriting(t *testing.T) {
 	})
 }
 
-func TestRemovedJobReturnsWithoutMissedPeriods(t *testing.T) {
+func TestDeletedJobRecordIsRecreatedWithoutMissedPeriods(t *testing.T) {
 	simulate(t, func(c *fakeCluster) {
 		c.startReplica("a", line("job", "*/10 * * * *", "1s 0"), 0)
 		c.advanceTo("35m")
@@ -125,7 +125,7 @@ func TestOutageDelaysRunUntilGraceTimeEnds(t *testing.T) {
 	}
 }
 
-func TestLongOutageAlsoDropsJobsThatWaitedForTheirTurn(t *testing.T) {
+func TestOutageBeyondGraceTimeAlsoDropsQueuedJobs(t *testing.T) {
 	simulate(t, func(c *fakeCluster) {
 		r := c.startReplica("a", nightlyJobs(40, "--grace=30s", "1s 0"), 0)
 		c.advanceTo("9m")
@@ -138,7 +138,7 @@ func TestLongOutageAlsoDropsJobsThatWaitedForTheirTurn(t *testing.T) {
 	})
 }
 
-func TestDeniedNameIsLoggedAtTheLoad(t *testing.T) {
+func TestPermissionErrorForJobIsLoggedWhenCrontabLoads(t *testing.T) {
 	simulate(t, func(c *fakeCluster) {
 		c.readErr = sdk.ErrPermissionDenied
 		r := c.startReplica("a", line("job", nightly, "1s 0"), 0)
@@ -153,7 +153,7 @@ func TestDeniedNameIsLoggedAtTheLoad(t *testing.T) {
 	})
 }
 
-func TestFailedDeclarationBlocksNoRun(t *testing.T) {
+func TestJobRunsEvenIfWritingItsScheduleFails(t *testing.T) {
 	for _, cause := range []error{sdk.ErrNoSpace, sdk.ErrNoLeader} {
 		simulate(t, func(c *fakeCluster) {
 			c.writeErr = cause
@@ -176,7 +176,7 @@ func TestProcessLimitDelaysARun(t *testing.T) {
 	})
 }
 
-func TestPausedJobWaitsForTheDueTimeAfterItsPause(t *testing.T) {
+func TestRunDueDuringPauseIsSkippedNotDelayed(t *testing.T) {
 	simulate(t, func(c *fakeCluster) {
 		r := c.startReplica("a", line("job", "10 * * * *", "1s 0"), 0)
 		c.advanceTo("1m")
@@ -188,7 +188,7 @@ func TestPausedJobWaitsForTheDueTimeAfterItsPause(t *testing.T) {
 	})
 }
 
-func TestLeadingReplicaWaitsForTheClustersClock(t *testing.T) {
+func TestReplicaWithFastClockWaitsBrieflyForClusterClock(t *testing.T) {
 	for lag, want := range map[time.Duration]string{3 * time.Second: "1s 0 in 10m3s..10m4s", time.Minute: "1s 0 in 10m5s..10m6s"} {
 		simulate(t, func(c *fakeCluster) {
 			c.lag = lag
@@ -199,7 +199,7 @@ func TestLeadingReplicaWaitsForTheClustersClock(t *testing.T) {
 	}
 }
 
-func TestSkippedRunOfAWrongClockIsLogged(t *testing.T) {
+func TestRunSkippedBecauseOfClockSkewIsLogged(t *testing.T) {
 	simulate(t, func(c *fakeCluster) {
 		r := c.startReplica("a", line("job", "10 * * * *", "1s 0"), 0)
 		c.advanceTo("11m")
@@ -227,7 +227,7 @@ func TestRunWaitsForThePreviousRun(t *testing.T) {
 	})
 }
 
-func TestOutageAtTheEndOfAnOverlongRunDropsNoRun(t *testing.T) {
+func TestQueuedRunSurvivesOutageAtEndOfPreviousRun(t *testing.T) {
 	simulate(t, func(c *fakeCluster) {
 		c.startReplica("a", line("job --grace=1m", "10,20 0 * * *", "15m 0"), 0)
 		c.advanceTo("24m55s")
@@ -254,7 +254,7 @@ func TestOverloadedReplicaLogsEachDueTimeThatItMisses(t *testing.T) {
 	})
 }
 
-func TestReplicasTakeTurnsUntilTheAttemptsAreUsed(t *testing.T) {
+func TestRetriesAlternateBetweenReplicasUpToAttemptLimit(t *testing.T) {
 	simulate(t, func(c *fakeCluster) {
 		text := line("job --attempts=3", nightly, "1m 1")
 		c.startReplica("a", text, 0)
@@ -268,7 +268,7 @@ func TestReplicasTakeTurnsUntilTheAttemptsAreUsed(t *testing.T) {
 	})
 }
 
-func TestNewReplicaRepeatsALostRunAfterTheGraceTime(t *testing.T) {
+func TestNewReplicaRetriesRunOfKilledReplicaEvenAfterGraceTime(t *testing.T) {
 	simulate(t, func(c *fakeCluster) {
 		text := line("job --attempts=2", nightly, "1h 0")
 		old := c.startReplica("old", text, 0)
@@ -281,7 +281,7 @@ func TestNewReplicaRepeatsALostRunAfterTheGraceTime(t *testing.T) {
 	})
 }
 
-func TestAddedRetriesRepeatOnlyARecentFailure(t *testing.T) {
+func TestEnablingRetryRerunsOnlyRecentFailure(t *testing.T) {
 	const first = "1s 1 in 10m..10m1s"
 	for edited, want := range map[string][]string{"24m": {first, "1s 0 in 24m..24m1s"}, "26m": {first}} {
 		simulate(t, func(c *fakeCluster) {
@@ -294,7 +294,7 @@ func TestAddedRetriesRepeatOnlyARecentFailure(t *testing.T) {
 	}
 }
 
-func TestRetriesFollowTheFile(t *testing.T) {
+func TestRetriesUseReloadedCrontab(t *testing.T) {
 	const first = "1m 1 in 10m..10m1s"
 	for name, test := range map[string]struct {
 		text string
@@ -316,7 +316,7 @@ func TestRetriesFollowTheFile(t *testing.T) {
 	}
 }
 
-func TestEditReplacesAQueuedCall(t *testing.T) {
+func TestCrontabEditReplacesCommandWaitingForLock(t *testing.T) {
 	simulate(t, func(c *fakeCluster) {
 		c.holders["job"] = foreignToken
 		r := c.startReplica("a", line("job", nightly, "1s 0 old"), 0)
@@ -330,7 +330,7 @@ func TestEditReplacesAQueuedCall(t *testing.T) {
 	})
 }
 
-func TestEachDueTimeThatAHungRunBlocksIsLogged(t *testing.T) {
+func TestEachRunSkippedBehindHungRunIsLogged(t *testing.T) {
 	simulate(t, func(c *fakeCluster) {
 		const schedule = "10,20,30,40 0 * * *"
 		r := c.startReplica("a", line("job", schedule, "35m 0"), 0)
@@ -359,7 +359,7 @@ func TestDueTimeThatAnotherReplicaRanIsNotLoggedAsMissed(t *testing.T) {
 	})
 }
 
-func TestRestartDoesNotCatchUpOnAPausedDueTime(t *testing.T) {
+func TestRestartDoesNotCatchUpOnRunDueDuringPause(t *testing.T) {
 	const first = "1s 0 in 10m..10m1s"
 	for paused, want := range map[string][]string{"1h9m": {first}, "1h11m": {first, "1s 0 in 1h15m..1h15m1s"}} {
 		simulate(t, func(c *fakeCluster) {
@@ -379,7 +379,7 @@ func TestRestartDoesNotCatchUpOnAPausedDueTime(t *testing.T) {
 	}
 }
 
-func TestReplicaThatLostTheRaceForgetsTheDueTime(t *testing.T) {
+func TestLosingReplicaDoesNotRerunJobAfterRecordIsDeleted(t *testing.T) {
 	simulate(t, func(c *fakeCluster) {
 		c.latency = time.Second // Both replicas read the record before either has started the run.
 		text := line("job", nightly, "5m 0")

@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestOnlyStoredBackupsCount checks that a backup whose upload fails after the download is not recorded as done. The record is the
-// source of conch_backup_timestamp_seconds, so it would silence the backup alerts.
-func TestOnlyStoredBackupsCount(t *testing.T) {
+// TestBackupWithFailedUploadIsNotRecordedAsDone checks that a backup whose upload fails after the download is not recorded as done. The
+// record is the source of conch_backup_timestamp_seconds, so it would silence the backup alerts.
+func TestBackupWithFailedUploadIsNotRecordedAsDone(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster of real processes")
 	t.Parallel()
 	storage := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) }))

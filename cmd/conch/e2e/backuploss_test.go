@@ -45,13 +45,13 @@ func (f *multiCellCluster) listBackups() (list []backup.Entry) {
 	return list
 }
 
-// TestBackupsSurviveLoss recreates a cluster empty while its backups go on, and then restores it.
-func TestBackupsSurviveLoss(t *testing.T) {
+// TestRetentionKeepsBackupsFromBeforeClusterDataLoss recreates a cluster empty while its backups go on, and then restores it.
+func TestRetentionKeepsBackupsFromBeforeClusterDataLoss(t *testing.T) {
 	t.Parallel()
 	testBackupsSurviveLoss(t, binary, "--all-cells")
 }
 
-func TestReleasedBackupsSurviveLoss(t *testing.T) {
+func TestRetentionKeepsReleasedVersionsBackupsAfterDataLoss(t *testing.T) {
 	tier.Require(t, tier.CI, "needs the released binaries")
 	t.Parallel()
 	for _, r := range released.All {
@@ -128,8 +128,8 @@ func testBackupsSurviveLoss(t *testing.T, program, scope string) {
 	f.expectOutput(0, "snapshot restore backups --data-dir again", "with 1 key")
 }
 
-// TestRestoreFromBadBackup restores from a backup with a damaged cell, and after a restore was killed.
-func TestRestoreFromBadBackup(t *testing.T) {
+// TestRestoreHandlesDamagedBackupAndInterruptedRestore restores from a backup with a damaged cell, and after a restore was killed.
+func TestRestoreHandlesDamagedBackupAndInterruptedRestore(t *testing.T) {
 	t.Parallel()
 	f, n := newSingleNodeCluster(t, binary)
 	f.retryUntilAccepted("cells create big --quota 16MiB")

@@ -14,7 +14,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-func TestStaleBackupSkipsAnEmptiedNode(t *testing.T) {
+func TestBackupWithStaleFlagSkipsNodeThatLostItsData(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	t.Parallel()
 	emptied := nodeFaults[slices.IndexFunc(nodeFaults, func(f nodeFault) bool { return f.name == "emptied" })]
@@ -32,7 +32,7 @@ func TestStaleBackupSkipsAnEmptiedNode(t *testing.T) {
 	}
 }
 
-func TestBackupWithACredentialThatACutOffNodeLacks(t *testing.T) {
+func TestBackupSucceedsWithCredentialUnknownToPartitionedNode(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	t.Parallel()
 	c := startFaultyCluster(t, badNodeRow{})

@@ -16,10 +16,10 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestOneBadNode checks that no call with default settings fails, and no holder loses its lock, because one node of three is
-// bad. It combines every fault, as leader and as follower, with every form of endpoints and every caller. Some rows run again with
-// TLS and authentication. The callers of one row share a cluster. A client that is added to drivers is tested here too.
-func TestOneBadNode(t *testing.T) {
+// TestClientsKeepWorkingWithOneFaultyNode checks that no call with default settings fails, and no holder loses its lock, because one
+// node of three is bad. It combines every fault, as leader and as follower, with every form of endpoints and every caller. Some rows
+// run again with TLS and authentication. The callers of one row share a cluster. A client that is added to drivers is tested here too.
+func TestClientsKeepWorkingWithOneFaultyNode(t *testing.T) {
 	t.Parallel()
 	for _, fault := range nodeFaults {
 		for _, role := range []string{"leader", "follower"} {

@@ -23,7 +23,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-var capacity = flag.Bool("capacity", false, "run TestCapacityOfCells, which needs root for its cgroups")
+var capacity = flag.Bool("capacity", false, "run TestLockThroughputWithMultipleCells, which needs root for its cgroups")
 
 // lockCyclers are clients that acquire and release locks, each with its own session. The test fails if a session ends or a
 // token does not increase.
@@ -249,9 +249,9 @@ curl() { command curl --url-query cell=billing "$@"; }
 	runDocExamples(t, repository, pages)
 }
 
-// TestCapacityOfCells prints how many lock and unlock cycles per second a cluster completes when each node is limited to
+// TestLockThroughputWithMultipleCells prints how many lock and unlock cycles per second a cluster completes when each node is limited to
 // 8% of a core. Each cell has three nodes, which it does not share if there are enough nodes.
-func TestCapacityOfCells(t *testing.T) {
+func TestLockThroughputWithMultipleCells(t *testing.T) {
 	if !*capacity {
 		t.Skip("this measurement needs root and an idle machine: run it with -capacity")
 	}

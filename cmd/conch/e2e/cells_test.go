@@ -378,9 +378,9 @@ func TestCellLifeCycle(t *testing.T) {
 	}
 }
 
-// TestCellsOnSubsetsOfNodes checks that cells that run on only some of the nodes can be moved, are found by clients, and survive the loss
-// of the default cell.
-func TestCellsOnSubsetsOfNodes(t *testing.T) {
+// TestCellsOnNodeSubsetsMoveAndSurviveLossOfDefaultCell checks that cells that run on only some of the nodes can be moved, are found by
+// clients, and survive the loss of the default cell.
+func TestCellsOnNodeSubsetsMoveAndSurviveLossOfDefaultCell(t *testing.T) {
 	tier.Require(t, tier.CI, "runs six nodes")
 	t.Parallel()
 	f := newMultiCellCluster(t, cluster.Config{Nodes: 6})

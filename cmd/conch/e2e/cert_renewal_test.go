@@ -63,9 +63,9 @@ func (a *testCA) signCertificate(name string, template x509.Certificate) {
 
 func (a *testCA) filePath(name string) string { return filepath.Join(a.dir, name) }
 
-// TestRenewedCertificates checks that certificates that are replaced on disk in time can expire without a restart and
-// without any disruption.
-func TestRenewedCertificates(t *testing.T) {
+// TestRenewedCertificatesTakeEffectWithoutRestart checks that certificates that are replaced on disk in time can expire without a
+// restart and without any disruption.
+func TestRenewedCertificatesTakeEffectWithoutRestart(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for a certificate to expire")
 	t.Parallel()
 	const valid = 6 * time.Second

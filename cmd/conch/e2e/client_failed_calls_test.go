@@ -23,10 +23,10 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestPythonAndNodeCancelClaimOnLostResponse drops the responses to lock requests that the cluster grants. Only a request with default
-// options may be sent together with OpenSession. Any other request must be cancelled, or the error must say how long its
-// lock may stay held.
-func TestPythonAndNodeCancelClaimOnLostResponse(t *testing.T) {
+// TestPythonAndNodeCancelLockRequestOnLostResponse drops the responses to lock requests that the cluster grants. Only a request with
+// default options may be sent together with OpenSession. Any other request must be cancelled, or the error must say how long its lock
+// may stay held.
+func TestPythonAndNodeCancelLockRequestOnLostResponse(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for calls to time out")
 	t.Parallel()
 	c := startCluster(t)

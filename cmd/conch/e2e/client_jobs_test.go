@@ -204,8 +204,8 @@ func normalizeRecord(t *testing.T, text string) string {
 	return string(encoded)
 }
 
-// TestClientJobRules checks that once in Python and Node decides and records exactly as the Go package does.
-func TestClientJobRules(t *testing.T) {
+// TestPythonAndNodeJobDecisionsMatchGoClient checks that once in Python and Node decides and records exactly as the Go package does.
+func TestPythonAndNodeJobDecisionsMatchGoClient(t *testing.T) {
 	t.Parallel()
 	calls := append(randomJobCalls(t), unusualJobCalls()...)
 	wants, counts := make([]jobOutcome, len(calls)), map[string]int{}

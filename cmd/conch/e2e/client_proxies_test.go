@@ -51,9 +51,9 @@ listen conch
 	},
 }
 
-// TestClientsBehindProxies runs the shared cases with the Python and Node clients, which know only the address of an HTTP proxy.
-// The cases include the loss of nodes behind the proxy. The Go client needs TCP to the nodes.
-func TestClientsBehindProxies(t *testing.T) {
+// TestClientsPassConformanceCasesBehindHTTPProxy runs the shared cases with the Python and Node clients, which know only the address of
+// an HTTP proxy. The cases include the loss of nodes behind the proxy. The Go client needs TCP to the nodes.
+func TestClientsPassConformanceCasesBehindHTTPProxy(t *testing.T) {
 	tier.Require(t, tier.Full, "needs nginx and HAProxy, and runs the client cases again")
 	t.Parallel()
 	clients := filepath.Join(repository, "clients")

@@ -34,8 +34,9 @@ func secureSetup(t *testing.T, page docexamples.Page) docexamples.Example {
 	return docexamples.Example{Language: "sh", Text: secureNodeSetup + localize.Replace(variables)}
 }
 
-// TestClientGuidesWithTLS sets the variables that each guide gives for a production cluster, and runs the guide's first programs again.
-func TestClientGuidesWithTLS(t *testing.T) {
+// TestClientGuideExamplesRunWithTLS sets the variables that each guide gives for a production cluster, and runs the guide's first
+// programs again.
+func TestClientGuideExamplesRunWithTLS(t *testing.T) {
 	tier.Require(t, tier.CI, "runs the first examples of the clients a second time")
 	t.Parallel()
 	var pages []docexamples.Page
@@ -50,8 +51,9 @@ func TestClientGuidesWithTLS(t *testing.T) {
 	runDocExamples(t, repository, pages)
 }
 
-// TestJavaGuide inserts the examples of the Java client's guide into its first program, and runs the program with TLS and a token.
-func TestJavaGuide(t *testing.T) {
+// TestJavaGuideExamplesRun inserts the examples of the Java client's guide into its first program, and runs the program with TLS and a
+// token.
+func TestJavaGuideExamplesRun(t *testing.T) {
 	tier.Require(t, tier.Full, "compiles and runs a Java program")
 	requireJava(t)
 	t.Parallel()
@@ -60,7 +62,7 @@ func TestJavaGuide(t *testing.T) {
 	first := page.Examples[exampleIndex(t, page, placeholder)]
 	program, prints := first.Text, first.Prints
 	for _, e := range page.Examples {
-		if e.Language == "java" && e.Reason == "TestJavaGuide runs it" {
+		if e.Language == "java" && e.Reason == "TestJavaGuideExamplesRun runs it" {
 			program = strings.Replace(program, placeholder, e.Text+placeholder, 1)
 			prints = append(prints, e.Prints...)
 		}

@@ -49,14 +49,14 @@ var drivers = []clientDriver{
 // clientPollInterval is the time between two requests to a driver whose state is expected to change.
 const clientPollInterval = 50 * time.Millisecond
 
-// TestClients runs the cases of clients/cases.txt.
-func TestClients(t *testing.T) {
+// TestClientsPassConformanceCases runs the cases of clients/cases.txt.
+func TestClientsPassConformanceCases(t *testing.T) {
 	t.Parallel()
 	runClientSuite(t, filepath.Join(repository, "clients"), binary)
 }
 
-// TestReleasedClients checks that the clients of each release work with current nodes.
-func TestReleasedClients(t *testing.T) {
+// TestReleasedClientsWorkWithCurrentNodes checks that the clients of each release work with current nodes.
+func TestReleasedClientsWorkWithCurrentNodes(t *testing.T) {
 	tier.Require(t, tier.CI, "runs all client cases again for each release")
 	t.Parallel()
 	for _, r := range released.All[1:] { // The first release has only the Go client.

@@ -27,8 +27,9 @@ func (f *multiCellCluster) expectOutput(code int, command string, texts ...strin
 	return said
 }
 
-// TestClusterBackup backs up a cluster through a node that hosts only some cells, loses all machines, and restores it.
-func TestClusterBackup(t *testing.T) {
+// TestClusterIsRestoredFromBackupAfterLosingAllNodes backs up a cluster through a node that hosts only some cells, loses all machines,
+// and restores it.
+func TestClusterIsRestoredFromBackupAfterLosingAllNodes(t *testing.T) {
 	tier.Require(t, tier.Full, "it starts two clusters of five nodes")
 	t.Parallel()
 	f := newMultiCellCluster(t, cluster.Config{Nodes: 5})

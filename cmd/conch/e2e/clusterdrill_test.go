@@ -15,9 +15,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestClusterDrill follows the documented procedures on four nodes with three cells under load. The operator goes on as soon
-// as a documented signal allows it, and waits for nothing else.
-func TestClusterDrill(t *testing.T) {
+// TestDocumentedMaintenanceWorksOnMultiCellClusterUnderLoad follows the documented procedures on four nodes with three cells under
+// load. The operator goes on as soon as a documented signal allows it, and waits for nothing else.
+func TestDocumentedMaintenanceWorksOnMultiCellClusterUnderLoad(t *testing.T) {
 	tier.Require(t, tier.Full, "replaces every node several times")
 	t.Parallel()
 	f := newMultiCellCluster(t, cluster.Config{Nodes: 4})

@@ -70,7 +70,7 @@ func (s *cronSite) awaitWaiters(name string, want int) {
 // untilFinish is a command that runs until the file finish exists.
 const untilFinish = "until [ -e finish ]; do sleep 0.05; done"
 
-func TestQueuedCallsLeaveWhenAnotherCallStartsTheRun(t *testing.T) {
+func TestWaitingOnceCommandsExitWhenAnotherStartsTheJob(t *testing.T) {
 	s := newCronSite(t)
 	release := s.holdLock("job")
 	results := make(chan commandResult, 3)
@@ -121,7 +121,7 @@ func TestCronQueuesBehindOtherHolders(t *testing.T) {
 	}
 }
 
-func TestCronRunsOneJobNow(t *testing.T) {
+func TestCronRunFlagRunsOneJobImmediately(t *testing.T) {
 	s := newCronSite(t)
 	s.write("crontab", `WORD=word
 # conch: job --attempts 3
@@ -142,9 +142,9 @@ func TestCronRunsOneJobNow(t *testing.T) {
 	})
 }
 
-// TestCronFollowsItsSettings starts a replica whose local node and access token are wrong, and corrects both while it runs. The job is in
-// a second cell, and its role is limited to a prefix.
-func TestCronFollowsItsSettings(t *testing.T) {
+// TestCronPicksUpChangedConfigAndCredentialFiles starts a replica whose local node and access token are wrong, and corrects both while
+// it runs. The job is in a second cell, and its role is limited to a prefix.
+func TestCronPicksUpChangedConfigAndCredentialFiles(t *testing.T) {
 	s, due := newCronSite(t), anHourAgo()
 	must(t, s.conch("cells", "create", "team").err())
 	must(t, s.conch("--cell=team", "kv", "put", once.Key("a/job"), string(declaredRecord(t, due, "UTC"))).err())
@@ -167,9 +167,9 @@ func TestCronFollowsItsSettings(t *testing.T) {
 	r.awaitLog(t, "a/job: succeeded")
 }
 
-// TestReleasedSchedulerStartsTodaysCalls passes the flags and the pipe of conch cron 1.2, which starts a newer binary after an upgrade on
-// macOS and the BSDs.
-func TestReleasedSchedulerStartsTodaysCalls(t *testing.T) {
+// TestCurrentBinaryAcceptsJobInvocationOfReleasedCron passes the flags and the pipe of conch cron 1.2, which starts a newer binary
+// after an upgrade on macOS and the BSDs.
+func TestCurrentBinaryAcceptsJobInvocationOfReleasedCron(t *testing.T) {
 	s, due := newCronSite(t), anHourAgo()
 	declareLastDueTime(t, s.client, "job", due, "UTC")
 	stop, keepOpen, err := os.Pipe()
@@ -192,9 +192,9 @@ func TestReleasedSchedulerStartsTodaysCalls(t *testing.T) {
 	}
 }
 
-// TestReleasedReplicasShareACrontab runs conch cron 1.2 beside today's version. Each version takes over a failed run of the other, and then
-// both race for the same jobs.
-func TestReleasedReplicasShareACrontab(t *testing.T) {
+// TestReleasedAndCurrentCronReplicasShareCrontab runs conch cron 1.2 beside today's version. Each version takes over a failed run of
+// the other, and then both race for the same jobs.
+func TestReleasedAndCurrentCronReplicasShareCrontab(t *testing.T) {
 	s, due := newCronSite(t), anHourAgo()
 	i := slices.IndexFunc(released.All, func(r released.Release) bool { return r.Commit == "8040c79" })
 	released.All[i].RequireTier(t)

@@ -124,9 +124,9 @@ func jobLines(logFile string) []string {
 	})
 }
 
-// TestCronJobsCanOpenTheirOutput checks >/dev/stdout and >/dev/stderr, which fail for an inherited socket, and truncate an
+// TestCronJobsCanOpenDevStdoutAndDevStderr checks >/dev/stdout and >/dev/stderr, which fail for an inherited socket, and truncate an
 // inherited file. Background work uses them after conch cron has exited.
-func TestCronJobsCanOpenTheirOutput(t *testing.T) {
+func TestCronJobsCanOpenDevStdoutAndDevStderr(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	requireShell(t)
 	t.Parallel()

@@ -12,9 +12,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestDamageIsReported moves the data directory of a running node away and back, and checks that the damage is reported
-// everywhere that an operator would look.
-func TestDamageIsReported(t *testing.T) {
+// TestDataDirectoryMovedUnderRunningNodeIsReported moves the data directory of a running node away and back, and checks that the damage
+// is reported everywhere that an operator would look.
+func TestDataDirectoryMovedUnderRunningNodeIsReported(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for the node's periodic check")
 	t.Parallel()
 	c := startCluster(t)

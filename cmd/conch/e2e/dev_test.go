@@ -14,9 +14,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-// TestDevIsReadySoon measures the time from the start of conch dev to its ready line, acquires a lock, and checks that
+// TestDevClusterIsReadyWithinTenSeconds measures the time from the start of conch dev to its ready line, acquires a lock, and checks that
 // nothing is left behind after the exit.
-func TestDevIsReadySoon(t *testing.T) {
+func TestDevClusterIsReadyWithinTenSeconds(t *testing.T) {
 	requireShell(t)
 	t.Parallel()
 	const bound = 10 * time.Second // The target is 2 s on an idle machine.

@@ -20,10 +20,10 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestDiskFull first fills the leader's disk: another node must take over, and clients keep working. It then fills all
-// disks: requests must be rejected, and locks stay held. Once space is freed, the cluster must work as before. No node is
-// restarted.
-func TestDiskFull(t *testing.T) {
+// TestClusterKeepsLocksAndRecoversWhenDisksFillUp first fills the leader's disk: another node must take over, and clients keep working.
+// It then fills all disks: requests must be rejected, and locks stay held. Once space is freed, the cluster must work as before. No
+// node is restarted.
+func TestClusterKeepsLocksAndRecoversWhenDisksFillUp(t *testing.T) {
 	tier.Require(t, tier.CI, "needs root to mount disk images")
 	t.Parallel()
 	c, disks := startOnDisks(t)

@@ -53,9 +53,9 @@ func TestDocumentation(t *testing.T) {
 		append(markdownPages(t, repository), clientHeaderExamples(t, repository), packageDocExamples(t, repository)))
 }
 
-// TestReleasedDocumentation checks that the examples of each release run with today's binary and Go client,
+// TestReleasedDocExamplesRunWithCurrentBinary checks that the examples of each release run with today's binary and Go client,
 // and with the release's other clients. It leaves pages with unchanged examples to TestDocumentation.
-func TestReleasedDocumentation(t *testing.T) {
+func TestReleasedDocExamplesRunWithCurrentBinary(t *testing.T) {
 	tier.Require(t, tier.CI, "runs the examples again for each release")
 	t.Parallel()
 	today := map[string]string{}

@@ -14,9 +14,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestFireDrill runs the commands of docs/drill.md in one shell, and compares their output
+// TestFireDrillCommandsProduceDocumentedOutput runs the commands of docs/drill.md in one shell, and compares their output
 // with the page. The cluster starts on the newest release.
-func TestFireDrill(t *testing.T) {
+func TestFireDrillCommandsProduceDocumentedOutput(t *testing.T) {
 	tier.Require(t, tier.CI, "needs root and the newest release")
 	t.Parallel()
 	testenv.RequireRoot(t, "the fire drill mounts a small disk")
@@ -40,7 +40,7 @@ func readDrillSteps(t *testing.T) (steps []exampleStep) {
 	subnet := newLoopbackSubnet(t)
 	for _, p := range markdownPages(t, repository) {
 		for _, e := range p.Examples {
-			if e.Reason == "TestFireDrill runs it" {
+			if e.Reason == "TestFireDrillCommandsProduceDocumentedOutput runs it" {
 				steps = append(steps, exampleStep{example: e, commands: subnet.rewriteAddresses(e.Text)})
 			}
 		}

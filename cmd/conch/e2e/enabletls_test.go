@@ -29,8 +29,9 @@ type tlsDrill struct {
 	moved   atomic.Bool // new commands use TLS
 }
 
-// TestEnableTLS follows the documented procedure while commands update a counter and clients hold locks in two cells.
-func TestEnableTLS(t *testing.T) {
+// TestTLSCanBeEnabledOnRunningClusterUnderLoad follows the documented procedure while commands update a counter and clients hold locks
+// in two cells.
+func TestTLSCanBeEnabledOnRunningClusterUnderLoad(t *testing.T) {
 	tier.Require(t, tier.CI, "restarts every node three times")
 	requireShell(t)
 	t.Parallel()

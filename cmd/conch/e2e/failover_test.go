@@ -21,9 +21,9 @@ func parallelUnlessFull(t *testing.T) {
 	}
 }
 
-// TestFailOver measures the time from the kill of the leader to the next grant, in turn for a connected
+// TestFailoverTimeAfterLeaderIsKilled measures the time from the kill of the leader to the next grant, in turn for a connected
 // client and for a client that has to connect first.
-func TestFailOver(t *testing.T) {
+func TestFailoverTimeAfterLeaderIsKilled(t *testing.T) {
 	requireShell(t)
 	parallelUnlessFull(t)
 	const maxMedian = 3 * time.Second // The target is 600 ms.

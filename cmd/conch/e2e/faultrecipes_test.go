@@ -55,7 +55,7 @@ func (r *recipe) wantExit(cmd *exec.Cmd, want int) {
 	}
 }
 
-func TestHeartbeatRecipe(t *testing.T) {
+func TestHeartbeatRecipePingsMonitorOnlyIfJobsAreHealthy(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	requireShell(t)
 	requirePrograms(t, "curl")
@@ -125,7 +125,7 @@ func (m migration) wantHistory(want string) {
 	}
 }
 
-func TestMigrationRecipe(t *testing.T) {
+func TestDatabaseMigrationRecipeCompletesOncePerVersion(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	requireShell(t)
 	t.Parallel()

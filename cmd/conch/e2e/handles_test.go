@@ -78,8 +78,8 @@ func (r *locksRunner) killLeader() (restart func()) {
 
 func firstWord(text string) string { return strings.Fields(text)[0] }
 
-// TestHandlesAcrossFailover holds a lock by its handle while the Raft leader and a waiter are killed.
-func TestHandlesAcrossFailover(t *testing.T) {
+// TestLockHandleSurvivesLeaderFailover holds a lock by its handle while the Raft leader and a waiter are killed.
+func TestLockHandleSurvivesLeaderFailover(t *testing.T) {
 	tier.Require(t, tier.Full, "waits for a session to expire")
 	t.Parallel()
 	r := newLocksRunner(t)
@@ -104,8 +104,9 @@ func TestHandlesAcrossFailover(t *testing.T) {
 	r.runCommand(0, "renew "+firstWord(output.String()))
 }
 
-// TestAcquireIntoClosedPipe checks that a lock does not stay held if the reader of its handle has exited, as a missing jq does.
-func TestAcquireIntoClosedPipe(t *testing.T) {
+// TestAcquireReleasesLockIfStdoutPipeIsClosed checks that a lock does not stay held if the reader of its handle has exited, as a
+// missing jq does.
+func TestAcquireReleasesLockIfStdoutPipeIsClosed(t *testing.T) {
 	tier.Require(t, tier.Full, "starts a cluster for one command")
 	t.Parallel()
 	r := newLocksRunner(t)
@@ -121,8 +122,8 @@ func TestAcquireIntoClosedPipe(t *testing.T) {
 	r.runCommand(0, "acquire deploy --try")
 }
 
-// TestResizeAcrossFailover grows and shrinks a semaphore, each time just after the Raft leader was killed.
-func TestResizeAcrossFailover(t *testing.T) {
+// TestSemaphoreResizeWorksDuringLeaderFailover grows and shrinks a semaphore, each time just after the Raft leader was killed.
+func TestSemaphoreResizeWorksDuringLeaderFailover(t *testing.T) {
 	tier.Require(t, tier.Full, "kills the leader twice")
 	t.Parallel()
 	r := newLocksRunner(t)

@@ -13,9 +13,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestMaintenanceWithSeveralCells checks that an operator who trusts the exit codes never causes a cell to lose its
+// TestMaintenanceChecksProtectQuorumOfEveryCell checks that an operator who trusts the exit codes never causes a cell to lose its
 // quorum, and that a broken cell blocks no repair.
-func TestMaintenanceWithSeveralCells(t *testing.T) {
+func TestMaintenanceChecksProtectQuorumOfEveryCell(t *testing.T) {
 	tier.Require(t, tier.CI, "replaces and stops nodes")
 	t.Parallel()
 	f := newMultiCellCluster(t, cluster.Config{})
@@ -94,7 +94,7 @@ func TestOKToStopAsksAllMembers(t *testing.T) {
 }
 
 // A learner still names its last leader after the quorum is lost, and must nevertheless answer the check.
-func TestOKToStopThroughStaleLearner(t *testing.T) {
+func TestStaleLearnerAnswersOKToStopAfterQuorumLoss(t *testing.T) {
 	tier.Require(t, tier.CI, "stops nodes")
 	t.Parallel()
 	f := newMultiCellCluster(t, cluster.Config{Nodes: 4})

@@ -20,8 +20,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestRestartWhileIssuerIsDown checks in two cells that a killed node accepts tokens with its saved keys, until the issuer is removed.
-func TestRestartWhileIssuerIsDown(t *testing.T) {
+// TestRestartedNodeVerifiesJWTsWithSavedKeysWhileIssuerIsDown checks in two cells that a killed node accepts tokens with its saved
+// keys, until the issuer is removed.
+func TestRestartedNodeVerifiesJWTsWithSavedKeysWhileIssuerIsDown(t *testing.T) {
 	tier.Require(t, tier.CI, "restarts a node several times")
 	t.Parallel()
 	public, private, err := ed25519.GenerateKey(nil)

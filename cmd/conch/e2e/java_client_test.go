@@ -57,8 +57,8 @@ func withoutPlanRun(d *datadriven.TestData, answer string, err error) (string, e
 	return answer, err
 }
 
-// TestJavaWithReleasedNodes runs the JUnit tests of the client with the binary of version 1.1.0.
-func TestJavaWithReleasedNodes(t *testing.T) {
+// TestJavaClientWorksWithReleasedNodes runs the JUnit tests of the client with the binary of version 1.1.0.
+func TestJavaClientWorksWithReleasedNodes(t *testing.T) {
 	tier.Require(t, tier.Full, "runs the tests of the Java client again")
 	requireJava(t)
 	t.Parallel()
@@ -71,8 +71,8 @@ func TestJavaWithReleasedNodes(t *testing.T) {
 	}
 }
 
-// TestJavaOnNewJDK runs the JUnit tests of the client on a current JDK that denies sun.misc.Unsafe, and has virtual threads.
-func TestJavaOnNewJDK(t *testing.T) {
+// TestJavaClientWorksOnNewJDK runs the JUnit tests of the client on a current JDK that denies sun.misc.Unsafe, and has virtual threads.
+func TestJavaClientWorksOnNewJDK(t *testing.T) {
 	tier.Require(t, tier.Full, "runs the tests of the Java client again")
 	requireJava(t)
 	home, err := javaclient.NewJDK()
@@ -92,8 +92,9 @@ func TestJavaOnNewJDK(t *testing.T) {
 	}
 }
 
-// TestJavaPackage installs the client, and runs a new project outside the checkout, which also has the program of the README.
-func TestJavaPackage(t *testing.T) {
+// TestJavaPackageWorksInStandaloneProject installs the client, and runs a new project outside the checkout, which also has the program
+// of the README.
+func TestJavaPackageWorksInStandaloneProject(t *testing.T) {
 	tier.Require(t, tier.Full, "builds the Java client with an empty Maven repository")
 	requirePrograms(t, "mvn", "java")
 	t.Parallel()
@@ -127,8 +128,8 @@ func TestJavaPackage(t *testing.T) {
 	}
 }
 
-// TestJavaFindsItsCell gives the client only a node that does not host its cell.
-func TestJavaFindsItsCell(t *testing.T) {
+// TestJavaClientFindsCellThroughNodeThatDoesNotHostIt gives the client only a node that does not host its cell.
+func TestJavaClientFindsCellThroughNodeThatDoesNotHostIt(t *testing.T) {
 	tier.Require(t, tier.Full, "starts a cluster and a JVM")
 	requireJava(t)
 	t.Parallel()

@@ -20,9 +20,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestJavaCodec sends random messages in the Go encoding to the codec of the Java client. Each getter must return the value that Go has
-// set, and Go must decode the Java encoding to the same message, without the operations that the client does not use.
-func TestJavaCodec(t *testing.T) {
+// TestJavaCodecMatchesGoEncoding sends random messages in the Go encoding to the codec of the Java client. Each getter must return the
+// value that Go has set, and Go must decode the Java encoding to the same message, without the operations that the client does not use.
+func TestJavaCodecMatchesGoEncoding(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a JVM")
 	requireJava(t)
 	t.Parallel()

@@ -14,14 +14,15 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// javaReadmeBlock returns the first code block of the Java client's README that has the language, and that TestJavaFrameworks runs.
+// javaReadmeBlock returns the first code block of the Java client's README that has the language, and that
+// TestJavaAdaptersWorkInFrameworks runs.
 func javaReadmeBlock(t *testing.T, language string) string {
 	t.Helper()
 	page, err := os.ReadFile(filepath.Join(repository, "clients", "java", "README.md"))
 	must(t, err)
-	block := regexp.MustCompile("(?s)```" + language + ` \(TestJavaFrameworks runs it\)\n(.*?)` + "```").FindSubmatch(page)
+	block := regexp.MustCompile("(?s)```" + language + ` \(TestJavaAdaptersWorkInFrameworks runs it\)\n(.*?)` + "```").FindSubmatch(page)
 	if block == nil {
-		t.Fatalf("the README has no block in %s for TestJavaFrameworks", language)
+		t.Fatalf("the README has no block in %s for TestJavaAdaptersWorkInFrameworks", language)
 	}
 	return string(block[1])
 }
@@ -35,9 +36,9 @@ func TestJavaReadmeHasTheTestedDependency(t *testing.T) {
 	}
 }
 
-// TestJavaFrameworks runs the adapters, and the README's JUnit fixture, in an application with each JDK and each major version of the
-// frameworks.
-func TestJavaFrameworks(t *testing.T) {
+// TestJavaAdaptersWorkInFrameworks runs the adapters, and the README's JUnit fixture, in an application with each JDK
+// and each major version of the frameworks.
+func TestJavaAdaptersWorkInFrameworks(t *testing.T) {
 	tier.Require(t, tier.Full, "builds the Java client with an empty Maven repository")
 	requirePrograms(t, "mvn", "java")
 	t.Parallel()

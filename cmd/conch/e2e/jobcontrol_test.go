@@ -10,8 +10,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestJobControlAcrossAFailover monitors, pauses, resumes and removes jobs, and kills the Raft leader during the pause.
-func TestJobControlAcrossAFailover(t *testing.T) {
+// TestJobPauseAndResumeWorkAcrossLeaderFailover monitors, pauses, resumes and removes jobs, and kills the Raft leader during the pause.
+func TestJobPauseAndResumeWorkAcrossLeaderFailover(t *testing.T) {
 	tier.Require(t, tier.Full, "waits for several periods and a failover")
 	requireShell(t)
 	t.Parallel()

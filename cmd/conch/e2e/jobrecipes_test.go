@@ -19,9 +19,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestJobRecipes runs the recipes for jobs that TestDocumentation cannot type into a shell: crontabs, systemd units, a script's first
-// line, and the commands in tables and sentences.
-func TestJobRecipes(t *testing.T) {
+// TestDocumentedJobRecipesRun runs the recipes for jobs that TestDocumentation cannot type into a shell: crontabs, systemd units, a
+// script's first line, and the commands in tables and sentences.
+func TestDocumentedJobRecipesRun(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	requireShell(t)
 	t.Parallel()
@@ -34,7 +34,7 @@ func TestJobRecipes(t *testing.T) {
 			var test func(*recipe, string)
 			switch {
 			case strings.Contains(e.Text, "HEARTBEAT_URL"):
-				continue // TestHeartbeatRecipe runs this example.
+				continue // TestHeartbeatRecipePingsMonitorOnlyIfJobsAreHealthy runs this example.
 			case e.Language == "crontab" && strings.Contains(e.Text, "# conch:"):
 				test = (*recipe).runWithConchCron
 			case e.Language == "crontab":

@@ -13,8 +13,9 @@ import (
 	"github.com/conch-lock/conch/sdk/once"
 )
 
-// TestKeepStderr runs a failing command that writes more than a pipe holds, and leaves a process behind that keeps the pipe open.
-func TestKeepStderr(t *testing.T) {
+// TestKeepStderrForwardsAllOutputAndRecordsItsTail runs a failing command that writes more than a pipe holds, and leaves a process
+// behind that keeps the pipe open.
+func TestKeepStderrForwardsAllOutputAndRecordsItsTail(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	requireShell(t)
 	t.Parallel()
@@ -46,8 +47,9 @@ echo data; head -c 300000 /dev/zero | tr '\0' x >&2; echo ' disk full' >&2; exit
 	}
 }
 
-// TestKeepStderrOfALostRun ends the lock during the run, as --at-most does, but only after the command has written its text.
-func TestKeepStderrOfALostRun(t *testing.T) {
+// TestKeepStderrRecordsOutputOfRunThatLostItsLock ends the lock during the run, as --at-most does, but only after the command has
+// written its text.
+func TestKeepStderrRecordsOutputOfRunThatLostItsLock(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	requireShell(t)
 	t.Parallel()

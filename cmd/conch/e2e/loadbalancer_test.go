@@ -202,7 +202,7 @@ func TestHAProxyFollowsTheLeader(t *testing.T) {
 	}
 }
 
-func TestSidecarReportsExitOfItsParent(t *testing.T) {
+func TestElectWithoutCommandReportsExitOfParentProcess(t *testing.T) {
 	requireShell(t)
 	t.Parallel()
 	c := startCluster(t)

@@ -18,8 +18,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestLogIsWritableOnFullFileSystem checks that a node can still write to its log on a full file system. The other disk tests use ext4.
-func TestLogIsWritableOnFullFileSystem(t *testing.T) {
+// TestNodeCanWriteItsLogOnFullFileSystem checks that a node can still write to its log on a full file system. The other disk tests use
+// ext4.
+func TestNodeCanWriteItsLogOnFullFileSystem(t *testing.T) {
 	tier.Require(t, tier.CI, "needs root to mount a disk image")
 	testenv.RequireRoot(t, "it mounts a disk image")
 	t.Parallel()
@@ -84,8 +85,8 @@ func newDiskWith(t *testing.T, fileSystem string) *loopDisk {
 	return d
 }
 
-// TestTimeZonesWithoutFiles runs conch without the machine's time zone files, as in the container image.
-func TestTimeZonesWithoutFiles(t *testing.T) {
+// TestTimeZonesWorkWithoutSystemZoneinfo runs conch without the machine's time zone files, as in the container image.
+func TestTimeZonesWorkWithoutSystemZoneinfo(t *testing.T) {
 	tier.Require(t, tier.CI, "needs root to hide the time zone files")
 	testenv.RequireRoot(t, "it creates a mount namespace")
 	t.Parallel()

@@ -140,9 +140,9 @@ func waitForVoters(t *testing.T, client *sdk.Client, want int) []sdk.NodeStatus 
 	return nil
 }
 
-// TestRequestsToUnjoinedNode checks that a node that is no member yet rejects cluster operations with an error that makes clients
-// try another node.
-func TestRequestsToUnjoinedNode(t *testing.T) {
+// TestUnjoinedNodeRejectsClusterOperationsWithNoLeader checks that a node that is no member yet rejects cluster operations with an
+// error that makes clients try another node.
+func TestUnjoinedNodeRejectsClusterOperationsWithNoLeader(t *testing.T) {
 	t.Parallel()
 	nodes := prepareCluster(t).Nodes()
 	must(t, nodes[0].Start())

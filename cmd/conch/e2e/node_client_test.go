@@ -48,8 +48,9 @@ func TestNodeClientWithCluster(t *testing.T) {
 	runNodeTests(t, "node", "cluster/*.test.mjs", scriptEnv(startCluster(t)))
 }
 
-// TestNodeJobsWithReleasedNodes checks that everyMs works with nodes that lack PlanRun, and that the newer options say what they need.
-func TestNodeJobsWithReleasedNodes(t *testing.T) {
+// TestJavaScriptJobsWorkWithReleasedServers checks that everyMs works with nodes that lack PlanRun, and that the newer options say what
+// they need.
+func TestJavaScriptJobsWorkWithReleasedServers(t *testing.T) {
 	tier.Require(t, tier.Full, "starts a cluster of version 1.1.0")
 	t.Parallel()
 	c := prepareCluster(t)
@@ -66,8 +67,9 @@ assert((await conch.once("job", { everyMs }, () => {})).ran);
 `)
 }
 
-// TestNodeOldestVersion runs the tests of the Node client, and its package, on the oldest Node that package.json allows.
-func TestNodeOldestVersion(t *testing.T) {
+// TestNodeClientWorksOnOldestSupportedNodeJS runs the tests of the Node client, and its package, on the oldest Node that package.json
+// allows.
+func TestNodeClientWorksOnOldestSupportedNodeJS(t *testing.T) {
 	tier.Require(t, tier.Full, "installs Node 18 from conda-forge")
 	requirePrograms(t, "micromamba")
 	t.Parallel()
@@ -105,16 +107,17 @@ func installNodePackage(t *testing.T) string {
 	return dir
 }
 
-// TestNodePackage checks that the installed package works with require and import, and has the released names.
-func TestNodePackage(t *testing.T) {
+// TestNpmPackageWorksWithRequireAndImport checks that the installed package works with require and import, and has the released names.
+func TestNpmPackageWorksWithRequireAndImport(t *testing.T) {
 	tier.Require(t, tier.CI, "runs npm")
 	t.Parallel()
 	dir := installNodePackage(t)
 	mustRunProgram(t, dir, scriptEnv(startCluster(t)), "node", "program.cjs")
 }
 
-// TestNodePackageWithTools checks the installed package with Jest's default setup, and with each module setting of TypeScript.
-func TestNodePackageWithTools(t *testing.T) {
+// TestNpmPackageWorksWithJestAndTypeScript checks the installed package with Jest's default setup, and with each module setting of
+// TypeScript.
+func TestNpmPackageWorksWithJestAndTypeScript(t *testing.T) {
 	tier.Require(t, tier.Full, "installs Jest and TypeScript from npm")
 	t.Parallel()
 	dir := installNodePackage(t)

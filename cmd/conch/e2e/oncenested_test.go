@@ -8,8 +8,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestJobThatCallsItselfFails covers a script that still has its own conch once after its line has moved to conch cron.
-func TestJobThatCallsItselfFails(t *testing.T) {
+// TestNestedOnceOfSameJobFailsWithCronSchedule covers a script that still has its own conch once after its line has moved to conch cron.
+func TestNestedOnceOfSameJobFailsWithCronSchedule(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	requireShell(t)
 	t.Parallel()

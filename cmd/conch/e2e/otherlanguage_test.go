@@ -31,8 +31,9 @@ conch_lock(ARGV[0]) do |token, still_held|
 end
 `
 
-// TestRubyRecipe runs the recipe of clients/README.md under each fault. The next holder must start only after the worker has stopped.
-func TestRubyRecipe(t *testing.T) {
+// TestRubyRecipeStopsWorkerBeforeNextHolderStarts runs the recipe of clients/README.md under each fault. The next holder must start
+// only after the worker has stopped.
+func TestRubyRecipeStopsWorkerBeforeNextHolderStarts(t *testing.T) {
 	tier.Require(t, tier.Full, "needs Ruby, and waits for a TTL and lock delays")
 	requirePrograms(t, "ruby", "pgrep")
 	t.Parallel()

@@ -73,8 +73,9 @@ func (p *pipelineRun) runStep(step pipelineStep) {
 	}
 }
 
-// TestGitHubExample checks that a run releases the lock at its end, but not when it is cancelled while deploy.sh works.
-func TestGitHubExample(t *testing.T) {
+// TestGitHubExampleReleasesLockUnlessCancelledMidDeploy checks that a run releases the lock at its end, but not when it is cancelled
+// while deploy.sh works.
+func TestGitHubExampleReleasesLockUnlessCancelledMidDeploy(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster for one example")
 	requireShell(t)
 	t.Parallel()
@@ -115,8 +116,9 @@ func errorOfStat(path string) error {
 	return err
 }
 
-// TestGitLabExample runs two pipelines on runners with one slot each. The second lock job starts before the first deployment.
-func TestGitLabExample(t *testing.T) {
+// TestGitLabExampleCompletesCompetingPipelines runs two pipelines on runners with one slot each. The second lock job starts before the
+// first deployment.
+func TestGitLabExampleCompletesCompetingPipelines(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster for one example")
 	requireShell(t)
 	t.Parallel()

@@ -13,8 +13,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestPlanRunOverHTTP records a run in a second cell as a client without a cron parser would. The command must then skip that period.
-func TestPlanRunOverHTTP(t *testing.T) {
+// TestOnceSkipsPeriodRecordedThroughHTTPPlanRun records a run in a second cell as a client without a cron parser would. The command
+// must then skip that period.
+func TestOnceSkipsPeriodRecordedThroughHTTPPlanRun(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a node and a second cell")
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 1})

@@ -32,9 +32,9 @@ const (
 	noLogFlush   = 2
 )
 
-// TestPowerCut cuts the power of all nodes at once under load, and checks that every acknowledged write is present after
-// the restart.
-func TestPowerCut(t *testing.T) {
+// TestAcknowledgedWritesSurvivePowerCutOfAllNodes cuts the power of all nodes at once under load, and checks that every acknowledged
+// write is present after the restart.
+func TestAcknowledgedWritesSurvivePowerCutOfAllNodes(t *testing.T) {
 	tier.Require(t, tier.CI, "needs root to mount disk images")
 	t.Parallel()
 	c := prepareCluster(t)

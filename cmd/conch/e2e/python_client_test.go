@@ -49,8 +49,8 @@ func pythonWith(t *testing.T, module string) string {
 	return ""
 }
 
-// TestPythonClient runs the tests of the Python client's own logic.
-func TestPythonClient(t *testing.T) {
+// TestPythonClientPassesPytestSuite runs the tests of the Python client's own logic.
+func TestPythonClientPassesPytestSuite(t *testing.T) {
 	t.Parallel()
 	python := pythonWith(t, "pytest")
 	t.Run("quick", func(t *testing.T) { runPytest(t, python, "not slow and not full") })
@@ -60,9 +60,9 @@ func TestPythonClient(t *testing.T) {
 	})
 }
 
-// TestPythonVersions runs all of those tests on the oldest Python that the package allows, and on a recent one with Celery
-// and FastAPI. Both have gevent.
-func TestPythonVersions(t *testing.T) {
+// TestPythonClientWorksOnOldestAndRecentPython runs all of those tests on the oldest Python that the package allows, and on a recent
+// one with Celery and FastAPI. Both have gevent.
+func TestPythonClientWorksOnOldestAndRecentPython(t *testing.T) {
 	tier.Require(t, tier.Full, "installs Python from conda-forge")
 	requirePrograms(t, "micromamba")
 	t.Parallel()
@@ -96,8 +96,9 @@ assert conch.once("job", lambda *_: None, every=3600)
 `)
 }
 
-// TestPythonPackage installs the package from a git URL and in editable mode, and uses it outside the repository.
-func TestPythonPackage(t *testing.T) {
+// TestPythonPackageInstallsFromGitAndInEditableMode installs the package from a git URL and in editable mode, and uses it outside the
+// repository.
+func TestPythonPackageInstallsFromGitAndInEditableMode(t *testing.T) {
 	tier.Require(t, tier.CI, "runs pip")
 	requirePrograms(t, "git")
 	t.Parallel()

@@ -9,15 +9,17 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestClientsUnderGevent runs the cases of clients/cases.txt with the Python client, after gevent has patched everything.
-func TestClientsUnderGevent(t *testing.T) {
+// TestClientsConformanceCasesPassInPythonUnderGevent runs the cases of clients/cases.txt with the Python client, after gevent has
+// patched everything.
+func TestClientsConformanceCasesPassInPythonUnderGevent(t *testing.T) {
 	tier.Require(t, tier.CI, "installs gevent, and runs all client cases again")
 	t.Parallel()
 	runPatchedClientSuite(t, installFromPyPI(t, "gevent"), "gevent")
 }
 
-// TestPythonRuntimes runs the Python client under every runtime that its README names, with the newest gevent and eventlet.
-func TestPythonRuntimes(t *testing.T) {
+// TestPythonClientWorksUnderEveryDocumentedRuntime runs the Python client under every runtime that its README names, with the newest
+// gevent and eventlet.
+func TestPythonClientWorksUnderEveryDocumentedRuntime(t *testing.T) {
 	tier.Require(t, tier.Full, "installs gevent and eventlet, and waits for locks to expire")
 	t.Parallel()
 	python := installFromPyPI(t, "gevent", "eventlet", "pytest")

@@ -17,9 +17,9 @@ import (
 	"github.com/conch-lock/conch/sdk/once"
 )
 
-// TestReleasedCallersShareACronJob has a released conch once with --every and today's with --cron call the same jobs, on the released
-// server and on today's.
-func TestReleasedCallersShareACronJob(t *testing.T) {
+// TestReleasedAndCurrentOnceCommandsShareCronJob has a released conch once with --every and today's with --cron call the same jobs, on
+// the released server and on today's.
+func TestReleasedAndCurrentOnceCommandsShareCronJob(t *testing.T) {
 	t.Parallel()
 	for _, r := range released.All {
 		if r.Level < 4 {

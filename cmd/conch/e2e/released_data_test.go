@@ -11,9 +11,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestReleasedData kills a node of each release, and opens its data directory with the current binary. All data must be
-// present: permissions, jobs, history and held locks.
-func TestReleasedData(t *testing.T) {
+// TestCurrentBinaryReadsDataDirectoryOfEachRelease kills a node of each release, and opens its data directory with the current binary.
+// All data must be present: permissions, jobs, history and held locks.
+func TestCurrentBinaryReadsDataDirectoryOfEachRelease(t *testing.T) {
 	t.Parallel()
 	for _, r := range released.All {
 		t.Run(r.Commit, func(t *testing.T) {

@@ -12,9 +12,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestReleasedProgramsWithDeclaredJobs checks what the programs of each release since 1.1.0 do with the record fields declared and
+// TestReleasedProgramsHandleNewJobRecordFields checks what the programs of each release since 1.1.0 do with the record fields declared and
 // replaced, which they do not know.
-func TestReleasedProgramsWithDeclaredJobs(t *testing.T) {
+func TestReleasedProgramsHandleNewJobRecordFields(t *testing.T) {
 	tier.Require(t, tier.Full, "starts the commands, clients and servers of two releases")
 	t.Parallel()
 	for _, r := range released.All {

@@ -25,12 +25,13 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-// frontendCell serves ZooKeeper, Redis and Terraform in TestReleasedFrontendData. The cell default serves etcd and Consul.
+// frontendCell serves ZooKeeper, Redis and Terraform in TestCurrentBinaryServesFrontendDataWrittenByRelease. The cell default serves
+// etcd and Consul.
 const frontendCell = "frontends"
 
-// TestReleasedFrontendData has a release write data through every frontend into two cells. Today's binary must return the
-// same data through the same frontends, whether it starts from the log, from snapshots or from backups.
-func TestReleasedFrontendData(t *testing.T) {
+// TestCurrentBinaryServesFrontendDataWrittenByRelease has a release write data through every frontend into two cells. Today's binary
+// must return the same data through the same frontends, whether it starts from the log, from snapshots or from backups.
+func TestCurrentBinaryServesFrontendDataWrittenByRelease(t *testing.T) {
 	t.Parallel()
 	for _, r := range released.All {
 		if r.Level >= 4 { // earlier releases have neither cells nor most of the frontends

@@ -125,7 +125,7 @@ func findDifferences(at string, then, now any) (out []string) {
 var sqlRoutine = regexp.MustCompile(`CREATE OR REPLACE (FUNCTION|PROCEDURE) .*`)
 
 // findMissingRoutines returns the routines of a released SQL script that the current script does not create with the same signature.
-// TestReleasedFenceScript compares their behaviour in PostgreSQL.
+// TestReleasedFenceSchemaSurvivesUpgradeAndRollback compares their behaviour in PostgreSQL.
 func findMissingRoutines(at, then, now string) (out []string) {
 	routines := sqlRoutine.FindAllString(then, -1)
 	if len(routines) == 0 {

@@ -90,9 +90,9 @@ var latentFaults = []latentFault{
 // ciRestartDrillRows are the rows that run before the full tier.
 var ciRestartDrillRows = []string{"wrong-peer-certificate on n3", "rejected-certificate on n3"}
 
-// TestRollingRestartDrill runs the loop from "Restart a node" in the docs, with each fault on each node. The loop has to stop before the
-// quorum is lost, or to finish. No lock may be lost.
-func TestRollingRestartDrill(t *testing.T) {
+// TestDocumentedRollingRestartKeepsQuorumAndLocksUnderFaults runs the loop from "Restart a node" in the docs, with each fault on each
+// node. The loop has to stop before the quorum is lost, or to finish. No lock may be lost.
+func TestDocumentedRollingRestartKeepsQuorumAndLocksUnderFaults(t *testing.T) {
 	tier.Require(t, tier.CI, "restarts nodes")
 	t.Parallel()
 	loop := documentedRestartLoop(t)

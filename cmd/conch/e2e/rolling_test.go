@@ -15,10 +15,10 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestRollingRestart restarts the nodes one by one, each as soon as conch status shows that all nodes are healthy. Some
-// nodes are killed, so they cannot announce their exit. The restarted node must be serving by then, so that stopping the
-// next node leaves a quorum.
-func TestRollingRestart(t *testing.T) {
+// TestStatusReportsRestartedNodeHealthyOnlyWhenReady restarts the nodes one by one, each as soon as conch status shows that all nodes
+// are healthy. Some nodes are killed, so they cannot announce their exit. The restarted node must be serving by then, so that stopping
+// the next node leaves a quorum.
+func TestStatusReportsRestartedNodeHealthyOnlyWhenReady(t *testing.T) {
 	tier.Require(t, tier.CI, "restarts nodes with 24 MiB of data")
 	t.Parallel()
 	c := startCluster(t)

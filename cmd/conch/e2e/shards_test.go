@@ -142,7 +142,7 @@ func (g *shardGroup) checkJoinAndStop(flags ...string) {
 	g.awaitOwners("b", "b", "b", "b")
 }
 
-func TestShardsWithAuthenticationInACell(t *testing.T) {
+func TestShardWorkersNeedPermissionInAuthenticatedCell(t *testing.T) {
 	tier.Require(t, tier.CI, "it starts a node and several workers")
 	t.Parallel()
 	g := newShardGroup(t, startSingleNode(t))
@@ -211,7 +211,7 @@ func TestShardThatIgnoresSIGTERMIsKilledBeforeItMoves(t *testing.T) {
 	}
 }
 
-func TestKilledGuardStopsOnlyItsShard(t *testing.T) {
+func TestKillingShardSupervisorProcessStopsOnlyThatShard(t *testing.T) {
 	tier.Require(t, tier.CI, "it starts a node and several workers")
 	t.Parallel()
 	g := newShardGroup(t, startSingleNode(t))
@@ -231,7 +231,7 @@ func TestKilledGuardStopsOnlyItsShard(t *testing.T) {
 	waitFor(t, "the end of the killed worker's processes", func() bool { return !g.isRunning(other.child) })
 }
 
-func TestShardStaysWhileAnUnstoppableProcessRuns(t *testing.T) {
+func TestShardDoesNotMoveWhileUnkillableProcessRuns(t *testing.T) {
 	tier.Require(t, tier.CI, "it starts a node and several workers")
 	testenv.RequireRoot(t, "it starts a process of another user")
 	t.Parallel()
@@ -259,7 +259,7 @@ func TestShardStaysWhileAnUnstoppableProcessRuns(t *testing.T) {
 	g.awaitLog("b", "gained with token")
 }
 
-func TestUnhealthyWorkerLeavesItsGroup(t *testing.T) {
+func TestUnhealthyWorkerGivesUpItsShards(t *testing.T) {
 	tier.Require(t, tier.CI, "it starts a node and several workers")
 	t.Parallel()
 	g := newShardGroup(t, startSingleNode(t))

@@ -146,12 +146,12 @@ func (s *siteCluster) loseEachSite(healed func(), link func(a, b int) wan.Link) 
 	healed()
 }
 
-func TestThreeZonesSurviveTheLossOfEach(t *testing.T) {
+func TestThreeZoneClusterSurvivesLossOfAnyOneZone(t *testing.T) {
 	s := startLayout(t, "Three zones of a region", 3)
 	s.loseEachSite(func() {}, func(int, int) wan.Link { return wan.Link{Latency: time.Millisecond} })
 }
 
-func TestTieBreakerKeepsEitherSiteRunning(t *testing.T) {
+func TestTwoSitesWithTieBreakerSurviveLossOfEitherSite(t *testing.T) {
 	const far = 2
 	s := startLayout(t, "Two sites and a distant tie-breaker", far)
 	leadersReturn := func() {
@@ -168,7 +168,7 @@ func TestTieBreakerKeepsEitherSiteRunning(t *testing.T) {
 	})
 }
 
-func TestRecoverySiteContinuesWithoutTheFirstRegion(t *testing.T) {
+func TestClusterIsRecoveredAtRecoverySiteAfterRegionLoss(t *testing.T) {
 	const heading, recovery = "A recovery site", 3
 	s := startLayout(t, heading, recovery)
 	n4 := s.Nodes()[recovery]

@@ -49,9 +49,9 @@ func countInLog(t *testing.T, n *cluster.Node, text string) int {
 	return bytes.Count(log, []byte(text))
 }
 
-// TestLargeWritesOnSlowLinks writes the largest value from every site, with TLS, authentication and default timeouts, while every
-// site holds a lock in that cell and in another.
-func TestLargeWritesOnSlowLinks(t *testing.T) {
+// TestLargeWritesOnSlowLinksCauseNoLeaderChangeOrLockLoss writes the largest value from every site, with TLS, authentication and
+// default timeouts, while every site holds a lock in that cell and in another.
+func TestLargeWritesOnSlowLinksCauseNoLeaderChangeOrLockLoss(t *testing.T) {
 	tier.Require(t, tier.Full, "needs an idle machine, because any pause causes an election")
 	s := prepareSites(t, 3, wan.Link{Latency: 75 * time.Millisecond, BitsPerSecond: 10e6, Loss: 0.001})
 	s.enableTLS()
@@ -126,8 +126,9 @@ func TestSlowLargeWriteIsLogged(t *testing.T) {
 	})
 }
 
-// TestLargeWritesBesideReleasedNodes replicates large values in both directions between nodes with and without a bulk connection.
-func TestLargeWritesBesideReleasedNodes(t *testing.T) {
+// TestLargeWritesReplicateBetweenReleasedAndCurrentNodes replicates large values in both directions between nodes with and without a
+// bulk connection.
+func TestLargeWritesReplicateBetweenReleasedAndCurrentNodes(t *testing.T) {
 	tier.Require(t, tier.CI, "builds the latest release")
 	old := released.Newest().NeedProgram(t)
 	s := prepareSites(t, 3, wan.Link{Latency: 15 * time.Millisecond})
@@ -155,7 +156,7 @@ func TestLargeWritesBesideReleasedNodes(t *testing.T) {
 // farLink is twice the supported distance. With TLS, a probe over it takes 1.2 s.
 var farLink = wan.Link{Latency: 150 * time.Millisecond}
 
-func TestSecondRestoredClusterStopsAtADistance(t *testing.T) {
+func TestSeparatelyRestoredNodeRefusesToStartOverSlowLink(t *testing.T) {
 	tier.Require(t, tier.CI, "restores a backup at two sites")
 	s := prepareSites(t, 3, wan.Link{})
 	t.Parallel()
@@ -172,7 +173,7 @@ func TestSecondRestoredClusterStopsAtADistance(t *testing.T) {
 	checkStopsAtStartup(t, s.Nodes()[1], "belongs to a separate cluster")
 }
 
-func TestCopiedNodeStopsAtADistance(t *testing.T) {
+func TestClonedNodeRefusesToStartOverSlowLink(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a copy of a node at a fourth site")
 	s := prepareSites(t, 4, wan.Link{})
 	t.Parallel()

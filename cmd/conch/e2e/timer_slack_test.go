@@ -13,9 +13,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestTimerSlack checks that every thread of a server has the timer slack that halves its wakeups, and that the server is
-// still the process that was started.
-func TestTimerSlack(t *testing.T) {
+// TestServerSetsTimerSlackOnEveryThread checks that every thread of a server has the timer slack that halves its wakeups, and that the
+// server is still the process that was started.
+func TestServerSetsTimerSlackOnEveryThread(t *testing.T) {
 	tier.Require(t, tier.CI, "needs root to read the timer slack of another process")
 	testenv.RequireRoot(t, "it reads the timer slack of another process")
 	t.Parallel()

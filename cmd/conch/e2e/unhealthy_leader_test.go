@@ -11,8 +11,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestUnhealthyLastLeaderIsReported compares a planned stop with a failed health check, after which the service has no primary.
-func TestUnhealthyLastLeaderIsReported(t *testing.T) {
+// TestElectionLeftLeaderlessByFailedHealthCheckIsReported compares a planned stop with a failed health check, after which the service
+// has no primary.
+func TestElectionLeftLeaderlessByFailedHealthCheckIsReported(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t)
 	ctx, client := timeoutContext(t, 2*time.Minute), dialCluster(t, c)

@@ -91,8 +91,9 @@ func (z *zonedCluster) waitForCheck(code int, text string) {
 	}
 }
 
-// TestLossOfEachZone checks that every cell grants locks without any one zone, whenever the health check has passed.
-func TestLossOfEachZone(t *testing.T) {
+// TestEveryCellGrantsLocksAfterLossOfAnyOneZone checks that every cell grants locks without any one zone, whenever the health check has
+// passed.
+func TestEveryCellGrantsLocksAfterLossOfAnyOneZone(t *testing.T) {
 	tier.Require(t, tier.CI, "kills the nodes of three zones in turn")
 	t.Parallel()
 	z := newZonedCluster(t, "", "a", "b", "c", "a", "c", "recovery")
@@ -149,8 +150,9 @@ func TestLeaderReturnsToLeaderZone(t *testing.T) {
 	z.waitForCheck(0, "leadership returns to zone b")
 }
 
-// TestZonesAcrossRestarts checks that a node remembers the zone of a member that is down, and works beside the latest release.
-func TestZonesAcrossRestarts(t *testing.T) {
+// TestMemberZonesSurviveRestartAndWorkWithReleasedNodes checks that a node remembers the zone of a member that is down, and works
+// beside the latest release.
+func TestMemberZonesSurviveRestartAndWorkWithReleasedNodes(t *testing.T) {
 	tier.Require(t, tier.CI, "restarts nodes, and builds the latest release")
 	t.Parallel()
 	previous := released.Newest().NeedProgram(t)

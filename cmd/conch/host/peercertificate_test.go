@@ -49,7 +49,7 @@ func expectError(t *testing.T, what string, err error, want string) {
 	}
 }
 
-func TestOnlyBootstrapFailsForRejectedCertificate(t *testing.T) {
+func TestMismatchedPeerCertificateFailsOnlyMultiNodeBootstrap(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*Spec)
 		want   string
@@ -83,14 +83,14 @@ func TestUnknownCADoesNotPreventBootstrap(t *testing.T) {
 	expectError(t, "likely rejection", s.likelyRejection(), "add its CA to --cacert")
 }
 
-func TestJoiningNodeDoesNotKnowItsHost(t *testing.T) {
+func TestCertificateHostCheckIsSkippedForJoiningNode(t *testing.T) {
 	s := newSpec(t, "nodes-ca.pem")
 	s.Join, s.InitialCluster = true, []config.Node{{Name: "n1", Peer: "127.0.0.1:1"}}
 	expectError(t, "likely rejection", s.likelyRejection(), "")
 }
 
 // conch certs create fails while the old files exist, and creates a new CA in any other directory.
-func TestRemedyKeepsTheCA(t *testing.T) {
+func TestCertificateErrorSuggestsReissuingWithSameCA(t *testing.T) {
 	s := newSpec(t, "nodes-ca.pem")
 	s.Cluster = "production"
 	expectError(t, "bootstrap", s.CheckBootstrap(), "move n1.pem and n1.key out of the CA's directory DIR, and run conch certs create")
@@ -107,7 +107,7 @@ func (n readinessStub) Leader() string { return n.leader }
 
 func (n readinessStub) Ready() <-chan struct{} { return n.ready }
 
-func TestCertificateIsBlamedUntilNodeIsReady(t *testing.T) {
+func TestCertificateProblemIsReportedFromTimeoutUntilNodeIsReady(t *testing.T) {
 	check, node := &certificateCheck{spec: newSpec(t, "nodes-ca.pem")}, readinessStub{ready: make(chan struct{})}
 	check.spec.Cluster = "production"
 	check.started.Store(&startedNode{node, time.Now().Add(time.Hour)})
@@ -119,7 +119,7 @@ func TestCertificateIsBlamedUntilNodeIsReady(t *testing.T) {
 }
 
 // A single node can lead long before it is ready, as when it replays a large log.
-func TestCertificateOfLeaderIsNotBlamed(t *testing.T) {
+func TestCertificateProblemIsNotReportedOnLeader(t *testing.T) {
 	check := &certificateCheck{spec: newSpec(t, "clients-ca.pem")}
 	for leader, want := range map[string]string{"n1": "", "n2": "add its CA"} {
 		check.started.Store(&startedNode{readinessStub{leader: leader}, time.Now().Add(-peerContactTimeout)})

@@ -18,7 +18,7 @@ func environment(entries ...string) Getenv {
 	}
 }
 
-func TestSourcesOfSettingsTakePrecedenceInOrder(t *testing.T) {
+func TestConfigPrefersFenceURLThenDatabaseURLThenPGHOST(t *testing.T) {
 	t.Setenv("PGHOST", "third")
 	for _, c := range []struct {
 		env  []string
@@ -99,7 +99,7 @@ func TestNestedFenceTokensAreJoined(t *testing.T) {
 	}
 }
 
-func TestCommandKeepsItsOptionsWithoutTheOuterToken(t *testing.T) {
+func TestCommandEnvReplacesOnlyTheTokenInPGOPTIONS(t *testing.T) {
 	for _, c := range []struct {
 		options        string
 		acceptsOptions bool

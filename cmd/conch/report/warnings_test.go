@@ -111,8 +111,8 @@ func TestQuorumLossWarningNamesMissingNodes(t *testing.T) {
 	}
 }
 
-// TestNoFailureToleranceIsShownWithoutLeader checks that the status of a cell without a leader does not say how many more nodes may fail.
-func TestNoFailureToleranceIsShownWithoutLeader(t *testing.T) {
+// TestStatusOmitsFailureToleranceWithoutLeader checks that the status of a cell without a leader does not say how many more nodes may fail.
+func TestStatusOmitsFailureToleranceWithoutLeader(t *testing.T) {
 	s := sdk.Status{
 		Nodes: []sdk.NodeStatus{{Name: "n1", Role: "candidate", State: "leaderless"}},
 		Looks: []sdk.Look{{What: "node", Name: "n1"}},
@@ -122,9 +122,9 @@ func TestNoFailureToleranceIsShownWithoutLeader(t *testing.T) {
 	}
 }
 
-// TestStatusOfANewCluster checks that the status says that a cell has no nodes yet, and does not wrap a command over two
+// TestStatusSaysThatClusterIsNotFormedYet checks that the status says that a cell has no nodes yet, and does not wrap a command over two
 // lines.
-func TestStatusOfANewCluster(t *testing.T) {
+func TestStatusSaysThatClusterIsNotFormedYet(t *testing.T) {
 	var out strings.Builder
 	if err := New(&out, false).Status(sdk.Status{Cell: "default", Exposed: "10.0.0.1:7654"}); err != nil {
 		t.Fatal(err)
@@ -136,8 +136,8 @@ func TestStatusOfANewCluster(t *testing.T) {
 	}
 }
 
-// TestLevelOnlyDuringUpgrade checks that the status mentions the feature level only while an upgrade is pending.
-func TestLevelOnlyDuringUpgrade(t *testing.T) {
+// TestStatusShowsFeatureLevelOnlyDuringUpgrade checks that the status mentions the feature level only while an upgrade is pending.
+func TestStatusShowsFeatureLevelOnlyDuringUpgrade(t *testing.T) {
 	nodes := []sdk.NodeStatus{{Name: "n1", Healthy: true}}
 	for _, tt := range []struct {
 		status sdk.Status

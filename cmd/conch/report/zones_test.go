@@ -7,7 +7,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-func TestStatusWithZones(t *testing.T) {
+func TestStatusShowsZonesAndZoneConfigurationNotes(t *testing.T) {
 	for want, change := range map[string]func(s *sdk.Status){
 		"n2 follower healthy b 0.4ms n3 follower healthy a 81ms":               func(*sdk.Status) {},
 		"zones are not in use until every voter has one: start n2 with --zone": func(s *sdk.Status) { s.Nodes[1].Zone = "" },

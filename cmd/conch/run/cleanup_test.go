@@ -31,9 +31,9 @@ func rejectFor[Q interface {
 	})
 }
 
-// TestExitWaitsForTheCancellation covers a request that gets no response within --timeout. conch must wait for the
+// TestExitWaitsForCancellationOfTimedOutRequest covers a request that gets no response within --timeout. conch must wait for the
 // request's cancellation, and name the lock if the cancellation is not confirmed.
-func TestExitWaitsForTheCancellation(t *testing.T) {
+func TestExitWaitsForCancellationOfTimedOutRequest(t *testing.T) {
 	const warning = `"x" may stay held for up to 1h0m0s`
 	for name, run := range map[string]func(*testing.T, *Program, Request) error{
 		"lock": func(t *testing.T, a *Program, r Request) error {
@@ -140,7 +140,7 @@ func TestFailedDetachReleasesTheLock(t *testing.T) {
 	})
 }
 
-func TestLockThatCannotBePrintedIsNotBlocked(t *testing.T) {
+func TestLockIsFreedDespiteMinimumHoldIfOutputFails(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := memcell.NewNode(t, time.Now())
 		a := newTestProgram(c, func(string) {})
@@ -154,7 +154,7 @@ func TestLockThatCannotBePrintedIsNotBlocked(t *testing.T) {
 	})
 }
 
-func TestOnceWarnsOfAStartThatMayBeRecorded(t *testing.T) {
+func TestOnceWarnsThatUnstartedRunMayCountAsStarted(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var said string
 		c := memcell.NewNode(t, time.Now())

@@ -46,9 +46,9 @@ func TestUnstoppableProcessIsReportedDespiteQuiet(t *testing.T) {
 	}
 }
 
-// TestLockDelayCoversTheEndOfTheCommand checks that the default lock delay covers the time that the command may take to
+// TestLockDelayCoversTimeForCommandToExit checks that the default lock delay covers the time that the command may take to
 // exit, and that a shorter lock delay gives the command less time.
-func TestLockDelayCoversTheEndOfTheCommand(t *testing.T) {
+func TestLockDelayCoversTimeForCommandToExit(t *testing.T) {
 	for _, tt := range []struct {
 		flags        string
 		delay, grace time.Duration
@@ -77,9 +77,9 @@ func TestLockDelayCoversTheEndOfTheCommand(t *testing.T) {
 	}
 }
 
-// TestKillDeadlineAfterLoss checks that the command's time to exit counts from the deadline if the deadline has
+// TestKillTimeoutCountsFromLeaseDeadlineAfterLockLoss checks that the command's time to exit counts from the deadline if the deadline has
 // passed, however late that is noticed. A leader that has resigned gets the full --kill-after.
-func TestKillDeadlineAfterLoss(t *testing.T) {
+func TestKillTimeoutCountsFromLeaseDeadlineAfterLockLoss(t *testing.T) {
 	r := &Request{KillAfter: time.Minute}
 	for _, tt := range []struct {
 		name     string
@@ -114,7 +114,7 @@ func newTestHolder(t *testing.T, cmd ...string) (*memcell.Node, *holder) {
 	return c, &holder{waiter: p, tenure: l, lockDelay: r.effectiveLockDelay()}
 }
 
-func TestCommandDoesNotStartAfterLoss(t *testing.T) {
+func TestCommandDoesNotStartAfterLockIsLost(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "started")
 	c, s := newTestHolder(t, "touch", file)
 	c.End(c.Sessions()...)
@@ -140,7 +140,7 @@ func (o overdueTenure) Deadline() time.Time {
 	return o.Tenure.Deadline()
 }
 
-func TestDeadlineStopsTheCommand(t *testing.T) {
+func TestCommandIsKilledAfterLeaseDeadline(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "runs")
 	_, s := newTestHolder(t, "sh", "-c", `trap "" TERM; touch "$0"; while :; do sleep 0.01; done`, file)
 	s.tenure, s.request.TTL = overdueTenure{s.tenure, file}, sdk.MinTTL // With the minimum TTL, the deadline is checked frequently.

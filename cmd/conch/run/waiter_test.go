@@ -140,8 +140,8 @@ func TestWaitContinuesThroughAnOutage(t *testing.T) {
 	}
 }
 
-// TestRequeuedRequestWaitsOnlyForRemainder checks that a request that is queued again waits only for the remainder of --wait.
-func TestRequeuedRequestWaitsOnlyForRemainder(t *testing.T) {
+// TestRequeuedRequestWaitsOnlyForRemainingWaitTime checks that a request that is queued again waits only for the remainder of --wait.
+func TestRequeuedRequestWaitsOnlyForRemainingWaitTime(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		_, p := newTestWaiter(t, &Request{Wait: time.Minute, HasWait: true}, func(string) {})
 		var waits []time.Duration
@@ -354,9 +354,9 @@ func TestGrantThatRacesASignalIsReleased(t *testing.T) {
 	})
 }
 
-// TestOnlyEarlierCandidateRetriesDuringOutage checks that a candidate that has campaigned before retries while the cluster is
+// TestCandidateRetriesInOutageOnlyIfItCampaignedBefore checks that a candidate that has campaigned before retries while the cluster is
 // unavailable, and that a new candidate gives up.
-func TestOnlyEarlierCandidateRetriesDuringOutage(t *testing.T) {
+func TestCandidateRetriesInOutageOnlyIfItCampaignedBefore(t *testing.T) {
 	for _, err := range []error{sdk.ErrUnreachable, sdk.ErrNoLeader, context.DeadlineExceeded} {
 		if !shouldCampaignAgain(err, true) || shouldCampaignAgain(err, false) {
 			t.Errorf("shouldCampaignAgain(%v) = %t after an earlier campaign and %t without one, want true and false",

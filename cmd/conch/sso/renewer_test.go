@@ -83,7 +83,7 @@ func TestValidTokenIsUsedWhileProviderHangs(t *testing.T) {
 	}
 }
 
-func TestExitWaitsForSentRefreshToken(t *testing.T) {
+func TestExitWaitsForInFlightTokenRenewal(t *testing.T) {
 	p, file := savedLogin(t, time.Hour)
 	received, respond := make(chan struct{}), make(chan struct{})
 	p.Before = func(r *http.Request) {

@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// TestExpensiveRequestIsChargedPerStep checks that an expensive request is served and is charged as one request per step, and that
-// later requests wait for at most a minute.
-func TestExpensiveRequestIsChargedPerStep(t *testing.T) {
+// TestRateLimitChargesExpensiveRequestAsSeveralRequests checks that an expensive request is served and is charged as one request per
+// step, and that later requests wait for at most a minute.
+func TestRateLimitChargesExpensiveRequestAsSeveralRequests(t *testing.T) {
 	b := &quota{tenant: tenant{name: "team-a/"}}
 	b.setRate(10)
 	s, now := &quotaChain{quotas: []*quota{b}}, time.Unix(1000, 0)

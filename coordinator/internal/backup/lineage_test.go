@@ -10,8 +10,8 @@ import (
 	"github.com/conch-lock/conch/raftnode/snapshot"
 )
 
-// TestScannedLineageMatchesLoadedState checks that the scan of a state finds the same lineage as loading the state, at every level.
-func TestScannedLineageMatchesLoadedState(t *testing.T) {
+// TestScanningAndLoadingStateFindSameLineage checks that the scan of a state finds the same lineage as loading the state, at every level.
+func TestScanningAndLoadingStateFindSameLineage(t *testing.T) {
 	check := func(name string, file []byte) {
 		b, err := ReadBackup(name, bytes.NewReader(file))
 		if err != nil {

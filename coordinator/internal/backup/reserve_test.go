@@ -12,7 +12,7 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-func TestRestoreIntoUnfinishedDirectory(t *testing.T) {
+func TestRestoreOverwritesOnlyLeftoversOfInterruptedRestore(t *testing.T) {
 	m := smallCell(t)
 	file := backupFile(t, rowsOf(m), Describe(m, "conch", machine.DefaultCell, "n1"))
 	unfinished := []string{raftnode.RestoringFile, lockFile, "cells/default/log/1", "uploads/1"}
@@ -52,7 +52,7 @@ func TestRestoreIntoUnfinishedDirectory(t *testing.T) {
 	}
 }
 
-func TestFailedRestoreLeavesNothing(t *testing.T) {
+func TestFailedRestoreLeavesNoFiles(t *testing.T) {
 	cfg, failure := RestoreConfig{DataDir: filepath.Join(t.TempDir(), "data")}, errors.New("truncated")
 	err := cfg.Reserve(func() error {
 		if _, err := os.Stat(filepath.Join(cfg.DataDir, raftnode.RestoringFile)); err != nil {

@@ -62,8 +62,8 @@ func TestCorruptUploadIsRejectedAndRemoved(t *testing.T) {
 	}
 }
 
-// TestUploadAboveClusterLevel checks that a backup is accepted only once the cluster has reached the backup's level.
-func TestUploadAboveClusterLevel(t *testing.T) {
+// TestUploadAboveClusterFeatureLevelIsRejected checks that a backup is accepted only once the cluster has reached the backup's level.
+func TestUploadAboveClusterFeatureLevelIsRejected(t *testing.T) {
 	m := smallCell(t)
 	file := backupFile(t, rowsOf(m), Describe(m, "conch", machine.DefaultCell, "n1"))
 	bubble.Test(t, func(t *testing.T) {

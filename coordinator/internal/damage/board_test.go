@@ -13,7 +13,7 @@ const node, otherNode raftnode.NodeID = 7 << 32, 8 << 32
 
 var hungDisk = []Finding{{Kind: health.DamageDiskHung, Text: "the disk has not responded"}}
 
-func TestBoardKeepsRecentAnnouncements(t *testing.T) {
+func TestDamageReportsOfNodesAreKeptUntilRepairOrExpiry(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var b Board
 		b.Receive(node, Announcement(hungDisk))

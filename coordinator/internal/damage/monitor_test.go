@@ -55,7 +55,7 @@ func (n *testNode) create(t *testing.T, path, content string) disk.File {
 	return file
 }
 
-func TestDamageToDataDirectory(t *testing.T) {
+func TestMonitorDetectsDeletedTruncatedOrReplacedFiles(t *testing.T) {
 	for name, c := range map[string]struct {
 		damage    func(n *testNode) error
 		want      string
@@ -123,7 +123,7 @@ func TestWriteCheckWorksWithMandatoryLocks(t *testing.T) {
 	}
 }
 
-func TestOwnChangesAreNoDamage(t *testing.T) {
+func TestMonitorIgnoresFileChangesByTheNodeItself(t *testing.T) {
 	n := newTestNode(t)
 	next := filepath.Join(filepath.Dir(n.logPath), "2.wal")
 	for step, change := range []func() error{
@@ -146,7 +146,7 @@ func TestOwnChangesAreNoDamage(t *testing.T) {
 	}
 }
 
-func TestRepairEndsTheReport(t *testing.T) {
+func TestDamageReportClearsWhenDataDirIsMovedBack(t *testing.T) {
 	n := newTestNode(t)
 	must(t, os.Rename(n.root, n.root+".moved"))
 	n.checkDirectory()
@@ -168,7 +168,7 @@ type failingFS struct {
 
 func (f failingFS) Open(string) (disk.File, error) { return nil, f.err }
 
-func TestUnwritableDisk(t *testing.T) {
+func TestReadOnlyAndIOErrorsMarkDiskUnwritable(t *testing.T) {
 	for err, want := range map[syscall.Errno]bool{syscall.EROFS: true, syscall.EIO: true, syscall.ENOSPC: false, syscall.EMFILE: false} {
 		m := NewMonitor(Config{FS: failingFS{err: err}, DataDir: "data"})
 		m.checkWritable()
@@ -179,7 +179,7 @@ func TestUnwritableDisk(t *testing.T) {
 	}
 }
 
-func TestRejectedCertificatesAffectNoCell(t *testing.T) {
+func TestCertificateErrorIsReportedWithoutMarkingCellsDamaged(t *testing.T) {
 	m := NewMonitor(Config{FS: disk.OS{}, CertificateError: func() error { return errors.New(strings.Repeat("ü", maxTextBytes)) }})
 	_, now := m.update(false)
 	if len(now) != 1 {

@@ -70,7 +70,7 @@ func TestInvalidRecordHidesNoOtherJob(t *testing.T) {
 	}
 }
 
-func TestReaderDoesNotWaitForHiddenRecord(t *testing.T) {
+func TestReadDoesNotWaitForParsingOfOtherTeamsRecord(t *testing.T) {
 	node, x := newIndex(t)
 	node.Put("once/team-a/slow", succeeded, 0)
 	node.Put("once/team-b/backup", succeeded, 0)
@@ -84,7 +84,7 @@ func TestReaderDoesNotWaitForHiddenRecord(t *testing.T) {
 	})
 }
 
-func TestSlowPathLeavesTimeForOtherPaths(t *testing.T) {
+func TestSlowRecordsOfOneTeamDoNotStarveOtherTeams(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var tasks []parseTask
 		for _, path := range []string{"slow/", "team-z/"} {
@@ -110,7 +110,7 @@ func TestSlowPathLeavesTimeForOtherPaths(t *testing.T) {
 	})
 }
 
-func TestSnapshotSaysWhatIsMissing(t *testing.T) {
+func TestSnapshotReportsUnparsedTruncatedAndStaleResults(t *testing.T) {
 	node, x := newIndex(t)
 	for first := 0; first < MaxJobs; first += 100 {
 		txn := &api.TxnRequest{}

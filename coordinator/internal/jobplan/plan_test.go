@@ -108,7 +108,7 @@ func (j *job) pause(t failer, d time.Duration) {
 	}
 }
 
-func TestPlansWriteTheSameRecordsAsTheGoCaller(t *testing.T) {
+func TestServerPlansWriteSameJobRecordsAsGoClient(t *testing.T) {
 	requests := []*api.PlanRunRequest{
 		weekdays(), {Cron: "*/5 * * * *", Tz: "Europe/Rome", GraceMs: 5000}, {Cron: "@daily", Tz: "Asia/Tokyo"},
 		{EveryMs: 86_400_000, AtMs: 9_000_000, Tz: "America/New_York"}, {EveryMs: 60_000, GraceMs: 1000},
@@ -142,7 +142,7 @@ func TestPlansWriteTheSameRecordsAsTheGoCaller(t *testing.T) {
 	})
 }
 
-func TestPlannedRepeatKeepsTheFailure(t *testing.T) {
+func TestSuccessfulRetryKeepsLastFailureInJobRecord(t *testing.T) {
 	j, q := &job{now: friday, exits: []int{3, 4}}, weekdays()
 	q.Attempts, q.Host = 3, "a"
 	j.call(t, q, 0)
@@ -199,7 +199,7 @@ func TestCallersShareAttemptsAndBackoff(t *testing.T) {
 	}
 }
 
-func TestRemovedJobIsNeitherRecordedNorRepeated(t *testing.T) {
+func TestRemovedJobIsNeitherRecordedNorRetried(t *testing.T) {
 	j, q := &job{now: friday}, weekdays()
 	q.Retry, q.Token = true, 1
 	for range 2 { // The first write has failed, so the client asks again.

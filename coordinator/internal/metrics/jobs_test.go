@@ -12,7 +12,7 @@ import (
 	"github.com/conch-lock/conch/internal/jobrecord"
 )
 
-func TestJobsBeyondTheFirstThousandHaveSeriesForAlerts(t *testing.T) {
+func TestJobsBeyondFirstThousandExportOnlyAlertSeries(t *testing.T) {
 	now := time.Date(2027, 1, 9, 12, 0, 0, 0, time.UTC)
 	job := func(name string, nextDue time.Duration, exit int) jobindex.Job {
 		run := jobrecord.Run{Period: jobrecord.Period{End: now.Add(nextDue)}, Exit: &exit, GraceMillis: 60_000}

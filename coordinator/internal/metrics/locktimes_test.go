@@ -9,8 +9,8 @@ import (
 	"github.com/conch-lock/conch/locks"
 )
 
-// TestLockTimesAreBounded checks that only a few lock names get their own histograms, however many names there are.
-func TestLockTimesAreBounded(t *testing.T) {
+// TestLockHistogramCardinalityIsBounded checks that only a few lock names get their own histograms, however many names there are.
+func TestLockHistogramCardinalityIsBounded(t *testing.T) {
 	var token locks.Token
 	table := locks.NewTable(locks.Limits{Claims: 1000, ClaimsOfSession: 1000, Waiters: 1000}, &token)
 	times := newLockHistograms()

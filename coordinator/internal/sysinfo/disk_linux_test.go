@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestSpaceIsCountedInFragments(t *testing.T) {
+func TestDiskSpaceUsesStatfsFragmentSize(t *testing.T) {
 	total, free := spaceOf(&unix.Statfs_t{Bsize: 1 << 20, Frsize: 4096, Blocks: 1000, Bfree: 20, Bavail: 10})
 	if total != 1000*4096 {
 		t.Errorf("the size is %d bytes, want 1000 fragments of 4096 bytes", total)

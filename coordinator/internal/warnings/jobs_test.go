@@ -31,7 +31,7 @@ func TestOneTeamDoesNotDisplaceAnotherTeamsWarning(t *testing.T) {
 	}
 }
 
-func TestJobWarningSuggestsACommandThatAcceptsTheName(t *testing.T) {
+func TestJobWarningSuggestsListCommandForInvalidJobName(t *testing.T) {
 	for name, want := range map[string]string{
 		"backup": "see conch once status backup",
 		"":       "see conch once ls --check",

@@ -7,7 +7,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/internal/jobindex"
 )
 
-func TestEveryLimitOfMonitoringHasWarning(t *testing.T) {
+func TestIncompleteJobOrElectionMonitoringRaisesWarning(t *testing.T) {
 	if list := Find(State{Jobs: ForUnmonitoredJobs(&jobindex.Snapshot{}), ElectionCount: MaxMonitoredElections}); len(list) != 0 {
 		t.Errorf("within the limits, got the warnings %+v, want none", list)
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-func TestPlainTextWarningNeedsAnIdleHourOnAllNodes(t *testing.T) {
+func TestWarningToDisablePlaintextWaitsForAnHourWithoutUse(t *testing.T) {
 	const hour = 3_600_000
 	node := func(healthy bool, clientsIdle, peersIdle uint64) *api.NodeStatus {
 		return &api.NodeStatus{Name: "n", Healthy: healthy, PlainText: &api.PlainText{
@@ -38,7 +38,7 @@ func TestPlainTextWarningNeedsAnIdleHourOnAllNodes(t *testing.T) {
 }
 
 // An idle hour says nothing about a nightly job, which the restart would lock out.
-func TestPlainClientWarningMentionsRareJobs(t *testing.T) {
+func TestWarningToDisablePlaintextMentionsInfrequentJobs(t *testing.T) {
 	n := &api.NodeStatus{Healthy: true, PlainText: &api.PlainText{AcceptsClients: true, ClientsIdleMs: 3_600_000}}
 	got := forPlainText(&api.StatusResponse{Cell: "default", Nodes: []*api.NodeStatus{n}})
 	if len(got) != 1 || !strings.Contains(got[0].Text, "rarest job") {

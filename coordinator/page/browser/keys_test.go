@@ -186,8 +186,9 @@ func evalModule(t *testing.T, tab *Tab, file, expression string) string {
 	return result
 }
 
-// TestKeyAndAuditScripts checks the escaping of keys, the parsing of rules and the paging of the audit log, without a cluster.
-func TestKeyAndAuditScripts(t *testing.T) {
+// TestJavaScriptEscapesKeysParsesRulesAndPagesAuditLog checks the escaping of keys, the parsing of rules and the paging of the audit
+// log, without a cluster.
+func TestJavaScriptEscapesKeysParsesRulesAndPagesAuditLog(t *testing.T) {
 	tab := openRenderer(t)
 	names := []string{
 		"a", "a b", " a", `"a" to "b"`, `a\n`, `\xff`, "\xff", "é\xff", "\x00", "a\nb", "\ufeffa", "\u202e\\",

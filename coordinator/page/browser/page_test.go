@@ -11,9 +11,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestBreakByKeyboard checks that a user can find the holder of a lock on the overview and break the lock, without a
+// TestLockCanBeFoundAndBrokenByKeyboard checks that a user can find the holder of a lock on the overview and break the lock, without a
 // mouse.
-func TestBreakByKeyboard(t *testing.T) {
+func TestLockCanBeFoundAndBrokenByKeyboard(t *testing.T) {
 	w := newUIHarness(t)
 	for name, s := range map[string]windowSize{"deploy": desktop, "deploy-phone": phone} {
 		w.holdLock("ci-runner-07", name)
@@ -176,9 +176,9 @@ func TestJobViewsShowRunsAsText(t *testing.T) {
 	)
 }
 
-// TestOverviewWithoutActiveLocks checks that the web UI shows how to get started on a new cell, and shows the finished jobs of a cell
-// that has some.
-func TestOverviewWithoutActiveLocks(t *testing.T) {
+// TestIdleOverviewShowsGettingStartedOrFinishedJobs checks that the web UI shows how to get started on a new cell, and shows the
+// finished jobs of a cell that has some.
+func TestIdleOverviewShowsGettingStartedOrFinishedJobs(t *testing.T) {
 	w := newUIHarness(t)
 	tab := w.openTab(0, "", desktop)
 	w.runSteps(waitForText(tab, "conch lock --endpoints "+w.nodes.Nodes()[0].Endpoint+" hello -- sleep 60"))

@@ -25,9 +25,9 @@ const rendererPrelude = `
 	const permutations = (keys) => keys.length < 2 ? [keys] : [...keys].flatMap((k) => permutations(keys.replace(k, '')).map((rest) => k + rest));
 `
 
-// TestRenderer runs render.js in an empty document that has the content security policy of the web UI. In the scripts, ´ stands
-// for a backtick, which a Go raw string cannot contain.
-func TestRenderer(t *testing.T) {
+// TestRendererCreatesAndUpdatesDOMFromTemplates runs render.js in an empty document that has the content security policy of the web UI.
+// In the scripts, ´ stands for a backtick, which a Go raw string cannot contain.
+func TestRendererCreatesAndUpdatesDOMFromTemplates(t *testing.T) {
 	tab := openRenderer(t)
 	for _, test := range []struct {
 		name, script string

@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// TestResponseWithoutJSONIsNoSuccess checks that the web UI does not report an action as done when a proxy responds in place of
+// TestNonJSONResponseIsNotReportedAsSuccess checks that the web UI does not report an action as done when a proxy responds in place of
 // the node, with status 200.
-func TestResponseWithoutJSONIsNoSuccess(t *testing.T) {
+func TestNonJSONResponseIsNotReportedAsSuccess(t *testing.T) {
 	w := newUIHarness(t)
 	w.holdLock("ci-runner-07", "deploy")
 	tab := w.openTab(0, "#/lock/deploy", desktop)

@@ -123,8 +123,8 @@ func installJDBC(t *testing.T, dir string) {
 	mustSucceed(t, javaclient.MavenCommand(t.Context(), project, "dependency:copy-dependencies", "-DoutputDirectory="+dir))
 }
 
-// TestDrivers runs every cell of the table of drivers.
-func TestDrivers(t *testing.T) {
+// TestFencingWorksWithEachDriverDirectlyAndThroughPgBouncer runs every cell of the table of drivers.
+func TestFencingWorksWithEachDriverDirectlyAndThroughPgBouncer(t *testing.T) {
 	t.Parallel()
 	rig := startFenceRig(t)
 	for _, row := range driverRows() {
@@ -181,7 +181,7 @@ func testDriver(t *testing.T, b bank, port, command string, change driverChange)
 	b.wantBalance(t, 110)
 }
 
-func TestDriverTableMatchesTheTests(t *testing.T) {
+func TestDocumentedDriverTableMatchesTestedDrivers(t *testing.T) {
 	const header = "| Client | Direct connection | Through PgBouncer |\n| --- | --- | --- |\n"
 	want := header
 	for _, row := range driverRows() {

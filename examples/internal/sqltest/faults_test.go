@@ -218,8 +218,8 @@ func (b *memoryBucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// TestS3Recipe has all faults and a real store. This test is fast enough for CI.
-func TestS3RecipeFailsWithItsStore(t *testing.T) {
+// TestS3RecipeRejectsStaleTokensAndReportsFaults has all faults and a real store. This test is fast enough for CI.
+func TestS3RecipeReportsFailureOnStorageFaults(t *testing.T) {
 	tier.Require(t, tier.CI, "it starts curl about a hundred times")
 	t.Parallel()
 	store := httptest.NewServer(&memoryBucket{objects: map[string]string{"/reports/": "<ListBucketResult/>"}})
@@ -234,7 +234,7 @@ func TestS3RecipeFailsWithItsStore(t *testing.T) {
 	testStoreFaults(t, proxy, sh, functions, s3Faults[2:3])
 }
 
-func TestPostgresRecipesFailWithTheirStore(t *testing.T) {
+func TestPostgresRecipesReportFailureOnDatabaseFaults(t *testing.T) {
 	tier.Require(t, tier.Full, "it starts each program some twenty times")
 	t.Parallel()
 	server := startPostgres(t)

@@ -18,8 +18,8 @@ func (s shell) mustFail(t *testing.T, script, want string) {
 	}
 }
 
-// TestPostgresGuide runs the commands of docs/fencing.md, from the installation to the removal.
-func TestPostgresGuide(t *testing.T) {
+// TestPostgresFencingGuideCommandsWork runs the commands of docs/fencing.md, from the installation to the removal.
+func TestPostgresFencingGuideCommandsWork(t *testing.T) {
 	tier.Require(t, tier.Full, "it starts a server and two clusters")
 	t.Parallel()
 	server := startPostgres(t)

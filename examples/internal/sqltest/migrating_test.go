@@ -74,7 +74,7 @@ func (b bank) writeProgram(t *testing.T, name, text string) {
 	mustSucceed(t, exec.Command("sh", "-c", `printf %s "$1" >"$0" && chmod +x "$0"`, filepath.Join(b.dir, name), text))
 }
 
-func TestMoveLiveLock(t *testing.T) {
+func TestLockStaysExclusiveDuringMigrationToConch(t *testing.T) {
 	findProgram(t, "etcdctl")
 	t.Parallel()
 	rig := startFenceRig(t)
@@ -133,8 +133,9 @@ while [ -e "$HOST.pause" ]; do sleep 0.02; done
 psql -Xq -c "SET conch.token = '$token'; UPDATE account SET balance = $balance + 10" || echo "the write was rejected"
 `
 
-// TestTokensIncreaseAcrossTheMove pauses a holder of the etcd lock between its read and its write, until the move is complete.
-func TestTokensIncreaseAcrossTheMove(t *testing.T) {
+// TestFencingTokensIncreaseAcrossMigrationFromEtcd pauses a holder of the etcd lock between its read and its write, until the move is
+// complete.
+func TestFencingTokensIncreaseAcrossMigrationFromEtcd(t *testing.T) {
 	findProgram(t, "etcdctl")
 	t.Parallel()
 	r := etcdRollout(t)

@@ -240,8 +240,8 @@ func (r *race) requireSafe(t testing.TB) {
 	}
 }
 
-// TestTakeoverRace uses the PostgreSQL whose initdb comes first in PATH.
-func TestTakeoverRace(t *testing.T) {
+// TestFenceAdmitsNoStaleWriteDuringConcurrentTakeovers uses the PostgreSQL whose initdb comes first in PATH.
+func TestFenceAdmitsNoStaleWriteDuringConcurrentTakeovers(t *testing.T) {
 	tier.Require(t, tier.CI, "it keeps a server busy for several seconds")
 	t.Parallel()
 	server := startPostgres(t)
@@ -272,7 +272,7 @@ func TestTakeoverRace(t *testing.T) {
 }
 
 // Each case removes one safeguard from the script, and the race must notice.
-func TestTakeoverRaceFindsPlantedBugs(t *testing.T) {
+func TestTakeoverStressTestDetectsRemovedSafeguards(t *testing.T) {
 	tier.Require(t, tier.Full, "it keeps a server busy for several seconds")
 	t.Parallel()
 	server := startPostgres(t)

@@ -58,8 +58,8 @@ func (s shell) mustRun(t *testing.T, script string) {
 	}
 }
 
-// TestPostgresRecipes writes to a protected table from each client: with the newest token, and then with a stale one.
-func TestPostgresRecipes(t *testing.T) {
+// TestPostgresRecipesRejectStaleTokens writes to a protected table from each client: with the newest token, and then with a stale one.
+func TestPostgresRecipesRejectStaleTokens(t *testing.T) {
 	t.Parallel()
 	server := startPostgres(t)
 	endpoints := startConch(t, server.conch)
@@ -165,7 +165,7 @@ func (s shell) retryUntilSuccess(t *testing.T, script string) {
 	})
 }
 
-func TestMySQLRecipe(t *testing.T) {
+func TestMySQLRecipeRejectsStaleTokensAndReportsFaults(t *testing.T) {
 	t.Parallel()
 	client := findProgram(t, "mariadb")
 	socket, dsn := startMariaDB(t)
@@ -178,7 +178,7 @@ func TestMySQLRecipe(t *testing.T) {
 	testStoreFaults(t, proxy, shell{}, connect+recipeFromDocs(t, "mariadb -Ne"), mysqlFaults)
 }
 
-func TestRedisRecipe(t *testing.T) {
+func TestRedisRecipeRejectsStaleTokensAndReportsFaults(t *testing.T) {
 	t.Parallel()
 	port := freePort(t)
 	startInBackground(t, exec.Command(findProgram(t, "redis-server"), "--bind", "127.0.0.1", "--port", port, "--dir", t.TempDir()), nil)
@@ -191,7 +191,7 @@ func TestRedisRecipe(t *testing.T) {
 	testStoreFaults(t, proxy, shell{}, connect+recipeFromDocs(t, "redis-cli"), redisFaults)
 }
 
-func TestS3Recipe(t *testing.T) {
+func TestS3RecipeRejectsStaleTokensAndReportsFaults(t *testing.T) {
 	t.Parallel()
 	address := "127.0.0.1:" + freePort(t)
 	server := exec.Command(findProgram(t, "minio"), "server", "--address", address, "--certs-dir", t.TempDir(), t.TempDir())

@@ -19,9 +19,10 @@ func releasedFenceScript(t testing.TB, r released.Release) string {
 	return string(script)
 }
 
-// TestReleasedFenceScript sets up databases with the script of a released conch fence sql. They must work with today's sdk/fence,
-// with today's script on top, and after a return to the released script. The protection and the token must survive each change.
-func TestReleasedFenceScript(t *testing.T) {
+// TestReleasedFenceSchemaSurvivesUpgradeAndRollback sets up databases with the script of a released conch fence sql. They must work
+// with today's sdk/fence, with today's script on top, and after a return to the released script. The protection and the token must
+// survive each change.
+func TestReleasedFenceSchemaSurvivesUpgradeAndRollback(t *testing.T) {
 	t.Parallel()
 	server := startPostgres(t)
 	for _, r := range released.All {
@@ -68,7 +69,7 @@ func (s *pgServer) psqlShell(t *testing.T, database string) shell {
 const upgradeCommand = "conch fence sql | psql -Xq -v ON_ERROR_STOP=1"
 
 // The script is upgraded, and later rolled back, while holders write and take over.
-func TestUpgradeUnderLoad(t *testing.T) {
+func TestFenceStaysSafeDuringScriptUpgradeUnderLoad(t *testing.T) {
 	tier.Require(t, tier.Full, "it keeps a server busy for several seconds")
 	server := startPostgres(t)
 	script := releasedFenceScript(t, released.NewestBelow(7))
@@ -88,7 +89,7 @@ func TestUpgradeUnderLoad(t *testing.T) {
 	}
 }
 
-func TestBlockedUpgradeLeavesTheChecksWorking(t *testing.T) {
+func TestBlockedFenceUpgradeLeavesProtectedTableWritable(t *testing.T) {
 	tier.Require(t, tier.Full, "it waits for a timeout of 5 s")
 	t.Parallel()
 	server := startPostgres(t)

@@ -133,7 +133,7 @@ var routineTraps = map[string]string{
 		b: COMMIT => disconnected`,
 }
 
-func TestRoutineTraps(t *testing.T) {
+func TestPostgresFenceHandlesEdgeCasesThatOlderReleaseDoesNot(t *testing.T) {
 	tier.Require(t, tier.CI, "it creates a database for each script")
 	t.Parallel()
 	server := startPostgres(t)
@@ -159,7 +159,7 @@ func followHint(t *testing.T, db *sql.DB, statement, code string) string {
 	return commands[len(commands)-1]
 }
 
-func TestErrorsSayWhatToDo(t *testing.T) {
+func TestFenceErrorsSuggestWorkingRemedies(t *testing.T) {
 	tier.Require(t, tier.Full, "it starts its own server")
 	t.Parallel()
 	server := startPostgres(t)

@@ -169,8 +169,9 @@ func TestShardedWorkersLoseNoUpdate(t *testing.T) {
 	})
 }
 
-// TestShardsShareAFewConnectionsToAdvance gives the fence a role that PostgreSQL limits to fewer connections than there are shards.
-func TestShardsShareAFewConnectionsToAdvance(t *testing.T) {
+// TestShardsAdvanceFencesWithinPostgresConnectionLimit gives the fence a role that PostgreSQL limits to fewer connections than there
+// are shards.
+func TestShardsAdvanceFencesWithinPostgresConnectionLimit(t *testing.T) {
 	tier.Require(t, tier.Full, "it runs 48 commands")
 	rig := startFenceRig(t)
 	b := rig.newBank(t)

@@ -21,8 +21,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
-// TestSpringBootExample pauses one of two instances between its read and its write. The balance must equal the number of deposits.
-func TestSpringBootExample(t *testing.T) {
+// TestSpringBootExampleLosesNoUpdateWhenInstanceIsPaused pauses one of two instances between its read and its write. The balance must
+// equal the number of deposits.
+func TestSpringBootExampleLosesNoUpdateWhenInstanceIsPaused(t *testing.T) {
 	findProgram(t, "mvn")
 	database := postgres.StartForTest(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
@@ -69,11 +70,12 @@ func TestSpringBootExample(t *testing.T) {
 	}
 }
 
-// TestSpringBootExcerpts checks that the lines of each excerpt in the Java client's README are in the example, in the same order.
-func TestSpringBootExcerpts(t *testing.T) {
+// TestJavaReadmeExcerptsMatchSpringBootExample checks that the lines of each excerpt in the Java client's README are in the example, in
+// the same order.
+func TestJavaReadmeExcerptsMatchSpringBootExample(t *testing.T) {
 	page, err := os.ReadFile("../../../clients/java/README.md")
 	requireNoError(t, err)
-	excerpt := regexp.MustCompile("(?s)```java \\(TestSpringBootExample runs it\\)\n// (\\w+\\.java)\n(.*?)```")
+	excerpt := regexp.MustCompile("(?s)```java \\(TestSpringBootExampleLosesNoUpdateWhenInstanceIsPaused runs it\\)\n// (\\w+\\.java)\n(.*?)```")
 	excerpts := excerpt.FindAllStringSubmatch(string(page), -1)
 	if len(excerpts) != 2 {
 		t.Fatalf("the README has %d excerpts of the example, want 2", len(excerpts))

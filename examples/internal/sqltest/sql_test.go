@@ -83,7 +83,7 @@ func TestSQLRejectsSmallerTokens(t *testing.T) {
 	}
 }
 
-func TestSQLForgetsATokenThatWasRolledBack(t *testing.T) {
+func TestRolledBackTransactionDoesNotAdvanceSQLFence(t *testing.T) {
 	db := openSQLite(t)
 	tx, err := db.Begin()
 	if err != nil {

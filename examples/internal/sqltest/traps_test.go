@@ -121,7 +121,7 @@ func (c *scriptConn) runStatement(ctx context.Context, statement string, advance
 	return err
 }
 
-func TestPostgresTraps(t *testing.T) {
+func TestPostgresFenceKeepsReleasedEdgeCaseBehavior(t *testing.T) {
 	t.Parallel()
 	server := startPostgres(t)
 	runPostgresTraps(t, server, postgresTraps, func(t *testing.T, db *sql.DB) {
@@ -217,7 +217,7 @@ func TestAdvanceWaitsForPausedTransaction(t *testing.T) {
 	}
 }
 
-func TestMySQLTraps(t *testing.T) {
+func TestMySQLFenceHandlesOldSnapshotsAndCaseSensitivity(t *testing.T) {
 	t.Parallel()
 	_, dsn := startMariaDB(t)
 	ctx, f := t.Context(), fence.MySQL{}

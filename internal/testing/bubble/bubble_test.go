@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// TestDueTimersFireConcurrently aborts the race detector if it runs in a bubble with several CPUs.
-func TestDueTimersFireConcurrently(t *testing.T) {
+// TestBubbleFiresConcurrentTimersAndRestoresGOMAXPROCS aborts the race detector if it runs in a bubble with several CPUs.
+func TestBubbleFiresConcurrentTimersAndRestoresGOMAXPROCS(t *testing.T) {
 	const goroutines, timers = 100, 1000
 	before := runtime.GOMAXPROCS(0)
 	var fired atomic.Int64
@@ -33,7 +33,7 @@ func TestDueTimersFireConcurrently(t *testing.T) {
 	}
 }
 
-func TestLimitLastsUntilTheLastRelease(t *testing.T) {
+func TestCPULimitLastsUntilLastHolderReleasesIt(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(3))
 	var limit cpuLimit
 	limit.acquire()

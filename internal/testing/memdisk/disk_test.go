@@ -128,9 +128,9 @@ func TestCrashTearsTheLastWrite(t *testing.T) {
 	}
 }
 
-// TestFailedSyncIsNotRepaired checks that a second sync does not restore the data that a failed sync lost, and that
+// TestSecondSyncDoesNotRestoreDataLostByFailedSync checks that a second sync does not restore the data that a failed sync lost, and that
 // writing the data again does.
-func TestFailedSyncIsNotRepaired(t *testing.T) {
+func TestSecondSyncDoesNotRestoreDataLostByFailedSync(t *testing.T) {
 	m := New()
 	must(t, m.WriteFile("/f", sectorsOf("aa")))
 	f, err := m.Open("/f")

@@ -64,7 +64,7 @@ func expectMatches(t *testing.T, source, pattern string, names []string) {
 	}
 }
 
-func TestPatternsOfStepsMatchTests(t *testing.T) {
+func TestRunAndSkipPatternsOfStepsMatchExistingTests(t *testing.T) {
 	for _, s := range planSteps(tier.Full) {
 		for _, flag := range s.flags {
 			if name, pattern, _ := strings.Cut(flag, "="); name == "-run" || name == "-skip" {
@@ -75,7 +75,7 @@ func TestPatternsOfStepsMatchTests(t *testing.T) {
 	}
 }
 
-func TestPatternsOfDocsAndChaosMatchTests(t *testing.T) {
+func TestRunPatternsInDocsAndChaosMatchExistingTests(t *testing.T) {
 	names := testNames(t, func(goPackage) bool { return true })
 	pages, err := docexamples.Pages(repositoryRoot)
 	if err != nil {

@@ -65,10 +65,10 @@ func ciSteps() []step {
 		// One step runs both linters, because they compile the same test packages. The exceptions have large dependencies.
 		{name: "lint-go", command: makeTargets("vet", "staticcheck", "NO_VET=packaging", "NO_STATICCHECK=examples")},
 		{name: "demo", command: makeTargets("demo", "demo-cut")},
-		goTest("race-sdk", "", []string{"sdk"}, "-race", "-skip=TestOptionPairs|TestBurst|TestManyClientsSpread"),
-		goTest("race-raftnode", "", []string{"raftnode"}, "-race", "-short", "-skip=TestFailStopAtEveryOperation"),
+		goTest("race-sdk", "", []string{"sdk"}, "-race", "-skip=OptionPairs|TestBurst|TestManyClientsSpread"),
+		goTest("race-raftnode", "", []string{"raftnode"}, "-race", "-short", "-skip=WhenAnyDiskOperationFails"),
 		goTest("portable-supervisor", "", []string{"cmd/conch/child"}, portableSupervisor,
-			"-run=TestExitCodeOf|TestSignalsReach|KillTimer|TestLoss|TestDeadlineHolds|TestNoOrphan|TestLeftoversAreStopped|ConchAndGuard|Key|Terminal|Process"),
+			"-run=TestExitCodeOf|KillTimer|TestLockLoss|AtDeadline|TestNoOrphan|TestBackgroundChildren|ConchAndGuard|TestCtrl|Terminal|Process"),
 		goTest("gocron", "sdk/gocron", []string{"./..."}),
 		goTest("race-wal", "", []string{"raftnode/wal"}, "-race", "-short", "-run=Preallocation|TestOpenChecksLock|TestOpenLogIsLocked"),
 		{name: "lint-other", command: makeTargets("lint-other", "page-types")},
@@ -80,7 +80,7 @@ func fullSteps() []step {
 	var steps []step
 	for _, s := range append(ciSteps(),
 		goTest("race-slow", "", slowWithRace, "-race"),
-		goTest("redis-scripts", "", []string{"redis"}, "-run=TestDifferentialScripts"), // It is not built with the race detector.
+		goTest("redis-scripts", "", []string{"redis"}, "-run=TestRandomLuaScripts"), // It is not built with the race detector.
 		goTest("portable-all", "", []string{"cmd/conch/child", "cmd/conch/run", "cmd/conch/cli/..."}, portableSupervisor),
 		goTest("packaging", "packaging", []string{"./..."}),
 		goTest("bench", "bench", []string{"./..."}),

@@ -79,7 +79,7 @@ func TestEveryPackageBelongsToATier(t *testing.T) {
 	}
 }
 
-func TestNewModuleBelongsToNoTier(t *testing.T) {
+func TestModuleMissingFromPlanCountsAsUntested(t *testing.T) {
 	packages := testedPackages(t, fstest.MapFS{"go.mod": {}, "sdk/new/go.mod": {}, "sdk/new/sub/a_test.go": {}})
 	if want := []goPackage{{"sdk/new", "sub"}}; !slices.Equal(packages, want) {
 		t.Fatalf("found the packages %v, want %v", packages, want)
@@ -90,7 +90,7 @@ func TestNewModuleBelongsToNoTier(t *testing.T) {
 }
 
 // A pattern that matches nothing is left over from a move, and the moved package may have lost its step.
-func TestEveryPatternMatches(t *testing.T) {
+func TestEveryPackagePatternOfStepsMatchesATestedPackage(t *testing.T) {
 	packages := testedPackages(t, os.DirFS("../../.."))
 	for _, s := range planSteps(tier.Full) {
 		for _, pattern := range s.packages {

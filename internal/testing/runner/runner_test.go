@@ -156,7 +156,7 @@ func TestFailedStepKeepsItsFiles(t *testing.T) {
 	}
 }
 
-func TestOnlyAFreshBinaryIsTested(t *testing.T) {
+func TestBinaryIsPassedToTestsOnlyAfterSuccessfulBuild(t *testing.T) {
 	t.Setenv(binaryVariable, "")
 	root := t.TempDir()
 	files := map[string]string{

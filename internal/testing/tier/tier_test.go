@@ -10,21 +10,21 @@ import (
 
 const childVariable = "TIER_TEST_CHILD"
 
-// TestRequire runs itself in a child process, where it has a subtest for each tier.
-func TestRequire(t *testing.T) {
+// TestRequireSkipsTestsAboveSelectedTier runs itself in a child process, where it has a subtest for each tier.
+func TestRequireSkipsTestsAboveSelectedTier(t *testing.T) {
 	if os.Getenv(childVariable) != "" {
 		for in := Quick; in <= Full; in++ {
 			t.Run(in.String(), func(t *testing.T) { Require(t, in, "it is a sample") })
 		}
 		return
 	}
-	passed := regexp.MustCompile(`--- PASS: TestRequire/(\w+)`)
+	passed := regexp.MustCompile(`--- PASS: TestRequireSkipsTestsAboveSelectedTier/(\w+)`)
 	for _, c := range []struct{ args, full, want string }{
 		{"-test.run=Require -test.short", "", "quick"},
 		{"-test.run=Require", "", "quick ci"},
 		{"-test.run=Require", "1", "quick ci full"},
 		{"-test.run=Require -test.short", "1", "quick"},
-		{"-test.run=^TestRequire$", "", "quick ci"},
+		{"-test.run=^TestRequireSkipsTestsAboveSelectedTier$", "", "quick ci"},
 	} {
 		cmd := exec.CommandContext(t.Context(), os.Args[0], append(strings.Fields(c.args), "-test.v")...)
 		cmd.Env = append(os.Environ(), childVariable+"=1", FullVariable+"="+c.full)

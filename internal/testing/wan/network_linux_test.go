@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// TestConnectionCrossesTheLink connects from a site to this process's namespace, first over a slow link and then over a cut link.
-func TestConnectionCrossesTheLink(t *testing.T) {
+// TestLinkDelaysConnectionsAndBlocksThemWhenCut connects from a site to this process's namespace, first over a slow link and then over
+// a cut link.
+func TestLinkDelaysConnectionsAndBlocksThemWhenCut(t *testing.T) {
 	Require(t)
 	n, err := New(Config{Sites: 2})
 	if err != nil {

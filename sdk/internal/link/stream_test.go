@@ -82,8 +82,8 @@ func (h *header) Read([]byte) (int, error) {
 	return 0, io.EOF
 }
 
-// TestStreamSkipsOrEndsOnEachPacketKind checks which packets end a stream, and which packets are skipped.
-func TestStreamSkipsOrEndsOnEachPacketKind(t *testing.T) {
+// TestPacketKindDecidesWhetherStreamEndsOrSkipsPacket checks which packets end a stream, and which packets are skipped.
+func TestPacketKindDecidesWhetherStreamEndsOrSkipsPacket(t *testing.T) {
 	message, err := (&api.ServerFrames{Responses: []*api.Response{{Id: 9}}}).MarshalVT()
 	if err != nil {
 		t.Fatal(err)

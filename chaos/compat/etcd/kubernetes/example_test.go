@@ -36,9 +36,9 @@ type pod struct {
 	}
 }
 
-// TestExampleManifest applies the manifest of examples/campaign, and runs the resulting pods as local processes. Each pod must hand
-// out numbers, also after the primary was terminated as in a rolling update.
-func TestExampleManifest(t *testing.T) {
+// TestCampaignExamplePodsKeepServingAfterFailover applies the manifest of examples/campaign, and runs the resulting pods as local
+// processes. Each pod must hand out numbers, also after the primary was terminated as in a rolling update.
+func TestCampaignExamplePodsKeepServingAfterFailover(t *testing.T) {
 	s, dir := sharedControlPlane(t), t.TempDir()
 	manager, err := startProcess(findProgram(t, "kube-controller-manager"), filepath.Join(dir, "log"),
 		"--kubeconfig="+s.writeKubeconfig(t, s.cached, dir),

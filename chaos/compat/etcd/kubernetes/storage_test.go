@@ -285,8 +285,8 @@ func TestListAndWatchAfterCompaction(t *testing.T) {
 	})
 }
 
-// TestLargeObject stores an object of the largest size that Kubernetes allows.
-func TestLargeObject(t *testing.T) {
+// TestObjectOfMaximumSizeIsStoredIntact stores an object of the largest size that Kubernetes allows.
+func TestObjectOfMaximumSizeIsStoredIntact(t *testing.T) {
 	s := sharedControlPlane(t)
 	const path = "/api/v1/namespaces/default/configmaps"
 	text := strings.Repeat("x", 1<<20)

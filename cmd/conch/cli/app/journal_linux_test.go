@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestOnlyTheNamedStreamIsTheJournal(t *testing.T) {
+func TestJournalIsDetectedOnlyIfJournalStreamVariableMatches(t *testing.T) {
 	journal, err := os.Create(filepath.Join(t.TempDir(), "journal"))
 	if err != nil {
 		t.Fatal(err)
@@ -29,7 +29,7 @@ func TestOnlyTheNamedStreamIsTheJournal(t *testing.T) {
 	}
 }
 
-func TestMessagesHaveTheirPriorityInTheJournal(t *testing.T) {
+func TestMessagesHaveTheirPriorityInSystemdJournal(t *testing.T) {
 	for _, c := range []struct {
 		print func(*App)
 		want  string

@@ -12,9 +12,9 @@ import (
 	"github.com/conch-lock/conch/coordinator"
 )
 
-// TestRecoverFindsTheCluster checks that recovery uses the cluster name that conch serve would read from CONCH_CONFIG,
+// TestRecoverReadsClusterNameFromConfigFile checks that recovery uses the cluster name that conch serve would read from CONCH_CONFIG,
 // even with --data-dir.
-func TestRecoverFindsTheCluster(t *testing.T) {
+func TestRecoverReadsClusterNameFromConfigFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "conch.toml")
 	if err := os.WriteFile(file, []byte("cluster = 'prod'\n"), 0o600); err != nil {
 		t.Fatal(err)

@@ -12,7 +12,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-func TestCronKeepsTheLastValidFile(t *testing.T) {
+func TestCronKeepsLastValidCrontabWhenReloadFails(t *testing.T) {
 	a, errs := clitest.NewApp(map[string]string{"TZ": "UTC"})
 	file := &crontabFile{app: a, path: filepath.Join(t.TempDir(), "crontab")}
 	for i, step := range []struct{ text, job, logs string }{
@@ -48,7 +48,7 @@ func TestCronKeepsTheLastValidFile(t *testing.T) {
 	}
 }
 
-func TestCronPassesItsSettingsOn(t *testing.T) {
+func TestCronPassesFlagsAndVariablesToJobEnvironment(t *testing.T) {
 	a, _ := clitest.NewApp(map[string]string{"INHERITED": "yes", "WORD": "inherited", "CONCH_CELL": "other"})
 	a.Cmd = CronCommand()
 	a.Global.Register(a.Cmd.Flags())
@@ -73,7 +73,7 @@ func resolveJobs(t *testing.T, env map[string]string, text string) []crontab.Job
 	return file.jobs
 }
 
-func TestCronDoesNotQuoteAURLAfterFence(t *testing.T) {
+func TestCronErrorHidesDatabasePasswordGivenToFenceFlag(t *testing.T) {
 	a, _ := clitest.NewApp(nil)
 	file := &crontabFile{app: a}
 	got := strings.Join(file.use("# conch: a --fence postgres://user:SECRET@host/db\n@daily true"), "\n")
@@ -119,7 +119,7 @@ func TestCronJobsShareAConnectionOnlyIfTheirSettingsAreEqual(t *testing.T) {
 	}
 }
 
-func TestCronKnowsTheCellOfEachJob(t *testing.T) {
+func TestCronResolvesCellOfEachJobByPrecedence(t *testing.T) {
 	a, _ := clitest.NewApp(map[string]string{"TZ": "UTC", "CONCH_CELL": "inherited"})
 	a.Global.Cell = "flag"
 	file := &crontabFile{app: a}

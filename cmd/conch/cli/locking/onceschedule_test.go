@@ -9,7 +9,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 )
 
-func TestFindZoneName(t *testing.T) {
+func TestFindZoneNameIdentifiesLocalTimeZone(t *testing.T) {
 	rome, err := time.LoadLocation("Europe/Rome")
 	if err != nil {
 		t.Fatal(err)

@@ -14,7 +14,7 @@ import (
 )
 
 // A node and the commands on its machine share one configuration file.
-func TestNodeAcceptsCellInFile(t *testing.T) {
+func TestServeIgnoresCellSettingInConfigFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "conch.toml")
 	if err := os.WriteFile(file, []byte("cell = 'team'\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -30,7 +30,7 @@ func TestNodeAcceptsCellInFile(t *testing.T) {
 }
 
 // Every flag accepts the TOML value of its type, and also that value as a string.
-func TestEveryFlagHasItsTypeInFile(t *testing.T) {
+func TestConfigFileAcceptsEveryFlagAsTypedValueOrString(t *testing.T) {
 	samples := map[string]struct{ natural, quoted, want string }{
 		"bool":        {`true`, `"true"`, "true"},
 		"int":         {`3`, `"3"`, "3"},

@@ -9,7 +9,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 )
 
-func TestDevKeepsItsNumberOfNodes(t *testing.T) {
+func TestDevRejectsNodeCountThatDiffersFromDataDirectory(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	for range 2 {
 		if err := recordOrCheckNodeCount(dir, 3); err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 )
 
-func TestLogLinesHaveTheirPriorityInTheJournal(t *testing.T) {
+func TestLogLinesHaveTheirPriorityInSystemdJournal(t *testing.T) {
 	prefixes := map[zerolog.Level]string{
 		zerolog.DebugLevel: "<7>", zerolog.InfoLevel: "", zerolog.WarnLevel: "<4>", zerolog.ErrorLevel: "<3>",
 	}
