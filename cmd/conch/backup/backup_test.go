@@ -201,14 +201,14 @@ func TestFailedSaveKeepsExistingFile(t *testing.T) {
 	}
 	bad := errors.New("no")
 	if b, err := Save(good, file); err != nil || b.File != file {
-		t.Fatalf("Save = %+v, %v, want the file %s and no error", b, err, file)
+		t.Fatalf("Save = %+v, error %v, want the file %s and no error", b, err, file)
 	}
 	_, err := Save(func(out io.Writer) (Backup, error) {
 		_, _ = out.Write([]byte("part"))
 		return Backup{}, bad
 	}, file)
 	if !errors.Is(err, bad) {
-		t.Errorf("Save returned %v, want the getter's error %q", err, bad)
+		t.Errorf("Save returned the error %v, want the download's error %q", err, bad)
 	}
 	if err := os.Symlink("backup", link); err != nil {
 		t.Fatal(err)
@@ -221,25 +221,25 @@ func TestFailedSaveKeepsExistingFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	if b, err := Save(good, ahead); err != nil || b.File != filepath.Join(dir, "later") {
-		t.Errorf("Save through a dangling link = %+v, %v, want the link's target \"later\" and no error", b, err)
+		t.Errorf("Save through a dangling link = %+v, error %v, want the link's target \"later\" and no error", b, err)
 	}
 	if _, err := Save(good, os.DevNull); err == nil || !strings.Contains(err.Error(), "not a regular file") {
 		t.Errorf("Save to a device returned %v, want \"not a regular file\"", err)
 	}
 	if target, err := os.Readlink(link); err != nil || target != "backup" {
-		t.Errorf("after Save, the link points to %q (%v), want \"backup\" as before", target, err)
+		t.Errorf("after Save, the link points to %q, error %v, want \"backup\" as before and no error", target, err)
 	}
 	if got, err := os.ReadFile(file); err != nil || !bytes.Equal(got, content) {
-		t.Errorf("the file has %d bytes (%v), want the %d bytes of the successful backup", len(got), err, len(content))
+		t.Errorf("the file has %d bytes, error %v, want the %d bytes of the successful backup and no error", len(got), err, len(content))
 	}
 	if got := listFileNames(t, dir); !slices.Equal(got, []string{"ahead", "backup", "later", "link"}) {
 		t.Errorf("the directory has the files %v, want ahead, backup, later and link", got)
 	}
 }
 
-// TestPruneKeepsNewestBackupsAndForeignFiles checks that pruning keeps this cluster's newest backups, and leaves alone files
+// TestPruneKeepsNewestBackupsAndUnrelatedFiles checks that pruning keeps this cluster's newest backups, and leaves alone files
 // that the Series did not write.
-func TestPruneKeepsNewestBackupsAndForeignFiles(t *testing.T) {
+func TestPruneKeepsNewestBackupsAndUnrelatedFiles(t *testing.T) {
 	dir := t.TempDir()
 	begin := time.Date(2026, 3, 14, 12, 0, 0, 0, time.UTC)
 	add := func(s *Series, cluster string, at time.Time) {
@@ -284,7 +284,7 @@ func TestPruneKeepsNewestBackupsAndForeignFiles(t *testing.T) {
 		add(s, "conch", begin.Add(time.Duration(i+1)*time.Hour))
 	}
 	if newest, err := s.Newest(""); err != nil || !newest.Equal(begin.Add(4*time.Hour)) {
-		t.Errorf("Newest = %v, %v, want %v", newest, err, begin.Add(4*time.Hour))
+		t.Errorf("Newest = %v, error %v, want %v and no error", newest, err, begin.Add(4*time.Hour))
 	}
 	if err := s.Close(); err != nil {
 		t.Error(err)
@@ -301,9 +301,9 @@ func TestPruneKeepsNewestBackupsAndForeignFiles(t *testing.T) {
 	}
 }
 
-// TestPruneOrdersBackupsDespiteWrongClock checks that pruning keeps the backups that were made last, regardless of the times
+// TestPruneKeepsLastWrittenBackupsDespiteClockJumps checks that pruning keeps the backups that were made last, regardless of the times
 // in their names.
-func TestPruneOrdersBackupsDespiteWrongClock(t *testing.T) {
+func TestPruneKeepsLastWrittenBackupsDespiteClockJumps(t *testing.T) {
 	dir := t.TempDir()
 	s, err := OpenSeries(dir, 3)
 	if err != nil {
@@ -326,16 +326,16 @@ func TestPruneOrdersBackupsDespiteWrongClock(t *testing.T) {
 		made = append(made, b.File)
 		left, err := s.names()
 		if want := made[max(0, len(made)-3):]; err != nil || !slices.Equal(left, want) {
-			t.Fatalf("after adding %s, the series has %v (%v), want %v", b.File, left, err, want)
+			t.Fatalf("after adding %s, the series has %v, error %v, want %v and no error", b.File, left, err, want)
 		}
 		if newest, err := s.Newest(""); err != nil || !newest.Equal(at) {
-			t.Errorf("Newest = %v, %v, want %v", newest, err, at)
+			t.Errorf("Newest = %v, error %v, want %v and no error", newest, err, at)
 		}
 	}
 }
 
-// TestDirectoryNameIsNotAGlobPattern checks that a directory name is not interpreted as a glob pattern.
-func TestDirectoryNameIsNotAGlobPattern(t *testing.T) {
+// TestPartialFileIsRemovedFromDirectoryWithBracketInName checks that a directory name is not interpreted as a glob pattern.
+func TestPartialFileIsRemovedFromDirectoryWithBracketInName(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "backups [old")
 	partial := filepath.Join(dir, dirLockFile+"-1.part")
 	if err := os.Mkdir(dir, 0o700); err != nil {

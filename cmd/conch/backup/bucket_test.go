@@ -91,9 +91,9 @@ func openTestBucket(t *testing.T, env map[string]string, name string) *Bucket {
 	return b
 }
 
-// TestBucketRoundTripAndFailedSave saves a backup to object storage and reads it back. A failed backup must leave the
+// TestS3BackupReadsBackSurvivesFailedSaveAndIsPruned saves a backup to object storage and reads it back. A failed backup must leave the
 // existing object unchanged.
-func TestBucketRoundTripAndFailedSave(t *testing.T) {
+func TestS3BackupReadsBackSurvivesFailedSaveAndIsPruned(t *testing.T) {
 	t.Parallel() // the storage takes some seconds to start
 	env := startSeaweedFS(t)
 	one := openTestBucket(t, env, "s3://backups/a/one")
@@ -105,7 +105,7 @@ func TestBucketRoundTripAndFailedSave(t *testing.T) {
 			return Backup{}, err
 		})
 		if err != nil || b.File != "s3://backups/a/one" {
-			t.Fatalf("Save = %+v, %v, want the file s3://backups/a/one and no error", b, err)
+			t.Fatalf("Save = %+v, error %v, want the file s3://backups/a/one and no error", b, err)
 		}
 		if got := readBackup(t, one); !bytes.Equal(got, content) {
 			t.Errorf("the %d bytes read back differ from the %d bytes saved", len(got), len(content))
@@ -148,7 +148,7 @@ func TestBucketRoundTripAndFailedSave(t *testing.T) {
 	}
 	left, err := series.names()
 	if err != nil || !slices.Equal(left, made[2:]) {
-		t.Fatalf("after pruning, the series has %v (%v), want %v", left, err, made[2:])
+		t.Fatalf("after pruning, the series has %v, error %v, want %v and no error", left, err, made[2:])
 	}
 	if path.Base(left[0]) != "conch-20260103T000000Z.snapshot" {
 		t.Errorf("the oldest backup is %s, want conch-20260103T000000Z.snapshot", left[0])
@@ -213,9 +213,9 @@ func TestOpenBucketRejectsInvalidSettings(t *testing.T) {
 	}
 }
 
-// TestBucketVariablesMayEndWithLineBreak checks that values may end with a line break, as they do when they come from a
+// TestS3EnvironmentVariablesMayEndWithLineBreak checks that values may end with a line break, as they do when they come from a
 // Windows file or from a secret.
-func TestBucketVariablesMayEndWithLineBreak(t *testing.T) {
+func TestS3EnvironmentVariablesMayEndWithLineBreak(t *testing.T) {
 	shown := make(chan string, 1)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		shown <- r.Header.Get("Authorization")
@@ -225,15 +225,15 @@ func TestBucketVariablesMayEndWithLineBreak(t *testing.T) {
 	b := openTestBucket(t, map[string]string{"AWS_ACCESS_KEY_ID": "conch\r", "AWS_SECRET_ACCESS_KEY": "secret\n",
 		"AWS_REGION": "eu-west-1\r", "AWS_ENDPOINT_URL": s.URL + "\r"}, "s3://backups/one")
 	if _, err := b.Open(); !strings.Contains(fmt.Sprint(err), "key does not exist") || len(shown) == 0 {
-		t.Fatalf("Open returned %v after %d requests, want \"key does not exist\" after 1", err, len(shown))
+		t.Fatalf("Open returned the error %v after %d requests, want \"key does not exist\" after 1 request", err, len(shown))
 	}
 	if got := <-shown; !strings.Contains(got, "Credential=conch/") || !strings.Contains(got, "/eu-west-1/") {
 		t.Errorf("the request is signed with %q, want the access key conch and the region eu-west-1", got)
 	}
 }
 
-// TestClusterBackupsInBucketAreListedAndPruned checks names, pruning and the choice of the newest backup in object storage.
-func TestClusterBackupsInBucketAreListedAndPruned(t *testing.T) {
+// TestClusterBackupsInS3AreListedAndPruned checks names, pruning and the choice of the newest backup in object storage.
+func TestClusterBackupsInS3AreListedAndPruned(t *testing.T) {
 	t.Parallel() // the storage takes some seconds to start
 	env := startSeaweedFS(t)
 	s, c := openTestBucket(t, env, "s3://backups/a/").OpenSeries(2), &fakeCluster{at: noon}
@@ -254,7 +254,7 @@ func TestClusterBackupsInBucketAreListedAndPruned(t *testing.T) {
 	names, err := s.names()
 	all, _ := s.namesInScope(allCellsScope)
 	if err != nil || len(names) != 6 {
-		t.Errorf("the series has %v (%v), want 6 backups and no error", names, err)
+		t.Errorf("the series has %v, error %v, want 6 backups and no error", names, err)
 	}
 	if len(all) != 2 {
 		t.Errorf("the cluster backups are %v, want 2", all)
@@ -267,10 +267,10 @@ func TestClusterBackupsInBucketAreListedAndPruned(t *testing.T) {
 		t.Fatal(err)
 	}
 	if cells, err := readAll(readBackup(t, openTestBucket(t, env, newest))); err != nil || summarizeCells(cells) != "default a b" {
-		t.Errorf("%s has the cells %v (%v), want default, a and b", newest, cells, err)
+		t.Errorf("%s has the cells %v, error %v, want default, a and b and no error", newest, cells, err)
 	}
-	if !openTestBucket(t, env, newest).Exists() || openTestBucket(t, env, "s3://backups/none").Exists() {
-		t.Errorf("Exists must be true for %s and false for s3://backups/none, but one result differs", newest)
+	if got, missing := openTestBucket(t, env, newest).Exists(), openTestBucket(t, env, "s3://backups/none").Exists(); !got || missing {
+		t.Errorf("Exists = %t for %s and %t for s3://backups/none, want true and false", got, newest, missing)
 	}
 	testLoss(t, openTestBucket(t, env, "s3://backups/lost/").OpenSeries(2))
 }

@@ -107,7 +107,8 @@ func TestClusterBackupRecordsStaleAndMissingCells(t *testing.T) {
 			var file bytes.Buffer
 			b, err := (&fakeCluster{faults: map[string][]error{tt.cell: tt.faults}}).clusterGetter()(&file)
 			if got := summarizeCells(b.Cells); got != tt.want || (err != nil) != (tt.want == "") {
-				t.Fatalf("saved the cells %q with the error %v, want %q, and an error only if that is empty", got, err, tt.want)
+				t.Fatalf("saved the cells %q, error %v, want the cells %q and %s",
+					got, err, tt.want, map[bool]string{true: "an error", false: "no error"}[tt.want == ""])
 			}
 			cells, err := readAll(file.Bytes())
 			if tt.want == "" {
@@ -135,7 +136,7 @@ func TestInterruptedClusterBackupFails(t *testing.T) {
 	cancel()
 	c := &fakeCluster{faults: map[string][]error{"a": {context.Canceled}}}
 	if b, err := AllCells(ctx, c.backUpCell, false)(io.Discard); !errors.Is(err, context.Canceled) {
-		t.Errorf("the interrupted backup returned %+v, %v, want context.Canceled", b, err)
+		t.Errorf("the interrupted backup returned %+v, error %v, want context.Canceled", b, err)
 	}
 }
 
@@ -173,11 +174,11 @@ func TestDamagedArchiveIsRejected(t *testing.T) {
 func FuzzReader(f *testing.F) {
 	f.Add(sampleArchive(f))
 	if cells, err := readAll(sampleArchive(f)); err != nil || len(cells) != 3 {
-		f.Fatalf("the valid seed has the cells %+v (%v), want 3 and no error", cells, err)
+		f.Fatalf("the valid seed has the cells %+v, error %v, want 3 and no error", cells, err)
 	}
 	f.Fuzz(func(t *testing.T, file []byte) {
 		if cells, err := readAll(file); err == nil && bytes.HasPrefix(file, []byte(archiveMagic)) && len(cells) == 0 {
-			t.Error("accepted a cluster backup without cells")
+			t.Error("the reader accepted a cluster backup without cells, want an error")
 		}
 	})
 }
@@ -204,7 +205,7 @@ func openSeries(t *testing.T, keep int) (s *Series, add func(Getter) string) {
 func wantFiles(t *testing.T, s *Series, want ...string) {
 	t.Helper()
 	if got, err := s.names(); err != nil || !slices.Equal(got, want) {
-		t.Errorf("the series has %v, %v; want %v", got, err, want)
+		t.Errorf("the backup files are %v, error %v, want %v and no error", got, err, want)
 	}
 }
 
@@ -221,19 +222,19 @@ func TestBackupsOfSeveralCellsAndClustersCoexistInOneDirectory(t *testing.T) {
 	files = append(slices.Delete(files, 5, 6), add(c.cellGetter("a")))
 	wantFiles(t, s, files...)
 	if at, err := s.Newest(ScopeOf("b", false)); err != nil || !at.Equal(noon) {
-		t.Errorf("Newest of cell b = %v, %v, want %v", at, err, noon)
+		t.Errorf("Newest of cell b = %v, error %v, want %v and no error", at, err, noon)
 	}
 	if newest, err := s.NewestClusterBackup(); err != nil || newest != files[4] {
-		t.Errorf("NewestClusterBackup = %s, %v, want %s", newest, err, files[4])
+		t.Errorf("NewestClusterBackup = %s, error %v, want %s and no error", newest, err, files[4])
 	}
 	add(other.clusterGetter())
 	if newest, err := s.NewestClusterBackup(); !strings.Contains(fmt.Sprint(err), `belongs to cluster "other"`) {
-		t.Errorf("NewestClusterBackup with two clusters = %q, %v, want an error that names the cluster \"other\"", newest, err)
+		t.Errorf("NewestClusterBackup with two clusters = %q, error %v, want an error that names the cluster \"other\"", newest, err)
 	}
 }
 
-// TestPruneHandlesLegacyFileNamesWithoutCellName checks the backups of earlier versions, whose names have no cell.
-func TestPruneHandlesLegacyFileNamesWithoutCellName(t *testing.T) {
+// TestFileWithoutCellInNameIsPrunedWithBackupsOfItsCell checks the backups of earlier versions, whose names have no cell.
+func TestFileWithoutCellInNameIsPrunedWithBackupsOfItsCell(t *testing.T) {
 	s, add := openSeries(t, 1)
 	c := &fakeCluster{at: noon}
 	file := add(c.cellGetter("a"))
@@ -246,8 +247,9 @@ func TestPruneHandlesLegacyFileNamesWithoutCellName(t *testing.T) {
 	wantFiles(t, s, first, add(c.cellGetter("a")))
 }
 
-// TestLastGoodBackupOfACellIsNeverRemoved checks that neither pruning nor replacing a file removes the last good copy of a cell.
-func TestLastGoodBackupOfACellIsNeverRemoved(t *testing.T) {
+// TestStaleOrIncompleteBackupDoesNotReplaceLastGoodBackup checks that neither pruning nor replacing a file removes the last good copy of
+// a cell.
+func TestStaleOrIncompleteBackupDoesNotReplaceLastGoodBackup(t *testing.T) {
 	s, add := openSeries(t, 1)
 	c := &fakeCluster{at: noon}
 	failing := func(attempts int) Getter {

@@ -61,7 +61,7 @@ func (h *backupHistory) expectFiles(lost, current []string) {
 	wantFiles(h.t, h.series, slices.Concat(lost, current)...)
 	list, err := h.series.List()
 	if err != nil || len(list) != len(lost)+len(current) {
-		h.t.Fatalf("List = %+v, %v, want %d backups and no error", list, err, len(lost)+len(current))
+		h.t.Fatalf("List = %+v, error %v, want %d backups and no error", list, err, len(lost)+len(current))
 	}
 	for _, e := range list {
 		if e.BeforeLoss != slices.Contains(lost, e.File) {
@@ -77,17 +77,17 @@ func (h *backupHistory) expectFiles(lost, current []string) {
 	newest, err := h.series.NewestClusterBackup()
 	if len(lost) == 0 {
 		if err != nil || newest != current[len(current)-1] {
-			h.t.Errorf("NewestClusterBackup = %s, %v, want %s", newest, err, current[len(current)-1])
+			h.t.Errorf("NewestClusterBackup = %s, error %v, want %s and no error", newest, err, current[len(current)-1])
 		}
 		return
 	}
 	var loss *LossError
 	if !errors.As(err, &loss) || *loss != (LossError{Newest: current[len(current)-1], Older: lost[len(lost)-1]}) {
-		h.t.Errorf("NewestClusterBackup = %q, %v, want a LossError with the newest %s and the older %s",
+		h.t.Errorf("NewestClusterBackup = %q, error %v, want a LossError with the newest %s and the older %s",
 			newest, err, current[len(current)-1], lost[len(lost)-1])
 	}
 	if !slices.Equal(h.lost, lost) {
-		h.t.Errorf("OnLoss got %v, want %v", h.lost, lost)
+		h.t.Errorf("OnLoss was called with the files %v, want %v", h.lost, lost)
 	}
 }
 
@@ -122,8 +122,8 @@ func TestDataLossIsDetectedFromRevisionAlone(t *testing.T) {
 	h.expectFiles(old, h.saveBackups(1))
 }
 
-// TestDataLossIsDetectedWithPartialOlderBackups checks older backups that are unreadable, or have only the default cell.
-func TestDataLossIsDetectedWithPartialOlderBackups(t *testing.T) {
+// TestDataLossIsDetectedIfOlderBackupIsTruncatedOrHasOneCell checks older backups that are unreadable, or have only the default cell.
+func TestDataLossIsDetectedIfOlderBackupIsTruncatedOrHasOneCell(t *testing.T) {
 	for name, spoil := range map[string]func(h *backupHistory, file string) error{
 		"unreadable": func(_ *backupHistory, file string) error { return os.Truncate(file, 3) },
 		"default alone": func(h *backupHistory, file string) error {
@@ -139,7 +139,7 @@ func TestDataLossIsDetectedWithPartialOlderBackups(t *testing.T) {
 			}
 			want := h.saveBackups(1)[0]
 			if got, err := s.NewestClusterBackup(); err != nil || got != want {
-				t.Fatalf("NewestClusterBackup without a loss = %s, %v, want %s", got, err, want)
+				t.Fatalf("NewestClusterBackup without a loss = %s, error %v, want %s and no error", got, err, want)
 			}
 			h.recreateCluster()
 			if err := os.Remove(want); err != nil {
@@ -147,7 +147,7 @@ func TestDataLossIsDetectedWithPartialOlderBackups(t *testing.T) {
 			}
 			h.saveBackups(1)
 			if got, err := s.NewestClusterBackup(); !errors.As(err, new(*LossError)) {
-				t.Errorf("NewestClusterBackup after a loss = %s, %v, want a LossError", got, err)
+				t.Errorf("NewestClusterBackup after a loss = %s, error %v, want a LossError", got, err)
 			}
 		})
 	}
@@ -168,7 +168,7 @@ func TestListShowsTruncatedAndIncompleteBackups(t *testing.T) {
 		t.Fatalf("cannot prepare the files: %v", err)
 	}
 	if listErr != nil || len(list) != 3 {
-		t.Fatalf("List = %+v, %v, want 3 backups and no error", list, listErr)
+		t.Fatalf("List = %+v, error %v, want 3 backups and no error", list, listErr)
 	}
 	e := list[0]
 	if !strings.Contains(e.Problem, "is truncated") {
@@ -198,8 +198,9 @@ func TestListShowsTruncatedAndIncompleteBackups(t *testing.T) {
 	}
 }
 
-// TestCopiedBackupsAreOrderedByTime checks how backups that an operator has copied into the directory are ordered among the other backups.
-func TestCopiedBackupsAreOrderedByTime(t *testing.T) {
+// TestBackupsMovedInFromAnotherDirectoryAreOrderedByTime checks how backups that an operator has copied into the directory are ordered
+// among the other backups.
+func TestBackupsMovedInFromAnotherDirectoryAreOrderedByTime(t *testing.T) {
 	s, _ := openSeries(t, 3)
 	elsewhere, _ := openSeries(t, 3)
 	h := newBackupHistory(t, s)

@@ -34,7 +34,8 @@ func TestUndamagedCellsOfCorruptBackupStayReadable(t *testing.T) {
 				t.Fatalf("with bytes %d to %d damaged, the untouched cell %s is not reported as intact: %v", from, to, name, err)
 			}
 			if to <= starts[len(cells)] && slices.Contains(damage.Intact, name) == slices.Contains(damage.Damaged, name) {
-				t.Fatalf("bytes %d to %d: cell %s must be either intact or damaged: %v", from, to, name, err)
+				t.Fatalf("with bytes %d to %d damaged, the intact cells are %v and the damaged cells %v, want %s in exactly one list",
+					from, to, damage.Intact, damage.Damaged, name)
 			}
 		}
 	}

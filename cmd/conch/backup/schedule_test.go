@@ -57,7 +57,7 @@ func TestScheduleRetriesAndReportsOverdueBackups(t *testing.T) {
 			attempts = how
 			s.Run(ctx)
 			if len(attempts) != 0 {
-				t.Errorf("the schedule did not make the attempts %q, want all of %q", attempts, how)
+				t.Errorf("the schedule made %d backup attempts, want %d with the outcomes %q", len(how)-len(attempts), len(how), how)
 			}
 		}
 		run(4*time.Hour+30*time.Minute, "save", "fail", "fail", "save", "hang")
