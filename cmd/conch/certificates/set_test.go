@@ -161,35 +161,36 @@ func TestReloadAcceptsOnlyValidReplacements(t *testing.T) {
 			f.writeFiles(cert, key, ca.pem)
 			s := f.openSet()
 			if changed, err := s.Reload(); changed || err != nil {
-				t.Fatalf("Reload of unchanged files = %v, %v, want false and no error", changed, err)
+				t.Fatalf("Reload of unchanged files returned changed = %v, error %v, want false and no error", changed, err)
 			}
 			before := s.ServerConfig()
 			f.writeFiles(x.cert, x.key, x.authorities)
 			changed, err := s.Reload()
 			accepted := x.refused == ""
 			if changed != accepted {
-				t.Errorf("Reload reports a change: %t, want %t", changed, accepted)
+				t.Errorf("Reload returned changed = %t, want %t", changed, accepted)
 			}
 			checkError(t, "Reload", err, x.refused)
 			if replaced := s.ServerConfig() != before; replaced != accepted {
-				t.Errorf("the server's TLS configuration was replaced: %t, want %t", replaced, accepted)
+				t.Errorf("TLS configuration replaced by Reload = %t, want %t", replaced, accepted)
 			}
 			if err := s.Problem(); err != nil {
-				t.Errorf("after one reload, the problem is %v, want none yet", err)
+				t.Errorf("after one reload, Problem returned %v, want no error yet", err)
 			}
 			_, _ = s.Reload()
 			checkError(t, "Problem after two reloads", s.Problem(), x.refused)
 			f.writeFiles(cert, key, ca.pem)
 			if _, err := s.Reload(); err != nil || s.Problem() != nil {
-				t.Errorf("after the repair, Reload returned %v and Problem %v, want no errors", err, s.Problem())
+				t.Errorf("with the valid files restored, Reload returned the error %v and Problem the error %v, want none",
+					err, s.Problem())
 			}
 		})
 	}
 }
 
-// TestBadRenewalOfExpiredCertificateIsReported checks that a node whose certificate has expired loads any replacement, but still
+// TestUntrustedReplacementOfExpiredCertificateIsReported checks that a node whose certificate has expired loads any replacement, but still
 // reports a replacement that its peers would reject.
-func TestBadRenewalOfExpiredCertificateIsReported(t *testing.T) {
+func TestUntrustedReplacementOfExpiredCertificateIsReported(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		ca, f := newTestCA(t), certificateDir{t, t.TempDir()}
 		cert, key := ca.issueKeyPair(t, time.Minute)
@@ -204,7 +205,7 @@ func TestBadRenewalOfExpiredCertificateIsReported(t *testing.T) {
 			}
 		}
 		if err := s.Problem(); err == nil || !strings.Contains(err.Error(), "peers would reject the certificate") {
-			t.Errorf("the problem is %v, want \"peers would reject the certificate\"", err)
+			t.Errorf("Problem returned the error %v, want \"peers would reject the certificate\" in it", err)
 		}
 	})
 }
@@ -233,11 +234,11 @@ func TestReloadFollowsSwappedSymlink(t *testing.T) {
 		t.Fatal(err)
 	}
 	if changed, err := s.Reload(); !changed || err != nil {
-		t.Errorf("Reload after the link was swapped = %v, %v, want true and no error", changed, err)
+		t.Errorf("Reload after the link was swapped returned changed = %v, error %v, want true and no error", changed, err)
 	}
 }
 
-func TestPeerCertificateNeedsBothKeyUsages(t *testing.T) {
+func TestPeerCertificateMustAllowServerAndClientAuth(t *testing.T) {
 	ca := newTestCA(t)
 	server, client := x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth
 	for _, x := range []struct {
