@@ -40,6 +40,6 @@ func TestRenamedFlagAcceptsBothNames(t *testing.T) {
 	}
 	help := execute(nil, "serve", "--help", "--long").out
 	if strings.Contains(help, "found-without") || !strings.Contains(help, "--bootstrap-without") {
-		t.Errorf("the help must show --bootstrap-without and not found-without, got:\n%s", help)
+		t.Errorf("serve --help --long printed the following, want --bootstrap-without and no found-without in it:\n%s", help)
 	}
 }

@@ -19,7 +19,7 @@ func usageMessage(t *testing.T, args ...string) string {
 		t.Errorf("conch %s: got exit code %d and stdout %.60q, want 64 and none; stderr: %s", app.ShellQuote(args), code, out, errs)
 	}
 	if strings.Contains(first, `\n`) || strings.Contains(first, `\t`) {
-		t.Errorf("conch %s: %s: escaped white space in a message", app.ShellQuote(args), first)
+		t.Errorf("conch %s: the usage error is %s, want no escaped newline or tab in it", app.ShellQuote(args), first)
 	}
 	return strings.TrimPrefix(first, "conch: ")
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
-func TestAuditOutputMatchesGoldenFile(t *testing.T) {
+func TestAuditOutputMatchesGoldenFileAndFiltersAreSent(t *testing.T) {
 	events := []*api.AuditEvent{
 		{
 			Number:     4,

@@ -175,7 +175,7 @@ func TestFirstAdminTokenIsPrintedOrSaved(t *testing.T) {
 	open := c.Session(map[string]string{"host": "a"})
 	if got := execute(c, "auth", "enable"); got.code != 1 ||
 		!strings.Contains(got.err, fmt.Sprintf("1 session open, such as session %d (host=a)", open)) {
-		t.Errorf("auth enable with an open session: got %v, want exit code 1 and an error that names session %d", got, open)
+		t.Errorf("auth enable with an open session: got %v, want exit code 1 and an error that names session %d (host=a)", got, open)
 	}
 	// A credential that cannot be created leaves no file behind.
 	c.FailAll(memcell.Refuse(api.Code_PERMISSION_DENIED, "no"))

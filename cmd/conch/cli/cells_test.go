@@ -12,7 +12,7 @@ import (
 
 // Package e2e tests the commands for cells against real nodes.
 
-func TestAuthEnableListsUnprotectedCells(t *testing.T) {
+func TestAuthEnableListsOtherCellsWithoutEnforcedAuth(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		c.Set(&api.ListCellsResponse{Cells: []*api.CellInfo{
 			{Name: "default"}, {Name: "billing"}, {Name: "closed", Rights: api.RightsMode_RIGHTS_ON},
@@ -25,7 +25,7 @@ func TestAuthEnableListsUnprotectedCells(t *testing.T) {
 	})
 }
 
-func TestCellMoveWarnsOfTooFewReplicas(t *testing.T) {
+func TestCellMoveWarnsWhenReplicasDropBelowThree(t *testing.T) {
 	for _, tt := range []struct{ line, before, then, says string }{
 		{"cells move orders --on n1,n2", "n1 n2 n3", "n1 n2", "cell orders now runs on 2 nodes instead of 3"},
 		{"members drain n3", "n1 n2 n3", "n1 n2", "cell orders now runs on 2 nodes instead of 3"},
@@ -82,7 +82,7 @@ func TestDrainListsCellsThatRemainOnNode(t *testing.T) {
 	})
 }
 
-func TestCellMoveWarnsWhenLeavingNodeThatServesItsFrontend(t *testing.T) {
+func TestCellMoveWarnsWhenLeavingNodeThatServesItsEtcdOrRedisAPI(t *testing.T) {
 	for _, tt := range []struct{ line, then, says string }{
 		{
 			"cells move orders n1 n4", "n2 n3 n4",
@@ -119,7 +119,7 @@ func TestCellMoveWarnsWhenLeavingNodeThatServesItsFrontend(t *testing.T) {
 	}
 }
 
-func TestUnknownCellIsReported(t *testing.T) {
+func TestStatusOfUnknownCellFailsAndSuggestsCellsLs(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		memcell.Fail[*api.Hello](c, memcell.Refuse(api.Code_CELL_NOT_FOUND, "no such cell"))
 		got := execute(c, "--cell", "nope", "--endpoints", "n1:1,n2:1,n3:1", "status")

@@ -168,7 +168,7 @@ func TestNoCommandSilentlyIgnoresCellSetting(t *testing.T) {
 				ok = got.code == app.ExitUsage && len(cells) == 0 && strings.Contains(got.err, "--cell team")
 			}
 			if !ok {
-				t.Errorf("conch %s, with the cell team from %s: reached the cells %q with %v, which violates its scope (%v)",
+				t.Errorf("conch %s, with the cell team set by %s: got the cells %q and %v, want the behaviour of CellScope %q",
 					strings.Join(args, " "), source, cells, got, app.ScopeOf(cmd))
 			}
 		}
@@ -179,7 +179,7 @@ func TestNoCommandSilentlyIgnoresCellSetting(t *testing.T) {
 	walk(root)
 }
 
-func TestPrecedenceOfCellSettings(t *testing.T) {
+func TestCellFlagOverridesEnvironmentWhichOverridesConfigFile(t *testing.T) {
 	p := newCellProbe(t)
 	for _, tt := range []struct{ file, variable, line, want string }{
 		{"cell = 'team'", "other", "status", "other"},
@@ -196,7 +196,9 @@ func TestPrecedenceOfCellSettings(t *testing.T) {
 		}
 		got, cells := p.runCommand(map[string]string{"CONCH_CONFIG": file, "CONCH_CELL": tt.variable}, strings.Fields(tt.line)...)
 		if strings.Join(cells, " ") != tt.want || (got.code == app.ExitUsage) != (tt.want == "") {
-			t.Errorf("%+v: reached the cells %q with %v, want %q, and a usage error only if that is empty", tt, cells, got, tt.want)
+			t.Errorf("conch %s with the file %q and CONCH_CELL=%q: got the cells %q and %v, want the cell %q and %s",
+				tt.line, tt.file, tt.variable, cells, got, tt.want,
+				map[bool]string{true: "exit code 64", false: "no usage error"}[tt.want == ""])
 		}
 	}
 }

@@ -14,8 +14,9 @@ import (
 	"github.com/conch-lock/conch/coordinator"
 )
 
-// TestCertsCreate checks that the created certificates are the ones that nodes and clients need.
-func TestCertsCreate(t *testing.T) {
+// TestCertsCreateIssuesNodeCertificatesAndRejectsInvalidFlags checks that the created certificates are the ones that nodes and clients
+// need.
+func TestCertsCreateIssuesNodeCertificatesAndRejectsInvalidFlags(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "certs")
 	got := execute(nil, "certs", "create", "--dir", dir, "--node", "n1=10.0.0.1,one.example", "--client", "ann")
 	if got.code != 0 || !strings.Contains(got.out, "ann.pem") {
@@ -45,7 +46,7 @@ func TestCertsCreate(t *testing.T) {
 			t.Error(err)
 		}
 		if s.Client.ServerConfig().ClientCAs == nil {
-			t.Error("clients are not asked for a certificate")
+			t.Errorf("node %s: the client port's TLS configuration has no ClientCAs, want the CA of clients-ca.pem", name)
 		}
 		if info, err := os.Stat(files(name + ".key")); err != nil {
 			t.Error(err)
@@ -69,9 +70,9 @@ func TestCertsCreate(t *testing.T) {
 	}
 }
 
-// TestCertsRenew checks that renewed certificates expire later, and keep their names and keys. A node must accept them in
-// place of the old certificates.
-func TestCertsRenew(t *testing.T) {
+// TestCertsRenewExtendsExpiryAndRequiresCAKey checks that renewed certificates expire later, and keep their names and keys. A node must
+// accept them in place of the old certificates.
+func TestCertsRenewExtendsExpiryAndRequiresCAKey(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "certs [1]")
 	if got := execute(
 		nil, "certs", "create", "--dir", dir, "--node", "n1=10.0.0.1,one.example", "--client", "ann", "--lifetime", "2h",
@@ -101,7 +102,7 @@ func TestCertsRenew(t *testing.T) {
 		t.Fatalf("certs renew: stdout is %q, want no %q in it", got.out, "-ca")
 	}
 	if changed, err := s.Peer.Reload(); !changed || err != nil {
-		t.Fatalf("Reload after the renewal = %v, %v, want true and no error", changed, err)
+		t.Fatalf("Reload after the renewal returned changed = %v, error %v, want true and no error", changed, err)
 	}
 	after := s.Peer.ClientConfig().Certificates[0].Leaf
 	if err := coordinator.CheckCertificate("conch", "n1", "10.0.0.1", after); err != nil {
@@ -128,9 +129,9 @@ func TestCertsRenew(t *testing.T) {
 	}
 }
 
-// TestCertsRenewHandlesEditedAndCombinedFiles renews files in the forms in which users keep them. No certificate may be skipped
-// silently, and no file may lose its other contents.
-func TestCertsRenewHandlesEditedAndCombinedFiles(t *testing.T) {
+// TestCertsRenewKeepsOtherPEMBlocksAndReportsUnusableFiles renews files in the forms in which users keep them. No certificate may be
+// skipped silently, and no file may lose its other contents.
+func TestCertsRenewKeepsOtherPEMBlocksAndReportsUnusableFiles(t *testing.T) {
 	t.Chdir(t.TempDir())
 	got := execute(nil, "certs", "create", "--dir", ".", "--node", "n1=10.0.0.1", "--node", "n2=10.0.0.2", "--client", "ann")
 	if got.code != 0 {

@@ -279,7 +279,7 @@ type electionJSON struct {
 	}
 }
 
-func TestCommandsAgainstDevCluster(t *testing.T) {
+func TestCommandsWorkAgainstDevCluster(t *testing.T) {
 	begin := time.Now()
 	c := startCluster(t)
 	t.Logf("ready after %v", time.Since(begin))
@@ -324,7 +324,7 @@ func TestCommandsAgainstDevCluster(t *testing.T) {
 		var history struct{ Tenures []struct{ Ended string } }
 		c.mustRunJSON(&history, "locks", "history", "backup")
 		if len(history.Tenures) != 1 || history.Tenures[0].Ended != "released" {
-			t.Errorf("the history is %+v, want 1 tenure that ended as released", history)
+			t.Errorf("the lock history is %+v, want 1 entry that ended as released", history)
 		}
 		if got := c.runCommand("token", "check", "backup", token); got.code != 1 {
 			t.Errorf("token check after the release: got %v, want exit code 1", got)
@@ -387,11 +387,15 @@ func TestCommandsAgainstDevCluster(t *testing.T) {
 		h := c.holdLock("broken")
 		var lock lockJSON
 		c.mustRunJSON(&lock, "locks", "show", "broken")
-		if got := c.runCommand("locks", "break", "broken", "--token", "999999", "--reason", "test"); got.code != 1 || !h.isAlive() {
-			t.Errorf("locks break with a wrong token: got %v, command running: %t; want exit code 1 and true", got, h.isAlive())
+		got := c.runCommand("locks", "break", "broken", "--token", "999999", "--reason", "test")
+		if got.code != 1 {
+			t.Errorf("locks break with a wrong token: got %v, want exit code 1", got)
+		}
+		if !h.isAlive() {
+			t.Error("the holder's command has exited after locks break with a wrong token, want it still running")
 		}
 		c.mustRun("locks", "break", "broken", "--token", strconv.FormatUint(lock.Token, 10), "--reason", "test")
-		got := h.waitForExit()
+		got = h.waitForExit()
 		checkExit(t, "the holder of the broken lock", got, 70, "lost lock broken")
 		if h.isAlive() {
 			t.Error("the holder of the broken lock: the command is still running")
@@ -432,7 +436,7 @@ func TestCommandsAgainstDevCluster(t *testing.T) {
 		if err := h.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
 			t.Fatal(err)
 		}
-		waitUntil(t, "the guard stops the command", func() bool { return !h.isAlive() })
+		waitUntil(t, "the supervisor process stops the command", func() bool { return !h.isAlive() })
 		if got := c.runCommand("lock", "stopped", "--wait", "3m", "--", "true"); got.code != 0 {
 			t.Errorf("lock after the holder was paused: got %v, want exit code 0", got)
 		}
@@ -462,8 +466,11 @@ func TestCommandsAgainstDevCluster(t *testing.T) {
 		}
 		var lock lockJSON
 		c.mustRunJSON(&lock, "locks", "show", "busy")
-		if len(lock.Waiters) != 0 || !h.isAlive() {
-			t.Errorf("after the interrupt, the waiters are %+v, holder running: %t; want none and true", lock.Waiters, h.isAlive())
+		if len(lock.Waiters) != 0 {
+			t.Errorf("after the waiter was interrupted, the waiters are %+v, want none", lock.Waiters)
+		}
+		if !h.isAlive() {
+			t.Error("the holder's command has exited after the waiter was interrupted, want it still running")
 		}
 	})
 
@@ -673,10 +680,10 @@ func TestCommandsAgainstDevCluster(t *testing.T) {
 		for i, x := range history.Tenures {
 			told += x.Value + " " + x.Ended + "; "
 			if x.Term != uint64(i+1) {
-				t.Errorf("tenure %d has the term %d, want %d", i, x.Term, i+1)
+				t.Errorf("history entry %d has the term %d, want %d", i, x.Term, i+1)
 			}
 			if i > 0 && x.Token <= history.Tenures[i-1].Token {
-				t.Errorf("tenure %d has the token %d, want more than the previous %d", i, x.Token, history.Tenures[i-1].Token)
+				t.Errorf("history entry %d has the token %d, want more than the previous %d", i, x.Token, history.Tenures[i-1].Token)
 			}
 		}
 		if want := "a, ready transferred; d expired; b released; a released; "; told != want {
@@ -716,7 +723,7 @@ func TestCommandsAgainstDevCluster(t *testing.T) {
 		var history struct{ Tenures []struct{ Ended string } }
 		c.mustRunJSON(&history, "elections", "history", "own")
 		if len(history.Tenures) != 1 || history.Tenures[0].Ended != "released" {
-			t.Errorf("the history is %+v, want 1 tenure that ended as released", history)
+			t.Errorf("the election history is %+v, want 1 entry that ended as released", history)
 		}
 	})
 
@@ -751,7 +758,7 @@ func TestCommandsAgainstDevCluster(t *testing.T) {
 			t.Errorf("elect printed %q after SIGINT, want the state resigned", lines.Text())
 		}
 		if err := stand.Wait(); err != nil {
-			t.Error(err)
+			t.Errorf("elect ended with %v after SIGINT, want exit code 0", err)
 		}
 	})
 
@@ -871,8 +878,9 @@ func TestCommandsAgainstDevCluster(t *testing.T) {
 	}
 }
 
-// TestDevKeepsItsData checks that conch dev finds its data again when it is restarted with the same data directory.
-func TestDevKeepsItsData(t *testing.T) {
+// TestDevClusterKeepsKeysAcrossRestartWithDataDir checks that conch dev finds its data again when it is restarted with the same data
+// directory.
+func TestDevClusterKeepsKeysAcrossRestartWithDataDir(t *testing.T) {
 	dir := t.TempDir()
 	port := freePort(t)
 	args := []string{"--data-dir", dir, "--nodes", "1", "--listen", "127.0.0.1:" + strconv.Itoa(port)}

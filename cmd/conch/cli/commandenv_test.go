@@ -6,16 +6,17 @@ import (
 	"testing"
 )
 
-// TestLockLossIgnoresProcessesOfHolderInAnotherCell checks that a holder that loses its lock does not take the command of another
+// TestLockLossDoesNotStopCommandUnderSameLockNameInOtherCell checks that a holder that loses its lock does not take the command of another
 // holder for its own work, although the lock, the session and the token are the same in both cells.
-func TestLockLossIgnoresProcessesOfHolderInAnotherCell(t *testing.T) {
+func TestLockLossDoesNotStopCommandUnderSameLockNameInOtherCell(t *testing.T) {
 	c := startCluster(t, "--nodes", "1")
 	c.mustRun("cells", "create", "a")
 	c.mustRun("cells", "create", "b")
 	loser, other := c.holdLock("x", "--cell", "a"), c.holdLock("x", "--cell", "b")
 	for _, name := range []string{"CONCH_SESSION", "CONCH_TOKEN"} {
 		if loser.commandEnv(name) != other.commandEnv(name) {
-			t.Fatalf("the test needs the same %s in both cells, got %s and %s", name, loser.commandEnv(name), other.commandEnv(name))
+			t.Fatalf("%s is %s in cell a and %s in cell b, but the test needs equal values",
+				name, loser.commandEnv(name), other.commandEnv(name))
 		}
 	}
 	c.mustRun("locks", "break", "x", "--cell", "a", "--token", loser.commandEnv("CONCH_TOKEN"), "--reason", "a test")
@@ -23,13 +24,13 @@ func TestLockLossIgnoresProcessesOfHolderInAnotherCell(t *testing.T) {
 		t.Errorf("the holder of the broken lock: got %v, want exit code 70 and no %q in stderr", got, "daemon")
 	}
 	if !other.isAlive() {
-		t.Error("the command of the other cell was stopped")
+		t.Error("the command under the lock in cell b was stopped when the lock in cell a was broken, want it still running")
 	}
 }
 
-// TestAuthGrantIgnoresInheritedConchUnder checks that the CONCH_UNDER of an enclosing command neither sets --under, nor
+// TestAuthGrantDoesNotTakeUnderFlagFromEnclosingLockCommand checks that the CONCH_UNDER of an enclosing command neither sets --under, nor
 // widens a grant by replacing the user's path.
-func TestAuthGrantIgnoresInheritedConchUnder(t *testing.T) {
+func TestAuthGrantDoesNotTakeUnderFlagFromEnclosingLockCommand(t *testing.T) {
 	c := startCluster(t, "--nodes", "1")
 	conch, err := os.Executable()
 	if err != nil {

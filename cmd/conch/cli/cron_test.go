@@ -15,7 +15,7 @@ func checkCrontab(text string, flags ...string) commandResult {
 	return commandResult{code, out.String(), errs.String()}
 }
 
-func TestCronCheck(t *testing.T) {
+func TestCronCheckOutputMatchesGoldenFile(t *testing.T) {
 	const text = `MAILTO=ops
 # conch: ls --grace "2 hours"
 @hourly true
@@ -58,7 +58,7 @@ func TestCronCheckValidatesJobFlagsAndVariables(t *testing.T) {
 	}
 }
 
-func TestCronRejectsItsOwnInvalidFlags(t *testing.T) {
+func TestCronRejectsInvalidCommandLineFlags(t *testing.T) {
 	for flags, want := range map[string]string{
 		"--check --max-running 1": "",
 		"--check --max-running 0": "--max-running must be at least 1",

@@ -138,7 +138,8 @@ func TestShownExampleCommandsCauseNoUsageError(t *testing.T) {
 		said, _ := shell.CombinedOutput() // The error is ignored because jq and other programs are missing.
 		calls, err := os.ReadDir(recorded)
 		if err != nil || len(calls) == 0 {
-			t.Errorf("%s: the example did not run conch (%v):\n%s\nthe shell printed: %s", it.where, err, it.text, said)
+			t.Errorf("%s: the example ran conch %d times, ReadDir error %v, want at least once and no error:\n%s\nthe shell printed: %s",
+				it.where, len(calls), err, it.text, said)
 		}
 		for _, call := range calls {
 			text, err := os.ReadFile(filepath.Join(recorded, call.Name()))
@@ -194,8 +195,8 @@ func runAgainstRejectingCluster(t *testing.T, input string, args []string) (code
 	return runCommandLine(a, args), said.String()
 }
 
-// TestShownSettingsInDocsAreValidNodeSettings checks that the settings in the documentation are valid node settings.
-func TestShownSettingsInDocsAreValidNodeSettings(t *testing.T) {
+// TestShownTOMLExamplesInDocsAreAcceptedByServe checks that the settings in the documentation are valid node settings.
+func TestShownTOMLExamplesInDocsAreAcceptedByServe(t *testing.T) {
 	found := 0
 	for _, page := range documentationPages(t) {
 		for _, e := range page.Examples {

@@ -15,7 +15,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
-func TestElectRunsTheCommand(t *testing.T) {
+func TestElectRunsCommandWithLeaderVariablesAndReturnsItsExitCode(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "env")
 	c := clitest.NewCell(t)
 	before := c.Campaign(&api.CampaignRequest{Name: "primary", Value: []byte("half done")})
@@ -73,7 +73,7 @@ func handOver(c *memcell.Node) {
 // last of n runs.
 const countRunsScript = `cd "$0"; trap "exit 0" TERM; echo x >> runs; touch "run$(wc -l < runs | tr -d ' ')"; [ $(wc -l < runs) -lt $1 ] || exit 4; while :; do sleep 0.05; done`
 
-func TestElectCampaignsAgainAfterLoss(t *testing.T) {
+func TestElectCampaignsAgainAfterLeadershipIsTransferred(t *testing.T) {
 	dir, c := t.TempDir(), clitest.NewCell(t)
 	whenFileExists(t, filepath.Join(dir, "run1"), func() { handOver(c) })
 	got := execute(c, "elect", "x", "--kill-after", waitTimeout.String(), "--", "sh", "-c", countRunsScript, dir, "2")
@@ -104,9 +104,9 @@ func TestElectWithOnceFlagExitsAfterLeadershipLoss(t *testing.T) {
 	}
 }
 
-// TestElectHonorsSIGTERMAfterLoss checks that a SIGTERM that was forwarded to the command still takes effect if the leadership
-// is lost before the command exits.
-func TestElectHonorsSIGTERMAfterLoss(t *testing.T) {
+// TestElectDoesNotCampaignAgainIfSessionEndsAfterSIGTERM checks that a SIGTERM that was forwarded to the command still takes effect if
+// the leadership is lost before the command exits.
+func TestElectDoesNotCampaignAgainIfSessionEndsAfterSIGTERM(t *testing.T) {
 	dir, c := t.TempDir(), clitest.NewCell(t)
 	whenFileExists(t, filepath.Join(dir, "runs"), signalOnce(syscall.SIGTERM))
 	whenFileExists(t, filepath.Join(dir, "told"), func() { c.End(c.Sessions()...) })
@@ -121,9 +121,9 @@ func TestElectHonorsSIGTERMAfterLoss(t *testing.T) {
 	}
 }
 
-// TestElectOpensNewSessionAfterLoss checks that conch campaigns in a new session after losing its session, even if opening the
+// TestElectOpensNewSessionAfterItsSessionIsEnded checks that conch campaigns in a new session after losing its session, even if opening the
 // new session takes a while.
-func TestElectOpensNewSessionAfterLoss(t *testing.T) {
+func TestElectOpensNewSessionAfterItsSessionIsEnded(t *testing.T) {
 	dir, c := t.TempDir(), clitest.NewCell(t)
 	var refused atomic.Bool
 	whenFileExists(t, filepath.Join(dir, "run1"), func() {
@@ -149,7 +149,7 @@ func TestElectOpensNewSessionAfterLoss(t *testing.T) {
 	}
 }
 
-func TestElectExitCodes(t *testing.T) {
+func TestElectReportsEachFailureWithItsExitCodeAndMessage(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		fault func(*memcell.Node)
@@ -246,9 +246,9 @@ func TestElectWithoutCommandPrintsStateChanges(t *testing.T) {
 	}
 }
 
-// TestElectionCommandsPickOwnOrCurrentLeadership checks that commands that run under conch elect act on their own
+// TestElectionsCommandsUseInheritedTokenOnlyForSameElection checks that commands that run under conch elect act on their own
 // leadership, and that other commands act on the current leadership.
-func TestElectionCommandsPickOwnOrCurrentLeadership(t *testing.T) {
+func TestElectionsCommandsUseInheritedTokenOnlyForSameElection(t *testing.T) {
 	// $S and $T are the session and token of the leader, and 60 is another token. The candidates have the values b, c, d and d.
 	const own, stale, other = "CONCH_ELECTION=primary CONCH_TOKEN=$T", "CONCH_ELECTION=primary CONCH_TOKEN=60",
 		"CONCH_ELECTION=another CONCH_TOKEN=60"
@@ -294,7 +294,7 @@ func TestElectionCommandsPickOwnOrCurrentLeadership(t *testing.T) {
 	}
 }
 
-func TestObserveReportsWhyItFailed(t *testing.T) {
+func TestElectionsCommandsFailOnCompactedRevisionOrNoRaftLeader(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		c.Campaign(&api.CampaignRequest{Name: "x"})
 		c.Ask(&api.CompactRequest{Revision: c.Put("k", "", 0)})

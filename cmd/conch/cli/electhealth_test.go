@@ -35,7 +35,7 @@ func TestElectStopsAndRestartsCommandAsHealthCheckChanges(t *testing.T) {
 	}
 }
 
-func TestUnhealthyCandidateReportsItsState(t *testing.T) {
+func TestElectPrintsUnhealthyStateUntilHealthCheckPasses(t *testing.T) {
 	healthy, c := filepath.Join(t.TempDir(), "healthy"), clitest.NewCell(t)
 	a, out, _ := newTestApp(c, nil, map[string]string{"HEALTHY": healthy})
 	a.Out = afterEachWrite(out, func(line string) {

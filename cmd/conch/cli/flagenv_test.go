@@ -6,7 +6,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 )
 
-func TestMistypedVariableGetsSuggestion(t *testing.T) {
+func TestMistypedEnvironmentVariableGetsSuggestion(t *testing.T) {
 	for variable, meant := range map[string]string{
 		"CONCH_ENDPOINT":         "CONCH_ENDPOINTS",
 		"CONCH_TIMEOUTS":         "CONCH_TIMEOUT",

@@ -42,15 +42,16 @@ func checkGoldenFile(t *testing.T, path, text string) {
 	}
 	want, err := os.ReadFile(path)
 	if err != nil {
-		t.Fatalf("%v (go test -update writes it)", err)
+		t.Fatalf("cannot read the golden file (go test -update writes it): %v", err)
 	}
 	if text != string(want) {
 		t.Errorf("the output differs from %s (go test -update rewrites the file):\n%s\nwant:\n%s", path, text, want)
 	}
 }
 
-// TestHelp checks that every command has help with an example, and that there are no unexpected commands.
-func TestHelp(t *testing.T) {
+// TestHelpOfEveryCommandHasExampleAndMatchesGoldenFile checks that every command has help with an example, and that there are no
+// unexpected commands.
+func TestHelpOfEveryCommandHasExampleAndMatchesGoldenFile(t *testing.T) {
 	a, _, _ := newTestApp(nil, nil, nil)
 	var walk func(c *cobra.Command)
 	walk = func(c *cobra.Command) {
@@ -449,7 +450,7 @@ func TestKVPutWithFailedConditionWritesNothing(t *testing.T) {
 	}
 }
 
-func TestLocksWatch(t *testing.T) {
+func TestLocksWatchOutputMatchesGoldenFile(t *testing.T) {
 	c, at := clitest.NewCell(t), clitest.Noon.Add(-time.Minute)
 	c.Set(&api.WatchResponse{Revision: 12, Events: []*api.WatchEvent{
 		{Deleted: true, Kv: &api.KeyValue{Key: []byte("backup"), ModRevision: 7}},
@@ -471,7 +472,7 @@ func TestLocksWatch(t *testing.T) {
 	checkGolden(t, "watch.txt", got.out+got.err+executeAndFollow(c, 5, "locks", "watch", "backup", "-o", "json").out)
 }
 
-func TestKeyWatchAndHistory(t *testing.T) {
+func TestKVHistoryAndWatchReportPutsAndDeletes(t *testing.T) {
 	var old, put, deleted uint64
 	versions := func(c *memcell.Node) {
 		old = c.Put("k", "old", 0)
@@ -570,7 +571,7 @@ func TestClusterErrorsArePrintedAsJSON(t *testing.T) {
 	}
 }
 
-func TestBenchCommand(t *testing.T) {
+func TestBenchPrintsResultsCleansUpAndReportsErrors(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		c.FailAll(memcell.Fault{Delay: time.Millisecond}) // Without a delay, no time would pass.
 		for _, load := range []string{"own", "contended", "kv"} {
@@ -593,7 +594,7 @@ func TestBenchCommand(t *testing.T) {
 	})
 }
 
-func TestCompletionScripts(t *testing.T) {
+func TestCompletionPrintsScriptForEachShell(t *testing.T) {
 	for _, shell := range []string{"bash", "zsh", "fish", "powershell"} {
 		if got := execute(nil, "completion", shell); got.code != 0 || !strings.Contains(got.out, "conch") {
 			t.Errorf("completion %s: got %v, want exit code 0 and %q in stdout", shell, got, "conch")
@@ -613,7 +614,7 @@ func TestVersionFlagMatchesVersionCommand(t *testing.T) {
 			t.Errorf("--version -o %s: stdout is %q, want %q", format, out, want.out)
 		}
 		if !strings.Contains(want.out, "conch ") && format == "text" {
-			t.Errorf("--version -o %s: conch version printed %q, want \"conch \" in it", format, want.out)
+			t.Errorf("conch version -o %s printed %q, want \"conch \" in it", format, want.out)
 		}
 	}
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestHelpShowsExplanationOnlyWithLong checks that the help starts with the usage and examples, and includes the explanation
+// TestHelpShowsDescriptionOnlyWithLongFlag checks that the help starts with the usage and examples, and includes the explanation
 // only with --long.
-func TestHelpShowsExplanationOnlyWithLong(t *testing.T) {
+func TestHelpShowsDescriptionOnlyWithLongFlag(t *testing.T) {
 	var walk func(c *cobra.Command)
 	walk = func(c *cobra.Command) {
 		words := strings.Fields(c.CommandPath())[1:]
@@ -31,7 +31,8 @@ func TestHelpShowsExplanationOnlyWithLong(t *testing.T) {
 		}
 		first, globals, _ := strings.Cut(short, "\nGlobal flags:\n")
 		if !strings.Contains(globals, "-o, --output") || strings.Contains(globals, "--endpoints") == (c.GroupID == groupServer) {
-			t.Errorf("%s --help must list --output, and --endpoints unless it is a server command, got:\n%s", c.CommandPath(), short)
+			t.Errorf("%s --help has the global flags %q, want -o, --output among them, and --endpoints unless the group (%q) is %q",
+				c.CommandPath(), globals, c.GroupID, groupServer)
 		}
 		if !strings.HasPrefix(long, first) {
 			t.Errorf("%s: the long help does not start with the short help:\n%s", c.CommandPath(), long)
@@ -56,8 +57,9 @@ func TestHelpShowsExplanationOnlyWithLong(t *testing.T) {
 	}
 }
 
-// TestNoArgumentsPrintsAdvice checks that conch without arguments succeeds, and prints advice that matches the state of the cluster.
-func TestNoArgumentsPrintsAdvice(t *testing.T) {
+// TestConchWithoutArgumentsPrintsAdviceForConnectionError checks that conch without arguments succeeds, and prints advice that matches
+// the state of the cluster.
+func TestConchWithoutArgumentsPrintsAdviceForConnectionError(t *testing.T) {
 	for err, says := range map[error]string{
 		sdk.ErrUnreachable:     "No cluster is reachable at 127.0.0.1:7654.\n\n  conch dev",
 		sdk.ErrUnauthenticated: "conch login", sdk.ErrNoLeader: "has no leader",

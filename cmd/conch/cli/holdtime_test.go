@@ -15,8 +15,9 @@ type historyJSON struct {
 	}
 }
 
-// TestAtMostStopsTheCommand checks that the command is stopped after the duration of --at-most, and that the next holder then starts.
-func TestAtMostStopsTheCommand(t *testing.T) {
+// TestAtMostFlagStopsCommandAtMaximumHoldTime checks that the command is stopped after the duration of --at-most, and that the next
+// holder then starts.
+func TestAtMostFlagStopsCommandAtMaximumHoldTime(t *testing.T) {
 	c := startCluster(t)
 	for _, command := range []string{"lock", "elect"} {
 		args := []string{command, "hangs", "--at-most", "300ms", "--kill-after", "100ms"}
@@ -31,9 +32,9 @@ func TestAtMostStopsTheCommand(t *testing.T) {
 	}
 }
 
-// TestAtLeastKeepsTheLockAfterExit checks that nobody else acquires the lock for the duration of --at-least, however soon
+// TestAtLeastFlagKeepsLockHeldAfterCommandExits checks that nobody else acquires the lock for the duration of --at-least, however soon
 // the command exits.
-func TestAtLeastKeepsTheLockAfterExit(t *testing.T) {
+func TestAtLeastFlagKeepsLockHeldAfterCommandExits(t *testing.T) {
 	const least = 1500 * time.Millisecond
 	const shown = least - 50*time.Millisecond // The history uses wall-clock time, which the nodes adjust.
 	c := startCluster(t)
@@ -54,13 +55,13 @@ func TestAtLeastKeepsTheLockAfterExit(t *testing.T) {
 			c.mustRunJSON(&h, tt.history, "history", "next")
 			n := len(h.Tenures)
 			if n != 2 {
-				t.Fatalf("the history has %d tenures, want 2: %+v", n, h)
+				t.Fatalf("the history has %d entries, want 2: %+v", n, h)
 			}
 			if h.Tenures[0].Ended != "released" {
-				t.Errorf("the first tenure ended as %q, want released", h.Tenures[0].Ended)
+				t.Errorf("the first history entry ended as %q, want released", h.Tenures[0].Ended)
 			}
 			if h.Tenures[1].FromTime.Sub(h.Tenures[0].FromTime) < shown {
-				t.Errorf("the tenures are %+v, want the second to begin at least %v after the first", h.Tenures, shown)
+				t.Errorf("the history entries are %+v, want the second to begin at least %v after the first", h.Tenures, shown)
 			}
 		})
 
@@ -84,7 +85,7 @@ func TestAtLeastKeepsTheLockAfterExit(t *testing.T) {
 			var h historyJSON
 			c.mustRunJSON(&h, tt.history, "history", "line")
 			if n := len(h.Tenures); n < 2 || h.Tenures[n-1].FromTime.Sub(h.Tenures[0].FromTime) < shown {
-				t.Errorf("the tenures are %+v, want 2 or more, the last beginning at least %v after the first", h.Tenures, shown)
+				t.Errorf("the history entries are %+v, want 2 or more, the last beginning at least %v after the first", h.Tenures, shown)
 			}
 		})
 	}

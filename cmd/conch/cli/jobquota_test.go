@@ -12,9 +12,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestJobQuotaFollowsKeyLimitsOfPath checks that the quota of a path's job records follows the key limits of the path, and
+// TestQuotaCommandsCopyKeyLimitsOfPathToItsJobRecords checks that the quota of a path's job records follows the key limits of the path, and
 // never stops existing jobs.
-func TestJobQuotaFollowsKeyLimitsOfPath(t *testing.T) {
+func TestQuotaCommandsCopyKeyLimitsOfPathToItsJobRecords(t *testing.T) {
 	c := startCluster(t, "--nodes", "1")
 	dir := t.TempDir()
 	as := func(who, line string) []string {

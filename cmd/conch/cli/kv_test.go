@@ -37,7 +37,7 @@ func (c *testCluster) mustWrite(input string, args ...string) string {
 	return got.out
 }
 
-// checkKVEdgeCases is the part of TestCommandsAgainstDevCluster that checks edge cases of the kv commands.
+// checkKVEdgeCases is the part of TestCommandsWorkAgainstDevCluster that checks edge cases of the kv commands.
 func checkKVEdgeCases(t *testing.T, c *testCluster) {
 	// The history of a key that has not changed recently, while other keys have changed.
 	c.mustRun("kv", "put", "quiet", "1")

@@ -10,7 +10,7 @@ import (
 )
 
 // Every list flag of every command accepts spaces around its items.
-func TestListFlagsAcceptSpaces(t *testing.T) {
+func TestCommaSeparatedFlagsAcceptSpacesAroundItems(t *testing.T) {
 	lists := 0
 	app.VisitFlags(newRootCommand(&app.App{}), func(f *pflag.Flag) {
 		if f.Value.Type() != "stringSlice" {
@@ -22,7 +22,7 @@ func TestListFlagsAcceptSpaces(t *testing.T) {
 			got := flags.StringSlice(f.Name, nil, "")
 			(&app.App{}).InstallNormalizer(flags.Lookup(f.Name))
 			if err := flags.Set(f.Name, text); err != nil || !slices.Equal(*got, []string{"a", "b"}) {
-				t.Errorf("--%s %q: got %q, %v, want the items a and b and no error", f.Name, text, *got, err)
+				t.Errorf("--%s %q: got %q, error %v, want the items a and b and no error", f.Name, text, *got, err)
 			}
 		}
 	})

@@ -61,7 +61,8 @@ func TestSlowListingShowsProgressAndTimesOutPerPage(t *testing.T) {
 					t.Errorf("locks ls: stderr is %q, want %q", errs, tc.shown)
 				}
 				if strings.Contains(out.String(), "zz") != (code == 0) {
-					t.Errorf("locks ls: stdout is %q with exit code %d, want the last lock zz exactly if the code is 0", out, code)
+					t.Errorf("locks ls: got exit code %d and stdout %q, want the lock zz in stdout on success and not on failure",
+						code, out)
 				}
 			})
 		})

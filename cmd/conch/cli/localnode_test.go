@@ -46,7 +46,7 @@ func TestCommandsFindLocalNodeThroughConfigFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		if line, err := bufio.NewReader(out).ReadString('\n'); !strings.HasPrefix(line, "ready ") {
-			t.Errorf("conch serve printed %q (%v), want a line that starts with \"ready \"", line, err)
+			t.Errorf("conch serve printed %q, error %v, want a line that starts with \"ready \"", line, err)
 		}
 		return func() {
 			_ = node.Process.Signal(syscall.SIGTERM)

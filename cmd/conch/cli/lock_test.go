@@ -15,7 +15,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
-func TestLockRunsTheCommand(t *testing.T) {
+func TestLockRunsCommandWithLockVariablesAndReturnsItsExitCode(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "env")
 	c := clitest.NewCell(t)
 	before := c.Claim("backup")
@@ -60,7 +60,7 @@ func TestNestedCommandReceivesSessionsOfEnclosingLocks(t *testing.T) {
 			file, c := filepath.Join(t.TempDir(), "env"), clitest.NewCell(t)
 			got := executeWith(c, tt.env, command, "x", "--", "sh", "-c", `echo "$CONCH_SESSION ${CONCH_OUTER_SESSIONS--}" > "$0"`, file)
 			if seen, _ := os.ReadFile(file); got.code != 0 || string(seen) != fmt.Sprintln(own(c), tt.want) {
-				t.Errorf("conch %s with %v: got %v and the sessions %q, want exit code 0, its own session and %q",
+				t.Errorf("conch %s with %v: got %v, and the command saw the sessions %q; want exit code 0, and its own and %q",
 					command, tt.env, got, seen, tt.want)
 			}
 		}
@@ -87,7 +87,7 @@ func TestMultiLockErrorNamesTheHeldLock(t *testing.T) {
 	})
 }
 
-func TestLockExitCodes(t *testing.T) {
+func TestLockReportsEachFailureWithItsExitCodeAndMessage(t *testing.T) {
 	const held = "held by session $S (host=a pid=123) since 12:00:00, token $T"
 	for _, tt := range []struct {
 		name  string
@@ -235,7 +235,7 @@ func TestSignalEndsTheWaitForRelease(t *testing.T) {
 	}
 }
 
-func TestLeftoverProcessesAreReported(t *testing.T) {
+func TestLockReportsStoppingLeftoverBackgroundProcesses(t *testing.T) {
 	got := execute(clitest.NewCell(t), "lock", "x", "--", "sh", "-c", "sleep 1000 & exit 2")
 	checkExit(t, "lock with a background process", got, 2, "stopped the processes that sh left behind: ", "(sleep)")
 }
@@ -279,7 +279,7 @@ func TestLockWithoutCommandHoldsUntilInterrupted(t *testing.T) {
 	}
 }
 
-func TestLockWithoutCommandReportsLoss(t *testing.T) {
+func TestLockWithoutCommandReportsLockLossInClusterOutage(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		time.AfterFunc(time.Second, func() { c.Down(true) })
 		got := execute(c, "lock", "x")

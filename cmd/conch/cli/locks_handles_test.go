@@ -10,7 +10,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
-func TestLockHandleCommands(t *testing.T) {
+func TestLocksAcquireRenewReleaseAndResizeReportTheirOutcomes(t *testing.T) {
 	c := clitest.NewCell(t)
 	got := execute(c, "locks", "acquire", "deploy", "--ttl", "30m", "-o", "json")
 	var held struct {
@@ -19,7 +19,7 @@ func TestLockHandleCommands(t *testing.T) {
 	}
 	err := json.Unmarshal([]byte(got.out), &held)
 	if err != nil {
-		t.Fatalf("locks acquire: got %v, want JSON on stdout: %v", got, err)
+		t.Fatalf("locks acquire: got %v, want JSON on stdout; decoding failed: %v", got, err)
 	}
 	if got.code != 0 {
 		t.Fatalf("locks acquire: got %v, want exit code 0", got)
@@ -64,13 +64,14 @@ func TestLockHandleCommands(t *testing.T) {
 	} {
 		got := execute(c, strings.Fields("locks "+words.Replace(step.command))...)
 		if got.code != step.code || !strings.Contains(got.out+got.err, strings.ReplaceAll(step.prints, "TOKEN", fmt.Sprint(held.Token))) {
-			t.Errorf("conch locks %s: %+v, want exit code %d and %q", step.command, got, step.code, step.prints)
+			t.Errorf("conch locks %s: got %v, want exit code %d and %q in the output",
+				step.command, got, step.code, strings.ReplaceAll(step.prints, "TOKEN", fmt.Sprint(held.Token)))
 		}
 	}
 }
 
 // Every report about a detached lock shows the earlier of its TTL and its maximum hold time.
-func TestHandleExpiryIsShown(t *testing.T) {
+func TestLockHandleExpiryIsShownAsEarlierOfTTLAndAtMost(t *testing.T) {
 	for _, tt := range []struct {
 		atMost, renewed, left string
 		remainingMillis       int
@@ -97,7 +98,7 @@ func TestHandleExpiryIsShown(t *testing.T) {
 					text = strings.Join(strings.Fields(text), "")
 				}
 				if want := 1 + strings.Count(step.command, "--wait 6s"); strings.Count(text, step.prints) != want {
-					t.Errorf("conch %s: %+v, want %q %d times", step.command, got, step.prints, want)
+					t.Errorf("conch %s: got %v, want %q in the output %d times", step.command, got, step.prints, want)
 				}
 			}
 		})

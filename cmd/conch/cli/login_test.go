@@ -12,9 +12,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestLoginIsSavedPrivatelyForOneCluster checks that a login is saved in a file that only its owner can read, and is sent
+// TestLoginIsSavedWithMode0600AndSentOnlyToItsCluster checks that a login is saved in a file that only its owner can read, and is sent
 // only to the same cell.
-func TestLoginIsSavedPrivatelyForOneCluster(t *testing.T) {
+func TestLoginIsSavedWithMode0600AndSentOnlyToItsCluster(t *testing.T) {
 	dir := t.TempDir()
 	var shown []string
 	at := func(stdin string, args ...string) commandResult {
@@ -58,7 +58,7 @@ func TestLoginIsSavedPrivatelyForOneCluster(t *testing.T) {
 	files, err := filepath.Glob(filepath.Join(dir, "conch", "logins", "*"))
 	files = slices.DeleteFunc(files, func(name string) bool { return filepath.Ext(name) == ".lock" })
 	if err != nil || len(files) != 1 {
-		t.Fatalf("the login files are %q (%v), want 1 and no error", files, err)
+		t.Fatalf("the login files are %q, error %v, want 1 and no error", files, err)
 	}
 	if info, err := os.Stat(files[0]); err != nil {
 		t.Error(err)

@@ -13,9 +13,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestMemberChangeTimesOut checks that a membership change never hangs. It fails after --timeout, or when the cell has had no leader
-// for that long.
-func TestMemberChangeTimesOut(t *testing.T) {
+// TestMemberChangeThatCannotCompleteFailsWithinItsTimeout checks that a membership change never hangs. It fails after --timeout, or when
+// the cell has had no leader for that long.
+func TestMemberChangeThatCannotCompleteFailsWithinItsTimeout(t *testing.T) {
 	const id = "00000000000000ab"
 	unjoined := &api.StatusResponse{}
 	none := &api.StatusResponse{Nodes: []*api.NodeStatus{{Name: "n1"}}}
@@ -77,7 +77,7 @@ func TestMemberChangeSkipsEndpointThatKnowsNoMembers(t *testing.T) {
 			return clitest.Dial(ctx, nodes[cfg.Endpoints[0]], cfg)
 		}
 		if code := runCommandLine(a, []string{"members", "replace", "n1", "--endpoints", "127.0.0.1:1,127.0.0.1:2"}); code != 0 {
-			t.Errorf("members replace: got exit code %d, want 0: %s%s", code, out, errs)
+			t.Errorf("members replace: got exit code %d, want 0; stdout %q, stderr %q", code, out, errs)
 		}
 		memcell.On(member, func(*api.ChangeCellRequest) memcell.Fault { return memcell.Answer(&api.ChangeCellResponse{}) })
 		memcell.On(member, func(*api.ListCellsRequest) memcell.Fault { return memcell.Answer(&api.ListCellsResponse{}) })
@@ -85,7 +85,7 @@ func TestMemberChangeSkipsEndpointThatKnowsNoMembers(t *testing.T) {
 		a, out, errs = newTestApp(member, nil, nil)
 		a.Dial = dial
 		if code := runCommandLine(a, []string{"members", "drain", "n1", "--endpoints", "127.0.0.1:1,127.0.0.1:2"}); code != 0 {
-			t.Errorf("members drain: got exit code %d, want 0: %s%s", code, out, errs)
+			t.Errorf("members drain: got exit code %d, want 0; stdout %q, stderr %q", code, out, errs)
 		}
 	})
 }

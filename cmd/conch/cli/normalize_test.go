@@ -18,9 +18,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestSettingsAreNormalizedFromEverySource checks that a value has the same meaning on the command line, in the environment and in the
-// configuration file.
-func TestSettingsAreNormalizedFromEverySource(t *testing.T) {
+// TestServeNormalizesSettingsFromFlagsEnvironmentAndFile checks that a value has the same meaning on the command line, in the environment
+// and in the configuration file.
+func TestServeNormalizesSettingsFromFlagsEnvironmentAndFile(t *testing.T) {
 	typed := map[string]string{
 		"name": "n1", "data-dir": "/d", "listen-client": "http://127.0.0.1:1/", "listen-peer": " 127.0.0.1:2",
 		"advertise-peer": "http://127.0.0.1:2",
@@ -69,7 +69,7 @@ func TestSettingsAreNormalizedFromEverySource(t *testing.T) {
 	}
 }
 
-func TestGlobalFlagsAreNormalized(t *testing.T) {
+func TestGlobalFlagsAcceptVariationsInSpacingCaseAndUnits(t *testing.T) {
 	for _, tt := range []struct {
 		args []string
 		env  map[string]string
@@ -103,7 +103,7 @@ func TestGlobalFlagsAreNormalized(t *testing.T) {
 	}
 }
 
-// checkValuesRoundTrip is the part of TestCommandsAgainstDevCluster that checks that get returns exactly what put stored.
+// checkValuesRoundTrip is the part of TestCommandsWorkAgainstDevCluster that checks that get returns exactly what put stored.
 func checkValuesRoundTrip(t *testing.T, c *testCluster) {
 	for _, tt := range []struct{ args, key, value string }{
 		{"typed -5", "typed", "-5"}, {"typed -5 --session 0", "typed", "-5"}, {"--timeout 20s typed -.5e3", "typed", "-.5e3"},
@@ -122,13 +122,15 @@ func checkValuesRoundTrip(t *testing.T, c *testCluster) {
 			t.Errorf("kv get --raw printed %q, want the stored value %q", got, value)
 		}
 	}
-	if got := c.runWithInput("\ufeffput 'x y' 1\r\nput z 2\r\n", "kv", "txn"); got.code != 0 || c.mustRun("kv", "get", "x y") != "1\n" {
-		t.Errorf("kv txn with a BOM and CRLF: got %v, want exit code 0 and the value 1 stored under \"x y\"", got)
+	if got := c.runWithInput("\ufeffput 'x y' 1\r\nput z 2\r\n", "kv", "txn"); got.code != 0 {
+		t.Errorf("kv txn with a BOM and CRLF: got %v, want exit code 0", got)
+	} else if value := c.mustRun("kv", "get", "x y"); value != "1\n" {
+		t.Errorf("after kv txn with a BOM and CRLF, kv get \"x y\" printed %q, want %q", value, "1\n")
 	}
 }
 
-// checkPutWithLostResponse is the part of TestCommandsAgainstDevCluster that checks that a put is retried after a lost response, and takes
-// effect once.
+// checkPutWithLostResponse is the part of TestCommandsWorkAgainstDevCluster that checks that a put is retried after a lost response, and
+// takes effect once.
 func checkPutWithLostResponse(t *testing.T, c *testCluster) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -150,7 +152,7 @@ func checkPutWithLostResponse(t *testing.T, c *testCluster) {
 	c.mustRunJSON(&key, "kv", "get", "lost", "-o", "json")
 	checkExit(t, "kv put", got, 0)
 	if !lost.Load() {
-		t.Error("kv put: the proxy dropped no response")
+		t.Error("the proxy dropped no response to kv put, want 1 dropped so that the put is retried")
 	}
 	if key.Version != 1 {
 		t.Errorf("kv put: the key has version %d, want 1", key.Version)
@@ -196,7 +198,7 @@ func forwardAndDropResponse(client net.Conn, endpoints, mark string, lost *atomi
 func TestParseNumberIgnoresSpacesAndQuotes(t *testing.T) {
 	for _, text := range []string{"5", " 5 ", "5\r", `"5"`} { // Such values come from a file with Windows line endings, for example.
 		if n, err := app.ParseNumber("TOKEN", text); n != 5 || err != nil {
-			t.Errorf("ParseNumber(%q) = %d, %v, want 5 and no error", text, n, err)
+			t.Errorf("ParseNumber(%q) = %d, error %v, want 5 and no error", text, n, err)
 		}
 	}
 }

@@ -76,7 +76,7 @@ func TestOnceRunsOncePerPeriod(t *testing.T) {
 			ran, _ := os.ReadFile(file)
 			checkExit(t, "once", got, tt.code, tt.says)
 			if (len(ran) > 0) != tt.ran {
-				t.Errorf("once: the command wrote %q, want it to run: %t", ran, tt.ran)
+				t.Errorf("once: the command wrote %q, so ran = %t, want %t", ran, len(ran) > 0, tt.ran)
 			}
 			if tt.says == "" && got.err != "" {
 				t.Errorf("once: stderr is %q, want none", got.err)
@@ -117,18 +117,19 @@ func TestOnceDoesNotRetryAfterInterrupt(t *testing.T) {
 	got := execute(c, "once", "backup", "--every", "24h", "--retry", "--", "sh", "-c", script,
 		strconv.Itoa(os.Getpid()), filepath.Join(t.TempDir(), "ran"))
 	if claims := len(lockTenures(c, "backup")); got.code != 20 || claims != 1 {
-		t.Errorf("once after SIGINT: got %v after %d grants, want the command's exit code 20 after 1", got, claims)
+		t.Errorf("once after SIGINT: got %v after %d lock acquisitions, want the command's exit code 20 after 1 acquisition", got, claims)
 	}
 }
 
-// TestManualRunBelongsToCurrentPeriod checks that a manual run belongs to the current period, and fails unless an earlier
+// TestOnceRunUsesCurrentPeriodAndRequiresJobRecord checks that a manual run belongs to the current period, and fails unless an earlier
 // run has recorded the schedule.
-func TestManualRunBelongsToCurrentPeriod(t *testing.T) {
+func TestOnceRunUsesCurrentPeriodAndRequiresJobRecord(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "ran")
 	c := cellWithRuns(t, nightlyRun(0, 1))
 	got := execute(c, "once", "run", "backup", "--", "sh", "-c", `echo "$CONCH_LOCK $CONCH_PERIOD" > "$0"`, file)
 	if ran, err := os.ReadFile(file); got.code != 0 || string(ran) != "backup 2026-03-14T00:00:00Z\n" {
-		t.Errorf("once run: got %v, and the command saw %q (%v); want exit code 0, the lock backup and today's period", got, ran, err)
+		t.Errorf("once run: got %v, and the command's file has %q, read error %v; want exit code 0 and %q",
+			got, ran, err, "backup 2026-03-14T00:00:00Z\n")
 	}
 	c.Delete(once.Key("backup"))
 	got = execute(c, "once", "run", "backup", "--", "true")
@@ -169,7 +170,7 @@ func TestOnceRejectsUnknownTimeZone(t *testing.T) {
 	}
 }
 
-func TestOnceStatus(t *testing.T) {
+func TestOnceStatusMatchesGoldenFileAndRejectsInvalidRecord(t *testing.T) {
 	failed := nightlyRun(2, 3)
 	failed.Attempt, failed.Missed = 2, 1
 	c := cellWithRuns(t, nightlyRun(4, 0), failed, nightlyRun(1, -1), nightlyRun(0, -1))
@@ -232,9 +233,9 @@ func TestOnceRunRejectsScheduleFlags(t *testing.T) {
 	}
 }
 
-// TestOnceRejectsKeyOfAnotherProgram covers a job's key that another program has written. The key is left out of the list, and no run
-// overwrites it.
-func TestOnceRejectsKeyOfAnotherProgram(t *testing.T) {
+// TestOnceRejectsKeyWhoseValueIsNotAJobRecord covers a job's key that another program has written. The key is left out of the list, and
+// no run overwrites it.
+func TestOnceRejectsKeyWhoseValueIsNotAJobRecord(t *testing.T) {
 	for _, value := range []string{`{"owner":"me"}`, `{"at_ms":0,"runs":[{"called":"2026-01-01T00:00:00Z","moved_ms":5000}]}`} {
 		for line, want := range map[string]int{
 			"once ls":                        0,

@@ -13,8 +13,8 @@ import (
 	"github.com/conch-lock/conch/sdk/once"
 )
 
-// TestOncePauseResumeAndRemove follows one job through a failure, a pause and its removal.
-func TestOncePauseResumeAndRemove(t *testing.T) {
+// TestOncePauseResumeAndRmTakeEffectAndAreAudited follows one job through a failure, a pause and its removal.
+func TestOncePauseResumeAndRmTakeEffectAndAreAudited(t *testing.T) {
 	c := cellWithRuns(t, nightlyRun(1, 3))
 	c.StopWallClock()
 	c.Set(&api.StatusResponse{Level: 5})
@@ -51,8 +51,8 @@ func TestOncePauseResumeAndRemove(t *testing.T) {
 	}
 }
 
-// TestOncePauseRequiresUpgradedCluster checks that no change reaches a node that would not audit it.
-func TestOncePauseRequiresUpgradedCluster(t *testing.T) {
+// TestOncePauseIsRejectedAtFeatureLevel4 checks that no change reaches a node that would not audit it.
+func TestOncePauseIsRejectedAtFeatureLevel4(t *testing.T) {
 	c := cellWithRuns(t, nightlyRun(1, 0))
 	c.Set(&api.StatusResponse{Level: 4})
 	if got := execute(c, "once", "pause", "backup"); got.code != app.ExitFailed || !strings.Contains(got.err, "upgrade the nodes") {
@@ -76,8 +76,10 @@ func TestStatusCheckPassesDespiteFailedJob(t *testing.T) {
 func TestOnceRmRemovesAnEmptyRecord(t *testing.T) {
 	c := cellWithRuns(t)
 	c.Set(&api.StatusResponse{Level: 5})
-	if got := execute(c, "once", "rm", "backup"); got.code != 0 || strings.Contains(execute(c, "once", "ls").out, "backup") {
-		t.Errorf("once rm: got %v, want exit code 0 and the job gone from once ls", got)
+	if got := execute(c, "once", "rm", "backup"); got.code != 0 {
+		t.Errorf("once rm: got %v, want exit code 0", got)
+	} else if list := execute(c, "once", "ls").out; strings.Contains(list, "backup") {
+		t.Errorf("after once rm, once ls printed %q, want no job backup in it", list)
 	}
 }
 
@@ -106,7 +108,7 @@ func TestOnceRmDeletesLastRunKeyOnlyIfWrittenByGocron(t *testing.T) {
 			t.Errorf("%s: stderr is %q, want none", name, got.err)
 		}
 		if removed != tt.removed {
-			t.Errorf("%s: backup/last was removed: %t, want %t", name, removed, tt.removed)
+			t.Errorf("%s: backup/last deleted by once rm = %t, want %t", name, removed, tt.removed)
 		}
 	}
 }

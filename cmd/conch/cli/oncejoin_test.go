@@ -13,7 +13,7 @@ import (
 	"github.com/conch-lock/conch/sdk/once"
 )
 
-func TestOnceJoinExitCodes(t *testing.T) {
+func TestOnceJoinExitsWithOutcomeOfRecordedRun(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		run    once.Run
@@ -59,7 +59,7 @@ func TestOnceAttemptsLimitsRetries(t *testing.T) {
 	}
 }
 
-func TestOnceStatusEscapesStderr(t *testing.T) {
+func TestOnceStatusEscapesControlCharactersInJobStderr(t *testing.T) {
 	failed := nightlyRun(0, 3)
 	failed.Stderr = "disk\tfull\r\n\x1b[2Jgone"
 	got := execute(cellWithRuns(t, failed), "once", "status", "backup")

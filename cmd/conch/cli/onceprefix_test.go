@@ -60,7 +60,7 @@ func TestOncePausesAndResumesJobsByPrefix(t *testing.T) {
 	}
 }
 
-func TestPauseByPrefixContinuesAfterARejection(t *testing.T) {
+func TestOncePauseByPrefixContinuesAfterOneJobIsDenied(t *testing.T) {
 	c := withJobs(t, "a", "b", "c")
 	var writes atomic.Int32
 	memcell.On(c, func(*api.TxnRequest) memcell.Fault {

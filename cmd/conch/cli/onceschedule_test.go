@@ -43,7 +43,7 @@ func TestOnceComputesPeriodFromScheduleAndTimeZone(t *testing.T) {
 				want += want
 			}
 			if got, _ := os.ReadFile(file); string(got) != want {
-				t.Errorf("ran for the periods %q, want %q", got, want)
+				t.Errorf("the command ran for the periods %q, want %q", got, want)
 			}
 		})
 	}

@@ -7,8 +7,8 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 )
 
-// TestRecoverIsRejectedWithoutData checks that recovery is rejected on a node that has lost its data.
-func TestRecoverIsRejectedWithoutData(t *testing.T) {
+// TestMembersRecoverRejectsEmptyOrMissingDataDirectory checks that recovery is rejected on a node that has lost its data.
+func TestMembersRecoverRejectsEmptyOrMissingDataDirectory(t *testing.T) {
 	empty := t.TempDir()
 	for _, dir := range []string{empty, empty + "/none"} {
 		got := execute(nil, "members", "recover", "--data-dir", dir)

@@ -12,8 +12,8 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 )
 
-// TestReference checks that docs/commands.md matches the commands. With -update it generates the page.
-func TestReference(t *testing.T) {
+// TestReferencePageMatchesCommandHelp checks that docs/commands.md matches the commands. With -update it generates the page.
+func TestReferencePageMatchesCommandHelp(t *testing.T) {
 	root := newRootCommand(&app.App{})
 	var page reference
 	page.addBlock("# Command reference")

@@ -32,7 +32,7 @@ func TestLockAndElectTakeTwoOrThreeRoundTrips(t *testing.T) {
 				began := time.Now()
 				got := execute(c, strings.Fields(args+" -- true")...)
 				if trips := time.Since(began).Round(time.Second) / time.Second; got.code != 0 || trips != want {
-					t.Errorf("got exit code %d after %d round trips, want 0 after %d: %s", got.code, trips, want, got.err)
+					t.Errorf("got exit code %d after %d round trips, want exit code 0 after %d; stderr: %s", got.code, trips, want, got.err)
 				}
 				synctest.Wait()
 				if n := len(memcell.Asked[*api.CloseSessionRequest](c)); n != 1 {

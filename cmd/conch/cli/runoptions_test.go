@@ -15,9 +15,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
-// TestQuietPrintsOnlyRecurringProblems checks that with --quiet, only the exit code reports conch's outcome. Problems that
-// would otherwise recur unnoticed on every run are still printed.
-func TestQuietPrintsOnlyRecurringProblems(t *testing.T) {
+// TestQuietHidesLockOutcomesButPrintsUsageAndClusterErrors checks that with --quiet, only the exit code reports conch's outcome. Problems
+// that would otherwise recur unnoticed on every run are still printed.
+func TestQuietHidesLockOutcomesButPrintsUsageAndClusterErrors(t *testing.T) {
 	taken := func(c *memcell.Node) {
 		c.Claim("x")
 		c.Campaign(&api.CampaignRequest{Name: "x"})
@@ -86,8 +86,9 @@ func TestQuietPrintsOnlyRecurringProblems(t *testing.T) {
 	}
 }
 
-// TestLabelsShowArgumentsOnlyOnRequest checks that the session's labels show the program's name, and show its arguments only on request.
-func TestLabelsShowArgumentsOnlyOnRequest(t *testing.T) {
+// TestSessionLabelsIncludeCommandArgumentsOnlyWithShowArgs checks that the session's labels show the program's name, and show its
+// arguments only on request.
+func TestSessionLabelsIncludeCommandArgumentsOnlyWithShowArgs(t *testing.T) {
 	cmd := []string{"/opt/job/run.sh", "--password", "secret"}
 	if got := app.ProcessLabels(cmd, false)["cmd"]; got != "run.sh" {
 		t.Errorf("the label cmd is %q, want run.sh", got)
@@ -104,9 +105,9 @@ func TestLabelsShowArgumentsOnlyOnRequest(t *testing.T) {
 	}
 }
 
-// TestNestedTryReportsOuterHolder checks that conch reports, even with --quiet, that an outer command holds the lock, because --try
-// would then fail every time.
-func TestNestedTryReportsOuterHolder(t *testing.T) {
+// TestNestedTryReportsThatEnclosingCommandHoldsTheLock checks that conch reports, even with --quiet, that an outer command holds the
+// lock, because --try would then fail every time.
+func TestNestedTryReportsThatEnclosingCommandHoldsTheLock(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		for _, tt := range []struct {
 			command, is string
@@ -176,7 +177,8 @@ func TestCommandIsKilledBeforeNextHolderStarts(t *testing.T) {
 			got := c.runCommand(append(next, "--", "sh", "-c", `if kill -0 "$0" 2>/dev/null; then echo both run; fi`,
 				strconv.Itoa(h.pid))...)
 			if got.code != 0 || got.out != "" {
-				t.Errorf("the next holder: got %v, want exit code 0 and empty stdout", got)
+				t.Errorf("the next holder: got %v, want exit code 0 and empty stdout (\"both run\" means that the old command is alive)",
+					got)
 			}
 		})
 	}

@@ -75,7 +75,7 @@ func interruptOnOutput(a *app.App) {
 	})
 }
 
-func TestServeSettingsPrecedence(t *testing.T) {
+func TestServeFlagOverridesEnvironmentWhichOverridesConfigFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "conch.toml")
 	text := `
 name = "n2"
@@ -119,7 +119,7 @@ n2 = "127.0.0.1:3"
 		t.Errorf("the log format is %q, want the default json", s.LogFormat)
 	}
 	if s.Zone != "a" || s.LeaderZone != "b" {
-		t.Errorf("zone %q and leader zone %q, want a and b", s.Zone, s.LeaderZone)
+		t.Errorf("the zone is %q and the leader zone %q, want a and b from the file", s.Zone, s.LeaderZone)
 	}
 	if want := []config.Node{{Name: "n1", Peer: "127.0.0.1:2"}, {Name: "n2", Peer: "127.0.0.1:3"}}; !slices.Equal(s.InitialCluster, want) {
 		t.Errorf("the initial cluster is %v, want %v", s.InitialCluster, want)
@@ -168,11 +168,11 @@ func TestServeStartsWithEmptyZoneVariable(t *testing.T) {
 	useFakeNodes(a, &nodes, func(*fakeNode) error { return nil })
 	interruptOnOutput(a)
 	if code := runCommandLine(a, []string{"serve", "--data-dir", "/d"}); code != 0 {
-		t.Errorf("exit code %d, want 0: %s", code, errs)
+		t.Errorf("serve with an empty CONCH_ZONE: got exit code %d, want 0; stderr: %s", code, errs)
 	}
 }
 
-func TestServeErrorNamesSourceOfSetting(t *testing.T) {
+func TestServeErrorNamesFlagVariableOrFileOfInvalidSetting(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "conch.toml")
 	write := func(text string) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
@@ -249,7 +249,7 @@ func TestDevStartsNodesAndCleansUp(t *testing.T) {
 		t.Fatalf("dev: got exit code %d and stderr %q, want exit code 0", code, errs)
 	}
 	if want := "ready " + nodes[0].spec.ListenClient + "," + nodes[1].spec.ListenClient + "\n"; out.String() != want {
-		t.Errorf("stdout %q, want %q", out, want)
+		t.Errorf("dev: stdout is %q, want %q", out, want)
 	}
 	if left, _ := os.ReadDir(os.Getenv("TMPDIR")); len(left) > 0 {
 		t.Errorf("dev left the temporary files %v, want none", left)

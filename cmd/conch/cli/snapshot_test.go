@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 )
 
-// TestUnreadableBackupIsExplained checks that the error for input that is not a backup says what the input is, and that a
-// stalled pipe fails after --timeout.
-func TestUnreadableBackupIsExplained(t *testing.T) {
+// TestSnapshotVerifyAndRestoreSayWhyInputIsUnreadable checks that the error for input that is not a backup says what the input is, and
+// that a stalled pipe fails after --timeout.
+func TestSnapshotVerifyAndRestoreSayWhyInputIsUnreadable(t *testing.T) {
 	var packed bytes.Buffer
 	if err := gzip.NewWriter(&packed).Close(); err != nil {
 		t.Fatal(err)

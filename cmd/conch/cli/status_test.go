@@ -52,7 +52,7 @@ func TestStatusCheckExitCodeReportsHealth(t *testing.T) {
 }
 
 // An abandoned election is shown without failing the check, until it is cleared or its loss leaves the history.
-func TestStatusShowsAbandonedElection(t *testing.T) {
+func TestStatusWarnsOfLeaderlessElectionUntilReelectionOrCompaction(t *testing.T) {
 	c := startCluster(t, "--nodes", "1")
 	if got := c.runCommand("status", "--check"); got.code != 0 {
 		t.Errorf("status --check of a new cluster: got %v, want exit code 0", got)
@@ -78,7 +78,8 @@ func TestStatusShowsAbandonedElection(t *testing.T) {
 					return
 				}
 				if time.Now().After(end) {
-					t.Fatalf("status --check with the remedy %v: got %v, want exit code 0 and the warning shown: %t", remedy, got, want)
+					t.Fatalf("status --check (case conch %v): after 1m got %v, want exit code 0 and %q %s stdout",
+						remedy, got, warning, map[bool]string{true: "in", false: "absent from"}[want])
 				}
 			}
 		}

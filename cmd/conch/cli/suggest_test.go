@@ -13,9 +13,9 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 )
 
-// TestVerbsOfOtherToolsGetSuggestions checks that a hint names the command with the same meaning, and never tells the user to run a
+// TestSynonymOfSubcommandGetsSuggestion checks that a hint names the command with the same meaning, and never tells the user to run a
 // name as a program.
-func TestVerbsOfOtherToolsGetSuggestions(t *testing.T) {
+func TestSynonymOfSubcommandGetsSuggestion(t *testing.T) {
 	const job = " (to run a job: conch once NAME --every DURATION -- CMD)"
 	for args, want := range map[string]string{
 		"kv set a b":             `unknown command "set": did you mean conch kv put?`,
@@ -66,7 +66,7 @@ func TestCronAcceptsCrontabFileNamedLs(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := execute(clitest.NewCell(t), "cron", "--check", "ls"); got.code != 0 || !strings.Contains(got.out, "backup") {
-		t.Errorf("conch cron --check ls gave %+v, want the job backup and exit code 0", got)
+		t.Errorf("conch cron --check ls: got %v, want exit code 0 and the job backup in stdout", got)
 	}
 }
 
@@ -79,7 +79,8 @@ func TestListIsAliasOfLs(t *testing.T) {
 			found++
 			args := append(strings.Fields(c.Parent().CommandPath())[1:], "list")
 			if got, _, err := root.Find(args); err != nil || got != c {
-				t.Errorf("conch %s resolves to %s (%v), want %s", strings.Join(args, " "), got.CommandPath(), err, c.CommandPath())
+				t.Errorf("conch %s resolves to %s, error %v, want %s and no error",
+					strings.Join(args, " "), got.CommandPath(), err, c.CommandPath())
 			}
 		}
 		for _, below := range c.Commands() {
@@ -97,7 +98,9 @@ func TestListIsAliasOfLs(t *testing.T) {
 		}
 	}
 	got := execute(c, "once", "list", "--every", "1h", "--", "true")
-	if got.code != 0 || !slices.Contains(strings.Fields(execute(c, "once", "ls").out), "list") {
-		t.Errorf("once with a job named list: got %v, want exit code 0 and the job in once ls", got)
+	if got.code != 0 {
+		t.Errorf("once with a job named list: got %v, want exit code 0", got)
+	} else if jobs := execute(c, "once", "ls").out; !slices.Contains(strings.Fields(jobs), "list") {
+		t.Errorf("once ls printed %q, want the job named list in it", jobs)
 	}
 }

@@ -38,8 +38,9 @@ while :; do sleep 0.05; done`)
 			}()
 			waitUntil(t, "the first holder's command runs", func() bool { return fileExists(dir, "runs") })
 			c.mustRun(command, "busy", "--", "true")
-			if got := <-first; got.code != 3 || !fileExists(dir, "gaveway") {
-				t.Errorf("the first holder: got %v, signal handled: %t; want exit code 3 and true", got, fileExists(dir, "gaveway"))
+			checkExit(t, "the first holder", <-first, 3)
+			if !fileExists(dir, "gaveway") {
+				t.Error("the first holder's SIGUSR1 handler did not run, want it to run when another client waits")
 			}
 		})
 	}
@@ -50,9 +51,9 @@ func fileExists(dir, name string) bool {
 	return err == nil
 }
 
-// TestOnContentionWarnsIfUnsupported checks that conch warns once if the node cannot report contention, and that the command keeps
-// running.
-func TestOnContentionWarnsIfUnsupported(t *testing.T) {
+// TestOnContentionWarnsIfServerDoesNotSupportIt checks that conch warns once if the node cannot report contention, and that the command
+// keeps running.
+func TestOnContentionWarnsIfServerDoesNotSupportIt(t *testing.T) {
 	c, said := clitest.NewCell(t), filepath.Join(t.TempDir(), "said")
 	memcell.Fail[*api.WatchContentionRequest](c, memcell.Refuse(api.Code_NOT_ENABLED, "upgrade it"))
 	a, _, errs := newTestApp(c, nil, nil)
@@ -79,7 +80,8 @@ func TestCommandLosesLockWhenWatchedFileStopsChanging(t *testing.T) {
 		t.Errorf("lock --watch-file: got %v, want exit code 70 and %q in stderr", got, want)
 	}
 	if took := time.Since(began); took < 7*200*time.Millisecond+stale/2 { // the last change is 1.4 s after the start
-		t.Errorf("the command was stopped after %v, while it was still modifying the file", took)
+		t.Errorf("the command was stopped after %v, want at least %v because it modifies the file for 1.4s",
+			took, 7*200*time.Millisecond+stale/2)
 	}
 	c.mustRun("lock", "hangs", "--", "true")
 }
@@ -117,9 +119,9 @@ func TestMissingWatchFileIsReported(t *testing.T) {
 	}
 }
 
-// TestContentionSignalWaitsForHandler checks that the signal is sent only once the command has installed its handler, however long
-// others have waited by then. The signal must not kill the command's child processes.
-func TestContentionSignalWaitsForHandler(t *testing.T) {
+// TestContentionSignalIsDelayedUntilCommandInstallsHandler checks that the signal is sent only once the command has installed its
+// handler, however long others have waited by then. The signal must not kill the command's child processes.
+func TestContentionSignalIsDelayedUntilCommandInstallsHandler(t *testing.T) {
 	requireHandlerDetection(t)
 	c := startCluster(t)
 	dir := t.TempDir()
@@ -160,14 +162,15 @@ func TestUnhandledContentionSignalTerminatesCommand(t *testing.T) {
 	}()
 	waitUntil(t, "the first holder's command runs", func() bool { return fileExists(dir, "runs") })
 	c.mustRun("lock", "busy", "--", "true")
-	if got := <-first; got.code != 128+15 || !fileExists(dir, "worked") {
-		t.Errorf("the first holder: got %v, first step completed: %t; want exit code 143 and true", got, fileExists(dir, "worked"))
+	checkExit(t, "the first holder", <-first, 128+15)
+	if !fileExists(dir, "worked") {
+		t.Error("the first holder's command was terminated within its first 1.5s, want it to get that long to work")
 	}
 }
 
-// TestCallsOfSameJobAreNotContention checks that other calls of conch once for the same job do not count as contention, but that a
-// conch lock queued behind them does.
-func TestCallsOfSameJobAreNotContention(t *testing.T) {
+// TestSecondOnceOfSameJobDoesNotTriggerContentionSignal checks that other calls of conch once for the same job do not count as
+// contention, but that a conch lock queued behind them does.
+func TestSecondOnceOfSameJobDoesNotTriggerContentionSignal(t *testing.T) {
 	c := startCluster(t)
 	dir := t.TempDir()
 	calls := make(chan commandResult, 2)
@@ -192,7 +195,10 @@ while :; do sleep 0.05; done`, dir)
 			t.Errorf("once: got %v, want exit code 0", got)
 		}
 	}
-	if begun, _ := os.ReadFile(filepath.Join(dir, "begun")); string(begun) != "\n" || !fileExists(dir, "gaveway") {
-		t.Errorf("the job started %d times, contention signal handled: %t; want 1 and true", len(begun), fileExists(dir, "gaveway"))
+	if begun, _ := os.ReadFile(filepath.Join(dir, "begun")); string(begun) != "\n" {
+		t.Errorf("the job started %d times, want 1", len(begun))
+	}
+	if !fileExists(dir, "gaveway") {
+		t.Error("the job's SIGTERM handler did not run, want it to run when conch lock waits")
 	}
 }

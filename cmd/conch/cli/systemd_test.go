@@ -98,9 +98,9 @@ func TestSIGHUPReloadsLogLevel(t *testing.T) {
 	}
 }
 
-// TestWaitingNodeNotifiesSystemd checks that the first of three nodes tells systemd what it is waiting for and counts as started, so
-// that `systemctl enable --now` returns and the operator can go on to the next machine.
-func TestWaitingNodeNotifiesSystemd(t *testing.T) {
+// TestNodeWaitingForPeersSendsStatusAndReadyToSystemd checks that the first of three nodes tells systemd what it is waiting for and
+// counts as started, so that `systemctl enable --now` returns and the operator can go on to the next machine.
+func TestNodeWaitingForPeersSendsStatusAndReadyToSystemd(t *testing.T) {
 	t.Parallel()
 	m := newFakeSystemd(t)
 	port := freePort(t)
@@ -129,8 +129,8 @@ func TestWaitingNodeNotifiesSystemd(t *testing.T) {
 	}
 }
 
-// TestStalledNodeSendsNoWatchdogNotifications checks that a node whose main loop is stalled sends no watchdog notifications.
-func TestStalledNodeSendsNoWatchdogNotifications(t *testing.T) {
+// TestSystemdWatchdogNotificationsPauseWhileNodeIsStalled checks that a node whose main loop is stalled sends no watchdog notifications.
+func TestSystemdWatchdogNotificationsPauseWhileNodeIsStalled(t *testing.T) {
 	m := newFakeSystemd(t)
 	m.env["WATCHDOG_USEC"] = "60000"
 	a, _, errs := newTestApp(nil, nil, m.env)

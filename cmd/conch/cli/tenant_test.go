@@ -9,9 +9,9 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 )
 
-// TestCommandsNeedOnlyTheirOwnPermission checks that each command works with only the permission for its purpose, whatever
+// TestHistorySettingsHashAndCompactWorkWithLimitedRoles checks that each command works with only the permission for its purpose, whatever
 // other requests it sends to the cell.
-func TestCommandsNeedOnlyTheirOwnPermission(t *testing.T) {
+func TestHistorySettingsHashAndCompactWorkWithLimitedRoles(t *testing.T) {
 	c := startCluster(t, "--nodes", "1")
 	dir := t.TempDir()
 	file := func(name string) string { return filepath.Join(dir, name) }

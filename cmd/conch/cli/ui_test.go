@@ -49,14 +49,15 @@ func TestUIOpensFirstNodeWithWebUI(t *testing.T) {
 				t.Errorf("the browser opened %q, want %q", opened, x.opens)
 			}
 			if url := cmp.Or(x.opens, page.URL+"/"); (code == app.ExitSuccess) != (out.String() == url+"\n") {
-				t.Errorf("stdout is %q with exit code %d, want %s exactly if the code is 0", out.String(), code, url)
+				t.Errorf("got exit code %d and stdout %q, want the line %s as stdout on success and not on failure",
+					code, out.String(), url)
 			}
 		})
 	}
 }
 
-// TestUnreachableWebUISuggestsEndpoints checks that the error explains how to set other endpoints if no node is reachable.
-func TestUnreachableWebUISuggestsEndpoints(t *testing.T) {
+// TestUnreachableWebUIErrorSuggestsEndpointsFlag checks that the error explains how to set other endpoints if no node is reachable.
+func TestUnreachableWebUIErrorSuggestsEndpointsFlag(t *testing.T) {
 	var messages strings.Builder
 	a := app.New()
 	a.Err, a.Getenv = &messages, func(string) (string, bool) { return "", false }

@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 )
 
-// TestLockWithoutCommandExplainsItself covers conch lock without a command, which appears to hang. At a terminal, conch must explain
-// what it is doing. A name that is also a subcommand gets a hint about the likely typo, with or without a terminal.
-func TestLockWithoutCommandExplainsItself(t *testing.T) {
+// TestLockAndElectWithoutCommandPrintCtrlCAndTypoHints covers conch lock without a command, which appears to hang. At a terminal, conch
+// must explain what it is doing. A name that is also a subcommand gets a hint about the likely typo, with or without a terminal.
+func TestLockAndElectWithoutCommandPrintCtrlCAndTypoHints(t *testing.T) {
 	const until = " until you press Ctrl-C; to run a command instead, use conch "
 	for _, tt := range []struct {
 		line     string

@@ -8,8 +8,9 @@ import (
 	"github.com/conch-lock/conch/bounds"
 )
 
-// TestUsageErrors checks that an invalid command line is reported with exit code 64, without needing a cluster.
-func TestUsageErrors(t *testing.T) {
+// TestInvalidCommandLineExitsWith64AndNamesTheMistake checks that an invalid command line is reported with exit code 64, without needing
+// a cluster.
+func TestInvalidCommandLineExitsWith64AndNamesTheMistake(t *testing.T) {
 	long := strings.Repeat("n", 513)
 	tests := []struct {
 		args []string
@@ -190,10 +191,10 @@ func TestUsageErrorHidesDatabasePasswordGivenToFenceFlag(t *testing.T) {
 		a, _, errs := newTestApp(nil, errors.New("unexpected connection to a cluster"), nil)
 		code := runCommandLine(a, strings.Fields(line))
 		if code != 64 || !strings.Contains(errs.String(), "CONCH_FENCE_URL") {
-			t.Errorf("%s: got exit code %d and %q, want 64 and the name of the variable", line, code, errs)
+			t.Errorf("conch %s: got exit code %d and stderr %q, want 64 and CONCH_FENCE_URL in stderr", line, code, errs)
 		}
 		if strings.Contains(errs.String(), "SECRET") {
-			t.Errorf("%s: got %q, want no password", line, errs)
+			t.Errorf("conch %s: stderr is %q, want the password SECRET hidden", line, errs)
 		}
 	}
 }
@@ -242,9 +243,9 @@ func TestFlagOverridesEnvironmentVariable(t *testing.T) {
 	}
 }
 
-// TestChildVariablesAreNotReadAsFlags checks that the variables that conch sets for a command under a lock are not read as flags
-// by nested conch commands.
-func TestChildVariablesAreNotReadAsFlags(t *testing.T) {
+// TestLocksBreakDoesNotReadTokenFlagFromInheritedVariable checks that the variables that conch sets for a command under a lock are not
+// read as flags by nested conch commands.
+func TestLocksBreakDoesNotReadTokenFlagFromInheritedVariable(t *testing.T) {
 	env := map[string]string{"CONCH_TOKEN": "91", "CONCH_SESSION": "17", "CONCH_LOCK": "x"}
 	a, _, errs := newTestApp(nil, nil, env)
 	code := runCommandLine(a, []string{"locks", "break", "y", "--reason", "r"})

@@ -37,6 +37,6 @@ func TestWatchSurvivesIgnoredSIGHUP(t *testing.T) {
 		}
 	}
 	if err := cmd.Wait(); err != nil {
-		t.Error(err)
+		t.Errorf("kv watch ended with %v after SIGTERM, want exit code 0", err)
 	}
 }

@@ -25,7 +25,7 @@ func TestBlockedOutputWriteTimesOut(t *testing.T) {
 		}
 		go io.Copy(io.Discard, reader)
 		if n, err := w.Write([]byte("x")); n != 1 || err != nil {
-			t.Errorf("Write with a reader = %d, %v, want 1 and no error", n, err)
+			t.Errorf("Write with a reader = %d, error %v, want 1 and no error", n, err)
 		}
 	})
 }

@@ -29,7 +29,7 @@ func TestJournalIsDetectedOnlyIfJournalStreamVariableMatches(t *testing.T) {
 	}
 }
 
-func TestMessagesHaveTheirPriorityInSystemdJournal(t *testing.T) {
+func TestMessagesGetPriorityPrefixOnlyInSystemdJournal(t *testing.T) {
 	for _, c := range []struct {
 		print func(*App)
 		want  string
@@ -44,11 +44,11 @@ func TestMessagesHaveTheirPriorityInSystemdJournal(t *testing.T) {
 		var journal, file strings.Builder
 		c.print(&App{Err: &journal, ErrJournal: true})
 		if journal.String() != c.want {
-			t.Errorf("the journal got %q, want %q", journal.String(), c.want)
+			t.Errorf("the message written to the journal is %q, want %q", journal.String(), c.want)
 		}
 		c.print(&App{Err: &file})
 		if !strings.HasPrefix(file.String(), "conch: ") {
-			t.Errorf("a file got %q, want no priority", file.String())
+			t.Errorf("the message written to a file is %q, want it to start with \"conch: \" and no priority prefix", file.String())
 		}
 	}
 }

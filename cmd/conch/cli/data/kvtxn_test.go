@@ -23,7 +23,7 @@ func FuzzTxn(f *testing.F) {
 	const valid = "if lock backup = 7\nput k v\nelse\nget k\n"
 	f.Add(valid)
 	if txn, err := parseTxn(strings.NewReader(valid)); err != nil || len(txn.Else) != 1 {
-		f.Fatalf("the valid seed parses as %+v, %v, want 1 else operation and no error", txn, err)
+		f.Fatalf("the valid seed parses as %+v, error %v, want 1 else operation and no error", txn, err)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		txn, err := parseTxn(strings.NewReader(text))
@@ -59,13 +59,13 @@ func FuzzTxn(f *testing.F) {
 			}
 			again, err := splitWords(strings.Join(quoted, " "))
 			if err != nil || strings.Join(again, "\x00") != strings.Join(words, "\x00") {
-				t.Fatalf("the quoted words of %q split into %q, %v, want %q", line, again, err, words)
+				t.Fatalf("the quoted words of %q split into %q, error %v, want %q and no error", line, again, err, words)
 			}
 		}
 	})
 }
 
-func TestParseTxn(t *testing.T) {
+func TestParseTxnAcceptsValidInputAndExplainsSyntaxErrors(t *testing.T) {
 	good := "# a comment\nif lock backup = 91\nif value \"a key\" != \"x\\n\"\nif version k > 0\n\nput k \"some value\"\nput k v 17\nget k\nget prefix k/\nelse\ndel k\ndel prefix \"\"\n"
 	txn, err := parseTxn(strings.NewReader(good))
 	if err != nil {
@@ -104,19 +104,19 @@ func TestParseTxn(t *testing.T) {
 	}
 }
 
-func TestSplitWordsHandlesQuotes(t *testing.T) {
+func TestSplitWordsKeepsQuotedTextAndRejectsMisplacedQuotes(t *testing.T) {
 	for line, want := range map[string][]string{
 		`put 'a b' 'c "d" \n'`: {"put", "a b", `c "d" \n`}, `put a ''`: {"put", "a", ""},
 		"put a it's": {"put", "a", "it's"}, `put "it's" 'x'  `: {"put", "it's", "x"},
 	} {
 		if got, err := splitWords(line); !slices.Equal(got, want) || err != nil {
-			t.Errorf("splitWords(%q) = %q, %v, want %q", line, got, err, want)
+			t.Errorf("splitWords(%q) = %q, error %v, want %q and no error", line, got, err, want)
 		}
 	}
 	for _, line := range []string{"put a 'b", "put a 'it's'", "'", "put 'a'b"} {
 		got, err := splitWords(line)
 		if err == nil || !strings.Contains(err.Error(), "use double quotes for a word that contains a single quote") {
-			t.Errorf("splitWords(%q) = %q, %v, want an error that suggests double quotes", line, got, err)
+			t.Errorf("splitWords(%q) = %q, error %v, want an error that suggests double quotes", line, got, err)
 		}
 	}
 }

@@ -78,11 +78,11 @@ func TestCronErrorHidesDatabasePasswordGivenToFenceFlag(t *testing.T) {
 	file := &crontabFile{app: a}
 	got := strings.Join(file.use("# conch: a --fence postgres://user:SECRET@host/db\n@daily true"), "\n")
 	if !strings.Contains(got, "CONCH_FENCE_URL") || strings.Contains(got, "SECRET") {
-		t.Errorf("got %q, want the name of the variable and no password", got)
+		t.Errorf("the crontab's errors are %q, want CONCH_FENCE_URL in them and not the password SECRET", got)
 	}
 }
 
-func TestCronDefaultFlagsFollowScheduleAndOptions(t *testing.T) {
+func TestCronDerivesDefaultJobFlagsFromScheduleAndExplicitFlags(t *testing.T) {
 	for _, c := range []struct {
 		text string
 		env  map[string]string
@@ -114,12 +114,12 @@ func TestCronJobsShareAConnectionOnlyIfTheirSettingsAreEqual(t *testing.T) {
 	} {
 		jobs := resolveJobs(t, nil, "# conch: a\n@daily true\n"+second+"\n@hourly true")
 		if got := jobs[0].Connection == jobs[1].Connection; got != want {
-			t.Errorf("%q shares the connection of a plain job: %t, want %t", second, got, want)
+			t.Errorf("with the job %q and a job without settings: connection shared = %t, want %t", second, got, want)
 		}
 	}
 }
 
-func TestCronResolvesCellOfEachJobByPrecedence(t *testing.T) {
+func TestCronJobCellComesFromJobFlagThenCrontabThenCronFlag(t *testing.T) {
 	a, _ := clitest.NewApp(map[string]string{"TZ": "UTC", "CONCH_CELL": "inherited"})
 	a.Global.Cell = "flag"
 	file := &crontabFile{app: a}
@@ -133,7 +133,7 @@ func TestCronResolvesCellOfEachJobByPrecedence(t *testing.T) {
 	}
 }
 
-func TestCronSaysWhichClusterItUses(t *testing.T) {
+func TestCronLogsOnceWhichClusterItUses(t *testing.T) {
 	for _, c := range []struct{ flags, text, want string }{
 		{"", "# conch: a", "using the cluster of this machine's node at 127.0.0.1:7654; a replica that uses another cluster runs"},
 		{"--endpoints 127.0.0.1:1,127.0.0.1:2", "# conch: a", "using the cluster at 127.0.0.1:1,127.0.0.1:2\n"},

@@ -6,7 +6,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-func TestLockListHostFilterAndSortFlag(t *testing.T) {
+func TestHostFilterAcceptsShortNameAndSortFlagIgnoresCase(t *testing.T) {
 	l := sdk.LockInfo{Holders: []sdk.Holder{{}, {Labels: map[string]string{"host": "DB-1.example.com"}}}}
 	for host, want := range map[string]bool{
 		"DB-1.example.com": true,
@@ -21,6 +21,6 @@ func TestLockListHostFilterAndSortFlag(t *testing.T) {
 	}
 	var order lockOrder
 	if err := order.Set("Held"); err != nil || order != "held" {
-		t.Errorf("--sort Held is parsed as %q, %v, want held and no error", order, err)
+		t.Errorf("--sort Held is parsed as %q, error %v, want held and no error", order, err)
 	}
 }

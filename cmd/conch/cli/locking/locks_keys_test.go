@@ -13,7 +13,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-func TestFindKeyLocksOfEtcdAndZooKeeperClients(t *testing.T) {
+func TestFindKeyLocksListsLocksHeldByEtcdAndZooKeeperClients(t *testing.T) {
 	c := clitest.NewCell(t)
 	first, second := c.Session(nil), c.Session(nil)
 	place := func(name string, session uint64) string { return fmt.Sprintf("%s/%x", name, session) }
@@ -38,7 +38,7 @@ func TestFindKeyLocksOfEtcdAndZooKeeperClients(t *testing.T) {
 	} {
 		got, err := findKeyLocks(t.Context(), clitest.ClientOf(t, c), prefix)
 		if err != nil || !reflect.DeepEqual(got, []report.KeyLock{want}) {
-			t.Errorf("findKeyLocks(%q) = %+v, %v, want only %+v", prefix, got, err, want)
+			t.Errorf("findKeyLocks(%q) = %+v, error %v, want only %+v and no error", prefix, got, err, want)
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 )
 
-func TestLogLinesHaveTheirPriorityInSystemdJournal(t *testing.T) {
+func TestLogLinesGetPriorityPrefixInSystemdJournal(t *testing.T) {
 	prefixes := map[zerolog.Level]string{
 		zerolog.DebugLevel: "<7>", zerolog.InfoLevel: "", zerolog.WarnLevel: "<4>", zerolog.ErrorLevel: "<3>",
 	}
@@ -22,7 +22,7 @@ func TestLogLinesHaveTheirPriorityInSystemdJournal(t *testing.T) {
 				return out.String()
 			}
 			if got, want := logLine(true), prefix+logLine(false); got != want {
-				t.Errorf("%s, %s: the journal got %q, want %q", format, level, got, want)
+				t.Errorf("with the format %s at level %s, the journal line is %q, want %q", format, level, got, want)
 			}
 		}
 	}
