@@ -43,7 +43,7 @@ func TestRejoiningNodeIsAddedToInitialClusterList(t *testing.T) {
 	}
 }
 
-func TestCheckValidatesServeSettings(t *testing.T) {
+func TestCheckAcceptsValidServeSettingsAndExplainsInvalidOnes(t *testing.T) {
 	tests := []struct {
 		name   string
 		change func(*Serve)
@@ -117,7 +117,7 @@ func TestCheckValidatesServeSettings(t *testing.T) {
 	}
 }
 
-func TestAsSingleNode(t *testing.T) {
+func TestAsSingleNodeDerivesInitialClusterFromPeerAddress(t *testing.T) {
 	for _, tt := range []struct{ name, listen, want, refused string }{
 		{"", "127.0.0.1:7754", "n1=127.0.0.1:7754", ""},
 		{"solo", "10.0.0.1:7754", "solo=10.0.0.1:7754", ""},
@@ -146,22 +146,22 @@ func TestAsSingleNode(t *testing.T) {
 			err = s.Check()
 		}
 		if got := formatCluster(s.InitialCluster); got != tt.want || err != nil {
-			t.Errorf("AsSingleNode with listen-peer %q gives the cluster %s, %v, want %s and no error", tt.listen, got, err, tt.want)
+			t.Errorf("AsSingleNode with listen-peer %q gives the cluster %s, error %v, want %s and no error", tt.listen, got, err, tt.want)
 		}
 	}
 }
 
-func TestParseCluster(t *testing.T) {
+func TestParseClusterAcceptsOnlyNamedAddresses(t *testing.T) {
 	got, err := ParseCluster("n1=a:1, n2=b:2")
 	if want := []Node{{"n1", "a:1"}, {"n2", "b:2"}}; err != nil || !slices.Equal(got, want) {
-		t.Errorf("ParseCluster = %v, %v, want %v", got, err, want)
+		t.Errorf("ParseCluster = %v, error %v, want %v and no error", got, err, want)
 	}
 	if _, err := ParseCluster("n1=a:1,b:2"); err == nil || !strings.Contains(err.Error(), `"b:2" must be NAME=HOST:PORT`) {
 		t.Errorf("ParseCluster with an unnamed node returned %v, want an error that b:2 must be NAME=HOST:PORT", err)
 	}
 }
 
-func TestReadFileParsesAndRejectsSettings(t *testing.T) {
+func TestReadFileParsesValidSettingsAndExplainsInvalidOnes(t *testing.T) {
 	known := Schema{
 		KeyAllowHost: "stringSlice", KeyName: "string", KeyDataDir: "string", KeyListenClient: "string", KeyInitialCluster: "string",
 		KeyJoin: "bool", KeyFoundWithout: "stringSlice", KeyMaxLevel: "int",
@@ -222,7 +222,7 @@ func TestReadFileParsesAndRejectsSettings(t *testing.T) {
 			}
 			for k, v := range tt.want {
 				if got[k] != v {
-					t.Errorf("%s = %q, want %q", k, got[k], v)
+					t.Errorf("ReadFile returned the setting %s = %q, want %q", k, got[k], v)
 				}
 			}
 		})
@@ -232,7 +232,7 @@ func TestReadFileParsesAndRejectsSettings(t *testing.T) {
 	}
 }
 
-func TestEditDistance(t *testing.T) {
+func TestEditDistanceCountsTranspositionAsOneEdit(t *testing.T) {
 	for _, tt := range []struct {
 		a, b string
 		want int
@@ -243,7 +243,7 @@ func TestEditDistance(t *testing.T) {
 	}
 }
 
-func TestClosestMatches(t *testing.T) {
+func TestClosestMatchesSuggestsOnlySimilarWords(t *testing.T) {
 	known := []string{"lock", "locks", "elect", "elections", "kv", "status"}
 	for word, want := range map[string][]string{
 		"lokc": {"lock"}, "unlock": {"lock"}, "loks": {"locks"}, "electon": {"elect", "elections"}, "vk": {"kv"},

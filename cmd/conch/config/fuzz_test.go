@@ -21,7 +21,7 @@ func FuzzFile(f *testing.F) {
 	f.Add("nane = \"\"\"\nx\"\"\"")
 	f.Add("a = " + strings.Repeat("[", 60))
 	if settings, err := parse("conch.toml", valid, knownKeys); err != nil || len(settings) != 3 {
-		f.Fatalf("the valid seed parses as %v, %v, want 3 settings and no error", settings, err)
+		f.Fatalf("the valid seed parses as %v, error %v, want 3 settings and no error", settings, err)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		settings, err := parse("conch.toml", text, knownKeys)

@@ -13,7 +13,7 @@ func TestWithHostNameFillsInMissingAdvertisedHost(t *testing.T) {
 	} {
 		s, err := Serve{AdvertiseClient: advertised}.WithHostName(func() (string, error) { return "box", nil })
 		if err != nil || s.AdvertiseClient != want {
-			t.Errorf("WithHostName turns %q into %q, %v, want %q", advertised, s.AdvertiseClient, err, want)
+			t.Errorf("WithHostName turns %q into %q, error %v, want %q and no error", advertised, s.AdvertiseClient, err, want)
 		}
 	}
 	_, err := Serve{AdvertiseClient: ":7654"}.WithHostName(func() (string, error) { return "", errors.New("no name") })

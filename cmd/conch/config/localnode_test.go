@@ -2,7 +2,7 @@ package config
 
 import "testing"
 
-func TestFindLocalNode(t *testing.T) {
+func TestFindLocalNodeDerivesClientEndpointFromNodeSettings(t *testing.T) {
 	tls := func(more map[string]string) map[string]string {
 		more["cert"], more["key"], more["cacert"] = "node.crt", "node.key", "ca.crt"
 		return more

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestParseSecret(t *testing.T) {
+func TestParseSecretAcceptsExactlyOneNonEmptyLine(t *testing.T) {
 	for text, want := range map[string]string{
 		"pass": "pass", "pass\n": "pass", "pass\r\n\r\n": "pass", "pass\n\n \t\n": "pass", "\npass\n": "pass",
 		"pass\r": "pass", " pa ss \n\n": " pa ss ",
@@ -16,7 +16,8 @@ func TestParseSecret(t *testing.T) {
 			t.Errorf("ParseSecret(%q) = %q, want %q", text, got, want)
 		}
 		if (err != nil) != (want == "") {
-			t.Errorf("ParseSecret(%q) returned the error %v, want an error: %t", text, err, want == "")
+			t.Errorf("ParseSecret(%q) returned the error %v, want %s",
+				text, err, map[bool]string{true: "an error", false: "none"}[want == ""])
 		}
 		if err != nil && !strings.Contains(err.Error(), "a single non-empty line") {
 			t.Errorf("ParseSecret(%q) returned %v, want \"a single non-empty line\" in the error", text, err)

@@ -11,7 +11,7 @@ import (
 	"unicode/utf16"
 )
 
-func TestParseDuration(t *testing.T) {
+func TestParseDurationAcceptsCommonSpellingsAndExplainsErrors(t *testing.T) {
 	const day = 24 * time.Hour
 	for text, want := range map[string]time.Duration{
 		"10s": 10 * time.Second, "1h30m": 90 * time.Minute, "1.5h": 90 * time.Minute, "500ms": 500 * time.Millisecond,
@@ -22,7 +22,7 @@ func TestParseDuration(t *testing.T) {
 		"10S": 10 * time.Second, "100MS": 100 * time.Millisecond, "1 Day": day, "0.5 sec": 500 * time.Millisecond, "1D 2H": 26 * time.Hour,
 	} {
 		if got, err := ParseDuration(text); got != want || err != nil {
-			t.Errorf("ParseDuration(%q) = %v, %v, want %v", text, got, err, want)
+			t.Errorf("ParseDuration(%q) = %v, error %v, want %v and no error", text, got, err, want)
 		}
 	}
 	for text, says := range map[string]string{
@@ -33,27 +33,27 @@ func TestParseDuration(t *testing.T) {
 		"99999999999999999999d": "a duration such as",
 	} {
 		if got, err := ParseDuration(text); err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("ParseDuration(%q) = %v, %v, want %q in the error", text, got, err, says)
+			t.Errorf("ParseDuration(%q) = %v, error %v, want %q in the error", text, got, err, says)
 		}
 	}
 }
 
-func TestParseSize(t *testing.T) {
+func TestParseSizeAcceptsBinaryAndDecimalUnitsAndRejectsOtherText(t *testing.T) {
 	for text, want := range map[string]uint64{
 		"1073741824": 1 << 30, "1g": 1 << 30, "1 GiB": 1 << 30, "1.5GB": 1.5e9, "500M": 500 << 20, `"2TiB" `: 2 << 40, "7 bytes": 7, "0": 0,
 	} {
 		if got, err := ParseSize(text); got != want || err != nil {
-			t.Errorf("ParseSize(%q) = %v, %v, want %v", text, got, err, want)
+			t.Errorf("ParseSize(%q) = %v, error %v, want %v and no error", text, got, err, want)
 		}
 	}
 	for _, text := range []string{"", "GiB", "-1G", "1,5G", "1.2.3G", "10 apples", "9000000TiB"} {
 		if got, err := ParseSize(text); err == nil || !strings.Contains(err.Error(), "a size such as") {
-			t.Errorf("ParseSize(%q) = %v, %v, want \"a size such as\" in the error", text, got, err)
+			t.Errorf("ParseSize(%q) = %v, error %v, want \"a size such as\" in the error", text, got, err)
 		}
 	}
 }
 
-func TestParseAddresses(t *testing.T) {
+func TestParseAddressesSplitsListStripsHTTPAndRejectsEmptyItems(t *testing.T) {
 	two := []string{"a:1", "b:2"}
 	for text, want := range map[string][]string{
 		"a:1,b:2": two, "a:1, b:2": two, " a:1 ,b:2, ": two, "a:1,b:2,": two, "a:1 b:2": two, "a:1\r\nb:2\r\n": two,
@@ -64,22 +64,22 @@ func TestParseAddresses(t *testing.T) {
 		"http://a:1/path":               {"a:1/path"}, "ftp://a:1": {"ftp://a:1"}, "[::1]:7": {"[::1]:7"},
 	} {
 		if got, err := ParseAddresses(text); !slices.Equal(got, want) || err != nil {
-			t.Errorf("ParseAddresses(%q) = %q, %v, want %q", text, got, err, want)
+			t.Errorf("ParseAddresses(%q) = %q, error %v, want %q and no error", text, got, err, want)
 		}
 	}
 	for text, says := range map[string]string{
 		"a:1,,b:2": "item 2 of the list is empty", ",a:1": "item 1", ",": "item 1", "a:1,,": "item 2",
 	} {
 		if got, err := ParseAddresses(text); err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("ParseAddresses(%q) = %q, %v, want %q in the error", text, got, err, says)
+			t.Errorf("ParseAddresses(%q) = %q, error %v, want %q in the error", text, got, err, says)
 		}
 	}
 	if got, err := SplitList("a b, 'c' ,"); !slices.Equal(got, []string{"a b", "'c'"}) || err != nil {
-		t.Errorf("SplitList = %q, %v, want the items \"a b\" and \"'c'\"", got, err)
+		t.Errorf("SplitList = %q, error %v, want the items \"a b\" and \"'c'\" and no error", got, err)
 	}
 }
 
-func TestLogLevelAndBoolSpellings(t *testing.T) {
+func TestLogLevelsAndBooleansAcceptAlternativeSpellings(t *testing.T) {
 	for text, want := range map[string]string{"INFO": "info", "warning": "warn", " Warn\r": "warn", `"debug"`: "debug", "loud": "loud"} {
 		if got := NormalizeLogLevel(text); got != want {
 			t.Errorf("NormalizeLogLevel(%q) = %q, want %q", text, got, want)
@@ -96,7 +96,7 @@ func TestLogLevelAndBoolSpellings(t *testing.T) {
 		"0":     false,
 	} {
 		if got, err := ParseBool(text); got != want || err != nil {
-			t.Errorf("ParseBool(%q) = %v, %v, want %v", text, got, err, want)
+			t.Errorf("ParseBool(%q) = %v, error %v, want %v and no error", text, got, err, want)
 		}
 	}
 	if _, err := ParseBool("perhaps"); !strings.Contains(fmt.Sprint(err), "must be true or false") {
@@ -117,21 +117,21 @@ func utf16Text(text string, bigEndian bool) string {
 	return string(b)
 }
 
-func TestDecodeTextHandlesBOMAndUTF16(t *testing.T) {
+func TestDecodeTextStripsBOMAndConvertsUTF16(t *testing.T) {
 	const text = "name = \"n1\" # ü€😀\r\n"
 	for what, saved := range map[string]string{
 		"plain": text, "with a BOM": "\ufeff" + text, "UTF-16": utf16Text(text, false),
 		"UTF-16, big-endian": utf16Text(text, true),
 	} {
 		if got, err := DecodeText([]byte(saved)); string(got) != text || err != nil {
-			t.Errorf("%s: DecodeText = %q, %v, want %q", what, got, err, text)
+			t.Errorf("%s: DecodeText = %q, error %v, want %q and no error", what, got, err, text)
 		}
 		path := filepath.Join(t.TempDir(), "conch.toml")
 		if err := os.WriteFile(path, []byte(saved), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if got, err := ReadFile(path, knownKeys); err != nil || got[KeyName] != "n1" {
-			t.Errorf("%s: ReadFile = %v, %v, want the name n1", what, got, err)
+			t.Errorf("%s: ReadFile = %v, error %v, want the name n1 and no error", what, got, err)
 		}
 	}
 	for saved, says := range map[string]string{
@@ -142,7 +142,7 @@ func TestDecodeTextHandlesBOMAndUTF16(t *testing.T) {
 		}
 	}
 	if got, err := DecodeText([]byte("\xff is not UTF-8")); string(got) != "\xff is not UTF-8" || err != nil {
-		t.Errorf("DecodeText of invalid UTF-8 = %q, %v, want the input unchanged", got, err)
+		t.Errorf("DecodeText of invalid UTF-8 = %q, error %v, want the input unchanged and no error", got, err)
 	}
 }
 
@@ -155,15 +155,16 @@ func FuzzValues(f *testing.F) {
 		f.Add(seed)
 	}
 	if list, err := ParseAddresses("a:1;b:2 "); err != nil || len(list) != 2 {
-		f.Fatalf("the valid seed parses as %q, %v, want 2 addresses and no error", list, err)
+		f.Fatalf("the valid seed parses as %q, error %v, want 2 addresses and no error", list, err)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		d, err := ParseDuration(text)
 		if plain, wrong := time.ParseDuration(text); wrong == nil && (err != nil || d != plain) {
-			t.Fatalf("ParseDuration(%q) = %v, %v, want %v as from time.ParseDuration", text, d, err, plain)
+			t.Fatalf("ParseDuration(%q) = %v, error %v, want %v as from time.ParseDuration and no error", text, d, err, plain)
 		}
 		if again, wrong := ParseDuration(d.String()); wrong != nil || again != d {
-			t.Fatalf("ParseDuration(%q) = %v, but its canonical form parses as %v, %v", text, d, again, wrong)
+			t.Fatalf("ParseDuration(%q) = %v, but its canonical form parses as %v, error %v, want the same value and no error",
+				text, d, again, wrong)
 		}
 		list, err := ParseAddresses(text)
 		if err != nil {
