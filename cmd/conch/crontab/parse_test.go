@@ -72,7 +72,7 @@ func inUTF16(order binary.AppendByteOrder, text string) string {
 	return string(raw)
 }
 
-func TestParseAcceptsAnyEncodingAndLineEnding(t *testing.T) {
+func TestParseGivesSameResultAcrossEncodingsAndLineEndings(t *testing.T) {
 	want := File{Jobs: []Job{
 		{
 			Name: "db/backup", Flags: []string{"--attempts", "3", "--label", "team=data base"}, Line: 4,
@@ -197,7 +197,7 @@ func TestParseReportsErrorsAndWarnings(t *testing.T) {
 			got = append(got, fmt.Sprintf("warning %d: %s", w.Line, w.Text))
 		}
 		if len(got) != min(len(tt.want), 1) || !strings.HasPrefix(strings.Join(got, ""), tt.want) {
-			t.Errorf("%.80q has the problems %q, want only %q", tt.lines, got, tt.want)
+			t.Errorf("%.80q has the errors and warnings %q, want %d with the prefix %q", tt.lines, got, min(len(tt.want), 1), tt.want)
 		}
 	}
 }
@@ -229,7 +229,7 @@ func TestParseEnforcesSizeLimits(t *testing.T) {
 		t.Errorf("100 invalid lines gave %d errors, want the limit of %d", len(got.Errors), maxProblems)
 	}
 	if _, err := Read(strings.NewReader(strings.Repeat("#", MaxFileBytes))); err != nil {
-		t.Error(err)
+		t.Errorf("Read of a file of exactly MaxFileBytes returned %v, want no error", err)
 	}
 	_, err := Read(strings.NewReader(strings.Repeat("#", MaxFileBytes+1)))
 	if err == nil || !strings.Contains(err.Error(), "larger than 1 MiB") {

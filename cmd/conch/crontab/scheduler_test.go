@@ -25,7 +25,7 @@ func nightlyJobs(n int, flags, command string) string {
 	return text.String()
 }
 
-func TestTickFindsDueTimes(t *testing.T) {
+func TestSchedulerTickMarksJobDueOrOverdue(t *testing.T) {
 	job := &jobsOf(t, line("job", "30 2 * * *", "true"))[0]
 	for _, c := range []struct{ name, lastTick, now, want string }{
 		{"before a due time", "02:28:00", "02:29:00", ""},
@@ -52,7 +52,7 @@ func TestTickFindsDueTimes(t *testing.T) {
 	}
 }
 
-func TestStopWaitsForCommandsAndForwardsASecondSignal(t *testing.T) {
+func TestShutdownWaitsForRunningJobsAndForwardsLaterSignal(t *testing.T) {
 	simulate(t, func(c *fakeCluster) {
 		r := c.startReplica("a", line("long", nightly, "1h 0")+line("later", "12 0 * * *", "1s 0"), 0)
 		c.advanceTo("11m")
@@ -110,7 +110,7 @@ func TestMaxRunningLimitsConcurrentJobsPerReplica(t *testing.T) {
 		}
 		for _, r := range replicas {
 			if r.peakCalls != 2 {
-				c.t.Errorf("%s had up to %d calls, want 2", r.name, r.peakCalls)
+				c.t.Errorf("replica %s ran up to %d job processes at once, want 2", r.name, r.peakCalls)
 			}
 		}
 	})
@@ -134,10 +134,10 @@ func TestJobsAreSpreadOverReplicasDespiteNetworkLatency(t *testing.T) {
 			c.t.Errorf("after 5 s, %d jobs have had %d runs, want %d jobs with one run each", len(byJob), len(c.runs), jobs)
 		}
 		if min(byReplica["a"], byReplica["b"], byReplica["c"]) < jobs/6 {
-			c.t.Errorf("the replicas have %v runs, want about a third each", byReplica)
+			c.t.Errorf("the runs per replica are %v, want at least %d on each of a, b and c", byReplica, jobs/6)
 		}
 		if c.calls > jobs*3/2 {
-			c.t.Errorf("%d jobs needed %d calls, want at most 1.5 for each", jobs, c.calls)
+			c.t.Errorf("%d processes were started for %d jobs, want at most %d", c.calls, jobs, jobs*3/2)
 		}
 	})
 }

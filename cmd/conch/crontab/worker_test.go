@@ -21,7 +21,7 @@ func (c *fakeCluster) expectCalls(want int) {
 func (c *fakeCluster) expectWrites(when string, want int) {
 	c.t.Helper()
 	if c.writes != want {
-		c.t.Errorf("%s, the schedulers have written %d times, want %d", when, c.writes, want)
+		c.t.Errorf("%s, the schedulers have written the job record %d times, want %d", when, c.writes, want)
 	}
 }
 
@@ -106,7 +106,7 @@ func TestRestartCatchesUpOnlyWithinGraceTime(t *testing.T) {
 	}
 }
 
-func TestOutageDelaysRunUntilGraceTimeEnds(t *testing.T) {
+func TestJobRunsAfterOutageOnlyWithinGraceTime(t *testing.T) {
 	for end, want := range map[string][]string{"19m50s": {"1s 0 in 19m50s..19m51s"}, "20m5s": nil} {
 		t.Run(end, func(t *testing.T) {
 			simulate(t, func(c *fakeCluster) {
@@ -164,7 +164,7 @@ func TestJobRunsEvenIfWritingItsScheduleFails(t *testing.T) {
 	}
 }
 
-func TestProcessLimitDelaysARun(t *testing.T) {
+func TestJobStartsLateAfterProcessCreationFailsTemporarily(t *testing.T) {
 	simulate(t, func(c *fakeCluster) {
 		r := c.startReplica("a", line("job", nightly, "1s 0"), 0)
 		c.set(func() { r.startErr = errors.New("too many processes") })
@@ -249,7 +249,7 @@ func TestOverloadedReplicaLogsEachDueTimeThatItMisses(t *testing.T) {
 		missed := 2*jobs - len(c.runs)
 		logged := strings.Count(strings.Join(r.log, "\n"), "not called for 00:10:00, because it was still waiting")
 		if logged == 0 || logged < missed-minStarting { // A call that is starting at 00:11 counts for that due time.
-			c.t.Errorf("%d of %d missed due times were logged, want at least 1 and all but %d", logged, missed, minStarting)
+			c.t.Errorf("%d of %d missed due times were logged, want at least %d", logged, missed, max(1, missed-minStarting))
 		}
 	})
 }
@@ -263,7 +263,7 @@ func TestRetriesAlternateBetweenReplicasUpToAttemptLimit(t *testing.T) {
 		c.expectRuns("1m 1 in 10m..10m1s", "1m 1 in 11m1s..11m3s", "1m 1 in 12m3s..12m6s")
 		c.expectCalls(3)
 		if len(c.runs) == 3 && (c.runs[0].replica == c.runs[1].replica || c.runs[1].replica == c.runs[2].replica) {
-			c.t.Errorf("a replica repeated its own failure: %v", c.runs)
+			c.t.Errorf("the runs are %v, want each retry on another replica than the attempt before it", c.runs)
 		}
 	})
 }
@@ -294,7 +294,7 @@ func TestEnablingRetryRerunsOnlyRecentFailure(t *testing.T) {
 	}
 }
 
-func TestRetriesUseReloadedCrontab(t *testing.T) {
+func TestJobRetriesUseReloadedCrontab(t *testing.T) {
 	const first = "1m 1 in 10m..10m1s"
 	for name, test := range map[string]struct {
 		text string
@@ -379,7 +379,7 @@ func TestRestartDoesNotCatchUpOnRunDueDuringPause(t *testing.T) {
 	}
 }
 
-func TestLosingReplicaDoesNotRerunJobAfterRecordIsDeleted(t *testing.T) {
+func TestReplicaThatLostLockRaceDoesNotRerunJobAfterRecordDeletion(t *testing.T) {
 	simulate(t, func(c *fakeCluster) {
 		c.latency = time.Second // Both replicas read the record before either has started the run.
 		text := line("job", nightly, "5m 0")

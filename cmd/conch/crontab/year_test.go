@@ -109,10 +109,10 @@ type year struct {
 	outageEnd time.Time // of the cluster
 }
 
-// TestEachDueTimeOfAYearRunsOnceOrIsReported runs three replicas with skewed clocks through daylight saving time, restarts,
+// TestEachDueTimeInSimulatedYearRunsOnceOrIsReportedLate runs three replicas with skewed clocks through daylight saving time, restarts,
 // suspensions and outages. Each due time must run exactly once, or be reported as late from the end of its grace time. No
 // other time may be reported.
-func TestEachDueTimeOfAYearRunsOnceOrIsReported(t *testing.T) {
+func TestEachDueTimeInSimulatedYearRunsOnceOrIsReportedLate(t *testing.T) {
 	zones := []string{"Europe/Berlin"}
 	if tier.Includes(tier.Full) {
 		zones = append(zones, "America/Santiago", "Australia/Lord_Howe", "America/New_York")
@@ -263,7 +263,7 @@ func (y *year) step(s *jobState, now time.Time, skew time.Duration) {
 	case d.isCall:
 		caller := once.Caller{Cell: j, Schedule: s.job.Schedule, Now: func() time.Time { return now }}
 		if err := caller.Call(); err != nil { // A call that is skipped has cost a process for nothing.
-			y.t.Fatalf("at %v, the call of %s returned %v, want a run", now, s.job.Name, err)
+			y.t.Fatalf("at %v, Call for the job %q returned %v, want the job to run without an error", now, s.job.Name, err)
 		}
 		s.owed = time.Time{}
 	}
@@ -289,7 +289,7 @@ func (y *year) monitor(minute time.Time) {
 			}
 		}
 		if isLate != want {
-			y.t.Fatalf("at %v, %s is late: %t, want %t", now, job.Name, isLate, want)
+			y.t.Fatalf("at %v, IsLate = %t for the job %q, want %t", now, isLate, job.Name, want)
 		}
 	}
 }
@@ -306,14 +306,14 @@ func (y *year) checkDueTimes() {
 				missed++
 			}
 			if outcome != want {
-				y.t.Errorf("%s at %v: %s; want %s", name, due, outcome, want)
+				y.t.Errorf("the job %q, due at %v: got the outcome %q, want %q", name, due, outcome, want)
 			}
 		}
 		if j.recordedMisses != missed {
 			y.t.Errorf("%s: the history has %d missed periods, want %d", name, j.recordedMisses, missed)
 		}
 		if j.declarations != 1 {
-			y.t.Errorf("%s was declared %d times, want only at the first start", name, j.declarations)
+			y.t.Errorf("the schedule of the job %q was written to its record %d times, want once", name, j.declarations)
 		}
 		total, late = total+len(j.dueTimes), late+missed
 	}
