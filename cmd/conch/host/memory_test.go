@@ -13,7 +13,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
-func TestCgroupMemoryLimit(t *testing.T) {
+func TestCgroupMemoryLimitFindsLowestLimitInV1AndV2(t *testing.T) {
 	files := func(pairs ...string) fstest.MapFS {
 		m := fstest.MapFS{}
 		for i := 0; i < len(pairs); i += 2 {
@@ -45,12 +45,12 @@ func TestCgroupMemoryLimit(t *testing.T) {
 		{"a group out of sight", files(own, "0::/../b\n"), 0},
 	} {
 		if got, err := cgroupMemoryLimit(x.files); got != x.want || err != nil {
-			t.Errorf("%s: cgroupMemoryLimit = %d, %v, want %d", x.name, got, err, x.want)
+			t.Errorf("%s: cgroupMemoryLimit = %d, error %v, want %d and no error", x.name, got, err, x.want)
 		}
 	}
 }
 
-func TestMemoryLimitFollowsCgroup(t *testing.T) {
+func TestGoMemoryLimitFollowsChangesOfCgroupLimit(t *testing.T) {
 	type step struct {
 		cgroup string
 		want   int64
@@ -72,7 +72,8 @@ func TestMemoryLimitFollowsCgroup(t *testing.T) {
 				limiter.run(ctx, new(zerolog.Nop()))
 				cancel()
 				if got := debug.SetMemoryLimit(-1); got != s.want {
-					t.Errorf("with GOMEMLIMIT %d and a cgroup limit of %s, the budget is %d, want %d", configured, s.cgroup, got, s.want)
+					t.Errorf("with GOMEMLIMIT %d and a cgroup limit of %s, the Go memory limit is %d, want %d",
+						configured, s.cgroup, got, s.want)
 				}
 			}
 		})

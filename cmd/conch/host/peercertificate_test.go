@@ -107,7 +107,7 @@ func (n readinessStub) Leader() string { return n.leader }
 
 func (n readinessStub) Ready() <-chan struct{} { return n.ready }
 
-func TestCertificateProblemIsReportedFromTimeoutUntilNodeIsReady(t *testing.T) {
+func TestCertificateMismatchIsReportedIfNodeIsNotReadyAfterTimeout(t *testing.T) {
 	check, node := &certificateCheck{spec: newSpec(t, "nodes-ca.pem")}, readinessStub{ready: make(chan struct{})}
 	check.spec.Cluster = "production"
 	check.started.Store(&startedNode{node, time.Now().Add(time.Hour)})
