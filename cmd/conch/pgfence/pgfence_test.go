@@ -58,7 +58,7 @@ func TestInvalidURLIsExplainedWithoutItsPassword(t *testing.T) {
 			t.Errorf("CheckConfig of %s returned %q, want %q in the error", url, got, want)
 		}
 		if strings.Contains(got, "SECRET") {
-			t.Errorf("%s: got %q, want no password", url, got)
+			t.Errorf("CheckConfig of %s returned %q, want the password SECRET hidden", url, got)
 		}
 	}
 }
@@ -77,12 +77,12 @@ func FuzzPasswordStaysSecret(f *testing.F) {
 			printable = fmt.Sprint(config.Host, config.User, config.Database, config.RuntimeParams)
 		}
 		if strings.Contains(printable, "SECRET") {
-			t.Errorf("got %q, want no password", printable)
+			t.Errorf("the error or the connection settings print as %q, want the password SECRET hidden", printable)
 		}
 	})
 }
 
-func TestNestedFenceTokensAreJoined(t *testing.T) {
+func TestNestedFenceAppendsItsTokenToThoseOfEnclosingLocks(t *testing.T) {
 	longest := strings.Repeat("1,", 25) + "10"
 	for _, c := range []struct{ outer, cell, want, wantError string }{
 		{"", "", "7", ""},
@@ -94,7 +94,11 @@ func TestNestedFenceTokensAreJoined(t *testing.T) {
 	} {
 		got, err := joinTokens(environment("CONCH_FENCE_TOKENS="+c.outer, "CONCH_FENCE_CELL="+c.cell), Holder{Cell: "a", Token: 7})
 		if got != c.want || !strings.Contains(fmt.Sprint(err), c.wantError) {
-			t.Errorf("under the tokens %q, joinTokens = %q, %v, want %q and %q in the error", c.outer, got, err, c.want, c.wantError)
+			want := fmt.Sprintf("the tokens %q", c.want)
+			if c.wantError != "" {
+				want = fmt.Sprintf("no tokens and %q in the error", c.wantError)
+			}
+			t.Errorf("under the tokens %q, joinTokens = %q, error %v, want %s", c.outer, got, err, want)
 		}
 	}
 }
