@@ -7,9 +7,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestMissingHashIsNeitherMatchNorMismatch checks that a node without a hash neither hides a mismatch between the other
+// TestNodeWithoutStateHashIsNeitherMatchNorMismatch checks that a node without a hash neither hides a mismatch between the other
 // nodes nor counts as a mismatch.
-func TestMissingHashIsNeitherMatchNorMismatch(t *testing.T) {
+func TestNodeWithoutStateHashIsNeitherMatchNorMismatch(t *testing.T) {
 	a, b, none := sdk.NodeHash{Name: "a", Hash: "1f"}, sdk.NodeHash{Name: "b", Hash: "2f"}, sdk.NodeHash{Name: "c", Error: "it starts"}
 	for _, c := range []struct {
 		h    sdk.Hashes

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestDurationFormat(t *testing.T) {
+func TestDurationIsFormattedWithAtMostTwoUnits(t *testing.T) {
 	for d, want := range map[time.Duration]string{
 		0:                             "0µs",
 		850 * time.Microsecond:        "850µs",
@@ -28,7 +28,7 @@ func TestDurationFormat(t *testing.T) {
 	}
 }
 
-func TestOrdinalSuffixes(t *testing.T) {
+func TestOrdinalAppendsEnglishSuffix(t *testing.T) {
 	for n, want := range map[int]string{
 		1: "1st", 2: "2nd", 3: "3rd", 4: "4th", 11: "11th", 12: "12th", 13: "13th", 21: "21st", 102: "102nd", 111: "111th",
 	} {
@@ -46,7 +46,7 @@ func TestBytesUsesBinaryUnits(t *testing.T) {
 	}
 }
 
-func TestPercentile(t *testing.T) {
+func TestPercentileReturnsSampleAtRankOrZeroWithoutSamples(t *testing.T) {
 	var all []time.Duration
 	for i := range 1000 {
 		all = append(all, time.Duration(i+1))
@@ -64,7 +64,7 @@ func TestPercentile(t *testing.T) {
 	}
 }
 
-func TestFormatTime(t *testing.T) {
+func TestFormatTimeOmitsDateForToday(t *testing.T) {
 	now := time.Date(2026, 3, 14, 12, 0, 0, 0, time.UTC)
 	p := &Printer{Now: func() time.Time { return now }, Zone: time.UTC}
 	for _, tt := range []struct {

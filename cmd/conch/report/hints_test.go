@@ -8,9 +8,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestStatusKeepsEachHintOnOneLine checks that no name makes the status wrap inside a command, whose second half a shell would
+// TestStatusKeepsEachSuggestedCommandOnOneLine checks that no name makes the status wrap inside a command, whose second half a shell would
 // run as a command of its own.
-func TestStatusKeepsEachHintOnOneLine(t *testing.T) {
+func TestStatusKeepsEachSuggestedCommandOnOneLine(t *testing.T) {
 	long := strings.Repeat("x", statusWidth)
 	for _, name := range []string{
 		"a", "-a", "x;>marker", "/bin/" + long, long + " ;touch marker; ", "it's conch a, b: " + long + " conch c d", "\u202e " + long,

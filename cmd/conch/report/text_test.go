@@ -60,9 +60,9 @@ func TestEscapeRevealsHiddenCharacters(t *testing.T) {
 	}
 }
 
-// TestInvisibleListCoversUnicodeCategories checks that the list of invisible characters has every character that Unicode classifies as
-// ignorable, a control, a space or a direction mark.
-func TestInvisibleListCoversUnicodeCategories(t *testing.T) {
+// TestInvisibleCharacterListCoversUnicodeCategories checks that the list of invisible characters has every character that Unicode
+// classifies as ignorable, a control, a space or a direction mark.
+func TestInvisibleCharacterListCoversUnicodeCategories(t *testing.T) {
 	// These are the ordinary space, and signs that stand before or around numbers.
 	visible := parseRanges("20 600-605 6dd 70f 890-891 8e2 110bd 110cd")
 	lists := loadCharacterClasses()
@@ -121,7 +121,7 @@ func TestWebUIEscapesTextLikeCLI(t *testing.T) {
 		err = json.Unmarshal(said, &out)
 	}
 	if err != nil || len(out) != len(in) {
-		t.Fatalf("the web UI's function returned %d texts (%v), want %d and no error", len(out), err, len(in))
+		t.Fatalf("the web UI's function returned %d texts, error %v, want %d and no error", len(out), err, len(in))
 	}
 	for i, s := range in {
 		if want := Escape(s); out[i] != want {
@@ -130,9 +130,9 @@ func TestWebUIEscapesTextLikeCLI(t *testing.T) {
 	}
 }
 
-// TestLogEscaperKeepsValuesExact checks that the log preserves exact values, and escapes the characters that would be
-// invisible to a reader of the file.
-func TestLogEscaperKeepsValuesExact(t *testing.T) {
+// TestLogEscaperEscapesInvisibleCharactersWithoutChangingValues checks that the log preserves exact values, and escapes the characters
+// that would be invisible to a reader of the file.
+func TestLogEscaperEscapesInvisibleCharactersWithoutChangingValues(t *testing.T) {
 	const name = "größe \u202edorp \U000e0041\ufe0f"
 	var out bytes.Buffer
 	log := zerolog.New(NewLogEscaper(&out))
@@ -142,7 +142,7 @@ func TestLogEscaperKeepsValuesExact(t *testing.T) {
 	}
 	var line struct{ Name string }
 	if err := json.Unmarshal(out.Bytes(), &line); err != nil || line.Name != name {
-		t.Errorf("the logged name decodes as %+q, %v, want %+q", line.Name, err, name)
+		t.Errorf("the logged name decodes as %+q, error %v, want %+q and no error", line.Name, err, name)
 	}
 	out.Reset()
 	log = zerolog.New(zerolog.ConsoleWriter{Out: NewLogEscaper(&out), NoColor: true})

@@ -155,18 +155,19 @@ func TestStatusShowsFeatureLevelOnlyDuringUpgrade(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !strings.Contains(out.String(), tt.want) || strings.Contains(out.String(), "level") != tt.level {
-			t.Errorf("the status is\n%swant %q in it, and the feature level shown: %t", &out, tt.want, tt.level)
+			t.Errorf("the status is\n%swant %q in it, and the word \"level\" %s",
+				&out, tt.want, map[bool]string{true: "present", false: "absent"}[tt.level])
 		}
 	}
 }
 
-func TestRejectedCertificateDoesNotSuggestRecovery(t *testing.T) {
+func TestQuorumLossWarningSaysToFixRejectedCertificatesFirst(t *testing.T) {
 	p, s := &Printer{}, sdk.Status{Nodes: []sdk.NodeStatus{{Name: "n1"}, {Name: "n2", Role: "unknown"}, {Name: "n3", Role: "unknown"}}}
 	if got := p.Warnings(s)[0]; !strings.Contains(got, "members recover") {
 		t.Errorf("without a known cause, the warning does not mention members recover: %s", got)
 	}
 	s.Looks = []sdk.Look{{What: health.KindDamage, Name: "n1", Text: health.UnusableCertificates("n1")}}
 	if got := p.Warnings(s)[0]; !strings.Contains(got, "correct the certificates first") {
-		t.Errorf("with a rejected certificate, the warning does not point to it: %s", got)
+		t.Errorf("with a rejected certificate, the warning is %q, want \"correct the certificates first\" in it", got)
 	}
 }

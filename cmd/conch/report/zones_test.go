@@ -36,7 +36,7 @@ func TestStatusShowsZonesAndZoneConfigurationNotes(t *testing.T) {
 			t.Errorf("the status lacks %q:\n%s", want, &out)
 		}
 		if p.HasClusterWarnings(s) {
-			t.Errorf("%q fails the health check, and should only be a note", want)
+			t.Errorf("HasClusterWarnings = true for the status that shows %q, want false", want)
 		}
 	}
 }
