@@ -69,7 +69,7 @@ func TestExitWaitsForCancellationOfTimedOutRequest(t *testing.T) {
 						t.Errorf("the error %q has the warning %q %d times, want %d", err, warning, got, want)
 					}
 					if confirmed && len(c.Sessions()) > 0 {
-						t.Error("the session is still open")
+						t.Errorf("the sessions %v are still open after the outage, want none", c.Sessions())
 					}
 				})
 			})
@@ -99,9 +99,9 @@ func TestUnconfirmedReleaseIsReportedOnceDespiteQuiet(t *testing.T) {
 	})
 }
 
-// TestExitReportsAnUnconfirmedResignation covers a leader behind a load balancer, which resigns by ending its session.
+// TestLeaderWarnsOnExitIfResignationIsUnconfirmed covers a leader behind a load balancer, which resigns by ending its session.
 // conch must not assume that ending the session has succeeded.
-func TestExitReportsAnUnconfirmedResignation(t *testing.T) {
+func TestLeaderWarnsOnExitIfResignationIsUnconfirmed(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var lines []string
 		c, p := newTestWaiter(t, &Request{Description: "election x"}, func(line string) { lines = append(lines, line) })
@@ -122,7 +122,7 @@ func TestExitReportsAnUnconfirmedResignation(t *testing.T) {
 	})
 }
 
-func TestFailedDetachReleasesTheLock(t *testing.T) {
+func TestAcquireReleasesLockIfHandleRenewalGetsNoResponse(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := memcell.NewNode(t, time.Now())
 		memcell.Fail[*api.RenewHandleRequest](c, memcell.Fault{Lose: true})
@@ -154,7 +154,7 @@ func TestLockIsFreedDespiteMinimumHoldIfOutputFails(t *testing.T) {
 	})
 }
 
-func TestOnceWarnsThatUnstartedRunMayCountAsStarted(t *testing.T) {
+func TestOnceWarnsThatRunMayCountIfStartRecordIsUnconfirmed(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var said string
 		c := memcell.NewNode(t, time.Now())

@@ -14,8 +14,8 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestLossMessageNamesTheLockOnce checks that the message about a lost lock or leadership names the lock or election only once.
-func TestLossMessageNamesTheLockOnce(t *testing.T) {
+// TestLockLossMessageDoesNotRepeatLockName checks that the message about a lost lock or leadership names the lock or election only once.
+func TestLockLossMessageDoesNotRepeatLockName(t *testing.T) {
 	for _, tt := range []struct{ op, name, message, want string }{
 		{"lock", "x", `broken by an operator (root@a): why`, "broken by an operator (root@a): why"},
 		{"lock", "x", `lock "x": broken by an operator`, "broken by an operator"},
@@ -68,7 +68,8 @@ func TestLockDelayCoversTimeForCommandToExit(t *testing.T) {
 			t.Fatal(err)
 		}
 		if delay, grace := r.effectiveLockDelay(), r.gracePeriod(r.effectiveLockDelay()); delay != tt.delay || grace != tt.grace {
-			t.Errorf("%q: a lock delay of %v and %v for the command, want %v and %v", tt.flags, delay, grace, tt.delay, tt.grace)
+			t.Errorf("with the flags %q, the lock delay is %v and the command's grace period %v, want %v and %v",
+				tt.flags, delay, grace, tt.delay, tt.grace)
 		}
 		r.Cmd = nil
 		if delay := r.effectiveLockDelay(); delay != 0 && !strings.Contains(tt.flags, "--lock-delay") {

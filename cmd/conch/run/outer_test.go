@@ -2,8 +2,9 @@ package run
 
 import "testing"
 
-// TestIsFromOtherCell checks that only the entry of a holder with the same token in another cell excludes a process from a command's work.
-func TestIsFromOtherCell(t *testing.T) {
+// TestIsFromOtherCellMatchesOnlySameTokenInDifferentCell checks that only the entry of a holder with the same token in another cell
+// excludes a process from a command's work.
+func TestIsFromOtherCellMatchesOnlySameTokenInDifferentCell(t *testing.T) {
 	own, other := &Program{Cell: "a", Getenv: lookupEnvIn(nil)}, &Program{Cell: "b", Getenv: lookupEnvIn(nil)}
 	for entry, want := range map[string]bool{
 		other.underEnv(7):      true,

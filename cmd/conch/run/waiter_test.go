@@ -26,7 +26,7 @@ type waitResult struct {
 }
 
 func (w waitResult) String() string {
-	return fmt.Sprintf("exit code %d after %v: %v\n%s", exitCodeOf(w.err), w.took, w.err, strings.Join(w.lines, "\n"))
+	return fmt.Sprintf("exit code %d after %v, error %v, messages %q", exitCodeOf(w.err), w.took, w.err, w.lines)
 }
 
 const exitNotAcquired = 75
@@ -75,8 +75,9 @@ func scheduleOutage(c *memcell.Node, from, length time.Duration) {
 	time.AfterFunc(from+length, func() { c.Down(false) })
 }
 
-// TestWaitContinuesThroughAnOutage checks that a lock request keeps waiting through an outage, for as long as --wait allows.
-func TestWaitContinuesThroughAnOutage(t *testing.T) {
+// TestLockWaitContinuesThroughClusterOutageUntilWaitLimit checks that a lock request keeps waiting through an outage, for as long as
+// --wait allows.
+func TestLockWaitContinuesThroughClusterOutageUntilWaitLimit(t *testing.T) {
 	const from, length = 61 * time.Second, 8 * time.Minute // The last keep-alive before the outage is sent at 60 s.
 	var holder memcell.Claim
 	var back time.Duration // when the request was queued again
@@ -92,7 +93,7 @@ func TestWaitContinuesThroughAnOutage(t *testing.T) {
 		time.AfterFunc(11*time.Minute, func() { s.c.Break("x") }) // This breaks the lock of the client that queued during the outage.
 	})
 	if w.err != nil || w.took != 11*time.Minute {
-		t.Fatalf("without --wait, want the lock after 11m, got %v", w)
+		t.Fatalf("without --wait: got %v, want the lock after 11m and no error", w)
 	}
 	if back < from+length || back > from+length+5*time.Second {
 		t.Fatalf("the request was queued again after %v, want %v or up to 5s later", back, from+length)
@@ -121,7 +122,7 @@ func TestWaitContinuesThroughAnOutage(t *testing.T) {
 			scheduleOutage(s.c, 5*time.Second, time.Hour)
 		})
 		if exitCodeOf(w.err) != exitNotAcquired {
-			t.Fatalf("with --wait %v: want exit code %d, got %v", most, exitNotAcquired, w)
+			t.Fatalf("with --wait %v: got %v, want exit code %d", most, w, exitNotAcquired)
 		}
 		if w.took < most || w.took > most+2*waitTimeoutSlack {
 			t.Errorf("with --wait %v: the wait took %v, want %v to %v", most, w.took, most, most+2*waitTimeoutSlack)
@@ -136,7 +137,7 @@ func TestWaitContinuesThroughAnOutage(t *testing.T) {
 		scheduleOutage(s.c, from, time.Minute)
 	})
 	if w.err != nil || w.took != 3*time.Minute {
-		t.Errorf("with an outage shorter than --wait, want the lock after 3m, got %v", w)
+		t.Errorf("with an outage shorter than --wait: got %v, want the lock after 3m and no error", w)
 	}
 }
 
@@ -161,14 +162,14 @@ func TestRequeuedRequestWaitsOnlyForRemainingWaitTime(t *testing.T) {
 }
 
 // The first contact must come within --timeout, whatever --wait says.
-func TestFirstContactIsLimitedByTimeout(t *testing.T) {
+func TestOpeningFirstSessionIsLimitedByTimeoutNotWaitFlag(t *testing.T) {
 	for _, most := range []time.Duration{0, time.Hour} {
 		w := runWait(t, time.Hour, func(s *waitSetup) {
 			memcell.Fail[*api.OpenSessionRequest](s.c, memcell.Fault{Lose: true})
 			s.Wait = most
 		})
 		if !errors.Is(w.err, context.DeadlineExceeded) || w.took != 5*time.Second {
-			t.Errorf("with --wait %v, want DeadlineExceeded after 5s, got %v", most, w)
+			t.Errorf("with --wait %v: got %v, want DeadlineExceeded after 5s", most, w)
 		}
 	}
 }
@@ -205,12 +206,12 @@ func TestWaitMessagesRepeatAtGrowingIntervals(t *testing.T) {
 		}
 	}
 	if w := forHours(true, true); w.err != nil || len(w.lines) > 0 {
-		t.Errorf("with --quiet, want the lock and no messages, got %v", w)
+		t.Errorf("with --quiet: got %v, want no error and no messages", w)
 	}
 }
 
-// TestWaitMessageNamesTheBlocker checks that the waiting message names whatever blocks the request.
-func TestWaitMessageNamesTheBlocker(t *testing.T) {
+// TestWaitMessageSaysWhatBlocksTheLockRequest checks that the waiting message names whatever blocks the request.
+func TestWaitMessageSaysWhatBlocksTheLockRequest(t *testing.T) {
 	under := func(s *waitSetup, outer memcell.Claim) (says string) {
 		s.a.Getenv = lookupEnvIn(map[string]string{"CONCH_SESSION": fmt.Sprint(outer.Session), "CONCH_LOCK": "x"})
 		return "deadlock: x is held " + describeHolder(outer) + ", and this command already runs under that lock"
@@ -281,8 +282,9 @@ func TestWaitMessageNamesTheBlocker(t *testing.T) {
 	}
 }
 
-// TestWaitMessageDelayStartsWhenQueued checks that the delay before the first waiting message counts from when the request is queued.
-func TestWaitMessageDelayStartsWhenQueued(t *testing.T) {
+// TestFirstWaitMessageComesFiveSecondsAfterRequestIsQueued checks that the delay before the first waiting message counts from when the
+// request is queued.
+func TestFirstWaitMessageComesFiveSecondsAfterRequestIsQueued(t *testing.T) {
 	var holder memcell.Claim
 	w := runWait(t, time.Minute, func(s *waitSetup) {
 		holder, s.a.Timeout = s.c.Claim("x"), 10*time.Second
@@ -293,9 +295,9 @@ func TestWaitMessageDelayStartsWhenQueued(t *testing.T) {
 	}
 }
 
-// TestCandidateLearnsOfTheLeader checks that a waiting candidate reports the current leader, and detects that it is
-// running under that leader.
-func TestCandidateLearnsOfTheLeader(t *testing.T) {
+// TestWaitingCandidatePrintsCurrentLeaderLockDelayOrDeadlock checks that a waiting candidate reports the current leader, and detects that
+// it is running under that leader.
+func TestWaitingCandidatePrintsCurrentLeaderLockDelayOrDeadlock(t *testing.T) {
 	for name, prepare := range map[string]func(c *memcell.Node, a *Program, leader memcell.Claim) (says string){
 		"a leader": func(_ *memcell.Node, _ *Program, leader memcell.Claim) string {
 			return "waiting, 2nd in line: x is led " + describeHolder(leader)
@@ -331,8 +333,8 @@ func TestCandidateLearnsOfTheLeader(t *testing.T) {
 	}
 }
 
-// TestGrantThatRacesASignalIsReleased checks that a lock that is granted at the same moment as a signal arrives is released.
-func TestGrantThatRacesASignalIsReleased(t *testing.T) {
+// TestLockGrantedAsSIGTERMArrivesIsReleased checks that a lock that is granted at the same moment as a signal arrives is released.
+func TestLockGrantedAsSIGTERMArrivesIsReleased(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c, p := newTestWaiter(t, &Request{Description: "lock x"}, func(string) {})
 		signals := make(chan os.Signal, 1)
@@ -349,7 +351,7 @@ func TestGrantThatRacesASignalIsReleased(t *testing.T) {
 			t.Errorf("waitFor returned %v with exit code %d, want 143", err, exitCodeOf(err))
 		}
 		if len(held) != 1 || held[0].Ended != api.EndReason_END_RELEASED {
-			t.Errorf("the tenures are %v, want 1 that ended as released", held)
+			t.Errorf("the lock history is %v, want 1 entry that ended as released", held)
 		}
 	})
 }
