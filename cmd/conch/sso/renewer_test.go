@@ -47,7 +47,7 @@ func requireRenewedOnce(t *testing.T, p *openid.Provider, file File) {
 	}
 }
 
-func TestConcurrentCommandsShareOneRenewal(t *testing.T) {
+func TestConcurrentCommandsShareOneTokenRenewal(t *testing.T) {
 	p, file := savedLogin(t, -time.Hour)
 	var commands sync.WaitGroup
 	for range 8 {
@@ -55,7 +55,7 @@ func TestConcurrentCommandsShareOneRenewal(t *testing.T) {
 			r := &Renewer{File: file}
 			defer r.Close(func() {})
 			if token, err := r.Token(); err != nil || token == "old" {
-				t.Errorf("Token = %q, %v, want a renewed token and no error", token, err)
+				t.Errorf("Token = %q, error %v, want a renewed token and no error", token, err)
 			}
 		})
 	}
@@ -74,12 +74,12 @@ func TestValidTokenIsUsedWhileProviderHangs(t *testing.T) {
 		running := r.running != nil
 		r.mu.Unlock()
 		if token != "old" || err != nil {
-			t.Errorf("Token = %q, %v, want the old token and no error", token, err)
+			t.Errorf("Token = %q, error %v, want the old token and no error", token, err)
 		}
 		if running != renews {
-			t.Errorf("a renewal is running: %t, want %t", running, renews)
+			t.Errorf("renewal running after Token = %t, want %t", running, renews)
 		}
-		r.Close(func() { t.Error("the exit waits, although no refresh token was sent") })
+		r.Close(func() { t.Error("Close waits for the renewal, want no wait because no refresh token was sent") })
 	}
 }
 
@@ -98,14 +98,14 @@ func TestExitWaitsForInFlightTokenRenewal(t *testing.T) {
 		return func() { exitDelays.Add(-1) }
 	}}
 	if token, err := r.Token(); token != "old" || err != nil {
-		t.Fatalf("Token = %q, %v, want the old token and no error", token, err)
+		t.Fatalf("Token = %q, error %v, want the old token and no error", token, err)
 	}
 	<-received
 	during := exitDelays.Load()
 	r.Close(func() { close(respond) })
 	requireRenewedOnce(t, p, file)
 	if after := exitDelays.Load(); during != 1 || after != 0 {
-		t.Errorf("got %d exit delays during the request and %d after it, want 1 and 0", during, after)
+		t.Errorf("%d DelayExit calls were outstanding during the renewal request and %d after it, want 1 and 0", during, after)
 	}
 }
 
@@ -124,8 +124,9 @@ func TestLoginIsRenewedInTheBackground(t *testing.T) {
 	}
 }
 
-// TestRefreshTokenSurvivesBadResponse checks that a rotated refresh token is saved even if the response is otherwise unusable.
-func TestRefreshTokenSurvivesBadResponse(t *testing.T) {
+// TestRotatedRefreshTokenIsSavedFromResponseWithoutIDToken checks that a rotated refresh token is saved even if the response is otherwise
+// unusable.
+func TestRotatedRefreshTokenIsSavedFromResponseWithoutIDToken(t *testing.T) {
 	p, file := savedLogin(t, -time.Hour)
 	p.Token = func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte(`{"refresh_token": "second"}`)) }
 	r := &Renewer{File: file}
@@ -135,12 +136,13 @@ func TestRefreshTokenSurvivesBadResponse(t *testing.T) {
 		t.Errorf("Token of an expired login returned %v, want a hint to run conch login --sso", err)
 	}
 	if l, err := file.read(); err != nil || l.RefreshToken != "second" {
-		t.Errorf("the saved login is %+v (%v), want the refresh token \"second\"", l, err)
+		t.Errorf("the saved login is %+v, error %v, want the refresh token \"second\" and no error", l, err)
 	}
 }
 
-// TestLogoutDuringRenewalGetsNewestToken checks that a logout gets the newest refresh token to revoke, and that no login is left.
-func TestLogoutDuringRenewalGetsNewestToken(t *testing.T) {
+// TestLogoutDuringRenewalReturnsRotatedRefreshToken checks that a logout gets the newest refresh token to revoke, and that no login is
+// left.
+func TestLogoutDuringRenewalReturnsRotatedRefreshToken(t *testing.T) {
 	p, file := savedLogin(t, time.Hour)
 	received := make(chan struct{})
 	p.Before = func(r *http.Request) {

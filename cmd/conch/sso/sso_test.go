@@ -13,8 +13,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
-// TestPollForTokens checks the pause between each response and the next request of the device flow.
-func TestPollForTokens(t *testing.T) {
+// TestDeviceFlowPollingBacksOffAndStopsOnDenialOrExpiry checks the pause between each response and the next request of the device flow.
+func TestDeviceFlowPollingBacksOffAndStopsOnDenialOrExpiry(t *testing.T) {
 	pending, slowDown := &providerError{status: 400, Code: "authorization_pending"}, &providerError{status: 400, Code: "slow_down"}
 	for _, x := range []struct {
 		interval  int64
@@ -63,7 +63,7 @@ func FuzzParseTokenResponse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, status int, body []byte) {
 		tokens, err := parseTokenResponse(status, body)
 		if (tokens == nil) != errors.As(err, new(*providerError)) {
-			t.Errorf("parseTokenResponse = %+v, %v, want either tokens or a providerError", tokens, err)
+			t.Errorf("parseTokenResponse = %+v, error %v, want either tokens or a providerError", tokens, err)
 		}
 		if tokens != nil && status/100 != 2 {
 			t.Errorf("parseTokenResponse accepted HTTP status %d, want only 2xx", status)
