@@ -35,7 +35,7 @@ func TestEveryZoneLoads(t *testing.T) {
 	}
 }
 
-func TestZoneDataHasRulesOf2026(t *testing.T) {
+func TestZoneDataHasUTCOffsetsOfDecember2026(t *testing.T) {
 	for name, want := range map[string]int{"America/Vancouver": 19, "America/Edmonton": 18, "Africa/Casablanca": 12, "Europe/Berlin": 11} {
 		if got := time.Date(2026, 12, 15, 12, 0, 0, 0, loadZone(t, name)).UTC().Hour(); got != want {
 			t.Errorf("noon in %s on 15 December 2026 is at %d:00 UTC, want %d:00", name, got, want)
@@ -49,7 +49,7 @@ func TestUnknownZoneIsRejected(t *testing.T) {
 	}
 	for _, name := range []string{"Europe", "", ".", "../UTC", "Europe//Rome"} {
 		if _, err := readZone(name); err == nil {
-			t.Errorf("%q was accepted as a zone", name)
+			t.Errorf("readZone(%q) succeeded, want an error", name)
 		}
 	}
 }
