@@ -55,7 +55,7 @@ func runComparison(ctx context.Context, t *testing.T, stages ...options) string 
 	}
 	left, err := os.ReadDir(o.data)
 	if err != nil || len(left) > 0 {
-		t.Errorf("the data directory after the run has %v (error %v), want it empty", left, err)
+		t.Errorf("reading the data directory after the run returned the entries %v and the error %v, want neither", left, err)
 	}
 	text, err := os.ReadFile(filepath.Join(o.out, "results.md"))
 	if err != nil {
@@ -116,8 +116,9 @@ func TestResultsMentionUnavailableSystem(t *testing.T) {
 	}
 }
 
-// TestConcurrentRunIsRejected checks that a second run is rejected while the first is running, and succeeds afterwards.
-func TestConcurrentRunIsRejected(t *testing.T) {
+// TestRunIsRejectedWhileAnotherRunLocksItsDirectories checks that a second run is rejected while the first is running, and succeeds
+// afterwards.
+func TestRunIsRejectedWhileAnotherRunLocksItsDirectories(t *testing.T) {
 	o := smallOptions(t, "-work", "cycles")
 	o.systems, o.findSystem = []string{"memory"}, func(string) system.System { return &memory.System{} }
 	for _, dir := range []string{o.cache, o.out} {
@@ -215,7 +216,7 @@ func TestTimeLimitEndsTheRun(t *testing.T) {
 	}
 	text, err := os.ReadFile(filepath.Join(o.out, "results.md"))
 	if err != nil || !strings.Contains(string(text), "cut short") {
-		t.Errorf("the results do not say that the run was cut short (read error %v):\n%s", err, text)
+		t.Errorf("reading the results returned the error %v and this text, want no error and a text with %q:\n%s", err, "cut short", text)
 	}
 }
 
@@ -276,8 +277,9 @@ func (b *fakeBuild) Dial(ctx context.Context, endpoints []string, recipe, client
 	return b.System.Dial(ctx, endpoints, recipe, clients, ttl)
 }
 
-// TestBuildOrderAlternatesBetweenRounds checks that each round starts new clusters, and that the builds take turns to go first.
-func TestBuildOrderAlternatesBetweenRounds(t *testing.T) {
+// TestComparedConchBuildsTakeTurnsToRunFirstInEachRound checks that each round starts new clusters, and that the builds take turns to go
+// first.
+func TestComparedConchBuildsTakeTurnsToRunFirstInEachRound(t *testing.T) {
 	o := smallOptions(t, "-work", "cycles,idle", "-rounds", "2", "-time", "10ms")
 	var used []string
 	o.cycleClients, o.systems = []int{1, 4}, builds
@@ -320,7 +322,7 @@ func TestMeasurementWindowsAlternateBetweenBuilds(t *testing.T) {
 		t.Errorf("the builds were used in the order %v, want %v", used, want)
 	}
 	if !strings.Contains(text, "× ±") {
-		t.Errorf("the results lack a margin:\n%s", text)
+		t.Errorf("the results lack %q, which marks a ratio with an error margin:\n%s", "× ±", text)
 	}
 }
 
@@ -332,7 +334,8 @@ func TestResultsOfAllStagesAppearInOneTable(t *testing.T) {
 	second.workloads = []string{"cycles"}
 	text := runComparison(t.Context(), t, first, second)
 	if !strings.Contains(text, "keys, 4 clients") || !strings.Contains(text, "own lock, 4 clients") {
-		t.Errorf("the results lack a stage:\n%s", text)
+		t.Errorf("the results do not contain both %q (first stage) and %q (second stage):\n%s",
+			"keys, 4 clients", "own lock, 4 clients", text)
 	}
 }
 
