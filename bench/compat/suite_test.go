@@ -10,7 +10,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-func TestSystemConformance(t *testing.T) {
+func TestConchViaEtcdAndZooKeeperAPIsPassesConformanceSuite(t *testing.T) {
 	tier.Require(t, tier.Full, "starts two clusters, and waits longer than their session TTLs")
 	for _, sys := range []system.System{compat.Etcd(conch.System{}), compat.ZooKeeper(conch.System{})} {
 		t.Run(sys.Name(), func(t *testing.T) { systemtest.Run(t, sys) })
