@@ -8,7 +8,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-func TestSystemConformance(t *testing.T) {
+func TestEtcdBenchmarkDriverPassesConformanceSuite(t *testing.T) {
 	tier.Require(t, tier.Full, "builds and starts etcd servers")
 	systemtest.Run(t, &etcd.System{})
 }
