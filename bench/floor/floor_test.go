@@ -58,11 +58,11 @@ func TestQuorumBaselineCommitsUntilANodeIsKilled(t *testing.T) {
 func TestFdatasyncAndLoopbackBaselinesReturnLatencies(t *testing.T) {
 	synced, err := floor.Fdatasync(t.TempDir(), 50*time.Millisecond)
 	if err != nil || len(synced) == 0 {
-		t.Fatalf("Fdatasync = %v, %v, want at least one latency and no error", synced, err)
+		t.Fatalf("Fdatasync returned %d latencies and the error %v, want at least one latency and no error", len(synced), err)
 	}
 	tripped, err := floor.Loopback(50 * time.Millisecond)
 	if err != nil || len(tripped) == 0 {
-		t.Fatalf("Loopback = %v, %v, want at least one latency and no error", tripped, err)
+		t.Fatalf("Loopback returned %d latencies and the error %v, want at least one latency and no error", len(tripped), err)
 	}
 	if tripped[0] <= 0 || tripped[0] > tripped[len(tripped)-1] {
 		t.Errorf("the loopback latencies go from %v to %v, want them positive and ascending", tripped[0], tripped[len(tripped)-1])
