@@ -77,7 +77,7 @@ func TestLatencyProbeContinuesWhileAcquiresWait(t *testing.T) {
 	}
 }
 
-func TestBulkLockWorkloadReportsAllSamples(t *testing.T) {
+func TestBulkLockWorkloadReportsSevenSamplesForEachStep(t *testing.T) {
 	ctx, sys, cluster, clients := startMemorySystem(t, 0, 1)
 	dial := func(ctx context.Context, n int) (*system.Fleet, error) { return sys.Dial(ctx, nil, 0, n, 0) }
 	x := load.Crowd{

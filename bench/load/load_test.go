@@ -56,7 +56,7 @@ func sampleValue(t *testing.T, samples []table.Sample, measure string) float64 {
 	return 0
 }
 
-func TestAcquireReleaseWorkload(t *testing.T) {
+func TestAcquireReleaseWorkloadReportsRateAndServerMemory(t *testing.T) {
 	for recipe := range 2 {
 		ctx, _, cluster, clients := startMemorySystem(t, recipe, 8)
 		samples, err := load.Cycles(ctx, shortTiming, cluster, clients)
@@ -111,13 +111,14 @@ func (b *failingClient) Lock(context.Context, string) (func(context.Context) err
 	return func(context.Context) error { return nil }, nil
 }
 
-func TestErrorFailsTheWorkload(t *testing.T) {
+func TestClientErrorFailsTheWorkload(t *testing.T) {
 	ctx, _, cluster, clients := startMemorySystem(t, 0, 2)
 	b := &failingClient{}
 	b.left.Store(10)
 	samples, err := load.Cycles(ctx, shortTiming, cluster, append(clients, b))
 	if !errors.Is(err, errBroken) || samples != nil {
-		t.Fatalf("Cycles with a failing client = %v, %v, want no samples and the error %q", samples, err, errBroken)
+		t.Fatalf("Cycles with a failing client returned the samples %v and the error %v, want no samples and the error %q",
+			samples, err, errBroken)
 	}
 }
 
@@ -129,7 +130,7 @@ func TestDeadServerFailsTheWorkload(t *testing.T) {
 	}
 }
 
-func TestHandOverWorkload(t *testing.T) {
+func TestHandOverWorkloadReportsPlausibleRateAndLatency(t *testing.T) {
 	ctx, _, cluster, clients := startMemorySystem(t, 0, 9)
 	samples, err := load.HandOver(ctx, shortTiming, cluster, clients)
 	if err != nil {
@@ -163,7 +164,7 @@ func TestHandOverWorkloadDetectsConcurrentHolders(t *testing.T) {
 	}
 }
 
-func TestKVWorkload(t *testing.T) {
+func TestKVWorkloadReportsReadAndWriteRates(t *testing.T) {
 	ctx, _, cluster, clients := startMemorySystem(t, 0, 4)
 	samples, err := load.KV(ctx, shortTiming, cluster, clients)
 	if err != nil {
@@ -179,7 +180,7 @@ func TestKVWorkload(t *testing.T) {
 	}
 }
 
-func TestObserversWorkload(t *testing.T) {
+func TestObserversWorkloadReportsMedianAndLastNotificationTime(t *testing.T) {
 	ctx, _, _, clients := startMemorySystem(t, 0, 12)
 	samples, err := load.Observers(ctx, shortTiming, clients)
 	if err != nil {
@@ -233,7 +234,7 @@ func TestBaselineCommitLatenciesAppearInWorkloadRows(t *testing.T) {
 	}
 }
 
-func TestScaleWorkload(t *testing.T) {
+func TestScaleWorkloadReportsAcquireSnapshotAndRestartMeasures(t *testing.T) {
 	ctx, _, cluster, clients := startMemorySystem(t, 0, 3)
 	const locks = 300
 	samples, err := load.Scale(ctx, shortTiming, cluster, clients, locks)
@@ -278,12 +279,13 @@ func TestWarmUpLastsUntilSpeedIsStableOrTimeIsUp(t *testing.T) {
 		w.took.Store(int64(40 * time.Millisecond))
 		took, err := load.RunIn(t.Context(), window, 50*time.Millisecond, noServers{}, []system.Client{w})
 		if err != nil || took >= 2*window {
-			t.Errorf("a warm-up with a limit of 50 ms took %v, want one window: %v", took, err)
+			t.Errorf("a warm-up with a limit of 50ms took %v and returned the error %v, want less than %v and no error",
+				took, err, 2*window)
 		}
 	})
 }
 
-func TestIdleWorkload(t *testing.T) {
+func TestIdleWorkloadReportsNoLostSessionsOnHealthySystem(t *testing.T) {
 	ctx, sys, cluster, _ := startMemorySystem(t, 0, 1)
 	samples, err := load.Idle(ctx, 50*time.Millisecond, cluster, sys, 0, 10, 50*time.Millisecond)
 	if err != nil {
@@ -297,7 +299,7 @@ func TestIdleWorkload(t *testing.T) {
 	}
 }
 
-func TestFailOverWorkload(t *testing.T) {
+func TestFailOverWorkloadMeasuresElectionTimeAndRestartsServer(t *testing.T) {
 	ctx, _, cluster, clients := startMemorySystem(t, 0, 2)
 	for _, fault := range []load.Fault{load.Killed, load.Stopped, load.Killed} {
 		watch, began := testenv.StartStopwatch(t), time.Now()
@@ -307,7 +309,8 @@ func TestFailOverWorkload(t *testing.T) {
 		}
 		took := time.Duration(sampleValue(t, samples, "to the first write acknowledged") * float64(time.Millisecond))
 		if elapsed := time.Since(began); took < memory.Election || took > elapsed {
-			t.Errorf("%s: measured %v, but an election takes %v and the whole workload took %v", fault, took, memory.Election, elapsed)
+			t.Errorf("%s: the measured failover time is %v, want between the election time %v and the workload's duration %v",
+				fault, took, memory.Election, elapsed)
 		}
 		if limit := 100 * memory.Election; took > limit { // the stopwatch also counts the restart, which has no limit
 			watch.AtMost(t, limit, "the failover after "+string(fault))
@@ -320,7 +323,7 @@ func TestFailOverWorkload(t *testing.T) {
 	}
 }
 
-func TestCrashWorkload(t *testing.T) {
+func TestCrashWorkloadMeasuresTimeFromHolderCrashToNextGrant(t *testing.T) {
 	ctx, _, _, clients := startMemorySystem(t, 0, 2)
 	const ttl = 60 * time.Millisecond
 	// The holder's lock is released one TTL after the holder was killed.
@@ -343,7 +346,7 @@ func TestCrashWorkload(t *testing.T) {
 	}
 }
 
-func TestQuantile(t *testing.T) {
+func TestQuantileReturnsMinMedianP99AndMaxInMilliseconds(t *testing.T) {
 	var times []time.Duration
 	for i := range 100 {
 		times = append(times, time.Duration(i+1)*time.Millisecond)

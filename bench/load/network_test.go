@@ -60,7 +60,8 @@ func TestNetworkWorkloadMarksUncertainRoundTripCount(t *testing.T) {
 		s := &distantSystem{held: make(chan struct{}, 1), stall: time.Second}
 		network := load.Network{System: s, Cluster: s, SetDelays: func(d relay.Delays) { s.delays = d }, Runs: 2}
 		if samples, err := network.Run(t.Context()); err != nil || samples[1].Text != "4.0+2.0?" {
-			t.Errorf("got %+v, %v; want 4.0+2.0? for the first lock", samples, err)
+			t.Errorf("Run returned the samples %+v and the error %v, want the text 4.0+2.0? in the second sample and no error",
+				samples, err)
 		}
 	})
 }

@@ -38,7 +38,7 @@ func reconnectingFleet(clients ...reconnectingClient) *system.Fleet {
 	return fleet
 }
 
-func TestReconnectWorkload(t *testing.T) {
+func TestReconnectWorkloadKillsLeaderAndCountsLostSessions(t *testing.T) {
 	ctx, _, cluster, _ := startMemorySystem(t, 0, 1)
 	fleet := reconnectingFleet(
 		reconnectingClient{slowClient: slowClient{20 * time.Millisecond}},
@@ -62,7 +62,7 @@ func TestReconnectWorkload(t *testing.T) {
 	}
 }
 
-func TestReconnectFailsOnErrorOfLiveSession(t *testing.T) {
+func TestReconnectWorkloadFailsOnLockErrorWithoutSessionLoss(t *testing.T) {
 	ctx, _, cluster, _ := startMemorySystem(t, 0, 1)
 	_, err := load.Reconnect(ctx, cluster, reconnectingFleet(reconnectingClient{err: errBroken}), time.Millisecond)
 	if !errors.Is(err, errBroken) {
