@@ -7,6 +7,6 @@ import (
 	"github.com/conch-lock/conch/bench/system/systemtest"
 )
 
-func TestSystemConformance(t *testing.T) {
+func TestInMemoryBenchmarkDriverPassesConformanceSuite(t *testing.T) {
 	systemtest.Run(t, &memory.System{})
 }
