@@ -15,7 +15,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-func TestStartKillAndRestart(t *testing.T) {
+func TestKilledProcessIsGoneAndRestartsWithNewPID(t *testing.T) {
 	p, err := process.Start(process.Spec{
 		Name: "one", Path: "/bin/sh", Args: []string{"-c", "echo hello; exec sleep 100"}, Log: filepath.Join(t.TempDir(), "log"),
 	})
@@ -45,7 +45,7 @@ func TestStartKillAndRestart(t *testing.T) {
 		t.Errorf("process %d still exists after Kill", p.PID())
 	}
 	if _, err := process.Each([]*process.Process{p}); err == nil {
-		t.Error("Each returned no error for a process that has exited")
+		t.Error("process.Each returned no error for the resource usage of an exited process, want an error")
 	}
 	again, err := p.Again()
 	if err != nil {
@@ -73,7 +73,7 @@ func TestProcessErrorIncludesExitStatusAndLog(t *testing.T) {
 	}
 }
 
-func TestUsageCountsCPU(t *testing.T) {
+func TestReportedCPUTimeGrowsDuringBusyLoop(t *testing.T) {
 	before, err := process.Of(os.Getpid())
 	if err != nil {
 		t.Fatal(err)
@@ -102,7 +102,7 @@ func TestAllocatedLoopbackAddressesAreDistinct(t *testing.T) {
 	seen := make(map[string]bool)
 	for _, a := range all {
 		if seen[a] || !strings.HasPrefix(a, "127.0.0.1:") {
-			t.Errorf("the address %s is a duplicate or not on 127.0.0.1; all addresses: %v", a, all)
+			t.Errorf("the address %s (duplicate: %t) is among the allocated %v, want distinct addresses on 127.0.0.1", a, seen[a], all)
 		}
 		seen[a] = true
 	}
