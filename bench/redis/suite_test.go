@@ -8,7 +8,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-func TestSystemConformance(t *testing.T) {
+func TestRedisBenchmarkDriverPassesConformanceSuite(t *testing.T) {
 	tier.Require(t, tier.Full, "starts a Redis server")
 	systemtest.Run(t, &redis.System{})
 }
