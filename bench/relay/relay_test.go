@@ -33,7 +33,7 @@ func connect() (caller, node pipeEnd) {
 	return caller, node
 }
 
-func TestHandshakeCountsAsRoundTrip(t *testing.T) {
+func TestFirstRequestTakesAnExtraRoundTripForTheHandshake(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		caller, node := connect()
 		defer caller.CloseWrite()
@@ -49,7 +49,7 @@ func TestHandshakeCountsAsRoundTrip(t *testing.T) {
 				t.Fatal(err)
 			}
 			if took := time.Since(begin); took != roundTrips*2*testDelay {
-				t.Errorf("request %d took %v, want %d round trips", i, took, roundTrips)
+				t.Errorf("request %d took %v, want %v (%d round trips)", i, took, roundTrips*2*testDelay, roundTrips)
 			}
 		}
 		_ = caller.CloseWrite()
@@ -63,7 +63,7 @@ func TestDataSentBeforeCloseArrives(t *testing.T) {
 		_, _ = caller.Write([]byte("last"))
 		_ = caller.CloseWrite()
 		if got, err := io.ReadAll(node); err != nil || string(got) != "last" {
-			t.Errorf("the node read %q, %v, want %q and no error", got, err, "last")
+			t.Errorf("the node read %q with the error %v, want %q and no error", got, err, "last")
 		}
 		_ = node.CloseWrite()
 		_, _ = io.Copy(io.Discard, caller)
@@ -97,7 +97,7 @@ func TestClientLinkGetsClientDelayNotPeerDelay(t *testing.T) {
 	defer node.Close()
 	got, err := io.ReadAll(node)
 	if err != nil || string(got) != "hello" {
-		t.Errorf("the node read %q, %v, want %q and no error", got, err, "hello")
+		t.Errorf("the node read %q with the error %v, want %q and no error", got, err, "hello")
 	}
 	if took := time.Since(begin); took < 3*testDelay {
 		t.Errorf("the data arrived after %v, want at least %v", took, 3*testDelay)
