@@ -22,7 +22,7 @@ func TestBadFlagsAreRejected(t *testing.T) {
 		"fast":            "unexpected argument",
 	} {
 		if _, err := parseOptions(strings.Fields(line)); !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("%q: got %v, want %s", line, err, want)
+			t.Errorf("parseOptions(%q) returned the error %v, want its text to contain %q", line, err, want)
 		}
 	}
 }
@@ -47,7 +47,7 @@ func TestMeasuredLatenciesIncludeRoundTripsBetweenSites(t *testing.T) {
 	} {
 		i := slices.IndexFunc(samples, func(s table.Sample) bool { return s.Row.Measure == measure })
 		if i < 0 {
-			t.Errorf("no sample for %q", measure)
+			t.Errorf("no sample has the measure %q, want one; the samples are %+v", measure, samples)
 		} else if samples[i].Value < least {
 			t.Errorf("%s: got %v, want at least %v", measure, samples[i].Value, least)
 		}
