@@ -35,7 +35,7 @@ func TestRatioIgnoresOutlierMeasurements(t *testing.T) {
 	}
 }
 
-func TestErrorMarginGrowsWhenRoundsDiffer(t *testing.T) {
+func TestErrorMarginDependsOnNumberOfIndependentMeasurements(t *testing.T) {
 	noise := []float64{1.1, 1 / 1.1}
 	byWindow := windowed(func(_, window int) float64 { return noise[window%2] })
 	byRound := windowed(func(round, _ int) float64 { return noise[round%2] })
@@ -43,11 +43,11 @@ func TestErrorMarginGrowsWhenRoundsDiffer(t *testing.T) {
 	for independent, s := range map[float64]*table.Set{60: byWindow, 10: byRound} {
 		want := 2 * math.Log(1.1) / math.Sqrt(independent-1) / 0.6
 		if r, _ := s.Compare(rate, "Them"); !near(r.Mean, 1) || !near(r.Margin, want) {
-			t.Errorf("%v independent values: got %+v, want 1 ± %v", independent, r, want)
+			t.Errorf("with %v independent values the ratio is %v ± %v, want 1 ± %v", independent, r.Mean, r.Margin, want)
 		}
 	}
 	if page := string(byRound.Markdown(table.Header{})); !strings.Contains(page, "× ±0.11)") {
-		t.Errorf("the page lacks the margin:\n%s", page)
+		t.Errorf("the Markdown lacks the error margin %q:\n%s", "× ±0.11)", page)
 	}
 }
 
@@ -56,6 +56,6 @@ func TestSampleTextIsShownInsteadOfValueAndRatio(t *testing.T) {
 	s.Add("Us", []table.Sample{{Row: latency, Value: 3, Text: "2+1"}})
 	s.Add("Them", []table.Sample{{Row: latency, Value: 6, Text: "4+2"}})
 	if page := string(s.Markdown(table.Header{})); !strings.Contains(page, "| 2+1 | 4+2 |") {
-		t.Errorf("the page lacks the texts:\n%s", page)
+		t.Errorf("the Markdown lacks the sample texts %q:\n%s", "| 2+1 | 4+2 |", page)
 	}
 }

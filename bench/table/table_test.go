@@ -27,16 +27,16 @@ func filled() *table.Set {
 	return s
 }
 
-func TestMedianAndRatio(t *testing.T) {
+func TestMedianAndSpeedupRatioAreComputedFromSamples(t *testing.T) {
 	s := filled()
 	if v, ok := s.Median(rate, "Us"); !ok || v != 200 {
-		t.Errorf("Median of the rate = %v, %v, want 200, true", v, ok)
+		t.Errorf("the median rate is %v (found: %t), want 200", v, ok)
 	}
 	if v, ok := s.Compare(rate, "Them"); !ok || !near(v.Mean, 4) {
-		t.Errorf("Compare of the rate = %+v, %v, want a mean of 4 and true", v, ok)
+		t.Errorf("the ratio of the rates is %v (found: %t), want 4", v.Mean, ok)
 	}
 	if v, ok := s.Compare(latency, "Them"); !ok || !near(v.Mean, 0.5) {
-		t.Errorf("Compare of the latency = %+v, %v, want a mean of 0.5 and true", v, ok)
+		t.Errorf("the ratio of the latencies is %v (found: %t), want 0.5", v.Mean, ok)
 	}
 	if _, ok := s.Compare(early, "Ground"); ok {
 		t.Error("Compare returned a ratio for a row that the first column has not measured")
@@ -55,14 +55,14 @@ func TestRatiosAreComputedWithinEachRound(t *testing.T) {
 		}
 	}
 	if v, ok := s.Compare(latency, "Them"); !ok || !near(v.Mean, 3) {
-		t.Errorf("Compare of the latency = %+v, %v, want a mean of 3 and true", v, ok)
+		t.Errorf("the ratio of the latencies is %v (found: %t), want 3", v.Mean, ok)
 	}
 	if v, _ := s.Median(latency, "Them"); v != 27 {
 		t.Errorf("the median of 6 and 48 is %v, want 27", v)
 	}
 }
 
-func TestLikeForLikeRatio(t *testing.T) {
+func TestLikeForLikeRatioIsShownBesideTheMainRatio(t *testing.T) {
 	s := filled()
 	s.Like("Them", "Us, as they do it")
 	if _, ok := s.CompareLike(rate, "Them"); ok {
@@ -70,10 +70,10 @@ func TestLikeForLikeRatio(t *testing.T) {
 	}
 	s.Add("Us, as they do it", []table.Sample{{Row: rate, Value: 100}})
 	if v, ok := s.CompareLike(rate, "Them"); !ok || !near(v.Mean, 2) {
-		t.Errorf("CompareLike of the rate = %+v, %v, want a mean of 2 and true", v, ok)
+		t.Errorf("the like-for-like ratio of the rates is %v (found: %t), want 2", v.Mean, ok)
 	}
 	if v, ok := s.Compare(rate, "Them"); !ok || !near(v.Mean, 4) {
-		t.Errorf("Compare of the rate = %+v, %v, want a mean of 4 and true", v, ok)
+		t.Errorf("the ratio of the rates is %v (found: %t), want 4", v.Mean, ok)
 	}
 	page := string(s.Markdown(table.Header{}))
 	for _, want := range []string{
@@ -153,11 +153,11 @@ func TestJSONContainsMediansRatiosAndRounds(t *testing.T) {
 		t.Errorf("the first column has the rounds %v, want 3 rounds", us.Rounds)
 	}
 	if them := out.Rows[1].Values["Them"]; them.Ratio == nil || !near(*them.Ratio, 4) {
-		t.Errorf("the rate of the column Them has no ratio or a wrong ratio, want 4:\n%s", b)
+		t.Errorf("the rate of the column Them does not have the ratio 4 in this JSON:\n%s", b)
 	}
 }
 
-func TestNumberFormatting(t *testing.T) {
+func TestNumbersHaveThreeSignificantDigitsAndThousandsSeparators(t *testing.T) {
 	for v, want := range map[float64]string{
 		0: "0", 0.01234: "0.0123", 1.5: "1.50", 12.34: "12.3", 123.4: "123", 1234: "1,230", 1234567: "1,230,000", 999.6: "1,000",
 	} {
