@@ -8,7 +8,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-func TestSystemConformance(t *testing.T) {
+func TestZooKeeperBenchmarkDriverPassesConformanceSuite(t *testing.T) {
 	tier.Require(t, tier.Full, "starts ZooKeeper servers")
 	systemtest.Run(t, &zookeeper.System{})
 }
