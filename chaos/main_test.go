@@ -20,9 +20,9 @@ func TestMain(m *testing.M) {
 // TestSkippedOrMissingTestIsAViolation checks that a passing test is no violation, and that a skipped or missing test is a violation.
 func TestSkippedOrMissingTestIsAViolation(t *testing.T) {
 	for name, want := range map[string]string{
-		"TestCountersParseTestOutput": "",
-		"TestFixtureThatAlwaysSkips":  "was not run",
-		"TestThatIsNowhere":           "was not run",
+		"TestCrashFaultAndFuzzCountsAreParsedFromTestOutput": "",
+		"TestFixtureThatAlwaysSkips":                         "was not run",
+		"TestThatIsNowhere":                                  "was not run",
 	} {
 		var out bytes.Buffer
 		done, err := longTest{pkg: ".", name: name}.runGoTest(t.Context(), &out)
@@ -44,8 +44,8 @@ func TestFixtureThatAlwaysSkips(t *testing.T) {
 	t.Skip("TestSkippedOrMissingTestIsAViolation needs a skipped test")
 }
 
-// TestCountersParseTestOutput checks that the counters match the output of the tests that they parse.
-func TestCountersParseTestOutput(t *testing.T) {
+// TestCrashFaultAndFuzzCountsAreParsedFromTestOutput checks that the counters match the output of the tests that they parse.
+func TestCrashFaultAndFuzzCountsAreParsedFromTestOutput(t *testing.T) {
 	done := runs.New()
 	countCrashes([]byte("    crash_test.go:286: seed 0: 1000 operations, 9594 crashes"), done)
 	countFailover([]byte("counter_test.go:85: 7 updates by 3 competing commands in 9s, the leader killed 2 times, no update lost\n"+
@@ -95,8 +95,8 @@ func TestTimeBudgetIsSplitAmongTestLayersByWeight(t *testing.T) {
 	}
 }
 
-// TestEveryLayerHasAWeightAndASubcommand checks that every layer has a weight and runs an existing subcommand.
-func TestEveryLayerHasAWeightAndASubcommand(t *testing.T) {
+// TestEveryTestLayerHasATimeWeightAndAnExistingSubcommand checks that every layer has a weight and runs an existing subcommand.
+func TestEveryTestLayerHasATimeWeightAndAnExistingSubcommand(t *testing.T) {
 	for _, l := range allLayers(true, sim.Length) {
 		args := l.command(time.Minute, 3, "x")
 		if l.weight == 0 || !slices.ContainsFunc(subcommands, func(k subcommand) bool { return k.name == args[0] }) {
@@ -105,9 +105,9 @@ func TestEveryLayerHasAWeightAndASubcommand(t *testing.T) {
 	}
 }
 
-// TestBrokenLayersAndMissingFaultsAreViolations checks that a layer that cannot run is dropped, and that its failures are violations. A
-// fault that never occurred in a long run is also a violation.
-func TestBrokenLayersAndMissingFaultsAreViolations(t *testing.T) {
+// TestUnrunnableTestLayerAndUninjectedFaultAreViolations checks that a layer that cannot run is dropped, and that its failures are
+// violations. A fault that never occurred in a long run is also a violation.
+func TestUnrunnableTestLayerAndUninjectedFaultAreViolations(t *testing.T) {
 	bad := layer{
 		name:    "bad",
 		weight:  1,

@@ -9,8 +9,8 @@ import (
 	"github.com/conch-lock/conch/chaos/runs"
 )
 
-// TestBatchStartsNoProcessWithoutASeed checks that a batch starts no process without a seed, because such a process would fail.
-func TestBatchStartsNoProcessWithoutASeed(t *testing.T) {
+// TestBatchUsesNoMoreProcessesThanSeedsOrJobs checks that a batch starts no process without a seed, because such a process would fail.
+func TestBatchUsesNoMoreProcessesThanSeedsOrJobs(t *testing.T) {
 	for _, c := range []struct {
 		seeds uint64
 		jobs  int
@@ -18,13 +18,14 @@ func TestBatchStartsNoProcessWithoutASeed(t *testing.T) {
 	}{{1, 2, 1}, {1, 1, 1}, {3, 8, 3}, {200, 2, 2}, {1 << 63, 4, 4}} {
 		b := seedBatch{Seeds: c.seeds, Jobs: c.jobs}
 		if got := b.processCount(); got != c.want {
-			t.Errorf("%d seeds and -jobs %d: %d processes, want %d", c.seeds, c.jobs, got, c.want)
+			t.Errorf("a batch of %d seeds with -jobs %d uses %d processes, want %d", c.seeds, c.jobs, got, c.want)
 		}
 	}
 }
 
-// TestOneSeedRunsWithoutTimeBudget checks that at least one seed runs even without time, so that an empty run cannot look like a success.
-func TestOneSeedRunsWithoutTimeBudget(t *testing.T) {
+// TestOneSeedRunsEvenIfTheTimeBudgetIsUsedUp checks that at least one seed runs even without time, so that an empty run cannot look like a
+// success.
+func TestOneSeedRunsEvenIfTheTimeBudgetIsUsedUp(t *testing.T) {
 	b := seedBatch{From: 1, Seeds: 5, Step: 1, MaxViolations: 1, Length: time.Second, Budget: 1}
 	done := newTally()
 	b.runSeeds(done)
@@ -51,7 +52,7 @@ func TestInvalidSimFlagsAreRejected(t *testing.T) {
 		"-report " + filepath.Join(dir, "none", "report.json"): false,
 	} {
 		if _, err := parseSimFlags(strings.Fields(line)); (err == nil) != sound {
-			t.Errorf("parseSimFlags(%q) returned %v, want an error: %v", line, err, !sound)
+			t.Errorf("parseSimFlags(%q) returned the error %v; an error is expected: %t", line, err, !sound)
 		}
 	}
 }
