@@ -67,8 +67,8 @@ func readsValue(value string) func(o *Operation) bool {
 
 func deleteAt[T any](list []T, i int) []T { return slices.Delete(list, i, i+1) }
 
-// TestCheckersDetectViolations checks that each checker finds the violations that it is meant to find.
-func TestCheckersDetectViolations(t *testing.T) {
+// TestEachCheckerDetectsItsInvalidHistories checks that each checker finds the violations that it is meant to find.
+func TestEachCheckerDetectsItsInvalidHistories(t *testing.T) {
 	for _, c := range []struct {
 		checker, what string
 		break_        func(h *History)
@@ -374,15 +374,16 @@ func TestCheckersDetectViolations(t *testing.T) {
 	}
 }
 
-// TestEveryCheckerIsTested checks that each checker has an invalid history to detect. Otherwise a checker could be unable to fail.
-func TestEveryCheckerIsTested(t *testing.T) {
+// TestEveryCheckerHasAnInvalidHistoryTestCase checks that each checker has an invalid history to detect. Otherwise a checker could be
+// unable to fail.
+func TestEveryCheckerHasAnInvalidHistoryTestCase(t *testing.T) {
 	source, err := os.ReadFile("check_test.go")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range Checkers() {
 		if !bytes.Contains(source, []byte("{\""+c.Name+"\", ")) {
-			t.Errorf("TestCheckersDetectViolations has no invalid history for the checker %q", c.Name)
+			t.Errorf("TestEachCheckerDetectsItsInvalidHistories has no invalid history for the checker %q", c.Name)
 		}
 	}
 }
@@ -398,9 +399,9 @@ func firstReportedEnd(h *History, session uint64) Time {
 	return first
 }
 
-// TestCheckersCountEveryDeclaredKindOfCase checks that the valid history has cases of every kind, that an empty history has none, and
-// that a checker counts only the kinds that it declares.
-func TestCheckersCountEveryDeclaredKindOfCase(t *testing.T) {
+// TestCheckersCountCoverageOfExactlyTheirDeclaredCaseKinds checks that the valid history has cases of every kind, that an empty history has
+// none, and that a checker counts only the kinds that it declares.
+func TestCheckersCountCoverageOfExactlyTheirDeclaredCaseKinds(t *testing.T) {
 	for _, c := range RunAll(validHistory()).Unexercised() {
 		t.Errorf("the valid history has no case of the kind %v, want at least one", c)
 	}
@@ -503,8 +504,8 @@ func TestUnusualValidHistoriesHaveNoViolations(t *testing.T) {
 	}
 }
 
-// TestHistoryEncodingRoundTrip checks that a history is unchanged after encoding and decoding.
-func TestHistoryEncodingRoundTrip(t *testing.T) {
+// TestHistoryIsUnchangedAfterEncodingAndDecoding checks that a history is unchanged after encoding and decoding.
+func TestHistoryIsUnchangedAfterEncodingAndDecoding(t *testing.T) {
 	h := validHistory()
 	var b bytes.Buffer
 	if err := h.Write(&b); err != nil {
@@ -515,7 +516,7 @@ func TestHistoryEncodingRoundTrip(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !reflect.DeepEqual(h, back) {
-		t.Error("the decoded history differs from the encoded history")
+		t.Errorf("the decoded history is\n%+v\nwant the original history\n%+v", back, h)
 	}
 	if _, err := Read(strings.NewReader("{")); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Errorf("Read of a truncated history returned %v, want %v", err, io.ErrUnexpectedEOF)

@@ -33,7 +33,7 @@ func TestCheckersVerifyTokensAndExclusionOfCachedLocks(t *testing.T) {
 	} {
 		found := Checker{check: tt.check}.Check(&History{Operations: append([]Operation{block, other}, tt.more...)})
 		if len(found) == 0 != tt.sound {
-			t.Errorf("%s: got the violations %v, want a violation: %v", what, found, !tt.sound)
+			t.Errorf("%s: the checker found the violations %v; a violation is expected: %t", what, found, !tt.sound)
 		}
 	}
 }
