@@ -13,9 +13,9 @@ import (
 	"go.uber.org/zap"
 )
 
-// TestLoginWithAccessToken checks that an etcd client can log in with an access token as its password, and is authorized like any other
-// client.
-func TestLoginWithAccessToken(t *testing.T) {
+// TestEtcdClientLogsInWithAccessTokenAsPassword checks that an etcd client can log in with an access token as its password, and is
+// authorized like any other client.
+func TestEtcdClientLogsInWithAccessTokenAsPassword(t *testing.T) {
 	endpoint := startOwnCluster(t, 1).Endpoints()[0]
 	if r := must[*clientv3.AuthStatusResponse](t)(dialEtcd(t, endpoint).AuthStatus(timeoutContext(t))); r.Enabled {
 		t.Error("AuthStatus reports that authentication is enabled in a new cluster, want disabled")

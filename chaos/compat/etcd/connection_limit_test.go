@@ -23,10 +23,10 @@ func (h *multiAPINode) openIdleConn(first string) net.Conn {
 	return c
 }
 
-// TestConnectionFloodSparesOtherClients checks that a flood of idle connections ends neither the locks nor the waits of other clients,
-// whichever API they use. Then one client fills all connection slots with connections that are in use, and other clients must still be
-// able to connect.
-func TestConnectionFloodSparesOtherClients(t *testing.T) {
+// TestConnectionFloodEndsNoLockOrWaitOfOtherClients checks that a flood of idle connections ends neither the locks nor the waits of other
+// clients, whichever API they use. Then one client fills all connection slots with connections that are in use, and other clients must
+// still be able to connect.
+func TestConnectionFloodEndsNoLockOrWaitOfOtherClients(t *testing.T) {
 	const most = 96
 	h := newMultiAPINode(t, sdk.RightsOn, func(cfg *coordinator.Config) { cfg.MaxConnections = most })
 	h.addIdentity("team-b/job", "admin")

@@ -44,9 +44,9 @@ func (t *recordingConn) countFrames() map[http2.FrameType]int {
 	}
 }
 
-// TestNodeSendsNoExtraHTTP2Frames checks that a node sends only the responses to calls, and no other frames. Estimating each
-// connection's bandwidth would cost a ping and its acknowledgement for each call.
-func TestNodeSendsNoExtraHTTP2Frames(t *testing.T) {
+// TestUnaryCallsCauseNoHTTP2PingsAndAtMostOneWindowUpdate checks that a node sends only the responses to calls, and no other frames.
+// Estimating each connection's bandwidth would cost a ping and its acknowledgement for each call.
+func TestUnaryCallsCauseNoHTTP2PingsAndAtMostOneWindowUpdate(t *testing.T) {
 	_, endpoint := sharedClient(t)
 	var tapped recordingConn
 	conn := must[*grpc.ClientConn](t)(grpc.NewClient("passthrough:///"+endpoint, grpc.WithTransportCredentials(insecure.NewCredentials()),

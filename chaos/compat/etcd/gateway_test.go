@@ -30,7 +30,7 @@ func postJSON(t *testing.T, endpoint, path, body string) (code int, answer map[s
 
 func b64(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
 
-func TestJSONGateway(t *testing.T) {
+func TestJSONGatewayUsesEtcdFieldNamesEncodingsAndErrors(t *testing.T) {
 	_, endpoint := sharedClient(t)
 	key, value := b64("gateway/a"), b64("v")
 	// 1. Numbers are strings, bytes are base64, and field names are the names in the protobuf definitions.
@@ -62,7 +62,8 @@ func TestJSONGateway(t *testing.T) {
 		t.Fatalf("the range returned %d keys, want 1: %v", len(kvs), found)
 	}
 	if found["count"] != "1" || found["more"] != nil {
-		t.Fatalf(`the range returned count %#v and more %#v, want "1" and no field more`, found["count"], found["more"])
+		t.Fatalf(`the range returned the fields count = %#v and more = %#v, want count = "1" and more absent`,
+			found["count"], found["more"])
 	}
 	kv := kvs[0].(map[string]any)
 	for field, want := range map[string]any{"key": key, "value": value, "lease": id, "create_revision": header["revision"]} {
@@ -115,7 +116,7 @@ func TestGatewayWatchOutlivesRequestBody(t *testing.T) {
 	}) {
 		t.Helper()
 		if !lines.Scan() {
-			t.Fatalf("the watch ended with the error %v, want another line", lines.Err())
+			t.Fatalf("the watch response ended (read error: %v), want another line", lines.Err())
 		}
 		if err := json.Unmarshal(lines.Bytes(), &got); err != nil {
 			t.Fatalf("a line of the watch is not valid JSON: %v: %s", err, lines.Bytes())
@@ -123,7 +124,7 @@ func TestGatewayWatchOutlivesRequestBody(t *testing.T) {
 		return got
 	}
 	if !line().Result.Created {
-		t.Error("the first line does not say that the watch was created")
+		t.Error("the first line of the watch response has created = false, want true")
 	}
 	for _, value := range []string{b64("1"), b64("2")} {
 		postJSON(t, endpoint, "/v3/kv/put", `{"key": "`+b64("gateway/w")+`", "value": "`+value+`"}`)

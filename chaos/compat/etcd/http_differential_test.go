@@ -262,7 +262,7 @@ func (x httpCase) compareResponses(t *testing.T, theirs, ours string) {
 	if wrong := diffResponses(want, found); len(wrong) > 0 && x.differs == "" {
 		t.Errorf("the responses differ: %s\nConch: %s\netcd:  %s", strings.Join(wrong, "; "), found, want)
 	} else if len(wrong) == 0 && x.differs != "" {
-		t.Errorf("both servers returned %s, want the listed difference: %s", found, x.differs)
+		t.Errorf("both servers returned %s, want Conch's response to differ for the listed reason %q", found, x.differs)
 	}
 }
 

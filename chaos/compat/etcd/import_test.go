@@ -50,8 +50,8 @@ func runEtcd(t *testing.T, cfg *embed.Config) (stop func()) {
 	return stop
 }
 
-// TestImportFollowsConcurrentWrites migrates from etcd to Conch while etcd is being written to.
-func TestImportFollowsConcurrentWrites(t *testing.T) {
+// TestImportWithFollowCopiesWritesMadeUntilItIsInterrupted migrates from etcd to Conch while etcd is being written to.
+func TestImportWithFollowCopiesWritesMadeUntilItIsInterrupted(t *testing.T) {
 	address := startRealEtcd(t)
 	from := dialEtcd(t, address)
 	to, endpoint := sharedClient(t)
@@ -252,7 +252,7 @@ func TestImportCopiesLongestKeyAndReportsOversizedKey(t *testing.T) {
 	i.interrupt(t)
 	i.expectExit(t, 1, "import incomplete: some keys exceed the size limits")
 	if got := must[*clientv3.GetResponse](t)(to.Get(timeoutContext(t), longest)); got.Count != 1 {
-		t.Error("the longest key was not copied")
+		t.Errorf("Get of the longest allowed key found %d keys after the import, want 1", got.Count)
 	}
 	i = follow()
 	must[*clientv3.DeleteResponse](t)(from.Delete(timeoutContext(t), longest+"k"))
@@ -260,9 +260,9 @@ func TestImportCopiesLongestKeyAndReportsOversizedKey(t *testing.T) {
 	i.expectExit(t, 0, "import complete: all writes to etcd were copied")
 }
 
-// TestInterruptedImportReportsCompleteness checks that an import with --follow ends when it is interrupted, and reports whether all
-// writes were copied.
-func TestInterruptedImportReportsCompleteness(t *testing.T) {
+// TestInterruptedImportReportsWhetherAllWritesWereCopied checks that an import with --follow ends when it is interrupted, and reports
+// whether all writes were copied.
+func TestInterruptedImportReportsWhetherAllWritesWereCopied(t *testing.T) {
 	t.Parallel() // The test mostly waits.
 	const all, some = "import complete: all writes to etcd were copied", "import incomplete"
 	t.Run("idle", func(t *testing.T) {
@@ -345,6 +345,6 @@ func TestImportFromEtcdWithAuthRequiresFromUserFlag(t *testing.T) {
 	out, err := exec.CommandContext(timeoutContext(t), program, "import", "etcd", "--from", address, "--endpoints", endpoint).
 		CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "--from-user") {
-		t.Errorf("the import without a user returned %v and printed %q, want a failure that names --from-user", err, out)
+		t.Errorf("the import without a user returned the error %v and printed %q, want a failure that names --from-user", err, out)
 	}
 }

@@ -103,8 +103,9 @@ func TestLargeRangeIsReturnedCompletely(t *testing.T) {
 	}
 }
 
-// TestResponseHeadersAreConsistent checks that response headers are consistent, because some clients leave a node whose headers are not.
-func TestResponseHeadersAreConsistent(t *testing.T) {
+// TestResponseHeadersHaveMatchingRevisionsAndClusterID checks that response headers are consistent, because some clients leave a node whose
+// headers are not.
+func TestResponseHeadersHaveMatchingRevisionsAndClusterID(t *testing.T) {
 	c, _ := sharedClient(t)
 	p := must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "headers/a", "v"))
 	g := must[*clientv3.GetResponse](t)(c.Get(timeoutContext(t), "headers/a"))
@@ -149,7 +150,7 @@ func getJSON(t *testing.T, url string, v any) int {
 	return r.StatusCode
 }
 
-func TestVersionAndHealthEndpoints(t *testing.T) {
+func TestHTTPEndpointsReportEtcdVersionAndHealthyNode(t *testing.T) {
 	_, endpoint := sharedClient(t)
 	var version struct{ Etcdserver, Etcdcluster string }
 	code := getJSON(t, "http://"+endpoint+"/version", &version)

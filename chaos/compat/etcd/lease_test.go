@@ -42,7 +42,7 @@ func TestClientCanChooseAndReuseLeaseID(t *testing.T) {
 	}
 }
 
-func TestLeaseListsAndDeletesAttachedKeys(t *testing.T) {
+func TestLeaseListsAttachedKeysAndRevocationDeletesThem(t *testing.T) {
 	c, _ := sharedClient(t)
 	l := must[*clientv3.LeaseGrantResponse](t)(c.Grant(timeoutContext(t), 900))
 	const n = 2500
@@ -62,7 +62,7 @@ func TestLeaseListsAndDeletesAttachedKeys(t *testing.T) {
 		got = append(got, string(k))
 	}
 	if !slices.Equal(got, want) {
-		t.Errorf("TimeToLive lists %d keys, want exactly the %d attached keys in order", len(got), len(want))
+		t.Errorf("the %d keys that TimeToLive lists differ in name or order from the %d attached keys", len(got), len(want))
 	}
 	if r.GrantedTTL != 900 {
 		t.Errorf("the granted TTL is %d, want 900", r.GrantedTTL)
@@ -110,7 +110,7 @@ func TestOnlyLeasesWithoutKeepAlivesExpire(t *testing.T) {
 	})
 	for _, id := range kept {
 		if r := must[*clientv3.LeaseTimeToLiveResponse](t)(c.TimeToLive(timeoutContext(t), id)); r.TTL < 0 {
-			t.Errorf("lease %d has ended although it was kept alive", id)
+			t.Errorf("lease %d has the TTL %d although it was kept alive, want at least 0", id, r.TTL)
 		}
 	}
 }
@@ -158,9 +158,9 @@ func TestBackToBackKeepAlivesReturnCorrectTTL(t *testing.T) {
 	}
 }
 
-// TestKeepAlivesKeepTheirOrder checks that a repeated keep-alive, which the node answers locally, does not overtake a keep-alive that
-// has to reach the cell.
-func TestKeepAlivesKeepTheirOrder(t *testing.T) {
+// TestKeepAliveResponsesArriveInRequestOrder checks that a repeated keep-alive, which the node answers locally, does not overtake a
+// keep-alive that has to reach the cell.
+func TestKeepAliveResponsesArriveInRequestOrder(t *testing.T) {
 	c, _ := sharedClient(t)
 	grant := func() int64 { return int64(must[*clientv3.LeaseGrantResponse](t)(c.Grant(timeoutContext(t), 600)).ID) }
 	s := must[etcdserverpb.Lease_LeaseKeepAliveClient](t)(etcdserverpb.NewLeaseClient(c.ActiveConnection()).

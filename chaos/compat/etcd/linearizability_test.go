@@ -210,8 +210,9 @@ func disruptLeaders(ctx context.Context, t *testing.T, nodes *cluster.Cluster) {
 	}
 }
 
-// TestLinearizableWhileLeadersFail checks that the responses to etcd clients are linearizable while nodes are killed and paused.
-func TestLinearizableWhileLeadersFail(t *testing.T) {
+// TestTransactionsAreLinearizableWhileLeadersAreKilledOrPaused checks that the responses to etcd clients are linearizable while nodes are
+// killed and paused.
+func TestTransactionsAreLinearizableWhileLeadersAreKilledOrPaused(t *testing.T) {
 	t.Parallel() // The test mostly waits.
 	nodes := startOwnCluster(t, 3)
 	r := &recorder{begin: time.Now()}
@@ -249,7 +250,9 @@ func TestLinearizableWhileLeadersFail(t *testing.T) {
 	}
 	t.Logf("%d operations, %d revisions", len(r.history.Operations), last)
 	if !r.hasEnoughOperations() {
-		t.Errorf("the history has %d operations, want at least 100, including one with an unknown outcome", len(r.history.Operations))
+		hasUnknown := slices.ContainsFunc(r.history.Operations, func(o check.Operation) bool { return o.Outcome == check.Unknown })
+		t.Errorf("the history has %d operations (any with an unknown outcome: %t), want at least 100, one of them with an unknown outcome",
+			len(r.history.Operations), hasUnknown)
 	}
 	if os.Getenv("KEEP_HISTORY") != "" && t.Failed() {
 		file := must[*os.File](t)(os.Create(os.Getenv("KEEP_HISTORY")))

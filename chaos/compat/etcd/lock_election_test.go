@@ -92,13 +92,14 @@ func TestCancelledLockRequestLeavesTheQueue(t *testing.T) {
 	out, err := exec.CommandContext(timeoutContext(t), must[string](t)(binary()), "locks", "keys", "given",
 		"--endpoints", endpoint).Output()
 	if err != nil || !strings.Contains(string(out), "given-up") {
-		t.Errorf("conch locks keys printed %q (error %v), want the lock given-up", out, err)
+		t.Errorf("conch locks keys printed %q and returned the error %v, want output that lists the lock %q and no error",
+			out, err, "given-up")
 	}
 	must[*v3lockpb.UnlockResponse](t)(service.Unlock(timeoutContext(t), &v3lockpb.UnlockRequest{Key: held.Key}))
 	must[*v3lockpb.LockResponse](t)(lock(timeoutContext(t), newEtcdSession(t, c)))
 }
 
-func TestElectionService(t *testing.T) {
+func TestElectionObserverSeesCampaignProclaimAndNextLeader(t *testing.T) {
 	c, _ := sharedClient(t)
 	service := v3electionpb.NewElectionClient(c.ActiveConnection())
 	name := []byte("election")
@@ -114,7 +115,7 @@ func TestElectionService(t *testing.T) {
 	sees := func(want string) {
 		t.Helper()
 		if r := must[*v3electionpb.LeaderResponse](t)(observed.Recv()); string(r.Kv.Value) != want {
-			t.Errorf("observed %q, want %q", r.Kv.Value, want)
+			t.Errorf("the observer received the leader value %q, want %q", r.Kv.Value, want)
 		}
 	}
 	sees("first")

@@ -13,8 +13,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
-// TestMaintenanceAndMemberRequests sends the requests with which etcdctl and dashboards inspect a cluster.
-func TestMaintenanceAndMemberRequests(t *testing.T) {
+// TestMaintenanceAndMemberAPIsReportClusterStateAndMoveLeader sends the requests with which etcdctl and dashboards inspect a cluster.
+func TestMaintenanceAndMemberAPIsReportClusterStateAndMoveLeader(t *testing.T) {
 	nodes := startOwnCluster(t, 3)
 	c := dialEtcd(t, nodes.Endpoints()...)
 	putKeys(t, c, "operators/", 3000, 1000)

@@ -60,9 +60,9 @@ func TestAccessRevocationEndsWaitsAndWatches(t *testing.T) {
 	}
 }
 
-// TestDryRunAuthDisturbsNoClient checks that enabling dry-run authorization does not disturb clients without any permissions, and that such
-// clients can still start new requests.
-func TestDryRunAuthDisturbsNoClient(t *testing.T) {
+// TestDryRunAuthAllowsLocksAndWaitsWithoutPermissions checks that enabling dry-run authorization does not disturb clients without any
+// permissions, and that such clients can still start new requests.
+func TestDryRunAuthAllowsLocksAndWaitsWithoutPermissions(t *testing.T) {
 	h := newMultiAPINode(t, sdk.RightsOff)
 	h.changeRights(h.root, h.newCredential("nobody"))
 	root := must[*sdk.Session](t)(h.root.NewSession(timeoutContext(t)))

@@ -15,8 +15,8 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// TestUserAndRoleManagement checks that users and roles can be created, used and deleted through etcd's API alone.
-func TestUserAndRoleManagement(t *testing.T) {
+// TestUsersAndRolesManagedViaEtcdAPIControlAccess checks that users and roles can be created, used and deleted through etcd's API alone.
+func TestUsersAndRolesManagedViaEtcdAPIControlAccess(t *testing.T) {
 	endpoint := startOwnCluster(t, 1).Endpoints()[0]
 	c := dialEtcd(t, endpoint)
 	refused := func(want error, f func(ctx context.Context) error) {

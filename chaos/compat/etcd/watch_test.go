@@ -39,7 +39,7 @@ func nextEvents(t *testing.T, w clientv3.WatchChan, n int) (list []*clientv3.Eve
 	return list
 }
 
-func TestWatchFromPastRevision(t *testing.T) {
+func TestWatchFromPastRevisionReplaysEventsWithPreviousValues(t *testing.T) {
 	c, _ := sharedClient(t)
 	first := must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "past/a", "1")).Header.Revision
 	must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "past/a", "2"))
@@ -64,8 +64,9 @@ func TestWatchFromPastRevision(t *testing.T) {
 	}
 }
 
-// TestWatchFromFutureRevision checks that a watch from a future revision waits for that revision, and sees no earlier events.
-func TestWatchFromFutureRevision(t *testing.T) {
+// TestWatchFromFutureRevisionSkipsEarlierEvents checks that a watch from a future revision waits for that revision, and sees no earlier
+// events.
+func TestWatchFromFutureRevisionSkipsEarlierEvents(t *testing.T) {
 	c, _ := sharedClient(t)
 	now := must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "future/a", "0")).Header.Revision
 	w := c.Watch(timeoutContext(t), "future/a", clientv3.WithRev(now+3), clientv3.WithCreatedNotify())
@@ -80,7 +81,7 @@ func TestWatchFromFutureRevision(t *testing.T) {
 	}
 }
 
-func TestWatchFromCompactedRevision(t *testing.T) {
+func TestWatchFromCompactedRevisionIsCancelledWithErrCompacted(t *testing.T) {
 	c, _ := sharedClient(t)
 	first := must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "compacted", "1")).Header.Revision
 	last := must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "compacted", "2")).Header.Revision
@@ -103,9 +104,9 @@ func TestWatchFromCompactedRevision(t *testing.T) {
 	}
 }
 
-// TestWatchDeliversLargeRevisionWholeOrInFragments checks that a revision that exceeds one message of the cell arrives whole, or in
-// fragments for clients that request them.
-func TestWatchDeliversLargeRevisionWholeOrInFragments(t *testing.T) {
+// TestLargeRevisionReachesWatcherWholeWithOrWithoutFragments checks that a revision that exceeds one message of the cell arrives whole, or
+// in fragments for clients that request them.
+func TestLargeRevisionReachesWatcherWholeWithOrWithoutFragments(t *testing.T) {
 	c, _ := sharedClient(t)
 	for name, options := range map[string][]clientv3.OpOption{"whole": nil, "in parts": {clientv3.WithFragment()}} {
 		t.Run(name, func(t *testing.T) {
@@ -161,7 +162,7 @@ func TestWatchIDsAreUniqueWithinStream(t *testing.T) {
 			t.Errorf("case %+v: the response has Created = false, want true", x)
 		}
 		if r.Canceled != x.refused || (r.CancelReason != "") != x.refused {
-			t.Errorf("case %+v: got Canceled = %v and the reason %q, want a cancellation with a reason: %v",
+			t.Errorf("case %+v: Canceled = %t and CancelReason = %q, want Canceled = %t and a reason exactly if it is cancelled",
 				x, r.Canceled, r.CancelReason, x.refused)
 		}
 	}
@@ -178,8 +179,9 @@ func TestWatchIDsAreUniqueWithinStream(t *testing.T) {
 	}
 }
 
-// TestWatchProgressFollowsEarlierEvents checks that a progress response for all watches of a stream arrives after all earlier events.
-func TestWatchProgressFollowsEarlierEvents(t *testing.T) {
+// TestWatchProgressResponseArrivesAfterEarlierEvents checks that a progress response for all watches of a stream arrives after all earlier
+// events.
+func TestWatchProgressResponseArrivesAfterEarlierEvents(t *testing.T) {
 	c, _ := sharedClient(t)
 	first := must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "progress/0", "v")).Header.Revision
 	putKeys(t, c, "progress/", 2000, 10)
@@ -211,8 +213,9 @@ func TestWatchProgressFollowsEarlierEvents(t *testing.T) {
 	}
 }
 
-// TestWatchProgressNotify checks that a watch that requests progress notifications gets them while nothing changes.
-func TestWatchProgressNotify(t *testing.T) {
+// TestIdleWatchReceivesRequestedProgressNotifications checks that a watch that requests progress notifications gets them while nothing
+// changes.
+func TestIdleWatchReceivesRequestedProgressNotifications(t *testing.T) {
 	t.Parallel() // The test mostly waits.
 	c, _ := sharedClient(t)
 	w := c.Watch(timeoutContext(t), "quiet", clientv3.WithProgressNotify())
