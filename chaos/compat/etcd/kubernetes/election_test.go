@@ -12,10 +12,10 @@ import (
 	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
-// TestControllerManagerLeaderElection runs two controller managers, which elect a leader through a Lease. The elected manager must stay
-// the leader when the cell's leader node is killed, and the other manager must take over when the elected manager is killed. Each
-// manager must act on the stored objects.
-func TestControllerManagerLeaderElection(t *testing.T) {
+// TestControllerManagerLeaseSurvivesFailoverAndMovesOnHolderKill runs two controller managers, which elect a leader through a Lease. The
+// elected manager must stay the leader when the cell's leader node is killed, and the other manager must take over when the elected manager
+// is killed. Each manager must act on the stored objects.
+func TestControllerManagerLeaseSurvivesFailoverAndMovesOnHolderKill(t *testing.T) {
 	s := sharedControlPlane(t)
 	path := findProgram(t, "kube-controller-manager")
 	s.cached.mustCall(t, http.MethodPost, "/api/v1/namespaces", nil, object{Metadata: metadata{Name: "work"}}, nil)

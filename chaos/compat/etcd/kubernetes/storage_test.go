@@ -83,9 +83,9 @@ func forEachParallel(t *testing.T, n int, f func(i int) error) {
 	}
 }
 
-// TestPaginationAndDeletionOfManyObjects lists many objects in pages that all have the same revision, and deletes some objects by a
-// selector.
-func TestPaginationAndDeletionOfManyObjects(t *testing.T) {
+// TestLargeListPagesShareARevisionAndSelectorDeletesSubset lists many objects in pages that all have the same revision, and deletes some
+// objects by a selector.
+func TestLargeListPagesShareARevisionAndSelectorDeletesSubset(t *testing.T) {
 	s := sharedControlPlane(t)
 	path := s.createNamespace(t, "many")
 	filler := strings.Repeat("x", payloadBytes)
@@ -107,8 +107,8 @@ func TestPaginationAndDeletionOfManyObjects(t *testing.T) {
 	}
 }
 
-// checkPagination lists the objects of TestPaginationAndDeletionOfManyObjects in pages, and adds an object after each page. The added
-// objects must not appear in any page. It returns false if the servers compact the list's revision too early.
+// checkPagination lists the objects of TestLargeListPagesShareARevisionAndSelectorDeletesSubset in pages, and adds an object after each
+// page. The added objects must not appear in any page. It returns false if the servers compact the list's revision too early.
 func checkPagination(t *testing.T, api *apiServer, path, name string) bool {
 	t.Helper()
 	at, old := "", 0
@@ -144,7 +144,7 @@ func checkPagination(t *testing.T, api *apiServer, path, name string) bool {
 		q.Set("continue", l.Metadata.Continue)
 	}
 	if old != objectCount {
-		t.Errorf("%s: %d objects in pages of %d, want %d", name, old, pageSize, objectCount)
+		t.Errorf("%s: the list in pages of %d returned %d of the original objects, want %d", name, pageSize, old, objectCount)
 	}
 	return true
 }
@@ -212,8 +212,9 @@ func TestCachedListSeesWritesOfOtherServer(t *testing.T) {
 	}
 }
 
-// TestWatchBookmarksAndInitialEvents checks that an idle watch receives bookmarks, and that a watch can start with all existing objects.
-func TestWatchBookmarksAndInitialEvents(t *testing.T) {
+// TestWatchDeliversBookmarksAndInitialEvents checks that an idle watch receives bookmarks, and that a watch can start with all existing
+// objects.
+func TestWatchDeliversBookmarksAndInitialEvents(t *testing.T) {
 	s := sharedControlPlane(t)
 	path := s.createNamespace(t, "bookmarks")
 	var made, later object
@@ -253,9 +254,9 @@ func revisionOf(t *testing.T, o object) int {
 	return n
 }
 
-// TestListAndWatchAfterCompaction has the API servers compact the storage every few seconds. After a compaction, a paginated list must
-// continue with a new token, and a watch from an earlier revision must be rejected as too old.
-func TestListAndWatchAfterCompaction(t *testing.T) {
+// TestCompactionExpiresOldListTokenAndWatchRevision has the API servers compact the storage every few seconds. After a compaction, a
+// paginated list must continue with a new token, and a watch from an earlier revision must be rejected as too old.
+func TestCompactionExpiresOldListTokenAndWatchRevision(t *testing.T) {
 	s := sharedControlPlane(t)
 	path := s.createNamespace(t, "compaction")
 	for i := range 4 {
@@ -270,7 +271,8 @@ func TestListAndWatchAfterCompaction(t *testing.T) {
 	})
 	var renewed objectList
 	if err := json.Unmarshal([]byte(old.text), &renewed); old.code != http.StatusGone || err != nil {
-		t.Fatalf("the second page: %v, %v; want status %d", old, err, http.StatusGone)
+		t.Fatalf("the request for the second page failed with %v, and decoding its body returned the error %v; want status %d and valid JSON",
+			old, err, http.StatusGone)
 	}
 	rest.Set("continue", renewed.Metadata.Continue)
 	var second objectList
