@@ -20,7 +20,7 @@ func TestExclusionsHaveReasonsAndMatchIntendedTests(t *testing.T) {
 		"TestKVPut":              false,
 	} {
 		if (suites[0].exclusionReason(test) != "") != left {
-			t.Errorf("%s is excluded: %v, want %v", test, !left, left)
+			t.Errorf("the exclusion of %s is %t, want %t", test, !left, left)
 		}
 	}
 }
