@@ -78,7 +78,7 @@ func TestListedDifferencesFromEtcdStillExist(t *testing.T) {
 				t.Errorf("etcd's rejection is %q, want %q (empty means accepted): the listed difference has changed", got.refused, d.etcd)
 			}
 			if got := s.execute(d.op); got.refused != d.ours {
-				t.Errorf("Conch's rejection is %q, want %q: the listed difference has changed", got.refused, d.ours)
+				t.Errorf("Conch's rejection is %q (empty means accepted), want %q: the listed difference has changed", got.refused, d.ours)
 			}
 			if d.reason == "" {
 				t.Error("the listed difference has no reason")

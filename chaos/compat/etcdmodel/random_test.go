@@ -31,9 +31,9 @@ func TestRandomOperationsViaSDKMatchEtcd(t *testing.T) {
 	compareRandomSequence(t, *seed, func(t *testing.T) system { return newSDKSystem(t) })
 }
 
-// TestRandomOperationsViaFrontendMatchEtcd sends random requests to a cell with etcd's client. The responses must not differ from
+// TestRandomOperationsViaEtcdAPIMatchEtcd sends random requests to a cell with etcd's client. The responses must not differ from
 // etcd's responses.
-func TestRandomOperationsViaFrontendMatchEtcd(t *testing.T) {
+func TestRandomOperationsViaEtcdAPIMatchEtcd(t *testing.T) {
 	tier.Require(t, tier.CI, "starts real servers")
 	compareRandomSequence(t, *seed, func(t *testing.T) system { return newEtcdFrontend(t) })
 }

@@ -22,9 +22,9 @@ func TestRandomWatchesOnConchPassWatchChecker(t *testing.T) {
 	checkRandomWatches(t, newEtcdFrontend)
 }
 
-// TestWatchCheckerAcceptsEtcd shows that the checker demands nothing beyond etcd's behavior, apart from etcd's known faults.
-// No code of Conch's server runs: a failure means that the checker is too strict, or that etcd has another race.
-func TestWatchCheckerAcceptsEtcd(t *testing.T) {
+// TestRandomWatchesOnRealEtcdPassWatchChecker shows that the checker demands nothing beyond etcd's behavior, apart from etcd's known
+// faults. No code of Conch's server runs: a failure means that the checker is too strict, or that etcd has another race.
+func TestRandomWatchesOnRealEtcdPassWatchChecker(t *testing.T) {
 	tier.Require(t, tier.Full, "tests etcd and not Conch, and depends on races inside etcd")
 	start := func(t *testing.T) *etcdSystem { return dialEtcd(t, serveEtcd(t).Clients[0].Addr().String()) }
 	checkRandomWatches(t, start, reader.PrevLacks, reader.EarlierProgress, reader.EarlierEvents, reader.Unfragmented)
