@@ -331,7 +331,8 @@ func TestRandomConsulOperationsMatchConsul(t *testing.T) {
 	}
 	for _, kind := range []string{"txn ", "cas 200 ", "lock 200 ", "unlock 200 ", "delete-cas 200 "} {
 		if outcomes[kind+"true"] == 0 || outcomes[kind+"false"] == 0 {
-			t.Errorf("%s did not both succeed and fail: the outcomes are %q", kind, slices.Sorted(maps.Keys(outcomes)))
+			t.Errorf("the step %q succeeded %d times and failed %d times, want each at least once; the outcomes are %q",
+				kind, outcomes[kind+"true"], outcomes[kind+"false"], slices.Sorted(maps.Keys(outcomes)))
 		}
 	}
 }

@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// TestTofuWithConsulBackend runs OpenTofu's consul backend with authentication: it saves a state, excludes a second run, and
-// splits a state that is too large for one transaction.
-func TestTofuWithConsulBackend(t *testing.T) {
+// TestTofuConsulBackendLocksSavesAndChunksState runs OpenTofu's consul backend with authentication: it saves a state, excludes a second
+// run, and splits a state that is too large for one transaction.
+func TestTofuConsulBackendLocksSavesAndChunksState(t *testing.T) {
 	requireFullTier(t)
 	requireProgram(t, "tofu")
 	c, token := startWithAuth(t, "ann", "consul/team")

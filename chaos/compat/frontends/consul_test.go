@@ -66,8 +66,9 @@ func consulLocker(t *testing.T, c *consul.Client, limit int) locker {
 	}
 }
 
-// TestConsulGoClient has clients of all nodes compete for a lock and a semaphore. In the full tier each node is killed.
-func TestConsulGoClient(t *testing.T) {
+// TestConsulGoLockAndSemaphoreNeverExceedTheirHolderLimit has clients of all nodes compete for a lock and a semaphore. In the full tier
+// each node is killed.
+func TestConsulGoLockAndSemaphoreNeverExceedTheirHolderLimit(t *testing.T) {
 	t.Parallel() // The test mostly waits.
 	c := startCluster(t, 3)
 	for _, limit := range []int{1, 2} {
@@ -197,6 +198,7 @@ func TestConsulCommandOutputMatchesConsul(t *testing.T) {
 	want := index.ReplaceAllString(runConsulScript(t, address, "", t.TempDir(), consulScript), "index")
 	got := index.ReplaceAllString(runConsulScript(t, startCluster(t, 1).Endpoints()[0], "", t.TempDir(), consulScript), "index")
 	if got != want || !strings.Contains(got, "Imported: a/with space") {
-		t.Errorf("the script's output must be the same for both servers, and include the imported keys\nConch:\n%s\nConsul:\n%s", got, want)
+		t.Errorf("the script printed these outputs, want them equal and containing %q\nConch:\n%s\nConsul:\n%s",
+			"Imported: a/with space", got, want)
 	}
 }

@@ -30,17 +30,17 @@ func findOverlap(all []tenure, limit int) []tenure {
 	return nil
 }
 
-func TestFindOverlap(t *testing.T) {
+func TestFindOverlapReportsOnlyLockHoldsAboveTheLimit(t *testing.T) {
 	at := func(from, to int64) tenure { return tenure{from: time.Unix(from, 0), to: time.Unix(to, 0)} }
 	all := []tenure{at(5, 6), at(0, 9), at(1, 2), at(9, 10)}
 	if got := findOverlap(all, 1); len(got) != 2 {
-		t.Errorf("findOverlap with a limit of 1 = %v, want 2 overlapping tenures", got)
+		t.Errorf("findOverlap with a limit of 1 = %v, want 2 overlapping lock holds", got)
 	}
 	if got := findOverlap(all, 2); got != nil {
 		t.Errorf("findOverlap with a limit of 2 = %v, want nil", got)
 	}
 	if got := findOverlap([]tenure{at(1, 2), at(2, 3), at(3, 2)}, 1); got != nil {
-		t.Errorf("findOverlap of adjacent and empty tenures = %v, want nil", got)
+		t.Errorf("findOverlap of adjacent and empty lock holds = %v, want nil", got)
 	}
 }
 

@@ -100,7 +100,7 @@ func startCluster(t *testing.T, nodes int) *testCluster {
 		c.Close()
 		for _, n := range c.Nodes() {
 			if crashes, err := n.Crashes(); len(crashes) > 0 || err != nil {
-				t.Errorf("the log of %s has the crashes %v (error %v), want none", n.Name, crashes, err)
+				t.Errorf("searching the log of %s found the crashes %v and returned the error %v, want neither", n.Name, crashes, err)
 			}
 		}
 	})

@@ -15,8 +15,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestRedisLibraryClientsShareALockWithAuth has two clients of each library share a lock, with authentication enabled.
-func TestRedisLibraryClientsShareALockWithAuth(t *testing.T) {
+// TestRedisLockLibrariesExcludeSecondClientWithAuthEnabled has two clients of each library share a lock, with authentication enabled.
+func TestRedisLockLibrariesExcludeSecondClientWithAuthEnabled(t *testing.T) {
 	c, _ := startWithAuth(t, "default", "redis")
 	for name, open := range libraries {
 		t.Run(name, func(t *testing.T) {

@@ -129,7 +129,7 @@ func TestConcurrentTofuRunsAreSerialized(t *testing.T) {
 	}
 }
 
-func TestTofuForceUnlock(t *testing.T) {
+func TestTofuForceUnlockFreesLockAndRejectsFormerHoldersState(t *testing.T) {
 	requireFullTier(t)
 	requireProgram(t, "tofu")
 	c := startCluster(t, 1)
@@ -148,7 +148,8 @@ func TestTofuForceUnlock(t *testing.T) {
 	}
 	got, audit := b.runTofu("output", "-raw", "text"), c.runConch("", "audit")
 	if got != "fresh" || !strings.Contains(audit, "force-unlock of "+id) {
-		t.Errorf("the saved output is %q, want %q, and the audit log must have the force-unlock of %s:\n%s", got, "fresh", id, audit)
+		t.Errorf("the saved output is %q, want %q; the audit log is as follows, want it to contain %q:\n%s",
+			got, "fresh", "force-unlock of "+id, audit)
 	}
 }
 
