@@ -15,9 +15,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
-// TestPatroniFailover checks that the primary keeps its role when Conch's leader is killed, and that the replica takes over when the
-// primary's machine dies.
-func TestPatroniFailover(t *testing.T) {
+// TestPatroniPrimarySurvivesConchFailoverAndReplicaTakesOver checks that the primary keeps its role when Conch's leader is killed, and that
+// the replica takes over when the primary's machine dies.
+func TestPatroniPrimarySurvivesConchFailoverAndReplicaTakesOver(t *testing.T) {
 	requireProgram(t, "patroni")
 	initdb, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
 	if len(initdb) == 0 {
@@ -42,8 +42,11 @@ func TestPatroniFailover(t *testing.T) {
 			renewals := func() int { return strings.Count(first.readLog(), "the leader with the lock") }
 			before := renewals()
 			poll.Eventually(t, "the primary to renew its lock", func() bool { return renewals() >= before+3 })
-			if second.passesCheck("/primary") || strings.Contains(first.readLog(), "demot") {
-				t.Fatal("the primary lost its role when Conch's leader was killed")
+			if second.passesCheck("/primary") {
+				t.Fatal("the replica became the primary when Conch's leader was killed, want it to stay a replica")
+			}
+			if strings.Contains(first.readLog(), "demot") {
+				t.Fatal("the primary logged a demotion when Conch's leader was killed, want it to keep its role")
 			}
 
 			check(t, first.Process.Kill())

@@ -14,9 +14,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
-// TestVaultFailover checks that secrets survive, and that one server is active, when first Conch's leader and then the active Vault
-// server are killed.
-func TestVaultFailover(t *testing.T) {
+// TestVaultKeepsSecretsAfterConchLeaderAndActiveVaultAreKilled checks that secrets survive, and that one server is active, when first
+// Conch's leader and then the active Vault server are killed.
+func TestVaultKeepsSecretsAfterConchLeaderAndActiveVaultAreKilled(t *testing.T) {
 	requireProgram(t, "vault")
 	for _, backend := range []string{"etcd", "zookeeper", "consul"} {
 		t.Run(backend, func(t *testing.T) {
@@ -40,7 +40,7 @@ func TestVaultFailover(t *testing.T) {
 			poll.Eventually(t, "the killed server to stop answering", func() bool { return !killed.passesCheck("/v1/sys/health") })
 			for name, want := range map[string]string{"first": "before the failover", "second": "after the failover"} {
 				if got := v.callActive(http.MethodGet, "/v1/secret/"+name, ""); !strings.Contains(got, want) {
-					t.Errorf("secret %s is %s, want %q", name, got, want)
+					t.Errorf("reading the secret %s returned %s, want it to contain %q", name, got, want)
 				}
 			}
 		})
@@ -96,7 +96,7 @@ func (v *vaultPair) awaitActive() (active *server) {
 		for i, s := range v.servers {
 			if s.passesCheck(path) {
 				if v.servers[1-i].passesCheck(path) && s.passesCheck(path) {
-					v.t.Fatal("both servers are active")
+					v.t.Fatal("both Vault servers are active at once, want only one")
 				}
 				active = s
 			}
