@@ -151,8 +151,8 @@ func randomCalls(t *testing.T, address string, calls int) (lines []string) {
 
 func pathOf(request any) string { return reflect.ValueOf(request).Elem().FieldByName("Path").String() }
 
-// TestCClientWritesAndReads writes and reads with the shell of ZooKeeper's C library.
-func TestCClientWritesAndReads(t *testing.T) {
+// TestZooKeeperCClientWritesAndReadsZnodes writes and reads with the shell of ZooKeeper's C library.
+func TestZooKeeperCClientWritesAndReadsZnodes(t *testing.T) {
 	const shell = "/usr/lib/zookeeper/bin/cli_mt"
 	requirePrograms(t, shell)
 	address := joinEndpoints(startConch(t, 1))

@@ -46,7 +46,7 @@ func TestLockCheckerDetectsOverlapAndQueueJumping(t *testing.T) {
 		"enter a lock 2\nleave a lock\nenter b lock 1\n":                  false,
 	} {
 		if _, err := checkTurns(lines); (err == nil) != sound {
-			t.Errorf("checkTurns(%q) returned %v, want an error: %v", lines, err, !sound)
+			t.Errorf("checkTurns(%q) returned the error %v; an error is expected: %t", lines, err, !sound)
 		}
 	}
 }

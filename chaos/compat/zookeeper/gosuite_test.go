@@ -29,8 +29,9 @@ var (
 // portsPerTest covers the largest cluster of the suite: three servers with three ports each.
 const portsPerTest = 9
 
-// TestGoZKIntegrationSuite runs the integration tests of the Go zk library, each in its own process and with its own servers.
-func TestGoZKIntegrationSuite(t *testing.T) {
+// TestGoZKIntegrationSuitePassesAgainstConch runs the integration tests of the Go zk library, each in its own process and with its own
+// servers.
+func TestGoZKIntegrationSuitePassesAgainstConch(t *testing.T) {
 	dir := t.TempDir()
 	suite := buildGoSuite(t, dir)
 	tests := strings.Fields(runProgram(t, suite, "-test.list", "^TestIntegration_"))

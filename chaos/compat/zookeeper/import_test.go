@@ -29,10 +29,15 @@ func dumpTree(t *testing.T, c *zk.Conn, path string) string {
 	return text
 }
 
-func TestImportFromZooKeeper(t *testing.T) { testImport(t, startZooKeeper(t)) }
+func TestImportFromZooKeeperCopiesSubtreeAndFollowsChanges(t *testing.T) {
+	testImport(t, startZooKeeper(t))
+}
 
-// TestImportFromConch needs no ZooKeeper server, because the source is the ZooKeeper frontend of another cluster.
-func TestImportFromConch(t *testing.T) { testImport(t, joinEndpoints(startConch(t, 1))) }
+// TestImportFromAnotherConchCopiesSubtreeAndFollowsChanges needs no ZooKeeper server, because the source is the ZooKeeper frontend of
+// another cluster.
+func TestImportFromAnotherConchCopiesSubtreeAndFollowsChanges(t *testing.T) {
+	testImport(t, joinEndpoints(startConch(t, 1)))
+}
 
 func testImport(t *testing.T, source string) {
 	target := joinEndpoints(startConch(t, 1))
@@ -57,7 +62,7 @@ func testImport(t *testing.T, source string) {
 	program := must[string](t)(binary())
 	args := []string{"import", "zookeeper", "--from", source, "--path", "/app", "--endpoints", target, "--timeout", "1m"}
 	if out, err := exec.Command(program, args...).CombinedOutput(); err == nil || !strings.Contains(string(out), "--from-user") {
-		t.Fatalf("the import without a user returned %v and printed %q, want a failure that names --from-user", err, out)
+		t.Fatalf("the import without a user returned the error %v and printed %q, want a failure that names --from-user", err, out)
 	}
 	args = append(args, "--from-user", "ann", "--from-password-file", writeFile(t, t.TempDir(), "password", "secret\n"))
 	assertContains(t, runProgram(t, program, append(args, "--dry-run")...), "156 nodes", "skipped 1 ephemeral", "/app/surplus")
@@ -97,8 +102,8 @@ func testImport(t *testing.T, source string) {
 	}
 }
 
-// TestDocumentedRollbackToZooKeeper runs the rollback program from docs/compatibility/zookeeper.md.
-func TestDocumentedRollbackToZooKeeper(t *testing.T) {
+// TestDocumentedRollbackScriptCopiesZnodesToZooKeeper runs the rollback program from docs/compatibility/zookeeper.md.
+func TestDocumentedRollbackScriptCopiesZnodesToZooKeeper(t *testing.T) {
 	requirePrograms(t, python, "/usr/lib/python3/dist-packages/kazoo")
 	page := must[[]byte](t)(os.ReadFile("../../../docs/compatibility/zookeeper.md"))
 	_, program, _ := strings.Cut(string(page), "```python (chaos/compat/zookeeper runs it)\n")

@@ -31,9 +31,9 @@ var excludedKazooTests = map[string]string{
 	"test_connection.py::TestReadOnlyMode": "a node without a majority serves no client",
 }
 
-// TestKazooSuite runs the tests of Debian's kazoo package against three nodes, which the tests may stop and start. Many of the tests
-// wait for fractions of a second, so the suite needs an idle machine. A failed test is not retried.
-func TestKazooSuite(t *testing.T) {
+// TestKazooTestSuitePassesAgainstConch runs the tests of Debian's kazoo package against three nodes, which the tests may stop and start.
+// Many of the tests wait for fractions of a second, so the suite needs an idle machine. A failed test is not retried.
+func TestKazooTestSuitePassesAgainstConch(t *testing.T) {
 	const kazoo = "/usr/lib/python3/dist-packages/kazoo/tests"
 	requirePrograms(t, python, kazoo, "/usr/lib/python3/dist-packages/pytest", "/usr/lib/python3/dist-packages/objgraph.py")
 	c := startConch(t, 3)
