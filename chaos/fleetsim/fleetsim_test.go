@@ -53,14 +53,15 @@ func TestSeedsViolateNoInvariant(t *testing.T) {
 	}
 }
 
-// TestRegressionSeeds runs the seeds that found bugs. A code change alters what a seed does, so each bug also has its own test.
-func TestRegressionSeeds(t *testing.T) {
+// TestRegressionSeedsViolateNoInvariant runs the seeds that found bugs. A code change alters what a seed does, so each bug also has its own
+// test.
+func TestRegressionSeedsViolateNoInvariant(t *testing.T) {
 	for seed, reason := range map[uint64]string{
 		15652: "a removed voter with the longest log blocked every election",
 		17256: "the health check allowed the stop of a leaving voter that the joint configuration still needed",
 	} {
 		if v := Run(seed, Tally{}, nil); v != nil {
-			t.Errorf("seed %d (%s): %v", seed, reason, v)
+			t.Errorf("seed %d violates an invariant: %v\nthe seed was kept for this bug: %s", seed, v, reason)
 		}
 	}
 }
@@ -71,7 +72,8 @@ func TestSameSeedGivesSameRun(t *testing.T) {
 		Run(seed, Tally{}, &first)
 		Run(seed, Tally{}, &second)
 		if first.Len() == 0 || !bytes.Equal(first.Bytes(), second.Bytes()) {
-			t.Errorf("two runs of seed %d wrote %d and %d bytes, want identical, nonempty traces", seed, first.Len(), second.Len())
+			t.Errorf("two runs of seed %d wrote different or empty traces (%d and %d bytes), want identical, nonempty traces",
+				seed, first.Len(), second.Len())
 		}
 	}
 }
