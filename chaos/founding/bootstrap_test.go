@@ -115,7 +115,7 @@ func (f *testCluster) expectOneCell() {
 		leaders = f.leaders()
 	}
 	if leaders[""] || len(leaders) != 1 {
-		f.t.Errorf("the nodes follow the leaders %v, want all nodes to follow the same leader", leaders)
+		f.t.Errorf("the nodes follow the set of leaders %#v (an empty name means none), want the same leader for all nodes", leaders)
 	}
 }
 
@@ -170,9 +170,9 @@ func TestEditedMemberListBootstrapsNoSecondCluster(t *testing.T) {
 	})
 }
 
-// TestNodeWaitsForItsLostDataDirectory checks that a node without its data directory waits while the other nodes continue, and rejoins
-// when the directory is back.
-func TestNodeWaitsForItsLostDataDirectory(t *testing.T) {
+// TestNodeWithEmptyDiskStaysUnreadyUntilItsDataIsRestored checks that a node without its data directory waits while the other nodes
+// continue, and rejoins when the directory is back.
+func TestNodeWithEmptyDiskStaysUnreadyUntilItsDataIsRestored(t *testing.T) {
 	withTestCluster(t, func(t *testing.T, f *testCluster) {
 		for _, x := range f.nodes {
 			x.startServer()
@@ -229,9 +229,9 @@ func TestBootstrapWaitsForMissingNodeUnlessExcluded(t *testing.T) {
 	})
 }
 
-// TestLateNodeJoinsClusterBootstrappedByOlderRelease covers two of three nodes that bootstrapped with a released binary, which writes no
+// TestLateNodeJoinsClusterWithoutBootstrapMemberFile covers two of three nodes that bootstrapped with a released binary, which writes no
 // file of founders. The third node first starts after all nodes were upgraded.
-func TestLateNodeJoinsClusterBootstrappedByOlderRelease(t *testing.T) {
+func TestLateNodeJoinsClusterWithoutBootstrapMemberFile(t *testing.T) {
 	withTestCluster(t, func(t *testing.T, f *testCluster) {
 		n1, n2 := f.nodes[0], f.nodes[1]
 		n1.bootstrapWithout = []string{"n3"}

@@ -43,9 +43,9 @@ func send(t *testing.T, c net.Conn, text string) {
 	}
 }
 
-// TestPeerSeesExitAtOnceAndPowerCutAfterRestart checks that a peer learns at once of an exited process, but learns of a power cut only
-// after the host has restarted.
-func TestPeerSeesExitAtOnceAndPowerCutAfterRestart(t *testing.T) {
+// TestConnectionResetsAtOnceOnExitButOnlyAfterRebootOnPowerCut checks that a peer learns at once of an exited process, but learns of a
+// power cut only after the host has restarted.
+func TestConnectionResetsAtOnceOnExitButOnlyAfterRebootOnPowerCut(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n, a, b, here, _ := connectHosts(t)
 		n.stopHost(b, false)
@@ -74,7 +74,8 @@ func TestPeerThatDoesNotReadBlocksWriter(t *testing.T) {
 		_ = here.SetWriteDeadline(time.Now().Add(time.Second))
 		sent, err := here.Write(make([]byte, 2*windowSize))
 		if !errors.Is(err, os.ErrDeadlineExceeded) || sent != windowSize {
-			t.Errorf("Write to a peer that does not read = %d, %v, want %d, %v", sent, err, windowSize, os.ErrDeadlineExceeded)
+			t.Errorf("Write to a peer that does not read sent %d bytes and returned the error %v, want %d bytes and %v",
+				sent, err, windowSize, os.ErrDeadlineExceeded)
 		}
 		_ = here.SetWriteDeadline(time.Time{})
 		go func() { _, _ = io.CopyN(io.Discard, there, 2*windowSize) }()
