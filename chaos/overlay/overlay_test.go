@@ -9,8 +9,9 @@ import (
 	"testing"
 )
 
-// TestBuildAppliesReplacements checks that replacements apply in order for one build, and that a missing text is an error.
-func TestBuildAppliesReplacements(t *testing.T) {
+// TestBuildAppliesTextReplacementsWithoutChangingSourceFiles checks that replacements apply in order for one build, and that a missing text
+// is an error.
+func TestBuildAppliesTextReplacementsWithoutChangingSourceFiles(t *testing.T) {
 	root := t.TempDir()
 	for name, text := range map[string]string{
 		"go.mod": "module hello\n\ngo 1.26\n", "main.go": "package main\n\nfunc main() { println(greeting) }\n",
@@ -34,7 +35,7 @@ func TestBuildAppliesReplacements(t *testing.T) {
 		t.Fatal(err)
 	}
 	if output, err := exec.Command(program).CombinedOutput(); err != nil || string(output) != "added true 7\ngood night\n" {
-		t.Errorf("the built program printed %q (error %v), want %q", output, err, "added true 7\ngood night\n")
+		t.Errorf("the built program printed %q and returned the error %v, want %q and no error", output, err, "added true 7\ngood night\n")
 	}
 	flags, err := Flags(root, t.TempDir(), greeting("morning", "night"))
 	if err != nil {
@@ -43,7 +44,8 @@ func TestBuildAppliesReplacements(t *testing.T) {
 	cmd := exec.Command("go", slices.Concat([]string{"run"}, flags, []string{"."})...)
 	cmd.Dir = root
 	if output, err := cmd.CombinedOutput(); err != nil || string(output) != "added true 7\ngood night\n" {
-		t.Errorf("go run with the overlay flags printed %q (error %v), want %q", output, err, "added true 7\ngood night\n")
+		t.Errorf("go run with the overlay flags printed %q and returned the error %v, want %q and no error",
+			output, err, "added true 7\ngood night\n")
 	}
 	for what, c := range map[string]struct {
 		source Source
@@ -58,12 +60,13 @@ func TestBuildAppliesReplacements(t *testing.T) {
 		}
 	}
 	if b, err := os.ReadFile(filepath.Join(root, "greeting.go")); err != nil || !strings.Contains(string(b), "morning") {
-		t.Errorf("after the builds the source file has %q (error %v), want it unchanged", b, err)
+		t.Errorf("reading the source file after the builds returned %q and the error %v, want the original %q in it and no error",
+			b, err, "morning")
 	}
 }
 
-// TestFailingSyncMatchesCurrentSource checks that the replacements of FailingSync match the current source.
-func TestFailingSyncMatchesCurrentSource(t *testing.T) {
+// TestFsyncFaultInjectionPatchAppliesToCurrentSource checks that the replacements of FailingSync match the current source.
+func TestFsyncFaultInjectionPatchAppliesToCurrentSource(t *testing.T) {
 	root, err := Root(t.Context())
 	if err != nil {
 		t.Fatal(err)
