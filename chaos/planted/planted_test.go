@@ -12,22 +12,22 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-func TestTransitiveAndTestOnlyImporters(t *testing.T) {
+func TestCodeImportersAreListedSeparatelyFromTestOnlyImporters(t *testing.T) {
 	home := &goPackage{ImportPath: "home", XTestImports: []string{"home"}}
 	importer := &goPackage{ImportPath: "importer", Imports: []string{"home"}}
 	direct := &goPackage{ImportPath: "direct", TestImports: []string{"home"}}
 	indirect := &goPackage{ImportPath: "indirect", XTestImports: []string{"importer"}}
 	all := []*goPackage{home, importer, direct, indirect, {ImportPath: "unrelated", Imports: []string{"direct"}}}
 	if got := transitiveImporters(all, home); !slices.Equal(got, []*goPackage{importer}) {
-		t.Errorf("got %d importers, want only the package that imports home in its code", len(got))
+		t.Errorf("transitiveImporters returned the packages %q, want only %q", importPaths(got), "importer")
 	}
 	if got := testOnlyImporters(all, []*goPackage{home, importer}); !slices.Equal(got, []*goPackage{direct, indirect}) {
-		t.Errorf("got %d test-only importers, want direct and indirect", len(got))
+		t.Errorf("testOnlyImporters returned the packages %q, want %q and %q", importPaths(got), "direct", "indirect")
 	}
 }
 
-// TestSimulationFindsSampleOfBugs enables a few bugs that the simulation finds immediately.
-func TestSimulationFindsSampleOfBugs(t *testing.T) {
+// TestSimulationFindsSampleOfPlantedBugs enables a few bugs that the simulation finds immediately.
+func TestSimulationFindsSampleOfPlantedBugs(t *testing.T) {
 	tier.Require(t, tier.Full, "it builds the simulation with the bugs in it")
 	t.Chdir("../..")
 	var out bytes.Buffer
@@ -44,7 +44,8 @@ func TestSimulationFindsSampleOfBugs(t *testing.T) {
 	t.Logf("\n%s", out.Bytes())
 	for _, res := range results {
 		if res.simulation == nil {
-			t.Errorf("%d seeds do not find %s: %s", r.seeds, res.bug, res.bug.Description())
+			t.Errorf("the simulation did not find the planted bug %s in %d seeds, want it found: %s",
+				res.bug, r.seeds, res.bug.Description())
 		}
 	}
 }
@@ -69,7 +70,7 @@ func TestFailedSeedOrTestIsExtractedFromOutput(t *testing.T) {
 	}
 }
 
-func TestBugsCompile(t *testing.T) {
+func TestAllPackagesCompileWithPlantedBugs(t *testing.T) {
 	tier.Require(t, tier.Full, "it builds every package with the bugs in it")
 	t.Chdir("../..")
 	r := &runner{binDir: t.TempDir()}
@@ -81,9 +82,9 @@ func TestBugsCompile(t *testing.T) {
 	}
 }
 
-// TestBugsApplyToSourceAndImportersAreFound checks that every bug fits the source, and that the importers of its package are found, the
-// nearest first.
-func TestBugsApplyToSourceAndImportersAreFound(t *testing.T) {
+// TestPlantedBugsApplyToSourceAndMapToAffectedPackages checks that every bug fits the source, and that the importers of its package are
+// found, the nearest first.
+func TestPlantedBugsApplyToSourceAndMapToAffectedPackages(t *testing.T) {
 	t.Chdir("../..")
 	r := &runner{binDir: t.TempDir()}
 	if err := r.prepareBuild(t.Context()); err != nil {
@@ -121,7 +122,15 @@ func TestFailureThatAlsoOccursWithoutBugIsNotADetection(t *testing.T) {
 	} {
 		l := &layer{name: "script", program: "sh", args: []string{"-c", script}, timeout: time.Hour}
 		if f, err := l.findBug(t.Context(), bug.LogNotSynced); !strings.Contains(fmt.Sprint(f, err), want) {
-			t.Errorf("findBug with the script %q = %v, %v, want a result with %q", script, f, err, want)
+			t.Errorf("findBug with the script %q returned the finding %v and the error %v, want one of them to contain %q",
+				script, f, err, want)
 		}
 	}
+}
+
+func importPaths(packages []*goPackage) (paths []string) {
+	for _, p := range packages {
+		paths = append(paths, p.ImportPath)
+	}
+	return paths
 }
