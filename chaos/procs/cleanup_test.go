@@ -27,8 +27,8 @@ func deadPid(t *testing.T) int {
 	return cmd.Process.Pid
 }
 
-// TestOnlyResourcesOfExitedProcessAreOrphaned checks that only the resources of an exited process are recognized as orphaned.
-func TestOnlyResourcesOfExitedProcessAreOrphaned(t *testing.T) {
+// TestNetworkResourceIsOrphanedOnlyIfOwnerProcessExited checks that only the resources of an exited process are recognized as orphaned.
+func TestNetworkResourceIsOrphanedOnlyIfOwnerProcessExited(t *testing.T) {
 	dead, alive := deadPid(t), os.Getpid()
 	for name, want := range map[string]bool{
 		fmt.Sprintf("cpb_%d", dead): true, fmt.Sprintf("cpb_%d", alive): false,
@@ -109,10 +109,10 @@ func TestOnlyDirectoriesOfKilledRunsAreRemoved(t *testing.T) {
 	slices.Sort(left)
 	want := slices.DeleteFunc(left, func(d string) bool { return d == filepath.Join(parent, "conch-procs-killed") })
 	if err != nil || !slices.Equal(got, want) {
-		t.Errorf("the remaining directories are %q (error %v), want %q", got, err, want)
+		t.Errorf("listing the remaining directories returned %q and the error %v, want %q and no error", got, err, want)
 	}
 	if len(removed) != 1 {
-		t.Errorf("the reported removals are %q, want 1", removed)
+		t.Errorf("the reported removals are %q, want exactly one removal", removed)
 	}
 }
 
@@ -127,6 +127,6 @@ func TestFailedStartLeavesNoDirectory(t *testing.T) {
 		t.Fatalf("a run without the go command returned %v, want %v", err, exec.ErrNotFound)
 	}
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
-		t.Errorf("the run left %v in TMPDIR (error %v), want nothing", left, err)
+		t.Errorf("reading TMPDIR after the run returned the entries %v and the error %v, want neither", left, err)
 	}
 }

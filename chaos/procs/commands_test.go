@@ -39,7 +39,7 @@ func TestCommandFailureWithHealthyQuorumIsAViolation(t *testing.T) {
 	} {
 		got := strings.Join(checkCommands(failed, c.outages, 3), "\n")
 		if strings.Contains(got, "although a quorum was healthy: exit status 69") != c.rejected {
-			t.Errorf("%s: got %q, want a violation: %v", name, got, c.rejected)
+			t.Errorf("%s: the violations are %q; a violation for a failure despite a healthy quorum is expected: %t", name, got, c.rejected)
 		}
 	}
 }

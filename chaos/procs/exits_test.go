@@ -67,8 +67,8 @@ func bareRunner(t *testing.T, nodes int) *runner {
 	return newRunner(t.Context(), config{nodes: nodes, seed: 1, length: time.Second, out: os.Stderr, dir: t.TempDir()})
 }
 
-// TestCrashesAreViolations checks that a recovered panic in a node's log, and a panic during shutdown, are violations.
-func TestCrashesAreViolations(t *testing.T) {
+// TestNodePanicsAndDataRacesAreViolations checks that a recovered panic in a node's log, and a panic during shutdown, are violations.
+func TestNodePanicsAndDataRacesAreViolations(t *testing.T) {
 	for name, c := range map[string]struct {
 		script string
 		wrong  []string

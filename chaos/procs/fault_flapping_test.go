@@ -12,9 +12,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
-// TestLeaderLinkFlapAllowsSessionLossOnlyAtCutOffFollowers checks whether a 4 s session may be lost at second 6, while the link of n1
+// TestFlappingLeaderLinkExcusesSessionLossOnlyAtCutOffFollower checks whether a 4 s session may be lost at second 6, while the link of n1
 // flaps. The first case is modelled on a run of "chaos procs -nodes 5 -power -seed 1798557640001". A seed does not repeat the timing.
-func TestLeaderLinkFlapAllowsSessionLossOnlyAtCutOffFollowers(t *testing.T) {
+func TestFlappingLeaderLinkExcusesSessionLossOnlyAtCutOffFollower(t *testing.T) {
 	began, from := time.Now(), now()
 	change := func(second time.Duration, cell, leader string, term int) string {
 		return fmt.Sprintf(`{"cell":%q,"leader_name":%q,"term":%d,"time":%q,"message":"leader changed"}`+"\n",
@@ -55,7 +55,7 @@ func TestLeaderLinkFlapAllowsSessionLossOnlyAtCutOffFollowers(t *testing.T) {
 		for _, pinned := range []string{"", "n2", "n3"} {
 			loss := recorder.Loss{Client: "c", TTL: 4 * time.Second, At: from + 6*time.Second, Pinned: pinned}
 			if got, want := isCutOffByFlapping(loss, views, c.outages), c.excused && pinned == "n2"; got != want {
-				t.Errorf("%s, client pinned to %q: excused is %v, want %v", name, pinned, got, want)
+				t.Errorf("%s, client pinned to %q: isCutOffByFlapping = %t, want %t", name, pinned, got, want)
 			}
 		}
 	}
@@ -73,7 +73,7 @@ func TestNodeLogsWithoutParsableLeaderChangeAreAnError(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := readLeaderViews([]*cluster.Node{node}); (err == nil) != understood {
-			t.Errorf("readLeaderViews of the log %s returned %v, want an error: %v", log, err, !understood)
+			t.Errorf("readLeaderViews of the log %s returned the error %v; an error is expected: %t", log, err, !understood)
 		}
 	}
 }

@@ -62,8 +62,8 @@ func TestEveryFaultKindIsInjected(t *testing.T) {
 			}
 		}
 		if noEffect["vain at first"] != 3 || counts["one"] < 5 {
-			t.Errorf("the faults with an effect are %v, want at least 5 of the kind one; those without an effect are %v, want 3 of %q",
-				counts, noEffect, "vain at first")
+			t.Errorf("the fault %q had no effect %d times, want 3; the fault %q took effect %d times, want at least 5",
+				"vain at first", noEffect["vain at first"], "one", counts["one"])
 		}
 	})
 }

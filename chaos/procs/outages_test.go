@@ -70,7 +70,8 @@ func TestSessionLossIsAViolationUnlessAnOutageExplainsIt(t *testing.T) {
 		}
 		bad, excuses := checkLosses([]recorder.Loss{l}, c.outages, 3)
 		if got := len(bad) == 0; got != c.excused || got != (excuses == 1) {
-			t.Errorf("%s: got the violations %q and %d excused losses, want the loss to be excused: %v", name, bad, excuses, c.excused)
+			t.Errorf("%s: checkLosses returned the violations %q and %d excused losses; one excused loss instead of a violation is expected: %t",
+				name, bad, excuses, c.excused)
 		}
 	}
 }
@@ -105,8 +106,8 @@ func TestSchedulerWaitTimesAreReadForLiveProcessOnly(t *testing.T) {
 	}
 }
 
-// TestClientProcessReportOfBrokenLockReachesChecker checks that the notices of a client process are checked.
-func TestClientProcessReportOfBrokenLockReachesChecker(t *testing.T) {
+// TestClientProcessReportOfUnrequestedLockBreakIsAViolation checks that the notices of a client process are checked.
+func TestClientProcessReportOfUnrequestedLockBreakIsAViolation(t *testing.T) {
 	j := recorder.NewJournal()
 	p := &clientProcess{worker: newWorker(clientSpec{}, j)}
 	var line bytes.Buffer
@@ -122,8 +123,8 @@ func TestClientProcessReportOfBrokenLockReachesChecker(t *testing.T) {
 	}
 }
 
-// TestViolationInClientProcessFailsTheRun checks that a violation in a client process is a violation of the run.
-func TestViolationInClientProcessFailsTheRun(t *testing.T) {
+// TestViolationInClientProcessIsRecordedInRunHistory checks that a violation in a client process is a violation of the run.
+func TestViolationInClientProcessIsRecordedInRunHistory(t *testing.T) {
 	j := recorder.NewJournal()
 	p := &clientProcess{worker: newWorker(clientSpec{}, j)}
 	var line bytes.Buffer

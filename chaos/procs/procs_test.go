@@ -91,7 +91,8 @@ func shortRun(t *testing.T, binary, requiredFault string) {
 		t.Errorf("the faults were %v, want %q at least once", r.faults, requiredFault)
 	}
 	if sum := r.toTally(); sum.Counts[runs.Checked] == 0 || sum.FaultKinds() != uint64(r.faultKinds()) {
-		t.Errorf("the tally of the run is %+v, want some checked operations and %d kinds of faults", sum, r.faultKinds())
+		t.Errorf("the run's summary has %d checked operations and %d kinds of faults, want at least 1 and %d",
+			sum.Counts[runs.Checked], sum.FaultKinds(), r.faultKinds())
 	}
 }
 

@@ -47,9 +47,9 @@ func namedRunner(t *testing.T, nodes int) *runner {
 	return r
 }
 
-// TestUnservedClientsAreReported checks that a client is reported if it is not served in time after all faults have healed. This holds
-// for in-process clients and client processes, whatever they were served earlier.
-func TestUnservedClientsAreReported(t *testing.T) {
+// TestProgressCheckListsOnlyClientsWithoutNewResponses checks that a client is reported if it is not served in time after all faults have
+// healed. This holds for in-process clients and client processes, whatever they were served earlier.
+func TestProgressCheckListsOnlyClientsWithoutNewResponses(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // The timeout ends the wait if nothing is reported.
 	defer cancel()
 	client := func(name string) *worker {
@@ -85,7 +85,7 @@ func TestUnservedClientsAreReported(t *testing.T) {
 	r.outages = &outageLog{}
 	waiting := r.unservedClients(map[*worker]int64{r.workers[0]: 7, r.workers[1]: 7, r.processes[0].worker: 7})
 	if !slices.Equal(waiting, []string{"alone", "apart"}) {
-		t.Errorf("the unserved clients are %q, want alone and apart", waiting)
+		t.Errorf("the unserved clients are %q, want %q", waiting, []string{"alone", "apart"})
 	}
 	r.workers, r.processes = r.workers[1:], nil
 	r.awaitProgress(ctx, out, now())
@@ -128,7 +128,7 @@ func TestWaitBehindLongLockHoldPassesProgressCheck(t *testing.T) {
 			out.violations, out.slowestRecovery, yieldAfter)
 	}
 	if holder.mustYield() {
-		t.Error("the yield file still exists after every client was served")
+		t.Error("the holder is still told to release its lock early after every client was served, want that request withdrawn")
 	}
 }
 

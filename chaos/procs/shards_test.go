@@ -10,7 +10,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-func TestShardLedgerRejectsOverlapsAndOldTokens(t *testing.T) {
+func TestShardCheckerDetectsTwoOwnersAndReusedFencingToken(t *testing.T) {
 	const s = time.Second
 	var l shardLedger
 	l.begin(10*s, 0, 3, 5)()
@@ -46,14 +46,14 @@ func TestShardOverlapWithinLockDelayIsAViolationDespiteHostStall(t *testing.T) {
 	}
 }
 
-func TestShardLedgerRequiresEvenShares(t *testing.T) {
+func TestShardCheckerDetectsUnevenDistributionAmongWorkers(t *testing.T) {
 	for owners, want := range map[string]bool{"00011122": true, "00001122": false, "0001112": false, "00001111": false} {
 		var l shardLedger
 		for shard, worker := range owners {
 			l.begin(0, int(worker-'0'), shard, sdk.Token(1))
 		}
 		if _, got := l.shares(); got != want {
-			t.Errorf("the owners %s count as even: %v, want %v", owners, got, want)
+			t.Errorf("with the shard owners %s (one worker number for each shard) shares returned even = %t, want %t", owners, got, want)
 		}
 	}
 }

@@ -64,7 +64,7 @@ func TestInvalidMultiSiteFlagsAreRejected(t *testing.T) {
 		"-sites -large-every 0s": "-large-every must be",
 	} {
 		if err := parseFlags(t, line).checkSiteFlags(); !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("%q: got %v, want %s", line, err, want)
+			t.Errorf("checkSiteFlags for %q returned the error %v, want its text to contain %q", line, err, want)
 		}
 	}
 }
@@ -80,12 +80,12 @@ func TestStableTermCheckIgnoresElectionsBeforeItsStart(t *testing.T) {
 		0:               "names no leader",
 	} {
 		if err := checkTermStays(views, since); !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("since %v: got %v, want %s", since, err, want)
+			t.Errorf("checkTermStays since %v returned the error %v, want its text to contain %q", since, err, want)
 		}
 	}
 }
 
-func TestOnlyCommandsAtALostSiteMayFail(t *testing.T) {
+func TestFailedCommandIsAViolationUnlessItsSiteIsDown(t *testing.T) {
 	outages := []outage{{nodes: []string{"n1"}, from: 90 * time.Second}}
 	for site, want := range map[string]int{"n1": 0, "n2": 1} {
 		failed := []failedCommand{{line: "lock job", from: 100 * time.Second, to: 105 * time.Second, site: site}}
