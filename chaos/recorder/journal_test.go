@@ -84,8 +84,8 @@ func TestJournalRecordsEndOfLockHoldAndRejectedTokens(t *testing.T) {
 			t.Errorf("%s: the recorded hold ends %v from now, want between %v and %v", what, until, c.from, c.to)
 		}
 		if found := strings.Join(j.Violations(), ""); found != c.wrong || (alarms > 0) != (found != "") {
-			t.Errorf("%s: got the violations %q and %d calls of OnViolation, want %q, and calls only with a violation",
-				what, found, alarms, c.wrong)
+			t.Errorf("%s: the violation text is %q, want %q; OnViolation was called %d times, want calls exactly if there is a violation",
+				what, found, c.wrong, alarms)
 		}
 	}
 }
