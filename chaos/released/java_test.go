@@ -44,7 +44,7 @@ func TestJavaAPIIsCompatibleWithReleases(t *testing.T) {
 		jar := moduleJar(today, "client")
 		report, err := compareJars(t, tool, jar, strings.TrimSuffix(jar, ".jar")+"-tests.jar")
 		if err == nil {
-			t.Error("the comparison with an unrelated jar passed")
+			t.Error("japicmp reported no incompatibility with an unrelated jar, want an error")
 		}
 		if want := "io.github.conchlock.conch.FencedLock"; !strings.Contains(report, want) {
 			t.Errorf("the report does not name %s:\n%s", want, report)

@@ -24,7 +24,7 @@ func TestOpenAPIIsCompatibleWithReleases(t *testing.T) {
 		t.Run(r.Commit, func(t *testing.T) {
 			old := read(t, r.NeedSource(t))
 			if len(old) < 500 {
-				t.Fatalf("the released OpenAPI description has %d facts, want at least 500", len(old))
+				t.Fatalf("the released OpenAPI description has %d values to compare, want at least 500", len(old))
 			}
 			for _, change := range openAPIChanges(old, read(t, repositoryRoot(t))) {
 				t.Errorf("incompatible HTTP API change since the release: %s", change)

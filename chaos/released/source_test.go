@@ -50,7 +50,7 @@ func TestCreateOnceCachesOnlySuccess(t *testing.T) {
 	}
 	for range 2 {
 		if got, err := createOnce(path, thing(nil)); got != path || err != nil {
-			t.Errorf("createOnce = %q, %v, want %q and no error", got, err, path)
+			t.Errorf("createOnce returned the path %q and the error %v, want %q and no error", got, err, path)
 		}
 	}
 	if calls != 2 {
@@ -58,7 +58,7 @@ func TestCreateOnceCachesOnlySuccess(t *testing.T) {
 	}
 	// The cache has the file and its lock.
 	if left, err := os.ReadDir(filepath.Dir(path)); len(left) != 2 || err != nil {
-		t.Errorf("the cache has %v (error %v), want the file and its lock", left, err)
+		t.Errorf("reading the cache returned the entries %v and the error %v, want the file and its lock, and no error", left, err)
 	}
 }
 
