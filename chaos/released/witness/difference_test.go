@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// TestFirstDifferenceNamesTheField checks that a difference is reported with its field path, and that fields that the release lacks are
-// ignored.
-func TestFirstDifferenceNamesTheField(t *testing.T) {
+// TestStructComparisonNamesTheFirstDifferingField checks that a difference is reported with its field path, and that fields that the
+// release lacks are ignored.
+func TestStructComparisonNamesTheFirstDifferingField(t *testing.T) {
 	type text string
 	type was struct {
 		Name   string

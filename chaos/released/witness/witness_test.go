@@ -15,10 +15,10 @@ import (
 	"github.com/conch-lock/conch/record"
 )
 
-// TestSameAsReleased checks that the released state machines and the current state machine give the same replies and have the same
-// state, byte for byte, even after restoring each other's snapshots. In a plain build, the test rebuilds itself with the released
-// state machines.
-func TestSameAsReleased(t *testing.T) {
+// TestStateMachineMatchesReleasedVersionsOnRandomLogs checks that the released state machines and the current state machine give the same
+// replies and have the same state, byte for byte, even after restoring each other's snapshots. In a plain build, the test rebuilds itself
+// with the released state machines.
+func TestStateMachineMatchesReleasedVersionsOnRandomLogs(t *testing.T) {
 	if !Available {
 		if said, err := runRebuilt(t, released.NeedMachines(t)); err != nil {
 			t.Fatalf("the test failed in the build with the released state machines: %v\n%s", err, said)
@@ -48,8 +48,8 @@ func TestSameAsReleased(t *testing.T) {
 	}
 }
 
-// TestChangeInAReleaseIsDetected checks that a single changed word or number in a release is detected.
-func TestChangeInAReleaseIsDetected(t *testing.T) {
+// TestComparisonDetectsMutationInReleasedStateMachine checks that a single changed word or number in a release is detected.
+func TestComparisonDetectsMutationInReleasedStateMachine(t *testing.T) {
 	if Available {
 		t.Skip("it builds this package itself")
 	}
@@ -79,7 +79,7 @@ func TestChangeInAReleaseIsDetected(t *testing.T) {
 	}
 }
 
-// runRebuilt runs TestSameAsReleased in a build that has the released state machines.
+// runRebuilt runs TestStateMachineMatchesReleasedVersionsOnRandomLogs in a build that has the released state machines.
 func runRebuilt(t *testing.T, source overlay.Source) (said string, err error) {
 	root, err := overlay.Root(t.Context())
 	if err != nil {
@@ -90,7 +90,8 @@ func runRebuilt(t *testing.T, source overlay.Source) (said string, err error) {
 		t.Fatal(err)
 	}
 	// go vet would look for the added packages on the disk. The default timeout of 10 minutes is too short for a busy machine.
-	args := append([]string{"test", "-count=1", "-vet=off", "-timeout=50m", "-run=^TestSameAsReleased$"}, flags...)
+	const run = "-run=^TestStateMachineMatchesReleasedVersionsOnRandomLogs$"
+	args := append([]string{"test", "-count=1", "-vet=off", "-timeout=50m", run}, flags...)
 	cmd := exec.CommandContext(t.Context(), "go", append(args, "./chaos/released/witness")...)
 	cmd.Dir = root
 	out, err := cmd.CombinedOutput()
