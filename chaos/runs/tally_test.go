@@ -70,8 +70,9 @@ func TestMergedReportsSumCountsAndListMissingFaults(t *testing.T) {
 	}
 }
 
-// TestCheckWritable checks that an unwritable file is detected in advance, and that the check neither creates nor changes a file.
-func TestCheckWritable(t *testing.T) {
+// TestCheckWritableRejectsBadPathsAndChangesNoFile checks that an unwritable file is detected in advance, and that the check neither
+// creates nor changes a file.
+func TestCheckWritableRejectsBadPathsAndChangesNoFile(t *testing.T) {
 	dir := t.TempDir()
 	for file, want := range map[string]error{dir: syscall.EISDIR, filepath.Join(dir, "none", "x"): os.ErrNotExist} {
 		if err := runs.CheckWritable(file); !errors.Is(err, want) {
@@ -88,9 +89,10 @@ func TestCheckWritable(t *testing.T) {
 		}
 	}
 	if b, err := os.ReadFile(there); string(b) != "of the run before" {
-		t.Errorf("after CheckWritable the existing file has %q (error %v), want it unchanged", b, err)
+		t.Errorf("reading the existing file after CheckWritable returned %q and the error %v, want %q", b, err, "of the run before")
 	}
 	if left, err := os.ReadDir(dir); len(left) != 1 {
-		t.Errorf("after CheckWritable the directory has %v (error %v), want only the existing file", left, err)
+		t.Errorf("reading the directory after CheckWritable returned the entries %v and the error %v, want only the existing file",
+			left, err)
 	}
 }
