@@ -9,8 +9,8 @@ import (
 	"github.com/conch-lock/conch/coordinator/store"
 )
 
-// TestSeedsWithChangingPermissions runs seeds in which clients lose and gain permissions while they work.
-func TestSeedsWithChangingPermissions(t *testing.T) {
+// TestSeedsWithChangingPermissionsViolateNoInvariant runs seeds in which clients lose and gain permissions while they work.
+func TestSeedsWithChangingPermissionsViolateNoInvariant(t *testing.T) {
 	var all Tally
 	for s := *from; s < *from+max(4, uint64(*seeds)/10); s++ {
 		r, err := Run(Config{Seed: s, Work: Auth})
@@ -58,7 +58,7 @@ func TestWatchCheckerDetectsWrongEvents(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := s.checkResponse(history, &api.WatchResponse{Events: x.events, Revision: x.upTo}); (err == nil) != x.right {
-			t.Errorf("%s: checkResponse returned %v, want a violation: %v", name, err, !x.right)
+			t.Errorf("%s: checkResponse returned the error %v; a violation is expected: %t", name, err, !x.right)
 		}
 	}
 }

@@ -73,9 +73,9 @@ func TestSnapshotCheckDetectsDifferentSnapshotsAtSameIndex(t *testing.T) {
 	wantViolation(t, "other bytes", c.checkSnapshot(3, 10, 78))
 }
 
-// TestDelayedMessageIsStaleOnlyIfElectionOrWriteAwaitsIt checks that a delayed message counts as stale only if an election or a write
-// waits for it.
-func TestDelayedMessageIsStaleOnlyIfElectionOrWriteAwaitsIt(t *testing.T) {
+// TestDelayedVoteOrHeartbeatExtendsRecoveryDeadlineButReadDoesNot checks that a delayed message counts as stale only if an election or a
+// write waits for it.
+func TestDelayedVoteOrHeartbeatExtendsRecoveryDeadlineButReadDoesNot(t *testing.T) {
 	n := newNetwork(rand.New(rand.NewPCG(1, 2)))
 	well := func(id raftnode.NodeID) bool { return id == 1 }
 	vote, read := &raftpb.Message{Type: raftpb.MsgVoteResp.Enum()}, &raftpb.Message{Type: raftpb.MsgReadIndex.Enum()}

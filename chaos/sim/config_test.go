@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// TestParseConfig checks that the output of String parses back to the same configuration, and that input that would silently mean something
-// else is rejected.
-func TestParseConfig(t *testing.T) {
+// TestParseConfigRoundTripsValidAndRejectsInvalidInput checks that the output of String parses back to the same configuration, and that
+// input that would silently mean something else is rejected.
+func TestParseConfigRoundTripsValidAndRejectsInvalidInput(t *testing.T) {
 	for _, c := range []Config{
 		{Seed: 42}, {Seed: 42, Only: []int{}},
 		{
@@ -27,7 +27,7 @@ func TestParseConfig(t *testing.T) {
 		},
 	} {
 		if back, err := Parse(c.String()); err != nil || back.String() != c.String() {
-			t.Errorf("Parse(%q) = %v, %v, want the same configuration and no error", c, back, err)
+			t.Errorf("Parse(%q) returned the configuration %q and the error %v, want the same configuration and no error", c, back, err)
 		}
 	}
 	for _, s := range []string{
@@ -41,7 +41,7 @@ func TestParseConfig(t *testing.T) {
 			want = strconv.Quote(fields[len(fields)-1])
 		}
 		if _, err := Parse(s); !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("%q: got %v, want an error with %s", s, err, want)
+			t.Errorf("Parse(%q) returned the error %v, want an error that contains %s", s, err, want)
 		}
 	}
 }
@@ -64,6 +64,6 @@ func TestSelectingAnUnplannedFaultIsAnError(t *testing.T) {
 	}
 	c.Only = []int{n - 1}
 	if r, err := Run(c); err != nil || r.Planned != n {
-		t.Errorf("Run with only the last fault planned %d faults and returned %v, want %d and no error", r.Planned, err, n)
+		t.Errorf("Run with only the last fault planned %d faults and returned the error %v, want %d and no error", r.Planned, err, n)
 	}
 }

@@ -27,7 +27,7 @@ func TestHeartbeatOvertakesLargeAppendButNextAppendDoesNot(t *testing.T) {
 	g := cornerGeography()
 	large, _ := g.sendMessage(0, appendOf(1, 1_250_000), 1, 2)
 	if want := time.Second + envelopeLatency; large < want {
-		t.Errorf("10 Mbit took %v, want at least %v", large, want)
+		t.Errorf("an append of 10 Mbit took %v, want at least %v", large, want)
 	}
 	if next, _ := g.sendMessage(0, appendOf(2, 10), 1, 2); next < large {
 		t.Errorf("the next append took %v, want it behind the large append at %v", next, large)

@@ -8,8 +8,9 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// TestSeedsWithRejoiningNodes has nodes leave a cell and rejoin it, while messages from their earlier incarnations still arrive.
-func TestSeedsWithRejoiningNodes(t *testing.T) {
+// TestSeedsWithRejoiningNodesViolateNoInvariant has nodes leave a cell and rejoin it, while messages from their earlier incarnations still
+// arrive.
+func TestSeedsWithRejoiningNodesViolateNoInvariant(t *testing.T) {
 	var all Tally
 	for s := *from; s < *from+max(3, uint64(*seeds)/8); s++ {
 		r, err := Run(Config{Seed: s, Work: Incarnations})
@@ -40,7 +41,7 @@ func TestCheckerDetectsLeaderWithStaleProgressOfRejoinedNode(t *testing.T) {
 	leader := w.currentLeader().replica.Status()
 	leader.Followers = []raftnode.FollowerStatus{{Node: old.next.id}}
 	if err := w.checkFollowerProgress(leader); err != nil {
-		t.Fatalf("a rejoined follower without progress is a violation, want none: %v", err)
+		t.Fatalf("the checker found a violation for a rejoined follower without progress, want none: %v", err)
 	}
 	if !raftnode.SameNode(old.id, old.next.id) || old.id == old.next.id {
 		t.Fatalf("node %v rejoined as %v, want a new incarnation of the same node", old.id, old.next.id)

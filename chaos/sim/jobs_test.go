@@ -55,8 +55,9 @@ func TestJobCheckerDeterminesWhetherCorrectClocksAreAMajority(t *testing.T) {
 	}
 }
 
-// TestOlderReleasesReportNoClock checks that a simulated release reports the cell's clock only if the real release does.
-func TestOlderReleasesReportNoClock(t *testing.T) {
+// TestSimulatedReleasesReportClockOnlyFromFeatureLevel4 checks that a simulated release reports the cell's clock only if the real release
+// does.
+func TestSimulatedReleasesReportClockOnlyFromFeatureLevel4(t *testing.T) {
 	w := newQuiet(t, 5)
 	w.until(t, "a leader", 20*time.Second, func() bool { return w.currentLeader() != nil })
 	c := &client{process: newProcess(w, 1<<22, w.newRNG(rngJobs, jobCallers))}
@@ -69,7 +70,7 @@ func TestOlderReleasesReportNoClock(t *testing.T) {
 		c.sendUnary(n, c.newCall("range", request, func(r *api.Response) { found = r.GetRange() }))
 		w.until(t, "the response", 5*time.Second, func() bool { return found != nil })
 		if got := found.Clock != nil; got != want {
-			t.Errorf("a release of level %d reports a clock: got %v, want %v", level, got, want)
+			t.Errorf("the response of a release with feature level %d has a clock = %t, want %t", level, got, want)
 		}
 	}
 }

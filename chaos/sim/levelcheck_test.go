@@ -8,9 +8,9 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// TestMemberWithUnsupportedEntryIsDetected checks that the checker detects a member that reaches a log entry that its binary does not
-// support, but ignores a node that was removed before that entry.
-func TestMemberWithUnsupportedEntryIsDetected(t *testing.T) {
+// TestCheckerDetectsMemberWhoseBinaryCannotApplyLogEntry checks that the checker detects a member that reaches a log entry that its binary
+// does not support, but ignores a node that was removed before that entry.
+func TestCheckerDetectsMemberWhoseBinaryCannotApplyLogEntry(t *testing.T) {
 	two, three := []raftnode.Member{{ID: 1}, {ID: 2}}, []raftnode.Member{{ID: 1}, {ID: 2}, {ID: 3, Learner: true}}
 	c := &levelCheck{}
 	wantNoViolation(t, "no incompatible node", c.checkMembers(20, three))
@@ -35,9 +35,9 @@ func TestLateFeatureLevelRiseIsDetected(t *testing.T) {
 	wantNoViolation(t, "the member returned", c.checkRiseTime(31*second, 0, 2, true))
 }
 
-// TestDataDirectoryRejectsOlderBinary downgrades a node after the feature level has risen. The node must run the current version
-// anyway, because its data directory rejects the released version.
-func TestDataDirectoryRejectsOlderBinary(t *testing.T) {
+// TestDataDirectoryRejectsDowngradeAfterFeatureLevelRise downgrades a node after the feature level has risen. The node must run the current
+// version anyway, because its data directory rejects the released version.
+func TestDataDirectoryRejectsDowngradeAfterFeatureLevelRise(t *testing.T) {
 	w := newQuiet(t, 5)
 	w.until(t, "the newest feature level", 20*time.Second, func() bool { return w.witness.machine.Level() == machine.Newest })
 	n := w.nodes[1]

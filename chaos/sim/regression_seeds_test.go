@@ -2,8 +2,8 @@ package sim
 
 import "testing"
 
-// TestRegressionSeeds runs the seeds that have found a defect.
-func TestRegressionSeeds(t *testing.T) {
+// TestRegressionSeedsViolateNoInvariant runs the seeds that have found a defect.
+func TestRegressionSeedsViolateNoInvariant(t *testing.T) {
 	for _, g := range RegressionSeeds() {
 		c, err := Parse(g.Run)
 		if err != nil || g.Reason == "" {
@@ -15,16 +15,16 @@ func TestRegressionSeeds(t *testing.T) {
 	}
 }
 
-// TestRegressionSeedsUseDistantLinksOnlyIfSpecified checks that no seed draws distant nodes unless its run says so. A seed that found a
+// TestRegressionSeedsUseWANLinksOnlyIfSpecified checks that no seed draws distant nodes unless its run says so. A seed that found a
 // defect between near nodes would no longer reach it.
-func TestRegressionSeedsUseDistantLinksOnlyIfSpecified(t *testing.T) {
+func TestRegressionSeedsUseWANLinksOnlyIfSpecified(t *testing.T) {
 	for _, g := range RegressionSeeds() {
 		c, err := Parse(g.Run)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if settings, _ := c.faultPlan(); c.Links == 0 && settings.links == Distant {
-			t.Errorf("%q has distant nodes: add links=near or links=distant", g.Run)
+			t.Errorf("the regression seed %q selects distant links at random, want an explicit links=near or links=distant", g.Run)
 		}
 	}
 }

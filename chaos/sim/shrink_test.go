@@ -41,7 +41,7 @@ func TestShrinkFindsMinimalFailure(t *testing.T) {
 	}
 	back, err := Parse(c.String())
 	if err != nil || back.String() != c.String() {
-		t.Errorf("Parse(%q) = %q, %v, want the same configuration and no error", c, back, err)
+		t.Errorf("Parse(%q) returned the configuration %q and the error %v, want the same configuration and no error", c, back, err)
 	}
 }
 
@@ -55,8 +55,9 @@ func TestShrinkRejectsRunThatViolatesAnotherProperty(t *testing.T) {
 	}
 }
 
-// TestShorterRunHasAPrefixOfTheFaults checks that cutting a run short changes nothing before the cut. Shrinking relies on that.
-func TestShorterRunHasAPrefixOfTheFaults(t *testing.T) {
+// TestFaultPlanOfShorterRunIsPrefixOfLongerRunsPlan checks that cutting a run short changes nothing before the cut. Shrinking relies on
+// that.
+func TestFaultPlanOfShorterRunIsPrefixOfLongerRunsPlan(t *testing.T) {
 	long := newPlan(pcg(3), newRunSettings(pcg(4), Config{}), time.Minute)
 	short := newPlan(pcg(3), newRunSettings(pcg(4), Config{}), 20*time.Second)
 	if len(short) == 0 || len(short) >= len(long) {

@@ -40,9 +40,9 @@ func TestSeedsViolateNoInvariant(t *testing.T) {
 	t.Logf("not met in %d seeds: %q", *seeds, all.Missing())
 }
 
-// TestSeedsWithOneNodeDownOrSlow checks that clients of the other nodes wait at most three times as long as usual for a lock while one
-// node is down or slow, or while a session with many locks ends. A noisy tenant must not slow them down much either.
-func TestSeedsWithOneNodeDownOrSlow(t *testing.T) {
+// TestSeedsWithOneNodeDownOrSlowViolateNoInvariant checks that clients of the other nodes wait at most three times as long as usual for a
+// lock while one node is down or slow, or while a session with many locks ends. A noisy tenant must not slow them down much either.
+func TestSeedsWithOneNodeDownOrSlowViolateNoInvariant(t *testing.T) {
 	var all Tally
 	for s := *from; s < *from+max(10, uint64(*seeds)/4); s++ {
 		r, err := Run(Config{Seed: s, Work: Degradation})
@@ -79,14 +79,14 @@ func TestSameSeedGivesSameRun(t *testing.T) {
 			t.Fatalf("two runs of %v have %d and %d entries, want the same", cfg, a.Entries, b.Entries)
 		}
 		if a.Tally != b.Tally {
-			t.Fatalf("two runs of %v have the tallies %+v and %+v, want the same", cfg, a.Tally, b.Tally)
+			t.Fatalf("two runs of %v have the counters %+v and %+v, want the same", cfg, a.Tally, b.Tally)
 		}
 	}
 }
 
-// TestSeedsWithCorruptFiles runs seeds that corrupt files. In some runs, a node must refuse to start and name the corrupt file. In
-// other runs, a node must recover from an older snapshot without help from its peers.
-func TestSeedsWithCorruptFiles(t *testing.T) {
+// TestSeedsWithCorruptFilesViolateNoInvariant runs seeds that corrupt files. In some runs, a node must refuse to start and name the corrupt
+// file. In other runs, a node must recover from an older snapshot without help from its peers.
+func TestSeedsWithCorruptFilesViolateNoInvariant(t *testing.T) {
 	var sum Tally
 	for seed := range uint64(10) {
 		r, err := Run(Config{Seed: seed + 1, Work: Corruption})
@@ -104,8 +104,9 @@ func TestSeedsWithCorruptFiles(t *testing.T) {
 	}
 }
 
-// TestSeedsWithCachedLocks checks that in runs with lock caching, clients grant cached locks locally, and the cell recalls such locks.
-func TestSeedsWithCachedLocks(t *testing.T) {
+// TestSeedsWithCachedLocksViolateNoInvariant checks that in runs with lock caching, clients grant cached locks locally, and the cell
+// recalls such locks.
+func TestSeedsWithCachedLocksViolateNoInvariant(t *testing.T) {
 	var all Tally
 	for s := *from; s < *from+max(5, uint64(*seeds)/8); s++ {
 		r, err := Run(Config{Seed: s, Work: Caching, Versions: AllCurrent, Pace: 1})

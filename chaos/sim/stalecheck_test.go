@@ -27,7 +27,7 @@ func TestLagCheckDetectsNodeThatStaysBehind(t *testing.T) {
 			err = check.checkLag(applied, newest, time.Second)
 		}
 		if (err != nil) != history.rejected {
-			t.Errorf("%s: checkLag returned %v, want a violation: %t", history.name, err, history.rejected)
+			t.Errorf("%s: checkLag returned the error %v; a violation is expected: %t", history.name, err, history.rejected)
 		}
 		if want := "has lacked entry"; err != nil && !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: checkLag returned %v, want a violation with %q", history.name, err, want)

@@ -101,9 +101,9 @@ func TestDuplicatedMessagesShareNoMemory(t *testing.T) {
 	}
 }
 
-// TestOperatorIgnoresTimeoutOfOldRequest checks that the simulated operator does not mistake the timeout of an old request, whose
-// leader has crashed, for the response to a new request.
-func TestOperatorIgnoresTimeoutOfOldRequest(t *testing.T) {
+// TestSimulatedOperatorIgnoresTimeoutOfOldMembershipChange checks that the simulated operator does not mistake the timeout of an old
+// request, whose leader has crashed, for the response to a new request.
+func TestSimulatedOperatorIgnoresTimeoutOfOldMembershipChange(t *testing.T) {
 	w := newQuiet(t, 2)
 	w.until(t, "a leader", 10*time.Second, func() bool { return w.currentLeader() != nil })
 	o, first := w.operator, w.currentLeader()
@@ -122,9 +122,9 @@ func TestOperatorIgnoresTimeoutOfOldRequest(t *testing.T) {
 	}
 }
 
-// TestOperatorCompletesReplacementAfterLosingNewNode checks that the simulated operator completes the replacement of a node even if the
-// new node is lost before the old node has left.
-func TestOperatorCompletesReplacementAfterLosingNewNode(t *testing.T) {
+// TestSimulatedOperatorCompletesReplacementAfterLosingNewNode checks that the simulated operator completes the replacement of a node even
+// if the new node is lost before the old node has left.
+func TestSimulatedOperatorCompletesReplacementAfterLosingNewNode(t *testing.T) {
 	w := newQuiet(t, 6)
 	w.until(t, "a leader", 10*time.Second, func() bool { return w.currentLeader() != nil })
 	o, old := w.operator, w.nodes[0]
@@ -182,9 +182,9 @@ func TestSnapshotSenderGetsErrorWhenReceiverExits(t *testing.T) {
 	}
 }
 
-// TestTruncatedLogSegmentHasNoLastFrame covers a segment that was truncated to a few bytes, and so has no frame whose corruption could be
-// detected.
-func TestTruncatedLogSegmentHasNoLastFrame(t *testing.T) {
+// TestLastFrameOffsetIsZeroForShortZeroFilledLogSegment covers a segment that was truncated to a few bytes, and so has no frame whose
+// corruption could be detected.
+func TestLastFrameOffsetIsZeroForShortZeroFilledLogSegment(t *testing.T) {
 	for n := range 32 {
 		if at := lastFrame(make([]byte, n)); at != 0 {
 			t.Errorf("lastFrame of %d zero bytes = %d, want 0", n, at)
@@ -204,7 +204,7 @@ func TestEventOnWrongStreamIsDetected(t *testing.T) {
 	s.pushed[c.session] = c.stream
 	s.checkEventRouting(events)
 	if w.failed != nil {
-		t.Fatalf("an event on the session's own stream is a violation, want none: %v", w.failed)
+		t.Fatalf("the checker found a violation for an event on the session's own stream, want none: %v", w.failed)
 	}
 	s.pushed[c.session] = &stream{}
 	s.checkEventRouting(events)
