@@ -29,17 +29,17 @@ func TestAuthCheckerLetsOneIdentityTakeOverUnownedSession(t *testing.T) {
 	c.owners[1] = ""
 	c.changes(2, &rights.Settings{Mode: rights.On})
 	if err := c.checkOpen(open, 1, "team/a"); err != nil {
-		t.Errorf("an adoption without permissions is a violation, want none: %v", err)
+		t.Errorf("the checker found a violation when an identity took over an unowned session without permissions, want none: %v", err)
 	}
 	c.owners[1], c.adopted[1] = "team/a", true
 	if err := c.checkOpen(open, 1, "team/a"); err != nil {
-		t.Errorf("a retry of the adoption is a violation, want none: %v", err)
+		t.Errorf("the checker found a violation when the identity retried the takeover of the session, want none: %v", err)
 	}
 	if c.checkOpen(open, 1, "team/b") == nil {
-		t.Error("a second identity adopts the session, and the checker accepts that")
+		t.Error("the checker found no violation when a second identity took over the session, want one")
 	}
 	if c.checkOpen(open, 2, "team/a") == nil {
-		t.Error("the nonce opens a new session without permissions, and the checker accepts that")
+		t.Error("the checker found no violation when an identity without permissions opened a new session, want one")
 	}
 }
 
@@ -113,11 +113,11 @@ func TestAuthCheckerDetectsWronglyServedOrDeniedReads(t *testing.T) {
 	} {
 		need := machine.ReadPermission(x.space, x.key, x.end)
 		if err := c.CheckRead("a", need, x.applied, 0); (err == nil) != x.shown {
-			t.Errorf("CheckRead of %v at entry %d returned %v, want a violation: %v", need, x.applied, err, !x.shown)
+			t.Errorf("CheckRead of %v at entry %d returned the error %v; a violation is expected: %t", need, x.applied, err, !x.shown)
 		}
 		err := c.CheckDenial("a", need, x.applied, func(b *Policy) error { return b.CheckPermission("a", need) })
 		if (err == nil) != x.denied {
-			t.Errorf("CheckDenial of %v at entry %d returned %v, want a violation: %v", need, x.applied, err, !x.denied)
+			t.Errorf("CheckDenial of %v at entry %d returned the error %v; a violation is expected: %t", need, x.applied, err, !x.denied)
 		}
 	}
 	c.RecordAcknowledgement(22)

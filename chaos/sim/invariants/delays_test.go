@@ -88,7 +88,8 @@ func TestDelayCheckerDetectsNewLeaderDuringLockDelay(t *testing.T) {
 		c.now = sessions.Time(sessions.Second + x.pause*sessions.Millisecond)
 		err := c.checkElectionRecord("e", leads(6))
 		if (err == nil) != x.sound {
-			t.Errorf("%s, with the next leader after %d ms: got %v, want a violation: %v", x.what, x.pause, err, !x.sound)
+			t.Errorf("%s, next leader after %d ms: the checker returned the error %v; a violation is expected: %t",
+				x.what, x.pause, err, !x.sound)
 		}
 		if want := "a delay was to last"; err != nil && !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s, with the next leader after %d ms: got %v, want a violation with %q", x.what, x.pause, err, want)

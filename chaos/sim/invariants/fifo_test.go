@@ -8,7 +8,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-func TestFIFOChecker(t *testing.T) {
+func TestFIFOCheckerDetectsGrantsOutOfQueueOrder(t *testing.T) {
 	id := func(n int) locks.ClaimID { return locks.ClaimID{Session: sessions.ID(n), Sequence: 1} }
 	a, b := locks.Item{Name: "a"}, locks.Item{Name: "b"}
 	begin := func() *FIFOChecker {
@@ -42,8 +42,9 @@ func TestFIFOChecker(t *testing.T) {
 	wantNoViolation(t, "after the end of a session", f.checkGrant(id(4)))
 }
 
-// TestFIFOCheckerLetsNestedClaimSkipBlockedWaiters checks that a claim may, and must, overtake exactly the waiters that its caller blocks.
-func TestFIFOCheckerLetsNestedClaimSkipBlockedWaiters(t *testing.T) {
+// TestFIFOCheckerLetsNestedRequestSkipWaitersItsCallerBlocks checks that a claim may, and must, overtake exactly the waiters that its
+// caller blocks.
+func TestFIFOCheckerLetsNestedRequestSkipWaitersItsCallerBlocks(t *testing.T) {
 	held := map[locks.Name][]locks.Holder{"a": {{Token: 1}}, "z": {{Token: 2}}}
 	holders := func(n locks.Name) []locks.Holder { return held[n] }
 	for name, test := range map[string]struct {

@@ -24,7 +24,7 @@ func TestIncompatibleHoldersAreDetected(t *testing.T) {
 		{"two capacities", []locks.Holder{h(locks.Permits, 1, 4), h(locks.Permits, 1, 5)}, true},
 	} {
 		if err := checkCompatible(locks.Record{Holders: x.holds}); (err != nil) != x.broken {
-			t.Errorf("%s: checkCompatible returned %v, want a violation: %v", x.what, err, x.broken)
+			t.Errorf("%s: checkCompatible returned the error %v; a violation is expected: %t", x.what, err, x.broken)
 		}
 	}
 }

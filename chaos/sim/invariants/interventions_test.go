@@ -48,10 +48,10 @@ func TestCheckerDetectsIneffectiveOrUnnotifiedForcedRelease(t *testing.T) {
 		p := out.Results[0].Reply
 		o, ok := forcedEndOf(op, m.Level())
 		if p.Code != machine.OK || !ok {
-			t.Fatalf("%T has the reply code %d (%s) and counts as a forced end: %v, want OK and true", op, p.Code, p.Message, ok)
+			t.Fatalf("%T has the reply code %d (message %q), want OK; forcedEndOf returned ok = %t, want true", op, p.Code, p.Message, ok)
 		}
 		if err := c.checkForcedEnd(o, p.Revision, out); err != nil {
-			t.Errorf("a correctly applied %T is a violation, want none: %v", op, err)
+			t.Errorf("the checker found a violation for a correctly applied %T, want none: %v", op, err)
 		}
 		silent := out
 		silent.Events = nil

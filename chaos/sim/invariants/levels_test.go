@@ -19,8 +19,8 @@ func TestFeatureLevelViolationsAreDetected(t *testing.T) {
 	wantViolation(t, "a decreasing level", checkLevel(2, 3, plain))
 }
 
-// TestLostSessionOrClaimIsDetected checks that the checker detects a session or a claim that disappears without an event.
-func TestLostSessionOrClaimIsDetected(t *testing.T) {
+// TestSilentlyLostSessionOrLockRequestIsDetected checks that the checker detects a session or a claim that disappears without an event.
+func TestSilentlyLostSessionOrLockRequestIsDetected(t *testing.T) {
 	m := machine.New(machine.Limits{})
 	defer m.Close()
 	b := (&machine.Header{}).Append(nil)

@@ -9,8 +9,8 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestQuotaChecker checks that the checker detects usage above a quota, and a wrong usage count.
-func TestQuotaChecker(t *testing.T) {
+// TestQuotaCheckerDetectsExceededQuotaAndWrongUsageCount checks that the checker detects usage above a quota, and a wrong usage count.
+func TestQuotaCheckerDetectsExceededQuotaAndWrongUsageCount(t *testing.T) {
 	limits := rights.Amounts{rights.OpenSessions: 2, rights.HeldLocks: 2, rights.WaitingClaims: 1}
 	for name, x := range map[string]struct {
 		before, after rights.Amounts
@@ -40,7 +40,7 @@ func TestQuotaChecker(t *testing.T) {
 		}
 		err := c.checkUsage(func(string) rights.Amounts { return x.after }, func(string) rights.Amounts { return counted })
 		if (err == nil) != x.right {
-			t.Errorf("%s: checkUsage returned %v, want a violation: %v", name, err, !x.right)
+			t.Errorf("%s: checkUsage returned the error %v; a violation is expected: %t", name, err, !x.right)
 		}
 	}
 	put, remove := store.Op{Put: &store.PutOp{Key: "k"}}, store.Op{Delete: &store.DeleteOp{Key: "k"}}

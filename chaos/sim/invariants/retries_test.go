@@ -16,7 +16,8 @@ func TestRetryCheckerDetectsInconsistentRepliesToRetries(t *testing.T) {
 	_, err := answered(id, 1, machine.Reply{Revision: 7})
 	wantNoViolation(t, "the first reply", err)
 	if again, err := answered(id, 2, machine.Reply{Revision: 7}); err != nil || !again {
-		t.Errorf("checkReply of the same reply through another node = %v, %v, want true (a retry) and no violation", again, err)
+		t.Errorf("checkReply of the same reply through another node returned retry = %t and the error %v, want true and no error",
+			again, err)
 	}
 	_, err = answered(id, 1, machine.Reply{Revision: 8})
 	wantViolation(t, "a second effect", err)

@@ -7,8 +7,9 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestMissedWakeupIsDetected checks that a claim at the head of its queues does not keep waiting for available locks.
-func TestMissedWakeupIsDetected(t *testing.T) {
+// TestCheckerDetectsWaiterLeftWaitingForAvailableLock checks that a claim at the head of its queues does not keep waiting for available
+// locks.
+func TestCheckerDetectsWaiterLeftWaitingForAvailableLock(t *testing.T) {
 	id := func(n int) locks.ClaimID { return locks.ClaimID{Session: sessions.ID(n), Sequence: 1} }
 	shared := locks.Item{Name: "a", Mode: locks.Shared}
 	permits := locks.Item{Name: "a", Mode: locks.Permits, Permits: 2, Capacity: 5}
