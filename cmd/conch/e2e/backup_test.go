@@ -25,9 +25,10 @@ import (
 	"github.com/conch-lock/conch/sdk/fence"
 )
 
-// TestRestoreRejectsStateOfOldCluster takes a backup from a follower under load, kills all nodes, and restores the cluster from the
-// backup. The other nodes must join the restored cluster, and old data directories, sessions, watches and tokens must be rejected.
-func TestRestoreRejectsStateOfOldCluster(t *testing.T) {
+// TestRestoredClusterRejectsOldNodesSessionsAndWatches takes a backup from a follower under load, kills all nodes, and restores the
+// cluster from the backup. The other nodes must join the restored cluster, and old data directories, sessions, watches and tokens must be
+// rejected.
+func TestRestoredClusterRejectsOldNodesSessionsAndWatches(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t)
 	client := dialCluster(t, c)
@@ -121,7 +122,7 @@ func TestRestoreRejectsStateOfOldCluster(t *testing.T) {
 	run("restore", file, "--data-dir", n3.Data, "--name", n3.Name, "--peer", n3.Peer)
 	must(t, n3.Start())
 	if code, err := n3.Ended(timeoutContext(t, time.Minute)); code != 78 || err != nil {
-		t.Errorf("a second node restored from the same backup ended with exit code %d, %v, want 78 and no error", code, err)
+		t.Errorf("a second node restored from the same backup ended with exit code %d and error %v, want 78 and no error", code, err)
 	}
 	n3.Data = lostData
 	must(t, n2.Start())
@@ -173,7 +174,7 @@ func TestRestoreRejectsStateOfOldCluster(t *testing.T) {
 	}
 	found, err := others.Get(timeoutContext(t, 10*time.Second), fmt.Sprintf("key%08d", least))
 	if err != nil || string(found.Value) != strconv.FormatInt(least, 10) {
-		t.Errorf("Get of key %d after the restore = %+v, %v, want the value %[1]d and no error", least, found, err)
+		t.Errorf("Get of key %d after the restore returned %+v and error %v, want the value %[1]d and no error", least, found, err)
 	}
 	checkSameState(t, c, others)
 }
@@ -193,9 +194,9 @@ func peerStates(t *testing.T, n *cluster.Node) (values []string) {
 	return values
 }
 
-// TestScheduledBackups checks that conch snapshot save --every keeps running when its node dies. It must report failed and
-// overdue backups, resume when the node is back, and leave only complete files.
-func TestScheduledBackups(t *testing.T) {
+// TestScheduledBackupsReportOutageAndResumeAfterIt checks that conch snapshot save --every keeps running when its node dies. It must
+// report failed and overdue backups, resume when the node is back, and leave only complete files.
+func TestScheduledBackupsReportOutageAndResumeAfterIt(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for several backup intervals")
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 1})
@@ -246,6 +247,6 @@ func TestScheduledBackups(t *testing.T) {
 		t.Errorf("the directory has %d backups among the files %v, want 2 backups among 5 files", len(kept), all)
 	}
 	if o := runConch(timeoutContext(t, 30*time.Second), "", nil, "snapshot", "verify", kept[1]); o.code != 0 {
-		t.Errorf("conch snapshot verify = %+v, want exit code 0", o)
+		t.Errorf("conch snapshot verify exited with code %d, want 0: %s%s", o.code, o.out, o.errors)
 	}
 }

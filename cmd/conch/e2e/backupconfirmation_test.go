@@ -25,7 +25,7 @@ func TestBackupWithFailedUploadIsNotRecordedAsDone(t *testing.T) {
 	must(t, run("cells", "create", "billing").err())
 
 	if o := run("snapshot", "save", "--all-cells", "s3://backups/conch.snapshot"); o.code != 1 {
-		t.Fatalf("a backup to a storage that rejects uploads = %+v, want exit code 1", o)
+		t.Fatalf("a backup to a storage that rejects uploads exited with code %d, want 1: %s%s", o.code, o.out, o.errors)
 	}
 	must(t, run("snapshot", "save", "--all-cells", "conch.snapshot").err())
 	for _, cell := range []string{"default", "billing"} {
@@ -46,7 +46,7 @@ func TestBackupWithFailedUploadIsNotRecordedAsDone(t *testing.T) {
 			return lastIsDone
 		})
 		if done != 1 {
-			t.Errorf("cell %s has recorded %d of %d backups as done, want 1", cell, done, begun)
+			t.Errorf("the audit log of cell %s records %d backups as done and %d as begun, want 1 as done", cell, done, begun)
 		}
 	}
 }

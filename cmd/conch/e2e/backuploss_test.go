@@ -128,8 +128,9 @@ func testBackupsSurviveLoss(t *testing.T, program, scope string) {
 	f.expectOutput(0, "snapshot restore backups --data-dir again", "with 1 key")
 }
 
-// TestRestoreHandlesDamagedBackupAndInterruptedRestore restores from a backup with a damaged cell, and after a restore was killed.
-func TestRestoreHandlesDamagedBackupAndInterruptedRestore(t *testing.T) {
+// TestDamagedBackupAndInterruptedRestoreAreReportedAndRecoverable restores from a backup with a damaged cell, and after a restore was
+// killed.
+func TestDamagedBackupAndInterruptedRestoreAreReportedAndRecoverable(t *testing.T) {
 	t.Parallel()
 	f, n := newSingleNodeCluster(t, binary)
 	f.retryUntilAccepted("cells create big --quota 16MiB")

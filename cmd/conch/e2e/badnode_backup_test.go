@@ -28,7 +28,7 @@ func TestBackupWithStaleFlagSkipsNodeThatLostItsData(t *testing.T) {
 	var saved struct{ Revision uint64 }
 	must(t, json.Unmarshal([]byte(o.out), &saved))
 	if saved.Revision < stored.ModRevision {
-		t.Errorf("the backup has revision %d, but a key was written at revision %d", saved.Revision, stored.ModRevision)
+		t.Errorf("the backup has revision %d, want at least %d, the revision of a stored key", saved.Revision, stored.ModRevision)
 	}
 }
 

@@ -136,7 +136,7 @@ func withSilentNameServer(t *testing.T, body func()) {
 	body()
 	must(t, server.SetReadDeadline(time.Now().Add(time.Second)))
 	if _, _, err := server.ReadFrom(make([]byte, 512)); err != nil {
-		t.Errorf("the name server got no query (%v), want the lookups of the bad node's name", err)
+		t.Errorf("reading a query at the name server failed: %v; want a lookup of the faulty node's name", err)
 	}
 }
 
@@ -159,6 +159,6 @@ func rerunInPrivateNetwork(t *testing.T) {
 	// The prefix keeps go test from taking these lines for its own.
 	t.Logf("the output in the private network:\n%s", regexp.MustCompile(`(?m)^`).ReplaceAll(out, []byte("| ")))
 	if err != nil || !strings.Contains(string(out), "--- PASS: "+t.Name()+" ") {
-		t.Errorf("the test in the private network did not pass: %v", err)
+		t.Errorf("the test in the private network ended with error %v and the output above, want no error and a PASS line", err)
 	}
 }

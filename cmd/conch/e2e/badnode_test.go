@@ -120,7 +120,7 @@ func newCallers(withJava bool) []newCaller {
 				return // The write is unsafe to repeat, and may have reached the node before the node knew of its fault.
 			}
 			if err != nil || !strings.Contains(out, want) {
-				t.Errorf("conch %v: %v: got %q, want %q", args, err, out, want)
+				t.Errorf("conch %v printed %q and ended with error %v, want output that contains %q and no error", args, out, err, want)
 			}
 		}
 	}
@@ -172,7 +172,7 @@ func holderKinds(withJava bool) []holderKind {
 		t.Cleanup(func() { _, _ = fmt.Fprintln(p.in) }) // After a failure, the command would otherwise keep the output open for ever.
 		answer, err := p.readResponse("call")
 		if answer != "granted" {
-			t.Fatalf("conch lock reported %q, %v, want \"granted\"", answer, err)
+			t.Fatalf("conch lock reported %q with error %v, want \"granted\"", answer, err)
 		}
 		return func(t *testing.T) { expectResponse(t, p, map[string]any{"do": "release"}, "exit 0") }
 	}}}
@@ -202,7 +202,7 @@ func expectResponse(t *testing.T, p *driverProcess, q map[string]any, want strin
 	watch := testenv.StartStopwatch(t)
 	must(t, p.sendRequest("call", q))
 	if got, err := p.readResponse("call"); got != want {
-		t.Fatalf("the response to %s is %q, %v, want %q", q["do"], got, err, want)
+		t.Fatalf("the response to %s is %q with error %v, want %q", q["do"], got, err, want)
 	}
 	watch.AtMost(t, limit, fmt.Sprint(q["do"]))
 }

@@ -16,9 +16,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestEditedNodeListBootstrapsNoSecondCluster runs a single-node cell, changes its node list to three nodes, and starts all three.
-// The two new nodes must not bootstrap, because two cells with the same name would then grant the same locks.
-func TestEditedNodeListBootstrapsNoSecondCluster(t *testing.T) {
+// TestExtendedInitialClusterListDoesNotBootstrapSecondCluster runs a single-node cell, changes its node list to three nodes, and starts
+// all three. The two new nodes must not bootstrap, because two cells with the same name would then grant the same locks.
+func TestExtendedInitialClusterListDoesNotBootstrapSecondCluster(t *testing.T) {
 	tier.Require(t, tier.CI, "it repeats a test of chaos/founding with real processes")
 	t.Parallel()
 	c := prepareCluster(t)
@@ -32,7 +32,7 @@ func TestEditedNodeListBootstrapsNoSecondCluster(t *testing.T) {
 	must(t, err)
 	must(t, n1.Signal(os.Interrupt))
 	if code, err := n1.Ended(timeoutContext(t, time.Minute)); code != 0 || err != nil {
-		t.Fatalf("after SIGINT, %s ended with exit code %d, %v, want 0 and no error", n1.Name, code, err)
+		t.Fatalf("after SIGINT, %s ended with exit code %d and error %v, want 0 and no error", n1.Name, code, err)
 	}
 
 	n1.Members = all
@@ -72,7 +72,7 @@ func TestNodeWithoutItsDataWaitsAndSaysWhy(t *testing.T) {
 	}
 	must(t, n3.Signal(os.Interrupt))
 	if code, err := n3.Ended(timeoutContext(t, time.Minute)); code != 0 || err != nil {
-		t.Errorf("after SIGINT, the waiting node %s ended with exit code %d, %v, want 0 and no error", n3.Name, code, err)
+		t.Errorf("after SIGINT, the waiting node %s ended with exit code %d and error %v, want 0 and no error", n3.Name, code, err)
 	}
 	n3.Data = kept
 	startAll(t, c)
@@ -91,7 +91,7 @@ func waitForNotReady(t *testing.T, n *cluster.Node, why string) {
 		}
 		text, err := io.ReadAll(r.Body)
 		_ = r.Body.Close()
-		last = fmt.Sprintf("%s: %s (%v)", r.Status, text, err)
+		last = fmt.Sprintf("status %s with the body %q and read error %v", r.Status, text, err)
 		if r.StatusCode == http.StatusOK {
 			t.Fatalf("%s is ready, want /readyz to fail with %q", n.Name, why)
 		}
@@ -102,10 +102,10 @@ func waitForNotReady(t *testing.T, n *cluster.Node, why string) {
 	t.Fatalf("timed out waiting for /readyz of %s to fail with %q; the last response was %s", n.Name, why, last)
 }
 
-// TestBootstrapWithFirstRelease bootstraps a cluster with nodes of the first release, which do not support the query for
-// their bootstrap state and bootstrap immediately. Current nodes must bootstrap with them. If all its peers run that
+// TestClusterBootstrapsWithFirstReleaseNodeAndRejectsWipedNode bootstraps a cluster with nodes of the first release, which do not support
+// the query for their bootstrap state and bootstrap immediately. Current nodes must bootstrap with them. If all its peers run that
 // release, a current node behaves as they do: after losing its data, it is rejected by the peers and stops.
-func TestBootstrapWithFirstRelease(t *testing.T) {
+func TestClusterBootstrapsWithFirstReleaseNodeAndRejectsWipedNode(t *testing.T) {
 	t.Parallel()
 	old := released.All[0].NeedProgram(t)
 	c := prepareCluster(t)
@@ -122,14 +122,14 @@ func TestBootstrapWithFirstRelease(t *testing.T) {
 	n3.Data = filepath.Join(t.TempDir(), "empty")
 	must(t, n3.Start())
 	if code, err := n3.Ended(timeoutContext(t, time.Minute)); code != 1 || err != nil {
-		t.Errorf("%s without its data ended with exit code %d, %v, want 1 and no error", n3.Name, code, err)
+		t.Errorf("%s without its data ended with exit code %d and error %v, want 1 and no error", n3.Name, code, err)
 	}
 	checkStderr(t, n3, "different data directory than before", "Restore the original directory")
 }
 
-// TestBootstrapWithLastRelease checks that a new cluster with a node of the last release stays at that release's level,
-// and can create cells.
-func TestBootstrapWithLastRelease(t *testing.T) {
+// TestClusterBootstrappedWithReleasedNodeUsesItsFeatureLevel checks that a new cluster with a node of the last release stays at that
+// release's level, and can create cells.
+func TestClusterBootstrappedWithReleasedNodeUsesItsFeatureLevel(t *testing.T) {
 	t.Parallel()
 	_, newest := coordinator.Levels()
 	for r, waits := range map[released.Release]string{released.Newest(): "", released.NewestBelow(newest): "n3 runs an older version"} {

@@ -23,7 +23,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-var capacity = flag.Bool("capacity", false, "run TestLockThroughputWithMultipleCells, which needs root for its cgroups")
+var capacity = flag.Bool("capacity", false, "run TestLockThroughputWithMultipleCellsIsMeasured, which needs root for its cgroups")
 
 // lockCyclers are clients that acquire and release locks, each with its own session. The test fails if a session ends or a
 // token does not increase.
@@ -55,7 +55,7 @@ func (cs *lockCyclers) addClient(c *sdk.Client, ttl, between time.Duration) {
 			began := time.Now()
 			l, err := s.Lock(cs.ctx, name)
 			if err == nil && l.Token() <= last {
-				err = fmt.Errorf("token %v follows %v", l.Token(), last)
+				err = fmt.Errorf("the lock has token %v, want more than the previous token %v", l.Token(), last)
 			}
 			if err == nil {
 				last, err = l.Token(), l.Unlock(cs.ctx)
@@ -98,9 +98,9 @@ func (cs *lockCyclers) stopAll() time.Duration {
 	return time.Duration(cs.longest.Load()).Round(time.Millisecond)
 }
 
-// TestLongCellsAreIsolatedFromFaults floods one cell, fills the quota of a second and damages a third. No session in any other cell may
-// end.
-func TestLongCellsAreIsolatedFromFaults(t *testing.T) {
+// TestLongCellsKeepSessionsWhileOtherCellsAreFloodedFullOrDamaged floods one cell, fills the quota of a second and damages a third. No
+// session in any other cell may end.
+func TestLongCellsKeepSessionsWhileOtherCellsAreFloodedFullOrDamaged(t *testing.T) {
 	tier.Require(t, tier.Full, "saturates the CPU with a flood of writes")
 	f := newMultiCellCluster(t, cluster.Config{})
 	for _, how := range []string{"calm", "flooded", "filled --quota 2MiB", "damaged"} {
@@ -220,8 +220,9 @@ func TestLongCellsKeepSessionsWhenMoved(t *testing.T) {
 	t.Logf("both moves took %v, the longest cycle %v", took.Round(time.Millisecond), probe.stopAll())
 }
 
-// TestLongCellsRunClientExamples runs the examples of every client in the cell billing. The examples must leave the default cell unchanged.
-func TestLongCellsRunClientExamples(t *testing.T) {
+// TestLongCellsClientExamplesLeaveDefaultCellUnchanged runs the examples of every client in the cell billing. The examples must leave the
+// default cell unchanged.
+func TestLongCellsClientExamplesLeaveDefaultCellUnchanged(t *testing.T) {
 	tier.Require(t, tier.Full, "runs the examples of the clients a second time")
 	t.Parallel()
 	setup := docexamples.Example{Language: "sh", Text: `conch dev &
@@ -249,9 +250,9 @@ curl() { command curl --url-query cell=billing "$@"; }
 	runDocExamples(t, repository, pages)
 }
 
-// TestLockThroughputWithMultipleCells prints how many lock and unlock cycles per second a cluster completes when each node is limited to
-// 8% of a core. Each cell has three nodes, which it does not share if there are enough nodes.
-func TestLockThroughputWithMultipleCells(t *testing.T) {
+// TestLockThroughputWithMultipleCellsIsMeasured prints how many lock and unlock cycles per second a cluster completes when each node is
+// limited to 8% of a core. Each cell has three nodes, which it does not share if there are enough nodes.
+func TestLockThroughputWithMultipleCellsIsMeasured(t *testing.T) {
 	if !*capacity {
 		t.Skip("this measurement needs root and an idle machine: run it with -capacity")
 	}

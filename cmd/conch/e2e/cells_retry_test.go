@@ -45,9 +45,9 @@ func (c lossyConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// TestCellChangeWithLostResponseAppliesOnce checks that a change whose response is lost is not applied again after another operator has
-// changed the cell.
-func TestCellChangeWithLostResponseAppliesOnce(t *testing.T) {
+// TestCellChangeWithLostResponseIsNotAppliedTwice checks that a change whose response is lost is not applied again after another operator
+// has changed the cell.
+func TestCellChangeWithLostResponseIsNotAppliedTwice(t *testing.T) {
 	tier.Require(t, tier.CI, "starts many commands")
 	t.Parallel()
 	f := newMultiCellCluster(t, cluster.Config{})
@@ -81,10 +81,10 @@ func TestCellChangeWithLostResponseAppliesOnce(t *testing.T) {
 		f.mustRun("cells delete c --force")
 	})
 	if err != nil {
-		t.Fatalf("the retried CreateCell = %v, want no error", err)
+		t.Fatalf("the retried CreateCell failed: %v", err)
 	}
 	if exists() {
-		t.Fatal("the retried CreateCell created the deleted cell again")
+		t.Fatal("the retried CreateCell created the deleted cell again, want it to stay deleted")
 	}
 	again()
 	token, _, _ := sdk.NewCredential(rights.Administrator, 0)

@@ -256,8 +256,9 @@ func (f *multiCellCluster) corruptLog(n *cluster.Node, cell string) {
 	}
 }
 
-// TestCellLifeCycle follows the life cycle of cells in a cluster, from their creation to the reuse of a deleted cell's name.
-func TestCellLifeCycle(t *testing.T) {
+// TestCellsCanBeCreatedRepairedDeletedAndRecreated follows the life cycle of cells in a cluster, from their creation to the reuse of a
+// deleted cell's name.
+func TestCellsCanBeCreatedRepairedDeletedAndRecreated(t *testing.T) {
 	t.Parallel()
 	f := newMultiCellCluster(t, cluster.Config{Args: []string{"--etcd-cell", "billing", "--zookeeper-cell", "billing"}})
 	n1, n2, n3 := f.nodeNamed("n1"), f.nodeNamed("n2"), f.nodeNamed("n3")
@@ -285,7 +286,7 @@ func TestCellLifeCycle(t *testing.T) {
 		t.Errorf("cell billing has a quota of %d bytes, want 64 MiB", listed.QuotaBytes)
 	}
 	if len(listed.Endpoints) != 3 {
-		t.Errorf("cell billing has the endpoints %v, want 3", listed.Endpoints)
+		t.Errorf("cell billing has the endpoints %v, want 3 endpoints", listed.Endpoints)
 	}
 
 	// 2. The cell is also reachable through the other APIs.

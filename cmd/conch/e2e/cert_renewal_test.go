@@ -130,7 +130,7 @@ func TestRenewedCertificatesTakeEffectWithoutRestart(t *testing.T) {
 		got := runConch(timeoutContext(t, 30*time.Second), "", nil, "status", endpointsFlag(c), "--cacert", ca.filePath("ca.crt"))
 		if got.code != 0 || !strings.Contains(got.out, "3 of 3 nodes healthy") ||
 			!strings.Contains(got.out, "certificates are valid until") {
-			return fmt.Errorf("conch status: %+v", got)
+			return fmt.Errorf("conch status returned %+v, want exit code 0, 3 healthy nodes and the certificates' expiry", got)
 		}
 		return nil
 	})
@@ -156,7 +156,7 @@ func TestNodeSurvivesSIGHUPAndClosedOutput(t *testing.T) {
 		t.Fatal(err)
 	}
 	if line, err := bufio.NewReader(out).ReadString('\n'); err != nil || line != "ready "+address+"\n" {
-		t.Fatalf("the node's first line is %q, %v, want \"ready %s\" and no error", line, err, address)
+		t.Fatalf("the node's first line is %q with read error %v, want \"ready %s\" and no error", line, err, address)
 	}
 	for _, pipe := range []io.Closer{out, log} {
 		if err := pipe.Close(); err != nil {
@@ -169,7 +169,7 @@ func TestNodeSurvivesSIGHUPAndClosedOutput(t *testing.T) {
 		}
 		got := runConch(timeoutContext(t, 30*time.Second), t.TempDir(), nil, "lock", "a", "--endpoints", address, "--", "true")
 		if got.code != 0 {
-			t.Fatalf("conch lock after the node's SIGHUP = %+v, want exit code 0", got)
+			t.Fatalf("after the node's SIGHUP, conch lock exited with code %d, want 0: %s", got.code, got.errors)
 		}
 	}
 	if err := node.Process.Signal(syscall.SIGTERM); err != nil {

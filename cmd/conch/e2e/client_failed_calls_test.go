@@ -63,19 +63,24 @@ await conch[process.argv[1]](process.argv[2], JSON.parse(process.argv[3])).catch
 					out := runClientProgram(t, server.Listener.Addr().String(),
 						append(program[:len(program):len(program)], row.call, name, row.options))
 					server.Close()
-					if proxy.claimWithOpen != row.withOpen || !strings.Contains(out, "the response was lost") {
-						t.Fatalf("the claim came with OpenSession: %v, and the output is %q, want %v and \"the response was lost\"",
-							proxy.claimWithOpen, out, row.withOpen)
+					if proxy.claimWithOpen != row.withOpen {
+						t.Fatalf("the lock request was sent %s OpenSession, want %s; the client printed %q",
+							choose(proxy.claimWithOpen, "with", "after"), choose(row.withOpen, "with", "after"), out)
+					}
+					if !strings.Contains(out, "the response was lost") {
+						t.Fatalf("the client printed %q, want it to contain \"the response was lost\"", out)
 					}
 					if strings.Contains(out, name+" may stay held for up to 3610 s") != row.cancelIsLost {
-						t.Errorf("the error is %q; want a warning that the lock may stay held for up to 3610 s: %v", out, row.cancelIsLost)
+						t.Errorf("the client's error is %q, want %s that the lock may stay held for up to 3610 s",
+							out, choose(row.cancelIsLost, "a warning", "no warning"))
 					}
 					if row.call != "lock" || row.withOpen {
 						return
 					}
 					session := cluster.MustOpenSession(t, operator)
 					if _, err := session.TryLock(t.Context(), name); (err != nil) != row.cancelIsLost {
-						t.Errorf("the next caller's TryLock = %v; want an error: %v", err, row.cancelIsLost)
+						t.Errorf("the next caller's TryLock returned error %v, want %s",
+							err, choose(row.cancelIsLost, "an error", "no error"))
 					}
 				})
 			})

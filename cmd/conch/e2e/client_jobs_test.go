@@ -214,7 +214,7 @@ func TestPythonAndNodeJobDecisionsMatchGoClient(t *testing.T) {
 		counts[wants[i].Result]++
 	}
 	if len(counts) != 8 {
-		t.Errorf("the calls must have each of the 8 results, got %v", counts)
+		t.Errorf("the generated calls have %d kinds of result, want all 8; the counts are %v", len(counts), counts)
 	}
 	input, err := json.Marshal(calls)
 	must(t, err)
@@ -237,7 +237,7 @@ func TestPythonAndNodeJobDecisionsMatchGoClient(t *testing.T) {
 				got, want := outcomes[i], wants[i]
 				got.Record, want.Record = normalizeRecord(t, got.Record), normalizeRecord(t, want.Record)
 				if got != want {
-					t.Fatalf("call %d: %+v\n\ngot  %+v\n\nwant %+v", i, call, got, want)
+					t.Fatalf("call %d is %+v\n\nits outcome is %+v\n\nwant the Go client's outcome %+v", i, call, got, want)
 				}
 			}
 		})

@@ -101,8 +101,9 @@ func (l *requestLog) recordRPC(method, remote string) (fault string, stepEnded <
 	return fault, l.stepEnded
 }
 
-// TestPythonAndNodeClientRoundTripCounts counts the requests and connections that the callers of the Python and Node clients wait for.
-func TestPythonAndNodeClientRoundTripCounts(t *testing.T) {
+// TestPythonAndNodeClientsAcquireAndReleaseWithOneRequestEach counts the requests and connections that the callers of the Python and Node
+// clients wait for.
+func TestPythonAndNodeClientsAcquireAndReleaseWithOneRequestEach(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t)
 	leader, err := c.Leader(t.Context())

@@ -72,8 +72,8 @@ func TestReleasedClientsWorkWithCurrentNodes(t *testing.T) {
 	}
 }
 
-// TestClientsWithReleasedNodes runs today's cases with the nodes of each release since 1.0.0.
-func TestClientsWithReleasedNodes(t *testing.T) {
+// TestCurrentClientsPassConformanceCasesWithReleasedNodes runs today's cases with the nodes of each release since 1.0.0.
+func TestCurrentClientsPassConformanceCasesWithReleasedNodes(t *testing.T) {
 	tier.Require(t, tier.CI, "runs all client cases again")
 	t.Parallel()
 	for _, r := range released.All[2:] {

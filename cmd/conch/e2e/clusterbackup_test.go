@@ -22,7 +22,8 @@ func (f *multiCellCluster) expectOutput(code int, command string, texts ...strin
 	o := f.runCommand("%s", command)
 	said := o.out + o.errors
 	if o.code != code || slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(said, text) }) {
-		f.t.Fatalf("conch %s: exit code %d, want %d and %q:\n%s", command, o.code, code, texts, said)
+		f.t.Fatalf("conch %s exited with code %d, want %d and output that contains each of %q; it printed:\n%s",
+			command, o.code, code, texts, said)
 	}
 	return said
 }
@@ -96,7 +97,7 @@ func TestClusterIsRestoredFromBackupAfterLosingAllNodes(t *testing.T) {
 	f.waitCellsHealthy("billing", "orders")
 	f.expectOutput(0, "--cell orders kv get before", "joining")
 	if !f.listCells()["billing"].Follows {
-		t.Error("billing no longer follows the voters")
+		t.Error("the restored cell billing has Follows = false, want true, as set by conch cells move --follow")
 	}
 
 	// 4. A single cell is restored from the same file. Both ways of restoring keep the cell's settings.
@@ -107,14 +108,16 @@ func TestClusterIsRestoredFromBackupAfterLosingAllNodes(t *testing.T) {
 		must(t, json.Unmarshal([]byte(f.mustRun("--cell %s settings -o json", cell)), &got))
 		for _, key := range []string{"quota_bytes", "history_revisions"} {
 			if got[key] != want[key] || want[key] == nil {
-				t.Errorf("cell %s has the settings %v, want %v", cell, got, want)
+				t.Errorf("the setting %s of cell %s is %v and was %v before the backup, want it present and unchanged",
+					key, cell, got[key], want[key])
 			}
 		}
 	}
 }
 
-// TestClusterBackupWithAuthentication checks who may back up a team's cell, and what a restore does to its credentials.
-func TestClusterBackupWithAuthentication(t *testing.T) {
+// TestClusterBackupNeedsAdminAndRestoreKeepsOrRevokesCredentials checks who may back up a team's cell, and what a restore does to its
+// credentials.
+func TestClusterBackupNeedsAdminAndRestoreKeepsOrRevokesCredentials(t *testing.T) {
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{Nodes: 1, Binary: binary, Dir: t.TempDir()})
 	must(t, err)
@@ -155,7 +158,7 @@ func TestClusterBackupWithAuthentication(t *testing.T) {
 		timeoutContext(t, time.Minute), f.dir, []string{"CONCH_DATA_DIR=" + n1.Data, "CONCH_LISTEN_CLIENT=" + n1.Endpoint},
 		"snapshot", "save", "--all-cells", "local",
 	); o.code != 0 {
-		t.Errorf("a backup through the socket in the data directory = %+v, want exit code 0", o)
+		t.Errorf("a backup through the socket in the data directory exited with code %d, want 0: %s", o.code, o.errors)
 	}
 
 	// 3. cells create --from has the warnings and options of a restore.

@@ -67,7 +67,7 @@ func TestDocumentedMaintenanceWorksOnMultiCellClusterUnderLoad(t *testing.T) {
 	f.waitCellsHealthy("batch") // not a step of the procedure: it shows which writes the surviving replica must have
 	wipe("n3", "n4")
 	if f.runCommand("status --check").code == 0 {
-		t.Fatal("status --check passes although a cell has lost its quorum")
+		t.Fatal("conch status --check exited with code 0 after a cell lost its quorum, want a failure")
 	}
 	n2 := f.nodeNamed("n2")
 	stopNode(t, n2)
@@ -111,7 +111,7 @@ func stopNode(t *testing.T, n *cluster.Node) {
 	t.Helper()
 	must(t, n.Signal(syscall.SIGTERM))
 	if code, err := n.Ended(timeoutContext(t, time.Minute)); code != 0 || err != nil {
-		t.Fatalf("after SIGTERM, %s ended with exit code %d, %v, want 0 and no error", n.Name, code, err)
+		t.Fatalf("after SIGTERM, %s ended with exit code %d and error %v, want 0 and no error", n.Name, code, err)
 	}
 }
 

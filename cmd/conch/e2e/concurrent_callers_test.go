@@ -81,7 +81,7 @@ func TestNodeClientWaiterAbortedAtGrantIsNotPreviousHolder(t *testing.T) {
 	lock, err := session.Lock(ctx, "granted/node")
 	must(t, err)
 	if p := lock.Predecessor(); p.Reason != "evidence" {
-		t.Errorf("the predecessor is %+v, want the holder whose lock was broken", p)
+		t.Errorf("the lock's previous holder is %+v, want the holder whose lock was broken with the reason \"evidence\"", p)
 	}
 }
 
@@ -94,8 +94,8 @@ stop.abort();
 await assert.rejects(waiter, { name: "AbortError" });
 `
 
-// TestClientServesMoreTasksThanFileLimit checks that one client serves more tasks than the process may open files.
-func TestClientServesMoreTasksThanFileLimit(t *testing.T) {
+// TestPythonAndNodeClientsHoldMoreLocksThanOpenFileLimit checks that one client serves more tasks than the process may open files.
+func TestPythonAndNodeClientsHoldMoreLocksThanOpenFileLimit(t *testing.T) {
 	tier.Require(t, tier.Full, "takes thousands of locks")
 	t.Parallel()
 	c := startCluster(t)

@@ -41,7 +41,7 @@ func counterWorkload(t *testing.T) (minKills int, minLength time.Duration) {
 		var err error
 		minLength, err = time.ParseDuration(text)
 		if err != nil {
-			t.Fatalf("CONCH_E2E_LENGTH: %v", err)
+			t.Fatalf("CONCH_E2E_LENGTH is not a duration: %v", err)
 		}
 	}
 	return minKills, minLength
@@ -81,7 +81,8 @@ func TestNoUpdateIsLostWhileLeadersAreKilled(t *testing.T) {
 	}
 	succeeded := int(updates.Load())
 	if lines != succeeded || counter != succeeded {
-		t.Errorf("%d commands succeeded, the log has %d lines and the counter is %d: all must be equal", succeeded, lines, counter)
+		t.Errorf("the log has %d lines and the counter is %d, want %d for both, the number of successful commands",
+			lines, counter, succeeded)
 	}
 	checkSameState(t, c, dialCluster(t, c))
 	// The chaos command reads the number of kills from this line.
@@ -102,7 +103,7 @@ func startIncrements(t *testing.T, c *cluster.Cluster, dir string) (updates *ato
 				o := runConch(ctx, dir, nil, "lock", "counter", endpointsFlag(c), "--", "sh", "-c", incrementScript)
 				cancel()
 				if o.code != 0 {
-					t.Errorf("conch lock exited with code %d: %s", o.code, o.errors)
+					t.Errorf("conch lock exited with code %d, want 0: %s", o.code, o.errors)
 					return
 				}
 				updates.Add(1)
@@ -137,7 +138,7 @@ func TestUpdatesAreLostWithoutLock(t *testing.T) {
 	}
 	wg.Wait()
 	if _, _, err := countUpdates(dir); err == nil || !strings.Contains(err.Error(), "lost update") {
-		t.Errorf("the check of the updates without a lock returned %v, want a lost update", err)
+		t.Errorf("the check of the updates without a lock returned error %v, want an error that reports a lost update", err)
 	}
 }
 

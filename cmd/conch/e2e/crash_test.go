@@ -154,9 +154,9 @@ func (a *acknowledgedOps) checkAgainstCell(t *testing.T, client *sdk.Client) {
 		_, released := a.released[name]
 		switch {
 		case released && len(holders) > 0:
-			t.Errorf("%q: the acknowledged release of token %d is gone: it is held by %+v", name, token, holders)
+			t.Errorf("lock %q has the holders %+v, want none after the acknowledged release of token %d", name, holders, token)
 		case !released && !a.releaseUnconfirmed[name] && !isHeld:
-			t.Errorf("%q: the acknowledged grant with token %d is gone: its holders are %+v", name, token, holders)
+			t.Errorf("lock %q has the holders %+v, want one with the acknowledged token %d", name, holders, token)
 		}
 	}
 	// The history must have the tenures too. Only a sample is checked, because each lock needs a request.
@@ -171,11 +171,11 @@ func (a *acknowledgedOps) checkAgainstCell(t *testing.T, client *sdk.Client) {
 			t.Fatal(err)
 		}
 		if len(h.Tenures) != 1 {
-			t.Errorf("the history of %q is %+v, want one tenure", name, h.Tenures)
+			t.Errorf("the history of lock %q is %+v, want one entry", name, h.Tenures)
 			continue
 		}
 		if got := h.Tenures[0]; got.Token != token || got.Ended != sdk.ReasonReleased {
-			t.Errorf("the tenure of %q is %+v, want token %d, released", name, got, token)
+			t.Errorf("the history entry of lock %q is %+v, want token %d, ended by a release", name, got, token)
 		}
 	}
 }

@@ -139,8 +139,9 @@ func declareLastDueTime(t *testing.T, client *sdk.Client, job, expression, zoneN
 // anHourAgo returns a schedule that was due an hour ago, and is not due again for a year.
 func anHourAgo() string { return time.Now().UTC().Add(-time.Hour).Format("4 15 2 1 * ") }
 
-// TestCronCatchesUpReloadsAndStops follows two replicas through a catch-up, a reload and a stop. It waits for no due time.
-func TestCronCatchesUpReloadsAndStops(t *testing.T) {
+// TestCronRunsMissedJobReloadsOnSIGHUPAndStopsOnSIGTERM follows two replicas through a catch-up, a reload and a stop. It waits for no due
+// time.
+func TestCronRunsMissedJobReloadsOnSIGHUPAndStopsOnSIGTERM(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	requireShell(t)
 	t.Parallel()
@@ -199,8 +200,8 @@ WORD = "two words"
 	restarted.awaitExit(t, 128+int(syscall.SIGTERM))
 }
 
-// TestCronWaitsForTheCluster starts two replicas during an outage. One is stopped, and the other runs the job late.
-func TestCronWaitsForTheCluster(t *testing.T) {
+// TestCronRunsDueJobAfterClusterOutageEnds starts two replicas during an outage. One is stopped, and the other runs the job late.
+func TestCronRunsDueJobAfterClusterOutageEnds(t *testing.T) {
 	tier.Require(t, tier.CI, "restarts a cluster")
 	requireShell(t)
 	t.Parallel()
@@ -215,9 +216,9 @@ func TestCronWaitsForTheCluster(t *testing.T) {
 	patient.awaitLog(t, "late: succeeded")
 }
 
-// TestCronSurvivesCrashes has three replicas run a line every minute. The replica with the first run is killed during that run,
-// together with the Raft leader. The next leader is killed just before a due time.
-func TestCronSurvivesCrashes(t *testing.T) {
+// TestCronFinishesEachRunOnceDespiteReplicaAndLeaderCrashes has three replicas run a line every minute. The replica with the first run is
+// killed during that run, together with the Raft leader. The next leader is killed just before a due time.
+func TestCronFinishesEachRunOnceDespiteReplicaAndLeaderCrashes(t *testing.T) {
 	tier.Require(t, tier.Full, "waits for three due times")
 	requireShell(t)
 	t.Parallel()

@@ -83,19 +83,20 @@ func TestWaitingOnceCommandsExitWhenAnotherStartsTheJob(t *testing.T) {
 	release()
 	for range 2 {
 		if got := <-results; got.code != 9 || !strings.Contains(got.errors, "skipped, already started") {
-			t.Errorf("a losing call exited with code %d and %q, want 9 and a skipped run", got.code, got.errors)
+			t.Errorf("a waiting call exited with code %d and printed %q, want 9 and \"skipped, already started\"", got.code, got.errors)
 		}
 	}
 	s.awaitWaiters("job", 0)
 	s.write("finish", "")
 	must(t, (<-results).err())
 	if runs := fileText(s.dir, "runs"); runs != "run\n" {
-		t.Errorf("the commands wrote %q, want one run", runs)
+		t.Errorf("the commands wrote %q, want %q from a single run", runs, "run\n")
 	}
 }
 
-// TestCronQueuesBehindOtherHolders has two replicas wait for a lock. An edit replaces their calls, and the loser stands by without a call.
-func TestCronQueuesBehindOtherHolders(t *testing.T) {
+// TestCronWaitingForLockRunsEditedJobOnceAfterReload has two replicas wait for a lock. An edit replaces their calls, and the loser stands
+// by without a call.
+func TestCronWaitingForLockRunsEditedJobOnceAfterReload(t *testing.T) {
 	s, due := newCronSite(t), anHourAgo()
 	declareLastDueTime(t, s.client, "job", due, "UTC")
 	release := s.holdLock("job")
@@ -117,7 +118,7 @@ func TestCronQueuesBehindOtherHolders(t *testing.T) {
 		r.stop(t)
 	}
 	if runs := fileText(s.dir, "runs"); runs != "new\n" {
-		t.Errorf("the commands wrote %q, want one run of the new line", runs)
+		t.Errorf("the commands wrote %q, want %q from a single run of the edited crontab line", runs, "new\n")
 	}
 }
 
@@ -131,7 +132,8 @@ func TestCronRunFlagRunsOneJobImmediately(t *testing.T) {
 `)
 	for _, when := range []string{"without a record", "while the job is paused"} {
 		if got := s.conch("cron", "crontab", "--run", "job"); got.code != 7 || got.out != "word job\n" {
-			t.Errorf("%s: exit code %d and the output %q, %q; want 7 and one run", when, got.code, got.out, got.errors)
+			t.Errorf("%s, conch cron --run exited with code %d and printed %q, want 7 and %q; stderr: %s",
+				when, got.code, got.out, "word job\n", got.errors)
 		}
 		must(t, s.conch("once", "pause", "job").err())
 	}
@@ -185,10 +187,10 @@ func TestCurrentBinaryAcceptsJobInvocationOfReleasedCron(t *testing.T) {
 		return string(out)
 	}
 	if out := call("--cron-catch-up"); !strings.Contains(out, "waiting for its first due time") {
-		t.Errorf("the catch-up of a job without a run printed %q, want it to wait", out)
+		t.Errorf("the catch-up of a job that never ran printed %q, want it to contain \"waiting for its first due time\"", out)
 	}
 	if out := call(); strings.Count(out, "RUN\n") != 2 {
-		t.Errorf("the call printed %q, want both attempts", out)
+		t.Errorf("conch once --attempts=2 printed %q, want the line RUN twice", out)
 	}
 }
 
@@ -214,7 +216,7 @@ func TestReleasedAndCurrentCronReplicasShareCrontab(t *testing.T) {
 		s.write("finish", "")
 		staying.awaitLog(t, job+": succeeded")
 		if got := runsOf(job); !slices.Equal(got, []string{first, second}) {
-			t.Errorf("the attempts ran on %v, want %s and then %s", got, first, second)
+			t.Errorf("the attempts ran on the replicas %q, want %q and then %q", got, first, second)
 		}
 		leaving.killAll()
 		staying.killAll()
@@ -245,7 +247,7 @@ func TestReleasedAndCurrentCronReplicasShareCrontab(t *testing.T) {
 	}
 	for _, job := range jobs {
 		if got := runsOf(job); len(got) != 1 {
-			t.Errorf("job %s ran on %v, want one run", job, got)
+			t.Errorf("job %s ran on the replicas %q, want exactly one run", job, got)
 		}
 	}
 	must(t, s.conch("once", "ls", "--check").err())

@@ -144,14 +144,14 @@ func TestCronJobsCanOpenDevStdoutAndDevStderr(t *testing.T) {
 				t.Errorf("the job's output is %q, want %q", got, want)
 			}
 			if log := fileText(sink.logFile); !strings.Contains(log, "conch: scheduling") {
-				t.Errorf("the log is %q, want it to keep the start of conch cron", log)
+				t.Errorf("the log is %q, want it to still contain the startup message \"conch: scheduling\"", log)
 			}
 		})
 	}
 }
 
-// TestManualCronRunGetsScheduledOutputSetup checks that a job that is started by hand gets the same output as a scheduled job.
-func TestManualCronRunGetsScheduledOutputSetup(t *testing.T) {
+// TestCronRunFlagSupportsDevStderrAndPrefixOutput checks that a job that is started by hand gets the same output as a scheduled job.
+func TestCronRunFlagSupportsDevStderrAndPrefixOutput(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	requireShell(t)
 	t.Parallel()
@@ -167,8 +167,9 @@ func TestManualCronRunGetsScheduledOutputSetup(t *testing.T) {
 	}
 }
 
-// TestCronPrefixesOutput has two jobs write long lines into one pipe at the same time, and a third job use both streams.
-func TestCronPrefixesOutput(t *testing.T) {
+// TestCronPrefixesEachOutputLineWithItsJobName has two jobs write long lines into one pipe at the same time, and a third job use both
+// streams.
+func TestCronPrefixesEachOutputLineWithItsJobName(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	requireShell(t)
 	requirePrograms(t, "yes", "head")
@@ -203,8 +204,9 @@ func TestCronPrefixesOutput(t *testing.T) {
 	}
 	if !maps.Equal(got, want) {
 		for line, count := range got {
-			t.Logf("%d times, want %d: %.20q with %d bytes", count, want[line], line, len(line))
+			t.Logf("the line that starts with %.20q and has %d bytes occurs %d times, want %d", line, len(line), count, want[line])
 		}
-		t.Errorf("standard output has the %d different lines above, want %d", len(got), len(want))
+		t.Errorf("standard output has %d distinct lines with the counts above, want %d distinct lines with the expected counts",
+			len(got), len(want))
 	}
 }

@@ -29,7 +29,8 @@ func TestDataDirectoryMovedUnderRunningNodeIsReported(t *testing.T) {
 			defer response.Body.Close()
 			body, err := io.ReadAll(response.Body)
 			if err != nil || response.StatusCode != status || !strings.Contains(string(body), text) {
-				return fmt.Errorf("status %d, error %v: %.300s", response.StatusCode, err, body)
+				return fmt.Errorf("got status %d, read error %v and the body %.300q, want status %d",
+					response.StatusCode, err, body, status)
 			}
 			return nil
 		})
@@ -39,7 +40,7 @@ func TestDataDirectoryMovedUnderRunningNodeIsReported(t *testing.T) {
 		waitForSuccess(t, "the check of another node to say "+text, func() error {
 			got := runConch(timeoutContext(t, time.Minute), "", nil, "status", "--check", "--endpoints="+other.Endpoint)
 			if got.code != code || !strings.Contains(got.out+got.errors, text) {
-				return fmt.Errorf("conch status --check = %+v, want exit code %d and that text", got, code)
+				return fmt.Errorf("conch status --check returned %+v, want exit code %d and output that contains %q", got, code, text)
 			}
 			return nil
 		})

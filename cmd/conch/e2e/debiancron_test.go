@@ -150,7 +150,8 @@ func TestCronMatchesDebianCronExceptForDocumentedDifferences(t *testing.T) {
 		"sh", "-c", `umask 022; ulimit -Ss 8000; trap '' PIPE; exec "$@"`, "sh", binary, "cron", "crontab", endpointsFlag(c))
 	waitFor(t, "the due time", func() bool { return time.Now().After(due) || debian.hasExited() || conch.hasExited() })
 	if debian.hasExited() || conch.hasExited() {
-		t.Fatal("a scheduler has exited before the due time")
+		t.Fatalf("a scheduler exited before the due time, want both running (Debian's cron exited: %t, conch cron exited: %t)",
+			debian.hasExited(), conch.hasExited())
 	}
 
 	fromDebian := collectProbes(t, debian, cronProbes, func() { mustReceive(t, "cron to exit", debian.exited) })
@@ -194,8 +195,9 @@ func collectProbes(t *testing.T, r *cronReplica, probes []cronProbe, awaitStop f
 	return texts
 }
 
-// TestDifferencesFromCronAreReported checks that each difference has its row in the manual, and its message in conch cron --check.
-func TestDifferencesFromCronAreReported(t *testing.T) {
+// TestDifferencesFromDebianCronAreDocumentedAndShownByCheck checks that each difference has its row in the manual, and its message in
+// conch cron --check.
+func TestDifferencesFromDebianCronAreDocumentedAndShownByCheck(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a process for each line")
 	requirePrograms(t, "bash")
 	t.Parallel()
@@ -207,7 +209,7 @@ func TestDifferencesFromCronAreReported(t *testing.T) {
 		must(t, os.WriteFile(filepath.Join(dir, "crontab"), []byte(probeCrontab(dir, time.Time{}, p)), 0o600))
 		got := runConch(timeoutContext(t, time.Minute), dir, []string{"TZ=UTC"}, "cron", "--check", "crontab")
 		if (got.code != 0) != p.rejected {
-			t.Errorf("%s: the check exited with code %d, want a rejection: %t", p.name, got.code, p.rejected)
+			t.Errorf("%s: conch cron --check exited with code %d, want %s", p.name, got.code, choose(p.rejected, "a failure", "0"))
 		}
 		if !strings.Contains(got.errors, p.message) {
 			t.Errorf("%s: conch cron --check printed %q, want it to contain %q", p.name, got.errors, p.message)

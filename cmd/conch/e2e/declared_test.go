@@ -71,7 +71,7 @@ func (f *declaredJobs) run(program, commandLine string, wantExit int) string {
 		must(f.t, err)
 	}
 	if exit := cmd.ProcessState.ExitCode(); exit != wantExit {
-		f.t.Errorf("conch %s: exit code %d, want %d: %s", commandLine, exit, wantExit, out)
+		f.t.Errorf("conch %s exited with code %d, want %d: %s", commandLine, exit, wantExit, out)
 	}
 	return strings.Join(strings.Fields(string(out)), " ")
 }
@@ -82,12 +82,12 @@ func (f *declaredJobs) expect(program, commandLine string, wantExit int, wantTex
 	out := f.run(program, commandLine, wantExit)
 	for _, want := range wantTexts {
 		if !strings.Contains(out, want) {
-			f.t.Errorf("conch %s: the output lacks %q: %s", commandLine, want, out)
+			f.t.Errorf("conch %s printed %q, want it to contain %q", commandLine, out, want)
 		}
 	}
 }
 
-func TestOnceCommandsHandleScheduledJobThatNeverRan(t *testing.T) {
+func TestOnceListsPausesAndRunsScheduledJobThatNeverRan(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a node and some twenty commands")
 	t.Parallel()
 	f := newDeclaredJobs(t, binary)

@@ -47,7 +47,7 @@ func TestDevClusterIsReadyWithinTenSeconds(t *testing.T) {
 		watch.AtMost(t, bound, "conch dev until it is ready")
 		endpoints, ok := strings.CutPrefix(lines.Text(), "ready ")
 		if !ok {
-			t.Errorf("conch dev said %q, want ready and the endpoints", lines.Text())
+			t.Errorf("the first line of conch dev is %q, want \"ready \" followed by the endpoints", lines.Text())
 		}
 		o := runConch(timeoutContext(t, 20*time.Second), temp, nil, "lock", "first", "--endpoints="+endpoints, "--", "true")
 		if o.code != 0 {

@@ -118,7 +118,7 @@ func TestLeaderWithFailedDiskIsReplaced(t *testing.T) {
 		}
 	}
 	if code, err := leader.Ended(timeoutContext(t, 30*time.Second)); code != 1 || err != nil {
-		t.Errorf("%s with a broken disk ended with exit code %d, %v, want 1 and no error", leader.Name, code, err)
+		t.Errorf("%s with a broken disk ended with exit code %d and error %v, want 1 and no error", leader.Name, code, err)
 	}
 	checkStderr(t, leader, "the node stopped", "input/output error", leader.Data)
 	w.checkKeys(t)
@@ -158,7 +158,7 @@ func fillDisk(t *testing.T, d *loopDisk) {
 		case errors.Is(err, unix.ENOSPC):
 			step /= 2
 		case !errors.Is(err, unix.EINTR):
-			t.Fatalf("fill %s: %v", d.mount, err)
+			t.Fatalf("filling the disk at %s failed: %v", d.mount, err)
 		}
 	}
 }

@@ -45,16 +45,16 @@ func (s loopbackSubnet) rewriteAddresses(text string) string {
 	return strings.ReplaceAll(text, "127.0.0.", string(s))
 }
 
-// TestDocumentation runs the examples of each page in order, in one shell. Package docexamples describes how to mark an
+// TestDocumentationExamplesRun runs the examples of each page in order, in one shell. Package docexamples describes how to mark an
 // example that cannot run here.
-func TestDocumentation(t *testing.T) {
+func TestDocumentationExamplesRun(t *testing.T) {
 	t.Parallel()
 	runDocExamples(t, repository,
 		append(markdownPages(t, repository), clientHeaderExamples(t, repository), packageDocExamples(t, repository)))
 }
 
 // TestReleasedDocExamplesRunWithCurrentBinary checks that the examples of each release run with today's binary and Go client,
-// and with the release's other clients. It leaves pages with unchanged examples to TestDocumentation.
+// and with the release's other clients. It leaves pages with unchanged examples to TestDocumentationExamplesRun.
 func TestReleasedDocExamplesRunWithCurrentBinary(t *testing.T) {
 	tier.Require(t, tier.CI, "runs the examples again for each release")
 	t.Parallel()
@@ -228,7 +228,7 @@ func commandsOf(t *testing.T, dir string, subnet loopbackSubnet, p docexamples.P
 		return ""
 	case "java", "xml":
 		if e.Reason == "" {
-			t.Errorf("%s:%d: an example for Java must name the test that runs it", p.Name, e.Line)
+			t.Errorf("%s:%d: the Java example names no test, want the name of the test that runs it", p.Name, e.Line)
 		}
 		return ""
 	default:
@@ -329,7 +329,7 @@ func runInShell(t *testing.T, dir string, env []string, begin string, steps []ex
 	said := strings.Split(string(printed), mark+"\n")[1:]
 	for i, s := range steps {
 		if i >= len(said)-1 {
-			t.Fatalf("line %d: the shell ended with %v before it finished this example:\n%s", s.example.Line, err, s.example.Text)
+			t.Fatalf("line %d: the shell exited (error: %v) before it finished this example:\n%s", s.example.Line, err, s.example.Text)
 		}
 		if missing := s.example.Missing(said[i]); missing != "" {
 			t.Errorf("line %d: the output lacks %q. The example is\n%s\nIt printed\n%s", s.example.Line, missing, s.example.Text, said[i])

@@ -70,11 +70,11 @@ func TestTLSCanBeEnabledOnRunningClusterUnderLoad(t *testing.T) {
 		t.Error("no command succeeded during the procedure, want at least one")
 	}
 	if status := d.run("status", endpointsFlag(d.cluster)); strings.Contains(status, "PLAIN") {
-		t.Errorf("the status still mentions plain connections:\n%s", status)
+		t.Errorf("conch status still contains \"PLAIN\", want no mention of connections without TLS:\n%s", status)
 	}
 	plain := runConch(timeoutContext(t, time.Minute), "", nil, "status", endpointsFlag(d.cluster), "--timeout", "1s")
 	if plain.code != 69 {
-		t.Errorf("a plain client got %+v, want exit code 69", plain)
+		t.Errorf("conch status without TLS exited with code %d, want 69: %s%s", plain.code, plain.out, plain.errors)
 	}
 }
 
@@ -87,7 +87,7 @@ func documentedTLSRestarts(t *testing.T) (restarts [][]string) {
 		restarts = append(restarts, strings.Fields(row[1]))
 	}
 	if len(restarts) != 3 {
-		t.Fatalf("the guide has the restarts %q, want three", restarts)
+		t.Fatalf("docs/security.md lists rolling restarts with the flags %q, want three restarts", restarts)
 	}
 	return restarts
 }
@@ -169,7 +169,7 @@ func (d *tlsDrill) startLoad(dir string) (stop func() int) {
 					return // the test has already failed
 				}
 				if got.code != 0 {
-					d.t.Errorf("conch lock exited with code %d: %s", got.code, got.errors)
+					d.t.Errorf("conch lock exited with code %d, want 0: %s", got.code, got.errors)
 					return
 				}
 				succeeded.Add(1)

@@ -24,7 +24,7 @@ func markdownPage(t *testing.T, name string) docexamples.Page {
 	pages := markdownPages(t, repository)
 	i := slices.IndexFunc(pages, func(p docexamples.Page) bool { return p.Name == name })
 	if i < 0 {
-		t.Fatalf("there is no page %s", name)
+		t.Fatalf("the repository has no Markdown page %s", name)
 	}
 	return pages[i]
 }
@@ -51,7 +51,7 @@ func (r *recipe) wantExit(cmd *exec.Cmd, want int) {
 	r.Helper()
 	_ = cmd.Wait() // The exit code is checked below.
 	if got := shellStatus(cmd.ProcessState); got != want {
-		r.Fatalf("got the exit code %d, want %d from:\n%s", got, want, cmd.Args[2])
+		r.Fatalf("the script exited with code %d, want %d; the script is:\n%s", got, want, cmd.Args[2])
 	}
 }
 
@@ -121,7 +121,7 @@ func (m migration) startTwoReplicas(release string) (first, second *exec.Cmd) {
 func (m migration) wantHistory(want string) {
 	m.Helper()
 	if got := strings.Join(m.recordedCalls(), " "); got != want {
-		m.Errorf("got the calls %q, want %q", got, want)
+		m.Errorf("the migration and the server recorded the calls %q, want %q", got, want)
 	}
 }
 

@@ -25,7 +25,7 @@ func TestCommandsWaitForFeatureLevelOfNewCluster(t *testing.T) {
 				return runConch(ctx, dir, nil, "status", endpointsFlag(c)).err()
 			})
 			if alone := run("500ms"); alone.code != 69 {
-				t.Errorf("with one node of three: got %+v, want exit code 69", alone)
+				t.Errorf("with one node of three running, conch %s exited with code %d, want 69: %s", command, alone.code, alone.errors)
 			}
 
 			var background sync.WaitGroup

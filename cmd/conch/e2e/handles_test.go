@@ -34,7 +34,7 @@ func (r *locksRunner) runCommand(code int, command string) string {
 	got := runConch(timeoutContext(r.T, testenv.Timeout), "", nil,
 		strings.Fields("locks --timeout=30s "+endpointsFlag(r.cluster)+" "+command)...)
 	if got.code != code {
-		r.Fatalf("conch locks %s: %+v, want exit code %d", command, got, code)
+		r.Fatalf("conch locks %s exited with code %d, want %d: %s%s", command, got.code, code, got.out, got.errors)
 	}
 	return got.out
 }
@@ -59,7 +59,7 @@ func (r *locksRunner) awaitWaiters(name string, waiters int, timeout time.Durati
 			return
 		}
 		if !sleepContext(ctx, 20*time.Millisecond) {
-			r.Fatalf("lock %s does not have %d waiters after %v: %+v, %v", name, waiters, timeout, info, err)
+			r.Fatalf("after %v, ShowLock(%q) returned %+v and error %v, want %d waiters and no error", timeout, name, info, err, waiters)
 		}
 	}
 }
@@ -117,7 +117,7 @@ func TestAcquireReleasesLockIfStdoutPipeIsClosed(t *testing.T) {
 	p := exec.CommandContext(timeoutContext(t, testenv.Timeout), binary, "locks", "acquire", "deploy", endpointsFlag(r.cluster))
 	p.Stdout, p.Stderr = writer, writer
 	if err := p.Run(); p.ProcessState.ExitCode() != 1 {
-		t.Errorf("conch locks acquire ended with %v, want exit code 1", err)
+		t.Errorf("conch locks acquire ended with exit code %d and error %v, want exit code 1", p.ProcessState.ExitCode(), err)
 	}
 	r.runCommand(0, "acquire deploy --try")
 }
@@ -138,7 +138,8 @@ func TestSemaphoreResizeWorksDuringLeaderFailover(t *testing.T) {
 	restart = r.killLeader()
 	r.runCommand(0, "resize render 1")
 	if err := large.Wait(); err == nil || !strings.Contains(rejection.String(), "resized to a capacity of 1") {
-		t.Errorf("the waiter for two permits ended with %v and %q, want a failure with \"resized to a capacity of 1\"", err, rejection)
+		t.Errorf("the waiter for two permits ended with error %v and printed %q, want a failure with \"resized to a capacity of 1\"",
+			err, rejection)
 	}
 	r.runCommand(0, "renew "+first)
 	r.runCommand(0, "release "+first)

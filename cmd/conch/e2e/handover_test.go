@@ -15,9 +15,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestNextCommandStartsWhenPreviousExits has an operator break a lock or transfer a leadership. The next command must start
-// as soon as the previous command has exited, and not an hour later, when the lock delay ends.
-func TestNextCommandStartsWhenPreviousExits(t *testing.T) {
+// TestNextHolderSkipsLockDelayOncePreviousCommandHasExited has an operator break a lock or transfer a leadership. The next command must
+// start as soon as the previous command has exited, and not an hour later, when the lock delay ends.
+func TestNextHolderSkipsLockDelayOncePreviousCommandHasExited(t *testing.T) {
 	requireShell(t)
 	t.Parallel()
 	c := startCluster(t)

@@ -25,12 +25,13 @@ func TestMaintenanceChecksProtectQuorumOfEveryCell(t *testing.T) {
 	expect := func(command string, code int, text string) {
 		t.Helper()
 		if o := f.runCommand("%s", command); o.code != code || !strings.Contains(o.out+o.errors, text) {
-			t.Fatalf("conch %s: exit code %d, want %d and %q:\n%s%s", command, o.code, code, text, o.out, o.errors)
+			t.Fatalf("conch %s exited with code %d, want %d and output that contains %q; it printed:\n%s%s",
+				command, o.code, code, text, o.out, o.errors)
 		}
 	}
 	f.retryUntilAccepted("members ok-to-stop n3")
 	if o := f.runCommand("members ok-to-stop n3"); !strings.Contains(o.out, "while n3 is down: solo") {
-		t.Fatalf("conch members ok-to-stop n3 = %+v, want the output to contain \"while n3 is down: solo\"", o)
+		t.Fatalf("conch members ok-to-stop n3 printed %q, want it to contain \"while n3 is down: solo\"; stderr: %s", o.out, o.errors)
 	}
 	expect("members ok-to-stop n9", 1, "no node")
 
@@ -51,9 +52,9 @@ func TestMaintenanceChecksProtectQuorumOfEveryCell(t *testing.T) {
 	expect("members ok-to-stop n1", 0, "n1 can be stopped")
 }
 
-// TestOKToStopAsksAllMembers checks that the check needs only one endpoint and the reader role, even if that endpoint is
-// partitioned and has just been restarted.
-func TestOKToStopAsksAllMembers(t *testing.T) {
+// TestOKToStopAsksOtherMembersWhenItsEndpointIsPartitioned checks that the check needs only one endpoint and the reader role, even if
+// that endpoint is partitioned and has just been restarted.
+func TestOKToStopAsksOtherMembersWhenItsEndpointIsPartitioned(t *testing.T) {
 	tier.Require(t, tier.CI, "restarts and stops nodes")
 	t.Parallel()
 	f := newMultiCellCluster(t, cluster.Config{})
@@ -66,7 +67,7 @@ func TestOKToStopAsksAllMembers(t *testing.T) {
 		f.waitUntil(fmt.Sprintf("conch members ok-to-stop %s to exit with code %d and %q", node, code, text), func() bool {
 			o := f.runCommand("members ok-to-stop %s --endpoints %s --credential-file reader.token", node, n1.Endpoint)
 			if o.code == 0 && code != 0 {
-				t.Fatalf("conch members ok-to-stop %s = %+v, want exit code %d", node, o, code)
+				t.Fatalf("conch members ok-to-stop %s exited with code 0, want %d: %s", node, code, o.out)
 			}
 			return o.code == code && strings.Contains(o.out, text)
 		})

@@ -67,7 +67,7 @@ func TestJavaClientWorksWithReleasedNodes(t *testing.T) {
 	cmd.Dir, cmd.Env = filepath.Join(repository, "clients", "java"), append(os.Environ(), "CONCH="+program, "CONCH_IS_RELEASED=1")
 	out, err := cmd.CombinedOutput()
 	if err != nil || !regexp.MustCompile(`Tests run: [1-9]\d*, .*Skipped: 0, .*RequestsTest`).Match(out) {
-		t.Fatalf("Maven ended with %v, want success and a run of RequestsTest without skipped tests:\n%s", err, out)
+		t.Fatalf("Maven ended with error %v, want no error and a run of RequestsTest without skipped tests:\n%s", err, out)
 	}
 }
 
@@ -88,7 +88,7 @@ func TestJavaClientWorksOnNewJDK(t *testing.T) {
 	cmd.Dir, cmd.Env = filepath.Join(repository, "clients", "java"), append(os.Environ(), "CONCH="+binary)
 	out, err := cmd.CombinedOutput()
 	if err != nil || !regexp.MustCompile(`Tests run: [1-9]\d*, .*Skipped: 0, .*PoolTest`).Match(out) {
-		t.Fatalf("Maven ended with %v, want success and a run of PoolTest without skipped tests:\n%s", err, out)
+		t.Fatalf("Maven ended with error %v, want no error and a run of PoolTest without skipped tests:\n%s", err, out)
 	}
 }
 
@@ -109,7 +109,7 @@ func TestJavaPackageWorksInStandaloneProject(t *testing.T) {
 	must(t, maven.Run(ctx, project, "-Dconch.version="+cli.Release, "org.apache.maven.plugins:maven-compiler-plugin:3.14.1:compile",
 		"org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"))
 	if jars, err := filepath.Glob(filepath.Join(project, "target", "dependency", "*")); len(jars) != 1 {
-		t.Fatalf("the project has the dependencies %q, want only the client: %v", jars, err)
+		t.Fatalf("the project has the dependencies %q (glob error: %v), want only the client", jars, err)
 	}
 	env := append(os.Environ(), scriptEnv(startCluster(t))...)
 	const module = "io.github.conchlock.conch"
@@ -123,7 +123,7 @@ func TestJavaPackageWorksInStandaloneProject(t *testing.T) {
 		cmd := exec.CommandContext(ctx, "java", arguments...)
 		cmd.Dir, cmd.Env = project, env
 		if out, err := cmd.CombinedOutput(); err != nil || string(out) != want {
-			t.Errorf("java %s printed %q, %v, want %q and no error", arguments, out, err, want)
+			t.Errorf("java %s printed %q and ended with error %v, want %q and no error", arguments, out, err, want)
 		}
 	}
 }
@@ -140,6 +140,6 @@ func TestJavaClientFindsCellThroughNodeThatDoesNotHostIt(t *testing.T) {
 		javaclient.Command(".", "Driver"), "CONCH_CELL=solo")
 	must(t, p.sendRequest("call", map[string]any{"do": "get", "key": "key"}))
 	if got, err := p.readResponse("call"); got != "value" {
-		t.Errorf("get in the cell solo = %q, %v, want \"value\"", got, err)
+		t.Errorf("get in the cell solo returned %q and error %v, want \"value\"", got, err)
 	}
 }

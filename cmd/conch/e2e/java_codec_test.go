@@ -50,7 +50,8 @@ func TestJavaCodecMatchesGoEncoding(t *testing.T) {
 	out, err := cmd.Output()
 	lines := strings.Split(strings.TrimSuffix(string(out), "\n"), "\n")
 	if err != nil || len(lines) != len(samples) {
-		t.Fatalf("got %d responses, want %d: %v\n%s", len(lines), len(samples), err, &problems)
+		t.Fatalf("the Java codec printed %d lines and ended with error %v, want %d lines and no error; stderr:\n%s",
+			len(lines), err, len(samples), &problems)
 	}
 	for i, sample := range samples {
 		sample.check(t, strings.Split(lines[i], " "))
@@ -69,7 +70,7 @@ func (s *codecSample) check(t *testing.T, response []string) {
 	t.Helper()
 	for i, path := range s.paths {
 		if got := response[i+1]; got != s.values[i] {
-			t.Fatalf("%s returns %q, want %q", path, got, s.values[i])
+			t.Fatalf("the Java getter %s returned %q, want %q", path, got, s.values[i])
 		}
 	}
 	encoded, err := hex.DecodeString(response[0])
@@ -77,7 +78,7 @@ func (s *codecSample) check(t *testing.T, response []string) {
 	got := s.message.ProtoReflect().New().Interface()
 	must(t, proto.Unmarshal(encoded, got))
 	if !proto.Equal(got, s.message) {
-		t.Fatalf("Java encodes\n%v\nwant\n%v", got, s.message)
+		t.Fatalf("the Java encoding decodes to\n%v\nwant\n%v", got, s.message)
 	}
 }
 

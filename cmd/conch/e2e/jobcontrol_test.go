@@ -23,7 +23,8 @@ func TestJobPauseAndResumeWorkAcrossLeaderFailover(t *testing.T) {
 	expect := func(code int, output, line string, command ...string) {
 		t.Helper()
 		if got := run(line, command...); got.code != code || !strings.Contains(got.out+got.errors, output) {
-			t.Fatalf("conch %s: exit code %d, %s%s; want %d, %s", line, got.code, got.out, got.errors, code, output)
+			t.Fatalf("conch %s exited with code %d and printed %q, want %d and output that contains %q",
+				line, got.code, got.out+got.errors, code, output)
 		}
 	}
 	statusShows := func(text string) func() bool {
@@ -45,7 +46,7 @@ func TestJobPauseAndResumeWorkAcrossLeaderFailover(t *testing.T) {
 	waitFor(t, "several periods of the paused job", statusShows("job clock has missed"))
 	expect(0, "skipped, paused by", "once tick --every 1s -- touch ran")
 	if _, err := os.Stat(filepath.Join(dir, "ran")); err == nil {
-		t.Error("the paused job ran")
+		t.Error("the paused job ran, want it skipped")
 	}
 	expect(0, `"missed":0,"pause"`, "once ls --check tick -o json")
 	expect(0, "job nightly failed with exit code 3", "status")

@@ -19,8 +19,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestDocumentedJobRecipesRun runs the recipes for jobs that TestDocumentation cannot type into a shell: crontabs, systemd units, a
-// script's first line, and the commands in tables and sentences.
+// TestDocumentedJobRecipesRun runs the recipes for jobs that TestDocumentationExamplesRun cannot type into a shell: crontabs, systemd
+// units, a script's first line, and the commands in tables and sentences.
 func TestDocumentedJobRecipesRun(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	requireShell(t)
@@ -140,7 +140,7 @@ func (r *recipe) awaitCalls(n int) {
 func (r *recipe) wantCalls(n int, text string) {
 	r.Helper()
 	if calls := r.recordedCalls(); len(calls) != n {
-		r.Errorf("got the calls %q, want %d from:\n%s", calls, n, text)
+		r.Errorf("the recipe made the calls %q, want %d calls; the recipe is:\n%s", calls, n, text)
 	}
 }
 
@@ -175,7 +175,7 @@ func (r *recipe) runWithConchCron(text string) {
 func (r *recipe) runAsSystemCron(text string) {
 	line := regexp.MustCompile(`(?m)^((?:\S+ ){4}\S+) +(conch .*)`).FindStringSubmatch(text)
 	if !strings.Contains(line[2], "--cron '"+line[1]+"'") || strings.Contains(line[2], "%") {
-		r.Errorf("the line must repeat its schedule, and have no %%: %s", line[0])
+		r.Errorf("the crontab line is %q, want its command to contain --cron '%s' and no %% sign", line[0], line[1])
 	}
 	r.forgetJobs()
 	script := "set -a\n" + strings.Replace(text, line[0], "{ "+line[2]+"; } >>mail 2>&1", 1)

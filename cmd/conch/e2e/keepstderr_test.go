@@ -31,7 +31,8 @@ echo data; head -c 300000 /dev/zero | tr '\0' x >&2; echo ' disk full' >&2; exit
 		"--keep-stderr", "--leftovers", "leave", "--", "sh", "-c", script)
 	cmd.Dir, cmd.Stderr = dir, stderr
 	if out, err := cmd.Output(); string(out) != "data\n" || cmd.ProcessState.ExitCode() != 3 {
-		t.Fatalf("conch once printed %q and ended with %v, want %q and exit code 3", out, err, "data\n")
+		t.Fatalf("conch once printed %q and ended with exit code %d (error: %v), want %q and exit code 3",
+			out, cmd.ProcessState.ExitCode(), err, "data\n")
 	}
 	written := strings.Repeat("x", 300000) + " disk full\n"
 	must(t, os.WriteFile(filepath.Join(dir, "go"), nil, 0o600))
@@ -59,7 +60,7 @@ func TestKeepStderrRecordsOutputOfRunThatLostItsLock(t *testing.T) {
 		"--every", "8784h", "--timeout", "1m", "--keep-stderr",
 		"--", "sh", "-c", script, binary)
 	if got.code != 70 {
-		t.Fatalf("conch once with a broken lock = %+v, want exit code 70", got)
+		t.Fatalf("conch once with a broken lock exited with code %d, want 70: %s", got.code, got.errors)
 	}
 	var status struct{ Runs []once.Run }
 	got = runConch(timeoutContext(t, time.Minute), dir, nil, "once", "status", "dump", endpointsFlag(c), "--timeout", "1m", "-o", "json")

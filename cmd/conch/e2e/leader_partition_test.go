@@ -13,9 +13,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestFailoverAfterLeaderIsPartitioned measures how soon a new lock can be acquired after the leader's network goes silent. No
-// connection is closed or refused. Packets are dropped, so the other nodes notice only the missing heartbeats.
-func TestFailoverAfterLeaderIsPartitioned(t *testing.T) {
+// TestMedianFailoverAfterLeaderPartitionIsWithinFiveSeconds measures how soon a new lock can be acquired after the leader's network goes
+// silent. No connection is closed or refused. Packets are dropped, so the other nodes notice only the missing heartbeats.
+func TestMedianFailoverAfterLeaderPartitionIsWithinFiveSeconds(t *testing.T) {
 	tier.Require(t, tier.CI, "needs root for network namespaces")
 	parallelUnlessFull(t)
 	const rounds = 5
@@ -121,13 +121,13 @@ func (b *bridgedNetwork) setPortSilent(t *testing.T, port int, silent bool) {
 		state = "0" // disabled
 	}
 	if out, err := exec.Command("bridge", "link", "set", "dev", b.ports[port], "state", state).CombinedOutput(); err != nil {
-		t.Fatalf("bridge link set dev %s state %s: %v: %s", b.ports[port], state, err, out)
+		t.Fatalf("bridge link set dev %s state %s failed: %v: %s", b.ports[port], state, err, out)
 	}
 }
 
 func runIPCommand(t *testing.T, args ...string) {
 	t.Helper()
 	if out, err := exec.Command("ip", args...).CombinedOutput(); err != nil {
-		t.Fatalf("ip %v: %v: %s", args, err, out)
+		t.Fatalf("ip %v failed: %v: %s", args, err, out)
 	}
 }

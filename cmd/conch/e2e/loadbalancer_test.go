@@ -127,7 +127,7 @@ func bodyOrEmpty(ctx context.Context, url string) string {
 }
 
 // However the leader changes, HAProxy sends no request to the old leader once the new one leads.
-func TestHAProxyFollowsTheLeader(t *testing.T) {
+func TestHAProxyRoutesRequestsOnlyToElectionLeader(t *testing.T) {
 	tier.Require(t, tier.Full, "needs HAProxy, and waits for several lock delays")
 	requirePrograms(t, "haproxy")
 	t.Parallel()
@@ -189,7 +189,7 @@ func TestHAProxyFollowsTheLeader(t *testing.T) {
 		s.mu.Lock()
 		t.Logf("%s: %d requests so far, %d misrouted", step.name, leader.served.Load()+standby.served.Load(), s.misrouted)
 		if s.misrouted > 0 {
-			t.Errorf("%s: %d requests reached an instance that was not the leader", step.name, s.misrouted)
+			t.Errorf("%s: %d requests reached an instance that was not the leader, want 0", step.name, s.misrouted)
 		}
 		s.misrouted = 0
 		s.mu.Unlock()
@@ -197,7 +197,7 @@ func TestHAProxyFollowsTheLeader(t *testing.T) {
 	for _, node := range c.Nodes() {
 		if node.Running() &&
 			!strings.Contains(bodyOrEmpty(t.Context(), "http://"+node.Endpoint+"/metrics"), `conch_election_has_leader{name="web"} 1`) {
-			t.Errorf("the metrics of %s do not show the election's leader", node.Name)
+			t.Errorf(`the metrics of %s lack the line conch_election_has_leader{name="web"} 1`, node.Name)
 		}
 	}
 }
@@ -211,6 +211,7 @@ func TestElectWithoutCommandReportsExitOfParentProcess(t *testing.T) {
 	starter.Dir = t.TempDir()
 	said, err := starter.CombinedOutput() // This also waits for conch, which has the same standard error.
 	if err != nil || !strings.Contains(string(said), "the process that started conch has exited") {
-		t.Errorf("the script printed %q, %v, want \"the process that started conch has exited\" and no error", said, err)
+		t.Errorf("the script printed %q and ended with error %v, want \"the process that started conch has exited\" and no error",
+			said, err)
 	}
 }

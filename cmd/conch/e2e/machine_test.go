@@ -18,9 +18,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestNodeCanWriteItsLogOnFullFileSystem checks that a node can still write to its log on a full file system. The other disk tests use
+// TestLockCanBeReleasedOnFullBtrfsAndXFSDisks checks that a node can still write to its log on a full file system. The other disk tests use
 // ext4.
-func TestNodeCanWriteItsLogOnFullFileSystem(t *testing.T) {
+func TestLockCanBeReleasedOnFullBtrfsAndXFSDisks(t *testing.T) {
 	tier.Require(t, tier.CI, "needs root to mount a disk image")
 	testenv.RequireRoot(t, "it mounts a disk image")
 	t.Parallel()
@@ -49,11 +49,11 @@ func expectLogWithoutCopyOnWrite(t *testing.T, dataDir string) {
 	segments, err := filepath.Glob(filepath.Join(dataDir, "cells", "default", "*", "*.wal"))
 	must(t, err)
 	if len(segments) == 0 {
-		t.Fatal("the node has no log segment")
+		t.Fatal("the node has no WAL segment, want at least one")
 	}
 	for _, segment := range segments {
 		if usesCopyOnWrite(t, segment) {
-			t.Fatalf("%s uses copy-on-write, want the attribute C", segment)
+			t.Fatalf("%s uses copy-on-write, want it disabled by the file attribute FS_NOCOW_FL", segment)
 		}
 	}
 }
@@ -105,7 +105,7 @@ func TestTimeZonesWorkWithoutSystemZoneinfo(t *testing.T) {
 	must(t, os.WriteFile(crontab, []byte("# conch: report\n0 12 15 1 * true\n"), 0o600))
 	got := run("America/Vancouver", "cron", "--check", crontab, "-o", "json")
 	if want := "-01-15T12:00:00-07:00"; !strings.Contains(got, want) {
-		t.Errorf("the due times lack %s, although Vancouver stays at UTC-7 in winter: %s", want, got)
+		t.Errorf("conch cron --check printed %q, want a due time that ends in %s, because Vancouver stays at UTC-7 in winter", got, want)
 	}
 	// A daily period uses time.Local, which package time loads separately.
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
@@ -113,9 +113,9 @@ func TestTimeZonesWorkWithoutSystemZoneinfo(t *testing.T) {
 	defer silent.Close()
 	once := []string{"once", "report", "--every", "1d", "--endpoints", silent.Addr().String(), "--timeout", "10ms", "--", "true"}
 	if got := run("America/Atlantis", once...); !strings.Contains(got, "unknown time zone") {
-		t.Errorf("an unknown local time zone is not rejected: %s", got)
+		t.Errorf("with TZ=America/Atlantis, conch once printed %q, want it to contain \"unknown time zone\"", got)
 	}
 	if got := run("America/Vancouver", once...); strings.Contains(got, "unknown time zone") {
-		t.Errorf("the local time zone is not loaded: %s", got)
+		t.Errorf("with TZ=America/Vancouver, conch once printed %q, want no \"unknown time zone\" error", got)
 	}
 }

@@ -216,11 +216,11 @@ func checkSameState(t *testing.T, c *cluster.Cluster, client *sdk.Client) {
 		case complete && h.Equal:
 			return
 		case complete:
-			t.Fatalf("the nodes have different states: %+v", h.Nodes)
+			t.Fatalf("the nodes have different state hashes, want all equal: %+v", h.Nodes)
 		}
 		select {
 		case <-ctx.Done():
-			t.Fatalf("timed out waiting for every node to report its state hash: %+v, %v", h.Nodes, err)
+			t.Fatalf("timed out waiting for every node to report its state hash; the last call returned %+v and error %v", h.Nodes, err)
 		case <-time.After(50 * time.Millisecond):
 		}
 	}
@@ -238,4 +238,12 @@ func checkStderr(t *testing.T, n *cluster.Node, wants ...string) {
 			t.Errorf("the last message of %s is %q, want it to contain %q", n.Name, last, want)
 		}
 	}
+}
+
+// choose returns the words for a condition in a failure message.
+func choose(condition bool, ifTrue, ifFalse string) string {
+	if condition {
+		return ifTrue
+	}
+	return ifFalse
 }

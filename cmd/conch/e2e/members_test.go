@@ -81,7 +81,7 @@ func TestLockSurvivesMembershipChanges(t *testing.T) {
 	changed("remove", n4.Name)
 	for range 2 {
 		if code, err := n4.Ended(timeoutContext(t, time.Minute)); code != 78 || err != nil {
-			t.Errorf("the removed node ended with exit code %d, %v, want 78 and no error", code, err)
+			t.Errorf("the removed node ended with exit code %d and error %v, want 78 and no error", code, err)
 		}
 		checkStderr(t, n4, "removed from the cluster", "conch members add n4")
 		must(t, n4.Start())
@@ -107,7 +107,7 @@ func TestLockSurvivesMembershipChanges(t *testing.T) {
 		t.Errorf("removing the last node exited with code %d and %q, want 1 and \"cannot remove the last member\"", o.code, o.errors)
 	}
 	if check, err := client.CheckToken(timeoutContext(t, 10*time.Second), "kept", held.Token()); err != nil || !check.Current {
-		t.Errorf("CheckToken after the membership changes = %+v, %v, want a current token and no error", check, err)
+		t.Errorf("CheckToken after the membership changes returned %+v and error %v, want a current token and no error", check, err)
 	}
 }
 
@@ -125,7 +125,7 @@ func waitForVoters(t *testing.T, client *sdk.Client, want int) []sdk.NodeStatus 
 	var last string
 	for ctx := timeoutContext(t, time.Minute); ctx.Err() == nil; time.Sleep(20 * time.Millisecond) {
 		s, err := client.Status(ctx)
-		last = fmt.Sprintf("%+v, %v", s.Nodes, err)
+		last = fmt.Sprintf("%+v with error %v", s.Nodes, err)
 		have := 0
 		for _, n := range s.Nodes {
 			if n.Healthy && !n.Learner {
@@ -169,9 +169,9 @@ func TestUnjoinedNodeRejectsClusterOperationsWithNoLeader(t *testing.T) {
 	}
 }
 
-// TestNodesRejoinWithoutOperator runs nodes whose settings differ only in their names, as in a StatefulSet. The nodes start late and in any
-// order, lose their disks one after another, and are joined by new nodes, all without an operator's command.
-func TestNodesRejoinWithoutOperator(t *testing.T) {
+// TestRejoinFlagAdmitsWipedAndNewNodesWithoutOperator runs nodes whose settings differ only in their names, as in a StatefulSet. The
+// nodes start late and in any order, lose their disks one after another, and are joined by new nodes, all without an operator's command.
+func TestRejoinFlagAdmitsWipedAndNewNodesWithoutOperator(t *testing.T) {
 	tier.Require(t, tier.CI, "repeats TestLockSurvivesMembershipChanges with automatic rejoining")
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 4, Args: []string{"--rejoin"}})

@@ -16,9 +16,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestLowMemoryNodeStopsGrowthAndSurvives fills a cell in which one node has little memory. That node must survive: the cell rejects
-// further growth with the reason, and accepts writes again after a deletion.
-func TestLowMemoryNodeStopsGrowthAndSurvives(t *testing.T) {
+// TestWritesAreRejectedBeforeLowMemoryNodeRunsOutOfMemory fills a cell in which one node has little memory. That node must survive: the
+// cell rejects further growth with the reason, and accepts writes again after a deletion.
+func TestWritesAreRejectedBeforeLowMemoryNodeRunsOutOfMemory(t *testing.T) {
 	tier.Require(t, tier.Full, "writes hundreds of megabytes")
 	t.Parallel()
 	c := prepareCluster(t)
@@ -35,7 +35,7 @@ func TestLowMemoryNodeStopsGrowthAndSurvives(t *testing.T) {
 		err = put(fmt.Sprint("load/", written))
 	}
 	if !errors.Is(err, sdk.ErrNoSpace) || !strings.Contains(err.Error(), "node n2 is close to its memory limit") {
-		t.Fatalf("write %d returned %v, want ErrNoSpace with \"node n2 is close to its memory limit\"", written, err)
+		t.Fatalf("write %d returned error %v, want ErrNoSpace with \"node n2 is close to its memory limit\"", written, err)
 	}
 	t.Logf("after %d values of 900 KiB: %v", written, err)
 	o := runConch(timeoutContext(t, 10*time.Second), "", nil, "status", endpointsFlag(c))

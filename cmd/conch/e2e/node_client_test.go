@@ -24,7 +24,7 @@ func runNodeTests(t *testing.T, node, pattern string, env []string) {
 	dir := absolutePath(t, filepath.Join(repository, "clients", "node"))
 	files, err := filepath.Glob(filepath.Join(dir, "test", pattern))
 	if err != nil || len(files) == 0 {
-		t.Fatalf("clients/node/test has no files %s: %v", pattern, err)
+		t.Fatalf("no file in clients/node/test matches %s (glob error: %v), want at least one", pattern, err)
 	}
 	var running sync.WaitGroup // The files mostly wait, so they do not count against -parallel.
 	defer running.Wait()
@@ -35,22 +35,22 @@ func runNodeTests(t *testing.T, node, pattern string, env []string) {
 	}
 }
 
-// TestNodeClientWithoutCluster runs the tests of the Node client that need no cluster.
-func TestNodeClientWithoutCluster(t *testing.T) {
+// TestNodeClientPassesItsUnitTests runs the tests of the Node client that need no cluster.
+func TestNodeClientPassesItsUnitTests(t *testing.T) {
 	t.Parallel()
 	runNodeTests(t, "node", "*.test.mjs", nil)
 }
 
-// TestNodeClientWithCluster runs the tests of the Node client that need a cluster.
-func TestNodeClientWithCluster(t *testing.T) {
+// TestNodeClientPassesItsIntegrationTests runs the tests of the Node client that need a cluster.
+func TestNodeClientPassesItsIntegrationTests(t *testing.T) {
 	requirePrograms(t, "node")
 	t.Parallel()
 	runNodeTests(t, "node", "cluster/*.test.mjs", scriptEnv(startCluster(t)))
 }
 
-// TestJavaScriptJobsWorkWithReleasedServers checks that everyMs works with nodes that lack PlanRun, and that the newer options say what
-// they need.
-func TestJavaScriptJobsWorkWithReleasedServers(t *testing.T) {
+// TestJavaScriptOnceRunsOnReleasedNodesButRejectsNewerOptions checks that everyMs works with nodes that lack PlanRun, and that the newer
+// options say what they need.
+func TestJavaScriptOnceRunsOnReleasedNodesButRejectsNewerOptions(t *testing.T) {
 	tier.Require(t, tier.Full, "starts a cluster of version 1.1.0")
 	t.Parallel()
 	c := prepareCluster(t)
@@ -87,7 +87,7 @@ func runInstaller(t *testing.T, dir string, command ...string) {
 	cmd := exec.CommandContext(timeoutContext(t, 10*time.Minute), command[0], command[1:]...)
 	cmd.Dir = dir
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%s: %v\n%s", strings.Join(command, " "), err, out)
+		t.Fatalf("%s failed: %v\n%s", strings.Join(command, " "), err, out)
 	}
 }
 

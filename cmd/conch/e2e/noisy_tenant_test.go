@@ -133,9 +133,9 @@ const (
 
 func encodeBase64(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
 
-// TestNoisyTenantDoesNotHarmOthers checks that a tenant cannot harm another tenant, however it tries to use up resources. The other
-// tenant must keep its sessions, have no request rejected, and wait only slightly longer than before.
-func TestNoisyTenantDoesNotHarmOthers(t *testing.T) {
+// TestNoisyTenantCausesNoErrorsAndLittleDelayForOtherTenant checks that a tenant cannot harm another tenant, however it tries to use up
+// resources. The other tenant must keep its sessions, have no request rejected, and wait only slightly longer than before.
+func TestNoisyTenantCausesNoErrorsAndLittleDelayForOtherTenant(t *testing.T) {
 	tier.Require(t, tier.Full, "saturates the CPU for over a minute")
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 1, Args: []string{"--quota=128MiB"}})
 	must(t, err)
@@ -234,7 +234,7 @@ func (c *noisyTenant) checkFullRange(t *testing.T) {
 		must(t, err)
 		want := smallKeys + largeKeys + 1
 		if len(r.Kvs) != want || r.Count != int64(want) {
-			t.Errorf("the range sorted by %v has %d keys and the count %d, want %d", target, len(r.Kvs), r.Count, want)
+			t.Errorf("the range sorted by %v has %d keys and the count %d, want %d for both", target, len(r.Kvs), r.Count, want)
 		}
 		if r.More {
 			t.Errorf("the range sorted by %v has More set, want a complete response", target)

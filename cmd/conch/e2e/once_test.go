@@ -82,13 +82,13 @@ func callOnce(t *testing.T, flags []string, script string, workload onceWorkload
 	waitFor(t, "conch once status to show a successful run", func() bool {
 		status = runConch(timeoutContext(t, time.Minute), dir, nil, "once", "status", "job", endpointsFlag(c))
 		if status.code != 0 {
-			t.Fatalf("conch once status exited with code %d: %s", status.code, status.errors)
+			t.Fatalf("conch once status exited with code %d, want 0: %s", status.code, status.errors)
 		}
 		return strings.Contains(status.out, "succeeded")
 	})
 	stop()
 	if two, err := os.ReadFile(filepath.Join(dir, "two")); err == nil {
-		t.Errorf("two commands ran at once in the periods from %s", two)
+		t.Errorf("two runs overlapped in the periods that begin at %q, want no overlap", strings.Fields(string(two)))
 	}
 	t.Logf("%d calls\n%s", calls.Load(), status.out)
 	return countRuns()

@@ -27,7 +27,8 @@ func TestNestedOnceOfSameJobFailsWithCronSchedule(t *testing.T) {
 			"--tz=UTC", endpointsFlag(c), "--timeout=1m", "--",
 			binary, "once", tt.inner, tt.schedule, "--tz=UTC", "--timeout=1m", "--", "echo", "the work")
 		if got.code != tt.code || !strings.Contains(got.out+got.errors, tt.says) {
-			t.Errorf("%s in %s: got %+v, want exit code %d and %q", tt.inner, tt.outer, got, tt.code, tt.says)
+			t.Errorf("job %s nested in job %s exited with code %d and printed %q, want %d and output that contains %q",
+				tt.inner, tt.outer, got.code, got.out+got.errors, tt.code, tt.says)
 		}
 	}
 }

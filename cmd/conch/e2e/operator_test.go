@@ -81,12 +81,13 @@ func TestHistoryNamesOperatorWhoForcedRelease(t *testing.T) {
 	} {
 		for _, viewer := range []string{"job", "ann", "guest"} {
 			if o := as(viewer, view...); !strings.Contains(o.out, " by "+operator+": it hangs") {
-				t.Errorf("conch %q as %s = %+v, want the output to contain \"by %s: it hangs\"", view, viewer, o, operator)
+				t.Errorf("conch %q as %s printed %q, want it to contain \" by %s: it hangs\"; stderr: %s",
+					view, viewer, o.out, operator, o.errors)
 			}
 		}
 	}
 	next := as("job", "lock", "team/broken", "--", "sh", "-c", `echo "$CONCH_PREDECESSOR_BY_IDENTITY as $CONCH_PREDECESSOR_BY"`)
 	if next.out != operator+"\n" {
-		t.Errorf("the next holder's command = %+v, want it to print %q", next, operator)
+		t.Errorf("the next holder's command printed %q, want %q; stderr: %s", next.out, operator+"\n", next.errors)
 	}
 }

@@ -70,7 +70,7 @@ func TestRubyRecipeStopsWorkerBeforeNextHolderStarts(t *testing.T) {
 			must(t, leader.Kill())
 			check, err := client.CheckToken(timeoutContext(t, testenv.Timeout), w.lock, w.token)
 			if err != nil || !check.Current {
-				return fmt.Errorf("the lock was lost: %+v, %w", check, err)
+				return fmt.Errorf("CheckToken after the leader was killed returned %+v and error %v, want a current token", check, err)
 			}
 			return w.input.Close()
 		}, "exit status 0"},
@@ -90,7 +90,7 @@ func TestRubyRecipeStopsWorkerBeforeNextHolderStarts(t *testing.T) {
 		must(t, fault.inject(w))
 		next := runConch(timeoutContext(t, testenv.Timeout), "", nil, "lock", w.lock, endpointsFlag(c), "--", "test", "-e", stopped)
 		if err := next.err(); err != nil && fault.name != "killed program" {
-			t.Errorf("%s: the next holder started before the worker had stopped: %v", fault.name, err)
+			t.Errorf("%s: the next holder's check that the worker had stopped failed: %v", fault.name, err)
 		}
 		_ = w.Wait()
 		if got := w.ProcessState.String(); got != fault.exit {

@@ -97,9 +97,9 @@ func (r *fencedResource) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	}
 }
 
-// TestPausedHolderIsFencedOff pauses a holder and all its processes beyond its TTL. The next holder must acquire the lock, and the
-// first holder's late write must be rejected.
-func TestPausedHolderIsFencedOff(t *testing.T) {
+// TestLateWriteOfHolderPausedBeyondTTLIsRejectedByFencingToken pauses a holder and all its processes beyond its TTL. The next holder must
+// acquire the lock, and the first holder's late write must be rejected.
+func TestLateWriteOfHolderPausedBeyondTTLIsRejectedByFencingToken(t *testing.T) {
 	t.Parallel()
 	if _, err := os.Stat("/proc/self/stat"); err != nil {
 		t.Skip("/proc is needed to find the processes of a command: run the test on Linux")
@@ -118,7 +118,7 @@ func TestPausedHolderIsFencedOff(t *testing.T) {
 	// 2. The first holder is paused: conch, its guard and the command.
 	family := append([]int{first.cmd.Process.Pid}, descendantPIDs(t, first.cmd.Process.Pid)...)
 	if len(family) < 3 {
-		t.Fatalf("the processes of the first holder are %v: want conch, its guard and the command", family)
+		t.Fatalf("the first holder has the process IDs %v, want at least 3: conch, its supervisor process and the command", family)
 	}
 	signalAll(t, family, syscall.SIGSTOP)
 	stopped := time.Now()
@@ -227,7 +227,7 @@ func signalAll(t *testing.T, pids []int, sig syscall.Signal) {
 	t.Helper()
 	for _, pid := range pids {
 		if err := syscall.Kill(pid, sig); err != nil {
-			t.Fatalf("send %v to %d: %v", sig, pid, err)
+			t.Fatalf("sending the signal %q to process %d failed: %v", sig, pid, err)
 		}
 	}
 }

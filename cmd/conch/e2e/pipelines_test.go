@@ -36,7 +36,7 @@ func pipelineSteps(t *testing.T, heading, start string) (steps []pipelineStep) {
 		}
 	}
 	if len(steps) < 3 {
-		t.Fatalf("the example for %s has the steps %q, want at least 3", heading, steps)
+		t.Fatalf("the example for %s has the steps %q, want at least 3 steps", heading, steps)
 	}
 	return steps
 }
@@ -107,7 +107,7 @@ func TestGitHubExampleReleasesLockUnlessCancelledMidDeploy(t *testing.T) {
 	info, err := r.client.ShowLock(timeoutContext(t, testenv.Timeout), "deploy")
 	must(t, err)
 	if got := info.Holders[0].Labels["run"]; got != "https://ci.example/team/app/actions/runs/7" {
-		t.Errorf("the holder's label run is %q, want https://ci.example/team/app/actions/runs/7", got)
+		t.Errorf("the holder's label \"run\" is %q, want https://ci.example/team/app/actions/runs/7", got)
 	}
 }
 
@@ -147,7 +147,7 @@ func TestGitLabExampleCompletesCompetingPipelines(t *testing.T) {
 	runJobs(first, jobs[1:])
 	running.Wait()
 	if deployed, err := os.ReadFile(resource); err != nil || string(deployed) != "1\n2\n" {
-		t.Errorf("deployed with the tokens %q, want 1 and 2; error %v", deployed, err)
+		t.Errorf("the deployments recorded the tokens %q (read error: %v), want %q", deployed, err, "1\n2\n")
 	}
 	r.runCommand(0, "acquire deploy --try")
 }

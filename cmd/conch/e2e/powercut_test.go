@@ -93,7 +93,7 @@ func checkPowerCutWorks(t *testing.T, d *loopDisk) {
 		t.Fatalf("the fsynced file is missing after the simulated power cut: %v", err)
 	}
 	if _, err := os.Stat(unsafe); !errors.Is(err, fs.ErrNotExist) {
-		t.Fatalf("Stat of the unsynced file after the simulated power cut = %v, want ErrNotExist", err)
+		t.Fatalf("Stat of the unsynced file after the simulated power cut returned error %v, want ErrNotExist", err)
 	}
 }
 

@@ -29,7 +29,7 @@ func runPytest(t *testing.T, python, markers string, arguments ...string) {
 	cmd.Env = append(cmd.Env, "TMPDIR="+t.TempDir()) // pytest keeps its temporary files.
 	cmd.WaitDelay = time.Minute                      // The node may keep the output open after a timeout.
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("pytest: %v\n%s", err, out)
+		t.Fatalf("pytest failed: %v\n%s", err, out)
 	}
 }
 
@@ -76,9 +76,9 @@ func TestPythonClientWorksOnOldestAndRecentPython(t *testing.T) {
 	}
 }
 
-// TestPythonJobsWithReleasedNodes checks that the every option works with nodes that lack PlanRun, and that the newer
-// options say what they need.
-func TestPythonJobsWithReleasedNodes(t *testing.T) {
+// TestPythonOnceRunsOnReleasedNodesButRejectsNewerOptions checks that the every option works with nodes that lack PlanRun, and that the
+// newer options say what they need.
+func TestPythonOnceRunsOnReleasedNodesButRejectsNewerOptions(t *testing.T) {
 	tier.Require(t, tier.Full, "starts a cluster of version 1.1.0")
 	t.Parallel()
 	c := prepareCluster(t)
@@ -180,7 +180,7 @@ func comparePythonClients(b *testing.B, env, script []string, units ...string) {
 			out, err := cmd.Output()
 			numbers := strings.Fields(string(out))
 			if err != nil || len(numbers) != len(units) {
-				b.Fatalf("%s printed %q (%v), want %q", script[0], out, err, units)
+				b.Fatalf("%s printed %q and ended with error %v, want one number for each of %q and no error", script[0], out, err, units)
 			}
 			for j, unit := range units {
 				value, err := strconv.ParseFloat(numbers[j], 64)

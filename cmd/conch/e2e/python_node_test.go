@@ -11,9 +11,9 @@ import (
 	"time"
 )
 
-// TestPythonLockAcrossThreadsAndForks checks that threads exclude each other with a lock, that the lock object is reusable, and that
-// a child process does not hold its parent's lock.
-func TestPythonLockAcrossThreadsAndForks(t *testing.T) {
+// TestPythonLockExcludesThreadsAndIsNotInheritedByFork checks that threads exclude each other with a lock, that the lock object is
+// reusable, and that a child process does not hold its parent's lock.
+func TestPythonLockExcludesThreadsAndIsNotInheritedByFork(t *testing.T) {
 	requirePrograms(t, "python3")
 	t.Parallel()
 	mustRunProgram(t, t.TempDir(), []string{
@@ -89,9 +89,9 @@ assert next(values) is None and next(leaders) is None
 `)
 }
 
-// TestPythonLockAcrossAsyncioTasks checks that asyncio tasks exclude each other with a reusable lock, and that a task that is cancelled
-// while it waits never acquires the lock.
-func TestPythonLockAcrossAsyncioTasks(t *testing.T) {
+// TestPythonLockExcludesAsyncioTasksAndSurvivesCancelledWaiters checks that asyncio tasks exclude each other with a reusable lock, and
+// that a task that is cancelled while it waits never acquires the lock.
+func TestPythonLockExcludesAsyncioTasksAndSurvivesCancelledWaiters(t *testing.T) {
 	requirePrograms(t, "python3")
 	t.Parallel()
 	mustRunProgram(t, t.TempDir(), []string{
@@ -158,6 +158,6 @@ func mustRunProgram(t *testing.T, dir string, env []string, command ...string) {
 	cmd.WaitDelay = time.Minute // A child process may keep the output open after a timeout.
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), env...)
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%s: %v\n%s", strings.Join(command[:min(3, len(command))], " "), err, out)
+		t.Fatalf("%s failed: %v\n%s", strings.Join(command[:min(3, len(command))], " "), err, out)
 	}
 }

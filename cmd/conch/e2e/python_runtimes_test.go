@@ -47,7 +47,7 @@ func installFromPyPI(t *testing.T, packages ...string) string {
 	runInstaller(t, dir, python, "-m", "venv", "--without-pip", dir)
 	sites, err := filepath.Glob(filepath.Join(dir, "lib", "python*", "site-packages"))
 	if err != nil || len(sites) != 1 {
-		t.Fatalf("the virtual environment has the package directories %q (%v), want one", sites, err)
+		t.Fatalf("the virtual environment has the package directories %q (glob error: %v), want exactly one", sites, err)
 	}
 	runInstaller(t, dir, append([]string{python, "-m", "pip", "install", "-q", "--target", sites[0]}, packages...)...)
 	return filepath.Join(dir, "bin", "python")

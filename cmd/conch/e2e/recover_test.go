@@ -11,9 +11,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestRecoveryAfterMajorityLosesDisks first checks that a clone of a node exits while the original is running. Then two of three nodes lose
-// their disks. They must print the recovery command, and the recovered cluster must have the third node's keys.
-func TestRecoveryAfterMajorityLosesDisks(t *testing.T) {
+// TestMembersRecoverKeepsDataAfterMajorityLosesDisks first checks that a clone of a node exits while the original is running. Then two of
+// three nodes lose their disks. They must print the recovery command, and the recovered cluster must have the third node's keys.
+func TestMembersRecoverKeepsDataAfterMajorityLosesDisks(t *testing.T) {
 	tier.Require(t, tier.CI, "restarts nodes many times")
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 4})
@@ -42,7 +42,7 @@ func TestRecoveryAfterMajorityLosesDisks(t *testing.T) {
 	clone.Name, clone.Members = n3.Name, strings.Join(append(members[:2:2], n3.Name+"="+clone.Peer), ",")
 	must(t, clone.Start())
 	if code, err := clone.Ended(timeoutContext(t, time.Minute)); code != 1 || err != nil {
-		t.Errorf("the copy of n3 ended with exit code %d, %v, want 1 and no error", code, err)
+		t.Errorf("the copy of n3 ended with exit code %d and error %v, want 1 and no error", code, err)
 	}
 	must(t, n3.Ready(timeoutContext(t, time.Minute)))
 
@@ -66,7 +66,7 @@ func TestRecoveryAfterMajorityLosesDisks(t *testing.T) {
 	}
 	waitForVoters(t, client, 3)
 	if got, err := client.Get(timeoutContext(t, 10*time.Second), "key"); err != nil || string(got.Value) != "value" {
-		t.Errorf("Get after the recovery = %+v, %v, want \"value\" and no error", got, err)
+		t.Errorf("Get after the recovery returned %+v and error %v, want the value \"value\" and no error", got, err)
 	}
 }
 

@@ -11,8 +11,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestRecoverCell recovers one cell while default is healthy. Its lost replicas then return with their old data.
-func TestRecoverCell(t *testing.T) {
+// TestRecoveredCellKeepsDataAndItsOldReplicasCannotServe recovers one cell while default is healthy. Its lost replicas then return with
+// their old data.
+func TestRecoveredCellKeepsDataAndItsOldReplicasCannotServe(t *testing.T) {
 	tier.Require(t, tier.CI, "runs five nodes")
 	t.Parallel()
 	f := newMultiCellCluster(t, cluster.Config{Nodes: 5})
@@ -32,7 +33,8 @@ func TestRecoverCell(t *testing.T) {
 	})
 	o := f.runCommand("--cell team members recover --data-dir %s", n3.Data)
 	if o.code == 0 || !strings.Contains(o.errors, "still has a quorum") {
-		t.Fatalf("conch members recover of a cell with a quorum = %+v, want a failure with \"still has a quorum\"", o)
+		t.Fatalf("conch members recover of a cell with a quorum exited with code %d and printed %q, want a failure with %q",
+			o.code, o.errors, "still has a quorum")
 	}
 	f.mustRun("--cell team kv put lost unseen")
 	old := f.holdLock(f.dialCell("team", n4), "job").Token()
@@ -55,7 +57,7 @@ func TestRecoverCell(t *testing.T) {
 	must(t, n3.Kill())
 	f.startNodes(n4, n5)
 	if o := f.runCommand("--cell team kv get lost --timeout 3s --endpoints %s,%s", n4.Endpoint, n5.Endpoint); o.code == 0 {
-		t.Fatalf("a read from the old replicas = %+v, want a failure", o)
+		t.Fatalf("a read from the old replicas succeeded and printed %q, want a failure", o.out)
 	}
 	f.startNodes(n3)
 	f.waitCellsHealthy("team")
@@ -66,8 +68,9 @@ func TestRecoverCell(t *testing.T) {
 	f.checkHeld(first, unaffected)
 }
 
-// TestRecoverAllCells follows the printed steps after two of three nodes are lost, and ends with three voters in both cells.
-func TestRecoverAllCells(t *testing.T) {
+// TestPrintedRecoveryStepsRestoreAllCellsFromOneNode follows the printed steps after two of three nodes are lost, and ends with three
+// voters in both cells.
+func TestPrintedRecoveryStepsRestoreAllCellsFromOneNode(t *testing.T) {
 	tier.Require(t, tier.Full, "replaces two nodes")
 	t.Parallel()
 	f := newMultiCellCluster(t, cluster.Config{})

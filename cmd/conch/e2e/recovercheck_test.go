@@ -16,9 +16,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestRecoverRefusesWorkingCluster runs conch members recover on a stopped node of a cluster with TLS and authentication, without
-// a credential.
-func TestRecoverRefusesWorkingCluster(t *testing.T) {
+// TestMembersRecoverIsRejectedWhileClusterMayHaveQuorum runs conch members recover on a stopped node of a cluster with TLS and
+// authentication, without a credential.
+func TestMembersRecoverIsRejectedWhileClusterMayHaveQuorum(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for nodes that do not respond")
 	t.Parallel()
 	ca := newTestCA(t)
@@ -43,7 +43,8 @@ func TestRecoverRefusesWorkingCluster(t *testing.T) {
 	refused := func(reason string, flags ...string) {
 		t.Helper()
 		if o := recoverN3(flags...); o.code != 1 || !strings.Contains(o.errors, reason) {
-			t.Fatalf("conch members recover %v = %+v, want exit code 1 and %q", flags, o, reason)
+			t.Fatalf("conch members recover %v exited with code %d and printed %q, want 1 and a message that contains %q",
+				flags, o.code, o.errors, reason)
 		}
 	}
 	waitFor(t, "a leader without n3", func() bool {

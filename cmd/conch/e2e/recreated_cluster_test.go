@@ -13,10 +13,10 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestHolderStopsWhenClusterIsRecreated deletes all data while a holder is briefly disconnected. The nodes bootstrap a new cluster at the
-// same addresses, which reissues the holder's session ID and token. When the holder reconnects, it must stop before
+// TestHolderLosesLockOnReconnectingToRecreatedCluster deletes all data while a holder is briefly disconnected. The nodes bootstrap a new
+// cluster at the same addresses, which reissues the holder's session ID and token. When the holder reconnects, it must stop before
 // another client acquires the lock, and must not affect the new owner of its session ID.
-func TestHolderStopsWhenClusterIsRecreated(t *testing.T) {
+func TestHolderLosesLockOnReconnectingToRecreatedCluster(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t)
 	var away atomic.Bool
@@ -115,6 +115,6 @@ func TestHolderStopsWhenClusterIsRecreated(t *testing.T) {
 		t.Errorf("TryLock of the old holder's lock in the new cluster = %v, want no error", err)
 	}
 	if err := kept.Unlock(timeoutContext(t, 10*time.Second)); err != nil || owner.Err() != nil {
-		t.Errorf("the new owner of the session ID has Unlock = %v and the session error %v, want no errors", err, owner.Err())
+		t.Errorf("the new owner of the session ID has the Unlock error %v and the session error %v, want no errors", err, owner.Err())
 	}
 }

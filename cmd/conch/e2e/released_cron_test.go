@@ -17,9 +17,9 @@ import (
 	"github.com/conch-lock/conch/sdk/once"
 )
 
-// TestReleasedAndCurrentOnceCommandsShareCronJob has a released conch once with --every and today's with --cron call the same jobs, on
-// the released server and on today's.
-func TestReleasedAndCurrentOnceCommandsShareCronJob(t *testing.T) {
+// TestReleasedAndCurrentOnceCommandsRunSharedJobOncePerPeriod has a released conch once with --every and today's with --cron call the
+// same jobs, on the released server and on today's.
+func TestReleasedAndCurrentOnceCommandsRunSharedJobOncePerPeriod(t *testing.T) {
 	t.Parallel()
 	for _, r := range released.All {
 		if r.Level < 4 {
@@ -95,7 +95,8 @@ func (f *mixedVersionCallers) expectOneRun(job, when string, programs ...string)
 	f.t.Helper()
 	for i, program := range programs {
 		if ran := f.callJob(program, job) == 1; ran != (i == 0) {
-			f.t.Errorf("%s: call %d by %s ran the job: %t, want %t", when, i+1, program, ran, i == 0)
+			f.t.Errorf("%s: call %d by %s %s, want %s", when, i+1, program,
+				choose(ran, "ran the job", "did not run the job exactly once"), choose(i == 0, "one run", "it skipped"))
 		}
 	}
 }
@@ -134,7 +135,7 @@ func (f *mixedVersionCallers) checkEveryOrder() {
 	calls.Wait()
 	slices.Sort(runs)
 	if !slices.Equal(runs, []int{0, 0, 0, 1}) {
-		f.t.Errorf("four concurrent calls ran the job %v times, want one run in total", runs)
+		f.t.Errorf("the run counts of four concurrent calls are %v, want one run in total", runs)
 	}
 	for _, program := range []string{binary, f.old} {
 		if listed := f.runProgram(program, "once", "ls", "-o", "json"); !strings.Contains(listed, `"failed":0,"missed":0}`) {
@@ -150,7 +151,7 @@ func (f *mixedVersionCallers) checkDaysWithoutADueTime() {
 	f.weekdays = "*"
 	f.moveBack("weekdays", 24*time.Hour)
 	if f.callJob(f.old, "weekdays") != 0 {
-		f.t.Error("the released version ran the job again within its cron period")
+		f.t.Error("the released version ran the job again within its cron period, want it skipped")
 	}
 }
 
@@ -161,7 +162,7 @@ func (f *mixedVersionCallers) checkOldManualRun(r released.Release) {
 	f.moveBack("manual", 24*time.Hour)
 	f.runProgram(f.old, "once", "run", "manual", "--", "true")
 	if f.callJob(binary, "manual") != 0 {
-		f.t.Error("the job ran again after a manual run")
+		f.t.Error("the job ran again after a manual run, want it skipped")
 	}
 	if r.Level < 6 {
 		f.moveBack("manual", 6*time.Hour) // The manual run was in the evening before the due time.
@@ -177,12 +178,12 @@ func (f *mixedVersionCallers) checkOldPause() {
 	f.runProgram(f.old, "once", "pause", "paused")
 	f.runProgram(f.old, "once", "resume", "paused")
 	if f.callJob(binary, "paused") != 0 {
-		f.t.Error("the job ran again after a pause")
+		f.t.Error("the job ran again in the same period after a pause and a resume, want it skipped")
 	}
 	f.moveBack("paused", 24*time.Hour)
 	f.runProgram(f.old, "once", "pause", "paused")
 	if f.callJob(binary, "paused") != 0 {
-		f.t.Error("the paused job ran")
+		f.t.Error("the paused job ran, want it skipped")
 	}
 	f.runProgram(f.old, "once", "resume", "paused")
 	f.expectOneRun("paused", "the night of the pause", binary, f.old, binary)

@@ -12,9 +12,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestReleasedProgramsHandleNewJobRecordFields checks what the programs of each release since 1.1.0 do with the record fields declared and
-// replaced, which they do not know.
-func TestReleasedProgramsHandleNewJobRecordFields(t *testing.T) {
+// TestReleasedProgramsRunJobsWhoseRecordsHaveNewFields checks what the programs of each release since 1.1.0 do with the record fields
+// declared and replaced, which they do not know.
+func TestReleasedProgramsRunJobsWhoseRecordsHaveNewFields(t *testing.T) {
 	tier.Require(t, tier.Full, "starts the commands, clients and servers of two releases")
 	t.Parallel()
 	for _, r := range released.All {
@@ -41,17 +41,17 @@ func (f *declaredJobs) checkReleasedCaller(job string, keepsField bool, call fun
 	f.declare(job, time.Now())
 	f.run(binary, "once pause "+job, 0)
 	if call(false) {
-		f.t.Errorf("%s: the paused job ran", job)
+		f.t.Errorf("%s: the paused job ran, want it skipped", job)
 	}
 	f.run(binary, "once resume "+job, 0)
 	if !call(false) {
-		f.t.Errorf("%s: the declared job did not run", job)
+		f.t.Errorf("%s: the resumed job was skipped, want it to run", job)
 	}
 	if record := f.readRecord(job); strings.Contains(record, `"declared"`) != keepsField {
-		f.t.Errorf("%s: the record is %s; want it to keep the declaration: %t", job, record, keepsField)
+		f.t.Errorf("%s: the job's record is %s, want it %s the field \"declared\"", job, record, choose(keepsField, "with", "without"))
 	}
 	if call(false) {
-		f.t.Errorf("%s: the job ran twice", job)
+		f.t.Errorf("%s: the job ran twice in one period, want once", job)
 	}
 	f.expect(binary, "once ls --check "+job, 0, "succeeded")
 }
@@ -63,13 +63,13 @@ func (f *declaredJobs) checkReleasedRetry(job, scheduleFlags string, call func(r
 	f.run(binary, "once "+job+" "+scheduleFlags+" -- false", 1)
 	f.run(binary, "once run "+job+" -- false", 1)
 	if record := f.readRecord(job); !strings.Contains(record, `"replaced"`) {
-		f.t.Fatalf("%s: the record has no replaced failure: %s", job, record)
+		f.t.Fatalf("%s: the job's record is %s, want it to have the field \"replaced\"", job, record)
 	}
 	if !call(true) {
-		f.t.Errorf("%s: the failed run was not repeated", job)
+		f.t.Errorf("%s: a call with retry skipped the failed job, want it to run again", job)
 	}
 	if call(true) {
-		f.t.Errorf("%s: the successful run was repeated", job)
+		f.t.Errorf("%s: a call with retry repeated the successful job, want it skipped", job)
 	}
 	f.expect(binary, "once status "+job, 0, "succeeded, 3rd run")
 }
@@ -87,7 +87,7 @@ func (f *declaredJobs) checkReleasedCommands(old string) {
 
 	f.declare("new", time.Now())
 	if out := f.run(old, "once ls new", 0); out != "JOB new" {
-		f.t.Errorf("the listing is %q, want an empty row", out)
+		f.t.Errorf("the released conch once ls printed %q, want \"JOB new\", a row with only the job's name", out)
 	}
 	f.expect(old, "once status new", 0, "no recorded run")
 	f.expect(old, "once pause new", 1, "not found")
@@ -102,15 +102,15 @@ func (f *declaredJobs) checkReleasedServer() {
 	f.declare("never-started", time.Now().AddDate(-2, 0, 0))
 	f.expect(binary, "once ls --check", 1, "job never-started is late")
 	if out := f.run(binary, "status", 0); strings.Contains(out, "never-started") {
-		f.t.Errorf("the released server warns about the job: %s", out)
+		f.t.Errorf("conch status on the released server printed %q, want no mention of the job never-started", out)
 	}
 	f.run(binary, "once other --cron @yearly -- true", 0)
 	metrics := bodyOrEmpty(f.t.Context(), "http://"+f.cluster.Nodes()[0].Endpoint+"/metrics")
 	if !strings.Contains(metrics, `name="other"`) {
-		f.t.Error("the released server has no metrics of a job that has run")
+		f.t.Error(`the released server has no metric with name="other", want metrics of the job that has run`)
 	}
 	if strings.Contains(metrics, "never-started") {
-		f.t.Error("the released server has metrics of the declared job")
+		f.t.Error("the released server has metrics of the job never-started, want none for a job that has never run")
 	}
 	f.expect(binary, "once pause never-started", 0, "paused never-started")
 	f.expect(binary, "once resume never-started", 0, "resumed never-started")
@@ -135,7 +135,7 @@ func checkReleasedClient(t *testing.T, r released.Release, d clientDriver, oldSe
 				response, err := p.readResponse("call")
 				must(t, err)
 				if response != "ran" && response != "skipped" {
-					t.Errorf("%v: got %q, want ran or skipped", request, response)
+					t.Errorf("the response to the request %v is %q, want \"ran\" or \"skipped\"", request, response)
 				}
 				return response == "ran"
 			}

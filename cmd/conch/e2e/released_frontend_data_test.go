@@ -95,11 +95,12 @@ func releasedFrontendData(t *testing.T, r released.Release) {
 				return strings.Contains(mustRun(t, binary, n, "--cell "+frontendCell+" status --check"), "--zookeeper-addresses off")
 			}
 			if got, want := hasNote(), r.Level < 5; got != want {
-				t.Errorf("the status has a note about /zookeeper/config: %v, want %v", got, want)
+				t.Errorf("conch status --check has %s about --zookeeper-addresses, want %s",
+					choose(got, "a note", "no note"), choose(want, "a note", "no note"))
 			}
 			mustRun(t, binary, n, "--cell "+frontendCell+" settings --zookeeper-addresses off")
 			if hasNote() {
-				t.Error("the note about /zookeeper/config stays after the setting is turned off")
+				t.Error("conch status --check still suggests --zookeeper-addresses off after that was set, want no such note")
 			}
 		})
 	}
@@ -144,7 +145,7 @@ func forceSnapshot(t *testing.T, c *cluster.Cluster, cell string) {
 		if written < 20 { // a node takes a snapshot after 16 MiB of entries
 			cluster.MustPut(t, client, "filler", make([]byte, 1<<20))
 		} else if !sleepContext(ctx, 20*time.Millisecond) {
-			t.Fatalf("cell %s has no new snapshot beside %q", cell, before)
+			t.Fatalf("timed out waiting for a new snapshot of cell %s; its snapshots are still %q", cell, before)
 		}
 	}
 }
@@ -295,7 +296,8 @@ func (f *frontends) compareReads(want, got []frontendRead) {
 	f.t.Helper()
 	for i, w := range want {
 		if !containsJSON(got[i].response, w.response) {
-			f.t.Errorf("%s: got %s, the release returned %s", w.request, toJSON(got[i].response), toJSON(w.response))
+			f.t.Errorf("%s: the response is %s, want all values of the release's response %s",
+				w.request, toJSON(got[i].response), toJSON(w.response))
 		}
 	}
 }
@@ -329,7 +331,7 @@ func (f *frontends) httpRequest(method, path, body string, status int) string {
 	text, err := io.ReadAll(response.Body)
 	must(f.t, err)
 	if response.StatusCode != status {
-		f.t.Fatalf("%s %s: status %d, want %d: %.500s", method, path, response.StatusCode, status, text)
+		f.t.Fatalf("%s %s returned status %d, want %d: %.500s", method, path, response.StatusCode, status, text)
 	}
 	return string(text)
 }

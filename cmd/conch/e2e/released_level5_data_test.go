@@ -38,7 +38,7 @@ func releasedHandlesResizesAndPauses(t *testing.T, r released.Release) {
 		t.Helper()
 		u.runCommand(words, more...)
 		if got := u.results[len(u.results)-1]; got.code != code {
-			t.Fatalf("%s: exit code %d, want %d: %v", words, got.code, code, got.output)
+			t.Fatalf("conch %s exited with code %d, want %d: %v", words, got.code, code, got.output)
 		}
 	}
 	cells := []string{"default", "billing"}
@@ -67,7 +67,7 @@ func releasedHandlesResizesAndPauses(t *testing.T, r released.Release) {
 			expect(0, in+"once job --every 1s -- false") // a paused job does not run
 			expect(1, in+"locks show render")
 			if said := string(toJSON(u.results[len(u.results)-1].output)); !strings.Contains(said, "resized to a capacity of 1") {
-				t.Errorf("cell %s has lost the resize: %s", cell, said)
+				t.Errorf("conch locks show render in cell %s printed %s, want it to contain \"resized to a capacity of 1\"", cell, said)
 			}
 		}
 	}

@@ -82,7 +82,7 @@ func (u *scriptUser) level4Routes() {
 		session)["token"]
 	cycle := u.postJSON("Acquire", `{"session": %q, "sequence": 2, "items": [{"name": "v/1"}], "under": [%q]}`, session, token)
 	if cycle["code"] != "DEADLOCK" {
-		u.t.Fatalf("a claim for the caller's own lock got %v, want DEADLOCK", cycle)
+		u.t.Fatalf("a request for a lock that the caller already holds returned %v, want the code DEADLOCK", cycle)
 	}
 	u.postJSON("Proclaim", `{"session": %q, "sequence": 3, "name": "v/1", "token": %q, "value": "Yg==", "lock": true}`, session, token)
 	u.postJSON("Release", `{"session": %q, "sequence": 4, "name": "v/1", "token": %q}`, session, token)

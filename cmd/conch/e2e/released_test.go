@@ -19,9 +19,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestReleasedScripts checks that a script that was written for a released conch sees the same exit codes and the same
-// JSON when the command-line binary, the server or both are the current version.
-func TestReleasedScripts(t *testing.T) {
+// TestReleasedScriptsGetSameExitCodesAndJSONFromCurrentVersion checks that a script that was written for a released conch sees the same
+// exit codes and the same JSON when the command-line binary, the server or both are the current version.
+func TestReleasedScriptsGetSameExitCodesAndJSONFromCurrentVersion(t *testing.T) {
 	t.Parallel()
 	for _, r := range released.All {
 		t.Run(r.Commit, func(t *testing.T) {
@@ -290,8 +290,9 @@ func fieldNames(t *testing.T, root string) []string {
 	return slices.Compact(out)
 }
 
-// TestFindDifferences checks that findDifferences reports missing and changed values at any depth, and ignores added fields.
-func TestFindDifferences(t *testing.T) {
+// TestFindDifferencesReportsChangesAndIgnoresAddedFields checks that findDifferences reports missing and changed values at any depth, and
+// ignores added fields.
+func TestFindDifferencesReportsChangesAndIgnoresAddedFields(t *testing.T) {
 	then := parseJSONLines([]byte(`{"locks":[{"name":"a","mode":"shared","token":5}],"more":false}`))
 	for now, want := range map[string]string{
 		`{"locks":[{"name":"a","mode":"shared","token":7,"new":1}],"more":false,"new":1}`: "",

@@ -53,7 +53,7 @@ var latentFaults = []latentFault{
 	{name: "corrupt-snapshot", plant: func(d *restartDrill) {
 		files, err := filepath.Glob(filepath.Join(d.bad.Data, "cells", "*", "snapshots", "*.snap"))
 		if len(files) == 0 {
-			d.t.Fatalf("%s has no snapshot: %v", d.bad.Name, err)
+			d.t.Fatalf("%s has no snapshot file (glob error: %v), want at least one", d.bad.Name, err)
 		}
 		for _, name := range files {
 			content, err := os.ReadFile(name)
@@ -266,10 +266,10 @@ func (d *restartDrill) checkLocks() {
 			_, err = h.client.ShowLock(ctx, "held") // new locks are rejected by design, but a linearizable read needs the quorum too
 		}
 		if err != nil {
-			d.t.Fatalf("after the loop has stopped %v, cell %s grants no lock: %v", d.restarted, h.cell, err)
+			d.t.Fatalf("after the restart loop stopped the nodes %v, a lock request in cell %s failed: %v", d.restarted, h.cell, err)
 		}
 		if err := context.Cause(h.lock.Context()); err != nil {
-			d.t.Fatalf("after the loop has stopped %v, the lock in cell %s is lost: %v", d.restarted, h.cell, err)
+			d.t.Fatalf("after the restart loop stopped the nodes %v, the holder in cell %s lost its lock: %v", d.restarted, h.cell, err)
 		}
 	}
 }

@@ -20,9 +20,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-// TestNoSecretLeaks gives a cluster of real processes three secrets: an access token, a private key and the value of a
-// key. It uses them correctly and incorrectly, and searches all output for them.
-func TestNoSecretLeaks(t *testing.T) {
+// TestSecretsDoNotAppearInLogsMetricsOrCommandOutput gives a cluster of real processes three secrets: an access token, a private key and
+// the value of a key. It uses them correctly and incorrectly, and searches all output for them.
+func TestSecretsDoNotAppearInLogsMetricsOrCommandOutput(t *testing.T) {
 	requireShell(t)
 	t.Parallel()
 	ca := &testCA{t: t, dir: t.TempDir()}
@@ -60,7 +60,7 @@ func TestNoSecretLeaks(t *testing.T) {
 		out, err := command(credential, stdin, args...).CombinedOutput()
 		outputs["conch "+strings.Join(args, " ")] = out
 		if (err != nil) != fails {
-			t.Fatalf("conch %q ended with %v; want a failure: %t\n%s", args, err, fails, out)
+			t.Fatalf("conch %q ended with error %v, want %s; it printed:\n%s", args, err, choose(fails, "an error", "no error"), out)
 		}
 	}
 	run(false, "", "", "auth", "enable", "--now", "--out", "admin.token")

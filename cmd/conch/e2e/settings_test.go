@@ -37,7 +37,7 @@ func TestSettingsReachAllNodesAndSurviveRestart(t *testing.T) {
 		err = cluster.Put(timeoutContext(t, 30*time.Second), client, fmt.Sprint("k", i), make([]byte, 500<<10))
 	}
 	if !errors.Is(err, sdk.ErrNoSpace) {
-		t.Fatalf("the writes that fill the quota ended with %v, want ErrNoSpace", err)
+		t.Fatalf("the writes that fill the quota ended with error %v, want ErrNoSpace", err)
 	}
 	for _, want := range []string{"until it is below 3.8 MiB", "conch settings"} {
 		if !strings.Contains(err.Error(), want) {

@@ -156,11 +156,12 @@ func TestShardWorkersNeedPermissionInAuthenticatedCell(t *testing.T) {
 
 	denied := runConch(t.Context(), g.dir, g.env, strings.Fields("elect other --shards 2 --credential-file worker.token -- true")...)
 	if denied.code == 0 || !strings.Contains(denied.errors, "other/workers") {
-		t.Errorf("a worker without permission exited with %d and printed %q, want an error about other/workers", denied.code, denied.errors)
+		t.Errorf("a worker without permission exited with code %d and printed %q, want a failure that names other/workers",
+			denied.code, denied.errors)
 	}
 }
 
-func TestShardsWithReleasedServer(t *testing.T) {
+func TestShardsMoveBetweenWorkersOnReleasedServer(t *testing.T) {
 	tier.Require(t, tier.Full, "it builds a release")
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{Binary: released.Newest().NeedProgram(t), Dir: t.TempDir()})
@@ -170,7 +171,7 @@ func TestShardsWithReleasedServer(t *testing.T) {
 	newShardGroup(t, c).checkJoinAndStop()
 }
 
-func TestShardsBeyondAQuotaCauseAWarning(t *testing.T) {
+func TestStatusWarnsOfShardsLeftUnownedByLockQuota(t *testing.T) {
 	tier.Require(t, tier.Full, "it waits for a warning and a backoff")
 	t.Parallel()
 	g := newShardGroup(t, startSingleNode(t))
@@ -189,7 +190,7 @@ func TestShardsBeyondAQuotaCauseAWarning(t *testing.T) {
 	g.startWorker("b", 4, "--credential-file", "large.token")
 	g.awaitOwners("a", "b", "b", "b")
 	if status := g.conch("status"); strings.Contains(status, "team/orders") {
-		t.Errorf("all shards have an owner, but conch status mentions the group:\n%s", status)
+		t.Errorf("conch status mentions team/orders although all its shards have an owner, want no warning:\n%s", status)
 	}
 }
 
@@ -206,7 +207,8 @@ func TestShardThatIgnoresSIGTERMIsKilledBeforeItMoves(t *testing.T) {
 	g.awaitLog("a", "killed sh after --kill-after 200ms")
 	for shard, old := range before {
 		if got, want := g.isRunning(old.child), g.command(shard).worker == "a"; got != want {
-			t.Errorf("shard %d: the child of the first command is running: %v, want %v", shard, got, want)
+			t.Errorf("shard %d: the child process of the first command is %s, want it %s",
+				shard, choose(got, "running", "gone"), choose(want, "running", "gone"))
 		}
 	}
 }
@@ -280,7 +282,7 @@ func TestUnhealthyWorkerGivesUpItsShards(t *testing.T) {
 	g.awaitOwners("a", "a")
 }
 
-func TestShardsRejectsInvalidFlags(t *testing.T) {
+func TestElectWithShardsRejectsInvalidFlags(t *testing.T) {
 	tier.Require(t, tier.CI, "it starts a node and several workers")
 	t.Parallel()
 	env := newShardGroup(t, startSingleNode(t)).env
@@ -296,7 +298,7 @@ func TestShardsRejectsInvalidFlags(t *testing.T) {
 	} {
 		got := runConch(timeoutContext(t, time.Minute), "", env, strings.Fields("elect "+line)...)
 		if got.code == 0 || !strings.Contains(got.errors, want) {
-			t.Errorf("conch elect %s exited with %d and printed %q, want %q", line, got.code, got.errors, want)
+			t.Errorf("conch elect %s exited with code %d and printed %q, want a failure with %q", line, got.code, got.errors, want)
 		}
 	}
 }

@@ -182,7 +182,7 @@ func TestClusterIsRecoveredAtRecoverySiteAfterRegionLoss(t *testing.T) {
 	s.retryUntilAccepted("status --check")
 	s.mustRun("cells create late --quota 16MiB")
 	if nodes := s.listCells()["late"].Nodes; slices.Contains(nodes, "n4") {
-		t.Errorf("a new cell is on %v, want no replica at the recovery site", nodes)
+		t.Errorf("a new cell is on the nodes %v, want no replica on n4 at the recovery site", nodes)
 	}
 	s.mustRun("--cell team kv put before backup")
 	backups := t.TempDir()
@@ -198,7 +198,7 @@ func TestClusterIsRecoveredAtRecoverySiteAfterRegionLoss(t *testing.T) {
 		t.Helper()
 		s.startNodes(n4)
 		if got := strings.TrimSpace(s.mustRun("--cell %s kv get %s", cell, key)); got != "backup" {
-			t.Errorf("cell %s has the value %q for the key %s, want backup", cell, got, key)
+			t.Errorf("cell %s has the value %q for the key %q, want \"backup\"", cell, got, key)
 		}
 		s.mustRun("--cell %s lock job -- true", cell)
 		must(t, n4.Kill())

@@ -60,7 +60,7 @@ func TestLargeWritesOnSlowLinksCauseNoLeaderChangeOrLockLoss(t *testing.T) {
 	enable := s.commandAt(0, "auth", "enable", "--out", "default.token", "--data-dir", s.Nodes()[0].Data)
 	enable.Env = append(enable.Env, "CONCH_ENDPOINTS=")
 	if err := enable.Run(); err != nil {
-		t.Fatalf("conch auth enable: %v: %s", err, enable.Stderr)
+		t.Fatalf("conch auth enable failed: %v: %s", err, enable.Stderr)
 	}
 	s.env = append(s.env, "CONCH_CREDENTIAL_FILE=default.token")
 	s.mustRun("cells create team --quota 16MiB --out team.token")
@@ -93,7 +93,8 @@ func TestLargeWritesOnSlowLinksCauseNoLeaderChangeOrLockLoss(t *testing.T) {
 			t.Errorf("the write at site %d failed: %v: %s", site, err, put.Stderr)
 		}
 		if got := s.mustRun("kv get large"); !strings.HasPrefix(got, string(value)) {
-			t.Errorf("the key has %d other bytes after the write at site %d, want the written value", len(got), site)
+			t.Errorf("after the write at site %d, conch kv get printed %d bytes that do not begin with the %d bytes written",
+				site, len(got), len(value))
 		}
 	}
 	if got := leaderChanges() - before; got != 0 {

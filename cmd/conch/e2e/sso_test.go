@@ -38,7 +38,7 @@ func TestSSOLoginIsRenewedUntilLogout(t *testing.T) {
 	run := func(want string, args ...string) {
 		t.Helper()
 		if out, err := command(args...).CombinedOutput(); err != nil || !strings.Contains(string(out), want) {
-			t.Fatalf("conch %q printed %q and ended with %v, want %q and no error", args, out, err, want)
+			t.Fatalf("conch %q printed %q and ended with error %v, want output that contains %q and no error", args, out, err, want)
 		}
 	}
 	run("", "auth", "enable", "--now", "--out", "admin.token")
@@ -64,7 +64,8 @@ func TestSSOLoginIsRenewedUntilLogout(t *testing.T) {
 		}
 	}
 	if err := login.Wait(); err != nil || !strings.Contains(out.String(), "logged in as work/ann@work.example") {
-		t.Fatalf("conch login --sso printed %q and ended with %v, want a login as work/ann@work.example; stderr: %s", out, err, said)
+		t.Fatalf("conch login --sso printed %q and ended with error %v, want a login as work/ann@work.example and no error; stderr: %s",
+			out, err, said)
 	}
 	run("work/ann@work.example", "auth", "whoami")
 	run("", "lock", "job", "--", "true")
@@ -83,7 +84,8 @@ func TestSSOLoginIsRenewedUntilLogout(t *testing.T) {
 	run("logged out", "logout")
 	run("anonymous", "auth", "whoami")
 	if p.Revoked == "" || p.Revoked != p.Refresh {
-		t.Errorf("after the logout, the provider has revoked %q, want the refresh token %q", p.Revoked, p.Refresh)
+		t.Errorf("after the logout, the provider has revoked %q and its refresh token is %q, want them equal and not empty",
+			p.Revoked, p.Refresh)
 	}
 	if left, _ := filepath.Glob(filepath.Join(dir, "conch", "logins", "*")); len(left) > 0 {
 		t.Errorf("the saved logins after the logout are %q, want none", left)

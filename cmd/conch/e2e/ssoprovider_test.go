@@ -42,7 +42,7 @@ func startRealProvider(ctx context.Context, t *testing.T, webUI string) *realPro
 	install := exec.CommandContext(ctx, "npm", "install", "--prefix", dir, "--ignore-scripts", "--no-audit",
 		"--no-fund", "oidc-provider@9.16.1")
 	if out, err := install.CombinedOutput(); err != nil {
-		t.Fatalf("npm install: %v\n%s", err, out)
+		t.Fatalf("npm install failed: %v\n%s", err, out)
 	}
 	script, err := os.ReadFile("testdata/oidc-provider.mjs")
 	must(t, err)
@@ -102,7 +102,7 @@ func awaitLine(t *testing.T, out io.Reader, pattern string) []string {
 			return match
 		}
 	}
-	t.Fatalf("no line matches %q: %q", pattern, seen)
+	t.Fatalf("the output ended after the lines %q, want a line that matches %q", seen, pattern)
 	return nil
 }
 
@@ -124,8 +124,9 @@ func fetchBody(
 	return response, text
 }
 
-// TestSSOWithRealOIDCProvider runs single sign-on against oidc-provider, which rotates refresh tokens and revokes a login if one is reused.
-func TestSSOWithRealOIDCProvider(t *testing.T) {
+// TestSSOLoginSurvivesRefreshTokenRotationOfRealOIDCProvider runs single sign-on against oidc-provider, which rotates refresh tokens and
+// revokes a login if one is reused.
+func TestSSOLoginSurvivesRefreshTokenRotationOfRealOIDCProvider(t *testing.T) {
 	tier.Require(t, tier.Full, "installs oidc-provider from npm")
 	requireShell(t)
 	if _, err := exec.LookPath("npm"); err != nil {
@@ -183,8 +184,11 @@ func TestSSOWithRealOIDCProvider(t *testing.T) {
 			})
 		}
 		commands.Wait()
-		if n := p.tokenRequests.Load() - before; n != 1 || t.Failed() {
-			t.Fatalf("four concurrent commands made %d renewals, want 1 and no earlier failure", n)
+		if n := p.tokenRequests.Load() - before; n != 1 {
+			t.Fatalf("four concurrent commands renewed the login %d times, want once", n)
+		}
+		if t.Failed() {
+			t.FailNow()
 		}
 	}
 	must(t, run("auth", "enable", "--now", "--out", "admin"))

@@ -41,7 +41,7 @@ func TestNodeReportsStartupErrors(t *testing.T) {
 		t.Fatal(err)
 	}
 	if code, err := n3.Ended(timeoutContext(t, time.Minute)); code != 0 || err != nil {
-		t.Fatalf("after SIGINT, %s ended with exit code %d, %v, want 0 and no error", n3.Name, code, err)
+		t.Fatalf("after SIGINT, %s ended with exit code %d and error %v, want 0 and no error", n3.Name, code, err)
 	}
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -41,24 +41,25 @@ func TestElectionLeftLeaderlessByFailedHealthCheckIsReported(t *testing.T) {
 	sick.Store(true)
 	<-failed.Done()
 	if err := failed.Resign(ctx); !errors.Is(err, sdk.ErrUnhealthy) {
-		t.Fatalf("Resign after a failed health check = %v, want ErrUnhealthy", err)
+		t.Fatalf("Resign after a failed health check returned error %v, want ErrUnhealthy", err)
 	}
 	const warning = "election orders-db has no leader: its last leader failed its health check"
 	waitFor(t, "conch status to warn about orders-db", func() bool { return strings.Contains(output("status"), warning) })
 	if status := output("status"); strings.Contains(status, "planned") {
-		t.Errorf("a planned stop causes a warning:\n%s", status)
+		t.Errorf("conch status mentions the election \"planned\", want no warning after a voluntary resignation:\n%s", status)
 	}
 	for name, want := range map[string]bool{"planned": false, "orders-db": true} {
 		history := output("elections", "history", name)
 		if !strings.Contains(history, "released") || strings.Contains(history, "after a failed health check") != want {
-			t.Errorf("the history of %s is:\n%s\nwant \"released\", and a mention of a failed health check: %t", name, history, want)
+			t.Errorf("the history of %s is:\n%s\nwant \"released\" and %s of a failed health check",
+				name, history, choose(want, "a mention", "no mention"))
 		}
 	}
 
 	next, err := session.Campaign(ctx, "orders-db", nil)
 	must(t, err)
 	if before := next.Predecessor(); !before.Unhealthy || before.Ended != sdk.ReasonReleased {
-		t.Errorf("the predecessor is %+v, want it unhealthy and released", before)
+		t.Errorf("the previous leader is %+v, want it unhealthy and released", before)
 	}
 	waitFor(t, "the end of the warning", func() bool { return !strings.Contains(output("status"), warning) })
 }

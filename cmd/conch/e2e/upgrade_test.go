@@ -20,11 +20,11 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestRollingUpgradeAndRollbackUnderLoad upgrades three nodes from a release to the current version, one by one, under load and with
-// rollbacks in between. No session may be lost, no request may fail, tokens must increase, and all data that the release wrote must
-// be readable. Then the feature level rises, and the released binary can no longer open the data. If the release has the newest
-// level, all nodes are rolled back instead. A release that supports cells is upgraded with several cells; see upgradeCells.
-func TestRollingUpgradeAndRollbackUnderLoad(t *testing.T) {
+// TestRollingUpgradeAndRollbackUnderLoadLoseNoLocksOrData upgrades three nodes from a release to the current version, one by one, under
+// load and with rollbacks in between. No session may be lost, no request may fail, tokens must increase, and all data that the release
+// wrote must be readable. Then the feature level rises, and the released binary can no longer open the data. If the release has the
+// newest level, all nodes are rolled back instead. A release that supports cells is upgraded with several cells; see upgradeCells.
+func TestRollingUpgradeAndRollbackUnderLoadLoseNoLocksOrData(t *testing.T) {
 	t.Parallel()
 	for _, r := range released.All {
 		t.Run(r.Commit, func(t *testing.T) {
@@ -127,7 +127,7 @@ func replaceBinary(t *testing.T, n *cluster.Node, program string, env ...string)
 		t.Fatal(err)
 	}
 	if code, err := n.Ended(timeoutContext(t, 30*time.Second)); err != nil || code != 0 {
-		t.Fatalf("after SIGTERM, %s ended with exit code %d, %v, want 0 and no error", n.Name, code, err)
+		t.Fatalf("after SIGTERM, %s ended with exit code %d and error %v, want 0 and no error", n.Name, code, err)
 	}
 	n.Binary, n.Env = program, env
 	if err := n.Start(); err != nil {
@@ -155,10 +155,10 @@ func awaitCellLevel(t *testing.T, n *cluster.Node, cell string, level int, waits
 		if err := json.Unmarshal([]byte(o.out), &s); err == nil && s.Level == level && s.LevelWaits == waits {
 			return
 		} else if err == nil {
-			last = fmt.Sprintf("level %d, which waits for %q", s.Level, s.LevelWaits)
+			last = fmt.Sprintf("level %d and LevelWaits %q", s.Level, s.LevelWaits)
 		}
 		if !sleepContext(ctx, 50*time.Millisecond) {
-			t.Fatalf("timed out waiting for cell %s to have level %d, which waits for %q; conch status last reported %s",
+			t.Fatalf("timed out waiting for cell %s to have feature level %d and LevelWaits %q; conch status last reported %s",
 				cell, level, waits, last)
 		}
 	}
@@ -454,6 +454,7 @@ func (l *upgradeLoad) stopAndVerify(t *testing.T) {
 		now[kv.Key] = string(kv.Value)
 	}
 	if !reflect.DeepEqual(now, l.written) {
-		t.Errorf("the cell has %d keys, want exactly the %d written keys with their acknowledged values", len(now), len(l.written))
+		t.Errorf("the cell's keys and values differ from the acknowledged writes: it has %d keys, and %d were written",
+			len(now), len(l.written))
 	}
 }

@@ -84,7 +84,7 @@ func mustRun(t *testing.T, program string, n *cluster.Node, words string, more .
 	cmd.Env, cmd.Stderr = append(cmd.Environ(), "CONCH_ENDPOINTS="+n.Endpoint, "CONCH_TIMEOUT=2m"), &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		t.Fatalf("conch %s: %v: %s%s", strings.Join(args, " "), err, out, &stderr)
+		t.Fatalf("conch %s failed: %v: %s%s", strings.Join(args, " "), err, out, &stderr)
 	}
 	return string(out)
 }

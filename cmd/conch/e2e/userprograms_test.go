@@ -75,7 +75,8 @@ func (l programLanguage) comparePrograms(t *testing.T) {
 			path := filepath.Join(dir, program)
 			got := current.run(t, path)
 			if got.stdout == "" || got.exitCode == 1 { // Both languages exit with 1 after an uncaught exception.
-				t.Fatalf("the current client: %v\nwant some output, and no uncaught exception", got)
+				t.Fatalf("with the current client, the program ended with %v\nwant some output, and no uncaught exception (exit code 1)",
+					got)
 			}
 			for _, version := range slices.Sorted(maps.Keys(runners)) {
 				before, listed := runners[version].run(t, path), intended[program][version]
@@ -83,7 +84,8 @@ func (l programLanguage) comparePrograms(t *testing.T) {
 					t.Errorf("differences.txt lists a difference from %s, but both clients have this outcome: %v", version, got)
 				}
 				if !before.equal(got) && !listed {
-					t.Errorf("the current client: %v\nwant the outcome of %s: %v", got, version, before)
+					t.Errorf("with the current client, the program ended with %v\nwant the outcome with version %s: %v",
+						got, version, before)
 				}
 			}
 			if len(intended[program]) == len(runners) {
@@ -144,10 +146,10 @@ func readDifferences(t *testing.T, path string, programs []string) map[string]ma
 func checkRecordedOutput(t *testing.T, path string, got programOutcome) {
 	want, err := os.ReadFile(path)
 	if err != nil {
-		t.Fatalf("a program that differs from every release needs its expected output: %v\nthe current client: %v", err, got)
+		t.Fatalf("reading the expected output of a program that differs from every release failed: %v\nthe program ended with %v", err, got)
 	}
 	if got.stdout != string(want) {
-		t.Errorf("the current client: %v\nwant the output in %s:\n%s", got, filepath.Base(path), want)
+		t.Errorf("with the current client, the program ended with %v\nwant the output in %s:\n%s", got, filepath.Base(path), want)
 	}
 }
 

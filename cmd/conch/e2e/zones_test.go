@@ -87,7 +87,8 @@ func (z *zonedCluster) waitForCheck(code int, text string) {
 		return o.code == code && strings.Contains(strings.Join(strings.Fields(o.out), " "), text)
 	})
 	if !matches {
-		z.t.Fatalf("conch status --check has exit code %d, want %d and %q:\n%s%s", o.code, code, text, o.out, o.errors)
+		z.t.Fatalf("conch status --check exited with code %d, want %d and output that contains %q; it printed:\n%s%s",
+			o.code, code, text, o.out, o.errors)
 	}
 }
 
@@ -126,8 +127,9 @@ func TestEveryCellGrantsLocksAfterLossOfAnyOneZone(t *testing.T) {
 	z.waitForCheck(1, "would lose quorum without zone a")
 }
 
-// TestLeaderReturnsToLeaderZone checks that the leaders of all cells leave the leader zone only while that zone is down.
-func TestLeaderReturnsToLeaderZone(t *testing.T) {
+// TestRaftLeadersReturnToPreferredZoneAfterItsOutage checks that the leaders of all cells leave the leader zone only while that zone is
+// down.
+func TestRaftLeadersReturnToPreferredZoneAfterItsOutage(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for leadership transfers")
 	t.Parallel()
 	z := newZonedCluster(t, "b", "a", "b", "c")
@@ -169,7 +171,7 @@ func TestMemberZonesSurviveRestartAndWorkWithReleasedNodes(t *testing.T) {
 	must(t, n4.Kill())
 	z.restart(n1)
 	if got := z.statusFrom(n1)["n4"].Zone; got != "a" {
-		t.Fatalf("after its restart, n1 has the zone %q for n4, which is down; want a", got)
+		t.Fatalf("after its restart, n1 reports the zone %q for the stopped node n4, want \"a\"", got)
 	}
 
 	n4.Binary = previous
