@@ -40,7 +40,7 @@ func TestHolderFailsOverToAnotherAddressOfSameDNSName(t *testing.T) {
 				time.Sleep(3 * DefaultTTL)
 				synctest.Wait()
 				if err := l.Err(); err != nil {
-					t.Errorf("the lock was lost: %v", err)
+					t.Errorf("the lock ended with %v, want it to stay held after the failover", err)
 				}
 			})
 		})
@@ -83,13 +83,14 @@ func TestTLSVerifiesHostNameInsteadOfResolvedAddress(t *testing.T) {
 	name := "conch.test:" + port
 	if l := d.dialFirst(t.Context(), []string{name}, d.open); l != nil ||
 		!errors.As(d.failures[name], new(*tls.CertificateVerificationError)) {
-		t.Errorf("got the error %v, want a certificate that is not valid for the name", d.failures[name])
+		t.Errorf("dialing %s: connected = %t with the error %v, want no connection and a CertificateVerificationError",
+			name, l != nil, d.failures[name])
 	}
 }
 
-// TestHolderLeavesCutOffLeaderBehindLoadBalancer checks that a holder is back on a good node with a fifth of its TTL to spare. The
+// TestHolderLeavesPartitionedLeaderBehindLoadBalancer checks that a holder is back on a good node with a fifth of its TTL to spare. The
 // leader has told the client its own address, which must not be tried first, even after the leader has stepped down.
-func TestHolderLeavesCutOffLeaderBehindLoadBalancer(t *testing.T) {
+func TestHolderLeavesPartitionedLeaderBehindLoadBalancer(t *testing.T) {
 	hints := []*api.LeaderHint{{Node: "n1:1", Endpoint: "n1:1"}, {}, {Endpoint: "n1:1"}, {}} // An error's hint has no node name.
 	for _, ttl := range []time.Duration{DefaultTTL, DefaultTTL / 2} {
 		for _, disconnects := range []bool{false, true} {
@@ -146,16 +147,16 @@ func TestHolderSkipsLeaderlessNodeAfterHungLeader(t *testing.T) {
 				time.Sleep(ttl)
 				synctest.Wait()
 				if state := s.State(); state != Healthy {
-					t.Errorf("TTL %v, after %v: the session is %v, want %v", ttl, idle, state, Healthy)
+					t.Errorf("TTL %v, leader hung after %v: the session is %v, want %v", ttl, idle, state, Healthy)
 				}
 			})
 		}
 	}
 }
 
-// TestReconnectSoonAcceptsLeaderlessNodeIfOtherNodeHangs checks that a client settles for a node without a leader soon, if the only
+// TestReconnectQuicklyUsesLeaderlessNodeIfOtherNodeHangs checks that a client settles for a node without a leader soon, if the only
 // other candidate hangs.
-func TestReconnectSoonAcceptsLeaderlessNodeIfOtherNodeHangs(t *testing.T) {
+func TestReconnectQuicklyUsesLeaderlessNodeIfOtherNodeHangs(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.withLock(func() { f.nodes["n2:1"].hint, f.nodes["n3:1"].dropsTraffic = &api.LeaderHint{}, true })
 		d, began := newClient(c.cfg).conns.dialer, time.Now()

@@ -20,7 +20,7 @@ func TestBulkSessionRequestsAreConcurrent(t *testing.T) {
 		begin := time.Now()
 		all, err := c.NewSessions(t.Context(), n, WithTTL(time.Minute))
 		if err != nil || len(all) != n {
-			t.Fatalf("NewSessions returned %d sessions and %v, want %d and no error", len(all), err, n)
+			t.Fatalf("NewSessions returned %d sessions and the error %v, want %d sessions and no error", len(all), err, n)
 		}
 		if took := time.Since(begin); took != 3*answer {
 			t.Errorf("NewSessions took %v, want three round trips of %v", took, answer)

@@ -91,6 +91,6 @@ func checkDrain(t *testing.T, f *fakeCell, rival *Client, option CampaignOption,
 	}
 	<-next
 	if time.Since(ended) < delay || time.Since(ended) > delay+slack {
-		t.Errorf("the next leader began after %v, want %v", time.Since(ended), delay)
+		t.Errorf("the next leader began %v after the leadership ended, want %v to %v", time.Since(ended), delay, delay+slack)
 	}
 }

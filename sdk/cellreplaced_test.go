@@ -24,7 +24,7 @@ func (f *fakeCell) checkUntouched(id SessionID) {
 	f.t.Helper()
 	f.withLock(func() {
 		if used := f.used[uint64(id)]; used != nil || f.claimCount(id) != 1 {
-			f.t.Errorf("another client's session %d has %d claims and got the requests %+v, want 1 claim and no requests",
+			f.t.Errorf("another client's session %d has %d locks and got the requests %+v, want 1 lock and no requests",
 				id, f.claimCount(id), used)
 		}
 	})
@@ -91,9 +91,9 @@ func TestHolderGivesUpSessionsInRecreatedCell(t *testing.T) {
 	})
 }
 
-// TestReconnectClosesOnlyOwnExpiredSessions checks that a client that reconnects closes a session that expired during the outage, but
-// does not close another client's session with the same ID.
-func TestReconnectClosesOnlyOwnExpiredSessions(t *testing.T) {
+// TestReconnectClosesExpiredSessionUnlessItsIDWasReused checks that a client that reconnects closes a session that expired during the
+// outage, but does not close another client's session with the same ID.
+func TestReconnectClosesExpiredSessionUnlessItsIDWasReused(t *testing.T) {
 	for _, same := range []bool{true, false} {
 		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 			s := mustOpenSession(t, c)
@@ -120,9 +120,9 @@ func TestReconnectClosesOnlyOwnExpiredSessions(t *testing.T) {
 	}
 }
 
-// TestRecreatedCellMayReuseSessionID checks that a client can open a session in a recreated cell that reuses the ID of one of the
-// client's old sessions.
-func TestRecreatedCellMayReuseSessionID(t *testing.T) {
+// TestNewSessionWorksIfRecreatedCellReusesOldSessionID checks that a client can open a session in a recreated cell that reuses the ID of
+// one of the client's old sessions.
+func TestNewSessionWorksIfRecreatedCellReusesOldSessionID(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		old := mustOpenSession(t, c)
 		whileDisconnected(f, 0, func() {
@@ -149,9 +149,9 @@ func TestRecreatedCellMayReuseSessionID(t *testing.T) {
 	})
 }
 
-// TestDeadlineIsNotExtendedBeforeReattach checks that after a reconnect, only the response to AttachSession confirms a session. Until
-// that response arrives, the session's deadline is not extended.
-func TestDeadlineIsNotExtendedBeforeReattach(t *testing.T) {
+// TestSessionDeadlineIsNotExtendedUntilReattachSucceeds checks that after a reconnect, only the response to AttachSession confirms a
+// session. Until that response arrives, the session's deadline is not extended.
+func TestSessionDeadlineIsNotExtendedUntilReattachSucceeds(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c, WithTTL(10*time.Second))
 		held := mustLock(t, s, "job")
@@ -171,13 +171,13 @@ func TestDeadlineIsNotExtendedBeforeReattach(t *testing.T) {
 		if late := time.Since(deadline); late < 0 || late > time.Millisecond {
 			t.Errorf("the lock ended %v after the session's deadline, want 0 to 1ms", late)
 		}
-		wantError(t, "a request", <-asked, ErrSessionExpired)
+		wantError(t, "the pending Lock", <-asked, ErrSessionExpired)
 	})
 }
 
-// TestSessionReattachesToOlderServer checks that a client can reattach its sessions to a server of an earlier release, which does not
+// TestLockSurvivesReconnectsToOlderServer checks that a client can reattach its sessions to a server of an earlier release, which does not
 // compare nonces.
-func TestSessionReattachesToOlderServer(t *testing.T) {
+func TestLockSurvivesReconnectsToOlderServer(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.actsAsReleased = true
 		held := mustLock(t, mustOpenSession(t, c), "job")

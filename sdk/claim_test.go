@@ -31,9 +31,10 @@ func whileDisconnected(f *fakeCell, d time.Duration, do func()) {
 	f.restoreNodes()
 }
 
-// TestReconnectReportsEndedQueuedClaims checks that after a reconnect, the client asks what happened to its queued claims. The attach
-// response lists only the claims that still exist, so it does not mention a claim that ended before the client saw a grant.
-func TestReconnectReportsEndedQueuedClaims(t *testing.T) {
+// TestReconnectReportsLockWaitsThatEndedWhileDisconnected checks that after a reconnect, the client asks what happened to its queued
+// claims. The attach response lists only the claims that still exist, so it does not mention a claim that ended before the client saw a
+// grant.
+func TestReconnectReportsLockWaitsThatEndedWhileDisconnected(t *testing.T) {
 	t.Run("wait timed out", func(t *testing.T) {
 		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 			a, b := mustOpenSession(t, c), mustOpenSession(t, c)
@@ -46,7 +47,7 @@ func TestReconnectReportsEndedQueuedClaims(t *testing.T) {
 				t.Errorf("Lock reported the timeout after %v, want at most 10s", took)
 			}
 			if held.Err() != nil || b.Err() != nil {
-				t.Errorf("the held lock has the error %v and the waiter's session %v, want no errors", held.Err(), b.Err())
+				t.Errorf("the held lock has the error %v and the waiter's session has the error %v, want no errors", held.Err(), b.Err())
 			}
 		})
 	})
@@ -62,15 +63,15 @@ func TestReconnectReportsEndedQueuedClaims(t *testing.T) {
 			err := <-got
 			wantError(t, "Lock", err, ErrBroken)
 			if err == nil || !strings.Contains(err.Error(), "the second, too") {
-				t.Errorf("Lock returned %v, want the reason of the second break", err)
+				t.Errorf("Lock returned the error %v, want one with the reason of the second break, \"the second, too\"", err)
 			}
 		})
 	})
 }
 
-// TestReconnectDetectsLostLockEvenIfListingClaimsFails checks that the client detects a grant that ended while it was disconnected,
+// TestReconnectDetectsLostLocksEvenIfSessionAttachFails checks that the client detects a grant that ended while it was disconnected,
 // even if the request that lists the session's claims fails, for example because the response is too large.
-func TestReconnectDetectsLostLockEvenIfListingClaimsFails(t *testing.T) {
+func TestReconnectDetectsLostLocksEvenIfSessionAttachFails(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s, other := mustOpenSession(t, c), mustOpenSession(t, c)
 		gone, stays := mustLock(t, s, "gone"), mustLock(t, s, "stays")
@@ -96,9 +97,9 @@ func TestReconnectDetectsLostLockEvenIfListingClaimsFails(t *testing.T) {
 			}
 		})
 		time.Sleep(5 * time.Second)
-		wantError(t, "broken", broken.Err(), ErrBroken)
-		wantError(t, "leads", leads.Err(), ErrTransferred)
-		wantError(t, "gone", gone.Err(), ErrBroken)
+		wantError(t, "the lock named broken", broken.Err(), ErrBroken)
+		wantError(t, "the transferred leadership", leads.Err(), ErrTransferred)
+		wantError(t, "the lock named gone", gone.Err(), ErrBroken)
 		if unsure.Err() == nil {
 			t.Error("the lock that could not be confirmed has no error, want it to be lost")
 		}
@@ -195,16 +196,16 @@ func TestStaleGrantFromLaggingNodeIsIgnored(t *testing.T) {
 				})
 				err := <-got
 				if late == nil {
-					t.Fatal("setup: the cell sent no claim event to replay")
+					t.Fatal("setup: the cell sent no grant event, want one to replay")
 				}
 				if listed == 0 {
-					t.Fatal("setup: no node listed the session's claims")
+					t.Fatal("setup: no node got an AttachSession request, want at least one")
 				}
 				if told == 0 {
 					t.Fatal("setup: no lagging node sent the stale grant")
 				}
 				if err == nil {
-					t.Fatal("the client accepted a grant that the list of claims had shown to be gone")
+					t.Fatal("the call succeeded with a stale grant from a lagging node, want ErrBroken")
 				}
 				wantError(t, what, err, ErrBroken)
 				if errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), reason) {

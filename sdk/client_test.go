@@ -74,7 +74,11 @@ func timeoutContext(t *testing.T, d time.Duration) context.Context {
 func wantError(t *testing.T, what string, err, target error) {
 	t.Helper()
 	if !errors.Is(err, target) {
-		t.Errorf("%s: got the error %v, want %v", what, err, target)
+		if target == nil {
+			t.Errorf("%s: got the error %q, want no error", what, err)
+		} else {
+			t.Errorf("%s: got the error %v, want %q", what, err, target)
+		}
 	}
 }
 
@@ -110,7 +114,7 @@ func TestDialReportsWhyEachEndpointFailed(t *testing.T) {
 		wantError(t, "Dial", err, ErrUnreachable)
 		wantError(t, "Dial", err, context.DeadlineExceeded)
 		if took := time.Since(start); took != 5*time.Second {
-			t.Errorf("Dial took %v, want the dial timeout", took)
+			t.Errorf("Dial took %v, want the dial timeout of 5s", took)
 		}
 		for _, part := range []string{"n1:1: connection refused", "n2:1: no response", "n3:1: connection refused"} {
 			if !strings.Contains(err.Error(), part) {
@@ -119,7 +123,7 @@ func TestDialReportsWhyEachEndpointFailed(t *testing.T) {
 		}
 		var u *UnreachableError
 		if !errors.As(err, &u) || len(u.Attempts) != 3 {
-			t.Errorf("Dial returned the UnreachableError %+v, want one with three attempts", u)
+			t.Errorf("Dial returned the error %v, want an UnreachableError with three attempts", err)
 		}
 		f.wg.Wait()
 	})
@@ -142,7 +146,7 @@ func TestDialRejectsInvalidConfigs(t *testing.T) {
 	}
 }
 
-func TestLockAndUnlock(t *testing.T) {
+func TestLockIsExclusiveUntilUnlockOrSessionClose(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		a := mustLock(t, s, "job")
@@ -183,7 +187,7 @@ func TestLockAndUnlock(t *testing.T) {
 		wantError(t, "the released lock", a.Err(), ErrReleased)
 		wantError(t, "the released lock's context", context.Cause(a.Context()), ErrReleased)
 		if err := a.Unlock(t.Context()); err != nil {
-			t.Errorf("a second Unlock: %v", err)
+			t.Errorf("a second Unlock returned %v, want no error", err)
 		}
 		if err := s.Close(t.Context()); err != nil {
 			t.Error(err)
@@ -232,17 +236,17 @@ func TestCancelledLockLeavesNoWaiter(t *testing.T) {
 				wantError(t, "Lock", err, context.DeadlineExceeded)
 				time.Sleep(5 * time.Second)
 				if h, w := f.queueSizes("job"); h != 1 || w != 0 {
-					t.Errorf("%d holders, %d waiters; want the first holder alone", h, w)
+					t.Errorf("after the second Lock was cancelled, the lock has %d holders and %d waiters, want 1 and 0", h, w)
 				}
 				if err := held.Unlock(t.Context()); err != nil {
 					t.Error(err)
 				}
 				if h, w := f.queueSizes("job"); h+w != 0 {
-					t.Errorf("%d holders, %d waiters; want none", h, w)
+					t.Errorf("after Unlock, the lock has %d holders and %d waiters, want none", h, w)
 				}
 				c.mu.Lock()
 				defer c.mu.Unlock()
-				wantEqual(t, "claims left in the session", len(s.claims.bySequence), 0)
+				wantEqual(t, "lock requests left in the session", len(s.claims.bySequence), 0)
 				wantEqual(t, "pending calls", len(c.calls.pending), 0)
 				wantEqual(t, "the last acknowledged sequence number", s.sequences.acked, s.sequences.lastAssigned)
 			})
@@ -250,7 +254,7 @@ func TestCancelledLockLeavesNoWaiter(t *testing.T) {
 	}
 }
 
-func TestLockWaitTimesOutInTheCell(t *testing.T) {
+func TestLockWithWaitLimitFailsWithErrWaitTimedOut(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		mustLock(t, s, "job")
@@ -263,7 +267,7 @@ func TestLockWaitTimesOutInTheCell(t *testing.T) {
 	})
 }
 
-func TestWaitingClaimSurvivesReconnect(t *testing.T) {
+func TestWaiterGetsLockGrantedWhileDisconnected(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		a := mustLock(t, s, "job")
@@ -285,7 +289,7 @@ func TestWaitingClaimSurvivesReconnect(t *testing.T) {
 		f.breakConnections("n1:1")
 		synctest.Wait()
 		if s.State() != Jeopardy || a.Err() != nil {
-			t.Errorf("state %v, lock %v while disconnected; want jeopardy, and still held", s.State(), a.Err())
+			t.Errorf("while disconnected, the session is %v and the lock has the error %v, want jeopardy and no error", s.State(), a.Err())
 		}
 		f.withLock(func() {
 			f.breakLock("job", "it hung")
@@ -307,7 +311,7 @@ func TestWaitingClaimSurvivesReconnect(t *testing.T) {
 	})
 }
 
-func TestUnlockContinuesAfterItsContextEnds(t *testing.T) {
+func TestUnlockCanBeRetriedAfterItTimesOut(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		l := mustLock(t, s, "job")
@@ -324,7 +328,7 @@ func TestUnlockContinuesAfterItsContextEnds(t *testing.T) {
 		}
 		f.setHook("n1:1", nil)
 		if err := l.Unlock(t.Context()); err != nil {
-			t.Errorf("the second Unlock: %v", err)
+			t.Errorf("the second Unlock returned %v, want no error", err)
 		}
 		if h, _ := f.queueSizes("job"); h != 0 {
 			t.Errorf("the lock has %d holders after the second Unlock, want 0", h)
@@ -332,8 +336,9 @@ func TestUnlockContinuesAfterItsContextEnds(t *testing.T) {
 	})
 }
 
-// TestLostRequestIsResentOnLiveConnection checks that the client resends a request that a node has lost while the connection stayed open.
-func TestLostRequestIsResentOnLiveConnection(t *testing.T) {
+// TestLostRequestIsResentWithoutConnectionFailure checks that the client resends a request that a node has lost while the connection stayed
+// open.
+func TestLostRequestIsResentWithoutConnectionFailure(t *testing.T) {
 	for name, endpoints := range map[string]int{"one node": 1, "three": 3} {
 		t.Run(name, func(t *testing.T) {
 			withFakeCell(t, func(c *Config) { c.Endpoints = c.Endpoints[:endpoints] }, func(t *testing.T, f *fakeCell, c *Client) {
@@ -348,14 +353,14 @@ func TestLostRequestIsResentOnLiveConnection(t *testing.T) {
 					t.Errorf("Unlock with a lost request took %v, want 20s to 22s", took)
 				}
 				if h, _ := f.queueSizes("job"); h != 0 || s.Err() != nil {
-					t.Errorf("the lock has %d holders and the session the error %v, want 0 and no error", h, s.Err())
+					t.Errorf("the lock has %d holders and the session has the error %v, want 0 holders and no error", h, s.Err())
 				}
 			})
 		})
 	}
 }
 
-func TestUnknownOutcomeIsReportedAndNotRetried(t *testing.T) {
+func TestWriteIsRetriedOnlyIfItCannotTakeEffectTwice(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		l := mustLock(t, s, "job")
@@ -372,7 +377,7 @@ func TestUnknownOutcomeIsReportedAndNotRetried(t *testing.T) {
 			return r.GetTxn() != nil
 		}))
 		if _, err := c.Put(t.Context(), "k", []byte("v")); err != nil {
-			t.Errorf("Put: %v", err)
+			t.Errorf("Put after a definite NO_LEADER rejection returned %v, want a successful retry", err)
 		}
 		// The client does not retry after a rejection without that guarantee.
 		f.setHook("n2:1", faultOnNth(1, fault{refuse: &api.Error{Code: api.Code_NO_LEADER}}, func(r *api.Request) bool {
@@ -384,7 +389,7 @@ func TestUnknownOutcomeIsReportedAndNotRetried(t *testing.T) {
 		rises := &api.Error{Code: api.Code_NOT_ENABLED, Definite: true, RetryAfterMs: 100}
 		f.setHook("n2:1", faultOnNth(1, fault{refuse: rises}, func(r *api.Request) bool { return r.GetTxn() != nil }))
 		if _, err := c.Put(t.Context(), "k", []byte("v")); err != nil {
-			t.Errorf("Put: %v", err)
+			t.Errorf("Put after a temporary NOT_ENABLED rejection returned %v, want a successful retry", err)
 		}
 		f.setHook("n2:1", faultOnNth(1, fault{refuse: &api.Error{Code: api.Code_NOT_ENABLED, Definite: true}}, func(r *api.Request) bool {
 			return r.GetTxn() != nil
@@ -395,7 +400,7 @@ func TestUnknownOutcomeIsReportedAndNotRetried(t *testing.T) {
 		f.setHook("n2:1", faultOnNth(1, fault{loseReply: true, kill: true}, func(r *api.Request) bool { return r.GetTxn() != nil }))
 		before := f.requestCount("txn")
 		if _, err := s.Txn(t.Context(), Txn{Then: []Op{PutOp("k", []byte("w"))}}); err != nil {
-			t.Errorf("Txn: %v", err)
+			t.Errorf("a session's Txn with a lost response returned %v, want a successful retry", err)
 		}
 		if n := f.requestCount("txn") - before; n != 1 {
 			t.Errorf("the transaction took effect %d times, want once", n)
@@ -403,7 +408,7 @@ func TestUnknownOutcomeIsReportedAndNotRetried(t *testing.T) {
 	})
 }
 
-func TestTimeoutAfterRejectionsReportsErrNoLeader(t *testing.T) {
+func TestTimeoutOnLeaderlessNodeReportsErrNoLeader(t *testing.T) {
 	withFakeCell(t, func(c *Config) { c.Endpoints = c.Endpoints[:1] }, func(t *testing.T, f *fakeCell, c *Client) {
 		f.setHook("n1:1", func(r *api.Request) fault {
 			return fault{refuse: &api.Error{Code: api.Code_NO_LEADER, Message: "no leader", Definite: true}}
@@ -415,9 +420,9 @@ func TestTimeoutAfterRejectionsReportsErrNoLeader(t *testing.T) {
 	})
 }
 
-// TestRejectedRetryIsReportedAsUnknownOutcome checks that the rejection of a retry is reported as an unknown outcome. The first attempt
-// took effect and its response was lost, so the rejection does not prove that nothing happened.
-func TestRejectedRetryIsReportedAsUnknownOutcome(t *testing.T) {
+// TestRejectedRetryAfterLostResponseIsNotDefiniteFailure checks that the rejection of a retry is reported as an unknown outcome. The first
+// attempt took effect and its response was lost, so the rejection does not prove that nothing happened.
+func TestRejectedRetryAfterLostResponseIsNotDefiniteFailure(t *testing.T) {
 	withFakeCell(t, func(c *Config) { c.Endpoints = c.Endpoints[:1] }, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		first := true
@@ -470,7 +475,7 @@ func TestClientFailsOverFromSilentNode(t *testing.T) {
 		start := time.Now()
 		mustLock(t, s, "job")
 		if took := time.Since(start); took != 2*minStallTimeout+recoveryGrace {
-			t.Errorf("a lock took %v with a silent node, want the time of a failed quorum check", took)
+			t.Errorf("Lock took %v with a silent node, want %v, the time of a failed quorum check", took, 2*minStallTimeout+recoveryGrace)
 		}
 	})
 }
@@ -482,7 +487,7 @@ func TestTimeoutErrorNamesMissingLeader(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
 			_, err := c.Get(ctx, "key")
-			wantError(t, "get", err, context.DeadlineExceeded)
+			wantError(t, "Get", err, context.DeadlineExceeded)
 			return err
 		}
 		silent := func(r *api.Request) fault { return fault{lose: r.GetRange() != nil} }
@@ -490,7 +495,7 @@ func TestTimeoutErrorNamesMissingLeader(t *testing.T) {
 			f.setHook(endpoint, silent)
 		}
 		if err := ask(); strings.Contains(err.Error(), "leader") {
-			t.Errorf("before any leader hint, Get returned %q, want an error that mentions no leader", err)
+			t.Errorf("before any leader hint, Get returned %q, want an error without the word \"leader\"", err)
 		}
 		f.withLock(func() {
 			for _, n := range f.nodes {

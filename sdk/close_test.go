@@ -50,9 +50,9 @@ func TestCloseKeepsLeadershipWhileLeadCallbackRuns(t *testing.T) {
 	}
 }
 
-// TestCloseKeepsOnlyLocksOfRunningCallbacks checks that a function that does not return in time keeps only its own lock, and that Close
-// releases the other locks.
-func TestCloseKeepsOnlyLocksOfRunningCallbacks(t *testing.T) {
+// TestCloseReleasesAllLocksExceptThoseOfRunningCallbacks checks that a function that does not return in time keeps only its own lock, and
+// that Close releases the other locks.
+func TestCloseReleasesAllLocksExceptThoseOfRunningCallbacks(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		for name, drain := range map[string]time.Duration{"quick": 0, "slow": time.Minute} {
 			go c.Do(t.Context(), name, func(ctx context.Context, _ Token) error {
@@ -83,7 +83,8 @@ func TestSessionCloseIsDeferredWhileReentrantCallbackRuns(t *testing.T) {
 		err := c.Do(mustLock(t, s, "a").Context(), "a", func(ctx context.Context, _ Token) error {
 			wantError(t, "Close", s.Close(context.Background()), nil)
 			if holders, _ := f.queueSizes("a"); holders != 1 || ctx.Err() == nil {
-				t.Errorf("while the function runs, got %d holders and the context error %v, want 1 and an error", holders, ctx.Err())
+				t.Errorf("while the function runs, the lock has %d holders and the context has the error %v, want 1 holder and an error",
+					holders, ctx.Err())
 			}
 			return nil
 		}, Reentrant())
@@ -107,7 +108,7 @@ func TestUnlockInFlightDuringCloseCountsAsRelease(t *testing.T) {
 		synctest.Wait()
 		wantError(t, "Close and Unlock", errors.Join(c.Close(), <-unlocked), nil)
 		_, err := next.TryLock(t.Context(), "a")
-		wantError(t, "try", err, nil)
+		wantError(t, "TryLock", err, nil)
 	})
 }
 
@@ -134,7 +135,7 @@ func TestCloseReleasesLocksDespiteSlowResponses(t *testing.T) {
 		time.Sleep(2 * closeGrace)
 		f.withLock(func() { f.nodes["n1:1"].responseDelay = 0 })
 		_, err := next.TryLock(t.Context(), "a")
-		wantError(t, "try", err, nil)
+		wantError(t, "TryLock", err, nil)
 	})
 }
 
@@ -159,6 +160,6 @@ func TestCloseKeepsLockUntilReentrantCallbacksReturn(t *testing.T) {
 		next, closeNext := anotherSession(t, f)
 		defer closeNext()
 		_, err := next.TryLock(t.Context(), "a")
-		wantError(t, "try", err, nil)
+		wantError(t, "TryLock", err, nil)
 	})
 }

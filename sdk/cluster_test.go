@@ -132,7 +132,7 @@ func TestOrOptionGrantsOneFreeLock(t *testing.T) {
 	}, sdk.Or("gpu1")))
 }
 
-func TestDeadlockIsRejectedWithItsCycle(t *testing.T) {
+func TestDeadlockingRequestFailsWithErrorThatListsCycle(t *testing.T) {
 	c := newRealCluster(t)
 	client, importer := c.newSession()
 	_, exporter := c.newSession(sdk.WithLabels(map[string]string{"job": "export"}))
@@ -171,7 +171,7 @@ func TestDeadlockIsRejectedWithItsCycle(t *testing.T) {
 	}
 	c.must(a.Unlock(c.ctx))
 	if <-got == nil {
-		t.Error("the other caller did not get lock a after its release")
+		t.Error("the waiter's Lock of \"a\" failed after the release, want it to get the lock")
 	}
 }
 
@@ -187,7 +187,7 @@ func TestLockValueReachesNextHolder(t *testing.T) {
 	c.must(l.Unlock(c.ctx))
 	l = c.mustLock(s, "import", keepLong)
 	if string(l.Predecessor().Value) != "row 100" {
-		t.Errorf("the session's next tenure has the predecessor %+v, want the value \"row 100\"", l.Predecessor())
+		t.Errorf("after locking again, the predecessor is %+v, want the value \"row 100\"", l.Predecessor())
 	}
 	c.must(l.Proclaim(c.ctx, []byte("row 200")))
 	if info, err := client.ShowLock(c.ctx, "import"); err != nil || string(info.Holders[0].Value) != "row 200" {
@@ -223,7 +223,7 @@ func TestOnlyCurrentHolderOfCachedLockCanMakeFencedWrites(t *testing.T) {
 			"the transaction": direct.Succeeded, "the nested transaction": nested.Results[0].Txn.Succeeded, "CheckToken": check.Current,
 		} {
 			if got != want {
-				t.Errorf("while token %d is current, %s accepts token %d: got %v, want %v", l.Token(), what, token, got, want)
+				t.Errorf("%s with token %d: accepted = %t, want %t, because the current token is %d", what, token, got, want, l.Token())
 			}
 		}
 	}
@@ -232,16 +232,16 @@ func TestOnlyCurrentHolderOfCachedLockCanMakeFencedWrites(t *testing.T) {
 	c.must(err)
 	x := h.Tenures[0]
 	if x.Ended != sdk.ReasonReleased {
-		t.Errorf("the tenure in the history ended as %q, want %q", x.Ended, sdk.ReasonReleased)
+		t.Errorf("the history entry has the end reason %q, want %q", x.Ended, sdk.ReasonReleased)
 	}
 	if x.Token != old.Token() || x.LastToken != l.Token() {
-		t.Errorf("the tenure in the history has the tokens %d to %d, want %d to %d", x.Token, x.LastToken, old.Token(), l.Token())
+		t.Errorf("the history entry has the tokens %d to %d, want %d to %d", x.Token, x.LastToken, old.Token(), l.Token())
 	}
 }
 
-// TestCachedLockReportsLocalWaiters checks that Contended also notifies the holder of a cached lock about waiters in the holder's own
-// session.
-func TestCachedLockReportsLocalWaiters(t *testing.T) {
+// TestContendedFiresForCachedLockWithWaiterInSameSession checks that Contended also notifies the holder of a cached lock about waiters in
+// the holder's own session.
+func TestContendedFiresForCachedLockWithWaiterInSameSession(t *testing.T) {
 	c := newRealCluster(t)
 	client, s := c.newSession()
 	l := c.cacheLock(s, "a")
@@ -254,9 +254,9 @@ func TestCachedLockReportsLocalWaiters(t *testing.T) {
 	}
 }
 
-// TestCachedLocksStayExclusiveUnderFaults has goroutines of several clients use cached locks while clients are partitioned and the
-// leader changes. An exclusive holder must be the only holder, and must have a larger token than all earlier holders.
-func TestCachedLocksStayExclusiveUnderFaults(t *testing.T) {
+// TestCachedLocksStayExclusiveAcrossDisconnectsAndFailover has goroutines of several clients use cached locks while clients are partitioned
+// and the leader changes. An exclusive holder must be the only holder, and must have a larger token than all earlier holders.
+func TestCachedLocksStayExclusiveAcrossDisconnectsAndFailover(t *testing.T) {
 	c := newRealCluster(t, conchtest.Nodes(3))
 	var resources [3]struct {
 		sync.Mutex
@@ -280,13 +280,13 @@ func TestCachedLocksStayExclusiveUnderFaults(t *testing.T) {
 		count := &r.readers
 		r.Lock()
 		if r.writers > 0 {
-			t.Errorf("lock %d: token %d was granted beside %d writers, want none", i, l.Token(), r.writers)
+			t.Errorf("lock %d: token %d was granted while %d writers held the lock, want 0 writers", i, l.Token(), r.writers)
 		}
 		if l.Token() <= r.written {
 			t.Errorf("lock %d: got token %d, want more than the last writer's token %d", i, l.Token(), r.written)
 		}
 		if !reads && r.readers > 0 {
-			t.Errorf("lock %d: exclusive token %d was granted beside %d readers, want none", i, l.Token(), r.readers)
+			t.Errorf("lock %d: exclusive token %d was granted while %d readers held the lock, want 0 readers", i, l.Token(), r.readers)
 		}
 		if !reads && l.Token() <= r.newest {
 			t.Errorf("lock %d: got exclusive token %d, want more than the newest token %d", i, l.Token(), r.newest)
@@ -349,7 +349,7 @@ func BenchmarkKeptLock(b *testing.B) {
 			for b.Loop() {
 				l, err := s.Lock(c.ctx, "a", sdk.KeepFor(d))
 				if err != nil || l.Unlock(c.ctx) != nil {
-					b.Fatalf("Lock or Unlock failed; the error of Lock is %v", err)
+					b.Fatalf("Lock returned the error %v; if that is nil, Unlock failed; want both to succeed", err)
 				}
 			}
 		})

@@ -17,15 +17,15 @@ func delayedSession(t *testing.T, f *fakeCell, late time.Duration, names ...stri
 	cfg := f.clientConfig()
 	cfg.Endpoints = []string{"n2:1"}
 	far, err := Dial(t.Context(), cfg)
-	wantError(t, "dial", err, nil)
+	wantError(t, "Dial", err, nil)
 	s := sessionAllowedToCache(t, f, far, names...)
 	f.withLock(func() { f.nodes["n2:1"].responseDelay = late })
 	return far, s
 }
 
-// TestTryLockGetsIdleLockCachedByDistantClient checks that TryLock or a short wait gets a lock that another client has cached, one round
-// trip later, if and only if the lock is idle.
-func TestTryLockGetsIdleLockCachedByDistantClient(t *testing.T) {
+// TestTryLockGetsLockCachedByHighLatencyClientOnlyIfIdle checks that TryLock or a short wait gets a lock that another client has cached,
+// one round trip later, if and only if the lock is idle.
+func TestTryLockGetsLockCachedByHighLatencyClientOnlyIfIdle(t *testing.T) {
 	const maxGrace = time.Duration(locks.MaxGrace) * time.Microsecond
 	claims := map[string]struct {
 		opts    []LockOption
@@ -46,7 +46,7 @@ func TestTryLockGetsIdleLockCachedByDistantClient(t *testing.T) {
 						near := mustOpenSession(t, c)
 						for _, lock := range []string{"a", "b"} {
 							if l := mustLock(t, far, lock, keepFiveSeconds); state != "in use" {
-								wantError(t, "unlock", l.Unlock(t.Context()), nil)
+								wantError(t, "Unlock", l.Unlock(t.Context()), nil)
 							}
 						}
 						expected, limit := claim.refused, roundTrip+250*time.Millisecond
@@ -80,13 +80,13 @@ func TestMultiLockReportsPreviousHolderOfFirstNamedLock(t *testing.T) {
 		last := lockAndUnlock(t, s, "b")
 		both := mustLock(t, s, "b", And("a"))
 		if got := both.Predecessor().Token; both.Name() != "b" || got != last {
-			t.Errorf("at once: lock %q follows token %d, want b after %d", both.Name(), got, last)
+			t.Errorf("without waiting, Lock returned lock %q with the predecessor token %d, want \"b\" and %d", both.Name(), got, last)
 		}
-		wantError(t, "unlock", both.Unlock(t.Context()), nil)
+		wantError(t, "Unlock", both.Unlock(t.Context()), nil)
 
 		b := mustLock(t, s, "b")
 		queued := startLock(t.Context(), t, s, "b", And("a"))
-		wantError(t, "unlock", b.Unlock(t.Context()), nil)
+		wantError(t, "Unlock", b.Unlock(t.Context()), nil)
 		if got := (<-queued).Predecessor().Token; got != b.Token() {
 			t.Errorf("after waiting: the predecessor has token %d, want %d", got, b.Token())
 		}
@@ -98,7 +98,7 @@ func TestMultiLockReportsPreviousHolderOfFirstNamedLock(t *testing.T) {
 func TestHolderGetsSecondLockAheadOfWaiterForBothLocks(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var both <-chan *Lock
-		wantError(t, "do", c.Do(t.Context(), "a", func(ctx context.Context, _ Token) error {
+		wantError(t, "Do", c.Do(t.Context(), "a", func(ctx context.Context, _ Token) error {
 			both = startLock(t.Context(), t, mustOpenSession(t, c), "a", And("b"))
 			return c.Do(ctx, "b", func(context.Context, Token) error { return nil })
 		}), nil)

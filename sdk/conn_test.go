@@ -19,9 +19,9 @@ func bareClient() (*Client, *conn) {
 	return c, c.conns.newConn(&link.Link{})
 }
 
-// TestResendRebuildsRetryHeapOnce checks that a new connection rebuilds the heap of delayed calls only once, however many calls there
-// are. The resend must take less time than a quarter of the work of rebuilding the heap for each affected call.
-func TestResendRebuildsRetryHeapOnce(t *testing.T) {
+// TestResendAfterReconnectAvoidsRebuildingRetryHeapPerCall checks that a new connection rebuilds the heap of delayed calls only once,
+// however many calls there are. The resend must take less time than a quarter of the work of rebuilding the heap for each affected call.
+func TestResendAfterReconnectAvoidsRebuildingRetryHeapPerCall(t *testing.T) {
 	const n = 10_000
 	c, l := bareClient()
 	now := c.cfg.Now()
@@ -59,7 +59,7 @@ func TestResendRebuildsRetryHeapOnce(t *testing.T) {
 	}
 	for i := range n {
 		if ca := heap.Pop(&c.calls.retries).(*call); (ca.retryAt == now) != (i < n/2) {
-			t.Fatalf("call %d of the heap is due in %v, want exactly the first %d calls to be due now", i, ca.retryAt-now, n/2)
+			t.Fatalf("call %d of the heap is due in %v, want calls 0 to %d to be due now and all others later", i, ca.retryAt-now, n/2-1)
 		}
 	}
 }
@@ -178,9 +178,9 @@ func TestSoleRequestBypassesWriterGoroutine(t *testing.T) {
 	}
 }
 
-// TestConcurrentOrLargeRequestGoesToWriter checks that the calling goroutine leaves its request to the writer goroutine, which batches
-// requests, if another request is in flight or the request is large.
-func TestConcurrentOrLargeRequestGoesToWriter(t *testing.T) {
+// TestConcurrentOrLargeRequestIsQueuedForWriterGoroutine checks that the calling goroutine leaves its request to the writer goroutine,
+// which batches requests, if another request is in flight or the request is large.
+func TestConcurrentOrLargeRequestIsQueuedForWriterGoroutine(t *testing.T) {
 	for name, tt := range map[string]struct{ under, large bool }{"concurrent": {under: true}, "large": {large: true}} {
 		t.Run(name, func(t *testing.T) {
 			got := make(chan struct{}, 1)

@@ -19,7 +19,7 @@ func TestContentionWatchFailsIfServerDoesNotReportWaiters(t *testing.T) {
 		l := mustLock(t, mustOpenSession(t, c), "job")
 		<-l.Contended()
 		q, err := l.Contention()
-		wantError(t, "contention", err, ErrInvalid)
+		wantError(t, "Contention", err, ErrInvalid)
 		if q.Waiters != 0 {
 			t.Errorf("Contention returned %+v, want no waiters", q)
 		}

@@ -24,7 +24,7 @@ type remoteConn struct {
 func (f remoteConn) LocalAddr() net.Addr { return &net.TCPAddr{IP: f.from, Port: 40000} }
 func (remoteConn) RemoteAddr() net.Addr  { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 7654} }
 
-func TestCredentialFile(t *testing.T) {
+func TestCredentialFileMustBePrivateAndWellFormed(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "token")
 	write := func(text string, mode os.FileMode) {
 		t.Helper()
@@ -109,7 +109,8 @@ func TestWorldReadableCredentialIsAcceptedFromKubernetesMount(t *testing.T) {
 			c := Config{CredentialFile: path}
 			_, err := c.Credential(nil)
 			if (err == nil) != x.ok {
-				t.Errorf("%s in %s, mode %o: Credential returned %v, want success: %v", path, x.folder, x.mode, err, x.ok)
+				t.Errorf("%s in %s, mode %o: Credential returned the error %v; an error is expected: %t",
+					path, x.folder, x.mode, err, !x.ok)
 			}
 			if want := "readable or writable by all users"; err != nil && !strings.Contains(fmt.Sprint(err), want) {
 				t.Errorf("%s in %s, mode %o: the error is %q, want it to say %q", path, x.folder, x.mode, err, want)
@@ -134,7 +135,11 @@ func TestCredentialIsSentWithoutTLSOnlyToLocalhostByDefault(t *testing.T) {
 	} {
 		text, err := x.config.Credential(remoteConn{})
 		if (err == nil) != x.sent || (text != "") != x.sent {
-			t.Errorf("%s: Credential = %q, %v, want the credential to be sent: %v", x.what, text, err, x.sent)
+			want := "no credential and an error"
+			if x.sent {
+				want = "the credential and no error"
+			}
+			t.Errorf("%s: Credential returned %q and the error %v, want %s", x.what, text, err, want)
 		}
 		if err != nil && !strings.Contains(err.Error(), "in plain text") {
 			t.Errorf("%s: the error is %q, want it to say \"in plain text\"", x.what, err)

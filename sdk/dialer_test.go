@@ -72,7 +72,7 @@ func newTestCertificate(t *testing.T) (tls.Certificate, *x509.CertPool) {
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, pool
 }
 
-func TestDialOverTCPAndTLS(t *testing.T) {
+func TestDialSucceedsOnlyIfClientAndServerTLSSettingsMatch(t *testing.T) {
 	cert, pool := newTestCertificate(t)
 	server := &tls.Config{Certificates: []tls.Certificate{cert}}
 	for _, tc := range []struct {
@@ -124,7 +124,7 @@ func TestDialReportsThatEndpointIsNotConchServer(t *testing.T) {
 	}
 }
 
-func TestDialReportsRejectedHello(t *testing.T) {
+func TestDialReportsStoppingNodeAndUnknownCell(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newFakeCell(t, "n1:1")
 		f.nodes["n1:1"].full = true

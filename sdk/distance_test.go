@@ -39,8 +39,8 @@ func TestClientStaysOnHealthyHighLatencyFollower(t *testing.T) {
 	}
 }
 
-// TestStallTimeoutIsCappedDespiteHighLatency checks that the scaled stall timeout has a limit.
-func TestStallTimeoutIsCappedDespiteHighLatency(t *testing.T) {
+// TestReadFailsOverFromPartitionedNodeDespiteHighLatency checks that the scaled stall timeout has a limit.
+func TestReadFailsOverFromPartitionedNodeDespiteHighLatency(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.putKeys("value", "key")
 		synctest.Wait() // The client has adopted its connection.

@@ -47,7 +47,7 @@ func setHookOnAllNodes(f *fakeCell, h func(*api.Request) fault) {
 	}
 }
 
-func TestCampaign(t *testing.T) {
+func TestCampaignElectsOneLeaderAtATime(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a, b := mustOpenSession(t, c), mustOpenSession(t, c)
 		one := mustLead(t, a, "e", "one")
@@ -72,11 +72,11 @@ func TestCampaign(t *testing.T) {
 		if err := one.Resign(t.Context()); err != nil {
 			t.Error(err)
 		}
-		wantError(t, "Err", one.Err(), ErrResigned)
-		wantError(t, "cause", context.Cause(one.Context()), ErrResigned)
+		wantError(t, "the leadership's Err", one.Err(), ErrResigned)
+		wantError(t, "the context's cause", context.Cause(one.Context()), ErrResigned)
 		<-one.Done()
 		if err := one.Resign(t.Context()); err != nil {
-			t.Errorf("Resign again: %v", err)
+			t.Errorf("a second Resign returned %v, want no error", err)
 		}
 		wantError(t, "Proclaim afterwards", one.Proclaim(t.Context(), nil), ErrResigned)
 		wantError(t, "Transfer afterwards", one.Transfer(t.Context(), b.ID()), ErrResigned)
@@ -92,21 +92,21 @@ func TestCampaign(t *testing.T) {
 		wantEqual(t, "the predecessor's value", p.Value.String(), "last words")
 		_, err := a.Campaign(t.Context(), "e", nil, WithWait(0))
 		var held *Error
-		wantError(t, "no wait", err, ErrHeld)
+		wantError(t, "Campaign without waiting", err, ErrHeld)
 		if errors.As(err, &held) {
 			wantEqual(t, "the rejection's Holder", held.Holder, b.ID())
 			wantEqual(t, "the rejection's Token", held.Token, two.Token())
 		}
 		start := time.Now()
 		_, err = a.Campaign(t.Context(), "e", nil, WithWait(3*time.Second))
-		wantError(t, "short wait", err, ErrWaitTimedOut)
+		wantError(t, "Campaign with a wait limit", err, ErrWaitTimedOut)
 		if time.Since(start) != 3*time.Second {
 			t.Errorf("Campaign timed out after %v, want 3s", time.Since(start))
 		}
 		// A campaign whose context ends leaves no candidate behind.
 		ctx := timeoutContext(t, time.Second)
 		_, err = a.Campaign(ctx, "e", nil)
-		wantError(t, "given up", err, context.DeadlineExceeded)
+		wantError(t, "Campaign with a context timeout", err, context.DeadlineExceeded)
 		synctest.Wait()
 		if _, waiting := f.queueSizes("election e"); waiting != 0 {
 			t.Errorf("%d candidates wait after the campaign's context ended, want 0", waiting)
@@ -114,13 +114,13 @@ func TestCampaign(t *testing.T) {
 		if err := b.Close(t.Context()); err != nil {
 			t.Error(err)
 		}
-		wantError(t, "closed", two.Err(), ErrSessionClosed)
+		wantError(t, "the leadership after Close", two.Err(), ErrSessionClosed)
 	})
 }
 
-// TestLeaderCommandsTakeEffectOnceDespiteLostResponses checks that a leader's commands take effect exactly once, although responses are
+// TestElectionRequestsTakeEffectOnceDespiteLostResponses checks that a leader's commands take effect exactly once, although responses are
 // lost and connections break.
-func TestLeaderCommandsTakeEffectOnceDespiteLostResponses(t *testing.T) {
+func TestElectionRequestsTakeEffectOnceDespiteLostResponses(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a, b := mustOpenSession(t, c), mustOpenSession(t, c)
 		setHookOnAllNodes(f, faultOnNth(1, fault{loseReply: true, kill: true}, isCampaign))
@@ -134,7 +134,7 @@ func TestLeaderCommandsTakeEffectOnceDespiteLostResponses(t *testing.T) {
 		if err := one.Transfer(t.Context(), b.ID()); err != nil {
 			t.Error(err)
 		}
-		wantError(t, "handed over", one.Err(), ErrTransferred)
+		wantError(t, "the transferred leadership", one.Err(), ErrTransferred)
 		two := <-next
 		wantEqual(t, "the predecessor's end reason", two.Predecessor().Ended, ReasonTransferred)
 		wantEqual(t, "the predecessor's value", two.Predecessor().Value.String(), "again")
@@ -164,8 +164,9 @@ func TestTransferToNonCandidateIsRejected(t *testing.T) {
 	})
 }
 
-// TestLeaderLearnsThatItWasRemoved checks that a leader learns at once that its leadership has ended, or when it reconnects.
-func TestLeaderLearnsThatItWasRemoved(t *testing.T) {
+// TestLeaderLearnsThatAnotherCallerEndedItsLeadership checks that a leader learns at once that its leadership has ended, or when it
+// reconnects.
+func TestLeaderLearnsThatAnotherCallerEndedItsLeadership(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a, b := mustOpenSession(t, c), mustOpenSession(t, c)
 		one := mustLead(t, a, "e", "one")
@@ -175,7 +176,7 @@ func TestLeaderLearnsThatItWasRemoved(t *testing.T) {
 			t.Fatal(err)
 		}
 		<-one.Done()
-		wantError(t, "handed over by an operator", one.Err(), ErrTransferred)
+		wantError(t, "the leadership that an operator transferred", one.Err(), ErrTransferred)
 		if !strings.Contains(one.Err().Error(), "maintenance") {
 			t.Errorf("the leadership ended with %q, want the reason \"maintenance\"", one.Err())
 		}
@@ -183,16 +184,16 @@ func TestLeaderLearnsThatItWasRemoved(t *testing.T) {
 		if two.Token() != token {
 			t.Errorf("the new leader has token %d, want %d as TransferElection returned", two.Token(), token)
 		}
-		wantError(t, "another token", c.ResignElection(t.Context(), "e", one.Token(), ""), ErrTokenMismatch)
-		wantError(t, "another session", c.ResignAs(t.Context(), "e", a.ID(), two.Token(), ""), ErrNotHolder)
-		wantError(t, "no session", c.ResignAs(t.Context(), "e", 0, two.Token(), ""), ErrInvalid)
+		wantError(t, "ResignElection with the wrong token", c.ResignElection(t.Context(), "e", one.Token(), ""), ErrTokenMismatch)
+		wantError(t, "ResignAs with the wrong session", c.ResignAs(t.Context(), "e", a.ID(), two.Token(), ""), ErrNotHolder)
+		wantError(t, "ResignAs with session 0", c.ResignAs(t.Context(), "e", 0, two.Token(), ""), ErrInvalid)
 		// Another client can resign on the leader's behalf.
 		own := mustLead(t, a, "own", "")
 		if err := c.ResignAs(t.Context(), "own", a.ID(), own.Token(), "enough"); err != nil {
 			t.Error(err)
 		}
 		<-own.Done()
-		wantError(t, "resigned in its name", own.Err(), ErrResigned)
+		wantError(t, "the leadership after ResignAs", own.Err(), ErrResigned)
 		if !strings.Contains(own.Err().Error(), "enough") {
 			t.Errorf("the leadership ended with %q, want the reason \"enough\"", own.Err())
 		}
@@ -200,7 +201,7 @@ func TestLeaderLearnsThatItWasRemoved(t *testing.T) {
 			t.Errorf("after ResignAs, ShowElection = %+v, %v, want a last term that ended as released", info, err)
 		}
 		_, err = c.TransferElection(t.Context(), "e", two.Token(), a.ID(), "")
-		wantError(t, "to no candidate", err, ErrNotFound)
+		wantError(t, "TransferElection to a non-candidate", err, ErrNotFound)
 		if err := c.ProclaimAs(t.Context(), "e", two.Token(), []byte("by hand")); err != nil {
 			t.Error(err)
 		}
@@ -212,13 +213,13 @@ func TestLeaderLearnsThatItWasRemoved(t *testing.T) {
 		}
 		f.restoreNodes()
 		<-two.Done()
-		wantError(t, "broken while disconnected", two.Err(), ErrBroken)
+		wantError(t, "the leadership broken while disconnected", two.Err(), ErrBroken)
 	})
 }
 
-// TestEndReasonIsReportedAfterReconnect checks that a leadership or lock that ends while its client is disconnected reports the reason that
-// the cell has recorded. The reason arrives when the session is reattached.
-func TestEndReasonIsReportedAfterReconnect(t *testing.T) {
+// TestLeaderLearnsWhyLeadershipEndedAfterReconnect checks that a leadership that ends while its client is disconnected reports the
+// reason that the cell has recorded. The reason arrives when the session is reattached.
+func TestLeaderLearnsWhyLeadershipEndedAfterReconnect(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a := mustOpenSession(t, c)
 		handed, broken := mustLead(t, a, "handed", ""), mustLead(t, a, "broken", "")
@@ -232,11 +233,11 @@ func TestEndReasonIsReportedAfterReconnect(t *testing.T) {
 		})
 		<-handed.Done()
 		<-broken.Done()
-		wantError(t, "transferred while disconnected", handed.Err(), ErrTransferred)
+		wantError(t, "the leadership transferred while disconnected", handed.Err(), ErrTransferred)
 		if !strings.Contains(handed.Err().Error(), "host a is drained") {
 			t.Errorf("the leadership ended with %q, want the reason \"host a is drained\"", handed.Err())
 		}
-		wantError(t, "broken while disconnected", broken.Err(), ErrBroken)
+		wantError(t, "the leadership broken while disconnected", broken.Err(), ErrBroken)
 		if !strings.Contains(broken.Err().Error(), "it hung") {
 			t.Errorf("the leadership ended with %q, want the reason \"it hung\"", broken.Err())
 		}
@@ -272,12 +273,12 @@ func TestCandidateAndLeaderLearnTheirStatusAfterReconnect(t *testing.T) {
 		}
 		<-one.Done()
 		if other.Err() != nil {
-			t.Errorf("the other leadership ended: %v", other.Err())
+			t.Errorf("the leadership of the other election ended with %v, want it to continue", other.Err())
 		}
 	})
 }
 
-func TestLeadershipEndsWithItsSession(t *testing.T) {
+func TestPartitionedLeaderStepsDownBeforeSessionTTLElapses(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c, WithTTL(time.Second))
 		l := mustLead(t, s, "e", "")
@@ -288,14 +289,14 @@ func TestLeadershipEndsWithItsSession(t *testing.T) {
 		})
 		start := time.Now()
 		<-l.Done()
-		wantError(t, "Err", l.Err(), ErrSessionExpired)
+		wantError(t, "the leadership's Err", l.Err(), ErrSessionExpired)
 		if after := time.Since(start); after > 900*time.Millisecond {
 			t.Errorf("the disconnected leader stepped down after %v, want at most 900ms of its TTL of 1s", after)
 		}
 	})
 }
 
-func TestCampaignOptions(t *testing.T) {
+func TestCampaignRejectsInvalidOptionsAndSendsValidOnes(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		for _, x := range []struct {
@@ -345,7 +346,7 @@ func TestCampaignOptions(t *testing.T) {
 	})
 }
 
-func TestListAndShowElections(t *testing.T) {
+func TestElectionsAndShowElectionReportLeadersAndCandidates(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a, b := mustOpenSession(t, c), mustOpenSession(t, c)
 		for i := range 5 {
@@ -376,7 +377,7 @@ func TestListAndShowElections(t *testing.T) {
 			`"candidates":[{"session":2,"value":"next","position":1`, `"revision":`, `"last":null`,
 		} {
 			if !strings.Contains(string(out), part) {
-				t.Errorf("JSON %s has no %s", out, part)
+				t.Errorf("the election's JSON is %s, want it to contain %s", out, part)
 			}
 		}
 		if err := a.Close(t.Context()); err != nil {

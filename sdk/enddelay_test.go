@@ -48,17 +48,17 @@ func TestClientEndsLockDelayOnceWorkUnderLostLockStops(t *testing.T) {
 		s := mustOpenSession(t, c)
 
 		l := mustLock(t, s, "a", And("b"), WithLockDelay(time.Second))
-		wantError(t, "a held lock", l.EndDelay(t.Context()), ErrInvalid)
+		wantError(t, "EndDelay of a held lock", l.EndDelay(t.Context()), ErrInvalid)
 		lose("a", l.Token())
-		wantError(t, "a lost lock", l.EndDelay(t.Context()), nil)
+		wantError(t, "EndDelay of a lost lock", l.EndDelay(t.Context()), nil)
 		told("a", "b")
 
 		l = mustLock(t, s, "a")
 		lose("a", l.Token())
-		wantError(t, "a lock without a delay", l.EndDelay(t.Context()), nil)
+		wantError(t, "EndDelay of a lock without a delay", l.EndDelay(t.Context()), nil)
 		l = mustLock(t, s, "a", WithLockDelay(time.Second))
-		wantError(t, "unlock", l.Unlock(t.Context()), nil)
-		wantError(t, "a released lock", l.EndDelay(t.Context()), nil)
+		wantError(t, "Unlock", l.Unlock(t.Context()), nil)
+		wantError(t, "EndDelay of a released lock", l.EndDelay(t.Context()), nil)
 		told()
 
 		err := c.Do(t.Context(), "a", func(ctx context.Context, token Token) error {
@@ -75,13 +75,13 @@ func TestClientEndsLockDelayOnceWorkUnderLostLockStops(t *testing.T) {
 			t.Fatal(err)
 		}
 		<-e.Done()
-		wantError(t, "a lost leadership", e.EndDelay(t.Context()), nil)
+		wantError(t, "EndDelay of a lost leadership", e.EndDelay(t.Context()), nil)
 		told("election site")
 		other := mustLead(t, mustOpenSession(t, c), "site", "")
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		go func() { _, _ = s.Campaign(ctx, "site", nil) }()
 		told("election site")
-		wantError(t, "another leader", other.Err(), nil)
+		wantError(t, "the other leadership", other.Err(), nil)
 	})
 }

@@ -57,7 +57,7 @@ func TestConfigFromEnvReadsVariables(t *testing.T) {
 		"KEY=config/limit":                     {Endpoints: local}, // conch kv watch sets the changed key.
 	} {
 		if got, err := configWithEnv(t, entry); err != nil || !reflect.DeepEqual(got, want) {
-			t.Errorf("%q: got %+v, %v; want %+v", entry, got, err, want)
+			t.Errorf("with %q, ConfigFromEnv returned %+v and the error %v, want %+v and no error", entry, got, err, want)
 		}
 	}
 }
@@ -83,7 +83,7 @@ func TestConfigFromEnvNamesTheInvalidVariable(t *testing.T) {
 	} {
 		_, err := configWithEnv(t, strings.Fields(entries)...)
 		if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: got %v, want ErrInvalid with %q", entries, err, want)
+			t.Errorf("with %s, ConfigFromEnv returned the error %v, want ErrInvalid with %q", entries, err, want)
 		}
 	}
 }
@@ -118,7 +118,8 @@ func FuzzParseEndpoints(f *testing.F) {
 			return
 		}
 		if second, err := parseEndpoints(strings.Join(first, ",")); err != nil || !slices.Equal(first, second) {
-			t.Errorf("%q gives %q, which gives %q, %v; want the same endpoints", list, first, second, err)
+			t.Errorf("%q parses as %q, but parsing that again gives %q and the error %v, want the same endpoints and no error",
+				list, first, second, err)
 		}
 	})
 }

@@ -65,7 +65,7 @@ func wantState(t *testing.T, f *fakeCell, sessions, holders, waiters int) {
 	wantEqual(t, "waiters of lock x", w, waiters)
 }
 
-func TestFirstLockTakesExpectedNumberOfRoundTrips(t *testing.T) {
+func TestNewClientGetsFirstLockInTwoToFourRoundTrips(t *testing.T) {
 	for _, tc := range []struct {
 		name           string
 		change         func(*fakeCell, *Config)
@@ -112,16 +112,16 @@ func TestFirstCampaignTakesTwoRoundTrips(t *testing.T) {
 	})
 }
 
-func TestCloseNoWaitSavesRoundTripOnlyIfLocksAreReleased(t *testing.T) {
+func TestCloseNoWaitWaitsForResponseOnlyIfLockIsStillHeld(t *testing.T) {
 	for _, release := range []bool{true, false} {
 		withDistantCell(t, nil, func(t *testing.T, f *fakeCell, c *Client, trips func() int) {
 			s := mustOpenSession(t, c, WithFirstLock("x"))
 			if l := mustLock(t, s, "x"); release {
-				wantError(t, "unlock", l.Unlock(t.Context()), nil)
+				wantError(t, "Unlock", l.Unlock(t.Context()), nil)
 			}
-			wantError(t, "close", errors.Join(s.CloseNoWait(t.Context()), c.Close()), nil)
+			wantError(t, "Close", errors.Join(s.CloseNoWait(t.Context()), c.Close()), nil)
 			if trips() != 3 { // Without the release, closing the session frees the lock, so the client must wait for the response.
-				t.Errorf("release %v: got %d round trips, want 3", release, trips())
+				t.Errorf("with release = %t, locking and closing took %d round trips, want 3", release, trips())
 			}
 			wantState(t, f, 0, 0, 0)
 		})
@@ -135,18 +135,18 @@ func TestCloseNoWaitStillWaitsIfSessionOwnsKeys(t *testing.T) {
 		withDistantCell(t, nil, func(t *testing.T, f *fakeCell, c *Client, trips func() int) {
 			s := mustOpenSession(t, c)
 			_, err := c.Put(t.Context(), "k", nil, OwnedBy(s.ID()))
-			wantError(t, "put", err, nil)
+			wantError(t, "Put", err, nil)
 			if campaign {
 				l, err := s.Campaign(t.Context(), "e", nil)
-				wantError(t, "campaign", err, nil)
-				wantError(t, "resign", l.Resign(t.Context()), nil)
+				wantError(t, "Campaign", err, nil)
+				wantError(t, "Resign", l.Resign(t.Context()), nil)
 			} else {
-				wantError(t, "unlock", mustLock(t, s, "x").Unlock(t.Context()), nil)
+				wantError(t, "Unlock", mustLock(t, s, "x").Unlock(t.Context()), nil)
 			}
 			before := trips()
-			wantError(t, "close", s.CloseNoWait(t.Context()), nil)
+			wantError(t, "Close", s.CloseNoWait(t.Context()), nil)
 			if n := trips() - before; n != 1 {
-				t.Errorf("campaign %v: the close took %d round trips, want 1", campaign, n)
+				t.Errorf("with campaign = %t, CloseNoWait took %d round trips, want 1", campaign, n)
 			}
 		})
 	}
@@ -165,7 +165,7 @@ func TestWithFirstLockQueuesOrFailsIfLockIsHeld(t *testing.T) {
 		wantEqual(t, "the rejection's Token", e.Token, held.Token())
 		waiter := mustOpenSession(t, c, WithFirstLock("x"))
 		wantState(t, f, 3, 1, 1)
-		wantError(t, "unlock", held.Unlock(t.Context()), nil)
+		wantError(t, "Unlock", held.Unlock(t.Context()), nil)
 		mustLock(t, waiter, "x")
 		if trips() != 5 || f.requestCount("acquire") != 0 {
 			t.Errorf("got %d round trips and %d separate lock requests, want 5 and 0", trips(), f.requestCount("acquire"))
@@ -195,7 +195,7 @@ func TestWithFirstLockAcquiresOnceDespiteRetries(t *testing.T) {
 			withDistantCell(t, func(f *fakeCell, _ *Config) { change(f.nodes["n1:1"]) },
 				func(t *testing.T, f *fakeCell, c *Client, _ func() int) {
 					if l := mustLock(t, mustOpenSession(t, c, WithFirstLock("x")), "x"); l.Token() != 1 {
-						t.Errorf("got token %v, want the first", l.Token())
+						t.Errorf("the lock has token %v, want 1, which shows that it was granted only once", l.Token())
 					}
 					wantState(t, f, 1, 1, 0)
 					time.Sleep(time.Second) // Wait for the slow node's responses.
@@ -204,23 +204,23 @@ func TestWithFirstLockAcquiresOnceDespiteRetries(t *testing.T) {
 	}
 }
 
-// TestCloseCancelsAFirstLockInFlight checks that the lock does not stay held until the session expires if a caller gives up and exits
-// while its request is in flight.
-func TestCloseCancelsAFirstLockInFlight(t *testing.T) {
+// TestCloseReleasesLockOfCancelledWithFirstLockRequest checks that the lock does not stay held until the session expires if a caller gives
+// up and exits while its request is in flight.
+func TestCloseReleasesLockOfCancelledWithFirstLockRequest(t *testing.T) {
 	withDistantCell(t, nil, func(t *testing.T, f *fakeCell, c *Client, _ func() int) {
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(roundTrip*3/2, cancel)
 		_, err := c.NewSession(ctx, WithFirstLock("x", WithLockDelay(time.Hour)))
-		wantError(t, "open", err, context.Canceled)
+		wantError(t, "NewSession", err, context.Canceled)
 		wantState(t, f, 1, 1, 0)
-		wantError(t, "close", c.Close(), nil)
+		wantError(t, "Close", c.Close(), nil)
 		wantState(t, f, 0, 0, 0)
 	})
 }
 
-// TestAbandonedFirstLockIsNotResent checks that the client does not request the lock again after its caller gave up during an outage.
-// The client still looks up the session afterwards.
-func TestAbandonedFirstLockIsNotResent(t *testing.T) {
+// TestTimedOutWithFirstLockRequestNeverAcquiresLock checks that the client does not request the lock again after its caller gave up during
+// an outage. The client still looks up the session afterwards.
+func TestTimedOutWithFirstLockRequestNeverAcquiresLock(t *testing.T) {
 	withDistantCell(t, func(_ *fakeCell, c *Config) { c.Endpoints = c.Endpoints[:1] },
 		func(t *testing.T, f *fakeCell, c *Client, _ func() int) {
 			recovery := time.Now().Add(2 * time.Second)
@@ -231,11 +231,11 @@ func TestAbandonedFirstLockIsNotResent(t *testing.T) {
 				return fault{}
 			}
 			_, err := c.NewSession(timeoutContext(t, time.Second), WithFirstLock("x"))
-			wantError(t, "open", err, context.DeadlineExceeded)
+			wantError(t, "NewSession", err, context.DeadlineExceeded)
 			time.Sleep(4 * time.Second)
 			wantState(t, f, 0, 0, 0)
 			if l := mustLock(t, mustOpenSession(t, c), "x"); l.Token() != 1 {
-				t.Errorf("got token %v, want the first", l.Token())
+				t.Errorf("the next holder has token %v, want 1, which shows that the abandoned request was never granted", l.Token())
 			}
 		})
 }

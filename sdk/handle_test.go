@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// TestDetachedLockOutlivesClientAndWorksFromAnotherClient checks, for each lock option, that a detached lock outlives its client, that
+// TestDetachedLockCanBeRenewedAndReleasedByAnotherClient checks, for each lock option, that a detached lock outlives its client, that
 // another client can renew and release it, and that the stale handle does not affect the next holder.
-func TestDetachedLockOutlivesClientAndWorksFromAnotherClient(t *testing.T) {
+func TestDetachedLockCanBeRenewedAndReleasedByAnotherClient(t *testing.T) {
 	for _, row := range pairOptions {
 		if row.option == nil || row.name == "KeepFor" {
 			continue
@@ -126,7 +126,8 @@ func FuzzParseHandle(f *testing.F) {
 		}
 		for i := range text {
 			if _, err := ParseHandle(text[:i]); !errors.Is(err, ErrInvalid) || h.String() != text {
-				t.Fatalf("%q is parsed as %v, and its first %d bytes give the error %v, want the same text and ErrInvalid", text, h, i, err)
+				t.Fatalf("%q re-encodes as %q, and parsing its first %d bytes gives the error %v, want the same text and ErrInvalid",
+					text, h.String(), i, err)
 			}
 		}
 	})

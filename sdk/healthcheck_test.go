@@ -52,7 +52,7 @@ func campaignAsync(t *testing.T, s *Session, opts ...CampaignOption) <-chan *Lea
 	return elected
 }
 
-func TestCandidateQueuesOnlyWhileHealthy(t *testing.T) {
+func TestCandidateIsQueuedOnlyWhileHealthCheckPasses(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		first, s := mustLead(t, mustOpenSession(t, c), "e", ""), mustOpenSession(t, c)
 		var h switchedHealth
@@ -62,7 +62,7 @@ func TestCandidateQueuesOnlyWhileHealthy(t *testing.T) {
 			h.failing.Store(failing)
 			advanceTime(time.Second + time.Millisecond)
 			if info, err := c.ShowElection(t.Context(), "e"); err != nil || (info.CandidateCount == 0) != failing {
-				t.Fatalf("step %d (check failing: %t): got %d candidates and %v, want a candidate only while healthy, and no error",
+				t.Fatalf("step %d: with failing = %t, got %d candidates (error %v), want a candidate only while healthy, and no error",
 					i, failing, info.CandidateCount, err)
 			}
 		}
@@ -81,7 +81,7 @@ func TestCandidateQueuesOnlyWhileHealthy(t *testing.T) {
 		calls := h.calls.Load()
 		advanceTime(time.Minute)
 		if h.calls.Load() != calls {
-			t.Error("the checks continue after the leadership has ended")
+			t.Errorf("the health check ran %d times after the leadership ended, want 0", h.calls.Load()-calls)
 		}
 	})
 }
@@ -107,14 +107,14 @@ func TestLeaderStepsDownAfterConsecutiveFailedHealthChecks(t *testing.T) {
 		wantError(t, "Resign", l.Resign(t.Context()), ErrUnhealthy)
 		synctest.Wait()
 		if len(next) == 0 {
-			t.Error("Resign did not let the next leader begin")
+			t.Error("the next candidate still waits after Resign, want it to be elected")
 		}
 	})
 }
 
-// TestHungLeaderStepsDown checks that a process that hangs completely, so that neither its health check nor its work returns, loses
-// its leadership.
-func TestHungLeaderStepsDown(t *testing.T) {
+// TestLeaderStepsDownIfHealthCheckHangs checks that a process that hangs completely, so that neither its health check nor its work returns,
+// loses its leadership.
+func TestLeaderStepsDownIfHealthCheckHangs(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var calls atomic.Int32
 		release := make(chan struct{})
@@ -159,7 +159,7 @@ func TestUnhealthyCandidateStopsWaitingOnTimeoutOrSessionEnd(t *testing.T) {
 		ended := campaignAsync(t, s, h.campaignOption())
 		f.endSession(s.ID())
 		if <-ended != nil {
-			t.Error("a session that has ended was elected")
+			t.Error("Campaign succeeded although its session had ended, want an error")
 		}
 	})
 }
@@ -172,12 +172,12 @@ func TestLeadRegainsLeadershipAfterHealthCheckRecovers(t *testing.T) {
 		err := c.Lead(t.Context(), "e", func(ctx context.Context, _ Token) error {
 			terms++
 			if leaderStatus(&handler) != http.StatusOK {
-				t.Errorf("term %d: the handler does not report the leadership", terms)
+				t.Errorf("term %d: the handler responds with status %d, want 200", terms, leaderStatus(&handler))
 			}
 			if terms == 1 {
 				h.failing.Store(true)
 				<-ctx.Done()
-				wantError(t, "cause", context.Cause(ctx), ErrUnhealthy)
+				wantError(t, "the context's cause", context.Cause(ctx), ErrUnhealthy)
 				h.failing.Store(false)
 			}
 			return nil
@@ -225,7 +225,8 @@ func TestLeaderHandlerReturns503ThroughoutLockDelay(t *testing.T) {
 				_ = l.EndDelay(ctx)
 				<-next
 				if time.Since(ended) < delay || time.Since(ended) > delay+time.Second {
-					t.Errorf("the next leader began after %v, want %v", time.Since(ended), delay)
+					t.Errorf("the next leader began %v after the leadership ended, want %v to %v",
+						time.Since(ended), delay, delay+time.Second)
 				}
 			})
 		})

@@ -64,11 +64,11 @@ func TestWaitForOwnLockIsRejectedAsDeadlock(t *testing.T) {
 					}()
 					synctest.Wait()
 					if refused := len(got) == 1; refused == d.waits {
-						t.Errorf("the inner Do returned at once: got %v, want %v", refused, !d.waits)
+						t.Errorf("the inner Do: returned immediately = %t, want %t", refused, !d.waits)
 					}
 					return nil
 				})
-				wantError(t, "outer", err, nil)
+				wantError(t, "the outer Do", err, nil)
 				if d.waits {
 					wantError(t, "the inner Do that outlives the outer lock", <-got, nil)
 				} else {
@@ -143,7 +143,7 @@ func TestRequestsBlockedByOwnLocksAreRejected(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		_, err := s.TryLock(mustLock(t, s, "a").Context(), "a")
-		wantError(t, "try", err, ErrHeld)
+		wantError(t, "TryLock", err, ErrHeld)
 		gone := mustLock(t, s, "b")
 		f.withLock(func() { f.breakLock("b", "it hung") })
 		<-gone.Done()
@@ -181,13 +181,13 @@ func TestReentrantLockSharesOuterGrant(t *testing.T) {
 				return again
 			}
 			for range 2 {
-				wantError(t, "unlock", l.Unlock(ctx), nil)
+				wantError(t, "Unlock", l.Unlock(ctx), nil)
 			}
-			wantError(t, "inner", l.Err(), ErrReleased)
+			wantError(t, "the inner holder", l.Err(), ErrReleased)
 			<-l.Done()
 			return err
 		}, Reentrant())
-		wantError(t, "outer", err, nil)
+		wantError(t, "the outer Do", err, nil)
 		<-deepest.Done()
 		wantError(t, "the inner lock that was never unlocked", deepest.Err(), ErrReleased)
 		holders, _ := f.queueSizes("a")
@@ -197,9 +197,9 @@ func TestReentrantLockSharesOuterGrant(t *testing.T) {
 	})
 }
 
-// TestInnerReentrantHolderLearnsOfLossAndKeepsLockDelay checks that an inner holder learns why the lock was lost, and does not end the
+// TestInnerReentrantHolderSeesBreakAndSendsNoRelease checks that an inner holder learns why the lock was lost, and does not end the
 // lock delay, because the outer holder may still be running.
-func TestInnerReentrantHolderLearnsOfLossAndKeepsLockDelay(t *testing.T) {
+func TestInnerReentrantHolderSeesBreakAndSendsNoRelease(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		err := c.Do(t.Context(), "a", func(outer context.Context, _ Token) error {
 			err := c.Do(outer, "a", func(ctx context.Context, _ Token) error {
@@ -207,13 +207,13 @@ func TestInnerReentrantHolderLearnsOfLossAndKeepsLockDelay(t *testing.T) {
 				<-ctx.Done()
 				return context.Cause(ctx)
 			}, Reentrant())
-			wantError(t, "inner", err, ErrBroken)
+			wantError(t, "the inner holder", err, ErrBroken)
 			if n := f.requestCount("release"); n != 0 {
 				t.Errorf("the inner holder sent %d releases, want 0", n)
 			}
 			return nil
 		}, WithLockDelay(time.Minute))
-		wantError(t, "outer", err, ErrBroken)
+		wantError(t, "the outer Do", err, ErrBroken)
 	})
 }
 
@@ -231,7 +231,7 @@ func TestOrderedLockingDoesNotDeadlockWithMultiLockWaiter(t *testing.T) {
 					return c.Do(ctx, "b", doNothing, opts...)
 				})
 				wantError(t, "the holder of a", err, nil)
-				wantError(t, "the claim for both", <-both, nil)
+				wantError(t, "the request for both locks", <-both, nil)
 			})
 		})
 	}

@@ -27,7 +27,7 @@ func TestMaxHoldTimeEndsLockWhileDisconnected(t *testing.T) {
 			t.Errorf("the lock ended after %v, when the leadership had the error %v, want 1m and no error", took, e.Err())
 		}
 		wantError(t, "lock", l.Err(), ErrHoldExpired)
-		wantError(t, "unlock", l.Unlock(t.Context()), ErrHoldExpired)
+		wantError(t, "Unlock", l.Unlock(t.Context()), ErrHoldExpired)
 		wantEqual(t, "the lock's error message", l.Err().Error(), `lock "job": the maximum hold time has passed`)
 		<-e.Done()
 		wantError(t, "leadership", e.Err(), ErrHoldExpired)
@@ -47,9 +47,10 @@ func TestHoldTimesFailOnOlderServer(t *testing.T) {
 		_, err := s.Lock(t.Context(), "job", AtMost(time.Hour))
 		wantError(t, "lock", err, ErrNotEnabled)
 		_, err = s.Campaign(t.Context(), "site", nil, AtLeast(time.Minute))
-		wantError(t, "campaign", err, ErrNotEnabled)
+		wantError(t, "Campaign", err, ErrNotEnabled)
 		held := mustLock(t, s, "other")
-		wantError(t, "queued", <-lockInBackground(t.Context(), mustOpenSession(t, c), "other", AtLeast(time.Minute)), ErrNotEnabled)
+		wantError(t, "a queued Lock with AtLeast",
+			<-lockInBackground(t.Context(), mustOpenSession(t, c), "other", AtLeast(time.Minute)), ErrNotEnabled)
 		synctest.Wait()
 		for _, name := range []string{"job", "election site", "other"} {
 			holders, waiters := f.queueSizes(name)
@@ -71,7 +72,7 @@ func TestInvalidHoldTimesAreRejected(t *testing.T) {
 			_, err := s.Lock(t.Context(), "job", o)
 			wantError(t, "lock", err, ErrInvalid)
 			_, err = s.Campaign(t.Context(), "site", nil, o)
-			wantError(t, "campaign", err, ErrInvalid)
+			wantError(t, "Campaign", err, ErrInvalid)
 		}
 		_, err := s.Lock(t.Context(), "job", Shared(), AtLeast(time.Second))
 		wantError(t, "shared lock", err, ErrInvalid)
@@ -100,7 +101,7 @@ func TestMaxHoldTimeOfLeaderExcludesTimeInQueue(t *testing.T) {
 			})
 			l := mustLead(t, s, "site", "", AtMost(5*time.Second))
 			if left := l.Deadline().Sub(granted); left > 5*time.Second || left < 5*time.Second-time.Millisecond {
-				t.Errorf("disconnected %v: the deadline is %v after the grant, want 4.999s to 5s", disconnected, left)
+				t.Errorf("with disconnected = %t, the deadline is %v after the grant, want 4.999s to 5s", disconnected, left)
 			}
 		})
 	}

@@ -8,9 +8,9 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestJSONOutputIsStable pins the JSON output that scripts rely on: the field names, lists and maps that are never null, and null for an
-// unset time.
-func TestJSONOutputIsStable(t *testing.T) {
+// TestLockSessionAndErrorJSONMatchesGoldenText pins the JSON output that scripts rely on: the field names, lists and maps that are never
+// null, and null for an unset time.
+func TestLockSessionAndErrorJSONMatchesGoldenText(t *testing.T) {
 	at := time.UnixMilli(1_700_000_000_000).UTC()
 	info := lockInfoOf(&api.LockInfo{Name: "job", Mode: api.Mode_SHARED, Token: 7, Revision: 9, DelayedMs: 1000,
 		Holders: []*api.LockHolder{{Session: 3, Token: 7, SinceUnixMs: at.UnixMilli()}},

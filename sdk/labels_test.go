@@ -52,8 +52,8 @@ func TestDefaultLabelsAreAddedToUserLabels(t *testing.T) {
 	})
 }
 
-// TestUserLabelsTakePrecedenceAtTheLimit checks that the user's labels take precedence over the default labels when not all labels fit.
-func TestUserLabelsTakePrecedenceAtTheLimit(t *testing.T) {
+// TestDefaultLabelsAreDroppedAtLabelLimits checks that the user's labels take precedence over the default labels when not all labels fit.
+func TestDefaultLabelsAreDroppedAtLabelLimits(t *testing.T) {
 	large := map[string]string{
 		"a": strings.Repeat("x", 256),
 		"b": strings.Repeat("x", 256),

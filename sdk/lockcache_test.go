@@ -18,7 +18,7 @@ var keepFiveSeconds = KeepFor(5 * time.Second)
 func lockAndUnlock(t *testing.T, s *Session, name string, opts ...LockOption) Token {
 	t.Helper()
 	l := mustLock(t, s, name, opts...)
-	wantError(t, "unlock", l.Unlock(t.Context()), nil)
+	wantError(t, "Unlock", l.Unlock(t.Context()), nil)
 	return l.Token()
 }
 
@@ -87,14 +87,14 @@ func TestCachedLockHasIncreasingTokens(t *testing.T) {
 			l := mustLock(t, s, "a", keepFiveSeconds)
 			p := l.Predecessor()
 			if l.Token() != first+i+1 {
-				t.Errorf("tenure %d has token %d, want %d", i+1, l.Token(), first+i+1)
+				t.Errorf("acquisition %d has token %d, want %d", i+1, l.Token(), first+i+1)
 			}
 			if i%locks.TokenBlockSize > 0 {
 				wantEqual(t, "the predecessor's token", p.Token, first+i)
 				wantEqual(t, "the predecessor's end reason", p.Ended, ReasonReleased)
 			}
-			wantError(t, "unlock", l.Unlock(t.Context()), nil)
-			wantError(t, "released", l.Err(), ErrReleased)
+			wantError(t, "Unlock", l.Unlock(t.Context()), nil)
+			wantError(t, "the released lock", l.Err(), ErrReleased)
 		}
 		time.Sleep(5*time.Second - time.Millisecond)
 		wantQueue(t, f, "a", 1, 0)
@@ -107,7 +107,7 @@ func TestCachedLockHasIncreasingTokens(t *testing.T) {
 		}
 		wantEqual(t, "the first release's token", Token(r[0].Token), first+locks.TokenBlockSize)
 		wantEqual(t, "the second release's token", Token(r[1].Token), first+locks.TokenBlockSize+3)
-		wantError(t, "an idle lock does not stall", s.Err(), nil)
+		wantError(t, "the session with an idle cached lock", s.Err(), nil)
 		if len(s.cache.byName)+len(c.sessions.blocks)+s.cache.idle.Len()+s.claims.heldCount != 0 {
 			t.Errorf("the client still has the cached locks %+v, the token blocks %v, %d idle and %d held locks, want none",
 				s.cache.byName, c.sessions.blocks, s.cache.idle.Len(), s.claims.heldCount)
@@ -115,9 +115,9 @@ func TestCachedLockHasIncreasingTokens(t *testing.T) {
 	})
 }
 
-// TestCachedLockIsReleasedOnRecall checks that a cached lock passes to another session when the cell recalls it: at once if it is idle, and
-// otherwise after the current holder and before the next local holder.
-func TestCachedLockIsReleasedOnRecall(t *testing.T) {
+// TestCachedLockIsReleasedWhenAnotherSessionRequestsIt checks that a cached lock passes to another session when the cell recalls it: at
+// once if it is idle, and otherwise after the current holder and before the next local holder.
+func TestCachedLockIsReleasedWhenAnotherSessionRequestsIt(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s, other, began := sessionAllowedToCache(t, f, c, "idle", "a"), mustOpenSession(t, c), time.Now()
 		lockAndUnlock(t, s, "idle", keepFiveSeconds)
@@ -133,7 +133,7 @@ func TestCachedLockIsReleasedOnRecall(t *testing.T) {
 		wantQueue(t, f, "a", 1, 2) // The session has only one entry in the queue.
 		last := first
 		for _, next := range []<-chan *Lock{rival, second, third} {
-			wantError(t, "unlock", last.Unlock(t.Context()), nil)
+			wantError(t, "Unlock", last.Unlock(t.Context()), nil)
 			synctest.Wait()
 			if len(next) == 0 {
 				t.Fatalf("the next waiter in order did not get the lock after token %d was released", last.Token())
@@ -147,7 +147,7 @@ func TestCachedLockIsReleasedOnRecall(t *testing.T) {
 	})
 }
 
-func TestLockIsNotCachedIfRecalledBeforeGrant(t *testing.T) {
+func TestLockIsNotCachedIfWaiterQueuesBeforeGrantArrives(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s, other := sessionAllowedToCache(t, f, c, "a"), mustOpenSession(t, c)
 		f.withLock(func() {
@@ -156,7 +156,7 @@ func TestLockIsNotCachedIfRecalledBeforeGrant(t *testing.T) {
 			}
 		})
 		first, rival := startLock(t.Context(), t, s, "a", keepFiveSeconds), startLock(t.Context(), t, other, "a")
-		wantError(t, "unlock", (<-first).Unlock(t.Context()), nil)
+		wantError(t, "Unlock", (<-first).Unlock(t.Context()), nil)
 		synctest.Wait()
 		if len(rival) == 0 {
 			t.Error("the lock stays cached although another session waits")
@@ -180,7 +180,7 @@ func TestDisconnectedClientCachesNoLocks(t *testing.T) {
 		f.restoreNodes()
 		<-got
 		wantQueue(t, f, "idle", 0, 0)
-		wantError(t, "unlock", busy.Unlock(t.Context()), nil)
+		wantError(t, "Unlock", busy.Unlock(t.Context()), nil)
 		wantQueue(t, f, "busy", 0, 0)
 	})
 }
@@ -192,11 +192,11 @@ func TestLocalWaitForCachedLockHasSameOutcomesAsServerWait(t *testing.T) {
 		s := sessionAllowedToCache(t, f, c, "a")
 		held := mustLock(t, s, "a", keepFiveSeconds)
 		_, err := s.TryLock(t.Context(), "a", keepFiveSeconds)
-		wantError(t, "try", err, ErrHeld)
+		wantError(t, "TryLock", err, ErrHeld)
 		_, err = s.Lock(t.Context(), "a", keepFiveSeconds, WithWait(time.Second))
 		wantError(t, "Lock with a wait limit", err, ErrWaitTimedOut)
 		_, err = s.Lock(timeoutContext(t, time.Second), "a", keepFiveSeconds)
-		wantError(t, "context", err, context.DeadlineExceeded)
+		wantError(t, "Lock with a context timeout", err, context.DeadlineExceeded)
 		_, err = s.Lock(held.Context(), "a", keepFiveSeconds)
 		wantError(t, "Lock by the holder", err, ErrDeadlock)
 		if n := f.requestCount("acquire"); n != 1 {
@@ -204,8 +204,8 @@ func TestLocalWaitForCachedLockHasSameOutcomesAsServerWait(t *testing.T) {
 		}
 		time.AfterFunc(time.Second, func() { _ = s.Close(context.Background()) })
 		_, err = s.Lock(t.Context(), "a", keepFiveSeconds)
-		wantError(t, "closed", err, ErrSessionClosed)
-		wantError(t, "the tenure", held.Err(), ErrSessionClosed)
+		wantError(t, "a waiting Lock after Close", err, ErrSessionClosed)
+		wantError(t, "the held lock", held.Err(), ErrSessionClosed)
 	})
 }
 
@@ -225,29 +225,29 @@ func TestHolderOfCachedLockWaitsForSecondLockOnServer(t *testing.T) {
 				t.Errorf("the nested request has Under = %v, want the block's first token %d", under, first)
 			}
 		})
-		wantError(t, "unlock", outer.Unlock(t.Context()), nil)
+		wantError(t, "Unlock", outer.Unlock(t.Context()), nil)
 		wantQueue(t, f, "a", 0, 0)
 	})
 }
 
-// TestSharedHoldersUseOneCachedGrant checks that shared holders of a cached lock use one grant together. After a recall, new shared
-// requests wait for the next grant.
-func TestSharedHoldersUseOneCachedGrant(t *testing.T) {
+// TestReadersShareCachedLockUntilWriterQueues checks that shared holders of a cached lock use one grant together. After a recall, new
+// shared requests wait for the next grant.
+func TestReadersShareCachedLockUntilWriterQueues(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := sessionAllowedToCache(t, f, c, "a")
 		one, two := mustLock(t, s, "a", keepFiveSeconds, Shared()), mustLock(t, s, "a", keepFiveSeconds, Shared())
 		writer := startLock(t.Context(), t, mustOpenSession(t, c), "a")
 		late := startLock(t.Context(), t, s, "a", keepFiveSeconds, Shared())
 		later := startLock(t.Context(), t, s, "a", keepFiveSeconds, Shared())
-		wantError(t, "unlock", one.Unlock(t.Context()), nil)
+		wantError(t, "Unlock", one.Unlock(t.Context()), nil)
 		wantQueue(t, f, "a", 1, 2)
 		wantError(t, "the other reader", two.Err(), nil)
-		wantError(t, "unlock", two.Unlock(t.Context()), nil)
+		wantError(t, "Unlock", two.Unlock(t.Context()), nil)
 		w := <-writer
 		if len(late) > 0 {
 			t.Error("a reader got the lock while the writer held it")
 		}
-		wantError(t, "unlock", w.Unlock(t.Context()), nil)
+		wantError(t, "Unlock", w.Unlock(t.Context()), nil)
 		if a, b := <-late, <-later; a.Token() <= w.Token() || b.Token() != a.Token()+1 {
 			t.Errorf("the readers have the tokens %d and %d, want consecutive tokens above %d", a.Token(), b.Token(), w.Token())
 		}
@@ -255,8 +255,8 @@ func TestSharedHoldersUseOneCachedGrant(t *testing.T) {
 	})
 }
 
-// TestKeepForHasNoEffectWithoutTokenBlock checks that KeepFor has no effect if the server grants no token block, as older servers do.
-func TestKeepForHasNoEffectWithoutTokenBlock(t *testing.T) {
+// TestKeepForHasNoEffectOnOlderServer checks that KeepFor has no effect if the server grants no token block, as older servers do.
+func TestKeepForHasNoEffectOnOlderServer(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.withLock(func() { f.actsAsReleased = true })
 		s := sessionAllowedToCache(t, f, c, "a")
@@ -264,10 +264,10 @@ func TestKeepForHasNoEffectWithoutTokenBlock(t *testing.T) {
 		readers := []<-chan *Lock{
 			startLock(t.Context(), t, s, "a", keepFiveSeconds, Shared()), startLock(t.Context(), t, s, "a", keepFiveSeconds, Shared()),
 		}
-		wantError(t, "unlock", w.Unlock(t.Context()), nil)
+		wantError(t, "Unlock", w.Unlock(t.Context()), nil)
 		wantQueue(t, f, "a", 2, 0)
 		for _, r := range readers {
-			wantError(t, "unlock", (<-r).Unlock(t.Context()), nil)
+			wantError(t, "Unlock", (<-r).Unlock(t.Context()), nil)
 		}
 		wantQueue(t, f, "a", 0, 0)
 	})
@@ -287,8 +287,8 @@ func TestLockDelayOfBrokenCachedLockEndsOnceLockIsIdle(t *testing.T) {
 		f.withLock(func() { f.breakLock("a", "a test") })
 		for i, l := range readers {
 			<-l.Done()
-			wantError(t, "lost", l.Err(), ErrBroken)
-			wantError(t, "end delay", l.EndDelay(t.Context()), nil)
+			wantError(t, "the broken lock", l.Err(), ErrBroken)
+			wantError(t, "EndDelay", l.EndDelay(t.Context()), nil)
 			if r := sent(); len(r) != 1+i {
 				t.Errorf("after %d of 2 readers have stopped, the client has sent the releases %v, want %d", i+1, r, 1+i)
 			}
@@ -314,7 +314,7 @@ func TestDifferentOptionsBypassCachedLock(t *testing.T) {
 			{KeepFor(-1)}, {KeepFor(MaxKeepFor + 1)}, {And("b"), Or("c")}, {Or("a")},
 		} {
 			_, err := s.Lock(t.Context(), "a", opts...)
-			wantError(t, "options", err, ErrInvalid)
+			wantError(t, "Lock with invalid options", err, ErrInvalid)
 		}
 	})
 }

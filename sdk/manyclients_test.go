@@ -78,9 +78,9 @@ func wantHealthy(t *testing.T, sessions []*Session) {
 	}
 }
 
-// TestManyClientsConnectOnceToABusyNode checks that a node that responds slowly because many clients connect at once gets one connection
-// from each client, and that no other node gets a second connection.
-func TestManyClientsConnectOnceToABusyNode(t *testing.T) {
+// TestManyClientsFailOverToBusyNodeWithOneConnectionEach checks that a node that responds slowly because many clients connect at once gets
+// one connection from each client, and that no other node gets a second connection.
+func TestManyClientsFailOverToBusyNodeWithOneConnectionEach(t *testing.T) {
 	withManyClients(t, 50, nil, func(f *fakeCell, dials *dialLog, sessions []*Session) {
 		f.withLock(func() { f.nodes["n2:1"].responseDelay = 800 * time.Millisecond })
 		f.killNode("n1:1")
@@ -92,9 +92,9 @@ func TestManyClientsConnectOnceToABusyNode(t *testing.T) {
 	})
 }
 
-// TestManyClientsStayWithASlowNode checks that when many clients reconnect at once, responses that take longer than the silence timeout do
-// not make them reconnect again.
-func TestManyClientsStayWithASlowNode(t *testing.T) {
+// TestManyClientsDoNotReconnectAgainIfNewNodeIsSlow checks that when many clients reconnect at once, responses that take longer than the
+// silence timeout do not make them reconnect again.
+func TestManyClientsDoNotReconnectAgainIfNewNodeIsSlow(t *testing.T) {
 	withManyClients(t, 20, nil, func(f *fakeCell, dials *dialLog, sessions []*Session) {
 		f.setHook("n2:1", func(r *api.Request) fault {
 			if r.GetHello() != nil {
@@ -169,7 +169,7 @@ func TestFailoverFromKilledNodesIsImmediate(t *testing.T) {
 		f.killNode("n1:1")
 		synctest.Wait()
 		if times := dials.dialTimes("n3:1"); !slices.Equal(times, []time.Duration{0}) {
-			t.Errorf("the client dialed the last node n3 at the times %v, want [0s], one immediate dial", times)
+			t.Errorf("the client dialed the surviving node n3 with the delays %v, want exactly one dial with a delay of 0s", times)
 		}
 	})
 }
@@ -249,7 +249,8 @@ func TestKeepAlivesAreAlignedAcrossClients(t *testing.T) {
 		time.Sleep(interval)
 		f.withLock(func() {
 			if keepAlives != clients || bursts != keepAliveGridSteps {
-				t.Errorf("%d keep-alives in %d bursts, want %d in %d", keepAlives, bursts, clients, keepAliveGridSteps)
+				t.Errorf("in one interval the node got %d keep-alives in %d bursts, want %d in %d",
+					keepAlives, bursts, clients, keepAliveGridSteps)
 			}
 		})
 	})

@@ -11,7 +11,7 @@ func TestNestedSemaphoreRequestsObeyResizedCapacity(t *testing.T) {
 	for _, capacity := range []int{2, 3, 8} {
 		withFakeCell(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
 			_, err := c.ResizeSemaphore(t.Context(), "x", capacity, "")
-			wantError(t, "resize", err, nil)
+			wantError(t, "ResizeSemaphore", err, nil)
 			depth := 0
 			var nest func(ctx context.Context, _ Token) error
 			nest = func(ctx context.Context, _ Token) error {
@@ -31,7 +31,7 @@ func TestReentrantSemaphoreRequestAcceptsResizedCapacity(t *testing.T) {
 		s := mustOpenSession(t, c)
 		outer := mustLock(t, s, "x", Permits(2, 2))
 		_, err := c.ResizeSemaphore(t.Context(), "x", 3, "")
-		wantError(t, "resize", err, nil)
+		wantError(t, "ResizeSemaphore", err, nil)
 		inner, err := s.Lock(outer.Context(), "x", Permits(2, 3), Reentrant())
 		if err != nil || inner.Token() != outer.Token() {
 			t.Errorf("the reentrant Lock = %+v, %v, want the outer token %d and no error", inner, err, outer.Token())
@@ -39,18 +39,18 @@ func TestReentrantSemaphoreRequestAcceptsResizedCapacity(t *testing.T) {
 	})
 }
 
-// TestSemaphoreResizeToCurrentCapacityOutlastsHolders checks that a resize to the current capacity, which changes nothing at first,
+// TestResizeToSameCapacityPersistsAfterLastHolderReleases checks that a resize to the current capacity, which changes nothing at first,
 // outlasts the holders like any other resize.
-func TestSemaphoreResizeToCurrentCapacityOutlastsHolders(t *testing.T) {
+func TestResizeToSameCapacityPersistsAfterLastHolderReleases(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
 		ctx, s := t.Context(), mustOpenSession(t, c)
 		l := mustLock(t, s, "x", Permits(1, 1))
 		_, err := c.ResizeSemaphore(ctx, "x", 1, "")
-		wantError(t, "resize", err, nil)
-		wantError(t, "unlock", l.Unlock(ctx), nil)
+		wantError(t, "ResizeSemaphore", err, nil)
+		wantError(t, "Unlock", l.Unlock(ctx), nil)
 		_, err = s.TryLock(ctx, "x", Permits(4, 4))
-		wantError(t, "a larger capacity", err, ErrCapacityMismatch)
-		wantError(t, "forget", c.ForgetResize(ctx, "x", ""), nil)
+		wantError(t, "TryLock with a larger capacity", err, ErrCapacityMismatch)
+		wantError(t, "ForgetResize", c.ForgetResize(ctx, "x", ""), nil)
 		mustLock(t, s, "x", Permits(4, 4))
 	})
 }

@@ -7,9 +7,9 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestHandleAndResizeRequestsWaitOrFailUntilFeatureIsEnabled checks that these requests wait for a new cell to enable them, and that
+// TestDetachAndResizeWaitForNewClusterButFailOnOlderNodes checks that these requests wait for a new cell to enable them, and that
 // they fail with ErrNotEnabled at a node of every release.
-func TestHandleAndResizeRequestsWaitOrFailUntilFeatureIsEnabled(t *testing.T) {
+func TestDetachAndResizeWaitForNewClusterButFailOnOlderNodes(t *testing.T) {
 	for name, tt := range map[string]struct {
 		code    api.Code
 		message string

@@ -40,7 +40,7 @@ func expectChanges(t *testing.T, from <-chan string, want ...string) {
 	}
 }
 
-func TestObserve(t *testing.T) {
+func TestObserveYieldsLeaderChangesInOrder(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
@@ -188,7 +188,7 @@ func TestObservePrefixFirstReportsAllExistingElections(t *testing.T) {
 		next, stop := iter.Pull2(c.ObservePrefix(t.Context(), "a\nb"))
 		defer stop()
 		_, err, _ := next()
-		wantError(t, "bad prefix", err, ErrInvalid)
+		wantError(t, "ObservePrefix with an invalid prefix", err, ErrInvalid)
 	})
 }
 
@@ -203,7 +203,7 @@ func TestSlowObserverGetsEveryChange(t *testing.T) {
 		for i := range n {
 			x, err, _ := next()
 			if err != nil || x.Leader.Value.String() != fmt.Sprint(i) {
-				t.Fatalf("change %d is %+v, %v, want the value %d and no error", i, x, err, i)
+				t.Fatalf("change %d is %+v with the error %v, want the value %d and no error", i, x, err, i)
 			}
 			if i == 0 {
 				time.Sleep(time.Millisecond)
@@ -256,10 +256,10 @@ func TestObserverDetectsSkippedChanges(t *testing.T) {
 		if err := one.Resign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		wantError(t, "the second", mustLead(t, s, "e", "two").Resign(t.Context()), nil)
+		wantError(t, "Resign of the second leader", mustLead(t, s, "e", "two").Resign(t.Context()), nil)
 		mustLead(t, s, "e", "three")
 		if x, err, _ := next(); err != nil || x.Change != Vacant {
-			t.Fatalf("the change after Resign is %+v, %v, want a vacancy and no error", x, err)
+			t.Fatalf("the change after Resign is %+v with the error %v, want a vacancy and no error", x, err)
 		}
 		_, err, _ := next()
 		if err == nil || !strings.Contains(err.Error(), "a change is missing") {
@@ -325,8 +325,8 @@ func TestObserverKeepsNoStateForDeletedElections(t *testing.T) {
 	}
 }
 
-// TestOrderOfElectionRecordsIsChecked checks which election record may follow which other record.
-func TestOrderOfElectionRecordsIsChecked(t *testing.T) {
+// TestObserverRejectsSkippedOrOutOfOrderElectionRecords checks which election record may follow which other record.
+func TestObserverRejectsSkippedOrOutOfOrderElectionRecords(t *testing.T) {
 	first := observedElection{createRevision: 10, term: 1, revision: 10, token: 4, hasLeader: true}
 	for _, x := range []struct {
 		name   string
@@ -372,7 +372,7 @@ func TestOrderOfElectionRecordsIsChecked(t *testing.T) {
 			before = *x.before
 		}
 		if why := x.next.checkFollows(before, x.before != nil, 10); (why == "") != x.ok {
-			t.Errorf("%s: checkFollows = %q, want the record to be accepted: %v", x.name, why, x.ok)
+			t.Errorf("%s: accepted = %t (reason for a rejection: %q), want %t", x.name, why == "", why, x.ok)
 		}
 	}
 }
@@ -398,7 +398,7 @@ func TestLeadCampaignsAgainUntilWorkIsDone(t *testing.T) {
 					t.Error(err)
 				}
 				<-ctx.Done()
-				wantError(t, "cause", context.Cause(ctx), ErrBroken)
+				wantError(t, "the context's cause", context.Cause(ctx), ErrBroken)
 				return nil
 			case 3: // The function gives up the leadership itself.
 				if err := l.Resign(t.Context()); err != nil {
@@ -410,7 +410,7 @@ func TestLeadCampaignsAgainUntilWorkIsDone(t *testing.T) {
 			}
 		}, WithValue([]byte("worker")))
 		if err != nil {
-			t.Errorf("Lead: %v", err)
+			t.Errorf("Lead returned %v, want no error", err)
 		}
 		if want := []string{`1 after ""`, `2 after "worker"`, `3 after "worker"`, `4 after "worker"`}; !slices.Equal(told, want) {
 			t.Errorf("the terms and their predecessors' values are %q, want %q", told, want)
@@ -428,7 +428,7 @@ func TestLeadStopsOnCancellationAndPermanentErrors(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		fatal := fmt.Errorf("the disk is full: %w", ErrStop)
 		if err := c.Lead(t.Context(), "e", func(context.Context, Token) error { return fatal }); err != fatal {
-			t.Errorf("Lead: %v, want %v", err, fatal)
+			t.Errorf("Lead returned the error %v, want the function's error %q", err, fatal)
 		}
 		// Lead stops when its context ends, both while it leads and while it waits.
 		ctx, cancel := context.WithCancelCause(t.Context())
@@ -464,11 +464,11 @@ func TestLeadStopsOnCancellationAndPermanentErrors(t *testing.T) {
 			t.Error("Lead ran its function, want it to fail before it is elected")
 			return nil
 		}
-		wantError(t, "bad name", c.Lead(t.Context(), "", nothing), ErrInvalid)
+		wantError(t, "Lead with an empty name", c.Lead(t.Context(), "", nothing), ErrInvalid)
 		mustLead(t, mustOpenSession(t, c), "e", "")
-		wantError(t, "a wait that runs out", c.Lead(t.Context(), "e", nothing, WithWait(time.Second)), ErrWaitTimedOut)
+		wantError(t, "Lead with a wait limit", c.Lead(t.Context(), "e", nothing, WithWait(time.Second)), ErrWaitTimedOut)
 		setHookOnAllNodes(f, faultOnNth(1, fault{refuse: &api.Error{Code: api.Code_AGING_MISMATCH, Definite: true}}, isCampaign))
-		wantError(t, "another aging", c.Lead(t.Context(), "e", nothing), ErrAgingMismatch)
+		wantError(t, "Lead with a mismatched aging interval", c.Lead(t.Context(), "e", nothing), ErrAgingMismatch)
 	})
 }
 
@@ -495,7 +495,7 @@ func TestLeadBacksOffAndReplacesLostSession(t *testing.T) {
 				return nil
 			}
 			if last == l.Session().ID() {
-				t.Errorf("run %d is in the session that was lost", runs)
+				t.Errorf("run %d uses the lost session %v, want a new session", runs, last)
 			}
 			last = l.Session().ID()
 			f.withLock(func() {
@@ -504,7 +504,7 @@ func TestLeadBacksOffAndReplacesLostSession(t *testing.T) {
 				}
 			})
 			<-ctx.Done()
-			wantError(t, "cause", context.Cause(ctx), ErrSessionExpired)
+			wantError(t, "the context's cause", context.Cause(ctx), ErrSessionExpired)
 			f.withLock(func() {
 				for _, n := range f.nodes {
 					n.dropsTraffic = false
@@ -524,7 +524,7 @@ func TestLeadResignsOnPanic(t *testing.T) {
 		func() {
 			defer func() {
 				if recover() == nil {
-					t.Error("the panic was swallowed")
+					t.Error("Lead returned normally, want the function's panic to propagate")
 				}
 			}()
 			_ = c.Lead(t.Context(), "e", func(context.Context, Token) error { panic("oh") })
@@ -558,7 +558,7 @@ func TestObservePrefixReadsOneRevisionDespiteCompaction(t *testing.T) {
 		for i := range 5 {
 			x, err, _ := next()
 			if err != nil {
-				t.Fatalf("election %d: %v", i, err)
+				t.Fatalf("ObservePrefix yielded the error %v for election e/%d, want no error", err, i)
 			}
 			want := map[bool]string{true: "v2", false: "v"}[i == 0]
 			if x.Election != fmt.Sprintf("e/%d", i) || x.Leader.Value.String() != want {
@@ -568,7 +568,7 @@ func TestObservePrefixReadsOneRevisionDespiteCompaction(t *testing.T) {
 		f.withLock(func() { f.setLeaderValue("e/0", "v3") })
 		x, err, _ := next()
 		if err != nil {
-			t.Fatalf("the change after the first read: %v", err)
+			t.Fatalf("after the initial read, ObservePrefix yielded the error %v, want the next change", err)
 		}
 		if x.Change != Proclaimed {
 			t.Fatalf("the kind of change after the first read is %v, want %v", x.Change, Proclaimed)
@@ -585,7 +585,7 @@ func TestObserverResumesAfterCompactionOnlyIfElectionIsUnchanged(t *testing.T) {
 		next, stop := iter.Pull2(c.Observe(t.Context(), "e"))
 		defer stop()
 		if x, err, _ := next(); err != nil || x.Leader.Value.String() != "v" {
-			t.Fatalf("the first change is %+v, %v, want the value \"v\" and no error", x, err)
+			t.Fatalf("the first change is %+v with the error %v, want the value \"v\" and no error", x, err)
 		}
 		away := func(happens func()) {
 			synctest.Wait()
@@ -606,12 +606,12 @@ func TestObserverResumesAfterCompactionOnlyIfElectionIsUnchanged(t *testing.T) {
 				t.Fatalf("after a compaction without a missed change, Observe yielded %v, want no error", err)
 			}
 			if x.Change != Proclaimed || x.Leader.Value.String() != value {
-				t.Fatalf("the change after the reconnect is %+v, want the new value %q", x, value)
+				t.Fatalf("the change after the reconnect is %+v, want the kind %v and the value %q", x, Proclaimed, value)
 			}
 		}
 		away(func() { f.setLeaderValue("e", "v3") })
 		_, err, _ := next()
-		wantError(t, "after a change that was missed", err, ErrCompacted)
+		wantError(t, "Observe after a compacted change", err, ErrCompacted)
 	})
 }
 
@@ -637,7 +637,7 @@ func TestObserveGetsChangeCompactedDuringFirstRead(t *testing.T) {
 		defer stop()
 		for _, want := range []string{"v", "v1", "v2"} {
 			if x, err, _ := next(); err != nil || x.Leader.Value.String() != want {
-				t.Fatalf("the next change is %+v, %v, want the value %q and no error", x, err, want)
+				t.Fatalf("the next change is %+v with the error %v, want the value %q and no error", x, err, want)
 			}
 		}
 	})

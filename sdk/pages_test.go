@@ -58,7 +58,7 @@ func TestRangePagesReturnKeysOfOneRevisionInOrder(t *testing.T) {
 			}
 		}
 		for _, err := range c.RangePages(t.Context(), Prefix("k/"), SortBy(ByKey, true)) {
-			wantError(t, "pages from the last key on", err, ErrInvalid)
+			wantError(t, "RangePages in descending order", err, ErrInvalid)
 		}
 	})
 }
@@ -81,7 +81,8 @@ func TestNextPageIsPrefetched(t *testing.T) {
 		for page, err := range prefetchPages(t.Context(), ask) {
 			synctest.Wait()
 			if err != nil || asked != min(page+1, 5) {
-				t.Errorf("at page %d, got %d page requests and %v, want %d and no error", page, asked, err, min(page+1, 5))
+				t.Errorf("at page %d, got %d page requests and the error %v, want %d requests and no error",
+					page, asked, err, min(page+1, 5))
 			}
 		}
 		asked = 0

@@ -181,7 +181,7 @@ func (s *pairScenario) checkNothingHappened(tokens map[string]Token) {
 // waitWithoutGrant makes a call that must not get the lock, and returns its error.
 func (s *pairScenario) waitWithoutGrant(ctx context.Context) error {
 	return s.subject.Do(ctx, "b", func(context.Context, Token) error {
-		s.Error("the function runs without the lock")
+		s.Error("Do ran its function, want it to fail without getting the lock")
 		return nil
 	}, s.options...)
 }
@@ -199,7 +199,7 @@ func (s *pairScenario) waitTimesOut() {
 	began := time.Now()
 	wantError(s.T, "Do", s.waitWithoutGrant(ctx), wanted)
 	if took := time.Since(began); took < limit || took > limit+s.timeTolerance() {
-		s.Errorf("the wait took %v, want %v", took, limit)
+		s.Errorf("the wait took %v, want %v to %v", took, limit, limit+s.timeTolerance())
 	}
 	synctest.Wait()
 	crash()
@@ -370,7 +370,7 @@ func (s *pairScenario) runTenure(queued bool, e tenureEnding) {
 		return nil
 	}, s.options...)
 	if !errors.Is(err, e.err) || held == nil {
-		s.Fatalf("Do returned %v (its function ran: %v), want %v after running it", err, held != nil, e.err)
+		s.Fatalf("Do returned the error %v with ran = %t, want the error %v with ran = true", err, held != nil, e.err)
 	}
 	got := <-next
 	s.must(got.err)
@@ -379,20 +379,20 @@ func (s *pairScenario) runTenure(queued bool, e tenureEnding) {
 	// increase.
 	if e.reason != ReasonBroken {
 		if got.subjectErr == nil {
-			s.Error("the successor got the lock while the subject still reported it as held")
+			s.Error("the successor got the lock while the previous holder still reported it as held")
 		}
 		if got.overlap && e.err != ErrHoldExpired {
-			s.Error("the successor got the lock while the subject's function was still running")
+			s.Error("the successor got the lock while the previous holder's function was still running")
 		}
 	}
 	if got.lock.Token() <= s.newest {
 		s.Errorf("the successor has token %d, want more than %d", got.lock.Token(), s.newest)
 	}
 	if e.reason == ReasonBroken && notified.Sub(caused) > s.timeTolerance() {
-		s.Errorf("the subject learned of the break after %v, want at most %v", notified.Sub(caused), s.timeTolerance())
+		s.Errorf("the holder learned of the break after %v, want at most %v", notified.Sub(caused), s.timeTolerance())
 	}
 	if e.err == ErrHoldExpired && notified.Sub(granted) < pairAtMost {
-		s.Errorf("AtMost ended the tenure %v after the grant, want at least %v", notified.Sub(granted), pairAtMost)
+		s.Errorf("AtMost ended the lock %v after the grant, want at least %v", notified.Sub(granted), pairAtMost)
 	}
 
 	// The successor learns how the tenure ended.
@@ -401,11 +401,11 @@ func (s *pairScenario) runTenure(queued bool, e tenureEnding) {
 		s.Errorf("the successor has the predecessor %+v, want its tokens to include %d", p, held.Token())
 	}
 	if s.hasOption("Proclaim") != (string(p.Value) == "new") {
-		s.Errorf("the predecessor's value is %q, want \"new\" if and only if the subject set it", p.Value)
+		s.Errorf("the predecessor's value is %q, want \"new\" exactly if Proclaim is among the options %q", p.Value, s.pair)
 	}
 	// A holder that stops at the very end of AtMost may still be in time to release.
 	if p.Ended != e.reason && !(e.err == ErrHoldExpired && p.Ended == ReasonReleased) {
-		s.Errorf("the tenure ended as %q, want %q", p.Ended, e.reason)
+		s.Errorf("the successor sees the end reason %q, want %q", p.Ended, e.reason)
 	}
 
 	// The successor waits as long as the options say, and no longer.

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// TestStalledSessionEndsOnlyWhileHoldingALock checks that a session whose owner reports no progress ends only while it holds a lock or
-// leadership.
-func TestStalledSessionEndsOnlyWhileHoldingALock(t *testing.T) {
+// TestSessionWithoutProgressCallsEndsOnlyIfItHoldsLock checks that a session whose owner reports no progress ends only while it holds a
+// lock or leadership.
+func TestSessionWithoutProgressCallsEndsOnlyIfItHoldsLock(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c, WithStall(time.Minute))
 		time.Sleep(time.Hour) // This is like a long wait in a queue.

@@ -116,7 +116,8 @@ func TestClientFailsOverFromNodeWithoutQuorum(t *testing.T) {
 						time.Sleep(maxStaleness)
 						synctest.Wait()
 						if !learned() {
-							t.Errorf("after %v idle: the client has not learned of the change within %v", idle, maxStaleness)
+							t.Errorf("with the fault after %v of idle time, the client did not see the change, want it to within %v",
+								idle, maxStaleness)
 						}
 					})
 				}
@@ -150,7 +151,7 @@ func TestWatchFailsOverFromPartitionedNodeBehindLoadBalancer(t *testing.T) {
 	})
 }
 
-func TestWatchReportsDisconnect(t *testing.T) {
+func TestWatchAndObserveReportOutageAndRecovery(t *testing.T) {
 	noLeader := func(r *api.Request) fault {
 		if r.GetCancelWatch() != nil {
 			return fault{}
@@ -202,7 +203,7 @@ func TestWatchReportsDisconnect(t *testing.T) {
 	}
 }
 
-func TestLeaderChangeDisturbsNoWatch(t *testing.T) {
+func TestWatchReportsNoDisconnectDuringRaftLeaderChange(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		l := logWatch(t, c)
 		for endpoint := range f.nodes {
@@ -224,7 +225,7 @@ func TestLeaderChangeDisturbsNoWatch(t *testing.T) {
 	})
 }
 
-func TestClientProbesQuorumOnlyWhenNeeded(t *testing.T) {
+func TestClientProbesQuorumOnlyIfWatchingWithoutKeepAlives(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		time.Sleep(quorumInterval / 2)
 		s := mustOpenSession(t, c)

@@ -14,7 +14,7 @@ func askForLongestSpread(s *Session) {
 	s.table.conns.current.reconnectSpread = time.Hour
 }
 
-func TestReconnectDelayIsLimited(t *testing.T) {
+func TestReconnectDelayIsCappedBySessionTTLAndNodeSilence(t *testing.T) {
 	for _, tc := range []struct {
 		name                string
 		ttl, silence, limit time.Duration // a TTL of 0 opens no session
@@ -44,7 +44,7 @@ func TestReconnectDelayIsLimited(t *testing.T) {
 	}
 }
 
-func TestReleaseEndsReconnectDelay(t *testing.T) {
+func TestUnlockOrCloseSkipsReconnectDelay(t *testing.T) {
 	for name, release := range map[string]func(context.Context, *Client, *Session, *Lock) error{
 		"Unlock":        func(ctx context.Context, _ *Client, _ *Session, l *Lock) error { return l.Unlock(ctx) },
 		"Session.Close": func(ctx context.Context, _ *Client, s *Session, _ *Lock) error { return s.Close(ctx) },

@@ -25,34 +25,34 @@ func TestNestedReentrantLocksOnOneGoroutineDoNotDeadlock(t *testing.T) {
 			defer l.Unlock(ctx)
 			return c.Do(ctx, "a", func(context.Context, Token) error { return enter(depth - 1) }, Reentrant())
 		}
-		wantError(t, "nested", enter(3), nil)
-		go func() { wantError(t, "afterwards", enter(1), nil) }()
+		wantError(t, "the nested locks", enter(3), nil)
+		go func() { wantError(t, "a later reentrant lock", enter(1), nil) }()
 		synctest.Wait()
 	})
 }
 
-// TestReentrantWaitEndsLikeAnOrdinaryWait checks that a reentrant request that waits for a sibling (another reentrant holder of the same
-// outer lock) can end in the same ways as a wait for an ordinary lock. TestOptionPairsPreserveLockGuarantees checks that siblings
+// TestReentrantWaitEndsOnTimeoutReleaseOrBrokenLock checks that a reentrant request that waits for a sibling (another reentrant holder of
+// the same outer lock) can end in the same ways as a wait for an ordinary lock. TestOptionPairsPreserveLockGuarantees checks that siblings
 // exclude each other.
-func TestReentrantWaitEndsLikeAnOrdinaryWait(t *testing.T) {
+func TestReentrantWaitEndsOnTimeoutReleaseOrBrokenLock(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		ctx := mustLock(t, s, "a").Context()
 		first, err := s.Lock(ctx, "a", Reentrant())
-		wantError(t, "first", err, nil)
+		wantError(t, "the first reentrant Lock", err, nil)
 		short, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		wantError(t, "try", <-lockInBackground(ctx, s, "a", Reentrant(), WithWait(0)), ErrHeld)
-		wantError(t, "timeout", <-lockInBackground(short, s, "a", Reentrant()), context.DeadlineExceeded)
-		wantError(t, "wait", <-lockInBackground(ctx, s, "a", Reentrant(), WithWait(time.Second)), ErrWaitTimedOut)
-		wantError(t, "nested in another goroutine", <-lockInBackground(first.Context(), s, "a", Reentrant()), nil)
-		wantError(t, "its sibling", <-lockInBackground(first.Context(), s, "a", Reentrant(), WithWait(0)), ErrHeld)
+		wantError(t, "Lock without waiting", <-lockInBackground(ctx, s, "a", Reentrant(), WithWait(0)), ErrHeld)
+		wantError(t, "Lock with a context timeout", <-lockInBackground(short, s, "a", Reentrant()), context.DeadlineExceeded)
+		wantError(t, "Lock with a wait limit", <-lockInBackground(ctx, s, "a", Reentrant(), WithWait(time.Second)), ErrWaitTimedOut)
+		wantError(t, "a nested Lock in another goroutine", <-lockInBackground(first.Context(), s, "a", Reentrant()), nil)
+		wantError(t, "a second nested Lock without waiting", <-lockInBackground(first.Context(), s, "a", Reentrant(), WithWait(0)), ErrHeld)
 
 		second, third := lockInBackground(ctx, s, "a", Reentrant()), lockInBackground(ctx, s, "a", Reentrant())
-		wantError(t, "unlock", first.Unlock(ctx), nil)
-		wantError(t, "second", <-second, nil)
+		wantError(t, "Unlock", first.Unlock(ctx), nil)
+		wantError(t, "the second reentrant Lock", <-second, nil)
 		f.withLock(func() { f.breakLock("a", "it hung") })
-		wantError(t, "third", <-third, ErrBroken)
+		wantError(t, "the third reentrant Lock", <-third, ErrBroken)
 	})
 }
 
@@ -61,7 +61,7 @@ func TestReentrantSharedLocksCanBeHeldConcurrently(t *testing.T) {
 		s := mustOpenSession(t, c)
 		ctx := mustLock(t, s, "a", Shared()).Context()
 		for range 2 {
-			wantError(t, "reader", <-lockInBackground(ctx, s, "a", Shared(), Reentrant(), WithWait(0)), nil)
+			wantError(t, "a shared reentrant Lock", <-lockInBackground(ctx, s, "a", Shared(), Reentrant(), WithWait(0)), nil)
 		}
 	})
 }
@@ -86,8 +86,8 @@ func TestReentrantLocksCanBeReleasedInAnyOrder(t *testing.T) {
 			if len(sibling) > 0 {
 				t.Fatalf("another goroutine got the reentrant lock while inner lock %d was still held", i)
 			}
-			wantError(t, "unlock", inner[i].Unlock(ctx), nil)
+			wantError(t, "Unlock", inner[i].Unlock(ctx), nil)
 		}
-		wantError(t, "sibling", <-sibling, nil)
+		wantError(t, "the other goroutine's Lock", <-sibling, nil)
 	})
 }

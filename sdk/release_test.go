@@ -53,7 +53,7 @@ func TestCloseAfterBackgroundReleaseEndsLockAsReleased(t *testing.T) {
 	reconnect := c.Disconnect(client)
 	c.must(l.Unlock(over))
 	if l.Unlock(over) == nil || s.Close(over) == nil {
-		t.Error("a second Unlock, or Close, did not wait for the cell")
+		t.Error("a second Unlock or Close succeeded with a cancelled context while disconnected, want both to fail")
 	}
 	reconnect()
 	c.must(s.Close(c.ctx))
@@ -65,9 +65,9 @@ func TestCloseAfterBackgroundReleaseEndsLockAsReleased(t *testing.T) {
 	}
 }
 
-// TestBackgroundReleasePrecedesTheNextClaim checks that a session that tries a lock right after releasing it in the background finds
-// the lock free.
-func TestBackgroundReleasePrecedesTheNextClaim(t *testing.T) {
+// TestTryLockSucceedsRightAfterOwnBackgroundRelease checks that a session that tries a lock right after releasing it in the background
+// finds the lock free.
+func TestTryLockSucceedsRightAfterOwnBackgroundRelease(t *testing.T) {
 	c := newRealCluster(t, conchtest.Nodes(1))
 	_, s := c.newSession()
 	var last sdk.Token

@@ -6,8 +6,8 @@ import (
 	"testing/synctest"
 )
 
-// TestResizeSemaphore checks what waiters, holders and readers see of a resize.
-func TestResizeSemaphore(t *testing.T) {
+// TestResizeSemaphoreAdmitsOrRejectsWaitersAndKeepsHolders checks what waiters, holders and readers see of a resize.
+func TestResizeSemaphoreAdmitsOrRejectsWaitersAndKeepsHolders(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
 		ctx, s := t.Context(), mustOpenSession(t, c)
 		request := func(permits int) <-chan error {
@@ -38,7 +38,7 @@ func TestResizeSemaphore(t *testing.T) {
 		err := <-large
 		wantError(t, "the waiter that can never fit", err, ErrCapacityMismatch)
 		if !strings.Contains(err.Error(), "resized to a capacity of 2") {
-			t.Errorf("the error does not name the resize: %v", err)
+			t.Errorf("the rejected waiter got the error %q, want it to say \"resized to a capacity of 2\"", err)
 		}
 		info, err := c.ShowLock(ctx, "pool")
 		if err != nil {

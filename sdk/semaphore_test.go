@@ -10,7 +10,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
-func TestRequestSemaphoreIsLimitedAndFair(t *testing.T) {
+func TestInFlightRequestLimiterBlocksWhenFullAndAdmitsInOrder(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		g := newSemaphore(2, 100)
 		for range 2 {

@@ -52,7 +52,7 @@ func inGoroutines(t *testing.T, n int, f func(i int) error) {
 	}
 	all.Wait()
 	if failed.Load() > 0 {
-		t.Errorf("%d of %d goroutines failed: %v", failed.Load(), n, *last.Load())
+		t.Errorf("%d of %d goroutines failed, want none; the last error is %v", failed.Load(), n, *last.Load())
 	}
 }
 
@@ -94,7 +94,7 @@ func TestBurstOfCancelledLockRequestsLeavesNothingBehind(t *testing.T) {
 	for _, after := range []time.Duration{0, time.Second} {
 		withDelayedCell(t, func(t *testing.T, f *fakeCell, c *Client) {
 			mustLock(t, mustOpenSession(t, c), "busy")
-			wantError(t, "first call", c.Do(t.Context(), "free", doNothing), nil)
+			wantError(t, "the first Do", c.Do(t.Context(), "free", doNothing), nil)
 			ctx := timeoutContext(t, after+time.Millisecond)
 			inGoroutines(t, manyCommands, func(int) error {
 				if err := c.Do(ctx, "busy", doNothing); ctx.Err() == nil {
@@ -102,7 +102,7 @@ func TestBurstOfCancelledLockRequestsLeavesNothingBehind(t *testing.T) {
 				}
 				return nil
 			})
-			wantError(t, "a free lock", c.Do(t.Context(), "free", doNothing), nil)
+			wantError(t, "Do with a free lock", c.Do(t.Context(), "free", doNothing), nil)
 			time.Sleep(time.Second)
 			synctest.Wait()
 			q := &c.shared.session.sequences
@@ -173,9 +173,9 @@ func TestBurstOfTxnsWithLargeResponsesAppliesEachTxnOnce(t *testing.T) {
 	}
 }
 
-// TestCallersGetRightErrorsIfManyClaimsEndWhileDisconnected checks that every caller gets the right error when many claims end during a
+// TestManyLockRequestsThatExpireWhileDisconnectedReportWhy checks that every caller gets the right error when many claims end during a
 // disconnect, although the cell remembers the reasons for only the last few claims of a session.
-func TestCallersGetRightErrorsIfManyClaimsEndWhileDisconnected(t *testing.T) {
+func TestManyLockRequestsThatExpireWhileDisconnectedReportWhy(t *testing.T) {
 	const n = 100
 	for name, tt := range map[string]struct {
 		option LockOption

@@ -28,9 +28,9 @@ func TestKeepAlivesKeepSessionHealthy(t *testing.T) {
 	})
 }
 
-// TestHolderGivesUpBeforeSessionExpires checks that the client's deadline is nine tenths of the TTL after the last acknowledged
-// keep-alive was sent, which is before the cell expires the session.
-func TestHolderGivesUpBeforeSessionExpires(t *testing.T) {
+// TestPartitionedHolderGivesUpLockBeforeServerExpiresIt checks that the client's deadline is nine tenths of the TTL after the last
+// acknowledged keep-alive was sent, which is before the cell expires the session.
+func TestPartitionedHolderGivesUpLockBeforeServerExpiresIt(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c, WithTTL(9*time.Second))
 		l := mustLock(t, s, "job")
@@ -54,7 +54,7 @@ func TestHolderGivesUpBeforeSessionExpires(t *testing.T) {
 		}
 		f.withLock(func() {
 			if f.claimCount(s.ID()) != 1 {
-				t.Errorf("the session has %d claims in the cell when the holder gives up, want 1", f.claimCount(s.ID()))
+				t.Errorf("the session holds %d locks on the server when the client gives up, want 1", f.claimCount(s.ID()))
 			}
 			for _, n := range f.nodes {
 				n.dropsTraffic = false
@@ -205,7 +205,7 @@ func TestLostSessionFailsOnlyItsOwnCalls(t *testing.T) {
 	})
 }
 
-func TestEndReasonsHaveDistinctErrors(t *testing.T) {
+func TestEndedSessionAndBrokenLockReturnDistinctErrors(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a, b := mustOpenSession(t, c), mustOpenSession(t, c)
 		la := mustLock(t, a, "a")
@@ -214,7 +214,7 @@ func TestEndReasonsHaveDistinctErrors(t *testing.T) {
 		}
 		<-la.Done()
 		wantError(t, "ended session", a.Err(), ErrSessionEnded)
-		wantError(t, "its lock", la.Err(), ErrSessionEnded)
+		wantError(t, "the ended session's lock", la.Err(), ErrSessionEnded)
 		if errors.Is(a.Err(), ErrSessionClosed) || errors.Is(a.Err(), ErrSessionExpired) {
 			t.Errorf("the session's error %q also matches ErrSessionClosed or ErrSessionExpired, want only ErrSessionEnded", a.Err())
 		}
@@ -277,7 +277,8 @@ func TestKeepAlivesAreBatched(t *testing.T) {
 				total += n
 			}
 			if total < 290 || len(f.nodes["n1:1"].keepAliveSizes) > 4 {
-				t.Errorf("%d keep-alives in %d requests, want some 300 in 3 or 4", total, len(f.nodes["n1:1"].keepAliveSizes))
+				t.Errorf("the node got %d keep-alives in %d requests, want at least 290 in at most 4 requests",
+					total, len(f.nodes["n1:1"].keepAliveSizes))
 			}
 		})
 	})
@@ -331,10 +332,10 @@ func TestSessionSurvivesSlowResponses(t *testing.T) {
 	})
 }
 
-// TestSessionSurvivesMoveToLeader checks that a client keeps its session when it moves to the leader while responses are late. The
+// TestSessionSurvivesReconnectToRaftLeader checks that a client keeps its session when it moves to the leader while responses are late. The
 // keep-alives that are in flight during the move must count. Otherwise, a session with a short TTL would expire during the two round
 // trips that the next keep-alive takes.
-func TestSessionSurvivesMoveToLeader(t *testing.T) {
+func TestSessionSurvivesReconnectToRaftLeader(t *testing.T) {
 	for i := range 12 { // Try different moments between two keep-alives.
 		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 			s := mustOpenSession(t, c, WithTTL(500*time.Millisecond))
@@ -410,7 +411,7 @@ func TestClientKeepsUsingSuspectNodeIfNoOtherIsReachable(t *testing.T) {
 		})
 		time.Sleep(400 * time.Millisecond) // The node becomes suspect after 291 ms.
 		if _, err := c.Put(timeoutContext(t, time.Second), "key", []byte("x")); err != nil {
-			t.Errorf("a write while other nodes are tried: %v", err)
+			t.Errorf("Put returned %v while the client tried unreachable nodes, want it to succeed on the current node", err)
 		}
 		f.withLock(func() { f.nodes["n1:1"].ignoresKeepAlives = false })
 		time.Sleep(10 * time.Second)
@@ -455,9 +456,9 @@ func TestSessionWithMinimumTTLSurvivesTwoFailovers(t *testing.T) {
 	}
 }
 
-// TestFailoverFromTwoHungNodesMeetsDocumentedMargin checks the margin that docs/semantics.md states. Two nodes accept the client and
+// TestSessionSurvivesTwoHungNodesDespiteSlowDials checks the margin that docs/semantics.md states. Two nodes accept the client and
 // then acknowledge no keep-alives, and the two reconnects together take almost a fifteenth of the TTL.
-func TestFailoverFromTwoHungNodesMeetsDocumentedMargin(t *testing.T) {
+func TestSessionSurvivesTwoHungNodesDespiteSlowDials(t *testing.T) {
 	const ttl = 5 * time.Second
 	dialSlowly := func(cfg *Config) {
 		dial := cfg.Dial
@@ -489,7 +490,7 @@ func TestKeepAliveIsResentWhenTheLeaderChanges(t *testing.T) {
 		f.withLock(func() {
 			n := f.nodes["n1:1"]
 			if len(n.keepAliveSizes) != 1 {
-				t.Fatalf("%d keep-alives before the leader changed, want 1", len(n.keepAliveSizes))
+				t.Fatalf("the node got %d keep-alives before the leader changed, want 1", len(n.keepAliveSizes))
 			}
 			n.ignoresKeepAlives, n.hint = false, &api.LeaderHint{Node: "n1", Endpoint: "n1:1"}
 			for st := range n.streams {
@@ -616,9 +617,9 @@ func TestDoAlwaysReleasesItsLock(t *testing.T) {
 	})
 }
 
-// TestSharedSessionErrorReachesAllWaiters checks that calls that wait for the shared session get the error of the attempt to open it,
-// and do not retry. The exception is an attempt that failed because its caller's context ended.
-func TestSharedSessionErrorReachesAllWaiters(t *testing.T) {
+// TestConcurrentDoCallsShareOneFailedSessionOpen checks that calls that wait for the shared session get the error of the attempt to open
+// it, and do not retry. The exception is an attempt that failed because its caller's context ended.
+func TestConcurrentDoCallsShareOneFailedSessionOpen(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		const n = 50
 		opens := 0
@@ -689,7 +690,7 @@ func TestConcurrentLocksStayExclusiveOverReconnects(t *testing.T) {
 		}
 		f.withLock(func() {
 			if f.applied["acquire"] != n || f.lastToken() != n {
-				t.Errorf("%d acquires and %d tokens, want %d each", f.applied["acquire"], f.lastToken(), n)
+				t.Errorf("the cell got %d acquire requests and issued %d tokens, want %d each", f.applied["acquire"], f.lastToken(), n)
 			}
 			if f.sessionUseOf(uint64(s.ID())).countUnacked() > 100 {
 				t.Errorf("%d responses are unacknowledged, want at most 100", f.sessionUseOf(uint64(s.ID())).countUnacked())

@@ -38,7 +38,7 @@ func TestKeepAlivesOfManySessionsShareFrames(t *testing.T) {
 				sum += b
 			}
 			if want := n * 18; sum != want { // There are three keep-alives per TTL.
-				t.Errorf("%d keep-alives in a minute, want %d", sum, want)
+				t.Errorf("the node got %d keep-alives in a minute, want %d", sum, want)
 			}
 			if most := slots * 18; len(beats) > most {
 				t.Errorf("the keep-alives came in %d requests, want at most %d", len(beats), most)
@@ -71,7 +71,7 @@ func TestKeepAlivesSpreadOutAfterReconnect(t *testing.T) {
 				}
 			}
 			if most > 3*n/slots/2 {
-				t.Errorf("a request kept %d sessions alive long after the connection broke, want some %d", most, n/slots)
+				t.Errorf("one TTL after the reconnect, the largest keep-alive request has %d sessions, want at most %d", most, 3*n/slots/2)
 			}
 		})
 	})
@@ -174,8 +174,8 @@ func TestBackgroundReleaseSharesFrameWithNextLockRequest(t *testing.T) {
 			}
 			f.withLock(func() {
 				if frames := f.nodes["n1:1"].frameSizes; slices.Contains(frames, 2) != (opts != nil) {
-					t.Errorf("with %d options, the frames have %v requests, want frames of 2 only with BackgroundRelease",
-						len(opts), frames)
+					t.Errorf("with BackgroundRelease = %t, the request counts per frame are %v, want a count of 2 exactly if it is true",
+						opts != nil, frames)
 				}
 			})
 		})

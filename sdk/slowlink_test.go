@@ -52,22 +52,24 @@ func TestLargeReadCompletesOverSlowLink(t *testing.T) {
 				f.putKeys(slowLinkValue, "large")
 				kv, err := c.Get(timeoutContext(t, time.Minute), "large")
 				if err != nil || string(kv.Value) != slowLinkValue {
-					t.Fatalf("Get over a slow link returned %d bytes and %v, want the stored value and no error", len(kv.Value), err)
+					t.Fatalf("Get over a slow link returned %d bytes and the error %v, want the %d stored bytes and no error",
+						len(kv.Value), err, len(slowLinkValue))
 				}
 			})
 		})
 	}
 }
 
-// TestSilenceTimeoutAllowsForSlowLink checks that a write, which is not retried, may take as long as SilenceTimeout allows.
-func TestSilenceTimeoutAllowsForSlowLink(t *testing.T) {
+// TestLargeWriteCompletesOverSlowLinkWithLongSilenceTimeout checks that a write, which is not retried, may take as long as SilenceTimeout
+// allows.
+func TestLargeWriteCompletesOverSlowLinkWithLongSilenceTimeout(t *testing.T) {
 	configure := func(cfg *Config) {
 		useSlowLink(cfg)
 		cfg.SilenceTimeout = 5 * time.Second
 	}
 	withFakeCell(t, configure, func(t *testing.T, _ *fakeCell, c *Client) {
 		if _, err := c.Put(timeoutContext(t, time.Minute), "large", []byte(slowLinkValue)); err != nil {
-			t.Fatalf("Put over a slow link: %v", err)
+			t.Fatalf("Put over a slow link returned %v, want no error", err)
 		}
 	})
 }

@@ -29,9 +29,9 @@ func wantUnconfirmed(t *testing.T, err error, heldFor time.Duration) *Unconfirme
 	return u
 }
 
-// TestOpenSessionIncludesFirstClaimOnlyIfSafeToAbandon checks that the request that opens a session includes the first claim only if
+// TestOpenSessionIncludesLockRequestOnlyIfSafeToAbandon checks that the request that opens a session includes the first claim only if
 // that claim is harmless when abandoned. A caller that gives up before its session has opened cannot cancel the claim.
-func TestOpenSessionIncludesFirstClaimOnlyIfSafeToAbandon(t *testing.T) {
+func TestOpenSessionIncludesLockRequestOnlyIfSafeToAbandon(t *testing.T) {
 	for name, tt := range map[string]struct {
 		opts []SessionOption
 		sent bool
@@ -49,20 +49,20 @@ func TestOpenSessionIncludesFirstClaimOnlyIfSafeToAbandon(t *testing.T) {
 			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 				setHookOnAllNodes(f, func(r *api.Request) fault { return fault{loseReply: isOpen(r)} })
 				_, err := c.NewSession(timeoutContext(t, 100*time.Millisecond), tt.opts...)
-				wantError(t, "open", err, context.DeadlineExceeded)
+				wantError(t, "NewSession", err, context.DeadlineExceeded)
 				var granted bool
 				f.withLock(func() { granted = f.lastToken() > 0 })
 				if granted != tt.sent {
-					t.Errorf("the claim was granted: %t, want %t", granted, tt.sent)
+					t.Errorf("after the OpenSession request alone, granted = %t, want %t", granted, tt.sent)
 				}
 			})
 		})
 	}
 }
 
-// TestClaimWithLostResponseIsCancelledAfterOutage has the cell grant a claim whose client then receives no more responses. The call's
-// error must say what may stay held. Once the cell is reachable again, the claim must end without waiting for its minimum hold time.
-func TestClaimWithLostResponseIsCancelledAfterOutage(t *testing.T) {
+// TestLockOrCampaignWithLostResponseIsCancelledAfterOutage has the cell grant a claim whose client then receives no more responses. The
+// call's error must say what may stay held. Once the cell is reachable again, the claim must end without waiting for its minimum hold time.
+func TestLockOrCampaignWithLostResponseIsCancelledAfterOutage(t *testing.T) {
 	for name, tt := range map[string]struct {
 		ttl, atLeast, timeout time.Duration
 		err                   error
@@ -98,19 +98,21 @@ func TestClaimWithLostResponseIsCancelledAfterOutage(t *testing.T) {
 					err := claim(timeoutContext(t, tt.timeout), s, AtLeast(tt.atLeast))
 					wantError(t, kind, err, tt.err)
 					u := wantUnconfirmed(t, err, tt.heldFor)
-					if u.Wait(timeoutContext(t, time.Second)) || !u.Wait(timeoutContext(t, time.Minute)) {
-						t.Error("the cancellation must be confirmed after the outage, and not before")
+					if u.Wait(timeoutContext(t, time.Second)) {
+						t.Error("Wait confirmed the cancellation during the outage, want it to time out")
+					} else if !u.Wait(timeoutContext(t, time.Minute)) {
+						t.Error("Wait did not confirm the cancellation within a minute, want it to after the outage")
 					}
-					wantError(t, "the next claim", claim(t.Context(), mustOpenSession(t, c), WithWait(0)), nil)
+					wantError(t, "the next request", claim(t.Context(), mustOpenSession(t, c), WithWait(0)), nil)
 				})
 			})
 		}
 	}
 }
 
-// TestSessionExpiryDoesNotConfirmClaimCancellation covers a session that expires with a grant that its caller never received. The
+// TestSessionEndDoesNotConfirmCancellationOfAtLeastLock covers a session that expires with a grant that its caller never received. The
 // expiry does not waive the grant's minimum hold time.
-func TestSessionExpiryDoesNotConfirmClaimCancellation(t *testing.T) {
+func TestSessionEndDoesNotConfirmCancellationOfAtLeastLock(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		setHookOnAllNodes(f, func(r *api.Request) fault {
@@ -119,7 +121,7 @@ func TestSessionExpiryDoesNotConfirmClaimCancellation(t *testing.T) {
 		_, err := s.Lock(timeoutContext(t, time.Second), "x", AtLeast(time.Hour))
 		f.withLock(func() { f.endSession(s.ID()) })
 		if wantUnconfirmed(t, err, time.Hour).Wait(t.Context()) {
-			t.Error("Wait reports the cancellation as confirmed after the session expired, want false")
+			t.Error("Wait returned true after the session ended, want false, because the cancellation is not confirmed")
 		}
 	})
 }
@@ -146,15 +148,15 @@ func TestLeadReturnsUnconfirmedErrorIfCampaignResponseIsLost(t *testing.T) {
 // waysToGiveUp lists the ways in which a session gives up "x" without waiting for the cell.
 var waysToGiveUp = map[string]func(t *testing.T, s *Session){
 	"background release": func(t *testing.T, s *Session) {
-		wantError(t, "unlock", mustLock(t, s, "x", BackgroundRelease()).Unlock(t.Context()), nil)
+		wantError(t, "Unlock", mustLock(t, s, "x", BackgroundRelease()).Unlock(t.Context()), nil)
 	},
 	"release that timed out": func(t *testing.T, s *Session) {
-		wantError(t, "unlock", mustLock(t, s, "x").Unlock(timeoutContext(t, time.Millisecond)), context.DeadlineExceeded)
+		wantError(t, "Unlock", mustLock(t, s, "x").Unlock(timeoutContext(t, time.Millisecond)), context.DeadlineExceeded)
 	},
 	"resignation behind a load balancer": func(t *testing.T, s *Session) {
 		l, err := s.Campaign(t.Context(), "x", nil, WithLeaderHandler(&LeaderHandler{}), WithElectionDelay(time.Second))
-		wantError(t, "campaign", err, nil)
-		wantError(t, "resign", l.Resign(t.Context()), nil)
+		wantError(t, "Campaign", err, nil)
+		wantError(t, "Resign", l.Resign(t.Context()), nil)
 	},
 }
 
@@ -200,7 +202,7 @@ func TestCloseNoWaitWaitsForEarlierReleases(t *testing.T) {
 					heldFor += time.Second
 				}
 				if u := wantUnconfirmed(t, s.CloseNoWait(timeoutContext(t, 500*time.Millisecond)), heldFor); !u.Wait(t.Context()) {
-					t.Error("the close was never confirmed")
+					t.Error("Wait returned false, want it to confirm the close after the outage")
 				}
 				wantState(t, f, 0, 0, 0)
 			})
@@ -227,18 +229,18 @@ func TestDiscardWaivesTheMinimumHoldTime(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
 		ctx, s := t.Context(), mustOpenSession(t, c)
 		l := mustLock(t, s, "x", AtLeast(time.Hour))
-		wantError(t, "discard", l.Discard(ctx), nil)
-		wantError(t, "after discard", l.Err(), ErrReleased)
+		wantError(t, "Discard", l.Discard(ctx), nil)
+		wantError(t, "the lock after Discard", l.Err(), ErrReleased)
 		l, err := s.TryLock(ctx, "x", AtLeast(time.Hour))
 		wantError(t, "try after discard", err, nil)
-		wantError(t, "unlock", l.Unlock(ctx), nil)
+		wantError(t, "Unlock", l.Unlock(ctx), nil)
 		_, err = s.TryLock(ctx, "x")
 		wantError(t, "try after unlock", err, ErrHeld)
 
 		for range 2 {
 			leader, err := s.Campaign(ctx, "x", nil, AtLeast(time.Hour), WithWait(0))
-			wantError(t, "campaign", err, nil)
-			wantError(t, "discard", leader.Discard(ctx), nil)
+			wantError(t, "Campaign", err, nil)
+			wantError(t, "Discard", leader.Discard(ctx), nil)
 			wantError(t, "resign after discard", leader.Resign(ctx), nil)
 			cached := mustLock(t, s, "y", KeepFor(time.Minute))
 			wantError(t, "discard a cached lock", cached.Discard(ctx), nil)
@@ -246,9 +248,9 @@ func TestDiscardWaivesTheMinimumHoldTime(t *testing.T) {
 	})
 }
 
-// TestSessionIsClosedWithoutDelayAfterRejectedRelease checks that the client neither skips nor postpones closing the session after the
+// TestDetachAndCloseNoWaitReportLockWhoseReleaseFailed checks that the client neither skips nor postpones closing the session after the
 // cell has rejected a release, because only the end of the session frees the lock then.
-func TestSessionIsClosedWithoutDelayAfterRejectedRelease(t *testing.T) {
+func TestDetachAndCloseNoWaitReportLockWhoseReleaseFailed(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c, WithTTL(time.Hour))
 		x, y := mustLock(t, s, "x"), mustLock(t, s, "y")
@@ -259,12 +261,12 @@ func TestSessionIsClosedWithoutDelayAfterRejectedRelease(t *testing.T) {
 			return fault{lose: r.GetCloseSession() != nil}
 		})
 		if e := new(Error); !errors.As(x.Unlock(t.Context()), &e) || e.Code != CodeInternal {
-			t.Fatalf("Unlock returned the *Error %v, want one with CodeInternal", e)
+			t.Fatalf("Unlock failed with the code %v (empty if it returned no *Error), want %v", e.Code, CodeInternal)
 		}
 		if _, err := y.Detach(t.Context(), time.Hour); err == nil || !strings.Contains(err.Error(), `may still hold "x"`) {
 			t.Errorf("Detach returned %v, want an error that says the session may still hold x", err)
 		}
-		wantError(t, "discard", y.Discard(t.Context()), nil)
+		wantError(t, "Discard", y.Discard(t.Context()), nil)
 		wantUnconfirmed(t, s.CloseNoWait(timeoutContext(t, time.Second)), time.Hour)
 	})
 }

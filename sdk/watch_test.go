@@ -112,7 +112,7 @@ func TestEstablishedWatchGetsChangeMadeWhileDisconnected(t *testing.T) {
 	})
 }
 
-func TestWatchReportsLaggingAndContinues(t *testing.T) {
+func TestSlowWatcherGetsErrLaggingAndMissesNoEvent(t *testing.T) {
 	withFakeCell(t, func(c *Config) { c.WatchBuffer = 4 }, func(t *testing.T, f *fakeCell, c *Client) {
 		step, seen, lagged := make(chan struct{}), 0, 0
 		done := make(chan struct{})
@@ -132,7 +132,7 @@ func TestWatchReportsLaggingAndContinues(t *testing.T) {
 					}
 					continue
 				case err != nil:
-					t.Errorf("Watch yielded %v, want no error but ErrLagging", err)
+					t.Errorf("Watch yielded the error %v, want no error other than ErrLagging", err)
 					return
 				}
 				for _, ev := range b.Events {
@@ -160,9 +160,9 @@ func TestWatchReportsLaggingAndContinues(t *testing.T) {
 	})
 }
 
-// TestWatchYieldsWholeRevisions checks that a revision that arrives in several responses because of its size is yielded as one batch,
-// even if the connection breaks between two of the responses.
-func TestWatchYieldsWholeRevisions(t *testing.T) {
+// TestWatchYieldsSplitRevisionAsOneBatchAcrossReconnect checks that a revision that arrives in several responses because of its size is
+// yielded as one batch, even if the connection breaks between two of the responses.
+func TestWatchYieldsSplitRevisionAsOneBatchAcrossReconnect(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.withLock(func() { f.eventsPerPart = 2 })
 		batches := make(chan Batch, 10)
@@ -236,7 +236,7 @@ func TestWatchEndsWithErrorOnCompactionOrTimeout(t *testing.T) {
 	})
 }
 
-func TestKeyValueOperations(t *testing.T) {
+func TestKeyValueReadsReflectPutsAndTransactions(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		_, err := c.Get(t.Context(), "a")
 		wantError(t, "Get", err, ErrNotFound)

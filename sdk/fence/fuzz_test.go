@@ -32,7 +32,8 @@ func FuzzGuard(f *testing.F) {
 				return nil
 			})
 			if wrote != (err == nil) {
-				t.Fatalf("Do(%q, %d) returned %v and wrote: %v, want a write exactly when there is no error", r, token, err, wrote)
+				t.Fatalf("Do(%q, %d) returned the error %v with wrote = %t, want a write exactly when there is no error",
+					r, token, err, wrote)
 			}
 			if wrote && token < last[r] {
 				t.Fatalf("resource %q: token %d was accepted after the larger token %d", r, token, last[r])

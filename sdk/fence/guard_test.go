@@ -46,7 +46,7 @@ func TestStaleErrorSuggestsResetOnlyForFarLowerToken(t *testing.T) {
 	for token, want := range map[sdk.Token]bool{1: true, 499: true, 500: false, 999: false} {
 		err := &StaleError{"file", token, 1000}
 		if got := strings.Contains(err.Error(), "reset the fence"); got != want {
-			t.Errorf("%v: suggests a reset: %t, want %t", err, got, want)
+			t.Errorf("the error %q: contains \"reset the fence\" = %t, want %t", err, got, want)
 		}
 	}
 }
@@ -70,9 +70,9 @@ func TestGuardLimitsNumberOfTrackedResources(t *testing.T) {
 	}
 }
 
-// TestGuardDoIsAtomicWithTheWrite checks that the last value written to memory has the largest token, in whatever order the writers
-// run.
-func TestGuardDoIsAtomicWithTheWrite(t *testing.T) {
+// TestGuardDoAppliesConcurrentWritesInTokenOrder checks that the last value written to memory has the largest token, in whatever order the
+// writers run.
+func TestGuardDoAppliesConcurrentWritesInTokenOrder(t *testing.T) {
 	var g Guard
 	var wg sync.WaitGroup
 	written := []sdk.Token{}

@@ -31,7 +31,8 @@ func TestOnlyOneOfTwoElectorsLeads(t *testing.T) {
 	first, _ := newTestElector(t, name)
 	l, err := first.Lead(timeoutContext(t))
 	if err != nil || first.IsLeader(t.Context()) != nil {
-		t.Fatalf("the first elector's Lead returned %v and IsLeader %v, want no errors", err, first.IsLeader(t.Context()))
+		t.Fatalf("the first elector's Lead returned the error %v and its IsLeader the error %v, want no errors",
+			err, first.IsLeader(t.Context()))
 	}
 	second, client := newTestElector(t, name)
 	for ctx := timeoutContext(t); ; { // Wait until the elector is a candidate.
@@ -57,7 +58,7 @@ func TestOnlyOneOfTwoElectorsLeads(t *testing.T) {
 	}
 	m, err := second.Lead(timeoutContext(t))
 	if err != nil {
-		t.Fatalf("the second elector's Lead: %v", err)
+		t.Fatalf("the second elector's Lead returned %v after the first elector closed, want no error", err)
 	}
 	if err := second.IsLeader(t.Context()); err != nil {
 		t.Errorf("the second elector's IsLeader returned %v, want no error", err)

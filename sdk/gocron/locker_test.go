@@ -31,9 +31,9 @@ func newTestLocker(t *testing.T, prefix string, every time.Duration) (*Locker, *
 // tests set.
 func noClock(sdk.RangeResult) once.Clock { return once.Clock{} }
 
-// TestWrongClockDoesNotBlockLaterTicks checks that a process whose clock is years ahead does not keep other processes from running later
-// ticks.
-func TestWrongClockDoesNotBlockLaterTicks(t *testing.T) {
+// TestProcessWithClockYearsAheadDoesNotBlockLaterTicks checks that a process whose clock is years ahead does not keep other processes from
+// running later ticks.
+func TestProcessWithClockYearsAheadDoesNotBlockLaterTicks(t *testing.T) {
 	prefix := uniqueName(t) + "/"
 	wrong, _ := newTestLocker(t, prefix, time.Second)
 	right, _ := newTestLocker(t, prefix, time.Second)
@@ -86,15 +86,15 @@ func TestOnlyOneOfTwoLockersRunsATick(t *testing.T) {
 		t.Error(err)
 	}
 	if _, err := b.Lock(t.Context(), "job"); !errors.Is(err, ErrRan) {
-		t.Errorf("the same tick with the lock free: %v, want ErrRan", err)
+		t.Errorf("Lock for a tick that has already run returned %v, want ErrRan", err)
 	}
 	if l, err := client.ShowLock(timeoutContext(t), name+"/job"); err == nil && len(l.Holders) > 0 {
-		t.Errorf("a rejected tick left the lock held: %+v", l)
+		t.Errorf("after a rejected tick the lock has the holders %+v, want none", l.Holders)
 	}
 	b.ticks.now = func() time.Time { return now.Add(time.Minute) }
 	held, err = b.Lock(t.Context(), "job")
 	if err != nil {
-		t.Fatalf("the next tick: %v", err)
+		t.Fatalf("Lock for the next tick returned %v, want no error", err)
 	}
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -103,11 +103,11 @@ func TestOnlyOneOfTwoLockersRunsATick(t *testing.T) {
 	}
 	a.ticks.now = func() time.Time { return now.Add(20 * time.Second) }
 	if _, err := a.Lock(t.Context(), "job"); !errors.Is(err, ErrRan) {
-		t.Errorf("an earlier tick: %v, want ErrRan", err)
+		t.Errorf("Lock for an earlier tick returned %v, want ErrRan", err)
 	}
 }
 
-func TestTaskFailsWithoutItsLock(t *testing.T) {
+func TestTaskFailsIfItsLockIsNotHeldOrIsBroken(t *testing.T) {
 	name := uniqueName(t)
 	l, client := newTestLocker(t, name+"/", time.Hour)
 	task := l.Task("job", func(ctx context.Context, r Run) error {
@@ -118,7 +118,7 @@ func TestTaskFailsWithoutItsLock(t *testing.T) {
 		return nil
 	})
 	if err := task(t.Context()); !errors.Is(err, ErrLost) {
-		t.Errorf("without the lock: %v, want ErrLost", err)
+		t.Errorf("the task returned %v when called without its lock, want ErrLost", err)
 	}
 	held, err := l.Lock(t.Context(), "job")
 	if err != nil {
@@ -132,8 +132,8 @@ func TestTaskFailsWithoutItsLock(t *testing.T) {
 	}
 }
 
-// TestRunsAreRecorded checks that each run and its result are recorded where `conch once status` reads them.
-func TestRunsAreRecorded(t *testing.T) {
+// TestFailedRunIsRecordedWithExitCodeEndTimeAndHost checks that each run and its result are recorded where `conch once status` reads them.
+func TestFailedRunIsRecordedWithExitCodeEndTimeAndHost(t *testing.T) {
 	name := uniqueName(t)
 	l, client := newTestLocker(t, name+"/", time.Hour)
 	held, err := l.Lock(t.Context(), "job")
@@ -196,7 +196,7 @@ func TestPauseDuringRunPersistsAndSkipsLaterTicks(t *testing.T) {
 	}
 	read, err = l.ticks.readHistory(t.Context(), client, name+"/job")
 	if err != nil || read.record.Last().Ended == nil {
-		t.Errorf("the end of the run is not recorded: %+v, %v", read.record, err)
+		t.Errorf("the job's record is %+v (error %v), want a last run with an end time, and no error", read.record, err)
 	}
 }
 

@@ -38,7 +38,7 @@ func TestMemberLeavesWhenItsSessionEnds(t *testing.T) {
 	}
 	for members, err := range g.Members(t.Context()) {
 		if err != nil || len(members) != 1 {
-			t.Fatalf("Members yielded %v, %v, want 1 member and no error", members, err)
+			t.Fatalf("Members yielded %v and the error %v, want 1 member and no error", members, err)
 		}
 		seen := &members[0]
 		for what, err := range map[string]error{
@@ -63,9 +63,9 @@ func TestMemberLeavesWhenItsSessionEnds(t *testing.T) {
 	}
 }
 
-// TestLastMemberToArriveSeesMembersThatAlreadyLeft checks that the last member to arrive sees all other members, including members that
+// TestMeetCountsMembersThatAlreadyLeft checks that the last member to arrive sees all other members, including members that
 // have already left.
-func TestLastMemberToArriveSeesMembersThatAlreadyLeft(t *testing.T) {
+func TestMeetCountsMembersThatAlreadyLeft(t *testing.T) {
 	client, err := dial(t.Context())
 	if err != nil {
 		t.Fatal(err)

@@ -11,9 +11,9 @@ import (
 	"testing"
 )
 
-// TestAliasCommentsListMembers checks that the comment of each type alias lists exactly the exported fields and methods of the type,
-// because go doc does not show them for an alias.
-func TestAliasCommentsListMembers(t *testing.T) {
+// TestTypeAliasDocCommentsListAllExportedMembers checks that the comment of each type alias lists exactly the exported fields and methods
+// of the type, because go doc does not show them for an alias.
+func TestTypeAliasDocCommentsListAllExportedMembers(t *testing.T) {
 	aliases := map[string]reflect.Type{
 		"Schedule": reflect.TypeFor[Schedule](),
 		"Period":   reflect.TypeFor[Period](),

@@ -129,7 +129,7 @@ func skippedRun(t *testing.T, err error) Run {
 func (f *sharedJob) wantStarts(t *testing.T, want int) {
 	t.Helper()
 	if len(f.starts) != want {
-		t.Errorf("the command's starts are %v, want %d", f.starts, want)
+		t.Errorf("the command started %d times (%v), want %d", len(f.starts), f.starts, want)
 	}
 }
 
@@ -146,7 +146,7 @@ func TestHostsShareAttemptLimitAndBackoff(t *testing.T) {
 		for i, s := range f.starts {
 			times = append(times, s.after/time.Second)
 			if i > 0 && s.host == f.starts[i-1].host {
-				t.Errorf("%s repeated its own failed run, although other machines were waiting", s.host)
+				t.Errorf("host %s retried its own failed run, want one of the waiting hosts to retry", s.host)
 			}
 		}
 		if want := []time.Duration{0, 11, 23, 37}; !slices.Equal(times, want) {
@@ -157,12 +157,12 @@ func TestHostsShareAttemptLimitAndBackoff(t *testing.T) {
 		}
 		time.Sleep(time.Hour)
 		if err := f.startCall("d", Caller{Attempts: 4}, commandExiting(0, 0))(); err != nil {
-			t.Errorf("the next period must have new attempts: %v", err)
+			t.Errorf("a call in the next period returned %v, want a new attempt and no error", err)
 		}
 	})
 }
 
-func TestFailedCallReportsRemoteRetryOnlyIfSuccessfulOrJoined(t *testing.T) {
+func TestFailedCallReportsOtherHostsRetryOnlyOnSuccessOrWithJoin(t *testing.T) {
 	for _, tt := range []struct {
 		name       string
 		join       bool
@@ -180,7 +180,7 @@ func TestFailedCallReportsRemoteRetryOnlyIfSuccessfulOrJoined(t *testing.T) {
 				err := first()
 				_ = second()
 				if tt.wantsOwn != errors.Is(err, errFailed) {
-					t.Fatalf("the first call returned %v, want its own failure: %v", err, tt.wantsOwn)
+					t.Fatalf("the first call returned the error %v; its own command's failure is expected: %t", err, tt.wantsOwn)
 				}
 				if !tt.wantsOwn {
 					if exit := *skippedRun(t, err).Exit; exit != tt.secondExit {
@@ -246,7 +246,8 @@ func TestJoinReportsResultOfRunningJob(t *testing.T) {
 				run := skippedRun(t, f.startCall("b", Caller{Join: true}, tt.command)())
 				_ = first()
 				if (run.Ended == nil) != (tt.exit < 0) {
-					t.Fatalf("the joined run has the end time %v, want an end time unless the run was lost", run.Ended)
+					t.Fatalf("the joined run has the end time %v with lost = %t, want an end time exactly if the run was not lost",
+						run.Ended, tt.exit < 0)
 				}
 				if tt.exit >= 0 && *run.Exit != tt.exit {
 					t.Errorf("the joined run has exit code %d, want %d", *run.Exit, tt.exit)

@@ -194,17 +194,17 @@ func (l *simulatedGrant) Run(r Run) Ending {
 	w := l.m.w
 	w.mu.Lock()
 	if w.running {
-		w.t.Errorf("two commands run at %v", time.Now())
+		w.t.Errorf("two commands run concurrently at %v, want at most one", time.Now())
 	}
 	w.running, w.starts = true, w.starts+1
 	if w.starts > 1 && !w.retry {
-		w.t.Errorf("the period from %v is started again", r.Begin)
+		w.t.Errorf("the command started %d times in the period from %v, want once without Retry", w.starts, r.Begin)
 	}
 	if now, _ := Parse(w.record); now.Last() == nil || now.Last().Exit != nil {
 		w.t.Errorf("the run for the period from %v started before it was recorded", r.Begin)
 	}
 	if w.done {
-		w.t.Errorf("the period from %v is started after its success", r.Begin)
+		w.t.Errorf("the command started again in the period from %v, want no start after a success", r.Begin)
 	}
 	w.mu.Unlock()
 	l.runs = true
@@ -295,7 +295,7 @@ func runSimulation(t *testing.T, retry bool) {
 		case w.starts == 0 && last.Exit != nil:
 			t.Fatalf("the run %+v is recorded with an exit code, but its command never started", last)
 		case retry && !last.Succeeded():
-			t.Fatalf("no run of the day from %v has succeeded: %+v", day.Begin, last)
+			t.Fatalf("the last run of the day from %v is %+v, want a successful run", day.Begin, last)
 		}
 	}
 }

@@ -131,7 +131,8 @@ func (f *fleet) work(ctx context.Context, w *worker, shard int, token sdk.Token)
 	defer f.mu.Unlock()
 	for otherShard, other := range f.owners {
 		if otherShard == shard || other.count != w.count {
-			f.t.Errorf("%s starts shard %d of %d while %s runs shard %d of %d", w.name, shard, w.count, other.name, otherShard, other.count)
+			f.t.Errorf("worker %s started shard %d of %d while %s ran shard %d of %d, want one owner per shard and equal totals",
+				w.name, shard, w.count, other.name, otherShard, other.count)
 		}
 	}
 	if token <= f.tokens[shard] {
@@ -198,7 +199,7 @@ func (f *fleet) expectShares(d time.Duration, want string) {
 		}
 	}
 	if got := strings.Join(shares, " "); got != want {
-		f.t.Fatalf("after %v the shares are %q, want %q", d, got, want)
+		f.t.Fatalf("after %v the shard counts per worker are %q, want %q", d, got, want)
 	}
 }
 

@@ -27,7 +27,7 @@ func TestJoinMovesOnlyShardsAssignedToNewWorker(t *testing.T) {
 	})
 }
 
-func TestStopMovesOnlyTheWorkersShards(t *testing.T) {
+func TestOnlyShardsOfStoppedWorkerAreReassigned(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		a, _, _ := f.threeWorkers()
 		moved := f.shardsOf(a)
@@ -37,7 +37,7 @@ func TestStopMovesOnlyTheWorkersShards(t *testing.T) {
 	})
 }
 
-func TestCrashMovesOnlyTheWorkersShards(t *testing.T) {
+func TestOnlyShardsOfCrashedWorkerAreReassigned(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		_, b, _ := f.threeWorkers()
 		moved := f.shardsOf(b)
@@ -51,7 +51,7 @@ func TestCrashMovesOnlyTheWorkersShards(t *testing.T) {
 	})
 }
 
-func TestIdleWorkersSendOnlyKeepAlives(t *testing.T) {
+func TestIdleWorkersSendNoReadsWatchesOrCampaigns(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		f.threeWorkers()
 		requests := func() int {
@@ -178,7 +178,7 @@ func TestWorkerStopsAllShardsWhenItLosesSemaphorePermit(t *testing.T) {
 	})
 }
 
-func TestShortOutageMovesNothing(t *testing.T) {
+func TestShortOutageReassignsNoShard(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		f.threeWorkers()
 		f.node.Down(true)
@@ -191,7 +191,7 @@ func TestShortOutageMovesNothing(t *testing.T) {
 	})
 }
 
-func TestWorkersReturnAfterLongOutage(t *testing.T) {
+func TestWorkersStopShardsInLongOutageAndResumeAfterwards(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		f.threeWorkers()
 		f.node.Down(true)
@@ -201,7 +201,7 @@ func TestWorkersReturnAfterLongOutage(t *testing.T) {
 	})
 }
 
-func TestLeadReturnsPermanentErrors(t *testing.T) {
+func TestLeadFailsOnInvalidArgumentsAndDeniedPermission(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		client := f.dial(&worker{})
 		idle := func(ctx context.Context, _ int, _ sdk.Token) error {
@@ -228,7 +228,7 @@ func TestLeadReturnsPermanentErrors(t *testing.T) {
 			err := shards.Lead(ctx, client, c.name, c.count, idle, c.option, shards.WithLogger(slog.New(slog.DiscardHandler)))
 			cancel()
 			if !strings.Contains(fmt.Sprint(err), c.want) {
-				t.Errorf("Lead returned %v, want %q in it", err, c.want)
+				t.Errorf("Lead returned %v, want an error that says %q", err, c.want)
 			}
 		}
 		memcell.On(f.node, func(*api.AcquireRequest) memcell.Fault { return memcell.Refuse(api.Code_PERMISSION_DENIED, "no") })

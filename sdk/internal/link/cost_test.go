@@ -68,7 +68,7 @@ func TestCostOfResponseDecodingInAllocations(t *testing.T) {
 	allocs := testing.AllocsPerRun(100, func() {
 		fresh := new(api.ServerFrames)
 		if err := decode(shapes, b, fresh); err != nil || len(fresh.Responses) != n {
-			t.Fatalf("decode gave %d responses and %v, want %d and no error", len(fresh.Responses), err, n)
+			t.Fatalf("decode returned %d responses and the error %v, want %d responses and no error", len(fresh.Responses), err, n)
 		}
 	}) / n
 	cost.AtMost(t, "allocations per decoded response", allocs, allocsOfAnswers)

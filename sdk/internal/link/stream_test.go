@@ -82,8 +82,8 @@ func (h *header) Read([]byte) (int, error) {
 	return 0, io.EOF
 }
 
-// TestPacketKindDecidesWhetherStreamEndsOrSkipsPacket checks which packets end a stream, and which packets are skipped.
-func TestPacketKindDecidesWhetherStreamEndsOrSkipsPacket(t *testing.T) {
+// TestStreamSkipsUnknownControlPacketsAndEndsOnBadOrClosePackets checks which packets end a stream, and which packets are skipped.
+func TestStreamSkipsUnknownControlPacketsAndEndsOnBadOrClosePackets(t *testing.T) {
 	message, err := (&api.ServerFrames{Responses: []*api.Response{{Id: 9}}}).MarshalVT()
 	if err != nil {
 		t.Fatal(err)
@@ -132,7 +132,7 @@ func TestPacketKindDecidesWhetherStreamEndsOrSkipsPacket(t *testing.T) {
 					t.Errorf("received the responses %v, want one with ID 9", got)
 				}
 			case err == nil:
-				t.Errorf("receive returned %v, want an error", frames)
+				t.Errorf("receive returned the frames {%v} and no error, want an error", frames)
 			case tt.is != nil && !errors.Is(err, tt.is):
 				t.Errorf("the stream ended with %v, want %v", err, tt.is)
 			case tt.code != 0 && drpcerr.Code(err) != uint64(tt.code):
@@ -142,9 +142,9 @@ func TestPacketKindDecidesWhetherStreamEndsOrSkipsPacket(t *testing.T) {
 	}
 }
 
-// TestOversizedFramesAreRejectedBeforeDecoding checks that a message is rejected before decoding if it would need far more memory or
-// stack than its encoded size.
-func TestOversizedFramesAreRejectedBeforeDecoding(t *testing.T) {
+// TestDecodeRejectsOversizedDeeplyNestedAndMalformedFrames checks that a message is rejected before decoding if it would need far more
+// memory or stack than its encoded size.
+func TestDecodeRejectsOversizedDeeplyNestedAndMalformedFrames(t *testing.T) {
 	result := &api.OpResult{}
 	for range api.MaxNesting {
 		result = &api.OpResult{Result: &api.OpResult_Txn{Txn: &api.TxnResponse{Results: []*api.OpResult{result, {
@@ -157,7 +157,7 @@ func TestOversizedFramesAreRejectedBeforeDecoding(t *testing.T) {
 	}
 	shapes := api.NewShapes()
 	if err := decode(shapes, []byte{0x0a, 0}, new(api.ServerFrames)); err != nil {
-		t.Fatalf("one response: %v", err)
+		t.Fatalf("decoding a valid frame with one response returned %v, want no error", err)
 	}
 	for want, b := range map[string][]byte{
 		"parts, which is the limit": bytes.Repeat([]byte{0x0a, 0}, 2<<20-1),
