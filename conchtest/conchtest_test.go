@@ -46,15 +46,15 @@ func lost(t *testing.T, l *sdk.Lock, reason error) {
 	select {
 	case <-l.Done():
 	case <-within(t).Done():
-		t.Fatalf("lock %s is still held", l.Name())
+		t.Fatalf("lock %s is still held after the timeout, want it to end with %v", l.Name(), reason)
 	}
 	if !errors.Is(l.Err(), reason) {
 		t.Errorf("the lock ended with %v, want %v", l.Err(), reason)
 	}
 }
 
-// TestNewClusterHasAllFeatures checks that all features of this version work as soon as the cluster has started.
-func TestNewClusterHasAllFeatures(t *testing.T) {
+// TestNewClusterSupportsAtMostAndServesReadsOnEveryNode checks that all features of this version work as soon as the cluster has started.
+func TestNewClusterSupportsAtMostAndServesReadsOnEveryNode(t *testing.T) {
 	sizes(t, func(t *testing.T, c *conchtest.Cluster) {
 		s, err := c.Client().NewSession(within(t))
 		if err != nil {
@@ -128,7 +128,7 @@ func TestLocksSurviveLoseLeader(t *testing.T) {
 			}
 		}
 		if err := l.Unlock(within(t)); err != nil {
-			t.Errorf("the lock did not survive: %v", err)
+			t.Errorf("Unlock after three leader failures returned %v, want no error", err)
 		}
 	})
 }
@@ -181,8 +181,8 @@ func TestCloseLeaksNoGoroutines(t *testing.T) {
 	}
 }
 
-// TestInvalidOperationsAreRejected checks that invalid operations are rejected with a reason.
-func TestInvalidOperationsAreRejected(t *testing.T) {
+// TestInvalidArgumentsFailOrPanicWithReason checks that invalid operations are rejected with a reason.
+func TestInvalidArgumentsFailOrPanicWithReason(t *testing.T) {
 	for _, n := range []int{-1, 0, 6} {
 		if _, err := conchtest.Start(conchtest.Nodes(n)); err == nil || !strings.Contains(err.Error(), "must be between 1 and 5") {
 			t.Errorf("Start with %d nodes returned %v, want an error that says \"must be between 1 and 5\"", n, err)
@@ -207,7 +207,7 @@ func TestInvalidOperationsAreRejected(t *testing.T) {
 		func() {
 			defer func() {
 				if said := fmt.Sprint(recover()); !strings.Contains(said, want) {
-					t.Errorf("the call panicked with %q, want %q in it", said, want)
+					t.Errorf("recover() returned %q, want a panic that contains %q", said, want)
 				}
 			}()
 			f()

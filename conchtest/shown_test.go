@@ -46,7 +46,7 @@ func TestDocsShowTheExampleTest(t *testing.T) {
 			if e.Reason == "conchtest/shown_test.go has it" {
 				found = true
 				if !strings.Contains(string(source), "\n"+e.Text+"\n") {
-					t.Errorf("%s:%d is not in this file:\n%s", page.Name, e.Line, e.Text)
+					t.Errorf("the example at %s:%d is not in shown_test.go, want an exact copy of:\n%s", page.Name, e.Line, e.Text)
 				}
 			}
 		}
