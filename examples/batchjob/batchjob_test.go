@@ -88,7 +88,7 @@ func TestLedgerStaysCorrectWhenCompetingRunnerIsKilled(t *testing.T) {
 		}
 	}
 	if !killed {
-		t.Error("the runner that was to be killed processed nothing")
+		t.Error("runner r2 was never killed because it processed no file, want it to be killed during a file")
 	}
 	if err := checkLedger(s, io.Discard); err != nil {
 		t.Error(err)
@@ -172,10 +172,10 @@ func TestStaleWriteAfterTheSuccessorsReadIsRejected(t *testing.T) {
 		t.Fatalf("the successor returned %v, want context.Canceled before its write", err)
 	}
 	if err := s.writeLedger(stale, 5); !errors.Is(err, fence.ErrStale) {
-		t.Errorf("token 5 after token 6 has read: %v, want ErrStale", err)
+		t.Errorf("a write with token 5 after a read with token 6 returned %v, want ErrStale", err)
 	}
 	if _, err := s.advanceFence(5); !errors.Is(err, fence.ErrStale) {
-		t.Errorf("advance to token 5 after 6: %v, want ErrStale", err)
+		t.Errorf("advanceFence(5) after token 6 returned %v, want ErrStale", err)
 	}
 }
 
@@ -194,7 +194,7 @@ func TestFileAlreadyInLedgerIsMovedWithoutReprocessing(t *testing.T) {
 		t.Fatal(err)
 	}
 	if r.processed != 1 || r.skipped != 1 {
-		t.Errorf("processed %d times and found processed %d times, want once each", r.processed, r.skipped)
+		t.Errorf("the runner processed the file %d times and skipped it %d times, want once each", r.processed, r.skipped)
 	}
 	if err := checkLedger(s, io.Discard); err != nil {
 		t.Error(err)
@@ -272,7 +272,7 @@ func TestInvalidUsageIsRejected(t *testing.T) {
 		{}, {"dance"}, {"run"}, {"fill", "--dir", "x", "--files", "0"}, {"check", "--dir", "x", "y"}, {"run", "--bogus"},
 	} {
 		if err := runCommand(t.Context(), args, io.Discard); !errors.Is(err, errUsage) {
-			t.Errorf("%q: %v, want invalid usage", args, err)
+			t.Errorf("runCommand(%q) returned %v, want errUsage", args, err)
 		}
 	}
 }

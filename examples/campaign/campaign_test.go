@@ -181,7 +181,7 @@ func TestNumberCheckerDetectsDuplicatesStallsAndWrongPrimaries(t *testing.T) {
 			out.WriteString(err.Error())
 		}
 		if !strings.Contains(out.String(), says) {
-			t.Errorf("check says %q, want %q", out.String(), says)
+			t.Errorf("checkNumbers reported %q, want it to contain %q", out.String(), says)
 		}
 	}
 }
@@ -189,7 +189,7 @@ func TestNumberCheckerDetectsDuplicatesStallsAndWrongPrimaries(t *testing.T) {
 func TestInvalidUsageIsRejected(t *testing.T) {
 	for _, args := range [][]string{{}, {"dance"}, {"serve"}, {"handover"}, {"show", "y"}, {"follow", "--bogus"}} {
 		if err := runCommand(t.Context(), args, io.Discard); !errors.Is(err, errUsage) {
-			t.Errorf("%q: %v, want invalid usage", args, err)
+			t.Errorf("runCommand(%q) returned %v, want errUsage", args, err)
 		}
 	}
 }

@@ -60,14 +60,14 @@ func TestTicksRunOnceWhenActiveWorkerIsKilled(t *testing.T) {
 }
 
 // Without coordination, every worker runs every tick, and the check must detect that.
-func TestWithoutCoordinationTicksRunTwice(t *testing.T) {
+func TestWithoutCoordinationTickRunsOnSeveralWorkers(t *testing.T) {
 	_, err := demoOutput(t, "--by", byNothing, "--kills", "0", "--every", "300ms")
 	if err == nil || !strings.Contains(err.Error(), "ran in w") {
 		t.Errorf("the demonstration returned %v, want an error about a tick that ran in two workers", err)
 	}
 }
 
-func TestCheckDetectsViolations(t *testing.T) {
+func TestCheckDetectsMissingTicksDuplicatesAndReusedTokens(t *testing.T) {
 	at := func(n int) time.Time { return time.UnixMilli(0).Add(time.Duration(n) * time.Second) }
 	for says, all := range map[string][]tickRun{
 		"no tick ran":                      {},
@@ -94,12 +94,12 @@ func TestCheckDetectsViolations(t *testing.T) {
 			out.WriteString(err.Error())
 		}
 		if !strings.Contains(out.String(), says) {
-			t.Errorf("check says %q, want %q", out.String(), says)
+			t.Errorf("checkRuns reported %q, want it to contain %q", out.String(), says)
 		}
 	}
 }
 
-func TestStaleWorkerIsRejected(t *testing.T) {
+func TestRunWithStaleTokenIsNotRecorded(t *testing.T) {
 	db, err := openDatabase(t.Context(), filepath.Join(t.TempDir(), "ticks.db"))
 	if err != nil {
 		t.Fatal(err)
@@ -125,7 +125,7 @@ func TestInvalidUsageIsRejected(t *testing.T) {
 		{"show", "y"}, {"run", "--bogus"},
 	} {
 		if err := runCommand(context.Background(), args, io.Discard); !errors.Is(err, errUsage) {
-			t.Errorf("%q: %v, want invalid usage", args, err)
+			t.Errorf("runCommand(%q) returned %v, want errUsage", args, err)
 		}
 	}
 }

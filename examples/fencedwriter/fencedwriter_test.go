@@ -57,7 +57,7 @@ func TestFencingPreventsLostUpdate(t *testing.T) {
 			err := runRace(t.Context(), s, "", &output)
 			t.Log(output.text.String())
 			if err != nil {
-				t.Errorf("--fence %s: %v", mode, err)
+				t.Errorf("with --fence %s, runRace returned %v, want no error", mode, err)
 			}
 			if rejected := strings.Count(output.text.String(), "is stale"); rejected != wantRejected {
 				t.Errorf("--fence %s: %d writes were rejected, want %d", mode, rejected, wantRejected)
@@ -79,7 +79,7 @@ func (b *syncBuffer) Write(p []byte) (int, error) {
 }
 
 // checkBalance must reject every balance but the expected one.
-func TestCheckBalance(t *testing.T) {
+func TestCheckBalanceAcceptsOnlyExpectedBalance(t *testing.T) {
 	dsn := filepath.Join(t.TempDir(), "accounts.db")
 	for _, c := range []struct {
 		fence string
@@ -103,7 +103,7 @@ func TestCheckBalance(t *testing.T) {
 	}
 }
 
-func TestWriteChecksTheToken(t *testing.T) {
+func TestFencedWriteRejectsStaleAndInvalidTokens(t *testing.T) {
 	forEachDatabase(t, func(t *testing.T, dsn string) {
 		db := openPreparedDatabase(t, dsn)
 		for _, step := range []struct {
@@ -125,10 +125,10 @@ func TestWriteChecksTheToken(t *testing.T) {
 				amount = 77 // This amount must not be stored.
 			}
 			if err := writeBalance(t.Context(), db, "a", amount, step.token, step.fence); !errors.Is(err, step.want) {
-				t.Errorf("token %d, fence %t: %v, want %v", step.token, step.fence, err, step.want)
+				t.Errorf("writeBalance with token %d and fence = %t returned the error %v, want %v", step.token, step.fence, err, step.want)
 			}
 			if got, err := readBalance(t.Context(), db, "a"); err != nil || got != step.left {
-				t.Errorf("after token %d: the balance is %d (%v), want %d", step.token, got, err, step.left)
+				t.Errorf("after token %d, the balance is %d (error %v), want %d and no error", step.token, got, err, step.left)
 			}
 		}
 	})
@@ -150,7 +150,7 @@ func TestLargestTokenWritesLast(t *testing.T) {
 		}
 		wg.Wait()
 		if got, err := readBalance(t.Context(), db, "a"); err != nil || got != 40 {
-			t.Errorf("token %d wrote last (%v), want 40", got, err)
+			t.Errorf("the last write had token %d (error %v), want 40 and no error", got, err)
 		}
 	})
 }
@@ -186,7 +186,7 @@ func TestInvalidUsageIsRejected(t *testing.T) {
 		{}, {"dance"}, {"write"}, {"prepare"}, {"race", "--fence", "maybe"}, {"race", "x"}, {"write", "--dsn", "x", "--account", ""},
 	} {
 		if err := runCommand(t.Context(), args, strings.NewReader(""), io.Discard); !errors.Is(err, errUsage) {
-			t.Errorf("%q: %v, want invalid usage", args, err)
+			t.Errorf("runCommand(%q) returned %v, want errUsage", args, err)
 		}
 	}
 }

@@ -144,7 +144,7 @@ func (w *worker) allowNextStep() {
 func (w *worker) nextReport() string {
 	requireNoError(w.t, w.out.SetReadDeadline(time.Now().Add(poll.Timeout)))
 	if !w.lines.Scan() {
-		w.t.Fatalf("a worker has exited or is blocked: %v", w.lines.Err())
+		w.t.Fatalf("a worker exited or timed out (read error %v), want it to report its next step", w.lines.Err())
 	}
 	if w.lines.Text() == "committed" {
 		w.commits++
@@ -225,7 +225,7 @@ func testBalance(t *testing.T, endpoints, driver, dsn string, db *sql.DB, r fenc
 	}
 }
 
-func TestPausedWorkersLoseNoUpdate(t *testing.T) {
+func TestPausedWorkersLoseNoUpdateIfFenceIsAdvancedBeforeRead(t *testing.T) {
 	t.Parallel()
 	server := startPostgres(t)
 	endpoints := startConch(t, server.conch)

@@ -159,10 +159,10 @@ func failEachRequest(t *testing.T, p *faultProxy, sh shell, op faultyOperation, 
 			continue
 		}
 		if request == 1 {
-			t.Fatalf("the recipe sent no request, want at least one: %v\n%s", err, out)
+			t.Fatalf("the recipe sent no request, want at least one; it returned the error %v and printed:\n%s", err, out)
 		}
 		if (err != nil) != op.stale {
-			t.Fatalf("without a fault, the recipe returned %v, want a failure only for a stale token\n%s", err, out)
+			t.Fatalf("without a fault, the recipe returned the error %v; an error is expected: %t; it printed:\n%s", err, op.stale, out)
 		}
 		return
 	}

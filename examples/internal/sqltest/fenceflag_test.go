@@ -15,8 +15,9 @@ import (
 // psqlAddOne is a command that adds 1 to the balance.
 const psqlAddOne = `psql -Xqc "UPDATE account SET balance = balance + 1"`
 
-// TestFenceFlag runs its subtests in order, each with a database of its own. The last subtest enables authentication.
-func TestFenceFlag(t *testing.T) {
+// TestFenceFlagRunsCommandOnlyAfterAdvancingFence runs its subtests in order, each with a database of its own. The last subtest enables
+// authentication.
+func TestFenceFlagRunsCommandOnlyAfterAdvancingFence(t *testing.T) {
 	t.Parallel()
 	rig := startFenceRig(t)
 	for _, test := range []struct {
@@ -73,7 +74,7 @@ func testLockAndElection(t *testing.T, b bank) {
 	b.expect(t, "conch lock deposits --fence -- "+psqlAddOne, 0, "")
 	out := b.expect(t, "conch elect deposits --fence -- touch started", 126, "belongs to the lock of cell default, not to the election")
 	if !strings.Contains(out, "DELETE FROM conch_fence WHERE resource = 'deposits'") {
-		t.Errorf("got %q, want the command that resets the fence", out)
+		t.Errorf("conch elect printed %q, want it to contain the DELETE statement that resets the fence", out)
 	}
 	b.wantNotStarted(t)
 	execAll(t, b.db, "DELETE FROM conch_fence WHERE resource = 'deposits'")

@@ -61,7 +61,7 @@ func postgresURL(userinfo, port, database string) string {
 func mustSucceed(t *testing.T, cmd *exec.Cmd) {
 	t.Helper()
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%s: %v\n%s", cmd, err, out)
+		t.Fatalf("%s failed with %v, want exit code 0; it printed:\n%s", cmd, err, out)
 	}
 }
 
@@ -191,7 +191,7 @@ func (p *process) await(t *testing.T, text string) {
 	defer cancel()
 	_ = poll.Until(ctx, text, func() bool { return p.hasExited() || strings.Contains(p.output(), text) })
 	if out := p.output(); !strings.Contains(out, text) {
-		t.Fatalf("%s printed %q, want %q", p.cmd, out, text)
+		t.Fatalf("%s printed %q, want it to contain %q", p.cmd, out, text)
 	}
 }
 
@@ -221,7 +221,7 @@ func (p *process) wantExit(t *testing.T, code int, text string) string {
 		t.Fatalf("%s exited with the code %d, want %d\n%s", p.cmd, got, code, out)
 	}
 	if !strings.Contains(out, text) {
-		t.Fatalf("%s printed %q, want %q", p.cmd, out, text)
+		t.Fatalf("%s printed %q, want it to contain %q", p.cmd, out, text)
 	}
 	return out
 }

@@ -14,7 +14,7 @@ import (
 func (s shell) mustFail(t *testing.T, script, want string) {
 	t.Helper()
 	if out, err := s.runScript(script); err == nil || !strings.Contains(out, want) {
-		t.Fatalf("%s: got %v, want a failure with %q\n%s", script, err, want, out)
+		t.Fatalf("%s returned the error %v, want a failure that prints %q; it printed:\n%s", script, err, want, out)
 	}
 }
 

@@ -316,7 +316,7 @@ func TestTakeoverStressTestDetectsRemovedSafeguards(t *testing.T) {
 					return
 				}
 			}
-			t.Errorf("%d takeovers showed no symptom, want one", maxTakeovers)
+			t.Errorf("%d takeovers showed no lost update or late check, want the planted bug to be detected", maxTakeovers)
 		})
 	}
 }

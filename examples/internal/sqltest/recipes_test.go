@@ -102,7 +102,7 @@ func TestPostgresRecipesRejectStaleTokens(t *testing.T) {
 				out, err := sh.runScript(script)
 				rows := queryInt(t, db, "SELECT count(*) FROM orders")
 				if (err == nil) != (wantError == "") {
-					t.Fatalf("%s returned %v, want a failure: %t\n%s", script, err, wantError != "", out)
+					t.Fatalf("%s returned the error %v; an error is expected: %t; it printed:\n%s", script, err, wantError != "", out)
 				}
 				if !strings.Contains(out, wantError) {
 					t.Fatalf("%s printed %q, want %q in it", script, out, wantError)

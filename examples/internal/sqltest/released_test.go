@@ -104,7 +104,8 @@ func TestBlockedFenceUpgradeLeavesProtectedTableWritable(t *testing.T) {
 	requireNoError(t, err)
 
 	if out, err := sh.runScript(upgradeCommand); err == nil || !strings.Contains(out, "Run the script again") {
-		t.Fatalf("an upgrade behind an open transaction: %v, want a failure that says what to do\n%s", err, out)
+		t.Fatalf("the blocked upgrade returned the error %v, want a failure that prints \"Run the script again\"; it printed:\n%s",
+			err, out)
 	}
 	execAll(t, db, write)
 	requireNoError(t, tx.Commit())

@@ -133,7 +133,7 @@ var routineTraps = map[string]string{
 		b: COMMIT => disconnected`,
 }
 
-func TestPostgresFenceHandlesEdgeCasesThatOlderReleaseDoesNot(t *testing.T) {
+func TestPostgresFenceChecksShardsTokenListsAndApplicationNames(t *testing.T) {
 	tier.Require(t, tier.CI, "it creates a database for each script")
 	t.Parallel()
 	server := startPostgres(t)
@@ -150,11 +150,11 @@ func followHint(t *testing.T, db *sql.DB, statement, code string) string {
 	_, err := db.Exec(statement)
 	var failure *pgconn.PgError
 	if !errors.As(err, &failure) || failure.Code != code {
-		t.Fatalf("%s: got %v, want %s", statement, err, code)
+		t.Fatalf("%s returned the error %v, want SQLSTATE %s", statement, err, code)
 	}
 	commands := strings.Split(failure.Hint, "run: ")
 	if len(commands) < 2 {
-		t.Fatalf("%s: the hint is %q, want a command", statement, failure.Hint)
+		t.Fatalf("%s: the error's hint is %q, want it to contain \"run: \" and a command", statement, failure.Hint)
 	}
 	return commands[len(commands)-1]
 }
@@ -171,7 +171,7 @@ func TestFenceErrorsSuggestWorkingRemedies(t *testing.T) {
 	// 1. The cluster was recreated.
 	err := fence.SQL{}.Advance(t.Context(), db, "r", 1)
 	if !strings.Contains(fmt.Sprint(err), "delete this resource's row") {
-		t.Errorf("Advance to token 1: got %v, want the way to reset the fence", err)
+		t.Errorf("Advance to token 1 returned %v, want an error that says \"delete this resource's row\"", err)
 	}
 	if stale, ok := err.(*fence.StaleError); !ok || *stale != (fence.StaleError{Resource: "r", Token: 1, Seen: 5}) {
 		t.Errorf("Advance to token 1: got %#v, want an unwrapped StaleError with the tokens 1 and 5", err)
@@ -189,7 +189,7 @@ func TestFenceErrorsSuggestWorkingRemedies(t *testing.T) {
 	out, err := server.psqlShell(t, database).runScript(`psql -Xc "` + fmt.Sprintf(leader, 3) + `"`)
 	requireNoError(t, err)
 	if !strings.Contains(out, "Reload it with TRUNCATE") {
-		t.Errorf("an advance after a replacement printed %q, want a warning", out)
+		t.Errorf("an advance after the table was replaced printed %q, want the warning \"Reload it with TRUNCATE\"", out)
 	}
 
 	// 4. The table was replaced, and the next holder does not own it. A call without a kind only warns.

@@ -116,7 +116,7 @@ func childProcesses(parents ...int) (children []int) {
 	return children
 }
 
-func TestShardedWorkersLoseNoUpdate(t *testing.T) {
+func TestFencedShardWorkersLoseNoUpdateAcrossPausesAndCrashes(t *testing.T) {
 	tier.Require(t, tier.Full, "it waits for several sessions to expire")
 	rig := startFenceRig(t)
 

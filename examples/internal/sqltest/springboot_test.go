@@ -66,7 +66,7 @@ func TestSpringBootExampleLosesNoUpdateWhenInstanceIsPaused(t *testing.T) {
 		requireNoError(t, ctx.Err())
 	}
 	if got := psql(`echo "SELECT balance - (SELECT count(*) FROM deposits), balance > 2 FROM account"`); got != "0|t" {
-		t.Errorf("the balance minus the deposits, and whether the balance is above 2: got %s, want 0|t", got)
+		t.Errorf("the query for (balance - deposits, balance > 2) returned %q, want \"0|t\": no lost update and a balance above 2", got)
 	}
 }
 

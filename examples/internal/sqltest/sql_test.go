@@ -53,7 +53,7 @@ func fencedWrite(ctx context.Context, db *sql.DB, resource string, token sdk.Tok
 	return tx.Commit()
 }
 
-func TestSQLRejectsSmallerTokens(t *testing.T) {
+func TestSQLFenceRejectsStaleAndInvalidTokens(t *testing.T) {
 	db := openSQLite(t)
 	for _, step := range []struct {
 		resource string
@@ -70,7 +70,7 @@ func TestSQLRejectsSmallerTokens(t *testing.T) {
 		{"accounts", 1<<63 - 1, nil},
 	} {
 		if err := fencedWrite(t.Context(), db, step.resource, step.token); !errors.Is(err, step.want) {
-			t.Errorf("token %d of %q: %v, want %v", step.token, step.resource, err, step.want)
+			t.Errorf("a write to %q with token %d returned the error %v, want %v", step.resource, step.token, err, step.want)
 		}
 	}
 	var stale *fence.StaleError
@@ -113,10 +113,10 @@ func TestSQLKeepsLargestTokenOfConcurrentWriters(t *testing.T) {
 	wg.Wait()
 	var last int64
 	if err := db.QueryRow(`SELECT token FROM conch_fence WHERE resource = $1`, "accounts").Scan(&last); err != nil || last != 30 {
-		t.Errorf("the largest token noted is %d (%v), want 30", last, err)
+		t.Errorf("conch_fence has token %d (error %v), want 30 and no error", last, err)
 	}
 	if err := db.QueryRow(`SELECT max(token) FROM written`).Scan(&last); err != nil || last != 30 {
-		t.Errorf("the largest token written is %d (%v), want 30", last, err)
+		t.Errorf("the largest token written is %d (error %v), want 30 and no error", last, err)
 	}
 }
 
@@ -129,7 +129,7 @@ func wantBlocked(t *testing.T, advance func(context.Context) error) {
 		err := advance(ctx)
 		cancel()
 		if !errors.Is(err, context.DeadlineExceeded) || timeout > time.Minute {
-			t.Fatalf("Advance returned %v, want a timeout that names the other transaction", err)
+			t.Fatalf("Advance with a timeout of %v returned %v, want a timeout error that names the other transaction", timeout, err)
 		}
 		if strings.Contains(err.Error(), "another transaction has locked the fence") {
 			return

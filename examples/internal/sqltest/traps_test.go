@@ -121,7 +121,7 @@ func (c *scriptConn) runStatement(ctx context.Context, statement string, advance
 	return err
 }
 
-func TestPostgresFenceKeepsReleasedEdgeCaseBehavior(t *testing.T) {
+func TestPostgresFenceRejectsStaleWritesAndEndsStaleTransactions(t *testing.T) {
 	t.Parallel()
 	server := startPostgres(t)
 	runPostgresTraps(t, server, postgresTraps, func(t *testing.T, db *sql.DB) {
@@ -208,16 +208,16 @@ func TestAdvanceWaitsForPausedTransaction(t *testing.T) {
 			requireNoError(t, tx.Commit())
 			requireNoError(t, f.Advance(t.Context(), db, "r", 6))
 			if err := f.Advance(t.Context(), db, "r", 5); !errors.Is(err, fence.ErrStale) {
-				t.Errorf("token 5 after 6: %v, want ErrStale", err)
+				t.Errorf("Advance to token 5 after token 6 returned %v, want ErrStale", err)
 			}
 			if err := f.Advance(t.Context(), db, "r", 0); !errors.Is(err, fence.ErrInvalid) {
-				t.Errorf("token 0: %v, want ErrInvalid", err)
+				t.Errorf("Advance to token 0 returned %v, want ErrInvalid", err)
 			}
 		})
 	}
 }
 
-func TestMySQLFenceHandlesOldSnapshotsAndCaseSensitivity(t *testing.T) {
+func TestMySQLFenceIsCaseSensitiveAndIgnoresOldSnapshots(t *testing.T) {
 	t.Parallel()
 	_, dsn := startMariaDB(t)
 	ctx, f := t.Context(), fence.MySQL{}
@@ -234,7 +234,7 @@ func TestMySQLFenceHandlesOldSnapshotsAndCaseSensitivity(t *testing.T) {
 		requireNoError(t, f.Advance(ctx, db, "report", 6))
 		requireNoError(t, f.Check(ctx, tx, "Report", 9))
 		if err := f.Check(ctx, tx, "report", 5); !errors.Is(err, fence.ErrStale) {
-			t.Errorf("token 5 with a snapshot from before token 6: %v, want ErrStale", err)
+			t.Errorf("Check of token 5 in a snapshot from before token 6 returned %v, want ErrStale", err)
 		}
 		requireNoError(t, tx.Rollback())
 		execAll(t, db, "DROP TABLE conch_fence")
