@@ -33,7 +33,8 @@ func TestHostViewMatchesWholeHostLabel(t *testing.T) {
 			got[i] = strings.Join(p.tables[name].keys, " ")
 		}
 		if c := p.objects["cell"].(cellSummary); got != want || c.Locks != 3 {
-			t.Errorf("host %s lists %q and the header counts %d locks, want %q and 3", host, got, c.Locks, want)
+			t.Errorf("host %s lists the locks, elections and sessions %q and the header counts %d locks, want %q and 3",
+				host, got, c.Locks, want)
 		}
 	}
 	if got := s.nextFrame(Request{View: "locks", Search: "ci-1"}).tables["locks"].keys; !slices.Equal(got, []string{"bare"}) {
@@ -41,9 +42,9 @@ func TestHostViewMatchesWholeHostLabel(t *testing.T) {
 	}
 }
 
-// TestSessionAndElectionViewsShowClaims checks that the views of a session and of an election show their claims, and that a session
-// which the user may not see is reported as not found.
-func TestSessionAndElectionViewsShowClaims(t *testing.T) {
+// TestSessionAndElectionViewsShowHoldersAndWaiters checks that the views of a session and of an election show their claims, and that a
+// session which the user may not see is reported as not found.
+func TestSessionAndElectionViewsShowHoldersAndWaiters(t *testing.T) {
 	s := newPageHarness(t)
 	s.applyOps(acquireOp(2, 1, "deploy"), acquireOp(1, 1, "deploy"), campaignOp(1, 2, "a", "db-1"), campaignOp(2, 2, "b", "db-2"))
 	p := s.nextFrame(Request{View: "session", Name: "1"})
@@ -56,7 +57,7 @@ func TestSessionAndElectionViewsShowClaims(t *testing.T) {
 		t.Errorf("session 1 is %+v, want it found with identity team-a/ci", f)
 	}
 	if want := []string{"waits for deploy", "leads primary"}; !slices.Equal(claims, want) {
-		t.Errorf("the claims of session 1 are %q, want %q", claims, want)
+		t.Errorf("the view of session 1 lists %q, want %q", claims, want)
 	}
 	for _, name := range []string{"2", "99"} {
 		p = s.nextFrame(Request{View: "session", Name: name})
@@ -64,7 +65,7 @@ func TestSessionAndElectionViewsShowClaims(t *testing.T) {
 			t.Errorf("session %s is %+v, want it not found and without an identity", name, f)
 		}
 		if rows := p.tables["claims"].rows; len(rows) > 0 {
-			t.Errorf("session %s shows the claims %+v, want none", name, rows)
+			t.Errorf("the view of session %s lists the lock requests %+v, want none", name, rows)
 		}
 	}
 	p = s.nextFrame(Request{View: "election", Name: "primary"})
@@ -79,8 +80,8 @@ func TestSessionAndElectionViewsShowClaims(t *testing.T) {
 	}
 }
 
-// TestDetailViewNeedsSamePermissionsAsListView checks that the detail view of an item needs the same permissions as the list of such items.
-func TestDetailViewNeedsSamePermissionsAsListView(t *testing.T) {
+// TestDetailViewsAreForbiddenWithoutPermission checks that the views of a lock, an election and a session need a permission.
+func TestDetailViewsAreForbiddenWithoutPermission(t *testing.T) {
 	s := newPageHarness(t)
 	none := Among{Has: func(string) bool { return false }}
 	s.part = &Part{Version: 1, Locks: none, Elections: none, Sessions: none}

@@ -25,7 +25,7 @@ func TestDetachedHandleCausesNoExpiryWarning(t *testing.T) {
 		}
 	}
 	if !slices.Equal(expiring, []string{"backup"}) {
-		t.Errorf("the warnings name %q, want only the lock whose client is silent", expiring)
+		t.Errorf("the expiry warnings name the locks %q, want only backup, whose client sends no keep-alives", expiring)
 	}
 }
 

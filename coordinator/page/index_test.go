@@ -11,7 +11,7 @@ import (
 
 func constantText(s string) func() string { return func() string { return s } }
 
-func TestIndexSortOrders(t *testing.T) {
+func TestIndexListsEntriesInEachSortOrder(t *testing.T) {
 	r := newSortedIndex(10)
 	lists := map[Order]*List{}
 	for o := ByName; o <= ByUrgent; o++ {

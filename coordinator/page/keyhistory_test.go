@@ -27,9 +27,9 @@ func scanVersions(s *pageHarness, h *keyHistory) (versions *table, steps int) {
 	return f.tables["versions"], steps
 }
 
-// TestKeyHistoryListsReadableVersions checks that a scan that follows the changes and a new scan both list the versions that are still
-// readable.
-func TestKeyHistoryListsReadableVersions(t *testing.T) {
+// TestKeyHistoryListsVersionsUntilTheyAreCompacted checks that a scan that follows the changes and a new scan both list the versions that
+// are still readable.
+func TestKeyHistoryListsVersionsUntilTheyAreCompacted(t *testing.T) {
 	s := newPageHarness(t)
 	following := &keyHistory{key: "k"}
 	expect := func(want string) {
@@ -110,7 +110,7 @@ func TestKeyHistoryIsPagedNewestFirst(t *testing.T) {
 	}
 }
 
-func TestKeyViewRequestIsValidated(t *testing.T) {
+func TestKeyViewAcceptsLongestKeyAndRejectsInvalidKeys(t *testing.T) {
 	read := func(encoded string) (Request, error) {
 		return readRequest(strings.NewReader(fmt.Sprintf(`{"view":"key","key":%q,"before":"7"}`, encoded)))
 	}

@@ -182,9 +182,9 @@ func TestRestrictedReaderSeesOnlyPermittedItems(t *testing.T) {
 	}
 }
 
-// TestViewUpdateReadsOnlyChangedAndVisibleLocks checks that with 100,000 locks, the cost of a tick depends only on the changes and on
-// the visible rows.
-func TestViewUpdateReadsOnlyChangedAndVisibleLocks(t *testing.T) {
+// TestViewUpdateReadsOnlyChangedLocksUnlessSearchIsNew checks that with 100,000 locks, an update reads only the locks that
+// changed. Only a new search reads all locks.
+func TestViewUpdateReadsOnlyChangedLocksUnlessSearchIsNew(t *testing.T) {
 	const many = 100_000
 	s := newPageHarness(t)
 	for i := 0; i < many; i += 50 {
@@ -519,8 +519,8 @@ func TestStreamEndsWhenPermissionsChange(t *testing.T) {
 	}
 }
 
-// TestViewFollowsRestoredSnapshot checks that an open tab continues with the new state when the state is replaced by a snapshot.
-func TestViewFollowsRestoredSnapshot(t *testing.T) {
+// TestViewShowsNewStateAfterSnapshotRestore checks that an open tab continues with the new state when the state is replaced by a snapshot.
+func TestViewShowsNewStateAfterSnapshotRestore(t *testing.T) {
 	s, other := newPageHarness(t), newPageHarness(t)
 	s.applyOps(acquireOp(1, 1, "old"))
 	s.nextFrame(Request{View: "locks"})
@@ -545,7 +545,7 @@ func TestViewFollowsRestoredSnapshot(t *testing.T) {
 	}
 	s.applyOps(acquireOp(1, 2, "newer"))
 	if got := s.nextFrame(Request{View: "locks"}).tables["locks"].keys; len(got) != 2 {
-		t.Errorf("the locks after a grant in the restored state are %v, want 2", got)
+		t.Errorf("the locks after a grant in the restored state are %v, want 2 locks", got)
 	}
 }
 
@@ -565,9 +565,9 @@ func TestInvalidStreamRequestsAreRejected(t *testing.T) {
 	}
 }
 
-// TestAssetHeadersCachingAndSize checks that static files are served with a content security policy that allows no third-party code,
-// and are not sent again if the browser's copy is current.
-func TestAssetHeadersCachingAndSize(t *testing.T) {
+// TestAssetsHaveCSPAndETagAndStayWithinSizeLimits checks that static files are served with a content security policy that allows no
+// third-party code, and are not sent again if the browser's copy is current.
+func TestAssetsHaveCSPAndETagAndStayWithinSizeLimits(t *testing.T) {
 	get := func(path, tag string) *http.Response {
 		r := httptest.NewRequest(http.MethodGet, path, nil)
 		r.Header.Set("Accept-Encoding", "gzip")

@@ -61,7 +61,7 @@ func TestShardsWithoutOwnerCauseOneWarning(t *testing.T) {
 	s.expectWarnings(nil)
 }
 
-func TestShardWithOnlyBriefLeadersCausesWarning(t *testing.T) {
+func TestShardWhoseOwnersKeepResigningCausesWarning(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(time.Second) }) // The store's background goroutine ends at its next tick.
 		s := newPageHarness(t)
@@ -81,7 +81,7 @@ func TestShardWithOnlyBriefLeadersCausesWarning(t *testing.T) {
 	})
 }
 
-func TestStartingShardWorkerCausesNoWarning(t *testing.T) {
+func TestShardWorkerThatJustStartedCausesNoWarning(t *testing.T) {
 	s := newPageHarness(t)
 	s.applyOpsAt(time.Now().Add(time.Minute), permitOp(1, threeShards)) // A slow test stays within the grace time.
 	s.expectWarnings(nil)

@@ -44,7 +44,8 @@ func TestViewsHaveNoWCAGViolations(t *testing.T) {
 		for _, dark := range []bool{false, true} {
 			w.runSteps(func() error { return tab.setDarkMode(dark) })
 			for _, fault := range accessibilityViolations(t, tab, string(source)) {
-				t.Errorf("%s (dark theme: %t) has an accessibility violation: %s", where, dark, fault)
+				t.Errorf("%s in the %s theme has an accessibility violation: %s",
+					where, map[bool]string{true: "dark", false: "light"}[dark], fault)
 			}
 		}
 	}
@@ -120,9 +121,9 @@ func accessibilityViolations(t *testing.T, tab *Tab, source string) []string {
 	return list
 }
 
-// TestUIStaysSmallWithManyLocks checks that the web UI stays small and responsive with 100,000 locks and 10,000 waiters. Timings are only
-// logged, and never fail the test.
-func TestUIStaysSmallWithManyLocks(t *testing.T) {
+// TestUILimitsRowsAndDownloadSizeWith100000Locks checks that the web UI stays small and responsive with 100,000 locks and 10,000 waiters.
+// Timings are only logged, and never fail the test.
+func TestUILimitsRowsAndDownloadSizeWith100000Locks(t *testing.T) {
 	tier.Require(t, tier.Full, "creates 100,000 locks and takes minutes")
 	w := newUIHarness(t)
 	s := w.openSession("batch")
@@ -159,7 +160,7 @@ func TestUIStaysSmallWithManyLocks(t *testing.T) {
 	}
 	rows, err := evalValue[int](tab, "document.querySelectorAll('tr').length")
 	if err != nil || rows > 200 {
-		t.Errorf("number of table rows = %d, %v, want at most 200 and no error", rows, err)
+		t.Errorf("the page has %d table rows, error %v, want at most 200 and no error", rows, err)
 	}
 	sent, err := evalValue[int](tab,
 		"performance.getEntriesByType('resource').filter((r) => !r.name.includes('stream')).reduce((n, r) => n + r.transferSize, 0)")

@@ -13,9 +13,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
-// TestSingleSignOnLoginAndLogout checks that a user logs in through a single sign-on provider, returns to the previous view, and stays
-// logged in until the login is ended both in Conch and at the provider.
-func TestSingleSignOnLoginAndLogout(t *testing.T) {
+// TestSingleSignOnLoginIsRenewedUntilLogout checks that a user logs in through a single sign-on provider, returns to the previous view,
+// and stays logged in across renewals until the user logs out.
+func TestSingleSignOnLoginIsRenewedUntilLogout(t *testing.T) {
 	w, p, dir := newUIHarness(t), openid.New(t), t.TempDir()
 	w.allowedHosts = []string{p.URL}
 	w.holdLock("ci-runner-07", "deploy")

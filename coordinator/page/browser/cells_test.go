@@ -6,9 +6,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestSwitchingCellsShowsAndBreaksTheirLocks checks that the page header links to another cell, and that the web UI then shows and
+// TestBreakAfterSwitchingCellsAffectsOnlySelectedCell checks that the page header links to another cell, and that the web UI then shows and
 // breaks that cell's lock, not the lock of the same name in `default`.
-func TestSwitchingCellsShowsAndBreaksTheirLocks(t *testing.T) {
+func TestBreakAfterSwitchingCellsAffectsOnlySelectedCell(t *testing.T) {
 	w := newUIHarness(t)
 	inDefault := w.holdLock("of-default", "deploy")
 	w.runSteps(func() error { return w.runConch("cells", "create", "billing", "--timeout", "1m") })

@@ -83,9 +83,9 @@ func logIn(t *Tab, tokenFile string) func() error {
 	}
 }
 
-// TestKeyBrowserAndAuditLogByKeyboard uses the key browser and the audit log by keyboard, first without authentication and then as
-// three identities.
-func TestKeyBrowserAndAuditLogByKeyboard(t *testing.T) {
+// TestKeyBrowserAndAuditLogWorkByKeyboardAndObeyPermissions uses the key browser and the audit log by keyboard, first without
+// authentication and then as three identities.
+func TestKeyBrowserAndAuditLogWorkByKeyboardAndObeyPermissions(t *testing.T) {
 	w := newUIHarness(t)
 	w.putNumbered("many/%03d", 205)
 	w.putKeys("team-a/limit", "first", "team-a/limit", "second", "team-b/secret", "hidden", "shared", "for all", "shared2", "hidden",
@@ -247,9 +247,9 @@ func TestJavaScriptEscapesKeysParsesRulesAndPagesAuditLog(t *testing.T) {
 	}
 }
 
-// TestKeyBrowserPagesThroughLeaderFailover pages through large data while the leader is killed, and checks that a second cell shows
+// TestKeyBrowserKeepsPagingAfterLeaderIsKilled pages through large data while the leader is killed, and checks that a second cell shows
 // its own data.
-func TestKeyBrowserPagesThroughLeaderFailover(t *testing.T) {
+func TestKeyBrowserKeepsPagingAfterLeaderIsKilled(t *testing.T) {
 	tier.Require(t, tier.Full, "writes 100,000 keys")
 	w := newUIHarness(t)
 	w.putNumbered("big/%06d", 100_000)

@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// TestLoginOffersOnlyPermittedActions checks that the web UI asks for a login when access control is enabled, and offers the actions
+// TestUIOffersOnlyPermittedActionsAfterLogin checks that the web UI asks for a login when access control is enabled, and offers the actions
 // that the user is permitted to perform.
-func TestLoginOffersOnlyPermittedActions(t *testing.T) {
+func TestUIOffersOnlyPermittedActionsAfterLogin(t *testing.T) {
 	w := newUIHarness(t)
 	w.holdLock("ci-runner-07", "deploy")
 	dir := t.TempDir()
@@ -69,6 +69,6 @@ func TestLoginOffersOnlyPermittedActions(t *testing.T) {
 	)
 	cookies, err := evalValue[string](tab, "document.cookie + JSON.stringify(localStorage)")
 	if err != nil || strings.Contains(cookies, "conch_") {
-		t.Errorf("cookies and localStorage = %s, %v, want no access token and no error", cookies, err)
+		t.Errorf("cookies and localStorage contain %q, error %v, want no access token and no error", cookies, err)
 	}
 }

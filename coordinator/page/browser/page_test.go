@@ -55,8 +55,9 @@ func TestLockCanBeFoundAndBrokenByKeyboard(t *testing.T) {
 	}
 }
 
-// TestDialogDoesNotBreakNewerGrant checks that a confirmation dialog does not break a grant that the user has not seen.
-func TestDialogDoesNotBreakNewerGrant(t *testing.T) {
+// TestBreakDialogSparesHolderThatAcquiredAfterItOpened checks that a confirmation dialog does not break a grant that the user has
+// not seen.
+func TestBreakDialogSparesHolderThatAcquiredAfterItOpened(t *testing.T) {
 	w := newUIHarness(t)
 	held := w.holdLock("ci-runner-07", "deploy", sdk.And("stage"))
 	w.queueForLock("ci-runner-03", "deploy")
@@ -74,9 +75,9 @@ func TestDialogDoesNotBreakNewerGrant(t *testing.T) {
 	}
 }
 
-// TestNewGrantAppearsWithoutDisturbingTyping checks that a new grant appears on the page promptly, and does not disturb a user who is
+// TestNewLockAppearsWithoutDisturbingTyping checks that a new grant appears on the page promptly, and does not disturb a user who is
 // typing.
-func TestNewGrantAppearsWithoutDisturbingTyping(t *testing.T) {
+func TestNewLockAppearsWithoutDisturbingTyping(t *testing.T) {
 	w := newUIHarness(t)
 	w.holdLock("a-1", "first")
 	tab := w.openTab(0, "#/locks", desktop)
@@ -141,14 +142,14 @@ func TestSingleKeyShortcutsCanBeDisabled(t *testing.T) {
 	w.runSteps(loaded, clickElement(tab, "footer input"), func() error { return tab.eval("location.reload()") },
 		loaded, waitUntil(tab, "!document.querySelector('footer input').checked"), pressKeys(tab, "5"))
 	if view, err := evalValue[string](tab, "location.hash"); err != nil || view != "#/locks" {
-		t.Errorf("location.hash after a disabled shortcut = %q, %v, want #/locks and no error", view, err)
+		t.Errorf("location.hash after a disabled shortcut is %q, error %v, want #/locks and no error", view, err)
 	}
 	w.runSteps(clickElement(tab, "footer input"), pressKeys(tab, "5"), waitUntil(tab, "location.hash === '#/cluster'"))
 }
 
-// TestJobViewsShowRunsAsText checks that the views show the runs of conch once, and that a job's name, output and pause are rendered as
-// text.
-func TestJobViewsShowRunsAsText(t *testing.T) {
+// TestJobViewsShowRunsAndEscapeTheirHTML checks that the views show the runs of conch once, and that a job's name, output and pause are
+// rendered as text.
+func TestJobViewsShowRunsAndEscapeTheirHTML(t *testing.T) {
 	w := newUIHarness(t)
 	w.runSteps(
 		func() error { return w.runConch("once", "nightly/<b>", "--every", "24h", "--", "true") },
@@ -189,8 +190,8 @@ func TestIdleOverviewShowsGettingStartedOrFinishedJobs(t *testing.T) {
 		waitForText(tab, "Authentication is disabled"), waitForText(tab, "3 of 3 nodes are up"))
 }
 
-// TestTransferLeadershipAndEndSession ends a session and transfers the leadership of an election in the web UI.
-func TestTransferLeadershipAndEndSession(t *testing.T) {
+// TestUICanTransferElectionLeadershipAndEndSession ends a session and transfers the leadership of an election in the web UI.
+func TestUICanTransferElectionLeadershipAndEndSession(t *testing.T) {
 	w := newUIHarness(t)
 	a, b := w.openSession("db-1"), w.openSession("db-2")
 	if _, err := a.Campaign(t.Context(), "primary", []byte("10.0.0.1:5432"), sdk.WithCandidateLabels(hostLabels("db-1"))); err != nil {
@@ -300,6 +301,6 @@ func TestScriptInjectionAndCrossOriginRequestsFail(t *testing.T) {
 	defer stop()
 	w.runSteps(waitForText(other, "cross-origin request detected"))
 	if l := w.lockInfo(evil); l.Token != lock.Token() {
-		t.Errorf("the lock was broken by a page of another site: %+v", l)
+		t.Errorf("the lock has token %d after a break request from another site, want it unchanged at %d", l.Token, lock.Token())
 	}
 }

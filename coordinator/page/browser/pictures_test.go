@@ -22,9 +22,9 @@ import (
 // maxScreenshotBytes limits the size of a screenshot, because every clone of the repository contains the screenshots.
 const maxScreenshotBytes = 60 << 10
 
-// TestPictures writes the screenshots for the documentation to the directory in PICTURES, which `make pictures` sets.
-// Without that variable, the screenshots are taken and discarded.
-func TestPictures(t *testing.T) {
+// TestPicturesForDocsStayWithinSizeLimit writes the screenshots for the documentation to the directory in PICTURES, which
+// `make pictures` sets. Without that variable, the screenshots are taken and discarded.
+func TestPicturesForDocsStayWithinSizeLimit(t *testing.T) {
 	dir := os.Getenv("PICTURES")
 	if dir == "" {
 		dir = t.TempDir()
@@ -108,15 +108,16 @@ func TestViewsFitTheirWindow(t *testing.T) {
 			}
 			width, err := evalValue[int64](tab, "document.documentElement.scrollWidth")
 			if err != nil || width > s.width {
-				t.Errorf("width of view %s = %d, %v, want at most %d pixels and no error", x.view, width, err, s.width)
+				t.Errorf("view %s is %d pixels wide, error %v, want at most %d pixels and no error", x.view, width, err, s.width)
 			}
 			cut, err := evalValue[string](tab, `[...document.querySelectorAll('td:not(.cut)')].filter((c) => c.checkVisibility() && c.scrollWidth > c.clientWidth).map((c) => c.innerText).join('; ')`)
 			if err != nil || cut != "" {
-				t.Errorf("truncated cells of view %s at %d pixels = %q, %v, want none and no error", x.view, s.width, cut, err)
+				t.Errorf("view %s at %d pixels has the truncated cells %q, error %v, want none and no error", x.view, s.width, cut, err)
 			}
 			over, err := evalValue[string](tab, overlappingRowsScript)
 			if err != nil || over != "" {
-				t.Errorf("rows with overlapping cells in view %s at %d pixels = %q, %v, want none and no error", x.view, s.width, over, err)
+				t.Errorf("view %s at %d pixels has overlapping cells in the rows %q, error %v, want none and no error",
+					x.view, s.width, over, err)
 			}
 		}
 		stop()

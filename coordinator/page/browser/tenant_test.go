@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// TestRestrictedIdentitySeesOnlyItsPath checks that an identity that is restricted to a path sees its own part in each view, and no
-// counts of items that it may not see.
-func TestRestrictedIdentitySeesOnlyItsPath(t *testing.T) {
+// TestIdentityRestrictedToPrefixSeesOnlyItsLocksAndJobs checks that an identity that is restricted to a path sees its own part
+// in each view, and no counts of items that it may not see.
+func TestIdentityRestrictedToPrefixSeesOnlyItsLocksAndJobs(t *testing.T) {
 	w := newUIHarness(t)
 	w.holdLock("host-a", "team-a/job")
 	w.holdLock("host-b", "team-b/job")
@@ -66,7 +66,8 @@ func TestRestrictedIdentitySeesOnlyItsPath(t *testing.T) {
 			t.Fatal(err)
 		}
 		if strings.Contains(text, "team-a/job") != listed {
-			t.Errorf("view %s shows team-a/job: %t, want %t; its text is: %s", view, !listed, listed, text)
+			t.Errorf("view %s %s team-a/job, want it listed in Overview and Locks only; its text is: %s",
+				view, map[bool]string{true: "omits", false: "shows"}[listed], text)
 		}
 		for _, hidden := range []string{"team-b", "host-b", "Data size", "0 %", "Disk free", "Certificate"} {
 			if strings.Contains(text, hidden) {

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// TestNavigationByLinksSearchAndTaps checks that names link to their views, that Enter opens the only match of a search, and that rows
+// TestLinksSearchAndTapsOpenDetailViews checks that names link to their views, that Enter opens the only match of a search, and that rows
 // can be tapped on a phone.
-func TestNavigationByLinksSearchAndTaps(t *testing.T) {
+func TestLinksSearchAndTapsOpenDetailViews(t *testing.T) {
 	browser, address := newBrowser(t), serveDemoCluster(t)
 	w := &uiHarness{t: t}
 	tab, stop, err := openBrowserTab(browser, address+"/#/locks", desktop)
@@ -112,7 +112,7 @@ func TestCopyableCommandsQuoteNames(t *testing.T) {
 			want = slices.Insert(want, 4, "--")
 		}
 		if got := strings.Split(string(out), "\x00"); err != nil || !slices.Equal(got, want) {
-			t.Errorf("the arguments of %s = %q, %v, want %q and no error", line, got, err, want)
+			t.Errorf("the command %s passed the arguments %q, error %v, want %q and no error", line, got, err, want)
 		}
 	}
 	w.runSteps(
