@@ -31,9 +31,9 @@ func TestIdentityStaysBlockedAfterItsRecordsAreRemoved(t *testing.T) {
 	}
 }
 
-// TestIdentityWithoutPermissionsCanBeBlockedOnRestore checks that a restored cell can block identities from the start, including an
+// TestIdentityWithoutPermissionsCanBeBlocked checks that a restored cell can block identities from the start, including an
 // identity without any permissions.
-func TestIdentityWithoutPermissionsCanBeBlockedOnRestore(t *testing.T) {
+func TestIdentityWithoutPermissionsCanBeBlocked(t *testing.T) {
 	b := newTableWithAdmin(t)
 	next, rows, err := b.table.Block([]string{"cert/ann", "team-a/cron"})
 	if err != nil {

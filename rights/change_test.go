@@ -96,7 +96,7 @@ func TestEnabledAuthenticationRequiresAtLeastOneAdministrator(t *testing.T) {
 	}
 }
 
-func TestGrantScopeAndDelegation(t *testing.T) {
+func TestGrantsAreScopedAndDelegatedAdminCannotEscalate(t *testing.T) {
 	b := newTableWithAdmin(t)
 	b.mustApply("admin",
 		setChange(&Grant{To: "team-a/", Role: "client", Within: Under("team-a")}),
@@ -120,7 +120,7 @@ func TestGrantScopeAndDelegation(t *testing.T) {
 		{Anonymous, Need{Locks, Observe, Exactly("x")}, false},
 	} {
 		if h := b.table.PermissionsOf(x.who); h.May(x.need) != x.may {
-			t.Errorf("%s may %s: %v, want %v", x.who, x.need, !x.may, x.may)
+			t.Errorf("for %s, May(%s) = %t, want %t", x.who, x.need, !x.may, x.may)
 		}
 	}
 	// A delegated administrator can grant its own permissions to the identities that it administers.
@@ -173,7 +173,7 @@ func TestOnlyValidCredentialsAuthenticate(t *testing.T) {
 	b.mustApply("admin", setChange(c)) // Repeating the change succeeds.
 	who, ok := b.table.Identify("c1", c.Hash, 1499)
 	if who != "x" || !ok {
-		t.Errorf("Identify just before the expiry = %q, %v, want x and true", who, ok)
+		t.Errorf("Identify just before the expiry returned the identity %q, ok = %t, want x and true", who, ok)
 	}
 	if _, ok := b.table.Identify("c1", c.Hash, 1500); ok {
 		t.Error("an expired credential was accepted")
@@ -191,7 +191,7 @@ func TestOnlyValidCredentialsAuthenticate(t *testing.T) {
 	}
 	b.mustApply("admin", setChange(&Identity{Name: "x", Blocked: true}))
 	if _, ok := b.table.Identify("c1", c.Hash, 1); ok || b.table.AuthRevision() <= judged {
-		t.Errorf("after the block, Identify succeeds: %t and AuthRevision is %d, want false and more than %d",
+		t.Errorf("after the block, Identify returned ok = %t and AuthRevision is %d, want false and more than %d",
 			ok, b.table.AuthRevision(), judged)
 	}
 	b.mustApply("admin", removeChange(&Identity{Name: "x"}))
@@ -206,8 +206,9 @@ func TestOnlyValidCredentialsAuthenticate(t *testing.T) {
 	}
 }
 
-// TestTableIsRestoredFromItsRows checks that a table can be restored from its rows, and that changes do not modify older tables.
-func TestTableIsRestoredFromItsRows(t *testing.T) {
+// TestAccessControlTableIsRestoredFromItsStoredRows checks that a table can be restored from its rows, and that changes do not modify
+// older tables.
+func TestAccessControlTableIsRestoredFromItsStoredRows(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		b := newTableWithAdmin(t)
 		names := []string{"x", "team/a", "team/b", "team/"}
@@ -232,7 +233,7 @@ func TestTableIsRestoredFromItsRows(t *testing.T) {
 			encoded := AppendChanges(nil, []Change{c})
 			r := record.NewReader(encoded)
 			if again := ReadChanges(r); r.Done() != nil || string(AppendChanges(nil, again)) != string(encoded) {
-				rt.Fatalf("the change %+v was decoded as %+v, %v, want the same change and no error", c, again, r.Err())
+				rt.Fatalf("the change %+v was decoded as %+v, error %v, want the same change and no error", c, again, r.Err())
 			}
 			_ = b.applyChanges("admin", c)
 			if !maps.Equal(before, rowsOf(was)) {
@@ -318,7 +319,7 @@ func TestCredentialThatExpiredSinceBackupIsInvalidAfterRestore(t *testing.T) {
 	next, rows := b.table.Age(1000)
 	for id, want := range map[string]bool{"a1": true, "c1": false, "c2": true} {
 		if _, ok := next.Identify(id, [32]byte{1}, b.now); ok != want {
-			t.Errorf("%s is valid: %v, want %v", id, ok, want)
+			t.Errorf("Identify(%s) returned ok = %t after Age(1000), want %t", id, ok, want)
 		}
 	}
 	if len(rows) != 3 || next.AuthRevision() <= b.table.AuthRevision() { // two credentials and the restriction
@@ -326,7 +327,7 @@ func TestCredentialThatExpiredSinceBackupIsInvalidAfterRestore(t *testing.T) {
 			len(rows), next.AuthRevision(), b.table.AuthRevision())
 	}
 	if same, rows := b.table.Age(-5); same != b.table || rows != nil {
-		t.Errorf("Age(-5) returned the same table: %t, and the rows %v, want the same table and no rows", same == b.table, rows)
+		t.Errorf("Age(-5) returned the table %p and the rows %v, want the original table %p and no rows", same, rows, b.table)
 	}
 }
 
@@ -353,7 +354,7 @@ func TestResetAllKeepsOnlyTheNewCredential(t *testing.T) {
 	}
 	for id, want := range map[string]bool{"a": false, "b": false, "new": true} {
 		if got := reset.Credential(id) != nil; got != want {
-			t.Errorf("credential %q exists after the reset: %t, want %t", id, got, want)
+			t.Errorf("after the reset, exists(credential %q) = %t, want %t", id, got, want)
 		}
 	}
 	if reset.Password("ann") != nil {
@@ -363,7 +364,7 @@ func TestResetAllKeepsOnlyTheNewCredential(t *testing.T) {
 		t.Errorf("the mode after the reset is %v, want %v", reset.Mode(), On)
 	}
 	if list := reset.Administrators(); len(list) != 2 {
-		t.Errorf("the administrators after the reset are %q, want 2", list)
+		t.Errorf("the administrators after the reset are %q, want 2 administrators", list)
 	}
 	if reset.AuthRevision() <= next.AuthRevision() {
 		t.Errorf("AuthRevision after the reset is %d, want more than %d", reset.AuthRevision(), next.AuthRevision())

@@ -25,22 +25,23 @@ func TestSettingClockBackPreservesRevocations(t *testing.T) {
 	b.table = back
 	for id, want := range map[string]bool{"revoked": false, "kept": true, "after": true} {
 		if got := valid(id); got != want {
-			t.Errorf("token %q is valid after SetBack: %t, want %t", id, got, want)
+			t.Errorf("after SetBack, valid(%q) = %t, want %t", id, got, want)
 		}
 	}
 	if before := b.table.RevokedBefore("x"); before != 10 {
-		t.Errorf("tokens from before %d are revoked, want 10", before)
+		t.Errorf("RevokedBefore(x) = %d after SetBack(10), want 10", before)
 	}
 	at(20, setChange(&Revocation{Of: "y"}))
 	if valid("kept") {
 		t.Error("a token that was created while the clock was ahead is still valid after a new revocation")
 	}
 	if again, rows := b.table.SetBack(20); len(rows) != 0 || again != b.table {
-		t.Errorf("SetBack to the current time changed %d records (same table: %t), want 0 and the same table", len(rows), again == b.table)
+		t.Errorf("SetBack to the current time changed %d records and returned the table %p, want 0 and the original table %p",
+			len(rows), again, b.table)
 	}
 	b.table, _ = b.table.SetBack(-1000)
 	if valid("revoked") || !valid("after") {
-		t.Errorf(`after SetBack(-1000), the tokens "revoked" and "after" are valid: %t and %t, want false and true`,
+		t.Errorf(`after SetBack(-1000), valid("revoked") = %t and valid("after") = %t, want false and true`,
 			valid("revoked"), valid("after"))
 	}
 	if none, _ := (*Table)(nil).SetBack(1); none != nil {

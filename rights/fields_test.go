@@ -9,9 +9,9 @@ import (
 	"github.com/conch-lock/conch/record"
 )
 
-// TestNumberedFieldsRoundTripAndRejectCorruption checks that the numbered fields of records survive encoding, both in a change and in
-// a row, and that corrupt fields are rejected.
-func TestNumberedFieldsRoundTripAndRejectCorruption(t *testing.T) {
+// TestOptionalFieldsRoundTripAndCorruptOnesAreRejected checks that the numbered fields of records survive encoding, both in a
+// change and in a row, and that corrupt fields are rejected.
+func TestOptionalFieldsRoundTripAndCorruptOnesAreRejected(t *testing.T) {
 	list := []Change{
 		setChange(&Role{Name: "r"}), setChange(&Grant{To: "x", Role: "r", Until: 7}),
 		removeChange(&Grant{To: "y", Role: "r"}), setChange(&Grant{To: "z", Role: "r"}),
@@ -27,11 +27,11 @@ func TestNumberedFieldsRoundTripAndRejectCorruption(t *testing.T) {
 	}
 	got, err := read(more)
 	if err != nil || !reflect.DeepEqual(got, list) {
-		t.Errorf("the decoded changes = %+v, %v, want %+v and no error", got, err, list)
+		t.Errorf("the decoded changes are %+v, error %v, want %+v and no error", got, err, list)
 	}
 	for _, c := range list {
 		if x, err := readItem(c.Item.Key(), string(encodeRow(c.Item))); err != nil || !reflect.DeepEqual(x, c.Item) {
-			t.Errorf("the decoded row = %+v, %v, want %+v and no error", x, err, c.Item)
+			t.Errorf("the decoded row is %+v, error %v, want %+v and no error", x, err, c.Item)
 		}
 	}
 	for want, bad := range map[string][]byte{
@@ -44,7 +44,7 @@ func TestNumberedFieldsRoundTripAndRejectCorruption(t *testing.T) {
 		"5 bytes wanted, 4 left":          more[:len(more)-1],
 	} {
 		_, err := read(bad)
-		wantError(t, fmt.Sprintf("%x", bad), err, want)
+		wantError(t, fmt.Sprintf("reading the fields %x", bad), err, want)
 	}
 }
 
@@ -71,7 +71,7 @@ func TestMostSpecificPerIdentityQuotaApplies(t *testing.T) {
 	if n := b.table.Quotas(); n != 4 {
 		t.Errorf("Quotas = %d, want 4 quotas with shared limits", n)
 	}
-	wantError(t, "a valid quota", each("a/", 6).check(), "")
+	wantError(t, "checking a valid quota", each("a/", 6).check(), "")
 	for _, q := range []*Quota{
 		{Of: "a", Each: Amounts{OpenSessions: 1}}, {Of: "a/", Each: Amounts{RequestRate: 1}}, {Of: "a/", Each: Amounts{KeyBytes: 1}},
 	} {

@@ -26,7 +26,7 @@ func TestGrantWithLifetimeExpires(t *testing.T) {
 	b.mustApply("admin", grant(500), setChange(&Grant{To: "bob", Role: "client", Until: 700}))
 	wants(b.now + 500)
 	if over := end(b.now + 499); len(over) != 0 || !b.table.Has("ann", "operator") {
-		t.Errorf("before the expiry, the grants %+v ended and ann is an operator: %t, want none and true",
+		t.Errorf("before the expiry, the ended grants are %+v and Has(ann, operator) = %t, want none and true",
 			over, b.table.Has("ann", "operator"))
 	}
 	before := b.table.AuthRevision()
@@ -47,7 +47,7 @@ func TestGrantWithLifetimeExpires(t *testing.T) {
 	wants(b.now + 100)
 	b.mustApply("admin", grant(0))
 	if over := end(b.now + 10_000); len(over) != 1 || !b.table.Has("ann", "operator") {
-		t.Errorf("the grants %+v ended and ann's permanent grant exists: %v, want 1 grant and true", over, b.table.Has("ann", "operator"))
+		t.Errorf("the ended grants are %+v and Has(ann, operator) = %t, want 1 grant and true", over, b.table.Has("ann", "operator"))
 	}
 
 	b.mustApply("admin", setChange(testCredential("c9", "eve")), setChange(&Grant{To: "eve", Role: "admin", Until: 900}))

@@ -2,9 +2,9 @@ package rights
 
 import "testing"
 
-// TestLockPermissionCoversOnlyItsJobRecord checks that the permission to acquire a lock allows writing the record of its job's runs,
-// but no other key.
-func TestLockPermissionCoversOnlyItsJobRecord(t *testing.T) {
+// TestLockPermissionAlsoCoversItsJobRecordButNoOtherKey checks that the permission to acquire a lock allows writing the record
+// of its job's runs, but no other key.
+func TestLockPermissionAlsoCoversItsJobRecordButNoOtherKey(t *testing.T) {
 	b := newTableWithAdmin(t)
 	b.mustApply("admin", setChange(&Role{"locker", []Rule{{Locks, Acquire, Everything}}}),
 		setChange(&Role{"watcher", []Rule{{Locks, Observe, Everything}}}),
@@ -26,7 +26,7 @@ func TestLockPermissionCoversOnlyItsJobRecord(t *testing.T) {
 	} {
 		need := Need{Keys, x.verb, Exactly(x.key)}
 		if got := b.table.EffectivePermissions(x.who).May(need); got != x.judged {
-			t.Errorf("the effective permissions of %s allow %v: %v, want %v", x.who, need, got, x.judged)
+			t.Errorf("EffectivePermissions(%s).May(%v) = %t, want %t", x.who, need, got, x.judged)
 		}
 		if b.table.PermissionsOf(x.who).May(need) {
 			t.Errorf("PermissionsOf(%s) allows %v, want only EffectivePermissions to cover job records", x.who, need)

@@ -41,16 +41,16 @@ func TestRoleQuotaAndRevocationCountsAreLimited(t *testing.T) {
 
 func TestCheckChangesRejectsUnknownAuthMode(t *testing.T) {
 	valid := setChange(&Settings{Mode: On})
-	wantError(t, "a known mode", CheckChanges([]Change{valid}), "")
-	wantError(t, "an unknown mode", CheckChanges([]Change{valid, setChange(&Settings{Mode: On + 1})}), "is not known")
+	wantError(t, "checking a known mode", CheckChanges([]Change{valid}), "")
+	wantError(t, "checking an unknown mode", CheckChanges([]Change{valid, setChange(&Settings{Mode: On + 1})}), "is not known")
 }
 
 func TestLoginRejectsInvalidIDOrIdentityLength(t *testing.T) {
 	id, identity := strings.Repeat("a", 64), strings.Repeat("b", MaxIdentity)
-	wantError(t, "the longest names", (&Login{ID: id, Identity: identity}).Check(), "")
-	wantError(t, "no ID", (&Login{Identity: "ann"}).Check(), "an id of 0 bytes")
-	wantError(t, "a long ID", (&Login{ID: id + "a"}).Check(), "an id of 65 bytes")
-	wantError(t, "a long identity", (&Login{ID: "a", Identity: identity + "b"}).Check(), "an identity of 257")
+	wantError(t, "checking a login with the longest names", (&Login{ID: id, Identity: identity}).Check(), "")
+	wantError(t, "checking a login without an ID", (&Login{Identity: "ann"}).Check(), "an id of 0 bytes")
+	wantError(t, "checking a login with a long ID", (&Login{ID: id + "a"}).Check(), "an id of 65 bytes")
+	wantError(t, "checking a login with a long identity", (&Login{ID: "a", Identity: identity + "b"}).Check(), "an identity of 257")
 }
 
 // TestSettingPasswordCannotEscalatePrivileges checks that a caller cannot gain permissions by setting a password. A caller that sets an

@@ -29,7 +29,7 @@ func TestLoginEndsWhenIdleOrPasswordChanges(t *testing.T) {
 	b.mustApply("admin", setChange(passwordOf("ann", 1)))
 	judged, changes := b.table.AuthRevision(), b.table.Changes()
 	if err := b.logIn("l1", "ann"); err != nil || !b.isValidCredential("l1") {
-		t.Fatalf("the login returned %v and is valid: %v, want no error and true", err, b.isValidCredential("l1"))
+		t.Fatalf("the login returned the error %v and valid(l1) = %t, want no error and true", err, b.isValidCredential("l1"))
 	}
 	if b.table.AuthRevision() != judged {
 		t.Errorf("AuthRevision is %d after a login, want it unchanged at %d", b.table.AuthRevision(), judged)
@@ -41,7 +41,7 @@ func TestLoginEndsWhenIdleOrPasswordChanges(t *testing.T) {
 		t.Errorf("repeating the login failed: %v", err)
 	}
 	if x := b.table.Credential("l1"); x.Due(b.now) || !x.Due(b.now+LoginLasts/2) {
-		t.Errorf("the renewal is due at once: %t, and after half the lifetime: %t, want false and true",
+		t.Errorf("Due(now) = %t and Due(half the lifetime later) = %t, want false and true",
 			x.Due(b.now), x.Due(b.now+LoginLasts/2))
 	}
 	b.now += LoginLasts - 1
@@ -54,15 +54,16 @@ func TestLoginEndsWhenIdleOrPasswordChanges(t *testing.T) {
 	}
 	b.now++
 	if err := b.logIn("l1", ""); b.isValidCredential("l1") || !errors.Is(err, ErrMissing) {
-		t.Errorf("renewing an expired login returned %v and the login is valid: %t, want ErrMissing and false",
+		t.Errorf("renewing an expired login returned the error %v and valid(l1) = %t, want ErrMissing and false",
 			err, b.isValidCredential("l1"))
 	}
 	if err := b.logIn("l2", "ann"); err != nil || b.table.Credential("l1") != nil {
-		t.Errorf("a new login returned %v and the expired login is %+v, want no error and nil", err, b.table.Credential("l1"))
+		t.Errorf("a new login returned the error %v and the expired credential is %+v, want no error and no credential",
+			err, b.table.Credential("l1"))
 	}
 	b.mustApply("admin", setChange(passwordOf("ann", 3)))
 	if b.isValidCredential("l2") || b.table.AuthRevision() == judged {
-		t.Errorf("after a password change, the login is valid: %t and AuthRevision is %d, want false and a revision other than %d",
+		t.Errorf("after a password change, valid(l2) = %t and AuthRevision is %d, want false and a revision other than %d",
 			b.isValidCredential("l2"), b.table.AuthRevision(), judged)
 	}
 	if err := b.logIn("l3", "ann"); !errors.Is(err, ErrDenied) {
@@ -87,7 +88,7 @@ func TestLeastRecentlyUsedLoginIsEvicted(t *testing.T) {
 	}
 	for id, want := range map[string]bool{"l0": true, "l1": false, "l2": true, "new": true, "bob's": true} {
 		if b.isValidCredential(id) != want {
-			t.Errorf("login %s is valid: %v, want %v", id, !want, want)
+			t.Errorf("after the login limit was exceeded, valid(%s) = %t, want %t", id, !want, want)
 		}
 	}
 }

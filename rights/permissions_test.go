@@ -38,7 +38,7 @@ func TestRuleAllowsOnlyItsVerbsAndNames(t *testing.T) {
 			t.Fatal(err)
 		}
 		if h := newHeld([]Rule{rule}); h.May(x.need) != x.may {
-			t.Errorf("%s allows %s: %v, want %v", x.rule, x.need, !x.may, x.may)
+			t.Errorf("with the rule %q, May(%s) = %t, want %t", x.rule, x.need, !x.may, x.may)
 		}
 	}
 }
@@ -99,21 +99,21 @@ func TestRangeIsAllowedIfRulesCoverEveryName(t *testing.T) {
 			some = some || (allowed && in(need.Names, name))
 		}
 		if got := newHeld(rules).May(need); got != want {
-			t.Errorf("%v allow %v: %v, want %v", rules, need, got, want)
+			t.Errorf("with the rules %v, May(%v) = %t, want %t", rules, need, got, want)
 		}
 		if got := newHeld(rules).Some(need); got != some {
-			t.Errorf("%v allow a part of %v: %v, want %v", rules, need, got, some)
+			t.Errorf("with the rules %v, Some(%v) = %t, want %t", rules, need, got, some)
 		}
 	})
 }
 
-// TestPathAdministratorSeesOnlyItsIssuers checks that the administrator of a path sees the issuers that authenticate identities under
-// that path.
-func TestPathAdministratorSeesOnlyItsIssuers(t *testing.T) {
+// TestAdminOfIdentityPrefixSeesOnlyIssuersOfThatPrefix checks that the administrator of a path sees the issuers that
+// authenticate identities under that path.
+func TestAdminOfIdentityPrefixSeesOnlyIssuersOfThatPrefix(t *testing.T) {
 	h := newHeld([]Rule{{Identities, Admin, Under("k8s/team-a")}})
 	for name, want := range map[string]bool{"k8s": true, "ci": false, "k8s2": false} {
 		if h.Sees(&Issuer{Name: name}) != want {
-			t.Errorf("the administrator of k8s/team-a sees issuer %s: %v, want %v", name, !want, want)
+			t.Errorf("for the administrator of k8s/team-a, Sees(issuer %s) = %t, want %t", name, !want, want)
 		}
 	}
 }

@@ -40,7 +40,7 @@ func TestQuotaChangesAreAuthorizedAndValidated(t *testing.T) {
 		t.Errorf("Restriction is %v after quota changes, want it unchanged at %v", b.table.Restriction(), restricted)
 	}
 	if n := b.table.Changes() - changes; n != 2 {
-		t.Errorf("%d requests changed something, want 2", n)
+		t.Errorf("Changes increased by %d after the quota changes, want 2", n)
 	}
 
 	for of, want := range map[string]string{

@@ -16,7 +16,7 @@ func TestRevocationInvalidatesOlderTokens(t *testing.T) {
 	judged := b.table.AuthRevision()
 	b.mustApply("admin", revoke("team-a/", 6))
 	if valid("old") || !valid("far") {
-		t.Errorf("after revoking team-a/, the tokens of team-a and team-b are valid: %v and %v, want false and true",
+		t.Errorf("after revoking team-a/, valid(token of team-a) = %t and valid(token of team-b) = %t, want false and true",
 			valid("old"), valid("far"))
 	}
 	if b.table.AuthRevision() == judged {

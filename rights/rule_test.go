@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestParseAndFormatRule(t *testing.T) {
+func TestRuleRoundTripsThroughParseAndString(t *testing.T) {
 	for _, x := range []struct {
 		text string
 		want Rule
@@ -20,7 +20,7 @@ func TestParseAndFormatRule(t *testing.T) {
 	} {
 		r, err := ParseRule(x.text)
 		if err != nil || r != x.want {
-			t.Errorf("ParseRule(%q) = %+v, %v, want %+v and no error", x.text, r, err, x.want)
+			t.Errorf("ParseRule(%q) returned %+v, error %v, want %+v and no error", x.text, r, err, x.want)
 		}
 		if r.String() != x.text {
 			t.Errorf("the parsed rule is formatted as %q, want %q", r, x.text)
@@ -73,7 +73,7 @@ func FuzzParseRule(f *testing.F) {
 			return
 		}
 		if again, err := ParseRule(r.String()); err != nil || again != r {
-			t.Errorf("%q is formatted as %q, which parses to %+v, %v, want the same rule and no error", text, r, again, err)
+			t.Errorf("%q is formatted as %q, which parses to %+v, error %v, want the same rule and no error", text, r, again, err)
 		}
 	})
 }

@@ -10,7 +10,7 @@ func TestParseRuleAllowsSpacesBetweenVerbs(t *testing.T) {
 	}
 	for _, text := range []string{"read, write keys exactly a, b", " read ,write keys exactly a, b", "read  ,  write  keys exactly a, b"} {
 		if got, err := ParseRule(text); err != nil || got != plain {
-			t.Errorf("ParseRule(%q) = %v, %v, want %s and no error", text, got, err, want)
+			t.Errorf("ParseRule(%q) returned %v, error %v, want %s and no error", text, got, err, want)
 		}
 	}
 }

@@ -19,7 +19,7 @@ func TestTokenRoundTripsAndPrintsNoSecret(t *testing.T) {
 	text := token.Reveal()
 	again, err := Parse(text)
 	if err != nil || again != token {
-		t.Fatalf("Parse(%q) = %v, %v, want the original token and no error", text, again, err)
+		t.Fatalf("Parse(%q) returned the token %v, error %v, want the original token and no error", text, again, err)
 	}
 	if again.ID() == "" {
 		t.Error("the token has an empty ID")
