@@ -112,7 +112,7 @@ func TestCodecMatchesAppendAndRoundTrips(t *testing.T) {
 		}
 		clear(b) // The decoded value must not share memory with the input.
 		if err != nil || !reflect.DeepEqual(got, s) {
-			rt.Fatalf("the decoded sample = %+v, %v, want %+v and no error", got, err, s)
+			rt.Fatalf("the decoded sample is %+v, error %v, want %+v and no error", got, err, s)
 		}
 	})
 }

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestFieldBlockRoundTripAndErrors(t *testing.T) {
+func TestFieldBlockRoundTripsAndInvalidBlocksAreRejected(t *testing.T) {
 	block := AppendField(AppendField(nil, RightsFields, "abc"), GrantUntil, AppendInt(nil, int64(-5)))
 	row := AppendBlock([]byte{1}, block)
 	var text string
@@ -49,7 +49,7 @@ func TestFieldBlockRoundTripAndErrors(t *testing.T) {
 			t.Errorf("ReadFields(%x) returned %v, want an error that contains %q", x.block, err, x.want)
 		}
 		if got, want := errors.Is(err, ErrField), strings.Contains(x.want, "known"); got != want {
-			t.Errorf("the error %v of ReadFields(%x) is ErrField: %t, want %t", err, x.block, got, want)
+			t.Errorf("ReadFields(%x) returned the error %v; errors.Is(err, ErrField) = %t, want %t", x.block, err, got, want)
 		}
 	}
 }
@@ -90,7 +90,7 @@ func FuzzBlock(f *testing.F) {
 		return true
 	})
 	if err != nil || fields != 2 {
-		f.Fatalf("reading the valid seed gave %d fields, %v, want 2 and no error", fields, err)
+		f.Fatalf("reading the valid seed gave %d fields, error %v, want 2 and no error", fields, err)
 	}
 	f.Add(valid)
 	f.Fuzz(func(t *testing.T, block []byte) {

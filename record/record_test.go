@@ -20,7 +20,7 @@ type values struct {
 	Uint32 uint32
 }
 
-// DEL
+// TestValuesRoundTripAndTruncationIsDetected checks that values are read back unchanged, and that every shorter input fails.
 func TestValuesRoundTripAndTruncationIsDetected(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		u, i := rapid.Uint64().Draw(rt, "u"), rapid.Int64().Draw(rt, "i")
