@@ -20,7 +20,7 @@ func FuzzName(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, name string) {
 		if client, cell := bounds.CheckName(name), locks.Name(name).Check(); (client == nil) != (cell == nil) {
-			t.Errorf("for the name %q, the client returns %v and the server %v, want both or neither to reject it", name, client, cell)
+			t.Errorf("name %q: client error %v, server error %v, want both to be nil or both to be errors", name, client, cell)
 		}
 	})
 }
