@@ -108,7 +108,7 @@ func TestWatchAbortsExecAfterAnotherClientWrites(t *testing.T) {
 	a.Expect("EXEC → *-1", "GET lock → $1 b")
 }
 
-func TestDeleteKeepsSessionOfAnotherClient(t *testing.T) {
+func TestDELKeepsSessionOfNativeClientThatOwnedTheKey(t *testing.T) {
 	n := startNode(t)
 	s := frontendtest.Ask[*api.OpenSessionResponse](n, &api.OpenSessionRequest{
 		Nonce: []byte("0123456789abcdef"), TtlMs: 3_600_000,
@@ -121,7 +121,7 @@ func TestDeleteKeepsSessionOfAnotherClient(t *testing.T) {
 	}
 }
 
-func TestPartialOversizedAndMalformedCommands(t *testing.T) {
+func TestSplitCommandsWorkAndOversizedOrMalformedOnesAreRejected(t *testing.T) {
 	n := startNode(t)
 	c := dialRedis(t, n)
 	// Replies do not wait for the rest of the next command.
@@ -144,18 +144,22 @@ func TestPartialOversizedAndMalformedCommands(t *testing.T) {
 	if _, err := io.WriteString(c, "*1\r\nPING\r\n"); err != nil {
 		t.Fatal(err)
 	}
-	if got := c.Reply(); !strings.HasPrefix(got, "-ERR protocol error") || c.Reply() != "closed" {
-		t.Errorf("the reply to malformed input is %s, want a protocol error and then a closed connection", got)
+	if got := c.Reply(); !strings.HasPrefix(got, "-ERR protocol error") {
+		t.Errorf("the reply to malformed input is %s, want a protocol error", got)
+	} else if got := c.Reply(); got != "closed" {
+		t.Errorf("the reply after the protocol error is %s, want a closed connection", got)
 	}
 
 	idle := dialRedis(t, n)
 	idle.Expect("PING → +PONG")
-	if err := n.Stop(t.Context()); err != nil || idle.Reply() != "closed" {
-		t.Errorf("stopping the node returned %v, want no error and the idle connection closed", err)
+	if err := n.Stop(t.Context()); err != nil {
+		t.Errorf("stopping the node returned the error %v, want no error", err)
+	} else if got := idle.Reply(); got != "closed" {
+		t.Errorf("the idle connection received %s after the node stopped, want it closed", got)
 	}
 }
 
-func TestInlineCommands(t *testing.T) {
+func TestInlineCommandsAreAcceptedAndHTTPRequestIsRejected(t *testing.T) {
 	n := startNode(t)
 	for input, replies := range map[string][]string{
 		"PING\r\n": {"+PONG"},
@@ -178,7 +182,7 @@ func TestInlineCommands(t *testing.T) {
 	}
 }
 
-func TestAuthenticationAndPermissions(t *testing.T) {
+func TestCommandsNeedLoginAndPermissionWhenAuthIsOn(t *testing.T) {
 	n := startNode(t)
 	const secret = `"` + frontendtest.Password + `"`
 	early := dialRedis(t, n)
@@ -256,7 +260,7 @@ func FuzzCommands(f *testing.F) {
 			resp.Append(nil, reply, 3)
 		}
 		if text == valid && len(v.changes()) != 1 {
-			t.Fatalf("the valid seed made the changes %+v, want 1", v.changes())
+			t.Fatalf("the valid seed made the changes %+v, want 1 change", v.changes())
 		}
 		for _, e := range v.changes() {
 			if !strings.HasPrefix(e.key, keyPrefix) {

@@ -11,9 +11,9 @@ import (
 	"github.com/conch-lock/conch/internal/frontend/frontendtest"
 )
 
-// TestQueuedWriteIsDroppedIfItsClientGivesUp checks that a DEL is dropped if its client gives up while the DEL waits for another
+// TestQueuedWriteIsDroppedIfItsClientDisconnects checks that a DEL is dropped if its client gives up while the DEL waits for another
 // connection's write to the same key.
-func TestQueuedWriteIsDroppedIfItsClientGivesUp(t *testing.T) {
+func TestQueuedWriteIsDroppedIfItsClientDisconnects(t *testing.T) {
 	t.Parallel()
 	var f *server
 	n := frontendtest.Start(t, func(local *coordinator.Local) coordinator.Frontend {
@@ -32,6 +32,6 @@ func TestQueuedWriteIsDroppedIfItsClientGivesUp(t *testing.T) {
 	}
 	unlock()
 	if reply := c.Reply(); n.Value("redis/job") != "holder" {
-		t.Errorf("the abandoned DEL was applied, with the reply %s", reply)
+		t.Errorf("the key is %q after a DEL whose client disconnected (reply %s), want it unchanged as holder", n.Value("redis/job"), reply)
 	}
 }

@@ -63,7 +63,7 @@ func TestPipelinedCommandsAreBatchedIntoFewCommits(t *testing.T) {
 	expectNoSessions(t, n)
 }
 
-func TestPipelineKeepsOrder(t *testing.T) {
+func TestPipelinedCommandsRunInOrder(t *testing.T) {
 	c := dialRedis(t, startNode(t))
 	expectPipeline(t, c,
 		"INCR n → :1", "SELECT 1 → +OK", "INCR n → :1", "SELECT 0 → +OK", "INCR n → :2",
@@ -85,8 +85,9 @@ func TestPipelineFailsOnlyTheCommandAtFault(t *testing.T) {
 		"NONSENSE → -ERR unknown command…", "GET a/n → $1 3")
 }
 
-// TestConflictingPipelinesKeepOrder has the pipelines of three nodes increment one counter, so that their batches conflict.
-func TestConflictingPipelinesKeepOrder(t *testing.T) {
+// TestConcurrentINCRPipelinesGetUniqueAscendingValues has the pipelines of three nodes increment one counter, so that their batches
+// conflict.
+func TestConcurrentINCRPipelinesGetUniqueAscendingValues(t *testing.T) {
 	t.Parallel()
 	const each = 40
 	nodes := frontendtest.Cluster(t, 3, Front("default"))
@@ -112,8 +113,8 @@ func TestConflictingPipelinesKeepOrder(t *testing.T) {
 	}
 }
 
-// TestKeyWithTTLAcceptsUnlimitedWrites changes a key more often than its session can store responses.
-func TestKeyWithTTLAcceptsUnlimitedWrites(t *testing.T) {
+// TestKeyWithTTLAcceptsMoreWritesThanSessionResponseLimit changes a key more often than its session can store responses.
+func TestKeyWithTTLAcceptsMoreWritesThanSessionResponseLimit(t *testing.T) {
 	n := startNode(t)
 	c := dialRedis(t, n)
 	c.Expect("SET n 0 EX 3600 → +OK")

@@ -74,7 +74,7 @@ func TestPipelineBeyondUnreadReplyLimitGetsErrorAndIsClosed(t *testing.T) {
 	}
 }
 
-func TestPipelineOfAReadingClientHasNoLimit(t *testing.T) {
+func TestPipelineMayExceedUnreadReplyLimitWhileClientReads(t *testing.T) {
 	tier.Require(t, tier.CI, "it sends more than the limit")
 	conn := dialRedis(t, startNode(t)).Conn
 	const total = 2 * maxUnreadBytes
@@ -101,7 +101,7 @@ func TestSlowlySentPipelineGetsAllRepliesDespiteWriteTimeout(t *testing.T) {
 	}
 }
 
-func TestFailedWriteClosesTheConnection(t *testing.T) {
+func TestFailedSocketWriteClosesTheConnection(t *testing.T) {
 	node, client := net.Pipe()
 	defer client.Close()
 	if err := errors.Join(node.SetWriteDeadline(time.Now()), client.SetReadDeadline(time.Now().Add(testenv.Timeout))); err != nil {
@@ -114,6 +114,6 @@ func TestFailedWriteClosesTheConnection(t *testing.T) {
 	}
 	q.wait()
 	if _, err := client.Read(make([]byte, 1)); err != io.EOF || unread.Load() != 0 {
-		t.Errorf("the client got %v, and %d bytes are counted as unread; want the end of the connection, and none", err, unread.Load())
+		t.Errorf("the client's read returned the error %v and %d bytes count as unread, want EOF and 0", err, unread.Load())
 	}
 }

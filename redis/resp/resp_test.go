@@ -47,14 +47,14 @@ func TestReadRejectsTruncatedAndMalformedInput(t *testing.T) {
 	}
 }
 
-func TestReadInline(t *testing.T) {
+func TestReadSplitsInlineCommandIntoWords(t *testing.T) {
 	for in, want := range map[string][]string{
 		"PING\r\n":             {"PING"},
 		"\r\n \n  ping\t a \n": {"ping", "a"},
 		`AUTH "a b\x41\n\"\xz" 'c\'\n' "" x"y z"` + "\r\n": {"AUTH", "a bA\n\"xz", `c'\n`, "", "xy z"},
 	} {
 		if got, err := Read(bufio.NewReader(strings.NewReader(in))); err != nil || !slices.Equal(got, want) {
-			t.Errorf("Read(%q) = %q, %v, want %q and no error", in, got, err, want)
+			t.Errorf("Read(%q) returned %q, error %v, want %q and no error", in, got, err, want)
 		}
 	}
 }
@@ -96,7 +96,7 @@ func TestReadRejectsOversizedCommandAndReadsNextCommand(t *testing.T) {
 		}
 	}
 	if words, err := Read(in); err != nil || !slices.Equal(words, fits) {
-		t.Errorf("reading the next command gave %d words, %v, want the 3 words that were sent and no error", len(words), err)
+		t.Errorf("reading the next command gave %d words, error %v, want the 3 words that were sent and no error", len(words), err)
 	}
 }
 
@@ -127,7 +127,7 @@ func FuzzRead(f *testing.F) {
 	f.Add(command("SET", "k", "", "NX"))
 	f.Add([]byte("*0\r\n\n*1\n$4\nPING\r\n*2\r\n$3\r\nGET\r\n$300000\r\n"))
 	if words, err := Read(bufio.NewReader(bytes.NewReader(command("SET", "k", "", "NX")))); err != nil || len(words) != 4 {
-		f.Fatalf("reading the valid seed = %q, %v, want 4 words and no error", words, err)
+		f.Fatalf("reading the valid seed returned %q, error %v, want 4 words and no error", words, err)
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		whole, cut := bufio.NewReader(bytes.NewReader(data)), bufio.NewReader(iotest.OneByteReader(bytes.NewReader(data)))
@@ -135,7 +135,8 @@ func FuzzRead(f *testing.F) {
 			words, err := Read(whole)
 			same, err2 := Read(cut)
 			if !slices.Equal(words, same) || (err == nil) != (err2 == nil) {
-				t.Fatalf("Read = %q, %v for the whole input and %q, %v byte by byte, want the same", words, err, same, err2)
+				t.Fatalf("Read returned %q, error %v for the whole input and %q, error %v byte by byte, want the same",
+					words, err, same, err2)
 			}
 			if err == ErrTooLarge {
 				continue
@@ -149,7 +150,7 @@ func FuzzRead(f *testing.F) {
 				t.Fatalf("the command has %d bytes, want at most %d", n, MaxBytes)
 			}
 			if again, err := Read(bufio.NewReader(bytes.NewReader(command(words...)))); err != nil || !slices.Equal(again, words) {
-				t.Fatalf("reading the re-encoded command = %q, %v, want %q and no error", again, err, words)
+				t.Fatalf("reading the re-encoded command returned %q, error %v, want %q and no error", again, err, words)
 			}
 		}
 	})

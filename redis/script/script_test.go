@@ -36,7 +36,7 @@ func outcome(source string) string {
 	return strings.TrimSpace(strings.ReplaceAll(string(resp.Append(nil, reply, 2)), "\r\n", " "))
 }
 
-func TestScriptResultsAndErrors(t *testing.T) {
+func TestLuaScriptsReturnExpectedReplyOrError(t *testing.T) {
 	for _, script := range []struct{ source, want string }{
 		{`return {1, "a", true, false, 3.9, {ok="fine"}, nil, 8}`, "*6 :1 $1 a :1 $-1 :3 +fine"},
 		{`return redis.call("set", KEYS[1], 1798223092123, 0.5, ARGV[2]+1)`, "$25 set,k,1798223092123,0.5,4"},
@@ -72,7 +72,7 @@ func TestScriptResultsAndErrors(t *testing.T) {
 	}
 }
 
-func TestSandboxHidesUnsafeFunctionsAndEarlierRuns(t *testing.T) {
+func TestSandboxHidesUnsafeFunctionsAndGlobalsOfEarlierScripts(t *testing.T) {
 	for _, name := range strings.Fields("os io debug package require load loadstring loadfile dofile print module _G getfenv setfenv " +
 		"getmetatable setmetatable rawset collectgarbage coroutine channel newproxy xpcall cjson") {
 		if got := outcome("return " + name); !strings.Contains(got, "nonexistent global variable '"+name+"'") {
@@ -169,14 +169,14 @@ func FuzzParseNumber(f *testing.F) {
 		f.Add(seed)
 	}
 	if n, ok := parseNumber(" -0x.8p1 "); !ok || n != -1 {
-		f.Fatalf("parseNumber of the valid seed = %v, %v, want -1 and true", n, ok)
+		f.Fatalf("parseNumber of the valid seed returned %v, ok = %t, want -1 and true", n, ok)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		parseUnsigned(text, 16)
 		if n, ok := parseNumber(text); ok {
 			formatted := formatNumber(lua.LNumber(n))
 			if again, ok := parseNumber(formatted); !ok || formatNumber(lua.LNumber(again)) != formatted {
-				t.Errorf("%q is formatted as %q, which is parsed as %v, %v, want the same number and true", text, formatted, again, ok)
+				t.Errorf("%q is formatted as %q, which is parsed as %v, ok = %t, want the same number and true", text, formatted, again, ok)
 			}
 		}
 	})
