@@ -59,9 +59,9 @@ func TestLockIsHeldWhileConnectionIsOpen(t *testing.T) {
 	})
 }
 
-// TestConnectionGetsFirstFreeLockAndDeadlockIsRejected checks that a connection gets the first free lock of several, and is denied a
+// TestLockRequestGetsFreeAlternativeAndDeadlockIsRejected checks that a connection gets the first free lock of several, and is denied a
 // lock that its caller holds.
-func TestConnectionGetsFirstFreeLockAndDeadlockIsRejected(t *testing.T) {
+func TestLockRequestGetsFreeAlternativeAndDeadlockIsRejected(t *testing.T) {
 	_, node := newNode(t)
 	poll.Eventually(t, "feature level 4", func() bool {
 		_, status := call(t, "POST", node+"/conch.v1.Conch/Status", "{}")
@@ -82,9 +82,9 @@ func TestConnectionGetsFirstFreeLockAndDeadlockIsRejected(t *testing.T) {
 	}
 }
 
-// TestOtherRequestsCanUseSessionOfConnection checks that other requests can use the session of a lock-holding connection with their
+// TestOtherRequestsCanUseSessionOpenedByLockStream checks that other requests can use the session of a lock-holding connection with their
 // own sequence numbers, and that each number identifies only one request.
-func TestOtherRequestsCanUseSessionOfConnection(t *testing.T) {
+func TestOtherRequestsCanUseSessionOpenedByLockStream(t *testing.T) {
 	_, node := newNode(t)
 	session := fmt.Sprint(follow(t, "POST", node+"/locks/a").expect("granted")["session"])
 	use := func(want int, method, path string) map[string]any {

@@ -14,8 +14,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/inproc"
 )
 
-// TestNonStreamingRoutes calls each non-streaming route in turn.
-func TestNonStreamingRoutes(t *testing.T) {
+// TestNonStreamingRoutesReturnExpectedStatusAndBody calls each non-streaming route in turn.
+func TestNonStreamingRoutesReturnExpectedStatusAndBody(t *testing.T) {
 	_, node := newNode(t)
 	owner := follow(t, "POST", node+"/sessions?labels=app=x")
 	session := owner.expect("opened")["session"]
@@ -68,8 +68,8 @@ func TestNonStreamingRoutes(t *testing.T) {
 	}
 }
 
-// TestLongPollMissesNoChange checks that a client misses no change if it long-polls after the revision of each response.
-func TestLongPollMissesNoChange(t *testing.T) {
+// TestLongPollsAndEventStreamsReportChanges checks that a client misses no change if it long-polls after the revision of each response.
+func TestLongPollsAndEventStreamsReportChanges(t *testing.T) {
 	_, node := newNode(t)
 	_, none := call(t, "GET", node+"/locks/a", "")
 	changes := follow(t, "GET", node+"/locks/a")
@@ -128,7 +128,7 @@ func TestIdleStreamsSendHeartbeats(t *testing.T) {
 	defer r.Body.Close()
 	begin := make([]byte, 3)
 	if _, err := io.ReadFull(r.Body, begin); err != nil || string(begin) != "   " {
-		t.Fatalf("the start of an idle long poll = %q, %v, want three spaces as heartbeats and no error", begin, err)
+		t.Fatalf("an idle long poll starts with %q, error %v, want three spaces as heartbeats and no error", begin, err)
 	}
 	holder.close()
 	var e map[string]any
