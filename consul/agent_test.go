@@ -97,7 +97,7 @@ func (b *logBuffer) contains(text string) bool {
 	return strings.Contains(b.text.String(), text)
 }
 
-func TestSessionWithoutTTLIsLogged(t *testing.T) {
+func TestCreatingSessionWithoutTTLLogsWarning(t *testing.T) {
 	var log logBuffer
 	c := startNodeWith(t, Config{}, func(cfg *coordinator.Config) { cfg.Log = &log })
 	c.createSession(`{"Name":"timed","TTL":"10s"}`)
@@ -115,7 +115,7 @@ func TestRequireTTLRejectsSessionsWithoutTTL(t *testing.T) {
 	c.createSession(`{"TTL":"10s"}`)
 }
 
-func TestUnknownHostHeaderIsAcceptedOnlyWithToken(t *testing.T) {
+func TestUnknownHostIsForbiddenOnlyWithoutConsulToken(t *testing.T) {
 	n, _ := startNode(t)
 	for token, want := range map[string]int{"": http.StatusForbidden, "any": http.StatusNotFound} {
 		q, _ := http.NewRequestWithContext(t.Context(), "GET", "http://"+n.ClientAddress()+"/v1/kv/k", nil)

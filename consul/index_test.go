@@ -73,15 +73,16 @@ func TestIndexRisesOnlyWhenKeyOrLockChanges(t *testing.T) {
 				c.expectResponse(step.request, step.body, "200 true")
 				index := c.keyIndex("k")
 				if index < last || (index > last) != step.changes {
-					t.Fatalf("%s %s moved the index from %d to %d, want an increase: %t, and no decrease",
-						step.request, step.body, last, index, step.changes)
+					t.Fatalf("%s with the body %q moved the index from %d to %d, want %s", step.request, step.body, last, index,
+						map[bool]string{true: "an increase", false: "no change"}[step.changes])
 				}
 				if step.changes && last != 0 {
 					c.expectResponse(fmt.Sprint("PUT kv/k?cas=", last), "stale", "200 false")
 					c.expectResponse(fmt.Sprint("DELETE kv/k?cas=", last), "", "200 false")
 				}
 				if !step.changes && c.expectResponse("GET kv/?recurse&wait=20ms&index="+list, "", "200 ") != list {
-					t.Errorf("%s %s changed nothing, but woke a blocking query on the tree", step.request, step.body)
+					t.Errorf("%s with the body %q changed the index of a blocking query on the tree, want it to stay %s",
+						step.request, step.body, list)
 				}
 				last = index
 			}
@@ -127,9 +128,9 @@ func TestKeyIndexStaysStableAfterLockIsLost(t *testing.T) {
 	}
 }
 
-// TestKeyStoredByVersion1StaysUsable covers a key stored by version 1.0.0, which left the fencing token in a key after a release and later
-// writes.
-func TestKeyStoredByVersion1StaysUsable(t *testing.T) {
+// TestKeyStoredByRelease100CanBeReadUpdatedAndLocked covers a key stored by version 1.0.0, which left the fencing token in a key after a
+// release and later writes.
+func TestKeyStoredByRelease100CanBeReadUpdatedAndLocked(t *testing.T) {
 	n, c := startNode(t)
 	frontendtest.Ask[*api.TxnResponse](n, &api.TxnRequest{
 		Success: []*api.Op{frontend.Put("consul/k", []byte("\x00conch flags 3 token 9\nold"), 0)},
@@ -143,9 +144,9 @@ func TestKeyStoredByVersion1StaysUsable(t *testing.T) {
 	c.expectResponse("PUT kv/k?acquire="+c.createSession(""), "", "200 true")
 }
 
-// TestRepeatedAcquiresDoNotExhaustStoredResponseLimit checks that a session survives many identical acquires. A session stores at most
+// TestSessionStillWorksAfter1100IdenticalAcquires checks that a session survives many identical acquires. A session stores at most
 // 1,024 responses, and these acquires create no new revision that would acknowledge them.
-func TestRepeatedAcquiresDoNotExhaustStoredResponseLimit(t *testing.T) {
+func TestSessionStillWorksAfter1100IdenticalAcquires(t *testing.T) {
 	_, c := startNode(t)
 	acquire := "PUT kv/k?acquire=" + c.createSession("")
 	c.expectResponse(acquire, "me", "200 true")
@@ -164,7 +165,7 @@ func TestRepeatedAcquiresDoNotExhaustStoredResponseLimit(t *testing.T) {
 	c.expectResponse(acquire, "new", "200 true")
 }
 
-func TestLockAndKeyChangeInOneRevision(t *testing.T) {
+func TestReleaseOrDeleteOfLockedKeyFreesLockInOneRevision(t *testing.T) {
 	n, c := startNode(t)
 	s := c.createSession("")
 	for _, request := range []string{"PUT kv/t/k?release=" + s, "DELETE kv/t/k", "DELETE kv/t/?recurse"} {
@@ -246,11 +247,11 @@ func TestReleaseSucceedsWhenStorageQuotaIsExhausted(t *testing.T) {
 	c.expectResponse("PUT kv/larger?release="+s, "a larger value", "200 true")
 	c.expectResponse("DELETE kv/deleted", "", "200 true")
 	if got, _ := c.sendRequest("GET kv/?recurse", ""); strings.Contains(got, "Session") {
-		t.Errorf("a key is still held: %.300s", got[strings.Index(got, "Session")-100:])
+		t.Errorf("a key is still held after the releases, want no key with a session: %.300s", got[strings.Index(got, "Session")-100:])
 	}
 }
 
-func TestHeldKeysAreProtectedFromOtherIdentities(t *testing.T) {
+func TestOtherClientsCannotDeleteOrUnlockHeldKey(t *testing.T) {
 	n, ann := startNode(t)
 	n.EnableRights()
 	n.Grant("ann", "client", "under consul/a")

@@ -76,7 +76,7 @@ func (c client) getEntry(key string) (e kvEntry) {
 	return list[0]
 }
 
-func TestKeyValueOperations(t *testing.T) {
+func TestKeysCanBePutReadListedAndDeleted(t *testing.T) {
 	n, c := startNode(t)
 	c.expectResponse("GET kv/?keys", "", "200 []")
 	c.expectResponse("GET kv/a/b", "", "404 ")
@@ -139,7 +139,7 @@ func TestInvalidRequestsAreRejected(t *testing.T) {
 	}
 }
 
-func TestAcquireReleaseAndSessionEnd(t *testing.T) {
+func TestLockIsExclusiveUntilReleaseDeleteOrSessionEnd(t *testing.T) {
 	n, c := startNode(t)
 	a := c.createSession(`{"Name":"a","Node":"db-1","TTL":"1h","LockDelay":60,"Checks":["serfHealth"]}`)
 	b := c.createSession(`{"lockdelay":"0s","Behavior":"delete"}`)
@@ -189,9 +189,9 @@ func TestAcquireReleaseAndSessionEnd(t *testing.T) {
 	}
 }
 
-// TestSessionLastsThroughManyLocks checks that a session keeps working through many acquires and releases, although it can store only
-// 1,024 unacknowledged responses.
-func TestSessionLastsThroughManyLocks(t *testing.T) {
+// TestSessionStillWorksAfter400AcquiresAndReleases checks that a session keeps working through many acquires and releases, although it
+// can store only 1,024 unacknowledged responses.
+func TestSessionStillWorksAfter400AcquiresAndReleases(t *testing.T) {
 	_, c := startNode(t)
 	s := c.createSession("")
 	var all sync.WaitGroup
@@ -210,8 +210,9 @@ func TestSessionLastsThroughManyLocks(t *testing.T) {
 	all.Wait()
 }
 
-// TestCachedLockIsAcquiredOnlyIfIdle checks that a lock that a Go client has cached can be acquired if and only if the lock is idle.
-func TestCachedLockIsAcquiredOnlyIfIdle(t *testing.T) {
+// TestLockCachedByGoClientIsAcquiredOnlyIfIdle checks that a lock that a Go client has cached can be acquired if and only if the lock is
+// idle.
+func TestLockCachedByGoClientIsAcquiredOnlyIfIdle(t *testing.T) {
 	n, c := startNode(t)
 	s := c.createSession(`{"TTL":"1h"}`)
 	cachedlock.Hold(t, n.ClientAddress(), "consul/used")
@@ -239,7 +240,7 @@ func TestOnlyOneConcurrentAcquireSucceeds(t *testing.T) {
 	}
 }
 
-func TestBlockingQueriesAndSessionExpiry(t *testing.T) {
+func TestBlockingQueriesWaitForChangeAndUnrenewedSessionExpires(t *testing.T) {
 	n, c := startNode(t)
 	// after starts a blocking query, makes a change, and checks that the query's response contains a text.
 	after := func(read string, change func(), want string) {
@@ -305,7 +306,7 @@ func TestBlockingQueryFailsWhenQuorumIsLost(t *testing.T) {
 	}
 }
 
-func TestAuthenticationAndPermissions(t *testing.T) {
+func TestRequestsNeedValidTokenAndPermissionWhenAuthIsOn(t *testing.T) {
 	n, stranger := startNode(t)
 	stranger.token = "b1gs33cr3t-of-the-old-consul"
 	stranger.expectResponse("PUT kv/b/k", "", "200 true")

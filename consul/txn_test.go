@@ -43,7 +43,7 @@ func holderOf(n *frontendtest.Node, key string) *api.LockHolder {
 	return nil
 }
 
-func TestTxnOperationsAndLimits(t *testing.T) {
+func TestTxnAppliesAllOrNothingAndRejectsInvalidRequests(t *testing.T) {
 	n, c := startNode(t)
 	revision := revisionOf(n) + 1
 	c.expectTxn(fmt.Sprintf(`"Key":"t/a","Flags":0,"Value":"MQ==","CreateIndex":%d,"ModifyIndex":%[1]d}}],"Errors":null}`, revision),
@@ -136,7 +136,7 @@ func FuzzTxn(f *testing.F) {
 	const valid = `[{"KV":{"Verb":"delete","Key":"a"}},{"KV":{"Verb":"set","Key":"a","Value":"eA=="}}]`
 	f.Add(valid)
 	if ops, _, e := parseTxn([]byte(valid)); e != nil || len(ops) != 2 {
-		f.Fatalf("parsing the valid seed = %+v, %v, want 2 operations and no error", ops, e)
+		f.Fatalf("parsing the valid seed returned the operations %+v, error %v, want 2 operations and no error", ops, e)
 	}
 	f.Fuzz(func(t *testing.T, body string) {
 		ops, _, _ := parseTxn([]byte(body))
