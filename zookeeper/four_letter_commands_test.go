@@ -16,8 +16,10 @@ func TestConfigListsClientAddressesOnlyIfEnabled(t *testing.T) {
 	nodes := frontendtest.Cluster(t, 2, Front("default"))
 	p := sendConnect(t, nodes[0], connectRequest{timeoutMillis: 12_000})
 	config := p.mustSucceed(readPathOp(opGetData, znode.Config, true)).Text()
-	if strings.Count(config, ":participant\n") != 2 || strings.Contains(sendFourLetterCommand(t, nodes[0], "conf"), ";") {
-		t.Errorf("a new cell has the configuration %q, want 2 participants and no client address, also in the output of conf", config)
+	if strings.Count(config, ":participant\n") != 2 {
+		t.Errorf("a new cell has the configuration %q, want 2 participants without client addresses", config)
+	} else if conf := sendFourLetterCommand(t, nodes[0], "conf"); strings.Contains(conf, ";") {
+		t.Errorf("conf returned %q for a new cell, want no client address", conf)
 	}
 	frontendtest.Ask[*api.ConfigureResponse](nodes[0], &api.ConfigureRequest{ZookeeperAddresses: "on"})
 	p.receiveMessage()

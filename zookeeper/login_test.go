@@ -36,14 +36,17 @@ func TestACLsRestrictOtherClients(t *testing.T) {
 	if hidden[0].ID != "ann:x" || shown[0].ID != znode.DigestOf("ann:secret") {
 		t.Errorf("a reader sees the ACL %v and the owner sees %v, want the digest masked as ann:x only for the reader", hidden, shown)
 	}
-	if r := ann.mustSucceed([]any{opWhoAmI}); r.Int() != 2 || r.Text()+r.Text()+r.Text()+r.Text() != "ip127.0.0.1digestann" {
-		t.Error("whoAmI did not return exactly the identities ip 127.0.0.1 and digest ann")
+	r := ann.mustSucceed([]any{opWhoAmI})
+	if count := r.Int(); count != 2 {
+		t.Errorf("whoAmI returned %d identities, want 2", count)
+	} else if got, want := r.Text()+r.Text()+r.Text()+r.Text(), "ip127.0.0.1digestann"; got != want {
+		t.Errorf("whoAmI returned the concatenated schemes and IDs %q, want %q", got, want)
 	}
 	eve.expectRejected([]any{opAuth, 0, "kerberos", "eve"}, tree.AuthFailed)
 	eve.readUntilClosed()
 }
 
-func TestAuthenticationAndPermissions(t *testing.T) {
+func TestRequestsNeedLoginAndPermissionWhenAuthIsOn(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	early := openSession(t, n)

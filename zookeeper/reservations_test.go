@@ -65,7 +65,7 @@ func putRequest(key string) *api.TxnRequest {
 
 func skipNone(uint64) bool { return false }
 
-func TestKeyReservationBlocksWritesUntilReleasedOrExpired(t *testing.T) {
+func TestKeyReservedForOneWriterBlocksOthersUntilReleaseOrExpiry(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var rs reservationTable
 		reserve := fmt.Sprintf("reserve %x", hashKey([]byte("a")))
@@ -74,17 +74,17 @@ func TestKeyReservationBlocksWritesUntilReleasedOrExpired(t *testing.T) {
 		other := rs.blockingReservations(putRequest("b"), skipNone)
 		later := rs.blockingReservations(putRequest("a"), func(at uint64) bool { return at >= 11 })
 		if len(other) != 0 || len(later) != 1 {
-			t.Errorf("a write of another key waits for %d reservations, and the second in the queue for %d; want 0 and 1",
+			t.Errorf("%d reservations block a write of another key and %d block the second writer of the reserved key, want 0 and 1",
 				len(other), len(later))
 		}
 		first, second, began := rs.byRevision[10], rs.byRevision[11], time.Now()
 		rs.apply(12, "release a")
 		if err := first.wait(t.Context()); err != nil || time.Since(began) != 0 {
-			t.Errorf("waiting for a released reservation took %v and returned %v, want no delay and no error", time.Since(began), err)
+			t.Errorf("waiting for a released reservation took %v, error %v, want no delay and no error", time.Since(began), err)
 		}
 		err := second.wait(t.Context())
 		if err != nil || time.Since(began) != reservationTTL {
-			t.Errorf("waiting for an abandoned reservation took %v and returned %v, want %v and no error",
+			t.Errorf("waiting for an abandoned reservation took %v, error %v, want %v and no error",
 				time.Since(began), err, reservationTTL)
 		}
 		if n := len(rs.blockingReservations(putRequest("a"), skipNone)); n != 0 {

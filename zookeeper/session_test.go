@@ -76,7 +76,7 @@ func TestSessionOfSilentClientExpires(t *testing.T) {
 	}
 }
 
-func TestSessionTimeoutIsNegotiated(t *testing.T) {
+func TestSessionTimeoutIsClampedAndKeptOnResume(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	for requested, want := range map[int32]int32{-1: 4000, 1000: 4000, 4001: 4001, 60_001: 60_000} {
@@ -151,7 +151,7 @@ func sendFourLetterCommand(t *testing.T, n *frontendtest.Node, word string) stri
 	return p.readUntilClosed()
 }
 
-func TestFourLetterCommands(t *testing.T) {
+func TestFourLetterCommandsReportStatusOrSayUnsupported(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	openSession(t, n).mustSucceed(createOp("/a", 0))

@@ -68,7 +68,7 @@ func TestWatchEventsAreOrderedWithResponses(t *testing.T) {
 			want = 1
 		}
 		if len(w.events) != want {
-			t.Fatalf("the events between the reads of %q and %q are %q, want %d", last, got, w.events, want)
+			t.Fatalf("the events between the reads of %q and %q are %q, want %d events", last, got, w.events, want)
 		}
 		last, w.events = got, nil
 	}
@@ -113,9 +113,9 @@ func (p *rawClient) watchMissing(count int) {
 	}
 }
 
-// TestNativeWatchLimitDoesNotApply checks that the watch limit of a native stream does not apply, and that watches end with their
-// connection.
-func TestNativeWatchLimitDoesNotApply(t *testing.T) {
+// TestConnectionMayHaveMoreWatchesThanNativeAPIAllows checks that the watch limit of a native stream does not apply, and that
+// watches end with their connection.
+func TestConnectionMayHaveMoreWatchesThanNativeAPIAllows(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	p := openSession(t, n)
@@ -147,7 +147,7 @@ func TestWatchBeyondLimitClosesConnection(t *testing.T) {
 	}
 }
 
-func TestWatchCountAndByteLimits(t *testing.T) {
+func TestWatchBeyondCountOrByteLimitIsRejected(t *testing.T) {
 	for name, fill := range map[string]func(*connWatches){
 		"connection":       func(ws *connWatches) { ws.usage.count.Store(maxWatches - 1) },
 		"connection bytes": func(ws *connWatches) { ws.usage.bytes.Store(maxWatchBytes - 2) },
@@ -161,7 +161,8 @@ func TestWatchCountAndByteLimits(t *testing.T) {
 		}
 		err := ws.add(watchKey{"/a", childWatch}, 2, nil)
 		if _, answerable := toZooKeeperCode(err); !strings.Contains(fmt.Sprint(err), "too many watches") || answerable {
-			t.Errorf("%s: the watch past the limit returns %v, want an error that ends the connection", name, err)
+			t.Errorf("%s: the watch beyond the limit returned the error %v, hasZooKeeperCode = %t, want too many watches and false",
+				name, err, answerable)
 		}
 	}
 }
@@ -195,7 +196,7 @@ func TestChangeReachesOnlyAffectedWatches(t *testing.T) {
 			}
 		}
 		if !slices.Equal(got, test.want) {
-			t.Errorf("%+v reaches %v, want %v", test.change, got, test.want)
+			t.Errorf("the change %+v reaches the watches %v, want %v", test.change, got, test.want)
 		}
 	}
 }
@@ -216,8 +217,8 @@ func TestACLHidesChildWatchEventsOnlyUntilAddAuth(t *testing.T) {
 	w.expectEvents("children /a", "children /b")
 }
 
-// TestOutdatedACLHidesNoEvent checks a child watch that is set while a change with an earlier ACL is still queued.
-func TestOutdatedACLHidesNoEvent(t *testing.T) {
+// TestQueuedChangeWithOlderACLDoesNotBlockNewChildWatch checks a child watch that is set while a change with an earlier ACL is queued.
+func TestQueuedChangeWithOlderACLDoesNotBlockNewChildWatch(t *testing.T) {
 	ws := newWatches(&conn{cellClient: cellClient{server: &server{}}})
 	closed := znode.ACL{{Perms: znode.Write, Scheme: znode.World, ID: "anyone"}}
 	err := errors.Join(ws.add(watchKey{"/a", childWatch}, 3, nil),
@@ -226,7 +227,7 @@ func TestOutdatedACLHidesNoEvent(t *testing.T) {
 		t.Fatal(err)
 	}
 	if acl := ws.paths["/a"].denyingACL; acl != nil {
-		t.Errorf("the events are hidden by the outdated ACL %v", acl)
+		t.Errorf("the watch's denyingACL is the outdated ACL %v, want nil", acl)
 	}
 }
 
@@ -256,6 +257,6 @@ func TestWatchDeliversEventsOnlyWhileClientHasReadPermission(t *testing.T) {
 	frontendtest.Ask[*api.ChangeRightsResponse](n, &api.ChangeRightsRequest{Changes: []*api.RightsChange{{Item: grant, Remove: true}}})
 	admin.mustSucceed(createOp("/team/secret", 0))
 	if said := ann.readUntilClosed(); strings.Contains(said, "secret") {
-		t.Errorf("a client without the permission is sent %q", said)
+		t.Errorf("a client that lost its permission received %q, want nothing about /team/secret", said)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/conch-lock/conch/zookeeper/znode"
 )
 
-func TestZnodeOperationsAndErrorCodes(t *testing.T) {
+func TestZnodeOperationsReturnExpectedStatsAndErrorCodes(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	p := openSession(t, n)
@@ -68,8 +68,10 @@ func TestZnodeOperationsAndErrorCodes(t *testing.T) {
 		t.Error("/a has no creation time")
 	}
 	s.Aversion++
-	if got := decodeStat(p.mustSucceed([]any{opSetACL, "/a", znode.Open(), 0})); got != s || p.statZnode("/a") != s {
-		t.Errorf("setACL returned the stat %+v, want it and a later read to be %+v", got, s)
+	if got := decodeStat(p.mustSucceed([]any{opSetACL, "/a", znode.Open(), 0})); got != s {
+		t.Errorf("setACL returned the stat %+v, want %+v", got, s)
+	} else if read := p.statZnode("/a"); read != s {
+		t.Errorf("exists returned the stat %+v after setACL, want %+v", read, s)
 	}
 	got := p.mustSucceed([]any{opGetEphemerals, "/a"}).Texts()
 	if !slices.Equal(got, []string{"/a/e"}) || p.statZnode("/a/e").Owner != p.session {
@@ -81,9 +83,10 @@ func TestZnodeOperationsAndErrorCodes(t *testing.T) {
 	frontendtest.Ask[*api.TxnResponse](n, &api.TxnRequest{
 		Success: []*api.Op{{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte("zk//plain"), Value: []byte("x\ny")}}}},
 	})
-	if got := p.mustSucceed(readPathOp(opGetData, "/plain", false)).Text(); got != "x\ny" ||
-		decodeStat(p.mustSucceed(setDataOp("/plain", "z", -1))).Version != 1 {
-		t.Errorf(`a key that another API wrote has the data %q, want "x\ny", and version 1 after setData`, got)
+	if got := p.mustSucceed(readPathOp(opGetData, "/plain", false)).Text(); got != "x\ny" {
+		t.Errorf(`a key that another API wrote has the data %q, want "x\ny"`, got)
+	} else if version := decodeStat(p.mustSucceed(setDataOp("/plain", "z", -1))).Version; version != 1 {
+		t.Errorf("a key that another API wrote has Version %d after setData, want 1", version)
 	}
 	if got := p.mustSucceed(setDataOp("/", "root", 0), readPathOp(opGetChildren, "/", false)).
 		Texts(); !slices.Equal(got, []string{"a", "plain", "zookeeper"}) || p.statZnode("/").Version != 1 {
@@ -112,7 +115,8 @@ func TestPipelinedWritesAreOrderedAndBatched(t *testing.T) {
 		}
 	}
 	if p.zxid-before > 30 || p.statZnode("/q").Children != 300 {
-		t.Errorf("creating %d children took %d revisions, want 300 children and at most 30", p.statZnode("/q").Children, p.zxid-before)
+		t.Errorf("/q has %d children, created in %d revisions, want 300 children in at most 30 revisions",
+			p.statZnode("/q").Children, p.zxid-before)
 	}
 }
 
@@ -165,8 +169,10 @@ func TestMultiIsAtomicAndSeesItsOwnWrites(t *testing.T) {
 		return list
 	}
 	got := codes(createOp("/m", 0), []any{opCheck, "/m", 1}, deleteOp("/m"))
-	if !slices.Equal(got, []tree.Code{tree.OK, tree.BadVersion, tree.NotTried}) || p.znodeExists("/m") {
-		t.Errorf("the failing multi returned the codes %d, want OK, BadVersion and NotTried, and /m not created", got)
+	if !slices.Equal(got, []tree.Code{tree.OK, tree.BadVersion, tree.NotTried}) {
+		t.Errorf("the failing multi returned the codes %d, want OK, BadVersion and NotTried", got)
+	} else if p.znodeExists("/m") {
+		t.Error("/m exists after the failing multi, want it not created")
 	}
 	// A znode that is created and deleted again counts in the parent's Cversion, and a later operation can refer to a sequential
 	// znode.
@@ -210,14 +216,14 @@ func TestMultiIsAtomicAndSeesItsOwnWrites(t *testing.T) {
 	r := p.mustSucceed(multiOp(opMultiRead, readPathOp(opGetChildren, "/m", false), readPathOp(opGetData, "/none", false)))
 	_, _, _, names := r.Int(), r.Bool(), r.Int(), r.Texts()
 	if len(names) != 2 {
-		t.Errorf("multiRead returned the children %q, want 2", names)
+		t.Errorf("multiRead returned the children %q, want 2 children", names)
 	}
 	if got, want := [...]any{opcode(r.Int()), r.Bool(), tree.Code(r.Int())}, [...]any{opError, false, tree.NoNode}; got != want {
 		t.Errorf("the multiRead result for the missing znode has the opcode, done flag and code %v, want %v", got, want)
 	}
 }
 
-func TestMultiAndMessageSizeLimits(t *testing.T) {
+func TestMultiAndMessageAreAcceptedOnlyUpToSizeLimits(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	p := openSession(t, n)

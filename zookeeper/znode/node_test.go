@@ -46,7 +46,7 @@ func FuzzKeysAndValues(f *testing.F) {
 	}
 	f.Add(Key("/a/b/c"))
 	if path, ok := PathOf(Key("/a/b/c")); !ok || !Valid(path) {
-		f.Fatalf("PathOf of the valid seed = %q, %v, want a valid path and true", path, ok)
+		f.Fatalf("PathOf of the valid seed returned %q, ok = %t, want a valid path and true", path, ok)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
 		if path, ok := PathOf(s); ok && Key(path) != s {
