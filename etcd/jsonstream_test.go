@@ -43,7 +43,7 @@ func TestJSONWatchStreamAcceptsRequestsAfterResponses(t *testing.T) {
 		{`"watch_id":"-1"`, ""},
 	} {
 		if !answers.Scan() || !strings.Contains(answers.Text(), x.want) {
-			t.Fatalf("the next response is %q (error: %v), want it to contain %s", answers.Text(), answers.Err(), x.want)
+			t.Fatalf("the next response is %q, read error %v, want a response that contains %s", answers.Text(), answers.Err(), x.want)
 		}
 		ask(x.next)
 	}

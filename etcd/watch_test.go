@@ -17,13 +17,13 @@ import (
 )
 
 var (
-	seed = flag.Uint64("seed", 1, "first seed of TestWatchesWithRandomClients")
-	runs = flag.Int("runs", 15, "random clients of TestWatchesWithRandomClients")
+	seed = flag.Uint64("seed", 1, "first seed of TestRandomWatchClientsReceiveCorrectEvents")
+	runs = flag.Int("runs", 15, "random clients of TestRandomWatchClientsReceiveCorrectEvents")
 )
 
-// TestWatchesWithRandomClients runs random clients against a store, the node's watch hub and the stream logic, without a network.
-// Watches fall behind, and large revisions arrive in parts.
-func TestWatchesWithRandomClients(t *testing.T) {
+// TestRandomWatchClientsReceiveCorrectEvents runs random clients against a store, the node's watch hub and the stream logic,
+// without a network. Watches fall behind, and large revisions arrive in parts.
+func TestRandomWatchClientsReceiveCorrectEvents(t *testing.T) {
 	for i := range uint64(*runs) {
 		if err := reader.Run(*seed+i, 300, newDesk(t, *seed+i)); err != nil {
 			t.Fatalf("the random client failed (reproduce with -seed %d -runs 1): %v", *seed+i, err)

@@ -93,18 +93,19 @@ func TestReadingChangesIgnoresPrematureProgressNotification(t *testing.T) {
 			revision, err := (&old{revision: 9, change: change}).dial(t).
 				Changes(t.Context(), last, Follow{Range: Prefix("k"), After: 3, Each: each})
 			if err != nil || revision != 9 {
-				t.Errorf("Changes = %d, %v, want revision 9 and no error", revision, err)
+				t.Errorf("Changes returned revision %d, error %v, want revision 9 and no error", revision, err)
 			}
 			if want := change != nil; told != want {
-				t.Errorf("Changes delivered a change: %t, want %t", told, want)
+				t.Errorf("Changes delivered %s, want the change %v (nil means none)",
+					map[bool]string{true: "a change", false: "no change"}[told], change)
 			}
 		})
 	}
 }
 
-// TestReadingChangesDetectsRestoredEtcd checks that a restored etcd is detected when the watch starts, before it reuses the lost revisions
-// for other changes.
-func TestReadingChangesDetectsRestoredEtcd(t *testing.T) {
+// TestReadingChangesFailsIfEtcdIsBehindStartRevision checks that a restored etcd is detected when the watch starts, before it reuses the
+// lost revisions for other changes.
+func TestReadingChangesFailsIfEtcdIsBehindStartRevision(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	if _, err := (&old{revision: 9}).dial(t).Changes(ctx, t.Context(), Follow{Range: Prefix("k"), After: 20}); !errors.Is(err, ErrOlder) {

@@ -34,8 +34,9 @@ func events(revision uint64, n int) []*mvccpb.Event {
 	return slices.Repeat([]*mvccpb.Event{{Kv: &mvccpb.KeyValue{ModRevision: int64(revision)}}}, n)
 }
 
-// TestUpdatesWaitForLastFragment checks that updates which arrive during a fragmented revision wait until the client has the last fragment.
-func TestUpdatesWaitForLastFragment(t *testing.T) {
+// TestOtherWatchEventsWaitForLastFragmentOfRevision checks that updates which arrive during a fragmented revision wait until the
+// client has the last fragment.
+func TestOtherWatchEventsWaitForLastFragmentOfRevision(t *testing.T) {
 	s := New()
 	want := func(out Step, list ...string) {
 		t.Helper()
@@ -64,9 +65,9 @@ func TestUpdatesWaitForLastFragment(t *testing.T) {
 	want(s.Hear([]Heard{{Watch: 1, Events: events(8, 1), Revision: 8}}, 8))
 }
 
-// TestBacklogIsSplitIntoLimitedResponses checks that a slow reader's backlog is split between revisions, and also within a revision if
+// TestWatchBacklogIsSplitIntoSeveralResponses checks that a slow reader's backlog is split between revisions, and also within a revision if
 // the watch allows fragments.
-func TestBacklogIsSplitIntoLimitedResponses(t *testing.T) {
+func TestWatchBacklogIsSplitIntoSeveralResponses(t *testing.T) {
 	for fragments, want := range map[bool][]string{
 		true:  {"0 at 7: 2 events of more", "0 at 7: 2 events", "0 at 9: 2 events"},
 		false: {"0 at 6: 1 events", "0 at 7: 3 events", "0 at 9: 2 events"},
