@@ -82,7 +82,7 @@ func largeState(seed byte, parts int) string {
 	return `{"noise":"` + base64.StdEncoding.EncodeToString(noise) + `"}`
 }
 
-func TestLockWriteAndUnlockState(t *testing.T) {
+func TestOnlyLockHolderCanWriteLockedState(t *testing.T) {
 	n, c := startNode(t)
 	c.expectResponse("GET", "", 404, "")
 	c.expectResponse("LOCK", lockInfoJSON("one"), 200, "")
@@ -184,7 +184,7 @@ func TestLargeStatesAreReplacedAtomically(t *testing.T) {
 		for {
 			status, got, err := c.sendRequest("GET", "")
 			if err != nil || !slices.Contains(states, got) {
-				read <- fmt.Errorf("%d with %d bytes: %v", status, len(got), err)
+				read <- fmt.Errorf("it returned status %d and %d bytes, error %v", status, len(got), err)
 				return
 			}
 			select {
@@ -237,7 +237,7 @@ func TestLargeStatesAreReplacedAtomically(t *testing.T) {
 	}
 }
 
-func TestAuthenticationAndPermissions(t *testing.T) {
+func TestRequestsNeedCredentialsAndPermissionWhenAuthIsOn(t *testing.T) {
 	n, stranger := startNode(t)
 	n.EnableRights()
 	n.Grant("ann", "client", "under terraform/a")
@@ -265,8 +265,8 @@ func TestAuthenticationAndPermissions(t *testing.T) {
 	}
 }
 
-// TestCachedLockIsAcquiredOnlyIfIdle checks that a run gets a lock that a Go client has cached if and only if the lock is idle.
-func TestCachedLockIsAcquiredOnlyIfIdle(t *testing.T) {
+// TestLockCachedByGoClientIsAcquiredOnlyIfIdle checks that a run gets a lock that a Go client has cached if and only if it is idle.
+func TestLockCachedByGoClientIsAcquiredOnlyIfIdle(t *testing.T) {
 	n, c := startNode(t)
 	used := cachedlock.Hold(t, n.ClientAddress(), "terraform/a/prod")
 	c.expectResponse("LOCK", lockInfoJSON("one"), 423, `"ID":"token-`)
