@@ -63,9 +63,9 @@ func TestAlertsPassPromtoolUnitTests(t *testing.T) {
 	runBash(t, dir, "promtool check rules alerts.yaml && promtool test rules test-*.yaml")
 }
 
-// TestAlertCoverage requires for each alert a unit test in which it fires, a unit test in which it does not, and a row in the
-// docs. A test in which the alert does not fire counts only if its input has all metrics of the alert.
-func TestAlertCoverage(t *testing.T) {
+// TestEveryAlertIsDocumentedAndTestedFiringAndNotFiring requires for each alert a unit test in which it fires, a unit test in which
+// it does not, and a row in the docs. A test in which the alert does not fire counts only if its input has all metrics of the alert.
+func TestEveryAlertIsDocumentedAndTestedFiringAndNotFiring(t *testing.T) {
 	type unitTest struct {
 		Input  []series `json:"input_series"`
 		Checks []struct {
@@ -108,8 +108,8 @@ func TestAlertCoverage(t *testing.T) {
 	}
 }
 
-// TestAlertsKeepClustersApart checks that no aggregation merges the series of two clusters that share a scrape job.
-func TestAlertsKeepClustersApart(t *testing.T) {
+// TestAlertAggregationsKeepLabelsThatIdentifyCluster checks that no aggregation merges the series of two clusters that share a scrape job.
+func TestAlertAggregationsKeepLabelsThatIdentifyCluster(t *testing.T) {
 	aggregation := regexp.MustCompile(`\b(?:max|min|sum|avg|count|group)\b\s*(\w*)\s*\(([^)]*)\)`)
 	for _, rule := range alertRules(t) {
 		for _, m := range aggregation.FindAllStringSubmatch(rule.Expr, -1) {

@@ -18,9 +18,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestARM64ClusterSurvivesRestart runs the ARM64 binary of a release under QEMU: a cluster of three nodes keeps a lock and a key when
-// it is killed and restarted. The Go client takes the lock, because QEMU cannot run the supervisor of conch lock.
-func TestARM64ClusterSurvivesRestart(t *testing.T) {
+// TestARM64ClusterKeepsLockAndKeyAcrossRestart runs the ARM64 binary of a release under QEMU: a cluster of three nodes keeps a
+// lock and a key when it is killed and restarted. The Go client takes the lock, because QEMU cannot run the supervisor of conch lock.
+func TestARM64ClusterKeepsLockAndKeyAcrossRestart(t *testing.T) {
 	tier.Require(t, tier.Full, "builds for another architecture")
 	qemu, err := exec.LookPath("qemu-aarch64")
 	if err != nil {

@@ -48,8 +48,8 @@ func TestCronManifestReadsCrontabFromConfigMap(t *testing.T) {
 	}
 }
 
-// TestCronUnitSetsHomeAndStartsJobsInIt checks that the jobs get HOME and start there, so that they find files such as .pgpass.
-func TestCronUnitSetsHomeAndStartsJobsInIt(t *testing.T) {
+// TestCronUnitRunsAsRootInHomeDirectory checks that the jobs get HOME and start there, so that they find files such as .pgpass.
+func TestCronUnitRunsAsRootInHomeDirectory(t *testing.T) {
 	unit, err := os.ReadFile("files/conch-cron.service")
 	must(t, err)
 	for _, setting := range []string{"User=root", "WorkingDirectory=-~"} {
@@ -69,8 +69,9 @@ func cronUnitSetting(t *testing.T, name string) string {
 	return value
 }
 
-// TestCronUnitWaitsForMountsAndUsers checks the order that Debian's cron.service has. systemd reverses the order at a shutdown.
-func TestCronUnitWaitsForMountsAndUsers(t *testing.T) {
+// TestCronUnitStartsAfterRemoteMountsAndUserLookup checks the order that Debian's cron.service has. systemd reverses the order at a
+// shutdown.
+func TestCronUnitStartsAfterRemoteMountsAndUserLookup(t *testing.T) {
 	after := strings.Fields(cronUnitSetting(t, "After"))
 	for _, target := range []string{"remote-fs.target", "nss-user-lookup.target"} {
 		if !slices.Contains(after, target) {
@@ -89,7 +90,7 @@ func TestCronUnitExecStopSignalsMainProcessAndWaits(t *testing.T) {
 		cmd := exec.CommandContext(ctx, "sh", "-c", "exec "+line)
 		cmd.Env = append(os.Environ(), "MAINPID="+mainPID)
 		if out, err := cmd.CombinedOutput(); err != nil || len(out) > 0 {
-			t.Fatalf("ExecStop with MAINPID=%s printed %q and returned %v, want a silent success", mainPID, out, err)
+			t.Fatalf("ExecStop with MAINPID=%s printed %q, error %v, want no output and no error", mainPID, out, err)
 		}
 	}
 	stop("") // systemd also runs ExecStop after the main process has died.

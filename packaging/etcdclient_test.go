@@ -41,7 +41,8 @@ go mod tidy
 `+exampleByReason(t, "docs/go-client.md", fix)+`go run .
 go list -m go.etcd.io/etcd/client/v3`, "CLIENT="+client, "CHECKOUT="+checkout)
 				if kept := strings.HasSuffix(out, " "+client+"\n"); kept != strings.HasPrefix(fix, "keeps") {
-					t.Errorf("the program still has version %s of etcd's client: %t, want %t:\n%s", client, kept, !kept, out)
+					t.Errorf("after the fix that %s, the program %s etcd's client %s, want the opposite; output:\n%s",
+						fix, map[bool]string{true: "still uses", false: "no longer uses"}[kept], client, out)
 				}
 			})
 		}

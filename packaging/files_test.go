@@ -23,9 +23,9 @@ import (
 
 var update = flag.Bool("update", false, "write files/kubernetes/conch.yaml anew from the chart")
 
-// TestChartRendersManifestAndSettings checks that the manifest equals the Helm chart rendered with its defaults, and that the chart
+// TestChartMatchesManifestAndAppliesSettings checks that the manifest equals the Helm chart rendered with its defaults, and that the chart
 // applies settings.
-func TestChartRendersManifestAndSettings(t *testing.T) {
+func TestChartMatchesManifestAndAppliesSettings(t *testing.T) {
 	const manifest = "files/kubernetes/conch.yaml"
 	made := "# kubectl apply -f conch.yaml, or install the Helm chart, of which this is the result.\n" + renderChart(t, nil)
 	if *update {
@@ -34,7 +34,7 @@ func TestChartRendersManifestAndSettings(t *testing.T) {
 	b, err := os.ReadFile(manifest)
 	must(t, err)
 	if string(b) != made {
-		t.Errorf("%s differs from the rendered chart: run go test . -run TestChartRendersManifestAndSettings -update", manifest)
+		t.Errorf("%s differs from the rendered chart: run go test . -run TestChartMatchesManifestAndAppliesSettings -update", manifest)
 	}
 	other := renderChart(t, map[string]any{
 		"imagePullSecrets": []map[string]string{{"name": "login"}}, "replicas": 5, "scheme": "HTTPS",
@@ -68,7 +68,7 @@ func TestChartSpreadsPodsOverZonesAndPassesZoneToEachPod(t *testing.T) {
 	manifest := renderChart(t, map[string]any{"zones": map[string]any{"enabled": true, "leader": "1"}})
 	checkZones(t, decodeManifest(t, manifest)["StatefulSet"].(*apps.StatefulSet), "1")
 	if renderChart(t, map[string]any{"zones": nil}) != renderChart(t, nil) {
-		t.Error("values without zones, as from an older release, give another manifest than the defaults")
+		t.Error("the chart renders differently without the value zones than with the defaults, want the same manifest")
 	}
 }
 
@@ -127,8 +127,8 @@ func renderChart(t *testing.T, settings map[string]any) string {
 	return out.String()
 }
 
-// TestUnitPassesSystemdSecurityCheck checks that systemd-analyze rates the exposure of the node's unit as low.
-func TestUnitPassesSystemdSecurityCheck(t *testing.T) {
+// TestNodeUnitPassesSystemdSecurityCheck checks that systemd-analyze rates the exposure of the node's unit as low.
+func TestNodeUnitPassesSystemdSecurityCheck(t *testing.T) {
 	analyze, err := exec.LookPath("systemd-analyze")
 	if err != nil {
 		t.Skip("systemd-analyze is missing")
@@ -139,20 +139,24 @@ func TestUnitPassesSystemdSecurityCheck(t *testing.T) {
 	}
 }
 
-// TestUnitsKeepRestarting checks that the units disable the start rate limit, after which systemd ignores Restart=always.
-func TestUnitsKeepRestarting(t *testing.T) {
+// TestUnitsRestartAlwaysWithoutStartRateLimit checks that the units disable the start rate limit, after which systemd ignores
+// Restart=always.
+func TestUnitsRestartAlwaysWithoutStartRateLimit(t *testing.T) {
 	for _, name := range []string{"conch.service", "conch-backup.service", "conch-cron.service"} {
 		text, err := os.ReadFile(filepath.Join("files", name))
 		must(t, err)
 		unit, service, _ := strings.Cut(string(text), "\n[Service]\n") // systemd ignores the setting in [Service]
-		if !strings.Contains(unit, "\nStartLimitIntervalSec=0\n") || !strings.Contains(service, "\nRestart=always\n") {
-			t.Errorf("%s needs StartLimitIntervalSec=0 in [Unit] and Restart=always in [Service]", name)
+		if !strings.Contains(unit, "\nStartLimitIntervalSec=0\n") {
+			t.Errorf("%s lacks StartLimitIntervalSec=0 in [Unit]", name)
+		}
+		if !strings.Contains(service, "\nRestart=always\n") {
+			t.Errorf("%s lacks Restart=always in [Service]", name)
 		}
 	}
 }
 
-// TestManifestIsValidAndAllowsSlowStart decodes the manifests as Kubernetes does: no field is unknown or of another type.
-func TestManifestIsValidAndAllowsSlowStart(t *testing.T) {
+// TestKubernetesManifestIsValidAndAllowsSlowStart decodes the manifests as Kubernetes does: no field is unknown or of another type.
+func TestKubernetesManifestIsValidAndAllowsSlowStart(t *testing.T) {
 	b, err := os.ReadFile("files/kubernetes/conch.yaml")
 	must(t, err)
 	pod := decodeManifest(t, string(b))["StatefulSet"].(*apps.StatefulSet).Spec.Template.Spec.Containers[0]

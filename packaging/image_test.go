@@ -18,9 +18,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-// TestImageStartsAsItsOwnUser unpacks the image and runs it as a container does: with nothing else in its
+// TestContainerImageStartsAsItsConfiguredUser unpacks the image and runs it as a container does: with nothing else in its
 // root, as its own user, and with a network of its own.
-func TestImageStartsAsItsOwnUser(t *testing.T) {
+func TestContainerImageStartsAsItsConfiguredUser(t *testing.T) {
 	testenv.RequireRoot(t, "it changes the root directory and the user")
 	dir := t.TempDir()
 	unpack := func(to string, r io.Reader) {
@@ -29,7 +29,7 @@ func TestImageStartsAsItsOwnUser(t *testing.T) {
 		cmd := exec.Command("tar", "-x", "-C", to)
 		cmd.Stdin = r
 		if out, err := cmd.CombinedOutput(); err != nil || len(out) > 0 {
-			t.Fatalf("tar returned %v and printed %q, want a silent success", err, out)
+			t.Fatalf("tar printed %q, error %v, want no output and no error", out, err)
 		}
 	}
 	archive, err := os.Open(filepath.Join(buildTestRelease(t), "conch-"+testVersion+"-image.tar"))
@@ -39,7 +39,7 @@ func TestImageStartsAsItsOwnUser(t *testing.T) {
 
 	if saved, err := os.ReadFile(filepath.Join(dir, "layout", "manifest.json")); err != nil ||
 		!strings.Contains(string(saved), `"conch:`+testVersion+`"`) {
-		t.Errorf("manifest.json = %s, %v, want it to name the image conch:%s for docker load", saved, err, testVersion)
+		t.Errorf("manifest.json is %q, error %v, want the image name conch:%s for docker load and no error", saved, err, testVersion)
 	}
 	index, err := layout.ImageIndexFromPath(filepath.Join(dir, "layout"))
 	must(t, err)
@@ -69,7 +69,7 @@ func TestImageStartsAsItsOwnUser(t *testing.T) {
 	// Go finds the authorities there.
 	if roots, err := os.ReadFile(filepath.Join(root, "etc/ssl/certs/ca-certificates.crt")); err != nil ||
 		!x509.NewCertPool().AppendCertsFromPEM(roots) {
-		t.Errorf("the image has no usable CA certificates (error from reading them: %v)", err)
+		t.Errorf("the image's CA file has %d bytes and no PEM certificate, read error %v, want certificates and no error", len(roots), err)
 	}
 
 	args := append(config.Config.Entrypoint, config.Config.Cmd...)
@@ -86,7 +86,7 @@ func TestImageStartsAsItsOwnUser(t *testing.T) {
 	host, err := os.Hostname()
 	must(t, err)
 	if err := cmd.Wait(); err != nil || line != "ready "+host+":7654\n" {
-		t.Errorf("the container printed %q and ended with %v, want %q and a clean exit:\n%s",
+		t.Errorf("the container printed %q, exit error %v, want %q and no error:\n%s",
 			line, err, "ready "+host+":7654\n", log.String())
 	}
 }

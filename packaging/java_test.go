@@ -26,8 +26,11 @@ func TestJavaClientBuildProducesSelfContainedJarsAndPOM(t *testing.T) {
 	}
 	pom, err := os.ReadFile(filepath.Join(r.out, "conch-client-9.0.0-rc.1.pom"))
 	must(t, err)
-	if !strings.Contains(string(pom), "<version>9.0.0-rc.1<") || regexp.MustCompile("<(dependency|parent|repository)>").Match(pom) {
-		t.Errorf("the client's POM must have the version, and refer to nothing else:\n%s", pom)
+	if !strings.Contains(string(pom), "<version>9.0.0-rc.1<") {
+		t.Errorf("the client's POM lacks the version 9.0.0-rc.1:\n%s", pom)
+	}
+	if regexp.MustCompile("<(dependency|parent|repository)>").Match(pom) {
+		t.Errorf("the client's POM has a dependency, parent or repository, want none:\n%s", pom)
 	}
 	jar, err := zip.OpenReader(filepath.Join(r.out, "conch-client-9.0.0-rc.1.jar"))
 	must(t, err)
@@ -48,18 +51,19 @@ func TestJavaClientBuildProducesSelfContainedJarsAndPOM(t *testing.T) {
 	defer javadoc.Close()
 	for page, want := range map[string]bool{"/conch/FencedLock.html": true, "/internal/api/Request.html": false} {
 		if got := slices.ContainsFunc(javadoc.File, func(file *zip.File) bool { return strings.HasSuffix(file.Name, page) }); got != want {
-			t.Errorf("the Javadoc has the page %s: %t, want %t", page, got, want)
+			t.Errorf("the Javadoc %s the page %s, want pages for public classes only",
+				map[bool]string{true: "has", false: "lacks"}[got], page)
 		}
 	}
 }
 
-// TestUnpackagedPOMsUseCurrentClientVersion checks the POMs that packaging does not build.
-func TestUnpackagedPOMsUseCurrentClientVersion(t *testing.T) {
+// TestBenchFrameworkAndExamplePOMsUseCurrentClientVersion checks the POMs that packaging does not build.
+func TestBenchFrameworkAndExamplePOMsUseCurrentClientVersion(t *testing.T) {
 	for _, pom := range []string{"../clients/java/bench/pom.xml", "../clients/java/frameworks/pom.xml", "../examples/springboot/pom.xml"} {
 		text, err := os.ReadFile(pom)
 		must(t, err)
 		if !strings.Contains(string(text), "<version>"+cli.Release+"</version>") {
-			t.Errorf("%s must use version %s of the client", pom, cli.Release)
+			t.Errorf("%s lacks <version>%s</version>, the current version of the client", pom, cli.Release)
 		}
 	}
 }

@@ -10,19 +10,19 @@ import (
 	"testing"
 )
 
-func TestSelectTargets(t *testing.T) {
+func TestSelectTargetsParsesListAndRejectsUnknownTargets(t *testing.T) {
 	for list, want := range map[string]string{
 		"": fmt.Sprint(targets), "darwin-arm64, linux-amd64": "[darwin-arm64 linux-amd64]",
 		"linux": "there are no packages for \"linux\"", "this,": "no packages for \"\"",
 	} {
 		some, err := selectTargets(list)
 		if got := fmt.Sprint(some, err); !strings.Contains(got, want) {
-			t.Errorf("selectTargets(%q) = %s, want it to contain %s", list, got, want)
+			t.Errorf("selectTargets(%q) returned the targets %v, error %v, want either to contain %s", list, some, err, want)
 		}
 	}
 	if this := (target{runtime.GOOS, runtime.GOARCH}); slices.Contains(targets, this) {
 		if some, err := selectTargets("this"); err != nil || !slices.Equal(some, []target{this}) {
-			t.Errorf(`selectTargets("this") = %v, %v, want only %v and no error`, some, err, this)
+			t.Errorf(`selectTargets("this") returned the targets %v, error %v, want only %v and no error`, some, err, this)
 		}
 	}
 }

@@ -44,9 +44,9 @@ while (!existsSync("stop")) {
 }'`
 )
 
-// TestEveryInstallationSurvivesLeaderFailover installs Conch in every documented way, in an empty directory outside the checkout, and
-// runs the main job with the installation. The installations from a git URL use the last commit.
-func TestEveryInstallationSurvivesLeaderFailover(t *testing.T) {
+// TestEveryInstallMethodKeepsLockExclusiveAcrossFailover installs Conch in every documented way, in an empty directory
+// outside the checkout, and runs the main job with the installation. The installations from a git URL use the last commit.
+func TestEveryInstallMethodKeepsLockExclusiveAcrossFailover(t *testing.T) {
 	tier.Require(t, tier.Full, "builds a release, and installs from a clone of the repository")
 	release, repository := buildTestRelease(t), "file://"+bareClone(t)
 	const (
@@ -139,7 +139,7 @@ func runMainJob(t *testing.T, dir, binDir, worker string) {
 			for bytes.Count(readLedger()[start:], []byte("end "+name+" ")) < 5 {
 				select {
 				case err := <-exited: // also when ctx ends
-					t.Fatalf("a worker exited before the job was complete: %v", err)
+					t.Fatalf("a worker exited early with the error %v, want it to run until the stop file exists", err)
 				case <-time.After(20 * time.Millisecond):
 				}
 			}

@@ -46,8 +46,8 @@ var _ = conchcron.NewLocker
 func main() { println(sdk.ErrInvalid.Error()) }
 `
 
-// TestGoGetFromReleaseProxy imports both modules from the release alone.
-func TestGoGetFromReleaseProxy(t *testing.T) {
+// TestGoGetWorksFromReleaseProxyArchive imports both modules from the release alone.
+func TestGoGetWorksFromReleaseProxyArchive(t *testing.T) {
 	dir := t.TempDir()
 	runBash(t, dir, `tar xzf "$FROM"`, "FROM="+filepath.Join(buildTestRelease(t), "conch-"+testVersion+"-goproxy.tar.gz"))
 	user := t.TempDir()
@@ -73,8 +73,8 @@ func bareClone(t *testing.T) string {
 	return repository
 }
 
-// TestGoGetFromPrivateRepository runs the documented commands that import Conch from a private copy of the repository.
-func TestGoGetFromPrivateRepository(t *testing.T) {
+// TestGoGetWorksFromPrivateRepositoryAsDocumented runs the documented commands that import Conch from a private copy of the repository.
+func TestGoGetWorksFromPrivateRepositoryAsDocumented(t *testing.T) {
 	tier.Require(t, tier.Full, "builds two programs from a clone of the repository")
 	repository := bareClone(t)
 	const theirs = "https://git.example.com/you/conch"
@@ -93,8 +93,8 @@ func TestGoGetFromPrivateRepository(t *testing.T) {
 	runBash(t, user, "go mod init user\n"+lines+"go build", isolatedGoEnv(t)...)
 }
 
-// TestGocronRequiresRecentEnoughCommit checks that the commit of Conch that sdk/gocron/go.mod requires declares everything that
-// sdk/gocron uses of the packages sdk and once. Users of sdk/gocron get that commit, not the current commit.
+// TestGocronRequiresRecentEnoughCommit checks that the commit of Conch that sdk/gocron/go.mod requires declares
+// everything that sdk/gocron uses of the packages sdk and once. Users of sdk/gocron get that commit, not the current commit.
 func TestGocronRequiresRecentEnoughCommit(t *testing.T) {
 	mod, err := os.ReadFile("../sdk/gocron/go.mod")
 	must(t, err)

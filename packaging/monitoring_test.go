@@ -17,9 +17,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
-// TestAlertsAndDashboardMatchRealMetrics has Prometheus evaluate the alerts and the queries of the dashboard against
-// the metrics of a real cluster: no alert fires, and each query finds something.
-func TestAlertsAndDashboardMatchRealMetrics(t *testing.T) {
+// TestHealthyClusterFiresNoAlertAndFillsEveryDashboardQuery has Prometheus evaluate the alerts and the queries of the
+// dashboard against the metrics of a real cluster: no alert fires, and each query finds something.
+func TestHealthyClusterFiresNoAlertAndFillsEveryDashboardQuery(t *testing.T) {
 	requirePrograms(t, "promtool")
 	dir := t.TempDir()
 	write := func(name string, content any) {

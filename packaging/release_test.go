@@ -148,8 +148,9 @@ conch lock first -- conch locks show first`)
 	}
 }
 
-// TestReleaseChecksumsAndSignature checks that the files match their checksums, and that the key in SIGNING_KEY has signed the checksums.
-func TestReleaseChecksumsAndSignature(t *testing.T) {
+// TestReleaseHasValidChecksumsAndSignature checks that the files match their checksums, and that the key in SIGNING_KEY has signed
+// the checksums.
+func TestReleaseHasValidChecksumsAndSignature(t *testing.T) {
 	dir := buildTestRelease(t)
 	if out := runBash(t, dir, "sha256sum --check SHA256SUMS"); strings.Count(out, ": OK") != 24 {
 		t.Errorf("sha256sum verified %d files, want 24, of which 12 are for Java:\n%s", strings.Count(out, ": OK"), out)
@@ -244,7 +245,7 @@ func TestReleaseNotesAreExtractedFromChangelog(t *testing.T) {
 	}
 }
 
-func TestReleaseVersionIsValidated(t *testing.T) {
+func TestReleaseVersionAcceptsOnlySemanticVersionsBelow2(t *testing.T) {
 	for wanted, want := range map[string]string{"0.9.0": "0.9.0", "v1.0.0-rc.1": "1.0.0-rc.1", "1.0": "", "latest": "", "1.0.0; rm": "",
 		"0.09.0": "", "1.0.0-nightly": "", "2.0.0": ""} {
 		got, err := releaseVersion(wanted)
@@ -260,9 +261,9 @@ func TestReleaseVersionIsValidated(t *testing.T) {
 	}
 }
 
-// TestPreReleaseFileNamesAreValidForPipAndReleasePage checks that the files of a release candidate have names that pip accepts and that
+// TestReleaseCandidateFilesHaveExpectedNames checks that the files of a release candidate have names that pip accepts and that
 // a release page does not change.
-func TestPreReleaseFileNamesAreValidForPipAndReleasePage(t *testing.T) {
+func TestReleaseCandidateFilesHaveExpectedNames(t *testing.T) {
 	work := t.TempDir()
 	r := &artifacts{out: t.TempDir(), version: "1.0.0-rc.1"}
 	for _, name := range []string{
@@ -334,7 +335,7 @@ func TestClientsAndChartHaveCurrentVersion(t *testing.T) {
 	compose, err := os.ReadFile("files/compose.yaml")
 	must(t, err)
 	if !strings.Contains(string(compose), "conch:"+cli.Release+"}") {
-		t.Errorf("files/compose.yaml must default to the image conch:%s", cli.Release)
+		t.Errorf("files/compose.yaml lacks the default image conch:%s", cli.Release)
 	}
 	if node.Version != cli.Release {
 		t.Errorf("clients/node/package.json has version %s, want %s", node.Version, cli.Release)

@@ -48,9 +48,9 @@ touch /mnt/remote/shutdown
 
 const remoteMount = "/shared/remote /mnt/remote none bind,_netdev,x-systemd.requires=file-server.service\n"
 
-// TestClusterLifecycleUnderSystemd installs the Debian package on three machines with systemd, and follows the cluster through its
-// life. Each step builds on the steps before it.
-func TestClusterLifecycleUnderSystemd(t *testing.T) {
+// TestSystemdUnitsHandleRebootCrashUpgradeAndPurge installs the Debian package on three machines with systemd, and follows the
+// cluster through its life. Each step builds on the steps before it.
+func TestSystemdUnitsHandleRebootCrashUpgradeAndPurge(t *testing.T) {
 	tier.Require(t, tier.Full, "boots containers")
 	testenv.RequireRoot(t, "it boots containers")
 	machines := bootMachines(t, 3)

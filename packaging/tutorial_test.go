@@ -21,9 +21,9 @@ const tutorialPage = "docs/tutorial.md"
 // tutorialTimeout limits the wait for an output. The tutorial's job is due every minute.
 const tutorialTimeout = 150 * time.Second
 
-// TestTutorial runs the commands of the tutorial as they are printed, as an ordinary user on three machines with systemd, sudo and
-// SSH. The parentheses after a block's language say where the block runs, and whether the reader repeats it.
-func TestTutorial(t *testing.T) {
+// TestTutorialCommandsWorkAsPrinted runs the commands of the tutorial as they are printed, as an ordinary user on three machines
+// with systemd, sudo and SSH. The parentheses after a block's language say where the block runs, and whether the reader repeats it.
+func TestTutorialCommandsWorkAsPrinted(t *testing.T) {
 	tier.Require(t, tier.Full, "boots containers, and waits for a job that is due every minute")
 	testenv.RequireRoot(t, "it boots containers")
 	r := &reader{machines: bootMachines(t, 3)}
@@ -141,7 +141,7 @@ func (r *reader) follow(t *testing.T, m *machine, block docexamples.Example, rep
 			return
 		}
 		if !repeat || time.Now().After(deadline) {
-			t.Fatalf("the block at %s:%d on %s returned the error %v and lacks the line %q, want neither; output:\n%s",
+			t.Fatalf("the block at %s:%d on %s: error %v, missing output line %q, want no error and no missing line; output:\n%s",
 				tutorialPage, block.Line, m.name, err, missing, out)
 		}
 	}
@@ -232,7 +232,7 @@ func (r *reader) checkAccess(t *testing.T) {
 		{"CONCH_CONFIG=/dev/null conch --endpoints 10.0.0.1:7654 lock demo/other -- true", "TLS is enabled on both sides"},
 	} {
 		if out, err := m.try(c.command); err == nil || !strings.Contains(out, c.want) {
-			t.Errorf("%s printed %q (%v), want the error %q", c.command, out, err, c.want)
+			t.Errorf("%s printed %q, error %v, want it to fail and print %q", c.command, out, err, c.want)
 		}
 	}
 }

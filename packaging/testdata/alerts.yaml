@@ -1,4 +1,5 @@
-# Unit tests for `promtool test rules`. TestAlertCoverage requires two cases for each alert, here or in alerts-*.yaml:
+# Unit tests for `promtool test rules`.
+# TestEveryAlertIsDocumentedAndTestedFiringAndNotFiring requires two cases for each alert, here or in alerts-*.yaml:
 # a case in which the alert fires, and a case that has the alert's metrics but in which the alert does not fire.
 rule_files: [alerts.yaml]
 evaluation_interval: 10s
