@@ -97,7 +97,7 @@ func TestDueTimesEqualSystemd(t *testing.T) {
 		out, err := cmd.Output()
 		times := regexp.MustCompile(`(\S+ \S+) UTC`).FindAllStringSubmatch(string(out), -1)
 		if err != nil || len(times) != 30 {
-			t.Fatalf("systemd-analyze calendar %s printed %d times and returned %v, want 30 and no error:\n%s",
+			t.Fatalf("systemd-analyze calendar %s printed %d timestamps, error %v, want 30 and no error:\n%s",
 				calendar, len(times), err, out)
 		}
 		s, due := mustParse(t, expression, time.UTC), calendarStart
@@ -150,7 +150,7 @@ func TestInvalidExpressionsAreRejectedWithReason(t *testing.T) {
 	}
 }
 
-func TestShortestGap(t *testing.T) {
+func TestShortestGapIsSmallestIntervalBetweenDueTimes(t *testing.T) {
 	for expression, want := range map[string]time.Duration{
 		"* * * * *":     time.Minute,
 		"*/7 * * * *":   4 * time.Minute,

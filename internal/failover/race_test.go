@@ -133,7 +133,7 @@ func runNamedRace(t *testing.T, endpoints ...string) (winner string, took time.D
 	return winner, time.Since(began), failure
 }
 
-func TestConnectionRaceIsNotDelayedByHungLookupsAndNodes(t *testing.T) {
+func TestHungLookupOrNodeDelaysConnectionByAtMostOneStagger(t *testing.T) {
 	for endpoints, want := range map[string]time.Duration{
 		"slow-name:1 good:1":    250 * time.Millisecond,
 		"slow-name:1 to-good:1": 250 * time.Millisecond,
@@ -146,7 +146,7 @@ func TestConnectionRaceIsNotDelayedByHungLookupsAndNodes(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				winner, took, failure := runNamedRace(t, strings.Fields(endpoints)...)
 				if winner != "good" {
-					t.Fatalf("the race had no winner and the error %v, want the good node", failure)
+					t.Fatalf("the race had the winner %q, error %v, want the winner good", winner, failure)
 				}
 				if took != want {
 					t.Errorf("the race took %v, want %v", took, want)
@@ -168,7 +168,7 @@ func TestConnectionRaceReportsHungDNSLookup(t *testing.T) {
 func TestConnectionRaceEndsDespiteEndlessRedirects(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		if _, took, _ := runNamedRace(t, "endless:1"); took != 0 {
-			t.Errorf("the race took %v, want it to end at the limit of redirects", took)
+			t.Errorf("the race took %v, want 0s because it stops at the redirect limit", took)
 		}
 	})
 }

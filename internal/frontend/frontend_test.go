@@ -8,13 +8,13 @@ import (
 	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
-func TestKeyMutex(t *testing.T) {
+func TestKeyMutexExcludesPerKeyAndRemovesUnusedEntries(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var keys KeyMutex
 		first, waited := keys.Lock(t.Context(), "a")
 		other, waitedToo := keys.Lock(t.Context(), "b")
 		if waited || waitedToo {
-			t.Errorf("Lock reported waiting for the free keys a and b: %t and %t, want false for both", waited, waitedToo)
+			t.Errorf("Lock of the free keys returned waited(a) = %t and waited(b) = %t, want false for both", waited, waitedToo)
 		}
 		ended, end := context.WithCancel(t.Context())
 		end()
@@ -31,7 +31,7 @@ func TestKeyMutex(t *testing.T) {
 		}()
 		synctest.Wait()
 		if len(second) > 0 {
-			t.Error("two goroutines hold the key")
+			t.Error("the second Lock returned while the key was held, want it to wait")
 		}
 		first()
 		(<-second)()
@@ -42,7 +42,7 @@ func TestKeyMutex(t *testing.T) {
 	})
 }
 
-func TestTruncateLabelAndPrefixEnd(t *testing.T) {
+func TestTruncateLabelSanitizesAndPrefixEndIncrementsLastByte(t *testing.T) {
 	for i, c := range [][2]string{
 		{TruncateLabel("a\nb", 9), "a b"}, {TruncateLabel("aäb", 2), "a"}, {TruncateLabel("a\xff", 9), "a\ufffd"},
 		{PrefixEnd("a/"), "a0"}, {PrefixEnd("a\xff\xff"), "b"},

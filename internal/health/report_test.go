@@ -76,17 +76,17 @@ func TestStopCheckBlocksLearnerThatMayStillBeVoter(t *testing.T) {
 		c.team.Replicas = append(c.team.Replicas, &api.CellReplica{Node: "n4", Stay: 4, Role: "learner", State: "serving", Term: 2})
 		tc.change(c.team)
 		if got := slices.Contains(c.evaluate().Stop("n4").Blocking, "team"); got != tc.blocked {
-			t.Errorf("%s: the stop is blocked: %v, want %v", name, got, tc.blocked)
+			t.Errorf("%s: stopBlockedByTeam = %t for node n4, want %t", name, got, tc.blocked)
 		}
 	}
 	c := newCluster()
 	c.first.Replicas[0].Voters = nil
 	if got := c.evaluate().Stop("n4").Blocking; !slices.Equal(got, []string{DefaultCell}) {
-		t.Errorf("while the default cell changes its voters, the stop is blocked by %v, want that cell", got)
+		t.Errorf("while the default cell changes its voters, stopping n4 is blocked by the cells %v, want only %s", got, DefaultCell)
 	}
 }
 
-func TestEvaluateReportsProblemsAndBlockedStops(t *testing.T) {
+func TestEvaluateReportsProblemsAndNodesThatMustNotStop(t *testing.T) {
 	for name, x := range map[string]struct {
 		change  func(*cluster)
 		problem string // part of the last problem; empty if the cluster is healthy
@@ -186,7 +186,7 @@ func TestEvaluateReportsProblemsAndBlockedStops(t *testing.T) {
 				"pending": p.Pending, "electing": p.Electing, "no quorum": p.NoQuorum, "failed": p.Failed,
 			} {
 				if slices.Contains(cells, "team") != (list == x.n3) {
-					t.Errorf("the replication of n3 is %+v; want team in %q", p, x.n3)
+					t.Errorf("Replication(n3) = %+v, want the cell team only in the list %q (empty: in no list)", p, x.n3)
 				}
 			}
 		})
@@ -201,7 +201,7 @@ func TestStopCheckListsSmallCellsAndCellsWithoutQuorum(t *testing.T) {
 	}
 }
 
-func TestCellWarningsAreLimitedAndFiltered(t *testing.T) {
+func TestCellWarningsAreLimitedAndHideOtherCells(t *testing.T) {
 	c := newCluster()
 	c.stop("n3")
 	for i := range 2 * maxCellWarnings {
@@ -222,13 +222,13 @@ func TestCellWarningsAreLimitedAndFiltered(t *testing.T) {
 	}
 }
 
-func TestEvaluateHandlesStatusFromOlderVersions(t *testing.T) {
+func TestEvaluateUsesNodeStatusWhenCellListIsMissing(t *testing.T) {
 	r := Evaluate(&api.StatusResponse{Level: 2, Leader: "n1", Nodes: []*api.NodeStatus{
 		{Name: "n1", Role: "leader", Healthy: true}, {Name: "n2", Role: "follower", Healthy: true}, {Name: "n3", Role: "unknown"},
 	}}, nil)
 	for node, want := range map[string]int{"n2": 1, "n3": 0} {
 		if got := r.Stop(node).Blocking; len(got) != want {
-			t.Errorf("the cells that block stopping %s are %v, want %d", node, got, want)
+			t.Errorf("the cells that block stopping %s are %v, want %d cells", node, got, want)
 		}
 	}
 	if got := r.Cells[0].FailureTolerance(); got != 0 {

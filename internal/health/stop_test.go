@@ -57,7 +57,7 @@ func cutOffView(node string) *Report {
 	return c.view()
 }
 
-func TestStopCheckNeedsWritableConnectedRemainingQuorum(t *testing.T) {
+func TestStopIsBlockedUnlessRemainingQuorumCanWriteAndConnect(t *testing.T) {
 	for name, x := range map[string]struct {
 		teamSize uint32
 		change   func(*cluster)
@@ -99,7 +99,7 @@ func TestStopCheckNeedsWritableConnectedRemainingQuorum(t *testing.T) {
 					blocked, reasons = append(blocked, n.Name), append(reasons, j.Reasons...)
 				}
 				if j.Proven && len(j.Blocking) > 0 {
-					t.Errorf("%s is both proven and blocked: %+v", n.Name, j)
+					t.Errorf("Stop(%s) has Proven = true and blocking cells, want at most one of the two: %+v", n.Name, j)
 				}
 			}
 			if got := strings.Join(blocked, " "); got != x.blocked || !strings.Contains(strings.Join(reasons, "\n"), x.reason) {

@@ -47,8 +47,8 @@ func TestEachPeriodRunsOnceAfterClockCorrection(t *testing.T) {
 			run, due := r.Next(s, s.Called(now, clock.Now), false)
 			t.Logf("called at %v, the cell is off by %v and was moved by %v, told %t, due %t", now, off, moved, told, due)
 			if had := ran[p.Begin]; off == 0 && told && due == had {
-				t.Fatalf("a call at %v is due: %t, want %t (the period from %v had a run: %t; the last run is %+v)",
-					now, due, !had, p.Begin, had, r.Last())
+				t.Fatalf("a call at %v has due = %t, want %t for the period from %v; the last run is %+v",
+					now, due, !had, p.Begin, r.Last())
 			}
 			if due {
 				run.At(now, clock)
@@ -104,16 +104,16 @@ func TestRunRecordedInTheFutureBlocksNoLaterRun(t *testing.T) {
 			r.Put(s, Run{Period: s.Period(night.Add(year)), Attempt: 1, Started: night.Add(year), Called: tt.called})
 			r.Correct(s.Zone, Clock{night.Add(later), tt.moved})
 			if run, due := r.Next(s, night.Add(later), false); due != want || run.Missed != 0 {
-				t.Errorf("recorded %s, a call %v later is due: %t with %d missed periods, want %t with 0",
+				t.Errorf("recorded %s, a call %v later has due = %t and %d missed periods, want %t and 0",
 					name, later, due, run.Missed, want)
 			}
 		}
 	}
 }
 
-// TestRunMovesBackWhenClockIsCorrected checks that a run that a released version recorded moves with a clock that is set back by
-// mistake, and moves back when the clock is corrected.
-func TestRunMovesBackWhenClockIsCorrected(t *testing.T) {
+// TestRunKeepsItsPeriodAfterClockIsSetBackAndCorrected checks that a run that a released version recorded moves with a clock that is set
+// back by mistake, and moves back when the clock is corrected.
+func TestRunKeepsItsPeriodAfterClockIsSetBackAndCorrected(t *testing.T) {
 	s := Schedule{Every: time.Hour, Zone: time.UTC}
 	nine := time.Date(2031, 6, 1, 9, 0, 1, 0, time.UTC)
 	var r Record
@@ -121,6 +121,6 @@ func TestRunMovesBackWhenClockIsCorrected(t *testing.T) {
 	r.Correct(s.Zone, Clock{nine.Add(10*time.Minute - 3*time.Hour), -3 * time.Hour})
 	r.Correct(s.Zone, Clock{nine.Add(20 * time.Minute), 0})
 	if _, due := r.Next(s, nine.Add(20*time.Minute), false); due || !r.Last().Begin.Equal(s.Period(nine).Begin) {
-		t.Errorf("the job is due: %t and the run's period begins at %v, want false and %v", due, r.Last().Begin, s.Period(nine).Begin)
+		t.Errorf("due = %t and the run's period begins at %v, want false and %v", due, r.Last().Begin, s.Period(nine).Begin)
 	}
 }

@@ -54,7 +54,8 @@ func TestCronPeriodLastsUntilTheNextDueTime(t *testing.T) {
 		{10*day + time.Hour, true, 4},
 	} {
 		if ran := callAt(t, &r, s, due.Add(c.after)); ran != c.runs || r.Last().Missed != c.missed {
-			t.Fatalf("a call after %v: ran %t with %d missed, want %t with %d", c.after, ran, r.Last().Missed, c.runs, c.missed)
+			t.Fatalf("a call after %v has ran = %t and %d missed periods, want %t and %d",
+				c.after, ran, r.Last().Missed, c.runs, c.missed)
 		}
 	}
 	value, _ := r.Encode()
@@ -85,7 +86,7 @@ func TestLockTimeoutIsPeriodLengthCappedAtOneYear(t *testing.T) {
 	}
 }
 
-func TestParseCronNeedsANamedZone(t *testing.T) {
+func TestParseCronDefaultsToUTCAndRejectsLocalOrUnknownZone(t *testing.T) {
 	s, err := ParseCron("* * * * *", nil)
 	if err != nil {
 		t.Fatalf("ParseCron without a zone failed: %v", err)
@@ -193,12 +194,12 @@ func TestMissedPeriodsAreCountedAcrossScheduleChange(t *testing.T) {
 		first := friday.Add(clockTime(2, 30))
 		callAt(t, &r, c.old, first)
 		if ran := callAt(t, &r, c.current, first.Add(c.after)); !ran || r.Last().Missed != c.want {
-			t.Errorf("%s: the job ran: %t with %d missed periods, want true with %d", name, ran, r.Last().Missed, c.want)
+			t.Errorf("%s: ran = %t with %d missed periods, want true with %d", name, ran, r.Last().Missed, c.want)
 		}
 	}
 }
 
-func TestClockCorrectionKeepsEachRunsSchedule(t *testing.T) {
+func TestClockCorrectionAfterScheduleChangeCausesNoMissedPeriod(t *testing.T) {
 	var r Record
 	nightly, hourly := cronIn(t, "30 2 * * *", "UTC"), cronIn(t, "@hourly", "UTC")
 	for days := range time.Duration(3) {

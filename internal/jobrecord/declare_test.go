@@ -34,7 +34,7 @@ func checkMonitoring(t *testing.T, r Record, now, wantNext time.Time, wantLate b
 	t.Helper()
 	s, ok := Summarize(r)
 	if !ok {
-		t.Fatal("the job has no summary")
+		t.Fatal("Summarize returned ok = false, want a summary of the job")
 	}
 	if !s.NextPeriod.Equal(wantNext) {
 		t.Errorf("at %v, the next due time is %v, want %v", now, s.NextPeriod, wantNext)
@@ -43,7 +43,7 @@ func checkMonitoring(t *testing.T, r Record, now, wantNext time.Time, wantLate b
 		t.Errorf("at %v, IsLate is %v, want %v", now, s.IsLate(now), wantLate)
 	}
 	if problem := s.Problem(now, false); (problem != "") != wantLate {
-		t.Errorf("at %v, the problem is %q, want one only for a late job", now, problem)
+		t.Errorf("at %v, the problem is %q, want %s", now, problem, map[bool]string{true: "a problem", false: "none"}[wantLate])
 	}
 	if _, missed := r.Missed(now); missed != wantMissed {
 		t.Errorf("at %v, %d periods are missed, want %d", now, missed, wantMissed)
@@ -64,11 +64,11 @@ func TestDeclaringUnchangedScheduleIsNoOp(t *testing.T) {
 	var r Record
 	s := declareAt(t, &r, "30 2 * * *", friday)
 	if Declare(&r, s, friday.Add(time.Hour)) {
-		t.Error("the declared schedule is declared again")
+		t.Error("Declare = true for the schedule that is already declared, want false")
 	}
 	s.Grace = time.Hour
 	if !Declare(&r, s, friday.Add(day)) {
-		t.Error("a new grace time is not declared")
+		t.Error("Declare = false for a new grace time, want true")
 	}
 	checkMonitoring(t, r, friday.Add(3*time.Hour), friday.Add(clockTime(2, 30)), false, 0)
 	callAt(t, &r, s, friday.Add(clockTime(2, 30)))
@@ -76,7 +76,7 @@ func TestDeclaringUnchangedScheduleIsNoOp(t *testing.T) {
 		t.Errorf("the declaration after the first run is %+v, want nil", r.declared)
 	}
 	if Declare(&r, s, friday.Add(3*time.Hour)) {
-		t.Error("the schedule of the last run is declared again")
+		t.Error("Declare = true for the schedule of the last run, want false")
 	}
 }
 
@@ -115,7 +115,7 @@ func TestJobIsNotLateForDueTimeSkippedAfterScheduleChange(t *testing.T) {
 	callAt(t, &r, cronIn(t, "0 0 * * *", "UTC"), friday)
 	s := declareAt(t, &r, "0 1 * * *", friday.Add(time.Minute))
 	if callAt(t, &r, s, friday.Add(time.Hour)) {
-		t.Fatal("a daily job runs again after an hour")
+		t.Fatal("the daily job ran again an hour after its last run, want the call to be skipped")
 	}
 	checkMonitoring(t, r, friday.Add(day+time.Hour), friday.Add(day+time.Hour), false, 0)
 }
@@ -208,7 +208,7 @@ func TestPauseAfterScheduleChangeCausesNoMissedPeriods(t *testing.T) {
 func TestManualRunUsesTheDeclaredSchedule(t *testing.T) {
 	var r Record
 	if _, ok := ExtraSchedule(&r, Schedule{Every: day}); ok {
-		t.Error("an unknown job has a schedule")
+		t.Error("ExtraSchedule returned ok = true for an empty record, want false")
 	}
 	callAt(t, &r, cronIn(t, "0 * * * *", "UTC"), friday)
 	declareAt(t, &r, "0 0 20 * *", friday.Add(time.Minute))
@@ -219,12 +219,12 @@ func TestManualRunUsesTheDeclaredSchedule(t *testing.T) {
 	checkMonitoring(t, reparse(t, r), friday.Add(2*day), friday.Add(19*day), false, 0)
 }
 
-func TestDeclarationFromTheFutureIsCorrected(t *testing.T) {
+func TestCorrectResetsScheduleDeclaredWithFutureTimestamp(t *testing.T) {
 	var r Record
 	s := declareAt(t, &r, "0 1 * * *", friday.AddDate(10, 0, 0))
 	r.Correct(time.UTC, Clock{Now: friday})
 	if !Declare(&r, s, friday) {
-		t.Error("the corrected declaration is not written")
+		t.Error("Declare = false after the declaration's time was corrected, want true so that the record is written")
 	}
 	checkMonitoring(t, reparse(t, r), friday.Add(2*time.Hour), friday.Add(time.Hour), true, 0)
 }

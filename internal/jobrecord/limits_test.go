@@ -27,7 +27,7 @@ func largestRecord() Record {
 	return r
 }
 
-func TestLargestRecordLeavesSpaceForLaterFields(t *testing.T) {
+func TestLargestRecordStillParsesWithUnknownFieldsAdded(t *testing.T) {
 	r := largestRecord()
 	value, err := r.Encode()
 	if err != nil {
@@ -61,11 +61,11 @@ func TestParseEnforcesSizeCountAndDepthLimits(t *testing.T) {
 		}
 	}
 	if _, err := Parse([]byte(start + `"x":"` + strings.Repeat(`\"[{,\\`, 5000) + `"}`)); err != nil {
-		t.Errorf("the contents of a string count against the limits: %v", err)
+		t.Errorf("parsing a record with brackets inside a string returned the error %v, want no error", err)
 	}
 }
 
-func TestEncodeRejectsWhatParseRejects(t *testing.T) {
+func TestEncodeRejectsOversizedRecord(t *testing.T) {
 	r := Record{EveryMillis: 1000, Runs: []Run{{Host: strings.Repeat("<", MaxBytes/5)}}}
 	if _, err := r.Encode(); err == nil || !strings.Contains(err.Error(), "exceed the limit") {
 		t.Errorf("encoding an oversized record returned %v, want an error about the size", err)

@@ -62,7 +62,7 @@ func TestPauseBlocksRunsFromCurrentAndOlderVersions(t *testing.T) {
 				var run Run
 				run, runs = r.Next(s, now, false)
 				if runs == ran[period] {
-					t.Fatalf("the job is due at %v: %v, want %v; the record is %s", now, runs, !runs, value)
+					t.Fatalf("at %v, due = %t, want %t; the record is %s", now, runs, !runs, value)
 				} else if runs {
 					run.Started = now
 					r.Put(s, run)

@@ -58,6 +58,6 @@ func TestRerunKeepsLatestFailureOfItsPeriod(t *testing.T) {
 		t.Errorf("the next period's run replaces the failure %+v, want nil", got)
 	}
 	if n := countStderr(); n != 1 {
-		t.Errorf("the record has %d standard errors, want 1", n)
+		t.Errorf("the record has %d stderr fields, want 1", n)
 	}
 }

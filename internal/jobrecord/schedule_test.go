@@ -82,15 +82,16 @@ func TestPeriodBoundariesAreCorrectAcrossDaylightSavingChanges(t *testing.T) {
 		in, _ := time.Parse(time.RFC3339, tt.in)
 		p := Schedule{Every: tt.every, At: tt.at, Zone: berlin}.Period(in)
 		if got := p.Begin.In(berlin).Format(time.RFC3339); got != tt.begin || p.End.Sub(p.Begin) != tt.length {
-			t.Errorf("every %v, %s: a period of %v from %s, want %v from %s", tt.every, tt.in, p.End.Sub(p.Begin), got, tt.length, tt.begin)
+			t.Errorf("with an interval of %v, the period that contains %s lasts %v from %s, want %v from %s",
+				tt.every, tt.in, p.End.Sub(p.Begin), got, tt.length, tt.begin)
 		}
 	}
 }
 
-// TestStartedPeriodsAreDisjoint checks that no started period begins before the previous period has ended, whatever time
-// zones and clocks the callers have. The exception is one period after a time zone change, and no second exception may
-// follow soon. A run is retried only during its period.
-func TestStartedPeriodsAreDisjoint(t *testing.T) {
+// TestRunPeriodsOverlapOnlyRarelyAfterZoneChanges checks that no started period begins before the previous period has
+// ended, whatever time zones and clocks the callers have. The exception is one period after a time zone change, and no second
+// exception may follow soon. A run is retried only during its period.
+func TestRunPeriodsOverlapOnlyRarelyAfterZoneChanges(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var r Record
 		s := drawSchedule(t, zones)
@@ -113,8 +114,8 @@ func TestStartedPeriodsAreDisjoint(t *testing.T) {
 			again := run.Attempt > 1
 			switch {
 			case again && (!retry || last.Succeeded() || !at.Before(run.End) || run.Period != last.Period):
-				t.Fatalf("the run %+v at %v is a retry, want one only on request (%t) and in the period of the failed run %+v",
-					run, at, retry, last)
+				t.Fatalf("the run %+v at %v with retry = %t is a retry of %+v, want a retry only if retry is true, "+
+					"the previous run failed, and its period has not ended", run, at, retry, last)
 			case !again && run.Begin.Before(last.End) && (run.Begin.Sub(last.Begin) <= s.Every/2 || after < zoneChangeWindowRuns):
 				t.Fatalf("the period of %+v begins before that of %+v has ended, %d runs after the previous overlap", run, last, after)
 			case !again && (at.Before(run.Begin) || !at.Before(run.End)):
@@ -156,14 +157,14 @@ func TestChangeFromDailyToHourlyRunsAtOnce(t *testing.T) {
 	}
 	run, ok := r.Next(hour, noon, false)
 	if !ok || !run.Begin.Equal(noon) {
-		t.Errorf("after a change from daily to hourly, the job is due: %t for the period from %v, want true from %v", ok, run.Begin, noon)
+		t.Errorf("after a change from daily to hourly, due = %t for the period from %v, want true from %v", ok, run.Begin, noon)
 	}
 	if run.Missed != 0 {
 		t.Errorf("after a change from daily to hourly, %d periods are missed, want 0", run.Missed)
 	}
 	run, ok = r.Next(day, noon.Add(72*time.Hour), false)
 	if !ok || run.Missed != 2 {
-		t.Errorf("three days later, the job is due: %t with %d missed periods, want true with 2", ok, run.Missed)
+		t.Errorf("three days later, due = %t with %d missed periods, want true with 2", ok, run.Missed)
 	}
 	if since, n := r.Missed(noon.Add(72 * time.Hour)); n != 2 || !since.Begin.Equal(noon.Add(12*time.Hour)) {
 		t.Errorf("%d periods are missed since %v, want 2 since %v", n, since.Begin, noon.Add(12*time.Hour))
@@ -172,9 +173,9 @@ func TestChangeFromDailyToHourlyRunsAtOnce(t *testing.T) {
 
 func hours(h float64) time.Duration { return time.Duration(h * float64(time.Hour)) }
 
-// TestMovedNightlyJobRunsOncePerNight checks that a nightly job that is moved to an earlier or later time runs every night, and that
-// machines which still have the old crontab start no second run.
-func TestMovedNightlyJobRunsOncePerNight(t *testing.T) {
+// TestNightlyJobRunsOncePerNightAfterItsTimeIsChanged checks that a nightly job that is moved to an earlier or later time runs
+// every night, and that machines which still have the old crontab start no second run.
+func TestNightlyJobRunsOncePerNightAfterItsTimeIsChanged(t *testing.T) {
 	midnight := time.Date(2026, 3, 14, 0, 0, 0, 0, time.UTC)
 	for _, tt := range []struct {
 		from, to float64   // hours after midnight
@@ -290,7 +291,7 @@ func TestManualRunDoesNotReplaceNextScheduledRun(t *testing.T) {
 		t.Errorf("the retry %+v is due after a failed manual run, want none because the period had a successful run", run)
 	}
 	if run, due := r.Next(day, night.Add(24*time.Hour), false); !due || run.Missed > 0 {
-		t.Errorf("the next night, the job is due: %t with %d missed periods, want true with 0", due, run.Missed)
+		t.Errorf("the next night, due = %t with %d missed periods, want true with 0", due, run.Missed)
 	}
 	late := ExtraRun(&r, LastSchedule(&r, time.UTC), night.Add(56*time.Hour)) // neither the second nor the third night had a run
 	if late.Attempt != 1 || late.Missed != 1 {
@@ -326,8 +327,8 @@ func TestChangedScheduleStartsNoImmediateSecondRun(t *testing.T) {
 	}
 }
 
-// TestRecordIsBounded checks that a job record stays small, because it is written twice for each run.
-func TestRecordIsBounded(t *testing.T) {
+// TestRecordKeepsOnlyTheNewestRuns checks that a job record stays small, because it is written twice for each run.
+func TestRecordKeepsOnlyTheNewestRuns(t *testing.T) {
 	var r Record
 	s := Schedule{Every: time.Minute, Zone: time.UTC}
 	for i := range 3 * MaxRuns {
@@ -339,7 +340,8 @@ func TestRecordIsBounded(t *testing.T) {
 		r.Put(s, run)
 	}
 	if len(r.Runs) != MaxRuns || r.Last().Begin.Unix() != 60*(3*MaxRuns-1) {
-		t.Errorf("the record has %d runs, the last from %v, want the newest %d", len(r.Runs), r.Last().Begin, MaxRuns)
+		t.Errorf("the record has %d runs and the last begins at %v, want %d runs and %v",
+			len(r.Runs), r.Last().Begin, MaxRuns, time.Unix(60*(3*MaxRuns-1), 0))
 	}
 	value, err := r.Encode()
 	if err != nil {
@@ -347,7 +349,7 @@ func TestRecordIsBounded(t *testing.T) {
 	}
 	again, err := Parse(value)
 	if err != nil || len(again.Runs) != MaxRuns {
-		t.Fatalf("parsing the encoded record gave %d runs, %v, want %d and no error", len(again.Runs), err, MaxRuns)
+		t.Fatalf("parsing the encoded record gave %d runs, error %v, want %d and no error", len(again.Runs), err, MaxRuns)
 	}
 	if got, want := again.Last().Begin, r.Last().Begin; !got.Equal(want) {
 		t.Errorf("the last parsed run begins at %v, want %v", got, want)

@@ -47,7 +47,7 @@ func TestShardCountsOfWorkersDifferByAtMostOne(t *testing.T) {
 			shares[rank]++
 		}
 		if slices.Max(shares)-slices.Min(shares) > 1 {
-			t.Fatalf("workers %v, shards %v: the shares are %v, want a difference of at most 1", workers, shards, shares)
+			t.Fatalf("workers %v, shards %v: the shard counts are %v, want a difference of at most 1", workers, shards, shares)
 		}
 	})
 }
@@ -75,13 +75,14 @@ func TestJoinMovesShardsOnlyToTheNewWorker(t *testing.T) {
 		shards = settle(workers, shards)
 		for i, owner := range Assign(append(workers, joiner), shards) {
 			if owner != shards[i].Owner && owner != joiner {
-				t.Fatalf("workers %v, shards %v: shard %d moves to %d, want no move or %d", workers, shards, i, owner, joiner)
+				t.Fatalf("workers %v, shards %v: shard %d moves to worker %d, want it to stay or to move to the new worker %d",
+					workers, shards, i, owner, joiner)
 			}
 		}
 	})
 }
 
-func TestDepartureMovesOnlyTheShardsOfThatWorker(t *testing.T) {
+func TestLeavingWorkerCausesOnlyItsOwnShardsToMove(t *testing.T) {
 	forRandomStates(func(r *rand.Rand, workers []uint64, shards []Shard) {
 		shards = settle(workers, shards)
 		rank := r.IntN(len(workers))

@@ -62,7 +62,7 @@ func FuzzBashReadsTheOriginalWord(f *testing.F) {
 	})
 }
 
-func TestWordStaysOneArgumentWithDoubledBackslashes(t *testing.T) {
+func TestQuotedWordStaysOneArgumentIfBackslashesAreDoubled(t *testing.T) {
 	var words []string
 	for _, s := range hostileWords {
 		words = append(words, strings.ReplaceAll(Quote(s), `\`, `\\`))

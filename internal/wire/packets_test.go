@@ -50,7 +50,8 @@ func TestReaderContinuesAfterAbandonedCall(t *testing.T) {
 	message := func(text string, want error) {
 		t.Helper()
 		if b, err := r.NextMessage(); string(b) != text || !errors.Is(err, want) {
-			t.Fatalf("NextMessage = %.20q (%d bytes), %v, want %.20q (%d bytes), %v", b, len(b), err, text, len(text), want)
+			t.Fatalf("NextMessage returned %.20q (%d bytes), error %v, want %.20q (%d bytes), error %v",
+				b, len(b), err, text, len(text), want)
 		}
 	}
 	call(1, "first")
@@ -116,7 +117,7 @@ func FuzzReader(f *testing.F) {
 		f.Fatalf("reading the first call of the valid seed: %v", err)
 	}
 	if m, err := r.NextMessage(); err != nil || string(m) != "message" {
-		f.Fatalf(`the first message of the valid seed = %q, %v, want "message" and no error`, m, err)
+		f.Fatalf(`the first message of the valid seed is %q, error %v, want "message" and no error`, m, err)
 	}
 	f.Add(valid)
 	f.Add([]byte(drpcmigrate.DRPCHeader))

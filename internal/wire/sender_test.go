@@ -102,15 +102,18 @@ func TestWriteInlineNeverBlocksAndKeepsOrder(t *testing.T) {
 	}()
 	got := make([]byte, len(want))
 	if _, err := io.ReadFull(far, got); err != nil || !bytes.Equal(got, want) {
-		t.Errorf("the peer did not receive the %d bytes in order (read error: %v)", len(want), err)
+		t.Errorf("the peer's bytes differ from the %d bytes sent or could not be read (error %v), want the same bytes and no error",
+			len(want), err)
 	}
 	stop()
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
 	q.put([]byte("late"))
-	if w.WriteInline(q.next) || len(q.pieces) != 1 {
-		t.Errorf("WriteInline after the end of Run left %d messages queued, want it to return false and leave 1", len(q.pieces))
+	if w.WriteInline(q.next) {
+		t.Error("WriteInline = true after the end of Run, want false")
+	} else if len(q.pieces) != 1 {
+		t.Errorf("WriteInline after the end of Run left %d messages queued, want 1", len(q.pieces))
 	}
 }
 
@@ -169,7 +172,7 @@ func TestNothingIsWrittenAfterFailedWrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n, err := w.Write([]byte("the end")); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("Write after a failed write = %d, %v, want the error %v", n, err, os.ErrDeadlineExceeded)
+		t.Errorf("Write after a failed write returned %d bytes, error %v, want the error %v", n, err, os.ErrDeadlineExceeded)
 	}
 }
 
@@ -189,7 +192,7 @@ func TestErrorFromNextCallbackStopsWriter(t *testing.T) {
 		}
 	}
 	if err := w.Run(t.Context(), nil, nil, next); err != failed || calls != 1 {
-		t.Errorf("Run returned %v after %d calls of the callback, want %v after 1", err, calls, failed)
+		t.Errorf("Run returned the error %v after %d calls of the callback, want the error %q after 1 call", err, calls, failed)
 	}
 }
 
@@ -207,8 +210,8 @@ func TestWriteToClosedConnectionFails(t *testing.T) {
 	}
 }
 
-// TestWriteInlineSkipsBlockingConnections checks that WriteInline writes nothing to a connection on which any write may block.
-func TestWriteInlineSkipsBlockingConnections(t *testing.T) {
+// TestWriteInlineWritesNothingToConnectionThatMayBlock checks that WriteInline writes nothing to a connection on which any write may block.
+func TestWriteInlineWritesNothingToConnectionThatMayBlock(t *testing.T) {
 	a, b := net.Pipe()
 	defer a.Close()
 	defer b.Close()
