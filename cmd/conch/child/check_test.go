@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestCheckCommandFailureReportsExitStatusAndOutput(t *testing.T) {
+func TestFailedHealthCheckReportsExitCodeAndOutput(t *testing.T) {
 	for line, want := range map[string]string{
 		`[ "$NAME" = x ]`:                   "",
 		`sleep 1000 & echo fine`:            "",
@@ -29,7 +29,7 @@ func TestCheckCommandFailureReportsExitStatusAndOutput(t *testing.T) {
 }
 
 // A check that hangs leaves neither a running process nor a zombie behind.
-func TestCanceledCheckIsKilledAndReaped(t *testing.T) {
+func TestCanceledHealthCheckIsKilledAndReaped(t *testing.T) {
 	if err := adoptOrphans(); err != nil {
 		t.Fatal(err)
 	}

@@ -59,6 +59,6 @@ func TestOneCallReapsAllDeadProcesses(t *testing.T) {
 		return !left
 	})
 	if isAlive(lives) || len(dead) > 0 {
-		t.Errorf("the killed process %d is alive: %t, and %v are not reaped, want all dead and reaped", lives, isAlive(lives), dead)
+		t.Errorf("isAlive(%d) = %t after SIGKILL and the unreaped processes are %v, want false and none", lives, isAlive(lives), dead)
 	}
 }

@@ -27,7 +27,7 @@ func prefixInChunks(prefix, text string, size int) (writes recordedWrites) {
 	return writes
 }
 
-func TestLinePrefixer(t *testing.T) {
+func TestLinePrefixerPrefixesEveryLineAndSplitsLongLines(t *testing.T) {
 	full, longPrefix := strings.Repeat("x", maxWriteBytes-len("a | \n")), strings.Repeat("p", maxWriteBytes)
 	for name, tt := range map[string]struct{ prefix, text, want string }{
 		"no output":                 {"a | ", "", ""},

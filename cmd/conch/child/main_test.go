@@ -274,7 +274,7 @@ func (c *conchProcess) waitForExit() (code int, result string) {
 func (c *conchProcess) guardPID() int {
 	c.t.Helper()
 	pid := 0
-	c.waitUntil("the guard process has started", func() bool {
+	c.waitUntil("the supervisor process has started", func() bool {
 		for _, p := range processesByParent()[c.cmd.Process.Pid] {
 			pid = p.pid
 		}

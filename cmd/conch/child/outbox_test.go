@@ -59,7 +59,7 @@ func readOrdersUntilStop(t *testing.T, b *outbox, socket *os.File) (all []order)
 		select {
 		case o, ok := <-orders:
 			if !ok {
-				t.Fatalf("the stream ended or is garbled after %d orders, want a stop order", len(all))
+				t.Fatalf("the stream to the supervisor ended or is garbled after %d messages, want a stop message", len(all))
 			}
 			all = append(all, o)
 			if o.Stop != 0 {
@@ -68,14 +68,14 @@ func readOrdersUntilStop(t *testing.T, b *outbox, socket *os.File) (all []order)
 		case <-again:
 			b.flush()
 		case <-end:
-			t.Fatalf("received %d orders within %v, but no stop order", len(all), waitTimeout)
+			t.Fatalf("received %d messages within %v, want a stop message among them", len(all), waitTimeout)
 		}
 	}
 }
 
-// TestOutboxDropsOnlySupersededMessagesToGuard checks that the queue for a guard that does not read is bounded, and that only
+// TestQueueToSupervisorDropsOnlySupersededMessages checks that the queue for a guard that does not read is bounded, and that only
 // superseded orders are dropped.
-func TestOutboxDropsOnlySupersededMessagesToGuard(t *testing.T) {
+func TestQueueToSupervisorDropsOnlySupersededMessages(t *testing.T) {
 	ours, theirs := socketPair(t)
 	b := &outbox{socket: ours}
 	fit := fillOutbox(t, b)
@@ -87,7 +87,7 @@ func TestOutboxDropsOnlySupersededMessagesToGuard(t *testing.T) {
 	}
 	b.send(order{Signal: int(unix.SIGTSTP)})
 	if len(b.queue) != 4 {
-		t.Errorf("%d orders are queued, want 4: %+v", len(b.queue), b.queue)
+		t.Errorf("%d messages are queued, want 4: %+v", len(b.queue), b.queue)
 	}
 	b.send(order{Stop: 1})
 	all := readOrdersUntilStop(t, b, theirs)
@@ -97,12 +97,12 @@ func TestOutboxDropsOnlySupersededMessagesToGuard(t *testing.T) {
 		{Stop: 1},
 	}
 	if got := all[min(fit+1, len(all)):]; !reflect.DeepEqual(got, want) {
-		t.Errorf("the orders after the first %d are %+v, want %+v", fit+1, got, want)
+		t.Errorf("the messages after the first %d are %+v, want %+v", fit+1, got, want)
 	}
 }
 
-// TestOutboxFinishesPartialWrite checks that an order that only partly fits into the socket buffer is completed later.
-func TestOutboxFinishesPartialWrite(t *testing.T) {
+// TestQueueToSupervisorFinishesPartialWrite checks that an order that only partly fits into the socket buffer is completed later.
+func TestQueueToSupervisorFinishesPartialWrite(t *testing.T) {
 	ours, theirs := socketPair(t)
 	conn, err := ours.SyscallConn()
 	if err != nil {
@@ -117,28 +117,28 @@ func TestOutboxFinishesPartialWrite(t *testing.T) {
 	path := make([]byte, 256<<10) // more than the socket holds
 	b.send(order{Start: &startConfig{Path: path}})
 	if !b.hasPending() {
-		t.Fatal("the whole start order fit into the socket buffer, want a partial write")
+		t.Fatal("the whole start message fit into the socket buffer, want a partial write")
 	}
 	b.send(order{Signal: int(unix.SIGINT)})
 	b.send(order{Stop: 1})
 	all := readOrdersUntilStop(t, b, theirs)
 	if len(all) != 3 {
-		t.Fatalf("received %d orders, want 3", len(all))
+		t.Fatalf("received %d messages, want 3", len(all))
 	}
 	if all[0].Start == nil {
-		t.Fatalf("the first order is %+v, want a start order", all[0])
+		t.Fatalf("the first message is %+v, want a start message", all[0])
 	}
 	if got := len(all[0].Start.Path); got != len(path) {
-		t.Errorf("the path of the start order has %d bytes, want %d", got, len(path))
+		t.Errorf("the path in the start message has %d bytes, want %d", got, len(path))
 	}
 	if all[1].Signal != int(unix.SIGINT) {
-		t.Errorf("the second order has signal %d, want %d (SIGINT)", all[1].Signal, unix.SIGINT)
+		t.Errorf("the second message has signal %d, want %d (SIGINT)", all[1].Signal, unix.SIGINT)
 	}
 }
 
-// TestStoppedGuardWithFullSocketIsKilled checks that conch kills a guard that was stopped so long before the lock was
+// TestSuspendedSupervisorWithFullSocketIsKilledOnLockLoss checks that conch kills a guard that was stopped so long before the lock was
 // lost that its unread orders exceed the socket buffer.
-func TestStoppedGuardWithFullSocketIsKilled(t *testing.T) {
+func TestSuspendedSupervisorWithFullSocketIsKilledOnLockLoss(t *testing.T) {
 	ours, _ := socketPair(t)
 	fit := fillOutbox(t, &outbox{socket: ours})
 
@@ -154,7 +154,7 @@ func TestStoppedGuardWithFullSocketIsKilled(t *testing.T) {
 	if err := unix.Kill(guard, unix.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	c.waitUntil("the guard is stopped", func() bool { return processState(guard) == "T" })
+	c.waitUntil("the supervisor process is suspended", func() bool { return processState(guard) == "T" })
 	before := len(c.readFile("asked"))
 	c.waitUntil("conch has queried twice as many deadlines as the socket holds", func() bool {
 		return len(c.readFile("asked")) > before+2*fit
@@ -166,22 +166,22 @@ func TestStoppedGuardWithFullSocketIsKilled(t *testing.T) {
 	c.waitUntilDead(pids...)
 }
 
-// TestSignalDoesNotRestartGuardKillTimer checks that a further signal to conch does not restart the timer that kills an
+// TestSignalDoesNotRestartSupervisorKillTimer checks that a further signal to conch does not restart the timer that kills an
 // unresponsive guard.
-func TestSignalDoesNotRestartGuardKillTimer(t *testing.T) {
+func TestSignalDoesNotRestartSupervisorKillTimer(t *testing.T) {
 	ours, _ := socketPair(t)
 	r := &runner{spec: Spec{Deadline: func() time.Time { return time.Now().Add(-time.Second) }}, orders: outbox{socket: ours}}
 	r.handleLockLost()
 	hang := r.killGuardTimer
 	r.forwardSignal(unix.SIGTERM)
 	if r.killGuardTimer != hang {
-		t.Error("SIGTERM after the lock loss restarted the timer that kills the guard")
+		t.Error("SIGTERM after the lock loss restarted the timer that kills the supervisor process, want the timer unchanged")
 	}
 }
 
-// TestQueuedMessagesEventuallyReachGuard checks that the guard eventually receives orders that did not fit into the socket buffer,
-// even if no deadline updates follow.
-func TestQueuedMessagesEventuallyReachGuard(t *testing.T) {
+// TestStopMessageReachesSupervisorOnceFullSocketDrains checks that the guard eventually receives orders that did not fit into the socket
+// buffer, even if no deadline updates follow.
+func TestStopMessageReachesSupervisorOnceFullSocketDrains(t *testing.T) {
 	ours, theirs := socketPair(t)
 	r := &runner{spec: Spec{KillAfter: waitTimeout}, orders: outbox{socket: ours}}
 	fillOutbox(t, &r.orders)
@@ -195,11 +195,11 @@ func TestQueuedMessagesEventuallyReachGuard(t *testing.T) {
 		case o := <-orders:
 			stop = o.Stop != 0
 		case <-end:
-			t.Fatalf("the stop order did not arrive within %v", waitTimeout)
+			t.Fatalf("the stop message did not reach the supervisor's socket within %v", waitTimeout)
 		}
 	}
 	notices <- guardMessage{Finished: &exitReport{}}
 	if err := <-ended; err != nil || !r.result.Lost {
-		t.Errorf("the loop ended with error %v and result %+v, want no error and Lost", err, r.result)
+		t.Errorf("the loop ended with the error %v and Lost=%t, want no error and Lost=true", err, r.result.Lost)
 	}
 }

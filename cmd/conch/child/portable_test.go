@@ -14,20 +14,20 @@ import (
 )
 
 // The supervisor neither stops nor waits for a process that has left the group, as the documentation warns.
-func TestProcessOutsideTheGroupSurvives(t *testing.T) {
+func TestPortableSupervisorLeavesDetachedProcessRunningOnLockLoss(t *testing.T) {
 	c := startConch(t, `setsid sh -c 'echo $$ >> pids; exec sleep 1000' & wait`)
 	pid := c.waitForPIDs(1)[0]
 	defer func() { _ = unix.Kill(pid, unix.SIGKILL) }()
 	c.loseLock()
 	if _, result := c.waitForExit(); !strings.Contains(result, "lost=true") || !isAlive(pid) {
-		t.Errorf("the result is %q, and the detached process is alive: %t, want lost=true and alive", result, isAlive(pid))
+		t.Errorf("the result is %q and isAlive(detached process) = %t, want lost=true and true", result, isAlive(pid))
 	}
 }
 
 // psOutput has lines in the formats of macOS and FreeBSD, and an invalid line.
 const psOutput = "  501     1   501 Ss   /Applications/My App/bin/my tool\n 77 501 501 T+ sleep\n78 77 501 Z <defunct>\nps: warning\n"
 
-func TestParseProcesses(t *testing.T) {
+func TestParseProcessesReadsPsOutputAndSkipsInvalidLines(t *testing.T) {
 	want := []proc{
 		{pid: 501, parent: 1, group: 501, name: "my tool"},
 		{pid: 77, parent: 501, group: 501, stopped: true, name: "sleep"},
@@ -54,14 +54,14 @@ func FuzzParseProcesses(f *testing.F) {
 }
 
 // An upgrade can replace the binary while conch waits for its lock. The guard must then start from the original path.
-func TestGuardPathSurvivesAnUpgrade(t *testing.T) {
+func TestSupervisorPathIsUnchangedAfterBinaryIsRenamed(t *testing.T) {
 	const pathVariable = "TEST_UPGRADED_BINARY"
 	if path := os.Getenv(pathVariable); path != "" {
 		if err := os.Rename(path, path+".old"); err != nil {
 			t.Fatal(err)
 		}
 		if got, err := guardExecutable(); got != path || err != nil {
-			t.Fatalf("guardExecutable after the rename = %q, %v, want %q and no error", got, err, path)
+			t.Fatalf("guardExecutable after the rename returned %q and the error %v, want %q and no error", got, err, path)
 		}
 		return
 	}

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestExitCodeOfCommand(t *testing.T) {
+func TestExitCodeOfCommandFollowsShellConventions(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name, text string, mode os.FileMode) string {
 		path := filepath.Join(dir, name)
@@ -107,8 +107,8 @@ func TestCommandInheritsArgsEnvAndFiles(t *testing.T) {
 	}
 }
 
-// TestRunsWithLowOpenFileLimit checks that conch works with a low limit on open files.
-func TestRunsWithLowOpenFileLimit(t *testing.T) {
+// TestCommandRunsWithAndInheritsLowOpenFileLimit checks that conch works with a low limit on open files.
+func TestCommandRunsWithAndInheritsLowOpenFileLimit(t *testing.T) {
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -118,7 +118,7 @@ func TestRunsWithLowOpenFileLimit(t *testing.T) {
 	var errs strings.Builder
 	cmd.Stderr = &errs
 	if out, err := cmd.Output(); err != nil || string(out) != "24\n" {
-		t.Errorf("ulimit -n under conch = %q, %v, want 24 and no error; stderr: %s", out, err, errs.String())
+		t.Errorf("ulimit -n under conch printed %q with the error %v, want 24 and no error; stderr: %s", out, err, errs.String())
 	}
 }
 
@@ -148,9 +148,9 @@ func TestSignalsAreForwardedToProcessGroup(t *testing.T) {
 	}
 }
 
-// TestTerminationSignalReachesStoppedCommand checks that a termination signal reaches a command that has stopped itself, and
+// TestTerminationSignalReachesSuspendedCommand checks that a termination signal reaches a command that has stopped itself, and
 // also the command's children.
-func TestTerminationSignalReachesStoppedCommand(t *testing.T) {
+func TestTerminationSignalReachesSuspendedCommand(t *testing.T) {
 	for name, sig := range map[string]unix.Signal{"TERM": unix.SIGTERM, "HUP": unix.SIGHUP} {
 		for _, stop := range []string{"STOP", "TSTP"} {
 			t.Run(name+"/"+stop, func(t *testing.T) {
@@ -180,9 +180,9 @@ func TestSIGTERMGivesExitCode143(t *testing.T) {
 	}
 }
 
-// TestIgnoredSignalStaysIgnored checks that a signal that conch inherits as ignored, as under nohup, is also ignored in
-// the command.
-func TestIgnoredSignalStaysIgnored(t *testing.T) {
+// TestInheritedIgnoredSIGHUPKillsNeitherConchNorCommand checks that a signal that conch inherits as ignored, as under nohup, is also
+// ignored in the command.
+func TestInheritedIgnoredSIGHUPKillsNeitherConchNorCommand(t *testing.T) {
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -328,7 +328,7 @@ func anyProcessIn(dir string) bool {
 	return false
 }
 
-func TestNoOrphanWhenTheGuardIsKilled(t *testing.T) {
+func TestNoOrphanWhenSupervisorIsKilled(t *testing.T) {
 	c := startConch(t, processTreeScript)
 	pids := c.waitForPIDs(4)
 	if err := unix.Kill(c.guardPID(), unix.SIGKILL); err != nil {
@@ -341,7 +341,7 @@ func TestNoOrphanWhenTheGuardIsKilled(t *testing.T) {
 	c.waitUntilDead(pids...)
 }
 
-func TestStoppedGuardIsKilledOnLockLoss(t *testing.T) {
+func TestSuspendedSupervisorIsKilledOnLockLoss(t *testing.T) {
 	c := startConch(t, `echo $$ >> pids; exec sleep 1000`, "CHILD_KILL_AFTER=10ms")
 	pids := c.waitForPIDs(1)
 	if err := unix.Kill(c.guardPID(), unix.SIGSTOP); err != nil {
@@ -354,7 +354,7 @@ func TestStoppedGuardIsKilledOnLockLoss(t *testing.T) {
 	c.waitUntilDead(pids...)
 }
 
-func TestGuardOutlivesSignalsMeantForConch(t *testing.T) {
+func TestSupervisorSurvivesSignalsThatConchForwards(t *testing.T) {
 	c := startConch(t, `trap '' TERM HUP INT QUIT USR1 USR2; echo $$ >> pids; while [ ! -e end ]; do sleep 0.01; done; exit 6`)
 	c.waitForPIDs(1)
 	for _, s := range forwarded() {
@@ -403,7 +403,7 @@ func TestLockLossKillsBackgroundChildren(t *testing.T) {
 	c.waitUntilDead(pids...)
 }
 
-func TestGuardRejectsInvalidArguments(t *testing.T) {
+func TestSupervisorRejectsInvalidArguments(t *testing.T) {
 	for _, args := range [][]string{{}, {"3"}, {"x", "--", "true"}, {"999", "--", "true"}, {"1", "--", "true"}} {
 		if code := Guard(args); code != 64 {
 			t.Errorf("Guard(%q) = %d, want 64", args, code)

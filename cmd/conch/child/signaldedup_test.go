@@ -66,9 +66,9 @@ func TestDuplicateSignalReachesCommandOnce(t *testing.T) {
 	}
 }
 
-// TestSignalToConchAndGuardReachesCommand covers kill $(pidof conch), which signals conch and the guard but not the command. The
+// TestSignalToConchAndSupervisorReachesCommand covers kill $(pidof conch), which signals conch and the guard but not the command. The
 // signal must still reach the command.
-func TestSignalToConchAndGuardReachesCommand(t *testing.T) {
+func TestSignalToConchAndSupervisorReachesCommand(t *testing.T) {
 	for name, script := range map[string]string{
 		"with a child":     `trap 'exit 7' TERM; sleep 1000 & wait`,
 		"without handlers": `exec sleep 1000`,

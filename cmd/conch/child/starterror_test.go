@@ -54,7 +54,7 @@ func TestStartErrorNamesCauseAndRemedy(t *testing.T) {
 		}
 		start, ok := err.(*StartError)
 		if !ok {
-			t.Errorf("starting %q returned %v, want a *StartError", tt.command, err)
+			t.Errorf("starting %q returned the error %v, want a *StartError", tt.command, err)
 			continue
 		}
 		if got := start.ExitCode(); got != tt.code {
@@ -66,8 +66,9 @@ func TestStartErrorNamesCauseAndRemedy(t *testing.T) {
 	}
 }
 
-// TestProcessLimitIsPermanentStartError checks that a fork that fails because of the process limit is not treated as a transient error.
-func TestProcessLimitIsPermanentStartError(t *testing.T) {
+// TestProcessLimitErrorMentionsUlimitAndHasExitCode126 checks that a fork that fails because of the process limit names the limit and has
+// exit code 126.
+func TestProcessLimitErrorMentionsUlimitAndHasExitCode126(t *testing.T) {
 	err := &StartError{Path: "/bin/true", Err: syscall.EAGAIN}
 	if !strings.Contains(err.Error(), "ulimit -u") || err.ExitCode() != 126 {
 		t.Errorf("the error is %q with exit code %d, want a mention of ulimit -u and 126", err, err.ExitCode())
@@ -79,6 +80,6 @@ func TestLookupUsesSystemDirectoriesWithoutPath(t *testing.T) {
 	t.Setenv("PATH", "") // This restores the variable when the test ends.
 	os.Unsetenv("PATH")
 	if path, err := Lookup("true"); err != nil || filepath.Base(path) != "true" {
-		t.Errorf("Lookup(true) without PATH = %q, %v, want a path that ends in true and no error", path, err)
+		t.Errorf("Lookup(\"true\") without PATH returned %q and the error %v, want a path that ends in /true and no error", path, err)
 	}
 }

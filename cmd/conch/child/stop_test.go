@@ -19,9 +19,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-// TestCommandIsKilledBeforeNextHolderStarts checks that SIGKILL is sent before KillAfter has elapsed if the cell would grant the
-// lock to the next holder earlier.
-func TestCommandIsKilledBeforeNextHolderStarts(t *testing.T) {
+// TestSIGKILLAfterLockLossComesEarlyIfGracePeriodIsShort checks that SIGKILL is sent before KillAfter has elapsed if the cell would grant
+// the lock to the next holder earlier.
+func TestSIGKILLAfterLockLossComesEarlyIfGracePeriodIsShort(t *testing.T) {
 	c := startConch(t, `trap '' TERM; echo $$ >> pids; while :; do sleep 0.01; done`, "CHILD_GRACE=50ms")
 	pids := c.waitForPIDs(1)
 	c.loseLock()
@@ -31,9 +31,9 @@ func TestCommandIsKilledBeforeNextHolderStarts(t *testing.T) {
 	c.waitUntilDead(pids...)
 }
 
-// TestKillTimeCountsFromDeadlineAfterPause checks that the time for SIGKILL counts from the deadline. A guard that was paused
-// beyond that time must not give the command another full KillAfter.
-func TestKillTimeCountsFromDeadlineAfterPause(t *testing.T) {
+// TestSupervisorResumedAfterDeadlineKillsCommandWithoutNewDelay checks that the time for SIGKILL counts from the deadline. A guard that was
+// paused beyond that time must not give the command another full KillAfter.
+func TestSupervisorResumedAfterDeadlineKillsCommandWithoutNewDelay(t *testing.T) {
 	c := startConch(t, `trap '' TERM; echo $$ >> pids; while :; do sleep 0.01; done`, "CHILD_ROLLING=2s", "CHILD_GRACE=50ms")
 	pids := c.waitForPIDs(1)
 	guard := c.guardPID()
@@ -43,7 +43,7 @@ func TestKillTimeCountsFromDeadlineAfterPause(t *testing.T) {
 	}
 	time.Sleep(2100 * time.Millisecond) // The deadline has to pass, and there is no event to wait for.
 	if !isAlive(pids[0]) {
-		t.Fatal("the command exited while conch and its guard were stopped")
+		t.Fatal("the command exited while conch and its supervisor process were suspended, want it still running")
 	}
 	if err := unix.Kill(guard, unix.SIGCONT); err != nil {
 		t.Fatal(err)
@@ -84,7 +84,7 @@ func TestLockLossOrSignalEndsWaitForBackgroundChildren(t *testing.T) {
 
 	c = startConch(t, daemon, "CHILD_LEFTOVERS=wait")
 	pids = c.waitForPIDs(1)
-	c.waitUntil("the leftover process is the guard's only child", func() bool {
+	c.waitUntil("the leftover process is the supervisor's only child", func() bool {
 		return !slices.ContainsFunc(processesByParent()[c.guardPID()], func(p proc) bool { return p.pid != pids[0] })
 	})
 	c.sendSignal(unix.SIGTERM)
@@ -151,7 +151,7 @@ func TestConchDiesOnlyFromForwardedSignal(t *testing.T) {
 				t.Errorf("the exit code is %d, want %d", code, tt.code)
 			}
 			if died := status.Signaled(); died != (tt.death != 0) {
-				t.Errorf("conch died from a signal: %t, want %t", died, tt.death != 0)
+				t.Errorf("conch's wait status has Signaled() = %t, want %t", died, tt.death != 0)
 			}
 			if status.CoreDump() {
 				t.Error("conch dumped core, want no core dump")
@@ -241,7 +241,7 @@ func TestUnkillableProcessIsReportedOnLockLoss(t *testing.T) {
 			})
 			time.Sleep(500 * time.Millisecond) // long enough for SIGKILL to be sent and for the guard to be killed
 			if !isAlive(pid) || !isAlive(c.cmd.Process.Pid) {
-				t.Errorf("the unstoppable process is alive: %t, conch is alive: %t, want both alive",
+				t.Errorf("isAlive(root's process) = %t and isAlive(conch) = %t, want true for both",
 					isAlive(pid), isAlive(c.cmd.Process.Pid))
 			}
 			if err := unix.Kill(pid, unix.SIGKILL); err != nil {
@@ -249,14 +249,15 @@ func TestUnkillableProcessIsReportedOnLockLoss(t *testing.T) {
 			}
 			_, result := c.waitForExit()
 			if !strings.Contains(result, "lost=true") || strings.Count(c.readFile("stderr"), "unstoppable") != 2 {
-				t.Errorf("the result is %q, want lost=true and 2 \"unstoppable\" reports in stderr:\n%s", result, c.readFile("stderr"))
+				t.Errorf("the result is %q with %d \"unstoppable\" reports, want lost=true and 2 reports; stderr:\n%s",
+					result, strings.Count(c.readFile("stderr"), "unstoppable"), c.readFile("stderr"))
 			}
 		})
 	}
 }
 
-// TestCommandIsReportedEvenIfProcfsHidesIt checks that the command is reported even if /proc hides other users' processes.
-func TestCommandIsReportedEvenIfProcfsHidesIt(t *testing.T) {
+// TestUnkillableCommandIsReportedEvenIfProcfsHidesIt checks that the command is reported even if /proc hides other users' processes.
+func TestUnkillableCommandIsReportedEvenIfProcfsHidesIt(t *testing.T) {
 	dir := rootProgram(t)
 	if out, err := exec.Command("unshare", "-m", "mount", "-t", "proc", "-o", "hidepid=2", "proc", "/proc").CombinedOutput(); err != nil {
 		t.Skipf("/proc cannot be mounted here: %v: %s", err, out)
@@ -294,8 +295,9 @@ func TestCommandIsReportedEvenIfProcfsHidesIt(t *testing.T) {
 	}
 }
 
-// TestReportsProcessStartedByDaemon checks that a process that a daemon runs on behalf of the command is reported and waited for.
-func TestReportsProcessStartedByDaemon(t *testing.T) {
+// TestProcessStartedByDaemonIsReportedAndAwaitedOnLockLoss checks that a process that a daemon runs on behalf of the command is reported
+// and waited for.
+func TestProcessStartedByDaemonIsReportedAndAwaitedOnLockLoss(t *testing.T) {
 	requireNative(t, "cannot read the environment of other processes")
 	mark := itoa(os.Getpid()) + "-" + t.Name()
 	c := startConch(t, `echo $$ >> pids; exec sleep 1000`, "CHILD_MARK="+mark)
@@ -318,9 +320,9 @@ func TestReportsProcessStartedByDaemon(t *testing.T) {
 	c.waitForExit()
 }
 
-// TestWarningsRepeatAtGrowingIntervals checks that the warning about a process is repeated at growing intervals, and that a new
-// process is reported immediately.
-func TestWarningsRepeatAtGrowingIntervals(t *testing.T) {
+// TestUnkillableCommandWarningsRepeatAtGrowingIntervals checks that the warning about a process is repeated at growing intervals, and that
+// a new process is reported immediately.
+func TestUnkillableCommandWarningsRepeatAtGrowingIntervals(t *testing.T) {
 	one, other := Process{PID: 1}, Process{PID: 2}
 	w := warningThrottle{}
 	if w.shouldWarn(nil) {
@@ -371,7 +373,7 @@ func TestConchWithoutCommandDetectsParentExit(t *testing.T) {
 			if strings.Contains(tt.script, "go") {
 				time.Sleep(parentPollInterval + 100*time.Millisecond) // During this time conch polls, and finds its parent alive.
 				if said := c.readFile("heard"); said != "" {
-					t.Errorf("conch stopped waiting with %q while its parent was still running", said)
+					t.Errorf("conch received %q while its parent was still running, want it to keep waiting", said)
 				}
 				c.createFile("go")
 			}

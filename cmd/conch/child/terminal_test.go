@@ -103,9 +103,9 @@ func (s *terminalProcess) typeKeys(keys string) {
 	}
 }
 
-// TestCommandGetsTerminalAtStartup checks that conch gives the terminal to the command at startup if conch is alone in its process
-// group.
-func TestCommandGetsTerminalAtStartup(t *testing.T) {
+// TestCommandReadsFromTerminalWhenConchIsSessionLeader checks that conch gives the terminal to the command at startup if conch is alone in
+// its process group.
+func TestCommandReadsFromTerminalWhenConchIsSessionLeader(t *testing.T) {
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -128,9 +128,9 @@ func TestCtrlCReachesTheCommand(t *testing.T) {
 	s.waitForText("result: code=130")
 }
 
-// TestCommandInScriptGetsTerminalOnFirstUse covers a script, whose shell shares conch's process group. The command gets the
+// TestCommandAndThenCallingScriptCanReadFromTerminal covers a script, whose shell shares conch's process group. The command gets the
 // terminal when it first uses it, and the shell gets the terminal back afterwards.
-func TestCommandInScriptGetsTerminalOnFirstUse(t *testing.T) {
+func TestCommandAndThenCallingScriptCanReadFromTerminal(t *testing.T) {
 	s := startOnTerminal(t, "/bin/sh", "-c", `"$CONCH" sh -c 'echo ready; read x; echo "got <$x>"'; read y; echo "then <$y>"`)
 	s.waitForText("ready")
 	s.typeKeys("one\n")

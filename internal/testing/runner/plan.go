@@ -68,7 +68,7 @@ func ciSteps() []step {
 		goTest("race-sdk", "", []string{"sdk"}, "-race", "-skip=OptionPairs|TestBurst|TestManyClientsSpread"),
 		goTest("race-raftnode", "", []string{"raftnode"}, "-race", "-short", "-skip=WhenAnyDiskOperationFails"),
 		goTest("portable-supervisor", "", []string{"cmd/conch/child"}, portableSupervisor,
-			"-run=TestExitCodeOf|KillTimer|TestLockLoss|AtDeadline|TestNoOrphan|TestBackgroundChildren|ConchAndGuard|TestCtrl|Terminal|Process"),
+			"-run=TestExitCodeOf|KillTimer|TestLockLoss|AtDeadline|TestNoOrphan|TestBackgroundChildren|ConchAndSupervisor|TestCtrl|Terminal|Process"),
 		goTest("gocron", "sdk/gocron", []string{"./..."}),
 		goTest("race-wal", "", []string{"raftnode/wal"}, "-race", "-short", "-run=Preallocation|TestOpenChecksLock|TestOpenLogIsLocked"),
 		{name: "lint-other", command: makeTargets("lint-other", "page-types")},
