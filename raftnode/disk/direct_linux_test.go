@@ -42,7 +42,7 @@ func TestDirectIOAndFallbackStoreSameBytes(t *testing.T) {
 				must(t, probe.Close())
 			}
 			if f.direct.disabled != (err != nil) {
-				t.Errorf("direct writes are disabled: %t, want %t, because opening with O_DIRECT returned %v",
+				t.Errorf("direct.disabled = %t, want %t, because opening with O_DIRECT returned the error %v",
 					f.direct.disabled, err != nil, err)
 			}
 			if name == "renamed, then used" {
@@ -52,7 +52,7 @@ func TestDirectIOAndFallbackStoreSameBytes(t *testing.T) {
 			must(t, WriteSync(f, []byte(second), int64(len(first))))
 			off, want := f.direct.disabled, err != nil || strings.Contains("cannot be opened, renamed, then used", name)
 			if off != want && name != "odd memory" {
-				t.Errorf("after the second write, direct writes are disabled: %t, want %t", off, want)
+				t.Errorf("after the second write, direct.disabled = %t, want %t", off, want)
 			}
 			expect(t, f, first+second+strings.Repeat("\x00", 3*BlockBytes-len(first)-len(second)))
 		})

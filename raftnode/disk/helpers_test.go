@@ -17,7 +17,7 @@ func write(t testing.TB, f File, s string, off int64) {
 	t.Helper()
 	n, err := f.WriteAt([]byte(s), off)
 	if err != nil || n != len(s) {
-		t.Fatalf("WriteAt = %d, %v, want %d bytes and no error", n, err, len(s))
+		t.Fatalf("WriteAt wrote %d bytes with the error %v, want %d bytes and no error", n, err, len(s))
 	}
 }
 

@@ -47,9 +47,9 @@ func TestFilesCreatedByRootGetDirectoryOwner(t *testing.T) {
 	}
 }
 
-// TestFilesGetOwnerOfNearestDirectory checks that a data directory can be inside a directory of a third user, such as a home directory or a
-// mount point.
-func TestFilesGetOwnerOfNearestDirectory(t *testing.T) {
+// TestFilesCreatedByRootGetOwnerOfDataDirectoryNotOfItsParent checks that a data directory can be inside a directory of a third user, such
+// as a home directory or a mount point.
+func TestFilesCreatedByRootGetOwnerOfDataDirectoryNotOfItsParent(t *testing.T) {
 	testenv.RequireRoot(t, "it creates files for other users")
 	const ann, conch = 65531, 65532
 	for _, owner := range []int{conch, 0} {
@@ -130,6 +130,6 @@ func TestRootDoesNotFollowLinksOutOfDirectory(t *testing.T) {
 		t.Errorf("the file outside the directory contains %q and belongs to user %d, want \"root's\" and user 0", b, uid)
 	}
 	if names, err := os.ReadDir(outside); err != nil || len(names) != 1 {
-		t.Errorf("ReadDir of the outside directory = %v, %v, want only the original file", names, err)
+		t.Errorf("ReadDir of the outside directory returned %v and the error %v, want only the original file and no error", names, err)
 	}
 }

@@ -12,8 +12,9 @@ import (
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-// TestTimedReportsOnlySyncs checks that every sync, and no other operation, is reported with its file and duration.
-func TestTimedReportsOnlySyncs(t *testing.T) {
+// TestTimedReportsDurationOfSyncsAndNoOtherOperation checks that every sync, and no other operation, is reported with its file and
+// duration.
+func TestTimedReportsDurationOfSyncsAndNoOtherOperation(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		mem := memdisk.New()
 		mem.SetHook(func(op memdisk.Op) error {
