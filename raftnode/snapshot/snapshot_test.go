@@ -136,7 +136,7 @@ func TestEveryCorruptionIsDetected(t *testing.T) {
 		err := verify(m, path)
 		var corrupt *CorruptError
 		if !errors.As(err, &corrupt) {
-			t.Fatalf("%s: reading the damaged snapshot returned %v, want a CorruptError", what, err)
+			t.Fatalf("%s: reading the damaged snapshot returned the error %v, want a CorruptError", what, err)
 		}
 		if corrupt.File != path {
 			t.Fatalf("%s: the error names the file %q, want %q", what, corrupt.File, path)
@@ -181,7 +181,7 @@ func TestSwappedBlocksAreDetected(t *testing.T) {
 	r, err := Open(m, path)
 	must(t, err)
 	if n, err := r.Read(make([]byte, 100)); n != 0 || !strings.Contains(fmt.Sprint(err), "checksum mismatch in block 0") {
-		t.Fatalf("Read of a swapped block = %d, %v, want 0 bytes and \"checksum mismatch in block 0\"", n, err)
+		t.Fatalf("Read of a swapped block returned %d bytes and the error %v, want 0 bytes and \"checksum mismatch in block 0\"", n, err)
 	}
 }
 
@@ -239,7 +239,7 @@ func TestCrashAtAnyDiskOperationLeavesOnlyCompleteSnapshots(t *testing.T) {
 	}
 }
 
-func TestFailedSnapshotLeavesNoFile(t *testing.T) {
+func TestSnapshotAbortedOrFailedBeforeRenameLeavesNoFile(t *testing.T) {
 	for _, kind := range []memdisk.OpKind{memdisk.OpCreate, memdisk.OpWrite, memdisk.OpSync, memdisk.OpRename, memdisk.OpSyncDir} {
 		m := newDir(t)
 		m.Inject(memdisk.Fault{Kind: kind, Err: syscall.ENOSPC, Short: 10})
@@ -253,7 +253,7 @@ func TestFailedSnapshotLeavesNoFile(t *testing.T) {
 			}
 		}
 		if !errors.Is(err, syscall.ENOSPC) {
-			t.Fatalf("writing a snapshot with a failing %v returned %v, want %v", kind, err, syscall.ENOSPC)
+			t.Fatalf("writing a snapshot with a failing %v returned the error %v, want %v", kind, err, syscall.ENOSPC)
 		}
 		if infos, _ := List(m, testDir); len(infos) > 0 && kind != memdisk.OpSyncDir {
 			t.Fatalf("a failed %v left the snapshots %v, want none", kind, infos)
