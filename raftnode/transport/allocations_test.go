@@ -49,7 +49,8 @@ func TestCostOfSendingAndReceivingMessagesInAllocations(t *testing.T) {
 		var back frame
 		cost.AtMost(t, "allocations of "+m.what+" that arrives", testing.AllocsPerRun(100, func() {
 			if err := c.decode(b, &back); err != nil || len(back.msg.GetEntries()) != len(m.msg.GetEntries()) {
-				t.Fatalf("decode returned %d entries, %v, want %d and no error", len(back.msg.GetEntries()), err, len(m.msg.GetEntries()))
+				t.Fatalf("decode returned %d entries and the error %v, want %d and no error",
+					len(back.msg.GetEntries()), err, len(m.msg.GetEntries()))
 			}
 		}), m.most)
 	}

@@ -14,9 +14,9 @@ import (
 	"storj.io/drpc/drpcmanager"
 )
 
-// TestAskWorksWithoutBeingAPeer checks that a node responds to a request from a node that is not its peer, and learns the sender's node ID
-// and directory ID.
-func TestAskWorksWithoutBeingAPeer(t *testing.T) {
+// TestNodeRespondsToAskFromNodeThatIsNotItsPeer checks that a node responds to a request from a node that is not its peer, and learns the
+// sender's node ID and directory ID.
+func TestNodeRespondsToAskFromNodeThatIsNotItsPeer(t *testing.T) {
 	checkLeaks(t)
 	b := startNode(t, 2, nil)
 	b.SetPeers(map[raftnode.NodeID][]string{3: {"127.0.0.1:1"}})
@@ -36,7 +36,7 @@ func TestAskWorksWithoutBeingAPeer(t *testing.T) {
 	for range 50 { // This exceeds the limit of concurrent handshakes.
 		got, err := a.Ask(t.Context(), 9, to, []byte("how?"))
 		if err != nil || string(got) != "9 0000000000000001 77 how?" {
-			t.Fatalf("Ask = %q, %v, want \"9 0000000000000001 77 how?\" and no error", got, err)
+			t.Fatalf("Ask returned %q and the error %v, want \"9 0000000000000001 77 how?\" and no error", got, err)
 		}
 	}
 	var refused *RefusedError

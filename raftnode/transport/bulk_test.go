@@ -114,7 +114,7 @@ func TestLargeMessagesDelayOnlyMessagesOfSameGroupAndType(t *testing.T) {
 
 		a.Send(1, heartbeatMessage(1, 2, 5))
 		if got := receiveOrFail(t, b.got, "the heartbeat"); got.msg.GetCommit() != 5 {
-			t.Fatalf("got a message with the commit index %d, want the heartbeat", got.msg.GetCommit())
+			t.Fatalf("got a message with the commit index %d, want the heartbeat with the commit index 5", got.msg.GetCommit())
 		}
 		a.Send(2, appendMessage(1, 2, 9, []byte("another group")))
 		if got := receiveOrFail(t, b.got, "the append of another group"); got.group != 2 {
@@ -122,7 +122,7 @@ func TestLargeMessagesDelayOnlyMessagesOfSameGroupAndType(t *testing.T) {
 		}
 		a.SendPayload(1, 2, []byte("K"))
 		if got := receiveOrFail(t, b.got, "the payload of another type"); string(got.payload) != "K" {
-			t.Fatalf("got a payload of %d bytes, want the payload of another type", len(got.payload))
+			t.Fatalf("got a payload of %d bytes, want the 1-byte payload \"K\"", len(got.payload))
 		}
 		if s, _ := a.statsOf(2); s.QueuedMessages < 2 {
 			t.Errorf("the statistics show %d queued messages, want at least the 2 that wait behind the large ones", s.QueuedMessages)
@@ -170,7 +170,7 @@ func TestLostBulkConnectionIsReplaced(t *testing.T) {
 					t.Errorf("got a message of group %v, want the append of group 7", got.group)
 				}
 				if dials := faults.dials.Load(); dials < 3 {
-					t.Errorf("the node dialed %d times, want the main connection and two bulk connections", dials)
+					t.Errorf("the node dialed %d times, want at least 3: the main connection and two bulk connections", dials)
 				}
 				if n := len(a.lost) + len(b.lost); n != 0 {
 					t.Errorf("PeerLost was called %d times, want no call", n)
@@ -196,7 +196,7 @@ func TestBulkConnectionLostWhileIdleIsReplaced(t *testing.T) {
 		})
 		a.SendPayload(1, 2, largeEntry)
 		if got := receiveOrFail(t, b.got, "the large payload"); !bytes.Equal(got.payload, largeEntry) {
-			t.Errorf("got a payload of %d other bytes, want the large payload", len(got.payload))
+			t.Errorf("the %d bytes that arrived differ from the %d bytes that were sent", len(got.payload), len(largeEntry))
 		}
 	})
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/rs/zerolog"
 )
 
-func TestReconnectsAfterRestart(t *testing.T) {
+func TestTransportReconnectsAfterPeerRestarts(t *testing.T) {
 	checkLeaks(t)
 	a, b := startConnectedPair(t, nil)
 	for restart := range uint64(3) {
@@ -70,7 +70,7 @@ func runNodeUntilKilled(address string) {
 	_, _ = io.Copy(io.Discard, os.Stdin) // returns when the test process exits without killing this process
 }
 
-func TestKilledProcessIsReportedAtOnce(t *testing.T) {
+func TestKilledPeerProcessIsReportedAsLostPromptly(t *testing.T) {
 	a := startNode(t, 1, nil)
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), "TRANSPORT_TEST_VICTIM_OF="+a.addr)
@@ -209,7 +209,7 @@ func TestBrokenConnectionInEitherDirectionReportsPeerLost(t *testing.T) {
 	}
 }
 
-func TestSilentPeerIsNotReportedAsLost(t *testing.T) {
+func TestUnresponsivePeerIsNotReportedAsLostUntilItRefusesConnections(t *testing.T) {
 	a, b := startNode(t, 1, func(c *Config) {
 		c.WriteTimeout = 100 * time.Millisecond
 		c.HandshakeTimeout = 100 * time.Millisecond
@@ -238,7 +238,7 @@ func TestSilentPeerIsNotReportedAsLost(t *testing.T) {
 	receiveOrFail(t, a.lost, "the PeerLost call")
 }
 
-func TestRemovedPeerIsCutOff(t *testing.T) {
+func TestRemovedPeerIsDisconnectedAndCannotReconnect(t *testing.T) {
 	a, b := startConnectedPair(t, nil)
 	a.SetPeers(map[raftnode.NodeID][]string{3: {"127.0.0.1:1"}})
 	expect := "node 0000000000000002 is not a member, according to node 0000000000000001"
@@ -304,7 +304,7 @@ func TestCloseUnderLoadStopsAllGoroutines(t *testing.T) {
 	close(b.got)
 }
 
-func TestConfigIsChecked(t *testing.T) {
+func TestNewReportsEveryInvalidSettingAndClosesListener(t *testing.T) {
 	l := listenTCP(t, "127.0.0.1:0")
 	_, err := New(Config{Listener: l, MaxMessageBytes: 9 << 20, SilenceTimeout: 1, RetryMin: time.Second, MaxSnapshots: -1},
 		raftnode.Identity{}, nil)
@@ -312,7 +312,7 @@ func TestConfigIsChecked(t *testing.T) {
 		"MaxMessageBytes is 9437184", "SilenceTimeout is 1ns", "RetryMax", "MaxSnapshots is -1", "node id", "receiver",
 	} {
 		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("error %v does not mention %q", err, want)
+			t.Errorf("New with an invalid configuration returned the error %v, want it to contain %q", err, want)
 		}
 	}
 	if _, err := l.Accept(); !isClosed(err) {

@@ -90,7 +90,7 @@ func handshakeWith(t *testing.T, to *node, rpc string, data []byte) error {
 	return l.receive(&f)
 }
 
-func TestHelloIsChecked(t *testing.T) {
+func TestHandshakeRejectsWrongVersionMalformedHelloAndUnknownMethod(t *testing.T) {
 	b := startNode(t, 2, nil)
 	good := hello{version: protocolVersion, cluster: testCluster, from: 1, to: 2}
 	if err := handshakeWith(t, b, rpcMessages, good.encode()); err != nil {
@@ -119,9 +119,9 @@ func TestHelloIsChecked(t *testing.T) {
 	}
 }
 
-// TestMessagesBeforeWelcomeAreRejected checks that a peer that sends more messages before it has received the welcome is rejected, and does
-// not block other handshakes.
-func TestMessagesBeforeWelcomeAreRejected(t *testing.T) {
+// TestMessagesSentBeforeHandshakeResponseAreRejected checks that a peer that sends more messages before it has received the welcome is
+// rejected, and does not block other handshakes.
+func TestMessagesSentBeforeHandshakeResponseAreRejected(t *testing.T) {
 	checkLeaks(t)
 	b := startNode(t, 2, func(c *Config) { c.HandshakeTimeout = 5 * time.Second })
 	raw, err := net.Dial("tcp", b.addr)
@@ -152,7 +152,7 @@ func TestMessagesBeforeWelcomeAreRejected(t *testing.T) {
 		}
 	}
 	if asRejection(2, err) == nil || asRejection(2, err).Refusal != RefusedMessage {
-		t.Errorf("the handshake ended with %v, want rejection code %d", err, RefusedMessage)
+		t.Errorf("the handshake ended with the error %v, want rejection code %d", err, RefusedMessage)
 	}
 	if err := handshakeWith(t, b, rpcMessages, data[1:]); err != nil {
 		t.Errorf("a valid hello on a later connection was rejected: %v", err)
@@ -208,7 +208,7 @@ func TestConnectionsWithRandomBytesAreClosedWithoutAffectingPeer(t *testing.T) {
 	for _, c := range open { // The node closes these connections.
 		_ = c.SetReadDeadline(time.Now().Add(waitTimeout))
 		if _, err := io.Copy(io.Discard, c); errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Fatal("a connection of random bytes was kept open")
+			t.Fatalf("a connection that sent random bytes is still open after %v, want the node to close it", waitTimeout)
 		}
 		_ = c.Close()
 	}
@@ -222,7 +222,7 @@ func TestConnectionsWithRandomBytesAreClosedWithoutAffectingPeer(t *testing.T) {
 	}
 }
 
-func TestSilentConnectionsAreBoundedAndEnded(t *testing.T) {
+func TestConnectionsWithoutHandshakeAreLimitedAndTimeOut(t *testing.T) {
 	b := startNode(t, 2, func(c *Config) {
 		c.HandshakeTimeout = 2 * time.Second
 		c.MaxHandshakes = 4
@@ -242,7 +242,7 @@ func TestSilentConnectionsAreBoundedAndEnded(t *testing.T) {
 	for _, c := range conns {
 		_ = c.SetReadDeadline(time.Now().Add(waitTimeout))
 		if _, err := c.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Fatalf("Read on a silent connection = %v, want the node to have closed it", err)
+			t.Fatalf("Read on an idle connection returned the error %v, want the error of a connection that the node has closed", err)
 		}
 	}
 	// The node accepts handshakes again.
@@ -251,8 +251,8 @@ func TestSilentConnectionsAreBoundedAndEnded(t *testing.T) {
 	}
 }
 
-// TestSilentConnectionsDoNotBlockPeers checks that a peer can connect while silent connections occupy all handshake slots.
-func TestSilentConnectionsDoNotBlockPeers(t *testing.T) {
+// TestConnectionsWithoutHandshakeAreEvictedToAdmitPeer checks that a peer can connect while silent connections occupy all handshake slots.
+func TestConnectionsWithoutHandshakeAreEvictedToAdmitPeer(t *testing.T) {
 	b := startNode(t, 2, func(c *Config) {
 		c.HandshakeTimeout = time.Hour
 		c.MaxHandshakes, c.MaxConnections = 4, 6
@@ -275,16 +275,16 @@ func TestSilentConnectionsDoNotBlockPeers(t *testing.T) {
 	// The oldest silent connections were closed to admit the peer.
 	_ = conns[0].SetReadDeadline(time.Now().Add(waitTimeout))
 	if _, err := conns[0].Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("Read on the oldest silent connection = %v, want the node to have closed it", err)
+		t.Errorf("Read on the oldest idle connection returned the error %v, want the error of a connection that the node has closed", err)
 	}
 	if s := b.Stats(); s.Limited < 16 || s.Connections > 6 {
-		t.Errorf("%d connections were limited and %d are open, want at least 16 and at most 6", s.Limited, s.Connections)
+		t.Errorf("%d connections were closed by a limit and %d are open, want at least 16 and at most 6", s.Limited, s.Connections)
 	}
 }
 
-// TestNodeWithChangedDataDirectoryIDIsExpelled covers the data directory ID that each node sends in its handshake. If the peer does not
-// admit that ID, the node must learn that it is expelled, and none of its messages may be delivered.
-func TestNodeWithChangedDataDirectoryIDIsExpelled(t *testing.T) {
+// TestNodeWithChangedDataDirectoryIDIsToldThatPeerRejectsIt covers the data directory ID that each node sends in its handshake. If the peer
+// does not admit that ID, the node must learn that it is expelled, and none of its messages may be delivered.
+func TestNodeWithChangedDataDirectoryIDIsToldThatPeerRejectsIt(t *testing.T) {
 	a, b := startNode(t, 1, nil), startNode(t, 2, nil)
 	var asked atomic.Uint64
 	b.recorder.mu.Lock()
@@ -299,7 +299,7 @@ func TestNodeWithChangedDataDirectoryIDIsExpelled(t *testing.T) {
 	err := receiveOrFail(t, a.expelled, "the Expelled call")
 	var refused *RefusedError
 	if !errors.As(err, &refused) {
-		t.Errorf("the node was expelled with %v, want a RefusedError", err)
+		t.Errorf("the node was expelled with the error %v, want a RefusedError", err)
 	} else if refused.Refusal != RefusedDirectory || refused.Peer != 2 {
 		t.Errorf("the node was expelled with code %d by node %v, want code %d by node 2", refused.Refusal, refused.Peer, RefusedDirectory)
 	}
@@ -312,12 +312,13 @@ func TestNodeWithChangedDataDirectoryIDIsExpelled(t *testing.T) {
 	}
 }
 
-// TestRemovedNodeIsExpelled checks that a removed node learns of its removal, even if the other nodes know no address for it.
-func TestRemovedNodeIsExpelled(t *testing.T) {
+// TestRemovedNodeLearnsOfItsRemovalWhenItConnects checks that a removed node learns of its removal, even if the other nodes know no address
+// for it.
+func TestRemovedNodeLearnsOfItsRemovalWhenItConnects(t *testing.T) {
 	a, b := startNode(t, removedNode, nil), startNode(t, 2, nil)
 	b.SetPeers(map[raftnode.NodeID][]string{3: {"127.0.0.1:1"}})
 	a.SetPeers(map[raftnode.NodeID][]string{2: {b.addr}})
 	if err := receiveOrFail(t, a.expelled, "the Expelled call"); !errors.Is(err, raftnode.ErrRemoved) {
-		t.Errorf("the node was expelled with %v, want %v", err, raftnode.ErrRemoved)
+		t.Errorf("the node was expelled with the error %v, want %v", err, raftnode.ErrRemoved)
 	}
 }

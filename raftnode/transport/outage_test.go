@@ -11,8 +11,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
-// TestOnlyLongOutageLogsWarning checks that a restarting peer causes no warning, and a peer that stays away causes one.
-func TestOnlyLongOutageLogsWarning(t *testing.T) {
+// TestOnlyLongPeerOutageLogsWarning checks that a restarting peer causes no warning, and a peer that stays away causes one.
+func TestOnlyLongPeerOutageLogsWarning(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		p, current := &peer{log: zerolog.New(&log)}, &outage{}

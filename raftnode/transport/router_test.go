@@ -92,8 +92,9 @@ func (h *routerHarness) settle(connections ...*modelConnection) {
 	}
 }
 
-// TestRouterKeepsEveryFlowInOrder also checks that nothing is lost, and that every flow returns to the main connection.
-func TestRouterKeepsEveryFlowInOrder(t *testing.T) {
+// TestRouterKeepsOrderPerGroupAndTypeAcrossTwoConnections also checks that nothing is lost, and that every flow returns to the main
+// connection.
+func TestRouterKeepsOrderPerGroupAndTypeAcrossTwoConnections(t *testing.T) {
 	flows := rapid.SampledFrom([]flowID{{1, LaneBulk, 0}, {2, LaneBulk, 0}, {1, LaneApp, 1}, {1, LaneApp, 2}})
 	sizes := rapid.SampledFrom([]int{100, smallMessageBytes, smallMessageBytes + 1, 30 << 10, mainWindowBytes, 100 << 10})
 	rapid.Check(t, func(t *rapid.T) {
@@ -116,7 +117,7 @@ func TestRouterKeepsEveryFlowInOrder(t *testing.T) {
 			}
 		}
 		if n := len(h.router.diverted); n != 0 {
-			t.Errorf("%d flows are still diverted, want none", n)
+			t.Errorf("%d flows still use the bulk connection, want none", n)
 		}
 		if messages, bytes := h.router.size(); messages != 0 || bytes != 0 {
 			t.Errorf("%d messages of %d bytes are still queued, want none", messages, bytes)
@@ -124,9 +125,9 @@ func TestRouterKeepsEveryFlowInOrder(t *testing.T) {
 	})
 }
 
-// TestBusyFlowReturnsToTheMainConnection keeps a message of a group unconfirmed at all times. After its large entry, the group must
-// still leave the bulk connection, where another group's large entry would delay it.
-func TestBusyFlowReturnsToTheMainConnection(t *testing.T) {
+// TestBusyGroupReturnsToMainConnectionAfterLargeMessage keeps a message of a group unconfirmed at all times. After its large entry, the
+// group must still leave the bulk connection, where another group's large entry would delay it.
+func TestBusyGroupReturnsToMainConnectionAfterLargeMessage(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := newRouterHarness(t)
 		busy, other := flowID{group: 1, lane: LaneBulk}, flowID{group: 2, lane: LaneBulk}
@@ -154,13 +155,13 @@ func TestRouterSendsRepeatedLargeAppendOnceUntilConfirmed(t *testing.T) {
 		}
 		frames := r.bulk.take(r.bulk.take(nil))
 		if len(frames) != 2 {
-			t.Fatalf("round %d: the bulk connection got %d frames, want the append and its marker", round, len(frames))
+			t.Fatalf("round %d: the bulk connection got %d frames, want 2: the append and the ping that confirms it", round, len(frames))
 		}
 		r.confirm(frames[1].data) // The follower may have dropped the append, so the next copy must be sent.
 	}
 }
 
-func TestRouterIgnoresConfirmationsOfUnknownMarkers(t *testing.T) {
+func TestRouterIgnoresPongsThatMatchNoPing(t *testing.T) {
 	r := newRouter(new(Config{}.withDefaults()))
 	r.put(frame{kind: kindRaft, group: raftnode.GroupID(1), msg: appendMessage(1, 2, 7, nil), queueBytes: 1 << 20})
 	for _, marker := range [][]byte{
@@ -170,7 +171,7 @@ func TestRouterIgnoresConfirmationsOfUnknownMarkers(t *testing.T) {
 	} {
 		r.confirm(marker)
 		if len(r.diverted) != 1 {
-			t.Fatalf("the marker %x ended the diversion of a flow, want no effect", marker)
+			t.Fatalf("after confirming the unknown marker %x, %d flows use the bulk connection, want still 1", marker, len(r.diverted))
 		}
 	}
 }

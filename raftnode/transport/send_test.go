@@ -116,7 +116,7 @@ func TestOversizedMessagesAreDropped(t *testing.T) {
 		t.Errorf("%d messages were dropped as too large, want 3", s.DroppedTooLarge)
 	}
 	if !s.Connected || s.Connects != 1 {
-		t.Errorf("the node is connected: %v, after %d connects, want the first connection to stay open", s.Connected, s.Connects)
+		t.Errorf("the statistics show Connected=%t and Connects=%d, want true and 1", s.Connected, s.Connects)
 	}
 	// A payload of the maximum size arrives, on the same connection.
 	payload := bytes.Repeat([]byte("conch"), max)[:max-2]
@@ -142,7 +142,7 @@ func TestFullQueueDropsMessagesAndReportsIt(t *testing.T) {
 	a.SetPeers(map[raftnode.NodeID][]string{2: {dead.Addr().String()}})
 	for i := range 10 {
 		if !a.SendPayload(1, 2, []byte("x")) {
-			t.Fatalf("SendPayload of payload %d, within the queue's limit, = false, want true", i)
+			t.Fatalf("SendPayload rejected payload %d, want it to accept 10 payloads", i)
 		}
 	}
 	if a.SendPayload(1, 2, []byte("x")) {
@@ -227,7 +227,7 @@ func TestReceiverPanicClosesOnlyTheConnection(t *testing.T) {
 		t.Errorf("the statistics count %d panics, want 1", n)
 	}
 	if len(a.lost) != 0 {
-		t.Error("a connection ended on purpose was reported as a lost peer")
+		t.Error("closing the connection after the panic reported the peer as lost, want no PeerLost call")
 	}
 }
 
@@ -280,7 +280,7 @@ func TestQueueSendsUrgentMessagesBeforeBulkMessages(t *testing.T) {
 	}
 }
 
-func TestLaneKeepsOrderAndLimitsUnderLoad(t *testing.T) {
+func TestSendQueueKeepsOrderAndStaysWithinLimitsUnderLoad(t *testing.T) {
 	l := laneQueue{limits: LaneLimits{Messages: 7, Bytes: 100}}
 	put, taken := 0, 0
 	for round := range 1000 {
@@ -288,7 +288,7 @@ func TestLaneKeepsOrderAndLimitsUnderLoad(t *testing.T) {
 			put++
 		}
 		if n := len(l.items) - l.head; n > 7 || l.bytes > 100 {
-			t.Fatalf("the lane holds %d messages of %d bytes, want at most 7 messages and 100 bytes", n, l.bytes)
+			t.Fatalf("the queue holds %d messages of %d bytes, want at most 7 messages and 100 bytes", n, l.bytes)
 		}
 		for _, f := range l.take(nil, 1+round%5, 1000) {
 			if f.group != raftnode.GroupID(taken) {
@@ -298,18 +298,20 @@ func TestLaneKeepsOrderAndLimitsUnderLoad(t *testing.T) {
 		}
 	}
 	if cap(l.items) > 64 {
-		t.Errorf("the lane has a capacity of %d for 7 messages, want at most 64", cap(l.items))
+		t.Errorf("the queue has a capacity of %d for 7 messages, want at most 64", cap(l.items))
 	}
 }
 
-func TestEmptyLaneQueueAcceptsOneMessageAboveByteLimit(t *testing.T) {
+func TestEmptySendQueueAcceptsOneMessageAboveByteLimit(t *testing.T) {
 	l := laneQueue{limits: LaneLimits{Messages: 7, Bytes: 100}}
-	if !l.put(frame{queueBytes: 1000}) || l.put(frame{queueBytes: 1}) {
-		t.Errorf("the lane holds %d bytes, want it to accept the message of 1000 bytes and to reject the next", l.bytes)
+	if !l.put(frame{queueBytes: 1000}) {
+		t.Error("the empty queue rejected a message of 1000 bytes, want it accepted")
+	} else if l.put(frame{queueBytes: 1}) {
+		t.Error("the queue accepted a second message above its limit of 100 bytes, want it rejected")
 	}
 }
 
-func TestClearReportsGroupsOfDroppedRaftMessages(t *testing.T) {
+func TestClearingSendQueueReportsGroupsOfDroppedRaftMessages(t *testing.T) {
 	r := newRouter(new(Config{}.withDefaults()))
 	q := r.main
 	q.put(LaneBulk, frame{kind: kindRaft, group: 3, queueBytes: 1})

@@ -85,7 +85,7 @@ func TestSnapshotArrivesWhole(t *testing.T) {
 			t.Errorf("%d bytes: the snapshot arrived with index %d, want 42", size, s.index)
 		}
 		if s.bytes != int64(size) || s.err != nil {
-			t.Errorf("the receiver read %d bytes, %v, want %d bytes and no error", s.bytes, s.err, size)
+			t.Errorf("the receiver read %d bytes with the error %v, want %d bytes and no error", s.bytes, s.err, size)
 		}
 		if want := c.sum.Sum(nil); !bytes.Equal(s.sum, want) {
 			t.Errorf("%d bytes: the received content has the checksum %x, want %x", size, s.sum, want)
@@ -124,11 +124,11 @@ func TestSnapshotDoesNotBlockMessages(t *testing.T) {
 		return nil, io.EOF
 	})
 	if end := receiveOrFail(t, a.ended, "the rejection of the second snapshot"); end.index != 43 || !errors.Is(end.err, ErrBusy) {
-		t.Errorf("the snapshot at index %d ended with %v, want index 43 and %v", end.index, end.err, ErrBusy)
+		t.Errorf("the snapshot at index %d ended with the error %v, want index 43 and %v", end.index, end.err, ErrBusy)
 	}
 	close(release)
 	if end := receiveOrFail(t, a.ended, "the SnapshotSent call"); end.index != 42 || end.err != nil {
-		t.Errorf("the snapshot at index %d ended with %v, want index 42 and no error", end.index, end.err)
+		t.Errorf("the snapshot at index %d ended with the error %v, want index 42 and no error", end.index, end.err)
 	}
 }
 
@@ -233,7 +233,7 @@ func TestSlowRestoreDoesNotTimeOut(t *testing.T) {
 	})
 	a.SendSnapshot(8, snapshotMessage(1, 2, 42), newRandomContent(100, nil).open)
 	if end := receiveOrFail(t, a.ended, "the SnapshotSent call"); end.err != nil {
-		t.Errorf("a snapshot with a slow restore ended with %v, want no error", end.err)
+		t.Errorf("a snapshot with a slow restore ended with the error %v, want no error", end.err)
 	}
 }
 
@@ -246,21 +246,21 @@ func TestUnsendableSnapshotReportsItsCause(t *testing.T) {
 
 	a.SendSnapshot(8, snapshotMessage(1, 3, 1), nil)
 	if end := receiveOrFail(t, a.ended, "the SnapshotSent call"); end.to != 3 || !errors.Is(end.err, ErrUnknownPeer) {
-		t.Errorf("the snapshot for node %v ended with %v, want node 3 and %v", end.to, end.err, ErrUnknownPeer)
+		t.Errorf("the snapshot for node %v ended with the error %v, want node 3 and %v", end.to, end.err, ErrUnknownPeer)
 	}
 	a.SendSnapshot(8, snapshotMessage(1, 2, 1), func() (io.ReadCloser, error) { return nil, broken })
 	if end := receiveOrFail(t, a.ended, "the SnapshotSent call"); !errors.Is(end.err, broken) {
-		t.Errorf("a snapshot whose source does not open ended with %v, want %v", end.err, broken)
+		t.Errorf("a snapshot whose source does not open ended with the error %v, want %v", end.err, broken)
 	}
 	c := newRandomContent(1, nil)
 	a.SendSnapshot(8, snapshotMessage(1, 2, 1), c.open)
 	if end := receiveOrFail(t, a.ended, "the SnapshotSent call"); !errors.Is(end.err, syscall.ECONNREFUSED) {
-		t.Errorf("a snapshot for a peer that is down ended with %v, want %v", end.err, syscall.ECONNREFUSED)
+		t.Errorf("a snapshot for a peer that is down ended with the error %v, want %v", end.err, syscall.ECONNREFUSED)
 	}
 	receiveOrFail(t, c.closed, "the source to be closed")
 }
 
-func TestReceiverMustReadWholeSnapshot(t *testing.T) {
+func TestSnapshotFailsIfReceiverDoesNotReadAllOfIt(t *testing.T) {
 	for name, c := range map[string]struct {
 		read int64
 		ok   bool
@@ -277,10 +277,10 @@ func TestReceiverMustReadWholeSnapshot(t *testing.T) {
 			a.SendSnapshot(8, snapshotMessage(1, 2, 42), newRandomContent(300_000, nil).open)
 			end := receiveOrFail(t, a.ended, "the SnapshotSent call")
 			if c.ok && end.err != nil {
-				t.Errorf("the snapshot ended with %v, want no error", end.err)
+				t.Errorf("the snapshot ended with the error %v, want no error", end.err)
 			}
 			if want := "the receiver accepted a snapshot"; !c.ok && !strings.Contains(fmt.Sprint(end.err), want) {
-				t.Errorf("the snapshot ended with %v, want an error that contains %q", end.err, want)
+				t.Errorf("the snapshot ended with the error %v, want an error that contains %q", end.err, want)
 			}
 		})
 	}

@@ -38,7 +38,7 @@ func TestFramesFragmentedOverParallelConnectionsArriveUnchanged(t *testing.T) {
 			t.Fatalf("receiving a frame of %d bytes failed: %v", encodedBytes, err)
 		}
 		if !bytes.Equal(got.data, want) {
-			t.Errorf("a payload of %d bytes arrived as %d other bytes, want it unchanged", len(want), len(got.data))
+			t.Errorf("the %d bytes that arrived differ from the %d bytes that were sent", len(got.data), len(want))
 		}
 	}
 }

@@ -74,7 +74,7 @@ func (a *testCA) configureTLS(t *testing.T, trust *testCA, id raftnode.NodeID) f
 	}
 }
 
-func TestMutualTLS(t *testing.T) {
+func TestMessagesAndSnapshotsArriveOverMutualTLS(t *testing.T) {
 	checkLeaks(t)
 	ca := newTestCA(t)
 	a, b := startNode(t, 1, ca.configureTLS(t, ca, 1)), startNode(t, 2, ca.configureTLS(t, ca, 2))
@@ -91,7 +91,7 @@ func TestMutualTLS(t *testing.T) {
 	b.onSnapshot(reportSnapshotsTo(got))
 	a.SendSnapshot(8, snapshotMessage(1, 2, 42), newRandomContent(1<<20, nil).open)
 	if s := receiveOrFail(t, got, "a snapshot"); s.err != nil || s.bytes != 1<<20 {
-		t.Errorf("the receiver read %d bytes of the snapshot, %v, want %d bytes and no error", s.bytes, s.err, 1<<20)
+		t.Errorf("the receiver read %d bytes of the snapshot with the error %v, want %d bytes and no error", s.bytes, s.err, 1<<20)
 	}
 	if end := receiveOrFail(t, a.ended, "the SnapshotSent call"); end.err != nil {
 		t.Errorf("sending the snapshot failed: %v", end.err)
@@ -102,7 +102,7 @@ func TestMutualTLS(t *testing.T) {
 	receiveOrFail(t, a.lost, "the PeerLost call")
 }
 
-func TestCertificatesAreChecked(t *testing.T) {
+func TestConnectionWithMissingUntrustedOrWrongCertificateIsRejected(t *testing.T) {
 	ca, other := newTestCA(t), newTestCA(t)
 	for name, c := range map[string]struct {
 		dialer func(*Config)
@@ -133,8 +133,8 @@ func TestCertificatesAreChecked(t *testing.T) {
 	}
 }
 
-// TestTLSMigration connects a node at each stage of enabling TLS to a node at each stage.
-func TestTLSMigration(t *testing.T) {
+// TestNodesConnectDuringTLSMigrationOnlyWithCompatibleSettings connects a node at each stage of enabling TLS to a node at each stage.
+func TestNodesConnectDuringTLSMigrationOnlyWithCompatibleSettings(t *testing.T) {
 	ca, other := newTestCA(t), newTestCA(t)
 	stage := func(issuer *testCA, id raftnode.NodeID, acceptPlain, dialPlain bool) func(*Config) {
 		return func(c *Config) {
@@ -162,7 +162,7 @@ func TestTLSMigration(t *testing.T) {
 			a.waitFor(t, 2, "connected or rejected three times", func(s PeerStats) bool { return s.Connects > 0 || s.DialFailures >= 3 })
 			s, _ := a.statsOf(2)
 			if connected := s.Connects > 0; connected != c.connects {
-				t.Errorf("connected: %v, want %v: %+v", connected, c.connects, s)
+				t.Errorf("connected = %t, want %t; statistics: %+v", connected, c.connects, s)
 			}
 		})
 	}
@@ -183,7 +183,7 @@ func TestPlainIdleIsZeroOnlyWhileNonTLSConnectionIsOpen(t *testing.T) {
 		return s.Connects > 0 && dialed.Connects > 0
 	})
 	if least, idle := time.Since(acceptor.start), acceptor.PlainIdle(); idle < least {
-		t.Errorf("with only a TLS peer: idle for %v, want the uptime of %v", idle, least)
+		t.Errorf("with only a TLS peer, PlainIdle = %v, want at least the uptime, %v", idle, least)
 	}
 	plain.SetPeers(map[raftnode.NodeID][]string{2: {acceptor.addr}})
 	acceptor.waitFor(t, 3, "counted as a plain connection", func(PeerStats) bool { return acceptor.PlainIdle() == 0 })
@@ -191,7 +191,7 @@ func TestPlainIdleIsZeroOnlyWhileNonTLSConnectionIsOpen(t *testing.T) {
 	_ = plain.Close()
 	acceptor.waitFor(t, 3, "no longer counted", func(PeerStats) bool { return acceptor.PlainIdle() > 0 })
 	if idle, most := acceptor.PlainIdle(), time.Since(closing); idle > most {
-		t.Errorf("after the plain peer has left: idle for %v, want at most %v", idle, most)
+		t.Errorf("after the peer without TLS has left, PlainIdle = %v, want at most %v", idle, most)
 	}
 }
 
