@@ -134,7 +134,8 @@ func TestNoBitFlipLosesEntriesSilently(t *testing.T) {
 				}
 				// A failed Open changes nothing. Every flip was reverted, so the file must equal the original.
 				if now, err := d.m.ReadFile(path); err != nil || !bytes.Equal(now, data) {
-					t.Fatalf("%s differs from the original (read error: %v), want a failed Open to change nothing", path, err)
+					t.Fatalf("%s is unreadable or differs from the original (read error %v), want a failed Open to change nothing",
+						path, err)
 				}
 			}
 			t.Logf("%d flips, %d refused, none lost anything", flips, refused)
@@ -161,9 +162,9 @@ func TestNoZeroedSectorLosesEntriesSilently(t *testing.T) {
 	}
 }
 
-// TestCorruptionIsUndetectedOnlyInLastFrameOfUnsealedLog shows why Seal is needed. Without Seal, corruption of the last frame, and only
+// TestWithoutSealOnlyCorruptionOfLastRecordGoesUndetected shows why Seal is needed. Without Seal, corruption of the last frame, and only
 // of that frame, is mistaken for a torn write.
-func TestCorruptionIsUndetectedOnlyInLastFrameOfUnsealedLog(t *testing.T) {
+func TestWithoutSealOnlyCorruptionOfLastRecordGoesUndetected(t *testing.T) {
 	d := newDamageLog(t, 64<<10, 50<<10, false)
 	data := d.files[d.last]
 	lost := 0
@@ -177,7 +178,7 @@ func TestCorruptionIsUndetectedOnlyInLastFrameOfUnsealedLog(t *testing.T) {
 		case equalEntries(got, d.entries[:n-1]) && at >= d.ends[n-2] && at < d.ends[n-1]:
 			lost++
 		default:
-			t.Fatalf("with a flip at offset %d, Open returned the entries %s of %d, want a loss only of a damaged last frame",
+			t.Fatalf("with a bit flipped at offset %d, Open returned the entries %s, want an error, all %d entries, or the loss of only a corrupt last entry",
 				at, summarizeEntries(got), n)
 		}
 	}
@@ -186,7 +187,7 @@ func TestCorruptionIsUndetectedOnlyInLastFrameOfUnsealedLog(t *testing.T) {
 	}
 }
 
-func TestTruncatedSegmentIsCorrupt(t *testing.T) {
+func TestTruncatedSegmentIsReportedAsCorruption(t *testing.T) {
 	for _, segment := range []int64{64 << 10, MinSegment} {
 		d := newDamageLog(t, segment, 58<<10, segment == MinSegment)
 		for path, data := range d.files {
@@ -195,7 +196,7 @@ func TestTruncatedSegmentIsCorrupt(t *testing.T) {
 			}
 			for size := 0; size < len(data); size += samplingStride(13) {
 				if _, err := d.openWithFile(t, path, data[:size]); !errors.As(err, new(*CorruptError)) {
-					t.Fatalf("%s cut to %d bytes: got %v, want corruption: segments are preallocated", path, size, err)
+					t.Fatalf("with %s truncated to %d bytes, Open returned the error %v, want a CorruptError", path, size, err)
 				}
 			}
 		}
@@ -229,7 +230,8 @@ func TestZeroedTailIsTreatedAsTornWrite(t *testing.T) {
 		}
 		if whole > 0 && at < len(data)-4096 {
 			if wantTorn := len(bytes.TrimRight(damaged[d.ends[whole-1]:], "\x00")) > 0; (c.Torn > 0) != wantTorn {
-				t.Fatalf("with zeros from offset %d, Open reported %d torn bytes, want a torn tail: %v", at, c.Torn, wantTorn)
+				t.Fatalf("with zeros from offset %d, Open reported %d torn bytes, want %s", at, c.Torn,
+					map[bool]string{true: "more than 0", false: "0"}[wantTorn])
 			}
 		}
 		if at%16 == 0 {
@@ -266,9 +268,9 @@ func checkStillAppends(t *testing.T, m *memdisk.Disk, l *Log, o Options, c Conte
 	requireNoError(t, l.Close())
 }
 
-// TestTornTailIsNeverRead truncates a torn tail, and then writes a new frame of the same size as the first truncated frame. The later
-// truncated frames must not reappear.
-func TestTornTailIsNeverRead(t *testing.T) {
+// TestEntriesAfterTornWriteDoNotReappearAfterNewAppend truncates a torn tail, and then writes a new frame of the same size as the first
+// truncated frame. The later truncated frames must not reappear.
+func TestEntriesAfterTornWriteDoNotReappearAfterNewAppend(t *testing.T) {
 	m := memdisk.New()
 	o := Options{SegmentBytes: 64 << 10}
 	l, _ := openLog(t, m, o)
@@ -307,7 +309,7 @@ func TestMissingSegmentIsReportedAsCorruption(t *testing.T) {
 	}
 }
 
-func TestCorruptErrorNamesPlaceAndRemedy(t *testing.T) {
+func TestCorruptErrorNamesFileOffsetReasonAndRemedy(t *testing.T) {
 	err := &CorruptError{File: "/a/1.wal", Offset: 42, Reason: "bad"}
 	for _, part := range []string{"/a/1.wal", "42", "bad", "nothing was changed", "Do not truncate or delete"} {
 		if !strings.Contains(err.Error(), part) {

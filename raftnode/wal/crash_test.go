@@ -105,7 +105,7 @@ func (d *crashDriver) runRandomOp() {
 		requireNoError(d.t, err)
 		d.l = l
 		if !cur.matches(c) {
-			d.t.Fatalf("the log has mark %d, state %q and the entries %s after a clean reopen, want %d, %q and %s",
+			d.t.Fatalf("the log has snapshot index %d, state %q and the entries %s after a clean reopen, want %d, %q and %s",
 				c.Base, c.State, summarizeEntries(c.Entries), cur.base.Index, cur.state, summarizeEntries(cur.entries))
 		}
 		return
@@ -222,10 +222,10 @@ func (d *crashDriver) recoverAndCompare(c *memdisk.Disk, rng *rand.Rand, op memd
 		d.t.Fatalf("Open failed after a crash before %+v: %v", op, err)
 	}
 	if !slices.ContainsFunc(d.possibleStates, func(m model) bool { return m.matches(found) }) {
-		d.t.Fatalf(
-			"crash before %+v: found mark %d, state %q, entries %s; acknowledged was mark %d, state %q, entries %s, and %d batches since",
-			op, found.Base, found.State, summarizeEntries(found.Entries), d.possibleStates[0].base,
-			d.possibleStates[0].state, summarizeEntries(d.possibleStates[0].entries), len(d.possibleStates)-1)
+		d.t.Fatalf("after a crash before %+v, the log has snapshot index %d, state %q and the entries %s, "+
+			"want the acknowledged snapshot index %d, state %q and entries %s, followed by up to %d unsynced batches",
+			op, found.Base, found.State, summarizeEntries(found.Entries), d.possibleStates[0].base.Index, d.possibleStates[0].state,
+			summarizeEntries(d.possibleStates[0].entries), len(d.possibleStates)-1)
 	}
 	// The contents that Open returned must survive another crash, and the log must accept appends.
 	c.Crash(memdisk.DropUnsynced())
@@ -239,7 +239,7 @@ func (d *crashDriver) recoverAndCompare(c *memdisk.Disk, rng *rand.Rand, op memd
 		d.t.Fatalf("crash before %+v: a second crash left the state %q, want %q", op, again.State, found.State)
 	}
 	if again.Base != found.Base {
-		d.t.Fatalf("crash before %+v: a second crash left the mark at %d, want %d", op, again.Base, found.Base)
+		d.t.Fatalf("crash before %+v: a second crash left the snapshot index at %d, want %d", op, again.Base, found.Base)
 	}
 	if rng.IntN(4) == 0 {
 		checkStillAppends(d.t, c, l, o, again)

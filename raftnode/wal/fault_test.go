@@ -48,9 +48,9 @@ func TestFailedSyncIsNeverRetried(t *testing.T) {
 	}
 }
 
-// TestDiskFailuresArePermanent fails every kind of disk operation at every place where the log performs it. The log must fail permanently,
-// and all acknowledged data must survive.
-func TestDiskFailuresArePermanent(t *testing.T) {
+// TestDiskErrorFailsLaterAppendAndKeepsAcknowledgedEntries fails every kind of disk operation at every place where the log performs it. The
+// log must fail permanently, and all acknowledged data must survive.
+func TestDiskErrorFailsLaterAppendAndKeepsAcknowledgedEntries(t *testing.T) {
 	for _, kind := range []memdisk.OpKind{
 		memdisk.OpWrite, memdisk.OpSync, memdisk.OpRename, memdisk.OpSyncDir, memdisk.OpCreate, memdisk.OpRemove,
 	} {
@@ -77,7 +77,8 @@ func TestDiskFailuresArePermanent(t *testing.T) {
 			if err != nil {
 				failed++
 				if again := l.Append(Batch{Sync: true}); again != err || !errors.Is(err, syscall.EIO) {
-					t.Fatalf("%v number %d failed: the log returned %v and then %v, want the same EIO error twice", kind, nth, err, again)
+					t.Fatalf("%v number %d failed: the log returned the errors %v and then %v, want the same EIO error twice",
+						kind, nth, err, again)
 				}
 			}
 			m.ClearFaults()
@@ -97,9 +98,9 @@ func TestDiskFailuresArePermanent(t *testing.T) {
 	}
 }
 
-// TestFullDiskWarnsAndRejectsWholeBatch fills the disk. The log must warn one segment in advance, reject a batch that does not fit as a
-// whole, and continue when there is space again.
-func TestFullDiskWarnsAndRejectsWholeBatch(t *testing.T) {
+// TestFullDiskSetsNoSpaceAndRejectsWholeBatchThatDoesNotFit fills the disk. The log must warn one segment in advance, reject a batch that
+// does not fit as a whole, and continue when there is space again.
+func TestFullDiskSetsNoSpaceAndRejectsWholeBatchThatDoesNotFit(t *testing.T) {
 	for _, early := range []memdisk.OpKind{memdisk.OpWrite, memdisk.OpSync} {
 		m := memdisk.New()
 		l, _ := openLog(t, m, smallSegments)
@@ -145,8 +146,8 @@ func TestFullDiskWarnsAndRejectsWholeBatch(t *testing.T) {
 	}
 }
 
-// TestFullDiskWarningClearsWithoutRestart checks that the disk-full warning clears without a restart.
-func TestFullDiskWarningClearsWithoutRestart(t *testing.T) {
+// TestRetryClearsNoSpaceAfterDiskSpaceIsFreed checks that the disk-full warning clears without a restart.
+func TestRetryClearsNoSpaceAfterDiskSpaceIsFreed(t *testing.T) {
 	m := memdisk.New()
 	l, _ := openLog(t, m, smallSegments)
 	m.SetFreeSpace(100)
@@ -184,7 +185,7 @@ func TestReserveReportsWhetherDataFits(t *testing.T) {
 	for term := range 5 {
 		before := m.Ops()
 		if reserved := l.Reserve(need + spare); reserved || m.Ops() != before {
-			t.Fatalf("Reserve on a full disk = %v after %d disk operations, want false after none", reserved, m.Ops()-before)
+			t.Fatalf("Reserve on a full disk returned %t after %d disk operations, want false after 0", reserved, m.Ops()-before)
 		}
 		requireNoError(t, l.Append(Batch{State: []byte{byte(term)}, Sync: true})) // This write uses the spare bytes.
 	}
@@ -215,8 +216,8 @@ func TestNewLogOnFullDiskLeavesNoSegment(t *testing.T) {
 	}
 }
 
-// TestReadErrorIsNotCorruption checks that an I/O error is not reported as corruption.
-func TestReadErrorIsNotCorruption(t *testing.T) {
+// TestReadErrorIsNotReportedAsCorruption checks that an I/O error is not reported as corruption.
+func TestReadErrorIsNotReportedAsCorruption(t *testing.T) {
 	m := memdisk.New()
 	l, _ := openLog(t, m, smallSegments)
 	requireNoError(t, l.Close())

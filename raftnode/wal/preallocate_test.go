@@ -38,9 +38,9 @@ func countPreallocationOps(m *memdisk.Disk) *int {
 	return &n
 }
 
-// TestAppendsLeavePreallocationToBackground checks that no append writes to the next segment while background preallocation runs. If the
-// background task never runs, the append that needs the segment preallocates it.
-func TestAppendsLeavePreallocationToBackground(t *testing.T) {
+// TestAppendsDoNoPreallocationUntilTheyNeedNextSegment checks that no append writes to the next segment while background preallocation
+// runs. If the background task never runs, the append that needs the segment preallocates it.
+func TestAppendsDoNoPreallocationUntilTheyNeedNextSegment(t *testing.T) {
 	for _, runs := range []bool{true, false} {
 		t.Run(fmt.Sprint("runs ", runs), func(t *testing.T) {
 			m, d := memdisk.New(), deferredTasks{}
@@ -58,7 +58,8 @@ func TestAppendsLeavePreallocationToBackground(t *testing.T) {
 				}
 				if rotated && runs {
 					if ops != 2 { // Only the segment header is written.
-						t.Fatalf("append %d began a segment with %d operations on it, want 2", i, ops)
+						t.Fatalf("append %d ran %d disk operations on the new segment, want 2: the write and the sync of its header",
+							i, ops)
 					}
 				}
 				if runs {
@@ -130,9 +131,9 @@ func TestConcurrentPreallocationKeepsEntries(t *testing.T) {
 	wantEntries(t, c.Entries, all)
 }
 
-// TestSegmentsDoubleInSize checks that each segment is twice as large as the previous segment, and is preallocated while a ninth of the
-// previous segment is still free.
-func TestSegmentsDoubleInSize(t *testing.T) {
+// TestSegmentsDoubleInSizeUpToConfiguredLimit checks that each segment is twice as large as the previous segment, and is preallocated while
+// a ninth of the previous segment is still free.
+func TestSegmentsDoubleInSizeUpToConfiguredLimit(t *testing.T) {
 	l, _ := openLog(t, memdisk.New(), Options{SegmentBytes: 20 << 20})
 	data := make([]byte, 16<<10)
 	for i := uint64(1); len(l.segments) < 3; i++ {
@@ -149,9 +150,9 @@ func TestSegmentsDoubleInSize(t *testing.T) {
 	}
 }
 
-// TestGrowingReservationNeedsFewSyncs reserves a batch of several segments in small pieces, as a follower does when it handles a backlog of
-// messages in one turn. The number of syncs must not grow with the number of pieces.
-func TestGrowingReservationNeedsFewSyncs(t *testing.T) {
+// TestManyGrowingReserveCallsCauseFewSyncs reserves a batch of several segments in small pieces, as a follower does when it handles a
+// backlog of messages in one turn. The number of syncs must not grow with the number of pieces.
+func TestManyGrowingReserveCallsCauseFewSyncs(t *testing.T) {
 	m := memdisk.New()
 	l, _ := openLog(t, m, smallSegments)
 	const piece = 256
@@ -162,7 +163,7 @@ func TestGrowingReservationNeedsFewSyncs(t *testing.T) {
 		}
 	}
 	if syncs := l.Stats().Syncs - before; syncs > 4 {
-		t.Errorf("%d syncs for %d pieces, want at most 4", syncs, total/piece)
+		t.Errorf("%d calls of Reserve caused %d syncs, want at most 4 syncs", total/piece, syncs)
 	}
 
 	// The reserved space suffices, even if the disk has no other space.
@@ -170,13 +171,13 @@ func TestGrowingReservationNeedsFewSyncs(t *testing.T) {
 	requireNoError(t, l.Append(Batch{Entries: []Entry{{Index: 1, Term: 1, Data: make([]byte, total-piece)}}, Sync: true}))
 	m.SetFreeSpace(-1)
 	if _, c := reopenLog(t, m, l, smallSegments); len(c.Entries) != 1 || len(c.Entries[0].Data) != total-piece {
-		t.Errorf("the log has %d entries after reopening, want the large entry", len(c.Entries))
+		t.Errorf("the reopened log has %d entries, want 1 entry, and that entry to have %d bytes", len(c.Entries), total-piece)
 	}
 }
 
-// TestReservationSucceedsIfDiskLacksSpaceForDoubledSegment checks that a reservation succeeds if the disk has space for it, but not for
+// TestReserveSucceedsIfDataFitsButDoubledSegmentDoesNot checks that a reservation succeeds if the disk has space for it, but not for
 // a doubled segment. All the space that the attempt took must stay usable.
-func TestReservationSucceedsIfDiskLacksSpaceForDoubledSegment(t *testing.T) {
+func TestReserveSucceedsIfDataFitsButDoubledSegmentDoesNot(t *testing.T) {
 	m := memdisk.New()
 	l, _ := openLog(t, m, smallSegments)
 	segment := int(smallSegments.SegmentBytes)

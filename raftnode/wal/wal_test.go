@@ -67,7 +67,7 @@ func summarizeEntries(es []Entry) string {
 	return fmt.Sprintf("%d to %d (term %d)", es[0].Index, es[len(es)-1].Index, es[len(es)-1].Term)
 }
 
-func TestAppendAndReopen(t *testing.T) {
+func TestAppendedEntriesAndHardStateSurviveReopen(t *testing.T) {
 	m := memdisk.New()
 	l, c := openLog(t, m, Options{SegmentBytes: 64 << 10})
 	if !c.New {
@@ -89,12 +89,12 @@ func TestAppendAndReopen(t *testing.T) {
 		t.Fatalf("the state is %#v, want empty but not nil", c.State)
 	}
 	if c.Base != 0 || c.Torn != 0 {
-		t.Fatalf("the log has its mark at %d and %d torn bytes, want 0 and 0", c.Base, c.Torn)
+		t.Fatalf("the log has its snapshot index at %d and %d torn bytes, want 0 and 0", c.Base, c.Torn)
 	}
 	want := append(append(makeEntries(1, 7, 1), makeEntries(8, 12, 2)...), Entry{Index: 13, Term: 2})
 	wantEntries(t, c.Entries, want)
 	if c.Entries[12].Data != nil {
-		t.Error("empty data did not read back as nil")
+		t.Errorf("the entry with empty data was read back with the data %#v, want nil", c.Entries[12].Data)
 	}
 	requireNoError(t, l.Append(Batch{Entries: makeEntries(14, 14, 3), State: []byte("two"), Sync: true}))
 	l, c = reopenLog(t, m, l, Options{})
@@ -117,7 +117,7 @@ func TestAppendAndReopen(t *testing.T) {
 	}
 }
 
-func TestSnapshotMarkDiscardsEntriesUnlessIndexAndTermMatch(t *testing.T) {
+func TestRecordingSnapshotDiscardsEntriesUnlessIndexAndTermMatch(t *testing.T) {
 	m := memdisk.New()
 	l, _ := openLog(t, m, smallSegments)
 	requireNoError(t, l.Append(Batch{Entries: makeEntries(1, 10, 1), Sync: true}))
@@ -125,14 +125,14 @@ func TestSnapshotMarkDiscardsEntriesUnlessIndexAndTermMatch(t *testing.T) {
 	requireNoError(t, l.Mark(4, 1)) // The mark matches the log, as for a local snapshot, so the entries stay.
 	l, c := reopenLog(t, m, l, smallSegments)
 	if c.Base != 4 || c.BaseTerm != 1 {
-		t.Fatalf("the mark has index %d and term %d, want 4 and 1", c.Base, c.BaseTerm)
+		t.Fatalf("the recorded snapshot has index %d and term %d, want 4 and 1", c.Base, c.BaseTerm)
 	}
 	wantEntries(t, c.Entries, makeEntries(1, 10, 1))
 
 	requireNoError(t, l.Mark(8, 2)) // The log has another term at index 8, so its entries are discarded.
 	l, c = reopenLog(t, m, l, smallSegments)
 	if c.Base != 8 || c.BaseTerm != 2 {
-		t.Fatalf("the mark has index %d and term %d, want 8 and 2", c.Base, c.BaseTerm)
+		t.Fatalf("the recorded snapshot has index %d and term %d, want 8 and 2", c.Base, c.BaseTerm)
 	}
 	wantEntries(t, c.Entries, nil)
 
@@ -140,7 +140,7 @@ func TestSnapshotMarkDiscardsEntriesUnlessIndexAndTermMatch(t *testing.T) {
 	requireNoError(t, l.Append(Batch{Mark: Mark{20, 3}, State: []byte("s"), Entries: makeEntries(21, 22, 3), Sync: true}))
 	l, c = reopenLog(t, m, l, smallSegments)
 	if c.Base != 20 || c.BaseTerm != 3 {
-		t.Fatalf("the mark has index %d and term %d, want 20 and 3", c.Base, c.BaseTerm)
+		t.Fatalf("the recorded snapshot has index %d and term %d, want 20 and 3", c.Base, c.BaseTerm)
 	}
 	if string(c.State) != "s" {
 		t.Fatalf("the state is %q, want \"s\"", c.State)
@@ -148,7 +148,7 @@ func TestSnapshotMarkDiscardsEntriesUnlessIndexAndTermMatch(t *testing.T) {
 	wantEntries(t, c.Entries, makeEntries(21, 22, 3))
 	requireNoError(t, l.Mark(20, 3)) // Repeating the mark changes nothing.
 	if err := l.Mark(19, 3); !errors.Is(err, ErrInvalid) {
-		t.Fatalf("Mark below the current mark = %v, want %v", err, ErrInvalid)
+		t.Fatalf("Mark below the current snapshot index = %v, want %v", err, ErrInvalid)
 	}
 }
 
@@ -183,7 +183,7 @@ func TestInvalidBatchFailsLogPermanently(t *testing.T) {
 	}
 }
 
-func TestReleaseRemovesSegmentsUpToSnapshotMark(t *testing.T) {
+func TestReleaseRemovesSegmentsOnlyUpToSnapshotIndex(t *testing.T) {
 	m := memdisk.New()
 	l, _ := openLog(t, m, smallSegments)
 	var all []Entry
@@ -199,7 +199,7 @@ func TestReleaseRemovesSegmentsUpToSnapshotMark(t *testing.T) {
 	}
 	requireNoError(t, l.Release(100))
 	if s := l.Stats(); s.Segments != before.Segments {
-		t.Fatalf("Release without a mark left %d segments, want all %d", s.Segments, before.Segments)
+		t.Fatalf("Release without a snapshot left %d segments, want all %d", s.Segments, before.Segments)
 	}
 	requireNoError(t, l.Mark(120, 3))
 	requireNoError(t, l.Release(100))
@@ -212,13 +212,13 @@ func TestReleaseRemovesSegmentsUpToSnapshotMark(t *testing.T) {
 	}
 	l, c := reopenLog(t, m, l, smallSegments)
 	if c.Base != 120 || string(c.State) != "state 200" {
-		t.Fatalf("the log has its mark at %d and the state %q, want 120 and \"state 200\"", c.Base, c.State)
+		t.Fatalf("the log has its snapshot index at %d and the state %q, want 120 and \"state 200\"", c.Base, c.State)
 	}
 	wantEntries(t, c.Entries, all[first-1:])
 	requireNoError(t, l.Release(500)) // Release stops at the mark.
 	l, c = reopenLog(t, m, l, smallSegments)
 	if c.Entries[0].Index > 121 || c.Entries[0].Index <= first {
-		t.Fatalf("the first entry after a Release beyond the mark is %d, want %d to 121", c.Entries[0].Index, first+1)
+		t.Fatalf("the first entry after a Release beyond the snapshot index is %d, want %d to 121", c.Entries[0].Index, first+1)
 	}
 
 	// A batch that is larger than a segment gets its own segment.
@@ -232,14 +232,14 @@ func TestReleaseRemovesSegmentsUpToSnapshotMark(t *testing.T) {
 	requireNoError(t, l.Mark(1000, 9))
 	requireNoError(t, l.Release(1000))
 	if s := l.Stats(); s.Segments != 1 && s.Segments != 2 {
-		t.Fatalf("%d segments remain after a mark beyond the end of the log, want 1 or 2", s.Segments)
+		t.Fatalf("%d segments remain after a snapshot beyond the end of the log, want 1 or 2", s.Segments)
 	}
 	requireNoError(t, l.Append(Batch{Entries: makeEntries(1001, 1002, 9), Sync: true}))
 	_, c = reopenLog(t, m, l, smallSegments)
 	wantEntries(t, c.Entries, makeEntries(1001, 1002, 9))
 }
 
-func TestOpenChecksLockIdentityAndOptions(t *testing.T) {
+func TestOpenChecksLockIdentityAndSegmentSizeAndRejectsViolations(t *testing.T) {
 	m := memdisk.New()
 	o := smallSegments
 	o.Identity = 7
@@ -320,7 +320,7 @@ func TestSegmentWithOnlyHardStatesSurvivesCrash(t *testing.T) {
 	l, c := openLog(t, m, smallSegments)
 	holds("with one segment left", c, nil)
 	if l.Stats().Base != 20 {
-		t.Errorf("the mark is at %d, want 20", l.Stats().Base)
+		t.Errorf("the snapshot index is %d, want 20", l.Stats().Base)
 	}
 	requireNoError(t, l.Append(Batch{Entries: makeEntries(21, 22, 2), Sync: true}))
 	l, c = reopenLog(t, m, l, smallSegments)
