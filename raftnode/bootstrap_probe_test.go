@@ -11,9 +11,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
-// TestJoinWaitsForFirstProbeResponses checks that a node that has lost its data does not join under its old ID just because a recently
-// added member responds first.
-func TestJoinWaitsForFirstProbeResponses(t *testing.T) {
+// TestEmptyNodeWaitsLimitedTimeForSlowPeerBeforeJoining checks that a node that has lost its data does not join under its old ID just
+// because a recently added member responds first.
+func TestEmptyNodeWaitsLimitedTimeForSlowPeerBeforeJoining(t *testing.T) {
 	for delay, joins := range map[time.Duration]bool{firstResponsesTimeout / 2: false, time.Hour: true} {
 		bubble.Test(t, func(t *testing.T) {
 			var wg sync.WaitGroup
@@ -40,16 +40,16 @@ func TestJoinWaitsForFirstProbeResponses(t *testing.T) {
 				}
 			}
 			if _, _, err := f.run(ctx); errors.Is(err, ErrStopped) == joins {
-				t.Errorf("the older member responds after %v: the bootstrap ended with the error %v, want the node to join: %v",
-					delay, err, joins)
+				t.Errorf("with the older member responding after %v, the bootstrap ended with the error %v, want %s", delay, err,
+					map[bool]string{true: "the node to join without ErrStopped", false: "it to wait until ErrStopped"}[joins])
 			}
 		})
 	}
 }
 
-// TestProbeOfADistantPeerIsNotCanceled lets a peer's own probes arrive more often than a probe of that peer can finish. Only the
-// probe that began before the peer was up may be canceled.
-func TestProbeOfADistantPeerIsNotCanceled(t *testing.T) {
+// TestSlowBootstrapProbeIsNotCanceledByIncomingProbes lets a peer's own probes arrive more often than a probe of that peer can finish. Only
+// the probe that began before the peer was up may be canceled.
+func TestSlowBootstrapProbeIsNotCanceledByIncomingProbes(t *testing.T) {
 	const probeTime = 600 * time.Millisecond
 	bubble.Test(t, func(t *testing.T) {
 		var wg sync.WaitGroup

@@ -17,9 +17,9 @@ func listOf(ids ...int) []Member {
 	return out
 }
 
-// TestBootstrapDecisionFollowsProbeResponses checks how n1, a node without data, decides to start, based on the probe responses of the
-// other nodes.
-func TestBootstrapDecisionFollowsProbeResponses(t *testing.T) {
+// TestPeerResponsesDecideWhetherEmptyNodeBootstrapsJoinsOrWaits checks how n1, a node without data, decides to start, based on the probe
+// responses of the other nodes.
+func TestPeerResponsesDecideWhetherEmptyNodeBootstrapsJoinsOrWaits(t *testing.T) {
 	three := listOf(1, 2, 3)
 	empty := probeResponse{Stage: stageEmpty, InitialMembers: encodeMembers(three)}
 	agreed := probeResponse{Stage: stageAgreed, InitialMembers: encodeMembers(three)}
@@ -195,14 +195,15 @@ func TestBootstrapDecisionFollowsProbeResponses(t *testing.T) {
 			}
 			next, why := q.decide()
 			if next != x.want {
-				t.Errorf("decide returned step %d (%q), want step %d", next, why, x.want)
+				t.Errorf("decide returned step %d with the reason %q, want step %d (0 wait, 1 agree, 2 bootstrap, 3 join)",
+					next, why, x.want)
 			}
 			if !strings.Contains(why, x.why) {
 				t.Errorf("decide returned the reason %q, want it to contain %q", why, x.why)
 			}
 			if (why == "") != (x.want != stepWait) {
-				t.Errorf("decide returned the reason %q, want a reason if and only if the node must wait (here: %v)",
-					why, x.want == stepWait)
+				t.Errorf("decide returned the reason %q, want %s", why,
+					map[bool]string{true: "a reason for waiting", false: "no reason"}[x.want == stepWait])
 			}
 		})
 	}

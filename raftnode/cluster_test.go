@@ -225,7 +225,7 @@ func (n *simNode) Flush() {}
 // Send implements Outbox. Messages are encoded as on the wire, so that no memory is shared.
 func (n *simNode) Send(m *raftpb.Message) {
 	if from := NodeID(m.GetFrom()); from != n.id {
-		n.c.t.Errorf("node %v sends a %v in the name of node %v: the other side would close the connection", n.id, m.GetType(), from)
+		n.c.t.Errorf("node %v sent a %v with node %v as its sender, want its own ID", n.id, m.GetType(), from)
 	}
 	if n.c.onSend != nil {
 		n.c.onSend(n, m)

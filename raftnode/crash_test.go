@@ -276,7 +276,8 @@ func crashTrace(t *testing.T, seed uint64, operations int, wrong func(*acknowled
 		}
 	}
 	if failure == nil && s.replica.log.snapshot.GetMetadata().GetIndex() < 20 {
-		t.Errorf("seed %d: the trace took no snapshot at index 20 or later; status: %+v", seed, s.replica.Status())
+		t.Errorf("seed %d: the newest snapshot is at index %d, want at least 20; status: %+v",
+			seed, s.replica.log.snapshot.GetMetadata().GetIndex(), s.replica.Status())
 	}
 	s.fs.SetHook(nil)
 	_ = s.replica.Close()

@@ -10,7 +10,7 @@ import (
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-func TestDataDirectoryBelongsToOneNode(t *testing.T) {
+func TestHostRejectsLockedForeignOrCorruptDataDirAndInvalidCellName(t *testing.T) {
 	f := &hostCluster{t: t, net: newMemNetwork(), fs: []*memdisk.Disk{memdisk.New()}}
 	h, err := NewHost(f.hostConfig(0))
 	if err != nil {
@@ -88,9 +88,10 @@ func TestMinimumFeatureLevelRejectsOlderBinary(t *testing.T) {
 	}
 }
 
-// TestRemovalOfOldIDLeavesInvitedNodeRunning covers a node that replaces a learner, and still runs with the learner's ID for a moment after
-// its invitation. The removal of that ID must not mark the data directory as removed, because the directory already has a new ID.
-func TestRemovalOfOldIDLeavesInvitedNodeRunning(t *testing.T) {
+// TestRemovalOfOldNodeIDDoesNotStopNodeRejoiningWithNewID covers a node that replaces a learner, and still runs with the learner's ID for a
+// moment after its invitation. The removal of that ID must not mark the data directory as removed, because the directory already has a new
+// ID.
+func TestRemovalOfOldNodeIDDoesNotStopNodeRejoiningWithNewID(t *testing.T) {
 	fs, self := memdisk.New(), Identity{Cluster: 1, Node: 2, Name: "n2"}
 	if err := fs.MkdirAll("/d"); err != nil {
 		t.Fatal(err)
@@ -105,6 +106,6 @@ func TestRemovalOfOldIDLeavesInvitedNodeRunning(t *testing.T) {
 	h := &Host{cfg: HostConfig{Identity: self}, dir: d}
 	h.Expelled(1, ErrRemoved)
 	if _, err := openDataDir(fs, "/d", self, 3); err != nil || h.fatalErr != nil {
-		t.Errorf("the next start returned %v and the running node has the fatal error %v, want no errors", err, h.fatalErr)
+		t.Errorf("the next start returned the error %v and the running node has the fatal error %v, want no errors", err, h.fatalErr)
 	}
 }

@@ -27,7 +27,7 @@ func oneFarNode(far NodeID, roundTrip time.Duration) func(a, b NodeID) time.Dura
 	}
 }
 
-func TestEveryNodeReadsOverHighLatencyLinks(t *testing.T) {
+func TestReadsOnAllNodesFinishInTimeOverHighLatencyLinks(t *testing.T) {
 	for _, roundTrip := range []time.Duration{100 * time.Millisecond, 150 * time.Millisecond, 300 * time.Millisecond} {
 		c := newSimCluster(t, 1, 3, smallTuning())
 		c.waitForLeader()
@@ -55,7 +55,7 @@ func TestEveryNodeReadsOverHighLatencyLinks(t *testing.T) {
 	}
 }
 
-func TestElectionsOverHighLatencyLinksTakeOneTerm(t *testing.T) {
+func TestElectionsOverHighLatencyLinksUsuallyTakeOneTerm(t *testing.T) {
 	const runs, wantAtLeast = 20, 19
 	for _, members := range []int{3, 5} {
 		for _, roundTrip := range []time.Duration{30 * time.Millisecond, 80 * time.Millisecond, 150 * time.Millisecond} {
@@ -74,7 +74,7 @@ func TestElectionsOverHighLatencyLinksTakeOneTerm(t *testing.T) {
 					}
 				}
 				if inOneTerm < wantAtLeast {
-					t.Errorf("%d nodes, round trip %v, connection breaks: %v: %d of %d elections took one term, want at least %d",
+					t.Errorf("%d nodes, round trip %v, connectionBreaks=%t: %d of %d elections took one term, want at least %d",
 						members, roundTrip, connectionBreaks, inOneTerm, runs, wantAtLeast)
 				}
 			}
@@ -113,7 +113,8 @@ func TestLeadershipMovesToNearbyNodeRatherThanDistantNode(t *testing.T) {
 			endLeadership(old)
 			c.runFor(2 * time.Second)
 			if next := c.waitForLeader(); next.id == far || next == old {
-				t.Errorf("%s, seed %d: node %v leads, want the node beside node %v and not the far node %v", name, seed, next.id, old.id, far)
+				t.Errorf("%s, seed %d: node %v is the leader, want neither the old leader %v nor the distant node %v",
+					name, seed, next.id, old.id, far)
 			}
 		}
 	}
@@ -143,12 +144,12 @@ func TestLeadershipTransferWaitsForReplicationOfLargeEntry(t *testing.T) {
 		old.runTurn()
 		c.runFor(3 * time.Second)
 		if result != nil {
-			t.Errorf("the transfer to node %v ended with %v, want success", request.To, result)
+			t.Errorf("the transfer to node %v (0 means any voter) ended with the error %v, want no error", request.To, result)
 		}
 	}
 }
 
-func TestLeadershipMovesOnlyIfDiskIsSlowerThanNetwork(t *testing.T) {
+func TestLeadershipMovesOnlyIfLeaderDiskIsSlowerThanNetworkAndPeers(t *testing.T) {
 	const roundTrip = 150 * time.Millisecond
 	for _, tt := range []struct {
 		leaderSync, followerSync time.Duration
@@ -170,7 +171,7 @@ func TestLeadershipMovesOnlyIfDiskIsSlowerThanNetwork(t *testing.T) {
 			c.runFor(500 * time.Millisecond)
 		}
 		if moved := c.waitForLeader() != first; moved != tt.wantMove {
-			t.Errorf("syncs of %v on the leader and %v on the followers: the leadership moved: %v, want %v",
+			t.Errorf("with syncs of %v on the leader and %v on the followers, leadership moved = %t, want %t",
 				tt.leaderSync, tt.followerSync, moved, tt.wantMove)
 		}
 	}

@@ -115,10 +115,10 @@ func TestSplitBrainAndDuplicateChecksWaitForHighLatencyPeers(t *testing.T) {
 					t.Fatalf("the first start failed: %v", err)
 				}
 				if err := n.run(t, tt.n2, tt.n3, nil); !errors.Is(err, tt.want) {
-					t.Errorf("the node ended with %v, want %v", err, tt.want)
+					t.Errorf("the node's fatal error is %v, want %v", err, tt.want)
 				}
 				if got := strings.Count(n.log.String(), "cannot check"); got != len(tt.wantWarnings) {
-					t.Errorf("got %d warnings about checks, want %d:\n%s", got, len(tt.wantWarnings), &n.log)
+					t.Errorf("the log has %d \"cannot check\" warnings, want %d:\n%s", got, len(tt.wantWarnings), &n.log)
 				}
 				for _, want := range tt.wantWarnings {
 					if !strings.Contains(n.log.String(), want) {
@@ -139,7 +139,7 @@ func TestDuplicateNodeIsDetectedThroughHighLatencyPeers(t *testing.T) {
 		n := &guardedNode{fs: memdisk.New()}
 		err := n.run(t, peer, peer, func(h *Host) { h.lostConns.Add(1) })
 		if !errors.Is(err, ErrDuplicateNode) {
-			t.Errorf("the node ended with %v, want %v", err, ErrDuplicateNode)
+			t.Errorf("the node's fatal error is %v, want %v", err, ErrDuplicateNode)
 		}
 	})
 }

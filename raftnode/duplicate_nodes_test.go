@@ -100,9 +100,9 @@ func TestNodeStartsUnlessItsDuplicateIsRunning(t *testing.T) {
 	}
 }
 
-// TestProcessTrackerReportsDuplicates checks that a node reports two processes with the same node ID to each other, and forgets a process
-// that has exited.
-func TestProcessTrackerReportsDuplicates(t *testing.T) {
+// TestProcessTrackerReportsTwoLiveProcessesWithSameNodeID checks that a node reports two processes with the same node ID to each other, and
+// forgets a process that has exited.
+func TestProcessTrackerReportsTwoLiveProcessesWithSameNodeID(t *testing.T) {
 	s := newProcessTracker()
 	starting := processInfo{ID: 3, Starting: true}
 	first := processInfo{ID: 1, UptimeMillis: 5000}
@@ -132,7 +132,7 @@ func TestProcessTrackerReportsDuplicates(t *testing.T) {
 		t.Errorf("the second process was told of the duplicate %+v, want process ID 1 with an uptime of 6000 ms", got)
 	}
 	if !second.startedAfter(*got) {
-		t.Errorf("the second process does not count as younger than the first, %+v", got)
+		t.Errorf("startedAfter = false for the second process and the first process %+v, want true", got)
 	}
 	got = s.findDuplicate(7, processInfo{ID: 1, UptimeMillis: 7000}, 5*time.Second)
 	if got == nil {
@@ -142,7 +142,7 @@ func TestProcessTrackerReportsDuplicates(t *testing.T) {
 		t.Errorf("the first process was told of the duplicate %+v, want process ID 2", got)
 	}
 	if first.startedAfter(*got) {
-		t.Errorf("the first process counts as younger than the second, %+v, want older", got)
+		t.Errorf("startedAfter = true for the first process and the second process %+v, want false", got)
 	}
 	if got := s.findDuplicate(7, processInfo{ID: 1, UptimeMillis: 7000}, time.Minute); got != nil {
 		t.Errorf("long after the second process was last seen, findDuplicate = %+v, want nil", got)

@@ -107,14 +107,14 @@ func failOperation(t *testing.T, lead bool, kind memdisk.OpKind, nth int) string
 		return ""
 	}
 	if n.isUp() {
-		t.Errorf("%v number %d failed (on the leader: %v), but the node keeps running", kind, nth, lead)
+		t.Errorf("%v number %d failed (leader=%t), but the node keeps running, want it stopped", kind, nth, lead)
 		return "went on"
 	}
 	if !errors.Is(n.err, syscall.EIO) {
-		t.Errorf("%v number %d failed: the node stopped with %v, want %v", kind, nth, n.err, syscall.EIO)
+		t.Errorf("%v number %d failed: the node stopped with the error %v, want %v", kind, nth, n.err, syscall.EIO)
 	}
 	if _, err := replica.Turn(c.now+time.Second, Inputs{}); !errors.Is(err, n.err) {
-		t.Errorf("%v number %d failed: a later turn returned %v, want the first error, %v", kind, nth, err, n.err)
+		t.Errorf("%v number %d failed: a later turn returned the error %v, want the first error, %v", kind, nth, err, n.err)
 	}
 	if len(after) > 0 {
 		t.Errorf("%v number %d failed: the node then ran the disk operations %v, want none", kind, nth, after)
@@ -132,7 +132,8 @@ func failOperation(t *testing.T, lead bool, kind memdisk.OpKind, nth int) string
 	c.waitAppliedEverywhere("end")
 	for _, x := range c.nodes {
 		if len(x.machine.values) < len(acknowledged) || !slices.Equal(x.machine.values[:len(acknowledged)], acknowledged) {
-			t.Errorf("%v number %d failed: node %v lost acknowledged values", kind, nth, x.id)
+			t.Errorf("%v number %d failed: node %v has the values %q, want them to start with the acknowledged values %q",
+				kind, nth, x.id, x.machine.values, acknowledged)
 		}
 	}
 	return "ended"

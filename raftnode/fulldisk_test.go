@@ -22,7 +22,8 @@ func TestFollowerWithFullDiskVotesAndCatchesUp(t *testing.T) {
 		c.runFor(100 * time.Millisecond)
 	}
 	if !f.isUp() || !f.replica.Status().Log.NoSpace {
-		t.Fatalf("the follower is up: %v (error: %v), want it to run and to report a full disk", f.isUp(), f.err)
+		t.Fatalf("the follower has stopped or reports no full disk (running=%t, error %v), want it to run and report a full disk",
+			f.isUp(), f.err)
 	}
 	if all := len(l.machine.values); all != 100 {
 		t.Fatalf("the leader applied %d values, want 100", all)
@@ -75,7 +76,7 @@ func TestGroupResumesAfterAllDisksWereFull(t *testing.T) {
 	c.waitAppliedEverywhere("end")
 	for _, n := range c.nodes {
 		if !slices.Equal(n.machine.values[:len(acknowledged)], acknowledged) {
-			t.Errorf("node %v lost acknowledged values", n.id)
+			t.Errorf("the first %d values of node %v differ from the acknowledged values, want them equal", len(acknowledged), n.id)
 		}
 	}
 }

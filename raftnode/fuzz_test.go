@@ -130,7 +130,7 @@ func FuzzStep(f *testing.F) {
 	follower.in.Messages = append(follower.in.Messages, valid)
 	follower.runTurn()
 	if !follower.isUp() || follower.replica.log.lastIndex() != last+1 {
-		f.Fatalf("the entry of the valid seed was not appended: %v, %v", valid.Message, follower.err)
+		f.Fatalf("the follower did not append the entry of the valid seed message %v; its fatal error is %v", valid.Message, follower.err)
 	}
 	for kind := range byte(25) {
 		whole := fromLeader(raftpb.MessageType(kind))
@@ -240,7 +240,7 @@ func FuzzSpool(f *testing.F) {
 		}
 		again, err := io.ReadAll(r)
 		if err != nil || !bytes.Equal(again, content) {
-			t.Fatalf("reading the spooled snapshot returned %d bytes, %v, want the same %d bytes that were received",
+			t.Fatalf("reading the spooled snapshot returned %d bytes and the error %v, want the same %d bytes that were received and no error",
 				len(again), err, len(content))
 		}
 	})

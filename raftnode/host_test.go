@@ -119,10 +119,10 @@ func (f *hostCluster) proposeValue(i int, v string) {
 	}
 }
 
-// TestHostWithASlowDiskTransfersLeadership checks that a real host measures its disk latency, and transfers the leadership when its disk
-// becomes slow. With a very slow disk, it must do so before a session with a TTL of 5 s is at risk. A short burst of slow syncs is no
-// reason.
-func TestHostWithASlowDiskTransfersLeadership(t *testing.T) {
+// TestLeadershipMovesAfterSustainedButNotBriefDiskSlowness checks that a real host measures its disk latency, and transfers the leadership
+// when its disk becomes slow. With a very slow disk, it must do so before a session with a TTL of 5 s is at risk. A short burst of slow
+// syncs is no reason.
+func TestLeadershipMovesAfterSustainedButNotBriefDiskSlowness(t *testing.T) {
 	for _, disk := range []struct {
 		syncTime, slowFor time.Duration
 		moves             bool
@@ -149,7 +149,8 @@ func TestHostWithASlowDiskTransfersLeadership(t *testing.T) {
 				return time.Since(began) > 2500*time.Millisecond
 			})
 			if moved := f.waitForLeader() != l; moved != disk.moves {
-				t.Errorf("syncs of %v for %v: the leadership moved: %v, want %v", disk.syncTime, disk.slowFor, moved, disk.moves)
+				t.Errorf("with syncs of %v during the first %v, leadership moved = %t, want %t",
+					disk.syncTime, disk.slowFor, moved, disk.moves)
 			}
 			f.fs[l].SetHook(nil)
 			f.proposeValue(f.waitForLeader(), "the end")
@@ -222,7 +223,7 @@ func TestGroupReplicatesServesReadsAndTransfersLeadership(t *testing.T) {
 	})
 }
 
-func TestHostStopsAndStartsAgain(t *testing.T) {
+func TestStoppedLeaderIsReplacedAndCatchesUpAfterRestart(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newHostCluster(t, 3)
 		l := f.waitForLeader()
@@ -256,7 +257,7 @@ func TestHostStopsAndStartsAgain(t *testing.T) {
 	})
 }
 
-func TestNewMemberJoins(t *testing.T) {
+func TestNewLearnerCatchesUpAndIsPromotedToVoter(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newHostCluster(t, 3)
 		l := f.waitForLeader()
@@ -285,7 +286,7 @@ func TestNewMemberJoins(t *testing.T) {
 	})
 }
 
-func TestFailedGroupReportsItsError(t *testing.T) {
+func TestGroupStopsWithLogErrorAfterFailedSync(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newHostCluster(t, 1)
 		l := f.waitForLeader()
@@ -300,10 +301,10 @@ func TestFailedGroupReportsItsError(t *testing.T) {
 		<-f.groups[0].Done()
 		err := f.groups[0].Err()
 		if err == nil || !strings.Contains(err.Error(), "log") {
-			t.Errorf("the group ended with %v, want an error that names the log", err)
+			t.Errorf("the group ended with the error %v, want an error that names the log", err)
 		}
 		if errors.Is(err, ErrStopped) {
-			t.Errorf("the group ended with %v, want the disk failure instead of ErrStopped", err)
+			t.Errorf("the group ended with the error %v, want the disk failure instead of ErrStopped", err)
 		}
 		<-read
 	})
@@ -324,7 +325,9 @@ func TestInboxRejectsPayloadsBeyondCountAndByteLimits(t *testing.T) {
 		t.Errorf("adding a payload that exceeds the byte limit = %v, want %v", err, ErrBusy)
 	}
 	in, _ := b.take(Inputs{}, nil)
-	if len(in.Payloads) != maxInboxPayloads || b.addPayload(PeerPayload{1, []byte("x")}) != nil {
-		t.Errorf("take returned %d payloads, want %d and an inbox that accepts payloads again", len(in.Payloads), maxInboxPayloads)
+	if len(in.Payloads) != maxInboxPayloads {
+		t.Errorf("take returned %d payloads, want %d", len(in.Payloads), maxInboxPayloads)
+	} else if err := b.addPayload(PeerPayload{1, []byte("x")}); err != nil {
+		t.Errorf("addPayload after take returned the error %v, want no error", err)
 	}
 }

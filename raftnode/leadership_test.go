@@ -15,7 +15,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
-func TestBrokenConnectionSpeedsUpElection(t *testing.T) {
+func TestBrokenConnectionsToCrashedLeaderTriggerFastElection(t *testing.T) {
 	for seed := range uint64(20) {
 		c := newSimCluster(t, seed, 3, smallTuning())
 		l := c.waitForLeader()
@@ -173,9 +173,9 @@ func TestRestartedLeaderIsElectedDespiteOldHeartbeats(t *testing.T) {
 	}
 }
 
-// TestLateVoteRequestIsIgnored checks that a follower ignores a vote request that arrives after its sender's first heartbeat as
-// the leader.
-func TestLateVoteRequestIsIgnored(t *testing.T) {
+// TestFollowerKeepsLeaderWhoseVoteRequestArrivesAfterHeartbeat checks that a follower ignores a vote request that arrives after its
+// sender's first heartbeat as the leader.
+func TestFollowerKeepsLeaderWhoseVoteRequestArrivesAfterHeartbeat(t *testing.T) {
 	c := newSimCluster(t, 1, 3, smallTuning())
 	l := c.waitForLeader()
 	l.proposeValues("before")
@@ -254,7 +254,7 @@ func TestCandidateWithOldTermRetriesEarly(t *testing.T) {
 	}
 }
 
-func TestOnlyLeaderTransfersLeadership(t *testing.T) {
+func TestLeadershipTransferSucceedsOnLeaderAndFailsOnFollower(t *testing.T) {
 	c := newSimCluster(t, 6, 3, smallTuning())
 	l := c.waitForLeader()
 	c.runFor(time.Second)
@@ -264,19 +264,19 @@ func TestOnlyLeaderTransfersLeadership(t *testing.T) {
 	l.due = c.now
 	c.runUntil("the new leader", 5*time.Second, func() bool { return c.nodeByID(to).machine.leaderTerm != 0 && l.machine.leader == to })
 	if result != nil {
-		t.Errorf("the transfer ended with %v, want success", result)
+		t.Errorf("the transfer ended with the error %v, want success", result)
 	}
 	// Only the leader can transfer the leadership.
 	l.in.Transfers = []TransferRequest{{To: 0, Done: func(err error) { result = err }}}
 	l.runTurn()
 	if !errors.Is(result, ErrNotLeader) {
-		t.Errorf("a transfer by a follower ended with %v, want %v", result, ErrNotLeader)
+		t.Errorf("a transfer by a follower ended with the error %v, want %v", result, ErrNotLeader)
 	}
 }
 
-// TestTransferToPartitionedNodeDoesNotBlockWrites checks that repeated requests to transfer the leadership to a partitioned node do not
+// TestLeadershipTransferToCrashedNodeDoesNotBlockWrites checks that repeated requests to transfer the leadership to a crashed node do not
 // stall the group. Raft accepts no proposals during a transfer.
-func TestTransferToPartitionedNodeDoesNotBlockWrites(t *testing.T) {
+func TestLeadershipTransferToCrashedNodeDoesNotBlockWrites(t *testing.T) {
 	c := newSimCluster(t, 7, 3, smallTuning())
 	l := c.waitForLeader()
 	to := l.id%3 + 1
@@ -307,9 +307,9 @@ func TestTransferToPartitionedNodeDoesNotBlockWrites(t *testing.T) {
 	}
 }
 
-// TestPendingTransferSucceedsIfLeadershipMoves checks that a transfer that has not started yet succeeds if the leadership moves as
-// requested for another reason.
-func TestPendingTransferSucceedsIfLeadershipMoves(t *testing.T) {
+// TestPendingLeadershipTransferSucceedsIfTargetIsElectedAnyway checks that a transfer that has not started yet succeeds if the leadership
+// moves as requested for another reason.
+func TestPendingLeadershipTransferSucceedsIfTargetIsElectedAnyway(t *testing.T) {
 	for _, anybody := range []bool{false, true} {
 		c := newSimCluster(t, 9, 3, smallTuning())
 		l := c.waitForLeader()
@@ -329,12 +329,12 @@ func TestPendingTransferSucceedsIfLeadershipMoves(t *testing.T) {
 		})
 		c.runUntil("the result of the transfer", 5*time.Second, func() bool { return answered })
 		if result != nil {
-			t.Errorf("the transfer (to any voter: %v) ended with %v, want success", anybody, result)
+			t.Errorf("the transfer to node %v (0 means any voter) ended with the error %v, want no error", req.To, result)
 		}
 	}
 }
 
-func TestTransferToADeadNodeFails(t *testing.T) {
+func TestLeadershipTransferToCrashedNodeFails(t *testing.T) {
 	c := newSimCluster(t, 7, 3, smallTuning())
 	l := c.waitForLeader()
 	to := l.id%3 + 1
@@ -344,15 +344,15 @@ func TestTransferToADeadNodeFails(t *testing.T) {
 	l.due = c.now
 	c.runUntil("the transfer to fail", 5*time.Second, func() bool { return result != nil })
 	if !errors.Is(result, ErrTransferFailed) {
-		t.Errorf("the transfer to a crashed node ended with %v, want %v", result, ErrTransferFailed)
+		t.Errorf("the transfer to a crashed node ended with the error %v, want %v", result, ErrTransferFailed)
 	}
 	l.proposeValues("after")
 	c.waitAppliedEverywhere("after")
 }
 
-// TestTransferRequestsAreNotForwarded checks that a transfer request that arrives in the turn in which the node loses the leadership fails,
-// and is not forwarded to the new leader in the name of the target node.
-func TestTransferRequestsAreNotForwarded(t *testing.T) {
+// TestLeadershipTransferRequestedAsLeaderStepsDownFails checks that a transfer request that arrives in the turn in which the node loses the
+// leadership fails, and is not forwarded to the new leader in the name of the target node.
+func TestLeadershipTransferRequestedAsLeaderStepsDownFails(t *testing.T) {
 	c := newSimCluster(t, 9, 3, smallTuning())
 	l := c.waitForLeader()
 	c.runFor(time.Second)
@@ -373,13 +373,13 @@ func TestTransferRequestsAreNotForwarded(t *testing.T) {
 	})
 	c.runUntil("the end of the transfer", 5*time.Second, func() bool { return result != nil })
 	if !errors.Is(result, ErrTransferFailed) {
-		t.Errorf("a transfer that was requested as the leadership was lost ended with %v, want %v", result, ErrTransferFailed)
+		t.Errorf("a transfer that was requested as the leadership was lost ended with the error %v, want %v", result, ErrTransferFailed)
 	}
 }
 
-// TestLeaderWithSlowDiskTransfersLeadership checks that a leader with a slow disk transfers the leadership if the other nodes form a quorum
-// without it. The leadership must not move back and forth if all disks are slow.
-func TestLeaderWithSlowDiskTransfersLeadership(t *testing.T) {
+// TestSlowDiskLeaderTransfersLeadershipOnlyIfQuorumHasFastDisks checks that a leader with a slow disk transfers the leadership if the other
+// nodes form a quorum without it. The leadership must not move back and forth if all disks are slow.
+func TestSlowDiskLeaderTransfersLeadershipOnlyIfQuorumHasFastDisks(t *testing.T) {
 	for _, slow := range []struct {
 		name           string
 		nodes, members int // nodes is the number of slow nodes, starting with the leader.
@@ -401,7 +401,8 @@ func TestLeaderWithSlowDiskTransfersLeadership(t *testing.T) {
 			c.runFor(150 * time.Millisecond)
 		}
 		if moved := c.waitForLeader() != l; moved != slow.moves {
-			t.Errorf("slow disks on %s: the leadership moved: %v, want %v", slow.name, moved, slow.moves)
+			t.Errorf("with slow disks on %d of %d nodes (%s), leadership moved = %t, want %t",
+				slow.nodes, slow.members, slow.name, moved, slow.moves)
 		}
 		if slow.moves && c.waitForLeader().slow != 0 {
 			t.Errorf("slow disks on %s: the leader has a slow disk, want a node with a fast disk", slow.name)
@@ -409,9 +410,9 @@ func TestLeaderWithSlowDiskTransfersLeadership(t *testing.T) {
 	}
 }
 
-// TestEquallySlowDisksKeepTheirLeader checks that the leadership does not move by chance if all disks have the same, widely varying
-// sync times.
-func TestEquallySlowDisksKeepTheirLeader(t *testing.T) {
+// TestLeadershipDoesNotMoveWhenAllDisksAreEquallySlow checks that the leadership does not move by chance if all disks have the same, widely
+// varying sync times.
+func TestLeadershipDoesNotMoveWhenAllDisksAreEquallySlow(t *testing.T) {
 	const median = 100 * time.Millisecond
 	c := newSimCluster(t, 11, 3, smallTuning())
 	l, random := c.waitForLeader(), rand.New(rand.NewPCG(11, 0))

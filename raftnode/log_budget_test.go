@@ -33,8 +33,8 @@ func (s *zeroSource) Next(buf []byte) ([]byte, bool) {
 	return buf[:n], s.left == 0
 }
 
-// TestLogBudgetFollowsStateSize writes 12 MiB of entries, and checks the log in memory and the number of snapshots.
-func TestLogBudgetFollowsStateSize(t *testing.T) {
+// TestLogMemoryAndSnapshotFrequencyDependOnStateSize writes 12 MiB of entries, and checks the log in memory and the number of snapshots.
+func TestLogMemoryAndSnapshotFrequencyDependOnStateSize(t *testing.T) {
 	const entry, entries = 64 << 10, 192
 	for _, x := range []struct {
 		name                 string
@@ -78,8 +78,9 @@ func TestLogBudgetFollowsStateSize(t *testing.T) {
 	}
 }
 
-// TestLogIsKeptOnlyForResponsiveFollower checks that a leader keeps entries beyond its budget only while a responsive follower needs them.
-func TestLogIsKeptOnlyForResponsiveFollower(t *testing.T) {
+// TestLogCompactionWaitsForSlowButNotPartitionedFollower checks that a leader keeps entries beyond its budget only while a responsive
+// follower needs them.
+func TestLogCompactionWaitsForSlowButNotPartitionedFollower(t *testing.T) {
 	for name, cutOff := range map[string]bool{"slow follower": false, "cut-off follower": true} {
 		t.Run(name, func(t *testing.T) {
 			c := newSimCluster(t, 66, 3, Tuning{SnapshotPause: -1})
@@ -99,13 +100,13 @@ func TestLogIsKeptOnlyForResponsiveFollower(t *testing.T) {
 			c.runFor(100 * time.Millisecond)
 			trimIndex := leader.replica.snapshots.trimIndex
 			if trimIndex <= needed || log.baseIndex >= needed {
-				t.Fatalf("the budget ends at %d and the log starts after %d, want the follower's next entry, %d, between them",
+				t.Fatalf("the trim index is %d and the log's base index is %d, want the follower's next index, %d, strictly between them",
 					trimIndex, log.baseIndex, needed)
 			}
 			c.runUntil("the log to be trimmed", 10*time.Second, func() bool { return log.baseIndex >= trimIndex })
 			if hasTrimmed := follower.replica.log.lastIndex() >= trimIndex; hasTrimmed == cutOff {
-				t.Errorf("the log was trimmed up to %d when the follower's last index was %d, want the follower to have caught up: %v",
-					trimIndex, follower.replica.log.lastIndex(), !cutOff)
+				t.Errorf("the log was trimmed up to index %d when the follower's last index was %d, want the follower %s",
+					trimIndex, follower.replica.log.lastIndex(), map[bool]string{true: "still behind", false: "caught up"}[cutOff])
 			}
 			follower.slow = 0
 			c.unblockLinks()

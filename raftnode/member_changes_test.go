@@ -115,7 +115,7 @@ func TestLeaderReportsPendingMembershipChange(t *testing.T) {
 	l := c.waitForLeader()
 	c.runFor(time.Second)
 	if members, changing := l.replica.Members(); changing || len(members) != 3 {
-		t.Fatalf("before any change, Members = %v, %v, want 3 members and no pending change", members, changing)
+		t.Fatalf("before any change, Members returned %v and pending=%t, want 3 members and pending=false", members, changing)
 	}
 	c.addNode(4, nil)
 	c.blockLinks(l.id, 1, 2, 3)
@@ -124,7 +124,7 @@ func TestLeaderReportsPendingMembershipChange(t *testing.T) {
 	c.runNextEvent()
 	for _, when := range []string{"is proposed", "was given up, and is in the log"} {
 		if members, changing := l.replica.Members(); !changing || len(members) != 3 {
-			t.Fatalf("when a change %s, Members = %v, %v, want 3 members and a pending change", when, members, changing)
+			t.Fatalf("when a change %s, Members returned %v and pending=%t, want 3 members and pending=true", when, members, changing)
 		}
 		if l.replica.changes.pending != nil {
 			l.replica.changes.finishPending(ErrUnknownOutcome)
@@ -190,9 +190,9 @@ func TestLearnerThatLagsIsNotPromoted(t *testing.T) {
 	}
 }
 
-// TestLearnerWithoutSnapshotIsNotPromoted checks that a learner that needs a snapshot does not count as caught up, even if it lacks
-// only a few entries. If it became a voter without the snapshot, the group could be unable to commit.
-func TestLearnerWithoutSnapshotIsNotPromoted(t *testing.T) {
+// TestLearnerIsNotPromotedUntilItHasReceivedItsSnapshot checks that a learner that needs a snapshot does not count as caught up, even if it
+// lacks only a few entries. If it became a voter without the snapshot, the group could be unable to commit.
+func TestLearnerIsNotPromotedUntilItHasReceivedItsSnapshot(t *testing.T) {
 	c := newSimCluster(t, 23, 3, snapshotTuning())
 	l := c.waitForLeader()
 	l.proposeValues(numberedValues("v", 40)...)
@@ -323,7 +323,8 @@ func TestLeaderCompletesOwnRemovalAfterFailedTransfer(t *testing.T) {
 	l.replica.node.TransferLeader(uint64(successor))
 	c.runUntil("the end of the transfer", 5*time.Second, func() bool { return l.replica.node.BasicStatus().LeadTransferee == 0 })
 	if !l.replica.applied.members.isJoint() || l.replica.applied.index != l.replica.log.lastIndex() {
-		t.Fatal("Raft did not drop the entry that leaves the joint configuration")
+		t.Fatalf("after the failed transfer, joint=%t with applied index %d and last index %d, want a joint configuration and equal indexes",
+			l.replica.applied.members.isJoint(), l.replica.applied.index, l.replica.log.lastIndex())
 	}
 	c.proposeUntilChangeEnds(l)
 }
@@ -338,9 +339,9 @@ func (c *simCluster) proposeUntilChangeEnds(l *simNode) {
 	})
 }
 
-// TestVoterWithBrokenConnectionCountsAsDown checks that a voter whose process has just exited counts as down. That voter can be removed at
-// once, but no other voter can, not even by force.
-func TestVoterWithBrokenConnectionCountsAsDown(t *testing.T) {
+// TestJustCrashedVoterCanBeRemovedButLiveVoterCannot checks that a voter whose process has just exited counts as down. That voter can be
+// removed at once, but no other voter can, not even by force.
+func TestJustCrashedVoterCanBeRemovedButLiveVoterCannot(t *testing.T) {
 	c := newSimCluster(t, 28, 3, smallTuning())
 	l := c.waitForLeader()
 	c.runFor(time.Second)
@@ -428,9 +429,9 @@ func TestRemovalThatLosesQuorumIsRejected(t *testing.T) {
 	}
 }
 
-// TestNewLeaderWaitsForFirstResponsesOfVoters checks that a new leader does not treat a voter as down while the voter's first response is
-// still in flight.
-func TestNewLeaderWaitsForFirstResponsesOfVoters(t *testing.T) {
+// TestNewLeaderDefersVoterRemovalUntilVoterFirstResponds checks that a new leader does not treat a voter as down while the voter's first
+// response is still in flight.
+func TestNewLeaderDefersVoterRemovalUntilVoterFirstResponds(t *testing.T) {
 	c := newSimCluster(t, 28, 3, smallTuning())
 	l := c.waitForLeader()
 	c.runFor(2 * time.Second)

@@ -14,7 +14,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestMembershipEncoding(t *testing.T) {
+func TestMembershipRoundTripsAndRejectsTruncatedOrInvalidInput(t *testing.T) {
 	m, err := newMembership([]Member{{ID: 3, Name: "c", Address: "c:1"}, {ID: 1, Name: "a", Address: "a:1"}, {ID: 2}})
 	if err != nil {
 		t.Fatal(err)
@@ -72,8 +72,9 @@ func FuzzDecodeMembership(f *testing.F) {
 	})
 }
 
-// TestChangerOfMatchesRaftLibrary checks that changerOf builds the same configuration as the Raft library's confchange.Restore.
-func TestChangerOfMatchesRaftLibrary(t *testing.T) {
+// TestConfigBuiltFromConfStateMatchesRaftConfchangeRestore checks that changerOf builds the same configuration as the Raft library's
+// confchange.Restore.
+func TestConfigBuiltFromConfStateMatchesRaftConfchangeRestore(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var cs raftpb.ConfState
 		ids := rapid.Permutation([]uint64{1, 2, 3, 4, 5, 6, 7, 8, 9}).Draw(t, "ids")

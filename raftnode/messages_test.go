@@ -125,7 +125,7 @@ func TestInvalidMessagesAreRejected(t *testing.T) {
 				members:       n.replica.applied.members,
 			}.check(from, m)
 			if !errors.Is(err, ErrBadMessage) {
-				t.Errorf("%s: validation returned %v, want %v", name, err, ErrBadMessage)
+				t.Errorf("%s: validation returned the error %v, want %v", name, err, ErrBadMessage)
 				continue
 			}
 			before := n.replica.Status()
@@ -146,29 +146,29 @@ func TestInvalidMessagesAreRejected(t *testing.T) {
 			}
 			defect := !errors.Is(err, errNotMember) // A correct peer can cause errNotMember during a membership change.
 			if counted := n.replica.invalidMessages > before.Refused; counted != defect {
-				t.Errorf("%s: the message was counted as invalid: %v, want %v", name, counted, defect)
+				t.Errorf("%s: counted as invalid = %t, want %t", name, counted, defect)
 			}
 		}
 	}
 }
 
-// TestMessagesBeforeBootstrapAreDroppedUncounted checks that a replica that is not bootstrapped yet, and so knows no members, drops their
-// messages without counting them as invalid.
-func TestMessagesBeforeBootstrapAreDroppedUncounted(t *testing.T) {
+// TestMessagesBeforeBootstrapAreDroppedButNotCountedAsInvalid checks that a replica that is not bootstrapped yet, and so knows no members,
+// drops their messages without counting them as invalid.
+func TestMessagesBeforeBootstrapAreDroppedButNotCountedAsInvalid(t *testing.T) {
 	l := newSimCluster(t, 5, 3, smallTuning()).waitForLeader()
 	r, from := l.replica, l.id%3+1
 	r.applied.members = membership{}
 	for _, kind := range []raftpb.MessageType{raftpb.MsgTimeoutNow, raftpb.MsgPreVoteResp, raftpb.MsgAppResp, raftpb.MsgHeartbeatResp} {
 		m := &raftpb.Message{Type: kind.Enum(), From: new(uint64(from)), To: new(uint64(l.id)), Term: new(r.log.hardState.GetTerm())}
 		if accepted := r.validateMessage(from, m); accepted || r.invalidMessages != 0 {
-			t.Errorf("validateMessage of a %v = %v with %d messages counted as invalid, want false and 0",
+			t.Errorf("validateMessage of a %v returned %t and counted %d messages as invalid, want false and 0",
 				kind, accepted, r.invalidMessages)
 		}
 	}
 }
 
-// TestSenderMustMatchConnection checks that the sender of a message is identified by its connection.
-func TestSenderMustMatchConnection(t *testing.T) {
+// TestMessageOnAnotherNodesConnectionIsRejected checks that the sender of a message is identified by its connection.
+func TestMessageOnAnotherNodesConnectionIsRejected(t *testing.T) {
 	c := newSimCluster(t, 31, 3, smallTuning())
 	m := &raftpb.Message{Type: raftpb.MsgVote.Enum(), From: new(uint64(2)), To: new(uint64(1)), Term: new(uint64(2))}
 	if c.nodes[0].replica.validateMessage(3, m) {

@@ -49,10 +49,10 @@ func TestPeerWithChangedDataDirectoryIDIsRejected(t *testing.T) {
 	}
 }
 
-// TestInitialMembersLearnDirectoryIDs checks that the initial members learn each other's directory IDs during bootstrap, before any
-// connection. A node that follows already bootstrapped members may have heard from only one of them. Until a node has data, it may see
-// several directory IDs for one peer, and the last ID counts.
-func TestInitialMembersLearnDirectoryIDs(t *testing.T) {
+// TestInitialMembersRecordDataDirectoryIDsOfPeersAtBootstrap checks that the initial members learn each other's directory IDs during
+// bootstrap, before any connection. A node that follows already bootstrapped members may have heard from only one of them. Until a node has
+// data, it may see several directory IDs for one peer, and the last ID counts.
+func TestInitialMembersRecordDataDirectoryIDsOfPeersAtBootstrap(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newHostCluster(t, 3)
 		f.proposeValue(f.waitForLeader(), "x")
@@ -122,9 +122,9 @@ func TestAdmittedPeerIsRememberedAfterCrash(t *testing.T) {
 	}
 }
 
-// TestExpelledNodeWithoutDataAwaitsAnInvitation covers a node whose data was wiped and that is started with --join. Such a node has
-// the ID of the member that it will replace, and must wait for an invitation.
-func TestExpelledNodeWithoutDataAwaitsAnInvitation(t *testing.T) {
+// TestWipedNodeRejectedByPeerKeepsRunningUntilItIsAddedAgain covers a node whose data was wiped and that is started with --join. Such a
+// node has the ID of the member that it will replace, and must wait for an invitation.
+func TestWipedNodeRejectedByPeerKeepsRunningUntilItIsAddedAgain(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newHostCluster(t, 3)
 		f.waitForLeader()
@@ -147,19 +147,19 @@ func TestExpelledNodeWithoutDataAwaitsAnInvitation(t *testing.T) {
 		}
 		<-f.groups[2].Done()
 		if err := f.groups[2].Err(); !errors.Is(err, ErrInvited) {
-			t.Errorf("the node stopped with %v, want %v", err, ErrInvited)
+			t.Errorf("the node stopped with the error %v, want %v", err, ErrInvited)
 		}
 	})
 }
 
-func TestExpelledNodeStops(t *testing.T) {
+func TestNodeStopsWhenPeerRejectsItsDataDirectory(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newHostCluster(t, 3)
 		f.waitForLeader()
 		f.hosts[0].Expelled(2, errors.New("node 2 says so"))
 		<-f.groups[0].Done()
 		if err := f.groups[0].Err(); !errors.Is(err, ErrOtherDirectory) || !strings.Contains(err.Error(), "node 2 says so") {
-			t.Errorf("the group ended with %v, want ErrOtherDirectory with the reason \"node 2 says so\"", err)
+			t.Errorf("the group ended with the error %v, want ErrOtherDirectory with the reason \"node 2 says so\"", err)
 		}
 		// No other group can start on the expelled node either.
 		_, err := f.hosts[0].StartGroup(GroupConfig{ID: 2, Cell: "other", Initial: f.initialMembers(), Machine: &recordingMachine{}})
@@ -182,7 +182,7 @@ func TestFailedWriteOfPeerRegistryStopsNode(t *testing.T) {
 		}
 		<-f.groups[0].Done()
 		if err := f.groups[0].Err(); errors.Is(err, ErrStopped) {
-			t.Errorf("the group ended with %v, want the write failure instead of ErrStopped", err)
+			t.Errorf("the group ended with the error %v, want the write failure instead of ErrStopped", err)
 		}
 	})
 }
@@ -274,7 +274,7 @@ func TestNodeThatLostDataDoesNotBootstrapAgain(t *testing.T) {
 					_ = h.Close()
 				}
 				if err == nil || !strings.Contains(err.Error(), x.want) {
-					t.Errorf("the start after the data loss returned %v, want an error that contains %q", err, x.want)
+					t.Errorf("the start after the data loss returned the error %v, want an error that contains %q", err, x.want)
 				}
 			})
 		})

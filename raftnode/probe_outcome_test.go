@@ -75,7 +75,7 @@ func TestProbeStopsRemovedDuplicateOrSplitBrainNode(t *testing.T) {
 				case <-time.After(10 * monitorInterval):
 				}
 				if !errors.Is(got, tt.want) {
-					t.Errorf("the group ended with %v, want %v", got, tt.want)
+					t.Errorf("the group's fatal error is %v, want %v", got, tt.want)
 				}
 			})
 		})

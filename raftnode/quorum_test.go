@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// TestMembershipChangeMustKeepQuorum checks the cases of the table under "Remove a node" in docs/operations.md.
-func TestMembershipChangeMustKeepQuorum(t *testing.T) {
+// TestMembershipChangeThatEndangersQuorumIsRejected checks the cases of the table under "Remove a node" in docs/operations.md.
+func TestMembershipChangeThatEndangersQuorumIsRejected(t *testing.T) {
 	const now = time.Minute
 	for _, tt := range []struct {
 		what          string

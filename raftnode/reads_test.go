@@ -29,12 +29,12 @@ func TestReadQueueConfirmsRetriesAndExpiresReads(t *testing.T) {
 	first := slices.Clone(r.startRound(0))
 	r.add(0, []func(error){read("b")})
 	if ctx := r.startRound(50 * time.Millisecond); ctx != nil {
-		t.Fatalf("a second round began while the first was under way: %x", ctx)
+		t.Fatalf("startRound returned the context %x while the first round was pending, want nil", ctx)
 	}
 	// Without a response, the retry uses a new request context and includes all waiting reads.
 	second := slices.Clone(r.startRound(100 * time.Millisecond))
 	if second == nil || slices.Equal(first, second) {
-		t.Fatalf("the retry has the context %x, want a new context that differs from %x", second, first)
+		t.Fatalf("the retry has the context %q, want a non-empty context that differs from %q", second, first)
 	}
 	r.add(0, []func(error){read("c")})
 	// The response to the first attempt arrives late. It confirms read a, but not read b, which arrived after that attempt.
@@ -90,9 +90,9 @@ func TestReadsSeeAllEarlierWrites(t *testing.T) {
 	}
 }
 
-// TestReadsOfACutOffLeaderFail checks that a partitioned leader does not confirm a read, because the other nodes may commit writes
+// TestReadOnPartitionedLeaderTimesOut checks that a partitioned leader does not confirm a read, because the other nodes may commit writes
 // without it.
-func TestReadsOfACutOffLeaderFail(t *testing.T) {
+func TestReadOnPartitionedLeaderTimesOut(t *testing.T) {
 	tuning := smallTuning()
 	tuning.ReadTimeout = 3 * time.Second
 	c := newSimCluster(t, 9, 3, tuning)
@@ -113,14 +113,14 @@ func TestReadsOfACutOffLeaderFail(t *testing.T) {
 	})
 	c.runUntil("the result of the read", 5*time.Second, func() bool { return result == nil || errors.Is(result, ErrReadTimeout) })
 	if !errors.Is(result, ErrReadTimeout) {
-		t.Errorf("the read on a partitioned leader ended with %v, want %v", result, ErrReadTimeout)
+		t.Errorf("the read on a partitioned leader ended with the error %v, want %v", result, ErrReadTimeout)
 	}
 }
 
-// TestReadsOfAReplacedLeaderFail checks that an old leader that has not yet noticed its partition does not serve a read from its own
-// state. The other nodes may already have a new leader and new writes, because after their connections to the old leader break, they
-// do not wait for an election timeout.
-func TestReadsOfAReplacedLeaderFail(t *testing.T) {
+// TestDeposedLeaderDoesNotServeStaleRead checks that an old leader that has not yet noticed its partition does not serve a read from its
+// own state. The other nodes may already have a new leader and new writes, because after their connections to the old leader break, they do
+// not wait for an election timeout.
+func TestDeposedLeaderDoesNotServeStaleRead(t *testing.T) {
 	for seed := range uint64(10) {
 		tuning := smallTuning()
 		tuning.ReadTimeout = 3 * time.Second
@@ -158,9 +158,9 @@ func TestReadsOfAReplacedLeaderFail(t *testing.T) {
 	}
 }
 
-// TestReadRequestsAreNotForwarded checks that a node that is no longer the leader does not forward a read request in the name of the
-// original sender, because no peer would accept such a message. The sender retries instead.
-func TestReadRequestsAreNotForwarded(t *testing.T) {
+// TestFollowerDoesNotForwardReadIndexRequestOfAnotherNode checks that a node that is no longer the leader does not forward a read request
+// in the name of the original sender, because no peer would accept such a message. The sender retries instead.
+func TestFollowerDoesNotForwardReadIndexRequestOfAnotherNode(t *testing.T) {
 	c := newSimCluster(t, 9, 3, smallTuning())
 	l := c.waitForLeader()
 	c.runFor(time.Second)
@@ -218,7 +218,7 @@ func TestReadsSeeAcknowledgedWriteAfterSingleVoterRestarts(t *testing.T) {
 					n.in.Reads = append(n.in.Reads, func(err error) {
 						done = true
 						if err != nil || !slices.Contains(n.machine.values, "new") {
-							t.Errorf("the read returned error %v at a state that ends with %q, want the acknowledged write",
+							t.Errorf("the read returned the error %v and the last applied value is %q, want no error and the value \"new\" applied",
 								err, n.machine.values[len(n.machine.values)-1:])
 						}
 					})

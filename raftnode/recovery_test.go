@@ -48,11 +48,11 @@ func TestSnapshotsAtSameIndexAreIdenticalOnAllReplicas(t *testing.T) {
 		}
 	}
 	if compared == 0 {
-		t.Error("no two replicas had a snapshot at the same index")
+		t.Error("no two replicas had a snapshot at the same index, want at least one pair to compare")
 	}
 }
 
-func TestDamagedSnapshotFallsBackToTheOneBefore(t *testing.T) {
+func TestRestartUsesPreviousSnapshotIfNewestIsCorrupt(t *testing.T) {
 	c := newSimCluster(t, 13, 1, snapshotTuning())
 	n := c.waitForLeader()
 	// The values are large enough to fill several log segments.
@@ -62,7 +62,7 @@ func TestDamagedSnapshotFallsBackToTheOneBefore(t *testing.T) {
 		c.runFor(100 * time.Millisecond)
 	}
 	if names, err := n.fs.List("/data/g/log"); err != nil || slices.Contains(names, "0000000000000001.wal") {
-		t.Fatalf("listing the log returned %q, %v, want the first segment to be removed", names, err)
+		t.Fatalf("listing the log returned %q and the error %v, want no 0000000000000001.wal and no error", names, err)
 	}
 	files := slices.Clone(n.replica.snapshots.files)
 	if len(files) != 2 {
@@ -93,7 +93,7 @@ func TestDamagedSnapshotFallsBackToTheOneBefore(t *testing.T) {
 	}
 	n.startReplica()
 	if n.err == nil || !strings.Contains(n.err.Error(), files[1].path) {
-		t.Errorf("the start without an intact snapshot returned %v, want an error that names %s", n.err, files[1].path)
+		t.Errorf("the start without an intact snapshot returned the error %v, want an error that names %s", n.err, files[1].path)
 	}
 }
 
@@ -157,7 +157,7 @@ func crashAt(t *testing.T, at uint64, survival memdisk.Survival) bool {
 		t.Fatalf("crash at operation %d: the replica does not start: %v", at, n.err)
 	}
 	if s := n.replica.Status(); s.Snapshot > s.Log.Base {
-		t.Fatalf("crash at operation %d: the replica uses the snapshot at %d, want none after the log's mark at %d",
+		t.Fatalf("crash at operation %d: the replica uses the snapshot at index %d, want at most the WAL's snapshot index, %d",
 			at, s.Snapshot, s.Log.Base)
 	}
 	c.waitForLeader()
@@ -258,7 +258,8 @@ func runRandomFaults(t *testing.T, seed uint64) {
 	c.waitAppliedEverywhere("end")
 	for _, n := range c.nodes {
 		if !slices.Equal(n.machine.values[:len(acknowledged)], acknowledged) {
-			t.Fatalf("seed %d: node %v lost values that were applied earlier", seed, n.id)
+			t.Fatalf("seed %d: node %v has the values %q, want them to start with the values applied earlier, %q",
+				seed, n.id, n.machine.values, acknowledged)
 		}
 	}
 }

@@ -25,7 +25,7 @@ func TestClusterElectsLeaderAndReplicatesEntries(t *testing.T) {
 	}
 }
 
-func TestOneVoterLeadsAtOnce(t *testing.T) {
+func TestSingleVoterBecomesLeaderWithoutElectionTimeout(t *testing.T) {
 	c := newSimCluster(t, 1, 1, smallTuning())
 	// The leader syncs its vote and its first entry.
 	if d := c.runUntil("a leader", time.Second, func() bool { return c.nodes[0].machine.leaderTerm != 0 }); d > 2*writeDuration {
@@ -59,7 +59,7 @@ func TestLeaderStopsAfterFailedSync(t *testing.T) {
 	c.runUntil("the leader to stop", time.Second, func() bool { return !l.isUp() })
 	first := l.err
 	if _, err := r.Turn(c.now+time.Second, Inputs{}); !errors.Is(err, first) {
-		t.Errorf("a later turn returned %v, want the first error, %v", err, first)
+		t.Errorf("a later turn returned the error %v, want the first error, %v", err, first)
 	}
 	if read == nil {
 		t.Error("a pending read succeeded or got no response although the sync failed, want an error")
@@ -71,7 +71,7 @@ func TestLeaderStopsAfterFailedSync(t *testing.T) {
 		t.Errorf("the proposals with an unknown outcome are %q, want only \"doomed\"", l.machine.unknown)
 	}
 	if slices.Contains(l.machine.values, "doomed") {
-		t.Error("an entry was applied that may not be on disk")
+		t.Error("the entry \"doomed\" was applied although its sync failed, want it not applied")
 	}
 	c.waitForLeader().proposeValues("after")
 	c.waitAppliedEverywhere("after")

@@ -9,9 +9,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
-// TestLargeWritesOnFullDiskLeaveReserveForSmallEntries fills disks at several ages of the log, and then proposes far more than the
+// TestSmallEntriesCommitOnFullDiskWhileLargeEntriesWait fills disks at several ages of the log, and then proposes far more than the
 // reserve. Small entries must still commit, and the large entries must follow once there is space.
-func TestLargeWritesOnFullDiskLeaveReserveForSmallEntries(t *testing.T) {
+func TestSmallEntriesCommitOnFullDiskWhileLargeEntriesWait(t *testing.T) {
 	const writes = 12
 	large := func() []byte { return make([]byte, 1500<<10) }
 	for _, x := range []struct {
@@ -44,7 +44,7 @@ func TestLargeWritesOnFullDiskLeaveReserveForSmallEntries(t *testing.T) {
 			}
 			proposeLarge(writes)
 			if !f.replica.Status().Log.NoSpace || len(l.machine.queue) == 0 {
-				t.Errorf("the follower reports a full disk: %v, and %d large entries are queued, want true and at least 1",
+				t.Errorf("the follower has Log.NoSpace=%t and the leader has %d large entries queued, want true and at least 1",
 					f.replica.Status().Log.NoSpace, len(l.machine.queue))
 			}
 			commit := func(v string) {

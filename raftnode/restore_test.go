@@ -44,7 +44,8 @@ func TestInterruptedRestoreIsNeverPartlyVisible(t *testing.T) {
 		case d.stored.Joined && slices.ContainsFunc(snapshots, func(name string) bool { return strings.HasSuffix(name, ".snap") }):
 			complete++
 		case d.stored.Joined || uploadsErr == nil:
-			t.Fatalf("step %d: a node accepts the unfinished directory", i/2)
+			t.Fatalf("step %d: openDataDir accepted an unfinished restore (joined=%t, uploads present=%t, snapshots %q), want an error",
+				i/2, d.stored.Joined, uploadsErr == nil, snapshots)
 		}
 	}
 	if refused == 0 || complete == 0 {
@@ -52,7 +53,7 @@ func TestInterruptedRestoreIsNeverPartlyVisible(t *testing.T) {
 	}
 }
 
-func TestUnfinishedRestoreOfOlderVersionIsRejected(t *testing.T) {
+func TestDataDirectoryWithOnlyUploadsIsRejectedAsUnfinishedRestore(t *testing.T) {
 	fs, self := memdisk.New(), Identity{Cluster: 7, Node: 1, Name: "n1"}
 	if err := errors.Join(fs.MkdirAll("/empty"), fs.MkdirAll("/d/"+uploadsDir)); err != nil {
 		t.Fatal(err)

@@ -8,9 +8,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// TestMessageReachesOnlyAddressedGroupIncarnation checks that a message of a group with incarnation numbers arrives unchanged, and only
-// at the incarnation that it is addressed to.
-func TestMessageReachesOnlyAddressedGroupIncarnation(t *testing.T) {
+// TestMessageReachesAddressedReplicaButNotItsRecreatedSuccessor checks that a message of a group with incarnation numbers arrives
+// unchanged, and only at the incarnation that it is addressed to.
+func TestMessageReachesAddressedReplicaButNotItsRecreatedSuccessor(t *testing.T) {
 	const a, b NodeID = 0xa0001234, 0xb0005678
 	replicaOn := func(node, other NodeID, stay uint16) *Group {
 		h := &Host{cfg: HostConfig{Identity: Identity{Node: node}}, groups: map[GroupID]*Group{}}
@@ -40,7 +40,7 @@ func TestMessageReachesOnlyAddressedGroupIncarnation(t *testing.T) {
 		t.Fatalf("the message is sent from %x to %x, want the node IDs %v and %v", sent.GetFrom(), sent.GetTo(), a, b)
 	}
 	if g, id := from.host.resolveRecipient(group, b); g != from || id != to.self {
-		t.Errorf("resolveRecipient returned replica %v (in the sender's group: %v), want replica %v in that group", id, g == from, to.self)
+		t.Errorf("resolveRecipient returned replica %v with same group = %t, want replica %v and true", id, g == from, to.self)
 	}
 	g, id := to.host.resolveSender(group, a)
 	if g != to {

@@ -68,7 +68,7 @@ func TestLeaderReplacesItsDamagedSnapshot(t *testing.T) {
 						behind.machine.restores, c.waitForLeader().id, l.id)
 				}
 				if left, err := snapshot.List(store.cfg.FS, store.dir()); err != nil || len(left) != 1 {
-					t.Errorf("the leader has the snapshots %v (%v), want only the new one", left, err)
+					t.Errorf("listing the leader's snapshots returned %v and the error %v, want one snapshot and no error", left, err)
 				}
 				l.crashNode(memdisk.DropUnsynced(), true)
 				l.startReplica()

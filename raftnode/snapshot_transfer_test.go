@@ -90,16 +90,16 @@ func TestDamagedSnapshotStreamIsRejected(t *testing.T) {
 		bad := slices.Clone(content)
 		bad[i] ^= 4
 		if err := spool(m, bad); !errors.Is(err, errIncompleteSnapshot) {
-			t.Fatalf("byte %d of %d changed: got %v, want %v", i, len(content), err, errIncompleteSnapshot)
+			t.Fatalf("with byte %d of %d changed, Spool returned the error %v, want %v", i, len(content), err, errIncompleteSnapshot)
 		}
 		if err := spool(m, content[:i]); !errors.Is(err, errIncompleteSnapshot) {
-			t.Fatalf("cut after %d of %d bytes: got %v, want %v", i, len(content), err, errIncompleteSnapshot)
+			t.Fatalf("with only %d of %d bytes, Spool returned the error %v, want %v", i, len(content), err, errIncompleteSnapshot)
 		}
 	}
 	other := proto.CloneOf(m)
 	*other.Snapshot.Metadata.Index++
 	if err := spool(other, content); !errors.Is(err, errIncompleteSnapshot) {
-		t.Errorf("the content of another snapshot: got %v, want %v", err, errIncompleteSnapshot)
+		t.Errorf("with the content of another snapshot, Spool returned the error %v, want %v", err, errIncompleteSnapshot)
 	}
 }
 

@@ -91,19 +91,19 @@ func (k *snapshotNode) hasTemporaryFile(t *testing.T) bool {
 	return slices.ContainsFunc(names, func(s string) bool { return strings.HasSuffix(s, ".tmp") })
 }
 
-// TestSnapshotChunksArePaced checks that the replica pauses between two chunks of a snapshot, and schedules no turn before the pause is
-// over. The pause gets shorter as the next snapshot gets closer.
-func TestSnapshotChunksArePaced(t *testing.T) {
+// TestPauseBetweenSnapshotChunksShrinksAsLogGrows checks that the replica pauses between two chunks of a snapshot, and schedules no turn
+// before the pause is over. The pause gets shorter as the next snapshot gets closer.
+func TestPauseBetweenSnapshotChunksShrinksAsLogGrows(t *testing.T) {
 	const pause = 10 * time.Millisecond
 	k := newSnapshotNode(t, pause, 1<<30)
 	out := k.runTurn(t, 0)
 	one := k.snapshots.writer.unsyncedBytes
 	if one == 0 {
-		t.Fatal("nothing was written in the first turn")
+		t.Fatal("the first turn wrote 0 bytes of the snapshot, want one chunk")
 	}
 	for range 5 {
 		if out.Busy || out.Next != k.now+pause {
-			t.Fatalf("the next turn is at %v (busy: %v), want %v and not busy", out.Next, out.Busy, k.now+pause)
+			t.Fatalf("Turn returned Next=%v and Busy=%t, want %v and false", out.Next, out.Busy, k.now+pause)
 		}
 		out = k.runTurn(t, 0)
 		if k.snapshots.writer.unsyncedBytes != one {
@@ -113,7 +113,7 @@ func TestSnapshotChunksArePaced(t *testing.T) {
 	k.snapshots.bytesSinceSnapshot = k.snapshots.logBudget() * 3 / 4
 	out = k.runTurn(t, pause)
 	if k.snapshots.writer.unsyncedBytes <= one {
-		t.Fatal("nothing was written after the pause")
+		t.Fatalf("the snapshot has %d bytes after the pause, want more than %d", k.snapshots.writer.unsyncedBytes, one)
 	}
 	if want := k.now + pause/2; out.Next != want {
 		t.Errorf("with three quarters of the log budget used, the next chunk is due at %v, want %v", out.Next, want)
@@ -161,7 +161,7 @@ func TestSnapshotSyncDoesNotEndPauseBetweenChunks(t *testing.T) {
 	k.runBackground()
 	out := k.runTurn(t, pause/2)
 	if want := k.now + pause/2; out.Busy || out.Next != want {
-		t.Errorf("the next turn is at %v (busy: %v), want %v and not busy", out.Next, out.Busy, want)
+		t.Errorf("Turn returned Next=%v and Busy=%t, want %v and false", out.Next, out.Busy, want)
 	}
 	if k.snapshots.writer.syncing != nil {
 		t.Error("the sync still counts as running after it has finished")
@@ -183,7 +183,8 @@ func TestSnapshotAbortedDuringSyncLeavesNoFile(t *testing.T) {
 		k.snapshots.abort()
 		k.runBackground()
 		if k.hasTemporaryFile(t) || k.snapshots.writer != nil {
-			t.Errorf("the aborted snapshot left its temporary file or its writer (the sync finished before the abort: %v)", ended)
+			t.Errorf("after the abort (sync finished=%t), temporary file exists = %t and writer exists = %t, want false for both",
+				ended, k.hasTemporaryFile(t), k.snapshots.writer != nil)
 		}
 	}
 }
@@ -205,13 +206,14 @@ func TestFailedSnapshotSyncIsFatalUnlessDiskIsFull(t *testing.T) {
 		_, err := k.Turn(k.now, Inputs{})
 		if failure == syscall.ENOSPC {
 			if err != nil {
-				t.Fatalf("the turn after a sync on a full disk returned %v, want no error", err)
+				t.Fatalf("the turn after a sync on a full disk returned the error %v, want no error", err)
 			}
 		} else if !errors.Is(err, failure) {
-			t.Fatalf("the turn after a failed sync returned %v, want %v", err, failure)
+			t.Fatalf("the turn after a failed sync returned the error %v, want %v", err, failure)
 		}
 		if k.hasTemporaryFile(t) || k.snapshots.writer != nil {
-			t.Errorf("the snapshot left its temporary file or its writer after its sync failed with %v", failure)
+			t.Errorf("after the sync failed with %q, temporary file exists = %t and writer exists = %t, want false for both",
+				failure, k.hasTemporaryFile(t), k.snapshots.writer != nil)
 		}
 	}
 }
@@ -256,7 +258,8 @@ func TestReplayTakesNoSnapshotBelowSnapshotIndexOfWAL(t *testing.T) {
 		c.runNextEvent()
 	}
 	if turns < 2 {
-		t.Fatalf("the log was replayed up to its mark in %d turns, want at least 2, so that a snapshot is due earlier", turns)
+		t.Fatalf("replaying the log up to its snapshot index took %d turns, want at least 2, so that a snapshot is due during the replay",
+			turns)
 	}
 	c.runUntil("a snapshot after the mark", time.Second, func() bool { return !n.isUp() || n.replica.snapshots.files[0].index > mark })
 	if !n.isUp() {

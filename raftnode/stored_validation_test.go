@@ -12,7 +12,7 @@ import (
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-func TestInitialMembersFileIsValidated(t *testing.T) {
+func TestInitialMembersFileWithUnknownVersionOrNoNodesIsRejected(t *testing.T) {
 	members := []storedMember{{ID: "1", Name: "n1"}}
 	for _, tt := range []struct {
 		stored storedInitialMembers
@@ -31,7 +31,7 @@ func TestInitialMembersFileIsValidated(t *testing.T) {
 	}
 }
 
-func TestNewIdentityNeedsEmptyDirectory(t *testing.T) {
+func TestDataDirectoryWithDataButNoIdentityFileIsRejected(t *testing.T) {
 	for dir, want := range map[string]string{
 		"/d":                 "",
 		"/d/" + cellsDir:     `identity file "identity" is missing`,
@@ -46,7 +46,7 @@ func TestNewIdentityNeedsEmptyDirectory(t *testing.T) {
 	}
 }
 
-func TestRestoreNeedsEmptyDirectory(t *testing.T) {
+func TestRestoreIntoNonEmptyDirectoryIsRejected(t *testing.T) {
 	restore := func(fs disk.FS) error {
 		return Restore(RestoreConfig{
 			Identity: Identity{Cluster: 7, Name: "n1"}, FS: fs, Dir: "/d", Group: 1, Cell: "default", Index: 5, Term: 2,
@@ -71,7 +71,7 @@ func (m laggingMachine) Restore(r io.Reader, index, term uint64) error {
 	return m.recordingMachine.Restore(r, index-1, term)
 }
 
-func TestLoadedSnapshotMustMatchLog(t *testing.T) {
+func TestLoadRejectsSnapshotOfOtherIndexTermClusterOrGroup(t *testing.T) {
 	c := newSimCluster(t, 16, 1, snapshotTuning())
 	n := c.waitForLeader()
 	n.proposeValues(numberedValues("value", 40)...)
@@ -105,9 +105,9 @@ type unlistableDisk struct{ disk.FS }
 
 func (unlistableDisk) List(string) ([]string, error) { return nil, syscall.EIO }
 
-// TestNewIdentityNeedsReadableDirectory checks that a directory that cannot be listed does not get a new identity, because it may hold
-// data.
-func TestNewIdentityNeedsReadableDirectory(t *testing.T) {
+// TestDataDirectoryThatCannotBeListedIsNotInitialized checks that a directory that cannot be listed does not get a new identity, because it
+// may hold data.
+func TestDataDirectoryThatCannotBeListedIsNotInitialized(t *testing.T) {
 	fs, self := memdisk.New(), Identity{Cluster: 7, Node: 1, Name: "n1"}
 	if err := fs.MkdirAll("/d"); err != nil {
 		t.Fatal(err)

@@ -192,12 +192,13 @@ func TestProposalsAreBatchedDuringLargeReplicationRound(t *testing.T) {
 	turn(3*time.Microsecond, ackMessage(3))
 	d.expectActions(t, "the commit of the first round", "send MsgApp", "sync", "apply "+big)
 	if want := []string{"b", "c"}; !slices.Equal(m.proposed, want) {
-		t.Errorf("proposed %q, want %q", m.proposed, want)
+		t.Errorf("the pending proposals are %q, want %q", m.proposed, want)
 	}
 }
 
-// TestBatchingDelayIsLimited checks that a replication round that is not committed in time stops delaying later proposals.
-func TestBatchingDelayIsLimited(t *testing.T) {
+// TestBatchedProposalIsSentAfterDelayEvenWithoutCommit checks that a replication round that is not committed in time stops delaying later
+// proposals.
+func TestBatchedProposalIsSentAfterDelayEvenWithoutCommit(t *testing.T) {
 	_, d, m, turn := newLoggedLeader(t)
 	m.queue = [][]byte{[]byte(strings.Repeat("a", largeBatchBytes))}
 	turn(0)
@@ -234,7 +235,7 @@ func TestReplicaWakesWhenStateMachineWantsToPropose(t *testing.T) {
 	}
 }
 
-func TestCommitNoticeIsSupersededByLaterAppend(t *testing.T) {
+func TestCommitOnlyAppendIsSupersededByLaterAppendToSameFollower(t *testing.T) {
 	app := func(to, index, commit uint64, entries int) *raftpb.Message {
 		return &raftpb.Message{
 			Type:    raftpb.MsgApp.Enum(),
@@ -264,9 +265,9 @@ func TestCommitNoticeIsSupersededByLaterAppend(t *testing.T) {
 	}
 }
 
-// TestCommitNoticeToIdleFollowerIsDelayed checks that a follower on which no request is waiting learns of a commit with the next
+// TestCommitIndexUpdateToIdleFollowerIsDelayed checks that a follower on which no request is waiting learns of a commit with the next
 // replication round, or after a short delay.
-func TestCommitNoticeToIdleFollowerIsDelayed(t *testing.T) {
+func TestCommitIndexUpdateToIdleFollowerIsDelayed(t *testing.T) {
 	_, d, m, turn := newLoggedLeader(t)
 	m.lazyFollower = 2
 	m.queue = [][]byte{[]byte("a")}

@@ -50,7 +50,7 @@ func TestTuningRejectsValuesOutOfRange(t *testing.T) {
 	}
 }
 
-func TestReplicaValidatesTuning(t *testing.T) {
+func TestNewReplicaRejectsTooFewElectionTicks(t *testing.T) {
 	for ticks, want := range map[int]string{4: "", 3: "election ticks is 3"} {
 		cfg := ReplicaConfig{
 			Cluster: 7,
@@ -74,7 +74,7 @@ func TestReplicaValidatesTuning(t *testing.T) {
 	}
 }
 
-func TestHostIdentityIsValidated(t *testing.T) {
+func TestNewHostRejectsOutOfRangeIDsAndOverlongName(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		longest := strings.Repeat("n", maxNameBytes)
 		for identity, want := range map[Identity]string{
@@ -99,7 +99,7 @@ func TestHostIdentityIsValidated(t *testing.T) {
 	})
 }
 
-func TestIncarnationNumbersAreValidated(t *testing.T) {
+func TestIncarnationsAddRejectsOutOfRangeGroupIDOrReplicaNumber(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		list := newHostCluster(t, 1).hosts[0].Incarnations()
 		wantError(t, "the highest group ID", list.Add("a", maxIncarnationGroupID, 1), "")
@@ -115,11 +115,11 @@ func TestFullInboxRejectsCallbacksMessagesAndTransfers(t *testing.T) {
 		t.Helper()
 		for i := range limit {
 			if err := add(); !errors.Is(err, accepted) {
-				t.Fatalf("item %d of %d: got %v, want %v", i+1, limit, err, accepted)
+				t.Fatalf("adding item %d of %d returned the error %v, want %v", i+1, limit, err, accepted)
 			}
 		}
 		if err := add(); !errors.Is(err, ErrBusy) {
-			t.Errorf("one more than %d: got %v, want %v", limit, err, ErrBusy)
+			t.Errorf("adding an item beyond the limit of %d returned the error %v, want %v", limit, err, ErrBusy)
 		}
 	}
 	addMessage := func(g *Group, entries ...*raftpb.Entry) func() error {
@@ -158,19 +158,19 @@ func TestLogRejectsIndexesOutOfRange(t *testing.T) {
 	l := &raftLog{baseIndex: 4, baseTerm: 1, entries: []*raftpb.Entry{{Index: new(uint64(5)), Term: new(uint64(2))}}}
 	for index, want := range map[uint64]error{3: raft.ErrCompacted, 4: nil, 5: nil, 6: raft.ErrUnavailable} {
 		if _, err := l.Term(index); err != want {
-			t.Errorf("Term(%d): got %v, want %v", index, err, want)
+			t.Errorf("Term(%d) returned the error %v, want %v", index, err, want)
 		}
 	}
 	for span, want := range map[[2]uint64]error{
 		{5, 6}: nil, {4, 6}: raft.ErrCompacted, {5, 7}: raft.ErrUnavailable, {5, 5}: raft.ErrUnavailable,
 	} {
 		if _, err := l.Entries(span[0], span[1], 1<<20); err != want {
-			t.Errorf("Entries(%d, %d): got %v, want %v", span[0], span[1], err, want)
+			t.Errorf("Entries(%d, %d) returned the error %v, want %v", span[0], span[1], err, want)
 		}
 	}
 }
 
-func TestPreviousEntryOfAppendIsValidated(t *testing.T) {
+func TestAppendWithImpossiblePreviousIndexOrTermIsRejected(t *testing.T) {
 	for _, tt := range []struct {
 		index, term uint64
 		want        string
@@ -180,7 +180,7 @@ func TestPreviousEntryOfAppendIsValidated(t *testing.T) {
 	}
 }
 
-func TestTransferNeedsAnotherVoter(t *testing.T) {
+func TestLeadershipTransferFailsUnlessTargetIsAnotherVoter(t *testing.T) {
 	c := newSimCluster(t, 21, 1, smallTuning())
 	l := c.waitForLeader()
 	transfer := func(to NodeID) (result error) {

@@ -58,7 +58,7 @@ func appendMessage(from, term, index, logTerm, commit uint64, values ...string) 
 	return m
 }
 
-func TestAcknowledgementsWaitForTheirOwnSync(t *testing.T) {
+func TestFollowerAcknowledgesEachAppendOnlyAfterItsEntriesAreSynced(t *testing.T) {
 	_, d, w, turn := heldFollower(t)
 	step := func(what string, m *raftpb.Message, want ...string) {
 		t.Helper()
@@ -119,7 +119,7 @@ func TestNothingIsAcknowledgedAfterAFailedWrite(t *testing.T) {
 	r.cfg.FS.(*memdisk.Disk).SetHook(func(memdisk.Op) error { return syscall.EIO })
 	w.Wait()
 	if err := turn(); !errors.Is(err, syscall.EIO) || w.write != nil {
-		t.Errorf("the turn after a failed write returned %v and started another write: %v, want EIO and false", err, w.write != nil)
+		t.Errorf("the turn after a failed write returned the error %v with write started = %t, want EIO and false", err, w.write != nil)
 	}
 	d.expectActions(t, "after a failed write")
 }
@@ -158,9 +158,9 @@ func TestInfrequentEntriesNeedOneSyncEach(t *testing.T) {
 	}
 }
 
-// TestLogIsSealedWhenIdleOrClosed checks that the log is sealed after an idle period and by Close, so that corruption of the last entry is
-// detected.
-func TestLogIsSealedWhenIdleOrClosed(t *testing.T) {
+// TestCorruptLastEntryIsDetectedAfterLogWasIdleOrClosed checks that the log is sealed after an idle period and by Close, so that corruption
+// of the last entry is detected.
+func TestCorruptLastEntryIsDetectedAfterLogWasIdleOrClosed(t *testing.T) {
 	for name, seal := range map[string]func(*simCluster, *simNode){
 		"silence": func(c *simCluster, n *simNode) {
 			c.runFor(sealAfter + 200*time.Millisecond)
@@ -193,14 +193,15 @@ func TestLogIsSealedWhenIdleOrClosed(t *testing.T) {
 		}
 		n.startReplica()
 		if n.err == nil || !strings.Contains(n.err.Error(), "is corrupt") {
-			t.Errorf("%s: the start with a corrupt last entry returned %v, want an error that contains \"is corrupt\"", name, n.err)
+			t.Errorf("%s: the start with a corrupt last entry returned the error %v, want an error that contains \"is corrupt\"",
+				name, n.err)
 		}
 	}
 }
 
-// TestVotesFitIntoAFullFirstSegment checks that a node can still store its votes if the disk fills up while the log has only its first
-// segment.
-func TestVotesFitIntoAFullFirstSegment(t *testing.T) {
+// TestFollowerStoresNewTermsWhenDiskAndFirstWALSegmentAreFull checks that a node can still store its votes if the disk fills up while the
+// log has only its first segment.
+func TestFollowerStoresNewTermsWhenDiskAndFirstWALSegmentAreFull(t *testing.T) {
 	c := newSimCluster(t, 64, 3, Tuning{})
 	l := c.waitForLeader()
 	f, third := c.nodeByID(l.id%3+1), c.nodeByID((l.id+1)%3+1)
@@ -216,7 +217,7 @@ func TestVotesFitIntoAFullFirstSegment(t *testing.T) {
 		t.Fatalf("the follower does not report a full disk: %+v", s)
 	}
 	if s.Log.Active > 8<<20 {
-		t.Fatalf("the follower's Log.Active is %d, want at most %d", s.Log.Active, 8<<20)
+		t.Fatalf("the follower's active segment has %d bytes, want at most %d", s.Log.Active, 8<<20)
 	}
 	if last := l.replica.Status().Last; s.Last >= last {
 		t.Fatalf("the follower's last index is %d, want less than the leader's %d", s.Last, last)
@@ -229,7 +230,8 @@ func TestVotesFitIntoAFullFirstSegment(t *testing.T) {
 		l, third = third, l
 	}
 	if !f.isUp() || f.replica.Status().Term < before+50 {
-		t.Errorf("the node with the full disk is up: %v (error: %v), want it to run and reach term %d", f.isUp(), f.err, before+50)
+		t.Errorf("the node with the full disk has stopped or is below term %d (running=%t, error %v), want it to run and reach that term",
+			before+50, f.isUp(), f.err)
 	}
 }
 
@@ -246,7 +248,7 @@ func TestSlowDiskSwitchesToBackgroundWrites(t *testing.T) {
 				began := time.Now()
 				w.Start(func() { time.Sleep(takes) })
 				if waited := time.Since(began) > 0; waited != waits {
-					t.Fatalf("write %d, which takes %v: Start waited for the write: %v, want %v", i, takes, waited, waits)
+					t.Fatalf("for write %d, which takes %v, Start blocked = %t, want %t", i, takes, waited, waits)
 				}
 				w.Wait()
 				if !waits {
