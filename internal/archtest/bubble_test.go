@@ -26,6 +26,6 @@ func TestOnlyPackageBubbleStartsSynctestBubbles(t *testing.T) {
 		}
 	}
 	if !foundInOwner {
-		t.Errorf("the pattern does not match the call in %s", owner)
+		t.Errorf("found no call of synctest.Test in %s, want one: update the pattern in this test", owner)
 	}
 }

@@ -19,8 +19,9 @@ const exportedNamesFile = "testdata/exported.txt"
 // generatedPackages are exempt from the list of exported names, because they grow with their .proto files.
 var generatedPackages = []string{"api", "etcd/queue"}
 
-// TestExportedNames makes every new exported name of the server show in review, because a released name is supported forever.
-func TestExportedNames(t *testing.T) {
+// TestExportedNamesOfServerMatchGoldenList makes every new exported name of the server show in review, because a released name is supported
+// forever.
+func TestExportedNamesOfServerMatchGoldenList(t *testing.T) {
 	exports := exportData(t)
 	compiled := importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) { return os.Open(exports[path]) })
 	var got []string
@@ -48,7 +49,7 @@ func TestExportedNames(t *testing.T) {
 	}
 	want := strings.Fields(string(golden))
 	slices.Sort(want)
-	const command = "go test ./internal/archtest -run TestExportedNames -update"
+	const command = "go test ./internal/archtest -run TestExportedNamesOfServerMatchGoldenList -update"
 	if added := missingFrom(want, got); len(added) > 0 {
 		t.Errorf("the server exports new names, which a release must support forever:\n\t%s\n"+
 			"Put new code under a directory named internal, or leave it unexported. If a name must be exported, run: %s",

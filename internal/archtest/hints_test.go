@@ -72,10 +72,10 @@ func TestShellQuotingRuleRejectsUnquotedArguments(t *testing.T) {
 	} {
 		const header = "package p\nfunc _() {\n"
 		if got := hintProblems(t, header+c.accepted+"\n}", map[string]bool{}); len(got) > 0 {
-			t.Errorf("%s: got %q, want no problem", c.accepted, got)
+			t.Errorf("the rule reports %q for %s, want no problem", got, c.accepted)
 		}
 		if got := hintProblems(t, header+c.rejected+"\n}", map[string]bool{}); len(got) != 1 {
-			t.Errorf("%s: got %q, want one problem", c.rejected, got)
+			t.Errorf("the rule reports %q for %s, want one problem", got, c.rejected)
 		}
 	}
 }

@@ -49,10 +49,10 @@ func TestLineRulesRejectDenseAndLongLines(t *testing.T) {
 	} {
 		const header = "package p\nfunc _() {\n"
 		if got := lineProblems(t, header+c.accepted+"\n}"); len(got) > 0 {
-			t.Errorf("%s: got %q, want no problem", c.accepted, got)
+			t.Errorf("the rules report %q for %q, want no problem", got, c.accepted)
 		}
 		if got := lineProblems(t, header+c.rejected+"\n}"); !slices.Equal(got, []string{"3: " + c.problem}) {
-			t.Errorf("%s: got %q, want %q", c.rejected, got, c.problem)
+			t.Errorf("the rules report %q for %q, want only %q", got, c.rejected, "3: "+c.problem)
 		}
 	}
 }

@@ -10,9 +10,9 @@ import (
 	"testing"
 )
 
-// TestClientFunctionNamesMatchTheirMutexUse checks the names of the Go client's functions against their use of the client's mutex. A
-// function must hold the mutex before it calls a function whose name says so, and such a function must not lock the mutex again.
-func TestClientFunctionNamesMatchTheirMutexUse(t *testing.T) {
+// TestSDKFunctionsWithLockedSuffixAreCalledWithMutexHeld checks the names of the Go client's functions against their use of the client's
+// mutex. A function must hold the mutex before it calls a function whose name says so, and such a function must not lock the mutex again.
+func TestSDKFunctionsWithLockedSuffixAreCalledWithMutexHeld(t *testing.T) {
 	paths, err := filepath.Glob(filepath.Join(root, "sdk", "*.go"))
 	if err != nil {
 		t.Fatal(err)

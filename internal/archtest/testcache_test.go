@@ -29,8 +29,8 @@ func TestCodeThatRunsGoCommandDisablesTestCache(t *testing.T) {
 	}
 }
 
-// TestCacheRuleReportsGoCommandWithCachingEnabled runs the rule on small packages.
-func TestCacheRuleReportsGoCommandWithCachingEnabled(t *testing.T) {
+// TestCacheRuleReportsGoCommandRunWithoutDisablingTestCache runs the rule on small packages.
+func TestCacheRuleReportsGoCommandRunWithoutDisablingTestCache(t *testing.T) {
 	const (
 		build    = `func f() { exec.Command("go", args...) }`
 		testMain = `func TestMain() { testcache.Disable() }`

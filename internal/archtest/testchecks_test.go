@@ -38,7 +38,7 @@ func TestAssertionsHaveDescriptiveFailureMessages(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, problem := range checkProblems(t, string(source)) {
-			t.Errorf("in %s:%s", file, problem)
+			t.Errorf("unclear test assertion at %s:%s", file, problem)
 		}
 	}
 }
@@ -52,10 +52,10 @@ func TestAssertionRulesRejectBareMessagesAndCompoundConditions(t *testing.T) {
 	} {
 		const header = "package p\nfunc _() {\n"
 		if got := checkProblems(t, header+c.accepted+"\n}"); len(got) > 0 {
-			t.Errorf("%s: got %q, want no problem", c.accepted, got)
+			t.Errorf("the rules report %q for %s, want no problem", got, c.accepted)
 		}
 		if got := checkProblems(t, header+c.rejected+"\n}"); !slices.Equal(got, []string{"3: " + c.problem}) {
-			t.Errorf("%s: got %q, want %q", c.rejected, got, c.problem)
+			t.Errorf("the rules report %q for %s, want only %q", got, c.rejected, "3: "+c.problem)
 		}
 	}
 }
