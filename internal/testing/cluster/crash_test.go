@@ -35,7 +35,7 @@ func TestPanicsAndRacesAreFoundInLog(t *testing.T) {
 	} {
 		found, read, err := findCrashes(strings.NewReader(c.log))
 		if err != nil || len(found) != len(c.found) {
-			t.Errorf("%s: findCrashes = %q, %v, want %d crashes and no error", name, found, err, len(c.found))
+			t.Errorf("%s: findCrashes returned %q and the error %v, want %d crashes and no error", name, found, err, len(c.found))
 			continue
 		}
 		if want := int64(strings.LastIndex(c.log, "\n") + 1); read != want {
@@ -49,9 +49,9 @@ func TestPanicsAndRacesAreFoundInLog(t *testing.T) {
 	}
 }
 
-// TestNodeCrashIsReportedOnce checks that a node's panic is reported once, with the exit code and the output, and so is a node that
-// a signal terminates.
-func TestNodeCrashIsReportedOnce(t *testing.T) {
+// TestNodePanicIsReportedOnceAndSIGKILLIsNotReportedAsCrash checks that a node's panic is reported once, and that no crash is reported for
+// a node that a signal terminates.
+func TestNodePanicIsReportedOnceAndSIGKILLIsNotReportedAsCrash(t *testing.T) {
 	dir := t.TempDir()
 	program := filepath.Join(dir, "crasher")
 	script := "#!/bin/sh\necho \"conch: options $GORACE\" >&2\n[ -e " + dir + "/calm ] && kill -9 $$\necho panic: boom >&2\nexit 2\n"
@@ -65,7 +65,7 @@ func TestNodeCrashIsReportedOnce(t *testing.T) {
 	defer c.Close()
 	n := c.Nodes()[0]
 	if found, err := n.Crashes(); len(found) > 0 || err != nil {
-		t.Errorf("Crashes before the first start = %q, %v, want none and no error", found, err)
+		t.Errorf("Crashes before the first start returned %q and the error %v, want no crash and no error", found, err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
@@ -75,13 +75,13 @@ func TestNodeCrashIsReportedOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got, err := n.Ended(ctx); got != code || err != nil {
-			t.Errorf("Ended = %d, %v, want exit code %d and no error", got, err, code)
+			t.Errorf("Ended returned exit code %d and the error %v, want %d and no error", got, err, code)
 		}
 		if found, err := n.Crashes(); len(found) != crashes || err != nil {
-			t.Errorf("Crashes = %q, %v, want %d crashes and no error", found, err, crashes)
+			t.Errorf("Crashes returned %q and the error %v, want %d crashes and no error", found, err, crashes)
 		}
 		if last, err := n.LastPlainMessage(); !strings.HasSuffix(last, "halt_on_error=1") || err != nil {
-			t.Errorf("LastPlainMessage = %q, %v, want it to end in halt_on_error=1, so that a data race stops the node", last, err)
+			t.Errorf("LastPlainMessage returned %q and the error %v, want the suffix halt_on_error=1 and no error", last, err)
 		}
 	}
 	life(2, 1)

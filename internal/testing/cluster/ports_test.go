@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// TestPortsAreHandedOutOnce checks that FreePorts never returns a port twice. Without reservations, 600 random ports out
+// TestFreePortsNeverReturnsSamePortTwice checks that FreePorts never returns a port twice. Without reservations, 600 random ports out
 // of 14,000 would contain about a dozen duplicates.
-func TestPortsAreHandedOutOnce(t *testing.T) {
+func TestFreePortsNeverReturnsSamePortTwice(t *testing.T) {
 	seen := map[int]bool{}
 	for range 60 {
 		ports, err := FreePorts(10)

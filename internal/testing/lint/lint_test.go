@@ -38,7 +38,7 @@ func newRepository(t *testing.T, exempt string, files map[string]string) string 
 	return root
 }
 
-func TestFindFiles(t *testing.T) {
+func TestFindFilesGroupsByLanguageAndSkipsExemptAndIgnoredFiles(t *testing.T) {
 	root := newRepository(t, "# A comment.\r\nold.py\r\n", map[string]string{
 		"old.py": "", "new.py": "", "a b/tool": "#!/usr/bin/env python3\n", "web.mjs": "", "run": "#!/bin/bash -e\n", "lib.sh": "",
 		"notes.md": "# sh \n", "fish": "#!/usr/bin/fish\n", ".gitignore": "ignored.js\n", "ignored.js": "",
@@ -54,7 +54,7 @@ func TestFindFiles(t *testing.T) {
 	}
 }
 
-func TestExemptFileMustExist(t *testing.T) {
+func TestExemptionForMissingFileIsAnError(t *testing.T) {
 	if _, err := findFiles(newRepository(t, "moved.py\n", map[string]string{})); err == nil || !strings.Contains(err.Error(), "moved.py") {
 		t.Errorf("findFiles with a missing exempt file = %v, want an error that names moved.py", err)
 	}
@@ -105,7 +105,7 @@ func TestLintersAcceptGoodAndRejectBadFiles(t *testing.T) {
 				output.Reset()
 				err := lintRepository(newRepository(t, "", bad[l.name()]), []linter{l}, &output)
 				if err == nil || !strings.Contains(output.String(), file) {
-					t.Errorf("linting the bad file returned %v, want an error and output that names %s:\n%s", err, file, &output)
+					t.Errorf("linting the bad file returned the error %v, want an error and output that names %s:\n%s", err, file, &output)
 				}
 			}
 		})

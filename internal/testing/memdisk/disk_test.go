@@ -62,9 +62,9 @@ func TestCrashUndoesUnsyncedDirectoryChanges(t *testing.T) {
 	}
 }
 
-// TestCrashKeepsWholeSectors checks that after a crash, each sector holds one complete version that was written to it, and that
-// every version occurs.
-func TestCrashKeepsWholeSectors(t *testing.T) {
+// TestCrashLeavesOneCompleteVersionOfEachSector checks that after a crash, each sector holds one complete version that was written to it,
+// and that every version occurs.
+func TestCrashLeavesOneCompleteVersionOfEachSector(t *testing.T) {
 	m := New()
 	must(t, m.WriteFile("/f", sectorsOf("aaa")))
 	f, err := m.Open("/f")
@@ -84,7 +84,7 @@ func TestCrashKeepsWholeSectors(t *testing.T) {
 		var shape strings.Builder
 		for s := range slices.Chunk(data, disk.SectorBytes/2) {
 			if slices.Min(s) != slices.Max(s) {
-				t.Fatalf("a sector was torn: %q", s)
+				t.Fatalf("a half sector contains %q after the crash, want the bytes of only one write", s)
 			}
 			shape.WriteByte(max(s[0], '0'))
 		}
@@ -95,7 +95,7 @@ func TestCrashKeepsWholeSectors(t *testing.T) {
 		seen[got] = true
 	}
 	if want := 3 * 3 * 2 * 3; /* none, zero, d */ len(seen) != want {
-		t.Errorf("%d different outcomes, want %d: %v", len(seen), want, seen)
+		t.Errorf("the crashes left %d different file contents, want %d: %v", len(seen), want, seen)
 	}
 	k := m.Clone()
 	k.Crash(KeepUnsynced())
@@ -104,7 +104,7 @@ func TestCrashKeepsWholeSectors(t *testing.T) {
 	}
 }
 
-func TestCrashTearsTheLastWrite(t *testing.T) {
+func TestCrashWithTearLastCutsLastWriteAtEveryLength(t *testing.T) {
 	m := New()
 	f, err := m.Create("/f")
 	must(t, err)
@@ -148,23 +148,23 @@ func TestSecondSyncDoesNotRestoreDataLostByFailedSync(t *testing.T) {
 	m.Crash(DropUnsynced())
 	want := string(sectorsOf("a")) + "c" + string(sectorsOf("b"))[1:]
 	if readFile(t, m, "/f") != want {
-		t.Fatal("a second sync made durable what the failed one had lost, or lost what was written again")
+		t.Fatalf("after a failed sync, a second sync and a crash, the file contains %q, want %q", readFile(t, m, "/f"), want)
 	}
 }
 
-func TestInjectedFaultsTakeEffect(t *testing.T) {
+func TestInjectedFaultsCauseShortWritesIOErrorsAndZeroedSectors(t *testing.T) {
 	m := New()
 	f, err := m.Create("/f")
 	must(t, err)
 	m.Inject(Fault{Kind: OpWrite, Name: "f", Nth: 2, Short: 3})
 	mustWrite(t, f, "hello", 0)
 	if n, err := f.WriteAt([]byte("world"), 5); n != 3 || !errors.Is(err, syscall.EIO) {
-		t.Fatalf("WriteAt with an injected short write = %d, %v, want 3, %v", n, err, syscall.EIO)
+		t.Fatalf("WriteAt with an injected short write wrote %d bytes with the error %v, want 3 bytes and %v", n, err, syscall.EIO)
 	}
 	expectContent(t, f, "hellowor")
 	m.SetFreeSpace(4)
 	if n, err := f.WriteAt([]byte("0123456789"), 6); n != 6 || !errors.Is(err, syscall.ENOSPC) {
-		t.Fatalf("WriteAt on a full disk = %d, %v, want 6, %v", n, err, syscall.ENOSPC)
+		t.Fatalf("WriteAt on a full disk wrote %d bytes with the error %v, want 6 bytes and %v", n, err, syscall.ENOSPC)
 	}
 	mustWrite(t, f, "ab", 10) // overwriting existing bytes needs no free space
 	m.SetFreeSpace(-1)

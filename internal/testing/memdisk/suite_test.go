@@ -47,15 +47,15 @@ func testFS(t *testing.T, fsys disk.FS, root string) {
 	mustWrite(t, f, "J", 4)
 	must(t, f.Sync())
 	if size, err := f.Size(); err != nil || size != 8 {
-		t.Fatalf("Size = %d, %v, want 8 and no error", size, err)
+		t.Fatalf("Size returned %d and the error %v, want 8 and no error", size, err)
 	}
 	expectContent(t, f, "\x00\x00\x00hJllo")
 	buf := make([]byte, 4)
 	if n, err := f.ReadAt(buf, 6); n != 2 || err != io.EOF {
-		t.Fatalf("ReadAt across the end of the file = %d, %v, want 2, EOF", n, err)
+		t.Fatalf("ReadAt across the end of the file read %d bytes with the error %v, want 2 bytes and EOF", n, err)
 	}
 	if n, err := f.ReadAt(buf, 8); n != 0 || err != io.EOF {
-		t.Fatalf("ReadAt past the end of the file = %d, %v, want 0, EOF", n, err)
+		t.Fatalf("ReadAt past the end of the file read %d bytes with the error %v, want 0 bytes and EOF", n, err)
 	}
 	must(t, f.Close())
 	if err := f.Close(); !errors.Is(err, fs.ErrClosed) {
@@ -121,7 +121,7 @@ func mustWrite(t testing.TB, f disk.File, s string, off int64) {
 	t.Helper()
 	n, err := f.WriteAt([]byte(s), off)
 	if err != nil || n != len(s) {
-		t.Fatalf("WriteAt = %d, %v, want %d bytes and no error", n, err, len(s))
+		t.Fatalf("WriteAt wrote %d bytes with the error %v, want %d bytes and no error", n, err, len(s))
 	}
 }
 

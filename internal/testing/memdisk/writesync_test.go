@@ -11,9 +11,9 @@ import (
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-// TestWriteSyncMixesWithOtherWrites checks that both implementations keep the guarantees of WriteSync when it is mixed with other writes,
-// and compares the file contents with a byte array.
-func TestWriteSyncMixesWithOtherWrites(t *testing.T) {
+// TestWriteSyncInterleavedWithWriteAtKeepsFileContentCorrect checks that both implementations keep the guarantees of WriteSync when it is
+// mixed with other writes, and compares the file contents with a byte array.
+func TestWriteSyncInterleavedWithWriteAtKeepsFileContentCorrect(t *testing.T) {
 	for seed := range uint64(20) {
 		testWriteSync(t, disk.OS{}, t.TempDir(), seed)
 		testWriteSync(t, New(), "/", seed)
@@ -70,9 +70,9 @@ func testWriteSync(t *testing.T, fsys disk.FS, dir string, seed uint64) {
 	}
 }
 
-// TestWriteSyncRejectsUnsafeUses checks that the in-memory disk rejects uses of WriteSync that are not guaranteed to be safe on a
-// real disk.
-func TestWriteSyncRejectsUnsafeUses(t *testing.T) {
+// TestWriteSyncRejectsUnsyncedFileAndWriteBeforeNonZeroBytes checks that the in-memory disk rejects uses of WriteSync that are not
+// guaranteed to be safe on a real disk.
+func TestWriteSyncRejectsUnsyncedFileAndWriteBeforeNonZeroBytes(t *testing.T) {
 	m := New()
 	f, err := m.Create("/f")
 	must(t, err)
@@ -88,6 +88,6 @@ func TestWriteSyncRejectsUnsafeUses(t *testing.T) {
 	must(t, m.SyncDir("/"))
 	m.Crash(DropUnsynced())
 	if got, err := m.ReadFile("/f"); err != nil || !bytes.Equal(got, []byte("012345678x")) {
-		t.Errorf("ReadFile after a crash = %q, %v, want \"012345678x\" and no error", got, err)
+		t.Errorf("ReadFile after a crash returned %q and the error %v, want \"012345678x\" and no error", got, err)
 	}
 }

@@ -57,7 +57,7 @@ func runsWhole(in tier.Tier, p goPackage) bool {
 	})
 }
 
-func TestEveryPackageBelongsToATier(t *testing.T) {
+func TestEveryPackageWithTestsIsRunByItsTestTiers(t *testing.T) {
 	packages := testedPackages(t, os.DirFS("../../.."))
 	if !slices.Contains(packages, goPackage{".", "sdk"}) || !slices.Contains(packages, goPackage{"sdk/gocron", "."}) {
 		t.Fatalf("found the packages %v, want sdk and sdk/gocron among them", packages)
@@ -104,15 +104,15 @@ func TestEveryPackagePatternOfStepsMatchesATestedPackage(t *testing.T) {
 	}
 }
 
-func TestSelectSteps(t *testing.T) {
+func TestSelectStepsKeepsPlanOrderAndRejectsUnknownStep(t *testing.T) {
 	steps, err := selectSteps(planSteps(tier.CI), []string{"race", "build"})
 	if err != nil || len(steps) != 2 {
-		t.Fatalf("selectSteps = %v, %v, want 2 steps and no error", steps, err)
+		t.Fatalf("selectSteps returned %d steps and the error %v, want 2 steps and no error", len(steps), err)
 	}
 	if steps[0].name != "build" || steps[1].name != "race" {
 		t.Errorf("the selected steps are %s and %s, want build and race, in the order of the plan", steps[0].name, steps[1].name)
 	}
 	if _, err := selectSteps(planSteps(tier.Quick), []string{"race"}); err == nil || !strings.Contains(err.Error(), "unit") {
-		t.Errorf("the error for an unknown step does not list the steps: %v", err)
+		t.Errorf("selectSteps with an unknown step returned the error %v, want an error that lists the step \"unit\"", err)
 	}
 }

@@ -75,7 +75,7 @@ func requireContains(t *testing.T, text string, wants ...string) {
 	}
 }
 
-func TestSummaryOfFailuresAndSkips(t *testing.T) {
+func TestSummaryListsSkipReasonsAndCommandsThatRerunFailures(t *testing.T) {
 	t.Setenv(seedVariable, "77")
 	root := t.TempDir()
 	tests := goTest("tests", "my module", []string{"./...", "-ignored"}, "-short")
@@ -121,7 +121,7 @@ func TestSummaryOfFailuresAndSkips(t *testing.T) {
 	}
 }
 
-func TestRerunCommandKeepsSettings(t *testing.T) {
+func TestRerunCommandKeepsTestFlagsAndRelevantEnvironment(t *testing.T) {
 	r := result{step: goTest("race", "", []string{"./..."}, "-race"), failures: []packageFailure{{"m/p", []string{"TestA", "TestB"}}}}
 	got := rerunCommands(r, []string{"RAPID_SEED=5", "HOME=/home", "GOFLAGS=-vet=off -ldflags=-w", "REQUIRE_HISTORY=1", "TEST_FULL="})
 	want := `GOFLAGS='-vet=off -ldflags=-w' RAPID_SEED=5 REQUIRE_HISTORY=1 go test -race -timeout=60m -count=1 -run '^(TestA|TestB)$' m/p`
@@ -130,7 +130,7 @@ func TestRerunCommandKeepsSettings(t *testing.T) {
 	}
 }
 
-func TestLeftoverFilesFailAStep(t *testing.T) {
+func TestStepThatLeavesTemporaryFilesFails(t *testing.T) {
 	temp := t.TempDir()
 	t.Setenv("TMPDIR", temp)
 	_, summary, _ := runSteps(t, t.TempDir(), nil,
@@ -139,11 +139,11 @@ func TestLeftoverFilesFailAStep(t *testing.T) {
 	)
 	requireContains(t, summary, "FAILED in untidy after", "left in its temporary directory: conch-dev-1")
 	if left, _ := os.ReadDir(temp); len(left) > 0 {
-		t.Errorf("the runner left %v, want nothing", left)
+		t.Errorf("the runner left %v in TMPDIR, want no files", left)
 	}
 }
 
-func TestFailedStepKeepsItsFiles(t *testing.T) {
+func TestFailedStepKeepsItsTemporaryFiles(t *testing.T) {
 	temp := t.TempDir()
 	t.Setenv("TMPDIR", temp)
 	failing := step{name: "failing", command: []string{"sh", "-c", `touch "$TMPDIR/log"; exit 1`}}
@@ -172,7 +172,7 @@ func TestBinaryIsPassedToTestsOnlyAfterSuccessfulBuild(t *testing.T) {
 		requireContains(t, summary, "test has <"+want+">")
 		requireContains(t, progress, "command has <>")
 		if passed != (build == "true") {
-			t.Errorf("with the build command %q, the run passed: %v, want %v", build, passed, build == "true")
+			t.Errorf("with the build command %q, the run has passed = %t, want %t", build, passed, build == "true")
 		}
 	}
 }

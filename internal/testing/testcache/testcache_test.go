@@ -46,7 +46,7 @@ func TestDisablePreventsCachedResults(t *testing.T) {
 	}
 	for pkg, want := range map[string]bool{"control": true, "intest": false, "inmain": false} {
 		if cached := strings.Contains(string(output), "sample/"+pkg+"\t(cached)"); cached != want {
-			t.Errorf("the second run of %s: cached is %v, want %v\n%s", pkg, cached, want, output)
+			t.Errorf("in the second run of package %s, cached = %t, want %t:\n%s", pkg, cached, want, output)
 		}
 	}
 }

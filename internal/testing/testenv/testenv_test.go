@@ -26,9 +26,9 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// TestResetDropsInheritedSettings checks that settings inherited from nohup, a strict umask or the user's environment do not reach the
-// processes of a test.
-func TestResetDropsInheritedSettings(t *testing.T) {
+// TestResetDropsInheritedIgnoredSIGHUPUmaskAndUserVariables checks that settings inherited from nohup, a strict umask or the user's
+// environment do not reach the processes of a test.
+func TestResetDropsInheritedIgnoredSIGHUPUmaskAndUserVariables(t *testing.T) {
 	cmd := exec.Command("sh", "-c", `trap '' HUP INT; umask 077; exec "$0"`, os.Args[0])
 	cmd.Env = append(os.Environ(), childTestVariable+"=1",
 		"CONCH_ENDPOINTS=of the user", "CONCH_BINARY=of the test", "http_proxy=of the user", "HTTPS_PROXY=of the user", "LC_ALL=C")
@@ -56,8 +56,9 @@ type failureRecorder struct {
 
 func (r *failureRecorder) Errorf(string, ...any) { r.failed = true }
 
-// TestStopwatchExcusesSchedulingDelay checks that a slow operation fails a test on an idle machine, but not on a busy machine.
-func TestStopwatchExcusesSchedulingDelay(t *testing.T) {
+// TestStopwatchDiscountsSchedulingDelayFromElapsedTime checks that a slow operation fails a test on an idle machine, but not on a busy
+// machine.
+func TestStopwatchDiscountsSchedulingDelayFromElapsedTime(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := StartStopwatch(t)
 		time.Sleep(10 * time.Second)
@@ -67,11 +68,12 @@ func TestStopwatchExcusesSchedulingDelay(t *testing.T) {
 			return r.failed
 		}
 		if at11, at9 := fails(11*time.Second), fails(9*time.Second); at11 || !at9 {
-			t.Errorf("after 10 s, AtMost fails for 11 s: %v, and for 9 s: %v, want false and true", at11, at9)
+			t.Errorf("after 10s, AtMost(11s) failed = %t and AtMost(9s) failed = %t, want false and true", at11, at9)
 		}
 		w.schedulingDelay.Add(int64(time.Second))
 		if at9, at4 := fails(9*time.Second), fails(4*time.Second); at9 || !at4 {
-			t.Errorf("after 10 s with 1 s of scheduling delay, AtMost fails for 9 s: %v, and for 4 s: %v, want false and true", at9, at4)
+			t.Errorf("after 10s with 1s of scheduling delay, AtMost(9s) failed = %t and AtMost(4s) failed = %t, want false and true",
+				at9, at4)
 		}
 		if got := w.Adjusted(); got != 5*time.Second {
 			t.Errorf("Adjusted() = %v, want 5s", got)

@@ -34,12 +34,13 @@ func TestRequireSkipsTestsAboveSelectedTier(t *testing.T) {
 			ran = append(ran, string(match[1]))
 		}
 		if got := strings.Join(ran, " "); err != nil || got != c.want {
-			t.Errorf("%s=%s %s ran %q, want %q: %v\n%s", FullVariable, c.full, c.args, got, c.want, err, output)
+			t.Errorf("%s=%s %s ran the tiers %q with the error %v, want %q and no error:\n%s",
+				FullVariable, c.full, c.args, got, err, c.want, output)
 		}
 	}
 }
 
-func TestIsNamed(t *testing.T) {
+func TestRunPatternNamesTestOnlyIfItContainsExactName(t *testing.T) {
 	for pattern, want := range map[string]bool{
 		"TestLong":           true,
 		"^(TestA|TestLong)$": true,

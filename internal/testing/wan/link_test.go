@@ -35,12 +35,12 @@ func TestPacketsWaitForBandwidthAndLatency(t *testing.T) {
 
 func TestFullBufferDropsPackets(t *testing.T) {
 	if got := len(arrivals(t, Link{BitsPerSecond: 10e6}, 500)); got != 101 {
-		t.Errorf("%d packets of 1 ms each arrived, want one in transmission and 100 in the buffer", got)
+		t.Errorf("%d of 500 packets arrived, want 101: one in transmission and 100 in the buffer", got)
 	}
 }
 
 func TestLossDropsConfiguredShareOfPackets(t *testing.T) {
 	if got := len(arrivals(t, Link{Loss: 0.25}, 4000)); got < 2800 || got > 3200 {
-		t.Errorf("%d of 4000 packets arrived at a loss of 25 %%, want about 3000", got)
+		t.Errorf("%d of 4000 packets arrived at a loss of 25%%, want 2800 to 3200", got)
 	}
 }
