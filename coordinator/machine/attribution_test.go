@@ -64,9 +64,9 @@ func (x *recordingMachine) openSession(nonce byte, owner string) sessions.ID {
 	return x.applyOp(owner, &OpenSession{Nonce: sessions.Nonce{nonce}, TTL: 3_600_000, Opener: owner}).Session
 }
 
-// TestTenuresRecordTheHoldersIdentity checks that a tenure records the identity that opened the holder's session, even after the
-// session has ended and the lock's history has been dropped.
-func TestTenuresRecordTheHoldersIdentity(t *testing.T) {
+// TestLockHistoryKeepsHolderIdentityAfterSessionEnds checks that a tenure records the identity that opened the holder's session, even
+// after the session has ended and the lock's history has been dropped.
+func TestLockHistoryKeepsHolderIdentityAfterSessionEnds(t *testing.T) {
 	x := newRecordingMachine(t, recordedLimits)
 	x.applyOp("", &Configure{QuotaBytes: 64 << 20, KeepRevisions: 5})
 	thief, nobody := x.openSession(1, "prod/thief"), x.openSession(2, "")
@@ -79,7 +79,8 @@ func TestTenuresRecordTheHoldersIdentity(t *testing.T) {
 		rec, _ := x.m.Store().Get(store.Locks, string(how.Name))
 		if how.Mode == locks.Exclusive {
 			if r, err := locks.ReadRecord([]byte(rec.Value)); err != nil || r.Holders[0].Identity != "prod/thief" {
-				t.Errorf("the record of lock %s has the holders %+v, error %v, want the identity prod/thief", how.Name, r.Holders, err)
+				t.Errorf("the record of lock %s has the holders %+v, error %v, want the identity prod/thief and no error",
+					how.Name, r.Holders, err)
 			}
 		}
 		if how.Name == "db" {
@@ -89,7 +90,7 @@ func TestTenuresRecordTheHoldersIdentity(t *testing.T) {
 	x.applyOp("", &Campaign{Request: Request{thief, 4, 0}, Name: "primary", Value: []byte("one"), Labels: labels})
 	rec, _ := x.m.Store().Get(store.Elections, "primary")
 	if r, err := elections.ReadRecord([]byte(rec.Value)); err != nil || r.Leader.Identity != "prod/thief" {
-		t.Errorf("the election's record has the leader %+v, error %v, want the identity prod/thief", r.Leader, err)
+		t.Errorf("the election's record has the leader %+v, error %v, want the identity prod/thief and no error", r.Leader, err)
 	}
 	x.applyOp("", &EndSession{Session: thief, Why: locks.Closed})
 	x.applyOp("", &Acquire{Request: Request{nobody, 1, 0}, Items: []locks.Item{{Name: "other"}}})
@@ -98,16 +99,16 @@ func TestTenuresRecordTheHoldersIdentity(t *testing.T) {
 		x.applyOp("", &Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "k"}}}}})
 	}
 	if _, ok := x.m.Store().Row(tableTenure, []byte("db")); !ok {
-		t.Error("lock db has no archived tenure row, want one after its history was dropped")
+		t.Error("lock db has no archived row of past holders, want one after its history was dropped")
 	}
 	for name, owner := range map[locks.Name]string{"db": "prod/thief", "pool": "prod/thief", "log": "prod/thief", "other": ""} {
 		for _, past := range x.m.Tenures(name) {
 			if past.Identity != owner {
-				t.Errorf("%s was held by %q, want %q", name, past.Identity, owner)
+				t.Errorf("a past holder of lock %s has the identity %q, want %q", name, past.Identity, owner)
 			}
 		}
 		if len(x.m.Tenures(name)) == 0 {
-			t.Errorf("lock %s has no tenures, want at least one", name)
+			t.Errorf("lock %s has no past holders, want at least one", name)
 		}
 	}
 	x.saveLog("identities")
@@ -148,7 +149,7 @@ func TestNoisyIdentityEvictsItsOwnAuditEvents(t *testing.T) {
 		}
 	}
 	if of["k8s/team-a/cron delete"] < 5 || newest != x.m.Audited() {
-		t.Errorf("the audit log has the events %v up to number %d, want at least 5 of k8s/team-a/cron, and number %d",
+		t.Errorf("the audit log has the event counts %v and the newest event %d, want at least 5 deletes by k8s/team-a/cron and event %d",
 			of, newest, x.m.Audited())
 	}
 	if err := x.m.Check(); err != nil {
@@ -157,9 +158,9 @@ func TestNoisyIdentityEvictsItsOwnAuditEvents(t *testing.T) {
 	x.saveLog("audit")
 }
 
-// TestAuditEvictsOldestEventBelowLevel4 checks that the oldest audit event is evicted first below feature level 4, regardless of its
-// identity.
-func TestAuditEvictsOldestEventBelowLevel4(t *testing.T) {
+// TestAuditEvictsOldestFirstOnlyBelowFeatureLevel4 checks that the oldest audit event is evicted first below feature level 4,
+// regardless of its identity.
+func TestAuditEvictsOldestFirstOnlyBelowFeatureLevel4(t *testing.T) {
 	x := newRecordingMachine(t, Limits{Audit: 10})
 	x.h.Level = 3
 	for i := range 30 {

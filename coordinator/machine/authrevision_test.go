@@ -76,9 +76,11 @@ func TestBlockingAnIdentityEndsItsWaitsButKeepsItsLocks(t *testing.T) {
 	}
 	id := func(q Request) locks.ClaimID { return locks.ClaimID{Session: q.Session, Sequence: q.Sequence} }
 	if r.m.Locks().Find(id(awaited.Request)) != nil || r.m.Elections().Find(id(stands.Request)) != nil {
-		t.Error("a blocked identity still waits for a lock or in an election")
+		t.Errorf("the blocked identity has the lock request %v and the candidacy %v, want neither",
+			r.m.Locks().Find(id(awaited.Request)), r.m.Elections().Find(id(stands.Request)))
 	}
 	if r.m.Locks().Find(id(held.Request)) == nil || r.m.Locks().Find(id(taken.Request)) == nil {
-		t.Error("blocking an identity released a held lock")
+		t.Errorf("after the block, the blocked identity has the grant %v and the other identity %v, want both to keep their locks",
+			r.m.Locks().Find(id(held.Request)), r.m.Locks().Find(id(taken.Request)))
 	}
 }

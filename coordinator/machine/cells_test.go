@@ -123,9 +123,9 @@ func seatsOf(c *CellRow) string {
 	return fmt.Sprintf("wanted%s, leaving%s, left%s", text(c.Wanted), text(c.Leaving), text(c.Left))
 }
 
-// TestReplicaAssignmentGoesFromWantedToLeavingToLeft checks that a seat (a cell's replica on a node) goes through the states wanted,
+// TestReplicaAssignmentsFollowCellMovesAndNodeReplacements checks that a seat (a cell's replica on a node) goes through the states wanted,
 // leaving and left, and is then removed. A node that is assigned to the cell again gets a new seat.
-func TestReplicaAssignmentGoesFromWantedToLeavingToLeft(t *testing.T) {
+func TestReplicaAssignmentsFollowCellMovesAndNodeReplacements(t *testing.T) {
 	l := newDirectoryDriver(t)
 	l.applyOp(&NoteNodes{Nodes: someNodes, At: 1})
 	if d := l.m.Directory(); !reflect.DeepEqual(d, &Directory{}) {
@@ -153,14 +153,17 @@ func TestReplicaAssignmentGoesFromWantedToLeavingToLeft(t *testing.T) {
 		{move("n1"), "wanted n1/1, leaving n4/4 n3/5 n1/6 n2/7, left"},
 	} {
 		if p := l.applyOp(step.op); p.Code != OK || seatsOf(l.m.Directory().Find(n)) != step.want {
-			t.Fatalf("%+v returned code %d (%q) and left the seats %q, want OK and %q",
+			t.Fatalf("%+v returned code %d (%q) and left the replica assignments %q, want OK and %q",
 				step.op, p.Code, p.Message, seatsOf(l.m.Directory().Find(n)), step.want)
 		}
 		again := New(Limits{})
 		index, term := l.m.Applied()
 		err := again.Restore(bytes.NewReader(snapshotOf(l.m)), index, term)
-		if err != nil || !bytes.Equal(again.Directory().Find(n).encoded(), l.m.Directory().Find(n).encoded()) {
-			t.Fatalf("after %+v, restoring a snapshot failed or changed the cell's row (error: %v)", step.op, err)
+		if err != nil {
+			t.Fatalf("after %+v, restoring a snapshot failed: %v", step.op, err)
+		}
+		if got, want := again.Directory().Find(n).encoded(), l.m.Directory().Find(n).encoded(); !bytes.Equal(got, want) {
+			t.Fatalf("after %+v, the cell's row from a snapshot is %x, want %x", step.op, got, want)
 		}
 		again.Close()
 	}
@@ -250,14 +253,15 @@ func TestTokensIncreaseWhenACellIsRecreated(t *testing.T) {
 	}
 	d := l.m.Directory()
 	if len(d.Cells) != maxDeletedCellRows || slices.ContainsFunc(d.Cells, func(c *CellRow) bool { return c.Name == "c" }) {
-		t.Fatalf("the directory keeps %d rows, want %d and none of cell c", len(d.Cells), maxDeletedCellRows)
+		t.Fatalf("the directory keeps %d rows, with cell c at index %d, want %d rows and index -1 (absent)",
+			len(d.Cells), slices.IndexFunc(d.Cells, func(c *CellRow) bool { return c.Name == "c" }), maxDeletedCellRows)
 	}
 	create("c")
 }
 
-// TestNewCellStartsWithSameAuthAndQuotaOnEveryNode checks that the initial state of a cell has its access control settings and its
+// TestNewCellStateIsDeterministicAndHasItsAuthAndQuota checks that the initial state of a cell has its access control settings and its
 // quota, is identical on every node, and adopts each administrator only once.
-func TestNewCellStartsWithSameAuthAndQuotaOnEveryNode(t *testing.T) {
+func TestNewCellStateIsDeterministicAndHasItsAuthAndQuota(t *testing.T) {
 	l, key := newDirectoryDriver(t), Key{ID: "first", Hash: [32]byte{1}}
 	l.applyOp(&ResetRights{ID: "root"})
 	l.applyOp(&ChangeRights{By: rights.Administrator, Changes: []rights.Change{{Item: &rights.Settings{Mode: rights.On}}}})
@@ -273,8 +277,11 @@ func TestNewCellStartsWithSameAuthAndQuotaOnEveryNode(t *testing.T) {
 		m.Close()
 	}
 	c := newDirectoryDriver(t)
-	if err := c.m.Restore(bytes.NewReader(states[0]), 1, 1); err != nil || !bytes.Equal(states[0], states[1]) {
-		t.Fatalf("two initial states of a cell differ, or cannot be loaded (error: %v)", err)
+	if err := c.m.Restore(bytes.NewReader(states[0]), 1, 1); err != nil {
+		t.Fatalf("loading the initial state of a cell: %v", err)
+	}
+	if !bytes.Equal(states[0], states[1]) {
+		t.Fatal("two initial states that were built from the same directory row differ, want identical snapshots")
 	}
 	valid := func(k Key) bool {
 		_, ok := c.m.Rights().Identify(k.ID, k.Hash, 0)
@@ -314,9 +321,9 @@ func TestNewCellStartsWithSameAuthAndQuotaOnEveryNode(t *testing.T) {
 	}
 }
 
-// TestRestoreRemovesCellsAndRecoveryKeepsThem checks that a restore removes the other cells, and that an in-place recovery keeps
-// them on their nodes.
-func TestRestoreRemovesCellsAndRecoveryKeepsThem(t *testing.T) {
+// TestRestoreRemovesOtherCellsButInPlaceRecoveryKeepsThem checks that a restore removes the other cells, and that an in-place recovery
+// keeps them on their nodes.
+func TestRestoreRemovesOtherCellsButInPlaceRecoveryKeepsThem(t *testing.T) {
 	for _, inPlace := range []bool{false, true} {
 		l := newDirectoryDriver(t)
 		c := l.mustChange(&ChangeCell{Change: CreateCell, Name: "c"})
@@ -329,7 +336,7 @@ func TestRestoreRemovesCellsAndRecoveryKeepsThem(t *testing.T) {
 		})
 		got := l.m.Directory().Named("c")
 		if inPlace && seatsOf(got) != seatsOf(c) {
-			t.Errorf("after an in-place recovery the cell has the seats %q, want %q", seatsOf(got), seatsOf(c))
+			t.Errorf("after an in-place recovery the cell has the replica assignments %q, want %q", seatsOf(got), seatsOf(c))
 		}
 		if !inPlace && got != nil {
 			t.Errorf("after a restore the directory has the cell %+v, want none", got)

@@ -120,7 +120,7 @@ func TestCostOfLockHandOverInAllocationsAndRevisions(t *testing.T) {
 		id, round := n%64+1, sessions.Sequence(n/64)
 		c := a.m.Locks().Find(locks.ClaimID{Session: id, Sequence: 1 + 2*round})
 		if c == nil || !c.Granted() {
-			t.Fatalf("session %d does not hold the lock", id)
+			t.Fatalf("session %d has the lock request %+v, want a granted one", id, c)
 		}
 		release = Release{Request: Request{id, 2 + 2*round, 1 + 2*round}, Name: "contended", Token: c.Token}
 		acquire = Acquire{Request: Request{id, 3 + 2*round, 1 + 2*round}, Items: items}

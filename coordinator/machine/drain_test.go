@@ -52,12 +52,13 @@ func TestNodeStaysDrainedUntilAssignedPromotedOrReadded(t *testing.T) {
 		l.mustChange(&ChangeCell{Change: CreateCell, Name: "c"})
 		tt.then(l)
 		if d := l.m.Directory(); d.IsDrained("n4") != tt.drained || d.IsDrained("n1") {
-			t.Errorf("%s: the drained nodes are %v, want n4 drained = %v and n1 not drained", name, d.Drained, tt.drained)
+			t.Errorf("%s: IsDrained(n4) = %t and IsDrained(n1) = %t, want %t and false",
+				name, d.IsDrained("n4"), d.IsDrained("n1"), tt.drained)
 		}
 	}
 }
 
-func TestRecoveryRecordsFormerVoters(t *testing.T) {
+func TestRecoveryTracksFormerVotersUntilTheyArePromotedAgain(t *testing.T) {
 	l := newDirectoryDriver(t)
 	l.mustChange(&ChangeCell{Change: CreateCell, Name: "c"})
 	for _, step := range []struct {
@@ -84,17 +85,17 @@ func TestRecoveryRecordsFormerVoters(t *testing.T) {
 }
 
 // A recovered cell must not accept an access token again that it has adopted and revoked.
-func TestRecoveryRemembersWhichAdministratorsWereInstalled(t *testing.T) {
+func TestInPlaceRecoveryKeepsCountOfInstalledAdministrators(t *testing.T) {
 	l := newDirectoryDriver(t)
 	l.applyOp(&Adopt{Number: 1, Administrator: Key{ID: "old"}})
 	if err := l.m.Renew(Renewal{Life: 1, Millis: l.millis, InPlace: true}); err != nil || l.m.Adopted() != 1 {
-		t.Errorf("the recovery returned %v and left %d adoptions, want no error and 1", err, l.m.Adopted())
+		t.Errorf("the recovery left a count of %d installed administrators, error %v, want 1 and no error", l.m.Adopted(), err)
 	}
 }
 
-// TestNameIsReservedWhileARecoveredReplicaMayRun checks that a cell's name cannot be reused while a node may still run a
+// TestDeletedCellNameIsReservedWhileARecoveredReplicaMayRun checks that a cell's name cannot be reused while a node may still run a
 // recovered replica of the cell, because such a replica can commit alone.
-func TestNameIsReservedWhileARecoveredReplicaMayRun(t *testing.T) {
+func TestDeletedCellNameIsReservedWhileARecoveredReplicaMayRun(t *testing.T) {
 	l := newDirectoryDriver(t)
 	c := l.mustChange(&ChangeCell{Change: CreateCell, Name: "c"})
 	l.applyOp(&NoteSeat{Number: c.Number, Stay: 2, SoleVoter: true})

@@ -55,7 +55,8 @@ func TestRetriedOpenSessionAcquiresItsLockOnlyOnce(t *testing.T) {
 	first := applyOps(t, r.m, holder, waiter)
 	token := first[0].FirstClaim.Claim.Token
 	if token == 0 || first[1].FirstClaim.Claim.Position != 1 {
-		t.Fatalf("the first claims got %+v and %+v, want a grant and a waiter", first[0].FirstClaim, first[1].FirstClaim)
+		t.Fatalf("the acquires in two OpenSession commands got %+v and %+v, want a grant and queue position 1",
+			first[0].FirstClaim.Claim, first[1].FirstClaim.Claim)
 	}
 	r.reloadSnapshot(t)
 	again := applyOps(t, r.m, holder, holder.FirstClaimOf(first[0].Session))
@@ -66,18 +67,18 @@ func TestRetriedOpenSessionAcquiresItsLockOnlyOnce(t *testing.T) {
 		t.Errorf("the retried OpenSession returned token %d, want %d", got, token)
 	}
 	if got := again[1].Claim.Token; got != token {
-		t.Errorf("the first claim, retried as a separate command, returned token %d, want %d", got, token)
+		t.Errorf("the acquire, retried as a separate command, returned token %d, want %d", got, token)
 	}
 	release := &Release{Request: Request{Session: first[0].Session, Sequence: 2, Acked: 1}, Name: "x", Token: token}
 	again = applyOps(t, r.m, release, holder, waiter)
 	if c := again[1].FirstClaim.Claim; c != nil {
-		t.Errorf("after the release, the former holder's retry got the claim %+v, want none", c)
+		t.Errorf("after the release, the former holder's retry got the lock request %+v, want none", c)
 	}
 	if c := again[2].FirstClaim.Claim; !c.Granted {
-		t.Errorf("after the release, the waiter's retry got the claim %+v, want a grant", c)
+		t.Errorf("after the release, the waiter's retry got the lock request %+v, want a granted one", c)
 	}
 	if n := r.m.Locks().Waiting(); n != 0 {
-		t.Errorf("after the release, %d claims wait, want 0", n)
+		t.Errorf("after the release, %d lock requests wait, want 0", n)
 	}
 	applyOps(t, r.m, &EndSession{Session: first[0].Session, Why: locks.Closed})
 	r.reloadSnapshot(t)
@@ -104,7 +105,8 @@ func TestReplayedOpenSessionIsRejectedAfterNonceEviction(t *testing.T) {
 		r.reloadSnapshot(t)
 		applyOps(t, r.m, ended...)
 		if r.m.Sessions().Len() != 0 || r.m.usedNonces.count != nonces {
-			t.Errorf("%s: %d sessions and %d nonces, want 0 and %d", when, r.m.Sessions().Len(), r.m.usedNonces.count, nonces)
+			t.Errorf("%s, the replayed commands left %d sessions and %d stored nonces, want 0 and %d",
+				when, r.m.Sessions().Len(), r.m.usedNonces.count, nonces)
 		}
 	}
 	for i := range uint64(6) {
@@ -155,13 +157,14 @@ func TestAcquireInOpenSessionInheritsOwnerAndLabels(t *testing.T) {
 		t.Errorf("the session's labels are %v, want host=h", s.Labels)
 	}
 	if !p[0].FirstClaim.Claim.Granted {
-		t.Errorf("the first claim is %+v, want a grant", p[0].FirstClaim.Claim)
+		t.Errorf("the first session's lock request is %+v, want a granted one", p[0].FirstClaim.Claim)
 	}
 	if p[1].Code != OK || p[1].FirstClaim.Resource != rights.HeldLocks {
-		t.Errorf("the second session got code %d and its claim %+v, want OK and a rejection by the lock quota", p[1].Code, p[1].FirstClaim)
+		t.Errorf("the second session got code %d and its acquire %+v, want OK and a rejection by the lock quota",
+			p[1].Code, p[1].FirstClaim)
 	}
 	if p[2].Resource != rights.OpenSessions || p[2].FirstClaim != nil {
-		t.Errorf("the third session got %+v, want a rejection by the session quota and no claim", p[2])
+		t.Errorf("the third session got %+v, want a rejection by the session quota and no reply to its acquire", p[2])
 	}
 	needs := ops[0].Access()
 	if !needs.Takes {
@@ -178,10 +181,13 @@ func TestAcquireInOpenSessionInheritsOwnerAndLabels(t *testing.T) {
 func TestAcquireInOpenSessionNeedsFeatureLevel5(t *testing.T) {
 	o := openWithLock(1, openingMillis)
 	if got := MinLevel(o); got != 5 {
-		t.Errorf("MinLevel of an OpenSession with a first claim = %d, want 5", got)
+		t.Errorf("MinLevel of an OpenSession with an acquire = %d, want 5", got)
 	}
-	if !DowngradeToLevel(o, 4) || string(Command{Op: o}.Append(nil)) != string(Command{Op: openSessionOp(1, "")}.Append(nil)) {
-		t.Errorf("downgrading to level 4 failed or left the command %+v, want a plain OpenSession", o)
+	if !DowngradeToLevel(o, 4) {
+		t.Fatal("DowngradeToLevel(4) of an OpenSession with an acquire = false, want true")
+	}
+	if string(Command{Op: o}.Append(nil)) != string(Command{Op: openSessionOp(1, "")}.Append(nil)) {
+		t.Errorf("the command downgraded to level 4 is %+v, want a plain OpenSession", o)
 	}
 }
 
@@ -194,17 +200,17 @@ func TestFutureDatedNonceStaysRejectedAfterClockCatchesUp(t *testing.T) {
 	for n := range byte(4) { // more nonces than the table holds
 		for range 2 {
 			if p := applyAt(t, m, openingMillis, openWithLock(1+n, early)); p.Code != SessionNotFound {
-				t.Fatalf("OpenSession with the early nonce %d returned code %v, want SessionNotFound", n, p.Code)
+				t.Fatalf("OpenSession with the future-dated nonce %d returned code %v, want SessionNotFound", n, p.Code)
 			}
 		}
 	}
 	for n := range byte(8) {
 		if p := applyAt(t, m, openingMillis+int64(n), openWithLock(10+n, openingMillis+uint64(n))); p.Code != OK {
-			t.Fatalf("after early nonces, a nonce from a correct clock was rejected: %v", p.Message)
+			t.Fatalf("after future-dated nonces, a nonce from a correct clock was rejected: %v", p.Message)
 		}
 	}
 	if p := applyAt(t, m, early, openWithLock(1, early)); p.Code != SessionNotFound {
-		t.Errorf("the delayed duplicate of an early request got code %v, want SessionNotFound", p.Code)
+		t.Errorf("the delayed duplicate of a future-dated request got code %v, want SessionNotFound", p.Code)
 	}
 	if p := applyAt(t, m, early, openWithLock(9, early)); p.Code != OK {
 		t.Errorf("another nonce of the same time was rejected: %v", p.Message)

@@ -77,7 +77,7 @@ func FuzzApply(f *testing.F) {
 			err := a.Apply(uint64(i+1), 1, e)
 			said = append(said, formatOutput(a.Commit())...)
 			if err2 := b.Apply(uint64(i+1), 1, e); (err == nil) != (err2 == nil) {
-				t.Fatalf("entry %d: one replica returned %v and the other %v, want both to fail or neither", i+1, err, err2)
+				t.Fatalf("entry %d: one replica returned the error %v and the other %v, want both to fail or neither", i+1, err, err2)
 			}
 			if err != nil {
 				if !errors.Is(err, ErrLevel) {
@@ -132,7 +132,7 @@ func FuzzDecode(f *testing.F) {
 			}
 			d, err := Decode(one)
 			if err != nil || !bytes.Equal(d.Append(nil), again) {
-				t.Fatalf("encoding and decoding %+v returned %+v, %v, want the same command", c, d, err)
+				t.Fatalf("encoding and decoding %+v returned %+v, error %v, want the same command and no error", c, d, err)
 			}
 		})
 	})

@@ -9,7 +9,7 @@ import (
 	"github.com/conch-lock/conch/record"
 )
 
-func TestEntryHeaderDerivesFlagsFromRulesVersion(t *testing.T) {
+func TestDecodedEntryHeaderHasImpliedFlagsThatAreNotEncoded(t *testing.T) {
 	want := Header{
 		Level: 6, Corrects: true, rules: newestRules,
 		Digests: true, ClaimLabels: true, Losses: true, LockRules: true, Summarize: true, RecordOperators: true,
@@ -17,14 +17,14 @@ func TestEntryHeaderDerivesFlagsFromRulesVersion(t *testing.T) {
 	encoded := (&Header{Level: 6, Corrects: true}).Append(nil)
 	got, _, err := ReadHeader(encoded)
 	if err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("ReadHeader = %+v, %v, want %+v", got, err, want)
+		t.Errorf("ReadHeader = %+v, error %v, want %+v and no error", got, err, want)
 	}
 	if withFlags := want.Append(nil); !bytes.Equal(withFlags, encoded) {
 		t.Errorf("the header with its implied flags set is encoded as %x, want %x as without them", withFlags, encoded)
 	}
 }
 
-func TestApplyFailsOnUnknownRulesVersion(t *testing.T) {
+func TestApplyRejectsEntryWithUnknownSemanticsVersion(t *testing.T) {
 	apply := func(level Level, rules rulesNumber) error {
 		entry := (&Header{Level: 6, rules: rules}).Append(nil)
 		entry[0] = byte(level)
@@ -39,7 +39,7 @@ func TestApplyFailsOnUnknownRulesVersion(t *testing.T) {
 	}
 	for name, err := range map[string]error{"newer rules": apply(6, newestRules+1), "rules at level 5": apply(5, firstRules)} {
 		if !errors.Is(err, ErrLevel) || !errors.Is(err, record.ErrField) {
-			t.Errorf("%s: got %v, want ErrLevel for an unknown field", name, err)
+			t.Errorf("%s: Apply returned the error %v, want one that wraps ErrLevel and record.ErrField", name, err)
 		}
 	}
 }

@@ -62,9 +62,9 @@ func TestCostOfSharedLockInBytesWrittenIsIndependentOfHolders(t *testing.T) {
 	}
 }
 
-// TestHoldersMoveToSeparateRowsAtLevel3 checks that a lock's record contains its holders below feature level 3. From level 3 on,
-// the holders move to separate rows with the next change of the lock. A snapshot restores both formats.
-func TestHoldersMoveToSeparateRowsAtLevel3(t *testing.T) {
+// TestSharedHoldersMoveToSeparateRowsAfterFeatureLevelUpgrade checks that a lock's record contains its holders below feature level 3.
+// From level 3 on, the holders move to separate rows with the next change of the lock. A snapshot restores both formats.
+func TestSharedHoldersMoveToSeparateRowsAfterFeatureLevelUpgrade(t *testing.T) {
 	const many = 50
 	a := newEntryApplier(t, 1)
 	a.holdRepeatedly(t, 0, many, locks.Item{Name: "many", Mode: locks.Shared})
@@ -83,8 +83,11 @@ func TestHoldersMoveToSeparateRowsAtLevel3(t *testing.T) {
 		if err := fresh.Check(); err != nil {
 			t.Fatal(err)
 		}
-		if n := fresh.Locks().Get("many").Holders(); n != holders || !bytes.Equal(snapshotOf(fresh), all) {
-			t.Fatalf("the restored lock has %d holders, want %d and an identical snapshot", n, holders)
+		if n := fresh.Locks().Get("many").Holders(); n != holders {
+			t.Fatalf("the restored lock has %d holders, want %d", n, holders)
+		}
+		if !bytes.Equal(snapshotOf(fresh), all) {
+			t.Fatal("a snapshot of the restored state differs from the snapshot that was restored")
 		}
 		a.m.Close()
 		a.m = fresh

@@ -6,9 +6,9 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-// TestIssuersKeepTheirEncodingBelowLevel4 checks that issuers are identified only by their URLs below feature level 4, and that their
-// encoding at those levels is unchanged.
-func TestIssuersKeepTheirEncodingBelowLevel4(t *testing.T) {
+// TestIssuerChangeDowngradesToFeatureLevel3UnlessItAllowsLogin checks that issuers are identified only by their URLs below feature
+// level 4, and that their encoding at those levels is unchanged.
+func TestIssuerChangeDowngradesToFeatureLevel3UnlessItAllowsLogin(t *testing.T) {
 	change := func(apart, login bool) *ChangeRights {
 		return &ChangeRights{
 			Changes: []rights.Change{{Item: &rights.Issuer{Name: "k8s", URL: "https://x", Audience: "conch", Apart: apart, Login: login}}},

@@ -28,7 +28,7 @@ func TestClientCanAddAuditEventOnlyForJobThatItChanges(t *testing.T) {
 		op := &Txn{Txn: store.Txn{Success: tt.ops}, JobAudit: JobAudit{Action: tt.action}}
 		err := op.check()
 		if (err == nil) != tt.valid {
-			t.Errorf("%s: check = %v, want valid = %v", name, err, tt.valid)
+			t.Errorf("%s: check returned the error %v, want %s", name, err, map[bool]string{true: "no error", false: "an error"}[tt.valid])
 		}
 		if err != nil && !strings.Contains(fmt.Sprint(err), "job_audit:") {
 			t.Errorf("%s: check = %v, want an error that names job_audit", name, err)

@@ -24,7 +24,7 @@ func TestNewCommandKindsDecodeOnlyAtUnreleasedFeatureLevel(t *testing.T) {
 		encoded := want.Append(nil)[4:]
 		got, err := decodeCommand(record.NewReader(encoded), newRenumbered, openLevel)
 		if err != nil || !reflect.DeepEqual(got, want) {
-			t.Fatalf("kind %d was decoded as %+v, %v, want %+v", kind, got, err, want)
+			t.Fatalf("kind %d was decoded as %+v, error %v, want %+v and no error", kind, got, err, want)
 		}
 		// A closed level rejects the command, and can still respond to its sender.
 		got, err = decodeCommand(record.NewReader(encoded), newRenumbered, closedLevel)
@@ -37,12 +37,12 @@ func TestNewCommandKindsDecodeOnlyAtUnreleasedFeatureLevel(t *testing.T) {
 	}
 }
 
-func TestDecodeRejectsOneByteCommandKindInExtendedEncoding(t *testing.T) {
+func TestDecodeRejectsNonCanonicalEncodingOfCommandKind(t *testing.T) {
 	if _, err := Decode([]byte{kindHash, 1, 1}); err != nil {
 		t.Fatal(err)
 	}
 	_, err := Decode([]byte{kindEscape, 1, 1, kindHash})
 	if err == nil || !strings.Contains(err.Error(), "follows an escape") {
-		t.Errorf("got %v, want a rejection of the escape", err)
+		t.Errorf("Decode of a one-byte kind after an escape byte returned the error %v, want one with \"follows an escape\"", err)
 	}
 }

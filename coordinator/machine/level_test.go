@@ -91,8 +91,8 @@ func TestReleasedFeatureLevelsKeepTheirFields(t *testing.T) {
 	}
 }
 
-// TestReleasedFeatureLevelsKeepTheirRulesVersion checks that entries of a closed level have a rules number that its releases know.
-func TestReleasedFeatureLevelsKeepTheirRulesVersion(t *testing.T) {
+// TestReleasedFeatureLevelKeepsItsSemanticsVersion checks that entries of a closed level have a rules number that its releases know.
+func TestReleasedFeatureLevelKeepsItsSemanticsVersion(t *testing.T) {
 	var h Header
 	if _, err := h.read((&Header{Level: closedLevel}).Append(nil)); err != nil {
 		t.Fatal(err)
@@ -241,8 +241,8 @@ func TestCellFromBackupStartsAtFeatureLevelSetAtCreation(t *testing.T) {
 		m.Commit()
 		err := m.InitFromBackup(&CellRow{Name: "c", Origin: Origin{Level: test.row, Life: 1, Began: year2027}})
 		if (err != nil) != test.rejected {
-			t.Errorf("backup of level %d, cell of level %d: InitFromBackup = %v, want rejected = %v",
-				test.backup, test.row, err, test.rejected)
+			t.Errorf("backup of level %d, cell of level %d: InitFromBackup returned the error %v, want %s",
+				test.backup, test.row, err, map[bool]string{true: "an error", false: "no error"}[test.rejected])
 		}
 		if err != nil && !strings.Contains(fmt.Sprint(err), `but cell "c" was created at level`) {
 			t.Errorf("%+v: InitFromBackup = %v, want an error that names the cell's level", test, err)
@@ -251,7 +251,8 @@ func TestCellFromBackupStartsAtFeatureLevelSetAtCreation(t *testing.T) {
 			loaded := New(Limits{})
 			index, term := m.Applied()
 			if err := loaded.Restore(bytes.NewReader(snapshotOf(m)), index, term); err != nil || loaded.Level() != test.row {
-				t.Errorf("%+v: the initial state loads with level %d, error %v, want level %d", test, loaded.Level(), err, test.row)
+				t.Errorf("%+v: the initial state loads with level %d, error %v, want level %d and no error",
+					test, loaded.Level(), err, test.row)
 			}
 			loaded.Close()
 		}

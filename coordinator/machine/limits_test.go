@@ -7,9 +7,9 @@ import (
 	"github.com/conch-lock/conch/coordinator/store"
 )
 
-// TestLargerTransactionsNeedLevel3 checks that larger transactions are allowed from feature level 3 on. Below that level, every node
-// treats them as malformed, as the first release does.
-func TestLargerTransactionsNeedLevel3(t *testing.T) {
+// TestTxnBeyondFirstReleaseLimitsNeedsFeatureLevel3 checks that larger transactions are allowed from feature level 3 on. Below that
+// level, every node treats them as malformed, as the first release does.
+func TestTxnBeyondFirstReleaseLimitsNeedsFeatureLevel3(t *testing.T) {
 	get := store.Op{Range: &store.Query{Key: "k"}}
 	deep := store.Txn{Success: []store.Op{get}}
 	for range store.FirstReleaseLimits().Depth {
@@ -46,7 +46,8 @@ func TestLargerTransactionsNeedLevel3(t *testing.T) {
 				}
 				p := m.Commit().Results[0].Reply
 				if (p.Code == OK) != (level == Newest) {
-					t.Errorf("level %d: the transaction returned code %v (%s), want OK only at level %d", level, p.Code, p.Message, Newest)
+					t.Errorf("level %d: the transaction returned code %v (%q), want OK at level %d and a rejection below it",
+						level, p.Code, p.Message, Newest)
 				}
 				namesLimit := strings.Contains(p.Message, "4") || strings.Contains(p.Message, "128")
 				if level == Released && !namesLimit {
@@ -54,7 +55,7 @@ func TestLargerTransactionsNeedLevel3(t *testing.T) {
 				}
 			}
 			if m.malformedCount != 1 {
-				t.Errorf("%d malformed commands, want the one below level 3", m.malformedCount)
+				t.Errorf("%d commands are counted as malformed, want 1, the transaction below level 3", m.malformedCount)
 			}
 		})
 	}

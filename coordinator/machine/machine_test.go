@@ -42,9 +42,9 @@ func newMachine(t *testing.T) *Machine {
 	return m
 }
 
-// TestEntryOfUnknownLevelFailsWithoutEffect checks that only an entry of an unknown feature level causes an error, and that such
+// TestEntryOfUnknownFeatureLevelIsNotApplied checks that only an entry of an unknown feature level causes an error, and that such
 // an entry changes nothing.
-func TestEntryOfUnknownLevelFailsWithoutEffect(t *testing.T) {
+func TestEntryOfUnknownFeatureLevelIsNotApplied(t *testing.T) {
 	m := newMachine(t)
 	m.Begin()
 	err := m.Apply(2, 1, []byte{byte(Newest) + 1, 0})
@@ -57,9 +57,9 @@ func TestEntryOfUnknownLevelFailsWithoutEffect(t *testing.T) {
 	}
 }
 
-// TestFieldsAreMalformedBelowTheirLevel checks that a command with fields of a higher feature level is malformed below that
-// level, as in the first release, and takes effect from that level on.
-func TestFieldsAreMalformedBelowTheirLevel(t *testing.T) {
+// TestCommandWithNewerFieldIsMalformedUntilFeatureLevelRises checks that a command with fields of a higher feature level is malformed
+// below that level, as in the first release, and takes effect from that level on.
+func TestCommandWithNewerFieldIsMalformedUntilFeatureLevelRises(t *testing.T) {
 	m := newMachine(t)
 	applyOps(t, m, &Acquire{Request: Request{1, 1, 0}, Items: []locks.Item{{Name: "a"}}})
 	o := &Break{Name: "a", Token: 1, Reason: "x", By: "root"}
@@ -146,8 +146,11 @@ func TestLargeReplyIsNotStoredForRetries(t *testing.T) {
 		{Range: &store.Query{Key: "big"}}, {Put: &store.PutOp{Key: "k"}},
 	}}}
 	p := applyOps(t, m, o, o)
-	if p[0].Code != OK || len(p[0].Txn.Results[0].Range.Records[0].Value) != 300<<10 {
-		t.Fatalf("the transaction returned code %d, want OK and the whole value of 300 KiB", p[0].Code)
+	if p[0].Code != OK {
+		t.Fatalf("the transaction returned code %d (%s), want OK", p[0].Code, p[0].Message)
+	}
+	if n := len(p[0].Txn.Results[0].Range.Records[0].Value); n != 300<<10 {
+		t.Fatalf("the transaction returned a value of %d bytes, want all 300 KiB", n)
 	}
 	if p[1].Code != SequenceTooOld {
 		t.Fatalf("the retry returned code %d, want SequenceTooOld", p[1].Code)
@@ -160,9 +163,9 @@ func TestLargeReplyIsNotStoredForRetries(t *testing.T) {
 	}
 }
 
-// TestTransactionOverBudgetHasNoEffect checks that a transaction that would read or write too much is rejected for that reason, and has
-// no effect. A retry gets the same response.
-func TestTransactionOverBudgetHasNoEffect(t *testing.T) {
+// TestTxnWithOversizedResultIsRejectedWithoutEffect checks that a transaction that would read or write too much is rejected for that
+// reason, and has no effect. A retry gets the same response.
+func TestTxnWithOversizedResultIsRejectedWithoutEffect(t *testing.T) {
 	m := newMachine(t)
 	var gets []store.Op
 	for i := range 3 {
@@ -244,9 +247,9 @@ func TestReleaseSucceedsAtTheStoredReplyLimit(t *testing.T) {
 	}
 }
 
-// TestDuplicatesOfTimedOutClaimsHaveNoEffect ends many claims without a request, while the session acknowledges none of the outcomes. A
-// delayed duplicate of such a claim must have no effect.
-func TestDuplicatesOfTimedOutClaimsHaveNoEffect(t *testing.T) {
+// TestDuplicatesOfTimedOutLockRequestsAreNotQueuedAgain ends many claims without a request, while the session acknowledges none of the
+// outcomes. A delayed duplicate of such a claim must have no effect.
+func TestDuplicatesOfTimedOutLockRequestsAreNotQueuedAgain(t *testing.T) {
 	m := newMachine(t)
 	applyOps(t, m, &Acquire{Request: Request{1, 1, 0}, Items: []locks.Item{{Name: "a"}}})
 	var ops []Op
@@ -261,7 +264,7 @@ func TestDuplicatesOfTimedOutClaimsHaveNoEffect(t *testing.T) {
 	m.Commit()
 	for _, p := range applyOps(t, m, ops...) {
 		if p.Code != WaitTimedOut {
-			t.Fatalf("the duplicate of a timed-out claim got the reply %+v, want WaitTimedOut", p)
+			t.Fatalf("the duplicate of a timed-out acquire got the reply %+v, want WaitTimedOut", p)
 		}
 	}
 	if m.Locks().Waiting() != 0 {
@@ -290,7 +293,7 @@ func TestSessionsAfterPagesThroughOpenSessions(t *testing.T) {
 	}
 	for i, id := range got {
 		if want := sessions.ID(i/2*3 + i%2 + 2); id != want {
-			t.Fatalf("session %d is listed at %d, want %d", id, i, want)
+			t.Fatalf("position %d of the list has session %d, want session %d", i, id, want)
 		}
 	}
 	if len(got) != 200 {

@@ -7,9 +7,9 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestBreakAfterRestoreEndsMinimumHoldButNotDelay checks that a break ends the minimum hold time of a holder in a backup, but not
+// TestBreakAfterRestoreEndsMinimumHoldButNotLockDelay checks that a break ends the minimum hold time of a holder in a backup, but not
 // the delay that protects against that holder.
-func TestBreakAfterRestoreEndsMinimumHoldButNotDelay(t *testing.T) {
+func TestBreakAfterRestoreEndsMinimumHoldButNotLockDelay(t *testing.T) {
 	m := New(Limits{})
 	defer m.Close()
 	id := applyAt(t, m, year2027, &OpenSession{Nonce: sessions.Nonce{1}, TTL: 10_000}).Session

@@ -71,9 +71,9 @@ func (r *replica) reloadSnapshot(t rapid.TB) {
 	}
 }
 
-// TestReplicasAgree applies the same random entries to three state machines in different batches, and repeatedly restores
-// one machine from a snapshot. All machines must have the same state and output.
-func TestReplicasAgree(t *testing.T) {
+// TestReplicasAgreeOnStateAndOutputForRandomLogs applies the same random entries to three state machines in different batches, and
+// repeatedly restores one machine from a snapshot. All machines must have the same state and output.
+func TestReplicasAgreeOnStateAndOutputForRandomLogs(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		limits := testLimits(int64(rapid.SampledFrom([]int{0, 6000, 12000}).Draw(rt, "quota")))
 		limits.Together, limits.Piece = rapid.SampledFrom([]int{0, 1, 3}).Draw(rt, "together"), rapid.IntRange(0, 2).Draw(rt, "piece")
@@ -102,7 +102,8 @@ func TestReplicasAgree(t *testing.T) {
 					rt.Fatalf("replica %d: %v", i, err)
 				}
 				if r.m.Store().Hash() != replicas[0].m.Store().Hash() || r.m.Chain() != replicas[0].m.Chain() {
-					rt.Fatalf("at entry %d, the state hash or hash chain of replica %d differs from replica 0", len(log), i)
+					rt.Fatalf("at entry %d, replica %d has the state hash %x and the hash chain %x, want %x and %x as replica 0",
+						len(log), i, r.m.Store().Hash(), r.m.Chain(), replicas[0].m.Store().Hash(), replicas[0].m.Chain())
 				}
 			}
 			w.learnHolders(replicas[0].m)
@@ -194,7 +195,8 @@ func TestRetriedRequestsTakeEffectExactlyOnce(t *testing.T) {
 			before, token := visibleState(r.m), r.m.Token()
 			p := applyAlone(rt, r.m, again)
 			if visibleState(r.m) != before || r.m.Token() != token {
-				rt.Fatalf("the retry of %T %+v changed the state or the fencing token", again, again)
+				rt.Fatalf("the retry of %T %+v left token %d and the state\n%s\nwant the unchanged token %d and state\n%s",
+					again, again, r.m.Token(), visibleState(r.m), token, before)
 			}
 			taken.checkReply(rt, r.m, again, p, w.level)
 			if err := r.m.Check(); err != nil {
@@ -326,8 +328,8 @@ func sameOutcome(first, again Reply) bool {
 	return fmt.Sprint(a) == fmt.Sprint(b)
 }
 
-// TestCommandsRoundTrip checks that Decode reads what Append has written.
-func TestCommandsRoundTrip(t *testing.T) {
+// TestCommandsRoundTripThroughEncoding checks that Decode reads what Append has written.
+func TestCommandsRoundTripThroughEncoding(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := newEntryGenerator(rt)
 		for range 20 {

@@ -106,9 +106,9 @@ func TestGlobalQuotaAppliesToAnonymousClients(t *testing.T) {
 	}
 }
 
-// TestClaimsCountAgainstLockAndWaiterQuotas checks that an immediately granted claim counts against the quota of held locks, and
+// TestLockRequestsCountAgainstLockAndWaiterQuotas checks that an immediately granted claim counts against the quota of held locks, and
 // a waiting claim against the quota of waiting claims. A release is never rejected.
-func TestClaimsCountAgainstLockAndWaiterQuotas(t *testing.T) {
+func TestLockRequestsCountAgainstLockAndWaiterQuotas(t *testing.T) {
 	r := newQuotaReplica(t, &rights.Quota{Of: "a/", Limits: rights.Amounts{rights.HeldLocks: 2, rights.WaitingClaims: 1}})
 	a, b := applyOps(t, r.m, openSessionOp(1, "a/x"))[0].Session, applyOps(t, r.m, openSessionOp(2, "b"))[0].Session
 	sequence := map[sessions.ID]sessions.Sequence{}
@@ -143,7 +143,7 @@ func TestClaimsCountAgainstLockAndWaiterQuotas(t *testing.T) {
 	// The waiting claim is granted, although two locks are already held.
 	expectQuotaResult(t, applyOps(t, r.m, &EndSession{Session: b, Why: locks.Closed})[0], "")
 	if used := r.m.Used("a/"); used[rights.HeldLocks] != 3 || used[rights.WaitingClaims] != 0 {
-		t.Errorf("a/ has %d held locks and %d waiting claims, want 3 and 0", used[rights.HeldLocks], used[rights.WaitingClaims])
+		t.Errorf("a/ has %d held locks and %d waiting lock requests, want 3 and 0", used[rights.HeldLocks], used[rights.WaitingClaims])
 	}
 	expectQuotaResult(t, ask(a, false, "4"), "a/: 3 of 2 locks") // another waiting claim could lead to four held locks
 	sequence[a]++
@@ -227,8 +227,9 @@ func TestOnlyANewCellGetsTheDefaultQuota(t *testing.T) {
 		}
 		m.Commit()
 		if got := m.Rights().ForEach("a", rights.OpenSessions) > 0; got != x.want || m.Rights().Quotas() != 0 {
-			t.Errorf("level %d, age %d µs: has a per-identity quota = %v, with %d counted quotas, want %v and 0",
-				x.level, x.age, got, m.Rights().Quotas(), x.want)
+			t.Errorf("level %d, age %d µs: the per-identity session quota is %d and Quotas() = %d, want %s and 0",
+				x.level, x.age, m.Rights().ForEach("a", rights.OpenSessions), m.Rights().Quotas(),
+				map[bool]string{true: "a positive quota", false: "no quota"}[x.want])
 		}
 	}
 }

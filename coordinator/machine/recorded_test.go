@@ -99,7 +99,7 @@ func unrecordedAdditions(t *testing.T) []string {
 // recordLog draws many logs in which every unrecorded addition takes effect, and writes the most active log.
 func recordLog(t *testing.T, name string) {
 	if _, err := os.Stat(name); !errors.Is(err, fs.ErrNotExist) {
-		t.Fatalf("%s already exists, and a recorded log must not change: record under another name (Stat: %v)", name, err)
+		t.Fatalf("Stat of %s returned the error %v, want ErrNotExist: a recorded log must not change, so use another name", name, err)
 	}
 	missing, best := unrecordedAdditions(t), drawnLog{}
 	const seeds = 200

@@ -12,9 +12,9 @@ import (
 
 const year2027 = 1_800_000_000_000 // in milliseconds since 1970
 
-// TestRestoreDropsSessionsAndRenewsCountersOfAnyState calls Renew on states that were built from random entries. The new state must
+// TestRestoreOfRandomStateDropsSessionsAndAdvancesCounters calls Renew on states that were built from random entries. The new state must
 // satisfy the invariants, have no sessions, claims or session-owned keys, have new counter values, and be restorable.
-func TestRestoreDropsSessionsAndRenewsCountersOfAnyState(t *testing.T) {
+func TestRestoreOfRandomStateDropsSessionsAndAdvancesCounters(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		limits := testLimits(0)
 		r := &replica{m: New(limits), limit: limits}
@@ -50,7 +50,7 @@ func TestRestoreDropsSessionsAndRenewsCountersOfAnyState(t *testing.T) {
 			rt.Fatalf("after Renew, %d sessions are open, want 0", n)
 		}
 		if m.Locks().Waiting() != 0 || m.Locks().Locked() != 0 {
-			rt.Fatalf("after Renew, %d claims wait and %d locks are held, want 0 and 0", m.Locks().Waiting(), m.Locks().Locked())
+			rt.Fatalf("after Renew, %d lock requests wait and %d locks are held, want 0 and 0", m.Locks().Waiting(), m.Locks().Locked())
 		}
 		if m.Level() != level {
 			rt.Fatalf("after Renew, the feature level is %d, want %d", m.Level(), level)
@@ -104,9 +104,9 @@ func TestRestoreDropsSessionsAndRenewsCountersOfAnyState(t *testing.T) {
 	})
 }
 
-// TestLaterRestoreHasHigherCounters checks that a cell that is restored later has higher counters than any earlier cell, even if it is
-// restored from an older backup.
-func TestLaterRestoreHasHigherCounters(t *testing.T) {
+// TestLaterRestoreContinuesAtHigherTokensAndSessionIDs checks that a cell that is restored later has higher counters than any earlier
+// cell, even if it is restored from an older backup.
+func TestLaterRestoreContinuesAtHigherTokensAndSessionIDs(t *testing.T) {
 	newest := func(millis int64, above uint64, generations ...int64) uint64 {
 		m := newMachine(t)
 		for _, at := range append(generations, millis) {
@@ -186,7 +186,7 @@ func TestLockCachingIsSuspendedRightAfterRestore(t *testing.T) {
 		q.Sequence++
 		c := applyAt(t, m, year2027+later, &Acquire{Request: q, Items: []locks.Item{{Name: "a"}}, Keep: true}).Claim
 		if c.Kept != (later > maxClockLagMillis) {
-			t.Errorf("%d ms after the restore the grant is %+v, want a token block (Kept) only after %d ms", later, c, maxClockLagMillis)
+			t.Errorf("%d ms after the restore the grant has Kept (cached) = %t, want %t", later, c.Kept, later > maxClockLagMillis)
 		}
 		q.Sequence++
 		applyAt(t, m, year2027+later, &Release{Request: q, Name: "a", Token: c.Token})

@@ -72,11 +72,13 @@ func TestForcedBreakKeepsAnOrdinaryLockDelay(t *testing.T) {
 	m := newMachine(t)
 	force := &Break{Name: "a", Token: holdFor(t, m, 1, 60_000, locks.Item{Name: "a"}), Force: true}
 	for _, want := range []Code{OK, TokenMismatch} {
-		if p := applyAt(t, m, year2027, force); p.Code != want || m.Locks().Get("a").Delayed() == 0 {
-			t.Errorf("the forced break returned code %d, want %d and a remaining lock delay", p.Code, want)
+		if p := applyAt(t, m, year2027, force); p.Code != want {
+			t.Errorf("the forced break returned code %d, want %d", p.Code, want)
+		} else if m.Locks().Get("a").Delayed() == 0 {
+			t.Error("after the forced break the lock has no lock delay, want the holder's delay to remain")
 		}
 	}
 	if DowngradeToLevel(force, 5) {
-		t.Error("a cell of level 5 would apply the forced break as a plain one")
+		t.Error("DowngradeToLevel(5) of a forced break = true, want false: level 5 would apply it as a plain break")
 	}
 }

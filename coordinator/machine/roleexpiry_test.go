@@ -53,9 +53,9 @@ func TestTemporaryRoleGrantExpires(t *testing.T) {
 	}
 }
 
-// TestUnknownFieldStopsTheNodeFromLevel4 checks that a command with a field from a newer binary stops this binary, instead of being
-// counted as malformed. Below feature level 4, the command is counted as malformed.
-func TestUnknownFieldStopsTheNodeFromLevel4(t *testing.T) {
+// TestUnknownCommandFieldFailsApplyFromFeatureLevel4 checks that a command with a field from a newer binary stops this binary, instead
+// of being counted as malformed. Below feature level 4, the command is counted as malformed.
+func TestUnknownCommandFieldFailsApplyFromFeatureLevel4(t *testing.T) {
 	c := Command{Op: &ChangeRights{Changes: []rights.Change{{Item: &rights.Grant{To: "x", Role: "client", Until: 5}}}}}.Append(nil)
 	later := append([]byte(nil), c...)
 	for i := range later { // find the field number, which follows the kind, the origin, the request and the block length
@@ -69,11 +69,11 @@ func TestUnknownFieldStopsTheNodeFromLevel4(t *testing.T) {
 		m.Begin()
 		err := m.Apply(1, 1, append((&Header{Level: l}).Append(nil), later...))
 		if errors.Is(err, ErrLevel) != (l >= 4) || (m.Malformed() == 1) != (l == 3) {
-			t.Errorf("level %d: Apply = %v with %d malformed commands, want 1 malformed at level 3, and only ErrLevel from level 4 on",
-				l, err, m.Malformed())
+			t.Errorf("level %d: Apply returned the error %v and counted %d malformed commands, want %s",
+				l, err, m.Malformed(), map[bool]string{true: "ErrLevel and 0", false: "no ErrLevel and 1"}[l >= 4])
 		}
 	}
-	if MinLevel(&ChangeRights{Changes: []rights.Change{{Item: &rights.Grant{Until: 5}}}}) != 4 {
-		t.Error("MinLevel of a role grant with an expiry is not 4")
+	if got := MinLevel(&ChangeRights{Changes: []rights.Change{{Item: &rights.Grant{Until: 5}}}}); got != 4 {
+		t.Errorf("MinLevel of a role grant with an expiry = %d, want 4", got)
 	}
 }

@@ -138,7 +138,7 @@ func TestSimultaneousExpiriesSpanSeveralEntries(t *testing.T) {
 			a.entry = a.h.Append(a.entry[:0])
 			out := a.applyEntry(t)
 			if len(out.Events) == 0 || len(out.Events) > 2*a.m.limits.Piece {
-				t.Fatalf("after %d expiries, the next entry has %d, want 1 to %d", ended, len(out.Events), 2*a.m.limits.Piece)
+				t.Fatalf("after %d expiries, the next entry has %d expiry events, want 1 to %d", ended, len(out.Events), 2*a.m.limits.Piece)
 			}
 			ended += len(out.Events)
 			a.h.Elapsed = 0

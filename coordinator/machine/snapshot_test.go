@@ -104,9 +104,11 @@ func TestSnapshotIgnoresConcurrentChanges(t *testing.T) {
 		a.applyEntry(t)
 		for i, w := range []*snapshotReader{first, second} {
 			w.readPieces(100)
-			if !w.done || !bytes.Equal(w.got, w.want) {
-				t.Errorf("changes after %d chunks: snapshot %d (done = %v, %d bytes) differs from the state at its start (%d bytes)",
-					read, i+1, w.done, len(w.got), len(w.want))
+			if !w.done {
+				t.Errorf("with changes after %d chunks, snapshot %d is incomplete after 100 more chunks", read, i+1)
+			} else if !bytes.Equal(w.got, w.want) {
+				t.Errorf("with changes after %d chunks, snapshot %d (%d bytes) differs from the state at its start (%d bytes)",
+					read, i+1, len(w.got), len(w.want))
 			}
 			if bytes.Equal(snapshotOf(a.m), w.want) {
 				t.Fatal("the entries did not change the state while the snapshot was read, so the test shows nothing")

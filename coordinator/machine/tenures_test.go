@@ -78,7 +78,7 @@ func (x *tenureRecorder) checkTenures(n locks.Name) {
 	want = want[max(0, len(want)-TenuresOfLock):]
 	got := x.m.Tenures(n)
 	if fmt.Sprintf("%+v", formatTenures(got)) != fmt.Sprintf("%+v", formatTenures(want)) {
-		x.t.Fatalf("lock %q had the tenures\n%+v, want\n%+v", n, formatTenures(got), formatTenures(want))
+		x.t.Fatalf("lock %q has the past holders\n%+v, want\n%+v", n, formatTenures(got), formatTenures(want))
 	}
 }
 
@@ -92,9 +92,9 @@ func formatTenures(l []PastTenure) (out []string) {
 	return out
 }
 
-// TestTenuresOutliveHistory checks that the state machine keeps the last tenures of a lock before, while and after its
+// TestPastLockHoldersSurviveCompactionAndRestore checks that the state machine keeps the last tenures of a lock before, while and after its
 // history is dropped. It covers all lock modes, all ways in which a tenure ends, and a restart.
-func TestTenuresOutliveHistory(t *testing.T) {
+func TestPastLockHoldersSurviveCompactionAndRestore(t *testing.T) {
 	x := newTenureRecorder(t, Limits{})
 	names := []locks.Name{"alone", "shared", "permits"}
 	var open []PastTenure
@@ -120,7 +120,8 @@ func TestTenuresOutliveHistory(t *testing.T) {
 		}
 	}
 	if _, ok := x.m.Store().Get(store.Locks, "alone"); ok || len(x.m.Store().ChangesAt(x.held["alone"][29].To)) > 0 {
-		t.Fatal("the record or the history of lock \"alone\" still exists, want both dropped after 600 further revisions")
+		t.Fatalf("after 600 further revisions, lock \"alone\" has a record: %t, and %d changes in the history, want false and 0",
+			ok, len(x.m.Store().ChangesAt(x.held["alone"][29].To)))
 	}
 	all := snapshotOf(x.m)
 	index, term := x.m.Applied()
@@ -146,9 +147,9 @@ func TestTenuresOutliveHistory(t *testing.T) {
 	}
 }
 
-// TestTenureRowsAreLimitedByCountSizeAndAge checks that the oldest tenure rows are dropped beyond a limit on their number, size or age.
-// A lock that changes holders often has no such rows.
-func TestTenureRowsAreLimitedByCountSizeAndAge(t *testing.T) {
+// TestArchiveOfPastLockHoldersIsLimitedByCountSizeAndAge checks that the oldest tenure rows are dropped beyond a limit on their number,
+// size or age. A lock that changes holders often has no such rows.
+func TestArchiveOfPastLockHoldersIsLimitedByCountSizeAndAge(t *testing.T) {
 	name := func(i int) locks.Name { return locks.Name(fmt.Sprintf("job/%08d", i)) }
 	run := func(x *tenureRecorder, n int) {
 		t.Helper()
@@ -159,16 +160,16 @@ func TestTenureRowsAreLimitedByCountSizeAndAge(t *testing.T) {
 	many := newTenureRecorder(t, Limits{Tenures: 50})
 	run(many, 400)
 	if n := many.m.tenureArchive.totals.tenures; n != 50 {
-		t.Errorf("%d tenures are kept, want 50", n)
+		t.Errorf("%d past holders are archived, want 50", n)
 	}
 	small := newTenureRecorder(t, Limits{Store: store.Options{QuotaBytes: 1 << 20}})
 	run(small, 400)
 	if n := small.m.tenureArchive.totals.bytes; n > 1<<20/tenureQuotaDivisor || n < 1<<20/tenureQuotaDivisor/2 {
-		t.Errorf("the archived tenures take %d bytes, want between half and all of their limit, %d", n, 1<<20/tenureQuotaDivisor)
+		t.Errorf("the archive of past holders takes %d bytes, want between half and all of its limit, %d", n, 1<<20/tenureQuotaDivisor)
 	}
 	for _, x := range []*tenureRecorder{many, small} {
 		if gone, kept := x.m.Tenures(name(0)), x.m.Tenures(name(399-51)); len(gone) != 0 || len(kept) != 1 {
-			t.Errorf("the oldest lock has %d tenures and a recent lock %d, want 0 and 1", len(gone), len(kept))
+			t.Errorf("the oldest lock has %d past holders and a recent lock %d, want 0 and 1", len(gone), len(kept))
 		}
 		if err := x.m.Check(); err != nil {
 			t.Error(err)
@@ -182,21 +183,21 @@ func TestTenureRowsAreLimitedByCountSizeAndAge(t *testing.T) {
 	old.h.Millis += (maxTenureAgeHours + 1) * 3_600_000
 	run(old, 1)
 	if len(old.m.Tenures(name(1))) != 0 || len(old.m.Tenures(name(0))) != 1 {
-		t.Errorf("after 30 days, an idle lock has %d tenures and a lock that was held again %d, want 0 and 1",
+		t.Errorf("after 30 days, an idle lock has %d past holders and a lock that was held again %d, want 0 and 1",
 			len(old.m.Tenures(name(1))), len(old.m.Tenures(name(0))))
 	}
 	for range 100 {
 		old.endTenure("hot", old.acquireLock(locks.Item{Name: "hot"}), false)
 	}
 	if n := old.m.tenureArchive.totals.tenures; n > 100 {
-		t.Errorf("%d tenures are archived after the old ones expired, want at most 100", n)
+		t.Errorf("%d past holders are archived after the old ones expired, want at most 100", n)
 	}
 	old.checkTenures("hot")
 }
 
-// TestTenuresSurviveStepwiseCompaction checks that each lock keeps its tenures, even across a restart, while the revision
+// TestPastLockHoldersSurviveStepwiseCompaction checks that each lock keeps its tenures, even across a restart, while the revision
 // that ended a session with many locks is dropped from the history in steps.
-func TestTenuresSurviveStepwiseCompaction(t *testing.T) {
+func TestPastLockHoldersSurviveStepwiseCompaction(t *testing.T) {
 	limits := Limits{Store: store.Options{DropEvents: 3}}
 	x := newTenureRecorder(t, limits)
 	x.applyOp(&OpenSession{Nonce: sessions.Nonce{2}, TTL: 3_600_000})
@@ -213,7 +214,7 @@ func TestTenuresSurviveStepwiseCompaction(t *testing.T) {
 	for _, n := range names {
 		x.held[n] = x.m.Tenures(n)
 		if len(x.held[n]) != 1 || x.held[n][0].From == 0 {
-			t.Fatalf("lock %q has the tenures %+v, want one with a start revision", n, x.held[n])
+			t.Fatalf("lock %q has the past holders %+v, want one with a start revision", n, x.held[n])
 		}
 	}
 	parts := 0

@@ -53,10 +53,10 @@ func TestTxnUnlocksMatchingLocksInOneRevision(t *testing.T) {
 		t.Fatalf("the store's revision is %d, want %d: the key and the locks must change in one revision", m.Store().Revision(), before+1)
 	}
 	if l := m.Locks().Get("a/1"); l != nil {
-		t.Errorf("a/1 is still held or delayed: %+v", l.Record())
+		t.Errorf("after the unlock, lock a/1 has the record %+v, want no holder and no lock delay", l.Record())
 	}
 	if c := m.Locks().Get("a/2").Holder(); c.ID.Sequence != 3 {
-		t.Errorf("lock a/2 is held by claim %+v, want its waiter, claim 3", c.ID)
+		t.Errorf("lock a/2 is held by the request %+v, want its waiter, sequence number 3", c.ID)
 	}
 	for _, name := range []locks.Name{"a/other-client", "a/shared", "b"} {
 		if m.Locks().Get(name) == nil {

@@ -142,9 +142,9 @@ func (h *restoreHistory) restoreAtRandom() (string, *Machine) {
 	return "cells create --from", h.cell
 }
 
-// TestCountersIncreaseAcrossAnySequenceOfRestores checks that every restore continues above all counters that were used before, whichever
-// backup it takes and however soon it follows another restore. No restore may end up ahead of the watermark.
-func TestCountersIncreaseAcrossAnySequenceOfRestores(t *testing.T) {
+// TestTokensAndRevisionsNeverGoBackAcrossRandomRestores checks that every restore continues above all counters that were used before,
+// whichever backup it takes and however soon it follows another restore. No restore may end up ahead of the watermark.
+func TestTokensAndRevisionsNeverGoBackAcrossRandomRestores(t *testing.T) {
 	for seed := range uint64(40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := &restoreHistory{directoryDriver: newDirectoryDriver(t), rng: rand.New(rand.NewPCG(seed, 1)), level: 4}
@@ -168,8 +168,9 @@ func TestCountersIncreaseAcrossAnySequenceOfRestores(t *testing.T) {
 	}
 }
 
-// TestRestoreWithWrongClockKeepsACounterGap checks that the counters keep a gap to the backup whenever the clocks do not account for them.
-func TestRestoreWithWrongClockKeepsACounterGap(t *testing.T) {
+// TestRestoreWithWrongClockStillAdvancesTokensAndRevisions checks that the counters keep a gap to the backup whenever the clocks do not
+// account for them.
+func TestRestoreWithWrongClockStillAdvancesTokensAndRevisions(t *testing.T) {
 	const hour, year = 3_600_000, 365 * 24 * 3_600_000
 	for name, test := range map[string]struct {
 		earlier        Renewal // the earlier renewal of the cell that is backed up
@@ -204,7 +205,8 @@ func TestRestoreWithWrongClockKeepsACounterGap(t *testing.T) {
 			}
 			m := restoreAt(test.millis)
 			if got, least := lowestCounter(m), lowestCounter(lost)+restoreCounterGap; got < least || m.highestCounter() >= 1<<53 {
-				t.Errorf("the counters continue at %d to %d, want %d to 2^53", got, m.highestCounter(), least)
+				t.Errorf("the token, session ID and revision range from %d to %d, want at least %d and less than 2^53",
+					got, m.highestCounter(), least)
 			}
 			if later := restoreAt(test.millis + 1); test.risesWithClock && lowestCounter(later) <= m.highestCounter() {
 				t.Errorf("a later restore continues at %d, want more than the first one's %d", lowestCounter(later), m.highestCounter())
@@ -213,15 +215,16 @@ func TestRestoreWithWrongClockKeepsACounterGap(t *testing.T) {
 	}
 }
 
-// TestNewCellStartsAboveTheRequestedCounter checks that a name that was never used begins above a requested number, and so does
+// TestRequestedTokenFloorAppliesToNewAndRecreatedCell checks that a name that was never used begins above a requested number, and so does
 // its successor.
-func TestNewCellStartsAboveTheRequestedCounter(t *testing.T) {
+func TestRequestedTokenFloorAppliesToNewAndRecreatedCell(t *testing.T) {
 	const above = 1 << 50
 	l := newDirectoryDriver(t)
 	first := l.mustChange(&ChangeCell{Change: CreateCell, Name: "c", Above: above})
 	l.removeCell(first)
 	l.millis++
 	if second := l.mustChange(&ChangeCell{Change: CreateCell, Name: "c"}); first.Above != above || second.Above <= above {
-		t.Errorf("the cells begin at %d and %d, want %d and more", first.Above, second.Above, above)
+		t.Errorf("the new cell has the token floor %d and the re-created cell %d, want %d and a higher one",
+			first.Above, second.Above, above)
 	}
 }
