@@ -83,7 +83,7 @@ func BenchmarkRange100(b *testing.B) {
 	for b.Loop() {
 		r, err := s.Range(Query{Space: Locks, Key: keys[1000], End: keys[1100]})
 		if err != nil || len(r.Records) != 100 {
-			b.Fatalf("Range returned %d records, error %v, want 100 records", len(r.Records), err)
+			b.Fatalf("Range returned %d records, error %v, want 100 records and no error", len(r.Records), err)
 		}
 	}
 }
@@ -112,7 +112,7 @@ func BenchmarkPastRange(b *testing.B) {
 	for b.Loop() {
 		r, err := s.Range(Query{Space: Locks, Key: keys[0], End: keys[100], Revision: 1001})
 		if err != nil || len(r.Records) != 100 {
-			b.Fatalf("Range at a past revision returned %d records, error %v, want 100 records", len(r.Records), err)
+			b.Fatalf("Range at a past revision returned %d records, error %v, want 100 records and no error", len(r.Records), err)
 		}
 	}
 }
@@ -123,7 +123,7 @@ func BenchmarkSince100(b *testing.B) {
 	for b.Loop() {
 		e, _, err := s.Since(5000, 100, 1<<20)
 		if err != nil || len(e) != 100 {
-			b.Fatalf("Since returned %d events, error %v, want 100 events", len(e), err)
+			b.Fatalf("Since returned %d events, error %v, want 100 events and no error", len(e), err)
 		}
 	}
 }

@@ -62,9 +62,9 @@ func newBudgetStore(t *testing.T, n, weight int) (*Store, func(Txn) (TxnResult, 
 	}
 }
 
-// TestTxnResultSizeIsLimited checks that the total size of a transaction's results is limited for every kind of operation, and that
-// data written by earlier operations counts too.
-func TestTxnResultSizeIsLimited(t *testing.T) {
+// TestTxnIsRejectedWhenItsResultExceedsTheSizeLimit checks that the total size of a transaction's results is limited for every kind of
+// operation, and that data written by earlier operations counts too.
+func TestTxnIsRejectedWhenItsResultExceedsTheSizeLimit(t *testing.T) {
 	const n = 64
 	const weight = MaxReturned / n
 	all := func(q Query) Op {
@@ -138,9 +138,9 @@ func TestTxnResultSizeIsLimited(t *testing.T) {
 	}
 }
 
-// TestTxnVisitsALimitedNumberOfRecords checks that the number of records that a transaction visits is limited, whichever operations visit
-// them.
-func TestTxnVisitsALimitedNumberOfRecords(t *testing.T) {
+// TestTxnThatScansTooManyRecordsIsRejected checks that the number of records that a transaction visits is limited, whichever operations
+// visit them.
+func TestTxnThatScansTooManyRecordsIsRejected(t *testing.T) {
 	const n = MaxVisited / MaxOps
 	ops := func(q Query, many int) (l []Op) {
 		q.Key, q.End = "a/", "b"
@@ -181,9 +181,9 @@ func TestTxnVisitsALimitedNumberOfRecords(t *testing.T) {
 	}
 }
 
-// TestTxnDeletesALimitedNumberOfRecords checks that the number of records that a transaction deletes is limited, and that several
-// transactions can delete more.
-func TestTxnDeletesALimitedNumberOfRecords(t *testing.T) {
+// TestTxnThatDeletesTooManyRecordsOrBytesIsRejected checks that the number of records that a transaction deletes is limited, and that
+// several transactions can delete more.
+func TestTxnThatDeletesTooManyRecordsOrBytesIsRejected(t *testing.T) {
 	del := func(key, end string) Op { return Op{Delete: &DeleteOp{Key: key, End: end}} }
 	for _, x := range []struct{ n, weight, refusals int }{
 		{MaxDeleted, 64, 0},
@@ -209,7 +209,8 @@ func TestTxnDeletesALimitedNumberOfRecords(t *testing.T) {
 			t.Errorf("deleting %d records of %d bytes: %d transactions were rejected, want %d", x.n, x.weight, refusals, x.refusals)
 		}
 		if left.Count != 0 || err != nil {
-			t.Errorf("after deleting %d records of %d bytes, Range counts %d, error %v, want 0", x.n, x.weight, left.Count, err)
+			t.Errorf("after deleting %d records of %d bytes, Range counts %d, error %v, want 0 and no error",
+				x.n, x.weight, left.Count, err)
 		}
 	}
 }

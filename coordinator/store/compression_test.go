@@ -75,7 +75,7 @@ func TestHistoryCompressionPreservesEvents(t *testing.T) {
 				}
 				events, _, err := s.Since(2, c.revisions, 1<<30)
 				if err != nil || len(events) != c.revisions {
-					t.Fatalf("Since returned %d events, error %v, want %d events", len(events), err, c.revisions)
+					t.Fatalf("Since returned %d events, error %v, want %d events and no error", len(events), err, c.revisions)
 				}
 				for i, e := range events {
 					if e.Record.Value != string(values[i]) {
@@ -113,7 +113,7 @@ func TestCostOfPastRevisionReadInMemory(t *testing.T) {
 		done, err = r.Step(1000)
 	}
 	if err != nil || len(r.Result().Records) != 1 {
-		t.Fatalf("the read at revision 2 returned %+v, %v, want 1 record", r.Result(), err)
+		t.Fatalf("the read at revision 2 returned %+v, error %v, want 1 record and no error", r.Result(), err)
 	}
 	cost.AtMost(t, "bytes that a past read keeps for each changed key", (live()-before)/chunks, 1000)
 	runtime.KeepAlive(r)

@@ -64,14 +64,14 @@ func TestCostOfRangeAndEventReadsInAllocations(t *testing.T) {
 	allocs := testing.AllocsPerRun(100, func() {
 		r, err := s.Range(Query{Space: Locks, Key: keys[1000], End: keys[1100]})
 		if err != nil || len(r.Records) != 100 {
-			t.Fatalf("Range returned %d records, error %v, want 100 records", len(r.Records), err)
+			t.Fatalf("Range returned %d records, error %v, want 100 records and no error", len(r.Records), err)
 		}
 	}) / 100
 	cost.AtMost(t, "allocations of a record of a range", allocs, allocsOfRange)
 	allocs = testing.AllocsPerRun(100, func() {
 		e, _, err := s.Since(5000, 100, 1<<20)
 		if err != nil || len(e) != 100 {
-			t.Fatalf("Since returned %d events, error %v, want 100 events", len(e), err)
+			t.Fatalf("Since returned %d events, error %v, want 100 events and no error", len(e), err)
 		}
 	}) / 100
 	cost.AtMost(t, "allocations of an event", allocs, allocsOfEvent)

@@ -32,7 +32,7 @@ func TestNumberedPutAppendsCounterValueToKey(t *testing.T) {
 		{Range: &Query{Key: "q/", End: "q0"}},
 	}})
 	if err != nil || len(r.Results) != 5 {
-		t.Fatalf("Txn = %+v, %v, want 5 results and no error", r, err)
+		t.Fatalf("Txn = %+v, error %v, want 5 results and no error", r, err)
 	}
 	got := []string{r.Results[0].Put.Key, r.Results[1].Put.Key, r.Results[2].Txn.Results[0].Put.Key, r.Results[3].Put.Key}
 	want := []string{"q/a0000000000", "", "q/b0000000002", "q/a0000000003"}
@@ -100,7 +100,7 @@ func TestLargeTxnHasAHigherOperationLimit(t *testing.T) {
 		}
 	}
 	if _, err := applyTxn(s, Txn{Success: ops, Large: true}); err != nil || s.Len(Keys) != MaxLargeOps+1 {
-		t.Errorf("the largest transaction returned %v and left %d keys, want no error and %d", err, s.Len(Keys), MaxLargeOps+1)
+		t.Errorf("the largest transaction left %d keys, error %v, want %d keys and no error", s.Len(Keys), err, MaxLargeOps+1)
 	}
 }
 
@@ -138,7 +138,8 @@ func TestCachedCountsStayCorrectDuringWrites(t *testing.T) {
 			t.Fatalf("count %d of %s found %d keys, want %d", i, prefix, r.Result().Count, want.Count)
 		}
 		if (r.visited > 0) != (i < 2) {
-			t.Fatalf("count %d of %s visited %d keys, want visits in counts 0 and 1, and in no other", i, prefix, r.visited)
+			t.Fatalf("count %d of %s visited %d keys, want %s", i, prefix, r.visited,
+				map[bool]string{true: "at least one: nothing is cached yet", false: "none: the count is cached"}[i < 2])
 		}
 	}
 	if err := s.Check(); err != nil {
@@ -148,7 +149,7 @@ func TestCachedCountsStayCorrectDuringWrites(t *testing.T) {
 	// visits.
 	r := s.ReadTxn(&Txn{Success: []Op{{Put: &PutOp{Key: "k"}}, {Range: &Query{Key: "d/", End: "d0", CountOnly: true}}}})
 	if done, err := r.Step(MaxWork); !done || err != nil {
-		t.Errorf("Step(MaxWork) = %v, %v, want true and no error", done, err)
+		t.Errorf("Step(MaxWork) returned done = %t, error %v, want true and no error", done, err)
 	}
 	if r.Work() < minCachedCount {
 		t.Errorf("the work of a writing transaction with a count is %d, want at least %d", r.Work(), minCachedCount)

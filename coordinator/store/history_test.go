@@ -26,14 +26,15 @@ func TestHistoryNeverFillsTheQuota(t *testing.T) {
 			}
 			tx.EndRevision()
 			if s.Full() {
-				t.Fatalf("the history filled the store at revision %d: %d of %d bytes", s.Revision(), s.history.closedBytes, s.Bytes())
+				t.Fatalf("the store is full at revision %d, with %d bytes of history in %d bytes, want the history dropped before that",
+					s.Revision(), s.history.closedBytes, s.Bytes())
 			}
 		}
 		tx.AutoCompact(int64(n))
 		tx.Commit()
 		// One chunk may have been added since the last check, with the new and the previous value of a record.
 		if most := int64(quota/historyQuotaDivisor + 2*(value+300+100)); s.history.closedBytes > most {
-			t.Fatalf("%d bytes of history at revision %d, want at most %d", s.history.closedBytes, s.Revision(), most)
+			t.Fatalf("the history has %d bytes at revision %d, want at most %d", s.history.closedBytes, s.Revision(), most)
 		}
 	}
 	if kept := s.Revision() - s.Compacted(); kept < quota/historyQuotaDivisor/(2*value+1000)-1 {
@@ -50,9 +51,9 @@ func TestHistoryNeverFillsTheQuota(t *testing.T) {
 	}
 }
 
-// TestSmallHistoryIsDroppedForLargeWrites checks that the history of many small changes is dropped to make space for large changes,
-// so that the store is never full.
-func TestSmallHistoryIsDroppedForLargeWrites(t *testing.T) {
+// TestLargeWritesAfterManySmallOnesDoNotFillTheQuota checks that the history of many small changes is dropped to make space for large
+// changes, so that the store is never full.
+func TestLargeWritesAfterManySmallOnesDoNotFillTheQuota(t *testing.T) {
 	s := New(Options{QuotaBytes: 16 << 20})
 	s.Gradual = true
 	write := func(n, size int) {
@@ -65,7 +66,8 @@ func TestSmallHistoryIsDroppedForLargeWrites(t *testing.T) {
 		tx.AutoCompact(int64(n))
 		tx.Commit()
 		if s.Full() {
-			t.Fatalf("the history (%d bytes) filled the store at write %d of %d bytes", s.history.closedBytes, n, size)
+			t.Fatalf("the store is full after write %d (%d bytes), with %d bytes of history, want the history dropped before that",
+				n, size, s.history.closedBytes)
 		}
 	}
 	for n := range 50_000 {
@@ -76,9 +78,9 @@ func TestSmallHistoryIsDroppedForLargeWrites(t *testing.T) {
 	}
 }
 
-// TestRestoredStoreDropsTheSameHistory checks that a store that was restored from a snapshot drops its history at the same revisions
-// as the original store.
-func TestRestoredStoreDropsTheSameHistory(t *testing.T) {
+// TestRestoredStoreAutoCompactsLikeTheOriginal checks that a store that was restored from a snapshot drops its history at the same
+// revisions as the original store.
+func TestRestoredStoreAutoCompactsLikeTheOriginal(t *testing.T) {
 	options := Options{QuotaBytes: 1 << 20}
 	a := New(options)
 	put := func(s *Store, n int) {
@@ -102,8 +104,8 @@ func TestRestoredStoreDropsTheSameHistory(t *testing.T) {
 		put(a, n)
 		put(b, n)
 		if a.Hash() != b.Hash() || a.Compacted() != b.Compacted() {
-			t.Fatalf("the original and the restored store differ after put %d: compacted to %d and %d, with %d and %d bytes of history",
-				n, a.Compacted(), b.Compacted(), a.history.closedBytes, b.history.closedBytes)
+			t.Fatalf("after put %d the restored store has the hash %x and is compacted to %d, want %x and %d as the original",
+				n, b.Hash(), b.Compacted(), a.Hash(), a.Compacted())
 		}
 	}
 	if a.Compacted() < 200 {
@@ -126,7 +128,7 @@ func TestRowsCanBeReadDuringAListing(t *testing.T) {
 		s.Rows('t', nil, func(key, value string) bool {
 			time.Sleep(time.Minute)
 			if again, ok := s.Row('t', []byte(key)); !ok || again != value {
-				t.Errorf("Row(%q) during a listing = %q, %t, want the listed value %q", key, again, ok, value)
+				t.Errorf("Row(%q) during a listing = %q, found = %t, want the listed value %q and true", key, again, ok, value)
 			}
 			within := 0
 			s.Rows('t', nil, func(string, string) bool {
@@ -146,9 +148,9 @@ func TestRowsCanBeReadDuringAListing(t *testing.T) {
 	})
 }
 
-// TestLargeRevisionIsDroppedInSteps checks that no step drops many changes, that each dropped change is reported once,
+// TestLargeRevisionIsCompactedInBoundedSteps checks that no step drops many changes, that each dropped change is reported once,
 // that a partly dropped revision is never visible, and that a restored store continues in the same way.
-func TestLargeRevisionIsDroppedInSteps(t *testing.T) {
+func TestLargeRevisionIsCompactedInBoundedSteps(t *testing.T) {
 	const changes = 10_000
 	dropped := map[string]int{}
 	options := Options{KeepMillis: 1000}
@@ -209,9 +211,9 @@ func TestLargeRevisionIsDroppedInSteps(t *testing.T) {
 	}
 }
 
-// TestStoreStaysFullWhileHistoryIsDropped checks that a store whose large revision is dropped in steps stays full until its size
+// TestStoreStaysFullUntilCompactionFreesEnoughSpace checks that a store whose large revision is dropped in steps stays full until its size
 // falls below Room.
-func TestStoreStaysFullWhileHistoryIsDropped(t *testing.T) {
+func TestStoreStaysFullUntilCompactionFreesEnoughSpace(t *testing.T) {
 	s := New(Options{QuotaBytes: 400_000, KeepMillis: 1000})
 	s.Gradual = true
 	tx := s.Begin()

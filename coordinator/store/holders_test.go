@@ -10,9 +10,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestHolderListsAgainstModel compares the holder lists of three locks with a model that stores every list in full, at every revision
-// and for every way of reading them.
-func TestHolderListsAgainstModel(t *testing.T) {
+// TestLockHolderListsMatchModelAtEveryRevision compares the holder lists of three locks with a model that stores every list in full, at
+// every revision and for every way of reading them.
+func TestLockHolderListsMatchModelAtEveryRevision(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		s := New(Options{KeepRevisions: 1 << 20, KeepMillis: 1 << 40})
 		defer s.Close()
@@ -132,8 +132,8 @@ func completeEvents(t *rapid.T, l *HolderLists, events []Event, was []map[string
 	}
 }
 
-// TestInternalHoldersKeyspaceIsHiddenFromUsers checks that users cannot read the internal Holders space.
-func TestInternalHoldersKeyspaceIsHiddenFromUsers(t *testing.T) {
+// TestRangeAndTxnRejectTheInternalHoldersKeyspace checks that users cannot read the internal Holders space.
+func TestRangeAndTxnRejectTheInternalHoldersKeyspace(t *testing.T) {
 	s := New(testOptions)
 	defer s.Close()
 	_, err := s.Range(Query{Space: Holders, Key: "a"})

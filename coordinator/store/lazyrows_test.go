@@ -9,9 +9,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestLazyRowsMatchStoredRows makes the same changes to two stores, of which one sets some rows lazily. Sizes, reads and snapshots
-// must agree, also for a snapshot that is open during the changes.
-func TestLazyRowsMatchStoredRows(t *testing.T) {
+// TestLazilyEncodedRowsBehaveLikeStoredRows makes the same changes to two stores, of which one sets some rows lazily. Sizes, reads and
+// snapshots must agree, also for a snapshot that is open during the changes.
+func TestLazilyEncodedRowsBehaveLikeStoredRows(t *testing.T) {
 	const table = 's'
 	rapid.Check(t, func(rt *rapid.T) {
 		plain, lazy := New(Options{QuotaBytes: 600}), New(Options{QuotaBytes: 600})

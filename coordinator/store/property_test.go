@@ -161,7 +161,7 @@ func (m *modelHarness) writeRevisions(t *rapid.T) {
 				}
 			}
 			if wrote != (len(m.model.pending) > 0) {
-				t.Fatalf("EndRevision reports wrote = %v, but the model has %d changes", wrote, len(m.model.pending))
+				t.Fatalf("EndRevision reports wrote = %t, want %t: the model has %d changes", wrote, !wrote, len(m.model.pending))
 			}
 			m.model.endRevision()
 			if rev != m.model.revision() {
@@ -668,13 +668,13 @@ func runModel(t *rapid.T) *modelHarness {
 	return m
 }
 
-func TestStoreAgainstModel(t *testing.T) {
+func TestStoreMatchesModelUnderRandomOperations(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) { runModel(t) })
 }
 
-// TestModelGeneratorsReachRareCases checks that the generators of runModel reach the rare cases. Its inputs are fixed, because a
-// small random sample can miss a case by chance.
-func TestModelGeneratorsReachRareCases(t *testing.T) {
+// TestRandomOperationsCoverRejectedTxnsAndIncrementalReads checks that the generators of runModel reach the rare cases. Its inputs are
+// fixed, because a small random sample can miss a case by chance.
+func TestRandomOperationsCoverRejectedTxnsAndIncrementalReads(t *testing.T) {
 	refused, done, readings, txnReadings := 0, 0, 0, 0
 	run := rapid.MakeFuzz(func(t *rapid.T) {
 		m := runModel(t)

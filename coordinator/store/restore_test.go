@@ -28,8 +28,9 @@ func newSampleStore(t testing.TB) *Store {
 	return s
 }
 
-// TestSnapshotSizeEstimateIsClose checks that the estimate lacks only the header and the length prefixes of the sample's few rows.
-func TestSnapshotSizeEstimateIsClose(t *testing.T) {
+// TestSnapshotSizeEstimateIsAtMost80BytesTooLow checks that the estimate lacks only the header and the length prefixes of the sample's
+// few rows.
+func TestSnapshotSizeEstimateIsAtMost80BytesTooLow(t *testing.T) {
 	s := newSampleStore(t)
 	if got, want := s.SnapshotBytes(), int64(len(snapshotBytes(s))); got > want || got < want-80 {
 		t.Errorf("SnapshotBytes = %d, want the snapshot's size of %d bytes, or up to 80 less", got, want)
@@ -40,8 +41,8 @@ func TestSnapshotSizeEstimateIsClose(t *testing.T) {
 func TestRestoreRejectsTruncatedSnapshots(t *testing.T) {
 	all := snapshotBytes(newSampleStore(t))
 	for n := range all {
-		if s, err := Restore(testOptions, bytes.NewReader(all[:n])); !errors.Is(err, ErrSnapshot) {
-			t.Fatalf("Restore of the first %d of %d bytes = %v, %v, want ErrSnapshot", n, len(all), s, err)
+		if _, err := Restore(testOptions, bytes.NewReader(all[:n])); !errors.Is(err, ErrSnapshot) {
+			t.Fatalf("Restore of the first %d of %d bytes returned the error %v, want ErrSnapshot", n, len(all), err)
 		}
 	}
 	if _, err := Restore(testOptions, bytes.NewReader(append(all, 0))); !errors.Is(err, ErrSnapshot) {
@@ -60,9 +61,9 @@ func TestRestoreReturnsErrorsOfTheReader(t *testing.T) {
 	}
 }
 
-// TestRestoreSurvivesFlippedBits flips a bit in each byte of a snapshot. Restore must either reject the snapshot or return a store
-// that can be read completely. The checksums of the snapshot file, not Restore, protect the contents.
-func TestRestoreSurvivesFlippedBits(t *testing.T) {
+// TestSnapshotWithFlippedBitIsRejectedOrRestoresAUsableStore flips a bit in each byte of a snapshot. Restore must either reject the
+// snapshot or return a store that can be read completely. The checksums of the snapshot file, not Restore, protect the contents.
+func TestSnapshotWithFlippedBitIsRejectedOrRestoresAUsableStore(t *testing.T) {
 	all := snapshotBytes(newSampleStore(t))
 	refused := 0
 	for i := range all {
@@ -94,7 +95,8 @@ func restoreAndUse(t testing.TB, b []byte) bool {
 	for from := s.WatchableFrom(); from <= s.Revision(); {
 		_, next, err := s.Since(from, 10, 1000)
 		if err != nil || next <= from {
-			t.Fatalf("Since(%d) on the restored store returned the next revision %d, error %v, want a later revision", from, next, err)
+			t.Fatalf("Since(%d) on the restored store returned the next revision %d, error %v, want a later revision and no error",
+				from, next, err)
 		}
 		from = next
 	}
@@ -129,8 +131,8 @@ func FuzzRestore(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) { restoreAndUse(t, b) })
 }
 
-// TestRestoredValuesAreFreed checks that a value from a snapshot is freed once its row is overwritten.
-func TestRestoredValuesAreFreed(t *testing.T) {
+// TestOverwritingRestoredRowsFreesTheirMemory checks that a value from a snapshot is freed once its row is overwritten.
+func TestOverwritingRestoredRowsFreesTheirMemory(t *testing.T) {
 	const rows, size = 64, 128 << 10
 	s := New(Options{})
 	set := func(value []byte) {
