@@ -134,9 +134,9 @@ func keyVersion(c *cluster, key string) uint64 {
 	return r.Version
 }
 
-// TestOnlyRepeatableRequestsAreResentAfterLoss checks that a repeatable request is sent again some time after its message was
+// TestOnlyIdempotentRequestsAreResentAfterMessageLoss checks that a repeatable request is sent again some time after its message was
 // lost, and that any other request eventually fails with an unknown outcome.
-func TestOnlyRepeatableRequestsAreResentAfterLoss(t *testing.T) {
+func TestOnlyIdempotentRequestsAreResentAfterMessageLoss(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)
 	a := c.submitOp(2, openSession(1, 1000))
@@ -169,8 +169,8 @@ func TestRequestRejectedByANonLeaderIsRetried(t *testing.T) {
 	expectOutcome(t, a, "code 15")
 }
 
-// TestUnsentRequestIsKnownToHaveNoEffect checks that a request that could not be sent is known to have had no effect.
-func TestUnsentRequestIsKnownToHaveNoEffect(t *testing.T) {
+// TestUnsendableRequestFailsWithNoLeaderNotUnknownOutcome checks that a request that could not be sent is known to have had no effect.
+func TestUnsendableRequestFailsWithNoLeaderNotUnknownOutcome(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)
 	c.cells[2].sendFails = true
@@ -306,8 +306,8 @@ func TestTxnWithoutSequenceNumberIsNotRetried(t *testing.T) {
 			c.runRound(3, 10*time.Second)
 			rec, _ := c.cells[1].Machine().Store().Get(store.Keys, "k")
 			if survives != (rec.Version == 1) {
-				t.Errorf("submitted on node %d, committed = %v: the key has version %d, want 1 if and only if committed",
-					by, survives, rec.Version)
+				t.Errorf("submitted on node %d, committed = %t: the key has version %d, want %s",
+					by, survives, rec.Version, map[bool]string{true: "version 1", false: "no write"}[survives])
 			}
 		}
 	}
@@ -331,9 +331,9 @@ func TestProposedRequestTimesOutWithUnknownOutcome(t *testing.T) {
 	}
 }
 
-// TestNewLeaderKeepsItsForwardedRequests checks that a node does not forget the requests that it sent to the old leader when it becomes
-// the next leader.
-func TestNewLeaderKeepsItsForwardedRequests(t *testing.T) {
+// TestFollowerThatBecomesLeaderCompletesItsForwardedRequests checks that a node does not forget the requests that it sent to the old
+// leader when it becomes the next leader.
+func TestFollowerThatBecomesLeaderCompletesItsForwardedRequests(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)
 	a := c.submitOp(2, openSession(1, 1000))
@@ -348,9 +348,9 @@ func TestNewLeaderKeepsItsForwardedRequests(t *testing.T) {
 	expectOutcome(t, a, "ok")
 }
 
-// TestNewLeaderWaitsForAnEntryOfItsTerm checks that a newly elected node holds back its requests until it has applied an entry of its
-// own term.
-func TestNewLeaderWaitsForAnEntryOfItsTerm(t *testing.T) {
+// TestNewLeaderHoldsRequestsUntilItAppliesAnEntryOfItsTerm checks that a newly elected node holds back its requests until it has
+// applied an entry of its own term.
+func TestNewLeaderHoldsRequestsUntilItAppliesAnEntryOfItsTerm(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	c.cells[1].Unlead(1)
 	a := c.submitOp(1, openSession(1, 1000))

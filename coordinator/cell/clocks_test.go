@@ -56,9 +56,9 @@ func (c *skewedCluster) clockError() time.Duration {
 	return time.Duration(c.cells[c.leader].Machine().Wall()-firstMillis)*time.Millisecond - c.now
 }
 
-// TestMinorityOfWrongClocksIsIgnored checks that the cell's wall time is correct regardless of a minority of wrong clocks, of which node is
-// the leader, and of message delays.
-func TestMinorityOfWrongClocksIsIgnored(t *testing.T) {
+// TestWallTimeIgnoresAMinorityOfWrongClocks checks that the cell's wall time is correct regardless of a minority of wrong clocks, of
+// which node is the leader, and of message delays.
+func TestWallTimeIgnoresAMinorityOfWrongClocks(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		c := newSkewedCluster(t, rapid.SampledFrom([]int{3, 5}).Draw(rt, "nodes"))
 		ids := c.nodeIDs()
@@ -108,8 +108,8 @@ func TestTimeRecoversAfterClocksAreCorrected(t *testing.T) {
 			m := c.cells[1].Machine()
 			moved := time.Duration(m.Moved()) * time.Millisecond
 			if wrong := c.clockError(); (wrong-off).Abs() > time.Second || (moved-off).Abs() > time.Second {
-				t.Fatalf("%d nodes, a majority of clocks off by %v: the cell's time is off by %v and moved by %d ms, want that offset",
-					n, off, wrong, m.Moved())
+				t.Fatalf("%d nodes: the cell's time is off by %v and was moved by %v, want both within 1s of the majority's offset, %v",
+					n, wrong, moved, off)
 			}
 			clear(c.offsets)
 			c.advanceClocks(6 * time.Second)
@@ -166,9 +166,10 @@ func TestLateEntryDoesNotMoveTimeBack(t *testing.T) {
 			c.cells[2].Tick(c.now)
 			c.commitEntries(late...)
 			wrong := time.Duration(c.cells[2].WallMillis()-firstMillis)*time.Millisecond - c.now
-			if len(late) == 0 || wrong.Abs() > time.Second {
-				t.Errorf("%d members, own clock off by %v: the time is off by %v after %d late entries, want at most 1s after at least 1",
-					members, off, wrong, len(late))
+			if len(late) == 0 {
+				t.Errorf("%d members, own clock off by %v: the leader proposed no entry, want at least one", members, off)
+			} else if wrong.Abs() > time.Second {
+				t.Errorf("%d members, own clock off by %v: after a late entry the time is off by %v, want at most 1s", members, off, wrong)
 			}
 		}
 	}
@@ -209,14 +210,14 @@ func TestWallTimeIsEstimatedFromIncompleteClockReadings(t *testing.T) {
 			clocks.peers = append(clocks.peers, peerClock{offsetMillis: (reading - tc.clocks[0]) * 1000})
 		}
 		if got, _ := clocks.wallTime(); got != firstMillis+tc.want*1000 {
-			t.Errorf("%s: the node's time is off by %d ms, want %d s", name, got-firstMillis, tc.want)
+			t.Errorf("%s: the node's time is off by %d ms, want %d ms", name, got-firstMillis, tc.want*1000)
 		}
 	}
 }
 
-// TestPausedLeaderDoesNotTrustItsOwnClock checks that a leader does not rely on its own wrong clock alone after a pause. The pause can
-// look like a clock adjustment, which makes the leader discard the clock readings of the other nodes.
-func TestPausedLeaderDoesNotTrustItsOwnClock(t *testing.T) {
+// TestWallTimeStaysCorrectAfterPauseOfLeaderWithWrongClock checks that a leader does not rely on its own wrong clock alone after a
+// pause. The pause can look like a clock adjustment, which makes the leader discard the clock readings of the other nodes.
+func TestWallTimeStaysCorrectAfterPauseOfLeaderWithWrongClock(t *testing.T) {
 	c := newSkewedCluster(t, 3)
 	c.offsets[1] = -time.Hour
 	c.advanceClocks(time.Second)
@@ -227,14 +228,15 @@ func TestPausedLeaderDoesNotTrustItsOwnClock(t *testing.T) {
 	proposed := c.takeProposals(1)
 	c.commitEntries(proposed...)
 	if wrong := c.clockError(); len(proposed) == 0 || wrong.Abs() > time.Second {
-		t.Errorf("the cell's time is off by %v after %d entries, want at most 1s after at least 1", wrong, len(proposed))
+		t.Errorf("the leader proposed %d entries and the cell's time is off by %v, want at least 1 entry and at most 1s",
+			len(proposed), wrong)
 	}
 }
 
-// TestWallTimeAndClockCorrectionAreReportedTogether checks the time on every node while a majority of clocks goes wrong and is
+// TestClockReportsEveryWallTimeJumpWithItsCorrection checks the time on every node while a majority of clocks goes wrong and is
 // corrected, which the nodes notice at different moments. A job that is recorded with a wrong time but without the matching correction
 // is never moved back, and skips all periods until that time.
-func TestWallTimeAndClockCorrectionAreReportedTogether(t *testing.T) {
+func TestClockReportsEveryWallTimeJumpWithItsCorrection(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		c := newSkewedCluster(t, rapid.SampledFrom([]int{1, 3}).Draw(rt, "nodes"))
 		check := func() {
@@ -259,9 +261,9 @@ func TestWallTimeAndClockCorrectionAreReportedTogether(t *testing.T) {
 	})
 }
 
-// TestStaleReadingOfCorrectedClockFormsNoMajority corrects a node's clock, stops that node from responding, and then makes another clock
-// wrong. The two clocks were never wrong at the same time, so they must not form a majority.
-func TestStaleReadingOfCorrectedClockFormsNoMajority(t *testing.T) {
+// TestClocksThatAreWrongAtDifferentTimesDoNotMoveWallTime corrects a node's clock, stops that node from responding, and then makes
+// another clock wrong. The two clocks were never wrong at the same time, so they must not form a majority.
+func TestClocksThatAreWrongAtDifferentTimesDoNotMoveWallTime(t *testing.T) {
 	for _, tc := range []struct{ off, reachableFor time.Duration }{
 		{time.Hour, 300 * time.Millisecond}, {-time.Hour, 300 * time.Millisecond},
 		{time.Hour, 0}, {-time.Hour, 0}, // No other node learns of the correction.
@@ -286,8 +288,9 @@ func TestStaleReadingOfCorrectedClockFormsNoMajority(t *testing.T) {
 	}
 }
 
-// TestMajorityOfClocksOverridesTheLeader checks that the clocks of a majority move the cell's time against the leader's clock.
-func TestMajorityOfClocksOverridesTheLeader(t *testing.T) {
+// TestWallTimeFollowsMajorityOfClocksAgainstLeadersClock checks that the clocks of a majority move the cell's time against the leader's
+// clock.
+func TestWallTimeFollowsMajorityOfClocksAgainstLeadersClock(t *testing.T) {
 	for _, n := range []int{3, 5} {
 		c := newSkewedCluster(t, n)
 		for _, id := range c.nodeIDs()[n/2:] {

@@ -9,8 +9,8 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// TestLongRoundTripsDoNotStallClusterTime commits every entry after a round trip of 350 ms, which must not count as a stall.
-func TestLongRoundTripsDoNotStallClusterTime(t *testing.T) {
+// TestLongRoundTripsDoNotSlowTheSessionExpiryClock commits every entry after a round trip of 350 ms, which must not count as a stall.
+func TestLongRoundTripsDoNotSlowTheSessionExpiryClock(t *testing.T) {
 	const roundTrip, step = 350 * time.Millisecond, 50 * time.Millisecond
 	c := newCluster(t, 3, func(cfg *Config) {
 		cfg.Members = func() ([]raftnode.NodeID, bool) { return []raftnode.NodeID{1, 2, 3}, false }
@@ -44,7 +44,7 @@ func TestLongRoundTripsDoNotStallClusterTime(t *testing.T) {
 		runRoundTrip()
 	}
 	if got, want := c.clusterTime()-beganInCell, c.now-began; got < want-roundTrip {
-		t.Errorf("the cluster time advanced by %v, want %v", got, want)
+		t.Errorf("the cluster time advanced by %v in %v, want at least %v", got, want, want-roundTrip)
 	}
 }
 

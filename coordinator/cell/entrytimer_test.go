@@ -27,9 +27,9 @@ func (c *cluster) clusterTime() time.Duration {
 	return time.Duration(c.cells[1].Machine().Now()) * time.Microsecond
 }
 
-// TestNoTicksWhenIdle checks that a cell without sessions or timers proposes nothing, and that the idle time is not
+// TestIdleCellWithoutSessionsAppendsNoEntries checks that a cell without sessions or timers proposes nothing, and that the idle time is not
 // deducted from any session's TTL.
-func TestNoTicksWhenIdle(t *testing.T) {
+func TestIdleCellWithoutSessionsAppendsNoEntries(t *testing.T) {
 	c := newLeaderWithSession(t, 0)
 	put := &machine.Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "k"}}}}}
 	a := c.submitOp(1, put)
@@ -138,9 +138,9 @@ func TestCompactionEntriesArePaced(t *testing.T) {
 	}
 }
 
-// TestClusterTimeSkipsLeaderPauses checks that cluster time does not count the time in which the leader was paused and received nothing
-// from clients, nor a jump of the leader's clock.
-func TestClusterTimeSkipsLeaderPauses(t *testing.T) {
+// TestSessionExpiryClockDoesNotCountLeaderPauses checks that cluster time does not count the time in which the leader was paused and
+// received nothing from clients, nor a jump of the leader's clock.
+func TestSessionExpiryClockDoesNotCountLeaderPauses(t *testing.T) {
 	c := newLeaderWithSession(t, 1000)
 	c.runRound(1, 50*time.Millisecond)
 	before := c.clusterTime()
@@ -172,9 +172,9 @@ func TestSessionsExpireUnderASlowLeader(t *testing.T) {
 	}
 }
 
-// TestClusterTimeStopsWhileCommitsStall checks that cluster time stands still while entries do not commit, and that no tick is
+// TestSessionExpiryClockStopsWhileCommitsStall checks that cluster time stands still while entries do not commit, and that no tick is
 // proposed while another tick is in flight.
-func TestClusterTimeStopsWhileCommitsStall(t *testing.T) {
+func TestSessionExpiryClockStopsWhileCommitsStall(t *testing.T) {
 	c := newLeaderWithSession(t, 1000)
 	c.now += 100 * time.Millisecond
 	stuck := c.takeProposals(1)
@@ -195,8 +195,8 @@ func TestClusterTimeStopsWhileCommitsStall(t *testing.T) {
 	}
 }
 
-// TestClusterTimeSkipsAFailover checks that a new leader counts elapsed time only from its first turn as the leader.
-func TestClusterTimeSkipsAFailover(t *testing.T) {
+// TestSessionExpiryClockDoesNotCountTimeWithoutALeader checks that a new leader counts elapsed time only from its first turn as the leader.
+func TestSessionExpiryClockDoesNotCountTimeWithoutALeader(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)
 	a := c.submitOp(1, openSession(1, 1000))
@@ -216,9 +216,9 @@ func TestClusterTimeSkipsAFailover(t *testing.T) {
 	}
 }
 
-// TestEntryIsProposedAsSoonAsSessionDeadlineIsReached checks that an entry is proposed in the turn in which a deadline is reached,
-// whatever the tick interval is, so that the session of a silent client expires on time.
-func TestEntryIsProposedAsSoonAsSessionDeadlineIsReached(t *testing.T) {
+// TestLockWaitTimesOutAtItsDeadlineBetweenTicks checks that an entry is proposed in the turn in which a deadline is reached,
+// whatever the tick interval is, so that a wait for a lock times out on time.
+func TestLockWaitTimesOutAtItsDeadlineBetweenTicks(t *testing.T) {
 	c := newLeaderWithSession(t, 60_000)
 	b := c.submitOp(1, acquireOp(1, 1, "a"))
 	op := acquireOp(1, 2, "a")
@@ -288,10 +288,10 @@ func TestKeepAlivesKeepASessionOpen(t *testing.T) {
 	}
 }
 
-// TestAwaitedKeepAlivesAreProposedSooner checks keep-alives whose clients wait for the acknowledgement. An idle cell proposes an entry
-// immediately for the first keep-alive and for a large batch. For single keep-alives that follow, it proposes one entry
-// every 50 ms.
-func TestAwaitedKeepAlivesAreProposedSooner(t *testing.T) {
+// TestKeepAlivesAreProposedSoonerWhenAClientWaitsForThem checks keep-alives whose clients wait for the acknowledgement. An idle cell
+// proposes an entry immediately for the first keep-alive and for a large batch. For single keep-alives that follow, it proposes one
+// entry every 50 ms.
+func TestKeepAlivesAreProposedSoonerWhenAClientWaitsForThem(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)
 	a := c.submitOp(1, openSession(1, 60_000))

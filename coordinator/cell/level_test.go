@@ -51,9 +51,9 @@ func (r *upgradingCluster) expectLevel(want machine.Level) {
 	}
 }
 
-// TestLevelRisesWhenAllNodesSupportIt checks that the feature level rises soon after all nodes support it, even in an idle cell,
+// TestFeatureLevelRisesWhenAllNodesSupportIt checks that the feature level rises soon after all nodes support it, even in an idle cell,
 // and that requests which need the level are accepted from then on.
-func TestLevelRisesWhenAllNodesSupportIt(t *testing.T) {
+func TestFeatureLevelRisesWhenAllNodesSupportIt(t *testing.T) {
 	r := newUpgradingCluster(t, 3, nil)
 	r.electLeader(1)
 	a := r.submitOp(2, &machine.Break{Name: "a", Token: 1, Reason: "x", By: "root"}) // the By field is dropped at the old level
@@ -66,7 +66,7 @@ func TestLevelRisesWhenAllNodesSupportIt(t *testing.T) {
 	r.advanceTime(500 * time.Millisecond)
 	r.expectLevel(machine.Newest)
 	if r.cells[1].Machine().Life() == 0 || r.cells[1].Machine().Store().Hash() != r.cells[3].Machine().Store().Hash() {
-		t.Errorf("after the level change, Life = %d and nodes 1 and 3 have the state hashes %x and %x, want nonzero and equal hashes",
+		t.Errorf("after the level change, Life = %d and nodes 1 and 3 have the state hashes %x and %x, want Life > 0 and equal hashes",
 			r.cells[1].Machine().Life(), r.cells[1].Machine().Store().Hash(), r.cells[3].Machine().Store().Hash())
 	}
 	s := r.submitOp(3, openSession(1, 1000))
@@ -77,9 +77,9 @@ func TestLevelRisesWhenAllNodesSupportIt(t *testing.T) {
 	expectOutcome(t, c, "ok")
 }
 
-// TestLevelStaysUntilEveryNodeIsReady checks that the feature level does not rise while any node does not support it, has not
+// TestFeatureLevelDoesNotRiseWhileAnyNodeIsNotReady checks that the feature level does not rise while any node does not support it, has not
 // reported, or has not persisted its floor (its minimum level), nor during a membership change.
-func TestLevelStaysUntilEveryNodeIsReady(t *testing.T) {
+func TestFeatureLevelDoesNotRiseWhileAnyNodeIsNotReady(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(id raftnode.NodeID, cfg *Config)
 		except raftnode.NodeID
@@ -112,8 +112,9 @@ func TestLevelStaysUntilEveryNodeIsReady(t *testing.T) {
 	}
 }
 
-// TestLevelRisesToTheHighestCommonLevel checks that a cell rises to the highest level that all members accept, and no further.
-func TestLevelRisesToTheHighestCommonLevel(t *testing.T) {
+// TestFeatureLevelRisesToTheHighestThatAllNodesSupport checks that a cell rises to the highest level that all members accept, and no
+// further.
+func TestFeatureLevelRisesToTheHighestThatAllNodesSupport(t *testing.T) {
 	r := newUpgradingCluster(t, 3, func(id raftnode.NodeID, cfg *Config) {
 		if id == 2 {
 			cfg.MaxLevel = 4
@@ -124,13 +125,14 @@ func TestLevelRisesToTheHighestCommonLevel(t *testing.T) {
 	r.expectLevel(4)
 	for _, id := range r.nodeIDs() {
 		if own, _ := r.cells[id].Levels(); own.Floor != 4 {
-			t.Errorf("node %d has floor %d, want 4", id, own.Floor)
+			t.Errorf("node %d has persisted the minimum feature level %d, want 4", id, own.Floor)
 		}
 	}
 }
 
-// TestCellLevelNeverExceedsTheClusterLevel checks that neither the level of a cell nor a floor rises above the level of the cluster.
-func TestCellLevelNeverExceedsTheClusterLevel(t *testing.T) {
+// TestCellFeatureLevelIsCappedByTheClusterFeatureLevel checks that neither the level of a cell nor a floor rises above the level of the
+// cluster.
+func TestCellFeatureLevelIsCappedByTheClusterFeatureLevel(t *testing.T) {
 	clusterLevel := machine.Level(4)
 	r := newUpgradingCluster(t, 3, func(_ raftnode.NodeID, cfg *Config) {
 		cfg.ClusterLevel = func() machine.Level { return clusterLevel }
@@ -140,7 +142,7 @@ func TestCellLevelNeverExceedsTheClusterLevel(t *testing.T) {
 	r.expectLevel(4)
 	for _, id := range r.nodeIDs() {
 		if own, _ := r.cells[id].Levels(); own.Floor != 4 {
-			t.Errorf("node %d has floor %d, want 4", id, own.Floor)
+			t.Errorf("node %d has persisted the minimum feature level %d, want 4", id, own.Floor)
 		}
 	}
 	clusterLevel = machine.Newest
@@ -148,8 +150,9 @@ func TestCellLevelNeverExceedsTheClusterLevel(t *testing.T) {
 	r.expectLevel(machine.Newest)
 }
 
-// TestLevelChangeRestartsUnderANewLeader checks that a level change starts over under a new leader if the leader that proposed it was lost.
-func TestLevelChangeRestartsUnderANewLeader(t *testing.T) {
+// TestFeatureLevelUpgradeIsRetriedAfterLeaderLoss checks that a level change starts over under a new leader if the leader that proposed
+// it was lost.
+func TestFeatureLevelUpgradeIsRetriedAfterLeaderLoss(t *testing.T) {
 	r := newUpgradingCluster(t, 3, nil)
 	r.electLeader(1)
 	for range 100 {
@@ -174,9 +177,9 @@ func TestLevelChangeRestartsUnderANewLeader(t *testing.T) {
 	t.Fatal("the leader did not propose the newest level within 5 s")
 }
 
-// TestLevelChangeWaitsForANewMember checks that a level change waits for a member that is added when everything is ready for the
-// new level, even at the moment of the proposal.
-func TestLevelChangeWaitsForANewMember(t *testing.T) {
+// TestFeatureLevelUpgradeWaitsForPendingMembershipChange checks that a level change waits for a member that is added when everything is
+// ready for the new level, even at the moment of the proposal.
+func TestFeatureLevelUpgradeWaitsForPendingMembershipChange(t *testing.T) {
 	r := newUpgradingCluster(t, 3, nil)
 	r.electLeader(1)
 	r.advanceTime(400*time.Millisecond, 3)
@@ -191,13 +194,13 @@ func TestLevelChangeWaitsForANewMember(t *testing.T) {
 		t.Fatalf("an entry of level %d was proposed while a member was being added", p[0][0])
 	}
 	if l := r.cells[1].Level(); l != machine.Released {
-		t.Errorf("during the membership change, a joining node must support level %d, want %d", l, machine.Released)
+		t.Errorf("during the membership change, the level required of a joining node is %d, want %d", l, machine.Released)
 	}
 	r.changing = false
 	if p := r.takeProposals(1); p == nil || machine.Level(p[0][0]) != machine.Newest {
 		t.Fatalf("after the membership change the leader proposed %v, want an entry of level %d", p, machine.Newest)
 	}
 	if l := r.cells[1].Level(); l != machine.Newest {
-		t.Errorf("while the level change is in flight, a joining node must support level %d, want %d", l, machine.Newest)
+		t.Errorf("while the level change is in flight, the level required of a joining node is %d, want %d", l, machine.Newest)
 	}
 }

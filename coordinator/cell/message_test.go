@@ -12,9 +12,9 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestRequestIsRetriedAfterASnapshot checks that a node that receives a snapshot instead of the entries retries its request, and
-// gets the same response.
-func TestRequestIsRetriedAfterASnapshot(t *testing.T) {
+// TestPendingAcquireIsRetriedAfterFollowerInstallsSnapshot checks that a node that receives a snapshot instead of the entries retries
+// its request, and gets the same response.
+func TestPendingAcquireIsRetriedAfterFollowerInstallsSnapshot(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)
 	c.submitOp(1, openSession(1, 60_000))
@@ -35,7 +35,7 @@ func TestRequestIsRetriedAfterASnapshot(t *testing.T) {
 	c.runRound(1, 100*time.Millisecond)
 	expectOutcome(t, a, "ok")
 	if a.reply.Claim.Token != 1 {
-		t.Fatalf("the retried acquire got the claim %+v, want token 1", a.reply.Claim)
+		t.Fatalf("the retried acquire got token %d, want 1", a.reply.Claim.Token)
 	}
 }
 

@@ -174,9 +174,9 @@ func TestExpensiveTxnIsRejectedIfItWouldWaitTooLong(t *testing.T) {
 	}
 }
 
-// TestWorkHintDoesNotDecodeAsACommand checks that a binary that does not know work hints, with which a follower marks expensive
-// transactions, treats a hint as a malformed command.
-func TestWorkHintDoesNotDecodeAsACommand(t *testing.T) {
+// TestTxnCostHintRoundTripsButDoesNotDecodeAsACommand checks that a binary that does not know work hints, with which a follower marks
+// expensive transactions, treats a hint as a malformed command.
+func TestTxnCostHintRoundTripsButDoesNotDecodeAsACommand(t *testing.T) {
 	for _, work := range []int{maxUnthrottledWork + 1, longTxnWork, store.MaxWork} {
 		b := appendWorkHint(nil, work)
 		one, rest, err := machine.Split(b)
