@@ -10,30 +10,30 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestTakeoverOfEndedSessionOpensNoNewSession checks that the adoption of a session that has just ended opens no new session, whatever
-// the clock shows. A machine without a real-time clock starts in the first seconds of 1970.
-func TestTakeoverOfEndedSessionOpensNoNewSession(t *testing.T) {
+// TestAssigningOwnerToEndedSessionOpensNoNewSession checks that the adoption of a session that has just ended opens no new session,
+// whatever the clock shows. A machine without a real-time clock starts in the first seconds of 1970.
+func TestAssigningOwnerToEndedSessionOpensNoNewSession(t *testing.T) {
 	for _, wallMillis := range []int64{4000, 1_800_000_000_000} {
 		n := newNodeWith(t, 1, func(cfg *cell.Config) { cfg.Wall = func() int64 { return wallMillis } })
 		n.enableAuth()
 		ended := &sessions.Session{ID: 7, Nonce: sessions.Nonce{1}, TTL: 10 * sessions.Second}
 		c, it := n.prepareRequest(&fakeCaller{name: "me"}, nil, "range", &api.RangeRequest{Key: []byte("k")})
 		it.Run = func() {
-			n.service.authorizer.adoptSession(it.Call, ended, func() { t.Error("the adoption of an ended session succeeded") })
+			n.service.authorizer.adoptSession(it.Call, ended, func() { t.Error("an ended session got a new owner, want a rejection") })
 		}
 		n.Submit(it)
 		n.runUntilIdle()
 		opened := n.cell.Machine().Sessions().FindByNonce(ended.Nonce)
 		if opened != nil || c.answer.GetError().GetCode() != api.Code_SESSION_NOT_FOUND {
-			t.Errorf("at Unix time %d ms, the adoption returned %v and opened the session %+v, want SESSION_NOT_FOUND and none",
+			t.Errorf("at Unix time %d ms, adoptSession responded with %v and opened the session %+v, want SESSION_NOT_FOUND and none",
 				wallMillis, c.answer, opened)
 		}
 	}
 }
 
-// TestSessionTakeoverBelowFeatureLevel5NeedsPermission checks that an identity that may not open a session cannot open one through an
+// TestAssigningSessionOwnerAtFeatureLevel4NeedsPermission checks that an identity that may not open a session cannot open one through an
 // adoption, at a level whose commands have no creation time.
-func TestSessionTakeoverBelowFeatureLevel5NeedsPermission(t *testing.T) {
+func TestAssigningSessionOwnerAtFeatureLevel4NeedsPermission(t *testing.T) {
 	for identity, want := range map[string]bool{"me": true, "stranger": false} {
 		n := newNodeWith(t, 1, func(cfg *cell.Config) { cfg.MaxLevel = 4 })
 		n.enableAuth()
@@ -45,9 +45,9 @@ func TestSessionTakeoverBelowFeatureLevel5NeedsPermission(t *testing.T) {
 	}
 }
 
-// TestOnlyNewOwnerAttachesDuringSessionTakeover checks that only the new owner attaches a session that was adopted while the request
-// waited for its read. An owner whose credential expired meanwhile must not be told that the session has ended.
-func TestOnlyNewOwnerAttachesDuringSessionTakeover(t *testing.T) {
+// TestAttachDuringSessionOwnerChangeSucceedsOnlyForNewOwner checks that only the new owner attaches a session that was adopted while
+// the request waited for its read. An owner whose credential expired meanwhile must not be told that the session has ended.
+func TestAttachDuringSessionOwnerChangeSucceedsOnlyForNewOwner(t *testing.T) {
 	for _, tc := range []struct {
 		identity string
 		expires  bool

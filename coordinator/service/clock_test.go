@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-// TestClockReadWaitsForOtherClocks checks that a node that knows only its own clock delays a read of the time, but no other read,
-// until it has a majority or the wait has expired.
-func TestClockReadWaitsForOtherClocks(t *testing.T) {
+// TestTimeReadWaitsForMajorityOfClocksOrTimeout checks that a node that knows only its own clock delays a read of the time, but no
+// other read, until it has a majority or the wait has expired.
+func TestTimeReadWaitsForMajorityOfClocksOrTimeout(t *testing.T) {
 	for name, endWait := range map[string]func(*node, *[]raftnode.NodeID){
 		"timeout": func(n *node, _ *[]raftnode.NodeID) { n.now += time.Millisecond },
 		"majority": func(n *node, members *[]raftnode.NodeID) {
@@ -44,9 +44,9 @@ func TestClockReadWaitsForOtherClocks(t *testing.T) {
 	}
 }
 
-// TestClockReadWaitsOncePerOutage checks that reads of the time wait for other clocks only once per outage. Stopped
+// TestTimeReadWaitsForPeerClocksOnlyOncePerOutage checks that reads of the time wait for other clocks only once per outage. Stopped
 // learners can leave a node without a majority of clocks for a long time, although the node still serves reads.
-func TestClockReadWaitsOncePerOutage(t *testing.T) {
+func TestTimeReadWaitsForPeerClocksOnlyOncePerOutage(t *testing.T) {
 	all := []raftnode.NodeID{1, 2, 3}
 	members := all
 	n := newNodeWith(t, 1, func(cfg *cell.Config) {
@@ -66,7 +66,7 @@ func TestClockReadWaitsOncePerOutage(t *testing.T) {
 		return waits
 	}
 	if first, second := readWaits(), readWaits(); !first || second {
-		t.Errorf("the first read waits: %v, the second: %v; want only the first to wait", first, second)
+		t.Errorf("the first read waited = %t and the second waited = %t, want true and false", first, second)
 	}
 	members = all[:1]
 	if readWaits() {

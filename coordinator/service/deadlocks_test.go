@@ -8,7 +8,7 @@ import (
 	"github.com/conch-lock/conch/locks"
 )
 
-func TestLongDeadlockCycleIsAbbreviated(t *testing.T) {
+func TestDeadlockMessageAbbreviatesALongCycle(t *testing.T) {
 	e := &api.Error{}
 	p := &machine.Reply{Number: 12, Circle: []locks.Link{{Name: "a", Session: 4, Awaits: true}, {Name: "z", Own: true}}}
 	describeDeadlock(e, p, func(locks.Name) bool { return true })

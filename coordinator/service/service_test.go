@@ -198,9 +198,9 @@ func (n *node) submitRequest(name string, st *Stream, kind string, q any) *clien
 	return c
 }
 
-// TestNoisyTenantDoesNotDelayOthers checks that under load, a tenant with thousands of requests and many large responses does not
-// delay another tenant, and that its large responses are built one at a time.
-func TestNoisyTenantDoesNotDelayOthers(t *testing.T) {
+// TestNoisyTenantDelaysAnotherTenantByAtMost10ms checks that under load, a tenant with thousands of requests and many large responses
+// does not delay another tenant, and that its large responses are built one at a time.
+func TestNoisyTenantDelaysAnotherTenantByAtMost10ms(t *testing.T) {
 	n := newNode(t, 1)
 	l := &n.service.backlog
 	var done []string
@@ -253,8 +253,8 @@ func TestReadIsSkippedAfterStreamEnds(t *testing.T) {
 		}
 		n.runUntilIdle()
 		if !c.over || (c.answer == nil) != gone {
-			t.Errorf("stream ended = %v: call finished = %v with the response %v, want finished, with a response only on an open stream",
-				gone, c.over, c.answer)
+			t.Errorf("stream ended = %t: call finished = %t with the response %v, want true and %s",
+				gone, c.over, c.answer, map[bool]string{true: "no response", false: "a response"}[gone])
 		}
 	}
 }
@@ -285,7 +285,7 @@ func TestFloodOfDenialsCausesOneReadIndexPerTick(t *testing.T) {
 		ask()
 	}
 	if got := refused(); got != 1+10 || n.readIndexCalls != 1 {
-		t.Errorf("%d more requests were denied after %d more ReadIndex calls, want 10 after none", got-1, n.readIndexCalls-1)
+		t.Errorf("the flood caused %d immediate denials and %d ReadIndex calls, want 10 and 0", got-1, n.readIndexCalls-1)
 	}
 	n.service.Tick()
 	n.runUntilIdle()
@@ -387,9 +387,9 @@ func BenchmarkGate(b *testing.B) {
 	}
 }
 
-// TestFailedDiskSendsReadersToAnotherNode checks that a node with a failed disk tells readers to try another node. An internal
+// TestReadIndexDiskErrorIsReportedAsUnavailable checks that a node with a failed disk tells readers to try another node. An internal
 // error would end a watch permanently.
-func TestFailedDiskSendsReadersToAnotherNode(t *testing.T) {
+func TestReadIndexDiskErrorIsReportedAsUnavailable(t *testing.T) {
 	rs := &newNode(t, 1).service.reads
 	for want, err := range map[api.Code]error{
 		api.Code_UNAVAILABLE: fmt.Errorf("raftnode: node 1 stopped at entry 7: write to the log: %w", syscall.EIO),

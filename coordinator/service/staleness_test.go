@@ -54,7 +54,7 @@ func (n *node) stallFor(d time.Duration) {
 	}
 }
 
-func TestStaleNodeEvictsClients(t *testing.T) {
+func TestNodeCutOffFromLeaderEndsStreamsAndRejectsRequests(t *testing.T) {
 	n := newNode(t, 1)
 	acquire := func(st *Stream, session uint64) *client {
 		return n.submitRequest("me", st, "acquire", &api.AcquireRequest{
@@ -122,7 +122,8 @@ func TestStaleNodeEvictsClients(t *testing.T) {
 		{"new leadership transfer", newTransfer.answer.GetError(), api.Code_NO_LEADER, true},
 	} {
 		if c.got.GetCode() != c.want || c.got.GetDefinite() != c.definite {
-			t.Errorf("%s: got %v, want %v with definite=%t", c.name, c.got, c.want, c.definite)
+			t.Errorf("%s: got code %v with definite = %t (error %v), want %v with definite = %t",
+				c.name, c.got.GetCode(), c.got.GetDefinite(), c.got, c.want, c.definite)
 		}
 	}
 
@@ -142,7 +143,7 @@ func TestStaleNodeEvictsClients(t *testing.T) {
 }
 
 // A node whose reads are slow, but which still applies entries, keeps its clients for twice as long.
-func TestApplyingEntriesDelaysStaleNodeDetection(t *testing.T) {
+func TestNodeThatStillAppliesEntriesIsDeclaredStaleLater(t *testing.T) {
 	for _, c := range []struct{ appliesFor, want time.Duration }{
 		{0, StaleAfter}, {time.Second, time.Second + StaleAfter}, {time.Minute, 2 * StaleAfter},
 	} {
