@@ -22,9 +22,9 @@ func (l *listener) Tell(id uint64, r *api.WatchResponse) {
 }
 func (l *listener) End(id uint64, e *api.Error) { l.t.Errorf("watch %d ended unexpectedly: %v", id, e) }
 
-// TestReplayedWatchGetsTheSameHolderLists checks that a watch that replays the history gets the same holder lists as a live
+// TestWatchFromPastRevisionGetsSameLockHoldersAsLiveWatch checks that a watch that replays the history gets the same holder lists as a live
 // watch, even if the lists take more than one step and lie far in the past.
-func TestReplayedWatchGetsTheSameHolderLists(t *testing.T) {
+func TestWatchFromPastRevisionGetsSameLockHoldersAsLiveWatch(t *testing.T) {
 	s := store.New(store.Options{})
 	t.Cleanup(s.Close)
 	var steps []func()
@@ -99,7 +99,7 @@ func TestReplayedWatchGetsTheSameHolderLists(t *testing.T) {
 			t.Fatalf("event %d has %d bytes of holders, want %d", i, n, min(i+1, holders)*len(row))
 		}
 		if live[i].String() != past[i].String() {
-			t.Fatalf("event %d differs when it is read from the history", i)
+			t.Fatalf("event %d from the history is\n%v\nwant the live event\n%v", i, past[i], live[i])
 		}
 	}
 }

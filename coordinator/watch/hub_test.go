@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/coordinator/store"
 )
 
-// TestWatchStartsOnlyAfterCompactedHistory checks that a watch from the newest revision is rejected when compaction has dropped even that
-// revision, and that a watch from the next revision receives new events.
-func TestWatchStartsOnlyAfterCompactedHistory(t *testing.T) {
+// TestWatchIsRejectedAtCompactedRevisionButStartsAtTheNext checks that a watch from the newest revision is rejected when compaction has
+// dropped even that revision, and that a watch from the next revision receives new events.
+func TestWatchIsRejectedAtCompactedRevisionButStartsAtTheNext(t *testing.T) {
 	s := store.New(store.Options{})
 	var steps []func()
 	h := NewHub(Config{

@@ -120,7 +120,7 @@ func (w *resumeWorld) resume(q *api.WatchRequest, meanwhile func()) bool {
 		want = want[:min(len(want), len(w.revisions))]
 	}
 	if !slices.Equal(w.revisions, want) {
-		w.t.Fatalf("watch %v got events at the revisions %v (end: %v), want %v", q, w.revisions, w.ended, want)
+		w.t.Fatalf("watch %v got events at the revisions %v, want %v (its final error: %v)", q, w.revisions, want, w.ended)
 	}
 	if w.ended != nil && w.ended.GetCode() != api.Code_COMPACTED {
 		w.t.Fatalf("watch %v ended with %v, want COMPACTED or no end", q, w.ended)
@@ -181,18 +181,18 @@ func TestWatchResumesPastCompactionOnlyIfNoEventIsLost(t *testing.T) {
 			}
 			q.SkipCompacted = true
 			if got := w.resume(q, func() {}); got != c.key {
-				t.Errorf("the watch of the key resumed = %v, want %v", got, c.key)
+				t.Errorf("the watch of the key: resumed = %t (error %v), want resumed = %t", got, w.ended, c.key)
 			}
 			q.Key, q.RangeEnd = []byte("/db/"), []byte("/db0")
 			if got := w.resume(q, func() {}); got != c.prefix {
-				t.Errorf("the watch of the prefix resumed = %v, want %v", got, c.prefix)
+				t.Errorf("the watch of the prefix: resumed = %t (error %v), want resumed = %t", got, w.ended, c.prefix)
 			}
 		})
 	}
 }
 
 // A watch never skips an event, also while compaction overtakes it.
-func TestResumeNeverSkipsEvents(t *testing.T) {
+func TestResumedWatchMissesNoEventsDuringCompaction(t *testing.T) {
 	for seed := range uint64(10) {
 		random, w := rand.New(rand.NewPCG(seed, 0)), newResumeWorld(t)
 		key := func() string { // some keys are far busier than others
