@@ -18,7 +18,8 @@ func TestFeatureLevelErrorIsRetryableOnlyJustAfterNodeStart(t *testing.T) {
 		t.Helper()
 		e := c.nodes[0].NotEnabled("")
 		if (e.GetRetryAfterMs() != 0) != wantRetry || !strings.Contains(e.GetMessage(), cause) {
-			t.Errorf("at %v: NotEnabled = %v, want retry = %t and the cause %q", c.now, e, wantRetry, cause)
+			t.Errorf("at %v: NotEnabled has the message %q and a retry delay of %d ms, want a message with %q and %s",
+				c.now, e.GetMessage(), e.GetRetryAfterMs(), cause, map[bool]string{true: "a positive delay", false: "0 ms"}[wantRetry])
 		}
 	}
 	c.now += time.Minute
@@ -66,6 +67,7 @@ func TestFeatureLevelReportIsAcceptedBeforeFirstTick(t *testing.T) {
 
 	e := c.nodes[0].NotEnabled("")
 	if e.GetRetryAfterMs() == 0 || strings.Contains(e.GetMessage(), "n2") {
-		t.Errorf("NotEnabled = %v, want a retry and no mention of n2", e)
+		t.Errorf("NotEnabled has the message %q and a retry delay of %d ms, want no mention of n2 and a positive delay",
+			e.GetMessage(), e.GetRetryAfterMs())
 	}
 }

@@ -51,7 +51,7 @@ func TestLowMemoryBlocksWritesOfGrowingCellsFirst(t *testing.T) {
 				return !shares.mustStop(cell, sizes, step.needed, 10000)
 			})
 			if got := strings.Join(stopped, " "); got != step.stopped {
-				t.Errorf("%s, step %d: the stopped cells are %q, want %q", name, i+1, got, step.stopped)
+				t.Errorf("%s, step %d: writes are blocked in the cells %q, want %q", name, i+1, got, step.stopped)
 			}
 		}
 	}

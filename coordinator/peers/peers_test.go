@@ -167,9 +167,9 @@ func (b beside) Hash(next func([]byte) ([]byte, bool, bool), took func([sha256.S
 	})
 }
 
-// TestOnlyTheNodeWithAWrongClockReportsIt checks that a node whose clock differs from the majority reports a wrong clock, and
+// TestStatusFlagsOnlyTheNodeWhoseClockIsWrong checks that a node whose clock differs from the majority reports a wrong clock, and
 // that the other nodes do not.
-func TestOnlyTheNodeWithAWrongClockReportsIt(t *testing.T) {
+func TestStatusFlagsOnlyTheNodeWhoseClockIsWrong(t *testing.T) {
 	for _, ahead := range []time.Duration{time.Minute, -time.Hour, 100 * 365 * 24 * time.Hour} {
 		c := newTrio(t)
 		c.nodes[1].ahead = ahead
@@ -177,15 +177,16 @@ func TestOnlyTheNodeWithAWrongClockReportsIt(t *testing.T) {
 		c.pass(time.Second)
 		for i, n := range c.nodes[0].Overview().GetNodes() {
 			if want := []State{Serving, WrongClock, Serving}[i]; n.GetState() != string(want) || !n.GetHealthy() {
-				t.Errorf("with n2's clock %v ahead, the overview shows %v, want a healthy node in the state %s", ahead, n, want)
+				t.Errorf("with n2's clock %v ahead, %s has the state %q and healthy = %t, want %q and true",
+					ahead, n.GetName(), n.GetState(), n.GetHealthy(), want)
 			}
 		}
 	}
 }
 
-// TestReportsFromOtherVersionsAreAccepted checks that a node accepts status reports from a later version, which may have unknown
-// states, and from the first release, which has fewer fields.
-func TestReportsFromOtherVersionsAreAccepted(t *testing.T) {
+// TestStatusReportsFromOlderAndNewerVersionsAreAccepted checks that a node accepts status reports from a later version, which may have
+// unknown states, and from the first release, which has fewer fields.
+func TestStatusReportsFromOlderAndNewerVersionsAreAccepted(t *testing.T) {
 	c := newTrio(t)
 	here, later := c.nodes[0], c.nodes[1].localReport()
 	later.healthy, later.state, later.frontends = false, "a-later-word", "frontends"
@@ -202,7 +203,7 @@ func TestReportsFromOtherVersionsAreAccepted(t *testing.T) {
 		t.Error("a node of a later version is shown with the role unknown, want its reported role")
 	}
 	if got := here.Overview().GetNodes()[1].GetPlainText(); got.GetClientsIdleMs() != 5 || got.GetPeersIdleMs() != 7 {
-		t.Errorf("the idle times of the plain ports: got %v, want %v", got, later.plainText)
+		t.Errorf("the idle times of the plaintext ports are %v, want %v", got, later.plainText)
 	}
 	released := record.AppendString(record.AppendString([]byte{messageReport}, "h:1"), "first")
 	here.Receive(2, append(released, byte(raftnode.Follower), 7, 9))
@@ -245,8 +246,8 @@ func TestHourlyHashCheckStopsADivergedNode(t *testing.T) {
 	c.pass(consistencyCheckInterval)
 	for i, n := range c.nodes {
 		if (n.distrusted != 0) != (i == 2) || n.Overview().GetNodes()[2].GetDiffersIndex() == 0 {
-			t.Errorf("%s stopped at entry %d (0 means running) and shows %v, want only n3 to stop, and n3 shown as diverged",
-				n.cfg.Self.Name, n.distrusted, n.Overview().GetNodes())
+			t.Errorf("%s stopped at entry %d and shows n3 as diverged at entry %d (0 means never), want only n3 to stop and all to show it",
+				n.cfg.Self.Name, n.distrusted, n.Overview().GetNodes()[2].GetDiffersIndex())
 		}
 	}
 }
@@ -256,8 +257,11 @@ func TestHourlyHashCheckStopsADivergedNode(t *testing.T) {
 func TestFailedLeadershipTransferReportsItsReason(t *testing.T) {
 	c := newTrio(t)
 	errand, e := c.nodes[1].Transfer("n3")
-	if e != nil || errand(false) != nil {
-		t.Fatalf("the leadership transfer was rejected or finished immediately (error: %v), want it pending", e)
+	if e != nil {
+		t.Fatalf("the leadership transfer was rejected: %v", e)
+	}
+	if r := errand(false); r != nil {
+		t.Fatalf("the leadership transfer finished immediately with %v, want it pending", r)
 	}
 	c.run()
 	if e := errand(false).GetError(); e.GetMessage() != `leadership transfer to "n3" failed: it is behind` ||
@@ -274,7 +278,8 @@ func TestMembershipChangeIsForwardedToTheLeader(t *testing.T) {
 	c := newTrio(t)
 	asked, q := c.nodes[1], &api.ChangeMemberRequest{Change: api.MemberChange_REMOVE_MEMBER, Node: "n3"}
 	if e := asked.Change(q)(true).GetError(); e.GetCode() != api.Code_UNAVAILABLE || !e.GetDefinite() {
-		t.Errorf("a change that was stopped before it was forwarded returned %v, want a definite UNAVAILABLE", e)
+		t.Errorf("a change that was stopped before it was forwarded returned code %v with definite = %t, want UNAVAILABLE and true",
+			e.GetCode(), e.GetDefinite())
 	}
 	stopped, answered := asked.Change(q), asked.Change(q)
 	if stopped(false) != nil || answered(false) != nil {
@@ -282,7 +287,8 @@ func TestMembershipChangeIsForwardedToTheLeader(t *testing.T) {
 	}
 	c.run()
 	if e := stopped(true).GetError(); e.GetCode() != api.Code_UNKNOWN_OUTCOME || e.GetDefinite() {
-		t.Errorf("a change that was stopped after it was forwarded returned %v, want an indefinite UNKNOWN_OUTCOME", e)
+		t.Errorf("a change that was stopped after it was forwarded returned code %v with definite = %t, want UNKNOWN_OUTCOME and false",
+			e.GetCode(), e.GetDefinite())
 	}
 	c.nodes[0].changing(raftnode.Member{ID: 3}, nil)
 	c.run()
@@ -298,13 +304,13 @@ func TestAbandonedReplicaStatusQueriesAreEvicted(t *testing.T) {
 		n.Survey()
 	}
 	if open := len(n.surveys.responses); open > maxSurveys {
-		t.Errorf("%d surveys are open, want at most %d", open, maxSurveys)
+		t.Errorf("%d replica status queries are open, want at most %d", open, maxSurveys)
 	}
 	survey := n.Survey()
 	survey(false)
 	c.run()
 	if replicas, done := survey(false); !done || len(replicas) != 3 {
-		t.Errorf("the next survey returned %d replicas and done = %t, want 3 and true", len(replicas), done)
+		t.Errorf("the next replica status query returned %d replicas and done = %t, want 3 and true", len(replicas), done)
 	}
 }
 
@@ -324,7 +330,7 @@ func TestReplicaStatusQueryWaitsLongerForConnectedNode(t *testing.T) {
 			c.pass(50 * time.Millisecond)
 		}
 		if got := c.now - began; got != want {
-			t.Errorf("connected %t: the survey took %v, want %v", connected, got, want)
+			t.Errorf("with the silent node connected = %t, the replica status query took %v, want %v", connected, got, want)
 		}
 	}
 }

@@ -27,9 +27,9 @@ func (n *node) unheard() (names []string) {
 	return names
 }
 
-// TestReportTrafficIsLinearInLearners checks that the number of status reports grows linearly with the number of learners, not
+// TestStatusReportCountIsLinearInNumberOfLearners checks that the number of status reports grows linearly with the number of learners, not
 // quadratically, and that each node shows all other nodes at all times.
-func TestReportTrafficIsLinearInLearners(t *testing.T) {
+func TestStatusReportCountIsLinearInNumberOfLearners(t *testing.T) {
 	const learners, rounds = 30, 10
 	c := newTrioWith(t, learners)
 	c.ticks(time.Second, func() {})
@@ -47,9 +47,9 @@ func TestReportTrafficIsLinearInLearners(t *testing.T) {
 	}
 }
 
-// TestLearnerShowsRunningNodesDuringFaults checks that a learner keeps showing the running nodes and soon stops showing the failed nodes,
-// whenever a fault begins.
-func TestLearnerShowsRunningNodesDuringFaults(t *testing.T) {
+// TestLearnerStatusShowsExactlyTheReachableNodesDuringFaults checks that a learner keeps showing the running nodes and soon stops
+// showing the failed nodes, whenever a fault begins.
+func TestLearnerStatusShowsExactlyTheReachableNodesDuringFaults(t *testing.T) {
 	for name, f := range map[string]struct {
 		begin   func(c *trio)
 		unheard []string // the nodes that n4 eventually stops hearing from; n4 hears from all other nodes throughout
@@ -84,9 +84,9 @@ func TestLearnerShowsRunningNodesDuringFaults(t *testing.T) {
 	}
 }
 
-// TestOlderRelayedReportIsIgnored checks that an older relayed report does not show a learner as serving after the learner has reported
-// that it is stopping.
-func TestOlderRelayedReportIsIgnored(t *testing.T) {
+// TestOlderRelayedStatusDoesNotHideThatLearnerIsStopping checks that an older relayed report does not show a learner as serving after
+// the learner has reported that it is stopping.
+func TestOlderRelayedStatusDoesNotHideThatLearnerIsStopping(t *testing.T) {
 	c := newTrioWith(t, 2)
 	c.ticks(time.Second, func() {})
 	c.now += 10 * time.Millisecond
@@ -108,7 +108,7 @@ func FuzzRelayed(f *testing.F) {
 		c := newTrio(t)
 		c.nodes[1].Receive(1, append([]byte{messageRelay}, b...))
 		if bytes.Equal(b, valid) && c.nodes[1].reports[5].endpoint != "h:1" {
-			t.Fatal("the report in the valid seed was not stored")
+			t.Fatalf("the report stored from the valid seed has the endpoint %q, want h:1", c.nodes[1].reports[5].endpoint)
 		}
 		for id, n := range c.nodes[1].reports {
 			if n.receivedAt <= 0 || n.receivedAt > c.now {

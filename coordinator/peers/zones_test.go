@@ -63,7 +63,7 @@ func (n *node) checkZones(t *testing.T, when, want string) {
 func (n *node) checkTransfers(t *testing.T, when string, want ...raftnode.NodeID) {
 	t.Helper()
 	if !slices.Equal(n.handedTo, want) {
-		t.Fatalf("%s: the leader tried transfers to %v, want %v", when, n.handedTo, want)
+		t.Fatalf("%s: the leader tried to transfer leadership to the nodes %v, want %v", when, n.handedTo, want)
 	}
 }
 
@@ -109,7 +109,7 @@ func TestStatusShowsRoundTripTimesOnlyWhenZonesAreSet(t *testing.T) {
 			micros = append(micros, n.GetRoundTripUs())
 		}
 		if got := fmt.Sprint(micros); got != want {
-			t.Errorf("%s: the round trips are %s, want %s", when, got, want)
+			t.Errorf("%s: the round-trip times in µs are %s, want %s", when, got, want)
 		}
 	}
 	check("without zones", "[0 0 0]")
@@ -121,7 +121,7 @@ func TestStatusShowsRoundTripTimesOnlyWhenZonesAreSet(t *testing.T) {
 	check("n3 is cut off", "[0 2000 0]")
 }
 
-func TestStatusNamesCriticalZone(t *testing.T) {
+func TestStatusNamesTheZoneWhoseLossBreaksQuorum(t *testing.T) {
 	c := newTrio(t)
 	c.label("", "a", "b", "b")
 	c.tickFor(time.Second)
@@ -130,7 +130,7 @@ func TestStatusNamesCriticalZone(t *testing.T) {
 	}
 }
 
-func TestLeadershipReturnsToLeaderZone(t *testing.T) {
+func TestLeaderTriesTransfersToPreferredZoneAfterADelay(t *testing.T) {
 	c := newTrio(t)
 	leader := c.nodes[0]
 	c.label("b", "a", "b", "b")
@@ -156,7 +156,7 @@ func TestLeadershipIsNotTransferredToFlappingVoter(t *testing.T) {
 	c.nodes[0].checkTransfers(t, "n2 is cut off every 5 s")
 }
 
-func TestLeadershipStaysUnlessLeaderZonePrefersAnotherVoter(t *testing.T) {
+func TestLeadershipIsNotTransferredWithoutAVoterInABetterZone(t *testing.T) {
 	for name, label := range map[string]func(c *trio){
 		"no leader zone":                func(c *trio) { c.label("", "a", "b", "c", "b") },
 		"the leader is in the zone":     func(c *trio) { c.label("a", "a", "a", "c", "b") },
@@ -173,7 +173,7 @@ func TestLeadershipStaysUnlessLeaderZonePrefersAnotherVoter(t *testing.T) {
 	}
 }
 
-func TestSlowDiskDelaysLeadershipReturnToLeaderZone(t *testing.T) {
+func TestSlowDiskDelaysLeadershipTransferToPreferredZone(t *testing.T) {
 	c := newTrio(t)
 	c.label("b", "a", "b", "c")
 	c.nodes[1].slowDiskAt = c.now
