@@ -43,7 +43,7 @@ func someCluster() Cluster {
 	return k
 }
 
-func TestCellChangeChoosesNodesOrIsRejected(t *testing.T) {
+func TestCellCreateMoveAndDeleteAreValidatedAndChooseNodes(t *testing.T) {
 	const create, move, remove = api.CellChange_CREATE_CELL, api.CellChange_MOVE_CELL, api.CellChange_DELETE_CELL
 	for _, c := range []struct {
 		q    *api.ChangeCellRequest
@@ -82,9 +82,9 @@ func TestCellChangeChoosesNodesOrIsRejected(t *testing.T) {
 	}
 }
 
-// TestCreateCellCommandSetsLowerBoundForCounters checks which number a new cell must exceed. Below level 5 the command carries the
+// TestCreateCellTakesTokenFloorFromBackupAndFeatureLevel checks which number a new cell must exceed. Below level 5 the command carries the
 // watermark, and needs a backup for a number of the user.
-func TestCreateCellCommandSetsLowerBoundForCounters(t *testing.T) {
+func TestCreateCellTakesTokenFloorFromBackupAndFeatureLevel(t *testing.T) {
 	const now = 1_800_000_000_000
 	for _, test := range []struct {
 		level  machine.Level
@@ -136,7 +136,8 @@ func TestQuotaIncreaseIsLimitedByNodeMemory(t *testing.T) {
 		k.Nodes[c.node-1].MemoryLimitBytes = c.limit << 20
 		e := CheckQuotaIncrease(k, c.cell, c.quota<<20)
 		if (e == nil) != (c.wouldBeMiB == "") {
-			t.Errorf("%+v: CheckQuotaIncrease = %v, want allowed = %v", c, e, c.wouldBeMiB == "")
+			t.Errorf("%+v: CheckQuotaIncrease returned the error %v, want %s",
+				c, e, map[bool]string{true: "no error", false: "an error"}[c.wouldBeMiB == ""])
 		}
 		if want := "on n4, including default, would total " + c.wouldBeMiB + " MiB"; e != nil && !strings.Contains(e.GetMessage(), want) {
 			t.Errorf("%+v: the error is %q, want it to contain %q", c, e.GetMessage(), want)

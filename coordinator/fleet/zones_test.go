@@ -28,7 +28,7 @@ func zonedCluster(nodes, on string) Cluster {
 	return k
 }
 
-func TestPlacementByZone(t *testing.T) {
+func TestCellPlacementAvoidsQuorumInOneZoneUnlessOverridden(t *testing.T) {
 	create := func(force bool, on ...string) *api.ChangeCellRequest {
 		return &api.ChangeCellRequest{Change: api.CellChange_CREATE_CELL, Name: "new", Force: force, On: on}
 	}
