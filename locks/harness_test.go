@@ -153,7 +153,7 @@ func (w *modelHarness) submitRequest(q Request) *Claim {
 	w.model.markFreed(q.Items)
 	granted := w.grantInModel()
 	if slices.Contains(granted, q.ID) != got.Granted() {
-		w.t.Fatalf("Claim(%+v) has Granted = %v, but the model grants the claims %v", q, got.Granted(), granted)
+		w.t.Fatalf("Claim(%+v) has Granted = %t, want %t: the model grants the requests %v", q, got.Granted(), !got.Granted(), granted)
 	}
 	var told []ClaimID // the holders for which the new claim is the only waiter
 	for _, it := range c.Items {
@@ -265,7 +265,7 @@ func (w *modelHarness) cancelRandom() {
 		w.table.Find(c.ID).MarkUnused()
 	}
 	if was := w.table.Cancel(w.nextStep(), w.table.Find(c.ID)); was != (c.token != 0) {
-		w.t.Fatalf("Cancel(%v) reports granted = %v, but the model's claim has token %d (0 means waiting)", c.ID, was, c.token)
+		w.t.Fatalf("Cancel(%v) reports granted = %t, but the model expects %t", c.ID, was, c.token != 0)
 	}
 	w.model.removeClaim(c, w.now, Released)
 	w.compareGrants()
@@ -285,7 +285,7 @@ func (w *modelHarness) breakRandom() {
 		w.t.Fatal(err)
 	}
 	if want := w.model.isOnlyCauseOfDelay(c); w.broken.Sole() != want {
-		w.t.Fatalf("the broken claim %v is the sole cause of its lock delay = %v, but the model expects %v",
+		w.t.Fatalf("the broken grant %v has Sole (the only cause of its lock delay) = %t, but the model expects %t",
 			c.ID, w.broken.Sole(), want)
 	}
 	w.model.removeClaim(c, w.now, Broken)
@@ -355,7 +355,7 @@ func (w *modelHarness) advanceTime() {
 		due, ok := w.table.Due()
 		want, some := w.model.nextDeadline()
 		if ok != some || due != want {
-			w.t.Fatalf("Due = %d, %v, but the model expects %d, %v", due, ok, want, some)
+			w.t.Fatalf("Due returned the deadline %d with ok = %t, but the model expects %d with ok = %t", due, ok, want, some)
 		}
 		if !ok || due > w.now {
 			return
@@ -437,7 +437,7 @@ func (w *modelHarness) checkState() {
 	}
 	w.compareTable(w.table)
 	if len(w.sink.wanted) > 0 {
-		w.t.Fatalf("the holders %v were notified of a waiter without a new claim", w.sink.wanted)
+		w.t.Fatalf("the holders %v were notified of a waiter, want no notification without a new lock request", w.sink.wanted)
 	}
 	// A grant of permits can block a waiter together with older holders. Their claims need not pass before the next change.
 	exact := !slices.ContainsFunc(w.model.claims, (*modelClaim).hasPermits)

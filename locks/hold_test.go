@@ -18,8 +18,11 @@ func TestCheckHoldRejectsTimesOutOfRange(t *testing.T) {
 		{0, -1, "held for at most"}, {0, MaxHold + 1, "held for at most"},
 	} {
 		err := CheckHold(tt.minHold, tt.maxHold)
-		if (err == nil) != (tt.want == "") || !strings.Contains(fmt.Sprint(err), tt.want) {
-			t.Errorf("CheckHold(%d, %d) = %v, want an error with %q (empty means no error)", tt.minHold, tt.maxHold, err, tt.want)
+		if tt.want == "" && err != nil {
+			t.Errorf("CheckHold(%d, %d) returned the error %v, want no error", tt.minHold, tt.maxHold, err)
+		}
+		if tt.want != "" && (err == nil || !strings.Contains(fmt.Sprint(err), tt.want)) {
+			t.Errorf("CheckHold(%d, %d) returned the error %v, want an error with %q", tt.minHold, tt.maxHold, err, tt.want)
 		}
 	}
 }

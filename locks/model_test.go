@@ -284,7 +284,7 @@ func sortedKeys[K interface{ ~string | ~uint64 }, V any](m map[K]V) []K {
 	return keys
 }
 
-func TestTableAgainstModel(t *testing.T) {
+func TestLockTableMatchesModelUnderRandomOperations(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := newModelHarness(rt)
 		rise := rapid.IntRange(0, 60).Draw(rt, "rise") // From this step on, holders are stored in separate rows.

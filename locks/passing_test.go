@@ -123,7 +123,7 @@ func TestConsistentLockOrderNeverDeadlocks(t *testing.T) {
 				}
 			}
 			if len(w.model.claims) == before {
-				rt.Fatalf("deadlock: %d claims remain, and all their callers wait", before)
+				rt.Fatalf("deadlock: %d lock requests remain and all their callers wait, want every caller to finish", before)
 			}
 		}
 	})
@@ -149,13 +149,13 @@ func (w *modelHarness) acquireNested(id sessions.ID, held []*modelClaim) *modelC
 	w.sequence++
 	q.ID = (ClaimID{id, w.sequence})
 	if w.submitRequest(q) == nil {
-		w.t.Fatalf("claim %+v follows the lock order, but was rejected", q)
+		w.t.Fatalf("the request %+v follows the lock order, but was rejected", q)
 	}
 	return w.model.claims[len(w.model.claims)-1]
 }
 
-// TestNestedClaimSkipsBlockedWaitersDespiteSearchLimit checks that the search limit does not stop a claim from overtaking a long queue.
-func TestNestedClaimSkipsBlockedWaitersDespiteSearchLimit(t *testing.T) {
+// TestLockHolderOvertakesWaitersItBlocksEvenInLongQueues checks that the search limit does not stop a claim from overtaking a long queue.
+func TestLockHolderOvertakesWaitersItBlocksEvenInLongQueues(t *testing.T) {
 	const many = 2 * maxSearchCost
 	var token Token
 	table, at := NewTable(Limits{Claims: 1e6, ClaimsOfSession: 1e6, Waiters: 1e6}, &token), Step{Level5: true}
@@ -185,12 +185,12 @@ func TestNestedClaimSkipsBlockedWaitersDespiteSearchLimit(t *testing.T) {
 		}
 	}
 	if d := must(a, "d"); !d.Granted() {
-		t.Error("the holder of lock a waits for the free lock d, want it to overtake the claims that wait for a")
+		t.Error("the holder of lock a waits for the free lock d, want it to overtake the waiters that it blocks")
 	}
 	if must(a, "c").Granted() {
 		t.Error("the exclusive lock c was granted to a second holder")
 	}
 	if _, err := claim(c, "a"); !errors.Is(err, ErrDeadlock) {
-		t.Errorf("the claim that closes the cycle between the holders of a and c returned %v, want ErrDeadlock", err)
+		t.Errorf("the request that closes the cycle between the holders of a and c returned the error %v, want ErrDeadlock", err)
 	}
 }

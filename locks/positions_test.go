@@ -208,9 +208,9 @@ func (w *queueHarness) checkPositions() {
 	}
 }
 
-// TestLongQueuesAgainstModel checks that the holders, waiters and queue positions match a model for queues of all lengths, with or without
-// a position index.
-func TestLongQueuesAgainstModel(t *testing.T) {
+// TestHoldersAndPositionsInLongQueuesMatchModel checks that the holders, waiters and queue positions match a model for queues of all
+// lengths, with or without a position index.
+func TestHoldersAndPositionsInLongQueuesMatchModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := &queueHarness{
 			t: rt, sink: recorder{records: map[Name][]byte{}, rows: map[uint64][]byte{}},
@@ -251,8 +251,8 @@ func TestLongQueuesAgainstModel(t *testing.T) {
 	})
 }
 
-// TestClaimCanJoinAtAnyQueuePosition inserts a claim between any two queued claims, and removes it again.
-func TestClaimCanJoinAtAnyQueuePosition(t *testing.T) {
+// TestWaiterIsInsertedAtTheQueuePositionOfItsRank inserts a claim between any two queued claims, and removes it again.
+func TestWaiterIsInsertedAtTheQueuePositionOfItsRank(t *testing.T) {
 	const n = 4 * maxIndexBlockLen
 	table, waiters := newTableWithQueue(t, 0, -1)
 	for i := range n {
@@ -268,13 +268,13 @@ func TestClaimCanJoinAtAnyQueuePosition(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := table.Position(c); got != i+1 {
-			t.Fatalf("the inserted claim has queue position %d, want %d", got, i+1)
+			t.Fatalf("the inserted waiter has queue position %d, want %d", got, i+1)
 		}
 		switch p := c.parts[0].prev; {
 		case i == 0 && p != nil:
-			t.Fatal("the claim at queue position 1 has a predecessor, want none")
+			t.Fatal("the waiter at queue position 1 has a predecessor, want none")
 		case i > 0 && (p == nil || p.claim != waiters[i-1]):
-			t.Fatalf("the claim at queue position %d is not linked behind claim %v", i+1, waiters[i-1].ID)
+			t.Fatalf("the waiter at queue position %d is not linked behind the waiter %v", i+1, waiters[i-1].ID)
 		}
 		if err := table.Check(0, func(sessions.ID) bool { return true }); err != nil {
 			t.Fatal(err)
@@ -373,8 +373,8 @@ func BenchmarkPosition(b *testing.B) {
 			b.ResetTimer()
 			for i := range b.N {
 				at := i * 7919 % n
-				if table.Position(waiters[at]) != at+1 {
-					b.Fatalf("Position returned a wrong position for waiter %d", at+1)
+				if got := table.Position(waiters[at]); got != at+1 {
+					b.Fatalf("Position = %d, want %d", got, at+1)
 				}
 			}
 		})
