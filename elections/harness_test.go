@@ -303,7 +303,7 @@ func (w *modelHarness) advanceTime() {
 		at, preempted, timedOut, undelayed := w.model.nextDeadline()
 		due, ok := w.table.Due()
 		if ok != (at < 1<<62) {
-			w.t.Fatalf("Due = %d, %v, but the model expects a deadline = %v (at %d)", due, ok, at < 1<<62, at)
+			w.t.Fatalf("Due returned ok = %t (deadline %d), but the model expects ok = %t (deadline %d)", ok, due, at < 1<<62, at)
 		}
 		if ok && due != at {
 			w.t.Fatalf("Due = %d, but the model expects %d", due, at)
@@ -426,20 +426,20 @@ func (w *modelHarness) checkObservedHistory() {
 					w.t.Fatalf("election %q got the leader %+v without a new term", n, r.Leader)
 				}
 				if r.Ended {
-					w.t.Fatalf("election %q reports an ended tenure, although term %d continues", n, r.Term)
+					w.t.Fatalf("election %q has Ended = true, want false while term %d continues", n, r.Term)
 				}
 				if r.Leader.Claim != b.Leader.Claim || r.Leader.Revision != b.Leader.Revision {
 					w.t.Fatalf("election %q: the leader changed from %+v to %+v within one term", n, b.Leader, r.Leader)
 				}
 			case r.Term == b.Term && r.Leader == nil && b.Leader != nil && r.Ended && r.Last.Token == b.Token:
 			default:
-				w.t.Fatalf("election %q: record %+v follows %+v, want a new term, the same leader, or the end of its tenure", n, r, b)
+				w.t.Fatalf("election %q: record %+v follows %+v, want a new term, the same leader, or the end of its term", n, r, b)
 			}
 			before = x
 		}
 		got, want := fmt.Sprintf("%+v", h.Tenures()), fmt.Sprintf("%+v", w.model.electionByName(n).tenures)
 		if got != want && len(h.Tenures())+len(w.model.electionByName(n).tenures) > 0 {
-			w.t.Fatalf("election %q has the tenures\n%s, but the model expects\n%s", n, got, want)
+			w.t.Fatalf("election %q has the leader history\n%s, but the model expects\n%s", n, got, want)
 		}
 	}
 }

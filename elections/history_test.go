@@ -7,9 +7,9 @@ import (
 	"github.com/conch-lock/conch/locks"
 )
 
-// TestHistoryTrimDropsOldestTenuresFirst checks that the oldest tenures are dropped first, and that the newest tenure is kept
+// TestHistoryTrimDropsOldestTermsFirst checks that the oldest tenures are dropped first, and that the newest tenure is kept
 // whatever its size.
-func TestHistoryTrimDropsOldestTenuresFirst(t *testing.T) {
+func TestHistoryTrimDropsOldestTermsFirst(t *testing.T) {
 	for _, x := range []struct {
 		bytes, left int
 	}{{0, 1}, {99, 1}, {100, 1}, {199, 1}, {200, 2}, {399, 3}, {400, 4}, {1 << 20, 4}} {
@@ -21,7 +21,7 @@ func TestHistoryTrimDropsOldestTenuresFirst(t *testing.T) {
 		h.Trim(x.bytes)
 		list := h.Tenures()
 		if len(list) != x.left {
-			t.Errorf("Trim(%d) leaves %d tenures, want %d", x.bytes, len(list), x.left)
+			t.Errorf("Trim(%d) leaves %d terms, want %d", x.bytes, len(list), x.left)
 		} else if list[len(list)-1].Term != 4 || list[0].Term != uint64(5-x.left) {
 			t.Errorf("Trim(%d) leaves %s, want the terms %d to 4", x.bytes, fmt.Sprint(list), 5-x.left)
 		}

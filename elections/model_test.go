@@ -175,7 +175,7 @@ func (m *model) nextDeadline() (at sessions.Time, preempted, timedOut *modelCand
 	return at, preempted, timedOut, undelayed
 }
 
-func TestTableAgainstModel(t *testing.T) {
+func TestElectionTableMatchesModelUnderRandomOperations(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := &modelHarness{storedTable: newStoredTable(modelLimits), t: rt, model: model{led: map[locks.Name]*modelElection{}}}
 		w.level5 = w.drawIndex(3, "level") < 2
@@ -208,9 +208,9 @@ func TestTableAgainstModel(t *testing.T) {
 	})
 }
 
-// TestAgingPreventsStarvation checks that aging prevents starvation. A later candidate can overtake an earlier candidate only if it arrives
-// within as many aging intervals as its priority is higher.
-func TestAgingPreventsStarvation(t *testing.T) {
+// TestPriorityAgingLetsLowestPriorityCandidateLeadEventually checks that aging prevents starvation. A later candidate can overtake an
+// earlier candidate only if it arrives within as many aging intervals as its priority is higher.
+func TestPriorityAgingLetsLowestPriorityCandidateLeadEventually(t *testing.T) {
 	c := newStoredTable(locks.Limits{Claims: 1 << 20, ClaimsOfSession: 1 << 20, Waiters: 1 << 20})
 	stand := func(id uint64, priority int) {
 		c.applyAtNextRevision(func(at locks.Step) {
@@ -241,8 +241,8 @@ func TestAgingPreventsStarvation(t *testing.T) {
 	t.Fatalf("the lowest-priority candidate has not led after %d aging intervals", MaxPriority-MinPriority+10)
 }
 
-// TestLargestRecordFitsTheStore checks that the largest election record is far below the store's size limit.
-func TestLargestRecordFitsTheStore(t *testing.T) {
+// TestLargestElectionRecordIsAtMost160KiB checks that the largest election record is far below the store's size limit.
+func TestLargestElectionRecordIsAtMost160KiB(t *testing.T) {
 	c := newStoredTable(locks.Limits{Claims: 9, ClaimsOfSession: 9, Waiters: 9})
 	value := bytes.Repeat([]byte("v"), MaxValue)
 	for s := range sessions.Sequence(2) {
@@ -265,8 +265,8 @@ func TestLargestRecordFitsTheStore(t *testing.T) {
 	}
 }
 
-// TestHistoryIsBounded checks that the history's limit caps its memory use, whatever the history contains.
-func TestHistoryIsBounded(t *testing.T) {
+// TestHistoryKeepsOnlyTheNewestTermsUpToItsLimit checks that the history's limit caps its memory use, whatever the history contains.
+func TestHistoryKeepsOnlyTheNewestTermsUpToItsLimit(t *testing.T) {
 	h := NewHistory(3)
 	for i := range uint64(1000) {
 		r := Record{Term: i + 1, Token: locks.Token(i + 1), Leader: &Leader{Revision: i + 2}}
@@ -275,20 +275,20 @@ func TestHistoryIsBounded(t *testing.T) {
 		}
 		h.Add(&r, i+2, 0)
 		if len(h.tenures) > 6 {
-			t.Fatalf("a history with a limit of 3 stores %d tenures, want at most 6", len(h.tenures))
+			t.Fatalf("a history with a limit of 3 stores %d terms, want at most 6", len(h.tenures))
 		}
 	}
 	l := h.Tenures()
 	if len(l) != 3 {
-		t.Fatalf("the history has the tenures %+v, want 3", l)
+		t.Fatalf("the history has %d terms (%+v), want 3", len(l), l)
 	}
 	if l[0].Term != 998 || l[2].Term != 1000 {
 		t.Fatalf("the history has the terms %d to %d, want 998 to 1000", l[0].Term, l[2].Term)
 	}
 	if l[1].To != l[2].From {
-		t.Fatalf("the previous tenure ends at revision %d, want %d, where the current one starts", l[1].To, l[2].From)
+		t.Fatalf("the previous term ends at revision %d, want %d, where the current one starts", l[1].To, l[2].From)
 	}
 	if l[2].To != 0 {
-		t.Fatalf("the current tenure ends at revision %d, want no end", l[2].To)
+		t.Fatalf("the current term ends at revision %d, want no end", l[2].To)
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-func TestOutOfRangePriorityTenureAndAgingAreRejected(t *testing.T) {
+func TestOutOfRangePriorityMinimumTermAndAgingAreRejected(t *testing.T) {
 	for want, list := range map[string][]Terms{
 		"":               {{}, {Priority: MinPriority, Aging: MinAging}, {Priority: MaxPriority, Tenure: MaxTenure, Aging: MaxAging}},
 		"priority":       {{Priority: MinPriority - 1}, {Priority: MaxPriority + 1}},
@@ -20,8 +20,11 @@ func TestOutOfRangePriorityTenureAndAgingAreRejected(t *testing.T) {
 	} {
 		for _, terms := range list {
 			err := terms.Check()
-			if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
-				t.Errorf("Check of %+v = %v, want an error with %q (empty means no error)", terms, err, want)
+			if want == "" && err != nil {
+				t.Errorf("Check of %+v returned the error %v, want no error", terms, err)
+			}
+			if want != "" && (err == nil || !strings.Contains(fmt.Sprint(err), want)) {
+				t.Errorf("Check of %+v returned the error %v, want an error with %q", terms, err, want)
 			}
 		}
 	}
@@ -51,8 +54,11 @@ func TestRestoreRejectsCandidateWithDifferentAgingInterval(t *testing.T) {
 			t.Fatal(err)
 		}
 		err := r.Candidate(2, row)
-		if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("restoring a candidate with aging interval %d = %v, want an error with %q (empty means no error)", aging, err, want)
+		if want == "" && err != nil {
+			t.Errorf("restoring a candidate with aging interval %d returned the error %v, want no error", aging, err)
+		}
+		if want != "" && (err == nil || !strings.Contains(fmt.Sprint(err), want)) {
+			t.Errorf("restoring a candidate with aging interval %d returned the error %v, want an error with %q", aging, err, want)
 		}
 	}
 }
