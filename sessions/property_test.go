@@ -10,9 +10,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestStoredResponsesMatchMapModel checks that a table stores the same responses as a plain map, minus the acknowledged responses, also
-// across restarts.
-func TestStoredResponsesMatchMapModel(t *testing.T) {
+// TestResponsesStoredForRetriesMatchModelAcrossRestarts checks that a table stores the same responses as a plain map, minus the
+// acknowledged responses, also across restarts.
+func TestResponsesStoredForRetriesMatchModelAcrossRestarts(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		table := NewTable(10)
 		s, err := table.Open(Nonce{1}, Second, nil, 0, 1)
@@ -32,11 +32,12 @@ func TestStoredResponsesMatchMapModel(t *testing.T) {
 			was, over := done[q]
 			switch {
 			case q > acked && over && string(data) != was:
-				rt.Fatalf("Begin of the completed sequence %d = %q, %v, want the stored reply %q", q, data, err, was)
+				rt.Fatalf("Begin of the completed sequence %d returned the reply %q, error %v, want the stored reply %q", q, data, err, was)
 			case q > acked && !over && (data != nil || err != nil):
-				rt.Fatalf("Begin of the new sequence %d = %q, %v, want no reply and no error", q, data, err)
+				rt.Fatalf("Begin of the new sequence %d returned the reply %q, error %v, want no reply and no error", q, data, err)
 			case q <= acked && !errors.Is(err, ErrTooOld) && string(data) != was:
-				rt.Fatalf("Begin of sequence %d, acknowledged up to %d, = %q, %v, want ErrTooOld or the reply %q", q, acked, data, err, was)
+				rt.Fatalf("Begin of sequence %d (acknowledged up to %d) returned the reply %q, error %v, want ErrTooOld or the reply %q",
+					q, acked, data, err, was)
 			}
 			if data == nil && err == nil {
 				reply := fmt.Sprint("reply ", q)
@@ -127,8 +128,8 @@ func TestSessionsExpireInOrderOfDeadlineAndID(t *testing.T) {
 	})
 }
 
-// TestLabelsRoundTrip checks that labels within the limits survive encoding and decoding.
-func TestLabelsRoundTrip(t *testing.T) {
+// TestLabelsRoundTripThroughEncoding checks that labels within the limits survive encoding and decoding.
+func TestLabelsRoundTripThroughEncoding(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		m := rapid.MapOfN(rapid.StringN(0, 20, 70), rapid.StringN(0, 80, 300), 0, 20).Draw(rt, "labels")
 		l := LabelsOf(m)
@@ -136,8 +137,11 @@ func TestLabelsRoundTrip(t *testing.T) {
 			return
 		}
 		r := record.NewReader(l.Append(nil))
-		if got := ReadLabels(r); !slices.Equal(got, l) || r.Done() != nil {
-			rt.Fatalf("the labels %v were decoded as %v, error %v, want the same labels and no trailing bytes", l, got, r.Err())
+		if got := ReadLabels(r); !slices.Equal(got, l) {
+			rt.Fatalf("the labels %v were decoded as %v, want the same labels", l, got)
+		}
+		if err := r.Done(); err != nil {
+			rt.Fatalf("after decoding the labels %v, Done returned the error %v, want no error", l, err)
 		}
 	})
 }

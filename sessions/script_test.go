@@ -23,7 +23,7 @@ import (
 func TestSessionTableMatchesGoldenScripts(t *testing.T) {
 	paths, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(paths) == 0 {
-		t.Fatalf("found %d scripts in testdata, error %v, want at least one", len(paths), err)
+		t.Fatalf("found %d scripts in testdata, error %v, want at least one and no error", len(paths), err)
 	}
 	for _, path := range paths {
 		t.Run(filepath.Base(path), func(t *testing.T) {
