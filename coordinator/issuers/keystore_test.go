@@ -30,7 +30,7 @@ func (s *memoryStore) Load(*rights.Issuer) ([]byte, time.Time) {
 	return s.keySet, s.fetched
 }
 
-func TestSavedKeysCoverIssuerOutageForOneDay(t *testing.T) {
+func TestSavedKeysVerifyTokensForOneDayWhileIssuerIsDown(t *testing.T) {
 	m, store := newMockIssuer(t), &memoryStore{}
 	trusted, token := []*rights.Issuer{m.recordWithoutKeys()}, m.token(nil)
 	trusted[0].Login = true
@@ -50,7 +50,8 @@ func TestSavedKeysCoverIssuerOutageForOneDay(t *testing.T) {
 		store.fetched = time.Now().Add(-age)
 		err := restartAndVerify()
 		if (err == nil) != accepted {
-			t.Errorf("Verify with keys that were fetched %v ago = %v, want accepted = %v", age, err, accepted)
+			t.Errorf("Verify with keys that were fetched %v ago returned the error %v, want %s",
+				age, err, map[bool]string{true: "no error", false: "an error"}[accepted])
 		}
 		if !accepted && !strings.Contains(fmt.Sprint(err), "failed to fetch") {
 			t.Errorf("Verify with keys that were fetched %v ago = %v, want an error with \"failed to fetch\"", age, err)

@@ -40,9 +40,9 @@ func newLoginIssuer(t *testing.T) (*openid.Provider, *rights.Issuer) {
 	return p, &rights.Issuer{Name: "work", URL: p.URL, Audience: p.ClientID, Authorities: p.Authorities(), Login: true}
 }
 
-// TestRepeatedRenewalGetsSameTokenUntilLogout checks that a browser that reloads during a renewal gets the rotated refresh token,
-// until it logs out.
-func TestRepeatedRenewalGetsSameTokenUntilLogout(t *testing.T) {
+// TestReusedRefreshTokenGetsSameRenewalUntilLogout checks that a browser that reloads during a renewal gets the rotated refresh
+// token, until it logs out.
+func TestReusedRefreshTokenGetsSameRenewalUntilLogout(t *testing.T) {
 	p, issuer := newLoginIssuer(t)
 	var renewals Renewals
 	disconnected, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -89,7 +89,8 @@ func TestProviderOutageIsNotTreatedAsRejectedRefreshToken(t *testing.T) {
 		}
 		p.Unlock()
 		if _, err := renewals.Renew(t.Context(), issuer, "first"); err == nil || errors.As(err, new(*Refusal)) != x.rejected {
-			t.Errorf("Renew with the provider's error %s = %v, want an error with definite rejection = %v", x.code, err, x.rejected)
+			t.Errorf("Renew with the provider's error %s returned the error %v (%[2]T), want %s",
+				x.code, err, map[bool]string{true: "a *Refusal", false: "an error other than *Refusal"}[x.rejected])
 		}
 	}
 }

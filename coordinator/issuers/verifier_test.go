@@ -115,7 +115,7 @@ func (m *mockIssuer) token(change map[string]any) string {
 	return m.sign(jose.ES256, m.key, m.claims(change))
 }
 
-func TestVerifyChecksClaimsAndSignature(t *testing.T) {
+func TestVerifyAcceptsOnlyJWTsWithValidClaimsAndSignature(t *testing.T) {
 	m := newMockIssuer(t)
 	v := New(func(_ string, err error) { t.Errorf("the verifier reported the failure %v, want none", err) })
 	given := &rights.Issuer{Name: "k8s", URL: m.server.URL, Audience: "conch", Keys: m.keys()}
@@ -182,7 +182,7 @@ func TestVerifyChecksClaimsAndSignature(t *testing.T) {
 	}
 	for _, others := range [][]*rights.Issuer{{&byClaim}, nil} {
 		if err := token.CheckStillValid(others); !strings.Contains(fmt.Sprint(err), "issuer is not trusted") {
-			t.Errorf("CheckStillValid with %d other issuers = %v, want \"issuer is not trusted\"", len(others), err)
+			t.Errorf("CheckStillValid with %d other issuers = %v, want an error with \"issuer is not trusted\"", len(others), err)
 		}
 	}
 	if _, err := v.Verify(t.Context(), nil, good); !strings.Contains(fmt.Sprint(err), "issuer is not trusted") {
@@ -270,8 +270,9 @@ func TestKeysAreFetchedOnDemandAndRateLimited(t *testing.T) {
 	}
 }
 
-// TestKeysRefreshInBackground checks that a hanging issuer does not delay a token that matches the cached keys.
-func TestKeysRefreshInBackground(t *testing.T) {
+// TestHangingKeyRefreshDoesNotBlockVerifyWithCachedKeys checks that a hanging issuer does not delay a token that matches the
+// cached keys.
+func TestHangingKeyRefreshDoesNotBlockVerifyWithCachedKeys(t *testing.T) {
 	m := newMockIssuer(t)
 	v, trusted := New(func(string, error) {}), []*rights.Issuer{m.recordWithoutKeys()}
 	if _, err := v.Verify(t.Context(), trusted, m.token(nil)); err != nil {
@@ -293,9 +294,9 @@ func TestKeysRefreshInBackground(t *testing.T) {
 	<-fetched
 }
 
-// TestPrefetchedKeysCoverProviderOutage checks that a node accepts its first token of a single sign-on provider while the
-// provider is down, and that a prefetch does not hold back the fetch for an unknown key.
-func TestPrefetchedKeysCoverProviderOutage(t *testing.T) {
+// TestPrefetchedKeysVerifyTokensWhileProviderIsDown checks that a node accepts its first token of a single sign-on provider
+// while the provider is down, and that a prefetch does not hold back the fetch for an unknown key.
+func TestPrefetchedKeysVerifyTokensWhileProviderIsDown(t *testing.T) {
 	m := newMockIssuer(t)
 	v, trusted := New(func(string, error) {}), []*rights.Issuer{m.recordWithoutKeys()}
 	v.Prefetch(t.Context(), trusted)
@@ -307,7 +308,8 @@ func TestPrefetchedKeysCoverProviderOutage(t *testing.T) {
 	v.Prefetch(t.Context(), trusted)
 	m.down = true
 	if _, err := v.Verify(t.Context(), trusted, m.token(nil)); err != nil || m.requests != 2 {
-		t.Errorf("after %d requests to the provider, Verify during its outage = %v, want 2 requests and no error", m.requests, err)
+		t.Errorf("the provider got %d requests, and Verify during its outage returned the error %v, want 2 requests and no error",
+			m.requests, err)
 	}
 	m.down = false
 	m.rotate("second")
@@ -340,7 +342,7 @@ func TestRevocationAppliesWhenIssuerClockIsAhead(t *testing.T) {
 	slightly, far := at(30*time.Second), at(10*time.Minute)
 	for name, token := range map[string]*Token{"30 s": slightly, "10 min": far} {
 		if token.Revoked(soon) == nil {
-			t.Errorf("a token of an issuer whose clock is %s ahead outlives a revocation", name)
+			t.Errorf("with the issuer's clock %s ahead, Revoked = nil for a later revocation, want an error", name)
 		}
 		if token.Revoked(0) != nil {
 			t.Errorf("a token of an issuer whose clock is %s ahead is rejected without a revocation", name)
