@@ -22,8 +22,10 @@ func TestPeerCloseIsDetectedDespiteUnreadData(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = server.Close() }()
-	if _, err := client.Write([]byte("request")); err != nil || peerClosed(server) {
-		t.Errorf("Write on an open connection = %v, want no error, and peerClosed to be false", err)
+	if _, err := client.Write([]byte("request")); err != nil {
+		t.Errorf("Write on an open connection failed: %v", err)
+	} else if peerClosed(server) {
+		t.Error("peerClosed = true for an open connection with unread data, want false")
 	}
 	_ = client.Close()
 	poll.Eventually(t, "peerClosed to report the close", func() bool { return peerClosed(server) })

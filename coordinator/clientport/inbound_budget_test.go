@@ -23,7 +23,7 @@ func TestReadAfterCloseReservesNoMemory(t *testing.T) {
 
 	_, err := c.Read(part)
 	if err != nil || budget.usedBytes() != 1<<20 {
-		t.Fatalf("an open connection reserved %d bytes with error %v, want 1 MiB", budget.usedBytes(), err)
+		t.Fatalf("Read on an open connection reserved %d bytes and returned the error %v, want 1 MiB and no error", budget.usedBytes(), err)
 	}
 	_ = c.Close()
 	_, err = c.Read(part)

@@ -3,6 +3,7 @@ package clientport
 import (
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -57,7 +58,7 @@ func (h *testLimiter) fill(name string, weight EvictionCost) (all []*Conn) {
 	for h.regularSlotsUsed < h.maxConns-h.reservedSlots {
 		c, victim, err := h.requestSlot(LongLived, Client{Name: name}, weight)
 		if victim != nil || err != nil {
-			h.Fatalf("with %d of %d slots used, assignSlot = %v, %v, want no eviction and no error",
+			h.Fatalf("with %d of %d slots used, assignSlot evicted the connection %v and returned the error %v, want nil for both",
 				h.regularSlotsUsed, h.maxConns-h.reservedSlots, victim, err)
 		}
 		if !c.admitted.Load() {
@@ -83,8 +84,8 @@ func TestNewConnectionEvictsOnlyConnectionsAwaitingAdmission(t *testing.T) {
 		c, victim := h.connect("[2001:db8::ff]")
 		many = append(many, c)
 		if victim != many[i] {
-			t.Fatalf("new connection %d evicted the connection from %v, want the oldest one from its own network",
-				i, victim.raw.RemoteAddr())
+			t.Fatalf("new connection %d evicted the connection at index %d of its network (-1: none of them), want the oldest, %[1]d",
+				i, slices.Index(many, victim))
 		}
 	}
 	if len(h.conns) != 16 {
@@ -98,8 +99,9 @@ func TestNewConnectionEvictsOnlyConnectionsAwaitingAdmission(t *testing.T) {
 	}
 }
 
-// TestSlotAssignmentAtConnectionLimit checks which clients get a slot when all slots are taken, and which connection is evicted.
-func TestSlotAssignmentAtConnectionLimit(t *testing.T) {
+// TestAtConnectionLimitOnlyIdleOrDominantClientsAreEvicted checks which clients get a slot when all slots are taken, and which
+// connection is evicted.
+func TestAtConnectionLimitOnlyIdleOrDominantClientsAreEvicted(t *testing.T) {
 	ann, root := Client{Name: "ann"}, Client{Name: "root", Administers: true}
 	for name, x := range map[string]struct {
 		has     string       // the client that holds all slots
@@ -150,19 +152,21 @@ func TestSlotAssignmentAtConnectionLimit(t *testing.T) {
 			h.now = h.now.Add(x.later)
 			c, victim, err := h.requestSlot(x.demand, x.who, Idle)
 			if (victim != nil) != x.yields {
-				t.Fatalf("assignSlot evicted %v, want an eviction = %v", victim, x.yields)
+				t.Fatalf("assignSlot evicted the connection %v, want %s",
+					victim, map[bool]string{true: "an eviction", false: "no eviction"}[x.yields])
 			}
 			if got := c.admitted.Load(); got != x.placed {
 				t.Fatalf("the connection has admitted = %v, want %v", got, x.placed)
 			}
 			if (err != nil) != x.refused {
-				t.Fatalf("assignSlot returned the error %v, want a rejection = %v", err, x.refused)
+				t.Fatalf("assignSlot returned the error %v, want %s", err, map[bool]string{true: "an error", false: "no error"}[x.refused])
 			}
 			if x.refused && !strings.Contains(err.Error(), fmt.Sprintf("%s has %d of them", x.who.Name, len(all))) {
 				t.Errorf("the rejection is %q, want it to say that %s has %d connections", err, x.who.Name, len(all))
 			}
 			if x.yields && (victim.admitted.Load() || victim.slot.unadmittedEntry == nil) {
-				t.Error("the evicted connection is still admitted, or is not listed as unadmitted")
+				t.Errorf("the evicted connection has admitted = %t and unadmittedEntry = %v, want false and an entry",
+					victim.admitted.Load(), victim.slot.unadmittedEntry)
 			}
 			if h.regularSlotsUsed != 56 || len(h.conns) > 64 {
 				t.Errorf("%d regular slots are used with %d connections, want 56 slots and at most 64 connections",
@@ -209,6 +213,7 @@ func TestClientsWithFewConnectionsAreNotEvicted(t *testing.T) {
 	}
 	_, victim, err := h.requestSlot(LongLived, Client{Name: "ann"}, Holds)
 	if !strings.Contains(fmt.Sprint(err), "too many connections") || victim != nil {
-		t.Errorf("assignSlot = %v, %v, want no eviction and the error \"too many connections\"", victim, err)
+		t.Errorf("assignSlot evicted the connection %v and returned the error %v, want no eviction and \"too many connections\"",
+			victim, err)
 	}
 }

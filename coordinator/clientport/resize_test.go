@@ -2,7 +2,7 @@ package clientport
 
 import "testing"
 
-func TestLowerLimitEvictsOnlyIdleConnections(t *testing.T) {
+func TestLoweringConnectionLimitEvictsOnlyIdleConnections(t *testing.T) {
 	const before, after = 64, 32
 	regularAfter := after - reservedSlotsOf(after)
 
