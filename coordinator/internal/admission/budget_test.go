@@ -11,9 +11,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
-// TestResponseBudgetIsSharedAmongTenants checks that a greedy tenant leaves as much memory free as it uses, so that the next
-// tenant gets memory at once. Requests that get no memory wait, and tenants are served round-robin.
-func TestResponseBudgetIsSharedAmongTenants(t *testing.T) {
+// TestEachTenantReservesAtMostHalfOfFreeResponseMemory checks that a greedy tenant leaves as much memory free as it uses, so that
+// the next tenant gets memory at once. Requests that get no memory wait, and tenants are served round-robin.
+func TestEachTenantReservesAtMostHalfOfFreeResponseMemory(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const answer = 1 << 20
 		var u ResponseBudget
@@ -70,13 +70,15 @@ func TestResponseBudgetIsSharedAmongTenants(t *testing.T) {
 			t.Errorf("%d requests still wait after the timeout, want 0", len(u.waiting))
 		}
 		if !slices.Contains(served, "not greedy") || slices.Contains(served, "greedy") {
-			t.Errorf("the outcomes after the timeout are %q, want rejections and no reservation for greedy", served)
+			t.Errorf("the outcomes after the timeout are %q, want \"not greedy\" (a rejection) and no \"greedy\" (a reservation)", served)
 		}
 		for tenant, bytes := range maps.Clone(u.byTenant) {
 			u.add(tenant, -bytes)
 		}
-		if !u.reserve("large", 100*answer, nil) || u.hasSpace("large", 1) {
-			t.Error("a response larger than the whole budget did not reserve all of the empty budget")
+		if !u.reserve("large", 100*answer, nil) {
+			t.Error("reserve of 100 MiB in the empty budget of 64 MiB = false, want true")
+		} else if u.hasSpace("large", 1) {
+			t.Error("hasSpace = true after 100 MiB were reserved in a budget of 64 MiB, want false")
 		}
 		u.add("large", -100*answer)
 		if u.Used() != 0 || len(u.byTenant) != 0 {

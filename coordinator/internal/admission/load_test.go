@@ -6,9 +6,9 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestOverloadedNodeRejectsOnlyFloodingStream checks that an overloaded node rejects a flooding stream, but neither a calm stream
-// nor a release.
-func TestOverloadedNodeRejectsOnlyFloodingStream(t *testing.T) {
+// TestOverloadedNodeRejectsOnlyStreamsAboveTheirFairShare checks that an overloaded node rejects a flooding stream, but neither a
+// release nor a stream within its fair share.
+func TestOverloadedNodeRejectsOnlyStreamsAboveTheirFairShare(t *testing.T) {
 	l := &Load{maxInFlight: 8192}
 	for range 98 {
 		l.OpenStream()
@@ -34,11 +34,11 @@ func TestOverloadedNodeRejectsOnlyFloodingStream(t *testing.T) {
 	}
 	for i := range l.maxInFlight / 100 {
 		if e := ask(calm, "acquire"); e != nil {
-			t.Errorf("request %d of the calm stream got %v, want no error", i, e)
+			t.Errorf("request %d of the second stream, within its fair share, got %v, want no error", i, e)
 		}
 	}
 	if e := ask(calm, "acquire"); e.GetCode() != api.Code_OVERLOADED {
-		t.Errorf("the calm stream's request above its share got %v, want OVERLOADED", e)
+		t.Errorf("the second stream's request above its fair share got %v, want OVERLOADED", e)
 	}
 }
 
@@ -67,9 +67,10 @@ func TestCapacityIsSharedByTenantThenByStream(t *testing.T) {
 			refused++
 		}
 	}
-	if under := whole.requests.Load(); refused == 0 || ask(streams[0], whole) == nil {
-		t.Errorf("the flooding tenant has %d requests in flight and %d rejections, want rejections, also of its next request",
-			under, refused)
+	if under := whole.requests.Load(); refused == 0 {
+		t.Errorf("the flooding tenant has %d requests in flight and no rejections, want some rejections", under)
+	} else if ask(streams[0], whole) == nil {
+		t.Errorf("with %d requests in flight, the flooding tenant's next request was admitted, want a rejection", under)
 	}
 	for i, st := range calm {
 		for n := range 250 {
@@ -79,7 +80,7 @@ func TestCapacityIsSharedByTenantThenByStream(t *testing.T) {
 		}
 	}
 	if e := ask(streams[50], whole); e != nil {
-		t.Errorf("a calm stream of the flooding tenant got %v, want no error", e)
+		t.Errorf("a lightly used stream of the flooding tenant got %v, want no error", e)
 	}
 	if e := ask(nil, whole); e == nil {
 		t.Error("the flooding tenant's call without a stream was admitted, want a rejection")

@@ -8,9 +8,9 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestOutboxesShareResponseBudget checks that a client may have only a small queue once the budget is exhausted, and that dropped
-// responses are returned to the budget.
-func TestOutboxesShareResponseBudget(t *testing.T) {
+// TestExhaustedResponseBudgetDisconnectsClientsWithLargeQueues checks that a client may have only a small queue once the budget is
+// exhausted, and that dropped responses are returned to the budget.
+func TestExhaustedResponseBudgetDisconnectsClientsWithLargeQueues(t *testing.T) {
 	all := new(ResponseBudget)
 	response := func(size int) *api.Response {
 		return &api.Response{Result: &api.Response_Range{Range: &api.RangeResponse{Kvs: []*api.KeyValue{{Value: make([]byte, size)}}}}}

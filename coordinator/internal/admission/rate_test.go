@@ -28,6 +28,7 @@ func TestRateLimitChargesExpensiveRequestAsSeveralRequests(t *testing.T) {
 	now = now.Add(time.Hour)
 	s.charge(now, 1_000_000)
 	if wait := refusedFor(); wait < maxDebtSeconds*time.Second || wait > (maxDebtSeconds+2)*time.Second {
-		t.Errorf("after a request that counts as a million, the next one waits for %v, want a minute", wait)
+		t.Errorf("after a request that counts as a million, the next one waits for %v, want %d to %d s",
+			wait, maxDebtSeconds, maxDebtSeconds+2)
 	}
 }
