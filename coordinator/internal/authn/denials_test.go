@@ -31,7 +31,8 @@ func TestDenialsAreLoggedOncePerMinute(t *testing.T) {
 		}
 		text := log.String()
 		if n := strings.Count(text, `"identity":"me"`); n != 3 || strings.Count(text, `"count":100`) != 2 {
-			t.Errorf("the log has %d lines about the identity, want 3, of which 2 have the count 100: %.1000s", n, text)
+			t.Errorf("the log has %d lines about the identity \"me\" and %d with the count 100, want 3 and 2: %.1000s",
+				n, strings.Count(text, `"count":100`), text)
 		}
 		list := r.Report().Refusals
 		if !slices.ContainsFunc(list, func(x *api.Refusals) bool { return x.Identity == "me" && x.LastAddress == "10.0.0.5" }) {

@@ -35,7 +35,7 @@ func TestPeerUIDIsKnownOnlyForLocalConnections(t *testing.T) {
 		defer server.Close()
 		local, remote := server.LocalAddr().(*net.TCPAddr).AddrPort(), server.RemoteAddr().(*net.TCPAddr).AddrPort()
 		if uid, err := peerUID(local, remote); uid != os.Getuid() || err != nil {
-			t.Errorf("%s: peerUID = %d, %v, want %d and no error", address, uid, err, os.Getuid())
+			t.Errorf("%s: peerUID returned the UID %d and the error %v, want %d and no error", address, uid, err, os.Getuid())
 		}
 		if _, err := peerUID(remote, local); err != nil { // look up the local end of the connection
 			t.Errorf("%s: peerUID of the server's end failed: %v", address, err)
@@ -44,7 +44,8 @@ func TestPeerUIDIsKnownOnlyForLocalConnections(t *testing.T) {
 			t.Fatal(err)
 		}
 		if uid, err := peerUID(local, remote); !strings.Contains(fmt.Sprint(err), "the client closed the connection") {
-			t.Errorf("%s: peerUID of a closed connection = %d, %v, want an error that the client closed it", address, uid, err)
+			t.Errorf("%s: peerUID of a closed connection returned the UID %d and the error %v, want \"the client closed the connection\"",
+				address, uid, err)
 		}
 		if _, err := peerUID(local, netip.MustParseAddrPort("203.0.113.9:40000")); err != errRemoteClient {
 			t.Errorf("%s: peerUID of a remote address = %v, want errRemoteClient", address, err)
