@@ -72,21 +72,22 @@ func backupFile(t testing.TB, state []byte, info BackupInfo) []byte {
 // keptBackups are backups that each level has written.
 const keptBackups = "testdata/backups"
 
-// TestBackupsOfEveryLevelCanBeRestored checks that the stored backups of every feature level can be restored. For a new level,
-// the test writes a backup file, which must be committed.
-func TestBackupsOfEveryLevelCanBeRestored(t *testing.T) {
+// TestBackupsOfEveryFeatureLevelCanBeRestored checks that the stored backups of every feature level can be restored. For a new
+// level, the test writes a backup file, which must be committed.
+func TestBackupsOfEveryFeatureLevelCanBeRestored(t *testing.T) {
 	newest := filepath.Join(keptBackups, fmt.Sprintf("level%d.snapshot", machine.Newest))
 	if _, err := os.Stat(newest); os.IsNotExist(err) {
 		m := smallCell(t)
 		if err := os.WriteFile(newest, backupFile(t, rowsOf(m), Describe(m, "conch", machine.DefaultCell, "n1")), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		t.Errorf("%s is new: commit it", newest)
+		t.Errorf("the newest feature level had no stored backup, so the test wrote %s: commit that file", newest)
 	}
 	for name, file := range kept(t) {
 		b, err := ReadBackup(name, bytes.NewReader(file))
 		if err != nil {
-			t.Errorf("%v. If its level was never released, remove the file, and run the test again", err)
+			t.Errorf("ReadBackup of %s failed: %v. If its feature level was never released, remove the file, and run the test again",
+				name, err)
 			continue
 		}
 		got := [5]int{b.Keys, b.Sessions, b.Locks, b.Waiters, b.Elections}

@@ -10,8 +10,9 @@ import (
 	"github.com/conch-lock/conch/raftnode/snapshot"
 )
 
-// TestScanningAndLoadingStateFindSameLineage checks that the scan of a state finds the same lineage as loading the state, at every level.
-func TestScanningAndLoadingStateFindSameLineage(t *testing.T) {
+// TestScanningAndLoadingBackupFindSameClusterIncarnation checks that the scan of a state finds the same lineage as loading the
+// state, at every level.
+func TestScanningAndLoadingBackupFindSameClusterIncarnation(t *testing.T) {
 	check := func(name string, file []byte) {
 		b, err := ReadBackup(name, bytes.NewReader(file))
 		if err != nil {
@@ -25,7 +26,7 @@ func TestScanningAndLoadingStateFindSameLineage(t *testing.T) {
 		want := lineage.Of(b.machine)
 		got, err := lineage.FromState(content)
 		if err != nil || got != want {
-			t.Errorf("%s: FromState = %+v, %v, want %+v and no error", name, got, err, want)
+			t.Errorf("%s: FromState returned %+v and the error %v, want %+v and no error", name, got, err, want)
 		}
 		if got.Incarnation == 0 {
 			t.Errorf("%s: the lineage is %+v, want a nonzero incarnation", name, got)
@@ -51,6 +52,6 @@ func TestScanningAndLoadingStateFindSameLineage(t *testing.T) {
 	}
 	want := lineage.Lineage{Incarnation: 1 << 63, OldestEventMillis: now.UnixMilli()}
 	if got, found := lineage.FromHeader(content); !found || got != want {
-		t.Errorf("FromHeader = %+v, %v, want %+v, true", got, found, want)
+		t.Errorf("FromHeader returned %+v and found = %t, want %+v and true", got, found, want)
 	}
 }

@@ -64,7 +64,8 @@ func TestInterruptedRecoveryCanBeResumed(t *testing.T) {
 			KeptDir + "/boot": "old", KeptDir + "/cells/log": "old",
 		} {
 			if b, err := os.ReadFile(filepath.Join(dir, name)); err != nil || string(b) != want {
-				t.Errorf("resumed after %d renames: %s contains %q with the error %v, want %q", crash, name, b, err, want)
+				t.Errorf("resumed after %d renames: reading %s returned %q and the error %v, want %q and no error",
+					crash, name, b, err, want)
 			}
 		}
 		for _, name := range []string{"peers", "boot", raftnode.RecoveredDir} {

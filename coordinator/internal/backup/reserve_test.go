@@ -45,7 +45,8 @@ func TestRestoreOverwritesOnlyLeftoversOfInterruptedRestore(t *testing.T) {
 			}
 			for _, name := range tt.files {
 				if _, err := os.Stat(filepath.Join(dir, name)); name != lockFile && (err == nil) != (tt.want != nil) {
-					t.Errorf("Stat of %s after the restore = %v, want the file to exist = %v", name, err, tt.want != nil)
+					t.Errorf("Stat of %s after the restore returned the error %v, want the file to be %s",
+						name, err, map[bool]string{true: "kept", false: "removed"}[tt.want != nil])
 				}
 			}
 		})

@@ -15,9 +15,9 @@ import (
 
 func newestLevel() machine.Level { return machine.Newest }
 
-// TestUnneededUploadsAreEvicted checks that uploaded backups of rejected cell creations are evicted for new uploads, and that
-// backups which a cell still needs are kept.
-func TestUnneededUploadsAreEvicted(t *testing.T) {
+// TestOnlyUploadedBackupsThatNoCellNeedsAreEvicted checks that uploaded backups of rejected cell creations are evicted for new
+// uploads, and that backups which a cell still needs are kept.
+func TestOnlyUploadedBackupsThatNoCellNeedsAreEvicted(t *testing.T) {
 	d := &machine.Directory{}
 	u := newTestUploads(d, newestLevel)
 	var file []byte
@@ -44,7 +44,7 @@ func TestUnneededUploadsAreEvicted(t *testing.T) {
 			b.machine.Close()
 		}
 		if gone := i == 1 || i == 2; gone != (err != nil) {
-			t.Errorf("loading backup %d got the error %v, want evicted = %v", i, err, gone)
+			t.Errorf("loading backup %d returned the error %v, want an error only for the evicted backups 1 and 2", i, err)
 		}
 		if err != nil && !strings.Contains(fmt.Sprint(err), "is no longer on") {
 			t.Errorf("loading backup %d got the error %v, want one that says that it is no longer on the node", i, err)
@@ -77,7 +77,7 @@ func TestUploadAboveClusterFeatureLevelIsRejected(t *testing.T) {
 		}
 		u := newTestUploads(&machine.Directory{}, level)
 		if _, e := u.Receive(bytes.NewReader(file)); e.GetCode() != api.Code_NOT_ENABLED {
-			t.Errorf("below the level of the backup: got %v, want NOT_ENABLED", e)
+			t.Errorf("an upload while the cluster's feature level is below the backup's got the error %v, want NOT_ENABLED", e)
 		}
 		if names, _ := u.fs.List(u.dir); len(names) > 0 {
 			t.Errorf("the rejected upload left the files %v, want none", names)
