@@ -8,7 +8,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/machine"
 )
 
-func TestMemoryWarnings(t *testing.T) {
+func TestCellsGetWarningIfNodeMemoryIsTooSmallForTheirQuotas(t *testing.T) {
 	const mib = 1 << 20
 	for _, x := range []struct {
 		name                    string
@@ -34,8 +34,8 @@ func TestMemoryWarnings(t *testing.T) {
 		}}, []*api.NodeStatus{{Name: "n1"}, {Name: "n2", Learner: true, MemoryLimitBytes: x.limit}})
 		for _, c := range list.GetCells() {
 			if want := x.warns && c.GetName() != "elsewhere"; strings.Contains(c.GetMemoryWarning(), "on n2") != want {
-				t.Errorf("%s: cell %s has the memory warning %q, want a warning about n2 = %v",
-					x.name, c.GetName(), c.GetMemoryWarning(), want)
+				t.Errorf("%s: cell %s has the memory warning %q, want %s about n2",
+					x.name, c.GetName(), c.GetMemoryWarning(), map[bool]string{true: "a warning", false: "no warning"}[want])
 			}
 		}
 	}

@@ -21,7 +21,7 @@ func (d *smallDisk) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func TestSnapshotDoesNotFillTheDisk(t *testing.T) {
+func TestSnapshotTransferIsAbortedBeforeItFillsTheDisk(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const mib = 1 << 20
 		disk, aborts := &smallDisk{lowest: 64 * mib}, 0
