@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestWarningPeriodDependsOnLifetime(t *testing.T) {
+func TestExpiryWarningPeriodDependsOnCertificateLifetime(t *testing.T) {
 	const day = 24 * time.Hour
 	now := time.Now()
 	valid := func(from, until time.Duration) *x509.Certificate {
@@ -22,7 +22,7 @@ func TestWarningPeriodDependsOnLifetime(t *testing.T) {
 	} {
 		got := chainExpiry(x.chain)
 		if got.Renewal.Sub(now) != x.renewal || got.Expiry.Sub(now) != x.expiry {
-			t.Errorf("%s: renewal after %v and expiry after %v, want %v and %v",
+			t.Errorf("%s: the chain is due for renewal in %v and expires in %v, want %v and %v",
 				name, got.Renewal.Sub(now), got.Expiry.Sub(now), x.renewal, x.expiry)
 		}
 	}
