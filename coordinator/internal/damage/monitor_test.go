@@ -86,7 +86,8 @@ func TestMonitorDetectsDeletedTruncatedOrReplacedFiles(t *testing.T) {
 				t.Fatalf("the finding is %+v, want damage to the data directory that ends with %q", found[0], c.want)
 			}
 			if !found[0].Affects("orders") || found[0].Affects("default") != c.wholeNode {
-				t.Errorf("the damage affects the cells %q, want it to affect orders, and the whole node = %v", found[0].cells, c.wholeNode)
+				t.Errorf("Affects(orders) = %t and Affects(default) = %t, want true and %t",
+					found[0].Affects("orders"), found[0].Affects("default"), c.wholeNode)
 			}
 		})
 	}
@@ -105,7 +106,7 @@ func (f mandatoryLockFS) Open(name string) (disk.File, error) {
 	return deniedFile{file}, err
 }
 
-func TestWriteCheckWorksWithMandatoryLocks(t *testing.T) {
+func TestDiskWriteCheckSucceedsDespiteMandatoryFileLocks(t *testing.T) {
 	root := t.TempDir()
 	m, path := NewMonitor(Config{FS: mandatoryLockFS{}, DataDir: root}), filepath.Join(root, lockFile)
 	lock, err := m.FS().Lock(path)
@@ -174,7 +175,8 @@ func TestReadOnlyAndIOErrorsMarkDiskUnwritable(t *testing.T) {
 		m.checkWritable()
 		_, now := m.update(false)
 		if got := len(now) == 1 && now[0].Kind == health.DamageDiskUnwritable; got != want {
-			t.Errorf("%v causes the damage %+v; want an unwritable disk: %v", err, now, want)
+			t.Errorf("the error %q causes the findings %+v, want %s",
+				err, now, map[bool]string{true: "only DamageDiskUnwritable", false: "no DamageDiskUnwritable"}[want])
 		}
 	}
 }
@@ -196,7 +198,7 @@ func TestCertificateErrorIsReportedWithoutMarkingCellsDamaged(t *testing.T) {
 	}
 }
 
-func TestStallDetector(t *testing.T) {
+func TestDiskCountsAsHungOnlyWhileCheckMakesNoProgress(t *testing.T) {
 	for name, c := range map[string]struct {
 		checking, steps, syncs bool // which activities occur in every tick
 		want                   time.Duration
@@ -221,7 +223,7 @@ func TestStallDetector(t *testing.T) {
 			}
 		}
 		if got != c.want {
-			t.Errorf("%s: the disk counts as hung after %v, want %v", name, got, c.want)
+			t.Errorf("%s: the disk counts as hung after %v, want %v (0s means never)", name, got, c.want)
 		}
 	}
 }
