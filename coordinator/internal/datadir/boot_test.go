@@ -11,7 +11,7 @@ func TestBootCountRisesWithEachStart(t *testing.T) {
 	for want := range uint32(3) {
 		boot, err := NextBoot(disk.OS{}, dir)
 		if err != nil || boot != want+1 {
-			t.Errorf("start %d: NextBoot = %d, %v, want %[1]d and no error", want+1, boot, err)
+			t.Errorf("start %d: NextBoot returned the count %d and the error %v, want %[1]d and no error", want+1, boot, err)
 		}
 	}
 }
