@@ -41,7 +41,7 @@ func TestWaitersForNextIterationShareOneQueuedFunction(t *testing.T) {
 	second := asked()
 	for _, c := range first {
 		if !over(c) {
-			t.Fatal("a waiter still waits after its turn has run")
+			t.Fatal("a waiter still waits after the queued function has run")
 		}
 	}
 	if over(second) || len(queue) != 2 {
@@ -49,7 +49,7 @@ func TestWaitersForNextIterationShareOneQueuedFunction(t *testing.T) {
 	}
 	queue[1]()
 	if !over(second) {
-		t.Error("the later waiter still waits after the second turn has run")
+		t.Error("the later waiter still waits after the second queued function has run")
 	}
 	busy := errors.New("busy")
 	if _, err := all.wait(func(func()) error { return busy }); err != busy {
