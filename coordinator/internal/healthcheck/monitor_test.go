@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
-// TestHealthChecksAreFreshAndShared checks that concurrent callers share a health check, but never a check that started
-// before their call.
-func TestHealthChecksAreFreshAndShared(t *testing.T) {
+// TestConcurrentCallersShareOneCheckStartedAfterTheirCall checks that concurrent callers share a health check, but never a check
+// that started before their call.
+func TestConcurrentCallersShareOneCheckStartedAfterTheirCall(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var checks []*health.Report
 		m := NewMonitor(func(context.Context) *health.Report {
@@ -26,7 +26,7 @@ func TestHealthChecksAreFreshAndShared(t *testing.T) {
 		for range 10 {
 			wg.Go(func() {
 				if report := m.CheckNow(t.Context()); report == checks[0] {
-					t.Error("a caller got the result of an earlier check")
+					t.Error("a caller got the result of a check that started before its call, want that of a new check")
 				}
 			})
 		}
