@@ -79,7 +79,7 @@ func TestReadDoesNotWaitForParsingOfOtherTeamsRecord(t *testing.T) {
 		isVisible := func(name string) bool { return strings.HasPrefix(name, "team-b/") }
 		s := x.Read(t.Context(), Query{ParseTime: time.Hour, IsVisible: isVisible})
 		if len(s.Jobs) != 1 || s.IsIncomplete() {
-			t.Errorf("team-b sees %+v, want its one job", s)
+			t.Errorf("team-b sees the jobs %+v with incomplete = %t, want its one job and false", s.Jobs, s.IsIncomplete())
 		}
 	})
 }
