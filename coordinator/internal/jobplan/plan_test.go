@@ -148,7 +148,7 @@ func TestSuccessfulRetryKeepsLastFailureInJobRecord(t *testing.T) {
 	j.call(t, q, 0)
 	r, err := once.Parse(j.record)
 	if err != nil || !r.Last().Succeeded() {
-		t.Fatalf("got %v and the record %s, want a successful run", err, j.record)
+		t.Fatalf("Parse of the record %s returned the error %v, want no error and a last run that succeeded", j.record, err)
 	}
 	failure := jobrecord.ReplacedFailure(r.Last())
 	if failure == nil {
@@ -159,7 +159,7 @@ func TestSuccessfulRetryKeepsLastFailureInJobRecord(t *testing.T) {
 	}
 }
 
-func TestCallersShareAttemptsAndBackoff(t *testing.T) {
+func TestCallersOfOneJobShareRetryLimitAndBackoff(t *testing.T) {
 	j := &job{now: friday}
 	a, b := weekdays(), weekdays()
 	a.Attempts, b.Attempts = 2, 2
