@@ -34,14 +34,16 @@ func TestSocketIsPrivateAndReopensAfterCrash(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer accepted.Close()
-		if info, err := os.Stat(filepath.Join(dir, DirName)); err != nil || info.Mode().Perm() != 0o700 {
-			t.Errorf("the socket's directory has the mode %v with the error %v, want 0700 and no error", info.Mode(), err)
+		if info, err := os.Stat(filepath.Join(dir, DirName)); err != nil {
+			t.Errorf("Stat of the socket's directory failed: %v", err)
+		} else if info.Mode().Perm() != 0o700 {
+			t.Errorf("the socket's directory has the permissions %#o, want 0700", info.Mode().Perm())
 		}
 		if err := l.Close(); err != nil {
 			t.Error(err)
 		}
 		if names, err := os.ReadDir(filepath.Join(dir, DirName)); len(names) != 0 || err != nil {
-			t.Errorf("after Close, the socket's directory has the files %v with the error %v, want none", names, err)
+			t.Errorf("after Close, ReadDir of the socket's directory returned the files %v and the error %v, want neither", names, err)
 		}
 		if _, err := Dial(context.Background(), dir); err == nil || !strings.Contains(err.Error(), dir) {
 			t.Errorf("Dial after Close = %v, want an error that names %s", err, dir)
