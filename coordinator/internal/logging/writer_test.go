@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestLogNeverBlocks(t *testing.T) {
+func TestFullLogQueueDropsLinesInsteadOfBlocking(t *testing.T) {
 	gate := make(chan struct{})
 	var got strings.Builder
 	w := NewQueuedWriter(writerFunc(func(p []byte) (int, error) {
