@@ -12,7 +12,7 @@ import (
 )
 
 // The poor health of a cell never blocks the removal of a node that is down, and a voter that lags does not count for the quorum.
-func TestRemovalBlockerConsidersCellHealth(t *testing.T) {
+func TestNodeRemovalIsBlockedIfCellWouldLackQuorumOrLeader(t *testing.T) {
 	for name, x := range map[string]struct {
 		states string // team's replicas on n1 to n4: l is leader, f is follower, c is catching up, e has no leader, - is down
 		force  bool
@@ -50,7 +50,7 @@ func TestRemovalBlockerConsidersCellHealth(t *testing.T) {
 		k.Cells = fleet.Describe(k.Directory, k.Nodes, replicas)
 		why := RemovalBlocker(k, raftnode.Member{ID: 4, Name: "n4"}, x.force)
 		if !strings.Contains(why, x.why) || (why == "") != (x.why == "") {
-			t.Errorf("%s: RemovalBlocker = %q, want %q", name, why, x.why)
+			t.Errorf("%s: RemovalBlocker = %q, want a reason that contains %q (no reason if that is empty)", name, why, x.why)
 		}
 	}
 }
