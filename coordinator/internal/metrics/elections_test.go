@@ -11,7 +11,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
-func TestElectionMetrics(t *testing.T) {
+func TestElectionMetricsShowLeadersAndCandidatesUpToSeriesLimit(t *testing.T) {
 	node := memcell.NewNode(t, time.Unix(1_700_000_000, 0))
 	cell := &Cell{}
 	cell.Do = func(f func()) error {
@@ -53,8 +53,10 @@ func TestElectionMetrics(t *testing.T) {
 	for name, want := range map[string]float64{
 		"conch_election_has_leader[vacant]": 0, "conch_election_metrics_truncated[]": 1, "conch_election_monitoring_incomplete[]": 0,
 	} {
-		if value, ok := got[name]; !ok || value != want {
-			t.Errorf("%s is %v (exported: %v), want %v", name, value, ok, want)
+		if value, ok := got[name]; !ok {
+			t.Errorf("the series %s is missing, want it with the value %v", name, want)
+		} else if value != want {
+			t.Errorf("the series %s has the value %v, want %v", name, value, want)
 		}
 	}
 }

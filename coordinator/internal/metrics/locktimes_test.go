@@ -44,7 +44,7 @@ func TestLockHistogramCardinalityIsBounded(t *testing.T) {
 			want = 2.5 * 3 * maxPrefixes
 		}
 		if count != 3*maxPrefixes || sum != want {
-			t.Errorf("%s counts %d of %v s, want %d of %v s", f.GetName(), count, sum, 3*maxPrefixes, want)
+			t.Errorf("%s has %d samples with a sum of %v s, want %d samples and %v s", f.GetName(), count, sum, 3*maxPrefixes, want)
 		}
 	}
 }
