@@ -14,7 +14,10 @@ func TestStopWaitsAndStartsNoNewGoroutine(t *testing.T) {
 		ended = true
 	})
 	w.Stop()
-	if !ended || late {
-		t.Errorf("after Stop, the running task has ended = %v and a later task has run = %v, want true and false", ended, late)
+	if !ended {
+		t.Error("Stop returned before the running task had ended")
+	}
+	if late {
+		t.Error("a task that was added during Stop has run, want it not to start")
 	}
 }
