@@ -13,7 +13,7 @@ func invalidJob(name string) jobindex.Job {
 	return jobindex.Job{Name: name, Invalid: errors.New("no period")}
 }
 
-func TestOneTeamDoesNotDisplaceAnotherTeamsWarning(t *testing.T) {
+func TestManyJobWarningsUnderOnePrefixDoNotHideAnotherPrefix(t *testing.T) {
 	var s jobindex.Snapshot
 	for i := range 2 * MaxPerKind {
 		s.Jobs = append(s.Jobs, invalidJob(fmt.Sprintf("a/%03d", i)))

@@ -18,7 +18,7 @@ func TestIncompleteJobOrElectionMonitoringRaisesWarning(t *testing.T) {
 		"only the first 20000 elections": {ElectionCount: MaxMonitoredElections + 1},
 	} {
 		if list := Find(s); len(list) != 1 || !strings.Contains(list[0].Text, want) {
-			t.Errorf("got %+v, want one warning with %q", list, want)
+			t.Errorf("got the warnings %+v, want exactly one, with %q", list, want)
 		}
 	}
 }

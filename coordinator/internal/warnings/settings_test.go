@@ -42,11 +42,11 @@ func TestWarningToDisablePlaintextMentionsInfrequentJobs(t *testing.T) {
 	n := &api.NodeStatus{Healthy: true, PlainText: &api.PlainText{AcceptsClients: true, ClientsIdleMs: 3_600_000}}
 	got := forPlainText(&api.StatusResponse{Cell: "default", Nodes: []*api.NodeStatus{n}})
 	if len(got) != 1 || !strings.Contains(got[0].Text, "rarest job") {
-		t.Errorf("got %+v, want one warning that mentions the rarest job", got)
+		t.Errorf("got the warnings %+v, want exactly one, with \"rarest job\"", got)
 	}
 }
 
-func TestJobQuotaHintNamesTheCellAndRepeatsEveryLimit(t *testing.T) {
+func TestSuggestedQuotaCommandNamesCellAndEveryLimit(t *testing.T) {
 	q := &rights.Quota{Of: "-a;b/", Limits: rights.Amounts{0, 1, 2, 3, 4, 5, 6}}
 	const want = "conch --cell two auth quota set --sessions 1 --locks 2 --waiting 3 --requests 4 --keys 5 --key-bytes 6 -- '-a;b/'"
 	if got := setQuotaCommand("two", q); got != want {
