@@ -9,9 +9,9 @@ import (
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-// TestResetAdministrator checks that someone with access to the data directory of a stopped node can reset the administrator, that the
-// reset is applied once, and that the lost access token no longer works.
-func TestResetAdministrator(t *testing.T) {
+// TestOfflineAdministratorResetReplacesLostAccessToken checks that someone with access to the data directory of a stopped node
+// can reset the administrator, that the reset file is removed, and that the lost access token is removed.
+func TestOfflineAdministratorResetReplacesLostAccessToken(t *testing.T) {
 	c := newTestCluster(t, 1, nil)
 	atNewestLevel(t, c.nodes[0])
 	changePermissions(t, connectClient(t, c.addressOf(0)), credentialChange("admin"), grantChange("admin", "admin"),

@@ -117,9 +117,9 @@ func TestAuditRequestWaitsForNextEvent(t *testing.T) {
 	b.stopAndCheck(st, root)
 }
 
-// TestCommandDoesNotAffectNextOwnerOfLeaseID checks that a command that was authorized while its sender owned a lease does not
-// affect the next owner of the same lease ID.
-func TestCommandDoesNotAffectNextOwnerOfLeaseID(t *testing.T) {
+// TestFormerOwnerCannotAcquireLockWithReusedLeaseID checks that a command that was authorized while its sender owned a
+// lease does not affect the next owner of the same lease ID.
+func TestFormerOwnerCannotAcquireLockWithReusedLeaseID(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	const wanted = 1 << 40
 	open := func(nonce byte, owner string) {
@@ -149,8 +149,8 @@ func TestCommandDoesNotAffectNextOwnerOfLeaseID(t *testing.T) {
 	b.stopAndCheck(st)
 }
 
-// TestAuditLogFilters checks that the node filters audit events by subject, identity and time.
-func TestAuditLogFilters(t *testing.T) {
+// TestAuditLogIsFilteredByNameIdentityAndTime checks that the node filters audit events by subject, identity and time.
+func TestAuditLogIsFilteredByNameIdentityAndTime(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	mine, me, root := b.openSession("me"), b.loginAs("me"), b.loginAs("root")
 	for i, name := range []string{"db/primary", "db/replica", "cache"} {

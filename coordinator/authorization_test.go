@@ -239,9 +239,9 @@ func authorizationRequests(mine, foreign, third uint64) (names []string, list []
 	return names, list
 }
 
-// TestAuthorizationOfEveryRequest compares authorization with a golden table. The table covers every API request and every built-in
-// role, with access control disabled, in dry-run mode and enabled.
-func TestAuthorizationOfEveryRequest(t *testing.T) {
+// TestAuthorizationOfEveryRequestMatchesGoldenTable compares authorization with a golden table. The table covers every API
+// request and every built-in role, with access control disabled, in dry-run mode and enabled.
+func TestAuthorizationOfEveryRequestMatchesGoldenTable(t *testing.T) {
 	datadriven.RunTest(t, "testdata/rights.txt", func(t *testing.T, d *datadriven.TestData) string {
 		mode := map[string]rights.Mode{"off": rights.Off, "trial": rights.Trial, "on": rights.On}[d.Cmd]
 		roles := []string{"anonymous", "none", "reader", "client", "operator", "admin"}

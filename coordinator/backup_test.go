@@ -124,7 +124,7 @@ func TestBackupFromFollowerRestoresAsNewCell(t *testing.T) {
 	again := client.openSession(time.Minute)
 	next := client.callAcquire(acquireRequest(again, 1, "held")).GetAcquire()
 	if next.GetState() != api.ClaimState_CLAIM_QUEUED {
-		t.Fatalf("the claim for the old holder's lock is %v right after the restore, want CLAIM_QUEUED", next)
+		t.Fatalf("right after the restore, acquiring the old holder's lock got {%v}, want CLAIM_QUEUED", next)
 	}
 	granted := client.claimEvent(again, 1).GetGranted()
 	if granted.GetToken() <= restored.Token {
@@ -199,7 +199,8 @@ func TestOfflineBackupIsCompleteAndLeavesDataDirUnchanged(t *testing.T) {
 		t.Errorf("the backup names the node %q, want n1", b.Node)
 	}
 	if after := hashFiles(t, dir); !maps.Equal(before, after) {
-		t.Errorf("the backup changed files in the data directory, which has %d files and had %d", len(after), len(before))
+		t.Errorf("the backup changed the names or contents of files in the data directory (%d files before, %d after), want no change",
+			len(before), len(after))
 	}
 	if err := BackupStopped(dir, "other", io.Discard); err == nil || !strings.Contains(err.Error(), "--cluster") {
 		t.Errorf("BackupStopped with another cluster's name = %v, want an error that names --cluster", err)
@@ -227,15 +228,18 @@ func hashFiles(t *testing.T, dir string) map[string][32]byte {
 	return out
 }
 
-// TestDamagedBackupsAndBadRequestsAreRejected checks that damaged and truncated backup files are rejected with a specific error,
-// and that an aborted backup reports the reason.
-func TestDamagedBackupsAndBadRequestsAreRejected(t *testing.T) {
+// TestDamagedBackupsAndInvalidBackupOrRestoreCallsAreRejected checks that damaged and truncated backup files are rejected with a
+// specific error. So are a backup of an unknown cell, too many concurrent backups, and a restore into a directory that is not empty.
+func TestDamagedBackupsAndInvalidBackupOrRestoreCallsAreRejected(t *testing.T) {
 	node := newMemNode(t, nil)
 	client := node.connectClient()
 	client.mustPut("key", "value")
 	status, file, _ := readBackup(t, node.httpClient, memNodeAddress, "?stale")
-	if status != 200 || !parseBackup(t, file).Stale {
-		t.Fatalf("the backup with ?stale has status %d, want 200 and a backup that is marked as stale", status)
+	if status != 200 {
+		t.Fatalf("the backup with ?stale has status %d, want 200", status)
+	}
+	if !parseBackup(t, file).Stale {
+		t.Fatal("the backup with ?stale has Stale = false, want true")
 	}
 	for what, damaged := range map[string][]byte{
 		"cut":     file[:len(file)-1],

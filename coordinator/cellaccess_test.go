@@ -48,13 +48,13 @@ func TestCellAuthenticationCannotBeBypassedViaDefaultCell(t *testing.T) {
 			"delete":    c.DeleteCell(t.Context(), "team", true),
 		} {
 			if !errors.Is(err, sdk.ErrPermissionDenied) {
-				t.Fatalf("%s tried to %s the cell and got %v, want ErrPermissionDenied", who, what, err)
+				t.Fatalf("%s tried to %s the cell and got the error %v, want ErrPermissionDenied", who, what, err)
 			}
 		}
 		caller := s.defaultCell.auth.NewCaller(t.Context(), token, nil, nil)
 		e := s.cells.authorizePlatform(caller, "team", rights.ToAll(rights.Snapshots, rights.Read))
 		if e.GetCode() != api.Code_PERMISSION_DENIED {
-			t.Fatalf("%s tried to read the cell and got %v, want PERMISSION_DENIED", who, e)
+			t.Fatalf("%s tried to read the cell and got the error %v, want PERMISSION_DENIED", who, e)
 		}
 	}
 	allowed := func(who string, err error) {

@@ -8,9 +8,9 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestLowMemoryStopsOnlyTheCellThatExhaustedIt checks that a node that is low on memory stops the cell that used up the memory, and no
-// other cell.
-func TestLowMemoryStopsOnlyTheCellThatExhaustedIt(t *testing.T) {
+// TestLowMemoryRejectsPutsOnlyInTheLargestCell checks that a node that is low on memory rejects growth in the cell that used up
+// the memory, and in no other cell.
+func TestLowMemoryRejectsPutsOnlyInTheLargestCell(t *testing.T) {
 	s := newMemNode(t, nil).Server
 	createCells(t, s, "big", "small")
 	for _, name := range []string{"big", "small"} {
@@ -35,7 +35,7 @@ func TestLowMemoryStopsOnlyTheCellThatExhaustedIt(t *testing.T) {
 			}) && <-measured == limit
 		})
 		if e := putInCell(t, s, name); e != nil {
-			t.Errorf("a put in the cell %s got %v, want no error, because only the cell big must be stopped", name, e)
+			t.Errorf("a put in the cell %s got the error %v, want none: only the cell big uses much memory", name, e)
 		}
 	}
 	eventually(t, "the status of default to name the node", func() bool {

@@ -13,7 +13,7 @@ func TestMaxCellQuotaIsEnforcedEvenWithoutDefaultCellQuorum(t *testing.T) {
 	configure := func(cell string, q *api.ConfigureRequest, want api.Code) {
 		t.Helper()
 		if _, e := callInCell(t, s, cell, q); e.GetCode() != want {
-			t.Fatalf("Configure {%v} in the cell %q got %v, want %v", q, cell, e, want)
+			t.Fatalf("Configure {%v} in the cell %q got the error %v, want the code %v", q, cell, e, want)
 		}
 	}
 	const allowed = api.Code(0)

@@ -44,9 +44,9 @@ func putInCell(t *testing.T, s *Server, cell string) *api.Error {
 	return e
 }
 
-// TestFailureStopsOnlyOneReplicaOfOneCell checks that a panic or a diverged state stops only one cell on one node. The cell's
-// other replicas and the other cells keep running.
-func TestFailureStopsOnlyOneReplicaOfOneCell(t *testing.T) {
+// TestPanicOrDivergedStateStopsOnlyOneReplicaOfOneCell checks that a panic or a diverged state stops only one cell on one node.
+// The cell's other replicas and the other cells keep running.
+func TestPanicOrDivergedStateStopsOnlyOneReplicaOfOneCell(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	s := c.nodes[0]
 	createCells(t, s, "panics", "differs", "well")
@@ -119,7 +119,7 @@ func TestCellQuotaMustFitNodeMemory(t *testing.T) {
 	quota := func(cell string, mib uint64, want api.Code) {
 		t.Helper()
 		if _, e := callInCell(t, s, cell, &api.ConfigureRequest{QuotaBytes: mib << 20}); e.GetCode() != want {
-			t.Fatalf("setting a quota of %d MiB for the cell %s got %v, want %v", mib, cell, e, want)
+			t.Fatalf("setting a quota of %d MiB for the cell %s got the error %v, want the code %v", mib, cell, e, want)
 		}
 	}
 	var allowed api.Code

@@ -248,9 +248,10 @@ func (c *testClient) callAcquire(q *api.AcquireRequest) *api.Response {
 // mustAcquire acquires locks, and fails the test unless the grant is immediate.
 func (c *testClient) mustAcquire(session, sequence uint64, names ...string) *api.AcquireResponse {
 	c.t.Helper()
-	r := c.callAcquire(acquireRequest(session, sequence, names...)).GetAcquire()
+	response := c.callAcquire(acquireRequest(session, sequence, names...))
+	r := response.GetAcquire()
 	if r.GetState() != api.ClaimState_CLAIM_GRANTED {
-		c.t.Fatalf("acquire %v: %v, want a grant", names, r)
+		c.t.Fatalf("acquiring the locks %v got {%v}, want CLAIM_GRANTED", names, response)
 	}
 	return r
 }

@@ -66,7 +66,7 @@ func TestStatusMetricsAndProbesAgreeOnFailedCell(t *testing.T) {
 }
 
 // A restarted node is not ready until its replicas have caught up.
-func TestReadinessWaitsForReplicas(t *testing.T) {
+func TestRestartedNodeIsNotReadyUntilItsReplicasHaveLoaded(t *testing.T) {
 	var slow atomic.Bool
 	proceed, disks := make(chan struct{}), map[string]*memdisk.Disk{"n1": memdisk.New(), "n2": memdisk.New(), "n3": memdisk.New()}
 	c := newTestCluster(t, 3, func(cfg *Config) {

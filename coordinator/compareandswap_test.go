@@ -8,8 +8,8 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestCompareAndSwap tests the single-call shortcuts for transactions against a real cell.
-func TestCompareAndSwap(t *testing.T) {
+// TestCompareAndSwapOrDeleteAppliesOnlyIfConditionHolds tests the SDK's shortcuts for transactions against a real cell.
+func TestCompareAndSwapOrDeleteAppliesOnlyIfConditionHolds(t *testing.T) {
 	node := newMemNode(t, nil)
 	client := node.dialSDK()
 	s, err := client.NewSession(t.Context())
@@ -37,7 +37,7 @@ func TestCompareAndSwap(t *testing.T) {
 			t.Errorf("%s: the current value is %q, want %q", what, got, now)
 		}
 		if r.Revision == 0 {
-			t.Errorf("%s: the result is %+v, want a revision", what, r)
+			t.Errorf("%s: the result is %+v, want a revision other than 0", what, r)
 		}
 	}
 	want("an empty value is not that of an absent key", swap(client.CompareAndSwap(ctx, "k", sdk.IfValue(nil), value("x"))), false, "none")

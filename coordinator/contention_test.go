@@ -80,7 +80,7 @@ func TestContentionEventsReachOnlySubscribedHolders(t *testing.T) {
 			"a session that is not attached": {other, watchContention(mine+1000, 1), api.Code_INVALID_ARGUMENT},
 		} {
 			if e := x.by.callAndWait(x.q).GetError(); e.GetCode() != x.want {
-				t.Errorf("watching the contention of %s got %v, want %v", what, e, x.want)
+				t.Errorf("watching the contention of %s got the error %v, want the code %v", what, e, x.want)
 			}
 		}
 	})

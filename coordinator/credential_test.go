@@ -69,9 +69,9 @@ func modeChange(m api.RightsMode) *api.RightsChange {
 	return &api.RightsChange{Item: &api.RightsItem{Item: &api.RightsItem_Mode{Mode: m}}}
 }
 
-// TestEveryHTTPPathIsAuthorized checks that every HTTP path of the client port is authorized, using only the Authorization header,
-// and that no secret appears in a log, a metric or a backup.
-func TestEveryHTTPPathIsAuthorized(t *testing.T) {
+// TestHTTPPathsCheckBearerTokenAndLeakNoSecret checks that the HTTP paths of the client port are authorized, using only the
+// Authorization header, and that no secret appears in a log, a metric or a backup.
+func TestHTTPPathsCheckBearerTokenAndLeakNoSecret(t *testing.T) {
 	log := &syncBuffer{}
 	c := newTestCluster(t, 1, func(cfg *Config) { cfg.Log = log })
 	atNewestLevel(t, c.nodes[0])
@@ -127,7 +127,8 @@ func TestEveryHTTPPathIsAuthorized(t *testing.T) {
 		{"POST", "/conch.v1.Conch/WhoAmI", "", 200},
 	} {
 		if status, text := ask(x.method, x.path, x.authorization, ""); status != x.status {
-			t.Errorf("%s %s with %.12q: %d %.200s, want %d", x.method, x.path, x.authorization, status, text, x.status)
+			t.Errorf("%s %s with the Authorization header %.12q got status %d and the body %.200q, want status %d",
+				x.method, x.path, x.authorization, status, text, x.status)
 		}
 	}
 	if status, _ := ask("POST", "/conch.v1.Conch/ListLocks", "", "authorization="+secret+"; token="+secret); status != 403 {
@@ -140,9 +141,9 @@ func TestEveryHTTPPathIsAuthorized(t *testing.T) {
 	}
 }
 
-// TestClientCertificateAuthentication checks that a certificate from the client CA identifies a client, and that other certificates are
-// rejected with a reason once access control is enabled.
-func TestClientCertificateAuthentication(t *testing.T) {
+// TestOnlyValidClientCertificateAuthenticatesClient checks that a certificate from the client CA identifies a client, and that
+// other certificates are rejected with a reason once access control is enabled.
+func TestOnlyValidClientCertificateAuthenticatesClient(t *testing.T) {
 	nodes, clients, strangers := newTestCA(t), newTestCA(t), newTestCA(t)
 	serverCert, serverKey := nodes.signCertificate(t, &x509.Certificate{DNSNames: []string{"localhost"}})
 	c := newTestCluster(t, 1, func(cfg *Config) {

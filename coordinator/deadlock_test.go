@@ -41,9 +41,9 @@ func TestDeadlockErrorHidesForbiddenLockNames(t *testing.T) {
 		r := b.sendRequest(from, &api.Request{Id: 50, Op: &api.Request_ShowLock{ShowLock: &api.ShowLockRequest{Name: "my/b"}}})
 		w := r.GetShowLock().GetLock().GetHolders()[0].GetWaits()
 		if len(w) != 1 {
-			t.Errorf("the holder has the waits %v, want 1", w)
+			t.Errorf("the holder's pending lock requests are %v, want exactly 1", w)
 		} else if !w[0].GetUnder() || !slices.Equal(w[0].GetNames(), []string{name}) {
-			t.Errorf("the holder's wait is {%v}, want under = true and the name %q", w[0], name)
+			t.Errorf("the holder's pending lock request is {%v}, want under = true and the name %q", w[0], name)
 		}
 	}
 	b.stopAndCheck(st, other)

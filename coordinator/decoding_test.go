@@ -184,9 +184,9 @@ func TestServerRejectsDeepAndOversizedFrames(t *testing.T) {
 	good.mustPut("k", "v")
 }
 
-// TestRequestSizeEstimateMatchesMemoryUse checks that the estimated size of a request is not much lower than the memory that the
+// TestRequestSizeEstimateIsCloseToMemoryUse checks that the estimated size of a request is not much lower than the memory that the
 // request really uses.
-func TestRequestSizeEstimateMatchesMemoryUse(t *testing.T) {
+func TestRequestSizeEstimateIsCloseToMemoryUse(t *testing.T) {
 	acquire := &api.AcquireRequest{Session: 1, Sequence: 1}
 	for range 64 {
 		acquire.Items = append(acquire.Items, &api.ClaimItem{Name: "n"})

@@ -24,9 +24,10 @@ func (c *testClient) callCampaign(q *api.CampaignRequest) *api.Response {
 // mustLead campaigns, and fails the test unless the candidate is elected immediately.
 func (c *testClient) mustLead(session, sequence uint64, name, value string) *api.CampaignResponse {
 	c.t.Helper()
-	r := c.callCampaign(campaignRequest(session, sequence, name, value)).GetCampaign()
+	response := c.callCampaign(campaignRequest(session, sequence, name, value))
+	r := response.GetCampaign()
 	if r.GetState() != api.ClaimState_CLAIM_GRANTED {
-		c.t.Fatalf("campaign for %s: %v, want to lead", name, r)
+		c.t.Fatalf("the campaign in the election %q got {%v}, want CLAIM_GRANTED", name, response)
 	}
 	return r
 }
@@ -34,9 +35,10 @@ func (c *testClient) mustLead(session, sequence uint64, name, value string) *api
 // mustQueue campaigns, and fails the test unless the candidate has to wait.
 func (c *testClient) mustQueue(session, sequence uint64, name, value string) *api.CampaignResponse {
 	c.t.Helper()
-	r := c.callCampaign(campaignRequest(session, sequence, name, value)).GetCampaign()
+	response := c.callCampaign(campaignRequest(session, sequence, name, value))
+	r := response.GetCampaign()
 	if r.GetState() != api.ClaimState_CLAIM_QUEUED {
-		c.t.Fatalf("campaign for %s: %v, want to wait", name, r)
+		c.t.Fatalf("the campaign in the election %q got {%v}, want CLAIM_QUEUED", name, response)
 	}
 	return r
 }
@@ -155,7 +157,7 @@ func TestInvalidElectionRequestsHaveNoEffect(t *testing.T) {
 	}
 }
 
-func TestElectionRequestValidation(t *testing.T) {
+func TestElectionRequestsWithMissingOrOutOfRangeFieldsAreRejected(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()
 	s := a.openSession(time.Minute)
@@ -314,7 +316,7 @@ func TestElectionResponsesStayWithinSizeLimit(t *testing.T) {
 	}
 	l := a.mustCall(electionHistory("x")).GetElectionHistory().GetTenures()
 	if len(l) == 0 || len(l) >= n {
-		t.Fatalf("the history lists %d tenures, want between 1 and %d", len(l), n-1)
+		t.Fatalf("the history lists %d leadership terms, want between 1 and %d", len(l), n-1)
 	}
 	if first, last := l[0].GetTerm(), l[len(l)-1].GetTerm(); last != n || first != uint64(n-len(l)+1) {
 		t.Errorf("the history lists the terms %d to %d, want %d to %d", first, last, n-len(l)+1, n)

@@ -10,10 +10,10 @@ import (
 	"github.com/conch-lock/conch/sdk/fence"
 )
 
-// TestLeadershipSurvivesRaftLeaderKill starts three workers, one of which is elected and runs. That worker keeps running while the Raft
-// leader is killed. When the worker's own process exits, another worker takes over and is told what its predecessor did
-// last.
-func TestLeadershipSurvivesRaftLeaderKill(t *testing.T) {
+// TestElectedWorkerKeepsLeadingWhenRaftLeaderIsKilled starts three workers, one of which is elected and runs. That worker keeps
+// running while the Raft leader is killed. When the worker's own process exits, another worker takes over and is told what its
+// predecessor did last.
+func TestElectedWorkerKeepsLeadingWhenRaftLeaderIsKilled(t *testing.T) {
 	endpoints, change := fixedPorts(t, "n1", "n2", "n3")
 	c := newTestCluster(t, 3, change)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)

@@ -22,7 +22,7 @@ func TestConnectionLimitReservesFileDescriptorsForCells(t *testing.T) {
 		{256, 99, minConnections}, {1 << 20, 99, 10_256}, {1 << 63, 0, 10_256},
 	} {
 		if got := newTestFileBudget(c.limit).start(c.cells); got != c.want {
-			t.Errorf("%d files and %d cells allow %d connections, want %d", c.limit, c.cells, got, c.want)
+			t.Errorf("with a limit of %d open files and %d cells, the connection limit is %d, want %d", c.limit, c.cells, got, c.want)
 		}
 	}
 }
@@ -38,7 +38,7 @@ func TestNewCellIsRejectedWithoutFreeFileDescriptors(t *testing.T) {
 		return true
 	}
 	if err := b.resize(10); err != nil || limit != 78 {
-		t.Fatalf("10 cells leave %d connections (%v), want 78", limit, err)
+		t.Fatalf("resize(10) left a limit of %d connections and returned the error %v, want 78 and no error", limit, err)
 	}
 	inUse = 78
 	for cells, reason := range map[int]string{11: "used up by client connections", 20: "too low for another cell"} {
@@ -51,6 +51,6 @@ func TestNewCellIsRejectedWithoutFreeFileDescriptors(t *testing.T) {
 		}
 	}
 	if err := b.resize(0); err != nil || limit != 128 {
-		t.Errorf("no cells leave %d connections (%v), want 128", limit, err)
+		t.Errorf("resize(0) left a limit of %d connections and returned the error %v, want 128 and no error", limit, err)
 	}
 }

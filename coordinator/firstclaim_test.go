@@ -41,7 +41,7 @@ func checkOpenedWithoutClaim(t *testing.T, r *api.OpenSessionResponse) {
 		t.Errorf("OpenSession got {%v}, want a session", r)
 	}
 	if r.GetAcquire() != nil || r.GetClaimError() != nil {
-		t.Errorf("OpenSession got {%v}, want neither a claim nor a claim error", r)
+		t.Errorf("OpenSession got {%v}, want neither the result nor the error of a lock request", r)
 	}
 }
 
@@ -49,8 +49,11 @@ func TestAcquireInOpenSessionNeedsLockPermission(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	m := b.server.cell.Machine()
 	r := b.sendRequest(b.loginAs("me"), openWithLock()).GetOpenSession()
-	if r.GetAcquire().GetToken() == 0 || m.Sessions().Get(1).Owner() != "me" {
-		t.Fatalf("OpenSession with the permission to lock got %v, want a grant and a session that belongs to \"me\"", r)
+	if r.GetAcquire().GetToken() == 0 {
+		t.Fatalf("OpenSession with the permission to lock got {%v}, want a grant with a fencing token", r)
+	}
+	if owner := m.Sessions().Get(1).Owner(); owner != "me" {
+		t.Fatalf("the new session belongs to %q, want \"me\"", owner)
 	}
 
 	keys := &rights.Role{Name: "keys", Rules: []rights.Rule{{Kind: rights.Keys, Verbs: rights.Write, Names: rights.Everything}}}
@@ -60,7 +63,7 @@ func TestAcquireInOpenSessionNeedsLockPermission(t *testing.T) {
 	r = b.sendRequest(st, openWithLock()).GetOpenSession()
 	checkOpenedWithoutClaim(t, r)
 	if n := m.Locks().Waiting(); n != 0 {
-		t.Errorf("%d claims wait after OpenSession without the permission to lock, want 0", n)
+		t.Errorf("%d lock requests wait after OpenSession without the permission to lock, want 0", n)
 	}
 	if e := b.sendRequest(st, acquireOf(r.GetSession(), 1, "x")).GetError(); e.GetCode() != api.Code_PERMISSION_DENIED {
 		t.Errorf("a separate acquire without the permission got %v, want PERMISSION_DENIED", e)
@@ -94,7 +97,7 @@ func TestOpenSessionSkipsUnsupportedOrInvalidAcquire(t *testing.T) {
 
 // A client races two connections to one node, and has sent its request with the hello of the connection that lost. The session's
 // events must reach the winner, although the loser is the newer stream.
-func TestSessionEventsReachWinnerOfConnectionRace(t *testing.T) {
+func TestDuplicateOpenSessionOnSecondStreamDoesNotDivertGrant(t *testing.T) {
 	for _, loserFirst := range []bool{true, false} {
 		b := newCellHarness(t)
 		b.applyEntry((&machine.Header{Level: machine.Newest}).Append(nil))
@@ -113,7 +116,7 @@ func TestSessionEventsReachWinnerOfConnectionRace(t *testing.T) {
 			Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: held.GetSession()}},
 		})
 		if events := responsesOf(winner); events[len(events)-1].GetClaim().GetGranted() == nil {
-			t.Errorf("loser first %v: the winner got %v, want the grant", loserFirst, events)
+			t.Errorf("loserFirst = %t: the connection that won the race got %v, want the grant as the last event", loserFirst, events)
 		}
 	}
 }
@@ -136,21 +139,21 @@ func TestOpenSessionAcquiresLockOverHTTP(t *testing.T) {
 	first := request(`,"keep":true`)
 	_, held := node.httpPost("OpenSession", first)
 	if field(held, "acquire", "state") != "CLAIM_GRANTED" || field(held, "acquire", "tokens") != nil {
-		t.Fatalf("a free lock: got %v, want a grant that is not cached", held)
+		t.Fatalf("OpenSession with a request for a free lock got %v, want CLAIM_GRANTED without a block of tokens", held)
 	}
 	_, r := node.httpPost("OpenSession", request(`,"try":true`))
 	if r["session"] == nil || field(r, "claimError", "holder") != held["session"] {
-		t.Errorf("a try-lock: got %v, want a session and the holder", r)
+		t.Errorf("OpenSession with a try-lock of a held lock got %v, want a session and claimError.holder = %v", r, held["session"])
 	}
 	_, queued := node.httpPost("OpenSession", request(""))
 	if field(queued, "acquire", "state") != "CLAIM_QUEUED" {
-		t.Fatalf("OpenSession with a claim for a held lock got %v, want CLAIM_QUEUED", queued)
+		t.Fatalf("OpenSession with a request for a held lock got %v, want CLAIM_QUEUED", queued)
 	}
 	node.httpPost("CloseSession", fmt.Sprintf(`{"session":%q}`, held["session"]))
 	if _, r := node.httpPost(
 		"Acquire", fmt.Sprintf(`{"session":%q,"sequence":1,"items":[{"name":"x"}]}`, queued["session"]),
 	); r["state"] != "CLAIM_GRANTED" {
-		t.Errorf("after the holder's session was closed, the queued claim got %v, want CLAIM_GRANTED", r)
+		t.Errorf("after the holder's session was closed, the queued lock request got %v, want CLAIM_GRANTED", r)
 	}
 	if _, r := node.httpPost("OpenSession", first); r["code"] != "SESSION_NOT_FOUND" {
 		t.Errorf("a duplicate OpenSession after the session's end got %v, want SESSION_NOT_FOUND", r)

@@ -83,9 +83,9 @@ func TestFloodingClientIsLimitedWhileOthersAreServed(t *testing.T) {
 	served()
 }
 
-// TestReleasesAreNeverRejectedForLoad checks that keep-alives, releases, cancellations, resignations and session closes are executed
-// even when the quota is exhausted and the limit of in-flight requests is reached.
-func TestReleasesAreNeverRejectedForLoad(t *testing.T) {
+// TestReleasesSucceedDespiteFullQuotaAndInFlightLimit checks that keep-alives, releases, cancellations, resignations and session
+// closes are executed even when the quota is exhausted and the limit of in-flight requests is reached.
+func TestReleasesSucceedDespiteFullQuotaAndInFlightLimit(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) { cfg.Limits.Store.QuotaBytes, cfg.MaxInFlight = 4<<20, 4 })
 	a, b := node.connectClient(), node.connectClient()
 	session, other := a.openSession(time.Minute), b.openSession(time.Minute)
@@ -143,7 +143,7 @@ func TestReleasesAreNeverRejectedForLoad(t *testing.T) {
 	close(gate)
 	for i, id := range relief {
 		if e := a.awaitResponse(id).GetError(); e != nil {
-			t.Errorf("releasing request %d got %v under overload, want no error", i, e)
+			t.Errorf("request %d of [release, cancel, resign, end session] got the error %v under overload, want none", i, e)
 		}
 	}
 	a.awaitEvent("the keep-alive acknowledgement", func(r *api.Response) bool {

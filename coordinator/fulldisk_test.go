@@ -90,7 +90,8 @@ func TestClusterSurvivesFullDisks(t *testing.T) {
 		read := &api.RangeRequest{Key: fmt.Append(nil, "k", i%10)}
 		got := a.mustCall(&api.Request{Op: &api.Request_Range{Range: read}}).GetRange().GetKvs()
 		if len(got) != 1 || !strings.HasPrefix(string(got[0].GetValue()), fmt.Sprint(i, "x")) {
-			t.Errorf("key %s does not have the value of the acknowledged write %d", read.GetKey(), i)
+			t.Errorf("key %s has the entries %.200s, want one with the value of the acknowledged write %d",
+				read.GetKey(), fmt.Sprint(got), i)
 		}
 	}
 }

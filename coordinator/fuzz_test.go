@@ -398,9 +398,9 @@ func FuzzStream(f *testing.F) {
 	})
 }
 
-// TestFuzzSeedRequestsAreValid checks that the seed requests of the fuzz targets are valid, so that fuzzing gets past input
+// TestMostFuzzSeedRequestsSucceed checks that most seed requests of the fuzz targets succeed, so that fuzzing gets past input
 // validation.
-func TestFuzzSeedRequestsAreValid(t *testing.T) {
+func TestMostFuzzSeedRequestsSucceed(t *testing.T) {
 	s := newCellHarness(t)
 	s.applyEntry((&machine.Header{Level: machine.Newest}).Append(nil))
 	st := s.newStream()
@@ -445,8 +445,8 @@ func checkText(t *testing.T, msg proto.Message) {
 	for _, body := range [][]byte{plain.Bytes(), again} {
 		got := msg.ProtoReflect().New().Interface()
 		if err := protojson.Unmarshal(body, got); err != nil || !proto.Equal(got, msg) {
-			t.Fatalf("the JSON round trip changed {%v}: its text form is %s, and decoding %s returned the error %v",
-				msg, text.Bytes(), body, err)
+			t.Fatalf("decoding the JSON %s returned {%v} and the error %v, want {%v} and no error (the text encoding is %s)",
+				body, got, err, msg, text.Bytes())
 		}
 	}
 }

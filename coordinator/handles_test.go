@@ -12,7 +12,7 @@ import (
 )
 
 // A handle holds a/x and b/x. The identity "me" may acquire only locks under a/, and "other" may acquire all locks.
-func TestHandleNeedsThePermissionForEveryLock(t *testing.T) {
+func TestLockHandleNeedsPermissionForAllItsLocksExceptOwnerRelease(t *testing.T) {
 	for name, tt := range map[string]struct {
 		mode                 rights.Mode
 		owner, sender, named string
@@ -38,14 +38,15 @@ func TestHandleNeedsThePermissionForEveryLock(t *testing.T) {
 			h, st := &api.LockHandle{Name: tt.named, Token: uint64(token), Session: uint64(id), Nonce: nonce[:]}, b.loginAs(tt.sender)
 
 			renewed := b.sendRequest(st, &api.Request{Id: 2, Op: &api.Request_RenewHandle{RenewHandle: &api.RenewHandleRequest{Handle: h}}})
+			outcome := map[bool]string{true: "success", false: "a denial"}
 			if (renewed.GetRenewHandle() != nil) != tt.mayRenew || (missingPermission(renewed) == "") != tt.mayRenew {
-				t.Errorf("the renewal got %v, want allowed = %v", renewed, tt.mayRenew)
+				t.Errorf("RenewHandle got {%v}, want %s", renewed, outcome[tt.mayRenew])
 			}
 			released := b.sendRequest(st, &api.Request{
 				Id: 3, Op: &api.Request_ReleaseHandle{ReleaseHandle: &api.ReleaseHandleRequest{Handle: h}},
 			})
 			if released.GetReleaseHandle().GetWasHeld() != tt.mayRelease || (missingPermission(released) == "") != tt.mayRelease {
-				t.Errorf("the release got %v, want allowed = %v", released, tt.mayRelease)
+				t.Errorf("ReleaseHandle got {%v}, want %s with was_held = %t", released, outcome[tt.mayRelease], tt.mayRelease)
 			}
 			if why := missingPermission(renewed); tt.sender == "me" && !tt.mayRenew && !strings.Contains(why, "b/x") {
 				t.Errorf("the denial is %q, want it to name the lock b/x", why)

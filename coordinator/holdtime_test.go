@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestMinimumAndMaximumHoldTimes checks that the cell ends a grant at its maximum hold time, and keeps other clients out until
-// its minimum hold time has passed.
-func TestMinimumAndMaximumHoldTimes(t *testing.T) {
+// TestMinimumAndMaximumHoldTimesAreEnforced checks that the cell ends a grant at its maximum hold time, and keeps other clients out
+// until its minimum hold time has passed.
+func TestMinimumAndMaximumHoldTimesAreEnforced(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		const most, least = 300 * time.Millisecond, 600 * time.Millisecond
 		node := newMemNode(t, nil)

@@ -46,7 +46,7 @@ func httpGetWith(t *testing.T, client *http.Client, url string) (int, string) {
 	return resp.StatusCode, string(b)
 }
 
-func TestCallsProbesAndMetricsOverHTTP(t *testing.T) {
+func TestClientPortServesJSONCallsProbesAndMetricsOverHTTP(t *testing.T) {
 	node := newMemNode(t, nil)
 	nonce := base64.StdEncoding.EncodeToString(newNonce())
 	code, r := node.httpPost("OpenSession", fmt.Sprintf(`{"nonce":%q,"ttlMs":60000}`, nonce))
@@ -109,8 +109,11 @@ func TestCallsProbesAndMetricsOverHTTP(t *testing.T) {
 		`conch_requests_total{code="HELD",method="acquire"} 1`, `conch_request_seconds_bucket{method="acquire"`, "conch_wal_syncs_total",
 		"conch_requests_in_flight 0", "conch_raft_proposals_total",
 	} {
-		if code != 200 || !strings.Contains(body, want) {
-			t.Errorf("/metrics got status %d, want 200 and a body that contains %s", code, want)
+		if code != 200 {
+			t.Errorf("/metrics got status %d, want 200", code)
+		}
+		if !strings.Contains(body, want) {
+			t.Errorf("the metrics lack %s", want)
 		}
 	}
 }
@@ -129,7 +132,8 @@ func TestHTTPTextPathEncodesKeysAndValuesAsTextOrBase64(t *testing.T) {
 		defer resp.Body.Close()
 		b, err := io.ReadAll(resp.Body)
 		if err != nil || resp.StatusCode != status {
-			t.Errorf("%s %s: %d %s, %v, want %d", method, body, resp.StatusCode, b, err, status)
+			t.Errorf("%s %s got status %d, the body %s and the read error %v, want status %d and no error",
+				method, body, resp.StatusCode, b, err, status)
 		}
 		return string(b)
 	}
@@ -155,9 +159,9 @@ func TestHTTPTextPathEncodesKeysAndValuesAsTextOrBase64(t *testing.T) {
 	}
 }
 
-// TestBrowserOriginAndHostChecks checks that a web page in a browser cannot acquire locks, neither from another origin nor through DNS
-// rebinding. Clients other than browsers may use any host name.
-func TestBrowserOriginAndHostChecks(t *testing.T) {
+// TestBrowserRequestsWithUnlistedOriginOrHostAreRejected checks that a web page in a browser cannot call the API, neither from another
+// origin nor through DNS rebinding. Clients other than browsers may use any host name.
+func TestBrowserRequestsWithUnlistedOriginOrHostAreRejected(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) {
 		cfg.AllowHosts, cfg.AllowOrigins = []string{"Locks.example", "conch.*.svc"}, []string{"https://App.example"}
 	})

@@ -30,9 +30,9 @@ func TestHolderIdentitiesAreShownOnlyWithPermission(t *testing.T) {
 		past := b.sendRequest(who, &api.Request{Id: 7, Op: &api.Request_LockHistory{LockHistory: &api.LockHistoryRequest{Name: "x"}}}).
 			GetLockHistory().GetTenures()
 		if len(past) != 2 {
-			t.Errorf("the history has the tenures %v, want 2", past)
+			t.Errorf("the lock history has the entries %v, want 2 entries", past)
 		} else if got := [2]string{past[0].GetIdentity(), past[1].GetIdentity()}; got != want {
-			t.Errorf("the tenures have the identities %q, want %q", got, want)
+			t.Errorf("the entries of the lock history have the identities %q, want %q", got, want)
 		}
 	}
 	b.stopAndCheck(me, other, root)

@@ -9,8 +9,9 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestJobMetrics checks that job records appear in the metrics. A value that conch did not write is reported as invalid.
-func TestJobMetrics(t *testing.T) {
+// TestMetricsReportFailedMissedAndLostJobRuns checks that job records appear in the metrics. A value that conch did not write is
+// reported as invalid.
+func TestMetricsReportFailedMissedAndLostJobRuns(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()
 	a.mustPut("once/nightly/backup", `{"every_ms":86400000,"at_ms":0,"runs":[`+
@@ -45,9 +46,11 @@ func TestJobMetrics(t *testing.T) {
 	a.mustPut("once/nightly/backup",
 		`{"every_ms":86400000,"runs":[{"end":"2026-03-16T00:00:00Z","started":"2026-03-15T00:00:00Z","token":7}]}`)
 	_, body = node.httpGet("/metrics")
-	if !strings.Contains(body, `conch_job_last_run_failed{name="nightly/backup"} 1`) ||
-		!strings.Contains(body, `conch_job_failed_runs{name="nightly/backup"} 1`) {
-		t.Error("after a lost run, the metrics lack conch_job_last_run_failed 1 or conch_job_failed_runs 1")
+	if !strings.Contains(body, `conch_job_last_run_failed{name="nightly/backup"} 1`) {
+		t.Error("after a lost run, the metrics lack conch_job_last_run_failed 1")
+	}
+	if !strings.Contains(body, `conch_job_failed_runs{name="nightly/backup"} 1`) {
+		t.Error("after a lost run, the metrics lack conch_job_failed_runs 1")
 	}
 }
 
@@ -75,7 +78,7 @@ func TestLateJobIsInMetricsAndStatus(t *testing.T) {
 	}
 }
 
-func TestDeclaredJobIsInMetricsAndStatus(t *testing.T) {
+func TestDeclaredJobThatNeverRanIsReportedLateOnceDue(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()
 	due := time.Now().UTC().Add(-time.Hour).Truncate(time.Minute)
@@ -119,8 +122,9 @@ func TestJobRunPlanningIsSerializedPerTenant(t *testing.T) {
 	}
 }
 
-// TestPlanRun follows the plan for a job run over the stream, and then repeats the request as a unary call.
-func TestPlanRun(t *testing.T) {
+// TestPlanRunSaysRunFirstAndDoneOnceRunIsRecorded follows the plan for a job run over the stream, and then repeats the request as a
+// unary call.
+func TestPlanRunSaysRunFirstAndDoneOnceRunIsRecorded(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()
 	q := &api.PlanRunRequest{Name: "backup", Cron: "0 0 29 2 *", Token: 7, Host: "a"}

@@ -62,9 +62,9 @@ func (b *cellHarness) presentCredential(credential string) (*stream, *api.Respon
 	return st, b.sendRequest(st, &api.Request{Id: 1, Op: &api.Request_Hello{Hello: &api.Hello{Credential: credential}}})
 }
 
-// TestStreamRenewsJWTAndClosesWhenIssuerIsUntrusted checks that a stream with a JWT from a trusted issuer continues with a newer token
-// of the same identity, and is closed when the issuer is no longer trusted.
-func TestStreamRenewsJWTAndClosesWhenIssuerIsUntrusted(t *testing.T) {
+// TestStreamAcceptsRenewedJWTAndClosesWhenIssuerIsRemoved checks that a stream with a JWT from a trusted issuer continues with a
+// newer token of the same identity, and is closed when the issuer is no longer trusted.
+func TestStreamAcceptsRenewedJWTAndClosesWhenIssuerIsRemoved(t *testing.T) {
 	sign, issuer := newIssuer(t)
 	token := func(subject string, lasts time.Duration) string { return sign(subject, lasts, nil) }
 	b := newAuthHarness(t, rights.On, "client")
@@ -111,9 +111,9 @@ func TestStreamRenewsJWTAndClosesWhenIssuerIsUntrusted(t *testing.T) {
 	}
 }
 
-// TestRevokingJWTsByIssueTime checks that revoking the older tokens of an identity or of a whole issuer closes their streams.
-// Newer tokens are accepted, and the tokens of other identities are not affected.
-func TestRevokingJWTsByIssueTime(t *testing.T) {
+// TestRevocationByIssueTimeRejectsOnlyOlderJWTs checks that revoking the older tokens of an identity or of a whole issuer closes their
+// streams. Newer tokens are accepted, and the tokens of other identities are not affected.
+func TestRevocationByIssueTimeRejectsOnlyOlderJWTs(t *testing.T) {
 	sign, issuer := newIssuer(t)
 	b := newAuthHarness(t, rights.On, "client")
 	b.changeAsAdmin(issuer, rights.Change{Item: &rights.Grant{To: "ci/", Role: "client"}})
@@ -138,14 +138,14 @@ func TestRevokingJWTsByIssueTime(t *testing.T) {
 	}
 	b.changeAsAdmin(rights.Change{Item: &rights.Revocation{Of: "ci/job", Before: (now - 50) * 1000}})
 	if got := ended(); !slices.Equal(got, []bool{true, false, false}) {
-		t.Errorf("after revoking the old tokens of ci/job, the streams job, other and newer have ended: %v, want only job", got)
+		t.Errorf("after revoking the old tokens of ci/job, ended = %v for the streams [job other newer], want [true false false]", got)
 	}
 	if _, ok := accepted(sign("job", time.Hour, nil)); ok {
 		t.Error("a token without an issue time is accepted despite the revocation")
 	}
 	b.changeAsAdmin(rights.Change{Item: &rights.Revocation{Of: "ci/", Before: now * 1000}})
 	if got := ended(); !slices.Equal(got, []bool{true, true, true}) {
-		t.Errorf("after revoking the issuer's old tokens, the streams job, other and newer have ended: %v, want all", got)
+		t.Errorf("after revoking the issuer's old tokens, ended = %v for the streams [job other newer], want [true true true]", got)
 	}
 	_, r := b.presentCredential(sign("job", time.Hour, now-10))
 	if !strings.Contains(r.GetError().GetMessage(), "revoked: get a new token") {

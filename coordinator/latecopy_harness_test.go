@@ -110,7 +110,8 @@ func deliverRequest(t *testing.T, address string, request proto.Message) {
 		bytes.Contains(text, []byte("SEQUENCE_TOO_OLD")) || bytes.Contains(text, []byte("NOT_HOLDER")) ||
 		bytes.Contains(text, []byte("CELL_"))
 	if err != nil || !understood {
-		t.Fatalf("the node did not understand the copy: status %d, %q, error %v", response.StatusCode, text, err)
+		t.Fatalf("the delayed duplicate got status %d, the body %q and the read error %v, want no read error, and status 200 or "+
+			"SESSION_NOT_FOUND, SEQUENCE_TOO_OLD, NOT_HOLDER or a CELL_ code", response.StatusCode, text, err)
 	}
 }
 

@@ -186,7 +186,7 @@ func TestDelayedDuplicateWritesHaveNoEffect(t *testing.T) {
 	for _, kind := range service.Kinds() {
 		hasCase := slices.ContainsFunc(lateCopyCases, func(c lateCopyCase) bool { return c.kind == kind.Name })
 		if hasCase == slices.Contains(withoutLateEffect, kind.Name) {
-			t.Errorf("the request %s must be in exactly one of lateCopyCases and withoutLateEffect", kind.Name)
+			t.Errorf("the request %s is in both or neither of lateCopyCases and withoutLateEffect, want it in exactly one", kind.Name)
 		}
 	}
 	defer http.DefaultClient.CloseIdleConnections()
@@ -224,7 +224,7 @@ func (c lateCopyCase) run(t *testing.T, address string, observer *sdk.Client) {
 	err := c.write(s)
 	if c.opposite == nil {
 		if _, copies := network.observed(); !errors.Is(err, sdk.ErrUnknownOutcome) || copies != 1 {
-			t.Fatalf("got error %v after %d copies, want an unknown outcome after one", err, copies)
+			t.Fatalf("the write returned the error %v and was sent %d times, want ErrUnknownOutcome and 1 time", err, copies)
 		}
 		return
 	}
@@ -236,11 +236,11 @@ func (c lateCopyCase) run(t *testing.T, address string, observer *sdk.Client) {
 	}
 	held, copies := network.observed()
 	if copies < 2 {
-		t.Fatalf("the client has sent %d copies, want the held one and a retry", copies)
+		t.Fatalf("the client sent the request %d times, want at least 2: the delayed original and a retry", copies)
 	}
 	before := visibleState(t, observer)
 	deliverRequest(t, address, held)
 	if after := visibleState(t, observer); after != before {
-		t.Errorf("the late copy changed the state from\n%s\nto\n%s", before, after)
+		t.Errorf("the delayed duplicate changed the state from\n%s\nto\n%s", before, after)
 	}
 }

@@ -56,7 +56,7 @@ func TestLargeResponsesAreBuiltInShortEventLoopIterations(t *testing.T) {
 	count := all()
 	count.CountOnly = true
 	if r, turns := callUnary[*api.RangeResponse](b, count); r.GetCount() != keys || turns < keys/service.MaxVisited {
-		t.Errorf("the count is %d keys and took %d turns, want %d keys and at least %d turns",
+		t.Errorf("the count is %d keys and took %d event loop iterations, want %d keys and at least %d iterations",
 			r.GetCount(), turns, keys, keys/service.MaxVisited)
 	}
 	one := all()
@@ -69,14 +69,14 @@ func TestLargeResponsesAreBuiltInShortEventLoopIterations(t *testing.T) {
 		t.Errorf("a page with NoCount has the count %d, want 0", page.GetCount())
 	}
 	if turns > 2 {
-		t.Errorf("a page of keys took %d turns, want at most 2", turns)
+		t.Errorf("a page of keys took %d event loop iterations, want at most 2", turns)
 	}
 	r, turns := callUnary[*api.RangeResponse](b, all())
 	if len(r.GetKvs()) != keys || r.GetMore() {
 		t.Errorf("the whole range has %d keys and more = %v, want %d and false", len(r.GetKvs()), r.GetMore(), keys)
 	}
 	if least := r.SizeVT() / service.MaxEncoded; turns < least {
-		t.Errorf("the whole range took %d turns, want at least %d", turns, least)
+		t.Errorf("the whole range took %d event loop iterations, want at least %d", turns, least)
 	}
 
 	listed, after := 0, uint64(0)
@@ -96,7 +96,7 @@ func TestLargeResponsesAreBuiltInShortEventLoopIterations(t *testing.T) {
 		}
 		more = r.GetMore()
 		if turns < len(r.GetSessions())*service.MaxShown/service.MaxVisited {
-			t.Errorf("listing %d sessions with %d locks each took %d turns, want at least %d",
+			t.Errorf("listing %d sessions with %d locks each took %d event loop iterations, want at least %d",
 				len(r.GetSessions()), held, turns, len(r.GetSessions())*service.MaxShown/service.MaxVisited)
 		}
 	}
@@ -108,19 +108,20 @@ func TestLargeResponsesAreBuiltInShortEventLoopIterations(t *testing.T) {
 		t.Errorf("the default page has %d locks and more = %v, want %d and true", n, lockPage.GetMore(), service.DefaultPage)
 	}
 	if turns > 2 {
-		t.Errorf("the default page of locks took %d turns, want at most 2", turns)
+		t.Errorf("the default page of locks took %d event loop iterations, want at most 2", turns)
 	}
 	if r, turns := callUnary[*api.ListLocksResponse](
 		b, &api.ListLocksRequest{Limit: service.MaxPage},
 	); len(r.GetLocks()) != service.MaxPage || turns < r.SizeVT()/service.MaxEncoded {
-		t.Errorf("the largest page has %d locks and took %d turns, want %d locks and at least %d turns",
+		t.Errorf("the largest page has %d locks and took %d event loop iterations, want %d locks and at least %d iterations",
 			len(r.GetLocks()), turns, service.MaxPage, r.SizeVT()/service.MaxEncoded)
 	}
 	b.stopAndCheck()
 }
 
-// TestListLocksPagination lists more locks than fit into one page or one step, with the leftover records of released locks in between.
-func TestListLocksPagination(t *testing.T) {
+// TestListLocksPagesReturnEachHeldLockOnceInOrder lists more locks than fit into one page or one step, with the leftover records of
+// released locks in between.
+func TestListLocksPagesReturnEachHeldLockOnceInOrder(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()
 	session := a.openSession(time.Minute)

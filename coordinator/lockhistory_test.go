@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/coordinator/store"
 )
 
-// TestLockTenuresAreStillShownAfterCompaction checks that the last tenures of a lock and its typical hold time are still shown after its
-// history was compacted.
-func TestLockTenuresAreStillShownAfterCompaction(t *testing.T) {
+// TestLockHistoryKeepsLast20HoldersAfterCompaction checks that the last holders of a lock and its typical hold time are still shown
+// after its history was compacted.
+func TestLockHistoryKeepsLast20HoldersAfterCompaction(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()
 	session := a.openSession(time.Minute)
@@ -31,7 +31,7 @@ func TestLockTenuresAreStillShownAfterCompaction(t *testing.T) {
 		a.callRelease(session, 2*i+2, "x", tokens[i])
 	}
 	if n := len(history().GetTenures()); n != 25 {
-		t.Fatalf("%d tenures before the compaction, want 25", n)
+		t.Fatalf("the lock's history has %d entries before the compaction, want 25", n)
 	}
 	last := uint64(0)
 	for i := range 200 { // push the lock's changes into history chunks that can be dropped
@@ -42,24 +42,24 @@ func TestLockTenuresAreStillShownAfterCompaction(t *testing.T) {
 		a.mustPut("k", "")
 		h := history()
 		if len(h.GetTenures()) != 20 {
-			t.Fatalf("the lock's history has %d tenures after the compaction, want the last 20: %v", len(h.GetTenures()), h)
+			t.Fatalf("the lock's history has %d entries after the compaction, want the last 20: %v", len(h.GetTenures()), h)
 		}
 		for i, x := range h.GetTenures() {
 			broken := i == 19
 			if x.GetToken() != tokens[5+i] || x.GetSession() != session {
-				t.Fatalf("tenure %d is {%v}, want token %d and session %d", i, x, tokens[5+i], session)
+				t.Fatalf("history entry %d is {%v}, want token %d and session %d", i, x, tokens[5+i], session)
 			}
 			if x.GetFromRevision() == 0 || x.GetFromUnixMs() == 0 {
-				t.Fatalf("tenure %d is {%v}, want a start revision and a start time", i, x)
+				t.Fatalf("history entry %d is {%v}, want a start revision and a start time", i, x)
 			}
 			if x.GetToRevision() <= x.GetFromRevision() || x.GetToUnixMs() < x.GetFromUnixMs() {
-				t.Fatalf("tenure %d is {%v}, want it to end after its start", i, x)
+				t.Fatalf("history entry %d is {%v}, want it to end after its start", i, x)
 			}
 			if (x.GetEnded() == api.EndReason_END_BROKEN) != broken {
-				t.Fatalf("tenure %d ended as %v, want END_BROKEN for tenure 19 and for no other", i, x.GetEnded())
+				t.Fatalf("history entry %d has the end reason %v, want END_BROKEN for entry 19 and for no other", i, x.GetEnded())
 			}
 			if (x.GetReason() == "it hangs" && x.GetBy() == "ann") != broken {
-				t.Fatalf("tenure %d is {%v}, want the reason \"it hangs\" by ann for tenure 19 and for no other", i, x)
+				t.Fatalf("history entry %d is {%v}, want the reason \"it hangs\" by ann for entry 19 and for no other", i, x)
 			}
 		}
 		r := a.callAndWait(&api.Request{Op: &api.Request_Range{Range: &api.RangeRequest{Space: api.Space_LOCKS, Key: []byte("x")}}})
@@ -71,9 +71,9 @@ func TestLockTenuresAreStillShownAfterCompaction(t *testing.T) {
 		t.Errorf("the lock's usual hold time is %d ms, want between 1 ms and a minute", ms)
 	}
 	if l := history().GetTenures(); len(l) != 21 {
-		t.Errorf("the history has %d tenures after a new grant, want 21: %v", len(l), l)
+		t.Errorf("the history has %d entries after a new grant, want 21: %v", len(l), l)
 	} else if l[20].GetToken() != held || l[20].GetToRevision() != 0 {
-		t.Errorf("the last tenure is {%v}, want token %d and no end", l[20], held)
+		t.Errorf("the last history entry is {%v}, want token %d and no end", l[20], held)
 	}
 }
 
@@ -91,7 +91,7 @@ func TestHolderIsReportedAfterHistoryExpires(t *testing.T) {
 		})
 		h := a.mustCall(&api.Request{Op: &api.Request_LockHistory{LockHistory: &api.LockHistoryRequest{Name: "x"}}}).GetLockHistory()
 		if l := h.GetTenures(); len(l) != 1 || l[0].GetToken() != token {
-			t.Errorf("the lock has the tenures %v, want one with token %d", l, token)
+			t.Errorf("the lock's history has the entries %v, want one with token %d", l, token)
 		}
 		e := a.callAndWait(&api.Request{Op: &api.Request_Watch{Watch: watchKeys("k", "", last)}}).GetError()
 		if e.GetCode() != api.Code_COMPACTED {

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestOnlyLeaderRecordsLockDurationMetrics checks that only the leader of three nodes records lock times in its metrics.
-func TestOnlyLeaderRecordsLockDurationMetrics(t *testing.T) {
+// TestLockWaitAndHoldTimesAreCountedOncePerCluster checks that only one of three nodes records lock times in its metrics.
+func TestLockWaitAndHoldTimesAreCountedOncePerCluster(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	s, err := dialSDK(t, []string{c.addressOf(0)}).NewSession(t.Context())
 	if err != nil {
@@ -39,6 +39,6 @@ func TestOnlyLeaderRecordsLockDurationMetrics(t *testing.T) {
 		}
 	}
 	if counted != 2 {
-		t.Errorf("%d histograms count the lock, want 2 of one node", counted)
+		t.Errorf("across the three nodes, %d histograms count the lock, want 2: one of the wait time and one of the hold time", counted)
 	}
 }

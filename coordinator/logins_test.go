@@ -39,7 +39,8 @@ func TestLoginIsValidOnAllNodesAndLeaksNothing(t *testing.T) {
 		t.Fatalf("the login with the right password failed: %v", e)
 	}
 	if again, e := login(1, "admin", "right horse"); e != nil || again.GetToken() != r.GetToken() {
-		t.Errorf("a second login got the error %v, want no error and the access token of the first login", e)
+		t.Errorf("a second login got the access token %q and the error %v, want the first login's token %q and no error",
+			again.GetToken(), e, r.GetToken())
 	}
 	who, e := c.nodes[2].defaultCell.serveUnary(t.Context(), Caller{Credential: r.GetToken()}, &api.WhoAmIRequest{})
 	if e != nil {
@@ -55,13 +56,16 @@ func TestLoginIsValidOnAllNodesAndLeaksNothing(t *testing.T) {
 	if _, e := login(0, "admin", strings.Repeat("x", 1025)); e.GetCode() != api.Code_INVALID_ARGUMENT {
 		t.Errorf("a login with a password of 1025 bytes got %v, want INVALID_ARGUMENT", e)
 	}
-	if text := log.String(); strings.Contains(text, "horse") || strings.Contains(text, strings.Split(r.GetToken(), "_")[2]) {
-		t.Error("the log contains a password or the secret of an access token")
+	if strings.Contains(log.String(), "horse") {
+		t.Error("the log contains a password")
+	}
+	if strings.Contains(log.String(), strings.Split(r.GetToken(), "_")[2]) {
+		t.Error("the log contains the secret of an access token")
 	}
 }
 
-// TestUseExtendsLoginExpiry checks that using a login extends its expiry, but not on every single use.
-func TestUseExtendsLoginExpiry(t *testing.T) {
+// TestUsingLoginTokenExtendsItsExpiryOnlyPeriodically checks that using a login extends its expiry, but not on every single use.
+func TestUsingLoginTokenExtendsItsExpiryOnlyPeriodically(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	b.mustApplyOp(&machine.ChangeRights{
 		By:      "root",
@@ -90,16 +94,17 @@ func TestUseExtendsLoginExpiry(t *testing.T) {
 	}{{600 * sessions.Second, false}, {600 * sessions.Second, true}, {sessions.Second, false}, {3000 * sessions.Second, true}} {
 		b.applyEntry((&machine.Header{Level: machine.Newest, Elapsed: x.wait}).Append(nil))
 		if now := use(); (now > first) != x.renewed {
-			t.Errorf("after another %d s, the use of the login gave renewed = %v, want %v", x.wait/sessions.Second, !x.renewed, x.renewed)
+			t.Errorf("after another %d s, using the login moved its expiry from %d to %d, want %s", x.wait/sessions.Second, first, now,
+				map[bool]string{true: "a later expiry", false: "no later expiry"}[x.renewed])
 		} else {
 			first = now
 		}
 	}
 }
 
-// TestLoginIsRejectedWhenHashQueueIsFull checks that a node rejects logins when too many distinct logins are waiting for their
+// TestLoginIsRejectedWhenPasswordHashQueueIsFull checks that a node rejects logins when too many distinct logins are waiting for their
 // password to be hashed.
-func TestLoginIsRejectedWhenHashQueueIsFull(t *testing.T) {
+func TestLoginIsRejectedWhenPasswordHashQueueIsFull(t *testing.T) {
 	b := newCellHarness(t)
 	waiting := 0
 	b.server.passwords.Go = func(func(context.Context)) { waiting++ }
@@ -108,7 +113,8 @@ func TestLoginIsRejectedWhenHashQueueIsFull(t *testing.T) {
 			Id: 2, Op: &api.Request_Login{Login: &api.LoginRequest{Identity: "x", Password: strconv.Itoa(i)}},
 		})
 		if refused := r.GetError().GetCode() == api.Code_OVERLOADED; refused != (i == authn.MaxConcurrentHashes+authn.MaxQueuedHashes) {
-			t.Fatalf("login %d got %v, want OVERLOADED for the first login above the limit and for no other", i+1, r)
+			t.Fatalf("login %d got %v, want OVERLOADED for login %d and for no other",
+				i+1, r, authn.MaxConcurrentHashes+authn.MaxQueuedHashes+1)
 		}
 	}
 	if waiting != authn.MaxConcurrentHashes+authn.MaxQueuedHashes {

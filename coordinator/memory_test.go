@@ -12,9 +12,9 @@ import (
 	"github.com/conch-lock/conch/coordinator/peers"
 )
 
-// TestGrowthIsRejectedWhileFollowerIsLowOnMemory checks that the cell rejects commands that grow its state while a follower is
-// low on memory, even across a leader change. The cell accepts them again when the follower has enough memory or is gone.
-func TestGrowthIsRejectedWhileFollowerIsLowOnMemory(t *testing.T) {
+// TestPutsAreRejectedWhileFollowerIsLowOnMemory checks that the cell rejects commands that grow its state while a follower is
+// low on memory. The cell accepts them again when the follower has enough memory or is gone.
+func TestPutsAreRejectedWhileFollowerIsLowOnMemory(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	small := c.anyFollower()
 	var needed atomic.Uint64

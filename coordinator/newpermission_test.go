@@ -33,9 +33,9 @@ func (n *laggingNode) ReadIndex(done func(error)) error {
 	return n.cellHarness.ReadIndex(done)
 }
 
-// TestLaggingNodeCatchesUpBeforeDenying checks that a node that has not applied a new permission yet catches up before it rejects a
-// request.
-func TestLaggingNodeCatchesUpBeforeDenying(t *testing.T) {
+// TestLaggingNodeAppliesNewPermissionsInsteadOfDenying checks that a node that has not applied a new permission yet catches up
+// before it rejects a request.
+func TestLaggingNodeAppliesNewPermissionsInsteadOfDenying(t *testing.T) {
 	grant := func(role string) []rights.Change { return []rights.Change{{Item: &rights.Grant{To: "me", Role: role}}} }
 	status := &api.Request{Id: 9, Op: &api.Request_Status{Status: &api.StatusRequest{}}}
 	for _, x := range []struct {

@@ -87,10 +87,10 @@ func observeUntilEnd(
 	return o
 }
 
-// TestObserversMissNothingAcrossRaftLeaderKills runs 100 observers through 1,000 election leaders while the Raft leader is killed
-// repeatedly. Each observer must see every leader, every value change and every period without a leader, exactly once and
-// in order.
-func TestObserversMissNothingAcrossRaftLeaderKills(t *testing.T) {
+// TestElectionObserversMissNothingAcrossRaftLeaderKills runs 100 observers through 1,000 election leaders while the Raft leader
+// is killed repeatedly. Each observer must see every leader, every value change and every period without a leader, exactly once
+// and in order.
+func TestElectionObserversMissNothingAcrossRaftLeaderKills(t *testing.T) {
 	const observers, leaders, kills = 100, 1000, 6
 	count := leaders
 	if !tier.Includes(tier.Full) {
@@ -253,6 +253,6 @@ func TestObserversMissNothingAcrossRaftLeaderKills(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(history.Tenures) != count {
-		t.Errorf("the history has %d tenures, want %d", len(history.Tenures), count)
+		t.Errorf("the election's history has %d entries, want %d", len(history.Tenures), count)
 	}
 }

@@ -122,7 +122,8 @@ func TestRecoveryFromOverload(t *testing.T) {
 		t.Errorf("the clients completed %.2f cycles per CPU second during the overload, want at least %.2f", served, minCyclesPerCPUSecond)
 	}
 	if !recovered() {
-		t.Errorf("10 s after the overload, the rate is %.0f cycles/s (control %.0f), want 90 %% of the earlier ratio of %.0f (control %.0f)",
+		t.Errorf("10 s after the overload, the rate is %.0f cycles/s and that of the control group %.0f; before it, they were "+
+			"%.0f and %.0f; want the ratio of the two rates to regain at least 90 %% of its earlier value",
 			after, afterThere, before, beforeThere)
 	}
 	if memory > maxOverloadMemory {

@@ -71,7 +71,7 @@ func staticTLS(cfg *tls.Config) func() *tls.Config {
 	return func() *tls.Config { return cfg }
 }
 
-func TestPeerCertificateVerification(t *testing.T) {
+func TestPeerCertificateMustMatchNodeAddressOrURI(t *testing.T) {
 	ca := newTestCA(t)
 	uri := func(text string) []*url.URL {
 		u, err := url.Parse(text)
@@ -138,9 +138,9 @@ func TestPeerCertificateVerification(t *testing.T) {
 	}
 }
 
-// TestNodeWithClientCertificateIsRejected checks that a client certificate from the nodes' CA does not let its owner act as a
-// node.
-func TestNodeWithClientCertificateIsRejected(t *testing.T) {
+// TestPeersRejectNodeThatPresentsClientCertificate checks that a client certificate from the nodes' CA does not let its owner act
+// as a node.
+func TestPeersRejectNodeThatPresentsClientCertificate(t *testing.T) {
 	ca := newTestCA(t)
 	shared := x509.Certificate{IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}
 	c := newTestCluster(t, 3, func(cfg *Config) { ca.configureTLS(t, cfg, shared) })

@@ -31,9 +31,9 @@ func namesOf(list []*api.RightsItem) (names []string) {
 	return names
 }
 
-// TestPathAdministratorSeesOnlyItsPath checks that the administrator of a path can list the items under that path, and sees no trace
-// of other items.
-func TestPathAdministratorSeesOnlyItsPath(t *testing.T) {
+// TestAdministratorOfPathListsOnlyPermissionsUnderThatPath checks that the administrator of a path can list the items under that
+// path, and sees no trace of other items.
+func TestAdministratorOfPathListsOnlyPermissionsUnderThatPath(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "")
 	set := func(items ...rights.Item) {
 		t.Helper()

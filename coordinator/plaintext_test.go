@@ -11,9 +11,9 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestUnusedPlaintextPortCausesWarning checks that a node that has had no plain client for an hour warns without becoming
+// TestNodeWarnsIfPlaintextIsAllowedButUnused checks that a node that has had no plain client for an hour warns without becoming
 // unhealthy, and that a plain client ends the warning.
-func TestUnusedPlaintextPortCausesWarning(t *testing.T) {
+func TestNodeWarnsIfPlaintextIsAllowedButUnused(t *testing.T) {
 	certificate, authorities := newTestCertificate(t)
 	node := newMemNode(t, func(cfg *Config) {
 		cfg.ClientTLS = staticTLS(&tls.Config{Certificates: []tls.Certificate{certificate}})

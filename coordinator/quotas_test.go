@@ -34,10 +34,10 @@ func meteredRequest(id uint64) *api.Request {
 	return &api.Request{Id: id, Op: &api.Request_ShowLock{ShowLock: &api.ShowLockRequest{Name: "x"}}}
 }
 
-// TestRateLimitedTenantDoesNotSlowOthers checks that a tenant that exceeds its rate limit is rejected before its requests reach
-// the event loop. Another tenant's requests take as many turns as they would without that load, and so do requests that release
-// resources.
-func TestRateLimitedTenantDoesNotSlowOthers(t *testing.T) {
+// TestRateLimitRejectsOnlyItsTenantWithoutUsingEventLoop checks that a tenant that exceeds its rate limit is rejected before its
+// requests reach the event loop. Another tenant's requests take as many turns as they would without that load, and requests that
+// release resources bypass the limit.
+func TestRateLimitRejectsOnlyItsTenantWithoutUsingEventLoop(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		b := newAuthHarness(t, rights.On, "client")
 		b.setQuota("me", rights.Amounts{rights.RequestRate: 10})
@@ -58,14 +58,15 @@ func TestRateLimitedTenantDoesNotSlowOthers(t *testing.T) {
 			case r.GetError().GetCode() != api.Code_OVERLOADED:
 				served++
 			case turns != 0:
-				t.Fatalf("a rate-limited request took %d turns of the event loop, want 0", turns)
+				t.Fatalf("a rate-limited request took %d event loop iterations, want 0", turns)
 			case !r.GetError().GetDefinite() || r.GetError().GetRetryAfterMs() < refusal.RetryOverload:
 				t.Fatalf("a rate-limited request got %v, want a definite rejection with a retry delay of at least %d ms",
 					r, refusal.RetryOverload)
 			}
 			if i%100 == 0 {
 				if turns, r := turnsOf(calm, meteredRequest(10+i)); turns != alone || r.GetError().GetCode() == api.Code_OVERLOADED {
-					t.Fatalf("the other tenant's request took %d turns and got %v, want %d turns and no OVERLOADED", turns, r, alone)
+					t.Fatalf("the other tenant's request took %d event loop iterations and got %v, want %d iterations and no OVERLOADED",
+						turns, r, alone)
 				}
 			}
 		}
@@ -113,9 +114,9 @@ func TestRateLimitedTenantDoesNotSlowOthers(t *testing.T) {
 	})
 }
 
-// TestRateLimitExemptsOneProbePerSessionAndPeriod checks that a tenant gets one free probe per open session and period, and no other
-// free read.
-func TestRateLimitExemptsOneProbePerSessionAndPeriod(t *testing.T) {
+// TestRateLimitExemptsOneSessionOrTokenCheckPerSessionAndPeriod checks that a tenant gets one free probe per open session and
+// period, and no other free read.
+func TestRateLimitExemptsOneSessionOrTokenCheckPerSessionAndPeriod(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		b := newAuthHarness(t, rights.On, "client")
 		b.setQuota("me", rights.Amounts{rights.RequestRate: 1})
@@ -155,7 +156,8 @@ func TestRateLimitExemptsOneProbePerSessionAndPeriod(t *testing.T) {
 				id++
 				step.q.Id = id
 				if r := b.sendRequest(st, step.q); (r.GetError().GetCode() != api.Code_OVERLOADED) != step.served {
-					t.Errorf("%s: got %v, want served = %t", step.what, r, step.served)
+					t.Errorf("%s: got {%v}, want %s",
+						step.what, r, map[bool]string{true: "no OVERLOADED", false: "OVERLOADED"}[step.served])
 				}
 			}
 			time.Sleep(admission.ProbePeriod)
@@ -193,9 +195,9 @@ func TestRequestMustFitEveryRateLimit(t *testing.T) {
 	})
 }
 
-// TestQuotaUsageAndRejectionMessages checks that a quota's limits are shown together with the usage, and that a rejection tells the
-// client what to do.
-func TestQuotaUsageAndRejectionMessages(t *testing.T) {
+// TestExhaustedQuotaRejectsWithUsageAndRemedy checks that a quota's limits are shown together with the usage, and that a rejection
+// tells the client what to do.
+func TestExhaustedQuotaRejectsWithUsageAndRemedy(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	admin, me := b.loginAs("root"), b.loginAs("me")
 	set := &api.RightsQuota{Identity: "me", Limits: &api.RightsAmounts{Sessions: 1, Locks: 5}}

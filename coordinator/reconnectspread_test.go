@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestReconnectSpreadCountsRemoteClientsOfAllCells checks that the hint for spreading reconnects depends on the clients
+// TestReconnectJitterHintCountsRemoteClientsOfAllCells checks that the hint for spreading reconnects depends on the clients
 // that would reconnect. The clients of every cell count, but the in-process streams of frontends do not.
-func TestReconnectSpreadCountsRemoteClientsOfAllCells(t *testing.T) {
+func TestReconnectJitterHintCountsRemoteClientsOfAllCells(t *testing.T) {
 	const clients = 300
 	n := newMemNode(t, nil)
 	createCells(t, n.Server, "other")

@@ -42,9 +42,9 @@ func TestFollowerForwardsRequestsAndSessionReattachesElsewhere(t *testing.T) {
 		t.Errorf("the attached session has a TTL of %d ms, want 30000", at.GetTtlMs())
 	}
 	if len(l) != 1 {
-		t.Errorf("the attached session has the claims %v, want 1", l)
+		t.Errorf("the attached session has the lock requests %v, want exactly 1", l)
 	} else if l[0].GetSequence() != 1 || l[0].GetState() != api.ClaimState_CLAIM_QUEUED {
-		t.Errorf("the attached session has the claim {%v}, want sequence 1 and CLAIM_QUEUED", l[0])
+		t.Errorf("the attached session has the lock request {%v}, want sequence 1 and CLAIM_QUEUED", l[0])
 	}
 	if e := a.callRelease(first, 2, "x", grant.GetToken()).GetError(); e != nil {
 		t.Fatalf("the release at a follower failed: %v", e)
@@ -99,7 +99,7 @@ func TestWaitersAreGrantedAfterRaftLeaderKill(t *testing.T) {
 		t.Errorf("the watch delivered the terms %d and %d, want 1 and 2", one.GetTerm(), two.GetTerm())
 	}
 	if len(two.GetEnded()) != 1 {
-		t.Errorf("the second watch event has the ended tenures %v, want 1", two.GetEnded())
+		t.Errorf("the second watch event lists the ended leaderships %v, want exactly 1", two.GetEnded())
 	}
 	next := c.waitForLeader()
 	hint := a.awaitEvent("the new leader", func(r *api.Response) bool {
@@ -167,7 +167,8 @@ func TestFollowerServesStatusHashAndLeadershipTransfer(t *testing.T) {
 		r := a.mustCall(&api.Request{Op: &api.Request_TransferLeader{TransferLeader: &api.TransferLeaderRequest{Node: to}}}).
 			GetTransferLeader()
 		if r.GetLeader() != to || c.nodes[c.waitForLeader()].Name() != to {
-			t.Errorf("a leadership transfer to %s got %v, and %s leads, want %[1]s in both", to, r, c.nodes[c.waitForLeader()].Name())
+			t.Errorf("a leadership transfer to %s got the response {%v}, and the leader is %s, want %[1]s as the leader in both",
+				to, r, c.nodes[c.waitForLeader()].Name())
 		}
 	}
 	r := a.callAndWait(&api.Request{Op: &api.Request_TransferLeader{TransferLeader: &api.TransferLeaderRequest{Node: "nobody"}}})
@@ -259,14 +260,14 @@ func TestStoppingLeaderTransfersLeadership(t *testing.T) {
 	// The other nodes already have a new leader. It took one election, without waiting for an election timeout.
 	next := c.waitForLeader()
 	if now := c.nodes[next].defaultCell.loop.Group.Status().Term; now != term+1 {
-		t.Errorf("term %d after the hand-over, want %d", now, term+1)
+		t.Errorf("the Raft term is %d after the leadership transfer, want %d", now, term+1)
 	}
 	b.mustAcquire(session, 2, "y")
 }
 
-// TestAttachReportsClaimsEndedWhileDisconnected checks that a session that was disconnected when its leadership, its lock and its
-// candidacy ended is told how they ended, whichever node it reconnects to.
-func TestAttachReportsClaimsEndedWhileDisconnected(t *testing.T) {
+// TestReattachedSessionLearnsWhichLocksAndCampaignsEnded checks that a session that was disconnected when its leadership, its
+// lock and its candidacy ended is told how they ended, whichever node it reconnects to.
+func TestReattachedSessionLearnsWhichLocksAndCampaignsEnded(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	a, operator := connectClient(t, c.addressOf(0)), connectClient(t, c.addressOf(1))
 	away, heir := a.openSession(time.Minute), operator.openSession(time.Minute)
@@ -294,18 +295,19 @@ func TestAttachReportsClaimsEndedWhileDisconnected(t *testing.T) {
 			GetAttachSession()
 		for _, e := range r.GetEnded() {
 			if want[e.GetSequence()] != e.GetError().GetCode() {
-				t.Fatalf("the ended claim is {%v}, want the code %v", e, want[e.GetSequence()])
+				t.Fatalf("the ended lock request or campaign is {%v}, want the code %v", e, want[e.GetSequence()])
 			}
 			if e.GetRevision() == 0 || e.GetSession() != away {
-				t.Fatalf("the ended claim is {%v}, want a revision and session %d", e, away)
+				t.Fatalf("the ended lock request or campaign is {%v}, want a revision and session %d", e, away)
 			}
 		}
 		return len(r.GetEnded()) == 3 && len(r.GetClaims())+len(r.GetCandidacies()) == 0
 	})
 }
 
-// TestWatchMissesNothingAcrossLeaderChange watches on a follower while the leader is killed. No event may be missing or duplicated.
-func TestWatchMissesNothingAcrossLeaderChange(t *testing.T) {
+// TestWatchMissesNothingWhenRaftLeaderIsKilled watches on a follower while the leader is killed. No event may be missing or
+// duplicated.
+func TestWatchMissesNothingWhenRaftLeaderIsKilled(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	leader, follower := c.waitForLeader(), c.anyFollower()
 	a := connectClient(t, c.addressOf(follower))
@@ -330,8 +332,8 @@ func TestWatchMissesNothingAcrossLeaderChange(t *testing.T) {
 	checkValues(t, a.collectEvents(w, n), 0)
 }
 
-// TestContentionIsReportedAfterFailover checks that the node that a client fails over to also reports the lock's queue.
-func TestContentionIsReportedAfterFailover(t *testing.T) {
+// TestLockHolderIsToldOfWaiterAfterRaftLeaderKill checks that the node that a client fails over to also reports the lock's queue.
+func TestLockHolderIsToldOfWaiterAfterRaftLeaderKill(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	all := []string{c.addressOf(0), c.addressOf(1), c.addressOf(2)}
 	s, err := dialSDK(t, all).NewSession(t.Context())
@@ -360,7 +362,7 @@ func TestContentionIsReportedAfterFailover(t *testing.T) {
 }
 
 // A replica that starts on a node with a long uptime must keep its timers running after it has been the leader.
-func TestFormerLeaderTimesOutRequestsAfterLongUptime(t *testing.T) {
+func TestLeaderWithLongUptimeFailsWritesAfterLosingQuorum(t *testing.T) {
 	c := newTestCluster(t, 3, func(cfg *Config) { cfg.initialUptime, cfg.Patience = time.Hour, 3*time.Second })
 	leader := c.waitForLeader()
 	a := connectClient(t, c.addressOf(leader))

@@ -42,9 +42,9 @@ func revokeRole(to, role string) rights.Change {
 	return rights.Change{Item: &rights.Grant{To: to, Role: role}, Remove: true}
 }
 
-// TestRevokedTokenClosesStreamButKeepsSession checks that revoking an access token closes its stream immediately, leaves its
+// TestRevokedAccessTokenClosesStreamButKeepsSession checks that revoking an access token closes its stream immediately, leaves its
 // session alive for the TTL, and rejects the token from then on.
-func TestRevokedTokenClosesStreamButKeepsSession(t *testing.T) {
+func TestRevokedAccessTokenClosesStreamButKeepsSession(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	mine := b.openSession("me")
 	st, other := b.loginAs("me"), b.loginAs("other")
@@ -58,8 +58,11 @@ func TestRevokedTokenClosesStreamButKeepsSession(t *testing.T) {
 	if _, ended := responsesForID(other, 0); ended != nil {
 		t.Errorf("another identity's stream ended with %v, want it to stay open", ended)
 	}
-	if b.server.cell.Machine().Sessions().Get(sessions.ID(mine)) == nil || b.server.cell.Machine().Locks().Get("x") == nil {
-		t.Error("the revocation removed the session or its lock, want both to stay for the TTL")
+	if b.server.cell.Machine().Sessions().Get(sessions.ID(mine)) == nil {
+		t.Error("the revocation removed the session, want it to stay for its TTL")
+	}
+	if b.server.cell.Machine().Locks().Get("x") == nil {
+		t.Error("the revocation released the session's lock, want it to stay held for the TTL")
 	}
 	again := b.newStream()
 	hello := &api.Request{Id: 1, Op: &api.Request_Hello{Hello: &api.Hello{Credential: tokenOf("me").Reveal()}}}
@@ -70,9 +73,9 @@ func TestRevokedTokenClosesStreamButKeepsSession(t *testing.T) {
 	b.stopAndCheck(st, other, again)
 }
 
-// TestNarrowedRoleEndsWatchesAndWaitingClaims checks that narrowing a role ends the watches and waiting claims that are no longer
-// permitted, but not the held locks.
-func TestNarrowedRoleEndsWatchesAndWaitingClaims(t *testing.T) {
+// TestRevokedRoleEndsWatchesAndLockWaitsButKeepsHeldLocks checks that revoking a role ends the watches and waiting lock requests
+// that are no longer permitted, but not the held locks.
+func TestRevokedRoleEndsWatchesAndLockWaitsButKeepsHeldLocks(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	b.changeAsAdmin(rights.Change{Item: &rights.Grant{To: "me", Role: "reader", Within: rights.Under("a")}})
 	mine, foreign := b.openSession("me"), b.openSession("other")
@@ -98,14 +101,14 @@ func TestNarrowedRoleEndsWatchesAndWaitingClaims(t *testing.T) {
 		return r.GetClaim().GetSequence() == 2 && r.GetClaim().GetError().GetCode() == api.Code_PERMISSION_DENIED
 	})
 	if !denied || ended != nil {
-		t.Errorf("the stream has the events %v and the end reason %v, want PERMISSION_DENIED for the waiting claim and an open stream",
+		t.Errorf("the stream has the events %v and the end reason %v, want PERMISSION_DENIED for the waiter and no end reason",
 			pushed, ended)
 	}
 	if b.server.cell.Machine().Locks().Held("held", 1) == nil {
 		t.Error("the held lock was released when the role was revoked")
 	}
 	if r := b.sendRequest(st, acquireOf(mine, 3, "free")); r.GetError().GetCode() != api.Code_PERMISSION_DENIED {
-		t.Errorf("a new claim after the role was revoked got %v, want PERMISSION_DENIED", r)
+		t.Errorf("a new lock request after the role was revoked got %v, want PERMISSION_DENIED", r)
 	}
 	if err := b.server.cell.Machine().Check(); err != nil {
 		t.Error(err)
@@ -138,7 +141,7 @@ func TestBackupIsAbortedWhenPermissionIsRevoked(t *testing.T) {
 		return len(p), nil
 	}))
 	if size == 0 || size >= 12*50_000 {
-		t.Errorf("the aborted backup has %d bytes, want only a part of the state of %d bytes", size, 12*50_000)
+		t.Errorf("the aborted backup has %d bytes, want more than 0 and fewer than the %d bytes of the values", size, 12*50_000)
 	}
 	if err == nil || !strings.Contains(err.Error(), "me may not read snapshots") {
 		t.Errorf("the backup ended with the error %v, want a denial to read snapshots", err)
@@ -175,9 +178,10 @@ func TestPendingCommandIsReauthorizedAfterPermissionsShrink(t *testing.T) {
 	b.stopAndCheck(st, other)
 }
 
-// TestSessionsOpenedBeforeAccessControlStayAlive checks that sessions that were opened while access control was disabled stay
-// alive after it is enabled, but cannot acquire anything. A client that presents the nonce of such a session becomes its owner.
-func TestSessionsOpenedBeforeAccessControlStayAlive(t *testing.T) {
+// TestSessionFromBeforeAccessControlNeedsItsNonceForNewLocks checks that sessions that were opened while access control was
+// disabled stay alive after it is enabled, but cannot acquire anything. A client that presents the nonce of such a session becomes
+// its owner.
+func TestSessionFromBeforeAccessControlNeedsItsNonceForNewLocks(t *testing.T) {
 	b := newAuthHarness(t, rights.Off, "client")
 	mine := b.openSession("")
 	early := b.loginAs("")
@@ -190,23 +194,23 @@ func TestSessionsOpenedBeforeAccessControlStayAlive(t *testing.T) {
 	attach := &api.AttachSessionRequest{Session: mine}
 	r := b.sendRequest(st, &api.Request{Id: 2, Op: &api.Request_AttachSession{AttachSession: attach}})
 	if len(r.GetAttachSession().GetClaims()) != 1 {
-		t.Errorf("attaching without the nonce got %v, want 1 claim", r)
+		t.Errorf("attaching without the nonce got %v, want 1 lock request", r)
 	}
 	if r := b.sendRequest(st, acquireOf(mine, 2, "y")); r.GetError().GetCode() != api.Code_PERMISSION_DENIED {
-		t.Errorf("a new claim of a session without an owner got %v, want PERMISSION_DENIED", r)
+		t.Errorf("a new lock request of a session without an owner got %v, want PERMISSION_DENIED", r)
 	}
 	nonce := b.server.cell.Machine().Sessions().Get(sessions.ID(mine)).Nonce
 	attach.Nonce = nonce[:]
 	if r := b.sendRequest(
 		st, &api.Request{Id: 3, Op: &api.Request_AttachSession{AttachSession: attach}},
 	); len(r.GetAttachSession().GetClaims()) != 1 {
-		t.Errorf("attaching with the nonce got %v, want 1 claim", r)
+		t.Errorf("attaching with the nonce got %v, want 1 lock request", r)
 	}
 	if owner := b.server.cell.Machine().Sessions().Get(sessions.ID(mine)).Owner(); owner != "me" {
 		t.Errorf("after attaching with the nonce, the session belongs to %q, want \"me\"", owner)
 	}
 	if r := b.sendRequest(st, acquireOf(mine, 3, "y")); r.GetAcquire().GetToken() == 0 {
-		t.Errorf("a new claim of the adopted session got %v, want a grant", r)
+		t.Errorf("a new lock request after attaching with the nonce got %v, want a grant", r)
 	}
 	b.stopAndCheck(early, st)
 }
@@ -266,14 +270,14 @@ func TestRevokingPermissionsGrantsNoLockToForbiddenWaiter(t *testing.T) {
 	claim(mine, 2, "b")
 	last := claim(foreign, 2, "b")
 	if last.Claim.Granted {
-		t.Fatal("the last claim for b was granted ahead of earlier claims")
+		t.Fatal("the last request for the lock b was granted, want it to wait behind the earlier requests")
 	}
 	b.changeAsAdmin(revokeRole("me", "client"))
 	if c := b.server.cell.Machine().Locks().Find(last.Claim.ID); c == nil || !c.Granted() {
-		t.Error("after the forbidden claims ended, the next claim for b is not granted")
+		t.Error("after the forbidden lock requests ended, the next request for the lock b is gone or still waits, want a grant")
 	}
 	if n := len(b.server.cell.Machine().Claims(sessions.ID(mine))); n != 0 {
-		t.Errorf("the restricted identity has %d claims left, want 0", n)
+		t.Errorf("the restricted identity has %d lock requests left, want 0", n)
 	}
 	b.stopAndCheck()
 }

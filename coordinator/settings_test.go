@@ -61,9 +61,9 @@ func TestSettingsAreSharedByAllNodes(t *testing.T) {
 	}
 }
 
-// TestSettingsRequireFeatureLevel checks that a cell below feature level 3 uses the default settings, and names the node that
+// TestSettingsCannotBeChangedAtFeatureLevel2 checks that a cell below feature level 3 uses the default settings, and names the node that
 // prevents changing them.
-func TestSettingsRequireFeatureLevel(t *testing.T) {
+func TestSettingsCannotBeChangedAtFeatureLevel2(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) { cfg.MaxLevel, cfg.Settings.QuotaBytes = 2, 4<<20 })
 	a := node.connectClient()
 	e := a.callAndWait(&api.Request{Op: &api.Request_Configure{Configure: &api.ConfigureRequest{QuotaBytes: 8 << 20}}}).GetError()
@@ -74,9 +74,9 @@ func TestSettingsRequireFeatureLevel(t *testing.T) {
 	}
 }
 
-// TestFullCellReportsUsageUntilQuotaIsRaised checks that a full cell reports what uses the space and how much must be freed, and
-// accepts writes again when the quota is raised.
-func TestFullCellReportsUsageUntilQuotaIsRaised(t *testing.T) {
+// TestFullCellRejectsPutsWithUsageUntilQuotaIsRaised checks that a full cell reports what uses the space and how much must be
+// freed, and accepts writes again when the quota is raised.
+func TestFullCellRejectsPutsWithUsageUntilQuotaIsRaised(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) { cfg.Settings.QuotaBytes = 4 << 20 })
 	a := node.connectClient()
 	put := func(i int) *api.Error {

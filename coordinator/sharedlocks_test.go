@@ -8,9 +8,9 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestSharedHoldersAreListed checks that reading a lock, live or from the history, returns all its holders, although each
-// holder is stored in a separate record.
-func TestSharedHoldersAreListed(t *testing.T) {
+// TestWatchesReadsAndHistoryListAllHoldersOfSharedLock checks that reading a lock, live or from the history, returns all its holders,
+// although each holder is stored in a separate record.
+func TestWatchesReadsAndHistoryListAllHoldersOfSharedLock(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()
 	whole := func(from uint64, prev bool) *api.WatchRequest {
@@ -79,17 +79,18 @@ func TestSharedHoldersAreListed(t *testing.T) {
 	a.mustCall(&api.Request{Op: &api.Request_Compact{Compact: &api.CompactRequest{Revision: told[holders].GetKv().GetModRevision()}}})
 	r := a.mustCall(&api.Request{Op: &api.Request_LockHistory{LockHistory: &api.LockHistoryRequest{Name: "index"}}}).GetLockHistory()
 	if len(r.GetTenures()) != holders {
-		t.Fatalf("the lock's history has %d tenures, want %d", len(r.GetTenures()), holders)
+		t.Fatalf("the lock's history has %d entries, want %d", len(r.GetTenures()), holders)
 	}
 	for i, x := range r.GetTenures() {
 		if x.GetToken() != tokens[i] {
-			t.Errorf("tenure %d has token %d, want %d", i, x.GetToken(), tokens[i])
+			t.Errorf("history entry %d has token %d, want %d", i, x.GetToken(), tokens[i])
 		}
 		if x.GetFromRevision() == 0 || x.GetFromUnixMs() == 0 {
-			t.Errorf("tenure %d is {%v}, want a start revision and a start time", i, x)
+			t.Errorf("history entry %d is {%v}, want a start revision and a start time", i, x)
 		}
 		if released := i%2 == 0; (x.GetToRevision() != 0) != released {
-			t.Errorf("tenure %d has the end revision %d, want ended = %v", i, x.GetToRevision(), released)
+			t.Errorf("history entry %d has the end revision %d, want 0 for odd entries (held) and more for even entries (released)",
+				i, x.GetToRevision())
 		}
 	}
 }

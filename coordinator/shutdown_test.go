@@ -45,7 +45,7 @@ func TestStopEndsPendingCallsAndKeepsState(t *testing.T) {
 	waitReady(t, s)
 	b := connectClient(t, s.ClientAddress())
 	if again := b.mustAcquire(session, 1, "x"); again.GetToken() != grant.GetToken() {
-		t.Errorf("token %d after the restart, want %d", again.GetToken(), grant.GetToken())
+		t.Errorf("after the restart, the repeated acquire got token %d, want the original token %d", again.GetToken(), grant.GetToken())
 	}
 }
 

@@ -147,9 +147,9 @@ func untilLagging(c *testClient, watch, next uint64) uint64 {
 	}
 }
 
-// TestWatcherBehindCompactionGetsError checks that a watcher that falls behind the retained history gets an error, instead of
+// TestWatcherBehindCompactionGetsLaggingError checks that a watcher that falls behind the retained history gets an error, instead of
 // skipping the dropped revisions.
-func TestWatcherBehindCompactionGetsError(t *testing.T) {
+func TestWatcherBehindCompactionGetsLaggingError(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) {
 		cfg.MaxQueueBytes = 8 << 20
 		cfg.WatchStall = time.Minute

@@ -16,9 +16,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/openid"
 )
 
-// TestSSOCodeExchange checks that the node exchanges an authorization code for tokens only at the issuer, and reports failures
-// promptly.
-func TestSSOCodeExchange(t *testing.T) {
+// TestSSOLoginSucceedsOnlyWithValidCodeAndWorkingProvider checks that the node exchanges an authorization code for tokens only at the
+// issuer, and reports failures promptly.
+func TestSSOLoginSucceedsOnlyWithValidCodeAndWorkingProvider(t *testing.T) {
 	p := openid.New(t)
 	c := newTestCluster(t, 1, nil)
 	atNewestLevel(t, c.nodes[0])

@@ -64,9 +64,9 @@ func TestStartRejectsInvalidConfig(t *testing.T) {
 	}
 }
 
-// TestStartedNodeOwnsItsPortAndDataDirectory checks that a started node advertises its address, handles join requests, and keeps
-// its port and its data directory from other nodes.
-func TestStartedNodeOwnsItsPortAndDataDirectory(t *testing.T) {
+// TestSecondNodeCannotUsePortOrDataDirOfRunningNode checks that a started node advertises its address, handles join requests, and
+// keeps its port and its data directory from other nodes.
+func TestSecondNodeCannotUsePortOrDataDirOfRunningNode(t *testing.T) {
 	c := newTestCluster(t, 1, nil)
 	h := connectClient(t, c.addressOf(0)).hello
 	got := [4]string{h.GetNode(), h.GetCell(), h.GetVersion(), h.GetLeader().GetEndpoint()}

@@ -59,7 +59,7 @@ func TestNodeWithDivergedStateStops(t *testing.T) {
 	cfg := node.cfg
 	cfg.ClientListener, cfg.PeerListener = nil, nil
 	if _, err := Start(cfg); !errors.Is(err, raftnode.ErrStateDiverged) || !strings.Contains(err.Error(), advice) {
-		t.Errorf("restarting the diverged node = %v, want ErrStateDiverged with the advice %q", err, advice)
+		t.Errorf("restarting the diverged node returned the error %v, want ErrStateDiverged with the advice %q", err, advice)
 	}
 }
 

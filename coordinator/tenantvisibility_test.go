@@ -120,12 +120,14 @@ func TestWebUIShowsOnlyPermittedResources(t *testing.T) {
 		r = r.WithContext(context.WithValue(r.Context(), callerKey{}, Caller{parsed: st.caller()}))
 		for view, want := range x.sees {
 			if e := g.authorizeView(r, view); (e == nil) != want {
-				t.Errorf("authorizeView for %q and the view %s = %v, want allowed = %v", x.who, view, e, want)
+				t.Errorf("authorizeView for %q and the view %s returned the error %v, want %s",
+					x.who, view, e, map[bool]string{true: "no error", false: "a denial"}[want])
 			}
 		}
 		part := g.visiblePart(st.caller())
 		if (part != nil) != x.part {
-			t.Fatalf("visiblePart for %q = %+v, want restricted = %v", x.who, part, x.part)
+			t.Fatalf("visiblePart for %q = %+v, want %s",
+				x.who, part, map[bool]string{true: "a restriction", false: "nil (no restriction)"}[x.part])
 		}
 		for _, name := range []string{"a/x", "b/x", "a"} {
 			if part != nil && part.Locks.Has(name) != (name == x.locks) {
@@ -134,7 +136,8 @@ func TestWebUIShowsOnlyPermittedResources(t *testing.T) {
 		}
 		for id := range sessions.ID(3) {
 			if part != nil && part.Sessions.Has(page.SessionName(id+1)) != (fmt.Sprint(id+1) == x.sessions) {
-				t.Errorf("for %q, session %d has the wrong visibility, want only the sessions %q to be visible", x.who, id+1, x.sessions)
+				t.Errorf("for %q, session %d has visible = %t, want only the sessions %q to be visible",
+					x.who, id+1, fmt.Sprint(id+1) != x.sessions, x.sessions)
 			}
 		}
 	}

@@ -43,7 +43,7 @@ func TestAccessTokenLastUseIsRecordedHourly(t *testing.T) {
 					time.Sleep(time.Hour)
 					sweep()
 					if at, now := used("me"), time.Now().Truncate(time.Hour).UnixMilli(); at != now {
-						t.Errorf("the token's last use is listed as %d, want %d", at, now)
+						t.Errorf("the token's last use is listed as %d ms of Unix time, want the start of the current hour, %d", at, now)
 					}
 					index := b.index
 					for range 100 {

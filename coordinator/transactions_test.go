@@ -44,9 +44,9 @@ func repeatOp(op *api.Op, n int) (ops []*api.Op) {
 	return ops
 }
 
-// TestLongTransactionDoesNotBlockOtherRequests checks that other requests are served while a transaction reads a lot of data, and that
-// the part which every node applies is short. The response must reflect a single point in time.
-func TestLongTransactionDoesNotBlockOtherRequests(t *testing.T) {
+// TestLongTransactionSpansManyEventLoopIterationsAndRunsOnce checks that a transaction that reads a lot of data is split into many
+// turns of the event loop, sees its own writes, and is not run again by a retry.
+func TestLongTransactionSpansManyEventLoopIterationsAndRunsOnce(t *testing.T) {
 	const keys, ranges = 2000, 50
 	b := newHarnessWithKeys(t, keys, 2<<10)
 	check := func(what string, r *api.TxnResponse, turns int, want ...string) {
@@ -57,7 +57,8 @@ func TestLongTransactionDoesNotBlockOtherRequests(t *testing.T) {
 			}
 		}
 		if turns < ranges*keys/service.MaxVisited {
-			t.Errorf("%s: %d ranges of %d keys took %d turns, want at least %d", what, ranges, keys, turns, ranges*keys/service.MaxVisited)
+			t.Errorf("%s: %d ranges of %d keys took %d event loop iterations, want at least %d",
+				what, ranges, keys, turns, ranges*keys/service.MaxVisited)
 		}
 	}
 

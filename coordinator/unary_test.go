@@ -12,7 +12,7 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-func TestUnaryLockAndKeyMethods(t *testing.T) {
+func TestLockKeyAndSessionRequestsWorkAsUnaryCalls(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()
 	unary := api.NewDRPCConchClient(node.dialDRPC())
@@ -95,8 +95,8 @@ func TestUnaryLockAndKeyMethods(t *testing.T) {
 	}
 }
 
-// TestUnaryElectionMethods tests the unary election methods, including the blocking Campaign.
-func TestUnaryElectionMethods(t *testing.T) {
+// TestElectionRequestsWorkAsUnaryCalls tests the unary election methods, including the blocking Campaign.
+func TestElectionRequestsWorkAsUnaryCalls(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		node := newMemNode(t, nil)
 		a := node.connectClient()
@@ -106,7 +106,7 @@ func TestUnaryElectionMethods(t *testing.T) {
 		defer cancel()
 		leads, err := rpc.Campaign(ctx, campaignRequest(leader, 1, "e", "one"))
 		if err != nil || leads.GetTerm() != 1 {
-			t.Fatalf("Campaign = %v, %v, want term 1 and no error", leads, err)
+			t.Fatalf("Campaign returned {%v} and the error %v, want term 1 and no error", leads, err)
 		}
 		type outcome struct {
 			r   *api.CampaignResponse
@@ -124,7 +124,7 @@ func TestUnaryElectionMethods(t *testing.T) {
 		}
 		r, err := rpc.ShowElection(ctx, &api.ShowElectionRequest{Name: "e"})
 		if err != nil || string(r.GetElection().GetLeader().GetValue()) != "still one" {
-			t.Errorf("ShowElection = %v, %v, want the value \"still one\" and no error", r, err)
+			t.Errorf("ShowElection returned {%v} and the error %v, want the value \"still one\" and no error", r, err)
 		}
 		if _, err := rpc.Resign(ctx, resignRequest(leader, 3, "e", leads.GetToken()).GetResign()); err != nil {
 			t.Error(err)
@@ -137,20 +137,20 @@ func TestUnaryElectionMethods(t *testing.T) {
 			t.Fatalf("the blocked Campaign got %v, want term 2 and the predecessor's value \"still one\"", got.r)
 		}
 		if r, err := rpc.ListElections(ctx, &api.ListElectionsRequest{}); err != nil || len(r.GetElections()) != 1 {
-			t.Errorf("ListElections = %v, %v, want 1 election and no error", r, err)
+			t.Errorf("ListElections returned {%v} and the error %v, want 1 election and no error", r, err)
 		}
 		if r, err := rpc.ElectionHistory(ctx, &api.ElectionHistoryRequest{Name: "e"}); err != nil || len(r.GetTenures()) != 2 {
-			t.Errorf("ElectionHistory = %v, %v, want 2 tenures and no error", r, err)
+			t.Errorf("ElectionHistory returned {%v} and the error %v, want 2 entries and no error", r, err)
 		}
 		short := campaignRequest(leader, 4, "e", "")
 		short.WaitMs = 20
 		if r, err := rpc.Campaign(ctx, short); err == nil || drpcerr.Code(err) != uint64(api.Code_WAIT_TIMED_OUT) {
-			t.Errorf("Campaign with a wait of 20 ms = %v, %v, want WAIT_TIMED_OUT", r, err)
+			t.Errorf("Campaign with a wait of 20 ms returned {%v} and the error %v, want the error WAIT_TIMED_OUT", r, err)
 		}
 		a.mustQueue(leader, 5, "e", "heir")
 		if r, err := rpc.Transfer(ctx, transferTo(waiter, 2, "e", got.r.GetToken(), leader).GetTransfer()); err != nil ||
 			r.GetToken() <= got.r.GetToken() {
-			t.Errorf("Transfer = %v, %v, want a token above %d and no error", r, err, got.r.GetToken())
+			t.Errorf("Transfer returned {%v} and the error %v, want a token above %d and no error", r, err, got.r.GetToken())
 		}
 	})
 }

@@ -42,7 +42,7 @@ func checkValues(t *testing.T, list []*api.WatchEvent, first int) {
 	}
 }
 
-func TestWatchReplaysFiltersAndCancels(t *testing.T) {
+func TestWatchReplaysHistoryAppliesFiltersAndStopsWhenCancelled(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()
 	first := a.mustPut("k", "0")

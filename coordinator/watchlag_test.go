@@ -198,11 +198,11 @@ func TestLaggingWatchCatchesUpWithoutGaps(t *testing.T) {
 		note()
 		t.Logf("a frame for every %d changes: watches fell behind %d times and caught up %d times", pace, fell, caughtUp)
 		if fell != caughtUp {
-			t.Errorf("a frame for every %d changes: watches fell behind %d times and caught up %d times, want equal counts",
+			t.Errorf("reading one frame per %d changes, watches fell behind %d times and caught up %d times, want equal counts",
 				pace, fell, caughtUp)
 		}
 		if fell == 0 && pace > 1 {
-			t.Errorf("a frame for every %d changes: no watch fell behind, want at least one", pace)
+			t.Errorf("reading one frame per %d changes, no watch fell behind, want at least one", pace)
 		}
 		for id, want := range map[uint64][]string{
 			one:  d.expectedEvents(begin, false, "a"),
@@ -210,8 +210,8 @@ func TestLaggingWatchCatchesUpWithoutGaps(t *testing.T) {
 			last: d.expectedEvents(begin, false, "c"),
 		} {
 			if got := c.watchEvents(id); !slices.Equal(got, want) {
-				t.Errorf("a frame for every %d changes: watch %d delivered %d changes, want %d:\n%q, want\n%q",
-					pace, id, len(got), len(want), got, want)
+				t.Errorf("reading one frame per %d changes, watch %d delivered these %d events:\n%q\nwant these %d:\n%q",
+					pace, id, len(got), got, len(want), want)
 			}
 		}
 		b.stopAndCheck(c.stream, d.writer.stream)

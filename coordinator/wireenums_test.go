@@ -23,7 +23,7 @@ func TestEnumValuesMatchWireEnums(t *testing.T) {
 		machine.ClaimBroken: api.Code_CLAIM_BROKEN,
 	} {
 		if api.Code(code) != want {
-			t.Errorf("machine code %d is %v on the wire, want %v", code, api.Code(code), want)
+			t.Errorf("the state machine's error code %d is %v on the wire, want %v", code, api.Code(code), want)
 		}
 	}
 	for why, want := range map[locks.EndReason]api.EndReason{
