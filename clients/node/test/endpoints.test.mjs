@@ -12,7 +12,7 @@ import { startFakeNode, times, until } from "./helpers.mjs";
 
 let skippedMs = 0;
 const realNow = performance.now.bind(performance);
-performance.now = () => realNow() + skippedMs;
+Object.defineProperty(performance, "now", { value: () => realNow() + skippedMs }); // Node.js 18 does not allow an assignment.
 
 /** Starts nodes whose value of any key is their index. A node fails while it is in down. */
 async function startSites(t, count) {

@@ -8,8 +8,9 @@ import { SuspendAwareClock } from "../src/timing.mjs";
 /** Returns a machine whose uptime has the given step, and a clock on that machine. measure returns how far the clock goes. */
 function simulate(t, stepMs, startMs) {
   const machine = { runningMs: startMs, suspendedMs: 0, wallShiftMs: 0, readDelayMs: 0, reads: 0 };
-  const originals = [performance.now, Date.now, os.uptime];
-  performance.now = () => machine.runningMs;
+  const originals = [Date.now, os.uptime];
+  // Node.js 18 does not allow an assignment to this method.
+  Object.defineProperty(performance, "now", { value: () => machine.runningMs, configurable: true });
   Date.now = () => machine.runningMs + machine.suspendedMs + machine.wallShiftMs;
   os.uptime = () => {
     machine.reads++;
@@ -18,7 +19,8 @@ function simulate(t, stepMs, startMs) {
   };
   syncBuiltinESMExports();
   t.after(() => {
-    [performance.now, Date.now, os.uptime] = originals;
+    delete performance.now;
+    [Date.now, os.uptime] = originals;
     syncBuiltinESMExports();
   });
   const clock = new SuspendAwareClock();
