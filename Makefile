@@ -156,7 +156,7 @@ microbench: ## run the Go benchmarks of all packages
 # ---- pictures -----------------------------------------------------------------
 
 pictures: ## retake the screenshots of the web UI in docs/pictures; needs Chromium
-	cd coordinator/page/browser && PICTURES=$(CURDIR)/docs/pictures go test -count=1 -run TestPictures .
+	cd coordinator/page/browser && PICTURES=$(CURDIR)/docs/pictures go test -count=1 -run TestPicturesForDocsStayWithinSizeLimit .
 
 # ---- code that is written by tools -------------------------------------------
 

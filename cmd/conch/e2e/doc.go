@@ -25,5 +25,5 @@
 //	REQUIRE_NETWORK    fail instead of skipping if network namespaces are unavailable
 //	REQUIRE_POWER_CUT  fail instead of skipping if disk images cannot be mounted
 //
-// The flag -capacity enables TestLockThroughputWithMultipleCells, a measurement that needs root and an idle machine.
+// The flag -capacity enables TestLockThroughputWithMultipleCellsIsMeasured, a measurement that needs root and an idle machine.
 package e2e
