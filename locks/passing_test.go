@@ -154,8 +154,8 @@ func (w *modelHarness) acquireNested(id sessions.ID, held []*modelClaim) *modelC
 	return w.model.claims[len(w.model.claims)-1]
 }
 
-// TestLockHolderOvertakesWaitersItBlocksEvenInLongQueues checks that the search limit does not stop a claim from overtaking a long queue.
-func TestLockHolderOvertakesWaitersItBlocksEvenInLongQueues(t *testing.T) {
+// TestNestedRequestOvertakesLongQueueBlockedByItsCaller checks that the search limit does not stop a claim from overtaking a long queue.
+func TestNestedRequestOvertakesLongQueueBlockedByItsCaller(t *testing.T) {
 	const many = 2 * maxSearchCost
 	var token Token
 	table, at := NewTable(Limits{Claims: 1e6, ClaimsOfSession: 1e6, Waiters: 1e6}, &token), Step{Level5: true}

@@ -55,7 +55,7 @@ func TestKeysExpireNoEarlierThanTheirTTL(t *testing.T) {
 		}
 	}
 	if got := n.Value("redis/kept"); got != "a" {
-		t.Errorf("the stored value of redis/kept is %q, want a", got)
+		t.Errorf(`the stored value of redis/kept is %q, want "a"`, got)
 	}
 }
 

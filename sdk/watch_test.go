@@ -100,9 +100,10 @@ func TestEstablishedWatchGetsChangeMadeWhileDisconnected(t *testing.T) {
 		})
 		e := <-events
 		wantEqual(t, "the event's value", string(e.KV.Value), "w")
-		if e.Prev == nil || string(e.Prev.Value) != "v" {
-			t.Errorf("the event's Prev is %+v, want the value \"v\"", e.Prev)
+		if e.Prev == nil {
+			t.Fatal("the event's Prev is nil, want the previous record")
 		}
+		wantEqual(t, "the event's previous value", string(e.Prev.Value), "v")
 		if _, err := c.Delete(t.Context(), One("a")); err != nil {
 			t.Fatal(err)
 		}

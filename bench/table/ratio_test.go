@@ -51,7 +51,7 @@ func TestErrorMarginDependsOnNumberOfIndependentMeasurements(t *testing.T) {
 	}
 }
 
-func TestSampleTextIsShownInsteadOfValueAndRatio(t *testing.T) {
+func TestMarkdownCellShowsTextOverrideInsteadOfNumber(t *testing.T) {
 	s := table.New([]string{"b"}, []string{"Us", "Them"})
 	s.Add("Us", []table.Sample{{Row: latency, Value: 3, Text: "2+1"}})
 	s.Add("Them", []table.Sample{{Row: latency, Value: 6, Text: "4+2"}})

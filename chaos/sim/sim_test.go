@@ -40,9 +40,9 @@ func TestSeedsViolateNoInvariant(t *testing.T) {
 	t.Logf("not met in %d seeds: %q", *seeds, all.Missing())
 }
 
-// TestSeedsWithOneNodeDownOrSlowViolateNoInvariant checks that clients of the other nodes wait at most three times as long as usual for a
+// TestLockLatencyStaysBoundedWithOneNodeDownOrSlow checks that clients of the other nodes wait at most three times as long as usual for a
 // lock while one node is down or slow, or while a session with many locks ends. A noisy tenant must not slow them down much either.
-func TestSeedsWithOneNodeDownOrSlowViolateNoInvariant(t *testing.T) {
+func TestLockLatencyStaysBoundedWithOneNodeDownOrSlow(t *testing.T) {
 	var all Tally
 	for s := *from; s < *from+max(10, uint64(*seeds)/4); s++ {
 		r, err := Run(Config{Seed: s, Work: Degradation})

@@ -295,9 +295,9 @@ func TestFloodOfDenialsCausesOneReadIndexPerTick(t *testing.T) {
 	}
 }
 
-// TestWaitingCallIsPolledUntilItEnds checks that a waiting call is polled until it has a response, and a last time when its
+// TestPendingRequestIsPolledUntilResponseDisconnectOrShutdown checks that a waiting call is polled until it has a response, and a last time when its
 // client disconnects or the node stops.
-func TestWaitingCallIsPolledUntilItEnds(t *testing.T) {
+func TestPendingRequestIsPolledUntilResponseDisconnectOrShutdown(t *testing.T) {
 	n := newNode(t, 1)
 	var lasts []string
 	ready := false

@@ -101,7 +101,7 @@ func TestCostOfPagedRangeInVisitedRecords(t *testing.T) {
 	for _, revision := range []uint64{0, s.Revision() - 1} {
 		page := Query{Space: Locks, Key: keys[5000], End: Everything, Revision: revision, Limit: 100, NoCount: true}
 		if n := steps(page, 103); n != 1 {
-			t.Errorf("a page of 100 records at revision %d took %d steps of 103 records, want 1", revision, n)
+			t.Errorf("reading 100 records at revision %d took %d steps, want 1; a step visits at most 103 records", revision, n)
 		}
 	}
 	if n := steps(Query{Space: Locks, Key: Everything, End: Everything, CountOnly: true}, 1000); n < 10 || n > 11 {

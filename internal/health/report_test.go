@@ -209,7 +209,7 @@ func TestCellWarningsAreLimitedAndHideOtherCells(t *testing.T) {
 	}
 	r := c.evaluate()
 	if list := r.Warnings(DefaultCell, true, nil); len(list) != maxCellWarnings+1 || !strings.Contains(list[maxCellWarnings].Text, "(22)") {
-		t.Errorf("the default cell shows the warnings %v, want %d and a last one that counts 22 more", list, maxCellWarnings)
+		t.Errorf("the default cell shows the warnings %v, want %d warnings, with \"(22)\" in the last", list, maxCellWarnings+1)
 	}
 	if list := r.Warnings(DefaultCell, false, nil); len(list) != 1 || strings.Contains(list[0].String(), "secret") {
 		t.Errorf("a client without permission sees the warnings %v, want 1 that names no other cell", list)

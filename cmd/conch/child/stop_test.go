@@ -31,9 +31,9 @@ func TestSIGKILLAfterLockLossComesEarlyIfGracePeriodIsShort(t *testing.T) {
 	c.waitUntilDead(pids...)
 }
 
-// TestSupervisorResumedAfterDeadlineKillsCommandWithoutNewDelay checks that the time for SIGKILL counts from the deadline. A guard that was
+// TestSupervisorResumedAfterKillDeadlineSendsSIGKILLAtOnce checks that the time for SIGKILL counts from the deadline. A guard that was
 // paused beyond that time must not give the command another full KillAfter.
-func TestSupervisorResumedAfterDeadlineKillsCommandWithoutNewDelay(t *testing.T) {
+func TestSupervisorResumedAfterKillDeadlineSendsSIGKILLAtOnce(t *testing.T) {
 	c := startConch(t, `trap '' TERM; echo $$ >> pids; while :; do sleep 0.01; done`, "CHILD_ROLLING=2s", "CHILD_GRACE=50ms")
 	pids := c.waitForPIDs(1)
 	guard := c.guardPID()

@@ -188,8 +188,10 @@ func TestFirstAdminTokenIsPrintedOrSaved(t *testing.T) {
 	}
 	// If the outcome is unknown, the file is kept, because its token may have replaced all other tokens.
 	err = app.SaveTokenAndCreate("--out", other, "secret", func() error { return fmt.Errorf("administer cell: %w", sdk.ErrUnknownOutcome) })
-	if text, _ := os.ReadFile(other); string(text) != "secret\n" ||
-		!strings.Contains(fmt.Sprint(err), "x.token because its access token may be valid") {
-		t.Errorf("after an unknown outcome, the file has %q and the error is %v, want the token and a note that it may be valid", text, err)
+	if text, _ := os.ReadFile(other); string(text) != "secret\n" {
+		t.Errorf("after an unknown outcome, the token file contains %q, want %q", text, "secret\n")
+	}
+	if want := "x.token because its access token may be valid"; !strings.Contains(fmt.Sprint(err), want) {
+		t.Errorf("after an unknown outcome, the error is %v, want it to contain %q", err, want)
 	}
 }

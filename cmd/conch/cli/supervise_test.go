@@ -22,9 +22,9 @@ func requireHandlerDetection(t *testing.T) {
 	}
 }
 
-// TestOnContentionSignalsTheCommand checks that a command receives the --on-contention signal when others wait for the lock, and then gives
+// TestOnContentionFlagSignalsCommandWhenAnotherClientWaits checks that a command receives the --on-contention signal when others wait for the lock, and then gives
 // the lock up.
-func TestOnContentionSignalsTheCommand(t *testing.T) {
+func TestOnContentionFlagSignalsCommandWhenAnotherClientWaits(t *testing.T) {
 	c := startCluster(t)
 	for _, command := range []string{"lock", "elect"} {
 		t.Run(command, func(t *testing.T) {
