@@ -20,7 +20,7 @@ import (
 // node of three is bad. It combines every fault, as leader and as follower, with every form of endpoints and every caller. Some rows
 // run again with TLS and authentication. The callers of one row share a cluster. A client that is added to drivers is tested here too.
 func TestClientsKeepWorkingWithOneFaultyNode(t *testing.T) {
-	t.Parallel()
+	runAloneInFullTier(t)
 	for _, fault := range nodeFaults {
 		for _, role := range []string{"leader", "follower"} {
 			name, row := fault.name+" "+role, badNodeRow{fault: fault, leads: role == "leader"}

@@ -51,18 +51,18 @@ const clientPollInterval = 50 * time.Millisecond
 
 // TestClientsPassConformanceCases runs the cases of clients/cases.txt.
 func TestClientsPassConformanceCases(t *testing.T) {
-	t.Parallel()
+	runAloneInFullTier(t)
 	runClientSuite(t, filepath.Join(repository, "clients"), binary)
 }
 
 // TestReleasedClientsWorkWithCurrentNodes checks that the clients of each release work with current nodes.
 func TestReleasedClientsWorkWithCurrentNodes(t *testing.T) {
 	tier.Require(t, tier.CI, "runs all client cases again for each release")
-	t.Parallel()
+	runAloneInFullTier(t)
 	for _, r := range released.All[1:] { // The first release has only the Go client.
 		t.Run(r.Commit, func(t *testing.T) {
 			r.RequireTier(t)
-			t.Parallel()
+			runAloneInFullTier(t)
 			clients := filepath.Join(r.NeedSource(t), "clients")
 			if r.HasJavaClient() && includesJava(t, tier.CI) {
 				clients = r.NeedJavaBuild(t, "client")
@@ -75,7 +75,7 @@ func TestReleasedClientsWorkWithCurrentNodes(t *testing.T) {
 // TestCurrentClientsPassConformanceCasesWithReleasedNodes runs today's cases with the nodes of each release since 1.0.0.
 func TestCurrentClientsPassConformanceCasesWithReleasedNodes(t *testing.T) {
 	tier.Require(t, tier.CI, "runs all client cases again")
-	t.Parallel()
+	runAloneInFullTier(t)
 	for _, r := range released.All[2:] {
 		t.Run(r.Commit, func(t *testing.T) {
 			r.RequireTier(t)

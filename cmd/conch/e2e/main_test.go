@@ -18,6 +18,7 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -73,6 +74,14 @@ func buildAndRun(m *testing.M) error {
 	}
 	m.Run() // The test binary exits with this result when TestMain returns.
 	return nil
+}
+
+// runAloneInFullTier replaces t.Parallel in a test that starts dozens of clients with their default timeouts. The parallel tests of
+// the full tier run Maven and whole test suites, and would leave a new client too little CPU time to meet a timeout of 5 s.
+func runAloneInFullTier(t *testing.T) {
+	if !tier.Includes(tier.Full) {
+		t.Parallel()
+	}
 }
 
 // startCluster starts three healthy nodes at the newest feature level, which are killed at the end of the test.

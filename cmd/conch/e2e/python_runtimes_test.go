@@ -13,7 +13,7 @@ import (
 // patched everything.
 func TestClientsConformanceCasesPassInPythonUnderGevent(t *testing.T) {
 	tier.Require(t, tier.CI, "installs gevent, and runs all client cases again")
-	t.Parallel()
+	runAloneInFullTier(t)
 	runPatchedClientSuite(t, installFromPyPI(t, "gevent"), "gevent")
 }
 
