@@ -16,6 +16,7 @@ import signal
 import threading
 import time
 import traceback
+import warnings
 
 import conch
 from support import free, rpc, shown, until
@@ -82,6 +83,7 @@ call, client = runtime.call, runtime.new_client()
 
 def in_child(function):
     """Run a function in a forked process, and return the function that checks its success."""
+    warnings.filterwarnings("ignore", "This process .* is multi-threaded", DeprecationWarning)  # of Python 3.12 and later
     child = os.fork()
     if child == 0:
         try:
