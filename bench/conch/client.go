@@ -111,7 +111,7 @@ func (c *client) Share(ctx context.Context, name string) (func(context.Context) 
 	return c.acquireLock(ctx, name, sdk.Shared())
 }
 
-func (c *client) LockCached(ctx context.Context, name string) (func(context.Context) error, error) {
+func (c *client) Keep(ctx context.Context, name string) (func(context.Context) error, error) {
 	return c.acquireLock(ctx, name, sdk.KeepFor(5*time.Second))
 }
 

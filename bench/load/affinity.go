@@ -22,8 +22,8 @@ const (
 // acquireCached acquires a lock that the client will probably need again. The lock is cached if the system supports
 // caching.
 func acquireCached(ctx context.Context, c system.Client, name string) (func(context.Context) error, error) {
-	if cacher, ok := c.(system.Cacher); ok {
-		return cacher.LockCached(ctx, name)
+	if k, ok := c.(system.Keeper); ok {
+		return k.Keep(ctx, name)
 	}
 	return c.Lock(ctx, name)
 }

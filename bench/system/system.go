@@ -158,10 +158,10 @@ type Sharer interface {
 	Share(ctx context.Context, name string) (unlock func(context.Context) error, err error)
 }
 
-// Cacher is a client that can cache a lock between uses.
-type Cacher interface {
-	// LockCached is like Lock, but caches the lock because the client will probably need the lock again.
-	LockCached(ctx context.Context, name string) (unlock func(context.Context) error, err error)
+// Keeper is a client that can cache a lock between uses.
+type Keeper interface {
+	// Keep is like Lock, but caches the lock because the client will probably need the lock again.
+	Keep(ctx context.Context, name string) (unlock func(context.Context) error, err error)
 }
 
 // Hurrier is a client that can release locks asynchronously.
