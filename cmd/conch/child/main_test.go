@@ -56,6 +56,17 @@ func playWithoutCommand() {
 	_ = os.WriteFile("heard", []byte(heard), 0o644)
 }
 
+// reportStart returns a channel for Spec.Hints, and creates the file "start-reported" when Run first receives from the channel.
+// Run does so only after the guard has reported the command's start. The hint 0 has no effect.
+func reportStart() <-chan syscall.Signal {
+	hints := make(chan syscall.Signal)
+	go func() {
+		hints <- 0
+		_ = os.WriteFile("start-reported", []byte("yes"), 0o644) // If this fails, the test's wait times out.
+	}()
+	return hints
+}
+
 // playConch acts as conch, and runs args as the command. Environment variables configure the simulated lock.
 //
 // The lock is lost when the pipe at descriptor CHILD_LOST closes. The lock's deadline is CHILD_DEADLINE after the start,
@@ -111,6 +122,7 @@ func playConch(args []string) int {
 		syscall.CloseOnExec(fd)
 		lost := make(chan struct{})
 		spec.Lost = lost
+		spec.Hints = reportStart()
 		go func() {
 			_, _ = os.NewFile(uintptr(fd), "lost").Read(make([]byte, 1))
 			close(lost)
@@ -273,6 +285,8 @@ func (c *conchProcess) waitForExit() (code int, result string) {
 // guardPID returns the process id of the guard process.
 func (c *conchProcess) guardPID() int {
 	c.t.Helper()
+	// The command can run before conch knows of it. A portable supervisor that is stopped or killed then would leave it running.
+	c.waitUntil("conch knows that the command has started", func() bool { return c.readFile("start-reported") != "" })
 	pid := 0
 	c.waitUntil("the supervisor process has started", func() bool {
 		for _, p := range processesByParent()[c.cmd.Process.Pid] {
