@@ -105,13 +105,22 @@ func (c *faultyCluster) newRoute(t, owner *testing.T, form endpointForm) route {
 	if !form.usesNames {
 		return r
 	}
-	r.wrapper = []string{"unshare", "-rm", "sh", "-c", `mount --bind "$0" /etc/hosts && RESOLV_MULTI=on exec "$@"`, c.hostsFile}
+	r.wrapper = []string{"unshare", unshareFlags("m"), "sh", "-c", `mount --bind "$0" /etc/hosts && RESOLV_MULTI=on exec "$@"`, c.hostsFile}
 	c.probeOnce.Do(func() { _, c.probeErr = r.runCaller(context.Background(), []string{"true"}) })
 	if c.probeErr != nil {
 		testenv.RequireRoot(t, "this system denies user namespaces to other users")
 		t.Skipf("a private /etc/hosts needs unshare and user namespaces: %v", c.probeErr)
 	}
 	return r
+}
+
+// unshareFlags returns the flags of unshare for the given namespaces. Users other than root also need a user namespace. Root must
+// not enter one, because root would lose its access to the files of other users, such as the owner of the repository.
+func unshareFlags(namespaces string) string {
+	if os.Geteuid() == 0 {
+		return "-" + namespaces
+	}
+	return "-r" + namespaces
 }
 
 // privateNetworkVariable is set in the process that withSilentNameServer starts.
@@ -146,7 +155,7 @@ func rerunInPrivateNetwork(t *testing.T) {
 	must(t, os.WriteFile(filepath.Join(dir, "resolv.conf"), []byte("nameserver 127.0.0.1\n"), 0o644))
 	must(t, os.WriteFile(filepath.Join(dir, "nsswitch.conf"), []byte("passwd: files\ngroup: files\nhosts: files dns\n"), 0o644))
 	run := func(command ...string) ([]byte, error) {
-		args := slices.Concat([]string{"-rmn", "sh", "-c", enterPrivateNetwork, dir}, command)
+		args := slices.Concat([]string{unshareFlags("mn"), "sh", "-c", enterPrivateNetwork, dir}, command)
 		cmd := exec.CommandContext(timeoutContext(t, 5*time.Minute), "unshare", args...)
 		cmd.Env = append(cmd.Environ(), privateNetworkVariable+"=1", builtBinaryVariable+"="+binary)
 		cmd.SysProcAttr = cluster.ProcessAttributes()
