@@ -74,7 +74,9 @@ enter_copy() {
 	git -C "$copy" reset -q
 	git ls-files -z --cached --others --exclude-standard | tar -c --null -T - --ignore-failed-read | tar -x -C "$copy"
 	chown -R "$tester:" "$copy"
-	as_tester git config --global safe.directory "$copy" # Root's tests use this home directory too.
+	# Root's tests use this home directory too. To clone the copy, Git needs the second path.
+	as_tester git config --global --replace-all safe.directory "$copy"
+	as_tester git config --global --add safe.directory "$copy/.git"
 	cd "$copy" || return
 	echo "ci: testing a copy in $copy as the user $tester"
 }
