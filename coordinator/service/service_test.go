@@ -295,8 +295,8 @@ func TestFloodOfDenialsCausesOneReadIndexPerTick(t *testing.T) {
 	}
 }
 
-// TestPendingRequestIsPolledUntilResponseDisconnectOrShutdown checks that a waiting call is polled until it has a response, and a last time when its
-// client disconnects or the node stops.
+// TestPendingRequestIsPolledUntilResponseDisconnectOrShutdown checks that a waiting call is polled until it has a response, and
+// a last time when its client disconnects or the node stops.
 func TestPendingRequestIsPolledUntilResponseDisconnectOrShutdown(t *testing.T) {
 	n := newNode(t, 1)
 	var lasts []string

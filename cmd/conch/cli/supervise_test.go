@@ -22,8 +22,8 @@ func requireHandlerDetection(t *testing.T) {
 	}
 }
 
-// TestOnContentionFlagSignalsCommandWhenAnotherClientWaits checks that a command receives the --on-contention signal when others wait for the lock, and then gives
-// the lock up.
+// TestOnContentionFlagSignalsCommandWhenAnotherClientWaits checks that a command receives the --on-contention signal when others wait
+// for the lock, and then gives the lock up.
 func TestOnContentionFlagSignalsCommandWhenAnotherClientWaits(t *testing.T) {
 	c := startCluster(t)
 	for _, command := range []string{"lock", "elect"} {
