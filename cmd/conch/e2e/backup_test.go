@@ -164,7 +164,7 @@ func TestRestoredClusterRejectsOldNodesSessionsAndWatches(t *testing.T) {
 		l, err := fresh.Lock(timeoutContext(t, 20*time.Second), name)
 		must(t, err)
 		if err := guard.Check("disk", l.Token()); err != nil {
-			t.Errorf("the fencing guard rejected the new holder of %s: %v", name, err)
+			t.Errorf("the fencing check of the new holder of lock %s returned %v, want no error", name, err)
 		}
 	}
 	for _, old := range []*sdk.Lock{held, lost} {

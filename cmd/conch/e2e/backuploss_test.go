@@ -51,7 +51,7 @@ func TestRetentionKeepsBackupsFromBeforeClusterDataLoss(t *testing.T) {
 	testBackupsSurviveLoss(t, binary, "--all-cells")
 }
 
-func TestRetentionKeepsReleasedVersionsBackupsAfterDataLoss(t *testing.T) {
+func TestRetentionKeepsBackupsSavedByReleasedVersionsAfterDataLoss(t *testing.T) {
 	tier.Require(t, tier.CI, "needs the released binaries")
 	t.Parallel()
 	for _, r := range released.All {
@@ -96,7 +96,7 @@ func testBackupsSurviveLoss(t *testing.T, program, scope string) {
 	f.mustRun("snapshot save backups --keep 2 --all-cells")
 	list := f.listBackups()
 	if len(list) < 4 {
-		t.Fatalf("there are %d backups, want at least 4: %+v", len(list), list)
+		t.Fatalf("conch snapshot ls lists %d backups, want at least 4: %+v", len(list), list)
 	}
 	for i, want := range []bool{true, true, false} {
 		if list[i].BeforeLoss != want {
@@ -128,9 +128,9 @@ func testBackupsSurviveLoss(t *testing.T, program, scope string) {
 	f.expectOutput(0, "snapshot restore backups --data-dir again", "with 1 key")
 }
 
-// TestDamagedBackupAndInterruptedRestoreAreReportedAndRecoverable restores from a backup with a damaged cell, and after a restore was
+// TestRestoreReportsDamagedCellsAndCanBeRerunAfterBeingKilled restores from a backup with a damaged cell, and after a restore was
 // killed.
-func TestDamagedBackupAndInterruptedRestoreAreReportedAndRecoverable(t *testing.T) {
+func TestRestoreReportsDamagedCellsAndCanBeRerunAfterBeingKilled(t *testing.T) {
 	t.Parallel()
 	f, n := newSingleNodeCluster(t, binary)
 	f.retryUntilAccepted("cells create big --quota 16MiB")

@@ -202,7 +202,7 @@ func expectResponse(t *testing.T, p *driverProcess, q map[string]any, want strin
 	watch := testenv.StartStopwatch(t)
 	must(t, p.sendRequest("call", q))
 	if got, err := p.readResponse("call"); got != want {
-		t.Fatalf("the response to %s is %q with error %v, want %q", q["do"], got, err, want)
+		t.Fatalf("the %s client's response to %q is %q with error %v, want %q", p.client, q["do"], got, err, want)
 	}
 	watch.AtMost(t, limit, fmt.Sprint(q["do"]))
 }

@@ -102,10 +102,10 @@ func waitForNotReady(t *testing.T, n *cluster.Node, why string) {
 	t.Fatalf("timed out waiting for /readyz of %s to fail with %q; the last response was %s", n.Name, why, last)
 }
 
-// TestClusterBootstrapsWithFirstReleaseNodeAndRejectsWipedNode bootstraps a cluster with nodes of the first release, which do not support
+// TestClusterWithFirstReleaseNodesBootstrapsAndRejectsWipedNode bootstraps a cluster with nodes of the first release, which do not support
 // the query for their bootstrap state and bootstrap immediately. Current nodes must bootstrap with them. If all its peers run that
 // release, a current node behaves as they do: after losing its data, it is rejected by the peers and stops.
-func TestClusterBootstrapsWithFirstReleaseNodeAndRejectsWipedNode(t *testing.T) {
+func TestClusterWithFirstReleaseNodesBootstrapsAndRejectsWipedNode(t *testing.T) {
 	t.Parallel()
 	old := released.All[0].NeedProgram(t)
 	c := prepareCluster(t)

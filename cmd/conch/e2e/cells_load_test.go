@@ -174,8 +174,9 @@ func TestLongCellsRecoverFromKilledNode(t *testing.T) {
 	t.Logf("the longest cycle took %v", all.stopAll())
 }
 
-// TestLongCellsKeepSessionsWhenMoved checks that 10,000 sessions survive when their cell is moved off its leader's node and back.
-func TestLongCellsKeepSessionsWhenMoved(t *testing.T) {
+// TestLongCellsKeepSessionsWhenMovedBetweenNodes checks that 10,000 sessions survive when their cell is moved off its leader's node and
+// back.
+func TestLongCellsKeepSessionsWhenMovedBetweenNodes(t *testing.T) {
 	tier.Require(t, tier.Full, "saturates the CPU with 10,000 sessions")
 	f := newMultiCellCluster(t, cluster.Config{Nodes: 4})
 	f.mustRun("cells create orders --on n1,n2,n3")
@@ -212,7 +213,7 @@ func TestLongCellsKeepSessionsWhenMoved(t *testing.T) {
 	})
 	f.waitCellsHealthy("orders")
 	if i := slices.IndexFunc(sessions, func(s *sdk.Session) bool { return s.Err() != nil }); i >= 0 {
-		t.Errorf("session %v ended while its cell was moved: %v", sessions[i].ID(), sessions[i].Err())
+		t.Errorf("session %v ended with %v while its cell was moved, want it to stay open", sessions[i].ID(), sessions[i].Err())
 	}
 	if got := f.listCells()["orders"].Sessions; got != uint64(len(sessions))+1 {
 		t.Errorf("the cell has %d sessions after the moves, want %d", got, len(sessions)+1)

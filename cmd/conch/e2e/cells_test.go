@@ -191,7 +191,7 @@ func (f *multiCellCluster) checkHeld(c *sdk.Client, l *sdk.Lock) {
 		f.t.Fatalf("lock %s has token %v, want the holder's token %v: %+v", l.Name(), info.Token, l.Token(), info)
 	}
 	if err := l.Err(); err != nil {
-		f.t.Fatalf("the client has lost lock %s with token %v: %v", l.Name(), l.Token(), err)
+		f.t.Fatalf("the client lost lock %s with token %v, want it still held: %v", l.Name(), l.Token(), err)
 	}
 }
 
@@ -355,7 +355,7 @@ func TestCellsCanBeCreatedRepairedDeletedAndRecreated(t *testing.T) {
 	f.mustRun("cells delete ahead --force")
 	f.waitCellsHealthy("billing")
 	if got := f.mustRun("--cell billing kv get k --raw"); got != "billing" {
-		t.Errorf("the restored key is %q, want \"billing\"", got)
+		t.Errorf("key k in the restored cell has the value %q, want \"billing\"", got)
 	}
 	if got := f.ensureZnode(n1, "/znode"); got != "made at n2" {
 		t.Errorf("the znode in the restored cell has the data %q, want \"made at n2\"", got)
@@ -439,10 +439,10 @@ func TestCellsOnNodeSubsetsMoveAndSurviveLossOfDefaultCell(t *testing.T) {
 	f.mustRun("--cell orders snapshot save stopped.snapshot --data-dir %s", n4.Data)
 	f.startNodes(n4, n3, f.nodeNamed("n5"))
 	if got := f.mustRun("kv get before --raw --endpoints %s", n3.Endpoint); got != "lost" {
-		t.Errorf("the recovered key is %q, want \"lost\"", got)
+		t.Errorf("the key \"before\" in the recovered cell has the value %q, want \"lost\"", got)
 	}
 	if got := f.mustRun("members ls"); strings.Count(got, "\nn") != 5 {
-		t.Errorf("conch members ls does not list the 5 members from before the recovery:\n%s", got)
+		t.Errorf("after the recovery, conch members ls lists %d members, want 5:\n%s", strings.Count(got, "\nn"), got)
 	}
 	f.mustRun("members remove n1")
 	f.mustRun("members remove n2")

@@ -180,9 +180,9 @@ func TestNodeSurvivesSIGHUPAndClosedOutput(t *testing.T) {
 	}
 }
 
-// TestLockKeepsExitCodeWithClosedStderr checks that conch still returns its command's exit code if it prints a message while nobody reads
-// its standard error.
-func TestLockKeepsExitCodeWithClosedStderr(t *testing.T) {
+// TestLockReturnsCommandExitCodeWhenStderrIsClosed checks that conch still returns its command's exit code if it prints a message while
+// nobody reads its standard error.
+func TestLockReturnsCommandExitCodeWhenStderrIsClosed(t *testing.T) {
 	requireShell(t)
 	t.Parallel()
 	c := startCluster(t)

@@ -23,10 +23,10 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestPythonAndNodeCancelLockRequestOnLostResponse drops the responses to lock requests that the cluster grants. Only a request with
+// TestPythonAndNodeClientsCancelLockRequestOnLostResponse drops the responses to lock requests that the cluster grants. Only a request with
 // default options may be sent together with OpenSession. Any other request must be cancelled, or the error must say how long its lock
 // may stay held.
-func TestPythonAndNodeCancelLockRequestOnLostResponse(t *testing.T) {
+func TestPythonAndNodeClientsCancelLockRequestOnLostResponse(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for calls to time out")
 	t.Parallel()
 	c := startCluster(t)
@@ -88,9 +88,9 @@ await conch[process.argv[1]](process.argv[2], JSON.parse(process.argv[3])).catch
 	}
 }
 
-// TestPythonAndNodeResizeAtMostOnce fails the first resize request. A client repeats it only after a definite rejection, because a
-// late copy could undo a later resize.
-func TestPythonAndNodeResizeAtMostOnce(t *testing.T) {
+// TestPythonAndNodeClientsRetryResizeOnlyAfterDefiniteRejection fails the first resize request. A client repeats it only after a definite
+// rejection, because a late copy could undo a later resize.
+func TestPythonAndNodeClientsRetryResizeOnlyAfterDefiniteRejection(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	t.Parallel()
 	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: startCluster(t).Endpoints()[0]})

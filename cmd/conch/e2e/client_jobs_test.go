@@ -204,8 +204,9 @@ func normalizeRecord(t *testing.T, text string) string {
 	return string(encoded)
 }
 
-// TestPythonAndNodeJobDecisionsMatchGoClient checks that once in Python and Node decides and records exactly as the Go package does.
-func TestPythonAndNodeJobDecisionsMatchGoClient(t *testing.T) {
+// TestOnceInPythonAndNodeClientsRunsAndRecordsJobsLikeGoClient checks that once in Python and Node decides and records exactly as the Go
+// package does.
+func TestOnceInPythonAndNodeClientsRunsAndRecordsJobsLikeGoClient(t *testing.T) {
 	t.Parallel()
 	calls := append(randomJobCalls(t), unusualJobCalls()...)
 	wants, counts := make([]jobOutcome, len(calls)), map[string]int{}
@@ -237,7 +238,8 @@ func TestPythonAndNodeJobDecisionsMatchGoClient(t *testing.T) {
 				got, want := outcomes[i], wants[i]
 				got.Record, want.Record = normalizeRecord(t, got.Record), normalizeRecord(t, want.Record)
 				if got != want {
-					t.Fatalf("call %d is %+v\n\nits outcome is %+v\n\nwant the Go client's outcome %+v", i, call, got, want)
+					t.Fatalf("the %s client's outcome of call %d is %+v\n\nwant the Go client's outcome %+v\n\nthe call is %+v",
+						client, i, got, want, call)
 				}
 			}
 		})

@@ -9,9 +9,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestClientsWorkWithOldNodesAndNameMissingFeatures runs the clients against the oldest release that supports the text form of JSON.
+// TestClientsWorkWithOldServersAndReportMissingFeatures runs the clients against the oldest release that supports the text form of JSON.
 // The clients must use the features of that release, and name the features that it lacks.
-func TestClientsWorkWithOldNodesAndNameMissingFeatures(t *testing.T) {
+func TestClientsWorkWithOldServersAndReportMissingFeatures(t *testing.T) {
 	tier.Require(t, tier.Full, "builds a release")
 	t.Parallel()
 	c := prepareCluster(t)

@@ -601,7 +601,7 @@ func (p *driverProcess) waitForLoss(t *testing.T, claim string, limit time.Durat
 			watch.AtMost(t, limit+clientPollInterval, "the "+p.client+" client's report of the lost claim")
 			return nil
 		case asked > limit:
-			return fmt.Errorf("after %v the client still relies on its session for %s ms", asked, left)
+			return fmt.Errorf("after %v the client reports %s ms of remaining lease time, want 0 within %v", asked, left, limit)
 		}
 		time.Sleep(min(clientPollInterval, limit-time.Since(began))) // The last request comes right at the limit.
 	}

@@ -88,7 +88,7 @@ func TestClusterIsRestoredFromBackupAfterLosingAllNodes(t *testing.T) {
 			return c.Settled && strings.Join(c.Nodes, " ") == nodes
 		})
 		if got := f.mustRun("--cell %s kv get k --raw", cell); got != cell {
-			t.Errorf("the restored key in cell %s is %q, want %[1]q", cell, got)
+			t.Errorf("key k in the restored cell %s has the value %q, want %[1]q", cell, got)
 		}
 		if token := uint64(f.holdLock(f.dialCell(cell), "after the backup").Token()); token <= tokens[cell] {
 			t.Errorf("the restored cell %s issued token %d, want more than %d", cell, token, tokens[cell])
@@ -115,9 +115,9 @@ func TestClusterIsRestoredFromBackupAfterLosingAllNodes(t *testing.T) {
 	}
 }
 
-// TestClusterBackupNeedsAdminAndRestoreKeepsOrRevokesCredentials checks who may back up a team's cell, and what a restore does to its
+// TestAllCellsBackupNeedsAdminAndRestoreRevokesTokensOnlyOnRequest checks who may back up a team's cell, and what a restore does to its
 // credentials.
-func TestClusterBackupNeedsAdminAndRestoreKeepsOrRevokesCredentials(t *testing.T) {
+func TestAllCellsBackupNeedsAdminAndRestoreRevokesTokensOnlyOnRequest(t *testing.T) {
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{Nodes: 1, Binary: binary, Dir: t.TempDir()})
 	must(t, err)

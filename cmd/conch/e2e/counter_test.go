@@ -77,7 +77,7 @@ func TestNoUpdateIsLostWhileLeadersAreKilled(t *testing.T) {
 
 	lines, counter, err := countUpdates(dir)
 	if err != nil {
-		t.Error(err)
+		t.Errorf("the check of the counter's updates failed: %v", err)
 	}
 	succeeded := int(updates.Load())
 	if lines != succeeded || counter != succeeded {
@@ -177,7 +177,7 @@ func countUpdates(dir string) (lines, counter int, err error) {
 		}
 		seen[read] = token
 		if token <= last {
-			wrong = append(wrong, fmt.Errorf("token %d wrote after token %d", token, last))
+			wrong = append(wrong, fmt.Errorf("token %d wrote after token %d, want increasing tokens", token, last))
 		}
 		last = token
 	}

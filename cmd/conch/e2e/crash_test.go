@@ -71,12 +71,13 @@ func checkAcknowledgedSurvives(t *testing.T, c *cluster.Cluster, rounds int, cra
 	}
 	for name, token := range all.granted {
 		if token >= lock.Token() {
-			t.Errorf("the new token is %d, want more than the earlier token %d of %q", lock.Token(), token, name)
+			t.Errorf("a lock acquired after the crashes has token %d, want more than the earlier token %d of lock %q",
+				lock.Token(), token, name)
 		}
 	}
 	for i, s := range sessions {
 		if err := s.Err(); err != nil {
-			t.Errorf("session %d did not survive the crashes: %v", i, err)
+			t.Errorf("session %d ended with %v, want it to survive the crashes", i, err)
 		}
 	}
 	checkSameState(t, c, client)
@@ -146,7 +147,7 @@ func (a *acknowledgedOps) checkAgainstCell(t *testing.T, client *sdk.Client) {
 	}
 	for name, token := range a.granted {
 		if other, twice := tokens[token]; twice {
-			t.Errorf("token %d was issued twice: for %q and for %q", token, other, name)
+			t.Errorf("token %d was issued for both lock %q and lock %q, want unique tokens", token, other, name)
 		}
 		tokens[token] = name
 		holders := now[name].Holders
@@ -175,7 +176,8 @@ func (a *acknowledgedOps) checkAgainstCell(t *testing.T, client *sdk.Client) {
 			continue
 		}
 		if got := h.Tenures[0]; got.Token != token || got.Ended != sdk.ReasonReleased {
-			t.Errorf("the history entry of lock %q is %+v, want token %d, ended by a release", name, got, token)
+			t.Errorf("the history entry of lock %q has Token %d and Ended %q, want %d and %q",
+				name, got.Token, got.Ended, token, sdk.ReasonReleased)
 		}
 	}
 }

@@ -12,9 +12,9 @@ import (
 	"testing"
 )
 
-// TestPythonAndNodeAcceptBOMAndRejectUTF16InCredentialFiles checks that the clients in other languages read access tokens and
+// TestPythonAndNodeClientsAcceptBOMAndRejectUTF16InCredentialFiles checks that the clients in other languages read access tokens and
 // certificates in the forms that editors, Windows and Kubernetes produce, or report what is wrong.
-func TestPythonAndNodeAcceptBOMAndRejectUTF16InCredentialFiles(t *testing.T) {
+func TestPythonAndNodeClientsAcceptBOMAndRejectUTF16InCredentialFiles(t *testing.T) {
 	t.Parallel()
 	s := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_ = json.NewEncoder(w).Encode(map[string]any{"kvs": []any{map[string]string{"value": r.Header.Get("Authorization")}}})

@@ -186,7 +186,7 @@ WORD = "two words"
 	a.awaitExit(t, 0)
 	a.awaitLog(t, "exit code 3")
 	if runs := fileText(dir, "runs"); runs != "a|two words|100%\n" {
-		t.Errorf("the commands wrote %q, want %q", runs, "a|two words|100%\n")
+		t.Errorf("the cron jobs wrote %q to the file runs, want %q", runs, "a|two words|100%\n")
 	}
 
 	// A new replica takes the second attempt, and its second signal stops the command.

@@ -83,7 +83,8 @@ func TestWaitingOnceCommandsExitWhenAnotherStartsTheJob(t *testing.T) {
 	release()
 	for range 2 {
 		if got := <-results; got.code != 9 || !strings.Contains(got.errors, "skipped, already started") {
-			t.Errorf("a waiting call exited with code %d and printed %q, want 9 and \"skipped, already started\"", got.code, got.errors)
+			t.Errorf("a waiting conch once exited with code %d and printed %q, want 9 and \"skipped, already started\"",
+				got.code, got.errors)
 		}
 	}
 	s.awaitWaiters("job", 0)
@@ -94,9 +95,9 @@ func TestWaitingOnceCommandsExitWhenAnotherStartsTheJob(t *testing.T) {
 	}
 }
 
-// TestCronWaitingForLockRunsEditedJobOnceAfterReload has two replicas wait for a lock. An edit replaces their calls, and the loser stands
-// by without a call.
-func TestCronWaitingForLockRunsEditedJobOnceAfterReload(t *testing.T) {
+// TestCronReloadWhileWaitingForLockRunsOnlyTheEditedJob has two replicas wait for a lock. An edit replaces their calls, and the loser
+// stands by without a call.
+func TestCronReloadWhileWaitingForLockRunsOnlyTheEditedJob(t *testing.T) {
 	s, due := newCronSite(t), anHourAgo()
 	declareLastDueTime(t, s.client, "job", due, "UTC")
 	release := s.holdLock("job")
@@ -169,9 +170,9 @@ func TestCronPicksUpChangedConfigAndCredentialFiles(t *testing.T) {
 	r.awaitLog(t, "a/job: succeeded")
 }
 
-// TestCurrentBinaryAcceptsJobInvocationOfReleasedCron passes the flags and the pipe of conch cron 1.2, which starts a newer binary
+// TestOnceAcceptsFlagsPassedByReleasedCronVersion passes the flags and the pipe of conch cron 1.2, which starts a newer binary
 // after an upgrade on macOS and the BSDs.
-func TestCurrentBinaryAcceptsJobInvocationOfReleasedCron(t *testing.T) {
+func TestOnceAcceptsFlagsPassedByReleasedCronVersion(t *testing.T) {
 	s, due := newCronSite(t), anHourAgo()
 	declareLastDueTime(t, s.client, "job", due, "UTC")
 	stop, keepOpen, err := os.Pipe()
@@ -194,9 +195,9 @@ func TestCurrentBinaryAcceptsJobInvocationOfReleasedCron(t *testing.T) {
 	}
 }
 
-// TestReleasedAndCurrentCronReplicasShareCrontab runs conch cron 1.2 beside today's version. Each version takes over a failed run of
-// the other, and then both race for the same jobs.
-func TestReleasedAndCurrentCronReplicasShareCrontab(t *testing.T) {
+// TestReleasedAndCurrentCronVersionsShareJobsWithoutDuplicateRuns runs conch cron 1.2 beside today's version. Each version takes over a
+// failed run of the other, and then both race for the same jobs.
+func TestReleasedAndCurrentCronVersionsShareJobsWithoutDuplicateRuns(t *testing.T) {
 	s, due := newCronSite(t), anHourAgo()
 	i := slices.IndexFunc(released.All, func(r released.Release) bool { return r.Commit == "8040c79" })
 	released.All[i].RequireTier(t)
@@ -216,7 +217,7 @@ func TestReleasedAndCurrentCronReplicasShareCrontab(t *testing.T) {
 		s.write("finish", "")
 		staying.awaitLog(t, job+": succeeded")
 		if got := runsOf(job); !slices.Equal(got, []string{first, second}) {
-			t.Errorf("the attempts ran on the replicas %q, want %q and then %q", got, first, second)
+			t.Errorf("the attempts of job %s ran on the replicas %q, want %q and then %q", job, got, first, second)
 		}
 		leaving.killAll()
 		staying.killAll()

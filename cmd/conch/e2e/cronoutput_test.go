@@ -150,8 +150,9 @@ func TestCronJobsCanOpenDevStdoutAndDevStderr(t *testing.T) {
 	}
 }
 
-// TestCronRunFlagSupportsDevStderrAndPrefixOutput checks that a job that is started by hand gets the same output as a scheduled job.
-func TestCronRunFlagSupportsDevStderrAndPrefixOutput(t *testing.T) {
+// TestCronRunFlagForwardsDevStderrWithAndWithoutJobPrefix checks that a job that is started by hand gets the same output as a scheduled
+// job.
+func TestCronRunFlagForwardsDevStderrWithAndWithoutJobPrefix(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	requireShell(t)
 	t.Parallel()
@@ -162,7 +163,7 @@ func TestCronRunFlagSupportsDevStderrAndPrefixOutput(t *testing.T) {
 		startCronWithOutput(t, cmd, sink, sink).awaitExit(t, 0)
 		mustReceive(t, "the last process to close the output", sink.ended)
 		if got := fileText(sink.logFile); got != want {
-			t.Errorf("with %s, the output is %q, want %q", flag, got, want)
+			t.Errorf("conch cron --run %s printed %q, want %q", flag, got, want)
 		}
 	}
 }
@@ -192,7 +193,7 @@ func TestCronPrefixesEachOutputLineWithItsJobName(t *testing.T) {
 	mustReceive(t, "the last process to close standard error", stderr.ended)
 
 	if got, want := strings.Join(jobLines(stderr.logFile), ""), "c | problem\nc | late problem\n"; got != want {
-		t.Errorf("standard error has %q, want %q", got, want)
+		t.Errorf("the jobs' lines on the standard error of conch cron are %q, want %q", got, want)
 	}
 	got, want := map[string]int{}, map[string]int{"c | unfinished\n": 1, "c | late\n": 1}
 	for _, job := range []string{"a", "b"} {
@@ -206,7 +207,7 @@ func TestCronPrefixesEachOutputLineWithItsJobName(t *testing.T) {
 		for line, count := range got {
 			t.Logf("the line that starts with %.20q and has %d bytes occurs %d times, want %d", line, len(line), count, want[line])
 		}
-		t.Errorf("standard output has %d distinct lines with the counts above, want %d distinct lines with the expected counts",
+		t.Errorf("the lines that conch cron printed differ from the expected lines or counts (see above): %d distinct lines, want %d",
 			len(got), len(want))
 	}
 }

@@ -29,8 +29,8 @@ func TestDataDirectoryMovedUnderRunningNodeIsReported(t *testing.T) {
 			defer response.Body.Close()
 			body, err := io.ReadAll(response.Body)
 			if err != nil || response.StatusCode != status || !strings.Contains(string(body), text) {
-				return fmt.Errorf("got status %d, read error %v and the body %.300q, want status %d",
-					response.StatusCode, err, body, status)
+				return fmt.Errorf("GET %s returned status %d, read error %v and the body %.300q, want status %d, no error and %q",
+					path, response.StatusCode, err, body, status, text)
 			}
 			return nil
 		})

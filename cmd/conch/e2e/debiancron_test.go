@@ -204,7 +204,7 @@ func TestDifferencesFromDebianCronAreDocumentedAndShownByCheck(t *testing.T) {
 	dir, manual := t.TempDir(), fileText(repository, "docs/jobs.md")
 	for _, p := range cronProbes {
 		if p.docsRow != "" && !strings.Contains(manual, "\n| "+p.docsRow+" |") {
-			t.Errorf("%s: docs/jobs.md has no row %q", p.name, p.docsRow)
+			t.Errorf("%s: docs/jobs.md has no table row %q, want one for this difference from Debian's cron", p.name, p.docsRow)
 		}
 		must(t, os.WriteFile(filepath.Join(dir, "crontab"), []byte(probeCrontab(dir, time.Time{}, p)), 0o600))
 		got := runConch(timeoutContext(t, time.Minute), dir, []string{"TZ=UTC"}, "cron", "--check", "crontab")

@@ -87,7 +87,7 @@ func (f *declaredJobs) expect(program, commandLine string, wantExit int, wantTex
 	}
 }
 
-func TestOnceListsPausesAndRunsScheduledJobThatNeverRan(t *testing.T) {
+func TestOnceCanListPauseAndRunScheduledJobThatNeverRan(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a node and some twenty commands")
 	t.Parallel()
 	f := newDeclaredJobs(t, binary)

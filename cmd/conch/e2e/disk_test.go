@@ -71,7 +71,8 @@ func TestClusterKeepsLocksAndRecoversWhenDisksFillUp(t *testing.T) {
 	}
 	o := runConch(timeoutContext(t, 30*time.Second), "", nil, "--timeout", "1s", endpointsFlag(c), "kv", "put", "k", "v")
 	if o.code == 0 || !strings.Contains(o.errors, "no disk space is left on n") {
-		t.Errorf("with full disks, conch kv put exited with code %d and %q, want a failure that names a full node", o.code, o.errors)
+		t.Errorf("with full disks, conch kv put exited with code %d and printed %q, want a failure with %q",
+			o.code, o.errors, "no disk space is left on n")
 	}
 	o = runConch(timeoutContext(t, time.Minute), "", nil, endpointsFlag(c), "snapshot", "save", filepath.Join(t.TempDir(), "backup"))
 	if o.code != 0 {
@@ -79,7 +80,7 @@ func TestClusterKeepsLocksAndRecoversWhenDisksFillUp(t *testing.T) {
 	}
 	select {
 	case <-held.Done():
-		t.Errorf("the lock was lost while the disks were full: %v", held.Err())
+		t.Errorf("the lock was lost with %v while the disks were full, want it to stay held", held.Err())
 	case <-time.After(15 * time.Second): // longer than the session would survive without the cell
 	}
 	for _, d := range disks {
@@ -203,7 +204,7 @@ func (w *keyWriter) waitForProgress(t *testing.T) {
 			return
 		}
 		if ctx.Err() != nil || !errors.Is(err, sdk.ErrUnknownOutcome) {
-			t.Fatalf("no write was acknowledged; the last error is %v", err)
+			t.Fatalf("Put returned %v (context error: %v), want an acknowledged write before the timeout", err, ctx.Err())
 		}
 	}
 }
@@ -220,7 +221,7 @@ func (w *keyWriter) checkKeys(t *testing.T) {
 		number, _, _ := bytes.Cut(got.Value, []byte(" "))
 		var n int
 		if _, err := fmt.Sscan(string(number), &n); err != nil || n < acked {
-			t.Errorf("%s has the value of write %q, want the acknowledged write %d or a later one", key, number, acked)
+			t.Errorf("key %s has the value of write number %q, want the acknowledged write %d or a later one", key, number, acked)
 		}
 	}
 }

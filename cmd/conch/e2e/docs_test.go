@@ -232,7 +232,7 @@ func commandsOf(t *testing.T, dir string, subnet loopbackSubnet, p docexamples.P
 		}
 		return ""
 	default:
-		t.Errorf("%s:%d: the example has the language %q, which no test can run", p.Name, e.Line, e.Language)
+		t.Errorf("%s:%d: the example has the language %q, want a language that the tests can run or check", p.Name, e.Line, e.Language)
 		return ""
 	}
 	switch e.Language {
@@ -336,6 +336,6 @@ func runInShell(t *testing.T, dir string, env []string, begin string, steps []ex
 		}
 	}
 	if err != nil {
-		t.Error(err)
+		t.Errorf("the shell that ran the examples ended with %v, want exit code 0", err)
 	}
 }

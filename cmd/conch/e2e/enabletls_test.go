@@ -64,7 +64,8 @@ func TestTLSCanBeEnabledOnRunningClusterUnderLoad(t *testing.T) {
 		t.Errorf("the check of the counter's updates failed: %v", err)
 	}
 	if lines != succeeded || value != succeeded {
-		t.Errorf("the log has %d lines and the counter is %d, want %d, the number of successful commands", lines, value, succeeded)
+		t.Errorf("the log has %d lines and the counter is %d, want %d for both, the number of successful commands",
+			lines, value, succeeded)
 	}
 	if succeeded == 0 {
 		t.Error("no command succeeded during the procedure, want at least one")

@@ -93,7 +93,7 @@ func TestFailoverTimeAfterLeaderIsKilled(t *testing.T) {
 		}
 	}
 	if err := session.Err(); err != nil {
-		t.Errorf("the session was lost during the failovers: %v", err)
+		t.Errorf("the session ended with %v, want it to survive the failovers", err)
 	}
 	all := slices.Concat(known, fresh)
 	t.Logf("from SIGKILL of the leader to the next grant: median %v of %d", medianDuration(all), kills)
@@ -150,7 +150,8 @@ func TestCommandsReportLostQuorumWithinTimeout(t *testing.T) {
 	} {
 		o := runConch(timeoutContext(t, 10*time.Second), "", nil, append(x.args, endpointsFlag(c), "--timeout=3s")...)
 		if o.code != 69 || !strings.Contains(o.errors, x.says) {
-			t.Errorf("without a quorum, conch %q exited with code %d and %q, want 69 and %q", x.args, o.code, o.errors, x.says)
+			t.Errorf("without a quorum, conch %q exited with code %d and printed %q, want 69 and a message with %q",
+				x.args, o.code, o.errors, x.says)
 		}
 	}
 }

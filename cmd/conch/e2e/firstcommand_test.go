@@ -9,9 +9,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestCommandsWaitForFeatureLevelOfNewCluster runs commands that need a high feature level while a new cluster starts, as a setup
-// script does.
-func TestCommandsWaitForFeatureLevelOfNewCluster(t *testing.T) {
+// TestCellsCreateAndAuthEnableWaitForNewClusterToBootstrap runs commands that need a high feature level while a new cluster starts, as a
+// setup script does.
+func TestCellsCreateAndAuthEnableWaitForNewClusterToBootstrap(t *testing.T) {
 	tier.Require(t, tier.CI, "starts clusters of real processes")
 	t.Parallel()
 	for _, command := range []string{"cells create billing", "auth enable --now --out admin"} {

@@ -104,9 +104,9 @@ func TestLockHandleSurvivesLeaderFailover(t *testing.T) {
 	r.runCommand(0, "renew "+firstWord(output.String()))
 }
 
-// TestAcquireReleasesLockIfStdoutPipeIsClosed checks that a lock does not stay held if the reader of its handle has exited, as a
-// missing jq does.
-func TestAcquireReleasesLockIfStdoutPipeIsClosed(t *testing.T) {
+// TestLocksAcquireCommandReleasesLockIfStdoutPipeIsClosed checks that a lock does not stay held if the reader of its handle has exited, as
+// a missing jq does.
+func TestLocksAcquireCommandReleasesLockIfStdoutPipeIsClosed(t *testing.T) {
 	tier.Require(t, tier.Full, "starts a cluster for one command")
 	t.Parallel()
 	r := newLocksRunner(t)

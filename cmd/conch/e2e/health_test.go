@@ -13,9 +13,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestMaintenanceChecksProtectQuorumOfEveryCell checks that an operator who trusts the exit codes never causes a cell to lose its
+// TestOKToStopAndStatusCheckConsiderQuorumOfEveryCell checks that an operator who trusts the exit codes never causes a cell to lose its
 // quorum, and that a broken cell blocks no repair.
-func TestMaintenanceChecksProtectQuorumOfEveryCell(t *testing.T) {
+func TestOKToStopAndStatusCheckConsiderQuorumOfEveryCell(t *testing.T) {
 	tier.Require(t, tier.CI, "replaces and stops nodes")
 	t.Parallel()
 	f := newMultiCellCluster(t, cluster.Config{})
@@ -95,7 +95,7 @@ func TestOKToStopAsksOtherMembersWhenItsEndpointIsPartitioned(t *testing.T) {
 }
 
 // A learner still names its last leader after the quorum is lost, and must nevertheless answer the check.
-func TestStaleLearnerAnswersOKToStopAfterQuorumLoss(t *testing.T) {
+func TestOKToStopOnOutOfSyncLearnerReportsQuorumLoss(t *testing.T) {
 	tier.Require(t, tier.CI, "stops nodes")
 	t.Parallel()
 	f := newMultiCellCluster(t, cluster.Config{Nodes: 4})

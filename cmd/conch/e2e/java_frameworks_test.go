@@ -22,12 +22,12 @@ func javaReadmeBlock(t *testing.T, language string) string {
 	must(t, err)
 	block := regexp.MustCompile("(?s)```" + language + ` \(TestJavaAdaptersWorkInFrameworks runs it\)\n(.*?)` + "```").FindSubmatch(page)
 	if block == nil {
-		t.Fatalf("the README has no block in %s for TestJavaAdaptersWorkInFrameworks", language)
+		t.Fatalf("clients/java/README.md has no %s block marked \"TestJavaAdaptersWorkInFrameworks runs it\", want one", language)
 	}
 	return string(block[1])
 }
 
-func TestJavaReadmeHasTheTestedDependency(t *testing.T) {
+func TestJavaReadmeDependencyMatchesFrameworkTestPOM(t *testing.T) {
 	pom, err := os.ReadFile(filepath.Join(repository, "clients", "java", "frameworks", "pom.xml"))
 	must(t, err)
 	withoutSpace := func(text string) string { return strings.Join(strings.Fields(text), "") }

@@ -182,7 +182,7 @@ func (r *recipe) runAsSystemCron(text string) {
 	r.waitForAll(r.startShell(script), r.startShell(script))
 	r.wantCalls(1, text)
 	if mail := fileText(r.dir, "mail"); mail != "" {
-		r.Errorf("the line printed %q, which cron would mail, want no output", mail)
+		r.Errorf("the crontab line printed %q, which cron would mail, want no output", mail)
 	}
 }
 
@@ -209,7 +209,7 @@ func (r *recipe) runAsUnit(text string) {
 	must(r.T, second.Process.Signal(syscall.SIGTERM))
 	r.waitForAll(first, second)
 	if calls := r.recordedCalls(); !slices.Equal(calls, []string{"app", "stopped", "app", "stopped"}) {
-		r.Errorf("the unit made the calls %q, want app, stopped, app, stopped", calls)
+		r.Errorf("the service of the systemd unit recorded the events %q, want app, stopped, app, stopped", calls)
 	}
 }
 

@@ -44,7 +44,7 @@ echo data; head -c 300000 /dev/zero | tr '\0' x >&2; echo ' disk full' >&2; exit
 	got := runConch(timeoutContext(t, time.Minute), dir, nil, "once", "status", "dump", endpointsFlag(c), "--timeout", "1m", "-o", "json")
 	must(t, json.Unmarshal([]byte(got.out), &status))
 	if len(status.Runs) != 1 || status.Runs[0].Stderr != written[len(written)-2048:] {
-		t.Errorf("the job's status is %s, want one run with the last 2048 bytes of stderr", got.out)
+		t.Errorf("conch once status printed %s, want one run whose stderr is the last 2048 bytes that the job wrote", got.out)
 	}
 }
 
@@ -69,9 +69,9 @@ func TestKeepStderrRecordsOutputOfRunThatLostItsLock(t *testing.T) {
 		t.Fatalf("the job has %d runs, want 1: %s", len(status.Runs), got.out)
 	}
 	if ended := status.Runs[0].Ended; ended != nil {
-		t.Errorf("the lost run has the end time %v, want none", ended)
+		t.Errorf("the run that lost its lock has the end time %v, want none", ended)
 	}
 	if stderr := status.Runs[0].Stderr; !strings.HasPrefix(stderr, "no response\n") {
-		t.Errorf("the lost run has the stderr %q, want the prefix %q", stderr, "no response\n")
+		t.Errorf("the run that lost its lock has the recorded stderr %q, want the prefix %q", stderr, "no response\n")
 	}
 }

@@ -61,7 +61,7 @@ func TestMedianFailoverAfterLeaderPartitionIsWithinFiveSeconds(t *testing.T) {
 			t.Fatalf("round %d: Lock failed after the leader was partitioned: %v", i, err)
 		}
 		if err := session.Err(); err != nil {
-			t.Errorf("round %d: the session was lost: %v", i, err)
+			t.Errorf("round %d: the session ended with %v, want it to survive the leader's partition", i, err)
 		}
 	}
 	t.Logf("from the silence of the leader's network to the next grant: median %v of %v", medianDuration(took), roundDurations(took))

@@ -107,7 +107,7 @@ func startHAProxy(t *testing.T, instances ...*serviceInstance) string {
 	})
 	waitForSuccess(t, "HAProxy's first checks", func() error {
 		if text, _ := os.ReadFile(log.Name()); !strings.Contains(string(text), "is DOWN") {
-			return fmt.Errorf("its log: %s", text)
+			return fmt.Errorf("HAProxy's log is %q, want it to contain \"is DOWN\"", text)
 		}
 		return nil
 	})

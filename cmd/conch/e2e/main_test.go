@@ -179,7 +179,7 @@ type commandResult struct {
 // err returns nil if the command succeeded, and otherwise its exit code and error output.
 func (o commandResult) err() error {
 	if o.code != 0 {
-		return fmt.Errorf("exit code %d: %s", o.code, o.errors)
+		return fmt.Errorf("conch exited with code %d, want 0: %s", o.code, o.errors)
 	}
 	return nil
 }

@@ -89,12 +89,12 @@ func TestLockSurvivesMembershipChanges(t *testing.T) {
 
 	// 5. A change that would lose the quorum is rejected, and the error gives the numbers of voters.
 	if o := change("remove", "n2"); o.code != 1 || !strings.Contains(o.errors, "2 of 2 voters are reachable and quorum is 2") {
-		t.Errorf("removing a live node of three exited with code %d and %q, want 1 and \"2 of 2 voters are reachable and quorum is 2\"",
-			o.code, o.errors)
+		t.Errorf("removing a live node of three exited with code %d and printed %q, want 1 and %q",
+			o.code, o.errors, "2 of 2 voters are reachable and quorum is 2")
 	}
 	must(t, n3.Kill())
 	if o := change("remove", "n2", "--force"); o.code != 1 || !strings.Contains(o.errors, "1 of 2 voters are reachable and quorum is 2") {
-		t.Errorf("removing a live node while n3 is down exited with code %d and %q, want 1 and %q",
+		t.Errorf("removing a live node while n3 is down exited with code %d and printed %q, want 1 and %q",
 			o.code, o.errors, "1 of 2 voters are reachable and quorum is 2")
 	}
 
@@ -104,10 +104,11 @@ func TestLockSurvivesMembershipChanges(t *testing.T) {
 	changed("remove", leader, "--force")
 	o := change("remove", leaderName(t, client), "--force")
 	if o.code != 1 || !strings.Contains(o.errors, "cannot remove the last member") {
-		t.Errorf("removing the last node exited with code %d and %q, want 1 and \"cannot remove the last member\"", o.code, o.errors)
+		t.Errorf("removing the last node exited with code %d and printed %q, want 1 and \"cannot remove the last member\"",
+			o.code, o.errors)
 	}
 	if check, err := client.CheckToken(timeoutContext(t, 10*time.Second), "kept", held.Token()); err != nil || !check.Current {
-		t.Errorf("CheckToken after the membership changes returned %+v and error %v, want a current token and no error", check, err)
+		t.Errorf("CheckToken after the membership changes returned Current = %t and error %v, want true and no error", check.Current, err)
 	}
 }
 
@@ -140,9 +141,9 @@ func waitForVoters(t *testing.T, client *sdk.Client, want int) []sdk.NodeStatus 
 	return nil
 }
 
-// TestUnjoinedNodeRejectsClusterOperationsWithNoLeader checks that a node that is no member yet rejects cluster operations with an
+// TestUnjoinedNodeRejectsClusterOperationsWithNoLeaderError checks that a node that is no member yet rejects cluster operations with an
 // error that makes clients try another node.
-func TestUnjoinedNodeRejectsClusterOperationsWithNoLeader(t *testing.T) {
+func TestUnjoinedNodeRejectsClusterOperationsWithNoLeaderError(t *testing.T) {
 	t.Parallel()
 	nodes := prepareCluster(t).Nodes()
 	must(t, nodes[0].Start())
@@ -161,7 +162,7 @@ func TestUnjoinedNodeRejectsClusterOperationsWithNoLeader(t *testing.T) {
 		must(t, json.NewDecoder(response.Body).Decode(&got))
 		must(t, response.Body.Close())
 		if got.Code != "NO_LEADER" || !got.Definite {
-			t.Errorf("%s returned %+v, want a definite NO_LEADER", tc.method, got)
+			t.Errorf("%s returned the code %q with Definite = %t, want NO_LEADER and true", tc.method, got.Code, got.Definite)
 		}
 		if !strings.Contains(got.Message, tc.want) {
 			t.Errorf("%s returned the message %q, want it to contain %q", tc.method, got.Message, tc.want)

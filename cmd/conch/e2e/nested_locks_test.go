@@ -21,9 +21,9 @@ func startClusterForScripts(t *testing.T) (*sdk.Client, []string) {
 	}
 }
 
-// TestClientsAcquireAnyFreeLockOfSeveralAndGetDeadlockErrors checks that the command line and the clients can acquire any one of several
+// TestClientsAcquireOneOfSeveralLocksAndReportDeadlocks checks that the command line and the clients can acquire any one of several
 // locks, and that a wait that would deadlock is rejected.
-func TestClientsAcquireAnyFreeLockOfSeveralAndGetDeadlockErrors(t *testing.T) {
+func TestClientsAcquireOneOfSeveralLocksAndReportDeadlocks(t *testing.T) {
 	requireShell(t)
 	t.Parallel()
 	client, env := startClusterForScripts(t)

@@ -240,7 +240,7 @@ func (c *noisyTenant) checkFullRange(t *testing.T) {
 			t.Errorf("the range sorted by %v has More set, want a complete response", target)
 		}
 		if r.Header.GetRevision() == 0 {
-			t.Errorf("the range sorted by %v has revision 0 in its header, want a revision", target)
+			t.Errorf("the range sorted by %v has revision 0 in its header, want a nonzero revision", target)
 		}
 		if !slices.IsSortedFunc(r.Kvs, func(a, b *mvccpb.KeyValue) int {
 			if target == pb.RangeRequest_MOD {

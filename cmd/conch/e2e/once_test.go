@@ -32,14 +32,14 @@ func TestOnceRunsAtMostOncePerPeriod(t *testing.T) {
 	began := callOnce(t, []string{"--every", "2s"}, `echo $CONCH_PERIOD >> began`, workload)
 	for period, n := range began {
 		if n > 1 {
-			t.Errorf("the job ran %d times in the period from %s, want once", n, period)
+			t.Errorf("the job ran %d times in the period that begins at %s, want once", n, period)
 		}
 	}
 }
 
-// TestOnceRetriesWithoutOverlap makes the first run of each period fail. Retries must follow until one succeeds, and two must never run at
-// once.
-func TestOnceRetriesWithoutOverlap(t *testing.T) {
+// TestOnceRetriesFailedJobWithoutOverlappingRuns makes the first run of each period fail. Retries must follow until one succeeds, and two
+// must never run at once.
+func TestOnceRetriesFailedJobWithoutOverlappingRuns(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for several periods")
 	requirePrograms(t, "flock")
 	t.Parallel()

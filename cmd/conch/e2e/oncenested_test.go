@@ -8,8 +8,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestNestedOnceOfSameJobFailsWithCronSchedule covers a script that still has its own conch once after its line has moved to conch cron.
-func TestNestedOnceOfSameJobFailsWithCronSchedule(t *testing.T) {
+// TestNestedOnceOfSameJobFailsWithCronFlagAndSkipsWithEveryFlag covers a script that still has its own conch once after its line has moved
+// to conch cron.
+func TestNestedOnceOfSameJobFailsWithCronFlagAndSkipsWithEveryFlag(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	requireShell(t)
 	t.Parallel()

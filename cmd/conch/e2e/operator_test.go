@@ -28,9 +28,9 @@ func killLeaderWithAuth(ctx context.Context, t *testing.T, c *cluster.Cluster, c
 	must(t, c.Nodes()[leader].Kill())
 }
 
-// TestHistoryNamesOperatorWhoForcedRelease checks that every view of a forcibly ended tenure has the operator's identity beside the
-// name that the operator's client gave, also after a leader failover, and for a viewer who may only observe.
-func TestHistoryNamesOperatorWhoForcedRelease(t *testing.T) {
+// TestLockAndElectionHistoryShowOperatorWhoForcedRelease checks that every view of a forcibly ended tenure has the operator's identity
+// beside the name that the operator's client gave, also after a leader failover, and for a viewer who may only observe.
+func TestLockAndElectionHistoryShowOperatorWhoForcedRelease(t *testing.T) {
 	tier.Require(t, tier.CI, "kills the leader of a cluster of real processes")
 	requireShell(t)
 	t.Parallel()

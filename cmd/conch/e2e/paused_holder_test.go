@@ -126,7 +126,7 @@ func TestLateWriteOfHolderPausedBeyondTTLIsRejectedByFencingToken(t *testing.T) 
 	// 3. The second holder acquires the lock and writes.
 	second := lockWriter(t, c, server.URL)
 	if token := mustReceive(t, "the second holder", r.began); token != 2 {
-		t.Fatalf("the second token is %d, want 2", token)
+		t.Fatalf("the second holder has the fencing token %d, want 2", token)
 	}
 	t.Logf("the next holder got in %v after the first, with a TTL of 3s, was stopped", time.Since(stopped).Round(time.Millisecond))
 	if code := second.waitForExit(t); code != 0 || !strings.HasPrefix(second.out.String(), "200") {
@@ -147,7 +147,7 @@ func TestLateWriteOfHolderPausedBeyondTTLIsRejectedByFencingToken(t *testing.T) 
 	// 5. Then conch resumes and reports that the lock was lost.
 	signalAll(t, family[:2], syscall.SIGCONT)
 	if code := first.waitForExit(t); code != 70 || !strings.Contains(first.errors.String(), "lost") {
-		t.Errorf("the first holder exited with code %d and %q, want 70 and a message with \"lost\"", code, first.errors.String())
+		t.Errorf("the first holder exited with code %d and printed %q, want 70 and a message with \"lost\"", code, first.errors.String())
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()

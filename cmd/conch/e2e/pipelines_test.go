@@ -116,9 +116,9 @@ func errorOfStat(path string) error {
 	return err
 }
 
-// TestGitLabExampleCompletesCompetingPipelines runs two pipelines on runners with one slot each. The second lock job starts before the
-// first deployment.
-func TestGitLabExampleCompletesCompetingPipelines(t *testing.T) {
+// TestGitLabExampleDeploysCompetingPipelinesOneAfterTheOther runs two pipelines on runners with one slot each. The second lock job starts
+// before the first deployment.
+func TestGitLabExampleDeploysCompetingPipelinesOneAfterTheOther(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster for one example")
 	requireShell(t)
 	t.Parallel()

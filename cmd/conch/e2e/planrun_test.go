@@ -13,9 +13,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestOnceSkipsPeriodRecordedThroughHTTPPlanRun records a run in a second cell as a client without a cron parser would. The command
+// TestOnceSkipsPeriodWhoseRunWasRecordedThroughHTTPAPI records a run in a second cell as a client without a cron parser would. The command
 // must then skip that period.
-func TestOnceSkipsPeriodRecordedThroughHTTPPlanRun(t *testing.T) {
+func TestOnceSkipsPeriodWhoseRunWasRecordedThroughHTTPAPI(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a node and a second cell")
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 1})
@@ -52,13 +52,13 @@ func TestOnceSkipsPeriodRecordedThroughHTTPPlanRun(t *testing.T) {
 		fmt.Sprintf(`{"name":"team/backup","cron":%q,"token":7,"state":%q,"ended":true,"exitCode":3}`, expression, started.State))
 	send("PUT", "/keys/once%2Fteam%2Fbackup?cell=billing", ended.Record)
 	if started.Action != "RUN" {
-		t.Errorf("the action before the run is %s, want RUN", started.Action)
+		t.Errorf("PlanRun returned the action %q before the run, want RUN", started.Action)
 	}
 	if ended.Action != "DONE" {
-		t.Errorf("the action after the run is %s, want DONE", ended.Action)
+		t.Errorf("PlanRun returned the action %q after the run, want DONE", ended.Action)
 	}
 	if other := send("GET", route, ""); other.Action != "RUN" {
-		t.Errorf("the action in the default cell is %s, want RUN", other.Action)
+		t.Errorf("PlanRun returned the action %q in the default cell, where the job has not run, want RUN", other.Action)
 	}
 	got := run("--cell", "billing", "once", "team/backup", "--cron", expression, "--tz", "UTC", "--", "false")
 	if !strings.Contains(got.errors, "skipped, already ran on a") || !strings.Contains(got.errors, "exit code 3") {

@@ -11,9 +11,9 @@ import (
 	"time"
 )
 
-// TestPythonLockExcludesThreadsAndIsNotInheritedByFork checks that threads exclude each other with a lock, that the lock object is
+// TestPythonLockIsExclusiveAmongThreadsAndNotInheritedByFork checks that threads exclude each other with a lock, that the lock object is
 // reusable, and that a child process does not hold its parent's lock.
-func TestPythonLockExcludesThreadsAndIsNotInheritedByFork(t *testing.T) {
+func TestPythonLockIsExclusiveAmongThreadsAndNotInheritedByFork(t *testing.T) {
 	requirePrograms(t, "python3")
 	t.Parallel()
 	mustRunProgram(t, t.TempDir(), []string{
@@ -89,9 +89,9 @@ assert next(values) is None and next(leaders) is None
 `)
 }
 
-// TestPythonLockExcludesAsyncioTasksAndSurvivesCancelledWaiters checks that asyncio tasks exclude each other with a reusable lock, and
+// TestPythonLockIsExclusiveAmongAsyncioTasksAndWaitIsCancellable checks that asyncio tasks exclude each other with a reusable lock, and
 // that a task that is cancelled while it waits never acquires the lock.
-func TestPythonLockExcludesAsyncioTasksAndSurvivesCancelledWaiters(t *testing.T) {
+func TestPythonLockIsExclusiveAmongAsyncioTasksAndWaitIsCancellable(t *testing.T) {
 	requirePrograms(t, "python3")
 	t.Parallel()
 	mustRunProgram(t, t.TempDir(), []string{

@@ -66,7 +66,7 @@ func TestMembersRecoverKeepsDataAfterMajorityLosesDisks(t *testing.T) {
 	}
 	waitForVoters(t, client, 3)
 	if got, err := client.Get(timeoutContext(t, 10*time.Second), "key"); err != nil || string(got.Value) != "value" {
-		t.Errorf("Get after the recovery returned %+v and error %v, want the value \"value\" and no error", got, err)
+		t.Errorf("Get after the recovery returned the value %q and error %v, want \"value\" and no error", got.Value, err)
 	}
 }
 

@@ -62,15 +62,15 @@ func TestRecoveredCellKeepsDataAndItsOldReplicasCannotServe(t *testing.T) {
 	f.startNodes(n3)
 	f.waitCellsHealthy("team")
 	if got := f.mustRun("--cell team kv get kept --raw --endpoints %s", n5.Endpoint); got != "before" {
-		t.Errorf("the recovered key is %q, want \"before\"", got)
+		t.Errorf("the key \"kept\" in the recovered cell has the value %q, want \"before\"", got)
 	}
 	f.checkHeld(team, held)
 	f.checkHeld(first, unaffected)
 }
 
-// TestPrintedRecoveryStepsRestoreAllCellsFromOneNode follows the printed steps after two of three nodes are lost, and ends with three
-// voters in both cells.
-func TestPrintedRecoveryStepsRestoreAllCellsFromOneNode(t *testing.T) {
+// TestStepsPrintedByMembersRecoverRestoreAllCellsFromOneNode follows the printed steps after two of three nodes are lost, and ends with
+// three voters in both cells.
+func TestStepsPrintedByMembersRecoverRestoreAllCellsFromOneNode(t *testing.T) {
 	tier.Require(t, tier.Full, "replaces two nodes")
 	t.Parallel()
 	f := newMultiCellCluster(t, cluster.Config{})
@@ -85,7 +85,7 @@ func TestPrintedRecoveryStepsRestoreAllCellsFromOneNode(t *testing.T) {
 	_, command, found := strings.Cut(steps, "   conch ")
 	command, _, _ = strings.Cut(command, "#")
 	if !found || !strings.Contains(command, "--cell team") {
-		t.Fatalf("conch members recover printed no command with --cell team as its first step:\n%s", steps)
+		t.Fatalf("conch members recover printed the first command %q, want a command with --cell team; its output is:\n%s", command, steps)
 	}
 	f.mustRun("%s", command)
 	f.startNodes(n1)
@@ -95,12 +95,12 @@ func TestPrintedRecoveryStepsRestoreAllCellsFromOneNode(t *testing.T) {
 		f.mustRun("members replace %s --force --endpoints %s", n.Name, n1.Endpoint)
 	}
 	if got := f.mustRun("members ls -o json"); strings.Count(got, `"learner":false`) != 3 {
-		t.Fatalf("conch members ls does not list exactly 3 voters:\n%s", got)
+		t.Fatalf("conch members ls lists %d voters, want 3:\n%s", strings.Count(got, `"learner":false`), got)
 	}
 	f.waitCellsHealthy("default", "team")
 	must(t, n1.Kill())
 	f.retryUntilAccepted("kv put after recovery")
 	if got := f.mustRun("--cell team kv get kept --raw"); got != "before" {
-		t.Errorf("the recovered key is %q, want \"before\"", got)
+		t.Errorf("the key \"kept\" in the recovered cell has the value %q, want \"before\"", got)
 	}
 }

@@ -94,7 +94,7 @@ func TestHolderLosesLockOnReconnectingToRecreatedCluster(t *testing.T) {
 
 	// 2. The holder reconnects and stops.
 	if err := held.Err(); err != nil {
-		t.Fatalf("the holder lost its lock before it reconnected: %v", err)
+		t.Fatalf("the holder lost its lock with %v before it reconnected, want the lock held until then", err)
 	}
 	watch := testenv.StartStopwatch(t)
 	away.Store(false)
@@ -115,6 +115,7 @@ func TestHolderLosesLockOnReconnectingToRecreatedCluster(t *testing.T) {
 		t.Errorf("TryLock of the old holder's lock in the new cluster = %v, want no error", err)
 	}
 	if err := kept.Unlock(timeoutContext(t, 10*time.Second)); err != nil || owner.Err() != nil {
-		t.Errorf("the new owner of the session ID has the Unlock error %v and the session error %v, want no errors", err, owner.Err())
+		t.Errorf("in the new session with the reused ID, Unlock returned %v and Session.Err returned %v, want nil for both",
+			err, owner.Err())
 	}
 }

@@ -95,8 +95,8 @@ func (f *mixedVersionCallers) expectOneRun(job, when string, programs ...string)
 	f.t.Helper()
 	for i, program := range programs {
 		if ran := f.callJob(program, job) == 1; ran != (i == 0) {
-			f.t.Errorf("%s: call %d by %s %s, want %s", when, i+1, program,
-				choose(ran, "ran the job", "did not run the job exactly once"), choose(i == 0, "one run", "it skipped"))
+			f.t.Errorf("%s: call %d by %s %s, want it to %s", when, i+1, program,
+				choose(ran, "ran the job", "did not run the job exactly once"), choose(i == 0, "run the job once", "skip the job"))
 		}
 	}
 }
@@ -139,7 +139,7 @@ func (f *mixedVersionCallers) checkEveryOrder() {
 	}
 	for _, program := range []string{binary, f.old} {
 		if listed := f.runProgram(program, "once", "ls", "-o", "json"); !strings.Contains(listed, `"failed":0,"missed":0}`) {
-			f.t.Errorf("%s once ls printed %s, want no failed and no missed runs", program, listed)
+			f.t.Errorf("%s once ls printed %s, want 0 for both \"failed\" and \"missed\"", program, listed)
 		}
 	}
 }

@@ -60,7 +60,8 @@ func TestCurrentBinaryReadsDataDirectoryOfEachRelease(t *testing.T) {
 			for i, words := range reports {
 				u.runCommand(words)
 				if got := u.results[i]; got.code != 0 || want[i].code != 0 {
-					t.Errorf("conch %s exited with code %d, and with %d in the release, want 0 in both", words, got.code, want[i].code)
+					t.Errorf("conch %s exited with code %d after the upgrade and with code %d before it, want 0 for both",
+						words, got.code, want[i].code)
 				}
 				for _, d := range findDifferences("", want[i].output, u.results[i].output) {
 					t.Errorf("the output of conch %s differs from the release: %s", words, d)

@@ -12,9 +12,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestReleasedProgramsRunJobsWhoseRecordsHaveNewFields checks what the programs of each release since 1.1.0 do with the record fields
+// TestReleasedVersionsRunJobsWhoseRecordsHaveUnknownFields checks what the programs of each release since 1.1.0 do with the record fields
 // declared and replaced, which they do not know.
-func TestReleasedProgramsRunJobsWhoseRecordsHaveNewFields(t *testing.T) {
+func TestReleasedVersionsRunJobsWhoseRecordsHaveUnknownFields(t *testing.T) {
 	tier.Require(t, tier.Full, "starts the commands, clients and servers of two releases")
 	t.Parallel()
 	for _, r := range released.All {
@@ -41,17 +41,17 @@ func (f *declaredJobs) checkReleasedCaller(job string, keepsField bool, call fun
 	f.declare(job, time.Now())
 	f.run(binary, "once pause "+job, 0)
 	if call(false) {
-		f.t.Errorf("%s: the paused job ran, want it skipped", job)
+		f.t.Errorf("job %q ran while it was paused, want it skipped", job)
 	}
 	f.run(binary, "once resume "+job, 0)
 	if !call(false) {
-		f.t.Errorf("%s: the resumed job was skipped, want it to run", job)
+		f.t.Errorf("job %q was skipped after it was resumed, want it to run", job)
 	}
 	if record := f.readRecord(job); strings.Contains(record, `"declared"`) != keepsField {
-		f.t.Errorf("%s: the job's record is %s, want it %s the field \"declared\"", job, record, choose(keepsField, "with", "without"))
+		f.t.Errorf("job %q has the record %s, want a record %s the field \"declared\"", job, record, choose(keepsField, "with", "without"))
 	}
 	if call(false) {
-		f.t.Errorf("%s: the job ran twice in one period, want once", job)
+		f.t.Errorf("job %q ran twice in one period, want once", job)
 	}
 	f.expect(binary, "once ls --check "+job, 0, "succeeded")
 }
@@ -63,13 +63,13 @@ func (f *declaredJobs) checkReleasedRetry(job, scheduleFlags string, call func(r
 	f.run(binary, "once "+job+" "+scheduleFlags+" -- false", 1)
 	f.run(binary, "once run "+job+" -- false", 1)
 	if record := f.readRecord(job); !strings.Contains(record, `"replaced"`) {
-		f.t.Fatalf("%s: the job's record is %s, want it to have the field \"replaced\"", job, record)
+		f.t.Fatalf("job %q has the record %s, want a record with the field \"replaced\"", job, record)
 	}
 	if !call(true) {
-		f.t.Errorf("%s: a call with retry skipped the failed job, want it to run again", job)
+		f.t.Errorf("a call with retry skipped the failed job %q, want the job to run again", job)
 	}
 	if call(true) {
-		f.t.Errorf("%s: a call with retry repeated the successful job, want it skipped", job)
+		f.t.Errorf("a call with retry repeated the successful job %q, want the job skipped", job)
 	}
 	f.expect(binary, "once status "+job, 0, "succeeded, 3rd run")
 }

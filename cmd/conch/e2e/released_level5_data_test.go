@@ -12,9 +12,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
-// TestLockHandlesResizesAndJobPausesSurviveUpgrade has a release store a lock handle, a resized semaphore and a paused job in two cells.
-// They must keep their effect with today's binary, whether it starts from the data directory or from a backup of all cells.
-func TestLockHandlesResizesAndJobPausesSurviveUpgrade(t *testing.T) {
+// TestLockHandleSemaphoreCapacityAndJobPauseSurviveUpgrade has a release store a lock handle, a resized semaphore and a paused job in two
+// cells. They must keep their effect with today's binary, whether it starts from the data directory or from a backup of all cells.
+func TestLockHandleSemaphoreCapacityAndJobPauseSurviveUpgrade(t *testing.T) {
 	t.Parallel()
 	for _, r := range released.All {
 		if r.Level >= 5 {

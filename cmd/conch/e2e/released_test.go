@@ -19,9 +19,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestReleasedScriptsGetSameExitCodesAndJSONFromCurrentVersion checks that a script that was written for a released conch sees the same
+// TestExitCodesAndJSONOutputMatchReleasedVersions checks that a script that was written for a released conch sees the same
 // exit codes and the same JSON when the command-line binary, the server or both are the current version.
-func TestReleasedScriptsGetSameExitCodesAndJSONFromCurrentVersion(t *testing.T) {
+func TestExitCodesAndJSONOutputMatchReleasedVersions(t *testing.T) {
 	t.Parallel()
 	for _, r := range released.All {
 		t.Run(r.Commit, func(t *testing.T) {
@@ -234,11 +234,12 @@ func checkEveryFieldCovered(t *testing.T, r released.Release, answers []recorded
 		}
 		missing = append(missing, name)
 		if !slices.Contains(current, name) {
-			t.Errorf("the source no longer has the JSON field %q of the release", name)
+			t.Errorf("the current source lacks the release's JSON field %q, want every released field kept", name)
 		}
 	}
 	if !slices.Equal(missing, uncoveredFields[r]) {
-		t.Errorf("the release's fields that the script does not cover are %q, want %q", missing, uncoveredFields[r])
+		t.Errorf("the release's JSON fields that the script does not cover are %q, want those in uncoveredFields: %q",
+			missing, uncoveredFields[r])
 	}
 }
 
@@ -290,9 +291,9 @@ func fieldNames(t *testing.T, root string) []string {
 	return slices.Compact(out)
 }
 
-// TestFindDifferencesReportsChangesAndIgnoresAddedFields checks that findDifferences reports missing and changed values at any depth, and
+// TestJSONComparisonReportsChangesAndIgnoresAddedFields checks that findDifferences reports missing and changed values at any depth, and
 // ignores added fields.
-func TestFindDifferencesReportsChangesAndIgnoresAddedFields(t *testing.T) {
+func TestJSONComparisonReportsChangesAndIgnoresAddedFields(t *testing.T) {
 	then := parseJSONLines([]byte(`{"locks":[{"name":"a","mode":"shared","token":5}],"more":false}`))
 	for now, want := range map[string]string{
 		`{"locks":[{"name":"a","mode":"shared","token":7,"new":1}],"more":false,"new":1}`: "",

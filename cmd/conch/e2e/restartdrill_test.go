@@ -108,10 +108,12 @@ func TestDocumentedRollingRestartKeepsQuorumAndLocksUnderFaults(t *testing.T) {
 				finished, output := d.runLoop(loop)
 				t.Logf("finished: %v; restarted: %v\n%s", finished, d.restarted, output)
 				if fault.harmless && len(d.restarted) != len(d.Nodes()) {
-					t.Errorf("the loop restarted %v, want all %d nodes, because the fault is harmless", d.restarted, len(d.Nodes()))
+					t.Errorf("the rolling restart restarted the nodes %v, want all %d nodes, because the fault is harmless",
+						d.restarted, len(d.Nodes()))
 				}
 				if slices.Contains(d.restarted, d.bad.Name) && !strings.Contains(output, fault.warning) {
-					t.Errorf("%s was restarted without the warning %q", d.bad.Name, fault.warning)
+					t.Errorf("the rolling restart restarted the faulty node %s and printed %q, want the warning %q",
+						d.bad.Name, output, fault.warning)
 				}
 				d.checkLocks()
 			})
@@ -229,7 +231,7 @@ func (d *restartDrill) runLoop(loop string) (finished bool, output string) {
 				code = 1
 			}
 		} else {
-			t.Fatalf("the loop runs an unknown command: ssh %s", lines.Text())
+			t.Fatalf("the restart loop runs \"ssh %s\", want \"ssh NODE systemctl restart conch\"", lines.Text())
 		}
 		_, err := fmt.Fprintln(answers, code)
 		must(t, err)
@@ -269,7 +271,8 @@ func (d *restartDrill) checkLocks() {
 			d.t.Fatalf("after the restart loop stopped the nodes %v, a lock request in cell %s failed: %v", d.restarted, h.cell, err)
 		}
 		if err := context.Cause(h.lock.Context()); err != nil {
-			d.t.Fatalf("after the restart loop stopped the nodes %v, the holder in cell %s lost its lock: %v", d.restarted, h.cell, err)
+			d.t.Fatalf("after the restart loop stopped the nodes %v, the lock in cell %s was lost with %v, want it still held",
+				d.restarted, h.cell, err)
 		}
 	}
 }

@@ -158,17 +158,17 @@ func TestSecretsDoNotAppearInLogsMetricsOrCommandOutput(t *testing.T) {
 	}
 	for what, secret := range secrets {
 		if bytes.Contains(backup, secret) {
-			t.Errorf("the backup leaks %s", what)
+			t.Errorf("the backup contains %s, want no secret in it", what)
 		}
 	}
 	if !bytes.Contains(backup, []byte(value)) {
-		t.Error("the backup does not contain the value of a key, so the search for secrets in it proves nothing")
+		t.Errorf("the backup lacks the stored value %q, want it present to show that the search can find a secret", value)
 	}
 	secrets["the value of a key"] = []byte(value)
 	for where, text := range outputs {
 		for what, secret := range secrets {
 			if bytes.Contains(text, secret) {
-				t.Errorf("%s leaks %s", where, what)
+				t.Errorf("%s reveals %s, want no secret there", where, what)
 			}
 		}
 	}

@@ -142,7 +142,7 @@ func (g *shardGroup) checkJoinAndStop(flags ...string) {
 	g.awaitOwners("b", "b", "b", "b")
 }
 
-func TestShardWorkersNeedPermissionInAuthenticatedCell(t *testing.T) {
+func TestShardWorkersRunOnlyWithPermissionWhenAuthIsEnabled(t *testing.T) {
 	tier.Require(t, tier.CI, "it starts a node and several workers")
 	t.Parallel()
 	g := newShardGroup(t, startSingleNode(t))
@@ -194,7 +194,7 @@ func TestStatusWarnsOfShardsLeftUnownedByLockQuota(t *testing.T) {
 	}
 }
 
-func TestShardThatIgnoresSIGTERMIsKilledBeforeItMoves(t *testing.T) {
+func TestShardCommandThatIgnoresSIGTERMIsKilledWhenShardMoves(t *testing.T) {
 	tier.Require(t, tier.CI, "it starts a node and several workers")
 	t.Parallel()
 	g := newShardGroup(t, startSingleNode(t))
@@ -223,10 +223,10 @@ func TestKillingShardSupervisorProcessStopsOnlyThatShard(t *testing.T) {
 	must(t, syscall.Kill(victim.guard, syscall.SIGKILL))
 	g.awaitLog("a", "team/orders/0: gave up")
 	if g.isRunning(victim.child) {
-		t.Error("the child of shard 0 is still running, want it killed")
+		t.Error("the child process of shard 0 still runs after its supervisor process was killed, want it killed too")
 	}
 	if !g.isRunning(other.child) {
-		t.Error("the child of shard 1 was killed, want it running")
+		t.Error("the child process of shard 1 ended after the supervisor process of shard 0 was killed, want it running")
 	}
 
 	must(t, a.Process.Kill())

@@ -98,7 +98,7 @@ func startLayout(t *testing.T, heading string, farSite int) *siteCluster {
 	tier.Require(t, tier.CI, "loses whole sites")
 	rows := regexp.MustCompile("(?m)^\\| n\\d \\| [^|]+ \\| `(.+)` \\|$").FindAllStringSubmatch(sitesSection(t, heading), -1)
 	if len(rows) < 3 {
-		t.Fatalf("the section %q lists %d nodes, want at least 3", heading, len(rows))
+		t.Fatalf("the section %q of docs/sites.md lists %d nodes, want at least 3", heading, len(rows))
 	}
 	s := prepareSites(t, len(rows), wan.Link{Latency: time.Millisecond})
 	t.Parallel()
@@ -174,7 +174,8 @@ func TestClusterIsRecoveredAtRecoverySiteAfterRegionLoss(t *testing.T) {
 	n4 := s.Nodes()[recovery]
 	commands := regexp.MustCompile(`(?m)^conch ([^#\n]+)`).FindAllStringSubmatch(sitesSection(t, heading), -1)
 	if len(commands) != 2 {
-		t.Fatalf("the section has the commands %q, want one to add the learner and one to save backups", commands)
+		t.Fatalf("the section %q of docs/sites.md has the commands %q, want two: one to add the learner and one to save backups",
+			heading, commands)
 	}
 	n4.Members = ""
 	must(t, n4.Start())

@@ -108,7 +108,7 @@ func TestLargeWritesOnSlowLinksCauseNoLeaderChangeOrLockLoss(t *testing.T) {
 	}
 }
 
-func TestSlowLargeWriteIsLogged(t *testing.T) {
+func TestLargeWriteThatDelaysKeepAlivesIsLogged(t *testing.T) {
 	tier.Require(t, tier.CI, "sends a large value over a slow link")
 	s := prepareSites(t, 3, wan.Link{Latency: 10 * time.Millisecond, BitsPerSecond: 5e6})
 	t.Parallel()
@@ -157,7 +157,7 @@ func TestLargeWritesReplicateBetweenReleasedAndCurrentNodes(t *testing.T) {
 // farLink is twice the supported distance. With TLS, a probe over it takes 1.2 s.
 var farLink = wan.Link{Latency: 150 * time.Millisecond}
 
-func TestSeparatelyRestoredNodeRefusesToStartOverSlowLink(t *testing.T) {
+func TestSecondNodeRestoredFromSameBackupRefusesToStartDespiteSlowLink(t *testing.T) {
 	tier.Require(t, tier.CI, "restores a backup at two sites")
 	s := prepareSites(t, 3, wan.Link{})
 	t.Parallel()
@@ -174,7 +174,7 @@ func TestSeparatelyRestoredNodeRefusesToStartOverSlowLink(t *testing.T) {
 	checkStopsAtStartup(t, s.Nodes()[1], "belongs to a separate cluster")
 }
 
-func TestClonedNodeRefusesToStartOverSlowLink(t *testing.T) {
+func TestClonedNodeRefusesToStartDespiteSlowLink(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a copy of a node at a fourth site")
 	s := prepareSites(t, 4, wan.Link{})
 	t.Parallel()

@@ -179,7 +179,7 @@ func TestSSOLoginSurvivesRefreshTokenRotationOfRealOIDCProvider(t *testing.T) {
 		for range 4 {
 			commands.Go(func() {
 				if err := run("locks", "ls"); err != nil {
-					t.Error(err)
+					t.Errorf("conch locks ls failed while the login was due for renewal: %v", err)
 				}
 			})
 		}
@@ -274,7 +274,7 @@ func checkWebLogin(ctx context.Context, t *testing.T, p *realProvider, webUI str
 	for range 2 {
 		first, second := account(http.StatusOK, `, "refresh": %q`, refresh), account(http.StatusOK, `, "refresh": %q`, refresh)
 		if first["refresh_token"] == refresh || first["refresh_token"] != second["refresh_token"] {
-			t.Fatalf("two tabs rotated the refresh token %q to %q and %q, want the same new token",
+			t.Fatalf("two renewals with the refresh token %q returned %q and %q, want one new token for both",
 				refresh, first["refresh_token"], second["refresh_token"])
 		}
 		refresh = first["refresh_token"]

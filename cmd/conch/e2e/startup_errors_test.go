@@ -15,9 +15,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestNodeReportsStartupErrors checks that a node that is started with invalid data, ports or settings reports the problem and exits,
-// while the other nodes keep working.
-func TestNodeReportsStartupErrors(t *testing.T) {
+// TestNodeWithBadDataOrSettingsExitsWithReasonAtStartup checks that a node that is started with invalid data, ports or settings reports the
+// problem and exits, while the other nodes keep working.
+func TestNodeWithBadDataOrSettingsExitsWithReasonAtStartup(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a node with twelve wrong configurations")
 	requireShell(t)
 	t.Parallel()

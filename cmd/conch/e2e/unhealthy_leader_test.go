@@ -59,7 +59,8 @@ func TestElectionLeftLeaderlessByFailedHealthCheckIsReported(t *testing.T) {
 	next, err := session.Campaign(ctx, "orders-db", nil)
 	must(t, err)
 	if before := next.Predecessor(); !before.Unhealthy || before.Ended != sdk.ReasonReleased {
-		t.Errorf("the previous leader is %+v, want it unhealthy and released", before)
+		t.Errorf("the previous leader has Unhealthy = %t and Ended = %q, want true and %q",
+			before.Unhealthy, before.Ended, sdk.ReasonReleased)
 	}
 	waitFor(t, "the end of the warning", func() bool { return !strings.Contains(output("status"), warning) })
 }

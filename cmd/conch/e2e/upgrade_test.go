@@ -197,7 +197,8 @@ func checkOldBinaryRejectsData(t *testing.T, n *cluster.Node, r released.Release
 	}
 	lines := strings.Split(strings.TrimSpace(string(log)), "\n")
 	if last := lines[len(lines)-1]; code != status || !strings.Contains(last, why) {
-		t.Errorf("the released binary exited with code %d and %q, want %d and %q", code, last, status, why)
+		t.Errorf("on upgraded data, the released binary exited with code %d and logged %q, want %d and a line with %q",
+			code, last, status, why)
 	}
 	n.Binary = now
 	if err := n.Start(); err != nil {
@@ -353,7 +354,7 @@ func (l *upgradeLoad) writeUnderLock(s *sdk.Session, key, value string) {
 		return
 	}
 	if !l.turns.TryLock() {
-		l.t.Errorf("two sessions hold the lock at once, one of them with token %d", lock.Token())
+		l.t.Errorf("the lock was granted with token %d while another session held it, want one holder at a time", lock.Token())
 		return
 	}
 	if lock.Token() <= l.newest {
@@ -390,7 +391,7 @@ func (l *upgradeLoad) transferLeader(node string) {
 		}
 		l.t.Logf("%s does not lead yet: %v", node, err)
 		if !sleepContext(ctx, 50*time.Millisecond) {
-			l.t.Fatalf("timed out transferring the leadership to %s", node)
+			l.t.Fatalf("timed out transferring the leadership to %s; the last error is %v", node, err)
 		}
 	}
 }
@@ -421,10 +422,10 @@ func (l *upgradeLoad) stopAndVerify(t *testing.T) {
 			t.Errorf("the holders of %s are %+v, want one with token %d", lock.Name(), info.Holders, lock.Token())
 		}
 		if err := lock.Err(); err != nil {
-			t.Errorf("the client lost %s during the upgrade: %v", lock.Name(), err)
+			t.Errorf("the client lost lock %s during the upgrade, want it still held: %v", lock.Name(), err)
 		}
 		if err := l.sessions[i].Err(); err != nil {
-			t.Errorf("the session that holds %s ended during the upgrade: %v", lock.Name(), err)
+			t.Errorf("the session that holds lock %s ended with %v during the upgrade, want it to stay open", lock.Name(), err)
 		}
 	}
 	if led, err := l.client.ShowElection(ctx, "led"); err != nil {
@@ -433,7 +434,7 @@ func (l *upgradeLoad) stopAndVerify(t *testing.T) {
 		t.Errorf("the election's leader after the upgrade is %+v, want one with token %d", led.Leader, l.leader.Token())
 	}
 	if err := l.leader.Err(); err != nil {
-		t.Errorf("the client lost its leadership during the upgrade: %v", err)
+		t.Errorf("the client's leadership ended with %v during the upgrade, want it kept", err)
 	}
 	for _, p := range l.commands {
 		if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
@@ -454,7 +455,7 @@ func (l *upgradeLoad) stopAndVerify(t *testing.T) {
 		now[kv.Key] = string(kv.Value)
 	}
 	if !reflect.DeepEqual(now, l.written) {
-		t.Errorf("the cell's keys and values differ from the acknowledged writes: it has %d keys, and %d were written",
+		t.Errorf("the cell's %d keys and their values differ from the %d acknowledged keys and values, want them equal",
 			len(now), len(l.written))
 	}
 }

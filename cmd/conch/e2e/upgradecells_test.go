@@ -70,7 +70,7 @@ func (u *upgradeCells) checkAll(level int, waits string) {
 	awaitCellLevel(t, n2, singleCell, level, waits)
 	for _, cell := range []string{singleCell, mixedCell, restoredCell} {
 		if got := mustRun(t, binary, n2, "--cell "+cell+" kv get origin --raw"); got != "release" {
-			t.Errorf("the key in cell %s is %q, want %q", cell, got, "release")
+			t.Errorf("the key \"origin\" in cell %s has the value %q, want %q", cell, got, "release")
 		}
 	}
 }

@@ -39,8 +39,8 @@ var programLanguages = []programLanguage{
 	{"node", "test/programs", []string{".mjs", ".cjs"}, []string{"node"}},
 }
 
-// TestUserProgramsBehaveAsWithReleasedClients runs short programs, written as users of the released clients write them, with each
-// released client and with the current one. The standard output and the exit code must be the same.
+// TestUserProgramsBehaveTheSameWithCurrentAndReleasedClients runs short programs, written as users of the released clients write them, with
+// each released client and with the current one. The standard output and the exit code must be the same.
 //
 // A program finds its client in the directory CONCH_CLIENT_DIR, which is also PYTHONPATH. CONCH names the conch binary.
 // Each client has a node of its own, which the programs of a language share, so a program needs its own lock names.
@@ -49,7 +49,7 @@ var programLanguages = []programLanguage{
 // The file differences.txt beside the programs lists the intended differences, one on a line, as in
 // "exit_stack.py 1.1.0 1.2.0: the reason". A line that begins with "#" is a comment. If a program differs from every
 // release, a file such as exit_stack.py.out has its expected output.
-func TestUserProgramsBehaveAsWithReleasedClients(t *testing.T) {
+func TestUserProgramsBehaveTheSameWithCurrentAndReleasedClients(t *testing.T) {
 	tier.Require(t, tier.CI, "runs every program with the client of each release")
 	t.Parallel()
 	for _, language := range programLanguages {
@@ -81,7 +81,8 @@ func (l programLanguage) comparePrograms(t *testing.T) {
 			for _, version := range slices.Sorted(maps.Keys(runners)) {
 				before, listed := runners[version].run(t, path), intended[program][version]
 				if before.equal(got) && listed {
-					t.Errorf("differences.txt lists a difference from %s, but both clients have this outcome: %v", version, got)
+					t.Errorf("the current client and version %s have the same outcome, want the difference that differences.txt lists: %v",
+						version, got)
 				}
 				if !before.equal(got) && !listed {
 					t.Errorf("with the current client, the program ended with %v\nwant the outcome with version %s: %v",
@@ -123,11 +124,11 @@ func readDifferences(t *testing.T, path string, programs []string) map[string]ma
 		subject, reason, _ := strings.Cut(line, ":")
 		fields := strings.Fields(subject)
 		if len(fields) < 2 || strings.TrimSpace(reason) == "" {
-			t.Fatalf("%s:%d: got %q, want \"PROGRAM VERSION...: REASON\"", path, i+1, line)
+			t.Fatalf("%s:%d: the line is %q, want \"PROGRAM VERSION...: REASON\"", path, i+1, line)
 		}
 		program := fields[0]
 		if !slices.Contains(programs, program) {
-			t.Fatalf("%s:%d: there is no program %s", path, i+1, program)
+			t.Fatalf("%s:%d: the line names the program %s, want one of %q", path, i+1, program, programs)
 		}
 		if intended[program] == nil {
 			intended[program] = map[string]bool{}

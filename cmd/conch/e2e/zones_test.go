@@ -152,9 +152,9 @@ func TestRaftLeadersReturnToPreferredZoneAfterItsOutage(t *testing.T) {
 	z.waitForCheck(0, "leadership returns to zone b")
 }
 
-// TestMemberZonesSurviveRestartAndWorkWithReleasedNodes checks that a node remembers the zone of a member that is down, and works
+// TestZonesSurviveRestartAndStatusReportsReleasedNodesWithoutZone checks that a node remembers the zone of a member that is down, and works
 // beside the latest release.
-func TestMemberZonesSurviveRestartAndWorkWithReleasedNodes(t *testing.T) {
+func TestZonesSurviveRestartAndStatusReportsReleasedNodesWithoutZone(t *testing.T) {
 	tier.Require(t, tier.CI, "restarts nodes, and builds the latest release")
 	t.Parallel()
 	previous := released.Newest().NeedProgram(t)
