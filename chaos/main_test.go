@@ -17,8 +17,9 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// TestSkippedOrMissingTestIsAViolation checks that a passing test is no violation, and that a skipped or missing test is a violation.
-func TestSkippedOrMissingTestIsAViolation(t *testing.T) {
+// TestSkippedOrMissingGoTestIsReportedAsViolation checks that a passing test is no violation, and that a skipped or missing test is a
+// violation.
+func TestSkippedOrMissingGoTestIsReportedAsViolation(t *testing.T) {
 	for name, want := range map[string]string{
 		"TestCrashFaultAndFuzzCountsAreParsedFromTestOutput": "",
 		"TestFixtureThatAlwaysSkips":                         "was not run",
@@ -31,7 +32,7 @@ func TestSkippedOrMissingTestIsAViolation(t *testing.T) {
 			continue
 		}
 		if n := min(1, len(want)); len(done.Found) != n {
-			t.Errorf("running %s gave the violations %+v, want %d\n%s", name, done.Found, n, out.Bytes())
+			t.Errorf("running %s gave the violations %+v, want %d violation(s)\n%s", name, done.Found, n, out.Bytes())
 			continue
 		}
 		if len(done.Found) > 0 && !strings.Contains(done.Found[0].What, want) {
@@ -41,7 +42,7 @@ func TestSkippedOrMissingTestIsAViolation(t *testing.T) {
 }
 
 func TestFixtureThatAlwaysSkips(t *testing.T) {
-	t.Skip("TestSkippedOrMissingTestIsAViolation needs a skipped test")
+	t.Skip("TestSkippedOrMissingGoTestIsReportedAsViolation needs a skipped test")
 }
 
 // TestCrashFaultAndFuzzCountsAreParsedFromTestOutput checks that the counters match the output of the tests that they parse.
@@ -52,18 +53,18 @@ func TestCrashFaultAndFuzzCountsAreParsedFromTestOutput(t *testing.T) {
 		"failover_test.go:79: from SIGKILL of the leader to the next grant: median 1.2s of 5\n"), done)
 	n := countExecutions([]byte("fuzz: elapsed: 3s, execs: 5 (1/sec)\nfuzz: elapsed: 6s, execs: 10 (1/sec)\n"))
 	if got := done.Counts[runs.Crashes]; got != 9594 {
-		t.Errorf("counted %d crashes, want 9594", got)
+		t.Errorf("countCrashes parsed %d crashes from the test output, want 9594", got)
 	}
 	if got := done.TotalFaults(); got != 7 {
-		t.Errorf("counted %d faults, want 7", got)
+		t.Errorf("countFailover parsed %d faults from the test output, want 7", got)
 	}
 	if n != 10 {
-		t.Errorf("counted %d fuzz inputs, want 10", n)
+		t.Errorf("countExecutions parsed %d executions from the fuzzer's output, want 10", n)
 	}
 }
 
-// TestFuzzTargetsAreFoundOnce checks that known fuzz targets are found exactly once.
-func TestFuzzTargetsAreFoundOnce(t *testing.T) {
+// TestFindFuzzTargetsListsKnownTargetsWithoutDuplicates checks that known fuzz targets are found exactly once.
+func TestFindFuzzTargetsListsKnownTargetsWithoutDuplicates(t *testing.T) {
 	t.Chdir("..")
 	all, err := findFuzzTargets(".")
 	if err != nil {
@@ -79,8 +80,8 @@ func TestFuzzTargetsAreFoundOnce(t *testing.T) {
 	}
 }
 
-// TestTimeBudgetIsSplitAmongTestLayersByWeight checks that the remaining time is divided among the layers by weight.
-func TestTimeBudgetIsSplitAmongTestLayersByWeight(t *testing.T) {
+// TestTimeBudgetIsSplitAmongTestSuitesByWeight checks that the remaining time is divided among the layers by weight.
+func TestTimeBudgetIsSplitAmongTestSuitesByWeight(t *testing.T) {
 	lane := []layer{{name: "a", weight: 1}, {name: "b", weight: 4}, {name: "c", weight: 1}}
 	left, got := time.Minute, []time.Duration{}
 	for i := range lane {
@@ -95,8 +96,8 @@ func TestTimeBudgetIsSplitAmongTestLayersByWeight(t *testing.T) {
 	}
 }
 
-// TestEveryTestLayerHasATimeWeightAndAnExistingSubcommand checks that every layer has a weight and runs an existing subcommand.
-func TestEveryTestLayerHasATimeWeightAndAnExistingSubcommand(t *testing.T) {
+// TestEveryTestSuiteHasATimeWeightAndAnExistingSubcommand checks that every layer has a weight and runs an existing subcommand.
+func TestEveryTestSuiteHasATimeWeightAndAnExistingSubcommand(t *testing.T) {
 	for _, l := range allLayers(true, sim.Length) {
 		args := l.command(time.Minute, 3, "x")
 		if l.weight == 0 || !slices.ContainsFunc(subcommands, func(k subcommand) bool { return k.name == args[0] }) {
@@ -105,9 +106,9 @@ func TestEveryTestLayerHasATimeWeightAndAnExistingSubcommand(t *testing.T) {
 	}
 }
 
-// TestUnrunnableTestLayerAndUninjectedFaultAreViolations checks that a layer that cannot run is dropped, and that its failures are
+// TestUnrunnableSuiteAndNeverInjectedFaultAreReportedAsViolations checks that a layer that cannot run is dropped, and that its failures are
 // violations. A fault that never occurred in a long run is also a violation.
-func TestUnrunnableTestLayerAndUninjectedFaultAreViolations(t *testing.T) {
+func TestUnrunnableSuiteAndNeverInjectedFaultAreReportedAsViolations(t *testing.T) {
 	bad := layer{
 		name:    "bad",
 		weight:  1,
@@ -121,7 +122,7 @@ func TestUnrunnableTestLayerAndUninjectedFaultAreViolations(t *testing.T) {
 	r.tallies["idle"] = &runs.Tally{Faults: map[string]uint64{"kill": 2, "ring": 0}, Judged: map[string]uint64{"beliefs": 0}}
 	enough := func(yes bool) func(*runs.Tally) bool { return func(*runs.Tally) bool { return yes } }
 	if found := r.sumResults([]layer{{name: "idle", expectsFullCoverage: enough(true)}}).Found; len(found) != 2 {
-		t.Errorf("a long run has the violations %+v, want 2: a fault and a kind of case that never occurred", found)
+		t.Errorf("a run that expects full coverage has the violations %+v, want 2: for the zero counters \"ring\" and \"beliefs\"", found)
 	}
 	if found := r.sumResults([]layer{{name: "idle", expectsFullCoverage: enough(false)}, bad}).Found; len(found) != maxQuickFailures {
 		t.Errorf("a short run has the violations %+v, want only the %d failures of the bad layer", found, maxQuickFailures)

@@ -30,7 +30,7 @@ func TestOneSeedRunsEvenIfTheTimeBudgetIsUsedUp(t *testing.T) {
 	done := newTally()
 	b.runSeeds(done)
 	if done.Counts[runs.Seeds] != 1 || done.Counts[virtualSecondsCounter] == 0 {
-		t.Errorf("the counts are %v, want 1 seed and some virtual time", done.Counts)
+		t.Errorf("a batch without time left has the counts %v, want %q = 1 and %q above 0", done.Counts, runs.Seeds, virtualSecondsCounter)
 	}
 }
 

@@ -34,7 +34,8 @@ func TestSimulationMatchesReleasedStateMachines(t *testing.T) {
 		t.Fatalf("the text to reword, %q, is not in %s", was, file)
 	}
 	if out, err := simulate(t, source); err == nil || !strings.Contains(out, string(sim.AsReleased)) {
-		t.Errorf("with a reworded reply the simulation returned %v, want a violation of %q:\n%s", err, sim.AsReleased, out)
+		t.Errorf("with a reworded reply the simulation returned the error %v, want an error and the violation %q in its output:\n%s",
+			err, sim.AsReleased, out)
 	}
 }
 
