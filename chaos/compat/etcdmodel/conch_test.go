@@ -229,6 +229,6 @@ func (s *sdkSystem) classifyError(err error) result {
 			return result{refused: word}
 		}
 	}
-	s.t.Fatalf("Conch returned %v, which is not a known kind of rejection", err)
+	s.t.Fatalf("Conch returned the error %q, want ErrCompacted, ErrFutureRevision, ErrNotFound or ErrInvalid", err)
 	return result{}
 }

@@ -33,7 +33,7 @@ func TestRandomWatchesOnRealEtcdPassWatchChecker(t *testing.T) {
 func checkRandomWatches(t *testing.T, start func(*testing.T) *etcdSystem, accepted ...reader.Fault) {
 	for n := range uint64(*runs) {
 		if err := reader.Run(*seed+n, *steps, &watchedServer{etcdSystem: start(t), ctx: t.Context()}, accepted...); err != nil {
-			t.Fatalf("-seed %d: %v", *seed+n, err)
+			t.Fatalf("the random watches with -seed %d failed the watch checker: %v", *seed+n, err)
 		}
 	}
 }
@@ -118,6 +118,6 @@ func (w *watchedServer) Receive(wait bool) *pb.WatchResponse {
 func (w *watchedServer) requireNoError(err error) {
 	w.t.Helper()
 	if err != nil {
-		w.t.Fatal(fmt.Errorf("a request of the test: %w", err))
+		w.t.Fatal(fmt.Errorf("a request to the watched server failed: %w", err))
 	}
 }
