@@ -100,7 +100,7 @@ func TestCronDerivesDefaultJobFlagsFromScheduleAndExplicitFlags(t *testing.T) {
 		{"# conch: a\n@daily", map[string]string{"CONCH_LEFTOVERS": "end"}, "--ttl=5m0s"},
 	} {
 		if got := strings.Join(resolveJobs(t, c.env, c.text+" true")[0].Defaults, " "); got != c.want {
-			t.Errorf("%q with %v: the default flags are %q, want %q", c.text, c.env, got, c.want)
+			t.Errorf("the crontab %q with the environment %v gives the default flags %q, want %q", c.text, c.env, got, c.want)
 		}
 	}
 }
@@ -129,7 +129,7 @@ func TestCronJobCellComesFromJobFlagThenCrontabThenCronFlag(t *testing.T) {
 		got = append(got, job.Cell)
 	}
 	if want := []string{"flag", "file", ""}; !slices.Equal(got, want) {
-		t.Errorf("the cells are %q, want %q", got, want)
+		t.Errorf("the cells of the jobs a, b and c are %q, want %q", got, want)
 	}
 }
 
@@ -154,7 +154,7 @@ func TestCronLogsOnceWhichClusterItUses(t *testing.T) {
 			conn.Close()
 		}
 		if strings.Count(errs.String(), c.want) != 1 {
-			t.Errorf("%q with %q: the log is %q, want %q once", c.text, c.flags, errs, c.want)
+			t.Errorf("with the crontab %q and the flags %q, the log is %q, want %q in it exactly once", c.text, c.flags, errs, c.want)
 		}
 	}
 }
