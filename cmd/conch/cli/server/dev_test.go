@@ -19,10 +19,10 @@ func TestDevRejectsNodeCountThatDiffersFromDataDirectory(t *testing.T) {
 	err := recordOrCheckNodeCount(dir, 5)
 	want := "--nodes 5 does not match the cluster in --data-dir " + dir + ", which has 3: use --nodes 3"
 	if err == nil || !strings.Contains(err.Error(), want) {
-		t.Errorf("5 nodes on the data of 3: got the error %v, want %q in it", err, want)
+		t.Errorf("recordOrCheckNodeCount(5) on the data of 3 nodes returned the error %v, want %q in it", err, want)
 	}
 	if code := app.ExitCodeOf(err); code != app.ExitUsage {
-		t.Errorf("5 nodes on the data of 3: got exit code %d, want %d", code, app.ExitUsage)
+		t.Errorf("the error for --nodes 5 on the data of 3 nodes has exit code %d, want %d", code, app.ExitUsage)
 	}
 	if err := os.WriteFile(filepath.Join(dir, nodeCountFile), []byte("many"), 0o600); err != nil {
 		t.Fatal(err)

@@ -9,7 +9,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/host"
 )
 
-func TestPlaintextFallbackFlagsRequireTLS(t *testing.T) {
+func TestPlaintextFlagsAreRejectedWithoutTLSOrPrerequisiteFlag(t *testing.T) {
 	set := &certificates.Set{}
 	all := config.Serve{AcceptPlainClients: true, AcceptPlainPeers: true, DialPlainPeers: true}
 	err := checkPlainFlags(all, host.TLS{Client: set, Peer: set})
