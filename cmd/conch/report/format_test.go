@@ -72,13 +72,13 @@ func TestFormatTimeOmitsDateForToday(t *testing.T) {
 		want string
 	}{{now, "12:00:00"}, {now.Add(-13 * time.Hour), "2026-03-13 23:00:00"}, {time.Time{}, ""}} {
 		if got := p.FormatTime(tt.at); got != tt.want {
-			t.Errorf("FormatTime(%v) = %s, want %s", tt.at, got, tt.want)
+			t.Errorf("FormatTime(%v) = %q, want %q", tt.at, got, tt.want)
 		}
 	}
 }
 
-// TestDescribeErrorUsesOneLine checks that a multi-line error is printed as one line, without escaped white space.
-func TestDescribeErrorUsesOneLine(t *testing.T) {
+// TestDescribeErrorJoinsMultilineErrorIntoOneLine checks that a multi-line error is printed as one line, without escaped white space.
+func TestDescribeErrorJoinsMultilineErrorIntoOneLine(t *testing.T) {
 	err := fmt.Errorf("serve: %w\n\n\tsee\tthe log\n", errors.Join(errors.New("first"), errors.New("second \x1b[31m")))
 	p := &Printer{Now: time.Now, Zone: time.UTC}
 	if got, want := p.DescribeError(err), `serve: first; second \x1b[31m; see the log`; got != want {

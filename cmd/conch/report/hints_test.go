@@ -29,7 +29,7 @@ func TestStatusKeepsEachSuggestedCommandOnOneLine(t *testing.T) {
 			job, shellcmd.Format("conch locks show %s", name), shellcmd.Format("conch elect %s -- true", "e"+name),
 		} {
 			if !strings.Contains(out.String(), " "+want+"\n") {
-				t.Errorf("no line ends with %s:\n%s", want, &out)
+				t.Errorf("no line of the status ends with the whole command %q:\n%s", want, &out)
 			}
 		}
 	}

@@ -78,7 +78,7 @@ func TestInvisibleCharacterListCoversUnicodeCategories(t *testing.T) {
 	}
 	for _, l := range []runeRanges{lists.invisible, lists.joining, lists.emoji} {
 		if !slices.IsSortedFunc(l, func(a, b [2]rune) int { return int(a[0] - b[1]) }) {
-			t.Errorf("the ranges %x are not sorted", l)
+			t.Errorf("the character ranges %x are out of order, want ascending order", l)
 		}
 	}
 }

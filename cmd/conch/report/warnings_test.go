@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestWarningsAreShownWithin100Columns checks that every warning is a sentence, and that the status fits into 100 columns
+// TestStatusShowsEachKindOfWarningWithin100Columns checks that every warning is a sentence, and that the status fits into 100 columns
 // whatever the names are.
-func TestWarningsAreShownWithin100Columns(t *testing.T) {
+func TestStatusShowsEachKindOfWarningWithin100Columns(t *testing.T) {
 	now := time.Date(2026, 3, 14, 12, 0, 0, 0, time.UTC)
 	ago, soon := now.Add(-14*time.Hour), now.Add(3*time.Second)
 	for _, name := range []string{"n3", "conch-3." + strings.Repeat("namespace", 5)} {
@@ -77,7 +77,8 @@ func TestWarningsAreShownWithin100Columns(t *testing.T) {
 			}
 			for line := range strings.Lines(out.String()) {
 				if utf8.RuneCountInString(strings.TrimRight(line, "\n")) > 100 && strings.Contains(strings.TrimSpace(line), " ") {
-					t.Errorf("this line has over 100 columns:\n%s", line)
+					t.Errorf("a line of the status has %d columns, want at most 100:\n%s",
+						utf8.RuneCountInString(strings.TrimRight(line, "\n")), line)
 				}
 			}
 		}
