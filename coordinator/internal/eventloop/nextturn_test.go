@@ -53,7 +53,7 @@ func TestWaitersForNextIterationShareOneQueuedFunction(t *testing.T) {
 	}
 	busy := errors.New("busy")
 	if _, err := all.wait(func(func()) error { return busy }); err != busy {
-		t.Errorf("wait with a full queue = %v, want %v", err, busy)
+		t.Errorf("wait with a full queue returned the error %v, want %q", err, busy)
 	}
 	if c := asked(); over(c) || len(queue) != 3 {
 		t.Errorf("a waiter after the error has done = %v with %d queued functions, want false and 3", over(c), len(queue))
