@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// TestSocketIsPrivateAndReopensAfterCrash checks that the socket in a data directory can be opened after a crash and with a path
-// of any length, and that only the directory's owner can access it.
-func TestSocketIsPrivateAndReopensAfterCrash(t *testing.T) {
+// TestSocketDirIsOwnerOnlyAndListenReplacesStaleSocket checks that the socket in a data directory can be opened after a crash and with a
+// path of any length, and that only the directory's owner can access it.
+func TestSocketDirIsOwnerOnlyAndListenReplacesStaleSocket(t *testing.T) {
 	for _, dir := range []string{t.TempDir(), filepath.Join(t.TempDir(), strings.Repeat("long", 50))} {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			t.Fatal(err)
