@@ -61,6 +61,6 @@ func TestSequentialKeyPutNeedsKeyAndCounterPermissions(t *testing.T) {
 		{Kind: rights.Keys, Verb: rights.Write, Names: rights.Exactly("n")}, ReadPermission(store.Keys, "n", ""),
 	}
 	if !slices.Equal(n.Rights, want) {
-		t.Errorf("the numbered put needs the permissions %v, want %v", n.Rights, want)
+		t.Errorf("the put of a sequential key needs the permissions %v, want %v", n.Rights, want)
 	}
 }

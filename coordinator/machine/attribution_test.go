@@ -158,9 +158,9 @@ func TestNoisyIdentityEvictsItsOwnAuditEvents(t *testing.T) {
 	x.saveLog("audit")
 }
 
-// TestAuditEvictsOldestFirstOnlyBelowFeatureLevel4 checks that the oldest audit event is evicted first below feature level 4,
-// regardless of its identity.
-func TestAuditEvictsOldestFirstOnlyBelowFeatureLevel4(t *testing.T) {
+// TestAuditLogEvictsOldestAtFeatureLevel3AndBusiestIdentityAtLevel4 checks that the oldest audit event is evicted first below feature level
+// 4, regardless of its identity.
+func TestAuditLogEvictsOldestAtFeatureLevel3AndBusiestIdentityAtLevel4(t *testing.T) {
 	x := newRecordingMachine(t, Limits{Audit: 10})
 	x.h.Level = 3
 	for i := range 30 {

@@ -7,7 +7,7 @@ import (
 )
 
 // The authentication mode of a cell and the maximum quota are read back from the stored rows.
-func TestCellAuthModeAndMaxQuotaArePersisted(t *testing.T) {
+func TestCellAuthModeAndMaxQuotaSurviveSnapshotReload(t *testing.T) {
 	l := newDirectoryDriver(t)
 	number := l.mustChange(&ChangeCell{Change: CreateCell, Name: "team"}).Number
 	for i, mode := range []rights.Mode{rights.On, rights.Off} {
@@ -18,7 +18,8 @@ func TestCellAuthModeAndMaxQuotaArePersisted(t *testing.T) {
 		r.reloadSnapshot(t)
 		l.m = r.m
 		if got := l.m.Directory().Find(number).AuthMode(); got != mode || l.m.MaxCellQuota() != quota {
-			t.Errorf("got authentication mode %v and maximum quota %d, want %v and %d", got, l.m.MaxCellQuota(), mode, quota)
+			t.Errorf("after loading a snapshot, the cell's authentication mode is %v and the maximum quota %d, want %v and %d",
+				got, l.m.MaxCellQuota(), mode, quota)
 		}
 	}
 }

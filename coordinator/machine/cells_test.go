@@ -219,10 +219,10 @@ func TestRepeatedCellCreationHasNoEffect(t *testing.T) {
 	}
 }
 
-// TestTokensIncreaseWhenACellIsRecreated checks that fencing tokens keep increasing when a cell is deleted and created again under the same
-// name. This must also hold for an immediate re-creation, with a clock that was set back, and after the cell's directory
-// row was dropped.
-func TestTokensIncreaseWhenACellIsRecreated(t *testing.T) {
+// TestFencingTokensKeepIncreasingWhenACellIsRecreated checks that fencing tokens keep increasing when a cell is deleted and created again
+// under the same name. This must also hold for an immediate re-creation, with a clock that was set back, and after the cell's directory row
+// was dropped.
+func TestFencingTokensKeepIncreasingWhenACellIsRecreated(t *testing.T) {
 	l, highest := newDirectoryDriver(t), uint64(0)
 	create := func(name string) *CellRow {
 		c := l.mustChange(&ChangeCell{Change: CreateCell, Name: name, On: []string{"n1"}})
@@ -300,7 +300,7 @@ func TestNewCellStateIsDeterministicAndHasItsAuthAndQuota(t *testing.T) {
 		t.Errorf("the initial state has fencing token %d, want 0", c.m.Token())
 	}
 	if c.m.Life() != row.Life {
-		t.Errorf("the initial state has Life %d, want %d as in the directory row", c.m.Life(), row.Life)
+		t.Errorf("the initial state has the incarnation ID (Life) %d, want %d as in the directory row", c.m.Life(), row.Life)
 	}
 	if c.m.Level() != Newest {
 		t.Errorf("the initial state has feature level %d, want %d", c.m.Level(), Newest)

@@ -28,7 +28,7 @@ func (l *directoryDriver) noteNodes(removed string, voters ...string) {
 	l.applyOp(&NoteNodes{Nodes: nodes, At: index})
 }
 
-func TestNodeStaysDrainedUntilAssignedPromotedOrReadded(t *testing.T) {
+func TestNodeStaysDrainedUntilGivenACellPromotedOrAddedAgain(t *testing.T) {
 	for name, tt := range map[string]struct {
 		then    func(l *directoryDriver)
 		drained bool

@@ -55,8 +55,8 @@ func TestRetriedOpenSessionAcquiresItsLockOnlyOnce(t *testing.T) {
 	first := applyOps(t, r.m, holder, waiter)
 	token := first[0].FirstClaim.Claim.Token
 	if token == 0 || first[1].FirstClaim.Claim.Position != 1 {
-		t.Fatalf("the acquires in two OpenSession commands got %+v and %+v, want a grant and queue position 1",
-			first[0].FirstClaim.Claim, first[1].FirstClaim.Claim)
+		t.Fatalf("the acquires in two OpenSession commands got token %d and the lock request %+v, want a nonzero token and Position 1",
+			token, first[1].FirstClaim.Claim)
 	}
 	r.reloadSnapshot(t)
 	again := applyOps(t, r.m, holder, holder.FirstClaimOf(first[0].Session))
@@ -83,7 +83,8 @@ func TestRetriedOpenSessionAcquiresItsLockOnlyOnce(t *testing.T) {
 	applyOps(t, r.m, &EndSession{Session: first[0].Session, Why: locks.Closed})
 	r.reloadSnapshot(t)
 	if p := applyOps(t, r.m, holder)[0]; p.Code != SessionNotFound || r.m.Sessions().Len() != 1 {
-		t.Errorf("after the session's end, a retry got %+v and %d sessions are open, want SessionNotFound and 1", p, r.m.Sessions().Len())
+		t.Errorf("after the session's end, a retried OpenSession returned code %d and left %d sessions, want %d (SessionNotFound) and 1",
+			p.Code, r.m.Sessions().Len(), SessionNotFound)
 	}
 }
 
@@ -139,7 +140,7 @@ func TestOpenSessionWithAcquireNeedsRecentNonce(t *testing.T) {
 	}
 }
 
-func TestAcquireInOpenSessionInheritsOwnerAndLabels(t *testing.T) {
+func TestOpenSessionWithAcquireKeepsOwnerAndLabelsAndObeysQuotas(t *testing.T) {
 	r := newQuotaReplica(t, &rights.Quota{Of: "ann", Limits: rights.Amounts{rights.OpenSessions: 2, rights.HeldLocks: 1}})
 	setWallTime(t, r.m, openingMillis)
 	var ops []Op
@@ -154,7 +155,7 @@ func TestAcquireInOpenSessionInheritsOwnerAndLabels(t *testing.T) {
 		t.Errorf("the session's owner is %q, want ann", s.Owner())
 	}
 	if s.Labels.Map()["host"] != "h" {
-		t.Errorf("the session's labels are %v, want host=h", s.Labels)
+		t.Errorf("the session's labels are %v, want host=h", s.Labels.Map())
 	}
 	if !p[0].FirstClaim.Claim.Granted {
 		t.Errorf("the first session's lock request is %+v, want a granted one", p[0].FirstClaim.Claim)
@@ -168,7 +169,7 @@ func TestAcquireInOpenSessionInheritsOwnerAndLabels(t *testing.T) {
 	}
 	needs := ops[0].Access()
 	if !needs.Takes {
-		t.Error("the command's Access has Takes = false, want true")
+		t.Error("OpenSession with an acquire has Access().Takes = false, want true because it takes a lock")
 	}
 	if len(needs.Rights) != 1 {
 		t.Errorf("the command needs the permissions %+v, want only the permission for its lock", needs.Rights)

@@ -211,7 +211,7 @@ func FuzzRecords(f *testing.F) {
 		},
 	} {
 		if !slices.ContainsFunc(w, func(b []byte) bool { return read(b) == nil }) {
-			f.Fatalf("no seed is a valid %s", name)
+			f.Fatalf("no fuzz seed decodes as a stored %s record, want at least one", name)
 		}
 	}
 	if _, _, err := readReply(p.append(nil, Newest)); err != nil {

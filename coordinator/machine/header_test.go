@@ -9,7 +9,7 @@ import (
 	"github.com/conch-lock/conch/record"
 )
 
-func TestDecodedEntryHeaderHasImpliedFlagsThatAreNotEncoded(t *testing.T) {
+func TestEntryHeaderFlagsImpliedByFeatureLevelAreDecodedButNotEncoded(t *testing.T) {
 	want := Header{
 		Level: 6, Corrects: true, rules: newestRules,
 		Digests: true, ClaimLabels: true, Losses: true, LockRules: true, Summarize: true, RecordOperators: true,

@@ -16,10 +16,10 @@ func TestIssuerChangeDowngradesToFeatureLevel3UnlessItAllowsLogin(t *testing.T) 
 	}
 	op := change(true, false)
 	if got := MinLevel(op); got != 4 {
-		t.Errorf("MinLevel of an issuer with Apart = %d, want 4", got)
+		t.Errorf("MinLevel of a change that sets Issuer.Apart = %d, want 4", got)
 	}
 	if !DowngradeToLevel(op, 3) {
-		t.Error("an issuer with Apart cannot be downgraded to level 3")
+		t.Error("DowngradeToLevel(3) of a change that sets Issuer.Apart = false, want true")
 	}
 	if got := MinLevel(op); got != 3 {
 		t.Errorf("MinLevel after the downgrade = %d, want 3", got)
@@ -28,6 +28,6 @@ func TestIssuerChangeDowngradesToFeatureLevel3UnlessItAllowsLogin(t *testing.T) 
 		t.Errorf("the downgraded command is encoded as %x, want %x", got, want)
 	}
 	if DowngradeToLevel(change(true, true), 3) {
-		t.Error("an issuer that allows logins was downgraded to level 3, want a rejection")
+		t.Error("DowngradeToLevel(3) of a change that sets Issuer.Login = true, want false")
 	}
 }

@@ -29,7 +29,8 @@ func TestNewCommandKindsDecodeOnlyAtUnreleasedFeatureLevel(t *testing.T) {
 		// A closed level rejects the command, and can still respond to its sender.
 		got, err = decodeCommand(record.NewReader(encoded), newRenumbered, closedLevel)
 		if err == nil || !strings.Contains(err.Error(), "is not known") {
-			t.Fatalf("decoding kind %d at level %d returned %v, want an unknown kind error", kind, closedLevel, err)
+			t.Fatalf("decoding command kind %d at feature level %d returned the error %v, want one with \"is not known\"",
+				kind, closedLevel, err)
 		}
 		if got.Origin != 4 || got.Request != 5 {
 			t.Fatalf("the rejected command of kind %d has origin %d and request %d, want 4 and 5", kind, got.Origin, got.Request)

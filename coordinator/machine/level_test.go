@@ -73,7 +73,7 @@ func TestReleasedFeatureLevelsKeepTheirFields(t *testing.T) {
 	for level, fields := range closedFields {
 		for name, number := range fields {
 			if got := declared[name]; got != strconv.Itoa(int(number)) || int(number.Level()) != level {
-				t.Errorf("field %s has number %q and level %d; it was released with number %d and level %d",
+				t.Errorf("field %s has number %q and feature level %d, want number %d and level %d as released",
 					name, got, number.Level(), number, level)
 			}
 			delete(declared, name)
@@ -98,7 +98,7 @@ func TestReleasedFeatureLevelKeepsItsSemanticsVersion(t *testing.T) {
 		t.Fatal(err)
 	}
 	if h.rules != closedRules {
-		t.Errorf("an entry of level %d has rules number %d, want %d: new rules belong to level %d",
+		t.Errorf("an entry of the released feature level %d has semantics version (rules) %d, want %d: new semantics belong to level %d",
 			closedLevel, h.rules, closedRules, openLevel)
 	}
 }
@@ -118,7 +118,7 @@ func TestNewestFeatureLevelRisesOnlyWithFormatChange(t *testing.T) {
 		want = openLevel
 	}
 	if Newest != want {
-		t.Errorf("Newest is %d, want %d", Newest, want)
+		t.Errorf("the newest feature level is %d, want %d (an unreleased format change exists: %t)", Newest, want, hasAddition)
 	}
 }
 
@@ -128,10 +128,10 @@ func TestReleasedFeatureLevelsKeepTheirCommandKinds(t *testing.T) {
 	for level, ops := range closedKinds {
 		for _, op := range ops {
 			if reflect.TypeOf(newOp(kind)) != reflect.TypeOf(op) {
-				t.Errorf("kind %d is %T, want %T as released", kind, newOp(kind), op)
+				t.Errorf("command kind %d has the type %T, want %T as released", kind, newOp(kind), op)
 			}
 			if kindLevel(kind) != Level(level) {
-				t.Errorf("kind %d has level %d, want %d as released", kind, kindLevel(kind), level)
+				t.Errorf("command kind %d has feature level %d, want %d as released", kind, kindLevel(kind), level)
 			}
 			if MinLevel(op) != Level(level) {
 				t.Errorf("MinLevel(%T) = %d, want %d as released", op, MinLevel(op), level)
@@ -141,10 +141,10 @@ func TestReleasedFeatureLevelsKeepTheirCommandKinds(t *testing.T) {
 	}
 	for ; kind < math.MaxUint8; kind++ {
 		if kindLevel(kind) <= closedLevel {
-			t.Errorf("kind %d is decoded at the closed level %d, whose release does not know it", kind, kindLevel(kind))
+			t.Errorf("the unreleased command kind %d has feature level %d, want a level above %d", kind, kindLevel(kind), closedLevel)
 		}
 		if op := newOp(kind); op != nil && MinLevel(op) != openLevel {
-			t.Errorf("new command %T needs level %d: it must need level %d", op, MinLevel(op), openLevel)
+			t.Errorf("MinLevel of the new command %T = %d, want the unreleased feature level %d", op, MinLevel(op), openLevel)
 		}
 	}
 }

@@ -7,9 +7,9 @@ import (
 	"github.com/conch-lock/conch/coordinator/store"
 )
 
-// TestTxnBeyondFirstReleaseLimitsNeedsFeatureLevel3 checks that larger transactions are allowed from feature level 3 on. Below that
+// TestTxnAboveOriginalSizeLimitsNeedsFeatureLevel3 checks that larger transactions are allowed from feature level 3 on. Below that
 // level, every node treats them as malformed, as the first release does.
-func TestTxnBeyondFirstReleaseLimitsNeedsFeatureLevel3(t *testing.T) {
+func TestTxnAboveOriginalSizeLimitsNeedsFeatureLevel3(t *testing.T) {
 	get := store.Op{Range: &store.Query{Key: "k"}}
 	deep := store.Txn{Success: []store.Op{get}}
 	for range store.FirstReleaseLimits().Depth {
@@ -31,10 +31,10 @@ func TestTxnBeyondFirstReleaseLimitsNeedsFeatureLevel3(t *testing.T) {
 				t.Errorf("MinLevel of the transaction = %d, want 3", got)
 			}
 			if DowngradeToLevel(op, Released) {
-				t.Errorf("DowngradeToLevel(%d) = true, want false", Released)
+				t.Errorf("DowngradeToLevel(%d) of the oversized transaction = true, want false", Released)
 			}
 			if !DowngradeToLevel(op, Newest) {
-				t.Errorf("DowngradeToLevel(%d) = false, want true", Newest)
+				t.Errorf("DowngradeToLevel(%d) of the oversized transaction = false, want true", Newest)
 			}
 			m := New(Limits{})
 			defer m.Close()

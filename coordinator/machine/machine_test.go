@@ -64,7 +64,7 @@ func TestCommandWithNewerFieldIsMalformedUntilFeatureLevelRises(t *testing.T) {
 	applyOps(t, m, &Acquire{Request: Request{1, 1, 0}, Items: []locks.Item{{Name: "a"}}})
 	o := &Break{Name: "a", Token: 1, Reason: "x", By: "root"}
 	if p := applyOps(t, m, o); p[0].Code != InvalidArgument {
-		t.Fatalf("below its level the break got the reply %+v, want InvalidArgument", p[0])
+		t.Fatalf("below feature level 3, a Break with the field By got the reply %+v, want InvalidArgument", p[0])
 	}
 	if m.Malformed() != 1 {
 		t.Fatalf("%d commands are counted as malformed, want 1", m.Malformed())
@@ -79,13 +79,14 @@ func TestCommandWithNewerFieldIsMalformedUntilFeatureLevelRises(t *testing.T) {
 	}
 	m.Commit()
 	if p := applyOps(t, m, o); p[0].Code != OK || m.Locks().Held("a", 1) != nil {
-		t.Fatalf("at its level the break got %+v and left the holder %v, want OK and no holder", p[0], m.Locks().Held("a", 1))
+		t.Fatalf("at feature level 3, a Break with the field By got the reply %+v and left the holder %v, want OK and no holder",
+			p[0], m.Locks().Held("a", 1))
 	}
 }
 
-// TestMalformedHeaderIsCountedAndIgnored checks that an entry with a malformed header is counted, and changes nothing else, not even the
-// time.
-func TestMalformedHeaderIsCountedAndIgnored(t *testing.T) {
+// TestLogEntryWithMalformedHeaderIsCountedAndIgnored checks that an entry with a malformed header is counted, and changes nothing else, not
+// even the time.
+func TestLogEntryWithMalformedHeaderIsCountedAndIgnored(t *testing.T) {
 	m := newMachine(t)
 	for i, header := range [][]byte{
 		{byte(Released)},
@@ -136,9 +137,9 @@ func TestSnapshotOfANewCellCanBeRestored(t *testing.T) {
 	}
 }
 
-// TestLargeReplyIsNotStoredForRetries checks that a reply that is too large to be stored for retries is returned once. A retry is
-// rejected for that reason, and has no effect.
-func TestLargeReplyIsNotStoredForRetries(t *testing.T) {
+// TestRetryOfTxnWithOversizedReplyIsRejectedWithoutEffect checks that a reply that is too large to be stored for retries is returned once.
+// A retry is rejected for that reason, and has no effect.
+func TestRetryOfTxnWithOversizedReplyIsRejectedWithoutEffect(t *testing.T) {
 	m := newMachine(t)
 	big := store.Op{Put: &store.PutOp{Key: "big", Value: make([]byte, 300<<10)}}
 	applyOps(t, m, &Txn{Txn: store.Txn{Success: []store.Op{big}}})
@@ -191,12 +192,14 @@ func TestTxnWithOversizedResultIsRejectedWithoutEffect(t *testing.T) {
 	}
 	o = &Txn{Request: Request{1, 2, 0}, Txn: store.Txn{Success: append([]store.Op{put}, gets[:2]...)}}
 	if p := applyOps(t, m, o); p[0].Code != OK || p[0].Revision != revision+1 {
-		t.Errorf("a transaction within the budget got the reply %+v, want OK at revision %d", p[0], revision+1)
+		t.Errorf("a transaction within the result size limit returned code %d (%q) at revision %d, want OK at revision %d",
+			p[0].Code, p[0].Message, p[0].Revision, revision+1)
 	}
 }
 
-// TestMinEncodedSizeIsACloseLowerBound checks that minEncodedSize is no larger than the encoded size of a result, and not much smaller.
-func TestMinEncodedSizeIsACloseLowerBound(t *testing.T) {
+// TestMinEncodedSizeUnderestimatesTxnResultByAtMost10Percent checks that minEncodedSize is no larger than the encoded size of a result, and
+// not much smaller.
+func TestMinEncodedSizeUnderestimatesTxnResultByAtMost10Percent(t *testing.T) {
 	r := store.Record{Key: "key", Value: strings.Repeat("v", 50), Create: 2, Mod: 3, Version: 1}
 	results := []store.OpResult{
 		{Range: &store.RangeResult{Records: []store.Record{r, r}}},
@@ -211,9 +214,9 @@ func TestMinEncodedSizeIsACloseLowerBound(t *testing.T) {
 	}
 }
 
-// TestReleaseSucceedsAtTheStoredReplyLimit checks that a session that acknowledges no replies can release all its locks, but cannot acquire
-// more.
-func TestReleaseSucceedsAtTheStoredReplyLimit(t *testing.T) {
+// TestSessionWithFullReplyCacheCanReleaseButNotAcquire checks that a session that acknowledges no replies can release all its locks, but
+// cannot acquire more.
+func TestSessionWithFullReplyCacheCanReleaseButNotAcquire(t *testing.T) {
 	m := newMachine(t)
 	q := sessions.Sequence(0)
 	next := func() Request {

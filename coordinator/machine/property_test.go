@@ -99,7 +99,7 @@ func TestReplicasAgreeOnStateAndOutputForRandomLogs(t *testing.T) {
 					rt.Fatalf("replica %d has the output\n%q, want the output of replica 0\n%q", i, said, first)
 				}
 				if err := r.m.Check(); err != nil {
-					rt.Fatalf("replica %d: %v", i, err)
+					rt.Fatalf("replica %d violates an invariant: %v", i, err)
 				}
 				if r.m.Store().Hash() != replicas[0].m.Store().Hash() || r.m.Chain() != replicas[0].m.Chain() {
 					rt.Fatalf("at entry %d, replica %d has the state hash %x and the hash chain %x, want %x and %x as replica 0",
@@ -224,7 +224,8 @@ func idOf(op Op) locks.ClaimID {
 func (s sequenceUses) checkReply(t *rapid.T, m *Machine, op Op, p Reply, l Level) {
 	if _, err := Decode(Command{Op: op}.Append(nil)[4:]); err != nil { // A malformed command uses no sequence number.
 		if p.Code != InvalidArgument {
-			t.Fatalf("the malformed (%v) command %T %+v got the reply %s, want InvalidArgument", err, op, op, formatFullReply(p))
+			t.Fatalf("the malformed command %T %+v (decoding error: %v) got the reply %s, want InvalidArgument",
+				op, op, err, formatFullReply(p))
 		}
 		return
 	}

@@ -135,7 +135,7 @@ func TestLockRequestsCountAgainstLockAndWaiterQuotas(t *testing.T) {
 	expectQuotaResult(t, ask(a, false, "2"), "a/: 1 of 1 places in queues")
 	expectQuotaResult(t, stand(a, "e"), "a/: 1 of 1 places in queues")
 	if p := ask(a, true, "2"); p.Code != Held {
-		t.Errorf("a try-lock with a full waiter quota returned code %d (%s), want Held", p.Code, exceededQuota(p))
+		t.Errorf("a try-lock with a full waiter quota returned code %d (%q), want %d (Held)", p.Code, exceededQuota(p), Held)
 	}
 	r.reloadSnapshot(t)
 	expectQuotaResult(t, ask(a, false, "5"), "a/: 2 of 2 locks")
@@ -153,9 +153,9 @@ func TestLockRequestsCountAgainstLockAndWaiterQuotas(t *testing.T) {
 	expectQuotaResult(t, ask(a, false, "5"), "a/: 2 of 2 locks")
 }
 
-// TestKeysCountAgainstTheQuotaOfTheirPath checks that all keys under a path count against its quota, including keys of other
+// TestKeysCountAgainstTheQuotaOfTheirPrefix checks that all keys under a path count against its quota, including keys of other
 // identities and keys that are older than the quota. A command that leaves fewer or smaller keys is never rejected.
-func TestKeysCountAgainstTheQuotaOfTheirPath(t *testing.T) {
+func TestKeysCountAgainstTheQuotaOfTheirPrefix(t *testing.T) {
 	r := newQuotaReplica(t)
 	r.m.limits.Counted = 2
 	put := func(key string, size int) store.Op {
@@ -172,7 +172,7 @@ func TestKeysCountAgainstTheQuotaOfTheirPath(t *testing.T) {
 		applyOps(t, r.m)
 	}
 	if _, more := r.m.NextDue(); more {
-		t.Error("work is still due after 3 entries, want the keys to be counted by then")
+		t.Error("NextDue still reports pending work after 3 log entries, want the existing keys to be counted for the quota by then")
 	}
 	if used := r.m.Used("a/"); used[rights.StoredKeys] != 4 || used[rights.KeyBytes] != 40 {
 		t.Errorf("a/ uses %d keys and %d bytes, want 4 and 40", used[rights.StoredKeys], used[rights.KeyBytes])
@@ -192,9 +192,9 @@ func TestKeysCountAgainstTheQuotaOfTheirPath(t *testing.T) {
 	expectQuotaResult(t, do(put("a/1", 7), put("a/2", 7)), "")
 }
 
-// TestPerIdentityQuotaSparesOtherIdentities checks that an identity that would exceed the per-identity quota is rejected, while
-// other identities are not affected.
-func TestPerIdentityQuotaSparesOtherIdentities(t *testing.T) {
+// TestPerIdentityQuotaRejectsOnlyTheIdentityThatExceedsIt checks that an identity that would exceed the per-identity quota is rejected,
+// while other identities are not affected.
+func TestPerIdentityQuotaRejectsOnlyTheIdentityThatExceedsIt(t *testing.T) {
 	r := newQuotaReplica(t, &rights.Quota{Of: rights.Everybody, Each: rights.Amounts{rights.OpenSessions: 2, rights.HeldLocks: 1}},
 		&rights.Quota{Of: "big", Limits: rights.Amounts{rights.OpenSessions: 3}})
 	p := applyOps(t, r.m, openSessionOp(1, "a"), openSessionOp(2, "a"), openSessionOp(3, "a"), openSessionOp(4, "b"),
@@ -227,9 +227,9 @@ func TestOnlyANewCellGetsTheDefaultQuota(t *testing.T) {
 		}
 		m.Commit()
 		if got := m.Rights().ForEach("a", rights.OpenSessions) > 0; got != x.want || m.Rights().Quotas() != 0 {
-			t.Errorf("level %d, age %d µs: the per-identity session quota is %d and Quotas() = %d, want %s and 0",
+			t.Errorf("a cell of feature level %d and age %d µs has a per-identity session quota of %d and Quotas() = %d, want %s and 0",
 				x.level, x.age, m.Rights().ForEach("a", rights.OpenSessions), m.Rights().Quotas(),
-				map[bool]string{true: "a positive quota", false: "no quota"}[x.want])
+				map[bool]string{true: "a positive quota", false: "0"}[x.want])
 		}
 	}
 }

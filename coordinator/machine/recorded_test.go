@@ -51,7 +51,7 @@ func replayLog(t *testing.T, name string, every int) {
 		}
 		r.m.Begin()
 		if err := r.m.Apply(uint64(i+1), 1, line.entry); err != nil {
-			t.Fatalf("entry %d: %v", i+1, err)
+			t.Fatalf("applying entry %d of the recorded log failed: %v", i+1, err)
 		}
 		r.m.Commit()
 		if got := stateAfter(r.m); got != line.state {
@@ -70,9 +70,9 @@ func stateAfter(m *Machine) string {
 	return fmt.Sprintf("%x", sum[:6])
 }
 
-// TestRecordedLogsCoverUnreleasedFeatures checks that the recorded logs cover every feature of an unreleased feature level that the
-// random commands use.
-func TestRecordedLogsCoverUnreleasedFeatures(t *testing.T) {
+// TestRecordedLogsContainEveryNewCommandKindAndField checks that the recorded logs cover every feature of an unreleased feature level that
+// the random commands use.
+func TestRecordedLogsContainEveryNewCommandKindAndField(t *testing.T) {
 	if missing := unrecordedAdditions(t); len(missing) > 0 {
 		t.Fatalf("no recorded log has %q: go test ./coordinator/machine -run TestRecordedLogsKeepTheirEffect -record NAME records one", missing)
 	}

@@ -56,7 +56,7 @@ func TestRestoreOfRandomStateDropsSessionsAndAdvancesCounters(t *testing.T) {
 			rt.Fatalf("after Renew, the feature level is %d, want %d", m.Level(), level)
 		}
 		if m.Life() != 7 {
-			rt.Fatalf("after Renew, Life = %d, want 7", m.Life())
+			rt.Fatalf("after Renew, the cell's incarnation ID (Life) is %d, want 7", m.Life())
 		}
 		const least = (year2027/1000-watermarkEpochUnix)*watermarkRatePerSec + watermarkLead
 		if want := max(token+restoreCounterGap, least); uint64(m.Token()) < want {
@@ -96,7 +96,7 @@ func TestRestoreOfRandomStateDropsSessionsAndAdvancesCounters(t *testing.T) {
 			rt.Fatal(err)
 		}
 		if n := r.m.Sessions().Len(); n != 1 {
-			rt.Fatalf("the renewed cell has %d sessions after opening one, want 1", n)
+			rt.Fatalf("the restored cell has %d sessions after opening one, want 1", n)
 		}
 		if l := r.m.Locks().Get("a"); l != nil {
 			rt.Fatalf("after the longest time step, lock a is %+v, want its delay over and the lock gone", l)
@@ -136,10 +136,10 @@ func TestLaterRestoreContinuesAtHigherTokensAndSessionIDs(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := m.Renew(Renewal{Life: 1, Millis: year2027 - hour}); !errors.Is(err, ErrClock) {
-		t.Errorf("Renew with a clock that is an hour behind = %v, want ErrClock", err)
+		t.Errorf("Renew with a clock that is an hour behind returned the error %v, want ErrClock", err)
 	}
 	if err := m.Renew(Renewal{Life: 1, Millis: year2027 - hour, Above: 1}); err != nil {
-		t.Errorf("Renew with Above and a clock that is an hour behind = %v, want nil", err)
+		t.Errorf("Renew with an explicit minimum token (Above) and a clock that is an hour behind failed: %v", err)
 	}
 }
 

@@ -41,10 +41,10 @@ func newLargeSession(t *testing.T, each int) *entryApplier {
 	return a
 }
 
-// TestLargeSessionIsCleanedUpInBatches ends a session with many locks. No entry may change many records, no lock may be granted
-// before its former holder's claim has ended, and other sessions must be served meanwhile. Up to Limits.Together records
-// end in one revision.
-func TestLargeSessionIsCleanedUpInBatches(t *testing.T) {
+// TestClosedSessionIsCleanedUpInBatchesOnlyIfItHasManyLocks ends a session with many locks. No entry may change many records, no lock may
+// be granted before its former holder's claim has ended, and other sessions must be served meanwhile. Up to Limits.Together records end in
+// one revision.
+func TestClosedSessionIsCleanedUpInBatchesOnlyIfItHasManyLocks(t *testing.T) {
 	for _, x := range []struct {
 		each, most int
 		whole      bool
@@ -67,7 +67,7 @@ func TestLargeSessionIsCleanedUpInBatches(t *testing.T) {
 			granted, entries := len(out.Events)-1, 0
 			for longest := len(out.Changes); ; entries++ {
 				if longest > x.most {
-					t.Fatalf("entry %d changed %d records, want at most %d", entries, longest, x.most)
+					t.Fatalf("log entry %d of the session's cleanup changed %d records, want at most %d", entries, longest, x.most)
 				}
 				if err := a.m.endingSessions.check(); err != nil {
 					t.Fatal(err)
@@ -88,7 +88,8 @@ func TestLargeSessionIsCleanedUpInBatches(t *testing.T) {
 				}.Append(a.h.Append(a.entry[:0]))
 				out = a.applyEntry(t)
 				if c := out.Results[0].Reply.Claim; c == nil || !c.Granted {
-					t.Fatalf("in cleanup entry %d, another session's acquire got %+v, want a grant", entries, out.Results[0])
+					t.Fatalf("in cleanup entry %d, another session's acquire got the reply %s, want a grant",
+						entries, formatFullReply(out.Results[0].Reply))
 				}
 				granted += len(out.Events) - 1
 				longest = len(out.Changes) - 1
@@ -116,9 +117,9 @@ func TestLargeSessionIsCleanedUpInBatches(t *testing.T) {
 	}
 }
 
-// TestSimultaneousExpiriesSpanSeveralEntries checks that sessions that expire at the same time are ended over several entries,
-// and so are waits that time out together.
-func TestSimultaneousExpiriesSpanSeveralEntries(t *testing.T) {
+// TestMassExpiryOfWaitsAndSessionsIsSpreadOverSeveralLogEntries checks that sessions that expire at the same time are ended over several
+// entries, and so are waits that time out together.
+func TestMassExpiryOfWaitsAndSessionsIsSpreadOverSeveralLogEntries(t *testing.T) {
 	const n = 3000
 	a := newEntryApplier(t, n+1)
 	a.h.Level = Newest
@@ -154,9 +155,9 @@ func TestSimultaneousExpiriesSpanSeveralEntries(t *testing.T) {
 	}
 }
 
-// TestCleanupBudgetGrowsWithElapsedTime checks that the amount of pending cleanup work that an entry does is proportional to the
+// TestSessionCleanupBatchSizeGrowsWithElapsedTime checks that the amount of pending cleanup work that an entry does is proportional to the
 // time since the previous entry, within limits.
-func TestCleanupBudgetGrowsWithElapsedTime(t *testing.T) {
+func TestSessionCleanupBatchSizeGrowsWithElapsedTime(t *testing.T) {
 	m := New(Limits{Piece: 500})
 	for elapsed, want := range map[sessions.Duration]int{0: 50, 999: 50, 1000: 50, 3000: 150, 10_000: 500, 60 * sessions.Second: 500} {
 		if got := m.cleanupBudget(elapsed); got != want {
@@ -164,7 +165,7 @@ func TestCleanupBudgetGrowsWithElapsedTime(t *testing.T) {
 		}
 	}
 	if got := New(Limits{Piece: 1}).cleanupBudget(0); got != 1 {
-		t.Errorf("with Piece = 1, cleanupBudget(0) = %d, want 1", got)
+		t.Errorf("with a batch size (Limits.Piece) of 1, cleanupBudget(0) = %d, want 1", got)
 	}
 }
 
@@ -200,7 +201,7 @@ func TestClosedSessionsShareCleanupBatches(t *testing.T) {
 		}
 		a.entry = a.h.Append(a.entry[:0])
 		if ended := len(a.applyEntry(t).Changes); ended != a.m.limits.Piece {
-			t.Fatalf("cleanup entry %d ended %d records, want %d", entries, ended, a.m.limits.Piece)
+			t.Fatalf("log entry %d of the sessions' cleanup changed %d records, want a full batch of %d", entries, ended, a.m.limits.Piece)
 		}
 	}
 	if want := (n*each - a.m.limits.Together/10) / a.m.limits.Piece; entries != want {
@@ -211,9 +212,9 @@ func TestClosedSessionsShareCleanupBatches(t *testing.T) {
 	}
 }
 
-// TestLeaseIDIsReservedUntilCleanupEnds checks that a new lease cannot reuse the ID of a lease whose records have not been cleaned up
-// yet.
-func TestLeaseIDIsReservedUntilCleanupEnds(t *testing.T) {
+// TestLeaseIDCannotBeReusedUntilItsKeysAreDeleted checks that a new lease cannot reuse the ID of a lease whose records have not been
+// cleaned up yet.
+func TestLeaseIDCannotBeReusedUntilItsKeysAreDeleted(t *testing.T) {
 	a := &entryApplier{m: New(Limits{Together: 1, Piece: 1})}
 	t.Cleanup(func() { a.m.Close() })
 	a.h.Level = Newest

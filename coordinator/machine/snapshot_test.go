@@ -55,10 +55,10 @@ func (w *snapshotReader) readPieces(pieces int) {
 	}
 }
 
-// TestSnapshotIgnoresConcurrentChanges checks that a snapshot contains the sessions as they were when it started, although
+// TestSnapshotExcludesChangesMadeWhileItIsRead checks that a snapshot contains the sessions as they were when it started, although
 // keep-alives, replies, closed sessions and new sessions change the rows while it is read. A second snapshot and a state
 // hash start meanwhile.
-func TestSnapshotIgnoresConcurrentChanges(t *testing.T) {
+func TestSnapshotExcludesChangesMadeWhileItIsRead(t *testing.T) {
 	const n = 200
 	for read := range 6 {
 		a := newLabelledSessions(t, n)
@@ -123,10 +123,10 @@ func TestSnapshotIgnoresConcurrentChanges(t *testing.T) {
 	}
 }
 
-// TestStateSizeDoesNotDependOnKeepAlives checks that the size of the state does not depend on keep-alives. Keep-alives are not
-// written to the store, but a restored node has the newest keep-alives in its rows, and all nodes must reject the same commands
-// at the quota.
-func TestStateSizeDoesNotDependOnKeepAlives(t *testing.T) {
+// TestStateSizeAfterKeepAlivesIsUnchangedBySnapshotRestore checks that the size of the state does not depend on keep-alives. Keep-alives
+// are not written to the store, but a restored node has the newest keep-alives in its rows, and all nodes must reject the same commands at
+// the quota.
+func TestStateSizeAfterKeepAlivesIsUnchangedBySnapshotRestore(t *testing.T) {
 	a := newEntryApplier(t, 10)
 	bytesOf := func() int64 { return a.m.Store().Bytes() }
 	for _, elapsed := range []sessions.Duration{1, sessions.Second, 1000 * sessions.Second} {

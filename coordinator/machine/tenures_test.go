@@ -120,7 +120,7 @@ func TestPastLockHoldersSurviveCompactionAndRestore(t *testing.T) {
 		}
 	}
 	if _, ok := x.m.Store().Get(store.Locks, "alone"); ok || len(x.m.Store().ChangesAt(x.held["alone"][29].To)) > 0 {
-		t.Fatalf("after 600 further revisions, lock \"alone\" has a record: %t, and %d changes in the history, want false and 0",
+		t.Fatalf("after 600 further revisions, lock \"alone\" has record found = %t and %d changes in the history, want false and 0",
 			ok, len(x.m.Store().ChangesAt(x.held["alone"][29].To)))
 	}
 	all := snapshotOf(x.m)
@@ -238,6 +238,6 @@ func TestPastLockHoldersSurviveStepwiseCompaction(t *testing.T) {
 		}
 	}
 	if parts < 10 {
-		t.Errorf("the revision was dropped in %d steps, want at least 10", parts)
+		t.Errorf("compaction dropped the revision that ended the session in %d steps, want at least 10", parts)
 	}
 }

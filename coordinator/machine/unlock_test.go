@@ -11,7 +11,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-func TestTxnUnlocksMatchingLocksInOneRevision(t *testing.T) {
+func TestTxnWithUnlocksWritesKeyAndReleasesLocksInOneRevision(t *testing.T) {
 	m := newQuotaReplica(t).m
 	id := applyOps(t, m, openSessionOp(1, ""))[0].Session
 	var sequence sessions.Sequence
@@ -47,7 +47,8 @@ func TestTxnUnlocksMatchingLocksInOneRevision(t *testing.T) {
 
 	m.limits.Together = 2
 	if p := applyOps(t, m, op)[0]; p.Code != OK || p.Revision != before+1 {
-		t.Fatalf("the transaction with unlocks got the reply %+v, want OK at revision %d", p, before+1)
+		t.Fatalf("the transaction with unlocks returned code %d (%q) at revision %d, want OK at revision %d",
+			p.Code, p.Message, p.Revision, before+1)
 	}
 	if m.Store().Revision() != before+1 {
 		t.Fatalf("the store's revision is %d, want %d: the key and the locks must change in one revision", m.Store().Revision(), before+1)
@@ -65,14 +66,14 @@ func TestTxnUnlocksMatchingLocksInOneRevision(t *testing.T) {
 	}
 }
 
-func TestTxnUnlocksNeedPermissionsAndFeatureLevel5(t *testing.T) {
+func TestTxnThatReleasesLocksNeedsPermissionsAndFeatureLevel5(t *testing.T) {
 	op := &Txn{Unlocks: []Unlock{{Name: "a", Client: "consul", Break: true}}}
 	if err := op.check(); !strings.Contains(fmt.Sprint(err), "with unlocks must put or delete a key") {
 		t.Errorf("check of a read-only transaction with unlocks = %v, want an error that requires a put or delete", err)
 	}
 	n := op.Access().Rights
 	if len(n) != 2 {
-		t.Fatalf("the unlock needs the permissions %+v, want 2", n)
+		t.Fatalf("the unlock needs the permissions %+v, want exactly two: Observe and Break", n)
 	}
 	if n[0].Verb != rights.Observe || n[1].Verb != rights.Break {
 		t.Errorf("the unlock needs the permissions %+v, want Observe and Break", n)

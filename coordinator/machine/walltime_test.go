@@ -2,9 +2,9 @@ package machine
 
 import "testing"
 
-// TestRestoreAfterClockCorrectionExceedsTokensOfFastClock checks that a cell whose wall time was temporarily years ahead can be
+// TestRestoreAfterClockIsSetBackStillIssuesHigherTokens checks that a cell whose wall time was temporarily years ahead can be
 // restored with a correct clock, and that its counters exceed the counters of a cell that was restored while the time was wrong.
-func TestRestoreAfterClockCorrectionExceedsTokensOfFastClock(t *testing.T) {
+func TestRestoreAfterClockIsSetBackStillIssuesHigherTokens(t *testing.T) {
 	const year = 365 * 24 * 3_600_000
 	m := newMachine(t)
 	step := func(millis int64) {

@@ -158,10 +158,12 @@ func TestTokensAndRevisionsNeverGoBackAcrossRandomRestores(t *testing.T) {
 				h.simulateWork()
 				kind, m := h.restoreAtRandom()
 				if got := lowestCounter(m); got < h.highest {
-					t.Fatalf("step %d, %s: a counter continues at %d, but %d was used before", step, kind, got, h.highest)
+					t.Fatalf("step %d, after %q: the lowest of token, session ID and revision is %d, want at least %d, the highest used before",
+						step, kind, got, h.highest)
 				}
 				if got, limit := m.highestCounter(), Watermark(h.millis+1); got >= limit {
-					t.Fatalf("step %d, %s: a counter continues at %d, but the next restore may continue at %d", step, kind, got, limit)
+					t.Fatalf("step %d, after %q: the highest of token, session ID and revision is %d, want below %d, where a later restore starts",
+						step, kind, got, limit)
 				}
 			}
 		})
@@ -209,7 +211,8 @@ func TestRestoreWithWrongClockStillAdvancesTokensAndRevisions(t *testing.T) {
 					got, m.highestCounter(), least)
 			}
 			if later := restoreAt(test.millis + 1); test.risesWithClock && lowestCounter(later) <= m.highestCounter() {
-				t.Errorf("a later restore continues at %d, want more than the first one's %d", lowestCounter(later), m.highestCounter())
+				t.Errorf("a restore 1 ms later has the lowest token, session ID or revision %d, want more than the first restore's highest, %d",
+					lowestCounter(later), m.highestCounter())
 			}
 		})
 	}

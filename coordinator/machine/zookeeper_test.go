@@ -2,8 +2,8 @@ package machine
 
 import "testing"
 
-// TestZooKeeperAddressesSettingSurvivesUpgrade checks the setting after each step of a cell's life, and after a restart.
-func TestZooKeeperAddressesSettingSurvivesUpgrade(t *testing.T) {
+// TestZooKeeperAddressesDefaultToOffInNewCellAndOnAfterUpgrade checks the setting after each step of a cell's life, and after a restart.
+func TestZooKeeperAddressesDefaultToOffInNewCellAndOnAfterUpgrade(t *testing.T) {
 	type step struct {
 		header Header
 		op     Op
