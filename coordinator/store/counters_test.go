@@ -19,7 +19,7 @@ func applyTxn(s *Store, txn Txn) (TxnResult, error) {
 
 func numberedPut(key string) Op { return Op{Put: &PutOp{Key: key, Counter: "n", Numbered: true}} }
 
-func TestNumberedPutAppendsCounterValueToKey(t *testing.T) {
+func TestSequentialKeyPutAppendsCounterValueToKey(t *testing.T) {
 	s := New(Options{})
 	defer s.Close()
 	nested := &Txn{
@@ -53,7 +53,7 @@ func TestNumberedPutAppendsCounterValueToKey(t *testing.T) {
 	}
 }
 
-func TestInvalidNumberedPutsAreRejected(t *testing.T) {
+func TestInvalidSequentialKeyPutsAreRejectedWithoutEffect(t *testing.T) {
 	s := New(Options{})
 	defer s.Close()
 	put := func(key, value string) Op { return Op{Put: &PutOp{Key: key, Value: []byte(value)}} }
@@ -84,12 +84,13 @@ func TestInvalidNumberedPutsAreRejected(t *testing.T) {
 	} {
 		before := s.Revision()
 		if _, err := applyTxn(s, Txn{Success: c.ops}); !errors.Is(err, c.want) || s.Revision() != before {
-			t.Errorf("%s: got the error %v at revision %d, want %v at the unchanged revision %d", name, err, s.Revision(), c.want, before)
+			t.Errorf("%s: Txn returned the error %v at revision %d, want %q at the unchanged revision %d",
+				name, err, s.Revision(), c.want, before)
 		}
 	}
 }
 
-func TestLargeTxnHasAHigherOperationLimit(t *testing.T) {
+func TestTxnWithLargeFlagHasAHigherOperationLimit(t *testing.T) {
 	s := New(Options{})
 	defer s.Close()
 	ops := slices.Repeat([]Op{numberedPut("q")}, MaxLargeOps)
@@ -104,9 +105,9 @@ func TestLargeTxnHasAHigherOperationLimit(t *testing.T) {
 	}
 }
 
-// TestCachedCountsStayCorrectDuringWrites checks that a count is correct while keys are added and deleted between its steps, and
+// TestCachedKeyCountsStayCorrectDuringWrites checks that a count is correct while keys are added and deleted between its steps, and
 // that subsequent counts visit no keys.
-func TestCachedCountsStayCorrectDuringWrites(t *testing.T) {
+func TestCachedKeyCountsStayCorrectDuringWrites(t *testing.T) {
 	s := New(Options{})
 	defer s.Close()
 	random := rand.New(rand.NewPCG(1, 2))
@@ -132,13 +133,13 @@ func TestCachedCountsStayCorrectDuringWrites(t *testing.T) {
 			change()
 		}
 		if err != nil {
-			t.Fatalf("count %d of %s: %v", i, prefix, err)
+			t.Fatalf("count query %d of the prefix %q failed: %v", i, prefix, err)
 		}
 		if r.Result().Count != want.Count {
-			t.Fatalf("count %d of %s found %d keys, want %d", i, prefix, r.Result().Count, want.Count)
+			t.Fatalf("count query %d of the prefix %q found %d keys, want %d", i, prefix, r.Result().Count, want.Count)
 		}
 		if (r.visited > 0) != (i < 2) {
-			t.Fatalf("count %d of %s visited %d keys, want %s", i, prefix, r.visited,
+			t.Fatalf("count query %d of the prefix %q visited %d keys, want %s", i, prefix, r.visited,
 				map[bool]string{true: "at least one: nothing is cached yet", false: "none: the count is cached"}[i < 2])
 		}
 	}
@@ -152,6 +153,7 @@ func TestCachedCountsStayCorrectDuringWrites(t *testing.T) {
 		t.Errorf("Step(MaxWork) returned done = %t, error %v, want true and no error", done, err)
 	}
 	if r.Work() < minCachedCount {
-		t.Errorf("the work of a writing transaction with a count is %d, want at least %d", r.Work(), minCachedCount)
+		t.Errorf("a writing transaction with a count query has Work() = %d, want at least %d for the visited keys",
+			r.Work(), minCachedCount)
 	}
 }

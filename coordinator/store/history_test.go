@@ -178,7 +178,7 @@ func TestLargeRevisionIsCompactedInBoundedSteps(t *testing.T) {
 		tx.AutoCompact(2000)
 		tx.Commit()
 		if n := len(dropped) - before; n > 2*defaultDropEvents {
-			t.Fatalf("step %d drops %d changes, want at most %d", steps, n, 2*defaultDropEvents)
+			t.Fatalf("compaction step %d dropped %d changes, want at most %d", steps, n, 2*defaultDropEvents)
 		}
 		if err := s.Check(); err != nil {
 			t.Fatal(err)

@@ -112,7 +112,7 @@ func checkHeld(t *rapid.T, records []Record, want map[string]string) {
 	}
 	for _, r := range records {
 		if r.Value != want[r.Key] {
-			t.Fatalf("lock %q is %q, want %q", r.Key, r.Value, want[r.Key])
+			t.Fatalf("the record of lock %q with its holder list is %q, want %q as in the model", r.Key, r.Value, want[r.Key])
 		}
 	}
 }
@@ -127,7 +127,8 @@ func completeEvents(t *rapid.T, l *HolderLists, events []Event, was []map[string
 			continue
 		}
 		if got, want := l.Whole(e.Record).Value, was[e.Revision()][e.Record.Key]; got != want {
-			t.Fatalf("lock %q is %q at revision %d, want %q", e.Record.Key, got, e.Revision(), want)
+			t.Fatalf("the event of lock %q at revision %d has the value and holder list %q, want %q as in the model",
+				e.Record.Key, e.Revision(), got, want)
 		}
 	}
 }

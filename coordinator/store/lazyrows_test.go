@@ -51,7 +51,7 @@ func TestLazilyEncodedRowsBehaveLikeStoredRows(t *testing.T) {
 			got, _ := open.Next(nil)
 			open.Close()
 			if !bytes.Equal(got, want) {
-				rt.Fatalf("the open snapshot is %q, want %q", got, want)
+				rt.Fatalf("a snapshot that was open during lazy writes contains %q, want the state at its start, %q", got, want)
 			}
 			if err := lazy.Check(); err != nil {
 				rt.Fatal(err)

@@ -99,7 +99,7 @@ func (m *modelHarness) checkCompaction() {
 		}
 	}
 	if s.Compacted() > allowed || s.Compacted() < m.compactRevision {
-		m.t.Fatalf("the store is compacted to revision %d, want %d to %d", s.Compacted(), m.compactRevision, allowed)
+		m.t.Fatalf("the store is compacted to revision %d, want a revision between %d and %d", s.Compacted(), m.compactRevision, allowed)
 	}
 	for name, r := range m.model.current {
 		_, ok := s.Get(name.space, name.key)
@@ -281,7 +281,8 @@ func (m *modelHarness) checkTxn(t *rapid.T) {
 			return
 		}
 		if m.model.revision() != tx.s.Revision() || !reflect.DeepEqual(formatNormalized(want), formatNormalized(got)) {
-			t.Fatalf("txn %+v\n got %+v at revision %d\nwant %+v at revision %d", txn, got, tx.s.Revision(), want, m.model.revision())
+			t.Fatalf("the result of txn %+v differs from the model's\n got %+v at revision %d\nwant %+v at revision %d",
+				txn, got, tx.s.Revision(), want, m.model.revision())
 		}
 	})
 }
@@ -497,7 +498,7 @@ func (m *modelHarness) checkEventsSince(t *rapid.T) {
 		want, next = want[len(events):], after
 	}
 	if len(want) > 0 || next != max(from, m.unbatched.Revision()+1) {
-		t.Fatalf("reading from revision %d missed %d events and ended at revision %d, want 0 and %d",
+		t.Fatalf("Since from revision %d missed %d events and returned the next revision %d, want 0 missed events and revision %d",
 			from, len(want), next, max(from, m.unbatched.Revision()+1))
 	}
 }
@@ -631,7 +632,7 @@ func (m *modelHarness) checkState(t *rapid.T) {
 		}
 		slices.Sort(want)
 		if got := m.unbatched.Owned(session, 1000); !slices.Equal(got, want) {
-			t.Fatalf("session %d owns %q, want %q", session, got, want)
+			t.Fatalf("session %d owns the keys %q, want %q", session, got, want)
 		}
 	}
 }

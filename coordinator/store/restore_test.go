@@ -126,7 +126,7 @@ func FuzzRestore(f *testing.F) {
 	empty.Close()
 	f.Add([]byte(snapshotMagic + "\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01\x00\x00\x02\xff\xff\xff\xff\x7f"))
 	if !restoreAndUse(f, snapshotBytes(newSampleStore(f))) {
-		f.Fatal("the valid seed was rejected")
+		f.Fatal("Restore rejected the valid seed snapshot, want no error")
 	}
 	f.Fuzz(func(t *testing.T, b []byte) { restoreAndUse(t, b) })
 }
