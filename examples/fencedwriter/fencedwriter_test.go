@@ -96,7 +96,7 @@ func TestCheckBalanceAcceptsOnlyExpectedBalance(t *testing.T) {
 				t.Fatal(err)
 			}
 			if err := checkBalance(t.Context(), s, c.order, func(string, ...any) {}); (err == nil) != (cents == c.want) {
-				t.Errorf("checkBalance of %s with --fence %s, resuming %s, returned %v, want only %s to be accepted",
+				t.Errorf("checkBalance of %s with --fence %s, resuming %s, returned the error %v, want an error unless the balance is %s",
 					formatCents(cents), c.fence, c.order, err, formatCents(c.want))
 			}
 		}
@@ -134,9 +134,9 @@ func TestFencedWriteRejectsStaleAndInvalidTokens(t *testing.T) {
 	})
 }
 
-// TestLargestTokenWritesLast checks that the transaction with the largest token writes last, in whatever order the transactions
-// arrive.
-func TestLargestTokenWritesLast(t *testing.T) {
+// TestWriteWithLargestFencingTokenWinsAmongConcurrentWrites checks that the transaction with the largest token writes last, in whatever
+// order the transactions arrive.
+func TestWriteWithLargestFencingTokenWinsAmongConcurrentWrites(t *testing.T) {
 	forEachDatabase(t, func(t *testing.T, dsn string) {
 		db := openPreparedDatabase(t, dsn)
 		var wg sync.WaitGroup
