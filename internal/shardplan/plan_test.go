@@ -42,7 +42,7 @@ func TestShardCountsOfWorkersDifferByAtMostOne(t *testing.T) {
 		for _, owner := range Assign(workers, shards) {
 			rank := slices.Index(workers, owner)
 			if rank < 0 {
-				t.Fatalf("workers %v, shards %v: a shard goes to %d, want a worker", workers, shards, owner)
+				t.Fatalf("workers %v, shards %v: Assign gives a shard to the owner %d, want one of the workers", workers, shards, owner)
 			}
 			shares[rank]++
 		}
@@ -62,14 +62,15 @@ func TestAssignmentStaysStableWhileShardsMoveInAnyOrder(t *testing.T) {
 			for _, state := range []Shard{{}, {Owner: want[i], Token: uint64(100 + step)}} {
 				shards[i] = state
 				if got := Assign(workers, shards); !slices.Equal(got, want) {
-					t.Fatalf("workers %v, shards %v: the plan is %v, want %v as before", workers, shards, got, want)
+					t.Fatalf("workers %v, shards %v: during the moves Assign returns the owners %v, want %v as before",
+						workers, shards, got, want)
 				}
 			}
 		}
 	})
 }
 
-func TestJoinMovesShardsOnlyToTheNewWorker(t *testing.T) {
+func TestShardsMoveOnlyToTheNewWorkerWhenAWorkerJoins(t *testing.T) {
 	forRandomStates(func(_ *rand.Rand, workers []uint64, shards []Shard) {
 		const joiner = 1000
 		shards = settle(workers, shards)
@@ -89,7 +90,8 @@ func TestLeavingWorkerCausesOnlyItsOwnShardsToMove(t *testing.T) {
 		leaver := workers[rank]
 		for i, owner := range Assign(slices.Delete(workers, rank, rank+1), shards) {
 			if owner != shards[i].Owner && shards[i].Owner != leaver {
-				t.Fatalf("shards %v: shard %d moves when worker %d leaves, want it to stay", shards, i, leaver)
+				t.Fatalf("shards %v: when worker %d leaves, shard %d moves to worker %d, want it to stay on worker %d",
+					shards, leaver, i, owner, shards[i].Owner)
 			}
 		}
 	})
@@ -101,7 +103,7 @@ func FuzzParseElectionName(f *testing.F) {
 	}
 	group, shard, ok := ParseElectionName("a/b/1023")
 	if !ok {
-		f.Fatal("the valid seed a/b/1023 was rejected")
+		f.Fatal("ParseElectionName rejected the valid name a/b/1023, want ok = true")
 	}
 	if group != "a/b" || shard != 1023 {
 		f.Fatalf("a/b/1023 is parsed as shard %d of %q, want shard 1023 of a/b", shard, group)
@@ -112,10 +114,10 @@ func FuzzParseElectionName(f *testing.F) {
 			return
 		}
 		if got := ElectionName(group, shard); got != name {
-			t.Errorf("%q is parsed as shard %d of %q, which is named %q, want the same name", name, shard, group, got)
+			t.Errorf("%q is parsed as shard %d of group %q, for which ElectionName = %q, want the original name", name, shard, group, got)
 		}
 		if group == "" {
-			t.Errorf("%q is parsed with an empty group name", name)
+			t.Errorf("ParseElectionName accepted %q with an empty group name, want a rejection", name)
 		}
 		if shard < 0 || shard >= MaxShards {
 			t.Errorf("%q is parsed as shard %d, want 0 to %d", name, shard, MaxShards-1)
