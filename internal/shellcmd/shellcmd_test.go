@@ -69,7 +69,7 @@ func TestQuotedWordStaysOneArgumentIfBackslashesAreDoubled(t *testing.T) {
 	}
 	for _, shell := range []string{"sh", "bash"} {
 		if got := shellArguments(t, shell, strings.Join(words, " ")); strings.Count(got, "\x00") != len(words) {
-			t.Errorf("%s reads the arguments %q, want %d arguments", shell, got, len(words))
+			t.Errorf("%s reads %d arguments from the quoted words, want %d: %q", shell, strings.Count(got, "\x00"), len(words), got)
 		}
 	}
 }
