@@ -9,9 +9,9 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestDeadlockDetectionRejectsTheSameRequestsAsModel checks deadlock detection for callers that keep their locks while they wait.
+// TestDeadlockDetectionMatchesReferenceModel checks deadlock detection for callers that keep their locks while they wait.
 // Exactly the requests that could never be granted must be rejected.
-func TestDeadlockDetectionRejectsTheSameRequestsAsModel(t *testing.T) {
+func TestDeadlockDetectionMatchesReferenceModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := newModelHarness(rt)
 		var callers [5]struct {

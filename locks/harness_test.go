@@ -166,7 +166,7 @@ func (w *modelHarness) submitRequest(q Request) *Claim {
 	w.sink.granted = nil
 	w.table.Flush(&w.sink)
 	if others := slices.DeleteFunc(granted, func(id ClaimID) bool { return id == q.ID }); len(others) != len(w.sink.granted) {
-		w.t.Fatalf("Claim(%+v) also granted the claims %v, but the model grants %v", q, w.sink.granted, others)
+		w.t.Fatalf("Claim(%+v) also granted the lock requests %v, want %v as in the model", q, w.sink.granted, others)
 	}
 	bySequence := func(a, b ClaimID) int { return int(a.Sequence) - int(b.Sequence) }
 	if !slices.Equal(slices.SortedFunc(slices.Values(w.sink.wanted), bySequence), slices.SortedFunc(slices.Values(told), bySequence)) {
@@ -239,13 +239,14 @@ func (w *modelHarness) releaseRandom() {
 func (w *modelHarness) releaseClaim(c *modelClaim) {
 	it := c.Items[rapid.IntRange(0, len(c.Items)-1).Draw(w.t, "item")]
 	if _, err := w.table.Release(w.nextStep(), c.ID.Session+1, it.Name, c.token); !errors.Is(err, ErrNotHolder) {
-		w.t.Fatalf("releasing claim %v from another session returned %v, want ErrNotHolder", c.ID, err)
+		w.t.Fatalf("releasing lock request %v from another session returned the error %v, want ErrNotHolder", c.ID, err)
 	}
 	if _, err := w.table.Release(w.nextStep(), c.ID.Session, it.Name, c.token+1<<20); !errors.Is(err, ErrNotHolder) {
-		w.t.Fatalf("releasing claim %v with a wrong token returned %v, want ErrNotHolder", c.ID, err)
+		w.t.Fatalf("releasing lock request %v with a wrong token returned the error %v, want ErrNotHolder", c.ID, err)
 	}
 	if next := w.table.Held(it.Name, c.token+Token(c.tokens)); next != nil && next.ID == c.ID {
-		w.t.Fatalf("Held reports claim %v as the holder of %q for a token beyond the claim's own tokens", c.ID, it.Name)
+		w.t.Fatalf("Held(%q, %d) returned lock request %v, want another holder or none: the request's last token is %d",
+			it.Name, c.token+Token(c.tokens), c.ID, c.token+Token(c.tokens)-1)
 	}
 	c.used = rapid.IntRange(1, c.tokens).Draw(w.t, "used")
 	if _, err := w.table.Release(w.nextStep(), c.ID.Session, it.Name, c.token+Token(c.used-1)); err != nil {
@@ -277,7 +278,7 @@ func (w *modelHarness) breakRandom() {
 		return
 	}
 	if _, err := w.table.Break(w.nextStep(), c.Items[0].Name, c.token+1<<20); !errors.Is(err, ErrMismatch) {
-		w.t.Fatalf("breaking claim %v with a wrong token returned %v, want ErrMismatch", c.ID, err)
+		w.t.Fatalf("breaking lock request %v with a wrong token returned the error %v, want ErrMismatch", c.ID, err)
 	}
 	var err error
 	w.broken, err = w.table.Break(w.nextStep(), c.Items[0].Name, c.token)
@@ -315,11 +316,12 @@ func (w *modelHarness) endSurplus() {
 	n, m := rapid.SampledFrom(testNames).Draw(w.t, "name"), &w.model
 	token := m.last[n].Token
 	if _, ok := w.table.EndSurplus(w.nextStep(), n, token+1); ok {
-		w.t.Fatalf("EndSurplus of %q accepted token %d, but the last holder had token %d", n, token+1, token)
+		w.t.Fatalf("ending the minimum hold time of %q with token %d succeeded, want a rejection: the last holder had token %d",
+			n, token+1, token)
 	}
 	_, want := m.lockDelay[n]
 	if _, ok := w.table.EndSurplus(w.nextStep(), n, token); ok != want {
-		w.t.Fatalf("EndSurplus of %q after token %d = %v, but the model expects %v", n, token, ok, want)
+		w.t.Fatalf("ending the minimum hold time of %q with token %d returned ok = %t, want %t as in the model", n, token, ok, want)
 	}
 	for _, o := range sortedKeys(m.lockDelay) {
 		if want && m.last[o].Token == token {
@@ -363,7 +365,7 @@ func (w *modelHarness) advanceTime() {
 		_, c := w.table.Expire(w.nextStep())
 		if n, delay := w.model.nextDelay(); delay && w.model.delayed[n] == due {
 			if c != nil {
-				w.t.Fatalf("claim %v timed out, but the model expects the lock delay of %q to end first", c.ID, n)
+				w.t.Fatalf("lock request %v timed out, but the model expects the lock delay of %q to end first", c.ID, n)
 			}
 			delete(w.model.delayed, n)
 			delete(w.model.lockDelay, n)
@@ -371,7 +373,7 @@ func (w *modelHarness) advanceTime() {
 		} else {
 			q := w.model.nextExpiringClaim()
 			if c == nil || c.ID != q.ID {
-				w.t.Fatalf("Expire returned the claim %v, but the model expects claim %v", c, q.ID)
+				w.t.Fatalf("Expire returned the lock request %+v, want the one with ID %v as in the model", c, q.ID)
 			}
 			w.model.removeClaim(q, w.now, Expired)
 		}
@@ -418,7 +420,7 @@ func (w *modelHarness) compareGrants() {
 	slices.SortFunc(got, less)
 	slices.SortFunc(want, less)
 	if !slices.Equal(got, want) {
-		w.t.Fatalf("the table granted the claims %v, but the model grants %v", got, want)
+		w.t.Fatalf("the table granted the lock requests %v, want %v as in the model", got, want)
 	}
 	// Within one step, the table and the model may grant in a different order, and so assign different tokens.
 	for _, c := range w.model.claims {
@@ -443,12 +445,13 @@ func (w *modelHarness) checkState() {
 	exact := !slices.ContainsFunc(w.model.claims, (*modelClaim).hasPermits)
 	for _, a := range w.model.claims {
 		if exact && a.token == 0 && w.model.isReady(a) {
-			w.t.Fatalf("claim %v waits, although the model can grant it", a.ID)
+			w.t.Fatalf("lock request %v still waits, want it granted as in the model", a.ID)
 		}
 		for _, b := range w.model.claims {
 			inBlock := a.token != 0 && a.token <= b.token && b.token < a.token+Token(a.tokens)
 			if a != b && inBlock {
-				w.t.Fatalf("token %d of claim %v also belongs to claim %v (%d tokens from %d on)", b.token, b.ID, a.ID, a.tokens, a.token)
+				w.t.Fatalf("token %d of lock request %v also belongs to request %v (%d tokens from %d on), want unique tokens",
+					b.token, b.ID, a.ID, a.tokens, a.token)
 			}
 		}
 	}
@@ -471,7 +474,7 @@ func (w *modelHarness) compareTable(t *Table) {
 		}
 	}
 	if !slices.Equal(got, want) {
-		w.t.Fatalf("the table has the claims\n%q, but the model expects\n%q", got, want)
+		w.t.Fatalf("the table has the lock requests\n%q, but the model expects\n%q", got, want)
 	}
 }
 

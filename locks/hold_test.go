@@ -8,7 +8,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-func TestCheckHoldRejectsTimesOutOfRange(t *testing.T) {
+func TestMinAndMaxHoldTimesOutOfRangeAreRejected(t *testing.T) {
 	for _, tt := range []struct {
 		minHold, maxHold sessions.Duration
 		want             string

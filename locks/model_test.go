@@ -323,8 +323,9 @@ func TestLockTableMatchesModelUnderRandomOperations(t *testing.T) {
 	})
 }
 
-// TestMaximumHoldersFitInOneRecord checks that a lock's record stays below 1 MiB with the maximum number of holders and the largest labels.
-func TestMaximumHoldersFitInOneRecord(t *testing.T) {
+// TestLockRecordWithMaximumHoldersAndLabelsStaysWithin900KiB checks that a lock's record stays below 1 MiB with the maximum number of
+// holders and the largest labels.
+func TestLockRecordWithMaximumHoldersAndLabelsStaysWithin900KiB(t *testing.T) {
 	for _, labels := range []int{0, 1, sessions.MaxLabels} {
 		var token Token
 		table := NewTable(Limits{Claims: 10_000, ClaimsOfSession: 10_000, Waiters: 10_000}, &token)

@@ -17,7 +17,7 @@ func FuzzName(f *testing.F) {
 	f.Add("a", "bb")
 	item := Item{Name: "a", Mode: Permits, Permits: 1, Capacity: 2}
 	if err := errors.Join(item.Check(), sessions.LabelsOf(map[string]string{"a": "bb", "other": "a"}).Check()); err != nil {
-		f.Fatalf("the valid seed was rejected: %v", err)
+		f.Fatalf("Check rejected the valid semaphore request or labels of the fuzz seed: %v", err)
 	}
 	f.Fuzz(func(t *testing.T, name, value string) {
 		if err := Name(name).Check(); err == nil {
@@ -33,7 +33,7 @@ func FuzzName(f *testing.F) {
 				}
 			}
 		} else if len(err.Error()) > 8*MaxName {
-			t.Fatalf("the error message has %d bytes, want at most %d", len(err.Error()), 8*MaxName)
+			t.Fatalf("the error message for an invalid lock name has %d bytes, want at most %d", len(err.Error()), 8*MaxName)
 		}
 		labels := sessions.LabelsOf(map[string]string{name: value, "other": name})
 		if labels.Check() == nil {

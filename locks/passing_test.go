@@ -80,7 +80,8 @@ func (w *modelHarness) grantInModel() (granted []ClaimID) {
 			return granted
 		}
 		if slices.ContainsFunc(got.Items(), func(it Item) bool { return !w.model.isAvailable(next, it) }) {
-			w.t.Fatalf("claim %v, nested under the grants %v, overtook a waiter that these grants do not block", next.ID, next.Under)
+			w.t.Fatalf("lock request %v, whose caller holds the tokens %v, overtook a waiter that they do not block, want it to wait",
+				next.ID, next.Under)
 		}
 		w.model.grantClaim(next, got.First(), w.now)
 		granted = append(granted, next.ID)
@@ -154,8 +155,8 @@ func (w *modelHarness) acquireNested(id sessions.ID, held []*modelClaim) *modelC
 	return w.model.claims[len(w.model.claims)-1]
 }
 
-// TestNestedRequestOvertakesLongQueueBlockedByItsCaller checks that the search limit does not stop a claim from overtaking a long queue.
-func TestNestedRequestOvertakesLongQueueBlockedByItsCaller(t *testing.T) {
+// TestLockHolderOvertakesLongQueueOfWaitersThatItBlocks checks that the search limit does not stop a claim from overtaking a long queue.
+func TestLockHolderOvertakesLongQueueOfWaitersThatItBlocks(t *testing.T) {
 	const many = 2 * maxSearchCost
 	var token Token
 	table, at := NewTable(Limits{Claims: 1e6, ClaimsOfSession: 1e6, Waiters: 1e6}, &token), Step{Level5: true}

@@ -80,7 +80,7 @@ func (w *queueHarness) compareGrants() {
 			w.t.Fatalf("lock %q has the holder %+v, but the model expects %+v", n, l.Holder(), want)
 		}
 		if want != nil && want.id != l.Holder().ID {
-			w.t.Fatalf("lock %q is held by claim %v, but the model expects %v", n, l.Holder().ID, want.id)
+			w.t.Fatalf("lock %q is held by request %v, but the model expects %v", n, l.Holder().ID, want.id)
 		}
 		if l.Waiting() != len(w.queues[n]) {
 			w.t.Fatalf("lock %q has %d waiters, but the model expects %d", n, l.Waiting(), len(w.queues[n]))
@@ -202,7 +202,7 @@ func (w *queueHarness) checkPositions() {
 	for _, o := range sortedKeys(w.byOrder) {
 		if c := w.byOrder[o]; !c.held {
 			if got := w.table.Position(w.table.Find(c.id)); got != want[c] {
-				w.t.Fatalf("claim %v of rank %d has queue position %d, but the model expects %d", c.id, c.rank, got, want[c])
+				w.t.Fatalf("lock request %v of rank %d has queue position %d, want %d as in the model", c.id, c.rank, got, want[c])
 			}
 		}
 	}
@@ -251,8 +251,8 @@ func TestHoldersAndPositionsInLongQueuesMatchModel(t *testing.T) {
 	})
 }
 
-// TestWaiterIsInsertedAtTheQueuePositionOfItsRank inserts a claim between any two queued claims, and removes it again.
-func TestWaiterIsInsertedAtTheQueuePositionOfItsRank(t *testing.T) {
+// TestWaiterIsInsertedIntoLongQueueInRankOrder inserts a claim between any two queued claims, and removes it again.
+func TestWaiterIsInsertedIntoLongQueueInRankOrder(t *testing.T) {
 	const n = 4 * maxIndexBlockLen
 	table, waiters := newTableWithQueue(t, 0, -1)
 	for i := range n {
@@ -328,7 +328,7 @@ func TestCostOfPositionIndexInMemoryAndAllocations(t *testing.T) {
 	}
 	table.Flush(discardSink{})
 	if l.positions != nil {
-		t.Error("a long queue has a position index before any position was requested")
+		t.Error("a long queue has a position index before any position was requested, want none yet")
 	}
 	waiters = waiters[1000:]
 
