@@ -59,8 +59,8 @@ func TestKeysExpireNoEarlierThanTheirTTL(t *testing.T) {
 	}
 }
 
-// TestLocksAndScriptsAreAtomicAcrossNodes has clients of three nodes compete for a lock, and increment a counter in a Lua script.
-func TestLocksAndScriptsAreAtomicAcrossNodes(t *testing.T) {
+// TestSETNXAndLuaScriptsAreAtomicAcrossNodes has clients of three nodes compete for a lock, and increment a counter in a Lua script.
+func TestSETNXAndLuaScriptsAreAtomicAcrossNodes(t *testing.T) {
 	t.Parallel()
 	nodes := frontendtest.Cluster(t, 3, Front("default"))
 	const clients, rounds = 6, 5
@@ -85,7 +85,7 @@ func TestLocksAndScriptsAreAtomicAcrossNodes(t *testing.T) {
 	all.Wait()
 	for round := range rounds {
 		if winners[round] != 1 {
-			t.Errorf("lock %d has %d holders, want 1", round, winners[round])
+			t.Errorf("SET NX of lock%d succeeded for %d clients, want exactly 1", round, winners[round])
 		}
 	}
 	if len(counts) != clients*rounds {
@@ -121,7 +121,7 @@ func TestDELKeepsSessionOfNativeClientThatOwnedTheKey(t *testing.T) {
 	}
 }
 
-func TestSplitCommandsWorkAndOversizedOrMalformedOnesAreRejected(t *testing.T) {
+func TestFragmentedCommandsWorkAndOversizedOrMalformedOnesAreRejected(t *testing.T) {
 	n := startNode(t)
 	c := dialRedis(t, n)
 	// Replies do not wait for the rest of the next command.
@@ -212,7 +212,7 @@ func TestCommandsNeedLoginAndPermissionWhenAuthIsOn(t *testing.T) {
 		Items: api.RightsItems_RIGHTS_CREDENTIALS, Name: "pool",
 	}).GetItems()
 	if len(logins) != 1 {
-		t.Fatalf("the pool has %d logins, want 1", len(logins))
+		t.Fatalf("20 concurrent AUTH commands of one identity created %d login credentials, want 1", len(logins))
 	}
 
 	// A connection outlives its login.
@@ -260,7 +260,7 @@ func FuzzCommands(f *testing.F) {
 			resp.Append(nil, reply, 3)
 		}
 		if text == valid && len(v.changes()) != 1 {
-			t.Fatalf("the valid seed made the changes %+v, want 1 change", v.changes())
+			t.Fatalf("the valid command %q made the changes %+v, want 1 change", valid, v.changes())
 		}
 		for _, e := range v.changes() {
 			if !strings.HasPrefix(e.key, keyPrefix) {

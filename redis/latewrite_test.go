@@ -32,6 +32,7 @@ func TestQueuedWriteIsDroppedIfItsClientDisconnects(t *testing.T) {
 	}
 	unlock()
 	if reply := c.Reply(); n.Value("redis/job") != "holder" {
-		t.Errorf("the key is %q after a DEL whose client disconnected (reply %s), want it unchanged as holder", n.Value("redis/job"), reply)
+		t.Errorf("the key has the value %q after a DEL whose client disconnected (reply %s), want the unchanged \"holder\"",
+			n.Value("redis/job"), reply)
 	}
 }

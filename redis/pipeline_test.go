@@ -113,8 +113,8 @@ func TestConcurrentINCRPipelinesGetUniqueAscendingValues(t *testing.T) {
 	}
 }
 
-// TestKeyWithTTLAcceptsMoreWritesThanSessionResponseLimit changes a key more often than its session can store responses.
-func TestKeyWithTTLAcceptsMoreWritesThanSessionResponseLimit(t *testing.T) {
+// TestKeyWithTTLAcceptsMoreWritesThanItsSessionCanCacheReplies changes a key more often than its session can store responses.
+func TestKeyWithTTLAcceptsMoreWritesThanItsSessionCanCacheReplies(t *testing.T) {
 	n := startNode(t)
 	c := dialRedis(t, n)
 	c.Expect("SET n 0 EX 3600 → +OK")

@@ -26,7 +26,7 @@ func writeEchoes(t *testing.T, conn net.Conn, total int) (commands int) {
 	command := fmt.Appendf(nil, "*2\r\n$4\r\nECHO\r\n$%d\r\n%s\r\n", echoBytes, bytes.Repeat([]byte("x"), echoBytes))
 	for ; commands < total/echoBytes; commands++ {
 		if _, err := conn.Write(command); err != nil {
-			t.Errorf("writing command %d: %v", commands, err)
+			t.Errorf("writing ECHO command %d of the pipeline failed: %v", commands, err)
 			break
 		}
 	}
@@ -39,13 +39,13 @@ func readEchoes(t *testing.T, in *bufio.Reader, n int) (echoes int, other string
 	for ; echoes < n; echoes++ {
 		line, err := in.ReadString('\n')
 		if err != nil {
-			t.Fatalf("reading the header of reply %d: %v", echoes, err)
+			t.Fatalf("reading the header of ECHO reply %d failed: %v", echoes, err)
 		}
 		if line != fmt.Sprintf("$%d\r\n", echoBytes) {
 			return echoes, line
 		}
 		if _, err := in.Discard(echoBytes + 2); err != nil {
-			t.Fatalf("reading the body of reply %d: %v", echoes, err)
+			t.Fatalf("reading the body of ECHO reply %d failed: %v", echoes, err)
 		}
 	}
 	return echoes, ""
@@ -55,11 +55,11 @@ func TestPipelineWrittenBeforeAnyReadGetsAllReplies(t *testing.T) {
 	conn := dialRedis(t, startNode(t)).Conn
 	sent := writeEchoes(t, conn, maxUnreadBytes/2)
 	if got, other := readEchoes(t, bufio.NewReader(conn), sent); got != sent {
-		t.Errorf("got %d ECHO replies and then %q, want all %d", got, other, sent)
+		t.Errorf("the pipeline got %d ECHO replies and then the reply %q, want %d ECHO replies", got, other, sent)
 	}
 }
 
-func TestPipelineBeyondUnreadReplyLimitGetsErrorAndIsClosed(t *testing.T) {
+func TestClientWithTooManyUnreadRepliesGetsErrorAndIsDisconnected(t *testing.T) {
 	tier.Require(t, tier.CI, "it waits for a client that does not read")
 	conn := dialRedis(t, startNode(t)).Conn
 	sent := writeEchoes(t, conn, 2*maxUnreadBytes)
@@ -74,7 +74,7 @@ func TestPipelineBeyondUnreadReplyLimitGetsErrorAndIsClosed(t *testing.T) {
 	}
 }
 
-func TestPipelineMayExceedUnreadReplyLimitWhileClientReads(t *testing.T) {
+func TestPipelineLargerThanReplyBufferSucceedsIfClientKeepsReading(t *testing.T) {
 	tier.Require(t, tier.CI, "it sends more than the limit")
 	conn := dialRedis(t, startNode(t)).Conn
 	const total = 2 * maxUnreadBytes
@@ -82,7 +82,7 @@ func TestPipelineMayExceedUnreadReplyLimitWhileClientReads(t *testing.T) {
 	go func() { written <- writeEchoes(t, conn, total) }()
 	got, other := readEchoes(t, bufio.NewReader(conn), total/echoBytes)
 	if sent := <-written; got != sent {
-		t.Errorf("got %d ECHO replies and then %q, want all %d", got, other, sent)
+		t.Errorf("the pipeline got %d ECHO replies and then the reply %q, want %d ECHO replies", got, other, sent)
 	}
 }
 
@@ -97,7 +97,7 @@ func TestSlowlySentPipelineGetsAllRepliesDespiteWriteTimeout(t *testing.T) {
 		sent += writeEchoes(t, conn, echoBytes)
 	}
 	if got, other := readEchoes(t, bufio.NewReader(conn), sent); got != sent {
-		t.Errorf("got %d ECHO replies and then %q, want all %d", got, other, sent)
+		t.Errorf("the slow pipeline got %d ECHO replies and then the reply %q, want %d ECHO replies", got, other, sent)
 	}
 }
 
