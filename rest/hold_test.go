@@ -59,9 +59,9 @@ func TestLockIsHeldWhileConnectionIsOpen(t *testing.T) {
 	})
 }
 
-// TestLockRequestGetsFreeAlternativeAndDeadlockIsRejected checks that a connection gets the first free lock of several, and is denied a
+// TestAnyOfLockRequestGetsTheFreeLockAndDeadlockIsRejected checks that a connection gets the first free lock of several, and is denied a
 // lock that its caller holds.
-func TestLockRequestGetsFreeAlternativeAndDeadlockIsRejected(t *testing.T) {
+func TestAnyOfLockRequestGetsTheFreeLockAndDeadlockIsRejected(t *testing.T) {
 	_, node := newNode(t)
 	poll.Eventually(t, "feature level 4", func() bool {
 		_, status := call(t, "POST", node+"/conch.v1.Conch/Status", "{}")

@@ -100,7 +100,7 @@ func (f *following) next() (event string, data map[string]any) {
 			return event, data
 		}
 	}
-	f.t.Fatalf("the stream ended before the next event (error: %v)", f.lines.Err())
+	f.t.Fatalf("the event stream ended (read error: %v), want another event", f.lines.Err())
 	return "", nil
 }
 
@@ -109,7 +109,7 @@ func (f *following) expect(event string) map[string]any {
 	f.t.Helper()
 	got, data := f.next()
 	if got != event {
-		f.t.Fatalf("the next event is %s %v, want %s", got, data, event)
+		f.t.Fatalf("the next server-sent event is %q with the data %v, want the event %q", got, data, event)
 	}
 	return data
 }

@@ -161,8 +161,8 @@ func TestEventStreamOpensWithoutLeader(t *testing.T) {
 	follow(t, "GET", url).expect("gone")
 }
 
-// TestRequestWaitsForBootstrap checks that a request waits until the nodes have bootstrapped their cell.
-func TestRequestWaitsForBootstrap(t *testing.T) {
+// TestRequestSentBeforeClusterBootstrapSucceedsAfterIt checks that a request waits until the nodes have bootstrapped their cell.
+func TestRequestSentBeforeClusterBootstrapSucceedsAfterIt(t *testing.T) {
 	configs := clusterConfigs(t, 2)
 	url := "http://" + inproc.Run(t, configs[0]).ClientAddress() + "/locks"
 	asked, answered := make(chan bool), make(chan bool)
