@@ -24,7 +24,7 @@ func TestSnapshotHookSeesSessionRowBeforeChange(t *testing.T) {
 		table.Changes = func(s *Session) { got = s.Append(nil) }
 		change(table, s.ID)
 		if !bytes.Equal(got, want) {
-			t.Errorf("%s: the hook saw the row %x, want %x", name, got, want)
+			t.Errorf("%s: the Table.Changes hook saw the session row %x, want the row before the change, %x", name, got, want)
 		}
 	}
 }

@@ -118,7 +118,8 @@ func TestSessionsExpireInOrderOfDeadlineAndID(t *testing.T) {
 			}
 			if s != nil {
 				if s.ID != first.id || s.Deadline != first.deadline {
-					rt.Fatalf("NextToExpire = session %d at %d, but the model expects %d at %d", s.ID, s.Deadline, first.id, first.deadline)
+					rt.Fatalf("NextToExpire = session %d with deadline %d, want session %d with deadline %d as in the model",
+						s.ID, s.Deadline, first.id, first.deadline)
 				}
 			}
 			if err := table.Check(); err != nil {

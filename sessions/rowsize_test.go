@@ -32,7 +32,7 @@ func TestReportedRowSizeMatchesEncodedSize(t *testing.T) {
 			}
 		}
 		if got, want := s.RowBytes(), len(s.Append(nil)); got != want {
-			rt.Fatalf("RowBytes is %d, but the row has %d bytes", got, want)
+			rt.Fatalf("RowBytes = %d, want %d, the size of the encoded session", got, want)
 		}
 	})
 }
