@@ -9,9 +9,9 @@ import (
 	"github.com/conch-lock/conch/zookeeper/znode"
 )
 
-// TestConfigListsClientAddressesOnlyIfEnabled checks that a new cell lists its nodes without client addresses, and that the setting
+// TestConfigZnodeListsClientAddressesOnlyIfEnabled checks that a new cell lists its nodes without client addresses, and that the setting
 // adds them.
-func TestConfigListsClientAddressesOnlyIfEnabled(t *testing.T) {
+func TestConfigZnodeListsClientAddressesOnlyIfEnabled(t *testing.T) {
 	t.Parallel()
 	nodes := frontendtest.Cluster(t, 2, Front("default"))
 	p := sendConnect(t, nodes[0], connectRequest{timeoutMillis: 12_000})
@@ -24,7 +24,7 @@ func TestConfigListsClientAddressesOnlyIfEnabled(t *testing.T) {
 	frontendtest.Ask[*api.ConfigureResponse](nodes[0], &api.ConfigureRequest{ZookeeperAddresses: "on"})
 	p.receiveMessage()
 	if len(p.events) != 1 || p.events[0] != "set "+znode.Config {
-		t.Errorf("enabling the addresses caused the events %q, want only set %s", p.events, znode.Config)
+		t.Errorf("enabling the client addresses caused the watch events %q, want only \"set %s\"", p.events, znode.Config)
 	}
 	if config := p.mustSucceed(readPathOp(opGetData, znode.Config, false)).
 		Text(); !strings.Contains(config, ":participant;"+nodes[1].ClientAddress()+"\n") {

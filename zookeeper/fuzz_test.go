@@ -27,7 +27,8 @@ func FuzzWire(f *testing.F) {
 		f.Add(encodeMessage(1, q)[4:])
 	}
 	if q := parseRequest(encodeMessage(1, createOp("/a", 0))[4:]); q.parseErr != nil || len(q.writes) != 1 {
-		f.Fatalf("the valid seed was parsed as %+v, want 1 write and no error", q)
+		f.Fatalf("the valid create request was parsed with %d writes and the error %v, want 1 write and no error",
+			len(q.writes), q.parseErr)
 	}
 	n := startNode(f)
 	f.Fuzz(func(t *testing.T, body []byte) {

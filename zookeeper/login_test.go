@@ -34,7 +34,8 @@ func TestACLsRestrictOtherClients(t *testing.T) {
 	ann.mustSucceed([]any{opSetACL, "/own", append(own, znode.Entry{Perms: znode.Read, Scheme: "world", ID: "anyone"}), 0})
 	hidden, shown := parseACL(eve.mustSucceed([]any{opGetACL, "/own"})), parseACL(ann.mustSucceed([]any{opGetACL, "/own"}))
 	if hidden[0].ID != "ann:x" || shown[0].ID != znode.DigestOf("ann:secret") {
-		t.Errorf("a reader sees the ACL %v and the owner sees %v, want the digest masked as ann:x only for the reader", hidden, shown)
+		t.Errorf("getACL returned %v to a reader and %v to the owner, want the first IDs \"ann:x\" (masked) and %q",
+			hidden, shown, znode.DigestOf("ann:secret"))
 	}
 	r := ann.mustSucceed([]any{opWhoAmI})
 	if count := r.Int(); count != 2 {

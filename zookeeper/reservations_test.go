@@ -53,7 +53,8 @@ func TestContendedWriteIsNotStarved(t *testing.T) {
 			}
 			slices.Sort(revisions)
 			if revisions[rounds/2] > writers*maxOvertakes {
-				t.Errorf("the writes waited for %v revisions, want a median of at most %d", revisions, writers*maxOvertakes)
+				t.Errorf("the contended write took a median of %d revisions to commit, want at most %d; all rounds: %v",
+					revisions[rounds/2], writers*maxOvertakes, revisions)
 			}
 		})
 	}
@@ -94,7 +95,7 @@ func TestKeyReservedForOneWriterBlocksOthersUntilReleaseOrExpiry(t *testing.T) {
 			rs.apply(100+i, reserve)
 		}
 		if n := len(rs.byRevision); n != maxReservations {
-			t.Errorf("%d reservations are tracked, want %d", n, maxReservations)
+			t.Errorf("after %d key reservations the table tracks %d, want its limit of %d", maxReservations+1, n, maxReservations)
 		}
 	})
 }

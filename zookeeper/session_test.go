@@ -18,7 +18,8 @@ func TestSessionResumesOnAnotherNodeUntilClosed(t *testing.T) {
 	first := sendConnect(t, nodes[0], connectRequest{timeoutMillis: 600_000})
 	first.mustSucceed(createOp("/e", tree.Ephemeral))
 	if first.timeoutMillis != 60_000 || !first.hasReadOnlyFlag {
-		t.Errorf("the connect response is %+v, want a timeout of 60000 ms and the read-only flag", first.connectRequest)
+		t.Errorf("the connect response has a timeout of %d ms and read-only flag present = %t, want 60000 and true",
+			first.timeoutMillis, first.hasReadOnlyFlag)
 	}
 	for _, wrong := range [][]byte{nil, make([]byte, 16), first.password[1:]} {
 		p := sendConnect(t, nodes[1], connectRequest{timeoutMillis: 9000, session: first.session, password: wrong})
@@ -42,7 +43,7 @@ func TestSessionResumesOnAnotherNodeUntilClosed(t *testing.T) {
 	second.readUntilClosed()
 	third.expectEvents()
 	if third.znodeExists("/late") {
-		t.Error("the write of an old connection took effect")
+		t.Error("/late exists, want the create from the session's replaced connection to have no effect")
 	}
 	third.mustSucceed(createOp("/f", tree.Ephemeral), []any{opClose})
 	third.readUntilClosed()
@@ -82,7 +83,7 @@ func TestSessionTimeoutIsClampedAndKeptOnResume(t *testing.T) {
 	for requested, want := range map[int32]int32{-1: 4000, 1000: 4000, 4001: 4001, 60_001: 60_000} {
 		p := sendConnect(t, n, connectRequest{timeoutMillis: requested})
 		if p.timeoutMillis != want {
-			t.Errorf("a client that requests %d ms gets %d, want %d", requested, p.timeoutMillis, want)
+			t.Errorf("a client that requests a session timeout of %d ms gets %d ms, want %d", requested, p.timeoutMillis, want)
 		}
 	}
 	p := sendConnect(t, n, connectRequest{timeoutMillis: 50_000})
@@ -94,7 +95,7 @@ func TestSessionTimeoutIsClampedAndKeptOnResume(t *testing.T) {
 	old := frontendtest.Ask[*api.OpenSessionResponse](n, &api.OpenSessionRequest{Nonce: password, TtlMs: 50_000})
 	again := sendConnect(t, n, connectRequest{timeoutMillis: 50_000, session: old.GetSession(), password: password})
 	if again.timeoutMillis != 50_000 {
-		t.Errorf("the resumed session without an expiry margin has a timeout of %d ms, want 50000", again.timeoutMillis)
+		t.Errorf("a session that was opened through the native API resumes with a timeout of %d ms, want 50000", again.timeoutMillis)
 	}
 }
 
@@ -112,7 +113,7 @@ func TestSessionLastsFullTimeoutAfterEachPingAndWrite(t *testing.T) {
 				p.mustSucceed(request)
 				left := time.Duration(n.Sessions()[0].GetRemainingMs()) * time.Millisecond
 				if want := time.Minute - time.Since(sent); left < want {
-					t.Fatalf("the session has %v left, want at least %v", left, want)
+					t.Fatalf("after a %s the session has %v left, want at least %v", name, left, want)
 				}
 				return time.Since(began) > 2*expiryMargin
 			})

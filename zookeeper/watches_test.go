@@ -49,9 +49,9 @@ func TestOneTimeAndPersistentWatchesFire(t *testing.T) {
 	w.expectEvents("deleted /a/x/y", "set /", "created /a/e", "deleted /a/e")
 }
 
-// TestWatchEventsAreOrderedWithResponses checks that, while a znode changes constantly, a watch's event follows the response that set
-// the watch and precedes any response with newer data.
-func TestWatchEventsAreOrderedWithResponses(t *testing.T) {
+// TestWatchEventArrivesBeforeResponseWithNewerData checks that, while a znode changes constantly, a watch's event follows the response that
+// set the watch and precedes any response with newer data.
+func TestWatchEventArrivesBeforeResponseWithNewerData(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	p, w := openSession(t, n), openSession(t, n)
@@ -68,13 +68,13 @@ func TestWatchEventsAreOrderedWithResponses(t *testing.T) {
 			want = 1
 		}
 		if len(w.events) != want {
-			t.Fatalf("the events between the reads of %q and %q are %q, want %d events", last, got, w.events, want)
+			t.Fatalf("between reading the values %q and %q the client got the watch events %q, want %d event(s)", last, got, w.events, want)
 		}
 		last, w.events = got, nil
 	}
 }
 
-func TestSetWatchesReportsMissedChanges(t *testing.T) {
+func TestSetWatchesAfterReconnectReportsMissedChanges(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	p, w := openSession(t, n), openSession(t, n)
@@ -143,7 +143,7 @@ func TestWatchBeyondLimitClosesConnection(t *testing.T) {
 		t.Errorf("the read beyond the watch limit received %x, want the connection closed without a response", said)
 	}
 	if !sendConnect(t, n, p.connectRequest).znodeExists("/249999") {
-		t.Error("the session has lost its ephemeral znode")
+		t.Error("the ephemeral znode /249999 is missing after reconnecting, want the session to survive the closed connection")
 	}
 }
 
@@ -161,7 +161,7 @@ func TestWatchBeyondCountOrByteLimitIsRejected(t *testing.T) {
 		}
 		err := ws.add(watchKey{"/a", childWatch}, 2, nil)
 		if _, answerable := toZooKeeperCode(err); !strings.Contains(fmt.Sprint(err), "too many watches") || answerable {
-			t.Errorf("%s: the watch beyond the limit returned the error %v, hasZooKeeperCode = %t, want too many watches and false",
+			t.Errorf("%s: a watch beyond the limit returned the error %v (has a ZooKeeper code: %t), want \"too many watches\" without a code",
 				name, err, answerable)
 		}
 	}
@@ -217,8 +217,8 @@ func TestACLHidesChildWatchEventsOnlyUntilAddAuth(t *testing.T) {
 	w.expectEvents("children /a", "children /b")
 }
 
-// TestQueuedChangeWithOlderACLDoesNotBlockNewChildWatch checks a child watch that is set while a change with an earlier ACL is queued.
-func TestQueuedChangeWithOlderACLDoesNotBlockNewChildWatch(t *testing.T) {
+// TestChildWatchIgnoresACLOfAChangeOlderThanTheWatch checks a child watch that is set while a change with an earlier ACL is queued.
+func TestChildWatchIgnoresACLOfAChangeOlderThanTheWatch(t *testing.T) {
 	ws := newWatches(&conn{cellClient: cellClient{server: &server{}}})
 	closed := znode.ACL{{Perms: znode.Write, Scheme: znode.World, ID: "anyone"}}
 	err := errors.Join(ws.add(watchKey{"/a", childWatch}, 3, nil),
@@ -227,7 +227,7 @@ func TestQueuedChangeWithOlderACLDoesNotBlockNewChildWatch(t *testing.T) {
 		t.Fatal(err)
 	}
 	if acl := ws.paths["/a"].denyingACL; acl != nil {
-		t.Errorf("the watch's denyingACL is the outdated ACL %v, want nil", acl)
+		t.Errorf("the new child watch is blocked by the outdated ACL %v, want no blocking ACL", acl)
 	}
 }
 

@@ -168,7 +168,7 @@ func (p *rawClient) expectResponse(want tree.Code) *jute.Reader {
 	p.t.Helper()
 	for {
 		if code, r := p.receiveMessage(); r != nil && code != want {
-			p.t.Fatalf("the response has the code %d, want %d", code, want)
+			p.t.Fatalf("the response has the ZooKeeper error code %d, want %d (0 means OK)", code, want)
 		} else if r != nil {
 			return r
 		}

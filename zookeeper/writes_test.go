@@ -65,7 +65,7 @@ func TestZnodeOperationsReturnExpectedStatsAndErrorCodes(t *testing.T) {
 		t.Errorf("/a has Pzxid %d and Mzxid %d, want %d and %d", s.Pzxid, s.Mzxid, pzxid, p.zxid)
 	}
 	if s.Ctime == 0 {
-		t.Error("/a has no creation time")
+		t.Error("/a has Ctime 0, want its creation time")
 	}
 	s.Aversion++
 	if got := decodeStat(p.mustSucceed([]any{opSetACL, "/a", znode.Open(), 0})); got != s {
@@ -78,7 +78,7 @@ func TestZnodeOperationsReturnExpectedStatsAndErrorCodes(t *testing.T) {
 		t.Errorf("the ephemeral znodes are %q and /a/e has owner %d, want only /a/e and %d", got, p.statZnode("/a/e").Owner, p.session)
 	}
 	if all := p.mustSucceed([]any{opGetAllChildrenNumber, "/"}).Int(); all != 6 {
-		t.Errorf("%d znodes are below the root, want 6", all)
+		t.Errorf("getAllChildrenNumber of the root returned %d, want 6", all)
 	}
 	frontendtest.Ask[*api.TxnResponse](n, &api.TxnRequest{
 		Success: []*api.Op{{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte("zk//plain"), Value: []byte("x\ny")}}}},
@@ -259,7 +259,7 @@ func TestMultiAndMessageAreAcceptedOnlyUpToSizeLimits(t *testing.T) {
 	p.readUntilClosed()
 }
 
-func TestEmptyContainersAndExpiredZnodesAreDeleted(t *testing.T) {
+func TestEmptiedContainersAndExpiredChildlessTTLZnodesAreDeleted(t *testing.T) {
 	t.Parallel()
 	p := openSession(t, startNode(t))
 	ttl := func(path string, ms int64) []any { return []any{opCreateTTL, path, "", znode.Open(), tree.WithTTL, ms} }
