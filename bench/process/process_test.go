@@ -42,7 +42,7 @@ func TestKilledProcessIsGoneAndRestartsWithNewPID(t *testing.T) {
 		t.Error("Running = true after Kill, want false")
 	}
 	if err := syscall.Kill(p.PID(), 0); err == nil {
-		t.Errorf("process %d still exists after Kill", p.PID())
+		t.Errorf("process %d still exists after Kill, want it gone", p.PID())
 	}
 	if _, err := process.Each([]*process.Process{p}); err == nil {
 		t.Error("process.Each returned no error for the resource usage of an exited process, want an error")
@@ -91,7 +91,7 @@ func TestReportedCPUTimeGrowsDuringBusyLoop(t *testing.T) {
 			return
 		}
 	}
-	t.Errorf("the reported CPU time grew by less than 50ms during a busy loop of %v", testenv.Timeout)
+	t.Errorf("the reported CPU time grew by less than 50ms during a busy loop of %v, want at least 50ms", testenv.Timeout)
 }
 
 func TestAllocatedLoopbackAddressesAreDistinct(t *testing.T) {
