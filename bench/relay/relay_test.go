@@ -57,7 +57,7 @@ func TestFirstRequestTakesAnExtraRoundTripForTheHandshake(t *testing.T) {
 	})
 }
 
-func TestDataSentBeforeCloseArrives(t *testing.T) {
+func TestDataWrittenBeforeConnectionClosesIsDelivered(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		caller, node := connect()
 		_, _ = caller.Write([]byte("last"))
