@@ -196,7 +196,7 @@ func (r *consulRun) compareStep(what, key string, watchTree bool, action func(*c
 	outcome := action(r.consul)
 	want, got := outcome+r.consul.describeState(key, watchTree), action(r.conch)+r.conch.describeState(key, watchTree)
 	if got != want {
-		r.t.Fatalf("the outcomes differ after the steps\n%s\nConch: %s\nConsul: %s",
+		r.t.Fatalf("Conch and Consul differ after these steps, want the same outcome:\n%s\nConch: %s\nConsul: %s",
 			strings.Join(r.log[max(0, len(r.log)-15):], "\n"), got, want)
 	}
 	return outcome

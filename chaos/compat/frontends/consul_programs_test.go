@@ -26,7 +26,7 @@ func TestTofuConsulBackendLocksSavesAndChunksState(t *testing.T) {
 	first.awaitBegun()
 	if out, err := second.tofuCommand("apply", "-auto-approve").CombinedOutput(); err == nil ||
 		!strings.Contains(string(out), "Error acquiring the state lock") {
-		t.Errorf("a second apply during the first returned %v, want a failure to acquire the state lock:\n%s", err, out)
+		t.Errorf("a second apply during the first returned the error %v, want a failure to acquire the state lock; output:\n%s", err, out)
 	}
 	first.writeFile("open", "")
 	if out, err := wait(); err != nil {
@@ -41,6 +41,6 @@ func TestTofuConsulBackendLocksSavesAndChunksState(t *testing.T) {
 	chunks, _, err := consulClient(t, c.Endpoints()[0], token).KV().Keys("team/prod/tfstate.", "", nil)
 	must(t, err)
 	if got := first.runTofu("output", "-raw", "text"); got != "large" || len(chunks) < 2 {
-		t.Errorf("the saved output is %q in the chunks %q, want %q in at least 2 chunks", got, chunks, "large")
+		t.Errorf("the large state has the output %q and is stored in the chunks %q, want %q and at least 2 chunks", got, chunks, "large")
 	}
 }

@@ -113,7 +113,7 @@ func TestConsulHolderIsNotifiedWhenOperatorBreaksLock(t *testing.T) {
 	select {
 	case <-lost:
 	case <-timeoutContext(t).Done():
-		t.Error("the holder was not notified that its lock was broken")
+		t.Error("the holder's lock-lost channel is still open after conch locks break, want it closed")
 	}
 }
 
@@ -150,8 +150,8 @@ func TestConsulLockCommandLimitsHolders(t *testing.T) {
 			most = max(most, inside)
 		}
 		if most != limit || strings.Count(string(log), "out") != 3 {
-			t.Errorf("consul lock -n %d had at most %d holders at once and logged %q, want %d holders and 3 completed runs",
-				limit, most, log, limit)
+			t.Errorf("consul lock -n %d had a peak of %d concurrent holders and %d completed runs, want %d and 3; log: %q",
+				limit, most, strings.Count(string(log), "out"), limit, log)
 		}
 	}
 }

@@ -30,7 +30,7 @@ func findOverlap(all []tenure, limit int) []tenure {
 	return nil
 }
 
-func TestFindOverlapReportsOnlyLockHoldsAboveTheLimit(t *testing.T) {
+func TestFindOverlapReportsOnlyWhenHolderLimitIsExceeded(t *testing.T) {
 	at := func(from, to int64) tenure { return tenure{from: time.Unix(from, 0), to: time.Unix(to, 0)} }
 	all := []tenure{at(5, 6), at(0, 9), at(1, 2), at(9, 10)}
 	if got := findOverlap(all, 1); len(got) != 2 {

@@ -116,7 +116,7 @@ func (c *testCluster) runConch(input string, args ...string) string {
 	cmd.Stdin = strings.NewReader(input)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		c.t.Fatalf("conch %v: %v: %s", args, err, out)
+		c.t.Fatalf("conch %v failed: %v; output: %s", args, err, out)
 	}
 	return string(out)
 }

@@ -30,7 +30,7 @@ func TestRedisLockLibrariesExcludeSecondClientWithAuthEnabled(t *testing.T) {
 				{0, "give", "yes"}, {1, "take", "yes"}, {0, "take", "no"}, {1, "give", "yes"},
 			} {
 				if got := clients[x.client](x.step); got != x.want {
-					t.Fatalf("the step %q of client %d returned %q, want %q", x.step, x.client, got, x.want)
+					t.Fatalf("the lock operation %q of client %d returned %q, want %q", x.step, x.client, got, x.want)
 				}
 			}
 		})

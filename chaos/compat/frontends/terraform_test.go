@@ -72,7 +72,7 @@ func (w *terraformDir) runTofu(args ...string) string {
 	w.t.Helper()
 	out, err := w.tofuCommand(args...).CombinedOutput()
 	if err != nil {
-		w.t.Fatalf("tofu %v: %v: %.3000s", args, err, out)
+		w.t.Fatalf("tofu %v failed: %v; output: %.3000s", args, err, out)
 	}
 	return string(out)
 }
@@ -102,7 +102,7 @@ func (w *terraformDir) blockingLockID() string {
 	out, err := w.tofuCommand("plan").CombinedOutput()
 	id := regexp.MustCompile(`already locked:\s+ID=(\S+)`).FindSubmatch(out)
 	if err == nil || id == nil {
-		w.t.Fatalf("a plan during an apply returned %v, want a failure that names the ID of the lock:\n%s", err, out)
+		w.t.Fatalf("a plan during an apply returned the error %v, want a failure that names the ID of the lock; output:\n%s", err, out)
 	}
 	return string(id[1])
 }
@@ -122,14 +122,14 @@ func TestConcurrentTofuRunsAreSerialized(t *testing.T) {
 		t.Fatalf("the first apply failed: %v: %s", err, out)
 	}
 	if out, err := second(); err != nil || !strings.Contains(out, `"first" -> "second"`) {
-		t.Fatalf("the second apply returned %v, want it to succeed and to start from the state of the first:\n%s", err, out)
+		t.Fatalf("the second apply returned the error %v, want no error and %s in its output:\n%s", err, `"first" -> "second"`, out)
 	}
 	if got := c.runConch("", "kv", "get", "terraform/team/prod"); !strings.Contains(got, `"second"`) {
 		t.Errorf("the stored state lacks the output of the second apply:\n%s", got)
 	}
 }
 
-func TestTofuForceUnlockFreesLockAndRejectsFormerHoldersState(t *testing.T) {
+func TestTofuForceUnlockFreesLockAndFormerHolderCannotSaveState(t *testing.T) {
 	requireFullTier(t)
 	requireProgram(t, "tofu")
 	c := startCluster(t, 1)
@@ -144,7 +144,7 @@ func TestTofuForceUnlockFreesLockAndRejectsFormerHoldersState(t *testing.T) {
 	b.runTofu("apply", "-auto-approve", "-var", "text=fresh")
 	a.writeFile("open", "")
 	if out, err := hanging(); err == nil || !strings.Contains(out, "errored.tfstate") {
-		t.Errorf("the apply that lost its lock returned %v, want a failure that names errored.tfstate:\n%s", err, out)
+		t.Errorf("the apply that lost its lock returned the error %v, want a failure that names errored.tfstate; output:\n%s", err, out)
 	}
 	got, audit := b.runTofu("output", "-raw", "text"), c.runConch("", "audit")
 	if got != "fresh" || !strings.Contains(audit, "force-unlock of "+id) {
@@ -153,9 +153,9 @@ func TestTofuForceUnlockFreesLockAndRejectsFormerHoldersState(t *testing.T) {
 	}
 }
 
-// TestLargeTofuStateSurvivesNodeKillAndMigration applies a large state while a node is killed, and then migrates the state to a local
-// backend and back.
-func TestLargeTofuStateSurvivesNodeKillAndMigration(t *testing.T) {
+// TestLargeTofuStateSurvivesNodeKillAndBackendMigration applies a large state while a node is killed, and then migrates the state to a
+// local backend and back.
+func TestLargeTofuStateSurvivesNodeKillAndBackendMigration(t *testing.T) {
 	requireFullTier(t)
 	requireProgram(t, "tofu")
 	c := startCluster(t, 3)
@@ -185,8 +185,8 @@ func TestLargeTofuStateSurvivesNodeKillAndMigration(t *testing.T) {
 	}
 }
 
-// TestLargestTerraformStateIsReplacedAndDeleted replaces and deletes a state that has more parts than one transaction may delete.
-func TestLargestTerraformStateIsReplacedAndDeleted(t *testing.T) {
+// TestTerraformStateOver100MiBCanBeReplacedAndDeleted replaces and deletes a state that has more parts than one transaction may delete.
+func TestTerraformStateOver100MiBCanBeReplacedAndDeleted(t *testing.T) {
 	requireFullTier(t)
 	c := startCluster(t, 1)
 	noise := make([]byte, 95<<20)
