@@ -23,7 +23,7 @@ func TestFailedHealthCheckReportsExitCodeAndOutput(t *testing.T) {
 			got = err.Error()
 		}
 		if got != want {
-			t.Errorf("the error of the check %q is %q, want %q", line, got, want)
+			t.Errorf("the health check %q returned the error text %q, want %q", line, got, want)
 		}
 	}
 }

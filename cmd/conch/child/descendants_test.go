@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestOneCallReapsAllDeadProcesses checks that one call of reapDead reaps all dead processes. When hundreds of processes
+// TestAllZombieProcessesAreReapedInOnePass checks that one call of reapDead reaps all dead processes. When hundreds of processes
 // are killed, the process list is then read once for many exits, not once for each.
-func TestOneCallReapsAllDeadProcesses(t *testing.T) {
+func TestAllZombieProcessesAreReapedInOnePass(t *testing.T) {
 	start := func(args ...string) int {
 		cmd := exec.Command(args[0], args[1:]...)
 		if err := cmd.Start(); err != nil {

@@ -60,7 +60,7 @@ func FuzzLinePrefixer(f *testing.F) {
 				t.Fatalf("a write has %d bytes, want at most %d", len(write), maxWriteBytes)
 			}
 			if utf8.ValidString(text) && !utf8.ValidString(write) {
-				t.Fatalf("the write %q splits a character", write)
+				t.Fatalf("the write %q splits a character, want valid UTF-8", write)
 			}
 			for line := range strings.Lines(write) {
 				if !strings.HasPrefix(line, "a | ") || !strings.HasSuffix(line, "\n") {
@@ -70,7 +70,7 @@ func FuzzLinePrefixer(f *testing.F) {
 			}
 		}
 		if want := strings.ReplaceAll(text, "\n", ""); got.String() != want {
-			t.Fatalf("the lines contain %q, want %q", &got, want)
+			t.Fatalf("the written lines without their prefixes and newlines are %q, want %q", &got, want)
 		}
 	})
 }

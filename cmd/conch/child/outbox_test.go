@@ -87,7 +87,7 @@ func TestQueueToSupervisorDropsOnlySupersededMessages(t *testing.T) {
 	}
 	b.send(order{Signal: int(unix.SIGTSTP)})
 	if len(b.queue) != 4 {
-		t.Errorf("%d messages are queued, want 4: %+v", len(b.queue), b.queue)
+		t.Errorf("%d messages are queued for the supervisor, want 4: %+v", len(b.queue), b.queue)
 	}
 	b.send(order{Stop: 1})
 	all := readOrdersUntilStop(t, b, theirs)
@@ -123,7 +123,7 @@ func TestQueueToSupervisorFinishesPartialWrite(t *testing.T) {
 	b.send(order{Stop: 1})
 	all := readOrdersUntilStop(t, b, theirs)
 	if len(all) != 3 {
-		t.Fatalf("received %d messages, want 3", len(all))
+		t.Fatalf("the supervisor's socket received %d messages, want 3 (start, signal and stop)", len(all))
 	}
 	if all[0].Start == nil {
 		t.Fatalf("the first message is %+v, want a start message", all[0])

@@ -61,7 +61,7 @@ func TestLookupRejectsNonExecutableFile(t *testing.T) {
 	_, err := Lookup("tool")
 	start, ok := err.(*StartError)
 	if !ok || start.ExitCode() != 126 {
-		t.Fatalf("Lookup = %v, want a *StartError with exit code 126", err)
+		t.Fatalf("Lookup of a non-executable file returned the error %v (type %T), want a *StartError with exit code 126", err, err)
 	}
 }
 
@@ -107,8 +107,8 @@ func TestCommandInheritsArgsEnvAndFiles(t *testing.T) {
 	}
 }
 
-// TestCommandRunsWithAndInheritsLowOpenFileLimit checks that conch works with a low limit on open files.
-func TestCommandRunsWithAndInheritsLowOpenFileLimit(t *testing.T) {
+// TestCommandStartsUnderLowOpenFileLimitAndInheritsIt checks that conch works with a low limit on open files.
+func TestCommandStartsUnderLowOpenFileLimitAndInheritsIt(t *testing.T) {
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -171,7 +171,7 @@ func TestTerminationSignalReachesSuspendedCommand(t *testing.T) {
 	}
 }
 
-func TestSIGTERMGivesExitCode143(t *testing.T) {
+func TestSIGTERMToConchEndsCommandWithExitCode143(t *testing.T) {
 	c := startConch(t, "echo $$ >> pids; exec sleep 1000")
 	c.waitForPIDs(1)
 	c.sendSignal(unix.SIGTERM)
@@ -269,14 +269,14 @@ func TestCommandIsTerminatedAtDeadlineWhileConchIsSuspended(t *testing.T) {
 	}
 }
 
-func TestRenewedDeadlineKeepsCommandRunning(t *testing.T) {
+func TestCommandKeepsRunningWhileLockDeadlineIsExtended(t *testing.T) {
 	c := startConch(t, `sleep 2; exit 7`, "CHILD_ROLLING=1s")
 	if code, result := c.waitForExit(); code != 7 || !strings.Contains(result, "lost=false") {
 		t.Errorf("got exit code %d and result %q, want 7 and lost=false", code, result)
 	}
 }
 
-func TestDeadlineExpiredAtStartStopsCommand(t *testing.T) {
+func TestCommandIsTerminatedIfLockDeadlineHasPassedAtStart(t *testing.T) {
 	c := startConch(t, `exec sleep 1000`, "CHILD_DEADLINE=-1s")
 	if code, result := c.waitForExit(); code != 143 || !strings.Contains(result, "lost=true") {
 		t.Errorf("got exit code %d and result %q, want 143 and lost=true", code, result)

@@ -42,9 +42,9 @@ func awaitSleeper(t *testing.T, conch int) {
 	t.Fatalf("timed out after %v waiting until sleep runs under conch", waitTimeout)
 }
 
-// TestDuplicateSignalReachesCommandOnce checks that the command receives a signal only once, although stopping a service signals every
+// TestDuplicateSIGTERMReachesCommandOnlyOnce checks that the command receives a signal only once, although stopping a service signals every
 // process, and timeout(1) signals conch twice.
-func TestDuplicateSignalReachesCommandOnce(t *testing.T) {
+func TestDuplicateSIGTERMReachesCommandOnlyOnce(t *testing.T) {
 	for name, to := range map[string]func(conch, guard, command int) []int{
 		"every process": func(conch, guard, command int) []int { return []int{conch, guard, command} },
 		"conch twice":   func(conch, _, _ int) []int { return []int{conch, conch} },

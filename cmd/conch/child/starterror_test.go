@@ -58,7 +58,7 @@ func TestStartErrorNamesCauseAndRemedy(t *testing.T) {
 			continue
 		}
 		if got := start.ExitCode(); got != tt.code {
-			t.Errorf("starting %q: the exit code of %q is %d, want %d", tt.command, err, got, tt.code)
+			t.Errorf("starting %q failed with exit code %d, want %d; the error is %q", tt.command, got, tt.code, err)
 		}
 		if !strings.Contains(err.Error(), tt.says) {
 			t.Errorf("starting %q: the error is %q, want it to contain %q", tt.command, err, tt.says)
@@ -75,8 +75,8 @@ func TestProcessLimitErrorMentionsUlimitAndHasExitCode126(t *testing.T) {
 	}
 }
 
-// TestLookupUsesSystemDirectoriesWithoutPath checks that the system directories are searched if PATH is unset, as in execvp(3).
-func TestLookupUsesSystemDirectoriesWithoutPath(t *testing.T) {
+// TestLookupSearchesSystemDirectoriesIfPATHIsUnset checks that the system directories are searched if PATH is unset, as in execvp(3).
+func TestLookupSearchesSystemDirectoriesIfPATHIsUnset(t *testing.T) {
 	t.Setenv("PATH", "") // This restores the variable when the test ends.
 	os.Unsetenv("PATH")
 	if path, err := Lookup("true"); err != nil || filepath.Base(path) != "true" {

@@ -53,7 +53,7 @@ func TestSupervisorResumedAfterKillDeadlineSendsSIGKILLAtOnce(t *testing.T) {
 	c.waitForExit()
 }
 
-func TestWaitOptionWaitsForBackgroundChildren(t *testing.T) {
+func TestAwaitLeftoversWaitsForBackgroundChildren(t *testing.T) {
 	c := startConch(t, `sh -c 'echo $$ >> pids; while [ ! -e end ]; do sleep 0.01; done; echo done > tail' & exit 3`,
 		"CHILD_LEFTOVERS=wait")
 	pids := c.waitForPIDs(1)
@@ -94,7 +94,7 @@ func TestLockLossOrSignalEndsWaitForBackgroundChildren(t *testing.T) {
 	c.waitUntilDead(pids...)
 }
 
-func TestLeaveOptionKeepsBackgroundChildrenRunning(t *testing.T) {
+func TestLeaveLeftoversKeepsBackgroundChildrenRunning(t *testing.T) {
 	c := startConch(t, detachPrefix+
 		`sh -c 'echo $$ >> pids; exec sleep 1000' >/dev/null 2>&1 & while [ ! -s pids ]; do sleep 0.01; done; exit 3`,
 		"CHILD_LEFTOVERS=leave")
@@ -109,9 +109,9 @@ func TestLeaveOptionKeepsBackgroundChildrenRunning(t *testing.T) {
 	}
 }
 
-// TestLockLossKillsBackgroundChildrenDespiteLeaveOption checks that losing the lock also kills the processes that would be left running
+// TestLockLossKillsBackgroundChildrenDespiteLeaveLeftovers checks that losing the lock also kills the processes that would be left running
 // after a normal exit.
-func TestLockLossKillsBackgroundChildrenDespiteLeaveOption(t *testing.T) {
+func TestLockLossKillsBackgroundChildrenDespiteLeaveLeftovers(t *testing.T) {
 	c := startConch(t, detachPrefix+`sleep 1000 & echo $! >> pids; echo $$ >> pids; wait`, "CHILD_LEFTOVERS=leave")
 	pids := c.waitForPIDs(2)
 	c.loseLock()
@@ -119,9 +119,9 @@ func TestLockLossKillsBackgroundChildrenDespiteLeaveOption(t *testing.T) {
 	c.waitUntilDead(pids...)
 }
 
-// TestConchDiesOnlyFromForwardedSignal checks that conch dies from a signal only if that signal was sent to conch and terminated the
-// command.
-func TestConchDiesOnlyFromForwardedSignal(t *testing.T) {
+// TestConchReraisesOnlyForwardedSignalThatEndedCommand checks that conch dies from a signal only if that signal was sent to conch and
+// terminated the command.
+func TestConchReraisesOnlyForwardedSignalThatEndedCommand(t *testing.T) {
 	for _, tt := range []struct {
 		name, script string
 		send         unix.Signal
@@ -347,8 +347,8 @@ func TestUnkillableCommandWarningsRepeatAtGrowingIntervals(t *testing.T) {
 	}
 }
 
-// TestConchWithoutCommandDetectsParentExit checks that conch without a command notices when its parent process exits.
-func TestConchWithoutCommandDetectsParentExit(t *testing.T) {
+// TestConchWithoutCommandGetsSIGHUPOnParentExitUnlessNohup checks that conch without a command notices when its parent process exits.
+func TestConchWithoutCommandGetsSIGHUPOnParentExitUnlessNohup(t *testing.T) {
 	for name, tt := range map[string]struct {
 		script string
 		hears  bool

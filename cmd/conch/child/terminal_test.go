@@ -140,8 +140,8 @@ func TestCommandAndThenCallingScriptCanReadFromTerminal(t *testing.T) {
 	s.waitForText("then <two>")
 }
 
-// TestCtrlCIsForwardedInAScript checks that Ctrl-C reaches conch and is forwarded if the command does not have the terminal.
-func TestCtrlCIsForwardedInAScript(t *testing.T) {
+// TestCtrlCReachesCommandWhenConchRunsInScript checks that Ctrl-C reaches conch and is forwarded if the command does not have the terminal.
+func TestCtrlCReachesCommandWhenConchRunsInScript(t *testing.T) {
 	s := startOnTerminal(t, "/bin/sh",
 		"-c", `trap : INT; "$CONCH" sh -c 'trap "exit 9" INT; echo ready; while :; do sleep 0.01; done'; echo "status $?"`)
 	s.waitForText("ready")
@@ -171,9 +171,9 @@ func TestCtrlZSuspendsJobUntilResumed(t *testing.T) {
 	s.waitForText("result: code=0")
 }
 
-// TestCtrlZIsIgnoredWithoutAShell checks that Ctrl-Z has no effect if conch is a session leader, because no shell could resume
+// TestCtrlZIsIgnoredWhenConchIsSessionLeader checks that Ctrl-Z has no effect if conch is a session leader, because no shell could resume
 // it.
-func TestCtrlZIsIgnoredWithoutAShell(t *testing.T) {
+func TestCtrlZIsIgnoredWhenConchIsSessionLeader(t *testing.T) {
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -231,9 +231,9 @@ func TestCommandReadsTerminalWithRedirectedStdin(t *testing.T) {
 	}
 }
 
-// TestTerminalIsSharedWithPager checks that both the command and a pager that conch's output is piped into can read from the
-// terminal.
-func TestTerminalIsSharedWithPager(t *testing.T) {
+// TestCommandAndPipedPagerCanBothReadFromTerminal checks that both the command and a pager that conch's output is piped into can read from
+// the terminal.
+func TestCommandAndPipedPagerCanBothReadFromTerminal(t *testing.T) {
 	requireNative(t, "gives the terminal to only one process group")
 	s := startOnTerminal(t, "/bin/sh", "-c", `"$CONCH" sh -c 'read x </dev/tty; echo "got <$x>"; read y </dev/tty; echo "and <$y>"' |
 		sh -c 'read a; stty -echo </dev/tty; echo "$a, ready"; read x </dev/tty; echo "pager <$x>"; cat'`)
@@ -267,6 +267,6 @@ func TestSignalAtTerminalReachesCommandOnce(t *testing.T) {
 	}
 	s.waitForText("result: code=7")
 	if strings.Contains(s.output(), "heard 3") {
-		t.Errorf("the command received a third SIGINT, want 2:\n%s", s.output())
+		t.Errorf("the command received at least 3 SIGINTs, want 2; the terminal shows:\n%s", s.output())
 	}
 }
