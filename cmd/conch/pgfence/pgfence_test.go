@@ -34,7 +34,7 @@ func TestConfigPrefersFenceURLThenDatabaseURLThenPGHOST(t *testing.T) {
 		if err != nil {
 			t.Errorf("loadConfig with %q failed: %v", c.env, err)
 		} else if config.Host != c.want {
-			t.Errorf("%q: got the host %s, want %s", c.env, config.Host, c.want)
+			t.Errorf("loadConfig with %q chose the host %s, want %s", c.env, config.Host, c.want)
 		}
 	}
 }
@@ -103,7 +103,7 @@ func TestNestedFenceAppendsItsTokenToThoseOfEnclosingLocks(t *testing.T) {
 	}
 }
 
-func TestCommandEnvReplacesOnlyTheTokenInPGOPTIONS(t *testing.T) {
+func TestCommandEnvUpdatesTokenInPGOPTIONSAndKeepsOtherOptions(t *testing.T) {
 	for _, c := range []struct {
 		options        string
 		acceptsOptions bool
