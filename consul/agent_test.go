@@ -65,7 +65,7 @@ func TestAgentAdvertisesPeerHostInsteadOfLoopback(t *testing.T) {
 	}
 }
 
-func TestToozStartupRequestsSucceed(t *testing.T) {
+func TestOpenStackToozCanRegisterNodeAndCreateSession(t *testing.T) {
 	_, c := startNode(t)
 	self, _ := c.sendRequest("GET agent/self", "")
 	_, rest, _ := strings.Cut(self, `"Member":{"Addr":"127.0.0.1","Name":"`)
@@ -115,7 +115,7 @@ func TestRequireTTLRejectsSessionsWithoutTTL(t *testing.T) {
 	c.createSession(`{"TTL":"10s"}`)
 }
 
-func TestUnknownHostIsForbiddenOnlyWithoutConsulToken(t *testing.T) {
+func TestUnknownHostHeaderIsForbiddenOnlyWithoutConsulToken(t *testing.T) {
 	n, _ := startNode(t)
 	for token, want := range map[string]int{"": http.StatusForbidden, "any": http.StatusNotFound} {
 		q, _ := http.NewRequestWithContext(t.Context(), "GET", "http://"+n.ClientAddress()+"/v1/kv/k", nil)

@@ -128,9 +128,9 @@ func TestKeyIndexStaysStableAfterLockIsLost(t *testing.T) {
 	}
 }
 
-// TestKeyStoredByRelease100CanBeReadUpdatedAndLocked covers a key stored by version 1.0.0, which left the fencing token in a key after a
+// TestKeyStoredByVersion1_0CanBeReadUpdatedAndLocked covers a key stored by version 1.0.0, which left the fencing token in a key after a
 // release and later writes.
-func TestKeyStoredByRelease100CanBeReadUpdatedAndLocked(t *testing.T) {
+func TestKeyStoredByVersion1_0CanBeReadUpdatedAndLocked(t *testing.T) {
 	n, c := startNode(t)
 	frontendtest.Ask[*api.TxnResponse](n, &api.TxnRequest{
 		Success: []*api.Op{frontend.Put("consul/k", []byte("\x00conch flags 3 token 9\nold"), 0)},
@@ -173,7 +173,7 @@ func TestReleaseOrDeleteOfLockedKeyFreesLockInOneRevision(t *testing.T) {
 		before := revisionOf(n)
 		c.expectResponse(request, "", "200 true")
 		if after := revisionOf(n); after != before+1 || holderOf(n, "t/k") != nil {
-			t.Errorf("%s took %d revisions and left the holder %v, want 1 revision and no holder",
+			t.Errorf("%s advanced the revision by %d and left the lock holder %v, want an advance of 1 and no holder",
 				request, after-before, holderOf(n, "t/k"))
 		}
 	}
@@ -200,15 +200,15 @@ func TestTreeDeleteRacingWithAcquireLeavesNoOrphanedLock(t *testing.T) {
 	for i := range 6 {
 		key := fmt.Sprint("t/", i)
 		if got, _ := c.sendRequest("GET kv/"+key, ""); strings.Contains(got, "Session") != (holderOf(n, key) != nil) {
-			t.Errorf("the key %s is %s and its lock has the holder %v, want a session exactly if there is a holder",
+			t.Errorf("GET kv/%s returned %s and the lock holder is %v, want a Session field if and only if there is a holder",
 				key, got, holderOf(n, key))
 		}
 	}
 }
 
-// TestRejectedAcquireKeepsLockOfConcurrentAcquire checks that a request keeps its lock if a quota rejects another request of the same
-// session that shares the grant.
-func TestRejectedAcquireKeepsLockOfConcurrentAcquire(t *testing.T) {
+// TestOverQuotaAcquireDoesNotUndoConcurrentAcquireBySameSession checks that a request keeps its lock if a quota rejects another request of
+// the same session that shares the grant.
+func TestOverQuotaAcquireDoesNotUndoConcurrentAcquireBySameSession(t *testing.T) {
 	n, c := startNode(t)
 	n.EnableRights()
 	c.token = n.Token("admin")
@@ -251,7 +251,7 @@ func TestReleaseSucceedsWhenStorageQuotaIsExhausted(t *testing.T) {
 	}
 }
 
-func TestOtherClientsCannotDeleteOrUnlockHeldKey(t *testing.T) {
+func TestOnlyHolderUnlocksKeyAndOnlyHolderOrAdminDeletesIt(t *testing.T) {
 	n, ann := startNode(t)
 	n.EnableRights()
 	n.Grant("ann", "client", "under consul/a")
@@ -282,6 +282,6 @@ func TestOtherClientsCannotDeleteOrUnlockHeldKey(t *testing.T) {
 		}
 	}
 	if broken := n.Audited("break"); len(broken) != 1 {
-		t.Errorf("the audit log has the breaks %v, want 1", broken)
+		t.Errorf("the audit log has %d lock breaks, want 1: %v", len(broken), broken)
 	}
 }

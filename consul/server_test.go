@@ -103,7 +103,7 @@ func TestKeysCanBePutReadListedAndDeleted(t *testing.T) {
 	c.expectResponse("GET kv/a/?recurse", "", "404 ")
 	c.expectResponse("GET kv/?keys", "", `["ab"]`)
 	if got := n.Audited("delete"); len(got) != 1 {
-		t.Errorf("the audit log has the deletions %v, want 1", got)
+		t.Errorf("the audit log has %d deletions, want 1: %v", len(got), got)
 	}
 
 	for i := range 5 { // more than one page of keys
@@ -337,6 +337,7 @@ func TestRequestsNeedValidTokenAndPermissionWhenAuthIsOn(t *testing.T) {
 	bob.expectResponse("PUT kv/a/k?acquire="+bob.createSession(""), "", "200 true")
 	admin.expectResponse("PUT session/destroy/"+s, "", "200 true")
 	if broken, ended := n.Audited("break"), n.Audited("end"); !slices.Equal(broken, []string{"admin consul/a/k"}) || len(ended) != 1 {
-		t.Errorf("the audit log has the breaks %v and ended sessions %v, want admin's break of consul/a/k and 1 session", broken, ended)
+		t.Errorf("the audit log has the lock breaks %q and the ended sessions %q, want [\"admin consul/a/k\"] and 1 ended session",
+			broken, ended)
 	}
 }

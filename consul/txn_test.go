@@ -99,7 +99,7 @@ func TestTxnLocksKeysAndChecksSessionsAtomically(t *testing.T) {
 	c.expectTxn("failed session check", with(verbCheckSession, "x", a), setOp("data", "3"))
 	c.expectTxn(`{"OpIndex":0,"What":"failed to lock key \"x\" due to lock delay"}`, with(verbLock, "x", b), with(verbLock, "free", b))
 	if h := holderOf(n, "free"); h != nil {
-		t.Errorf("the failed transaction left the holder %v, want none", h)
+		t.Errorf("the failed transaction left the key \"free\" locked by %v, want no holder", h)
 	}
 	c.expectResponse("GET kv/data?raw", "", "200 1")
 }
@@ -150,7 +150,7 @@ func FuzzTxn(f *testing.F) {
 				key, d := string(put.GetPut().GetKey()), other.GetDelete()
 				deleted := key == string(d.GetKey()) || (string(d.GetKey()) <= key && key < string(d.GetRangeEnd()))
 				if key != "" && deleted {
-					t.Errorf("the native transaction both puts and deletes the key %q", key)
+					t.Errorf("the native transaction both puts and deletes the key %q, want at most one of the two", key)
 				}
 			}
 		}
