@@ -148,7 +148,7 @@ func FuzzBackup(f *testing.F) {
 			return
 		}
 		if err := b.machine.Check(); err != nil {
-			t.Fatal(err)
+			t.Fatalf("the state of an accepted backup violates an invariant: %v", err)
 		}
 	})
 }

@@ -54,7 +54,7 @@ func TestInterruptedRecoveryCanBeResumed(t *testing.T) {
 			self := raftnode.Identity{Cluster: 1, Node: 1, Name: "n1"}
 			_, err := raftnode.NewHost(raftnode.HostConfig{Identity: self, Dir: dir, FS: disk.OS{}})
 			if !strings.Contains(fmt.Sprint(err), `"identity" is missing`) && !strings.Contains(fmt.Sprint(err), "was interrupted") {
-				t.Errorf("a start after %d renames got the error %v, want one about the missing identity or the interrupted recovery",
+				t.Errorf("starting a node after %d renames returned the error %v, want one about the missing identity or the interrupted recovery",
 					crash, err)
 			}
 		}

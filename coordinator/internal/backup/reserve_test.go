@@ -41,7 +41,7 @@ func TestRestoreOverwritesOnlyLeftoversOfInterruptedRestore(t *testing.T) {
 			}
 			defer b.Close()
 			if _, err := b.Restore(RestoreConfig{DataDir: dir, Name: "n1", Peer: "127.0.0.1:1"}); !errors.Is(err, tt.want) {
-				t.Fatalf("Restore = %v, want %v", err, tt.want)
+				t.Fatalf("Restore into a directory with the files %q returned the error %v, want the error %v", tt.files, err, tt.want)
 			}
 			for _, name := range tt.files {
 				if _, err := os.Stat(filepath.Join(dir, name)); name != lockFile && (err == nil) != (tt.want != nil) {
@@ -57,7 +57,7 @@ func TestFailedRestoreLeavesNoFiles(t *testing.T) {
 	cfg, failure := RestoreConfig{DataDir: filepath.Join(t.TempDir(), "data")}, errors.New("truncated")
 	err := cfg.Reserve(func() error {
 		if _, err := os.Stat(filepath.Join(cfg.DataDir, raftnode.RestoringFile)); err != nil {
-			t.Error(err)
+			t.Errorf("Stat of the marker file during the restore returned the error %v, want the file to exist", err)
 		}
 		return errors.Join(failure, os.Mkdir(filepath.Join(cfg.DataDir, uploadsDir), 0o700))
 	})

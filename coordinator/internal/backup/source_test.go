@@ -31,6 +31,6 @@ func TestDeniedBackupReleasesItsSnapshot(t *testing.T) {
 		t.Errorf("the denied backup ended with the error %v, want %q", err, want)
 	}
 	if n := len(source.open); n != 0 {
-		t.Errorf("%d backups still pin the state, want 0", n)
+		t.Errorf("%d backups still hold a snapshot after the denial, want 0", n)
 	}
 }

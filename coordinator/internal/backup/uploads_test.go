@@ -44,7 +44,8 @@ func TestOnlyUploadedBackupsThatNoCellNeedsAreEvicted(t *testing.T) {
 			b.machine.Close()
 		}
 		if gone := i == 1 || i == 2; gone != (err != nil) {
-			t.Errorf("loading backup %d returned the error %v, want an error only for the evicted backups 1 and 2", i, err)
+			t.Errorf("loading backup %d returned the error %v, want an error for the evicted backups 1 and 2 and none for the others",
+				i, err)
 		}
 		if err != nil && !strings.Contains(fmt.Sprint(err), "is no longer on") {
 			t.Errorf("loading backup %d got the error %v, want one that says that it is no longer on the node", i, err)
