@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestAddressThatDoesNotReachLoopbackListenerIsReported(t *testing.T) {
+func TestPeerAddressThatCannotReachLoopbackListenerIsReported(t *testing.T) {
 	for _, x := range []struct{ advertised, stored, want string }{
 		{"127.0.0.1:7754", "", ""},
 		{"localhost:7754", "", ""},
