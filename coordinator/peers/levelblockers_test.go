@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// TestFeatureLevelErrorIsRetryableOnlyJustAfterNodeStart checks that a missing level report causes a retry only just after a node has
+// TestNotEnabledErrorIsRetryableOnlyJustAfterNodeStart checks that a missing level report causes a retry only just after a node has
 // started. The nodes of the test never report their levels.
-func TestFeatureLevelErrorIsRetryableOnlyJustAfterNodeStart(t *testing.T) {
+func TestNotEnabledErrorIsRetryableOnlyJustAfterNodeStart(t *testing.T) {
 	c := newSilentTrio(t, 0, machine.Released)
 	check := func(wantRetry bool, cause string) {
 		t.Helper()

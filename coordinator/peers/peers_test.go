@@ -194,7 +194,7 @@ func TestStatusReportsFromOlderAndNewerVersionsAreAccepted(t *testing.T) {
 	here.Receive(2, append(later.appendEncoded([]byte{messageReport}), "and more"...))
 	got := here.Overview().GetNodes()[1]
 	if got.GetHealthy() {
-		t.Error("an unhealthy node of a later version is shown as healthy")
+		t.Error("an unhealthy node of a later version is shown as healthy, want unhealthy")
 	}
 	if got.GetState() != later.state {
 		t.Errorf("a node of a later version is shown in the state %q, want %q", got.GetState(), later.state)
@@ -246,7 +246,8 @@ func TestHourlyHashCheckStopsADivergedNode(t *testing.T) {
 	c.pass(consistencyCheckInterval)
 	for i, n := range c.nodes {
 		if (n.distrusted != 0) != (i == 2) || n.Overview().GetNodes()[2].GetDiffersIndex() == 0 {
-			t.Errorf("%s stopped at entry %d and shows n3 as diverged at entry %d (0 means never), want only n3 to stop and all to show it",
+			t.Errorf("%s stopped at entry %d and reports n3 as diverged at entry %d (0 means never), "+
+				"want only n3 to stop and every node to report n3 as diverged",
 				n.cfg.Self.Name, n.distrusted, n.Overview().GetNodes()[2].GetDiffersIndex())
 		}
 	}
@@ -283,7 +284,7 @@ func TestMembershipChangeIsForwardedToTheLeader(t *testing.T) {
 	}
 	stopped, answered := asked.Change(q), asked.Change(q)
 	if stopped(false) != nil || answered(false) != nil {
-		t.Fatal("a membership change has a response before the leader has responded")
+		t.Fatal("a membership change has a response before the leader has responded, want it pending")
 	}
 	c.run()
 	if e := stopped(true).GetError(); e.GetCode() != api.Code_UNKNOWN_OUTCOME || e.GetDefinite() {
@@ -314,9 +315,9 @@ func TestAbandonedReplicaStatusQueriesAreEvicted(t *testing.T) {
 	}
 }
 
-// TestReplicaStatusQueryWaitsLongerForConnectedNode checks that a distant node whose reports are late still counts, and that a node
+// TestReplicaStatusQueryWaitsLongerIfSilentNodeIsConnected checks that a distant node whose reports are late still counts, and that a node
 // without a connection delays a survey only briefly.
-func TestReplicaStatusQueryWaitsLongerForConnectedNode(t *testing.T) {
+func TestReplicaStatusQueryWaitsLongerIfSilentNodeIsConnected(t *testing.T) {
 	for connected, want := range map[bool]time.Duration{true: time.Second, false: 250 * time.Millisecond} {
 		c := newTrio(t)
 		here := c.nodes[0]
@@ -330,7 +331,7 @@ func TestReplicaStatusQueryWaitsLongerForConnectedNode(t *testing.T) {
 			c.pass(50 * time.Millisecond)
 		}
 		if got := c.now - began; got != want {
-			t.Errorf("with the silent node connected = %t, the replica status query took %v, want %v", connected, got, want)
+			t.Errorf("with one unresponsive node (connected: %t), the replica status query took %v, want %v", connected, got, want)
 		}
 	}
 }

@@ -79,7 +79,7 @@ func TestNodeZoneIsRememberedUntilNodeReportsNoZone(t *testing.T) {
 	c.nodes[0].checkZones(t, "n2 is down, and n3 has no zone", "a,b,")
 }
 
-func TestLastKnownZoneAppliesUntilNodeReports(t *testing.T) {
+func TestStatusShowsLastKnownZoneUntilNodeReports(t *testing.T) {
 	c := newSilentTrio(t, 0, machine.Newest)
 	c.label("", "a", "moved", "")
 	c.nodes[0].site.lastKnown = map[string]string{"n2": "b", "n3": "c"}
@@ -126,7 +126,7 @@ func TestStatusNamesTheZoneWhoseLossBreaksQuorum(t *testing.T) {
 	c.label("", "a", "b", "b")
 	c.tickFor(time.Second)
 	if got := c.nodes[0].Overview().GetCriticalZones(); len(got) != 1 || got[0].GetZone() != "b" {
-		t.Errorf("the critical zones are %v, want b", got)
+		t.Errorf("the zones whose loss breaks quorum are %v, want only b", got)
 	}
 }
 
@@ -156,7 +156,7 @@ func TestLeadershipIsNotTransferredToFlappingVoter(t *testing.T) {
 	c.nodes[0].checkTransfers(t, "n2 is cut off every 5 s")
 }
 
-func TestLeadershipIsNotTransferredWithoutAVoterInABetterZone(t *testing.T) {
+func TestLeaderIsKeptIfZonePreferenceFavorsNoOtherVoter(t *testing.T) {
 	for name, label := range map[string]func(c *trio){
 		"no leader zone":                func(c *trio) { c.label("", "a", "b", "c", "b") },
 		"the leader is in the zone":     func(c *trio) { c.label("a", "a", "a", "c", "b") },
