@@ -25,8 +25,8 @@ func TestAssigningOwnerToEndedSessionOpensNoNewSession(t *testing.T) {
 		n.runUntilIdle()
 		opened := n.cell.Machine().Sessions().FindByNonce(ended.Nonce)
 		if opened != nil || c.answer.GetError().GetCode() != api.Code_SESSION_NOT_FOUND {
-			t.Errorf("at Unix time %d ms, adoptSession responded with %v and opened the session %+v, want SESSION_NOT_FOUND and none",
-				wallMillis, c.answer, opened)
+			t.Errorf("at Unix time %d ms, assigning an owner got the response %v and opened the session %+v, "+
+				"want SESSION_NOT_FOUND and no session", wallMillis, c.answer, opened)
 		}
 	}
 }
@@ -40,7 +40,7 @@ func TestAssigningSessionOwnerAtFeatureLevel4NeedsPermission(t *testing.T) {
 		ended := &sessions.Session{ID: 7, Nonce: sessions.Nonce{1}, TTL: 10 * sessions.Second}
 		_, it := n.prepareRequest(&fakeCaller{name: identity}, nil, "range", &api.RangeRequest{Key: []byte("k")})
 		if got := n.service.authorizer.adoptSession(it.Call, ended, func() {}); got != want {
-			t.Errorf("adoptSession as %q = %v, want %v", identity, got, want)
+			t.Errorf("assigning a session to the identity %q: allowed = %t, want %t", identity, got, want)
 		}
 	}
 }
@@ -89,7 +89,8 @@ func TestAttachDuringSessionOwnerChangeSucceedsOnlyForNewOwner(t *testing.T) {
 		}
 		n.runUntilIdle()
 		if waiting.answer == nil || waiting.answer.GetError().GetCode() != tc.want {
-			t.Errorf("attaching as %q (credential expired: %v) got %v, want %v", tc.identity, tc.expires, waiting.answer, tc.want)
+			t.Errorf("attaching as %q (credential expired: %v) got the response %v, want the code %v",
+				tc.identity, tc.expires, waiting.answer, tc.want)
 		}
 	}
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-// TestTimeReadWaitsForMajorityOfClocksOrTimeout checks that a node that knows only its own clock delays a read of the time, but no
-// other read, until it has a majority or the wait has expired.
-func TestTimeReadWaitsForMajorityOfClocksOrTimeout(t *testing.T) {
+// TestReadingClusterTimeWaitsForMajorityOfClocksOrTimeout checks that a node that knows only its own clock delays a read of the time, but
+// no other read, until it has a majority or the wait has expired.
+func TestReadingClusterTimeWaitsForMajorityOfClocksOrTimeout(t *testing.T) {
 	for name, endWait := range map[string]func(*node, *[]raftnode.NodeID){
 		"timeout": func(n *node, _ *[]raftnode.NodeID) { n.now += time.Millisecond },
 		"majority": func(n *node, members *[]raftnode.NodeID) {
@@ -44,9 +44,9 @@ func TestTimeReadWaitsForMajorityOfClocksOrTimeout(t *testing.T) {
 	}
 }
 
-// TestTimeReadWaitsForPeerClocksOnlyOncePerOutage checks that reads of the time wait for other clocks only once per outage. Stopped
+// TestReadingClusterTimeWaitsForPeersOnlyOncePerOutage checks that reads of the time wait for other clocks only once per outage. Stopped
 // learners can leave a node without a majority of clocks for a long time, although the node still serves reads.
-func TestTimeReadWaitsForPeerClocksOnlyOncePerOutage(t *testing.T) {
+func TestReadingClusterTimeWaitsForPeersOnlyOncePerOutage(t *testing.T) {
 	all := []raftnode.NodeID{1, 2, 3}
 	members := all
 	n := newNodeWith(t, 1, func(cfg *cell.Config) {
@@ -66,20 +66,20 @@ func TestTimeReadWaitsForPeerClocksOnlyOncePerOutage(t *testing.T) {
 		return waits
 	}
 	if first, second := readWaits(), readWaits(); !first || second {
-		t.Errorf("the first read waited = %t and the second waited = %t, want true and false", first, second)
+		t.Errorf("without a majority of clocks, two reads of the time had waited = %t and %t, want true and false", first, second)
 	}
 	members = all[:1]
 	if readWaits() {
-		t.Error("a read waits although the clocks of a majority are known")
+		t.Error("a read of the time waited although the clocks of a majority are known, want an immediate response")
 	}
 	members = all
 	if !readWaits() {
-		t.Error("the first read of the next outage does not wait")
+		t.Error("the first read of the time in a second outage returned at once, want it to wait for the peers' clocks")
 	}
 	n.service.staleness.setStale(true)
 	n.service.Tick()
 	n.service.staleness.confirm(n.now)
 	if !readWaits() {
-		t.Error("the first read after the node was stale does not wait")
+		t.Error("the first read of the time after the node was stale returned at once, want it to wait for the peers' clocks")
 	}
 }

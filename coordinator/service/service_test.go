@@ -242,8 +242,8 @@ func TestNoisyTenantDelaysAnotherTenantByAtMost10ms(t *testing.T) {
 	}
 }
 
-// TestReadIsSkippedAfterStreamEnds checks that a read is skipped if its stream has ended in the meantime.
-func TestReadIsSkippedAfterStreamEnds(t *testing.T) {
+// TestQueuedReadIsSkippedIfItsStreamHasEnded checks that a read is skipped if its stream has ended in the meantime.
+func TestQueuedReadIsSkippedIfItsStreamHasEnded(t *testing.T) {
 	n := newNode(t, 1)
 	for _, gone := range []bool{true, false} {
 		st := &Stream{Out: noopOutlet{}}
@@ -253,15 +253,15 @@ func TestReadIsSkippedAfterStreamEnds(t *testing.T) {
 		}
 		n.runUntilIdle()
 		if !c.over || (c.answer == nil) != gone {
-			t.Errorf("stream ended = %t: call finished = %t with the response %v, want true and %s",
+			t.Errorf("a read (stream ended: %t) has finished = %t and the response %v, want true and %s",
 				gone, c.over, c.answer, map[bool]string{true: "no response", false: "a response"}[gone])
 		}
 	}
 }
 
-// TestFloodOfDenialsCausesOneReadIndexPerTick checks that a flood of denials causes one ReadIndex round per tick, and that a
+// TestFloodOfDeniedRequestsCausesOneReadIndexPerTick checks that a flood of denials causes one ReadIndex round per tick, and that a
 // limited number of denials wait.
-func TestFloodOfDenialsCausesOneReadIndexPerTick(t *testing.T) {
+func TestFloodOfDeniedRequestsCausesOneReadIndexPerTick(t *testing.T) {
 	n := newNode(t, 1)
 	n.enableAuth()
 	var calls []*client
@@ -290,7 +290,7 @@ func TestFloodOfDenialsCausesOneReadIndexPerTick(t *testing.T) {
 	n.service.Tick()
 	n.runUntilIdle()
 	if refused() != len(calls) || n.readIndexCalls != 2 {
-		t.Errorf("after a tick, %d of %d requests were denied after %d ReadIndex calls, want all after 2",
+		t.Errorf("after a tick, %d of %d requests were denied with %d ReadIndex calls in total, want all denied with 2 calls",
 			refused(), len(calls), n.readIndexCalls)
 	}
 }
@@ -320,13 +320,13 @@ func TestPendingRequestIsPolledUntilResponseDisconnectOrShutdown(t *testing.T) {
 	n.runUntilIdle()
 	for i, c := range []*client{answered, gone, stopped} {
 		if c.over {
-			t.Fatalf("call %d ended before its response was ready", i)
+			t.Fatalf("call %d ended before its response was ready, want it to wait", i)
 		}
 	}
 	ready, gone.over = true, true
 	n.runUntilIdle()
 	if answered.answer == nil {
-		t.Error("the call whose response is ready got no response")
+		t.Error("a pending call got no response after the response became ready, want it delivered")
 	}
 	if gone.answer != nil {
 		t.Errorf("the disconnected client got the response %v, want none", gone.answer)
@@ -337,7 +337,8 @@ func TestPendingRequestIsPolledUntilResponseDisconnectOrShutdown(t *testing.T) {
 	n.service.Stop()
 	n.runUntilIdle()
 	if stopped.answer.GetError().GetCode() != api.Code_UNAVAILABLE || !slices.Equal(lasts, []string{"gone", "stopped"}) {
-		t.Errorf("after Stop the call got %v and the calls %q had a last poll, want UNAVAILABLE and [gone stopped]", stopped.answer, lasts)
+		t.Errorf("after Stop, the pending call got %v and the calls %q were polled a final time, want UNAVAILABLE and [gone stopped]",
+			stopped.answer, lasts)
 	}
 }
 
@@ -400,6 +401,6 @@ func TestReadIndexDiskErrorIsReportedAsUnavailable(t *testing.T) {
 		}
 	}
 	if e := refusal.FromError(errors.New("anything else")); e.GetDefinite() {
-		t.Error("an unknown error is reported as definite, want an unknown outcome")
+		t.Error("an unrecognized error has definite = true, want false because the outcome is unknown")
 	}
 }

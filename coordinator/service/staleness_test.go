@@ -85,16 +85,16 @@ func TestNodeCutOffFromLeaderEndsStreamsAndRejectsRequests(t *testing.T) {
 		n.runUntilIdle()
 	}
 	if holderOut.ended != nil {
-		t.Fatalf("slow elections ended the holder's stream: %v", holderOut.ended)
+		t.Fatalf("slow Raft elections ended the lock holder's stream with %v, want it to stay open", holderOut.ended)
 	}
 	if watcherOut.ended != nil {
-		t.Fatalf("slow elections ended the watcher's stream: %v", watcherOut.ended)
+		t.Fatalf("slow Raft elections ended the watcher's stream with %v, want it to stay open", watcherOut.ended)
 	}
 	if frontendOut.watchEnded != nil {
-		t.Fatalf("slow elections ended the frontend's watch: %v", frontendOut.watchEnded)
+		t.Fatalf("slow Raft elections ended the frontend's watch with %v, want it to stay open", frontendOut.watchEnded)
 	}
 	if queued.over {
-		t.Fatalf("slow elections ended the queued acquire: %v", queued.answer)
+		t.Fatalf("slow Raft elections ended the queued acquire with %v, want it to keep waiting", queued.answer)
 	}
 
 	proposed := acquire(nil, fourth)
@@ -143,7 +143,7 @@ func TestNodeCutOffFromLeaderEndsStreamsAndRejectsRequests(t *testing.T) {
 }
 
 // A node whose reads are slow, but which still applies entries, keeps its clients for twice as long.
-func TestNodeThatStillAppliesEntriesIsDeclaredStaleLater(t *testing.T) {
+func TestApplyingEntriesAtMostDoublesTimeUntilNodeIsStale(t *testing.T) {
 	for _, c := range []struct{ appliesFor, want time.Duration }{
 		{0, StaleAfter}, {time.Second, time.Second + StaleAfter}, {time.Minute, 2 * StaleAfter},
 	} {
