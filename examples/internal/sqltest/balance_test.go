@@ -165,7 +165,7 @@ func (w *worker) runTo(step string) string {
 func (w *worker) mustRunTo(step string) {
 	w.t.Helper()
 	if report := w.runTo(step); report != step {
-		w.t.Fatalf("the newest holder reports %s, want %s", report, step)
+		w.t.Fatalf("the newest lock holder reported the step %q, want %q", report, step)
 	}
 }
 

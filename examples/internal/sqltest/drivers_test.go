@@ -200,6 +200,6 @@ func TestDocumentedDriverTableMatchesTestedDrivers(t *testing.T) {
 	page, err := os.ReadFile("../../../docs/fencing.md")
 	requireNoError(t, err)
 	if !strings.Contains(string(page), "\n\n"+want+"\n") {
-		t.Errorf("docs/fencing.md must contain this table:\n%s", want)
+		t.Errorf("docs/fencing.md lacks the table of the tested drivers, want:\n%s", want)
 	}
 }

@@ -153,7 +153,8 @@ func failEachRequest(t *testing.T, p *faultProxy, sh shell, op faultyOperation, 
 		out, err := sh.runScript(op.script)
 		happened := p.schedule(f, 0)
 		if trace, verifyErr := sh.runScript(fmt.Sprintf("succeeded=%t\n%s", err == nil, op.verify)); verifyErr != nil {
-			t.Fatalf("with a fault at request %d, the recipe returned %v and printed %q, and the outcome is wrong:\n%s", request, err, out, trace)
+			t.Fatalf("with a fault at request %d, the recipe returned the error %v and printed %q; "+
+				"the script that verifies the stored data failed with %v, want it to succeed:\n%s", request, err, out, verifyErr, trace)
 		}
 		if happened {
 			continue
@@ -162,7 +163,8 @@ func failEachRequest(t *testing.T, p *faultProxy, sh shell, op faultyOperation, 
 			t.Fatalf("the recipe sent no request, want at least one; it returned the error %v and printed:\n%s", err, out)
 		}
 		if (err != nil) != op.stale {
-			t.Fatalf("without a fault, the recipe returned the error %v; an error is expected: %t; it printed:\n%s", err, op.stale, out)
+			t.Fatalf("without a fault, the recipe returned the error %v, want %s; it printed:\n%s",
+				err, map[bool]string{true: "an error for the stale token", false: "no error"}[op.stale], out)
 		}
 		return
 	}
@@ -219,7 +221,7 @@ func (b *memoryBucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // TestS3RecipeRejectsStaleTokensAndReportsFaults has all faults and a real store. This test is fast enough for CI.
-func TestS3RecipeReportsFailureOnStorageFaults(t *testing.T) {
+func TestDocumentedS3FencingNeverReportsFalseSuccessOnFaults(t *testing.T) {
 	tier.Require(t, tier.CI, "it starts curl about a hundred times")
 	t.Parallel()
 	store := httptest.NewServer(&memoryBucket{objects: map[string]string{"/reports/": "<ListBucketResult/>"}})
@@ -234,7 +236,7 @@ func TestS3RecipeReportsFailureOnStorageFaults(t *testing.T) {
 	testStoreFaults(t, proxy, sh, functions, s3Faults[2:3])
 }
 
-func TestPostgresRecipesReportFailureOnDatabaseFaults(t *testing.T) {
+func TestDocumentedPostgresFencingNeverReportsFalseSuccessOnFaults(t *testing.T) {
 	tier.Require(t, tier.Full, "it starts each program some twenty times")
 	t.Parallel()
 	server := startPostgres(t)

@@ -184,7 +184,7 @@ func testPasswordStaysSecret(t *testing.T, b bank) {
 	wantSecret := func(what, text string) {
 		t.Helper()
 		if strings.Contains(text, "SECRET") {
-			t.Errorf("%s contains the password:\n%s", what, text)
+			t.Errorf("%s contains the password, want it hidden:\n%s", what, text)
 		}
 	}
 	for i, c := range []struct{ url, want string }{
@@ -223,7 +223,7 @@ func testCrontab(t *testing.T, b bank) {
 		b.wantBalance(t, 102)
 	})
 	if out := b.expect(t, "conch once status deposits -o json", 0, "deposits"); strings.Contains(out, "SECRET") {
-		t.Errorf("the job's record contains the password:\n%s", out)
+		t.Errorf("the output of conch once status contains the password, want it hidden:\n%s", out)
 	}
 }
 

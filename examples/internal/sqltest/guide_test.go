@@ -40,7 +40,7 @@ func TestPostgresFencingGuideCommandsWork(t *testing.T) {
 	requireNoError(t, err)
 	for _, want := range []string{"lock of cell default", "public.orders"} {
 		if !strings.Contains(status, want) {
-			t.Errorf("the status is %q, want %q in it", status, want)
+			t.Errorf("the documented status query printed %q, want %q in it", status, want)
 		}
 	}
 
@@ -66,7 +66,7 @@ func TestPostgresFencingGuideCommandsWork(t *testing.T) {
 	sh.mustFail(t, "conch lock billing --fence -- true", "ZC007")
 	sh.mustRun(t, `echo "INSERT INTO invoices VALUES ('repair')" | `+recipeFromDocs(t, "--preempt"))
 	if rows := queryInt(t, db, "SELECT count(*) FROM invoices"); rows != 1 {
-		t.Errorf("the repair wrote %d rows, want 1", rows)
+		t.Errorf("the table invoices has %d rows after the documented repair, want 1", rows)
 	}
 
 	// 5. The owner of a shard writes, and the owner of the former lock does not start.
@@ -76,6 +76,6 @@ func TestPostgresFencingGuideCommandsWork(t *testing.T) {
 	// 6. Without the trigger, anyone writes.
 	sh.mustRun(t, recipeFromDocs(t, "DROP TRIGGER")+"./import")
 	if rows := queryInt(t, db, "SELECT count(*) FROM orders"); rows != 6 {
-		t.Errorf("the table has %d rows, want 6", rows)
+		t.Errorf("the table orders has %d rows after all commands of the guide, want 6", rows)
 	}
 }

@@ -49,7 +49,7 @@ func etcdRollout(t *testing.T) rollout {
 	text := regexp.MustCompile(` +#.*`).ReplaceAllString(recipeFromPage(t, migratingPage, "etcdctl lock"), "")
 	lines := strings.Split(strings.TrimSpace(text), "\n")
 	if len(lines) != 3 {
-		t.Fatalf("the recipe has the lines %q, want three", lines)
+		t.Fatalf("the etcdctl example of %s has %d lines, want 3: %q", migratingPage, len(lines), lines)
 	}
 	return rollout{lines[0], lines[1], lines[2], `[ "$(etcdctl get report/ --prefix --keys-only | grep -c .)" = 2 ]`}
 }

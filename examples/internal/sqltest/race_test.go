@@ -233,7 +233,7 @@ func (r *race) requireSafe(t testing.TB) {
 		t.Errorf("%d of %d takeovers lost an update, want 0", lost, len(r.counted))
 	}
 	if admitted := r.admitted.Load(); admitted != 0 {
-		t.Errorf("%d transactions passed their check after a higher token was announced, want 0", admitted)
+		t.Errorf("%d transactions passed the fence check after a new holder had begun to advance the fence, want 0", admitted)
 	}
 	if err := r.unexpected.Load(); err != nil {
 		t.Errorf("a writer got %v, want only stale tokens, serialization failures and disconnections", *err)
@@ -264,7 +264,7 @@ func TestFenceAdmitsNoStaleWriteDuringConcurrentTakeovers(t *testing.T) {
 				r.takeOver(t, takeovers)
 				r.requireSafe(t)
 				if created := queryInt(t, r.db, multixactsSQL) - before; created != 0 {
-					t.Errorf("the race created %d multixacts, want 0", created)
+					t.Errorf("the concurrent writes and takeovers created %d PostgreSQL multixacts, want 0", created)
 				}
 			})
 		}
@@ -292,7 +292,7 @@ func TestTakeoverStressTestDetectsRemovedSafeguards(t *testing.T) {
 	} {
 		t.Run(bug.name, func(t *testing.T) {
 			if n := strings.Count(script, bug.original); n != 1 {
-				t.Fatalf("the script contains %q %d times, want once", bug.original, n)
+				t.Fatalf("the fence script contains %q %d times, want once", bug.original, n)
 			}
 			config := raceConfig{advance: advanceBySQL, isolation: bug.isolation, writers: 8, hold: shortHold}
 			if bug.admitsLate {
@@ -316,7 +316,7 @@ func TestTakeoverStressTestDetectsRemovedSafeguards(t *testing.T) {
 					return
 				}
 			}
-			t.Errorf("%d takeovers showed no lost update or late check, want the planted bug to be detected", maxTakeovers)
+			t.Errorf("%d takeovers showed no lost update or wrongly admitted write, want the injected bug to cause one", maxTakeovers)
 		})
 	}
 }

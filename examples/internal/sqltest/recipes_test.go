@@ -32,7 +32,7 @@ func recipeFromPage(t *testing.T, name, text string) string {
 			}
 		}
 	}
-	t.Fatalf("no recipe of %s contains %q", name, text)
+	t.Fatalf("no code block of docs/%s contains %q, want one that does", name, text)
 	return ""
 }
 
@@ -54,7 +54,7 @@ func (s shell) runScript(script string) (string, error) {
 func (s shell) mustRun(t *testing.T, script string) {
 	t.Helper()
 	if out, err := s.runScript(script); err != nil {
-		t.Fatalf("the script failed with %v, and printed:\n%s", err, out)
+		t.Fatalf("the script %.200q failed with %v, want success; it printed:\n%s", script, err, out)
 	}
 }
 
@@ -102,7 +102,8 @@ func TestPostgresRecipesRejectStaleTokens(t *testing.T) {
 				out, err := sh.runScript(script)
 				rows := queryInt(t, db, "SELECT count(*) FROM orders")
 				if (err == nil) != (wantError == "") {
-					t.Fatalf("%s returned the error %v; an error is expected: %t; it printed:\n%s", script, err, wantError != "", out)
+					t.Fatalf("%s returned the error %v, want %s; it printed:\n%s",
+						script, err, map[bool]string{true: "an error", false: "no error"}[wantError != ""], out)
 				}
 				if !strings.Contains(out, wantError) {
 					t.Fatalf("%s printed %q, want %q in it", script, out, wantError)

@@ -69,7 +69,7 @@ func (s *pgServer) psqlShell(t *testing.T, database string) shell {
 const upgradeCommand = "conch fence sql | psql -Xq -v ON_ERROR_STOP=1"
 
 // The script is upgraded, and later rolled back, while holders write and take over.
-func TestFenceStaysSafeDuringScriptUpgradeUnderLoad(t *testing.T) {
+func TestFenceLosesNoUpdateDuringSchemaUpgradeAndRollback(t *testing.T) {
 	tier.Require(t, tier.Full, "it keeps a server busy for several seconds")
 	server := startPostgres(t)
 	script := releasedFenceScript(t, released.NewestBelow(7))
@@ -89,7 +89,7 @@ func TestFenceStaysSafeDuringScriptUpgradeUnderLoad(t *testing.T) {
 	}
 }
 
-func TestBlockedFenceUpgradeLeavesProtectedTableWritable(t *testing.T) {
+func TestBlockedFenceSchemaUpgradeLeavesProtectedTableWritable(t *testing.T) {
 	tier.Require(t, tier.Full, "it waits for a timeout of 5 s")
 	t.Parallel()
 	server := startPostgres(t)

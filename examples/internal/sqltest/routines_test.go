@@ -133,7 +133,7 @@ var routineTraps = map[string]string{
 		b: COMMIT => disconnected`,
 }
 
-func TestPostgresFenceChecksShardsTokenListsAndApplicationNames(t *testing.T) {
+func TestPostgresFenceSupportsShardsTokenListsAndTokenInAppName(t *testing.T) {
 	tier.Require(t, tier.CI, "it creates a database for each script")
 	t.Parallel()
 	server := startPostgres(t)

@@ -56,7 +56,7 @@ func requireNoError(t testing.TB, err error) {
 func skipOrFailMissing(t *testing.T, what string) {
 	t.Helper()
 	if os.Getenv("REQUIRE_DATABASES") != "" {
-		t.Fatalf("%s is not installed", what)
+		t.Fatalf("%s is not installed, but REQUIRE_DATABASES requires it", what)
 	}
 	t.Skipf("%s is not installed", what)
 }
@@ -99,7 +99,7 @@ func execAll(t testing.TB, db *sql.DB, statements ...string) {
 	t.Helper()
 	for _, statement := range statements {
 		if _, err := db.Exec(statement); err != nil {
-			t.Fatalf("%s: %v", statement, err)
+			t.Fatalf("the SQL statement %q failed: %v", statement, err)
 		}
 	}
 }

@@ -169,9 +169,9 @@ func TestFencedShardWorkersLoseNoUpdateAcrossPausesAndCrashes(t *testing.T) {
 	})
 }
 
-// TestShardsAdvanceFencesWithinPostgresConnectionLimit gives the fence a role that PostgreSQL limits to fewer connections than there
-// are shards.
-func TestShardsAdvanceFencesWithinPostgresConnectionLimit(t *testing.T) {
+// TestFencedShardsStartAlthoughTheyOutnumberPostgresConnections gives the fence a role that PostgreSQL limits to fewer connections than
+// there are shards.
+func TestFencedShardsStartAlthoughTheyOutnumberPostgresConnections(t *testing.T) {
 	tier.Require(t, tier.Full, "it runs 48 commands")
 	rig := startFenceRig(t)
 	b := rig.newBank(t)
@@ -184,6 +184,6 @@ func TestShardsAdvanceFencesWithinPostgresConnectionLimit(t *testing.T) {
 		return strings.Count(worker.output(), "started\n") == shards || strings.Contains(worker.output(), "gave up")
 	})
 	if out := worker.output(); strings.Contains(out, "gave up") {
-		t.Errorf("a shard has failed, want all to start at the first attempt:\n%s", out)
+		t.Errorf("the worker printed \"gave up\" for a shard, want all shards to start at the first attempt:\n%s", out)
 	}
 }

@@ -48,7 +48,7 @@ func TestSpringBootExampleLosesNoUpdateWhenInstanceIsPaused(t *testing.T) {
 		cmd.Dir = project
 		out, err := cmd.CombinedOutput()
 		if err != nil {
-			t.Fatalf("%s: %v\n%s", script, err, out)
+			t.Fatalf("piping %q into psql failed: %v\n%s", script, err, out)
 		}
 		return strings.TrimSpace(string(out))
 	}

@@ -75,11 +75,11 @@ func TestSQLFenceRejectsStaleAndInvalidTokens(t *testing.T) {
 	}
 	var stale *fence.StaleError
 	if err := fencedWrite(t.Context(), db, "accounts", 7); !errors.As(err, &stale) || stale.Seen != 1<<63-1 {
-		t.Errorf("a write with token 7 returned %v, want a StaleError that has seen the largest token", err)
+		t.Errorf("a write with token 7 returned the error %v, want a StaleError with Seen = %d", err, int64(1<<63-1))
 	}
 	var n int
 	if err := db.QueryRow(`SELECT count(*) FROM written`).Scan(&n); err != nil || n != 5 {
-		t.Errorf("the table has %d rows (error %v), want 5, without the rejected writes", n, err)
+		t.Errorf("the table has %d rows (query error %v), want the 5 accepted writes and no error", n, err)
 	}
 }
 
@@ -100,7 +100,7 @@ func TestRolledBackTransactionDoesNotAdvanceSQLFence(t *testing.T) {
 	}
 }
 
-func TestSQLKeepsLargestTokenOfConcurrentWriters(t *testing.T) {
+func TestSQLFenceKeepsLargestTokenOfConcurrentWriters(t *testing.T) {
 	db := openSQLite(t)
 	var wg sync.WaitGroup
 	for token := sdk.Token(1); token <= 30; token++ {

@@ -179,7 +179,11 @@ func runPostgresTraps(t *testing.T, server *pgServer, traps map[string]string, s
 						err = fmt.Errorf("%w: %s", err, failure.Hint)
 					}
 					if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
-						t.Fatalf("%s: got the error %v, want %q (empty means success)", strings.TrimSpace(line), err, want)
+						wanted := "no error"
+						if want != "" {
+							wanted = fmt.Sprintf("an error that contains %q", want)
+						}
+						t.Fatalf("the script line %q returned the error %v, want %s", strings.TrimSpace(line), err, wanted)
 					}
 				}
 			})
@@ -188,7 +192,7 @@ func runPostgresTraps(t *testing.T, server *pgServer, traps map[string]string, s
 }
 
 // On MySQL and SQLite, Advance waits for a paused transaction, outlasts the database's own timeout, and names the cause.
-func TestAdvanceWaitsForPausedTransaction(t *testing.T) {
+func TestFenceAdvanceWaitsForOpenTransactionOnMySQLAndSQLite(t *testing.T) {
 	t.Parallel()
 	for _, driver := range []string{"sqlite", "mysql"} {
 		t.Run(driver, func(t *testing.T) {
@@ -217,7 +221,7 @@ func TestAdvanceWaitsForPausedTransaction(t *testing.T) {
 	}
 }
 
-func TestMySQLFenceIsCaseSensitiveAndIgnoresOldSnapshots(t *testing.T) {
+func TestMySQLFenceIsCaseSensitiveAndRejectsStaleTokenInOldSnapshot(t *testing.T) {
 	t.Parallel()
 	_, dsn := startMariaDB(t)
 	ctx, f := t.Context(), fence.MySQL{}
