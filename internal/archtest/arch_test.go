@@ -315,7 +315,7 @@ func TestEmbeddedNodeAndClientDoNotLinkPgx(t *testing.T) {
 		}
 	}
 	if want := []string{"cmd/conch/pgfence"}; !slices.Equal(importers, want) {
-		t.Errorf("%v import pgx, want only %v", importers, want)
+		t.Errorf("the packages %v import pgx, want only %v", importers, want)
 	}
 }
 

@@ -29,7 +29,7 @@ func TestGenericBTreeIsCompiledOnlyInPackageOrdered(t *testing.T) {
 		case hasMethods && !slices.Contains(btreeUsers, p.path()):
 			t.Errorf("%s compiles a B-tree that it reaches through an imported type: use ordered.Map there", p.path())
 		case !hasMethods && p.path() == "rights":
-			t.Error("package rights has no B-tree methods: this test no longer recognizes them")
+			t.Error("found no compiled B-tree methods in package rights, want some: update the symbol names in this test")
 		}
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestOnlyPackageBubbleStartsSynctestBubbles checks, in all modules, that only package bubble starts a bubble of testing/synctest.
-func TestOnlyPackageBubbleStartsSynctestBubbles(t *testing.T) {
+// TestSynctestTestIsCalledOnlyByItsWrapperPackage checks, in all modules, that only package bubble starts a bubble of testing/synctest.
+func TestSynctestTestIsCalledOnlyByItsWrapperPackage(t *testing.T) {
 	const owner = "internal/testing/bubble"
 	call := regexp.MustCompile(`\bsynctest\.Test\(`)
 	foundInOwner := false
@@ -22,7 +22,7 @@ func TestOnlyPackageBubbleStartsSynctestBubbles(t *testing.T) {
 		case path.Dir(file) == owner:
 			foundInOwner = true
 		default:
-			t.Errorf("%s: synctest.Test can abort the race detector: call bubble.Test", file)
+			t.Errorf("%s calls synctest.Test, which can abort the race detector: call bubble.Test instead", file)
 		}
 	}
 	if !foundInOwner {

@@ -53,7 +53,7 @@ func TestSuggestedCommandsShellQuoteTheirArguments(t *testing.T) {
 	}
 	for text := range textsWithoutHint {
 		if !used[text] {
-			t.Errorf("no message needs the exception %q: remove it", text)
+			t.Errorf("no message matches the entry %q of textsWithoutHint: remove the entry", text)
 		}
 	}
 }
@@ -72,10 +72,10 @@ func TestShellQuotingRuleRejectsUnquotedArguments(t *testing.T) {
 	} {
 		const header = "package p\nfunc _() {\n"
 		if got := hintProblems(t, header+c.accepted+"\n}", map[string]bool{}); len(got) > 0 {
-			t.Errorf("the rule reports %q for %s, want no problem", got, c.accepted)
+			t.Errorf("the shell quoting rule reports %q for %s, want no problem", got, c.accepted)
 		}
 		if got := hintProblems(t, header+c.rejected+"\n}", map[string]bool{}); len(got) != 1 {
-			t.Errorf("the rule reports %q for %s, want one problem", got, c.rejected)
+			t.Errorf("the shell quoting rule reports %q for %s, want one problem", got, c.rejected)
 		}
 	}
 }

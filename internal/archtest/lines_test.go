@@ -34,7 +34,7 @@ func TestNoLineIsTooDenseOrTooLong(t *testing.T) {
 	}
 }
 
-func TestLineRulesRejectDenseAndLongLines(t *testing.T) {
+func TestStyleRulesRejectLongLinesAndCompoundStatements(t *testing.T) {
 	long := strings.Repeat("x", maxColumns)
 	for _, c := range []struct{ accepted, rejected, problem string }{
 		{"if x := f(); x {\n}", "if x = f(); x {\n}", sideEffectInHeader},

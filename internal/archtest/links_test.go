@@ -17,9 +17,9 @@ var (
 	notAnchor = regexp.MustCompile(`[^\pL\pN _-]`)
 )
 
-// TestLinksBetweenPagesResolve checks that every link between documentation pages points to an existing file, and to an existing heading if
-// it has an anchor.
-func TestLinksBetweenPagesResolve(t *testing.T) {
+// TestLinksBetweenDocumentationPagesResolve checks that every link between documentation pages points to an existing file, and to an
+// existing heading if it has an anchor.
+func TestLinksBetweenDocumentationPagesResolve(t *testing.T) {
 	pages, err := docexamples.Pages(root)
 	if err != nil {
 		t.Fatal(err)

@@ -84,7 +84,7 @@ func TestStateMachinePackagesArePure(t *testing.T) {
 		}
 	}
 	if checked < 6 {
-		t.Errorf("%d pure packages were checked, want at least 6", checked)
+		t.Errorf("%d packages were checked for determinism, want at least 6", checked)
 	}
 	for place := range mapRanges {
 		if !used[place] {
@@ -123,7 +123,7 @@ func TestPurityCheckerReportsImpureCode(t *testing.T) {
 		want, ok := wanted[f.at.Line]
 		switch {
 		case !ok:
-			t.Errorf("got a finding on a line without a want comment: %v", f)
+			t.Errorf("the purity checker reported %q, want no finding on a line without a \"want:\" comment", f)
 		case !strings.Contains(f.String(), want):
 			t.Errorf("the finding is %q, want it to contain %q", f, want)
 		}

@@ -28,13 +28,13 @@ var raftDriverFiles = map[string]string{
 	"transport.go":       "Transport.Ask takes a context",
 }
 
-// TestRaftStepFunctionHasNoClockOrGoroutine checks that raftnode.Replica gets the time and all concurrency from its caller.
+// TestRaftReplicaCodeUsesNoClockOrGoroutine checks that raftnode.Replica gets the time and all concurrency from its caller.
 // Otherwise a seed would not repeat a simulation.
-func TestRaftStepFunctionHasNoClockOrGoroutine(t *testing.T) {
+func TestRaftReplicaCodeUsesNoClockOrGoroutine(t *testing.T) {
 	all := packages(t)
 	i := slices.IndexFunc(all, func(p pkg) bool { return p.path() == "raftnode" })
 	if i < 0 {
-		t.Fatal("package raftnode was not found")
+		t.Fatal("go list did not list the package raftnode, want it listed")
 	}
 	p := all[i]
 	c := newChecker(p.path(), exportData(t))

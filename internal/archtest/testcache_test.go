@@ -29,8 +29,8 @@ func TestCodeThatRunsGoCommandDisablesTestCache(t *testing.T) {
 	}
 }
 
-// TestCacheRuleReportsGoCommandRunWithoutDisablingTestCache runs the rule on small packages.
-func TestCacheRuleReportsGoCommandRunWithoutDisablingTestCache(t *testing.T) {
+// TestLintRuleFlagsGoCommandThatLeavesTestCacheEnabled runs the rule on small packages.
+func TestLintRuleFlagsGoCommandThatLeavesTestCacheEnabled(t *testing.T) {
 	const (
 		build    = `func f() { exec.Command("go", args...) }`
 		testMain = `func TestMain() { testcache.Disable() }`
@@ -64,7 +64,7 @@ func TestCacheRuleReportsGoCommandRunWithoutDisablingTestCache(t *testing.T) {
 			files["p/p_test.go"] = "package " + c.pkg + ";" + c.test
 		}
 		if got := cacheableGoCommands(t, files); len(got) != c.want {
-			t.Errorf("%s: found cacheable go commands at %v, want %d of them", name, got, c.want)
+			t.Errorf("%s: the rule reports go commands without testcache.Disable at %v, want %d reports", name, got, c.want)
 		}
 	}
 }
