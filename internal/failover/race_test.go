@@ -76,10 +76,10 @@ func TestConnectionRacePrefersHealthyNode(t *testing.T) {
 					open.Add(-1)
 				}
 				if took := time.Since(began); got != c.want || took != c.took {
-					t.Errorf("the race ended with %q after %v, want %q after %v", got, took, c.want, c.took)
+					t.Errorf("the connection race ended with %q after %v, want %q after %v", got, took, c.want, c.took)
 				}
 				if n := open.Load(); n != 0 {
-					t.Errorf("%d results were neither returned nor discarded, want 0", n)
+					t.Errorf("%d successful connections were neither returned nor discarded, want 0", n)
 				}
 			})
 		})
@@ -133,7 +133,7 @@ func runNamedRace(t *testing.T, endpoints ...string) (winner string, took time.D
 	return winner, time.Since(began), failure
 }
 
-func TestHungLookupOrNodeDelaysConnectionByAtMostOneStagger(t *testing.T) {
+func TestHungLookupOrNodeDelaysConnectingByAtMostOneStaggerDelay(t *testing.T) {
 	for endpoints, want := range map[string]time.Duration{
 		"slow-name:1 good:1":    250 * time.Millisecond,
 		"slow-name:1 to-good:1": 250 * time.Millisecond,
@@ -146,10 +146,10 @@ func TestHungLookupOrNodeDelaysConnectionByAtMostOneStagger(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				winner, took, failure := runNamedRace(t, strings.Fields(endpoints)...)
 				if winner != "good" {
-					t.Fatalf("the race had the winner %q, error %v, want the winner good", winner, failure)
+					t.Fatalf("the connection race chose the node %q (last error: %v), want the node \"good\"", winner, failure)
 				}
 				if took != want {
-					t.Errorf("the race took %v, want %v", took, want)
+					t.Errorf("the connection race took %v, want %v", took, want)
 				}
 			})
 		})
@@ -160,7 +160,7 @@ func TestConnectionRaceReportsHungDNSLookup(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		_, _, failure := runNamedRace(t, "slow-name:1")
 		if want := "lookup slow-name: no response from the name server"; failure == nil || failure.Error() != want {
-			t.Errorf("the race reported the error %v, want %q", failure, want)
+			t.Errorf("the connection race reported the error %v, want %q", failure, want)
 		}
 	})
 }
@@ -168,7 +168,7 @@ func TestConnectionRaceReportsHungDNSLookup(t *testing.T) {
 func TestConnectionRaceEndsDespiteEndlessRedirects(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		if _, took, _ := runNamedRace(t, "endless:1"); took != 0 {
-			t.Errorf("the race took %v, want 0s because it stops at the redirect limit", took)
+			t.Errorf("the connection race took %v, want 0s because it stops at the redirect limit", took)
 		}
 	})
 }
