@@ -41,7 +41,7 @@ func TestCPULimitLastsUntilLastHolderReleasesIt(t *testing.T) {
 	for _, want := range []int{1, 3} {
 		limit.release()
 		if got := runtime.GOMAXPROCS(0); got != want {
-			t.Errorf("GOMAXPROCS is %d with %d holders, want %d", got, limit.holders, want)
+			t.Errorf("GOMAXPROCS is %d while the CPU limit has %d holders, want %d", got, limit.holders, want)
 		}
 	}
 }
