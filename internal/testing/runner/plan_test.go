@@ -85,7 +85,7 @@ func TestModuleMissingFromPlanCountsAsUntested(t *testing.T) {
 		t.Fatalf("found the packages %v, want %v", packages, want)
 	}
 	if runsWhole(tier.Full, packages[0]) {
-		t.Error("a module that the plan does not name counts as tested")
+		t.Error("a module that the plan does not name counts as tested, want untested")
 	}
 }
 
@@ -98,7 +98,7 @@ func TestEveryPackagePatternOfStepsMatchesATestedPackage(t *testing.T) {
 			if !slices.ContainsFunc(packages, func(p goPackage) bool {
 				return p.module == path.Clean(s.dir) && only.selectsPackage(p.dir)
 			}) {
-				t.Errorf("step %s: no package with tests matches %q", s.name, pattern)
+				t.Errorf("step %s: no package with tests matches %q, want at least one", s.name, pattern)
 			}
 		}
 	}

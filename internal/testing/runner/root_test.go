@@ -61,7 +61,7 @@ func TestOnlyTestsThatNeedRootGetRoot(t *testing.T) {
 		"uid 0 in /home/tester: run",
 	}
 	if !slices.Equal(runs, want) {
-		t.Errorf("got the runs\n%s\nwant\n%s", strings.Join(runs, "\n"), strings.Join(want, "\n"))
+		t.Errorf("the runner invoked the go command as\n%s\nwant\n%s", strings.Join(runs, "\n"), strings.Join(want, "\n"))
 	}
 	if want := []skippedTest{{"m/a", "TestJava", "java is missing"}}; !slices.Equal(results[0].skips, want) {
 		t.Errorf("the summary would list %v as skipped, want %v", results[0].skips, want)

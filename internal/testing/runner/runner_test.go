@@ -70,7 +70,7 @@ func requireContains(t *testing.T, text string, wants ...string) {
 	t.Helper()
 	for _, want := range wants {
 		if !strings.Contains(text, want) {
-			t.Errorf("%q is missing from:\n%s", want, text)
+			t.Errorf("the output lacks %q, want it included; the output is:\n%s", want, text)
 		}
 	}
 }
@@ -130,7 +130,7 @@ func TestRerunCommandKeepsTestFlagsAndRelevantEnvironment(t *testing.T) {
 	}
 }
 
-func TestStepThatLeavesTemporaryFilesFails(t *testing.T) {
+func TestStepFailsIfItLeavesTemporaryFiles(t *testing.T) {
 	temp := t.TempDir()
 	t.Setenv("TMPDIR", temp)
 	_, summary, _ := runSteps(t, t.TempDir(), nil,
@@ -152,7 +152,7 @@ func TestFailedStepKeepsItsTemporaryFiles(t *testing.T) {
 		requireContains(t, summary, "its temporary files are in "+temp)
 	}
 	if logs, _ := filepath.Glob(filepath.Join(temp, "*", "log")); len(logs) != 2 {
-		t.Errorf("got the logs %q, want one for each of 2 runs", logs)
+		t.Errorf("the failed step left the log files %q, want one for each of 2 runs", logs)
 	}
 }
 
