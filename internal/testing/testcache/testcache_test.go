@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestDisablePreventsCachedResults checks the mechanism against the installed go command, which does not document it.
-func TestDisablePreventsCachedResults(t *testing.T) {
+// TestDisableStopsGoTestFromCachingResults checks the mechanism against the installed go command, which does not document it.
+func TestDisableStopsGoTestFromCachingResults(t *testing.T) {
 	Disable()
 	source, err := os.ReadFile("testcache.go")
 	if err != nil {
