@@ -22,8 +22,8 @@ func written(f func(w *Writer)) []byte {
 	return b.Bytes()
 }
 
-// TestReaderContinuesAfterAbandonedCall checks that a server reads calls one after another, even when the client abandons a call.
-func TestReaderContinuesAfterAbandonedCall(t *testing.T) {
+// TestReaderReadsNextCallAfterClientAbandonsOne checks that a server reads calls one after another, even when the client abandons a call.
+func TestReaderReadsNextCallAfterClientAbandonsOne(t *testing.T) {
 	large := strings.Repeat("x", 300_000)
 	r := NewReader(bytes.NewReader(written(func(w *Writer) {
 		w.OpenFirstCall("first")

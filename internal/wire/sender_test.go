@@ -87,7 +87,7 @@ func TestWriteInlineNeverBlocksAndKeepsOrder(t *testing.T) {
 	q := newQueue(w)
 	want := q.fill(t)
 	if direct == 0 || direct >= len(want) {
-		t.Fatalf("%d bytes of %d were written directly: want some, and not all", direct, len(want))
+		t.Fatalf("WriteInline wrote %d of %d bytes, want some but not all", direct, len(want))
 	}
 	q.put([]byte("the end"))
 	want = append(want, "the end"...)
@@ -102,12 +102,12 @@ func TestWriteInlineNeverBlocksAndKeepsOrder(t *testing.T) {
 	}()
 	got := make([]byte, len(want))
 	if _, err := io.ReadFull(far, got); err != nil || !bytes.Equal(got, want) {
-		t.Errorf("the peer's bytes differ from the %d bytes sent or could not be read (error %v), want the same bytes and no error",
-			len(want), err)
+		t.Errorf("reading the %d sent bytes returned the error %v, and the received bytes match: %t; want no error and a match",
+			len(want), err, bytes.Equal(got, want))
 	}
 	stop()
 	if err := <-done; err != nil {
-		t.Error(err)
+		t.Errorf("Run returned the error %v after its context was canceled, want no error", err)
 	}
 	q.put([]byte("late"))
 	if w.WriteInline(q.next) {
@@ -152,7 +152,7 @@ func TestConcurrentWritersLoseNoMessage(t *testing.T) {
 	}
 	stop()
 	if err := <-done; err != nil {
-		t.Error(err)
+		t.Errorf("Run returned the error %v after its context was canceled, want no error", err)
 	}
 }
 
@@ -217,7 +217,7 @@ func TestWriteInlineWritesNothingToConnectionThatMayBlock(t *testing.T) {
 	defer b.Close()
 	w := NewSender(a, a, func(int) {})
 	if w.WriteInline(func() (bool, error) {
-		t.Error("WriteInline called its callback for a pipe, on which a write may block")
+		t.Error("WriteInline called its callback for a pipe, on which a write may block, want no call")
 		return false, nil
 	}) {
 		t.Error("WriteInline = true for a pipe, want false")
