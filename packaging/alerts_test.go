@@ -33,7 +33,7 @@ func alertRules(t *testing.T) (alerts []rule) {
 		}
 	}
 	if len(alerts) == 0 {
-		t.Fatalf("%s has no alerts", alertsFile)
+		t.Fatalf("%s has no alerts, want at least one", alertsFile)
 	}
 	return alerts
 }
@@ -97,13 +97,13 @@ func TestEveryAlertIsDocumentedAndTestedFiringAndNotFiring(t *testing.T) {
 			}
 		}
 		if !fires {
-			t.Errorf("testdata has no case in which %s fires", rule.Alert)
+			t.Errorf("testdata has no case in which the alert %s fires, want one", rule.Alert)
 		}
 		if !quiet {
-			t.Errorf("testdata has no case with the metrics %v in which %s does not fire", metrics, rule.Alert)
+			t.Errorf("testdata has no case with the metrics %v in which the alert %s does not fire, want one", metrics, rule.Alert)
 		}
 		if !strings.Contains(string(docs), "`"+rule.Alert+"`") {
-			t.Errorf("docs/monitoring.md does not list %s", rule.Alert)
+			t.Errorf("docs/monitoring.md does not list the alert %s, want every alert listed", rule.Alert)
 		}
 	}
 }
@@ -116,7 +116,8 @@ func TestAlertAggregationsKeepLabelsThatIdentifyCluster(t *testing.T) {
 			for _, label := range []string{"job", "namespace", "kubernetes_namespace", "app", "conch_cluster"} {
 				listed := slices.Contains(strings.Split(m[2], ", "), label)
 				if kept := (m[1] == "by" && listed) || (m[1] == "without" && !listed); !kept {
-					t.Errorf("alert %s: the aggregation %q drops the label %s, which merges clusters", rule.Alert, m[0], label)
+					t.Errorf("alert %s: the aggregation %q drops the label %s, want it kept so that clusters are not merged",
+						rule.Alert, m[0], label)
 				}
 			}
 		}

@@ -52,7 +52,7 @@ func TestARM64ClusterKeepsLockAndKeyAcrossRestart(t *testing.T) {
 	c.kill()
 	c.start()
 	if got := c.runClient("kv", "get", "color"); got != "blue" {
-		t.Errorf("the key is %q after the restart, want blue", got)
+		t.Errorf("the key color has the value %q after the restart, want \"blue\"", got)
 	}
 	rival, err := client.NewSession(ctx, sdk.WithTTL(time.Hour))
 	must(t, err)

@@ -64,7 +64,7 @@ func TestComposeServicesHaveOwnNameVolumeAndPort(t *testing.T) {
 		}
 	}
 	if len(services) != 3 || len(ports) != 3 {
-		t.Errorf("%d services publish the ports %v, want three of each", len(services), ports)
+		t.Errorf("the Compose file has %d services and %d distinct published ports (%v), want 3 of each", len(services), len(ports), ports)
 	}
 }
 

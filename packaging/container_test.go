@@ -212,7 +212,7 @@ func (m *machine) await(t *testing.T, script string) string {
 			return out
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("%s: %s did not succeed within %v: %v\n%s", m.name, script, containerTimeout, err, out)
+			t.Fatalf("on %s, the script %q did not succeed within %v; last error: %v\n%s", m.name, script, containerTimeout, err, out)
 		}
 	}
 }

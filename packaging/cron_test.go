@@ -18,9 +18,9 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli"
 )
 
-// TestCronManifestReadsCrontabFromConfigMap checks that the pods are admitted, and that their command reads a valid crontab from the
-// ConfigMap.
-func TestCronManifestReadsCrontabFromConfigMap(t *testing.T) {
+// TestCronDeploymentMountsValidCrontabFromConfigMap checks that the pods are admitted, and that their command reads a valid crontab from
+// the ConfigMap.
+func TestCronDeploymentMountsValidCrontabFromConfigMap(t *testing.T) {
 	text, err := os.ReadFile("files/kubernetes/cron.yaml")
 	must(t, err)
 	objects := decodeManifest(t, string(text))
@@ -54,7 +54,7 @@ func TestCronUnitRunsAsRootInHomeDirectory(t *testing.T) {
 	must(t, err)
 	for _, setting := range []string{"User=root", "WorkingDirectory=-~"} {
 		if !strings.Contains(string(unit), "\n"+setting+"\n") {
-			t.Errorf("conch-cron.service lacks the setting %s", setting)
+			t.Errorf("conch-cron.service lacks the line %q, want it present", setting)
 		}
 	}
 }
@@ -75,7 +75,7 @@ func TestCronUnitStartsAfterRemoteMountsAndUserLookup(t *testing.T) {
 	after := strings.Fields(cronUnitSetting(t, "After"))
 	for _, target := range []string{"remote-fs.target", "nss-user-lookup.target"} {
 		if !slices.Contains(after, target) {
-			t.Errorf("the unit starts after %v, want also %s", after, target)
+			t.Errorf("conch-cron.service has After=%v, want it to include %s", after, target)
 		}
 	}
 }
@@ -107,7 +107,7 @@ func TestCronUnitExecStopSignalsMainProcessAndWaits(t *testing.T) {
 	go func() { exited <- service.Wait() }()
 	stop(strconv.Itoa(service.Process.Pid))
 	if _, err := os.Stat(marker); err != nil {
-		t.Errorf("ExecStop has returned, but the main process has not finished handling SIGTERM: %v", err)
+		t.Errorf("ExecStop returned before the main process had finished handling SIGTERM, want it to wait; marker file: %v", err)
 	}
 	cancel()
 	<-exited

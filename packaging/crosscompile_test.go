@@ -14,16 +14,16 @@ import (
 	"testing"
 )
 
-// TestBinaryTypeChecksForOtherSystems checks that the binary compiles for macOS, FreeBSD and Windows. Checking its types takes
+// TestConchHasNoTypeErrorsOnMacOSFreeBSDAndWindows checks that the binary compiles for macOS, FreeBSD and Windows. Checking its types takes
 // seconds, whereas building it takes minutes.
-func TestBinaryTypeChecksForOtherSystems(t *testing.T) {
+func TestConchHasNoTypeErrorsOnMacOSFreeBSDAndWindows(t *testing.T) {
 	for _, system := range []target{{"darwin", "arm64"}, {"freebsd", "amd64"}, {"windows", "amd64"}} {
 		list := exec.Command("go", "list", "-deps", "-json=ImportPath,Dir,GoFiles,ImportMap", "./cmd/conch")
 		list.Dir, list.Stderr = "..", os.Stderr
 		list.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS="+system.os, "GOARCH="+system.arch)
 		out, err := list.Output()
 		if err != nil {
-			t.Fatalf("%s: go list: %v", system, err)
+			t.Fatalf("go list for %s failed: %v", system, err)
 		}
 		files, checked := token.NewFileSet(), map[string]*types.Package{"unsafe": types.Unsafe}
 		for packages := json.NewDecoder(bytes.NewReader(out)); packages.More(); { // each behind those that it imports
@@ -46,7 +46,7 @@ func TestBinaryTypeChecksForOtherSystems(t *testing.T) {
 			checked[p.ImportPath], _ = config.Check(p.ImportPath, files, sources, nil) // Error has them all
 		}
 		if checked["github.com/conch-lock/conch/cmd/conch"] == nil {
-			t.Errorf("cmd/conch was not type-checked for %s", system)
+			t.Errorf("cmd/conch was not type-checked for %s, want go list to include it", system)
 		}
 	}
 }

@@ -24,8 +24,9 @@ var _, _ = concurrency.NewMutex, sdk.Dial
 func main() { println(clientv3.OpGet("key").IsGet(), sdk.ErrInvalid.Error()) }
 `
 
-// TestSDKBuildsWithOlderEtcdClient adds the SDK to a program that has an older etcd client, and applies each documented fix.
-func TestSDKBuildsWithOlderEtcdClient(t *testing.T) {
+// TestSDKBuildsWithOlderEtcdClientAfterDocumentedFix adds the SDK to a program that has an older etcd client, and applies each documented
+// fix.
+func TestSDKBuildsWithOlderEtcdClientAfterDocumentedFix(t *testing.T) {
 	tier.Require(t, tier.Full, "downloads and compiles three versions of etcd's client")
 	checkout, err := filepath.Abs("..")
 	must(t, err)
@@ -41,8 +42,9 @@ go mod tidy
 `+exampleByReason(t, "docs/go-client.md", fix)+`go run .
 go list -m go.etcd.io/etcd/client/v3`, "CLIENT="+client, "CHECKOUT="+checkout)
 				if kept := strings.HasSuffix(out, " "+client+"\n"); kept != strings.HasPrefix(fix, "keeps") {
-					t.Errorf("after the fix that %s, the program %s etcd's client %s, want the opposite; output:\n%s",
-						fix, map[bool]string{true: "still uses", false: "no longer uses"}[kept], client, out)
+					t.Errorf("after the documented fix that %s, the program %s etcd's client %s, want %s; output:\n%s",
+						fix, map[bool]string{true: "still uses", false: "no longer uses"}[kept], client,
+						map[bool]string{true: "a newer version", false: "that version"}[kept], out)
 				}
 			})
 		}

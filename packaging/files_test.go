@@ -78,7 +78,7 @@ func checkZones(t *testing.T, set *apps.StatefulSet, leaderZone string) {
 	pod := set.Spec.Template.Spec
 	spread := pod.TopologySpreadConstraints[len(pod.TopologySpreadConstraints)-1]
 	if got, want := spread.TopologyKey+" "+string(spread.WhenUnsatisfiable), label+" DoNotSchedule"; got != want {
-		t.Errorf("the last spread constraint is %q, want %q", got, want)
+		t.Errorf("the last topology spread constraint is %q, want %q", got, want)
 	}
 	env := map[string]string{}
 	for _, v := range pod.Containers[0].Env {
@@ -89,7 +89,7 @@ func checkZones(t *testing.T, set *apps.StatefulSet, leaderZone string) {
 	}
 	for name, want := range map[string]string{"CONCH_ZONE": "metadata.labels['" + label + "']", "CONCH_LEADER_ZONE": leaderZone} {
 		if env[name] != want {
-			t.Errorf("%s is %q, want %q", name, env[name], want)
+			t.Errorf("the pod's environment variable %s is %q, want %q", name, env[name], want)
 		}
 	}
 }
@@ -102,7 +102,7 @@ func checkRestricted(t *testing.T, set *apps.StatefulSet) {
 	level := podsecurity.LevelVersion{Level: podsecurity.LevelRestricted, Version: podsecurity.LatestVersion()}
 	result := podpolicy.AggregateCheckResults(evaluator.EvaluatePod(level, &set.Spec.Template.ObjectMeta, &set.Spec.Template.Spec))
 	if !result.Allowed {
-		t.Errorf("a restricted namespace rejects the pods: %s", result.ForbiddenDetail())
+		t.Errorf("the Pod Security level \"restricted\" rejects the pods, want them admitted: %s", result.ForbiddenDetail())
 	}
 }
 
@@ -184,7 +184,7 @@ func decodeManifest(t *testing.T, manifest string) map[string]any {
 		must(t, yaml.Unmarshal([]byte(d), &head))
 		empty := kinds[head.APIVersion+" "+head.Kind]
 		if empty == nil {
-			t.Errorf("the manifest has an object of the unexpected kind %+v", head)
+			t.Errorf("the manifest has an object of the kind %+v, want only the kinds that decodeManifest lists", head)
 			continue
 		}
 		object := empty()

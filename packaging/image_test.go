@@ -18,9 +18,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-// TestContainerImageStartsAsItsConfiguredUser unpacks the image and runs it as a container does: with nothing else in its
+// TestContainerImageStartsNodeAsConfiguredUser unpacks the image and runs it as a container does: with nothing else in its
 // root, as its own user, and with a network of its own.
-func TestContainerImageStartsAsItsConfiguredUser(t *testing.T) {
+func TestContainerImageStartsNodeAsConfiguredUser(t *testing.T) {
 	testenv.RequireRoot(t, "it changes the root directory and the user")
 	dir := t.TempDir()
 	unpack := func(to string, r io.Reader) {
@@ -64,7 +64,7 @@ func TestContainerImageStartsAsItsConfiguredUser(t *testing.T) {
 	must(t, err)
 
 	if _, err := os.Stat(filepath.Join(root, "usr/share/doc/conch/LICENSE")); err != nil {
-		t.Error(err)
+		t.Errorf("Stat of the image's LICENSE returned the error %v, want the file to exist", err)
 	}
 	// Go finds the authorities there.
 	if roots, err := os.ReadFile(filepath.Join(root, "etc/ssl/certs/ca-certificates.crt")); err != nil ||

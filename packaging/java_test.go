@@ -43,7 +43,7 @@ func TestJavaClientBuildProducesSelfContainedJarsAndPOM(t *testing.T) {
 	}
 	for _, name := range []string{"io/github/conchlock/conch/internal/api/Request.class", "META-INF/LICENSE", "module-info.class"} {
 		if !slices.ContainsFunc(jar.File, func(file *zip.File) bool { return file.Name == name }) {
-			t.Errorf("the jar lacks %s", name)
+			t.Errorf("the client's jar lacks the file %s, want it included", name)
 		}
 	}
 	javadoc, err := zip.OpenReader(filepath.Join(r.out, "conch-client-9.0.0-rc.1-javadoc.jar"))
@@ -57,8 +57,8 @@ func TestJavaClientBuildProducesSelfContainedJarsAndPOM(t *testing.T) {
 	}
 }
 
-// TestBenchFrameworkAndExamplePOMsUseCurrentClientVersion checks the POMs that packaging does not build.
-func TestBenchFrameworkAndExamplePOMsUseCurrentClientVersion(t *testing.T) {
+// TestDependentMavenProjectsUseCurrentJavaClientVersion checks the POMs that packaging does not build.
+func TestDependentMavenProjectsUseCurrentJavaClientVersion(t *testing.T) {
 	for _, pom := range []string{"../clients/java/bench/pom.xml", "../clients/java/frameworks/pom.xml", "../examples/springboot/pom.xml"} {
 		text, err := os.ReadFile(pom)
 		must(t, err)

@@ -17,7 +17,8 @@ func TestSelectTargetsParsesListAndRejectsUnknownTargets(t *testing.T) {
 	} {
 		some, err := selectTargets(list)
 		if got := fmt.Sprint(some, err); !strings.Contains(got, want) {
-			t.Errorf("selectTargets(%q) returned the targets %v, error %v, want either to contain %s", list, some, err, want)
+			t.Errorf("selectTargets(%q) returned the targets %v and the error %v, want the targets or the error to contain %q",
+				list, some, err, want)
 		}
 	}
 	if this := (target{runtime.GOOS, runtime.GOARCH}); slices.Contains(targets, this) {
@@ -28,7 +29,7 @@ func TestSelectTargetsParsesListAndRejectsUnknownTargets(t *testing.T) {
 }
 
 // A directory has the artifacts of only one run, so that dist/conch_*.deb matches one package.
-func TestOnlyArtifactsOfPreviousRunAreRemoved(t *testing.T) {
+func TestOutputCleanupRemovesOnlyArtifactsOfPreviousBuild(t *testing.T) {
 	out := t.TempDir()
 	for _, name := range []string{"conch_1.deb", "mine"} {
 		must(t, os.WriteFile(filepath.Join(out, name), nil, 0o600))

@@ -58,7 +58,7 @@ func TestEveryInstallMethodKeepsLockExclusiveAcrossFailover(t *testing.T) {
 		lines := strings.ReplaceAll(exampleByReason(t, "docs/installation.md", "needs the repository"), repositoryURL, repository)
 		_, rest, ok := strings.Cut("\n"+lines, "\n"+command)
 		if !ok {
-			t.Fatalf("docs/installation.md does not show %q", command)
+			t.Fatalf("docs/installation.md has no line that starts with %q, want one", command)
 		}
 		arguments, _, _ := strings.Cut(rest, "\n")
 		return arguments
@@ -92,7 +92,7 @@ func TestEveryInstallMethodKeepsLockExclusiveAcrossFailover(t *testing.T) {
 				env = append(isolatedGoEnv(t), "CGO_ENABLED=0") // as in the release, whose compiled packages are in the cache
 			}
 			if out := runBash(t, dir, way.install, env...); !strings.Contains(out, way.version) {
-				t.Errorf("the installed version is not %s:\n%s", way.version, out)
+				t.Errorf("the installation printed the following, want it to contain the version %s:\n%s", way.version, out)
 			}
 			binDir := filepath.Join(dir, way.binDir)
 			if way.binDir == "" {
@@ -171,7 +171,7 @@ func checkLedger(t *testing.T, lines []string) {
 			t.Fatalf("line %d of the ledger has token %d, want more than %d", i+1, token, previous)
 		}
 		if want := fmt.Sprintf("end %s %d", name, token); i+1 == len(lines) || lines[i+1] != want {
-			t.Fatalf("the ledger continues at line %d with %q, want %q as the second line", i+1, lines[i:min(i+2, len(lines))], want)
+			t.Fatalf("the ledger has the lines %q from line %d, want the second to be %q", lines[i:min(i+2, len(lines))], i+1, want)
 		}
 		previous = token
 	}

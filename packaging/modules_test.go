@@ -104,7 +104,7 @@ func TestGocronRequiresRecentEnoughCommit(t *testing.T) {
 	}
 	if err := exec.Command("git", "cat-file", "-e", commit+"^{commit}").Run(); err != nil {
 		if os.Getenv("REQUIRE_HISTORY") != "" {
-			t.Fatalf("sdk/gocron/go.mod names the commit %s, which the repository does not have", commit)
+			t.Fatalf("sdk/gocron/go.mod requires the commit %s, which git cannot find (%v), want it in the repository", commit, err)
 		}
 		t.Skip("this needs the history of the repository")
 	}

@@ -85,7 +85,7 @@ func TestRootPackageJSONMatchesNodeClientPackageJSON(t *testing.T) {
 	root, client := read("../package.json", ""), read("../clients/node/package.json", "clients/node/")
 	delete(client, "type") // In the root, it would apply to every .js file of the repository.
 	if !reflect.DeepEqual(root, client) {
-		t.Errorf("package.json has\n%v\nbut clients/node/package.json requires\n%v", root, client)
+		t.Errorf("the root package.json has\n%v\nwant the fields of clients/node/package.json:\n%v", root, client)
 	}
 	for _, name := range root["files"].([]any) {
 		_, err := os.Stat(filepath.Join("..", name.(string)))

@@ -165,7 +165,7 @@ func TestReleaseHasValidChecksumsAndSignature(t *testing.T) {
 	keys, err := openpgp.ReadArmoredKeyRing(open("KEY.asc"))
 	must(t, err)
 	if keys[0].PrivateKey != nil {
-		t.Fatal("the private key is in the release")
+		t.Fatal("KEY.asc of the release contains the private key, want only the public key")
 	}
 	if _, err := openpgp.CheckArmoredDetachedSignature(keys, open("SHA256SUMS"), open("SHA256SUMS.asc"), nil); err != nil {
 		t.Errorf("the signature of SHA256SUMS is invalid: %v", err)
@@ -181,7 +181,7 @@ func TestSBOMListsLinkedModules(t *testing.T) {
 	must(t, cyclonedx.NewBOMDecoder(f, cyclonedx.BOMFileFormatJSON).Decode(&bom))
 	for _, name := range []string{"std", "go.etcd.io/raft/v3"} {
 		if !slices.ContainsFunc(*bom.Components, func(c cyclonedx.Component) bool { return c.Name == name && c.Version != "" }) {
-			t.Errorf("the SBOM has no component %s with a version", name)
+			t.Errorf("the SBOM has no component %s with a version, want one", name)
 		}
 	}
 	if bom.Metadata.Component.Version != testVersion {
@@ -261,9 +261,9 @@ func TestReleaseVersionAcceptsOnlySemanticVersionsBelow2(t *testing.T) {
 	}
 }
 
-// TestReleaseCandidateFilesHaveExpectedNames checks that the files of a release candidate have names that pip accepts and that
+// TestReleaseCandidateVersionAppearsInPackageFileNames checks that the files of a release candidate have names that pip accepts and that
 // a release page does not change.
-func TestReleaseCandidateFilesHaveExpectedNames(t *testing.T) {
+func TestReleaseCandidateVersionAppearsInPackageFileNames(t *testing.T) {
 	work := t.TempDir()
 	r := &artifacts{out: t.TempDir(), version: "1.0.0-rc.1"}
 	for _, name := range []string{
@@ -286,8 +286,9 @@ func TestReleaseCandidateFilesHaveExpectedNames(t *testing.T) {
 	}
 }
 
-// TestReleaseRequiresCleanTree checks that uncommitted changes are rejected, so that all files of a release come from the same source.
-func TestReleaseRequiresCleanTree(t *testing.T) {
+// TestReleaseRejectsUncommittedChanges checks that uncommitted changes are rejected, so that all files of a release come from the same
+// source.
+func TestReleaseRejectsUncommittedChanges(t *testing.T) {
 	if _, err := exec.LookPath("git"); err != nil {
 		t.Skip("git is missing")
 	}

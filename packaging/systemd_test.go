@@ -111,7 +111,8 @@ func rebootLeader(t *testing.T, leader, standby *machine) {
 	t.Logf("the standby started %v after the leader had stopped", failover.Round(time.Millisecond))
 	const earliestExpiry = 5 * time.Second // The default TTL is 10 s, and a session is renewed before half of it has passed.
 	if failover < 0 || failover >= earliestExpiry {
-		t.Errorf("the failover took %v, want a handover within %v instead of an expired session", failover, earliestExpiry)
+		t.Errorf("the standby started %v after the leader had stopped, want at least 0s and less than %v (a handover, not an expiry)",
+			failover, earliestExpiry)
 	}
 	leader.expect(t, "systemctl is-active app", "active")
 	leader.run(t, "systemctl disable --now app")
@@ -181,7 +182,7 @@ func checkJournalPriorities(t *testing.T, m *machine) {
 		const search = "journalctl --output cat --unit %s --priority %s | grep '%s'"
 		m.await(t, fmt.Sprintf(search, c.unit, "debug", c.text))
 		if _, err := m.try(fmt.Sprintf(search, c.unit, c.priority+".."+c.priority, c.text)); err != nil {
-			t.Errorf("no line of %s that matches %s has the priority %s", c.unit, c.text, c.priority)
+			t.Errorf("no journal line of the unit %s that matches %q has the priority %s, want at least one", c.unit, c.text, c.priority)
 		}
 	}
 }
@@ -208,13 +209,13 @@ func upgradePackage(t *testing.T, m *machine) {
 	node, cron := mainPID(t, m, "conch"), mainPID(t, m, "conch-cron")
 	const notice = "conch-cron still runs the old binary"
 	if out := m.run(t, "dpkg -i /shared/conch.deb"); !strings.Contains(out, notice) {
-		t.Errorf("the upgrade printed %q, want %q", out, notice)
+		t.Errorf("the upgrade printed %q, want it to contain %q", out, notice)
 	}
 	if mainPID(t, m, "conch") == node {
-		t.Errorf("the node still has the process %s, want a restart", node)
+		t.Errorf("the node still has the PID %s after the upgrade, want a restart", node)
 	}
 	if got := mainPID(t, m, "conch-cron"); got != cron {
-		t.Errorf("conch-cron has the process %s, want %s as before", got, cron)
+		t.Errorf("conch-cron has the PID %s after the upgrade, want %s as before", got, cron)
 	}
 	m.run(t, "systemctl reload conch conch-cron; rm /shared/good")
 	m.await(t, "test -e /shared/good")

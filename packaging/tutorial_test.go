@@ -41,7 +41,8 @@ func TestTutorialCommandsWorkAsPrinted(t *testing.T) {
 				crashed = m
 				r.crash(t, m, block)
 			default:
-				t.Fatalf("%s:%d: the test does not know how to run a block %q", tutorialPage, block.Line, manner)
+				t.Fatalf("%s:%d: the code block has the unknown annotation %q, want none, \"until the output matches\" or \"which crashes\"",
+					tutorialPage, block.Line, manner)
 			}
 		}
 		switch {
@@ -57,7 +58,7 @@ func TestTutorialCommandsWorkAsPrinted(t *testing.T) {
 	}
 	t.Logf("the tutorial took %v", time.Since(start).Round(time.Second))
 	if crashed == nil {
-		t.Fatal("the tutorial crashed no machine")
+		t.Fatal("no code block of the tutorial crashed a machine, want one marked \"which crashes\"")
 	}
 	crashed.await(t, "systemctl is-active conch-cron")
 	r.checkFirstRun(t, "succeeded")
@@ -125,7 +126,7 @@ func (r *reader) machinesAt(t *testing.T, place string) []*machine {
 		"on n1": r.machines[:1], "on n2": r.machines[1:2], "on n3": r.machines[2:],
 	}[place]
 	if !ok {
-		t.Fatalf("%s has a block that runs %q, which is no known place", tutorialPage, place)
+		t.Fatalf("%s has a code block marked %q, want a location that machinesAt knows, such as \"on n1\"", tutorialPage, place)
 	}
 	return machines
 }
@@ -216,7 +217,7 @@ func (r *reader) checkExecutions(t *testing.T) {
 		attempts += max(1, run.Attempt)
 	}
 	if got := strings.Count(journals, "\nwriting the report with token "); got != attempts {
-		t.Errorf("the command ran %d times, want %d:\n%s", got, attempts, journals)
+		t.Errorf("the job's command ran %d times, want %d, once for each recorded attempt; journals:\n%s", got, attempts, journals)
 	}
 }
 

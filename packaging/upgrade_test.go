@@ -61,7 +61,7 @@ ls /etc/conch.toml*`)
 	}
 	for _, want := range []string{"conch " + testVersion, "\nblue\n", "\n/etc/conch.toml\n"} {
 		if !strings.Contains(out, want) {
-			t.Errorf("%q is missing after the upgrade:\n%s", want, out)
+			t.Errorf("the commands after the upgrade printed the following, want it to contain %q:\n%s", want, out)
 		}
 	}
 }
