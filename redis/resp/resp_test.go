@@ -77,7 +77,7 @@ func FuzzBuffered(f *testing.F) {
 		buffered := Buffered(r)
 		words, err := Read(r)
 		if buffered && errors.Is(err, errWaited) {
-			t.Errorf("Buffered = true for %q, but Read waited for more input", input)
+			t.Errorf("Buffered = true for %q, but Read waited for more input, want it not to wait", input)
 		}
 		isWholeCommand := err == nil && len(input) < r.Size() && input == string(command(words...))
 		if !buffered && isWholeCommand {
