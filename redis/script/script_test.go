@@ -36,7 +36,7 @@ func outcome(source string) string {
 	return strings.TrimSpace(strings.ReplaceAll(string(resp.Append(nil, reply, 2)), "\r\n", " "))
 }
 
-func TestLuaScriptsReturnExpectedReplyOrError(t *testing.T) {
+func TestLuaResultsAndErrorsAreConvertedToRedisReplies(t *testing.T) {
 	for _, script := range []struct{ source, want string }{
 		{`return {1, "a", true, false, 3.9, {ok="fine"}, nil, 8}`, "*6 :1 $1 a :1 $-1 :3 +fine"},
 		{`return redis.call("set", KEYS[1], 1798223092123, 0.5, ARGV[2]+1)`, "$25 set,k,1798223092123,0.5,4"},
@@ -158,7 +158,7 @@ func FuzzScript(f *testing.F) {
 	f.Add(`local t = {f = function(...) return ... end} for k, v in pairs(t) do t[k] = v(1) end repeat until t`)
 	f.Fuzz(func(t *testing.T, source string) {
 		if got := outcome(source); got == "" {
-			t.Error("the script produced neither a reply nor an error")
+			t.Errorf("the script %q produced neither a reply nor an error, want one of them", source)
 		}
 	})
 }
