@@ -47,7 +47,7 @@ func TestCostOfFrameEncodingInAllocations(t *testing.T) {
 	})
 	cost.AtMost(t, fmt.Sprintf("allocations of a frame of %d requests", n), allocs, allocsOfFrame)
 	if conn.n < 101*n*20 {
-		t.Errorf("%d bytes were written, want at least %d", conn.n, 101*n*20)
+		t.Errorf("sending 101 frames wrote %d bytes, want at least %d", conn.n, 101*n*20)
 	}
 }
 

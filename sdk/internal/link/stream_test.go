@@ -82,8 +82,8 @@ func (h *header) Read([]byte) (int, error) {
 	return 0, io.EOF
 }
 
-// TestStreamSkipsUnknownControlPacketsAndEndsOnBadOrClosePackets checks which packets end a stream, and which packets are skipped.
-func TestStreamSkipsUnknownControlPacketsAndEndsOnBadOrClosePackets(t *testing.T) {
+// TestStreamSkipsUnknownControlPacketsAndEndsOnErrorOrClose checks which packets end a stream, and which packets are skipped.
+func TestStreamSkipsUnknownControlPacketsAndEndsOnErrorOrClose(t *testing.T) {
 	message, err := (&api.ServerFrames{Responses: []*api.Response{{Id: 9}}}).MarshalVT()
 	if err != nil {
 		t.Fatal(err)
@@ -126,7 +126,7 @@ func TestStreamSkipsUnknownControlPacketsAndEndsOnBadOrClosePackets(t *testing.T
 			switch {
 			case tt.fine:
 				if err != nil {
-					t.Fatalf("receive returned %v, want the message", err)
+					t.Fatalf("receive returned the error %v, want the message and no error", err)
 				}
 				if got := frames.GetResponses(); len(got) != 1 || got[0].GetId() != 9 {
 					t.Errorf("received the responses %v, want one with ID 9", got)
