@@ -55,7 +55,7 @@ func runComparison(ctx context.Context, t *testing.T, stages ...options) string 
 	}
 	left, err := os.ReadDir(o.data)
 	if err != nil || len(left) > 0 {
-		t.Errorf("reading the data directory after the run returned the entries %v and the error %v, want neither", left, err)
+		t.Errorf("after the run, the data directory has the entries %v (read error %v), want no entries and no error", left, err)
 	}
 	text, err := os.ReadFile(filepath.Join(o.out, "results.md"))
 	if err != nil {
@@ -67,7 +67,7 @@ func runComparison(ctx context.Context, t *testing.T, stages ...options) string 
 	return string(text)
 }
 
-func TestRunOnInMemorySystemReportsItsWorkloads(t *testing.T) {
+func TestBenchmarkOfInMemorySystemReportsResultsForItsWorkloads(t *testing.T) {
 	o := smallOptions(t, "-rounds", "2")
 	// This workload needs a process that can be killed.
 	o.workloads = slices.DeleteFunc(o.workloads, func(k string) bool { return k == "crash" })
@@ -206,13 +206,13 @@ func TestMutualExclusionViolationAbortsTheRun(t *testing.T) {
 	}
 }
 
-func TestTimeLimitEndsTheRun(t *testing.T) {
+func TestRunPastItsDeadlineFailsAndIsReportedAsCutShort(t *testing.T) {
 	o := smallOptions(t, "-work", "cycles", "-time", "1h")
 	o.systems, o.findSystem = []string{"memory"}, func(string) system.System { return &memory.System{} }
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()
 	if err := runStages(ctx, o); err == nil {
-		t.Error("a run that was cut short returned no error")
+		t.Error("a run that exceeded its time limit returned no error, want an error")
 	}
 	text, err := os.ReadFile(filepath.Join(o.out, "results.md"))
 	if err != nil || !strings.Contains(string(text), "cut short") {
@@ -220,7 +220,7 @@ func TestTimeLimitEndsTheRun(t *testing.T) {
 	}
 }
 
-func TestRunOnConchServersReportsItsWorkloads(t *testing.T) {
+func TestBenchmarkOfConchServersReportsResultsForItsWorkloads(t *testing.T) {
 	tier.Require(t, tier.Full, "runs nine workloads against real servers")
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
@@ -358,7 +358,7 @@ func TestReportFlagSelectsPredefinedStages(t *testing.T) {
 	}
 }
 
-func TestOtherSystemsRunAfterTheBuildsInEachRound(t *testing.T) {
+func TestEtcdRunsAfterTheComparedConchBuildsInEachRound(t *testing.T) {
 	o := smallOptions(t, "-work", "cycles", "-rounds", "2", "-time", "10ms")
 	var used []string
 	o.cycleClients, o.systems = []int{1}, append(slices.Clone(builds), "etcd")
