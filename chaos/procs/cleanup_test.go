@@ -116,8 +116,8 @@ func TestOnlyDirectoriesOfKilledRunsAreRemoved(t *testing.T) {
 	}
 }
 
-// TestFailedStartLeavesNoDirectory checks that a run that cannot start leaves no directory behind.
-func TestFailedStartLeavesNoDirectory(t *testing.T) {
+// TestChaosRunThatFailsToStartLeavesNoTempDirectory checks that a run that cannot start leaves no directory behind.
+func TestChaosRunThatFailsToStartLeavesNoTempDirectory(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("TMPDIR", dir)
 	t.Setenv(cluster.BinaryVariable, "")
@@ -127,6 +127,6 @@ func TestFailedStartLeavesNoDirectory(t *testing.T) {
 		t.Fatalf("a run without the go command returned %v, want %v", err, exec.ErrNotFound)
 	}
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
-		t.Errorf("reading TMPDIR after the run returned the entries %v and the error %v, want neither", left, err)
+		t.Errorf("after the run, TMPDIR has the entries %v (read error %v), want no entries and no error", left, err)
 	}
 }

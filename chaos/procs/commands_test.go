@@ -39,7 +39,8 @@ func TestCommandFailureWithHealthyQuorumIsAViolation(t *testing.T) {
 	} {
 		got := strings.Join(checkCommands(failed, c.outages, 3), "\n")
 		if strings.Contains(got, "although a quorum was healthy: exit status 69") != c.rejected {
-			t.Errorf("%s: the violations are %q; a violation for a failure despite a healthy quorum is expected: %t", name, got, c.rejected)
+			t.Errorf("%s: the violations are %q, want %s for a failure despite a healthy quorum",
+				name, got, map[bool]string{true: "a violation", false: "no violation"}[c.rejected])
 		}
 	}
 }

@@ -12,8 +12,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
-// TestUnexpectedExitCodeOrReasonIsReported checks that a panic, a data race, a signal and a wrong reason are unexpected exits.
-func TestUnexpectedExitCodeOrReasonIsReported(t *testing.T) {
+// TestNodeExitWithUnexpectedCodeOrErrorMessageIsReported checks that a panic, a data race, a signal and a wrong reason are unexpected
+// exits.
+func TestNodeExitWithUnexpectedCodeOrErrorMessageIsReported(t *testing.T) {
 	const full = "conch: serve: the node ended: write x: no space left on device"
 	for name, c := range map[string]struct {
 		code  int

@@ -12,9 +12,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
-// TestFlappingLeaderLinkExcusesSessionLossOnlyAtCutOffFollower checks whether a 4 s session may be lost at second 6, while the link of n1
+// TestCheckerAllowsSessionLossOnFollowerCutOffByFlappingLink checks whether a 4 s session may be lost at second 6, while the link of n1
 // flaps. The first case is modelled on a run of "chaos procs -nodes 5 -power -seed 1798557640001". A seed does not repeat the timing.
-func TestFlappingLeaderLinkExcusesSessionLossOnlyAtCutOffFollower(t *testing.T) {
+func TestCheckerAllowsSessionLossOnFollowerCutOffByFlappingLink(t *testing.T) {
 	began, from := time.Now(), now()
 	change := func(second time.Duration, cell, leader string, term int) string {
 		return fmt.Sprintf(`{"cell":%q,"leader_name":%q,"term":%d,"time":%q,"message":"leader changed"}`+"\n",
@@ -73,7 +73,8 @@ func TestNodeLogsWithoutParsableLeaderChangeAreAnError(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := readLeaderViews([]*cluster.Node{node}); (err == nil) != understood {
-			t.Errorf("readLeaderViews of the log %s returned the error %v; an error is expected: %t", log, err, !understood)
+			t.Errorf("readLeaderViews of the log %s returned the error %v, want %s",
+				log, err, map[bool]string{true: "no error", false: "an error"}[understood])
 		}
 	}
 }

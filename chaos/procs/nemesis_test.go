@@ -58,7 +58,8 @@ func TestEveryFaultKindIsInjected(t *testing.T) {
 		counts, noEffect := n.faultCounts()
 		for _, c := range n.kinds {
 			if counts[c.kind] == 0 {
-				t.Errorf("the fault %q never took effect; faults with an effect: %v, without an effect: %v", c.kind, counts, noEffect)
+				t.Errorf("the fault %q never took effect, want at least once; faults with an effect: %v, without an effect: %v",
+					c.kind, counts, noEffect)
 			}
 		}
 		if noEffect["vain at first"] != 3 || counts["one"] < 5 {

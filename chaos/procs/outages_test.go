@@ -70,8 +70,8 @@ func TestSessionLossIsAViolationUnlessAnOutageExplainsIt(t *testing.T) {
 		}
 		bad, excuses := checkLosses([]recorder.Loss{l}, c.outages, 3)
 		if got := len(bad) == 0; got != c.excused || got != (excuses == 1) {
-			t.Errorf("%s: checkLosses returned the violations %q and %d excused losses; one excused loss instead of a violation is expected: %t",
-				name, bad, excuses, c.excused)
+			t.Errorf("%s: checkLosses returned the violations %q and %d excused session losses, want %s", name, bad, excuses,
+				map[bool]string{true: "no violation and 1 excused loss", false: "a violation and no excused loss"}[c.excused])
 		}
 	}
 }

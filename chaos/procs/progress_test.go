@@ -47,9 +47,9 @@ func namedRunner(t *testing.T, nodes int) *runner {
 	return r
 }
 
-// TestProgressCheckListsOnlyClientsWithoutNewResponses checks that a client is reported if it is not served in time after all faults have
+// TestLivenessCheckListsOnlyClientsWithoutNewResponses checks that a client is reported if it is not served in time after all faults have
 // healed. This holds for in-process clients and client processes, whatever they were served earlier.
-func TestProgressCheckListsOnlyClientsWithoutNewResponses(t *testing.T) {
+func TestLivenessCheckListsOnlyClientsWithoutNewResponses(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // The timeout ends the wait if nothing is reported.
 	defer cancel()
 	client := func(name string) *worker {
@@ -132,9 +132,9 @@ func TestWaitBehindLongLockHoldPassesProgressCheck(t *testing.T) {
 	}
 }
 
-// TestStoppingNodesForDiagnosticsExplainsOnlyLaterSessionLosses checks that the diagnostics of a stuck run neither add lost sessions to
+// TestSessionLossIsAViolationOnlyBeforeNodesAreStoppedForDumps checks that the diagnostics of a stuck run neither add lost sessions to
 // the report nor hide any.
-func TestStoppingNodesForDiagnosticsExplainsOnlyLaterSessionLosses(t *testing.T) {
+func TestSessionLossIsAViolationOnlyBeforeNodesAreStoppedForDumps(t *testing.T) {
 	r := namedRunner(t, 3)
 	losses := []recorder.Loss{{Client: "earlier", TTL: 5 * time.Second, At: now() - time.Second}}
 	for i := range 3 {
@@ -143,7 +143,7 @@ func TestStoppingNodesForDiagnosticsExplainsOnlyLaterSessionLosses(t *testing.T)
 	losses = append(losses, recorder.Loss{Client: "later", TTL: 5 * time.Second, At: now() + 4*time.Second})
 	bad, excused := checkLosses(losses, r.outages.listOutages(), 3)
 	if excused != 1 {
-		t.Errorf("%d losses were excused, want 1", excused)
+		t.Errorf("checkLosses attributed %d session losses to an outage, want 1", excused)
 	}
 	if len(bad) != 1 || !strings.Contains(bad[0], "earlier") {
 		t.Errorf("the violations are %q, want only the earlier loss", bad)

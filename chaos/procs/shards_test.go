@@ -33,7 +33,7 @@ func TestShardCheckerDetectsTwoOwnersAndReusedFencingToken(t *testing.T) {
 	}
 }
 
-func TestShardOverlapWithinLockDelayIsAViolationDespiteHostStall(t *testing.T) {
+func TestTwoShardOwnersWithinLockDelayAreAViolationDespiteHostStall(t *testing.T) {
 	const s = time.Second
 	for after, want := range map[time.Duration]int{shardLockDelay / 2: 1, shardLockDelay: 0} {
 		var l shardLedger
@@ -41,7 +41,7 @@ func TestShardOverlapWithinLockDelayIsAViolationDespiteHostStall(t *testing.T) {
 		l.noteMove(20*s, 3)
 		l.begin(20*s+after, 1, 3, 6)
 		if got := l.violations([]outage{{hostStall: true, from: 10 * s, to: 30 * s}}); len(got) != want {
-			t.Errorf("an overlap %v after the start of a move gives the violations %q, want %d", after, got, want)
+			t.Errorf("two owners of a shard %v after the start of its move give the violations %q, want %d violations", after, got, want)
 		}
 	}
 }

@@ -69,7 +69,7 @@ func TestInvalidMultiSiteFlagsAreRejected(t *testing.T) {
 	}
 }
 
-func TestStableTermCheckIgnoresElectionsBeforeItsStart(t *testing.T) {
+func TestRaftTermCheckReportsOnlyElectionsAfterItsStartTime(t *testing.T) {
 	views := []leaderView{
 		{leader: "n1", term: 2, from: time.Second, to: 5 * time.Second},
 		{leader: "n2", term: 3, from: 5 * time.Second, to: math.MaxInt64},
@@ -90,7 +90,7 @@ func TestFailedCommandIsAViolationUnlessItsSiteIsDown(t *testing.T) {
 	for site, want := range map[string]int{"n1": 0, "n2": 1} {
 		failed := []failedCommand{{line: "lock job", from: 100 * time.Second, to: 105 * time.Second, site: site}}
 		if got := checkCommands(failed, outages, 3); len(got) != want {
-			t.Errorf("a command failed at the site of %s while n1 was lost: got the violations %q, want %d", site, got, want)
+			t.Errorf("a command failed at the site of %s while n1 was down: got the violations %q, want %d violations", site, got, want)
 		}
 	}
 }
