@@ -25,7 +25,7 @@ func TestSeedsWithChangingPermissionsViolateNoInvariant(t *testing.T) {
 		watchResumed, watchConfirmed, streamEnded,
 	} {
 		if all.Situations[s] == 0 {
-			t.Errorf("no seed reached the situation %q", s)
+			t.Errorf("no seed reached the situation %q, want at least one", s)
 		}
 	}
 }
@@ -58,7 +58,8 @@ func TestWatchCheckerDetectsWrongEvents(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := s.checkResponse(history, &api.WatchResponse{Events: x.events, Revision: x.upTo}); (err == nil) != x.right {
-			t.Errorf("%s: checkResponse returned the error %v; a violation is expected: %t", name, err, !x.right)
+			t.Errorf("%s: the watch checker returned the error %v, want %s",
+				name, err, map[bool]string{true: "no violation", false: "a violation"}[x.right])
 		}
 	}
 }

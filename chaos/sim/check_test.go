@@ -35,12 +35,12 @@ func TestLogCheckDetectsDivergenceGapsAndIncompleteLeader(t *testing.T) {
 		_, err := c.checkEntry(n, index, term, sum)
 		return err
 	}
-	wantNoViolation(t, "the first", apply(1, 2, 1, 7))
+	wantNoViolation(t, "the first log entry", apply(1, 2, 1, 7))
 	wantNoViolation(t, "the next entry", apply(1, 3, 2, 8))
 	wantNoViolation(t, "the same entry on another node", apply(2, 2, 1, 7))
 	wantViolation(t, "another entry at an index", apply(2, 3, 2, 9))
 	wantViolation(t, "another term at an index", apply(2, 3, 1, 8))
-	wantViolation(t, "a gap", apply(2, 5, 2, 9))
+	wantViolation(t, "a gap in the log", apply(2, 5, 2, 9))
 	wantViolation(t, "a term that goes back", apply(2, 4, 1, 9))
 	wantViolation(t, "a leader that lacks what was applied", checkLeaderCompleteness(c, 3, 4, 2))
 	wantNoViolation(t, "a leader with all applied entries", checkLeaderCompleteness(c, 3, 4, 3))
@@ -68,14 +68,14 @@ func TestRaftCheckDetectsLeaderVoteAndMembershipViolations(t *testing.T) {
 
 func TestSnapshotCheckDetectsDifferentSnapshotsAtSameIndex(t *testing.T) {
 	c := snapshotCheck{map[uint64]uint64{}}
-	wantNoViolation(t, "the first", c.checkSnapshot(1, 10, 77))
-	wantNoViolation(t, "the same", c.checkSnapshot(2, 10, 77))
-	wantViolation(t, "other bytes", c.checkSnapshot(3, 10, 78))
+	wantNoViolation(t, "the first snapshot at an index", c.checkSnapshot(1, 10, 77))
+	wantNoViolation(t, "an identical snapshot at that index", c.checkSnapshot(2, 10, 77))
+	wantViolation(t, "a different snapshot at that index", c.checkSnapshot(3, 10, 78))
 }
 
-// TestDelayedVoteOrHeartbeatExtendsRecoveryDeadlineButReadDoesNot checks that a delayed message counts as stale only if an election or a
+// TestRecoveryDeadlineIsExtendedByDelayedVotesAndHeartbeatsNotReads checks that a delayed message counts as stale only if an election or a
 // write waits for it.
-func TestDelayedVoteOrHeartbeatExtendsRecoveryDeadlineButReadDoesNot(t *testing.T) {
+func TestRecoveryDeadlineIsExtendedByDelayedVotesAndHeartbeatsNotReads(t *testing.T) {
 	n := newNetwork(rand.New(rand.NewPCG(1, 2)))
 	well := func(id raftnode.NodeID) bool { return id == 1 }
 	vote, read := &raftpb.Message{Type: raftpb.MsgVoteResp.Enum()}, &raftpb.Message{Type: raftpb.MsgReadIndex.Enum()}
@@ -101,7 +101,7 @@ func TestDelayedVoteOrHeartbeatExtendsRecoveryDeadlineButReadDoesNot(t *testing.
 func TestRecoveryTimeCheckDetectsLateLeaderOrWrite(t *testing.T) {
 	const election = 950 * time.Millisecond // This is one second on the slowest clock.
 	wantNoViolation(t, "a leader from before", checkRecoveryTime(-time.Hour, 10*time.Millisecond, election, 0))
-	wantNoViolation(t, "both just in time", checkRecoveryTime(3*time.Second, 4*time.Second, election, 0))
+	wantNoViolation(t, "a leader and a write just in time", checkRecoveryTime(3*time.Second, 4*time.Second, election, 0))
 	wantViolation(t, "a late leader", checkRecoveryTime(3001*time.Millisecond, 3500*time.Millisecond, election, 0))
 	wantViolation(t, "a late write", checkRecoveryTime(2*time.Second, 4001*time.Millisecond, election, 0))
 	wantViolation(t, "a late write of an old leader", checkRecoveryTime(-time.Hour, 4001*time.Millisecond, election, 0))
@@ -113,17 +113,17 @@ func TestRecoveryTimeCheckDetectsLateLeaderOrWrite(t *testing.T) {
 func TestSessionLifetimeCheckDetectsEarlyAndLateExpiry(t *testing.T) {
 	c := lifetimeCheck{sessions: map[sessions.ID]*sessionLifetime{1: {ttl: time.Second, safe: 900 * time.Millisecond}}}
 	c.recordKeepAlive(1, 1900*time.Millisecond, time.Second)
-	wantViolation(t, "an early end", c.checkNotEarly(1, 1800*time.Millisecond))
-	wantNoViolation(t, "an end in time", c.checkNotEarly(1, 1900*time.Millisecond))
+	wantViolation(t, "an early session expiry", c.checkNotEarly(1, 1800*time.Millisecond))
+	wantNoViolation(t, "a session expiry on time", c.checkNotEarly(1, 1900*time.Millisecond))
 	wantViolation(t, "a session that was never opened", c.checkNotEarly(2, time.Hour))
 	c.recordAck(1, 2500*time.Millisecond)
-	wantViolation(t, "an end after an acknowledgement that was not applied", c.checkNotEarly(1, 2400*time.Millisecond))
+	wantViolation(t, "an expiry after an acknowledgement that was not applied", c.checkNotEarly(1, 2400*time.Millisecond))
 	c.sessions[1].safe = 1900 * time.Millisecond
-	wantNoViolation(t, "an end soon after", c.checkNotLate(1, 3*time.Second, 0, 600*time.Millisecond, true))
-	wantViolation(t, "an end long after", c.checkNotLate(1, 5*time.Second, 0, 600*time.Millisecond, true))
-	wantNoViolation(t, "an end after an outage", c.checkNotLate(1, 5*time.Second, 3*time.Second, 600*time.Millisecond, true))
-	wantNoViolation(t, "an end that waited for a leader", c.checkNotLate(1, 6*time.Second, 0, 600*time.Millisecond, false))
-	wantViolation(t, "an end that waited too long for a leader", c.checkNotLate(1, 7*time.Second, 0, 600*time.Millisecond, false))
+	wantNoViolation(t, "an expiry soon after the TTL", c.checkNotLate(1, 3*time.Second, 0, 600*time.Millisecond, true))
+	wantViolation(t, "an expiry long after the TTL", c.checkNotLate(1, 5*time.Second, 0, 600*time.Millisecond, true))
+	wantNoViolation(t, "an expiry after an outage", c.checkNotLate(1, 5*time.Second, 3*time.Second, 600*time.Millisecond, true))
+	wantNoViolation(t, "an expiry that waited for a leader", c.checkNotLate(1, 6*time.Second, 0, 600*time.Millisecond, false))
+	wantViolation(t, "an expiry that waited too long for a leader", c.checkNotLate(1, 7*time.Second, 0, 600*time.Millisecond, false))
 }
 
 func TestSlowdownCheckAllowsAtMostThreefoldLatency(t *testing.T) {
@@ -146,7 +146,7 @@ func TestRealTimeCheckDetectsStaleResponse(t *testing.T) {
 	wantNoViolation(t, "a current response", c.checkResponse("a read", 9, c.newest))
 }
 
-func TestIncompatibleLockHoldsOfClientsConflict(t *testing.T) {
+func TestCheckerReportsConflictOnlyForIncompatibleLockHolders(t *testing.T) {
 	b := func(mode locks.Mode, permits uint32, names ...locks.Name) *belief {
 		b := &belief{}
 		for _, n := range names {
@@ -190,7 +190,7 @@ func TestLogLossCheckDetectsLostOrChangedEntriesAndVotes(t *testing.T) {
 		return c
 	}
 	was := log(3, 3, 4, 5)
-	wantNoViolation(t, "the same", checkNoSilentLoss(was, log(3, 3, 4, 5)))
+	wantNoViolation(t, "an unchanged log", checkNoSilentLoss(was, log(3, 3, 4, 5)))
 	wantNoViolation(t, "what a snapshot replaces is gone", checkNoSilentLoss(was, log(3, 4, 5)))
 	wantViolation(t, "the last entry is lost", checkNoSilentLoss(was, log(3, 3, 4)))
 	wantViolation(t, "another base index", checkNoSilentLoss(was, log(2, 3, 4, 5)))

@@ -41,7 +41,7 @@ func TestHeartbeatOvertakesLargeAppendButNextAppendDoesNot(t *testing.T) {
 	}
 }
 
-func TestPayloadsOfOneTypeKeepTheirOrder(t *testing.T) {
+func TestSimulatedLinkKeepsOrderOnlyAmongPayloadsOfSameType(t *testing.T) {
 	g := cornerGeography()
 	large := g.sendPayload(0, make([]byte, largeValueBytes), 1, 2)
 	if same := g.sendPayload(0, []byte{0}, 1, 2); same < large {

@@ -22,7 +22,7 @@ func TestSeedsWithRejoiningNodesViolateNoInvariant(t *testing.T) {
 	for _, s := range []coverage.Situation{cameBack, earlierStayHeard} {
 		t.Logf("%v: %d times", s, all.Situations[s])
 		if all.Situations[s] == 0 {
-			t.Errorf("no seed reached the situation %q", s)
+			t.Errorf("no seed reached the situation %q, want at least one", s)
 		}
 	}
 }
@@ -48,6 +48,6 @@ func TestCheckerDetectsLeaderWithStaleProgressOfRejoinedNode(t *testing.T) {
 	}
 	leader.Followers[0].Match = leader.Last
 	if w.checkFollowerProgress(leader) == nil {
-		t.Error("the checker accepts a leader that credits a follower with all entries, although the follower has no log")
+		t.Error("the checker found no violation for a leader that credits a follower without a log with all entries, want one")
 	}
 }

@@ -20,15 +20,15 @@ func TestCheckerDetectsMemberWhoseBinaryCannotApplyLogEntry(t *testing.T) {
 	wantViolation(t, "an incompatible learner", c.checkMembers(17, three))
 }
 
-// TestLateFeatureLevelRiseIsDetected checks that the feature level must rise soon after all members support it, as long as the leader
-// stays the same.
-func TestLateFeatureLevelRiseIsDetected(t *testing.T) {
+// TestCheckerDetectsFeatureLevelThatIsRaisedTooLate checks that the feature level must rise soon after all members support it, as long as
+// the leader stays the same.
+func TestCheckerDetectsFeatureLevelThatIsRaisedTooLate(t *testing.T) {
 	const second = time.Second
 	c := &levelCheck{}
 	wantNoViolation(t, "a member is missing", c.checkRiseTime(5*second, 0, 2, false))
 	wantNoViolation(t, "all members support the level", c.checkRiseTime(10*second, 0, 2, true))
-	wantNoViolation(t, "in time", c.checkRiseTime(12*second, 0, 2, true))
-	wantViolation(t, "late", c.checkRiseTime(12*second+1, 0, 2, true))
+	wantNoViolation(t, "a feature level rise that is not overdue yet", c.checkRiseTime(12*second, 0, 2, true))
+	wantViolation(t, "an overdue feature level rise", c.checkRiseTime(12*second+1, 0, 2, true))
 	wantNoViolation(t, "another leader", c.checkRiseTime(13*second, 11*second, 2, true))
 	wantNoViolation(t, "the level has risen", c.checkRiseTime(20*second, 0, machine.Newest, true))
 	wantNoViolation(t, "a member left", c.checkRiseTime(30*second, 0, 2, false))

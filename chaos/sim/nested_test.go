@@ -24,7 +24,7 @@ func TestSeedsWithNestedLockRequestsViolateNoInvariant(t *testing.T) {
 	}
 	for _, s := range wanted {
 		if isMissing(s) {
-			t.Errorf("no seed reached the situation %q", s)
+			t.Errorf("no seed reached the situation %q, want at least one", s)
 		}
 	}
 }

@@ -19,7 +19,7 @@ func TestSeedsWithSemaphoreResizesViolateNoInvariant(t *testing.T) {
 	}
 	for _, s := range []coverage.Situation{invariants.GrantedByResize, invariants.RejectedByResize, invariants.HeldOverCapacity} {
 		if all.Situations[s] == 0 {
-			t.Errorf("no seed reached the situation %q", s)
+			t.Errorf("no seed reached the situation %q, want at least one", s)
 		}
 	}
 }

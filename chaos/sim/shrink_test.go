@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// TestShrinkFindsMinimalFailure shrinks a failure that needs only two of the faults, one client and a tenth of the time. Little more
-// than that may remain.
-func TestShrinkFindsMinimalFailure(t *testing.T) {
+// TestShrinkReducesFailingRunToMinimalFaultsLengthAndSize shrinks a failure that needs only two of the faults, one client and a tenth of
+// the time. Little more than that may remain.
+func TestShrinkReducesFailingRunToMinimalFaultsLengthAndSize(t *testing.T) {
 	runs := 0
 	fails := func(c Config) error {
 		runs++

@@ -53,7 +53,7 @@ func TestLockLatencyStaysBoundedWithOneNodeDownOrSlow(t *testing.T) {
 	}
 	for _, s := range []coverage.Situation{oneDown, slowFollower, slowLeader, largeSessionEnded, noisyTenantMeasured} {
 		if all.Situations[s] == 0 {
-			t.Errorf("no seed reached the situation %q", s)
+			t.Errorf("no seed reached the situation %q, want at least one", s)
 		}
 	}
 }
@@ -99,7 +99,7 @@ func TestSeedsWithCorruptFilesViolateNoInvariant(t *testing.T) {
 	}
 	for _, s := range []coverage.Situation{damaged, damagedAlone, damageRefused, damageRepaired, diskLost} {
 		if sum.Situations[s] == 0 {
-			t.Errorf("no seed reached the situation %q", s)
+			t.Errorf("no seed reached the situation %q, want at least one", s)
 		}
 	}
 }
@@ -120,7 +120,7 @@ func TestSeedsWithCachedLocksViolateNoInvariant(t *testing.T) {
 		invariants.AnyOfGrantedAfterWaiting,
 	} {
 		if all.Situations[s] == 0 {
-			t.Errorf("no seed reached the situation %q", s)
+			t.Errorf("no seed reached the situation %q, want at least one", s)
 		}
 	}
 }

@@ -27,7 +27,8 @@ func TestLagCheckDetectsNodeThatStaysBehind(t *testing.T) {
 			err = check.checkLag(applied, newest, time.Second)
 		}
 		if (err != nil) != history.rejected {
-			t.Errorf("%s: checkLag returned the error %v; a violation is expected: %t", history.name, err, history.rejected)
+			t.Errorf("%s: checkLag returned the error %v, want %s",
+				history.name, err, map[bool]string{true: "a violation", false: "no violation"}[history.rejected])
 		}
 		if want := "has lacked entry"; err != nil && !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: checkLag returned %v, want a violation with %q", history.name, err, want)
@@ -35,7 +36,7 @@ func TestLagCheckDetectsNodeThatStaysBehind(t *testing.T) {
 	}
 }
 
-func TestCutOffNodeEvictsWatchers(t *testing.T) {
+func TestPartitionedNodeEvictsItsWatchers(t *testing.T) {
 	for _, c := range []struct {
 		name            string
 		leader, in, out bool

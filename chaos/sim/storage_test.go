@@ -30,9 +30,9 @@ func TestCorruptionErrorsAreDistinguishedFromOtherStartErrors(t *testing.T) {
 	}
 }
 
-// TestUnjustifiedFailureToStartANodeIsAViolation checks that a node with corrupt data may refuse to start only if it names what is corrupt,
-// and that a node with intact data may not refuse to start at all.
-func TestUnjustifiedFailureToStartANodeIsAViolation(t *testing.T) {
+// TestNodeStartFailureNotExplainedByCorruptFileIsAViolation checks that a node with corrupt data may refuse to start only if it names what
+// is corrupt, and that a node with intact data may not refuse to start at all.
+func TestNodeStartFailureNotExplainedByCorruptFileIsAViolation(t *testing.T) {
 	for _, x := range []struct {
 		what    string
 		damaged bool

@@ -140,15 +140,15 @@ func TestSimulatedOperatorCompletesReplacementAfterLosingNewNode(t *testing.T) {
 		t.Errorf("the cluster has %d voters, want 3", len(voters))
 	}
 	if slices.Contains(voters, old) {
-		t.Error("the replaced node is still a voter")
+		t.Error("the replaced node is still a voter, want it removed")
 	}
 	if slices.Contains(voters, next) {
-		t.Error("the lost new node is still a voter")
+		t.Error("the lost new node is still a voter, want it removed")
 	}
 }
 
-// TestProbeDetectsUnavailableCluster checks that the probe detects a cell that responds to no write after all faults have ended.
-func TestProbeDetectsUnavailableCluster(t *testing.T) {
+// TestRecoveryCheckDetectsClusterWithoutQuorum checks that the probe detects a cell that responds to no write after all faults have ended.
+func TestRecoveryCheckDetectsClusterWithoutQuorum(t *testing.T) {
 	w := newQuiet(t, 3)
 	w.until(t, "a leader", 10*time.Second, func() bool { return w.currentLeader() != nil })
 	w.runUntil(w.now + 2*time.Second)
@@ -177,7 +177,7 @@ func TestSnapshotSenderGetsErrorWhenReceiverExits(t *testing.T) {
 		to.in.Snapshots = []raftnode.ReceivedSnapshot{{Done: func(err error) { ended = err }}}
 		end(to)
 		if ended == nil {
-			t.Error("the sender of a snapshot got no error when the receiver exited")
+			t.Error("the sender of a snapshot got no error when the receiver exited, want an error")
 		}
 	}
 }
@@ -192,9 +192,9 @@ func TestLastFrameOffsetIsZeroForShortZeroFilledLogSegment(t *testing.T) {
 	}
 }
 
-// TestEventOnWrongStreamIsDetected checks that the checker detects an event that is sent on a stream other than the stream on which its
-// session was attached.
-func TestEventOnWrongStreamIsDetected(t *testing.T) {
+// TestCheckerDetectsSessionEventSentOnWrongStream checks that the checker detects an event that is sent on a stream other than the stream
+// on which its session was attached.
+func TestCheckerDetectsSessionEventSentOnWrongStream(t *testing.T) {
 	w := newQuiet(t, 5)
 	c := w.clients[0]
 	w.until(t, "an attached session", 20*time.Second, func() bool {
