@@ -11,7 +11,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-func TestRenewKeepsOwnerAndGroup(t *testing.T) {
+func TestRenewKeepsOwnerAndGroupOfCertificateFile(t *testing.T) {
 	testenv.RequireRoot(t, "it gives a file to another user")
 	const owner, group = 12345, 23456
 	dir := t.TempDir()

@@ -172,7 +172,9 @@ func TestReloadAcceptsOnlyValidReplacements(t *testing.T) {
 			}
 			checkError(t, "Reload", err, x.refused)
 			if replaced := s.ServerConfig() != before; replaced != accepted {
-				t.Errorf("TLS configuration replaced by Reload = %t, want %t", replaced, accepted)
+				t.Errorf("the TLS configuration is %s after Reload, want it %s",
+					map[bool]string{true: "replaced", false: "unchanged"}[replaced],
+					map[bool]string{true: "replaced", false: "unchanged"}[accepted])
 			}
 			if err := s.Problem(); err != nil {
 				t.Errorf("after one reload, Problem returned %v, want no error yet", err)
