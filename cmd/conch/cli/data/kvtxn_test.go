@@ -72,13 +72,13 @@ func TestParseTxnAcceptsValidInputAndExplainsSyntaxErrors(t *testing.T) {
 		t.Fatalf("parseTxn rejects the valid transaction: %v", err)
 	}
 	if len(txn.If) != 3 {
-		t.Errorf("got %d conditions, want 3", len(txn.If))
+		t.Errorf("the parsed transaction has %d conditions, want 3", len(txn.If))
 	}
 	if len(txn.Then) != 4 {
-		t.Errorf("got %d operations before else, want 4", len(txn.Then))
+		t.Errorf("the parsed transaction has %d operations before else, want 4", len(txn.Then))
 	}
 	if len(txn.Else) != 2 {
-		t.Errorf("got %d operations after else, want 2", len(txn.Else))
+		t.Errorf("the parsed transaction has %d operations after else, want 2", len(txn.Else))
 	}
 	for text, says := range map[string]string{
 		"put k":               `line 1 of standard input: cannot parse "put k": expected put KEY VALUE`,
