@@ -77,7 +77,7 @@ func TestExitWaitsForCancellationOfTimedOutRequest(t *testing.T) {
 	}
 }
 
-func TestUnconfirmedReleaseIsReportedOnceDespiteQuiet(t *testing.T) {
+func TestUnconfirmedReleaseIsReportedOnceEvenInQuietMode(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var lines []string
 		c, p := newTestWaiter(t, &Request{Description: "lock x"}, func(line string) { lines = append(lines, line) })
@@ -140,7 +140,7 @@ func TestAcquireReleasesLockIfHandleRenewalGetsNoResponse(t *testing.T) {
 	})
 }
 
-func TestLockIsFreedDespiteMinimumHoldIfOutputFails(t *testing.T) {
+func TestLockIsFreedDespiteMinimumHoldTimeIfPrintingResultFails(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := memcell.NewNode(t, time.Now())
 		a := newTestProgram(c, func(string) {})

@@ -35,7 +35,7 @@ type expiredTenure struct{ Tenure }
 
 func (expiredTenure) Err() error { return sdk.ErrSessionExpired }
 
-func TestUnstoppableProcessIsReportedDespiteQuiet(t *testing.T) {
+func TestUnkillableProcessIsReportedEvenInQuietMode(t *testing.T) {
 	var errs string
 	a := newTestProgram(nil, func(line string) { errs += line })
 	a.Quiet = true
@@ -124,7 +124,7 @@ func TestCommandDoesNotStartAfterLockIsLost(t *testing.T) {
 		t.Errorf("run returned %v with exit code %d, want %d and a loss before touch was started", err, exitCodeOf(err), ExitLost)
 	}
 	if _, err := os.Stat(file); err == nil {
-		t.Error("the command was started without the lock")
+		t.Error("the command was started after the lock was lost, want it not to start")
 	}
 }
 

@@ -93,13 +93,13 @@ func TestLockWaitContinuesThroughClusterOutageUntilWaitLimit(t *testing.T) {
 		time.AfterFunc(11*time.Minute, func() { s.c.Break("x") }) // This breaks the lock of the client that queued during the outage.
 	})
 	if w.err != nil || w.took != 11*time.Minute {
-		t.Fatalf("without --wait: got %v, want the lock after 11m and no error", w)
+		t.Fatalf("conch lock without --wait ended with %v; want the lock after 11m and no error", w)
 	}
 	if back < from+length || back > from+length+5*time.Second {
 		t.Fatalf("the request was queued again after %v, want %v or up to 5s later", back, from+length)
 	}
 	if len(w.lines) != 3 {
-		t.Fatalf("got the messages %q, want 3", w.lines)
+		t.Fatalf("conch lock printed the messages %q, want 3 messages", w.lines)
 	}
 	lost := w.lines[1]
 	if !strings.HasPrefix(lost, "1m9s conch: lock x: lost the queue position: ") {
@@ -122,7 +122,7 @@ func TestLockWaitContinuesThroughClusterOutageUntilWaitLimit(t *testing.T) {
 			scheduleOutage(s.c, 5*time.Second, time.Hour)
 		})
 		if exitCodeOf(w.err) != exitNotAcquired {
-			t.Fatalf("with --wait %v: got %v, want exit code %d", most, w, exitNotAcquired)
+			t.Fatalf("conch lock --wait %v ended with %v; want exit code %d", most, w, exitNotAcquired)
 		}
 		if w.took < most || w.took > most+2*waitTimeoutSlack {
 			t.Errorf("with --wait %v: the wait took %v, want %v to %v", most, w.took, most, most+2*waitTimeoutSlack)
@@ -137,7 +137,7 @@ func TestLockWaitContinuesThroughClusterOutageUntilWaitLimit(t *testing.T) {
 		scheduleOutage(s.c, from, time.Minute)
 	})
 	if w.err != nil || w.took != 3*time.Minute {
-		t.Errorf("with an outage shorter than --wait: got %v, want the lock after 3m and no error", w)
+		t.Errorf("with an outage shorter than --wait, conch lock ended with %v; want the lock after 3m and no error", w)
 	}
 }
 
@@ -169,14 +169,14 @@ func TestOpeningFirstSessionIsLimitedByTimeoutNotWaitFlag(t *testing.T) {
 			s.Wait = most
 		})
 		if !errors.Is(w.err, context.DeadlineExceeded) || w.took != 5*time.Second {
-			t.Errorf("with --wait %v: got %v, want DeadlineExceeded after 5s", most, w)
+			t.Errorf("conch lock --wait %v ended with %v; want DeadlineExceeded after 5s", most, w)
 		}
 	}
 }
 
-// TestWaitMessagesRepeatAtGrowingIntervals checks that a long wait soon prints who holds the lock, and then repeats the message at growing
-// intervals.
-func TestWaitMessagesRepeatAtGrowingIntervals(t *testing.T) {
+// TestLongLockWaitPrintsHolderSoonAndThenInfrequently checks that a long wait soon prints who holds the lock, and then repeats the message
+// at growing intervals.
+func TestLongLockWaitPrintsHolderSoonAndThenInfrequently(t *testing.T) {
 	var holder memcell.Claim
 	forHours := func(terminal, quiet bool) waitResult {
 		return runWait(t, 3*time.Hour, func(s *waitSetup) {
@@ -196,7 +196,7 @@ func TestWaitMessagesRepeatAtGrowingIntervals(t *testing.T) {
 			t.Errorf("with terminal = %t: the wait failed: %v", terminal, w.err)
 		}
 		if len(w.lines) != 6 {
-			t.Fatalf("with terminal = %t: got the messages %q, want 6", terminal, w.lines)
+			t.Fatalf("with terminal = %t, conch lock printed the messages %q, want 6 messages", terminal, w.lines)
 		}
 		if w.lines[0] != first {
 			t.Errorf("with terminal = %t: the first message is %q, want %q", terminal, w.lines[0], first)
@@ -206,7 +206,7 @@ func TestWaitMessagesRepeatAtGrowingIntervals(t *testing.T) {
 		}
 	}
 	if w := forHours(true, true); w.err != nil || len(w.lines) > 0 {
-		t.Errorf("with --quiet: got %v, want no error and no messages", w)
+		t.Errorf("conch lock --quiet ended with %v; want no error and no messages", w)
 	}
 }
 
