@@ -62,7 +62,8 @@ func (h *testLimiter) fill(name string, weight EvictionCost) (all []*Conn) {
 				h.regularSlotsUsed, h.maxConns-h.reservedSlots, victim, err)
 		}
 		if !c.admitted.Load() {
-			h.Fatalf("with %d of %d slots used, the connection was not admitted", h.regularSlotsUsed, h.maxConns-h.reservedSlots)
+			h.Fatalf("with %d of %d slots used, the connection was not admitted, want it admitted",
+				h.regularSlotsUsed, h.maxConns-h.reservedSlots)
 		}
 		all = append(all, c)
 	}
@@ -99,9 +100,9 @@ func TestNewConnectionEvictsOnlyConnectionsAwaitingAdmission(t *testing.T) {
 	}
 }
 
-// TestAtConnectionLimitOnlyIdleOrDominantClientsAreEvicted checks which clients get a slot when all slots are taken, and which
+// TestFullLimiterEvictsOnlyIdleClientsOrThoseWithMostSlots checks which clients get a slot when all slots are taken, and which
 // connection is evicted.
-func TestAtConnectionLimitOnlyIdleOrDominantClientsAreEvicted(t *testing.T) {
+func TestFullLimiterEvictsOnlyIdleClientsOrThoseWithMostSlots(t *testing.T) {
 	ann, root := Client{Name: "ann"}, Client{Name: "root", Administers: true}
 	for name, x := range map[string]struct {
 		has     string       // the client that holds all slots
