@@ -249,11 +249,11 @@ func TestInvalidPlanRequestsAreRejected(t *testing.T) {
 		q := weekdays()
 		change(q)
 		if _, err := Plan(q, nil, clock); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("Plan = %v, want an error with %q", err, want)
+			t.Errorf("Plan returned the error %v, want one that contains %q", err, want)
 		}
 	}
 	_, err := Plan(weekdays(), &api.KeyValue{Value: []byte("42")}, clock)
 	if err == nil || !strings.Contains(err.Error(), "not a job record") {
-		t.Errorf("Plan with the stored value 42 = %v, want the error \"not a job record\"", err)
+		t.Errorf("Plan with the stored value 42 returned the error %v, want one that contains \"not a job record\"", err)
 	}
 }
