@@ -5,8 +5,9 @@ import (
 	"testing"
 )
 
-// TestStopWaitsAndStartsNoNewGoroutine checks that Stop waits for the running goroutines, and that no goroutine starts after Cancel.
-func TestStopWaitsAndStartsNoNewGoroutine(t *testing.T) {
+// TestStopWaitsForRunningTasksAndPreventsNewOnes checks that Stop waits for the running goroutines, and that no goroutine starts after
+// Cancel.
+func TestStopWaitsForRunningTasksAndPreventsNewOnes(t *testing.T) {
 	w, ended, late := New(), false, false
 	w.Go(func(ctx context.Context) {
 		<-ctx.Done()
@@ -15,7 +16,7 @@ func TestStopWaitsAndStartsNoNewGoroutine(t *testing.T) {
 	})
 	w.Stop()
 	if !ended {
-		t.Error("Stop returned before the running task had ended")
+		t.Error("Stop returned before the running task had ended, want it to wait")
 	}
 	if late {
 		t.Error("a task that was added during Stop has run, want it not to start")
