@@ -21,7 +21,7 @@ func TestManyJobWarningsUnderOnePrefixDoNotHideAnotherPrefix(t *testing.T) {
 	s.Jobs = append(s.Jobs, invalidJob("z/payroll"))
 	list := ForJobs(&s)
 	if len(list) != MaxPerKind+1 {
-		t.Fatalf("got %d warnings, want %d", len(list), MaxPerKind+1)
+		t.Fatalf("ForJobs returned %d warnings, want %d", len(list), MaxPerKind+1)
 	}
 	if got := list[MaxPerKind-1].Name; got != "z/payroll" {
 		t.Errorf("the last job with a warning is %q, want z/payroll", got)

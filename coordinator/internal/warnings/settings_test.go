@@ -9,7 +9,7 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-func TestWarningToDisablePlaintextWaitsForAnHourWithoutUse(t *testing.T) {
+func TestWarningToDisablePlaintextAppearsOnlyAfterAnIdleHour(t *testing.T) {
 	const hour = 3_600_000
 	node := func(healthy bool, clientsIdle, peersIdle uint64) *api.NodeStatus {
 		return &api.NodeStatus{Name: "n", Healthy: healthy, PlainText: &api.PlainText{
