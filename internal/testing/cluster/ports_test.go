@@ -18,7 +18,7 @@ func TestFreePortsNeverReturnsSamePortTwice(t *testing.T) {
 		defer releasePorts(ports)
 		for _, port := range ports {
 			if seen[port] {
-				t.Fatalf("port %d was handed out twice", port)
+				t.Fatalf("FreePorts returned port %d twice, want distinct ports", port)
 			}
 			seen[port] = true
 			l, err := net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(port))
