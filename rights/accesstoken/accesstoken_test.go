@@ -22,13 +22,13 @@ func TestTokenRoundTripsAndPrintsNoSecret(t *testing.T) {
 		t.Fatalf("Parse(%q) returned the token %v, error %v, want the original token and no error", text, again, err)
 	}
 	if again.ID() == "" {
-		t.Error("the token has an empty ID")
+		t.Error("the parsed token has an empty ID, want a nonempty ID")
 	}
 	if again.ID() == example(8).ID() {
-		t.Errorf("two different tokens have the same ID %s", again.ID())
+		t.Errorf("two different tokens have the same ID %s, want different IDs", again.ID())
 	}
 	if again.Hash() == example(8).Hash() {
-		t.Errorf("two different tokens have the same hash %x", again.Hash())
+		t.Errorf("two different tokens have the same hash %x, want different hashes", again.Hash())
 	}
 	for _, format := range []string{"%v", "%+v", "%s", "%q", "%#v"} {
 		if said := fmt.Sprintf(format, token); strings.Contains(text, said) || !strings.Contains(said, token.ID()) {
@@ -57,7 +57,7 @@ func TestCorruptTokenIsRejected(t *testing.T) {
 		if !strings.Contains(fmt.Sprint(err), "must be an access token") && !strings.Contains(fmt.Sprint(err), "checksum does not match") {
 			t.Errorf("Parse(%q) returned %v, want an error about the format or the checksum", d, err)
 		} else if len(d) > 8 && strings.Contains(err.Error(), d[7:]) {
-			t.Errorf("the error repeats the token: %v", err)
+			t.Errorf("Parse returned the error %q, want it not to contain the token", err)
 		}
 	}
 }
