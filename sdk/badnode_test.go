@@ -60,7 +60,7 @@ func TestRequestFailsOverFromNodeThatOnlyAnswersPings(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
 		if _, err := c.NewSession(ctx); err != nil {
-			t.Error(err)
+			t.Errorf("NewSession returned %v, want it to succeed through another node", err)
 		}
 	})
 }
@@ -112,7 +112,7 @@ func TestHolderLeavesPartitionedLeaderBehindLoadBalancer(t *testing.T) {
 					time.Sleep(ttl * 3 / 10)
 					synctest.Wait()
 					if state := s.State(); state != Healthy {
-						t.Errorf("the session is %v, want %v", state, Healthy)
+						t.Errorf("the session is %v after the leader was partitioned, want %v", state, Healthy)
 					}
 					f.withLock(func() {
 						if leader.accepted != 1 {
@@ -167,7 +167,7 @@ func TestReconnectQuicklyUsesLeaderlessNodeIfOtherNodeHangs(t *testing.T) {
 		}
 		l.Close(ErrClosed)
 		if took := time.Since(began); took > dialStagger {
-			t.Errorf("connected after %v, want at most %v", took, dialStagger)
+			t.Errorf("connecting to the node without a leader took %v, want at most %v", took, dialStagger)
 		}
 	})
 }

@@ -40,7 +40,7 @@ func TestCampaignGetsRequestedLockDelayIfClusterSupportsIt(t *testing.T) {
 				setHookOnAllNodes(f, x.hook)
 				l := mustLead(t, s, "e", "", WithElectionDelay(asked))
 				if l.Delay() != x.want {
-					t.Errorf("the delay is %v, want %v", l.Delay(), x.want)
+					t.Errorf("the leadership's lock delay is %v, want %v", l.Delay(), x.want)
 				}
 				f.withLock(func() {
 					if f.claimCount(s.ID()) != 1 || f.applied["campaign"] != 1 {
@@ -51,7 +51,7 @@ func TestCampaignGetsRequestedLockDelayIfClusterSupportsIt(t *testing.T) {
 					t.Error(err)
 				}
 				if again := mustLead(t, s, "e", ""); again.Delay() != 0 {
-					t.Errorf("without the option the delay is %v, want 0", again.Delay())
+					t.Errorf("without WithElectionDelay, the leadership's lock delay is %v, want 0", again.Delay())
 				}
 			})
 		})
@@ -70,14 +70,14 @@ func TestCampaignWaitsForNewClusterToEnableLockDelays(t *testing.T) {
 			return fault{}
 		})
 		if l := mustLead(t, s, "e", "", WithElectionDelay(asked)); l.Delay() != asked {
-			t.Errorf("the delay is %v, want %v", l.Delay(), asked)
+			t.Errorf("the leadership's lock delay is %v, want %v", l.Delay(), asked)
 		}
 	})
 }
 
-// TestCampaignWaitForLockDelaySupportRespectsTimeouts checks that waiting for a cell to enable lock delays stays within the caller's
+// TestCampaignKeepsItsTimeLimitsIfClusterRejectsLockDelays checks that waiting for a cell to enable lock delays stays within the caller's
 // time limits.
-func TestCampaignWaitForLockDelaySupportRespectsTimeouts(t *testing.T) {
+func TestCampaignKeepsItsTimeLimitsIfClusterRejectsLockDelays(t *testing.T) {
 	for _, wait := range []time.Duration{time.Millisecond, 500 * time.Millisecond, 5 * time.Second} {
 		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 			s, began := mustOpenSession(t, c), time.Now()

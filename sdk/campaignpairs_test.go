@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// campaignPairOptions has a row for each campaign option that TestLeaderHandlerReturns503InLockDelayForEveryCampaignOption combines
+// campaignPairOptions has a row for each campaign option that TestEndOfLeadershipStartsLockDelayAndHTTP503WithEveryOption combines
 // with a handler and a lock delay.
 var campaignPairOptions = map[string]CampaignOption{
 	"WithPriority":        WithPriority(-5),
@@ -34,10 +34,10 @@ type leadScene struct {
 	finish chan struct{}      // makes the function return when it is closed
 }
 
-// TestLeaderHandlerReturns503InLockDelayForEveryCampaignOption crosses each campaign option with each way in which a leadership under
+// TestEndOfLeadershipStartsLockDelayAndHTTP503WithEveryOption crosses each campaign option with each way in which a leadership under
 // Lead ends, with a health check and a handler. The handler must respond with 503 for the whole lock delay before the next leader
 // begins.
-func TestLeaderHandlerReturns503InLockDelayForEveryCampaignOption(t *testing.T) {
+func TestEndOfLeadershipStartsLockDelayAndHTTP503WithEveryOption(t *testing.T) {
 	endings := map[string]func(*leadScene){
 		"function returns": func(s *leadScene) { close(s.finish) },
 		"context canceled": func(s *leadScene) { s.cancel() },

@@ -76,7 +76,8 @@ func TestHolderGivesUpSessionsInRecreatedCell(t *testing.T) {
 			t.Fatal("the client still reports the lock as held 5s after the cell was recreated")
 		}
 		for what, err := range map[string]error{
-			"held": held.Err(), "session": s.Err(), "queued": <-got, "unanswered": <-unanswered, "the session that waited": waits.Err(),
+			"the held lock": held.Err(), "the holder's session": s.Err(), "the waiter's session": waits.Err(),
+			"the queued Lock call": <-got, "the Lock call without a response": <-unanswered,
 		} {
 			wantError(t, what, err, ErrSessionExpired)
 			wantError(t, what, err, ErrSessionNotFound)
@@ -107,7 +108,7 @@ func TestReconnectClosesExpiredSessionUnlessItsIDWasReused(t *testing.T) {
 				f.replaceCell()
 				owner = f.openOtherHolder("job")
 			})
-			wantError(t, "lock", held.Err(), ErrSessionExpired)
+			wantError(t, "the lock after the outage", held.Err(), ErrSessionExpired)
 			time.Sleep(3 * time.Second)
 			if same {
 				if holders, _ := f.queueSizes("job"); holders != 0 {
@@ -186,7 +187,7 @@ func TestLockSurvivesReconnectsToOlderServer(t *testing.T) {
 			time.Sleep(20 * time.Second)
 		}
 		if err := held.Err(); err != nil {
-			t.Error(err)
+			t.Errorf("the lock ended with %v, want it to stay held across reconnects to an older server", err)
 		}
 	})
 }
@@ -240,7 +241,7 @@ func TestWatchFailsIfCellIsRecreated(t *testing.T) {
 					wantError(t, what, err, ErrCellReplaced)
 					wantError(t, what, err, ErrCompacted)
 					if !strings.HasPrefix(err.Error(), what) {
-						t.Errorf("the error is %q, want the prefix %q", err, what)
+						t.Errorf("after the cell was recreated, the error is %q, want the prefix %q", err, what)
 					}
 				}
 			})

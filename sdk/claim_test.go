@@ -205,11 +205,11 @@ func TestStaleGrantFromLaggingNodeIsIgnored(t *testing.T) {
 					t.Fatal("setup: no lagging node sent the stale grant")
 				}
 				if err == nil {
-					t.Fatal("the call succeeded with a stale grant from a lagging node, want ErrBroken")
+					t.Fatal("Lock or Campaign succeeded with a stale grant from a lagging node, want ErrBroken")
 				}
 				wantError(t, what, err, ErrBroken)
 				if errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), reason) {
-					t.Errorf("the call returned %v, want the reason %q and no timeout", err, reason)
+					t.Errorf("Lock or Campaign returned %v, want the reason %q and no timeout", err, reason)
 				}
 			})
 		})

@@ -118,12 +118,12 @@ func TestDialReportsWhyEachEndpointFailed(t *testing.T) {
 		}
 		for _, part := range []string{"n1:1: connection refused", "n2:1: no response", "n3:1: connection refused"} {
 			if !strings.Contains(err.Error(), part) {
-				t.Errorf("error %q does not say %q", err, part)
+				t.Errorf("Dial returned the error %q, want it to contain %q", err, part)
 			}
 		}
 		var u *UnreachableError
 		if !errors.As(err, &u) || len(u.Attempts) != 3 {
-			t.Errorf("Dial returned the error %v, want an UnreachableError with three attempts", err)
+			t.Errorf("Dial returned the error %v (%T), want an UnreachableError with three attempts", err, err)
 		}
 		f.wg.Wait()
 	})
@@ -139,9 +139,9 @@ func TestDialRejectsInvalidConfigs(t *testing.T) {
 		"max pending -1":      {Endpoints: []string{"a:1"}, MaxPending: -1},
 	} {
 		_, err := Dial(t.Context(), cfg)
-		wantError(t, name, err, ErrInvalid)
+		wantError(t, "Dial with an invalid config ("+name+")", err, ErrInvalid)
 		if err != nil && !strings.Contains(err.Error(), name) {
-			t.Errorf("error %q does not say %q", err, name)
+			t.Errorf("Dial returned the error %q, want it to contain %q", err, name)
 		}
 	}
 }
@@ -439,7 +439,7 @@ func TestRejectedRetryAfterLostResponseIsNotDefiniteFailure(t *testing.T) {
 		_, err := s.Txn(timeoutContext(t, 3*time.Second), Txn{Then: []Op{PutOp("a", nil)}})
 		var refused *Error
 		if !errors.As(err, &refused) || refused.Definite {
-			t.Errorf("Txn with a rejected retry returned %v, want an *Error that is not definite", err)
+			t.Errorf("Txn with a rejected retry returned %v (as an *Error: %#v), want an *Error with Definite false", err, refused)
 		}
 		f.withLock(func() {
 			if f.real.Ask(&api.RangeRequest{Key: []byte("a")}).GetRange().GetCount() == 0 {
@@ -480,8 +480,8 @@ func TestClientFailsOverFromSilentNode(t *testing.T) {
 	})
 }
 
-// TestTimeoutErrorNamesMissingLeader checks that a call that gets no response because the cell has no leader names that cause in its error.
-func TestTimeoutErrorNamesMissingLeader(t *testing.T) {
+// TestTimeoutErrorSaysThatNodeHasNoLeader checks that the error of a call without a response names a missing leader as the cause.
+func TestTimeoutErrorSaysThatNodeHasNoLeader(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		ask := func() error {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -592,9 +592,9 @@ func TestCloseEndsAllCallsAndLocks(t *testing.T) {
 			}
 		}
 		if closed != 2 {
-			t.Errorf("%d calls ended with ErrClosed, want 2", closed)
+			t.Errorf("%d of the 3 calls in flight during Close ended with ErrClosed, want 2", closed)
 		}
-		wantError(t, "lock", l.Err(), ErrSessionClosed)
+		wantError(t, "the lock after Close", l.Err(), ErrSessionClosed)
 		_, err = c.Status(t.Context())
 		wantError(t, "a call after Close", err, ErrClosed)
 		if h, _ := f.queueSizes("job"); h != 0 {

@@ -95,7 +95,7 @@ func (c realCluster) cacheLock(s *sdk.Session, name string) *sdk.Lock {
 
 var keepLong = sdk.KeepFor(sdk.MaxKeepFor)
 
-func TestOrOptionGrantsOneFreeLock(t *testing.T) {
+func TestLockWithOrAcquiresExactlyOneOfTheAlternatives(t *testing.T) {
 	c := newRealCluster(t)
 	client, s := c.newSession()
 	first, second := c.mustLock(s, "gpu1", sdk.Or("gpu0")), c.mustLock(s, "gpu1", sdk.Or("gpu0"))
@@ -119,7 +119,7 @@ func TestOrOptionGrantsOneFreeLock(t *testing.T) {
 		t.Errorf("the waiter got lock %q, want gpu1", l.Name())
 	}
 	if info, err := client.ShowLock(c.ctx, "gpu0"); err != nil || info.WaiterCount != 0 {
-		t.Errorf("ShowLock(gpu0) = %+v, %v, want no waiters and no error", info, err)
+		t.Errorf("ShowLock(gpu0) returned %+v and the error %v, want WaiterCount 0 and no error", info, err)
 	}
 	c.must(l.Unlock(c.ctx))
 	c.must(client.Do(c.ctx, "gpu0", func(ctx context.Context, token sdk.Token) error {
@@ -153,16 +153,16 @@ func TestDeadlockingRequestFailsWithErrorThatListsCycle(t *testing.T) {
 		t.Fatalf("the request that closes the cycle returned %v, want an *Error that is ErrDeadlock", err)
 	}
 	if len(refusal.Circle) != 2 {
-		t.Fatalf("the cycle is %+v, want 2 entries", refusal.Circle)
+		t.Fatalf("the deadlock error lists the cycle %+v, want 2 entries", refusal.Circle)
 	}
 	if got := refusal.Circle[0].Session; got != exporter.ID() {
-		t.Fatalf("the cycle begins with session %v, want %v", got, exporter.ID())
+		t.Fatalf("the deadlock error's cycle begins with session %v, want %v", got, exporter.ID())
 	}
 	for _, part := range []string{
 		fmt.Sprintf(`lock "b": deadlock: "b" (held by session %d, `, exporter.ID()), "job=export", `) -> "a" (held by the caller)`,
 	} {
 		if !strings.Contains(err.Error(), part) {
-			t.Errorf("the error is %q, want it to contain %q", err, part)
+			t.Errorf("the deadlock error is %q, want it to contain %q", err, part)
 		}
 	}
 	_, child := c.newSession()
@@ -187,16 +187,16 @@ func TestLockValueReachesNextHolder(t *testing.T) {
 	c.must(l.Unlock(c.ctx))
 	l = c.mustLock(s, "import", keepLong)
 	if string(l.Predecessor().Value) != "row 100" {
-		t.Errorf("after locking again, the predecessor is %+v, want the value \"row 100\"", l.Predecessor())
+		t.Errorf("after locking again, the previous holder's value is %q, want \"row 100\"", l.Predecessor().Value)
 	}
 	c.must(l.Proclaim(c.ctx, []byte("row 200")))
 	if info, err := client.ShowLock(c.ctx, "import"); err != nil || string(info.Holders[0].Value) != "row 200" {
-		t.Errorf("ShowLock = %+v, %v, want a holder with the value \"row 200\" and no error", info, err)
+		t.Errorf("ShowLock returned %+v and the error %v, want a holder with the value \"row 200\" and no error", info, err)
 	}
 	c.must(client.EndSession(c.ctx, s.ID(), "dead"))
 	reader := c.mustLock(next, "import", sdk.Shared())
 	if p := reader.Predecessor(); string(p.Value) != "row 200" || p.Ended != sdk.ReasonEnded {
-		t.Errorf("the next holder has the predecessor %+v, want the value \"row 200\" and the end reason %q", p, sdk.ReasonEnded)
+		t.Errorf("the previous holder has the value %q and the end reason %q, want \"row 200\" and %q", p.Value, p.Ended, sdk.ReasonEnded)
 	}
 	if err := reader.Proclaim(c.ctx, nil); !errors.Is(err, sdk.ErrInvalid) {
 		t.Errorf("Proclaim on a shared lock returned %v, want ErrInvalid", err)

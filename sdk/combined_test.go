@@ -23,9 +23,9 @@ func delayedSession(t *testing.T, f *fakeCell, late time.Duration, names ...stri
 	return far, s
 }
 
-// TestTryLockGetsLockCachedByHighLatencyClientOnlyIfIdle checks that TryLock or a short wait gets a lock that another client has cached,
+// TestTryLockTakesLockFromSlowClientsCacheOnlyIfLockIsIdle checks that TryLock or a short wait gets a lock that another client has cached,
 // one round trip later, if and only if the lock is idle.
-func TestTryLockGetsLockCachedByHighLatencyClientOnlyIfIdle(t *testing.T) {
+func TestTryLockTakesLockFromSlowClientsCacheOnlyIfLockIsIdle(t *testing.T) {
 	const maxGrace = time.Duration(locks.MaxGrace) * time.Microsecond
 	claims := map[string]struct {
 		opts    []LockOption
@@ -59,7 +59,7 @@ func TestTryLockGetsLockCachedByHighLatencyClientOnlyIfIdle(t *testing.T) {
 						}
 						began := time.Now()
 						_, err := near.Lock(t.Context(), "a", claim.opts...)
-						wantError(t, "lock", err, expected)
+						wantError(t, "Lock", err, expected)
 						if time.Since(began) > limit {
 							t.Errorf("Lock took %v, want at most %v", time.Since(began), limit)
 						}

@@ -79,10 +79,10 @@ func TestSendQueueCompactionIsAmortized(t *testing.T) {
 		}
 	}
 	if times > 8 {
-		t.Errorf("the queue was compacted %d times, want at most 8", times)
+		t.Errorf("the send queue was compacted %d times, want at most 8", times)
 	}
 	if l.compactAt < n {
-		t.Errorf("the next compaction is at %d requests, want at least %d", l.compactAt, n)
+		t.Errorf("the send queue's next compaction is at %d requests, want at least %d", l.compactAt, n)
 	}
 	wantEqual(t, "queued requests", len(l.queue), n)
 	for range 4 * n {

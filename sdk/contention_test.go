@@ -6,9 +6,9 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestContentionWatchFailsIfServerDoesNotReportWaiters checks that the contention channel closes once, and that an error gives the
+// TestContentionReturnsErrorIfServerCannotReportWaiters checks that the contention channel closes once, and that an error gives the
 // reason, if the server does not report waiters.
-func TestContentionWatchFailsIfServerDoesNotReportWaiters(t *testing.T) {
+func TestContentionReturnsErrorIfServerCannotReportWaiters(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		setHookOnAllNodes(f, func(r *api.Request) fault {
 			if r.GetWatchContention() == nil {

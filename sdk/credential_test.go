@@ -54,7 +54,7 @@ func TestCredentialFileMustBePrivateAndWellFormed(t *testing.T) {
 		text, err := c.Credential(nil)
 		if x.want == "" {
 			if want := strings.Trim(x.text, "\ufeff\r\n"); err != nil || text != want {
-				t.Errorf("file %.10q: Credential = %q, %v, want %q and no error", x.text, text, err, want)
+				t.Errorf("file %.10q: Credential returned %q and the error %v, want %q and no error", x.text, text, err, want)
 			}
 			continue
 		}
@@ -75,10 +75,10 @@ func TestCredentialFileMustBePrivateAndWellFormed(t *testing.T) {
 		c := Config{CredentialFile: secret}
 		_, err := c.Credential(nil)
 		if err == nil || !strings.Contains(err.Error(), "write it to a file") {
-			t.Errorf("a credential in place of its file: got %v, want an error that says \"write it to a file\"", err)
+			t.Errorf("with a token as CredentialFile, Credential returned the error %v, want one that says \"write it to a file\"", err)
 		}
 		if err != nil && strings.Contains(err.Error(), secret) {
-			t.Errorf("a credential in place of its file: the error %q reveals the credential", err)
+			t.Errorf("with a token as CredentialFile, the error is %q, want it not to contain the token", err)
 		}
 	}
 }
@@ -109,8 +109,8 @@ func TestWorldReadableCredentialIsAcceptedFromKubernetesMount(t *testing.T) {
 			c := Config{CredentialFile: path}
 			_, err := c.Credential(nil)
 			if (err == nil) != x.ok {
-				t.Errorf("%s in %s, mode %o: Credential returned the error %v; an error is expected: %t",
-					path, x.folder, x.mode, err, !x.ok)
+				t.Errorf("%s in %s, mode %o: Credential returned the error %v, want %s",
+					path, x.folder, x.mode, err, map[bool]string{true: "no error", false: "an error"}[x.ok])
 			}
 			if want := "readable or writable by all users"; err != nil && !strings.Contains(fmt.Sprint(err), want) {
 				t.Errorf("%s in %s, mode %o: the error is %q, want it to say %q", path, x.folder, x.mode, err, want)
@@ -119,9 +119,9 @@ func TestWorldReadableCredentialIsAcceptedFromKubernetesMount(t *testing.T) {
 	}
 }
 
-// TestCredentialIsSentWithoutTLSOnlyToLocalhostByDefault checks that a credential is sent without TLS only to the local machine, unless
+// TestCredentialForRemoteHostRequiresTLSByDefault checks that a credential is sent without TLS only to the local machine, unless
 // the configuration allows more.
-func TestCredentialIsSentWithoutTLSOnlyToLocalhostByDefault(t *testing.T) {
+func TestCredentialForRemoteHostRequiresTLSByDefault(t *testing.T) {
 	get := func() (string, error) { return "secret", nil }
 	for _, x := range []struct {
 		what   string
@@ -147,7 +147,7 @@ func TestCredentialIsSentWithoutTLSOnlyToLocalhostByDefault(t *testing.T) {
 	}
 	plain := Config{GetCredential: get}
 	if text, err := plain.Credential(remoteConn{from: net.IPv4(192, 0, 2, 1)}); text == "" || err != nil {
-		t.Errorf("for an address of this machine, Credential = %q, %v, want the credential and no error", text, err)
+		t.Errorf("for a local address, Credential returned %q and the error %v, want \"secret\" and no error", text, err)
 	}
 }
 
@@ -186,7 +186,7 @@ func TestLocksSurviveCredentialReplacement(t *testing.T) {
 		shown.Store("new")
 		time.Sleep(30 * time.Second)
 		if l.Err() != nil {
-			t.Errorf("the lock ended with %v although the credential was replaced in time", l.Err())
+			t.Errorf("the lock ended with %v, want it to stay held because the credential was replaced in time", l.Err())
 		}
 	})
 }

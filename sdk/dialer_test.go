@@ -95,7 +95,7 @@ func TestDialSucceedsOnlyIfClientAndServerTLSSettingsMatch(t *testing.T) {
 			})
 			if tc.want != "" {
 				if err == nil || !strings.Contains(err.Error(), tc.want) {
-					t.Errorf("Dial = %v, want an error that says %q", err, tc.want)
+					t.Errorf("Dial returned the error %v, want one that says %q", err, tc.want)
 				}
 				return
 			}
@@ -120,7 +120,7 @@ func TestDialReportsThatEndpointIsNotConchServer(t *testing.T) {
 	defer web.Close()
 	_, err := Dial(t.Context(), Config{Endpoints: []string{web.Listener.Addr().String()}, DialTimeout: 500 * time.Millisecond})
 	if err == nil || !strings.Contains(err.Error(), "check that this is a Conch client port") {
-		t.Errorf("Dial = %v, want an error that says \"check that this is a Conch client port\"", err)
+		t.Errorf("Dial returned the error %v, want one that says \"check that this is a Conch client port\"", err)
 	}
 }
 
@@ -145,8 +145,9 @@ type lateContext struct{ context.Context }
 
 func (lateContext) Deadline() (time.Time, bool) { return time.Now().Add(-time.Millisecond), true }
 
-// TestDialTimeoutKeepsEarlierError checks that an attempt that the deadline interrupts does not replace the error of an earlier attempt.
-func TestDialTimeoutKeepsEarlierError(t *testing.T) {
+// TestDialTimeoutDoesNotReplaceErrorOfEarlierAttempt checks that an attempt that the deadline interrupts does not replace the error of an
+// earlier attempt.
+func TestDialTimeoutDoesNotReplaceErrorOfEarlierAttempt(t *testing.T) {
 	refused := errors.New("refused")
 	d := newClient(Config{Endpoints: []string{"n1:1"}, Now: func() time.Duration { return 0 }}).conns.dialer
 	d.handleDialError(t.Context(), "n1:1", refused)

@@ -31,7 +31,7 @@ func TestClientStaysOnHealthyHighLatencyFollower(t *testing.T) {
 				time.Sleep(time.Minute)
 				f.withLock(func() {
 					if got := f.nodes["n2:1"].accepted + f.nodes["n3:1"].accepted; got != 0 {
-						t.Errorf("the other nodes accepted %d connections, want 0", got)
+						t.Errorf("the client opened %d connections to other nodes, want 0 because its slow node is healthy", got)
 					}
 				})
 			})
@@ -74,9 +74,9 @@ func TestHighLatencyDoesNotDelayFailoverFromLeaderlessNode(t *testing.T) {
 	})
 }
 
-// TestRequestWaitsForFeatureLevelInHighLatencyCluster checks that a request outlasts the start of a cell whose nodes are far apart, and
-// that a caller with a short timeout still learns that an old cell lacks the feature.
-func TestRequestWaitsForFeatureLevelInHighLatencyCluster(t *testing.T) {
+// TestRequestIsRetriedUntilHighLatencyClusterEnablesFeature checks that a request outlasts the start of a cell whose nodes are far apart,
+// and that a caller with a short timeout still learns that an old cell lacks the feature.
+func TestRequestIsRetriedUntilHighLatencyClusterEnablesFeature(t *testing.T) {
 	requests := map[string]func(context.Context, *Client, *Session) error{
 		"lock": func(ctx context.Context, _ *Client, s *Session) error {
 			_, err := s.Lock(ctx, "job", AtLeast(time.Second))

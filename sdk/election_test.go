@@ -198,7 +198,8 @@ func TestLeaderLearnsThatAnotherCallerEndedItsLeadership(t *testing.T) {
 			t.Errorf("the leadership ended with %q, want the reason \"enough\"", own.Err())
 		}
 		if info, err := c.ShowElection(t.Context(), "own"); err != nil || info.Last.Ended != ReasonReleased {
-			t.Errorf("after ResignAs, ShowElection = %+v, %v, want a last term that ended as released", info, err)
+			t.Errorf("after ResignAs, ShowElection returned %+v and the error %v, want Last.Ended %q and no error",
+				info, err, ReasonReleased)
 		}
 		_, err = c.TransferElection(t.Context(), "e", two.Token(), a.ID(), "")
 		wantError(t, "TransferElection to a non-candidate", err, ErrNotFound)
@@ -318,9 +319,9 @@ func TestCampaignRejectsInvalidOptionsAndSendsValidOnes(t *testing.T) {
 			{"e", "", WithCandidateLabels(map[string]string{"": ""}), "label"},
 		} {
 			_, err := s.Campaign(t.Context(), x.name, []byte(x.value), x.opt)
-			wantError(t, x.says, err, ErrInvalid)
+			wantError(t, "Campaign with an invalid argument ("+x.says+")", err, ErrInvalid)
 			if err != nil && !strings.Contains(err.Error(), x.says) {
-				t.Errorf("error %q does not say %q", err, x.says)
+				t.Errorf("Campaign returned the error %q, want it to contain %q", err, x.says)
 			}
 		}
 		var got *api.CampaignRequest
@@ -355,13 +356,13 @@ func TestElectionsAndShowElectionReportLeadersAndCandidates(t *testing.T) {
 		next := campaignInBackground(t, b, "e3", "next")
 		list, err := c.Elections(t.Context(), "e")
 		if err != nil || len(list) != 5 {
-			t.Fatalf("Elections = %+v, %v, want 5 elections and no error", list, err)
+			t.Fatalf("Elections returned %d elections and the error %v, want 5 elections and no error", len(list), err)
 		}
 		wantEqual(t, "the last election's name", list[4].Name, "e4")
 		wantEqual(t, "the last election's value", list[4].Leader.Value.String(), "v")
 		info, err := c.ShowElection(t.Context(), "e3")
 		if err != nil || len(info.Candidates) != 1 {
-			t.Fatalf("ShowElection = %+v, %v, want 1 candidate and no error", info, err)
+			t.Fatalf("ShowElection returned %+v and the error %v, want 1 candidate and no error", info, err)
 		}
 		wantEqual(t, "the election's Term", info.Term, 1)
 		wantEqual(t, "the election's CandidateCount", info.CandidateCount, 1)

@@ -10,8 +10,8 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestErrorNamesOperationAndObjectOnce checks that an error message names the operation and its object only once.
-func TestErrorNamesOperationAndObjectOnce(t *testing.T) {
+// TestErrorMessageDoesNotRepeatOperationOrObjectName checks that an error message names the operation and its object only once.
+func TestErrorMessageDoesNotRepeatOperationOrObjectName(t *testing.T) {
 	for _, tt := range []struct{ op, name, message, want string }{
 		{"show election", "e", `election "e": nobody ever led it`, `show election "e": nobody ever led it`},
 		{"proclaim", "e", `election "e", token 5: not the token of the leader`, `proclaim "e": token 5: not the token of the leader`},
@@ -44,8 +44,8 @@ func TestErrorNamesOperationAndObjectOnce(t *testing.T) {
 	}
 }
 
-// TestUnreachableErrorNamesEachEndpointOnce checks that the error message names each unreachable endpoint only once.
-func TestUnreachableErrorNamesEachEndpointOnce(t *testing.T) {
+// TestUnreachableErrorDoesNotRepeatEndpointAddress checks that the error message names each unreachable endpoint only once.
+func TestUnreachableErrorDoesNotRepeatEndpointAddress(t *testing.T) {
 	refused := &net.OpError{
 		Op:   "dial",
 		Net:  "tcp",

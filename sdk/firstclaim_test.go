@@ -85,7 +85,8 @@ func TestNewClientGetsFirstLockInTwoToFourRoundTrips(t *testing.T) {
 			withDistantCell(t, tc.change, func(t *testing.T, f *fakeCell, c *Client, trips func() int) {
 				err := c.Do(t.Context(), "x", func(context.Context, Token) error {
 					if commits := f.requestCount("open_session") + f.requestCount("acquire"); trips() != tc.trips || commits != tc.commits {
-						t.Errorf("got %d round trips and %d commits, want %d and %d", trips(), commits, tc.trips, tc.commits)
+						t.Errorf("the first lock took %d round trips and %d commits, want %d and %d",
+							trips(), commits, tc.trips, tc.commits)
 					}
 					wantState(t, f, 1, 1, 0)
 					return nil
@@ -102,7 +103,8 @@ func TestFirstCampaignTakesTwoRoundTrips(t *testing.T) {
 	withDistantCell(t, nil, func(t *testing.T, f *fakeCell, c *Client, trips func() int) {
 		err := c.Lead(t.Context(), "e", func(context.Context, Token) error {
 			if trips() != 2 || f.requestCount("campaign") != 0 {
-				t.Errorf("got %d round trips and %d separate campaigns, want 2 and 0", trips(), f.requestCount("campaign"))
+				t.Errorf("being elected took %d round trips and %d separate campaign requests, want 2 and 0",
+					trips(), f.requestCount("campaign"))
 			}
 			return nil
 		}, WithValue([]byte("me")), WithElectionDelay(time.Second))
@@ -112,7 +114,7 @@ func TestFirstCampaignTakesTwoRoundTrips(t *testing.T) {
 	})
 }
 
-func TestCloseNoWaitWaitsForResponseOnlyIfLockIsStillHeld(t *testing.T) {
+func TestCloseNoWaitSkipsRoundTripOnlyIfLockWasReleased(t *testing.T) {
 	for _, release := range []bool{true, false} {
 		withDistantCell(t, nil, func(t *testing.T, f *fakeCell, c *Client, trips func() int) {
 			s := mustOpenSession(t, c, WithFirstLock("x"))
@@ -168,12 +170,12 @@ func TestWithFirstLockQueuesOrFailsIfLockIsHeld(t *testing.T) {
 		wantError(t, "Unlock", held.Unlock(t.Context()), nil)
 		mustLock(t, waiter, "x")
 		if trips() != 5 || f.requestCount("acquire") != 0 {
-			t.Errorf("got %d round trips and %d separate lock requests, want 5 and 0", trips(), f.requestCount("acquire"))
+			t.Errorf("the client needed %d round trips and %d separate lock requests, want 5 and 0", trips(), f.requestCount("acquire"))
 		}
 	})
 }
 
-func TestLockWithDifferentOptionsReplacesWithFirstLockGrant(t *testing.T) {
+func TestSharedLockCallReplacesExclusiveGrantFromWithFirstLock(t *testing.T) {
 	withDistantCell(t, nil, func(t *testing.T, f *fakeCell, c *Client, _ func() int) {
 		s := mustOpenSession(t, c, WithFirstLock("x"))
 		mustLock(t, s, "y")

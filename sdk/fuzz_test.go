@@ -80,7 +80,7 @@ func FuzzServer(f *testing.F) {
 		}
 		frames := new(api.ServerFrames)
 		if err := errors.Join(shapes.Measure(frames, b, api.MaxServerParts), frames.UnmarshalVT(b)); err != nil {
-			f.Fatalf("the valid seed: %v", err)
+			f.Fatalf("decoding a valid seed returned %v, want no error", err)
 		}
 		f.Add(byte(0), b)
 		f.Add(byte(len(every)), b)

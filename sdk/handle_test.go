@@ -25,21 +25,22 @@ func TestDetachedLockCanBeRenewedAndReleasedByAnotherClient(t *testing.T) {
 						return
 					}
 					if err != nil || ttl != time.Minute {
-						t.Fatalf("RenewHandle = %v, %v, want a TTL of 1m and no error", ttl, err)
+						t.Fatalf("RenewHandle returned the TTL %v and the error %v, want 1m and no error", ttl, err)
 					}
 				}
 				s := mustOpenSession(t, c)
 				_, err := s.TryLock(ctx, h.Name())
 				wantError(t, "TryLock", err, ErrHeld)
 				if wasHeld, err := c.ReleaseHandle(ctx, h); !wasHeld || err != nil {
-					t.Fatalf("ReleaseHandle = %v, %v, want true and no error", wasHeld, err)
+					t.Fatalf("ReleaseHandle returned wasHeld = %t and the error %v, want true and no error", wasHeld, err)
 				}
 				next, err := s.TryLock(ctx, h.Name())
 				if err != nil {
 					t.Fatalf("TryLock after ReleaseHandle: %v", err)
 				}
 				if p := next.Predecessor(); p.Token != h.Token() || p.Ended != ReasonReleased {
-					t.Fatalf("the next holder has the predecessor %+v, want token %d, released", p, h.Token())
+					t.Fatalf("the previous holder has token %d and the end reason %q, want %d and %q",
+						p.Token, p.Ended, h.Token(), ReasonReleased)
 				}
 				checkStale(t, c, h, next)
 			})
@@ -60,7 +61,7 @@ func detachFromNewClient(t *testing.T, f *fakeCell, opts ...LockOption) Handle {
 	wantError(t, "Unlock", l.Unlock(t.Context()), ErrDetached)
 	parsed, err := ParseHandle(h.String())
 	if err != nil || parsed != h {
-		t.Fatalf("ParseHandle(%v) = %v, %v, want the same handle and no error", h, parsed, err)
+		t.Fatalf("ParseHandle(%v) returned %v and the error %v, want the same handle and no error", h, parsed, err)
 	}
 	if h.Token() != l.Token() {
 		t.Fatalf("the handle has token %d, want the lock's token %d", h.Token(), l.Token())
@@ -74,10 +75,10 @@ func checkStale(t *testing.T, c *Client, h Handle, next *Lock) {
 	_, err := c.RenewHandle(t.Context(), h, 0)
 	wantError(t, "RenewHandle", err, ErrNotHolder)
 	if wasHeld, err := c.ReleaseHandle(t.Context(), h); wasHeld || err != nil {
-		t.Errorf("ReleaseHandle of a stale handle = %v, %v, want false and no error", wasHeld, err)
+		t.Errorf("ReleaseHandle of a stale handle returned wasHeld = %t and the error %v, want false and no error", wasHeld, err)
 	}
 	if check, err := c.CheckToken(t.Context(), next.Name(), next.Token()); !check.Current || err != nil {
-		t.Errorf("CheckToken of the next holder = %+v, %v, want a current token and no error", check, err)
+		t.Errorf("CheckToken of the next holder returned Current = %t and the error %v, want true and no error", check.Current, err)
 	}
 }
 
@@ -114,7 +115,7 @@ func TestInvalidDetachAndReleaseHandleCallsAreRejected(t *testing.T) {
 func FuzzParseHandle(f *testing.F) {
 	valid := Handle{cell: "default", name: "deploy", session: 1 << 40, token: 7}.String()
 	if _, err := ParseHandle(valid); err != nil {
-		f.Fatalf("the valid seed: %v", err)
+		f.Fatalf("parsing a valid handle returned %v, want no error", err)
 	}
 	f.Add(valid)
 	f.Add(handlePrefix + "________________________________________________")

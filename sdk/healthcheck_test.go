@@ -62,8 +62,8 @@ func TestCandidateIsQueuedOnlyWhileHealthCheckPasses(t *testing.T) {
 			h.failing.Store(failing)
 			advanceTime(time.Second + time.Millisecond)
 			if info, err := c.ShowElection(t.Context(), "e"); err != nil || (info.CandidateCount == 0) != failing {
-				t.Fatalf("step %d: with failing = %t, got %d candidates (error %v), want a candidate only while healthy, and no error",
-					i, failing, info.CandidateCount, err)
+				t.Fatalf("step %d: the election has %d candidates (error %v), want %s and no error", i, info.CandidateCount, err,
+					map[bool]string{true: "none while the health check fails", false: "one while the health check passes"}[failing])
 			}
 		}
 		if err := first.Resign(t.Context()); err != nil {
@@ -71,7 +71,7 @@ func TestCandidateIsQueuedOnlyWhileHealthCheckPasses(t *testing.T) {
 		}
 		advanceTime(time.Minute)
 		if len(elected) > 0 {
-			t.Fatal("an unhealthy candidate was elected")
+			t.Fatal("Campaign returned while the health check failed, want it to keep waiting")
 		}
 		h.failing.Store(false)
 		if err := (<-elected).Resign(t.Context()); err != nil {
@@ -99,10 +99,10 @@ func TestLeaderStepsDownAfterConsecutiveFailedHealthChecks(t *testing.T) {
 			h.failing.Store(failing)
 			advanceTime(time.Second)
 		}
-		wantError(t, "leadership", l.Err(), ErrUnhealthy)
-		wantError(t, "leadership", l.Err(), errDiskFull)
+		wantError(t, "the unhealthy leadership", l.Err(), ErrUnhealthy)
+		wantError(t, "the unhealthy leadership", l.Err(), errDiskFull)
 		if len(next) > 0 {
-			t.Fatal("the next leader began before the work had stopped")
+			t.Fatal("the next candidate was elected before the unhealthy leader resigned, want it to wait")
 		}
 		wantError(t, "Resign", l.Resign(t.Context()), ErrUnhealthy)
 		synctest.Wait()
@@ -127,7 +127,7 @@ func TestLeaderStepsDownIfHealthCheckHangs(t *testing.T) {
 		}}))
 		began := time.Now()
 		<-campaignAsync(t, mustOpenSession(t, c))
-		wantError(t, "leadership", l.Err(), ErrUnhealthy)
+		wantError(t, "the unhealthy leadership", l.Err(), ErrUnhealthy)
 		took, limit := time.Since(began), DefaultHealthFailures*(DefaultHealthInterval+DefaultHealthTimeout)+defaultStopTimeout
 		if took != limit || calls.Load() != 2 {
 			t.Errorf("the hung leader was replaced after %v and %d checks, want %v and 2", took, calls.Load(), limit)

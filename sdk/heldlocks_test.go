@@ -24,9 +24,9 @@ func (valuesOnlyContext) Deadline() (t time.Time, _ bool) { return t, false }
 func (b foreignCancelContext) Done() <-chan struct{}      { return b.ends.Done() }
 func (b foreignCancelContext) Err() error                 { return b.ends.Err() }
 
-// TestWaitForOwnLockIsRejectedAsDeadlock checks that a request is rejected if the caller would wait for a lock that it holds itself, and
-// that every caller whose wait can end gets the lock.
-func TestWaitForOwnLockIsRejectedAsDeadlock(t *testing.T) {
+// TestWaitForOwnLockIsDeadlockUnlessContextOutlivesLock checks that a request is rejected if the caller would wait for a lock that it holds
+// itself, and that every caller whose wait can end gets the lock.
+func TestWaitForOwnLockIsDeadlockUnlessContextOutlivesLock(t *testing.T) {
 	derive := map[string]struct {
 		from  func(inner, outer context.Context) (context.Context, context.CancelFunc)
 		waits bool // The wait outlives the outer lock.
@@ -64,7 +64,9 @@ func TestWaitForOwnLockIsRejectedAsDeadlock(t *testing.T) {
 					}()
 					synctest.Wait()
 					if refused := len(got) == 1; refused == d.waits {
-						t.Errorf("the inner Do: returned immediately = %t, want %t", refused, !d.waits)
+						t.Errorf("the inner Do for the same lock %s, want it to %s",
+							map[bool]string{true: "returned immediately", false: "is waiting"}[refused],
+							map[bool]string{true: "wait", false: "fail immediately"}[d.waits])
 					}
 					return nil
 				})
@@ -123,7 +125,7 @@ func TestRequestsBlockedByOwnLocksAreRejected(t *testing.T) {
 				l, err := mustOpenSession(t, c).Lock(ctx, "a", tt.wanted...)
 				switch {
 				case tt.refusal != "":
-					wantError(t, "lock", err, ErrDeadlock)
+					wantError(t, "Lock", err, ErrDeadlock)
 					if err != nil && err.Error() != tt.refusal {
 						t.Errorf("Lock returned %q, want %q", err, tt.refusal)
 					}
@@ -197,9 +199,9 @@ func TestReentrantLockSharesOuterGrant(t *testing.T) {
 	})
 }
 
-// TestInnerReentrantHolderSeesBreakAndSendsNoRelease checks that an inner holder learns why the lock was lost, and does not end the
+// TestInnerReentrantHolderGetsErrBrokenAndSendsNoRelease checks that an inner holder learns why the lock was lost, and does not end the
 // lock delay, because the outer holder may still be running.
-func TestInnerReentrantHolderSeesBreakAndSendsNoRelease(t *testing.T) {
+func TestInnerReentrantHolderGetsErrBrokenAndSendsNoRelease(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		err := c.Do(t.Context(), "a", func(outer context.Context, _ Token) error {
 			err := c.Do(outer, "a", func(ctx context.Context, _ Token) error {

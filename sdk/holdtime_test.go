@@ -24,13 +24,13 @@ func TestMaxHoldTimeEndsLockWhileDisconnected(t *testing.T) {
 		began := time.Now()
 		<-l.Done()
 		if took := time.Since(began); took != time.Minute || e.Err() != nil {
-			t.Errorf("the lock ended after %v, when the leadership had the error %v, want 1m and no error", took, e.Err())
+			t.Errorf("the lock ended after %v, want 1m; the leadership then had the error %v, want none", took, e.Err())
 		}
-		wantError(t, "lock", l.Err(), ErrHoldExpired)
+		wantError(t, "the lock after its maximum hold time", l.Err(), ErrHoldExpired)
 		wantError(t, "Unlock", l.Unlock(t.Context()), ErrHoldExpired)
 		wantEqual(t, "the lock's error message", l.Err().Error(), `lock "job": the maximum hold time has passed`)
 		<-e.Done()
-		wantError(t, "leadership", e.Err(), ErrHoldExpired)
+		wantError(t, "the leadership after its maximum hold time", e.Err(), ErrHoldExpired)
 		wantError(t, "the session", s.Err(), nil)
 		wantError(t, "the lock without a hold time", free.Err(), nil)
 		wantEqual(t, "grants with a running hold time", len(s.claims.expiring), 0)
@@ -38,14 +38,14 @@ func TestMaxHoldTimeEndsLockWhileDisconnected(t *testing.T) {
 	})
 }
 
-// TestHoldTimesFailOnOlderServer checks that the client releases a lock that a server of the first release has granted, because that
-// server ignores hold times.
-func TestHoldTimesFailOnOlderServer(t *testing.T) {
+// TestAtLeastAndAtMostFailWithErrNotEnabledOnOlderServer checks that the client releases a lock that a server of the first release has
+// granted, because that server ignores hold times.
+func TestAtLeastAndAtMostFailWithErrNotEnabledOnOlderServer(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.withLock(func() { f.actsAsReleased = true })
 		s := mustOpenSession(t, c)
 		_, err := s.Lock(t.Context(), "job", AtMost(time.Hour))
-		wantError(t, "lock", err, ErrNotEnabled)
+		wantError(t, "Lock", err, ErrNotEnabled)
 		_, err = s.Campaign(t.Context(), "site", nil, AtLeast(time.Minute))
 		wantError(t, "Campaign", err, ErrNotEnabled)
 		held := mustLock(t, s, "other")
@@ -70,12 +70,12 @@ func TestInvalidHoldTimesAreRejected(t *testing.T) {
 		s := mustOpenSession(t, c)
 		for _, o := range []ClaimOption{AtLeast(-1), AtLeast(MaxAtLeast + 1), AtMost(-1), AtMost(MaxAtMost + 1)} {
 			_, err := s.Lock(t.Context(), "job", o)
-			wantError(t, "lock", err, ErrInvalid)
+			wantError(t, "Lock", err, ErrInvalid)
 			_, err = s.Campaign(t.Context(), "site", nil, o)
 			wantError(t, "Campaign", err, ErrInvalid)
 		}
 		_, err := s.Lock(t.Context(), "job", Shared(), AtLeast(time.Second))
-		wantError(t, "shared lock", err, ErrInvalid)
+		wantError(t, "a shared Lock with AtLeast", err, ErrInvalid)
 	})
 }
 

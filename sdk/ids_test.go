@@ -26,6 +26,6 @@ func TestSessionIDKeepsAllDigitsInJSON(t *testing.T) {
 	}
 	var id SessionID
 	if err := json.Unmarshal([]byte(`"x"`), &id); !strings.Contains(fmt.Sprint(err), `session "x"`) {
-		t.Errorf("decoding a word as an ID returned %v, want an error that quotes the word", err)
+		t.Errorf("decoding \"x\" as a session ID returned the error %v, want one that contains %q", err, `session "x"`)
 	}
 }

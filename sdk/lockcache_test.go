@@ -103,7 +103,7 @@ func TestCachedLockHasIncreasingTokens(t *testing.T) {
 		r := sent()
 		wantEqual(t, "acquire requests", f.requestCount("acquire"), 3)
 		if len(r) != 2 {
-			t.Fatalf("the client sent the releases %v, want 2", r)
+			t.Fatalf("the client sent %d release requests (%v), want 2", len(r), r)
 		}
 		wantEqual(t, "the first release's token", Token(r[0].Token), first+locks.TokenBlockSize)
 		wantEqual(t, "the second release's token", Token(r[1].Token), first+locks.TokenBlockSize+3)
@@ -159,7 +159,7 @@ func TestLockIsNotCachedIfWaiterQueuesBeforeGrantArrives(t *testing.T) {
 		wantError(t, "Unlock", (<-first).Unlock(t.Context()), nil)
 		synctest.Wait()
 		if len(rival) == 0 {
-			t.Error("the lock stays cached although another session waits")
+			t.Error("the other session still waits after Unlock, want the lock to be released to it instead of cached")
 		}
 	})
 }
@@ -245,7 +245,7 @@ func TestReadersShareCachedLockUntilWriterQueues(t *testing.T) {
 		wantError(t, "Unlock", two.Unlock(t.Context()), nil)
 		w := <-writer
 		if len(late) > 0 {
-			t.Error("a reader got the lock while the writer held it")
+			t.Error("a reader got the lock while the writer held it, want the reader to wait")
 		}
 		wantError(t, "Unlock", w.Unlock(t.Context()), nil)
 		if a, b := <-late, <-later; a.Token() <= w.Token() || b.Token() != a.Token()+1 {
@@ -290,7 +290,7 @@ func TestLockDelayOfBrokenCachedLockEndsOnceLockIsIdle(t *testing.T) {
 			wantError(t, "the broken lock", l.Err(), ErrBroken)
 			wantError(t, "EndDelay", l.EndDelay(t.Context()), nil)
 			if r := sent(); len(r) != 1+i {
-				t.Errorf("after %d of 2 readers have stopped, the client has sent the releases %v, want %d", i+1, r, 1+i)
+				t.Errorf("after %d of 2 readers have stopped, the client has sent %d release requests, want %d", i+1, len(r), 1+i)
 			}
 		}
 	})
@@ -319,7 +319,7 @@ func TestDifferentOptionsBypassCachedLock(t *testing.T) {
 	})
 }
 
-func TestOnlyTheNewestIdleLocksStayCached(t *testing.T) {
+func TestFullLockCacheEvictsLeastRecentlyUsedLock(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		for i := range maxIdleCachedLocks + 1 {
@@ -343,7 +343,7 @@ func TestOrOptionFailsWithErrNotEnabledOnOlderServer(t *testing.T) {
 		mustLock(t, s, "c")
 		for _, other := range []string{"b", "c"} { // The request with b is granted, and the request with c is queued.
 			_, err := s.Lock(t.Context(), "a", Or(other))
-			wantError(t, "lock", err, ErrNotEnabled)
+			wantError(t, "Lock with Or on an older server", err, ErrNotEnabled)
 			wantQueue(t, f, "a", 0, 0)
 		}
 	})

@@ -113,8 +113,9 @@ func TestManyClientsDoNotReconnectAgainIfNewNodeIsSlow(t *testing.T) {
 	})
 }
 
-// TestManyClientsSpreadTheirReconnects checks that the clients of a node with many connections reconnect at a rate of 2,000 per second.
-func TestManyClientsSpreadTheirReconnects(t *testing.T) {
+// TestManyClientsSpreadTheirReconnectsOverTime checks that the clients of a node with many connections reconnect at a rate of 2,000 per
+// second.
+func TestManyClientsSpreadTheirReconnectsOverTime(t *testing.T) {
 	withManyClients(t, 300, nil, func(f *fakeCell, dials *dialLog, sessions []*Session) {
 		time.Sleep(DefaultTTL / keepAlivesPerTTL)
 		dials.reset()
@@ -151,10 +152,10 @@ func TestManyClientsJitterTheirSecondConnectionAttempts(t *testing.T) {
 				}
 				first, last := times[0], times[len(times)-1]
 				if first < tc.earliest || last > tc.latest {
-					t.Errorf("the second attempts came from %v to %v, want all within %v to %v", first, last, tc.earliest, tc.latest)
+					t.Errorf("the second connection attempts came after %v to %v, want %v to %v", first, last, tc.earliest, tc.latest)
 				}
 				if minSpan := (tc.latest - tc.earliest) / 3; last-first < minSpan {
-					t.Errorf("the second attempts were spread over %v, want at least %v", last-first, minSpan)
+					t.Errorf("the second connection attempts were spread over %v, want at least %v", last-first, minSpan)
 				}
 				wantHealthy(t, sessions)
 			})
@@ -174,7 +175,7 @@ func TestFailoverFromKilledNodesIsImmediate(t *testing.T) {
 	})
 }
 
-func TestManyClientsSpreadTheirMovesToANewLeader(t *testing.T) {
+func TestManyClientsStaggerTheirReconnectsToNewLeader(t *testing.T) {
 	withManyClients(t, 100, nil, func(f *fakeCell, dials *dialLog, sessions []*Session) {
 		f.withLock(func() { f.nodes["n2:1"].hint = &api.LeaderHint{Node: "n3:1", Endpoint: "n3:1"} })
 		f.killNode("n1:1")
@@ -185,7 +186,7 @@ func TestManyClientsSpreadTheirMovesToANewLeader(t *testing.T) {
 		}
 		for i, third := 0, len(times)/3; i+third < len(times); i++ {
 			if span := times[i+third] - times[i]; span < 500*time.Millisecond {
-				t.Fatalf("a third of the clients moved within %v, want at least 500ms", span)
+				t.Fatalf("a third of the clients moved to the new leader within %v, want that to take at least 500ms", span)
 			}
 		}
 		wantHealthy(t, sessions)
@@ -218,9 +219,9 @@ func TestNewClientConnectsWithoutReconnectJitter(t *testing.T) {
 	})
 }
 
-// TestKeepAlivesAreAlignedAcrossClients checks that clients that start at unrelated times send their keep-alives at the same moments,
-// and still once per interval.
-func TestKeepAlivesAreAlignedAcrossClients(t *testing.T) {
+// TestKeepAlivesOfManyClientsArriveInSynchronizedBursts checks that clients that start at unrelated times send their keep-alives at the
+// same moments, and still once per interval.
+func TestKeepAlivesOfManyClientsArriveInSynchronizedBursts(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newFakeCell(t, "n1:1", "n2:1", "n3:1")
 		defer f.wg.Wait()

@@ -19,7 +19,8 @@ func TestWorldReadableCredentialIsAcceptedOnReadOnlyTmpfs(t *testing.T) {
 			c := Config{CredentialFile: dir + file}
 			_, err := c.Credential(nil)
 			if (err == nil) != ok {
-				t.Errorf("%s: Credential returned the error %v; an error is expected: %t", file, err, !ok)
+				t.Errorf("%s: Credential returned the error %v, want %s",
+					file, err, map[bool]string{true: "no error", false: "an error"}[ok])
 			}
 			if err != nil && !strings.Contains(fmt.Sprint(err), "by all users") {
 				t.Errorf("%s: the error is %q, want it to say \"by all users\"", file, err)

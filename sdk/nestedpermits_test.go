@@ -34,7 +34,7 @@ func TestReentrantSemaphoreRequestAcceptsResizedCapacity(t *testing.T) {
 		wantError(t, "ResizeSemaphore", err, nil)
 		inner, err := s.Lock(outer.Context(), "x", Permits(2, 3), Reentrant())
 		if err != nil || inner.Token() != outer.Token() {
-			t.Errorf("the reentrant Lock = %+v, %v, want the outer token %d and no error", inner, err, outer.Token())
+			t.Errorf("the reentrant Lock returned %+v and the error %v, want the outer token %d and no error", inner, err, outer.Token())
 		}
 	})
 }

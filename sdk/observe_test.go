@@ -35,7 +35,7 @@ func expectChanges(t *testing.T, from <-chan string, want ...string) {
 	t.Helper()
 	for i, w := range want {
 		if got := <-from; got != w {
-			t.Fatalf("change %d: got %q, want %q", i, got, w)
+			t.Fatalf("the observer's change %d is %q, want %q", i, got, w)
 		}
 	}
 }
@@ -114,7 +114,7 @@ func TestObserveReportsHowALeadershipEnded(t *testing.T) {
 		wantEqual(t, "Last.Token after the transfer", x.Last.Token, one.Token())
 		wantEqual(t, "Last.Value after the transfer", x.Last.Value.String(), "one")
 		if x.Time.IsZero() {
-			t.Error("the change after the transfer has no time")
+			t.Error("the change after the transfer has a zero Time, want the time of the transfer")
 		}
 		<-two
 		if err := c.EndSession(t.Context(), b.ID(), "test"); err != nil {
@@ -203,7 +203,7 @@ func TestSlowObserverGetsEveryChange(t *testing.T) {
 		for i := range n {
 			x, err, _ := next()
 			if err != nil || x.Leader.Value.String() != fmt.Sprint(i) {
-				t.Fatalf("change %d is %+v with the error %v, want the value %d and no error", i, x, err, i)
+				t.Fatalf("change %d has the leader %+v and the error %v, want a leader with the value %d and no error", i, x.Leader, err, i)
 			}
 			if i == 0 {
 				time.Sleep(time.Millisecond)
@@ -372,7 +372,7 @@ func TestObserverRejectsSkippedOrOutOfOrderElectionRecords(t *testing.T) {
 			before = *x.before
 		}
 		if why := x.next.checkFollows(before, x.before != nil, 10); (why == "") != x.ok {
-			t.Errorf("%s: accepted = %t (reason for a rejection: %q), want %t", x.name, why == "", why, x.ok)
+			t.Errorf("%s: the election record was accepted = %t (reason for a rejection: %q), want %t", x.name, why == "", why, x.ok)
 		}
 	}
 }
@@ -417,7 +417,7 @@ func TestLeadCampaignsAgainUntilWorkIsDone(t *testing.T) {
 		}
 		info, err := c.ShowElection(t.Context(), "e")
 		if err != nil || info.Leader != nil {
-			t.Fatalf("after Lead, ShowElection = %+v, %v, want no leader and no error", info, err)
+			t.Fatalf("after Lead, ShowElection returned %+v and the error %v, want no leader and no error", info, err)
 		}
 		wantEqual(t, "the last leader's value", info.Last.Value.String(), "done")
 		wantEqual(t, "the last leader's end reason", info.Last.Ended, ReasonReleased)
@@ -562,7 +562,7 @@ func TestObservePrefixReadsOneRevisionDespiteCompaction(t *testing.T) {
 			}
 			want := map[bool]string{true: "v2", false: "v"}[i == 0]
 			if x.Election != fmt.Sprintf("e/%d", i) || x.Leader.Value.String() != want {
-				t.Errorf("change %d is %+v, want election e/%d with the value %q", i, x, i, want)
+				t.Errorf("change %d is for election %s with the leader %+v, want e/%d with the value %q", i, x.Election, x.Leader, i, want)
 			}
 		}
 		f.withLock(func() { f.setLeaderValue("e/0", "v3") })
@@ -585,7 +585,7 @@ func TestObserverResumesAfterCompactionOnlyIfElectionIsUnchanged(t *testing.T) {
 		next, stop := iter.Pull2(c.Observe(t.Context(), "e"))
 		defer stop()
 		if x, err, _ := next(); err != nil || x.Leader.Value.String() != "v" {
-			t.Fatalf("the first change is %+v with the error %v, want the value \"v\" and no error", x, err)
+			t.Fatalf("the first change has the leader %+v and the error %v, want the value \"v\" and no error", x.Leader, err)
 		}
 		away := func(happens func()) {
 			synctest.Wait()
@@ -606,7 +606,8 @@ func TestObserverResumesAfterCompactionOnlyIfElectionIsUnchanged(t *testing.T) {
 				t.Fatalf("after a compaction without a missed change, Observe yielded %v, want no error", err)
 			}
 			if x.Change != Proclaimed || x.Leader.Value.String() != value {
-				t.Fatalf("the change after the reconnect is %+v, want the kind %v and the value %q", x, Proclaimed, value)
+				t.Fatalf("the change after the reconnect has the kind %v and the leader %+v, want the kind %v and the value %q",
+					x.Change, x.Leader, Proclaimed, value)
 			}
 		}
 		away(func() { f.setLeaderValue("e", "v3") })
@@ -637,7 +638,7 @@ func TestObserveGetsChangeCompactedDuringFirstRead(t *testing.T) {
 		defer stop()
 		for _, want := range []string{"v", "v1", "v2"} {
 			if x, err, _ := next(); err != nil || x.Leader.Value.String() != want {
-				t.Fatalf("the next change is %+v with the error %v, want the value %q and no error", x, err, want)
+				t.Fatalf("the next change has the leader %+v and the error %v, want the value %q and no error", x.Leader, err, want)
 			}
 		}
 	})

@@ -52,7 +52,7 @@ func TestRangePagesReturnKeysOfOneRevisionInOrder(t *testing.T) {
 			wantEqual(t, fmt.Sprint("range requests with limit ", limit), len(f.ranges), pages)
 			for i, q := range f.ranges {
 				if first := i == 0; q.GetNoCount() == first || (q.GetRevision() == revision) == first {
-					t.Errorf("the request for page %d has Revision %d and NoCount %v, want revision %d and NoCount on all but page 0",
+					t.Errorf("the request for page %d has Revision %d and NoCount %t, want Revision %d and NoCount true only after page 0",
 						i, q.GetRevision(), q.GetNoCount(), revision)
 				}
 			}
@@ -101,7 +101,7 @@ func TestNextPageIsPrefetched(t *testing.T) {
 		}) {
 		}
 		if last != broken {
-			t.Errorf("the last error is %v, want %v", last, broken)
+			t.Errorf("the last error that prefetchPages yielded is %v, want %q", last, broken)
 		}
 	})
 }

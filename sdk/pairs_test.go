@@ -151,6 +151,6 @@ func TestPairwiseOptionTestCoversEveryLockOption(t *testing.T) {
 		}
 	}
 	if found == 0 {
-		t.Error("found no option in the source files")
+		t.Error("found no lock option in the source files, want at least one")
 	}
 }

@@ -163,8 +163,8 @@ func (s *pairScenario) previousHolder() (tokens map[string]Token, crash func()) 
 // checkEvidence checks that a holder learns of the previous holder's crash and value.
 func (s *pairScenario) checkEvidence(l *Lock, tokens map[string]Token) {
 	if p := l.Predecessor(); p.Token != tokens[l.Name()] || p.Ended != ReasonEnded || string(p.Value) != l.Name() {
-		s.Errorf("the holder of %s finds the predecessor %+v, want token %d with its value, ended by an operator",
-			l.Name(), p, tokens[l.Name()])
+		s.Errorf("the previous holder of %s has token %d, the end reason %q and the value %q, want %d, %q and %q",
+			l.Name(), p.Token, p.Ended, p.Value, tokens[l.Name()], ReasonEnded, l.Name())
 	}
 }
 
@@ -252,7 +252,8 @@ func (s *pairScenario) checkIdleLockIsFree(name string) {
 	l, err := mustOpenSession(s.T, s.others).TryLock(s.Context(), name)
 	s.must(err)
 	if p := l.Predecessor(); p.Ended != ReasonReleased || l.Token() <= s.newest {
-		s.Errorf("the next holder has token %d and the predecessor %+v, want a token above %d after a release", l.Token(), p, s.newest)
+		s.Errorf("the next holder has token %d and sees the end reason %q, want a token above %d and %q",
+			l.Token(), p.Ended, s.newest, ReasonReleased)
 	}
 }
 
@@ -284,7 +285,7 @@ func (s *pairScenario) enterFromSiblings(ctx context.Context, l *Lock) {
 		siblings.Go(func() {
 			err := s.subject.Do(ctx, "b", func(ctx context.Context, _ Token) error {
 				if inside.Add(1) > 1 && !s.hasOption("Shared") {
-					s.Error("two sibling goroutines hold the reentrant lock at once")
+					s.Error("two sibling goroutines hold the exclusive reentrant lock at once, want at most one")
 				}
 				defer inside.Add(-1)
 				time.Sleep(time.Millisecond)
@@ -303,7 +304,7 @@ func (s *pairScenario) enterFromSiblings(ctx context.Context, l *Lock) {
 	}
 	siblings.Wait()
 	if entered.Load() == 0 {
-		s.Error("none of the sibling goroutines got the reentrant lock")
+		s.Error("none of the sibling goroutines got the reentrant lock, want at least one")
 	}
 }
 
@@ -370,7 +371,7 @@ func (s *pairScenario) runTenure(queued bool, e tenureEnding) {
 		return nil
 	}, s.options...)
 	if !errors.Is(err, e.err) || held == nil {
-		s.Fatalf("Do returned the error %v with ran = %t, want the error %v with ran = true", err, held != nil, e.err)
+		s.Fatalf("Do returned the error %v, want %v; its function ran = %t, want true", err, e.err, held != nil)
 	}
 	got := <-next
 	s.must(got.err)
@@ -398,7 +399,8 @@ func (s *pairScenario) runTenure(queued bool, e tenureEnding) {
 	// The successor learns how the tenure ended.
 	p := got.lock.Predecessor()
 	if max(p.Token, p.LastToken) < held.Token() || p.Token > held.Token() {
-		s.Errorf("the successor has the predecessor %+v, want its tokens to include %d", p, held.Token())
+		s.Errorf("the successor sees a previous holder with Token %d and LastToken %d, want that range to include %d",
+			p.Token, p.LastToken, held.Token())
 	}
 	if s.hasOption("Proclaim") != (string(p.Value) == "new") {
 		s.Errorf("the predecessor's value is %q, want \"new\" exactly if Proclaim is among the options %q", p.Value, s.pair)
@@ -422,7 +424,8 @@ func (s *pairScenario) runTenure(queued bool, e tenureEnding) {
 		earliest, latest = laterTime(earliest, granted.Add(pairAtLeast)), laterTime(latest, granted.Add(pairAtLeast))
 	}
 	if got.at.Before(earliest) || got.at.After(latest.Add(s.timeTolerance())) {
-		s.Errorf("the successor began %v after the grant, want %v to %v", got.at.Sub(granted), earliest.Sub(granted), latest.Sub(granted))
+		s.Errorf("the successor got the lock %v after the previous grant, want %v to %v",
+			got.at.Sub(granted), earliest.Sub(granted), latest.Sub(granted))
 	}
 }
 

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// TestSessionWithoutProgressCallsEndsOnlyIfItHoldsLock checks that a session whose owner reports no progress ends only while it holds a
+// TestStallTimeoutEndsSessionOnlyWhileItHoldsLock checks that a session whose owner reports no progress ends only while it holds a
 // lock or leadership.
-func TestSessionWithoutProgressCallsEndsOnlyIfItHoldsLock(t *testing.T) {
+func TestStallTimeoutEndsSessionOnlyWhileItHoldsLock(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c, WithStall(time.Minute))
 		time.Sleep(time.Hour) // This is like a long wait in a queue.
@@ -18,7 +18,7 @@ func TestSessionWithoutProgressCallsEndsOnlyIfItHoldsLock(t *testing.T) {
 			s.Progress()
 		}
 		if l.Err() != nil {
-			t.Fatalf("the lock ended with %v although its holder reported progress", l.Err())
+			t.Fatalf("the lock ended with %v, want it to stay held while its holder calls Progress", l.Err())
 		}
 		if err := l.Unlock(t.Context()); err != nil {
 			t.Fatal(err)
@@ -31,8 +31,8 @@ func TestSessionWithoutProgressCallsEndsOnlyIfItHoldsLock(t *testing.T) {
 			t.Errorf("without progress the lock ended after %v, want 1m", took)
 		}
 		s.Progress()
-		wantError(t, "lock", l.Err(), ErrStalled)
-		wantError(t, "session", s.Err(), ErrStalled)
+		wantError(t, "the stalled lock", l.Err(), ErrStalled)
+		wantError(t, "the stalled session", s.Err(), ErrStalled)
 		synctest.Wait()
 		if holders, _ := f.queueSizes("job"); holders != 0 {
 			t.Errorf("the lock has %d holders in the cell after the stall, want 0", holders)
@@ -43,6 +43,6 @@ func TestSessionWithoutProgressCallsEndsOnlyIfItHoldsLock(t *testing.T) {
 func TestNegativeStallTimeoutIsRejected(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		_, err := c.NewSession(t.Context(), WithStall(-1))
-		wantError(t, "session", err, ErrInvalid)
+		wantError(t, "NewSession with a negative stall timeout", err, ErrInvalid)
 	})
 }

@@ -217,7 +217,7 @@ func TestWatchReportsNoDisconnectDuringRaftLeaderChange(t *testing.T) {
 		l.expectLines(t, time.Minute)
 		f.withLock(func() {
 			if n := f.nodes["n1:1"].accepted + f.nodes["n2:1"].accepted + f.nodes["n3:1"].accepted; n != 1 {
-				t.Errorf("the client has opened %d connections, want 1", n)
+				t.Errorf("the client has opened %d connections, want 1 because a slow quorum check must not cause a failover", n)
 			}
 		})
 		f.breakConnections("n1:1") // the client's own node was the leader

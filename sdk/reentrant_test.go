@@ -84,7 +84,7 @@ func TestReentrantLocksCanBeReleasedInAnyOrder(t *testing.T) {
 		for _, i := range []int{0, 2, 1} {
 			synctest.Wait()
 			if len(sibling) > 0 {
-				t.Fatalf("another goroutine got the reentrant lock while inner lock %d was still held", i)
+				t.Fatalf("another goroutine's reentrant Lock returned while inner lock %d was still held, want it to wait", i)
 			}
 			wantError(t, "Unlock", inner[i].Unlock(ctx), nil)
 		}

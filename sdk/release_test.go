@@ -53,7 +53,7 @@ func TestCloseAfterBackgroundReleaseEndsLockAsReleased(t *testing.T) {
 	reconnect := c.Disconnect(client)
 	c.must(l.Unlock(over))
 	if l.Unlock(over) == nil || s.Close(over) == nil {
-		t.Error("a second Unlock or Close succeeded with a cancelled context while disconnected, want both to fail")
+		t.Error("a second Unlock or Session.Close returned no error with a cancelled context during an outage, want errors from both")
 	}
 	reconnect()
 	c.must(s.Close(c.ctx))

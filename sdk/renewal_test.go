@@ -40,7 +40,7 @@ func TestCredentialIsRenewedBeforeItExpires(t *testing.T) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		if f.renewals < 4 {
-			t.Errorf("got %d renewals, want at least 4, because a rejected renewal is retried", f.renewals)
+			t.Errorf("the client sent %d credential renewals, want at least 4, because a rejected renewal is retried", f.renewals)
 		}
 	})
 }
@@ -66,7 +66,7 @@ func TestCredentialExpiryWarnsOncePerToken(t *testing.T) {
 			}
 		}
 		if left := time.Until(<-told); left < 23*time.Hour || left > 24*time.Hour {
-			t.Errorf("the reported expiry is in %v, want 23h to 24h", left)
+			t.Errorf("CredentialExpires reported an expiry in %v, want 23h to 24h", left)
 		}
 	})
 }

@@ -28,7 +28,7 @@ func TestResizeSemaphoreAdmitsOrRejectsWaitersAndKeepsHolders(t *testing.T) {
 				t.Fatalf("ResizeSemaphore to %d: %v", capacity, err)
 			}
 			if r.PreviousCapacity != wantPrevious || r.RejectedWaiters != wantRejected {
-				t.Fatalf("ResizeSemaphore to %d = %+v, want the previous capacity %d and %d rejected waiters",
+				t.Fatalf("ResizeSemaphore to %d returned %+v, want PreviousCapacity %d and RejectedWaiters %d",
 					capacity, r, wantPrevious, wantRejected)
 			}
 		}

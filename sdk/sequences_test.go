@@ -15,7 +15,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-func TestSequenceTrackerAcknowledgesInOrder(t *testing.T) {
+func TestSequenceNumberIsAcknowledgedOnlyAfterAllEarlierOnes(t *testing.T) {
 	var q sequenceTracker
 	for range 4 {
 		q.next()
@@ -88,9 +88,9 @@ func TestBurstOfRequestsStaysWithinStoredResponseLimit(t *testing.T) {
 	}
 }
 
-// TestBurstOfCancelledLockRequestsLeavesNothingBehind checks that cancelled lock requests leave nothing behind and block nothing,
+// TestBurstOfCancelledLockRequestsLeavesNoWaitersOrBacklog checks that cancelled lock requests leave nothing behind and block nothing,
 // whether they are queued in the cell, in flight, or not yet sent.
-func TestBurstOfCancelledLockRequestsLeavesNothingBehind(t *testing.T) {
+func TestBurstOfCancelledLockRequestsLeavesNoWaitersOrBacklog(t *testing.T) {
 	for _, after := range []time.Duration{0, time.Second} {
 		withDelayedCell(t, func(t *testing.T, f *fakeCell, c *Client) {
 			mustLock(t, mustOpenSession(t, c), "busy")
@@ -198,7 +198,7 @@ func TestManyLockRequestsThatExpireWhileDisconnectedReportWhy(t *testing.T) {
 					}
 				})
 				for _, result := range results {
-					wantError(t, "lock", <-result, tt.wanted)
+					wantError(t, "Lock after the reconnect", <-result, tt.wanted)
 				}
 			})
 		})

@@ -91,14 +91,14 @@ func TestSessionDeadlineCountsFromKeepAliveSendTime(t *testing.T) {
 		})
 		time.Sleep(5500 * time.Millisecond) // The keep-alive is sent after 3 s, and acknowledged after 5 s.
 		if safe := s.Deadline().Sub(start); safe != 11100*time.Millisecond {
-			t.Errorf("the deadline is %v after the start, want 3s + 8.1s", safe)
+			t.Errorf("the session's deadline is %v after its start, want 11.1s (8.1s after the keep-alive was sent)", safe)
 		}
 	})
 }
 
-// TestLongLockWaitDoesNotRetainLaterStoredResponses checks that a long wait for one lock does not keep the cell from discarding the stored
-// responses of later requests.
-func TestLongLockWaitDoesNotRetainLaterStoredResponses(t *testing.T) {
+// TestLongLockWaitDoesNotDelayAcknowledgingLaterResponses checks that a long wait for one lock does not keep the cell from discarding the
+// stored responses of later requests.
+func TestLongLockWaitDoesNotDelayAcknowledgingLaterResponses(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		held := mustLock(t, s, "long")
@@ -139,8 +139,8 @@ func TestSessionExpiresAfterSystemSuspension(t *testing.T) {
 		s := mustOpenSession(t, c)
 		l := mustLock(t, s, "job")
 		suspended.Store(int64(time.Minute))
-		wantError(t, "lock", l.Err(), ErrSessionExpired)
-		wantError(t, "session", s.Err(), ErrSessionExpired)
+		wantError(t, "the lock", l.Err(), ErrSessionExpired)
+		wantError(t, "the session", s.Err(), ErrSessionExpired)
 		if s.State() != Lost {
 			t.Errorf("the session is %v after the suspension, want lost", s.State())
 		}
@@ -255,7 +255,7 @@ func TestCloseOfExpiredSessionReturnsAtOnce(t *testing.T) {
 		s := mustOpenSession(t, c)
 		f.disconnectAll()
 		<-s.Done()
-		wantError(t, "session", s.Err(), ErrSessionExpired)
+		wantError(t, "the session", s.Err(), ErrSessionExpired)
 		start := time.Now()
 		if err := s.Close(t.Context()); err != nil || time.Since(start) != 0 {
 			t.Errorf("Close of an expired session returned %v after %v, want no error and no delay", err, time.Since(start))
@@ -292,11 +292,11 @@ func TestClientFailsOverFromNodeThatAcknowledgesNoKeepAlives(t *testing.T) {
 		f.withLock(func() { f.nodes["n1:1"].ignoresKeepAlives = true })
 		time.Sleep(30 * time.Second)
 		if s.State() != Healthy {
-			t.Errorf("the session is %v, want healthy", s.State())
+			t.Errorf("the session is %v 30s after its node stopped acknowledging keep-alives, want healthy", s.State())
 		}
 		f.withLock(func() {
 			if f.nodes["n2:1"].accepted == 0 {
-				t.Error("the client never tried n2, although n1 acknowledges no keep-alives")
+				t.Error("the client never connected to n2, want a failover because n1 acknowledges no keep-alives")
 			}
 		})
 	})
@@ -351,7 +351,7 @@ func TestSessionSurvivesReconnectToRaftLeader(t *testing.T) {
 			})
 			time.Sleep(leaderMoveSpread + 5*time.Second)
 			if err := s.Err(); err != nil {
-				t.Error(err)
+				t.Errorf("the session ended with %v, want it to survive the reconnect to the leader", err)
 			}
 			f.withLock(func() {
 				if old, now := len(f.nodes["n1:1"].streams), len(f.nodes["n2:1"].streams); old != 0 || now != 1 {
@@ -372,11 +372,11 @@ func TestClientFailsOverFromSlowingNodeBeforeSessionExpires(t *testing.T) {
 			time.Sleep(10 * time.Millisecond)
 		}
 		if err := s.Err(); err != nil {
-			t.Fatal(err)
+			t.Fatalf("the session ended with %v, want it to survive through a failover from the slow node", err)
 		}
 		f.withLock(func() {
 			if len(f.nodes["n1:1"].streams) != 0 {
-				t.Error("the client is still connected to the slow node")
+				t.Error("the client is still connected to the slow node, want a failover")
 			}
 		})
 	})
@@ -392,10 +392,10 @@ func TestClientCompletesFailoverEvenIfSessionExpires(t *testing.T) {
 			f.nodes["n2:1"].responseDelay, f.nodes["n3:1"].responseDelay = 400*time.Millisecond, 400*time.Millisecond
 		})
 		time.Sleep(2 * time.Second)
-		wantError(t, "session", s.Err(), ErrSessionExpired)
+		wantError(t, "the session", s.Err(), ErrSessionExpired)
 		f.withLock(func() {
 			if len(f.nodes["n1:1"].streams) != 0 {
-				t.Error("the client is still connected to the node that acknowledges no keep-alives")
+				t.Error("the client is still connected to the node that acknowledges no keep-alives, want a failover")
 			}
 		})
 	})
@@ -416,7 +416,7 @@ func TestClientKeepsUsingSuspectNodeIfNoOtherIsReachable(t *testing.T) {
 		f.withLock(func() { f.nodes["n1:1"].ignoresKeepAlives = false })
 		time.Sleep(10 * time.Second)
 		if err := s.Err(); err != nil {
-			t.Error(err)
+			t.Errorf("the session ended with %v, want it to stay open on the only reachable node", err)
 		}
 		f.withLock(func() {
 			if len(f.nodes["n1:1"].streams) != 1 {
@@ -445,7 +445,7 @@ func TestSessionWithMinimumTTLSurvivesTwoFailovers(t *testing.T) {
 			f.withLock(func() { f.nodes["n1:1"].ignoresKeepAlives, f.nodes["n2:1"].dropsTraffic = true, true })
 			time.Sleep(5 * time.Second)
 			if err := s.Err(); err != nil {
-				t.Error(err)
+				t.Errorf("the session ended with %v, want it to survive two failovers", err)
 			}
 			f.withLock(func() {
 				if len(f.nodes["n3:1"].streams) != 1 {
@@ -473,7 +473,7 @@ func TestSessionSurvivesTwoHungNodesDespiteSlowDials(t *testing.T) {
 		f.withLock(func() { f.nodes["n1:1"].ignoresKeepAlives, f.nodes["n2:1"].ignoresKeepAlives = true, true })
 		time.Sleep(3 * ttl)
 		if err := s.Err(); err != nil {
-			t.Error(err)
+			t.Errorf("the session ended with %v, want it to survive two hung nodes", err)
 		}
 	})
 }
@@ -499,7 +499,7 @@ func TestKeepAliveIsResentWhenTheLeaderChanges(t *testing.T) {
 		})
 		synctest.Wait()
 		if safe := s.Deadline().Sub(start); safe != 11600*time.Millisecond {
-			t.Errorf("the deadline is %v after the start, want 3.5s + 8.1s", safe)
+			t.Errorf("the session's deadline is %v after its start, want 11.6s (8.1s after the leader change)", safe)
 		}
 	})
 }
@@ -565,7 +565,7 @@ func TestInvalidSessionOptionsAndLockArgumentsAreRejected(t *testing.T) {
 	})
 }
 
-func TestDoAlwaysReleasesItsLock(t *testing.T) {
+func TestDoReleasesLockAfterReturnErrorCancellationOrPanic(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		boom := errors.New("boom")
 		var tokens []Token
@@ -575,7 +575,7 @@ func TestDoAlwaysReleasesItsLock(t *testing.T) {
 				return result
 			})
 			if !errors.Is(err, result) {
-				t.Errorf("Do = %v, want %v", err, result)
+				t.Errorf("Do returned the error %v, want its function's result, %v", err, result)
 			}
 		}
 		wantEqual(t, "sessions opened by two calls of Do", len(f.nonces), 1)

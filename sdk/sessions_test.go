@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/cost"
 )
 
-// TestKeepAlivesOfManySessionsShareFrames checks that sessions that were opened one after another send their keep-alives in shared
-// frames, and that no session expires as a result.
-func TestKeepAlivesOfManySessionsShareFrames(t *testing.T) {
+// TestKeepAlivesOfSessionsOpenedAtDifferentTimesAreBatched checks that sessions that were opened one after another send their keep-alives
+// in shared frames, and that no session expires as a result.
+func TestKeepAlivesOfSessionsOpenedAtDifferentTimesAreBatched(t *testing.T) {
 	const n, slots, ttl = 1100, 2, 10 * time.Second
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var all []*Session
@@ -77,9 +77,9 @@ func TestKeepAlivesSpreadOutAfterReconnect(t *testing.T) {
 	})
 }
 
-// TestTimerHeapHoldsEachSessionInOrder checks that the timer heap holds each session exactly once, ordered by due time, while sessions
-// are opened, ended and rescheduled.
-func TestTimerHeapHoldsEachSessionInOrder(t *testing.T) {
+// TestTimerHeapHoldsEachSessionOnceOrderedByDueTime checks that the timer heap holds each session exactly once, ordered by due time, while
+// sessions are opened, ended and rescheduled.
+func TestTimerHeapHoldsEachSessionOnceOrderedByDueTime(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var all []*Session
 		for i := range 40 {
@@ -104,7 +104,7 @@ func TestTimerHeapHoldsEachSessionInOrder(t *testing.T) {
 					t.Errorf("heap entry %d does not point to the timer slot of its session %v", at, s.id)
 				}
 				if at > 0 && c.sessions.timers.Less(at, (at-1)/2) {
-					t.Errorf("session %v at heap index %d is due before its parent", s.id, at)
+					t.Errorf("session %v at timer heap index %d is due before its parent, want it due no earlier", s.id, at)
 				}
 			}
 			c.mu.Unlock()
@@ -112,13 +112,13 @@ func TestTimerHeapHoldsEachSessionInOrder(t *testing.T) {
 	})
 }
 
-// TestCostOfIdleKeepAlivePass checks that a pass of the keep-alive loop over ten thousand sessions has no cost per session if no session
-// is due.
-func TestCostOfIdleKeepAlivePass(t *testing.T) {
+// TestCostOfIdleKeepAlivePassIsZeroAllocations checks that a pass of the keep-alive loop over ten thousand sessions has no cost per session
+// if no session is due.
+func TestCostOfIdleKeepAlivePassIsZeroAllocations(t *testing.T) {
 	c := manySessions(10_000)
 	now := c.cfg.Now()
 	c.handleTimersLocked(now)
-	cost.AtMost(t, "allocations of looking after 10,000 sessions", testing.AllocsPerRun(100, func() { c.handleTimersLocked(now) }), 0)
+	cost.AtMost(t, "allocations of a pass over 10,000 sessions", testing.AllocsPerRun(100, func() { c.handleTimersLocked(now) }), 0)
 }
 
 // manySessions returns an unconnected client with n sessions that were all opened now.
@@ -174,8 +174,9 @@ func TestBackgroundReleaseSharesFrameWithNextLockRequest(t *testing.T) {
 			}
 			f.withLock(func() {
 				if frames := f.nodes["n1:1"].frameSizes; slices.Contains(frames, 2) != (opts != nil) {
-					t.Errorf("with BackgroundRelease = %t, the request counts per frame are %v, want a count of 2 exactly if it is true",
-						opts != nil, frames)
+					t.Errorf("the numbers of requests per frame are %v, want %s", frames, map[bool]string{
+						true: "a frame with 2 requests with BackgroundRelease", false: "no frame with 2 requests without BackgroundRelease",
+					}[opts != nil])
 				}
 			})
 		})

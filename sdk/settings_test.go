@@ -14,7 +14,7 @@ func TestSettingsChangeIsNotResentAfterDisconnect(t *testing.T) {
 		_, err := c.Configure(t.Context(), Settings{QuotaBytes: 64 << 20})
 		wantError(t, "Configure", err, ErrUnknownOutcome)
 		if got := f.requestCount("configure"); got != 1 {
-			t.Errorf("the client sent the change %d times, want once", got)
+			t.Errorf("the client sent the Configure request %d times, want once", got)
 		}
 	})
 }

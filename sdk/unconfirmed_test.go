@@ -53,7 +53,7 @@ func TestOpenSessionIncludesLockRequestOnlyIfSafeToAbandon(t *testing.T) {
 				var granted bool
 				f.withLock(func() { granted = f.lastToken() > 0 })
 				if granted != tt.sent {
-					t.Errorf("after the OpenSession request alone, granted = %t, want %t", granted, tt.sent)
+					t.Errorf("the OpenSession request also acquired the lock or leadership = %t, want %t", granted, tt.sent)
 				}
 			})
 		})
@@ -130,7 +130,7 @@ func TestLockTimeoutWithDefaultOptionsIsNotUnconfirmedError(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
 		mustLock(t, mustOpenSession(t, c), "x")
 		_, err := mustOpenSession(t, c).Lock(timeoutContext(t, time.Second), "x")
-		wantError(t, "lock", err, context.DeadlineExceeded)
+		wantError(t, "Lock", err, context.DeadlineExceeded)
 		if errors.As(err, new(*UnconfirmedError)) {
 			t.Errorf("Lock with default options returned the UnconfirmedError %q, want a plain timeout", err)
 		}
@@ -232,18 +232,18 @@ func TestDiscardWaivesTheMinimumHoldTime(t *testing.T) {
 		wantError(t, "Discard", l.Discard(ctx), nil)
 		wantError(t, "the lock after Discard", l.Err(), ErrReleased)
 		l, err := s.TryLock(ctx, "x", AtLeast(time.Hour))
-		wantError(t, "try after discard", err, nil)
+		wantError(t, "TryLock after Discard", err, nil)
 		wantError(t, "Unlock", l.Unlock(ctx), nil)
 		_, err = s.TryLock(ctx, "x")
-		wantError(t, "try after unlock", err, ErrHeld)
+		wantError(t, "TryLock after Unlock within the minimum hold time", err, ErrHeld)
 
 		for range 2 {
 			leader, err := s.Campaign(ctx, "x", nil, AtLeast(time.Hour), WithWait(0))
 			wantError(t, "Campaign", err, nil)
 			wantError(t, "Discard", leader.Discard(ctx), nil)
-			wantError(t, "resign after discard", leader.Resign(ctx), nil)
+			wantError(t, "Resign after Discard", leader.Resign(ctx), nil)
 			cached := mustLock(t, s, "y", KeepFor(time.Minute))
-			wantError(t, "discard a cached lock", cached.Discard(ctx), nil)
+			wantError(t, "Discard of a cached lock", cached.Discard(ctx), nil)
 		}
 	})
 }

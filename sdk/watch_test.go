@@ -45,7 +45,7 @@ func TestWatchGetsEveryChangeOnceAcrossReconnects(t *testing.T) {
 				}
 				for _, e := range b.Events {
 					if want := fmt.Sprintf("a/%d", next); e.KV.Key != want {
-						done <- fmt.Errorf("got %q, want %q", e.KV.Key, want)
+						done <- fmt.Errorf("the watch yielded the key %q, want %q", e.KV.Key, want)
 						return
 					}
 					next++
@@ -156,7 +156,7 @@ func TestSlowWatcherGetsErrLaggingAndMissesNoEvent(t *testing.T) {
 		close(step)
 		<-done
 		if seen != 20 || lagged == 0 {
-			t.Errorf("got %d events and %d lagging errors, want 20 and at least 1", seen, lagged)
+			t.Errorf("the watch yielded %d events and %d ErrLagging errors, want 20 and at least 1", seen, lagged)
 		}
 	})
 }
@@ -195,7 +195,7 @@ func TestWatchYieldsSplitRevisionAsOneBatchAcrossReconnect(t *testing.T) {
 		}
 		synctest.Wait()
 		if len(batches) != 0 {
-			t.Errorf("got the extra batch %+v, want no more", <-batches)
+			t.Errorf("the watch yielded the extra batch %+v, want no more", <-batches)
 		}
 	})
 }
@@ -262,7 +262,7 @@ func TestKeyValueReadsReflectPutsAndTransactions(t *testing.T) {
 		wantEqual(t, "the Count of Range", all.Count, 2)
 		del, err := c.Delete(t.Context(), Prefix("a"))
 		if err != nil || del.Deleted != 1 {
-			t.Errorf("Delete = %+v, %v, want 1 deleted key and no error", del, err)
+			t.Errorf("Delete returned %+v and the error %v, want 1 deleted key and no error", del, err)
 		}
 		_, err = c.Put(t.Context(), "big", make([]byte, 5<<20))
 		wantError(t, "Put of 5 MiB", err, ErrInvalid)
