@@ -14,7 +14,7 @@ func FuzzGuard(f *testing.F) {
 	f.Add("r", "s", []byte{0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0, 2})
 	f.Add("", "\xff", []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff})
 	if err := NewGuard(1).Do("r", 1, func() error { return nil }); err != nil {
-		f.Fatalf("the valid seed: %v", err)
+		f.Fatalf("Do with a valid resource and token returned %v, want no error", err)
 	}
 	f.Fuzz(func(t *testing.T, one, other string, tokens []byte) {
 		g := NewGuard(1)
@@ -36,19 +36,19 @@ func FuzzGuard(f *testing.F) {
 					r, token, err, wrote)
 			}
 			if wrote && token < last[r] {
-				t.Fatalf("resource %q: token %d was accepted after the larger token %d", r, token, last[r])
+				t.Fatalf("resource %q: token %d was accepted after the larger token %d, want a rejection", r, token, last[r])
 			}
 			if wrote && token == 0 {
-				t.Fatalf("resource %q: the invalid token 0 was accepted", r)
+				t.Fatalf("resource %q: the invalid token 0 was accepted, want a rejection", r)
 			}
 			if wrote && token > maxToken {
-				t.Fatalf("resource %q: token %d was accepted, although it is above maxToken", r, token)
+				t.Fatalf("resource %q: token %d was accepted, want a rejection because it is above maxToken", r, token)
 			}
 			if wrote {
 				last[r] = token
 			}
 			if stale := (*StaleError)(nil); errors.As(err, &stale) && stale.Seen <= token {
-				t.Fatalf("resource %q: token %d was rejected as stale, although the largest token seen is %d", r, token, stale.Seen)
+				t.Fatalf("resource %q: token %d was rejected as stale with Seen %d, want Seen above the token", r, token, stale.Seen)
 			}
 			if g.Seen(r) != last[r] {
 				t.Fatalf("Seen(%q) = %d, want the last accepted token %d", r, g.Seen(r), last[r])

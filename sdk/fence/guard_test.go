@@ -9,7 +9,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-func TestGuardRejectsSmallerTokens(t *testing.T) {
+func TestGuardRejectsStaleAndInvalidFencingTokens(t *testing.T) {
 	var g Guard
 	for _, step := range []struct {
 		resource string
@@ -38,7 +38,7 @@ func TestGuardRejectsSmallerTokens(t *testing.T) {
 		t.Errorf("the StaleError has Seen %d and Token %d, want 9 and 2", stale.Seen, stale.Token)
 	}
 	if g.Seen("file") != 9 {
-		t.Errorf("Seen = %d, want 9", g.Seen("file"))
+		t.Errorf("Seen(\"file\") = %d, want the largest accepted token, 9", g.Seen("file"))
 	}
 }
 
@@ -70,9 +70,9 @@ func TestGuardLimitsNumberOfTrackedResources(t *testing.T) {
 	}
 }
 
-// TestGuardDoAppliesConcurrentWritesInTokenOrder checks that the last value written to memory has the largest token, in whatever order the
-// writers run.
-func TestGuardDoAppliesConcurrentWritesInTokenOrder(t *testing.T) {
+// TestGuardDoNeverRunsConcurrentWritesOutOfTokenOrder checks that the last value written to memory has the largest token, in whatever order
+// the writers run.
+func TestGuardDoNeverRunsConcurrentWritesOutOfTokenOrder(t *testing.T) {
 	var g Guard
 	var wg sync.WaitGroup
 	written := []sdk.Token{}
@@ -90,7 +90,7 @@ func TestGuardDoAppliesConcurrentWritesInTokenOrder(t *testing.T) {
 	wg.Wait()
 	for i := 1; i < len(written); i++ {
 		if written[i] < written[i-1] {
-			t.Fatalf("token %d was written after %d", written[i], written[i-1])
+			t.Fatalf("token %d was written after token %d, want increasing tokens", written[i], written[i-1])
 		}
 	}
 	if len(written) == 0 || written[len(written)-1] != 200 {
