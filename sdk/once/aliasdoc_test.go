@@ -24,7 +24,7 @@ func TestTypeAliasDocCommentsListAllExportedMembers(t *testing.T) {
 	}
 	comments := aliasComments(t, "record.go")
 	if len(comments) != len(aliases) {
-		t.Errorf("record.go has %d aliases, but the test knows %d", len(comments), len(aliases))
+		t.Errorf("record.go has %d type aliases, want the %d that this test lists", len(comments), len(aliases))
 	}
 	for name, typ := range aliases {
 		listed, want := listedMembers(comments[name]), exportedMembers(typ)

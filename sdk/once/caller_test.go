@@ -93,7 +93,7 @@ func (c *fakeCluster) wantRuns(t *testing.T, what string, want int) {
 	}
 }
 
-func TestPauseJustBeforeTheStartSkipsTheRun(t *testing.T) {
+func TestPausingJobJustBeforeItStartsSkipsScheduledRun(t *testing.T) {
 	c, caller := newFakeCluster(t)
 	c.afterRead = c.pauseJob
 	var skipped *Skipped
@@ -111,7 +111,7 @@ func TestPauseJustBeforeTheStartSkipsTheRun(t *testing.T) {
 	}
 }
 
-func TestPauseDuringARunStopsRetries(t *testing.T) {
+func TestPausingJobDuringRunStopsRetries(t *testing.T) {
 	c, caller := newFakeCluster(t)
 	c.duringRun, c.exit, caller.Retry = c.pauseJob, 3, true
 	if err := caller.Call(); !errors.Is(err, errFailed) {

@@ -121,7 +121,7 @@ func skippedRun(t *testing.T, err error) Run {
 	t.Helper()
 	var skipped *Skipped
 	if !errors.As(err, &skipped) || skipped.Pause != nil {
-		t.Fatalf("Call returned %v, want a skipped call with a run", err)
+		t.Fatalf("Call returned the error %v, want a *Skipped error that reports a run and no pause", err)
 	}
 	return skipped.Run
 }
@@ -150,10 +150,10 @@ func TestHostsShareAttemptLimitAndBackoff(t *testing.T) {
 			}
 		}
 		if want := []time.Duration{0, 11, 23, 37}; !slices.Equal(times, want) {
-			t.Errorf("the runs started after %d seconds, want %d", times, want)
+			t.Errorf("the runs started at the seconds %d, want %d", times, want)
 		}
 		if run := skippedRun(t, f.startCall("d", Caller{Attempts: 4}, commandExiting(0, 0))()); run.Attempt != 4 || run.MaxAttempts != 4 {
-			t.Errorf("a later call found the run %+v, want attempt 4 of 4", run)
+			t.Errorf("a later call found attempt %d of %d, want attempt 4 of 4", run.Attempt, run.MaxAttempts)
 		}
 		time.Sleep(time.Hour)
 		if err := f.startCall("d", Caller{Attempts: 4}, commandExiting(0, 0))(); err != nil {
@@ -162,7 +162,7 @@ func TestHostsShareAttemptLimitAndBackoff(t *testing.T) {
 	})
 }
 
-func TestFailedCallReportsOtherHostsRetryOnlyOnSuccessOrWithJoin(t *testing.T) {
+func TestCallReturnsOwnFailureUnlessRetrySucceedsOrJoinIsSet(t *testing.T) {
 	for _, tt := range []struct {
 		name       string
 		join       bool
@@ -180,7 +180,8 @@ func TestFailedCallReportsOtherHostsRetryOnlyOnSuccessOrWithJoin(t *testing.T) {
 				err := first()
 				_ = second()
 				if tt.wantsOwn != errors.Is(err, errFailed) {
-					t.Fatalf("the first call returned the error %v; its own command's failure is expected: %t", err, tt.wantsOwn)
+					t.Fatalf("the first call returned the error %v, want %s", err,
+						map[bool]string{true: "its own command's failure", false: "the result of the other host's retry"}[tt.wantsOwn])
 				}
 				if !tt.wantsOwn {
 					if exit := *skippedRun(t, err).Exit; exit != tt.secondExit {
@@ -221,7 +222,7 @@ func TestUnlimitedRetryBackoffDoesNotDelayOtherHosts(t *testing.T) {
 		}
 		want := []commandStart{{"a", 0}, {"a", time.Second}, {"a", 3 * time.Second}, {"b", 4 * time.Second}}
 		if !slices.Equal(f.starts, want) {
-			t.Errorf("got the runs %v, want %v", f.starts, want)
+			t.Errorf("the command's starts (host and time) are %v, want %v", f.starts, want)
 		}
 	})
 }
@@ -246,8 +247,8 @@ func TestJoinReportsResultOfRunningJob(t *testing.T) {
 				run := skippedRun(t, f.startCall("b", Caller{Join: true}, tt.command)())
 				_ = first()
 				if (run.Ended == nil) != (tt.exit < 0) {
-					t.Fatalf("the joined run has the end time %v with lost = %t, want an end time exactly if the run was not lost",
-						run.Ended, tt.exit < 0)
+					t.Fatalf("the joined run has the end time %v, want %s", run.Ended,
+						map[bool]string{true: "none because the run was lost", false: "a time because the run finished"}[tt.exit < 0])
 				}
 				if tt.exit >= 0 && *run.Exit != tt.exit {
 					t.Errorf("the joined run has exit code %d, want %d", *run.Exit, tt.exit)

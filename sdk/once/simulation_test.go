@@ -201,7 +201,7 @@ func (l *simulatedGrant) Run(r Run) Ending {
 		w.t.Errorf("the command started %d times in the period from %v, want once without Retry", w.starts, r.Begin)
 	}
 	if now, _ := Parse(w.record); now.Last() == nil || now.Last().Exit != nil {
-		w.t.Errorf("the run for the period from %v started before it was recorded", r.Begin)
+		w.t.Errorf("the command for the period from %v started with the record %s, want an unfinished run in it", r.Begin, w.record)
 	}
 	if w.done {
 		w.t.Errorf("the command started again in the period from %v, want no start after a success", r.Begin)
@@ -289,9 +289,9 @@ func runSimulation(t *testing.T, retry bool) {
 		case err != nil || last == nil:
 			t.Fatalf("the record is %s (error %v), want a run of the day from %v", w.record, err, day.Begin)
 		case !last.Begin.Equal(day.Begin):
-			t.Fatalf("the newest run is %+v, want one of the day from %v", last, day.Begin)
+			t.Fatalf("the newest run belongs to the period from %v, want the period from %v", last.Begin, day.Begin)
 		case last.Missed > 0:
-			t.Fatalf("the newest run is %+v, want no missed periods before it", last)
+			t.Fatalf("the newest run reports %d missed periods, want 0", last.Missed)
 		case w.starts == 0 && last.Exit != nil:
 			t.Fatalf("the run %+v is recorded with an exit code, but its command never started", last)
 		case retry && !last.Succeeded():
