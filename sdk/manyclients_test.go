@@ -175,7 +175,7 @@ func TestFailoverFromKilledNodesIsImmediate(t *testing.T) {
 	})
 }
 
-func TestManyClientsStaggerTheirReconnectsToNewLeader(t *testing.T) {
+func TestManyClientsSpreadTheirReconnectsToNewLeaderOverTime(t *testing.T) {
 	withManyClients(t, 100, nil, func(f *fakeCell, dials *dialLog, sessions []*Session) {
 		f.withLock(func() { f.nodes["n2:1"].hint = &api.LeaderHint{Node: "n3:1", Endpoint: "n3:1"} })
 		f.killNode("n1:1")
