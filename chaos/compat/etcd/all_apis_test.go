@@ -184,9 +184,9 @@ func (u *activity) awaitStart(h *multiAPINode) {
 	select {
 	case <-u.begun:
 	case <-u.over:
-		h.Fatalf("%s ended before the cluster accepted the operation: %v", u.name, u.err)
+		h.Fatalf("the request via %q ended with the error %v before the cluster accepted it, want it to be accepted", u.name, u.err)
 	case <-time.After(waitTimeout):
-		h.Fatalf("%s did not start within %v", u.name, waitTimeout)
+		h.Fatalf("the request via %q is still pending after %v, want the cluster to accept it", u.name, waitTimeout)
 	}
 }
 
@@ -258,7 +258,7 @@ func (h *multiAPINode) keepAliveJSON(ctx context.Context, identity, session stri
 // holders has one way to hold a lock for each API. The returned activity ends when the lock is lost.
 var holders = map[string]func(h *multiAPINode, identity, name string) *activity{
 	"the client for Go": func(h *multiAPINode, identity, name string) *activity {
-		return h.startActivity("the client for Go", func(ctx context.Context, begun func()) error {
+		return h.startActivity("the Go client", func(ctx context.Context, begun func()) error {
 			c, err := sdk.Dial(ctx, h.sdkConfig(identity))
 			if err != nil {
 				return err
@@ -282,13 +282,13 @@ var holders = map[string]func(h *multiAPINode, identity, name string) *activity{
 		})
 	},
 	"the route for locks": func(h *multiAPINode, identity, name string) *activity {
-		return h.startActivity("the route for locks", func(ctx context.Context, begun func()) error {
+		return h.startActivity("POST /locks as a holder", func(ctx context.Context, begun func()) error {
 			r, err := h.sendHTTP(ctx, identity, "POST", "/locks/"+url.PathEscape(name), "")
 			return readEvents(r, err, begun)
 		})
 	},
 	"JSON": func(h *multiAPINode, identity, name string) *activity {
-		return h.startActivity("JSON", func(ctx context.Context, begun func()) error {
+		return h.startActivity("the JSON API as a holder", func(ctx context.Context, begun func()) error {
 			session, err := h.openJSONSession(ctx, identity)
 			if err == nil {
 				_, err = h.callJSON(ctx, identity, "Acquire", map[string]any{
@@ -303,7 +303,7 @@ var holders = map[string]func(h *multiAPINode, identity, name string) *activity{
 	},
 	"etcd's library": func(h *multiAPINode, identity, name string) *activity {
 		c := h.dialEtcd(identity)
-		return h.startActivity("etcd's library", func(ctx context.Context, begun func()) error {
+		return h.startActivity("etcd's Mutex", func(ctx context.Context, begun func()) error {
 			s, err := concurrency.NewSession(c, concurrency.WithTTL(20), concurrency.WithContext(ctx))
 			if err != nil {
 				return err
@@ -321,7 +321,7 @@ var holders = map[string]func(h *multiAPINode, identity, name string) *activity{
 // waiters has the ways to wait for, or watch, a lock that another client holds.
 var waiters = map[string]func(h *multiAPINode, identity, name string) *activity{
 	"an acquire as JSON": func(h *multiAPINode, identity, name string) *activity {
-		return h.startActivity("an acquire as JSON", func(ctx context.Context, begun func()) error {
+		return h.startActivity("the JSON API as a waiter", func(ctx context.Context, begun func()) error {
 			session, err := h.openJSONSession(ctx, identity)
 			if err != nil {
 				return err
@@ -338,13 +338,13 @@ var waiters = map[string]func(h *multiAPINode, identity, name string) *activity{
 		})
 	},
 	"the route for locks": func(h *multiAPINode, identity, name string) *activity {
-		return h.startActivity("the route for locks", func(ctx context.Context, begun func()) error {
+		return h.startActivity("POST /locks as a waiter", func(ctx context.Context, begun func()) error {
 			r, err := h.sendHTTP(ctx, identity, "POST", "/locks/"+url.PathEscape(name), "")
 			return readEvents(r, err, begun)
 		})
 	},
 	"a poll for changes": func(h *multiAPINode, identity, name string) *activity {
-		return h.startActivity("a poll for changes", func(ctx context.Context, begun func()) error {
+		return h.startActivity("a long poll of GET /locks", func(ctx context.Context, begun func()) error {
 			l, err := h.root.ShowLock(ctx, name)
 			if err != nil {
 				return err
@@ -359,7 +359,7 @@ var waiters = map[string]func(h *multiAPINode, identity, name string) *activity{
 		})
 	},
 	"a stream of changes": func(h *multiAPINode, identity, name string) *activity {
-		return h.startActivity("a stream of changes", func(ctx context.Context, begun func()) error {
+		return h.startActivity("an event stream of GET /locks", func(ctx context.Context, begun func()) error {
 			r, err := h.sendHTTP(ctx, identity, "GET", "/locks/"+url.PathEscape(name), "", "Accept", "text/event-stream")
 			return readEvents(r, err, begun)
 		})
@@ -377,7 +377,7 @@ var waiters = map[string]func(h *multiAPINode, identity, name string) *activity{
 			h.Fatal(err)
 		}
 		c := h.dialEtcd(identity)
-		return h.startActivity("etcd's service for locks", func(ctx context.Context, begun func()) error {
+		return h.startActivity("etcd's lock service", func(ctx context.Context, begun func()) error {
 			lease, err := c.Grant(ctx, 60)
 			if err != nil {
 				return err
@@ -397,7 +397,7 @@ var waiters = map[string]func(h *multiAPINode, identity, name string) *activity{
 	},
 	"etcd's service for elections": func(h *multiAPINode, identity, name string) *activity {
 		c := h.dialEtcd(identity)
-		return h.startActivity("etcd's service for elections", func(ctx context.Context, begun func()) error {
+		return h.startActivity("etcd's election service", func(ctx context.Context, begun func()) error {
 			s, err := v3electionpb.NewElectionClient(c.ActiveConnection()).
 				Observe(h.withToken(ctx, identity), &v3electionpb.LeaderRequest{Name: []byte("leads-" + name)})
 			if err != nil {
@@ -410,7 +410,7 @@ var waiters = map[string]func(h *multiAPINode, identity, name string) *activity{
 	},
 	"a watch of etcd": func(h *multiAPINode, identity, name string) *activity {
 		c := h.dialEtcd(identity)
-		return h.startActivity("a watch of etcd", func(ctx context.Context, begun func()) error {
+		return h.startActivity("etcd's watch service", func(ctx context.Context, begun func()) error {
 			for r := range c.Watch(ctx, name, clientv3.WithCreatedNotify()) {
 				if r.Err() != nil {
 					return r.Err()

@@ -53,6 +53,6 @@ func TestEtcdClientLogsInWithAccessTokenAsPassword(t *testing.T) {
 	defer func() { _ = admin.Close() }()
 	must[*clientv3.PutResponse](t)(admin.Put(timeoutContext(t), "k", "v"))
 	if e := nextEvents(t, admin.Watch(timeoutContext(t), "k", clientv3.WithRev(2)), 1)[0]; string(e.Kv.Value) != "v" {
-		t.Errorf("the administrator's watch delivered %v, want the value v", e)
+		t.Errorf("the administrator's watch delivered the value %q, want %q", e.Kv.Value, "v")
 	}
 }

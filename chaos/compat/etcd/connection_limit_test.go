@@ -49,7 +49,7 @@ func TestConnectionFloodEndsNoLockOrWaitOfOtherClients(t *testing.T) {
 		for _, u := range all {
 			select {
 			case <-u.over:
-				t.Errorf("after %s: %s ended with %v, want it to continue", after, u.name, u.err)
+				t.Errorf("after %s: the request via %q ended with the error %v, want it to continue", after, u.name, u.err)
 			default:
 			}
 		}
@@ -66,7 +66,7 @@ func TestConnectionFloodEndsNoLockOrWaitOfOtherClients(t *testing.T) {
 		for range 2 * most {
 			h.openIdleConn(first)
 		}
-		well(what)
+		well("a connection flood (" + what + ")")
 	}
 
 	// Now one client fills the node's connection slots with connections that hold locks.
@@ -106,9 +106,9 @@ func TestConnectionFloodEndsNoLockOrWaitOfOtherClients(t *testing.T) {
 	} else if strings.Contains(err.Error(), "TLS") {
 		t.Errorf("Dial of a full node returned %v, want an error that does not mention TLS", err)
 	}
-	well("locks of another client")
+	well("another client filled all connection slots")
 	must[sdk.Status](t)(h.dialSDK("root").Status(timeoutContext(t)))
 	s := must[*sdk.Session](t)(h.dialSDK("team-b/job").NewSession(timeoutContext(t)))
 	must[*sdk.Lock](t)(s.Lock(timeoutContext(t), "job/new"))
-	well("new clients")
+	well("new clients connected to the full node")
 }

@@ -68,7 +68,7 @@ func TestJSONGatewayUsesEtcdFieldNamesEncodingsAndErrors(t *testing.T) {
 	kv := kvs[0].(map[string]any)
 	for field, want := range map[string]any{"key": key, "value": value, "lease": id, "create_revision": header["revision"]} {
 		if kv[field] != want {
-			t.Errorf("the field %s of the record is %#v, want %#v", field, kv[field], want)
+			t.Errorf("the field %s of the key that the range returned is %#v, want %#v", field, kv[field], want)
 		}
 	}
 	// 2. A transaction can use the names of enum values.

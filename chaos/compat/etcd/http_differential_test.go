@@ -260,7 +260,7 @@ func (x httpCase) compareResponses(t *testing.T, theirs, ours string) {
 		return
 	}
 	if wrong := diffResponses(want, found); len(wrong) > 0 && x.differs == "" {
-		t.Errorf("the responses differ: %s\nConch: %s\netcd:  %s", strings.Join(wrong, "; "), found, want)
+		t.Errorf("Conch's response differs from etcd's, want them equal: %s\nConch: %s\netcd:  %s", strings.Join(wrong, "; "), found, want)
 	} else if len(wrong) == 0 && x.differs != "" {
 		t.Errorf("both servers returned %s, want Conch's response to differ for the listed reason %q", found, x.differs)
 	}
@@ -356,9 +356,9 @@ func compareValues(path string, want, got any) (list []string) {
 	return list
 }
 
-// TestClusterIDChangesOnlyWhenClusterIsRecreated checks that a recreated cluster gets a new ID, and that a restart keeps the ID.
-// Patroni and other clients leave a node whose term is lower than a term that they have seen for the same cluster ID.
-func TestClusterIDChangesOnlyWhenClusterIsRecreated(t *testing.T) {
+// TestClusterIDSurvivesRestartAndChangesWhenClusterIsRecreated checks that a recreated cluster gets a new ID, and that a restart keeps the
+// ID. Patroni and other clients leave a node whose term is lower than a term that they have seen for the same cluster ID.
+func TestClusterIDSurvivesRestartAndChangesWhenClusterIsRecreated(t *testing.T) {
 	id := func(c *cluster.Cluster) any {
 		t.Helper()
 		_, answer := postJSON(t, c.Endpoints()[0], "/v3/kv/range", `{"key":"aw=="}`)

@@ -106,7 +106,8 @@ func TestImportWithFollowCopiesWritesMadeUntilItIsInterrupted(t *testing.T) {
 	want, got := all(from), all(to)
 	want = want[:len(want)-1]
 	if strings.Join(want, "\n") != strings.Join(got, "\n") { // Every key except "other" is copied.
-		t.Errorf("the %d keys and values in Conch differ from the %d that the import should copy from etcd", len(got), len(want))
+		t.Errorf("after the import, Conch has %d keys, want the %d keys and values from etcd: %s",
+			len(got), len(want), firstDifference(got, want))
 	}
 }
 
@@ -195,7 +196,7 @@ func TestSecondImportRemovesKeysDeletedInEtcd(t *testing.T) {
 			list = append(list, strings.TrimPrefix(string(kv.Key), "again/"))
 		}
 		if got := strings.Join(list, " "); got != want {
-			t.Errorf("the keys are %q, want %q", got, want)
+			t.Errorf("after the import, Conch has the keys %q under again/, want %q", got, want)
 		}
 	}
 	run := func(text string, args ...string) {

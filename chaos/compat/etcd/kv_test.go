@@ -66,9 +66,9 @@ func TestRejectedRequestsReturnEtcdErrors(t *testing.T) {
 	}
 }
 
-// TestLargeRangeIsReturnedCompletely reads more data than fits into one response of the cell. An etcd client assumes that the response
-// to a request without a limit is complete.
-func TestLargeRangeIsReturnedCompletely(t *testing.T) {
+// TestLargeRangeIsReturnedCompletelyUnlessLimitIsSet reads more data than fits into one response of the cell. An etcd client assumes that
+// the response to a request without a limit is complete.
+func TestLargeRangeIsReturnedCompletelyUnlessLimitIsSet(t *testing.T) {
 	c, _ := sharedClient(t)
 	const n = 3000 // values of 2 KiB each, 6 MB in total
 	putKeys(t, c, "whole/", n, 2048)
@@ -90,7 +90,7 @@ func TestLargeRangeIsReturnedCompletely(t *testing.T) {
 				first, last = last, first
 			}
 			if first != "whole/000000" || last != "whole/002999" {
-				t.Errorf("the keys range from %s to %s, want whole/000000 to whole/002999", first, last)
+				t.Errorf("the keys that Get returned range from %s to %s, want whole/000000 to whole/002999", first, last)
 			}
 		})
 	}
@@ -129,7 +129,8 @@ func TestResponseHeadersHaveMatchingRevisionsAndClusterID(t *testing.T) {
 		clientv3.OpPut("headers/b", "v"), clientv3.OpGet("headers/b")).Commit())
 	got := r.Responses[1].GetResponseRange()
 	if got.Header.GetRevision() != r.Header.Revision || got.Kvs[0].CreateRevision != r.Header.Revision {
-		t.Errorf("the range within a transaction returned %v, want %d as its header's revision and create revision", got, r.Header.Revision)
+		t.Errorf("the range within a transaction returned %v, want %d as the header's revision and as the key's create revision",
+			got, r.Header.Revision)
 	}
 }
 
@@ -158,11 +159,11 @@ func TestHTTPEndpointsReportEtcdVersionAndHealthyNode(t *testing.T) {
 		t.Errorf("/version returned status %d, want 200", code)
 	}
 	if version.Etcdserver != "3.6.0" || version.Etcdcluster != "3.6.0" {
-		t.Errorf("/version returned %+v, want 3.6.0 for both", version)
+		t.Errorf("/version returned etcdserver %q and etcdcluster %q, want 3.6.0 for both", version.Etcdserver, version.Etcdcluster)
 	}
 	var health struct{ Health string }
 	if code := getJSON(t, "http://"+endpoint+"/health", &health); code != 200 || health.Health != "true" {
-		t.Errorf("/health returned status %d and %+v, want 200 and true", code, health)
+		t.Errorf(`/health returned status %d and health %q, want 200 and "true"`, code, health.Health)
 	}
 	for _, probe := range []string{"/livez", "/readyz"} {
 		r := must[*http.Response](t)(http.Get("http://" + endpoint + probe))

@@ -62,13 +62,13 @@ func TestLeaseListsAttachedKeysAndRevocationDeletesThem(t *testing.T) {
 		got = append(got, string(k))
 	}
 	if !slices.Equal(got, want) {
-		t.Errorf("the %d keys that TimeToLive lists differ in name or order from the %d attached keys", len(got), len(want))
+		t.Errorf("TimeToLive lists %d keys, want the %d attached keys in order: %s", len(got), len(want), firstDifference(got, want))
 	}
 	if r.GrantedTTL != 900 {
-		t.Errorf("the granted TTL is %d, want 900", r.GrantedTTL)
+		t.Errorf("TimeToLive reports a granted TTL of %d s, want 900 s", r.GrantedTTL)
 	}
 	if r.TTL >= 900 || r.TTL < 700 {
-		t.Errorf("the remaining TTL is %d, want 700 to 899", r.TTL)
+		t.Errorf("TimeToLive reports a remaining TTL of %d s, want 700 to 899 s", r.TTL)
 	}
 	before := must[*clientv3.GetResponse](t)(c.Get(timeoutContext(t), "leased/", clientv3.WithPrefix(), clientv3.WithCountOnly()))
 	over := must[*clientv3.LeaseRevokeResponse](t)(c.Revoke(timeoutContext(t), l.ID))
@@ -115,8 +115,8 @@ func TestOnlyLeasesWithoutKeepAlivesExpire(t *testing.T) {
 	}
 }
 
-// TestLeasesAreListedByExpiry checks that the leases that expire soonest are listed first.
-func TestLeasesAreListedByExpiry(t *testing.T) {
+// TestLeasesAreListedInOrderOfExpiry checks that the leases that expire soonest are listed first.
+func TestLeasesAreListedInOrderOfExpiry(t *testing.T) {
 	c, _ := sharedClient(t)
 	var want []clientv3.LeaseID
 	for _, ttl := range []int64{3000, 2000, 4000} {

@@ -246,13 +246,18 @@ func TestTransactionsAreLinearizableWhileLeadersAreKilledOrPaused(t *testing.T) 
 	r.history.Audit, r.history.AuditFrom, r.history.AuditTo = r.recordWatch(t, c, uint64(last)), 2, uint64(last)
 	judged := check.RunAll(&r.history)
 	for _, v := range judged.Violations[:min(len(judged.Violations), 10)] {
-		t.Errorf("the history has a violation: %v", v)
+		t.Errorf("the consistency checker found a violation in the history, want none: %v", v)
 	}
 	t.Logf("%d operations, %d revisions", len(r.history.Operations), last)
 	if !r.hasEnoughOperations() {
-		hasUnknown := slices.ContainsFunc(r.history.Operations, func(o check.Operation) bool { return o.Outcome == check.Unknown })
-		t.Errorf("the history has %d operations (any with an unknown outcome: %t), want at least 100, one of them with an unknown outcome",
-			len(r.history.Operations), hasUnknown)
+		unknown := 0
+		for _, o := range r.history.Operations {
+			if o.Outcome == check.Unknown {
+				unknown++
+			}
+		}
+		t.Errorf("the history has %d operations, %d of them with an unknown outcome, want at least 100 and at least 1",
+			len(r.history.Operations), unknown)
 	}
 	if os.Getenv("KEEP_HISTORY") != "" && t.Failed() {
 		file := must[*os.File](t)(os.Create(os.Getenv("KEEP_HISTORY")))

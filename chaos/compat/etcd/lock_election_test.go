@@ -86,7 +86,7 @@ func TestCancelledLockRequestLeavesTheQueue(t *testing.T) {
 		short, cancel := context.WithTimeout(t.Context(), time.Duration(ms)*time.Millisecond)
 		defer cancel()
 		if _, err := lock(short, newEtcdSession(t, c)); err == nil {
-			t.Fatal("Lock succeeded while another client held the lock")
+			t.Fatal("Lock succeeded while another client held the lock, want it to time out")
 		}
 	}
 	out, err := exec.CommandContext(timeoutContext(t), must[string](t)(binary()), "locks", "keys", "given",

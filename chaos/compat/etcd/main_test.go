@@ -141,3 +141,13 @@ func putKeys(t *testing.T, c *clientv3.Client, prefix string, n, size int) {
 		}
 	}
 }
+
+// firstDifference describes where two unequal lists first differ.
+func firstDifference(got, want []string) string {
+	for i := range min(len(got), len(want)) {
+		if got[i] != want[i] {
+			return fmt.Sprintf("item %d is %q, want %q", i, got[i], want[i])
+		}
+	}
+	return "the shorter list is a prefix of the longer list"
+}

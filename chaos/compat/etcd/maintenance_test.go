@@ -27,7 +27,7 @@ func TestMaintenanceAndMemberAPIsReportClusterStateAndMoveLeader(t *testing.T) {
 	var leader uint64
 	for _, m := range list.Members {
 		if m.Name == "" {
-			t.Errorf("the member %v has no name", m)
+			t.Errorf("MemberList returned the member %v with an empty name, want a name", m)
 			continue
 		}
 		if len(m.ClientURLs) != 1 || len(m.PeerURLs) != 1 {
@@ -61,7 +61,7 @@ func TestMaintenanceAndMemberAPIsReportClusterStateAndMoveLeader(t *testing.T) {
 		must[*clientv3.DefragmentResponse](t)(one.Defragment(timeoutContext(t), m.ClientURLs[0]))
 	}
 	if len(sums) != 1 {
-		t.Errorf("the members' hashes of one revision are %v, want a single hash", sums)
+		t.Errorf("HashKV of revision %d returned %d different hashes on the members, want the same hash on all", revision, len(sums))
 	}
 	putKeys(t, c, "operators/", 1, 1)
 	// HashKV uses the node's own revision, so the node must first catch up with the change.
@@ -98,9 +98,9 @@ func TestMaintenanceAndMemberAPIsReportClusterStateAndMoveLeader(t *testing.T) {
 	}
 }
 
-// TestNoSpaceAlarmIsRaisedAndCleared checks that at its storage quota, the cell rejects the same requests as etcd, and recovers by
-// itself when there is space again.
-func TestNoSpaceAlarmIsRaisedAndCleared(t *testing.T) {
+// TestNoSpaceAlarmIsRaisedAtQuotaAndEndsAfterSpaceIsFreed checks that at its storage quota, the cell rejects the same requests as etcd, and
+// recovers by itself when there is space again.
+func TestNoSpaceAlarmIsRaisedAtQuotaAndEndsAfterSpaceIsFreed(t *testing.T) {
 	c := dialEtcd(t, startOwnCluster(t, 1, "--quota=1MiB").Endpoints()...)
 	value, keys := strings.Repeat("v", 50_000), 0
 	fill := func() {

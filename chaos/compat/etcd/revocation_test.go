@@ -52,7 +52,7 @@ func TestAccessRevocationEndsWaitsAndWatches(t *testing.T) {
 				case <-u.over:
 					t.Logf("%s: %v", u.name, u.err)
 				case <-limit:
-					t.Errorf("%s continues after the identity's access was revoked, want it to end", u.name)
+					t.Errorf("the request via %q continues after the identity's access was revoked, want it to end", u.name)
 					limit = time.After(0)
 				}
 			}
@@ -85,7 +85,7 @@ func TestDryRunAuthAllowsLocksAndWaitsWithoutPermissions(t *testing.T) {
 	for _, u := range all {
 		select {
 		case <-u.over:
-			t.Errorf("%s ended with %v in dry-run mode, want it to continue", u.name, u.err)
+			t.Errorf("the request via %q ended with the error %v in dry-run mode, want it to continue", u.name, u.err)
 		default:
 		}
 	}

@@ -32,7 +32,7 @@ func TestNodeWithoutQuorumEndsWatchStreams(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := raw.Recv(); status.Code(err) != codes.Unavailable {
-		t.Errorf("the stream ended with %v, want Unavailable", err)
+		t.Errorf("after quorum was lost, Recv on the watch stream returned the error %v, want the code Unavailable", err)
 	}
 	if r := nextResponse(t, strict); !errors.Is(r.Err(), rpctypes.ErrNoLeader) {
 		t.Errorf("the watch that requires a leader ended with %v, want %v", r.Err(), rpctypes.ErrNoLeader)

@@ -22,7 +22,7 @@ func TestUsersAndRolesManagedViaEtcdAPIControlAccess(t *testing.T) {
 	refused := func(want error, f func(ctx context.Context) error) {
 		t.Helper()
 		if err := f(timeoutContext(t)); !errors.Is(err, want) {
-			t.Errorf("the request returned %v, want %v", err, want)
+			t.Errorf("a request that must be rejected returned the error %v, want %q", err, want)
 		}
 	}
 	proxied := metadata.AppendToOutgoingContext(timeoutContext(t), "x-forwarded-for", "203.0.113.9")

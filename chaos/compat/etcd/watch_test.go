@@ -21,7 +21,7 @@ func nextResponse(t *testing.T, w clientv3.WatchChan) clientv3.WatchResponse {
 		}
 		return r
 	case <-time.After(waitTimeout):
-		t.Fatalf("the watch delivered no response within %v", waitTimeout)
+		t.Fatalf("the watch delivered nothing within %v, want a response", waitTimeout)
 	}
 	return clientv3.WatchResponse{}
 }
@@ -71,13 +71,15 @@ func TestWatchFromFutureRevisionSkipsEarlierEvents(t *testing.T) {
 	now := must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "future/a", "0")).Header.Revision
 	w := c.Watch(timeoutContext(t), "future/a", clientv3.WithRev(now+3), clientv3.WithCreatedNotify())
 	if r := nextResponse(t, w); !r.Created || r.Header.Revision > now {
-		t.Errorf("the first response is %+v, want a creation notice at revision %d or earlier", r, now)
+		t.Errorf("the first watch response has Created = %t and revision %d, want true and at most %d",
+			r.Created, r.Header.GetRevision(), now)
 	}
 	for i := range 4 {
 		must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "future/a", fmt.Sprint(i+1)))
 	}
 	if e := nextEvents(t, w, 1)[0]; e.Kv.ModRevision < now+3 || string(e.Kv.Value) < "3" {
-		t.Errorf("the first event is %v, want at least revision %d and the value 3", e, now+3)
+		t.Errorf("the first watch event has revision %d and the value %q, want at least %d and at least 3",
+			e.Kv.ModRevision, e.Kv.Value, now+3)
 	}
 }
 
@@ -116,11 +118,11 @@ func TestLargeRevisionReachesWatcherWholeWithOrWithoutFragments(t *testing.T) {
 			nextResponse(t, w)
 			must[*clientv3.DeleteResponse](t)(c.Delete(timeoutContext(t), "large/", clientv3.WithPrefix()))
 			if r := nextResponse(t, w); len(r.Events) != 100 {
-				t.Errorf("the first response has %d events, want all 100 of the revision", len(r.Events))
+				t.Errorf("the first watch response has %d events, want all 100 of the revision", len(r.Events))
 			}
 			putKeys(t, c, "large/", 34, 30_000)
 			if r := nextResponse(t, w); len(r.Events) != 34 {
-				t.Errorf("the second response has %d events, want all 34 of the revision", len(r.Events))
+				t.Errorf("the second watch response has %d events, want all 34 of the revision", len(r.Events))
 			}
 		})
 	}
@@ -156,14 +158,14 @@ func TestWatchIDsAreUniqueWithinStream(t *testing.T) {
 	} {
 		r := createWatch(t, s, &etcdserverpb.WatchCreateRequest{Key: a, RangeEnd: []byte(x.end), WatchId: x.wanted})
 		if r.WatchId != x.got {
-			t.Errorf("case %+v: the watch ID is %d, want %d", x, r.WatchId, x.got)
+			t.Errorf("creating a watch with the ID %d and the range end %q returned the ID %d, want %d", x.wanted, x.end, r.WatchId, x.got)
 		}
 		if !r.Created {
-			t.Errorf("case %+v: the response has Created = false, want true", x)
+			t.Errorf("creating a watch with the ID %d and the range end %q returned Created = false, want true", x.wanted, x.end)
 		}
 		if r.Canceled != x.refused || (r.CancelReason != "") != x.refused {
-			t.Errorf("case %+v: Canceled = %t and CancelReason = %q, want Canceled = %t and a reason exactly if it is cancelled",
-				x, r.Canceled, r.CancelReason, x.refused)
+			t.Errorf("creating a watch with the ID %d and the range end %q returned Canceled = %t and CancelReason = %q, "+
+				"want Canceled = %t, with a reason only if it is true", x.wanted, x.end, r.Canceled, r.CancelReason, x.refused)
 		}
 	}
 	cancel := &etcdserverpb.WatchRequest_CancelRequest{CancelRequest: &etcdserverpb.WatchCancelRequest{WatchId: 2}}
@@ -243,7 +245,7 @@ func TestSlowWatcherMissesNoEvent(t *testing.T) {
 	for seen < rounds*each {
 		r := must[*etcdserverpb.WatchResponse](t)(s.Recv())
 		if r.Canceled {
-			t.Fatalf("the slow watch was cancelled after %d of %d events: %v", seen, rounds*each, r)
+			t.Fatalf("the slow watch was cancelled after %d events, want all %d events; response: %v", seen, rounds*each, r)
 		}
 		for _, e := range r.Events {
 			if e.Kv.ModRevision < last {

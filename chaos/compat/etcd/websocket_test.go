@@ -65,7 +65,8 @@ func TestWebSocketResponsesMatchEtcd(t *testing.T) {
 			want := exchangeMessages(t, theirs, x.path, x.protocols, x.messages, x.answers)
 			got := exchangeMessages(t, ours, x.path, x.protocols, x.messages, x.answers)
 			if wrong := diffResponses(want, got); len(wrong) > 0 {
-				t.Errorf("the responses differ: %s\nConch: %s\netcd:  %s", strings.Join(wrong, "; "), got, want)
+				t.Errorf("Conch's messages differ from etcd's, want them equal: %s\nConch: %s\netcd:  %s",
+					strings.Join(wrong, "; "), got, want)
 			}
 		})
 	}
@@ -106,7 +107,7 @@ func TestCORSHeadersMatchEtcd(t *testing.T) {
 			t.Errorf("%s: Conch sent the CORS headers %q, want %q as from etcd", method, got, want)
 		}
 		if len(want) == 0 {
-			t.Errorf("%s: etcd sent no CORS headers, so there is nothing to compare", method)
+			t.Errorf("%s: etcd sent no CORS headers, want at least one to compare with", method)
 		}
 	}
 }
