@@ -8,7 +8,7 @@ func TestExclusionsHaveReasonsAndMatchIntendedTests(t *testing.T) {
 	for _, s := range suites {
 		for _, w := range s.exclusions {
 			if w.reason == "" {
-				t.Errorf("suite %s: the exclusion %v has no reason", s.name, w.names)
+				t.Errorf("suite %s: the exclusion of %v has an empty reason, want an explanation", s.name, w.names)
 			}
 		}
 	}
@@ -20,7 +20,8 @@ func TestExclusionsHaveReasonsAndMatchIntendedTests(t *testing.T) {
 		"TestKVPut":              false,
 	} {
 		if (suites[0].exclusionReason(test) != "") != left {
-			t.Errorf("the exclusion of %s is %t, want %t", test, !left, left)
+			t.Errorf("suite %s: %s has excluded = %t (reason %q), want excluded = %t",
+				suites[0].name, test, !left, suites[0].exclusionReason(test), left)
 		}
 	}
 }
