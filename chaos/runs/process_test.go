@@ -54,7 +54,7 @@ func TestExecuteKillsGrandchildProcesses(t *testing.T) {
 			}
 			err = <-result
 			if wantErr := c.says != ""; (err != nil) != wantErr {
-				t.Errorf("Execute returned the error %v; an error is expected: %t", err, wantErr)
+				t.Errorf("Execute returned the error %v, want %s", err, map[bool]string{true: "an error", false: "no error"}[wantErr])
 			}
 			if err != nil && !strings.Contains(err.Error(), c.says) {
 				t.Errorf("Execute returned %v, want an error with %q", err, c.says)

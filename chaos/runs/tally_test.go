@@ -53,11 +53,11 @@ func TestMergedReportsSumCountsAndListMissingFaults(t *testing.T) {
 		{"crashes", sum.Counts[runs.Crashes], 1},
 	} {
 		if c.got != c.want {
-			t.Errorf("the sum has %d %s, want %d", c.got, c.what, c.want)
+			t.Errorf("the merged report has %d %s, want %d", c.got, c.what, c.want)
 		}
 	}
 	if sum.Active != 3.5 {
-		t.Errorf("the sum has Active = %v, want 3.5", sum.Active)
+		t.Errorf("the merged report has Active = %v, want 3.5", sum.Active)
 	}
 	if got := sum.MissingFaults(); !slices.Equal(got, []string{"split"}) {
 		t.Errorf("MissingFaults = %q, want only split", got)
