@@ -113,15 +113,15 @@ func TestAuthCheckerDetectsWronglyServedOrDeniedReads(t *testing.T) {
 	} {
 		need := machine.ReadPermission(x.space, x.key, x.end)
 		if err := c.CheckRead("a", need, x.applied, 0); (err == nil) != x.shown {
-			t.Errorf("CheckRead of %v at entry %d returned the error %v; a violation is expected: %t", need, x.applied, err, !x.shown)
+			t.Errorf("CheckRead of %v at entry %d returned the error %v, want %s", need, x.applied, err, describeVerdict(!x.shown))
 		}
 		err := c.CheckDenial("a", need, x.applied, func(b *Policy) error { return b.CheckPermission("a", need) })
 		if (err == nil) != x.denied {
-			t.Errorf("CheckDenial of %v at entry %d returned the error %v; a violation is expected: %t", need, x.applied, err, !x.denied)
+			t.Errorf("CheckDenial of %v at entry %d returned the error %v, want %s", need, x.applied, err, describeVerdict(!x.denied))
 		}
 	}
 	c.RecordAcknowledgement(22)
 	if c.CheckRead("a", machine.ReadPermission(store.Keys, "k1", ""), 19, c.AckedIndex) == nil {
-		t.Error("the checker accepts a read that was authorized with permissions older than the last acknowledged change")
+		t.Error("CheckRead accepted a read that was authorized with permissions older than the last acknowledged change, want a violation")
 	}
 }

@@ -22,7 +22,8 @@ func TestDelayCheckerDetectsGrantDuringLockDelay(t *testing.T) {
 		wantNoViolation(t, "the first grant", c.checkLockRecord("a", held))
 		wantNoViolation(t, "the same record again", c.checkLockRecord("a", held))
 		c.now = sessions.Second
-		wantNoViolation(t, "its end", c.checkLockRecord("a", locks.Record{Ended: []locks.Tenure{{Token: 5, Ended: why}}}))
+		wantNoViolation(t, "the end of the first grant",
+			c.checkLockRecord("a", locks.Record{Ended: []locks.Tenure{{Token: 5, Ended: why}}}))
 		c.now = sessions.Second + pause
 		return c.checkLockRecord("a", locks.Record{Holders: []locks.Holder{{Token: token}}})
 	}
@@ -44,14 +45,14 @@ func TestDelayCheckerLetsHolderEndOnlyItsOwnLockDelay(t *testing.T) {
 			c.recordGrant(id, token+5)
 			ended.Ended = append(ended.Ended, locks.Tenure{Token: token + 5, Ended: locks.Broken})
 		}
-		wantNoViolation(t, "both end", c.checkLockRecord("a", ended))
+		wantNoViolation(t, "the end of both grants", c.checkLockRecord("a", ended))
 		for _, token := range stopped {
 			c.HolderStopped("a", token)
 		}
 		return c.checkLockRecord("a", locks.Record{Holders: []locks.Holder{{Token: 9}}})
 	}
 	wantViolation(t, "a grant while one former holder still runs", next(6))
-	wantNoViolation(t, "a grant after both have ended", next(5, 6))
+	wantNoViolation(t, "a grant after both former holders have stopped", next(5, 6))
 }
 
 // TestDelayCheckerDetectsNewLeaderDuringLockDelay checks that the checker allows no new leader during the lock delay of a lost
@@ -81,18 +82,20 @@ func TestDelayCheckerDetectsNewLeaderDuringLockDelay(t *testing.T) {
 			return elections.Record{Token: token, Leader: &elections.Leader{}}
 		}
 		wantNoViolation(t, "the first leader", c.checkElectionRecord("e", leads(5)))
-		wantNoViolation(t, "its proclamation", c.checkElectionRecord("e", leads(5)))
+		wantNoViolation(t, "the first leader sets its value", c.checkElectionRecord("e", leads(5)))
 		c.now = sessions.Second
 		x.last.Token = 5
-		wantNoViolation(t, "its end", c.checkElectionRecord("e", elections.Record{Token: 5, Ended: true, Last: x.last}))
+		wantNoViolation(t, "the end of the first leadership",
+			c.checkElectionRecord("e", elections.Record{Token: 5, Ended: true, Last: x.last}))
 		c.now = sessions.Time(sessions.Second + x.pause*sessions.Millisecond)
 		err := c.checkElectionRecord("e", leads(6))
 		if (err == nil) != x.sound {
-			t.Errorf("%s, next leader after %d ms: the checker returned the error %v; a violation is expected: %t",
-				x.what, x.pause, err, !x.sound)
+			t.Errorf("case %q, next leader after %d ms: checkElectionRecord returned the error %v, want %s",
+				x.what, x.pause, err, describeVerdict(!x.sound))
 		}
 		if want := "a delay was to last"; err != nil && !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("%s, with the next leader after %d ms: got %v, want a violation with %q", x.what, x.pause, err, want)
+			t.Errorf("case %q, next leader after %d ms: checkElectionRecord returned the error %q, want it to contain %q",
+				x.what, x.pause, err, want)
 		}
 	}
 }

@@ -50,7 +50,7 @@ func TestElectionCheckerDetectsInvalidLeaderSuccession(t *testing.T) {
 			t.Fatalf("the checker found a violation for the first leader, want none: %v", err)
 		}
 		if err := l.checkRecord(as(5, 6), x.second); (err != nil) != x.broken {
-			t.Errorf("%s: checkRecord returned the error %v; a violation is expected: %t", x.what, err, x.broken)
+			t.Errorf("%s: checkRecord returned the error %v, want %s", x.what, err, describeVerdict(x.broken))
 		}
 	}
 }
@@ -96,7 +96,7 @@ func TestElectionCheckerDetectsAcknowledgedRequestWithoutEffect(t *testing.T) {
 		{"a transfer without an effect", &machine.Transfer{Leadership: as}, fine, said, false},
 	} {
 		if err := checkLeaderRequest(x.op, x.p, x.changes); (err == nil) != x.sound {
-			t.Errorf("%s: checkLeaderRequest of %T returned the error %v; a violation is expected: %t", x.what, x.op, err, !x.sound)
+			t.Errorf("%s: checkLeaderRequest of %T returned the error %v, want %s", x.what, x.op, err, describeVerdict(!x.sound))
 		}
 	}
 }

@@ -22,29 +22,29 @@ func TestFIFOCheckerDetectsGrantsOutOfQueueOrder(t *testing.T) {
 		return f
 	}
 	f := begin()
-	wantNoViolation(t, "the first waiter", f.checkGrant(id(2)))
-	wantNoViolation(t, "another lock", f.checkGrant(id(4)))
-	wantNoViolation(t, "the last waiter", f.checkGrant(id(3)))
-	wantNoViolation(t, "granted again", f.checkGrant(id(2)))
+	wantNoViolation(t, "a grant to the first waiter", f.checkGrant(id(2)))
+	wantNoViolation(t, "a grant to the next waiter for a", f.checkGrant(id(4)))
+	wantNoViolation(t, "a grant to the last waiter", f.checkGrant(id(3)))
+	wantNoViolation(t, "a repeated grant to the first waiter", f.checkGrant(id(2)))
 	f = begin()
 	wantViolation(t, "the second waiter for b goes first", f.checkGrant(id(3)))
 	f = begin()
 	wantViolation(t, "the second waiter for a goes first", f.checkGrant(id(4)))
 	f = begin()
 	f.enqueueClaim(id(5), []locks.Item{b})
-	wantViolation(t, "a new claim overtakes the waiters", f.checkGrant(id(5)))
+	wantViolation(t, "a new lock request overtakes the waiters", f.checkGrant(id(5)))
 	f = begin()
 	f.removeClaim(id(2))
-	wantNoViolation(t, "after a cancellation", f.checkGrant(id(3)))
+	wantNoViolation(t, "a grant to the second waiter after the first has cancelled", f.checkGrant(id(3)))
 	f = begin()
 	f.ending[2] = true
 	f.removeEndedSessions(func(locks.ClaimID) bool { return false })
-	wantNoViolation(t, "after the end of a session", f.checkGrant(id(4)))
+	wantNoViolation(t, "a grant to the second waiter after the first waiter's session has ended", f.checkGrant(id(4)))
 }
 
-// TestFIFOCheckerLetsNestedRequestSkipWaitersItsCallerBlocks checks that a claim may, and must, overtake exactly the waiters that its
+// TestFIFOCheckerLetsLockHolderOvertakeOnlyWaitersThatItBlocks checks that a claim may, and must, overtake exactly the waiters that its
 // caller blocks.
-func TestFIFOCheckerLetsNestedRequestSkipWaitersItsCallerBlocks(t *testing.T) {
+func TestFIFOCheckerLetsLockHolderOvertakeOnlyWaitersThatItBlocks(t *testing.T) {
 	held := map[locks.Name][]locks.Holder{"a": {{Token: 1}}, "z": {{Token: 2}}}
 	holders := func(n locks.Name) []locks.Holder { return held[n] }
 	for name, test := range map[string]struct {

@@ -21,4 +21,12 @@ func wantNoViolation(t *testing.T, what string, err error) {
 	}
 }
 
+// describeVerdict names the expected result of a check in a failure message.
+func describeVerdict(violation bool) string {
+	if violation {
+		return "a violation"
+	}
+	return "no violation"
+}
+
 func claimNumber(n int) locks.ClaimID { return locks.ClaimID{Session: sessions.ID(n), Sequence: 1} }

@@ -6,7 +6,7 @@ import (
 	"github.com/conch-lock/conch/locks"
 )
 
-func TestIncompatibleHoldersAreDetected(t *testing.T) {
+func TestCheckerDetectsHoldersWithConflictingModesOrPermits(t *testing.T) {
 	h := func(mode locks.Mode, permits, of uint32) locks.Holder {
 		return locks.Holder{Mode: mode, Permits: permits, Capacity: of}
 	}
@@ -24,7 +24,7 @@ func TestIncompatibleHoldersAreDetected(t *testing.T) {
 		{"two capacities", []locks.Holder{h(locks.Permits, 1, 4), h(locks.Permits, 1, 5)}, true},
 	} {
 		if err := checkCompatible(locks.Record{Holders: x.holds}); (err != nil) != x.broken {
-			t.Errorf("%s: checkCompatible returned the error %v; a violation is expected: %t", x.what, err, x.broken)
+			t.Errorf("%s: checkCompatible returned the error %v, want %s", x.what, err, describeVerdict(x.broken))
 		}
 	}
 }

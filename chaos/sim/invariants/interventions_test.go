@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestCheckerDetectsIneffectiveOrUnnotifiedForcedRelease checks that the checker detects an operator's command that reports success
+// TestCheckerRequiresForcedReleaseToTakeEffectAndNotifyHolder checks that the checker detects an operator's command that reports success
 // without ending the tenure, and a holder that is not notified.
-func TestCheckerDetectsIneffectiveOrUnnotifiedForcedRelease(t *testing.T) {
+func TestCheckerRequiresForcedReleaseToTakeEffectAndNotifyHolder(t *testing.T) {
 	m := machine.New(machine.Limits{})
 	defer m.Close()
 	c := NewInterventionChecker()
@@ -48,7 +48,8 @@ func TestCheckerDetectsIneffectiveOrUnnotifiedForcedRelease(t *testing.T) {
 		p := out.Results[0].Reply
 		o, ok := forcedEndOf(op, m.Level())
 		if p.Code != machine.OK || !ok {
-			t.Fatalf("%T has the reply code %d (message %q), want OK; forcedEndOf returned ok = %t, want true", op, p.Code, p.Message, ok)
+			t.Fatalf("%T has the reply code %d (message %q) and forcedEndOf returned ok = %t, want the code %d (OK) and true",
+				op, p.Code, p.Message, ok, machine.OK)
 		}
 		if err := c.checkForcedEnd(o, p.Revision, out); err != nil {
 			t.Errorf("the checker found a violation for a correctly applied %T, want none: %v", op, err)
@@ -56,7 +57,7 @@ func TestCheckerDetectsIneffectiveOrUnnotifiedForcedRelease(t *testing.T) {
 		silent := out
 		silent.Events = nil
 		if err := c.checkForcedEnd(o, p.Revision, silent); !strings.Contains(fmt.Sprint(err), "is not notified") {
-			t.Errorf("%T without an event: got %v, want a violation with %q", op, err, "is not notified")
+			t.Errorf("checkForcedEnd of %T without an event returned the error %v, want a violation with %q", op, err, "is not notified")
 		}
 		holder := sessions.ID(1)
 		if o.token == 3 {
@@ -71,18 +72,18 @@ func TestCheckerDetectsIneffectiveOrUnnotifiedForcedRelease(t *testing.T) {
 		idle := out
 		idle.Changes = nil
 		if err := c.checkForcedEnd(o, p.Revision, idle); !strings.Contains(fmt.Sprint(err), "did not do it") {
-			t.Errorf("%T without a change: got %v, want a violation with %q", op, err, "did not do it")
+			t.Errorf("checkForcedEnd of %T without a change returned the error %v, want a violation with %q", op, err, "did not do it")
 		}
 		if err := c.checkForcedEnd(o, p.Revision+1, out); !strings.Contains(fmt.Sprint(err), "did not do it") {
-			t.Errorf("%T at another revision: got %v, want a violation with %q", op, err, "did not do it")
+			t.Errorf("checkForcedEnd of %T at another revision returned the error %v, want a violation with %q", op, err, "did not do it")
 		}
 		o.token++
 		if err := c.checkForcedEnd(o, p.Revision, out); !strings.Contains(fmt.Sprint(err), "did not do it") {
-			t.Errorf("%T with another token: got %v, want a violation with %q", op, err, "did not do it")
+			t.Errorf("checkForcedEnd of %T with another token returned the error %v, want a violation with %q", op, err, "did not do it")
 		}
 	}
 	if _, ok := forcedEndOf(&machine.Resign{Leadership: machine.Leadership{Request: request(1, 3), Name: "e", Token: 2}}, m.Level()); ok {
-		t.Error("forcedEndOf treats a leader's own resignation as an operator's command")
+		t.Error("forcedEndOf returned ok = true for a leader's own resignation, want true only for an operator's command")
 	}
 }
 

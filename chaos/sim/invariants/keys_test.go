@@ -54,11 +54,11 @@ func TestKeyCheckerDetectsWrongKeyValueResponses(t *testing.T) {
 		c.checkEntryEnd(nil, func(uint64) bool { return false }, func(uint64) bool { return false }))
 	failed := &store.TxnResult{Revision: 3, Results: []store.OpResult{{Range: &store.RangeResult{Records: []store.Record{put}, Count: 1}}}}
 	wantNoViolation(t, "a compare that fails", c.checkTxn(txn(absent), failed))
-	wantNoViolation(t, "a guard that fails", c.checkTxn(txn(other), failed))
+	wantNoViolation(t, "a fencing token compare that fails", c.checkTxn(txn(other), failed))
 	wantViolation(t, "a true compare that fails", c.checkTxn(txn(newer), failed))
 	wantNoViolation(t, "a read at its revision", c.CheckRead(2, "key-0", old))
-	wantNoViolation(t, "a read of nothing", c.CheckRead(2, "key-1", store.Record{}))
-	wantViolation(t, "an old value", c.CheckRead(3, "key-0", old))
+	wantNoViolation(t, "a read of a missing key", c.CheckRead(2, "key-1", store.Record{}))
+	wantViolation(t, "a read that returns an old value", c.CheckRead(3, "key-0", old))
 	wantViolation(t, "a read that misses an existing key", c.CheckRead(3, "key-0", store.Record{}))
 
 	for what, x := range map[string]struct {
@@ -66,10 +66,10 @@ func TestKeyCheckerDetectsWrongKeyValueResponses(t *testing.T) {
 		got *store.TxnResult
 	}{
 		"a compare that was ignored": {txn(absent), answer(old, put)},
-		"a guard that was ignored":   {txn(other), answer(old, put)},
+		"an ignored fencing token":   {txn(other), answer(old, put)},
 		"half of the operations":     {txn(), &store.TxnResult{Succeeded: true, Revision: 3, Results: answer(old).Results[:1]}},
-		"another value before":       {txn(), answer(store.Record{}, put)},
-		"a range from before":        {txn(), answer(old, old)},
+		"a wrong previous value":     {txn(), answer(store.Record{}, put)},
+		"a stale range":              {txn(), answer(old, old)},
 		"a range with nothing in it": {txn(), answer(old)},
 	} {
 		c := begin(put)

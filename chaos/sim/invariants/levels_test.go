@@ -9,11 +9,11 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestFeatureLevelViolationsAreDetected checks that the checker detects a feature level that decreases, and a command that needs a
-// higher level than the cell has.
-func TestFeatureLevelViolationsAreDetected(t *testing.T) {
+// TestCheckerDetectsDecreasingFeatureLevelAndCommandAboveIt checks that the checker detects a feature level that decreases, and a command
+// that needs a higher level than the cell has.
+func TestCheckerDetectsDecreasingFeatureLevelAndCommandAboveIt(t *testing.T) {
 	plain, named := []Command{{Op: &machine.Break{}}}, []Command{{Op: &machine.Break{By: "x"}}}
-	wantNoViolation(t, "a command of the release", checkLevel(2, 2, plain))
+	wantNoViolation(t, "a command of level 2 at level 2", checkLevel(2, 2, plain))
 	wantNoViolation(t, "a command of level 3 as the level rises to 3", checkLevel(3, 2, named))
 	wantViolation(t, "a command of level 3 at level 2", checkLevel(2, 2, named))
 	wantViolation(t, "a decreasing level", checkLevel(2, 3, plain))
@@ -38,7 +38,7 @@ func TestSilentlyLostSessionOrLockRequestIsDetected(t *testing.T) {
 	m.Commit()
 	had := sessionsAndClaims(m, slices.Values([]sessions.ID{1, 2}))
 	if len(had) != 3 {
-		t.Fatalf("sessionsAndClaims = %v, want 3: the session, its lock and its leadership", had)
+		t.Fatalf("sessionsAndClaims = %v, want 3 entries: the session, its lock and its leadership", had)
 	}
 	wantNoViolation(t, "nothing is missing", checkNothingLost(had, m, nil, nil))
 	for _, gone := range []locks.ClaimID{{Session: 2}, {Session: 1, Sequence: 3}} {

@@ -17,7 +17,7 @@ func TestPredecessorCheckerDetectsWrongPreviousHolder(t *testing.T) {
 		_, err := c.checkLockRecord("b", 7, locks.Record{Ended: []locks.Tenure{crashed, cancelled}})
 		return err
 	}
-	wantNoViolation(t, "the last real holder", judge(crashed))
-	wantViolation(t, "the cancelled grant", judge(cancelled))
-	wantViolation(t, "the predecessor of another lock", judge(locks.Tenure{}))
+	wantNoViolation(t, "the last real holder is reported as the previous holder", judge(crashed))
+	wantViolation(t, "a cancelled grant is reported as the previous holder", judge(cancelled))
+	wantViolation(t, "the previous holder of another lock is reported", judge(locks.Tenure{}))
 }

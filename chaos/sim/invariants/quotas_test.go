@@ -40,7 +40,7 @@ func TestQuotaCheckerDetectsExceededQuotaAndWrongUsageCount(t *testing.T) {
 		}
 		err := c.checkUsage(func(string) rights.Amounts { return x.after }, func(string) rights.Amounts { return counted })
 		if (err == nil) != x.right {
-			t.Errorf("%s: checkUsage returned the error %v; a violation is expected: %t", name, err, !x.right)
+			t.Errorf("%s: checkUsage returned the error %v, want %s", name, err, describeVerdict(!x.right))
 		}
 	}
 	put, remove := store.Op{Put: &store.PutOp{Key: "k"}}, store.Op{Delete: &store.DeleteOp{Key: "k"}}

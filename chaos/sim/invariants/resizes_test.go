@@ -30,12 +30,12 @@ func TestResizeCheckerAllowsExcessHoldersOnlyAfterSemaphoreShrinks(t *testing.T)
 		"the resize is lost":       {11, locks.Record{Holders: []locks.Holder{holder(1, 11)}}, false},
 	} {
 		if err := c.checkRecord(test.record, test.revision); (err == nil) != test.valid {
-			t.Errorf("%s: checkRecord returned the error %v; a violation is expected: %t", name, err, !test.valid)
+			t.Errorf("%s: checkRecord returned the error %v, want %s", name, err, describeVerdict(!test.valid))
 		}
 	}
 	for permits, valid := range map[uint32]bool{2: false, 3: true} {
 		if err := c.checkRejection([]locks.Item{{Name: ResizableSemaphore, Permits: permits}}); (err == nil) != valid {
-			t.Errorf("checkRejection of %d permits returned the error %v; a violation is expected: %t", permits, err, !valid)
+			t.Errorf("checkRejection of %d permits returned the error %v, want %s", permits, err, describeVerdict(!valid))
 		}
 	}
 }

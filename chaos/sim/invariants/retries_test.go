@@ -20,23 +20,23 @@ func TestRetryCheckerDetectsInconsistentRepliesToRetries(t *testing.T) {
 			again, err)
 	}
 	_, err = answered(id, 1, machine.Reply{Revision: 8})
-	wantViolation(t, "a second effect", err)
+	wantViolation(t, "a retry that takes effect at a second revision", err)
 	_, err = answered(id, 1, machine.Reply{Code: machine.NotHolder, Revision: 7})
-	wantViolation(t, "another outcome", err)
+	wantViolation(t, "a retry with another reply code", err)
 	_, err = answered(id, 1, machine.Reply{Code: machine.SequenceTooOld, Revision: 9})
 	wantNoViolation(t, "a retry whose reply was forgotten", err)
 
 	granted := machine.Reply{Claim: &machine.ClaimState{ID: claim, Granted: true, Token: 4, Revision: 7}}
 	_, err = answered(claim, 1, machine.Reply{Claim: &machine.ClaimState{ID: claim}})
-	wantNoViolation(t, "a claim that waits", err)
+	wantNoViolation(t, "a lock request that waits", err)
 	_, err = answered(claim, 1, granted)
-	wantNoViolation(t, "the claim is granted", err)
+	wantNoViolation(t, "the lock request is granted", err)
 	other := *granted.Claim
 	other.Token = 5
 	_, err = answered(claim, 1, machine.Reply{Claim: &other})
-	wantViolation(t, "another token", err)
+	wantViolation(t, "a retry that is granted with another token", err)
 	_, err = answered(claim, 1, machine.Reply{Code: machine.ClaimCancelled, Revision: 9})
-	wantNoViolation(t, "the claim ends", err)
+	wantNoViolation(t, "the lock request is cancelled", err)
 	_, err = answered(claim, 1, granted)
-	wantViolation(t, "the ended claim is granted again", err)
+	wantViolation(t, "the cancelled lock request is granted again", err)
 }

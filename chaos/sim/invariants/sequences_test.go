@@ -17,14 +17,14 @@ func TestSequenceCheckerRequiresRejectionOfReusedSequenceNumber(t *testing.T) {
 	_, err := release(1, "a", 4, machine.Reply{})
 	wantNoViolation(t, "the first request", err)
 	other, err := release(1, "a", 4, machine.Reply{})
-	wantNoViolation(t, "its repetition", err)
+	wantNoViolation(t, "a retry of the first request", err)
 	if other {
-		t.Error("the checker treats a repeated request as a different request")
+		t.Error("checkRequest reports a retry as a different request, want it to be recognized as the same request")
 	}
 	other, err = release(1, "b", 4, machine.Reply{Code: machine.InvalidArgument})
 	wantNoViolation(t, "another request, rejected", err)
 	if !other {
-		t.Error("the checker treats a different request with the same sequence number as a repetition")
+		t.Error("checkRequest reports a different request with the same sequence number as a retry, want it to be reported as different")
 	}
 	_, err = release(1, "b", 4, machine.Reply{})
 	wantViolation(t, "another request, answered as the first", err)

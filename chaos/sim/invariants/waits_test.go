@@ -23,11 +23,11 @@ func TestWaitCheckerDetectsEarlyOrMissedWaitTimeouts(t *testing.T) {
 		return c
 	}
 	c := begin(120)
-	wantNoViolation(t, "within its time", c.checkOverdue())
-	wantNoViolation(t, "granted within its time", c.endWait(id, true, machine.OK))
+	wantNoViolation(t, "waiting before the timeout", c.checkOverdue())
+	wantNoViolation(t, "granted before the timeout", c.endWait(id, true, machine.OK))
 	c = begin(120, 160)
-	wantViolation(t, "still waiting", c.checkOverdue())
-	wantNoViolation(t, "granted by the entry that ends it", c.endWait(id, true, machine.OK))
+	wantViolation(t, "still waiting after the timeout", c.checkOverdue())
+	wantNoViolation(t, "granted in the first log entry after the timeout", c.endWait(id, true, machine.OK))
 	c = begin(160, 161)
 	wantViolation(t, "granted an entry after the timeout", c.endWait(id, true, machine.OK))
 	c = begin(120, 150)
@@ -35,12 +35,12 @@ func TestWaitCheckerDetectsEarlyOrMissedWaitTimeouts(t *testing.T) {
 	c = begin(120, 149)
 	wantViolation(t, "timed out too early", c.endWait(id, false, machine.WaitTimedOut))
 	c = begin(500, 501)
-	wantNoViolation(t, "withdrawn", c.endWait(id, false, machine.ClaimCancelled))
+	wantNoViolation(t, "cancelled after the timeout", c.endWait(id, false, machine.ClaimCancelled))
 	c = NewWaitChecker(nil)
 	c.startWait(id, 0)
 	c.beginEntry(at(1<<40), at(1<<40))
-	wantNoViolation(t, "a claim without a timeout", c.checkOverdue())
-	wantViolation(t, "a claim without a timeout times out", c.endWait(id, false, machine.WaitTimedOut))
+	wantNoViolation(t, "a lock request without a timeout keeps waiting", c.checkOverdue())
+	wantViolation(t, "a lock request without a timeout times out", c.endWait(id, false, machine.WaitTimedOut))
 }
 
 func TestWaitCheckerLimitsGracePeriodOfTryLockOnCachedLock(t *testing.T) {
