@@ -110,7 +110,7 @@ func TestCopyFailsOverAndRejectsIncompleteBackups(t *testing.T) {
 					t.Errorf("the backup reports %d bytes, want %d", b.Bytes, len(file))
 				}
 				if !bytes.Equal(out.Bytes(), file) {
-					t.Errorf("the %d copied bytes differ from the %d bytes that the node sent", out.Len(), len(file))
+					t.Errorf("Copy wrote %d bytes that differ from the backup, want the %d bytes that the node sent", out.Len(), len(file))
 				}
 				return
 			}
@@ -201,7 +201,7 @@ func TestFailedSaveKeepsExistingFile(t *testing.T) {
 	}
 	bad := errors.New("no")
 	if b, err := Save(good, file); err != nil || b.File != file {
-		t.Fatalf("Save = %+v, error %v, want the file %s and no error", b, err, file)
+		t.Fatalf("Save returned File = %q and the error %v, want %q and no error", b.File, err, file)
 	}
 	_, err := Save(func(out io.Writer) (Backup, error) {
 		_, _ = out.Write([]byte("part"))
@@ -221,7 +221,8 @@ func TestFailedSaveKeepsExistingFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	if b, err := Save(good, ahead); err != nil || b.File != filepath.Join(dir, "later") {
-		t.Errorf("Save through a dangling link = %+v, error %v, want the link's target \"later\" and no error", b, err)
+		t.Errorf("Save through a dangling link returned File = %q and the error %v, want the link's target %q and no error",
+			b.File, err, filepath.Join(dir, "later"))
 	}
 	if _, err := Save(good, os.DevNull); err == nil || !strings.Contains(err.Error(), "not a regular file") {
 		t.Errorf("Save to a device returned %v, want \"not a regular file\"", err)
@@ -230,7 +231,8 @@ func TestFailedSaveKeepsExistingFile(t *testing.T) {
 		t.Errorf("after Save, the link points to %q, error %v, want \"backup\" as before and no error", target, err)
 	}
 	if got, err := os.ReadFile(file); err != nil || !bytes.Equal(got, content) {
-		t.Errorf("the file has %d bytes, error %v, want the %d bytes of the successful backup and no error", len(got), err, len(content))
+		t.Errorf("reading the file returned %d bytes (equal to the successful backup: %t) and the error %v, "+
+			"want that backup's %d bytes and no error", len(got), bytes.Equal(got, content), err, len(content))
 	}
 	if got := listFileNames(t, dir); !slices.Equal(got, []string{"ahead", "backup", "later", "link"}) {
 		t.Errorf("the directory has the files %v, want ahead, backup, later and link", got)
@@ -350,6 +352,6 @@ func TestPartialFileIsRemovedFromDirectoryWithBracketInName(t *testing.T) {
 	}
 	defer s.Close()
 	if _, err := os.Stat(partial); err == nil {
-		t.Error("OpenSeries did not remove the partial file that a crash left behind")
+		t.Errorf("the partial file %s still exists after OpenSeries, want it removed", partial)
 	}
 }

@@ -91,9 +91,9 @@ func openTestBucket(t *testing.T, env map[string]string, name string) *Bucket {
 	return b
 }
 
-// TestS3BackupReadsBackSurvivesFailedSaveAndIsPruned saves a backup to object storage and reads it back. A failed backup must leave the
+// TestS3BackupIsReadableKeptOnFailedSaveAndPrunedWhenOld saves a backup to object storage and reads it back. A failed backup must leave the
 // existing object unchanged.
-func TestS3BackupReadsBackSurvivesFailedSaveAndIsPruned(t *testing.T) {
+func TestS3BackupIsReadableKeptOnFailedSaveAndPrunedWhenOld(t *testing.T) {
 	t.Parallel() // the storage takes some seconds to start
 	env := startSeaweedFS(t)
 	one := openTestBucket(t, env, "s3://backups/a/one")
@@ -105,10 +105,10 @@ func TestS3BackupReadsBackSurvivesFailedSaveAndIsPruned(t *testing.T) {
 			return Backup{}, err
 		})
 		if err != nil || b.File != "s3://backups/a/one" {
-			t.Fatalf("Save = %+v, error %v, want the file s3://backups/a/one and no error", b, err)
+			t.Fatalf("Save returned File = %q and the error %v, want s3://backups/a/one and no error", b.File, err)
 		}
 		if got := readBackup(t, one); !bytes.Equal(got, content) {
-			t.Errorf("the %d bytes read back differ from the %d bytes saved", len(got), len(content))
+			t.Errorf("the %d bytes read back differ from the %d bytes saved, want them equal", len(got), len(content))
 		}
 	}
 	for _, failure := range []error{errors.New("no leader"), io.ErrUnexpectedEOF} {
@@ -123,7 +123,8 @@ func TestS3BackupReadsBackSurvivesFailedSaveAndIsPruned(t *testing.T) {
 		}
 	}
 	if got := readBackup(t, one); !bytes.Equal(got, want) {
-		t.Error("a failed Save changed the existing backup")
+		t.Errorf("after failed saves, the object has %d bytes of different content, want the existing backup of %d bytes",
+			len(got), len(want))
 	}
 	if _, err := openTestBucket(t, env, "s3://backups/none").Open(); err == nil || !strings.Contains(err.Error(), "s3://backups/none") {
 		t.Errorf("Open of a missing object returned %v, want an error that names s3://backups/none", err)
@@ -257,7 +258,7 @@ func TestClusterBackupsInS3AreListedAndPruned(t *testing.T) {
 		t.Errorf("the series has %v, error %v, want 6 backups and no error", names, err)
 	}
 	if len(all) != 2 {
-		t.Errorf("the cluster backups are %v, want 2", all)
+		t.Errorf("the series has the cluster backups %v, want 2 of them", all)
 	}
 	if !slices.Contains(all, last.File) {
 		t.Errorf("the cluster backups are %v, want %s among them", all, last.File)

@@ -117,7 +117,7 @@ func TestInterruptedUploadIsAborted(t *testing.T) {
 			t.Errorf("interrupt at request %d: Save returned %v, want context.Canceled", interruptAt, err)
 		}
 		if s.uploading {
-			t.Errorf("interrupt at request %d: an incomplete upload remains", interruptAt)
+			t.Errorf("interrupt at request %d: an incomplete upload remains, want it aborted", interruptAt)
 		}
 		if len(s.objects) > 0 {
 			t.Errorf("interrupt at request %d: the bucket has %d objects, want none", interruptAt, len(s.objects))

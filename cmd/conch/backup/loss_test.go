@@ -71,7 +71,7 @@ func (h *backupHistory) expectFiles(lost, current []string) {
 			h.t.Errorf("%s: the cells are %v, want default, a and b", e.File, e.Cells)
 		}
 		if e.Problem != "" {
-			h.t.Errorf("%s: the problem is %q, want none", e.File, e.Problem)
+			h.t.Errorf("List reports the problem %q for %s, want none", e.Problem, e.File)
 		}
 	}
 	newest, err := h.series.NewestClusterBackup()
@@ -112,7 +112,7 @@ func TestBackupsFromBeforeDataLossAreKept(t *testing.T) {
 	testLoss(t, s)
 }
 
-func TestDataLossIsDetectedFromRevisionAlone(t *testing.T) {
+func TestDataLossIsDetectedWhenOnlyRevisionDecreases(t *testing.T) {
 	s, _ := openSeries(t, 2)
 	h := newBackupHistory(t, s)
 	h.cluster.lineage = lineage.Lineage{}
@@ -194,7 +194,7 @@ func TestListShowsTruncatedAndIncompleteBackups(t *testing.T) {
 		t.Errorf("the backup of cell b has the cells %v, want only b", e.Cells)
 	}
 	if e.AllCells {
-		t.Error("the backup of cell b is listed as a backup of all cells")
+		t.Error("the backup of cell b is listed with AllCells = true, want false")
 	}
 }
 

@@ -19,7 +19,7 @@ func TestUndamagedCellsOfCorruptBackupStayReadable(t *testing.T) {
 		}
 	}
 	if len(starts) != len(cells)+1 {
-		t.Fatalf("the parts start at the offsets %v, want %d parts: the cells and the manifest", starts, len(cells)+1)
+		t.Fatalf("the sample backup has parts at the offsets %v, want %d parts: the cells and the manifest", starts, len(cells)+1)
 	}
 	check := func(damaged []byte, from, to int) {
 		t.Helper()
@@ -31,7 +31,8 @@ func TestUndamagedCellsOfCorruptBackupStayReadable(t *testing.T) {
 		for i, name := range cells {
 			touched := from < starts[i+1] && to > starts[i]
 			if !touched && !slices.Contains(damage.Intact, name) {
-				t.Fatalf("with bytes %d to %d damaged, the untouched cell %s is not reported as intact: %v", from, to, name, err)
+				t.Fatalf("with bytes %d to %d damaged, the intact cells are %v, want the untouched cell %s among them (error: %v)",
+					from, to, damage.Intact, name, err)
 			}
 			if to <= starts[len(cells)] && slices.Contains(damage.Intact, name) == slices.Contains(damage.Damaged, name) {
 				t.Fatalf("with bytes %d to %d damaged, the intact cells are %v and the damaged cells %v, want %s in exactly one list",

@@ -76,7 +76,7 @@ func TestScheduleRetriesAndReportsOverdueBackups(t *testing.T) {
 			"6h0m0s saved",
 		}
 		if !slices.Equal(events, want) {
-			t.Errorf("the events are %q, want %q", events, want)
+			t.Errorf("the schedule reported the events %q, want %q", events, want)
 		}
 	})
 }
@@ -96,7 +96,7 @@ func TestScheduleRetriesIfStorageIsUnavailableAtStartup(t *testing.T) {
 		s := &Schedule{Series: &Series{store: unreachableStore{}}, Every: time.Hour, Failed: func(error, time.Duration) { failed++ }}
 		s.Run(ctx)
 		if failed != 3 {
-			t.Errorf("got %d failed attempts in two and a half minutes, want 3", failed)
+			t.Errorf("the schedule reported %d failed backup attempts in 150 s, want 3", failed)
 		}
 	})
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
-// TestTimedIOFailsOnlyWhenPipeStalls checks that a slow pipe is waited for, and that a stalled pipe times out.
-func TestTimedIOFailsOnlyWhenPipeStalls(t *testing.T) {
+// TestTimedReaderAndWriterFailOnStalledPipeButNotOnSlowPipe checks that a slow pipe is waited for, and that a stalled pipe times out.
+func TestTimedReaderAndWriterFailOnStalledPipeButNotOnSlowPipe(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r, w := io.Pipe()
 		go func() {
@@ -49,7 +49,8 @@ func TestTimedIOFailsOnlyWhenPipeStalls(t *testing.T) {
 		want := strings.Repeat("backup", writeChunkBytes)
 		if _, err := io.Copy(TimedWriter(&out, time.Second), TimedReader(strings.NewReader(want), time.Second)); err != nil ||
 			out.String() != want {
-			t.Errorf("copied %d bytes with the error %v, want the %d input bytes unchanged and no error", out.Len(), err, len(want))
+			t.Errorf("the copy has %d bytes (equal to the input: %t) and the error %v, want the %d input bytes unchanged and no error",
+				out.Len(), out.String() == want, err, len(want))
 		}
 	})
 }
