@@ -33,7 +33,7 @@ func TestBenchKeysAreDeletedInBatches(t *testing.T) {
 				t.Errorf("with %d keys: the remaining keys are %v, want only l", keys, left)
 			}
 			if txns != want {
-				t.Errorf("with %d keys: got %d transactions, want %d", keys, txns, want)
+				t.Errorf("deleteAll of %d keys sent %d transactions, want %d", keys, txns, want)
 			}
 		})
 	}

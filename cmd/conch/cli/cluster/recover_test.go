@@ -27,7 +27,7 @@ func TestRecoverReadsClusterNameFromConfigFile(t *testing.T) {
 		cfg := coordinator.RestoreConfig{DataDir: "data", Cluster: "conch"}
 		fillFromNodeConfig(a, cmd, &cfg)
 		if cfg.Cluster != want {
-			t.Errorf("with CONCH_CONFIG=%s the cluster is %q, want %q", named, cfg.Cluster, want)
+			t.Errorf("with CONCH_CONFIG=%q, recovery uses the cluster name %q, want %q", named, cfg.Cluster, want)
 		}
 	}
 }
