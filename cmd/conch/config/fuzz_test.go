@@ -33,7 +33,7 @@ func FuzzFile(f *testing.F) {
 		}
 		for k, v := range settings {
 			if !knownKeys.has(k) {
-				t.Fatalf("parse(%q) returned the unknown setting %s = %q", text, k, v)
+				t.Fatalf("parse(%q) returned the unknown setting %s = %q, want only known settings", text, k, v)
 			}
 		}
 	})
@@ -73,7 +73,7 @@ func FuzzServe(f *testing.F) {
 		}
 		nodes := s.InitialCluster
 		if !slices.ContainsFunc(nodes, func(n Node) bool { return n.Name == name }) {
-			t.Fatalf("Check accepted the name %q, which is not in the initial cluster %v", name, nodes)
+			t.Fatalf("Check accepted the name %q, which is not in the initial cluster %v, want an error", name, nodes)
 		}
 		if len(nodes) > maxNodes {
 			t.Fatalf("Check accepted %d nodes, want at most %d", len(nodes), maxNodes)
@@ -83,7 +83,7 @@ func FuzzServe(f *testing.F) {
 		}
 		for _, n := range nodes {
 			if CheckAddress("peer", n.Peer) != nil {
-				t.Fatalf("Check accepted the invalid peer address %q in %+v", n.Peer, s)
+				t.Fatalf("Check accepted the invalid peer address %q, want an error; settings: %+v", n.Peer, s)
 			}
 		}
 	})

@@ -53,7 +53,7 @@ func TestParseSizeAcceptsBinaryAndDecimalUnitsAndRejectsOtherText(t *testing.T) 
 	}
 }
 
-func TestParseAddressesSplitsListStripsHTTPAndRejectsEmptyItems(t *testing.T) {
+func TestParseAddressesSplitsListStripsSchemeAndRejectsEmptyItems(t *testing.T) {
 	two := []string{"a:1", "b:2"}
 	for text, want := range map[string][]string{
 		"a:1,b:2": two, "a:1, b:2": two, " a:1 ,b:2, ": two, "a:1,b:2,": two, "a:1 b:2": two, "a:1\r\nb:2\r\n": two,
