@@ -14,8 +14,10 @@ func TestCellsHaveSeparateLocks(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if l, err := s.TryLock(t.Context(), "job"); err != nil || l.Token() != 1 {
-			t.Fatalf("cell %s: TryLock = %v, %v, want token 1 and no error", name, l, err)
+		if l, err := s.TryLock(t.Context(), "job"); err != nil {
+			t.Fatalf("cell %s: TryLock returned the error %v, want none", name, err)
+		} else if l.Token() != 1 {
+			t.Fatalf("cell %s: TryLock returned the fencing token %d, want 1", name, l.Token())
 		}
 	}
 }

@@ -53,15 +53,15 @@ func lost(t *testing.T, l *sdk.Lock, reason error) {
 	}
 }
 
-// TestNewClusterSupportsAtMostAndServesReadsOnEveryNode checks that all features of this version work as soon as the cluster has started.
-func TestNewClusterSupportsAtMostAndServesReadsOnEveryNode(t *testing.T) {
+// TestNewClusterSupportsAtMostOptionAndServesReadsOnEveryNode checks that a new cluster needs no time to enable this version's features.
+func TestNewClusterSupportsAtMostOptionAndServesReadsOnEveryNode(t *testing.T) {
 	sizes(t, func(t *testing.T, c *conchtest.Cluster) {
 		s, err := c.Client().NewSession(within(t))
 		if err != nil {
 			t.Fatal(err)
 		}
 		if _, err := s.Lock(within(t), "a", sdk.AtMost(time.Hour)); err != nil {
-			t.Errorf("Lock with AtMost returned %v, want all features to be enabled", err)
+			t.Errorf("Lock with the AtMost option returned %v in a new cluster, want no error", err)
 		}
 		for _, e := range c.Endpoints() { // Each node serves requests by itself.
 			client, err := sdk.Dial(within(t), sdk.Config{Endpoints: []string{e}, IgnoreLeader: true})
@@ -69,7 +69,7 @@ func TestNewClusterSupportsAtMostAndServesReadsOnEveryNode(t *testing.T) {
 				t.Fatal(err)
 			}
 			if l, err := client.ShowLock(within(t), "a"); err != nil {
-				t.Errorf("ShowLock at %s: %v", e, err)
+				t.Errorf("ShowLock at %s returned %v, want no error", e, err)
 			} else if len(l.Holders) != 1 || l.Holders[0].Session != s.ID() {
 				t.Errorf("%s shows the holders %+v, want only session %v", e, l.Holders, s.ID())
 			}
@@ -80,7 +80,7 @@ func TestNewClusterSupportsAtMostAndServesReadsOnEveryNode(t *testing.T) {
 	})
 }
 
-func TestExpireEndsOnlyOneSession(t *testing.T) {
+func TestExpireEndsOnlyTheGivenSession(t *testing.T) {
 	sizes(t, func(t *testing.T, c *conchtest.Cluster) {
 		a, b := c.Client(), c.Client()
 		l, other := hold(t, a, "x"), hold(t, a, "y")
@@ -109,7 +109,7 @@ func TestBreakEndsLockButNotSession(t *testing.T) {
 	}
 }
 
-func TestLocksSurviveLoseLeader(t *testing.T) {
+func TestLocksSurviveFailoversCausedByLoseLeader(t *testing.T) {
 	sizes(t, func(t *testing.T, c *conchtest.Cluster) {
 		client := c.Client()
 		l := hold(t, client, "x", sdk.WithTTL(time.Hour)) // On an overloaded machine, an election can outlast the default TTL.
@@ -133,18 +133,18 @@ func TestLocksSurviveLoseLeader(t *testing.T) {
 	})
 }
 
-func TestDisconnectExpiresOnlyShortSessions(t *testing.T) {
+func TestDisconnectExpiresOnlySessionsWithShortTTL(t *testing.T) {
 	c := conchtest.New(t)
 	client := c.Client()
 	short, long := hold(t, client, "short", sdk.WithTTL(2*time.Second)), hold(t, client, "long")
 	reconnect := c.Disconnect(client)
 	next := hold(t, c.Client(), "short") // This returns once the cell has expired the session.
 	if short.Err() == nil {
-		t.Error("the disconnected client still reports the lock as held after another client got it")
+		t.Error("the disconnected client's lock has Err() = nil after another client got the lock, want an error")
 	}
 	lost(t, short, sdk.ErrSessionExpired)
 	if state := long.Session().State(); state != sdk.Jeopardy {
-		t.Errorf("the other session is %v while its client is disconnected, want %v", state, sdk.Jeopardy)
+		t.Errorf("the session with the long TTL has the state %v while its client is disconnected, want %v", state, sdk.Jeopardy)
 	}
 	reconnect()
 	if err := long.Unlock(within(t)); err != nil {

@@ -30,8 +30,8 @@ func runImport(ctx context.Context, _ sdk.Token) error {
 	return context.Cause(ctx)
 }
 
-// TestDocsShowTheExampleTest checks that the documentation shows TestImportStops exactly as it is in this file.
-func TestDocsShowTheExampleTest(t *testing.T) {
+// TestExampleInDocsIsExactCopyOfRunnableTest checks that the documentation shows TestImportStops exactly as it is in this file.
+func TestExampleInDocsIsExactCopyOfRunnableTest(t *testing.T) {
 	source, err := os.ReadFile("shown_test.go")
 	if err != nil {
 		t.Fatal(err)
@@ -52,7 +52,7 @@ func TestDocsShowTheExampleTest(t *testing.T) {
 		}
 	}
 	if !found {
-		t.Error("no page of the docs has an example marked \"conchtest/shown_test.go has it\"")
+		t.Error("no page of the docs has an example marked \"conchtest/shown_test.go has it\", want at least one")
 	}
 	about, err := os.ReadFile("doc.go")
 	if err != nil {
@@ -61,6 +61,6 @@ func TestDocsShowTheExampleTest(t *testing.T) {
 	example := strings.Join(regexp.MustCompile(`(?m)^//\t(.*\n)`).FindAllString(strings.SplitAfter(string(about), "//\t}\n")[0], -1), "")
 	example = strings.ReplaceAll(example, "//\t", "")
 	if example == "" || !strings.Contains(string(source), "\n"+example+"\n") {
-		t.Errorf("the first example of doc.go is missing, or is not in shown_test.go:\n%s", example)
+		t.Errorf("the first example of doc.go is %q, want a non-empty exact copy of a test in shown_test.go", example)
 	}
 }
