@@ -61,7 +61,7 @@ func TestEachTenantReservesAtMostHalfOfFreeResponseMemory(t *testing.T) {
 		}
 		synctest.Wait()
 		if !slices.Contains(served, "greedy") || !slices.Contains(served, "other") {
-			t.Errorf("the freed memory went to %q, want both greedy and other", served)
+			t.Errorf("the freed memory went to the tenants %q, want both \"greedy\" and \"other\"", served)
 		}
 		forget()
 		time.Sleep(budgetWaitTimeout)
@@ -82,7 +82,7 @@ func TestEachTenantReservesAtMostHalfOfFreeResponseMemory(t *testing.T) {
 		}
 		u.add("large", -100*answer)
 		if u.Used() != 0 || len(u.byTenant) != 0 {
-			t.Errorf("after all responses were freed, %d bytes are used by the tenants %v, want none", u.Used(), u.byTenant)
+			t.Errorf("after all responses were freed, Used = %d and the usage by tenant is %v, want 0 and no tenants", u.Used(), u.byTenant)
 		}
 	})
 }

@@ -27,7 +27,8 @@ func TestOverloadedNodeRejectsOnlyStreamsAboveTheirFairShare(t *testing.T) {
 		t.Errorf("the flooding stream's request above the limit got %v, want OVERLOADED", e)
 	}
 	if !e.GetDefinite() || e.GetRetryAfterMs() == 0 {
-		t.Errorf("the flooding stream's rejection is {%v}, want it to be definite and to have a retry delay", e)
+		t.Errorf("the flooding stream's rejection has Definite = %t and RetryAfterMs = %d, want true and more than 0",
+			e.GetDefinite(), e.GetRetryAfterMs())
 	}
 	if e := ask(busy, "release"); e != nil {
 		t.Errorf("the flooding stream's release got %v, want no error", e)
@@ -42,9 +43,9 @@ func TestOverloadedNodeRejectsOnlyStreamsAboveTheirFairShare(t *testing.T) {
 	}
 }
 
-// TestCapacityIsSharedByTenantThenByStream checks that the capacity of an overloaded node is divided among tenants first, and
-// then among the streams of each tenant.
-func TestCapacityIsSharedByTenantThenByStream(t *testing.T) {
+// TestInFlightLimitIsDividedAmongTenantsThenAmongTheirStreams checks that the capacity of an overloaded node is divided among tenants
+// first, and then among the streams of each tenant.
+func TestInFlightLimitIsDividedAmongTenantsThenAmongTheirStreams(t *testing.T) {
 	l := &Load{maxInFlight: 1000}
 	whole := &tenant{name: "team-a/"}
 	ask := func(st *Stream, of *tenant) *api.Error {

@@ -20,14 +20,14 @@ func TestExhaustedResponseBudgetDisconnectsClientsWithLargeQueues(t *testing.T) 
 	me := func() string { return "me" }
 	a, b := NewOutbox(8<<20, all, me), NewOutbox(8<<20, all, me)
 	if a.Add(response(500 << 10)) {
-		t.Error("Add disconnected the client, although the budget has space")
+		t.Error("Add disconnected the client although the response budget has space, want the client to stay connected")
 	}
 	all.add("others", 100<<10)
 	if b.Add(response(200 << 10)) {
 		t.Error("Add disconnected a client with only 200 KiB queued, want a small queue to be allowed")
 	}
 	if !b.Add(response(200 << 10)) {
-		t.Error("Add kept a client with 400 KiB queued, although the shared budget is exhausted")
+		t.Error("Add kept a client with 400 KiB queued although the response budget is exhausted, want it to be disconnected")
 	}
 	a.Close()
 	b.Close()
