@@ -50,7 +50,11 @@ func TestNodeRemovalIsBlockedIfCellWouldLackQuorumOrLeader(t *testing.T) {
 		k.Cells = fleet.Describe(k.Directory, k.Nodes, replicas)
 		why := RemovalBlocker(k, raftnode.Member{ID: 4, Name: "n4"}, x.force)
 		if !strings.Contains(why, x.why) || (why == "") != (x.why == "") {
-			t.Errorf("%s: RemovalBlocker = %q, want a reason that contains %q (no reason if that is empty)", name, why, x.why)
+			want := "no reason"
+			if x.why != "" {
+				want = fmt.Sprintf("a reason that contains %q", x.why)
+			}
+			t.Errorf("%s: RemovalBlocker = %q, want %s", name, why, want)
 		}
 	}
 }
