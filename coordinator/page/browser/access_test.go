@@ -44,7 +44,7 @@ func TestViewsHaveNoWCAGViolations(t *testing.T) {
 		for _, dark := range []bool{false, true} {
 			w.runSteps(func() error { return tab.setDarkMode(dark) })
 			for _, fault := range accessibilityViolations(t, tab, string(source)) {
-				t.Errorf("%s in the %s theme has an accessibility violation: %s",
+				t.Errorf("the view %q in the %s theme has an accessibility violation, want none: %s",
 					where, map[bool]string{true: "dark", false: "light"}[dark], fault)
 			}
 		}

@@ -96,9 +96,9 @@ func storeDeclaredAndRepeatedJobs(t *testing.T, client *sdk.Client) {
 	}
 }
 
-// TestJobListIsPagedAndSearched checks that the list has pages of 500 jobs, that its search covers all pages, and that an invalid
+// TestJobListHasPagesOf500AndSearchCoversAllPages checks the pages and the search of the job list, and that an invalid
 // record has a row. It also checks the views of a job that has never run, and of a run that has replaced a failure.
-func TestJobListIsPagedAndSearched(t *testing.T) {
+func TestJobListHasPagesOf500AndSearchCoversAllPages(t *testing.T) {
 	w := newUIHarness(t)
 	record := sampleJobs(time.Now(), 0)["backup/main-db"]
 	value, err := record.Encode()

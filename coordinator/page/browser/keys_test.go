@@ -241,7 +241,7 @@ func TestJavaScriptEscapesKeysParsesRulesAndPagesAuditLog(t *testing.T) {
 			return JSON.stringify(seen.reverse()) === JSON.stringify(log);
 		})()`, log.events, log.revision, log.maxProbes))
 		if got != "true" {
-			t.Errorf("paging through %d events at the revisions %s returned %s, want true (all events in order)",
+			t.Errorf("paging through %d audit events with the revisions %q returned %s, want true (all events in order)",
 				log.events, log.revision, got)
 		}
 	}

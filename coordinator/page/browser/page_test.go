@@ -55,9 +55,9 @@ func TestLockCanBeFoundAndBrokenByKeyboard(t *testing.T) {
 	}
 }
 
-// TestBreakDialogSparesHolderThatAcquiredAfterItOpened checks that a confirmation dialog does not break a grant that the user has
+// TestBreakDialogDoesNotBreakLockWhoseHolderHasChanged checks that a confirmation dialog does not break a grant that the user has
 // not seen.
-func TestBreakDialogSparesHolderThatAcquiredAfterItOpened(t *testing.T) {
+func TestBreakDialogDoesNotBreakLockWhoseHolderHasChanged(t *testing.T) {
 	w := newUIHarness(t)
 	held := w.holdLock("ci-runner-07", "deploy", sdk.And("stage"))
 	w.queueForLock("ci-runner-03", "deploy")
@@ -92,8 +92,9 @@ func TestNewLockAppearsWithoutDisturbingTyping(t *testing.T) {
 	w.runSteps(waitUntil(tab, "document.activeElement.id === 'search' && document.activeElement.value === 'host=' && document.activeElement.selectionStart === 1 && document.activeElement.selectionEnd === 3"))
 }
 
-// TestRowsKeepOrderWhileFocused checks that rows keep their order while a row has the focus, but their contents stay current.
-func TestRowsKeepOrderWhileFocused(t *testing.T) {
+// TestTableRowsKeepTheirOrderWhileARowHasFocus checks that rows keep their order while a row has the focus, but their contents stay
+// current.
+func TestTableRowsKeepTheirOrderWhileARowHasFocus(t *testing.T) {
 	w := newUIHarness(t)
 	w.holdLock("a-1", "a")
 	w.holdLock("b-1", "b")
@@ -147,9 +148,9 @@ func TestSingleKeyShortcutsCanBeDisabled(t *testing.T) {
 	w.runSteps(clickElement(tab, "footer input"), pressKeys(tab, "5"), waitUntil(tab, "location.hash === '#/cluster'"))
 }
 
-// TestJobViewsShowRunsAndEscapeTheirHTML checks that the views show the runs of conch once, and that a job's name, output and pause are
-// rendered as text.
-func TestJobViewsShowRunsAndEscapeTheirHTML(t *testing.T) {
+// TestJobViewsShowRunsAndRenderHTMLInJobDataAsText checks that the views show the runs of conch once, and that a job's name, output and
+// pause are rendered as text.
+func TestJobViewsShowRunsAndRenderHTMLInJobDataAsText(t *testing.T) {
 	w := newUIHarness(t)
 	w.runSteps(
 		func() error { return w.runConch("once", "nightly/<b>", "--every", "24h", "--", "true") },
@@ -213,7 +214,7 @@ func TestUICanTransferElectionLeadershipAndEndSession(t *testing.T) {
 	select {
 	case <-b.Done():
 	case <-time.After(stepTimeout):
-		t.Errorf("the session is still open %v after it was ended in the web UI", stepTimeout)
+		t.Errorf("the session is still open %v after it was ended in the web UI, want it to have ended", stepTimeout)
 	}
 }
 

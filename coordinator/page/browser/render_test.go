@@ -156,7 +156,7 @@ func TestRendererCreatesAndUpdatesDOMFromTemplates(t *testing.T) {
 		})
 	}
 	if faults := tab.pageFaults(); len(faults) > 0 {
-		t.Errorf("the browser reported errors: %q", faults)
+		t.Errorf("the browser reported the errors %q, want none", faults)
 	}
 }
 

@@ -73,13 +73,13 @@ func TestLinksSearchAndTapsOpenDetailViews(t *testing.T) {
 		waitForText(small, "TTL:"), waitForText(small, "End session…"),
 	)
 	if faults := slices.Concat(tab.pageFaults(), small.pageFaults()); len(faults) > 0 {
-		t.Errorf("the browser reported errors: %q", faults)
+		t.Errorf("the browser reported the errors %q, want none", faults)
 	}
 }
 
-// TestCopyableCommandsQuoteNames checks that a shell reads each name in a copyable command literally, and executes no part of the
+// TestCopyableShellCommandsQuoteLockNames checks that a shell reads each name in a copyable command literally, and executes no part of the
 // name.
-func TestCopyableCommandsQuoteNames(t *testing.T) {
+func TestCopyableShellCommandsQuoteLockNames(t *testing.T) {
 	names := []string{"it's $(echo a) `echo b` \\ \"c\" *;d", "-x", "=ls", "~", "a\u202e'b\\n"}
 	var more []lockScenario
 	for i, name := range names {

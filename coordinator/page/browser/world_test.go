@@ -163,7 +163,7 @@ func (w *uiHarness) openTab(node int, view string, s windowSize) *Tab {
 			}
 		}
 		for _, fault := range tab.pageFaults() {
-			w.t.Errorf("the browser reported an error: %s", fault)
+			w.t.Errorf("the browser reported the error %q, want no errors", fault)
 		}
 		stop()
 	})
