@@ -96,8 +96,8 @@ func TestReadingChangesIgnoresPrematureProgressNotification(t *testing.T) {
 				t.Errorf("Changes returned revision %d, error %v, want revision 9 and no error", revision, err)
 			}
 			if want := change != nil; told != want {
-				t.Errorf("Changes delivered %s, want the change %v (nil means none)",
-					map[bool]string{true: "a change", false: "no change"}[told], change)
+				described := map[bool]string{true: "a change", false: "no change"}
+				t.Errorf("Changes delivered %s, want %s", described[told], described[want])
 			}
 		})
 	}
