@@ -34,14 +34,14 @@ func events(revision uint64, n int) []*mvccpb.Event {
 	return slices.Repeat([]*mvccpb.Event{{Kv: &mvccpb.KeyValue{ModRevision: int64(revision)}}}, n)
 }
 
-// TestOtherWatchEventsWaitForLastFragmentOfRevision checks that updates which arrive during a fragmented revision wait until the
+// TestEventsOfOtherWatchesWaitForLastFragmentOfRevision checks that updates which arrive during a fragmented revision wait until the
 // client has the last fragment.
-func TestOtherWatchEventsWaitForLastFragmentOfRevision(t *testing.T) {
+func TestEventsOfOtherWatchesWaitForLastFragmentOfRevision(t *testing.T) {
 	s := New()
 	want := func(out Step, list ...string) {
 		t.Helper()
 		if got := spell(out); !slices.Equal(got, list) {
-			t.Errorf("the client is sent %q, want %q", got, list)
+			t.Errorf("the stream sent the responses %q, want %q (format: watch ID at revision: content)", got, list)
 		}
 	}
 	for range 3 {
@@ -83,7 +83,8 @@ func TestWatchBacklogIsSplitIntoSeveralResponses(t *testing.T) {
 			heard = append(heard, h)
 		}
 		if got := spell(s.Hear(heard, 9)); !slices.Equal(got, want) {
-			t.Errorf("with Fragment = %t, the client is sent %q, want %q", fragments, got, want)
+			t.Errorf("with Fragment = %t, the stream sent the responses %q, want %q (format: watch ID at revision: content)",
+				fragments, got, want)
 		}
 	}
 }
