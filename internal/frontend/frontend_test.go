@@ -19,7 +19,7 @@ func TestKeyMutexExcludesPerKeyAndRemovesUnusedEntries(t *testing.T) {
 		ended, end := context.WithCancel(t.Context())
 		end()
 		if done, _ := keys.Lock(ended, "a"); done != nil {
-			t.Error("Lock with a canceled context acquired a key that is already held")
+			t.Error("Lock with a canceled context acquired a key that is already held, want it to give up")
 		}
 		second := make(chan func(), 1)
 		go func() {
@@ -37,18 +37,21 @@ func TestKeyMutexExcludesPerKeyAndRemovesUnusedEntries(t *testing.T) {
 		(<-second)()
 		other()
 		if len(keys.byKey) != 0 {
-			t.Errorf("the entries after all keys were unlocked are %v, want none", keys.byKey)
+			t.Errorf("after all keys were unlocked, the KeyMutex has the entries %v, want none", keys.byKey)
 		}
 	})
 }
 
 func TestTruncateLabelSanitizesAndPrefixEndIncrementsLastByte(t *testing.T) {
-	for i, c := range [][2]string{
-		{TruncateLabel("a\nb", 9), "a b"}, {TruncateLabel("aäb", 2), "a"}, {TruncateLabel("a\xff", 9), "a\ufffd"},
-		{PrefixEnd("a/"), "a0"}, {PrefixEnd("a\xff\xff"), "b"},
+	for _, c := range []struct{ call, got, want string }{
+		{`TruncateLabel("a\nb", 9)`, TruncateLabel("a\nb", 9), "a b"},
+		{`TruncateLabel("aäb", 2)`, TruncateLabel("aäb", 2), "a"},
+		{`TruncateLabel("a\xff", 9)`, TruncateLabel("a\xff", 9), "a\ufffd"},
+		{`PrefixEnd("a/")`, PrefixEnd("a/"), "a0"},
+		{`PrefixEnd("a\xff\xff")`, PrefixEnd("a\xff\xff"), "b"},
 	} {
-		if c[0] != c[1] {
-			t.Errorf("call %d in the table returned %q, want %q", i+1, c[0], c[1])
+		if c.got != c.want {
+			t.Errorf("%s = %q, want %q", c.call, c.got, c.want)
 		}
 	}
 }
