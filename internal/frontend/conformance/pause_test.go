@@ -16,7 +16,7 @@ import (
 )
 
 // The process of a node is paused while clients send writes. Some clients give up and disconnect.
-func TestDisconnectedClientsWriteIsDroppedAfterNodePause(t *testing.T) {
+func TestWriteIsDroppedIfClientDisconnectsWhileNodeIsPaused(t *testing.T) {
 	tier.Require(t, tier.Full, "it builds the binary")
 	t.Parallel()
 	binary, err := cluster.Build(t.Context(), t.TempDir())
