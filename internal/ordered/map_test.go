@@ -8,7 +8,7 @@ import (
 func TestSeekIteratesInKeyOrder(t *testing.T) {
 	m := NewMap[int, string]()
 	if _, ok := m.Seek(0); ok {
-		t.Error("Seek found an entry in an empty map")
+		t.Error("Seek(0) in an empty map returned ok = true, want false")
 	}
 	m.Set(30, "c")
 	m.Set(10, "a")
@@ -19,12 +19,12 @@ func TestSeekIteratesInKeyOrder(t *testing.T) {
 			got = append(got, cursor.Value())
 		}
 		if !slices.Equal(got, want) {
-			t.Errorf("the values from key %d on are %q, want %q", from, got, want)
+			t.Errorf("iterating from Seek(%d) yields the values %q, want %q", from, got, want)
 		}
 	}
 }
 
-func TestCloneIsIndependent(t *testing.T) {
+func TestCloneAndOriginalDoNotShareChanges(t *testing.T) {
 	original := NewMap[int, string]()
 	original.Set(1, "a")
 	clone := original.Clone()
