@@ -90,7 +90,7 @@ func TestCrashLeavesOneCompleteVersionOfEachSector(t *testing.T) {
 		}
 		got := shape.String()
 		if !slices.Contains([]string{"aa", "bb", "bc"}, got[:2]) || !slices.Contains([]string{"aa", "bb", "cb"}, got[2:4]) {
-			t.Fatalf("the half sectors are %s after the crash, want only versions that were written", got)
+			t.Fatalf("the half sectors are %s after the crash, want aa, bb or bc in the first sector and aa, bb or cb in the second", got)
 		}
 		seen[got] = true
 	}
@@ -104,7 +104,7 @@ func TestCrashLeavesOneCompleteVersionOfEachSector(t *testing.T) {
 	}
 }
 
-func TestCrashWithTearLastCutsLastWriteAtEveryLength(t *testing.T) {
+func TestCrashCanTruncateLastWriteAtAnyLength(t *testing.T) {
 	m := New()
 	f, err := m.Create("/f")
 	must(t, err)

@@ -70,9 +70,9 @@ func testWriteSync(t *testing.T, fsys disk.FS, dir string, seed uint64) {
 	}
 }
 
-// TestWriteSyncRejectsUnsyncedFileAndWriteBeforeNonZeroBytes checks that the in-memory disk rejects uses of WriteSync that are not
+// TestWriteSyncFailsIfFileIsUnsyncedOrNonZeroBytesFollow checks that the in-memory disk rejects uses of WriteSync that are not
 // guaranteed to be safe on a real disk.
-func TestWriteSyncRejectsUnsyncedFileAndWriteBeforeNonZeroBytes(t *testing.T) {
+func TestWriteSyncFailsIfFileIsUnsyncedOrNonZeroBytesFollow(t *testing.T) {
 	m := New()
 	f, err := m.Create("/f")
 	must(t, err)
