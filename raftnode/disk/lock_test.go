@@ -34,6 +34,6 @@ func TestLockExcludesOtherProcess(t *testing.T) {
 	}
 	must(t, lock.Close())
 	if out := second(); !strings.Contains(out, "locked: false <nil>") {
-		t.Fatalf("the other process did not get the lock after it was closed: %s", out)
+		t.Fatalf("after the lock was closed, the other process printed %q, want %q (it got the lock)", out, "locked: false <nil>")
 	}
 }

@@ -79,8 +79,9 @@ func TestFilesCreatedByRootGetOwnerOfDataDirectoryNotOfItsParent(t *testing.T) {
 	}
 }
 
-// TestRootDoesNotFollowLinksOutOfDirectory checks that the owner of a directory cannot use links to make root access other files.
-func TestRootDoesNotFollowLinksOutOfDirectory(t *testing.T) {
+// TestRootUserDoesNotFollowLinksOutOfAnotherUsersDirectory checks that the owner of a directory cannot use links to make root access other
+// files.
+func TestRootUserDoesNotFollowLinksOutOfAnotherUsersDirectory(t *testing.T) {
 	testenv.RequireRoot(t, "it opens files in another user's directory")
 	const conch = 65532
 	outside, dir := t.TempDir(), t.TempDir()
@@ -110,7 +111,8 @@ func TestRootDoesNotFollowLinksOutOfDirectory(t *testing.T) {
 		"mkdir":  OS{}.MkdirAll(filepath.Join(dir, "folder", "new")),
 	} {
 		if err == nil || !strings.Contains(err.Error(), "as root, conch does not follow") {
-			t.Errorf("%s through a link that leaves the directory = %v, want \"as root, conch does not follow\"", what, err)
+			t.Errorf("%s through a link that leaves the directory returned the error %v, want an error with %q",
+				what, err, "as root, conch does not follow")
 		}
 	}
 	for _, name := range []string{"file", "hard"} { // A new file replaces the link.

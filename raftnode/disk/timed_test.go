@@ -12,9 +12,9 @@ import (
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-// TestTimedReportsDurationOfSyncsAndNoOtherOperation checks that every sync, and no other operation, is reported with its file and
+// TestTimedFileSystemReportsDurationOfSyncsOnly checks that every sync, and no other operation, is reported with its file and
 // duration.
-func TestTimedReportsDurationOfSyncsAndNoOtherOperation(t *testing.T) {
+func TestTimedFileSystemReportsDurationOfSyncsOnly(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		mem := memdisk.New()
 		mem.SetHook(func(op memdisk.Op) error {
