@@ -85,8 +85,9 @@ func TestAskEndsOnTimeoutOrCancellation(t *testing.T) {
 	close(answer)
 }
 
-// TestAbandonedAskIsNotCountedAsRejected checks that a connection that is closed before it sends its request is not counted as rejected.
-func TestAbandonedAskIsNotCountedAsRejected(t *testing.T) {
+// TestConnectionClosedBeforeItsRequestIsNotCountedAsRejected checks that a connection that is closed before it sends its request is not
+// counted as rejected.
+func TestConnectionClosedBeforeItsRequestIsNotCountedAsRejected(t *testing.T) {
 	checkLeaks(t)
 	a, b := startNode(t, 1, nil), startNode(t, 2, nil)
 	p := newPeer(a.Transport, 2, b.addr)
@@ -104,9 +105,9 @@ func TestAbandonedAskIsNotCountedAsRejected(t *testing.T) {
 	}
 }
 
-// TestAskRecognizesOlderReleaseThatDoesNotSupportAsk covers a node of release 690a838, which rejects the Ask method with this exact
-// message before it reads the hello.
-func TestAskRecognizesOlderReleaseThatDoesNotSupportAsk(t *testing.T) {
+// TestAskToOlderReleaseWithoutTheMethodReturnsErrUnknownQuestion covers a node of release 690a838, which rejects the Ask method with this
+// exact message before it reads the hello.
+func TestAskToOlderReleaseWithoutTheMethodReturnsErrUnknownQuestion(t *testing.T) {
 	l := listenTCP(t, "127.0.0.1:0")
 	defer l.Close()
 	go func() {

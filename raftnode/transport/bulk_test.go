@@ -138,7 +138,8 @@ func TestLargeMessagesDelayOnlyMessagesOfSameGroupAndType(t *testing.T) {
 			}
 		}
 		if got, want := fmt.Sprint(appends, payloads), fmt.Sprint([]int{1, 2}, []int{len(largeEntry) + 1, 26}); got != want {
-			t.Errorf("got the append indexes and payload sizes %s, want %s", got, want)
+			t.Errorf("the delayed appends arrived with the indexes %v and the payloads with the sizes %v, want [1 2] and [%d 26]",
+				appends, payloads, len(largeEntry)+1)
 		}
 	})
 }
@@ -163,7 +164,9 @@ func TestLostBulkConnectionIsReplaced(t *testing.T) {
 				}
 				pollUntil(t, func() bool {
 					return receiveOrFail(t, a.unreachable, "the report of the lost append") == destination{7, 2}
-				}, func() string { return "group 7 was not told that node 2 is unreachable" })
+				}, func() string {
+					return "want an Unreachable call for group 7 and node 2, got only calls for other destinations"
+				})
 
 				a.Send(7, appendMessage(1, 2, 1, largeEntry))
 				if got := receiveOrFail(t, b.got, "the repeated append"); got.group != 7 {
@@ -196,7 +199,7 @@ func TestBulkConnectionLostWhileIdleIsReplaced(t *testing.T) {
 		})
 		a.SendPayload(1, 2, largeEntry)
 		if got := receiveOrFail(t, b.got, "the large payload"); !bytes.Equal(got.payload, largeEntry) {
-			t.Errorf("the %d bytes that arrived differ from the %d bytes that were sent", len(got.payload), len(largeEntry))
+			t.Errorf("the %d payload bytes that arrived differ from the %d bytes sent, want them equal", len(got.payload), len(largeEntry))
 		}
 	})
 }

@@ -316,6 +316,6 @@ func TestNewReportsEveryInvalidSettingAndClosesListener(t *testing.T) {
 		}
 	}
 	if _, err := l.Accept(); !isClosed(err) {
-		t.Errorf("Accept after New failed = %v, want the error of a closed listener", err)
+		t.Errorf("after New failed, Accept returned the error %v, want the error of a closed listener", err)
 	}
 }

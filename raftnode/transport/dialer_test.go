@@ -12,9 +12,9 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// TestDialUsesLastAddressIfDNSIsUnresponsive checks that an unresponsive DNS server uses up only part of a connection attempt's time, and
-// that a host that was resolved earlier is still reached.
-func TestDialUsesLastAddressIfDNSIsUnresponsive(t *testing.T) {
+// TestDialUsesLastResolvedAddressIfDNSIsUnresponsive checks that an unresponsive DNS server uses up only part of a connection attempt's
+// time, and that a host that was resolved earlier is still reached.
+func TestDialUsesLastResolvedAddressIfDNSIsUnresponsive(t *testing.T) {
 	server, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -41,7 +41,7 @@ func TestDialUsesLastAddressIfDNSIsUnresponsive(t *testing.T) {
 	d.lastResolved[name] = l.Addr().String()
 	c, err := d.dial(t.Context(), name)
 	if err != nil {
-		t.Fatalf("dial did not fall back to the last resolved address: %v", err)
+		t.Fatalf("dial with an unresponsive DNS server returned %v, want a connection to the last resolved address", err)
 	}
 	_ = c.Close()
 }
@@ -54,9 +54,12 @@ func TestWorkingAddressOfPeerIsFoundAndKept(t *testing.T) {
 	pollUntil(t, func() bool {
 		s, _ := a.statsOf(2)
 		return s.Connected && s.Address == b.addr
-	}, func() string { return "the node did not connect to the peer's second address" })
+	}, func() string {
+		return fmt.Sprintf("the statistics are %+v, want a connection to the second address, %s", a.Stats(), b.addr)
+	})
 	a.SetPeers(map[raftnode.NodeID][]string{2: {"127.0.0.1:2", b.addr}})
 	if s, _ := a.statsOf(2); !s.Connected || s.Address != b.addr {
-		t.Errorf("after the peer's other address changed, the statistics are %+v, want a connection to %s", s, b.addr)
+		t.Errorf("after the peer's other address changed, Connected = %t and Address = %s, want true and %s",
+			s.Connected, s.Address, b.addr)
 	}
 }

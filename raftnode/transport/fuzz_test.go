@@ -91,7 +91,8 @@ func FuzzFrame(f *testing.F) {
 func TestMessagesThatNeedTooMuchMemoryAreRejected(t *testing.T) {
 	fields := (&raftpb.Message{}).ProtoReflect().Descriptor().Fields()
 	if fields.ByNumber(fieldEntries).Name() != "entries" || fields.ByNumber(fieldResponses).Name() != "responses" {
-		t.Fatalf("the fields %d and %d of raftpb.Message are no longer entries and responses", fieldEntries, fieldResponses)
+		t.Fatalf("the fields %d and %d of raftpb.Message are %v and %v, want entries and responses",
+			fieldEntries, fieldResponses, fields.ByNumber(fieldEntries), fields.ByNumber(fieldResponses))
 	}
 	c := &codec{maxMessageBytes: maxMessageBytes}
 	header := binary.AppendUvarint([]byte{byte(kindRaft)}, 1)

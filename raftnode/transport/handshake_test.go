@@ -112,8 +112,10 @@ func TestHandshakeRejectsWrongVersionMalformedHelloAndUnknownMethod(t *testing.T
 	} {
 		t.Run(name, func(t *testing.T) {
 			refused := asRejection(2, handshakeWith(t, b, c.rpc, c.data))
-			if refused == nil || refused.Refusal != c.why {
-				t.Errorf("the handshake ended with the rejection %v, want rejection code %d", refused, c.why)
+			if refused == nil {
+				t.Errorf("the handshake ended without a rejection, want rejection code %d", c.why)
+			} else if refused.Refusal != c.why {
+				t.Errorf("the handshake ended with rejection code %d (%v), want code %d", refused.Refusal, refused, c.why)
 			}
 		})
 	}
@@ -151,8 +153,10 @@ func TestMessagesSentBeforeHandshakeResponseAreRejected(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if asRejection(2, err) == nil || asRejection(2, err).Refusal != RefusedMessage {
-		t.Errorf("the handshake ended with the error %v, want rejection code %d", err, RefusedMessage)
+	if refused := asRejection(2, err); refused == nil {
+		t.Errorf("the handshake ended with the error %v, which is no rejection, want rejection code %d", err, RefusedMessage)
+	} else if refused.Refusal != RefusedMessage {
+		t.Errorf("the handshake ended with rejection code %d (%v), want code %d", refused.Refusal, err, RefusedMessage)
 	}
 	if err := handshakeWith(t, b, rpcMessages, data[1:]); err != nil {
 		t.Errorf("a valid hello on a later connection was rejected: %v", err)
@@ -177,7 +181,7 @@ func TestNodeWithoutPeersAcceptsNodesOfItsCluster(t *testing.T) {
 		t.Errorf("the leader connected %d times, want once", s.Connects)
 	}
 	if _, known := joining.statsOf(2); known {
-		t.Error("the node lists itself as a peer")
+		t.Error("the joining node's statistics list the node itself as a peer, want only other nodes")
 	}
 }
 
@@ -282,9 +286,9 @@ func TestConnectionsWithoutHandshakeAreEvictedToAdmitPeer(t *testing.T) {
 	}
 }
 
-// TestNodeWithChangedDataDirectoryIDIsToldThatPeerRejectsIt covers the data directory ID that each node sends in its handshake. If the peer
+// TestNodeIsExpelledWhenPeerRejectsItsDataDirectoryID covers the data directory ID that each node sends in its handshake. If the peer
 // does not admit that ID, the node must learn that it is expelled, and none of its messages may be delivered.
-func TestNodeWithChangedDataDirectoryIDIsToldThatPeerRejectsIt(t *testing.T) {
+func TestNodeIsExpelledWhenPeerRejectsItsDataDirectoryID(t *testing.T) {
 	a, b := startNode(t, 1, nil), startNode(t, 2, nil)
 	var asked atomic.Uint64
 	b.recorder.mu.Lock()
@@ -308,7 +312,8 @@ func TestNodeWithChangedDataDirectoryIDIsToldThatPeerRejectsIt(t *testing.T) {
 	}
 	a.Send(1, heartbeatMessage(1, 2, 1))
 	if s, _ := b.statsOf(1); s.ReceivedMessages != 0 || s.Receiving {
-		t.Errorf("the statistics for the expelled node are %+v, want no received message and no inbound connection", s)
+		t.Errorf("the peer's statistics for the rejected node have ReceivedMessages = %d and Receiving = %t, want 0 and false",
+			s.ReceivedMessages, s.Receiving)
 	}
 }
 

@@ -309,7 +309,7 @@ func checkLeaks(t *testing.T) {
 		pollUntil(t, func() bool {
 			left = transportGoroutines()
 			return left == ""
-		}, func() string { return "goroutines left behind:\n" + left })
+		}, func() string { return "these goroutines still run after the test, want none:\n" + left })
 	})
 }
 

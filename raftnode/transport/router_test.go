@@ -40,7 +40,7 @@ func (h *routerHarness) send(id flowID, bytes int) {
 		f = frame{kind: kindApp, group: id.group, data: binary.BigEndian.AppendUint64([]byte{id.payloadType}, number), queueBytes: bytes}
 	}
 	if !h.router.put(f) {
-		h.t.Fatalf("message %d of flow %+v was dropped", number, id)
+		h.t.Fatalf("the router dropped message %d of flow %+v, want it queued", number, id)
 	}
 }
 
@@ -146,7 +146,7 @@ func TestBusyGroupReturnsToMainConnectionAfterLargeMessage(t *testing.T) {
 	})
 }
 
-func TestRouterSendsRepeatedLargeAppendOnceUntilConfirmed(t *testing.T) {
+func TestRouterDropsDuplicatesOfLargeAppendUntilItIsAcknowledged(t *testing.T) {
 	r := newRouter(new(Config{}.withDefaults()))
 	probe := frame{kind: kindRaft, group: 1, msg: appendMessage(1, 2, 7, nil), queueBytes: 1 << 20}
 	for round := range 2 {
@@ -171,7 +171,7 @@ func TestRouterIgnoresPongsThatMatchNoPing(t *testing.T) {
 	} {
 		r.confirm(marker)
 		if len(r.diverted) != 1 {
-			t.Fatalf("after confirming the unknown marker %x, %d flows use the bulk connection, want still 1", marker, len(r.diverted))
+			t.Fatalf("after the pong %x that matches no ping, %d flows use the bulk connection, want still 1", marker, len(r.diverted))
 		}
 	}
 }

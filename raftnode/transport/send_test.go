@@ -131,7 +131,7 @@ func TestOversizedMessagesAreDropped(t *testing.T) {
 	}
 }
 
-func TestFullQueueDropsMessagesAndReportsIt(t *testing.T) {
+func TestFullSendQueueDropsMessagesAndReportsPeerAsUnreachable(t *testing.T) {
 	dead := listenTCP(t, "127.0.0.1:0") // Connections stay in this listener's backlog.
 	defer dead.Close()
 	a := startNode(t, 1, func(c *Config) {
@@ -168,7 +168,7 @@ func TestFullQueueDropsMessagesAndReportsIt(t *testing.T) {
 	// An unknown peer is also reported as unreachable.
 	a.Send(6, heartbeatMessage(1, 99, 1))
 	pollUntil(t, func() bool { return receiveOrFail(t, a.unreachable, "the Unreachable call") == destination{6, 99} }, func() string {
-		return "group 6 was not told that the unknown node 99 is unreachable"
+		return "want an Unreachable call for group 6 and the unknown node 99, got only calls for other destinations"
 	})
 	if a.SendPayload(1, 99, []byte("x")) {
 		t.Error("SendPayload to an unknown node = true, want false")
@@ -210,7 +210,7 @@ func slowReceiver(t *testing.T, size int) {
 	}
 }
 
-func TestReceiverPanicClosesOnlyTheConnection(t *testing.T) {
+func TestPanicInReceiverClosesConnectionAndPeerReconnects(t *testing.T) {
 	a, b := startConnectedPair(t, nil)
 	b.onMessage(func(m *raftpb.Message) {
 		if m.GetCommit() == 13 {
@@ -267,13 +267,13 @@ func TestQueueSendsUrgentMessagesBeforeBulkMessages(t *testing.T) {
 	for batch := append(first, second[2:]...); len(batch) > 0; batch = q.take(nil) {
 		for _, f := range batch {
 			if f.group != next {
-				t.Fatalf("took message %d, want message %d", f.group, next)
+				t.Fatalf("the queue returned bulk message %d, want message %d", f.group, next)
 			}
 			next++
 		}
 	}
 	if next != 100 {
-		t.Fatalf("took %d bulk messages, want 100", next)
+		t.Fatalf("the queue returned %d bulk messages, want 100", next)
 	}
 	if m, b := q.size(); m != 0 || b != 0 {
 		t.Fatalf("%d messages of %d bytes are still queued, want none", m, b)
@@ -292,7 +292,7 @@ func TestSendQueueKeepsOrderAndStaysWithinLimitsUnderLoad(t *testing.T) {
 		}
 		for _, f := range l.take(nil, 1+round%5, 1000) {
 			if f.group != raftnode.GroupID(taken) {
-				t.Fatalf("took message %d, want message %d", f.group, taken)
+				t.Fatalf("the queue returned message %d, want message %d", f.group, taken)
 			}
 			taken++
 		}

@@ -224,7 +224,7 @@ func TestStalledSnapshotIsAborted(t *testing.T) {
 	}
 }
 
-func TestSlowRestoreDoesNotTimeOut(t *testing.T) {
+func TestSnapshotDoesNotTimeOutWhileReceiverRestoresIt(t *testing.T) {
 	a, b := startConnectedPair(t, func(c *Config) { c.SnapshotStallTimeout = 500 * time.Millisecond })
 	b.onSnapshot(func(_ raftnode.GroupID, _ raftnode.NodeID, _ *raftpb.Message, r io.Reader) error {
 		_, err := io.Copy(io.Discard, r)
@@ -237,7 +237,7 @@ func TestSlowRestoreDoesNotTimeOut(t *testing.T) {
 	}
 }
 
-func TestUnsendableSnapshotReportsItsCause(t *testing.T) {
+func TestFailureToSendSnapshotIsReportedWithItsCause(t *testing.T) {
 	a := startNode(t, 1, nil)
 	gone := listenTCP(t, "127.0.0.1:0")
 	_ = gone.Close()

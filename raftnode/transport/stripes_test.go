@@ -38,7 +38,7 @@ func TestFramesFragmentedOverParallelConnectionsArriveUnchanged(t *testing.T) {
 			t.Fatalf("receiving a frame of %d bytes failed: %v", encodedBytes, err)
 		}
 		if !bytes.Equal(got.data, want) {
-			t.Errorf("the %d bytes that arrived differ from the %d bytes that were sent", len(got.data), len(want))
+			t.Errorf("the %d frame bytes that arrived differ from the %d bytes sent, want them equal", len(got.data), len(want))
 		}
 	}
 }
@@ -61,7 +61,7 @@ func FuzzFragments(f *testing.F) {
 		}
 		var got frame
 		if err := bulk.receive(&got); err == nil && len(got.data) > max(limit, len(a)) {
-			t.Errorf("got a frame with %d bytes, want at most %d", len(got.data), limit)
+			t.Errorf("receive returned a frame with %d bytes, want at most %d", len(got.data), max(limit, len(a)))
 		}
 	})
 }

@@ -84,7 +84,7 @@ func TestMessagesAndSnapshotsArriveOverMutualTLS(t *testing.T) {
 	}
 	for i := range uint64(100) {
 		if got := receiveOrFail(t, b.got, "a message"); got.msg.GetCommit() != i {
-			t.Fatalf("got %v, want the heartbeat with commit index %d", got.msg, i)
+			t.Fatalf("node 2 received the message %v, want the heartbeat with commit index %d", got.msg, i)
 		}
 	}
 	got := make(chan receivedSnapshot, 1)
@@ -162,14 +162,14 @@ func TestNodesConnectDuringTLSMigrationOnlyWithCompatibleSettings(t *testing.T) 
 			a.waitFor(t, 2, "connected or rejected three times", func(s PeerStats) bool { return s.Connects > 0 || s.DialFailures >= 3 })
 			s, _ := a.statsOf(2)
 			if connected := s.Connects > 0; connected != c.connects {
-				t.Errorf("connected = %t, want %t; statistics: %+v", connected, c.connects, s)
+				t.Errorf("node 1 has connected to node 2: %t, want %t; statistics: %+v", connected, c.connects, s)
 			}
 		})
 	}
 }
 
-// TestPlainIdleIsZeroOnlyWhileNonTLSConnectionIsOpen checks that only an open connection without TLS keeps the idle time at 0.
-func TestPlainIdleIsZeroOnlyWhileNonTLSConnectionIsOpen(t *testing.T) {
+// TestPlainIdleReportsTimeSinceLastNonTLSConnectionClosed checks that only an open connection without TLS keeps the idle time at 0.
+func TestPlainIdleReportsTimeSinceLastNonTLSConnectionClosed(t *testing.T) {
 	ca := newTestCA(t)
 	acceptor := startNode(t, 2, func(c *Config) {
 		ca.configureTLS(t, ca, 2)(c)
