@@ -22,7 +22,7 @@ func TestIdentityStaysBlockedAfterItsRecordsAreRemoved(t *testing.T) {
 			b.mustApply("admin", x.first...)
 			b.mustApply("admin", b.table.KeepBlocks(x.changes)...)
 			if b.table.Blocked("cert/ann") != x.blocked {
-				t.Errorf("Blocked = %v, want %v", !x.blocked, x.blocked)
+				t.Errorf("after the changes, Blocked(cert/ann) = %t, want %t", !x.blocked, x.blocked)
 			}
 			if i, _ := get[*Identity](b.table, KeyIdentity+"cert/ann"); x.blocked && !i.ByCertificate {
 				t.Error("the blocked identity has ByCertificate = false, want its record unchanged")
@@ -44,10 +44,10 @@ func TestIdentityWithoutPermissionsCanBeBlocked(t *testing.T) {
 	}
 	for _, identity := range []string{"cert/ann", "team-a/cron"} {
 		if !next.Blocked(identity) {
-			t.Errorf("%s is not blocked after Block", identity)
+			t.Errorf("Blocked(%s) = false after Block, want true", identity)
 		}
 	}
 	if next.Restriction() == b.table.Restriction() {
-		t.Errorf("Restriction is still %v after Block, want it changed", next.Restriction())
+		t.Errorf("Restriction() is still %v after Block, want a different value", next.Restriction())
 	}
 }

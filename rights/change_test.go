@@ -57,7 +57,7 @@ func (b *storedTable) expectRejected(kind error, by string, changes ...Change) {
 		b.t.Errorf("the change by %s returned the error %v, want %v", by, err, kind)
 	}
 	if b.table != was {
-		b.t.Error("a rejected change modified the table")
+		b.t.Errorf("the change by %s modified the table, want the change rejected and the table unchanged", by)
 	}
 }
 
@@ -135,7 +135,7 @@ func TestGrantsAreScopedAndDelegatedAdminCannotEscalate(t *testing.T) {
 	b.expectRejected(ErrDenied, "team-a/lead", setChange(testCredential("c3", "team-a/boss")))
 }
 
-func TestInvalidChangesAreRejected(t *testing.T) {
+func TestInvalidAccessControlChangesAreRejected(t *testing.T) {
 	b := newTableWithAdmin(t)
 	b.expectRejected(ErrMissing, "admin", setChange(&Grant{To: "x", Role: "none"}))
 	b.expectRejected(ErrMissing, "admin", removeChange(&Grant{To: "x", Role: "client"}))
@@ -157,10 +157,10 @@ func TestInvalidChangesAreRejected(t *testing.T) {
 		err := b.applyChanges("admin", setChange(&Grant{To: "x", Role: "client", Within: Exactly(strings.Repeat("x", i+1))}))
 		last := i == MaxGrants-1
 		if last && !errors.Is(err, ErrLimit) {
-			t.Fatalf("adding grant %d returned %v, want ErrLimit", i+2, err)
+			t.Fatalf("adding role grant %d, above the limit of %d, returned %v, want ErrLimit", i+2, MaxGrants, err)
 		}
 		if !last && err != nil {
-			t.Fatalf("adding grant %d returned %v, want no error", i+2, err)
+			t.Fatalf("adding role grant %d, within the limit of %d, returned %v, want no error", i+2, MaxGrants, err)
 		}
 	}
 }
@@ -176,13 +176,13 @@ func TestOnlyValidCredentialsAuthenticate(t *testing.T) {
 		t.Errorf("Identify just before the expiry returned the identity %q, ok = %t, want x and true", who, ok)
 	}
 	if _, ok := b.table.Identify("c1", c.Hash, 1500); ok {
-		t.Error("an expired credential was accepted")
+		t.Error("Identify accepted an expired credential, want a rejection")
 	}
 	if _, ok := b.table.Identify("c1", [32]byte{2}, 1); ok {
-		t.Error("a wrong secret was accepted")
+		t.Error("Identify accepted a wrong secret, want a rejection")
 	}
 	if _, ok := b.table.Identify("c2", c.Hash, 1); ok {
-		t.Error("an unknown credential was accepted")
+		t.Error("Identify accepted an unknown credential, want a rejection")
 	}
 	judged := b.table.AuthRevision()
 	b.mustApply("admin", setChange(&Grant{To: "x", Role: "reader"}))
@@ -191,18 +191,18 @@ func TestOnlyValidCredentialsAuthenticate(t *testing.T) {
 	}
 	b.mustApply("admin", setChange(&Identity{Name: "x", Blocked: true}))
 	if _, ok := b.table.Identify("c1", c.Hash, 1); ok || b.table.AuthRevision() <= judged {
-		t.Errorf("after the block, Identify returned ok = %t and AuthRevision is %d, want false and more than %d",
+		t.Errorf("after the identity was blocked, Identify returned ok = %t and AuthRevision is %d, want false and more than %d",
 			ok, b.table.AuthRevision(), judged)
 	}
 	b.mustApply("admin", removeChange(&Identity{Name: "x"}))
 	if b.table.Credential("c1") != nil {
-		t.Error("the removed identity still has its credential")
+		t.Error("the removed identity still has its credential, want the credential removed too")
 	}
 	if b.table.PermissionsOf("x").MayAcquireOrWrite() {
-		t.Error("the removed identity may still acquire or write")
+		t.Error("MayAcquireOrWrite = true for the removed identity, want false")
 	}
 	if b.table.Blocked("x") {
-		t.Error("the removed identity is still blocked")
+		t.Error("Blocked = true for the removed identity, want false")
 	}
 }
 
@@ -237,7 +237,7 @@ func TestAccessControlTableIsRestoredFromItsStoredRows(t *testing.T) {
 			}
 			_ = b.applyChanges("admin", c)
 			if !maps.Equal(before, rowsOf(was)) {
-				rt.Fatal("a change modified the previous table, which must be immutable")
+				rt.Fatalf("after a change, the previous table has the rows %q, want them unchanged: %q", rowsOf(was), before)
 			}
 		}
 		restored, err := Restore(func(f func(key, row string) error) error {
@@ -354,11 +354,11 @@ func TestResetAllKeepsOnlyTheNewCredential(t *testing.T) {
 	}
 	for id, want := range map[string]bool{"a": false, "b": false, "new": true} {
 		if got := reset.Credential(id) != nil; got != want {
-			t.Errorf("after the reset, exists(credential %q) = %t, want %t", id, got, want)
+			t.Errorf("after ResetAll, exists(credential %q) = %t, want %t", id, got, want)
 		}
 	}
 	if reset.Password("ann") != nil {
-		t.Error("ann still has a password after the reset")
+		t.Error("ann still has a password after ResetAll, want none")
 	}
 	if reset.Mode() != On {
 		t.Errorf("the mode after the reset is %v, want %v", reset.Mode(), On)
@@ -393,19 +393,19 @@ func TestResetAllKeepsOnlyTheNewCredential(t *testing.T) {
 		t.Fatal(err)
 	}
 	if again.Credential("a") != nil {
-		t.Error("the restored table has the credential that the reset removed")
+		t.Error("the restored table has the credential \"a\" that ResetAll removed, want it absent")
 	}
 	if again.Credential("new") == nil {
-		t.Error("the restored table lacks the new credential")
+		t.Error("the restored table lacks the credential \"new\" that ResetAll added, want it present")
 	}
 	if again.AuthRevision() != reset.AuthRevision() {
 		t.Errorf("the restored table has AuthRevision %d, want %d", again.AuthRevision(), reset.AuthRevision())
 	}
 }
 
-// TestDenialMessageNamesRemedyOrIdentity checks that the denial tells an anonymous client to present a token, whichever permission it
-// lacks. For other clients, the denial names their identity.
-func TestDenialMessageNamesRemedyOrIdentity(t *testing.T) {
+// TestDenialMessageNamesIdentityOrAsksAnonymousClientForToken checks that the denial tells an anonymous client to present a token,
+// whichever permission it lacks. For other clients, the denial names their identity.
+func TestDenialMessageNamesIdentityOrAsksAnonymousClientForToken(t *testing.T) {
 	need := Need{Locks, Acquire, Exactly("x")}
 	if text := need.Refusal(Anonymous); !strings.Contains(text, "anonymous may not acquire locks exactly x: show an access token") {
 		t.Errorf("the denial for an anonymous client is %q, want it to name the permission and ask for an access token", text)

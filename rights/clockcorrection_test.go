@@ -20,7 +20,7 @@ func TestSettingClockBackPreservesRevocations(t *testing.T) {
 	at(3000, setChange(testCredential("after", "x")))
 	back, rows := b.table.SetBack(10)
 	if len(rows) != 4 {
-		t.Errorf("%d records changed, want 4", len(rows))
+		t.Errorf("SetBack(10) changed %d records, want 4", len(rows))
 	}
 	b.table = back
 	for id, want := range map[string]bool{"revoked": false, "kept": true, "after": true} {
@@ -33,7 +33,7 @@ func TestSettingClockBackPreservesRevocations(t *testing.T) {
 	}
 	at(20, setChange(&Revocation{Of: "y"}))
 	if valid("kept") {
-		t.Error("a token that was created while the clock was ahead is still valid after a new revocation")
+		t.Error("a token that was created while the clock was ahead is still valid after a new revocation, want it revoked")
 	}
 	if again, rows := b.table.SetBack(20); len(rows) != 0 || again != b.table {
 		t.Errorf("SetBack to the current time changed %d records and returned the table %p, want 0 and the original table %p",

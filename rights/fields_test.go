@@ -66,7 +66,8 @@ func TestMostSpecificPerIdentityQuotaApplies(t *testing.T) {
 	b.mustApply("admin", setChange(testQuota("a/", HeldLocks, 7)))
 	b.mustApply("admin", each("a/", 6))
 	if q := b.table.Quota("a/"); q.Limits[HeldLocks] != 7 || q.Each[OpenSessions] != 6 {
-		t.Errorf("the quota of a/ is %+v, want 7 locks in total and 6 sessions for each identity", q)
+		t.Errorf("the quota of a/ allows %d locks in total and %d sessions for each identity, want 7 and 6",
+			q.Limits[HeldLocks], q.Each[OpenSessions])
 	}
 	if n := b.table.Quotas(); n != 4 {
 		t.Errorf("Quotas = %d, want 4 quotas with shared limits", n)

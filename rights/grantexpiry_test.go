@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// TestGrantWithLifetimeExpires checks that a grant with a lifetime expires, does not count as the required permanent administrator,
+// TestRoleGrantWithLifetimeExpires checks that a grant with a lifetime expires, does not count as the required permanent administrator,
 // and can be extended, shortened or made permanent.
-func TestGrantWithLifetimeExpires(t *testing.T) {
+func TestRoleGrantWithLifetimeExpires(t *testing.T) {
 	b := newTableWithAdmin(t)
 	grant := func(lasts int64) Change { return setChange(&Grant{To: "ann", Role: "operator", Until: lasts}) }
 	end := func(now int64) []*Grant {
@@ -20,7 +20,7 @@ func TestGrantWithLifetimeExpires(t *testing.T) {
 	wants := func(at int64) {
 		t.Helper()
 		if got, _ := b.table.NextEnd(); got != at {
-			t.Errorf("the next grant ends at %d, want %d", got, at)
+			t.Errorf("NextEnd reports that the next role grant expires at %d, want %d", got, at)
 		}
 	}
 	b.mustApply("admin", grant(500), setChange(&Grant{To: "bob", Role: "client", Until: 700}))
@@ -35,7 +35,7 @@ func TestGrantWithLifetimeExpires(t *testing.T) {
 		t.Errorf("the grants that ended are %+v, want only ann's", over)
 	}
 	if b.table.Has("ann", "operator") {
-		t.Error("ann is still an operator after the grant expired")
+		t.Error("Has(ann, operator) = true after the role grant expired, want false")
 	}
 	if b.table.AuthRevision() == before {
 		t.Errorf("AuthRevision is still %d after the grant expired, want it changed", before)
@@ -47,7 +47,8 @@ func TestGrantWithLifetimeExpires(t *testing.T) {
 	wants(b.now + 100)
 	b.mustApply("admin", grant(0))
 	if over := end(b.now + 10_000); len(over) != 1 || !b.table.Has("ann", "operator") {
-		t.Errorf("the ended grants are %+v and Has(ann, operator) = %t, want 1 grant and true", over, b.table.Has("ann", "operator"))
+		t.Errorf("after ann's grant was made permanent, %d grants ended and Has(ann, operator) = %t, want 1 and true",
+			len(over), b.table.Has("ann", "operator"))
 	}
 
 	b.mustApply("admin", setChange(testCredential("c9", "eve")), setChange(&Grant{To: "eve", Role: "admin", Until: 900}))

@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// TestIssuersMayShareURLIfAudienceOrKeysDiffer checks that issuers can share a URL if their audiences or keys differ and the command
+// TestJWTIssuersMayShareURLIfAudienceOrKeysDiffer checks that issuers can share a URL if their audiences or keys differ and the command
 // sets Apart, which is new in feature level 4.
-func TestIssuersMayShareURLIfAudienceOrKeysDiffer(t *testing.T) {
+func TestJWTIssuersMayShareURLIfAudienceOrKeysDiffer(t *testing.T) {
 	issuer := func(name, audience, keys string, apart bool) *Issuer {
 		return &Issuer{Name: name, URL: "https://kubernetes.default.svc", Audience: audience, Keys: keys, Apart: apart}
 	}

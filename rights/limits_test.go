@@ -45,7 +45,7 @@ func TestCheckChangesRejectsUnknownAuthMode(t *testing.T) {
 	wantError(t, "checking an unknown mode", CheckChanges([]Change{valid, setChange(&Settings{Mode: On + 1})}), "is not known")
 }
 
-func TestLoginRejectsInvalidIDOrIdentityLength(t *testing.T) {
+func TestLoginRejectsEmptyOrOverlongIDAndOverlongIdentity(t *testing.T) {
 	id, identity := strings.Repeat("a", 64), strings.Repeat("b", MaxIdentity)
 	wantError(t, "checking a login with the longest names", (&Login{ID: id, Identity: identity}).Check(), "")
 	wantError(t, "checking a login without an ID", (&Login{Identity: "ann"}).Check(), "an id of 0 bytes")

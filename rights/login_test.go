@@ -50,7 +50,7 @@ func TestLoginEndsWhenIdleOrPasswordChanges(t *testing.T) {
 	}
 	b.now += LoginLasts - 1
 	if !b.isValidCredential("l1") {
-		t.Error("the login expired although it was renewed")
+		t.Error("the login is invalid within the lifetime of its renewal, want it valid")
 	}
 	b.now++
 	if err := b.logIn("l1", ""); b.isValidCredential("l1") || !errors.Is(err, ErrMissing) {
@@ -71,8 +71,8 @@ func TestLoginEndsWhenIdleOrPasswordChanges(t *testing.T) {
 	}
 }
 
-// TestLeastRecentlyUsedLoginIsEvicted checks that the least recently used login is evicted at the limit.
-func TestLeastRecentlyUsedLoginIsEvicted(t *testing.T) {
+// TestLeastRecentlyUsedLoginIsEvictedAtLoginLimit checks that the least recently used login is evicted at the limit.
+func TestLeastRecentlyUsedLoginIsEvictedAtLoginLimit(t *testing.T) {
 	b := newTableWithAdmin(t)
 	b.mustApply("admin", setChange(passwordOf("ann", 1)), setChange(passwordOf("bob", 1)))
 	for i := range MaxLogins {
@@ -110,8 +110,8 @@ func TestAdministratorNeedsNoCredentialBesidesPassword(t *testing.T) {
 	b.expectRejected(ErrMissing, "admin", removeChange(passwordOf("nobody", 1)))
 }
 
-// TestChangingOneRuleKeepsTheOthers checks that changing one rule of a role keeps the other rules.
-func TestChangingOneRuleKeepsTheOthers(t *testing.T) {
+// TestChangingOneRuleOfRoleKeepsItsOtherRules checks that changing one rule of a role keeps the other rules.
+func TestChangingOneRuleOfRoleKeepsItsOtherRules(t *testing.T) {
 	b := newTableWithAdmin(t)
 	rule := func(verbs Verbs, names Range) *RoleRule { return &RoleRule{"r", Rule{Keys, verbs, names}} }
 	b.expectRejected(ErrMissing, "admin", setChange(rule(Read, Exactly("a"))))

@@ -11,7 +11,7 @@ func testQuota(of string, r Resource, n uint64) *Quota {
 	return q
 }
 
-func TestQuotaChangesAreAuthorizedAndValidated(t *testing.T) {
+func TestUnauthorizedOrInvalidQuotaChangesAreRejected(t *testing.T) {
 	b := newTableWithAdmin(t)
 	b.mustApply("admin", setChange(testCredential("t1", "team-a/admin")),
 		setChange(&Grant{To: "team-a/admin", Role: "admin", Within: Under("team-a")}))

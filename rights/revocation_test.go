@@ -33,7 +33,7 @@ func TestRevocationInvalidatesOlderTokens(t *testing.T) {
 	}
 	b.mustApply("admin", removeChange(&Revocation{Of: "team-a/cron"}))
 	if !valid("old") {
-		t.Error("a token is rejected after its revocation was removed")
+		t.Error("a token is rejected after its revocation was removed, want it valid")
 	}
 
 	b.expectRejected(ErrDenied, "admin", revoke(Everybody, 6)) // No administrator would be left.

@@ -2,7 +2,7 @@ package rights
 
 import "testing"
 
-func TestParseRuleAllowsSpacesBetweenVerbs(t *testing.T) {
+func TestParseRuleAllowsSpacesAroundCommasBetweenVerbs(t *testing.T) {
 	const want = "read,write keys exactly a, b"
 	plain, err := ParseRule(want)
 	if err != nil {

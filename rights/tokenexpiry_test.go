@@ -18,7 +18,8 @@ func TestCredentialExpiresSoonOnlyNearEndOfLifetime(t *testing.T) {
 	} {
 		c := &Credential{Created: 1000, Expires: int64(x.lasts * day), Login: x.login}
 		if got := c.ExpiresSoon(Moment{Now: int64(x.old * day), Millis: 1000 + int64(x.old*day/1000)}); got != x.want {
-			t.Errorf("ExpiresSoon = %v for a lifetime of %v days at age %v (login: %t), want %v", got, x.lasts, x.old, x.login, x.want)
+			t.Errorf("ExpiresSoon = %t for a lifetime of %v days at an age of %v days (login: %t), want %t",
+				got, x.lasts, x.old, x.login, x.want)
 		}
 	}
 }
