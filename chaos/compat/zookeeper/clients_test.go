@@ -14,8 +14,9 @@ import (
 	"github.com/go-zookeeper/zk"
 )
 
-// TestClientTranscriptsMatchZooKeeper has clients send the same requests to Conch and to ZooKeeper, and compares the responses.
-func TestClientTranscriptsMatchZooKeeper(t *testing.T) {
+// TestClientsGetSameResponsesFromConchAsFromZooKeeper has clients send the same requests to Conch and to ZooKeeper, and compares the
+// responses.
+func TestClientsGetSameResponsesFromConchAsFromZooKeeper(t *testing.T) {
 	theirs := startZooKeeper(t)
 	ours := joinEndpoints(startConch(t, 1))
 	compare := func(t *testing.T, least int, transcript func(address string) []string) {
@@ -26,7 +27,7 @@ func TestClientTranscriptsMatchZooKeeper(t *testing.T) {
 		}
 		for i := range want {
 			if got[i] != want[i] {
-				t.Fatalf("line %d of the transcripts differs:\nConch:     %s\nZooKeeper: %s", i+1, got[i], want[i])
+				t.Fatalf("line %d of the client's transcript is %q with Conch, want %q as with ZooKeeper", i+1, got[i], want[i])
 			}
 		}
 	}

@@ -126,8 +126,8 @@ func (d *differentialRun) sendToBoth(who int, requests ...request) {
 func (d *differentialRun) compareResults(what string, who int, action func(*rawSession) []string) {
 	want, got := action(d.sessions[who][0]), action(d.sessions[who][1])
 	if !slices.Equal(got, want) {
-		d.t.Fatalf("the results differ: %s\nZooKeeper: %q\nConch:     %q\nafter:\n%s",
-			what, want, got, strings.Join(d.history[max(0, len(d.history)-20):], "\n"))
+		d.t.Fatalf("%s: Conch returned %q, want ZooKeeper's %q; the preceding steps:\n%s",
+			what, got, want, strings.Join(d.history[max(0, len(d.history)-20):], "\n"))
 	}
 	if len(want) > 0 {
 		d.history = append(d.history, fmt.Sprintf("%s: %q", what, want))

@@ -24,11 +24,12 @@ func checkTurns(lines string) (turns map[string]int, err error) {
 		switch w := strings.Fields(line); {
 		case len(w) == 4 && w[0] == "enter" && strings.HasSuffix(line, "\n"):
 			if holder[w[2]] != "" {
-				return turns, fmt.Errorf("%s has the %s while %s holds it", w[1], w[2], holder[w[2]])
+				return turns, fmt.Errorf("%s acquired the %s while %s held it, want one holder at a time", w[1], w[2], holder[w[2]])
 			}
 			// Sequence numbers restart after an empty container has been deleted.
 			if w[3] <= last[w[2]] && w[3] != "0000000000" {
-				return turns, fmt.Errorf("%s has the %s with number %s after %s", w[1], w[2], w[3], last[w[2]])
+				return turns, fmt.Errorf("%s acquired the %s with sequence number %s, want more than the previous holder's %s",
+					w[1], w[2], w[3], last[w[2]])
 			}
 			holder[w[2]], last[w[2]] = w[1], w[3]
 			turns[w[2]]++
@@ -46,7 +47,7 @@ func TestLockCheckerDetectsOverlapAndQueueJumping(t *testing.T) {
 		"enter a lock 2\nleave a lock\nenter b lock 1\n":                  false,
 	} {
 		if _, err := checkTurns(lines); (err == nil) != sound {
-			t.Errorf("checkTurns(%q) returned the error %v; an error is expected: %t", lines, err, !sound)
+			t.Errorf("checkTurns(%q) returned the error %v, want %s", lines, err, map[bool]string{true: "none", false: "an error"}[sound])
 		}
 	}
 }

@@ -90,7 +90,7 @@ func TestKazooTestSuitePassesAgainstConch(t *testing.T) {
 			if outcome := outcomes[name]; outcome == "SKIPPED" {
 				t.Skip("kazoo skips it")
 			} else if outcome != "PASSED" {
-				t.Errorf("pytest reports %s, want PASSED", outcome)
+				t.Errorf("pytest reports %s for %s, want PASSED", outcome, name)
 			}
 		})
 	}

@@ -152,7 +152,7 @@ func runProgram(t testing.TB, program string, args ...string) string {
 	t.Helper()
 	out, err := exec.CommandContext(timeoutContext(t), program, args...).CombinedOutput()
 	if err != nil {
-		t.Fatalf("%s %q: %v\n%s", program, args, err, out)
+		t.Fatalf("%s %q failed: %v; its output:\n%s", program, args, err, out)
 	}
 	return string(out)
 }
@@ -222,7 +222,7 @@ func assertContains(t testing.TB, text string, parts ...string) {
 	t.Helper()
 	for _, part := range parts {
 		if !strings.Contains(text, part) {
-			t.Fatalf("the text lacks %q:\n%s", part, text)
+			t.Fatalf("want %q in the output, got:\n%s", part, text)
 		}
 	}
 }

@@ -32,8 +32,9 @@ func fetchBody(t *testing.T, url, body string) string {
 	return ""
 }
 
-// TestSolrSurvivesFailover creates a collection under a chroot, and keeps writing to and querying it after Conch's leader is killed.
-func TestSolrSurvivesFailover(t *testing.T) {
+// TestSolrKeepsIndexingAfterConchLeaderIsKilled creates a collection under a chroot, and keeps writing to and querying it after Conch's
+// leader is killed.
+func TestSolrKeepsIndexingAfterConchLeaderIsKilled(t *testing.T) {
 	requirePrograms(t, "solr")
 	c, dir := startConch(t, 3), t.TempDir()
 	must[string](t)(dialZK(t, joinEndpoints(c), nil).Create("/solr", nil, 0, openACL))
