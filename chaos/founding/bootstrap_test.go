@@ -60,7 +60,8 @@ func (f *testCluster) awaitReady(nodes ...*node) time.Duration {
 		select {
 		case <-x.runningServer().Ready():
 		case <-time.After(time.Minute):
-			f.t.Fatalf("%s is not ready after a minute: %v\n%s", x.name, x.checkReady(), strings.Join(x.log.lines, ""))
+			f.t.Fatalf("%s is not ready after a minute, want it ready; the error of its readiness check is %v; its log:\n%s",
+				x.name, x.checkReady(), strings.Join(x.log.lines, ""))
 		}
 	}
 	return time.Since(began)
@@ -80,7 +81,7 @@ func (f *testCluster) expectWaiting(x *node, why string) {
 	for range 60 {
 		time.Sleep(time.Second)
 		if err := x.checkReady(); err == nil || !strings.Contains(err.Error(), why) {
-			f.t.Fatalf("the readiness check of %s returned %v, want an error with %q", x.name, err, why)
+			f.t.Fatalf("the readiness check of %s returned the error %v, want an error that contains %q", x.name, err, why)
 		}
 	}
 	logged := 0
@@ -160,7 +161,8 @@ func TestEditedMemberListBootstrapsNoSecondCluster(t *testing.T) {
 			f.expectWaiting(x, "n1 already belongs to a cluster with the members n1, and this node is not a member")
 		}
 		if !strings.Contains(strings.Join(n1.log.lines, ""), `"initial_cluster":"n1, n2, n3","members":"n1"`) {
-			t.Error("the log of n1 does not report that --initial-cluster (n1, n2, n3) differs from the members (n1)")
+			t.Errorf("want a log line of n1 with initial_cluster \"n1, n2, n3\" and members \"n1\", got:\n%s",
+				strings.Join(n1.log.lines, ""))
 		}
 		// Starting over repairs the cluster.
 		n1.stopServer()
@@ -229,9 +231,9 @@ func TestBootstrapWaitsForMissingNodeUnlessExcluded(t *testing.T) {
 	})
 }
 
-// TestLateNodeJoinsClusterWithoutBootstrapMemberFile covers two of three nodes that bootstrapped with a released binary, which writes no
-// file of founders. The third node first starts after all nodes were upgraded.
-func TestLateNodeJoinsClusterWithoutBootstrapMemberFile(t *testing.T) {
+// TestLateNodeJoinsClusterWhoseDataLacksListOfBootstrapMembers covers two of three nodes that bootstrapped with a released binary, which
+// writes no file of founders. The third node first starts after all nodes were upgraded.
+func TestLateNodeJoinsClusterWhoseDataLacksListOfBootstrapMembers(t *testing.T) {
 	withTestCluster(t, func(t *testing.T, f *testCluster) {
 		n1, n2 := f.nodes[0], f.nodes[1]
 		n1.bootstrapWithout = []string{"n3"}
@@ -250,8 +252,9 @@ func TestLateNodeJoinsClusterWithoutBootstrapMemberFile(t *testing.T) {
 	})
 }
 
-// TestBootstrapSurvivesCrashes cuts the power of nodes at any moment of the bootstrap, and checks that exactly one cell results.
-func TestBootstrapSurvivesCrashes(t *testing.T) {
+// TestNodesFormOneClusterDespitePowerCutsDuringBootstrap cuts the power of nodes at any moment of the bootstrap, and checks that exactly
+// one cell results.
+func TestNodesFormOneClusterDespitePowerCutsDuringBootstrap(t *testing.T) {
 	for seed := range uint64(40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			withTestCluster(t, func(t *testing.T, f *testCluster) {

@@ -43,9 +43,9 @@ func send(t *testing.T, c net.Conn, text string) {
 	}
 }
 
-// TestConnectionResetsAtOnceOnExitButOnlyAfterRebootOnPowerCut checks that a peer learns at once of an exited process, but learns of a
+// TestSimulatedConnectionResetsOnPeerExitOrRebootButNotOnPowerCut checks that a peer learns at once of an exited process, but learns of a
 // power cut only after the host has restarted.
-func TestConnectionResetsAtOnceOnExitButOnlyAfterRebootOnPowerCut(t *testing.T) {
+func TestSimulatedConnectionResetsOnPeerExitOrRebootButNotOnPowerCut(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n, a, b, here, _ := connectHosts(t)
 		n.stopHost(b, false)
@@ -62,13 +62,14 @@ func TestConnectionResetsAtOnceOnExitButOnlyAfterRebootOnPowerCut(t *testing.T) 
 		time.AfterFunc(2*time.Second, func() { n.bootHost("b") })
 		send(t, here, "hello")
 		if _, err := here.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) || time.Since(begin) < 2*time.Second {
-			t.Errorf("Read after the peer lost power returned %v after %v, want ECONNRESET after the restart at 2s", err, time.Since(begin))
+			t.Errorf("Read after the peer lost power returned the error %v after %v, want ECONNRESET no earlier than the reboot at 2s",
+				err, time.Since(begin))
 		}
 	})
 }
 
-// TestPeerThatDoesNotReadBlocksWriter checks that a peer that does not read blocks the writer until the write deadline.
-func TestPeerThatDoesNotReadBlocksWriter(t *testing.T) {
+// TestSimulatedConnectionBlocksWriterWhilePeerDoesNotRead checks that a peer that does not read blocks the writer until the write deadline.
+func TestSimulatedConnectionBlocksWriterWhilePeerDoesNotRead(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		_, _, _, here, there := connectHosts(t)
 		_ = here.SetWriteDeadline(time.Now().Add(time.Second))
