@@ -89,7 +89,7 @@ func withoutAllowed(t *testing.T, changes, allowedChanges []string) []string {
 	for _, allowed := range allowedChanges {
 		i := slices.IndexFunc(changes, func(change string) bool { return strings.HasPrefix(change, allowed) })
 		if i < 0 {
-			t.Errorf("the comparison did not report the allowed change %q", allowed)
+			t.Errorf("the API comparison reported the changes %q, want the allowed change %q among them", changes, allowed)
 			continue
 		}
 		changes = slices.Delete(changes, i, i+1)
@@ -146,7 +146,7 @@ func TestGoAPIDiffReportsOnlyBreakingChanges(t *testing.T) {
 		"nested: package removed",
 	}
 	if !slices.Equal(got, want) {
-		t.Errorf("reported changes:\n%s\nwant:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+		t.Errorf("the API comparison reported the changes:\n%s\nwant:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 }
 
@@ -224,7 +224,7 @@ func incompatibleChanges(t *testing.T, tool, oldRoot, newRoot, moduleDir string,
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		t.Fatalf("apicompare: %v\n%s", err, &stderr)
+		t.Fatalf("apicompare failed: %v; stderr:\n%s", err, &stderr)
 	}
 	for line := range strings.Lines(string(out)) {
 		changes = append(changes, strings.TrimSpace(line))

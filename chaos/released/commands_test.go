@@ -31,7 +31,7 @@ func TestCommandsAreCompatibleWithReleases(t *testing.T) {
 			}
 			for _, line := range missingLines(old, current) {
 				if !slices.ContainsFunc(r.correctedDefaults(), func(c string) bool { return strings.HasPrefix(line, c) }) {
-					t.Errorf("a command or flag of the release was removed or changed: %s", line)
+					t.Errorf("the released command or flag %q is missing or changed in the current conch, want it unchanged", line)
 				}
 			}
 		})

@@ -47,7 +47,7 @@ func TestJavaAPIIsCompatibleWithReleases(t *testing.T) {
 			t.Error("japicmp reported no incompatibility with an unrelated jar, want an error")
 		}
 		if want := "io.github.conchlock.conch.FencedLock"; !strings.Contains(report, want) {
-			t.Errorf("the report does not name %s:\n%s", want, report)
+			t.Errorf("want the removed class %s in the japicmp report, got:\n%s", want, report)
 		}
 	})
 }

@@ -20,13 +20,13 @@ func TestReleasedPackagesImportOnlyTheirOwnRelease(t *testing.T) {
 			if !slices.ContainsFunc(slices.Collect(maps.Keys(added)), func(file string) bool {
 				return filepath.ToSlash(filepath.Dir(file)) == r.overlayDir()+"/"+name
 			}) {
-				t.Errorf("%s: the overlay has no file of the package %s", r, name)
+				t.Errorf("release %s: the build overlay has no file of the package %s, want at least 1", r, name)
 			}
 		}
 		for name, text := range added {
 			rest := strings.ReplaceAll(text, module+"/"+r.overlayDir(), "")
 			if strings.HasPrefix(name, r.overlayDir()) && strings.Contains(rest, `"`+module) {
-				t.Errorf("%s imports a Conch package from outside its own release", name)
+				t.Errorf("%s imports a Conch package from outside its release, want only Conch imports under %s", name, r.overlayDir())
 			}
 		}
 	}
@@ -87,6 +87,6 @@ func TestConcurrentCreateOnceCallsCreatePathOnce(t *testing.T) {
 	}
 	done.Wait()
 	if calls.Load() != 1 {
-		t.Errorf("the file was created %d times, want once", calls.Load())
+		t.Errorf("%d concurrent createOnce calls created the file %d times, want once", callers, calls.Load())
 	}
 }

@@ -43,7 +43,7 @@ func TestWireProtocolIsCompatibleWithReleases(t *testing.T) {
 					t.Fatalf("the description of the released proto file has %d lines, want at least %d", len(old), c.minLines)
 				}
 				for _, line := range missingLines(old, describeContract(c.current)) {
-					t.Errorf("a part of the released protocol was removed or changed: %s", line)
+					t.Errorf("the released definition %q is missing or changed in the current proto file, want it unchanged", line)
 				}
 			})
 		}
