@@ -35,7 +35,7 @@ func TestRenamedFlagAcceptsBothNames(t *testing.T) {
 			t.Fatalf("serve with %+v: got exit code %d, want 0; stderr: %s", tt, code, errs)
 		}
 		if got := strings.Join(nodes[0].spec.FoundWithout, ","); got != tt.want {
-			t.Errorf("serve with %+v: the node bootstraps without %q, want %q", tt, got, tt.want)
+			t.Errorf("serve with %+v: the nodes left out of the bootstrap are %q, want %q", tt, got, tt.want)
 		}
 	}
 	help := execute(nil, "serve", "--help", "--long").out

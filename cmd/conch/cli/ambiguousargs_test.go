@@ -41,13 +41,14 @@ func TestChildCommandWithoutDoubleDashIsRejected(t *testing.T) {
 		} {
 			got := usageMessage(t, append(slices.Clone(conch), tt.args...)...)
 			if want := "put -- before the command: conch " + command + " " + tt.says[0]; got != want {
-				t.Errorf("the usage error is %q, want %q", got, want)
+				t.Errorf("conch %s %s: the usage error is %q, want %q", command, strings.Join(tt.args, " "), got, want)
 			}
 		}
 	}
 	got := usageMessage(t, append([]string{"lock", "x", "rm"}, slices.Repeat([]string{"a-file"}, 10000)...)...)
 	if len(got) > 2*app.MaxEchoedCommandBytes || !strings.HasSuffix(got, "…") {
-		t.Errorf("the usage error has %d bytes, want at most %d, ending in an ellipsis: %.200q", len(got), 2*app.MaxEchoedCommandBytes, got)
+		t.Errorf("lock with 10000 arguments: the usage error has %d bytes and ends with %q, want at most %d bytes and a final ellipsis",
+			len(got), got[max(0, len(got)-40):], 2*app.MaxEchoedCommandBytes)
 	}
 }
 
@@ -97,7 +98,8 @@ func TestMistypedCommandGetsSuggestion(t *testing.T) {
 	}
 	got := execute(nil, "-o", "json", "unlock")
 	if got.err != `{"code":"USAGE","message":"unknown command \"unlock\": did you mean conch locks break?","definite":true}`+"\n" {
-		t.Errorf("conch -o json unlock: stderr is %q, want a JSON USAGE error that suggests conch locks break", got.err)
+		t.Errorf("conch -o json unlock: stderr is %q, want %q", got.err,
+			`{"code":"USAGE","message":"unknown command \"unlock\": did you mean conch locks break?","definite":true}`+"\n")
 	}
 }
 
@@ -116,7 +118,7 @@ func FuzzWords(f *testing.F) {
 		f.Fatal(err)
 	}
 	if err := lock.ParseFlags([]string{"x", "--try", "df", "--try", "7", "--try"}); err != nil {
-		f.Fatalf("the valid seed does not parse: %v", err)
+		f.Fatalf("ParseFlags of a valid lock command line returned the error %v, want none", err)
 	}
 	f.Fuzz(func(t *testing.T, picks []byte) {
 		var args []string

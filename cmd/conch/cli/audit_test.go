@@ -106,7 +106,7 @@ func TestAuditOutputMatchesGoldenFileAndFiltersAreSent(t *testing.T) {
 		t.Errorf("audit with filters: the request has the identity %q, want team-a/ann", q.Identity)
 	}
 	if q.SinceUnixMs != millisBeforeNoon(24*time.Hour) {
-		t.Errorf("audit with filters: the request starts at %d ms, want %d", q.SinceUnixMs, millisBeforeNoon(24*time.Hour))
+		t.Errorf("audit --since 24h: the request has SinceUnixMs = %d, want %d", q.SinceUnixMs, millisBeforeNoon(24*time.Hour))
 	}
 	if q.FromRevision != 0 {
 		t.Errorf("audit with filters: the request starts at revision %d, want 0", q.FromRevision)

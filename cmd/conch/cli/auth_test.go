@@ -132,9 +132,9 @@ func TestAuthCommandOutputMatchesGoldenFile(t *testing.T) {
 	checkGolden(t, "auth.txt", script.String())
 }
 
-// TestFirstAdminTokenIsPrintedOrSaved checks that the first administrator's access token is either printed once or written to its own
-// file.
-func TestFirstAdminTokenIsPrintedOrSaved(t *testing.T) {
+// TestAuthEnablePrintsAdminTokenOrSavesItToPrivateFile checks that the first administrator's access token is either printed once or
+// written to its own file.
+func TestAuthEnablePrintsAdminTokenOrSavesItToPrivateFile(t *testing.T) {
 	c := clitest.NewCell(t)
 	got := execute(c, "auth", "enable")
 	checkExit(t, "auth enable", got, 0)
@@ -142,7 +142,7 @@ func TestFirstAdminTokenIsPrintedOrSaved(t *testing.T) {
 		t.Errorf("auth enable: stdout is %q, want text that starts with %q", got.out, "conch_")
 	}
 	if strings.Contains(got.err, strings.TrimSpace(got.out)) {
-		t.Errorf("auth enable: stderr is %q, want no %q in it", got.err, strings.TrimSpace(got.out))
+		t.Errorf("auth enable: stderr is %q, want it not to repeat the access token %q", got.err, strings.TrimSpace(got.out))
 	}
 	if asked := memcell.Asked[*api.ChangeRightsRequest](c); len(asked) != 1 || len(asked[0].Changes) != 3 {
 		t.Errorf("auth enable sent %v, want 1 request with 3 changes: the access token, its role and the mode", asked)
@@ -161,7 +161,7 @@ func TestFirstAdminTokenIsPrintedOrSaved(t *testing.T) {
 		t.Fatalf("the token file contains %q, want the prefix conch_", text)
 	}
 	if strings.Contains(got.out+got.err, string(text[:40])) {
-		t.Errorf("auth enable --out printed the access token: %v", got)
+		t.Errorf("auth enable --out: got %v, want the access token only in the file and not in the output", got)
 	}
 	if info, err := os.Stat(file); err != nil {
 		t.Error(err)
@@ -184,14 +184,14 @@ func TestFirstAdminTokenIsPrintedOrSaved(t *testing.T) {
 		t.Errorf("a rejected auth credential create: got %v, want exit code 1", got)
 	}
 	if _, err := os.Stat(other); err == nil {
-		t.Error("the token file of a rejected credential was left on the disk")
+		t.Error("the --out file exists after a rejected auth credential create, want it removed")
 	}
 	// If the outcome is unknown, the file is kept, because its token may have replaced all other tokens.
 	err = app.SaveTokenAndCreate("--out", other, "secret", func() error { return fmt.Errorf("administer cell: %w", sdk.ErrUnknownOutcome) })
 	if text, _ := os.ReadFile(other); string(text) != "secret\n" {
-		t.Errorf("after an unknown outcome, the token file contains %q, want %q", text, "secret\n")
+		t.Errorf("after SaveTokenAndCreate with an unknown outcome, the token file contains %q, want %q", text, "secret\n")
 	}
 	if want := "x.token because its access token may be valid"; !strings.Contains(fmt.Sprint(err), want) {
-		t.Errorf("after an unknown outcome, the error is %v, want it to contain %q", err, want)
+		t.Errorf("SaveTokenAndCreate with an unknown outcome returned the error %v, want an error that contains %q", err, want)
 	}
 }

@@ -58,7 +58,7 @@ func TestCellFlagFiltersCellListing(t *testing.T) {
 		c.Set(&api.ListCellsResponse{Cells: []*api.CellInfo{{Name: "default"}, {Name: "billing"}, {Name: "orders"}}})
 		got := execute(c, "--cell", "orders", "cells", "ls")
 		if !strings.Contains(got.out, "orders") || strings.Contains(got.out, "billing") {
-			t.Errorf("cells ls with --cell orders: got %v, want orders and not billing", got)
+			t.Errorf("cells ls with --cell orders: got %v, want the cell orders in stdout and not the cell billing", got)
 		}
 		if got := executeWith(c, map[string]string{"CONCH_CELL": "orders"}, "cells", "ls"); !strings.Contains(got.out, "billing") {
 			t.Errorf("cells ls with CONCH_CELL=orders: got %v, want %q in stdout", got, "billing")

@@ -147,29 +147,39 @@ func TestNoCommandSilentlyIgnoresCellSetting(t *testing.T) {
 			got, cells := p.runCommand(env, args...)
 			only := func(cell string) bool { return slices.Equal(cells, []string{cell}) }
 			var ok bool
+			var wantOutcome string
 			switch s := app.ScopeOf(cmd); {
 			case app.CommandPath(cmd) == "logout": // there is no saved login; see TestEachCellHasItsOwnLoginFile
 				ok = len(cells) == 0
+				wantOutcome = "no connection"
 			case app.CommandPath(cmd) == "cron": // only its calls connect; see TestCronPassesFlagsAndVariablesToJobEnvironment
 				ok = got.code == 0
+				wantOutcome = "exit code 0"
 			case s == app.ScopeCell:
 				ok = only("team") || (len(cells) == 0 && got.code == app.ExitFailed && strings.Contains(got.err, `no data of cell "team"`))
+				wantOutcome = `only the cell team, or no connection, exit code 1 and 'no data of cell "team"' in stderr`
 			case s == app.ScopeNone:
 				ok = len(cells) == 0 && strings.Contains(got.err, "--cell team has no effect") == isFlag
+				wantOutcome = `no connection, and "--cell team has no effect" in stderr if and only if --cell is given`
 			case s == app.ScopeServer:
 				ok = got.code == app.ExitUsage && strings.Contains(got.err, `--cell "team"`)
+				wantOutcome = `exit code 64 and '--cell "team"' in stderr`
 			case !isFlag:
 				ok = got.code != app.ExitUsage && !slices.Contains(cells, "team")
+				wantOutcome = "no usage error and no connection to the cell team"
 			case s == app.ScopeAllCells:
 				ok = only(app.DefaultCell) && strings.Contains(got.err, "not only to --cell team")
+				wantOutcome = `only the default cell, and "not only to --cell team" in stderr`
 			case s == app.ScopeListing:
 				ok = got.code != app.ExitUsage && len(cells) == 1 // see TestCellFlagFiltersCellListing
+				wantOutcome = "no usage error and exactly 1 cell"
 			default:
 				ok = got.code == app.ExitUsage && len(cells) == 0 && strings.Contains(got.err, "--cell team")
+				wantOutcome = `no connection, exit code 64 and "--cell team" in stderr`
 			}
 			if !ok {
-				t.Errorf("conch %s, with the cell team set by %s: got the cells %q and %v, want the behaviour of CellScope %q",
-					strings.Join(args, " "), source, cells, got, app.ScopeOf(cmd))
+				t.Errorf("conch %s, with the cell team set by %s: connected to the cells %q with %v, want %s",
+					strings.Join(args, " "), source, cells, got, wantOutcome)
 			}
 		}
 	}
@@ -196,8 +206,8 @@ func TestCellFlagOverridesEnvironmentWhichOverridesConfigFile(t *testing.T) {
 		}
 		got, cells := p.runCommand(map[string]string{"CONCH_CONFIG": file, "CONCH_CELL": tt.variable}, strings.Fields(tt.line)...)
 		if strings.Join(cells, " ") != tt.want || (got.code == app.ExitUsage) != (tt.want == "") {
-			t.Errorf("conch %s with the file %q and CONCH_CELL=%q: got the cells %q and %v, want the cell %q and %s",
-				tt.line, tt.file, tt.variable, cells, got, tt.want,
+			t.Errorf("conch %s with the file %q and CONCH_CELL=%q: connected to the cells %q with %v, want the cells %q and %s",
+				tt.line, tt.file, tt.variable, cells, got, strings.Fields(tt.want),
 				map[bool]string{true: "exit code 64", false: "no usage error"}[tt.want == ""])
 		}
 	}
@@ -212,7 +222,7 @@ func TestEachCellHasItsOwnLoginFile(t *testing.T) {
 	a.Global.Cell = "team"
 	second, err2 := a.LoginFile()
 	if err != nil || err2 != nil {
-		t.Errorf("LoginFile returned the errors %v and %v, want none", err, err2)
+		t.Errorf("LoginFile returned the error %v for the default cell and %v for the cell team, want none", err, err2)
 	}
 	if first == second {
 		t.Errorf("both cells use the login file %q, want different files", first)

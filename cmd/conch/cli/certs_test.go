@@ -172,13 +172,13 @@ func TestCertsRenewKeepsOtherPEMBlocksAndReportsUnusableFiles(t *testing.T) {
 	renew(0, "node n1", "")
 	after := read("ann.pem")
 	if !strings.HasPrefix(after, key) {
-		t.Errorf("the renewed file no longer starts with its key:\n%s", after)
+		t.Errorf("after certs renew, ann.pem does not start with its private key, want the key kept:\n%s", after)
 	}
 	if !strings.HasSuffix(after, authority) {
-		t.Errorf("the renewed file no longer ends with its CA certificate:\n%s", after)
+		t.Errorf("after certs renew, ann.pem does not end with its CA certificate, want the CA certificate kept:\n%s", after)
 	}
 	if strings.Contains(after, before) {
-		t.Errorf("the renewed file still has the old certificate:\n%s", after)
+		t.Errorf("after certs renew, ann.pem still has the old certificate, want it replaced:\n%s", after)
 	}
 	info, err := os.Stat("ann.pem")
 	if err != nil {

@@ -284,7 +284,7 @@ func TestCommandsWorkAgainstDevCluster(t *testing.T) {
 	c := startCluster(t)
 	t.Logf("ready after %v", time.Since(begin))
 
-	t.Run("a lock from acquire to history", func(t *testing.T) {
+	t.Run("a held lock is listed, excludes others and enters the history", func(t *testing.T) {
 		h := c.holdLock("backup", "--label", "job=nightly")
 		var lock lockJSON
 		c.mustRunJSON(&lock, "locks", "show", "backup")
@@ -331,7 +331,7 @@ func TestCommandsWorkAgainstDevCluster(t *testing.T) {
 		}
 	})
 
-	t.Run("command label and --quiet", func(t *testing.T) {
+	t.Run("--show-args adds arguments to the label and --quiet silences conch", func(t *testing.T) {
 		for flags, want := range map[string]string{"": "sh", "--show-args": "sh -c env | grep ^CONCH_ > env; "} {
 			h := c.holdLock("told"+flags, append([]string{"--label", "job=nightly"}, strings.Fields(flags)...)...)
 			var lock lockJSON
@@ -351,11 +351,11 @@ func TestCommandsWorkAgainstDevCluster(t *testing.T) {
 		}
 		got := c.runCommand("lock", "told", "--quiet", "--", "sh", "-c", "echo out; echo wrong >&2; exit 3")
 		if got != (commandResult{3, "out\n", "wrong\n"}) {
-			t.Errorf("lock --quiet: got %v, want the command's own exit code 3, stdout and stderr", got)
+			t.Errorf("lock --quiet: got %v, want the wrapped command's %v", got, commandResult{3, "out\n", "wrong\n"})
 		}
 	})
 
-	t.Run("exit code", func(t *testing.T) {
+	t.Run("lock returns the command's exit code", func(t *testing.T) {
 		for script, want := range map[string]int{"exit 3": 3, "kill -KILL $$": 137} {
 			if got := c.runCommand("lock", "x", "--", "sh", "-c", script); got.code != want {
 				t.Errorf("lock with the command %q: got %v, want exit code %d", script, got, want)
@@ -363,7 +363,7 @@ func TestCommandsWorkAgainstDevCluster(t *testing.T) {
 		}
 	})
 
-	t.Run("exit code when stderr is a closed pipe", func(t *testing.T) {
+	t.Run("lock --try exits with 75 even if stderr is a closed pipe", func(t *testing.T) {
 		h := c.holdLock("unread")
 		defer func() {
 			_ = h.cmd.Process.Signal(syscall.SIGTERM)
@@ -398,11 +398,11 @@ func TestCommandsWorkAgainstDevCluster(t *testing.T) {
 		got = h.waitForExit()
 		checkExit(t, "the holder of the broken lock", got, 70, "lost lock broken")
 		if h.isAlive() {
-			t.Error("the holder of the broken lock: the command is still running")
+			t.Error("the wrapped command is still running after its lock was broken, want it stopped")
 		}
 	})
 
-	t.Run("session ended", func(t *testing.T) {
+	t.Run("ending the session stops the command", func(t *testing.T) {
 		// Connect to the leader directly, because a client that is still switching to the leader does not learn why its
 		// session ended.
 		h := c.holdLock("ended", "--endpoints", c.leaderEndpoint())
@@ -412,7 +412,7 @@ func TestCommandsWorkAgainstDevCluster(t *testing.T) {
 		got := h.waitForExit()
 		checkExit(t, "the holder of the ended session", got, 70)
 		if h.isAlive() {
-			t.Error("the holder of the ended session: the command is still running")
+			t.Error("the wrapped command is still running after its session was ended, want it stopped")
 		}
 		if !regexp.MustCompile(`: session \d+ was ended by an operator \(\S+@\S+\): test; `).MatchString(got.err) {
 			t.Errorf("the holder of the ended session: stderr is %q, want the session, the operator and the reason in it", got.err)
@@ -431,7 +431,7 @@ func TestCommandsWorkAgainstDevCluster(t *testing.T) {
 		}
 	})
 
-	t.Run("holder paused for longer than its TTL", func(t *testing.T) {
+	t.Run("a holder paused for longer than its TTL loses the lock", func(t *testing.T) {
 		h := c.holdLock("stopped", "--ttl", "3s")
 		if err := h.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
 			t.Fatal(err)
@@ -448,7 +448,7 @@ func TestCommandsWorkAgainstDevCluster(t *testing.T) {
 		}
 	})
 
-	t.Run("interrupted while waiting", func(t *testing.T) {
+	t.Run("an interrupted waiter leaves the queue", func(t *testing.T) {
 		h := c.holdLock("busy")
 		waiter := c.newCommand("lock", "busy", "--", "true")
 		if err := waiter.Start(); err != nil {
@@ -474,7 +474,7 @@ func TestCommandsWorkAgainstDevCluster(t *testing.T) {
 		}
 	})
 
-	t.Run("several locks at once", func(t *testing.T) {
+	t.Run("--and holds both locks", func(t *testing.T) {
 		h := c.holdLock("left", "--and", "right")
 		for _, name := range []string{"left", "right"} {
 			if got := c.runCommand("lock", name, "--try", "--", "true"); got.code != 75 {
@@ -487,7 +487,7 @@ func TestCommandsWorkAgainstDevCluster(t *testing.T) {
 		}
 	})
 
-	t.Run("shared", func(t *testing.T) {
+	t.Run("a shared lock admits only shared requests", func(t *testing.T) {
 		c.holdLock("doc", "--shared")
 		if got := c.runCommand("lock", "doc", "--shared", "--try", "--", "true"); got.code != 0 {
 			t.Errorf("a shared request for a shared lock: got %v, want exit code 0", got)
@@ -514,21 +514,21 @@ func TestCommandsWorkAgainstDevCluster(t *testing.T) {
 		}
 		all.Wait()
 		if got, _ := os.ReadFile(file); string(got) != "10\n" {
-			t.Errorf("the counter is %q, want 10", got)
+			t.Errorf("after 10 increments under the lock, the counter file contains %q, want %q", got, "10\n")
 		}
 		tokens, _ := os.ReadFile(file + ".tokens")
 		last := 0
 		for _, word := range strings.Fields(string(tokens)) {
 			token, err := strconv.Atoi(word)
 			if err != nil || token <= last {
-				t.Errorf("the tokens are %q, want strictly increasing numbers", tokens)
+				t.Errorf("the fencing tokens of successive holders are %q, want strictly increasing numbers", tokens)
 				break
 			}
 			last = token
 		}
 	})
 
-	t.Run("watch", func(t *testing.T) {
+	t.Run("locks watch prints the grant and the release", func(t *testing.T) {
 		watch := c.newCommand("locks", "watch", "seen", "--from-revision", "1")
 		out, err := watch.StdoutPipe()
 		if err != nil {
@@ -550,7 +550,7 @@ func TestCommandsWorkAgainstDevCluster(t *testing.T) {
 		}
 	})
 
-	t.Run("an election from campaign to history", func(t *testing.T) {
+	t.Run("leadership moves on transfer, crash and exit", func(t *testing.T) {
 		observe := c.newCommand("elections", "observe", "primary")
 		out, err := observe.StdoutPipe()
 		if err != nil {
@@ -647,7 +647,7 @@ func TestCommandsWorkAgainstDevCluster(t *testing.T) {
 		next("no leader, the last one expired")
 		next("  b")
 		if b.commandEnv("CONCH_PREDECESSOR_ENDED") != "expired" || b.commandEnv("CONCH_PREDECESSOR_VALUE") != "d" {
-			t.Errorf("the predecessor of b ended as %q with the value %q, want expired and d",
+			t.Errorf("candidate b has CONCH_PREDECESSOR_ENDED=%q and CONCH_PREDECESSOR_VALUE=%q, want expired and d",
 				b.commandEnv("CONCH_PREDECESSOR_ENDED"), b.commandEnv("CONCH_PREDECESSOR_VALUE"))
 		}
 
@@ -687,25 +687,25 @@ func TestCommandsWorkAgainstDevCluster(t *testing.T) {
 			}
 		}
 		if want := "a, ready transferred; d expired; b released; a released; "; told != want {
-			t.Errorf("the history is %q, want %q", told, want)
+			t.Errorf("elections history lists the values and end reasons %q, want %q", told, want)
 		}
 		if out := c.mustRun("elections", "ls", "prim"); !strings.Contains(out, "primary  4 ") {
 			t.Errorf("elections ls: got %q, want %q in the output", out, "primary  4 ")
 		}
 	})
 
-	t.Run("elect once", func(t *testing.T) {
+	t.Run("elect --once exits after a forced resignation", func(t *testing.T) {
 		h := c.startHolder("elect", "short", "--once")
 		h.waitForCommand()
 		c.mustRun("elections", "resign", "short", "--reason", "test")
 		got := h.waitForExit()
 		checkExit(t, "elect --once after a forced resignation", got, 70, "lost leadership of short")
 		if h.isAlive() {
-			t.Error("elect --once after a forced resignation: the command is still running")
+			t.Error("elect --once after a forced resignation: the command is still running, want it stopped")
 		}
 	})
 
-	t.Run("resigned by its own command", func(t *testing.T) {
+	t.Run("a resignation by the leader's command counts as a release", func(t *testing.T) {
 		h := c.startHolder("elect", "own", "--once")
 		h.waitForCommand()
 		cmd := c.newCommand("elections", "resign", "own", "--reason", "enough")
@@ -718,7 +718,7 @@ func TestCommandsWorkAgainstDevCluster(t *testing.T) {
 		got := h.waitForExit()
 		checkExit(t, "elect --once after its own resignation", got, 70, "enough")
 		if h.isAlive() {
-			t.Error("elect --once after its own resignation: the command is still running")
+			t.Error("elect --once after its own resignation: the command is still running, want it stopped")
 		}
 		var history struct{ Tenures []struct{ Ended string } }
 		c.mustRunJSON(&history, "elections", "history", "own")
@@ -727,7 +727,7 @@ func TestCommandsWorkAgainstDevCluster(t *testing.T) {
 		}
 	})
 
-	t.Run("priority", func(t *testing.T) {
+	t.Run("a higher priority preempts the leader", func(t *testing.T) {
 		low := c.startHolder("elect", "ranked", "--value", "low")
 		low.waitForCommand()
 		high := c.startHolder("elect", "ranked", "--value", "high", "--priority", "5", "--preempt")
@@ -735,7 +735,7 @@ func TestCommandsWorkAgainstDevCluster(t *testing.T) {
 		waitUntil(t, "the command of the preempted leader has exited", func() bool { return !low.isAlive() })
 	})
 
-	t.Run("state changes of a candidate", func(t *testing.T) {
+	t.Run("elect without a command prints its state changes", func(t *testing.T) {
 		stand := c.newCommand("elect", "watched", "-o", "json", "--value", "v")
 		out, err := stand.StdoutPipe()
 		if err != nil {
@@ -762,7 +762,7 @@ func TestCommandsWorkAgainstDevCluster(t *testing.T) {
 		}
 	})
 
-	t.Run("status, leader, hash, sessions", func(t *testing.T) {
+	t.Run("status, leader transfer, hash and sessions ls succeed", func(t *testing.T) {
 		var status struct {
 			Leader string
 			Nodes  []struct {
@@ -793,7 +793,7 @@ func TestCommandsWorkAgainstDevCluster(t *testing.T) {
 		c.mustRun("sessions", "ls")
 	})
 
-	t.Run("keys", func(t *testing.T) {
+	t.Run("kv commands read, write and delete keys", func(t *testing.T) {
 		c.mustRun("kv", "put", "k", "1", "--if-absent")
 		if got := c.runCommand("kv", "put", "k", "2", "--if-absent"); got.code != 1 {
 			t.Errorf("kv put --if-absent of an existing key: got %v, want exit code 1", got)
@@ -839,10 +839,10 @@ func TestCommandsWorkAgainstDevCluster(t *testing.T) {
 	})
 
 	t.Run("values round-trip", func(t *testing.T) { checkValuesRoundTrip(t, c) })
-	t.Run("put with a lost response", func(t *testing.T) { checkPutWithLostResponse(t, c) })
+	t.Run("a put with a lost response takes effect once", func(t *testing.T) { checkPutWithLostResponse(t, c) })
 	t.Run("kv edge cases", func(t *testing.T) { checkKVEdgeCases(t, c) })
 
-	t.Run("a command for each change of a key", func(t *testing.T) {
+	t.Run("kv watch runs a command for each change", func(t *testing.T) {
 		dir := t.TempDir()
 		var first struct{ Revision uint64 }
 		c.mustRunJSON(&first, "kv", "put", "w", "1")
@@ -865,7 +865,7 @@ func TestCommandsWorkAgainstDevCluster(t *testing.T) {
 		}
 	})
 
-	t.Run("bench", func(t *testing.T) {
+	t.Run("bench succeeds with each load", func(t *testing.T) {
 		for _, load := range []string{"own", "contended", "kv"} {
 			out := c.mustRun("bench", load, "--clients", "4", "--duration", "300ms")
 			t.Log(strings.ReplaceAll(out, "\n", " "))

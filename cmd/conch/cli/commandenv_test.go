@@ -28,9 +28,9 @@ func TestLockLossDoesNotStopCommandUnderSameLockNameInOtherCell(t *testing.T) {
 	}
 }
 
-// TestAuthGrantDoesNotTakeUnderFlagFromEnclosingLockCommand checks that the CONCH_UNDER of an enclosing command neither sets --under, nor
+// TestAuthGrantInsideLockCommandDoesNotUseInheritedPathScope checks that the CONCH_UNDER of an enclosing command neither sets --under, nor
 // widens a grant by replacing the user's path.
-func TestAuthGrantDoesNotTakeUnderFlagFromEnclosingLockCommand(t *testing.T) {
+func TestAuthGrantInsideLockCommandDoesNotUseInheritedPathScope(t *testing.T) {
 	c := startCluster(t, "--nodes", "1")
 	conch, err := os.Executable()
 	if err != nil {

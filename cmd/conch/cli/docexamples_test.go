@@ -153,7 +153,7 @@ func TestShownExampleCommandsCauseNoUsageError(t *testing.T) {
 			code, errs := runAgainstRejectingCluster(t, words[0], words[1:])
 			lacksInput := strings.Contains(errs, "missing S3 credentials") || strings.Contains(errs, os.DevNull+" has no job ")
 			if code == app.ExitUsage && !lacksInput {
-				t.Errorf("%s: conch rejects the example as a usage error:\n%s\n%s", it.where, it.text, errs)
+				t.Errorf("%s: the example exits with code 64, want no usage error:\n%s\nstderr: %s", it.where, it.text, errs)
 			}
 		}
 	}
@@ -216,6 +216,6 @@ func TestShownTOMLExamplesInDocsAreAcceptedByServe(t *testing.T) {
 		}
 	}
 	if found == 0 {
-		t.Error("found no TOML example in the documentation")
+		t.Error("found no TOML example in the documentation, want at least 1")
 	}
 }

@@ -46,9 +46,9 @@ func TestElectRunsCommandWithLeaderVariablesAndReturnsItsExitCode(t *testing.T) 
 	awaitSessions(t, c)
 }
 
-// TestElectWinsWithWarningIfClusterLacksLockDelays checks that a free election is won, with a warning, in a cluster that has not
+// TestElectWinsWithWarningIfLockDelaysAreNotEnabled checks that a free election is won, with a warning, in a cluster that has not
 // enabled lock delays.
-func TestElectWinsWithWarningIfClusterLacksLockDelays(t *testing.T) {
+func TestElectWinsWithWarningIfLockDelaysAreNotEnabled(t *testing.T) {
 	c := clitest.NewCell(t)
 	memcell.On(c, func(q *api.CampaignRequest) memcell.Fault {
 		if q.GetLockDelayMs() != 0 {
@@ -58,7 +58,7 @@ func TestElectWinsWithWarningIfClusterLacksLockDelays(t *testing.T) {
 	})
 	got := execute(c, "elect", "x", "--", "sh", "-c", "exit 3")
 	if got.code != 3 || strings.Count(got.err, "leading without a lock delay") != 1 {
-		t.Errorf("elect: got %v, want exit code 3 and 1 warning about leading without a lock delay", got)
+		t.Errorf("elect: got %v, want exit code 3 and \"leading without a lock delay\" once in stderr", got)
 	}
 }
 
@@ -79,7 +79,8 @@ func TestElectCampaignsAgainAfterLeadershipIsTransferred(t *testing.T) {
 	got := execute(c, "elect", "x", "--kill-after", waitTimeout.String(), "--", "sh", "-c", countRunsScript, dir, "2")
 	if got.code != 4 ||
 		!strings.HasPrefix(got.err, "conch: lost leadership of x: handed over by an operator: a test; stopped sh; campaigning again\n") {
-		t.Errorf("elect: got %v, want exit code 4 and a first line that reports the transfer and the new campaign", got)
+		t.Errorf("elect: got %v, want exit code 4 and stderr that starts with %q", got,
+			"conch: lost leadership of x: handed over by an operator: a test; stopped sh; campaigning again\n")
 	}
 	led := leaderTenures(c, "x")
 	if ended := describeEndReasons(led); !strings.HasPrefix(ended, "transferred") || !strings.HasSuffix(ended, " released") {
@@ -88,7 +89,7 @@ func TestElectCampaignsAgainAfterLeadershipIsTransferred(t *testing.T) {
 	if slices.ContainsFunc(memcell.Asked[*api.ResignRequest](c), func(q *api.ResignRequest) bool {
 		return q.Token == led[0].Token && !q.Ended
 	}) {
-		t.Error("conch resigned a leadership that it had already lost")
+		t.Errorf("elect sent a ResignRequest without Ended for the transferred leadership (token %d), want no such request", led[0].Token)
 	}
 }
 
@@ -139,7 +140,7 @@ func TestElectOpensNewSessionAfterItsSessionIsEnded(t *testing.T) {
 	ended := describeEndReasons(leaderTenures(c, "x"))
 	checkExit(t, "elect", got, 4)
 	if !refused.Load() {
-		t.Error("elect: conch opened no new session after the loss")
+		t.Error("elect sent no OpenSessionRequest after its session was ended, want it to open a new session")
 	}
 	if ended != "ended released" {
 		t.Errorf("elect: the terms ended as %q, want \"ended released\"", ended)
@@ -178,7 +179,7 @@ func TestElectReportsEachFailureWithItsExitCodeAndMessage(t *testing.T) {
 				got, says := execute(c, strings.Fields("elect "+tt.args)...), expandClaim(leader, tt.says)
 				checkExit(t, "elect "+tt.args, got, tt.code, says)
 				if got.out != "" {
-					t.Errorf("stdout is %q, want none", got.out)
+					t.Errorf("elect %s: stdout is %q, want none", tt.args, got.out)
 				}
 			})
 		})

@@ -27,11 +27,11 @@ func TestElectStopsAndRestartsCommandAsHealthCheckChanges(t *testing.T) {
 		"conch: election x: --health-cmd succeeds again\n",
 	} {
 		if !strings.Contains(got.err, want) {
-			t.Errorf("stderr lacks %q:\n%s", want, got.err)
+			t.Errorf("elect --health-cmd: stderr is %q, want %q in it", got.err, want)
 		}
 	}
 	if ended := describeEndReasons(leaderTenures(c, "x")); got.code != 4 || ended != "released released" {
-		t.Errorf("got exit code %d and terms that ended as %q, want 4 and \"released released\"", got.code, ended)
+		t.Errorf("elect --health-cmd: got exit code %d and terms that ended as %q, want 4 and \"released released\"", got.code, ended)
 	}
 }
 

@@ -62,7 +62,7 @@ func TestHelpOfEveryCommandHasExampleAndMatchesGoldenFile(t *testing.T) {
 		name := strings.Join(append([]string{"conch"}, words...), "-")
 		t.Run(name, func(t *testing.T) {
 			if !strings.Contains(c.Example, "conch ") {
-				t.Errorf("%s has no example", c.CommandPath())
+				t.Errorf("the help of %s has the examples %q, want at least one conch command line", c.CommandPath(), c.Example)
 			}
 			got := execute(nil, append(words, "--help", "--long")...)
 			if got.code != 0 || got.err != "" {
@@ -544,7 +544,7 @@ func TestWatchResumesAfterFallingBehind(t *testing.T) {
 	}
 }
 
-func TestClusterErrorsArePrintedAsJSON(t *testing.T) {
+func TestClusterErrorsArePrintedAsJSONWithJSONOutputFlag(t *testing.T) {
 	for _, tt := range []struct {
 		refusal *api.Error
 		dialErr error // used if refusal is nil

@@ -27,21 +27,21 @@ func TestHelpShowsDescriptionOnlyWithLongFlag(t *testing.T) {
 			t.Errorf("%s --help: \"Examples:\" is at line index %d, want 0 to 6:\n%s", c.CommandPath(), at, short)
 		}
 		if strings.Contains(long, "[=") {
-			t.Errorf("%s --help: the long help shows an optional flag value with \"[=\":\n%s", c.CommandPath(), long)
+			t.Errorf("%s --help --long shows an optional flag value, want no \"[=\" in it:\n%s", c.CommandPath(), long)
 		}
 		first, globals, _ := strings.Cut(short, "\nGlobal flags:\n")
 		if !strings.Contains(globals, "-o, --output") || strings.Contains(globals, "--endpoints") == (c.GroupID == groupServer) {
-			t.Errorf("%s --help has the global flags %q, want -o, --output among them, and --endpoints unless the group (%q) is %q",
-				c.CommandPath(), globals, c.GroupID, groupServer)
+			t.Errorf("%s --help has the global flags %q, want \"-o, --output\" %s --endpoints", c.CommandPath(), globals,
+				map[bool]string{true: "and no", false: "and"}[c.GroupID == groupServer])
 		}
 		if !strings.HasPrefix(long, first) {
-			t.Errorf("%s: the long help does not start with the short help:\n%s", c.CommandPath(), long)
+			t.Errorf("%s --help --long printed %q, want it to start with the short help %q", c.CommandPath(), long, first)
 		}
 		if !strings.Contains(long, c.Long) {
-			t.Errorf("%s: the long help lacks the explanation:\n%s", c.CommandPath(), long)
+			t.Errorf("%s --help --long printed %q, want the description %q in it", c.CommandPath(), long, c.Long)
 		}
 		if c.Long != "" && strings.Contains(short, c.Long) {
-			t.Errorf("%s: the short help includes the explanation:\n%s", c.CommandPath(), short)
+			t.Errorf("%s --help includes the long description, want it only with --long:\n%s", c.CommandPath(), short)
 		}
 		for _, below := range c.Commands() {
 			walk(below)
@@ -78,9 +78,9 @@ func TestConchWithoutArgumentsPrintsAdviceForConnectionError(t *testing.T) {
 	}
 }
 
-// TestCompletionOffersNamesFromCluster checks that shell completion offers the names in the cell, except for names that the shell would
-// expand.
-func TestCompletionOffersNamesFromCluster(t *testing.T) {
+// TestShellCompletionOffersLockElectionJobKeyAndNodeNames checks that shell completion offers the names in the cell, except for names
+// that the shell would expand.
+func TestShellCompletionOffersLockElectionJobKeyAndNodeNames(t *testing.T) {
 	c := startCluster(t, "--nodes", "1")
 	for _, name := range []string{"backup", "back/größe", "back$(echo)", "back up", "deploy"} {
 		c.mustRun("lock", name, "--", "true")
@@ -94,7 +94,7 @@ func TestCompletionOffersNamesFromCluster(t *testing.T) {
 		cmd := c.newCommand(append([]string{"__complete"}, strings.Split(typed, " ")...)...)
 		cmd.Env = append(cmd.Env, "CONCH_TIMEOUT=2m")
 		if got := runToExit(t, cmd); got.code != 0 || strings.Join(strings.Fields(got.out), " ") != want {
-			t.Errorf("completion of %q: got %v, want exit code 0 and %q", typed, got, want)
+			t.Errorf("completion of %q: got %v, want exit code 0 and the words %q in stdout", typed, got, want)
 		}
 	}
 	if got := c.mustRun("--timeout", "2m"); !strings.Contains(got, "1 of 1 nodes healthy") || !strings.Contains(got, "conch lock NAME") {

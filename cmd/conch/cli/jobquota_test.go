@@ -59,30 +59,30 @@ func TestQuotaCommandsCopyKeyLimitsOfPathToItsJobRecords(t *testing.T) {
 	} {
 		got := c.runCommand(as(step.who, "auth quota "+step.command)...)
 		if got.code != 0 {
-			t.Fatalf("%s: got %v, want exit code 0", step.command, got)
+			t.Fatalf("auth quota %s: got %v, want exit code 0", step.command, got)
 		}
 		if !strings.Contains(got.err, step.says) {
-			t.Fatalf("%s: stderr is %q, want %q in it", step.command, got.err, step.says)
+			t.Fatalf("auth quota %s: stderr is %q, want %q in it", step.command, got.err, step.says)
 		}
 		if step.says == "" && got.err != "" {
-			t.Fatalf("%s: stderr is %q, want none", step.command, got.err)
+			t.Fatalf("auth quota %s: stderr is %q, want none", step.command, got.err)
 		}
 		if limits := limitsOf("admin", step.path); limits != step.want {
-			t.Fatalf("after %s, %s has the limits %+v, want %+v", step.command, step.path, limits, step.want)
+			t.Fatalf("after auth quota %s, the quota of %s has the limits %+v, want %+v", step.command, step.path, limits, step.want)
 		}
 	}
 	const warning = "the quota of b/ does not limit the job records under once/b/"
 	if got := c.mustRun(as("admin", "status --check")...); !strings.Contains(got, warning) {
-		t.Errorf("the administrator's status lacks %q: %s", warning, got)
+		t.Errorf("status --check as the administrator printed %q, want %q in it", got, warning)
 	}
 	if got := c.mustRun(as("admin", "status")...); strings.Contains(got, "the quota of a/sub/") {
-		t.Errorf("the status warns about a/sub/, although the quota of once/a/ limits its job records: %s", got)
+		t.Errorf("status printed %q, want no warning about a/sub/, whose job records the quota of once/a/ limits", got)
 	}
 	if got := c.mustRun(as("ann", "status")...); strings.Contains(got, warning) {
-		t.Errorf("a team's status names the quota of another team: %s", got)
+		t.Errorf("status as a/ann printed %q, want no warning about the quota of the other team b/", got)
 	}
 	if got := limitsOf("ann", "once/a/"); got.Keys != 50 {
-		t.Errorf("the team sees the limits %+v for its job records, want 50 keys", got)
+		t.Errorf("auth quota ls as a/ann shows Keys = %d for once/a/, want 50", got.Keys)
 	}
 }
 
@@ -97,10 +97,10 @@ func TestQuotaChangeReportsCauseOfTimeout(t *testing.T) {
 				})
 				got := execute(c, strings.Fields(line)...)
 				if got.code != app.ExitNoCluster {
-					t.Errorf("got exit code %d, want %d", got.code, app.ExitNoCluster)
+					t.Errorf("conch %s: got exit code %d, want %d", line, got.code, app.ExitNoCluster)
 				}
 				if !strings.Contains(got.err, cause) {
-					t.Errorf("got the error %q, want %q in it", got.err, cause)
+					t.Errorf("conch %s: stderr is %q, want %q in it", line, got.err, cause)
 				}
 			})
 		})

@@ -27,6 +27,6 @@ func TestCommaSeparatedFlagsAcceptSpacesAroundItems(t *testing.T) {
 		}
 	})
 	if lists == 0 {
-		t.Error("no list flag was found")
+		t.Error("found no flag of the type stringSlice in any command, want at least 1")
 	}
 }

@@ -74,6 +74,6 @@ func TestCommandsFindLocalNodeThroughConfigFile(t *testing.T) {
 		return runToExit(t, here("auth", "whoami", "--credential-file", second)).code == 0
 	})
 	if got := runToExit(t, here("auth", "whoami", "--credential-file", first)); got.code == 0 {
-		t.Errorf("the old access token is accepted: %s", got.out)
+		t.Errorf("auth whoami with the access token from before auth reset: got %v, want a nonzero exit code", got)
 	}
 }

@@ -60,7 +60,7 @@ func TestNestedCommandReceivesSessionsOfEnclosingLocks(t *testing.T) {
 			file, c := filepath.Join(t.TempDir(), "env"), clitest.NewCell(t)
 			got := executeWith(c, tt.env, command, "x", "--", "sh", "-c", `echo "$CONCH_SESSION ${CONCH_OUTER_SESSIONS--}" > "$0"`, file)
 			if seen, _ := os.ReadFile(file); got.code != 0 || string(seen) != fmt.Sprintln(own(c), tt.want) {
-				t.Errorf("conch %s with %v: got %v, and the command saw the sessions %q; want exit code 0, and its own and %q",
+				t.Errorf("conch %s with %v: got %v, and the command saw the sessions %q; want exit code 0, its own session and then %q",
 					command, tt.env, got, seen, tt.want)
 			}
 		}
@@ -130,11 +130,11 @@ func TestLockReportsEachFailureWithItsExitCodeAndMessage(t *testing.T) {
 				got, says := execute(c, strings.Fields("lock backup "+tt.args)...), expandClaim(holder, tt.says)
 				checkExit(t, "lock backup "+tt.args, got, tt.code, says)
 				if got.out != "" {
-					t.Errorf("stdout is %q, want none", got.out)
+					t.Errorf("lock backup %s: stdout is %q, want none", tt.args, got.out)
 				}
 				for _, q := range memcell.Asked[*api.AcquireRequest](c) {
 					if want := strings.HasPrefix(tt.args, "--try"); q.Try != want {
-						t.Errorf("the request has Try = %t, want %t", q.Try, want)
+						t.Errorf("lock backup %s: the AcquireRequest has Try = %t, want %t", tt.args, q.Try, want)
 					}
 				}
 			})
@@ -177,7 +177,7 @@ func TestLockLossStopsTheCommand(t *testing.T) {
 			got, "conch: lost lock x: broken by an operator: a test; stopped sh\n")
 	}
 	if !fileExists(dir, "stopped") {
-		t.Error("the command did not get SIGTERM")
+		t.Error("the command's SIGTERM handler did not run after the lock was broken, want the command stopped with SIGTERM")
 	}
 	waitUntil(t, "the lock delay of an hour is ended", func() bool {
 		return len(c.Ask(&api.ListLocksRequest{}).GetListLocks().GetLocks()) == 0
@@ -211,7 +211,7 @@ func TestTryAndWaitFlagsOverrideEnvironment(t *testing.T) {
 	}
 }
 
-func TestUnconfirmedReleaseIsReported(t *testing.T) {
+func TestLockWarnsAndExitsWith0IfReleaseFails(t *testing.T) {
 	c := clitest.NewCell(t)
 	memcell.Fail[*api.ReleaseRequest](c, memcell.Refuse(api.Code_INTERNAL, "out of order"))
 	got := execute(c, "lock", "x", "--", "true")
@@ -220,8 +220,8 @@ func TestUnconfirmedReleaseIsReported(t *testing.T) {
 	}
 }
 
-// TestSignalEndsTheWaitForRelease checks that Ctrl-C after the command has exited ends the wait for an unreachable cluster.
-func TestSignalEndsTheWaitForRelease(t *testing.T) {
+// TestSIGINTEndsWaitForUnansweredLockRelease checks that Ctrl-C after the command has exited ends the wait for an unreachable cluster.
+func TestSIGINTEndsWaitForUnansweredLockRelease(t *testing.T) {
 	c, interrupt := clitest.NewCell(t), signalOnce(syscall.SIGINT)
 	memcell.On(c, func(*api.ReleaseRequest) memcell.Fault {
 		interrupt()
@@ -290,8 +290,8 @@ func TestLockWithoutCommandReportsLockLossInClusterOutage(t *testing.T) {
 	})
 }
 
-// TestWaiterAtTerminalIsShownTheHolder checks that a user at a terminal soon learns who holds the lock.
-func TestWaiterAtTerminalIsShownTheHolder(t *testing.T) {
+// TestWaitingLockCommandPrintsQueuePositionAndHolderOnTerminal checks that a user at a terminal soon learns who holds the lock.
+func TestWaitingLockCommandPrintsQueuePositionAndHolderOnTerminal(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		holder := c.Claim("x")
 		c.Claim("x")

@@ -56,7 +56,7 @@ func TestMemberChangeThatCannotCompleteFailsWithinItsTimeout(t *testing.T) {
 				took := time.Since(begun)
 				checkExit(t, "members "+x.args, o, x.status, x.says)
 				if took < x.took || took > x.took+time.Second {
-					t.Errorf("the command took %v, want %v to %v", took, x.took, x.took+time.Second)
+					t.Errorf("members %s took %v, want between %v and %v", x.args, took, x.took, x.took+time.Second)
 				}
 			})
 		})

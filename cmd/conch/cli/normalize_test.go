@@ -95,7 +95,7 @@ func TestGlobalFlagsAcceptVariationsInSpacingCaseAndUnits(t *testing.T) {
 			t.Errorf("conch %q with %q: stdout is %q, want text that starts with %q", tt.args, tt.env, out, "{")
 		}
 		if dialled.DialTimeout != time.Minute {
-			t.Errorf("conch %q with %q: the timeout is %v, want 1m", tt.args, tt.env, dialled.DialTimeout)
+			t.Errorf("conch %q with %q: DialTimeout is %v, want 1m", tt.args, tt.env, dialled.DialTimeout)
 		}
 		if !slices.Equal(dialled.Endpoints, []string{"a:1", "b:2"}) {
 			t.Errorf("conch %q with %q: the endpoints are %q, want a:1 and b:2", tt.args, tt.env, dialled.Endpoints)
@@ -155,7 +155,7 @@ func checkPutWithLostResponse(t *testing.T, c *testCluster) {
 		t.Error("the proxy dropped no response to kv put, want 1 dropped so that the put is retried")
 	}
 	if key.Version != 1 {
-		t.Errorf("kv put: the key has version %d, want 1", key.Version)
+		t.Errorf("after a retried kv put, the key has version %d, want 1", key.Version)
 	}
 }
 

@@ -51,7 +51,7 @@ func nightlyRun(daysAgo, exit int) once.Run {
 	return r
 }
 
-func TestOnceRunsOncePerPeriod(t *testing.T) {
+func TestOnceRunsCommandOnlyIfPeriodHasNoRunYet(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		run   once.Run
@@ -76,14 +76,15 @@ func TestOnceRunsOncePerPeriod(t *testing.T) {
 			ran, _ := os.ReadFile(file)
 			checkExit(t, "once", got, tt.code, tt.says)
 			if (len(ran) > 0) != tt.ran {
-				t.Errorf("once: the command wrote %q, so ran = %t, want %t", ran, len(ran) > 0, tt.ran)
+				t.Errorf("once: the command %s, want it %s", map[bool]string{true: "ran", false: "did not run"}[len(ran) > 0],
+					map[bool]string{true: "to run", false: "skipped"}[tt.ran])
 			}
 			if tt.says == "" && got.err != "" {
 				t.Errorf("once: stderr is %q, want none", got.err)
 			}
 			held := lockTenures(c, "backup")
 			if describeEndReasons(held) != "released" {
-				t.Fatalf("the grants ended as %q, want \"released\"", describeEndReasons(held))
+				t.Fatalf("once: the history of the lock backup has the end reasons %q, want \"released\"", describeEndReasons(held))
 			}
 			if tt.ran && string(ran) != fmt.Sprintf("backup %d 2026-03-14T00:00:00Z\n", held[0].Token) {
 				t.Errorf("the command saw %q, want the lock backup, token %d and the period 2026-03-14T00:00:00Z", ran, held[0].Token)
@@ -92,8 +93,8 @@ func TestOnceRunsOncePerPeriod(t *testing.T) {
 	}
 }
 
-// TestOnceDoesNotStartAfterLosingLock checks that the command does not start if the lock is lost before the run is recorded.
-func TestOnceDoesNotStartAfterLosingLock(t *testing.T) {
+// TestOnceDoesNotStartCommandAfterLosingLock checks that the command does not start if the lock is lost before the run is recorded.
+func TestOnceDoesNotStartCommandAfterLosingLock(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "ran")
 	c := cellWithRuns(t, nightlyRun(1, 0))
 	breakOnce := sync.OnceFunc(func() { c.Break("backup") })

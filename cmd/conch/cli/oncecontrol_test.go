@@ -108,7 +108,8 @@ func TestOnceRmDeletesLastRunKeyOnlyIfWrittenByGocron(t *testing.T) {
 			t.Errorf("%s: stderr is %q, want none", name, got.err)
 		}
 		if removed != tt.removed {
-			t.Errorf("%s: backup/last deleted by once rm = %t, want %t", name, removed, tt.removed)
+			t.Errorf("%s: once rm %s the key backup/last, want it %s", name, map[bool]string{true: "deleted", false: "kept"}[removed],
+				map[bool]string{true: "deleted", false: "kept"}[tt.removed])
 		}
 	}
 }
@@ -144,6 +145,6 @@ func TestJobPauseSurvivesConcurrentRunByOldVersion(t *testing.T) {
 	got := execute(c, "once", "pause", "backup")
 	endRun()
 	if status := execute(c, "once", "status", "backup"); got.code != 0 || !strings.Contains(status.out, "paused by") {
-		t.Errorf("once pause: got %v and then the status %q, want exit code 0 and a paused job", got, status.out)
+		t.Errorf("once pause: got %v, and once status printed %q; want exit code 0 and \"paused by\" in the status", got, status.out)
 	}
 }

@@ -38,12 +38,12 @@ func TestOnceJoinExitsWithOutcomeOfRecordedRun(t *testing.T) {
 		}
 		got := execute(c, strings.Fields("once backup --every 24h --join "+tt.flags+" -- false")...)
 		if got.code != tt.code || !strings.Contains(got.err, tt.says) {
-			t.Errorf("%s: got %v, want exit code %d and %q in stderr", tt.name, got, tt.code, tt.says)
+			t.Errorf("once --join (%s): got %v, want exit code %d and %q in stderr", tt.name, got, tt.code, tt.says)
 		}
 	}
 }
 
-func TestOnceAttemptsLimitsRetries(t *testing.T) {
+func TestOnceAttemptsFlagLimitsRunsOfFailingCommand(t *testing.T) {
 	c, file := clitest.NewCell(t), filepath.Join(t.TempDir(), "runs")
 	got := execute(c, "once", "backup", "--every", "24h", "--attempts", "2", "--", "sh", "-c", `echo >>"$0"; exit 3`, file)
 	runs, _ := os.ReadFile(file)

@@ -52,7 +52,7 @@ func TestTimeoutAppliesToEachRequestOfListing(t *testing.T) {
 					return memcell.Fault{Delay: tc.delay}
 				})
 				if got := execute(c, strings.Fields(tc.line)...); got.code != tc.code || !strings.Contains(got.out+got.err, tc.want) {
-					t.Errorf("got %v, want exit code %d and %q in the output", got, tc.code, tc.want)
+					t.Errorf("conch %s: got %v, want exit code %d and %q in the output", tc.line, got, tc.code, tc.want)
 				}
 			})
 		})
@@ -65,13 +65,13 @@ func TestOnceLsReportsInvalidRecordAndListsOtherJobs(t *testing.T) {
 	c.Put(once.Key("odd-lock"), `{"every_ms":1000,"runs":[{"end":"2999-01-01T00:00:00Z","token":7,"under":"\n"}]}`, 0)
 	got := execute(c, "once", "ls", "--check")
 	if got.code != app.ExitFailed {
-		t.Errorf("the exit code is %d, want %d", got.code, app.ExitFailed)
+		t.Errorf("once ls --check with an invalid record: got exit code %d, want %d", got.code, app.ExitFailed)
 	}
 	for _, want := range []string{
 		"job broken has an invalid record (every_ms -1 is not a valid period)", "job odd-lock lost its lock", "\nz ",
 	} {
 		if !strings.Contains(got.out+got.err, want) {
-			t.Errorf("the output lacks %q:\n%s%s", want, got.out, got.err)
+			t.Errorf("once ls --check: got %v, want %q in the output", got, want)
 		}
 	}
 }

@@ -75,7 +75,7 @@ func TestOnceRejectsInvalidSchedules(t *testing.T) {
 	}
 }
 
-func TestOnceCheckReportsLateAndUnknownJobs(t *testing.T) {
+func TestOnceLsCheckFailsForLateOrUnknownJob(t *testing.T) {
 	run := nightlyRun(1, 0)
 	run.Cron, run.Zone = "@daily", "UTC"
 	check := func(grace time.Duration, args ...string) commandResult {

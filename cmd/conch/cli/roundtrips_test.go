@@ -32,11 +32,12 @@ func TestLockAndElectTakeTwoOrThreeRoundTrips(t *testing.T) {
 				began := time.Now()
 				got := execute(c, strings.Fields(args+" -- true")...)
 				if trips := time.Since(began).Round(time.Second) / time.Second; got.code != 0 || trips != want {
-					t.Errorf("got exit code %d after %d round trips, want exit code 0 after %d; stderr: %s", got.code, trips, want, got.err)
+					t.Errorf("conch %s: got exit code %d after %d round trips, want exit code 0 after %d; stderr: %s",
+						args, got.code, trips, want, got.err)
 				}
 				synctest.Wait()
 				if n := len(memcell.Asked[*api.CloseSessionRequest](c)); n != 1 {
-					t.Errorf("got %d requests to close the session, want 1", n)
+					t.Errorf("conch %s sent %d requests to close the session, want 1", args, n)
 				}
 				time.Sleep(time.Second) // Wait for the delayed close.
 			})

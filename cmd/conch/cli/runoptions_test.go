@@ -80,7 +80,7 @@ func TestQuietHidesLockOutcomesButPrintsUsageAndClusterErrors(t *testing.T) {
 			got := execute(c, append([]string{args[0], "--quiet"}, args[1:]...)...)
 			checkExit(t, tt.args, got, tt.code, tt.says)
 			if tt.says == "" && got.err != "" {
-				t.Errorf("stderr is %q, want none", got.err)
+				t.Errorf("%s with --quiet: stderr is %q, want none", tt.args, got.err)
 			}
 		})
 	}
@@ -99,7 +99,7 @@ func TestSessionLabelsIncludeCommandArgumentsOnlyWithShowArgs(t *testing.T) {
 	for _, word := range cmd[1:] {
 		for k, v := range app.ProcessLabels(cmd, false) {
 			if strings.Contains(v, word) {
-				t.Errorf("without --show-args, the argument %s appears in the label %s=%s", word, k, v)
+				t.Errorf("without --show-args, the label %s is %q, want it not to contain the argument %q", k, v, word)
 			}
 		}
 	}
@@ -123,9 +123,9 @@ func TestNestedTryReportsThatEnclosingCommandHoldsTheLock(t *testing.T) {
 	})
 }
 
-// TestCommandIsKilledBeforeNextHolderStarts checks that a command that ignores SIGTERM is killed before the next holder
+// TestCommandThatLostItsLockIsKilledBeforeNextHolderStarts checks that a command that ignores SIGTERM is killed before the next holder
 // starts, however the lock was lost.
-func TestCommandIsKilledBeforeNextHolderStarts(t *testing.T) {
+func TestCommandThatLostItsLockIsKilledBeforeNextHolderStarts(t *testing.T) {
 	c := startCluster(t, "--nodes", "1")
 	waitUntil(t, "the cluster is at feature level 3 or higher", func() bool {
 		var status struct{ Level int }

@@ -100,11 +100,11 @@ n2 = "127.0.0.1:3"
 		t.Fatalf("serve: got exit code %d and stderr %q, want exit code 0", code, errs)
 	}
 	if out.String() != "ready 127.0.0.1:1\n" {
-		t.Errorf("stdout is %q, want the line \"ready 127.0.0.1:1\"", out)
+		t.Errorf("serve: stdout is %q, want the line \"ready 127.0.0.1:1\"", out)
 	}
 	s := nodes[0].spec
 	if s.Name != "n1" {
-		t.Errorf("the name is %q, want n1 from the flag", s.Name)
+		t.Errorf("the node name is %q, want n1 from the flag", s.Name)
 	}
 	if s.DataDir != "/from/env" {
 		t.Errorf("the data directory is %q, want /from/env from the environment", s.DataDir)
@@ -126,9 +126,8 @@ n2 = "127.0.0.1:3"
 	}
 }
 
-// TestServeDefaultsToSingleNodeButRejectsEmptyNodeList checks that the error for an invalid setting names the setting's source, and
-// that a single node needs neither a name nor a node list. An empty list, as from an unset shell variable, must not start a single-node
-// cluster.
+// TestServeDefaultsToSingleNodeButRejectsEmptyNodeList checks that a single node needs neither a name nor a node list. An empty list,
+// as from an unset shell variable, must not start a single-node cluster.
 func TestServeDefaultsToSingleNodeButRejectsEmptyNodeList(t *testing.T) {
 	for _, tt := range []struct{ args, cluster string }{
 		{"--data-dir /d", "n1=127.0.0.1:7754"},
@@ -239,7 +238,7 @@ func TestServeReportsWhyNodeFailed(t *testing.T) {
 	}
 }
 
-func TestDevStartsNodesAndCleansUp(t *testing.T) {
+func TestDevPrintsEndpointsThenStopsNodesAndDeletesDataOnSIGTERM(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	a, out, errs := newTestApp(nil, nil, nil)
 	var nodes []*fakeNode
@@ -258,7 +257,7 @@ func TestDevStartsNodesAndCleansUp(t *testing.T) {
 		select {
 		case <-n.done:
 		default:
-			t.Errorf("node %s was not stopped", n.spec.Name)
+			t.Errorf("node %s is still running after conch dev exited, want it stopped", n.spec.Name)
 		}
 	}
 }
@@ -304,7 +303,7 @@ func TestDevFailsIfPortIsInUse(t *testing.T) {
 	}
 }
 
-func TestDevFailsWhenNodeStops(t *testing.T) {
+func TestDevCommandExitsWithErrorWhenOneOfItsNodesFails(t *testing.T) {
 	a, _, errs := newTestApp(nil, nil, nil)
 	var nodes []*fakeNode
 	useFakeNodes(a, &nodes, func(n *fakeNode) error {

@@ -78,7 +78,7 @@ func TestStatusWarnsOfLeaderlessElectionUntilReelectionOrCompaction(t *testing.T
 					return
 				}
 				if time.Now().After(end) {
-					t.Fatalf("status --check (case conch %v): after 1m got %v, want exit code 0 and %q %s stdout",
+					t.Fatalf("status --check (warning to be cleared by conch %v): after 1m got %v, want exit code 0 and %q %s stdout",
 						remedy, got, warning, map[bool]string{true: "in", false: "absent from"}[want])
 				}
 			}

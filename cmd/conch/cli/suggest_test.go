@@ -43,8 +43,8 @@ func TestSynonymOfSubcommandGetsSuggestion(t *testing.T) {
 	}
 }
 
-// TestGuessedJobCommandsSuggestConchOnce checks that the commands that a newcomer tries for jobs point to conch once.
-func TestGuessedJobCommandsSuggestConchOnce(t *testing.T) {
+// TestUnknownJobOrCronSubcommandSuggestsConchOnce checks that the commands that a newcomer tries for jobs point to conch once.
+func TestUnknownJobOrCronSubcommandSuggestsConchOnce(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for args, want := range map[string]string{
 		"jobs":              `unknown command "jobs": did you mean conch once ls?`,
@@ -89,7 +89,7 @@ func TestListIsAliasOfLs(t *testing.T) {
 	}
 	walk(root)
 	if found == 0 {
-		t.Error("no ls command was found")
+		t.Error("found no subcommand named ls, want at least 1")
 	}
 	c := clitest.NewCell(t)
 	for _, group := range []string{"locks", "once"} {

@@ -86,9 +86,9 @@ func TestCommandLosesLockWhenWatchedFileStopsChanging(t *testing.T) {
 	c.mustRun("lock", "hangs", "--", "true")
 }
 
-// TestMissingWatchFileIsReported checks that the messages distinguish a missing file from an unchanged file, both before and
-// when the lock is lost.
-func TestMissingWatchFileIsReported(t *testing.T) {
+// TestLockLossMessageSaysThatWatchedFileIsMissing checks that the messages distinguish a missing file from an unchanged file, both before
+// and when the lock is lost.
+func TestLockLossMessageSaysThatWatchedFileIsMissing(t *testing.T) {
 	c := startCluster(t)
 	dir := t.TempDir()
 	absent := filepath.Join(dir, "jbo.log") + " does not exist"
@@ -113,7 +113,7 @@ func TestMissingWatchFileIsReported(t *testing.T) {
 			}
 			if want := "--watch-file: " + absent + "; giving up lock hangs unless the file is modified within 2s"; tt.warned &&
 				!strings.Contains(got.err, want) {
-				t.Errorf("stderr is %q, want the early warning %q in it", got.err, want)
+				t.Errorf("lock --watch-file: stderr is %q, want the early warning %q in it", got.err, want)
 			}
 		})
 	}
@@ -142,10 +142,10 @@ done`)
 	got := <-first
 	checkExit(t, "the first holder", got, 0)
 	if !fileExists(dir, "gaveway") {
-		t.Error("the first holder: the command's signal handler did not run")
+		t.Error("the first holder's SIGUSR1 handler did not run, want it to run when another client waits")
 	}
 	if fileExists(dir, "disturbed") {
-		t.Error("the first holder: the signal killed a child process of the command")
+		t.Error("a child process of the first holder's command was killed, want SIGUSR1 sent only to the command itself")
 	}
 }
 
@@ -187,7 +187,7 @@ while :; do sleep 0.05; done`, dir)
 	go call()
 	waitUntil(t, "the job has slept or got SIGTERM", func() bool { return fileExists(dir, "undisturbed") || fileExists(dir, "gaveway") })
 	if fileExists(dir, "gaveway") {
-		t.Fatal("the job got the contention signal because of another call for the same job")
+		t.Fatal("the job got the --on-contention signal when a second conch once of the same job waited, want no signal")
 	}
 	c.mustRun("lock", "job", "--", "true")
 	for range 2 {

@@ -119,7 +119,7 @@ func TestNodeWaitingForPeersSendsStatusAndReadyToSystemd(t *testing.T) {
 	for !strings.Contains(heard, "READY=1") {
 		next := m.nextMessage(waitTimeout)
 		if next == "" {
-			t.Fatalf("systemd received no READY=1, only %q", heard)
+			t.Fatalf("systemd received only %q and then nothing for %v, want READY=1", heard, waitTimeout)
 		}
 		heard += next + "\n"
 	}

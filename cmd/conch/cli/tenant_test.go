@@ -37,7 +37,7 @@ func TestHistorySettingsHashAndCompactWorkWithLimitedRoles(t *testing.T) {
 		{"team", "kv history team/k", "second"},
 	} {
 		if got := c.mustRun(as(x.who, strings.Fields(x.command)...)...); !strings.Contains(got, x.shows) {
-			t.Errorf("conch %s as %s does not show %q: %s", x.command, x.who, x.shows, got)
+			t.Errorf("conch %s as %s printed %q, want %q in it", x.command, x.who, got, x.shows)
 		}
 	}
 	if got := c.runCommand(as("team", "hash")...); !strings.Contains(got.err, "conch: hash: team may not") {

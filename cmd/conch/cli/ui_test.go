@@ -49,7 +49,7 @@ func TestUIOpensFirstNodeWithWebUI(t *testing.T) {
 				t.Errorf("the browser opened %q, want %q", opened, x.opens)
 			}
 			if url := cmp.Or(x.opens, page.URL+"/"); (code == app.ExitSuccess) != (out.String() == url+"\n") {
-				t.Errorf("got exit code %d and stdout %q, want the line %s as stdout on success and not on failure",
+				t.Errorf("ui: got exit code %d and stdout %q, want the line %s as stdout on success and not on failure",
 					code, out.String(), url)
 			}
 		})

@@ -170,10 +170,10 @@ func TestInvalidCommandLineExitsWith64AndNamesTheMistake(t *testing.T) {
 			code := runCommandLine(a, tt.args)
 			checkExit(t, "conch", commandResult{code, out.String(), errs.String()}, 64, tt.says)
 			if out.Len() > 0 {
-				t.Errorf("stdout is %q, want none", out)
+				t.Errorf("conch %.60s: stdout is %q, want none", name, out)
 			}
 			if !strings.HasPrefix(errs.String(), "conch: ") || !strings.HasSuffix(errs.String(), " --help.\n") {
-				t.Errorf("stderr is %q, want the prefix \"conch: \" and a final pointer to --help", errs)
+				t.Errorf("conch %.60s: stderr is %q, want the prefix \"conch: \" and the suffix \" --help.\"", name, errs)
 			}
 		})
 	}
@@ -199,7 +199,7 @@ func TestUsageErrorHidesDatabasePasswordGivenToFenceFlag(t *testing.T) {
 	}
 }
 
-func TestUsageErrorIsPrintedAsJSON(t *testing.T) {
+func TestUsageErrorIsPrintedAsJSONWhenOutputFormatIsJSON(t *testing.T) {
 	for _, a := range [][]string{{"-o", "json", "locks", "show"}, {"locks", "show"}} {
 		app, _, errs := newTestApp(nil, nil, map[string]string{"CONCH_OUTPUT": "json"})
 		code := runCommandLine(app, a)
@@ -233,7 +233,7 @@ func TestFlagOverridesEnvironmentVariable(t *testing.T) {
 		"ttl": "4s", "label": "[a=1,b=2]", "try": "true", "conflict-exit-code": "7", "timeout": "5s",
 	} {
 		if got := lock.Flags().Lookup(flag).Value.String(); got != want {
-			t.Errorf("--%s is %s, want %s", flag, got, want)
+			t.Errorf("lock --ttl 4s with the environment %v: --%s is %s, want %s", env, flag, got, want)
 		}
 	}
 	a, _, errs := newTestApp(nil, nil, map[string]string{"CONCH_TTL": "often"})

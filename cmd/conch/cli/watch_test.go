@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// TestWatchSurvivesIgnoredSIGHUP checks that a watch command survives the closing of its terminal if SIGHUP was ignored at startup,
-// and exits cleanly on SIGTERM.
-func TestWatchSurvivesIgnoredSIGHUP(t *testing.T) {
+// TestKVWatchSurvivesSIGHUPIfStartedWithSignalIgnored checks that a watch command survives the closing of its terminal if SIGHUP was
+// ignored at startup, and exits cleanly on SIGTERM.
+func TestKVWatchSurvivesSIGHUPIfStartedWithSignalIgnored(t *testing.T) {
 	c := startCluster(t, "--nodes", "1")
 	self, err := os.Executable()
 	if err != nil {
