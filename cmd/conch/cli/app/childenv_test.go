@@ -28,7 +28,7 @@ func TestNestedCommandsInheritConnectionSettings(t *testing.T) {
 	for _, kv := range a.ChildEnvironment(nil, "CONCH_EVENT=put") {
 		name, value, _ := strings.Cut(kv, "=")
 		if _, twice := told[name]; twice {
-			t.Errorf("the child's environment sets %s twice", name)
+			t.Errorf("the child's environment sets %s twice, want once", name)
 		}
 		told[name] = value
 	}

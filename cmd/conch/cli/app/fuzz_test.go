@@ -20,7 +20,7 @@ func FuzzArguments(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, name, label, number, command string) {
 		if CheckName("NAME", name) == nil && (name == "" || !bounds.Text(name, bounds.Name)) {
-			t.Fatalf("CheckName accepted %q, which is empty or outside the API's limits", name)
+			t.Fatalf("CheckName accepted %q, want an error for a name that is empty, invalid or longer than %d bytes", name, bounds.Name)
 		}
 		into := map[string]string{}
 		if ParseLabels(into, []string{label, label}) == nil {
@@ -32,7 +32,7 @@ func FuzzArguments(f *testing.F) {
 					t.Fatalf("ParseLabels accepted a value of %d bytes, want at most %d", len(v), bounds.LabelValue)
 				}
 				if !utf8.ValidString(k + v) {
-					t.Fatalf("ParseLabels accepted %q=%q, which is not valid UTF-8", k, v)
+					t.Fatalf("ParseLabels accepted %q=%q, want an error for invalid UTF-8", k, v)
 				}
 			}
 		}
@@ -40,12 +40,13 @@ func FuzzArguments(f *testing.F) {
 			t.Fatalf("ParseNumber(%q) = %d, want a positive number or an error", number, n)
 		}
 		if s := TruncateLabelValue(command); !bounds.Text(s, bounds.LabelValue) {
-			t.Fatalf("TruncateLabelValue(%q) = %q, which is not a valid label value", command, s)
+			t.Fatalf("TruncateLabelValue(%q) = %q, want valid text of at most %d bytes", command, s, bounds.LabelValue)
 		}
 		for _, withArgs := range []bool{false, true} {
 			for k, v := range ProcessLabels([]string{command, name}, withArgs) {
 				if len(k) > bounds.LabelKey || !bounds.Text(v, bounds.LabelValue) {
-					t.Fatalf("ProcessLabels returned %q=%q, which is outside the API's limits", k, v)
+					t.Fatalf("ProcessLabels returned %q=%q, want a key of at most %d bytes and a value of valid text of at most %d bytes",
+						k, v, bounds.LabelKey, bounds.LabelValue)
 				}
 			}
 		}

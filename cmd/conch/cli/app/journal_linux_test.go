@@ -22,10 +22,10 @@ func TestJournalIsDetectedOnlyIfJournalStreamVariableMatches(t *testing.T) {
 	}
 	t.Setenv("JOURNAL_STREAM", fmt.Sprintf("%d:%d", stat.Dev, stat.Ino))
 	if !isJournal(journal) {
-		t.Error("the file that JOURNAL_STREAM names is not detected as the journal")
+		t.Error("isJournal = false for the file that JOURNAL_STREAM names, want true")
 	}
 	if isJournal(os.Stderr) {
-		t.Error("a redirected stream is detected as the journal")
+		t.Error("isJournal = true for stderr while JOURNAL_STREAM names another file, want false")
 	}
 }
 
