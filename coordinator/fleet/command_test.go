@@ -82,9 +82,9 @@ func TestCellCreateMoveAndDeleteAreValidatedAndChooseNodes(t *testing.T) {
 	}
 }
 
-// TestCreateCellTakesTokenFloorFromBackupAndFeatureLevel checks which number a new cell must exceed. Below level 5 the command carries the
-// watermark, and needs a backup for a number of the user.
-func TestCreateCellTakesTokenFloorFromBackupAndFeatureLevel(t *testing.T) {
+// TestMinimumFencingTokenOfNewCellDependsOnBackupAndFeatureLevel checks which number a new cell must exceed. Below level 5 the command
+// carries the watermark, and needs a backup for a number of the user.
+func TestMinimumFencingTokenOfNewCellDependsOnBackupAndFeatureLevel(t *testing.T) {
 	const now = 1_800_000_000_000
 	for _, test := range []struct {
 		level  machine.Level
@@ -104,10 +104,11 @@ func TestCreateCellTakesTokenFloorFromBackupAndFeatureLevel(t *testing.T) {
 		k.Level, k.Millis = test.level, now
 		op, e := Command(k, &api.ChangeCellRequest{Change: api.CellChange_CREATE_CELL, Name: "new", Backup: test.backup})
 		if e.GetCode() != test.code {
-			t.Errorf("level %d, backup {%v}: Command returned the error %v, want code %v", test.level, test.backup, e, test.code)
+			t.Errorf("feature level %d, backup {%v}: Command returned the error %v with the code %v, want the code %v",
+				test.level, test.backup, e, e.GetCode(), test.code)
 		}
 		if e == nil && op.Above != test.above {
-			t.Errorf("level %d, backup {%v}: the command has Above = %d, want %d", test.level, test.backup, op.Above, test.above)
+			t.Errorf("feature level %d, backup {%v}: the command has Above = %d, want %d", test.level, test.backup, op.Above, test.above)
 		}
 	}
 }
@@ -140,7 +141,7 @@ func TestQuotaIncreaseIsLimitedByNodeMemory(t *testing.T) {
 				c, e, map[bool]string{true: "no error", false: "an error"}[c.wouldBeMiB == ""])
 		}
 		if want := "on n4, including default, would total " + c.wouldBeMiB + " MiB"; e != nil && !strings.Contains(e.GetMessage(), want) {
-			t.Errorf("%+v: the error is %q, want it to contain %q", c, e.GetMessage(), want)
+			t.Errorf("%+v: CheckQuotaIncrease returned the error %q, want it to contain %q", c, e.GetMessage(), want)
 		}
 	}
 }
@@ -157,7 +158,7 @@ func TestNodeThatACellNeedsIsNotRemovable(t *testing.T) {
 	}
 	k.Directory.Cells[0].On = nil
 	if !strings.Contains(keeps(2), "1 of its 3 nodes") || keeps(4) != "" {
-		t.Errorf("WhyNotRemovable = %q for n2 and %q for n4, want \"1 of its 3 nodes\", and no reason for the stopped replica on n4",
+		t.Errorf("WhyNotRemovable = %q for n2 and %q for n4, want \"1 of its 3 nodes\" for n2 and no reason for n4",
 			keeps(2), keeps(4))
 	}
 }

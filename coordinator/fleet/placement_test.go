@@ -62,7 +62,8 @@ func TestPlacementAvoidsDrainedNodesAndSmallDisks(t *testing.T) {
 			got = fmt.Sprint(op.On, op.Named)
 		}
 		if !strings.Contains(got, tt.want) {
-			t.Errorf("drained %q, small disks %q: Command(%v) gave %q, want it to contain %q", tt.drained, tt.small, tt.q, got, tt.want)
+			t.Errorf("drained nodes %q, small disks %q: Command(%v) gave the nodes or error %q, want it to contain %q",
+				tt.drained, tt.small, tt.q, got, tt.want)
 		}
 	}
 }
