@@ -36,7 +36,8 @@ func TestDenialsAreLoggedOncePerMinute(t *testing.T) {
 		}
 		list := r.Report().Refusals
 		if !slices.ContainsFunc(list, func(x *api.Refusals) bool { return x.Identity == "me" && x.LastAddress == "10.0.0.5" }) {
-			t.Error("the denial report has no entry for \"me\" with the address 10.0.0.5")
+			t.Errorf("none of the denial report's %d entries has the identity \"me\" and the address 10.0.0.5, want such an entry",
+				len(list))
 		}
 		if n := strings.Count(text, "\n"); n != maxDenialKeys+2 || len(r.logged) > maxDenialKeys+1 {
 			t.Errorf("the log has %d lines, and %d identities are tracked, want %d lines and at most %d identities",

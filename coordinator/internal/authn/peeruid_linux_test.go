@@ -48,7 +48,7 @@ func TestPeerUIDIsKnownOnlyForLocalConnections(t *testing.T) {
 				address, uid, err)
 		}
 		if _, err := peerUID(local, netip.MustParseAddrPort("203.0.113.9:40000")); err != errRemoteClient {
-			t.Errorf("%s: peerUID of a remote address = %v, want errRemoteClient", address, err)
+			t.Errorf("%s: peerUID of a remote address returned the error %v, want errRemoteClient", address, err)
 		}
 	}
 }
