@@ -19,13 +19,14 @@ func TestDamageReportsOfNodesAreKeptUntilRepairOrExpiry(t *testing.T) {
 		b.Receive(node, Announcement(hungDisk))
 		got := b.Of(raftnode.ReplicaID(node, 3))
 		if len(got) != 1 {
-			t.Fatalf("the node has the damage %v, want 1 finding", got)
+			t.Fatalf("after a node announced a hung disk, Board.Of returned the findings %v, want 1", got)
 		}
 		if got[0].Kind != hungDisk[0].Kind || got[0].Text != hungDisk[0].Text {
-			t.Fatalf("the node has the finding %v, want %v", got[0], hungDisk[0])
+			t.Fatalf("Board.Of returned the kind %q and the text %q, want %q and %q",
+				got[0].Kind, got[0].Text, hungDisk[0].Kind, hungDisk[0].Text)
 		}
 		if other := b.Of(otherNode); other != nil {
-			t.Fatalf("another node has the damage %v, want none", other)
+			t.Fatalf("Board.Of returned the findings %v for a node that announced nothing, want none", other)
 		}
 		b.Receive(node, Announcement(nil))
 		if got := b.Of(node); got != nil {
@@ -44,7 +45,7 @@ func FuzzAnnouncement(f *testing.F) {
 	var b Board
 	b.Receive(node, seed)
 	if len(b.Of(node)) != 1 {
-		f.Fatal("the seed is not a valid announcement")
+		f.Fatalf("Board.Of returned %d findings after the seed announcement, want 1", len(b.Of(node)))
 	}
 	f.Add(seed)
 	f.Fuzz(func(t *testing.T, payload []byte) {
@@ -55,7 +56,7 @@ func FuzzAnnouncement(f *testing.F) {
 		b.Receive(node, payload)
 		for i, d := range b.Of(node) {
 			if i >= maxKinds {
-				t.Fatalf("the board has more than %d findings for one node", maxKinds)
+				t.Fatalf("Board.Of returned %d findings for one node, want at most %d", len(b.Of(node)), maxKinds)
 			}
 			if len(d.Kind) > maxKindBytes || len(d.Text) > maxTextBytes {
 				t.Fatalf("finding %d has a kind of %d and a text of %d bytes, want at most %d and %d",

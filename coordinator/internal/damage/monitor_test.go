@@ -83,7 +83,8 @@ func TestMonitorDetectsDeletedTruncatedOrReplacedFiles(t *testing.T) {
 				t.Fatalf("CheckNow = %+v, want 1 finding", found)
 			}
 			if found[0].Kind != health.DamageDataDirectory || !strings.HasSuffix(found[0].Text, c.want) {
-				t.Fatalf("the finding is %+v, want damage to the data directory that ends with %q", found[0], c.want)
+				t.Fatalf("the finding has the kind %q and the text %q, want the kind %q and a text that ends with %q",
+					found[0].Kind, found[0].Text, health.DamageDataDirectory, c.want)
 			}
 			if !found[0].Affects("orders") || found[0].Affects("default") != c.wholeNode {
 				t.Errorf("Affects(orders) = %t and Affects(default) = %t, want true and %t",
@@ -120,7 +121,7 @@ func TestDiskWriteCheckSucceedsDespiteMandatoryFileLocks(t *testing.T) {
 	info, err := os.Stat(path)
 	must(t, err)
 	if info.ModTime().Equal(longAgo) {
-		t.Error("the check has not written to the lock file")
+		t.Error("the lock file's modification time is unchanged after checkWritable, want the file rewritten")
 	}
 }
 
@@ -142,7 +143,7 @@ func TestMonitorIgnoresFileChangesByTheNodeItself(t *testing.T) {
 	} {
 		must(t, change())
 		if found := n.CheckNow(); len(found) != 0 {
-			t.Fatalf("the node's own change %d is reported as the damage %+v, want none", step, found)
+			t.Fatalf("after the node's own file change number %d, CheckNow returned the findings %+v, want none", step, found)
 		}
 	}
 }
@@ -191,7 +192,7 @@ func TestCertificateErrorIsReportedWithoutMarkingCellsDamaged(t *testing.T) {
 		t.Errorf("the finding has the kind %v, want %v", now[0].Kind, health.DamageCertificates)
 	}
 	if now[0].Affects("default") {
-		t.Error("rejected certificates affect the cell default, want no cell")
+		t.Error("the finding about rejected certificates has Affects(default) = true, want false")
 	}
 	if len(now[0].Text) != maxTextBytes {
 		t.Errorf("the finding's text has %d bytes, want it truncated to %d", len(now[0].Text), maxTextBytes)
