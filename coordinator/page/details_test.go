@@ -19,9 +19,9 @@ func campaignOp(session, sequence int, value, host string) *machine.Campaign {
 	}
 }
 
-// TestHostViewMatchesWholeHostLabel checks that a host's view lists the items whose host label matches the whole name, even if only their
-// session has the label.
-func TestHostViewMatchesWholeHostLabel(t *testing.T) {
+// TestHostViewListsOnlyItemsWhoseWholeHostLabelMatches checks that a host's view lists the items whose host label matches the whole name,
+// even if only their session has the label.
+func TestHostViewListsOnlyItemsWhoseWholeHostLabelMatches(t *testing.T) {
 	s := newPageHarness(t)
 	bare, longer := acquireOp(1, 2, "bare"), acquireOp(1, 3, "other")
 	bare.Labels, longer.Labels = nil, sessions.Labels{{Key: "host", Value: "host-20"}}
@@ -54,7 +54,7 @@ func TestSessionAndElectionViewsShowHoldersAndWaiters(t *testing.T) {
 	}
 	f := p.objects["session"].(sessionDetails)
 	if !f.Found || f.Identity != "team-a/ci" {
-		t.Errorf("session 1 is %+v, want it found with identity team-a/ci", f)
+		t.Errorf("the view of session 1 has Found = %t and Identity = %q, want true and team-a/ci", f.Found, f.Identity)
 	}
 	if want := []string{"waits for deploy", "leads primary"}; !slices.Equal(claims, want) {
 		t.Errorf("the view of session 1 lists %q, want %q", claims, want)
@@ -62,7 +62,8 @@ func TestSessionAndElectionViewsShowHoldersAndWaiters(t *testing.T) {
 	for _, name := range []string{"2", "99"} {
 		p = s.nextFrame(Request{View: "session", Name: name})
 		if f := p.objects["session"].(sessionDetails); f.Found || f.Identity != "" {
-			t.Errorf("session %s is %+v, want it not found and without an identity", name, f)
+			t.Errorf("the view of the hidden or unknown session %s has Found = %t and Identity = %q, want false and none",
+				name, f.Found, f.Identity)
 		}
 		if rows := p.tables["claims"].rows; len(rows) > 0 {
 			t.Errorf("the view of session %s lists the lock requests %+v, want none", name, rows)
@@ -70,13 +71,13 @@ func TestSessionAndElectionViewsShowHoldersAndWaiters(t *testing.T) {
 	}
 	p = s.nextFrame(Request{View: "election", Name: "primary"})
 	if f := p.objects["election"].(electionDetails); !f.Found || f.Value != "a" {
-		t.Errorf("the election is %+v, want it found with value a", f)
+		t.Errorf("the view of the election has Found = %t and Value = %q, want true and a", f.Found, f.Value)
 	}
 	if got := p.tables["queue"].keys; !slices.Equal(got, []string{"2/2"}) {
-		t.Errorf("the waiting candidates are %q, want only 2/2", got)
+		t.Errorf("the election's queue has the row keys %q, want only 2/2", got)
 	}
 	if f := s.nextFrame(Request{View: "election", Name: "none"}).objects["election"].(electionDetails); f.Found || f.Name != "none" {
-		t.Errorf("an election without candidates is %+v, want it not found and named none", f)
+		t.Errorf("the view of an unknown election has Found = %t and Name = %q, want false and \"none\"", f.Found, f.Name)
 	}
 }
 
@@ -111,7 +112,8 @@ func TestOverviewListsRecentlyReleasedLocks(t *testing.T) {
 	}
 	broken, released := recent.rows[0].(recentRow), recent.rows[1].(recentRow)
 	if broken.Ended != "broken" || released.Until-released.Since != 60_000 {
-		t.Errorf("the recent rows are %+v, want the first broken and the second held for 60000 ms", recent.rows)
+		t.Errorf("the first recently released lock ended as %q and the second was held for %d ms, want broken and 60000 ms",
+			broken.Ended, released.Until-released.Since)
 	}
 	under := Among{Has: func(name string) bool { return strings.HasPrefix(name, "a/") }}
 	s.part = &Part{Version: 1, Locks: under, Elections: under, Sessions: under}

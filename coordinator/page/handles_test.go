@@ -9,8 +9,9 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestDetachedHandleCausesNoExpiryWarning checks that a long step of a pipeline causes no warning, which would fail conch status --check.
-func TestDetachedHandleCausesNoExpiryWarning(t *testing.T) {
+// TestLockHeldThroughHandleCausesNoSessionExpiryWarning checks that a long step of a pipeline causes no warning, which would fail conch
+// status --check.
+func TestLockHeldThroughHandleCausesNoSessionExpiryWarning(t *testing.T) {
 	s := newPageHarness(t)
 	s.applyOps(&machine.OpenSession{Nonce: sessions.Nonce{3}, TTL: 500}, &machine.OpenSession{Nonce: sessions.Nonce{4}, TTL: 500})
 	s.applyOps(acquireOp(3, 1, "deploy"), acquireOp(4, 1, "backup"),
@@ -29,7 +30,7 @@ func TestDetachedHandleCausesNoExpiryWarning(t *testing.T) {
 	}
 }
 
-func TestLockRowsShowExpiryTimeOfDetachedHandle(t *testing.T) {
+func TestLockRowsShowExpiryTimeOfLockHeldThroughHandle(t *testing.T) {
 	s := newPageHarness(t)
 	s.applyOps(&machine.OpenSession{Nonce: sessions.Nonce{3}, TTL: 500}, &machine.OpenSession{Nonce: sessions.Nonce{4}, TTL: 500})
 	s.applyOps(acquireOp(3, 1, "deploy"), acquireOp(4, 1, "backup"),
@@ -43,7 +44,8 @@ func TestLockRowsShowExpiryTimeOfDetachedHandle(t *testing.T) {
 		row, _ := c.lockRow(string(name))
 		holder := c.holderRow(name, c.m.Locks().Get(name).Holder(), locks.Item{})
 		if row.HandleExpiry != want || holder.HandleExpiry != want {
-			t.Errorf("%s expires at %d in the list and at %d in its view, want %d", name, row.HandleExpiry, holder.HandleExpiry, want)
+			t.Errorf("lock %s has HandleExpiry = %d in the lock list and %d in its holder row, want %d in both",
+				name, row.HandleExpiry, holder.HandleExpiry, want)
 		}
 	}
 }

@@ -34,7 +34,7 @@ func TestIndexListsEntriesInEachSortOrder(t *testing.T) {
 		ByWaiting: "deploy free etl backup", ByFirst: "free deploy etl backup", ByUrgent: "etl free backup deploy",
 	} {
 		if got := strings.Join(lists[o].Names(0, 10, false), " "); got != want {
-			t.Errorf("order %d lists %q, want %q", o, got, want)
+			t.Errorf("in sort order %d the index lists %q, want %q", o, got, want)
 		}
 	}
 	if got := lists[ByName].Names(1, 2, true); !slices.Equal(got, []string{"etl", "deploy"}) {
@@ -117,11 +117,11 @@ func TestIndexMatchesFullSortAfterRandomChanges(t *testing.T) {
 			})
 			got := l.Names(0, 100, false)
 			if len(got) != len(want) || l.Len() != len(want) {
-				t.Fatalf("list %v has the names %v and Len = %d, want %d entries", k, got, l.Len(), len(want))
+				t.Fatalf("the index list %+v has the names %v and Len = %d, want %d entries", k, got, l.Len(), len(want))
 			}
 			for i, e := range want {
 				if got[i] != e.Name {
-					t.Fatalf("list %v has the names %v, want %s at index %d", k, got, e.Name, i)
+					t.Fatalf("the index list %+v has the names %v, want %s at index %d", k, got, e.Name, i)
 				}
 			}
 		}

@@ -43,7 +43,8 @@ func TestFailedJobWarningsAreLimitedAndFilteredByPermission(t *testing.T) {
 	}
 	put("team-b/backup", 3)
 	if texts := jobTexts(nil); len(texts) != warnings.MaxPerKind+1 || !strings.Contains(texts[warnings.MaxPerKind], "(281)") {
-		t.Errorf("an unrestricted viewer sees the warnings %q, want %d and a last one that counts 281 more", texts, warnings.MaxPerKind)
+		t.Errorf("an unrestricted viewer sees the %d job warnings %q, want %d, with \"(281)\" in the last",
+			len(texts), texts, warnings.MaxPerKind+1)
 	}
 	nothing := Among{Has: func(string) bool { return false }}
 	teamB := &Part{
@@ -69,14 +70,14 @@ func TestFailedJobWarningsAreLimitedAndFilteredByPermission(t *testing.T) {
 	}
 }
 
-func TestJobTableIsSearchedAndPaged(t *testing.T) {
+func TestJobTableShowsRequestedPageOfJobsThatMatchSearch(t *testing.T) {
 	s := &jobindex.Snapshot{Now: time.Date(2027, 1, 9, 12, 0, 0, 0, time.UTC)} // a Saturday
 	for i := range 1200 {
 		record, err := jobrecord.Parse(fmt.Appendf(nil, `{"every_ms":86400000,"runs":[{"begin":"2027-01-08T02:30:00Z",`+
 			`"end":"2027-01-11T02:30:00Z","cron":"30 2 * * 1-5","tz":"UTC","host":"Host-%d","exit":%d}]}`, i%2, i/1199*3))
 		summary, ok := jobrecord.Summarize(record)
 		if !ok {
-			t.Fatalf("Summarize returned no summary for record %d (error from Parse: %v)", i, err)
+			t.Fatalf("Summarize returned ok = false for record %d, want true; the error from Parse is %v", i, err)
 		}
 		s.Jobs = append(s.Jobs, jobindex.Job{Name: fmt.Sprintf("a/%04d", i), Summary: &summary})
 	}
@@ -94,7 +95,8 @@ func TestJobTableIsSearchedAndPaged(t *testing.T) {
 	} {
 		page := jobTable(s, &c.request)
 		if got := fmt.Sprintf("%d of %d, from %s", len(page.keys), page.total, page.keys[0]); got != c.want {
-			t.Errorf("%+v shows %s, want %s", c.request, got, c.want)
+			t.Errorf("the job table for the search %q from row %d shows the rows %q, want %q",
+				c.request.Search, c.request.First, got, c.want)
 		}
 	}
 	row := newJobRow(s.Jobs[1199], s.Now)
@@ -103,7 +105,7 @@ func TestJobTableIsSearchedAndPaged(t *testing.T) {
 		t.Errorf("the problem of the failed job is %q, want %q", row.Problem, want)
 	}
 	if row.NextDue != monday {
-		t.Errorf("the failed job is next due at %d, want %d (Monday)", row.NextDue, monday)
+		t.Errorf("the failed job has NextDue = %d, want %d (Monday 02:30 UTC in Unix milliseconds)", row.NextDue, monday)
 	}
 	if want := "exit code 3"; row.Last.Result != want {
 		t.Errorf("the result of the last run is %q, want %q", row.Last.Result, want)

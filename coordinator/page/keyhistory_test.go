@@ -45,7 +45,8 @@ func TestKeyHistoryListsVersionsUntilTheyAreCompacted(t *testing.T) {
 				}
 			}
 			if strings.Join(got, " ") != want || versions.total != len(got) {
-				t.Errorf("the history lists %q with a total of %d, want %q and a total that matches", got, versions.total, want)
+				t.Errorf("the key history lists %q with a total of %d, want %q and a total of %d",
+					got, versions.total, want, len(strings.Fields(want)))
 			}
 		}
 	}
@@ -79,30 +80,30 @@ func TestKeyHistoryIsPagedNewestFirst(t *testing.T) {
 	for seen := 0; seen < versions; {
 		page, steps := scanVersions(s, &keyHistory{key: "k", beforeRevision: before})
 		if page.total != versions {
-			t.Fatalf("the page after %d versions has a total of %d, want %d", seen, page.total, versions)
+			t.Fatalf("the key history page from row %d reports a total of %d versions, want %d", seen, page.total, versions)
 		}
 		if page.firstRow != seen {
-			t.Fatalf("the page starts at row %d, want %d", page.firstRow, seen)
+			t.Fatalf("the key history page starts at row %d, want %d", page.firstRow, seen)
 		}
 		if want := min(versionRows, versions-seen); len(page.rows) != want {
-			t.Fatalf("the page after %d versions has %d rows, want %d", seen, len(page.rows), want)
+			t.Fatalf("the key history page from row %d has %d rows, want %d", seen, len(page.rows), want)
 		}
 		if steps < 2 {
-			t.Fatalf("the scan after %d versions took %d steps, want at least 2", seen, steps)
+			t.Fatalf("the key history page from row %d took %d calls of scanStep, want at least 2", seen, steps)
 		}
 		for _, row := range page.rows {
 			row := row.(versionRow)
 			if int(row.Version) != versions-seen {
-				t.Fatalf("row %d has version %d, want %d", seen, row.Version, versions-seen)
+				t.Fatalf("key history row %d has version %d, want %d", seen, row.Version, versions-seen)
 			}
 			if row.Millis == 0 {
-				t.Fatalf("row %d has no timestamp", seen)
+				t.Fatalf("key history row %d has Millis = 0, want a timestamp", seen)
 			}
 			if len(row.Preview) != maxPreviewBytes {
-				t.Fatalf("row %d has a preview of %d bytes, want %d", seen, len(row.Preview), maxPreviewBytes)
+				t.Fatalf("key history row %d has a preview of %d bytes, want %d", seen, len(row.Preview), maxPreviewBytes)
 			}
 			if row.Size <= 1000 {
-				t.Fatalf("row %d has size %d, want more than 1000", seen, row.Size)
+				t.Fatalf("key history row %d has a value size of %d bytes, want more than 1000", seen, row.Size)
 			}
 			before = uint64(row.Revision)
 			seen++

@@ -147,9 +147,9 @@ func (s *pageHarness) nextFrame(q Request) *frame {
 	return nil
 }
 
-// TestRestrictedReaderSeesOnlyPermittedItems checks that a reader with limited permissions sees only the permitted items, in all lists
-// and counts.
-func TestRestrictedReaderSeesOnlyPermittedItems(t *testing.T) {
+// TestUserWithLimitedPermissionsSeesOnlyPermittedLocksAndSessions checks that a reader with limited permissions sees only the permitted
+// items, in all lists and counts.
+func TestUserWithLimitedPermissionsSeesOnlyPermittedLocksAndSessions(t *testing.T) {
 	s := newPageHarness(t)
 	s.applyOps(acquireOp(1, 1, "a/x"), acquireOp(1, 2, "b/x"), acquireOp(2, 1, "b/y"), acquireOp(2, 2, "a/x"))
 	under := Among{Has: func(name string) bool { return strings.HasPrefix(name, "a/") }}
@@ -158,7 +158,7 @@ func TestRestrictedReaderSeesOnlyPermittedItems(t *testing.T) {
 		p := s.nextFrame(q)
 		c := p.objects["cell"].(cellSummary)
 		if !c.Restricted {
-			t.Errorf("request %+v: the summary is not marked as restricted", q)
+			t.Errorf("request %+v: the summary has Restricted = false, want true", q)
 		}
 		if c.Locks != 1 || c.Elections != 0 {
 			t.Errorf("request %+v: the summary counts %d locks and %d elections, want 1 and 0", q, c.Locks, c.Elections)
@@ -170,7 +170,7 @@ func TestRestrictedReaderSeesOnlyPermittedItems(t *testing.T) {
 			t.Errorf("request %+v lists the locks %q, want only a/x", q, l.keys)
 		}
 		if l := p.tables["sessions"]; l != nil && !slices.Equal(l.keys, []string{"1"}) {
-			t.Errorf("request %+v lists the sessions %q, want only 1", q, l.keys)
+			t.Errorf("request %+v lists the sessions %q, want only session 1", q, l.keys)
 		}
 		if p.tables[KeyLocks] != nil {
 			t.Errorf("request %+v has a table of key-based locks, want none for a restricted reader", q)
@@ -178,7 +178,7 @@ func TestRestrictedReaderSeesOnlyPermittedItems(t *testing.T) {
 	}
 	s.part = nil
 	if c := s.nextFrame(Request{View: "locks"}).objects["cell"].(cellSummary); c.Restricted || c.Locks != 3 {
-		t.Errorf("an unrestricted reader sees the summary %+v, want 3 locks and no restriction", c)
+		t.Errorf("an unrestricted reader's summary has Restricted = %t and Locks = %d, want false and 3", c.Restricted, c.Locks)
 	}
 }
 
@@ -312,13 +312,13 @@ func TestLockViewShowsHolderAndQueue(t *testing.T) {
 		t.Errorf("the holder's other locks are %q, want only stage", h.OtherLocks)
 	}
 	if h.Token != 1 || h.Delay != 5500 {
-		t.Errorf("the holder has token %d and lock delay %d, want 1 and 5500", h.Token, h.Delay)
+		t.Errorf("the holder has token %d and a lock delay of %d ms, want 1 and 5500 ms", h.Token, h.Delay)
 	}
 	if h.Identity != "team-a/ci" {
 		t.Errorf("the holder's identity is %q, want team-a/ci", h.Identity)
 	}
 	if w := queue.rows[0].(waiterRow); w.Sequence != 101 || w.Identity != "" {
-		t.Errorf("the first waiter shown is %+v, want sequence 101 and a hidden identity", w)
+		t.Errorf("the first waiter shown has Sequence = %d and Identity = %q, want 101 and no identity", w.Sequence, w.Identity)
 	}
 	if l := s.nextFrame(Request{View: "lock", Name: "secret"}).objects["lock"].(lockDetails); l.Found || l.MayBreak {
 		t.Errorf("the free lock named secret has Found = %t and MayBreak = %t, want both false", l.Found, l.MayBreak)
@@ -343,10 +343,10 @@ func TestLockViewShowsWhatHolderWaitsFor(t *testing.T) {
 			t.Error("the holder has Cached = false, want true")
 		}
 		if len(h.Waits) != 1 {
-			t.Fatalf("the holder has the waits %+v, want 1", h.Waits)
+			t.Fatalf("the holder's row lists the pending lock requests %+v, want exactly one", h.Waits)
 		}
 		if w := h.Waits[0]; !w.Nested || !slices.Equal(w.Names, want) {
-			t.Errorf("the holder's wait is %+v, want a nested wait for %q", w, want)
+			t.Errorf("the holder's pending lock request has Nested = %t and Names = %q, want true and %q", w.Nested, w.Names, want)
 		}
 	}
 }
@@ -406,7 +406,8 @@ func TestWarningsAreOrderedByImportance(t *testing.T) {
 		t.Errorf("the warning about deploy has %d waiters and host %q, want 1 and host-1", held.Waiting, held.Host)
 	}
 	if r := p.tables["look"].rows[2].(warnings.Warning); time.Since(time.UnixMilli(r.Since)).Abs() > time.Minute || r.Term != 1 {
-		t.Errorf("the warning about the lost leader is %+v, want term 1 and Since within a minute of now", r)
+		t.Errorf("the warning about the lost leader has Term = %d and Since = %v, want 1 and a time within a minute of now",
+			r.Term, time.UnixMilli(r.Since))
 	}
 	// conch status gets the same warnings. With limited permissions, it gets only the warnings about permitted items.
 	names := func(part *Part) (list []string) {
@@ -428,8 +429,8 @@ func TestWarningsAreOrderedByImportance(t *testing.T) {
 	}
 }
 
-// TestStreamSendsAllRowsThenOnlyChanges checks that a browser receives all rows first, and then only changes.
-func TestStreamSendsAllRowsThenOnlyChanges(t *testing.T) {
+// TestUpdateStreamSendsAllRowsThenOnlyChanges checks that a browser receives all rows first, and then only changes.
+func TestUpdateStreamSendsAllRowsThenOnlyChanges(t *testing.T) {
 	s := newPageHarness(t)
 	s.applyOps(acquireOp(1, 1, "a"), acquireOp(1, 2, "b"))
 	mux := http.NewServeMux()
@@ -462,7 +463,7 @@ func TestStreamSendsAllRowsThenOnlyChanges(t *testing.T) {
 				return e
 			}
 		}
-		t.Fatalf("the stream ended before the next event (error: %v)", lines.Err())
+		t.Fatalf("the stream ended with the read error %v, want another event", lines.Err())
 		return e
 	}
 	first := next()
@@ -470,7 +471,7 @@ func TestStreamSendsAllRowsThenOnlyChanges(t *testing.T) {
 		t.Fatalf("the first event has the keys %q and %d rows, want a and b with 2 rows", l.Keys, len(l.Rows))
 	}
 	if first.Facts["cell"] == nil {
-		t.Fatal("the first event has no cell summary")
+		t.Fatal("the stream's first event has no Facts[\"cell\"], want the cell summary")
 	}
 	s.applyOps(acquireOp(2, 1, "b"))
 	e := next()
@@ -487,7 +488,7 @@ func TestStreamSendsAllRowsThenOnlyChanges(t *testing.T) {
 	cancel()
 	for deadline := time.Now().Add(testenv.Timeout); s.tabs.Load() != 0; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatal("the stream is still open after the browser disconnected")
+			t.Fatalf("%d streams are still open %v after the browser disconnected, want 0", s.tabs.Load(), testenv.Timeout)
 		}
 	}
 }
@@ -589,7 +590,7 @@ func TestAssetsHaveCSPAndETagAndStayWithinSizeLimits(t *testing.T) {
 			t.Errorf("GET %s responds with HTTP status %d, want 200", name, r.StatusCode)
 		}
 		if r.Header.Get("Content-Type") == "" {
-			t.Errorf("%s is served without a Content-Type", name)
+			t.Errorf("GET %s responds without a Content-Type header, want one", name)
 		}
 		if policy := r.Header.Get("Content-Security-Policy"); !strings.HasPrefix(policy, "default-src 'none'") {
 			t.Errorf("%s has the content security policy %q, want it to start with default-src 'none'", name, policy)
@@ -601,7 +602,7 @@ func TestAssetsHaveCSPAndETagAndStayWithinSizeLimits(t *testing.T) {
 		}
 		for _, match := range staticImport.FindAllSubmatch(file.plain, -1) {
 			if inFirstLoad(name) && !inFirstLoad(string(match[1])) {
-				t.Errorf("%s imports %s, but index.html does not preload it", name, match[1])
+				t.Errorf("%s statically imports %s, which index.html does not preload, want every such import preloaded", name, match[1])
 			}
 		}
 		if again := get("/page/"+name, r.Header.Get("ETag")); again.StatusCode != http.StatusNotModified {
@@ -664,8 +665,9 @@ func TestLocksViewShowsEtcdLocks(t *testing.T) {
 	shows("", keyLockRow{Name: "night", Waiting: maxQueueKeys})
 }
 
-// TestOnlyOneTabQueuesWorkOnEventLoop checks that only one tab at a time has work queued on the event loop, however many tabs are open.
-func TestOnlyOneTabQueuesWorkOnEventLoop(t *testing.T) {
+// TestOnlyOneBrowserTabAtATimeQueuesWorkOnEventLoop checks that only one tab at a time has work queued on the event loop, however many
+// tabs are open.
+func TestOnlyOneBrowserTabAtATimeQueuesWorkOnEventLoop(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var waiting atomic.Int64
 		p := New(Config{Do: func(ctx context.Context, _ func()) bool {
