@@ -51,19 +51,19 @@ func wantError(t *testing.T, what string, err error, want string) {
 	}
 }
 
-func TestReadLedgerTokensReturnsTokenOfEachFile(t *testing.T) {
+func TestReadLedgerTokensReturnsFencingTokenOfEachFileEntry(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "ledger.csv")
 	if err := os.WriteFile(file, []byte("token,7\nfile,a.csv,3,50\nfile,b.csv,7,50\ntotal,2026-11-01,Ada,2,30\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	got, err := readLedgerTokens(file)
 	if err != nil || !slices.Equal(got, []sdk.Token{3, 7}) {
-		t.Errorf("readLedgerTokens = %v, %v, want [3 7] and no error", got, err)
+		t.Errorf("readLedgerTokens returned the tokens %v and the error %v, want [3 7] and no error", got, err)
 	}
 }
 
 // If a binary is missing or a node does not start, the demo reports the cause and removes its files.
-func TestSetupFailuresAreReported(t *testing.T) {
+func TestDemoReportsMissingBinaryOrServerThatExitsEarly(t *testing.T) {
 	temp := t.TempDir()
 	t.Setenv("TMPDIR", temp)
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
@@ -73,6 +73,6 @@ func TestSetupFailuresAreReported(t *testing.T) {
 	d.conch = "/bin/false"
 	wantError(t, "a server that ends", d.runFailover(ctx), "ended before it was ready")
 	if left, err := os.ReadDir(temp); err != nil || len(left) > 0 {
-		t.Errorf("the temporary directory contains %v (error %v), want it empty", left, err)
+		t.Errorf("reading the temporary directory returned the entries %v and the error %v, want no entries and no error", left, err)
 	}
 }
