@@ -72,7 +72,7 @@ func TestClockCorrectionMovesRunsToTruePeriods(t *testing.T) {
 		r.Correct(s.Zone, clock)
 		run, due := r.Next(s, clock.Now, false)
 		if !due {
-			t.Fatalf("a call %v after the first is not due, want a run", call.at)
+			t.Fatalf("Next returned due = false for a call %v after the first, want true", call.at)
 		}
 		run.At(clock.Now, clock)
 		r.Put(s, run)
@@ -82,7 +82,7 @@ func TestClockCorrectionMovesRunsToTruePeriods(t *testing.T) {
 		got += fmt.Sprintf("%s, run %d, %d missed before; ", run.Begin.Format(time.DateOnly), run.Attempt, run.Missed)
 	}
 	if want := "2031-06-01, run 2, 0 missed before; 2031-06-02, run 1, 0 missed before; 2031-06-04, run 1, 1 missed before; "; got != want {
-		t.Errorf("the history is %s\nwant %s", got, want)
+		t.Errorf("after the clock correction, the run history is %q, want %q", got, want)
 	}
 }
 
@@ -104,7 +104,7 @@ func TestRunRecordedInTheFutureBlocksNoLaterRun(t *testing.T) {
 			r.Put(s, Run{Period: s.Period(night.Add(year)), Attempt: 1, Started: night.Add(year), Called: tt.called})
 			r.Correct(s.Zone, Clock{night.Add(later), tt.moved})
 			if run, due := r.Next(s, night.Add(later), false); due != want || run.Missed != 0 {
-				t.Errorf("recorded %s, a call %v later has due = %t and %d missed periods, want %t and 0",
+				t.Errorf("after a run was recorded a year ahead (%s), a call %v later has due = %t and %d missed periods, want %t and 0",
 					name, later, due, run.Missed, want)
 			}
 		}
@@ -121,6 +121,7 @@ func TestRunKeepsItsPeriodAfterClockIsSetBackAndCorrected(t *testing.T) {
 	r.Correct(s.Zone, Clock{nine.Add(10*time.Minute - 3*time.Hour), -3 * time.Hour})
 	r.Correct(s.Zone, Clock{nine.Add(20 * time.Minute), 0})
 	if _, due := r.Next(s, nine.Add(20*time.Minute), false); due || !r.Last().Begin.Equal(s.Period(nine).Begin) {
-		t.Errorf("due = %t and the run's period begins at %v, want false and %v", due, r.Last().Begin, s.Period(nine).Begin)
+		t.Errorf("after the clock was corrected, Next returned due = %t and the last run's period begins at %v, want false and %v",
+			due, r.Last().Begin, s.Period(nine).Begin)
 	}
 }

@@ -54,14 +54,14 @@ func TestCronPeriodLastsUntilTheNextDueTime(t *testing.T) {
 		{10*day + time.Hour, true, 4},
 	} {
 		if ran := callAt(t, &r, s, due.Add(c.after)); ran != c.runs || r.Last().Missed != c.missed {
-			t.Fatalf("a call after %v has ran = %t and %d missed periods, want %t and %d",
+			t.Fatalf("a call %v after the first due time has ran = %t and %d missed periods, want %t and %d",
 				c.after, ran, r.Last().Missed, c.runs, c.missed)
 		}
 	}
 	value, _ := r.Encode()
 	for _, want := range []string{`{"version":2,"every_ms":86400000,"runs":`, `"cron":"30 2 * * 1-5","tz":"UTC","grace_ms":600000`} {
 		if !strings.Contains(string(value), want) {
-			t.Errorf("the record lacks %s: %s", want, value)
+			t.Errorf("the encoded record is %s, want %s in it", value, want)
 		}
 	}
 	if gap, n := r.Missed(due.Add(17*day + time.Hour)); n != 4 || !gap.End.Equal(due.Add(17*day)) {
@@ -254,7 +254,7 @@ func TestJobIsLateOnlyAfterItsGraceTime(t *testing.T) {
 }
 
 // A record may come from a machine with other time zone data, or from any client that may write the key.
-func TestJobWithUnusableRecordedCronStillRuns(t *testing.T) {
+func TestJobStillRunsIfItsRecordHasInvalidCronZoneOrGraceTime(t *testing.T) {
 	for _, change := range []func(*Run){
 		func(r *Run) { r.Zone = "Mars/Olympus" }, func(r *Run) { r.Cron = "0 0 30 2 *" }, func(r *Run) { r.GraceMillis = 1 << 62 },
 	} {
@@ -267,10 +267,10 @@ func TestJobWithUnusableRecordedCronStillRuns(t *testing.T) {
 			t.Errorf("the job is not late after 26 hours, want it late; its runs are %+v", r.Runs)
 		}
 		if callAt(t, &r, s, friday.Add(time.Hour)) {
-			t.Errorf("the daily job ran again after an hour; its runs are %+v", r.Runs)
+			t.Errorf("the daily job ran again after an hour, want the call skipped; its runs are %+v", r.Runs)
 		}
 		if !callAt(t, &r, s, friday.Add(day)) {
-			t.Errorf("the daily job did not run on the next day; its runs are %+v", r.Runs)
+			t.Errorf("the daily job was skipped on the next day, want a run; its runs are %+v", r.Runs)
 		}
 	}
 }

@@ -43,7 +43,7 @@ func checkMonitoring(t *testing.T, r Record, now, wantNext time.Time, wantLate b
 		t.Errorf("at %v, IsLate is %v, want %v", now, s.IsLate(now), wantLate)
 	}
 	if problem := s.Problem(now, false); (problem != "") != wantLate {
-		t.Errorf("at %v, the problem is %q, want %s", now, problem, map[bool]string{true: "a problem", false: "none"}[wantLate])
+		t.Errorf("at %v, Problem returned %q, want %s", now, problem, map[bool]string{true: "a nonempty text", false: "none"}[wantLate])
 	}
 	if _, missed := r.Missed(now); missed != wantMissed {
 		t.Errorf("at %v, %d periods are missed, want %d", now, missed, wantMissed)
@@ -80,7 +80,7 @@ func TestDeclaringUnchangedScheduleIsNoOp(t *testing.T) {
 	}
 }
 
-func TestDeclaredJobIsLateAfterItsFirstDueTime(t *testing.T) {
+func TestJobThatNeverRanIsLateAfterFirstDueTimePlusGraceTime(t *testing.T) {
 	var r Record
 	s := declareAt(t, &r, "30 2 * * *", friday.Add(-time.Hour))
 	due := friday.Add(clockTime(2, 30))
@@ -106,7 +106,7 @@ func TestChangedScheduleSetsTheNextDueTime(t *testing.T) {
 	checkMonitoring(t, r, friday.Add(6*day+time.Hour), friday.Add(6*day+time.Hour), false, 0)
 	callAt(t, &r, hourly, friday.Add(6*day+time.Hour))
 	if got := r.Last().Missed; got != 0 {
-		t.Errorf("the return to the first schedule records %d missed periods, want 0", got)
+		t.Errorf("the run after the return to the hourly schedule records %d missed periods, want 0", got)
 	}
 }
 
@@ -120,7 +120,7 @@ func TestJobIsNotLateForDueTimeSkippedAfterScheduleChange(t *testing.T) {
 	checkMonitoring(t, r, friday.Add(day+time.Hour), friday.Add(day+time.Hour), false, 0)
 }
 
-func TestChangedScheduleHidesNoOverdueRun(t *testing.T) {
+func TestOverdueJobStaysLateAfterScheduleChange(t *testing.T) {
 	for name, hasRun := range map[string]bool{"after a run": true, "without a run": false} {
 		t.Run(name, func(t *testing.T) {
 			var r Record
@@ -219,7 +219,7 @@ func TestManualRunUsesTheDeclaredSchedule(t *testing.T) {
 	checkMonitoring(t, reparse(t, r), friday.Add(2*day), friday.Add(19*day), false, 0)
 }
 
-func TestCorrectResetsScheduleDeclaredWithFutureTimestamp(t *testing.T) {
+func TestClockCorrectionResetsFutureStartTimeOfDeclaredSchedule(t *testing.T) {
 	var r Record
 	s := declareAt(t, &r, "0 1 * * *", friday.AddDate(10, 0, 0))
 	r.Correct(time.UTC, Clock{Now: friday})

@@ -7,9 +7,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestFloatingScheduleRunsOncePerPeriod checks that callers with different phases run once in each period of a floating schedule, and
-// that no period is missed as long as one caller calls in time.
-func TestFloatingScheduleRunsOncePerPeriod(t *testing.T) {
+// TestIntervalJobRunsOncePerPeriodForCallersWithDifferentPhases checks that callers with different phases run once in each period of a
+// floating schedule, and that no period is missed as long as one caller calls in time.
+func TestIntervalJobRunsOncePerPeriodForCallersWithDifferentPhases(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := Schedule{
 			Every:    time.Duration(rapid.SampledFrom([]int{10, 1000, 3_600_000}).Draw(t, "every")) * time.Millisecond,
@@ -31,7 +31,7 @@ func TestFloatingScheduleRunsOncePerPeriod(t *testing.T) {
 					continue
 				}
 				if run.Missed > 0 {
-					t.Fatalf("%d periods are missed before %v, want 0", run.Missed, at)
+					t.Fatalf("the run at %v records %d missed periods, want 0", at, run.Missed)
 				}
 				r.Put(s, run)
 				ran = append(ran, at)

@@ -54,7 +54,7 @@ func TestParseEnforcesSizeCountAndDepthLimits(t *testing.T) {
 		},
 	} {
 		if _, err := Parse([]byte(c.build(c.limit))); err != nil {
-			t.Errorf("%s: a value at the limit is rejected: %v", want, err)
+			t.Errorf("Parse of a record exactly at the limit %d returned the error %v, want none", c.limit, err)
 		}
 		if _, err := Parse([]byte(c.build(c.limit + 1))); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("parsing a value above the limit returned %v, want an error that contains %q", err, want)

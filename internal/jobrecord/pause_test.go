@@ -25,9 +25,9 @@ func callOldVersion(t *rapid.T, value []byte, s Schedule, now time.Time) []byte 
 	return value
 }
 
-// TestPauseBlocksRunsFromCurrentAndOlderVersions mixes pauses with calls of this version and of version 1.0. No call runs during a
+// TestPausedJobIsSkippedByCurrentAndOlderClientVersions mixes pauses with calls of this version and of version 1.0. No call runs during a
 // pause, no period runs twice, and a period counts as missed only if it had neither a run nor a pause.
-func TestPauseBlocksRunsFromCurrentAndOlderVersions(t *testing.T) {
+func TestPausedJobIsSkippedByCurrentAndOlderClientVersions(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := Schedule{Every: rapid.SampledFrom([]time.Duration{time.Minute, 24 * time.Hour}).Draw(t, "every"), At: 150 * time.Minute}
 		now := time.Date(2026, 3, 14, 2, 30, 1, 0, time.UTC)
@@ -62,7 +62,7 @@ func TestPauseBlocksRunsFromCurrentAndOlderVersions(t *testing.T) {
 				var run Run
 				run, runs = r.Next(s, now, false)
 				if runs == ran[period] {
-					t.Fatalf("at %v, due = %t, want %t; the record is %s", now, runs, !runs, value)
+					t.Fatalf("Next at %v returned due = %t, want %t; the record is %s", now, runs, !runs, value)
 				} else if runs {
 					run.Started = now
 					r.Put(s, run)
@@ -74,10 +74,10 @@ func TestPauseBlocksRunsFromCurrentAndOlderVersions(t *testing.T) {
 				}
 			}
 			if runs && isPaused {
-				t.Fatalf("the job ran at %v during a pause; the record is %s", now, value)
+				t.Fatalf("the job ran at %v during a pause, want the call skipped; the record is %s", now, value)
 			}
 			if runs && ran[period] {
-				t.Fatalf("the job ran at %v for the second time in its period; the record is %s", now, value)
+				t.Fatalf("the job ran at %v for the second time in its period, want one run; the record is %s", now, value)
 			}
 			ran[period] = ran[period] || runs
 			value, _ = r.Encode()
@@ -102,7 +102,7 @@ func TestPauseBlocksRunsFromCurrentAndOlderVersions(t *testing.T) {
 	})
 }
 
-func TestProblemDescribesFailedLostAndMissedRuns(t *testing.T) {
+func TestSummaryReportsFailedRunLostLockAndMissedPeriods(t *testing.T) {
 	start := time.Date(2026, 3, 14, 0, 0, 0, 0, time.UTC)
 	hourly := Schedule{Every: time.Hour}
 	for _, tt := range []struct {

@@ -63,7 +63,7 @@ func useRecord(t *testing.T, value []byte, clock Clock) {
 	r, err := Parse(value)
 	if err != nil {
 		if n := len(err.Error()); n > 2*maxDecodeErrorBytes {
-			t.Errorf("the error has %d bytes, want at most %d", n, 2*maxDecodeErrorBytes)
+			t.Errorf("the error message of Parse has %d bytes, want at most %d", n, 2*maxDecodeErrorBytes)
 		}
 		return
 	}
@@ -79,7 +79,7 @@ func useRecord(t *testing.T, value []byte, clock Clock) {
 			t.Errorf("the summary keeps a schedule of %d bytes, want at most 1 KiB", n)
 		}
 		if s.declared != nil || last.replaced != nil {
-			t.Error("the summary keeps a declaration or a replaced failure, whose texts have no limit")
+			t.Errorf("the summary has declared = %+v and its last run has replaced = %+v, want nil for both", s.declared, last.replaced)
 		}
 	}
 	if s, ok := ExtraSchedule(&r, Schedule{}); ok {
@@ -93,7 +93,7 @@ func useRecord(t *testing.T, value []byte, clock Clock) {
 	}
 	for _, s := range []Schedule{{Every: time.Second, Floating: true}, {Every: 24 * time.Hour}} {
 		if run, due := r.Next(s, now, true); due && run.Attempt == 1 && !run.End.After(now) {
-			t.Errorf("a call at %v starts a first attempt for the period %v, which has already ended", now, run.Period)
+			t.Errorf("a call at %v starts a first attempt for a period that ends at %v, want an end after the call", now, run.End)
 		}
 	}
 }

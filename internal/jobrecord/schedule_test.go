@@ -42,11 +42,11 @@ func TestPeriodsHaveNoGapsOrOverlaps(t *testing.T) {
 		s, at := drawSchedule(t, zones), drawTime(t)
 		p := s.Period(at)
 		if at.Before(p.Begin) || !at.Before(p.End) {
-			t.Fatalf("%v is not in its period, %v to %v", at, p.Begin, p.End)
+			t.Fatalf("Period(%v) is from %v to %v, want a period that contains that time", at, p.Begin, p.End)
 		}
 		next := s.Period(p.End)
 		if !next.Begin.Equal(p.End) {
-			t.Fatalf("the period after the one until %v begins at %v, want no gap or overlap", p.End, next.Begin)
+			t.Fatalf("a period ends at %v and the next begins at %v, want equal times", p.End, next.Begin)
 		}
 		if last := s.Period(next.Begin.Add(-1)); last != p {
 			t.Fatalf("the period right before %v is %v, want %v", next.Begin, last, p)
@@ -88,10 +88,10 @@ func TestPeriodBoundariesAreCorrectAcrossDaylightSavingChanges(t *testing.T) {
 	}
 }
 
-// TestRunPeriodsOverlapOnlyRarelyAfterZoneChanges checks that no started period begins before the previous period has
+// TestTimeZoneChangesCauseOnlyIsolatedOverlapsOfRunPeriods checks that no started period begins before the previous period has
 // ended, whatever time zones and clocks the callers have. The exception is one period after a time zone change, and no second
 // exception may follow soon. A run is retried only during its period.
-func TestRunPeriodsOverlapOnlyRarelyAfterZoneChanges(t *testing.T) {
+func TestTimeZoneChangesCauseOnlyIsolatedOverlapsOfRunPeriods(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var r Record
 		s := drawSchedule(t, zones)
@@ -117,9 +117,11 @@ func TestRunPeriodsOverlapOnlyRarelyAfterZoneChanges(t *testing.T) {
 				t.Fatalf("the run %+v at %v with retry = %t is a retry of %+v, want a retry only if retry is true, "+
 					"the previous run failed, and its period has not ended", run, at, retry, last)
 			case !again && run.Begin.Before(last.End) && (run.Begin.Sub(last.Begin) <= s.Every/2 || after < zoneChangeWindowRuns):
-				t.Fatalf("the period of %+v begins before that of %+v has ended, %d runs after the previous overlap", run, last, after)
+				t.Fatalf("the period of the run %+v overlaps that of the previous run %+v, %d runs after the last overlap; "+
+					"want an overlap only if the periods begin more than %v apart and at least %d runs have passed",
+					run, last, after, s.Every/2, zoneChangeWindowRuns)
 			case !again && (at.Before(run.Begin) || !at.Before(run.End)):
-				t.Fatalf("the period of the new run %+v does not contain the time of the call, %v", run, at)
+				t.Fatalf("the new run's period is from %v to %v, want it to contain the time of the call, %v", run.Begin, run.End, at)
 			}
 			after++
 			if !again && run.Begin.Sub(last.Begin) < s.Every-min(maxFixedLengthPeriod, s.Every/8) {
@@ -145,7 +147,7 @@ func TestDailyPeriodsLast24HoursAtEndOfLeapYear(t *testing.T) {
 	}
 }
 
-func TestChangeFromDailyToHourlyRunsAtOnce(t *testing.T) {
+func TestJobIsDueAtOnceAfterChangeFromDailyToHourly(t *testing.T) {
 	day := Schedule{Every: 24 * time.Hour} // a schedule without a zone uses UTC
 	hour := Schedule{Every: time.Hour, Zone: time.UTC}
 	noon := time.Date(2026, 3, 14, 12, 0, 0, 0, time.UTC)
@@ -153,7 +155,7 @@ func TestChangeFromDailyToHourlyRunsAtOnce(t *testing.T) {
 	run, _ := r.Next(day, noon, false)
 	r.Put(day, run)
 	if _, ok := r.Next(day, noon.Add(11*time.Hour), false); ok {
-		t.Error("the daily job is due a second time on the same day")
+		t.Error("Next returned due = true for a second call of the daily job on the same day, want false")
 	}
 	run, ok := r.Next(hour, noon, false)
 	if !ok || !run.Begin.Equal(noon) {
@@ -302,7 +304,7 @@ func TestManualRunDoesNotReplaceNextScheduledRun(t *testing.T) {
 	}
 	r.Put(day, late)
 	if _, due := r.Next(day, night.Add(57*time.Hour), false); due {
-		t.Error("the job is due again in the period of the manual run")
+		t.Error("Next returned due = true in the period of the manual run, want false")
 	}
 }
 
