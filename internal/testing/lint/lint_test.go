@@ -56,7 +56,7 @@ func TestFindFilesGroupsByLanguageAndSkipsExemptAndIgnoredFiles(t *testing.T) {
 
 func TestExemptionForMissingFileIsAnError(t *testing.T) {
 	if _, err := findFiles(newRepository(t, "moved.py\n", map[string]string{})); err == nil || !strings.Contains(err.Error(), "moved.py") {
-		t.Errorf("findFiles with a missing exempt file = %v, want an error that names moved.py", err)
+		t.Errorf("findFiles with a missing exempt file returned the error %v, want an error that names moved.py", err)
 	}
 }
 
@@ -64,7 +64,7 @@ func TestJavaScriptThatOxlintIgnoresIsAnError(t *testing.T) {
 	for _, file := range []string{"script", "lib.min.js"} {
 		_, err := findFiles(newRepository(t, "", map[string]string{file: "#!/usr/bin/env node\n"}))
 		if err == nil || !strings.Contains(err.Error(), "ignore "+file) {
-			t.Errorf("findFiles = %v, want an error that contains %q", err, "ignore "+file)
+			t.Errorf("findFiles returned the error %v, want an error that contains %q", err, "ignore "+file)
 		}
 	}
 }
