@@ -54,7 +54,7 @@ func TestCloseKeepsOtherProcessesExcludedUntilJobReturns(t *testing.T) {
 				t.Errorf("Close returned %v and the job's context has the error %v, want no error and an ended context", err, ctx.Err())
 			}
 			if info, err := dialCluster(t).ShowLock(timeoutContext(t), prefix+"job"); err != nil || len(info.Holders) != 1 {
-				t.Errorf("while the job runs, ShowLock = %+v, %v, want 1 holder and no error", info, err)
+				t.Errorf("while the job runs, ShowLock returned %+v and the error %v, want 1 holder and no error", info, err)
 			}
 			return nil
 		})(t.Context())

@@ -68,9 +68,9 @@ func TestOnlyOneOfTwoElectorsLeads(t *testing.T) {
 	}
 }
 
-// TestTickRunsOnceAcrossLeaders checks that a new leader does not repeat a tick that the previous leader has run, but does run the
-// next tick.
-func TestTickRunsOnceAcrossLeaders(t *testing.T) {
+// TestNewLeaderDoesNotRepeatScheduledRunOfPreviousLeader checks that a new leader does not repeat a tick that the previous leader has
+// run, but does run the next tick.
+func TestNewLeaderDoesNotRepeatScheduledRunOfPreviousLeader(t *testing.T) {
 	name := uniqueName(t)
 	now := time.Date(2026, 3, 14, 12, 0, 0, 0, time.UTC)
 	first, _ := newTestElector(t, name)
@@ -81,7 +81,7 @@ func TestTickRunsOnceAcrossLeaders(t *testing.T) {
 		e.ticks.now = func() time.Time { return now.Add(7 * time.Second) } // The scheduler is 7 s late.
 		tasks[e] = e.Task("job", func(_ context.Context, r Run) error {
 			if r.Token == 0 || !r.Due.Equal(now) {
-				t.Errorf("the job got the run %+v, want a token and the due time %v", r, now)
+				t.Errorf("the job's Run has Token = %d and Due = %v, want a nonzero token and %v", r.Token, r.Due, now)
 			}
 			ran++
 			return nil
@@ -148,7 +148,8 @@ func TestJobIsCancelledWhenLeadershipEnds(t *testing.T) {
 	}
 	again, err := e.Lead(timeoutContext(t))
 	if err != nil || again.Token() <= l.Token() {
-		t.Errorf("Lead after the loss = %v, %v, want a token above %d and no error", again, err, l.Token())
+		t.Errorf("Lead after the loss returned the leadership %v and the error %v, want a token above %d and no error",
+			again, err, l.Token())
 	}
 }
 
@@ -189,7 +190,8 @@ func TestOnlyOneOfThreeSchedulersWithElectorsRunsJob(t *testing.T) {
 				first = r
 			}
 			if r != first {
-				t.Errorf("the job ran as %+v, want the same scheduler and token as at first, %+v", r, first)
+				t.Errorf("the job ran on scheduler %d with token %d, want scheduler %d and token %d as in the first run",
+					r.who, r.token, first.who, first.token)
 			}
 		case <-timeoutContext(t).Done():
 			t.Fatalf("%d ticks ran before the timeout, want 5", i)
@@ -197,7 +199,7 @@ func TestOnlyOneOfThreeSchedulersWithElectorsRunsJob(t *testing.T) {
 	}
 }
 
-func TestInvalidConfigsAreRejected(t *testing.T) {
+func TestInvalidElectorAndLockerConfigsAreRejected(t *testing.T) {
 	c := dialCluster(t)
 	if _, err := NewElector(c, ElectorConfig{Election: "x"}); !strings.Contains(fmt.Sprint(err), "Every") {
 		t.Errorf("NewElector without Every returned %v, want an error that names Every", err)

@@ -154,7 +154,7 @@ func TestFailedRunIsRecordedWithExitCodeEndTimeAndHost(t *testing.T) {
 	r, err := once.Parse(kv.Value)
 	last := r.Last()
 	if err != nil || last == nil {
-		t.Fatalf("the record is %s (error %v), want a record with a run", kv.Value, err)
+		t.Fatalf("Parse of the job record %s returned the last run %+v and the error %v, want a run and no error", kv.Value, last, err)
 	}
 	if last.Exit == nil || *last.Exit != 1 {
 		t.Errorf("the record is %s, want a run with exit code 1", kv.Value)
@@ -200,9 +200,9 @@ func TestPauseDuringRunPersistsAndSkipsLaterTicks(t *testing.T) {
 	}
 }
 
-// TestLockerReplacesEndedSession checks that a Locker opens a new session at the next tick if an operator has ended its session, and
-// that a closed Locker acquires no lock.
-func TestLockerReplacesEndedSession(t *testing.T) {
+// TestLockerOpensNewSessionAfterOperatorEndsItsSession checks that a Locker opens a new session at the next tick if an operator has ended
+// its session, and that a closed Locker acquires no lock.
+func TestLockerOpensNewSessionAfterOperatorEndsItsSession(t *testing.T) {
 	name := uniqueName(t)
 	l, client := newTestLocker(t, name+"/", time.Hour)
 	held, err := l.Lock(t.Context(), "a")
@@ -216,7 +216,7 @@ func TestLockerReplacesEndedSession(t *testing.T) {
 	select {
 	case <-lock.Done():
 	case <-timeoutContext(t).Done():
-		t.Fatal("the lock did not end after its session was ended")
+		t.Fatalf("the lock's Done channel is still open %v after its session was ended, want it closed", waitTimeout)
 	}
 	if _, err := l.Lock(t.Context(), "b"); err != nil {
 		t.Errorf("Lock after the session was ended returned %v, want no error", err)
@@ -229,8 +229,8 @@ func TestLockerReplacesEndedSession(t *testing.T) {
 	}
 }
 
-// TestSchedulersWithLockersRunEachTickExactlyOnce checks that three real gocron schedulers together run every tick exactly once.
-func TestSchedulersWithLockersRunEachTickExactlyOnce(t *testing.T) {
+// TestThreeSchedulersWithLockersRunNoTickTwice checks that three real gocron schedulers together run each tick at most once.
+func TestThreeSchedulersWithLockersRunNoTickTwice(t *testing.T) {
 	name := uniqueName(t)
 	const every = 200 * time.Millisecond
 	var mu sync.Mutex
@@ -253,7 +253,7 @@ func TestSchedulersWithLockersRunEachTickExactlyOnce(t *testing.T) {
 			defer mu.Unlock()
 			ticks[r.Due]++
 			if tokens[r.Token] {
-				t.Errorf("two runs got the same token %d", r.Token)
+				t.Errorf("two runs got the same fencing token %d, want a new token for each run", r.Token)
 			}
 			tokens[r.Token] = true
 			if len(ticks) == 6 {
@@ -270,7 +270,7 @@ func TestSchedulersWithLockersRunEachTickExactlyOnce(t *testing.T) {
 	select {
 	case <-done:
 	case <-timeoutContext(t).Done():
-		t.Error("fewer than 6 ticks ran before the timeout")
+		t.Errorf("the job ran for fewer than 6 due times within %v, want 6", waitTimeout)
 	}
 	mu.Lock()
 	defer mu.Unlock()

@@ -91,7 +91,7 @@ func TestCronTickRunsOnceDespiteClockSkewAndLateSchedulers(t *testing.T) {
 					}
 					runs++
 					if seen[r.Due] {
-						t.Errorf("the tick of %v has the due time %v, which an earlier run already had", at, r.Due)
+						t.Errorf("the tick of %v has the same due time %v as an earlier run, want a new due time", at, r.Due)
 					}
 					seen[r.Due] = true
 					if x.late < 15*time.Second && !r.Due.Equal(at) {
@@ -144,13 +144,13 @@ func TestIntervalJobRunsOncePerInterval(t *testing.T) {
 					}
 				}
 				if dues[r.Due] {
-					t.Errorf("two runs were due at %v", r.Due)
+					t.Errorf("two runs have the due time %v, want a different due time for each run", r.Due)
 				}
 				dues[r.Due] = true
 				runs = append(runs, a.at)
 			}
 			if got := len(runs); got > intervals+1 || got < intervals-2 {
-				t.Errorf("got %d runs in %d intervals, want %d to %d", got, intervals, intervals-2, intervals+1)
+				t.Errorf("the job ran %d times in %d intervals, want %d to %d times", got, intervals, intervals-2, intervals+1)
 			}
 			if n == 1 && len(runs) != intervals {
 				t.Errorf("a single process had %d runs in %d intervals, want one in each", len(runs), intervals)

@@ -51,6 +51,6 @@ func TestPackageDocExampleRuns(t *testing.T) {
 	}
 	example := strings.ReplaceAll(regexp.MustCompile(`(?m)(?:^//\t.*\n)+`).FindString(string(about)), "//\t", "\t")
 	if example == "" || !strings.Contains(string(source), example) {
-		t.Errorf("the first example of doc.go is missing, or is not in shown_test.go:\n%s", example)
+		t.Errorf("the first example of doc.go is %q, want a nonempty example that also appears in shown_test.go", example)
 	}
 }
