@@ -63,9 +63,9 @@ func TestMemberLeavesWhenItsSessionEnds(t *testing.T) {
 	}
 }
 
-// TestMeetCountsMembersThatAlreadyLeft checks that the last member to arrive sees all other members, including members that
+// TestMeetBarrierCountsMembersThatAlreadyLeft checks that the last member to arrive sees all other members, including members that
 // have already left.
-func TestMeetCountsMembersThatAlreadyLeft(t *testing.T) {
+func TestMeetBarrierCountsMembersThatAlreadyLeft(t *testing.T) {
 	client, err := dial(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -123,6 +123,6 @@ func TestCostOfBarrierInAllocationsIsAtMostQuadratic(t *testing.T) {
 	few, many := cost(100), cost(300)
 	t.Logf("%d bytes for 100 members, %d for 300", few, many)
 	if many > 9*few {
-		t.Errorf("300 members cost %.1f times as much as 100, want at most 9 times", float64(many)/float64(few))
+		t.Errorf("Meet allocated %.1f times as many bytes for 300 members as for 100, want at most 9 times", float64(many)/float64(few))
 	}
 }
