@@ -136,7 +136,7 @@ func (f *fleet) work(ctx context.Context, w *worker, shard int, token sdk.Token)
 		}
 	}
 	if token <= f.tokens[shard] {
-		f.t.Errorf("shard %d has token %d, want more than %d", shard, token, f.tokens[shard])
+		f.t.Errorf("shard %d started with fencing token %d, want more than its previous token %d", shard, token, f.tokens[shard])
 	}
 	f.tokens[shard], f.starts, w.calls = token, append(f.starts, shard), append(w.calls, time.Now())
 	if w.isBroken {
@@ -167,7 +167,7 @@ func (f *fleet) logged() string {
 func (f *fleet) expectLog(want string) {
 	f.t.Helper()
 	if !strings.Contains(f.logged(), want) {
-		f.t.Errorf("the log does not contain %q", want)
+		f.t.Errorf("want %q in the workers' log, got:\n%s", want, f.logged())
 	}
 }
 

@@ -121,10 +121,10 @@ func TestFailingWorkerKeepsNoShardAndBacksOff(t *testing.T) {
 			pauses = append(pauses, (broken.calls[i+1].Sub(broken.calls[i])-stopTime).Round(time.Second)/time.Second)
 		}
 		if want := []time.Duration{4, 8, 16, 32, 60, 60}; !slices.Equal(pauses, want) {
-			t.Errorf("the failing worker paused for %d seconds, want %d", pauses, want)
+			t.Errorf("the pauses between the failing worker's attempts are %d seconds, want %d seconds", pauses, want)
 		}
 		if starts := slices.Compact(f.takeStarts()); len(starts) != 1 {
-			t.Errorf("the shards %v were started again, want only the failing worker's shard", starts)
+			t.Errorf("the restarted shards are %v, want exactly one shard, the one assigned to the failing worker", starts)
 		}
 	})
 }
@@ -228,7 +228,7 @@ func TestLeadFailsOnInvalidArgumentsAndDeniedPermission(t *testing.T) {
 			err := shards.Lead(ctx, client, c.name, c.count, idle, c.option, shards.WithLogger(slog.New(slog.DiscardHandler)))
 			cancel()
 			if !strings.Contains(fmt.Sprint(err), c.want) {
-				t.Errorf("Lead returned %v, want an error that says %q", err, c.want)
+				t.Errorf("Lead(%.20q, %d shards) returned the error %v, want an error that contains %q", c.name, c.count, err, c.want)
 			}
 		}
 		memcell.On(f.node, func(*api.AcquireRequest) memcell.Fault { return memcell.Refuse(api.Code_PERMISSION_DENIED, "no") })
