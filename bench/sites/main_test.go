@@ -22,7 +22,7 @@ func TestBadFlagsAreRejected(t *testing.T) {
 		"fast":            "unexpected argument",
 	} {
 		if _, err := parseOptions(strings.Fields(line)); !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("parseOptions(%q) returned the error %v, want its text to contain %q", line, err, want)
+			t.Errorf("parseOptions(%q) returned the error %q, want %q in it (<nil> means no error)", line, fmt.Sprint(err), want)
 		}
 	}
 }
@@ -49,7 +49,7 @@ func TestMeasuredLatenciesIncludeRoundTripsBetweenSites(t *testing.T) {
 		if i < 0 {
 			t.Errorf("no sample has the measure %q, want one; the samples are %+v", measure, samples)
 		} else if samples[i].Value < least {
-			t.Errorf("%s: got %v, want at least %v", measure, samples[i].Value, least)
+			t.Errorf("the measure %q has the value %v, want at least %v", measure, samples[i].Value, least)
 		}
 	}
 }
