@@ -25,7 +25,7 @@ func windowed(ratio func(round, window int) float64) *table.Set {
 	return s
 }
 
-func TestRatioIgnoresOutlierMeasurements(t *testing.T) {
+func TestRatioBetweenSystemsIgnoresOutlierMeasurements(t *testing.T) {
 	r, ok := windowed(func(_, window int) float64 { return []float64{0.01, 1.1, 1.1, 1.1, 1.1, 1.1}[window] }).Compare(rate, "Them")
 	if !ok {
 		t.Fatal("Compare found no ratio, want 1.1")

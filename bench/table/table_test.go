@@ -39,7 +39,7 @@ func TestMedianAndSpeedupRatioAreComputedFromSamples(t *testing.T) {
 		t.Errorf("the ratio of the latencies is %v (found: %t), want 0.5", v.Mean, ok)
 	}
 	if _, ok := s.Compare(early, "Ground"); ok {
-		t.Error("Compare returned a ratio for a row that the first column has not measured")
+		t.Error("Compare returned a ratio for a row in which the column Us has no sample, want no ratio")
 	}
 }
 
@@ -66,7 +66,7 @@ func TestLikeForLikeRatioIsShownBesideTheMainRatio(t *testing.T) {
 	s := filled()
 	s.Like("Them", "Us, as they do it")
 	if _, ok := s.CompareLike(rate, "Them"); ok {
-		t.Error("CompareLike returned a ratio before the like-for-like column was measured")
+		t.Error("CompareLike returned a ratio before the like-for-like column was measured, want no ratio")
 	}
 	s.Add("Us, as they do it", []table.Sample{{Row: rate, Value: 100}})
 	if v, ok := s.CompareLike(rate, "Them"); !ok || !near(v.Mean, 2) {
@@ -80,7 +80,7 @@ func TestLikeForLikeRatioIsShownBesideTheMainRatio(t *testing.T) {
 		"50.0 (4.00×; like 2.00×)", "1.00 (0.500×)", "Of Them, after \"like\", how many times better Us, as they do it is",
 	} {
 		if !strings.Contains(page, want) {
-			t.Errorf("the page lacks %q:\n%s", want, page)
+			t.Errorf("the Markdown lacks %q:\n%s", want, page)
 		}
 	}
 }
@@ -97,14 +97,14 @@ func TestMarkdownShowsMediansRangesAndRatios(t *testing.T) {
 |  | latency, ms | 2.00 [1.00–3.00] | 1.00 (0.500×) | – |
 `
 	if !strings.Contains(page, want) {
-		t.Errorf("the page is\n%s\nwant it to contain\n%s", page, want)
+		t.Errorf("the Markdown is\n%s\nwant it to contain\n%s", page, want)
 	}
 	if strings.Count(page, "twice") != 1 {
 		t.Errorf("the repeated note occurs %d times, want once:\n%s", strings.Count(page, "twice"), page)
 	}
 }
 
-func TestMarkdownListsPerRoundValuesOfMarkedRows(t *testing.T) {
+func TestMarkdownListsPerRoundValuesOfRowWithEachRoundSet(t *testing.T) {
 	lost := table.Row{Kind: "a", Work: "work", Measure: "lost", Better: table.Less, EachRound: true}
 	s := filled()
 	for round, v := range []float64{0, 1234, 0} {
@@ -113,7 +113,7 @@ func TestMarkdownListsPerRoundValuesOfMarkedRows(t *testing.T) {
 	}
 	page, want := string(s.Markdown(table.Header{})), "Each round:\n\n- Us: work: lost: 0 / 1,234 / 0\n\n"
 	if !strings.Contains(page, want) {
-		t.Errorf("the page lacks %q:\n%s", want, page)
+		t.Errorf("the Markdown lacks %q:\n%s", want, page)
 	}
 }
 
@@ -144,13 +144,13 @@ func TestJSONContainsMediansRatiosAndRounds(t *testing.T) {
 	}
 	us := out.Rows[1].Values["Us"]
 	if us.Median != 200 {
-		t.Errorf("the first column has the median %v, want 200", us.Median)
+		t.Errorf("in the JSON, the rate of the column Us has the median %v, want 200", us.Median)
 	}
 	if us.Ratio != nil {
-		t.Errorf("the first column has the ratio %v, want none", *us.Ratio)
+		t.Errorf("in the JSON, the rate of the column Us has the ratio %v, want none", *us.Ratio)
 	}
 	if len(us.Rounds) != 3 {
-		t.Errorf("the first column has the rounds %v, want 3 rounds", us.Rounds)
+		t.Errorf("in the JSON, the rate of the column Us has the per-round values %v, want 3 values", us.Rounds)
 	}
 	if them := out.Rows[1].Values["Them"]; them.Ratio == nil || !near(*them.Ratio, 4) {
 		t.Errorf("the rate of the column Them does not have the ratio 4 in this JSON:\n%s", b)
