@@ -369,7 +369,7 @@ func TestEachCheckerDetectsItsInvalidHistories(t *testing.T) {
 					return
 				}
 			}
-			t.Fatalf("there is no checker named %q", c.checker)
+			t.Fatalf("Checkers() has no checker named %q, which this test case needs", c.checker)
 		})
 	}
 }
@@ -383,7 +383,7 @@ func TestEveryCheckerHasAnInvalidHistoryTestCase(t *testing.T) {
 	}
 	for _, c := range Checkers() {
 		if !bytes.Contains(source, []byte("{\""+c.Name+"\", ")) {
-			t.Errorf("TestEachCheckerDetectsItsInvalidHistories has no invalid history for the checker %q", c.Name)
+			t.Errorf("TestEachCheckerDetectsItsInvalidHistories has no invalid history for the checker %q, want at least one", c.Name)
 		}
 	}
 }
@@ -399,9 +399,9 @@ func firstReportedEnd(h *History, session uint64) Time {
 	return first
 }
 
-// TestCheckersCountCoverageOfExactlyTheirDeclaredCaseKinds checks that the valid history has cases of every kind, that an empty history has
+// TestCheckersCountEveryDeclaredKindOfCaseAndNoOther checks that the valid history has cases of every kind, that an empty history has
 // none, and that a checker counts only the kinds that it declares.
-func TestCheckersCountCoverageOfExactlyTheirDeclaredCaseKinds(t *testing.T) {
+func TestCheckersCountEveryDeclaredKindOfCaseAndNoOther(t *testing.T) {
 	for _, c := range RunAll(validHistory()).Unexercised() {
 		t.Errorf("the valid history has no case of the kind %v, want at least one", c)
 	}
@@ -412,7 +412,7 @@ func TestCheckersCountCoverageOfExactlyTheirDeclaredCaseKinds(t *testing.T) {
 	for _, c := range Checkers() {
 		for what := range c.run(validHistory()).cases {
 			if !slices.Contains(c.CaseKinds, what) {
-				t.Errorf("the checker %q counts cases of the kind %q, which is not in its CaseKinds", c.Name, what)
+				t.Errorf("the checker %q counts cases of the kind %q, want only its declared CaseKinds %q", c.Name, what, c.CaseKinds)
 			}
 		}
 	}
@@ -499,7 +499,7 @@ func TestUnusualValidHistoriesHaveNoViolations(t *testing.T) {
 		h := validHistory()
 		change(h)
 		for _, v := range RunAll(h).Violations {
-			t.Errorf("%s: got a violation, want none: %v", what, v)
+			t.Errorf("the valid history with %s has a violation, want none: %v", what, v)
 		}
 	}
 }

@@ -2,9 +2,9 @@ package check
 
 import "testing"
 
-// TestCheckersVerifyTokensAndExclusionOfCachedLocks checks that tenures from a client's cache are ordered within their lock, and that
-// no other grant has their tokens.
-func TestCheckersVerifyTokensAndExclusionOfCachedLocks(t *testing.T) {
+// TestCheckersDetectBadTokensAndOverlappingHoldersOfCachedLock checks that tenures from a client's cache are ordered within their lock, and
+// that no other grant has their tokens.
+func TestCheckersDetectBadTokensAndOverlappingHoldersOfCachedLock(t *testing.T) {
 	op := func(kind Kind, name string, at Time, token, grant uint64) Operation {
 		return Operation{
 			Kind:    kind,
@@ -33,7 +33,8 @@ func TestCheckersVerifyTokensAndExclusionOfCachedLocks(t *testing.T) {
 	} {
 		found := Checker{check: tt.check}.Check(&History{Operations: append([]Operation{block, other}, tt.more...)})
 		if len(found) == 0 != tt.sound {
-			t.Errorf("%s: the checker found the violations %v; a violation is expected: %t", what, found, !tt.sound)
+			t.Errorf("cached lock, case %q: the checker found the violations %v, want %s",
+				what, found, map[bool]string{true: "none", false: "at least one"}[tt.sound])
 		}
 	}
 }
