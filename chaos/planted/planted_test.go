@@ -50,8 +50,8 @@ func TestSimulationFindsSampleOfPlantedBugs(t *testing.T) {
 	}
 }
 
-// TestFailedSeedOrTestIsExtractedFromOutput checks that the failed seed or test is extracted from a layer's output.
-func TestFailedSeedOrTestIsExtractedFromOutput(t *testing.T) {
+// TestNameOfFailedSeedOrTestIsExtractedFromTestOutput checks that the failed seed or test is extracted from a layer's output.
+func TestNameOfFailedSeedOrTestIsExtractedFromTestOutput(t *testing.T) {
 	for _, c := range []struct{ out, want string }{
 		{"VIOLATION: seed 12, at 3s: two leaders\nreplay: …\n", "seed 12"},
 		{"=== RUN   TestA\n    a_test.go:3: no\n    --- FAIL: TestA/b (0.00s)\n--- FAIL: TestA (0.00s)\n", "TestA/b"},
@@ -101,7 +101,7 @@ func TestPlantedBugsApplyToSourceAndMapToAffectedPackages(t *testing.T) {
 		bug.FrameUnchecked: "damage", bug.SkippedAtLag: "", bug.FenceOpen: "",
 	} {
 		if name, _ := r.extraLayer(packageAt(r.packages, r.bugPackages[b])); name != want {
-			t.Errorf("the extra layer for the bug %s is %q, want %q", b, name, want)
+			t.Errorf("extraLayer chose the additional test suite %q for the bug %s, want %q", name, b, want)
 		}
 	}
 	if i, j := slices.Index(names, "locks"), slices.Index(names, "coordinator"); i < 0 || j < i {
