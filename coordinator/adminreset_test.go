@@ -29,7 +29,7 @@ func TestOfflineAdministratorResetReplacesLostAccessToken(t *testing.T) {
 	eventually(t, "the new administrator's credential", func() bool { return s.defaultCell.auth.Table().Credential(token.ID()) != nil })
 	table := s.defaultCell.auth.Table()
 	if who, ok := table.Identify(token.ID(), token.Hash(), 0); !ok || who != "admin" {
-		t.Errorf("Identify of the new access token = %q, %v, want admin, true", who, ok)
+		t.Errorf("Identify of the new access token returned the identity %q and ok = %t, want admin and true", who, ok)
 	}
 	if lost := table.Credential(tokenOf("admin").ID()); lost != nil {
 		t.Errorf("the lost credential is %v after the reset, want it removed", lost)

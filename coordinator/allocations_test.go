@@ -45,12 +45,12 @@ func TestCostOfResponseWritingInAllocations(t *testing.T) {
 			st.out.Add(r)
 		}
 		if wrote, err := st.writeNext(); !wrote || err != nil {
-			t.Fatalf("writeNext = %v, %v, want true and no error", wrote, err)
+			t.Fatalf("writeNext returned wrote = %t and the error %v, want true and no error", wrote, err)
 		}
 	})
 	cost.AtMost(t, fmt.Sprintf("allocations of a frame of %d responses", n), allocs, allocsOfResponses)
 	if written < 101*n*8 {
-		t.Errorf("101 frames took %d bytes, want at least %d", written, 101*n*8)
+		t.Errorf("the stream wrote %d bytes for 101 frames of responses, want at least %d", written, 101*n*8)
 	}
 }
 

@@ -35,7 +35,7 @@ func TestAuditLogRecordsAdministratorActions(t *testing.T) {
 	} {
 		q.Id = uint64(10 + i)
 		if r := b.sendRequest(st, q); r.GetError() == nil {
-			t.Errorf("%T from a client got %v, want a rejection", q.GetOp(), r)
+			t.Errorf("%T from an identity with the client role got {%v}, want a rejection", q.GetOp(), r)
 		}
 		if r := b.sendRequest(root, q); r.GetError() != nil {
 			t.Errorf("%T from the administrator got %v, want no error", q.GetOp(), r)
@@ -92,24 +92,24 @@ func TestAuditRequestWaitsForNextEvent(t *testing.T) {
 	b.mustApplyOp(&machine.Configure{KeepRevisions: 11})
 	list, _ := responsesForID(st, 3)
 	if len(list) != 1 {
-		t.Fatalf("after an event, the waiting request has the responses %v, want 1", list)
+		t.Fatalf("after a new event, the waiting audit request has the responses %v, want exactly one response", list)
 	}
 	if events := list[0].GetAudit().GetEvents(); len(events) != 1 || events[0].GetAction() != "configure" {
-		t.Fatalf("the waiting request got %v, want one configure event", list[0])
+		t.Fatalf("the waiting audit request got %v, want one configure event", list[0])
 	}
 	next = list[0].GetAudit().GetNext()
 	wait(root, 4, time.Minute)
 	b.advanceClock(time.Minute)
 	_ = b.Do(b.server.tick)
 	if list, _ := responsesForID(root, 4); len(list) != 1 || list[0].GetError() != nil {
-		t.Errorf("after its timeout, the waiting request has the responses %v, want one without an error", list)
+		t.Errorf("after its timeout, the waiting audit request has the responses %v, want one without an error", list)
 	} else if audit := list[0].GetAudit(); len(audit.GetEvents()) != 0 || string(audit.GetNext()) != string(next) {
-		t.Errorf("after its timeout, the waiting request got %v, want no events and the unchanged cursor %q", audit, next)
+		t.Errorf("after its timeout, the waiting audit request got %v, want no events and the unchanged cursor %q", audit, next)
 	}
 	wait(st, 5, time.Minute)
 	b.changeAsAdmin(revokeRole("me", "operator"))
 	if list, _ := responsesForID(st, 5); len(list) != 1 || list[0].GetError().GetCode() != api.Code_PERMISSION_DENIED {
-		t.Errorf("after the role was revoked, the waiting request has the responses %v, want one PERMISSION_DENIED", list)
+		t.Errorf("after the role was revoked, the waiting audit request has the responses %v, want one PERMISSION_DENIED", list)
 	}
 	if r := b.sendRequest(root, readAudit(6, 0, time.Hour)); r.GetError().GetCode() != api.Code_INVALID_ARGUMENT {
 		t.Errorf("an audit request with a wait of an hour got %v, want INVALID_ARGUMENT", r)
@@ -144,7 +144,7 @@ func TestFormerOwnerCannotAcquireLockWithReusedLeaseID(t *testing.T) {
 		t.Errorf("the former owner's acquire has the responses %v, want one SESSION_NOT_FOUND", list)
 	}
 	if b.server.cell.Machine().Locks().Get("x") != nil {
-		t.Error("the former owner's acquire locked x with the lease of the next owner")
+		t.Error("the former owner's acquire locked x with the lease of the next owner, want x to stay free")
 	}
 	b.stopAndCheck(st)
 }
@@ -179,7 +179,7 @@ func TestAuditLogIsFilteredByNameIdentityAndTime(t *testing.T) {
 			got = append(got, e.GetAction()+" "+e.GetName())
 		}
 		if strings.Join(got, ", ") != strings.TrimSpace(want) {
-			t.Errorf("the audit request {%v} returned %q, want %q", q, got, want)
+			t.Errorf("the audit request {%v} returned the events %q, want %q", q, strings.Join(got, ", "), strings.TrimSpace(want))
 		}
 	}
 	b.stopAndCheck(me, root)

@@ -51,7 +51,7 @@ func (b *cellHarness) applyOp(op machine.Op) machine.Reply {
 		b.server.cell.Flush()
 	})
 	if !answered {
-		b.tb.Fatalf("the command %T got no reply", op)
+		b.tb.Fatalf("the command %T got no reply after the cell was flushed, want one", op)
 	}
 	return reply
 }
@@ -311,7 +311,7 @@ func checkComplete(t *testing.T, list []*api.Request) {
 	ops := (&api.Request{}).ProtoReflect().Descriptor().Oneofs().ByName("op").Fields()
 	for i := range ops.Len() {
 		if !slices.ContainsFunc(list, func(q *api.Request) bool { return q.ProtoReflect().Has(ops.Get(i)) }) {
-			t.Errorf("the authorization table has no request of the kind %s", ops.Get(i).Name())
+			t.Errorf("authorizationRequests has no request of the kind %s, want one of every kind", ops.Get(i).Name())
 		}
 	}
 }

@@ -47,10 +47,10 @@ func parseBackup(t *testing.T, file []byte) *Backup {
 	return b
 }
 
-// TestBackupFromFollowerRestoresAsNewCell checks that a backup from a follower contains all writes that were acknowledged
+// TestBackupFromFollowerIsCompleteAndRestoreEndsOldSessions checks that a backup from a follower contains all writes that were acknowledged
 // earlier. The backup is restored as a new cell, which does not know the old client, its lock or its token. All nodes record the
 // time of the backup.
-func TestBackupFromFollowerRestoresAsNewCell(t *testing.T) {
+func TestBackupFromFollowerIsCompleteAndRestoreEndsOldSessions(t *testing.T) {
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)
 	c := newTestCluster(t, 3, nil)
 	old := connectClient(t, c.addressOf(c.waitForLeader()))
@@ -67,7 +67,7 @@ func TestBackupFromFollowerRestoresAsNewCell(t *testing.T) {
 	}
 	for _, s := range c.nodes {
 		if at := age(s); at.Unix() != 0 {
-			t.Errorf("before any backup, %s records one at %v, want none", s.Name(), at)
+			t.Errorf("before any backup, node %s records a last backup at %v, want none", s.Name(), at)
 		}
 	}
 	session := old.openSession(5 * time.Second) // no keep-alives are sent for this session
@@ -76,7 +76,8 @@ func TestBackupFromFollowerRestoresAsNewCell(t *testing.T) {
 	begun := time.Now()
 	status, file, givenUp := readBackup(t, http.DefaultClient, c.addressOf(c.anyFollower()), "")
 	if status != 200 || givenUp != "" {
-		t.Fatalf("the backup has status %d, the abort reason %q and the body %.500s, want 200 and no reason", status, givenUp, file)
+		t.Fatalf("the backup request got HTTP status %d, the abort reason %q and the body %.500q, want 200 and no reason",
+			status, givenUp, file)
 	}
 	for _, s := range c.nodes {
 		eventually(t, s.Name()+" to record the backup", func() bool { return age(s).After(begun.Add(-time.Minute)) })
@@ -89,13 +90,13 @@ func TestBackupFromFollowerRestoresAsNewCell(t *testing.T) {
 		t.Errorf("the backup's numbers of keys, locks and sessions are %v, want %v", got, want)
 	}
 	if b.Token != held.Token {
-		t.Errorf("the backup's last token is %d, want %d", b.Token, held.Token)
+		t.Errorf("the backup's last fencing token is %d, want %d", b.Token, held.Token)
 	}
 	if b.LongestHold != 5*time.Second {
 		t.Errorf("the backup's LongestHold is %v, want 5s", b.LongestHold)
 	}
 	if b.Stale {
-		t.Error("the backup is marked as stale, although the follower has a leader")
+		t.Error("the backup from a follower that has a leader has Stale = true, want false")
 	}
 
 	dir := filepath.Join(t.TempDir(), "new")
@@ -138,9 +139,9 @@ func TestBackupFromFollowerRestoresAsNewCell(t *testing.T) {
 	}
 }
 
-// TestBackupOfSlowReaderIsAborted checks that a client that does not read its backup cannot make the node retain an unlimited number
-// of old rows. The client is told why its backup was aborted.
-func TestBackupOfSlowReaderIsAborted(t *testing.T) {
+// TestBackupIsAbortedWhenStalledDownloadExceedsMemoryLimit checks that a client that does not read its backup cannot make the node retain
+// an unlimited number of old rows. The client is told why its backup was aborted.
+func TestBackupIsAbortedWhenStalledDownloadExceedsMemoryLimit(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) { cfg.maxBackupMemory, cfg.WriteTimeout = 1<<20, time.Minute })
 	client := node.connectClient()
 	write := func(keys int) {
@@ -193,7 +194,7 @@ func TestOfflineBackupIsCompleteAndLeavesDataDirUnchanged(t *testing.T) {
 		t.Errorf("the backup has %d keys, want 100", b.Keys)
 	}
 	if !b.Stale {
-		t.Error("the backup of a stopped node is not marked as stale")
+		t.Error("the backup of a stopped node has Stale = false, want true")
 	}
 	if b.Node != "n1" {
 		t.Errorf("the backup names the node %q, want n1", b.Node)
@@ -251,9 +252,10 @@ func TestDamagedBackupsAndInvalidBackupOrRestoreCallsAreRejected(t *testing.T) {
 		_, err := ReadBackup("b.conch", bytes.NewReader(damaged))
 		corrupt := (*snapshot.CorruptError)(nil)
 		if !errors.As(err, &corrupt) {
-			t.Errorf("%s: ReadBackup = %v, want a CorruptError", what, err)
+			t.Errorf("ReadBackup of the damaged file (case %q) returned the error %v, want a CorruptError", what, err)
 		} else if corrupt.File != "b.conch" || !strings.Contains(err.Error(), "Use another backup") {
-			t.Errorf("%s: got the error %q for the file %q, want the advice to use another backup, for b.conch", what, err, corrupt.File)
+			t.Errorf("ReadBackup of the damaged file (case %q) returned the error %q with File = %q, want %q in it and File = b.conch",
+				what, err, corrupt.File, "Use another backup")
 		}
 	}
 	if status, body, _ := readBackup(t, node.httpClient, memNodeAddress, "?cell=other"); status != 404 ||
@@ -277,9 +279,9 @@ func TestDamagedBackupsAndInvalidBackupOrRestoreCallsAreRejected(t *testing.T) {
 	}
 }
 
-// TestRestoreListsOrRevokesAccessTokensFromBackup checks that a restore lists the access tokens that become valid again, unless it
-// revokes them all by setting a new administrator.
-func TestRestoreListsOrRevokesAccessTokensFromBackup(t *testing.T) {
+// TestRestoreListsOldAccessTokensUnlessAdministratorIsReplaced checks that a restore lists the access tokens that become valid again,
+// unless it revokes them all by setting a new administrator.
+func TestRestoreListsOldAccessTokensUnlessAdministratorIsReplaced(t *testing.T) {
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)
 	c := newTestCluster(t, 1, nil)
 	atNewestLevel(t, c.nodes[0])

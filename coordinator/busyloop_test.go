@@ -54,7 +54,7 @@ func TestRequestsAreRejectedWhileRaftQueueIsFull(t *testing.T) {
 			t.Errorf("step %d: the request got the error %v, want the code %v", i, e, step.code)
 		}
 		if e != nil && !e.GetDefinite() {
-			t.Errorf("step %d: the rejection is {%v}, want it to be definite", i, e)
+			t.Errorf("step %d: the request was rejected with {%v}, want definite = true", i, e)
 		}
 		if handled != step.handled {
 			t.Errorf("step %d: %d requests have been handled, want %d", i, handled, step.handled)

@@ -60,7 +60,7 @@ func TestCellAuthenticationCannotBeBypassedViaDefaultCell(t *testing.T) {
 	allowed := func(who string, err error) {
 		t.Helper()
 		if err != nil {
-			t.Fatalf("%s: got the error %v, want the request to be allowed", who, err)
+			t.Fatalf("deleting or administering a cell (case %q) returned the error %v, want no error", who, err)
 		}
 	}
 

@@ -82,8 +82,8 @@ func TestPanicOrDivergedStateStopsOnlyOneReplicaOfOneCell(t *testing.T) {
 	})
 }
 
-// TestFailedSyncInOneCellStopsNode checks that a failed fsync in one cell stops the node, because all its cells share the disk.
-func TestFailedSyncInOneCellStopsNode(t *testing.T) {
+// TestFailedFsyncInOneCellStopsNode checks that a failed fsync in one cell stops the node, because all its cells share the disk.
+func TestFailedFsyncInOneCellStopsNode(t *testing.T) {
 	var failing atomic.Bool
 	memory := memdisk.New()
 	memory.SetHook(func(op memdisk.Op) error {
@@ -105,9 +105,9 @@ func TestFailedSyncInOneCellStopsNode(t *testing.T) {
 	}
 }
 
-// TestCellQuotaMustFitNodeMemory checks that a cell's quota cannot be raised beyond the memory of its node, and can be raised
-// within that memory while `default` is unavailable.
-func TestCellQuotaMustFitNodeMemory(t *testing.T) {
+// TestRaisingCellQuotaBeyondNodeMemoryIsRejected checks that a cell's quota cannot be raised beyond the memory of its node, and can be
+// raised within that memory while `default` is unavailable.
+func TestRaisingCellQuotaBeyondNodeMemoryIsRejected(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	s := c.nodes[0]
 	s.defaultCell.loop.Do(t.Context(), func() { s.defaultCell.cfg.measureMemory = func() (uint64, uint64) { return 1, 1 << 30 } })

@@ -198,7 +198,7 @@ func checkRejection(t *testing.T, what string, e *api.Error, code api.Code, text
 		t.Errorf("%s: got the error {%v}, want the code %v", what, e, code)
 	}
 	if !e.GetDefinite() {
-		t.Errorf("%s: got the error {%v}, want a definite rejection", what, e)
+		t.Errorf("%s: got the error {%v}, want an error with definite = true", what, e)
 	}
 	if !strings.Contains(e.GetMessage(), text) {
 		t.Errorf("%s: got the error message %q, want it to contain %q", what, e.GetMessage(), text)
@@ -210,7 +210,7 @@ func checkRetryableRejection(t *testing.T, what string, e *api.Error, code api.C
 	t.Helper()
 	checkRejection(t, what, e, code, "")
 	if e.GetRetryAfterMs() == 0 {
-		t.Errorf("%s: got the error {%v}, want a retry delay", what, e)
+		t.Errorf("%s: got the error {%v}, want an error with retry_after_ms above 0", what, e)
 	}
 }
 
@@ -275,7 +275,7 @@ func (c *testClient) sendKeepAlive(session, number uint64) {
 
 func (c *testClient) claimEvent(session, sequence uint64) *api.ClaimEvent {
 	c.t.Helper()
-	return c.awaitEvent("the event of a claim", func(r *api.Response) bool {
+	return c.awaitEvent("the event of a lock request", func(r *api.Response) bool {
 		return r.GetClaim().GetSession() == session && r.GetClaim().GetSequence() == sequence
 	}).GetClaim()
 }

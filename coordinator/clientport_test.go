@@ -106,8 +106,8 @@ func TestConnectionAboveLimitIsClosed(t *testing.T) {
 	a.mustPut("k", "w")
 }
 
-// TestSilentConnectionsDoNotLockClientsOut checks that connections that send no request do not lock clients out.
-func TestSilentConnectionsDoNotLockClientsOut(t *testing.T) {
+// TestConnectionsThatSendNoRequestAreEvictedAtConnectionLimit checks that connections that send no request do not lock clients out.
+func TestConnectionsThatSendNoRequestAreEvictedAtConnectionLimit(t *testing.T) {
 	c := newTestCluster(t, 1, func(cfg *Config) { cfg.MaxConnections, cfg.idleTimeout = 4, time.Hour })
 	good := connectClient(t, c.addressOf(0))
 	for i := range 12 {
@@ -124,6 +124,6 @@ func TestSilentConnectionsDoNotLockClientsOut(t *testing.T) {
 	another.mustPut("k", "v")
 	good.mustPut("k", "w")
 	if n := c.nodes[0].listener.Stats().Limited; n < 9 {
-		t.Errorf("%d silent connections were closed, want at least 9", n)
+		t.Errorf("the connection limit closed %d of 12 connections that sent no request, want at least 9", n)
 	}
 }

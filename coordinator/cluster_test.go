@@ -137,7 +137,7 @@ func (c *testCluster) anyFollower() int {
 			return i
 		}
 	}
-	c.t.Fatal("the cluster has no running follower")
+	c.t.Fatal("the cluster has no running follower, want at least one")
 	return 0
 }
 

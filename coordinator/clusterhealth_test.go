@@ -36,7 +36,7 @@ func TestStatusMetricsAndProbesAgreeOnFailedCell(t *testing.T) {
 		})
 	}
 	if got := warningsOf(t, s, ""); !strings.Contains(got, "names the cell team, which does not exist") {
-		t.Errorf("the warnings are %q, want one that the frontend's cell team does not exist", got)
+		t.Errorf("the status has the warnings %q, want one that contains %q", got, "names the cell team, which does not exist")
 	}
 	expect(0, "/metrics", http.StatusOK, `conch_health_problems{kind="frontend"} 1`)
 	expect(0, "/readyz?frontend=redis", http.StatusServiceUnavailable, `no cell "team"`)
@@ -53,7 +53,7 @@ func TestStatusMetricsAndProbesAgreeOnFailedCell(t *testing.T) {
 	}
 	eventually(t, "the loss of quorum", func() bool { return strings.Contains(warningsOf(t, s, ""), "cell team has lost quorum") })
 	if got := warningsOf(t, s, "other"); got != "" {
-		t.Errorf("the healthy cell other has the warnings %q, want none", got)
+		t.Errorf("the healthy cell \"other\" has the warnings %q, want none", got)
 	}
 	expect(0, "/metrics", http.StatusOK, `conch_cell_healthy{cell="team"} 0`)
 	expect(1, "/cells/team/readyz", http.StatusServiceUnavailable, "no voting replica")
@@ -85,7 +85,7 @@ func TestRestartedNodeIsNotReadyUntilItsReplicasHaveLoaded(t *testing.T) {
 	eventually(t, "/readyz to say that the replica is loading", func() bool {
 		code, body := httpGet(t, "http://"+c.addressOf(2)+"/readyz")
 		if code == http.StatusOK {
-			t.Fatal("/readyz reports the node as ready before its replica has loaded")
+			t.Fatal("/readyz returned status 200 before the node's replica had loaded, want the node to be reported as not ready")
 		}
 		return strings.Contains(body, "cell team: n3 is loading its data")
 	})

@@ -31,13 +31,13 @@ func TestCompareAndSwapOrDeleteAppliesOnlyIfConditionHolds(t *testing.T) {
 			got = string(r.Now.Value)
 		}
 		if r.Done != done {
-			t.Errorf("%s: Done is %v, want %v", what, r.Done, done)
+			t.Errorf("conditional write (case %q): Done is %t, want %t", what, r.Done, done)
 		}
 		if got != now {
-			t.Errorf("%s: the current value is %q, want %q", what, got, now)
+			t.Errorf("conditional write (case %q): the result reports the current value %q, want %q", what, got, now)
 		}
 		if r.Revision == 0 {
-			t.Errorf("%s: the result is %+v, want a revision other than 0", what, r)
+			t.Errorf("conditional write (case %q): the result is %+v, want a Revision other than 0", what, r)
 		}
 	}
 	want("an empty value is not that of an absent key", swap(client.CompareAndSwap(ctx, "k", sdk.IfValue(nil), value("x"))), false, "none")

@@ -106,7 +106,7 @@ func TestSDKReportsContentionToHolderConnectedToFollower(t *testing.T) {
 	quiet, led := l.Contended(), e.Contended()
 	select {
 	case <-quiet:
-		t.Error("the Contended channel is closed, although the lock has no waiter")
+		t.Error("the Contended channel of a lock without waiters is closed, want it open")
 	case <-time.After(3 * tickInterval):
 	}
 	other, err := dialSDK(t, []string{c.addressOf(0)}).NewSession(t.Context())

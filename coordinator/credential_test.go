@@ -136,7 +136,7 @@ func TestHTTPPathsCheckBearerTokenAndLeakNoSecret(t *testing.T) {
 	}
 	for what, text := range map[string]string{"the log": log.String(), "a response": seen.String()} {
 		if strings.Contains(text, strings.Split(secret, "_")[2]) {
-			t.Errorf("%s contains the secret of an access token", what)
+			t.Errorf("%s contains the secret of an access token, want the secret never to appear", what)
 		}
 	}
 }
@@ -207,7 +207,8 @@ func TestOnlyValidClientCertificateAuthenticatesClient(t *testing.T) {
 		{"none", nil, nil, 200, `"identity":"` + rights.Anonymous + `"`},
 	} {
 		if status, text := post(x.by, x.template, "WhoAmI", "{}"); status != x.status || !strings.Contains(text, x.want) {
-			t.Errorf("%s: WhoAmI got %d %s, want %d with %s", x.what, status, text, x.status, x.want)
+			t.Errorf("WhoAmI with a client certificate (case %q) got status %d and the body %s, want %d and %s in the body",
+				x.what, status, text, x.status, x.want)
 		}
 	}
 	block := `{"changes":[{"item":{"identity":{"name":"cert/bob","blocked":true}}}]}`

@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-// TestDeadlockErrorHidesForbiddenLockNames checks that a deadlock error and the list of locks that a holder waits for name only
-// locks that the caller may see.
-func TestDeadlockErrorHidesForbiddenLockNames(t *testing.T) {
+// TestDeadlockErrorHidesNamesOfLocksThatCallerMayNotRead checks that a deadlock error and the list of locks that a holder waits for name
+// only locks that the caller may see.
+func TestDeadlockErrorHidesNamesOfLocksThatCallerMayNotRead(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	b.changeAsAdmin(rights.Change{Item: &rights.Grant{To: "me", Role: "client", Within: rights.Under("my")}}, revokeRole("me", "client"))
 	mine, foreign := b.openSession("me"), b.openSession("other")
@@ -33,9 +33,9 @@ func TestDeadlockErrorHidesForbiddenLockNames(t *testing.T) {
 		t.Errorf("the acquire that closes the cycle got {%v}\nwant DEADLOCK with the message %s", e, want)
 	}
 	if n := e.GetCircleLength(); n != 3 {
-		t.Errorf("the cycle has the length %d, want 3", n)
+		t.Errorf("the deadlock error reports a cycle of length %d, want 3", n)
 	} else if hidden := e.GetCircle()[1]; hidden.SizeVT() != 0 {
-		t.Errorf("the cycle's entry for the hidden lock is {%v}, want it to be empty", hidden)
+		t.Errorf("in the deadlock error, the entry for the lock that the caller may not read is {%v}, want it to be empty", hidden)
 	}
 	for from, name := range map[*stream]string{st: "", other: "secret"} {
 		r := b.sendRequest(from, &api.Request{Id: 50, Op: &api.Request_ShowLock{ShowLock: &api.ShowLockRequest{Name: "my/b"}}})
@@ -49,9 +49,9 @@ func TestDeadlockErrorHidesForbiddenLockNames(t *testing.T) {
 	b.stopAndCheck(st, other)
 }
 
-// TestCachedLockIsRecalledWhenPermissionIsRevoked checks that the holder of a cached lock is asked to release it when the holder loses its
-// permission. Otherwise the holder would keep using the lock without contacting the cell.
-func TestCachedLockIsRecalledWhenPermissionIsRevoked(t *testing.T) {
+// TestHolderIsAskedToReleaseCachedLockWhenPermissionIsRevoked checks that the holder of a cached lock is asked to release it when the
+// holder loses its permission. Otherwise the holder would keep using the lock without contacting the cell.
+func TestHolderIsAskedToReleaseCachedLockWhenPermissionIsRevoked(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	b.changeAsAdmin(rights.Change{Item: &rights.Grant{To: "me", Role: "reader", Within: rights.Under("a")}})
 	mine, st := b.openSession("me"), b.loginAs("me")
@@ -68,7 +68,7 @@ func TestCachedLockIsRecalledWhenPermissionIsRevoked(t *testing.T) {
 	b.changeAsAdmin(revokeRole("me", "client"))
 	pushed, _ := responsesForID(st, 0)
 	if !slices.ContainsFunc(pushed, func(r *api.Response) bool { return r.GetContention().GetGiveBack() }) {
-		t.Errorf("after the role was revoked, the holder has the events %v, want a request to give the lock back", pushed)
+		t.Errorf("after its role was revoked, the holder of a cached lock has the events %v, want one with give_back = true", pushed)
 	}
 	b.stopAndCheck(st)
 }

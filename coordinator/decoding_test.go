@@ -89,11 +89,11 @@ func TestOversizedMessagesAreRejectedBeforeDecoding(t *testing.T) {
 		}
 		heap, _ := measureMemory(func() {
 			if e := (*api.BoundsError)(nil); !errors.As(s.Measure(&api.ClientFrames{}, b, api.MaxClientParts), &e) {
-				t.Errorf("%s: Measure returned no BoundsError", name)
+				t.Errorf("Measure of the invalid message (case %q) returned no BoundsError, want one", name)
 			}
 		})
 		if heap > 1<<20 {
-			t.Errorf("%s: the rejection allocated %d bytes, want at most 1 MiB", name, heap)
+			t.Errorf("rejecting the invalid message (case %q) allocated %d bytes, want at most 1 MiB", name, heap)
 		}
 	}
 	b, err := fullTxns().MarshalVT()
@@ -152,11 +152,12 @@ func TestServerRejectsDeepAndOversizedFrames(t *testing.T) {
 				}
 			}
 			if !strings.Contains(last, "which is the limit") {
-				t.Errorf("%s: the stream ended with %q, want an error that names the limit", name, last)
+				t.Errorf("after the oversized frame (case %q), the stream ended with %q, want an error that names the limit", name, last)
 			}
 		}
 		if _, after := measureMemory(func() {}); after > before+16<<20 {
-			t.Errorf("%s: the stacks grew from %d to %d bytes, want at most 16 MiB of growth", name, before, after)
+			t.Errorf("the oversized frames (case %q) grew the goroutine stacks from %d to %d bytes, want at most 16 MiB of growth",
+				name, before, after)
 		}
 	}
 	// Send the same messages as JSON, and in an unsupported protocol.
@@ -166,11 +167,12 @@ func TestServerRejectsDeepAndOversizedFrames(t *testing.T) {
 	} {
 		heap, _ := measureMemory(func() {
 			if code, r := node.httpPost("Txn", body); code != 400 || !strings.Contains(r["message"].(string), "which is the limit") {
-				t.Errorf("%s as JSON: got %d %v, want 400 with a message that names the limit", name, code, r)
+				t.Errorf("the oversized JSON request (case %q) got status %d and %v, want 400 and a message that names the limit",
+					name, code, r)
 			}
 		})
 		if heap > 64<<20 {
-			t.Errorf("%s as JSON: the request allocated %d bytes, want at most 64 MiB", name, heap)
+			t.Errorf("the oversized JSON request (case %q) allocated %d bytes, want at most 64 MiB", name, heap)
 		}
 	}
 	resp, err := node.httpClient.Post("http://"+memNodeAddress+"/conch.v1.Conch/Txn", "application/protobuf", strings.NewReader("\x22\x00"))
@@ -216,9 +218,9 @@ func TestRequestSizeEstimateIsCloseToMemoryUse(t *testing.T) {
 	}
 }
 
-// TestMemoryForPartialMessagesIsLimited checks that the memory for partially received messages is limited. The connection that
+// TestMemoryForPartiallyReceivedMessagesIsLimited checks that the memory for partially received messages is limited. The connection that
 // has been stalled longest is closed first, and connections that use little memory are not affected.
-func TestMemoryForPartialMessagesIsLimited(t *testing.T) {
+func TestMemoryForPartiallyReceivedMessagesIsLimited(t *testing.T) {
 	c := newTestCluster(t, 1, func(cfg *Config) { cfg.maxInboundBytes, cfg.inboundGracePeriod = 8<<20, time.Nanosecond })
 	port := c.nodes[0].listener
 	good := connectClient(t, c.addressOf(0))

@@ -89,9 +89,9 @@ func infoOf(t *testing.T, kv *api.KeyValue) *api.ElectionInfo {
 	return info
 }
 
-// TestInvalidElectionRequestsHaveNoEffect checks that invalid election requests get a definite rejection that names the cause, and have no
-// effect. The feature level is pinned, because the error messages differ between levels.
-func TestInvalidElectionRequestsHaveNoEffect(t *testing.T) {
+// TestInvalidElectionRequestsAreRejectedAndHaveNoEffect checks that invalid election requests get a definite rejection that names the
+// cause, and have no effect. The feature level is pinned, because the error messages differ between levels.
+func TestInvalidElectionRequestsAreRejectedAndHaveNoEffect(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) { cfg.MaxLevel = int(machine.Released) })
 	a := node.connectClient()
 	leader, waiter, other := a.openSession(time.Minute), a.openSession(time.Minute), a.openSession(time.Minute)
@@ -135,11 +135,12 @@ func TestInvalidElectionRequestsHaveNoEffect(t *testing.T) {
 	// A sequence number belongs either to a lock request or to a candidacy.
 	e := a.callAcquire(acquireRequest(leader, 1, "x")).GetError()
 	if e.GetCode() != api.Code_INVALID_ARGUMENT || !strings.Contains(e.GetMessage(), "candidacy") {
-		t.Errorf("an acquire with the sequence of a candidacy got %v, want INVALID_ARGUMENT that mentions the candidacy", e)
+		t.Errorf("an acquire that reuses the sequence number of a campaign got {%v}, want INVALID_ARGUMENT with \"candidacy\"", e)
 	}
 	after := a.electionInfo("e")
 	if before.GetRevision() != after.GetRevision() {
-		t.Errorf("the rejected requests changed the election's revision from %d to %d", before.GetRevision(), after.GetRevision())
+		t.Errorf("after the rejected requests, the election's revision is %d, want the unchanged %d",
+			after.GetRevision(), before.GetRevision())
 	}
 	if value := after.GetLeader().GetValue(); !bytes.Equal(value, []byte("v")) {
 		t.Errorf("after the rejected requests, the leader's value is %q, want v", value)
@@ -232,9 +233,9 @@ func campaignWithDelay(session, sequence uint64, name string, delay time.Duratio
 	return q
 }
 
-// TestElectionDelayRequiresFeatureLevel checks that a cell whose feature level has no lock delays for elections rejects a
+// TestElectionLockDelayIsUnavailableAtOldFeatureLevel checks that a cell whose feature level has no lock delays for elections rejects a
 // campaign with a delay, and that the client then campaigns without the delay.
-func TestElectionDelayRequiresFeatureLevel(t *testing.T) {
+func TestElectionLockDelayIsUnavailableAtOldFeatureLevel(t *testing.T) {
 	for _, x := range []struct {
 		level machine.Level
 		want  time.Duration
@@ -244,7 +245,7 @@ func TestElectionDelayRequiresFeatureLevel(t *testing.T) {
 		if x.level != machine.Newest {
 			e := a.callCampaign(campaignWithDelay(a.openSession(time.Minute), 1, "e", time.Second)).GetError()
 			if e.GetCode() != api.Code_NOT_ENABLED || !e.GetDefinite() {
-				t.Errorf("level %d: a campaign with a delay got %v, want a definite NOT_ENABLED", x.level, e)
+				t.Errorf("at feature level %d, a campaign with a lock delay got the error {%v}, want a definite NOT_ENABLED", x.level, e)
 			}
 		}
 		s, err := node.dialSDK().NewSession(t.Context())
@@ -256,13 +257,13 @@ func TestElectionDelayRequiresFeatureLevel(t *testing.T) {
 			t.Fatal(err)
 		}
 		if l.Delay() != x.want {
-			t.Errorf("level %d: the leadership has a delay of %v, want %v", x.level, l.Delay(), x.want)
+			t.Errorf("at feature level %d, the leadership has a lock delay of %v, want %v", x.level, l.Delay(), x.want)
 		}
 	}
 }
 
-// TestElectionResponsesStayWithinSizeLimit checks that large values do not make a response exceed its size limit.
-func TestElectionResponsesStayWithinSizeLimit(t *testing.T) {
+// TestElectionResponsesWithLargeValuesArePagedOrTruncated checks that large values do not make a response exceed its size limit.
+func TestElectionResponsesWithLargeValuesArePagedOrTruncated(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()
 	const n = 60 // 60 values of 64 KiB exceed the maximum response size
@@ -304,7 +305,7 @@ func TestElectionResponsesStayWithinSizeLimit(t *testing.T) {
 		t.Errorf("the election counts %d candidates, want %d", info.GetCandidateCount(), n-1)
 	}
 	if l := info.GetCandidates(); len(l) == 0 || len(l) >= n-1 {
-		t.Errorf("the response lists %d candidates, want between 1 and %d", len(l), n-2)
+		t.Errorf("ShowElection lists %d candidates, want between 1 and %d", len(l), n-2)
 	} else if l[0].GetSession() != s[1] {
 		t.Errorf("the first listed candidate is session %d, want %d", l[0].GetSession(), s[1])
 	}

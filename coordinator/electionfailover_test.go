@@ -35,7 +35,7 @@ func TestElectedWorkerKeepsLeadingWhenRaftLeaderIsKilled(t *testing.T) {
 			over[i] <- clients[i].Lead(ctx, "worker", func(ctx context.Context, token sdk.Token) error {
 				l, _ := sdk.LeadershipOf(ctx)
 				if err := guard.Check("the resource", token); err != nil {
-					t.Errorf("the fencing guard rejected the token of worker %d: %v", i, err)
+					t.Errorf("Check of the fencing token of worker %d returned the error %v, want the token to be accepted", i, err)
 				}
 				if err := l.Proclaim(ctx, []byte{byte('a' + i)}); err != nil {
 					t.Errorf("Proclaim of worker %d failed: %v", i, err)
@@ -74,13 +74,13 @@ func TestElectedWorkerKeepsLeadingWhenRaftLeaderIsKilled(t *testing.T) {
 	}
 	p := second.l.Predecessor()
 	if p.Ended != sdk.ReasonReleased {
-		t.Errorf("the predecessor ended as %v, want %v", p.Ended, sdk.ReasonReleased)
+		t.Errorf("the previous leadership has the end reason %v, want %v", p.Ended, sdk.ReasonReleased)
 	}
 	if p.Value.String() != "half done" {
-		t.Errorf("the predecessor's value is %q, want \"half done\"", p.Value.String())
+		t.Errorf("the previous leader's value is %q, want \"half done\"", p.Value.String())
 	}
 	if p.Token != first.l.Token() {
-		t.Errorf("the predecessor's token is %v, want %v", p.Token, first.l.Token())
+		t.Errorf("the previous leader's fencing token is %v, want %v", p.Token, first.l.Token())
 	}
 	if err := <-over[first.worker]; !errors.Is(err, sdk.ErrClosed) {
 		t.Errorf("Lead of the worker whose client was closed = %v, want ErrClosed", err)

@@ -110,7 +110,7 @@ func TestNodeStopsAfterLogWriteFails(t *testing.T) {
 			}
 			a.mu.Unlock()
 			if len(acked) == len(ids) {
-				t.Error("all writes were acknowledged, although the log has failed")
+				t.Errorf("all %d writes were acknowledged after the log's %s failed, want at least one not to be", len(ids), what)
 			}
 			if n := fs.after.Load(); n > 0 {
 				t.Errorf("the node made %d writes and fsyncs of the log after the failure, want 0", n)
@@ -128,7 +128,7 @@ func TestNodeStopsAfterLogWriteFails(t *testing.T) {
 			}
 			for key, revision := range acked {
 				if found[key] != revision {
-					t.Errorf("%s was acknowledged at revision %d, but has revision %d after the restart", key, revision, found[key])
+					t.Errorf("the key %s has revision %d after the restart, want the acknowledged revision %d", key, found[key], revision)
 				}
 			}
 			if found["k19"] != last {

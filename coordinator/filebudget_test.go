@@ -38,19 +38,19 @@ func TestNewCellIsRejectedWithoutFreeFileDescriptors(t *testing.T) {
 		return true
 	}
 	if err := b.resize(10); err != nil || limit != 78 {
-		t.Fatalf("resize(10) left a limit of %d connections and returned the error %v, want 78 and no error", limit, err)
+		t.Fatalf("reserving file descriptors for 10 cells left a limit of %d connections and the error %v, want 78 and no error", limit, err)
 	}
 	inUse = 78
 	for cells, reason := range map[int]string{11: "used up by client connections", 20: "too low for another cell"} {
 		err := b.resize(cells)
 		if !errors.Is(err, syscall.EMFILE) || !strings.Contains(err.Error(), reason) {
-			t.Errorf("resize(%d) = %v, want EMFILE with %q", cells, err, reason)
+			t.Errorf("reserving file descriptors for %d cells returned the error %v, want EMFILE with %q", cells, err, reason)
 		}
 		if limit != 78 {
-			t.Errorf("after resize(%d), the limit is %d connections, want the unchanged 78", cells, limit)
+			t.Errorf("after the request for %d cells, the connection limit is %d, want the unchanged 78", cells, limit)
 		}
 	}
 	if err := b.resize(0); err != nil || limit != 128 {
-		t.Errorf("resize(0) left a limit of %d connections and returned the error %v, want 128 and no error", limit, err)
+		t.Errorf("reserving file descriptors for 0 cells left a limit of %d connections and the error %v, want 128 and no error", limit, err)
 	}
 }

@@ -70,7 +70,7 @@ func TestAcquireInOpenSessionNeedsLockPermission(t *testing.T) {
 	}
 }
 
-func TestOpenSessionSkipsUnsupportedOrInvalidAcquire(t *testing.T) {
+func TestOpenSessionSucceedsButIgnoresUnsupportedOrInvalidLockRequest(t *testing.T) {
 	for name, c := range map[string]struct {
 		level  machine.Level
 		change func(*api.AcquireRequest)
@@ -89,7 +89,7 @@ func TestOpenSessionSkipsUnsupportedOrInvalidAcquire(t *testing.T) {
 			}
 			checkOpenedWithoutClaim(t, r.GetOpenSession())
 			if n := b.server.cell.Machine().Locks().Locked(); n != 0 {
-				t.Errorf("%d locks are held, want 0", n)
+				t.Errorf("%d locks are held after OpenSession with an unsupported or invalid acquire, want 0", n)
 			}
 		})
 	}
@@ -97,7 +97,7 @@ func TestOpenSessionSkipsUnsupportedOrInvalidAcquire(t *testing.T) {
 
 // A client races two connections to one node, and has sent its request with the hello of the connection that lost. The session's
 // events must reach the winner, although the loser is the newer stream.
-func TestDuplicateOpenSessionOnSecondStreamDoesNotDivertGrant(t *testing.T) {
+func TestGrantReachesOriginalStreamDespiteDuplicateOpenSession(t *testing.T) {
 	for _, loserFirst := range []bool{true, false} {
 		b := newCellHarness(t)
 		b.applyEntry((&machine.Header{Level: machine.Newest}).Append(nil))
@@ -109,14 +109,16 @@ func TestDuplicateOpenSessionOnSecondStreamDoesNotDivertGrant(t *testing.T) {
 		}
 		queued := b.sendRequest(winner, q).GetOpenSession()
 		if !loserFirst && b.sendWithHello(loser, q).GetOpenSession().GetSession() != queued.GetSession() {
-			t.Error("the duplicate request on the losing connection did not get the session of the original")
+			t.Errorf("the duplicate OpenSession on the second stream got another session or none, want the original session %d",
+				queued.GetSession())
 		}
 		b.sendRequest(holder, &api.Request{
 			Id: 3,
 			Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: held.GetSession()}},
 		})
 		if events := responsesOf(winner); events[len(events)-1].GetClaim().GetGranted() == nil {
-			t.Errorf("loserFirst = %t: the connection that won the race got %v, want the grant as the last event", loserFirst, events)
+			t.Errorf("the stream that sent the original OpenSession got %v, want the grant as the last event (duplicate sent first: %t)",
+				events, loserFirst)
 		}
 	}
 }
@@ -139,7 +141,7 @@ func TestOpenSessionAcquiresLockOverHTTP(t *testing.T) {
 	first := request(`,"keep":true`)
 	_, held := node.httpPost("OpenSession", first)
 	if field(held, "acquire", "state") != "CLAIM_GRANTED" || field(held, "acquire", "tokens") != nil {
-		t.Fatalf("OpenSession with a request for a free lock got %v, want CLAIM_GRANTED without a block of tokens", held)
+		t.Fatalf("OpenSession with a request for a free lock got %v, want acquire.state = CLAIM_GRANTED and no acquire.tokens", held)
 	}
 	_, r := node.httpPost("OpenSession", request(`,"try":true`))
 	if r["session"] == nil || field(r, "claimError", "holder") != held["session"] {

@@ -64,10 +64,10 @@ func TestFloodingClientIsLimitedWhileOthersAreServed(t *testing.T) {
 	flood("sessions", 700, api.Code_LIMIT_REACHED, func(int) *api.Request {
 		return &api.Request{Op: &api.Request_OpenSession{OpenSession: &api.OpenSessionRequest{Nonce: newNonce(), TtlMs: 60_000}}}
 	})
-	flood("claims of one lock", 400, api.Code_LIMIT_REACHED, func(i int) *api.Request {
+	flood("lock requests for one lock", 400, api.Code_LIMIT_REACHED, func(i int) *api.Request {
 		return &api.Request{Op: &api.Request_Acquire{Acquire: acquireRequest(own, uint64(i+1), "x")}}
 	})
-	flood("claims of one session", 1000, api.Code_LIMIT_REACHED, func(i int) *api.Request {
+	flood("lock requests of one session", 1000, api.Code_LIMIT_REACHED, func(i int) *api.Request {
 		return &api.Request{Op: &api.Request_Acquire{Acquire: acquireRequest(own, uint64(i+1001), fmt.Sprint("y", i))}}
 	})
 	flood("watches", watch.MaxWatches+100, api.Code_LIMIT_REACHED, func(i int) *api.Request {
@@ -110,7 +110,7 @@ func TestReleasesSucceedDespiteFullQuotaAndInFlightLimit(t *testing.T) {
 		}
 	}
 	if !full {
-		t.Fatal("100 puts of 200 KiB did not exhaust the quota of 4 MiB")
+		t.Fatal("none of 100 puts of 200 KiB got NO_SPACE, want them to exhaust the quota of 4 MiB")
 	}
 	// 2. Reach the limit of in-flight requests with reads, which get no response while the event loop is blocked.
 	gate := make(chan struct{})

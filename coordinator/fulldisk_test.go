@@ -11,8 +11,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
-// TestClusterSurvivesFullDisks fills the leader's disk, and then the disks of all nodes.
-func TestClusterSurvivesFullDisks(t *testing.T) {
+// TestFullDisksRejectWritesButAllowReleasesAndLoseNoData fills the leader's disk, and then the disks of all nodes.
+func TestFullDisksRejectWritesButAllowReleasesAndLoseNoData(t *testing.T) {
 	disks := map[string]*memdisk.Disk{"n1": memdisk.New(), "n2": memdisk.New(), "n3": memdisk.New()}
 	c := newTestCluster(t, 3, func(cfg *Config) { cfg.FS = disks[cfg.Name] })
 	value, written := strings.Repeat("x", 50<<10), 0

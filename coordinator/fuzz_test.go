@@ -236,7 +236,7 @@ func (b *cellHarness) stopAndCheck(streams ...*stream) {
 	for _, st := range streams {
 		for _, r := range responsesOf(st) {
 			if r.GetError().GetCode() == api.Code_INTERNAL {
-				b.tb.Errorf("a stream got the internal error %v", r)
+				b.tb.Errorf("a stream got the response {%v}, want no INTERNAL error", r)
 			}
 		}
 		st.out.Close()
@@ -373,7 +373,7 @@ func FuzzStream(f *testing.F) {
 	st := s.newStream()
 	_ = st.readLoop(f.Context(), &frameList{b}) // The loop returns after the last frame.
 	if !slices.ContainsFunc(responsesOf(st), func(r *api.Response) bool { return r.GetAcquire().GetToken() != 0 }) {
-		f.Fatalf("the valid seed was granted no lock: %v", responsesOf(st))
+		f.Fatalf("the valid seed got the responses %v, want a lock grant among them", responsesOf(st))
 	}
 	s.stopAndCheck(st)
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -498,7 +498,7 @@ func FuzzJSON(f *testing.F) {
 		c.respond = func(r *api.Response) {
 			answers++
 			if r.GetError().GetCode() == api.Code_INTERNAL {
-				t.Errorf("the call got the internal error %v", r)
+				t.Errorf("the call got the response {%v}, want no INTERNAL error", r)
 			}
 			if _, err := json.Marshal(fmt.Sprint(r)); err != nil {
 				t.Error(err)
@@ -538,7 +538,7 @@ func FuzzPeerPayload(f *testing.F) {
 	s.advanceClock(time.Hour)
 	_ = s.Do(func() { s.server.raftMachine().Receive(2, reportFrom("n2", "serving")) })
 	if heard, other := s.server.peers.TimeSinceReport(2), s.server.peers.TimeSinceReport(3); heard > time.Minute || other < time.Minute {
-		f.Fatalf("after the valid seed, the last report of its sender is %v old and that of another node %v, want under and over 1m",
+		f.Fatalf("after a status report from node 2, TimeSinceReport is %v for node 2 and %v for node 3, want at most 1m and at least 1m",
 			heard, other)
 	}
 	s.stopAndCheck()

@@ -12,7 +12,7 @@ import (
 )
 
 // A handle holds a/x and b/x. The identity "me" may acquire only locks under a/, and "other" may acquire all locks.
-func TestLockHandleNeedsPermissionForAllItsLocksExceptOwnerRelease(t *testing.T) {
+func TestLockHandleNeedsPermissionOnAllLocksUnlessOwnerReleasesIt(t *testing.T) {
 	for name, tt := range map[string]struct {
 		mode                 rights.Mode
 		owner, sender, named string
@@ -49,7 +49,7 @@ func TestLockHandleNeedsPermissionForAllItsLocksExceptOwnerRelease(t *testing.T)
 				t.Errorf("ReleaseHandle got {%v}, want %s with was_held = %t", released, outcome[tt.mayRelease], tt.mayRelease)
 			}
 			if why := missingPermission(renewed); tt.sender == "me" && !tt.mayRenew && !strings.Contains(why, "b/x") {
-				t.Errorf("the denial is %q, want it to name the lock b/x", why)
+				t.Errorf("RenewHandle was denied with the message %q, want it to name the lock b/x", why)
 			}
 		})
 	}

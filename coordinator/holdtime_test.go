@@ -28,7 +28,7 @@ func TestMinimumAndMaximumHoldTimesAreEnforced(t *testing.T) {
 		if info, err := node.dialSDK().ShowLock(t.Context(), "long"); err != nil {
 			t.Errorf("ShowLock failed: %v", err)
 		} else if len(info.Holders) != 1 || info.Holders[0].Until == nil {
-			t.Errorf("the lock has the holders %+v, want one with the end of its maximum hold time", info.Holders)
+			t.Errorf("the lock has the holders %+v, want one holder with Until set to the end of its maximum hold time", info.Holders)
 		}
 		after, err := next.Lock(t.Context(), "job", sdk.AtLeast(least))
 		if err != nil {
@@ -39,8 +39,8 @@ func TestMinimumAndMaximumHoldTimesAreEnforced(t *testing.T) {
 		}
 		eventually(t, "the first holder to learn that its grant has ended", func() bool { return l.Err() != nil })
 		if !errors.Is(l.Err(), sdk.ErrHoldExpired) || after.Predecessor().Ended != sdk.ReasonExpired {
-			t.Errorf("the first lock ended with %v, and the next has the predecessor %v, want ErrHoldExpired and ReasonExpired",
-				l.Err(), after.Predecessor())
+			t.Errorf("the first holder has the error %v and the next holder sees the end reason %v, want ErrHoldExpired and %v",
+				l.Err(), after.Predecessor().Ended, sdk.ReasonExpired)
 		}
 		if err := after.Unlock(t.Context()); err != nil {
 			t.Fatal(err)
@@ -64,13 +64,14 @@ func TestMinimumAndMaximumHoldTimesAreEnforced(t *testing.T) {
 	})
 }
 
-// TestHoldTimesRequireFeatureLevel checks that a cell whose feature level has no hold time limits rejects them with a specific error.
-func TestHoldTimesRequireFeatureLevel(t *testing.T) {
+// TestMinimumAndMaximumHoldTimesAreRejectedAtOldFeatureLevel checks that a cell whose feature level has no hold time limits rejects them
+// with a specific error.
+func TestMinimumAndMaximumHoldTimesAreRejectedAtOldFeatureLevel(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) { cfg.MaxLevel = int(machine.Released) })
 	s := node.newSession()
 	for what, o := range map[string]sdk.LockOption{"at_most_ms": sdk.AtMost(time.Hour), "at_least_ms": sdk.AtLeast(time.Minute)} {
 		if _, err := s.Lock(t.Context(), "job", o); !errors.Is(err, sdk.ErrNotEnabled) || !strings.Contains(err.Error(), what) {
-			t.Errorf("Lock = %v, want ErrNotEnabled that names %s", err, what)
+			t.Errorf("Lock with a hold time at an old feature level returned the error %v, want ErrNotEnabled that names %s", err, what)
 		}
 	}
 	if _, err := s.TryLock(t.Context(), "job"); err != nil {

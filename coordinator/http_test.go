@@ -254,7 +254,8 @@ func TestBrowserRequestsWithUnlistedOriginOrHostAreRejected(t *testing.T) {
 				t.Errorf("reading the response failed: %v", err)
 			}
 			if resp.StatusCode != x.status || !strings.Contains(string(body), x.says) {
-				t.Errorf("the response is %d %s\nwant %d with %q", resp.StatusCode, body, x.status, x.says)
+				t.Errorf("%s %s got status %d and the body %s\nwant status %d and %q in the body",
+					x.method, path, resp.StatusCode, body, x.status, x.says)
 			}
 		})
 	}

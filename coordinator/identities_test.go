@@ -22,7 +22,8 @@ func TestHolderIdentitiesAreShownOnlyWithPermission(t *testing.T) {
 	}
 	for who, want := range map[*stream][2]string{me: {"me", ""}, other: {"", "other"}, root: {"me", "other"}} {
 		if holder, waiter := show(who); holder != want[0] || waiter != want[1] {
-			t.Errorf("the identities of the holder and the waiter are %q and %q, want %q", holder, waiter, want)
+			t.Errorf("ShowLock shows the holder's identity %q and the waiter's identity %q, want %q and %q",
+				holder, waiter, want[0], want[1])
 		}
 	}
 	b.sendRequest(root, &api.Request{Id: 6, Op: &api.Request_EndSession{EndSession: &api.EndSessionRequest{Session: mine, Reason: "gone"}}})

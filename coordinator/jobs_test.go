@@ -35,7 +35,7 @@ func TestMetricsReportFailedMissedAndLostJobRuns(t *testing.T) {
 		}
 	}
 	if n := strings.Count(body, "conch_job_period_seconds{"); n != 1 {
-		t.Errorf("%d jobs have metrics, want 1", n)
+		t.Errorf("the metrics have conch_job_period_seconds for %d jobs, want 1", n)
 	}
 	a.mustPut("once/nightly/backup",
 		`{"every_ms":86400000,"runs":[{"end":"2026-03-15T00:00:00Z","started":"2026-03-14T00:00:00Z","exit":0}]}`)
@@ -99,7 +99,7 @@ func TestDeclaredJobThatNeverRanIsReportedLateOnceDue(t *testing.T) {
 		}
 	}
 	if strings.Contains(body, "conch_job_last_run_timestamp_seconds{") {
-		t.Error("the metrics have conch_job_last_run_timestamp_seconds, although no job has run")
+		t.Error("the metrics have conch_job_last_run_timestamp_seconds before any job has run, want the metric to be absent")
 	}
 	status := a.callAndWait(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{Look: true}}}).GetStatus()
 	want := "job late is late for its run of " + due.Format(time.DateTime) + " UTC (it has never run): see conch once status late"
@@ -113,24 +113,24 @@ func TestJobRunPlanningIsSerializedPerTenant(t *testing.T) {
 	doneA := planner.awaitTurn("team-a")
 	doneB := planner.awaitTurn("team-b")
 	if planner.queues["team-a"].running.TryLock() {
-		t.Error("a second plan of team-a could start during the first")
+		t.Error("a second PlanRun of the tenant team-a could start during the first, want it to wait")
 	}
 	doneA()
 	doneB()
 	if len(planner.queues) != 0 {
-		t.Errorf("%d queues remain, want none", len(planner.queues))
+		t.Errorf("the planner keeps %d per-tenant queues after all requests have finished, want 0", len(planner.queues))
 	}
 }
 
-// TestPlanRunSaysRunFirstAndDoneOnceRunIsRecorded follows the plan for a job run over the stream, and then repeats the request as a
+// TestPlanRunReportsJobAsDueUntilItsRunIsRecorded follows the plan for a job run over the stream, and then repeats the request as a
 // unary call.
-func TestPlanRunSaysRunFirstAndDoneOnceRunIsRecorded(t *testing.T) {
+func TestPlanRunReportsJobAsDueUntilItsRunIsRecorded(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()
 	q := &api.PlanRunRequest{Name: "backup", Cron: "0 0 29 2 *", Token: 7, Host: "a"}
 	plan := a.mustCall(&api.Request{Op: &api.Request_PlanRun{PlanRun: q}}).GetPlanRun()
 	if plan.GetAction() != api.PlanRunResponse_RUN || plan.GetModRevision() != 0 {
-		t.Fatalf("the first plan is %v, want the action RUN and revision 0", plan)
+		t.Fatalf("the first PlanRun returned {%v}, want the action RUN and mod_revision 0", plan)
 	}
 	revision := a.mustPut("once/backup", string(plan.GetRecord()))
 	jobs := api.NewDRPCJobsClient(node.dialDRPC())
@@ -139,13 +139,13 @@ func TestPlanRunSaysRunFirstAndDoneOnceRunIsRecorded(t *testing.T) {
 		t.Fatalf("the second PlanRun failed: %v", err)
 	}
 	if plan.GetAction() != api.PlanRunResponse_DONE {
-		t.Errorf("the second plan has the action %v, want DONE", plan.GetAction())
+		t.Errorf("PlanRun after the run was recorded returned the action %v, want DONE", plan.GetAction())
 	}
 	if plan.GetModRevision() != revision {
-		t.Errorf("the second plan has revision %d, want %d", plan.GetModRevision(), revision)
+		t.Errorf("PlanRun after the run was recorded returned mod_revision %d, want %d", plan.GetModRevision(), revision)
 	}
 	if host := plan.GetRun().GetHost(); host != "a" {
-		t.Errorf("the second plan's run has the host %q, want a", host)
+		t.Errorf("PlanRun after the run was recorded returned a run on the host %q, want \"a\"", host)
 	}
 	q.Cron = "0 0 30 2 *"
 	e := a.callAndWait(&api.Request{Op: &api.Request_PlanRun{PlanRun: q}}).GetError()

@@ -141,7 +141,7 @@ func TestRevocationByIssueTimeRejectsOnlyOlderJWTs(t *testing.T) {
 		t.Errorf("after revoking the old tokens of ci/job, ended = %v for the streams [job other newer], want [true false false]", got)
 	}
 	if _, ok := accepted(sign("job", time.Hour, nil)); ok {
-		t.Error("a token without an issue time is accepted despite the revocation")
+		t.Error("after the revocation, a JWT without an issue time is accepted, want it rejected")
 	}
 	b.changeAsAdmin(rights.Change{Item: &rights.Revocation{Of: "ci/", Before: now * 1000}})
 	if got := ended(); !slices.Equal(got, []bool{true, true, true}) {
@@ -152,15 +152,15 @@ func TestRevocationByIssueTimeRejectsOnlyOlderJWTs(t *testing.T) {
 		t.Errorf("a hello with a revoked token got %v, want the advice to get a new token", r)
 	}
 	if _, ok := accepted(sign("job", time.Hour, now)); !ok {
-		t.Error("a token that was issued after the revocation is rejected")
+		t.Error("a JWT that was issued after the revocation is rejected, want it accepted")
 	}
 	if _, ok := accepted(tokenOf("me").Reveal()); !ok {
-		t.Error("the access token of an unrelated identity is rejected after the revocation")
+		t.Error("the access token of an unrelated identity is rejected after the revocation, want it accepted")
 	}
 	b.changeAsAdmin(rights.Change{Item: &rights.Revocation{Of: "ci/"}, Remove: true}, rights.Change{
 		Item: &rights.Revocation{Of: "ci/job"}, Remove: true,
 	})
 	if _, ok := accepted(sign("job", time.Hour, now-100)); !ok {
-		t.Error("a token is rejected after its revocation was lifted")
+		t.Error("a JWT is rejected after its revocation was removed, want it accepted")
 	}
 }

@@ -224,7 +224,7 @@ func (c lateCopyCase) run(t *testing.T, address string, observer *sdk.Client) {
 	err := c.write(s)
 	if c.opposite == nil {
 		if _, copies := network.observed(); !errors.Is(err, sdk.ErrUnknownOutcome) || copies != 1 {
-			t.Fatalf("the write returned the error %v and was sent %d times, want ErrUnknownOutcome and 1 time", err, copies)
+			t.Fatalf("the write whose connection broke returned the error %v after %d attempts, want ErrUnknownOutcome after 1", err, copies)
 		}
 		return
 	}
@@ -232,7 +232,7 @@ func (c lateCopyCase) run(t *testing.T, address string, observer *sdk.Client) {
 		t.Fatalf("the write failed: %v", err)
 	}
 	if err := c.opposite(s); err != nil {
-		t.Fatalf("the opposite write failed: %v", err)
+		t.Fatalf("the write that reverses the first write failed: %v", err)
 	}
 	held, copies := network.observed()
 	if copies < 2 {
@@ -241,6 +241,6 @@ func (c lateCopyCase) run(t *testing.T, address string, observer *sdk.Client) {
 	before := visibleState(t, observer)
 	deliverRequest(t, address, held)
 	if after := visibleState(t, observer); after != before {
-		t.Errorf("the delayed duplicate changed the state from\n%s\nto\n%s", before, after)
+		t.Errorf("after the delayed duplicate request, the state is\n%s\nwant the unchanged state\n%s", after, before)
 	}
 }

@@ -56,7 +56,7 @@ func TestLargeResponsesAreBuiltInShortEventLoopIterations(t *testing.T) {
 	count := all()
 	count.CountOnly = true
 	if r, turns := callUnary[*api.RangeResponse](b, count); r.GetCount() != keys || turns < keys/service.MaxVisited {
-		t.Errorf("the count is %d keys and took %d event loop iterations, want %d keys and at least %d iterations",
+		t.Errorf("a count-only Range counted %d keys in %d event loop iterations, want %d keys and at least %d iterations",
 			r.GetCount(), turns, keys, keys/service.MaxVisited)
 	}
 	one := all()

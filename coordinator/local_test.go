@@ -86,11 +86,11 @@ func TestClientPortRoutesConnectionsByProtocol(t *testing.T) {
 	select {
 	case <-e.stopped:
 	default:
-		t.Error("the frontend was not stopped with the node")
+		t.Error("the node stopped without calling the frontend's Stop, want it called")
 	}
 }
 
-func TestOnlyOneFrontendMayServeHTTP2(t *testing.T) {
+func TestStartFailsWithTwoFrontendsThatServeHTTP2(t *testing.T) {
 	a, b := &echoFrontend{}, &echoFrontend{}
 	s, err := Start(Config{
 		Name:           "n1",
@@ -179,7 +179,7 @@ func TestInProcessClientIsServedLikeRemoteClient(t *testing.T) {
 		t.Errorf("the watch from a future revision delivered the values %q, want 2", values[2])
 	}
 	if refused != api.Code_FUTURE_REVISION {
-		t.Errorf("the watch from a future revision without ToCome got %v, want FUTURE_REVISION", refused)
+		t.Errorf("a watch from a future revision that does not set the ToCome field got the code %v, want FUTURE_REVISION", refused)
 	}
 	// A stream ends with an error when the node stops.
 	go func() { _ = c.nodes[0].Stop(ctx) }() // stopping the node is the last step of the test

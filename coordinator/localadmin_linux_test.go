@@ -44,9 +44,9 @@ func createFirstAdmin(
 	return resp.StatusCode, string(text)
 }
 
-// TestFirstAdministratorNeedsDataDirAccess checks that only a user who can read a node's data directory can create the first administrator,
-// even if other callers appear to be local.
-func TestFirstAdministratorNeedsDataDirAccess(t *testing.T) {
+// TestCreatingFirstAdministratorNeedsDataDirAccess checks that only a user who can read a node's data directory can create the first
+// administrator, even if other callers appear to be local.
+func TestCreatingFirstAdministratorNeedsDataDirAccess(t *testing.T) {
 	for _, alone := range []bool{false, true} {
 		t.Run(fmt.Sprintf("AdminBySocket=%v", alone), func(t *testing.T) {
 			c := newTestCluster(t, 1, func(cfg *Config) { cfg.AdminBySocket = alone })
@@ -84,7 +84,7 @@ func TestFirstAdministratorNeedsDataDirAccess(t *testing.T) {
 				})
 			}
 			if c.nodes[0].defaultCell.auth.Table().Administers("cert/first") {
-				t.Fatal("a request that must be rejected has created the first administrator")
+				t.Fatal("cert/first is an administrator after requests that must be rejected, want no administrator yet")
 			}
 			dial := port
 			if alone {

@@ -77,9 +77,9 @@ func TestLockHistoryKeepsLast20HoldersAfterCompaction(t *testing.T) {
 	}
 }
 
-// TestHolderIsReportedAfterHistoryExpires checks that a lock still reports its holder after all history has expired, and that a watch from
-// a dropped revision is rejected.
-func TestHolderIsReportedAfterHistoryExpires(t *testing.T) {
+// TestLockHistoryShowsCurrentHolderAfterAllRevisionsAreCompacted checks that a lock still reports its holder after all history has expired,
+// and that a watch from a dropped revision is rejected.
+func TestLockHistoryShowsCurrentHolderAfterAllRevisionsAreCompacted(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		node := newMemNode(t, func(cfg *Config) { cfg.Settings = store.Settings{KeepMillis: 1000} })
 		a := node.connectClient()

@@ -18,9 +18,9 @@ func passwordChange(identity, text string) *api.RightsChange {
 	return &api.RightsChange{Item: &api.RightsItem{Item: &api.RightsItem_Password{Password: password.New(identity, text)}}}
 }
 
-// TestLoginIsValidOnAllNodesAndLeaksNothing checks that a login on one node is valid on the other nodes, and that a failed login
-// does not reveal what was wrong.
-func TestLoginIsValidOnAllNodesAndLeaksNothing(t *testing.T) {
+// TestLoginWorksAcrossNodesAndRevealsNoSecretsOrUserNames checks that a login on one node is valid on the other nodes, and that a failed
+// login does not reveal what was wrong.
+func TestLoginWorksAcrossNodesAndRevealsNoSecretsOrUserNames(t *testing.T) {
 	log := &syncBuffer{}
 	c := newTestCluster(t, 3, func(cfg *Config) { cfg.Log = log })
 	atNewestLevel(t, c.nodes[0])
@@ -57,10 +57,10 @@ func TestLoginIsValidOnAllNodesAndLeaksNothing(t *testing.T) {
 		t.Errorf("a login with a password of 1025 bytes got %v, want INVALID_ARGUMENT", e)
 	}
 	if strings.Contains(log.String(), "horse") {
-		t.Error("the log contains a password")
+		t.Error("the node's log contains a login password, want it never to be logged")
 	}
 	if strings.Contains(log.String(), strings.Split(r.GetToken(), "_")[2]) {
-		t.Error("the log contains the secret of an access token")
+		t.Error("the node's log contains the secret of an access token, want it never to be logged")
 	}
 }
 

@@ -77,7 +77,7 @@ func newMemNode(t *testing.T, change func(*Config)) *memNode {
 func (n *memNode) runOnLoop(f func()) {
 	n.t.Helper()
 	if !n.defaultCell.loop.Do(n.t.Context(), f) {
-		n.t.Fatal("the event loop has ended")
+		n.t.Fatal("the node's event loop has ended, want it to be running")
 	}
 }
 

@@ -73,7 +73,7 @@ func TestPutsAreRejectedWhileFollowerIsLowOnMemory(t *testing.T) {
 	eventually(t, "a write to be accepted after the node is gone", func() bool { return !refused(a) })
 }
 
-func TestMeasuredProcessMemoryTracksAllocations(t *testing.T) {
+func TestMeasuredProcessMemoryRisesAndFallsWithAllocations(t *testing.T) {
 	needed := func() uint64 {
 		runtime.GC()
 		n, _ := sysinfo.ProcessMemory()

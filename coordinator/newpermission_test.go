@@ -60,7 +60,7 @@ func TestLaggingNodeAppliesNewPermissionsInsteadOfDenying(t *testing.T) {
 				t.Errorf("the request on the lagging node got %v, want a result", r)
 			}
 			if n := len(b.server.auth.Denials().Report().GetRefusals()); n != 0 {
-				t.Errorf("%d denials are counted, want 0", n)
+				t.Errorf("the lagging node counts %d denied requests, want 0", n)
 			}
 			b.stopAndCheck(st)
 		})
@@ -77,7 +77,7 @@ func TestLaggingNodeAppliesNewPermissionsInsteadOfDenying(t *testing.T) {
 		b.server.loop.Group = &laggingNode{cellHarness: b, missing: grant("reader")}
 		b.sendRequest(st, status)
 		if n := len(b.server.auth.Denials().Report().GetRefusals()); n != 0 {
-			t.Errorf("%d denials are counted, want 0", n)
+			t.Errorf("in dry-run mode, the lagging node counts %d denied requests, want 0", n)
 		}
 		b.stopAndCheck(st)
 	})

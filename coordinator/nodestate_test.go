@@ -16,12 +16,12 @@ func stateOf(t *testing.T, a *testClient, name string) *api.NodeStatus {
 			return n
 		}
 	}
-	t.Fatalf("the status has no node %s", name)
+	t.Fatalf("the status does not list the node %s, want it listed", name)
 	return nil
 }
 
-// TestStatusShowsStateAndDiskOfAllNodes checks that every node knows the state and the free disk space of all nodes.
-func TestStatusShowsStateAndDiskOfAllNodes(t *testing.T) {
+// TestStatusShowsStateAndDiskSpaceOfAllNodes checks that every node knows the state and the free disk space of all nodes.
+func TestStatusShowsStateAndDiskSpaceOfAllNodes(t *testing.T) {
 	c := newTestCluster(t, 3, func(cfg *Config) { cfg.Limits.Store.QuotaBytes = 1 << 20 })
 	stays, stops := 0, []int{1, 2}
 	a := connectClient(t, c.addressOf(stays))
@@ -44,7 +44,7 @@ func TestStatusShowsStateAndDiskOfAllNodes(t *testing.T) {
 		})
 	}
 	if _, body := httpGet(t, "http://"+c.addressOf(stays)+"/metrics"); !strings.Contains(body, `conch_node_state{state="serving"} 1`) {
-		t.Error("the metrics lack conch_node_state 1 for the state serving")
+		t.Error(`the metrics lack conch_node_state{state="serving"} 1`)
 	}
 
 	a.mustPut("k", strings.Repeat("x", 600<<10)) // the value is stored once as a record and once in the history

@@ -235,7 +235,7 @@ func TestElectionObserversMissNothingAcrossRaftLeaderKills(t *testing.T) {
 			for n < min(len(o.changes), len(seen[0].changes)) && o.changes[n] == seen[0].changes[n] {
 				n++
 			}
-			t.Fatalf("observers 0 and %d differ at change %d:\n%s\n%s", i, n,
+			t.Fatalf("observers 0 and %d differ at change %d, want the same changes; observer 0 saw\n%s\nand the other saw\n%s", i, n,
 				strings.Join(seen[0].changes[n:min(n+2, len(seen[0].changes))], "\n"),
 				strings.Join(o.changes[n:min(n+2, len(o.changes))], "\n"))
 		}

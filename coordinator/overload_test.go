@@ -119,7 +119,8 @@ func TestRecoveryFromOverload(t *testing.T) {
 	t.Logf("cycles a second (of the control): %.0f (%.0f) before, %.1f during %v of overload (%.2f for a second of processor time), %.0f (%.0f) %.1f s after it; heap at most %d of %d MiB",
 		before, beforeThere, during, length, served, after, afterThere, took.Seconds(), memory>>20, maxOverloadMemory>>20)
 	if served < minCyclesPerCPUSecond {
-		t.Errorf("the clients completed %.2f cycles per CPU second during the overload, want at least %.2f", served, minCyclesPerCPUSecond)
+		t.Errorf("during the overload, the clients completed %.2f lock/unlock cycles per CPU second, want at least %.2f",
+			served, minCyclesPerCPUSecond)
 	}
 	if !recovered() {
 		t.Errorf("10 s after the overload, the rate is %.0f cycles/s and that of the control group %.0f; before it, they were "+
@@ -127,7 +128,7 @@ func TestRecoveryFromOverload(t *testing.T) {
 			after, afterThere, before, beforeThere)
 	}
 	if memory > maxOverloadMemory {
-		t.Errorf("the heap grew to %d MiB, want at most %d", memory>>20, maxOverloadMemory>>20)
+		t.Errorf("during the overload, the heap and the stacks grew to %d MiB, want at most %d MiB", memory>>20, maxOverloadMemory>>20)
 	}
 }
 
@@ -213,7 +214,7 @@ func (w *lockCyclers) runCycle(a *returningClient, session, n uint64, name strin
 			Op: &api.Request_Release{Release: &api.ReleaseRequest{Session: session, Sequence: n + 1, Name: name, Token: token}},
 		})
 		if code := r.GetError().GetCode(); code == api.Code_OVERLOADED || code == api.Code_NO_SPACE {
-			w.t.Errorf("a release was rejected because of the load: %v", r)
+			w.t.Errorf("a release got {%v}, want it never to be rejected with OVERLOADED or NO_SPACE", r)
 		}
 		return r
 	}) != nil
@@ -383,7 +384,7 @@ func (p *helperProcess) readResponse() string {
 		}
 		p.t.Logf("%s: %s", p.role, p.output.Text())
 	}
-	p.t.Fatalf("the output of the %s process ended without a response (error: %v)", p.role, p.output.Err())
+	p.t.Fatalf("the output of the %s process ended with the read error %v, want a response line first", p.role, p.output.Err())
 	return ""
 }
 

@@ -129,10 +129,10 @@ func TestPeerCertificateMustMatchNodeAddressOrURI(t *testing.T) {
 			err := c.Verify(2, x.address, tls.ConnectionState{PeerCertificates: []*x509.Certificate{cert}})
 			if x.refused == "" {
 				if err != nil {
-					t.Errorf("Verify = %v, want no error", err)
+					t.Errorf("Verify of the peer certificate returned the error %v, want no error", err)
 				}
 			} else if err == nil || !strings.Contains(err.Error(), x.refused) {
-				t.Errorf("Verify = %v, want an error with %q", err, x.refused)
+				t.Errorf("Verify of the peer certificate returned the error %v, want an error with %q", err, x.refused)
 			}
 		})
 	}

@@ -75,7 +75,7 @@ func TestAdministratorOfPathListsOnlyPermissionsUnderThatPath(t *testing.T) {
 				return names, 0
 			}
 			if text := string(after); strings.Contains(text, "pay") || strings.Contains(text, "jobs2") {
-				t.Errorf("the page cursor %q reveals a name outside the administrator's path", text)
+				t.Errorf("the page cursor is %q, want it to reveal neither pay nor jobs2, which are outside the administrator's path", text)
 			}
 		}
 	}

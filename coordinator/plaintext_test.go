@@ -31,7 +31,7 @@ func TestNodeWarnsIfPlaintextIsAllowedButUnused(t *testing.T) {
 		t.Errorf("without plain clients: got the warnings %v, want one about --accept-plain-clients", list)
 	}
 	if list := idle.GetLooks(); len(list) > 0 {
-		t.Errorf("got the health warnings %v, want none", list)
+		t.Errorf("without plaintext clients, the status has the health warnings %v, want none", list)
 	}
 	node.connectClient()
 	eventually(t, "the end of the warning", func() bool { return len(status().GetConfigWarnings()) == 0 })

@@ -34,10 +34,10 @@ func meteredRequest(id uint64) *api.Request {
 	return &api.Request{Id: id, Op: &api.Request_ShowLock{ShowLock: &api.ShowLockRequest{Name: "x"}}}
 }
 
-// TestRateLimitRejectsOnlyItsTenantWithoutUsingEventLoop checks that a tenant that exceeds its rate limit is rejected before its
+// TestRateLimitRejectsRequestsBeforeEventLoopAndSparesOtherTenants checks that a tenant that exceeds its rate limit is rejected before its
 // requests reach the event loop. Another tenant's requests take as many turns as they would without that load, and requests that
 // release resources bypass the limit.
-func TestRateLimitRejectsOnlyItsTenantWithoutUsingEventLoop(t *testing.T) {
+func TestRateLimitRejectsRequestsBeforeEventLoopAndSparesOtherTenants(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		b := newAuthHarness(t, rights.On, "client")
 		b.setQuota("me", rights.Amounts{rights.RequestRate: 10})
@@ -142,21 +142,21 @@ func TestRateLimitExemptsOneSessionOrTokenCheckPerSessionAndPeriod(t *testing.T)
 				q      *api.Request
 				served bool
 			}{
-				{"a probe", show(mine[0]), true},
+				{"a session check", show(mine[0]), true},
 				{"the one request of the quota", meteredRequest(0), true},
-				{"a second probe of the same session", show(mine[0]), false},
+				{"a second check of the same session", show(mine[0]), false},
 				{"a comparison of a key", compare(api.Compare_VERSION), false},
 				{"a token check with an operation", compare(api.Compare_HELD_LOCK, &api.Op{
 					Op: &api.Op_Put{Put: &api.PutOp{Key: []byte("k")}},
 				}), false},
 				{"a token check", compare(api.Compare_HELD_LOCK), true},
-				{"a probe while the quota is used up", show(mine[1]), true},
-				{"a fourth probe for three sessions", show(mine[2]), false},
+				{"a session check while the quota is used up", show(mine[1]), true},
+				{"a fourth check for three sessions", show(mine[2]), false},
 			} {
 				id++
 				step.q.Id = id
 				if r := b.sendRequest(st, step.q); (r.GetError().GetCode() != api.Code_OVERLOADED) != step.served {
-					t.Errorf("%s: got {%v}, want %s",
+					t.Errorf("with a rate limit of 1 request a second, %s got {%v}, want %s",
 						step.what, r, map[bool]string{true: "no OVERLOADED", false: "OVERLOADED"}[step.served])
 				}
 			}
@@ -166,9 +166,9 @@ func TestRateLimitExemptsOneSessionOrTokenCheckPerSessionAndPeriod(t *testing.T)
 	})
 }
 
-// TestRequestMustFitEveryRateLimit checks that a request must fit into every quota that applies, and that a request which one quota rejects
-// is not charged to the other quotas.
-func TestRequestMustFitEveryRateLimit(t *testing.T) {
+// TestLowestOfSeveralRateLimitsApplies checks that a request must fit into every quota that applies, and that a request which one quota
+// rejects is not charged to the other quotas.
+func TestLowestOfSeveralRateLimitsApplies(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		b := newAuthHarness(t, rights.Off, "client") // all clients are anonymous
 		b.setQuota(rights.Everybody, rights.Amounts{rights.RequestRate: 15})
@@ -183,21 +183,21 @@ func TestRequestMustFitEveryRateLimit(t *testing.T) {
 		}
 		st := b.loginAs("")
 		if n := count(st, 100); n != 10 {
-			t.Errorf("%d requests were served, want the 10 of the identity's quota", n)
+			t.Errorf("%d of 100 requests were served, want 10, the rate limit of the identity", n)
 		}
 		b.setQuota(rights.Anonymous, rights.Amounts{rights.RequestRate: 100})
 		time.Sleep(time.Second)
 		other := b.loginAs("")
 		if n := count(other, 100); n != 15 {
-			t.Errorf("%d requests were served, want the 15 of the quota for all identities", n)
+			t.Errorf("%d of 100 requests were served, want 15, the rate limit that all identities share", n)
 		}
 		b.stopAndCheck(st, other)
 	})
 }
 
-// TestExhaustedQuotaRejectsWithUsageAndRemedy checks that a quota's limits are shown together with the usage, and that a rejection
+// TestQuotaErrorStatesUsageAndHowToRaiseQuota checks that a quota's limits are shown together with the usage, and that a rejection
 // tells the client what to do.
-func TestExhaustedQuotaRejectsWithUsageAndRemedy(t *testing.T) {
+func TestQuotaErrorStatesUsageAndHowToRaiseQuota(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	admin, me := b.loginAs("root"), b.loginAs("me")
 	set := &api.RightsQuota{Identity: "me", Limits: &api.RightsAmounts{Sessions: 1, Locks: 5}}
@@ -252,7 +252,7 @@ func TestExhaustedQuotaRejectsWithUsageAndRemedy(t *testing.T) {
 		{"k/2", 7, "the quota of k/ is exhausted: 1 of 1 keys are in use. Release some, or raise the quota (conch auth quota set)"},
 	} {
 		if e := put(uint64(10+i), x.key, x.size).GetError(); e.GetMessage() != x.want {
-			t.Errorf("a put of %d bytes to %s got the error {%v}, want the message %q", x.size, x.key, e, x.want)
+			t.Errorf("a put of %d bytes to %s got the error {%v}, want the message %q (empty for no error)", x.size, x.key, e, x.want)
 		}
 	}
 	b.stopAndCheck(admin, me)
@@ -286,7 +286,7 @@ func TestStatusNamesNearlyExhaustedQuotas(t *testing.T) {
 	open("me", 3)
 	for who, want := range map[string][]string{"root": {"/ 3", "other 2"}, "other": {"/ 3", "other 2"}, "me": {"/ 3"}} {
 		if list := named(who); !slices.Equal(list, want) {
-			t.Errorf("the status for %s names the quotas %q, want %q", who, list, want)
+			t.Errorf("the status for %s lists the quotas %q (identity and used sessions), want %q", who, list, want)
 		}
 	}
 }

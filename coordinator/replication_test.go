@@ -12,7 +12,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/peers"
 )
 
-func TestFollowerForwardsRequestsAndSessionReattachesElsewhere(t *testing.T) {
+func TestSessionsWorkThroughFollowersAndCanReattachToAnotherNode(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	leader, follower := c.waitForLeader(), c.anyFollower()
 	a, b := connectClient(t, c.addressOf(follower)), connectClient(t, c.addressOf(leader))
@@ -20,11 +20,12 @@ func TestFollowerForwardsRequestsAndSessionReattachesElsewhere(t *testing.T) {
 	nonce := newNonce()
 	first, second := a.openNonce(nonce, 30*time.Second), b.openSession(30*time.Second)
 	if again := b.openNonce(nonce, 30*time.Second); again != first {
-		t.Errorf("the same nonce opened session %d and then %d", first, again)
+		t.Errorf("a repeated OpenSession with the same nonce returned session %d, want the original session %d", again, first)
 	}
 	grant := a.mustAcquire(first, 1, "x", "y")
 	if again := b.mustAcquire(first, 1, "y", "x"); again.GetToken() != grant.GetToken() {
-		t.Errorf("the same sequence was granted with token %d and then %d", grant.GetToken(), again.GetToken())
+		t.Errorf("a repeated acquire with the same sequence number got token %d, want the original token %d",
+			again.GetToken(), grant.GetToken())
 	}
 	// A keep-alive that a follower receives reaches the leader.
 	a.sendKeepAlive(first, 1)
@@ -157,7 +158,7 @@ func TestFollowerServesStatusHashAndLeadershipTransfer(t *testing.T) {
 		t.Errorf("Hash got %v, want equal states", h)
 	}
 	if nodes := h.GetNodes(); len(nodes) != 3 {
-		t.Errorf("Hash lists the nodes %v, want 3", nodes)
+		t.Errorf("Hash lists the nodes %v, want 3 nodes", nodes)
 	} else if nodes[0].GetHash() == "" || nodes[0].GetIndex() != nodes[2].GetIndex() {
 		t.Errorf("Hash lists the nodes %v, want a hash for the first, and the same index for the first and the last", nodes)
 	}
@@ -204,7 +205,7 @@ func TestDeadNodeIsReportedAsUnhealthy(t *testing.T) {
 		}
 	}
 	if h.GetEqual() {
-		t.Error("Hash reports equal states, although one node did not respond")
+		t.Error("Hash reports equal = true while one node is dead, want false")
 	}
 }
 
@@ -239,7 +240,7 @@ func TestLeaderlessNodeServesOnlyStatusAndSerializableReads(t *testing.T) {
 	}
 }
 
-func TestStoppingLeaderTransfersLeadership(t *testing.T) {
+func TestRaftLeaderTransfersLeadershipOnGracefulStop(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	leader, follower := c.waitForLeader(), c.anyFollower()
 	a, b := connectClient(t, c.addressOf(leader)), connectClient(t, c.addressOf(follower))
@@ -290,7 +291,7 @@ func TestReattachedSessionLearnsWhichLocksAndCampaignsEnded(t *testing.T) {
 	})
 	b := connectClient(t, c.addressOf(2))
 	want := map[uint64]api.Code{1: api.Code_CLAIM_TRANSFERRED, 2: api.Code_CLAIM_BROKEN, 3: api.Code_WAIT_TIMED_OUT}
-	eventually(t, "all three claims to be reported as ended", func() bool {
+	eventually(t, "the leadership, the lock and the campaign to be reported as ended", func() bool {
 		r := b.mustCall(&api.Request{Op: &api.Request_AttachSession{AttachSession: &api.AttachSessionRequest{Session: away}}}).
 			GetAttachSession()
 		for _, e := range r.GetEnded() {

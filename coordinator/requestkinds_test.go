@@ -25,7 +25,7 @@ func TestRequestKindTableListsEveryAPIRequestOnce(t *testing.T) {
 	for i := range ops.Len() {
 		req := emptyRequestFor(ops.Get(i))
 		if k, q := kindOf(req); k == nil || q == nil {
-			t.Errorf("kindOf(%s) = %v, %v, want a kind and a message", ops.Get(i).Name(), k, q)
+			t.Errorf("kindOf(%s) returned the kind %v and the message %v, want neither to be nil", ops.Get(i).Name(), k, q)
 		} else if k.Name != string(ops.Get(i).Name()) {
 			t.Errorf("the request %s has the kind %s, want a kind of its own name", ops.Get(i).Name(), k.Name)
 		}
@@ -35,7 +35,7 @@ func TestRequestKindTableListsEveryAPIRequestOnce(t *testing.T) {
 	}
 	for method, k := range unaryMethods {
 		if k == nil {
-			t.Errorf("the unary method %s has no request kind", method)
+			t.Errorf("the unary method %s has no request kind, want one", method)
 		}
 	}
 	n := (api.DRPCConchDescription{}).NumMethods() - 1 + (api.DRPCLocksDescription{}).NumMethods() +
@@ -44,7 +44,7 @@ func TestRequestKindTableListsEveryAPIRequestOnce(t *testing.T) {
 		t.Errorf("%d unary methods are registered, want %d", len(unaryMethods), n)
 	}
 	if k, q := kindOf(&api.Request{}); k != nil || q != nil {
-		t.Error("kindOf an empty request returned a kind or a message, want neither")
+		t.Errorf("kindOf of an empty request returned the kind %v and the message %v, want nil for both", k, q)
 	}
 	if k, q := kindOf(&api.Request{Op: &api.Request_Acquire{}}); q != nil {
 		t.Errorf("kindOf a request without its message returned a message of the kind %s, want none", k.Name)

@@ -127,9 +127,9 @@ func TestRequestValidationNamesFieldAndLimit(t *testing.T) {
 	}
 }
 
-// TestOversizedResponsesAreTruncatedOrRejected checks that an oversized range response is truncated, and that an oversized
-// transaction response is rejected.
-func TestOversizedResponsesAreTruncatedOrRejected(t *testing.T) {
+// TestOversizedRangeIsTruncatedAndOversizedTxnResponseIsRejected checks that an oversized range response is truncated, and that an
+// oversized transaction response is rejected.
+func TestOversizedRangeIsTruncatedAndOversizedTxnResponseIsRejected(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()
 	for i := range 5 {

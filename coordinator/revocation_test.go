@@ -105,7 +105,7 @@ func TestRevokedRoleEndsWatchesAndLockWaitsButKeepsHeldLocks(t *testing.T) {
 			pushed, ended)
 	}
 	if b.server.cell.Machine().Locks().Held("held", 1) == nil {
-		t.Error("the held lock was released when the role was revoked")
+		t.Error("the held lock was released when the role was revoked, want it to stay held")
 	}
 	if r := b.sendRequest(st, acquireOf(mine, 3, "free")); r.GetError().GetCode() != api.Code_PERMISSION_DENIED {
 		t.Errorf("a new lock request after the role was revoked got %v, want PERMISSION_DENIED", r)
@@ -164,24 +164,24 @@ func TestPendingCommandIsReauthorizedAfterPermissionsShrink(t *testing.T) {
 		b.runQueued()
 	})
 	if now := b.server.cell.Machine().Rights().AuthRevision(); now <= old {
-		t.Fatalf("the auth revision went from %d to %d with the restriction, want it to rise", old, now)
+		t.Fatalf("revoking a role changed the auth revision from %d to %d, want it to rise", old, now)
 	}
 	if list, _ := responsesForID(st, 101); len(list) != 1 || list[0].GetError().GetCode() != api.Code_PERMISSION_DENIED {
-		t.Errorf("the command that is no longer allowed has the responses %v, want one PERMISSION_DENIED", list)
+		t.Errorf("the pending acquire of the identity that lost its role has the responses %v, want one PERMISSION_DENIED", list)
 	}
 	if list, _ := responsesForID(other, 101); len(list) != 1 || list[0].GetAcquire().GetToken() == 0 {
-		t.Errorf("another client's command has the responses %v, want one grant", list)
+		t.Errorf("the pending acquire of another identity has the responses %v, want one grant", list)
 	}
 	if b.server.cell.Machine().Locks().Get("x") != nil {
-		t.Error("the forbidden command took effect")
+		t.Error("the pending acquire of the identity that lost its role locked x, want x to stay free")
 	}
 	b.stopAndCheck(st, other)
 }
 
-// TestSessionFromBeforeAccessControlNeedsItsNonceForNewLocks checks that sessions that were opened while access control was
+// TestSessionOpenedBeforeAuthWasEnabledMustShowNonceToAcquireLocks checks that sessions that were opened while access control was
 // disabled stay alive after it is enabled, but cannot acquire anything. A client that presents the nonce of such a session becomes
 // its owner.
-func TestSessionFromBeforeAccessControlNeedsItsNonceForNewLocks(t *testing.T) {
+func TestSessionOpenedBeforeAuthWasEnabledMustShowNonceToAcquireLocks(t *testing.T) {
 	b := newAuthHarness(t, rights.Off, "client")
 	mine := b.openSession("")
 	early := b.loginAs("")
@@ -194,7 +194,7 @@ func TestSessionFromBeforeAccessControlNeedsItsNonceForNewLocks(t *testing.T) {
 	attach := &api.AttachSessionRequest{Session: mine}
 	r := b.sendRequest(st, &api.Request{Id: 2, Op: &api.Request_AttachSession{AttachSession: attach}})
 	if len(r.GetAttachSession().GetClaims()) != 1 {
-		t.Errorf("attaching without the nonce got %v, want 1 lock request", r)
+		t.Errorf("AttachSession without the nonce got {%v}, want a response that lists 1 lock request", r)
 	}
 	if r := b.sendRequest(st, acquireOf(mine, 2, "y")); r.GetError().GetCode() != api.Code_PERMISSION_DENIED {
 		t.Errorf("a new lock request of a session without an owner got %v, want PERMISSION_DENIED", r)
@@ -204,7 +204,7 @@ func TestSessionFromBeforeAccessControlNeedsItsNonceForNewLocks(t *testing.T) {
 	if r := b.sendRequest(
 		st, &api.Request{Id: 3, Op: &api.Request_AttachSession{AttachSession: attach}},
 	); len(r.GetAttachSession().GetClaims()) != 1 {
-		t.Errorf("attaching with the nonce got %v, want 1 lock request", r)
+		t.Errorf("AttachSession with the nonce got {%v}, want a response that lists 1 lock request", r)
 	}
 	if owner := b.server.cell.Machine().Sessions().Get(sessions.ID(mine)).Owner(); owner != "me" {
 		t.Errorf("after attaching with the nonce, the session belongs to %q, want \"me\"", owner)
@@ -226,7 +226,7 @@ func TestStreamClosesWhenCredentialExpires(t *testing.T) {
 	b.applyEntry((&machine.Header{Level: machine.Newest, Elapsed: 9 * sessions.Second}).Append(nil))
 	_ = b.Do(b.server.tick)
 	if _, ended := responsesForID(st, 0); ended != nil {
-		t.Errorf("the stream ended with %v before its credential expired", ended)
+		t.Errorf("the stream ended with %v before its credential expired, want it to stay open", ended)
 	}
 	b.applyEntry((&machine.Header{Level: machine.Newest, Elapsed: 2 * sessions.Second}).Append(nil))
 	b.advanceClock(time.Second)
@@ -248,14 +248,14 @@ func TestRemoteClientCannotCreateFirstAdministrator(t *testing.T) {
 			p.Code, p.Message)
 	}
 	if b.server.cell.Machine().Rights().Mode() != rights.Off {
-		t.Error("the rejected request has enabled access control")
+		t.Errorf("after the rejected request, the access control mode is %v, want off", b.server.cell.Machine().Rights().Mode())
 	}
 	b.stopAndCheck()
 }
 
-// TestRevokingPermissionsGrantsNoLockToForbiddenWaiter checks that a restriction ends waiting claims on several locks without granting
-// other claims that it also forbids.
-func TestRevokingPermissionsGrantsNoLockToForbiddenWaiter(t *testing.T) {
+// TestRevokingRoleCancelsItsLockWaitsAndGrantsLockToNextWaiter checks that a restriction ends waiting claims on several locks without
+// granting other claims that it also forbids.
+func TestRevokingRoleCancelsItsLockWaitsAndGrantsLockToNextWaiter(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	mine, foreign := b.openSession("me"), b.openSession("other")
 	claim := func(session uint64, sequence sessions.Sequence, names ...locks.Name) machine.Reply {
@@ -277,7 +277,7 @@ func TestRevokingPermissionsGrantsNoLockToForbiddenWaiter(t *testing.T) {
 		t.Error("after the forbidden lock requests ended, the next request for the lock b is gone or still waits, want a grant")
 	}
 	if n := len(b.server.cell.Machine().Claims(sessions.ID(mine))); n != 0 {
-		t.Errorf("the restricted identity has %d lock requests left, want 0", n)
+		t.Errorf("the identity that lost its role has %d lock requests left, want 0", n)
 	}
 	b.stopAndCheck()
 }
@@ -300,7 +300,7 @@ func TestViewingSessionsOfOtherIdentitiesNeedsPermission(t *testing.T) {
 		t.Errorf("listing another identity's sessions got %v, want PERMISSION_DENIED", r)
 	}
 	if l := b.sendRequest(root, list(2, "")).GetListSessions().GetSessions(); len(l) != 2 || len(l[1].GetLocks()) != 2 {
-		t.Errorf("the administrator's list is %v, want 2 sessions, the second with 2 locks", l)
+		t.Errorf("ListSessions by the administrator returned %v, want 2 sessions, the second with 2 locks", l)
 	}
 	b.changeAsAdmin(rights.Change{Item: &rights.Role{Name: "some", Rules: []rights.Rule{
 		{Kind: rights.Sessions, Verbs: rights.Observe}, {Kind: rights.Locks, Verbs: rights.Observe, Names: rights.Exactly("shown")},

@@ -47,7 +47,7 @@ func TestSettingsAreSharedByAllNodes(t *testing.T) {
 		t.Errorf("Configure got {%v}, want a quota of 5 MiB and 77 history revisions", r)
 	}
 	if r.GetHistoryAgeMs() == 0 {
-		t.Errorf("Configure got {%v}, want it to keep the history age", r)
+		t.Errorf("Configure without a history age got {%v}, want history_age_ms to keep its nonzero value", r)
 	}
 	changed := func(s store.Settings) bool { return s.QuotaBytes == 5<<20 && s.KeepRevisions == 77 }
 	eventually(t, "the change on all nodes", func() bool { return same(changed) })
@@ -74,9 +74,9 @@ func TestSettingsCannotBeChangedAtFeatureLevel2(t *testing.T) {
 	}
 }
 
-// TestFullCellRejectsPutsWithUsageUntilQuotaIsRaised checks that a full cell reports what uses the space and how much must be
+// TestFullCellRejectsPutsAndReportsUsageUntilQuotaIsRaised checks that a full cell reports what uses the space and how much must be
 // freed, and accepts writes again when the quota is raised.
-func TestFullCellRejectsPutsWithUsageUntilQuotaIsRaised(t *testing.T) {
+func TestFullCellRejectsPutsAndReportsUsageUntilQuotaIsRaised(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) { cfg.Settings.QuotaBytes = 4 << 20 })
 	a := node.connectClient()
 	put := func(i int) *api.Error {

@@ -46,7 +46,7 @@ func TestWatchesReadsAndHistoryListAllHoldersOfSharedLock(t *testing.T) {
 	var before []byte
 	for i, e := range told {
 		if got := read[i].String(); got != e.String() {
-			t.Fatalf("event %d was %v, and is %v when it is read from the history", i, e, got)
+			t.Fatalf("watch event %d is {%v} when it is replayed from the history, want the live event {%v}", i, got, e)
 		}
 		if !bytes.Equal(e.GetPrev().GetValue(), before) {
 			t.Fatalf("event %d has the previous value %q, want the value of the event before, %q", i, e.GetPrev().GetValue(), before)
@@ -61,7 +61,7 @@ func TestWatchesReadsAndHistoryListAllHoldersOfSharedLock(t *testing.T) {
 			want = 2*holders - 1 - i
 		}
 		if len(info.GetHolders()) != want {
-			t.Fatalf("event %d has %d holders, want %d", i, len(info.GetHolders()), want)
+			t.Fatalf("watch event %d lists %d holders of the shared lock, want %d", i, len(info.GetHolders()), want)
 		}
 		// A range read and a transaction return the same holders at the event's revision.
 		q := &api.RangeRequest{Space: api.Space_LOCKS, Key: []byte("index"), Revision: e.GetKv().GetModRevision()}

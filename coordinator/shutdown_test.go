@@ -15,9 +15,9 @@ import (
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-// TestStopEndsPendingCallsAndKeepsState checks that stopping a node answers a waiting unary call and closes the port, and that the
-// state survives a restart.
-func TestStopEndsPendingCallsAndKeepsState(t *testing.T) {
+// TestStopEndsPendingCallsAndHeldLockSurvivesRestart checks that stopping a node answers a waiting unary call and closes the port, and that
+// the state survives a restart.
+func TestStopEndsPendingCallsAndHeldLockSurvivesRestart(t *testing.T) {
 	c := newTestCluster(t, 1, nil)
 	a := connectClient(t, c.addressOf(0))
 	session := a.openSession(time.Minute)
@@ -33,7 +33,7 @@ func TestStopEndsPendingCallsAndKeepsState(t *testing.T) {
 	})
 	stopServer(t, c.nodes[0])
 	if err := <-ended; !strings.Contains(fmt.Sprint(err), "the claim is still waiting") {
-		t.Errorf("the waiting call ended with %v at the stop, want an error that says that the claim is still waiting", err)
+		t.Errorf("when the node stopped, the waiting Acquire returned the error %v, want one with %q", err, "the claim is still waiting")
 	}
 	if err := c.nodes[0].Err(); err != nil {
 		t.Errorf("Err after a clean stop = %v, want nil", err)
@@ -49,8 +49,8 @@ func TestStopEndsPendingCallsAndKeepsState(t *testing.T) {
 	}
 }
 
-// TestFailedSyncStopsNode checks that a failed fsync of the log stops the node with the reason.
-func TestFailedSyncStopsNode(t *testing.T) {
+// TestFailedFsyncStopsNode checks that a failed fsync of the log stops the node with the reason.
+func TestFailedFsyncStopsNode(t *testing.T) {
 	boom := errors.New("boom")
 	var broken brokenSync
 	broken.err = boom
@@ -63,7 +63,7 @@ func TestFailedSyncStopsNode(t *testing.T) {
 	select {
 	case <-node.Done():
 	case <-time.After(waitTimeout):
-		t.Fatalf("the node is still running %v after its fsync failed", waitTimeout)
+		t.Fatalf("the node is still running %v after its fsync failed, want it stopped", waitTimeout)
 	}
 	if err := node.Err(); !errors.Is(err, boom) {
 		t.Errorf("the node stopped with %v, want %v", err, boom)
@@ -72,7 +72,7 @@ func TestFailedSyncStopsNode(t *testing.T) {
 	a.mu.Lock()
 	for _, r := range a.responses[id] {
 		if r.GetError() == nil {
-			t.Errorf("the node acknowledged an acquire that is not on disk: %v", r)
+			t.Errorf("an acquire whose fsync failed got {%v}, want an error or no response", r)
 		}
 	}
 	a.mu.Unlock()

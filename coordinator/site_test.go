@@ -36,7 +36,8 @@ func TestLeadershipDoesNotReturnSoonToNodeWithSlowDisk(t *testing.T) {
 	gaveUp := time.Now()
 	eventually(t, "8 s to pass", func() bool {
 		if c.nodes[1].Leader() == "n2" {
-			t.Fatalf("n2 leads again after %v, want it to withdraw for 10 minutes", time.Since(gaveUp))
+			t.Fatalf("n2 is the Raft leader again %v after it stepped down for a slow disk, want another leader for at least 8s",
+				time.Since(gaveUp))
 		}
 		return time.Since(gaveUp) > 8*time.Second
 	})

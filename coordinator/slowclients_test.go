@@ -15,9 +15,9 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestSlowReaderIsDisconnected checks that a client that requests much data and reads nothing is disconnected, and that another client
-// is not affected.
-func TestSlowReaderIsDisconnected(t *testing.T) {
+// TestClientThatReadsNoResponsesIsDisconnected checks that a client that requests much data and reads nothing is disconnected, and that
+// another client is not affected.
+func TestClientThatReadsNoResponsesIsDisconnected(t *testing.T) {
 	t.Run("full send queue", func(t *testing.T) {
 		checkSlowReader(t, 64, func(cfg *Config) {
 			cfg.MaxQueueBytes = 8 << 20
@@ -104,7 +104,7 @@ func TestSlowWatcherGetsLaggingErrorWithResumeRevision(t *testing.T) {
 		close(gate.open)
 		next := untilLagging(slow, w, first)
 		if next > last {
-			t.Fatal("the watch delivered every revision before LAGGING, want it to have fallen behind")
+			t.Fatalf("the watch ended with LAGGING at revision %d, want at most %d, the revision of the last write", next, last)
 		}
 		// The watcher resumes from the reported revision, more than once on a slow machine.
 		for again := slow.startWatch(watchKeys("k", "", next)); next <= last; {
@@ -170,7 +170,7 @@ func TestWatcherBehindCompactionGetsLaggingError(t *testing.T) {
 	gate.shut.Store(false)
 	close(gate.open)
 	if next := untilLagging(slow, w, first); next >= last {
-		t.Fatalf("the watch reached the compacted revision %d before LAGGING, want it to have fallen behind", last)
+		t.Fatalf("the watch ended with LAGGING at revision %d, want a revision below the compacted revision %d", next, last)
 	}
 }
 

@@ -114,7 +114,8 @@ func TestSSOLoginSucceedsOnlyWithValidCodeAndWorkingProvider(t *testing.T) {
 		p.Unlock()
 		enter(x.redirect + "/")
 		if status, text := ask(x.origin, x.body); status != x.status || !strings.Contains(text, x.want) {
-			t.Errorf("%s: /page/account got %d %.300s, want %d with %s", x.what, status, text, x.status, x.want)
+			t.Errorf("case %q: POST /page/account got status %d and the body %.300s, want %d and %s in the body",
+				x.what, status, text, x.status, x.want)
 		}
 	}
 	p.Lock() // block the provider, so that only the request beyond the limit gets a response

@@ -59,7 +59,7 @@ func TestStartRejectsInvalidConfig(t *testing.T) {
 			_ = s.Close()
 		}
 		if err == nil || !strings.Contains(err.Error(), x.want) {
-			t.Errorf("%s: Start = %v, want an error with %q", x.name, err, x.want)
+			t.Errorf("Start with an invalid Config (case %q) returned the error %v, want an error with %q", x.name, err, x.want)
 		}
 	}
 }
@@ -78,7 +78,7 @@ func TestSecondNodeCannotUsePortOrDataDirOfRunningNode(t *testing.T) {
 	select {
 	case <-started.groupAttached:
 	default:
-		t.Error("the started node has not attached its Raft group")
+		t.Error("the channel groupAttached is still open after Start, want it closed so that join requests are handled")
 	}
 	_, err := Start(Config{
 		Name: "n9", DataDir: t.TempDir(), ListenClient: c.addressOf(0), ListenPeer: "127.0.0.1:0",

@@ -31,12 +31,12 @@ func TestNodeWithDivergedStateStops(t *testing.T) {
 	a := connectClient(t, c.addressOf(c.anyFollower()))
 	corruptState(t, node)
 	if h := a.mustCall(&api.Request{Op: &api.Request_Hash{Hash: &api.HashRequest{}}}).GetHash(); h.GetEqual() {
-		t.Errorf("Hash reports equal states, although one node's state differs: %v", h)
+		t.Errorf("after one node's state was corrupted, Hash got {%v}, want equal = false", h)
 	}
 	select {
 	case <-node.Done():
 	case <-time.After(waitTimeout):
-		t.Fatalf("the node with the diverged state is still running after %v", waitTimeout)
+		t.Fatalf("the node with the diverged state is still running after %v, want it stopped", waitTimeout)
 	}
 	advice := "conch members replace " + node.Name()
 	if err := node.Err(); !errors.Is(err, raftnode.ErrStateDiverged) {
@@ -53,7 +53,7 @@ func TestNodeWithDivergedStateStops(t *testing.T) {
 	c.waitForLeader()
 	for _, n := range a.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetNodes() {
 		if (n.GetDiffersIndex() != 0) != (n.GetName() == node.Name()) {
-			t.Errorf("the status has the node {%v}, want a divergence index for %s and for no other", n, node.Name())
+			t.Errorf("the status has the node {%v}, want a nonzero differs_index for %s and for no other node", n, node.Name())
 		}
 	}
 	cfg := node.cfg

@@ -25,7 +25,7 @@ func TestStreamRejectsFirstRequestOtherThanHello(t *testing.T) {
 		t.Fatal(err)
 	}
 	if e := frames.GetResponses()[0].GetError(); e.GetCode() != api.Code_INVALID_ARGUMENT || !strings.Contains(e.GetMessage(), "hello") {
-		t.Errorf("a first request that is no hello got %v, want INVALID_ARGUMENT that mentions the hello", frames)
+		t.Errorf("a Status request before the hello got {%v}, want INVALID_ARGUMENT that mentions the hello", frames)
 	}
 }
 
@@ -75,7 +75,7 @@ func TestPanicFailsOnlyItsRequest(t *testing.T) {
 	l.loop.Submit(service.Item{Call: &broken.Call, Run: func() { panic("a test") }})
 	e := (<-answered).GetError()
 	if e.GetCode() != api.Code_INTERNAL || !strings.Contains(e.GetMessage(), "a test") {
-		t.Errorf("the request that panicked got {%v}, want INTERNAL with the panic's text", e)
+		t.Errorf("the request that panicked got {%v}, want INTERNAL with the panic's text \"a test\"", e)
 	}
 	if e.GetDefinite() {
 		t.Errorf("the request that panicked got {%v}, want an error that is not definite", e)

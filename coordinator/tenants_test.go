@@ -119,9 +119,9 @@ func (x *tenantGenerator) drawRequest(t *rapid.T) *api.Request {
 	return q
 }
 
-// TestTenantsDoNotSeeEachOther checks that the responses to a tenant, apart from counters, do not depend on whether
+// TestResponsesToTenantDoNotDependOnAnotherTenant checks that the responses to a tenant, apart from counters, do not depend on whether
 // another tenant exists.
-func TestTenantsDoNotSeeEachOther(t *testing.T) {
+func TestResponsesToTenantDoNotDependOnAnotherTenant(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		alone, shared := newTenantHarness(t), newTenantHarness(t)
 		me, beside := alone.loginAs("tenant/a"), shared.loginAs("tenant/a")
@@ -137,7 +137,8 @@ func TestTenantsDoNotSeeEachOther(t *testing.T) {
 			q := mine.drawRequest(rt)
 			one, two := alone.sendRequest(me, q), shared.sendRequest(beside, q)
 			if a, b := withoutCounters(one.ProtoReflect()), withoutCounters(two.ProtoReflect()); a != b {
-				rt.Fatalf("the response to {%v} depends on another tenant:\nalone:       %s\nwith others: %s", q, a, b)
+				rt.Fatalf("the response to {%v} differs with another tenant present, want the same:\nalone:       %s\nwith others: %s",
+					q, a, b)
 			}
 		}
 		alone.stopAndCheck(me)

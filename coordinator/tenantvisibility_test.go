@@ -72,9 +72,9 @@ func TestTenantStatusShowsOnlyOwnResources(t *testing.T) {
 	b.stopAndCheck(me, stranger, root)
 }
 
-// TestPerIdentityQuotaWarnsOnlyThatIdentity checks that the status warns an identity that has nearly exhausted the per-identity quota, and
-// nobody else.
-func TestPerIdentityQuotaWarnsOnlyThatIdentity(t *testing.T) {
+// TestStatusWarnsOnlyTheIdentityThatUsedUpPerIdentityQuota checks that the status warns an identity that has nearly exhausted the
+// per-identity quota, and nobody else.
+func TestStatusWarnsOnlyTheIdentityThatUsedUpPerIdentityQuota(t *testing.T) {
 	b := newTenantHarness(t)
 	each := &rights.Quota{Of: "tenant/", Each: rights.Amounts{rights.OpenSessions: 1}}
 	b.mustApplyOp(&machine.ChangeRights{By: "root", Near: true, Changes: []rights.Change{{Item: each}}})
@@ -87,7 +87,7 @@ func TestPerIdentityQuotaWarnsOnlyThatIdentity(t *testing.T) {
 			got += fmt.Sprintf("%s %d of %d", q.GetIdentity(), q.GetUsed().GetSessions(), q.GetLimits().GetSessions())
 		}
 		if got != want {
-			t.Errorf("the status for %s names the quotas %q, want %q", who, got, want)
+			t.Errorf("the status for %s warns about the quotas %q, want %q", who, got, want)
 		}
 		streams = append(streams, st)
 	}
@@ -131,13 +131,14 @@ func TestWebUIShowsOnlyPermittedResources(t *testing.T) {
 		}
 		for _, name := range []string{"a/x", "b/x", "a"} {
 			if part != nil && part.Locks.Has(name) != (name == x.locks) {
-				t.Errorf("for %q, the lock %s has visible = %v, want %v", x.who, name, name != x.locks, name == x.locks)
+				t.Errorf("in the web UI of the identity %q, the lock %s has visible = %t, want %t",
+					x.who, name, name != x.locks, name == x.locks)
 			}
 		}
 		for id := range sessions.ID(3) {
 			if part != nil && part.Sessions.Has(page.SessionName(id+1)) != (fmt.Sprint(id+1) == x.sessions) {
-				t.Errorf("for %q, session %d has visible = %t, want only the sessions %q to be visible",
-					x.who, id+1, fmt.Sprint(id+1) != x.sessions, x.sessions)
+				t.Errorf("in the web UI of the identity %q, session %d has visible = %t, want %t",
+					x.who, id+1, fmt.Sprint(id+1) != x.sessions, fmt.Sprint(id+1) == x.sessions)
 			}
 		}
 	}

@@ -35,7 +35,7 @@ func TestAccessTokenLastUseIsRecordedHourly(t *testing.T) {
 							return x.GetCredential().GetLastUsedUnixMs()
 						}
 					}
-					t.Fatalf("the list of access tokens has no token of %s: %v", identity, r)
+					t.Fatalf("the list of access tokens is {%v}, want a token of %s in it", r, identity)
 					return 0
 				}
 				b.loginAs("me")

@@ -53,11 +53,12 @@ func TestLongTransactionSpansManyEventLoopIterationsAndRunsOnce(t *testing.T) {
 		t.Helper()
 		for i, x := range r.GetResults() {
 			if key := want[min(i/(ranges+1), len(want)-1)]; x.GetRange() != nil && string(x.GetRange().GetKvs()[0].GetKey()) != key {
-				t.Fatalf("%s: operation %d found %s, want %s", what, i, x.GetRange().GetKvs()[0].GetKey(), key)
+				t.Fatalf("transaction %s: the range in operation %d returned the key %s, want %s",
+					what, i, x.GetRange().GetKvs()[0].GetKey(), key)
 			}
 		}
 		if turns < ranges*keys/service.MaxVisited {
-			t.Errorf("%s: %d ranges of %d keys took %d event loop iterations, want at least %d",
+			t.Errorf("transaction %s: %d ranges of %d keys took %d event loop iterations, want at least %d",
 				what, ranges, keys, turns, ranges*keys/service.MaxVisited)
 		}
 	}
@@ -77,7 +78,7 @@ func TestLongTransactionSpansManyEventLoopIterationsAndRunsOnce(t *testing.T) {
 	if len(r.GetResults()) != 2*ranges+1 {
 		t.Errorf("the transaction with a write has %d results, want %d", len(r.GetResults()), 2*ranges+1)
 	} else if middle := r.GetResults()[ranges]; middle.GetPut() == nil {
-		t.Errorf("result %d is {%v}, want the result of the put", ranges, middle)
+		t.Errorf("result %d of the transaction is {%v}, want the result of the put", ranges, middle)
 	}
 	if want := b.server.cell.Machine().Store().Revision(); r.GetRevision() != want {
 		t.Errorf("the transaction with a write has revision %d, want %d", r.GetRevision(), want)
@@ -99,9 +100,9 @@ func TestLongTransactionSpansManyEventLoopIterationsAndRunsOnce(t *testing.T) {
 	b.stopAndCheck()
 }
 
-// TestTooExpensiveTransactionIsRejected checks that a transaction that would take seconds is rejected with a specific error before it has
-// any effect.
-func TestTooExpensiveTransactionIsRejected(t *testing.T) {
+// TestTransactionThatReadsTooMuchDataIsRejected checks that a transaction that would take seconds is rejected with a specific error before
+// it has any effect.
+func TestTransactionThatReadsTooMuchDataIsRejected(t *testing.T) {
 	b := newHarnessWithKeys(t, 2000, 30<<10)
 	revision := b.server.cell.Machine().Store().Revision()
 	for _, ops := range [][]*api.Op{repeatOp(smallestValueOp(), 500), append(repeatOp(smallestValueOp(), 500), putOp("k/a", "a"))} {
@@ -109,7 +110,7 @@ func TestTooExpensiveTransactionIsRejected(t *testing.T) {
 		checkRejection(t, fmt.Sprintf("a transaction of %d operations", len(ops)), e, api.Code_LIMIT_REACHED, "read fewer ranges")
 	}
 	if now := b.server.cell.Machine().Store().Revision(); now != revision {
-		t.Errorf("the rejected transactions changed the revision from %d to %d", revision, now)
+		t.Errorf("after the rejected transactions, the revision is %d, want the unchanged %d", now, revision)
 	}
 	b.stopAndCheck()
 }

@@ -26,7 +26,7 @@ func (c *testClient) collectEvents(id uint64, n int) (list []*api.WatchEvent) {
 	for len(list) < n {
 		r := c.awaitResponse(id)
 		if r.GetError() != nil {
-			c.t.Fatalf("watch ended after %d of %d events: %v", len(list), n, r.GetError())
+			c.t.Fatalf("the watch ended with {%v} after %d events, want %d events", r.GetError(), len(list), n)
 		}
 		list = append(list, r.GetWatch().GetEvents()...)
 	}
@@ -37,7 +37,7 @@ func checkValues(t *testing.T, list []*api.WatchEvent, first int) {
 	t.Helper()
 	for i, e := range list {
 		if want := fmt.Sprint(first + i); string(e.GetKv().GetValue()) != want {
-			t.Fatalf("event %d has the value %q, want %q", i, e.GetKv().GetValue(), want)
+			t.Fatalf("watch event %d has the value %q, want %q", i, e.GetKv().GetValue(), want)
 		}
 	}
 }
@@ -66,10 +66,10 @@ func TestWatchReplaysHistoryAppliesFiltersAndStopsWhenCancelled(t *testing.T) {
 	})
 	e := a.collectEvents(prev, 1)[0]
 	if !e.GetDeleted() || string(e.GetPrev().GetValue()) != "14" {
-		t.Errorf("the event is {%v}, want a deletion with the previous value 14", e)
+		t.Errorf("the watch without puts delivered {%v}, want a deletion with the previous value 14", e)
 	}
 	if e.GetUnixMs() == 0 {
-		t.Errorf("the delete event is {%v}, want a time", e)
+		t.Errorf("the delete event is {%v}, want a nonzero unix_ms", e)
 	}
 	// A cancelled watch delivers no more events.
 	a.callAndWait(&api.Request{Op: &api.Request_CancelWatch{CancelWatch: &api.CancelWatchRequest{Watch: live}}})
@@ -79,7 +79,7 @@ func TestWatchReplaysHistoryAppliesFiltersAndStopsWhenCancelled(t *testing.T) {
 	for _, r := range a.responses[live] {
 		for _, e := range r.GetWatch().GetEvents() {
 			if string(e.GetKv().GetValue()) == "15" {
-				t.Errorf("a cancelled watch delivered the later event %v", e)
+				t.Errorf("a cancelled watch delivered the event {%v}, want no event after the cancellation", e)
 			}
 		}
 	}
@@ -129,7 +129,7 @@ func TestOneStreamServesThousandsOfWatches(t *testing.T) {
 	checkValues(t, a.collectEvents(ids[0], 1), 1)
 }
 
-func TestWatchFromFutureRevisionIsRejected(t *testing.T) {
+func TestWatchFromBeyondNextRevisionIsRejected(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	a := connectClient(t, c.addressOf(0))
 	newest := a.mustPut("k", "1")

@@ -75,12 +75,13 @@ func (c *manualReader) watchEvents(id uint64) (list []string) {
 			continue
 		}
 		if r.GetError() != nil {
-			c.tb.Fatalf("watch %d ended after %d events: %v", id, len(list), r.GetError())
+			c.tb.Fatalf("watch %d ended with {%v} after %d events, want it to stay open", id, r.GetError(), len(list))
 		}
 		for _, e := range r.GetWatch().GetEvents() {
 			at := e.GetKv().GetModRevision()
 			if at <= upTo {
-				c.tb.Fatalf("watch %d delivered revision %d after it had reported being complete up to %d", id, at, upTo)
+				c.tb.Fatalf("watch %d delivered revision %d, want a revision above %d, which it had already reported as complete",
+					id, at, upTo)
 			}
 			list = append(list, formatEvent(e))
 		}

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// TestWebUIAndItsEventStreamAreServed checks that a node serves the web UI and its event stream, which reports locks and queues
-// and ends when the node stops.
-func TestWebUIAndItsEventStreamAreServed(t *testing.T) {
+// TestWebUIIsServedAndItsEventStreamReportsLocksAndWaiters checks that a node serves the web UI and its event stream, which reports locks
+// and queues and ends when the node stops.
+func TestWebUIIsServedAndItsEventStreamReportsLocksAndWaiters(t *testing.T) {
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)
 	c := newTestCluster(t, 3, nil)
 	if code, body := httpGet(t, "http://"+c.addressOf(0)+"/"); code != 200 || !strings.Contains(body, "/page/main.js") {
@@ -35,7 +35,7 @@ func TestWebUIAndItsEventStreamAreServed(t *testing.T) {
 			select {
 			case line, open := <-lines:
 				if !open {
-					t.Fatalf("the web UI's event stream ended before a line with %s", what)
+					t.Fatalf("the web UI's event stream ended, want a line with %s first", what)
 				}
 				if strings.Contains(line, what) {
 					return

@@ -9,9 +9,9 @@ import (
 	"github.com/conch-lock/conch/locks"
 )
 
-// TestEnumValuesMatchWireEnums checks that the enums that are converted by a plain cast have the same values as their wire
+// TestInternalEnumValuesEqualProtobufEnumValues checks that the enums that are converted by a plain cast have the same values as their wire
 // counterparts.
-func TestEnumValuesMatchWireEnums(t *testing.T) {
+func TestInternalEnumValuesEqualProtobufEnumValues(t *testing.T) {
 	for code, want := range map[machine.Code]api.Code{
 		machine.OK: api.Code_OK, machine.InvalidArgument: api.Code_INVALID_ARGUMENT,
 		machine.SessionNotFound: api.Code_SESSION_NOT_FOUND, machine.SequenceTooOld: api.Code_SEQUENCE_TOO_OLD,
@@ -32,21 +32,21 @@ func TestEnumValuesMatchWireEnums(t *testing.T) {
 		locks.Transferred: api.EndReason_END_TRANSFERRED,
 	} {
 		if api.EndReason(why) != want {
-			t.Errorf("%v is %v on the wire, want %v", why, api.EndReason(why), want)
+			t.Errorf("the end reason %v is %v on the wire, want %v", why, api.EndReason(why), want)
 		}
 	}
 	for mode, want := range map[locks.Mode]api.Mode{
 		locks.Exclusive: api.Mode_EXCLUSIVE, locks.Shared: api.Mode_SHARED, locks.Permits: api.Mode_PERMITS,
 	} {
 		if api.Mode(mode) != want {
-			t.Errorf("%v is %v on the wire, want %v", mode, api.Mode(mode), want)
+			t.Errorf("the lock mode %v is %v on the wire, want %v", mode, api.Mode(mode), want)
 		}
 	}
 	for space, want := range map[store.Space]api.Space{
 		store.Keys: api.Space_KEYS, store.Locks: api.Space_LOCKS, store.Elections: api.Space_ELECTIONS,
 	} {
 		if api.Space(space) != want {
-			t.Errorf("%v is %v on the wire, want %v", space, api.Space(space), want)
+			t.Errorf("the key space %v is %v on the wire, want %v", space, api.Space(space), want)
 		}
 	}
 	for target, want := range map[store.Target]api.Compare_Target{
@@ -54,7 +54,7 @@ func TestEnumValuesMatchWireEnums(t *testing.T) {
 		store.TargetMod: api.Compare_MOD, store.TargetSession: api.Compare_SESSION, store.TargetHeldLock: api.Compare_HELD_LOCK,
 	} {
 		if api.Compare_Target(target) != want {
-			t.Errorf("target %d is %v on the wire, want %v", target, api.Compare_Target(target), want)
+			t.Errorf("the compare target %d is %v on the wire, want %v", target, api.Compare_Target(target), want)
 		}
 	}
 	for relation, want := range map[store.Relation]api.Compare_Result{
@@ -62,7 +62,7 @@ func TestEnumValuesMatchWireEnums(t *testing.T) {
 		store.NotEqual: api.Compare_NOT_EQUAL,
 	} {
 		if api.Compare_Result(relation) != want {
-			t.Errorf("relation %d is %v on the wire, want %v", relation, api.Compare_Result(relation), want)
+			t.Errorf("the compare operator %d is %v on the wire, want %v", relation, api.Compare_Result(relation), want)
 		}
 	}
 	for order, want := range map[store.Order]api.Order{
@@ -70,7 +70,7 @@ func TestEnumValuesMatchWireEnums(t *testing.T) {
 		store.ByMod: api.Order_ORDER_MOD, store.ByValue: api.Order_ORDER_VALUE,
 	} {
 		if api.Order(order) != want {
-			t.Errorf("order %d is %v on the wire, want %v", order, api.Order(order), want)
+			t.Errorf("the sort order %d is %v on the wire, want %v", order, api.Order(order), want)
 		}
 	}
 }
