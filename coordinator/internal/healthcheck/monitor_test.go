@@ -32,7 +32,7 @@ func TestConcurrentCallersShareOneCheckStartedAfterTheirCall(t *testing.T) {
 		}
 		wg.Wait()
 		if len(checks) != 2 {
-			t.Errorf("11 callers caused %d checks; want 2", len(checks))
+			t.Errorf("11 calls of CheckNow ran %d health checks, want 2", len(checks))
 		}
 	})
 }
