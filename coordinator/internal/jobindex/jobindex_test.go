@@ -36,7 +36,7 @@ func newIndex(t *testing.T) (*memcell.Node, *Index) {
 	})
 }
 
-func TestOnlyChangedRecordsAreParsed(t *testing.T) {
+func TestReadParsesAgainOnlyChangedJobRecords(t *testing.T) {
 	node, x := newIndex(t)
 	for _, name := range []string{"a", "b", "c"} {
 		node.Put("once/"+name, succeeded, 0)
@@ -84,7 +84,7 @@ func TestReadDoesNotWaitForParsingOfOtherTeamsRecord(t *testing.T) {
 	})
 }
 
-func TestSlowRecordsOfOneTeamDoNotStarveOtherTeams(t *testing.T) {
+func TestSlowToParseRecordsOfOneTeamDoNotStarveOtherTeams(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var tasks []parseTask
 		for _, path := range []string{"slow/", "team-z/"} {
@@ -110,7 +110,7 @@ func TestSlowRecordsOfOneTeamDoNotStarveOtherTeams(t *testing.T) {
 	})
 }
 
-func TestSnapshotReportsUnparsedTruncatedAndStaleResults(t *testing.T) {
+func TestReadReportsWhenJobListIsUnparsedTruncatedOrStale(t *testing.T) {
 	node, x := newIndex(t)
 	for first := 0; first < MaxJobs; first += 100 {
 		txn := &api.TxnRequest{}
@@ -121,17 +121,17 @@ func TestSnapshotReportsUnparsedTruncatedAndStaleResults(t *testing.T) {
 		node.Ask(txn)
 	}
 	if s := x.Read(t.Context(), Query{}); s.Unparsed != MaxJobs {
-		t.Errorf("without time for parsing, %d jobs count as unparsed, want %d", s.Unparsed, MaxJobs)
+		t.Errorf("Read without time for parsing reports %d unparsed jobs, want %d", s.Unparsed, MaxJobs)
 	}
 	if s := x.Read(t.Context(), everything); len(s.Jobs) != MaxJobs || s.IsIncomplete() {
-		t.Errorf("at the limit, got %d jobs and incomplete = %v, want %d and false", len(s.Jobs), s.IsIncomplete(), MaxJobs)
+		t.Errorf("with MaxJobs jobs, Read returned %d jobs and incomplete = %t, want %d and false", len(s.Jobs), s.IsIncomplete(), MaxJobs)
 	}
 	node.Put("once/z", succeeded, 0)
 	if s := x.Read(t.Context(), everything); len(s.Jobs) != MaxJobs || !s.Truncated {
-		t.Errorf("above the limit, got %d jobs and truncated = %v, want %d and true", len(s.Jobs), s.Truncated, MaxJobs)
+		t.Errorf("with MaxJobs+1 jobs, Read returned %d jobs and truncated = %t, want %d and true", len(s.Jobs), s.Truncated, MaxJobs)
 	}
 	x.cfg.Do = func(context.Context, func()) bool { return false }
 	if s := x.Read(t.Context(), everything); len(s.Jobs) != MaxJobs || !s.Stale {
-		t.Errorf("with a stalled event loop, got %d jobs and stale = %v, want %d and true", len(s.Jobs), s.Stale, MaxJobs)
+		t.Errorf("with a stalled event loop, Read returned %d jobs and stale = %t, want %d and true", len(s.Jobs), s.Stale, MaxJobs)
 	}
 }
