@@ -48,7 +48,7 @@ func TestElectionMetricsShowLeadersAndCandidatesUpToSeriesLimit(t *testing.T) {
 	node.End(node.Campaign(&api.CampaignRequest{Name: "vacant"}).Session)
 	got := scrape()
 	if want := 2*(maxDetailedElections+1) + 2; len(got) != want {
-		t.Errorf("got %d series, want %d", len(got), want)
+		t.Errorf("with more elections than the limit, the metrics have %d election series, want %d", len(got), want)
 	}
 	for name, want := range map[string]float64{
 		"conch_election_has_leader[vacant]": 0, "conch_election_metrics_truncated[]": 1, "conch_election_monitoring_incomplete[]": 0,

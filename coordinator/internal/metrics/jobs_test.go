@@ -45,9 +45,9 @@ func TestJobsBeyondFirstThousandExportOnlyAlertSeries(t *testing.T) {
 		"conch_job_paused[z/paused] 1", "conch_job_record_invalid[z/invalid] 1",
 	}
 	if !slices.Equal(got, want) {
-		t.Errorf("the series beyond the detailed jobs are %q, want %q", got, want)
+		t.Errorf("apart from those of the first %d jobs, the series are %q, want %q", maxDetailedJobs, got, want)
 	}
 	if detailed != 8*maxDetailedJobs {
-		t.Errorf("the first jobs have %d series, want %d", detailed, 8*maxDetailedJobs)
+		t.Errorf("the first %d jobs have %d series, want %d", maxDetailedJobs, detailed, 8*maxDetailedJobs)
 	}
 }

@@ -33,7 +33,7 @@ func TestLockHistogramCardinalityIsBounded(t *testing.T) {
 	}
 	for _, f := range families {
 		if n := len(f.GetMetric()); n != maxPrefixes+1 {
-			t.Errorf("%s has %d prefixes, want %d", f.GetName(), n, maxPrefixes+1)
+			t.Errorf("the histogram %s has %d values of the prefix label, want %d", f.GetName(), n, maxPrefixes+1)
 		}
 		count, sum := uint64(0), 0.0
 		for _, m := range f.GetMetric() {
