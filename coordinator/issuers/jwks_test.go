@@ -36,13 +36,14 @@ func TestUnusableKeysInKeySetAreSkipped(t *testing.T) {
 	} {
 		keys, err := parseKeySet([]byte("\ufeff" + `{"keys":[` + x.key + "," + public + "," + x.key + "," + public + "]}\r\n"))
 		if err != nil || len(keys) != 2 {
-			t.Errorf("%s, beside 2 usable keys: parseKeySet returned %d keys and the error %v, want 2 and no error", x.what, len(keys), err)
+			t.Errorf("parseKeySet of 2 usable keys and unusable keys (case %q) returned %d keys and the error %v, want 2 and no error",
+				x.what, len(keys), err)
 		}
 		err = CheckKeys([]byte(`{"keys":[` + x.key + "]}"))
 		if want := "none of the 1 keys can verify a token: key 1 "; err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s, alone: CheckKeys = %v, want an error with %q", x.what, err, want)
+			t.Errorf("CheckKeys of one unusable key (case %q) returned the error %v, want an error with %q", x.what, err, want)
 		} else if !strings.Contains(err.Error(), x.reason) {
-			t.Errorf("%s, alone: CheckKeys = %v, want the reason %q", x.what, err, x.reason)
+			t.Errorf("CheckKeys of one unusable key (case %q) returned the error %v, want the reason %q", x.what, err, x.reason)
 		}
 	}
 	for text, want := range map[string]string{
@@ -68,7 +69,7 @@ func asJSON(t *testing.T, key jose.JSONWebKey) string {
 	return string(text)
 }
 
-func TestEverySignatureAlgorithmVerifies(t *testing.T) {
+func TestVerifyAcceptsJWTsOfEverySupportedSignatureAlgorithm(t *testing.T) {
 	m := newMockIssuer(t)
 	of := map[string]any{}
 	for name, curve := range map[string]elliptic.Curve{"ES256": elliptic.P256(), "ES384": elliptic.P384(), "ES512": elliptic.P521()} {
@@ -99,6 +100,6 @@ func TestEverySignatureAlgorithmVerifies(t *testing.T) {
 		}
 	}
 	if len(of) != len(algorithms) {
-		t.Errorf("%d algorithms are tested, want all %d", len(of), len(algorithms))
+		t.Errorf("the test covers %d signature algorithms, want all %d that are supported", len(of), len(algorithms))
 	}
 }

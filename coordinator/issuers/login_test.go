@@ -15,7 +15,7 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-func TestScopesAndPromptFollowDiscoveryDocument(t *testing.T) {
+func TestOIDCScopesAndPromptAreChosenFromDiscoveryDocument(t *testing.T) {
 	for document, want := range map[string]string{
 		`{}`: "openid email profile;",
 		`{"scopes_supported": ["openid", "email"]}`:                                                "openid email;",
@@ -40,9 +40,9 @@ func newLoginIssuer(t *testing.T) (*openid.Provider, *rights.Issuer) {
 	return p, &rights.Issuer{Name: "work", URL: p.URL, Audience: p.ClientID, Authorities: p.Authorities(), Login: true}
 }
 
-// TestReusedRefreshTokenGetsSameRenewalUntilLogout checks that a browser that reloads during a renewal gets the rotated refresh
+// TestReusedRefreshTokenReturnsSameNewTokensUntilLogout checks that a browser that reloads during a renewal gets the rotated refresh
 // token, until it logs out.
-func TestReusedRefreshTokenGetsSameRenewalUntilLogout(t *testing.T) {
+func TestReusedRefreshTokenReturnsSameNewTokensUntilLogout(t *testing.T) {
 	p, issuer := newLoginIssuer(t)
 	var renewals Renewals
 	disconnected, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -153,7 +153,7 @@ func TestVerifyAcceptsOnlyJWTsWithValidClaimsAndSignature(t *testing.T) {
 	} {
 		token, err := v.Verify(t.Context(), []*rights.Issuer{x.issuer}, m.token(x.change))
 		if got := identityOrError(token, err); !strings.Contains(got, x.want) {
-			t.Errorf("%s: Verify gave %q, want it to contain %q", x.what, got, x.want)
+			t.Errorf("case %q: Verify returned the identity or error %q, want it to contain %q", x.what, got, x.want)
 		}
 	}
 	trusted := []*rights.Issuer{given}
@@ -190,9 +190,9 @@ func TestVerifyAcceptsOnlyJWTsWithValidClaimsAndSignature(t *testing.T) {
 	}
 }
 
-// TestSigningKeySelectsAmongIssuersWithOneURL checks that the signing key selects the issuer, even if key IDs are equal or
+// TestIssuersWithSameURLAreDistinguishedByKeyAndAudience checks that the signing key selects the issuer, even if key IDs are equal or
 // another issuer is unreachable.
-func TestSigningKeySelectsAmongIssuersWithOneURL(t *testing.T) {
+func TestIssuersWithSameURLAreDistinguishedByKeyAndAudience(t *testing.T) {
 	east, west, away := newMockIssuer(t), newMockIssuer(t), newMockIssuer(t)
 	away.down = true
 	elsewhere := away.recordWithoutKeys()
@@ -210,7 +210,7 @@ func TestSigningKeySelectsAmongIssuersWithOneURL(t *testing.T) {
 		"audience":           west.token(map[string]any{"aud": "x"}),
 	} {
 		if got := identityOrError(v.Verify(t.Context(), trusted, token)); !strings.Contains(got, want) {
-			t.Errorf("Verify gave %q, want it to contain %q", got, want)
+			t.Errorf("with several issuers at one URL, Verify returned the identity or error %q, want it to contain %q", got, want)
 		}
 	}
 	if away.requests != 0 {
@@ -230,8 +230,9 @@ func identityOrError(token *Token, err error) string {
 	return token.Identity
 }
 
-// TestKeysAreFetchedOnDemandAndRateLimited checks that keys are fetched on demand, and that unknown key IDs cause few fetches.
-func TestKeysAreFetchedOnDemandAndRateLimited(t *testing.T) {
+// TestSigningKeysAreFetchedOnDemandAndRefetchesAreRateLimited checks that keys are fetched on demand, and that unknown key IDs cause few
+// fetches.
+func TestSigningKeysAreFetchedOnDemandAndRefetchesAreRateLimited(t *testing.T) {
 	m := newMockIssuer(t)
 	failures := 0
 	v := New(func(string, error) { failures++ })
@@ -240,7 +241,7 @@ func TestKeysAreFetchedOnDemandAndRateLimited(t *testing.T) {
 		t.Helper()
 		got := identityOrError(v.Verify(context.Background(), trusted, m.token(map[string]any{"jti": m.requests})))
 		if !strings.Contains(got, want) {
-			t.Errorf("Verify gave %q, want it to contain %q", got, want)
+			t.Errorf("Verify returned the identity or error %q, want it to contain %q", got, want)
 		}
 	}
 	verify("k8s/team-a/cron")
@@ -289,7 +290,7 @@ func TestHangingKeyRefreshDoesNotBlockVerifyWithCachedKeys(t *testing.T) {
 	fetched := set.refreshIfDue(true)
 	close(m.hang)
 	if fetched == nil {
-		t.Fatal("no background fetch is in progress: Verify waited for the fetch, or started none")
+		t.Fatal("no key fetch is in progress after Verify with outdated keys, want one running in the background")
 	}
 	<-fetched
 }
@@ -336,8 +337,8 @@ func TestRevocationAppliesWhenIssuerClockIsAhead(t *testing.T) {
 	}
 	soon := time.Now().Add(2 * time.Second).UnixMilli() // iat has whole seconds
 	if old := at(-time.Minute); old.Revoked(soon) == nil || old.Revoked(old.Issued.UnixMilli()) != nil {
-		t.Errorf("Revoked of a token = %v for a later revocation and %v for one at its issue time, want an error and nil",
-			old.Revoked(soon), old.Revoked(old.Issued.UnixMilli()))
+		t.Errorf("Revoked returned the error %v for a revocation after the token's issue time and the error %v for one at that time, "+
+			"want an error for the first and none for the second", old.Revoked(soon), old.Revoked(old.Issued.UnixMilli()))
 	}
 	slightly, far := at(30*time.Second), at(10*time.Minute)
 	for name, token := range map[string]*Token{"30 s": slightly, "10 min": far} {
@@ -345,7 +346,7 @@ func TestRevocationAppliesWhenIssuerClockIsAhead(t *testing.T) {
 			t.Errorf("with the issuer's clock %s ahead, Revoked = nil for a later revocation, want an error", name)
 		}
 		if token.Revoked(0) != nil {
-			t.Errorf("a token of an issuer whose clock is %s ahead is rejected without a revocation", name)
+			t.Errorf("with the issuer's clock %s ahead and no revocation, Revoked returned the error %v, want none", name, token.Revoked(0))
 		}
 	}
 }
