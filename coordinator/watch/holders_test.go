@@ -34,7 +34,7 @@ func TestWatchFromPastRevisionGetsSameLockHoldersAsLiveWatch(t *testing.T) {
 			return &api.KeyValue{Key: []byte(r.Key), Value: []byte(r.Value), ModRevision: r.Mod}
 		},
 		Later: func(step func()) { steps = append(steps, step) }, Now: func() time.Duration { return 0 },
-		Delivered: func(int) {}, Lagging: func() { t.Error("a watch fell behind the retained history") },
+		Delivered: func(int) {}, Lagging: func() { t.Error("the hub reported a watch as lagging, want no watch to lag") },
 	})
 	run := func() (n int) {
 		for ; len(steps) > 0; n++ {
@@ -96,7 +96,7 @@ func TestWatchFromPastRevisionGetsSameLockHoldersAsLiveWatch(t *testing.T) {
 	}
 	for i := range live {
 		if n := strings.Count(string(live[i].GetKv().GetValue()), "x"); n != min(i+1, holders)*len(row) {
-			t.Fatalf("event %d has %d bytes of holders, want %d", i, n, min(i+1, holders)*len(row))
+			t.Fatalf("live event %d has a holder list with %d bytes of padding, want %d", i, n, min(i+1, holders)*len(row))
 		}
 		if live[i].String() != past[i].String() {
 			t.Fatalf("event %d from the history is\n%v\nwant the live event\n%v", i, past[i], live[i])

@@ -19,7 +19,7 @@ func TestWatchIsRejectedAtCompactedRevisionButStartsAtTheNext(t *testing.T) {
 		Store:    func() *store.Store { return s },
 		KeyValue: func(_ store.Space, r store.Record) *api.KeyValue { return &api.KeyValue{ModRevision: r.Mod} },
 		Later:    func(step func()) { steps = append(steps, step) }, Now: func() time.Duration { return 0 },
-		Delivered: func(int) {}, Lagging: func() { t.Error("a watch fell behind the retained history") },
+		Delivered: func(int) {}, Lagging: func() { t.Error("the hub reported a watch as lagging, want no watch to lag") },
 	})
 	put := func(after func(tx *store.Tx)) {
 		tx := s.Begin()
@@ -53,9 +53,9 @@ func TestWatchIsRejectedAtCompactedRevisionButStartsAtTheNext(t *testing.T) {
 	}
 }
 
-// TestLargeCatchUpsAreSplitIntoSteps checks that a large revision, and thousands of watches from an old revision, are processed in
-// many steps. Each watch gets each change once.
-func TestLargeCatchUpsAreSplitIntoSteps(t *testing.T) {
+// TestLargeRevisionAndManyWatchReplaysAreDeliveredInSmallBatches checks that a large revision, and thousands of watches from an old
+// revision, are processed in many steps. Each watch gets each change once.
+func TestLargeRevisionAndManyWatchReplaysAreDeliveredInSmallBatches(t *testing.T) {
 	const keys, watches = 2*maxCatchUpWork + 500, 3 * maxCatchUpWork
 	s := store.New(store.Options{})
 	var steps []func()
@@ -66,7 +66,7 @@ func TestLargeCatchUpsAreSplitIntoSteps(t *testing.T) {
 			return &api.KeyValue{Key: []byte(r.Key), ModRevision: r.Mod}
 		},
 		Later: func(step func()) { steps = append(steps, step) }, Now: func() time.Duration { return 0 },
-		Delivered: func(n int) { delivered += n }, Lagging: func() { t.Error("a watch fell behind the retained history") },
+		Delivered: func(n int) { delivered += n }, Lagging: func() { t.Error("the hub reported a watch as lagging, want no watch to lag") },
 	})
 	revision := func(change func(tx *store.Tx)) {
 		tx := s.Begin()
@@ -104,7 +104,7 @@ func TestLargeCatchUpsAreSplitIntoSteps(t *testing.T) {
 		t.Fatalf("starting the watch from revision 2: %v", e)
 	}
 	if n := catchUp(); n < 3 {
-		t.Errorf("%d changes were delivered in %d steps, want at least 3", keys, n)
+		t.Errorf("%d changes were delivered in %d catch-up steps, want at least 3 steps", keys, n)
 	}
 	for id := range uint64(2) {
 		got := heard.events[id+1]
@@ -129,7 +129,7 @@ func TestLargeCatchUpsAreSplitIntoSteps(t *testing.T) {
 		}
 	}
 	if n := catchUp(); n < watches/maxCatchUpWork {
-		t.Errorf("%d watches caught up in %d steps, want at least %d", watches, n, watches/maxCatchUpWork)
+		t.Errorf("%d watches caught up in %d steps, want at least %d steps", watches, n, watches/maxCatchUpWork)
 	}
 	got := 0
 	for _, l := range sets {
@@ -170,7 +170,7 @@ func TestProgressReportWaitsUntilAllWatchesCatchUp(t *testing.T) {
 		Store:    func() *store.Store { return s },
 		KeyValue: func(_ store.Space, r store.Record) *api.KeyValue { return &api.KeyValue{ModRevision: r.Mod} },
 		Later:    func(step func()) { steps = append(steps, step) }, Now: func() time.Duration { return now }, Stall: time.Second,
-		Delivered: func(int) {}, Lagging: func() { t.Error("a watch fell behind the retained history") },
+		Delivered: func(int) {}, Lagging: func() { t.Error("the hub reported a watch as lagging, want no watch to lag") },
 	})
 	put := func() {
 		tx := s.Begin()
@@ -197,7 +197,7 @@ func TestProgressReportWaitsUntilAllWatchesCatchUp(t *testing.T) {
 	want := func(told ...string) {
 		t.Helper()
 		if !slices.Equal(sink.told, told) {
-			t.Errorf("the sink received %q, want %q", sink.told, told)
+			t.Errorf("the client received the watch responses %q, want %q (ID 0 is a progress report)", sink.told, told)
 		}
 		sink.told = nil
 	}

@@ -42,11 +42,12 @@ func TestIndexFindsEveryMatchingWatch(t *testing.T) {
 				n, other := looked[w], w.end != "" && !w.isPrefix
 				switch matches := w.matchesEvent(e); {
 				case n > 1:
-					t.Fatalf("a change of %q visited the watch %+v %d times, want at most once", e.Record.Key, w, n)
+					t.Fatalf("for a change of %q, the index returned the watch %+v %d times, want at most once", e.Record.Key, w, n)
 				case n == 0 && matches:
-					t.Fatalf("a change of %q did not visit the matching watch %+v", e.Record.Key, w)
+					t.Fatalf("for a change of %q, the index omitted the matching watch %+v, want it returned", e.Record.Key, w)
 				case n == 1 && !matches && !other:
-					t.Fatalf("a change of %q visited the key or prefix watch %+v, which does not match", e.Record.Key, w)
+					t.Fatalf("for a change of %q, the index returned the non-matching key or prefix watch %+v, want it omitted",
+						e.Record.Key, w)
 				}
 				delete(looked, w)
 			}

@@ -9,8 +9,9 @@ import (
 	"github.com/conch-lock/conch/coordinator/store"
 )
 
-// TestMatcherReturnsSelectedEventsInOrder checks that the matcher returns exactly the events that a watch selects, in order.
-func TestMatcherReturnsSelectedEventsInOrder(t *testing.T) {
+// TestMatcherReturnsExactlyTheEventsThatMatchWatchInOrder checks that the matcher returns exactly the events that a watch selects, in
+// order.
+func TestMatcherReturnsExactlyTheEventsThatMatchWatchInOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		key := rapid.StringMatching(`[ab]{1,3}`)
 		events := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) store.Event {

@@ -177,15 +177,17 @@ func TestWatchResumesPastCompactionOnlyIfNoEventIsLost(t *testing.T) {
 			c.kept(w)
 			q := &api.WatchRequest{Key: []byte("/db/leader"), FromRevision: from}
 			if w.resume(q, func() {}) {
-				t.Error("a watch resumed past compacted history without skip_compacted")
+				t.Error("a watch from a compacted revision without skip_compacted stayed open, want COMPACTED")
 			}
 			q.SkipCompacted = true
 			if got := w.resume(q, func() {}); got != c.key {
-				t.Errorf("the watch of the key: resumed = %t (error %v), want resumed = %t", got, w.ended, c.key)
+				t.Errorf("the watch of the key from a compacted revision has resumed = %t and the error %v, want resumed = %t",
+					got, w.ended, c.key)
 			}
 			q.Key, q.RangeEnd = []byte("/db/"), []byte("/db0")
 			if got := w.resume(q, func() {}); got != c.prefix {
-				t.Errorf("the watch of the prefix: resumed = %t (error %v), want resumed = %t", got, w.ended, c.prefix)
+				t.Errorf("the watch of the prefix from a compacted revision has resumed = %t and the error %v, want resumed = %t",
+					got, w.ended, c.prefix)
 			}
 		})
 	}
