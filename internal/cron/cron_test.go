@@ -41,7 +41,7 @@ func parseMinute(t *testing.T, text string) time.Time {
 	return at
 }
 
-func TestDueTimesEqualDebianCron(t *testing.T) {
+func TestDueTimesMatchThoseOfDebianCron(t *testing.T) {
 	golden, err := os.ReadFile("testdata/debian.txt")
 	if err != nil {
 		t.Fatal(err)
@@ -73,12 +73,12 @@ func TestDueTimesEqualDebianCron(t *testing.T) {
 		}
 	}
 	if compared != 181 {
-		t.Errorf("compared %d expressions, want 181", compared)
+		t.Errorf("the test compared %d expressions from testdata/debian.txt, want 181", compared)
 	}
 }
 
-// TestDueTimesEqualSystemd gets a second opinion over several years. It uses UTC, because systemd skips the times in a gap.
-func TestDueTimesEqualSystemd(t *testing.T) {
+// TestDueTimesMatchThoseOfSystemdTimers gets a second opinion over several years. It uses UTC, because systemd skips the times in a gap.
+func TestDueTimesMatchThoseOfSystemdTimers(t *testing.T) {
 	tier.Require(t, tier.Full, "it needs systemd")
 	if _, err := exec.LookPath("systemd-analyze"); err != nil {
 		t.Skip("systemd-analyze is not installed")
