@@ -25,7 +25,7 @@ func arrivals(t *testing.T, link Link, packets int) (took []time.Duration) {
 	return took
 }
 
-func TestPacketsWaitForBandwidthAndLatency(t *testing.T) {
+func TestPacketDelayIsTransmissionTimePlusLatency(t *testing.T) {
 	got := arrivals(t, Link{Latency: 75 * time.Millisecond, BitsPerSecond: 10e6}, 3)
 	want := []time.Duration{76 * time.Millisecond, 77 * time.Millisecond, 78 * time.Millisecond}
 	if !slices.Equal(got, want) {

@@ -43,6 +43,6 @@ func TestLinkDelaysConnectionsAndBlocksThemWhenCut(t *testing.T) {
 	defer cancel()
 	if conn, err := n.Dial(ctx, 1, listener.Addr().String()); err == nil {
 		conn.Close()
-		t.Error("a connection crossed a cut link, want a timeout")
+		t.Error("Dial over a link with 100% packet loss succeeded, want an error")
 	}
 }
