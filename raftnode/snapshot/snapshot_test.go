@@ -87,7 +87,7 @@ func TestContentAndMetadataAreReadBack(t *testing.T) {
 			got, err := io.ReadAll(r)
 			must(t, err)
 			if !bytes.Equal(got, data) {
-				t.Fatalf("the %d bytes that were read differ from the %d bytes that were written", len(got), n)
+				t.Fatalf("the %d bytes that were read differ from the %d bytes that were written, want the same content", len(got), n)
 			}
 			if g := r.Meta(); !reflect.DeepEqual(g, m) {
 				t.Fatalf("Meta = %+v, want %+v", g, m)
@@ -103,8 +103,8 @@ func TestContentAndMetadataAreReadBack(t *testing.T) {
 	}
 }
 
-// TestFileDoesNotDependOnWriteSizes checks that the file's bytes depend only on the snapshot's metadata and content.
-func TestFileDoesNotDependOnWriteSizes(t *testing.T) {
+// TestFileContentDoesNotDependOnWriteSizes checks that the file's bytes depend only on the snapshot's metadata and content.
+func TestFileContentDoesNotDependOnWriteSizes(t *testing.T) {
 	m := newDir(t)
 	data := content(2*BlockBytes + 5)
 	var first []byte
@@ -115,14 +115,14 @@ func TestFileDoesNotDependOnWriteSizes(t *testing.T) {
 			first = got
 		}
 		if !bytes.Equal(got, first) {
-			t.Fatalf("writes of %d bytes produce a different file than writes of 1 byte", piece)
+			t.Fatalf("writes of %d bytes produced a different snapshot file than writes of 1 byte, want identical files", piece)
 		}
 	}
 }
 
-// TestEveryCorruptionIsDetected flips every bit, zeroes every sector, and truncates the file to every length. A read must never reach the
-// end successfully with content that differs from what was written.
-func TestEveryCorruptionIsDetected(t *testing.T) {
+// TestBitFlipsZeroedSectorsAndTruncationAreDetected flips every bit, zeroes every sector, and truncates the file to every length. A read
+// must never reach the end successfully with content that differs from what was written.
+func TestBitFlipsZeroedSectorsAndTruncationAreDetected(t *testing.T) {
 	m := newDir(t)
 	data := content(6000)
 	path := commit(t, m, testDir, testMeta, data, 100)
@@ -136,16 +136,16 @@ func TestEveryCorruptionIsDetected(t *testing.T) {
 		err := verify(m, path)
 		var corrupt *CorruptError
 		if !errors.As(err, &corrupt) {
-			t.Fatalf("%s: reading the damaged snapshot returned the error %v, want a CorruptError", what, err)
+			t.Fatalf("damage %q: reading the snapshot returned the error %v, want a CorruptError", what, err)
 		}
 		if corrupt.File != path {
-			t.Fatalf("%s: the error names the file %q, want %q", what, corrupt.File, path)
+			t.Fatalf("damage %q: the CorruptError names the file %q, want %q", what, corrupt.File, path)
 		}
 		if corrupt.Reason == "" {
-			t.Fatalf("%s: the error has no reason: %#v", what, corrupt)
+			t.Fatalf("damage %q: the error is %#v, want a non-empty Reason", what, corrupt)
 		}
 		if corrupt.Offset > int64(len(good)) {
-			t.Fatalf("%s: the error names the offset %d, want at most %d", what, corrupt.Offset, len(good))
+			t.Fatalf("damage %q: the CorruptError names the offset %d, want at most the file size %d", what, corrupt.Offset, len(good))
 		}
 	}
 	for bit := range len(good) * 8 {
@@ -216,10 +216,11 @@ func TestCrashAtAnyDiskOperationLeavesOnlyCompleteSnapshots(t *testing.T) {
 				t.Fatalf("a crash before %v %s left no snapshot, want at least one", op.Kind, op.Name)
 			}
 			if infos[len(infos)-1].Index != old.Index && !committed {
-				t.Fatalf("a crash before %v %s left the snapshots %v, want the old one among them", op.Kind, op.Name, infos)
+				t.Fatalf("a crash before %v %s left the snapshots %+v, want the old one (index %d) last", op.Kind, op.Name, infos, old.Index)
 			}
 			if committed && infos[0].Index != testMeta.Index {
-				t.Fatalf("a crash before %v %s left the snapshots %v, want the committed one first", op.Kind, op.Name, infos)
+				t.Fatalf("a crash before %v %s left the snapshots %+v, want the committed one (index %d) first",
+					op.Kind, op.Name, infos, testMeta.Index)
 			}
 			for _, info := range infos {
 				if err := verify(c, filepath.Join(testDir, info.Name)); err != nil {
@@ -335,7 +336,8 @@ func FuzzOpen(f *testing.F) {
 		again, err := m.ReadFile(commit(t, m, testDir, r.Meta(), data, 1<<20))
 		must(t, err)
 		if !bytes.Equal(again, p) {
-			t.Fatal("an accepted file differs from the file that a writer produces for the same content")
+			t.Fatalf("an accepted file of %d bytes differs from the %d bytes that a writer produces for its content, want the same bytes",
+				len(p), len(again))
 		}
 	})
 }
