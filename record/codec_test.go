@@ -87,9 +87,9 @@ func (s *sample) appended() (b, block []byte) {
 	return b, block
 }
 
-// TestCodecMatchesAppendAndRoundTrips checks that an Encoder produces the same bytes as the Append functions, and that a Decoder
-// restores the value.
-func TestCodecMatchesAppendAndRoundTrips(t *testing.T) {
+// TestEncoderMatchesAppendFunctionsAndDecoderRestoresValue checks that an Encoder produces the same bytes as the Append functions, and that
+// a Decoder restores the value.
+func TestEncoderMatchesAppendFunctionsAndDecoderRestoresValue(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		s := rapid.Make[sample]().Draw(rt, "sample")
 		s.Value, s.Names = append([]byte(nil), s.Value...), append([]string(nil), s.Names[:min(len(s.Names), 2)]...)
@@ -98,10 +98,10 @@ func TestCodecMatchesAppendAndRoundTrips(t *testing.T) {
 		s.On = s.Next != nil
 		b, block := s.appended()
 		if got := s.serialize(Encoder([]byte("x"))).Encoded(); string(got) != "x"+string(b) {
-			rt.Fatalf("the encoded record is %x, want 78%x", got, b)
+			rt.Fatalf("the Encoder produced the record %x, want %x as from the Append functions", got, "x"+string(b))
 		}
 		if got := s.fields(Encoder([]byte("x"))).Encoded(); string(got) != "x"+string(block) {
-			rt.Fatalf("the encoded block is %x, want 78%x", got, block)
+			rt.Fatalf("the Encoder produced the field block %x, want %x as from the Append functions", got, "x"+string(block))
 		}
 		var got sample
 		r := NewReader(b)
@@ -129,7 +129,8 @@ func TestDecoderRejectsInvalidRecords(t *testing.T) {
 		r := NewReader(c.sample.serialize(Encoder(nil)).Encoded())
 		new(sample).serialize(DecoderAt(r, c.level))
 		if err := r.Done(); err == nil || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("decoding %+v at level %d returned %v, want an error that contains %q", c.sample, c.level, err, c.want)
+			t.Errorf("decoding %+v at feature level %d returned the error %v, want an error that contains %q",
+				c.sample, c.level, err, c.want)
 		}
 	}
 	if err := ReadFields(AppendField(nil, OfLock, ""), FieldReader(new(sample).fields)); !errors.Is(err, ErrField) {

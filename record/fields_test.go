@@ -29,7 +29,7 @@ func TestFieldBlockRoundTripsAndInvalidBlocksAreRejected(t *testing.T) {
 		t.Errorf("reading a valid block failed: %v", err)
 	}
 	if text != "abc" || n != -5 {
-		t.Errorf("the fields are %q and %d, want abc and -5", text, n)
+		t.Errorf("the decoded text field is %q and the integer field is %d, want abc and -5", text, n)
 	}
 	if b := AppendBlock([]byte{1}, nil); len(b) != 1 {
 		t.Errorf("an empty block takes %d bytes, want 0", len(b)-1)
@@ -54,8 +54,9 @@ func TestFieldBlockRoundTripsAndInvalidBlocksAreRejected(t *testing.T) {
 	}
 }
 
-// TestBlockRequiresFeatureLevelOfItsNewestField checks that a block requires the feature level of its newest field, wherever that field is.
-func TestBlockRequiresFeatureLevelOfItsNewestField(t *testing.T) {
+// TestBlockLevelIsHighestFeatureLevelOfItsFields checks that a block requires the feature level of its newest field, wherever that field
+// is.
+func TestBlockLevelIsHighestFeatureLevelOfItsFields(t *testing.T) {
 	defer func(level uint8) { fieldLevels[GrantUntil] = level }(fieldLevels[GrantUntil])
 	fieldLevels[GrantUntil] = 9
 	older, newer := AppendField(nil, IssuerApart, ""), AppendField(nil, GrantUntil, "\x02")
@@ -97,7 +98,8 @@ func FuzzBlock(f *testing.F) {
 		last := Field(0)
 		_ = ReadFields(block, func(f Field, v *Reader) bool {
 			if f <= last || v.Len() > len(block) {
-				t.Errorf("field %d has %d bytes, want a number above %d and at most %d bytes", f, v.Len(), last, len(block))
+				t.Errorf("ReadFields returned field number %d with %d bytes, want a field number above %d and at most %d bytes",
+					f, v.Len(), last, len(block))
 			}
 			last = f
 			v.Rest()
