@@ -31,11 +31,12 @@ func TestZnodeEncodingRoundTrips(t *testing.T) {
 			}
 		}
 		if got := Of(r); !reflect.DeepEqual(*got, n) || locks.NodeData(string(r.Value)) != string(n.Data) {
-			t.Fatalf("%q is decoded as %+v, and as %q by locks.NodeData, want %+v", r.Value, got, locks.NodeData(string(r.Value)), n)
+			t.Fatalf("the value %q is decoded as %+v, and locks.NodeData returns %q, want %+v and the data %q",
+				r.Value, got, locks.NodeData(string(r.Value)), n, n.Data)
 		}
 		n.Data, n.Version, n.Changed, n.Mzxid = []byte("new"), n.Version+1, n.Changed+1, 0
 		if anew := bytes.Contains(r.Value, []byte(" anew")); !anew && !bytes.Equal(Fixed(n.Value(r)), Fixed(r.Value)) {
-			t.Fatalf("new data changed the value from %q to %q, want the fixed part unchanged", r.Value, n.Value(r))
+			t.Fatalf("setting new data changed the value's fixed part from %q to %q, want it unchanged", Fixed(r.Value), Fixed(n.Value(r)))
 		}
 	})
 }
@@ -62,7 +63,7 @@ func FuzzKeysAndValues(f *testing.F) {
 		}
 		n := Of(Record{Value: []byte(s), Version: 1})
 		if len(n.ACL) == 0 {
-			t.Errorf("%q is decoded as a znode without an ACL", s)
+			t.Errorf("the value %q is decoded as a znode with an empty ACL, want at least one ACL entry", s)
 		}
 		if !bytes.HasSuffix([]byte(s), n.Data) {
 			t.Errorf("%q is decoded with the data %q, want a suffix of the value", s, n.Data)
