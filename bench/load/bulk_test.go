@@ -48,9 +48,9 @@ func (c *blockingClient) Lock(context.Context, string) (func(context.Context) er
 	return func(context.Context) error { return nil }, nil
 }
 
-// TestLatencyProbeContinuesWhileAcquiresWait checks that the latency probe starts new acquires while earlier ones still wait, and that
-// its result reports a failure.
-func TestLatencyProbeContinuesWhileAcquiresWait(t *testing.T) {
+// TestLatencyProbeOverlapsBlockedAcquiresAndReportsErrors checks that the latency probe starts new acquires while earlier ones still
+// wait, and that its result reports a failure.
+func TestLatencyProbeOverlapsBlockedAcquiresAndReportsErrors(t *testing.T) {
 	const hang = 3
 	client := &blockingClient{free: make(chan struct{}), left: hang}
 	waits := startLatencyProbe(t, client)
@@ -96,7 +96,7 @@ func TestBulkLockWorkloadReportsSevenSamplesForEachStep(t *testing.T) {
 	for _, s := range samples {
 		works[s.Row.Work] = true
 		if s.Value < 0 {
-			t.Errorf("the sample %+v is negative", s)
+			t.Errorf("the sample %+v has a negative Value, want at least 0", s)
 		}
 		needsValue := strings.HasSuffix(s.Row.Work, "release locks") && s.Row.Unit != ""
 		if needsValue && s.Value == 0 {
@@ -104,6 +104,6 @@ func TestBulkLockWorkloadReportsSevenSamplesForEachStep(t *testing.T) {
 		}
 	}
 	if len(works) != 13 || len(samples) != 7*len(works) {
-		t.Errorf("got %d samples of %d workloads, want 7 samples each of 13 workloads: %v", len(samples), len(works), works)
+		t.Errorf("Run returned %d samples of %d steps, want 7 samples for each of 13 steps: %v", len(samples), len(works), works)
 	}
 }

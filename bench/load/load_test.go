@@ -92,7 +92,7 @@ func TestMeasuredRateAndLatencyMatchClientDelay(t *testing.T) {
 	// mean. The check allows more, because some cycles are not counted.
 	rate, median := sampleValue(t, samples, "acquire+release"), sampleValue(t, samples, "acquire, median")
 	if most := 2 / took.Seconds(); rate > most+10 || rate <= 0 {
-		t.Errorf("the rate is %v cycles a second, want more than 0 and at most %v", rate, most+10)
+		t.Errorf("the rate is %v acquire-release cycles a second, want more than 0 and at most %v", rate, most+10)
 	}
 	if mean := 2 * 1000 / rate; median < 5 || median > 4*mean {
 		t.Errorf("the median latency is %v ms, want between 5 ms and four times the mean of %v ms", median, mean)
@@ -196,9 +196,9 @@ func TestObserversWorkloadReportsMedianAndLastNotificationTime(t *testing.T) {
 	}
 }
 
-// TestBaselineCommitLatenciesAppearInWorkloadRows checks that the baseline's commit latencies appear in the rows of the workloads for which
-// they are the lower bound.
-func TestBaselineCommitLatenciesAppearInWorkloadRows(t *testing.T) {
+// TestBaselineReportsSameRowsAsHandOverAndObserversWorkloads checks that the baseline's commit latencies appear in the rows of the
+// workloads for which they are the lower bound.
+func TestBaselineReportsSameRowsAsHandOverAndObserversWorkloads(t *testing.T) {
 	ctx, _, cluster, clients := startMemorySystem(t, 0, 12)
 	commits := []system.Client{slowClient{5 * time.Millisecond}}
 	queued, err := load.Queued(ctx, shortTiming, cluster, commits[0], 11)
@@ -223,7 +223,7 @@ func TestBaselineCommitLatenciesAppearInWorkloadRows(t *testing.T) {
 	}
 	for _, s := range append(queued, rested...) {
 		if !of[s.Row] {
-			t.Errorf("the baseline has the row %+v, which neither HandOver nor Observers has", s.Row)
+			t.Errorf("the baseline reports the table row %+v, want only rows that the HandOver or Observers workload also reports", s.Row)
 		}
 		if s.Value < 5 || s.Value > maxPlausibleMillis {
 			t.Errorf("the row %+v has %v ms, want between 5 ms (one commit) and %v ms", s.Row, s.Value, maxPlausibleMillis)
@@ -234,7 +234,7 @@ func TestBaselineCommitLatenciesAppearInWorkloadRows(t *testing.T) {
 	}
 }
 
-func TestScaleWorkloadReportsAcquireSnapshotAndRestartMeasures(t *testing.T) {
+func TestScaleWorkloadReportsAcquireLatenciesAndFollowerRestartTime(t *testing.T) {
 	ctx, _, cluster, clients := startMemorySystem(t, 0, 3)
 	const locks = 300
 	samples, err := load.Scale(ctx, shortTiming, cluster, clients, locks)
@@ -299,7 +299,7 @@ func TestIdleWorkloadReportsNoLostSessionsOnHealthySystem(t *testing.T) {
 	}
 }
 
-func TestFailOverWorkloadMeasuresElectionTimeAndRestartsServer(t *testing.T) {
+func TestFailOverWorkloadMeasuresTimeToFirstWriteAndRestartsServer(t *testing.T) {
 	ctx, _, cluster, clients := startMemorySystem(t, 0, 2)
 	for _, fault := range []load.Fault{load.Killed, load.Stopped, load.Killed} {
 		watch, began := testenv.StartStopwatch(t), time.Now()
@@ -353,7 +353,7 @@ func TestQuantileReturnsMinMedianP99AndMaxInMilliseconds(t *testing.T) {
 	}
 	for share, want := range map[float64]float64{0: 1, 0.5: 51, 0.99: 100, 1: 100} {
 		if got := table.Quantile(times, share); math.Abs(got-want) > 1e-9 {
-			t.Errorf("the %v quantile of 1 to 100 ms is %v, want %v", share, got, want)
+			t.Errorf("Quantile(1 to 100 ms, %v) = %v ms, want %v ms", share, got, want)
 		}
 	}
 }

@@ -55,7 +55,7 @@ func (s *distantSystem) Lock(context.Context, string) (func(context.Context) err
 	}, nil
 }
 
-func TestNetworkWorkloadMarksUncertainRoundTripCount(t *testing.T) {
+func TestNetworkWorkloadMarksRoundTripCountAsUncertainAfterStall(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := &distantSystem{held: make(chan struct{}, 1), stall: time.Second}
 		network := load.Network{System: s, Cluster: s, SetDelays: func(d relay.Delays) { s.delays = d }, Runs: 2}
@@ -80,22 +80,22 @@ func TestNetworkWorkloadCountsRoundTrips(t *testing.T) {
 			roundTrips string
 		}{{"connect and first lock", 121, "4+2"}, {"acquire", 61, "2+1"}, {"release", 62, "2+1"}, {"handover", 41, "1+1"}}
 		if len(samples) != 2*len(want)+1 {
-			t.Fatalf("got %d samples, want %d: %+v", len(samples), 2*len(want)+1, samples)
+			t.Fatalf("the network workload returned %d samples, want %d: %+v", len(samples), 2*len(want)+1, samples)
 		}
 		for i, w := range want {
 			took, count := samples[2*i], samples[2*i+1]
 			if took.Row.Measure != w.step {
-				t.Errorf("step %d is %q, want %q", i, took.Row.Measure, w.step)
+				t.Errorf("step %d of the network workload is %q, want %q", i, took.Row.Measure, w.step)
 			}
 			if took.Value != w.millis {
-				t.Errorf("%s took %v ms, want %v", w.step, took.Value, w.millis)
+				t.Errorf("the step %q took %v ms, want %v ms", w.step, took.Value, w.millis)
 			}
 			if count.Text != w.roundTrips {
-				t.Errorf("%s took %s round trips, want %s", w.step, count.Text, w.roundTrips)
+				t.Errorf("the step %q took %s round trips (client+peer), want %s", w.step, count.Text, w.roundTrips)
 			}
 		}
 		if follower := samples[len(samples)-1]; follower.Value != 162 {
-			t.Errorf("the first lock at a follower has the sample %+v, want 162 ms", follower)
+			t.Errorf("connecting to a follower and acquiring the first lock took %v ms, want 162 ms", follower.Value)
 		}
 	})
 }

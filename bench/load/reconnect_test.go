@@ -53,11 +53,11 @@ func TestReconnectWorkloadKillsLeaderAndCountsLostSessions(t *testing.T) {
 		t.Error("the leader is still running after Reconnect, want it killed")
 	}
 	if v := sampleValue(t, samples, "until the last client has its lock"); v < 20 || v > maxPlausibleMillis {
-		t.Errorf("the last client took %v ms, want between 20 and %v", v, maxPlausibleMillis)
+		t.Errorf("the last client got its lock after %v ms, want between 20 and %v ms", v, maxPlausibleMillis)
 	}
 	for measure, want := range map[string]float64{"sessions lost": 2, "connections made until the last lock": 3} {
 		if got := sampleValue(t, samples, measure); got != want {
-			t.Errorf("%s: got %v, want %v", measure, got, want)
+			t.Errorf("Reconnect reports %v for the measure %q, want %v", got, measure, want)
 		}
 	}
 }
@@ -66,6 +66,6 @@ func TestReconnectWorkloadFailsOnLockErrorWithoutSessionLoss(t *testing.T) {
 	ctx, _, cluster, _ := startMemorySystem(t, 0, 1)
 	_, err := load.Reconnect(ctx, cluster, reconnectingFleet(reconnectingClient{err: errBroken}), time.Millisecond)
 	if !errors.Is(err, errBroken) {
-		t.Errorf("Reconnect returned %v, want %v", err, errBroken)
+		t.Errorf("Reconnect with a client whose Lock fails returned the error %v, want %q", err, errBroken)
 	}
 }
