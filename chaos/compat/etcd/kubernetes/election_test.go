@@ -12,10 +12,10 @@ import (
 	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
-// TestControllerManagerLeaseSurvivesFailoverAndMovesOnHolderKill runs two controller managers, which elect a leader through a Lease. The
-// elected manager must stay the leader when the cell's leader node is killed, and the other manager must take over when the elected manager
-// is killed. Each manager must act on the stored objects.
-func TestControllerManagerLeaseSurvivesFailoverAndMovesOnHolderKill(t *testing.T) {
+// TestControllerManagerKeepsLeaseOnConchFailoverAndLosesItWhenKilled runs two controller managers, which elect a leader through a
+// Lease. The elected manager must stay the leader when the cell's leader node is killed, and the other manager must take over when the
+// elected manager is killed. Each manager must act on the stored objects.
+func TestControllerManagerKeepsLeaseOnConchFailoverAndLosesItWhenKilled(t *testing.T) {
 	s := sharedControlPlane(t)
 	path := findProgram(t, "kube-controller-manager")
 	s.cached.mustCall(t, http.MethodPost, "/api/v1/namespaces", nil, object{Metadata: metadata{Name: "work"}}, nil)
@@ -68,7 +68,8 @@ func TestControllerManagerLeaseSurvivesFailoverAndMovesOnHolderKill(t *testing.T
 	s.deployPods(t, "second")
 	poll.Eventually(t, "the leader to renew its lease", func() bool { return s.readLease(t).renewed != before.renewed })
 	if now := s.readLease(t); now.holder != before.holder || now.changes != before.changes {
-		t.Errorf("the Lease after the failover is %+v, want the same holder and transitions as in %+v", now, before)
+		t.Errorf("after the failover, the Lease has the holder %q and %v transitions, want %q and %v as before",
+			now.holder, now.changes, before.holder, before.changes)
 	}
 	if err := s.cell.Launch(timeoutContext(t)); err != nil {
 		t.Fatal(err)
@@ -78,7 +79,8 @@ func TestControllerManagerLeaseSurvivesFailoverAndMovesOnHolderKill(t *testing.T
 	delete(managers, first.log)
 	poll.Eventually(t, "the other controller manager to lead", func() bool { return leads() != nil })
 	if now := s.readLease(t); now.holder == before.holder || now.changes != before.changes+1 {
-		t.Errorf("the Lease after its holder was killed is %+v, want another holder and one more transition than in %+v", now, before)
+		t.Errorf("after its holder was killed, the Lease has the holder %q and %v transitions, want a holder other than %q and %v",
+			now.holder, now.changes, before.holder, before.changes+1)
 	}
 	s.deployPods(t, "third")
 	s.cached.mustCall(t, http.MethodDelete, "/api/v1/namespaces/work", nil, nil, nil)

@@ -36,9 +36,9 @@ type pod struct {
 	}
 }
 
-// TestCampaignExamplePodsKeepServingAfterFailover applies the manifest of examples/campaign, and runs the resulting pods as local
-// processes. Each pod must hand out numbers, also after the primary was terminated as in a rolling update.
-func TestCampaignExamplePodsKeepServingAfterFailover(t *testing.T) {
+// TestCampaignExamplePodsKeepServingAfterPrimaryIsTerminated applies the manifest of examples/campaign, and runs the resulting pods as
+// local processes. Each pod must hand out numbers, also after the primary was terminated as in a rolling update.
+func TestCampaignExamplePodsKeepServingAfterPrimaryIsTerminated(t *testing.T) {
 	s, dir := sharedControlPlane(t), t.TempDir()
 	manager, err := startProcess(findProgram(t, "kube-controller-manager"), filepath.Join(dir, "log"),
 		"--kubeconfig="+s.writeKubeconfig(t, s.cached, dir),

@@ -132,7 +132,8 @@ func checkPagination(t *testing.T, api *apiServer, path, name string) bool {
 				old++
 			}
 			if o.Metadata.Annotations["after"] == at {
-				t.Errorf("%s: the list at revision %s includes %s, which was written later", name, at, o.Metadata.Name)
+				t.Errorf("%s: the list at revision %s includes %s, which was written later; want only older objects",
+					name, at, o.Metadata.Name)
 			}
 		}
 		if l.Metadata.Continue == "" {
@@ -197,9 +198,9 @@ func TestConflictingUpdatesLoseNoChange(t *testing.T) {
 	}
 }
 
-// TestCachedListSeesWritesOfOtherServer checks that a list that an API server serves from its cache includes the writes of another API
-// server. The server relies on the progress notifications of its watches for that.
-func TestCachedListSeesWritesOfOtherServer(t *testing.T) {
+// TestCachedListIncludesWritesMadeThroughOtherAPIServer checks that a list that an API server serves from its cache includes the writes of
+// another API server. The server relies on the progress notifications of its watches for that.
+func TestCachedListIncludesWritesMadeThroughOtherAPIServer(t *testing.T) {
 	s := sharedControlPlane(t)
 	path := s.createNamespace(t, "reads")
 	for i := range 20 {
@@ -241,7 +242,7 @@ func TestWatchDeliversBookmarksAndInitialEvents(t *testing.T) {
 		t.Errorf("the first event is %+v, want ADDED for the object w", e)
 	}
 	if e, _ := nextEvent(t, all); e.Type != "BOOKMARK" || e.Object.Metadata.Annotations["k8s.io/initial-events-end"] != "true" {
-		t.Errorf("the second event is %+v, want the bookmark that ends the initial events", e)
+		t.Errorf("the second event is %+v, want a BOOKMARK with the annotation k8s.io/initial-events-end=true", e)
 	}
 }
 
@@ -296,12 +297,13 @@ func TestObjectOfMaximumSizeIsStoredIntact(t *testing.T) {
 	var back object
 	s.uncached.mustCall(t, http.MethodGet, path+"/large", nil, nil, &back)
 	if back.Data["text"] != text {
-		t.Errorf("the %d bytes that were read differ from the %d bytes that were written", len(back.Data["text"]), len(text))
+		t.Errorf("the ConfigMap's value that was read (%d bytes) differs from the written value (%d bytes), want them equal",
+			len(back.Data["text"]), len(text))
 	}
 }
 
-// TestEventExpiresWithItsLease checks that a Kubernetes Event is stored with a lease, and is deleted when the lease expires.
-func TestEventExpiresWithItsLease(t *testing.T) {
+// TestKubernetesEventIsDeletedAfterItsTTL checks that a Kubernetes Event, which is stored with a lease, is deleted when the lease expires.
+func TestKubernetesEventIsDeletedAfterItsTTL(t *testing.T) {
 	s := sharedControlPlane(t)
 	const path = "/api/v1/namespaces/default/events"
 	s.cached.mustCall(t, http.MethodPost, path, nil, object{
