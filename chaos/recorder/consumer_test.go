@@ -35,7 +35,8 @@ func TestStateCheckRequiresSameHashFromEveryNode(t *testing.T) {
 	} {
 		err := CheckSameState(c.got, 3)
 		if (err == nil) != c.sound {
-			t.Errorf("%s: CheckSameState returned the error %v; an error is expected: %t", name, err, !c.sound)
+			t.Errorf("%s: CheckSameState returned the error %v, want %s",
+				name, err, map[bool]string{true: "none", false: "an error"}[c.sound])
 		}
 		if want := "have not reported one hash"; err != nil && !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: CheckSameState returned %v, want an error with %q", name, err, want)

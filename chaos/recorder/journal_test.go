@@ -51,10 +51,10 @@ func (g fakeGrant) Done() <-chan struct{} {
 	return c
 }
 
-// TestJournalRecordsEndOfLockHoldAndRejectedTokens checks that a client believes in a grant until the client checks the grant, but
-// never beyond the deadline. It also checks that a rejected token of a holder is a violation, unless the holder has lost the lock or an
-// operator may have revoked the lock.
-func TestJournalRecordsEndOfLockHoldAndRejectedTokens(t *testing.T) {
+// TestJournalRecordsWhenHoldEndsAndFlagsRejectedTokenOfValidHolder checks that a client believes in a grant until the client checks the
+// grant, but never beyond the deadline. It also checks that a rejected token of a holder is a violation, unless the holder has lost the
+// lock or an operator may have revoked the lock.
+func TestJournalRecordsWhenHoldEndsAndFlagsRejectedTokenOfValidHolder(t *testing.T) {
 	const newest = sdk.Token(5)
 	began, over := time.Now(), errors.New("over")
 	now := func() check.Time { return time.Since(began) + time.Hour }
@@ -84,8 +84,8 @@ func TestJournalRecordsEndOfLockHoldAndRejectedTokens(t *testing.T) {
 			t.Errorf("%s: the recorded hold ends %v from now, want between %v and %v", what, until, c.from, c.to)
 		}
 		if found := strings.Join(j.Violations(), ""); found != c.wrong || (alarms > 0) != (found != "") {
-			t.Errorf("%s: the violation text is %q, want %q; OnViolation was called %d times, want calls exactly if there is a violation",
-				what, found, c.wrong, alarms)
+			t.Errorf("%s: the journal has the violation %q after %d OnViolation calls, want %q after %s",
+				what, found, alarms, c.wrong, map[bool]string{true: "no call", false: "at least one call"}[c.wrong == ""])
 		}
 	}
 }
