@@ -158,7 +158,7 @@ func (c *fakeCluster) expectRuns(want ...string) {
 		return errors.Join(errFrom, errTo) == nil && run.command == command && from <= run.at && run.at <= to
 	}
 	if !slices.EqualFunc(c.runs, want, matches) {
-		c.t.Errorf("the runs are %v, want %q", c.runs, want)
+		c.t.Errorf("the commands that started are %v, want %q (each as COMMAND in EARLIEST..LATEST)", c.runs, want)
 	}
 }
 

@@ -197,7 +197,8 @@ func TestParseReportsErrorsAndWarnings(t *testing.T) {
 			got = append(got, fmt.Sprintf("warning %d: %s", w.Line, w.Text))
 		}
 		if len(got) != min(len(tt.want), 1) || !strings.HasPrefix(strings.Join(got, ""), tt.want) {
-			t.Errorf("%.80q has the errors and warnings %q, want %d with the prefix %q", tt.lines, got, min(len(tt.want), 1), tt.want)
+			t.Errorf("Parse of %.80q reported the problems %q, want %s", tt.lines, got,
+				map[bool]string{true: "none", false: fmt.Sprintf("one that starts with %q", tt.want)}[tt.want == ""])
 		}
 	}
 }
@@ -205,7 +206,7 @@ func TestParseReportsErrorsAndWarnings(t *testing.T) {
 func TestParseDoesNotWarnAboutHOMEIfCommandsChangeDirectory(t *testing.T) {
 	file := parseBytes(t, "HOME=/srv\n# conch: a\n@daily cd && ./job\n# conch: b\n@daily cd; ./job\n# conch: c\n@daily (cd /tmp && ./job)")
 	if len(file.Jobs) != 3 || file.Warnings != nil {
-		t.Errorf("got %d jobs and the warnings %v, want 3 jobs and no warning", len(file.Jobs), file.Warnings)
+		t.Errorf("Parse returned %d jobs and the warnings %v, want 3 jobs and no warning", len(file.Jobs), file.Warnings)
 	}
 }
 
@@ -219,10 +220,10 @@ func TestParseEnforcesSizeLimits(t *testing.T) {
 	for format, limit := range map[string]int{"# conch: j%d\n* * * * * true\n": MaxJobs, "V%d=x\n": MaxVariables} {
 		within, beyond := parseBytes(t, repeat(limit, format)), parseBytes(t, repeat(limit+1, format))
 		if within.Errors != nil {
-			t.Errorf("%q: at the limit, the errors are %v, want none", format, within.Errors)
+			t.Errorf("Parse of %d entries like %q reported the errors %v, want none", limit, format, within.Errors)
 		}
 		if len(beyond.Errors) != 1 || !strings.Contains(beyond.Errors[0].Text, "more than 1000") {
-			t.Errorf("%q: above the limit, the errors are %v, want 1 with \"more than 1000\"", format, beyond.Errors)
+			t.Errorf("Parse of %d entries like %q reported the errors %v, want one with \"more than 1000\"", limit+1, format, beyond.Errors)
 		}
 	}
 	if got := parseBytes(t, repeat(100, "nonsense %d\n")); len(got.Errors) != maxProblems {
@@ -248,23 +249,23 @@ func FuzzParse(f *testing.F) {
 				t.Fatalf("the problem %+v has a line outside 1 to %d", p, len(lines))
 			}
 			if p.Text == "" {
-				t.Fatalf("the problem in line %d has no text", p.Line)
+				t.Fatalf("Parse reported a problem with an empty text in line %d, want a description", p.Line)
 			}
 		}
 		names := map[string]bool{}
 		for _, j := range file.Jobs {
 			words := slices.Concat([]string{j.Name, j.Expression, j.Command}, j.Flags, j.Variables)
 			if names[j.Name] {
-				t.Fatalf("Parse accepted the name %q twice", j.Name)
+				t.Fatalf("Parse accepted the job name %q twice, want the duplicate rejected", j.Name)
 			}
 			if j.Name == "" || j.Name[0] == '-' {
-				t.Fatalf("Parse accepted the name %q, which is empty or looks like a flag", j.Name)
+				t.Fatalf("Parse accepted the job name %q, want a name that is empty or starts with - rejected", j.Name)
 			}
 			if j.Command == "" || j.Command[0] == '*' {
-				t.Fatalf("Parse accepted the command %q, which is empty or looks like a schedule field", j.Command)
+				t.Fatalf("Parse accepted the command %q, want a command that is empty or starts with * rejected", j.Command)
 			}
 			if strings.ContainsAny(strings.Join(words, ""), "\x00\r\n") {
-				t.Fatalf("Parse accepted a job with a NUL byte or a line break: %q", words)
+				t.Fatalf("Parse accepted a job with the fields %q, want a job with a NUL byte or a line break rejected", words)
 			}
 			names[j.Name] = true
 		}

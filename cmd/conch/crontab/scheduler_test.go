@@ -61,13 +61,13 @@ func TestShutdownWaitsForRunningJobsAndForwardsLaterSignal(t *testing.T) {
 		c.advanceTo("13m")
 		select {
 		case <-r.done:
-			c.t.Fatal("the scheduler did not wait for the running command")
+			c.t.Fatal("the scheduler exited after SIGTERM while a job was running, want it to wait for the job")
 		default:
 		}
 		r.signal(syscall.SIGINT)
 		<-r.done
 		if r.forwarded != syscall.SIGINT {
-			c.t.Errorf("Run returned %v, want SIGINT", r.forwarded)
+			c.t.Errorf("Scheduler.Run returned the forwarded signal %q, want SIGINT", r.forwarded)
 		}
 		c.expectRuns("1h 0 in 10m..10m1s")
 		r.expectLog("stopping when the running jobs have ended", 1)
@@ -85,7 +85,7 @@ func TestKilledJobProcessIsLogged(t *testing.T) {
 	})
 }
 
-func TestRemovingCrontabLineLogsOnceRmHint(t *testing.T) {
+func TestRemovedCrontabLineLogsCommandThatDeletesJobRecord(t *testing.T) {
 	simulate(t, func(c *fakeCluster) {
 		r := c.startReplica("a", line("kept", nightly, "1s 0")+line("'old job'", nightly, "2s 0"), 0)
 		c.advanceTo("1m")
@@ -96,7 +96,7 @@ func TestRemovingCrontabLineLogsOnceRmHint(t *testing.T) {
 		c.expectRuns("1s 0 in 10m..10m1s")
 	})
 	if got, want := removalCommand(&Job{Name: "job", Cell: "team"}), "conch once rm --cell team job"; got != want {
-		t.Errorf("in another cell, the command is %q, want %q", got, want)
+		t.Errorf("removalCommand for a job in the cell team = %q, want %q", got, want)
 	}
 }
 
@@ -106,7 +106,7 @@ func TestMaxRunningLimitsConcurrentJobsPerReplica(t *testing.T) {
 		replicas := []*fakeReplica{c.startReplica("a", text, 2), c.startReplica("b", text, 2)}
 		c.advanceTo("31m") // The last four jobs start after their grace time.
 		if len(c.runs) != 12 {
-			c.t.Errorf("the runs are %v, want 12, one for each job", c.runs)
+			c.t.Errorf("%d commands started, want 12, one for each job: %v", len(c.runs), c.runs)
 		}
 		for _, r := range replicas {
 			if r.peakCalls != 2 {

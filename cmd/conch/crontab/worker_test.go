@@ -14,7 +14,7 @@ import (
 func (c *fakeCluster) expectCalls(want int) {
 	c.t.Helper()
 	if c.calls != want {
-		c.t.Errorf("%d processes were started, want %d", c.calls, want)
+		c.t.Errorf("the schedulers started %d conch once processes, want %d", c.calls, want)
 	}
 }
 
@@ -56,7 +56,7 @@ func TestJobScheduleIsWrittenOnlyWhenNewOrChanged(t *testing.T) {
 	})
 }
 
-func TestReplicasWithConflictingSchedulesEachWriteOnlyOnce(t *testing.T) {
+func TestReplicasWithConflictingSchedulesEachWriteJobRecordOnce(t *testing.T) {
 	simulate(t, func(c *fakeCluster) {
 		c.startReplica("a", line("job --attempts=5", nightly, "1s 1"), 0)
 		c.advanceTo("10m30s")
@@ -74,13 +74,13 @@ func TestDeletedJobRecordIsRecreatedWithoutMissedPeriods(t *testing.T) {
 		c.advanceTo("41m")
 		c.edit("job", func(r *once.Record) {
 			if len(r.Runs) != 1 || r.Last().Missed != 0 {
-				c.t.Errorf("the runs are %+v, want one without missed periods", r.Runs)
+				c.t.Errorf("the recreated job record has the runs %+v, want one run with Missed = 0", r.Runs)
 			}
 		})
 	})
 }
 
-func TestRestartCatchesUpOnlyWithinGraceTime(t *testing.T) {
+func TestRestartRunsMissedJobOnlyIfAlreadyScheduledAndWithinGraceTime(t *testing.T) {
 	for _, test := range []struct {
 		name, before, restart string
 		want                  []string
@@ -125,7 +125,7 @@ func TestJobRunsAfterOutageOnlyWithinGraceTime(t *testing.T) {
 	}
 }
 
-func TestOutageBeyondGraceTimeAlsoDropsQueuedJobs(t *testing.T) {
+func TestNoneOfManyDueJobsRunsAfterOutageBeyondGraceTime(t *testing.T) {
 	simulate(t, func(c *fakeCluster) {
 		r := c.startReplica("a", nightlyJobs(40, "--grace=30s", "1s 0"), 0)
 		c.advanceTo("9m")
@@ -176,7 +176,7 @@ func TestJobStartsLateAfterProcessCreationFailsTemporarily(t *testing.T) {
 	})
 }
 
-func TestRunDueDuringPauseIsSkippedNotDelayed(t *testing.T) {
+func TestRunDueWhileJobIsPausedIsSkippedNotDelayed(t *testing.T) {
 	simulate(t, func(c *fakeCluster) {
 		r := c.startReplica("a", line("job", "10 * * * *", "1s 0"), 0)
 		c.advanceTo("1m")
@@ -209,7 +209,7 @@ func TestRunSkippedBecauseOfClockSkewIsLogged(t *testing.T) {
 	})
 }
 
-func TestRunWaitsForThePreviousRun(t *testing.T) {
+func TestRunWaitsForPreviousRunBeyondGraceTimeAndThroughOutage(t *testing.T) {
 	simulate(t, func(c *fakeCluster) {
 		text := line("job --grace=1m", "10,20 0 * * *", "15m 0")
 		c.startReplica("a", text, 0)
@@ -359,7 +359,7 @@ func TestDueTimeThatAnotherReplicaRanIsNotLoggedAsMissed(t *testing.T) {
 	})
 }
 
-func TestRestartDoesNotCatchUpOnRunDueDuringPause(t *testing.T) {
+func TestRestartDoesNotCatchUpOnRunDueWhileJobWasPaused(t *testing.T) {
 	const first = "1s 0 in 10m..10m1s"
 	for paused, want := range map[string][]string{"1h9m": {first}, "1h11m": {first, "1s 0 in 1h15m..1h15m1s"}} {
 		simulate(t, func(c *fakeCluster) {

@@ -67,7 +67,8 @@ func (j *yearJob) store(r once.Record) (err error) {
 func (j *yearJob) Run(run once.Run) once.Ending {
 	latest := len(j.dueTimes) - 1
 	if latest < 0 || !run.Begin.Equal(j.dueTimes[latest]) {
-		j.year.t.Fatalf("at %v, %s runs for %v, which is not its latest due time", j.year.now, run.Cron, run.Begin)
+		j.year.t.Fatalf("at %v, the job %q ran for the due time %v, want the latest of its due times so far, %v",
+			j.year.now, run.Cron, run.Begin, j.dueTimes[max(latest, 0):])
 	}
 	j.runs[latest]++
 	j.recordedMisses += run.Missed
