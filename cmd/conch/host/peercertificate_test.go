@@ -77,7 +77,7 @@ func TestMismatchedPeerCertificateFailsOnlyMultiNodeBootstrap(t *testing.T) {
 }
 
 // The peers may trust a CA that this node does not.
-func TestUnknownCADoesNotPreventBootstrap(t *testing.T) {
+func TestOwnCertificateFromUntrustedCAAllowsBootstrapButGetsHint(t *testing.T) {
 	s := newSpec(t, "clients-ca.pem")
 	expectError(t, "bootstrap", s.CheckBootstrap(), "")
 	expectError(t, "likely rejection", s.likelyRejection(), "add its CA to --cacert")
@@ -119,7 +119,7 @@ func TestCertificateMismatchIsReportedIfNodeIsNotReadyAfterTimeout(t *testing.T)
 }
 
 // A single node can lead long before it is ready, as when it replays a large log.
-func TestCertificateProblemIsNotReportedOnLeader(t *testing.T) {
+func TestUnreadyNodeReportsCertificateProblemUnlessItIsLeader(t *testing.T) {
 	check := &certificateCheck{spec: newSpec(t, "clients-ca.pem")}
 	for leader, want := range map[string]string{"n1": "", "n2": "add its CA"} {
 		check.started.Store(&startedNode{readinessStub{leader: leader}, time.Now().Add(-peerContactTimeout)})

@@ -9,9 +9,9 @@ import (
 	"testing/fstest"
 )
 
-// TestPodIsExcludedOnlyWhenStatefulSetIsScaledDownBelowIt checks that a pod leaves the cluster only if its StatefulSet was scaled down to
-// exclude the pod and still runs other pods.
-func TestPodIsExcludedOnlyWhenStatefulSetIsScaledDownBelowIt(t *testing.T) {
+// TestPodCountsAsRemovedOnlyIfStatefulSetScalesDownButNotToZero checks that a pod leaves the cluster only if its StatefulSet was
+// scaled down to exclude the pod and still runs other pods.
+func TestPodCountsAsRemovedOnlyIfStatefulSetScalesDownButNotToZero(t *testing.T) {
 	answer, asked := "", ""
 	api := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		asked = r.URL.Path + " " + r.Header.Get("Authorization")
