@@ -40,7 +40,7 @@ func requireRenewedOnce(t *testing.T, p *openid.Provider, file File) {
 		t.Fatalf("the provider got %d renewals, want 1", renewals)
 	}
 	if l.Token == "old" {
-		t.Fatal("the saved login still has the old token")
+		t.Fatal("the saved login still has the old token after the renewal, want the renewed token")
 	}
 	if l.RefreshToken != p.Refresh {
 		t.Fatalf("the saved refresh token is %q, want the provider's %q", l.RefreshToken, p.Refresh)
@@ -77,13 +77,14 @@ func TestValidTokenIsUsedWhileProviderHangs(t *testing.T) {
 			t.Errorf("Token = %q, error %v, want the old token and no error", token, err)
 		}
 		if running != renews {
-			t.Errorf("renewal running after Token = %t, want %t", running, renews)
+			state := map[bool]string{true: "running", false: "not running"}
+			t.Errorf("after Token returned, a renewal is %s, want it %s", state[running], state[renews])
 		}
 		r.Close(func() { t.Error("Close waits for the renewal, want no wait because no refresh token was sent") })
 	}
 }
 
-func TestExitWaitsForInFlightTokenRenewal(t *testing.T) {
+func TestCloseAndProcessExitWaitForInFlightTokenRenewal(t *testing.T) {
 	p, file := savedLogin(t, time.Hour)
 	received, respond := make(chan struct{}), make(chan struct{})
 	p.Before = func(r *http.Request) {
@@ -120,7 +121,7 @@ func TestLoginIsRenewedInTheBackground(t *testing.T) {
 	poll.Eventually(t, "two renewals", func() bool { return p.Count("refresh_token") >= 2 })
 	r.Close(func() {})
 	if p.Reused > 0 {
-		t.Error("a refresh token was sent twice")
+		t.Errorf("the provider received an already used refresh token %d times, want 0", p.Reused)
 	}
 }
 

@@ -42,11 +42,11 @@ func TestDeviceFlowPollingBacksOffAndStopsOnDenialOrExpiry(t *testing.T) {
 				return &tokenResponse{}, nil
 			})
 			if fmt.Sprint(pauses) != x.pauses {
-				t.Errorf("with the responses %v: the pauses are %v, want %s", x.responses, pauses, x.pauses)
+				t.Errorf("with the responses %v: the pauses before the token requests are %v, want %s", x.responses, pauses, x.pauses)
 			}
 			if (err == nil) != (x.failure == "") || !strings.Contains(fmt.Sprint(err), x.failure) {
-				t.Errorf("with the responses %v: pollForTokens returned %v, want %q in the error, or no error if that is empty",
-					x.responses, err, x.failure)
+				t.Errorf("with the responses %v: pollForTokens returned the error %v, want %s",
+					x.responses, err, map[bool]string{true: "none", false: fmt.Sprintf("one with %q", x.failure)}[x.failure == ""])
 			}
 		})
 	}
