@@ -61,9 +61,9 @@ func TestInvalidRequestsAreRejectedLocally(t *testing.T) {
 	}
 }
 
-// TestDuplicateMessagesTakeEffectOnce checks that a message that arrives twice takes effect once, even if the receiver's role has changed
-// in between.
-func TestDuplicateMessagesTakeEffectOnce(t *testing.T) {
+// TestForwardedRequestDeliveredTwiceTakesEffectOnce checks that a message that arrives twice takes effect once, even if the receiver's
+// role has changed in between.
+func TestForwardedRequestDeliveredTwiceTakesEffectOnce(t *testing.T) {
 	put := func() *machine.Txn {
 		return &machine.Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "k"}}}}}
 	}
@@ -186,9 +186,9 @@ func TestUnsendableRequestFailsWithNoLeaderNotUnknownOutcome(t *testing.T) {
 	expectOutcome(t, b, "code 15")
 }
 
-// TestReportedOutcomesMatchEffectsAcrossLeaderChanges loses the leader in each state that a request can be in. Every reported outcome
-// must be true, and no request may take effect twice.
-func TestReportedOutcomesMatchEffectsAcrossLeaderChanges(t *testing.T) {
+// TestLeaderLossCompletesRequestOnceOrReportsUnknownOutcome loses the leader in each state that a request can be in. Every reported
+// outcome must be true, and no request may take effect twice.
+func TestLeaderLossCompletesRequestOnceOrReportsUnknownOutcome(t *testing.T) {
 	const (
 		held     = "held"     // no leader was known
 		sent     = "sent"     // the message is in flight
@@ -286,9 +286,9 @@ func TestNoResponseBeforeCommit(t *testing.T) {
 	}
 }
 
-// TestTxnWithoutSequenceNumberIsNotRetried checks that a transaction without a sequence number is reported with an unknown outcome if
-// it may be in a log, and takes effect at most once.
-func TestTxnWithoutSequenceNumberIsNotRetried(t *testing.T) {
+// TestTxnWithoutSequenceNumberIsNotRetriedAfterLeaderLoss checks that a transaction without a sequence number is reported with an unknown
+// outcome if it may be in a log, and takes effect at most once.
+func TestTxnWithoutSequenceNumberIsNotRetriedAfterLeaderLoss(t *testing.T) {
 	for _, by := range []raftnode.NodeID{1, 2} {
 		for _, survives := range []bool{false, true} {
 			c := newCluster(t, 3, nil)
@@ -331,9 +331,9 @@ func TestProposedRequestTimesOutWithUnknownOutcome(t *testing.T) {
 	}
 }
 
-// TestFollowerThatBecomesLeaderCompletesItsForwardedRequests checks that a node does not forget the requests that it sent to the old
-// leader when it becomes the next leader.
-func TestFollowerThatBecomesLeaderCompletesItsForwardedRequests(t *testing.T) {
+// TestFollowerThatBecomesLeaderRespondsToRequestsItHadForwarded checks that a node does not forget the requests that it sent to the
+// old leader when it becomes the next leader.
+func TestFollowerThatBecomesLeaderRespondsToRequestsItHadForwarded(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)
 	a := c.submitOp(2, openSession(1, 1000))
@@ -387,9 +387,9 @@ func TestDroppedProposalsAreRetried(t *testing.T) {
 	}
 }
 
-// TestFullQueueAcceptsOnlyRequestsThatReduceLoad checks that requests beyond the queue limit are rejected, except for requests
-// that reduce the load. All requests are accepted again once the queue has space.
-func TestFullQueueAcceptsOnlyRequestsThatReduceLoad(t *testing.T) {
+// TestFullRequestQueueRejectsAcquireButAcceptsSessionClose checks that requests beyond the queue limit are rejected, except for
+// requests that reduce the load. All requests are accepted again once the queue has space.
+func TestFullRequestQueueRejectsAcquireButAcceptsSessionClose(t *testing.T) {
 	for _, by := range []raftnode.NodeID{1, 2} {
 		c := newCluster(t, 2, func(cfg *Config) { cfg.MaxQueue = 1000 })
 		c.electLeader(1)
@@ -441,8 +441,8 @@ func TestFullQueueAcceptsOnlyRequestsThatReduceLoad(t *testing.T) {
 	expectOutcome(t, c.submitOp(2, acquireOp(1, 1, "a")), "waits")
 }
 
-// TestStopCompletesPendingRequestsOnce checks that Stop completes every pending request exactly once.
-func TestStopCompletesPendingRequestsOnce(t *testing.T) {
+// TestStopFailsEachPendingRequestExactlyOnce checks that Stop completes every pending request exactly once.
+func TestStopFailsEachPendingRequestExactlyOnce(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)
 	a := c.submitOp(2, acquireOp(1, 1, "a"))

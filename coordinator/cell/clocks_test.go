@@ -95,9 +95,9 @@ func TestWallTimeIgnoresAMinorityOfWrongClocks(t *testing.T) {
 	})
 }
 
-// TestTimeRecoversAfterClocksAreCorrected checks that the cell's wall time is correct soon after a majority of wrong clocks, or
-// the only clock, has been corrected.
-func TestTimeRecoversAfterClocksAreCorrected(t *testing.T) {
+// TestWallTimeRecoversAfterMajorityOfClocksIsCorrected checks that the cell's wall time is correct soon after a majority of wrong
+// clocks, or the only clock, has been corrected.
+func TestWallTimeRecoversAfterMajorityOfClocksIsCorrected(t *testing.T) {
 	for _, n := range []int{1, 3} {
 		for _, off := range []time.Duration{365 * 24 * time.Hour, -3 * time.Hour} {
 			c := newSkewedCluster(t, n)
@@ -121,9 +121,9 @@ func TestTimeRecoversAfterClocksAreCorrected(t *testing.T) {
 	}
 }
 
-// TestTimeStaysSteadyWhenTwoClocksDisagree checks that time keeps advancing steadily when the third node is unreachable, so that
-// nobody can tell which of the two remaining clocks is wrong.
-func TestTimeStaysSteadyWhenTwoClocksDisagree(t *testing.T) {
+// TestWallTimeStaysCorrectWhenOnlyTwoReachableClocksDisagree checks that time keeps advancing steadily when the third node is
+// unreachable, so that nobody can tell which of the two remaining clocks is wrong.
+func TestWallTimeStaysCorrectWhenOnlyTwoReachableClocksDisagree(t *testing.T) {
 	c := newSkewedCluster(t, 3)
 	c.silenceAllButTwo()
 	for _, off := range []time.Duration{time.Hour, -time.Hour} {
@@ -151,9 +151,9 @@ func TestRestoredNodeUsesTheSnapshotsTime(t *testing.T) {
 	}
 }
 
-// TestLateEntryDoesNotMoveTimeBack checks that an entry that a node applies late does not move its time back, when the node knows only its
-// own clock and the leader's. Those two nodes can form a quorum of any number of members, if the others include learners.
-func TestLateEntryDoesNotMoveTimeBack(t *testing.T) {
+// TestEntryAppliedLateDoesNotMoveWallTimeBack checks that an entry that a node applies late does not move its time back, when the node
+// knows only its own clock and the leader's. Those two nodes can form a quorum of any number of members, if the others include learners.
+func TestEntryAppliedLateDoesNotMoveWallTimeBack(t *testing.T) {
 	for _, members := range []int{3, 4, 5, 7} {
 		for _, off := range []time.Duration{0, time.Hour, -time.Hour} {
 			c := newSkewedCluster(t, members)
@@ -275,7 +275,8 @@ func TestClocksThatAreWrongAtDifferentTimesDoNotMoveWallTime(t *testing.T) {
 		c.advanceClocks(tc.reachableFor)
 		for _, reading := range c.cells[1].clocks.peers {
 			if tc.reachableFor > 0 && exceedsDrift(reading.offsetMillis, 0) {
-				t.Errorf("the leader keeps the reading %+v, although the node has polled with its corrected clock", reading)
+				t.Errorf("after the wrong clock was corrected, the leader records a peer's clock offset of %d ms, want about 0",
+					reading.offsetMillis)
 			}
 		}
 		c.cells[3].sendFails, c.offsets[2] = true, off
@@ -335,6 +336,6 @@ func TestClockPollsWithoutQuorumAreRateLimited(t *testing.T) {
 		clocks.pollPeers()
 	}
 	if polls != 5*2 {
-		t.Errorf("sent %d polls in five intervals, want five to each of the two peers", polls)
+		t.Errorf("the node sent %d clock polls in five intervals, want 10, five to each of the two peers", polls)
 	}
 }

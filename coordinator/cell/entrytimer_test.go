@@ -47,13 +47,14 @@ func TestIdleCellWithoutSessionsAppendsNoEntries(t *testing.T) {
 	expectOutcome(t, b, "ok")
 	c.runRound(1, 100*time.Millisecond)
 	if c.cells[1].Machine().Sessions().Len() != 1 {
-		t.Fatal("a session with a TTL of 1 s that was opened after an idle hour is gone after 100 ms")
+		t.Fatalf("100 ms after a session with a TTL of 1 s was opened in an idle cell, there are %d sessions, want 1",
+			c.cells[1].Machine().Sessions().Len())
 	}
 }
 
-// TestIdleCellTicksUntilItsHistoryExpires checks that an idle cell proposes occasional ticks while it has history that will
-// expire, and then stops.
-func TestIdleCellTicksUntilItsHistoryExpires(t *testing.T) {
+// TestIdleCellAppendsEntriesOnlyUntilKeyHistoryIsCompacted checks that an idle cell proposes occasional ticks while it has history
+// that will expire, and then stops.
+func TestIdleCellAppendsEntriesOnlyUntilKeyHistoryIsCompacted(t *testing.T) {
 	c := newCluster(t, 1, func(cfg *Config) { cfg.Limits.Store.KeepMillis = 60_000 })
 	c.electLeader(1)
 	for range 150 {
@@ -68,7 +69,7 @@ func TestIdleCellTicksUntilItsHistoryExpires(t *testing.T) {
 		t.Fatalf("the idle cell with history appended %d entries in 5 minutes, want 5 to 12", n)
 	}
 	if c.cells[1].Machine().Store().Aging() || c.cells[1].Machine().Store().Compacted() < 100 {
-		t.Fatalf("after 5 minutes, Aging = %v and the store is compacted to revision %d, want false and at least 100",
+		t.Fatalf("after 5 minutes, Aging (history is left to expire) = %v and the compacted revision is %d, want false and at least 100",
 			c.cells[1].Machine().Store().Aging(), c.cells[1].Machine().Store().Compacted())
 	}
 }
@@ -127,12 +128,12 @@ func TestCompactionEntriesArePaced(t *testing.T) {
 			entries := len(c.log)
 			for range x.pause / time.Millisecond {
 				if len(c.log) > entries {
-					t.Fatalf("compaction entry %d was appended before its pause of %v was over", n, x.pause)
+					t.Fatalf("compaction entry %d was appended early, want a pause of %v before it", n, x.pause)
 				}
 				c.runRound(1, time.Millisecond)
 			}
 			if len(c.log) != entries+1 {
-				t.Fatalf("%d entries were appended by the end of pause %d, want 1", len(c.log)-entries, n)
+				t.Fatalf("%d compaction entries were appended by the end of pause number %d, want 1", len(c.log)-entries, n)
 			}
 		}
 	}
@@ -153,12 +154,14 @@ func TestSessionExpiryClockDoesNotCountLeaderPauses(t *testing.T) {
 		t.Fatalf("the cluster time advanced by %v across the leader's pauses, want at most 50ms", passed)
 	}
 	if c.cells[1].Machine().Sessions().Len() != 1 {
-		t.Fatal("the session expired because the leader was paused")
+		t.Fatalf("%d sessions are open after the leader's pauses, want 1, because pauses do not count against the TTL",
+			c.cells[1].Machine().Sessions().Len())
 	}
 }
 
-// TestSessionsExpireUnderASlowLeader checks that sessions still expire, although later, on a leader whose event loop always runs late.
-func TestSessionsExpireUnderASlowLeader(t *testing.T) {
+// TestSessionExpiresLateIfLeadersEventLoopAlwaysLags checks that sessions still expire, although later, on a leader whose event loop always
+// runs late.
+func TestSessionExpiresLateIfLeadersEventLoopAlwaysLags(t *testing.T) {
 	c := newLeaderWithSession(t, 1000)
 	turns := 0
 	for ; c.cells[1].Machine().Sessions().Len() > 0; turns++ {
@@ -184,7 +187,7 @@ func TestSessionExpiryClockStopsWhileCommitsStall(t *testing.T) {
 	for range 200 {
 		c.now += 50 * time.Millisecond
 		if p := c.takeProposals(1); p != nil {
-			t.Fatal("a tick was proposed while another tick was in flight")
+			t.Fatalf("the leader proposed %d entries while its previous tick entry was uncommitted, want none", len(p))
 		}
 	}
 	c.commitEntries(stuck...)
@@ -274,12 +277,12 @@ func TestKeepAlivesKeepASessionOpen(t *testing.T) {
 		}
 	}
 	if c.cells[1].Machine().Sessions().Len() != 1 {
-		t.Fatal("the session expired although its keep-alives arrived")
+		t.Fatalf("%d sessions are open after 200 timely keep-alives, want 1", c.cells[1].Machine().Sessions().Len())
 	}
 	var last uint64
 	for _, e := range c.cells[1].out {
 		if e.Kind != machine.Alive || e.Number <= last {
-			t.Fatalf("the event after keep-alive %d is %+v, want the acknowledgement of a later keep-alive", last, e)
+			t.Fatalf("the event after keep-alive %d is %+v, want the Kind Alive (%v) and a higher Number", last, e, machine.Alive)
 		}
 		last = e.Number
 	}

@@ -9,9 +9,9 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-// TestReleaseOvertakesWritesWhenDisksAreFull checks that a release overtakes the commands that wait for disk space. The waiting
-// commands are either rejected on the nodes that received them, or applied once there is space.
-func TestReleaseOvertakesWritesWhenDisksAreFull(t *testing.T) {
+// TestLockReleaseIsAppliedWhileWritesWaitForDiskSpace checks that a release overtakes the commands that wait for disk space. The
+// waiting commands are either rejected on the nodes that received them, or applied once there is space.
+func TestLockReleaseIsAppliedWhileWritesWaitForDiskSpace(t *testing.T) {
 	var refusal error
 	c := newCluster(t, 2, func(cfg *Config) { cfg.Refuses = func(machine.Op) error { return refusal } })
 	c.electLeader(1)
@@ -44,9 +44,9 @@ func TestReleaseOvertakesWritesWhenDisksAreFull(t *testing.T) {
 	}
 }
 
-// TestFullDisksAllowBackupMembershipAndLoginCommands checks that full disks block none of the commands that a backup, a membership
-// change or a login waits for.
-func TestFullDisksAllowBackupMembershipAndLoginCommands(t *testing.T) {
+// TestFullDisksRejectWritesButAllowAuditAndLoginCommands checks that full disks block none of the commands that a backup, a
+// membership change or a login waits for.
+func TestFullDisksRejectWritesButAllowAuditAndLoginCommands(t *testing.T) {
 	c := newCluster(t, 2, func(cfg *Config) { cfg.Refuses = func(machine.Op) error { return errors.New("no space") } })
 	c.electLeader(1)
 	c.cells[1].SetDisksFull(true)

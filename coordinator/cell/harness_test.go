@@ -49,7 +49,7 @@ func newCluster(t *testing.T, n int, change func(*Config)) *cluster {
 			Wall: func() int64 { return 1_000_000 + c.now.Milliseconds() },
 			Send: func(to raftnode.NodeID, payload []byte) bool {
 				if to == id {
-					t.Errorf("node %d sent a message to itself", id)
+					t.Errorf("node %d sent a message to itself, want messages only to other nodes", id)
 				}
 				if x.sendFails {
 					return false

@@ -46,7 +46,7 @@ func (r *upgradingCluster) expectLevel(want machine.Level) {
 	r.t.Helper()
 	for _, id := range r.nodeIDs() {
 		if l := r.cells[id].Machine().Level(); l != want {
-			r.t.Fatalf("node %d is at level %d, want %d", id, l, want)
+			r.t.Fatalf("node %d is at feature level %d, want %d", id, l, want)
 		}
 	}
 }
@@ -66,7 +66,7 @@ func TestFeatureLevelRisesWhenAllNodesSupportIt(t *testing.T) {
 	r.advanceTime(500 * time.Millisecond)
 	r.expectLevel(machine.Newest)
 	if r.cells[1].Machine().Life() == 0 || r.cells[1].Machine().Store().Hash() != r.cells[3].Machine().Store().Hash() {
-		t.Errorf("after the level change, Life = %d and nodes 1 and 3 have the state hashes %x and %x, want Life > 0 and equal hashes",
+		t.Errorf("after the upgrade, the cell's ID is %d and nodes 1 and 3 have the state hashes %x and %x, want ID > 0 and equal hashes",
 			r.cells[1].Machine().Life(), r.cells[1].Machine().Store().Hash(), r.cells[3].Machine().Store().Hash())
 	}
 	s := r.submitOp(3, openSession(1, 1000))
@@ -174,7 +174,7 @@ func TestFeatureLevelUpgradeIsRetriedAfterLeaderLoss(t *testing.T) {
 			return
 		}
 	}
-	t.Fatal("the leader did not propose the newest level within 5 s")
+	t.Fatal("the leader did not propose the newest feature level within 5 s")
 }
 
 // TestFeatureLevelUpgradeWaitsForPendingMembershipChange checks that a level change waits for a member that is added when everything is
@@ -191,16 +191,17 @@ func TestFeatureLevelUpgradeWaitsForPendingMembershipChange(t *testing.T) {
 	r.deliverMessages(3, 1) // the last node reports its floor
 	r.changing = true
 	if p := r.takeProposals(1); p != nil {
-		t.Fatalf("an entry of level %d was proposed while a member was being added", p[0][0])
+		t.Fatalf("the leader proposed an entry of feature level %d while a member was being added, want no proposal", p[0][0])
 	}
 	if l := r.cells[1].Level(); l != machine.Released {
-		t.Errorf("during the membership change, the level required of a joining node is %d, want %d", l, machine.Released)
+		t.Errorf("during the membership change, the feature level required of a joining node is %d, want %d", l, machine.Released)
 	}
 	r.changing = false
 	if p := r.takeProposals(1); p == nil || machine.Level(p[0][0]) != machine.Newest {
-		t.Fatalf("after the membership change the leader proposed %v, want an entry of level %d", p, machine.Newest)
+		t.Fatalf("after the membership change the leader proposed %v, want an entry whose first byte is feature level %d",
+			p, machine.Newest)
 	}
 	if l := r.cells[1].Level(); l != machine.Newest {
-		t.Errorf("while the level change is in flight, the level required of a joining node is %d, want %d", l, machine.Newest)
+		t.Errorf("while the upgrade entry is uncommitted, the feature level required of a joining node is %d, want %d", l, machine.Newest)
 	}
 }

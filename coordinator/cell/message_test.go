@@ -94,9 +94,9 @@ func TestKeepAlivesReachTheLeaderFromAnyNode(t *testing.T) {
 	}
 }
 
-// TestManyKeepAlivesStayWithinTheEntrySize checks that entries stay within their size limit, however many keep-alives
+// TestEntriesStayWithinSizeLimitDespiteManyKeepAlives checks that entries stay within their size limit, however many keep-alives
 // arrive. The cell keeps MaxKeepAlives of them, and proposes all of these.
-func TestManyKeepAlivesStayWithinTheEntrySize(t *testing.T) {
+func TestEntriesStayWithinSizeLimitDespiteManyKeepAlives(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	c.electLeader(1)
 	for i := range 2 * machine.MaxKeepAlives {
@@ -122,8 +122,9 @@ func TestManyKeepAlivesStayWithinTheEntrySize(t *testing.T) {
 	}
 }
 
-// TestCommandsAreSplitIntoEntriesInOrder checks that commands that do not fit into one entry are proposed as several entries, in order.
-func TestCommandsAreSplitIntoEntriesInOrder(t *testing.T) {
+// TestLargeCommandBatchIsSplitIntoEntriesAndAppliedInOrder checks that commands that do not fit into one entry are proposed as several
+// entries, in order.
+func TestLargeCommandBatchIsSplitIntoEntriesAndAppliedInOrder(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	c.electLeader(1)
 	var l []*outcome

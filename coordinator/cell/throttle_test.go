@@ -40,9 +40,9 @@ func countAnswered(list []*outcome) (n int) {
 	return n
 }
 
-// TestExpensiveTxnsArePaced checks that expensive transactions are applied one at a time with pauses, whichever nodes they come from. Other
-// commands do not wait for them.
-func TestExpensiveTxnsArePaced(t *testing.T) {
+// TestExpensiveTxnsAreRateLimitedWithoutDelayingCheapTxns checks that expensive transactions are applied one at a time with pauses,
+// whichever nodes they come from. Other commands do not wait for them.
+func TestExpensiveTxnsAreRateLimitedWithoutDelayingCheapTxns(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	c.electLeader(1)
 	c.now += newLeaderPause
@@ -174,20 +174,20 @@ func TestExpensiveTxnIsRejectedIfItWouldWaitTooLong(t *testing.T) {
 	}
 }
 
-// TestTxnCostHintRoundTripsButDoesNotDecodeAsACommand checks that a binary that does not know work hints, with which a follower marks
+// TestExpensiveTxnMarkerRoundTripsButDoesNotDecodeAsCommand checks that a binary that does not know work hints, with which a follower marks
 // expensive transactions, treats a hint as a malformed command.
-func TestTxnCostHintRoundTripsButDoesNotDecodeAsACommand(t *testing.T) {
+func TestExpensiveTxnMarkerRoundTripsButDoesNotDecodeAsCommand(t *testing.T) {
 	for _, work := range []int{maxUnthrottledWork + 1, longTxnWork, store.MaxWork} {
 		b := appendWorkHint(nil, work)
 		one, rest, err := machine.Split(b)
 		if err != nil || len(rest) > 0 {
-			t.Errorf("Split of the work hint %d left %d bytes, error %v, want 0 and no error", work, len(rest), err)
+			t.Errorf("Split of the encoded transaction cost %d left %d bytes, error %v, want 0 and no error", work, len(rest), err)
 		}
 		if got := readWorkHint(one); got != work {
 			t.Errorf("readWorkHint = %d, want %d", got, work)
 		}
 		if cmd, err := machine.Decode(one); err == nil {
-			t.Errorf("the work hint %d decodes as the command %+v, want an error", work, cmd)
+			t.Errorf("the encoded transaction cost %d decodes as the command %+v, want an error", work, cmd)
 		}
 	}
 }
