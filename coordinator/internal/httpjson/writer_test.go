@@ -72,8 +72,8 @@ func checkRoundTrip(t *testing.T, msg proto.Message) {
 		got := msg.ProtoReflect().New().Interface()
 		err = errors.Join(err, protojson.Unmarshal(body, got))
 		if err != nil || !proto.Equal(got, msg) {
-			t.Errorf("the round trip of %T with Text = %t has equal = %t and the error %v, want an equal message and no error",
-				msg, format.Text, proto.Equal(got, msg), err)
+			t.Errorf("the JSON round trip of %T (Text = %t) returned the error %v and proto.Equal = %t, want no error and true",
+				msg, format.Text, err, proto.Equal(got, msg))
 		}
 	}
 }
