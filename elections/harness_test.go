@@ -121,7 +121,7 @@ func (w *modelHarness) campaign() {
 		w.t.Fatalf("Campaign(%+v) has Granted = %v, but the model expects %v", q, c.Granted(), d.token != 0)
 	}
 	if len(w.granted) > 0 && w.granted[0] == c.ID {
-		w.t.Fatalf("the grant of candidate %v was reported twice, by Campaign and to the sink", c.ID)
+		w.t.Fatalf("the grant of candidate %v was reported both by Campaign and through Sink.Granted, want only by Campaign", c.ID)
 	}
 }
 
@@ -195,7 +195,7 @@ func (w *modelHarness) endCandidacy() {
 			w.table.CancelUnused(at, w.table.Find(c.ID))
 		case k == 0 || c.token == 0:
 			if led := w.table.Cancel(at, w.table.Find(c.ID)); led != (c.token != 0) {
-				w.t.Fatalf("Cancel(%v) reports led = %v, but the model expects %v", c.ID, led, c.token != 0)
+				w.t.Fatalf("Cancel(%v) returned wasLeader = %v, but the model expects %v", c.ID, led, c.token != 0)
 			}
 		case k == 1:
 			_, err = w.table.Resign(at, c.ID.Session, c.Name, c.token)
@@ -236,7 +236,7 @@ func (w *modelHarness) endSurplus() {
 	token := e.last.Token + locks.Token(w.drawIndex(4, "wrong")/3)
 	w.applyStep(func(at locks.Step) { ended = w.table.EndSurplus(at, n, token) })
 	if want := w.level5 && e.delayed > e.lockDelay && token == e.last.Token; ended != want {
-		w.t.Fatalf("EndSurplus of %q = %v, but the model expects %v", n, ended, want)
+		w.t.Fatalf("EndSurplus (end the minimum hold time) of election %q = %v, but the model expects %v", n, ended, want)
 	}
 	if ended {
 		w.broken[token], e.delayed = true, e.lockDelay
@@ -306,7 +306,7 @@ func (w *modelHarness) advanceTime() {
 			w.t.Fatalf("Due returned ok = %t (deadline %d), but the model expects ok = %t (deadline %d)", ok, due, at < 1<<62, at)
 		}
 		if ok && due != at {
-			w.t.Fatalf("Due = %d, but the model expects %d", due, at)
+			w.t.Fatalf("Table.Due returned the next deadline %d, but the model expects %d", due, at)
 		}
 		if !ok || due > until {
 			break
@@ -393,7 +393,8 @@ func (w *modelHarness) checkState() {
 			expected = append(expected, fmt.Sprint(c.ID, i+1, c.deadline, c.campaigned, c.Terms))
 		}
 		if !slices.Equal(queue, expected) {
-			w.t.Fatalf("election %q has the candidates\n%q, but the model expects\n%q", n, queue, expected)
+			w.t.Fatalf("election %q has the candidates (ID, position, deadline, start, options)\n%q, but the model expects\n%q",
+				n, queue, expected)
 		}
 	}
 }
@@ -423,13 +424,14 @@ func (w *modelHarness) checkObservedHistory() {
 				}
 			case r.Term == b.Term && r.Leader != nil:
 				if b.Leader == nil {
-					w.t.Fatalf("election %q got the leader %+v without a new term", n, r.Leader)
+					w.t.Fatalf("election %q got the leader %+v in the ended term %d, want a new term", n, r.Leader, r.Term)
 				}
 				if r.Ended {
 					w.t.Fatalf("election %q has Ended = true, want false while term %d continues", n, r.Term)
 				}
 				if r.Leader.Claim != b.Leader.Claim || r.Leader.Revision != b.Leader.Revision {
-					w.t.Fatalf("election %q: the leader changed from %+v to %+v within one term", n, b.Leader, r.Leader)
+					w.t.Fatalf("election %q: the leader changed from %+v to %+v within one term, want the same Claim and Revision",
+						n, b.Leader, r.Leader)
 				}
 			case r.Term == b.Term && r.Leader == nil && b.Leader != nil && r.Ended && r.Last.Token == b.Token:
 			default:

@@ -11,7 +11,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-func TestOutOfRangePriorityMinimumTermAndAgingAreRejected(t *testing.T) {
+func TestCampaignOptionsOutOfRangeAreRejected(t *testing.T) {
 	for want, list := range map[string][]Terms{
 		"":               {{}, {Priority: MinPriority, Aging: MinAging}, {Priority: MaxPriority, Tenure: MaxTenure, Aging: MaxAging}},
 		"priority":       {{Priority: MinPriority - 1}, {Priority: MaxPriority + 1}},
