@@ -58,7 +58,7 @@ func TestExampleScriptsSucceed(t *testing.T) {
 			said, err := run.CombinedOutput()
 			t.Logf("%s", said)
 			if err != nil || !strings.Contains(string(said), says) {
-				t.Errorf("%s/run ended with %v and the output above, want exit code 0 and %q in the output", name, err, says)
+				t.Errorf("%s/run returned the error %v, want no error and %q in its output:\n%s", name, err, says, said)
 			}
 		})
 	}
