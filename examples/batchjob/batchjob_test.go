@@ -94,7 +94,7 @@ func TestLedgerStaysCorrectWhenCompetingRunnerIsKilled(t *testing.T) {
 		t.Error(err)
 	}
 	if left, err := s.pendingFiles(); err != nil || len(left) > 0 {
-		t.Errorf("%d files are left in the inbox (error %v), want none", len(left), err)
+		t.Errorf("pendingFiles returned %d inbox files and the error %v, want no files and no error", len(left), err)
 	}
 }
 
@@ -144,7 +144,7 @@ func TestLedgerRejectsAnOlderToken(t *testing.T) {
 		t.Errorf("a write with token 5 after 9 returned %v, want ErrStale", err)
 	}
 	if after, _ := os.ReadFile(s.ledgerPath()); string(after) != string(before) {
-		t.Error("the rejected write changed the ledger")
+		t.Errorf("the ledger after the rejected write is %q, want it unchanged: %q", after, before)
 	}
 	if err := writeAs("orders-0002.csv", 10); err != nil {
 		t.Errorf("a write with token 10 after 9 returned %v, want no error", err)
@@ -152,7 +152,7 @@ func TestLedgerRejectsAnOlderToken(t *testing.T) {
 }
 
 // A stale runner resumes after its successor has read the ledger, and before the successor has written.
-func TestStaleWriteAfterTheSuccessorsReadIsRejected(t *testing.T) {
+func TestOldHoldersWriteIsRejectedOnceNewHolderHasReadLedger(t *testing.T) {
 	s := newFilledStore(t, 2)
 	stale, err := s.advanceFence(5)
 	if err != nil {
@@ -169,7 +169,7 @@ func TestStaleWriteAfterTheSuccessorsReadIsRejected(t *testing.T) {
 	cancel()
 	successor := runner{store: s, name: "successor", out: io.Discard}
 	if _, err := successor.processNextFile(stopped, 6); !errors.Is(err, context.Canceled) {
-		t.Fatalf("the successor returned %v, want context.Canceled before its write", err)
+		t.Fatalf("the successor's processNextFile with a canceled context returned the error %v, want context.Canceled", err)
 	}
 	if err := s.writeLedger(stale, 5); !errors.Is(err, fence.ErrStale) {
 		t.Errorf("a write with token 5 after a read with token 6 returned %v, want ErrStale", err)
@@ -202,7 +202,7 @@ func TestFileAlreadyInLedgerIsMovedWithoutReprocessing(t *testing.T) {
 }
 
 // Under conch lock a runner uses the token that it is given, and detects a concurrent runner.
-func TestRunnerUnderConchLockUsesItsToken(t *testing.T) {
+func TestRunnerUnderConchLockUsesGivenTokenAndDetectsSecondRunner(t *testing.T) {
 	s := newFilledStore(t, 2)
 	t.Setenv("CONCH_TOKEN", "")
 	r := runner{store: s, name: "r", out: io.Discard}
@@ -219,13 +219,13 @@ func TestRunnerUnderConchLockUsesItsToken(t *testing.T) {
 		return len(p), nil
 	})
 	if err := r.runUnderConchLock(t.Context()); err != nil || r.processed != 2 {
-		t.Errorf("runUnderConchLock returned %v after %d files, want no error after 2", err, r.processed)
+		t.Errorf("runUnderConchLock processed %d files and returned the error %v, want 2 files and no error", r.processed, err)
 	}
 	if !errors.Is(beside, errConcurrentRunner) {
 		t.Errorf("a concurrent runner returned %v, want errConcurrentRunner", beside)
 	}
 	if l, err := s.readLedger(); err != nil || l.token != 7 {
-		t.Errorf("the ledger has token %d (error %v), want 7", l.token, err)
+		t.Errorf("readLedger returned the token %d and the error %v, want 7 and no error", l.token, err)
 	}
 }
 
@@ -242,11 +242,11 @@ func TestRunnerWritesNothingAfterLosingItsLock(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(l.files) > 0 || len(l.totals) > 0 {
-		t.Errorf("the ledger is %+v, want no files and no totals", l)
+		t.Errorf("after the lock was lost, the ledger is %+v, want no files and no totals", l)
 	}
 }
 
-func TestErrorsNameTheInvalidFileAndLine(t *testing.T) {
+func TestParseErrorsOfOrdersAndLedgerNameTheInvalidLine(t *testing.T) {
 	s := newFilledStore(t, 1)
 	for _, bad := range []string{"2026-11-01,Ada\n", "2026-11-01,Ada,1.50\n", "yesterday,Ada,5\n", "2026-11-01,,5\n"} {
 		if err := os.WriteFile(s.inboxPath("orders-0000.csv"), []byte("2026-11-01,Ada,7\n"+bad), 0o644); err != nil {
