@@ -93,37 +93,37 @@ func TestOnlyCurrentPrimaryIssuesNumbersAcrossFailovers(t *testing.T) {
 		l, old := lead(t)
 		for want := uint64(1); want <= 3; want++ {
 			if n, err := old.issueNumber(ctx); err != nil || n != want {
-				t.Fatalf("issueNumber = %d, %v, want %d", n, err, want)
+				t.Fatalf("issueNumber = %d, error %v, want %d and no error", n, err, want)
 			}
 		}
 		// A cancelled request may or may not have used up a number. Later requests get different numbers.
 		gaveUp, cancel := context.WithCancel(ctx)
 		cancel()
 		if n, err := old.issueNumber(gaveUp); !errors.Is(err, context.Canceled) {
-			t.Errorf("a cancelled issueNumber = %d, %v, want context.Canceled", n, err)
+			t.Errorf("a cancelled issueNumber = %d, error %v, want context.Canceled", n, err)
 		}
 		if n, err := old.issueNumber(ctx); err != nil || n != 4 {
-			t.Errorf("issueNumber after a cancelled request = %d, %v, want 4", n, err)
+			t.Errorf("issueNumber after a cancelled request = %d, error %v, want 4 and no error", n, err)
 		}
 		if err := client.ResignElection(ctx, electionName, l.Token(), "test"); err != nil {
 			t.Fatal(err)
 		}
 		if n, err := old.issueNumber(ctx); !errors.Is(err, errNotPrimary) {
-			t.Errorf("issueNumber of a removed primary = %d, %v, want errNotPrimary", n, err)
+			t.Errorf("issueNumber of a removed primary = %d, error %v, want errNotPrimary", n, err)
 		}
 		m, young := lead(t)
 		if n, err := young.issueNumber(ctx); err != nil || n != 5 {
-			t.Errorf("issueNumber of the new primary = %d, %v, want 5", n, err)
+			t.Errorf("issueNumber of the new primary = %d, error %v, want 5 and no error", n, err)
 		}
 		if n, err := old.issueNumber(ctx); !errors.Is(err, errNotPrimary) {
-			t.Errorf("issueNumber of a replaced primary = %d, %v, want errNotPrimary", n, err)
+			t.Errorf("issueNumber of a replaced primary = %d, error %v, want errNotPrimary", n, err)
 		}
 		// A transfer to an unknown candidate is rejected, and the primary keeps leading.
 		if err := young.transferLeadership(ctx, 999_999); !errors.Is(err, sdk.ErrNotFound) {
 			t.Errorf("a transfer to an unknown candidate returned %v, want ErrNotFound", err)
 		}
 		if n, err := young.issueNumber(ctx); err != nil || n != 6 {
-			t.Errorf("issueNumber after the rejected transfer = %d, %v, want 6", n, err)
+			t.Errorf("issueNumber after the rejected transfer = %d, error %v, want 6 and no error", n, err)
 		}
 		if err := m.Resign(ctx); err != nil {
 			t.Error(err)
