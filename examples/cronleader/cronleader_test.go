@@ -41,7 +41,7 @@ func demoOutput(t *testing.T, args ...string) (string, error) {
 }
 
 // Three workers use a real cluster, and the active worker is killed twice.
-func TestTicksRunOnceWhenActiveWorkerIsKilled(t *testing.T) {
+func TestNoScheduledRunIsDuplicatedWhenActiveWorkerIsKilled(t *testing.T) {
 	binary, err := cluster.Build(t.Context(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -53,21 +53,21 @@ func TestTicksRunOnceWhenActiveWorkerIsKilled(t *testing.T) {
 				t.Error(err)
 			}
 			if strings.Count(out, "*** killed the active worker") != 2 || !strings.Contains(out, "the ticks are correct: ") {
-				t.Errorf("the demonstration printed %q, want two killed workers and \"the ticks are correct\"", out)
+				t.Errorf("the demonstration printed %q, want \"killed the active worker\" twice and \"the ticks are correct\"", out)
 			}
 		})
 	}
 }
 
 // Without coordination, every worker runs every tick, and the check must detect that.
-func TestWithoutCoordinationTickRunsOnSeveralWorkers(t *testing.T) {
+func TestWithoutCoordinationSeveralWorkersExecuteSameScheduledRun(t *testing.T) {
 	_, err := demoOutput(t, "--by", byNothing, "--kills", "0", "--every", "300ms")
 	if err == nil || !strings.Contains(err.Error(), "ran in w") {
 		t.Errorf("the demonstration returned %v, want an error about a tick that ran in two workers", err)
 	}
 }
 
-func TestCheckDetectsMissingTicksDuplicatesAndReusedTokens(t *testing.T) {
+func TestCheckDetectsMissingRunsDuplicateRunsAndReusedTokens(t *testing.T) {
 	at := func(n int) time.Time { return time.UnixMilli(0).Add(time.Duration(n) * time.Second) }
 	for says, all := range map[string][]tickRun{
 		"no tick ran":                      {},
@@ -115,7 +115,7 @@ func TestRunWithStaleTokenIsNotRecorded(t *testing.T) {
 		t.Errorf("a write with an older token returned %v, want ErrStale", err)
 	}
 	if all, err := readRuns(t.Context(), db); err != nil || len(all) != 3 {
-		t.Errorf("the database has %d runs (error %v), want 3, without the rejected run", len(all), err)
+		t.Errorf("readRuns returned %d runs and the error %v, want 3 runs (without the rejected run) and no error", len(all), err)
 	}
 }
 
