@@ -58,9 +58,9 @@ func loseLeader(info *api.CellInfo) {
 	info.Replicas[0].Role, info.Replicas[0].Voters = "candidate", nil
 }
 
-// TestStopCheckBlocksLearnerThatMayStillBeVoter checks that a node cannot be stopped while the cell may need its vote, whatever role
+// TestLearnerThatMayStillBeVoterIsUnsafeToStop checks that a node cannot be stopped while the cell may need its vote, whatever role
 // it reports.
-func TestStopCheckBlocksLearnerThatMayStillBeVoter(t *testing.T) {
+func TestLearnerThatMayStillBeVoterIsUnsafeToStop(t *testing.T) {
 	for name, tc := range map[string]struct {
 		change  func(team *api.CellInfo)
 		blocked bool
@@ -76,7 +76,7 @@ func TestStopCheckBlocksLearnerThatMayStillBeVoter(t *testing.T) {
 		c.team.Replicas = append(c.team.Replicas, &api.CellReplica{Node: "n4", Stay: 4, Role: "learner", State: "serving", Term: 2})
 		tc.change(c.team)
 		if got := slices.Contains(c.evaluate().Stop("n4").Blocking, "team"); got != tc.blocked {
-			t.Errorf("%s: stopBlockedByTeam = %t for node n4, want %t", name, got, tc.blocked)
+			t.Errorf("%s: the cell team is in Stop(n4).Blocking: got %t, want %t", name, got, tc.blocked)
 		}
 	}
 	c := newCluster()
@@ -170,7 +170,8 @@ func TestEvaluateReportsProblemsAndNodesThatMustNotStop(t *testing.T) {
 				problem = p.GetText()
 			}
 			if !strings.Contains(problem, x.problem) || (problem == "") != (x.problem == "") {
-				t.Errorf("the last problem is %q, want it to contain %q (empty: no problem)", problem, x.problem)
+				t.Errorf("the last reported problem is %q, want %s", problem,
+					map[bool]string{true: "no problem", false: fmt.Sprintf("it to contain %q", x.problem)}[x.problem == ""])
 			}
 			var blocked []string
 			for _, n := range c.status.Nodes {
@@ -186,22 +187,24 @@ func TestEvaluateReportsProblemsAndNodesThatMustNotStop(t *testing.T) {
 				"pending": p.Pending, "electing": p.Electing, "no quorum": p.NoQuorum, "failed": p.Failed,
 			} {
 				if slices.Contains(cells, "team") != (list == x.n3) {
-					t.Errorf("Replication(n3) = %+v, want the cell team only in the list %q (empty: in no list)", p, x.n3)
+					t.Errorf("Replication(n3) = %+v, want the cell team %s", p,
+						map[bool]string{true: "in no list", false: fmt.Sprintf("only in the list %q", x.n3)}[x.n3 == ""])
 				}
 			}
 		})
 	}
 }
 
-func TestStopCheckListsSmallCellsAndCellsWithoutQuorum(t *testing.T) {
+func TestNodeStopCheckListsCellsWithOneVoterOrWithoutQuorum(t *testing.T) {
 	c := newCluster()
 	c.others = []*api.CellInfo{cellOn("solo", 1), {Name: "lost", Nodes: []string{"n3", "n4", "n5"}}}
 	if s := c.evaluate().Stop("n1"); len(s.Blocking) > 0 || fmt.Sprint(s.SmallCells, s.NoQuorum) != "[solo] [lost]" {
-		t.Errorf("Stop(n1) = %+v, want no blocking cell, the small cell solo, and the cell lost without a quorum", s)
+		t.Errorf("Stop(n1) has Blocking %v, SmallCells %v and NoQuorum %v, want [], [solo] and [lost]",
+			s.Blocking, s.SmallCells, s.NoQuorum)
 	}
 }
 
-func TestCellWarningsAreLimitedAndHideOtherCells(t *testing.T) {
+func TestCellWarningsAreCappedAndOtherCellsAreNamedOnlyWithPermission(t *testing.T) {
 	c := newCluster()
 	c.stop("n3")
 	for i := range 2 * maxCellWarnings {

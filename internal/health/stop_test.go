@@ -57,7 +57,7 @@ func cutOffView(node string) *Report {
 	return c.view()
 }
 
-func TestStopIsBlockedUnlessRemainingQuorumCanWriteAndConnect(t *testing.T) {
+func TestNodeIsSafeToStopOnlyIfRemainingQuorumCanWriteAndConnect(t *testing.T) {
 	for name, x := range map[string]struct {
 		teamSize uint32
 		change   func(*cluster)
@@ -110,7 +110,7 @@ func TestStopIsBlockedUnlessRemainingQuorumCanWriteAndConnect(t *testing.T) {
 	}
 }
 
-func TestStopCheckCombinesReportsFromSeveralNodes(t *testing.T) {
+func TestNodeStopCheckIsNotMisledByPartitionedOrOutdatedReports(t *testing.T) {
 	majority := provenCluster(3)
 	majority.stop("n3")
 	formerLeader := provenCluster(3) // has a stale view from before the election, in which everything is healthy
@@ -149,12 +149,13 @@ func TestStopCheckCombinesReportsFromSeveralNodes(t *testing.T) {
 	}
 }
 
-func TestStopCheckReportsUnverifiedNodesAndRestartProblems(t *testing.T) {
+func TestNodeStopCheckReportsUnconfirmedPeerWritesAndFullDisk(t *testing.T) {
 	c := provenCluster(3)
 	c.first.Replicas[2].Proof, c.team.Replicas[2].Proof = nil, nil
 	c.first.Replicas[1].Proof.RestartProblems = []string{DiskIsFull}
 	j := Evidence{Views: []*Report{c.view()}}.Stop("n2")
 	if got := fmt.Sprint(j.Blocking, j.Unproven, j.RestartProblems); got != "[] [n3] [its disk is full]" || j.Proven {
-		t.Errorf("Stop(n2) = %+v, want no blocking cell, n3 unproven, a full disk as restart problem, and Proven = false", j)
+		t.Errorf("Stop(n2) has Blocking %v, Unproven %v, RestartProblems %q and Proven %t, want [], [n3], [%q] and false",
+			j.Blocking, j.Unproven, j.RestartProblems, j.Proven, DiskIsFull)
 	}
 }

@@ -64,11 +64,11 @@ func TestZoneWarningForDefaultCellSuggestsMembersCommand(t *testing.T) {
 	c.status.Nodes[3].Learner, c.status.Nodes[4].Learner = false, false
 	problems := c.evaluate().Problems()
 	if len(problems) != 1 || !strings.HasSuffix(problems[0].GetText(), "with conch members") {
-		t.Errorf("the problems are %v, want one that refers to conch members", problems)
+		t.Errorf("the problems are %v, want exactly one, which ends in \"with conch members\"", problems)
 	}
 }
 
-func TestWarningsAboutZonesAreLimited(t *testing.T) {
+func TestNumberOfZoneWarningsIsCapped(t *testing.T) {
 	c := zonedCluster("abcab")
 	for i := range 1000 {
 		c.others = append(c.others, healthyCellOn(fmt.Sprint("cell", i), "n1", "n2", "n4"))
@@ -76,12 +76,12 @@ func TestWarningsAboutZonesAreLimited(t *testing.T) {
 	report := c.evaluate()
 	all := report.Warnings(DefaultCell, true, nil)
 	if len(all) != maxCellWarnings+1 {
-		t.Fatalf("there are %d warnings, want %d", len(all), maxCellWarnings+1)
+		t.Fatalf("1000 cells with unsafe zones caused %d warnings, want %d", len(all), maxCellWarnings+1)
 	}
 	if got, want := all[maxCellWarnings].GetText(), "more warnings about zones (980): see conch cells ls"; got != want {
 		t.Errorf("the last warning is %q, want %q", got, want)
 	}
 	if own := report.Warnings("cell999", true, nil); len(own) != 1 {
-		t.Errorf("the status of one cell has the warnings %v, want only its own", own)
+		t.Errorf("the status of cell999 has the warnings %v, want exactly 1", own)
 	}
 }
