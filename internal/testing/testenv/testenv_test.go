@@ -26,9 +26,9 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// TestResetDropsInheritedIgnoredSIGHUPUmaskAndUserVariables checks that settings inherited from nohup, a strict umask or the user's
+// TestResetRestoresSIGHUPAndUmaskAndUnsetsUserVariables checks that settings inherited from nohup, a strict umask or the user's
 // environment do not reach the processes of a test.
-func TestResetDropsInheritedIgnoredSIGHUPUmaskAndUserVariables(t *testing.T) {
+func TestResetRestoresSIGHUPAndUmaskAndUnsetsUserVariables(t *testing.T) {
 	cmd := exec.Command("sh", "-c", `trap '' HUP INT; umask 077; exec "$0"`, os.Args[0])
 	cmd.Env = append(os.Environ(), childTestVariable+"=1",
 		"CONCH_ENDPOINTS=of the user", "CONCH_BINARY=of the test", "http_proxy=of the user", "HTTPS_PROXY=of the user", "LC_ALL=C")
