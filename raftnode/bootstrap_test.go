@@ -292,7 +292,7 @@ func TestOverlappingMemberListsNeverBothBootstrap(t *testing.T) {
 			foundings[len(a)]++
 			for other, b := range founded {
 				if name != other && slices.ContainsFunc(a, func(m Member) bool { return slices.Contains(b, m) }) {
-					t.Fatalf("seed %d: two clusters that share a node were bootstrapped, with the members %s and %s", seed, name, other)
+					t.Fatalf("seed %d: two clusters were bootstrapped with the members %s and %s, want no node in both", seed, name, other)
 				}
 			}
 		}

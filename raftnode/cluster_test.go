@@ -106,7 +106,7 @@ func (c *simCluster) addNode(id NodeID, initial []Member) *simNode {
 	c.nodes = append(c.nodes, n)
 	n.startReplica()
 	if n.err != nil {
-		c.t.Fatalf("node %v does not start: %v", id, n.err)
+		c.t.Fatalf("node %v failed to start: %v", id, n.err)
 	}
 	return n
 }
@@ -305,7 +305,7 @@ func (n *simNode) runTurn() {
 		n.c.t.Fatalf("node %v broke the state machine's contract: %s", n.id, trouble)
 	}
 	if n.due < n.c.now {
-		n.c.t.Fatalf("node %v scheduled its next turn at %v, want no earlier than the current time %v", n.id, n.due, n.c.now)
+		n.c.t.Fatalf("node %v scheduled its next Turn call at %v, want no earlier than the current time %v", n.id, n.due, n.c.now)
 	}
 }
 

@@ -291,7 +291,7 @@ func TestAcknowledgedStateSurvivesPowerCuts(t *testing.T) {
 	for seed := range uint64(seeds) {
 		crashes, err := crashTrace(t, seed, operations, nil)
 		if err != nil {
-			t.Fatalf("seed %d: %v", seed, err)
+			t.Fatalf("seed %d: the recovery from a simulated power cut failed: %v", seed, err)
 		}
 		if crashes < 5*operations {
 			t.Errorf("seed %d: %d crashes were simulated, want at least %d", seed, crashes, 5*operations)
@@ -304,7 +304,7 @@ func TestAcknowledgedStateSurvivesPowerCuts(t *testing.T) {
 // acknowledged than is on disk.
 func TestPowerCutCheckerDetectsLostAcknowledgedState(t *testing.T) {
 	if _, err := crashTrace(t, 3, 250, func(*acknowledgedState) {}); err != nil {
-		t.Fatalf("the trace without a simulated loss failed: %v", err)
+		t.Fatalf("the power-cut simulation without injected data loss failed: %v", err)
 	}
 	for want, wrong := range map[string]func(*acknowledgedState){
 		"that were acknowledged": func(a *acknowledgedState) { a.applied = append(slices.Clone(a.applied), "lost") },

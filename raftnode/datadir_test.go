@@ -58,9 +58,9 @@ func TestHostRejectsLockedForeignOrCorruptDataDirAndInvalidCellName(t *testing.T
 	}
 }
 
-// TestMinimumFeatureLevelRejectsOlderBinary checks that once a minimum feature level is stored in the data directory, an older binary
-// rejects the directory, and a binary that supports the level opens it.
-func TestMinimumFeatureLevelRejectsOlderBinary(t *testing.T) {
+// TestOlderBinaryCannotOpenDataDirWithHigherMinimumFeatureLevel checks that once a minimum feature level is stored in the data directory,
+// an older binary rejects the directory, and a binary that supports the level opens it.
+func TestOlderBinaryCannotOpenDataDirWithHigherMinimumFeatureLevel(t *testing.T) {
 	fs, self := memdisk.New(), Identity{Cluster: 1, Node: 2, Name: "a"}
 	if err := fs.MkdirAll("/d"); err != nil {
 		t.Fatal(err)
@@ -84,7 +84,7 @@ func TestMinimumFeatureLevelRejectsOlderBinary(t *testing.T) {
 		t.Errorf("the minimum feature level after the crash is %d, want 3", got)
 	}
 	if !d.cellInitialized("default") {
-		t.Error("the cell is no longer marked as initialized after the crash")
+		t.Error("cellInitialized(\"default\") = false after the crash, want true")
 	}
 }
 

@@ -27,7 +27,7 @@ func oneFarNode(far NodeID, roundTrip time.Duration) func(a, b NodeID) time.Dura
 	}
 }
 
-func TestReadsOnAllNodesFinishInTimeOverHighLatencyLinks(t *testing.T) {
+func TestReadsOverHighLatencyLinksTakeAboutTwoRoundTripsAtMost(t *testing.T) {
 	for _, roundTrip := range []time.Duration{100 * time.Millisecond, 150 * time.Millisecond, 300 * time.Millisecond} {
 		c := newSimCluster(t, 1, 3, smallTuning())
 		c.waitForLeader()
@@ -171,7 +171,7 @@ func TestLeadershipMovesOnlyIfLeaderDiskIsSlowerThanNetworkAndPeers(t *testing.T
 			c.runFor(500 * time.Millisecond)
 		}
 		if moved := c.waitForLeader() != first; moved != tt.wantMove {
-			t.Errorf("with syncs of %v on the leader and %v on the followers, leadership moved = %t, want %t",
+			t.Errorf("with disk syncs of %v on the leader and %v on the followers, the leader changed: got %t, want %t",
 				tt.leaderSync, tt.followerSync, moved, tt.wantMove)
 		}
 	}

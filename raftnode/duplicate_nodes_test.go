@@ -29,9 +29,9 @@ func (w duplicateReportingPeer) Ask(_ context.Context, _ GroupID, _ Member, b []
 	return json.Marshal(probeResponse{Stage: stageStarting, Name: "n2", Duplicate: w.seen()})
 }
 
-// TestNodeStartsUnlessItsDuplicateIsRunning checks that a node with data starts without delay, unless its peers keep hearing from another
-// process with the same node ID.
-func TestNodeStartsUnlessItsDuplicateIsRunning(t *testing.T) {
+// TestNodeStartsUnlessAnotherProcessRunsWithItsNodeID checks that a node with data starts without delay, unless its peers keep hearing from
+// another process with the same node ID.
+func TestNodeStartsUnlessAnotherProcessRunsWithItsNodeID(t *testing.T) {
 	for name, x := range map[string]struct {
 		seen      func(since time.Duration) *duplicateNode // The argument is the time since the node started.
 		duplicate bool
@@ -81,7 +81,7 @@ func TestNodeStartsUnlessItsDuplicateIsRunning(t *testing.T) {
 				}
 				h, err = open(func() *duplicateNode { return x.seen(time.Since(begun)) })
 				if x.duplicate && !errors.Is(err, ErrDuplicateNode) {
-					t.Errorf("NewHost = %v, want %v", err, ErrDuplicateNode)
+					t.Errorf("NewHost returned the error %v, want %q", err, ErrDuplicateNode)
 				}
 				if !x.duplicate && err != nil {
 					t.Errorf("NewHost = %v, want no error", err)
@@ -110,10 +110,10 @@ func TestProcessTrackerReportsTwoLiveProcessesWithSameNodeID(t *testing.T) {
 	s.recordMessage(7, time.Second)
 	got := s.findDuplicate(7, starting, 2*time.Second)
 	if got == nil {
-		t.Fatal("a starting process was told of no duplicate, want the process that is connected")
+		t.Fatal("findDuplicate for a starting process = nil, want the process that is already connected")
 	}
 	if got.ProcessID != 0 || got.LastSeenAgoMillis != 1000 {
-		t.Errorf("a starting process was told of the duplicate %+v, want process ID 0, last seen 1000 ms ago", got)
+		t.Errorf("findDuplicate for a starting process = %+v, want ProcessID 0 and LastSeenAgoMillis 1000", got)
 	}
 	s.recordDisconnect(7)
 	if got := s.findDuplicate(7, processInfo{ID: 4, Starting: true}, 2*time.Second); got != nil {
@@ -126,20 +126,20 @@ func TestProcessTrackerReportsTwoLiveProcessesWithSameNodeID(t *testing.T) {
 	}
 	got = s.findDuplicate(7, second, 4*time.Second)
 	if got == nil {
-		t.Fatal("the second process was told of no duplicate, want the first process")
+		t.Fatal("findDuplicate for the second process = nil, want the first process")
 	}
 	if got.ProcessID != 1 || got.UptimeMillis != 6000 {
-		t.Errorf("the second process was told of the duplicate %+v, want process ID 1 with an uptime of 6000 ms", got)
+		t.Errorf("findDuplicate for the second process = %+v, want ProcessID 1 and UptimeMillis 6000", got)
 	}
 	if !second.startedAfter(*got) {
 		t.Errorf("startedAfter = false for the second process and the first process %+v, want true", got)
 	}
 	got = s.findDuplicate(7, processInfo{ID: 1, UptimeMillis: 7000}, 5*time.Second)
 	if got == nil {
-		t.Fatal("the first process was told of no duplicate, want the second process")
+		t.Fatal("findDuplicate for the first process = nil, want the second process")
 	}
 	if got.ProcessID != 2 {
-		t.Errorf("the first process was told of the duplicate %+v, want process ID 2", got)
+		t.Errorf("findDuplicate for the first process = %+v, want ProcessID 2", got)
 	}
 	if first.startedAfter(*got) {
 		t.Errorf("startedAfter = true for the first process and the second process %+v, want false", got)

@@ -37,7 +37,7 @@ func TestNodeStopsWithoutDataLossWhenAnyDiskOperationFails(t *testing.T) {
 	for _, lead := range []bool{true, false} {
 		for _, kind := range kinds[:2] {
 			if what := fmt.Sprintf("%v of a leader: %v", kind, lead); ended[what] < 10 {
-				t.Errorf("%s: %d injected failures were tried, want at least 10", what, ended[what])
+				t.Errorf("%d failures of %v operations were injected (on the leader: %t), want at least 10", ended[what], kind, lead)
 			}
 		}
 	}
@@ -74,7 +74,7 @@ func failOperation(t *testing.T, lead bool, kind memdisk.OpKind, nth int) string
 	replica := n.replica
 	n.machine.onApply = func(e Entry) {
 		if ofLog {
-			t.Errorf("%v number %d failed, but entry %d was applied afterwards", kind, nth, e.Index)
+			t.Errorf("after disk %v number %d failed, the node applied entry %d, want no more entries applied", kind, nth, e.Index)
 		}
 		n.checkApplied(e)
 	}
@@ -83,7 +83,7 @@ func failOperation(t *testing.T, lead bool, kind memdisk.OpKind, nth int) string
 			return
 		}
 		if reliesOnDisk(m) {
-			t.Errorf("%v number %d failed, but a %v was sent afterwards", kind, nth, m.GetType())
+			t.Errorf("after disk %v number %d failed, the node sent a %v, want no more acknowledgements or votes", kind, nth, m.GetType())
 		}
 	}
 	var acknowledged []string
@@ -107,17 +107,17 @@ func failOperation(t *testing.T, lead bool, kind memdisk.OpKind, nth int) string
 		return ""
 	}
 	if n.isUp() {
-		t.Errorf("%v number %d failed (leader=%t), but the node keeps running, want it stopped", kind, nth, lead)
+		t.Errorf("after disk %v number %d failed (leader=%t), the node keeps running, want it stopped", kind, nth, lead)
 		return "went on"
 	}
 	if !errors.Is(n.err, syscall.EIO) {
-		t.Errorf("%v number %d failed: the node stopped with the error %v, want %v", kind, nth, n.err, syscall.EIO)
+		t.Errorf("after disk %v number %d failed, the node stopped with the error %v, want %v", kind, nth, n.err, syscall.EIO)
 	}
 	if _, err := replica.Turn(c.now+time.Second, Inputs{}); !errors.Is(err, n.err) {
-		t.Errorf("%v number %d failed: a later turn returned the error %v, want the first error, %v", kind, nth, err, n.err)
+		t.Errorf("after disk %v number %d failed, Turn returned the error %v, want the first error, %v", kind, nth, err, n.err)
 	}
 	if len(after) > 0 {
-		t.Errorf("%v number %d failed: the node then ran the disk operations %v, want none", kind, nth, after)
+		t.Errorf("after disk %v number %d failed, the node ran the disk operations %v, want none", kind, nth, after)
 	}
 	// The other nodes continue, and the failed node restarts with everything that it had acknowledged.
 	c.onSend = nil
@@ -125,14 +125,14 @@ func failOperation(t *testing.T, lead bool, kind memdisk.OpKind, nth int) string
 	n.fs.Crash(memdisk.DropUnsynced())
 	n.startReplica()
 	if n.err != nil {
-		t.Errorf("%v number %d failed: the node does not restart: %v", kind, nth, n.err)
+		t.Errorf("after disk %v number %d failed, restarting the node returned the error %v, want none", kind, nth, n.err)
 		return "did not start"
 	}
 	c.waitForLeader().proposeValues("end")
 	c.waitAppliedEverywhere("end")
 	for _, x := range c.nodes {
 		if len(x.machine.values) < len(acknowledged) || !slices.Equal(x.machine.values[:len(acknowledged)], acknowledged) {
-			t.Errorf("%v number %d failed: node %v has the values %q, want them to start with the acknowledged values %q",
+			t.Errorf("after disk %v number %d failed, node %v has the values %q, want them to start with the acknowledged values %q",
 				kind, nth, x.id, x.machine.values, acknowledged)
 		}
 	}

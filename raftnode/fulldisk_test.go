@@ -21,9 +21,11 @@ func TestFollowerWithFullDiskVotesAndCatchesUp(t *testing.T) {
 		l.proposeValues(fmt.Sprint(i, strings.Repeat("x", 1000)))
 		c.runFor(100 * time.Millisecond)
 	}
-	if !f.isUp() || !f.replica.Status().Log.NoSpace {
-		t.Fatalf("the follower has stopped or reports no full disk (running=%t, error %v), want it to run and report a full disk",
-			f.isUp(), f.err)
+	if !f.isUp() {
+		t.Fatalf("the follower with a full disk stopped with the error %v, want it to keep running", f.err)
+	}
+	if !f.replica.Status().Log.NoSpace {
+		t.Fatal("the follower with a full disk has Status.Log.NoSpace = false, want true")
 	}
 	if all := len(l.machine.values); all != 100 {
 		t.Fatalf("the leader applied %d values, want 100", all)
@@ -40,7 +42,7 @@ func TestFollowerWithFullDiskVotesAndCatchesUp(t *testing.T) {
 	c.waitForLeader().proposeValues("end")
 	c.waitAppliedEverywhere("end")
 	if f.replica.Status().Log.NoSpace {
-		t.Error("the follower still reports a full disk after space was freed")
+		t.Error("the follower has Status.Log.NoSpace = true after space was freed, want false")
 	}
 }
 
@@ -67,7 +69,7 @@ func TestGroupResumesAfterAllDisksWereFull(t *testing.T) {
 	c.runFor(time.Minute)
 	for _, n := range c.nodes {
 		if !n.isUp() {
-			t.Fatalf("node %v stopped while its disk was full: %v", n.id, n.err)
+			t.Fatalf("node %v stopped with the error %v while its disk was full, want it to keep running", n.id, n.err)
 		}
 		n.fs.SetFreeSpace(-1)
 	}

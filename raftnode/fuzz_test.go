@@ -130,7 +130,8 @@ func FuzzStep(f *testing.F) {
 	follower.in.Messages = append(follower.in.Messages, valid)
 	follower.runTurn()
 	if !follower.isUp() || follower.replica.log.lastIndex() != last+1 {
-		f.Fatalf("the follower did not append the entry of the valid seed message %v; its fatal error is %v", valid.Message, follower.err)
+		f.Fatalf("the follower did not append the entry of the valid seed message %v (fatal error: %v), want it appended",
+			valid.Message, follower.err)
 	}
 	for kind := range byte(25) {
 		whole := fromLeader(raftpb.MessageType(kind))
@@ -165,7 +166,7 @@ func FuzzStep(f *testing.F) {
 			for range 50 {
 				out, err := n.replica.Turn(c.now, in)
 				if err != nil {
-					t.Fatalf("a peer message stopped the replica: %v", err)
+					t.Fatalf("Turn returned the error %v for fuzzed peer messages, want no error", err)
 				}
 				in = Inputs{}
 				turns++
@@ -173,7 +174,7 @@ func FuzzStep(f *testing.F) {
 					break
 				}
 				if turns > 10_000 {
-					t.Fatal("the replica is still busy after 10,000 turns, want it to become idle")
+					t.Fatal("the replica is still busy after 10,000 calls of Turn, want it to become idle")
 				}
 			}
 		}
@@ -227,7 +228,7 @@ func FuzzSpool(f *testing.F) {
 		names, _ := fs.List(snapshotDir(spoolDir))
 		if err != nil {
 			if !errors.Is(err, ErrBadMessage) && !errors.Is(err, errIncompleteSnapshot) {
-				t.Fatalf("Spool = %v, want a bad message or an incomplete snapshot", err)
+				t.Fatalf("Spool returned the error %v, want ErrBadMessage or errIncompleteSnapshot", err)
 			}
 			if len(names) > 0 {
 				t.Fatalf("Spool failed with %v and left the files %v, want none", err, names)
@@ -281,7 +282,7 @@ func FuzzDataDir(f *testing.F) {
 		if d, err := openDataDir(fs, "/d", self, 0); err == nil {
 			_ = d.cellInitialized("default")
 			if d.self.Directory == 0 && !right {
-				t.Fatal("openDataDir accepted an identity file without a directory ID")
+				t.Fatal("openDataDir accepted an identity file without a directory ID, want an error")
 			}
 		}
 		if a, err := openPeerRegistry(fs, "/d"); err == nil {

@@ -149,7 +149,7 @@ func TestLeadershipMovesAfterSustainedButNotBriefDiskSlowness(t *testing.T) {
 				return time.Since(began) > 2500*time.Millisecond
 			})
 			if moved := f.waitForLeader() != l; moved != disk.moves {
-				t.Errorf("with syncs of %v during the first %v, leadership moved = %t, want %t",
+				t.Errorf("with leader disk syncs of %v during the first %v, the leader changed: got %t, want %t",
 					disk.syncTime, disk.slowFor, moved, disk.moves)
 			}
 			f.fs[l].SetHook(nil)
@@ -245,7 +245,7 @@ func TestStoppedLeaderIsReplacedAndCatchesUpAfterRestart(t *testing.T) {
 		f.startHost(l, f.initialMembers())
 		f.waitAppliedEverywhere("w39")
 		if err := f.groups[l].Err(); err != nil {
-			t.Error(err)
+			t.Errorf("the restarted node's group stopped with the error %v, want it to keep running", err)
 		}
 		f.stopHost(l)
 		if err := f.groups[l].Err(); !errors.Is(err, ErrStopped) {
@@ -286,7 +286,7 @@ func TestNewLearnerCatchesUpAndIsPromotedToVoter(t *testing.T) {
 	})
 }
 
-func TestGroupStopsWithLogErrorAfterFailedSync(t *testing.T) {
+func TestGroupStopsAfterFailedFsyncWithErrorThatNamesTheLog(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newHostCluster(t, 1)
 		l := f.waitForLeader()
@@ -310,7 +310,7 @@ func TestGroupStopsWithLogErrorAfterFailedSync(t *testing.T) {
 	})
 }
 
-func TestInboxRejectsPayloadsBeyondCountAndByteLimits(t *testing.T) {
+func TestReceiveQueueRejectsPayloadsBeyondCountAndByteLimits(t *testing.T) {
 	b := inbox{signal: func() {}}
 	refused := 0
 	for range 2 * maxInboxPayloads {

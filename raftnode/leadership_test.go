@@ -27,9 +27,9 @@ func TestBrokenConnectionsToCrashedLeaderTriggerFastElection(t *testing.T) {
 	}
 }
 
-// TestVoterCampaignsEarlyIfItsCandidateStaysSilent checks that a follower that lost its leader gives the candidate that it voted for
-// time to win, and campaigns early if that candidate stays silent. A rejected candidate causes no delay.
-func TestVoterCampaignsEarlyIfItsCandidateStaysSilent(t *testing.T) {
+// TestVoterCampaignsBeforeElectionTimeoutIfCandidateGoesSilent checks that a follower that lost its leader gives the candidate that it
+// voted for time to win, and campaigns early if that candidate stays silent. A rejected candidate causes no delay.
+func TestVoterCampaignsBeforeElectionTimeoutIfCandidateGoesSilent(t *testing.T) {
 	for seed := range uint64(20) {
 		c := newSimCluster(t, seed, 3, smallTuning())
 		l := c.waitForLeader()
@@ -56,9 +56,9 @@ func TestVoterCampaignsEarlyIfItsCandidateStaysSilent(t *testing.T) {
 	}
 }
 
-// TestRejectedPreVoteCausesNoEarlyCampaign delivers a candidate's vote request and its rejection of the voter's own pre-vote in one turn.
-// The rejection brings no newer term than the vote did, so the voter must not campaign early.
-func TestRejectedPreVoteCausesNoEarlyCampaign(t *testing.T) {
+// TestRejectedPreVoteDoesNotShortenElectionTimeoutAfterVoting delivers a candidate's vote request and its rejection of the voter's own
+// pre-vote in one turn. The rejection brings no newer term than the vote did, so the voter must not campaign early.
+func TestRejectedPreVoteDoesNotShortenElectionTimeoutAfterVoting(t *testing.T) {
 	c := newSimCluster(t, 1, 3, smallTuning())
 	l := c.waitForLeader()
 	c.runFor(time.Second)
@@ -81,7 +81,7 @@ func TestRejectedPreVoteCausesNoEarlyCampaign(t *testing.T) {
 	}
 }
 
-func TestBrokenConnectionOfOneFollowerKeepsLeader(t *testing.T) {
+func TestOneFollowersBrokenConnectionDoesNotChangeLeader(t *testing.T) {
 	c := newSimCluster(t, 2, 3, smallTuning())
 	l := c.waitForLeader()
 	c.runFor(time.Second)
@@ -95,11 +95,12 @@ func TestBrokenConnectionOfOneFollowerKeepsLeader(t *testing.T) {
 	}
 	c.runFor(3 * time.Second)
 	if l.machine.leaderTerm != term {
-		t.Errorf("the leader's term is %d (0: no longer the leader), want it to stay %d", l.machine.leaderTerm, term)
+		t.Errorf("after one follower's connection broke, the old leader leads term %d (0 if deposed), want still term %d",
+			l.machine.leaderTerm, term)
 	}
 }
 
-func TestSilentLeaderIsReplaced(t *testing.T) {
+func TestPartitionedLeaderIsReplacedAndItsUncommittedEntryDiscarded(t *testing.T) {
 	c := newSimCluster(t, 3, 3, smallTuning())
 	l := c.waitForLeader()
 	l.proposeValues("before")
@@ -122,7 +123,7 @@ func TestSilentLeaderIsReplaced(t *testing.T) {
 	c.waitForLeader().proposeValues("after")
 	c.waitAppliedEverywhere("after")
 	if slices.Contains(l.machine.values, "lost") {
-		t.Error("an entry that only the partitioned leader had was applied")
+		t.Error("the entry \"lost\", which only the partitioned leader had, was applied, want it discarded")
 	}
 }
 
@@ -203,9 +204,9 @@ func TestFollowerKeepsLeaderWhoseVoteRequestArrivesAfterHeartbeat(t *testing.T) 
 	}
 }
 
-// TestPausedFollowerStartsNoElection checks that a follower that resumes after a pause processes its leader's queued messages, and does
-// not start an election because of the pause.
-func TestPausedFollowerStartsNoElection(t *testing.T) {
+// TestFollowerStartsNoElectionAfterResumingFromPause checks that a follower that resumes after a pause processes its leader's queued
+// messages, and does not start an election because of the pause.
+func TestFollowerStartsNoElectionAfterResumingFromPause(t *testing.T) {
 	c := newSimCluster(t, 4, 3, smallTuning())
 	l := c.waitForLeader()
 	c.runFor(time.Second)
@@ -220,16 +221,16 @@ func TestPausedFollowerStartsNoElection(t *testing.T) {
 	}
 	c.runFor(3 * time.Second)
 	if l.machine.leaderTerm != term {
-		t.Errorf("the leader's term is %d (0: no longer the leader), want it to stay %d", l.machine.leaderTerm, term)
+		t.Errorf("after the follower's pause, the old leader leads term %d (0 if deposed), want still term %d", l.machine.leaderTerm, term)
 	}
 	if s := n.replica.Status(); s.Late == 0 {
-		t.Error("Status.Late is 0 after the pause, want more")
+		t.Error("the follower's Status.Late is 0 after its pause of 5s, want a positive value")
 	}
 }
 
-// TestCandidateWithOldTermRetriesEarly covers the case in which the only node with the complete log has the oldest term. Its first vote
-// request is rejected because of the term, and it must retry without waiting for another election timeout.
-func TestCandidateWithOldTermRetriesEarly(t *testing.T) {
+// TestCandidateRejectedForOldTermRetriesBeforeElectionTimeout covers the case in which the only node with the complete log has the oldest
+// term. Its first vote request is rejected because of the term, and it must retry without waiting for another election timeout.
+func TestCandidateRejectedForOldTermRetriesBeforeElectionTimeout(t *testing.T) {
 	for seed := range uint64(10) {
 		c := newSimCluster(t, seed, 3, smallTuning())
 		l := c.waitForLeader()
@@ -401,7 +402,7 @@ func TestSlowDiskLeaderTransfersLeadershipOnlyIfQuorumHasFastDisks(t *testing.T)
 			c.runFor(150 * time.Millisecond)
 		}
 		if moved := c.waitForLeader() != l; moved != slow.moves {
-			t.Errorf("with slow disks on %d of %d nodes (%s), leadership moved = %t, want %t",
+			t.Errorf("with slow disks on %d of %d nodes (%s), the leader changed: got %t, want %t",
 				slow.nodes, slow.members, slow.name, moved, slow.moves)
 		}
 		if slow.moves && c.waitForLeader().slow != 0 {

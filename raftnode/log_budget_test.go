@@ -33,8 +33,9 @@ func (s *zeroSource) Next(buf []byte) ([]byte, bool) {
 	return buf[:n], s.left == 0
 }
 
-// TestLogMemoryAndSnapshotFrequencyDependOnStateSize writes 12 MiB of entries, and checks the log in memory and the number of snapshots.
-func TestLogMemoryAndSnapshotFrequencyDependOnStateSize(t *testing.T) {
+// TestLargerStateAllowsLongerInMemoryLogAndFewerSnapshots writes 12 MiB of entries, and checks the log in memory and the number of
+// snapshots.
+func TestLargerStateAllowsLongerInMemoryLogAndFewerSnapshots(t *testing.T) {
 	const entry, entries = 64 << 10, 192
 	for _, x := range []struct {
 		name                 string
@@ -63,7 +64,7 @@ func TestLogMemoryAndSnapshotFrequencyDependOnStateSize(t *testing.T) {
 				}
 			}
 			if got := len(seen) - 1; got != x.snapshots {
-				t.Errorf("%d snapshots were taken, want %d", got, x.snapshots)
+				t.Errorf("the replica took %d snapshots during %d entries, want %d", got, entries, x.snapshots)
 			}
 			if x.state.bytes > minLogBudget {
 				return

@@ -71,7 +71,7 @@ func TestMembersCanBeAddedPromotedAndRemoved(t *testing.T) {
 		return slices.ContainsFunc(c.nodes, func(n *simNode) bool { return n != l && n.machine.leaderTerm != 0 })
 	})
 	if l.machine.leaderTerm != 0 {
-		t.Error("the removed node is still the leader")
+		t.Errorf("the removed node still leads term %d, want it to have stepped down", l.machine.leaderTerm)
 	}
 	next := c.waitForLeader()
 	if err := next.changeMembers(Remove, Member{ID: l.id}); err != nil {
@@ -222,9 +222,9 @@ func TestLearnerIsNotPromotedUntilItHasReceivedItsSnapshot(t *testing.T) {
 	}
 }
 
-// TestElectionDoesNotNeedRemovedMember stops a member as soon as its removal is complete, along with the leader, which may be the only node
-// that knows of the completion. The remaining nodes must elect a leader without the removed member's vote.
-func TestElectionDoesNotNeedRemovedMember(t *testing.T) {
+// TestRemainingVotersElectLeaderRightAfterMemberRemoval stops a member as soon as its removal is complete, along with the leader, which may
+// be the only node that knows of the completion. The remaining nodes must elect a leader without the removed member's vote.
+func TestRemainingVotersElectLeaderRightAfterMemberRemoval(t *testing.T) {
 	for seed := range uint64(20) {
 		c := newSimCluster(t, seed, 4, smallTuning())
 		l := c.waitForLeader()
@@ -364,9 +364,9 @@ func TestLastVoterCannotBeRemoved(t *testing.T) {
 	}
 }
 
-// TestPromotionRemovesReplacedMember checks that a member that has lost its disk is removed in the same change that promotes its
-// replacement.
-func TestPromotionRemovesReplacedMember(t *testing.T) {
+// TestPromotingReplacementLearnerAlsoRemovesReplacedVoter checks that a member that has lost its disk is removed in the same change that
+// promotes its replacement.
+func TestPromotingReplacementLearnerAlsoRemovesReplacedVoter(t *testing.T) {
 	c := newSimCluster(t, 27, 3, snapshotTuning())
 	l := c.waitForLeader()
 	l.proposeValues(numberedValues("v", 30)...)
@@ -405,8 +405,8 @@ func TestPromotionRemovesReplacedMember(t *testing.T) {
 	}
 }
 
-// TestRemovalThatLosesQuorumIsRejected checks that a live voter cannot be removed while another voter is unresponsive.
-func TestRemovalThatLosesQuorumIsRejected(t *testing.T) {
+// TestVoterRemovalThatWouldLoseQuorumIsRejected checks that a live voter cannot be removed while another voter is unresponsive.
+func TestVoterRemovalThatWouldLoseQuorumIsRejected(t *testing.T) {
 	c := newSimCluster(t, 28, 3, snapshotTuning())
 	l := c.waitForLeader()
 	l.proposeValues("v")

@@ -104,7 +104,7 @@ func TestConfigBuiltFromConfStateMatchesRaftConfchangeRestore(t *testing.T) {
 		}
 		got := changerOf(&cs).Tracker
 		if !reflect.DeepEqual(got.Config, cfg) {
-			t.Errorf("%v: the configuration is %+v, want %+v", &cs, got.Config, cfg)
+			t.Errorf("changerOf(%v) has the configuration %+v, want %+v as from confchange.Restore", &cs, got.Config, cfg)
 		}
 		learns := func(m tracker.ProgressMap) map[uint64]bool {
 			l := map[uint64]bool{}
@@ -114,7 +114,7 @@ func TestConfigBuiltFromConfStateMatchesRaftConfchangeRestore(t *testing.T) {
 			return l
 		}
 		if got, want := learns(got.Progress), learns(progress); !maps.Equal(got, want) {
-			t.Errorf("%v: the learner flags by node are %v, want %v", &cs, got, want)
+			t.Errorf("changerOf(%v) has the learner flags %v by node, want %v as from confchange.Restore", &cs, got, want)
 		}
 	})
 }

@@ -146,7 +146,7 @@ func TestInvalidMessagesAreRejected(t *testing.T) {
 			}
 			defect := !errors.Is(err, errNotMember) // A correct peer can cause errNotMember during a membership change.
 			if counted := n.replica.invalidMessages > before.Refused; counted != defect {
-				t.Errorf("%s: counted as invalid = %t, want %t", name, counted, defect)
+				t.Errorf("%s: the replica's counter of invalid messages increased: got %t, want %t", name, counted, defect)
 			}
 		}
 	}
@@ -167,21 +167,21 @@ func TestMessagesBeforeBootstrapAreDroppedButNotCountedAsInvalid(t *testing.T) {
 	}
 }
 
-// TestMessageOnAnotherNodesConnectionIsRejected checks that the sender of a message is identified by its connection.
-func TestMessageOnAnotherNodesConnectionIsRejected(t *testing.T) {
+// TestMessageWhoseSenderDiffersFromConnectionPeerIsRejected checks that the sender of a message is identified by its connection.
+func TestMessageWhoseSenderDiffersFromConnectionPeerIsRejected(t *testing.T) {
 	c := newSimCluster(t, 31, 3, smallTuning())
 	m := &raftpb.Message{Type: raftpb.MsgVote.Enum(), From: new(uint64(2)), To: new(uint64(1)), Term: new(uint64(2))}
 	if c.nodes[0].replica.validateMessage(3, m) {
-		t.Error("a message from node 2 was accepted on the connection of node 3")
+		t.Error("a message from node 2 was accepted on the connection of node 3, want it rejected")
 	}
 	if !c.nodes[0].replica.validateMessage(2, m) {
-		t.Error("a message from node 2 was rejected on the connection of node 2")
+		t.Error("a message from node 2 was rejected on the connection of node 2, want it accepted")
 	}
 }
 
-// TestValidationAcceptsAllMessagesOfRaft checks that validation accepts every message that Raft itself sends. All other tests depend on
-// that.
-func TestValidationAcceptsAllMessagesOfRaft(t *testing.T) {
+// TestValidationAcceptsEveryMessageThatRaftLibrarySends checks that validation accepts every message that Raft itself sends. All other
+// tests depend on that.
+func TestValidationAcceptsEveryMessageThatRaftLibrarySends(t *testing.T) {
 	for seed := range uint64(5) {
 		c := newSimCluster(t, seed, 3, snapshotTuning())
 		c.loss = 0.1

@@ -65,9 +65,9 @@ func TestInitialMembersRecordDataDirectoryIDsOfPeersAtBootstrap(t *testing.T) {
 					continue
 				}
 				if i == j {
-					t.Errorf("node %d has itself in its peer registry, with directory %x", i+1, number)
+					t.Errorf("node %d has itself in its peer registry, with the directory ID %x, want only other nodes", i+1, number)
 				} else if want := other.cfg.Identity.Directory; number != want {
-					t.Errorf("node %d knows node %d with directory %x, want %x", i+1, j+1, number, want)
+					t.Errorf("node %d has recorded the directory ID %x for node %d, want %x", i+1, number, j+1, want)
 				}
 				others++
 			}
@@ -96,8 +96,8 @@ func TestInitialMembersRecordDataDirectoryIDsOfPeersAtBootstrap(t *testing.T) {
 	}
 }
 
-// TestAdmittedPeerIsRememberedAfterCrash checks that a node still knows an admitted peer after a crash.
-func TestAdmittedPeerIsRememberedAfterCrash(t *testing.T) {
+// TestPeerWithChangedDataDirectoryIDIsStillRejectedAfterCrash checks that a node still knows an admitted peer after a crash.
+func TestPeerWithChangedDataDirectoryIDIsStillRejectedAfterCrash(t *testing.T) {
 	fs := memdisk.New()
 	if err := fs.MkdirAll("/data"); err != nil {
 		t.Fatal(err)
@@ -137,10 +137,10 @@ func TestWipedNodeRejectedByPeerKeepsRunningUntilItIsAddedAgain(t *testing.T) {
 		h.Expelled(1, ErrOtherDirectory)
 		synctest.Wait()
 		if err := f.groups[2].Err(); err != nil {
-			t.Fatalf("the node stopped: %v", err)
+			t.Fatalf("the wiped node stopped with the error %v after a peer rejected it, want it to keep running", err)
 		}
 		if g, _ := h.resolveSender(1, 2); g != nil {
-			t.Error("the node still receives messages under the old member's id")
+			t.Error("the wiped node still accepts messages for the old member's ID, want them dropped")
 		}
 		if a := h.handleInvite(f.groups[2], &inviteRequest{Name: "n3"}); a.Stage != stageJoining || a.RejectReason != "" {
 			t.Errorf("the response to the invitation is %+v, want the stage %q and no rejection", a, stageJoining)
@@ -172,7 +172,7 @@ func TestNodeStopsWhenPeerRejectsItsDataDirectory(t *testing.T) {
 	})
 }
 
-func TestFailedWriteOfPeerRegistryStopsNode(t *testing.T) {
+func TestFailedWriteOfKnownPeersFileStopsNode(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newHostCluster(t, 1)
 		f.waitForLeader()
@@ -187,9 +187,9 @@ func TestFailedWriteOfPeerRegistryStopsNode(t *testing.T) {
 	})
 }
 
-// TestNodeWithFullDiskSurvivesPeerChanges checks that a node with a full disk keeps running when a node joins the cluster or changes its
-// address.
-func TestNodeWithFullDiskSurvivesPeerChanges(t *testing.T) {
+// TestNodeWithFullDiskKeepsRunningWhenPeerJoinsOrChangesAddress checks that a node with a full disk keeps running when a node joins the
+// cluster or changes its address.
+func TestNodeWithFullDiskKeepsRunningWhenPeerJoinsOrChangesAddress(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newHostCluster(t, 1)
 		f.waitForLeader()
@@ -203,7 +203,7 @@ func TestNodeWithFullDiskSurvivesPeerChanges(t *testing.T) {
 		}
 		synctest.Wait()
 		if err := f.groups[0].Err(); err != nil {
-			t.Fatalf("the node stopped: %v", err)
+			t.Fatalf("the node with a full disk stopped with the error %v, want it to keep running", err)
 		}
 		f.fs[0].SetFreeSpace(-1)
 		if err := h.Admit(2, 22); err != nil {

@@ -23,8 +23,8 @@ func (p scriptedPeer) Ask(context.Context, GroupID, Member, []byte) ([]byte, err
 	return json.Marshal(p.response)
 }
 
-// TestProbeStopsRemovedDuplicateOrSplitBrainNode checks which responses of a peer stop a node that has data.
-func TestProbeStopsRemovedDuplicateOrSplitBrainNode(t *testing.T) {
+// TestNodeStopsIfPeerReportsRemovalOlderDuplicateOrSplitBrain checks which responses of a peer stop a node that has data.
+func TestNodeStopsIfPeerReportsRemovalOlderDuplicateOrSplitBrain(t *testing.T) {
 	self, peer := Member{ID: 1, Name: "n1", Address: "n1"}, Member{ID: 2, Name: "n2", Address: "n2"}
 	duplicate := func(uptimeMillis int64) probeResponse {
 		return probeResponse{SenderStatus: senderIsMember, Duplicate: &duplicateNode{ProcessID: 9, UptimeMillis: uptimeMillis}}

@@ -63,7 +63,7 @@ func TestReadQueueConfirmsRetriesAndExpiresReads(t *testing.T) {
 	}
 }
 
-func TestReadsSeeAllEarlierWrites(t *testing.T) {
+func TestReadOnEveryNodeSeesLatestWriteAcrossLeaderTransfers(t *testing.T) {
 	c := newSimCluster(t, 8, 3, smallTuning())
 	for round := range 5 {
 		l := c.waitForLeader()
@@ -77,7 +77,8 @@ func TestReadsSeeAllEarlierWrites(t *testing.T) {
 				if err != nil {
 					t.Errorf("a read on node %v failed: %v", n.id, err)
 				} else if !slices.Contains(n.machine.values, value) {
-					t.Errorf("node %v: a read that began after %q was applied does not see it", n.id, value)
+					t.Errorf("a read on node %v completed with the applied values %q, want the earlier write %q among them",
+						n.id, n.machine.values, value)
 				}
 			})
 			n.due = c.now

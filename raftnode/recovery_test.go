@@ -41,7 +41,8 @@ func TestSnapshotsAtSameIndexAreIdenticalOnAllReplicas(t *testing.T) {
 			if other, seen := files[f.path]; seen {
 				compared++
 				if other != string(b) {
-					t.Errorf("the snapshot %s of node %v differs from the same snapshot of another node", f.path, n.id)
+					t.Errorf("the snapshot %s of node %v differs from the same snapshot of another node, want identical bytes",
+						f.path, n.id)
 				}
 			}
 			files[f.path] = string(b)
@@ -78,7 +79,7 @@ func TestRestartUsesPreviousSnapshotIfNewestIsCorrupt(t *testing.T) {
 	}
 	c.waitForLeader()
 	if !slices.Equal(n.machine.values, want) {
-		t.Errorf("the %d restored values differ from the %d proposed values", len(n.machine.values), len(want))
+		t.Errorf("the %d restored values differ from the %d proposed values, want them equal", len(n.machine.values), len(want))
 	}
 	// If both snapshots are corrupt, the start fails with an error that names the files. The node may have taken a new snapshot in the
 	// meantime.

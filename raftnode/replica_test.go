@@ -59,13 +59,13 @@ func TestLeaderStopsAfterFailedSync(t *testing.T) {
 	c.runUntil("the leader to stop", time.Second, func() bool { return !l.isUp() })
 	first := l.err
 	if _, err := r.Turn(c.now+time.Second, Inputs{}); !errors.Is(err, first) {
-		t.Errorf("a later turn returned the error %v, want the first error, %v", err, first)
+		t.Errorf("Turn after the failed sync returned the error %v, want the first error, %v", err, first)
 	}
 	if read == nil {
 		t.Error("a pending read succeeded or got no response although the sync failed, want an error")
 	}
 	if l.machine.leaderTerm != 0 {
-		t.Errorf("the node still leads in term %d after the failed sync", l.machine.leaderTerm)
+		t.Errorf("the node still leads in term %d after the failed sync, want it to have stepped down", l.machine.leaderTerm)
 	}
 	if !slices.Equal(l.machine.unknown, []string{"doomed"}) {
 		t.Errorf("the proposals with an unknown outcome are %q, want only \"doomed\"", l.machine.unknown)

@@ -40,7 +40,7 @@ func TestInterruptedRestoreIsNeverPartlyVisible(t *testing.T) {
 		case err != nil && strings.Contains(err.Error(), "a restore into /d is unfinished"):
 			refused++
 		case err != nil:
-			t.Fatalf("step %d: openDataDir = %v, want no error or an unfinished restore", i/2, err)
+			t.Fatalf("restore interrupted at disk operation %d: openDataDir = %v, want no error or \"is unfinished\"", i/2, err)
 		case d.stored.Joined && slices.ContainsFunc(snapshots, func(name string) bool { return strings.HasSuffix(name, ".snap") }):
 			complete++
 		case d.stored.Joined || uploadsErr == nil:
@@ -49,7 +49,7 @@ func TestInterruptedRestoreIsNeverPartlyVisible(t *testing.T) {
 		}
 	}
 	if refused == 0 || complete == 0 {
-		t.Errorf("%d directories were rejected and %d were complete, want at least one of each", refused, complete)
+		t.Errorf("of the interrupted restores, %d were rejected and %d were complete, want at least one of each", refused, complete)
 	}
 }
 

@@ -40,20 +40,20 @@ func TestMessageReachesAddressedReplicaButNotItsRecreatedSuccessor(t *testing.T)
 		t.Fatalf("the message is sent from %x to %x, want the node IDs %v and %v", sent.GetFrom(), sent.GetTo(), a, b)
 	}
 	if g, id := from.host.resolveRecipient(group, b); g != from || id != to.self {
-		t.Errorf("resolveRecipient returned replica %v with same group = %t, want replica %v and true", id, g == from, to.self)
+		t.Errorf("resolveRecipient returned the replica ID %v and the group %p, want %v and the sender's group %p", id, g, to.self, from)
 	}
 	g, id := to.host.resolveSender(group, a)
 	if g != to {
-		t.Fatal("the message does not reach the group that it is addressed to")
+		t.Fatalf("resolveSender returned the group %p, want the addressed group %p", g, to)
 	}
 	g.restoreReplicaIDs(id, sent)
 	if !proto.Equal(sent, m) {
 		t.Errorf("the message arrives as %v, want %v", sent, m)
 	}
 	if g, _ := replicaOn(b, a, 5).host.resolveSender(group, a); g != nil {
-		t.Error("the message reaches a later incarnation than the one that it is addressed to")
+		t.Error("resolveSender returned a recreated replica for a message to its predecessor, want nil")
 	}
 	if g, _ := to.host.resolveSender(maxIncarnationGroupID, a); g != nil {
-		t.Error("a message without incarnation numbers reaches a group that has them")
+		t.Error("resolveSender returned a group with replica numbers for a message without replica numbers, want nil")
 	}
 }

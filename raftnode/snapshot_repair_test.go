@@ -45,7 +45,7 @@ func flipByte(fs disk.FS, path string, offset func(size int64) int64) error {
 	return errors.Join(sizeErr, readErr, writeErr, f.Sync(), f.Close())
 }
 
-func TestLeaderReplacesItsDamagedSnapshot(t *testing.T) {
+func TestLeaderRetakesDamagedSnapshotForLaggingFollower(t *testing.T) {
 	for name, damage := range snapshotDamages {
 		for _, entriesAfter := range []int{0, 2} {
 			t.Run(fmt.Sprintf("%s, %d entries after it", name, entriesAfter), func(t *testing.T) {
@@ -79,7 +79,7 @@ func TestLeaderReplacesItsDamagedSnapshot(t *testing.T) {
 				c.waitAppliedEverywhere("again")
 				for _, n := range []*simNode{l, behind} {
 					if want := append(numberedValues("v", count), "again"); !slices.Equal(n.machine.values, want) {
-						t.Errorf("node %v has %q, want %q", n.id, n.machine.values, want)
+						t.Errorf("node %v has applied the values %q, want %q", n.id, n.machine.values, want)
 					}
 				}
 			})

@@ -51,8 +51,8 @@ func TestLaggingFollowerGetsSnapshot(t *testing.T) {
 	}
 }
 
-// TestFailedSnapshotIsSentAgain checks that the leader resends a snapshot that did not arrive.
-func TestFailedSnapshotIsSentAgain(t *testing.T) {
+// TestSnapshotIsResentAfterFailedTransfer checks that the leader resends a snapshot that did not arrive.
+func TestSnapshotIsResentAfterFailedTransfer(t *testing.T) {
 	c := newSimCluster(t, 13, 3, snapshotTuning())
 	l := c.waitForLeader()
 	behind := c.nodeByID(l.id%3 + 1)
@@ -79,7 +79,7 @@ func TestDamagedSnapshotStreamIsRejected(t *testing.T) {
 		fs := newSpoolDisk(t)
 		_, err := Spool(fs, spoolDir, 7, 1, m, bytes.NewReader(content))
 		if left, _ := fs.List(snapshotDir(spoolDir)); err != nil && len(left) > 0 {
-			t.Errorf("the rejected snapshot left the files %v", left)
+			t.Errorf("the rejected snapshot left the files %v, want none", left)
 		}
 		return err
 	}
@@ -115,9 +115,9 @@ func newSpoolDisk(t testing.TB) *memdisk.Disk {
 	return fs
 }
 
-// TestReceivedAndLocalSnapshotOfSameIndexCoexist checks that a snapshot from the leader and a local snapshot that is being written for
-// the same index do not interfere with each other.
-func TestReceivedAndLocalSnapshotOfSameIndexCoexist(t *testing.T) {
+// TestReceivedSnapshotDoesNotDisturbLocalSnapshotOfSameIndex checks that a snapshot from the leader and a local snapshot that is being
+// written for the same index do not interfere with each other.
+func TestReceivedSnapshotDoesNotDisturbLocalSnapshotOfSameIndex(t *testing.T) {
 	tuning := snapshotTuning()
 	tuning.SnapshotEntries = 1 << 40
 	c := newSimCluster(t, 18, 3, tuning)
@@ -147,7 +147,7 @@ func TestReceivedAndLocalSnapshotOfSameIndexCoexist(t *testing.T) {
 	n.due = c.now
 	c.runUntil("the node's own snapshot", 5*time.Second, func() bool { return !n.isUp() || n.replica.Status().Snapshot == index })
 	if !n.isUp() {
-		t.Fatalf("the node stopped: %v", n.err)
+		t.Fatalf("the follower stopped with the error %v after it received the snapshot, want it to keep running", n.err)
 	}
 	file, err := snapshot.Open(n.fs, n.replica.snapshots.files[0].path)
 	if err == nil {
@@ -170,7 +170,7 @@ func TestSnapshotIsRetriedAfterFullDisk(t *testing.T) {
 	l.fs.Inject(memdisk.Fault{Kind: memdisk.OpSync, Name: ".snap.tmp", Err: errNoSpace})
 	for i := 0; !l.replica.snapshots.diskFull; i++ {
 		if i == 1000 {
-			t.Fatal("no snapshot hit the full disk within 1000 entries")
+			t.Fatal("no snapshot attempt hit the injected full disk within 1000 entries, want one")
 		}
 		l.proposeValues(fmt.Sprintf("v%d %x", i, make([]byte, 100)))
 		c.runFor(10 * time.Millisecond)

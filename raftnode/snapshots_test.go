@@ -99,7 +99,7 @@ func TestPauseBetweenSnapshotChunksShrinksAsLogGrows(t *testing.T) {
 	out := k.runTurn(t, 0)
 	one := k.snapshots.writer.unsyncedBytes
 	if one == 0 {
-		t.Fatal("the first turn wrote 0 bytes of the snapshot, want one chunk")
+		t.Fatal("the first Turn call wrote 0 bytes of the snapshot, want one chunk")
 	}
 	for range 5 {
 		if out.Busy || out.Next != k.now+pause {
@@ -164,7 +164,7 @@ func TestSnapshotSyncDoesNotEndPauseBetweenChunks(t *testing.T) {
 		t.Errorf("Turn returned Next=%v and Busy=%t, want %v and false", out.Next, out.Busy, want)
 	}
 	if k.snapshots.writer.syncing != nil {
-		t.Error("the sync still counts as running after it has finished")
+		t.Error("the snapshot writer still records a running sync after the sync has finished, want none")
 	}
 }
 
@@ -206,10 +206,10 @@ func TestFailedSnapshotSyncIsFatalUnlessDiskIsFull(t *testing.T) {
 		_, err := k.Turn(k.now, Inputs{})
 		if failure == syscall.ENOSPC {
 			if err != nil {
-				t.Fatalf("the turn after a sync on a full disk returned the error %v, want no error", err)
+				t.Fatalf("Turn after a snapshot sync on a full disk returned the error %v, want no error", err)
 			}
 		} else if !errors.Is(err, failure) {
-			t.Fatalf("the turn after a failed sync returned the error %v, want %v", err, failure)
+			t.Fatalf("Turn after a failed snapshot sync returned the error %v, want %v", err, failure)
 		}
 		if k.hasTemporaryFile(t) || k.snapshots.writer != nil {
 			t.Errorf("after the sync failed with %q, temporary file exists = %t and writer exists = %t, want false for both",
@@ -225,7 +225,7 @@ func TestFullDiskPostponesSnapshot(t *testing.T) {
 	n.proposeValues(numberedValues("v", 40)...)
 	c.runFor(5 * time.Second)
 	if !n.isUp() {
-		t.Fatalf("the replica stopped: %v", n.err)
+		t.Fatalf("the replica stopped with the error %v when its snapshot hit a full disk, want it to keep running", n.err)
 	}
 	if s := n.replica.Status(); s.Snapshot != firstIndex {
 		t.Fatalf("the newest snapshot on a full disk is at index %d, want still %d", s.Snapshot, firstIndex)
@@ -234,10 +234,10 @@ func TestFullDiskPostponesSnapshot(t *testing.T) {
 	c.runUntil("a snapshot", time.Minute, func() bool { return n.replica.Status().Snapshot > firstIndex })
 }
 
-// TestReplayTakesNoSnapshotBelowSnapshotIndexOfWAL covers a node that has lost its newest snapshot and restarts from the previous
-// snapshot. While it replays the log, it must take no snapshot below the log's snapshot mark, because the log does not let its mark
-// move backwards.
-func TestReplayTakesNoSnapshotBelowSnapshotIndexOfWAL(t *testing.T) {
+// TestNodeKeepsRunningIfSnapshotIsDueDuringReplayFromOlderSnapshot covers a node that has lost its newest snapshot and restarts from the
+// previous snapshot. While it replays the log, it must take no snapshot below the log's snapshot mark, because the log does not let its
+// mark move backwards.
+func TestNodeKeepsRunningIfSnapshotIsDueDuringReplayFromOlderSnapshot(t *testing.T) {
 	tuning := snapshotTuning()
 	tuning.SegmentBytes, tuning.SnapshotEntries = 1<<20, 25
 	c := newSimCluster(t, 19, 1, tuning)
@@ -258,11 +258,11 @@ func TestReplayTakesNoSnapshotBelowSnapshotIndexOfWAL(t *testing.T) {
 		c.runNextEvent()
 	}
 	if turns < 2 {
-		t.Fatalf("replaying the log up to its snapshot index took %d turns, want at least 2, so that a snapshot is due during the replay",
+		t.Fatalf("replaying the log up to its snapshot index took %d steps, want at least 2, so that a snapshot is due during the replay",
 			turns)
 	}
 	c.runUntil("a snapshot after the mark", time.Second, func() bool { return !n.isUp() || n.replica.snapshots.files[0].index > mark })
 	if !n.isUp() {
-		t.Errorf("the node stopped: %v", n.err)
+		t.Errorf("the node stopped with the error %v during or after the log replay, want it to keep running", n.err)
 	}
 }

@@ -105,7 +105,7 @@ func TestLeaderSendsBeforeSyncAndAppliesBeforeAnnouncingCommit(t *testing.T) {
 	turn(&raftpb.Message{Type: raftpb.MsgVoteResp.Enum(), Term: new(uint64(2))})
 	turn(&raftpb.Message{Type: raftpb.MsgAppResp.Enum(), Term: new(uint64(2)), Index: new(uint64(2))})
 	if m.leaderTerm != 2 {
-		t.Fatalf("the leader term is %d (0: not the leader), want 2", m.leaderTerm)
+		t.Fatalf("after winning the election, the replica leads term %d (0 if it is not the leader), want 2", m.leaderTerm)
 	}
 	d.lines = nil
 	m.queue = [][]byte{[]byte("a"), []byte("b")}
@@ -160,7 +160,7 @@ func newLoggedLeader(t *testing.T) (*Replica, *actionLog, *recordingMachine, fun
 	turn(0, &raftpb.Message{Type: raftpb.MsgVoteResp.Enum(), Term: new(uint64(2))})
 	turn(0, ackMessage(2))
 	if m.leaderTerm != 2 {
-		t.Fatalf("the leader term is %d (0: not the leader), want 2", m.leaderTerm)
+		t.Fatalf("after winning the election, the replica leads term %d (0 if it is not the leader), want 2", m.leaderTerm)
 	}
 	d.lines = nil
 	return r, d, m, turn
@@ -170,9 +170,9 @@ func ackMessage(index uint64) *raftpb.Message {
 	return &raftpb.Message{Type: raftpb.MsgAppResp.Enum(), Term: new(uint64(2)), Index: new(index)}
 }
 
-// TestProposalsAreBatchedDuringLargeReplicationRound checks that proposals that arrive while a large replication round is in flight
+// TestProposalsAreBatchedWhileLargeAppendIsUncommitted checks that proposals that arrive while a large replication round is in flight
 // wait for its commit. They are sent in the turn that learns of the commit, before the disk write starts.
-func TestProposalsAreBatchedDuringLargeReplicationRound(t *testing.T) {
+func TestProposalsAreBatchedWhileLargeAppendIsUncommitted(t *testing.T) {
 	_, d, m, turn := newLoggedLeader(t)
 	big := strings.Repeat("a", largeBatchBytes)
 	m.queue = [][]byte{[]byte(big)}
@@ -181,7 +181,7 @@ func TestProposalsAreBatchedDuringLargeReplicationRound(t *testing.T) {
 
 	m.queue = [][]byte{[]byte("b")}
 	if out := turn(time.Microsecond); out.Next > time.Millisecond {
-		t.Errorf("the next turn is at %v, want no later than the end of the batching delay, 1ms", out.Next)
+		t.Errorf("Turn returned Next=%v, want no later than the end of the batching delay, 1ms", out.Next)
 	}
 	m.queue = append(m.queue, []byte("c"))
 	turn(2 * time.Microsecond)
@@ -205,15 +205,15 @@ func TestBatchedProposalIsSentAfterDelayEvenWithoutCommit(t *testing.T) {
 	m.queue = [][]byte{[]byte("b")}
 	turn(time.Millisecond - 1)
 	if len(m.queue) == 0 {
-		t.Error("the proposal was sent before the batching delay ended")
+		t.Error("the proposal was sent before the batching delay of 1ms ended, want it still queued")
 	}
 	d.lines = nil
 	turn(time.Millisecond)
 	d.expectActions(t, "after the batching delay", "send MsgApp", "sync")
 }
 
-// TestSmallReplicationRoundDoesNotDelayLaterProposals checks that a replication round with few requests does not delay later proposals.
-func TestSmallReplicationRoundDoesNotDelayLaterProposals(t *testing.T) {
+// TestSmallUncommittedAppendDoesNotDelayLaterProposals checks that a replication round with few requests does not delay later proposals.
+func TestSmallUncommittedAppendDoesNotDelayLaterProposals(t *testing.T) {
 	_, d, m, turn := newLoggedLeader(t)
 	for range 3 {
 		m.queue = [][]byte{[]byte("a")}
@@ -228,10 +228,10 @@ func TestReplicaWakesWhenStateMachineWantsToPropose(t *testing.T) {
 	_, _, m, turn := newLoggedLeader(t)
 	m.proposeAgain = 3 * time.Millisecond
 	if out := turn(0); out.Next != m.proposeAgain {
-		t.Errorf("the next turn is at %v, want %v", out.Next, m.proposeAgain)
+		t.Errorf("Turn returned Next=%v, want %v, when the state machine wants to propose", out.Next, m.proposeAgain)
 	}
 	if out := turn(m.proposeAgain); out.Next <= m.proposeAgain {
-		t.Errorf("the turn at %v scheduled the next turn at %v, want a later time", m.proposeAgain, out.Next)
+		t.Errorf("Turn at %v returned Next=%v, want a later time", m.proposeAgain, out.Next)
 	}
 }
 
@@ -276,7 +276,7 @@ func TestCommitIndexUpdateToIdleFollowerIsDelayed(t *testing.T) {
 	out := turn(time.Microsecond, ackMessage(3))
 	d.expectActions(t, "the commit of the round", "apply a")
 	if want := time.Microsecond + time.Millisecond; out.Next != want {
-		t.Errorf("the next turn is at %v, want %v", out.Next, want)
+		t.Errorf("Turn returned Next=%v, want %v, when the delayed commit index is due", out.Next, want)
 	}
 	turn(out.Next - 1)
 	d.expectActions(t, "before the delay is over")

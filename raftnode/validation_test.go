@@ -99,7 +99,7 @@ func TestNewHostRejectsOutOfRangeIDsAndOverlongName(t *testing.T) {
 	})
 }
 
-func TestIncarnationsAddRejectsOutOfRangeGroupIDOrReplicaNumber(t *testing.T) {
+func TestRegisteringReplicaRejectsOutOfRangeGroupIDOrReplicaNumber(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		list := newHostCluster(t, 1).hosts[0].Incarnations()
 		wantError(t, "the highest group ID", list.Add("a", maxIncarnationGroupID, 1), "")
@@ -110,16 +110,16 @@ func TestIncarnationsAddRejectsOutOfRangeGroupIDOrReplicaNumber(t *testing.T) {
 	})
 }
 
-func TestFullInboxRejectsCallbacksMessagesAndTransfers(t *testing.T) {
+func TestFullInputQueueRejectsCallbacksMessagesAndLeaderTransfers(t *testing.T) {
 	fill := func(t *testing.T, limit int, add func() error, accepted error) {
 		t.Helper()
 		for i := range limit {
 			if err := add(); !errors.Is(err, accepted) {
-				t.Fatalf("adding item %d of %d returned the error %v, want %v", i+1, limit, err, accepted)
+				t.Fatalf("queueing item %d of %d returned the error %v, want %v", i+1, limit, err, accepted)
 			}
 		}
 		if err := add(); !errors.Is(err, ErrBusy) {
-			t.Errorf("adding an item beyond the limit of %d returned the error %v, want %v", limit, err, ErrBusy)
+			t.Errorf("queueing an item beyond the limit of %d returned the error %v, want %v", limit, err, ErrBusy)
 		}
 	}
 	addMessage := func(g *Group, entries ...*raftpb.Entry) func() error {

@@ -85,9 +85,9 @@ func TestFollowerAcknowledgesEachAppendOnlyAfterItsEntriesAreSynced(t *testing.T
 	}
 }
 
-// TestNewLeaderReplacesEntriesThatAreBeingWritten checks that a new leader can replace an entry that is being written to disk, and an entry
-// that is queued behind that write.
-func TestNewLeaderReplacesEntriesThatAreBeingWritten(t *testing.T) {
+// TestFollowerReplacesUnsyncedEntriesWithThoseOfNewLeader checks that a new leader can replace an entry that is being written to disk, and
+// an entry that is queued behind that write.
+func TestFollowerReplacesUnsyncedEntriesWithThoseOfNewLeader(t *testing.T) {
 	r, d, _, turn := heldFollower(t)
 	err := errors.Join(
 		turn(appendMessage(2, 2, 1, 1, 1, "a", "lost")), turn(appendMessage(2, 2, 3, 2, 1, "lost too")),
@@ -119,7 +119,8 @@ func TestNothingIsAcknowledgedAfterAFailedWrite(t *testing.T) {
 	r.cfg.FS.(*memdisk.Disk).SetHook(func(memdisk.Op) error { return syscall.EIO })
 	w.Wait()
 	if err := turn(); !errors.Is(err, syscall.EIO) || w.write != nil {
-		t.Errorf("the turn after a failed write returned the error %v with write started = %t, want EIO and false", err, w.write != nil)
+		t.Errorf("Turn after a failed write returned the error %v (another write started: %t), want EIO and no other write",
+			err, w.write != nil)
 	}
 	d.expectActions(t, "after a failed write")
 }
@@ -214,7 +215,7 @@ func TestFollowerStoresNewTermsWhenDiskAndFirstWALSegmentAreFull(t *testing.T) {
 	}
 	s := f.replica.Status()
 	if !s.Log.NoSpace {
-		t.Fatalf("the follower does not report a full disk: %+v", s)
+		t.Fatalf("the follower with a full disk has Status.Log.NoSpace = false, want true; status: %+v", s)
 	}
 	if s.Log.Active > 8<<20 {
 		t.Fatalf("the follower's active segment has %d bytes, want at most %d", s.Log.Active, 8<<20)
@@ -229,9 +230,10 @@ func TestFollowerStoresNewTermsWhenDiskAndFirstWALSegmentAreFull(t *testing.T) {
 		c.runFor(100 * time.Millisecond)
 		l, third = third, l
 	}
-	if !f.isUp() || f.replica.Status().Term < before+50 {
-		t.Errorf("the node with the full disk has stopped or is below term %d (running=%t, error %v), want it to run and reach that term",
-			before+50, f.isUp(), f.err)
+	if !f.isUp() {
+		t.Errorf("the follower with the full disk stopped with the error %v, want it to keep running", f.err)
+	} else if f.replica.Status().Term < before+50 {
+		t.Errorf("the follower with the full disk is at term %d, want at least %d", f.replica.Status().Term, before+50)
 	}
 }
 
