@@ -66,11 +66,11 @@ func (d *damageLog) openWithFile(t *testing.T, path string, data []byte) ([]Entr
 			t.Fatalf("the error names the offset %d, want 0 to %d: %v", corrupt.Offset, size, err)
 		}
 		if corrupt.Reason == "" {
-			t.Fatalf("the error has no reason: %#v", corrupt)
+			t.Fatalf("the CorruptError %#v has an empty Reason, want a description", corrupt)
 		}
 		after, _ := d.m.ReadFile(path)
 		if !bytes.Equal(after, data) {
-			t.Fatalf("Open changed %s although it rejected the log with %v", path, err)
+			t.Fatalf("Open changed %s although it rejected the log with %v, want the file unchanged", path, err)
 		}
 	}
 	requireNoError(t, d.m.WriteFile(path, d.files[path]))
@@ -183,7 +183,7 @@ func TestWithoutSealOnlyCorruptionOfLastRecordGoesUndetected(t *testing.T) {
 		}
 	}
 	if lost == 0 {
-		t.Fatal("no flip lost the last frame, want at least one: otherwise Seal is unnecessary, and the package comment is wrong")
+		t.Fatal("no bit flip silently dropped the last record of a log without Seal, want at least one, or else Seal is unnecessary")
 	}
 }
 
@@ -221,7 +221,8 @@ func TestZeroedTailIsTreatedAsTornWrite(t *testing.T) {
 			// Open may fail only if the segment header is damaged, because the header was durable before the file got its name.
 			var corrupt *CorruptError
 			if !errors.As(err, &corrupt) || at > headerBytes+segmentHeaderBytes {
-				t.Fatalf("with zeros from offset %d, Open = %v, want an error only for a damaged header, and then a CorruptError", at, err)
+				t.Fatalf("with zeros from offset %d, Open = %v, want a CorruptError up to offset %d and no error beyond it",
+					at, err, headerBytes+segmentHeaderBytes)
 			}
 			continue
 		}

@@ -77,7 +77,7 @@ func TestDiskErrorFailsLaterAppendAndKeepsAcknowledgedEntries(t *testing.T) {
 			if err != nil {
 				failed++
 				if again := l.Append(Batch{Sync: true}); again != err || !errors.Is(err, syscall.EIO) {
-					t.Fatalf("%v number %d failed: the log returned the errors %v and then %v, want the same EIO error twice",
+					t.Fatalf("after disk %v number %d failed, the log returned the errors %v and then %v, want the same EIO error twice",
 						kind, nth, err, again)
 				}
 			}
@@ -88,7 +88,7 @@ func TestDiskErrorFailsLaterAppendAndKeepsAcknowledgedEntries(t *testing.T) {
 				continue
 			}
 			if n := len(c.Entries); n == 0 || c.Entries[n-1].Index < acked {
-				t.Fatalf("%v number %d failed: the log has the entries %s, want the acknowledged entry %d",
+				t.Fatalf("after disk %v number %d failed, the reopened log has the entries %s, want the acknowledged entry %d among them",
 					kind, nth, summarizeEntries(c.Entries), acked)
 			}
 		}
@@ -162,9 +162,9 @@ func TestRetryClearsNoSpaceAfterDiskSpaceIsFreed(t *testing.T) {
 	}
 }
 
-// TestReserveReportsWhetherDataFits checks that Reserve reports before an append whether the data fits on a full disk, and that the log
-// detects freed space without an append.
-func TestReserveReportsWhetherDataFits(t *testing.T) {
+// TestReserveFailsOnFullDiskAndSucceedsAfterSpaceIsFreed checks that Reserve reports before an append whether the data fits on a full disk,
+// and that the log detects freed space without an append.
+func TestReserveFailsOnFullDiskAndSucceedsAfterSpaceIsFreed(t *testing.T) {
 	m := memdisk.New()
 	l, _ := openLog(t, m, smallSegments)
 	m.SetFreeSpace(1000)

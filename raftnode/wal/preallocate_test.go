@@ -111,9 +111,9 @@ func TestFailedPreallocationIsFatalUnlessDiskIsFull(t *testing.T) {
 	}
 }
 
-// TestConcurrentPreallocationKeepsEntries appends while other goroutines preallocate, for the race detector. Close must wait for those
-// goroutines.
-func TestConcurrentPreallocationKeepsEntries(t *testing.T) {
+// TestAppendsDuringConcurrentPreallocationLoseNoEntries appends while other goroutines preallocate, for the race detector. Close must wait
+// for those goroutines.
+func TestAppendsDuringConcurrentPreallocationLoseNoEntries(t *testing.T) {
 	m := memdisk.New()
 	var others sync.WaitGroup
 	o := smallSegments
@@ -150,9 +150,9 @@ func TestSegmentsDoubleInSizeUpToConfiguredLimit(t *testing.T) {
 	}
 }
 
-// TestManyGrowingReserveCallsCauseFewSyncs reserves a batch of several segments in small pieces, as a follower does when it handles a
-// backlog of messages in one turn. The number of syncs must not grow with the number of pieces.
-func TestManyGrowingReserveCallsCauseFewSyncs(t *testing.T) {
+// TestReservingSpaceInManySmallStepsCausesFewSyncs reserves a batch of several segments in small pieces, as a follower does when it handles
+// a backlog of messages in one turn. The number of syncs must not grow with the number of pieces.
+func TestReservingSpaceInManySmallStepsCausesFewSyncs(t *testing.T) {
 	m := memdisk.New()
 	l, _ := openLog(t, m, smallSegments)
 	const piece = 256
@@ -170,8 +170,10 @@ func TestManyGrowingReserveCallsCauseFewSyncs(t *testing.T) {
 	m.SetFreeSpace(0)
 	requireNoError(t, l.Append(Batch{Entries: []Entry{{Index: 1, Term: 1, Data: make([]byte, total-piece)}}, Sync: true}))
 	m.SetFreeSpace(-1)
-	if _, c := reopenLog(t, m, l, smallSegments); len(c.Entries) != 1 || len(c.Entries[0].Data) != total-piece {
-		t.Errorf("the reopened log has %d entries, want 1 entry, and that entry to have %d bytes", len(c.Entries), total-piece)
+	if _, c := reopenLog(t, m, l, smallSegments); len(c.Entries) != 1 {
+		t.Errorf("the reopened log has %d entries, want 1", len(c.Entries))
+	} else if len(c.Entries[0].Data) != total-piece {
+		t.Errorf("the entry of the reopened log has %d bytes, want %d", len(c.Entries[0].Data), total-piece)
 	}
 }
 

@@ -86,7 +86,7 @@ func TestAppendedEntriesAndHardStateSurviveReopen(t *testing.T) {
 		t.Fatal("Contents.New of a reopened log is true, want false")
 	}
 	if c.State == nil || len(c.State) != 0 {
-		t.Fatalf("the state is %#v, want empty but not nil", c.State)
+		t.Fatalf("the hard state of the reopened log is %#v, want empty but not nil", c.State)
 	}
 	if c.Base != 0 || c.Torn != 0 {
 		t.Fatalf("the log has its snapshot index at %d and %d torn bytes, want 0 and 0", c.Base, c.Torn)
@@ -100,7 +100,7 @@ func TestAppendedEntriesAndHardStateSurviveReopen(t *testing.T) {
 	l, c = reopenLog(t, m, l, Options{})
 	wantEntries(t, c.Entries, append(want, makeEntries(14, 14, 3)...))
 	if string(c.State) != "two" {
-		t.Fatalf("the state is %q, want \"two\"", c.State)
+		t.Fatalf("the hard state of the reopened log is %q, want \"two\"", c.State)
 	}
 	if l.first != 1 || l.last != 14 {
 		t.Fatalf("the log has the entries %d to %d, want 1 to 14", l.first, l.last)
@@ -143,7 +143,7 @@ func TestRecordingSnapshotDiscardsEntriesUnlessIndexAndTermMatch(t *testing.T) {
 		t.Fatalf("the recorded snapshot has index %d and term %d, want 20 and 3", c.Base, c.BaseTerm)
 	}
 	if string(c.State) != "s" {
-		t.Fatalf("the state is %q, want \"s\"", c.State)
+		t.Fatalf("the hard state of the reopened log is %q, want \"s\"", c.State)
 	}
 	wantEntries(t, c.Entries, makeEntries(21, 22, 3))
 	requireNoError(t, l.Mark(20, 3)) // Repeating the mark changes nothing.
@@ -259,8 +259,8 @@ func TestOpenChecksLockIdentityAndSegmentSizeAndRejectsViolations(t *testing.T) 
 	wantEntries(t, c.Entries, makeEntries(1, 1, 1))
 }
 
-// TestOpenLogIsLockedOnRealDisk checks that an open log is also locked on a real disk.
-func TestOpenLogIsLockedOnRealDisk(t *testing.T) {
+// TestOpenLogIsLockedOnRealDiskUntilItIsClosed checks that an open log is also locked on a real disk.
+func TestOpenLogIsLockedOnRealDiskUntilItIsClosed(t *testing.T) {
 	dir := t.TempDir()
 	l, _, err := Open(disk.OS{}, dir, smallSegments)
 	requireNoError(t, err)
@@ -296,7 +296,7 @@ func TestSegmentWithOnlyHardStatesSurvivesCrash(t *testing.T) {
 	holds := func(what string, c Contents, want []Entry) {
 		t.Helper()
 		if string(c.State) != string(state) {
-			t.Errorf("%s: the state is %q, want %q", what, c.State, state)
+			t.Errorf("%s: the log's hard state is %q, want %q", what, c.State, state)
 		}
 		wantEntries(t, c.Entries, want)
 	}
