@@ -52,7 +52,7 @@ func (c client) sendRequest(request, body string, headers ...string) (int, strin
 	}
 	defer r.Body.Close()
 	if (r.StatusCode == http.StatusUnauthorized) != strings.HasPrefix(r.Header.Get("WWW-Authenticate"), "Basic ") {
-		c.t.Errorf("%s returned %s with the challenge %q, want a Basic challenge exactly with status 401",
+		c.t.Errorf("%s returned %s with WWW-Authenticate %q, want a Basic challenge if and only if the status is 401",
 			request, r.Status, r.Header.Get("WWW-Authenticate"))
 	}
 	answer, err := io.ReadAll(r.Body)
@@ -105,7 +105,7 @@ func TestOnlyLockHolderCanWriteLockedState(t *testing.T) {
 	c.expectResponse("DELETE ?lock", lockInfoJSON("three"), 200, "")
 	c.expectResponse("GET", "", 200, `{"serial":2}`)
 	if broken := n.Audited("break"); len(broken) > 0 {
-		t.Errorf("the audit log has the breaks %v before any force-unlock, want none", broken)
+		t.Errorf("the audit log has the lock breaks %v before any force-unlock, want none", broken)
 	}
 	// the force-unlock bodies of Terraform and of OpenTofu
 	for _, forced := range []string{"", `{"ID":"dead","Who":"","Created":"0001-01-01T00:00:00Z"}`} {
@@ -117,17 +117,17 @@ func TestOnlyLockHolderCanWriteLockedState(t *testing.T) {
 	c.expectResponse("GET", "", 404, "")
 	broken, deleted, left := n.Audited("break"), n.Audited("delete"), n.Sessions()
 	if len(broken) != 2 {
-		t.Errorf("the audit log has the breaks %v, want 2", broken)
+		t.Errorf("the audit log has %d lock breaks after two force-unlocks, want 2: %v", len(broken), broken)
 	}
 	if len(deleted) != 1 {
-		t.Errorf("the audit log has the deletions %v, want 1", deleted)
+		t.Errorf("the audit log has %d state deletions, want 1: %v", len(deleted), deleted)
 	}
 	if len(left) > 0 {
 		t.Errorf("the sessions that remain are %v, want none", left)
 	}
 }
 
-func TestNativeLockBlocksTerraform(t *testing.T) {
+func TestLockHeldThroughConchAPIBlocksTerraformLockAndWrite(t *testing.T) {
 	n, c := startNode(t)
 	s := frontendtest.Ask[*api.OpenSessionResponse](n, &api.OpenSessionRequest{
 		Nonce: []byte("0123456789abcdef"), TtlMs: 3_600_000,
@@ -199,7 +199,7 @@ func TestLargeStatesAreReplacedAtomically(t *testing.T) {
 		c.expectResponse("POST", states[i], 200, "")
 		c.expectResponse("GET", "", 200, states[i])
 		if got, want := len(n.Keys(parts)), []int{3, 2, 0}[i]; got != want {
-			t.Errorf("state %d has %d parts, want %d", i, got, want)
+			t.Errorf("Terraform state %d is stored in %d chunk keys, want %d", i, got, want)
 		}
 	}
 	close(done)
@@ -220,7 +220,7 @@ func TestLargeStatesAreReplacedAtomically(t *testing.T) {
 	c.expectResponse("GET", "", 200, states[0])
 	keys := n.Keys(parts)
 	if len(keys) != 3 {
-		t.Fatalf("%d parts are stored after the rejected write, want 3", len(keys))
+		t.Fatalf("%d chunk keys are stored after the rejected write, want the 3 of the old state", len(keys))
 	}
 
 	// A state that another client has corrupted is never sent as if it were intact.
@@ -265,8 +265,8 @@ func TestRequestsNeedCredentialsAndPermissionWhenAuthIsOn(t *testing.T) {
 	}
 }
 
-// TestLockCachedByGoClientIsAcquiredOnlyIfIdle checks that a run gets a lock that a Go client has cached if and only if it is idle.
-func TestLockCachedByGoClientIsAcquiredOnlyIfIdle(t *testing.T) {
+// TestTerraformAcquiresLockCachedByGoClientOnlyIfIdle checks that a run gets a lock that a Go client has cached if and only if it is idle.
+func TestTerraformAcquiresLockCachedByGoClientOnlyIfIdle(t *testing.T) {
 	n, c := startNode(t)
 	used := cachedlock.Hold(t, n.ClientAddress(), "terraform/a/prod")
 	c.expectResponse("LOCK", lockInfoJSON("one"), 423, `"ID":"token-`)
