@@ -216,7 +216,8 @@ func TestCrashAtAnyDiskOperationLeavesOnlyCompleteSnapshots(t *testing.T) {
 				t.Fatalf("a crash before %v %s left no snapshot, want at least one", op.Kind, op.Name)
 			}
 			if infos[len(infos)-1].Index != old.Index && !committed {
-				t.Fatalf("a crash before %v %s left the snapshots %+v, want the old one (index %d) last", op.Kind, op.Name, infos, old.Index)
+				t.Fatalf("a crash before %v %s left the snapshots %+v, want the old one (index %d) last",
+					op.Kind, op.Name, infos, old.Index)
 			}
 			if committed && infos[0].Index != testMeta.Index {
 				t.Fatalf("a crash before %v %s left the snapshots %+v, want the committed one (index %d) first",

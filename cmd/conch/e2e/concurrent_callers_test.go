@@ -70,9 +70,9 @@ func scriptEnv(c *cluster.Cluster) []string {
 	return []string{"CONCH_ENDPOINTS=" + strings.Join(c.Endpoints(), ","), "CONCH=" + binary}
 }
 
-// TestNodeJSWaiterAbortedAtGrantIsNotReportedAsPreviousHolder checks that a waiter that is aborted at the moment of its grant does not
+// TestNodeClientWaiterAbortedAtGrantIsNotPreviousHolder checks that a waiter that is aborted at the moment of its grant does not
 // become the predecessor.
-func TestNodeJSWaiterAbortedAtGrantIsNotReportedAsPreviousHolder(t *testing.T) {
+func TestNodeClientWaiterAbortedAtGrantIsNotPreviousHolder(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t)
 	runNode(t, c, nodeCancelledAtGrant)

@@ -35,14 +35,14 @@ func runNodeTests(t *testing.T, node, pattern string, env []string) {
 	}
 }
 
-// TestNodeJSClientPassesItsUnitTests runs the tests of the Node client that need no cluster.
-func TestNodeJSClientPassesItsUnitTests(t *testing.T) {
+// TestNodeClientPassesItsUnitTests runs the tests of the Node client that need no cluster.
+func TestNodeClientPassesItsUnitTests(t *testing.T) {
 	t.Parallel()
 	runNodeTests(t, "node", "*.test.mjs", nil)
 }
 
-// TestNodeJSClientPassesItsIntegrationTests runs the tests of the Node client that need a cluster.
-func TestNodeJSClientPassesItsIntegrationTests(t *testing.T) {
+// TestNodeClientPassesItsIntegrationTests runs the tests of the Node client that need a cluster.
+func TestNodeClientPassesItsIntegrationTests(t *testing.T) {
 	requirePrograms(t, "node")
 	t.Parallel()
 	runNodeTests(t, "node", "cluster/*.test.mjs", scriptEnv(startCluster(t)))
@@ -67,9 +67,9 @@ assert((await conch.once("job", { everyMs }, () => {})).ran);
 `)
 }
 
-// TestNodeJSClientWorksOnOldestSupportedRuntime runs the tests of the Node client, and its package, on the oldest Node that package.json
+// TestNodeClientWorksOnOldestSupportedNodeJS runs the tests of the Node client, and its package, on the oldest Node that package.json
 // allows.
-func TestNodeJSClientWorksOnOldestSupportedRuntime(t *testing.T) {
+func TestNodeClientWorksOnOldestSupportedNodeJS(t *testing.T) {
 	tier.Require(t, tier.Full, "installs Node 18 from conda-forge")
 	requirePrograms(t, "micromamba")
 	t.Parallel()
