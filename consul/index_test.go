@@ -285,3 +285,20 @@ func TestOnlyHolderUnlocksKeyAndOnlyHolderOrAdminDeletesIt(t *testing.T) {
 		t.Errorf("the audit log has %d lock breaks, want 1: %v", len(broken), broken)
 	}
 }
+
+// TestBlockingQueryReportsEarlierDeletionHoweverShortItsWait checks that a wait does not time out while the node is still reading the
+// history, which is the only record of a deletion.
+func TestBlockingQueryReportsEarlierDeletionHoweverShortItsWait(t *testing.T) {
+	_, c := startNode(t)
+	c.expectResponse("PUT kv/k", "1", "200 true")
+	before := c.keyIndex("k")
+	c.expectResponse("DELETE kv/k", "", "200 true")
+	for range 10 {
+		for _, query := range []string{"k?", "k?recurse&", "k?keys&"} {
+			request := fmt.Sprintf("GET kv/%swait=1ns&index=%d", query, before)
+			if index := c.expectResponse(request, "", "404"); index == fmt.Sprint(before) {
+				t.Fatalf("%s returned the index %s after the key was deleted, want a higher index", request, index)
+			}
+		}
+	}
+}

@@ -156,19 +156,22 @@ func changesEntries(r *api.Response) bool {
 func (c *httpCall) waitForChange(ctx context.Context, key, end string, from uint64, wait time.Duration) (changed bool, _ *api.Error) {
 	stream := c.Local.Stream(c.Who)
 	defer stream.Close()
-	if from > c.Local.NodeStatus().Revision+1 { // the client may come from a node that is ahead
+	current := c.Local.NodeStatus().Revision
+	if from > current+1 { // the client may come from a node that is ahead
 		_, e := frontend.DoIdempotent[*api.RangeResponse](ctx, c.Client, &api.RangeRequest{Key: []byte(key), CountOnly: true})
 		if e != nil {
 			return false, e
 		}
 	}
-	for id, space := range map[uint64]api.Space{keyWatchID: api.Space_KEYS, lockWatchID: api.Space_LOCKS} {
-		q := &api.WatchRequest{Cell: c.Cell, Space: space, Key: []byte(key), RangeEnd: []byte(end), FromRevision: from}
+	catchingUp := map[uint64]api.Space{keyWatchID: api.Space_KEYS, lockWatchID: api.Space_LOCKS}
+	for id, space := range catchingUp {
+		q := &api.WatchRequest{Cell: c.Cell, Space: space, Key: []byte(key), RangeEnd: []byte(end), FromRevision: from, Progress: true}
 		if err := stream.Send(ctx, &api.Request{Id: id, Op: &api.Request_Watch{Watch: q}}); err != nil {
 			return false, frontend.Errorf(api.Code_UNAVAILABLE, "the wait was interrupted: %v", err)
 		}
 	}
-	over, leaderLost := time.After(wait), c.server.leaderWatcher.Lost()
+	deadline, leaderLost := time.Now().Add(wait), c.server.leaderWatcher.Lost()
+	var over <-chan time.Time
 	for {
 		list, ended := stream.Take()
 		for _, r := range list {
@@ -179,6 +182,8 @@ func (c *httpCall) waitForChange(ctx context.Context, key, end string, from uint
 				return true, nil
 			case code != api.Code_OK:
 				return false, r.GetError()
+			case r.GetWatch().GetRevision() >= current:
+				delete(catchingUp, r.GetId())
 			}
 		}
 		if ended != nil {
@@ -186,6 +191,10 @@ func (c *httpCall) waitForChange(ctx context.Context, key, end string, from uint
 		}
 		if len(list) > 0 {
 			continue
+		}
+		// The wait cannot time out before the watches have reported the changes that preceded the query.
+		if over == nil && len(catchingUp) == 0 {
+			over = time.After(time.Until(deadline))
 		}
 		select {
 		case <-stream.Ready():
