@@ -142,6 +142,9 @@ func (c *httpCall) readKeyNames(ctx context.Context) (any, uint64, *api.Error) {
 // The request IDs of the two watches in waitForChange.
 const keyWatchID, lockWatchID = 1, 2
 
+// maxHistoryDelay is how long a blocking query may exceed its wait while the node is still reading the history for it.
+const maxHistoryDelay = time.Second
+
 // changesEntries reports whether a response has a write of a key or the end of a grant. Other changes of a lock, such as the end
 // of its delay, are invisible to Consul's clients.
 func changesEntries(r *api.Response) bool {
@@ -152,26 +155,25 @@ func changesEntries(r *api.Response) bool {
 
 // waitForChange waits for a write to a key range, or the end of a grant on one of its keys, starting at revision from. It
 // returns false if the wait times out. If a change cannot be ruled out, it returns true: when the revision is outside the
-// history, or the node is stale or has no leader. The read that follows then tells a lock holder that it is partitioned.
+// history, the history is not read in time, or the node is stale or has no leader. In the last two cases, the read that follows
+// tells a lock holder that it is partitioned.
 func (c *httpCall) waitForChange(ctx context.Context, key, end string, from uint64, wait time.Duration) (changed bool, _ *api.Error) {
 	stream := c.Local.Stream(c.Who)
 	defer stream.Close()
-	current := c.Local.NodeStatus().Revision
-	if from > current+1 { // the client may come from a node that is ahead
+	if from > c.Local.NodeStatus().Revision+1 { // the client may come from a node that is ahead
 		_, e := frontend.DoIdempotent[*api.RangeResponse](ctx, c.Client, &api.RangeRequest{Key: []byte(key), CountOnly: true})
 		if e != nil {
 			return false, e
 		}
 	}
-	catchingUp := map[uint64]api.Space{keyWatchID: api.Space_KEYS, lockWatchID: api.Space_LOCKS}
-	for id, space := range catchingUp {
-		q := &api.WatchRequest{Cell: c.Cell, Space: space, Key: []byte(key), RangeEnd: []byte(end), FromRevision: from, Progress: true}
+	for id, space := range map[uint64]api.Space{keyWatchID: api.Space_KEYS, lockWatchID: api.Space_LOCKS} {
+		q := &api.WatchRequest{Cell: c.Cell, Space: space, Key: []byte(key), RangeEnd: []byte(end), FromRevision: from}
 		if err := stream.Send(ctx, &api.Request{Id: id, Op: &api.Request_Watch{Watch: q}}); err != nil {
 			return false, frontend.Errorf(api.Code_UNAVAILABLE, "the wait was interrupted: %v", err)
 		}
 	}
-	deadline, leaderLost := time.Now().Add(wait), c.server.leaderWatcher.Lost()
-	var over <-chan time.Time
+	over, leaderLost := time.After(wait), c.server.leaderWatcher.Lost()
+	var historyOverdue <-chan time.Time
 	for {
 		list, ended := stream.Take()
 		for _, r := range list {
@@ -182,8 +184,8 @@ func (c *httpCall) waitForChange(ctx context.Context, key, end string, from uint
 				return true, nil
 			case code != api.Code_OK:
 				return false, r.GetError()
-			case r.GetWatch().GetRevision() >= current:
-				delete(catchingUp, r.GetId())
+			case r.GetId() == 0: // This is the progress notification: both watches have caught up, and found no change.
+				return false, nil
 			}
 		}
 		if ended != nil {
@@ -192,14 +194,13 @@ func (c *httpCall) waitForChange(ctx context.Context, key, end string, from uint
 		if len(list) > 0 {
 			continue
 		}
-		// The wait cannot time out before the watches have reported the changes that preceded the query.
-		if over == nil && len(catchingUp) == 0 {
-			over = time.After(time.Until(deadline))
-		}
 		select {
 		case <-stream.Ready():
 		case <-over:
-			return false, nil
+			stream.RequestProgress()
+			historyOverdue = time.After(maxHistoryDelay)
+		case <-historyOverdue:
+			return true, nil
 		case <-leaderLost.Done():
 			return true, nil
 		case <-ctx.Done():

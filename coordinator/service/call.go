@@ -138,7 +138,11 @@ func (st *Stream) CatchUp() {
 
 // RequestProgress requests a progress notification. Once no watch of the stream is behind, the stream gets a response with ID 0 and the
 // revision up to which all its watches are complete.
-func (st *Stream) RequestProgress() { st.watches.Confirm() }
+func (st *Stream) RequestProgress() {
+	if st.watches != nil { // A stream that an overloaded node has rejected has no watch set.
+		st.watches.Confirm()
+	}
+}
 
 // Caller is the sender of requests, identified by the credential that it presented. Any goroutine may call its methods.
 type Caller interface {
