@@ -322,12 +322,15 @@ func TestReceiveQueueRejectsPayloadsBeyondCountAndByteLimits(t *testing.T) {
 		t.Errorf("%d of %d payloads were rejected, want %d", refused, 2*maxInboxPayloads, maxInboxPayloads)
 	}
 	if err := b.addPayload(PeerPayload{1, make([]byte, maxInboxBytes)}); !errors.Is(err, ErrBusy) {
-		t.Errorf("adding a payload that exceeds the byte limit = %v, want %v", err, ErrBusy)
+		t.Errorf("adding a large payload to the full queue returned the error %v, want %v", err, ErrBusy)
 	}
 	in, _ := b.take(Inputs{}, nil)
 	if len(in.Payloads) != maxInboxPayloads {
 		t.Errorf("take returned %d payloads, want %d", len(in.Payloads), maxInboxPayloads)
 	} else if err := b.addPayload(PeerPayload{1, []byte("x")}); err != nil {
 		t.Errorf("addPayload after take returned the error %v, want no error", err)
+	}
+	if err := b.addPayload(PeerPayload{1, make([]byte, maxInboxBytes)}); !errors.Is(err, ErrBusy) {
+		t.Errorf("adding %d bytes to a queue that holds 1 byte returned the error %v, want %v", maxInboxBytes, err, ErrBusy)
 	}
 }

@@ -233,10 +233,10 @@ func TestWallTimeStaysCorrectAfterPauseOfLeaderWithWrongClock(t *testing.T) {
 	}
 }
 
-// TestClockReportsEveryWallTimeJumpWithItsCorrection checks the time on every node while a majority of clocks goes wrong and is
+// TestClusterTimeMinusReportedJumpsStaysNearTrueTime checks the time on every node while a majority of clocks goes wrong and is
 // corrected, which the nodes notice at different moments. A job that is recorded with a wrong time but without the matching correction
 // is never moved back, and skips all periods until that time.
-func TestClockReportsEveryWallTimeJumpWithItsCorrection(t *testing.T) {
+func TestClusterTimeMinusReportedJumpsStaysNearTrueTime(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		c := newSkewedCluster(t, rapid.SampledFrom([]int{1, 3}).Draw(rt, "nodes"))
 		check := func() {

@@ -9,9 +9,9 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestLockHeldThroughHandleCausesNoSessionExpiryWarning checks that a long step of a pipeline causes no warning, which would fail conch
+// TestLockDetachedFromItsClientCausesNoSessionExpiryWarning checks that a long step of a pipeline causes no warning, which would fail conch
 // status --check.
-func TestLockHeldThroughHandleCausesNoSessionExpiryWarning(t *testing.T) {
+func TestLockDetachedFromItsClientCausesNoSessionExpiryWarning(t *testing.T) {
 	s := newPageHarness(t)
 	s.applyOps(&machine.OpenSession{Nonce: sessions.Nonce{3}, TTL: 500}, &machine.OpenSession{Nonce: sessions.Nonce{4}, TTL: 500})
 	s.applyOps(acquireOp(3, 1, "deploy"), acquireOp(4, 1, "backup"),

@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// TestNotEnabledErrorIsRetryableOnlyJustAfterNodeStart checks that a missing level report causes a retry only just after a node has
+// TestMissingFeatureLevelIsRetryableOnlyJustAfterNodeStart checks that a missing level report causes a retry only just after a node has
 // started. The nodes of the test never report their levels.
-func TestNotEnabledErrorIsRetryableOnlyJustAfterNodeStart(t *testing.T) {
+func TestMissingFeatureLevelIsRetryableOnlyJustAfterNodeStart(t *testing.T) {
 	c := newSilentTrio(t, 0, machine.Released)
 	check := func(wantRetry bool, cause string) {
 		t.Helper()

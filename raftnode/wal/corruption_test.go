@@ -162,9 +162,9 @@ func TestNoZeroedSectorLosesEntriesSilently(t *testing.T) {
 	}
 }
 
-// TestWithoutSealOnlyCorruptionOfLastRecordGoesUndetected shows why Seal is needed. Without Seal, corruption of the last frame, and only
-// of that frame, is mistaken for a torn write.
-func TestWithoutSealOnlyCorruptionOfLastRecordGoesUndetected(t *testing.T) {
+// TestAfterCrashOnlyCorruptionOfLastRecordPassesAsTornWrite shows why Seal is needed. Without Seal, corruption of the last frame, and
+// only of that frame, is mistaken for a torn write.
+func TestAfterCrashOnlyCorruptionOfLastRecordPassesAsTornWrite(t *testing.T) {
 	d := newDamageLog(t, 64<<10, 50<<10, false)
 	data := d.files[d.last]
 	lost := 0

@@ -436,11 +436,10 @@ func TestKVPutWithFailedConditionWritesNothing(t *testing.T) {
 	c := clitest.NewCell(t)
 	first, last := c.Put("k", "1", 0), c.Put("k", "2", 0)
 	got := execute(c, "kv", "put", "k", "v", "--if-mod-revision", fmt.Sprint(first))
-	if got.code != 1 ||
-		got.err != fmt.Sprintf(
-			`conch: put "k": condition failed, nothing was written: the key was last modified at revision %d and has version 2`+"\n", last,
-		) {
-		t.Errorf("kv put with an old revision: got %v, want exit code 1 and a failed condition at revision %d, version 2", got, last)
+	wantStderr := fmt.Sprintf(
+		`conch: put "k": condition failed, nothing was written: the key was last modified at revision %d and has version 2`+"\n", last)
+	if got.code != 1 || got.err != wantStderr {
+		t.Errorf("kv put with an old revision: got %v, want exit code 1 and stderr %q", got, wantStderr)
 	}
 	if got := execute(c, "kv", "get", "k"); got.out != "2\n" {
 		t.Errorf("kv get after the failed put: got %v, want stdout %q", got, "2\n")

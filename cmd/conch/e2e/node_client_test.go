@@ -48,9 +48,9 @@ func TestNodeClientPassesItsIntegrationTests(t *testing.T) {
 	runNodeTests(t, "node", "cluster/*.test.mjs", scriptEnv(startCluster(t)))
 }
 
-// TestJavaScriptOnceRunsOnReleasedNodesButRejectsNewerOptions checks that everyMs works with nodes that lack PlanRun, and that the newer
+// TestNodeClientRunsJobsOnOldServersButRejectsOptionsTheyLack checks that everyMs works with nodes that lack PlanRun, and that the newer
 // options say what they need.
-func TestJavaScriptOnceRunsOnReleasedNodesButRejectsNewerOptions(t *testing.T) {
+func TestNodeClientRunsJobsOnOldServersButRejectsOptionsTheyLack(t *testing.T) {
 	tier.Require(t, tier.Full, "starts a cluster of version 1.1.0")
 	t.Parallel()
 	c := prepareCluster(t)
