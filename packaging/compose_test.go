@@ -36,6 +36,9 @@ func composeServices(t *testing.T) map[string]composeService {
 	if exec.Command("docker", "compose", "version").Run() != nil {
 		requirePrograms(t, "docker-compose")
 		command = "docker-compose"
+		if version := runBash(t, ".", command+" version --short"); strings.HasPrefix(version, "1.") {
+			t.Skipf("the test needs Docker Compose 2 or newer, but docker-compose has version %s", strings.TrimSpace(version))
+		}
 	}
 	var config struct{ Services map[string]composeService }
 	must(t, json.Unmarshal([]byte(runBash(t, "files", command+" -f compose.yaml config --format json", "IMAGE=")), &config))
