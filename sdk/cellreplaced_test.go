@@ -75,6 +75,7 @@ func TestHolderGivesUpSessionsInRecreatedCell(t *testing.T) {
 		case <-time.After(5 * time.Second):
 			t.Fatal("the client still reports the lock as held 5s after the cell was recreated")
 		}
+		synctest.Wait() // Each session ends when its own attach response arrives.
 		for what, err := range map[string]error{
 			"the held lock": held.Err(), "the holder's session": s.Err(), "the waiter's session": waits.Err(),
 			"the queued Lock call": <-got, "the Lock call without a response": <-unanswered,
