@@ -52,7 +52,17 @@ func withShortPath(dir string, f func(path string) error) error {
 	if path := filepath.Join(dir, socketName); len(path) <= maxSocketPath {
 		return f(path)
 	}
-	dir, err := filepath.Abs(dir)
+	// On Linux, an open directory has a short path. Other systems need a symlink in the temporary directory.
+	opened, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	defer opened.Close()
+	alias := fmt.Sprint("/proc/self/fd/", opened.Fd())
+	if _, err := os.Stat(alias); err == nil {
+		return f(filepath.Join(alias, socketName))
+	}
+	dir, err = filepath.Abs(dir)
 	if err != nil {
 		return err
 	}

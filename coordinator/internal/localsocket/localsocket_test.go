@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 )
@@ -49,4 +50,23 @@ func TestSocketDirIsOwnerOnlyAndListenReplacesStaleSocket(t *testing.T) {
 			t.Errorf("Dial after Close = %v, want an error that names %s", err, dir)
 		}
 	}
+}
+
+// TestLongDataDirPathNeedsNoTemporaryDirectoryOnLinux covers containers with a read-only root. It also ensures that a node which is
+// killed while it starts leaves nothing in the temporary directory.
+func TestLongDataDirPathNeedsNoTemporaryDirectoryOnLinux(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), strings.Repeat("long", 50))
+	if runtime.GOOS == "linux" {
+		t.Setenv("TMPDIR", filepath.Join(dir, "missing"))
+	}
+	l, err := Listen(dir)
+	if err != nil {
+		t.Fatalf("Listen returned the error %v, want no error", err)
+	}
+	defer l.Close()
+	c, err := Dial(context.Background(), dir)
+	if err != nil {
+		t.Fatalf("Dial returned the error %v, want no error", err)
+	}
+	defer c.Close()
 }
