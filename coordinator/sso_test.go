@@ -14,6 +14,7 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/internal/authn"
 	"github.com/conch-lock/conch/internal/testing/openid"
+	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
 // TestSSOLoginSucceedsOnlyWithValidCodeAndWorkingProvider checks that the node exchanges an authorization code for tokens only at the
@@ -142,7 +143,13 @@ func TestSSOLoginSucceedsOnlyWithValidCodeAndWorkingProvider(t *testing.T) {
 	}
 	p.Unlock()
 	p.Close()
-	if status, text := ask(home, good); status != 503 || !strings.Contains(text, "no valid response") {
+	var status int
+	var text string
+	poll.Eventually(t, "the end of the canceled logins on the node", func() bool {
+		status, text = ask(home, good)
+		return status != http.StatusTooManyRequests
+	})
+	if status != 503 || !strings.Contains(text, "no valid response") {
 		t.Errorf("a login while the provider is down got %d %s, want 503 with \"no valid response\"", status, text)
 	}
 	changePermissions(t, connectClient(t, c.addressOf(0)), issuer("work", false))
