@@ -22,7 +22,9 @@ func TestLockWaitAndHoldTimesAreCountedOncePerCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	counted := 0
-	for i := range c.nodes {
+	for i, node := range c.nodes {
+		// A follower may respond to the client before the leader has applied the release.
+		eventually(t, node.Name()+" to apply the release", func() bool { return node.CheckReady(t.Context()) == nil })
 		r, err := http.Get("http://" + c.addressOf(i) + "/metrics")
 		if err != nil {
 			t.Fatal(err)
