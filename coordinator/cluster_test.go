@@ -91,6 +91,18 @@ func waitReady(t *testing.T, s *Server) {
 	}
 }
 
+// waitStartup waits until the node has checked its replicas. That check begins after [Server.Ready], and /readyz fails until it ends.
+func waitStartup(t *testing.T, s *Server) {
+	t.Helper()
+	select {
+	case <-s.startup.done:
+	case <-s.Done():
+		t.Fatalf("node %s stopped during its startup: %v", s.Name(), s.Err())
+	case <-time.After(waitTimeout):
+		t.Fatalf("node %s has not finished its startup after %v", s.Name(), waitTimeout)
+	}
+}
+
 // eventually waits for a condition.
 func eventually(t *testing.T, what string, f func() bool) {
 	t.Helper()

@@ -74,6 +74,7 @@ func modeChange(m api.RightsMode) *api.RightsChange {
 func TestHTTPPathsCheckBearerTokenAndLeakNoSecret(t *testing.T) {
 	log := &syncBuffer{}
 	c := newTestCluster(t, 1, func(cfg *Config) { cfg.Log = log })
+	waitStartup(t, c.nodes[0])
 	atNewestLevel(t, c.nodes[0])
 	changePermissions(t, connectClient(t, c.addressOf(0)), credentialChange("root"), grantChange("root", "admin"),
 		credentialChange("cron"), grantChange("cron", "client"), modeChange(api.RightsMode_RIGHTS_ON))

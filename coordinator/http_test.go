@@ -100,6 +100,7 @@ func TestClientPortServesJSONCallsProbesAndMetricsOverHTTP(t *testing.T) {
 	if code, body := node.httpGet("/healthz"); code != 200 || body != "ok\n" {
 		t.Errorf("/healthz got %d %q, want 200 and ok", code, body)
 	}
+	waitStartup(t, node.Server)
 	if code, body := node.httpGet("/readyz"); code != 200 || body != "ok\n" {
 		t.Errorf("/readyz got %d %q, want 200 and ok", code, body)
 	}
@@ -165,6 +166,7 @@ func TestBrowserRequestsWithUnlistedOriginOrHostAreRejected(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) {
 		cfg.AllowHosts, cfg.AllowOrigins = []string{"Locks.example", "conch.*.svc"}, []string{"https://App.example"}
 	})
+	waitStartup(t, node.Server)
 	_, port, err := net.SplitHostPort(memNodeAddress)
 	if err != nil {
 		t.Fatal(err)

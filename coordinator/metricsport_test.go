@@ -19,6 +19,7 @@ func TestMetricsPortServesOnlyMetricsAndProbes(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := newTestCluster(t, 1, func(cfg *Config) { cfg.MetricsListener = l })
+	waitStartup(t, c.nodes[0])
 	atNewestLevel(t, c.nodes[0])
 	enabled := make(chan machine.Reply, 1)
 	s := c.nodes[0].defaultCell

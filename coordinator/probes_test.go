@@ -11,7 +11,7 @@ import (
 func TestProbesAnswerHTTPOptionsLikeGet(t *testing.T) {
 	metrics := newPipeListener("n1.test:7854")
 	n := newMemNode(t, func(c *Config) { c.AllowOrigins, c.MetricsListener = []string{"*"}, metrics })
-	<-n.startup.done
+	waitStartup(t, n.Server)
 	status := func(port *pipeListener, request string) int {
 		t.Helper()
 		conn, err := port.dial(t.Context())

@@ -20,6 +20,7 @@ import (
 func TestClientPortServesDRPCAndHTTPOverTLS(t *testing.T) {
 	cert, pool := newTestCertificate(t)
 	c := newTestCluster(t, 1, func(cfg *Config) { cfg.ClientTLS = staticTLS(&tls.Config{Certificates: []tls.Certificate{cert}}) })
+	waitStartup(t, c.nodes[0])
 	raw, err := tls.Dial("tcp", c.addressOf(0), &tls.Config{RootCAs: pool})
 	if err != nil {
 		t.Fatal(err)
