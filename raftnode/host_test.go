@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -216,6 +217,7 @@ func TestGroupReplicatesServesReadsAndTransfersLeadership(t *testing.T) {
 		if err := f.groups[l].TransferLeader(context.Background(), to); err != nil {
 			t.Errorf("the leadership transfer failed: %v", err)
 		}
+		synctest.Wait() // The old leader publishes its status only after the turn that completes the transfer.
 		f.waitForLeader()
 		if f.groups[l].Status().Leader != to {
 			t.Errorf("the leader after the transfer is node %v, want node %v", f.groups[l].Status().Leader, to)
