@@ -20,14 +20,18 @@ import (
 
 // client sends requests for one Terraform state.
 type client struct {
-	t   *testing.T
-	url string
+	t          *testing.T
+	url        string
+	httpClient *http.Client
 }
 
 func startNode(t *testing.T) (*frontendtest.Node, client) {
 	t.Parallel()
+	// Parallel tests close the idle connections of http.DefaultClient when they end, which can fail a request whose response has no body.
+	httpClient := &http.Client{Transport: &http.Transport{}}
+	t.Cleanup(httpClient.CloseIdleConnections)
 	n := frontendtest.Start(t, Front())
-	return n, client{t, "http://" + n.ClientAddress() + "/terraform/a/prod"}
+	return n, client{t, "http://" + n.ClientAddress() + "/terraform/a/prod", httpClient}
 }
 
 func (c client) withCredentials(name, password string) client {
@@ -46,7 +50,7 @@ func (c client) sendRequest(request, body string, headers ...string) (int, strin
 	for pair := range slices.Chunk(headers, 2) {
 		q.Header.Set(pair[0], pair[1])
 	}
-	r, err := http.DefaultClient.Do(q)
+	r, err := c.httpClient.Do(q)
 	if err != nil {
 		return 0, "", err
 	}
