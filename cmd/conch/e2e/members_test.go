@@ -93,6 +93,9 @@ func TestLockSurvivesMembershipChanges(t *testing.T) {
 			o.code, o.errors, "2 of 2 voters are reachable and quorum is 2")
 	}
 	must(t, n3.Kill())
+	waitFor(t, "the leader to notice that n3 is down", func() bool {
+		return leadsAndReportsUnhealthy(t, nodes[0], n3.Name) || leadsAndReportsUnhealthy(t, nodes[1], n3.Name)
+	})
 	if o := change("remove", "n2", "--force"); o.code != 1 || !strings.Contains(o.errors, "1 of 2 voters are reachable and quorum is 2") {
 		t.Errorf("removing a live node while n3 is down exited with code %d and printed %q, want 1 and %q",
 			o.code, o.errors, "1 of 2 voters are reachable and quorum is 2")
@@ -112,12 +115,38 @@ func TestLockSurvivesMembershipChanges(t *testing.T) {
 	}
 }
 
-// leaderName returns the name of the Raft leader.
-func leaderName(t *testing.T, client *sdk.Client) string {
+// leaderName waits until the client's node knows a Raft leader, and returns the leader's name.
+func leaderName(t *testing.T, client *sdk.Client) (name string) {
 	t.Helper()
-	s, err := client.Status(timeoutContext(t, time.Minute))
+	waitFor(t, "a leader", func() bool {
+		s, err := client.Status(timeoutContext(t, time.Minute))
+		must(t, err)
+		name = s.Leader
+		return name != ""
+	})
+	return name
+}
+
+// leadsAndReportsUnhealthy reports whether n is the Raft leader, and its own status shows the named member as unhealthy.
+func leadsAndReportsUnhealthy(t *testing.T, n *cluster.Node, member string) bool {
+	t.Helper()
+	response, err := http.Post("http://"+n.Endpoint+"/text/conch.v1.Conch/Status", "application/json", strings.NewReader("{}"))
 	must(t, err)
-	return s.Leader
+	defer response.Body.Close()
+	var status struct {
+		Leader string
+		Nodes  []struct {
+			Name    string
+			Healthy bool
+		}
+	}
+	must(t, json.NewDecoder(response.Body).Decode(&status))
+	for _, node := range status.Nodes {
+		if node.Name == member {
+			return status.Leader == n.Name && !node.Healthy
+		}
+	}
+	return false
 }
 
 // waitForVoters waits until there are want healthy nodes, all of which are voters.
