@@ -270,7 +270,8 @@ func TestCommandIsTerminatedAtDeadlineWhileConchIsSuspended(t *testing.T) {
 }
 
 func TestCommandKeepsRunningWhileLockDeadlineIsExtended(t *testing.T) {
-	c := startConch(t, `sleep 2; exit 7`, "CHILD_ROLLING=1s")
+	// The command outlives the first deadline, and each deadline outlasts a pause of a second.
+	c := startConch(t, `sleep 2; exit 7`, "CHILD_ROLLING=1500ms", "CHILD_EVERY=50ms")
 	if code, result := c.waitForExit(); code != 7 || !strings.Contains(result, "lost=false") {
 		t.Errorf("got exit code %d and result %q, want 7 and lost=false", code, result)
 	}

@@ -76,7 +76,8 @@ func TestSignalToConchAndSupervisorReachesCommand(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := startConch(t, script)
 			awaitSleeper(t, c.cmd.Process.Pid)
-			terminateProcesses(t, c.cmd.Process.Pid, c.guardPID())
+			// The guard is signaled first, as with pidof, because the guard may exit once conch has received the signal.
+			terminateProcesses(t, c.guardPID(), c.cmd.Process.Pid)
 			if code, _ := c.waitForExit(); code != 7 && code != 143 {
 				t.Errorf("the exit code after SIGTERM is %d, want 7 or 143", code)
 			}
@@ -96,11 +97,8 @@ func TestSignalToConchAndSupervisorReachesCommand(t *testing.T) {
 		c := startConch(t, `trap 'echo x > continued' CONT; `+countSIGTERMScript, "INVOCATION_ID=1")
 		c.waitForPIDs(1)
 		terminateProcesses(t, c.cmd.Process.Pid, c.guardPID())
-		// The window for duplicates starts when the guard handles the signal, which can be late on a busy machine. SIGCONT takes
-		// the same path after SIGTERM, and is never suppressed.
-		if err := c.cmd.Process.Signal(unix.SIGCONT); err != nil {
-			t.Fatal(err)
-		}
+		// The window for duplicates starts when the guard handles the signal, which can be late on a busy machine. conch sends
+		// SIGCONT along the same path after every SIGTERM, and SIGCONT is never suppressed.
 		c.waitUntil("the command has received SIGCONT", func() bool { return c.readFile("continued") != "" })
 		time.Sleep(broadcastWindowBefore + 2*broadcastWindowAfter)
 		terminateProcesses(t, c.cmd.Process.Pid, c.guardPID())
@@ -115,7 +113,7 @@ func TestSignalToConchAndSupervisorReachesCommand(t *testing.T) {
 		s.waitForText("ready")
 		awaitSleeper(t, s.cmd.Process.Pid)
 		for _, p := range processesByParent()[s.cmd.Process.Pid] {
-			terminateProcesses(t, s.cmd.Process.Pid, p.pid)
+			terminateProcesses(t, p.pid, s.cmd.Process.Pid)
 		}
 		s.waitForText("result: code=7")
 		if n := strings.Count(s.output(), "cleaned up"); n != 1 {

@@ -283,6 +283,8 @@ func TestUnkillableCommandIsReportedEvenIfProcfsHidesIt(t *testing.T) {
 	}()
 	pid := c.waitForPIDs(1)[0]
 	defer func() { _ = unix.Kill(pid, unix.SIGKILL) }()
+	// conch cannot find the hidden command in /proc, and learns its process ID only from the guard.
+	c.waitUntil("conch knows that the command has started", func() bool { return c.readFile("start-reported") != "" })
 	lostWrite.Close()
 	c.waitUntil("conch reports the hidden command as unstoppable", func() bool {
 		return strings.Contains(c.readFile("stderr"), "unstoppable: "+itoa(pid)+" (root): no permission to signal it, lost=true\n")
@@ -307,6 +309,11 @@ func TestProcessStartedByDaemonIsReportedAndAwaitedOnLockLoss(t *testing.T) {
 	if err := work.Start(); err != nil {
 		t.Fatal(err)
 	}
+	// Start can return before the kernel has set up the environment of the new program.
+	c.waitUntil("the daemon's process shows its marker variable", func() bool {
+		env, _ := os.ReadFile(filepath.Join("/proc", itoa(work.Process.Pid), "environ"))
+		return strings.Contains(string(env), "CHILD_MARK="+mark)
+	})
 	c.loseLock()
 	c.waitUntil("conch reports the daemon's process as unstoppable", func() bool {
 		return strings.Contains(c.readFile("stderr"), "unstoppable: "+itoa(work.Process.Pid)+" (sleep)") &&

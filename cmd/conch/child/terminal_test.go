@@ -252,10 +252,17 @@ func TestSignalAtTerminalReachesCommandOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := startOnTerminal(t, exe, "/bin/sh",
-		"-c", `trap 'n=$((n + 1)); echo "heard $n"' INT; trap 'exit 7' USR1; echo ready; while :; do sleep 0.01; done`)
+		"-c", `trap 'n=$((n + 1)); echo "heard $n"' INT; trap 'exit 7' USR1; trap 'echo continued' CONT
+		echo ready; while :; do sleep 0.01; done`)
 	s.waitForText("ready")
 	s.typeKeys("\x03")
 	s.waitForText("heard 1")
+	// The window for duplicates starts when the guard handles Ctrl-C, which can be late on a busy machine. SIGCONT follows SIGINT
+	// through conch and the guard, and is never suppressed.
+	if err := s.cmd.Process.Signal(syscall.SIGCONT); err != nil {
+		t.Fatal(err)
+	}
+	s.waitForText("continued")
 	time.Sleep(broadcastWindowBefore + broadcastWindowAfter) // A duplicate signal would arrive within this time.
 	if err := s.cmd.Process.Signal(syscall.SIGINT); err != nil {
 		t.Fatal(err)
