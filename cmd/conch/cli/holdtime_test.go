@@ -24,7 +24,12 @@ func TestAtMostFlagStopsCommandAtMaximumHoldTime(t *testing.T) {
 		if command == "elect" {
 			args = append(args, "--once")
 		}
-		got := c.runCommand(append(args, "--", "sleep", "1000")...)
+		var got commandResult
+		waitUntil(t, "the command starts within the maximum hold time", func() bool {
+			got = c.runCommand(append(args, "--", "sleep", "1000")...)
+			// If the grant arrives too late, conch starts nothing, and its message ends with the reason.
+			return !strings.HasSuffix(got.err, "the maximum hold time has passed\n")
+		})
 		if got.code != 70 || !strings.Contains(got.err, "hangs: the maximum hold time has passed; ") {
 			t.Errorf("%s --at-most: got %v, want exit code 70 and %q in stderr", command, got, "hangs: the maximum hold time has passed; ")
 		}

@@ -47,6 +47,8 @@ func TestQuietHidesLockOutcomesButPrintsUsageAndClusterErrors(t *testing.T) {
 			return memcell.Refuse(api.Code_NO_SPACE, "the storage quota is exhausted")
 		})
 	}
+	// These cases start no command. In virtual time, their short timeouts cannot expire before the cell has responded.
+	usesVirtualTime := map[string]bool{"no leader": true, "unreachable before the run": true}
 	for _, tt := range []struct {
 		name, args string
 		prepare    func(*memcell.Node)
@@ -72,8 +74,8 @@ func TestQuietHidesLockOutcomesButPrintsUsageAndClusterErrors(t *testing.T) {
 		{"no --", "lock x df -h", nil, 64, "put -- before the command"},
 		{"no such program", "lock x -- no-such-command-of-conch", nil, 127, "cannot run no-such-command-of-conch"},
 	} {
-		t.Run(tt.name, func(t *testing.T) {
-			c, args := clitest.NewCell(t), strings.Fields(tt.args)
+		check := func(t *testing.T, c *memcell.Node) {
+			args := strings.Fields(tt.args)
 			if tt.prepare != nil {
 				tt.prepare(c)
 			}
@@ -81,6 +83,13 @@ func TestQuietHidesLockOutcomesButPrintsUsageAndClusterErrors(t *testing.T) {
 			checkExit(t, tt.args, got, tt.code, tt.says)
 			if tt.says == "" && got.err != "" {
 				t.Errorf("%s with --quiet: stderr is %q, want none", tt.args, got.err)
+			}
+		}
+		t.Run(tt.name, func(t *testing.T) {
+			if usesVirtualTime[tt.name] {
+				clitest.AtNoon(t, check)
+			} else {
+				check(t, clitest.NewCell(t))
 			}
 		})
 	}

@@ -92,13 +92,17 @@ func TestLockLossMessageSaysThatWatchedFileIsMissing(t *testing.T) {
 	c := startCluster(t)
 	dir := t.TempDir()
 	absent := filepath.Join(dir, "jbo.log") + " does not exist"
+	// The file exists from the start, because the early warning does not wait until the command has started.
+	if err := os.WriteFile(filepath.Join(dir, "plain"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
 	for name, tt := range map[string]struct {
 		file, script string
 		warned       bool
 	}{
 		"misspelt":              {"jbo.log", `while :; do echo >> job.log; sleep 0.1; done`, true},
 		"removed while it runs": {"jbo.log", `echo > jbo.log; sleep 1; rm jbo.log; exec sleep 1000`, false},
-		"below a file":          {"plain/jbo.log", `echo > plain; exec sleep 1000`, true},
+		"below a file":          {"plain/jbo.log", `exec sleep 1000`, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cmd := c.newCommand("lock", "hangs", "--watch-file", tt.file, "--stale", "2s", "--", "sh", "-c", tt.script)
