@@ -134,6 +134,11 @@ func TestSnapshotDoesNotBlockMessages(t *testing.T) {
 
 func TestAbortedSnapshotFailsOnBothSides(t *testing.T) {
 	broken := errors.New("the disk is broken")
+	// Close waits for the receiver's callback, so the callback waits only until Close has canceled the transport's context.
+	beginClose := func(n *node) {
+		go n.Close()
+		<-n.ctx.Done()
+	}
 	for name, c := range map[string]struct {
 		sender error            // returned by the source during the transfer
 		during func(a, b *node) // called during the transfer
@@ -147,9 +152,9 @@ func TestAbortedSnapshotFailsOnBothSides(t *testing.T) {
 			got:    []string{"aborted by its sender", "the disk is broken"},
 		},
 		"receiver fails": {refuse: broken, sent: []string{"rejected by node 0000000000000002: the disk is broken"}},
-		"sender ends":    {during: func(a, b *node) { go a.Close() }, got: []string{"aborted: connection lost"}},
+		"sender ends":    {during: func(a, b *node) { beginClose(a) }, got: []string{"aborted: connection lost"}},
 		"receiver ends": {
-			during: func(a, b *node) { go b.Close() },
+			during: func(a, b *node) { beginClose(b) },
 			sent:   []string{"aborted"},
 			got:    []string{"aborted: connection lost"},
 		},
@@ -210,8 +215,22 @@ func TestStalledSnapshotIsAborted(t *testing.T) {
 	a, b := startConnectedPair(t, func(c *Config) { c.SnapshotStallTimeout = 100 * time.Millisecond })
 	got := make(chan receivedSnapshot, 1)
 	b.onSnapshot(reportSnapshotsTo(got))
-	r, w := io.Pipe() // This source never delivers data.
-	a.SendSnapshot(8, snapshotMessage(1, 2, 42), func() (io.ReadCloser, error) { return r, nil })
+	// The stall timeout also applies to the header. If the header is late, the receiver is not called, and the test sends again.
+	var w *io.PipeWriter
+	var attempts uint64
+	pollUntil(t, func() bool {
+		var r *io.PipeReader
+		r, w = io.Pipe() // This source never delivers data.
+		attempts++
+		a.SendSnapshot(8, snapshotMessage(1, 2, 42), func() (io.ReadCloser, error) { return r, nil })
+		b.waitFor(t, 1, "having a failed snapshot", func(s PeerStats) bool { return s.SnapshotsFailed >= attempts })
+		if len(got) > 0 {
+			return true
+		}
+		_ = w.Close()
+		receiveOrFail(t, a.ended, "the end of the snapshot with the late header")
+		return false
+	}, func() string { return fmt.Sprintf("none of %d snapshots reached the receiver, want one", attempts) })
 	if s := receiveOrFail(t, got, "the receiver's error"); !errors.Is(s.err, ErrAborted) {
 		t.Errorf("the receiver got the error %v, want %v", s.err, ErrAborted)
 	}
