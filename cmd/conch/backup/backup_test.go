@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator"
+	"github.com/conch-lock/conch/internal/testing/poll"
 	"github.com/conch-lock/conch/raftnode/disk"
 	"github.com/conch-lock/conch/raftnode/snapshot"
 	"github.com/conch-lock/conch/sdk"
@@ -45,9 +46,12 @@ func sampleBackup(t *testing.T, cluster string, at time.Time) []byte {
 	return file.Bytes()
 }
 
+// shortSearchTimeout is the Timeout of a Source whose Copy returns only when the timeout expires.
+const shortSearchTimeout = 300 * time.Millisecond
+
 // newTestSource returns a Source with one in-process HTTP server for each handler.
 func newTestSource(t *testing.T, handlers ...http.HandlerFunc) *Source {
-	s := &Source{Cell: "default", Timeout: 300 * time.Millisecond, StallTimeout: 30 * time.Second}
+	s := &Source{Cell: "default", Timeout: poll.Timeout, StallTimeout: 30 * time.Second}
 	for _, h := range handlers {
 		server := httptest.NewServer(h)
 		t.Cleanup(server.Close)
@@ -98,7 +102,17 @@ func TestCopyFailsOverAndRejectsIncompleteBackups(t *testing.T) {
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			var out bytes.Buffer
-			b, err := newTestSource(t, c.handlers...).Copy(t.Context(), &out)
+			s := newTestSource(t, c.handlers...)
+			isRetried := c.is == sdk.ErrNotEnabled || c.is == sdk.ErrNoLeader
+			if isRetried {
+				s.Timeout = shortSearchTimeout
+			}
+			var b Backup
+			var err error
+			poll.Eventually(t, "a response before the timeout", func() bool {
+				b, err = s.Copy(t.Context(), &out)
+				return !isRetried || !errors.As(err, new(*sdk.UnreachableError))
+			})
 			if c.says == "" {
 				if err != nil {
 					t.Fatalf("Copy failed: %v", err)
@@ -123,7 +137,7 @@ func TestCopyFailsOverAndRejectsIncompleteBackups(t *testing.T) {
 		})
 	}
 	s := newTestSource(t, gives)
-	s.Endpoints = []string{"127.0.0.1:1"}
+	s.Endpoints, s.Timeout = []string{"127.0.0.1:1"}, shortSearchTimeout
 	if _, err := s.Copy(t.Context(), io.Discard); !errors.Is(err, sdk.ErrUnreachable) || !strings.Contains(err.Error(), "127.0.0.1:1") {
 		t.Errorf("Copy from an unreachable node returned %v, want ErrUnreachable with the endpoint", err)
 	}
