@@ -8,6 +8,8 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"io"
+	"log/slog"
 	"math/big"
 	"net"
 	"net/http"
@@ -17,6 +19,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/bubble"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
 // serveOnLoopback serves a fake node on a real loopback socket.
@@ -118,7 +121,17 @@ func TestDialSucceedsOnlyIfClientAndServerTLSSettingsMatch(t *testing.T) {
 func TestDialReportsThatEndpointIsNotConchServer(t *testing.T) {
 	web := httptest.NewServer(http.NotFoundHandler())
 	defer web.Close()
-	_, err := Dial(t.Context(), Config{Endpoints: []string{web.Listener.Addr().String()}, DialTimeout: 500 * time.Millisecond})
+	// Dial retries until its context ends, so the context is canceled once the client has logged a failed attempt.
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	cancelOnFailure := func(_ []string, a slog.Attr) slog.Attr {
+		if a.Key == slog.MessageKey && a.Value.String() == "cannot connect" {
+			cancel()
+		}
+		return a
+	}
+	logger := slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{Level: slog.LevelDebug, ReplaceAttr: cancelOnFailure}))
+	_, err := Dial(ctx, Config{Endpoints: []string{web.Listener.Addr().String()}, Slog: logger, DialTimeout: testenv.Timeout})
 	if err == nil || !strings.Contains(err.Error(), "check that this is a Conch client port") {
 		t.Errorf("Dial returned the error %v, want one that says \"check that this is a Conch client port\"", err)
 	}
