@@ -15,7 +15,7 @@ func TestClientStaysOnHealthyHighLatencyFollower(t *testing.T) {
 	for _, latency := range []time.Duration{600 * time.Millisecond, 900 * time.Millisecond} {
 		t.Run(latency.String(), func(t *testing.T) {
 			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-				f.putKeys("value", "key")
+				f.withLock(func() { f.putKeys("value", "key") })
 				f.setHook("n1:1", func(r *api.Request) fault {
 					if r.GetCancelWatch() != nil { // A node responds to a ping without its leader.
 						return fault{}
@@ -42,7 +42,7 @@ func TestClientStaysOnHealthyHighLatencyFollower(t *testing.T) {
 // TestReadFailsOverFromPartitionedNodeDespiteHighLatency checks that the scaled stall timeout has a limit.
 func TestReadFailsOverFromPartitionedNodeDespiteHighLatency(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		f.putKeys("value", "key")
+		f.withLock(func() { f.putKeys("value", "key") })
 		synctest.Wait() // The client has adopted its connection.
 		c.mu.Lock()
 		c.conns.current.recordLatencyLocked(time.Minute)
@@ -58,7 +58,7 @@ func TestReadFailsOverFromPartitionedNodeDespiteHighLatency(t *testing.T) {
 
 func TestHighLatencyDoesNotDelayFailoverFromLeaderlessNode(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		f.putKeys("value", "key")
+		f.withLock(func() { f.putKeys("value", "key") })
 		synctest.Wait() // The client has adopted its connection.
 		c.mu.Lock()
 		c.conns.current.recordLatencyLocked(time.Minute)

@@ -157,7 +157,7 @@ func TestUnhealthyCandidateStopsWaitingOnTimeoutOrSessionEnd(t *testing.T) {
 			wantError(t, "Campaign", err, ErrInvalid)
 		}
 		ended := campaignAsync(t, s, h.campaignOption())
-		f.endSession(s.ID())
+		f.withLock(func() { f.endSession(s.ID()) })
 		if <-ended != nil {
 			t.Error("Campaign succeeded although its session had ended, want an error")
 		}
@@ -205,8 +205,8 @@ func TestLeaderHandlerReturns503ThroughoutLockDelay(t *testing.T) {
 			_ = s.l.Session().Close(ctx)
 		},
 		"unhealthy":     func(s scene) { s.health.failing.Store(true) },
-		"removed":       func(s scene) { s.f.breakLeadership("e", "a test") },
-		"session ended": func(s scene) { s.f.endSession(s.l.Session().ID()) },
+		"removed":       func(s scene) { s.f.withLock(func() { s.f.breakLeadership("e", "a test") }) },
+		"session ended": func(s scene) { s.f.withLock(func() { s.f.endSession(s.l.Session().ID()) }) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {

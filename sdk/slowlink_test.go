@@ -49,7 +49,7 @@ func TestLargeReadCompletesOverSlowLink(t *testing.T) {
 				cfg.Endpoints = cfg.Endpoints[:endpoints]
 			}
 			withFakeCell(t, configure, func(t *testing.T, f *fakeCell, c *Client) {
-				f.putKeys(slowLinkValue, "large")
+				f.withLock(func() { f.putKeys(slowLinkValue, "large") })
 				kv, err := c.Get(timeoutContext(t, time.Minute), "large")
 				if err != nil || string(kv.Value) != slowLinkValue {
 					t.Fatalf("Get over a slow link returned %d bytes and the error %v, want the %d stored bytes and no error",
