@@ -13,6 +13,7 @@ import (
 	"github.com/conch-lock/conch/chaos/check"
 	"github.com/conch-lock/conch/chaos/recorder"
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/poll"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -83,6 +84,7 @@ func TestLivenessCheckListsOnlyClientsWithoutNewResponses(t *testing.T) {
 	over()
 
 	r.outages = &outageLog{}
+	poll.Eventually(t, "a response to the served client", func() bool { return served.Load() > 7 })
 	waiting := r.unservedClients(map[*worker]int64{r.workers[0]: 7, r.workers[1]: 7, r.processes[0].worker: 7})
 	if !slices.Equal(waiting, []string{"alone", "apart"}) {
 		t.Errorf("the unserved clients are %q, want %q", waiting, []string{"alone", "apart"})
