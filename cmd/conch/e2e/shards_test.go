@@ -244,7 +244,10 @@ func TestShardDoesNotMoveWhileUnkillableProcessRuns(t *testing.T) {
 	must(t, err)
 	defer pipe.Close()
 	g.wrapper = []string{"setpriv", "--bounding-set", "-kill", "--inh-caps", "-kill"}
-	g.script = "setpriv --reuid 65534 cat <pipe &"
+	// The commands exit only when both processes run. Otherwise, a shard repeats a warning when it finds the second process, and the
+	// test would mistake that warning for the attempt to move the shard.
+	g.script = `setpriv --reuid 65534 cat /proc/self/comm - <pipe >>started &
+		until [ "$(grep -cs cat started)" = 2 ]; do sleep 0.01; done`
 	g.startWorker("a", 2, "--kill-after", "200ms")
 	warnings := func() int { return strings.Count(g.read("a.log"), "until the process exits") }
 	waitFor(t, "each shard's warnings about both processes", func() bool { return warnings() >= 4 })
