@@ -196,9 +196,9 @@ func TestObserversWorkloadReportsMedianAndLastNotificationTime(t *testing.T) {
 	}
 }
 
-// TestBaselineReportsSameRowsAsHandOverAndObserversWorkloads checks that the baseline's commit latencies appear in the rows of the
+// TestCommitLatencyIsReportedAsBaselineOfHandOverAndObserverWorkloads checks that the baseline's commit latencies appear in the rows of the
 // workloads for which they are the lower bound.
-func TestBaselineReportsSameRowsAsHandOverAndObserversWorkloads(t *testing.T) {
+func TestCommitLatencyIsReportedAsBaselineOfHandOverAndObserverWorkloads(t *testing.T) {
 	ctx, _, cluster, clients := startMemorySystem(t, 0, 12)
 	commits := []system.Client{slowClient{5 * time.Millisecond}}
 	queued, err := load.Queued(ctx, shortTiming, cluster, commits[0], 11)
