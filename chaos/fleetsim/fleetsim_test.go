@@ -28,7 +28,7 @@ var situations = []string{
 	"the health check finds a critical zone", "the health check finds a node without a zone",
 }
 
-func TestSeedsViolateNoInvariant(t *testing.T) {
+func TestRandomSimulationsViolateNoInvariant(t *testing.T) {
 	var out io.Writer
 	if *trace {
 		out = t.Output()
@@ -37,7 +37,7 @@ func TestSeedsViolateNoInvariant(t *testing.T) {
 	for seed := *from; seed < *from+*seeds && found < 5; seed++ {
 		if v := Run(seed, tally, out); v != nil {
 			found++
-			t.Errorf("%v\ngo test ./chaos/fleetsim -run TestSeedsViolateNoInvariant -v -args -from %d -seeds 1 -trace", v, seed)
+			t.Errorf("%v\ngo test ./chaos/fleetsim -run TestRandomSimulationsViolateNoInvariant -v -args -from %d -seeds 1 -trace", v, seed)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(tally)) {
