@@ -9,8 +9,8 @@ import (
 	"github.com/conch-lock/conch/coordinator/store"
 )
 
-// TestSeedsWithChangingPermissionsViolateNoInvariant runs seeds in which clients lose and gain permissions while they work.
-func TestSeedsWithChangingPermissionsViolateNoInvariant(t *testing.T) {
+// TestSimulationsWithChangingPermissionsViolateNoInvariant runs seeds in which clients lose and gain permissions while they work.
+func TestSimulationsWithChangingPermissionsViolateNoInvariant(t *testing.T) {
 	var all Tally
 	for s := *from; s < *from+max(4, uint64(*seeds)/10); s++ {
 		r, err := Run(Config{Seed: s, Work: Auth})

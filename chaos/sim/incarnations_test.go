@@ -8,9 +8,9 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// TestSeedsWithRejoiningNodesViolateNoInvariant has nodes leave a cell and rejoin it, while messages from their earlier incarnations still
-// arrive.
-func TestSeedsWithRejoiningNodesViolateNoInvariant(t *testing.T) {
+// TestSimulationsWithRejoiningNodesViolateNoInvariant has nodes leave a cell and rejoin it, while messages from their earlier incarnations
+// still arrive.
+func TestSimulationsWithRejoiningNodesViolateNoInvariant(t *testing.T) {
 	var all Tally
 	for s := *from; s < *from+max(3, uint64(*seeds)/8); s++ {
 		r, err := Run(Config{Seed: s, Work: Incarnations})

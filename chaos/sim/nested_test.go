@@ -8,9 +8,9 @@ import (
 	"github.com/conch-lock/conch/chaos/sim/invariants"
 )
 
-// TestSeedsWithNestedLockRequestsViolateNoInvariant checks that runs with claims for several locks reach two situations: a claim overtakes
-// a waiter that its caller blocks, and a cancelled grant passes its predecessor on to the next holder.
-func TestSeedsWithNestedLockRequestsViolateNoInvariant(t *testing.T) {
+// TestSimulationsWithNestedLockRequestsViolateNoInvariant checks that runs with claims for several locks reach two situations: a claim
+// overtakes a waiter that its caller blocks, and a cancelled grant passes its predecessor on to the next holder.
+func TestSimulationsWithNestedLockRequestsViolateNoInvariant(t *testing.T) {
 	var all Tally
 	wanted := []coverage.Situation{invariants.NestedClaimPassed, invariants.NestedClaimPassedAfterWaiting, invariants.PredecessorInherited}
 	isMissing := func(s coverage.Situation) bool { return all.Situations[s] == 0 }

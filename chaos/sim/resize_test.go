@@ -7,8 +7,8 @@ import (
 	"github.com/conch-lock/conch/chaos/sim/invariants"
 )
 
-// TestSeedsWithSemaphoreResizesViolateNoInvariant checks that runs with semaphores reach every situation of a resize.
-func TestSeedsWithSemaphoreResizesViolateNoInvariant(t *testing.T) {
+// TestSimulationsWithSemaphoreResizesViolateNoInvariant checks that runs with semaphores reach every situation of a resize.
+func TestSimulationsWithSemaphoreResizesViolateNoInvariant(t *testing.T) {
 	var all Tally
 	for s := *from; s < *from+max(5, uint64(*seeds)/8); s++ {
 		r, err := Run(Config{Seed: s, Work: Permits, Versions: AllCurrent, Pace: 1})

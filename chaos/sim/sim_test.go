@@ -22,9 +22,9 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// TestSeedsViolateNoInvariant runs a range of seeds, and logs which situations they did not reach. A run of the nightly size has to
-// reach all situations.
-func TestSeedsViolateNoInvariant(t *testing.T) {
+// TestRandomSimulationsViolateNoInvariant runs a range of seeds, and logs which situations they did not reach. A run of the nightly size
+// has to reach all situations.
+func TestRandomSimulationsViolateNoInvariant(t *testing.T) {
 	var all Tally
 	for s := *from; s < *from+uint64(*seeds); s++ {
 		cfg := Config{Seed: s}
@@ -84,9 +84,9 @@ func TestSameSeedGivesSameRun(t *testing.T) {
 	}
 }
 
-// TestSeedsWithCorruptFilesViolateNoInvariant runs seeds that corrupt files. In some runs, a node must refuse to start and name the corrupt
-// file. In other runs, a node must recover from an older snapshot without help from its peers.
-func TestSeedsWithCorruptFilesViolateNoInvariant(t *testing.T) {
+// TestSimulationsWithCorruptFilesViolateNoInvariant runs seeds that corrupt files. In some runs, a node must refuse to start and name the
+// corrupt file. In other runs, a node must recover from an older snapshot without help from its peers.
+func TestSimulationsWithCorruptFilesViolateNoInvariant(t *testing.T) {
 	var sum Tally
 	for seed := range uint64(10) {
 		r, err := Run(Config{Seed: seed + 1, Work: Corruption})
@@ -104,9 +104,9 @@ func TestSeedsWithCorruptFilesViolateNoInvariant(t *testing.T) {
 	}
 }
 
-// TestSeedsWithCachedLocksViolateNoInvariant checks that in runs with lock caching, clients grant cached locks locally, and the cell
+// TestSimulationsWithCachedLocksViolateNoInvariant checks that in runs with lock caching, clients grant cached locks locally, and the cell
 // recalls such locks.
-func TestSeedsWithCachedLocksViolateNoInvariant(t *testing.T) {
+func TestSimulationsWithCachedLocksViolateNoInvariant(t *testing.T) {
 	var all Tally
 	for s := *from; s < *from+max(5, uint64(*seeds)/8); s++ {
 		r, err := Run(Config{Seed: s, Work: Caching, Versions: AllCurrent, Pace: 1})
