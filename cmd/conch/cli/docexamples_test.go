@@ -100,9 +100,9 @@ func documentationPages(t *testing.T) []docexamples.Page {
 	return all
 }
 
-// TestShownExampleCommandsCauseNoUsageError runs the example commands through a shell, and checks that conch rejects none of them as a
+// TestDocumentedExampleCommandsCauseNoUsageError runs the example commands through a shell, and checks that conch rejects none of them as a
 // usage error.
-func TestShownExampleCommandsCauseNoUsageError(t *testing.T) {
+func TestDocumentedExampleCommandsCauseNoUsageError(t *testing.T) {
 	bash, err := exec.LookPath("bash")
 	if err != nil {
 		t.Skip("bash is missing")
@@ -195,8 +195,8 @@ func runAgainstRejectingCluster(t *testing.T, input string, args []string) (code
 	return runCommandLine(a, args), said.String()
 }
 
-// TestShownTOMLExamplesInDocsAreAcceptedByServe checks that the settings in the documentation are valid node settings.
-func TestShownTOMLExamplesInDocsAreAcceptedByServe(t *testing.T) {
+// TestDocumentedTOMLExamplesAreAcceptedByServe checks that the settings in the documentation are valid node settings.
+func TestDocumentedTOMLExamplesAreAcceptedByServe(t *testing.T) {
 	found := 0
 	for _, page := range documentationPages(t) {
 		for _, e := range page.Examples {
