@@ -117,7 +117,7 @@ func TestCheckAcceptsValidServeSettingsAndExplainsInvalidOnes(t *testing.T) {
 	}
 }
 
-func TestAsSingleNodeDerivesInitialClusterFromPeerAddress(t *testing.T) {
+func TestSingleNodeConfigDerivesInitialClusterFromPeerAddress(t *testing.T) {
 	for _, tt := range []struct{ name, listen, want, refused string }{
 		{"", "127.0.0.1:7754", "n1=127.0.0.1:7754", ""},
 		{"solo", "10.0.0.1:7754", "solo=10.0.0.1:7754", ""},

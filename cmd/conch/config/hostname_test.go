@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestWithHostNameFillsInMissingAdvertisedHost(t *testing.T) {
+func TestMissingAdvertisedHostDefaultsToHostName(t *testing.T) {
 	for advertised, want := range map[string]string{
 		":7654": "box:7654", "": "", "n1:7654": "n1:7654", "[::]:7654": "[::]:7654", "::1": "::1",
 	} {
