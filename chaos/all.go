@@ -59,7 +59,7 @@ func allLayers(root bool, faults time.Duration) []layer {
 			return args
 		}, expectsFullCoverage: func(done *runs.Tally) bool { return done.Active >= 600 }},
 		{name: "failover", weight: 2, seedStep: 1, command: func(length time.Duration, _ uint64, _ string) []string {
-			const tests = "^(TestNoUpdateIsLostWhileLeadersAreKilled|TestFailoverTimeAfterLeaderIsKilled|TestAcknowledgedWritesSurviveKillingAllNodes)$"
+			const tests = "^(TestNoUpdateIsLostWhileLeadersAreKilled|TestLockIsGrantedSoonAfterLeaderIsKilled|TestAcknowledgedWritesSurviveKillingAllNodes)$"
 			return []string{"failover", "-for", length.Round(time.Second).String(), "-tests", tests}
 		}},
 		{name: "overload", weight: 1, seedStep: 1, command: func(length time.Duration, _ uint64, _ string) []string {

@@ -55,7 +55,7 @@ func runOverload(args []string) int {
 	f := runs.NewFlags("overload")
 	length := f.Duration("for", 15*time.Second, "how long the abusive clients run")
 	return f.Run(args, requirePositive(length), func(ctx context.Context) (*runs.Tally, error) {
-		return longTest{pkg: "./coordinator", name: "TestRecoveryFromOverload",
+		return longTest{pkg: "./coordinator", name: "TestThroughputRecoversAfterOverload",
 			env: []string{"CONCH_OVERLOAD=" + length.String()}}.runGoTest(ctx, os.Stdout)
 	})
 }
@@ -77,10 +77,10 @@ func runFailover(args []string) int {
 			return nil, fmt.Errorf("build conch: %w\n%s", err, output)
 		}
 		// The race detector makes servers several times slower. They need minutes to fill a disk, cannot keep up
-		// with the load of TestLongCells, and leave no CPU for more parallel tests.
+		// with the load of the TestMultiCellCluster tests, and leave no CPU for more parallel tests.
 		t := longTest{
 			pkg: "./cmd/conch/e2e", count: countFailover,
-			args: []string{"-parallel", "2", "-skip", "^(TestClusterKeepsLocksAndRecoversWhenDisksFillUp|TestLongCells.*)$"},
+			args: []string{"-parallel", "2", "-skip", "^(TestClusterKeepsLocksAndRecoversWhenDisksFillUp|TestMultiCellCluster.*)$"},
 			env: []string{
 				"CONCH_BINARY=" + program, "CONCH_E2E_LENGTH=" + length.String(), tier.FullVariable + "=1",
 				"GORACE=atexit_sleep_ms=0", // By default, each command's supervisor sleeps for 1 s at its exit, while the lock is held.

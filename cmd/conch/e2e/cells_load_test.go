@@ -98,9 +98,9 @@ func (cs *lockCyclers) stopAll() time.Duration {
 	return time.Duration(cs.longest.Load()).Round(time.Millisecond)
 }
 
-// TestLongCellsKeepSessionsWhileOtherCellsAreFloodedFullOrDamaged floods one cell, fills the quota of a second and damages a third. No
+// TestMultiCellClusterIsolatesSessionsFromFloodedFullOrDamagedCells floods one cell, fills the quota of a second and damages a third. No
 // session in any other cell may end.
-func TestLongCellsKeepSessionsWhileOtherCellsAreFloodedFullOrDamaged(t *testing.T) {
+func TestMultiCellClusterIsolatesSessionsFromFloodedFullOrDamagedCells(t *testing.T) {
 	tier.Require(t, tier.Full, "saturates the CPU with a flood of writes")
 	f := newMultiCellCluster(t, cluster.Config{})
 	for _, how := range []string{"calm", "flooded", "filled --quota 2MiB", "damaged"} {
@@ -150,8 +150,8 @@ func TestLongCellsKeepSessionsWhileOtherCellsAreFloodedFullOrDamaged(t *testing.
 	t.Logf("%d values of 64 KiB in the flood; the longest cycle in another cell took %v", written.Load(), others.stopAll())
 }
 
-// TestLongCellsRecoverFromKilledNode kills a node while 64 cells are in use, and checks that the node rejoins all of them.
-func TestLongCellsRecoverFromKilledNode(t *testing.T) {
+// TestMultiCellClusterRecoversFromKilledNode kills a node while 64 cells are in use, and checks that the node rejoins all of them.
+func TestMultiCellClusterRecoversFromKilledNode(t *testing.T) {
 	tier.Require(t, tier.Full, "saturates the CPU with 64 cells")
 	f := newMultiCellCluster(t, cluster.Config{})
 	first, all := f.dialCell("default"), f.newLockCyclers()
@@ -174,9 +174,9 @@ func TestLongCellsRecoverFromKilledNode(t *testing.T) {
 	t.Logf("the longest cycle took %v", all.stopAll())
 }
 
-// TestLongCellsKeepSessionsWhenMovedBetweenNodes checks that 10,000 sessions survive when their cell is moved off its leader's node and
-// back.
-func TestLongCellsKeepSessionsWhenMovedBetweenNodes(t *testing.T) {
+// TestMultiCellClusterKeepsSessionsWhenCellMovesBetweenNodes checks that 10,000 sessions survive when their cell is moved off its leader's
+// node and back.
+func TestMultiCellClusterKeepsSessionsWhenCellMovesBetweenNodes(t *testing.T) {
 	tier.Require(t, tier.Full, "saturates the CPU with 10,000 sessions")
 	f := newMultiCellCluster(t, cluster.Config{Nodes: 4})
 	f.mustRun("cells create orders --on n1,n2,n3")
@@ -221,9 +221,9 @@ func TestLongCellsKeepSessionsWhenMovedBetweenNodes(t *testing.T) {
 	t.Logf("both moves took %v, the longest cycle %v", took.Round(time.Millisecond), probe.stopAll())
 }
 
-// TestLongCellsClientExamplesLeaveDefaultCellUnchanged runs the examples of every client in the cell billing. The examples must leave the
-// default cell unchanged.
-func TestLongCellsClientExamplesLeaveDefaultCellUnchanged(t *testing.T) {
+// TestMultiCellClusterRunsClientExamplesWithoutChangingDefaultCell runs the examples of every client in the cell billing. The examples must
+// leave the default cell unchanged.
+func TestMultiCellClusterRunsClientExamplesWithoutChangingDefaultCell(t *testing.T) {
 	tier.Require(t, tier.Full, "runs the examples of the clients a second time")
 	t.Parallel()
 	setup := docexamples.Example{Language: "sh", Text: `conch dev &

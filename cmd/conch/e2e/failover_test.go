@@ -21,9 +21,9 @@ func parallelUnlessFull(t *testing.T) {
 	}
 }
 
-// TestFailoverTimeAfterLeaderIsKilled measures the time from the kill of the leader to the next grant, in turn for a connected
+// TestLockIsGrantedSoonAfterLeaderIsKilled measures the time from the kill of the leader to the next grant, in turn for a connected
 // client and for a client that has to connect first.
-func TestFailoverTimeAfterLeaderIsKilled(t *testing.T) {
+func TestLockIsGrantedSoonAfterLeaderIsKilled(t *testing.T) {
 	requireShell(t)
 	parallelUnlessFull(t)
 	const maxMedian = 3 * time.Second // The target is 600 ms.
