@@ -38,7 +38,7 @@ func TestOrdinalAppendsEnglishSuffix(t *testing.T) {
 	}
 }
 
-func TestBytesUsesBinaryUnits(t *testing.T) {
+func TestByteSizesAreFormattedWithBinaryUnits(t *testing.T) {
 	for n, want := range map[uint64]string{0: "0 B", 1023: "1023 B", 1024: "1.0 KiB", 2 << 30: "2.0 GiB", math.MaxUint64: "16.0 EiB"} {
 		if got := Bytes(n); got != want {
 			t.Errorf("Bytes(%d) = %s, want %s", n, got, want)
