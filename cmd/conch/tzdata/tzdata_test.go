@@ -19,7 +19,7 @@ func loadZone(t *testing.T, name string) *time.Location {
 	return zone
 }
 
-func TestEveryZoneLoads(t *testing.T) {
+func TestEveryEmbeddedTimeZoneLoads(t *testing.T) {
 	files, err := openArchive()
 	if err != nil {
 		t.Fatal(err)
