@@ -1,13 +1,13 @@
 // Package conchtest runs a real Conch cluster inside a test, and injects faults on demand.
 //
-//	func TestImportStops(t *testing.T) {
+//	func TestImportStopsWhenItsLockIsBroken(t *testing.T) {
 //		c := conchtest.New(t)
 //		err := c.Client().Do(t.Context(), "import", func(ctx context.Context, token sdk.Token) error {
 //			c.Break("import") // as an operator does
 //			return runImport(ctx, token)
 //		})
 //		if !errors.Is(err, sdk.ErrBroken) {
-//			t.Errorf("the import ended with %v", err)
+//			t.Errorf("the import ended with %v, want ErrBroken", err)
 //		}
 //	}
 //

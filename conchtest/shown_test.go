@@ -13,14 +13,14 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-func TestImportStops(t *testing.T) {
+func TestImportStopsWhenItsLockIsBroken(t *testing.T) {
 	c := conchtest.New(t)
 	err := c.Client().Do(t.Context(), "import", func(ctx context.Context, token sdk.Token) error {
 		c.Break("import") // as an operator does
 		return runImport(ctx, token)
 	})
 	if !errors.Is(err, sdk.ErrBroken) {
-		t.Errorf("the import ended with %v", err)
+		t.Errorf("the import ended with %v, want ErrBroken", err)
 	}
 }
 
@@ -30,7 +30,8 @@ func runImport(ctx context.Context, _ sdk.Token) error {
 	return context.Cause(ctx)
 }
 
-// TestExampleInDocsIsExactCopyOfRunnableTest checks that the documentation shows TestImportStops exactly as it is in this file.
+// TestExampleInDocsIsExactCopyOfRunnableTest checks that the documentation shows TestImportStopsWhenItsLockIsBroken exactly as it is in
+// this file.
 func TestExampleInDocsIsExactCopyOfRunnableTest(t *testing.T) {
 	source, err := os.ReadFile("shown_test.go")
 	if err != nil {
