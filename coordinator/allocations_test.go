@@ -18,8 +18,8 @@ const (
 	allocsOfRequests  = 6.2 // for decoding one request: the request, its body, its lock and the lock's name
 )
 
-// TestCostOfResponseWritingInAllocations checks that writing responses to a client reuses the memory of the previous frame.
-func TestCostOfResponseWritingInAllocations(t *testing.T) {
+// TestCostOfWritingResponsesStaysWithinAllocationLimit checks that writing responses to a client reuses the memory of the previous frame.
+func TestCostOfWritingResponsesStaysWithinAllocationLimit(t *testing.T) {
 	const n = 64
 	written := 0
 	sink := writerFunc(func(p []byte) (int, error) {
@@ -54,8 +54,9 @@ func TestCostOfResponseWritingInAllocations(t *testing.T) {
 	}
 }
 
-// TestCostOfRequestDecodingInAllocations limits the allocations that a server needs to measure and decode a frame of requests.
-func TestCostOfRequestDecodingInAllocations(t *testing.T) {
+// TestCostOfDecodingRequestsStaysWithinAllocationLimit limits the allocations that a server needs to measure and decode a frame of
+// requests.
+func TestCostOfDecodingRequestsStaysWithinAllocationLimit(t *testing.T) {
 	const n = 64
 	var frame api.ClientFrames
 	for i := range uint64(n) {

@@ -43,9 +43,9 @@ func (c *countedConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// TestCostOfConnectionInGoroutinesReadsAndWrites limits the resources that a node uses for a client that has its own connection and
+// TestCostOfConnectionStaysWithinGoroutineAndIOLimits limits the resources that a node uses for a client that has its own connection and
 // shares no frames with other clients.
-func TestCostOfConnectionInGoroutinesReadsAndWrites(t *testing.T) {
+func TestCostOfConnectionStaysWithinGoroutineAndIOLimits(t *testing.T) {
 	const clients, cycles = 16, 5
 	base, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

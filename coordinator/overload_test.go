@@ -22,11 +22,11 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// overloadVariable names the environment variable with the duration of the load in TestRecoveryFromOverload. The test only runs
+// overloadVariable names the environment variable with the duration of the load in TestThroughputRecoversAfterOverload. The test only runs
 // if the variable is set.
 const overloadVariable = "CONCH_OVERLOAD"
 
-// The roles of the helper processes of TestRecoveryFromOverload.
+// The roles of the helper processes of TestThroughputRecoversAfterOverload.
 const (
 	roleControl = "control"
 	roleHostile = "hostile"
@@ -53,13 +53,13 @@ const maxOverloadMemory = 2 * (2*hostileClientsPerKind*(16<<20) + // unread resp
 // the overload. The hostile clients use most of that time.
 const minCyclesPerCPUSecond = 2.0
 
-// TestRecoveryFromOverload measures recovery from overload. Sixteen clients acquire and release locks on three nodes, while
+// TestThroughputRecoversAfterOverload measures recovery from overload. Sixteen clients acquire and release locks on three nodes, while
 // hostile clients overload the nodes for a while and then disconnect. Memory must stay within the documented limit, the 16
 // clients must be served throughout, and within ten seconds they must regain 90 % of their earlier throughput.
 //
 // The speed of a shared machine can change by half within ten seconds. Each second is therefore compared with a second of
 // a control group: the same nodes and clients in another process, without hostile clients. The two groups take turns.
-func TestRecoveryFromOverload(t *testing.T) {
+func TestThroughputRecoversAfterOverload(t *testing.T) {
 	text := os.Getenv(overloadVariable)
 	switch text {
 	case "":
@@ -132,7 +132,7 @@ func TestRecoveryFromOverload(t *testing.T) {
 	}
 }
 
-// baselineSeconds is how long TestRecoveryFromOverload measures before the overload.
+// baselineSeconds is how long TestThroughputRecoversAfterOverload measures before the overload.
 const baselineSeconds = 5
 
 // returningClient reconnects when its node closes the stream for being stale, which an overloaded follower must do when
@@ -314,7 +314,7 @@ func (c *returningClient) closeAfterOverload(session uint64) {
 	}
 }
 
-// helperProcess is TestRecoveryFromOverload in another process, with another role. The process reads requests and writes
+// helperProcess is TestThroughputRecoversAfterOverload in another process, with another role. The process reads requests and writes
 // responses as lines, and exits at the end of the input.
 type helperProcess struct {
 	t      *testing.T
@@ -331,7 +331,7 @@ func printResponse(text string) { fmt.Println(responsePrefix, text) }
 
 // startHelper starts a helper process with a role. The process is ready after its first response.
 func startHelper(t *testing.T, as string) *helperProcess {
-	p := &helperProcess{t: t, role: as, cmd: exec.Command(os.Args[0], "-test.run=^TestRecoveryFromOverload$")}
+	p := &helperProcess{t: t, role: as, cmd: exec.Command(os.Args[0], "-test.run=^TestThroughputRecoversAfterOverload$")}
 	p.cmd.Env = append(os.Environ(), overloadVariable+"="+as)
 	p.cmd.Stderr = os.Stderr
 	var err error
