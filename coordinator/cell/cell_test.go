@@ -259,9 +259,9 @@ func TestLeaderLossCompletesRequestOnceOrReportsUnknownOutcome(t *testing.T) {
 	}
 }
 
-// TestNoResponseBeforeCommit checks that no request gets a response before it is committed, neither on the node that queued
-// it nor on the node that proposed it.
-func TestNoResponseBeforeCommit(t *testing.T) {
+// TestRequestGetsNoResponseBeforeItIsCommitted checks that no request gets a response before it is committed, neither on the node that
+// queued it nor on the node that proposed it.
+func TestRequestGetsNoResponseBeforeItIsCommitted(t *testing.T) {
 	for _, by := range []raftnode.NodeID{1, 2} {
 		c := newCluster(t, 2, nil)
 		c.electLeader(1)

@@ -74,9 +74,9 @@ func TestIdleCellAppendsEntriesOnlyUntilKeyHistoryIsCompacted(t *testing.T) {
 	}
 }
 
-// TestIdleCellFinishesACompaction checks that an idle cell proposes ticks after a compaction until the history is dropped, and then
-// stops.
-func TestIdleCellFinishesACompaction(t *testing.T) {
+// TestHistoryCompactionCompletesWithoutClientRequests checks that an idle cell proposes ticks after a compaction until the history is
+// dropped, and then stops.
+func TestHistoryCompactionCompletesWithoutClientRequests(t *testing.T) {
 	c := newLeaderWithSession(t, 0)
 	const revisions = 150
 	for range revisions {
