@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestEndAfterSilenceSetsTCPUserTimeout(t *testing.T) {
+func TestSilenceTimeoutIsSetAsTCPUserTimeout(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
