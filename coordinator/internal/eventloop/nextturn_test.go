@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// TestWaitersForNextIterationShareOneQueuedFunction checks that all waiters share one queued function, that a later waiter gets a new
-// turn, and that an error leaves no function pending.
-func TestWaitersForNextIterationShareOneQueuedFunction(t *testing.T) {
+// TestConcurrentWaitsForNextLoopIterationQueueOnlyOneCallback checks that all waiters share one queued function, that a later waiter gets a
+// new turn, and that an error leaves no function pending.
+func TestConcurrentWaitsForNextLoopIterationQueueOnlyOneCallback(t *testing.T) {
 	var queue []func()
 	do := func(f func()) error {
 		queue = append(queue, f)
