@@ -36,7 +36,7 @@ func newIndex(t *testing.T) (*memcell.Node, *Index) {
 	})
 }
 
-func TestReadParsesAgainOnlyChangedJobRecords(t *testing.T) {
+func TestJobIndexReparsesOnlyChangedRecords(t *testing.T) {
 	node, x := newIndex(t)
 	for _, name := range []string{"a", "b", "c"} {
 		node.Put("once/"+name, succeeded, 0)
