@@ -58,7 +58,7 @@ func newEntryApplier(t *testing.T, n int) *entryApplier {
 	return a
 }
 
-func TestCostOfAcquireAndRelease(t *testing.T) {
+func TestCostOfAcquireAndReleaseStaysWithinAllocationLimit(t *testing.T) {
 	const batch = 128
 	a := newEntryApplier(t, batch)
 	var acquires [batch]Acquire
@@ -104,7 +104,7 @@ func TestCostOfAcquireAndRelease(t *testing.T) {
 	cost.AtMost(t, "revisions of a cycle", float64(a.m.Store().Revision()-revision)/51/batch, 2)
 }
 
-func TestCostOfLockHandOverInAllocationsAndRevisions(t *testing.T) {
+func TestCostOfLockHandOverStaysWithinAllocationAndRevisionLimits(t *testing.T) {
 	a := newEntryApplier(t, 64)
 	a.entry = a.h.Append(a.entry[:0])
 	for id := range sessions.ID(64) {
@@ -136,7 +136,7 @@ func TestCostOfLockHandOverInAllocationsAndRevisions(t *testing.T) {
 	cost.AtMost(t, "revisions of a hand-over", float64(a.m.Store().Revision()-revision)/641, 1)
 }
 
-func TestCostOfKeepAlivesInAllocations(t *testing.T) {
+func TestCostOfKeepAlivesStaysWithinAllocationLimit(t *testing.T) {
 	const n = 10_000
 	a := newEntryApplier(t, n)
 	beat := uint64(0)
@@ -158,8 +158,9 @@ func TestCostOfKeepAlivesInAllocations(t *testing.T) {
 	}
 }
 
-// TestCostOfOpeningSessionInAllocations checks that opening a session costs the same with a hundred and with ten thousand other sessions.
-func TestCostOfOpeningSessionInAllocations(t *testing.T) {
+// TestCostOfOpeningSessionDoesNotGrowWithNumberOfSessions checks that opening a session costs the same with a hundred and with ten thousand
+// other sessions.
+func TestCostOfOpeningSessionDoesNotGrowWithNumberOfSessions(t *testing.T) {
 	const batch = 100
 	for _, others := range []int{100, 10_000} {
 		a := newEntryApplier(t, others)
@@ -185,7 +186,7 @@ func TestCostOfOpeningSessionInAllocations(t *testing.T) {
 	}
 }
 
-func TestCostOfSnapshotRestoreInAllocations(t *testing.T) {
+func TestCostOfSnapshotRestoreStaysWithinAllocationLimit(t *testing.T) {
 	const n = 10_000
 	m := machineWithLocks(t, n)
 	all := snapshotBytes(m)
@@ -200,7 +201,7 @@ func TestCostOfSnapshotRestoreInAllocations(t *testing.T) {
 	cost.AtMost(t, "allocations of a lock that is restored", allocs, allocsOfRestored)
 }
 
-func TestCostOfSnapshotInAllocations(t *testing.T) {
+func TestCostOfSnapshotStaysWithinAllocationLimit(t *testing.T) {
 	m := machineWithLocks(t, 10_000)
 	buf := make([]byte, 0, 128<<10)
 	pieces := 0
@@ -218,9 +219,9 @@ func TestCostOfSnapshotInAllocations(t *testing.T) {
 	cost.AtMost(t, "allocations of a piece of a snapshot", allocs/float64(pieces), allocsOfPiece)
 }
 
-// TestCostOfIdleSessionInMemory measures the memory of ten thousand sessions without claims, after one entry
+// TestCostOfIdleSessionStaysWithinMemoryLimit measures the memory of ten thousand sessions without claims, after one entry
 // with keep-alives of all, as a client with many sessions sends them.
-func TestCostOfIdleSessionInMemory(t *testing.T) {
+func TestCostOfIdleSessionStaysWithinMemoryLimit(t *testing.T) {
 	const n = 10_000
 	live := func() float64 {
 		runtime.GC()

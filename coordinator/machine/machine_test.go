@@ -275,9 +275,9 @@ func TestDuplicatesOfTimedOutLockRequestsAreNotQueuedAgain(t *testing.T) {
 	}
 }
 
-// TestSessionsAfterPagesThroughOpenSessions checks that the pages list all open sessions in order, and that no session follows
+// TestOpenSessionsAreListedInPages checks that the pages list all open sessions in order, and that no session follows
 // the largest ID.
-func TestSessionsAfterPagesThroughOpenSessions(t *testing.T) {
+func TestOpenSessionsAreListedInPages(t *testing.T) {
 	a := newEntryApplier(t, 300)
 	a.entry = a.h.Append(a.entry[:0])
 	for id := sessions.ID(1); id <= 300; id += 3 {

@@ -30,9 +30,9 @@ var recordedLimits = Limits{
 	Store: store.Options{QuotaBytes: 40_000, KeepRevisions: 90, KeepMillis: 20_000, DropEvents: 40},
 }
 
-// TestRecordedLogsKeepTheirEffect checks that the effect of a log entry never changes. Each recorded log must produce the
+// TestReplayingRecordedLogsProducesRecordedStates checks that the effect of a log entry never changes. Each recorded log must produce the
 // states that it produced when it was recorded, even if the machine is restored from a snapshot along the way.
-func TestRecordedLogsKeepTheirEffect(t *testing.T) {
+func TestReplayingRecordedLogsProducesRecordedStates(t *testing.T) {
 	if *recordAs != "" {
 		recordLog(t, filepath.Join(recordedDir, *recordAs+".txt"))
 	}
@@ -74,7 +74,7 @@ func stateAfter(m *Machine) string {
 // the random commands use.
 func TestRecordedLogsContainEveryNewCommandKindAndField(t *testing.T) {
 	if missing := unrecordedAdditions(t); len(missing) > 0 {
-		t.Fatalf("no recorded log has %q: go test ./coordinator/machine -run TestRecordedLogsKeepTheirEffect -record NAME records one", missing)
+		t.Fatalf("no recorded log has %q: go test ./coordinator/machine -run TestReplayingRecordedLogsProducesRecordedStates -record NAME records one", missing)
 	}
 }
 
