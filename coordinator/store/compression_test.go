@@ -87,9 +87,9 @@ func TestHistoryCompressionPreservesEvents(t *testing.T) {
 	}
 }
 
-// TestCostOfPastRevisionReadInMemory checks that a read at a past revision does not keep the decompressed history in memory, although
-// each chunk changes a key in its range.
-func TestCostOfPastRevisionReadInMemory(t *testing.T) {
+// TestCostOfReadingPastRevisionStaysWithinMemoryLimit checks that a read at a past revision does not keep the decompressed history in
+// memory, although each chunk changes a key in its range.
+func TestCostOfReadingPastRevisionStaysWithinMemoryLimit(t *testing.T) {
 	const chunks = 500
 	s := New(Options{})
 	defer s.Close()

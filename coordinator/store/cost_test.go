@@ -18,7 +18,7 @@ const (
 	allocsOfRestore = 4.8  // per record of a snapshot: the key, the mutable value and buntdb's item
 )
 
-func TestCostOfPutInAllocations(t *testing.T) {
+func TestCostOfPutStaysWithinAllocationLimit(t *testing.T) {
 	const batch = 200
 	s, keys := newFilledStore(t, 1000)
 	value := bytes.Repeat([]byte("w"), 150)
@@ -40,7 +40,7 @@ func TestCostOfPutInAllocations(t *testing.T) {
 	}
 }
 
-func TestCostOfTxnInAllocations(t *testing.T) {
+func TestCostOfTxnStaysWithinAllocationLimit(t *testing.T) {
 	const batch = 200
 	s, keys := newFilledStore(t, 1000)
 	put := &PutOp{Value: bytes.Repeat([]byte("w"), 150)}
@@ -59,7 +59,7 @@ func TestCostOfTxnInAllocations(t *testing.T) {
 	cost.AtMost(t, "allocations of a transaction with one put", allocs, allocsOfTxn)
 }
 
-func TestCostOfRangeAndEventReadsInAllocations(t *testing.T) {
+func TestCostOfRangeAndEventReadsStaysWithinAllocationLimit(t *testing.T) {
 	s, keys := newFilledStore(t, 10_000)
 	allocs := testing.AllocsPerRun(100, func() {
 		r, err := s.Range(Query{Space: Locks, Key: keys[1000], End: keys[1100]})
@@ -77,9 +77,9 @@ func TestCostOfRangeAndEventReadsInAllocations(t *testing.T) {
 	cost.AtMost(t, "allocations of an event", allocs, allocsOfEvent)
 }
 
-// TestCostOfPagedRangeInVisitedRecords checks that a page without a count visits only its own records, at any revision that few changes
-// have followed. A count is computed in steps.
-func TestCostOfPagedRangeInVisitedRecords(t *testing.T) {
+// TestCostOfRangePageIsLimitedToVisitingItsOwnRecords checks that a page without a count visits only its own records, at any revision that
+// few changes have followed. A count is computed in steps.
+func TestCostOfRangePageIsLimitedToVisitingItsOwnRecords(t *testing.T) {
 	s, keys := newFilledStore(t, 10_000)
 	steps := func(q Query, most int) (n int) {
 		r, err := s.Read(q)
@@ -109,7 +109,7 @@ func TestCostOfPagedRangeInVisitedRecords(t *testing.T) {
 	}
 }
 
-func TestCostOfSnapshotAndRestoreInAllocations(t *testing.T) {
+func TestCostOfSnapshotAndRestoreStaysWithinAllocationLimit(t *testing.T) {
 	const n = 10_000
 	s, _ := newFilledStore(t, n)
 	buf := make([]byte, 0, 128<<10)

@@ -12,9 +12,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
-// TestHistoryNeverFillsTheQuota checks that fast-growing history is dropped by size, so that it never fills the quota, whether it grows
-// in many revisions or in one batch. The current state may use the rest of the quota.
-func TestHistoryNeverFillsTheQuota(t *testing.T) {
+// TestHistoryIsCompactedBeforeItFillsStorageQuota checks that fast-growing history is dropped by size, so that it never fills the quota,
+// whether it grows in many revisions or in one batch. The current state may use the rest of the quota.
+func TestHistoryIsCompactedBeforeItFillsStorageQuota(t *testing.T) {
 	const quota, value = 4 << 20, 40_000
 	s := New(Options{QuotaBytes: quota})
 	for n := range 300 {
