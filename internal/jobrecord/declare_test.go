@@ -154,7 +154,7 @@ func TestJobWithoutGraceTimeIsNotOverdueWithinItsPeriod(t *testing.T) {
 	checkMonitoring(t, r, friday.Add(day+2*time.Hour), friday.Add(day+5*time.Hour), false, 0)
 }
 
-func TestWasScheduledUsesScheduleInEffectAtThatTime(t *testing.T) {
+func TestPastDueTimeIsCheckedAgainstScheduleInEffectAtThatTime(t *testing.T) {
 	var r Record
 	declareAt(t, &r, "0 * * * *", friday.Add(time.Minute))
 	check := func(offset time.Duration, want bool) {
