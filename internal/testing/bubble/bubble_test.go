@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// TestBubbleFiresConcurrentTimersAndRestoresGOMAXPROCS aborts the race detector if it runs in a bubble with several CPUs.
-func TestBubbleFiresConcurrentTimersAndRestoresGOMAXPROCS(t *testing.T) {
+// TestSynctestWrapperFiresConcurrentTimersAndRestoresGOMAXPROCS aborts the race detector if it runs in a bubble with several CPUs.
+func TestSynctestWrapperFiresConcurrentTimersAndRestoresGOMAXPROCS(t *testing.T) {
 	const goroutines, timers = 100, 1000
 	before := runtime.GOMAXPROCS(0)
 	var fired atomic.Int64
