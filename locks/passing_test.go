@@ -155,8 +155,9 @@ func (w *modelHarness) acquireNested(id sessions.ID, held []*modelClaim) *modelC
 	return w.model.claims[len(w.model.claims)-1]
 }
 
-// TestLockHolderOvertakesLongQueueOfWaitersThatItBlocks checks that the search limit does not stop a claim from overtaking a long queue.
-func TestLockHolderOvertakesLongQueueOfWaitersThatItBlocks(t *testing.T) {
+// TestNestedLockRequestOvertakesLongQueueBlockedByItsOuterLock checks that the search limit does not stop a claim from overtaking a long
+// queue.
+func TestNestedLockRequestOvertakesLongQueueBlockedByItsOuterLock(t *testing.T) {
 	const many = 2 * maxSearchCost
 	var token Token
 	table, at := NewTable(Limits{Claims: 1e6, ClaimsOfSession: 1e6, Waiters: 1e6}, &token), Step{Level5: true}

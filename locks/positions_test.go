@@ -307,9 +307,9 @@ func (discardSink) Wanted(*Claim)        {}
 func (discardSink) Queue(uint64, []byte) {}
 func (discardSink) Settle(uint64)        {}
 
-// TestCostOfPositionIndexInMemoryAndAllocations checks that only a long queue whose positions were requested has a position index, that
-// the index is small, and that a lookup allocates nothing.
-func TestCostOfPositionIndexInMemoryAndAllocations(t *testing.T) {
+// TestCostOfQueuePositionIndexStaysWithinMemoryAndAllocationLimits checks that only a long queue whose positions were requested has a
+// position index, that the index is small, and that a lookup allocates nothing.
+func TestCostOfQueuePositionIndexStaysWithinMemoryAndAllocationLimits(t *testing.T) {
 	short, waiters := newTableWithQueue(t, maxLinearScan, 0)
 	for i, c := range waiters {
 		if got := short.Position(c); got != i+1 {
