@@ -18,9 +18,9 @@ const (
 	allocsOfAppend    = 77 // per received append message with 16 entries
 )
 
-// TestCostOfSendingAndReceivingMessagesInAllocations checks that sending a message reuses the previous message's buffer, and that
-// receiving a message allocates only its contents.
-func TestCostOfSendingAndReceivingMessagesInAllocations(t *testing.T) {
+// TestCostOfSendingAndReceivingMessagesStaysWithinAllocationLimit checks that sending a message reuses the previous message's buffer, and
+// that receiving a message allocates only its contents.
+func TestCostOfSendingAndReceivingMessagesStaysWithinAllocationLimit(t *testing.T) {
 	entries := appendMessage(1, 2, 1, make([]byte, 200))
 	for len(entries.Entries) < 16 {
 		entries.Entries = append(entries.Entries, entries.Entries[0])

@@ -14,9 +14,9 @@ import (
 	"storj.io/drpc/drpcmanager"
 )
 
-// TestNodeRespondsToAskFromNodeThatIsNotItsPeer checks that a node responds to a request from a node that is not its peer, and learns the
+// TestNodeRespondsToQueryFromNodeThatIsNotItsPeer checks that a node responds to a request from a node that is not its peer, and learns the
 // sender's node ID and directory ID.
-func TestNodeRespondsToAskFromNodeThatIsNotItsPeer(t *testing.T) {
+func TestNodeRespondsToQueryFromNodeThatIsNotItsPeer(t *testing.T) {
 	checkLeaks(t)
 	b := startNode(t, 2, nil)
 	b.SetPeers(map[raftnode.NodeID][]string{3: {"127.0.0.1:1"}})
@@ -56,8 +56,8 @@ func TestNodeRespondsToAskFromNodeThatIsNotItsPeer(t *testing.T) {
 	}
 }
 
-// TestAskEndsOnTimeoutOrCancellation checks that Ask does not hang on a node that is unresponsive or down.
-func TestAskEndsOnTimeoutOrCancellation(t *testing.T) {
+// TestQueryToUnresponsiveNodeEndsOnTimeoutOrCancellation checks that Ask does not hang on a node that is unresponsive or down.
+func TestQueryToUnresponsiveNodeEndsOnTimeoutOrCancellation(t *testing.T) {
 	checkLeaks(t)
 	a := startNode(t, 1, func(c *Config) { c.HandshakeTimeout = 50 * time.Millisecond })
 	silent := listenTCP(t, "127.0.0.1:0")
@@ -105,9 +105,9 @@ func TestConnectionClosedBeforeItsRequestIsNotCountedAsRejected(t *testing.T) {
 	}
 }
 
-// TestAskToOlderReleaseWithoutTheMethodReturnsErrUnknownQuestion covers a node of release 690a838, which rejects the Ask method with this
+// TestQueryToReleaseWithoutQuerySupportFailsWithErrUnknownQuestion covers a node of release 690a838, which rejects the Ask method with this
 // exact message before it reads the hello.
-func TestAskToOlderReleaseWithoutTheMethodReturnsErrUnknownQuestion(t *testing.T) {
+func TestQueryToReleaseWithoutQuerySupportFailsWithErrUnknownQuestion(t *testing.T) {
 	l := listenTCP(t, "127.0.0.1:0")
 	defer l.Close()
 	go func() {

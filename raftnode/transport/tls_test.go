@@ -168,8 +168,8 @@ func TestNodesConnectDuringTLSMigrationOnlyWithCompatibleSettings(t *testing.T) 
 	}
 }
 
-// TestPlainIdleReportsTimeSinceLastNonTLSConnectionClosed checks that only an open connection without TLS keeps the idle time at 0.
-func TestPlainIdleReportsTimeSinceLastNonTLSConnectionClosed(t *testing.T) {
+// TestTransportReportsTimeSinceLastPlaintextConnectionClosed checks that only an open connection without TLS keeps the idle time at 0.
+func TestTransportReportsTimeSinceLastPlaintextConnectionClosed(t *testing.T) {
 	ca := newTestCA(t)
 	acceptor := startNode(t, 2, func(c *Config) {
 		ca.configureTLS(t, ca, 2)(c)
