@@ -72,7 +72,7 @@ func TestPipelinedCommandsRunInOrder(t *testing.T) {
 		"GET none → $-1", "HELLO 3 → %7…", "GET none → _", "GETDEL n → $1 3", "QUIT → +OK", "INCR n → closed")
 }
 
-func TestPipelineFailsOnlyTheCommandAtFault(t *testing.T) {
+func TestFailingCommandDoesNotFailRestOfPipeline(t *testing.T) {
 	n := startNode(t)
 	n.EnableRights()
 	n.Grant("ann", "client", "under redis/a")
