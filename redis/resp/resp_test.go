@@ -100,7 +100,7 @@ func TestReadRejectsOversizedCommandAndReadsNextCommand(t *testing.T) {
 	}
 }
 
-func TestAppendEncodesRESP2AndRESP3(t *testing.T) {
+func TestRepliesAreEncodedInRESP2AndRESP3(t *testing.T) {
 	for _, c := range []struct {
 		reply      Reply
 		two, three string
