@@ -64,7 +64,7 @@ func TestUnauthorizedOrInvalidQuotaChangesAreRejected(t *testing.T) {
 	}
 }
 
-func TestWiderReturnsParentPath(t *testing.T) {
+func TestWideningQuotaPathReturnsItsParentPath(t *testing.T) {
 	for _, chain := range []string{"a/b/c a/b/ a/ /", "anonymous /", "cert/x cert/ /", "/registry/x/ /registry/ /"} {
 		names := strings.Fields(chain)
 		for i, name := range names {

@@ -24,9 +24,9 @@ func TestCredentialExpiresSoonOnlyNearEndOfLifetime(t *testing.T) {
 	}
 }
 
-// TestExpiringListsTokensInOrderOfExpiry checks that expiring access tokens are listed in the order of their expiry, also after tokens
-// were added and removed.
-func TestExpiringListsTokensInOrderOfExpiry(t *testing.T) {
+// TestExpiringAccessTokensAreListedInOrderOfExpiry checks that expiring access tokens are listed in the order of their expiry, also after
+// tokens were added and removed.
+func TestExpiringAccessTokensAreListedInOrderOfExpiry(t *testing.T) {
 	change := func(table *Table, id string, expires int64, remove bool) *Table {
 		t.Helper()
 		next, _, err := table.Change("", Moment{}, []Change{{Item: &Credential{ID: id, Identity: "x", Expires: expires}, Remove: remove}})
