@@ -239,9 +239,9 @@ func TestOnlyCurrentHolderOfCachedLockCanMakeFencedWrites(t *testing.T) {
 	}
 }
 
-// TestContendedFiresForCachedLockWithWaiterInSameSession checks that Contended also notifies the holder of a cached lock about waiters in
+// TestHolderOfCachedLockIsNotifiedOfWaiterInSameSession checks that Contended also notifies the holder of a cached lock about waiters in
 // the holder's own session.
-func TestContendedFiresForCachedLockWithWaiterInSameSession(t *testing.T) {
+func TestHolderOfCachedLockIsNotifiedOfWaiterInSameSession(t *testing.T) {
 	c := newRealCluster(t)
 	client, s := c.newSession()
 	l := c.cacheLock(s, "a")

@@ -38,9 +38,9 @@ func TestMaxHoldTimeEndsLockWhileDisconnected(t *testing.T) {
 	})
 }
 
-// TestAtLeastAndAtMostFailWithErrNotEnabledOnOlderServer checks that the client releases a lock that a server of the first release has
+// TestHoldTimeLimitsFailWithErrNotEnabledOnOlderServer checks that the client releases a lock that a server of the first release has
 // granted, because that server ignores hold times.
-func TestAtLeastAndAtMostFailWithErrNotEnabledOnOlderServer(t *testing.T) {
+func TestHoldTimeLimitsFailWithErrNotEnabledOnOlderServer(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.withLock(func() { f.actsAsReleased = true })
 		s := mustOpenSession(t, c)

@@ -255,8 +255,8 @@ func TestReadersShareCachedLockUntilWriterQueues(t *testing.T) {
 	})
 }
 
-// TestKeepForHasNoEffectOnOlderServer checks that KeepFor has no effect if the server grants no token block, as older servers do.
-func TestKeepForHasNoEffectOnOlderServer(t *testing.T) {
+// TestLockCachingOptionHasNoEffectOnOlderServer checks that KeepFor has no effect if the server grants no token block, as older servers do.
+func TestLockCachingOptionHasNoEffectOnOlderServer(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.withLock(func() { f.actsAsReleased = true })
 		s := sessionAllowedToCache(t, f, c, "a")
@@ -334,9 +334,9 @@ func TestFullLockCacheEvictsLeastRecentlyUsedLock(t *testing.T) {
 	})
 }
 
-// TestOrOptionFailsWithErrNotEnabledOnOlderServer checks that Or fails with ErrNotEnabled on an older server, which would ignore the
-// option and grant all the locks.
-func TestOrOptionFailsWithErrNotEnabledOnOlderServer(t *testing.T) {
+// TestAcquiringOneOfSeveralLocksFailsWithErrNotEnabledOnOlderServer checks that Or fails with ErrNotEnabled on an older server, which would
+// ignore the option and grant all the locks.
+func TestAcquiringOneOfSeveralLocksFailsWithErrNotEnabledOnOlderServer(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.withLock(func() { f.actsAsReleased = true })
 		s := mustOpenSession(t, c)

@@ -110,9 +110,9 @@ func TestLockOrCampaignWithLostResponseIsCancelledAfterOutage(t *testing.T) {
 	}
 }
 
-// TestSessionEndDoesNotConfirmCancellationOfAtLeastLock covers a session that expires with a grant that its caller never received. The
-// expiry does not waive the grant's minimum hold time.
-func TestSessionEndDoesNotConfirmCancellationOfAtLeastLock(t *testing.T) {
+// TestCancellingLockWithMinimumHoldTimeStaysUnconfirmedAfterSessionEnds covers a session that expires with a grant that its caller never
+// received. The expiry does not waive the grant's minimum hold time.
+func TestCancellingLockWithMinimumHoldTimeStaysUnconfirmedAfterSessionEnds(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
 		setHookOnAllNodes(f, func(r *api.Request) fault {
@@ -126,7 +126,7 @@ func TestSessionEndDoesNotConfirmCancellationOfAtLeastLock(t *testing.T) {
 	})
 }
 
-func TestLockTimeoutWithDefaultOptionsIsNotUnconfirmedError(t *testing.T) {
+func TestTimedOutLockWithDefaultOptionsIsNotReportedAsPossiblyHeld(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
 		mustLock(t, mustOpenSession(t, c), "x")
 		_, err := mustOpenSession(t, c).Lock(timeoutContext(t, time.Second), "x")

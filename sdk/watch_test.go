@@ -200,7 +200,7 @@ func TestWatchYieldsSplitRevisionAsOneBatchAcrossReconnect(t *testing.T) {
 	})
 }
 
-func TestLockOfDecodesLockRecordFromKeyValue(t *testing.T) {
+func TestLockRecordIsDecodedFromKeyValue(t *testing.T) {
 	value, err := (&api.LockInfo{Name: "job", Token: 7}).MarshalVT()
 	if err != nil {
 		t.Fatal(err)
