@@ -62,7 +62,7 @@ func TestProcessWithClockYearsAheadDoesNotBlockLaterTicks(t *testing.T) {
 	}
 }
 
-func TestOnlyOneOfTwoLockersRunsATick(t *testing.T) {
+func TestOnlyOneOfTwoLockersExecutesEachScheduledRun(t *testing.T) {
 	name := uniqueName(t)
 	now := time.Date(2026, 3, 14, 12, 0, 0, 0, time.UTC)
 	a, client := newTestLocker(t, name+"/", time.Minute)
@@ -229,8 +229,8 @@ func TestLockerOpensNewSessionAfterOperatorEndsItsSession(t *testing.T) {
 	}
 }
 
-// TestThreeSchedulersWithLockersRunNoTickTwice checks that three real gocron schedulers together run each tick at most once.
-func TestThreeSchedulersWithLockersRunNoTickTwice(t *testing.T) {
+// TestThreeSchedulersWithLockersExecuteNoScheduledRunTwice checks that three real gocron schedulers together run each tick at most once.
+func TestThreeSchedulersWithLockersExecuteNoScheduledRunTwice(t *testing.T) {
 	name := uniqueName(t)
 	const every = 200 * time.Millisecond
 	var mu sync.Mutex

@@ -159,9 +159,9 @@ func TestIntervalJobRunsOncePerInterval(t *testing.T) {
 	}
 }
 
-// TestTickRunsOnceAcrossOldAndNewClientVersions checks that processes of the first release and current processes can share a schedule
-// during a rolling upgrade. The first release stores and compares the nearest multiple of Every.
-func TestTickRunsOnceAcrossOldAndNewClientVersions(t *testing.T) {
+// TestScheduledRunExecutesOnceAcrossOldAndNewClientVersions checks that processes of the first release and current processes can share a
+// schedule during a rolling upgrade. The first release stores and compares the nearest multiple of Every.
+func TestScheduledRunExecutesOnceAcrossOldAndNewClientVersions(t *testing.T) {
 	const every = time.Hour
 	for _, minute := range []int{0, 10, 29, 31, 50} {
 		t.Run(fmt.Sprint(minute), func(t *testing.T) {
