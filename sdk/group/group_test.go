@@ -63,9 +63,9 @@ func TestMemberLeavesWhenItsSessionEnds(t *testing.T) {
 	}
 }
 
-// TestMeetBarrierCountsMembersThatAlreadyLeft checks that the last member to arrive sees all other members, including members that
+// TestBarrierCountsMembersThatAlreadyLeft checks that the last member to arrive sees all other members, including members that
 // have already left.
-func TestMeetBarrierCountsMembersThatAlreadyLeft(t *testing.T) {
+func TestBarrierCountsMembersThatAlreadyLeft(t *testing.T) {
 	client, err := dial(t.Context())
 	if err != nil {
 		t.Fatal(err)
