@@ -29,8 +29,8 @@ func (s *sink) Write(p []byte) (int, error) {
 }
 func (s *sink) SetWriteDeadline(time.Time) error { return nil }
 
-// TestCostOfFrameEncodingInAllocations checks that encoding a frame reuses the buffer of the previous frame.
-func TestCostOfFrameEncodingInAllocations(t *testing.T) {
+// TestCostOfEncodingFrameStaysWithinAllocationLimit checks that encoding a frame reuses the buffer of the previous frame.
+func TestCostOfEncodingFrameStaysWithinAllocationLimit(t *testing.T) {
 	const n = 64
 	conn := &sink{}
 	w := newStream(conn, api.NewShapes())
@@ -51,8 +51,8 @@ func TestCostOfFrameEncodingInAllocations(t *testing.T) {
 	}
 }
 
-// TestCostOfResponseDecodingInAllocations limits the allocations per response when a client decodes a frame.
-func TestCostOfResponseDecodingInAllocations(t *testing.T) {
+// TestCostOfDecodingResponsesStaysWithinAllocationLimit limits the allocations per response when a client decodes a frame.
+func TestCostOfDecodingResponsesStaysWithinAllocationLimit(t *testing.T) {
 	const n = 64
 	var frame api.ServerFrames
 	for i := range uint64(n) {
