@@ -162,7 +162,7 @@ func TestHostsShareAttemptLimitAndBackoff(t *testing.T) {
 	})
 }
 
-func TestCallReturnsOwnFailureUnlessRetrySucceedsOrJoinIsSet(t *testing.T) {
+func TestFailedJobReturnsItsErrorUnlessRetrySucceedsOrCallerJoinsOtherRun(t *testing.T) {
 	for _, tt := range []struct {
 		name       string
 		join       bool
