@@ -58,13 +58,11 @@ func (p *peer) dialBulk(ctx context.Context, address string) (*frameStream, erro
 // The kernel of a stopped leader keeps sending a large append, which would make the leader seem alive long after PeerLost.
 func (p *peer) serveBulk(in *inboundStream) {
 	err := p.acceptStripes(in)
-	if err == nil {
-		p.mu.Lock()
-		main := p.in
-		p.mu.Unlock()
-		if main != nil {
-			defer context.AfterFunc(main.ctx, in.close)()
-		}
+	p.mu.Lock()
+	main := p.in
+	p.mu.Unlock()
+	if err == nil && main != nil {
+		defer context.AfterFunc(main.ctx, in.close)()
 		err = p.deliverUntilClosed(in)
 	}
 	p.log.Debug().Err(err).Msg("bulk connection from peer closed")

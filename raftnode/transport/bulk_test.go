@@ -236,3 +236,21 @@ func TestRefusedBulkConnectionFallsBackToMainConnection(t *testing.T) {
 		receiveOrFail(t, b.got, "a large append after the bulk connection was accepted")
 	})
 }
+
+func TestBulkConnectionIsClosedIfMainConnectionHasAlreadyEnded(t *testing.T) {
+	forEachLink(t, nil, func(t *testing.T, a, b *node, _ *bulkFaults) {
+		p := b.peer(1)
+		p.mu.Lock()
+		p.in = nil // The socket stays open, so the dialing node opens no new main connection.
+		p.mu.Unlock()
+		stream, err := a.peer(2).dialBulk(t.Context(), b.addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer stream.close()
+		_ = stream.send(&frame{kind: kindPing}) // The connection may be closed already.
+		if err := stream.receive(new(frame)); err == nil {
+			t.Error("the bulk connection answered a ping without a main connection, want it closed")
+		}
+	})
+}

@@ -268,5 +268,12 @@ func (t *Transport) acceptHandshake(c *conn) (*inboundStream, error) {
 	if err := c.finishHandshake(0); err != nil {
 		return in, err
 	}
-	return in, t.sendWelcome(in.frameStream)
+	if in.rpc == rpcMessages {
+		in.peer.setMainConn(c) // The peer dials the bulk connection as soon as it has the welcome.
+	}
+	if err := t.sendWelcome(in.frameStream); err != nil {
+		in.peer.clearMainConn(c)
+		return in, err
+	}
+	return in, nil
 }

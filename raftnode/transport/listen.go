@@ -169,26 +169,35 @@ func (p *peer) unregister(c *conn) {
 	delete(p.inboundConns, c)
 }
 
-// receive serves the main connection from the peer until the connection ends.
-func (p *peer) receive(in *inboundStream) {
+// setMainConn makes c the main connection from the peer, and closes the previous main connection.
+func (p *peer) setMainConn(c *conn) {
 	p.mu.Lock()
 	old := p.in
-	p.in = in.conn
+	p.in = c
 	p.mu.Unlock()
 	if old != nil {
 		// The peer closed the old connection or has restarted, and this node was not notified.
 		old.fail(errReplaced)
 		_ = old.Close()
 	}
+}
+
+// clearMainConn forgets c if it is still the main connection from the peer.
+func (p *peer) clearMainConn(c *conn) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.in == c {
+		p.in = nil
+	}
+}
+
+// receive serves the main connection from the peer until the connection ends.
+func (p *peer) receive(in *inboundStream) {
 	// The peer is alive, so dial it without waiting for the backoff.
 	p.dialNow()
 
 	cause := p.deliverUntilClosed(in)
-	p.mu.Lock()
-	if p.in == in.conn {
-		p.in = nil
-	}
-	p.mu.Unlock()
+	p.clearMainConn(in.conn)
 	if closedByPeer(cause) {
 		p.reportLost()
 	}
