@@ -29,6 +29,9 @@ const (
 
 	// killRetryInterval is the time between attempts to kill processes that survived SIGKILL.
 	killRetryInterval = 250 * time.Millisecond
+
+	// minDeadlinePollInterval limits how often the lock's deadline is polled shortly before it passes.
+	minDeadlinePollInterval = 5 * time.Millisecond
 )
 
 // runner is the state of one call of Run in the conch process.
@@ -41,6 +44,7 @@ type runner struct {
 	sharedGroup    bool // the guard and CMD are in conch's process group
 	tree           processTree
 	suspended      bool             // SIGTSTP was forwarded, and no SIGCONT has followed
+	deadlineTimer  <-chan time.Time // fires when to poll the lock's deadline again
 	killGuardTimer <-chan time.Time // set when the lock is lost; fires when an unresponsive guard must be killed
 	warnTimer      <-chan time.Time // set when the lock is lost; fires when to warn again about unstoppable processes
 	hasSurvivors   bool             // the guard has exited, but some of its descendants may still run
@@ -79,7 +83,7 @@ func Run(s Spec) (Result, error) {
 			Path: []byte(s.Path), KillAfter: s.KillAfter, Overrun: s.Overrun, Leftovers: s.Leftovers,
 			SharedGroup: r.sharedGroup,
 		},
-		Deadline: r.deadline(),
+		Deadline: r.pollDeadline(),
 	})
 	notices := decodeMessages[guardMessage](socket)
 	err = r.loop(notices)
@@ -154,12 +158,6 @@ func newSocketPair() (pair [2]int, err error) {
 // loop handles signals, deadlines and the guard's notices until the guard has finished or died.
 func (r *runner) loop(notices <-chan guardMessage) error {
 	lost := r.spec.Lost
-	var deadlineTick <-chan time.Time
-	if r.spec.Deadline != nil && r.spec.DeadlineEvery > 0 {
-		ticker := time.NewTicker(r.spec.DeadlineEvery)
-		defer ticker.Stop()
-		deadlineTick = ticker.C
-	}
 	// These channels stay nil until CMD has started, so earlier signals wait in the Spec's channels.
 	signals, hints := (<-chan os.Signal)(nil), (<-chan syscall.Signal)(nil)
 	for {
@@ -202,8 +200,8 @@ func (r *runner) loop(notices <-chan guardMessage) error {
 		case <-lost:
 			lost = nil
 			r.handleLockLost()
-		case <-deadlineTick:
-			if at := r.deadline(); at != 0 {
+		case <-r.deadlineTimer:
+			if at := r.pollDeadline(); at != 0 {
 				r.orders.send(order{Deadline: at})
 			}
 		case <-retry:
@@ -294,12 +292,19 @@ func (r *runner) deadlinePassed() bool {
 	return !deadline.IsZero() && time.Until(deadline) <= 0
 }
 
-// deadline returns the boot time until which CMD may run without another lease renewal, or 0 if there is no deadline.
-func (r *runner) deadline() int64 {
+// pollDeadline returns the boot time until which CMD may run without another lease renewal, or 0 if there is no deadline.
+// It schedules the next poll before that time, so that the guard does not stop CMD at a deadline that has been extended.
+func (r *runner) pollDeadline() int64 {
 	if r.spec.Deadline == nil {
 		return 0
 	}
 	deadline := r.spec.Deadline()
+	if interval := r.spec.DeadlineEvery; interval > 0 {
+		if left := time.Until(deadline); left > 0 {
+			interval = min(interval, max(left/2, minDeadlinePollInterval))
+		}
+		r.deadlineTimer = time.After(interval)
+	}
 	if deadline.IsZero() {
 		return 0
 	}

@@ -55,8 +55,8 @@ type Spec struct {
 	// Lost is closed when the lock is lost.
 	Lost <-chan struct{}
 
-	// Deadline returns the time until which the lock is valid without another renewal, and is polled every DeadlineEvery. A nil
-	// function or a zero time means no deadline.
+	// Deadline returns the time until which the lock is valid without another renewal. It is polled every DeadlineEvery, and more
+	// often when that time is near. A nil function or a zero time means no deadline.
 	Deadline      func() time.Time
 	DeadlineEvery time.Duration
 }

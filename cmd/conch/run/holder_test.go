@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -147,5 +148,25 @@ func TestCommandIsKilledAfterLeaseDeadline(t *testing.T) {
 	s.tenure, s.request.TTL = overdueTenure{s.tenure, file}, sdk.MinTTL // With the minimum TTL, the deadline is checked frequently.
 	if err := s.run(); exitCodeOf(err) != ExitLost || err.Error() != "lost lock x: the lease expired; killed sh" {
 		t.Errorf("run returned %v with exit code %d, want %d and \"the lease expired; killed sh\"", err, exitCodeOf(err), ExitLost)
+	}
+}
+
+// A slow grant shortens the first deadline of --at-most, and the client extends that deadline one round trip later.
+func TestCommandKeepsRunningIfDeadlineIsExtendedBetweenRegularPolls(t *testing.T) {
+	var polls atomic.Int64
+	result, err := child.Run(child.Spec{
+		Path: "/bin/sh", Args: []string{"sh", "-c", "sleep 4.2"}, Env: os.Environ(), DeadlineEvery: time.Hour,
+		Deadline: func() time.Time {
+			if polls.Add(1) == 1 {
+				return time.Now().Add(4 * time.Second)
+			}
+			return time.Now().Add(time.Hour)
+		},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if result.Lost || result.Code != 0 {
+		t.Errorf("the command exited with code %d (lock lost: %t), want code 0 and no loss", result.Code, result.Lost)
 	}
 }
