@@ -143,7 +143,7 @@ func TestNodeCutOffFromLeaderEndsStreamsAndRejectsRequests(t *testing.T) {
 }
 
 // A node whose reads are slow, but which still applies entries, keeps its clients for twice as long.
-func TestNodeWithSlowReadsKeepsClientsTwiceAsLongIfItAppliesEntries(t *testing.T) {
+func TestNodeWithSlowReadsKeepsClientsUpToTwiceAsLongIfItAppliesEntries(t *testing.T) {
 	for _, c := range []struct{ appliesFor, want time.Duration }{
 		{0, StaleAfter}, {time.Second, time.Second + StaleAfter}, {time.Minute, 2 * StaleAfter},
 	} {
