@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/conch-lock/conch/raftnode"
@@ -61,7 +62,10 @@ func (p *peer) serveBulk(in *inboundStream) {
 	p.mu.Lock()
 	main := p.in
 	p.mu.Unlock()
-	if err == nil && main != nil {
+	if err == nil && main == nil {
+		err = errors.New("transport: the main connection has ended")
+	}
+	if err == nil {
 		defer context.AfterFunc(main.ctx, in.close)()
 		err = p.deliverUntilClosed(in)
 	}

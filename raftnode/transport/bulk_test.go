@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/raftnode"
 )
 
 // bulkFaults injects faults into the bulk connections that a node dials. The node's first connection is its main connection.
@@ -253,4 +254,43 @@ func TestBulkConnectionIsClosedIfMainConnectionHasAlreadyEnded(t *testing.T) {
 			t.Error("the bulk connection answered a ping without a main connection, want it closed")
 		}
 	})
+}
+
+// pausingListener accepts connections whose writes reach the peer, but return only when resume is closed.
+type pausingListener struct {
+	net.Listener
+	resume <-chan struct{}
+}
+
+type pausingConn struct {
+	net.Conn
+	resume <-chan struct{}
+}
+
+func (l pausingListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return pausingConn{c, l.resume}, nil
+}
+
+func (c pausingConn) Write(p []byte) (int, error) {
+	n, err := c.Conn.Write(p)
+	<-c.resume
+	return n, err
+}
+
+func TestMainConnectionIsRegisteredBeforePeerCanDialBulkConnection(t *testing.T) {
+	resume := make(chan struct{})
+	defer close(resume)
+	a := startNode(t, 1, nil)
+	b := startNodeOn(t, pausingListener{listenTCP(t, "127.0.0.1:0"), resume}, 2, nil)
+	addresses := map[raftnode.NodeID][]string{1: {a.addr}, 2: {b.addr}}
+	b.SetPeers(addresses)
+	a.SetPeers(addresses)
+	a.waitFor(t, 2, "connected", func(s PeerStats) bool { return s.Connected })
+	if stats, _ := b.statsOf(1); !stats.Receiving {
+		t.Error("node b has no main connection from node a after a received the welcome, want it registered")
+	}
 }
