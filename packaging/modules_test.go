@@ -93,9 +93,9 @@ func TestGoGetWorksFromPrivateRepositoryAsDocumented(t *testing.T) {
 	runBash(t, user, "go mod init user\n"+lines+"go build", isolatedGoEnv(t)...)
 }
 
-// TestGocronRequiresRecentEnoughCommit checks that the commit of Conch that sdk/gocron/go.mod requires declares
+// TestGocronModuleRequiresConchVersionWithEverySDKNameThatItUses checks that the commit of Conch that sdk/gocron/go.mod requires declares
 // everything that sdk/gocron uses of the packages sdk and once. Users of sdk/gocron get that commit, not the current commit.
-func TestGocronRequiresRecentEnoughCommit(t *testing.T) {
+func TestGocronModuleRequiresConchVersionWithEverySDKNameThatItUses(t *testing.T) {
 	mod, err := os.ReadFile("../sdk/gocron/go.mod")
 	must(t, err)
 	commit, err := module.PseudoVersionRev(strings.Fields(string(conchRequirement.Find(mod)))[1])

@@ -331,9 +331,9 @@ func TestCredentialThatExpiredSinceBackupIsInvalidAfterRestore(t *testing.T) {
 	}
 }
 
-// TestResetAllKeepsOnlyTheNewCredential checks that after a restore with a reset, only the new administrator has a credential, while
-// roles and grants are kept.
-func TestResetAllKeepsOnlyTheNewCredential(t *testing.T) {
+// TestAuthResetReplacesAllCredentialsWithOneAdminCredential checks that after a restore with a reset, only the new administrator has a
+// credential, while roles and grants are kept.
+func TestAuthResetReplacesAllCredentialsWithOneAdminCredential(t *testing.T) {
 	var table *Table
 	at := Moment{Now: 5, Millis: 7}
 	next, _, err := table.Change("", at, []Change{

@@ -17,7 +17,7 @@ func wantError(t testing.TB, what string, err error, text string) {
 	}
 }
 
-func TestRoleQuotaAndRevocationCountsAreLimited(t *testing.T) {
+func TestAddingTooManyRolesOrQuotasOrRevocationsIsRejected(t *testing.T) {
 	for name, tt := range map[string]struct {
 		limit int
 		item  func(i int) Item

@@ -388,7 +388,7 @@ func TestBackgroundChildMayFinishWithinGracePeriod(t *testing.T) {
 		t.Errorf("got exit code %d and result %q, want 3 and left=0", code, result)
 	}
 	if c.readFile("tail") == "" {
-		t.Error("the leftover process did not write its file before conch exited")
+		t.Error("the file tail is missing or empty after conch exited, want the background child to write it within the grace period")
 	}
 }
 

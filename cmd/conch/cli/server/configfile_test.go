@@ -43,7 +43,7 @@ func TestConfigFileAcceptsEveryFlagAsTypedValueOrString(t *testing.T) {
 	ServeCommand().Flags().VisitAll(func(f *pflag.Flag) {
 		sample, ok := samples[f.Value.Type()]
 		if !ok {
-			t.Errorf("--%s has the type %s: add the type to config.Schema and to this test", f.Name, f.Value.Type())
+			t.Errorf("--%s has the type %s, want a type with a TOML sample: add it to config.Schema and this test", f.Name, f.Value.Type())
 		}
 		if !ok || f.Name == "config" {
 			return
