@@ -124,8 +124,9 @@ func TestNpmPackageWorksWithJestAndTypeScript(t *testing.T) {
 	runInstaller(t, dir, "npm", "install", "--ignore-scripts", "--no-audit", "--no-fund", "jest@29.7.0",
 		"typescript@5.9.3", "@types/node@18.19.130")
 	t.Run("jest", func(t *testing.T) {
-		// With this flag, Jest exits only if the client has left nothing that keeps the process alive.
-		mustRunProgram(t, dir, scriptEnv(startCluster(t)), "node", "node_modules/jest/bin/jest.js", "--detectOpenHandles")
+		// With --detectOpenHandles, Jest exits only if the client has left nothing that keeps the process alive.
+		mustRunProgram(t, dir, scriptEnv(startCluster(t)), "node", "node_modules/jest/bin/jest.js", "--detectOpenHandles",
+			"--cacheDirectory", t.TempDir())
 	})
 	for _, flags := range []string{"commonjs typed.ts", "node16 typed.ts", "node16 typed.mts", "preserve typed.ts"} {
 		t.Run("tsc "+flags, func(t *testing.T) {
