@@ -160,12 +160,24 @@ func TestElectionObserversMissNothingAcrossRaftLeaderKills(t *testing.T) {
 		}
 		return x.l
 	}
-	waits := func() {
+	waitUntilQueued := func(campaign <-chan standing, current *sdk.Leadership) {
 		t.Helper()
-		eventually(t, "a waiting candidate", func() bool {
+		ctx, cancel := context.WithTimeout(ctx, waitTimeout)
+		defer cancel()
+		for {
 			info, err := candidates.ShowElection(ctx, "e/main")
-			return err == nil && info.CandidateCount == 1
-		})
+			if err == nil && info.CandidateCount == 1 {
+				return
+			}
+			select {
+			case x := <-campaign:
+				t.Fatalf("Campaign returned with error %v, want it to wait; the leader of term %d has error %v",
+					x.err, current.Term(), current.Err())
+			case <-ctx.Done():
+				t.Fatalf("in term %d, ShowElection = %+v, %v; want one waiting candidate", current.Term(), info, err)
+			case <-time.After(5 * time.Millisecond):
+			}
+		}
 	}
 	var down []int
 	began := time.Now()
@@ -189,7 +201,7 @@ func TestElectionObserversMissNothingAcrossRaftLeaderKills(t *testing.T) {
 		switch term % 4 {
 		case 0: // a waiting candidate takes over in the same revision
 			next := stand(heir, value)
-			waits()
+			waitUntilQueued(next, leads)
 			err = leads.Resign(ctx)
 			leads = take(next)
 		case 1: // the election has no leader for a while
@@ -199,7 +211,7 @@ func TestElectionObserversMissNothingAcrossRaftLeaderKills(t *testing.T) {
 			}
 		case 2: // the leader sets a value and then transfers to a named candidate
 			next := stand(heir, value)
-			waits()
+			waitUntilQueued(next, leads)
 			err = leads.Proclaim(ctx, []byte("the last word of "+value))
 			if err == nil {
 				err = leads.Transfer(ctx, heir.ID())
