@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
 // testCluster is a cluster of nodes in this process, connected over loopback.
@@ -28,7 +30,7 @@ func newTestCluster(t *testing.T, n int, change func(*Config)) *testCluster {
 	c := &testCluster{t: t, dir: t.TempDir(), change: change}
 	var listeners []net.Listener
 	for i := range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
+		l, err := net.Listen("tcp", reserveAddress(t))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -50,6 +52,16 @@ func newTestCluster(t *testing.T, n int, change func(*Config)) *testCluster {
 		waitReady(t, s)
 	}
 	return c
+}
+
+// reserveAddress returns a loopback address that no other test gets, even while the node at that address is down.
+func reserveAddress(t *testing.T) string {
+	t.Helper()
+	ports, err := cluster.FreePorts(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return fmt.Sprintf("127.0.0.1:%d", ports[0])
 }
 
 // startNode starts a node. If peer is nil, the node listens on its previous peer address.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -20,12 +19,7 @@ func fixedPorts(t *testing.T, names ...string) (endpoints []string, change func(
 	t.Helper()
 	byName := map[string]string{}
 	for _, n := range names {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer l.Close() // The listeners stay open until all ports are chosen.
-		byName[n] = l.Addr().String()
+		byName[n] = reserveAddress(t)
 		endpoints = append(endpoints, byName[n])
 	}
 	return endpoints, func(cfg *Config) { cfg.ListenClient = byName[cfg.Name] }
