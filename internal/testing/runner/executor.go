@@ -152,7 +152,10 @@ func (e *executor) listPackages(ctx context.Context, r *result) ([]string, error
 	if len(s.onlyPackages) > 0 {
 		return s.onlyPackages, nil
 	}
-	cmd := e.newCommand(ctx, r, "go", "list", "-e", "-find", "-f", "{{.ImportPath}} {{.Module.Path}}", "./...")
+	// A broken package is listed, so that go test reports it. An entry without a module is an error of the search itself.
+	const errorPrefix = "error: "
+	const format = "{{if .Module}}{{.ImportPath}} {{.Module.Path}}{{else}}" + errorPrefix + "{{.Error}}{{end}}"
+	cmd := e.newCommand(ctx, r, "go", "list", "-e", "-find", "-f", format, "./...")
 	cmd.Stderr = e
 	listed, err := cmd.Output()
 	if err != nil {
@@ -160,6 +163,9 @@ func (e *executor) listPackages(ctx context.Context, r *result) ([]string, error
 	}
 	var packages []string
 	for line := range strings.Lines(string(listed)) {
+		if cause, failed := strings.CutPrefix(line, errorPrefix); failed {
+			return nil, fmt.Errorf("go list: %s", strings.TrimSpace(cause))
+		}
 		importPath, module, _ := strings.Cut(strings.TrimSpace(line), " ")
 		dir := filepath.ToSlash(filepath.Clean("." + strings.TrimPrefix(importPath, module)))
 		if s.selectsPackage(dir) {

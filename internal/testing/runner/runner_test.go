@@ -130,6 +130,12 @@ func TestRerunCommandKeepsTestFlagsAndRelevantEnvironment(t *testing.T) {
 	}
 }
 
+func TestStepReportsWhyPackagesCannotBeListed(t *testing.T) {
+	withoutModule := map[string]string{"a/a_test.go": sampleTests}
+	progress, _, _ := runSteps(t, t.TempDir(), withoutModule, goTest("tests", "", []string{"./..."}))
+	requireContains(t, progress, "tests FAILED: go list: pattern ./...: ", "does not contain main module")
+}
+
 func TestStepFailsIfItLeavesTemporaryFiles(t *testing.T) {
 	temp := t.TempDir()
 	t.Setenv("TMPDIR", temp)
