@@ -189,6 +189,10 @@ func (s *clientSuite) runCases(t *testing.T, drivers []clientDriver, clients, ca
 	status, err := s.operator.Status(timeoutContext(t, time.Minute))
 	must(t, err)
 	s.hasOldNodes = status.Level < 6
+	var omitsCases bool
+	if s.hasOldNodes { // datadriven would log a skip within a case as a fatal error, which hides the reason.
+		cases, _, omitsCases = strings.Cut(cases, "\nrequire current\n")
+	}
 	datadriven.RunTestFromString(t, cases, func(t *testing.T, d *datadriven.TestData) string {
 		if answer, err := s.runSharedStep(t, d); err != nil {
 			t.Fatalf("the step at %s failed: %v", d.Pos, err)
@@ -220,6 +224,9 @@ func (s *clientSuite) runCases(t *testing.T, drivers []clientDriver, clients, ca
 		}
 		return text
 	})
+	if omitsCases {
+		t.Skip("the first cases have run, and nodes before 1.2.0 lack the features of the remaining cases")
+	}
 }
 
 // clientSuite is a cluster with the client drivers that run the cases against the cluster.
@@ -240,10 +247,7 @@ type clientSuite struct {
 func (s *clientSuite) runSharedStep(t *testing.T, d *datadriven.TestData) (string, error) {
 	var err error
 	switch strings.TrimSpace(d.Cmd + " " + d.CmdArgs[0].Key) {
-	case "require current":
-		if s.hasOldNodes {
-			t.Skip("the cases up to here have passed, and nodes before 1.2.0 lack the features of the remaining cases")
-		}
+	case "require current": // With old nodes, the cases end before this step.
 	case "kill leader":
 		var leader *cluster.Node
 		leader, err = s.c.Leader(timeoutContext(t, time.Minute))
