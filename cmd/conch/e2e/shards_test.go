@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -244,18 +245,29 @@ func TestShardDoesNotMoveWhileUnkillableProcessRuns(t *testing.T) {
 	must(t, err)
 	defer pipe.Close()
 	g.wrapper = []string{"setpriv", "--bounding-set", "-kill", "--inh-caps", "-kill"}
-	// The commands exit only when both processes run. Otherwise, a shard repeats a warning when it finds the second process, and the
-	// test would mistake that warning for the attempt to move the shard.
+	// The commands exit only when both processes run, so that all warnings about a process have the same text.
 	g.script = `setpriv --reuid 65534 cat /proc/self/comm - <pipe >>started &
 		until [ "$(grep -cs cat started)" = 2 ]; do sleep 0.01; done`
 	g.startWorker("a", 2, "--kill-after", "200ms")
-	warnings := func() int { return strings.Count(g.read("a.log"), "until the process exits") }
-	waitFor(t, "each shard's warnings about both processes", func() bool { return warnings() >= 4 })
+	// Each attempt to stop a shard warns about both processes. The first attempt may warn twice about the process that it finds first.
+	attempts := func(shard string) int {
+		warnings := map[string]int{}
+		for line := range strings.Lines(g.read("a.log")) {
+			if strings.HasSuffix(line, "/"+shard+" until the process exits\n") {
+				warnings[line]++
+			}
+		}
+		if len(warnings) < 2 {
+			return 0
+		}
+		return slices.Min(slices.Collect(maps.Values(warnings)))
+	}
+	waitFor(t, "each shard's warnings about both processes", func() bool { return attempts("0") > 0 && attempts("1") > 0 })
 
 	g.wrapper, g.script = nil, shardScript
 	g.startWorker("b", 2)
 	hasMoved := func() bool { return strings.Contains(g.read("a.log"), "gave up: it moves") }
-	waitFor(t, "the attempt to move a shard", func() bool { return hasMoved() || warnings() > 4 })
+	waitFor(t, "the attempt to move a shard", func() bool { return hasMoved() || attempts("0") > 1 || attempts("1") > 1 })
 	if hasMoved() {
 		t.Fatal("a shard has moved while its process was running, want it to stay")
 	}
