@@ -125,11 +125,10 @@ func TestElectionObserversMissNothingAcrossRaftLeaderKills(t *testing.T) {
 	}
 	ready.Wait()
 
-	// 2. Candidates become the leader in every possible way. Their sessions outlast the test: the nodes share this process with
-	// all observers, so a failover can take half a minute on a busy machine with the race detector.
+	// 2. Candidates become the leader in every possible way.
 	sessions := make([]*sdk.Session, 3)
 	for i := range sessions {
-		s, err := candidates.NewSession(ctx, sdk.WithTTL(time.Hour))
+		s, err := candidates.NewSession(ctx, sdk.WithTTL(30*time.Second))
 		if err != nil {
 			t.Fatal(err)
 		}
