@@ -17,8 +17,9 @@ type skippedTest struct{ pkg, test, reason string }
 // packageFailure is a package that failed, with its failed top-level tests. There are no tests if the package did not
 // compile, or failed outside a test.
 type packageFailure struct {
-	pkg   string
-	tests []string
+	pkg      string
+	tests    []string
+	excerpts []string // one for each failed test or subtest
 }
 
 // testEvent is a line of go test -json; see go doc test2json.
@@ -37,9 +38,10 @@ type eventReader struct {
 
 // packageRun is the state of a package whose tests have not ended.
 type packageRun struct {
-	output map[string][]string // the output of each unfinished test; "" is the package itself
-	paused map[string]bool     // parallel tests that wait for their turn
-	failed []string
+	output   map[string][]string // the output of each unfinished test; "" is the package itself
+	paused   map[string]bool     // parallel tests that wait for their turn
+	failed   []string
+	excerpts []string
 }
 
 func newEventReader(out io.Writer) *eventReader {
@@ -98,6 +100,7 @@ func (r *eventReader) endTest(e testEvent, run *packageRun) {
 		r.skips = append(r.skips, skippedTest{e.Package, e.Test, skipReason(run.output[e.Test])})
 	case "fail":
 		fmt.Fprint(r.out, strings.Join(run.output[e.Test], ""))
+		run.excerpts = append(run.excerpts, failureExcerpt(e.Test, run.output[e.Test]))
 		if topLevel, _, _ := strings.Cut(e.Test, "/"); !slices.Contains(run.failed, topLevel) {
 			run.failed = append(run.failed, topLevel)
 		}
@@ -119,14 +122,36 @@ func (r *eventReader) endPackage(e testEvent, run *packageRun) {
 			}
 		}
 		fmt.Fprint(r.out, strings.Join(own, ""))
-		r.failures = append(r.failures, packageFailure{e.Package, run.failed})
+		r.failures = append(r.failures, packageFailure{e.Package, run.failed, run.excerpts})
 	}
 }
 
 var (
 	progressLine = regexp.MustCompile(`^=== (RUN|PAUSE|CONT|NAME) `)
 	logPrefix    = regexp.MustCompile(`^\s+\S+\.go:\d+: `)
+	nodeLogLine  = regexp.MustCompile(`^\s*(\S+\.go:\d+: )?\{"level":`)
 )
+
+// An excerpt has at most maxExcerptLines lines of output, with maxExcerptWidth characters each.
+const (
+	maxExcerptLines = 12
+	maxExcerptWidth = 400
+)
+
+// failureExcerpt returns the name of a failed test and its output without the logs of nodes. It keeps both ends of a long output,
+// because go test does not mark which lines are failure messages.
+func failureExcerpt(test string, output []string) string {
+	var lines []string
+	for line := range strings.Lines(strings.Join(output, "")) { // A long line arrives in several events.
+		if !nodeLogLine.MatchString(line) && !strings.Contains(line, "--- FAIL: ") {
+			lines = append(lines, fmt.Sprintf("%.*s\n", maxExcerptWidth, strings.TrimSuffix(line, "\n")))
+		}
+	}
+	if omitted := len(lines) - maxExcerptLines; omitted > 0 {
+		lines = slices.Replace(lines, maxExcerptLines/2, maxExcerptLines/2+omitted, "    ...\n")
+	}
+	return "  " + test + "\n" + strings.Join(lines, "")
+}
 
 // skipReason returns the last message that a skipped test logged, as one line.
 func skipReason(output []string) string {

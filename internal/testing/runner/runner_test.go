@@ -106,13 +106,14 @@ func TestSummaryListsSkipReasonsAndCommandsThatRerunFailures(t *testing.T) {
 		"other reasons:\n  sample/a TestNeedsRoot: needs root: run it with sudo\n",
 		"sh -c 'echo first step failed; exit 3'\n",
 		"-run '^(TestFails)$' sample/a)\n", "-run '^(TestExits)$' sample/b)\n", "-count=1 sample/c)\n",
+		"  TestFails/part\n    a_test.go:11: "+failureMessage+"\n",
 		"make test: FAILED in broken, tests after",
 	)
 
 	// The offered command reproduces the failure in a shell that has none of the settings.
 	t.Setenv(seedVariable, "")
 	for line := range strings.Lines(summary) {
-		if strings.Contains(line, "TestFails") {
+		if strings.Contains(line, "^(TestFails)$") {
 			rerun := exec.CommandContext(t.Context(), "sh", "-c", line)
 			rerun.Dir = root
 			output, _ := rerun.CombinedOutput()
@@ -121,8 +122,28 @@ func TestSummaryListsSkipReasonsAndCommandsThatRerunFailures(t *testing.T) {
 	}
 }
 
+func TestFailureExcerptOmitsNodeLogsAndShortensLongOutput(t *testing.T) {
+	const message, noise = "    a_test.go:5: got 1, want 2\n", "        noise\n"
+	for name, c := range map[string]struct {
+		output []string
+		want   string
+	}{
+		"node log in two events": {[]string{message, `    a_test.go:9: {"level":"info",`, `"node":"n1"}` + "\n", "--- FAIL: TestA\n"}, message},
+		"long line":              {[]string{strings.Repeat("é", 1000)}, strings.Repeat("é", 400) + "\n"},
+		"many lines": {
+			[]string{message, strings.Repeat(noise, 100), message},
+			message + strings.Repeat(noise, 5) + "    ...\n" + strings.Repeat(noise, 5) + message,
+		},
+	} {
+		if got, want := failureExcerpt("TestA", c.output), "  TestA\n"+c.want; got != want {
+			t.Errorf("%s: failureExcerpt = %q, want %q", name, got, want)
+		}
+	}
+}
+
 func TestRerunCommandKeepsTestFlagsAndRelevantEnvironment(t *testing.T) {
-	r := result{step: goTest("race", "", []string{"./..."}, "-race"), failures: []packageFailure{{"m/p", []string{"TestA", "TestB"}}}}
+	failure := packageFailure{pkg: "m/p", tests: []string{"TestA", "TestB"}}
+	r := result{step: goTest("race", "", []string{"./..."}, "-race"), failures: []packageFailure{failure}}
 	got := rerunCommands(r, []string{"RAPID_SEED=5", "HOME=/home", "GOFLAGS=-vet=off -ldflags=-w", "REQUIRE_HISTORY=1", "TEST_FULL="})
 	want := `GOFLAGS='-vet=off -ldflags=-w' RAPID_SEED=5 REQUIRE_HISTORY=1 go test -race -timeout=60m -count=1 -run '^(TestA|TestB)$' m/p`
 	if len(got) != 1 || got[0] != want {

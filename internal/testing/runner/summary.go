@@ -43,7 +43,9 @@ func printSummary(out io.Writer, t tier.Tier, results []result, elapsed time.Dur
 	}
 	for _, r := range results {
 		if r.err != nil {
-			fmt.Fprintf(out, "\n%s failed (%v). To rerun:\n", r.step.name, r.err)
+			fmt.Fprintf(out, "\n%s failed (%v).\n", r.step.name, r.err)
+			printExcerpts(out, r.failures)
+			fmt.Fprintln(out, "To rerun:")
 			for _, command := range rerunCommands(r, os.Environ()) {
 				fmt.Fprintf(out, "  %s\n", command)
 			}
@@ -57,6 +59,21 @@ func printSummary(out io.Writer, t tier.Tier, results []result, elapsed time.Dur
 	fmt.Fprintf(out, "\n%s: %s after %.0f s; %d tests belong to a longer tier, %d were skipped for other reasons\n",
 		t.Command(), verdict, elapsed.Seconds(), len(deferred), len(unavailable))
 	return len(failed) == 0
+}
+
+// maxExcerpts is how many failed tests of a step the summary quotes.
+const maxExcerpts = 5
+
+// printExcerpts repeats the messages of failed tests, because their whole output may be thousands of lines above the summary.
+func printExcerpts(out io.Writer, failures []packageFailure) {
+	var excerpts []string
+	for _, f := range failures {
+		excerpts = append(excerpts, f.excerpts...)
+	}
+	fmt.Fprint(out, strings.Join(excerpts[:min(len(excerpts), maxExcerpts)], ""))
+	if more := len(excerpts) - maxExcerpts; more > 0 {
+		fmt.Fprintf(out, "  and %d more\n", more)
+	}
 }
 
 // printSkips prints one line for each package and reason.
