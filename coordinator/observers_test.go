@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -27,12 +28,32 @@ func fixedPorts(t *testing.T, names ...string) (endpoints []string, change func(
 
 func dialSDK(t *testing.T, endpoints []string) *sdk.Client {
 	t.Helper()
-	c, err := sdk.Dial(context.Background(), sdk.Config{Endpoints: endpoints})
+	return dialSDKWithConfig(t, sdk.Config{Endpoints: endpoints})
+}
+
+func dialSDKWithConfig(t *testing.T, cfg sdk.Config) *sdk.Client {
+	t.Helper()
+	c, err := sdk.Dial(context.Background(), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close() })
 	return c
+}
+
+// newSerialDialer returns a function that opens one connection at a time. In-process nodes share the Go scheduler with their clients.
+// On a busy machine, 100 clients that reconnect at once delay each Raft message by seconds, so that no election completes.
+func newSerialDialer() func(context.Context, string) (net.Conn, error) {
+	dialing := make(chan struct{}, 1)
+	return func(ctx context.Context, address string) (net.Conn, error) {
+		select {
+		case dialing <- struct{}{}:
+			defer func() { <-dialing }()
+			return new(net.Dialer).DialContext(ctx, "tcp", address)
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
 }
 
 // formatChange formats a leader change so that the same change gives the same text for every observer.
@@ -104,8 +125,9 @@ func TestElectionObserversMissNothingAcrossRaftLeaderKills(t *testing.T) {
 	// begin.
 	var watching, ready sync.WaitGroup
 	seen := make([]observerLog, observers)
+	dial := newSerialDialer()
 	for i := range observers {
-		client := dialSDK(t, []string{endpoints[i%3], endpoints[(i+1)%3], endpoints[(i+2)%3]})
+		client := dialSDKWithConfig(t, sdk.Config{Endpoints: slices.Concat(endpoints[i%3:], endpoints[:i%3]), Dial: dial})
 		kind := i % 3
 		if kind == 0 {
 			ready.Add(1)
