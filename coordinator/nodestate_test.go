@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -47,13 +48,26 @@ func TestStatusShowsStateAndDiskSpaceOfAllNodes(t *testing.T) {
 		t.Error(`the metrics lack conch_node_state{state="serving"} 1`)
 	}
 
-	a.mustPut("k", strings.Repeat("x", 600<<10)) // the value is stored once as a record and once in the history
+	// The values are small, because a large one can stall the nodes of a busy machine until they start an election.
+	written := 0
+	eventually(t, "a put that fails with NO_SPACE", func() bool {
+		written++
+		e := a.callAndWait(putRequest(fmt.Sprint("k", written), strings.Repeat("x", 32<<10))).GetError()
+		if e != nil && e.GetCode() != api.Code_NO_SPACE && e.GetCode() != api.Code_UNKNOWN_OUTCOME {
+			t.Fatalf("put %d got %v, want no error, NO_SPACE or UNKNOWN_OUTCOME", written, e)
+		}
+		return e.GetCode() == api.Code_NO_SPACE
+	})
 	all(peers.ReadOnly, true)
 
 	// The state that a node reported before its restart no longer counts.
 	c.killNode(stops[0])
-	eventually(t, "the loss of a node", func() bool { return !stateOf(t, a, c.members[stops[0]].Name).GetHealthy() })
-	if heard := stateOf(t, a, c.members[stops[0]].Name).GetHeardMs(); heard > 1000 {
+	var dead *api.NodeStatus
+	eventually(t, "the loss of a node", func() bool {
+		dead = stateOf(t, a, c.members[stops[0]].Name)
+		return !dead.GetHealthy()
+	})
+	if heard := dead.GetHeardMs(); heard > 1000 {
 		t.Errorf("the dead node became unhealthy %d ms after its last report, want at most 1000", heard)
 	}
 	stopServer(t, c.nodes[stops[1]])
