@@ -63,7 +63,9 @@ type cellConfig struct {
 	certRenewal func() int64
 	// connectionLosses returns how often the connection to another node was lost.
 	connectionLosses func(raftnode.NodeID) uint64
-	disk             *sysinfo.DiskMonitor
+	// connected reports whether the connection to another node is ready.
+	connected func(raftnode.NodeID) bool
+	disk      *sysinfo.DiskMonitor
 	// measureMemory returns the memory use and the memory limit of the process, in bytes.
 	measureMemory func() (needed, limit uint64)
 	shared        *sharedResources // nil gives the cell its own resources

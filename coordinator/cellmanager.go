@@ -310,6 +310,7 @@ func (mgr *cellManager) startReplica(inc raftnode.Incarnation, origin *machine.C
 	cfg.Settings, cfg.onDirectoryChange, cfg.replicaReports, cfg.host = store.Settings{}, nil, nil, replicaHost{mgr.host, inc.Group}
 	cfg.clusterLevel = mgr.cells.defaultCell.appliedLevel
 	cfg.connectionLosses = func(id raftnode.NodeID) uint64 { return mgr.defaultConfig.connectionLosses(mgr.host.NodeOf(id)) }
+	cfg.connected = func(id raftnode.NodeID) bool { return mgr.defaultConfig.connected(mgr.host.NodeOf(id)) }
 	server := newCellServerWithHTTP(tasks.Context(), cfg)
 	config.Machine = server.raftMachine()
 	group, err := mgr.host.StartGroup(config)

@@ -143,6 +143,7 @@ func newCellServer(cfg cellConfig) *cellServer {
 		Node:           peersAdapter{s},
 		Beside:         peersAdapter{s},
 		Log:            logAdapter{&s.log},
+		Connected:      cfg.connected,
 	}
 	if cfg.site != nil {
 		peersConfig.Site = cfg.site

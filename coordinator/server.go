@@ -225,6 +225,7 @@ func (s *Server) startDefaultCell() error {
 		certRenewal:       s.certificates.EarliestRenewal,
 		plainText:         s.plainTextStatus,
 		connectionLosses:  s.transport.Losses,
+		connected:         s.transport.Connected,
 		disk:              &s.disk,
 		measureMemory:     sysinfo.ProcessMemory,
 		shared:            newSharedResources(),

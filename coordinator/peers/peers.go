@@ -31,6 +31,8 @@ type Config struct {
 	CellSizes func() map[string]uint64
 	// Damage returns what the node of a member has found wrong with its own files. It is optional.
 	Damage func(raftnode.NodeID) []*api.NodeDamage
+	// Connected reports whether the connection to another node is ready. It is optional.
+	Connected func(raftnode.NodeID) bool
 	// Site describes where the node runs. If Site is nil, the node has no zone.
 	Site site
 

@@ -62,6 +62,7 @@ func newSilentTrio(t *testing.T, learners raftnode.NodeID, level machine.Level) 
 			Cell: own, Self: raftnode.AdvertisedAddress{Node: id, Name: fmt.Sprint("n", uint64(id))}, Endpoint: "h:1", Version: "test",
 			Now: func() time.Duration { return c.now }, Wall: wall, Node: process{}, Beside: beside{n: n}, Log: process{},
 			Replicas: func() []*api.CellReplica { return []*api.CellReplica{{}} }, Site: &n.site,
+			Connected: func(id raftnode.NodeID) bool { return id != n.unreachable },
 		})
 		n.Join(n)
 		c.nodes = append(c.nodes, n)
@@ -126,11 +127,14 @@ func (n *node) ReadIndex(done func(error)) error {
 	return nil
 }
 
-type process struct{ Node }
+type process struct {
+	Node
+	losses map[raftnode.NodeID]uint64
+}
 
 func (process) Facts() Facts                           { return Facts{} }
 func (process) Memory() (needed, unread, limit uint64) { return 1, 0, 0 }
-func (process) Losses(raftnode.NodeID) uint64          { return 0 }
+func (p process) Losses(id raftnode.NodeID) uint64     { return p.losses[id] }
 func (process) AddressOf(m raftnode.Member) string     { return m.Address }
 func (process) Became(State)                           {}
 func (process) Hint(*api.LeaderHint)                   {}
@@ -181,6 +185,30 @@ func TestStatusFlagsOnlyTheNodeWhoseClockIsWrong(t *testing.T) {
 					ahead, n.GetName(), n.GetState(), n.GetHealthy(), want)
 			}
 		}
+	}
+}
+
+func TestReportInFlightDoesNotMakeDisconnectedNodeHealthy(t *testing.T) {
+	for _, tc := range []struct {
+		name        string
+		unreachable raftnode.NodeID
+		delay       time.Duration
+		wantHealthy bool
+	}{
+		{"report in flight", 2, reportInterval, false},
+		{"connection restored", 0, reportInterval, true},
+		{"node keeps reporting", 2, MaxReportAge + reportInterval, true},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			c := newTrio(t)
+			c.pass(time.Second)
+			here := c.nodes[0]
+			here.cfg.Node, here.unreachable = process{losses: map[raftnode.NodeID]uint64{2: 1}}, tc.unreachable
+			c.pass(tc.delay)
+			if got := here.Overview().GetNodes()[1]; got.GetHealthy() != tc.wantHealthy {
+				t.Errorf("after a lost connection and another report, the status is {%v}, want healthy = %t", got, tc.wantHealthy)
+			}
+		})
 	}
 }
 

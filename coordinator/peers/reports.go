@@ -174,10 +174,21 @@ func readReport(r *record.Reader) (n statusReport, ok bool) {
 
 // handleReport decodes and stores a status report from another node.
 func (ns *clusterView) handleReport(from raftnode.NodeID, r *record.Reader) {
-	if n, ok := readReport(r); ok {
+	if n, ok := readReport(r); ok && !ns.justDisconnected(from) {
 		ns.storeReport(from, n, 0)
 		ns.ageLabel(from)
 	}
+}
+
+// justDisconnected reports whether the connection to a node broke after the node's last report, and is still down. A report that
+// arrives then may have been in flight when the node died. The condition ends after MaxReportAge, because a node that keeps reporting
+// is alive, even if this node cannot connect to it.
+func (ns *clusterView) justDisconnected(id raftnode.NodeID) bool {
+	last, known := ns.reports[id]
+	if !known || ns.now()-last.receivedAt > MaxReportAge || last.connLosses == ns.cfg.Node.Losses(id) {
+		return false
+	}
+	return ns.cfg.Connected != nil && !ns.cfg.Connected(id)
 }
 
 // storeReport stores a node's status report. age is nonzero if the leader has relayed the report.

@@ -71,6 +71,17 @@ func (t *Transport) Losses(id raftnode.NodeID) uint64 {
 	return p.closedByPeerCount.Load() + p.otherLossCount.Load()
 }
 
+// Connected reports whether the connection to a peer is ready.
+func (t *Transport) Connected(id raftnode.NodeID) bool {
+	p := t.peer(id)
+	if p == nil {
+		return false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.connected
+}
+
 // Stats returns the current metrics.
 func (t *Transport) Stats() Stats {
 	t.mu.Lock()
