@@ -19,7 +19,7 @@ type skippedTest struct{ pkg, test, reason string }
 type packageFailure struct {
 	pkg      string
 	tests    []string
-	excerpts []string // one for each failed test or subtest
+	excerpts []string // one for each failed test or subtest that has output
 }
 
 // testEvent is a line of go test -json; see go doc test2json.
@@ -100,7 +100,9 @@ func (r *eventReader) endTest(e testEvent, run *packageRun) {
 		r.skips = append(r.skips, skippedTest{e.Package, e.Test, skipReason(run.output[e.Test])})
 	case "fail":
 		fmt.Fprint(r.out, strings.Join(run.output[e.Test], ""))
-		run.excerpts = append(run.excerpts, failureExcerpt(e.Test, run.output[e.Test]))
+		if excerpt := failureExcerpt(run.output[e.Test]); excerpt != "" {
+			run.excerpts = append(run.excerpts, "  "+e.Test+"\n"+excerpt)
+		}
 		if topLevel, _, _ := strings.Cut(e.Test, "/"); !slices.Contains(run.failed, topLevel) {
 			run.failed = append(run.failed, topLevel)
 		}
@@ -138,9 +140,9 @@ const (
 	maxExcerptWidth = 400
 )
 
-// failureExcerpt returns the name of a failed test and its output without the logs of nodes. It keeps both ends of a long output,
+// failureExcerpt returns the output of a failed test without the logs of nodes. It keeps both ends of a long output,
 // because go test does not mark which lines are failure messages.
-func failureExcerpt(test string, output []string) string {
+func failureExcerpt(output []string) string {
 	var lines []string
 	for line := range strings.Lines(strings.Join(output, "")) { // A long line arrives in several events.
 		if !nodeLogLine.MatchString(line) && !strings.Contains(line, "--- FAIL: ") {
@@ -150,7 +152,7 @@ func failureExcerpt(test string, output []string) string {
 	if omitted := len(lines) - maxExcerptLines; omitted > 0 {
 		lines = slices.Replace(lines, maxExcerptLines/2, maxExcerptLines/2+omitted, "    ...\n")
 	}
-	return "  " + test + "\n" + strings.Join(lines, "")
+	return strings.Join(lines, "")
 }
 
 // skipReason returns the last message that a skipped test logged, as one line.

@@ -128,15 +128,15 @@ func TestFailureExcerptOmitsNodeLogsAndShortensLongOutput(t *testing.T) {
 		output []string
 		want   string
 	}{
-		"node log in two events": {[]string{message, `    a_test.go:9: {"level":"info",`, `"node":"n1"}` + "\n", "--- FAIL: TestA\n"}, message},
-		"long line":              {[]string{strings.Repeat("é", 1000)}, strings.Repeat("é", 400) + "\n"},
+		"split log": {[]string{message, `    a_test.go:9: {"level":"info",`, `"node":"n1"}` + "\n", "--- FAIL: TestA\n"}, message},
+		"long line": {[]string{strings.Repeat("é", 1000)}, strings.Repeat("é", 400) + "\n"},
 		"many lines": {
 			[]string{message, strings.Repeat(noise, 100), message},
 			message + strings.Repeat(noise, 5) + "    ...\n" + strings.Repeat(noise, 5) + message,
 		},
 	} {
-		if got, want := failureExcerpt("TestA", c.output), "  TestA\n"+c.want; got != want {
-			t.Errorf("%s: failureExcerpt = %q, want %q", name, got, want)
+		if got := failureExcerpt(c.output); got != c.want {
+			t.Errorf("%s: failureExcerpt = %q, want %q", name, got, c.want)
 		}
 	}
 }
