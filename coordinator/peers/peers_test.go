@@ -192,21 +192,29 @@ func TestReportInFlightDoesNotMakeDisconnectedNodeHealthy(t *testing.T) {
 	for _, tc := range []struct {
 		name        string
 		unreachable raftnode.NodeID
-		delay       time.Duration
+		reports     int
 		wantHealthy bool
 	}{
-		{"report in flight", 2, reportInterval, false},
-		{"connection restored", 0, reportInterval, true},
-		{"node keeps reporting", 2, MaxReportAge + reportInterval, true},
+		{"report in flight", 2, 1, false},
+		{"two reports in flight", 2, 2, false},
+		{"connection restored", 0, 1, true},
+		{"node keeps reporting", 2, 5, true},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			c := newTrio(t)
 			c.pass(time.Second)
 			here := c.nodes[0]
 			here.cfg.Node, here.unreachable = process{losses: map[raftnode.NodeID]uint64{2: 1}}, tc.unreachable
-			c.pass(tc.delay)
-			if got := here.Overview().GetNodes()[1]; got.GetHealthy() != tc.wantHealthy {
-				t.Errorf("after a lost connection and another report, the status is {%v}, want healthy = %t", got, tc.wantHealthy)
+			c.nodes[1].cfg.Endpoint = "moved:1"
+			for range tc.reports {
+				c.pass(reportInterval)
+			}
+			got := here.Overview().GetNodes()[1]
+			if got.GetEndpoint() != "moved:1" {
+				t.Errorf("the endpoint is %q, want moved:1 from the last report", got.GetEndpoint())
+			}
+			if got.GetHealthy() != tc.wantHealthy {
+				t.Errorf("after a lost connection, the status is {%v}, want healthy = %t", got, tc.wantHealthy)
 			}
 		})
 	}

@@ -55,7 +55,8 @@ type statusReport struct {
 	term       uint64
 	applied    uint64
 	receivedAt time.Duration // when the report arrived, on the receiver's clock
-	connLosses uint64        // how often the connection to the sender had been lost when the report arrived
+	connLosses uint64        // how often the connection to the sender had been lost at countedAt
+	countedAt  time.Duration // usually receivedAt; see mayPrecedeLoss
 
 	// Nodes of older releases may omit the following fields.
 	awaitsVote               bool   // the sender is a learner that is promoted once it has caught up
@@ -174,21 +175,10 @@ func readReport(r *record.Reader) (n statusReport, ok bool) {
 
 // handleReport decodes and stores a status report from another node.
 func (ns *clusterView) handleReport(from raftnode.NodeID, r *record.Reader) {
-	if n, ok := readReport(r); ok && !ns.justDisconnected(from) {
+	if n, ok := readReport(r); ok {
 		ns.storeReport(from, n, 0)
 		ns.ageLabel(from)
 	}
-}
-
-// justDisconnected reports whether the connection to a node broke after the node's last report, and is still down. A report that
-// arrives then may have been in flight when the node died. The condition ends after MaxReportAge, because a node that keeps reporting
-// is alive, even if this node cannot connect to it.
-func (ns *clusterView) justDisconnected(id raftnode.NodeID) bool {
-	last, known := ns.reports[id]
-	if !known || ns.now()-last.receivedAt > MaxReportAge || last.connLosses == ns.cfg.Node.Losses(id) {
-		return false
-	}
-	return ns.cfg.Connected != nil && !ns.cfg.Connected(id)
 }
 
 // storeReport stores a node's status report. age is nonzero if the leader has relayed the report.
@@ -202,6 +192,10 @@ func (ns *clusterView) storeReport(from raftnode.NodeID, n statusReport, age tim
 			time.Millisecond + age
 	}
 	old := ns.reports[from]
+	n.countedAt = n.receivedAt
+	if ns.mayPrecedeLoss(from, old, n) {
+		n.connLosses, n.countedAt = old.connLosses, old.countedAt
+	}
 	ns.reports[from] = n
 	if old.receivedAt == 0 {
 		ns.graceEndsAt = ns.now() + startupGracePeriod
@@ -214,6 +208,15 @@ func (ns *clusterView) storeReport(from raftnode.NodeID, n statusReport, age tim
 	if old.endpoint != n.endpoint && from == ns.cell.Leader() {
 		ns.publishLeaderHint()
 	}
+}
+
+// mayPrecedeLoss reports whether next may have been in flight when its sender died: the connection broke after the previous report,
+// and is still down. The doubt ends after MaxReportAge, because a node that keeps reporting is alive, even if it cannot be dialed.
+func (ns *clusterView) mayPrecedeLoss(from raftnode.NodeID, previous, next statusReport) bool {
+	if previous.receivedAt == 0 || next.connLosses == previous.connLosses || next.receivedAt-previous.countedAt > MaxReportAge {
+		return false
+	}
+	return ns.cfg.Connected != nil && !ns.cfg.Connected(from)
 }
 
 // maxClockOffsetMillis caps the recorded difference between two nodes' clocks; the size of a larger difference does not matter.
