@@ -79,8 +79,10 @@ func TestCopyFailsOverAndRejectsIncompleteBackups(t *testing.T) {
 		says     string
 	}{
 		{"the second node returns a backup", []http.HandlerFunc{rejectingHandler(503, "NO_LEADER", "none"), gives}, nil, ""},
+		{"the first node loses its leader", []http.HandlerFunc{rejectingHandler(504, "UNKNOWN_OUTCOME", "leader changed"), gives}, nil, ""},
 		{"the first release", []http.HandlerFunc{http.NotFound}, sdk.ErrNotEnabled, "too old to support backups"},
 		{"no leader", []http.HandlerFunc{rejectingHandler(503, "NO_LEADER", "nobody leads")}, sdk.ErrNoLeader, "nobody leads"},
+		{"quorum lost", []http.HandlerFunc{rejectingHandler(504, "UNKNOWN_OUTCOME", "leader changed")}, sdk.ErrNoLeader, "use --stale"},
 		{
 			"another cell", []http.HandlerFunc{rejectingHandler(404, "CELL_NOT_FOUND", "no such cell"), gives},
 			sdk.ErrCellNotFound, "no such cell",

@@ -274,7 +274,12 @@ func (s *Source) requestBackup(ctx, attempt context.Context, target failover.Tar
 	cancel()
 	response{node: node, backup: resp}.close()
 	var rejection *sdk.Error
-	if errors.As(err, &rejection) && !isRetryable(rejection) {
+	if errors.As(err, &rejection) && rejection.Code == sdk.CodeUnknownOutcome {
+		// Only the outcome of the backup's audit entry is unknown. No backup was sent, so the request is safe to repeat.
+		rejection.Code, rejection.Definite = sdk.CodeNoLeader, true
+		rejection.Message = "the leader changed or did not respond in time: retry, or use --stale to back up a node's local data"
+	}
+	if rejection != nil && !isRetryable(rejection) {
 		return response{node: node, rejection: rejection}, nil
 	}
 	return response{}, err
