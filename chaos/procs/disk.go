@@ -93,7 +93,7 @@ func (d *loopDisk) thawWrites() error {
 	return nil
 }
 
-// remount mounts the disk, after unmounting it if necessary. While another process has a copy of the old mount, which happens briefly,
+// remount mounts the disk, after unmounting it if necessary. While another process still uses the old mount, which happens briefly,
 // mounting returns the file system that was shut down. In that case remount retries.
 func (d *loopDisk) remount() error {
 	const timeout = 10 * time.Second
@@ -103,6 +103,10 @@ func (d *loopDisk) remount() error {
 				return fmt.Errorf("unmount %s: %w", d.mount, err)
 			}
 			d.mounted = false
+			// Removing the mount point detaches its copies in other mount namespaces, such as those of containers.
+			if err := errors.Join(os.Remove(d.mount), os.Mkdir(d.mount, 0o755)); err != nil {
+				return err
+			}
 		}
 		if err := runProgram("mount", "-o", "loop", d.image, d.mount); err != nil {
 			return err

@@ -153,8 +153,8 @@ func (d *loopDisk) cutPower() error {
 
 // remount mounts the disk, and unmounts it first if it is mounted.
 //
-// Other processes can hold on to the old file system for a moment: a forked child has copies of open files, and
-// ip has copies of all mounts. Then the unmount fails with EBUSY, or the mount returns the file system that was shut down.
+// Other processes can hold on to the old file system for a moment: a forked child has copies of open files.
+// Then the unmount fails with EBUSY, or the mount returns the file system that was shut down.
 func (d *loopDisk) remount() (err error) {
 	pollUntil(context.Background(), func() bool {
 		err = d.remountOnce()
@@ -169,6 +169,10 @@ func (d *loopDisk) remountOnce() error {
 			return fmt.Errorf("unmount %s: %w", d.mount, err)
 		}
 		d.mounted = false
+		// Removing the mount point detaches its copies in other mount namespaces, such as those of containers.
+		if err := errors.Join(os.Remove(d.mount), os.Mkdir(d.mount, 0o755)); err != nil {
+			return err
+		}
 	}
 	if out, err := exec.Command("mount", "-o", "loop", d.image, d.mount).CombinedOutput(); err != nil {
 		return fmt.Errorf("mount %s: %w: %s", d.image, err, out)
