@@ -111,6 +111,13 @@ export class Dialog {
     /** @type {HTMLElement | null} */ (this.element.querySelector('h1'))?.focus(); // and not a button, which Enter would press
   }
 
+  /** Handles the close event. The browser queues that event, so the dialog may already be open for another action. */
+  closed() {
+    if (this.element.open) return;
+    this.action = undefined;
+    this.redraw();
+  }
+
   /** @param {View} v */
   async act(v) {
     if (!this.action || this.sending || this.stale) return;
@@ -123,15 +130,15 @@ export class Dialog {
       this.redraw();
       try {
         await call(q.method, { ...q.request, reason, by: by(v) });
-        this.element.close();
+        if (this.action === action) this.element.close();
         this.tell(q.done);
       } catch (e) {
+        if (this.action !== action) return;
         const { code, message } = /** @type {Error & { code?: string }} */ (e);
         this.stale = changed.includes(code ?? '');
         this.error = this.stale ? q.stale : code ? message : `No response from the node. The action may have succeeded: check before you retry. (${message})`;
-        if (this.action !== action) return;
       }
-      this.sending = false;
+      if (this.action === action) this.sending = false;
     }
     this.redraw();
   }
@@ -139,7 +146,7 @@ export class Dialog {
   /** @param {View} v */
   view(v) {
     const q = this.action && question(this.action, v);
-    return html`<dialog aria-labelledby="question" @close=${() => { this.action = undefined; this.redraw(); }}>${!q || !this.action ? nothing : html`
+    return html`<dialog aria-labelledby="question" @close=${() => this.closed()}>${!q || !this.action ? nothing : html`
       <h1 id="question" tabindex="-1">${q.title}</h1>
       <dl>${q.facts.map(([name, value]) => html`<dt>${name}</dt><dd>${value}</dd>`)}</dl>
       <h2>What will happen</h2>
