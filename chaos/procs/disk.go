@@ -93,7 +93,7 @@ func (d *loopDisk) thawWrites() error {
 	return nil
 }
 
-// remount mounts the disk, after unmounting it if necessary. While another process still uses the old mount, which happens briefly,
+// remount mounts the disk, after unmounting it if necessary. While another process uses a copy of the old mount, which happens briefly,
 // mounting returns the file system that was shut down. In that case remount retries.
 func (d *loopDisk) remount() error {
 	const timeout = 10 * time.Second

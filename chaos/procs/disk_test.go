@@ -22,7 +22,10 @@ func TestDiskRecoversFromPowerCutWhileAnotherNamespaceHasItsMount(t *testing.T) 
 		t.Skipf("power cannot be cut here: %v", err)
 	}
 	t.Cleanup(d.close)
-	container := exec.CommandContext(t.Context(), "sleep", "600")
+	container := exec.CommandContext(t.Context(), "cat")
+	if _, err := container.StdinPipe(); err != nil { // The pipe ends cat if the test is killed.
+		t.Fatalf("create the input pipe of cat: %v", err)
+	}
 	container.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
 	if err := container.Start(); err != nil {
 		t.Fatalf("start a process in a new mount namespace: %v", err)
