@@ -8,11 +8,13 @@ import (
 // reopenDialog cancels the open dialog and opens another before the browser delivers the close event. It waits for that event.
 func reopenDialog(tab *Tab) func() error {
 	return func() error {
-		err := tab.eval(`
+		err := tab.waitUntil(`document.querySelector('[data-break]') && (() => {
 			window.closeDelivered = false;
 			document.querySelector('dialog').addEventListener('close', () => { window.closeDelivered = true });
 			document.querySelector('dialog menu button').click();
-			document.querySelector('[data-break]').click()`)
+			document.querySelector('[data-break]').click();
+			return true;
+		})()`)
 		if err != nil {
 			return err
 		}
@@ -46,12 +48,10 @@ func TestLateResponseToCancelledDialogDoesNotChangeNextDialog(t *testing.T) {
 	w.holdLock("ci-runner-07", "deploy")
 	tab := w.openTab(0, "#/lock/deploy", desktop)
 	script := func(text string) func() error { return func() error { return tab.eval(text) } }
-	w.runSteps(script(`
+	w.runSteps(clickElement(tab, "[data-break]"), script(`
 		const send = fetch;
 		window.fetch = (path, options) => path.endsWith('/BreakLock')
-			? new Promise((resolve, reject) => { window.pending = { resolve, reject } }) : send(path, options)`),
-		clickElement(tab, "[data-break]"),
-	)
+			? new Promise((resolve, reject) => { window.pending = { resolve, reject } }) : send(path, options)`))
 	confirmAndReopen := func() error {
 		return runInOrder(
 			script("delete window.pending"),

@@ -17,7 +17,7 @@ func TestNonJSONResponseIsNotReportedAsSuccess(t *testing.T) {
 			pressKeys(tab, "Tab", "x", "Tab", "Tab", "Enter"),
 		)
 	}
-	w.runSteps(func() error {
+	w.runSteps(waitForText(tab, "ci-runner-07"), func() error {
 		return tab.eval(`{
 			const send = fetch;
 			window.fetch = async (path, options) =>

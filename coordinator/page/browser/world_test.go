@@ -211,10 +211,6 @@ func visitView(t *Tab, hash string) func() error {
 }
 
 func clickElement(t *Tab, selector string) func() error {
-	return func() error {
-		if err := t.waitUntil(fmt.Sprintf("document.querySelector(%q)", selector)); err != nil {
-			return err
-		}
-		return t.eval(fmt.Sprintf("document.querySelector(%q).click()", selector))
-	}
+	// One expression finds and clicks the element, so that no redraw can remove it in between.
+	return waitUntil(t, fmt.Sprintf("((element) => { element?.click(); return element })(document.querySelector(%q))", selector))
 }
