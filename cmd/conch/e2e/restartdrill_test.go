@@ -111,7 +111,8 @@ func TestDocumentedRollingRestartKeepsQuorumAndLocksUnderFaults(t *testing.T) {
 					t.Errorf("the rolling restart restarted the nodes %v, want all %d nodes, because the fault is harmless",
 						d.restarted, len(d.Nodes()))
 				}
-				if slices.Contains(d.restarted, d.bad.Name) && !strings.Contains(output, fault.warning) {
+				unwrapped := strings.Join(strings.Fields(output), " ") // Line breaks depend on the length of the temporary path.
+				if slices.Contains(d.restarted, d.bad.Name) && !strings.Contains(unwrapped, fault.warning) {
 					t.Errorf("the rolling restart restarted the faulty node %s and printed %q, want the warning %q",
 						d.bad.Name, output, fault.warning)
 				}
