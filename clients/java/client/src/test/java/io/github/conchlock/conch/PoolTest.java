@@ -4,7 +4,6 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import io.github.conchlock.conch.internal.api.Response;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.ExecutorService;
@@ -71,7 +70,7 @@ class PoolTest extends ClusterFixture {
       return ForkJoinPool.defaultForkJoinWorkerThreadFactory.newThread(owner);
     }, null, false);
     FencedLock lock = conch.newLock(name, LONG_TTL);
-    relay.hidden = Response::hasCloseSession; // makes unlock wait
+    relay.hidden = Relay::confirmsSessionEnd; // makes unlock wait
     pool.submit(() -> {
       lock.lock();
       isBroken.set(true);

@@ -56,6 +56,11 @@ final class Relay implements AutoCloseable {
     });
   }
 
+  /** A client learns that its session has closed from the response or from the event, whichever arrives first. */
+  static boolean confirmsSessionEnd(Response response) {
+    return response.hasCloseSession() || response.hasSessionEnded();
+  }
+
   String endpoint() {
     return "127.0.0.1:" + listener.getLocalPort();
   }

@@ -30,11 +30,11 @@ class RequestsTest extends ClusterFixture {
   @Test
   void callerDoesNotWaitForAnEmptySessionToClose() throws Exception {
     Lease lease = conch.lock(name, DELAYED);
-    relay.hidden = Response::hasCloseSession;
+    relay.hidden = Relay::confirmsSessionEnd;
     assertTrue(conch.tryLock(name).isEmpty());
     lease.close();
     assertTrue(lease.claim.release().done.isDone());
-    assertFalse(lease.claim.finished.isDone());
+    assertFalse(lease.claim.finished.isDone(), "the claim has finished, want it to wait for the end of its session");
     assertTrue(isFree(name));
     relay.hidden = response -> false;
     relay.cut();
