@@ -1363,6 +1363,8 @@ class Hold {
   hasWork = false;
   /** A transfer is in flight, or has succeeded. */
   transferring = false;
+  /** A node failed when it was asked why the lock was lost. The holder must stop without delay, so only close asks again. */
+  reasonUnknown = false;
   /** The cluster did not confirm the cancellation of the claim. */
   leftBehind = false;
   /** No node has decided the withdrawal, so the request may still be queued or granted. */
@@ -1478,6 +1480,7 @@ class Hold {
     const began = now();
     return this.#closeWith(async () => {
       const deadline = this.#closeDeadline(began, 0);
+      if (lost && this.reasonUnknown) await this.#findReason((now() + deadline) / 2); // the rest is for the release
       const empty = this.needsRelease ? await this.#sendRelease(lost, deadline) : this.transferring;
       await this.#closeSession(empty, deadline);
     });
@@ -1510,6 +1513,16 @@ class Hold {
   #closeDeadline(began, minMs) {
     const sessionEnd = Math.max(this.deadline, minMs && now() + minMs);
     return Math.min(sessionEnd, Math.max(began, this.core.transport.decidedAt) + silenceTimeoutMs);
+  }
+
+  /** Replaces NOT_HOLDER with the cluster's reason for the loss, in the error that the release throws. @param {number} deadline */
+  async #findReason(deadline) {
+    if (!hasCode(this.signal.reason, "NOT_HOLDER") || !this.request) return;
+    await this.core.transport.retryUntil(this.method, this.request, deadline).catch((error) => {
+      if (!hasCodePrefix(error, "CLAIM_")) return;
+      const { code, message, stack } = new Lost(error.code, `${this.name}: ${error.details.message}`);
+      Object.assign(this.signal.reason, { code, message, stack }); // callers recognize the loss by the identity of signal.reason
+    });
   }
 
   /**
@@ -1804,6 +1817,9 @@ class Monitor {
     if (!token || held) return;
     try {
       await this.#endWithReason(hold, timeoutMs);
+    } catch (error) {
+      hold.reasonUnknown = isRetryable(error) && !isOverloaded(error);
+      throw error;
     } finally {
       if (held === false) hold.end("NOT_HOLDER", "another may hold it"); // also if the request for the reason was rejected
     }

@@ -1721,6 +1721,8 @@ class _HoldState:
         self.method = "Acquire" if self.kind == "locks" else "Campaign"
         self.request: Optional[Dict[str, Any]] = None  # repeating it tells what became of the claim; None: unsent or refused
         self.ended = _Event()
+        # A node failed when it was asked why the claim was lost. The holder must stop without delay, so only the release asks again.
+        self.reason_unknown = False
         self._reasons: Dict[str, Tuple[str, str]] = {}  # has the code and text of the first reason, which setdefault decides
         self._transferring = False  # a transfer is in flight, or has succeeded
         self._on_end = on_end
@@ -1802,6 +1804,9 @@ class _Observer:
         if token and not held:
             try:
                 self._ask_for_end(timeout)
+            except ConchError as e:
+                hold.reason_unknown = e.code in _REPEAT and e.code != "OVERLOADED"
+                raise
             finally:
                 if held is False:  # also if the request for the reason was rejected
                     hold.end("NOT_HOLDER", "another may hold it")
@@ -2224,6 +2229,8 @@ class _Hold(_HoldState):
             self.observer.interrupter.interrupt()
             if self.delivered:
                 until = min(self.deadline, max(self._given_back_at, self.transport.served) + _LEAST)
+                if self._was_lost and self.reason_unknown:
+                    self._find_reason((_now() + until) / 2)  # the rest is for the release
                 empty = self._release(until) if self.needs_release else self._transferring
                 self._close_session(empty, until)
             else:
@@ -2234,6 +2241,16 @@ class _Hold(_HoldState):
             for ticket in self.tickets:
                 ticket.leave()
             self._monitor.remove(self)
+
+    def _find_reason(self, until: float) -> None:
+        """Replace NOT_HOLDER with the cluster's reason for the loss."""
+        if self._reasons["first"][0] != "NOT_HOLDER" or not self.request:
+            return
+        try:
+            self.transport.repeat(self.method, self.request, until)
+        except ConchError as e:
+            if e.code.startswith("CLAIM_"):
+                self._reasons["first"] = e.code, e.message
 
     def _release(self, until: float) -> bool:
         """Report whether the claim was released. If it was lost, say that the holder's work has stopped, which ends the lock delay."""
@@ -2980,7 +2997,7 @@ async def _finish_release(hold: _Hold, lost: Optional[Lost], blocking: bool) -> 
         await _wait_for((hold.closing.done,), None, blocking)
         hold.closing.result()
     if lost:
-        raise lost
+        raise hold.over() or lost  # the release may have found the reason
 
 
 def _is_outage(error: BaseException, hold: _Hold) -> bool:

@@ -113,6 +113,9 @@ export class Monitor {
     if (!token || held) return;
     try {
       await this.#endWithReason(hold, timeoutMs);
+    } catch (error) {
+      hold.reasonUnknown = isRetryable(error) && !isOverloaded(error);
+      throw error;
     } finally {
       if (held === false) hold.end("NOT_HOLDER", "another may hold it"); // also if the request for the reason was rejected
     }

@@ -1,6 +1,7 @@
 """How a holder learns of a loss, and how waiters and leaders go on after one."""
 
 import asyncio
+import itertools
 import logging
 import queue
 import sys
@@ -36,6 +37,34 @@ def test_a_deadline_is_reported_without_a_response(name, relay):
     assert lock.acquire()
     relay.cut()
     assert errors.get(timeout=TIMEOUT).code == "SESSION_OVER"
+
+
+@pytest.mark.parametrize(
+    ("failures", "reason"),
+    [
+        (["UNKNOWN_OUTCOME"], "CLAIM_BROKEN"),
+        (["NO_LEADER"], "CLAIM_BROKEN"),
+        (["UNAVAILABLE"], "CLAIM_BROKEN"),
+        (["OVERLOADED"], "NOT_HOLDER"),
+        (["NO_LEADER", "SESSION_NOT_FOUND"], "NOT_HOLDER"),
+        pytest.param(itertools.repeat("NO_LEADER"), "NOT_HOLDER", marks=pytest.mark.slow),
+    ],
+)
+def test_release_finds_the_reason_for_a_loss_after_a_node_failure(client, name, monkeypatch, failures, reason):
+    codes, errors = iter(failures), queue.Queue()
+
+    def fail(method, body):
+        if method == "Acquire" and (code := next(codes, None)):
+            raise conch.ConchError(code, "injected")
+
+    monkeypatch.setattr("conch._observer._POLL_DELAY", TIMEOUT)  # so that the periodic check finds the loss
+    monkeypatch.setattr("conch._sessions._PROBE", 0.1)
+    if reason == "CLAIM_BROKEN":
+        monkeypatch.setattr("conch._hold._LEAST", TIMEOUT)  # the node may be slow on a busy machine
+    with raises(reason), client.lock(name, ttl=600, on_lost=errors.put) as lock:
+        spy(client, fail)
+        break_lock(lock)
+        assert errors.get(timeout=TIMEOUT).code == "NOT_HOLDER"  # the holder does not wait for the reason
 
 
 def test_on_lost_may_release_and_may_fail(client, name, caplog):

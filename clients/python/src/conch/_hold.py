@@ -187,6 +187,8 @@ class _Hold(_HoldState):
             self.observer.interrupter.interrupt()
             if self.delivered:
                 until = min(self.deadline, max(self._given_back_at, self.transport.served) + _LEAST)
+                if self._was_lost and self.reason_unknown:
+                    self._find_reason((_now() + until) / 2)  # the rest is for the release
                 empty = self._release(until) if self.needs_release else self._transferring
                 self._close_session(empty, until)
             else:
@@ -197,6 +199,16 @@ class _Hold(_HoldState):
             for ticket in self.tickets:
                 ticket.leave()
             self._monitor.remove(self)
+
+    def _find_reason(self, until: float) -> None:
+        """Replace NOT_HOLDER with the cluster's reason for the loss."""
+        if self._reasons["first"][0] != "NOT_HOLDER" or not self.request:
+            return
+        try:
+            self.transport.repeat(self.method, self.request, until)
+        except ConchError as e:
+            if e.code.startswith("CLAIM_"):
+                self._reasons["first"] = e.code, e.message
 
     def _release(self, until: float) -> bool:
         """Report whether the claim was released. If it was lost, say that the holder's work has stopped, which ends the lock delay."""

@@ -157,7 +157,7 @@ async def _finish_release(hold: _Hold, lost: Optional[Lost], blocking: bool) -> 
         await _wait_for((hold.closing.done,), None, blocking)
         hold.closing.result()
     if lost:
-        raise lost
+        raise hold.over() or lost  # the release may have found the reason
 
 
 def _is_outage(error: BaseException, hold: _Hold) -> bool:

@@ -65,6 +65,9 @@ class _Observer:
         if token and not held:
             try:
                 self._ask_for_end(timeout)
+            except ConchError as e:
+                hold.reason_unknown = e.code in _REPEAT and e.code != "OVERLOADED"
+                raise
             finally:
                 if held is False:  # also if the request for the reason was rejected
                     hold.end("NOT_HOLDER", "another may hold it")
