@@ -226,6 +226,13 @@ func (c *client) handleAttachReply(r *api.Response) {
 		c.restartSession()
 		return
 	}
+	// Like the SDK, the client leaves a node without a leader, such as one that has never joined. Until the faults heal, and between
+	// near nodes, staying on such a node is left as one more fault.
+	if c.w.settings.links == Distant && c.w.healed != 0 && r.Error.GetCode() == api.Code_NO_LEADER {
+		c.switchNode()
+		c.afterLocal(time.Duration(r.Error.RetryAfterMs)*time.Millisecond, func() { c.ensureStream() })
+		return
+	}
 	// Like the SDK, the client repeats a keep-alive whose acknowledgement an earlier stream has lost. Between near nodes, such a
 	// loss is rare, and is left as one more fault.
 	if c.w.settings.links == Distant && r.Error == nil && c.lastKeepAlive > c.ackedKeepAlive {

@@ -71,5 +71,6 @@ func RegressionSeeds() []RegressionSeed {
 		{"1798640263418", "two of four clocks were wrong by different amounts, and the cell kept a wrong time although the other two agreed"},
 		{"1798675726544", "the simulation's own: an operator broke a lock that had outlasted its session, which had been notified of its own end"},
 		{"373 links=distant", "the simulation's own: a client that changed streams did not repeat its unacknowledged keep-alive"},
+		{"1798820970116 links=distant", "the simulation's own: a client stayed on a node that had never joined, until its session ended"},
 	}
 }
