@@ -19,20 +19,23 @@ import (
 // TestRandomWatchesOnConchPassWatchChecker checks everything that Conch sends to a client with random watches. No fault is accepted.
 func TestRandomWatchesOnConchPassWatchChecker(t *testing.T) {
 	tier.Require(t, tier.CI, "starts real servers")
-	checkRandomWatches(t, newEtcdFrontend)
+	checkRandomWatches(t, func() reader.Server { return &watchedServer{etcdSystem: newEtcdFrontend(t), ctx: t.Context()} })
 }
 
 // TestRandomWatchesOnRealEtcdPassWatchChecker shows that the checker demands nothing beyond etcd's behavior, apart from etcd's known
 // faults. No code of Conch's server runs: a failure means that the checker is too strict, or that etcd has another race.
 func TestRandomWatchesOnRealEtcdPassWatchChecker(t *testing.T) {
 	tier.Require(t, tier.Full, "tests etcd and not Conch, and depends on races inside etcd")
-	start := func(t *testing.T) *etcdSystem { return dialEtcd(t, serveEtcd(t).Clients[0].Addr().String()) }
+	start := func() reader.Server {
+		etcd := dialEtcd(t, serveEtcd(t).Clients[0].Addr().String())
+		return &orderedServer{watchedServer: watchedServer{etcdSystem: etcd, ctx: t.Context()}}
+	}
 	checkRandomWatches(t, start, reader.PrevLacks, reader.EarlierProgress, reader.EarlierEvents, reader.Unfragmented)
 }
 
-func checkRandomWatches(t *testing.T, start func(*testing.T) *etcdSystem, accepted ...reader.Fault) {
+func checkRandomWatches(t *testing.T, start func() reader.Server, accepted ...reader.Fault) {
 	for n := range uint64(*runs) {
-		if err := reader.Run(*seed+n, *steps, &watchedServer{etcdSystem: start(t), ctx: t.Context()}, accepted...); err != nil {
+		if err := reader.Run(*seed+n, *steps, start(), accepted...); err != nil {
 			t.Fatalf("the random watches with -seed %d failed the watch checker: %v", *seed+n, err)
 		}
 	}
