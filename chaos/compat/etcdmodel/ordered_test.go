@@ -8,10 +8,11 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-// orderedServer delays each write and progress request until all create and cancel requests have their responses. This avoids two
-// races in etcd (etcdserver/api/v3rpc/watch.go). Conch must pass without the delay.
+// orderedServer delays each put, delete and progress request until all create and cancel requests have their responses. It reads ahead
+// to find them, so etcd sees a slow reader less often. Conch must pass without the delay, which avoids two races in etcd's
+// etcdserver/api/v3rpc/watch.go:
 //
-//   - etcd reads the revision for a "created" response after it has started the watch. The watch receives a write in between, although
+//   - etcd reads the revision for a "created" response after it has started the watch. The watch can receive a write in between, although
 //     the response says that the watch starts after that write.
 //   - A progress notification can overtake a "canceled" response, and then covers changes that the canceled watch has not received.
 type orderedServer struct {

@@ -23,7 +23,8 @@ func TestRandomWatchesOnConchPassWatchChecker(t *testing.T) {
 }
 
 // TestRandomWatchesOnRealEtcdPassWatchChecker shows that the checker demands nothing beyond etcd's behavior, apart from etcd's known
-// faults. No code of Conch's server runs: a failure means that the checker is too strict, or that etcd has another race.
+// faults and the races that [orderedServer] avoids. No code of Conch's server runs: a failure means that the checker is too strict, or
+// that etcd has another race.
 func TestRandomWatchesOnRealEtcdPassWatchChecker(t *testing.T) {
 	tier.Require(t, tier.Full, "tests etcd and not Conch, and depends on races inside etcd")
 	start := func() reader.Server {
