@@ -11,5 +11,5 @@
 //	go test ./...                            # a few sequences
 //	go test -run Random -runs 100 -steps 1000 .
 //	go test -run Random -seed 7 -runs 1 .    # repeat a failed seed
-//	TEST_FULL=1 go test -run RandomWatches -runs 30 .
+//	TEST_TIER=full go test -run RandomWatches -runs 30 .
 package etcdmodel

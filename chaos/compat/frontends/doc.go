@@ -2,7 +2,7 @@
 //
 //	npm ci --prefix clients    # once, for the Node libraries
 //	go test .                  # the CI tier
-//	TEST_FULL=1 go test .      # all tests
+//	TEST_TIER=full go test .      # all tests
 //
 // A test is skipped if a program that it needs is missing. The programs are python3 with the redis package, node, php with
 // Laravel's cache and Symfony's lock, redis-server, tofu and consul. REQUIRE_CLIENTS is a space-separated list of programs whose

@@ -1,7 +1,7 @@
 // Package zookeeper runs ZooKeeper's clients, their own tests and programs built on them against conch serve:
 //
 //	go test .                              the CI tier, which needs only Go
-//	TEST_FULL=1 go test -timeout 40m -v .  all tests, with a line for each third-party test
+//	TEST_TIER=full go test -timeout 40m -v .  all tests, with a line for each third-party test
 //
 // TestResponsesToRandomRequestsMatchZooKeeper compares Conch with a real ZooKeeper. The flags -zookeeper.seed and -zookeeper.seeds
 // choose its seeds.

@@ -5,7 +5,7 @@
 //
 //	go test -short       failover, crashes, restore, membership, cells, clients and documentation
 //	go test              adds larger workloads, earlier releases and the tests that need root
-//	TEST_FULL=1 go test  adds the longest workloads, and the tests of memory limits and overload
+//	TEST_TIER=full go test  adds the longest workloads, and the tests of memory limits and overload
 //
 // A test that lacks a program or root is skipped, and the message names the remedy.
 //

@@ -53,6 +53,7 @@ func main() {
 		}
 		run = e.runWithLeastPrivilege
 	}
+	_ = os.Setenv(tier.Variable, t.String())
 	if os.Getenv(seedVariable) == "" {
 		_ = os.Setenv(seedVariable, defaultSeed(t))
 	}

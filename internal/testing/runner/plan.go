@@ -87,7 +87,7 @@ func fullSteps() []step {
 		step{name: "lint-go-all", command: makeTargets("vet", "staticcheck")},
 	) {
 		if len(s.packages) > 0 {
-			s.env = []string{tier.FullVariable + "=1"}
+			s.env = []string{tier.Full.Setting()}
 			s.exclusive = s.name == "end-to-end" // Some of its long tests saturate the CPUs.
 		}
 		steps = append(steps, s)

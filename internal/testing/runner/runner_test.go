@@ -144,7 +144,7 @@ func TestFailureExcerptOmitsNodeLogsAndShortensLongOutput(t *testing.T) {
 func TestRerunCommandKeepsTestFlagsAndRelevantEnvironment(t *testing.T) {
 	failure := packageFailure{pkg: "m/p", tests: []string{"TestA", "TestB"}}
 	r := result{step: goTest("race", "", []string{"./..."}, "-race"), failures: []packageFailure{failure}}
-	got := rerunCommands(r, []string{"RAPID_SEED=5", "HOME=/home", "GOFLAGS=-vet=off -ldflags=-w", "REQUIRE_HISTORY=1", "TEST_FULL="})
+	got := rerunCommands(r, []string{"RAPID_SEED=5", "HOME=/home", "GOFLAGS=-vet=off -ldflags=-w", "REQUIRE_HISTORY=1", "TEST_TIER="})
 	want := `GOFLAGS='-vet=off -ldflags=-w' RAPID_SEED=5 REQUIRE_HISTORY=1 go test -race -timeout=60m -count=1 -run '^(TestA|TestB)$' m/p`
 	if len(got) != 1 || got[0] != want {
 		t.Errorf("rerunCommands = %q, want only %q", got, want)

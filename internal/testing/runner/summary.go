@@ -95,7 +95,7 @@ func printSkips(out io.Writer, heading string, skips []skippedTest) {
 
 // testSetting matches the environment variables that change what a test does. The binary that the runner has built is not
 // in the runner's environment, so a rerun builds the current source.
-var testSetting = regexp.MustCompile(`^(GOFLAGS|RAPID_\w+|REQUIRE_\w+|TEST_FULL|CONCH_BINARY)=.`)
+var testSetting = regexp.MustCompile(`^(GOFLAGS|RAPID_\w+|REQUIRE_\w+|TEST_TIER|CONCH_BINARY)=.`)
 
 // rerunCommands returns shell commands, for the root of the repository, that repeat the failures of a step.
 func rerunCommands(r result, environ []string) []string {

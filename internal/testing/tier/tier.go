@@ -1,13 +1,15 @@
-// Package tier assigns a test to one of the three test tiers. Each tier includes the tiers before it.
+// Package tier assigns a test to one of the four test tiers. Each tier includes the tiers before it.
 //
-//	Quick  make test  go test -short
-//	CI     .ci/run    go test
-//	Full   make full  TEST_FULL=1 go test
+//	Quick    make test           go test
+//	CI       .ci/run             TEST_TIER=ci go test
+//	Release  make release-check  TEST_TIER=release go test
+//	Full     make full           TEST_TIER=full go test
 //
-// A test belongs to the quick tier unless it calls [Require].
+// A test belongs to the quick tier unless it calls [Require]. Only the full tier may use random seeds.
 package tier
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"os"
@@ -23,17 +25,23 @@ type Tier int
 const (
 	Quick Tier = iota
 	CI
+	Release
 	Full
 )
 
-// FullVariable names the environment variable that enables the tests of the full tier.
-const FullVariable = "TEST_FULL"
+// Variable names the environment variable that selects a tier. The default is the quick tier.
+const Variable = "TEST_TIER"
 
 // String returns the name of the tier, which [Parse] accepts.
-func (t Tier) String() string { return [...]string{"quick", "ci", "full"}[t] }
+func (t Tier) String() string { return [...]string{"quick", "ci", "release", "full"}[t] }
 
 // Command returns the command that runs the tier.
-func (t Tier) Command() string { return [...]string{"make test", ".ci/run", "make full"}[t] }
+func (t Tier) Command() string {
+	return [...]string{"make test", ".ci/run", "make release-check", "make full"}[t]
+}
+
+// Setting returns the entry of a process's environment that selects the tier.
+func (t Tier) Setting() string { return Variable + "=" + t.String() }
 
 // SkipPrefix returns the text with which [Require] begins the skip message for a test of this tier.
 func (t Tier) SkipPrefix() string { return "runs in " + t.Command() + ": " }
@@ -45,25 +53,24 @@ func Parse(name string) (Tier, error) {
 			return t, nil
 		}
 	}
-	return 0, fmt.Errorf("unknown tier %q: must be quick, ci or full", name)
+	return 0, fmt.Errorf("unknown tier %q: must be quick, ci, release or full", name)
 }
 
 // Includes reports whether the running tests include tier t. A test calls Includes to choose the size of its workload.
 func Includes(t Tier) bool {
-	switch {
-	case testing.Short():
-		return t == Quick
-	case os.Getenv(FullVariable) == "":
-		return t <= CI
+	selected, err := Parse(cmp.Or(os.Getenv(Variable), Quick.String()))
+	if err != nil { // A misspelled tier must not pass with fewer tests.
+		fmt.Fprintf(os.Stderr, "%s: %v\n", Variable, err)
+		os.Exit(2)
 	}
-	return true
+	return t <= selected
 }
 
 // Require skips the test unless the running tests include tier t. The reason says what makes the test
-// expensive. Without -short, a top-level test also runs if the -run flag spells out its whole name.
+// expensive. A top-level test also runs if the -run flag spells out its whole name.
 func Require(tb testing.TB, t Tier, reason string) {
 	tb.Helper()
-	if Includes(t) || (!testing.Short() && isNamed(tb.Name(), flag.Lookup("test.run").Value.String())) {
+	if Includes(t) || isNamed(tb.Name(), flag.Lookup("test.run").Value.String()) {
 		return
 	}
 	tb.Skip(t.SkipPrefix() + reason)

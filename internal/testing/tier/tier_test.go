@@ -19,15 +19,15 @@ func TestRequireSkipsTestsAboveSelectedTier(t *testing.T) {
 		return
 	}
 	passed := regexp.MustCompile(`--- PASS: TestRequireSkipsTestsAboveSelectedTier/(\w+)`)
-	for _, c := range []struct{ args, full, want string }{
-		{"-test.run=Require -test.short", "", "quick"},
-		{"-test.run=Require", "", "quick ci"},
-		{"-test.run=Require", "1", "quick ci full"},
-		{"-test.run=Require -test.short", "1", "quick"},
-		{"-test.run=^TestRequireSkipsTestsAboveSelectedTier$", "", "quick ci"},
+	for _, c := range []struct{ args, tier, want string }{
+		{"-test.run=Require", "", "quick"},
+		{"-test.run=Require", "ci", "quick ci"},
+		{"-test.run=Require", "release", "quick ci release"},
+		{"-test.run=Require", "full", "quick ci release full"},
+		{"-test.run=^TestRequireSkipsTestsAboveSelectedTier$", "", "quick"},
 	} {
 		cmd := exec.CommandContext(t.Context(), os.Args[0], append(strings.Fields(c.args), "-test.v")...)
-		cmd.Env = append(os.Environ(), childVariable+"=1", FullVariable+"="+c.full)
+		cmd.Env = append(os.Environ(), childVariable+"=1", Variable+"="+c.tier)
 		output, err := cmd.CombinedOutput()
 		var ran []string
 		for _, match := range passed.FindAllSubmatch(output, -1) {
@@ -35,8 +35,17 @@ func TestRequireSkipsTestsAboveSelectedTier(t *testing.T) {
 		}
 		if got := strings.Join(ran, " "); err != nil || got != c.want {
 			t.Errorf("%s=%s %s ran the tiers %q with the error %v, want %q and no error:\n%s",
-				FullVariable, c.full, c.args, got, err, c.want, output)
+				Variable, c.tier, c.args, got, err, c.want, output)
 		}
+	}
+}
+
+func TestMisspelledTierFailsTheRun(t *testing.T) {
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=Require")
+	cmd.Env = append(os.Environ(), childVariable+"=1", Variable+"=nightly")
+	const want = `TEST_TIER: unknown tier "nightly": must be quick, ci, release or full`
+	if output, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(output), want) {
+		t.Errorf("the tests ended with the error %v and the output %q, want a failure with %q", err, output, want)
 	}
 }
 

@@ -32,7 +32,7 @@ test("the release answers the long poll of a longer hold, so the next hold reuse
 });
 
 test("many locks need at most 50 connections, and a lock without a long poll is told of a break", async () => {
-  const count = process.env.TEST_FULL ? 1000 : 100;
+  const count = process.env.TEST_TIER === "full" ? 1000 : 100;
   const client = new Client();
   polls.clear();
   const held = await times(count, (i) => client.lock(`many/${i}`, { ttlMs }));
