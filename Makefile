@@ -20,7 +20,7 @@ USER_GOFLAGS := $(strip $(subst $(BUILD_FLAGS),,$(shell go env GOFLAGS)))
 export GOFLAGS := $(BUILD_FLAGS) $(USER_GOFLAGS)
 package release: GOFLAGS := $(USER_GOFLAGS)
 
-.PHONY: help build examples test full vet staticcheck check-tidy lint-other page-types npm-tools compat-clients \
+.PHONY: help build examples test release-check full vet vet-platforms staticcheck check-tidy lint-other page-types npm-tools compat-clients \
 	demo-binaries demo demo-cut example-batchjob example-campaign example-cronleader example-fencedwriter \
 	example-backup example-shards example-terraform example-postgres example-fencedjob \
 	full-chaos chaos bench microbench pictures package release generate tzdata python-client node-client java-client java-all clean
@@ -44,14 +44,23 @@ TEST_USER :=
 test: ## run the quick test tier; TIER=ci runs the steps of CI, STEPS=unit runs one step
 	@go run ./internal/testing/runner -tier '$(TIER)' -steps '$(STEPS)' -user '$(TEST_USER)'
 
-full: ## run every test, every planted bug, and CHAOS=45m of faults
-	@$(MAKE) --no-print-directory test TIER=full
+release-check: ## say whether this commit can ship; needs root, and resumes after the steps that have passed
+	@.ci/run TIER=release STEPS='$(STEPS)'
+
+full: ## the nightly search: every test, every planted bug, and CHAOS=45m of faults; needs root
+	@.ci/run TIER=full STEPS='$(STEPS)'
 
 # each-module runs a command in the given modules, and fails at the end if it failed in any.
 each-module = @status=0; for module in $(1); do (cd $$module && $(2)) || { echo "failed in $$module"; status=1; }; done; exit $$status
 
 vet: ## run go vet in every module
 	$(call each-module,$(filter-out tools $(NO_VET),$(MODULES)),go vet ./...)
+
+# go vet compiles every dependency, which is faster without optimizations.
+vet-platforms: ## run go vet on the root module and its tests for macOS and Windows
+	@status=0; for platform in darwin/arm64 windows/amd64; do \
+		GOOS=$${platform%/*} GOARCH=$${platform#*/} go vet -gcflags='all=-N -l -dwarf=false' ./... || { echo "failed for $$platform"; status=1; }; \
+	done; exit $$status
 
 staticcheck: ## run staticcheck on the root module and the examples
 	go build -modfile=tools/go.mod -o $(TOOLS)/ honnef.co/go/tools/cmd/staticcheck

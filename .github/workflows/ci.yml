@@ -25,7 +25,7 @@ jobs:
       image: golang:1.26-bookworm
       options: --privileged --init
     env:
-      TEST_TIER: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 'full' || 'ci' }}
+      TIER: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 'full' || 'ci' }}
     steps:
       - uses: actions/checkout@v4
         with:
@@ -39,7 +39,7 @@ jobs:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: .ci/run "TIER=$TEST_TIER"
+      - run: .ci/run "TIER=$TIER"
 
   quick:
     strategy:
@@ -68,7 +68,7 @@ jobs:
         with:
           go-version: "1.26"
       - run: go run ./cmd/conch version
-      - run: go test -short ./sdk
+      - run: go test ./sdk
 
   vulnerabilities:
     runs-on: ubuntu-24.04

@@ -2,6 +2,7 @@ package planted
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -24,6 +25,9 @@ func Command(args []string) int {
 	in := tier.Full
 	f.Func("tier", "run only the tests of a `tier`, quick or ci, to count the bugs that it finds by itself", func(name string) (err error) {
 		in, err = tier.Parse(name)
+		if in == tier.Release {
+			return errors.New("must be quick or ci")
+		}
 		return err
 	})
 	_ = f.Parse(args) // Parse exits on an error.

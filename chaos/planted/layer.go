@@ -14,6 +14,7 @@ import (
 
 	"github.com/conch-lock/conch/chaos/planted/bug"
 	"github.com/conch-lock/conch/chaos/runs"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // layer is a test program that finds a bug by failing: the simulation, or the tests of a package.
@@ -22,6 +23,7 @@ type layer struct {
 	dir         string // The working directory.
 	program     string
 	args        []string
+	tier        tier.Tier      // The tier whose tests run.
 	timeout     time.Duration  // Exceeding the timeout counts as finding the bug.
 	stopPattern *regexp.Regexp // The program is stopped as soon as its output matches. May be nil.
 	flaky       []string       // Tests that fail intermittently regardless of the bug. These tests are skipped.
@@ -83,7 +85,7 @@ func (l *layer) runWithBug(ctx context.Context, b bug.Bug, more ...string) (*fin
 	out := &outputWatcher{stopPattern: l.stopPattern, stop: func() { stop(runs.ErrNotNeeded) }}
 	cmd := exec.Command(l.program, append(slices.Clip(l.args), more...)...)
 	cmd.Dir = l.dir
-	cmd.Env = os.Environ()
+	cmd.Env = append(os.Environ(), l.tier.Setting())
 	if b != bug.None {
 		cmd.Env = append(cmd.Env, bug.Environment+"="+b.String())
 	}

@@ -11,9 +11,6 @@ import (
 	"strings"
 )
 
-// skippedTest is a test that did not run.
-type skippedTest struct{ pkg, test, reason string }
-
 // packageFailure is a package that failed, with its failed top-level tests. There are no tests if the package did not
 // compile, or failed outside a test.
 type packageFailure struct {

@@ -33,13 +33,17 @@ type result struct {
 	cpu      time.Duration // includes the child processes that were waited for
 	skips    []skippedTest
 	failures []packageFailure
+
+	forbiddenSkips []skippedTest // the skips that failed the step
+	passedEarlier  bool          // the result comes from an earlier run on the same commit
 }
 
 // executor runs steps and prints their progress.
 type executor struct {
 	root    string
-	account *account // runs the steps that do not need root; if nil, the current user runs all steps
-	binary  string   // the binary that a step has built; only exclusive steps write it
+	account *account     // runs the steps that do not need root; if nil, the current user runs all steps
+	binary  string       // the binary that a step has built; only exclusive steps write it
+	passed  *passedSteps // nil unless the run can resume
 
 	mu  sync.Mutex
 	out io.Writer
@@ -76,6 +80,10 @@ func (e *executor) runAll(ctx context.Context, steps []step) []result {
 }
 
 func (e *executor) runStep(ctx context.Context, s step) result {
+	if r, found := e.earlierResult(s); found {
+		fmt.Fprintf(e, "=== %s has already passed on this commit\n", s.name)
+		return r
+	}
 	r := result{step: s}
 	if ctx.Err() != nil {
 		r.err = errors.New("not started because of an interrupt")
@@ -87,6 +95,9 @@ func (e *executor) runStep(ctx context.Context, s step) result {
 	r.wall = time.Since(began)
 	if r.err != nil {
 		fmt.Fprintf(e, "=== %s FAILED: %v\n", s.name, r.err)
+	}
+	if err := e.recordResult(r); err != nil {
+		fmt.Fprintf(e, "=== the result of %s is not recorded: %v\n", s.name, err)
 	}
 	return r
 }
@@ -107,7 +118,7 @@ func (e *executor) runInTempDir(ctx context.Context, r *result) (err error) {
 		return removeTempDir(r.tempDir)
 	}
 	if os.Remove(r.tempDir) != nil {
-		return fmt.Errorf("%w; its temporary files are in %s", err, r.tempDir)
+		return fmt.Errorf("%w; its temporary files are in %s", err, keepTempDir(r.tempDir))
 	}
 	return err
 }
@@ -143,6 +154,10 @@ func (e *executor) runTests(ctx context.Context, r *result) error {
 	cmd.Stdout, cmd.Stderr = events, events
 	err = r.runAndMeasure(cmd)
 	r.skips, r.failures = events.skips, events.failures
+	r.forbiddenSkips = e.forbiddenSkips(r.step, r.skips)
+	if err == nil && len(r.forbiddenSkips) > 0 {
+		return errors.New("it skipped tests that must run")
+	}
 	return err
 }
 
@@ -182,7 +197,7 @@ func (e *executor) newCommand(ctx context.Context, r *result, args ...string) *e
 	s := r.step
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Dir = filepath.Join(e.root, s.dir)
-	cmd.Env = append(cmd.Environ(), s.env...)
+	cmd.Env = append(cmd.Environ(), s.tier.Setting())
 	cmd.Env = append(cmd.Env, "TMPDIR="+r.tempDir, "NODE_DISABLE_COMPILE_CACHE=1") // Node keeps that cache in TMPDIR.
 	if e.account != nil {
 		cmd.Env = append(cmd.Env, e.account.environment()...)

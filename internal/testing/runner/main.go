@@ -1,11 +1,11 @@
-// Runner runs one test tier for make test, .ci/run and make full.
+// Runner runs one test tier for make test, .ci/run, make release-check and make full.
 //
-//  1. It selects the steps of the tier from the table in plan.go.
+//  1. It selects the steps of the tier from the table in plan.go. The release check leaves out the steps that have passed on
+//     the same commit, unless -steps names them.
 //  2. It runs a few steps at a time, and continues after a failure. A step also fails if it leaves anything in its
-//     temporary directory.
+//     temporary directory, or skips a test that its tier must run (skips.go).
 //  3. With -user, it has run those steps as that user, and now runs as root the tests that were skipped for lack of root.
-//  4. It prints a summary: each skipped test with its reason, the time of each step, and for each
-//     failure a command that repeats it with the same flags and seed.
+//  4. It prints a summary: the time of each step, and for each failure a command that repeats it with the same flags and seed.
 //
 // The exit code is 0 if all steps passed, 1 if a step failed, and 2 for invalid arguments.
 // Start it through make, which sets the compiler flags that all steps share.
@@ -27,7 +27,7 @@ import (
 )
 
 func main() {
-	tierName := flag.String("tier", "quick", "the tier to run: quick, ci or full")
+	tierName := flag.String("tier", "quick", "the tier to run: quick, ci, release or full")
 	only := flag.String("steps", "", "run only these steps of the tier, separated by spaces or commas")
 	userName := flag.String("user", "", "run the steps as this user, and only the tests that need root as root")
 	flag.Parse()
@@ -36,7 +36,8 @@ func main() {
 	if err != nil {
 		exitUsage(err)
 	}
-	steps, err := selectSteps(planSteps(t), strings.Fields(strings.ReplaceAll(*only, ",", " ")))
+	names := strings.Fields(strings.ReplaceAll(*only, ",", " "))
+	steps, err := selectSteps(planSteps(t), names)
 	if err != nil {
 		exitUsage(err)
 	}
@@ -53,16 +54,30 @@ func main() {
 		}
 		run = e.runWithLeastPrivilege
 	}
-	_ = os.Setenv(tier.Variable, t.String())
 	if os.Getenv(seedVariable) == "" {
 		_ = os.Setenv(seedVariable, defaultSeed(t))
+	}
+	title := t.Command()
+	if len(names) > 0 {
+		title += " STEPS=" + strings.Join(names, ",")
+	}
+	if t == tier.Release {
+		if err := e.enableResume(len(names) > 0); err != nil {
+			fmt.Println("=== this run cannot resume or be resumed:", err)
+			title += fmt.Sprintf(" (%v)", err)
+		} else {
+			title += fmt.Sprintf(" on %.12s", e.passed.commit)
+		}
 	}
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	began := time.Now()
 	results := run(ctx, steps)
 	stop()
-	if !printSummary(os.Stdout, t, results, time.Since(began)) {
+	if err := writeSkips(root, results); err != nil {
+		fmt.Fprintln(os.Stderr, "runner: cannot list the skipped tests:", err)
+	}
+	if !printSummary(os.Stdout, title, results, time.Since(began)) {
 		os.Exit(1)
 	}
 }

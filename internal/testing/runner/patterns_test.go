@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/internal/testing/docexamples"
-	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // The tests of this file exist because go test succeeds if a pattern matches no test.
@@ -65,7 +64,7 @@ func expectMatches(t *testing.T, source, pattern string, names []string) {
 }
 
 func TestRunAndSkipPatternsOfStepsMatchExistingTests(t *testing.T) {
-	for _, s := range planSteps(tier.Full) {
+	for _, s := range stepsOfAllTiers() {
 		for _, flag := range s.flags {
 			if name, pattern, _ := strings.Cut(flag, "="); name == "-run" || name == "-skip" {
 				isSelected := func(p goPackage) bool { return path.Clean(s.dir) == p.module && s.selectsPackage(p.dir) }

@@ -33,71 +33,114 @@ var slowWithRace = []string{"cmd/conch/backup", "cmd/conch/cli/...", "raftnode",
 // planSteps returns the steps of a tier in starting order. Long steps come first, so that the CPUs are busy until the end.
 func planSteps(t tier.Tier) []step {
 	// Concurrent go commands do not share work in progress, so the packages that most steps need are compiled first.
-	build := step{name: "build", command: makeTargets("build"), builds: "bin/conch", exclusive: true}
-	npm := step{name: "npm", command: makeTargets("npm-tools", "compat-clients"), exclusive: true}
-	java := step{name: "java", command: makeTargets("java-client"), exclusive: true} // The end-to-end tests run its jar.
+	build := prepare("build", "build")
+	build.builds = "bin/conch"
+	npm := prepare("npm", "npm-tools", "compat-clients")
+	var steps []step
 	switch t {
 	case tier.Quick:
-		return append([]step{build}, quickSteps()...)
+		steps = append([]step{build}, quickSteps()...)
 	case tier.CI:
-		return append([]step{build, npm, java}, ciSteps()...)
+		steps = slices.Concat([]step{build, npm, prepare("java", "java-client")}, clusterSteps(), unitSteps(), ciSteps(), sampleSteps())
+	case tier.Release:
+		steps = slices.Concat([]step{build, npm, prepare("java", "java-all")}, unitSteps(), sampleSteps(), releaseSteps(), fixedFaultSteps())
+	case tier.Full:
+		steps = slices.Concat([]step{build, npm, prepare("java", "java-all")}, unitSteps(), releaseSteps(), fullSteps())
 	}
-	java.command = makeTargets("java-all")
-	return append([]step{build, npm, java}, fullSteps()...)
+	for i := range steps {
+		steps[i].tier = t
+	}
+	return steps
 }
 
 func quickSteps() []step {
 	return []step{
-		goTest("unit", "", []string{"./...", "-" + endToEnd}, "-short", "-p=4"),
-		goTest("end-to-end", "", []string{endToEnd}, "-short"),
+		goTest("unit", "", []string{"./...", "-" + endToEnd}, "-p=4"),
+		goTest("end-to-end", "", []string{endToEnd}),
 		{name: "demo", command: makeTargets("demo")},
 	}
 }
 
-func ciSteps() []step {
+// clusterSteps returns the steps that run real clusters in CI and the longer tiers.
+func clusterSteps() []step {
 	return []step{
-		goTest("race", "", append([]string{"./...", "-" + endToEnd}, excludePatterns(withoutRace)...), "-race", "-p=3"),
 		goTest("end-to-end", "", []string{endToEnd}),
-		goTest("unit", "", withoutRace),
 		goTest("compat", "chaos/compat", []string{"./..."}),
 		goTest("web-ui", "coordinator/page/browser", []string{"./..."}),
 		goTest("examples", "examples", []string{"./..."}),
-		// One step runs both linters, because they compile the same test packages. The exceptions have large dependencies.
-		{name: "lint-go", command: makeTargets("vet", "staticcheck", "NO_VET=packaging", "NO_STATICCHECK=examples")},
 		{name: "demo", command: makeTargets("demo", "demo-cut")},
-		goTest("race-sdk", "", []string{"sdk"}, "-race", "-skip=OptionPairs|TestBurst|TestManyClientsSpread"),
-		goTest("race-raftnode", "", []string{"raftnode"}, "-race", "-short", "-skip=WhenAnyDiskOperationFails"),
-		goTest("portable-supervisor", "", []string{"cmd/conch/child"}, portableSupervisor,
-			"-run=TestExitCodeOf|KillTimer|TestLockLoss|AtDeadline|TestNoOrphan|TestBackgroundChildren|ConchAndSupervisor|TestCtrl|Terminal|Process"),
+	}
+}
+
+// unitSteps returns the other steps that CI and the longer tiers share.
+func unitSteps() []step {
+	return []step{
+		goTest("race", "", append([]string{"./...", "-" + endToEnd}, excludePatterns(withoutRace)...), "-race", "-p=3"),
+		goTest("unit", "", withoutRace),
+		{name: "vet-platforms", command: makeTargets("vet-platforms")},
 		goTest("gocron", "sdk/gocron", []string{"./..."}),
-		goTest("race-wal", "", []string{"raftnode/wal"}, "-race", "-short", "-run=Preallocation|TestOpenChecksLock|TestOpenLogIsLocked"),
+		goTest("race-wal", "", []string{"raftnode/wal"}, "-race", "-run=Preallocation|TestOpenChecksLock|TestOpenLogIsLocked"),
 		{name: "lint-other", command: makeTargets("lint-other", "page-types")},
 		{name: "tidy", command: makeTargets("check-tidy")},
 	}
 }
 
+// ciSteps returns the parts of releaseSteps that fit into CI.
+func ciSteps() []step {
+	return []step{
+		// One step runs both linters, because they compile the same test packages. The exceptions have large dependencies.
+		{name: "lint-go", command: makeTargets("vet", "staticcheck", "NO_VET=packaging", "NO_STATICCHECK=examples")},
+	}
+}
+
+// sampleSteps returns the parts of the full tier's steps race-slow and portable-all that the shorter tiers run.
+func sampleSteps() []step {
+	return []step{
+		goTest("race-sdk", "", []string{"sdk"}, "-race", "-skip=OptionPairs|TestBurst|TestManyClientsSpread"),
+		goTest("race-raftnode", "", []string{"raftnode"}, "-race", "-skip=WhenAnyDiskOperationFails"),
+		goTest("portable-supervisor", "", []string{"cmd/conch/child"}, portableSupervisor,
+			"-run=TestExitCodeOf|KillTimer|TestLockLoss|AtDeadline|TestNoOrphan|TestBackgroundChildren|ConchAndSupervisor|TestCtrl|Terminal|Process"),
+	}
+}
+
+// releaseSteps returns the steps that the release check shares with the full tier. Real clusters run alone there, because other
+// steps would cause timeouts.
+func releaseSteps() []step {
+	steps := []step{{name: "lint-go", command: makeTargets("vet", "staticcheck")}}
+	for _, s := range append(clusterSteps(), goTest("packaging", "packaging", []string{"./..."})) {
+		s.exclusive = true
+		steps = append(steps, s)
+	}
+	return steps
+}
+
+// fixedFaultSteps returns five minutes of faults with fixed seeds. The full tier has the step chaos instead.
+func fixedFaultSteps() []step {
+	return []step{
+		{name: "simulation", command: strings.Fields("go run ./chaos sim -seed 1 -seeds 100 -jobs 2"), exclusive: true},
+		{
+			name: "faults", command: strings.Fields("go run ./chaos procs -seed 1 -for 4m -arrival 1500ms -power"),
+			exclusive: true, needsRoot: true,
+		},
+	}
+}
+
 func fullSteps() []step {
-	var steps []step
-	for _, s := range append(ciSteps(),
+	return []step{
 		goTest("race-slow", "", slowWithRace, "-race"),
 		goTest("redis-scripts", "", []string{"redis"}, "-run=TestRandomLuaScripts"), // It is not built with the race detector.
 		goTest("portable-all", "", []string{"cmd/conch/child", "cmd/conch/run", "cmd/conch/cli/..."}, portableSupervisor),
-		goTest("packaging", "packaging", []string{"./..."}),
 		goTest("bench", "bench", []string{"./..."}),
-		step{name: "lint-go-all", command: makeTargets("vet", "staticcheck")},
-	) {
-		if len(s.packages) > 0 {
-			s.env = []string{tier.Full.Setting()}
-			s.exclusive = s.name == "end-to-end" // Some of its long tests saturate the CPUs.
-		}
-		steps = append(steps, s)
+		{name: "fleet-simulation", command: strings.Fields("go test -count=1 -timeout=60m ./chaos/fleetsim -seeds 20000")},
+		{name: "etcd-suites", dir: "chaos/compat/etcd", command: strings.Fields("go run ./suites"), exclusive: true},
+		{name: "planted", command: strings.Fields("go run ./chaos planted -first"), needsRoot: true},
+		{name: "chaos", command: makeTargets("full-chaos"), exclusive: true, needsRoot: true},
 	}
-	return append(steps,
-		step{name: "fleet-simulation", command: strings.Fields("go test -count=1 -timeout=60m ./chaos/fleetsim -seeds 20000")},
-		step{name: "etcd-suites", dir: "chaos/compat/etcd", command: strings.Fields("go run ./suites")},
-		step{name: "planted", command: strings.Fields("go run ./chaos planted -first"), needsRoot: true},
-		step{name: "chaos", command: makeTargets("full-chaos"), exclusive: true, needsRoot: true},
-	)
+}
+
+// prepare returns a step that builds files for the later steps.
+func prepare(name string, targets ...string) step {
+	return step{name: name, command: makeTargets(targets...), exclusive: true, prepares: true}
 }
 
 // goTest returns a step that tests packages. Its timeout is for a hung test, and is generous for a busy machine.

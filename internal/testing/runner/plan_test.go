@@ -47,11 +47,15 @@ func testedPackages(t *testing.T, repository fs.FS) (packages []goPackage) {
 	return packages
 }
 
+func stepsOfAllTiers() []step {
+	return slices.Concat(planSteps(tier.Quick), planSteps(tier.CI), planSteps(tier.Release), planSteps(tier.Full))
+}
+
 // runsWhole reports whether a step of the tier runs all the tests that a package has for this tier.
 func runsWhole(in tier.Tier, p goPackage) bool {
 	return slices.ContainsFunc(planSteps(in), func(s step) bool {
 		partial := slices.ContainsFunc(s.flags, func(flag string) bool {
-			return strings.HasPrefix(flag, "-run") || strings.HasPrefix(flag, "-skip") || (flag == "-short" && in != tier.Quick)
+			return strings.HasPrefix(flag, "-run") || strings.HasPrefix(flag, "-skip")
 		})
 		return path.Clean(s.dir) == p.module && s.selectsPackage(p.dir) && !partial
 	})
@@ -66,7 +70,9 @@ func TestEveryPackageWithTestsIsRunByItsTestTiers(t *testing.T) {
 		first := tier.Quick
 		switch p.module {
 		case ".":
-		case "bench", "packaging": // These modules have the largest dependencies.
+		case "packaging": // This module and bench have the largest dependencies.
+			first = tier.Release
+		case "bench":
 			first = tier.Full
 		default:
 			first = tier.CI
@@ -92,7 +98,7 @@ func TestModuleMissingFromPlanCountsAsUntested(t *testing.T) {
 // A pattern that matches nothing is left over from a move, and the moved package may have lost its step.
 func TestEveryPackagePatternOfStepsMatchesATestedPackage(t *testing.T) {
 	packages := testedPackages(t, os.DirFS("../../.."))
-	for _, s := range planSteps(tier.Full) {
+	for _, s := range stepsOfAllTiers() {
 		for _, pattern := range s.packages {
 			only := step{packages: []string{strings.TrimPrefix(pattern, "-")}}
 			if !slices.ContainsFunc(packages, func(p goPackage) bool {
@@ -100,6 +106,30 @@ func TestEveryPackagePatternOfStepsMatchesATestedPackage(t *testing.T) {
 			}) {
 				t.Errorf("step %s: no package with tests matches %q, want at least one", s.name, pattern)
 			}
+		}
+	}
+}
+
+// The release check records a result under the name of its step.
+func TestStepNamesAreUniqueInEachTier(t *testing.T) {
+	for in := tier.Quick; in <= tier.Full; in++ {
+		seen := map[string]bool{}
+		for _, s := range planSteps(in) {
+			if seen[s.name] {
+				t.Errorf("%s has several steps named %s, want one", in.Command(), s.name)
+			}
+			seen[s.name] = true
+		}
+	}
+}
+
+func TestReleaseCheckFixesItsSeeds(t *testing.T) {
+	if seed := defaultSeed(tier.Release); seed != "1" {
+		t.Errorf("the seed of the property tests is %s, want 1", seed)
+	}
+	for _, s := range planSteps(tier.Release) {
+		if slices.Contains(s.command, "./chaos") && !slices.Contains(s.command, "-seed") {
+			t.Errorf("the step %s runs %q, want a -seed flag", s.name, s.command)
 		}
 	}
 }

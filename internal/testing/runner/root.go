@@ -10,8 +10,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
 // account is the ordinary user as whom a runner with root privileges runs the steps.
@@ -52,7 +50,7 @@ func (e *executor) runWithLeastPrivilege(ctx context.Context, steps []step) []re
 		var forRoot []skippedTest
 		results[i].skips = nil
 		for _, skip := range r.skips {
-			if strings.HasPrefix(skip.reason, testenv.RootSkipPrefix) {
+			if skip.needsRoot() {
 				forRoot = append(forRoot, skip)
 			} else {
 				results[i].skips = append(results[i].skips, skip)
@@ -77,10 +75,10 @@ func rootStep(s step, tests []skippedTest) step {
 	s.onlyPackages = nil
 	var patterns []string
 	for _, test := range tests {
-		if !slices.Contains(s.onlyPackages, test.pkg) {
-			s.onlyPackages = append(s.onlyPackages, test.pkg)
+		if !slices.Contains(s.onlyPackages, test.Package) {
+			s.onlyPackages = append(s.onlyPackages, test.Package)
 		}
-		patterns = append(patterns, "^"+strings.ReplaceAll(regexp.QuoteMeta(test.test), "/", "$/^")+"$")
+		patterns = append(patterns, "^"+strings.ReplaceAll(regexp.QuoteMeta(test.Test), "/", "$/^")+"$")
 	}
 	s.flags = append(slices.Clone(s.flags), "-run="+strings.Join(patterns, "|")) // The last -run flag counts.
 	return s

@@ -28,7 +28,7 @@ import (
 func TestPasses(t *testing.T) { t.Log("output of a passing test") }
 
 func TestFails(t *testing.T) {
-	t.Run("part", func(t *testing.T) { t.Errorf("seed %s, short %v, step %s", os.Getenv("RAPID_SEED"), testing.Short(), os.Getenv("OF_STEP")) })
+	t.Run("part", func(t *testing.T) { t.Errorf("seed %s, short %v, tier %s", os.Getenv("RAPID_SEED"), testing.Short(), os.Getenv("TEST_TIER")) })
 }
 
 func TestNeedsRoot(t *testing.T) { t.Log("not the reason"); t.Skip("needs root:\nrun it with sudo") }
@@ -62,8 +62,20 @@ func runSteps(t *testing.T, root string, files map[string]string, steps ...step)
 	}
 	var during, after bytes.Buffer
 	results := newExecutor(root, &during).runAll(t.Context(), steps)
-	passed = printSummary(&after, tier.Quick, results, time.Second)
+	if err := writeSkips(root, results); err != nil {
+		t.Fatal(err)
+	}
+	passed = printSummary(&after, "make test", results, time.Second)
 	return during.String(), after.String(), passed
+}
+
+func readSkips(t *testing.T, root string) string {
+	t.Helper()
+	content, err := os.ReadFile(filepath.Join(root, skipsFile))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(content)
 }
 
 func requireContains(t *testing.T, text string, wants ...string) {
@@ -75,11 +87,11 @@ func requireContains(t *testing.T, text string, wants ...string) {
 	}
 }
 
-func TestSummaryListsSkipReasonsAndCommandsThatRerunFailures(t *testing.T) {
-	t.Setenv(seedVariable, "77")
+func TestSummaryCountsSkipsAndListsCommandsThatRerunFailures(t *testing.T) {
+	t.Setenv(seedVariable, "it's 77")
 	root := t.TempDir()
 	tests := goTest("tests", "my module", []string{"./...", "-ignored"}, "-short")
-	tests.env = []string{"OF_STEP=it's set"}
+	tests.tier = tier.CI
 	progress, summary, passed := runSteps(t, root, map[string]string{
 		"my module/go.mod":            "module sample\n\ngo 1.26\n",
 		"my module/a/a_test.go":       sampleTests,
@@ -94,16 +106,17 @@ func TestSummaryListsSkipReasonsAndCommandsThatRerunFailures(t *testing.T) {
 	if passed {
 		t.Error("a run with failing steps passed, want it to fail")
 	}
-	const failureMessage = "seed 77, short true, step it's set"
+	const failureMessage = "seed it's 77, short true, tier ci"
 	requireContains(t, progress, "first step failed", "last step ran", failureMessage, "undefinedName")
 	for _, noise := range []string{"output of a passing test", "ignoredName"} {
 		if strings.Contains(progress, noise) {
 			t.Errorf("the progress output contains %q, want it hidden:\n%s", noise, progress)
 		}
 	}
+	requireContains(t, readSkips(t, root),
+		"sample/a TestIsLong: runs in make full: it takes an hour\n", "sample/a TestNeedsRoot: needs root: run it with sudo\n")
 	requireContains(t, summary,
-		"longer tier:\n  sample/a TestIsLong: runs in make full: it takes an hour\n",
-		"other reasons:\n  sample/a TestNeedsRoot: needs root: run it with sudo\n",
+		"Skipped tests: 1 of longer tiers, and 1 for other reasons",
 		"sh -c 'echo first step failed; exit 3'\n",
 		"-run '^(TestFails)$' sample/a)\n", "-run '^(TestExits)$' sample/b)\n", "-count=1 sample/c)\n",
 		"  TestFails/part\n    a_test.go:11: "+failureMessage+"\n",
@@ -144,8 +157,8 @@ func TestFailureExcerptOmitsNodeLogsAndShortensLongOutput(t *testing.T) {
 func TestRerunCommandKeepsTestFlagsAndRelevantEnvironment(t *testing.T) {
 	failure := packageFailure{pkg: "m/p", tests: []string{"TestA", "TestB"}}
 	r := result{step: goTest("race", "", []string{"./..."}, "-race"), failures: []packageFailure{failure}}
-	got := rerunCommands(r, []string{"RAPID_SEED=5", "HOME=/home", "GOFLAGS=-vet=off -ldflags=-w", "REQUIRE_HISTORY=1", "TEST_TIER="})
-	want := `GOFLAGS='-vet=off -ldflags=-w' RAPID_SEED=5 REQUIRE_HISTORY=1 go test -race -timeout=60m -count=1 -run '^(TestA|TestB)$' m/p`
+	got := rerunCommands(r, []string{"RAPID_SEED=5", "HOME=/home", "GOFLAGS=-vet=off -ldflags=-w", "TEST_TIER=full", "CONCH_BINARY="})
+	want := `GOFLAGS='-vet=off -ldflags=-w' RAPID_SEED=5 TEST_TIER=quick go test -race -timeout=60m -count=1 -run '^(TestA|TestB)$' m/p`
 	if len(got) != 1 || got[0] != want {
 		t.Errorf("rerunCommands = %q, want only %q", got, want)
 	}
@@ -170,16 +183,20 @@ func TestStepFailsIfItLeavesTemporaryFiles(t *testing.T) {
 	}
 }
 
-func TestFailedStepKeepsItsTemporaryFiles(t *testing.T) {
-	temp := t.TempDir()
+func TestFailedStepKeepsItsTemporaryFilesUnderAnotherName(t *testing.T) {
+	root, temp := t.TempDir(), t.TempDir()
 	t.Setenv("TMPDIR", temp)
-	failing := step{name: "failing", command: []string{"sh", "-c", `touch "$TMPDIR/log"; exit 1`}}
+	failing := step{name: "failing", command: []string{"sh", "-c", `echo "$TMPDIR" >>names; touch "$TMPDIR/log"; exit 1`}}
 	for range 2 { // The second run must not see or remove the files of the first run.
-		_, summary, _ := runSteps(t, "/", nil, failing)
+		_, summary, _ := runSteps(t, root, nil, failing)
 		requireContains(t, summary, "its temporary files are in "+temp)
 	}
 	if logs, _ := filepath.Glob(filepath.Join(temp, "*", "log")); len(logs) != 2 {
 		t.Errorf("the failed step left the log files %q, want one for each of 2 runs", logs)
+	}
+	names, _ := os.ReadFile(filepath.Join(root, "names"))
+	if first, second, _ := strings.Cut(strings.TrimSpace(string(names)), "\n"); first == "" || first != second {
+		t.Errorf("the runs used the directories %q and %q, want the same name, which keeps Go's test cache valid", first, second)
 	}
 }
 
@@ -191,12 +208,12 @@ func TestBinaryIsPassedToTestsOnlyAfterSuccessfulBuild(t *testing.T) {
 		"a_test.go": `package a; import ("os"; "testing"); func TestA(t *testing.T) { t.Skipf("test has <%s>", os.Getenv("CONCH_BINARY")) }`,
 	}
 	for build, want := range map[string]string{"true": filepath.Join(root, "conch"), "false": ""} {
-		progress, summary, passed := runSteps(t, root, files,
+		progress, _, passed := runSteps(t, root, files,
 			step{name: "build", command: []string{build}, builds: "conch", exclusive: true},
 			goTest("tests", "", []string{"./..."}),
 			step{name: "command", command: []string{"sh", "-c", `echo "command has <$CONCH_BINARY>"`}},
 		)
-		requireContains(t, summary, "test has <"+want+">")
+		requireContains(t, readSkips(t, root), "test has <"+want+">")
 		requireContains(t, progress, "command has <>")
 		if passed != (build == "true") {
 			t.Errorf("with the build command %q, the run has passed = %t, want %t", build, passed, build == "true")

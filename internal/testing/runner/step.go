@@ -5,13 +5,15 @@ import (
 	"path"
 	"slices"
 	"strings"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // step is either one run of go test or one other command.
 type step struct {
 	name string
-	dir  string   // the working directory, relative to the repository; for go test, the directory of a module
-	env  []string // additional environment variables
+	dir  string    // the working directory, relative to the repository; for go test, the directory of a module
+	tier tier.Tier // selects the tests, and the skips that are allowed
 
 	// packages selects what go test runs: directories relative to dir, where "x/..." includes the
 	// subdirectories of x and a leading "-" excludes. The last matching pattern decides.
@@ -23,6 +25,7 @@ type step struct {
 	command []string // the command to run if packages is empty
 
 	exclusive bool   // no other step runs at the same time
+	prepares  bool   // later steps need its files, so a resumed run repeats it
 	needsRoot bool   // with -user, the step runs as root, after the steps that do not
 	builds    string // the conch binary that the command writes, which later runs of go test then use
 }

@@ -3,62 +3,60 @@ package main
 import (
 	"fmt"
 	"io"
-	"maps"
 	"os"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// modulePrefix is left out of package names in the summary.
-const modulePrefix = "github.com/conch-lock/conch/"
-
-// printSummary prints the skipped tests, the steps and the failures, and reports whether all steps passed.
-func printSummary(out io.Writer, t tier.Tier, results []result, elapsed time.Duration) bool {
-	var deferred, unavailable []skippedTest
-	for _, r := range results {
-		for _, s := range r.skips {
-			if strings.HasPrefix(s.reason, tier.CI.SkipPrefix()) || strings.HasPrefix(s.reason, tier.Full.SkipPrefix()) {
-				deferred = append(deferred, s)
-			} else {
-				unavailable = append(unavailable, s)
-			}
-		}
-	}
-	printSkips(out, "Skipped, because they belong to a longer tier:", deferred)
-	printSkips(out, "Skipped for other reasons:", unavailable)
-
+// printSummary prints the steps, the failures and the number of skipped tests, and reports whether all steps passed. The title says
+// what was run.
+func printSummary(out io.Writer, title string, results []result, elapsed time.Duration) bool {
 	var failed []string
-	fmt.Fprintf(out, "\n  %-7s %-24s %7s %7s\n", "result", "step", "wall", "CPU")
+	fmt.Fprintf(out, "\n  %-10s %-24s %7s %7s\n", "result", "step", "wall", "CPU")
 	for _, r := range results {
 		verdict := "ok"
-		if r.err != nil {
+		switch {
+		case r.err != nil:
 			verdict = "FAILED"
 			failed = append(failed, r.step.name)
+		case r.passedEarlier:
+			verdict = "ok earlier"
 		}
-		fmt.Fprintf(out, "  %-7s %-24s %5.0f s %5.0f s\n", verdict, r.step.name, r.wall.Seconds(), r.cpu.Seconds())
+		fmt.Fprintf(out, "  %-10s %-24s %5.0f s %5.0f s\n", verdict, r.step.name, r.wall.Seconds(), r.cpu.Seconds())
 	}
 	for _, r := range results {
 		if r.err != nil {
-			fmt.Fprintf(out, "\n%s failed (%v).\n", r.step.name, r.err)
-			printExcerpts(out, r.failures)
-			fmt.Fprintln(out, "To rerun:")
-			for _, command := range rerunCommands(r, os.Environ()) {
-				fmt.Fprintf(out, "  %s\n", command)
-			}
+			printFailure(out, r)
 		}
 	}
+	printSkipCounts(out, results)
 
 	verdict := "OK"
 	if len(failed) > 0 {
 		verdict = "FAILED in " + strings.Join(failed, ", ")
 	}
-	fmt.Fprintf(out, "\n%s: %s after %.0f s; %d tests belong to a longer tier, %d were skipped for other reasons\n",
-		t.Command(), verdict, elapsed.Seconds(), len(deferred), len(unavailable))
+	fmt.Fprintf(out, "%s: %s after %.0f s\n", title, verdict, elapsed.Seconds())
 	return len(failed) == 0
+}
+
+func printFailure(out io.Writer, r result) {
+	fmt.Fprintf(out, "\n%s failed (%v).\n", r.step.name, r.err)
+	printExcerpts(out, r.failures)
+	if len(r.forbiddenSkips) > 0 {
+		fmt.Fprintln(out, "Provide what these skipped tests need. If a test does not apply, list it in internal/testing/runner/expectedskips.go.")
+		for _, s := range r.forbiddenSkips {
+			fmt.Fprintf(out, "  %s\n", s)
+		}
+		if len(r.failures) == 0 {
+			return
+		}
+	}
+	fmt.Fprintln(out, "To rerun:")
+	for _, command := range rerunCommands(r, os.Environ()) {
+		fmt.Fprintf(out, "  %s\n", command)
+	}
 }
 
 // maxExcerpts is how many failed tests of a step the summary quotes.
@@ -76,32 +74,32 @@ func printExcerpts(out io.Writer, failures []packageFailure) {
 	}
 }
 
-// printSkips prints one line for each package and reason.
-func printSkips(out io.Writer, heading string, skips []skippedTest) {
-	if len(skips) == 0 {
-		return
+func printSkipCounts(out io.Writer, results []result) {
+	longer, other := map[skippedTest]bool{}, map[skippedTest]bool{} // Several steps may skip the same test.
+	for _, r := range results {
+		for _, s := range r.skips {
+			if s.belongsToTierAbove(r.step.tier) {
+				longer[s] = true
+			} else {
+				other[s] = true
+			}
+		}
 	}
-	groups := map[string][]string{}
-	for _, s := range skips {
-		key := strings.TrimPrefix(s.pkg, modulePrefix) + "\x00" + s.reason
-		groups[key] = append(groups[key], s.test)
-	}
-	fmt.Fprintf(out, "\n%s\n", heading)
-	for _, key := range slices.Sorted(maps.Keys(groups)) {
-		pkg, reason, _ := strings.Cut(key, "\x00")
-		fmt.Fprintf(out, "  %s %s: %s\n", pkg, strings.Join(groups[key], ", "), reason)
-	}
+	fmt.Fprintf(out, "\nSkipped tests: %d of longer tiers, and %d for other reasons; see %s\n", len(longer), len(other), skipsFile)
 }
 
 // testSetting matches the environment variables that change what a test does. The binary that the runner has built is not
 // in the runner's environment, so a rerun builds the current source.
-var testSetting = regexp.MustCompile(`^(GOFLAGS|RAPID_\w+|REQUIRE_\w+|TEST_TIER|CONCH_BINARY)=.`)
+var testSetting = regexp.MustCompile(`^(GOFLAGS|RAPID_\w+|CONCH_BINARY)=.`)
+
+// testSettings returns the entries of an environment that match testSetting, in sorted order.
+func testSettings(environ []string) []string {
+	return slices.DeleteFunc(slices.Sorted(slices.Values(environ)), func(v string) bool { return !testSetting.MatchString(v) })
+}
 
 // rerunCommands returns shell commands, for the root of the repository, that repeat the failures of a step.
 func rerunCommands(r result, environ []string) []string {
-	settings := slices.DeleteFunc(slices.Clone(environ), func(v string) bool { return !testSetting.MatchString(v) })
-	slices.Sort(settings)
-	settings = append(settings, r.step.env...)
+	settings := append(testSettings(environ), r.step.tier.Setting())
 	format := func(args ...string) string {
 		var words []string
 		for _, setting := range settings {

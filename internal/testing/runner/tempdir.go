@@ -1,6 +1,7 @@
 package main
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -28,6 +29,16 @@ func createTempDir(repository, stepName string) (string, error) {
 		return "", fmt.Errorf("create a temporary directory: %w", err)
 	}
 	return dir, os.Chmod(dir, fs.ModeSticky|0o777)
+}
+
+// keepTempDir renames the temporary directory of a failed step, so that the next run can use the usual name. It returns the
+// directory's path.
+func keepTempDir(dir string) string {
+	kept := dir + "-failed-" + rand.Text()[:6]
+	if os.Rename(dir, kept) != nil {
+		return dir
+	}
+	return kept
 }
 
 // removeTempDir removes the temporary directory of a step that has passed. It returns an error if the step left anything there.

@@ -1,0 +1,25 @@
+package main
+
+import "strings"
+
+// expectedSkip describes skips that the release check and the full tier accept.
+type expectedSkip struct {
+	pkg     string // the directory of the package, or of a parent
+	message string // the beginning of the skip message
+	reason  string // why the skip leaves nothing untested that a release needs
+}
+
+var expectedSkips = []expectedSkip{
+	{"bench", "no keys", "the compared system has no key-value store"},
+	{"bench", "no elections", "the compared system has no elections"},
+	{"chaos", "TestSkippedOrMissingGoTestIsReportedAsViolation needs a skipped test", "the skip is the input of another test"},
+	{"cmd/conch", "the portable supervisor ", "docs/macos-and-bsd.md states the limit, and the test runs with the supervisor of Linux"},
+	{"cmd/conch/e2e", "this measurement needs root and an idle machine", "it measures a figure for the docs"},
+	{"cmd/conch/e2e", "the first cases have run, and nodes before 1.2.0 lack", "the remaining cases run with newer nodes"},
+	{"coordinator", "it measures, for a minute of real time", "the step chaos of the full tier runs it"},
+	{"internal/frontend/conformance", "the API is always enabled", "the test is about APIs that a flag enables"},
+}
+
+func (e expectedSkip) matches(s skippedTest) bool {
+	return strings.HasPrefix(s.Package+"/", modulePrefix+e.pkg+"/") && strings.HasPrefix(s.Message, e.message)
+}
