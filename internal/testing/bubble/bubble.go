@@ -8,13 +8,22 @@ import (
 )
 
 // Test runs f in a new bubble, as [synctest.Test] does. With the race detector, the process uses one CPU until f has ended.
+//
+// If f skips, Test skips t, whereas synctest.Test would report a pass.
 func Test(t *testing.T, f func(*testing.T)) {
 	t.Helper()
 	if raceEnabled {
 		oneCPU.acquire()
 		defer oneCPU.release()
 	}
-	synctest.Test(t, f)
+	var inner *testing.T
+	synctest.Test(t, func(t *testing.T) {
+		inner = t
+		f(t)
+	})
+	if inner.Skipped() {
+		t.SkipNow() // The message is already in the log of t.
+	}
 }
 
 // oneCPU is shared by the bubbles of parallel tests.

@@ -1,7 +1,10 @@
 package bubble
 
 import (
+	"os"
+	"os/exec"
 	"runtime"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -43,5 +46,20 @@ func TestCPULimitLastsUntilLastHolderReleasesIt(t *testing.T) {
 		if got := runtime.GOMAXPROCS(0); got != want {
 			t.Errorf("GOMAXPROCS is %d while the CPU limit has %d holders, want %d", got, limit.holders, want)
 		}
+	}
+}
+
+// The test runs itself in a child process, because the skip message is visible only in the output.
+func TestSkipInsideBubbleSkipsTestAndKeepsMessage(t *testing.T) {
+	const childVariable = "BUBBLE_TEST_CHILD"
+	if os.Getenv(childVariable) != "" {
+		Test(t, func(t *testing.T) { t.Skip("the reason") })
+		return
+	}
+	child := exec.CommandContext(t.Context(), os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$")
+	child.Env = append(os.Environ(), childVariable+"=1")
+	output, err := child.CombinedOutput()
+	if want := ": the reason\n--- SKIP: " + t.Name(); err != nil || !strings.Contains(string(output), want) {
+		t.Errorf("the skipped test printed %q and returned the error %v, want %q and no error", output, err, want)
 	}
 }
