@@ -11,6 +11,7 @@ import (
 	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/internal/testing/memdisk"
+	"github.com/conch-lock/conch/internal/testing/memnet"
 )
 
 // testCluster is a set of nodes without clients. The nodes are not started initially.
@@ -21,7 +22,7 @@ type testCluster struct {
 
 func newTestCluster(t *testing.T, n int) *testCluster {
 	f := &testCluster{t: t}
-	way := newNetwork(1)
+	way := memnet.New(memnet.Config{Latency: 300 * time.Microsecond, MeanJitter: 400 * time.Microsecond, ShortReads: true})
 	for i := range n {
 		x := newNode(way, fmt.Sprint("n", i+1), nil, 1, &logBuffer{}, t.Errorf)
 		f.nodes = append(f.nodes, x)

@@ -15,13 +15,14 @@ import (
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/internal/testing/inproc"
 	"github.com/conch-lock/conch/internal/testing/memdisk"
+	"github.com/conch-lock/conch/internal/testing/memnet"
 	"github.com/conch-lock/conch/raftnode"
 )
 
 // node is one server: a disk, and a process if the node is running.
 type node struct {
 	name             string
-	net              *network
+	net              *memnet.Network
 	disk             *memdisk.Disk
 	members          []coordinator.Member
 	bootstrapWithout []string // The members that the node need not wait for at bootstrap.
@@ -31,14 +32,14 @@ type node struct {
 	mu      sync.Mutex
 	rng     *rand.Rand
 	server  *inproc.Node
-	host    *host
+	host    *memnet.Host
 	closing sync.WaitGroup // Killed servers that are still shutting down.
 }
 
 // fsyncTime is the approximate duration of an fsync.
 const fsyncTime = 200 * time.Microsecond
 
-func newNode(n *network, name string, all []coordinator.Member, seed uint64, log *logBuffer, fail func(string, ...any)) *node {
+func newNode(n *memnet.Network, name string, all []coordinator.Member, seed uint64, log *logBuffer, fail func(string, ...any)) *node {
 	x := &node{
 		name: name, net: n, disk: memdisk.New(), members: all, log: log, fail: fail,
 		rng: rand.New(rand.NewPCG(seed, uint64(name[1]))),
@@ -59,11 +60,11 @@ func (x *node) peerAddress() string   { return x.name + ":2" }
 
 // startServer starts a server with the data on the node's disk.
 func (x *node) startServer() {
-	h := x.net.bootHost(x.name)
-	clients, err := h.listen(x.clientAddress())
+	h := x.net.BootHost(x.name)
+	clients, err := h.Listen(x.clientAddress())
 	var peers net.Listener
 	if err == nil {
-		peers, err = h.listen(x.peerAddress())
+		peers, err = h.Listen(x.peerAddress())
 	}
 	if err != nil {
 		x.fail("node %s: %v", x.name, err)
@@ -71,7 +72,7 @@ func (x *node) startServer() {
 	}
 	server, err := inproc.Start(coordinator.Config{
 		Name: x.name, DataDir: "/data", InitialCluster: x.members, FoundWithout: x.bootstrapWithout, FS: x.disk, Version: "test",
-		ClientListener: clients, PeerListener: peers, DialPeer: h.dial,
+		ClientListener: clients, PeerListener: peers, DialPeer: h.Dial,
 		Log: x.log, LogLevel: zerolog.DebugLevel,
 		Limits: machine.Limits{Sessions: 10_000, Claims: 10_000, Waiters: 1000},
 		Tuning: raftnode.Tuning{SegmentBytes: 256 << 10, SnapshotEntries: 1500, TrailingEntries: 100},
@@ -95,7 +96,7 @@ func (x *node) startServer() {
 }
 
 // detachServer removes the running server from the node, and returns the server or nil. The caller must stop the server.
-func (x *node) detachServer() (*inproc.Node, *host) {
+func (x *node) detachServer() (*inproc.Node, *memnet.Host) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	s := x.server
@@ -116,7 +117,7 @@ func (x *node) killServer(powerCut bool) bool {
 	if server == nil {
 		return false
 	}
-	x.net.stopHost(h, powerCut)
+	x.net.StopHost(h, powerCut)
 	survival := memdisk.KeepUnsynced()
 	if powerCut {
 		x.mu.Lock()
@@ -142,7 +143,7 @@ func (x *node) stopServer() {
 	if ctx.Err() != nil {
 		x.fail("node %s did not stop within 20 s", x.name)
 	}
-	x.net.stopHost(h, false)
+	x.net.StopHost(h, false)
 }
 
 // logBuffer keeps the latest log lines of a node.

@@ -1,4 +1,4 @@
-package founding
+package memnet
 
 import (
 	"net"
@@ -8,19 +8,22 @@ import (
 
 // listener is an in-memory net.Listener on a host.
 type listener struct {
-	host    *host
+	host    *Host
 	address string
 
-	cond   *sync.Cond // Uses network.mu.
+	cond   *sync.Cond // Uses Network.mu.
 	queue  []*conn
 	closed bool
 }
 
-// listen opens a port of the host.
-func (h *host) listen(address string) (net.Listener, error) {
+// Listen opens a port of the host. Port 0 selects a new port.
+func (h *Host) Listen(address string) (net.Listener, error) {
 	n := h.net
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	if address == net.JoinHostPort(h.name, "0") {
+		address = h.ephemeralAddressLocked()
+	}
 	if h.dead || n.listeners[address] != nil {
 		return nil, &net.OpError{Op: "listen", Net: "tcp", Addr: addr(address), Err: syscall.EADDRINUSE}
 	}
@@ -77,4 +80,4 @@ func (l *listener) Close() error {
 }
 
 // Addr implements net.Listener.
-func (l *listener) Addr() net.Addr { return addr(l.address) }
+func (l *listener) Addr() net.Addr { return parseAddr(l.address) }

@@ -1,4 +1,4 @@
-package founding
+package memnet
 
 import (
 	"io"
@@ -10,7 +10,7 @@ import (
 // stream is one direction of a connection. It belongs to the receiving end.
 type stream struct {
 	to              *conn
-	cond            *sync.Cond // Uses network.mu.
+	cond            *sync.Cond // Uses Network.mu.
 	inTransit       []segment  // Segments that were sent and have not arrived.
 	lastDue         time.Time  // When the last segment is due.
 	timer           *time.Timer
@@ -31,101 +31,101 @@ type segment struct {
 }
 
 // hostNames returns the names of the stream's sender and receiver.
-func (h *stream) hostNames() (from, to string) { return h.to.peer.host.name, h.to.host.name }
+func (s *stream) hostNames() (from, to string) { return s.to.peer.host.name, s.to.host.name }
 
 // sendLocked sends a segment.
-func (h *stream) sendLocked(data []byte, end error) {
-	n := h.to.hostNetwork()
+func (s *stream) sendLocked(data []byte, end error) {
+	n := s.to.hostNetwork()
 	due := time.Now().Add(n.latencyLocked())
-	if h.lastDue.After(due) {
-		due = h.lastDue
+	if s.lastDue.After(due) {
+		due = s.lastDue
 	}
-	h.lastDue = due
-	h.inTransit = append(h.inTransit, segment{data, end, due})
-	if len(h.inTransit) == 1 {
-		h.scheduleLocked(time.Until(due))
+	s.lastDue = due
+	s.inTransit = append(s.inTransit, segment{data, end, due})
+	if len(s.inTransit) == 1 {
+		s.deliverLocked()
 	}
 }
 
 // resetLocked resets the connection. Data in transit is lost, and data that has arrived can still be read.
-func (h *stream) resetLocked(err error) {
-	if h.aborted {
+func (s *stream) resetLocked(err error) {
+	if s.aborted {
 		return
 	}
-	h.aborted = true
-	h.inTransit = nil
-	h.sendLocked(nil, err)
+	s.aborted = true
+	s.inTransit = nil
+	s.sendLocked(nil, err)
 }
 
-func (h *stream) scheduleLocked(d time.Duration) {
-	if h.timer == nil {
-		h.timer = time.AfterFunc(d, func() {
-			n := h.to.hostNetwork()
+func (s *stream) scheduleLocked(d time.Duration) {
+	if s.timer == nil {
+		s.timer = time.AfterFunc(d, func() {
+			n := s.to.hostNetwork()
 			n.mu.Lock()
 			defer n.mu.Unlock()
-			h.deliverLocked()
+			s.deliverLocked()
 		})
 		return
 	}
-	h.timer.Reset(d)
+	s.timer.Reset(d)
 }
 
 // deliverLocked delivers the segments that are due.
-func (h *stream) deliverLocked() {
-	n := h.to.hostNetwork()
-	_, to := h.hostNames()
-	for len(h.inTransit) > 0 {
-		s := h.inTransit[0]
-		if wait := time.Until(s.due); wait > 0 {
-			h.scheduleLocked(wait)
+func (s *stream) deliverLocked() {
+	n := s.to.hostNetwork()
+	_, to := s.hostNames()
+	for len(s.inTransit) > 0 {
+		next := s.inTransit[0]
+		if wait := time.Until(next.due); wait > 0 {
+			s.scheduleLocked(wait)
 			return
 		}
 		if n.hosts[to] == nil {
-			h.retransmitLocked()
+			s.retransmitLocked()
 			return
 		}
-		h.retransmitDelay = minRetransmitDelay
-		h.inTransit = h.inTransit[1:]
+		s.retransmitDelay = minRetransmitDelay
+		s.inTransit = s.inTransit[1:]
 		switch {
-		case h.to.failed != nil:
+		case s.to.failed != nil:
 			// The receiver is gone, so its kernel responds with a reset.
-			if s.end == nil && h.to.peer.failed == nil {
-				h.to.peer.in.resetLocked(syscall.ECONNRESET)
+			if next.end == nil && s.to.peer.failed == nil {
+				s.to.peer.in.resetLocked(syscall.ECONNRESET)
 			}
-		case s.end != nil && s.end != io.EOF:
-			h.to.failLocked(s.end)
+		case next.end != nil && next.end != io.EOF:
+			s.to.failLocked(next.end)
 			return
-		case s.end != nil:
-			h.readErr = s.end
+		case next.end != nil:
+			s.readErr = next.end
 		default:
-			h.arrived = append(h.arrived, s.data...)
+			s.arrived = append(s.arrived, next.data...)
 		}
-		h.cond.Broadcast()
+		s.cond.Broadcast()
 	}
 }
 
 // retransmitLocked schedules another delivery attempt, with exponential backoff.
-func (h *stream) retransmitLocked() {
-	h.scheduleLocked(h.retransmitDelay)
-	h.retransmitDelay = min(2*h.retransmitDelay, maxRetransmitDelay)
+func (s *stream) retransmitLocked() {
+	s.scheduleLocked(s.retransmitDelay)
+	s.retransmitDelay = min(2*s.retransmitDelay, maxRetransmitDelay)
 }
 
 // updateWindowLocked tells the sender how many bytes the receiver has read.
-func (h *stream) updateWindowLocked() {
-	n := h.to.hostNetwork()
-	from, to := h.hostNames()
-	if h.unreported == 0 || h.to.peer.failed != nil {
+func (s *stream) updateWindowLocked() {
+	n := s.to.hostNetwork()
+	from, to := s.hostNames()
+	if s.unreported == 0 || s.to.peer.failed != nil {
 		return
 	}
 	if n.reachableLocked(to, from) {
-		h.unread -= h.unreported
-		h.unreported = 0
-		h.to.peer.writeDeadline.cond.Broadcast()
+		s.unread -= s.unreported
+		s.unreported = 0
+		s.to.peer.writeDeadline.cond.Broadcast()
 		return
 	}
 	time.AfterFunc(minRetransmitDelay, func() {
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		h.updateWindowLocked()
+		s.updateWindowLocked()
 	})
 }

@@ -1,4 +1,4 @@
-package founding
+package memnet
 
 import (
 	"io"
@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-// conn is one end of an in-memory connection. network.mu guards all fields.
+// conn is one end of an in-memory connection. Network.mu guards all fields.
 type conn struct {
-	host          *host
-	local         addr
+	host          *Host
+	local         net.Addr
 	peer          *conn
 	in            *stream // The incoming direction.
 	readDeadline  deadline
@@ -22,9 +22,9 @@ type conn struct {
 }
 
 // newConnPairLocked creates both ends of a connection.
-func (n *network) newConnPairLocked(from *host, l *listener) (here, there *conn) {
-	here = &conn{host: from, local: addr(from.name + ":0")}
-	there = &conn{host: l.host, local: addr(l.address), peer: here}
+func (n *Network) newConnPairLocked(from *Host, l *listener) (here, there *conn) {
+	here = &conn{host: from, local: parseAddr(from.ephemeralAddressLocked())}
+	there = &conn{host: l.host, local: l.Addr(), peer: here}
 	here.peer = there
 	for _, c := range []*conn{here, there} {
 		c.in = &stream{to: c, cond: sync.NewCond(&n.mu), retransmitDelay: minRetransmitDelay}
@@ -34,15 +34,18 @@ func (n *network) newConnPairLocked(from *host, l *listener) (here, there *conn)
 	return here, there
 }
 
-func (c *conn) hostNetwork() *network { return c.host.net }
+func (c *conn) hostNetwork() *Network { return c.host.net }
 
-// failLocked makes this end of the connection fail with err.
+// failLocked makes this end of the connection fail with err. After a reset, data that has arrived can still be read.
 func (c *conn) failLocked(err error) {
 	if c.failed != nil {
 		return
 	}
 	c.failed = err
-	c.in.inTransit, c.in.arrived = nil, nil
+	c.in.inTransit = nil
+	if err != syscall.ECONNRESET {
+		c.in.arrived = nil
+	}
 	if c.in.timer != nil {
 		c.in.timer.Stop()
 	}
@@ -70,7 +73,7 @@ func (c *conn) Read(p []byte) (int, error) {
 	defer n.mu.Unlock()
 	for {
 		switch {
-		case c.failed != nil:
+		case c.failed != nil && len(c.in.arrived) == 0:
 			return 0, c.opError("read", c.failed)
 		case c.readDeadline.expired:
 			return 0, c.opError("read", os.ErrDeadlineExceeded)
@@ -78,7 +81,7 @@ func (c *conn) Read(p []byte) (int, error) {
 			return 0, nil
 		case len(c.in.arrived) > 0:
 			most := len(p)
-			if n.rng.IntN(8) == 0 { // Return a short read.
+			if n.cfg.ShortReads && n.rng.IntN(8) == 0 {
 				most = 1 + n.rng.IntN(most)
 			}
 			size := copy(p[:most], c.in.arrived)
@@ -112,7 +115,7 @@ func (c *conn) Write(p []byte) (int, error) {
 		case done == len(p):
 			return done, nil
 		}
-		if room := windowSize - out.unread; room > 0 {
+		if room := n.cfg.WindowBytes - out.unread; room > 0 {
 			size := min(room, len(p)-done)
 			out.unread += size
 			out.sendLocked(append([]byte(nil), p[done:done+size]...), nil)
@@ -133,6 +136,7 @@ func (c *conn) Close() error {
 	}
 	c.closed = true
 	if c.failed != nil {
+		c.in.arrived = nil
 		return nil
 	}
 	if out := c.peer.in; len(c.in.arrived) > 0 {
@@ -174,8 +178,8 @@ func (c *conn) applyDeadline(d *deadline, t time.Time) error {
 	n := c.hostNetwork()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if c.failed != nil {
-		return c.opError("set", c.failed)
+	if c.closed || c.host.dead {
+		return c.opError("set", net.ErrClosed)
 	}
 	d.setLocked(&n.mu, t)
 	return nil
