@@ -57,10 +57,13 @@ vet: ## run go vet in every module
 	$(call each-module,$(filter-out tools $(NO_VET),$(MODULES)),go vet ./...)
 
 # go vet compiles every dependency, which is faster without optimizations.
+CROSS_VET := go vet '-gcflags=all=-N -l -dwarf=false'
+# These packages pause processes or signal process groups in their tests, which Windows cannot do.
+UNIX_ONLY := -e /chaos -e '/cmd/conch/e2e$$' -e '/cmd/conch/cli$$'
+
 vet-platforms: ## run go vet on the root module and its tests for macOS and Windows
-	@status=0; for platform in darwin/arm64 windows/amd64; do \
-		GOOS=$${platform%/*} GOARCH=$${platform#*/} go vet -gcflags='all=-N -l -dwarf=false' ./... || { echo "failed for $$platform"; status=1; }; \
-	done; exit $$status
+	GOOS=darwin GOARCH=arm64 $(CROSS_VET) ./...
+	export GOOS=windows GOARCH=amd64 && $(CROSS_VET) $$(go list ./... | grep -v $(UNIX_ONLY))
 
 staticcheck: ## run staticcheck on the root module and the examples
 	go build -modfile=tools/go.mod -o $(TOOLS)/ honnef.co/go/tools/cmd/staticcheck

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -52,7 +53,7 @@ func TestCredentialFileMustBePrivateAndWellFormed(t *testing.T) {
 	} {
 		write(x.text, x.mode)
 		text, err := c.Credential(nil)
-		if x.want == "" {
+		if x.want == "" || (x.mode == 0o644 && runtime.GOOS == "windows") { // Windows has no permission bits.
 			if want := strings.Trim(x.text, "\ufeff\r\n"); err != nil || text != want {
 				t.Errorf("file %.10q: Credential returned %q and the error %v, want %q and no error", x.text, text, err, want)
 			}
@@ -86,6 +87,9 @@ func TestCredentialFileMustBePrivateAndWellFormed(t *testing.T) {
 // TestWorldReadableCredentialIsAcceptedFromKubernetesMount checks that a world-readable credential file is accepted only if Kubernetes
 // mounted it. Kubernetes lets all users of a container read a mounted Secret.
 func TestWorldReadableCredentialIsAcceptedFromKubernetesMount(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("Windows has no permission bits")
+	}
 	for _, x := range []struct {
 		folder string
 		mode   os.FileMode

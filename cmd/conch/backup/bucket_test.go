@@ -13,7 +13,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -21,19 +20,17 @@ import (
 
 	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
 // startSeaweedFS starts SeaweedFS, and returns the environment variables for connecting to the server.
 func startSeaweedFS(t *testing.T) map[string]string {
 	t.Helper()
-	weed, err := exec.LookPath("weed")
-	if err != nil {
-		t.Skip("this needs weed, the program of SeaweedFS, on the PATH")
-	}
+	weed := programs.Path(t, "weed")
 	dir := t.TempDir()
 	keys := filepath.Join(dir, "keys.json")
-	err = os.WriteFile(keys, []byte(`{"identities": [{"name": "conch", "credentials": [{"accessKey": "conch", "secretKey": "secret"}], "actions": ["Admin", "Read", "List", "Write"]}]}`),
+	err := os.WriteFile(keys, []byte(`{"identities": [{"name": "conch", "credentials": [{"accessKey": "conch", "secretKey": "secret"}], "actions": ["Admin", "Read", "List", "Write"]}]}`),
 		0o600)
 	if err != nil {
 		t.Fatal(err)
@@ -54,7 +51,7 @@ func startSeaweedFS(t *testing.T) map[string]string {
 	var log bytes.Buffer
 	cmd := exec.Command(weed, args...)
 	cmd.Env = append(os.Environ(), "TMPDIR="+t.TempDir()) // SeaweedFS writes its log files there.
-	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = &log, &log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = &log, &log, cluster.ProcessAttributes()
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strconv"
 	"strings"
 	"sync"
@@ -83,9 +84,12 @@ func (c *testCluster) stopAndCheck() {
 	}
 }
 
+// testBinary is the path of this test binary, which TestMain can turn into conch.
+var testBinary, _ = os.Executable()
+
 // conchCommand returns a process that acts as conch. The process does not inherit the test's CONCH_ variables.
 func conchCommand(args ...string) *exec.Cmd {
-	cmd := exec.Command("/proc/self/exe", args...)
+	cmd := exec.Command(testBinary, args...)
 	for _, kv := range os.Environ() {
 		if !strings.HasPrefix(kv, "CONCH_") {
 			cmd.Env = append(cmd.Env, kv)
@@ -253,9 +257,14 @@ func (h *holderProcess) waitForExit() commandResult {
 	return commandResult{code: codeOfProcess(h.cmd), err: h.errs.String()}
 }
 
+// isAlive reports whether the command's process exists and is not a zombie.
 func (h *holderProcess) isAlive() bool {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", h.pid))
-	return err == nil && !strings.Contains(string(text), ") Z ")
+	if runtime.GOOS == "linux" { // A container may lack ps.
+		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", h.pid))
+		return err == nil && !strings.Contains(string(text), ") Z ")
+	}
+	state, err := exec.Command("ps", "-o", "stat=", "-p", strconv.Itoa(h.pid)).Output()
+	return err == nil && !bytes.Contains(state, []byte("Z"))
 }
 
 type lockJSON struct {

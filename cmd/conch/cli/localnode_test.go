@@ -24,7 +24,7 @@ func TestCommandsFindLocalNodeThroughConfigFile(t *testing.T) {
 	}
 	here := func(args ...string) *exec.Cmd {
 		cmd := conchCommand(args...)
-		cmd.Env = append(cmd.Env, "CONCH_CONFIG="+settings, "XDG_CONFIG_HOME="+dir)
+		cmd.Env = append(cmd.Env, "CONCH_CONFIG="+settings, "XDG_CONFIG_HOME="+dir, "HOME="+dir)
 		return cmd
 	}
 	must := func(args ...string) string {
