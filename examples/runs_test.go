@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/examples/internal/postgres"
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testcache"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
@@ -43,11 +43,11 @@ func TestExampleScriptsSucceed(t *testing.T) {
 		"fencedjob": "both deposits are there",
 	} {
 		t.Run(name, func(t *testing.T) {
-			if name == "terraform" && exec.Command("sh", "-c", "command -v tofu || command -v terraform").Run() != nil {
-				t.Skip("this needs OpenTofu or Terraform on PATH")
+			if name == "terraform" {
+				programs.Require(t, "tofu")
 			}
 			if name == "fencedjob" {
-				postgres.Require(t)
+				programs.Require(t, "postgresql")
 			}
 			t.Parallel()
 			ctx, cancel := context.WithTimeout(t.Context(), 3*testenv.Timeout)

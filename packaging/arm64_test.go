@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -22,10 +23,7 @@ import (
 // lock and a key when it is killed and restarted. The Go client takes the lock, because QEMU cannot run the supervisor of conch lock.
 func TestARM64ClusterKeepsLockAndKeyAcrossRestart(t *testing.T) {
 	tier.Require(t, tier.Full, "builds for another architecture")
-	qemu, err := exec.LookPath("qemu-aarch64")
-	if err != nil {
-		t.Skip("qemu-aarch64 is not on PATH: install qemu-user to run this test")
-	}
+	qemu := programs.Path(t, "qemu-aarch64")
 	built, err := buildBinary(target{"linux", "arm64"}, t.TempDir(), testVersion)
 	must(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)

@@ -13,7 +13,10 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/cmd/conch/cli"
+	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // composeService is a service in the output of docker compose config.
@@ -32,12 +35,13 @@ type composeService struct {
 // composeServices returns the services of the Compose file by name, after Compose has validated the file.
 func composeServices(t *testing.T) map[string]composeService {
 	t.Helper()
+	tier.Require(t, tier.Release, "needs Docker Compose")
 	command := "docker compose"
 	if exec.Command("docker", "compose", "version").Run() != nil {
-		requirePrograms(t, "docker-compose")
+		programs.Require(t, "docker-compose")
 		command = "docker-compose"
 		if version := runBash(t, ".", command+" version --short"); strings.HasPrefix(version, "1.") {
-			t.Skipf("the test needs Docker Compose 2 or newer, but docker-compose has version %s", strings.TrimSpace(version))
+			testenv.SkipMissing(t, "Docker Compose 2 or newer is needed, but docker-compose has version %s", strings.TrimSpace(version))
 		}
 	}
 	var config struct{ Services map[string]composeService }
@@ -75,7 +79,9 @@ func TestComposeServicesHaveOwnNameVolumeAndPort(t *testing.T) {
 // for each service. The health check must fail until the cluster has formed, and must pass afterwards.
 func TestComposeClusterBecomesHealthy(t *testing.T) {
 	testenv.RequireRoot(t, "it creates a network namespace")
-	services, binary := composeServices(t), filepath.Join(unpackArchive(t), "conch")
+	services := composeServices(t)
+	binary, err := cluster.Build(t.Context(), t.TempDir())
+	must(t, err)
 	root := scratchRoot(t)
 	must(t, copyFile(binary, filepath.Join(root, "usr/bin/conch")))
 	script := "chmod 755 /usr/bin/conch; ip link set lo up; trap 'kill $nodes; wait' EXIT\n"

@@ -13,6 +13,9 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
 // basePackages are the packages that the containers have beyond a minimal Debian. ifupdown takes the network down at shutdown.
@@ -28,7 +31,7 @@ func baseArchive(t *testing.T) string {
 apt-get indextargets --format '$(RELEASE) $(REPO_URI)' 'Origin: Debian' 'Identifier: Packages' "Codename: $VERSION_CODENAME"`)
 	source := strings.Fields(targets)
 	if len(source) < 2 {
-		t.Skip("apt has no Debian mirror: on Debian, run apt-get update")
+		testenv.SkipMissing(t, "apt has no Debian mirror: on Debian, run apt-get update")
 	}
 	suite, mirror := source[0], source[1]
 	cache, err := os.UserCacheDir()
@@ -69,14 +72,10 @@ type machine struct {
 // bootMachines boots machines with the addresses 10.0.0.1, 10.0.0.2 and so on, in a network that has no other hosts.
 func bootMachines(t *testing.T, count int) []*machine {
 	t.Helper()
-	for _, program := range []string{"debootstrap", "systemd-nspawn", "ip", "nsenter"} {
-		if _, err := exec.LookPath(program); err != nil {
-			t.Skipf("%s is not on PATH: .ci/run TIER=full installs it", program)
-		}
-	}
+	programs.Require(t, "debootstrap", "systemd-nspawn", "ip", "nsenter")
 	cgroups := strings.TrimSpace(runBash(t, ".", "findmnt --noheadings --first-only --types cgroup2 --output TARGET || true"))
 	if cgroups == "" {
-		t.Skip("the containers need cgroup v2")
+		testenv.SkipMissing(t, "the containers need cgroup v2")
 	}
 	dir, network := mountTmpfs(t), fmt.Sprintf("conch-systemd-%d", os.Getpid())
 	runBash(t, dir, `mkdir base shared; tar --extract --numeric-owner --file "$ARCHIVE" --directory base`, "ARCHIVE="+baseArchive(t))

@@ -19,6 +19,8 @@ import (
 	podsecurity "k8s.io/pod-security-admission/api"
 	podpolicy "k8s.io/pod-security-admission/policy"
 	"sigs.k8s.io/yaml"
+
+	"github.com/conch-lock/conch/internal/testing/programs"
 )
 
 var update = flag.Bool("update", false, "write files/kubernetes/conch.yaml anew from the chart")
@@ -129,10 +131,7 @@ func renderChart(t *testing.T, settings map[string]any) string {
 
 // TestNodeUnitPassesSystemdSecurityCheck checks that systemd-analyze rates the exposure of the node's unit as low.
 func TestNodeUnitPassesSystemdSecurityCheck(t *testing.T) {
-	analyze, err := exec.LookPath("systemd-analyze")
-	if err != nil {
-		t.Skip("systemd-analyze is missing")
-	}
+	analyze := programs.Path(t, "systemd-analyze")
 	out, err := exec.Command(analyze, "security", "--offline=true", "--threshold=30", "--no-pager", "files/conch.service").CombinedOutput()
 	if err != nil {
 		t.Errorf("systemd-analyze security returned %v, want conch.service within the exposure threshold of 30:\n%s", err, out)
@@ -163,6 +162,13 @@ func TestKubernetesManifestIsValidAndAllowsSlowStart(t *testing.T) {
 	if pod.StartupProbe == nil || pod.StartupProbe.PeriodSeconds*pod.StartupProbe.FailureThreshold < 600 {
 		t.Errorf("the startup probe is %+v, want it to allow at least 600 s for loading a large state", pod.StartupProbe)
 	}
+}
+
+func readYAML(t *testing.T, file string, into any) {
+	t.Helper()
+	text, err := os.ReadFile(file)
+	must(t, err)
+	must(t, yaml.Unmarshal(text, into))
 }
 
 // decodeManifest returns the objects of a manifest by kind. If a kind occurs several times, the last object is returned.

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
@@ -18,9 +19,7 @@ import (
 // unit does, and removes the package.
 func TestDebianPackageInstallsRunsAndUninstalls(t *testing.T) {
 	testenv.RequireRoot(t, "it installs a package")
-	if _, err := exec.LookPath("dpkg"); err != nil {
-		t.Skip("dpkg is not on PATH: install it to run this test")
-	}
+	programs.Require(t, "dpkg")
 	root := scratchRoot(t)
 	content, err := os.ReadFile(filepath.Join(buildTestRelease(t), "conch_"+testVersion+"_"+runtime.GOARCH+".deb"))
 	must(t, err)

@@ -10,12 +10,13 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/cmd/conch/cli"
+	"github.com/conch-lock/conch/internal/testing/programs"
 )
 
 // TestJavaClientBuildProducesSelfContainedJarsAndPOM builds the jars for a pre-release. A class outside the client's package could
 // conflict with an application's.
 func TestJavaClientBuildProducesSelfContainedJarsAndPOM(t *testing.T) {
-	requirePrograms(t, "mvn")
+	programs.Require(t, "mvn")
 	r, source := &artifacts{out: t.TempDir(), version: "9.0.0-rc.1"}, t.TempDir()
 	must(t, copySources(source))
 	must(t, buildJavaClient(r, source))

@@ -19,6 +19,7 @@ import (
 	apps "k8s.io/api/apps/v1"
 	core "k8s.io/api/core/v1"
 
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
@@ -144,9 +145,7 @@ func (p *podRunner) waitForMembers(what string, names ...string) {
 // the StatefulSet is scaled up again.
 func TestMembersFollowStatefulSetScaling(t *testing.T) {
 	testenv.RequireRoot(t, "it runs pods in namespaces")
-	if _, err := exec.LookPath("jq"); err != nil {
-		t.Skip("jq is not on PATH: install it to run this test")
-	}
+	programs.Require(t, "jq")
 	p := newPodRunner(t)
 	p.replicas.Store(3)
 	for i := range 3 {

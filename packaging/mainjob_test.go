@@ -14,6 +14,7 @@ import (
 
 	"github.com/conch-lock/conch/cmd/conch/cli"
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -71,23 +72,25 @@ func TestEveryInstallMethodKeepsLockExclusiveAcrossFailover(t *testing.T) {
 		worker      string
 	}{
 		{
-			"deb", "dpkg-deb", `dpkg-deb -x "$RELEASE"/conch_*.deb root; root/usr/bin/conch version`,
+			"deb", "dpkg", `dpkg-deb -x "$RELEASE"/conch_*.deb root; root/usr/bin/conch version`,
 			testVersion, "root/usr/bin", shellWorker,
 		},
 		{"archive", "tar", `tar xzf "$RELEASE"/` + target{runtime.GOOS, runtime.GOARCH}.archiveName() +
 			"; conch/conch version", testVersion, "conch", shellWorker},
-		{"wheel", "python3", pip + `--no-index "$RELEASE"/conch_client-*.whl; env/bin/pip list`, testVersion, "", pythonWorker},
-		{"sdist", "python3", pip + `"$RELEASE"/conch_client-*.tar.gz; env/bin/pip list`, testVersion, "", pythonWorker},
+		{"wheel", "python3-venv", pip + `--no-index "$RELEASE"/conch_client-*.whl; env/bin/pip list`, testVersion, "", pythonWorker},
+		{"sdist", "python3-venv", pip + `"$RELEASE"/conch_client-*.tar.gz; env/bin/pip list`, testVersion, "", pythonWorker},
 		{"npm tarball", "npm", npm + `--offline "$RELEASE"/conch-client-*.tgz; npm ls`, testVersion, "", nodeWorker},
-		{"pip from git", "python3", pip + documented("pip install ") + "\nenv/bin/pip list", cli.Release, "", pythonWorker},
+		{"pip from git", "python3-venv", pip + documented("pip install ") + "\nenv/bin/pip list", cli.Release, "", pythonWorker},
 		{"npm from git", "npm", npm + documented("npm install ") + "\nnpm ls", cli.Release, "", nodeWorker},
 		{"go install from git", "go", "git config --global url." + repository + ".insteadOf " + repositoryURL +
 			"\nGOPRIVATE=github.com/conch-lock GOBIN=$PWD/bin go install " + documented("go install ") + "\nbin/conch version",
 			cli.Release, "bin", shellWorker},
 	} {
 		t.Run(way.name, func(t *testing.T) {
-			requirePrograms(t, way.needs)
-			dir, env := t.TempDir(), []string{"RELEASE=" + release, "npm_config_cache=" + t.TempDir(), "npm_config_update_notifier=false"}
+			if way.needs != "go" {
+				programs.Require(t, way.needs)
+			}
+			dir, env := t.TempDir(), []string{"RELEASE=" + release, "npm_config_cache=" + t.TempDir()}
 			if way.needs == "go" {
 				env = append(isolatedGoEnv(t), "CGO_ENABLED=0") // as in the release, whose compiled packages are in the cache
 			}

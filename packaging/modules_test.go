@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/mod/module"
 
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -65,7 +66,7 @@ go list -m github.com/conch-lock/conch`, isolatedGoEnv(t, "file://"+dir+"/goprox
 func bareClone(t *testing.T) string {
 	t.Helper()
 	if _, err := os.Stat("../.git"); err != nil {
-		t.Skip("this needs a clone of the repository")
+		testenv.SkipMissing(t, "this needs a clone of the repository")
 	}
 	repository := filepath.Join(t.TempDir(), "conch.git")
 	runBash(t, "..", `git clone --quiet --bare . "$TO"; git -C "$TO" branch --force main "$(git rev-parse HEAD)"; git -C "$TO" symbolic-ref HEAD refs/heads/main`,
@@ -103,10 +104,7 @@ func TestGocronModuleRequiresConchVersionWithEverySDKNameThatItUses(t *testing.T
 		commit = strings.Fields(string(conchRequirement.Find(mod)))[1] // a tag
 	}
 	if err := exec.Command("git", "cat-file", "-e", commit+"^{commit}").Run(); err != nil {
-		if os.Getenv("REQUIRE_HISTORY") != "" {
-			t.Fatalf("sdk/gocron/go.mod requires the commit %s, which git cannot find (%v), want it in the repository", commit, err)
-		}
-		t.Skip("this needs the history of the repository")
+		testenv.SkipMissing(t, "sdk/gocron/go.mod requires the commit %s, which this clone lacks: %v", commit, err)
 	}
 	missing := runBash(t, "..", `
 git grep -hoP '\b(sdk|once)\.[A-Z]\w*' -- ':(glob)sdk/gocron/*.go' ':!*_test.go' | sort -u | while IFS=. read -r package name; do

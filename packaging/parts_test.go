@@ -2,7 +2,6 @@ package main
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"reflect"
 	"slices"
@@ -12,17 +11,8 @@ import (
 	apps "k8s.io/api/apps/v1"
 
 	"github.com/conch-lock/conch/cmd/conch/cli"
+	"github.com/conch-lock/conch/internal/testing/programs"
 )
-
-// requirePrograms skips the test unless all programs are on the PATH.
-func requirePrograms(t *testing.T, programs ...string) {
-	t.Helper()
-	for _, program := range programs {
-		if _, err := exec.LookPath(program); err != nil {
-			t.Skipf("%s is not installed", program)
-		}
-	}
-}
 
 // packageParts builds the parts of make package that need no compiler.
 func packageParts(t *testing.T) *artifacts {
@@ -35,7 +25,7 @@ func packageParts(t *testing.T) *artifacts {
 }
 
 func TestMakePackageSkipsOnlyPythonClientIfPythonIsMissing(t *testing.T) {
-	requirePrograms(t, "python3")
+	programs.Require(t, "python3")
 	want := []string{
 		"conch-client-" + cli.Release + ".tgz", "conch-" + cli.Release + ".tgz",
 		"conch_client-" + cli.Release + "-py3-none-any.whl", "conch_client-" + cli.Release + ".tar.gz",
@@ -51,7 +41,7 @@ func TestMakePackageSkipsOnlyPythonClientIfPythonIsMissing(t *testing.T) {
 
 // TestHelmRendersPackagedChart renders the packaged chart with Helm itself.
 func TestHelmRendersPackagedChart(t *testing.T) {
-	requirePrograms(t, "helm")
+	programs.Require(t, "helm")
 	dir, archive := packageParts(t).out, "conch-"+cli.Release+".tgz"
 	runBash(t, dir, "helm lint --strict "+archive)
 	manifest := runBash(t, dir, "helm template locks "+archive+" 2>/dev/null")

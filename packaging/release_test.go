@@ -23,7 +23,9 @@ import (
 
 	"github.com/conch-lock/conch/cmd/conch/cli"
 	"github.com/conch-lock/conch/internal/testing/docexamples"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testcache"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -52,7 +54,7 @@ func buildTestRelease(t *testing.T) string {
 		t.Skip("the packages are for Linux")
 	}
 	if _, err := os.Stat("../.git"); errors.Is(err, fs.ErrNotExist) {
-		t.Skip("this is no clone of the repository")
+		testenv.SkipMissing(t, "this is no clone of the repository")
 	}
 	testRelease.Do(func() {
 		testRelease.dir, testRelease.err = os.MkdirTemp("", "conch-release-")
@@ -207,9 +209,8 @@ func TestHomebrewFormulaHasArchiveChecksum(t *testing.T) {
 	if !strings.Contains(string(text), sum) || !strings.Contains(string(text), "/releases/download/v"+testVersion+"/") {
 		t.Errorf("the formula is\n%s\nwant the checksum %s and a download URL for v%s", text, sum, testVersion)
 	}
-	if ruby, err := exec.LookPath("ruby"); err == nil {
-		runBash(t, dir, ruby+" -c conch.rb")
-	}
+	programs.Require(t, "ruby")
+	runBash(t, dir, "ruby -c conch.rb")
 }
 
 func TestChangelogHasSectionForUpcomingRelease(t *testing.T) {
@@ -264,6 +265,7 @@ func TestReleaseVersionAcceptsOnlySemanticVersionsBelow2(t *testing.T) {
 // TestReleaseCandidateVersionAppearsInPackageFileNames checks that the files of a release candidate have names that pip accepts and that
 // a release page does not change.
 func TestReleaseCandidateVersionAppearsInPackageFileNames(t *testing.T) {
+	programs.Require(t, "python3")
 	work := t.TempDir()
 	r := &artifacts{out: t.TempDir(), version: "1.0.0-rc.1"}
 	for _, name := range []string{
@@ -276,11 +278,9 @@ func TestReleaseCandidateVersionAppearsInPackageFileNames(t *testing.T) {
 		must(t, buildLinuxPackage(r, &builtBinary{target: target{"linux", "amd64"}, dir: work, version: r.version}, work, format, nil))
 	}
 	want := []string{"conch_1.0.0-rc.1_amd64.deb", "conch-1.0.0-rc.1-1.x86_64.rpm"}
-	if _, err := exec.LookPath("python3"); err == nil {
-		must(t, os.CopyFS(filepath.Join(work, "clients", "python"), os.DirFS("../clients/python")))
-		must(t, buildPythonClient(r, work))
-		want = append(want, "conch_client-1.0.0rc1-py3-none-any.whl", "conch_client-1.0.0rc1.tar.gz")
-	}
+	must(t, os.CopyFS(filepath.Join(work, "clients", "python"), os.DirFS("../clients/python")))
+	must(t, buildPythonClient(r, work))
+	want = append(want, "conch_client-1.0.0rc1-py3-none-any.whl", "conch_client-1.0.0rc1.tar.gz")
 	if !slices.Equal(r.names, want) {
 		t.Errorf("the built files are %q, want %q", r.names, want)
 	}
@@ -289,9 +289,7 @@ func TestReleaseCandidateVersionAppearsInPackageFileNames(t *testing.T) {
 // TestReleaseRejectsUncommittedChanges checks that uncommitted changes are rejected, so that all files of a release come from the same
 // source.
 func TestReleaseRejectsUncommittedChanges(t *testing.T) {
-	if _, err := exec.LookPath("git"); err != nil {
-		t.Skip("git is missing")
-	}
+	programs.Require(t, "git")
 	clone, env := t.TempDir(), []string{"GIT_CONFIG_NOSYSTEM=1", "GIT_CONFIG_GLOBAL=" + os.DevNull}
 	runBash(t, clone,
 		"git init --quiet; echo 1 >source; git add source; git -c user.name=a -c user.email=a@example.com commit --quiet -m a; echo >key",

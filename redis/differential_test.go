@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/redis/resp"
@@ -30,6 +31,7 @@ var (
 // TestRandomCommandsGetSameRepliesAsFromRealRedis sends random commands to Conch and to a real Redis, alone and in pipelines, and
 // compares the replies. Between pipelines, a second client changes keys.
 func TestRandomCommandsGetSameRepliesAsFromRealRedis(t *testing.T) {
+	t.Parallel()
 	conch, redis := startBoth(t)
 	clients := [][2]*rawClient{{conch(), redis()}, {conch(), redis()}}
 	forSeeds(t, 100, func(seed uint64, r *rand.Rand) {
@@ -66,10 +68,8 @@ func forSeeds(t *testing.T, count uint64, test func(seed uint64, r *rand.Rand)) 
 
 // startBoth starts a Conch node and a redis-server, and returns functions that connect to them.
 func startBoth(t *testing.T) (conch, redis func() *rawClient) {
-	tier.Require(t, tier.Full, "compares thousands of random inputs with redis-server")
-	if _, err := exec.LookPath("redis-server"); err != nil {
-		t.Skipf("needs redis-server: %v", err)
-	}
+	tier.Require(t, tier.Release, "compares thousands of random inputs with redis-server")
+	programs.Require(t, "redis-server")
 	node := startNode(t)
 	dir, err := os.MkdirTemp("", "redis") // the path of a socket must be short
 	if err != nil {

@@ -3,7 +3,6 @@
 package procs
 
 import (
-	"os"
 	"os/exec"
 	"syscall"
 	"testing"
@@ -16,10 +15,7 @@ func TestDiskRecoversFromPowerCutWhileAnotherNamespaceHasItsMount(t *testing.T) 
 	testenv.RequireRoot(t, "it mounts a disk image")
 	d, err := newLoopDisk(t.TempDir(), "n1")
 	if err != nil {
-		if os.Getenv("REQUIRE_POWER_CUT") != "" {
-			t.Fatalf("REQUIRE_POWER_CUT is set, but a power cut cannot be simulated here: %v", err)
-		}
-		t.Skipf("power cannot be cut here: %v", err)
+		testenv.SkipMissing(t, "power cannot be cut here: %v", err)
 	}
 	t.Cleanup(d.close)
 	container := exec.CommandContext(t.Context(), "cat")

@@ -5,12 +5,12 @@ package procs
 import (
 	"bytes"
 	"os"
-	"os/exec"
 	"testing"
 	"time"
 
 	"github.com/conch-lock/conch/chaos/runs"
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testcache"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
@@ -62,9 +62,8 @@ func shortRun(t *testing.T, binary, requiredFault string) {
 	}
 	cfg.loopback = !canBreakNetwork(t)
 	for _, client := range foreignClients {
-		if _, err := exec.LookPath(client.program[0]); err != nil {
-			skipPart(t, string(client.language)+" client", "install "+client.program[0], err)
-		}
+		// The run leaves out a client whose interpreter is missing.
+		t.Run(string(client.language)+" client", func(t *testing.T) { programs.Require(t, client.program[0]) })
 	}
 	r, err := runChaos(t.Context(), cfg)
 	if err != nil {
@@ -94,11 +93,6 @@ func shortRun(t *testing.T, binary, requiredFault string) {
 		t.Errorf("the run's summary has %d checked operations and %d kinds of faults, want at least 1 and %d",
 			sum.Counts[runs.Checked], sum.FaultKinds(), r.faultKinds())
 	}
-}
-
-// skipPart reports a part that the test omits as a skipped subtest.
-func skipPart(t *testing.T, part, remedy string, cause error) {
-	t.Run(part, func(t *testing.T) { t.Skipf("%v: %s", cause, remedy) })
 }
 
 // TestLoopbackRunOmitsNetworkAndDiskFaults checks that a run without namespaces or disks does not choose faults that need them.

@@ -11,6 +11,7 @@ import (
 	"time"
 	_ "time/tzdata"
 
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -80,9 +81,7 @@ func TestDueTimesMatchThoseOfDebianCron(t *testing.T) {
 // TestDueTimesMatchThoseOfSystemdTimers gets a second opinion over several years. It uses UTC, because systemd skips the times in a gap.
 func TestDueTimesMatchThoseOfSystemdTimers(t *testing.T) {
 	tier.Require(t, tier.Full, "it needs systemd")
-	if _, err := exec.LookPath("systemd-analyze"); err != nil {
-		t.Skip("systemd-analyze is not installed")
-	}
+	programs.Require(t, "systemd-analyze")
 	for expression, calendar := range map[string]string{
 		"30 2 * * 1-5":       "Mon..Fri 02:30",
 		"0 0 29 2 *":         "*-02-29",

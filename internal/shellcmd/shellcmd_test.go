@@ -4,6 +4,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/programs"
 )
 
 func TestFormatQuotesValuesForTheShell(t *testing.T) {
@@ -38,9 +40,7 @@ var hostileWords = []string{
 // shellArguments returns what a shell passes for a word, with a NUL byte after each argument.
 func shellArguments(t *testing.T, shell, word string) string {
 	t.Helper()
-	if _, err := exec.LookPath(shell); err != nil {
-		t.Skipf("%s is not installed", shell)
-	}
+	programs.Require(t, shell)
 	cmd := exec.Command(shell, "-c", `printf '%s\0' `+word)
 	cmd.Dir = t.TempDir()
 	out, err := cmd.CombinedOutput()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/bench/system"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
 // suiteTimeout limits the whole suite for one system.
@@ -22,7 +23,7 @@ func Run(t *testing.T, sys system.System) {
 	defer cancel()
 	var missing *system.MissingError
 	if err := sys.Prepare(ctx, t.TempDir()); errors.As(err, &missing) {
-		t.Skip(err)
+		testenv.SkipMissing(t, "%v", err)
 	} else if err != nil {
 		t.Fatal(err)
 	}

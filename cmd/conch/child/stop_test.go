@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
@@ -165,11 +166,8 @@ func TestConchReraisesOnlyForwardedSignalThatEndedCommand(t *testing.T) {
 func rootProgram(t *testing.T) (dir string) {
 	t.Helper()
 	testenv.RequireRoot(t, "it creates a program that changes its user")
-	perl, err := exec.LookPath("perl")
-	if err != nil {
-		t.Skip("perl is not on PATH: install it to run this test")
-	}
-	dir, err = os.MkdirTemp("", "conch-child")
+	perl := programs.Path(t, "perl")
+	dir, err := os.MkdirTemp("", "conch-child")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/conch-lock/conch/internal/testing/programs"
 )
 
 func itoa(n int) string { return strconv.Itoa(n) }
@@ -151,10 +153,7 @@ func TestCtrlCReachesCommandWhenConchRunsInScript(t *testing.T) {
 
 // TestCtrlZSuspendsJobUntilResumed checks that Ctrl-Z stops the job from the shell's point of view, and that fg resumes the job.
 func TestCtrlZSuspendsJobUntilResumed(t *testing.T) {
-	bash, err := exec.LookPath("bash")
-	if err != nil {
-		t.Skip("no bash here")
-	}
+	bash := programs.Path(t, "bash")
 	s := startOnTerminal(t, bash, "--norc", "--noprofile", "-i")
 	// The first read lets the command get the terminal. The SIGCONT of that handover would discard an earlier Ctrl-Z.
 	s.typeKeys(`"$CONCH" sh -c 'echo sta""rted; read x; echo rea""dy; read x; echo "got <$x>"'` + "\n")
@@ -187,10 +186,7 @@ func TestCtrlZIsIgnoredWhenConchIsSessionLeader(t *testing.T) {
 
 // TestCtrlCEndsTheCallingScript checks that Ctrl-C ends the script that runs conch, as it would without conch.
 func TestCtrlCEndsTheCallingScript(t *testing.T) {
-	bash, err := exec.LookPath("bash")
-	if err != nil {
-		t.Skip("no bash here")
-	}
+	bash := programs.Path(t, "bash")
 	for name, tt := range map[string]struct{ cmd, keys, want string }{
 		"command dies":           {`echo ready; exec sleep 1000`, "\x03", "dead of 2"},
 		"command has read input": {`stty -echo; echo ready; read x </dev/tty; echo go; exec sleep 1000`, "x\n\x03", "dead of 2"},

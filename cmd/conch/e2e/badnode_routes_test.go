@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
@@ -150,7 +151,7 @@ func withSilentNameServer(t *testing.T, body func()) {
 }
 
 func rerunInPrivateNetwork(t *testing.T) {
-	requirePrograms(t, "unshare", "ip")
+	programs.Require(t, "unshare", "ip")
 	dir := t.TempDir()
 	must(t, os.WriteFile(filepath.Join(dir, "resolv.conf"), []byte("nameserver 127.0.0.1\n"), 0o644))
 	must(t, os.WriteFile(filepath.Join(dir, "nsswitch.conf"), []byte("passwd: files\ngroup: files\nhosts: files dns\n"), 0o644))

@@ -3,14 +3,15 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
-	"os/exec"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
@@ -143,14 +144,14 @@ func newCallers(withJava bool) []newCaller {
 			continue
 		}
 		callers = append(callers, newCaller{d.client + " lock", func(t *testing.T, r route, name string) {
-			requirePrograms(t, d.command[0])
+			requireCommand(t, d.command)
 			p := r.startDriver(t, i)
 			expectResponse(t, p, map[string]any{"do": "lock", "name": name}, "granted")
 			expectResponse(t, p, map[string]any{"do": "release"}, "released")
 		}})
 		if tier.Includes(tier.CI) {
 			callers = append(callers, newCaller{d.client + " get", func(t *testing.T, r route, _ string) {
-				requirePrograms(t, d.command[0])
+				requireCommand(t, d.command)
 				expectResponse(t, r.startDriver(t, i), map[string]any{"do": "get", "key": storedKey}, storedValue)
 			}})
 		}
@@ -180,7 +181,7 @@ func holderKinds(withJava bool) []holderKind {
 		if d.client == "java" && !withJava {
 			continue
 		}
-		if _, err := exec.LookPath(d.command[0]); err != nil {
+		if _, err := programs.Find(d.command[0]); errors.Is(err, programs.ErrMissing) {
 			continue // The client's new callers report the skip.
 		}
 		kinds = append(kinds, holderKind{d.client, func(t *testing.T, r route, lock string) func(*testing.T) {

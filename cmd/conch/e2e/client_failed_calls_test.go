@@ -56,7 +56,7 @@ await conch[process.argv[1]](process.argv[2], JSON.parse(process.argv[3])).catch
 			name := client + "/" + row.name
 			running.Go(func() {
 				t.Run(name, func(t *testing.T) {
-					requirePrograms(t, program[0])
+					requireCommand(t, program)
 					proxy := &claimLosingProxy{node: c.Endpoints()[0], losesCancel: row.cancelIsLost}
 					server := httptest.NewServer(proxy)
 					defer server.Close()
@@ -117,7 +117,7 @@ console.log(await conch.resize("node", 4).then(() => "done", (e) => e.code));`},
 			{"closed", func(http.ResponseWriter) { panic(http.ErrAbortHandler) }, "UNKNOWN_OUTCOME", 1},
 		} {
 			t.Run(client+"/"+row.name, func(t *testing.T) {
-				requirePrograms(t, program[0])
+				requireCommand(t, program)
 				var requests atomic.Int32
 				server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 					if path.Base(r.URL.Path) != "ResizeSemaphore" {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/jobrecord"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/sdk/once"
 )
 
@@ -66,7 +67,7 @@ func (c *jobCell) Run(once.Run) once.Ending {
 func callJobInGo(t *testing.T, call jobCall) jobOutcome {
 	zone, err := time.LoadLocation(call.Zone)
 	if err != nil {
-		t.Skipf("install the time zone database to run this test: %v", err)
+		testenv.SkipMissing(t, "install the time zone database to run this test: %v", err)
 	}
 	at, err := time.ParseDuration(strings.Replace(call.At, ":", "h", 1) + "m")
 	must(t, err)

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -62,7 +63,7 @@ func TestClientsPassConformanceCasesBehindHTTPProxy(t *testing.T) {
 	basics, _, _ := strings.Cut(string(text), "\n"+faultHeading)
 	for _, proxy := range httpProxies {
 		t.Run(proxy.program, func(t *testing.T) {
-			requirePrograms(t, proxy.program)
+			programs.Require(t, proxy.program)
 			t.Parallel()
 			c := startCluster(t)
 			ports, err := cluster.FreePorts(1)

@@ -171,8 +171,7 @@ func (s *clientSuite) runCases(t *testing.T, drivers []clientDriver, clients, ca
 		if d.client == "java" && (!includesJava(t, tier.CI) || javaclient.Check(clients) != nil) {
 			continue // Releases before 1.2.0 have no Java client.
 		}
-		if _, err := exec.LookPath(d.command[0]); err != nil {
-			t.Run(d.client, func(t *testing.T) { requirePrograms(t, d.command[0]) }) // Reports the skip.
+		if !d.isInstalled(t) {
 			continue
 		}
 		s.drivers = append(s.drivers, startDriverProcess(t, s.endpoints, clients, d.client, d.command, d.env))

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/programs"
 )
 
 // TestPythonAndNodeClientsAcceptBOMAndRejectUTF16InCredentialFiles checks that the clients in other languages read access tokens and
@@ -27,7 +29,7 @@ func TestPythonAndNodeClientsAcceptBOMAndRejectUTF16InCredentialFiles(t *testing
 		{"node", "import('./node/conch.mjs').then(async (c) => console.log(await new c.Client().get('k')))"},
 	} {
 		t.Run(client.name, func(t *testing.T) {
-			requirePrograms(t, client.name)
+			programs.Require(t, client.name)
 			for _, x := range []struct{ what, token, authority, want string }{
 				{"plain text", "secret\n", authority, "Bearer secret"},
 				{"a byte-order mark and CRLF", "\ufeffsecret \r\n", "\ufeff" +

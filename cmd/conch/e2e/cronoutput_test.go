@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -173,7 +174,7 @@ func TestCronRunFlagForwardsDevStderrWithAndWithoutJobPrefix(t *testing.T) {
 func TestCronPrefixesEachOutputLineWithItsJobName(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	requireShell(t)
-	requirePrograms(t, "yes", "head")
+	programs.Require(t, "coreutils")
 	t.Parallel()
 	const lines, lineBytes, pieceBytes = 200, 5000, 4096 - len("a | \n")
 	flood := func(own, other string) string {

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
@@ -137,7 +138,7 @@ func TestCronMatchesDebianCronExceptForDocumentedDifferences(t *testing.T) {
 	tier.Require(t, tier.Full, "waits for a due time")
 	testenv.RequireRoot(t, "runs cron in a mount namespace")
 	requireShell(t)
-	requirePrograms(t, debianCron, "crontab", "unshare", "mount", "bash")
+	programs.Require(t, "cron", "crontab", "unshare", "mount", "bash")
 	t.Parallel()
 	root, err := user.LookupId("0")
 	must(t, err)
@@ -199,7 +200,7 @@ func collectProbes(t *testing.T, r *cronReplica, probes []cronProbe, awaitStop f
 // conch cron --check.
 func TestDifferencesFromDebianCronAreDocumentedAndShownByCheck(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a process for each line")
-	requirePrograms(t, "bash")
+	programs.Require(t, "bash")
 	t.Parallel()
 	dir, manual := t.TempDir(), fileText(repository, "docs/jobs.md")
 	for _, p := range cronProbes {

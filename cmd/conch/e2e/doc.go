@@ -21,9 +21,6 @@
 //	CONCH_BINARY       a conch binary to test; by default TestMain builds one
 //	CONCH_E2E_LENGTH   the minimum duration of TestNoUpdateIsLostWhileLeadersAreKilled, such as 10m
 //	CONCH_E2E_QUOTA    the quotas of TestMemoryAtFullQuotaStaysBelowRecommendedLimit in MiB, such as 64,256
-//	REQUIRE_HISTORY    fail instead of skipping if the clone lacks a release
-//	REQUIRE_NETWORK    fail instead of skipping if network namespaces are unavailable
-//	REQUIRE_POWER_CUT  fail instead of skipping if disk images cannot be mounted
 //
 // The flag -capacity enables TestLockThroughputWithMultipleCellsIsMeasured, a measurement that needs root and an idle machine.
 package e2e

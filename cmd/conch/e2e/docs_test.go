@@ -18,6 +18,7 @@ import (
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/docexamples"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testcache"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
@@ -100,7 +101,7 @@ func commandsIn(p docexamples.Page) (all string) {
 // runDocExamples runs the examples of each page in a parallel subtest, with the Python and Node clients below root.
 func runDocExamples(t *testing.T, root string, pages []docexamples.Page) {
 	requireShell(t)
-	requirePrograms(t, "bash")
+	programs.Require(t, "bash")
 	dir := t.TempDir()
 	steps, subnets := make([][]exampleStep, len(pages)), make([]loopbackSubnet, len(pages))
 	for i, p := range pages {
@@ -155,7 +156,7 @@ func runDocExamples(t *testing.T, root string, pages []docexamples.Page) {
 				"node":    "node " + dir,
 			} {
 				if strings.Contains(all, call) {
-					requirePrograms(t, program)
+					programs.Require(t, program)
 				}
 			}
 			if !strings.Contains(all, "conch dev") {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
@@ -21,7 +22,7 @@ func TestFireDrillCommandsProduceDocumentedOutput(t *testing.T) {
 	t.Parallel()
 	testenv.RequireRoot(t, "the fire drill mounts a small disk")
 	requireShell(t)
-	requirePrograms(t, "bash", "openssl")
+	programs.Require(t, "bash", "openssl")
 	dir := t.TempDir()
 	var nodes []*cluster.Node
 	for _, name := range []string{"n1", "n2", "n3"} {

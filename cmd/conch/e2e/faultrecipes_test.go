@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/internal/testing/docexamples"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -58,7 +59,7 @@ func (r *recipe) wantExit(cmd *exec.Cmd, want int) {
 func TestHeartbeatRecipePingsMonitorOnlyIfJobsAreHealthy(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	requireShell(t)
-	requirePrograms(t, "curl")
+	programs.Require(t, "curl")
 	t.Parallel()
 	var pings atomic.Int32
 	monitor := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { pings.Add(1) }))

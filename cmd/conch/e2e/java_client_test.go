@@ -17,6 +17,8 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli"
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/javaclient"
+	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -24,11 +26,8 @@ import (
 func requireJava(t *testing.T) {
 	t.Helper()
 	err := javaclient.Check(filepath.Join(repository, "clients"))
-	if err != nil && os.Getenv(javaclient.RequireVariable) != "" {
-		t.Fatalf("%s is set, but the Java client is unavailable: %v", javaclient.RequireVariable, err)
-	}
 	if err != nil {
-		t.Skip(err)
+		testenv.SkipMissing(t, "%v", err)
 	}
 }
 
@@ -75,11 +74,7 @@ func TestJavaClientWorksWithReleasedNodes(t *testing.T) {
 func TestJavaClientWorksOnNewJDK(t *testing.T) {
 	tier.Require(t, tier.Full, "runs the tests of the Java client again")
 	requireJava(t)
-	home, err := javaclient.NewJDK()
-	if err != nil && os.Getenv(javaclient.RequireVariable) == "" {
-		t.Skip(err)
-	}
-	must(t, err)
+	home := javaclient.NewJDK(t)
 	t.Parallel()
 	// Another test may run Surefire in this module at the same time, so the files get names of their own.
 	cmd := exec.CommandContext(timeoutContext(t, 10*time.Minute), "mvn", "-B", "-pl", "client", "surefire:test",
@@ -96,7 +91,7 @@ func TestJavaClientWorksOnNewJDK(t *testing.T) {
 // of the README.
 func TestJavaPackageWorksInStandaloneProject(t *testing.T) {
 	tier.Require(t, tier.Full, "builds the Java client with an empty Maven repository")
-	requirePrograms(t, "mvn", "java")
+	programs.Require(t, "mvn", "java")
 	t.Parallel()
 	ctx, project := timeoutContext(t, 20*time.Minute), t.TempDir()
 	maven, err := javaclient.Install(ctx, repository, t.TempDir())

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/javaclient"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -40,7 +41,7 @@ func TestJavaReadmeDependencyMatchesFrameworkTestPOM(t *testing.T) {
 // and each major version of the frameworks.
 func TestJavaAdaptersWorkInFrameworks(t *testing.T) {
 	tier.Require(t, tier.Full, "builds the Java client with an empty Maven repository")
-	requirePrograms(t, "mvn", "java")
+	programs.Require(t, "mvn", "java")
 	t.Parallel()
 	ctx, work := timeoutContext(t, 30*time.Minute), t.TempDir()
 	maven, err := javaclient.Install(ctx, repository, work)
@@ -57,11 +58,7 @@ func TestJavaAdaptersWorkInFrameworks(t *testing.T) {
 			must(t, maven.Run(ctx, project, "test", profile))
 		})
 		t.Run(frameworks+"/new JDK", func(t *testing.T) {
-			home, err := javaclient.NewJDK()
-			if err != nil && os.Getenv(javaclient.RequireVariable) == "" {
-				t.Skip(err)
-			}
-			must(t, err)
+			home := javaclient.NewJDK(t)
 			must(t, maven.Run(ctx, project, "test", profile, "-Djvm="+filepath.Join(home, "bin", "java")))
 		})
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
@@ -80,17 +81,12 @@ type bridgedNetwork struct {
 func newBridgedNetwork(t *testing.T, n int) *bridgedNetwork {
 	t.Helper()
 	testenv.RequireRoot(t, "it creates network namespaces")
-	if os.Getenv("REQUIRE_NETWORK") == "" {
-		requirePrograms(t, "ip", "bridge", "nsenter")
-	}
+	programs.Require(t, "ip", "bridge", "nsenter")
 	id := os.Getpid() % 10000
 	bridge := fmt.Sprintf("cnb%d", id)
 	subnet := fmt.Sprintf("10.%d.%d", 200+id/250%50, id%250)
 	if out, err := exec.Command("ip", "link", "add", bridge, "type", "bridge").CombinedOutput(); err != nil {
-		if os.Getenv("REQUIRE_NETWORK") != "" {
-			t.Fatalf("REQUIRE_NETWORK is set, but creating a network bridge failed: %v: %s", err, out)
-		}
-		t.Skipf("cannot create a network bridge: run the test with CAP_NET_ADMIN: %v: %s", err, out)
+		testenv.SkipMissing(t, "cannot create a network bridge: run the test with CAP_NET_ADMIN: %v: %s", err, out)
 	}
 	t.Cleanup(func() { runIPCommand(t, "link", "del", bridge) })
 	runIPCommand(t, "addr", "add", subnet+".1/24", "dev", bridge)

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -129,7 +130,7 @@ func bodyOrEmpty(ctx context.Context, url string) string {
 // However the leader changes, HAProxy sends no request to the old leader once the new one leads.
 func TestHAProxyRoutesRequestsOnlyToElectionLeader(t *testing.T) {
 	tier.Require(t, tier.Full, "needs HAProxy, and waits for several lock delays")
-	requirePrograms(t, "haproxy")
+	programs.Require(t, "haproxy")
 	t.Parallel()
 	c := startCluster(t)
 	client := dialCluster(t, c)

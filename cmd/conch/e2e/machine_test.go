@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
@@ -75,8 +76,8 @@ func newDiskWith(t *testing.T, fileSystem string) *loopDisk {
 	d := &loopDisk{image: filepath.Join(t.TempDir(), "image"), mount: t.TempDir()}
 	must(t, os.WriteFile(d.image, nil, 0o600))
 	must(t, os.Truncate(d.image, 320<<20)) // XFS needs at least 300 MB.
-	if out, err := exec.Command("mkfs."+fileSystem, "-q", d.image).CombinedOutput(); err != nil {
-		t.Skipf("mkfs.%s (apt-get install btrfs-progs xfsprogs): %v: %s", fileSystem, err, out)
+	if out, err := exec.Command(programs.Path(t, "mkfs."+fileSystem), "-q", d.image).CombinedOutput(); err != nil {
+		t.Fatalf("mkfs.%s failed: %v: %s", fileSystem, err, out)
 	}
 	if err := d.remount(); err != nil {
 		t.Skipf("%s cannot be mounted here: %v", fileSystem, err)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -43,7 +44,7 @@ func TestNodeClientPassesItsUnitTests(t *testing.T) {
 
 // TestNodeClientPassesItsIntegrationTests runs the tests of the Node client that need a cluster.
 func TestNodeClientPassesItsIntegrationTests(t *testing.T) {
-	requirePrograms(t, "node")
+	programs.Require(t, "node")
 	t.Parallel()
 	runNodeTests(t, "node", "cluster/*.test.mjs", scriptEnv(startCluster(t)))
 }
@@ -71,7 +72,7 @@ assert((await conch.once("job", { everyMs }, () => {})).ran);
 // allows.
 func TestNodeClientWorksOnOldestSupportedNodeJS(t *testing.T) {
 	tier.Require(t, tier.Full, "installs Node 18 from conda-forge")
-	requirePrograms(t, "micromamba")
+	programs.Require(t, "micromamba")
 	t.Parallel()
 	prefix := filepath.Join(t.TempDir(), "node18")
 	runInstaller(t, "", "micromamba", "create", "-q", "-y", "-p", prefix, "-c", "conda-forge", "nodejs=18")
@@ -94,7 +95,7 @@ func runInstaller(t *testing.T, dir string, command ...string) {
 // installNodePackage returns a copy of the project testdata/node-project, with the packed client installed in it.
 func installNodePackage(t *testing.T) string {
 	t.Helper()
-	requirePrograms(t, "node", "npm")
+	programs.Require(t, "node", "npm")
 	dir := t.TempDir()
 	must(t, os.CopyFS(dir, os.DirFS("testdata/node-project")))
 	env := []string{"HOME=" + t.TempDir()}
@@ -141,9 +142,7 @@ func TestNpmPackageWorksWithJestAndTypeScript(t *testing.T) {
 
 // BenchmarkNodeCycle reports the Node client's CPU time for one acquire and release, beside that of the client of version 1.2.0.
 func BenchmarkNodeCycle(b *testing.B) {
-	if _, err := exec.LookPath("node"); err != nil {
-		b.Skip("node is not on PATH: install it to run this benchmark")
-	}
+	programs.Require(b, "node")
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: b.TempDir()})
 	if err != nil {
 		b.Fatal(err)

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -41,7 +42,7 @@ func TestOnceRunsAtMostOncePerPeriod(t *testing.T) {
 // must never run at once.
 func TestOnceRetriesFailedJobWithoutOverlappingRuns(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for several periods")
-	requirePrograms(t, "flock")
+	programs.Require(t, "flock")
 	t.Parallel()
 	workload := onceWorkload{periods: 2, calls: 60}
 	if tier.Includes(tier.Full) {

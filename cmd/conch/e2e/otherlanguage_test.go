@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
@@ -34,8 +35,8 @@ end
 // TestRubyRecipeStopsWorkerBeforeNextHolderStarts runs the recipe of clients/README.md under each fault. The next holder must start
 // only after the worker has stopped.
 func TestRubyRecipeStopsWorkerBeforeNextHolderStarts(t *testing.T) {
-	tier.Require(t, tier.Full, "needs Ruby, and waits for a TTL and lock delays")
-	requirePrograms(t, "ruby", "pgrep")
+	tier.Require(t, tier.Release, "needs Ruby, and waits for a TTL and lock delays")
+	programs.Require(t, "ruby", "pgrep")
 	t.Parallel()
 	page, err := os.ReadFile(filepath.Join(repository, "clients/README.md"))
 	must(t, err)

@@ -20,10 +20,6 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// requirePowerCut names the environment variable that fails the test, instead of skipping, if a power cut cannot be
-// simulated.
-const requirePowerCut = "REQUIRE_POWER_CUT"
-
 // ext4Shutdown is the ioctl EXT4_IOC_SHUTDOWN, _IOR('X', 125, uint32), after which the file system rejects all operations.
 // With noLogFlush, not even the journal is written. As after a power failure, the next mount then lacks all bytes, sizes,
 // renames and new files that were not fsynced.
@@ -131,10 +127,7 @@ func newLoopDisk(t *testing.T, name string) *loopDisk {
 		return d.remount()
 	}()
 	if err != nil {
-		if os.Getenv(requirePowerCut) != "" {
-			t.Fatalf("%s is set, but a power cut cannot be simulated here: %v", requirePowerCut, err)
-		}
-		t.Skipf("power cannot be cut here: %v", err)
+		testenv.SkipMissing(t, "power cannot be cut here: %v", err)
 	}
 	return d
 }

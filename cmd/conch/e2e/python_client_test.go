@@ -15,6 +15,7 @@ import (
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/cmd/conch/cli"
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -33,26 +34,10 @@ func runPytest(t *testing.T, python, markers string, arguments ...string) {
 	}
 }
 
-// pythonWith returns an interpreter that has a module. Otherwise the test is skipped, or fails if REQUIRE_CLIENTS names
-// Python.
-func pythonWith(t *testing.T, module string) string {
-	t.Helper()
-	for _, python := range []string{"python3", "/usr/bin/python3"} { // Only the second interpreter sees the system's packages.
-		if exec.CommandContext(t.Context(), python, "-c", "import "+module).Run() == nil {
-			return python
-		}
-	}
-	if strings.Contains(os.Getenv("REQUIRE_CLIENTS"), "python3") {
-		t.Fatalf("python3 has no module %s, but REQUIRE_CLIENTS requires the Python tests", module)
-	}
-	t.Skipf("python3 has no module %s: install it to run this test", module)
-	return ""
-}
-
 // TestPythonClientPassesPytestSuite runs the tests of the Python client's own logic.
 func TestPythonClientPassesPytestSuite(t *testing.T) {
 	t.Parallel()
-	python := pythonWith(t, "pytest")
+	python := programs.Path(t, "python3-pytest")
 	t.Run("quick", func(t *testing.T) { runPytest(t, python, "not slow and not full") })
 	t.Run("slow", func(t *testing.T) {
 		tier.Require(t, tier.CI, "waits for outages, and takes thousands of locks")
@@ -64,7 +49,7 @@ func TestPythonClientPassesPytestSuite(t *testing.T) {
 // one with Celery and FastAPI. Both have gevent.
 func TestPythonClientWorksOnOldestAndRecentPython(t *testing.T) {
 	tier.Require(t, tier.Full, "installs Python from conda-forge")
-	requirePrograms(t, "micromamba")
+	programs.Require(t, "micromamba")
 	t.Parallel()
 	for _, packages := range []string{"python=3.8 gevent", "python=3.13 celery=5 fastapi uvicorn gevent"} {
 		t.Run(packages, func(t *testing.T) {
@@ -100,9 +85,9 @@ assert conch.once("job", lambda *_: None, every=3600)
 // repository.
 func TestPythonPackageInstallsFromGitAndInEditableMode(t *testing.T) {
 	tier.Require(t, tier.CI, "runs pip")
-	requirePrograms(t, "git")
+	programs.Require(t, "git")
 	t.Parallel()
-	python, dir := pythonWith(t, "pip"), t.TempDir()
+	python, dir := programs.Path(t, "python3-pip"), t.TempDir()
 	clone, nodes := filepath.Join(dir, "repository"), scriptEnv(startCluster(t))
 	must(t, os.CopyFS(filepath.Join(clone, "clients", "python"), os.DirFS(filepath.Join(repository, "clients", "python"))))
 	git := []string{"GIT_CONFIG_GLOBAL=" + os.DevNull}
@@ -149,9 +134,7 @@ func BenchmarkPythonThousandLocks(b *testing.B) {
 
 // startPythonBenchmarkCluster starts a cluster, and returns the environment for its clients.
 func startPythonBenchmarkCluster(b *testing.B) []string {
-	if _, err := exec.LookPath("python3"); err != nil {
-		b.Skip("python3 is not on PATH: install it to run this benchmark")
-	}
+	programs.Require(b, "python3")
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: b.TempDir()})
 	if err != nil {
 		b.Fatal(err)
@@ -170,7 +153,7 @@ func comparePythonClients(b *testing.B, env, script []string, units ...string) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	sources := []string{current, comparedReleases["1.2.0"].NeedSource(b)}
+	sources := []string{current, released.Version("1.2.0").NeedSource(b)}
 	samples := [2]map[string][]float64{{}, {}}
 	for b.Loop() { // The clients take turns, so that a change of the machine's load affects both.
 		for i, source := range sources {

@@ -9,12 +9,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/conch-lock/conch/internal/testing/programs"
 )
 
 // TestPythonLockIsExclusiveAmongThreadsAndNotInheritedByFork checks that threads exclude each other with a lock, that the lock object is
 // reusable, and that a child process does not hold its parent's lock.
 func TestPythonLockIsExclusiveAmongThreadsAndNotInheritedByFork(t *testing.T) {
-	requirePrograms(t, "python3")
+	programs.Require(t, "python3")
 	t.Parallel()
 	mustRunProgram(t, t.TempDir(), []string{
 		"CONCH_ENDPOINTS=" + strings.Join(startCluster(t).Endpoints(), ","), "PYTHONDONTWRITEBYTECODE=1", "CONCH=" + binary,
@@ -92,7 +94,7 @@ assert next(values) is None and next(leaders) is None
 // TestPythonLockIsExclusiveAmongAsyncioTasksAndWaitIsCancellable checks that asyncio tasks exclude each other with a reusable lock, and
 // that a task that is cancelled while it waits never acquires the lock.
 func TestPythonLockIsExclusiveAmongAsyncioTasksAndWaitIsCancellable(t *testing.T) {
-	requirePrograms(t, "python3")
+	programs.Require(t, "python3")
 	t.Parallel()
 	mustRunProgram(t, t.TempDir(), []string{
 		"CONCH_ENDPOINTS=" + strings.Join(startCluster(t).Endpoints(), ","), "PYTHONDONTWRITEBYTECODE=1",
@@ -153,7 +155,7 @@ func absolutePath(t *testing.T, path string) string {
 // mustRunProgram runs a command that has to succeed. The test is skipped if the program is not installed.
 func mustRunProgram(t *testing.T, dir string, env []string, command ...string) {
 	t.Helper()
-	requirePrograms(t, command[0])
+	requireCommand(t, command)
 	cmd := exec.CommandContext(timeoutContext(t, time.Minute), command[0], command[1:]...)
 	cmd.WaitDelay = time.Minute // A child process may keep the output open after a timeout.
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), env...)

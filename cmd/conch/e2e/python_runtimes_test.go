@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -42,7 +43,7 @@ func runPatchedClientSuite(t *testing.T, python string, runtimes ...string) {
 // installFromPyPI returns a Python interpreter that has the newest versions of some packages.
 func installFromPyPI(t *testing.T, packages ...string) string {
 	t.Helper()
-	python, dir := pythonWith(t, "pip"), t.TempDir()
+	python, dir := programs.Path(t, "python3-pip"), t.TempDir()
 	// Debian's venv cannot install pip without a further package, so the pip of the outer interpreter fills the environment.
 	runInstaller(t, dir, python, "-m", "venv", "--without-pip", dir)
 	sites, err := filepath.Glob(filepath.Join(dir, "lib", "python*", "site-packages"))

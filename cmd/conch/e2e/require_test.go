@@ -2,25 +2,33 @@ package e2e
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/programs"
 )
 
-// requirePrograms skips the test unless all programs are on PATH.
-func requirePrograms(t *testing.T, programs ...string) {
+// requireCommand requires the program that a command runs, unless the command gives an absolute path, as for the test binary.
+func requireCommand(t *testing.T, command []string) {
 	t.Helper()
-	for _, program := range programs {
-		if _, err := exec.LookPath(program); err != nil {
-			t.Skipf("%s is not on PATH: install it to run this test", program)
-		}
+	if !filepath.IsAbs(command[0]) {
+		programs.Require(t, command[0])
 	}
+}
+
+// isInstalled reports whether the driver's interpreter is installed. If not, a skipped subtest names the package to install.
+func (d clientDriver) isInstalled(t *testing.T) bool {
+	if _, err := programs.Find(d.command[0]); err == nil || filepath.IsAbs(d.command[0]) {
+		return true
+	}
+	t.Run(d.client, func(t *testing.T) { requireCommand(t, d.command) })
+	return false
 }
 
 // requireShell skips the test unless sh and the POSIX utilities that test scripts use are on PATH.
 func requireShell(t *testing.T) {
 	t.Helper()
-	requirePrograms(t, "sh", "cat", "cp", "grep", "mkdir", "mv", "sleep", "touch", "true")
+	programs.Require(t, "sh", "coreutils", "grep")
 }
 
 // pathWithConch returns a PATH entry for the environment, in which conch is the binary under test.

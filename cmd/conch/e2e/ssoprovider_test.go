@@ -25,6 +25,7 @@ import (
 
 	"golang.org/x/oauth2"
 
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -129,9 +130,7 @@ func fetchBody(
 func TestSSOLoginSurvivesRefreshTokenRotationOfRealOIDCProvider(t *testing.T) {
 	tier.Require(t, tier.Full, "installs oidc-provider from npm")
 	requireShell(t)
-	if _, err := exec.LookPath("npm"); err != nil {
-		t.Skip("npm is not installed")
-	}
+	programs.Require(t, "npm")
 	t.Parallel()
 	c, dir, ctx := startCluster(t), t.TempDir(), timeoutContext(t, 8*time.Minute)
 	webUI := "http://" + c.Endpoints()[0]

@@ -13,6 +13,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/rs/zerolog"
+
+	"github.com/conch-lock/conch/internal/testing/programs"
 )
 
 // pageText is the same in the page.
@@ -94,10 +96,7 @@ func TestWebUIEscapesTextLikeCLI(t *testing.T) {
 			t.Errorf("the list %q in %s differs from the Go list %q", name, pageText, list)
 		}
 	}
-	node, err := exec.LookPath("node")
-	if err != nil {
-		t.Skip("node is not on the PATH: the page's function is not run")
-	}
+	node := programs.Path(t, "node")
 	var in []string
 	for s := range texts {
 		in = append(in, s)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -20,11 +21,8 @@ const axeScriptPath = "../../../tools/page/node_modules/axe-core/axe.min.js"
 // themes on a desktop and, unless -short is set, on a phone.
 func TestViewsHaveNoWCAGViolations(t *testing.T) {
 	source, err := os.ReadFile(axeScriptPath)
-	if err != nil && os.Getenv("REQUIRE_BROWSER") == "" {
-		t.Skip("axe-core is not there: make page-types installs it")
-	}
 	if err != nil {
-		t.Fatal(err)
+		testenv.SkipMissing(t, "make page-types installs axe-core: %v", err)
 	}
 	w := newUIHarness(t)
 	w.holdLock("ci-runner-07", "deploy")

@@ -3,5 +3,5 @@
 //
 // It is a module of its own, so that users do not download what drives a browser. Chromium is the program
 // that CONCH_CHROMIUM names, or chromium, google-chrome or chrome on the PATH. Without one the tests are
-// skipped, unless REQUIRE_BROWSER is set.
+// skipped.
 package browser

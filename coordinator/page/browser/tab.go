@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"sync"
 	"time"
@@ -19,6 +18,7 @@ import (
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
 
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
@@ -31,25 +31,9 @@ var specialKeys = map[string]struct {
 // stepTimeout limits each action and each wait for a condition.
 const stepTimeout = testenv.Timeout
 
-// errNoBrowser means that Chromium is not installed.
-var errNoBrowser = errors.New("no Chromium was found: install it (apt-get install chromium), or name it in CONCH_CHROMIUM")
-
-// findChromium returns the path of the Chromium binary.
-func findChromium() (string, error) {
-	if path := os.Getenv("CONCH_CHROMIUM"); path != "" {
-		return path, nil
-	}
-	for _, name := range []string{"chromium", "chromium-browser", "google-chrome", "chrome"} {
-		if path, err := exec.LookPath(name); err == nil {
-			return path, nil
-		}
-	}
-	return "", errNoBrowser
-}
-
 // startBrowser starts a browser with an empty profile. Derive the contexts of its tabs from the returned context.
 func startBrowser(ctx context.Context) (context.Context, context.CancelFunc, error) {
-	path, err := findChromium()
+	path, err := programs.Find("chromium")
 	if err != nil {
 		return nil, nil, err
 	}

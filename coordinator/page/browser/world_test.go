@@ -2,7 +2,6 @@ package browser
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -44,13 +44,13 @@ type uiHarness struct {
 	allowedHosts []string // other hosts that the web UI may contact, such as https://127.0.0.1:1
 }
 
-// newBrowser starts a browser. If no browser is installed, the test is skipped, unless browser tests are required.
+// newBrowser starts a browser. If no browser is installed, the test is skipped, unless it must write the pictures.
 func newBrowser(t *testing.T) context.Context {
 	t.Helper()
-	browser, stop, err := startBrowser(t.Context())
-	if errors.Is(err, errNoBrowser) && os.Getenv("REQUIRE_BROWSER")+os.Getenv("PICTURES") == "" {
-		t.Skip(err)
+	if os.Getenv("PICTURES") == "" {
+		programs.Require(t, "chromium")
 	}
+	browser, stop, err := startBrowser(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

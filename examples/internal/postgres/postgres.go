@@ -10,14 +10,13 @@ import (
 	"os/exec"
 	"os/user"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"syscall"
 	"testing"
 	"time"
-)
 
-var errNotInstalled = errors.New("initdb and pg_ctl were not found: install PostgreSQL (on Debian, apt-get install postgresql)")
+	"github.com/conch-lock/conch/internal/testing/programs"
+)
 
 // Server is a PostgreSQL server with the superuser conch. It trusts all users, and listens only on a Unix socket in its own
 // directory, so it cannot conflict with another server.
@@ -32,11 +31,15 @@ type Server struct {
 
 // Start starts a server with the empty database postgres.
 func Start() (*Server, error) {
-	s := &Server{Bin: postgresBin()}
-	if s.Bin == "" {
-		return nil, errNotInstalled
+	initdb, err := programs.Find("postgresql")
+	if err != nil {
+		return nil, err
 	}
-	var err error
+	initdb, err = filepath.EvalSymlinks(initdb) // The other binaries are beside the target of a link.
+	if err != nil {
+		return nil, err
+	}
+	s := &Server{Bin: filepath.Dir(initdb)}
 	s.User, err = serverUser()
 	if err != nil {
 		return nil, err
@@ -62,18 +65,10 @@ func Start() (*Server, error) {
 	return s, nil
 }
 
-// Require skips a test if PostgreSQL is not installed, unless REQUIRE_POSTGRES is set.
-func Require(t testing.TB) {
-	t.Helper()
-	if postgresBin() == "" && os.Getenv("REQUIRE_POSTGRES") == "" {
-		t.Skip(errNotInstalled)
-	}
-}
-
-// StartForTest calls Require, and starts a server that stops with the test.
+// StartForTest requires PostgreSQL, and starts a server that stops with the test.
 func StartForTest(t testing.TB) *Server {
 	t.Helper()
-	Require(t)
+	programs.Require(t, "postgresql")
 	s, err := Start()
 	if err != nil {
 		t.Fatal(err)
@@ -119,21 +114,6 @@ func (s *Server) runBinary(program string, args ...string) error {
 		return fmt.Errorf("%s: %w\n%s%s", program, err, output, logged)
 	}
 	return nil
-}
-
-// postgresBin returns the directory of the PostgreSQL server binaries, or "" if they are not installed.
-func postgresBin() string {
-	if path, err := exec.LookPath("initdb"); err == nil {
-		path, err = filepath.EvalSymlinks(path)
-		if err == nil {
-			return filepath.Dir(path)
-		}
-	}
-	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb") // Debian's location
-	if len(found) == 0 {
-		return ""
-	}
-	return filepath.Dir(slices.Max(found))
 }
 
 // serverUser returns the user to run PostgreSQL as, because PostgreSQL does not run as root. It returns nil for the current

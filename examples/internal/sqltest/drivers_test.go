@@ -11,7 +11,9 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/internal/testing/javaclient"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testcache"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -90,24 +92,18 @@ func absolutePath(t *testing.T, path string) string {
 // pipInstall returns a function that installs packages, and links their interpreter as the file python.
 func pipInstall(packages ...string) func(*testing.T, string) {
 	return func(t *testing.T, dir string) {
-		for _, candidate := range []string{"python3", "/usr/bin/python3"} { // Only the second interpreter sees Debian's pip.
-			python, err := exec.Command(candidate, "-c", "import pip, sys; print(sys.executable, end='')").Output()
-			if err != nil {
-				continue
-			}
-			args := strings.Fields("-m pip install --quiet --no-compile --constraint testdata/drivers/requirements.txt --target")
-			mustSucceed(t, exec.Command(string(python), slices.Concat(args, []string{dir}, packages)...))
-			requireNoError(t, os.Symlink(string(python), filepath.Join(dir, "python")))
-			return
-		}
-		skipOrFailMissing(t, "pip")
+		python, err := exec.Command(programs.Path(t, "python3-pip"), "-c", "import sys; print(sys.executable, end='')").Output()
+		requireNoError(t, err)
+		args := strings.Fields("-m pip install --quiet --no-compile --constraint testdata/drivers/requirements.txt --target")
+		mustSucceed(t, exec.Command(string(python), slices.Concat(args, []string{dir}, packages)...))
+		requireNoError(t, os.Symlink(string(python), filepath.Join(dir, "python")))
 	}
 }
 
 func requireNodeModules(t *testing.T, _ string) {
 	findProgram(t, "node")
 	if _, err := os.Stat("node_modules/postgres"); err != nil {
-		skipOrFailMissing(t, "node_modules (make compat-clients)")
+		testenv.SkipMissing(t, "run make compat-clients: %v", err)
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -264,7 +265,7 @@ func TestDocumentedPostgresFencingNeverReportsFalseSuccessOnFaults(t *testing.T)
 		}
 		t.Run(client.name, func(t *testing.T) {
 			if _, err := sh.runScript(client.probe); err != nil {
-				skipOrFailMissing(t, client.name)
+				testenv.SkipMissing(t, "%s is not installed: %v", client.name, err)
 			}
 			requireNoError(t, os.WriteFile(filepath.Join(sh.dir, client.file), []byte(recipeFromDocs(t, client.recipe)), 0o600))
 			for _, f := range faults {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/internal/testing/programs"
 )
 
 // This file has the servers and processes for the tests of --fence.
@@ -103,13 +104,7 @@ func (b bank) wantBalance(t *testing.T, want int) {
 // startPooler returns the port of a PgBouncer in transaction mode, whose clients all share one server connection.
 func (b bank) startPooler(t *testing.T, settings string) (port string) {
 	t.Helper()
-	binary, err := exec.LookPath("pgbouncer")
-	if err != nil {
-		binary, err = exec.LookPath("/usr/sbin/pgbouncer")
-	}
-	if err != nil {
-		skipOrFailMissing(t, "pgbouncer")
-	}
+	binary := programs.Path(t, "pgbouncer")
 	port = freePort(t)
 	config := filepath.Join(b.rig.Dir, "pooler-"+port+".ini")
 	text := fmt.Sprintf("[databases]\n%s = host=127.0.0.1 port=%s user=app\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = %s\n"+

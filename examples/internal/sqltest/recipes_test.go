@@ -12,6 +12,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/docexamples"
 	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
 // recipeFromDocs returns the code block of docs/fencing.md that contains a text.
@@ -89,7 +90,7 @@ func TestPostgresRecipesRejectStaleTokens(t *testing.T) {
 			}}
 			requireNoError(t, os.Symlink(modules, filepath.Join(sh.dir, "node_modules")))
 			if _, err := sh.runScript(client.probe); err != nil {
-				skipOrFailMissing(t, client.name)
+				testenv.SkipMissing(t, "%s is not installed: %v", client.name, err)
 			}
 			db := openDB(t, "pgx", server.DSN("app", database))
 			execAll(t, db, "CREATE TABLE orders (item text)")
@@ -196,7 +197,7 @@ func TestS3RecipeRejectsStaleTokensAndReportsFaults(t *testing.T) {
 	t.Parallel()
 	address := "127.0.0.1:" + freePort(t)
 	server := exec.Command(findProgram(t, "minio"), "server", "--address", address, "--certs-dir", t.TempDir(), t.TempDir())
-	server.Env = append(os.Environ(), "MINIO_ROOT_USER=tester", "MINIO_ROOT_PASSWORD=test-secret", "MINIO_BROWSER=off", "MINIO_UPDATE=off")
+	server.Env = append(os.Environ(), "MINIO_ROOT_USER=tester", "MINIO_ROOT_PASSWORD=test-secret", "MINIO_BROWSER=off")
 	startInBackground(t, server, nil)
 	sh := shell{env: []string{
 		"AWS_REGION=us-east-1", "AWS_ACCESS_KEY_ID=tester", "AWS_SECRET_ACCESS_KEY=test-secret", "BUCKET=http://" + address + "/reports",

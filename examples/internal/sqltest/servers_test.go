@@ -18,6 +18,7 @@ import (
 	"github.com/conch-lock/conch/examples/internal/postgres"
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
@@ -52,26 +53,11 @@ func requireNoError(t testing.TB, err error) {
 	}
 }
 
-// skipOrFailMissing skips a test that lacks a program, or fails the test if .ci/run should have installed the program.
-func skipOrFailMissing(t *testing.T, what string) {
-	t.Helper()
-	if os.Getenv("REQUIRE_DATABASES") != "" {
-		t.Fatalf("%s is not installed, but REQUIRE_DATABASES requires it", what)
-	}
-	t.Skipf("%s is not installed", what)
-}
-
-// findProgram returns the path of a program that the full tier needs.
+// findProgram assigns the test to the release tier, and returns the path of a program.
 func findProgram(t *testing.T, name string) string {
 	t.Helper()
-	tier.Require(t, tier.Full, "needs "+name)
-	for _, candidate := range []string{name, "/usr/sbin/" + name} {
-		if path, err := exec.LookPath(candidate); err == nil {
-			return path
-		}
-	}
-	skipOrFailMissing(t, name)
-	return ""
+	tier.Require(t, tier.Release, "needs "+name)
+	return programs.Path(t, name)
 }
 
 // startInBackground starts a process that is killed at the end of the test.

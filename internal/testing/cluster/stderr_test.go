@@ -4,21 +4,19 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
 // TestOutputReachesLogUnlessNodeIsMuted checks that a node's output reaches its log, except while the node is muted and nobody reads the
 // output. After the node has exited, the log has all its output, whether or not it was muted.
 func TestOutputReachesLogUnlessNodeIsMuted(t *testing.T) {
-	if _, err := exec.LookPath("sh"); err != nil {
-		t.Skip("there is no shell")
-	}
+	programs.Require(t, "sh")
 	dir := t.TempDir()
 	program := filepath.Join(dir, "talker")
 	script := "#!/bin/sh\necho ready to talk\ni=0\nwhile :; do i=$((i+1)); echo a line to read $i >&2; done\n"

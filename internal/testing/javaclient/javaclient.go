@@ -10,9 +10,6 @@ import (
 	"strings"
 )
 
-// RequireVariable turns the skip of a test that needs the Java client into a failure.
-const RequireVariable = "REQUIRE_JAVA"
-
 // jar is the client's jar, below the directory of its Maven module.
 const jar = "target/conch-client.jar"
 

@@ -10,16 +10,16 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testcache"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // newRepository creates a Git repository with the given files.
 func newRepository(t *testing.T, exempt string, files map[string]string) string {
 	t.Helper()
-	if _, err := exec.LookPath("git"); err != nil {
-		t.Skip("git is not on the PATH")
-	}
+	programs.Require(t, "git")
 	root := t.TempDir()
 	files = maps.Clone(files)
 	files[configDir+"/exempt.txt"] = exempt
@@ -94,8 +94,10 @@ func TestLintersAcceptGoodAndRejectBadFiles(t *testing.T) {
 	}
 	for _, l := range configuredLinters(repository) {
 		t.Run(l.name(), func(t *testing.T) {
-			if _, err := exec.LookPath(l.command[0]); err != nil && os.Getenv("REQUIRE_LINTERS") == "" {
-				t.Skipf("%s is missing: %s", l.name(), l.install)
+			if !strings.Contains(l.command[0], "node_modules") {
+				programs.Require(t, l.name())
+			} else if _, err := os.Stat(l.command[0]); err != nil {
+				testenv.SkipMissing(t, "%s is not installed: %s", l.name(), l.install)
 			}
 			var output bytes.Buffer
 			if err := lintRepository(newRepository(t, "old.py\n", good), []linter{l}, &output); err != nil {

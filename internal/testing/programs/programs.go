@@ -66,7 +66,7 @@ func Find(name string) (string, error) {
 }
 
 // Env returns the environment variables that switch off the telemetry and update checks of the listed programs. A test needs Env
-// only if its child process does not inherit the environment.
+// only if its child process does not inherit the environment. SeaweedFS and Traefik have no such variable, so their tests pass flags.
 func Env() []string {
 	return []string{
 		"DO_NOT_TRACK=1",
@@ -86,7 +86,12 @@ type entry struct {
 }
 
 func parseList(text string) (map[string]entry, error) {
-	installers := map[string]string{"debian": "apt-get install", "conda": "micromamba install -c conda-forge", "manual": "install"}
+	installers := map[string]string{
+		"debian": "apt-get install",
+		"conda":  "micromamba install -c conda-forge",
+		"jdk":    "set NEW_JAVA_HOME to the home directory of",
+		"manual": "install",
+	}
 	entries := map[string]entry{}
 	for line := range strings.Lines(text) {
 		fields := strings.Fields(line)
@@ -116,6 +121,9 @@ func parseList(text string) (map[string]entry, error) {
 
 // locate returns the path of what is at a place, or "" if nothing is there. The function is_installed in .ci/programs.sh must agree.
 func locate(place string) string {
+	if variable, ok := strings.CutPrefix(place, "$"); ok {
+		return os.Getenv(variable)
+	}
 	if module, ok := strings.CutPrefix(place, "python:"); ok {
 		for _, python := range []string{"python3", "/usr/bin/python3"} {
 			if cmd := exec.Command(python, "-I", "-c", "import "+module); cmd.Run() == nil {

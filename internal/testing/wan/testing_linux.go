@@ -1,22 +1,18 @@
 package wan
 
 import (
-	"os"
 	"testing"
 
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-// Require skips a test unless this process can create a network. For root, the variable REQUIRE_NETWORK turns the skip into a failure.
+// Require skips a test unless this process can create a network.
 func Require(t testing.TB) {
 	t.Helper()
 	testenv.RequireRoot(t, "it creates network namespaces")
 	err := Check()
-	if err != nil && os.Getenv("REQUIRE_NETWORK") != "" {
-		t.Fatalf("REQUIRE_NETWORK is set, and no network can be created: %v", err)
-	}
 	if err != nil {
-		t.Skip(err)
+		testenv.SkipMissing(t, "%v", err)
 	}
 }
 

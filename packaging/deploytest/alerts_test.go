@@ -1,4 +1,4 @@
-package main
+package deploytest
 
 import (
 	"os"
@@ -9,9 +9,11 @@ import (
 	"testing"
 
 	"sigs.k8s.io/yaml"
+
+	"github.com/conch-lock/conch/internal/testing/programs"
 )
 
-const alertsFile = "files/monitoring/alerts.yaml"
+const alertsFile = "../files/monitoring/alerts.yaml"
 
 // rule is an alerting rule or a recording rule of Prometheus.
 type rule struct{ Alert, Record, Expr string }
@@ -54,11 +56,11 @@ func alertTestFiles(t *testing.T) []string {
 
 // TestAlertsPassPromtoolUnitTests runs the unit tests of the alerts with Prometheus.
 func TestAlertsPassPromtoolUnitTests(t *testing.T) {
-	requirePrograms(t, "promtool")
+	programs.Require(t, "promtool")
 	dir := t.TempDir()
-	must(t, copyFile(alertsFile, filepath.Join(dir, "alerts.yaml")))
+	copyFile(t, alertsFile, filepath.Join(dir, "alerts.yaml"))
 	for _, file := range alertTestFiles(t) {
-		must(t, copyFile(file, filepath.Join(dir, "test-"+filepath.Base(file))))
+		copyFile(t, file, filepath.Join(dir, "test-"+filepath.Base(file)))
 	}
 	runBash(t, dir, "promtool check rules alerts.yaml && promtool test rules test-*.yaml")
 }
@@ -79,7 +81,7 @@ func TestEveryAlertIsDocumentedAndTestedFiringAndNotFiring(t *testing.T) {
 		readYAML(t, name, &file)
 		tests = append(tests, file.Tests...)
 	}
-	docs, err := os.ReadFile("../docs/monitoring.md")
+	docs, err := os.ReadFile("../../docs/monitoring.md")
 	must(t, err)
 	metricName := regexp.MustCompile(`\bconch_\w+`)
 	for _, rule := range alertRules(t) {

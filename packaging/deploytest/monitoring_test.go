@@ -1,4 +1,4 @@
-package main
+package deploytest
 
 import (
 	"encoding/json"
@@ -15,12 +15,13 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/internal/testing/programs"
 )
 
 // TestHealthyClusterFiresNoAlertAndFillsEveryDashboardQuery has Prometheus evaluate the alerts and the queries of the
 // dashboard against the metrics of a real cluster: no alert fires, and each query finds something.
 func TestHealthyClusterFiresNoAlertAndFillsEveryDashboardQuery(t *testing.T) {
-	requirePrograms(t, "promtool")
+	programs.Require(t, "promtool")
 	dir := t.TempDir()
 	write := func(name string, content any) {
 		t.Helper()
@@ -28,7 +29,7 @@ func TestHealthyClusterFiresNoAlertAndFillsEveryDashboardQuery(t *testing.T) {
 		must(t, err)
 		must(t, os.WriteFile(filepath.Join(dir, name), b, 0o600))
 	}
-	must(t, copyFile(alertsFile, filepath.Join(dir, "alerts.yaml")))
+	copyFile(t, alertsFile, filepath.Join(dir, "alerts.yaml"))
 
 	type object = map[string]any
 	var missing, quiet []object // alerts that fire when a query finds nothing; what is expected of all
@@ -54,7 +55,7 @@ func TestHealthyClusterFiresNoAlertAndFillsEveryDashboardQuery(t *testing.T) {
 // dashboardQueries returns the dashboard's queries, with the variables substituted.
 func dashboardQueries(t *testing.T) (all []string) {
 	t.Helper()
-	b, err := os.ReadFile("files/monitoring/dashboard.json")
+	b, err := os.ReadFile("../files/monitoring/dashboard.json")
 	must(t, err)
 	var dashboard struct {
 		Panels []struct{ Targets []struct{ Expr string } }
@@ -81,7 +82,9 @@ type series struct {
 // scrapeMetrics returns the metrics of a cluster that has rejected a request and has a memory limit.
 func scrapeMetrics(t *testing.T) (all []series) {
 	t.Helper()
-	c, err := cluster.New(cluster.Config{Binary: filepath.Join(unpackArchive(t), "conch"), Dir: t.TempDir()})
+	binary, err := cluster.Build(t.Context(), t.TempDir())
+	must(t, err)
+	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir()})
 	must(t, err)
 	t.Cleanup(c.Close)
 	for _, n := range c.Nodes() {

@@ -1,0 +1,88 @@
+# shellcheck shell=bash
+# .ci/run uses these functions to install the programs that internal/testing/programs/programs.txt lists. They look for each program
+# with as_tester, because root may see other programs and Python modules than the user who runs the tests.
+
+# is_installed reports whether one of the given places has a program. The function locate of package programs must agree.
+is_installed() {
+	local place python
+	for place in "$@"; do
+		case $place in
+		\$*) [ -n "$(printenv "${place#\$}")" ] && return ;;
+		python:*)
+			for python in python3 /usr/bin/python3; do
+				as_tester "$python" -I -c "import ${place#python:}" 2>/dev/null && return
+			done
+			;;
+		/*) as_tester bash -c "compgen -G '$place'" >/dev/null && return ;;
+		*) as_tester env PATH="$PATH:/usr/sbin:/sbin" sh -c "command -v $place" >/dev/null && return ;;
+		esac
+	done
+	return 1
+}
+
+# missing_packages TIERS SOURCE prints the packages of one source that the tiers need and this machine lacks.
+missing_packages() {
+	local name first_tier source packages rest places
+	while read -r name first_tier source packages rest; do
+		[[ $name != '#'* && $source == "$2" && " $1 " == *" $first_tier "* ]] || continue
+		read -ra places <<<"${rest:-$name}"
+		is_installed "${places[@]}" </dev/null || tr , '\n' <<<"$packages"
+	done <internal/testing/programs/programs.txt | sort -u
+}
+
+# install_debian installs packages without starting or enabling their services.
+install_debian() (
+	if [ "$(id -u)" != 0 ]; then
+		echo "ci: these packages are missing, and only root can install them: $*" >&2
+		exit 1
+	fi
+	echo "ci: installing $*"
+	# The scripts of a package start and enable services only through these commands. Replacing them on dpkg's PATH leaves the
+	# machine's own policy-rc.d alone.
+	stubs=$(mktemp -d)
+	trap 'rm -rf "$stubs"' EXIT
+	chmod 755 "$stubs"
+	for name in invoke-rc.d update-rc.d deb-systemd-invoke deb-systemd-helper; do
+		ln -s /bin/true "$stubs/$name"
+	done
+	apt-get update -qq
+	DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends -o DPkg::Lock::Timeout=900 \
+		-o DPkg::Path="$stubs:/usr/sbin:/usr/bin:/sbin:/bin" "$@" >/dev/null
+)
+
+# install_conda MICROMAMBA PREFIX PACKAGE... installs packages from conda-forge.
+install_conda() {
+	local micromamba=$1 prefix=$2 action=create
+	shift 2
+	if [ -z "$micromamba" ]; then
+		echo "ci: install micromamba, or the programs of these conda-forge packages: $*" >&2
+		exit 1
+	fi
+	echo "ci: installing $*"
+	[ ! -d "$prefix" ] || action=install
+	"$micromamba" "$action" -q -y -p "$prefix" -c conda-forge "$@" >/dev/null
+}
+
+# install_programs TIERS MICROMAMBA PREFIX installs what the tiers need, and sets PATH and NEW_JAVA_HOME for the tests.
+install_programs() {
+	local tiers=$1 micromamba=$2 prefix=$3 missing
+	mapfile -t missing < <(missing_packages "$tiers" manual)
+	if [ "${#missing[@]}" -gt 0 ]; then
+		echo "ci: install these programs where the user who runs the tests finds them: ${missing[*]}" >&2
+		exit 1
+	fi
+
+	# The prefix is not on the PATH yet, so that the Python or JDK of a conda-forge package does not pass for Debian's.
+	mapfile -t missing < <(missing_packages "$tiers" debian)
+	[ "${#missing[@]}" = 0 ] || install_debian "${missing[@]}"
+
+	PATH=$PATH:$prefix/bin
+	mapfile -t missing < <(missing_packages "$tiers" conda)
+	[ "${#missing[@]}" = 0 ] || install_conda "$micromamba" "$prefix" "${missing[@]}"
+
+	mapfile -t missing < <(missing_packages "$tiers" jdk)
+	if [ "${#missing[@]}" -gt 0 ]; then
+		export NEW_JAVA_HOME=$prefix-jdk/lib/jvm
+		[ -d "$NEW_JAVA_HOME" ] || install_conda "$micromamba" "$prefix-jdk" "${missing[@]}"
+	fi
+}
