@@ -36,12 +36,10 @@ func (r Release) allowedChanges() []string {
 // allowsUnexportedField reports whether a change is an accepted first unexported field of a struct. The newest release has every such
 // field that can no longer be taken back, so only the comparison with that release counts.
 func (r Release) allowsUnexportedField(change string) bool {
-	field, isField := strings.CutSuffix(change, ": first unexported field added")
-	// Run gains exported fields in most versions, so no program can rely on an unkeyed literal of it.
-	return isField && (r.Commit != Newest().Commit || field == module+"/sdk/once: Run.replaced")
+	return r != Newest() && strings.HasSuffix(change, ": first unexported field added")
 }
 
-// ciModules are the modules whose API is compared in CI. The others need large downloads, and belong to the full tier.
+// ciModules are the modules whose API is compared in CI. The others need large downloads, and belong to the release tier.
 var ciModules = []string{".", "bench", "sdk/gocron"}
 
 // guarantees reports whether a release promises the API of the importable package in a directory. Before version 1.0.0
@@ -70,7 +68,7 @@ func TestGoAPIIsCompatibleWithReleases(t *testing.T) {
 			for _, dir := range slices.Sorted(maps.Keys(modules)) {
 				t.Run(path.Join("conch", dir), func(t *testing.T) {
 					if !slices.Contains(ciModules, dir) {
-						tier.Require(t, tier.Full, "it downloads the dependencies of the module")
+						tier.Require(t, tier.Release, "it downloads the dependencies of the module")
 					}
 					changes := incompatibleChanges(t, tool, source, root, dir, modules[dir])
 					if r.Level >= 4 && dir == "." {

@@ -3,8 +3,8 @@
 //
 // [All] lists the releases. [Release.Source] and [Release.Program] provide a release's source and conch binary. [Machines] adds
 // all released state machines to a build of the current module, where package witness compares them. Sources and binaries are
-// cached in .cache. In a clone without history, the tests are skipped (see [Release.NeedSource]), unless REQUIRE_HISTORY is set,
-// as in CI. The quick tier uses no release.
+// cached in .cache. In a clone without history, the tests are skipped (see [Release.NeedSource]). The quick tier uses no release,
+// CI uses mainly the first and the latest release, and the release tier uses all releases.
 //
 // This package's own tests check that the public contracts have only additions:
 //
@@ -13,4 +13,7 @@
 //	openapi_test.go   the HTTP routes and JSON fields in docs/openapi.json
 //	commands_test.go  commands and flags of conch
 //	java_test.go      the public classes of the Java client and its adapters
+//
+// The files released*_test.go in other packages check stored data and JSON output (cmd/conch/e2e), the SQL routines
+// (examples/internal/sqltest) and the Helm chart (packaging).
 package released

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/internal/testing/javaclient"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -29,7 +30,7 @@ func TestJavaAPIIsCompatibleWithReleases(t *testing.T) {
 			t.Run(r.Commit+"/"+module, func(t *testing.T) {
 				r.RequireTier(t)
 				if module != "client" {
-					tier.Require(t, tier.Full, "it needs make java-all")
+					tier.Require(t, tier.Release, "it needs make java-all")
 					_, err := os.Stat(moduleJar(today, module))
 					skipWithoutJava(t, err)
 				}
@@ -54,11 +55,8 @@ func TestJavaAPIIsCompatibleWithReleases(t *testing.T) {
 
 func skipWithoutJava(t *testing.T, missing error) {
 	t.Helper()
-	if missing != nil && os.Getenv(javaclient.RequireVariable) != "" {
-		t.Fatalf("%s is set, but a prerequisite of the Java tests is missing: %v", javaclient.RequireVariable, missing)
-	}
 	if missing != nil {
-		t.Skip(missing)
+		testenv.SkipMissing(t, "%v", missing)
 	}
 }
 

@@ -8,28 +8,55 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // Release is a released commit, whose clusters, clients and data the current code must stay compatible with.
 type Release struct {
-	Commit string
-	Level  int // The highest feature level that the release supports.
+	Commit  string
+	Level   int    // The highest feature level that the release supports. Several releases can have the same level.
+	Version string // Empty for the releases before 1.0.0.
 }
 
 // All lists the releases, oldest first. witness/testdata/present.go also has an entry for each release.
 var All = []Release{
 	{Commit: "690a838", Level: 2},
 	{Commit: "c2e00c8", Level: 3},
-	{Commit: "84e56e2", Level: 4}, // version 1.0.0
-	{Commit: "752f373", Level: 5}, // version 1.1.0
-	{Commit: "8040c79", Level: 6}, // version 1.2.0
+	{Commit: "84e56e2", Level: 4, Version: "1.0.0"},
+	{Commit: "752f373", Level: 5, Version: "1.1.0"},
+	{Commit: "8040c79", Level: 6, Version: "1.2.0"},
+	{Commit: "eb2501f", Level: 6, Version: "1.3.0"},
 }
 
-// Newest returns the latest release.
+// Since returns the release with a version and all later releases. It panics if no release has the version.
+func Since(version string) []Release {
+	i := slices.IndexFunc(All, func(r Release) bool { return r.Version == version })
+	if i < 0 {
+		panic("no release has the version " + version)
+	}
+	return All[i:]
+}
+
+// Version returns the release with a version. It panics if there is none.
+func Version(version string) Release { return Since(version)[0] }
+
+// AtLeast reports whether r is the release with a version, or a later release.
+func (r Release) AtLeast(version string) bool { return slices.Contains(Since(version), r) }
+
+// Levels returns each released feature level once, in ascending order.
+func Levels() (levels []int) {
+	for _, r := range All {
+		levels = append(levels, r.Level)
+	}
+	return slices.Compact(levels)
+}
+
+// Newest returns the latest release. A test that needs a release without some feature must use [Version] instead.
 func Newest() Release { return All[len(All)-1] }
 
 // NewestBelow returns the latest release that does not support a feature level.
@@ -42,11 +69,11 @@ func NewestBelow(level int) (newest Release) {
 	return newest
 }
 
-// RequireTier leaves a slow comparison to the full tier, unless r is the first or the latest release.
+// RequireTier leaves a slow comparison to the release tier, unless r is the first or the latest release.
 func (r Release) RequireTier(t testing.TB) {
 	t.Helper()
 	if r != All[0] && r != Newest() {
-		tier.Require(t, tier.Full, "CI compares with the first and the latest release")
+		tier.Require(t, tier.Release, "CI compares with the first and the latest release")
 	}
 }
 
@@ -127,8 +154,7 @@ func findRepositoryRoot(ctx context.Context) (string, error) {
 	return strings.TrimSpace(string(top)), nil
 }
 
-// NeedSource is like Source, for use in a test. It skips the test in the quick tier. In a clone without history, it also skips the
-// test, or fails the test if REQUIRE_HISTORY is set.
+// NeedSource is like Source, for use in a test. It skips the test in the quick tier, and in a clone without history.
 func (r Release) NeedSource(t testing.TB) (folder string) {
 	t.Helper()
 	tier.Require(t, tier.CI, "it compares with a release")
@@ -139,8 +165,8 @@ func (r Release) NeedSource(t testing.TB) (folder string) {
 
 func skipOrFail(t testing.TB, err error) {
 	t.Helper()
-	if errors.Is(err, ErrNoHistory) && os.Getenv("REQUIRE_HISTORY") == "" {
-		t.Skipf("%v: fetch it (git fetch --unshallow) to compare with the releases", err)
+	if errors.Is(err, ErrNoHistory) {
+		testenv.SkipMissing(t, "%v: fetch it (git fetch --unshallow) to compare with the releases", err)
 	}
 	if err != nil {
 		t.Fatal(err)

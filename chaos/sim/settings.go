@@ -137,7 +137,8 @@ func newRunSettings(rng *rand.Rand, cfg Config) runSettings {
 	if s.work&Auth != 0 {
 		s.limits.Counted = 1
 	}
-	s.release = machine.Level(released.All[rng.IntN(len(released.All))].Level)
+	levels := released.Levels() // A release without a new level must not change the run of a seed.
+	s.release = machine.Level(levels[rng.IntN(len(levels))])
 	if cfg.Work == 0 && s.work != Degradation && rng.IntN(cachingOneIn) == 0 {
 		s.work |= Caching
 	}

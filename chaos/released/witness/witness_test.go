@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"path"
 	"strings"
 	"testing"
 
@@ -25,23 +26,23 @@ func TestStateMachineMatchesReleasedVersionsOnRandomLogs(t *testing.T) {
 		}
 		return
 	}
-	for _, r := range released.All[1:] { // the runs for the second release also cover the first one
-		t.Run(fmt.Sprint("level", r.Level), func(t *testing.T) {
+	for _, level := range released.Levels()[1:] { // the runs for the second level also cover the first one
+		t.Run(fmt.Sprint("level", level), func(t *testing.T) {
 			t.Parallel()
 			met := situations{}
 			for seed := range uint64(40) {
-				if err := compareRandomLog(seed, machine.Level(r.Level), 250, met); err != nil {
+				if err := compareRandomLog(seed, machine.Level(level), 250, met); err != nil {
 					t.Fatalf("seed %d: %v", seed, err)
 				}
 			}
 			met.checkLevel3(t)
-			if r.Level >= 4 {
+			if level >= 4 {
 				met.checkLevel4(t)
 			}
-			if r.Level >= 5 {
+			if level >= 5 {
 				met.checkLevel5(t)
 			}
-			if r.Level >= 6 {
+			if level >= 6 {
 				met.checkLevel6(t)
 			}
 		})
@@ -65,17 +66,21 @@ func TestComparisonDetectsMutationInReleasedStateMachine(t *testing.T) {
 		{"8040c79", "coordinator/machine/restorewait.go", "the wait follows a restore", "this wait follows a restore"},
 		{"8040c79", "coordinator/machine/resize.go", "(resized || !o.Pin)", "(resized || o.Pin)"},
 		{"8040c79", "coordinator/machine/campaign.go", "note.Unhealthy = true", "note.Unhealthy = false"},
+		{"eb2501f", "coordinator/machine/resize.go", "(resized || !o.Pin)", "(resized || o.Pin)"},
 	} {
-		source := released.NeedMachines(t)
-		file := "chaos/released/code/" + x.release + "/" + x.file
-		text := source.Added[file]
-		source.Added[file] = strings.Replace(text, x.was, x.is, 1)
-		if source.Added[file] == text {
-			t.Fatalf("the text to replace, %q, is not in %s", x.was, file)
-		}
-		if said, err := runRebuilt(t, source); err == nil || !strings.Contains(said, x.release+": ") {
-			t.Errorf("with %q in %s the comparison returned %v, want a difference from release %s:\n%s", x.is, file, err, x.release, said)
-		}
+		t.Run(x.release+"/"+path.Base(x.file), func(t *testing.T) {
+			source := released.NeedMachines(t)
+			file := "chaos/released/code/" + x.release + "/" + x.file
+			text := source.Added[file]
+			source.Added[file] = strings.Replace(text, x.was, x.is, 1)
+			if source.Added[file] == text {
+				t.Fatalf("the text to replace, %q, is not in %s", x.was, file)
+			}
+			if said, err := runRebuilt(t, source); err == nil || !strings.Contains(said, x.release+": ") {
+				t.Errorf("with %q in %s the comparison returned %v, want a difference from release %s:\n%s",
+					x.is, file, err, x.release, said)
+			}
+		})
 	}
 }
 

@@ -127,13 +127,20 @@ func TestClusterWithFirstReleaseNodesBootstrapsAndRejectsWipedNode(t *testing.T)
 	checkStderr(t, n3, "different data directory than before", "Restore the original directory")
 }
 
-// TestClusterBootstrappedWithReleasedNodeUsesItsFeatureLevel checks that a new cluster with a node of the last release stays at that
+// TestClusterBootstrappedWithReleasedNodeUsesItsFeatureLevel checks that a new cluster with a node of a recent release stays at that
 // release's level, and can create cells.
 func TestClusterBootstrappedWithReleasedNodeUsesItsFeatureLevel(t *testing.T) {
 	t.Parallel()
 	_, newest := coordinator.Levels()
-	for r, waits := range map[released.Release]string{released.Newest(): "", released.NewestBelow(newest): "n3 runs an older version"} {
-		t.Run(r.Commit, func(t *testing.T) { bootstrapWithRelease(t, r, waits) })
+	for _, r := range released.Since(released.NewestBelow(newest).Version) {
+		t.Run(r.Commit, func(t *testing.T) {
+			waits := "n3 runs an older version"
+			if r.Level == newest {
+				r.RequireTier(t)
+				waits = ""
+			}
+			bootstrapWithRelease(t, r, waits)
+		})
 	}
 }
 

@@ -195,13 +195,21 @@ func TestOnceAcceptsFlagsPassedByReleasedCronVersion(t *testing.T) {
 	}
 }
 
-// TestReleasedAndCurrentCronVersionsShareJobsWithoutDuplicateRuns runs conch cron 1.2 beside today's version. Each version takes over a
+// TestReleasedAndCurrentCronVersionsShareJobsWithoutDuplicateRuns runs a released conch cron beside today's. Each version takes over a
 // failed run of the other, and then both race for the same jobs.
 func TestReleasedAndCurrentCronVersionsShareJobsWithoutDuplicateRuns(t *testing.T) {
+	t.Parallel()
+	for _, r := range released.Since("1.2.0") {
+		t.Run(r.Commit, func(t *testing.T) {
+			r.RequireTier(t)
+			shareJobsWithReleasedCron(t, r)
+		})
+	}
+}
+
+func shareJobsWithReleasedCron(t *testing.T, r released.Release) {
 	s, due := newCronSite(t), anHourAgo()
-	i := slices.IndexFunc(released.All, func(r released.Release) bool { return r.Commit == "8040c79" })
-	released.All[i].RequireTier(t)
-	programs := map[string]string{"old": released.All[i].NeedProgram(t), "new": binary}
+	programs := map[string]string{"old": r.NeedProgram(t), "new": binary}
 	const header = "CONCH_TTL=1m\nCONCH_TIMEOUT=1m\n"
 	runsOf := func(job string) []string { return strings.Fields(fileText(s.dir, job)) }
 	for first, second := range map[string]string{"old": "new", "new": "old"} {

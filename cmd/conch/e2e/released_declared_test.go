@@ -9,18 +9,16 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/chaos/released"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestReleasedVersionsRunJobsWhoseRecordsHaveUnknownFields checks what the programs of each release since 1.1.0 do with the record fields
+// TestReleasedVersionsRunJobsWhoseRecordsHaveUnknownFields checks what the programs of versions 1.1.0 and 1.2.0 do with the record fields
 // declared and replaced, which they do not know.
 func TestReleasedVersionsRunJobsWhoseRecordsHaveUnknownFields(t *testing.T) {
-	tier.Require(t, tier.Full, "starts the commands, clients and servers of two releases")
+	tier.Require(t, tier.Release, "starts the commands, clients and servers of two releases")
 	t.Parallel()
-	for _, r := range released.All {
-		if r.Level < 5 || r.Level > 6 {
-			continue
-		}
+	for _, r := range []released.Release{released.Version("1.1.0"), released.Version("1.2.0")} {
 		t.Run(r.Commit, func(t *testing.T) {
 			old := r.NeedProgram(t)
 			t.Run("commands", func(t *testing.T) { newDeclaredJobs(t, binary).checkReleasedCommands(old) })
@@ -119,7 +117,7 @@ func (f *declaredJobs) checkReleasedServer() {
 
 // checkReleasedClient runs a released library against its own server, which plans the calls with a cron expression, and against today's.
 func checkReleasedClient(t *testing.T, r released.Release, d clientDriver, oldServer string) {
-	requirePrograms(t, d.command[0])
+	programs.Require(t, d.command[0])
 	clients := filepath.Join(r.NeedSource(t), "clients")
 	if d.client == "java" {
 		requireJava(t)

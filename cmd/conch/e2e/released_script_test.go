@@ -37,10 +37,13 @@ func runCompatScript(t *testing.T, r released.Release, client, server string, le
 		u.backupReader = server
 	}
 	u.useServerCommands(n)
+	if r.AtLeast("1.3.0") {
+		n.Env = []string{"CONCH_ZONE=east", "CONCH_LEADER_ZONE=east"}
+	}
 	if level == 0 {
 		startAll(t, c)
 	} else {
-		n.Env = []string{"CONCH_MAX_LEVEL=" + strconv.Itoa(level)}
+		n.Env = append(n.Env, "CONCH_MAX_LEVEL="+strconv.Itoa(level))
 		startAll(t, c)
 		waits := ""
 		if _, newest := coordinator.Levels(); level < newest {
@@ -69,6 +72,9 @@ func runCompatScript(t *testing.T, r released.Release, client, server string, le
 	}
 	if r.Level >= 6 {
 		u.useLevel6Features()
+	}
+	if r.AtLeast("1.3.0") {
+		u.useVersion130Features()
 	}
 	u.runCommand("hash")
 	u.runCommand("leader transfer n1")

@@ -26,7 +26,7 @@ func TestExitCodesAndJSONOutputMatchReleasedVersions(t *testing.T) {
 	for _, r := range released.All {
 		t.Run(r.Commit, func(t *testing.T) {
 			if r != released.Newest() {
-				tier.Require(t, tier.Full, "the script for the last release includes this one")
+				tier.Require(t, tier.Release, "the script for the last release includes this one")
 			}
 			t.Parallel()
 			releasedScript(t, r)
@@ -51,7 +51,7 @@ func releasedScript(t *testing.T, r released.Release) {
 	} {
 		t.Run(pair.name, func(t *testing.T) {
 			if !pair.inCI {
-				tier.Require(t, tier.Full, "it repeats the script with another combination of versions")
+				tier.Require(t, tier.Release, "it repeats the script with another combination of versions")
 			}
 			t.Parallel()
 			got := runCompatScript(t, r, pair.client, pair.server, pair.level)
@@ -63,7 +63,10 @@ func releasedScript(t *testing.T, r released.Release) {
 					t.Errorf("%s: the exit code or HTTP status is %d, want %d as in the release: %v",
 						a.request, got[i].code, a.code, got[i].output)
 				}
-				said := withoutJobQuotaEvent(got[i].output)
+				said := got[i].output
+				if !r.AtLeast("1.3.0") {
+					said = withoutJobQuotaEvent(said)
+				}
 				if r.Level < 4 {
 					said = withoutBackupEnds(said)
 				}
@@ -81,13 +84,18 @@ var varyingPaths = regexp.MustCompile(
 	`(?i)(token|session|revision|time|since|unix_?ms|remaining_?ms|delayed_?ms|elapsed_ms|heard_ms|hold_ms|bytes|endpoints?(\[0\])?|file|` +
 		`\.(id|holder|message|reason|deadline|delayed_until|preempted_at|hash|index|ops|ops_per_second|pid|cmd|level|applied|peer|term)|` +
 		`\.(created|expires|last|last_used|address|credential|begin|end|ended|started|called|CONCH_UNDER|handle|until)|latency_ms\.\w+|usage\.\w+|` +
-		`\.nodes\[0\]\.version|out\[\d+\]\.number|out\[0\]\.(version|commit|go))$`)
+		`labels\.worker|\.nodes\[0\]\.version|out\[\d+\]\.number|out\[0\]\.(version|commit|go))$`)
 
 // randomTokenID matches the IDs of access tokens.
 var randomTokenID = regexp.MustCompile(`\b[a-z2-7]{16}\b`)
 
 // findDifferences returns what a script would find in then, but miss in now.
-func findDifferences(at string, then, now any) (out []string) {
+func findDifferences(at string, then, now any) []string {
+	return findDifferencesExcept(varyingPaths, at, then, now)
+}
+
+// findDifferencesExcept is like findDifferences, with the given paths in place of varyingPaths.
+func findDifferencesExcept(varying *regexp.Regexp, at string, then, now any) (out []string) {
 	if reflect.TypeOf(then) != reflect.TypeOf(now) {
 		return []string{fmt.Sprintf("%s is %s, the release has %s", at, toJSON(now), toJSON(then))}
 	}
@@ -99,7 +107,7 @@ func findDifferences(at string, then, now any) (out []string) {
 				out = append(out, fmt.Sprintf("%s.%s is missing", at, name))
 				continue
 			}
-			out = append(out, findDifferences(at+"."+name, value, now[name])...)
+			out = append(out, findDifferencesExcept(varying, at+"."+name, value, now[name])...)
 		}
 	case []any:
 		now := now.([]any)
@@ -107,14 +115,14 @@ func findDifferences(at string, then, now any) (out []string) {
 			return []string{fmt.Sprintf("%s is %s, the release has %s", at, toJSON(now), toJSON(then))}
 		}
 		for i := range then {
-			out = append(out, findDifferences(at+"["+strconv.Itoa(i)+"]", then[i], now[i])...)
+			out = append(out, findDifferencesExcept(varying, at+"["+strconv.Itoa(i)+"]", then[i], now[i])...)
 		}
 	default:
 		if strings.HasSuffix(at, ".sql") {
 			return findMissingRoutines(at, fmt.Sprint(then), fmt.Sprint(now))
 		}
 		if randomTokenID.ReplaceAllString(fmt.Sprint(then), "") != randomTokenID.ReplaceAllString(fmt.Sprint(now), "") &&
-			!varyingPaths.MatchString(at) {
+			!varying.MatchString(at) {
 			return []string{fmt.Sprintf("%s is %s, the release has %s", at, toJSON(now), toJSON(then))}
 		}
 	}
@@ -201,6 +209,14 @@ var uncoveredFields = map[released.Release][]string{
 		"kept", "last_client", "last_client_at", "last_token", "late", "leased", "leaving", "level_waits", "longest_hold_ms", "looks",
 		"memory_limit_bytes", "memory_warning", "moved", "other_administrators", "own", "plain_text", "providers", "short_of_memory",
 		"spare", "too_large", "unfit", "unhealthy", "usual_ms",
+	},
+	released.All[5]: {
+		"accepts_clients", "accepts_peers", "admin_pending", "anonymous_sessions", "awaits", "backup_time", "by_identity",
+		"certificate_expires", "certificates", "circle", "client", "client_connections", "command", "config_warnings", "data_dir",
+		"dials_peers", "differs_index", "doors", "drained", "ends", "ephemeral", "error", "expired", "expiring", "exposed",
+		"foreign_acl", "hosted", "kept", "last_client", "last_client_at", "last_token", "late", "leased", "leaving", "level_waits",
+		"longest_hold_ms", "looks", "memory_limit_bytes", "memory_warning", "moved", "other_administrators", "own", "plain_text",
+		"providers", "round_trip_us", "short_of_memory", "spare", "too_large", "unfit", "unhealthy", "usual_ms",
 	},
 }
 

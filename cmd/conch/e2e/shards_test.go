@@ -36,11 +36,13 @@ type shardGroup struct {
 	env []string
 
 	wrapper []string // the command line that starts conch, if any
+	program string   // the conch binary of the next worker
 	script  string
 }
 
 func newShardGroup(t *testing.T, c *cluster.Cluster) *shardGroup {
-	return &shardGroup{t: t, dir: t.TempDir(), env: []string{"CONCH_ENDPOINTS=" + strings.Join(c.Endpoints(), ",")}, script: shardScript}
+	env := []string{"CONCH_ENDPOINTS=" + strings.Join(c.Endpoints(), ",")}
+	return &shardGroup{t: t, dir: t.TempDir(), env: env, program: binary, script: shardScript}
 }
 
 // startWorker starts a worker of the group team/orders, which logs to the file NAME.log.
@@ -49,7 +51,7 @@ func (g *shardGroup) startWorker(name string, shards int, flags ...string) *exec
 	log, err := os.Create(filepath.Join(g.dir, name+".log"))
 	must(g.t, err)
 	defer log.Close()
-	args := slices.Concat(g.wrapper, []string{binary, "elect", "team/orders", "--shards", strconv.Itoa(shards), "--ttl", "2m"}, flags,
+	args := slices.Concat(g.wrapper, []string{g.program, "elect", "team/orders", "--shards", strconv.Itoa(shards), "--ttl", "2m"}, flags,
 		[]string{"--", "sh", "-c", g.script, name})
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Dir, cmd.Env, cmd.Stderr, cmd.SysProcAttr = g.dir, append(os.Environ(), g.env...), log, cluster.ProcessAttributes()
@@ -163,13 +165,17 @@ func TestShardWorkersRunOnlyWithPermissionWhenAuthIsEnabled(t *testing.T) {
 }
 
 func TestShardsMoveBetweenWorkersOnReleasedServer(t *testing.T) {
-	tier.Require(t, tier.Full, "it builds a release")
+	tier.Require(t, tier.Release, "it builds releases")
 	t.Parallel()
-	c, err := cluster.New(cluster.Config{Binary: released.Newest().NeedProgram(t), Dir: t.TempDir()})
-	must(t, err)
-	closeAtCleanup(t, c)
-	startAll(t, c)
-	newShardGroup(t, c).checkJoinAndStop()
+	for _, r := range released.Since("1.2.0") {
+		t.Run(r.Commit, func(t *testing.T) {
+			c, err := cluster.New(cluster.Config{Binary: r.NeedProgram(t), Dir: t.TempDir()})
+			must(t, err)
+			closeAtCleanup(t, c)
+			startAll(t, c)
+			newShardGroup(t, c).checkJoinAndStop()
+		})
+	}
 }
 
 func TestStatusWarnsOfShardsLeftUnownedByLockQuota(t *testing.T) {

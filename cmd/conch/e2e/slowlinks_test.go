@@ -127,11 +127,21 @@ func TestLargeWriteThatDelaysKeepAlivesIsLogged(t *testing.T) {
 	})
 }
 
-// TestLargeWritesReplicateBetweenReleasedAndCurrentNodes replicates large values in both directions between nodes with and without a
-// bulk connection.
+// TestLargeWritesReplicateBetweenReleasedAndCurrentNodes replicates large values in both directions between two versions.
+// Nodes of version 1.2.0 have no bulk connection.
 func TestLargeWritesReplicateBetweenReleasedAndCurrentNodes(t *testing.T) {
 	tier.Require(t, tier.CI, "builds the latest release")
-	old := released.Newest().NeedProgram(t)
+	t.Parallel()
+	for _, r := range released.Since("1.2.0") {
+		t.Run(r.Commit, func(t *testing.T) {
+			r.RequireTier(t)
+			replicateLargeWritesWithRelease(t, r)
+		})
+	}
+}
+
+func replicateLargeWritesWithRelease(t *testing.T, r released.Release) {
+	old := r.NeedProgram(t)
 	s := prepareSites(t, 3, wan.Link{Latency: 15 * time.Millisecond})
 	t.Parallel()
 	s.Nodes()[2].Binary = old

@@ -17,14 +17,12 @@ import (
 
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// comparedReleases are the releases whose clients run the user programs, by version.
-var comparedReleases = map[string]released.Release{
-	"1.1.0": released.All[3],
-	"1.2.0": released.All[4],
-}
+// comparedReleases are the releases whose clients run the user programs. CI uses only the first and the last of them.
+var comparedReleases = released.Since("1.1.0")
 
 // programLanguage says where the user programs of a client are, and how to run them.
 type programLanguage struct {
@@ -61,16 +59,18 @@ func TestUserProgramsBehaveTheSameWithCurrentAndReleasedClients(t *testing.T) {
 }
 
 func (l programLanguage) comparePrograms(t *testing.T) {
-	requirePrograms(t, l.command[0])
+	programs.Require(t, l.command[0])
 	dir := absolutePath(t, filepath.Join(repository, "clients", l.client, l.programs))
-	programs := l.listPrograms(t, dir)
-	intended := readDifferences(t, filepath.Join(dir, "differences.txt"), programs)
+	names := l.listPrograms(t, dir)
+	intended := readDifferences(t, filepath.Join(dir, "differences.txt"), names)
 	current := l.newRunner(t, absolutePath(t, repository))
 	runners := map[string]programRunner{}
-	for version, release := range comparedReleases {
-		runners[version] = l.newRunner(t, release.NeedSource(t))
+	for i, r := range comparedReleases {
+		if i == 0 || r == released.Newest() || tier.Includes(tier.Release) {
+			runners[r.Version] = l.newRunner(t, r.NeedSource(t))
+		}
 	}
-	for _, program := range programs {
+	for _, program := range names {
 		t.Run(program, func(t *testing.T) {
 			path := filepath.Join(dir, program)
 			got := current.run(t, path)
@@ -89,7 +89,7 @@ func (l programLanguage) comparePrograms(t *testing.T) {
 						got, version, before)
 				}
 			}
-			if len(intended[program]) == len(runners) {
+			if _, err := os.Stat(path + ".out"); err == nil || len(intended[program]) == len(comparedReleases) {
 				checkRecordedOutput(t, path+".out", got)
 			}
 		})
@@ -134,8 +134,8 @@ func readDifferences(t *testing.T, path string, programs []string) map[string]ma
 			intended[program] = map[string]bool{}
 		}
 		for _, version := range fields[1:] {
-			if _, known := comparedReleases[version]; !known {
-				t.Fatalf("%s:%d: got version %s, want one of %q", path, i+1, version, slices.Sorted(maps.Keys(comparedReleases)))
+			if !slices.ContainsFunc(comparedReleases, func(r released.Release) bool { return r.Version == version }) {
+				t.Fatalf("%s:%d: got version %s, want a release since %s", path, i+1, version, comparedReleases[0].Version)
 			}
 			intended[program][version] = true
 		}
@@ -143,7 +143,7 @@ func readDifferences(t *testing.T, path string, programs []string) map[string]ma
 	return intended
 }
 
-// checkRecordedOutput compares the output of a program with a file, because no release shows what is right.
+// checkRecordedOutput compares the output of a program with a file.
 func checkRecordedOutput(t *testing.T, path string, got programOutcome) {
 	want, err := os.ReadFile(path)
 	if err != nil {

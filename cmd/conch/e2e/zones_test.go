@@ -78,6 +78,17 @@ func (z *zonedCluster) statusFrom(n *cluster.Node) map[string]sdk.NodeStatus {
 	return members
 }
 
+// waitForStoredZones waits until every node has the zones of all nodes on its disk.
+func (z *zonedCluster) waitForStoredZones() {
+	z.t.Helper()
+	for _, n := range z.Nodes() {
+		z.waitUntil(n.Name+" to store the zones", func() bool {
+			stored, _ := os.ReadFile(filepath.Join(n.Data, "members"))
+			return strings.Count(string(stored), `"zone"`) == len(z.Nodes())
+		})
+	}
+}
+
 // waitForCheck waits until conch status --check has the given exit code, and prints the given text.
 func (z *zonedCluster) waitForCheck(code int, text string) {
 	z.t.Helper()
@@ -153,21 +164,16 @@ func TestRaftLeadersReturnToPreferredZoneAfterItsOutage(t *testing.T) {
 }
 
 // TestZonesSurviveRestartAndStatusReportsReleasedNodesWithoutZone checks that a node remembers the zone of a member that is down, and works
-// beside the latest release.
+// beside version 1.2.0, which has no zones.
 func TestZonesSurviveRestartAndStatusReportsReleasedNodesWithoutZone(t *testing.T) {
-	tier.Require(t, tier.CI, "restarts nodes, and builds the latest release")
+	tier.Require(t, tier.Release, "restarts nodes, and builds version 1.2.0")
 	t.Parallel()
-	previous := released.Newest().NeedProgram(t)
+	previous := released.Version("1.2.0").NeedProgram(t)
 	z := newZonedCluster(t, "", "a", "b", "c", "a")
 	n1, n4 := z.nodeNamed("n1"), z.nodeNamed("n4")
 	z.mustRun("cells create team --quota 16MiB --on n2,n3,n4")
 	z.waitUntil("a round-trip time", func() bool { return z.statusFrom(n1)["n4"].RoundTripMicros > 0 })
-	for _, n := range z.Nodes() {
-		z.waitUntil(n.Name+" to store the zones", func() bool {
-			stored, _ := os.ReadFile(filepath.Join(n.Data, "members"))
-			return strings.Count(string(stored), `"zone"`) == len(z.Nodes())
-		})
-	}
+	z.waitForStoredZones()
 	must(t, n4.Kill())
 	z.restart(n1)
 	if got := z.statusFrom(n1)["n4"].Zone; got != "a" {

@@ -24,7 +24,7 @@ func BenchmarkTakeover(b *testing.B) {
 	const timeout = 10 * time.Second
 	server := startPostgres(b)
 	for _, version := range []struct{ name, script string }{
-		{"1.2.0", releasedFenceScript(b, released.NewestBelow(7))}, {"current", server.fenceScript(b)},
+		{"1.2.0", releasedFenceScript(b, released.Version("1.2.0"))}, {"current", server.fenceScript(b)},
 	} {
 		for _, hold := range []time.Duration{100 * time.Millisecond, 2 * time.Second} {
 			b.Run(fmt.Sprintf("%s/%v", version.name, hold), func(b *testing.B) {
@@ -78,7 +78,7 @@ func BenchmarkWriteOverhead(b *testing.B) {
 	const protect, advance = "CALL conch_fence_protect('orders', 'r')", "CALL conch_fence_advance('r', 5)"
 	plain := open()
 	variants := map[string]*sql.DB{
-		"1.2.0":   open(releasedFenceScript(b, released.NewestBelow(7)), protect, advance),
+		"1.2.0":   open(releasedFenceScript(b, released.Version("1.2.0")), protect, advance),
 		"current": open(script, protect, advance),
 		"1024-shards": open(script, "CALL conch_fence_protect('orders', 'r/*')",
 			"INSERT INTO conch_fence SELECT 'r/' || i, i FROM generate_series(1, 1024) i", "ANALYZE conch_fence"),

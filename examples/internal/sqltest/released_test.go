@@ -25,10 +25,7 @@ func releasedFenceScript(t testing.TB, r released.Release) string {
 func TestReleasedFenceSchemaSurvivesUpgradeAndRollback(t *testing.T) {
 	t.Parallel()
 	server := startPostgres(t)
-	for _, r := range released.All {
-		if r.Level < 6 { // The command came with version 1.2.0.
-			continue
-		}
+	for _, r := range released.Since("1.2.0") {
 		t.Run(r.Commit, func(t *testing.T) {
 			r.RequireTier(t)
 			script := releasedFenceScript(t, r)
@@ -47,11 +44,18 @@ func TestReleasedFenceSchemaSurvivesUpgradeAndRollback(t *testing.T) {
 						const basic = "only the newest token writes"
 						traps = map[string]string{basic: postgresTraps[basic]}
 					}
-					runPostgresTraps(t, server, traps, func(t *testing.T, db *sql.DB) {
+					setUp := func(t *testing.T, db *sql.DB) {
 						installReleased(t, db)
 						protectOrders(t, db)
 						change(t, db)
-					})
+					}
+					runPostgresTraps(t, server, traps, setUp)
+					if r.AtLeast("1.3.0") {
+						t.Run("routines", func(t *testing.T) {
+							tier.Require(t, tier.Release, "it creates a database for each script")
+							runPostgresTraps(t, server, routineTraps, setUp)
+						})
+					}
 				})
 			}
 		})
@@ -70,9 +74,14 @@ const upgradeCommand = "conch fence sql | psql -Xq -v ON_ERROR_STOP=1"
 
 // The script is upgraded, and later rolled back, while holders write and take over.
 func TestFenceLosesNoUpdateDuringSchemaUpgradeAndRollback(t *testing.T) {
-	tier.Require(t, tier.Full, "it keeps a server busy for several seconds")
+	tier.Require(t, tier.Release, "it keeps a server busy for several seconds")
 	server := startPostgres(t)
-	script := releasedFenceScript(t, released.NewestBelow(7))
+	for _, r := range released.Since("1.2.0") {
+		t.Run(r.Commit, func(t *testing.T) { changeSchemaUnderLoad(t, server, releasedFenceScript(t, r)) })
+	}
+}
+
+func changeSchemaUnderLoad(t *testing.T, server *pgServer, script string) {
 	for _, isolation := range isolationLevels {
 		t.Run(isolation, func(t *testing.T) {
 			r := newRace(t, server, script, raceConfig{advance: advanceBySQL, isolation: isolation, writers: 6, hold: shortHold})
@@ -90,12 +99,12 @@ func TestFenceLosesNoUpdateDuringSchemaUpgradeAndRollback(t *testing.T) {
 }
 
 func TestBlockedFenceSchemaUpgradeLeavesProtectedTableWritable(t *testing.T) {
-	tier.Require(t, tier.Full, "it waits for a timeout of 5 s")
+	tier.Require(t, tier.Release, "it waits for a timeout of 5 s")
 	t.Parallel()
 	server := startPostgres(t)
 	database := server.newDatabase(t)
 	db, sh := openDB(t, "pgx", server.DSN("app", database)), server.psqlShell(t, database)
-	execAll(t, db, releasedFenceScript(t, released.NewestBelow(7)))
+	execAll(t, db, releasedFenceScript(t, released.Version("1.2.0"))) // An upgrade from this version alters the table of the fences.
 	protectOrders(t, db)
 	const write = "SET LOCAL conch.token = 5; INSERT INTO orders VALUES (1)"
 	tx, err := db.Begin()

@@ -8,6 +8,7 @@ import (
 	fifth "github.com/conch-lock/conch/chaos/released/code/8040c79/coordinator/machine"
 	third "github.com/conch-lock/conch/chaos/released/code/84e56e2/coordinator/machine"
 	second "github.com/conch-lock/conch/chaos/released/code/c2e00c8/coordinator/machine"
+	sixth "github.com/conch-lock/conch/chaos/released/code/eb2501f/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/machine"
 )
 
@@ -46,6 +47,18 @@ var machines = map[string]func(machine.Limits) releasedState{
 		m := fifth.New(limits)
 		return stateWithCells{newAdapter(m), func(number uint64) ([32]byte, error) {
 			cell, err := fifth.InitialState(limits, m.Directory().Find(number))
+			if err != nil {
+				return [32]byte{}, err
+			}
+			defer cell.Close()
+			return cell.Store().Hash(), nil
+		}}
+	},
+	"eb2501f": func(l machine.Limits) releasedState {
+		limits := convertFields[sixth.Limits](l)
+		m := sixth.New(limits)
+		return stateWithCells{newAdapter(m), func(number uint64) ([32]byte, error) {
+			cell, err := sixth.InitialState(limits, m.Directory().Find(number))
 			if err != nil {
 				return [32]byte{}, err
 			}
