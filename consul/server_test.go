@@ -15,6 +15,7 @@ import (
 	"github.com/conch-lock/conch/internal/frontend/frontendtest"
 	"github.com/conch-lock/conch/internal/testing/cachedlock"
 	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/internal/testing/testnet"
 )
 
 type client struct {
@@ -23,7 +24,6 @@ type client struct {
 }
 
 func startNode(t *testing.T) (*frontendtest.Node, client) {
-	t.Parallel()
 	n := frontendtest.Start(t, Front("default"))
 	return n, client{t: t, url: "http://" + n.ClientAddress()}
 }
@@ -37,7 +37,7 @@ func (c client) sendRequest(request, body string) (answer, index string) {
 		return err.Error(), ""
 	}
 	q.Header.Set("X-Consul-Token", c.token)
-	r, err := http.DefaultClient.Do(q)
+	r, err := testnet.HTTPClient(c.t).Do(q)
 	if err != nil {
 		return err.Error(), ""
 	}
@@ -77,142 +77,157 @@ func (c client) getEntry(key string) (e kvEntry) {
 }
 
 func TestKeysCanBePutReadListedAndDeleted(t *testing.T) {
-	n, c := startNode(t)
-	c.expectResponse("GET kv/?keys", "", "200 []")
-	c.expectResponse("GET kv/a/b", "", "404 ")
-	c.expectResponse("PUT kv/a/b?cas=0", "one", "200 true")
-	c.expectResponse("PUT kv/a/b?cas=0", "two", "200 false")
-	if got := n.Value("consul/a/b"); got != "one" {
-		t.Errorf("the stored value of consul/a/b is %q, want one", got)
-	}
-	index := c.expectResponse("GET kv/a/b", "", `[{"LockIndex":0,"Key":"a/b","Flags":0,"Value":"b25l","CreateIndex"`)
-	c.expectResponse("PUT kv/a/b?flags=18446744073709551615&cas="+index, "two\n", "200 true")
-	c.expectResponse("PUT kv/a/b?cas="+index, "three", "200 false")
-	c.expectResponse("DELETE kv/a/b?cas="+index, "", "200 false")
-	c.expectResponse("GET kv/a/b", "", `"Flags":18446744073709551615,"Value":"dHdvCg=="`)
-	const odd = headerPrefix + "flags 1 token 2\nx"
-	c.expectResponse("PUT kv/a/c/d", odd, "true")
-	c.expectResponse("GET kv/a/c/d?raw", "", "200 "+odd)
-	c.expectResponse("PUT kv/a/c/e", "", "true")
-	c.expectResponse("PUT kv/ab", "", "true")
-	c.expectResponse("GET kv/a/c/e?recurse", "", `"Value":null`)
-	c.expectResponse("GET kv/a?keys", "", `["a/b","a/c/d","a/c/e","ab"]`)
-	c.expectResponse("GET kv/a/?keys&separator=/", "", `["a/b","a/c/"]`)
-	c.expectResponse("DELETE kv/a/?recurse", "", "200 true")
-	c.expectResponse("DELETE kv/a/b?cas=7", "", "200 true")
-	c.expectResponse("GET kv/a/?recurse", "", "404 ")
-	c.expectResponse("GET kv/?keys", "", `["ab"]`)
-	if got := n.Audited("delete"); len(got) != 1 {
-		t.Errorf("the audit log has %d deletions, want 1: %v", len(got), got)
-	}
+	t.Parallel()
+	testnet.Run(t, func(t *testing.T) {
+		n, c := startNode(t)
+		c.expectResponse("GET kv/?keys", "", "200 []")
+		c.expectResponse("GET kv/a/b", "", "404 ")
+		c.expectResponse("PUT kv/a/b?cas=0", "one", "200 true")
+		c.expectResponse("PUT kv/a/b?cas=0", "two", "200 false")
+		if got := n.Value("consul/a/b"); got != "one" {
+			t.Errorf("the stored value of consul/a/b is %q, want one", got)
+		}
+		index := c.expectResponse("GET kv/a/b", "", `[{"LockIndex":0,"Key":"a/b","Flags":0,"Value":"b25l","CreateIndex"`)
+		c.expectResponse("PUT kv/a/b?flags=18446744073709551615&cas="+index, "two\n", "200 true")
+		c.expectResponse("PUT kv/a/b?cas="+index, "three", "200 false")
+		c.expectResponse("DELETE kv/a/b?cas="+index, "", "200 false")
+		c.expectResponse("GET kv/a/b", "", `"Flags":18446744073709551615,"Value":"dHdvCg=="`)
+		const odd = headerPrefix + "flags 1 token 2\nx"
+		c.expectResponse("PUT kv/a/c/d", odd, "true")
+		c.expectResponse("GET kv/a/c/d?raw", "", "200 "+odd)
+		c.expectResponse("PUT kv/a/c/e", "", "true")
+		c.expectResponse("PUT kv/ab", "", "true")
+		c.expectResponse("GET kv/a/c/e?recurse", "", `"Value":null`)
+		c.expectResponse("GET kv/a?keys", "", `["a/b","a/c/d","a/c/e","ab"]`)
+		c.expectResponse("GET kv/a/?keys&separator=/", "", `["a/b","a/c/"]`)
+		c.expectResponse("DELETE kv/a/?recurse", "", "200 true")
+		c.expectResponse("DELETE kv/a/b?cas=7", "", "200 true")
+		c.expectResponse("GET kv/a/?recurse", "", "404 ")
+		c.expectResponse("GET kv/?keys", "", `["ab"]`)
+		if got := n.Audited("delete"); len(got) != 1 {
+			t.Errorf("the audit log has %d deletions, want 1: %v", len(got), got)
+		}
 
-	for i := range 5 { // more than one page of keys
-		c.expectResponse(fmt.Sprint("PUT kv/large/", i), strings.Repeat("x", maxValueBytes), "true")
-	}
-	c.expectResponse("GET kv/large/?recurse", "", `"Key":"large/4"`)
+		for i := range 5 { // more than one page of keys
+			c.expectResponse(fmt.Sprint("PUT kv/large/", i), strings.Repeat("x", maxValueBytes), "true")
+		}
+		c.expectResponse("GET kv/large/?recurse", "", `"Key":"large/4"`)
+	})
 }
 
 func TestInvalidRequestsAreRejected(t *testing.T) {
-	_, c := startNode(t)
-	s := c.createSession("")
-	for _, bad := range [][3]string{
-		{"GET kv/", "", "400 Missing key name"},
-		{"PUT kv/", "", "400 Missing key name"},
-		{"DELETE kv/", "", "400 Missing key name"},
-		{"PUT kv/a?flags=-1", "", "400 invalid parameter flags"},
-		{"PUT kv/a?cas=1&acquire=x", "", "400 Conflicting flags"},
-		{"GET kv/a?index=x", "", "400 invalid parameter index"},
-		{"GET kv/a?index=1&wait=x", "", "400 Invalid wait time"},
-		{"PUT kv/a", strings.Repeat("x", maxValueBytes+1), "413 "},
-		{"PUT kv/a?acquire=", "", "500 missing session"},
-		{"PUT kv/a?acquire=00000000-0000-0001-" + s[19:], "", "500 invalid session"}, // a session of an earlier cell
-		{"PUT kv/" + strings.Repeat("k", 600) + "?acquire=" + s, "", "400 "},
-		{"PUT session/renew/x", "", "404 Session id 'x' not found"},
-		{"PUT session/create", "{", "400 Request decode failed"},
-		{"PUT session/create", `{"TTL":"25h"}`, "400 Invalid Session TTL"},
-		{"PUT session/create", `{"LockDelay":"-1s"}`, "400 Invalid LockDelay"},
-		{"PUT session/create", `{"Behavior":"keep"}`, "400 Invalid Behavior"},
-		{"PUT session/create", `{"Checks":["web"]}`, "400 sessions with health checks"},
-		{"GET catalog/services", "", "501 GET /v1/catalog/services is not supported"},
-	} {
-		c.expectResponse(bad[0], bad[1], bad[2])
-	}
+	t.Parallel()
+	testnet.Run(t, func(t *testing.T) {
+		_, c := startNode(t)
+		s := c.createSession("")
+		for _, bad := range [][3]string{
+			{"GET kv/", "", "400 Missing key name"},
+			{"PUT kv/", "", "400 Missing key name"},
+			{"DELETE kv/", "", "400 Missing key name"},
+			{"PUT kv/a?flags=-1", "", "400 invalid parameter flags"},
+			{"PUT kv/a?cas=1&acquire=x", "", "400 Conflicting flags"},
+			{"GET kv/a?index=x", "", "400 invalid parameter index"},
+			{"GET kv/a?index=1&wait=x", "", "400 Invalid wait time"},
+			{"PUT kv/a", strings.Repeat("x", maxValueBytes+1), "413 "},
+			{"PUT kv/a?acquire=", "", "500 missing session"},
+			{"PUT kv/a?acquire=00000000-0000-0001-" + s[19:], "", "500 invalid session"}, // a session of an earlier cell
+			{"PUT kv/" + strings.Repeat("k", 600) + "?acquire=" + s, "", "400 "},
+			{"PUT session/renew/x", "", "404 Session id 'x' not found"},
+			{"PUT session/create", "{", "400 Request decode failed"},
+			{"PUT session/create", `{"TTL":"25h"}`, "400 Invalid Session TTL"},
+			{"PUT session/create", `{"LockDelay":"-1s"}`, "400 Invalid LockDelay"},
+			{"PUT session/create", `{"Behavior":"keep"}`, "400 Invalid Behavior"},
+			{"PUT session/create", `{"Checks":["web"]}`, "400 sessions with health checks"},
+			{"GET catalog/services", "", "501 GET /v1/catalog/services is not supported"},
+		} {
+			c.expectResponse(bad[0], bad[1], bad[2])
+		}
+	})
 }
 
 func TestLockIsExclusiveUntilReleaseDeleteOrSessionEnd(t *testing.T) {
-	n, c := startNode(t)
-	a := c.createSession(`{"Name":"a","Node":"db-1","TTL":"1h","LockDelay":60,"Checks":["serfHealth"]}`)
-	b := c.createSession(`{"lockdelay":"0s","Behavior":"delete"}`)
-	c.expectResponse("PUT session/renew/"+a, "", `"Name":"a","Node":"db-1","LockDelay":60000000000,"Behavior":"release","TTL":"1h"`)
-	c.expectResponse("GET session/list", "", b)
-	c.expectResponse("PUT kv/lock?acquire="+a, "a", "200 true")
-	first := c.getEntry("lock")
-	c.expectResponse("PUT kv/lock?acquire="+a, "again", "200 true")
-	c.expectResponse("PUT kv/lock?acquire="+b, "b", "200 false")
-	c.expectResponse("PUT kv/lock?release="+b, "b", "200 false")
-	c.expectResponse("PUT kv/lock", "plain", "200 true")
-	held := c.getEntry("lock")
-	if held.Session != a || held.LockIndex != first.LockIndex {
-		t.Errorf("the held key has session %q and LockIndex %d, want %q and %d", held.Session, held.LockIndex, a, first.LockIndex)
-	}
-	if string(held.Value) != "plain" {
-		t.Errorf("the held key has the value %q after a plain write, want plain", held.Value)
-	}
-	c.expectResponse("PUT kv/lock?release="+a, "done", "200 true")
-	if e := c.getEntry("lock"); e.Session != "" || string(e.Value) != "done" {
-		t.Errorf("the released key has session %q and value %q, want no session and the value done", e.Session, e.Value)
-	}
+	t.Parallel()
+	testnet.Run(t, func(t *testing.T) {
+		n, c := startNode(t)
+		a := c.createSession(`{"Name":"a","Node":"db-1","TTL":"1h","LockDelay":60,"Checks":["serfHealth"]}`)
+		b := c.createSession(`{"lockdelay":"0s","Behavior":"delete"}`)
+		c.expectResponse("PUT session/renew/"+a, "", `"Name":"a","Node":"db-1","LockDelay":60000000000,"Behavior":"release","TTL":"1h"`)
+		c.expectResponse("GET session/list", "", b)
+		c.expectResponse("PUT kv/lock?acquire="+a, "a", "200 true")
+		first := c.getEntry("lock")
+		c.expectResponse("PUT kv/lock?acquire="+a, "again", "200 true")
+		c.expectResponse("PUT kv/lock?acquire="+b, "b", "200 false")
+		c.expectResponse("PUT kv/lock?release="+b, "b", "200 false")
+		c.expectResponse("PUT kv/lock", "plain", "200 true")
+		held := c.getEntry("lock")
+		if held.Session != a || held.LockIndex != first.LockIndex {
+			t.Errorf("the held key has session %q and LockIndex %d, want %q and %d", held.Session, held.LockIndex, a, first.LockIndex)
+		}
+		if string(held.Value) != "plain" {
+			t.Errorf("the held key has the value %q after a plain write, want plain", held.Value)
+		}
+		c.expectResponse("PUT kv/lock?release="+a, "done", "200 true")
+		if e := c.getEntry("lock"); e.Session != "" || string(e.Value) != "done" {
+			t.Errorf("the released key has session %q and value %q, want no session and the value done", e.Session, e.Value)
+		}
 
-	// Deleting a key releases its lock, without a lock delay.
-	for _, how := range []string{"lock", "lo?recurse"} {
-		c.expectResponse("PUT kv/lock?acquire="+a, "", "200 true")
-		c.expectResponse("DELETE kv/"+how, "", "200 true")
-		c.expectResponse("PUT kv/lock?acquire="+b, "", "200 true")
-		c.expectResponse("PUT kv/lock?release="+b, "", "200 true")
-	}
-	if e := c.getEntry("lock"); e.LockIndex <= first.LockIndex {
-		t.Errorf("LockIndex is %d after further acquires, want more than %d", e.LockIndex, first.LockIndex)
-	}
+		// Deleting a key releases its lock, without a lock delay.
+		for _, how := range []string{"lock", "lo?recurse"} {
+			c.expectResponse("PUT kv/lock?acquire="+a, "", "200 true")
+			c.expectResponse("DELETE kv/"+how, "", "200 true")
+			c.expectResponse("PUT kv/lock?acquire="+b, "", "200 true")
+			c.expectResponse("PUT kv/lock?release="+b, "", "200 true")
+		}
+		if e := c.getEntry("lock"); e.LockIndex <= first.LockIndex {
+			t.Errorf("LockIndex is %d after further acquires, want more than %d", e.LockIndex, first.LockIndex)
+		}
 
-	// The end of a session releases or deletes its keys, and starts its lock delay.
-	c.expectResponse("PUT kv/delayed?acquire="+a, "", "200 true")
-	c.expectResponse("PUT session/destroy/"+a, "", "200 true")
-	c.expectResponse("GET session/info/"+a, "", "200 []")
-	c.expectResponse("PUT session/renew/"+a, "", "404 ")
-	c.expectResponse("PUT kv/delayed?acquire="+b, "", "200 false")
-	c.expectResponse("PUT kv/gone?acquire="+b, "", "200 true")
-	c.expectResponse("PUT kv/gone", "plain", "200 true")
-	c.expectResponse("PUT session/destroy/"+b, "", "200 true")
-	c.expectResponse("GET kv/?keys", "", `["delayed","lock"]`)
-	if e := c.getEntry("delayed"); e.Session != "" || len(n.Sessions()) > 0 {
-		t.Errorf("after both sessions were destroyed, the key has session %q and the sessions are %v, want none", e.Session, n.Sessions())
-	}
+		// The end of a session releases or deletes its keys, and starts its lock delay.
+		c.expectResponse("PUT kv/delayed?acquire="+a, "", "200 true")
+		c.expectResponse("PUT session/destroy/"+a, "", "200 true")
+		c.expectResponse("GET session/info/"+a, "", "200 []")
+		c.expectResponse("PUT session/renew/"+a, "", "404 ")
+		c.expectResponse("PUT kv/delayed?acquire="+b, "", "200 false")
+		c.expectResponse("PUT kv/gone?acquire="+b, "", "200 true")
+		c.expectResponse("PUT kv/gone", "plain", "200 true")
+		c.expectResponse("PUT session/destroy/"+b, "", "200 true")
+		c.expectResponse("GET kv/?keys", "", `["delayed","lock"]`)
+		if e := c.getEntry("delayed"); e.Session != "" || len(n.Sessions()) > 0 {
+			t.Errorf("after both sessions were destroyed, the key has session %q and the sessions are %v, want none",
+				e.Session, n.Sessions())
+		}
+	})
 }
 
 // TestSessionStillWorksAfter400AcquiresAndReleases checks that a session keeps working through many acquires and releases, although it
 // can store only 1,024 unacknowledged responses.
 func TestSessionStillWorksAfter400AcquiresAndReleases(t *testing.T) {
-	_, c := startNode(t)
-	s := c.createSession("")
-	var all sync.WaitGroup
-	for i := range 16 {
-		all.Go(func() {
-			for range 25 {
-				for _, how := range []string{"acquire", "release"} {
-					if got, _ := c.sendRequest(fmt.Sprintf("PUT kv/%d?%s=%s", i, how, s), ""); got != "200 true" {
-						t.Errorf("%s of key %d returned %s, want 200 true", how, i, got)
-						return
+	t.Parallel()
+	testnet.Run(t, func(t *testing.T) {
+		_, c := startNode(t)
+		s := c.createSession("")
+		var all sync.WaitGroup
+		for i := range 16 {
+			all.Go(func() {
+				for range 25 {
+					for _, how := range []string{"acquire", "release"} {
+						if got, _ := c.sendRequest(fmt.Sprintf("PUT kv/%d?%s=%s", i, how, s), ""); got != "200 true" {
+							t.Errorf("%s of key %d returned %s, want 200 true", how, i, got)
+							return
+						}
 					}
 				}
-			}
-		})
-	}
-	all.Wait()
+			})
+		}
+		all.Wait()
+	})
 }
 
 // TestLockCachedByGoClientIsAcquiredOnlyIfIdle checks that a lock that a Go client has cached can be acquired if and only if the lock is
 // idle.
 func TestLockCachedByGoClientIsAcquiredOnlyIfIdle(t *testing.T) {
+	t.Parallel()
+	// The test runs in real time, because obtainLock retries without a pause while the clock stands exactly at its deadline.
 	n, c := startNode(t)
 	s := c.createSession(`{"TTL":"1h"}`)
 	cachedlock.Hold(t, n.ClientAddress(), "consul/used")
@@ -224,89 +239,98 @@ func TestLockCachedByGoClientIsAcquiredOnlyIfIdle(t *testing.T) {
 }
 
 func TestOnlyOneConcurrentAcquireSucceeds(t *testing.T) {
-	_, c := startNode(t)
-	answers := make([]string, 8)
-	var all sync.WaitGroup
-	for i := range answers {
-		s := c.createSession("")
-		all.Go(func() {
-			answers[i], _ = c.sendRequest("PUT kv/lock?acquire="+s, "")
-		})
-	}
-	all.Wait()
-	slices.Sort(answers)
-	if want := append(slices.Repeat([]string{"200 false"}, 7), "200 true"); !slices.Equal(answers, want) {
-		t.Errorf("the concurrent acquires returned %q, want %q", answers, want)
-	}
+	t.Parallel()
+	testnet.Run(t, func(t *testing.T) {
+		_, c := startNode(t)
+		answers := make([]string, 8)
+		var all sync.WaitGroup
+		for i := range answers {
+			s := c.createSession("")
+			all.Go(func() {
+				answers[i], _ = c.sendRequest("PUT kv/lock?acquire="+s, "")
+			})
+		}
+		all.Wait()
+		slices.Sort(answers)
+		if want := append(slices.Repeat([]string{"200 false"}, 7), "200 true"); !slices.Equal(answers, want) {
+			t.Errorf("the concurrent acquires returned %q, want %q", answers, want)
+		}
+	})
 }
 
 func TestBlockingQueriesWaitForChangeAndUnrenewedSessionExpires(t *testing.T) {
-	n, c := startNode(t)
-	// after starts a blocking query, makes a change, and checks that the query's response contains a text.
-	after := func(read string, change func(), want string) {
-		t.Helper()
-		index, answer := c.expectResponse("GET "+read, "", ""), make(chan string, 1)
-		c.expectResponse("PUT kv/other", "", "true")
+	t.Parallel()
+	testnet.Run(t, func(t *testing.T) {
+		n, c := startNode(t)
+		// after starts a blocking query, makes a change, and checks that the query's response contains a text.
+		after := func(read string, change func(), want string) {
+			t.Helper()
+			index, answer := c.expectResponse("GET "+read, "", ""), make(chan string, 1)
+			c.expectResponse("PUT kv/other", "", "true")
+			began := time.Now()
+			again := c.expectResponse("GET "+read+"&wait=50ms&index="+index, "", "")
+			if again != index || time.Since(began) < 50*time.Millisecond {
+				t.Errorf("the query %s without a change returned index %s after %v, want %s after at least 50ms",
+					read, again, time.Since(began), index)
+			}
+			go func() {
+				got, _ := c.sendRequest("GET "+read+"&index="+index, "")
+				answer <- got
+			}()
+			change()
+			if got := <-answer; !strings.Contains(got, want) {
+				t.Errorf("the blocking query %s returned %s, want a response that contains %s", read, got, want)
+			}
+			c.expectResponse("GET "+read+"&index="+index, "", want) // The change happened before the query.
+		}
+		s := c.createSession(`{"LockDelay":"0s"}`)
+		after("kv/a/k?", func() { c.expectResponse("PUT kv/a/k", "", "true") }, `"Key":"a/k"`)
+		after("kv/a/?recurse", func() { c.expectResponse("DELETE kv/a/k", "", "true") }, "404 ")
+		c.expectResponse("PUT kv/a/k?acquire="+s, "", "true")
+		after("kv/a/k?", func() { c.expectResponse("PUT session/destroy/"+s, "", "true") }, `null,"CreateIndex"`)
+
+		// A blocking query returns at once if its index is not in the history.
+		revision := frontendtest.Ask[*api.StatusResponse](n, &api.StatusRequest{}).GetRevision()
+		frontendtest.Ask[*api.CompactResponse](n, &api.CompactRequest{Revision: revision})
+		for _, read := range []string{"kv/a/?recurse&index=1", "kv/a/?keys&index=99999", "kv/a/k?index=99999"} {
+			c.expectResponse("GET "+read, "", "a/k")
+		}
+
 		began := time.Now()
-		again := c.expectResponse("GET "+read+"&wait=50ms&index="+index, "", "")
-		if again != index || time.Since(began) < 50*time.Millisecond {
-			t.Errorf("the query %s without a change returned index %s after %v, want %s after at least 50ms",
-				read, again, time.Since(began), index)
+		short := c.createSession(`{"TTL":"1s"}`)
+		poll.Eventually(t, "the end of a session that is not renewed", func() bool {
+			got, _ := c.sendRequest("GET session/info/"+short, "")
+			return got == "200 []"
+		})
+		if took := time.Since(began); took < 2*time.Second {
+			t.Errorf("a session with a TTL of 1s expired after %v, want at least 2s", took)
 		}
-		go func() {
-			got, _ := c.sendRequest("GET "+read+"&index="+index, "")
-			answer <- got
-		}()
-		change()
-		if got := <-answer; !strings.Contains(got, want) {
-			t.Errorf("the blocking query %s returned %s, want a response that contains %s", read, got, want)
-		}
-		c.expectResponse("GET "+read+"&index="+index, "", want) // The change happened before the query.
-	}
-	s := c.createSession(`{"LockDelay":"0s"}`)
-	after("kv/a/k?", func() { c.expectResponse("PUT kv/a/k", "", "true") }, `"Key":"a/k"`)
-	after("kv/a/?recurse", func() { c.expectResponse("DELETE kv/a/k", "", "true") }, "404 ")
-	c.expectResponse("PUT kv/a/k?acquire="+s, "", "true")
-	after("kv/a/k?", func() { c.expectResponse("PUT session/destroy/"+s, "", "true") }, `null,"CreateIndex"`)
-
-	// A blocking query returns at once if its index is not in the history.
-	revision := frontendtest.Ask[*api.StatusResponse](n, &api.StatusRequest{}).GetRevision()
-	frontendtest.Ask[*api.CompactResponse](n, &api.CompactRequest{Revision: revision})
-	for _, read := range []string{"kv/a/?recurse&index=1", "kv/a/?keys&index=99999", "kv/a/k?index=99999"} {
-		c.expectResponse("GET "+read, "", "a/k")
-	}
-
-	began := time.Now()
-	short := c.createSession(`{"TTL":"1s"}`)
-	poll.Eventually(t, "the end of a session that is not renewed", func() bool {
-		got, _ := c.sendRequest("GET session/info/"+short, "")
-		return got == "200 []"
 	})
-	if took := time.Since(began); took < 2*time.Second {
-		t.Errorf("a session with a TTL of 1s expired after %v, want at least 2s", took)
-	}
 }
 
 func TestBlockingQueryFailsWhenQuorumIsLost(t *testing.T) {
 	t.Parallel()
-	nodes := frontendtest.Cluster(t, 3, Front("default"))
-	c, other := client{t: t, url: "http://" + nodes[0].ClientAddress()}, client{t: t, url: "http://" + nodes[1].ClientAddress()}
-	s := c.createSession(`{"TTL":"1h"}`)
-	other.expectResponse("PUT kv/lock?acquire="+s, "", "200 true")
-	other.expectResponse("PUT session/renew/"+s, "", s)
-	index, answer := c.expectResponse("GET kv/lock", "", s), make(chan string, 1)
-	go func() {
-		got, _ := c.sendRequest("GET kv/lock?index="+index, "")
-		answer <- got
-	}()
-	c.expectResponse("GET kv/lock?wait=50ms&index="+index, "", s)
-	_, _ = nodes[1].Close(), nodes[2].Close()
-	if got := <-answer; !strings.HasPrefix(got, "500 ") {
-		t.Errorf("a blocking query on a node without a quorum returned %s, want status 500", got)
-	}
+	testnet.Run(t, func(t *testing.T) {
+		nodes := frontendtest.Cluster(t, 3, Front("default"))
+		c, other := client{t: t, url: "http://" + nodes[0].ClientAddress()}, client{t: t, url: "http://" + nodes[1].ClientAddress()}
+		s := c.createSession(`{"TTL":"1h"}`)
+		other.expectResponse("PUT kv/lock?acquire="+s, "", "200 true")
+		other.expectResponse("PUT session/renew/"+s, "", s)
+		index, answer := c.expectResponse("GET kv/lock", "", s), make(chan string, 1)
+		go func() {
+			got, _ := c.sendRequest("GET kv/lock?index="+index, "")
+			answer <- got
+		}()
+		c.expectResponse("GET kv/lock?wait=50ms&index="+index, "", s)
+		_, _ = nodes[1].Close(), nodes[2].Close()
+		if got := <-answer; !strings.HasPrefix(got, "500 ") {
+			t.Errorf("a blocking query on a node without a quorum returned %s, want status 500", got)
+		}
+	})
 }
 
 func TestRequestsNeedValidTokenAndPermissionWhenAuthIsOn(t *testing.T) {
+	t.Parallel()
 	n, stranger := startNode(t)
 	stranger.token = "b1gs33cr3t-of-the-old-consul"
 	stranger.expectResponse("PUT kv/b/k", "", "200 true")

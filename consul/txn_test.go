@@ -9,6 +9,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/internal/frontend/frontendtest"
+	"github.com/conch-lock/conch/internal/testing/testnet"
 )
 
 // txnBody encodes operations as the body of a transaction.
@@ -44,89 +45,99 @@ func holderOf(n *frontendtest.Node, key string) *api.LockHolder {
 }
 
 func TestTxnAppliesAllOrNothingAndRejectsInvalidRequests(t *testing.T) {
-	n, c := startNode(t)
-	revision := revisionOf(n) + 1
-	c.expectTxn(fmt.Sprintf(`"Key":"t/a","Flags":0,"Value":"MQ==","CreateIndex":%d,"ModifyIndex":%[1]d}}],"Errors":null}`, revision),
-		setOp("t/a", "1"), setOp("t/b", "2"), operation{Verb: verbGet, Key: "t/a"})
-	c.expectTxn(`409 {"Results":null,"Errors":[{"OpIndex":1,"What":"failed to set key \"t/b\", index is stale"},{"OpIndex":2,"What":"key \"t/a\" exists"}]}`,
-		setOp("t/a", "lost"), operation{Verb: verbCAS, Key: "t/b", Index: revision - 1}, operation{Verb: verbCheckNotExists, Key: "t/a"})
-	c.expectResponse("GET kv/t/a?raw", "", "200 1")
-	c.expectTxn(`"Key":"none","Flags":0,"Value":null,"CreateIndex":0`, operation{Verb: verbGetOrEmpty, Key: "none"})
+	t.Parallel()
+	testnet.Run(t, func(t *testing.T) {
+		n, c := startNode(t)
+		revision := revisionOf(n) + 1
+		c.expectTxn(fmt.Sprintf(`"Key":"t/a","Flags":0,"Value":"MQ==","CreateIndex":%d,"ModifyIndex":%[1]d}}],"Errors":null}`, revision),
+			setOp("t/a", "1"), setOp("t/b", "2"), operation{Verb: verbGet, Key: "t/a"})
+		c.expectTxn(`409 {"Results":null,"Errors":[{"OpIndex":1,"What":"failed to set key \"t/b\", index is stale"},{"OpIndex":2,"What":"key \"t/a\" exists"}]}`,
+			setOp("t/a", "lost"), operation{Verb: verbCAS, Key: "t/b", Index: revision - 1},
+			operation{Verb: verbCheckNotExists, Key: "t/a"})
+		c.expectResponse("GET kv/t/a?raw", "", "200 1")
+		c.expectTxn(`"Key":"none","Flags":0,"Value":null,"CreateIndex":0`, operation{Verb: verbGetOrEmpty, Key: "none"})
 
-	// A tree is replaced in one revision.
-	c.expectTxn(`"Key":"t/c","Flags":0,"Value":"NA=="`, setOp("t/d", "gone"), operation{Verb: verbDeleteTree, Key: "t/"},
-		operation{Verb: verbDeleteTree, Key: "t/b"},
-		setOp("t/b", "3"), setOp("t/c", "4"), operation{Verb: verbGetTree, Key: "t/"})
-	c.expectResponse("GET kv/t/?keys", "", `["t/b","t/c"]`)
-	if got := revisionOf(n); got != revision+1 {
-		t.Errorf("the revision after replacing the tree is %d, want %d", got, revision+1)
-	}
-
-	// The keys of a transaction may be larger than one native response.
-	var many []operation
-	for i := range maxTxnOps {
-		key := fmt.Sprint("large/", i)
-		many = append(many, setOp(key, "small"))
-		if i < 5 {
-			c.expectResponse("PUT kv/"+key, strings.Repeat("x", maxValueBytes), "200 true")
+		// A tree is replaced in one revision.
+		c.expectTxn(`"Key":"t/c","Flags":0,"Value":"NA=="`, setOp("t/d", "gone"), operation{Verb: verbDeleteTree, Key: "t/"},
+			operation{Verb: verbDeleteTree, Key: "t/b"},
+			setOp("t/b", "3"), setOp("t/c", "4"), operation{Verb: verbGetTree, Key: "t/"})
+		c.expectResponse("GET kv/t/?keys", "", `["t/b","t/c"]`)
+		if got := revisionOf(n); got != revision+1 {
+			t.Errorf("the revision after replacing the tree is %d, want %d", got, revision+1)
 		}
-	}
-	c.expectTxn("200 ", many...)
-	c.expectTxn("413 Transaction contains too many operations", append(many, many[0])...)
-	c.expectTxn("too large", setOp("k", strings.Repeat("x", maxValueBytes))) // OpenTofu splits its state when it gets this error.
-	c.expectTxn(`409 {"Results":null,"Errors":[{"OpIndex":0,"What":"unknown KV verb`, operation{Verb: "increment", Key: "k"})
-	c.expectResponse("PUT txn", `[{"Node":{"Verb":"get"}}]`, "501 a transaction on nodes")
-	c.expectResponse("PUT txn", "", "400 Failed to parse body")
-	c.expectResponse("PUT txn", "[]", `200 {"Results":[]`)
+
+		// The keys of a transaction may be larger than one native response.
+		var many []operation
+		for i := range maxTxnOps {
+			key := fmt.Sprint("large/", i)
+			many = append(many, setOp(key, "small"))
+			if i < 5 {
+				c.expectResponse("PUT kv/"+key, strings.Repeat("x", maxValueBytes), "200 true")
+			}
+		}
+		c.expectTxn("200 ", many...)
+		c.expectTxn("413 Transaction contains too many operations", append(many, many[0])...)
+		c.expectTxn("too large", setOp("k", strings.Repeat("x", maxValueBytes))) // OpenTofu splits its state when it gets this error.
+		c.expectTxn(`409 {"Results":null,"Errors":[{"OpIndex":0,"What":"unknown KV verb`, operation{Verb: "increment", Key: "k"})
+		c.expectResponse("PUT txn", `[{"Node":{"Verb":"get"}}]`, "501 a transaction on nodes")
+		c.expectResponse("PUT txn", "", "400 Failed to parse body")
+		c.expectResponse("PUT txn", "[]", `200 {"Results":[]`)
+	})
 }
 
 func TestTxnLocksKeysAndChecksSessionsAtomically(t *testing.T) {
-	n, c := startNode(t)
-	a, b := c.createSession(`{"LockDelay":"1m"}`), c.createSession("")
-	with := func(verb, key, session string) operation { return operation{Verb: verb, Key: key, Session: session} }
-	c.expectTxn("200 ", with(verbLock, "x", a), with(verbLock, "y", a), with(verbCheckSession, "x", a), setOp("data", "1"))
-	c.expectTxn("failed session check", with(verbCheckSession, "x", b), setOp("data", "2"))
-	c.expectTxn("cannot pass a lock", with(verbUnlock, "x", a), with(verbLock, "x", b))
+	t.Parallel()
+	testnet.Run(t, func(t *testing.T) {
+		n, c := startNode(t)
+		a, b := c.createSession(`{"LockDelay":"1m"}`), c.createSession("")
+		with := func(verb, key, session string) operation { return operation{Verb: verb, Key: key, Session: session} }
+		c.expectTxn("200 ", with(verbLock, "x", a), with(verbLock, "y", a), with(verbCheckSession, "x", a), setOp("data", "1"))
+		c.expectTxn("failed session check", with(verbCheckSession, "x", b), setOp("data", "2"))
+		c.expectTxn("cannot pass a lock", with(verbUnlock, "x", a), with(verbLock, "x", b))
 
-	// A tree that is deleted and locked again keeps only the new lock.
-	c.expectTxn("200 ", with(verbDeleteTree, "", ""), with(verbLock, "x", a), setOp("data", "1"))
-	if holderOf(n, "x") == nil || holderOf(n, "y") != nil {
-		t.Errorf("x has the holder %v and y has %v, want only x to be held", holderOf(n, "x"), holderOf(n, "y"))
-	}
+		// A tree that is deleted and locked again keeps only the new lock.
+		c.expectTxn("200 ", with(verbDeleteTree, "", ""), with(verbLock, "x", a), setOp("data", "1"))
+		if holderOf(n, "x") == nil || holderOf(n, "y") != nil {
+			t.Errorf("x has the holder %v and y has %v, want only x to be held", holderOf(n, "x"), holderOf(n, "y"))
+		}
 
-	// After the end of its session, the holder cannot write. A failed transaction keeps none of its locks.
-	c.expectResponse("PUT session/destroy/"+a, "", "200 true")
-	c.expectTxn("failed session check", with(verbCheckSession, "x", a), setOp("data", "3"))
-	c.expectTxn(`{"OpIndex":0,"What":"failed to lock key \"x\" due to lock delay"}`, with(verbLock, "x", b), with(verbLock, "free", b))
-	if h := holderOf(n, "free"); h != nil {
-		t.Errorf("the failed transaction left the key \"free\" locked by %v, want no holder", h)
-	}
-	c.expectResponse("GET kv/data?raw", "", "200 1")
+		// After the end of its session, the holder cannot write. A failed transaction keeps none of its locks.
+		c.expectResponse("PUT session/destroy/"+a, "", "200 true")
+		c.expectTxn("failed session check", with(verbCheckSession, "x", a), setOp("data", "3"))
+		c.expectTxn(`{"OpIndex":0,"What":"failed to lock key \"x\" due to lock delay"}`, with(verbLock, "x", b), with(verbLock, "free", b))
+		if h := holderOf(n, "free"); h != nil {
+			t.Errorf("the failed transaction left the key \"free\" locked by %v, want no holder", h)
+		}
+		c.expectResponse("GET kv/data?raw", "", "200 1")
+	})
 }
 
 // TestConcurrentTxnsAreAtomicAndAllSucceed checks that transactions are atomic, and that all concurrent writers of the same keys succeed.
 func TestConcurrentTxnsAreAtomicAndAllSucceed(t *testing.T) {
-	_, c := startNode(t)
-	var all sync.WaitGroup
-	for writer := range 8 {
-		all.Go(func() {
-			for i := range 10 {
-				value := fmt.Sprint(writer, "-", i)
-				got, _ := c.sendRequest("PUT txn", txnBody(setOp("a", value), setOp("b", value)))
-				read, _ := c.sendRequest("PUT txn", txnBody(operation{Verb: verbGet, Key: "a"}, operation{Verb: verbGetTree, Key: "b"}))
-				var r txnResponse
-				if got[:3] != "200" {
-					t.Errorf("the writing transaction returned %s, want status 200", got)
+	t.Parallel()
+	testnet.Run(t, func(t *testing.T) {
+		_, c := startNode(t)
+		var all sync.WaitGroup
+		for writer := range 8 {
+			all.Go(func() {
+				for i := range 10 {
+					value := fmt.Sprint(writer, "-", i)
+					got, _ := c.sendRequest("PUT txn", txnBody(setOp("a", value), setOp("b", value)))
+					read, _ := c.sendRequest("PUT txn", txnBody(operation{Verb: verbGet, Key: "a"}, operation{Verb: verbGetTree, Key: "b"}))
+					var r txnResponse
+					if got[:3] != "200" {
+						t.Errorf("the writing transaction returned %s, want status 200", got)
+					}
+					if err := json.Unmarshal([]byte(read[4:]), &r); err != nil || len(r.Results) != 2 {
+						t.Errorf("the reading transaction returned %s (decoding error: %v), want 2 results", read, err)
+					} else if a, b := string(r.Results[0].KV.Value), string(r.Results[1].KV.Value); a != b {
+						t.Errorf("one transaction read a = %q and b = %q, want equal values", a, b)
+					}
 				}
-				if err := json.Unmarshal([]byte(read[4:]), &r); err != nil || len(r.Results) != 2 {
-					t.Errorf("the reading transaction returned %s (decoding error: %v), want 2 results", read, err)
-				} else if a, b := string(r.Results[0].KV.Value), string(r.Results[1].KV.Value); a != b {
-					t.Errorf("one transaction read a = %q and b = %q, want equal values", a, b)
-				}
-			}
-		})
-	}
-	all.Wait()
+			})
+		}
+		all.Wait()
+	})
 }
 
 // FuzzTxn checks that any body is rejected, or can be planned and translated.

@@ -1,6 +1,7 @@
 package etcd
 
 import (
+	"cmp"
 	"flag"
 	"math/rand/v2"
 	"testing"
@@ -14,17 +15,22 @@ import (
 	"github.com/conch-lock/conch/coordinator/watch"
 	"github.com/conch-lock/conch/etcd/watching"
 	"github.com/conch-lock/conch/etcd/watching/reader"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 var (
-	seed = flag.Uint64("seed", 1, "first seed of TestRandomWatchClientsReceiveCorrectEvents")
-	runs = flag.Int("runs", 15, "random clients of TestRandomWatchClientsReceiveCorrectEvents")
+	seed = flag.Uint64("seed", 1, "first seed of TestRandomWatchClientsReceiveCorrectEvents; 0 means the tier's default")
+	runs = flag.Int("runs", 0, "random clients of TestRandomWatchClientsReceiveCorrectEvents; 0 means the tier's default")
 )
 
 // TestRandomWatchClientsReceiveCorrectEvents runs random clients against a store, the node's watch hub and the stream logic,
 // without a network. Watches fall behind, and large revisions arrive in parts.
 func TestRandomWatchClientsReceiveCorrectEvents(t *testing.T) {
-	for i := range uint64(*runs) {
+	count := 3
+	if tier.Includes(tier.CI) {
+		count = 15
+	}
+	for i := range uint64(cmp.Or(*runs, count)) {
 		if err := reader.Run(*seed+i, 300, newDesk(t, *seed+i)); err != nil {
 			t.Fatalf("the random client failed (reproduce with -seed %d -runs 1): %v", *seed+i, err)
 		}

@@ -10,6 +10,7 @@ import (
 
 // TestRandomLuaScriptsGetSameResultsAsFromRealRedis compares the results of random Lua scripts with those of a real Redis.
 func TestRandomLuaScriptsGetSameResultsAsFromRealRedis(t *testing.T) {
+	t.Parallel()
 	conch, redis := startBoth(t)
 	ours, theirs := conch(), redis()
 	scripts, failed := 0, 0

@@ -13,11 +13,11 @@ import (
 	"github.com/conch-lock/conch/internal/frontend"
 	"github.com/conch-lock/conch/internal/frontend/frontendtest"
 	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/internal/testing/testnet"
 	"github.com/conch-lock/conch/redis/resp"
 )
 
 func startNode(t *testing.T) *frontendtest.Node {
-	t.Parallel()
 	return frontendtest.Start(t, Front("default"))
 }
 
@@ -33,6 +33,8 @@ func expectNoSessions(t *testing.T, n *frontendtest.Node) {
 }
 
 func TestCommandRepliesMatchTranscript(t *testing.T) {
+	t.Parallel()
+	// The test runs in real time, because an endless script must time out.
 	n := startNode(t)
 	dialRedis(t, n).ExpectFile("testdata/commands.txt", true)
 	if left := n.Keys(keyPrefix); len(left) > 0 {
@@ -42,147 +44,166 @@ func TestCommandRepliesMatchTranscript(t *testing.T) {
 }
 
 func TestKeysExpireNoEarlierThanTheirTTL(t *testing.T) {
-	n := startNode(t)
-	c, began := dialRedis(t, n), time.Now()
-	c.Expect("SET short a PX 1 → +OK", "SET extended a PX 3600000 → +OK", "PEXPIRE extended 700 → :1", "SET kept a EX 3600 → +OK")
-	for _, key := range []struct {
-		name  string
-		least time.Duration
-	}{{"short", 500 * time.Millisecond}, {"extended", 700 * time.Millisecond}} {
-		poll.Eventually(t, "the expiry of the key "+key.name, func() bool { return c.Do("GET", key.name) == "$-1" })
-		if took := time.Since(began); took < key.least {
-			t.Errorf("the key %s expired after %v, want at least %v", key.name, took, key.least)
+	t.Parallel()
+	testnet.Run(t, func(t *testing.T) {
+		n := startNode(t)
+		c, began := dialRedis(t, n), time.Now()
+		c.Expect("SET short a PX 1 → +OK", "SET extended a PX 3600000 → +OK", "PEXPIRE extended 700 → :1",
+			"SET kept a EX 3600 → +OK")
+		for _, key := range []struct {
+			name  string
+			least time.Duration
+		}{{"short", 500 * time.Millisecond}, {"extended", 700 * time.Millisecond}} {
+			poll.Eventually(t, "the expiry of the key "+key.name, func() bool { return c.Do("GET", key.name) == "$-1" })
+			if took := time.Since(began); took < key.least {
+				t.Errorf("the key %s expired after %v, want at least %v", key.name, took, key.least)
+			}
 		}
-	}
-	if got := n.Value("redis/kept"); got != "a" {
-		t.Errorf(`the stored value of redis/kept is %q, want "a"`, got)
-	}
+		if got := n.Value("redis/kept"); got != "a" {
+			t.Errorf(`the stored value of redis/kept is %q, want "a"`, got)
+		}
+	})
 }
 
 // TestSETNXAndLuaScriptsAreAtomicAcrossNodes has clients of three nodes compete for a lock, and increment a counter in a Lua script.
 func TestSETNXAndLuaScriptsAreAtomicAcrossNodes(t *testing.T) {
 	t.Parallel()
-	nodes := frontendtest.Cluster(t, 3, Front("default"))
-	const clients, rounds = 6, 5
-	var mu sync.Mutex
-	winners, counts := map[int]int{}, map[string]bool{}
-	var all sync.WaitGroup
-	for i := range clients {
-		c := dialRedis(t, nodes[i%3])
-		all.Go(func() {
-			for round := range rounds {
-				won := c.Do("SET", "lock"+strconv.Itoa(round), strconv.Itoa(i), "NX", "EX", "3600")
-				count := c.Do("EVAL", "local n = (redis.call('get', 'n') or 0) + 1 redis.call('set', 'n', n) return n", "0")
-				mu.Lock()
-				counts[count] = true
-				if won == "+OK" {
-					winners[round]++
+	testnet.Run(t, func(t *testing.T) {
+		nodes := frontendtest.Cluster(t, 3, Front("default"))
+		const clients, rounds = 6, 5
+		var mu sync.Mutex
+		winners, counts := map[int]int{}, map[string]bool{}
+		var all sync.WaitGroup
+		for i := range clients {
+			c := dialRedis(t, nodes[i%3])
+			all.Go(func() {
+				for round := range rounds {
+					won := c.Do("SET", "lock"+strconv.Itoa(round), strconv.Itoa(i), "NX", "EX", "3600")
+					count := c.Do("EVAL", "local n = (redis.call('get', 'n') or 0) + 1 redis.call('set', 'n', n) return n", "0")
+					mu.Lock()
+					counts[count] = true
+					if won == "+OK" {
+						winners[round]++
+					}
+					mu.Unlock()
 				}
-				mu.Unlock()
-			}
-		})
-	}
-	all.Wait()
-	for round := range rounds {
-		if winners[round] != 1 {
-			t.Errorf("SET NX of lock%d succeeded for %d clients, want exactly 1", round, winners[round])
+			})
 		}
-	}
-	if len(counts) != clients*rounds {
-		t.Errorf("the increments returned %d distinct values, want %d: %v", len(counts), clients*rounds, counts)
-	}
-	expectNoSessions(t, nodes[0])
+		all.Wait()
+		for round := range rounds {
+			if winners[round] != 1 {
+				t.Errorf("SET NX of lock%d succeeded for %d clients, want exactly 1", round, winners[round])
+			}
+		}
+		if len(counts) != clients*rounds {
+			t.Errorf("the increments returned %d distinct values, want %d: %v", len(counts), clients*rounds, counts)
+		}
+		expectNoSessions(t, nodes[0])
 
-	// A node without a quorum rejects the command, and closes the connection.
-	c := dialRedis(t, nodes[0])
-	c.Expect("WAIT 1 0 → :1")
-	_, _ = nodes[1].Close(), nodes[2].Close()
-	c.Expect("SET k v NX → -MASTERDOWN…", "PING → closed")
+		// A node without a quorum rejects the command, and closes the connection.
+		c := dialRedis(t, nodes[0])
+		c.Expect("WAIT 1 0 → :1")
+		_, _ = nodes[1].Close(), nodes[2].Close()
+		c.Expect("SET k v NX → -MASTERDOWN…", "PING → closed")
+	})
 }
 
 func TestWatchAbortsExecAfterAnotherClientWrites(t *testing.T) {
-	n := startNode(t)
-	a, b := dialRedis(t, n), dialRedis(t, n)
-	a.Expect("WATCH lock → +OK", "MULTI → +OK", "SET lock a → +QUEUED")
-	b.Expect("SET lock b → +OK")
-	a.Expect("EXEC → *-1", "GET lock → $1 b")
+	t.Parallel()
+	testnet.Run(t, func(t *testing.T) {
+		n := startNode(t)
+		a, b := dialRedis(t, n), dialRedis(t, n)
+		a.Expect("WATCH lock → +OK", "MULTI → +OK", "SET lock a → +QUEUED")
+		b.Expect("SET lock b → +OK")
+		a.Expect("EXEC → *-1", "GET lock → $1 b")
+	})
 }
 
 func TestDELKeepsSessionOfNativeClientThatOwnedTheKey(t *testing.T) {
-	n := startNode(t)
-	s := frontendtest.Ask[*api.OpenSessionResponse](n, &api.OpenSessionRequest{
-		Nonce: []byte("0123456789abcdef"), TtlMs: 3_600_000,
-	}).GetSession()
-	frontendtest.Ask[*api.TxnResponse](n, &api.TxnRequest{Success: []*api.Op{frontend.Put("redis/k", []byte("v"), s)}})
-	// The connection closes only after its remaining work is done.
-	dialRedis(t, n).Expect("DEL k → :1", "QUIT → +OK", "PING → closed")
-	if len(n.Sessions()) != 1 {
-		t.Errorf("the sessions after DEL are %v, want the other client's session to remain", n.Sessions())
-	}
+	t.Parallel()
+	testnet.Run(t, func(t *testing.T) {
+		n := startNode(t)
+		s := frontendtest.Ask[*api.OpenSessionResponse](n, &api.OpenSessionRequest{
+			Nonce: []byte("0123456789abcdef"), TtlMs: 3_600_000,
+		}).GetSession()
+		frontendtest.Ask[*api.TxnResponse](n, &api.TxnRequest{Success: []*api.Op{frontend.Put("redis/k", []byte("v"), s)}})
+		// The connection closes only after its remaining work is done.
+		dialRedis(t, n).Expect("DEL k → :1", "QUIT → +OK", "PING → closed")
+		if len(n.Sessions()) != 1 {
+			t.Errorf("the sessions after DEL are %v, want the other client's session to remain", n.Sessions())
+		}
+	})
 }
 
 func TestFragmentedCommandsWorkAndOversizedOrMalformedOnesAreRejected(t *testing.T) {
-	n := startNode(t)
-	c := dialRedis(t, n)
-	// Replies do not wait for the rest of the next command.
-	for _, step := range [][2]string{
-		{"*1\r\n$4\r\nPING\r\n*2\r\n$4\r\nECHO\r\n$1\r\na\r\n*1\r\n$4\r\nPI", "+PONG"}, {"", "$1 a"}, {"NG\r\n", "+PONG"},
-	} {
-		if _, err := io.WriteString(c, step[0]); err != nil {
+	t.Parallel()
+	testnet.Run(t, func(t *testing.T) {
+		n := startNode(t)
+		c := dialRedis(t, n)
+		// Replies do not wait for the rest of the next command.
+		for _, step := range [][2]string{
+			{"*1\r\n$4\r\nPING\r\n*2\r\n$4\r\nECHO\r\n$1\r\na\r\n*1\r\n$4\r\nPI", "+PONG"}, {"", "$1 a"}, {"NG\r\n", "+PONG"},
+		} {
+			if _, err := io.WriteString(c, step[0]); err != nil {
+				t.Fatal(err)
+			}
+			if got := c.Reply(); got != step[1] {
+				t.Errorf("the reply after sending %q is %s, want %s", step[0], got, step[1])
+			}
+		}
+		c.Expect("SET k "+strings.Repeat("v", 2<<20)+" → -ERR command too large…", "MULTI → +OK")
+		for range maxTransactionCommands {
+			c.Expect("PING → +QUEUED")
+		}
+		c.Expect("PING → -ERR transaction too large…", "EXEC → -EXECABORT…")
+		c.Expect("SET k "+strings.Repeat("v", maxValueBytes)+" → +OK", "MGET"+strings.Repeat(" k", 100)+" → -ERR reply too large…")
+		if _, err := io.WriteString(c, "*1\r\nPING\r\n"); err != nil {
 			t.Fatal(err)
 		}
-		if got := c.Reply(); got != step[1] {
-			t.Errorf("the reply after sending %q is %s, want %s", step[0], got, step[1])
+		if got := c.Reply(); !strings.HasPrefix(got, "-ERR protocol error") {
+			t.Errorf("the reply to malformed input is %s, want a protocol error", got)
+		} else if got := c.Reply(); got != "closed" {
+			t.Errorf("the reply after the protocol error is %s, want a closed connection", got)
 		}
-	}
-	c.Expect("SET k "+strings.Repeat("v", 2<<20)+" → -ERR command too large…", "MULTI → +OK")
-	for range maxTransactionCommands {
-		c.Expect("PING → +QUEUED")
-	}
-	c.Expect("PING → -ERR transaction too large…", "EXEC → -EXECABORT…")
-	c.Expect("SET k "+strings.Repeat("v", maxValueBytes)+" → +OK", "MGET"+strings.Repeat(" k", 100)+" → -ERR reply too large…")
-	if _, err := io.WriteString(c, "*1\r\nPING\r\n"); err != nil {
-		t.Fatal(err)
-	}
-	if got := c.Reply(); !strings.HasPrefix(got, "-ERR protocol error") {
-		t.Errorf("the reply to malformed input is %s, want a protocol error", got)
-	} else if got := c.Reply(); got != "closed" {
-		t.Errorf("the reply after the protocol error is %s, want a closed connection", got)
-	}
 
-	idle := dialRedis(t, n)
-	idle.Expect("PING → +PONG")
-	if err := n.Stop(t.Context()); err != nil {
-		t.Errorf("stopping the node returned the error %v, want no error", err)
-	} else if got := idle.Reply(); got != "closed" {
-		t.Errorf("the idle connection received %s after the node stopped, want it closed", got)
-	}
+		idle := dialRedis(t, n)
+		idle.Expect("PING → +PONG")
+		if err := n.Stop(t.Context()); err != nil {
+			t.Errorf("stopping the node returned the error %v, want no error", err)
+		} else if got := idle.Reply(); got != "closed" {
+			t.Errorf("the idle connection received %s after the node stopped, want it closed", got)
+		}
+	})
 }
 
 func TestInlineCommandsAreAcceptedAndHTTPRequestIsRejected(t *testing.T) {
-	n := startNode(t)
-	for input, replies := range map[string][]string{
-		"PING\r\n": {"+PONG"},
-		"ping\n":   {"+PONG"},
-		"AUTH old\r\nPING\r\ninfo persistence\r\nQUIT\r\n":  {"+OK", "+PONG", "$26 # Persistence loading:0", "+OK", "closed"},
-		"*1\r\n$4\r\nPING\r\nSET k \"a b\"\r\nGETDEL k\r\n": {"+PONG", "+OK", "$3 a b"},
-		"PING / HTTP/1.1\r\nHost: a\r\n\r\nSET k v\r\n": {
-			"-ERR protocol error: expected a Redis command, got an HTTP request", "closed",
-		},
-	} {
-		c := dialRedis(t, n)
-		if _, err := io.WriteString(c, input); err != nil {
-			t.Fatal(err)
-		}
-		for _, want := range replies {
-			if got := c.Reply(); got != want {
-				t.Errorf("the reply to %q is %s, want %s", input, got, want)
+	t.Parallel()
+	testnet.Run(t, func(t *testing.T) {
+		n := startNode(t)
+		for input, replies := range map[string][]string{
+			"PING\r\n": {"+PONG"},
+			"ping\n":   {"+PONG"},
+			"AUTH old\r\nPING\r\ninfo persistence\r\nQUIT\r\n":  {"+OK", "+PONG", "$26 # Persistence loading:0", "+OK", "closed"},
+			"*1\r\n$4\r\nPING\r\nSET k \"a b\"\r\nGETDEL k\r\n": {"+PONG", "+OK", "$3 a b"},
+			"PING / HTTP/1.1\r\nHost: a\r\n\r\nSET k v\r\n": {
+				"-ERR protocol error: expected a Redis command, got an HTTP request", "closed",
+			},
+		} {
+			c := dialRedis(t, n)
+			if _, err := io.WriteString(c, input); err != nil {
+				t.Fatal(err)
+			}
+			for _, want := range replies {
+				if got := c.Reply(); got != want {
+					t.Errorf("the reply to %q is %s, want %s", input, got, want)
+				}
 			}
 		}
-	}
+	})
 }
 
 func TestCommandsNeedLoginAndPermissionWhenAuthIsOn(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	const secret = `"` + frontendtest.Password + `"`
 	early := dialRedis(t, n)

@@ -11,6 +11,7 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/internal/frontend/frontendtest"
+	"github.com/conch-lock/conch/internal/testing/testnet"
 	"github.com/conch-lock/conch/redis/script"
 )
 
@@ -40,39 +41,46 @@ func currentRevision(n *frontendtest.Node) uint64 {
 }
 
 func TestPipelinedCommandsAreBatchedIntoFewCommits(t *testing.T) {
-	n := startNode(t)
-	c := dialRedis(t, n)
-	const locks = 3 * maxKeysPerBatch
-	for _, round := range [][]string{
-		{"SET # me NX PX 600000 → +OK", "SET # other NX PX 600000 → $-1"},
-		{"EVAL return(redis.call('pexpire',KEYS[1],redis.call('pttl',KEYS[1])+1)) 1 # → :1"},
-		{"MULTI → +OK", "GET # → +QUEUED", "DEL # → +QUEUED", "EXEC → *2 $2 me :1"},
-	} {
-		var lines []string
-		for i := range locks {
-			for _, line := range round {
-				lines = append(lines, strings.Replace(line, "#", "lock"+strconv.Itoa(i), 1))
+	t.Parallel()
+	testnet.Run(t, func(t *testing.T) {
+		n := startNode(t)
+		c := dialRedis(t, n)
+		const locks = 3 * maxKeysPerBatch
+		for _, round := range [][]string{
+			{"SET # me NX PX 600000 → +OK", "SET # other NX PX 600000 → $-1"},
+			{"EVAL return(redis.call('pexpire',KEYS[1],redis.call('pttl',KEYS[1])+1)) 1 # → :1"},
+			{"MULTI → +OK", "GET # → +QUEUED", "DEL # → +QUEUED", "EXEC → *2 $2 me :1"},
+		} {
+			var lines []string
+			for i := range locks {
+				for _, line := range round {
+					lines = append(lines, strings.Replace(line, "#", "lock"+strconv.Itoa(i), 1))
+				}
+			}
+			before := currentRevision(n)
+			expectPipeline(t, c, lines...)
+			if commits := currentRevision(n) - before; commits > locks/4 {
+				t.Errorf("the pipeline of %s took %d commits for %d locks, want at most %d", round[0], commits, locks, locks/4)
 			}
 		}
-		before := currentRevision(n)
-		expectPipeline(t, c, lines...)
-		if commits := currentRevision(n) - before; commits > locks/4 {
-			t.Errorf("the pipeline of %s took %d commits for %d locks, want at most %d", round[0], commits, locks, locks/4)
-		}
-	}
-	expectNoSessions(t, n)
+		expectNoSessions(t, n)
+	})
 }
 
 func TestPipelinedCommandsRunInOrder(t *testing.T) {
-	c := dialRedis(t, startNode(t))
-	expectPipeline(t, c,
-		"INCR n → :1", "SELECT 1 → +OK", "INCR n → :1", "SELECT 0 → +OK", "INCR n → :2",
-		"WATCH n → +OK", "INCR n → :3", "MULTI → +OK", "INCR n → +QUEUED", "EXEC → *-1",
-		"EVAL return(1) 0 → :1", "EVALSHA "+script.Hash("return(1)")+" 0 → :1",
-		"GET none → $-1", "HELLO 3 → %7…", "GET none → _", "GETDEL n → $1 3", "QUIT → +OK", "INCR n → closed")
+	t.Parallel()
+	testnet.Run(t, func(t *testing.T) {
+		c := dialRedis(t, startNode(t))
+		expectPipeline(t, c,
+			"INCR n → :1", "SELECT 1 → +OK", "INCR n → :1", "SELECT 0 → +OK", "INCR n → :2",
+			"WATCH n → +OK", "INCR n → :3", "MULTI → +OK", "INCR n → +QUEUED", "EXEC → *-1",
+			"EVAL return(1) 0 → :1", "EVALSHA "+script.Hash("return(1)")+" 0 → :1",
+			"GET none → $-1", "HELLO 3 → %7…", "GET none → _", "GETDEL n → $1 3", "QUIT → +OK", "INCR n → closed")
+	})
 }
 
 func TestFailingCommandDoesNotFailRestOfPipeline(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	n.EnableRights()
 	n.Grant("ann", "client", "under redis/a")
@@ -89,39 +97,44 @@ func TestFailingCommandDoesNotFailRestOfPipeline(t *testing.T) {
 // conflict.
 func TestConcurrentINCRPipelinesGetUniqueAscendingValues(t *testing.T) {
 	t.Parallel()
-	const each = 40
-	nodes := frontendtest.Cluster(t, 3, Front("default"))
-	counts := make([][]int, len(nodes))
-	var all sync.WaitGroup
-	for i, n := range nodes {
-		c := dialRedis(t, n)
-		all.Go(func() {
-			if _, err := c.Write(encodeCommands(slices.Repeat([][]string{{"INCR", "n"}}, each))); err != nil {
-				t.Error(err)
-			}
-			for range each {
-				count, _ := strconv.Atoi(strings.TrimPrefix(c.Reply(), ":")) // an error counts as 0
-				counts[i] = append(counts[i], count)
-			}
-		})
-	}
-	all.Wait()
-	for i, count := range slices.Sorted(slices.Values(slices.Concat(counts...))) {
-		if count != i+1 || !slices.IsSorted(counts[i%len(nodes)]) {
-			t.Fatalf("the INCR replies by node are %v, want each number from 1 exactly once, ascending on each node", counts)
+	testnet.Run(t, func(t *testing.T) {
+		const each = 40
+		nodes := frontendtest.Cluster(t, 3, Front("default"))
+		counts := make([][]int, len(nodes))
+		var all sync.WaitGroup
+		for i, n := range nodes {
+			c := dialRedis(t, n)
+			all.Go(func() {
+				if _, err := c.Write(encodeCommands(slices.Repeat([][]string{{"INCR", "n"}}, each))); err != nil {
+					t.Error(err)
+				}
+				for range each {
+					count, _ := strconv.Atoi(strings.TrimPrefix(c.Reply(), ":")) // an error counts as 0
+					counts[i] = append(counts[i], count)
+				}
+			})
 		}
-	}
+		all.Wait()
+		for i, count := range slices.Sorted(slices.Values(slices.Concat(counts...))) {
+			if count != i+1 || !slices.IsSorted(counts[i%len(nodes)]) {
+				t.Fatalf("the INCR replies by node are %v, want each number from 1 exactly once, ascending on each node", counts)
+			}
+		}
+	})
 }
 
 // TestKeyWithTTLAcceptsMoreWritesThanItsSessionCanCacheReplies changes a key more often than its session can store responses.
 func TestKeyWithTTLAcceptsMoreWritesThanItsSessionCanCacheReplies(t *testing.T) {
-	n := startNode(t)
-	c := dialRedis(t, n)
-	c.Expect("SET n 0 EX 3600 → +OK")
-	for i := 1; i <= bounds.Replies+5 && !t.Failed(); i++ {
-		c.Expect(fmt.Sprintf("INCR n → :%d", i))
-	}
-	dialRedis(t, n).Expect("SET n 1 KEEPTTL → +OK", "EXPIRE n 60 NX → :0")
-	dialRedis(t, n).Expect("DEL n → :1")
-	expectNoSessions(t, n)
+	t.Parallel()
+	testnet.Run(t, func(t *testing.T) {
+		n := startNode(t)
+		c := dialRedis(t, n)
+		c.Expect("SET n 0 EX 3600 → +OK")
+		for i := 1; i <= bounds.Replies+5 && !t.Failed(); i++ {
+			c.Expect(fmt.Sprintf("INCR n → :%d", i))
+		}
+		dialRedis(t, n).Expect("SET n 1 KEEPTTL → +OK", "EXPIRE n 60 NX → :0")
+		dialRedis(t, n).Expect("DEL n → :1")
+		expectNoSessions(t, n)
+	})
 }

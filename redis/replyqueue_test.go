@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/testnet"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -52,53 +53,65 @@ func readEchoes(t *testing.T, in *bufio.Reader, n int) (echoes int, other string
 }
 
 func TestPipelineWrittenBeforeAnyReadGetsAllReplies(t *testing.T) {
-	conn := dialRedis(t, startNode(t)).Conn
-	sent := writeEchoes(t, conn, maxUnreadBytes/2)
-	if got, other := readEchoes(t, bufio.NewReader(conn), sent); got != sent {
-		t.Errorf("the pipeline got %d ECHO replies and then the reply %q, want %d ECHO replies", got, other, sent)
-	}
+	t.Parallel()
+	testnet.Run(t, func(t *testing.T) {
+		conn := dialRedis(t, startNode(t)).Conn
+		sent := writeEchoes(t, conn, maxUnreadBytes/2)
+		if got, other := readEchoes(t, bufio.NewReader(conn), sent); got != sent {
+			t.Errorf("the pipeline got %d ECHO replies and then the reply %q, want %d ECHO replies", got, other, sent)
+		}
+	})
 }
 
 func TestClientWithTooManyUnreadRepliesGetsErrorAndIsDisconnected(t *testing.T) {
 	tier.Require(t, tier.CI, "it waits for a client that does not read")
-	conn := dialRedis(t, startNode(t)).Conn
-	sent := writeEchoes(t, conn, 2*maxUnreadBytes)
-	in := bufio.NewReader(conn)
-	got, other := readEchoes(t, in, sent)
-	if got*echoBytes < maxUnreadBytes-echoBytes || !strings.HasPrefix(other, "-ERR too many unread replies") {
-		t.Errorf("got %d of %d ECHO replies and then %q, want at least %d and then an error about too many unread replies",
-			got, sent, other, maxUnreadBytes/echoBytes-1)
-	}
-	if _, err := in.ReadByte(); err != io.EOF {
-		t.Errorf("a read after the error reply returned %v, want EOF", err)
-	}
+	t.Parallel()
+	testnet.Run(t, func(t *testing.T) {
+		conn := dialRedis(t, startNode(t)).Conn
+		sent := writeEchoes(t, conn, 2*maxUnreadBytes)
+		in := bufio.NewReader(conn)
+		got, other := readEchoes(t, in, sent)
+		if got*echoBytes < maxUnreadBytes-echoBytes || !strings.HasPrefix(other, "-ERR too many unread replies") {
+			t.Errorf("got %d of %d ECHO replies and then %q, want at least %d and then an error about too many unread replies",
+				got, sent, other, maxUnreadBytes/echoBytes-1)
+		}
+		if _, err := in.ReadByte(); err != io.EOF {
+			t.Errorf("a read after the error reply returned %v, want EOF", err)
+		}
+	})
 }
 
 func TestPipelineLargerThanReplyBufferSucceedsIfClientKeepsReading(t *testing.T) {
 	tier.Require(t, tier.CI, "it sends more than the limit")
-	conn := dialRedis(t, startNode(t)).Conn
-	const total = 2 * maxUnreadBytes
-	written := make(chan int)
-	go func() { written <- writeEchoes(t, conn, total) }()
-	got, other := readEchoes(t, bufio.NewReader(conn), total/echoBytes)
-	if sent := <-written; got != sent {
-		t.Errorf("the pipeline got %d ECHO replies and then the reply %q, want %d ECHO replies", got, other, sent)
-	}
+	t.Parallel()
+	testnet.Run(t, func(t *testing.T) {
+		conn := dialRedis(t, startNode(t)).Conn
+		const total = 2 * maxUnreadBytes
+		written := make(chan int)
+		go func() { written <- writeEchoes(t, conn, total) }()
+		got, other := readEchoes(t, bufio.NewReader(conn), total/echoBytes)
+		if sent := <-written; got != sent {
+			t.Errorf("the pipeline got %d ECHO replies and then the reply %q, want %d ECHO replies", got, other, sent)
+		}
+	})
 }
 
 func TestSlowlySentPipelineGetsAllRepliesDespiteWriteTimeout(t *testing.T) {
-	tier.Require(t, tier.Full, "it writes for longer than the write timeout")
-	conn := dialRedis(t, startNode(t)).Conn
-	sent := writeEchoes(t, conn, maxUnreadBytes/2)
-	pace := time.NewTicker(time.Second)
-	defer pace.Stop()
-	for range 13 {
-		<-pace.C
-		sent += writeEchoes(t, conn, echoBytes)
-	}
-	if got, other := readEchoes(t, bufio.NewReader(conn), sent); got != sent {
-		t.Errorf("the slow pipeline got %d ECHO replies and then the reply %q, want %d ECHO replies", got, other, sent)
-	}
+	tier.Require(t, tier.Release, "it writes for longer than the write timeout")
+	t.Parallel()
+	testnet.Run(t, func(t *testing.T) {
+		conn := dialRedis(t, startNode(t)).Conn
+		sent := writeEchoes(t, conn, maxUnreadBytes/2)
+		pace := time.NewTicker(time.Second)
+		defer pace.Stop()
+		for range 13 {
+			<-pace.C
+			sent += writeEchoes(t, conn, echoBytes)
+		}
+		if got, other := readEchoes(t, bufio.NewReader(conn), sent); got != sent {
+			t.Errorf("the slow pipeline got %d ECHO replies and then the reply %q, want %d ECHO replies", got, other, sent)
+		}
+	})
 }
 
 func TestFailedSocketWriteClosesTheConnection(t *testing.T) {

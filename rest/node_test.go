@@ -13,6 +13,7 @@ import (
 	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/internal/testing/inproc"
 	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/testnet"
 )
 
 const (
@@ -30,7 +31,6 @@ func newNode(t *testing.T) (*inproc.Node, string) {
 // clusterConfigs returns the configurations of a new cluster with this frontend.
 func clusterConfigs(t *testing.T, size int) []coordinator.Config {
 	t.Helper()
-	t.Cleanup(http.DefaultClient.CloseIdleConnections)
 	return inproc.Configs(t, size, func(l *coordinator.Local) coordinator.Frontend { return newFrontend(l, beat) })
 }
 
@@ -41,7 +41,7 @@ func call(t *testing.T, method, url, body string) (int, map[string]any) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, err := http.DefaultClient.Do(q)
+	r, err := testnet.HTTPClient(t).Do(q)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,7 +73,7 @@ func follow(t *testing.T, method, url string) *following {
 		t.Fatal(err)
 	}
 	q.Header.Set("Accept", "text/event-stream")
-	r, err := http.DefaultClient.Do(q)
+	r, err := testnet.HTTPClient(t).Do(q)
 	if err != nil {
 		t.Fatal(err)
 	}

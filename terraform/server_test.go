@@ -16,22 +16,18 @@ import (
 	"github.com/conch-lock/conch/internal/frontend/frontendtest"
 	"github.com/conch-lock/conch/internal/testing/cachedlock"
 	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/internal/testing/testnet"
 )
 
 // client sends requests for one Terraform state.
 type client struct {
-	t          *testing.T
-	url        string
-	httpClient *http.Client
+	t   *testing.T
+	url string
 }
 
 func startNode(t *testing.T) (*frontendtest.Node, client) {
-	t.Parallel()
-	// Parallel tests close the idle connections of http.DefaultClient when they end, which can fail a request whose response has no body.
-	httpClient := &http.Client{Transport: &http.Transport{}}
-	t.Cleanup(httpClient.CloseIdleConnections)
 	n := frontendtest.Start(t, Front())
-	return n, client{t, "http://" + n.ClientAddress() + "/terraform/a/prod", httpClient}
+	return n, client{t, "http://" + n.ClientAddress() + "/terraform/a/prod"}
 }
 
 func (c client) withCredentials(name, password string) client {
@@ -50,7 +46,7 @@ func (c client) sendRequest(request, body string, headers ...string) (int, strin
 	for pair := range slices.Chunk(headers, 2) {
 		q.Header.Set(pair[0], pair[1])
 	}
-	r, err := c.httpClient.Do(q)
+	r, err := testnet.HTTPClient(c.t).Do(q)
 	if err != nil {
 		return 0, "", err
 	}
@@ -87,96 +83,106 @@ func largeState(seed byte, parts int) string {
 }
 
 func TestOnlyLockHolderCanWriteLockedState(t *testing.T) {
-	n, c := startNode(t)
-	c.expectResponse("GET", "", 404, "")
-	c.expectResponse("LOCK", lockInfoJSON("one"), 200, "")
-	c.expectResponse("LOCK", lockInfoJSON("one"), 200, "") // a retry after a lost response
-	c.expectResponse("LOCK", lockInfoJSON("two"), 423, `"ID":"one","Operation":"OperationTypeApply","Info":"","Who":"ann@desk"`)
-	c.expectResponse("POST ?ID=one", `{"serial":1}`, 200, "")
-	c.expectResponse("POST ?ID=two", `{"serial":9}`, 409, "no longer holds lock")
-	c.expectResponse("POST", `{"serial":9}`, 423, `"ID":"one"`)
-	c.expectResponse("DELETE", "", 423, `"ID":"one"`)
-	c.expectResponse("UNLOCK", lockInfoJSON("two"), 423, `"ID":"one"`)
-	c.expectResponse("UNLOCK", lockInfoJSON("one"), 200, "")
-	c.expectResponse("UNLOCK", lockInfoJSON("one"), 200, "")
-	c.expectResponse("POST ?ID=one", `{"serial":9}`, 409, "no longer holds lock")
-	if got := n.Value("terraform/a/prod"); got != `{"serial":1}` {
-		t.Errorf(`the stored state is %s, want {"serial":1}`, got)
-	}
+	t.Parallel()
+	testnet.Run(t, func(t *testing.T) {
+		n, c := startNode(t)
+		c.expectResponse("GET", "", 404, "")
+		c.expectResponse("LOCK", lockInfoJSON("one"), 200, "")
+		c.expectResponse("LOCK", lockInfoJSON("one"), 200, "") // a retry after a lost response
+		c.expectResponse("LOCK", lockInfoJSON("two"), 423, `"ID":"one","Operation":"OperationTypeApply","Info":"","Who":"ann@desk"`)
+		c.expectResponse("POST ?ID=one", `{"serial":1}`, 200, "")
+		c.expectResponse("POST ?ID=two", `{"serial":9}`, 409, "no longer holds lock")
+		c.expectResponse("POST", `{"serial":9}`, 423, `"ID":"one"`)
+		c.expectResponse("DELETE", "", 423, `"ID":"one"`)
+		c.expectResponse("UNLOCK", lockInfoJSON("two"), 423, `"ID":"one"`)
+		c.expectResponse("UNLOCK", lockInfoJSON("one"), 200, "")
+		c.expectResponse("UNLOCK", lockInfoJSON("one"), 200, "")
+		c.expectResponse("POST ?ID=one", `{"serial":9}`, 409, "no longer holds lock")
+		if got := n.Value("terraform/a/prod"); got != `{"serial":1}` {
+			t.Errorf(`the stored state is %s, want {"serial":1}`, got)
+		}
 
-	c.expectResponse("PUT", `{"serial":2}`, 200, "") // a write with -lock=false
-	c.expectResponse("POST ?lock", lockInfoJSON("three"), 200, "")
-	c.expectResponse("DELETE ?lock", lockInfoJSON("three"), 200, "")
-	c.expectResponse("GET", "", 200, `{"serial":2}`)
-	if broken := n.Audited("break"); len(broken) > 0 {
-		t.Errorf("the audit log has the lock breaks %v before any force-unlock, want none", broken)
-	}
-	// the force-unlock bodies of Terraform and of OpenTofu
-	for _, forced := range []string{"", `{"ID":"dead","Who":"","Created":"0001-01-01T00:00:00Z"}`} {
-		c.expectResponse("LOCK", lockInfoJSON("dead"), 200, "")
-		c.expectResponse("UNLOCK", forced, 200, "")
-		c.expectResponse("POST ?ID=dead", `{"serial":9}`, 409, "")
-	}
-	c.expectResponse("DELETE", "", 200, "")
-	c.expectResponse("GET", "", 404, "")
-	broken, deleted, left := n.Audited("break"), n.Audited("delete"), n.Sessions()
-	if len(broken) != 2 {
-		t.Errorf("the audit log has %d lock breaks after two force-unlocks, want 2: %v", len(broken), broken)
-	}
-	if len(deleted) != 1 {
-		t.Errorf("the audit log has %d state deletions, want 1: %v", len(deleted), deleted)
-	}
-	if len(left) > 0 {
-		t.Errorf("the sessions that remain are %v, want none", left)
-	}
+		c.expectResponse("PUT", `{"serial":2}`, 200, "") // a write with -lock=false
+		c.expectResponse("POST ?lock", lockInfoJSON("three"), 200, "")
+		c.expectResponse("DELETE ?lock", lockInfoJSON("three"), 200, "")
+		c.expectResponse("GET", "", 200, `{"serial":2}`)
+		if broken := n.Audited("break"); len(broken) > 0 {
+			t.Errorf("the audit log has the lock breaks %v before any force-unlock, want none", broken)
+		}
+		// the force-unlock bodies of Terraform and of OpenTofu
+		for _, forced := range []string{"", `{"ID":"dead","Who":"","Created":"0001-01-01T00:00:00Z"}`} {
+			c.expectResponse("LOCK", lockInfoJSON("dead"), 200, "")
+			c.expectResponse("UNLOCK", forced, 200, "")
+			c.expectResponse("POST ?ID=dead", `{"serial":9}`, 409, "")
+		}
+		c.expectResponse("DELETE", "", 200, "")
+		c.expectResponse("GET", "", 404, "")
+		broken, deleted, left := n.Audited("break"), n.Audited("delete"), n.Sessions()
+		if len(broken) != 2 {
+			t.Errorf("the audit log has %d lock breaks after two force-unlocks, want 2: %v", len(broken), broken)
+		}
+		if len(deleted) != 1 {
+			t.Errorf("the audit log has %d state deletions, want 1: %v", len(deleted), deleted)
+		}
+		if len(left) > 0 {
+			t.Errorf("the sessions that remain are %v, want none", left)
+		}
+	})
 }
 
 func TestLockHeldThroughConchAPIBlocksTerraformLockAndWrite(t *testing.T) {
-	n, c := startNode(t)
-	s := frontendtest.Ask[*api.OpenSessionResponse](n, &api.OpenSessionRequest{
-		Nonce: []byte("0123456789abcdef"), TtlMs: 3_600_000,
-	}).GetSession()
-	frontendtest.Ask[*api.AcquireResponse](n, &api.AcquireRequest{
-		Session:  s,
-		Sequence: 1,
-		Items:    []*api.ClaimItem{{Name: "terraform/a/prod"}},
-		Labels:   map[string]string{"user": "bob", "host": "ops"},
+	t.Parallel()
+	testnet.Run(t, func(t *testing.T) {
+		n, c := startNode(t)
+		s := frontendtest.Ask[*api.OpenSessionResponse](n, &api.OpenSessionRequest{
+			Nonce: []byte("0123456789abcdef"), TtlMs: 3_600_000,
+		}).GetSession()
+		frontendtest.Ask[*api.AcquireResponse](n, &api.AcquireRequest{
+			Session:  s,
+			Sequence: 1,
+			Items:    []*api.ClaimItem{{Name: "terraform/a/prod"}},
+			Labels:   map[string]string{"user": "bob", "host": "ops"},
+		})
+		c.expectResponse("LOCK", lockInfoJSON("token-1"), 423, `"Who":"bob@ops"`)
+		c.expectResponse("POST ?ID=token-1", "{}", 409, "")
+		c.expectResponse("UNLOCK", `{"ID":"token-1"}`, 200, "")
+		if len(n.Sessions()) != 1 {
+			t.Errorf("the sessions after UNLOCK are %v, want the other client's session to remain", n.Sessions())
+		}
 	})
-	c.expectResponse("LOCK", lockInfoJSON("token-1"), 423, `"Who":"bob@ops"`)
-	c.expectResponse("POST ?ID=token-1", "{}", 409, "")
-	c.expectResponse("UNLOCK", `{"ID":"token-1"}`, 200, "")
-	if len(n.Sessions()) != 1 {
-		t.Errorf("the sessions after UNLOCK are %v, want the other client's session to remain", n.Sessions())
-	}
 }
 
 func TestInvalidRequestsAreRejected(t *testing.T) {
-	_, c := startNode(t)
-	c.expectResponse("POST", `{"serial":1}`, 200, "")
-	for _, body := range []string{"", "[]", `{"serial":`, "conch: gzip"} {
-		c.expectResponse("POST", body, 400, "is not a valid state")
-	}
-	c.expectResponse("POST", "{}", 400, "Content-MD5", "Content-MD5", "AAAAAAAAAAAAAAAAAAAAAA==")
-	c.expectResponse("LOCK", "", 400, "invalid lock info")
-	c.expectResponse("LOCK", `{"ID":"a\n"}`, 400, "invalid lock ID")
-	c.expectResponse("LOCK", strings.Repeat(" ", maxLockInfoBytes+1), 400, "limit")
-	c.expectResponse("PATCH", "", 400, "no route")
-	// Terraform would take a 404 to mean that there are no resources.
-	c.expectResponse("GET ?cell=other", "", 400, "CELL_NOT_FOUND")
-	c.expectResponse("GET ?Cell=other", "", 400, "unknown parameter")
-	c.expectResponse("LOCK ?lock?cell=other", lockInfoJSON("1"), 400, "unknown parameter")
-	c.expectResponse("GET ?cell=other;lock", "", 400, "invalid query parameters")
-	c.expectResponse("GET ?cell=&cell=other", "", 400, "2 times")
-	c.expectResponse("GET /", "", 400, "empty segment")
-	c.expectResponse("GET %2F%2Fx", "", 400, "empty segment")
-	c.expectResponse("GET "+strings.Repeat("x", 600), "", 400, "name")
-	c.expectResponse("GET", "", 200, `{"serial":1}`)
-	long := strings.Repeat("ä", 1000)
-	c.expectResponse("LOCK", fmt.Sprintf(`{"ID":%q,"Operation":%[2]q,"Info":%[2]q,"Who":"%[2]s@%[2]s","Version":%[2]q}`,
-		strings.Repeat("i", maxLockIDBytes), long), 200, "")
+	t.Parallel()
+	testnet.Run(t, func(t *testing.T) {
+		_, c := startNode(t)
+		c.expectResponse("POST", `{"serial":1}`, 200, "")
+		for _, body := range []string{"", "[]", `{"serial":`, "conch: gzip"} {
+			c.expectResponse("POST", body, 400, "is not a valid state")
+		}
+		c.expectResponse("POST", "{}", 400, "Content-MD5", "Content-MD5", "AAAAAAAAAAAAAAAAAAAAAA==")
+		c.expectResponse("LOCK", "", 400, "invalid lock info")
+		c.expectResponse("LOCK", `{"ID":"a\n"}`, 400, "invalid lock ID")
+		c.expectResponse("LOCK", strings.Repeat(" ", maxLockInfoBytes+1), 400, "limit")
+		c.expectResponse("PATCH", "", 400, "no route")
+		// Terraform would take a 404 to mean that there are no resources.
+		c.expectResponse("GET ?cell=other", "", 400, "CELL_NOT_FOUND")
+		c.expectResponse("GET ?Cell=other", "", 400, "unknown parameter")
+		c.expectResponse("LOCK ?lock?cell=other", lockInfoJSON("1"), 400, "unknown parameter")
+		c.expectResponse("GET ?cell=other;lock", "", 400, "invalid query parameters")
+		c.expectResponse("GET ?cell=&cell=other", "", 400, "2 times")
+		c.expectResponse("GET /", "", 400, "empty segment")
+		c.expectResponse("GET %2F%2Fx", "", 400, "empty segment")
+		c.expectResponse("GET "+strings.Repeat("x", 600), "", 400, "name")
+		c.expectResponse("GET", "", 200, `{"serial":1}`)
+		long := strings.Repeat("ä", 1000)
+		c.expectResponse("LOCK", fmt.Sprintf(`{"ID":%q,"Operation":%[2]q,"Info":%[2]q,"Who":"%[2]s@%[2]s","Version":%[2]q}`,
+			strings.Repeat("i", maxLockIDBytes), long), 200, "")
+	})
 }
 
 func TestLargeStatesAreReplacedAtomically(t *testing.T) {
+	t.Parallel()
 	n, c := startNode(t)
 	const parts = "terraform/a/prod//"
 	states := []string{largeState(1, 2), largeState(2, 1), `{"serial":3}`}
@@ -242,6 +248,7 @@ func TestLargeStatesAreReplacedAtomically(t *testing.T) {
 }
 
 func TestRequestsNeedCredentialsAndPermissionWhenAuthIsOn(t *testing.T) {
+	t.Parallel()
 	n, stranger := startNode(t)
 	n.EnableRights()
 	n.Grant("ann", "client", "under terraform/a")
@@ -271,14 +278,17 @@ func TestRequestsNeedCredentialsAndPermissionWhenAuthIsOn(t *testing.T) {
 
 // TestTerraformAcquiresLockCachedByGoClientOnlyIfIdle checks that a run gets a lock that a Go client has cached if and only if it is idle.
 func TestTerraformAcquiresLockCachedByGoClientOnlyIfIdle(t *testing.T) {
-	n, c := startNode(t)
-	used := cachedlock.Hold(t, n.ClientAddress(), "terraform/a/prod")
-	c.expectResponse("LOCK", lockInfoJSON("one"), 423, `"ID":"token-`)
-	if err := used.Unlock(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if err := cachedlock.Hold(t, n.ClientAddress(), "terraform/a/prod").Unlock(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	c.expectResponse("LOCK", lockInfoJSON("two"), 200, "")
+	t.Parallel()
+	testnet.Run(t, func(t *testing.T) {
+		n, c := startNode(t)
+		used := cachedlock.Hold(t, n.ClientAddress(), "terraform/a/prod")
+		c.expectResponse("LOCK", lockInfoJSON("one"), 423, `"ID":"token-`)
+		if err := used.Unlock(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if err := cachedlock.Hold(t, n.ClientAddress(), "terraform/a/prod").Unlock(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		c.expectResponse("LOCK", lockInfoJSON("two"), 200, "")
+	})
 }

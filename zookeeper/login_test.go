@@ -7,44 +7,47 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/internal/frontend/frontendtest"
 	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/internal/testing/testnet"
 	"github.com/conch-lock/conch/zookeeper/tree"
 	"github.com/conch-lock/conch/zookeeper/znode"
 )
 
 func TestACLsRestrictOtherClients(t *testing.T) {
 	t.Parallel()
-	n := startNode(t)
-	ann, eve := openSession(t, n), openSession(t, n)
-	own := znode.ACL{{Perms: znode.All, Scheme: znode.Auth}}
-	ann.expectRejected([]any{opCreate, "/own", "", own, 0}, tree.InvalidACL)
-	eve.mustSucceed(authOp("ann:guess"))
-	if eve.zxid != 0 {
-		t.Errorf("the response to addauth has zxid %d, want 0 because the client has not restored its watches yet", eve.zxid)
-	}
-	eve.mustSucceed([]any{opAddWatch, "/", 1}, []any{opAddWatch, "/own", 0})
-	ann.mustSucceed(authOp("ann:secret"), []any{opCreate, "/own", "", own, 0}, createOp("/own/open", 0), setDataOp("/own", "", -1))
-	for _, q := range [][]any{
-		readPathOp(opGetData, "/own", false), readPathOp(opExists, "/own", false), readPathOp(opGetChildren, "/own", false),
-		{opGetACL, "/own"}, {opGetAllChildrenNumber, "/own"},
-		setDataOp("/own", "", -1), createOp("/own/b", 0), deleteOp("/own/open"), {opSetACL, "/own", znode.Open(), -1},
-	} {
-		eve.expectRejected(q, tree.NoAuth)
-	}
-	eve.expectEvents("created /own/open")
-	ann.mustSucceed([]any{opSetACL, "/own", append(own, znode.Entry{Perms: znode.Read, Scheme: "world", ID: "anyone"}), 0})
-	hidden, shown := parseACL(eve.mustSucceed([]any{opGetACL, "/own"})), parseACL(ann.mustSucceed([]any{opGetACL, "/own"}))
-	if hidden[0].ID != "ann:x" || shown[0].ID != znode.DigestOf("ann:secret") {
-		t.Errorf("getACL returned %v to a reader and %v to the owner, want the first IDs \"ann:x\" (masked) and %q",
-			hidden, shown, znode.DigestOf("ann:secret"))
-	}
-	r := ann.mustSucceed([]any{opWhoAmI})
-	if count := r.Int(); count != 2 {
-		t.Errorf("whoAmI returned %d identities, want 2", count)
-	} else if got, want := r.Text()+r.Text()+r.Text()+r.Text(), "ip127.0.0.1digestann"; got != want {
-		t.Errorf("whoAmI returned the concatenated schemes and IDs %q, want %q", got, want)
-	}
-	eve.expectRejected([]any{opAuth, 0, "kerberos", "eve"}, tree.AuthFailed)
-	eve.readUntilClosed()
+	testnet.Run(t, func(t *testing.T) {
+		n := startNode(t)
+		ann, eve := openSession(t, n), openSession(t, n)
+		own := znode.ACL{{Perms: znode.All, Scheme: znode.Auth}}
+		ann.expectRejected([]any{opCreate, "/own", "", own, 0}, tree.InvalidACL)
+		eve.mustSucceed(authOp("ann:guess"))
+		if eve.zxid != 0 {
+			t.Errorf("the response to addauth has zxid %d, want 0 because the client has not restored its watches yet", eve.zxid)
+		}
+		eve.mustSucceed([]any{opAddWatch, "/", 1}, []any{opAddWatch, "/own", 0})
+		ann.mustSucceed(authOp("ann:secret"), []any{opCreate, "/own", "", own, 0}, createOp("/own/open", 0), setDataOp("/own", "", -1))
+		for _, q := range [][]any{
+			readPathOp(opGetData, "/own", false), readPathOp(opExists, "/own", false), readPathOp(opGetChildren, "/own", false),
+			{opGetACL, "/own"}, {opGetAllChildrenNumber, "/own"},
+			setDataOp("/own", "", -1), createOp("/own/b", 0), deleteOp("/own/open"), {opSetACL, "/own", znode.Open(), -1},
+		} {
+			eve.expectRejected(q, tree.NoAuth)
+		}
+		eve.expectEvents("created /own/open")
+		ann.mustSucceed([]any{opSetACL, "/own", append(own, znode.Entry{Perms: znode.Read, Scheme: "world", ID: "anyone"}), 0})
+		hidden, shown := parseACL(eve.mustSucceed([]any{opGetACL, "/own"})), parseACL(ann.mustSucceed([]any{opGetACL, "/own"}))
+		if hidden[0].ID != "ann:x" || shown[0].ID != znode.DigestOf("ann:secret") {
+			t.Errorf("getACL returned %v to a reader and %v to the owner, want the first IDs \"ann:x\" (masked) and %q",
+				hidden, shown, znode.DigestOf("ann:secret"))
+		}
+		r := ann.mustSucceed([]any{opWhoAmI})
+		if count := r.Int(); count != 2 {
+			t.Errorf("whoAmI returned %d identities, want 2", count)
+		} else if got, want := r.Text()+r.Text()+r.Text()+r.Text(), "ip127.0.0.1digestann"; got != want {
+			t.Errorf("whoAmI returned the concatenated schemes and IDs %q, want %q", got, want)
+		}
+		eve.expectRejected([]any{opAuth, 0, "kerberos", "eve"}, tree.AuthFailed)
+		eve.readUntilClosed()
+	})
 }
 
 func TestRequestsNeedLoginAndPermissionWhenAuthIsOn(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/internal/frontend/frontendtest"
 	"github.com/conch-lock/conch/internal/testing/bubble"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/zookeeper/tree"
 	"github.com/conch-lock/conch/zookeeper/znode"
 )
@@ -18,6 +19,7 @@ import (
 // TestContendedWriteIsNotStarved checks that a write that depends on a busy znode needs only a few attempts. The test counts how many
 // writes of other clients, on all nodes, are committed for each such write.
 func TestContendedWriteIsNotStarved(t *testing.T) {
+	tier.Require(t, tier.CI, "it keeps three nodes under load for 93 rounds")
 	t.Parallel()
 	nodes := frontendtest.Cluster(t, 3, Front("default"))
 	openSession(t, nodes[0]).mustSucceed(createOp("/hot", 0))

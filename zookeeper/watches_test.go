@@ -13,6 +13,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/watch"
 	"github.com/conch-lock/conch/internal/frontend/frontendtest"
 	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/internal/testing/testnet"
 	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/zookeeper/tree"
 	"github.com/conch-lock/conch/zookeeper/znode"
@@ -20,85 +21,93 @@ import (
 
 func TestOneTimeAndPersistentWatchesFire(t *testing.T) {
 	t.Parallel()
-	n := startNode(t)
-	p, w := openSession(t, n), openSession(t, n)
-	w.expectRejected(readPathOp(opExists, "/a", true), tree.NoNode)
-	w.expectRejected(readPathOp(opGetData, "/b", true), tree.NoNode) // The failed read sets no watch.
-	w.mustSucceed(readPathOp(opGetChildren, "/", true))
-	p.mustSucceed(createOp("/a", 0), createOp("/b", 0), setDataOp("/a", "", -1))
-	w.expectEvents("created /a", "children /")
+	testnet.Run(t, func(t *testing.T) {
+		n := startNode(t)
+		p, w := openSession(t, n), openSession(t, n)
+		w.expectRejected(readPathOp(opExists, "/a", true), tree.NoNode)
+		w.expectRejected(readPathOp(opGetData, "/b", true), tree.NoNode) // The failed read sets no watch.
+		w.mustSucceed(readPathOp(opGetChildren, "/", true))
+		p.mustSucceed(createOp("/a", 0), createOp("/b", 0), setDataOp("/a", "", -1))
+		w.expectEvents("created /a", "children /")
 
-	w.mustSucceed(readPathOp(opGetData, "/a", true), readPathOp(opGetChildren2, "/a", true),
-		readPathOp(opGetData, "/b", true), readPathOp(opGetChildren, "/b", true))
-	p.mustSucceed([]any{opSetACL, "/a", znode.Open(), -1}, deleteOp("/b"), createOp("/a/x", 0), setDataOp("/a", "", -1))
-	w.expectEvents("deleted /b", "children /a", "set /a")
+		w.mustSucceed(readPathOp(opGetData, "/a", true), readPathOp(opGetChildren2, "/a", true),
+			readPathOp(opGetData, "/b", true), readPathOp(opGetChildren, "/b", true))
+		p.mustSucceed([]any{opSetACL, "/a", znode.Open(), -1}, deleteOp("/b"), createOp("/a/x", 0), setDataOp("/a", "", -1))
+		w.expectEvents("deleted /b", "children /a", "set /a")
 
-	w.mustSucceed(readPathOp(opGetData, "/a", true), readPathOp(opGetData, "/a/x", true))
-	p.sendRequests(setDataOp("/a/x", "", -1), setDataOp("/a", "", -1)) // in one revision
-	p.expectResponse(tree.OK)
-	p.expectResponse(tree.OK)
-	w.expectEvents("set /a/x", "set /a")
+		w.mustSucceed(readPathOp(opGetData, "/a", true), readPathOp(opGetData, "/a/x", true))
+		p.sendRequests(setDataOp("/a/x", "", -1), setDataOp("/a", "", -1)) // in one revision
+		p.expectResponse(tree.OK)
+		p.expectResponse(tree.OK)
+		w.expectEvents("set /a/x", "set /a")
 
-	w.mustSucceed([]any{opAddWatch, "/a", 0})
-	p.mustSucceed(setDataOp("/a", "", -1), setDataOp("/a/x", "", -1), createOp("/a/x/y", 0), createOp("/a/z", 0), setDataOp("/a", "", -1))
-	w.expectEvents("set /a", "children /a", "set /a")
-	w.mustSucceed([]any{opAddWatch, "/", 1}, []any{opCheckWatches, "/a", 4}, []any{opRemoveWatches, "/a", 3})
-	w.expectRejected([]any{opRemoveWatches, "/a", 3}, tree.NoWatcher)
-	w.expectRejected([]any{opCheckWatches, "/", 2}, tree.NoWatcher)
-	p.mustSucceed(deleteOp("/a/x/y"), setDataOp("/", "", -1), createOp("/a/e", tree.Ephemeral), []any{opClose})
-	w.expectEvents("deleted /a/x/y", "set /", "created /a/e", "deleted /a/e")
+		w.mustSucceed([]any{opAddWatch, "/a", 0})
+		p.mustSucceed(setDataOp("/a", "", -1), setDataOp("/a/x", "", -1), createOp("/a/x/y", 0), createOp("/a/z", 0),
+			setDataOp("/a", "", -1))
+		w.expectEvents("set /a", "children /a", "set /a")
+		w.mustSucceed([]any{opAddWatch, "/", 1}, []any{opCheckWatches, "/a", 4}, []any{opRemoveWatches, "/a", 3})
+		w.expectRejected([]any{opRemoveWatches, "/a", 3}, tree.NoWatcher)
+		w.expectRejected([]any{opCheckWatches, "/", 2}, tree.NoWatcher)
+		p.mustSucceed(deleteOp("/a/x/y"), setDataOp("/", "", -1), createOp("/a/e", tree.Ephemeral), []any{opClose})
+		w.expectEvents("deleted /a/x/y", "set /", "created /a/e", "deleted /a/e")
+	})
 }
 
 // TestWatchEventArrivesBeforeResponseWithNewerData checks that, while a znode changes constantly, a watch's event follows the response that
 // set the watch and precedes any response with newer data.
 func TestWatchEventArrivesBeforeResponseWithNewerData(t *testing.T) {
 	t.Parallel()
-	n := startNode(t)
-	p, w := openSession(t, n), openSession(t, n)
-	p.mustSucceed(createOp("/n", 0), setDataOp("/n", "0", -1))
-	w.mustSucceed(readPathOp(opGetChildren, "/", true)) // This watch never fires, which keeps the node's change feed running.
-	const writes = 300
-	for i := range writes {
-		p.sendRequests(setDataOp("/n", strconv.Itoa(i+1), -1))
-	}
-	for last := ""; last != strconv.Itoa(writes); {
-		got := w.mustSucceed(readPathOp(opGetData, "/n", true)).Text()
-		want := 0
-		if last != "" && got != last {
-			want = 1
+	testnet.Run(t, func(t *testing.T) {
+		n := startNode(t)
+		p, w := openSession(t, n), openSession(t, n)
+		p.mustSucceed(createOp("/n", 0), setDataOp("/n", "0", -1))
+		w.mustSucceed(readPathOp(opGetChildren, "/", true)) // This watch never fires, which keeps the node's change feed running.
+		const writes = 300
+		for i := range writes {
+			p.sendRequests(setDataOp("/n", strconv.Itoa(i+1), -1))
 		}
-		if len(w.events) != want {
-			t.Fatalf("between reading the values %q and %q the client got the watch events %q, want %d event(s)", last, got, w.events, want)
+		for last := ""; last != strconv.Itoa(writes); {
+			got := w.mustSucceed(readPathOp(opGetData, "/n", true)).Text()
+			want := 0
+			if last != "" && got != last {
+				want = 1
+			}
+			if len(w.events) != want {
+				t.Fatalf("between reading the values %q and %q the client got the watch events %q, want %d event(s)",
+					last, got, w.events, want)
+			}
+			last, w.events = got, nil
 		}
-		last, w.events = got, nil
-	}
+	})
 }
 
 func TestSetWatchesAfterReconnectReportsMissedChanges(t *testing.T) {
 	t.Parallel()
-	n := startNode(t)
-	p, w := openSession(t, n), openSession(t, n)
-	p.mustSucceed(createOp("/same", 0), createOp("/set", 0), createOp("/gone", 0), createOp("/members", 0),
-		createOp("/members/a", tree.Ephemeral))
-	w.expectEvents()
-	seen := int64(w.zxid)
-	p.mustSucceed(setDataOp("/set", "", -1), deleteOp("/gone"), createOp("/new", 0), []any{opClose})
-	again := []any{
-		opSetWatches2, seen, []string{"/same", "/set", "/gone"}, []string{"/new", "/later"},
-		[]string{"/members", "/same"}, []string{"/set"}, []string{"/new"},
-	}
-	w = sendConnect(t, n, w.connectRequest)
-	w.mustSucceed(again)
-	w.expectEvents("set /set", "deleted /gone", "created /new", "children /members")
-	w.mustSucceed(createOp("/later", 0), createOp("/same/a", 0), setDataOp("/same", "", -1),
-		setDataOp("/set", "", -1), createOp("/new/a", 0))
-	w.expectEvents("created /later", "children /same", "set /same", "set /set", "created /new/a")
+	testnet.Run(t, func(t *testing.T) {
+		n := startNode(t)
+		p, w := openSession(t, n), openSession(t, n)
+		p.mustSucceed(createOp("/same", 0), createOp("/set", 0), createOp("/gone", 0), createOp("/members", 0),
+			createOp("/members/a", tree.Ephemeral))
+		w.expectEvents()
+		seen := int64(w.zxid)
+		p.mustSucceed(setDataOp("/set", "", -1), deleteOp("/gone"), createOp("/new", 0), []any{opClose})
+		again := []any{
+			opSetWatches2, seen, []string{"/same", "/set", "/gone"}, []string{"/new", "/later"},
+			[]string{"/members", "/same"}, []string{"/set"}, []string{"/new"},
+		}
+		w = sendConnect(t, n, w.connectRequest)
+		w.mustSucceed(again)
+		w.expectEvents("set /set", "deleted /gone", "created /new", "children /members")
+		w.mustSucceed(createOp("/later", 0), createOp("/same/a", 0), setDataOp("/same", "", -1),
+			setDataOp("/set", "", -1), createOp("/new/a", 0))
+		w.expectEvents("created /later", "children /same", "set /same", "set /set", "created /new/a")
 
-	// Without the history, a watch of children may have missed something.
-	frontendtest.Ask[*api.CompactResponse](n, &api.CompactRequest{Revision: w.zxid})
-	w = sendConnect(t, n, w.connectRequest)
-	w.mustSucceed([]any{opSetWatches, seen, []string{"/members"}, []string{}, []string{"/members"}})
-	w.expectEvents("children /members")
+		// Without the history, a watch of children may have missed something.
+		frontendtest.Ask[*api.CompactResponse](n, &api.CompactRequest{Revision: w.zxid})
+		w = sendConnect(t, n, w.connectRequest)
+		w.mustSucceed([]any{opSetWatches, seen, []string{"/members"}, []string{}, []string{"/members"}})
+		w.expectEvents("children /members")
+	})
 }
 
 // watchMissing sets watches on the missing znodes /0 to /count-1.
@@ -117,34 +126,38 @@ func (p *rawClient) watchMissing(count int) {
 // watches end with their connection.
 func TestConnectionMayHaveMoreWatchesThanNativeAPIAllows(t *testing.T) {
 	t.Parallel()
-	n := startNode(t)
-	p := openSession(t, n)
-	p.watchMissing(watch.MaxWatches + 1)
-	p.mustSucceed(createOp("/0", 0), createOp(fmt.Sprint("/", watch.MaxWatches), 0))
-	p.expectEvents("created /0", fmt.Sprint("created /", watch.MaxWatches))
-	p.mustSucceed([]any{opClose})
-	poll.Eventually(t, "the watches to end", func() bool {
-		return strings.Contains(sendFourLetterCommand(t, n, "mntr"), "zk_watch_count\t0\n")
+	testnet.Run(t, func(t *testing.T) {
+		n := startNode(t)
+		p := openSession(t, n)
+		p.watchMissing(watch.MaxWatches + 1)
+		p.mustSucceed(createOp("/0", 0), createOp(fmt.Sprint("/", watch.MaxWatches), 0))
+		p.expectEvents("created /0", fmt.Sprint("created /", watch.MaxWatches))
+		p.mustSucceed([]any{opClose})
+		poll.Eventually(t, "the watches to end", func() bool {
+			return strings.Contains(sendFourLetterCommand(t, n, "mntr"), "zk_watch_count\t0\n")
+		})
 	})
 }
 
 // TestWatchBeyondLimitClosesConnection checks that a watch beyond the limit closes the connection without a response, and that the
 // session survives.
 func TestWatchBeyondLimitClosesConnection(t *testing.T) {
-	tier.Require(t, tier.Full, "sets 250,000 watches")
+	tier.Require(t, tier.Release, "sets 250,000 watches")
 	t.Parallel()
-	n := startNode(t)
-	p := openSession(t, n)
-	p.watchMissing(maxWatches)
-	p.mustSucceed(createOp("/249999", tree.Ephemeral), readPathOp(opGetChildren, "/", true))
-	p.expectEvents("created /249999")
-	p.sendRequests(readPathOp(opGetData, "/", true))
-	if said := p.readUntilClosed(); said != "" {
-		t.Errorf("the read beyond the watch limit received %x, want the connection closed without a response", said)
-	}
-	if !sendConnect(t, n, p.connectRequest).znodeExists("/249999") {
-		t.Error("the ephemeral znode /249999 is missing after reconnecting, want the session to survive the closed connection")
-	}
+	testnet.Run(t, func(t *testing.T) {
+		n := startNode(t)
+		p := openSession(t, n)
+		p.watchMissing(maxWatches)
+		p.mustSucceed(createOp("/249999", tree.Ephemeral), readPathOp(opGetChildren, "/", true))
+		p.expectEvents("created /249999")
+		p.sendRequests(readPathOp(opGetData, "/", true))
+		if said := p.readUntilClosed(); said != "" {
+			t.Errorf("the read beyond the watch limit received %x, want the connection closed without a response", said)
+		}
+		if !sendConnect(t, n, p.connectRequest).znodeExists("/249999") {
+			t.Error("the ephemeral znode /249999 is missing after reconnecting, want the session to survive the closed connection")
+		}
+	})
 }
 
 func TestWatchBeyondCountOrByteLimitIsRejected(t *testing.T) {
@@ -205,16 +218,18 @@ func TestChangeReachesOnlyAffectedWatches(t *testing.T) {
 // ACL.
 func TestACLHidesChildWatchEventsOnlyUntilAddAuth(t *testing.T) {
 	t.Parallel()
-	n := startNode(t)
-	p, w := openSession(t, n), openSession(t, n)
-	own := znode.ACL{{Perms: znode.All, Scheme: znode.Auth}}
-	p.mustSucceed(authOp("ann:secret"), []any{opCreate, "/a", "", own, 0}, []any{opCreate, "/b", "", own, 0})
-	w.mustSucceed([]any{opAddWatch, "/a", 0}, []any{opSetWatches, int64(p.zxid), []string{}, []string{}, []string{"/b"}})
-	p.mustSucceed(createOp("/a/hidden", 0))
-	w.expectEvents()
-	w.mustSucceed(authOp("ann:secret"))
-	p.mustSucceed(createOp("/a/x", 0), createOp("/b/x", 0))
-	w.expectEvents("children /a", "children /b")
+	testnet.Run(t, func(t *testing.T) {
+		n := startNode(t)
+		p, w := openSession(t, n), openSession(t, n)
+		own := znode.ACL{{Perms: znode.All, Scheme: znode.Auth}}
+		p.mustSucceed(authOp("ann:secret"), []any{opCreate, "/a", "", own, 0}, []any{opCreate, "/b", "", own, 0})
+		w.mustSucceed([]any{opAddWatch, "/a", 0}, []any{opSetWatches, int64(p.zxid), []string{}, []string{}, []string{"/b"}})
+		p.mustSucceed(createOp("/a/hidden", 0))
+		w.expectEvents()
+		w.mustSucceed(authOp("ann:secret"))
+		p.mustSucceed(createOp("/a/x", 0), createOp("/b/x", 0))
+		w.expectEvents("children /a", "children /b")
+	})
 }
 
 // TestChildWatchIgnoresACLOfAChangeOlderThanTheWatch checks a child watch that is set while a change with an earlier ACL is queued.

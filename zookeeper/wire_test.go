@@ -11,6 +11,7 @@ import (
 
 	"github.com/conch-lock/conch/internal/frontend/frontendtest"
 	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/testnet"
 	"github.com/conch-lock/conch/zookeeper/jute"
 	"github.com/conch-lock/conch/zookeeper/tree"
 	"github.com/conch-lock/conch/zookeeper/znode"
@@ -36,7 +37,7 @@ type rawClient struct {
 // dialRaw opens a connection without sending anything.
 func dialRaw(t testing.TB, n *frontendtest.Node) *rawClient {
 	t.Helper()
-	conn, err := net.Dial("tcp", n.ClientAddress())
+	conn, err := testnet.Dial(t, n.ClientAddress())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,6 +3,7 @@ package frontendtest
 
 import (
 	"context"
+	"net"
 	"net/http"
 	"strings"
 	"testing"
@@ -14,6 +15,7 @@ import (
 	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/internal/frontend"
 	"github.com/conch-lock/conch/internal/testing/inproc"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/rights/password"
 )
 
@@ -23,8 +25,9 @@ const Password = "open sesame"
 // Node is one of a cluster that ends with its test.
 type Node struct {
 	*coordinator.Server
-	t     testing.TB
-	admin frontend.Client
+	t       testing.TB
+	dataDir string
+	admin   frontend.Client
 }
 
 // Start starts a cluster of one node with a frontend.
@@ -36,9 +39,9 @@ func Start(t testing.TB, front inproc.Frontend) *Node {
 // Cluster starts count nodes with a frontend each, and waits until they serve.
 func Cluster(t testing.TB, count int, front inproc.Frontend) (nodes []*Node) {
 	t.Helper()
-	t.Cleanup(http.DefaultClient.CloseIdleConnections)
-	for _, n := range inproc.Cluster(t, inproc.Configs(t, count, front)) {
-		nodes = append(nodes, &Node{Server: n.Server, t: t, admin: frontend.Client{Local: n.Local}})
+	configs := inproc.Configs(t, count, front)
+	for i, n := range inproc.Cluster(t, configs) {
+		nodes = append(nodes, &Node{Server: n.Server, t: t, dataDir: configs[i].DataDir, admin: frontend.Client{Local: n.Local}})
 	}
 	return nodes
 }
@@ -92,14 +95,29 @@ func changes(items ...*api.RightsItem) *api.ChangeRightsRequest {
 	return q
 }
 
+// hashPassword hashes [Password]. The quick tier uses the lowest cost that a node accepts, because the default cost would dominate
+// the time of the tests. The other tiers keep the default cost, with which concurrent logins overlap.
+func hashPassword(identity string) *api.RightsPassword {
+	if tier.Includes(tier.CI) {
+		return password.New(identity, Password)
+	}
+	var salt [password.SaltSize]byte
+	copy(salt[:], identity)
+	cost := password.Cost{KiB: 1 << 10, Passes: 1, Threads: 1}
+	hash := password.Hash(Password, salt, cost)
+	return &api.RightsPassword{
+		Identity: identity, Salt: salt[:], Hash: hash[:], MemoryKib: cost.KiB, Passes: cost.Passes, Threads: uint32(cost.Threads),
+	}
+}
+
 func grant(identity, role, names string) []*api.RightsItem {
 	return []*api.RightsItem{
-		{Item: &api.RightsItem_Password{Password: password.New(identity, Password)}},
+		{Item: &api.RightsItem_Password{Password: hashPassword(identity)}},
 		{Item: &api.RightsItem_Grant{Grant: &api.RightsGrant{Identity: identity, Role: role, Names: names}}},
 	}
 }
 
-// EnableRights makes the administrator and switches rights on.
+// EnableRights makes the administrator and switches rights on. It needs a real socket, so it fails in virtual time.
 func (n *Node) EnableRights() {
 	n.t.Helper()
 	body, err := protojson.Marshal(changes(append(grant("admin", "admin", ""), &api.RightsItem{
@@ -108,15 +126,17 @@ func (n *Node) EnableRights() {
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	// Only a connection from this machine may make the first administrator.
-	r, err := http.Post("http://"+n.ClientAddress()+"/conch.v1.Conch/ChangeRights", "application/json", strings.NewReader(string(body)))
+	// On every system, a client of the socket in the data directory may create the first administrator.
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return coordinator.DialSocket(ctx, n.dataDir)
+	}
+	client := &http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
+	r, err := client.Post("http://"+n.ClientAddress()+"/conch.v1.Conch/ChangeRights", "application/json", strings.NewReader(string(body)))
 	if err != nil {
 		n.t.Fatal(err)
 	}
 	_ = r.Body.Close()
-	if r.StatusCode == http.StatusForbidden {
-		n.t.Skip("this system does not tell whose a connection is, which making the first administrator needs")
-	} else if r.StatusCode != http.StatusOK {
+	if r.StatusCode != http.StatusOK {
 		n.t.Fatalf("switching rights on: %s", r.Status)
 	}
 	n.admin.Who.Credential = n.Token("admin")

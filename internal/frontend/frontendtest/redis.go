@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/testnet"
 )
 
 // Redis is a connection that shows replies as they are on the wire, with spaces for line ends.
@@ -25,7 +26,13 @@ type Redis struct {
 // DialRedis returns a connection that ends with its test.
 func DialRedis(t testing.TB, network, address string) *Redis {
 	t.Helper()
-	conn, err := net.Dial(network, address)
+	var conn net.Conn
+	var err error
+	if network == "tcp" {
+		conn, err = testnet.Dial(t, address)
+	} else {
+		conn, err = net.Dial(network, address)
+	}
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/internal/testing/testnet"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -18,7 +19,7 @@ func Hold(t testing.TB, address, name string) *sdk.Lock {
 			t.Fatal(err)
 		}
 	}
-	client, err := sdk.Dial(t.Context(), sdk.Config{Endpoints: []string{address}})
+	client, err := sdk.Dial(t.Context(), sdk.Config{Endpoints: []string{address}, Dial: testnet.Dialer(t)})
 	must(err)
 	t.Cleanup(func() { _ = client.Close() })
 	session, err := client.NewSession(t.Context(), sdk.WithTTL(time.Hour))

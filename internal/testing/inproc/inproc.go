@@ -6,13 +6,14 @@ package inproc
 import (
 	"context"
 	"fmt"
-	"net"
 	"slices"
 	"testing"
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator"
+	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/internal/testing/testnet"
 )
 
 // Frontend creates a frontend of a node, as in [coordinator.Config.Fronts].
@@ -58,18 +59,21 @@ func (n *Node) AwaitReady(ctx context.Context) error {
 }
 
 // Configs returns the configurations of a new cluster on loopback, with nodes named n1, n2 and so on.
+// In virtual time (see [testnet.Run]), the network and the disks are in memory.
 func Configs(t testing.TB, size int, frontends ...Frontend) []coordinator.Config {
 	t.Helper()
 	configs, members := make([]coordinator.Config, size), make([]coordinator.Member, size)
 	for i := range size {
-		peer, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
+		peer := testnet.Listen(t, "127.0.0.1:0")
 		members[i] = coordinator.Member{Name: fmt.Sprintf("n%d", i+1), Peer: peer.Addr().String()}
 		configs[i] = coordinator.Config{
 			Name: members[i].Name, DataDir: t.TempDir(), InitialCluster: members, Version: "test", Fronts: frontends,
 			ListenClient: "127.0.0.1:0", ListenPeer: members[i].Peer, PeerListener: peer,
+		}
+		cfg := &configs[i]
+		cfg.Tuning.SegmentBytes = 1 << 20 // A node fills each segment with zeros in advance.
+		if testnet.IsVirtual(t) {
+			cfg.ClientListener, cfg.DialPeer, cfg.FS = testnet.Listen(t, cfg.ListenClient), testnet.Dialer(t), memdisk.New()
 		}
 	}
 	return configs
