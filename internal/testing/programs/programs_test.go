@@ -78,7 +78,8 @@ func TestInstallerAndTestsAgreeOnEveryKindOfPlace(t *testing.T) {
 		if got := locate(place) != ""; got != want {
 			t.Errorf("locate finds %s: %t, want %t", place, got, want)
 		}
-		out, err := exec.Command("bash", "-c", `as_tester() { "$@"; }; . ../../../.ci/programs.sh; is_installed "$0"`, place).CombinedOutput()
+		const script = `as_tester() { "$@"; }; . ../../../.ci/programs.sh; is_installed "$0"`
+		out, err := exec.Command("bash", "-c", script, place).CombinedOutput()
 		if got := err == nil; got != want {
 			t.Errorf("is_installed finds %s: %t, want %t\n%s", place, got, want, out)
 		}
