@@ -14,7 +14,7 @@ import (
 func TestOfflineAdministratorResetReplacesLostAccessToken(t *testing.T) {
 	c := newTestCluster(t, 1, nil)
 	atNewestLevel(t, c.nodes[0])
-	changePermissions(t, connectClient(t, c.addressOf(0)), credentialChange("admin"), grantChange("admin", "admin"),
+	changePermissions(t, c.nodes[0], credentialChange("admin"), grantChange("admin", "admin"),
 		modeChange(api.RightsMode_RIGHTS_ON))
 	dir, token := c.nodes[0].cfg.DataDir, tokenOf("new")
 	if err := ResetAdministrator(dir, token.ID(), token.Hash()); err == nil || !strings.Contains(err.Error(), "while a node is using it") {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/testnet"
 )
 
 // testClient is a client with one stream. Responses are kept until the test asks for them.
@@ -37,7 +38,7 @@ const waitTimeout = testenv.Timeout
 
 func dialDRPC(t testing.TB, address string) *drpcconn.Conn {
 	t.Helper()
-	raw, err := net.DialTimeout("tcp", address, waitTimeout)
+	raw, err := testnet.Dial(t, address)
 	if err != nil {
 		t.Fatalf("dial %s: %v", address, err)
 	}

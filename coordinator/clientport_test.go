@@ -12,6 +12,7 @@ import (
 	"storj.io/drpc/drpcwire"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/testing/testnet"
 )
 
 // TestClientPortSurvivesRandomBytes sends random bytes to the client port at every stage of the protocols.
@@ -28,7 +29,7 @@ func TestClientPortSurvivesRandomBytes(t *testing.T) {
 	}
 	hello, _ := (&api.ClientFrames{Requests: []*api.Request{{Id: 1, Op: &api.Request_Hello{Hello: &api.Hello{}}}}}).MarshalVT()
 	for i := range 200 {
-		raw, err := net.Dial("tcp", c.addressOf(0))
+		raw, err := testnet.Dial(t, c.addressOf(0))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -86,44 +87,48 @@ func (l *failingListener) Accept() (net.Conn, error) {
 }
 
 func TestConnectionAboveLimitIsClosed(t *testing.T) {
-	node := newMemNode(t, func(cfg *Config) { cfg.MaxConnections = 2 })
-	a := node.connectClient()
-	b := node.connectClient()
-	raw := node.dialPipe()
-	_ = raw.SetReadDeadline(time.Now().Add(waitTimeout))
-	n, err := raw.Read(make([]byte, 1))
-	if n != 0 {
-		t.Errorf("read %d bytes from the connection above the limit, want 0", n)
-	}
-	if err == nil || errors.Is(err, net.ErrClosed) {
-		t.Errorf("reading from the connection above the limit got the error %v, want the server to close it", err)
-	} else if ne := net.Error(nil); errors.As(err, &ne) && ne.Timeout() {
-		t.Error("the server did not close the third connection, although the limit is 2")
-	}
-	_ = b.conn.Close()
-	eventually(t, "the closed connection to free its slot", func() bool { return node.listener.Stats().Connections == 1 })
-	node.connectClient().mustPut("k", "v")
-	a.mustPut("k", "w")
+	testnet.Run(t, func(t *testing.T) {
+		node := newMemNode(t, func(cfg *Config) { cfg.MaxConnections = 2 })
+		a := node.connectClient()
+		b := node.connectClient()
+		raw := node.dialRaw()
+		_ = raw.SetReadDeadline(time.Now().Add(waitTimeout))
+		n, err := raw.Read(make([]byte, 1))
+		if n != 0 {
+			t.Errorf("read %d bytes from the connection above the limit, want 0", n)
+		}
+		if err == nil || errors.Is(err, net.ErrClosed) {
+			t.Errorf("reading from the connection above the limit got the error %v, want the server to close it", err)
+		} else if ne := net.Error(nil); errors.As(err, &ne) && ne.Timeout() {
+			t.Error("the server did not close the third connection, although the limit is 2")
+		}
+		_ = b.conn.Close()
+		eventually(t, "the closed connection to free its slot", func() bool { return node.listener.Stats().Connections == 1 })
+		node.connectClient().mustPut("k", "v")
+		a.mustPut("k", "w")
+	})
 }
 
 // TestConnectionsThatSendNoRequestAreEvictedAtConnectionLimit checks that connections that send no request do not lock clients out.
 func TestConnectionsThatSendNoRequestAreEvictedAtConnectionLimit(t *testing.T) {
-	c := newTestCluster(t, 1, func(cfg *Config) { cfg.MaxConnections, cfg.idleTimeout = 4, time.Hour })
-	good := connectClient(t, c.addressOf(0))
-	for i := range 12 {
-		raw, err := net.Dial("tcp", c.addressOf(0))
-		if err != nil {
-			t.Fatal(err)
+	testnet.Run(t, func(t *testing.T) {
+		c := newTestCluster(t, 1, func(cfg *Config) { cfg.MaxConnections, cfg.idleTimeout = 4, time.Hour })
+		good := connectClient(t, c.addressOf(0))
+		for i := range 12 {
+			raw, err := testnet.Dial(t, c.addressOf(0))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer raw.Close()
+			if i%3 > 0 { // some connections send only the protocol header, or a part of it
+				_, _ = raw.Write([]byte(drpcmigrate.DRPCHeader[:i%3*4]))
+			}
 		}
-		defer raw.Close()
-		if i%3 > 0 { // some connections send only the protocol header, or a part of it
-			_, _ = raw.Write([]byte(drpcmigrate.DRPCHeader[:i%3*4]))
+		another := connectClient(t, c.addressOf(0))
+		another.mustPut("k", "v")
+		good.mustPut("k", "w")
+		if n := c.nodes[0].listener.Stats().Limited; n < 9 {
+			t.Errorf("the connection limit closed %d of 12 connections that sent no request, want at least 9", n)
 		}
-	}
-	another := connectClient(t, c.addressOf(0))
-	another.mustPut("k", "v")
-	good.mustPut("k", "w")
-	if n := c.nodes[0].listener.Stats().Limited; n < 9 {
-		t.Errorf("the connection limit closed %d of 12 connections that sent no request, want at least 9", n)
-	}
+	})
 }

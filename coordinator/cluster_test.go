@@ -12,9 +12,12 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/internal/testing/testnet"
+	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-// testCluster is a cluster of nodes in this process, connected over loopback.
+// testCluster is a cluster of nodes in this process, connected by the test's network: see [testnet.Run].
 type testCluster struct {
 	t       *testing.T
 	dir     string
@@ -30,10 +33,7 @@ func newTestCluster(t *testing.T, n int, change func(*Config)) *testCluster {
 	c := &testCluster{t: t, dir: t.TempDir(), change: change}
 	var listeners []net.Listener
 	for i := range n {
-		l, err := net.Listen("tcp", reserveAddress(t))
-		if err != nil {
-			t.Fatal(err)
-		}
+		l := testnet.Listen(t, reserveAddress(t))
 		listeners = append(listeners, l)
 		c.members = append(c.members, Member{Name: fmt.Sprintf("n%d", i+1), Peer: l.Addr().String()})
 	}
@@ -57,6 +57,11 @@ func newTestCluster(t *testing.T, n int, change func(*Config)) *testCluster {
 // reserveAddress returns a loopback address that no other test gets, even while the node at that address is down.
 func reserveAddress(t *testing.T) string {
 	t.Helper()
+	if testnet.IsVirtual(t) {
+		l := testnet.Listen(t, "127.0.0.1:0")
+		defer l.Close()
+		return l.Addr().String()
+	}
 	ports, err := cluster.FreePorts(1)
 	if err != nil {
 		t.Fatal(err)
@@ -76,12 +81,33 @@ func (c *testCluster) startNode(i int, peer net.Listener) *Server {
 	if c.change != nil {
 		c.change(&cfg)
 	}
-	s, err := Start(cfg)
+	s, err := Start(onTestNetwork(c.t, cfg))
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	c.nodes[i] = s
 	return s
+}
+
+// onTestNetwork returns a configuration that uses no real socket if the test runs in virtual time.
+func onTestNetwork(t *testing.T, cfg Config) Config {
+	t.Helper()
+	if !testnet.IsVirtual(t) {
+		return cfg
+	}
+	if cfg.ClientListener == nil {
+		cfg.ClientListener = testnet.Listen(t, cfg.ListenClient)
+	}
+	if cfg.PeerListener == nil {
+		cfg.PeerListener = testnet.Listen(t, cfg.ListenPeer)
+	}
+	if cfg.DialPeer == nil {
+		cfg.DialPeer = testnet.Dialer(t)
+	}
+	if cfg.FS == nil {
+		cfg.FS = struct{ disk.OS }{} // The node writes real files, but opens no Unix socket.
+	}
+	return cfg
 }
 
 // testLog shows the log of a test that fails.
@@ -118,13 +144,7 @@ func waitStartup(t *testing.T, s *Server) {
 // eventually waits for a condition.
 func eventually(t *testing.T, what string, f func() bool) {
 	t.Helper()
-	deadline := time.Now().Add(waitTimeout)
-	for !f() {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out after %v waiting for %s", waitTimeout, what)
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
+	poll.Eventually(t, what, f)
 }
 
 // waitForLeader waits until all running nodes agree on a leader, and returns the leader's index.
@@ -196,8 +216,12 @@ func checkGoroutines(t *testing.T) {
 
 // countStoreGoroutines counts the goroutines of stores that are open, or have just been closed.
 func countStoreGoroutines() int {
-	buf := make([]byte, 4<<20)
-	return bytes.Count(buf[:runtime.Stack(buf, true)], []byte("created by github.com/tidwall/buntdb.Open"))
+	for size := 64 << 10; ; size *= 4 {
+		buf := make([]byte, size)
+		if n := runtime.Stack(buf, true); n < size {
+			return bytes.Count(buf[:n], []byte("created by github.com/tidwall/buntdb.Open"))
+		}
+	}
 }
 
 func stopServer(t *testing.T, s *Server) {

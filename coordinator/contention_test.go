@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/testing/testnet"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -89,50 +90,52 @@ func TestContentionEventsReachOnlySubscribedHolders(t *testing.T) {
 // TestSDKReportsContentionToHolderConnectedToFollower checks that the SDK reports contention for locks and elections to a holder at a
 // follower.
 func TestSDKReportsContentionToHolderConnectedToFollower(t *testing.T) {
-	c := newTestCluster(t, 3, nil)
-	first := dialSDK(t, []string{c.addressOf(c.anyFollower()), c.addressOf(c.waitForLeader())})
-	s, err := first.NewSession(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	l, err := s.Lock(t.Context(), "job")
-	if err != nil {
-		t.Fatal(err)
-	}
-	e, err := s.Campaign(t.Context(), "site", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	quiet, led := l.Contended(), e.Contended()
-	select {
-	case <-quiet:
-		t.Error("the Contended channel of a lock without waiters is closed, want it open")
-	case <-time.After(3 * tickInterval):
-	}
-	other, err := dialSDK(t, []string{c.addressOf(0)}).NewSession(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	done := make(chan error, 2)
-	go func() {
-		_, err := other.Lock(t.Context(), "job", sdk.WithLockLabels(map[string]string{"host": "b"}))
-		done <- err
-	}()
-	go func() {
-		_, err := other.Campaign(t.Context(), "site", nil)
-		done <- err
-	}()
-	<-quiet
-	<-led
-	if q, err := l.Contention(); err != nil {
-		t.Errorf("Contention of the held lock failed: %v", err)
-	} else if q.Waiters != 1 || q.First["host"] != "b" {
-		t.Errorf("Contention = %+v, want 1 waiter with the label host=b", q)
-	}
-	if err := errors.Join(l.Unlock(t.Context()), e.Resign(t.Context()), <-done, <-done); err != nil {
-		t.Error(err)
-	}
-	if _, err := l.Contention(); !errors.Is(err, sdk.ErrReleased) {
-		t.Errorf("Contention after the release = %v, want ErrReleased", err)
-	}
+	testnet.Run(t, func(t *testing.T) {
+		c := newTestCluster(t, 3, nil)
+		first := dialSDK(t, []string{c.addressOf(c.anyFollower()), c.addressOf(c.waitForLeader())})
+		s, err := first.NewSession(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		l, err := s.Lock(t.Context(), "job")
+		if err != nil {
+			t.Fatal(err)
+		}
+		e, err := s.Campaign(t.Context(), "site", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		quiet, led := l.Contended(), e.Contended()
+		select {
+		case <-quiet:
+			t.Error("the Contended channel of a lock without waiters is closed, want it open")
+		case <-time.After(3 * tickInterval):
+		}
+		other, err := dialSDK(t, []string{c.addressOf(0)}).NewSession(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		done := make(chan error, 2)
+		go func() {
+			_, err := other.Lock(t.Context(), "job", sdk.WithLockLabels(map[string]string{"host": "b"}))
+			done <- err
+		}()
+		go func() {
+			_, err := other.Campaign(t.Context(), "site", nil)
+			done <- err
+		}()
+		<-quiet
+		<-led
+		if q, err := l.Contention(); err != nil {
+			t.Errorf("Contention of the held lock failed: %v", err)
+		} else if q.Waiters != 1 || q.First["host"] != "b" {
+			t.Errorf("Contention = %+v, want 1 waiter with the label host=b", q)
+		}
+		if err := errors.Join(l.Unlock(t.Context()), e.Resign(t.Context()), <-done, <-done); err != nil {
+			t.Error(err)
+		}
+		if _, err := l.Contention(); !errors.Is(err, sdk.ErrReleased) {
+			t.Errorf("Contention after the release = %v, want ErrReleased", err)
+		}
+	})
 }

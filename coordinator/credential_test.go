@@ -13,8 +13,12 @@ import (
 	"testing"
 	"time"
 
+	"storj.io/drpc/drpcconn"
+	"storj.io/drpc/drpcmigrate"
+
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/internal/testing/testnet"
 	"github.com/conch-lock/conch/rights"
 )
 
@@ -45,9 +49,16 @@ func atNewestLevel(t *testing.T, s *Server) {
 	})
 }
 
-// changePermissions applies access control changes over a local connection.
-func changePermissions(t *testing.T, c *testClient, changes ...*api.RightsChange) {
+// changePermissions applies access control changes through the socket in the data directory, so it fails in virtual time.
+func changePermissions(t *testing.T, s *Server, changes ...*api.RightsChange) {
 	t.Helper()
+	raw, err := DialSocket(t.Context(), s.cfg.DataDir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	conn := drpcconn.New(drpcmigrate.NewHeaderConn(raw, drpcmigrate.DRPCHeader))
+	defer conn.Close()
+	c := sendHello(t, conn)
 	c.mustCall(&api.Request{Op: &api.Request_ChangeRights{ChangeRights: &api.ChangeRightsRequest{Changes: changes}}})
 }
 
@@ -76,7 +87,7 @@ func TestHTTPPathsCheckBearerTokenAndLeakNoSecret(t *testing.T) {
 	c := newTestCluster(t, 1, func(cfg *Config) { cfg.Log = log })
 	waitStartup(t, c.nodes[0])
 	atNewestLevel(t, c.nodes[0])
-	changePermissions(t, connectClient(t, c.addressOf(0)), credentialChange("root"), grantChange("root", "admin"),
+	changePermissions(t, c.nodes[0], credentialChange("root"), grantChange("root", "admin"),
 		credentialChange("cron"), grantChange("cron", "client"), modeChange(api.RightsMode_RIGHTS_ON))
 	secret := tokenOf("root").Reveal()
 	seen := &bytes.Buffer{}
@@ -92,7 +103,7 @@ func TestHTTPPathsCheckBearerTokenAndLeakNoSecret(t *testing.T) {
 		if cookie != "" {
 			req.Header.Set("Cookie", cookie)
 		}
-		resp, err := http.DefaultClient.Do(req)
+		resp, err := testnet.HTTPClient(t).Do(req)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -16,6 +16,7 @@ import (
 	"storj.io/drpc/drpcwire"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/testing/testnet"
 )
 
 // deepTxn returns a frame of size bytes with deeply nested transactions.
@@ -132,58 +133,62 @@ func sendRaw(t *testing.T, raw net.Conn, message []byte) net.Conn {
 // TestServerRejectsDeepAndOversizedFrames checks that a server closes streams that send deeply nested frames or frames with too
 // many requests, and allocates little memory for them.
 func TestServerRejectsDeepAndOversizedFrames(t *testing.T) {
-	node := newMemNode(t, nil)
-	good := node.connectClient()
-	for name, b := range map[string][]byte{"deep": deepTxn(4 << 20), "flat": frameOfEmptyRequests(4 << 20)} {
-		_, before := measureMemory(func() {})
-		for range 4 {
-			raw := sendRaw(t, node.dialPipe(), b)
-			_ = raw.SetReadDeadline(time.Now().Add(waitTimeout))
-			r := drpcwire.NewReader(raw)
-			last := ""
-			for {
-				p, err := r.ReadPacket()
-				if err != nil {
-					break
+	testnet.Run(t, func(t *testing.T) {
+		node := newMemNode(t, nil)
+		good := node.connectClient()
+		for name, b := range map[string][]byte{"deep": deepTxn(4 << 20), "flat": frameOfEmptyRequests(4 << 20)} {
+			_, before := measureMemory(func() {})
+			for range 4 {
+				raw := sendRaw(t, node.dialRaw(), b)
+				_ = raw.SetReadDeadline(time.Now().Add(waitTimeout))
+				r := drpcwire.NewReader(raw)
+				last := ""
+				for {
+					p, err := r.ReadPacket()
+					if err != nil {
+						break
+					}
+					last = string(p.Data)
+					if p.Kind == drpcwire.KindError {
+						break
+					}
 				}
-				last = string(p.Data)
-				if p.Kind == drpcwire.KindError {
-					break
+				if !strings.Contains(last, "which is the limit") {
+					t.Errorf("after the oversized frame (case %q), the stream ended with %q, want an error that names the limit",
+						name, last)
 				}
 			}
-			if !strings.Contains(last, "which is the limit") {
-				t.Errorf("after the oversized frame (case %q), the stream ended with %q, want an error that names the limit", name, last)
+			if _, after := measureMemory(func() {}); after > before+16<<20 {
+				t.Errorf("the oversized frames (case %q) grew the goroutine stacks from %d to %d bytes, want at most 16 MiB of growth",
+					name, before, after)
 			}
 		}
-		if _, after := measureMemory(func() {}); after > before+16<<20 {
-			t.Errorf("the oversized frames (case %q) grew the goroutine stacks from %d to %d bytes, want at most 16 MiB of growth",
-				name, before, after)
-		}
-	}
-	// Send the same messages as JSON, and in an unsupported protocol.
-	for name, body := range map[string]string{
-		"deep": `{"success":[` + strings.Repeat(`{"txn":{"success":[`, 200_000),
-		"flat": `{"success":[` + strings.Repeat(`{},`, 1_000_000),
-	} {
-		heap, _ := measureMemory(func() {
-			if code, r := node.httpPost("Txn", body); code != 400 || !strings.Contains(r["message"].(string), "which is the limit") {
-				t.Errorf("the oversized JSON request (case %q) got status %d and %v, want 400 and a message that names the limit",
-					name, code, r)
+		// Send the same messages as JSON, and in an unsupported protocol.
+		for name, body := range map[string]string{
+			"deep": `{"success":[` + strings.Repeat(`{"txn":{"success":[`, 200_000),
+			"flat": `{"success":[` + strings.Repeat(`{},`, 1_000_000),
+		} {
+			heap, _ := measureMemory(func() {
+				if code, r := node.httpPost("Txn", body); code != 400 || !strings.Contains(r["message"].(string), "which is the limit") {
+					t.Errorf("the oversized JSON request (case %q) got status %d and %v, want 400 and a message that names the limit",
+						name, code, r)
+				}
+			})
+			if heap > 64<<20 {
+				t.Errorf("the oversized JSON request (case %q) allocated %d bytes, want at most 64 MiB", name, heap)
 			}
-		})
-		if heap > 64<<20 {
-			t.Errorf("the oversized JSON request (case %q) allocated %d bytes, want at most 64 MiB", name, heap)
 		}
-	}
-	resp, err := node.httpClient.Post("http://"+memNodeAddress+"/conch.v1.Conch/Txn", "application/protobuf", strings.NewReader("\x22\x00"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	_ = resp.Body.Close()
-	if resp.StatusCode != 400 {
-		t.Errorf("a protobuf body over HTTP got %s, want status 400", resp.Status)
-	}
-	good.mustPut("k", "v")
+		resp, err := node.httpClient.Post("http://"+memNodeAddress+"/conch.v1.Conch/Txn", "application/protobuf",
+			strings.NewReader("\x22\x00"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = resp.Body.Close()
+		if resp.StatusCode != 400 {
+			t.Errorf("a protobuf body over HTTP got %s, want status 400", resp.Status)
+		}
+		good.mustPut("k", "v")
+	})
 }
 
 // TestRequestSizeEstimateIsCloseToMemoryUse checks that the estimated size of a request is not much lower than the memory that the
@@ -221,6 +226,7 @@ func TestRequestSizeEstimateIsCloseToMemoryUse(t *testing.T) {
 // TestMemoryForPartiallyReceivedMessagesIsLimited checks that the memory for partially received messages is limited. The connection that
 // has been stalled longest is closed first, and connections that use little memory are not affected.
 func TestMemoryForPartiallyReceivedMessagesIsLimited(t *testing.T) {
+	// The test runs in real time, because the node orders stalled connections by their age.
 	c := newTestCluster(t, 1, func(cfg *Config) { cfg.maxInboundBytes, cfg.inboundGracePeriod = 8<<20, time.Nanosecond })
 	port := c.nodes[0].listener
 	good := connectClient(t, c.addressOf(0))
@@ -237,7 +243,7 @@ func TestMemoryForPartiallyReceivedMessagesIsLimited(t *testing.T) {
 	frame = append(frame, whole[:len(half)]...)
 	var conns []net.Conn
 	for range 8 {
-		raw, err := net.Dial("tcp", c.addressOf(0))
+		raw, err := testnet.Dial(t, c.addressOf(0))
 		if err != nil {
 			t.Fatal(err)
 		}

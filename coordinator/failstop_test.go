@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/testing/testnet"
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
@@ -71,69 +72,72 @@ func (f failingFile) WriteAt(p []byte, off int64) (int, error) {
 func TestNodeStopsAfterLogWriteFails(t *testing.T) {
 	for kind, what := range map[int32]string{1: "fsync", 2: "write"} {
 		t.Run(what, func(t *testing.T) {
-			fs := &failingFS{FS: disk.OS{}}
-			c := newTestCluster(t, 1, func(cfg *Config) { cfg.FS = fs })
-			a := connectClient(t, c.addressOf(0))
-			var last uint64
-			for i := range 20 {
-				last = a.mustPut(fmt.Sprint("k", i), "v")
-			}
-			fs.arm.Store(kind)
-			// Send many writes at once, so that some are queued behind the write that fails.
-			var ids []uint64
-			for i := range 50 {
-				req := putRequest(fmt.Sprint("doomed", i), "v")
-				a.mu.Lock()
-				a.id++
-				req.Id = a.id
-				a.mu.Unlock()
-				ids = append(ids, req.Id)
-				if a.stream.Send(&api.ClientFrames{Requests: []*api.Request{req}}) != nil {
-					break // the node has stopped
+			testnet.Run(t, func(t *testing.T) {
+				fs := &failingFS{FS: disk.OS{}}
+				c := newTestCluster(t, 1, func(cfg *Config) { cfg.FS = fs })
+				a := connectClient(t, c.addressOf(0))
+				var last uint64
+				for i := range 20 {
+					last = a.mustPut(fmt.Sprint("k", i), "v")
 				}
-			}
-			<-c.nodes[0].Done()
-			if err := c.nodes[0].Err(); !errors.Is(err, syscall.EIO) {
-				t.Errorf("the node stopped with %v, want EIO", err)
-			}
-			a.awaitStreamEnd()
-			// No entry was applied after the failed entry, and there is only one voter. The acknowledged writes must
-			// therefore match the log, which is checked below.
-			acked := map[string]uint64{}
-			a.mu.Lock()
-			for i, id := range ids {
-				for _, r := range a.responses[id] {
-					if r.GetError() == nil {
-						acked[fmt.Sprint("doomed", i)] = r.GetTxn().GetRevision()
+				fs.arm.Store(kind)
+				// Send many writes at once, so that some are queued behind the write that fails.
+				var ids []uint64
+				for i := range 50 {
+					req := putRequest(fmt.Sprint("doomed", i), "v")
+					a.mu.Lock()
+					a.id++
+					req.Id = a.id
+					a.mu.Unlock()
+					ids = append(ids, req.Id)
+					if a.stream.Send(&api.ClientFrames{Requests: []*api.Request{req}}) != nil {
+						break // the node has stopped
 					}
 				}
-			}
-			a.mu.Unlock()
-			if len(acked) == len(ids) {
-				t.Errorf("all %d writes were acknowledged after the log's %s failed, want at least one not to be", len(ids), what)
-			}
-			if n := fs.after.Load(); n > 0 {
-				t.Errorf("the node made %d writes and fsyncs of the log after the failure, want 0", n)
-			}
-			_ = c.nodes[0].Close()
-			fs.failed.Store(false)
-			waitReady(t, c.startNode(0, nil))
-			b := connectClient(t, c.addressOf(0))
-			r := b.mustCall(&api.Request{
-				Op: &api.Request_Range{Range: &api.RangeRequest{Key: []byte("a"), RangeEnd: []byte("z")}},
-			}).GetRange()
-			found := map[string]uint64{}
-			for _, kv := range r.GetKvs() {
-				found[string(kv.GetKey())] = kv.GetModRevision()
-			}
-			for key, revision := range acked {
-				if found[key] != revision {
-					t.Errorf("the key %s has revision %d after the restart, want the acknowledged revision %d", key, found[key], revision)
+				<-c.nodes[0].Done()
+				if err := c.nodes[0].Err(); !errors.Is(err, syscall.EIO) {
+					t.Errorf("the node stopped with %v, want EIO", err)
 				}
-			}
-			if found["k19"] != last {
-				t.Errorf("k19 has revision %d after the restart, want the acknowledged revision %d", found["k19"], last)
-			}
+				a.awaitStreamEnd()
+				// No entry was applied after the failed entry, and there is only one voter. The acknowledged writes must
+				// therefore match the log, which is checked below.
+				acked := map[string]uint64{}
+				a.mu.Lock()
+				for i, id := range ids {
+					for _, r := range a.responses[id] {
+						if r.GetError() == nil {
+							acked[fmt.Sprint("doomed", i)] = r.GetTxn().GetRevision()
+						}
+					}
+				}
+				a.mu.Unlock()
+				if len(acked) == len(ids) {
+					t.Errorf("all %d writes were acknowledged after the log's %s failed, want at least one not to be", len(ids), what)
+				}
+				if n := fs.after.Load(); n > 0 {
+					t.Errorf("the node made %d writes and fsyncs of the log after the failure, want 0", n)
+				}
+				_ = c.nodes[0].Close()
+				fs.failed.Store(false)
+				waitReady(t, c.startNode(0, nil))
+				b := connectClient(t, c.addressOf(0))
+				r := b.mustCall(&api.Request{
+					Op: &api.Request_Range{Range: &api.RangeRequest{Key: []byte("a"), RangeEnd: []byte("z")}},
+				}).GetRange()
+				found := map[string]uint64{}
+				for _, kv := range r.GetKvs() {
+					found[string(kv.GetKey())] = kv.GetModRevision()
+				}
+				for key, revision := range acked {
+					if found[key] != revision {
+						t.Errorf("the key %s has revision %d after the restart, want the acknowledged revision %d",
+							key, found[key], revision)
+					}
+				}
+				if found["k19"] != last {
+					t.Errorf("k19 has revision %d after the restart, want the acknowledged revision %d", found["k19"], last)
+				}
+			})
 		})
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/internal/testing/testnet"
 	"github.com/conch-lock/conch/rights"
 )
 
@@ -124,40 +125,42 @@ func TestGrantReachesOriginalStreamDespiteDuplicateOpenSession(t *testing.T) {
 }
 
 func TestOpenSessionAcquiresLockOverHTTP(t *testing.T) {
-	node := newMemNode(t, nil)
-	stream := node.connectClient()
-	eventually(t, "the newest feature level", func() bool {
-		return stream.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).
-			GetStatus().GetLevel() == uint32(machine.Newest)
+	testnet.Run(t, func(t *testing.T) {
+		node := newMemNode(t, nil)
+		stream := node.connectClient()
+		eventually(t, "the newest feature level", func() bool {
+			return stream.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).
+				GetStatus().GetLevel() == uint32(machine.Newest)
+		})
+		request := func(options string) string {
+			return fmt.Sprintf(`{"nonce":%q,"ttlMs":60000,"createdUnixMs":%d,"acquire":{"items":[{"name":"x"}]%s}}`,
+				base64.StdEncoding.EncodeToString(newNonce()), time.Now().UnixMilli(), options)
+		}
+		field := func(response map[string]any, message, name string) any {
+			inner, _ := response[message].(map[string]any)
+			return inner[name]
+		}
+		first := request(`,"keep":true`)
+		_, held := node.httpPost("OpenSession", first)
+		if field(held, "acquire", "state") != "CLAIM_GRANTED" || field(held, "acquire", "tokens") != nil {
+			t.Fatalf("OpenSession with a request for a free lock got %v, want acquire.state = CLAIM_GRANTED and no acquire.tokens", held)
+		}
+		_, r := node.httpPost("OpenSession", request(`,"try":true`))
+		if r["session"] == nil || field(r, "claimError", "holder") != held["session"] {
+			t.Errorf("OpenSession with a try-lock of a held lock got %v, want a session and claimError.holder = %v", r, held["session"])
+		}
+		_, queued := node.httpPost("OpenSession", request(""))
+		if field(queued, "acquire", "state") != "CLAIM_QUEUED" {
+			t.Fatalf("OpenSession with a request for a held lock got %v, want CLAIM_QUEUED", queued)
+		}
+		node.httpPost("CloseSession", fmt.Sprintf(`{"session":%q}`, held["session"]))
+		if _, r := node.httpPost(
+			"Acquire", fmt.Sprintf(`{"session":%q,"sequence":1,"items":[{"name":"x"}]}`, queued["session"]),
+		); r["state"] != "CLAIM_GRANTED" {
+			t.Errorf("after the holder's session was closed, the queued lock request got %v, want CLAIM_GRANTED", r)
+		}
+		if _, r := node.httpPost("OpenSession", first); r["code"] != "SESSION_NOT_FOUND" {
+			t.Errorf("a duplicate OpenSession after the session's end got %v, want SESSION_NOT_FOUND", r)
+		}
 	})
-	request := func(options string) string {
-		return fmt.Sprintf(`{"nonce":%q,"ttlMs":60000,"createdUnixMs":%d,"acquire":{"items":[{"name":"x"}]%s}}`,
-			base64.StdEncoding.EncodeToString(newNonce()), time.Now().UnixMilli(), options)
-	}
-	field := func(response map[string]any, message, name string) any {
-		inner, _ := response[message].(map[string]any)
-		return inner[name]
-	}
-	first := request(`,"keep":true`)
-	_, held := node.httpPost("OpenSession", first)
-	if field(held, "acquire", "state") != "CLAIM_GRANTED" || field(held, "acquire", "tokens") != nil {
-		t.Fatalf("OpenSession with a request for a free lock got %v, want acquire.state = CLAIM_GRANTED and no acquire.tokens", held)
-	}
-	_, r := node.httpPost("OpenSession", request(`,"try":true`))
-	if r["session"] == nil || field(r, "claimError", "holder") != held["session"] {
-		t.Errorf("OpenSession with a try-lock of a held lock got %v, want a session and claimError.holder = %v", r, held["session"])
-	}
-	_, queued := node.httpPost("OpenSession", request(""))
-	if field(queued, "acquire", "state") != "CLAIM_QUEUED" {
-		t.Fatalf("OpenSession with a request for a held lock got %v, want CLAIM_QUEUED", queued)
-	}
-	node.httpPost("CloseSession", fmt.Sprintf(`{"session":%q}`, held["session"]))
-	if _, r := node.httpPost(
-		"Acquire", fmt.Sprintf(`{"session":%q,"sequence":1,"items":[{"name":"x"}]}`, queued["session"]),
-	); r["state"] != "CLAIM_GRANTED" {
-		t.Errorf("after the holder's session was closed, the queued lock request got %v, want CLAIM_GRANTED", r)
-	}
-	if _, r := node.httpPost("OpenSession", first); r["code"] != "SESSION_NOT_FOUND" {
-		t.Errorf("a duplicate OpenSession after the session's end got %v, want SESSION_NOT_FOUND", r)
-	}
 }

@@ -4,7 +4,6 @@ import (
 	"crypto/tls"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"strings"
 	"testing"
 	"time"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/watch"
+	"github.com/conch-lock/conch/internal/testing/testnet"
 )
 
 // TestFloodingClientIsLimitedWhileOthersAreServed checks that a client that opens sessions, queues claims and starts watches
@@ -86,101 +86,107 @@ func TestFloodingClientIsLimitedWhileOthersAreServed(t *testing.T) {
 // TestReleasesSucceedDespiteFullQuotaAndInFlightLimit checks that keep-alives, releases, cancellations, resignations and session
 // closes are executed even when the quota is exhausted and the limit of in-flight requests is reached.
 func TestReleasesSucceedDespiteFullQuotaAndInFlightLimit(t *testing.T) {
-	node := newMemNode(t, func(cfg *Config) { cfg.Limits.Store.QuotaBytes, cfg.MaxInFlight = 4<<20, 4 })
-	a, b := node.connectClient(), node.connectClient()
-	session, other := a.openSession(time.Minute), b.openSession(time.Minute)
-	held := a.mustAcquire(session, 1, "held")
-	r := a.callAndWait(&api.Request{Op: &api.Request_Campaign{Campaign: &api.CampaignRequest{Session: session, Sequence: 2, Name: "e"}}})
-	if r.GetError() != nil {
-		t.Fatalf("the campaign got %v, want no error", r)
-	}
-	term := a.mustCall(&api.Request{Op: &api.Request_ShowElection{ShowElection: &api.ShowElectionRequest{Name: "e"}}}).
-		GetShowElection().GetElection().GetToken()
-	waits := b.callAndWait(&api.Request{Op: &api.Request_Acquire{Acquire: acquireRequest(other, 1, "held")}})
-	if waits.GetAcquire().GetState() != api.ClaimState_CLAIM_QUEUED {
-		t.Fatalf("the acquire of a held lock got %v, want CLAIM_QUEUED", waits)
-	}
-	// 1. Exhaust the quota.
-	full := false
-	for i := 0; i < 100 && !full; i++ {
-		e := a.callAndWait(putRequest(fmt.Sprint("fill", i), strings.Repeat("v", 200<<10))).GetError()
-		full = e.GetCode() == api.Code_NO_SPACE
-		if e != nil && !full {
-			t.Fatalf("put %d got %v, want no error or NO_SPACE", i, e)
+	testnet.Run(t, func(t *testing.T) {
+		node := newMemNode(t, func(cfg *Config) { cfg.Limits.Store.QuotaBytes, cfg.MaxInFlight = 4<<20, 4 })
+		a, b := node.connectClient(), node.connectClient()
+		session, other := a.openSession(time.Minute), b.openSession(time.Minute)
+		held := a.mustAcquire(session, 1, "held")
+		r := a.callAndWait(&api.Request{
+			Op: &api.Request_Campaign{Campaign: &api.CampaignRequest{Session: session, Sequence: 2, Name: "e"}},
+		})
+		if r.GetError() != nil {
+			t.Fatalf("the campaign got %v, want no error", r)
 		}
-	}
-	if !full {
-		t.Fatal("none of 100 puts of 200 KiB got NO_SPACE, want them to exhaust the quota of 4 MiB")
-	}
-	// 2. Reach the limit of in-flight requests with reads, which get no response while the event loop is blocked.
-	gate := make(chan struct{})
-	if err := node.defaultCell.loop.Group.Do(func() { <-gate }); err != nil {
-		t.Fatal(err)
-	}
-	var refused *api.Error
-	var reads []uint64
-	for range 8 {
-		reads = append(reads, a.sendRequest(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}))
-	}
-	relief := []uint64{
-		a.sendRequest(&api.Request{
-			Op: &api.Request_Release{Release: &api.ReleaseRequest{Session: session, Sequence: 3, Name: "held", Token: held.GetToken()}},
-		}),
-		a.sendRequest(&api.Request{
-			Op: &api.Request_CancelClaim{CancelClaim: &api.CancelClaimRequest{Session: other, Sequence: 2, ClaimSequence: 1}},
-		}),
-		a.sendRequest(&api.Request{
-			Op: &api.Request_Resign{Resign: &api.ResignRequest{Session: session, Sequence: 4, Name: "e", Token: term}},
-		}),
-	}
-	a.sendKeepAlive(session, 7)
-	relief = append(relief,
-		a.sendRequest(&api.Request{Op: &api.Request_EndSession{EndSession: &api.EndSessionRequest{Session: other, Reason: "test"}}}))
-	// The goroutine that reads the stream immediately rejects requests beyond the limit, while the event loop is still
-	// blocked.
-	refused = a.awaitResponse(reads[7]).GetError()
-	checkRetryableRejection(t, "the eighth request with an in-flight limit of 4", refused, api.Code_OVERLOADED)
-	close(gate)
-	for i, id := range relief {
-		if e := a.awaitResponse(id).GetError(); e != nil {
-			t.Errorf("request %d of [release, cancel, resign, end session] got the error %v under overload, want none", i, e)
+		term := a.mustCall(&api.Request{Op: &api.Request_ShowElection{ShowElection: &api.ShowElectionRequest{Name: "e"}}}).
+			GetShowElection().GetElection().GetToken()
+		waits := b.callAndWait(&api.Request{Op: &api.Request_Acquire{Acquire: acquireRequest(other, 1, "held")}})
+		if waits.GetAcquire().GetState() != api.ClaimState_CLAIM_QUEUED {
+			t.Fatalf("the acquire of a held lock got %v, want CLAIM_QUEUED", waits)
 		}
-	}
-	a.awaitEvent("the keep-alive acknowledgement", func(r *api.Response) bool {
-		return len(r.GetAlive().GetSessions()) > 0 && r.GetAlive().GetSessions()[0].GetNumber() == 7
+		// 1. Exhaust the quota.
+		full := false
+		for i := 0; i < 100 && !full; i++ {
+			e := a.callAndWait(putRequest(fmt.Sprint("fill", i), strings.Repeat("v", 200<<10))).GetError()
+			full = e.GetCode() == api.Code_NO_SPACE
+			if e != nil && !full {
+				t.Fatalf("put %d got %v, want no error or NO_SPACE", i, e)
+			}
+		}
+		if !full {
+			t.Fatal("none of 100 puts of 200 KiB got NO_SPACE, want them to exhaust the quota of 4 MiB")
+		}
+		// 2. Reach the limit of in-flight requests with reads, which get no response while the event loop is blocked.
+		gate := make(chan struct{})
+		if err := node.defaultCell.loop.Group.Do(func() { <-gate }); err != nil {
+			t.Fatal(err)
+		}
+		var refused *api.Error
+		var reads []uint64
+		for range 8 {
+			reads = append(reads, a.sendRequest(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}))
+		}
+		relief := []uint64{
+			a.sendRequest(&api.Request{
+				Op: &api.Request_Release{Release: &api.ReleaseRequest{Session: session, Sequence: 3, Name: "held", Token: held.GetToken()}},
+			}),
+			a.sendRequest(&api.Request{
+				Op: &api.Request_CancelClaim{CancelClaim: &api.CancelClaimRequest{Session: other, Sequence: 2, ClaimSequence: 1}},
+			}),
+			a.sendRequest(&api.Request{
+				Op: &api.Request_Resign{Resign: &api.ResignRequest{Session: session, Sequence: 4, Name: "e", Token: term}},
+			}),
+		}
+		a.sendKeepAlive(session, 7)
+		relief = append(relief,
+			a.sendRequest(&api.Request{Op: &api.Request_EndSession{EndSession: &api.EndSessionRequest{Session: other, Reason: "test"}}}))
+		// The goroutine that reads the stream immediately rejects requests beyond the limit, while the event loop is still
+		// blocked.
+		refused = a.awaitResponse(reads[7]).GetError()
+		checkRetryableRejection(t, "the eighth request with an in-flight limit of 4", refused, api.Code_OVERLOADED)
+		close(gate)
+		for i, id := range relief {
+			if e := a.awaitResponse(id).GetError(); e != nil {
+				t.Errorf("request %d of [release, cancel, resign, end session] got the error %v under overload, want none", i, e)
+			}
+		}
+		a.awaitEvent("the keep-alive acknowledgement", func(r *api.Response) bool {
+			return len(r.GetAlive().GetSessions()) > 0 && r.GetAlive().GetSessions()[0].GetNumber() == 7
+		})
+		if r := a.callAndWait(
+			&api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: session}}},
+		); r.GetError() != nil {
+			t.Errorf("closing the session with an exhausted quota got %v, want no error", r)
+		}
 	})
-	if r := a.callAndWait(
-		&api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: session}}},
-	); r.GetError() != nil {
-		t.Errorf("closing the session with an exhausted quota got %v, want no error", r)
-	}
 }
 
 func TestRequestsAboveInFlightLimitAreRejected(t *testing.T) {
-	// Requests time out before the node is stale.
-	c := newTestCluster(t, 3, func(cfg *Config) { cfg.MaxInFlight, cfg.Patience = 4, time.Second })
-	follower := c.anyFollower()
-	a := connectClient(t, c.addressOf(follower))
-	session := a.openSession(time.Minute)
-	grant := a.mustAcquire(session, 1, "held")
-	for i := range c.nodes {
-		if i != follower {
-			c.killNode(i)
+	testnet.Run(t, func(t *testing.T) {
+		// Requests time out before the node is stale.
+		c := newTestCluster(t, 3, func(cfg *Config) { cfg.MaxInFlight, cfg.Patience = 4, time.Second })
+		follower := c.anyFollower()
+		a := connectClient(t, c.addressOf(follower))
+		session := a.openSession(time.Minute)
+		grant := a.mustAcquire(session, 1, "held")
+		for i := range c.nodes {
+			if i != follower {
+				c.killNode(i)
+			}
 		}
-	}
-	eventually(t, "the loss of the leader", func() bool { return c.nodes[follower].Leader() == "" })
-	// No request gets a response now, so requests pile up.
-	var ids []uint64
-	for i := range 5 {
-		ids = append(ids, a.sendRequest(&api.Request{Op: &api.Request_Acquire{Acquire: acquireRequest(session, uint64(2+i), "x")}}))
-	}
-	e := a.awaitResponse(ids[4]).GetError()
-	checkRetryableRejection(t, "the fifth request with an in-flight limit of 4", e, api.Code_OVERLOADED)
-	// A release is not rejected because of the overload.
-	r := a.callRelease(session, 20, "held", grant.GetToken())
-	if r.GetError().GetCode() != api.Code_NO_LEADER && r.GetError().GetCode() != api.Code_UNKNOWN_OUTCOME {
-		t.Errorf("a release on an overloaded node without a leader got %v, want NO_LEADER or UNKNOWN_OUTCOME", r)
-	}
+		eventually(t, "the loss of the leader", func() bool { return c.nodes[follower].Leader() == "" })
+		// No request gets a response now, so requests pile up.
+		var ids []uint64
+		for i := range 5 {
+			ids = append(ids, a.sendRequest(&api.Request{Op: &api.Request_Acquire{Acquire: acquireRequest(session, uint64(2+i), "x")}}))
+		}
+		e := a.awaitResponse(ids[4]).GetError()
+		checkRetryableRejection(t, "the fifth request with an in-flight limit of 4", e, api.Code_OVERLOADED)
+		// A release is not rejected because of the overload.
+		r := a.callRelease(session, 20, "held", grant.GetToken())
+		if r.GetError().GetCode() != api.Code_NO_LEADER && r.GetError().GetCode() != api.Code_UNKNOWN_OUTCOME {
+			t.Errorf("a release on an overloaded node without a leader got %v, want NO_LEADER or UNKNOWN_OUTCOME", r)
+		}
+	})
 }
 
 // randomJunk returns various bytes that are not a valid protocol exchange.
@@ -224,7 +230,7 @@ func TestTLSPortsSurviveRandomBytes(t *testing.T) {
 		if i%2 == 0 {
 			address = c.nodes[i%3].PeerAddress()
 		}
-		raw, err := net.Dial("tcp", address)
+		raw, err := testnet.Dial(t, address)
 		if err != nil {
 			t.Fatal(err)
 		}

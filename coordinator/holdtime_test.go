@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/internal/testing/testnet"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -67,14 +68,16 @@ func TestMinimumAndMaximumHoldTimesAreEnforced(t *testing.T) {
 // TestMinimumAndMaximumHoldTimesAreRejectedAtOldFeatureLevel checks that a cell whose feature level has no hold time limits rejects them
 // with a specific error.
 func TestMinimumAndMaximumHoldTimesAreRejectedAtOldFeatureLevel(t *testing.T) {
-	node := newMemNode(t, func(cfg *Config) { cfg.MaxLevel = int(machine.Released) })
-	s := node.newSession()
-	for what, o := range map[string]sdk.LockOption{"at_most_ms": sdk.AtMost(time.Hour), "at_least_ms": sdk.AtLeast(time.Minute)} {
-		if _, err := s.Lock(t.Context(), "job", o); !errors.Is(err, sdk.ErrNotEnabled) || !strings.Contains(err.Error(), what) {
-			t.Errorf("Lock with a hold time at an old feature level returned the error %v, want ErrNotEnabled that names %s", err, what)
+	testnet.Run(t, func(t *testing.T) {
+		node := newMemNode(t, func(cfg *Config) { cfg.MaxLevel = int(machine.Released) })
+		s := node.newSession()
+		for what, o := range map[string]sdk.LockOption{"at_most_ms": sdk.AtMost(time.Hour), "at_least_ms": sdk.AtLeast(time.Minute)} {
+			if _, err := s.Lock(t.Context(), "job", o); !errors.Is(err, sdk.ErrNotEnabled) || !strings.Contains(err.Error(), what) {
+				t.Errorf("Lock with a hold time at an old feature level returned the error %v, want ErrNotEnabled that names %s", err, what)
+			}
 		}
-	}
-	if _, err := s.TryLock(t.Context(), "job"); err != nil {
-		t.Errorf("TryLock after the rejected requests = %v, want the lock to be free", err)
-	}
+		if _, err := s.TryLock(t.Context(), "job"); err != nil {
+			t.Errorf("TryLock after the rejected requests = %v, want the lock to be free", err)
+		}
+	})
 }

@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/testnet"
 )
 
 // httpPost calls a method as curl would.
@@ -29,7 +31,7 @@ func (n *memNode) httpPost(method, body string) (int, map[string]any) {
 
 func httpGet(t *testing.T, url string) (int, string) {
 	t.Helper()
-	return httpGetWith(t, http.DefaultClient, url)
+	return httpGetWith(t, testnet.HTTPClient(t), url)
 }
 
 func httpGetWith(t *testing.T, client *http.Client, url string) (int, string) {
@@ -47,117 +49,122 @@ func httpGetWith(t *testing.T, client *http.Client, url string) (int, string) {
 }
 
 func TestClientPortServesJSONCallsProbesAndMetricsOverHTTP(t *testing.T) {
-	node := newMemNode(t, nil)
-	nonce := base64.StdEncoding.EncodeToString(newNonce())
-	code, r := node.httpPost("OpenSession", fmt.Sprintf(`{"nonce":%q,"ttlMs":60000}`, nonce))
-	if code != 200 || r["session"] != "1" {
-		t.Fatalf("OpenSession got %d %v, want 200 with session 1", code, r)
-	}
-	code, r = node.httpPost("Acquire", `{"session":"1","sequence":1,"items":[{"name":"x"}]}`)
-	if code != 200 {
-		t.Fatalf("Acquire got %d %v, want status 200", code, r)
-	}
-	if r["state"] != "CLAIM_GRANTED" || r["token"] != "1" {
-		t.Fatalf("Acquire got %v, want CLAIM_GRANTED with token 1", r)
-	}
-	code, r = node.httpPost("Acquire", `{"session":"1","sequence":2,"items":[{"name":"x"}],"try":true}`)
-	if code != 409 {
-		t.Errorf("a try-lock of a held lock got %d %v, want status 409", code, r)
-	}
-	for field, want := range map[string]any{"code": "HELD", "definite": true, "holder": 1.0, "token": 1.0, "position": 1.0} {
-		if r[field] != want {
-			t.Errorf("the try-lock's error has %s = %#v, want %#v", field, r[field], want)
+	testnet.Run(t, func(t *testing.T) {
+		node := newMemNode(t, nil)
+		nonce := base64.StdEncoding.EncodeToString(newNonce())
+		code, r := node.httpPost("OpenSession", fmt.Sprintf(`{"nonce":%q,"ttlMs":60000}`, nonce))
+		if code != 200 || r["session"] != "1" {
+			t.Fatalf("OpenSession got %d %v, want 200 with session 1", code, r)
 		}
-	}
-	if message := fmt.Sprint(r["message"]); !strings.Contains(message, "held by session 1") {
-		t.Errorf("the try-lock's error message is %q, want it to name session 1 as the holder", message)
-	}
-	code, r = node.httpPost("KeepAlive", `{"sessions":[{"session":1,"number":1},{"session":77,"number":1}]}`)
-	if code != 200 {
-		t.Errorf("KeepAlive got %d %v, want status 200", code, r)
-	} else if len(r["alive"].([]any)) != 1 || len(r["ended"].([]any)) != 1 {
-		t.Errorf("KeepAlive got %v, want 1 alive and 1 ended session", r)
-	}
-	for _, x := range []struct {
-		method, body string
-		status       int
-		code, text   string
-	}{
-		{"ShowLock", `{"name":"nothing"}`, 404, "LOCK_NOT_FOUND", "nothing"},
-		{"ShowLock", `{"name":`, 400, "INVALID_ARGUMENT", "JSON"},
-		{"ShowLock", `{"name":"x","cell":"other"}`, 404, "CELL_NOT_FOUND", "other"},
-		{"Acquire", `{"session":"1","sequence":3}`, 400, "INVALID_ARGUMENT", "items: got 0 locks"},
-		{"Nothing", ``, 404, "INVALID_ARGUMENT", "unknown rpc"},
-	} {
-		code, r := node.httpPost(x.method, x.body)
-		if code != x.status {
-			t.Errorf("%s %s: got %d %v, want status %d", x.method, x.body, code, r, x.status)
-		}
-		if r["code"] != x.code || !strings.Contains(fmt.Sprint(r["message"]), x.text) {
-			t.Errorf("%s %s: got the error %v, want %s with %q", x.method, x.body, r, x.code, x.text)
-		}
-	}
-	if code, body := node.httpGet("/healthz"); code != 200 || body != "ok\n" {
-		t.Errorf("/healthz got %d %q, want 200 and ok", code, body)
-	}
-	waitStartup(t, node.Server)
-	if code, body := node.httpGet("/readyz"); code != 200 || body != "ok\n" {
-		t.Errorf("/readyz got %d %q, want 200 and ok", code, body)
-	}
-	code, body := node.httpGet("/metrics")
-	for _, want := range []string{
-		"conch_locks 1", "conch_sessions 1", `conch_raft_role{role="leader"} 1`, "conch_fsync_seconds_count", "conch_state_bytes",
-		`conch_requests_total{code="HELD",method="acquire"} 1`, `conch_request_seconds_bucket{method="acquire"`, "conch_wal_syncs_total",
-		"conch_requests_in_flight 0", "conch_raft_proposals_total",
-	} {
+		code, r = node.httpPost("Acquire", `{"session":"1","sequence":1,"items":[{"name":"x"}]}`)
 		if code != 200 {
-			t.Errorf("/metrics got status %d, want 200", code)
+			t.Fatalf("Acquire got %d %v, want status 200", code, r)
 		}
-		if !strings.Contains(body, want) {
-			t.Errorf("the metrics lack %s", want)
+		if r["state"] != "CLAIM_GRANTED" || r["token"] != "1" {
+			t.Fatalf("Acquire got %v, want CLAIM_GRANTED with token 1", r)
 		}
-	}
+		code, r = node.httpPost("Acquire", `{"session":"1","sequence":2,"items":[{"name":"x"}],"try":true}`)
+		if code != 409 {
+			t.Errorf("a try-lock of a held lock got %d %v, want status 409", code, r)
+		}
+		for field, want := range map[string]any{"code": "HELD", "definite": true, "holder": 1.0, "token": 1.0, "position": 1.0} {
+			if r[field] != want {
+				t.Errorf("the try-lock's error has %s = %#v, want %#v", field, r[field], want)
+			}
+		}
+		if message := fmt.Sprint(r["message"]); !strings.Contains(message, "held by session 1") {
+			t.Errorf("the try-lock's error message is %q, want it to name session 1 as the holder", message)
+		}
+		code, r = node.httpPost("KeepAlive", `{"sessions":[{"session":1,"number":1},{"session":77,"number":1}]}`)
+		if code != 200 {
+			t.Errorf("KeepAlive got %d %v, want status 200", code, r)
+		} else if len(r["alive"].([]any)) != 1 || len(r["ended"].([]any)) != 1 {
+			t.Errorf("KeepAlive got %v, want 1 alive and 1 ended session", r)
+		}
+		for _, x := range []struct {
+			method, body string
+			status       int
+			code, text   string
+		}{
+			{"ShowLock", `{"name":"nothing"}`, 404, "LOCK_NOT_FOUND", "nothing"},
+			{"ShowLock", `{"name":`, 400, "INVALID_ARGUMENT", "JSON"},
+			{"ShowLock", `{"name":"x","cell":"other"}`, 404, "CELL_NOT_FOUND", "other"},
+			{"Acquire", `{"session":"1","sequence":3}`, 400, "INVALID_ARGUMENT", "items: got 0 locks"},
+			{"Nothing", ``, 404, "INVALID_ARGUMENT", "unknown rpc"},
+		} {
+			code, r := node.httpPost(x.method, x.body)
+			if code != x.status {
+				t.Errorf("%s %s: got %d %v, want status %d", x.method, x.body, code, r, x.status)
+			}
+			if r["code"] != x.code || !strings.Contains(fmt.Sprint(r["message"]), x.text) {
+				t.Errorf("%s %s: got the error %v, want %s with %q", x.method, x.body, r, x.code, x.text)
+			}
+		}
+		if code, body := node.httpGet("/healthz"); code != 200 || body != "ok\n" {
+			t.Errorf("/healthz got %d %q, want 200 and ok", code, body)
+		}
+		waitStartup(t, node.Server)
+		if code, body := node.httpGet("/readyz"); code != 200 || body != "ok\n" {
+			t.Errorf("/readyz got %d %q, want 200 and ok", code, body)
+		}
+		code, body := node.httpGet("/metrics")
+		for _, want := range []string{
+			"conch_locks 1", "conch_sessions 1", `conch_raft_role{role="leader"} 1`, "conch_fsync_seconds_count", "conch_state_bytes",
+			`conch_requests_total{code="HELD",method="acquire"} 1`, `conch_request_seconds_bucket{method="acquire"`,
+			"conch_wal_syncs_total",
+			"conch_requests_in_flight 0", "conch_raft_proposals_total",
+		} {
+			if code != 200 {
+				t.Errorf("/metrics got status %d, want 200", code)
+			}
+			if !strings.Contains(body, want) {
+				t.Errorf("the metrics lack %s", want)
+			}
+		}
+	})
 }
 
 // TestHTTPTextPathEncodesKeysAndValuesAsTextOrBase64 checks that keys and values under the /text path are plain text, or base64 if they
 // are not valid text.
 func TestHTTPTextPathEncodesKeysAndValuesAsTextOrBase64(t *testing.T) {
-	node := newMemNode(t, nil)
-	call := func(method, body string, status int) string {
-		t.Helper()
-		resp, err := node.httpClient.Post("http://"+memNodeAddress+"/text/conch.v1.Conch/"+method,
-			"application/json", strings.NewReader(body))
-		if err != nil {
-			t.Fatal(err)
+	testnet.Run(t, func(t *testing.T) {
+		node := newMemNode(t, nil)
+		call := func(method, body string, status int) string {
+			t.Helper()
+			resp, err := node.httpClient.Post("http://"+memNodeAddress+"/text/conch.v1.Conch/"+method,
+				"application/json", strings.NewReader(body))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer resp.Body.Close()
+			b, err := io.ReadAll(resp.Body)
+			if err != nil || resp.StatusCode != status {
+				t.Errorf("%s %s got status %d, the body %s and the read error %v, want status %d and no error",
+					method, body, resp.StatusCode, b, err, status)
+			}
+			return string(b)
 		}
-		defer resp.Body.Close()
-		b, err := io.ReadAll(resp.Body)
-		if err != nil || resp.StatusCode != status {
-			t.Errorf("%s %s got status %d, the body %s and the read error %v, want status %d and no error",
-				method, body, resp.StatusCode, b, err, status)
+		call("Txn", `{"success":[{"put":{"key":"a/1","value":"<12 \u00fc>"}},{"put":{"keyBase64":"YS8y","value_base64":"/wA="}}]}`, 200)
+		got := call("Range", `{"key":"a/","rangeEnd":"a0"}`, 200)
+		for _, want := range []string{`"key":"a/1","value":"<12 ü>"`, `"key":"a/2","valueBase64":"/wA="`} {
+			if !strings.Contains(got, want) {
+				t.Errorf("Range under /text got %s, want it to contain %s", got, want)
+			}
 		}
-		return string(b)
-	}
-	call("Txn", `{"success":[{"put":{"key":"a/1","value":"<12 \u00fc>"}},{"put":{"keyBase64":"YS8y","value_base64":"/wA="}}]}`, 200)
-	got := call("Range", `{"key":"a/","rangeEnd":"a0"}`, 200)
-	for _, want := range []string{`"key":"a/1","value":"<12 ü>"`, `"key":"a/2","valueBase64":"/wA="`} {
-		if !strings.Contains(got, want) {
-			t.Errorf("Range under /text got %s, want it to contain %s", got, want)
+		if _, r := node.httpPost("Range", `{"key":"YS8x"}`); fmt.Sprint(r["kvs"].([]any)[0].(map[string]any)["key"]) != "YS8x" {
+			t.Errorf("Range without /text got %v, want the base64 key YS8x", r)
 		}
-	}
-	if _, r := node.httpPost("Range", `{"key":"YS8x"}`); fmt.Sprint(r["kvs"].([]any)[0].(map[string]any)["key"]) != "YS8x" {
-		t.Errorf("Range without /text got %v, want the base64 key YS8x", r)
-	}
-	for body, says := range map[string]string{
-		"{\"key\":\"caf\xe9\"}": "key is not valid UTF-8: send it base64-encoded as keyBase64",
-		`{"key":"\ud800"}`:      "key is not valid UTF-8", `{"key":7}`: "JSON",
-		`{"key":"a"} {}`: "unexpected data after", `{"key":`: "JSON", `{"keyBase64":"?"}`: "JSON",
-		`{"key":"a","keyBase64":"YQ=="}`: "JSON", `[]`: "JSON", `7`: "JSON",
-	} {
-		if got := call("Range", body, 400); !strings.Contains(got, says) {
-			t.Errorf("Range with the body %s got %s, want an error with %q", body, got, says)
+		for body, says := range map[string]string{
+			"{\"key\":\"caf\xe9\"}": "key is not valid UTF-8: send it base64-encoded as keyBase64",
+			`{"key":"\ud800"}`:      "key is not valid UTF-8", `{"key":7}`: "JSON",
+			`{"key":"a"} {}`: "unexpected data after", `{"key":`: "JSON", `{"keyBase64":"?"}`: "JSON",
+			`{"key":"a","keyBase64":"YQ=="}`: "JSON", `[]`: "JSON", `7`: "JSON",
+		} {
+			if got := call("Range", body, 400); !strings.Contains(got, says) {
+				t.Errorf("Range with the body %s got %s, want an error with %q", body, got, says)
+			}
 		}
-	}
+	})
 }
 
 // TestBrowserRequestsWithUnlistedOriginOrHostAreRejected checks that a web page in a browser cannot call the API, neither from another

@@ -17,6 +17,7 @@ import (
 	"storj.io/drpc/drpcwire"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/testing/testnet"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -100,7 +101,7 @@ func deliverRequest(t *testing.T, address string, request proto.Message) {
 		}
 	}
 	body := bytes.NewReader(mustValue(protojson.Marshal(request)))
-	response, err := http.Post(fmt.Sprintf("http://%s/%s/%s", address, service, method), "application/json", body)
+	response, err := testnet.HTTPClient(t).Post(fmt.Sprintf("http://%s/%s/%s", address, service, method), "application/json", body)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,7 +3,6 @@ package coordinator
 import (
 	"context"
 	"errors"
-	"net/http"
 	"slices"
 	"testing"
 	"time"
@@ -189,7 +188,6 @@ func TestDelayedDuplicateWritesHaveNoEffect(t *testing.T) {
 			t.Errorf("the request %s is in both or neither of lateCopyCases and withoutLateEffect, want it in exactly one", kind.Name)
 		}
 	}
-	defer http.DefaultClient.CloseIdleConnections()
 	address := newTestCluster(t, 1, nil).addressOf(0)
 	observer := dialSDK(t, []string{address})
 	_, newest := Levels()

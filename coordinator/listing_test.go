@@ -8,6 +8,8 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/service"
+	"github.com/conch-lock/conch/internal/testing/testnet"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // callUnary makes a unary call, and returns the response and the number of event loop turns that the call took.
@@ -24,6 +26,7 @@ func callUnary[R any](b *cellHarness, q any) (R, int) {
 // TestLargeResponsesAreBuiltInShortEventLoopIterations checks that a response that covers many records is built in many short turns of the
 // event loop, and that one page takes a single turn.
 func TestLargeResponsesAreBuiltInShortEventLoopIterations(t *testing.T) {
+	tier.Require(t, tier.CI, "it creates 40,000 keys and 76,800 locks")
 	const (
 		keys     = 40_000
 		sessions = 60
@@ -122,56 +125,59 @@ func TestLargeResponsesAreBuiltInShortEventLoopIterations(t *testing.T) {
 // TestListLocksPagesReturnEachHeldLockOnceInOrder lists more locks than fit into one page or one step, with the leftover records of
 // released locks in between.
 func TestListLocksPagesReturnEachHeldLockOnceInOrder(t *testing.T) {
-	node := newMemNode(t, nil)
-	a := node.connectClient()
-	session := a.openSession(time.Minute)
-	const n = 300
-	var ids []uint64
-	for i := range n {
-		ids = append(ids, a.sendRequest(&api.Request{
-			Op: &api.Request_Acquire{Acquire: acquireRequest(session, uint64(i+1), fmt.Sprintf("l%03d", i))},
-		}))
-	}
-	tokens := make([]uint64, n)
-	for i, id := range ids {
-		tokens[i] = a.awaitResponse(id).GetAcquire().GetToken()
-	}
-	for i := 0; i < n; i += 3 {
-		if e := a.callRelease(session, uint64(n+i+1), fmt.Sprintf("l%03d", i), tokens[i]).GetError(); e != nil {
-			t.Fatalf("the release of lock %d failed: %v", i, e)
+	testnet.Run(t, func(t *testing.T) {
+		node := newMemNode(t, nil)
+		a := node.connectClient()
+		session := a.openSession(time.Minute)
+		const n = 300
+		var ids []uint64
+		for i := range n {
+			ids = append(ids, a.sendRequest(&api.Request{
+				Op: &api.Request_Acquire{Acquire: acquireRequest(session, uint64(i+1), fmt.Sprintf("l%03d", i))},
+			}))
 		}
-	}
-	seen, after := 0, ""
-	for {
-		r := a.mustCall(&api.Request{Op: &api.Request_ListLocks{ListLocks: &api.ListLocksRequest{Prefix: "l", After: after, Limit: 7}}}).
-			GetListLocks()
-		for _, x := range r.GetLocks() {
-			if x.GetName() <= after || len(x.GetHolders()) != 1 {
-				t.Fatalf("the lock {%v} is listed after %q, want ascending names and one holder", x, after)
+		tokens := make([]uint64, n)
+		for i, id := range ids {
+			tokens[i] = a.awaitResponse(id).GetAcquire().GetToken()
+		}
+		for i := 0; i < n; i += 3 {
+			if e := a.callRelease(session, uint64(n+i+1), fmt.Sprintf("l%03d", i), tokens[i]).GetError(); e != nil {
+				t.Fatalf("the release of lock %d failed: %v", i, e)
 			}
-			after = x.GetName()
-			seen++
 		}
-		if !r.GetMore() {
-			break
+		seen, after := 0, ""
+		for {
+			r := a.mustCall(&api.Request{Op: &api.Request_ListLocks{ListLocks: &api.ListLocksRequest{
+				Prefix: "l", After: after, Limit: 7,
+			}}}).GetListLocks()
+			for _, x := range r.GetLocks() {
+				if x.GetName() <= after || len(x.GetHolders()) != 1 {
+					t.Fatalf("the lock {%v} is listed after %q, want ascending names and one holder", x, after)
+				}
+				after = x.GetName()
+				seen++
+			}
+			if !r.GetMore() {
+				break
+			}
 		}
-	}
-	if seen != n-n/3 {
-		t.Errorf("%d locks are listed, want %d", seen, n-n/3)
-	}
-	one := a.mustCall(&api.Request{Op: &api.Request_ListLocks{ListLocks: &api.ListLocksRequest{Prefix: "l001"}}}).GetListLocks()
-	if len(one.GetLocks()) != 1 || one.GetMore() {
-		t.Errorf("ListLocks with the prefix l001 got %v, want one lock and no further page", one)
-	}
-	info := a.mustCall(&api.Request{Op: &api.Request_ShowSession{ShowSession: &api.ShowSessionRequest{Session: session}}}).
-		GetShowSession().GetSession()
-	if int(info.GetLockCount()) != n-n/3 {
-		t.Errorf("the session has %d locks, want %d", info.GetLockCount(), n-n/3)
-	}
-	if info.GetTtlMs() != 60_000 {
-		t.Errorf("the session has a TTL of %d ms, want 60000", info.GetTtlMs())
-	}
-	if info.GetLabels()["who"] != "test" {
-		t.Errorf("the session has the labels %v, want who=test", info.GetLabels())
-	}
+		if seen != n-n/3 {
+			t.Errorf("%d locks are listed, want %d", seen, n-n/3)
+		}
+		one := a.mustCall(&api.Request{Op: &api.Request_ListLocks{ListLocks: &api.ListLocksRequest{Prefix: "l001"}}}).GetListLocks()
+		if len(one.GetLocks()) != 1 || one.GetMore() {
+			t.Errorf("ListLocks with the prefix l001 got %v, want one lock and no further page", one)
+		}
+		info := a.mustCall(&api.Request{Op: &api.Request_ShowSession{ShowSession: &api.ShowSessionRequest{Session: session}}}).
+			GetShowSession().GetSession()
+		if int(info.GetLockCount()) != n-n/3 {
+			t.Errorf("the session has %d locks, want %d", info.GetLockCount(), n-n/3)
+		}
+		if info.GetTtlMs() != 60_000 {
+			t.Errorf("the session has a TTL of %d ms, want 60000", info.GetTtlMs())
+		}
+		if info.GetLabels()["who"] != "test" {
+			t.Errorf("the session has the labels %v, want who=test", info.GetLabels())
+		}
+	})
 }

@@ -24,7 +24,7 @@ func TestLoginWorksAcrossNodesAndRevealsNoSecretsOrUserNames(t *testing.T) {
 	log := &syncBuffer{}
 	c := newTestCluster(t, 3, func(cfg *Config) { cfg.Log = log })
 	atNewestLevel(t, c.nodes[0])
-	changePermissions(t, connectClient(t, c.addressOf(0)), passwordChange("admin", "right horse"),
+	changePermissions(t, c.nodes[0], passwordChange("admin", "right horse"),
 		grantChange("admin", "admin"), modeChange(api.RightsMode_RIGHTS_ON))
 	for _, s := range c.nodes {
 		eventually(t, "access control to be enabled", func() bool { return s.defaultCell.auth.Table().Mode() == rights.On })

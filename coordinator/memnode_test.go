@@ -5,7 +5,6 @@ import (
 	"context"
 	"net"
 	"net/http"
-	"sync"
 	"testing"
 	"time"
 
@@ -14,11 +13,12 @@ import (
 
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/internal/testing/memdisk"
+	"github.com/conch-lock/conch/internal/testing/memnet"
 	"github.com/conch-lock/conch/sdk"
 )
 
 // memNodeAddress is the address that a memNode advertises. The address is never resolved, because clients connect through
-// [memNode.dialPipe].
+// [memNode.dialRaw].
 const memNodeAddress = "n1.test:7753"
 
 // memNode is a single node whose disk and connections are in memory, so that the node also runs in virtual time.
@@ -28,7 +28,7 @@ const memNodeAddress = "n1.test:7753"
 type memNode struct {
 	*Server
 	t          *testing.T
-	pipes      *pipeListener // the client port
+	host       *memnet.Host // the host of the node and its clients
 	httpClient *http.Client
 }
 
@@ -36,11 +36,12 @@ type memNode struct {
 func newMemNode(t *testing.T, change func(*Config)) *memNode {
 	t.Helper()
 	checkGoroutines(t)
-	n := &memNode{t: t, pipes: newPipeListener(memNodeAddress)}
-	peers := newPipeListener("n1.test:7754")
+	// With a small window, a client that does not read soon blocks the node's writes.
+	n := &memNode{t: t, host: memnet.New(memnet.Config{WindowBytes: 64 << 10}).BootHost("n1.test")}
+	clients, peers := mustValue(n.host.Listen(memNodeAddress)), mustValue(n.host.Listen("n1.test:7754"))
 	cfg := Config{
-		Name: "n1", InitialCluster: []Member{{Name: "n1", Peer: peers.address}}, DataDir: "/data", FS: memdisk.New(),
-		AdvertiseClient: memNodeAddress, ClientListener: n.pipes, PeerListener: peers, Version: "test", Log: testLog{t},
+		Name: "n1", InitialCluster: []Member{{Name: "n1", Peer: peers.Addr().String()}}, DataDir: "/data", FS: memdisk.New(),
+		AdvertiseClient: memNodeAddress, ClientListener: clients, PeerListener: peers, Version: "test", Log: testLog{t},
 	}
 	cfg.Tuning.SegmentBytes = 1 << 20
 	if change != nil {
@@ -52,7 +53,7 @@ func newMemNode(t *testing.T, change func(*Config)) *memNode {
 		t.Fatal(err)
 	}
 	n.httpClient = &http.Client{Transport: &http.Transport{
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return n.pipes.dial(ctx) },
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return n.host.Dial(ctx, memNodeAddress) },
 	}}
 	t.Cleanup(func() {
 		n.httpClient.CloseIdleConnections()
@@ -81,10 +82,10 @@ func (n *memNode) runOnLoop(f func()) {
 	}
 }
 
-// dialPipe opens a connection that is closed when the test ends.
-func (n *memNode) dialPipe() net.Conn {
+// dialRaw opens a connection that is closed when the test ends.
+func (n *memNode) dialRaw() net.Conn {
 	n.t.Helper()
-	conn, err := n.pipes.dial(n.t.Context())
+	conn, err := n.host.Dial(n.t.Context(), memNodeAddress)
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -94,7 +95,7 @@ func (n *memNode) dialPipe() net.Conn {
 
 func (n *memNode) dialDRPC() *drpcconn.Conn {
 	n.t.Helper()
-	conn := drpcconn.New(drpcmigrate.NewHeaderConn(n.dialPipe(), drpcmigrate.DRPCHeader))
+	conn := drpcconn.New(drpcmigrate.NewHeaderConn(n.dialRaw(), drpcmigrate.DRPCHeader))
 	n.t.Cleanup(func() { _ = conn.Close() })
 	return conn
 }
@@ -108,7 +109,7 @@ func (n *memNode) connectClient() *testClient {
 func (n *memNode) dialSDK() *sdk.Client {
 	n.t.Helper()
 	c, err := sdk.Dial(n.t.Context(), sdk.Config{
-		Endpoints: []string{memNodeAddress}, Dial: func(ctx context.Context, _ string) (net.Conn, error) { return n.pipes.dial(ctx) },
+		Endpoints: []string{memNodeAddress}, Dial: n.host.Dial,
 		SilenceTimeout: time.Hour, // A busy machine must not look like a node that hangs.
 	})
 	if err != nil {
@@ -133,43 +134,3 @@ func (n *memNode) httpGet(path string) (int, string) {
 	n.t.Helper()
 	return httpGetWith(n.t, n.httpClient, "http://"+memNodeAddress+path)
 }
-
-// pipeListener is a listener whose connections are unbuffered in-memory pipes.
-type pipeListener struct {
-	address string
-	conns   chan net.Conn
-	closed  chan struct{}
-	once    sync.Once
-}
-
-func newPipeListener(address string) *pipeListener {
-	return &pipeListener{address: address, conns: make(chan net.Conn), closed: make(chan struct{})}
-}
-
-func (l *pipeListener) dial(ctx context.Context) (net.Conn, error) {
-	client, server := net.Pipe()
-	select {
-	case l.conns <- server:
-		return client, nil
-	case <-l.closed:
-		return nil, net.ErrClosed
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-}
-
-func (l *pipeListener) Accept() (net.Conn, error) {
-	select {
-	case conn := <-l.conns:
-		return conn, nil
-	case <-l.closed:
-		return nil, net.ErrClosed
-	}
-}
-
-func (l *pipeListener) Close() error {
-	l.once.Do(func() { close(l.closed) })
-	return nil
-}
-
-func (l *pipeListener) Addr() net.Addr { return &net.UnixAddr{Net: "pipe", Name: l.address} }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/internal/certs"
+	"github.com/conch-lock/conch/internal/testing/testnet"
 	"github.com/conch-lock/conch/raftnode"
 )
 
@@ -141,24 +142,26 @@ func TestPeerCertificateMustMatchNodeAddressOrURI(t *testing.T) {
 // TestPeersRejectNodeThatPresentsClientCertificate checks that a client certificate from the nodes' CA does not let its owner act
 // as a node.
 func TestPeersRejectNodeThatPresentsClientCertificate(t *testing.T) {
-	ca := newTestCA(t)
-	shared := x509.Certificate{IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}
-	c := newTestCluster(t, 3, func(cfg *Config) { ca.configureTLS(t, cfg, shared) })
-	leader := c.waitForLeader()
-	intruder := (leader + 1) % 3
-	c.killNode(intruder)
-	c.change = func(cfg *Config) { ca.configureTLS(t, cfg, x509.Certificate{Subject: pkix.Name{CommonName: "job"}}) }
-	s := c.startNode(intruder, nil)
-	eventually(t, "both other nodes to reject the certificate", func() bool {
-		refused := 0
-		for _, p := range s.transport.Stats().Peers {
-			if strings.Contains(p.LastError, "the certificate does not belong to node") && !p.Connected {
-				refused++
+	testnet.Run(t, func(t *testing.T) {
+		ca := newTestCA(t)
+		shared := x509.Certificate{IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}
+		c := newTestCluster(t, 3, func(cfg *Config) { ca.configureTLS(t, cfg, shared) })
+		leader := c.waitForLeader()
+		intruder := (leader + 1) % 3
+		c.killNode(intruder)
+		c.change = func(cfg *Config) { ca.configureTLS(t, cfg, x509.Certificate{Subject: pkix.Name{CommonName: "job"}}) }
+		s := c.startNode(intruder, nil)
+		eventually(t, "both other nodes to reject the certificate", func() bool {
+			refused := 0
+			for _, p := range s.transport.Stats().Peers {
+				if strings.Contains(p.LastError, "the certificate does not belong to node") && !p.Connected {
+					refused++
+				}
 			}
-		}
-		return refused == 2
+			return refused == 2
+		})
+		c.killNode(intruder)
+		c.change = func(cfg *Config) { ca.configureTLS(t, cfg, shared) }
+		waitReady(t, c.startNode(intruder, nil))
 	})
-	c.killNode(intruder)
-	c.change = func(cfg *Config) { ca.configureTLS(t, cfg, shared) }
-	waitReady(t, c.startNode(intruder, nil))
 }

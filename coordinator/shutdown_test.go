@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"strings"
 	"sync"
 	"syscall"
@@ -12,70 +11,76 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/testing/testnet"
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
 // TestStopEndsPendingCallsAndHeldLockSurvivesRestart checks that stopping a node answers a waiting unary call and closes the port, and that
 // the state survives a restart.
 func TestStopEndsPendingCallsAndHeldLockSurvivesRestart(t *testing.T) {
-	c := newTestCluster(t, 1, nil)
-	a := connectClient(t, c.addressOf(0))
-	session := a.openSession(time.Minute)
-	grant := a.mustAcquire(session, 1, "x")
-	unary := api.NewDRPCConchClient(dialDRPC(t, c.addressOf(0)))
-	ended := make(chan error, 1)
-	go func() {
-		_, err := unary.Acquire(context.Background(), acquireRequest(session, 2, "x"))
-		ended <- err
-	}()
-	eventually(t, "a waiter", func() bool {
-		return a.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetWaiters() == 1
+	testnet.Run(t, func(t *testing.T) {
+		c := newTestCluster(t, 1, nil)
+		a := connectClient(t, c.addressOf(0))
+		session := a.openSession(time.Minute)
+		grant := a.mustAcquire(session, 1, "x")
+		unary := api.NewDRPCConchClient(dialDRPC(t, c.addressOf(0)))
+		ended := make(chan error, 1)
+		go func() {
+			_, err := unary.Acquire(context.Background(), acquireRequest(session, 2, "x"))
+			ended <- err
+		}()
+		eventually(t, "a waiter", func() bool {
+			return a.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetWaiters() == 1
+		})
+		stopServer(t, c.nodes[0])
+		if err := <-ended; !strings.Contains(fmt.Sprint(err), "the claim is still waiting") {
+			t.Errorf("when the node stopped, the waiting Acquire returned the error %v, want one with %q",
+				err, "the claim is still waiting")
+		}
+		if err := c.nodes[0].Err(); err != nil {
+			t.Errorf("Err after a clean stop = %v, want nil", err)
+		}
+		if _, err := testnet.Dial(t, c.addressOf(0)); !errors.Is(err, syscall.ECONNREFUSED) {
+			t.Errorf("a connection after the stop got the error %v, want ECONNREFUSED", err)
+		}
+		s := c.startNode(0, nil)
+		waitReady(t, s)
+		b := connectClient(t, s.ClientAddress())
+		if again := b.mustAcquire(session, 1, "x"); again.GetToken() != grant.GetToken() {
+			t.Errorf("after the restart, the repeated acquire got token %d, want the original token %d", again.GetToken(), grant.GetToken())
+		}
 	})
-	stopServer(t, c.nodes[0])
-	if err := <-ended; !strings.Contains(fmt.Sprint(err), "the claim is still waiting") {
-		t.Errorf("when the node stopped, the waiting Acquire returned the error %v, want one with %q", err, "the claim is still waiting")
-	}
-	if err := c.nodes[0].Err(); err != nil {
-		t.Errorf("Err after a clean stop = %v, want nil", err)
-	}
-	if _, err := net.Dial("tcp", c.addressOf(0)); !errors.Is(err, syscall.ECONNREFUSED) {
-		t.Errorf("a connection after the stop got the error %v, want ECONNREFUSED", err)
-	}
-	s := c.startNode(0, nil)
-	waitReady(t, s)
-	b := connectClient(t, s.ClientAddress())
-	if again := b.mustAcquire(session, 1, "x"); again.GetToken() != grant.GetToken() {
-		t.Errorf("after the restart, the repeated acquire got token %d, want the original token %d", again.GetToken(), grant.GetToken())
-	}
 }
 
 // TestFailedFsyncStopsNode checks that a failed fsync of the log stops the node with the reason.
 func TestFailedFsyncStopsNode(t *testing.T) {
-	boom := errors.New("boom")
-	var broken brokenSync
-	broken.err = boom
-	node := newMemNode(t, func(cfg *Config) { cfg.FS, cfg.DataDir = &broken, t.TempDir() })
-	a := node.connectClient()
-	session := a.openSession(time.Minute)
-	broken.arm()
-	// The node may stop, and end the stream, before the send returns.
-	id, _ := a.trySendRequest(&api.Request{Op: &api.Request_Acquire{Acquire: acquireRequest(session, 1, "x")}})
-	select {
-	case <-node.Done():
-	case <-time.After(waitTimeout):
-		t.Fatalf("the node is still running %v after its fsync failed, want it stopped", waitTimeout)
-	}
-	if err := node.Err(); !errors.Is(err, boom) {
-		t.Errorf("the node stopped with %v, want %v", err, boom)
-	}
-	a.awaitStreamEnd()
-	a.mu.Lock()
-	for _, r := range a.responses[id] {
-		if r.GetError() == nil {
-			t.Errorf("an acquire whose fsync failed got {%v}, want an error or no response", r)
+	testnet.Run(t, func(t *testing.T) {
+		boom := errors.New("boom")
+		var broken brokenSync
+		broken.err = boom
+		node := newMemNode(t, func(cfg *Config) { cfg.FS, cfg.DataDir = &broken, t.TempDir() })
+		a := node.connectClient()
+		session := a.openSession(time.Minute)
+		broken.arm()
+		// The node may stop, and end the stream, before the send returns.
+		id, _ := a.trySendRequest(&api.Request{Op: &api.Request_Acquire{Acquire: acquireRequest(session, 1, "x")}})
+		select {
+		case <-node.Done():
+		case <-time.After(waitTimeout):
+			t.Fatalf("the node is still running %v after its fsync failed, want it stopped", waitTimeout)
 		}
-	}
-	a.mu.Unlock()
+		if err := node.Err(); !errors.Is(err, boom) {
+			t.Errorf("the node stopped with %v, want %v", err, boom)
+		}
+		a.awaitStreamEnd()
+		a.mu.Lock()
+		for _, r := range a.responses[id] {
+			if r.GetError() == nil {
+				t.Errorf("an acquire whose fsync failed got {%v}, want an error or no response", r)
+			}
+		}
+		a.mu.Unlock()
+	})
 }
 
 // brokenSync is a file system whose syncs fail once armed.

@@ -13,6 +13,8 @@ import (
 	"storj.io/drpc/drpcwire"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/testing/testnet"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestClientThatReadsNoResponsesIsDisconnected checks that a client that requests much data and reads nothing is disconnected, and that
@@ -39,7 +41,7 @@ func checkSlowReader(t *testing.T, ranges uint64, configure func(*Config)) {
 	for i := range 3 {
 		good.mustPut(fmt.Sprintf("big%d", i), big)
 	}
-	raw, err := net.Dial("tcp", c.addressOf(0))
+	raw, err := testnet.Dial(t, c.addressOf(0))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -78,6 +80,7 @@ func checkSlowReader(t *testing.T, ranges uint64, configure func(*Config)) {
 // TestSlowWatcherGetsLaggingErrorWithResumeRevision checks that a watcher that has stopped reading gets LAGGING and the revision to
 // resume from once it reads again. Its other requests continue to work.
 func TestSlowWatcherGetsLaggingErrorWithResumeRevision(t *testing.T) {
+	tier.Require(t, tier.CI, "it writes more than the queue of a client holds")
 	inVirtualTime(t, func(t *testing.T) {
 		node := newMemNode(t, func(cfg *Config) {
 			cfg.MaxQueueBytes = 8 << 20
@@ -86,7 +89,7 @@ func TestSlowWatcherGetsLaggingErrorWithResumeRevision(t *testing.T) {
 		})
 		good := node.connectClient()
 		gate := &gatedConn{open: make(chan struct{})}
-		slow := connectThrough(t, node.dialPipe(), gate)
+		slow := connectThrough(t, node.dialRaw(), gate)
 		w := slow.startWatch(watchKeys("k", "", 0))
 		gate.shut.Store(true)
 		value := strings.Repeat("v", 512<<10)
@@ -150,28 +153,30 @@ func untilLagging(c *testClient, watch, next uint64) uint64 {
 // TestWatcherBehindCompactionGetsLaggingError checks that a watcher that falls behind the retained history gets an error, instead of
 // skipping the dropped revisions.
 func TestWatcherBehindCompactionGetsLaggingError(t *testing.T) {
-	node := newMemNode(t, func(cfg *Config) {
-		cfg.MaxQueueBytes = 8 << 20
-		cfg.WatchStall = time.Minute
-		cfg.WriteTimeout = 30 * time.Second
+	testnet.Run(t, func(t *testing.T) {
+		node := newMemNode(t, func(cfg *Config) {
+			cfg.MaxQueueBytes = 8 << 20
+			cfg.WatchStall = time.Minute
+			cfg.WriteTimeout = 30 * time.Second
+		})
+		good := node.connectClient()
+		gate := &gatedConn{open: make(chan struct{})}
+		slow := connectThrough(t, node.dialRaw(), gate)
+		w := slow.startWatch(watchKeys("k", "", 0))
+		gate.shut.Store(true)
+		value := strings.Repeat("v", 512<<10)
+		first := good.mustPut("k", value)
+		last := first
+		for range 40 {
+			last = good.mustPut("k", value)
+		}
+		good.mustCall(&api.Request{Op: &api.Request_Compact{Compact: &api.CompactRequest{Revision: last}}})
+		gate.shut.Store(false)
+		close(gate.open)
+		if next := untilLagging(slow, w, first); next >= last {
+			t.Fatalf("the watch ended with LAGGING at revision %d, want a revision below the compacted revision %d", next, last)
+		}
 	})
-	good := node.connectClient()
-	gate := &gatedConn{open: make(chan struct{})}
-	slow := connectThrough(t, node.dialPipe(), gate)
-	w := slow.startWatch(watchKeys("k", "", 0))
-	gate.shut.Store(true)
-	value := strings.Repeat("v", 512<<10)
-	first := good.mustPut("k", value)
-	last := first
-	for range 40 {
-		last = good.mustPut("k", value)
-	}
-	good.mustCall(&api.Request{Op: &api.Request_Compact{Compact: &api.CompactRequest{Revision: last}}})
-	gate.shut.Store(false)
-	close(gate.open)
-	if next := untilLagging(slow, w, first); next >= last {
-		t.Fatalf("the watch ended with LAGGING at revision %d, want a revision below the compacted revision %d", next, last)
-	}
 }
 
 // connectThrough is like connectClient, over a connection that the test controls.

@@ -15,11 +15,14 @@ import (
 	"github.com/conch-lock/conch/coordinator/internal/authn"
 	"github.com/conch-lock/conch/internal/testing/openid"
 	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/internal/testing/testnet"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestSSOLoginSucceedsOnlyWithValidCodeAndWorkingProvider checks that the node exchanges an authorization code for tokens only at the
 // issuer, and reports failures promptly.
 func TestSSOLoginSucceedsOnlyWithValidCodeAndWorkingProvider(t *testing.T) {
+	tier.Require(t, tier.CI, "it waits for the timeout of a provider that hangs")
 	p := openid.New(t)
 	c := newTestCluster(t, 1, nil)
 	atNewestLevel(t, c.nodes[0])
@@ -28,7 +31,7 @@ func TestSSOLoginSucceedsOnlyWithValidCodeAndWorkingProvider(t *testing.T) {
 			Name: name, Url: p.URL, Audience: p.ClientID, Claim: "email", Authorities: p.Authorities(), Login: login,
 		}}}}
 	}
-	changePermissions(t, connectClient(t, c.addressOf(0)), issuer("work", true))
+	changePermissions(t, c.nodes[0], issuer("work", true))
 	home := "http://" + c.addressOf(0)
 	ask := func(origin, body string) (int, string) {
 		t.Helper()
@@ -39,7 +42,7 @@ func TestSSOLoginSucceedsOnlyWithValidCodeAndWorkingProvider(t *testing.T) {
 		if origin != "" {
 			q.Header.Set("Origin", origin)
 		}
-		answer, err := http.DefaultClient.Do(q)
+		answer, err := testnet.HTTPClient(t).Do(q)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -50,7 +53,6 @@ func TestSSOLoginSucceedsOnlyWithValidCodeAndWorkingProvider(t *testing.T) {
 		}
 		return answer.StatusCode, string(text)
 	}
-	t.Cleanup(http.DefaultClient.CloseIdleConnections)
 
 	// enter makes the provider redirect a browser to an address, which issues the authorization code in the request body
 	// good.
@@ -127,7 +129,7 @@ func TestSSOLoginSucceedsOnlyWithValidCodeAndWorkingProvider(t *testing.T) {
 			status := 0
 			// The request is well formed, so NewRequestWithContext cannot fail.
 			q, _ := http.NewRequestWithContext(ctx, http.MethodPost, home+"/page/account", strings.NewReader(`{"provider":"work"}`))
-			if answer, err := http.DefaultClient.Do(q); err == nil {
+			if answer, err := testnet.HTTPClient(t).Do(q); err == nil {
 				status = answer.StatusCode
 				answer.Body.Close()
 			}
@@ -152,7 +154,7 @@ func TestSSOLoginSucceedsOnlyWithValidCodeAndWorkingProvider(t *testing.T) {
 	if status != 503 || !strings.Contains(text, "no valid response") {
 		t.Errorf("a login while the provider is down got %d %s, want 503 with \"no valid response\"", status, text)
 	}
-	changePermissions(t, connectClient(t, c.addressOf(0)), issuer("work", false))
+	changePermissions(t, c.nodes[0], issuer("work", false))
 	if status, text := ask(home, good); status != 400 {
 		t.Errorf("a login at an issuer without single sign-on got %d %s, want status 400", status, text)
 	}

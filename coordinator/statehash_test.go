@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/testing/testnet"
 	"github.com/conch-lock/conch/raftnode"
 )
 
@@ -25,42 +26,44 @@ func corruptState(t *testing.T, s *Server) {
 // TestNodeWithDivergedStateStops checks that a node whose state differs from the majority stops with an error, and refuses to
 // restart with its data. The other nodes name it in their status.
 func TestNodeWithDivergedStateStops(t *testing.T) {
-	c := newTestCluster(t, 3, nil)
-	wrong := c.waitForLeader()
-	node := c.nodes[wrong]
-	a := connectClient(t, c.addressOf(c.anyFollower()))
-	corruptState(t, node)
-	if h := a.mustCall(&api.Request{Op: &api.Request_Hash{Hash: &api.HashRequest{}}}).GetHash(); h.GetEqual() {
-		t.Errorf("after one node's state was corrupted, Hash got {%v}, want equal = false", h)
-	}
-	select {
-	case <-node.Done():
-	case <-time.After(waitTimeout):
-		t.Fatalf("the node with the diverged state is still running after %v, want it stopped", waitTimeout)
-	}
-	advice := "conch members replace " + node.Name()
-	if err := node.Err(); !errors.Is(err, raftnode.ErrStateDiverged) {
-		t.Errorf("the node stopped with %v, want ErrStateDiverged", err)
-	} else {
-		if !MustNotRun(err) {
-			t.Errorf("MustNotRun(%v) = false, want true", err)
+	testnet.Run(t, func(t *testing.T) {
+		c := newTestCluster(t, 3, nil)
+		wrong := c.waitForLeader()
+		node := c.nodes[wrong]
+		a := connectClient(t, c.addressOf(c.anyFollower()))
+		corruptState(t, node)
+		if h := a.mustCall(&api.Request{Op: &api.Request_Hash{Hash: &api.HashRequest{}}}).GetHash(); h.GetEqual() {
+			t.Errorf("after one node's state was corrupted, Hash got {%v}, want equal = false", h)
 		}
-		if !strings.Contains(err.Error(), advice) {
-			t.Errorf("the node stopped with %q, want the advice %q", err, advice)
+		select {
+		case <-node.Done():
+		case <-time.After(waitTimeout):
+			t.Fatalf("the node with the diverged state is still running after %v, want it stopped", waitTimeout)
 		}
-	}
-	c.nodes[wrong] = nil
-	c.waitForLeader()
-	for _, n := range a.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetNodes() {
-		if (n.GetDiffersIndex() != 0) != (n.GetName() == node.Name()) {
-			t.Errorf("the status has the node {%v}, want a nonzero differs_index for %s and for no other node", n, node.Name())
+		advice := "conch members replace " + node.Name()
+		if err := node.Err(); !errors.Is(err, raftnode.ErrStateDiverged) {
+			t.Errorf("the node stopped with %v, want ErrStateDiverged", err)
+		} else {
+			if !MustNotRun(err) {
+				t.Errorf("MustNotRun(%v) = false, want true", err)
+			}
+			if !strings.Contains(err.Error(), advice) {
+				t.Errorf("the node stopped with %q, want the advice %q", err, advice)
+			}
 		}
-	}
-	cfg := node.cfg
-	cfg.ClientListener, cfg.PeerListener = nil, nil
-	if _, err := Start(cfg); !errors.Is(err, raftnode.ErrStateDiverged) || !strings.Contains(err.Error(), advice) {
-		t.Errorf("restarting the diverged node returned the error %v, want ErrStateDiverged with the advice %q", err, advice)
-	}
+		c.nodes[wrong] = nil
+		c.waitForLeader()
+		for _, n := range a.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetNodes() {
+			if (n.GetDiffersIndex() != 0) != (n.GetName() == node.Name()) {
+				t.Errorf("the status has the node {%v}, want a nonzero differs_index for %s and for no other node", n, node.Name())
+			}
+		}
+		cfg := node.cfg
+		cfg.ClientListener, cfg.PeerListener = nil, nil
+		if _, err := Start(onTestNetwork(t, cfg)); !errors.Is(err, raftnode.ErrStateDiverged) || !strings.Contains(err.Error(), advice) {
+			t.Errorf("restarting the diverged node returned the error %v, want ErrStateDiverged with the advice %q", err, advice)
+		}
+	})
 }
 
 // TestRequestsAreServedWhileStateIsHashed checks that a node continues its other work while its state is being hashed.

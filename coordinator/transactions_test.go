@@ -10,6 +10,7 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/service"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // newHarnessWithKeys returns a harness with n keys k/000000 ..., whose values share a prefix and differ at the end.
@@ -47,6 +48,7 @@ func repeatOp(op *api.Op, n int) (ops []*api.Op) {
 // TestLongTransactionSpansManyEventLoopIterationsAndRunsOnce checks that a transaction that reads a lot of data is split into many
 // turns of the event loop, sees its own writes, and is not run again by a retry.
 func TestLongTransactionSpansManyEventLoopIterationsAndRunsOnce(t *testing.T) {
+	tier.Require(t, tier.CI, "its transaction takes a second of CPU time")
 	const keys, ranges = 2000, 50
 	b := newHarnessWithKeys(t, keys, 2<<10)
 	check := func(what string, r *api.TxnResponse, turns int, want ...string) {
@@ -103,6 +105,7 @@ func TestLongTransactionSpansManyEventLoopIterationsAndRunsOnce(t *testing.T) {
 // TestTransactionThatReadsTooMuchDataIsRejected checks that a transaction that would take seconds is rejected with a specific error before
 // it has any effect.
 func TestTransactionThatReadsTooMuchDataIsRejected(t *testing.T) {
+	tier.Require(t, tier.CI, "it reads 60 MB of values many times")
 	b := newHarnessWithKeys(t, 2000, 30<<10)
 	revision := b.server.cell.Machine().Store().Revision()
 	for _, ops := range [][]*api.Op{repeatOp(smallestValueOp(), 500), append(repeatOp(smallestValueOp(), 500), putOp("k/a", "a"))} {
