@@ -4,24 +4,29 @@ package main
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strings"
 	"testing"
 
 	"github.com/conch-lock/conch/chaos/released"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestPackageUpgradeKeepsSettingsAndData installs this release over the package of the last one, whose node runs with settings and
-// data of its own. No question is asked, although both the user and the package have changed conch.toml.
+// TestPackageUpgradeKeepsSettingsAndData installs this release over the package of an earlier one, whose node runs with settings and
+// data of its own. No question is asked, although both the user and, since version 1.2.0, the package have changed conch.toml.
 func TestPackageUpgradeKeepsSettingsAndData(t *testing.T) {
+	tier.Require(t, tier.Release, "builds a release")
 	testenv.RequireRoot(t, "it installs a package")
-	if _, err := exec.LookPath("dpkg"); err != nil {
-		t.Skip("dpkg is not on PATH: install it to run this test")
+	programs.Require(t, "dpkg")
+	for _, r := range released.Since("1.2.0") {
+		t.Run(r.Commit, func(t *testing.T) { upgradeReleasedPackage(t, r) })
 	}
-	old := released.Newest()
+}
+
+func upgradeReleasedPackage(t *testing.T, old released.Release) {
 	binary, source := old.NeedProgram(t), old.NeedSource(t)
 	root := scratchRoot(t)
 	copyTo(t, filepath.Join(buildTestRelease(t), "conch_"+testVersion+"_"+runtime.GOARCH+".deb"), filepath.Join(root, "new.deb"))
