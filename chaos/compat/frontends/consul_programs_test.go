@@ -5,13 +5,16 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestTofuConsulBackendLocksSavesAndChunksState runs OpenTofu's consul backend with authentication: it saves a state, excludes a second
 // run, and splits a state that is too large for one transaction.
 func TestTofuConsulBackendLocksSavesAndChunksState(t *testing.T) {
-	requireFullTier(t)
-	requireProgram(t, "tofu")
+	tier.Require(t, tier.Release, "runs OpenTofu many times")
+	programs.Require(t, "tofu")
 	c, token := startWithAuth(t, "ann", "consul/team")
 	open := func() *terraformDir {
 		w := &terraformDir{t: t, dir: t.TempDir(), env: []string{"CONSUL_HTTP_TOKEN=" + token, "TF_INPUT=0", "TF_CLI_ARGS=-no-color"}}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -129,7 +130,8 @@ func runConsulScript(t *testing.T, address, token, dir, lines string) string {
 }
 
 func TestConsulLockCommandLimitsHolders(t *testing.T) {
-	requireProgram(t, "consul")
+	tier.Require(t, tier.Release, "runs the consul command")
+	programs.Require(t, "consul")
 	c, token := startWithAuth(t, "ann", "consul/jobs")
 	for _, limit := range []int{1, 2} {
 		dir := t.TempDir()
@@ -173,7 +175,7 @@ consul lock job consul lock -timeout 100ms job true; consul lock -child-exit-cod
 // startConsul starts a real Consul, and returns its HTTP address.
 func startConsul(t *testing.T) string {
 	t.Helper()
-	requireProgram(t, "consul")
+	programs.Require(t, "consul")
 	ports, err := cluster.FreePorts(3)
 	must(t, err)
 	agent := isolatedCommand(t, nil, "consul", "agent", "-dev", "-node", "one", "-bind", "127.0.0.1",
@@ -192,7 +194,7 @@ func startConsul(t *testing.T) string {
 
 // TestConsulCommandOutputMatchesConsul compares the output of the consul command against Consul and against Conch, ignoring the indexes.
 func TestConsulCommandOutputMatchesConsul(t *testing.T) {
-	requireFullTier(t)
+	tier.Require(t, tier.Release, "runs a Consul server")
 	address := startConsul(t)
 	index := regexp.MustCompile(`(Create|Modify)Index +\d+`)
 	want := index.ReplaceAllString(runConsulScript(t, address, "", t.TempDir(), consulScript), "index")

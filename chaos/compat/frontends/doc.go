@@ -1,12 +1,9 @@
-// Package frontends tests unmodified Redis, Terraform and Consul clients against real conch processes.
+// Package frontends tests unmodified Redis, Terraform and Consul clients, and Node's etcd client, against real conch processes.
 //
-//	npm ci --prefix clients    # once, for the Node libraries
-//	go test .                  # the CI tier
-//	TEST_TIER=full go test .      # all tests
-//
-// A test is skipped if a program that it needs is missing. The programs are python3 with the redis package, node, php with
-// Laravel's cache and Symfony's lock, redis-server, tofu and consul. REQUIRE_CLIENTS is a space-separated list of programs whose
-// absence fails the tests instead.
+//	npm ci --prefix clients      # once, for the Node libraries
+//	TEST_TIER=ci go test .       # the Go, Python and Node clients of Redis and Consul, and OpenTofu
+//	TEST_TIER=release go test .  # also PHP, the consul command and Node's etcd client
+//	TEST_TIER=full go test .     # all tests
 //
 // Each lock library has a small driver in clients/ that acquires, extends and releases one lock on request. One checker
 // (exclusion_test.go) can therefore verify mutual exclusion for all languages with a single clock.

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strings"
 	"testing"
 	"time"
 
@@ -15,6 +14,9 @@ import (
 	"github.com/go-redsync/redsync/v4"
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/redis/go-redis/v9"
+
+	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // lockSettings configures a lock client. Several addresses are treated as Redis sentinels.
@@ -37,7 +39,7 @@ var libraries = map[string]lockerFactory{
 	"redis-py": pythonLocker, "redsync": withRedsync, "redislock": withRedislock,
 	"redlock": nodeLocker("redlock"), "redis-semaphore's mutex": nodeLocker("mutex"),
 	"redis-semaphore": nodeLocker("semaphore"), "node-redis": nodeLocker("node-redis"),
-	"laravel": phpLocker("laravel", "Illuminate/Cache", "Illuminate/Redis"), "symfony": phpLocker("symfony", "Symfony/Component/Lock"),
+	"laravel": phpLocker("laravel", "php-illuminate-cache", "php-illuminate-redis"), "symfony": phpLocker("symfony", "php-symfony-lock"),
 }
 
 // startLockerProcess returns a locker that runs a driver in another language.
@@ -62,31 +64,21 @@ func startLockerProcess(t *testing.T, s lockSettings, program, file, name string
 }
 
 func pythonLocker(t *testing.T, s lockSettings) locker {
-	for _, python := range []string{"/usr/bin/python3", "python3"} { // Only the system's Python sees the system's packages.
-		if isolatedCommand(t, nil, python, "-c", "import redis").Run() == nil {
-			return startLockerProcess(t, s, python, "clients/lock.py", "redis-py")
-		}
-	}
-	skipMissing(t, "python3", "apt-get install python3-redis")
-	return nil
+	return startLockerProcess(t, s, programs.Path(t, "python3-redis"), "clients/lock.py", "redis-py")
 }
 
 func nodeLocker(name string) lockerFactory {
 	return func(t *testing.T, s lockSettings) locker {
-		requireProgram(t, "node")
-		if _, err := os.Stat("clients/node_modules/redlock"); err != nil {
-			skipMissing(t, "node", "npm ci --prefix clients")
-		}
+		requireNodeModule(t, "redlock")
 		return startLockerProcess(t, s, "node", "clients/lock.mjs", name)
 	}
 }
 
 func phpLocker(name string, packages ...string) lockerFactory {
 	return func(t *testing.T, s lockSettings) locker {
-		check := "new Redis(); require '" + strings.Join(packages, "/autoload.php'; require '") + "/autoload.php';"
-		if isolatedCommand(t, nil, "php", "-r", check).Run() != nil {
-			skipMissing(t, "php", "apt-get install php-cli php-redis php-illuminate-cache php-illuminate-redis php-symfony-lock")
-		}
+		tier.Require(t, tier.Release, "runs PHP")
+		programs.Require(t, "php", "php-redis")
+		programs.Require(t, packages...)
 		return startLockerProcess(t, s, "php", "clients/lock.php", name)
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testenv"
-	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // binary is the path of the conch binary.
@@ -47,25 +47,12 @@ func timeoutContext(t *testing.T) context.Context {
 	return ctx
 }
 
-// requireFullTier assigns a test to the full tier.
-func requireFullTier(t *testing.T) {
+// requireNodeModule skips the test unless Node and a package of clients/package.json are installed.
+func requireNodeModule(t *testing.T, name string) {
 	t.Helper()
-	tier.Require(t, tier.Full, "runs a slow scenario with a real client")
-}
-
-// skipMissing skips a test whose program is missing, or fails the test if REQUIRE_CLIENTS lists the program.
-func skipMissing(t *testing.T, program, remedy string) {
-	t.Helper()
-	if slices.Contains(strings.Fields(os.Getenv("REQUIRE_CLIENTS")), program) {
-		t.Fatalf("%s is required: %s", program, remedy)
-	}
-	t.Skipf("it needs %s: %s", program, remedy)
-}
-
-func requireProgram(t *testing.T, program string) {
-	t.Helper()
-	if _, err := exec.LookPath(program); err != nil {
-		skipMissing(t, program, err.Error())
+	programs.Require(t, "node")
+	if _, err := os.Stat(filepath.Join("clients/node_modules", name)); err != nil {
+		testenv.SkipMissing(t, "%s is not installed: make compat-clients", name)
 	}
 }
 
@@ -75,8 +62,9 @@ func isolatedCommand(t *testing.T, env []string, program string, args ...string)
 	t.Cleanup(cancel)
 	c := exec.CommandContext(ctx, program, args...)
 	c.SysProcAttr = cluster.ProcessAttributes()
-	c.Env = append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + t.TempDir(), "CHECKPOINT_DISABLE=1", "PYTHONDONTWRITEBYTECODE=1"},
-		env...)
+	home := t.TempDir()
+	c.Env = slices.Concat(programs.Env(),
+		[]string{"PATH=" + os.Getenv("PATH"), "HOME=" + home, "TMPDIR=" + home, "PYTHONDONTWRITEBYTECODE=1"}, env)
 	return c
 }
 

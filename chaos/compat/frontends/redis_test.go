@@ -12,6 +12,7 @@ import (
 
 	"github.com/conch-lock/conch/internal/frontend/frontendtest"
 	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -84,7 +85,8 @@ func TestRedisLockIsExclusiveWhileNodesAreKilled(t *testing.T) {
 
 // TestRedisFrontendTestCasesPassOnRealRedis sends the commands of the Redis frontend's own test to a real Redis.
 func TestRedisFrontendTestCasesPassOnRealRedis(t *testing.T) {
-	requireProgram(t, "redis-server")
+	tier.Require(t, tier.Full, "tests Redis and not Conch")
+	programs.Require(t, "redis-server")
 	dir, err := os.MkdirTemp("", "redis") // The path of a Unix socket must be short.
 	must(t, err)
 	defer os.RemoveAll(dir)

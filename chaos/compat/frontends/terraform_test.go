@@ -16,6 +16,8 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // terraformConfig is a configuration that needs no provider. An apply creates the file "begun", and then waits until the file named by
@@ -108,7 +110,7 @@ func (w *terraformDir) blockingLockID() string {
 }
 
 func TestConcurrentTofuRunsAreSerialized(t *testing.T) {
-	requireProgram(t, "tofu")
+	programs.Require(t, "tofu")
 	c, token := startWithAuth(t, "ann", "terraform/team")
 	a, b := newTerraformDir(t, c, password), newTerraformDir(t, c, token)
 	first := a.startApply("-var", "text=first", "-var", "gate=open")
@@ -130,8 +132,8 @@ func TestConcurrentTofuRunsAreSerialized(t *testing.T) {
 }
 
 func TestTofuForceUnlockFreesLockAndFormerHolderCannotSaveState(t *testing.T) {
-	requireFullTier(t)
-	requireProgram(t, "tofu")
+	tier.Require(t, tier.Release, "runs OpenTofu many times")
+	programs.Require(t, "tofu")
 	c := startCluster(t, 1)
 	a, b := newTerraformDir(t, c, password), newTerraformDir(t, c, password)
 	hanging := a.startApply("-var", "text=stale", "-var", "gate=open")
@@ -156,8 +158,8 @@ func TestTofuForceUnlockFreesLockAndFormerHolderCannotSaveState(t *testing.T) {
 // TestLargeTofuStateSurvivesNodeKillAndBackendMigration applies a large state while a node is killed, and then migrates the state to a
 // local backend and back.
 func TestLargeTofuStateSurvivesNodeKillAndBackendMigration(t *testing.T) {
-	requireFullTier(t)
-	requireProgram(t, "tofu")
+	tier.Require(t, tier.Full, "stores a very large state")
+	programs.Require(t, "tofu")
 	c := startCluster(t, 3)
 	w := newTerraformDir(t, c, password)
 	noise := make([]byte, 2<<20)
@@ -187,7 +189,7 @@ func TestLargeTofuStateSurvivesNodeKillAndBackendMigration(t *testing.T) {
 
 // TestTerraformStateOver100MiBCanBeReplacedAndDeleted replaces and deletes a state that has more parts than one transaction may delete.
 func TestTerraformStateOver100MiBCanBeReplacedAndDeleted(t *testing.T) {
-	requireFullTier(t)
+	tier.Require(t, tier.Full, "stores a very large state")
 	c := startCluster(t, 1)
 	noise := make([]byte, 95<<20)
 	_, _ = rand.Read(noise) // never fails

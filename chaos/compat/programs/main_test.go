@@ -8,13 +8,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testenv"
-	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 func TestMain(m *testing.M) {
@@ -29,18 +30,10 @@ func check(t *testing.T, err error) {
 	}
 }
 
-// requireProgram skips the test outside the full tier, or if the program is not installed.
-func requireProgram(t *testing.T, program string) {
-	t.Helper()
-	tier.Require(t, tier.Full, "runs "+program+" through two failovers")
-	if _, err := exec.LookPath(program); err != nil {
-		t.Skip(err)
-	}
-}
-
 // conchCluster is a cluster of three nodes with all compatible APIs enabled.
 type conchCluster struct {
 	*cluster.Cluster
+	binary   string
 	leader   *cluster.Node
 	balancer string // The address of a load balancer, for clients that take only one address.
 }
@@ -59,7 +52,17 @@ func startConch(t *testing.T) *conchCluster {
 	check(t, nodes.Start(ctx))
 	leader, err := nodes.Leader(ctx)
 	check(t, err)
-	return &conchCluster{nodes, leader, startLoadBalancer(t, append([]string{leader.Endpoint}, nodes.Endpoints()...))}
+	return &conchCluster{nodes, binary, leader, startLoadBalancer(t, append([]string{leader.Endpoint}, nodes.Endpoints()...))}
+}
+
+// put writes a key with conch kv put, which waits for a leader.
+func (c *conchCluster) put(t *testing.T, key, value string) {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), c.binary, "kv", "put", key, value)
+	cmd.Env = []string{"HOME=" + t.TempDir(), "CONCH_ENDPOINTS=" + strings.Join(c.Endpoints(), ","), "CONCH_TIMEOUT=1m"}
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("conch kv put %s failed: %v; output: %s", key, err, out)
+	}
 }
 
 // startLoadBalancer forwards each connection to the first endpoint that accepts the connection. It returns the balancer's address.
@@ -105,7 +108,8 @@ func startServer(t *testing.T, cmd *exec.Cmd, url string) *server {
 	log, err := os.Create(s.logFile)
 	check(t, err)
 	defer log.Close()
-	cmd.Stdout, cmd.Stderr, cmd.Env = log, log, []string{"PATH=" + os.Getenv("PATH"), "HOME=" + cmd.Dir}
+	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Env = slices.Concat(cmd.Env, programs.Env(), []string{"PATH=" + os.Getenv("PATH"), "HOME=" + cmd.Dir, "TMPDIR=" + cmd.Dir})
 	check(t, cmd.Start())
 	t.Cleanup(func() {
 		_ = cmd.Process.Kill() // The process may have exited.

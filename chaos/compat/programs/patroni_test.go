@@ -13,29 +13,28 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestPatroniPrimarySurvivesConchFailoverAndReplicaTakesOver checks that the primary keeps its role when Conch's leader is killed, and that
 // the replica takes over when the primary's machine dies.
 func TestPatroniPrimarySurvivesConchFailoverAndReplicaTakesOver(t *testing.T) {
-	requireProgram(t, "patroni")
-	initdb, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
-	if len(initdb) == 0 {
-		t.Skip("PostgreSQL is not installed")
-	}
-	for backend, module := range map[string]string{"etcd3": "etcd", "zookeeper": "kazoo", "consul": "consul"} {
+	tier.Require(t, tier.Release, "runs Patroni through two failovers")
+	programs.Require(t, "patroni")
+	postgresBin := filepath.Dir(programs.Path(t, "postgresql"))
+	for backend, library := range map[string]string{"etcd3": "python3-etcd", "zookeeper": "python3-kazoo", "consul": "python3-consul"} {
 		t.Run(backend, func(t *testing.T) {
-			if err := exec.Command("/usr/bin/python3", "-c", "import "+module).Run(); err != nil {
-				t.Skipf("python3-%s is not installed", module)
-			}
+			programs.Require(t, library)
+			t.Parallel() // The test mostly waits.
 			c := startConch(t)
 			store := fmt.Sprintf(`%s: {hosts: ["%s"]}`, backend, strings.Join(c.Endpoints(), `", "`))
 			if backend == "consul" {
 				store = fmt.Sprintf("consul: {host: %q}", c.balancer)
 			}
-			first := startPatroni(t, "first", store, filepath.Dir(initdb[0]))
+			first := startPatroni(t, "first", store, postgresBin)
 			poll.Eventually(t, "a primary", func() bool { return first.passesCheck("/primary") })
-			second := startPatroni(t, "second", store, filepath.Dir(initdb[0]))
+			second := startPatroni(t, "second", store, postgresBin)
 			poll.Eventually(t, "a replica", func() bool { return second.passesCheck("/replica") })
 
 			check(t, c.leader.Kill())

@@ -12,19 +12,23 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestVaultKeepsSecretsAfterConchLeaderAndActiveVaultAreKilled checks that secrets survive, and that one server is active, when first
 // Conch's leader and then the active Vault server are killed.
 func TestVaultKeepsSecretsAfterConchLeaderAndActiveVaultAreKilled(t *testing.T) {
-	requireProgram(t, "vault")
+	tier.Require(t, tier.Release, "runs Vault through two failovers")
+	programs.Require(t, "vault")
 	for _, backend := range []string{"etcd", "zookeeper", "consul"} {
 		t.Run(backend, func(t *testing.T) {
+			t.Parallel() // The test mostly waits.
 			c := startConch(t)
 			storage := map[string]string{
 				"etcd":      `ha_enabled = "true", address = "http://` + strings.Join(c.Endpoints(), ",http://") + `"`,
 				"zookeeper": `address = "` + strings.Join(c.Endpoints(), ",") + `"`,
-				"consul":    `address = "` + c.balancer + `"`,
+				"consul":    `disable_registration = "true", address = "` + c.balancer + `"`,
 			}[backend]
 			storage = fmt.Sprintf("storage %q { %s }", backend, storage)
 			v := &vaultPair{t: t, servers: []*server{startVault(t, storage), startVault(t, storage)}}
@@ -52,6 +56,8 @@ func startVault(t *testing.T, storage string) *server {
 	check(t, err)
 	cmd := exec.Command("vault", "server", "-config", "vault.hcl")
 	cmd.Dir, cmd.SysProcAttr = t.TempDir(), cluster.ProcessAttributes()
+	// Libraries that are linked into Vault would otherwise probe cloud metadata services and start a D-Bus daemon.
+	cmd.Env = []string{"SNOWFLAKE_DISABLE_PLATFORM_DETECTION=true", "AWS_EC2_METADATA_DISABLED=true", "DBUS_SESSION_BUS_ADDRESS=disabled:"}
 	check(t, os.WriteFile(filepath.Join(cmd.Dir, "vault.hcl"), fmt.Appendf(nil, `
 %[1]s
 listener "tcp" { address = "127.0.0.1:%[2]d", cluster_address = "127.0.0.1:%[3]d", tls_disable = true }

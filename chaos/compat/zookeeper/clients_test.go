@@ -3,7 +3,9 @@ package zookeeper
 import (
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"reflect"
 	"regexp"
 	"slices"
@@ -12,6 +14,10 @@ import (
 	"testing"
 
 	"github.com/go-zookeeper/zk"
+
+	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestClientsGetSameResponsesFromConchAsFromZooKeeper has clients send the same requests to Conch and to ZooKeeper, and compares the
@@ -33,16 +39,18 @@ func TestClientsGetSameResponsesFromConchAsFromZooKeeper(t *testing.T) {
 	}
 	marked := regexp.MustCompile(`(?m)^> .*`)
 	t.Run("Java", func(t *testing.T) {
-		requirePrograms(t, "javac")
+		programs.Require(t, "javac")
 		compare(t, 25, func(address string) []string {
 			return marked.FindAllString(runProgram(t, "java", javaArgs("Calls.java", address)...), -1)
 		})
 	})
 	t.Run("Node", func(t *testing.T) {
-		requirePrograms(t, "node", "npm")
-		dir := t.TempDir()
-		runProgram(t, "npm", "install", "--prefix", dir, "--ignore-scripts", "--no-audit", "--no-fund", "node-zookeeper-client@1.1.3")
-		t.Setenv("NODE_PATH", dir+"/node_modules")
+		programs.Require(t, "node")
+		modules := must[string](t)(filepath.Abs("../frontends/clients/node_modules"))
+		if _, err := os.Stat(filepath.Join(modules, "node-zookeeper-client")); err != nil {
+			testenv.SkipMissing(t, "node-zookeeper-client is not installed: make compat-clients")
+		}
+		t.Setenv("NODE_PATH", modules)
 		compare(t, 10, func(address string) []string {
 			return marked.FindAllString(runProgram(t, "node", "testdata/calls.js", address), -1)
 		})
@@ -154,8 +162,8 @@ func pathOf(request any) string { return reflect.ValueOf(request).Elem().FieldBy
 
 // TestZooKeeperCClientWritesAndReadsZnodes writes and reads with the shell of ZooKeeper's C library.
 func TestZooKeeperCClientWritesAndReadsZnodes(t *testing.T) {
-	const shell = "/usr/lib/zookeeper/bin/cli_mt"
-	requirePrograms(t, shell)
+	tier.Require(t, tier.Release, "runs ZooKeeper's C client")
+	shell := programs.Path(t, "zookeeper-bin")
 	address := joinEndpoints(startConch(t, 1))
 	cmd := exec.Command(shell, "-h", address)
 	in, err := cmd.StdinPipe()

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/zookeeper/znode"
 )
 
@@ -24,6 +25,7 @@ const stepsPerSeed = 250
 // The requests avoid the differences that docs/compatibility/zookeeper.md lists, and those between ZooKeeper 3.8 and
 // 3.9. So odd seeds use watches, and even seeds use unreadable znodes and multis that change a znode several times.
 func TestResponsesToRandomRequestsMatchZooKeeper(t *testing.T) {
+	tier.Require(t, tier.Full, "searches for differences with random requests")
 	servers := [2]string{startZooKeeper(t), startConch(t, 3).Endpoints()[0]}
 	for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {

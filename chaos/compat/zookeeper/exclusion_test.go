@@ -13,6 +13,8 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // checkTurns checks a log with the lines "enter CLIENT LOCK NUMBER" and "leave CLIENT LOCK". It returns how often each lock was
@@ -83,13 +85,15 @@ func killInTurn(t *testing.T, c *cluster.Cluster, lines func() string, locks ...
 }
 
 func TestKazooLockIsExclusiveWhileNodesAreKilled(t *testing.T) {
-	requirePrograms(t, python, "/usr/lib/python3/dist-packages/kazoo")
+	tier.Require(t, tier.Release, "runs kazoo while each node is killed")
+	python := programs.Path(t, "python3-kazoo")
 	c := startConch(t, 3)
 	killInTurn(t, c, startBackground(t, exec.Command(python, "testdata/turns.py", joinEndpoints(c))).output, "lock")
 }
 
 func TestCuratorMutexAndLatchAreExclusiveWhileNodesAreKilled(t *testing.T) {
-	requirePrograms(t, "javac", jarDir+"curator-recipes.jar")
+	tier.Require(t, tier.Release, "runs Curator while each node is killed")
+	programs.Require(t, "java", "javac", "zookeeper", "curator")
 	c := startConch(t, 3)
 	killInTurn(t, c, startBackground(t, exec.Command("java", javaArgs("Turns.java", joinEndpoints(c))...)).output, "mutex", "latch")
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // dumpTree describes the data and metadata that an import preserves, for a znode and its descendants.
@@ -104,7 +106,8 @@ func testImport(t *testing.T, source string) {
 
 // TestDocumentedRollbackScriptCopiesZnodesToZooKeeper runs the rollback program from docs/compatibility/zookeeper.md.
 func TestDocumentedRollbackScriptCopiesZnodesToZooKeeper(t *testing.T) {
-	requirePrograms(t, python, "/usr/lib/python3/dist-packages/kazoo")
+	tier.Require(t, tier.Release, "runs kazoo and a ZooKeeper server")
+	python := programs.Path(t, "python3-kazoo")
 	page := must[[]byte](t)(os.ReadFile("../../../docs/compatibility/zookeeper.md"))
 	_, program, _ := strings.Cut(string(page), "```python (chaos/compat/zookeeper runs it)\n")
 	program, _, _ = strings.Cut(program, "```")

@@ -14,6 +14,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 const (
@@ -34,8 +37,9 @@ var excludedKazooTests = map[string]string{
 // TestKazooTestSuitePassesAgainstConch runs the tests of Debian's kazoo package against three nodes, which the tests may stop and start.
 // Many of the tests wait for fractions of a second, so the suite needs an idle machine. A failed test is not retried.
 func TestKazooTestSuitePassesAgainstConch(t *testing.T) {
-	const kazoo = "/usr/lib/python3/dist-packages/kazoo/tests"
-	requirePrograms(t, python, kazoo, "/usr/lib/python3/dist-packages/pytest", "/usr/lib/python3/dist-packages/objgraph.py")
+	tier.Require(t, tier.Full, "runs a third-party suite that needs an idle machine")
+	programs.Require(t, "python3-kazoo", "python3-pytest", "python3-objgraph")
+	const python, kazoo = "/usr/bin/python3", "/usr/lib/python3/dist-packages/kazoo/tests" // The exclusions fit Debian's version.
 	c := startConch(t, 3)
 	control := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		i, _ := strconv.Atoi(r.FormValue("node"))

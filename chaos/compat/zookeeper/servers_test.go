@@ -18,6 +18,7 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
@@ -25,9 +26,8 @@ import (
 const (
 	// stepTimeout is how long a third-party program may take for one step.
 	stepTimeout = 5 * time.Minute
-	// These are the paths on Debian.
+	// jarDir is where Debian installs Java libraries.
 	jarDir = "/usr/share/java/"
-	python = "/usr/bin/python3"
 )
 
 var (
@@ -72,23 +72,6 @@ func timeoutContext(t testing.TB) context.Context {
 	return ctx
 }
 
-// requirePrograms assigns a test to the full tier, and skips the test if a file or a program on PATH is missing.
-func requirePrograms(t testing.TB, names ...string) {
-	t.Helper()
-	tier.Require(t, tier.Full, "runs programs of the ZooKeeper ecosystem")
-	for _, name := range names {
-		_, err := exec.LookPath(name)
-		if filepath.IsAbs(name) {
-			_, err = os.Stat(name)
-		}
-		if err != nil && os.Getenv("REQUIRE_ZOOKEEPER") != "" {
-			t.Fatalf("REQUIRE_ZOOKEEPER is set, but %s is missing", name)
-		} else if err != nil {
-			t.Skipf("%s is missing: doc.go names its package", name)
-		}
-	}
-}
-
 // startConch starts a cluster with the ZooKeeper frontend enabled.
 func startConch(t testing.TB, nodes int) *cluster.Cluster {
 	t.Helper()
@@ -105,7 +88,8 @@ func joinEndpoints(c *cluster.Cluster) string { return strings.Join(c.Endpoints(
 // startZooKeeper starts a ZooKeeper server, and returns its address.
 func startZooKeeper(t testing.TB) string {
 	t.Helper()
-	requirePrograms(t, "java", jarDir+"zookeeper.jar")
+	tier.Require(t, tier.Release, "runs a ZooKeeper server")
+	programs.Require(t, "java", "zookeeper")
 	port := must[[]int](t)(cluster.FreePorts(1))[0]
 	config := writeFile(t, t.TempDir(), "zoo.cfg",
 		"dataDir=%s\nclientPort=%d\nclientPortAddress=127.0.0.1\nmaxClientCnxns=0\nadmin.enableServer=false\n", t.TempDir(), port)

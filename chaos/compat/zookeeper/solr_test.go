@@ -4,13 +4,17 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // fetchBody returns the body of a response with status 200, or else "". If body is not empty, it is posted as JSON.
@@ -35,15 +39,23 @@ func fetchBody(t *testing.T, url, body string) string {
 // TestSolrKeepsIndexingAfterConchLeaderIsKilled creates a collection under a chroot, and keeps writing to and querying it after Conch's
 // leader is killed.
 func TestSolrKeepsIndexingAfterConchLeaderIsKilled(t *testing.T) {
-	requirePrograms(t, "solr")
+	tier.Require(t, tier.Full, "runs Solr, which is a large download")
+	condaJDK := filepath.Join(filepath.Dir(programs.Path(t, "solr")), "../lib/jvm")
+	if _, err := os.Stat(filepath.Join(condaJDK, "bin/java")); err == nil && os.Getenv("SOLR_JAVA_HOME") == "" {
+		t.Setenv("SOLR_JAVA_HOME", condaJDK) // The default JDK may be too old for Solr.
+	}
 	c, dir := startConch(t, 3), t.TempDir()
 	must[string](t)(dialZK(t, joinEndpoints(c), nil).Create("/solr", nil, 0, openACL))
 	ports := must[[]int](t)(cluster.FreePorts(2))
 	for name, value := range map[string]string{
-		"SOLR_LOGS_DIR":      dir,
-		"SOLR_PID_DIR":       dir,
-		"STOP_PORT":          strconv.Itoa(ports[1]),
-		"SOLR_ULIMIT_CHECKS": "false",
+		"SOLR_HOST_BIND":        "127.0.0.1",
+		"TMPDIR":                t.TempDir(),
+		"OTEL_TRACES_EXPORTER":  "none",
+		"OTEL_METRICS_EXPORTER": "none",
+		"SOLR_LOGS_DIR":         dir,
+		"SOLR_PID_DIR":          dir,
+		"STOP_PORT":             strconv.Itoa(ports[1]),
+		"SOLR_ULIMIT_CHECKS":    "false",
 	} {
 		t.Setenv(name, value)
 	}

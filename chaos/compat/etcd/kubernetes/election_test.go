@@ -10,14 +10,17 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestControllerManagerKeepsLeaseOnConchFailoverAndLosesItWhenKilled runs two controller managers, which elect a leader through a
 // Lease. The elected manager must stay the leader when the cell's leader node is killed, and the other manager must take over when the
 // elected manager is killed. Each manager must act on the stored objects.
 func TestControllerManagerKeepsLeaseOnConchFailoverAndLosesItWhenKilled(t *testing.T) {
+	tier.Require(t, tier.Full, "a stall of a few seconds ends the lease of a controller manager")
 	s := sharedControlPlane(t)
-	path := findProgram(t, "kube-controller-manager")
+	path := programs.Path(t, "kube-controller-manager")
 	s.cached.mustCall(t, http.MethodPost, "/api/v1/namespaces", nil, object{Metadata: metadata{Name: "work"}}, nil)
 	managers := map[string]*process{}
 	for i, api := range []*apiServer{s.cached, s.uncached} {

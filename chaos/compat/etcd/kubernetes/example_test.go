@@ -15,7 +15,9 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testcache"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 const examples = "../../../../examples"
@@ -39,8 +41,9 @@ type pod struct {
 // TestCampaignExamplePodsKeepServingAfterPrimaryIsTerminated applies the manifest of examples/campaign, and runs the resulting pods as
 // local processes. Each pod must hand out numbers, also after the primary was terminated as in a rolling update.
 func TestCampaignExamplePodsKeepServingAfterPrimaryIsTerminated(t *testing.T) {
+	tier.Require(t, tier.Full, "builds an example and runs a controller manager")
 	s, dir := sharedControlPlane(t), t.TempDir()
-	manager, err := startProcess(findProgram(t, "kube-controller-manager"), filepath.Join(dir, "log"),
+	manager, err := startProcess(programs.Path(t, "kube-controller-manager"), filepath.Join(dir, "log"),
 		"--kubeconfig="+s.writeKubeconfig(t, s.cached, dir),
 		"--secure-port=0", "--leader-elect=false", "--controllers=deployment,replicaset,serviceaccount")
 	if err != nil {

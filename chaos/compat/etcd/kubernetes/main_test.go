@@ -8,7 +8,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -18,6 +17,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -35,6 +36,7 @@ type controlPlane struct {
 var scratchDir string
 
 func TestMain(m *testing.M) {
+	testenv.Reset()
 	dir, err := os.MkdirTemp("", "kubernetes-")
 	if err != nil {
 		panic(err)
@@ -44,20 +46,6 @@ func TestMain(m *testing.M) {
 	stopAll()
 	_ = os.RemoveAll(dir)
 	os.Exit(code)
-}
-
-// findProgram returns the path of a Kubernetes binary, or skips the test.
-func findProgram(t *testing.T, name string) string {
-	t.Helper()
-	path, err := exec.LookPath(filepath.Join(os.Getenv("KUBERNETES_BIN"), name))
-	switch {
-	case err == nil:
-		return path
-	case os.Getenv("REQUIRE_KUBERNETES") != "":
-		t.Fatalf("%s is missing: put it on PATH, or name its folder in KUBERNETES_BIN: %v", name, err)
-	}
-	t.Skipf("%s is missing: put it on PATH, or name its folder in KUBERNETES_BIN: %v", name, err)
-	return ""
 }
 
 // running holds the functions that stop the started programs.
@@ -116,8 +104,8 @@ func (p *process) logTail() string {
 // sharedControlPlane returns the control plane that all tests share. Each test uses its own names, so no test needs to clean up.
 func sharedControlPlane(t *testing.T) *controlPlane {
 	t.Helper()
-	tier.Require(t, tier.Full, "runs a Kubernetes control plane")
-	path := findProgram(t, "kube-apiserver")
+	tier.Require(t, tier.Release, "runs a Kubernetes control plane")
+	path := programs.Path(t, "kube-apiserver")
 	s, err := startControlPlaneOnce(path)
 	if err != nil {
 		t.Fatal(err)
@@ -180,7 +168,7 @@ func (s *controlPlane) keyFile() string { return filepath.Join(s.dir, "accounts.
 
 // startAPIServer starts an API server, which generates its own certificate.
 func (s *controlPlane) startAPIServer(path, name string, more ...string) (*apiServer, error) {
-	port, err := freePort()
+	ports, err := cluster.FreePorts(1)
 	if err != nil {
 		return nil, err
 	}
@@ -188,7 +176,7 @@ func (s *controlPlane) startAPIServer(path, name string, more ...string) (*apiSe
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return nil, err
 	}
-	api := &apiServer{address: fmt.Sprint("127.0.0.1:", port), certFile: filepath.Join(dir, "apiserver.crt"), token: rand.Text()}
+	api := &apiServer{address: fmt.Sprint("127.0.0.1:", ports[0]), certFile: filepath.Join(dir, "apiserver.crt"), token: rand.Text()}
 	tokens := filepath.Join(dir, "tokens.csv")
 	if err := os.WriteFile(tokens, []byte(api.token+",tester,1,system:masters\n"), 0o600); err != nil {
 		return nil, err
@@ -199,7 +187,7 @@ func (s *controlPlane) startAPIServer(path, name string, more ...string) (*apiSe
 	}
 	api.process, err = startProcess(path, filepath.Join(dir, "log"), append([]string{
 		"--etcd-servers=" + strings.Join(storage, ","), "--etcd-compaction-interval=" + compaction.String(),
-		"--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", fmt.Sprint("--secure-port=", port),
+		"--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", fmt.Sprint("--secure-port=", ports[0]),
 		"--cert-dir=" + dir, "--token-auth-file=" + tokens, "--authorization-mode=RBAC",
 		"--service-account-issuer=https://kubernetes.default.svc", "--service-account-signing-key-file=" + s.keyFile(),
 		"--service-account-key-file=" + s.keyFile(),
@@ -213,13 +201,5 @@ func (s *controlPlane) startAPIServer(path, name string, more ...string) (*apiSe
 // These intervals are shortened from minutes to seconds for the tests.
 const (
 	compaction = 5 * time.Second
-	eventTTL   = 3 * time.Second
+	eventTTL   = 10 * time.Second
 )
-
-func freePort() (int, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return 0, err
-	}
-	return l.Addr().(*net.TCPAddr).Port, l.Close()
-}
