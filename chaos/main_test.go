@@ -10,6 +10,7 @@ import (
 	"github.com/conch-lock/conch/chaos/runs"
 	"github.com/conch-lock/conch/chaos/sim"
 	"github.com/conch-lock/conch/internal/testing/testcache"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 func TestMain(m *testing.M) {
@@ -20,6 +21,7 @@ func TestMain(m *testing.M) {
 // TestSkippedOrMissingGoTestIsReportedAsViolation checks that a passing test is no violation, and that a skipped or missing test is a
 // violation.
 func TestSkippedOrMissingGoTestIsReportedAsViolation(t *testing.T) {
+	tier.Require(t, tier.CI, "runs go test")
 	for name, want := range map[string]string{
 		"TestCrashFaultAndFuzzCountsAreParsedFromTestOutput": "",
 		"TestFixtureThatAlwaysSkips":                         "was not run",

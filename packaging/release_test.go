@@ -49,7 +49,7 @@ func TestMain(m *testing.M) {
 
 func buildTestRelease(t *testing.T) string {
 	t.Helper()
-	tier.Require(t, tier.Full, "builds a release")
+	tier.Require(t, tier.Release, "builds a release")
 	if runtime.GOOS != "linux" {
 		t.Skip("the packages are for Linux")
 	}

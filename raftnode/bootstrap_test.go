@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // listOf returns members with the given IDs, and with names and addresses derived from the IDs.
@@ -219,6 +221,7 @@ type bootstrapModelNode struct {
 // TestOverlappingMemberListsNeverBothBootstrap simulates bootstraps in which responses arrive late, nodes restart at any moment, and
 // operators change the nodes' member lists. Two different lists that share a node must never both be bootstrapped.
 func TestOverlappingMemberListsNeverBothBootstrap(t *testing.T) {
+	tier.Require(t, tier.CI, "tries many member lists")
 	lists := [][]Member{listOf(1), listOf(1, 2), listOf(2, 3), listOf(1, 2, 3), listOf(1, 2, 3), listOf(1, 2, 4), listOf(1, 2, 3, 4)}
 	foundings := map[int]int{} // the number of bootstraps, by cluster size
 	for seed := range uint64(5_000) {

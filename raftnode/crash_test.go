@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/conch-lock/conch/internal/testing/memdisk"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
@@ -303,6 +304,7 @@ func TestAcknowledgedStateSurvivesPowerCuts(t *testing.T) {
 // TestPowerCutCheckerDetectsLostAcknowledgedState checks that the crash test detects data loss. Each case claims that slightly more was
 // acknowledged than is on disk.
 func TestPowerCutCheckerDetectsLostAcknowledgedState(t *testing.T) {
+	tier.Require(t, tier.CI, "tests the checker of another test")
 	if _, err := crashTrace(t, 3, 250, func(*acknowledgedState) {}); err != nil {
 		t.Fatalf("the power-cut simulation without injected data loss failed: %v", err)
 	}

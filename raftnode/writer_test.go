@@ -13,6 +13,7 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/internal/testing/memdisk"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // heldWriter runs a write only when the test or the replica waits for the write.
@@ -203,6 +204,7 @@ func TestCorruptLastEntryIsDetectedAfterLogWasIdleOrClosed(t *testing.T) {
 // TestFollowerStoresNewTermsWhenDiskAndFirstWALSegmentAreFull checks that a node can still store its votes if the disk fills up while the
 // log has only its first segment.
 func TestFollowerStoresNewTermsWhenDiskAndFirstWALSegmentAreFull(t *testing.T) {
+	tier.Require(t, tier.CI, "fills a log segment")
 	c := newSimCluster(t, 64, 3, Tuning{})
 	l := c.waitForLeader()
 	f, third := c.nodeByID(l.id%3+1), c.nodeByID((l.id+1)%3+1)

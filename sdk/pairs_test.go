@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // The durations that the options of the table get.
@@ -82,6 +84,9 @@ func TestOptionPairsPreserveLockGuarantees(t *testing.T) {
 				options = options[:len(options)/2]
 			}
 			t.Run(first.name+"+"+second.name, func(t *testing.T) {
+				if first.name != second.name {
+					tier.Require(t, tier.CI, "the quick tier tests each option alone")
+				}
 				t.Parallel()
 				if reason, rejected := rejectedPairs[pair]; rejected {
 					checkRejected(t, pair, options, reason)

@@ -85,6 +85,7 @@ func TestAllPackagesCompileWithPlantedBugs(t *testing.T) {
 // TestPlantedBugsApplyToSourceAndMapToAffectedPackages checks that every bug fits the source, and that the importers of its package are
 // found, the nearest first.
 func TestPlantedBugsApplyToSourceAndMapToAffectedPackages(t *testing.T) {
+	tier.Require(t, tier.CI, "lists the packages of the module")
 	t.Chdir("../..")
 	r := &runner{binDir: t.TempDir()}
 	if err := r.prepareBuild(t.Context()); err != nil {

@@ -1,9 +1,14 @@
 package sim
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
+)
 
 // TestRegressionSeedsViolateNoInvariant runs the seeds that have found a defect.
 func TestRegressionSeedsViolateNoInvariant(t *testing.T) {
+	tier.Require(t, tier.CI, "simulates every regression seed")
 	for _, g := range RegressionSeeds() {
 		c, err := Parse(g.Run)
 		if err != nil || g.Reason == "" {

@@ -8,13 +8,21 @@ import (
 
 	"github.com/conch-lock/conch/chaos/sim/coverage"
 	"github.com/conch-lock/conch/chaos/sim/invariants"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 var (
-	seeds = flag.Int("seeds", 24, "how many seeds to run")
+	seeds = flag.Int("seeds", defaultSeeds(), "how many seeds to run")
 	from  = flag.Uint64("from", 1, "the first seed")
 	logs  = flag.Bool("logs", false, "print what happens")
 )
+
+func defaultSeeds() int {
+	if tier.Includes(tier.CI) {
+		return 24
+	}
+	return 8
+}
 
 // TestMain collects garbage less often, because a run allocates much and retains little.
 func TestMain(m *testing.M) {
@@ -43,6 +51,7 @@ func TestRandomSimulationsViolateNoInvariant(t *testing.T) {
 // TestLockLatencyStaysBoundedWithOneNodeDownOrSlow checks that clients of the other nodes wait at most three times as long as usual for a
 // lock while one node is down or slow, or while a session with many locks ends. A noisy tenant must not slow them down much either.
 func TestLockLatencyStaysBoundedWithOneNodeDownOrSlow(t *testing.T) {
+	tier.Require(t, tier.CI, "simulates ten long runs")
 	var all Tally
 	for s := *from; s < *from+max(10, uint64(*seeds)/4); s++ {
 		r, err := Run(Config{Seed: s, Work: Degradation})

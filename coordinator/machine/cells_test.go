@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/rights"
 )
 
@@ -223,6 +224,7 @@ func TestRepeatedCellCreationHasNoEffect(t *testing.T) {
 // under the same name. This must also hold for an immediate re-creation, with a clock that was set back, and after the cell's directory row
 // was dropped.
 func TestFencingTokensKeepIncreasingWhenACellIsRecreated(t *testing.T) {
+	tier.Require(t, tier.CI, "fills the list of deleted cells")
 	l, highest := newDirectoryDriver(t), uint64(0)
 	create := func(name string) *CellRow {
 		c := l.mustChange(&ChangeCell{Change: CreateCell, Name: name, On: []string{"n1"}})

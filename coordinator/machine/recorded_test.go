@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/record"
 	"pgregory.net/rapid"
 )
@@ -73,6 +74,7 @@ func stateAfter(m *Machine) string {
 // TestRecordedLogsContainEveryNewCommandKindAndField checks that the recorded logs cover every feature of an unreleased feature level that
 // the random commands use.
 func TestRecordedLogsContainEveryNewCommandKindAndField(t *testing.T) {
+	tier.Require(t, tier.CI, "reads every recorded log again")
 	if missing := unrecordedAdditions(t); len(missing) > 0 {
 		t.Fatalf("no recorded log has %q: go test ./coordinator/machine -run TestReplayingRecordedLogsProducesRecordedStates -record NAME records one", missing)
 	}

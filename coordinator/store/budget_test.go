@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // returnedBytes returns the number of bytes of a result that count towards MaxReturned.
@@ -65,6 +67,7 @@ func newBudgetStore(t *testing.T, n, weight int) (*Store, func(Txn) (TxnResult, 
 // TestTxnIsRejectedWhenItsResultExceedsTheSizeLimit checks that the total size of a transaction's results is limited for every kind of
 // operation, and that data written by earlier operations counts too.
 func TestTxnIsRejectedWhenItsResultExceedsTheSizeLimit(t *testing.T) {
+	tier.Require(t, tier.CI, "fills the store up to the limits of a transaction")
 	const n = 64
 	const weight = MaxReturned / n
 	all := func(q Query) Op {
@@ -141,6 +144,7 @@ func TestTxnIsRejectedWhenItsResultExceedsTheSizeLimit(t *testing.T) {
 // TestTxnThatScansTooManyRecordsIsRejected checks that the number of records that a transaction visits is limited, whichever operations
 // visit them.
 func TestTxnThatScansTooManyRecordsIsRejected(t *testing.T) {
+	tier.Require(t, tier.CI, "fills the store up to the limits of a transaction")
 	const n = MaxVisited / MaxOps
 	ops := func(q Query, many int) (l []Op) {
 		q.Key, q.End = "a/", "b"
@@ -184,6 +188,7 @@ func TestTxnThatScansTooManyRecordsIsRejected(t *testing.T) {
 // TestTxnThatDeletesTooManyRecordsOrBytesIsRejected checks that the number of records that a transaction deletes is limited, and that
 // several transactions can delete more.
 func TestTxnThatDeletesTooManyRecordsOrBytesIsRejected(t *testing.T) {
+	tier.Require(t, tier.CI, "fills the store up to the limits of a transaction")
 	del := func(key, end string) Op { return Op{Delete: &DeleteOp{Key: key, End: end}} }
 	for _, x := range []struct{ n, weight, refusals int }{
 		{MaxDeleted, 64, 0},

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // maxCycleTypes is how many types of a package may point at each other in a cycle. To change one of them, a reader has to know
@@ -16,6 +18,7 @@ const maxClientCycleTypes = 12
 
 // TestServerHasNoLargeTypeReferenceCycle enforces maxCycleTypes in the importable packages of the server.
 func TestServerHasNoLargeTypeReferenceCycle(t *testing.T) {
+	tier.Require(t, tier.CI, "type-checks the server")
 	checkCycles(t, serverPackages(t), maxCycleTypes)
 }
 

@@ -165,6 +165,7 @@ func TestNoZeroedSectorLosesEntriesSilently(t *testing.T) {
 // TestAfterCrashOnlyCorruptionOfLastRecordPassesAsTornWrite shows why Seal is needed. Without Seal, corruption of the last frame, and
 // only of that frame, is mistaken for a torn write.
 func TestAfterCrashOnlyCorruptionOfLastRecordPassesAsTornWrite(t *testing.T) {
+	tier.Require(t, tier.CI, "opens many damaged logs")
 	d := newDamageLog(t, 64<<10, 50<<10, false)
 	data := d.files[d.last]
 	lost := 0
@@ -206,6 +207,7 @@ func TestTruncatedSegmentIsReportedAsCorruption(t *testing.T) {
 // TestZeroedTailIsTreatedAsTornWrite zeroes the log from each offset to its end, which is what a torn write looks like. Open must truncate
 // the log after the last complete frame, and continue there. In any segment but the last, the zeros must be reported as corruption.
 func TestZeroedTailIsTreatedAsTornWrite(t *testing.T) {
+	tier.Require(t, tier.CI, "opens many damaged logs")
 	d := newDamageLog(t, 64<<10, 58<<10, false)
 	data := d.files[d.last]
 	for at := 0; at < len(data); at += samplingStride(11) {

@@ -227,6 +227,7 @@ func (w *simulatedCell) endCommand() {
 // clock by up to a minute. Each machine calls at the start of each of many days by its own clock, some call again later, and a third of
 // them die midway. Half of the calls do not know the cell's clock. Each day's job must start once, or with Retry until it has succeeded.
 func TestJobRunsOncePerDayDespiteSkewAndCrashes(t *testing.T) {
+	tier.Require(t, tier.CI, "simulates many days")
 	for _, retry := range []bool{false, true} {
 		name := "once"
 		if retry {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/internal/testing/inproc"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/zookeeper"
 )
@@ -123,6 +124,7 @@ var exampleHost = regexp.MustCompile(`(://)[^/\s]+|[\w.-]+\.[\w-]+:\d+`)
 
 // TestNoCommandSilentlyIgnoresCellSetting runs every command with a cell from each source, and checks the behaviour of the command's scope.
 func TestNoCommandSilentlyIgnoresCellSetting(t *testing.T) {
+	tier.Require(t, tier.CI, "runs every command")
 	p, file := newCellProbe(t), filepath.Join(t.TempDir(), "conch.toml")
 	if err := os.WriteFile(file, []byte("cell = 'team'\n"), 0o600); err != nil {
 		t.Fatal(err)

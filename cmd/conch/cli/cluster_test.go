@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // waitTimeout limits every wait for a condition.
@@ -289,6 +290,7 @@ type electionJSON struct {
 }
 
 func TestCommandsWorkAgainstDevCluster(t *testing.T) {
+	tier.Require(t, tier.CI, "starts hundreds of processes")
 	begin := time.Now()
 	c := startCluster(t)
 	t.Logf("ready after %v", time.Since(begin))

@@ -4,6 +4,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestLockLossDoesNotStopCommandUnderSameLockNameInOtherCell checks that a holder that loses its lock does not take the command of another
@@ -31,6 +33,7 @@ func TestLockLossDoesNotStopCommandUnderSameLockNameInOtherCell(t *testing.T) {
 // TestAuthGrantInsideLockCommandDoesNotUseInheritedPathScope checks that the CONCH_UNDER of an enclosing command neither sets --under, nor
 // widens a grant by replacing the user's path.
 func TestAuthGrantInsideLockCommandDoesNotUseInheritedPathScope(t *testing.T) {
+	tier.Require(t, tier.CI, "starts dozens of processes")
 	c := startCluster(t, "--nodes", "1")
 	conch, err := os.Executable()
 	if err != nil {

@@ -22,6 +22,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/docexamples"
 	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // recordingConch is a script that replaces conch, and records its arguments and input. The script prints only the handle
@@ -104,6 +105,7 @@ func documentationPages(t *testing.T) []docexamples.Page {
 // TestDocumentedExampleCommandsCauseNoUsageError runs the example commands through a shell, and checks that conch rejects none of them as a
 // usage error.
 func TestDocumentedExampleCommandsCauseNoUsageError(t *testing.T) {
+	tier.Require(t, tier.CI, "runs every command of the manual")
 	bash := programs.Path(t, "bash")
 	home := t.TempDir()
 	if err := os.WriteFile(filepath.Join(home, "conch"), []byte(recordingConch), 0o700); err != nil {

@@ -8,12 +8,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
 
 // TestHelpShowsDescriptionOnlyWithLongFlag checks that the help starts with the usage and examples, and includes the explanation
 // only with --long.
 func TestHelpShowsDescriptionOnlyWithLongFlag(t *testing.T) {
+	tier.Require(t, tier.CI, "prints the help of every command")
 	var walk func(c *cobra.Command)
 	walk = func(c *cobra.Command) {
 		words := strings.Fields(c.CommandPath())[1:]
@@ -81,6 +83,7 @@ func TestConchWithoutArgumentsPrintsAdviceForConnectionError(t *testing.T) {
 // TestShellCompletionOffersLockElectionJobKeyAndNodeNames checks that shell completion offers the names in the cell, except for names
 // that the shell would expand.
 func TestShellCompletionOffersLockElectionJobKeyAndNodeNames(t *testing.T) {
+	tier.Require(t, tier.CI, "starts dozens of processes")
 	c := startCluster(t, "--nodes", "1")
 	for _, name := range []string{"backup", "back/größe", "back$(echo)", "back up", "deploy"} {
 		c.mustRun("lock", name, "--", "true")

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 type historyJSON struct {
@@ -40,6 +42,7 @@ func TestAtMostFlagStopsCommandAtMaximumHoldTime(t *testing.T) {
 // TestAtLeastFlagKeepsLockHeldAfterCommandExits checks that nobody else acquires the lock for the duration of --at-least, however soon
 // the command exits.
 func TestAtLeastFlagKeepsLockHeldAfterCommandExits(t *testing.T) {
+	tier.Require(t, tier.CI, "starts dozens of processes")
 	const least = 1500 * time.Millisecond
 	const shown = least - 50*time.Millisecond // The history uses wall-clock time, which the nodes adjust.
 	c := startCluster(t)

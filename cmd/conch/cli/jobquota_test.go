@@ -9,12 +9,14 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/internal/testing/memcell"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
 
 // TestQuotaCommandsCopyKeyLimitsOfPathToItsJobRecords checks that the quota of a path's job records follows the key limits of the path, and
 // never stops existing jobs.
 func TestQuotaCommandsCopyKeyLimitsOfPathToItsJobRecords(t *testing.T) {
+	tier.Require(t, tier.CI, "starts dozens of processes")
 	c := startCluster(t, "--nodes", "1")
 	dir := t.TempDir()
 	as := func(who, line string) []string {

@@ -13,6 +13,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/internal/testing/memcell"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestQuietHidesLockOutcomesButPrintsUsageAndClusterErrors checks that with --quiet, only the exit code reports conch's outcome. Problems
@@ -135,6 +136,7 @@ func TestNestedTryReportsThatEnclosingCommandHoldsTheLock(t *testing.T) {
 // TestCommandThatLostItsLockIsKilledBeforeNextHolderStarts checks that a command that ignores SIGTERM is killed before the next holder
 // starts, however the lock was lost.
 func TestCommandThatLostItsLockIsKilledBeforeNextHolderStarts(t *testing.T) {
+	tier.Require(t, tier.CI, "waits for sessions to expire")
 	c := startCluster(t, "--nodes", "1")
 	waitUntil(t, "the cluster is at feature level 3 or higher", func() bool {
 		var status struct{ Level int }

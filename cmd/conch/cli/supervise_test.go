@@ -12,6 +12,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/child"
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/internal/testing/memcell"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // requireHandlerDetection skips the test if the supervisor sends the --on-contention signal without waiting for a handler.
@@ -69,6 +70,7 @@ func TestOnContentionWarnsIfServerDoesNotSupportIt(t *testing.T) {
 // TestCommandLosesLockWhenWatchedFileStopsChanging checks that a command loses its lock if its watched file does not change, even
 // though conch renews the session.
 func TestCommandLosesLockWhenWatchedFileStopsChanging(t *testing.T) {
+	tier.Require(t, tier.CI, "waits for a file to become stale")
 	c := startCluster(t)
 	const stale = 1500 * time.Millisecond
 	file := filepath.Join(t.TempDir(), "progress")
@@ -89,6 +91,7 @@ func TestCommandLosesLockWhenWatchedFileStopsChanging(t *testing.T) {
 // TestLockLossMessageSaysThatWatchedFileIsMissing checks that the messages distinguish a missing file from an unchanged file, both before
 // and when the lock is lost.
 func TestLockLossMessageSaysThatWatchedFileIsMissing(t *testing.T) {
+	tier.Require(t, tier.CI, "waits for a file to become stale")
 	c := startCluster(t)
 	dir := t.TempDir()
 	absent := filepath.Join(dir, "jbo.log") + " does not exist"

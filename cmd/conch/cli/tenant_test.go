@@ -7,11 +7,13 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestHistorySettingsHashAndCompactWorkWithLimitedRoles checks that each command works with only the permission for its purpose, whatever
 // other requests it sends to the cell.
 func TestHistorySettingsHashAndCompactWorkWithLimitedRoles(t *testing.T) {
+	tier.Require(t, tier.CI, "starts dozens of processes")
 	c := startCluster(t, "--nodes", "1")
 	dir := t.TempDir()
 	file := func(name string) string { return filepath.Join(dir, name) }

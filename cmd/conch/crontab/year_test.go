@@ -114,6 +114,7 @@ type year struct {
 // suspensions and outages. Each due time must run exactly once, or be reported as late from the end of its grace time. No
 // other time may be reported.
 func TestEachDueTimeInSimulatedYearRunsOnceOrIsReportedLate(t *testing.T) {
+	tier.Require(t, tier.CI, "simulates a year")
 	zones := []string{"Europe/Berlin"}
 	if tier.Includes(tier.Full) {
 		zones = append(zones, "America/Santiago", "Australia/Lord_Howe", "America/New_York")

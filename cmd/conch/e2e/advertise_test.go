@@ -9,10 +9,12 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestFrontendsReportTheAdvertisedAddress connects to a node at another address than it advertises, as behind NAT.
 func TestFrontendsReportTheAdvertisedAddress(t *testing.T) {
+	tier.Require(t, tier.CI, "starts real nodes")
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{
 		Binary: binary, Dir: t.TempDir(), Nodes: 1,

@@ -29,6 +29,7 @@ import (
 // cluster from the backup. The other nodes must join the restored cluster, and old data directories, sessions, watches and tokens must be
 // rejected.
 func TestRestoredClusterRejectsOldNodesSessionsAndWatches(t *testing.T) {
+	tier.Require(t, tier.CI, "starts real nodes")
 	t.Parallel()
 	c := startCluster(t)
 	client := dialCluster(t, c)

@@ -47,6 +47,7 @@ func (f *multiCellCluster) listBackups() (list []backup.Entry) {
 
 // TestRetentionKeepsBackupsFromBeforeClusterDataLoss recreates a cluster empty while its backups go on, and then restores it.
 func TestRetentionKeepsBackupsFromBeforeClusterDataLoss(t *testing.T) {
+	tier.Require(t, tier.CI, "starts real nodes")
 	t.Parallel()
 	testBackupsSurviveLoss(t, binary, "--all-cells")
 }
@@ -131,6 +132,7 @@ func testBackupsSurviveLoss(t *testing.T, program, scope string) {
 // TestRestoreReportsDamagedCellsAndCanBeRerunAfterBeingKilled restores from a backup with a damaged cell, and after a restore was
 // killed.
 func TestRestoreReportsDamagedCellsAndCanBeRerunAfterBeingKilled(t *testing.T) {
+	tier.Require(t, tier.CI, "starts real nodes")
 	t.Parallel()
 	f, n := newSingleNodeCluster(t, binary)
 	f.retryUntilAccepted("cells create big --quota 16MiB")

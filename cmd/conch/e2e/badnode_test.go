@@ -21,6 +21,7 @@ import (
 // node of three is bad. It combines every fault, as leader and as follower, with every form of endpoints and every caller. Some rows
 // run again with TLS and authentication. The callers of one row share a cluster. A client that is added to drivers is tested here too.
 func TestClientsKeepWorkingWithOneFaultyNode(t *testing.T) {
+	tier.Require(t, tier.CI, "runs the clients in other languages")
 	runAloneInFullTier(t)
 	for _, fault := range nodeFaults {
 		for _, role := range []string{"leader", "follower"} {

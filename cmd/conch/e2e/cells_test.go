@@ -259,6 +259,7 @@ func (f *multiCellCluster) corruptLog(n *cluster.Node, cell string) {
 // TestCellsCanBeCreatedRepairedDeletedAndRecreated follows the life cycle of cells in a cluster, from their creation to the reuse of a
 // deleted cell's name.
 func TestCellsCanBeCreatedRepairedDeletedAndRecreated(t *testing.T) {
+	tier.Require(t, tier.CI, "starts real nodes")
 	t.Parallel()
 	f := newMultiCellCluster(t, cluster.Config{Args: []string{"--etcd-cell", "billing", "--zookeeper-cell", "billing"}})
 	n1, n2, n3 := f.nodeNamed("n1"), f.nodeNamed("n2"), f.nodeNamed("n3")

@@ -138,6 +138,7 @@ func TestRenewedCertificatesTakeEffectWithoutRestart(t *testing.T) {
 
 // TestNodeSurvivesSIGHUPAndClosedOutput checks that a node survives SIGHUP and the exit of the processes that read its output.
 func TestNodeSurvivesSIGHUPAndClosedOutput(t *testing.T) {
+	tier.Require(t, tier.CI, "starts real nodes")
 	requireShell(t)
 	t.Parallel()
 	c := prepareCluster(t) // only needed for its ports
@@ -183,6 +184,7 @@ func TestNodeSurvivesSIGHUPAndClosedOutput(t *testing.T) {
 // TestLockReturnsCommandExitCodeWhenStderrIsClosed checks that conch still returns its command's exit code if it prints a message while
 // nobody reads its standard error.
 func TestLockReturnsCommandExitCodeWhenStderrIsClosed(t *testing.T) {
+	tier.Require(t, tier.CI, "starts real nodes")
 	requireShell(t)
 	t.Parallel()
 	c := startCluster(t)

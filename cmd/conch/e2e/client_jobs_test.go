@@ -14,6 +14,7 @@ import (
 
 	"github.com/conch-lock/conch/internal/jobrecord"
 	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk/once"
 )
 
@@ -208,6 +209,7 @@ func normalizeRecord(t *testing.T, text string) string {
 // TestOnceInPythonAndNodeClientsRunsAndRecordsJobsLikeGoClient checks that once in Python and Node decides and records exactly as the Go
 // package does.
 func TestOnceInPythonAndNodeClientsRunsAndRecordsJobsLikeGoClient(t *testing.T) {
+	tier.Require(t, tier.CI, "runs the clients in other languages")
 	t.Parallel()
 	calls := append(randomJobCalls(t), unusualJobCalls()...)
 	wants, counts := make([]jobOutcome, len(calls)), map[string]int{}

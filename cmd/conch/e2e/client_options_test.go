@@ -12,7 +12,7 @@ import (
 // TestClientsWorkWithOldServersAndReportMissingFeatures runs the clients against the oldest release that supports the text form of JSON.
 // The clients must use the features of that release, and name the features that it lacks.
 func TestClientsWorkWithOldServersAndReportMissingFeatures(t *testing.T) {
-	tier.Require(t, tier.Full, "builds a release")
+	tier.Require(t, tier.Release, "builds a release")
 	t.Parallel()
 	c := prepareCluster(t)
 	for _, n := range c.Nodes() {

@@ -55,7 +55,7 @@ listen conch
 // TestClientsPassConformanceCasesBehindHTTPProxy runs the shared cases with the Python and Node clients, which know only the address of
 // an HTTP proxy. The cases include the loss of nodes behind the proxy. The Go client needs TCP to the nodes.
 func TestClientsPassConformanceCasesBehindHTTPProxy(t *testing.T) {
-	tier.Require(t, tier.Full, "needs nginx and HAProxy, and runs the client cases again")
+	tier.Require(t, tier.Release, "needs nginx and HAProxy, and runs the client cases again")
 	t.Parallel()
 	clients := filepath.Join(repository, "clients")
 	text, err := os.ReadFile(filepath.Join(clients, "cases.txt"))

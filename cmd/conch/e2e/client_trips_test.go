@@ -16,6 +16,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // requestLog is an HTTP proxy in front of a node. It records the RPCs of a client, and injects faults.
@@ -104,6 +106,7 @@ func (l *requestLog) recordRPC(method, remote string) (fault string, stepEnded <
 // TestPythonAndNodeClientsAcquireAndReleaseWithOneRequestEach counts the requests and connections that the callers of the Python and Node
 // clients wait for.
 func TestPythonAndNodeClientsAcquireAndReleaseWithOneRequestEach(t *testing.T) {
+	tier.Require(t, tier.CI, "runs the clients in other languages")
 	t.Parallel()
 	c := startCluster(t)
 	leader, err := c.Leader(t.Context())

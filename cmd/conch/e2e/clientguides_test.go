@@ -54,7 +54,7 @@ func TestClientGuideExamplesRunWithTLS(t *testing.T) {
 // TestJavaGuideExamplesRun inserts the examples of the Java client's guide into its first program, and runs the program with TLS and a
 // token.
 func TestJavaGuideExamplesRun(t *testing.T) {
-	tier.Require(t, tier.Full, "compiles and runs a Java program")
+	tier.Require(t, tier.Release, "compiles and runs a Java program")
 	requireJava(t)
 	t.Parallel()
 	const placeholder = "// The remaining examples go here."

@@ -51,6 +51,7 @@ const clientPollInterval = 50 * time.Millisecond
 
 // TestClientsPassConformanceCases runs the cases of clients/cases.txt.
 func TestClientsPassConformanceCases(t *testing.T) {
+	tier.Require(t, tier.CI, "runs the clients in other languages")
 	runAloneInFullTier(t)
 	runClientSuite(t, filepath.Join(repository, "clients"), binary)
 }

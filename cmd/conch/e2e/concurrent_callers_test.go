@@ -73,6 +73,7 @@ func scriptEnv(c *cluster.Cluster) []string {
 // TestNodeClientWaiterAbortedAtGrantIsNotPreviousHolder checks that a waiter that is aborted at the moment of its grant does not
 // become the predecessor.
 func TestNodeClientWaiterAbortedAtGrantIsNotPreviousHolder(t *testing.T) {
+	tier.Require(t, tier.CI, "runs the clients in other languages")
 	t.Parallel()
 	c := startCluster(t)
 	runNode(t, c, nodeCancelledAtGrant)

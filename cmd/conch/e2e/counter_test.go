@@ -30,7 +30,7 @@ const updatesPerPhase = competitors
 
 // counterWorkload returns the minimum number of leader kills and the minimum duration of TestNoUpdateIsLostWhileLeadersAreKilled.
 func counterWorkload(t *testing.T) (minKills int, minLength time.Duration) {
-	minKills = 3
+	minKills = 1
 	if tier.Includes(tier.CI) {
 		minKills = 5
 	}
@@ -121,6 +121,7 @@ func startIncrements(t *testing.T, c *cluster.Cluster, dir string) (updates *ato
 // TestUpdatesAreLostWithoutLock checks that the test setup detects lost updates: without the lock, the same commands must lose
 // some.
 func TestUpdatesAreLostWithoutLock(t *testing.T) {
+	tier.Require(t, tier.CI, "starts real nodes")
 	requireShell(t)
 	t.Parallel()
 	dir := newCounterDir(t)

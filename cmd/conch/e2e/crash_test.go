@@ -9,12 +9,14 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
 
 // TestAcknowledgedWritesSurviveKillingAllNodes kills all nodes at once under load, and checks that every acknowledged write is
 // present after the restart.
 func TestAcknowledgedWritesSurviveKillingAllNodes(t *testing.T) {
+	tier.Require(t, tier.CI, "starts real nodes")
 	t.Parallel()
 	c := startCluster(t)
 	checkAcknowledgedSurvives(t, c, 3, func() error {

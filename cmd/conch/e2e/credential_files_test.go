@@ -12,11 +12,13 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestPythonAndNodeClientsAcceptBOMAndRejectUTF16InCredentialFiles checks that the clients in other languages read access tokens and
 // certificates in the forms that editors, Windows and Kubernetes produce, or report what is wrong.
 func TestPythonAndNodeClientsAcceptBOMAndRejectUTF16InCredentialFiles(t *testing.T) {
+	tier.Require(t, tier.CI, "runs the clients in other languages")
 	t.Parallel()
 	s := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_ = json.NewEncoder(w).Encode(map[string]any{"kvs": []any{map[string]string{"value": r.Header.Get("Authorization")}}})

@@ -142,7 +142,6 @@ func anHourAgo() string { return time.Now().UTC().Add(-time.Hour).Format("4 15 2
 // TestCronRunsMissedJobReloadsOnSIGHUPAndStopsOnSIGTERM follows two replicas through a catch-up, a reload and a stop. It waits for no due
 // time.
 func TestCronRunsMissedJobReloadsOnSIGHUPAndStopsOnSIGTERM(t *testing.T) {
-	tier.Require(t, tier.CI, "starts a cluster")
 	requireShell(t)
 	t.Parallel()
 	c, dir, due := startCluster(t), t.TempDir(), anHourAgo()

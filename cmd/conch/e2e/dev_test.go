@@ -12,11 +12,13 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestDevClusterIsReadyWithinTenSeconds measures the time from the start of conch dev to its ready line, acquires a lock, and checks that
 // nothing is left behind after the exit.
 func TestDevClusterIsReadyWithinTenSeconds(t *testing.T) {
+	tier.Require(t, tier.CI, "starts real nodes")
 	requireShell(t)
 	t.Parallel()
 	const bound = 10 * time.Second // The target is 2 s on an idle machine.

@@ -3,9 +3,10 @@
 //
 // # Tiers
 //
-//	go test -short       failover, crashes, restore, membership, cells, clients and documentation
-//	go test              adds larger workloads, earlier releases and the tests that need root
-//	TEST_TIER=full go test  adds the longest workloads, and the tests of memory limits and overload
+//	go test                    the main uses: a batch job under a lock, cron workers, a fenced writer and a campaign
+//	TEST_TIER=ci go test       adds crashes, restores, membership, cells, clients, documentation and the tests that need root
+//	TEST_TIER=release go test  adds every release, proxies and load balancers
+//	TEST_TIER=full go test     adds the longest workloads, and the tests of memory limits and overload
 //
 // A test that lacks a program or root is skipped, and the message names the remedy.
 //

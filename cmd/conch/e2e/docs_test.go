@@ -49,6 +49,7 @@ func (s loopbackSubnet) rewriteAddresses(text string) string {
 // TestDocumentationExamplesRun runs the examples of each page in order, in one shell. Package docexamples describes how to mark an
 // example that cannot run here.
 func TestDocumentationExamplesRun(t *testing.T) {
+	tier.Require(t, tier.CI, "runs every example of the manual")
 	t.Parallel()
 	runDocExamples(t, repository,
 		append(markdownPages(t, repository), clientHeaderExamples(t, repository), packageDocExamples(t, repository)))

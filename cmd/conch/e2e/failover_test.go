@@ -24,6 +24,7 @@ func parallelUnlessFull(t *testing.T) {
 // TestLockIsGrantedSoonAfterLeaderIsKilled measures the time from the kill of the leader to the next grant, in turn for a connected
 // client and for a client that has to connect first.
 func TestLockIsGrantedSoonAfterLeaderIsKilled(t *testing.T) {
+	tier.Require(t, tier.CI, "starts real nodes")
 	requireShell(t)
 	parallelUnlessFull(t)
 	const maxMedian = 3 * time.Second // The target is 600 ms.

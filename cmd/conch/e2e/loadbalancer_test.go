@@ -129,7 +129,7 @@ func bodyOrEmpty(ctx context.Context, url string) string {
 
 // However the leader changes, HAProxy sends no request to the old leader once the new one leads.
 func TestHAProxyRoutesRequestsOnlyToElectionLeader(t *testing.T) {
-	tier.Require(t, tier.Full, "needs HAProxy, and waits for several lock delays")
+	tier.Require(t, tier.Release, "needs HAProxy, and waits for several lock delays")
 	programs.Require(t, "haproxy")
 	t.Parallel()
 	c := startCluster(t)
@@ -204,6 +204,7 @@ func TestHAProxyRoutesRequestsOnlyToElectionLeader(t *testing.T) {
 }
 
 func TestElectWithoutCommandReportsExitOfParentProcess(t *testing.T) {
+	tier.Require(t, tier.CI, "starts real nodes")
 	requireShell(t)
 	t.Parallel()
 	c := startCluster(t)

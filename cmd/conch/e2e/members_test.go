@@ -17,6 +17,7 @@ import (
 // TestLockSurvivesMembershipChanges changes the membership while a session holds a lock. One node is added, one loses its disk and
 // is replaced, one moves to another address, and one is removed. The lock must stay held throughout.
 func TestLockSurvivesMembershipChanges(t *testing.T) {
+	tier.Require(t, tier.CI, "starts real nodes")
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 5})
 	must(t, err)
@@ -173,6 +174,7 @@ func waitForVoters(t *testing.T, client *sdk.Client, want int) []sdk.NodeStatus 
 // TestUnjoinedNodeRejectsClusterOperationsWithNoLeaderError checks that a node that is no member yet rejects cluster operations with an
 // error that makes clients try another node.
 func TestUnjoinedNodeRejectsClusterOperationsWithNoLeaderError(t *testing.T) {
+	tier.Require(t, tier.CI, "starts real nodes")
 	t.Parallel()
 	nodes := prepareCluster(t).Nodes()
 	must(t, nodes[0].Start())

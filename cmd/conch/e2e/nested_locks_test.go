@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -24,6 +25,7 @@ func startClusterForScripts(t *testing.T) (*sdk.Client, []string) {
 // TestClientsAcquireOneOfSeveralLocksAndReportDeadlocks checks that the command line and the clients can acquire any one of several
 // locks, and that a wait that would deadlock is rejected.
 func TestClientsAcquireOneOfSeveralLocksAndReportDeadlocks(t *testing.T) {
+	tier.Require(t, tier.CI, "runs the clients in other languages")
 	requireShell(t)
 	t.Parallel()
 	client, env := startClusterForScripts(t)

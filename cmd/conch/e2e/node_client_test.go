@@ -38,12 +38,14 @@ func runNodeTests(t *testing.T, node, pattern string, env []string) {
 
 // TestNodeClientPassesItsUnitTests runs the tests of the Node client that need no cluster.
 func TestNodeClientPassesItsUnitTests(t *testing.T) {
+	tier.Require(t, tier.CI, "runs the clients in other languages")
 	t.Parallel()
 	runNodeTests(t, "node", "*.test.mjs", nil)
 }
 
 // TestNodeClientPassesItsIntegrationTests runs the tests of the Node client that need a cluster.
 func TestNodeClientPassesItsIntegrationTests(t *testing.T) {
+	tier.Require(t, tier.CI, "runs the clients in other languages")
 	programs.Require(t, "node")
 	t.Parallel()
 	runNodeTests(t, "node", "cluster/*.test.mjs", scriptEnv(startCluster(t)))
@@ -52,7 +54,7 @@ func TestNodeClientPassesItsIntegrationTests(t *testing.T) {
 // TestNodeClientRunsJobsOnOldServersButRejectsOptionsTheyLack checks that everyMs works with nodes that lack PlanRun, and that the newer
 // options say what they need.
 func TestNodeClientRunsJobsOnOldServersButRejectsOptionsTheyLack(t *testing.T) {
-	tier.Require(t, tier.Full, "starts a cluster of version 1.1.0")
+	tier.Require(t, tier.Release, "starts a cluster of version 1.1.0")
 	t.Parallel()
 	c := prepareCluster(t)
 	for _, n := range c.Nodes() {

@@ -36,6 +36,7 @@ func runPytest(t *testing.T, python, markers string, arguments ...string) {
 
 // TestPythonClientPassesPytestSuite runs the tests of the Python client's own logic.
 func TestPythonClientPassesPytestSuite(t *testing.T) {
+	tier.Require(t, tier.CI, "runs the clients in other languages")
 	t.Parallel()
 	python := programs.Path(t, "python3-pytest")
 	t.Run("quick", func(t *testing.T) { runPytest(t, python, "not slow and not full") })
@@ -64,7 +65,7 @@ func TestPythonClientWorksOnOldestAndRecentPython(t *testing.T) {
 // TestPythonOnceRunsOnReleasedNodesButRejectsNewerOptions checks that the every option works with nodes that lack PlanRun, and that the
 // newer options say what they need.
 func TestPythonOnceRunsOnReleasedNodesButRejectsNewerOptions(t *testing.T) {
-	tier.Require(t, tier.Full, "starts a cluster of version 1.1.0")
+	tier.Require(t, tier.Release, "starts a cluster of version 1.1.0")
 	t.Parallel()
 	c := prepareCluster(t)
 	for _, n := range c.Nodes() {

@@ -11,11 +11,13 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestPythonLockIsExclusiveAmongThreadsAndNotInheritedByFork checks that threads exclude each other with a lock, that the lock object is
 // reusable, and that a child process does not hold its parent's lock.
 func TestPythonLockIsExclusiveAmongThreadsAndNotInheritedByFork(t *testing.T) {
+	tier.Require(t, tier.CI, "runs the clients in other languages")
 	programs.Require(t, "python3")
 	t.Parallel()
 	mustRunProgram(t, t.TempDir(), []string{
@@ -94,6 +96,7 @@ assert next(values) is None and next(leaders) is None
 // TestPythonLockIsExclusiveAmongAsyncioTasksAndWaitIsCancellable checks that asyncio tasks exclude each other with a reusable lock, and
 // that a task that is cancelled while it waits never acquires the lock.
 func TestPythonLockIsExclusiveAmongAsyncioTasksAndWaitIsCancellable(t *testing.T) {
+	tier.Require(t, tier.CI, "runs the clients in other languages")
 	programs.Require(t, "python3")
 	t.Parallel()
 	mustRunProgram(t, t.TempDir(), []string{

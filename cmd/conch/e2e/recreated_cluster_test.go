@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -17,6 +18,7 @@ import (
 // cluster at the same addresses, which reissues the holder's session ID and token. When the holder reconnects, it must stop before
 // another client acquires the lock, and must not affect the new owner of its session ID.
 func TestHolderLosesLockOnReconnectingToRecreatedCluster(t *testing.T) {
+	tier.Require(t, tier.CI, "starts real nodes")
 	t.Parallel()
 	c := startCluster(t)
 	var away atomic.Bool

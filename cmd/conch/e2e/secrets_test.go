@@ -18,11 +18,13 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestSecretsDoNotAppearInLogsMetricsOrCommandOutput gives a cluster of real processes three secrets: an access token, a private key and
 // the value of a key. It uses them correctly and incorrectly, and searches all output for them.
 func TestSecretsDoNotAppearInLogsMetricsOrCommandOutput(t *testing.T) {
+	tier.Require(t, tier.CI, "starts real nodes")
 	requireShell(t)
 	t.Parallel()
 	ca := &testCA{t: t, dir: t.TempDir()}

@@ -8,12 +8,14 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
 
 // TestSettingsReachAllNodesAndSurviveRestart checks that a cell's bootstrap settings reach all nodes, that the quota error names the
 // remedy, and that changed settings survive a restart with different flags.
 func TestSettingsReachAllNodesAndSurviveRestart(t *testing.T) {
+	tier.Require(t, tier.CI, "starts real nodes")
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Args: []string{"--quota", "4MiB", "--history-age", "2h"}})
 	must(t, err)

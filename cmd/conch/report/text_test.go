@@ -15,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // pageText is the same in the page.
@@ -87,6 +88,7 @@ func TestInvisibleCharacterListCoversUnicodeCategories(t *testing.T) {
 
 // TestWebUIEscapesTextLikeCLI checks that the web UI escapes text in the same way.
 func TestWebUIEscapesTextLikeCLI(t *testing.T) {
+	tier.Require(t, tier.CI, "runs Node")
 	script, err := os.ReadFile(pageText)
 	if err != nil {
 		t.Fatal(err)

@@ -36,16 +36,17 @@ func planSteps(t tier.Tier) []step {
 	build := prepare("build", "build")
 	build.builds = "bin/conch"
 	npm := prepare("npm", "npm-tools", "compat-clients")
+	java, javaAll := prepare("java", "java-client"), prepare("java", "java-all") // The end-to-end tests run the jars.
 	var steps []step
 	switch t {
 	case tier.Quick:
 		steps = append([]step{build}, quickSteps()...)
 	case tier.CI:
-		steps = slices.Concat([]step{build, npm, prepare("java", "java-client")}, clusterSteps(), unitSteps(), ciSteps(), sampleSteps())
+		steps = slices.Concat([]step{build, npm, java}, clusterSteps(), unitSteps(), ciSteps(), sampleSteps())
 	case tier.Release:
-		steps = slices.Concat([]step{build, npm, prepare("java", "java-all")}, unitSteps(), sampleSteps(), releaseSteps(), fixedFaultSteps())
+		steps = slices.Concat([]step{build, npm, javaAll}, unitSteps(), sampleSteps(), releaseSteps(), fixedFaultSteps())
 	case tier.Full:
-		steps = slices.Concat([]step{build, npm, prepare("java", "java-all")}, unitSteps(), releaseSteps(), fullSteps())
+		steps = slices.Concat([]step{build, npm, javaAll}, unitSteps(), releaseSteps(), fullSteps())
 	}
 	for i := range steps {
 		steps[i].tier = t
@@ -90,6 +91,7 @@ func ciSteps() []step {
 	return []step{
 		// One step runs both linters, because they compile the same test packages. The exceptions have large dependencies.
 		{name: "lint-go", command: makeTargets("vet", "staticcheck", "NO_VET=packaging", "NO_STATICCHECK=examples")},
+		goTest("deploy", "packaging", []string{"deploytest"}),
 	}
 }
 

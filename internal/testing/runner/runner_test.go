@@ -88,6 +88,7 @@ func requireContains(t *testing.T, text string, wants ...string) {
 }
 
 func TestSummaryCountsSkipsAndListsCommandsThatRerunFailures(t *testing.T) {
+	tier.Require(t, tier.CI, "runs go test")
 	t.Setenv(seedVariable, "it's 77")
 	root := t.TempDir()
 	tests := goTest("tests", "my module", []string{"./...", "-ignored"}, "-short")
@@ -201,6 +202,7 @@ func TestFailedStepKeepsItsTemporaryFilesUnderAnotherName(t *testing.T) {
 }
 
 func TestBinaryIsPassedToTestsOnlyAfterSuccessfulBuild(t *testing.T) {
+	tier.Require(t, tier.CI, "runs go test")
 	t.Setenv(binaryVariable, "")
 	root := t.TempDir()
 	files := map[string]string{

@@ -46,6 +46,7 @@ func TestSkipForLackOfRootIsAllowedOnlyIfRootRunsTheTestLater(t *testing.T) {
 }
 
 func TestReleaseCheckFailsOnUnlistedSkipAndNamesIt(t *testing.T) {
+	tier.Require(t, tier.CI, "runs go test")
 	tests := goTest("tests", "", []string{"./..."})
 	tests.tier = tier.Release
 	_, summary, _ := runSteps(t, t.TempDir(), map[string]string{

@@ -6,10 +6,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestDisableStopsGoTestFromCachingResults checks the mechanism against the installed go command, which does not document it.
 func TestDisableStopsGoTestFromCachingResults(t *testing.T) {
+	tier.Require(t, tier.CI, "runs go test")
 	Disable()
 	source, err := os.ReadFile("testcache.go")
 	if err != nil {
