@@ -155,10 +155,7 @@ func startBackground(t testing.TB, cmd *exec.Cmd) *process {
 	log := must[*os.File](t)(os.Create(p.log))
 	defer log.Close()
 	cmd.Stdout, cmd.Stderr = log, log
-	if cmd.SysProcAttr == nil {
-		cmd.SysProcAttr = &syscall.SysProcAttr{}
-	}
-	cmd.SysProcAttr.Setpgid = true
+	cmd.SysProcAttr = cluster.ProcessAttributes()
 	check(t, cmd.Start())
 	go func() {
 		defer close(p.done)
