@@ -42,7 +42,7 @@ func TestGoZKIntegrationSuitePassesAgainstConch(t *testing.T) {
 		name := strings.TrimPrefix(test, "TestIntegration_")
 		t.Run(name, func(t *testing.T) {
 			if reason := excludedGoTests[name]; reason != "" {
-				t.Skip(reason)
+				t.Skip("does not apply to Conch: " + reason)
 			}
 			if !slices.Contains(goTestsInCI, name) {
 				tier.Require(t, tier.Full, "CI runs a sample of the suite")

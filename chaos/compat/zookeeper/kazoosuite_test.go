@@ -83,7 +83,7 @@ func TestKazooTestSuitePassesAgainstConch(t *testing.T) {
 		} else {
 			args = append(args, "--ignore", name)
 		}
-		t.Run(name, func(t *testing.T) { t.Skip(reason) })
+		t.Run(name, func(t *testing.T) { t.Skip("does not apply to Conch: " + reason) })
 	}
 	outcomes := pytest(args...)
 	if len(outcomes) < 250 {

@@ -12,7 +12,9 @@ type expectedSkip struct {
 var expectedSkips = []expectedSkip{
 	{"bench", "no keys", "the compared system has no key-value store"},
 	{"bench", "no elections", "the compared system has no elections"},
+	{"bench", "not offered", "the compared system has no sessions or no failover"},
 	{"chaos", "TestSkippedOrMissingGoTestIsReportedAsViolation needs a skipped test", "the skip is the input of another test"},
+	{"chaos/compat/zookeeper", "does not apply to Conch: ", "the test is from another project's suite, and the message has the reason"},
 	{"cmd/conch", "the portable supervisor ", "docs/macos-and-bsd.md states the limit, and the test runs with the supervisor of Linux"},
 	{"cmd/conch/e2e", "this measurement needs root and an idle machine", "it measures a figure for the docs"},
 	{"cmd/conch/e2e", "the first cases have run, and nodes before 1.2.0 lack", "the remaining cases run with newer nodes"},
