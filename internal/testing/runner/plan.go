@@ -108,7 +108,10 @@ func sampleSteps() []step {
 // releaseSteps returns the steps that the release check shares with the full tier. Real clusters run alone there, because other
 // steps would cause timeouts.
 func releaseSteps() []step {
-	steps := []step{{name: "lint-go", command: makeTargets("vet", "staticcheck")}}
+	steps := []step{
+		{name: "lint-go", command: makeTargets("vet", "staticcheck")},
+		goTest("redis-scripts", "", []string{"redis"}, "-run=TestRandomLuaScripts"), // It is not built with the race detector.
+	}
 	for _, s := range append(clusterSteps(), goTest("packaging", "packaging", []string{"./..."})) {
 		s.exclusive = true
 		steps = append(steps, s)
@@ -130,7 +133,6 @@ func fixedFaultSteps() []step {
 func fullSteps() []step {
 	return []step{
 		goTest("race-slow", "", slowWithRace, "-race"),
-		goTest("redis-scripts", "", []string{"redis"}, "-run=TestRandomLuaScripts"), // It is not built with the race detector.
 		goTest("portable-all", "", []string{"cmd/conch/child", "cmd/conch/run", "cmd/conch/cli/..."}, portableSupervisor),
 		goTest("bench", "bench", []string{"./..."}),
 		{name: "fleet-simulation", command: strings.Fields("go test -count=1 -timeout=60m ./chaos/fleetsim -seeds 20000")},
