@@ -1,4 +1,4 @@
-package main
+package deploytest
 
 import (
 	"fmt"
@@ -60,10 +60,10 @@ func TestChartUpgradesInstallationsOfReleasedCharts(t *testing.T) {
 
 			// With --reuse-values, the defaults of the installed chart replace today's defaults, so newer values are absent.
 			reusing := t.TempDir()
-			must(t, os.CopyFS(reusing, os.DirFS("files/chart")))
-			must(t, copyFile(filepath.Join(old, "values.yaml"), filepath.Join(reusing, "values.yaml")))
+			must(t, os.CopyFS(reusing, os.DirFS("../files/chart")))
+			copyFile(t, filepath.Join(old, "values.yaml"), filepath.Join(reusing, "values.yaml"))
 
-			for name, chart := range map[string]string{"upgrade": "files/chart", "upgrade --reuse-values": reusing} {
+			for name, chart := range map[string]string{"upgrade": "../files/chart", "upgrade --reuse-values": reusing} {
 				t.Run(name, func(t *testing.T) {
 					checkStableFields(t, oldDefault, renderFields(t, chart))
 					current := renderFields(t, chart, "--values", custom)
@@ -82,7 +82,9 @@ func TestChartUpgradesInstallationsOfReleasedCharts(t *testing.T) {
 // writeCustomValues returns a file with the custom values that a chart supports.
 func writeCustomValues(t *testing.T, chart string) (file string) {
 	var defaults, custom map[string]any
-	readYAML(t, filepath.Join(chart, "values.yaml"), &defaults)
+	values, err := os.ReadFile(filepath.Join(chart, "values.yaml"))
+	must(t, err)
+	must(t, yaml.Unmarshal(values, &defaults))
 	must(t, yaml.Unmarshal([]byte(customChartValues), &custom))
 	maps.DeleteFunc(custom, func(name string, _ any) bool { return defaults[name] == nil })
 	for name, value := range defaults {
