@@ -23,7 +23,7 @@ func TestExecuteKillsGrandchildProcesses(t *testing.T) {
 		says   string
 	}{
 		"terminated":  {child + "wait", context.Canceled, "context canceled"},
-		"hangs":       {child + "wait", runs.ErrHung, "the command did not finish"},
+		"hangs":       {"trap 'exit 1' QUIT; " + child + "wait", runs.ErrHung, "the command did not finish"}, // Bash ignores SIGQUIT.
 		"left behind": {child + "read x < \"$2\"", nil, ""},
 	} {
 		t.Run(strings.ReplaceAll(name, " ", "-"), func(t *testing.T) {

@@ -163,7 +163,10 @@ func TestWriteErrorNamesFileAndCause(t *testing.T) {
 	file := sampleBackup(t, "conch", time.Now())
 	s := newTestSource(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(file) })
 	toFull := func(io.Writer) (Backup, error) { return s.Copy(t.Context(), fullDiskWriter{}) }
-	dir := t.TempDir()
+	dir, err := filepath.EvalSymlinks(t.TempDir()) // On macOS, the path contains a symlink, which the errors resolve.
+	if err != nil {
+		t.Fatal(err)
+	}
 	plain := filepath.Join(dir, "plain")
 	if err := os.WriteFile(plain, nil, 0o600); err != nil {
 		t.Fatal(err)
