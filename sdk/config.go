@@ -180,5 +180,9 @@ func (c Config) withDefaults() (Config, error) {
 		}
 		c.Now = now
 	}
+	// In the client's state, the time 0 means "not set", so the clock must stay above 0.
+	if now, start := c.Now, c.Now(); start <= 0 {
+		c.Now = func() time.Duration { return now() - start + time.Hour }
+	}
 	return c, nil
 }
