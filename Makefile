@@ -2,7 +2,7 @@
 # make test   sets up and runs the quick test tier; it needs only Go
 # make help   lists the other targets
 #
-# CONTRIBUTING.md describes the test tiers. internal/testing/runner/plan.go lists their steps.
+# docs/development/testing.md describes the test tiers. internal/testing/runner/plan.go lists their steps.
 
 SHELL := /bin/bash
 .DEFAULT_GOAL := build

@@ -19,7 +19,7 @@ import (
 )
 
 var (
-	seed = flag.Uint64("seed", 1, "first seed of TestRandomWatchClientsReceiveCorrectEvents; 0 means the tier's default")
+	seed = flag.Uint64("seed", 1, "first seed of TestRandomWatchClientsReceiveCorrectEvents")
 	runs = flag.Int("runs", 0, "random clients of TestRandomWatchClientsReceiveCorrectEvents; 0 means the tier's default")
 )
 

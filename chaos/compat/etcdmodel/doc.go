@@ -8,8 +8,8 @@
 // The package contains only tests. The generator avoids the cases in which Conch differs on purpose.
 // TestListedDifferencesFromEtcdStillExist and docs/compatibility/etcd.md list those cases, with the reasons.
 //
-//	go test ./...                            # a few sequences
-//	go test -run Random -runs 100 -steps 1000 .
-//	go test -run Random -seed 7 -runs 1 .    # repeat a failed seed
+//	TEST_TIER=ci go test ./...                            # a few sequences
+//	TEST_TIER=ci go test -run Random -runs 100 -steps 1000 .
+//	TEST_TIER=ci go test -run Random -seed 7 -runs 1 .    # repeat a failed seed
 //	TEST_TIER=full go test -run RandomWatches -runs 30 .
 package etcdmodel

@@ -163,6 +163,7 @@ func rerunInPrivateNetwork(t *testing.T) {
 		return cmd.CombinedOutput()
 	}
 	if out, err := run("true"); err != nil {
+		testenv.RequireRoot(t, "this system denies user namespaces to other users")
 		t.Skipf("a private name server needs user namespaces: %v: %s", err, out)
 	}
 	out, err := run(testBinary, "-test.v", "-test.run", "^"+strings.ReplaceAll(regexp.QuoteMeta(t.Name()), "/", "$/^")+"$")

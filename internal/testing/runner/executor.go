@@ -93,11 +93,9 @@ func (e *executor) runStep(ctx context.Context, s step) result {
 	began := time.Now()
 	r.err = e.runInTempDir(ctx, &r)
 	r.wall = time.Since(began)
+	r.err = errors.Join(r.err, e.recordResult(r))
 	if r.err != nil {
 		fmt.Fprintf(e, "=== %s FAILED: %v\n", s.name, r.err)
-	}
-	if err := e.recordResult(r); err != nil {
-		fmt.Fprintf(e, "=== the result of %s is not recorded: %v\n", s.name, err)
 	}
 	return r
 }

@@ -54,20 +54,23 @@ func main() {
 		}
 		run = e.runWithLeastPrivilege
 	}
-	if os.Getenv(seedVariable) == "" {
-		_ = os.Setenv(seedVariable, defaultSeed(t))
-	}
 	title := t.Command()
 	if len(names) > 0 {
 		title += " STEPS=" + strings.Join(names, ",")
 	}
 	if t == tier.Release {
-		if err := e.enableResume(len(names) > 0); err != nil {
-			fmt.Println("=== this run cannot resume or be resumed:", err)
-			title += fmt.Sprintf(" (%v)", err)
-		} else {
+		err := e.enableResume(len(names) > 0)
+		switch {
+		case err == nil:
 			title += fmt.Sprintf(" on %.12s", e.passed.commit)
+		case len(names) == 0:
+			exitUsage(fmt.Errorf("cannot check this commit: %w; STEPS=... runs single steps anyway", err))
+		default:
+			fmt.Println("=== the results do not count for this commit:", err)
 		}
+	}
+	if os.Getenv(seedVariable) == "" {
+		_ = os.Setenv(seedVariable, defaultSeed(t))
 	}
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)

@@ -9,7 +9,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 )
@@ -24,12 +26,22 @@ type passedSteps struct {
 // passedStep is the content of a step's file.
 type passedStep struct {
 	Wall, CPU time.Duration
+	Flags     []string      // name the tests of a step for root, which depend on how far the ordinary user's step came
 	Skips     []skippedTest // determine the tests that root must run
 }
 
+// testOverride matches the environment variables that replace the binary, the seeds or the selection of tests.
+var testOverride = regexp.MustCompile(`^(CONCH_BINARY|RAPID_\w+)=.|^GOFLAGS=.*-(test\.)?(run=|skip=|list=|overlay=|count=0)`)
+
 // enableResume makes the executor record the steps that pass. Unless rerun is set, it does not repeat those that have passed with
-// the same commit, Go version and settings.
+// the same commit, Go version and settings. It fails if the results would say nothing about the commit.
 func (e *executor) enableResume(rerun bool) error {
+	for _, setting := range os.Environ() {
+		if testOverride.MatchString(setting) {
+			name, _, _ := strings.Cut(setting, "=")
+			return fmt.Errorf("%s changes what is tested: unset it", name)
+		}
+	}
 	commit, err := e.cleanCommit()
 	if err != nil {
 		return err
@@ -61,7 +73,7 @@ func (e *executor) cleanCommit() (string, error) {
 	var commit string
 	for line := range strings.Lines(string(status)) {
 		if !strings.HasPrefix(line, "# ") {
-			return "", errors.New("the clone has uncommitted changes")
+			return "", errors.New("the clone has uncommitted changes: commit or remove them")
 		}
 		if id, ok := strings.CutPrefix(line, "# branch.oid "); ok {
 			commit = strings.TrimSpace(id)
@@ -77,13 +89,17 @@ func (e *executor) earlierResult(s step) (r result, found bool) {
 	}
 	var p passedStep
 	content, err := os.ReadFile(filepath.Join(e.passed.dir, s.name))
-	if err != nil || json.Unmarshal(content, &p) != nil || len(e.forbiddenSkips(s, p.Skips)) > 0 {
+	if err != nil || json.Unmarshal(content, &p) != nil {
+		return result{}, false
+	}
+	if !slices.Equal(p.Flags, s.flags) || len(e.forbiddenSkips(s, p.Skips)) > 0 {
 		return result{}, false
 	}
 	return result{step: s, wall: p.Wall, cpu: p.CPU, skips: p.Skips, passedEarlier: true}, true
 }
 
-// recordResult remembers that a step has passed, or forgets an earlier pass if the step has failed.
+// recordResult remembers that a step has passed, or forgets an earlier pass if the step has failed. It fails if the step may have
+// tested other files than those of the commit.
 func (e *executor) recordResult(r result) error {
 	if e.passed == nil {
 		return nil
@@ -98,7 +114,7 @@ func (e *executor) recordResult(r result) error {
 	if commit, _ := e.cleanCommit(); commit != e.passed.commit {
 		return errors.New("the clone has changed during the run")
 	}
-	content, err := json.Marshal(passedStep{Wall: r.wall, CPU: r.cpu, Skips: r.skips})
+	content, err := json.Marshal(passedStep{Wall: r.wall, CPU: r.cpu, Flags: r.step.flags, Skips: r.skips})
 	if err != nil {
 		return err
 	}

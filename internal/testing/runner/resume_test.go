@@ -2,6 +2,7 @@ package main
 
 import (
 	"io"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -18,6 +19,10 @@ func newClone(t *testing.T) string {
 	programs.Require(t, "git")
 	for _, name := range []string{"HOME", "XDG_CACHE_HOME", "XDG_CONFIG_HOME", "LocalAppData"} {
 		t.Setenv(name, t.TempDir())
+	}
+	for _, setting := range testSettings(os.Environ()) {
+		name, _, _ := strings.Cut(setting, "=")
+		t.Setenv(name, "")
 	}
 	root := t.TempDir()
 	runShell(t, root, "git init -q && "+commitCommand)
@@ -50,19 +55,19 @@ func TestResumedRunRepeatsOnlyWhatHasNotPassedOnThisCommit(t *testing.T) {
 		{name: "flaky", command: []string{"test", "-e", ".git/passes"}},
 	}
 	for _, run := range []struct {
-		name, before, seed, want string
-		rerun                    bool
+		name, before, goFlags, want string
+		rerun                       bool
 	}{
 		{name: "the first run", want: "build stable flaky"},
 		{name: "the run after a failure", before: "touch .git/passes", want: "build flaky"},
 		{name: "the run after a success", want: "build"},
-		{name: "a run with another seed", seed: "2", want: "build stable flaky"},
+		{name: "a run with other flags", goFlags: "-race", want: "build stable flaky"},
 		{name: "a run of named steps", before: "rm .git/passes", rerun: true, want: "build stable flaky"},
 		{name: "the run after a passed step has failed", want: "build flaky"},
 		{name: "a run on a new commit", before: commitCommand, want: "build stable flaky"},
 	} {
 		runShell(t, root, run.before)
-		t.Setenv(seedVariable, run.seed)
+		t.Setenv("GOFLAGS", run.goFlags)
 		var ran []string
 		for _, r := range newResumingExecutor(t, root, run.rerun).runAll(t.Context(), steps) {
 			if !r.passedEarlier {
@@ -78,7 +83,10 @@ func TestResumedRunRepeatsOnlyWhatHasNotPassedOnThisCommit(t *testing.T) {
 func TestUncommittedChangesDoNotCountForTheCommit(t *testing.T) {
 	root := newClone(t)
 	edit := step{name: "edit", command: []string{"touch", "new.go"}}
-	newResumingExecutor(t, root, false).runStep(t.Context(), edit)
+	r := newResumingExecutor(t, root, false).runStep(t.Context(), edit)
+	if r.err == nil || !strings.Contains(r.err.Error(), "has changed") {
+		t.Errorf("the step ended with the error %v, want an error that the clone has changed", r.err)
+	}
 	if err := newExecutor(root, io.Discard).enableResume(false); err == nil || !strings.Contains(err.Error(), "uncommitted changes") {
 		t.Errorf("enableResume returned the error %v, want an error about uncommitted changes", err)
 	}
@@ -100,5 +108,31 @@ func TestResumedRunStillRunsTheTestsThatNeedRoot(t *testing.T) {
 	e.account = &account{}
 	if r, _ := e.earlierResult(passed.step); !slices.Equal(r.skips, passed.skips) {
 		t.Errorf("the resumed step leaves the tests %v to root, want %v", r.skips, passed.skips)
+	}
+}
+
+// A step that crashes reports only some of the tests that need root.
+func TestRootStepRunsAgainIfItHasMoreTests(t *testing.T) {
+	e := newResumingExecutor(t, newClone(t), false)
+	unit, skips := step{name: "unit"}, []skippedTest{{"m/a", "TestMount", ""}, {"m/a", "TestPowerCut", ""}}
+	if err := e.recordResult(result{step: rootStep(unit, skips[:1])}); err != nil {
+		t.Fatal(err)
+	}
+	for tests, want := range map[int]bool{1: true, 2: false} {
+		if _, got := e.earlierResult(rootStep(unit, skips[:tests])); got != want {
+			t.Errorf("the step with %d tests has an earlier result: %t, want %t", tests, got, want)
+		}
+	}
+}
+
+func TestSettingsThatChangeTheTestsDoNotCountForTheCommit(t *testing.T) {
+	root := newClone(t)
+	for name, value := range map[string]string{"CONCH_BINARY": "old/conch", "RAPID_SEED": "7", "GOFLAGS": "-count=1 -run=TestA"} {
+		t.Run(name, func(t *testing.T) {
+			t.Setenv(name, value)
+			if err := newExecutor(root, io.Discard).enableResume(false); err == nil || !strings.Contains(err.Error(), name) {
+				t.Errorf("enableResume returned the error %v, want an error that names %s", err, name)
+			}
+		})
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -85,7 +86,8 @@ func printSkipCounts(out io.Writer, results []result) {
 			}
 		}
 	}
-	fmt.Fprintf(out, "\nSkipped tests: %d of longer tiers, and %d for other reasons; see %s\n", len(longer), len(other), skipsFile)
+	file, _ := filepath.Abs(skipsFile) // .ci/run may test a copy of the clone.
+	fmt.Fprintf(out, "\nSkipped tests: %d of longer tiers, and %d for other reasons; see %s\n", len(longer), len(other), file)
 }
 
 // testSetting matches the environment variables that change what a test does. The binary that the runner has built is not
