@@ -87,7 +87,9 @@ func TestEveryInstallMethodKeepsLockExclusiveAcrossFailover(t *testing.T) {
 			cli.Release, "bin", shellWorker},
 	} {
 		t.Run(way.name, func(t *testing.T) {
-			if way.needs != "go" {
+			if way.needs == "go" {
+				tier.Require(t, tier.Full, "compiles Conch with an empty module cache")
+			} else {
 				programs.Require(t, way.needs)
 			}
 			dir, env := t.TempDir(), []string{"RELEASE=" + release, "npm_config_cache=" + t.TempDir()}

@@ -76,7 +76,7 @@ func bareClone(t *testing.T) string {
 
 // TestGoGetWorksFromPrivateRepositoryAsDocumented runs the documented commands that import Conch from a private copy of the repository.
 func TestGoGetWorksFromPrivateRepositoryAsDocumented(t *testing.T) {
-	tier.Require(t, tier.Release, "builds two programs from a clone of the repository")
+	tier.Require(t, tier.Full, "builds two programs from a clone of the repository")
 	repository := bareClone(t)
 	const theirs = "https://git.example.com/you/conch"
 	lines := exampleByReason(t, "docs/go-client.md", "needs the address of your copy")
