@@ -22,7 +22,9 @@ import (
 func TestPatroniPrimarySurvivesConchFailoverAndReplicaTakesOver(t *testing.T) {
 	tier.Require(t, tier.Release, "runs Patroni through two failovers")
 	programs.Require(t, "patroni")
-	postgresBin := filepath.Dir(programs.Path(t, "postgresql"))
+	initdb, err := filepath.EvalSymlinks(programs.Path(t, "postgresql")) // The PATH may have links to only some of the binaries.
+	check(t, err)
+	postgresBin := filepath.Dir(initdb)
 	for backend, library := range map[string]string{"etcd3": "python3-etcd", "zookeeper": "python3-kazoo", "consul": "python3-consul"} {
 		t.Run(backend, func(t *testing.T) {
 			programs.Require(t, library)
