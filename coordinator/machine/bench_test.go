@@ -1,34 +1,22 @@
-//go:build unix
-
 package machine
 
 import (
 	"bytes"
 	"fmt"
-	"syscall"
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/internal/testing/cost"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
 )
-
-// cpuNanos returns the CPU time of this process in nanoseconds. On a busy machine, CPU time is a better measure than
-// elapsed time.
-func cpuNanos() int64 {
-	var u syscall.Rusage
-	if syscall.Getrusage(syscall.RUSAGE_SELF, &u) != nil {
-		return 0
-	}
-	return u.Utime.Nano() + u.Stime.Nano()
-}
 
 // startCPUTimer resets the timer. The returned function reports the CPU time since the reset.
 func startCPUTimer(b *testing.B) func() {
 	b.ReportAllocs()
 	b.ResetTimer()
-	start := cpuNanos()
-	return func() { b.ReportMetric(float64(cpuNanos()-start)/float64(b.N), "cpu-ns/op") }
+	start := cost.CPUTime()
+	return func() { b.ReportMetric(float64(cost.CPUTime()-start)/float64(b.N), "cpu-ns/op") }
 }
 
 // machineWithSessions returns a machine with n sessions.

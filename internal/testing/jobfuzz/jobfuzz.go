@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/conch-lock/conch/internal/testing/cost"
 )
 
 const (
@@ -79,9 +81,9 @@ func CheckCost(t *testing.T, f func()) {
 	t.Helper()
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	start := readCPUTime()
+	start := cost.CPUTime()
 	f()
-	cpuTime := readCPUTime() - start
+	cpuTime := cost.CPUTime() - start
 	runtime.ReadMemStats(&after)
 	allocated := after.TotalAlloc - before.TotalAlloc
 	t.Logf("%v of CPU time, %d KiB allocated", cpuTime, allocated>>10)
