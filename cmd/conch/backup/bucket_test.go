@@ -22,6 +22,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // startSeaweedFS starts SeaweedFS, and returns the environment variables for connecting to the server.
@@ -91,6 +92,7 @@ func openTestBucket(t *testing.T, env map[string]string, name string) *Bucket {
 // TestS3BackupIsReadableKeptOnFailedSaveAndPrunedWhenOld saves a backup to object storage and reads it back. A failed backup must leave the
 // existing object unchanged.
 func TestS3BackupIsReadableKeptOnFailedSaveAndPrunedWhenOld(t *testing.T) {
+	tier.Require(t, tier.CI, "starts an object store")
 	t.Parallel() // the storage takes some seconds to start
 	env := startSeaweedFS(t)
 	one := openTestBucket(t, env, "s3://backups/a/one")
@@ -232,6 +234,7 @@ func TestS3EnvironmentVariablesMayEndWithLineBreak(t *testing.T) {
 
 // TestClusterBackupsInS3AreListedAndPruned checks names, pruning and the choice of the newest backup in object storage.
 func TestClusterBackupsInS3AreListedAndPruned(t *testing.T) {
+	tier.Require(t, tier.CI, "starts an object store")
 	t.Parallel() // the storage takes some seconds to start
 	env := startSeaweedFS(t)
 	s, c := openTestBucket(t, env, "s3://backups/a/").OpenSeries(2), &fakeCluster{at: noon}
