@@ -11,11 +11,13 @@ import (
 	"github.com/conch-lock/conch/coordinator/internal/sysinfo"
 	"github.com/conch-lock/conch/coordinator/peers"
 	"github.com/conch-lock/conch/internal/testing/testnet"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestPutsAreRejectedWhileFollowerIsLowOnMemory checks that the cell rejects commands that grow its state while a follower is
 // low on memory. The cell accepts them again when the follower has enough memory or is gone.
 func TestPutsAreRejectedWhileFollowerIsLowOnMemory(t *testing.T) {
+	tier.Require(t, tier.CI, "writes until a node is low on memory")
 	testnet.Run(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		small := c.anyFollower()

@@ -7,6 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -326,6 +327,7 @@ func TestLockTableMatchesModelUnderRandomOperations(t *testing.T) {
 // TestLockRecordWithMaximumHoldersAndLabelsStaysWithin900KiB checks that a lock's record stays below 1 MiB with the maximum number of
 // holders and the largest labels.
 func TestLockRecordWithMaximumHoldersAndLabelsStaysWithin900KiB(t *testing.T) {
+	tier.Require(t, tier.CI, "builds the largest lock record")
 	for _, labels := range []int{0, 1, sessions.MaxLabels} {
 		var token Token
 		table := NewTable(Limits{Claims: 10_000, ClaimsOfSession: 10_000, Waiters: 10_000}, &token)

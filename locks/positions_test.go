@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/internal/testing/cost"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sessions"
 	"pgregory.net/rapid"
 )
@@ -253,6 +254,7 @@ func TestHoldersAndPositionsInLongQueuesMatchModel(t *testing.T) {
 
 // TestWaiterIsInsertedIntoLongQueueInRankOrder inserts a claim between any two queued claims, and removes it again.
 func TestWaiterIsInsertedIntoLongQueueInRankOrder(t *testing.T) {
+	tier.Require(t, tier.CI, "builds a long queue")
 	const n = 4 * maxIndexBlockLen
 	table, waiters := newTableWithQueue(t, 0, -1)
 	for i := range n {

@@ -17,6 +17,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/cachedlock"
 	"github.com/conch-lock/conch/internal/testing/poll"
 	"github.com/conch-lock/conch/internal/testing/testnet"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // client sends requests for one Terraform state.
@@ -182,6 +183,7 @@ func TestInvalidRequestsAreRejected(t *testing.T) {
 }
 
 func TestLargeStatesAreReplacedAtomically(t *testing.T) {
+	tier.Require(t, tier.CI, "writes large states")
 	t.Parallel()
 	n, c := startNode(t)
 	const parts = "terraform/a/prod//"

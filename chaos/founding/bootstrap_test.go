@@ -12,6 +12,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/internal/testing/memnet"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // testCluster is a set of nodes without clients. The nodes are not started initially.
@@ -256,6 +257,7 @@ func TestLateNodeJoinsClusterWhoseDataLacksListOfBootstrapMembers(t *testing.T) 
 // TestNodesFormOneClusterDespitePowerCutsDuringBootstrap cuts the power of nodes at any moment of the bootstrap, and checks that exactly
 // one cell results.
 func TestNodesFormOneClusterDespitePowerCutsDuringBootstrap(t *testing.T) {
+	tier.Require(t, tier.CI, "bootstraps many clusters")
 	for seed := range uint64(40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			withTestCluster(t, func(t *testing.T, f *testCluster) {

@@ -5,12 +5,14 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/chaos/sim/coverage"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/raftnode"
 )
 
 // TestSimulationsWithRejoiningNodesViolateNoInvariant has nodes leave a cell and rejoin it, while messages from their earlier incarnations
 // still arrive.
 func TestSimulationsWithRejoiningNodesViolateNoInvariant(t *testing.T) {
+	tier.Require(t, tier.CI, "simulates more seeds of one workload")
 	var all Tally
 	for s := *from; s < *from+max(3, uint64(*seeds)/8); s++ {
 		r, err := Run(Config{Seed: s, Work: Incarnations})

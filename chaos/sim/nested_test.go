@@ -6,11 +6,13 @@ import (
 
 	"github.com/conch-lock/conch/chaos/sim/coverage"
 	"github.com/conch-lock/conch/chaos/sim/invariants"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestSimulationsWithNestedLockRequestsViolateNoInvariant checks that runs with claims for several locks reach two situations: a claim
 // overtakes a waiter that its caller blocks, and a cancelled grant passes its predecessor on to the next holder.
 func TestSimulationsWithNestedLockRequestsViolateNoInvariant(t *testing.T) {
+	tier.Require(t, tier.CI, "simulates more seeds of one workload")
 	var all Tally
 	wanted := []coverage.Situation{invariants.NestedClaimPassed, invariants.NestedClaimPassedAfterWaiting, invariants.PredecessorInherited}
 	isMissing := func(s coverage.Situation) bool { return all.Situations[s] == 0 }

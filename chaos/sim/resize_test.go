@@ -5,10 +5,12 @@ import (
 
 	"github.com/conch-lock/conch/chaos/sim/coverage"
 	"github.com/conch-lock/conch/chaos/sim/invariants"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestSimulationsWithSemaphoreResizesViolateNoInvariant checks that runs with semaphores reach every situation of a resize.
 func TestSimulationsWithSemaphoreResizesViolateNoInvariant(t *testing.T) {
+	tier.Require(t, tier.CI, "simulates more seeds of one workload")
 	var all Tally
 	for s := *from; s < *from+max(5, uint64(*seeds)/8); s++ {
 		r, err := Run(Config{Seed: s, Work: Permits, Versions: AllCurrent, Pace: 1})

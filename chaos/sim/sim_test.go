@@ -69,6 +69,7 @@ func TestLockLatencyStaysBoundedWithOneNodeDownOrSlow(t *testing.T) {
 
 // TestSameSeedGivesSameRun checks that the same seed produces the same run, down to the last event.
 func TestSameSeedGivesSameRun(t *testing.T) {
+	tier.Require(t, tier.CI, "runs several seeds twice")
 	for _, cfg := range []Config{{Seed: 42}, {Seed: 45, Work: Watching}, {Seed: 46, Work: Auth}} {
 		a, err := Run(cfg)
 		if err != nil {
@@ -96,6 +97,7 @@ func TestSameSeedGivesSameRun(t *testing.T) {
 // TestSimulationsWithCorruptFilesViolateNoInvariant runs seeds that corrupt files. In some runs, a node must refuse to start and name the
 // corrupt file. In other runs, a node must recover from an older snapshot without help from its peers.
 func TestSimulationsWithCorruptFilesViolateNoInvariant(t *testing.T) {
+	tier.Require(t, tier.CI, "simulates more seeds of one workload")
 	var sum Tally
 	for seed := range uint64(10) {
 		r, err := Run(Config{Seed: seed + 1, Work: Corruption})
@@ -116,6 +118,7 @@ func TestSimulationsWithCorruptFilesViolateNoInvariant(t *testing.T) {
 // TestSimulationsWithCachedLocksViolateNoInvariant checks that in runs with lock caching, clients grant cached locks locally, and the cell
 // recalls such locks.
 func TestSimulationsWithCachedLocksViolateNoInvariant(t *testing.T) {
+	tier.Require(t, tier.CI, "simulates more seeds of one workload")
 	var all Tally
 	for s := *from; s < *from+max(5, uint64(*seeds)/8); s++ {
 		r, err := Run(Config{Seed: s, Work: Caching, Versions: AllCurrent, Pace: 1})

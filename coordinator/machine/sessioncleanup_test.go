@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
 )
@@ -45,6 +46,7 @@ func newLargeSession(t *testing.T, each int) *entryApplier {
 // be granted before its former holder's claim has ended, and other sessions must be served meanwhile. Up to Limits.Together records end in
 // one revision.
 func TestClosedSessionIsCleanedUpInBatchesOnlyIfItHasManyLocks(t *testing.T) {
+	tier.Require(t, tier.CI, "takes thousands of locks")
 	for _, x := range []struct {
 		each, most int
 		whole      bool

@@ -25,6 +25,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
 )
@@ -185,6 +186,7 @@ func TestUserWithLimitedPermissionsSeesOnlyPermittedLocksAndSessions(t *testing.
 // TestViewUpdateReadsOnlyChangedLocksUnlessSearchIsNew checks that with 100,000 locks, an update reads only the locks that
 // changed. Only a new search reads all locks.
 func TestViewUpdateReadsOnlyChangedLocksUnlessSearchIsNew(t *testing.T) {
+	tier.Require(t, tier.CI, "takes thousands of locks")
 	const many = 100_000
 	s := newPageHarness(t)
 	for i := 0; i < many; i += 50 {

@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // isDisposable reports whether compaction may drop a record: in these tests, if the value starts with "free".
@@ -676,6 +678,7 @@ func TestStoreMatchesModelUnderRandomOperations(t *testing.T) {
 // TestRandomOperationsCoverRejectedTxnsAndIncrementalReads checks that the generators of runModel reach the rare cases. Its inputs are
 // fixed, because a small random sample can miss a case by chance.
 func TestRandomOperationsCoverRejectedTxnsAndIncrementalReads(t *testing.T) {
+	tier.Require(t, tier.CI, "tests the generator of another test")
 	refused, done, readings, txnReadings := 0, 0, 0, 0
 	run := rapid.MakeFuzz(func(t *rapid.T) {
 		m := runModel(t)

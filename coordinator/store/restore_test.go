@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"runtime"
 	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // newSampleStore returns a small store that contains every kind of data.
@@ -64,6 +66,7 @@ func TestRestoreReturnsErrorsOfTheReader(t *testing.T) {
 // TestSnapshotWithFlippedBitIsRejectedOrRestoresAUsableStore flips a bit in each byte of a snapshot. Restore must either reject the
 // snapshot or return a store that can be read completely. The checksums of the snapshot file, not Restore, protect the contents.
 func TestSnapshotWithFlippedBitIsRejectedOrRestoresAUsableStore(t *testing.T) {
+	tier.Require(t, tier.CI, "restores many damaged snapshots")
 	all := snapshotBytes(newSampleStore(t))
 	refused := 0
 	for i := range all {

@@ -11,6 +11,7 @@ import (
 // TestLockLossDoesNotStopCommandUnderSameLockNameInOtherCell checks that a holder that loses its lock does not take the command of another
 // holder for its own work, although the lock, the session and the token are the same in both cells.
 func TestLockLossDoesNotStopCommandUnderSameLockNameInOtherCell(t *testing.T) {
+	tier.Require(t, tier.CI, "starts a cluster with two cells")
 	c := startCluster(t, "--nodes", "1")
 	c.mustRun("cells", "create", "a")
 	c.mustRun("cells", "create", "b")

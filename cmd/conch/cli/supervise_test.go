@@ -26,6 +26,7 @@ func requireHandlerDetection(t *testing.T) {
 // TestOnContentionFlagSignalsCommandWhenAnotherClientWaits checks that a command receives the --on-contention signal when others wait
 // for the lock, and then gives the lock up.
 func TestOnContentionFlagSignalsCommandWhenAnotherClientWaits(t *testing.T) {
+	tier.Require(t, tier.CI, "starts a cluster, and waits for signals")
 	c := startCluster(t)
 	for _, command := range []string{"lock", "elect"} {
 		t.Run(command, func(t *testing.T) {
@@ -159,6 +160,7 @@ done`)
 // TestUnhandledContentionSignalTerminatesCommand checks that a command without a handler for the signal gets some time to work, and is
 // then terminated together with its child processes.
 func TestUnhandledContentionSignalTerminatesCommand(t *testing.T) {
+	tier.Require(t, tier.CI, "starts a cluster, and waits for signals")
 	requireHandlerDetection(t)
 	c := startCluster(t)
 	dir := t.TempDir()
@@ -178,6 +180,7 @@ func TestUnhandledContentionSignalTerminatesCommand(t *testing.T) {
 // TestSecondOnceOfSameJobDoesNotTriggerContentionSignal checks that other calls of conch once for the same job do not count as
 // contention, but that a conch lock queued behind them does.
 func TestSecondOnceOfSameJobDoesNotTriggerContentionSignal(t *testing.T) {
+	tier.Require(t, tier.CI, "starts a cluster, and waits for signals")
 	c := startCluster(t)
 	dir := t.TempDir()
 	calls := make(chan commandResult, 2)

@@ -12,6 +12,13 @@ const endToEnd = "cmd/conch/e2e"
 // portableSupervisor is the flag that selects the command supervisor of macOS and the BSDs on Linux.
 const portableSupervisor = "-tags=portable_supervisor"
 
+// testTools lists the packages that test the test tools, except for the simulations, which test Conch. make test leaves the tools to
+// CI, because linking their tests takes longer than running them.
+var (
+	testTools   = []string{"chaos/...", "internal/testing/..."}
+	simulations = []string{"chaos/sim", "chaos/fleetsim", "chaos/founding"}
+)
+
 // withoutRace lists the packages of the root module that CI tests without the race detector.
 var withoutRace = append([]string{
 	// These packages start no goroutines.
@@ -56,7 +63,7 @@ func planSteps(t tier.Tier) []step {
 
 func quickSteps() []step {
 	return []step{
-		goTest("unit", "", []string{"./...", "-" + endToEnd}, "-p=4"),
+		goTest("unit", "", slices.Concat([]string{"./...", "-" + endToEnd}, excludePatterns(testTools), simulations), "-p=6"),
 		goTest("end-to-end", "", []string{endToEnd}),
 		{name: "demo", command: makeTargets("demo")},
 	}

@@ -70,6 +70,9 @@ func TestEveryPackageWithTestsIsRunByItsTestTiers(t *testing.T) {
 		first := tier.Quick
 		switch p.module {
 		case ".":
+			if (step{packages: testTools}).selectsPackage(p.dir) && !slices.Contains(simulations, p.dir) {
+				first = tier.CI
+			}
 		case "packaging": // This module and bench have the largest dependencies.
 			first = tier.Release
 		case "bench":
