@@ -49,11 +49,12 @@ func planSteps(t tier.Tier) []step {
 	case tier.Quick:
 		steps = append([]step{build}, quickSteps()...)
 	case tier.CI:
-		steps = slices.Concat([]step{build, npm, java}, clusterSteps(), unitSteps(), ciSteps(), sampleSteps())
+		steps = slices.Concat([]step{build, npm, java}, unitSteps(), clusterSteps(), ciSteps(), sampleSteps(), shortSteps())
 	case tier.Release:
-		steps = slices.Concat([]step{build, npm, javaAll}, unitSteps(), sampleSteps(), releaseSteps(), fixedFaultSteps())
+		steps = slices.Concat([]step{build, npm, javaAll}, unitSteps(), shortSteps(), sampleSteps(), releaseSteps(),
+			fixedFaultSteps())
 	case tier.Full:
-		steps = slices.Concat([]step{build, npm, javaAll}, unitSteps(), releaseSteps(), fullSteps())
+		steps = slices.Concat([]step{build, npm, javaAll}, unitSteps(), shortSteps(), releaseSteps(), fullSteps())
 	}
 	for i := range steps {
 		steps[i].tier = t
@@ -80,11 +81,17 @@ func clusterSteps() []step {
 	}
 }
 
-// unitSteps returns the other steps that CI and the longer tiers share.
+// unitSteps returns the steps that test the root module in CI and the longer tiers, except for its end-to-end tests.
 func unitSteps() []step {
 	return []step{
 		goTest("race", "", append([]string{"./...", "-" + endToEnd}, excludePatterns(withoutRace)...), "-race", "-p=3"),
 		goTest("unit", "", withoutRace),
+	}
+}
+
+// shortSteps returns the other steps that CI and the longer tiers share.
+func shortSteps() []step {
+	return []step{
 		{name: "vet-platforms", command: makeTargets("vet-platforms")},
 		goTest("gocron", "sdk/gocron", []string{"./..."}),
 		goTest("race-wal", "", []string{"raftnode/wal"}, "-race", "-run=Preallocation|TestOpenChecksLock|TestOpenLogIsLocked"),
