@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/examples/internal/postgres"
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/postgres"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/fence"

@@ -1,4 +1,6 @@
-// Package postgres starts temporary PostgreSQL servers for the examples and their tests.
+//go:build unix
+
+// Package postgres starts temporary PostgreSQL servers for tests and examples.
 package postgres
 
 import (
@@ -56,8 +58,7 @@ func Start() (*Server, error) {
 		err = s.runBinary("initdb", "--username", "conch", "--auth", "trust", "--encoding", "UTF8", "--no-sync")
 	}
 	if err == nil {
-		options := fmt.Sprintf("-c listen_addresses='' -c unix_socket_directories='%s' -c fsync=off", s.Dir)
-		err = s.runBinary("pg_ctl", "--log", s.logFile(), "--options", options, "--wait", "start")
+		err = s.startProcess()
 	}
 	if err != nil {
 		return nil, errors.Join(err, os.RemoveAll(s.Dir))
@@ -89,6 +90,20 @@ func (s *Server) DSN(role, database string) string {
 // Stop stops the server, and removes its data.
 func (s *Server) Stop() error {
 	return errors.Join(s.runBinary("pg_ctl", "--mode", "immediate", "--wait", "stop"), os.RemoveAll(s.Dir))
+}
+
+// Restart shuts the server down, and starts it again with its data after downtime.
+func (s *Server) Restart(downtime time.Duration) error {
+	if err := s.runBinary("pg_ctl", "--mode", "fast", "--wait", "stop"); err != nil {
+		return err
+	}
+	time.Sleep(downtime)
+	return s.startProcess()
+}
+
+func (s *Server) startProcess() error {
+	options := fmt.Sprintf("-c listen_addresses='' -c unix_socket_directories='%s' -c fsync=off", s.Dir)
+	return s.runBinary("pg_ctl", "--log", s.logFile(), "--options", options, "--wait", "start")
 }
 
 func (s *Server) logFile() string { return filepath.Join(s.Dir, "server.log") }
