@@ -142,7 +142,7 @@ func jobMatches(j jobindex.Job, now time.Time, words []string) bool {
 		if j.IsLate(now) {
 			text += " late"
 		}
-		if j.LastRunFailed(j.Running) {
+		if j.IsFailing(j.Running) {
 			text += " failed"
 		}
 	}

@@ -30,6 +30,7 @@ func StartPause(r *Record, now time.Time, d time.Duration, user, reason string) 
 	if d > 0 {
 		p.Until = p.From.Add(d)
 	}
+	r.keepOverdue(now)
 	_, p.Missed = r.Missed(now)
 	if r.Pause != nil {
 		p.Missed += r.Pause.Missed

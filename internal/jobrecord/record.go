@@ -34,6 +34,7 @@ type Record struct {
 
 	declared *declaration // replaced, never changed, because copies of a Record share it; see activeDeclaration
 	version  int          // the formatVersion of the record's last writer; 0 up to version 1.0
+	notes    notes
 }
 
 // storedRecord is the JSON form of a Record.
@@ -43,6 +44,7 @@ type storedRecord struct {
 	AtMillis    *int64       `json:"at_ms,omitempty"`
 	Runs        []storedRun  `json:"runs"`
 	Declared    *declaration `json:"declared,omitempty"`
+	notes
 }
 
 // IsFromOldCaller reports whether the record was last written by a caller that knows no pauses. At the end of its run, such a
@@ -137,6 +139,7 @@ func Parse(value []byte) (Record, error) {
 	}
 	parsed := Record{EveryMillis: r.EveryMillis, AtMillis: r.AtMillis, version: r.Version, declared: sanitizeDeclaration(r.Declared)}
 	parsed.setRuns(r.Runs)
+	parsed.notes = r.notes
 	return parsed, nil
 }
 
@@ -346,8 +349,11 @@ func (r *Record) Put(s Schedule, run Run) {
 	}
 	r.Runs = append(r.Runs, run)
 	keep := MaxRuns
-	if s.Every < MinEvery { // Runs this frequent are not worth keeping.
+	if s.Every < MinEvery { // Runs this frequent are not worth keeping, except for a failure that only a success may clear.
 		keep = 1
+		if r.failureBeforeLast() != nil {
+			keep = 2
+		}
 	}
 	r.Runs = r.Runs[max(0, len(r.Runs)-keep):]
 }
@@ -355,6 +361,7 @@ func (r *Record) Put(s Schedule, run Run) {
 // Encode returns the record in the format that Parse reads. It fails if the record exceeds the limits of Parse.
 func (r *Record) Encode() ([]byte, error) {
 	stored := storedRecord{Version: formatVersion, EveryMillis: r.EveryMillis, AtMillis: r.AtMillis, Declared: r.activeDeclaration()}
+	stored.notes = r.currentNotes()
 	if stored.Declared != nil {
 		stored.Runs = []storedRun{} // Released Python and Node clients need a list.
 	}

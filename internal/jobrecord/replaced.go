@@ -1,6 +1,9 @@
 package jobrecord
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // Failure is a failed or lost attempt that a later attempt in the same period has replaced.
 type Failure struct {
@@ -9,6 +12,8 @@ type Failure struct {
 	Exit    *int      `json:"exit"`    // the exit code; nil if the attempt was lost
 	// Stderr is the attempt's [Run.Stderr], until a later run fails.
 	Stderr string `json:"stderr,omitempty"`
+	// Attempt is set only for an extra run in a period that already had a success. It shows whether another success has followed.
+	Attempt int `json:"attempt,omitempty"`
 }
 
 // ReplacedFailure returns the latest failure among the earlier attempts of a run's period, or nil. The caller must not change it.
@@ -19,7 +24,41 @@ func (r *Run) failureReplacedBy(next Run) *Failure {
 	if next.Attempt <= r.Attempt || !r.failed(false) {
 		return r.replaced
 	}
+	failure := r.asFailure()
+	if r.Done {
+		failure.Attempt = r.Attempt
+	}
+	return failure
+}
+
+func (r *Run) asFailure() *Failure {
 	return &Failure{Host: TruncateText(r.Host), Started: r.Started, Exit: r.Exit, Stderr: r.Stderr}
+}
+
+// failureBeforeLast returns the failure of the run or attempt that preceded the last run, or nil if there was no such failure.
+// The result is empty if a version up to 1.2 has repeated a run, because those versions keep no replaced attempt.
+func (r *Record) failureBeforeLast() *Failure {
+	last := r.Last()
+	switch {
+	case last == nil:
+		return nil
+	case last.replaced != nil && (!last.Done || last.replaced.Attempt == last.Attempt-1):
+		return last.replaced
+	case last.Done:
+		return nil
+	case last.Attempt > 1 && !IsFloating(r): // The replaced run of a floating schedule may have ended with an unknown result.
+		return &Failure{}
+	}
+	for _, run := range slices.Backward(r.Runs[:len(r.Runs)-1]) {
+		switch {
+		case run.Ended == nil && run.Under != "" && run.Token == last.Token: // The runs of one leader can overlap.
+		case run.failed(false):
+			return run.asFailure()
+		default:
+			return nil
+		}
+	}
+	return nil
 }
 
 // dropStderr removes the standard error of a run, and that of the failure which the run has replaced.

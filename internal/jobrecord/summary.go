@@ -34,11 +34,14 @@ type Summary struct {
 	NextPeriod time.Time
 	// MissedPeriods counts the missed periods up to the last run or the pause.
 	MissedPeriods int
-	// LateAfter is NextPeriod plus the grace time, or zero if the job has no grace time.
+	// AwaitedDue is NextPeriod, or an earlier due time for which the job was already late when it was paused.
+	AwaitedDue time.Time
+	// LateAfter is when the job becomes late for AwaitedDue, or zero if the job has no grace time.
 	LateAfter time.Time
 
-	earlierFailures int // failed or lost runs before the last run
-	toleratedGap    int // periods without a run that are normal for this job
+	priorFailure    *Failure // the failure directly before the last run, or nil
+	earlierFailures int      // failed or lost runs before the last run
+	toleratedGap    int      // periods without a run that are normal for this job
 }
 
 // Summarize returns the summary of a record. ok is false if the job has never run and is not declared.
@@ -61,9 +64,8 @@ func Summarize(r Record) (s Summary, ok bool) {
 	default:
 		return Summary{}, false
 	}
-	if grace > 0 {
-		s.LateAfter = s.NextPeriod.Add(grace)
-	}
+	s.notes, s.priorFailure = r.currentNotes(), shortenFailure(r.failureBeforeLast())
+	s.setLateAfter(grace)
 	if r.Pause != nil {
 		pause := *r.Pause
 		pause.User, pause.Reason = clonePrefix(pause.User, maxTextBytes), clonePrefix(pause.Reason, maxTextBytes)
@@ -79,6 +81,27 @@ func Summarize(r Record) (s Summary, ok bool) {
 		}
 	}
 	return s, true
+}
+
+// setLateAfter sets AwaitedDue and LateAfter. A pause only suspends the report of a job that was late before the pause.
+func (s *Summary) setLateAfter(grace time.Duration) {
+	s.AwaitedDue = s.NextPeriod
+	switch overdue := s.notes.Overdue; {
+	case !overdue.IsZero() && s.Pause != nil:
+		s.AwaitedDue, s.LateAfter = overdue, s.Pause.Until
+	case !overdue.IsZero():
+		s.AwaitedDue, s.LateAfter = overdue, overdue
+	case grace > 0:
+		s.LateAfter = s.NextPeriod.Add(grace)
+	}
+}
+
+// shortenFailure returns a copy of a failure without its texts. f may be nil.
+func shortenFailure(f *Failure) *Failure {
+	if f == nil {
+		return nil
+	}
+	return &Failure{Started: f.Started, Exit: f.Exit}
 }
 
 // shortenRun drops a run's standard error, and cuts its other texts to the lengths that clients write.
@@ -123,28 +146,43 @@ func (r *Run) failed(running bool) bool {
 	return r.Ended == nil && !running
 }
 
-// LastRunFailed reports whether the last run ended with a non-zero exit code, or was lost. running says that the run still holds
-// its lock.
-func (s *Summary) LastRunFailed(running bool) bool {
-	return s.Last() != nil && s.Last().failed(running)
+// IsFailing reports whether the last finished run ended with a non-zero exit code, or was lost. A run in progress changes nothing.
+// running says that the last run still holds its lock.
+func (s *Summary) IsFailing(running bool) bool { return s.currentFailure(running) != nil }
+
+// currentFailure returns the failure of the last finished run, or nil.
+func (s *Summary) currentFailure(running bool) *Failure {
+	switch last := s.Last(); {
+	case last == nil:
+	case last.failed(running):
+		return last.asFailure()
+	case last.Ended == nil && last.Exit == nil:
+		return s.priorFailure
+	}
+	return nil
 }
+
+// IgnorePriorFailure is for a check that is part of the job's run in progress. Such a job could otherwise never succeed again.
+func (s *Summary) IgnorePriorFailure() { s.priorFailure = nil }
 
 // FailedRuns counts the recorded runs that failed or were lost.
 func (s *Summary) FailedRuns(running bool) int {
-	if s.LastRunFailed(running) {
+	if last := s.Last(); last != nil && last.failed(running) {
 		return s.earlierFailures + 1
 	}
 	return s.earlierFailures
 }
 
-// Problem says why the job needs attention, such as "failed with exit code 3". It returns "" unless the last run failed, or the job
-// is late or has missed a period since that run. A paused job is neither late, nor are its missed periods reported.
+// Problem says why the job needs attention, such as "failed with exit code 3". It returns "" unless the job is failing,
+// is late or has missed a period since its last run. A paused job is neither late, nor are its missed periods reported.
 func (s *Summary) Problem(now time.Time, running bool) string {
 	failure := ""
-	switch last := s.Last(); {
-	case !s.LastRunFailed(running):
-	case last.Exit != nil:
-		failure = fmt.Sprintf("failed with exit code %d", *last.Exit)
+	switch f := s.currentFailure(running); {
+	case f == nil:
+	case f.Exit != nil:
+		failure = fmt.Sprintf("failed with exit code %d", *f.Exit)
+	case f.Started.IsZero():
+		failure = "failed in its previous attempt"
 	default:
 		failure = "lost its lock before it finished"
 	}
@@ -174,7 +212,7 @@ func (s *Summary) describeAbsence(now time.Time) string {
 	case missed > s.toleratedGap:
 		return fmt.Sprintf("has missed %d periods", missed)
 	case isLate:
-		return "is late for its run of " + s.NextPeriod.UTC().Format("2006-01-02 15:04:05 MST")
+		return "is late for its run of " + s.AwaitedDue.UTC().Format("2006-01-02 15:04:05 MST")
 	}
 	return ""
 }

@@ -46,6 +46,8 @@ type Job struct {
 	Running bool // the job's newest run is still in progress
 	Now     time.Time
 	Invalid error // why the job's key holds no valid record; Record is then empty
+	// IsOwnRun says that this process is part of the run in progress, as the check of a heartbeat job is.
+	IsOwnRun bool
 }
 
 func (j *Job) runs() []jobRunJSON {
@@ -62,6 +64,9 @@ func (j *Job) Problem() string {
 		return jobrecord.DescribeInvalid(j.Invalid)
 	}
 	if s, ok := jobrecord.Summarize(j.Record); ok {
+		if j.IsOwnRun {
+			s.IgnorePriorFailure()
+		}
 		return s.Problem(j.Now, j.Running)
 	}
 	return ""
@@ -213,7 +218,7 @@ func (p *Printer) Job(j Job) error {
 	}
 	switch {
 	case summary.IsLate(j.Now):
-		t.addLine("late: a run was due at %s", p.FormatTime(summary.NextPeriod))
+		t.addLine("late: a run was due at %s", p.FormatTime(summary.AwaitedDue))
 	case !summary.DeclaredSince.IsZero() && !j.Paused(j.Now):
 		t.addLine("next run due at %s", p.FormatTime(summary.NextPeriod))
 	}

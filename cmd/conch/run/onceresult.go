@@ -3,10 +3,12 @@ package run
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"unicode/utf8"
 
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/internal/jobrecord"
+	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/once"
 )
 
@@ -67,6 +69,17 @@ func DescribeEarlierRun(p *report.Printer, run once.Run, isLost bool) string {
 		verb = "started"
 	}
 	return fmt.Sprintf("already %s on %s at %s%s", verb, report.Escape(run.Host), p.FormatTime(run.Started), result)
+}
+
+// IsPartOfRun reports whether the environment belongs to a job's run with the given token, or to a conch command within that run.
+func IsPartOfRun(getenv func(string) (string, bool), job string, token sdk.Token) bool {
+	if lock, _ := getenv("CONCH_LOCK"); lock == job {
+		own, _ := getenv("CONCH_TOKEN")
+		return own == token.String()
+	}
+	under, _ := getenv(UnderVariable)
+	enclosing, ok := parseEnclosingCommand(under)
+	return ok && slices.Contains(enclosing.tokens[:len(enclosing.tokens)-1], token)
 }
 
 // stderrTail keeps the last bytes that are written to it. It keeps a few more than a record stores, so that the record can start

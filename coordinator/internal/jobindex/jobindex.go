@@ -235,12 +235,12 @@ func (x *Index) markLost(ctx context.Context, parsed []*entry) bool {
 	return true
 }
 
-// isLost reports whether an unfinished run no longer holds its token. It returns false if the record has changed since it was parsed,
-// because the run may have recorded its end meanwhile. It runs on the event loop.
+// isLost reports whether an unfinished run no longer holds its token. If the record has changed since it was parsed, the earlier
+// result stays, because the run may have recorded its end meanwhile. It runs on the event loop.
 func (x *Index) isLost(e *entry) bool {
 	p, m := e.parsed.Load(), x.cfg.Machine()
 	if x.getRecord(e.name).Mod != p.modRevision {
-		return false
+		return e.lost.Load()
 	}
 	last := p.summary.Last()
 	name, token := locks.Name(cmp.Or(last.Under, e.name)), locks.Token(last.Token)

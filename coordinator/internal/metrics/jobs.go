@@ -43,7 +43,7 @@ func putJob(put putFunc, j jobindex.Job, now time.Time, isDetailed bool) {
 	}
 	putFlag("conch_job_late", j.IsLate(now))
 	putFlag("conch_job_paused", j.Paused(now))
-	putFlag("conch_job_last_run_failed", j.LastRunFailed(j.Running))
+	putFlag("conch_job_last_run_failed", j.IsFailing(j.Running))
 	if isDetailed || now.After(j.NextPeriod.Add(j.Every)) { // The alert ConchJobMissed needs these two series.
 		put("conch_job_period_seconds", j.Every.Seconds(), j.Name)
 		put("conch_job_next_period_timestamp_seconds", unixSeconds(j.NextPeriod), j.Name)

@@ -89,6 +89,7 @@ func newJob(a *app.App, kv sdk.KeyValue, r once.Record, clock once.Clock) report
 	if j.Now.IsZero() {
 		j.Now = a.Now()
 	}
+	j.IsOwnRun = r.Last() != nil && run.IsPartOfRun(a.Getenv, j.Name, sdk.Token(r.Last().Token))
 	return j
 }
 
