@@ -3644,6 +3644,7 @@ type CloseSessionRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cell          string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
 	Session       uint64                 `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"`
+	Reason        string                 `protobuf:"bytes,180,opt,name=reason,proto3" json:"reason,omitempty"` // as in ResignRequest, for everything that the session still holds
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3690,6 +3691,13 @@ func (x *CloseSessionRequest) GetSession() uint64 {
 		return x.Session
 	}
 	return 0
+}
+
+func (x *CloseSessionRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
 }
 
 type CloseSessionResponse struct {
@@ -7568,7 +7576,7 @@ type ResignRequest struct {
 	Acked         uint64                 `protobuf:"varint,4,opt,name=acked,proto3" json:"acked,omitempty"`
 	Name          string                 `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
 	Token         uint64                 `protobuf:"varint,6,opt,name=token,proto3" json:"token,omitempty"`
-	Reason        string                 `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`          // the operator's reason; at most 256 bytes
+	Reason        string                 `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`          // the operator's reason, or "failed: CAUSE" from a leader whose work failed; at most 256 bytes
 	By            string                 `protobuf:"bytes,8,opt,name=by,proto3" json:"by,omitempty"`                  // the operator's name, as reported by the client; at most 128 bytes
 	Ended         bool                   `protobuf:"varint,9,opt,name=ended,proto3" json:"ended,omitempty"`           // as in ReleaseRequest; takes effect only if a candidate is waiting
 	Unhealthy     bool                   `protobuf:"varint,166,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"` // the leader resigns because it has failed its health check; stored once all nodes are upgraded
@@ -11736,8 +11744,8 @@ type StatusResponse struct {
 	Looked bool    `protobuf:"varint,32,opt,name=looked,proto3" json:"looked,omitempty"`
 	// The warnings include the health of cells and frontends. Older nodes leave that to the client.
 	CellsChecked bool `protobuf:"varint,40,opt,name=cells_checked,json=cellsChecked,proto3" json:"cells_checked,omitempty"`
-	// The warnings about failed and missed jobs that the client may see. They are not part of `looks`,
-	// because they say nothing about the cluster's health.
+	// The warnings about failed and missed jobs, and about failing elections, that the client may see.
+	// They are not part of `looks`, because they say nothing about the cluster's health.
 	JobWarnings       []*Look `protobuf:"bytes,65,rep,name=job_warnings,json=jobWarnings,proto3" json:"job_warnings,omitempty"`
 	MaxCellQuotaBytes uint64  `protobuf:"varint,70,opt,name=max_cell_quota_bytes,json=maxCellQuotaBytes,proto3" json:"max_cell_quota_bytes,omitempty"` // the largest storage quota that cells other than `default` may set; 0 if there is no maximum
 	// Whether /zookeeper/config lists the client addresses of the nodes: "on" or "off".
@@ -15829,10 +15837,11 @@ const file_conch_proto_rawDesc = "" +
 	"\x05ended\x18\x02 \x03(\x04R\x05ended\"h\n" +
 	"\x05Alive\x12/\n" +
 	"\bsessions\x18\x01 \x03(\v2\x13.conch.v1.KeepAliveR\bsessions\x12.\n" +
-	"\x13reconnect_spread_ms\x18` \x01(\rR\x11reconnectSpreadMs\"C\n" +
+	"\x13reconnect_spread_ms\x18` \x01(\rR\x11reconnectSpreadMs\"\\\n" +
 	"\x13CloseSessionRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x18\n" +
-	"\asession\x18\x02 \x01(\x04R\asession\"2\n" +
+	"\asession\x18\x02 \x01(\x04R\asession\x12\x17\n" +
+	"\x06reason\x18\xb4\x01 \x01(\tR\x06reason\"2\n" +
 	"\x14CloseSessionResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\"i\n" +
 	"\x11EndSessionRequest\x12\x12\n" +

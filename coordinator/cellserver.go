@@ -18,6 +18,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/internal/backup"
 	"github.com/conch-lock/conch/coordinator/internal/datadir"
 	"github.com/conch-lock/conch/coordinator/internal/eventloop"
+	"github.com/conch-lock/conch/coordinator/internal/failedterms"
 	"github.com/conch-lock/conch/coordinator/internal/jobindex"
 	"github.com/conch-lock/conch/coordinator/internal/membership"
 	"github.com/conch-lock/conch/coordinator/internal/metrics"
@@ -65,6 +66,7 @@ type cellServer struct {
 	openStreams   sync.WaitGroup // counts the streams that are being served, even before their hello
 	streamsOpened atomic.Uint64  // total number of streams so far
 
+	failedTerms           failedterms.Tracker
 	startedAt             time.Duration // the host's time at the zero point of the loop's clock
 	largeEntries          largeEntryTimer
 	appliedRequests       uint64 // commands applied in this process; a command with several changes counts once for each
@@ -343,6 +345,7 @@ func (s *cellServer) onApplied(out machine.Output) {
 	s.appliedRequests += uint64(max(len(out.Results), len(out.Changes)))
 	s.service.Output(out)
 	s.loop.RunRecovering(func() { s.peers.HashSnapshots(out.Hashes) })
+	s.loop.RunRecovering(func() { s.failedTerms.Apply(out.Changes, s.cell.Machine().Now()) })
 	if s.page != nil {
 		s.loop.RunRecovering(func() { s.page.Changed(out.Changes) })
 	}
@@ -361,6 +364,7 @@ func (s *cellServer) onSnapshotRestored() {
 	s.auth.SetNow(int64(s.cell.Machine().Now()))
 	s.service.Restored()
 	s.peers.Restored()
+	s.failedTerms = failedterms.Tracker{} // The skipped changes may have cleared any failure.
 	s.backups.source.AbortAll(errors.New("backup aborted: the node installed a snapshot from the leader"))
 	if s.page != nil {
 		s.page.Restored()

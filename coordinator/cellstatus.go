@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/internal/failedterms"
 	"github.com/conch-lock/conch/coordinator/internal/jobindex"
 	"github.com/conch-lock/conch/coordinator/internal/metrics"
 	"github.com/conch-lock/conch/coordinator/machine"
@@ -122,10 +123,16 @@ func (s *cellServer) newJobIndex() *jobindex.Index {
 	})
 }
 
+// reportFailedTerms returns the elections whose leaders keep failing. It must be called from the loop.
+func (s *cellServer) reportFailedTerms() failedterms.Report {
+	now, _ := s.cell.Clock()
+	return s.failedTerms.Report(now)
+}
+
 // metricsSource returns the functions through which a scrape reads the cell.
 func (s *cellServer) metricsSource() *metrics.Cell {
 	return &metrics.Cell{
-		State: s.nodeState, InboxLen: s.loop.QueueLen, Jobs: s.jobs,
+		State: s.nodeState, InboxLen: s.loop.QueueLen, Jobs: s.jobs, FailedTerms: s.reportFailedTerms,
 		Machine:    func() *machine.Machine { return s.cell.Machine() },
 		RaftStatus: func() raftnode.Status { return s.loop.Group.Status() },
 		Do:         func(f func()) error { return s.loop.Group.Do(f) },

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/internal/failedterms"
 	"github.com/conch-lock/conch/coordinator/internal/jobindex"
 	"github.com/conch-lock/conch/coordinator/internal/warnings"
 	"github.com/conch-lock/conch/coordinator/machine"
@@ -23,7 +24,7 @@ const (
 	HandOver   Action = "hand over an election"
 )
 
-// Config connects the web UI to its node. All fields except Problems and Jobs are required.
+// Config connects the web UI to its node. All fields except Problems, Jobs and FailedTerms are required.
 type Config struct {
 	// Cluster is the name of the cluster.
 	Cluster string
@@ -39,6 +40,8 @@ type Config struct {
 	Problems func(part bool, nodes []*api.Look) []*api.Look
 	// Jobs provides the state of the cell's periodic jobs.
 	Jobs *jobindex.Index
+	// FailedTerms returns the elections whose leaders keep failing. It is called within Do.
+	FailedTerms func() failedterms.Report
 	// See authorizes a request for a view. It returns the denial, or nil if the client may see the view.
 	See func(r *http.Request, view string) *api.Error
 	// Shows reports whether the client may still see a view. It is called before each update, and does not count as a denied

@@ -2,9 +2,11 @@ package page
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/internal/failedterms"
 	"github.com/conch-lock/conch/coordinator/internal/jobindex"
 	"github.com/conch-lock/conch/coordinator/internal/warnings"
 	"github.com/conch-lock/conch/coordinator/store"
@@ -45,7 +47,7 @@ func (p *Page) Look(ctx context.Context, part *Part) []*api.Look {
 				indexing = true
 				return
 			}
-			found = warnings.Find(p.catalog.warningState(part, p.cfg.Status(part != nil), time.Now().UnixMilli()))
+			found = warnings.Find(p.warningState(part, p.cfg.Status(part != nil), time.Now().UnixMilli()))
 		})
 		if !ran {
 			return nil
@@ -92,7 +94,7 @@ func (p *Page) warningTable(t *tab, s *api.StatusResponse, now int64) *table {
 	if *cached != nil && time.Since(*updated) < warningInterval {
 		return *cached
 	}
-	state := p.catalog.warningState(t.request.visiblePart, s, now)
+	state := p.warningState(t.request.visiblePart, s, now)
 	state.Jobs = t.jobWarnings
 	if p.cfg.Problems != nil {
 		state.Problems = p.cfg.Problems(restricted, warnings.Messages(warnings.ForNodes(s, now)))
@@ -107,11 +109,12 @@ func (p *Page) warningTable(t *tab, s *api.StatusResponse, now int64) *table {
 }
 
 // warningState reads the locks, sessions and elections that may need a warning from the top of the sorted lists.
-func (c *catalog) warningState(part *Part, status *api.StatusResponse, now int64) warnings.State {
+func (p *Page) warningState(part *Part, status *api.StatusResponse, now int64) warnings.State {
+	c := p.catalog
 	top := func(kind int, order Order, n int) []string {
 		return c.collectionOf(kind).list(part.list(kind, Key{Order: order}).key).Names(0, n, false)
 	}
-	s := warnings.State{Status: status, NowMillis: now, ShardGroups: c.shardGroups(part, now)}
+	s := warnings.State{Status: status, NowMillis: now, ShardGroups: c.shardGroups(part, now), FailedTerms: p.failedTerms(part)}
 	if part == nil {
 		s.ElectionCount = int(c.m.Store().Len(store.Elections))
 	}
@@ -139,6 +142,17 @@ func (c *catalog) warningState(part *Part, status *api.StatusResponse, now int64
 		}
 	}
 	return s
+}
+
+// failedTerms returns the failing elections that a viewer may see.
+func (p *Page) failedTerms(part *Part) (r failedterms.Report) {
+	if p.cfg.FailedTerms != nil {
+		r = p.cfg.FailedTerms()
+	}
+	if part != nil {
+		r.Failing = slices.DeleteFunc(r.Failing, func(e failedterms.Election) bool { return !part.Elections.Has(e.Name) })
+	}
+	return r
 }
 
 // silentHolder describes a session's oldest claim, if the claim is granted and the session has missed keep-alives.

@@ -74,7 +74,7 @@ func (cl *clusterHandler) status(c *Call, q *api.StatusRequest) {
 		r.Looked, r.CellsChecked = true, true
 		for _, w := range list {
 			switch w.GetWhat() { // scripts take any entry of Looks for an unhealthy cluster
-			case "job", "monitoring":
+			case "job", "election", "monitoring":
 				r.JobWarnings = append(r.JobWarnings, w)
 			case "job-quota", "plaintext":
 				r.ConfigWarnings = append(r.ConfigWarnings, w)

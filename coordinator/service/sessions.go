@@ -43,7 +43,7 @@ func encodeOpenSession(s *Service, c *Call, p machine.Reply) *api.Response {
 }
 
 func decodeCloseSession(q *api.CloseSessionRequest) (*machine.EndSession, *api.Error) {
-	return &machine.EndSession{Session: sessions.ID(q.GetSession()), Why: locks.Closed}, nil
+	return &machine.EndSession{Session: sessions.ID(q.GetSession()), Why: locks.Closed, Reason: q.GetReason()}, nil
 }
 
 func encodeCloseSession(_ *Service, _ *Call, p machine.Reply) *api.Response {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/conch-lock/conch/coordinator/internal/failedterms"
 	"github.com/conch-lock/conch/coordinator/internal/jobindex"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/peers"
@@ -23,9 +24,10 @@ type Cell struct {
 	Jobs       *jobindex.Index
 	// Do queues a function for the cell's event loop.
 	Do func(func()) error
-	// Machine and Stats are called on the event loop.
-	Machine func() *machine.Machine
-	Stats   func() CellStats
+	// Machine, Stats and FailedTerms are called on the event loop.
+	Machine     func() *machine.Machine
+	Stats       func() CellStats
+	FailedTerms func() failedterms.Report
 }
 
 // CellStats are the values of a cell that its event loop owns, apart from the replicated state.

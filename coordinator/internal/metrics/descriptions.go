@@ -30,6 +30,7 @@ var descriptions = []struct {
 	{"conch_candidates", "Candidates waiting for leadership.", nil},
 	{"conch_election_has_leader", "1 if the election has a leader, otherwise 0.", []string{"name"}},
 	{"conch_election_candidates", "Candidates waiting in the election.", []string{"name"}},
+	{"conch_election_failing", "1 while the work of the election's leaders keeps failing; absent otherwise.", []string{"name"}},
 	{"conch_election_metrics_truncated",
 		"1 if there are more than 1000 elections, of which those after the first 1000 by name have metrics only without a leader.", nil},
 	{"conch_election_monitoring_incomplete", "1 if this scrape has not examined all elections, so that an alert may be missing.", nil},

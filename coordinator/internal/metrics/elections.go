@@ -3,6 +3,7 @@ package metrics
 import (
 	"strings"
 
+	"github.com/conch-lock/conch/coordinator/internal/failedterms"
 	"github.com/conch-lock/conch/coordinator/internal/warnings"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/store"
@@ -57,6 +58,10 @@ func (c *Cell) collectElections(put putFunc) {
 		}
 		isComplete = len(list) < electionsPerStep
 	}
+	failed, ok := readOnLoop(c, func(*machine.Machine) failedterms.Report { return c.FailedTerms() })
+	for _, e := range failed.Failing {
+		put("conch_election_failing", 1, e.Name)
+	}
 	put("conch_election_metrics_truncated", oneIf(!isComplete || count > maxDetailedElections))
-	put("conch_election_monitoring_incomplete", oneIf(!isComplete || count > warnings.MaxMonitoredElections))
+	put("conch_election_monitoring_incomplete", oneIf(!isComplete || count > warnings.MaxMonitoredElections || !ok || failed.IsFull))
 }

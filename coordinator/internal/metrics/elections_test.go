@@ -7,13 +7,14 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/internal/failedterms"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
 func TestElectionMetricsShowLeadersAndCandidatesUpToSeriesLimit(t *testing.T) {
 	node := memcell.NewNode(t, time.Unix(1_700_000_000, 0))
-	cell := &Cell{}
+	cell := &Cell{FailedTerms: func() (r failedterms.Report) { return r }}
 	cell.Do = func(f func()) error {
 		node.Look(func(m *machine.Machine) {
 			cell.Machine = func() *machine.Machine { return m }

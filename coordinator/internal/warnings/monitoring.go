@@ -3,6 +3,7 @@ package warnings
 import (
 	"fmt"
 
+	"github.com/conch-lock/conch/coordinator/internal/failedterms"
 	"github.com/conch-lock/conch/coordinator/internal/jobindex"
 )
 
@@ -27,14 +28,17 @@ func ForUnmonitoredJobs(s *jobindex.Snapshot) []Warning {
 	return []Warning{w}
 }
 
-// ForUnmonitoredElections returns a warning if a cell has too many elections for each to fire an alert.
-func ForUnmonitoredElections(elections int) []Warning {
-	if elections <= MaxMonitoredElections {
+// forUnmonitoredElections returns a warning if a cell has too many elections for each to fire an alert.
+func forUnmonitoredElections(elections int, failed failedterms.Report) []Warning {
+	w := Warning{Kind: "monitoring", Name: "elections"}
+	switch {
+	case elections > MaxMonitoredElections:
+		w.Text = fmt.Sprintf("only the first %d elections by name can fire an alert: move elections to another cell", MaxMonitoredElections)
+	case failed.IsFull:
+		w.Text = fmt.Sprintf("%d elections have failed within a day, so failures of others are not counted: move elections to another cell",
+			failedterms.MaxElections)
+	default:
 		return nil
 	}
-	return []Warning{{
-		Kind: "monitoring",
-		Name: "elections",
-		Text: fmt.Sprintf("only the first %d elections by name can fire an alert: move elections to another cell", MaxMonitoredElections),
-	}}
+	return []Warning{w}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/internal/failedterms"
 )
 
 const (
@@ -20,7 +21,7 @@ const (
 // Warning is one condition that needs attention. Kind determines which other fields are set. Times are Unix milliseconds.
 type Warning struct {
 	// Kind is node, disk, differs, clock, certificate, quota, memory, held, expiring, lost, cell, vote, frontend, plaintext,
-	// job-quota, job or monitoring.
+	// job-quota, job, election or monitoring.
 	Kind        string `json:"what"`
 	Name        string `json:"name,omitempty"` // the node, lock, election or job
 	Cell        string `json:"-"`              // set only for a problem from the health check
@@ -35,7 +36,7 @@ type Warning struct {
 	FailureTolerance int    `json:"spare"`
 	FreeBytes        uint64 `json:"free,omitempty"`
 	// Text is the complete message, for problems from the health check, for jobs, for unsafe settings, for an unhealthy
-	// leader, for shards, and for memory that another cell uses.
+	// leader, for failing elections, for shards, and for memory that another cell uses.
 	Text string `json:"text,omitempty"`
 }
 
@@ -92,6 +93,7 @@ type State struct {
 	SilentHolders []SilentHolder
 	Elections     []LeaderlessElection
 	ShardGroups   []ShardGroup
+	FailedTerms   failedterms.Report
 	// Jobs is the result of [ForJobs] and [ForUnmonitoredJobs].
 	Jobs []Warning
 	// ElectionCount is the number of elections in the cell, or 0 if the viewer may not see all of them.
@@ -144,7 +146,8 @@ func Find(s State) []Warning {
 			list = appendOnce(list, Warning{Kind: "certificate", Name: n.GetName(), Expiry: int64(n.GetCertificateExpiresUnixMs())})
 		}
 	}
-	return slices.Concat(list, forPlainText(s.Status), ForUnmonitoredElections(s.ElectionCount), s.Jobs)
+	return slices.Concat(list, forFailingElections(s.FailedTerms, s.ShardGroups), forPlainText(s.Status),
+		forUnmonitoredElections(s.ElectionCount, s.FailedTerms), s.Jobs)
 }
 
 // appendOnce appends w unless the list has a warning with the same key. Several holders can share a lock, and a node can share

@@ -39,6 +39,7 @@ const kinds = {
     word: 'no leader', colour: 'amber', view: 'election',
     says: (v, l) => l.text || `The election has no candidates${l.since ? `, and lost its leader ${lasting(v.now - l.since)} ago` : ''}. Last term: ${l.term}.`,
   },
+  election: { word: 'failing', colour: 'amber', view: 'election', says: (_, l) => l.text },
   monitoring: { word: 'monitoring', colour: 'amber', view: 'jobs', says: (_, l) => l.text },
   job: { word: 'job', colour: 'amber', view: 'jobs', says: (_, l) => l.text },
   plaintext: { word: 'TLS not required', colour: 'amber', view: 'cluster', says: (_, l) => l.text },
@@ -53,7 +54,9 @@ const whatAndWhere = [
   { head: 'Warning', mark: (l) => kinds[l.what]?.colour ?? 'red', show: (l) => html`<b>${kinds[l.what]?.word ?? l.what}</b>` },
   {
     head: 'Resource', class: 'top wrap',
-    show: (l) => (kinds[l.what]?.view === 'lock' ? lockLink(l.name ?? '') : kinds[l.what]?.view === 'election' ? electionLink(l.name ?? '')
+    show: (l) => (kinds[l.what]?.view === 'lock' ? lockLink(l.name ?? '')
+      : l.what === 'election' && !l.name ? html`<a class="name" href=${address({ view: 'elections' })}>elections</a>`
+      : kinds[l.what]?.view === 'election' ? electionLink(l.name ?? '')
       : l.what === 'job' ? html`<a class="name" href=${address({ view: l.name ? 'job' : 'jobs', name: l.name })}>${l.name || 'jobs'}</a>`
       : html`<a class="name" href=${address({ view: l.what === 'monitoring' ? l.name : 'cluster' })}>${l.name || 'cluster'}</a>`),
   },

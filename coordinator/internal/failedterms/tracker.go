@@ -1,0 +1,154 @@
+// Package failedterms finds the elections whose leaders keep failing.
+//
+// The counts are not part of the replicated state. Each node derives them from the changes that it applies, so a node that starts from a
+// snapshot knows only the failures after that snapshot. Reading the history instead would miss failures in a busy cell, which compacts
+// its history within seconds.
+package failedterms
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/elections"
+	"github.com/conch-lock/conch/internal/termreason"
+	"github.com/conch-lock/conch/locks"
+	"github.com/conch-lock/conch/sessions"
+)
+
+const (
+	// MaxElections limits the elections with a recent failure that are tracked at once.
+	MaxElections = 20_000
+	// minFailures is the number of consecutive failed terms from which an election is failing.
+	minFailures = 4
+	// healthyTerm is how long a term must last to clear the failures before it.
+	healthyTerm = time.Minute
+	// maxAge ends the failures of an election that has been abandoned.
+	maxAge = 24 * time.Hour
+	// sweepInterval is the shortest time between two removals of cleared failures while changes are applied.
+	sweepInterval = time.Minute
+)
+
+// Election describes the consecutive failed terms of one election. Times are Unix milliseconds.
+type Election struct {
+	Name        string
+	Failures    int
+	Since       int64  // when the first of these terms ended
+	Cause, Host string // of the latest failure; Host may be empty
+
+	failedAt    int64 // when the latest failed term ended
+	leaderSince int64 // when the current term began; 0 without a leader
+}
+
+func (e *Election) isCleared(now int64) bool {
+	return (e.leaderSince != 0 && now-e.leaderSince >= healthyTerm.Milliseconds()) || now-e.failedAt >= maxAge.Milliseconds()
+}
+
+// Tracker counts the failed terms of a cell's elections. The zero value is ready for use. The cell's event loop owns it.
+type Tracker struct {
+	byName  map[string]*Election
+	sweptAt int64 // in Unix milliseconds
+}
+
+// Apply follows the changes of a log entry. now is the cluster time after that entry.
+func (t *Tracker) Apply(changes []store.Event, now sessions.Time) {
+	for i := range changes {
+		if change := &changes[i]; change.Space == store.Elections && !change.Deleted {
+			t.applyElection(change, now)
+		}
+	}
+}
+
+func (t *Tracker) applyElection(change *store.Event, now sessions.Time) {
+	record, err := elections.ReadRecord([]byte(change.Record.Value))
+	if err != nil {
+		return
+	}
+	name := change.Record.Key
+	if e := t.byName[name]; e != nil && (e.isCleared(change.Millis) || hasSucceeded(&record)) {
+		delete(t.byName, name)
+	}
+	if record.Ended && !hasSucceeded(&record) {
+		t.countIfFailed(change, record.Last, now)
+	}
+	if e := t.byName[name]; e != nil {
+		e.leaderSince = 0
+		if record.Leader != nil {
+			e.leaderSince = record.Leader.Since
+		}
+	}
+}
+
+// hasSucceeded reports whether a leader has just resigned without a reason, after using its term.
+func hasSucceeded(r *elections.Record) bool {
+	return r.Ended && r.Last.Ended == locks.Released && r.Last.Note == nil && r.PassedOn == nil
+}
+
+// countIfFailed counts the term that a change has ended, if the leader's work has failed.
+func (t *Tracker) countIfFailed(change *store.Event, term locks.Tenure, now sessions.Time) {
+	before, err := elections.ReadRecord([]byte(change.Prev.Value))
+	if err != nil || before.Leader == nil {
+		return
+	}
+	cause, hasFailed := failureOf(term, before.Leader, now)
+	if !hasFailed {
+		return
+	}
+	if change.Millis-t.sweptAt >= sweepInterval.Milliseconds() {
+		t.sweep(change.Millis)
+	}
+	e := t.byName[change.Record.Key]
+	if e == nil {
+		if len(t.byName) >= MaxElections {
+			return
+		}
+		if t.byName == nil {
+			t.byName = map[string]*Election{}
+		}
+		e = &Election{Name: strings.Clone(change.Record.Key), Since: change.Millis}
+		t.byName[e.Name] = e
+	}
+	e.Failures++
+	e.Cause, e.Host, e.failedAt = cause, before.Leader.Labels.Map()["host"], change.Millis
+}
+
+// failureOf returns why a leader's work has failed. A crash is no failure of the work, because a deploy may look the same.
+func failureOf(term locks.Tenure, leader *elections.Leader, now sessions.Time) (cause string, hasFailed bool) {
+	switch limit := leader.Hold.Ends(); {
+	case term.EndedUnhealthy():
+		return "the health check failed", true
+	case term.Ended == locks.Expired && limit != 0 && limit <= now:
+		return "the maximum time as leader expired", true
+	case term.Note != nil && (term.Ended == locks.Released || term.Ended == locks.Closed):
+		return termreason.Cause(term.Note.Reason)
+	}
+	return "", false
+}
+
+// sweep forgets the elections whose failures are cleared.
+func (t *Tracker) sweep(nowMillis int64) {
+	t.sweptAt = nowMillis
+	maps.DeleteFunc(t.byName, func(_ string, e *Election) bool { return e.isCleared(nowMillis) })
+}
+
+// Report is the state of a Tracker at one time.
+type Report struct {
+	Failing []Election // in name order
+	IsFull  bool       // failures of further elections are not counted
+}
+
+// Report returns the elections that are failing at the given time on the cluster's wall clock.
+func (t *Tracker) Report(nowMillis int64) (r Report) {
+	t.sweep(nowMillis)
+	for _, e := range t.byName {
+		if e.Failures >= minFailures {
+			r.Failing = append(r.Failing, *e)
+		}
+	}
+	slices.SortFunc(r.Failing, func(a, b Election) int { return cmp.Compare(a.Name, b.Name) })
+	r.IsFull = len(t.byName) >= MaxElections
+	return r
+}

@@ -1,0 +1,67 @@
+package warnings
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"unicode"
+
+	"github.com/conch-lock/conch/coordinator/internal/failedterms"
+	"github.com/conch-lock/conch/internal/shardplan"
+	"github.com/conch-lock/conch/internal/shellcmd"
+)
+
+// forFailingElections returns a warning for each election whose leaders keep failing. The shards of a group share one warning. After
+// MaxPerKind warnings, one more warning counts the remaining elections.
+func forFailingElections(r failedterms.Report, groups []ShardGroup) (list []Warning) {
+	shardCounts := map[string]int{}
+	for _, g := range groups {
+		shardCounts[g.Name] = g.Shards
+	}
+	type subject struct {
+		first failedterms.Election
+		count int // the number of failing elections that the warning stands for
+	}
+	var subjects []*subject
+	byGroup, omitted := map[string]*subject{}, 0
+	for _, e := range r.Failing {
+		group, shard, ok := shardplan.ParseElectionName(e.Name)
+		switch isShard := ok && shard < shardCounts[group]; {
+		case isShard && byGroup[group] != nil:
+			byGroup[group].count++
+		case len(subjects) == MaxPerKind:
+			omitted++
+		default:
+			s := &subject{first: e, count: 1}
+			subjects = append(subjects, s)
+			if isShard {
+				byGroup[group] = s
+			}
+		}
+	}
+	for _, s := range subjects {
+		list = append(list, forFailingElection(s.first, s.count))
+	}
+	if omitted > 0 {
+		text := fmt.Sprintf("more elections keep failing (%d): see the metric conch_election_failing", omitted)
+		list = append(list, Warning{Kind: "election", Text: text})
+	}
+	return list
+}
+
+// forFailingElection returns the warning for an election, or for the first of count shards.
+func forFailingElection(e failedterms.Election, count int) Warning {
+	text := fmt.Sprintf("the work of election %s has failed %d times in a row", quoteIfNeeded(e.Name), e.Failures)
+	if count > 1 {
+		text = fmt.Sprintf("%d shards keep failing; %s", count, text)
+	}
+	if e.Host != "" {
+		text += ", last on " + quoteIfNeeded(e.Host)
+	}
+	cause := e.Cause
+	if strings.ContainsFunc(cause, func(r rune) bool { return !unicode.IsPrint(r) }) {
+		cause = strconv.Quote(cause)
+	}
+	text += fmt.Sprintf(" (%s): see the leaders' logs, and %s", cause, shellcmd.Format("conch elections history %s", e.Name))
+	return Warning{Kind: "election", Name: e.Name, Host: e.Host, Since: e.Since, Text: text}
+}
