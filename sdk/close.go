@@ -162,7 +162,7 @@ func (s *Session) beginCloseLocked() {
 			s.heldAtClose = append(s.heldAtClose, r.claim)
 		}
 		s.markLostLocked(ErrSessionClosed)
-		s.closeInCellLocked()
+		s.closeInCellLocked("")
 	}
 }
 
@@ -174,7 +174,8 @@ func (s *Session) closeDeadlineLocked() time.Duration {
 
 // closeInCellLocked sends CloseSession in the background, and retries until closeDeadlineLocked. The request is held back while
 // mustDelayCloseLocked is true.
-func (s *Session) closeInCellLocked() {
+// note is stored in the history of everything that the session still holds.
+func (s *Session) closeInCellLocked(note string) {
 	s.closeResult = newPendingRelease()
 	if l := s.table.conns.current; l != nil && s.attachedConn != l {
 		s.attachLocked(l)
@@ -182,7 +183,7 @@ func (s *Session) closeInCellLocked() {
 	s.closeCall = &call{
 		op: "close session", name: s.id.String(), policy: idempotent, owner: s, deadline: s.closeDeadlineLocked(),
 		req: &api.Request{
-			Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Cell: s.table.cfg.Cell, Session: uint64(s.id)}},
+			Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Cell: s.table.cfg.Cell, Session: uint64(s.id), Reason: note}},
 		},
 		onFinish: func(_ *api.Response, err error) {
 			if e, ok := err.(*Error); ok && e.Code == CodeSessionNotFound {

@@ -213,7 +213,8 @@ type LeaderTenure struct {
 	FromTime     *time.Time `json:"from_time"`
 	ToTime       *time.Time `json:"to_time"`
 	Ended        EndReason  `json:"ended"`
-	// Reason and By are the operator's reason and name, if an operator ended the leadership.
+	// Reason and By are the operator's reason and name, if an operator ended the leadership. The leader can also
+	// give a reason; see [Leadership.ResignWithError].
 	Reason string `json:"reason,omitempty"`
 	By     string `json:"by,omitempty"`
 	// ByIdentity is the operator's authenticated identity; see [Predecessor].

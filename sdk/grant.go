@@ -69,7 +69,8 @@ type Predecessor struct {
 	// LastToken is non-zero if the predecessor cached the lock ([KeepFor]). Its tokens were between Token and
 	// LastToken.
 	LastToken Token `json:"last_token,omitempty"`
-	// Reason and By are the operator's reason and name, if an operator ended the tenure.
+	// Reason and By are the operator's reason and name, if an operator ended the tenure. A leader can also give
+	// a reason; see [Leadership.ResignWithError].
 	Reason string `json:"reason,omitempty"`
 	By     string `json:"by,omitempty"`
 	// ByIdentity is the operator's authenticated identity, whereas By is whatever name the operator's client gave. It is empty if

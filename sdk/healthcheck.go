@@ -59,8 +59,8 @@ func (h *HealthCheck) validate(op, name string) error {
 	return nil
 }
 
-// run sends the result of each check to results, until ctx is done.
-func (h *HealthCheck) run(ctx context.Context, results chan<- error) {
+// run sends the result of each check to results, and each failure to warnings too, until ctx is done.
+func (h *HealthCheck) run(ctx context.Context, results chan<- error, warnings leadWarnings) {
 	timedOut := fmt.Errorf("timed out after %v", h.Timeout)
 	returned, running := make(chan error, 1), false
 	for {
@@ -85,6 +85,9 @@ func (h *HealthCheck) run(ctx context.Context, results chan<- error) {
 		if ctx.Err() != nil {
 			return
 		}
+		if err != nil {
+			warnings.add("conch: the candidate's health check failed", err)
+		}
 		select {
 		case results <- err:
 		case <-ctx.Done():
@@ -99,7 +102,7 @@ func (h *HealthCheck) run(ctx context.Context, results chan<- error) {
 func (s *Session) campaignWhileHealthy(ctx context.Context, name string, o campaignOptions) (*Leadership, error) {
 	checkCtx, stopChecks := context.WithCancel(context.WithoutCancel(ctx))
 	results := make(chan error)
-	go o.health.run(checkCtx, results) // This goroutine ends with checkCtx.
+	go o.health.run(checkCtx, results, o.warnings) // This goroutine ends with checkCtx.
 
 	var expired <-chan time.Time
 	deadline := time.Now().Add(o.wait)
@@ -181,7 +184,7 @@ func (l *Leadership) stepDownWhenUnhealthy(maxFailures int, results <-chan error
 			if err == nil {
 				failures = 0
 			} else if failures >= maxFailures {
-				l.stepDown(newUnhealthyError(l.Name(), err))
+				l.stepDown(newUnhealthyError(l.Name(), err), "")
 				return
 			}
 		case <-l.Done():

@@ -220,6 +220,7 @@ type Status struct {
 	Looks []Look `json:"looks,omitempty"`
 	// JobWarnings names the periodic jobs whose last run failed, or that have missed a period since. These warnings have the
 	// kind job and a Text, and say nothing about the cluster's health. Only [Client.Inspect] sets them.
+	// A warning of the kind "election" names an election whose leaders keep failing.
 	// A warning of the kind "monitoring" says that a limit leaves jobs or elections unmonitored.
 	JobWarnings []Look `json:"job_warnings,omitempty"`
 	// ConfigWarnings names unsafe settings. These warnings have the kind job-quota or plaintext and a Text, and say nothing about

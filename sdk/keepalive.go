@@ -134,7 +134,7 @@ func (s *Session) updateStateLocked(now time.Duration) {
 			Message: fmt.Sprintf("no response from the cluster for %v (TTL %v)%s", quiet.Round(time.Millisecond), s.ttl, why)})
 		// The cell may still have the session, for example after an outage that stopped the cell's clock. Close the session
 		// there too, or it would keep its locks.
-		s.closeInCellLocked()
+		s.closeInCellLocked("")
 	case s.table.conns.current == nil || quiet > s.safeTTL/2:
 		s.setStateLocked(Jeopardy)
 	case s.attachedConn == s.table.conns.current:

@@ -2,10 +2,12 @@ package sdk
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/termreason"
 )
 
 // Leadership represents one term as the leader of an election. It is safe for concurrent use.
@@ -98,9 +100,17 @@ func (l *Leadership) Proclaim(ctx context.Context, value []byte) error {
 // immediately. Resign returns when the cluster acknowledges the request. If ctx is done first, the request
 // continues in the background until it is acknowledged or the session ends, and calling Resign again resumes the
 // wait. If the leadership was already lost, Resign returns the reason.
-func (l *Leadership) Resign(ctx context.Context) error {
+func (l *Leadership) Resign(ctx context.Context) error { return l.ResignWithError(ctx, nil) }
+
+// ResignWithError is like Resign, and tells the cluster how the leader's work ended. A nil cause is a success, as with Resign. A
+// cause that wraps [ErrStop] means that the work was stopped before it could succeed or fail. Any other cause is a failure, and the
+// cluster warns after four failures in a row.
+//
+// The election's history stores the first 248 bytes of a failure's message, so the message must not contain secrets.
+func (l *Leadership) ResignWithError(ctx context.Context, cause error) error {
+	note := l.resignationNote(cause)
 	if l.drains {
-		l.stepDown(ErrResigned)
+		l.stepDown(ErrResigned, note)
 	}
 	if steppedDown, err := l.finishStepDown(ctx); steppedDown {
 		if reason := l.Err(); reason != ErrResigned {
@@ -108,7 +118,28 @@ func (l *Leadership) Resign(ctx context.Context) error {
 		}
 		return err
 	}
-	return l.releaseAndWait(ctx, "resign", ErrResigned, l.releaseRequest)
+	return l.releaseAndWait(ctx, "resign", ErrResigned, l.resignBuilder(note, false))
+}
+
+// resignationNote returns the reason that the election's history gets for the argument of ResignWithError.
+func (l *Leadership) resignationNote(cause error) string {
+	switch _, followsFailure := termreason.Cause(l.predecessor.Reason); {
+	case cause == nil:
+	case !errors.Is(cause, ErrStop):
+		return termreason.Failed(cause.Error())
+	case followsFailure: // The successor sees the reason, so a healthy election has none.
+		return termreason.Stopped
+	}
+	return ""
+}
+
+// resignBuilder returns the builder of the request that resigns.
+func (l *Leadership) resignBuilder(note string, isUnhealthy bool) requestBuilder {
+	return func(seq, acked uint64) *api.Request {
+		req := l.releaseRequest(seq, acked)
+		req.GetResign().Reason, req.GetResign().Unhealthy = note, isUnhealthy
+		return req
+	}
 }
 
 // Transfer passes the leadership to the waiting candidate of session to, regardless of its place in the queue.
@@ -181,6 +212,7 @@ type campaignOptions struct {
 	background bool
 	health     *HealthCheck   // nil for none
 	handler    *LeaderHandler // nil for none
+	warnings   leadWarnings   // receives the errors of the health check; nil outside Lead
 }
 
 // WithPriority sets the candidate's priority, from -1000 to 1000. The default is 0, and higher priorities are

@@ -3,6 +3,7 @@ package sdk
 import (
 	"context"
 	"log/slog"
+	"reflect"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -14,6 +15,14 @@ func loggerOf(cfg Config) *slog.Logger {
 		return cfg.Slog
 	}
 	return slog.New(noTimestampHandler{zerolog.NewSlogHandler(cfg.Logger)})
+}
+
+// loggerOrDefault returns the logger for problems that the program cannot learn of in any other way.
+func (c *core) loggerOrDefault() *slog.Logger {
+	if c.cfg.Slog == nil && reflect.ValueOf(c.cfg.Logger).IsZero() { // A zerolog.Logger is not comparable.
+		return slog.Default()
+	}
+	return c.log
 }
 
 // noTimestampHandler removes slog's timestamp from each record, because the zerolog logger adds its own if it is configured to.

@@ -3,6 +3,8 @@ package sdk
 import (
 	"fmt"
 	"time"
+
+	"github.com/conch-lock/conch/internal/termreason"
 )
 
 // WithStall enables a watchdog. The session ends with ErrStalled if it holds a lock or leadership and
@@ -32,7 +34,12 @@ func (s *Session) stallDeadlineLocked() time.Duration {
 // endStalledLocked ends a session whose watchdog has expired. It also closes the session in the cell, which would otherwise keep the
 // session for a whole TTL.
 func (s *Session) endStalledLocked() {
-	s.markLostLocked(&Error{Op: "session", Name: s.id.String(), Code: CodeSessionOver, cause: ErrStalled,
-		Message: fmt.Sprintf("no progress was reported for %v", s.stallTimeout)})
-	s.closeInCellLocked()
+	message, note := fmt.Sprintf("no progress was reported for %v", s.stallTimeout), ""
+	for _, cl := range s.claims.bySequence {
+		if cl.grant != nil && cl.req.GetCampaign() != nil {
+			note = termreason.Failed(message)
+		}
+	}
+	s.markLostLocked(&Error{Op: "session", Name: s.id.String(), Code: CodeSessionOver, cause: ErrStalled, Message: message})
+	s.closeInCellLocked(note)
 }

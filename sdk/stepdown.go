@@ -18,14 +18,14 @@ const defaultStopTimeout = 5 * time.Second
 // If the session ends meanwhile, the cell applies the lock delay itself.
 type pendingResignation struct {
 	claim         *claim
-	unhealthy     bool          // the leader has failed its health check
-	reportStopped func()        // reports that the leader's work has stopped; may be called repeatedly
-	done          chan struct{} // closed when the cell has responded to the resignation, or the session has ended
+	build         requestBuilder // builds the resignation
+	reportStopped func()         // reports that the leader's work has stopped; may be called repeatedly
+	done          chan struct{}  // closed when the cell has responded to the resignation, or the session has ended
 }
 
-// stepDown ends the leadership in the client with the given reason, and resigns in the background. It does nothing if the
-// leadership has already ended.
-func (l *Leadership) stepDown(reason error) {
+// stepDown ends the leadership in the client with the given reason, and resigns in the background. The election's history gets
+// the note. stepDown does nothing if the leadership has already ended.
+func (l *Leadership) stepDown(reason error, note string) {
 	s := l.session
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
@@ -34,7 +34,7 @@ func (l *Leadership) stepDown(reason error) {
 	}
 	stopped := make(chan struct{})
 	r := &pendingResignation{claim: l.claim, reportStopped: sync.OnceFunc(func() { close(stopped) }), done: make(chan struct{})}
-	r.unhealthy = errors.Is(reason, ErrUnhealthy)
+	r.build = l.resignBuilder(note, errors.Is(reason, ErrUnhealthy))
 	if s.claims.resignations == nil {
 		s.claims.resignations = map[string]*pendingResignation{}
 	}
@@ -67,12 +67,7 @@ func (l *Leadership) resignAfter(r *pendingResignation, stopped <-chan struct{})
 		finish(nil, nil)
 		return
 	}
-	build := func(seq, acked uint64) *api.Request {
-		req := l.releaseRequest(seq, acked)
-		req.GetResign().Unhealthy = r.unhealthy
-		return req
-	}
-	s.enqueueCleanupLocked("resign", l.claim, build, finish)
+	s.enqueueCleanupLocked("resign", l.claim, r.build, finish)
 }
 
 // finishStepDown records that the work of a leader that has stepped down has stopped, and waits for the resignation unless the

@@ -1,0 +1,157 @@
+package sdk
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// minLeadBackoff and maxLeadBackoff limit how long Lead waits before it campaigns again.
+	minLeadBackoff, maxLeadBackoff = 100 * time.Millisecond, 15 * time.Second
+	// leadBackoffResetAfter is how long a leadership must last to reset that backoff.
+	leadBackoffResetAfter = 30 * time.Second
+)
+
+// ErrStop makes [Client.Lead] return. The function may return it directly or wrapped.
+var ErrStop = errors.New("stop leading")
+
+// The failures that Lead reports to the cluster. The function's own message stays in this process, because it may contain secrets.
+var (
+	errFunctionFailed   = errors.New("the function returned an error")
+	errFunctionPanicked = errors.New("the function panicked")
+)
+
+// Lead runs a singleton worker. It campaigns in an election, runs fn while it is the leader, and campaigns again,
+// until ctx is done or fn has finished its work.
+//
+// The context passed to fn is canceled when ctx is done or the leadership is lost, and context.Cause returns the
+// reason. fn must then stop writing immediately. It can call [LeadershipOf] to set the value, transfer the
+// leadership, or check how the previous leader ended. Lead always waits for fn to return, and never runs two calls
+// of fn concurrently. What happens next depends on the result of fn:
+//
+//   - nil, while still the leader: the work is done. Lead resigns and returns nil.
+//   - ErrStop, or an error that wraps it: Lead resigns and returns that error.
+//   - Any other error, while still the leader: Lead resigns so that another candidate can try, and campaigns again
+//     after a backoff.
+//   - Any result, after the leadership was lost or fn gave it up: Lead campaigns again after a backoff.
+//
+// The backoff has jitter, and grows from 100 ms to 15 s as long as each term lasts less than 30 s. When ctx is
+// done, Lead resigns and returns an error that wraps the context's error. Lead also returns if a retry cannot
+// succeed: an option is invalid or conflicts with the election, the [WithWait] timeout has expired, or the client
+// is closed.
+//
+// Lead logs a warning at most every 30 s while fn or the health check fails, or the cluster rejects the credential or
+// the campaign. It uses the logger of [Config], or else the default logger of log/slog. It also tells the cluster that fn
+// has failed; see [Leadership.ResignWithError].
+//
+// [WithValue] sets the candidate's value, and [WithHealthCheck] lets only a healthy process lead. All calls of Lead
+// and Do share one session, whose TTL is Config.SessionTTL.
+func (c *Client) Lead(ctx context.Context, name string, fn func(ctx context.Context, token Token) error, opts ...CampaignOption) error {
+	warnings := make(leadWarnings, 1)
+	opts = append(slices.Clip(opts), warnings)
+	logCtx, stopLogging := context.WithCancel(ctx)
+	var logging sync.WaitGroup
+	logging.Go(func() { c.logLeadWarnings(logCtx, name, warnings) })
+	defer logging.Wait()
+	defer stopLogging()
+
+	pause := newBackoff(minLeadBackoff, maxLeadBackoff)
+	for {
+		tenure, done, err := c.shared.leadOnce(ctx, name, fn, opts)
+		if done {
+			return err
+		}
+		if ctx.Err() != nil {
+			return &waitError{op: "lead", name: truncateName(name), contextErr: causeOf(ctx), reason: ignoreContextError(ctx, err)}
+		}
+		if tenure >= leadBackoffResetAfter {
+			pause.Reset()
+		}
+		wait := pause.NextBackOff()
+		c.log.Info("campaigning again", "election", name, "pause", wait, "error", err)
+		sleepContext(ctx, wait)
+	}
+}
+
+// leadOnce campaigns once, runs fn as the leader, and returns how long the leadership lasted. If done is true, Lead must return
+// err. Otherwise err is the reason to campaign again.
+func (sh *sharedSession) leadOnce(
+	ctx context.Context, name string, fn func(context.Context, Token) error, opts []CampaignOption,
+) (tenure time.Duration, done bool, err error) {
+	o := campaignOptions{}
+	for _, opt := range opts {
+		opt.campaign(&o)
+	}
+	s, err := sh.get(ctx, WithFirstCampaign(name, o.value, opts...))
+	if err != nil {
+		o.warnings.addIfRejected(err)
+		return 0, ctx.Err() == nil && isPermanentCampaignError(err), err
+	}
+	s.beginFunction(nil)
+	defer s.endFunction()
+	l, err := s.Campaign(ctx, name, o.value, opts...)
+	if err != nil {
+		o.warnings.addIfRejected(err)
+		return 0, ctx.Err() == nil && isPermanentCampaignError(err), err
+	}
+	began := sh.table.cfg.Now()
+	done, err = l.runAsLeader(ctx, fn, o.warnings)
+	return sh.table.cfg.Now() - began, done, err
+}
+
+// runAsLeader runs fn while l is the leader. If done is true, Lead must return err. Otherwise err is the reason to campaign
+// again.
+func (l *Leadership) runAsLeader(ctx context.Context, fn func(context.Context, Token) error, warnings leadWarnings) (done bool, err error) {
+	// The resignation is deferred, so that it also runs if fn panics.
+	outcome := errFunctionPanicked
+	defer l.releaseAfterFunction(ctx, func(ctx context.Context) error { return l.ResignWithError(ctx, outcome) }, l.EndDelay)
+	err = runWhileHeld(context.WithValue(ctx, leadershipContextKey{}, l), &l.grant, fn)
+	outcome = ErrStop
+	lost := l.Err()
+	switch {
+	case errors.Is(err, ErrStop):
+		return true, err
+	case lost != nil && (err == nil || errors.Is(err, lost)):
+		return false, lost
+	case lost != nil:
+		return false, errors.Join(lost, err)
+	case ctx.Err() != nil:
+		return false, err
+	case err == nil:
+		outcome = nil
+		return true, nil
+	}
+	outcome = errFunctionFailed
+	warnings.add("conch: the leader's function failed; campaigning again", err)
+	return false, err
+}
+
+// isPermanentCampaignError reports whether another campaign would fail with the same error.
+func isPermanentCampaignError(err error) bool {
+	for _, permanent := range []error{ErrInvalid, ErrAgingMismatch, ErrCellNotFound, ErrClosed, ErrHeld, ErrWaitTimedOut, ErrUnhealthy} {
+		if errors.Is(err, permanent) {
+			return true
+		}
+	}
+	return false
+}
+
+// ignoreContextError returns nil if err only repeats the error of ctx, and err otherwise.
+func ignoreContextError(ctx context.Context, err error) error {
+	if errors.Is(err, ctx.Err()) && !errors.As(err, new(*UnconfirmedError)) {
+		return nil
+	}
+	return err
+}
+
+type leadershipContextKey struct{}
+
+// LeadershipOf returns the leadership from the context that [Client.Lead] passes to its function, or from a derived
+// context.
+func LeadershipOf(ctx context.Context) (l *Leadership, ok bool) {
+	l, ok = ctx.Value(leadershipContextKey{}).(*Leadership)
+	return l, ok
+}
