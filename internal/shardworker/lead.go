@@ -13,18 +13,17 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// The pause after a shard's failure doubles from minBackoff to maxBackoff, and is reset by a run of backoffResetAfter. minBackoff leaves
-// every other worker its turn to rescue the shard.
-const (
-	minBackoff        = 4 * rescueDelay
-	maxBackoff        = time.Minute
-	backoffResetAfter = 30 * time.Second
-)
+// slowStopMargin is how much longer than the lock delay work may take to return before the worker warns.
+const slowStopMargin = 10 * time.Second
 
-var (
-	errWithdrawn = errors.New("the plan has changed")
-	errReturned  = errors.New("no error")
-)
+var errWithdrawn = errors.New("the plan has changed")
+
+// attempt is the result of one campaign for a shard.
+type attempt struct {
+	ran       time.Duration // how long the work ran
+	ended     string        // why the worker must back off from the shard; empty if the shard was moved, lost or never gained
+	hasFailed bool          // the work has returned an error by itself
+}
 
 // startLocked campaigns for a shard in a new goroutine, and runs its work. A rescue does not wait in the queue.
 func (m *member) startLocked(ctx context.Context, shard int, isRescue bool) {
@@ -33,26 +32,26 @@ func (m *member) startLocked(ctx context.Context, shard int, isRescue bool) {
 	s.stop = stop
 	m.running.Go(func() {
 		defer stop(nil)
-		ran, failure := m.campaignAndWork(ctx, shard, isRescue)
+		a := m.campaignAndWork(ctx, shard, isRescue)
 		var backoff time.Duration
 		m.update(func() {
 			s.stop, s.leadership, s.idleAt = nil, nil, time.Now()
-			if ran >= backoffResetAfter {
-				s.backoff = 0
-			}
-			if failure != nil {
-				backoff = min(max(2*s.backoff, minBackoff), maxBackoff)
-				s.backoff, s.retryAt = backoff, s.idleAt.Add(backoff)
-			}
+			m.hasFailed = m.hasFailed || a.hasFailed
+			backoff = m.recordAttempt(shard, a, s.idleAt)
 		})
-		if failure != nil {
-			m.Log(slog.LevelWarn, shardplan.ElectionName(m.Name, shard), fmt.Sprintf("%v; leaving it to others for %v", failure, backoff))
+		if a.ended == "" {
+			return
 		}
+		event := fmt.Sprintf("%s; leaving it to others for %v", a.ended, backoff)
+		if a.hasFailed {
+			event += fmt.Sprintf(", and taking no shard from another worker for %v", probationTime)
+		}
+		m.Log(slog.LevelWarn, shardplan.ElectionName(m.Name, shard), event)
 	})
 }
 
-// campaignAndWork returns how long the work ran. failure is set if the worker must back off from the shard.
-func (m *member) campaignAndWork(ctx context.Context, shard int, isRescue bool) (ran time.Duration, failure error) {
+// campaignAndWork campaigns for a shard, runs its work, and resigns.
+func (m *member) campaignAndWork(ctx context.Context, shard int, isRescue bool) (a attempt) {
 	name, reason := shardplan.ElectionName(m.Name, shard), "it is part of this worker's share"
 	options := []sdk.CampaignOption{
 		sdk.WithElectionDelay(m.LockDelay), sdk.WithCandidateLabels(map[string]string{shardplan.WorkerLabel: m.permit.Token().String()}),
@@ -68,13 +67,14 @@ func (m *member) campaignAndWork(ctx context.Context, shard int, isRescue bool) 
 	switch {
 	case err == nil:
 	case ctx.Err() != nil, m.permit.Err() != nil, errors.Is(err, sdk.ErrHeld):
-		return 0, nil
+		return a
 	default:
-		return 0, fmt.Errorf("cannot campaign: %w", err)
+		return attempt{ended: "cannot campaign: " + err.Error()}
 	}
-	defer release(l.Resign)
+	outcome := sdk.ErrStop
+	defer release(func(ctx context.Context) error { return l.ResignWithError(ctx, outcome) })
 	if ctx.Err() != nil || m.permit.Err() != nil {
-		return 0, nil
+		return a
 	}
 
 	m.update(func() { m.slots[shard].leadership = l })
@@ -84,12 +84,12 @@ func (m *member) campaignAndWork(ctx context.Context, shard int, isRescue bool) 
 	ctx, cancel := withCancelOn(ctx, held)
 	defer cancel(nil)
 	began := time.Now()
-	err = m.Work(ctx, Shard{Index: shard, Leadership: l, Permit: m.permit, Held: held})
-	ran = time.Since(began)
+	err = m.runWork(ctx, Shard{Index: shard, Leadership: l, Permit: m.permit, Held: held})
+	a.ran = time.Since(began)
 
 	switch lost := cmp.Or(l.Err(), m.permit.Err()); {
 	case errors.Is(lost, sdk.ErrResigned):
-		return ran, errors.New("gave up: its work has resigned")
+		a.ended = "gave up: its work has resigned"
 	case lost != nil:
 		m.Log(slog.LevelWarn, name, fmt.Sprintf("lost: %v", lost))
 	case ctx.Err() != nil:
@@ -98,10 +98,32 @@ func (m *member) campaignAndWork(ctx context.Context, shard int, isRescue bool) 
 			unhealthy <- context.Cause(ctx)
 			<-l.Done()
 		}
+	case err == nil:
+		outcome, a.ended = nil, "gave up: its work has ended (no error)"
 	default:
-		return ran, fmt.Errorf("gave up: its work has ended (%w)", cmp.Or(err, errReturned))
+		outcome, a.ended, a.hasFailed = m.Redact(err), fmt.Sprintf("gave up: its work has ended (%v)", err), true
 	}
-	return ran, nil
+	return a
+}
+
+// runWork calls Work, and warns repeatedly if the call continues long after ctx is done. ctx must be done soon after the call.
+func (m *member) runWork(ctx context.Context, s Shard) error {
+	returned := make(chan struct{})
+	defer close(returned)
+	m.running.Go(func() {
+		<-ctx.Done()
+		asked := time.Now()
+		for wait := m.LockDelay + slowStopMargin; ; wait = warningInterval {
+			select {
+			case <-returned:
+				return
+			case <-time.After(wait):
+				m.Log(slog.LevelWarn, s.Leadership.Name(), fmt.Sprintf("its work has not returned %v after the request to stop (%v)",
+					time.Since(asked).Round(time.Second), context.Cause(ctx)))
+			}
+		}
+	})
+	return m.Work(ctx, s)
 }
 
 // failHealthCheckOn returns the option for a health check that succeeds until an error arrives. The cluster then records why the leader

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
 	"strconv"
 	"time"
@@ -21,14 +20,13 @@ type applyFunc func(events []sdk.Event, isSnapshot bool) error
 
 // watch keeps the member's copy of some records current until ctx is done.
 func (m *member) watch(ctx context.Context, space sdk.Space, names sdk.KeyRange, apply applyFunc) {
-	for logged := ""; ; sleep(ctx, watchRetryInterval) {
+	for warn := m.newWarner(); ; sleep(ctx, watchRetryInterval) {
 		err := m.readAndWatch(ctx, space, names, apply)
 		if ctx.Err() != nil {
 			return
 		}
-		if text := fmt.Sprint(err); text != logged && !errors.Is(err, sdk.ErrCompacted) && m.permit.Err() == nil {
-			logged = text
-			m.Log(slog.LevelWarn, m.Name, "cannot watch the group: "+text)
+		if !errors.Is(err, sdk.ErrCompacted) && m.permit.Err() == nil {
+			warn(fmt.Sprint("cannot watch the group: ", err))
 		}
 	}
 }
@@ -105,6 +103,7 @@ func (m *member) applyElections(events []sdk.Event, isSnapshot bool) error {
 		default:
 			m.elections[shard] = vacant
 		}
+		m.elections[shard].term = info.Term
 	}
 	return nil
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/conch-lock/conch/bounds"
@@ -18,6 +17,10 @@ const (
 	// The pause before a worker joins again doubles from minJoinBackoff to maxJoinBackoff.
 	minJoinBackoff = 100 * time.Millisecond
 	maxJoinBackoff = 2 * time.Second
+	// openTimeout limits each attempt to open a session, which otherwise waits silently while the client cannot connect.
+	openTimeout = 10 * time.Second
+	// warningInterval is how often the warning about a lasting problem is repeated.
+	warningInterval = 30 * time.Second
 	// releaseTimeout limits each wait for the cluster to acknowledge a release. The request continues in the background.
 	releaseTimeout = 2 * time.Second
 )
@@ -35,8 +38,10 @@ type Config struct {
 	HasHealthCheck bool
 
 	// Work runs in its own goroutine while the worker leads a shard. It must return when ctx is done. After the loss of the leadership,
-	// Work must call EndDelay itself if nothing of its work is still running.
+	// Work must call EndDelay itself if nothing of its work is still running. An error before ctx is done is a failure.
 	Work func(ctx context.Context, s Shard) error
+	// Redact converts a failure of Work to the error that the election's history shows to all observers.
+	Redact func(error) error
 	// Log reports an event of the group or of the shard with the given name. It must be safe for concurrent use.
 	Log func(level slog.Level, name, event string)
 }
@@ -70,108 +75,96 @@ func (c *Config) Check() error {
 	return fmt.Errorf("%w: %s", sdk.ErrInvalid, problem)
 }
 
-// Run is a worker until ctx is done, and then returns the cause. It joins the group again after the loss of its session or permit, and
+// Worker is one worker of a group. It remembers its failures when it joins again, also in a later call of Run.
+type Worker struct {
+	Config
+
+	// While the worker is a member, member.mu guards these fields.
+	retries      []retryState // by shard; nil before the first call of Run
+	probationEnd time.Time    // until when the worker takes no shard from a live owner
+	unhealthyAt  time.Time    // when the worker last left because of its health check
+}
+
+// New returns a worker that has not joined yet.
+func New(c Config) *Worker { return &Worker{Config: c} }
+
+// Run works until ctx is done, and then returns the cause. It joins the group again after the loss of its session or permit, and
 // returns earlier only with an error that a retry cannot cure. No call of Work is running when Run returns.
-func Run(ctx context.Context, c Config) error {
-	if err := c.Check(); err != nil {
+func (w *Worker) Run(ctx context.Context) error {
+	if err := w.Check(); err != nil {
 		return err
 	}
-	backoff, logged := minJoinBackoff, ""
+	if w.retries == nil {
+		w.retries = make([]retryState, w.Shards)
+	}
+	backoff, warn := minJoinBackoff, w.newWarner()
 	for {
-		joined, err := c.joinAndWork(ctx)
+		joined, err := w.joinAndWork(ctx)
 		switch {
 		case ctx.Err() != nil:
+			if errors.Is(context.Cause(ctx), sdk.ErrUnhealthy) {
+				w.recordUnhealthy(time.Now())
+			}
 			return context.Cause(ctx)
 		case isPermanent(err):
 			return err
 		case joined:
-			backoff, logged = minJoinBackoff, ""
-		case err.Error() != logged:
-			logged = err.Error()
-			c.Log(slog.LevelWarn, c.Name, "waiting to join: "+logged)
+			backoff = minJoinBackoff
+		default:
+			warn("waiting to join: " + err.Error())
 		}
 		sleep(ctx, backoff)
 		backoff = min(2*backoff, maxJoinBackoff)
 	}
 }
 
+// newWarner returns a function that logs a warning about the group, but repeats the previous warning only after warningInterval.
+func (c *Config) newWarner() func(event string) {
+	var logged string
+	var loggedAt time.Time
+	return func(event string) {
+		if event != logged || time.Since(loggedAt) >= warningInterval {
+			logged, loggedAt = event, time.Now()
+			c.Log(slog.LevelWarn, c.Name, event)
+		}
+	}
+}
+
 // isPermanent reports whether another attempt to join would fail in the same way.
 func isPermanent(err error) bool {
+	if errors.Is(err, context.DeadlineExceeded) { // The client keeps connecting, and reads its credential again each time.
+		return false
+	}
 	permanent := []error{sdk.ErrInvalid, sdk.ErrClosed, sdk.ErrCellNotFound, sdk.ErrPermissionDenied, sdk.ErrUnauthenticated}
 	return slices.ContainsFunc(permanent, func(target error) bool { return errors.Is(err, target) })
 }
 
 // joinAndWork acquires a permit in a new session, and leads shards until ctx is done or the permit is lost. The error is never nil.
-func (c *Config) joinAndWork(ctx context.Context) (joined bool, err error) {
-	session, err := c.Client.NewSession(ctx, sdk.WithTTL(c.TTL), sdk.WithLabels(c.Labels))
+func (w *Worker) joinAndWork(ctx context.Context) (joined bool, err error) {
+	openCtx, cancel := context.WithTimeout(ctx, openTimeout)
+	defer cancel()
+	session, err := w.Client.NewSession(openCtx, sdk.WithTTL(w.TTL), sdk.WithLabels(w.Labels))
 	if err != nil {
 		return false, err
 	}
 	defer release(session.Close)
-	permit, err := c.acquirePermit(ctx, session)
+	permit, err := w.acquirePermit(ctx, session)
 	if err != nil {
 		return false, err
 	}
 	defer release(permit.Unlock) // Workers with another number of shards may start then, so all work must have returned.
-	if err := c.checkOlderPermits(ctx, permit); err != nil {
+	if err := w.checkOlderPermits(ctx, permit); err != nil {
 		return false, err
 	}
 
-	c.Log(slog.LevelInfo, c.Name, fmt.Sprintf("joined as worker %d", permit.Token()))
-	err = newMember(c, permit).run(ctx)
+	w.Log(slog.LevelInfo, w.Name, fmt.Sprintf("joined as worker %d", permit.Token()))
+	err = newMember(w, permit).run(ctx)
 	level := slog.LevelInfo
-	if permit.Err() != nil {
+	if ctx.Err() == nil {
 		level = slog.LevelWarn
 	}
-	c.Log(level, c.Name, fmt.Sprintf("left the group: %v", err))
+	w.Log(level, w.Name, fmt.Sprintf("left the group: %v", err))
 	return true, err
-}
-
-// acquirePermit waits until the session holds a permit of the group's semaphore.
-func (c *Config) acquirePermit(ctx context.Context, session *sdk.Session) (*sdk.Lock, error) {
-	name := shardplan.SemaphoreName(c.Name)
-	options := []sdk.LockOption{
-		sdk.Permits(1, c.Shards), sdk.WithLockDelay(c.LockDelay),
-		sdk.WithLockLabels(map[string]string{shardplan.CountLabel: strconv.Itoa(c.Shards)}),
-	}
-	permit, err := session.TryLock(ctx, name, options...)
-	if errors.Is(err, sdk.ErrHeld) {
-		c.Log(slog.LevelInfo, c.Name, "standing by: there are as many workers as shards, or the lock delay of a lost worker is running")
-		permit, err = session.Lock(ctx, name, options...)
-	}
-	if errors.Is(err, sdk.ErrCapacityMismatch) {
-		return nil, c.otherCountError() // The cluster's message may recommend a resize, which would not help.
-	}
-	return permit, err
-}
-
-// checkOlderPermits returns an error if a worker with another number of shards held a permit when this permit was granted. The
-// semaphore's capacity prevents that, unless an operator has resized the semaphore.
-func (c *Config) checkOlderPermits(ctx context.Context, permit *sdk.Lock) error {
-	record, err := c.Client.Get(ctx, permit.Name(), sdk.InSpace(sdk.Locks), sdk.AtRevision(permit.Revision()))
-	if err != nil {
-		return err
-	}
-	semaphore, err := sdk.LockOf(record)
-	if err != nil {
-		return err
-	}
-	for _, h := range semaphore.Holders {
-		if h.Token < permit.Token() && !c.hasSameCount(h) {
-			return c.otherCountError()
-		}
-	}
-	return nil
-}
-
-// hasSameCount reports whether the holder of a permit is a worker with this worker's number of shards.
-func (c *Config) hasSameCount(h sdk.Holder) bool {
-	return h.Labels[shardplan.CountLabel] == strconv.Itoa(c.Shards)
-}
-
-func (c *Config) otherCountError() error {
-	return fmt.Errorf("%s is in use with a number of shards other than %d: use the same number, or stop all its workers",
-		shardplan.SemaphoreName(c.Name), c.Shards)
 }
 
 // release calls a function that gives something up. If the cluster does not acknowledge that, the session's expiry has the same effect.

@@ -16,7 +16,8 @@
 //  4. When a shard moves between two live workers, the next owner starts after the previous owner's function has returned.
 //  5. Workers with different numbers of shards do not work at the same time. A worker waits until all workers with another number
 //     have left.
-//  6. A worker whose function always fails does not keep a shard from the others.
+//  6. A worker whose function always fails does not keep a shard from the others, and makes way for a standby. Shares are even
+//     again within ten minutes after its last failure.
 //
 // # What is not guaranteed
 //

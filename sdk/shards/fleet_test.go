@@ -1,6 +1,7 @@
 package shards_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,10 +22,11 @@ import (
 )
 
 const (
-	group     = "orders"
-	ttl       = 4 * time.Second
-	lockDelay = 3 * time.Second
-	stopTime  = 500 * time.Millisecond // how long the work needs to stop
+	group      = "orders"
+	ttl        = 4 * time.Second
+	lockDelay  = 3 * time.Second
+	startDelay = 2 * time.Second        // how long the first worker waits for others
+	stopTime   = 500 * time.Millisecond // how long the work needs to stop
 )
 
 // fleet is a group of workers in virtual time. It fails the test if a shard runs twice, if its token does not increase, or if workers
@@ -44,7 +46,7 @@ type fleet struct {
 type worker struct {
 	name     string
 	count    int
-	isBroken bool // the work fails at once
+	stopTime time.Duration // replaces the constant, unless it is 0
 	client   *sdk.Client
 	cancel   context.CancelFunc
 	done     chan struct{}
@@ -52,7 +54,14 @@ type worker struct {
 	// Guarded by fleet.mu.
 	conn     net.Conn
 	isCutOff bool
+	earlyEnd *earlyEnd // nil if the worker is healthy
 	calls    []time.Time
+}
+
+// earlyEnd describes work that makes no progress, and returns by itself.
+type earlyEnd struct {
+	after time.Duration
+	err   error
 }
 
 func withFleet(t *testing.T, test func(t *testing.T, f *fleet)) {
@@ -139,13 +148,19 @@ func (f *fleet) work(ctx context.Context, w *worker, shard int, token sdk.Token)
 		f.t.Errorf("shard %d started with fencing token %d, want more than its previous token %d", shard, token, f.tokens[shard])
 	}
 	f.tokens[shard], f.starts, w.calls = token, append(f.starts, shard), append(w.calls, time.Now())
-	if w.isBroken {
-		return errors.New("the disk is full")
+	if end := w.earlyEnd; end != nil {
+		f.mu.Unlock()
+		defer f.mu.Lock()
+		select {
+		case <-time.After(end.after):
+		case <-ctx.Done():
+		}
+		return end.err
 	}
 	f.owners[shard] = w
 	f.mu.Unlock()
 	<-ctx.Done()
-	time.Sleep(stopTime)
+	time.Sleep(cmp.Or(w.stopTime, stopTime))
 	f.mu.Lock()
 	delete(f.owners, shard)
 	return nil

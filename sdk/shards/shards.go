@@ -43,7 +43,10 @@ func WithLogger(logger *slog.Logger) Option { return func(o *options) { o.logger
 //
 // The context passed to fn is canceled when the shard moves, the leadership is lost or ctx is done, and context.Cause returns the
 // reason. fn must then return promptly. If fn returns earlier, with any result, another worker takes the shard. This worker tries
-// again after a backoff of 4 s, which doubles up to a minute until a call lasts for 30 s.
+// again after a backoff of 4 s, which doubles up to a minute until a call lasts for 30 s. If the result is an error, this worker
+// also takes no shard from a live owner for 8 minutes, and the cluster warns after the shard's fourth failure in a row.
+//
+// If no shard has an owner, Lead first waits up to 2 s for other workers.
 //
 // When ctx is done, Lead waits for all calls of fn, leaves the group, and returns an error that wraps the context's error. Close the
 // client only after that. Lead joins again after an outage, and returns early only if a retry cannot succeed: an argument is invalid,
@@ -60,14 +63,15 @@ func Lead(
 		return fmt.Errorf("lead shards of %q: %w: the client and the function must not be nil", name, sdk.ErrInvalid)
 	}
 	logger := cmp.Or(o.logger, slog.Default())
-	err := shardworker.Run(ctx, shardworker.Config{
+	err := shardworker.New(shardworker.Config{
 		Client: client, Name: name, Shards: count, Value: o.value, TTL: o.ttl, LockDelay: o.lockDelay,
 		Work: func(ctx context.Context, s shardworker.Shard) error {
 			defer endDelayIfLost(s.Leadership)
 			return fn(ctx, s.Index, s.Leadership.Token())
 		},
-		Log: func(level slog.Level, name, event string) { logger.Log(ctx, level, name+": "+event) },
-	})
+		Redact: func(error) error { return errors.New("the function returned an error") },
+		Log:    func(level slog.Level, name, event string) { logger.Log(ctx, level, name+": "+event) },
+	}).Run(ctx)
 	if ctx.Err() != nil && !errors.Is(err, ctx.Err()) {
 		err = fmt.Errorf("%w: %w", ctx.Err(), err)
 	}

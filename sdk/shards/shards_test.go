@@ -27,6 +27,29 @@ func TestJoinMovesOnlyShardsAssignedToNewWorker(t *testing.T) {
 	})
 }
 
+func TestWorkersThatStartTogetherStartEachShardOnce(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		for _, name := range []string{"a", "b", "c", "d"} {
+			f.join(name, 8)
+			time.Sleep(600 * time.Millisecond)
+		}
+		f.expectShares(0, "a=2 b=2 c=2 d=2")
+		f.expectShares(time.Minute, "a=2 b=2 c=2 d=2")
+		f.expectStarts([]int{0, 1, 2, 3, 4, 5, 6, 7})
+	})
+}
+
+func TestWorkerWarnsWhileLockDelayOfLostWorkerBlocksItsJoin(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		a, _, _ := f.threeWorkers()
+		f.cutOff(a, true)
+		f.expectShares(ttl+time.Second, "b=2 c=2")
+		f.join("d", 6)
+		f.expectLog("for the lock delay of a lost worker: keep the other workers running")
+		f.expectShares(lockDelay+2*time.Second, "b=2 c=2 d=2")
+	})
+}
+
 func TestOnlyShardsOfStoppedWorkerAreReassigned(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		a, _, _ := f.threeWorkers()
@@ -104,27 +127,27 @@ func TestWorkerWithDifferentShardCountWaitsForOldWorkersToLeave(t *testing.T) {
 	}
 }
 
-func TestFailingWorkerKeepsNoShardAndBacksOff(t *testing.T) {
+func TestWorkerWhoseWorkReturnsWithoutErrorBacksOffAndTakesShardBack(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		f.join("a", 2)
-		f.expectShares(time.Second, "a=2")
+		f.expectShares(startDelay, "a=2")
 		f.takeStarts()
-		broken := f.start(&worker{name: "broken", count: 2, isBroken: true})
+		brief := f.start(&worker{name: "brief", count: 2, earlyEnd: &earlyEnd{}})
 		f.expectShares(3500*time.Millisecond, "a=2")
-		f.expectLog("gave up: its work has ended (the disk is full); leaving it to others for 4s")
+		f.expectLog("gave up: its work has ended (no error); leaving it to others for 4s")
 		f.expectLog("it had no owner")
 
 		f.expectShares(200*time.Second, "a=2")
-		broken.stop()
+		brief.stop()
 		var pauses []time.Duration
-		for i := range len(broken.calls) - 1 {
-			pauses = append(pauses, (broken.calls[i+1].Sub(broken.calls[i])-stopTime).Round(time.Second)/time.Second)
+		for i := range len(brief.calls) - 1 {
+			pauses = append(pauses, (brief.calls[i+1].Sub(brief.calls[i])-stopTime).Round(time.Second)/time.Second)
 		}
 		if want := []time.Duration{4, 8, 16, 32, 60, 60}; !slices.Equal(pauses, want) {
-			t.Errorf("the pauses between the failing worker's attempts are %d seconds, want %d seconds", pauses, want)
+			t.Errorf("the pauses between the brief worker's attempts are %d seconds, want %d seconds", pauses, want)
 		}
 		if starts := slices.Compact(f.takeStarts()); len(starts) != 1 {
-			t.Errorf("the restarted shards are %v, want exactly one shard, the one assigned to the failing worker", starts)
+			t.Errorf("the restarted shards are %v, want exactly one shard, the one assigned to the brief worker", starts)
 		}
 	})
 }
@@ -139,7 +162,7 @@ func TestWorkerOverItsQuotaKeepsNoShard(t *testing.T) {
 		})
 		f.join("limited", 4)
 		f.join("a", 4)
-		f.expectShares(3*time.Second, "a=4")
+		f.expectShares(startDelay+3*time.Second, "a=4")
 		f.expectLog("cannot campaign")
 		f.takeStarts()
 		f.expectShares(30*time.Second, "a=4")
@@ -171,10 +194,10 @@ func TestPreemptedShardReturnsToWorkerAfterPreemptorResigns(t *testing.T) {
 func TestWorkerStopsAllShardsWhenItLosesSemaphorePermit(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		f.join("a", 3)
-		f.expectShares(time.Second, "a=3")
+		f.expectShares(startDelay, "a=3")
 		f.node.Break(group + "/workers")
 		f.expectShares(time.Second, "")
-		f.expectShares(lockDelay, "a=3")
+		f.expectShares(lockDelay+startDelay, "a=3")
 	})
 }
 

@@ -136,7 +136,9 @@ func (c *electRun) campaignAndLead(ctx context.Context) error {
 	c.health.setLeader(l)
 	h := holder{waiter: c.waiter, tenure: l, lockDelay: l.Delay()}
 	if c.request.path != "" {
-		return h.run("CONCH_ELECTION=" + r.Name)
+		err := h.run("CONCH_ELECTION=" + r.Name)
+		c.release(l, func(ctx context.Context) error { return l.ResignWithError(ctx, termOutcome(err)) })
+		return err
 	}
 	_, s := c.clientAndSession()
 	state := report.CandidacyStatus{State: "leader", Session: s.ID(), Token: l.Token(), Term: l.Term()}
@@ -156,6 +158,20 @@ func (c *electRun) campaignAndLead(ctx context.Context) error {
 		return err
 	}
 	return &interruptedError{syscall.SIGINT, c.request.Description}
+}
+
+// termOutcome converts the result of a leader's command to the argument of ResignWithError. It leaves out the details, because every
+// observer of the election can read the message.
+func termOutcome(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case isFinal(err), isInterrupt(err):
+		return sdk.ErrStop
+	case errors.As(err, new(FenceError)):
+		return errors.New("--fence could not advance the fence")
+	}
+	return &Status{Code: exitCodeOf(err)}
 }
 
 // printState prints the candidate's state, unless there is a command to run.

@@ -74,17 +74,15 @@ func (w *shardRun) run(ctx context.Context, c Candidacy) error {
 		return err
 	}
 	defer client.Close()
-	work := func(ctx context.Context) error {
-		return shardworker.Run(ctx, shardworker.Config{
-			Client: client, Name: c.Name, Shards: w.count, Value: []byte(c.Value), Labels: w.request.Labels,
-			TTL: w.request.TTL, LockDelay: w.request.effectiveLockDelay(), HasHealthCheck: c.Health.Cmd != "",
-			Work: w.runCommand, Log: w.log,
-		})
-	}
+	worker := shardworker.New(shardworker.Config{
+		Client: client, Name: c.Name, Shards: w.count, Value: []byte(c.Value), Labels: w.request.Labels,
+		TTL: w.request.TTL, LockDelay: w.request.effectiveLockDelay(), HasHealthCheck: c.Health.Cmd != "",
+		Work: w.runCommand, Redact: termOutcome, Log: w.log,
+	})
 	if c.Health.Cmd == "" {
-		return work(ctx)
+		return worker.Run(ctx)
 	}
-	return (&workerHealth{Health: c.Health, program: w.program, group: c.Name}).runWhileHealthy(ctx, work)
+	return (&workerHealth{Health: c.Health, program: w.program, group: c.Name}).runWhileHealthy(ctx, worker.Run)
 }
 
 // connect returns a client that has reached the cluster within --timeout. The worker waits through all later outages.
@@ -181,11 +179,8 @@ func (w *shardRun) runCommand(ctx context.Context, s shardworker.Shard) error {
 		tenure: &shardTenure{Leadership: l, held: held}, lockDelay: l.Delay(), advances: w.advances, mayGiveUp: w.isStopping.Load,
 	}
 	err := h.run("CONCH_ELECTION="+l.Name(), ShardVariable+"="+strconv.Itoa(s.Index), ShardCountVariable+"="+strconv.Itoa(w.count))
-	switch {
-	case errors.Is(err, errKillAfterExpired):
+	if errors.Is(err, errKillAfterExpired) {
 		w.log(slog.LevelWarn, l.Name(), fmt.Sprintf("killed %s after --kill-after %v", request.Cmd[0], request.KillAfter))
-	case err == nil:
-		return errors.New("exit code 0")
 	}
 	return err
 }

@@ -1,0 +1,73 @@
+package shardworker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strconv"
+	"time"
+
+	"github.com/conch-lock/conch/internal/shardplan"
+	"github.com/conch-lock/conch/sdk"
+)
+
+// acquirePermit waits until the session holds a permit of the group's semaphore.
+//
+// The permit's lock delay blocks all joins after the loss of a worker. It cannot be left out: workers of version 1.3.0 with another
+// number of shards wait only for this semaphore, and only a lock delay also outlasts an operator's end of the session.
+func (c *Config) acquirePermit(ctx context.Context, session *sdk.Session) (*sdk.Lock, error) {
+	name := shardplan.SemaphoreName(c.Name)
+	options := []sdk.LockOption{
+		sdk.Permits(1, c.Shards), sdk.WithLockDelay(c.LockDelay),
+		sdk.WithLockLabels(map[string]string{shardplan.CountLabel: strconv.Itoa(c.Shards)}),
+	}
+	permit, err := session.TryLock(ctx, name, options...)
+	if errors.Is(err, sdk.ErrHeld) {
+		c.logWait(ctx, name)
+		permit, err = session.Lock(ctx, name, options...)
+	}
+	if errors.Is(err, sdk.ErrCapacityMismatch) {
+		return nil, c.otherCountError() // The cluster's message may recommend a resize, which would not help.
+	}
+	return permit, err
+}
+
+// logWait says why the worker must wait for a permit.
+func (c *Config) logWait(ctx context.Context, semaphore string) {
+	if info, err := c.Client.ShowLock(ctx, semaphore); err == nil && info.DelayedUntil != nil {
+		left := time.Until(*info.DelayedUntil).Round(time.Second)
+		c.Log(slog.LevelWarn, c.Name, fmt.Sprintf("waiting %v for the lock delay of a lost worker: keep the other workers running", left))
+		return
+	}
+	c.Log(slog.LevelInfo, c.Name, "standing by: there are as many workers as shards")
+}
+
+// checkOlderPermits returns an error if a worker with another number of shards held a permit when this permit was granted. The
+// semaphore's capacity prevents that, unless an operator has resized the semaphore.
+func (c *Config) checkOlderPermits(ctx context.Context, permit *sdk.Lock) error {
+	record, err := c.Client.Get(ctx, permit.Name(), sdk.InSpace(sdk.Locks), sdk.AtRevision(permit.Revision()))
+	if err != nil {
+		return err
+	}
+	semaphore, err := sdk.LockOf(record)
+	if err != nil {
+		return err
+	}
+	for _, h := range semaphore.Holders {
+		if h.Token < permit.Token() && !c.hasSameCount(h) {
+			return c.otherCountError()
+		}
+	}
+	return nil
+}
+
+// hasSameCount reports whether the holder of a permit is a worker with this worker's number of shards.
+func (c *Config) hasSameCount(h sdk.Holder) bool {
+	return h.Labels[shardplan.CountLabel] == strconv.Itoa(c.Shards)
+}
+
+func (c *Config) otherCountError() error {
+	return fmt.Errorf("%s is in use with a number of shards other than %d: use the same number, or stop all its workers",
+		shardplan.SemaphoreName(c.Name), c.Shards)
+}

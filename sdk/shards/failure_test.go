@@ -1,0 +1,132 @@
+package shards_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/testing/memcell"
+)
+
+func failsAfter(d time.Duration) *earlyEnd { return &earlyEnd{d, errors.New("the disk is full")} }
+
+func (f *fleet) repair(workers ...*worker) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, w := range workers {
+		w.earlyEnd = nil
+	}
+}
+
+// expectProgress lets d pass, and checks that healthy workers run each shard for four fifths of that time.
+func (f *fleet) expectProgress(shards int, d time.Duration) {
+	f.t.Helper()
+	worked := make([]time.Duration, shards)
+	for range d / time.Second {
+		time.Sleep(time.Second)
+		f.mu.Lock()
+		for shard := range f.owners {
+			worked[shard] += time.Second
+		}
+		f.mu.Unlock()
+	}
+	if slices.Min(worked) < d*4/5 {
+		f.t.Errorf("within %v the shards made progress for %v, want four fifths of that time for each", d, worked)
+	}
+}
+
+func TestFailingWorkStaysOnHealthyWorkersUntilItIsRepaired(t *testing.T) {
+	for _, after := range []time.Duration{0, 20 * time.Second, 35 * time.Second} {
+		for _, broken := range []int{1, 2} {
+			t.Run(fmt.Sprintf("after=%v,broken=%d", after, broken), func(t *testing.T) {
+				withFleet(t, func(t *testing.T, f *fleet) {
+					for i, name := range []string{"a", "b", "c"} {
+						w := &worker{name: name, count: 6}
+						if i < broken {
+							w.earlyEnd = failsAfter(after)
+						}
+						f.start(w)
+					}
+					time.Sleep(startDelay + after)
+					f.expectProgress(6, 10*time.Minute)
+					f.expectLog("(the disk is full); leaving it to others for 4s, and taking no shard from another worker for 8m0s")
+					f.repair(f.workers...)
+					f.expectShares(10*time.Minute, "a=2 b=2 c=2")
+				})
+			})
+		}
+	}
+}
+
+func TestOnlyRepairedWorkerGetsAllShardsAfterAllHaveFailed(t *testing.T) {
+	for repaired, name := range []string{"a", "b", "c"} {
+		withFleet(t, func(t *testing.T, f *fleet) {
+			for _, name := range []string{"a", "b", "c"} {
+				f.start(&worker{name: name, count: 6, earlyEnd: failsAfter(35 * time.Second)})
+			}
+			time.Sleep(3 * time.Minute)
+			f.repair(f.workers[repaired])
+			f.expectShares(2*time.Minute, name+"=6")
+		})
+	}
+}
+
+func TestFailingWorkersMakeWayForStandby(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.start(&worker{name: "a", count: 1, earlyEnd: failsAfter(0)})
+		f.start(&worker{name: "b", count: 1, earlyEnd: failsAfter(0)})
+		f.expectShares(time.Minute, "")
+		if joins := strings.Count(f.logged(), "joined as"); joins > 12 {
+			t.Errorf("two failing workers joined %d times in a minute, want at most 12", joins)
+		}
+		f.join("healthy", 1)
+		f.expectShares(5*time.Second, "healthy=1")
+		f.expectLog("its work has failed, and another worker stands by")
+	})
+}
+
+func TestWorkerReportsFailureWithoutItsMessageAndMoveAsNoSuccess(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.start(&worker{name: "a", count: 1, earlyEnd: failsAfter(time.Second)})
+		b := f.join("b", 1)
+		f.expectShares(2*time.Second, "b=1")
+		b.stop()
+		var reasons []string
+		for _, q := range memcell.Asked[*api.ResignRequest](f.node) {
+			reasons = append(reasons, q.GetReason())
+		}
+		if want := []string{"failed: the function returned an error", "stopped"}; !slices.Equal(reasons, want) {
+			t.Errorf("the workers resigned with the reasons %q, want %q", reasons, want)
+		}
+	})
+}
+
+func TestWorkThatDoesNotReturnWhenItsShardShouldMoveIsLogged(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.start(&worker{name: "a", count: 2, stopTime: time.Minute})
+		f.expectShares(startDelay, "a=2")
+		f.join("b", 2)
+		f.expectShares(3*time.Minute, "a=1 b=1")
+		f.expectLog("its work has not returned 13s after the request to stop (it moves to worker")
+		if got := strings.Count(f.logged(), "has not returned"); got != 2 {
+			t.Errorf("work that needs a minute to stop caused %d warnings, want 2", got)
+		}
+	})
+}
+
+func TestWorkerThatCannotConnectRepeatsItsWarning(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		a := f.join("a", 1)
+		f.cutOff(a, true)
+		f.expectShares(2*time.Minute, "")
+		if got := strings.Count(f.logged(), "waiting to join"); got < 2 || got > 4 {
+			t.Errorf("two minutes without a connection caused %d warnings, want 2 to 4", got)
+		}
+		f.cutOff(a, false)
+		f.expectShares(15*time.Second, "a=1")
+	})
+}
