@@ -3,6 +3,7 @@ package run
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"os/signal"
 	"slices"
@@ -42,8 +43,18 @@ func Elect(ctx context.Context, a *Program, r Request, c Candidacy) error {
 		if c.Health.Cmd != "" {
 			p.healthTimeout = c.Health.Timeout
 		}
-		return e.run(ctx)
+		return c.addNameToDenial(e.run(ctx))
 	})
+}
+
+// addNameToDenial makes an error about the credential say which election it keeps from running.
+func (c Candidacy) addNameToDenial(err error) error {
+	var rejection *sdk.Error
+	hasName := errors.As(err, &rejection) && rejection.Name != ""
+	if !hasName && (errors.Is(err, sdk.ErrUnauthenticated) || errors.Is(err, sdk.ErrPermissionDenied)) {
+		return fmt.Errorf("election %s: %w", c.Name, err)
+	}
+	return err
 }
 
 // electRun is one invocation of conch elect.

@@ -50,7 +50,7 @@ func ElectShards(ctx context.Context, a *Program, r Request, c Candidacy, count 
 	if w.isStopping.Load() {
 		return nil
 	}
-	return err
+	return c.addNameToDenial(err)
 }
 
 // shardRun is one invocation of conch elect --shards.

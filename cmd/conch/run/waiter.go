@@ -19,6 +19,8 @@ const (
 	waitTimeoutSlack = 2 * time.Second
 	// minRequeueMessageInterval is the shortest time between two messages about a lost queue position.
 	minRequeueMessageInterval = time.Minute
+	// credentialWarningInterval is how often a waiter says that its credential is rejected, which the cluster cannot report.
+	credentialWarningInterval = 30 * time.Second
 )
 
 // waiter queues for a lock or leadership. It owns the client, the session, and the signals that end the wait or the command. If
@@ -88,7 +90,7 @@ func acquireWithRetry[T any](
 	lost := false          // the previous attempt reported a lost queue position
 	for began, wait := time.Now(), r.Wait; ; wait = max(r.Wait-time.Since(began), time.Millisecond) {
 		entered := time.Now()
-		s, err := p.ensureSession(ctx)
+		s, err := p.awaitSession(ctx)
 		if err == nil {
 			if lost {
 				p.resetStatusTimer()
@@ -140,6 +142,22 @@ func (p *waiter) connect(ctx context.Context) error {
 	}
 	_, err = p.ensureSession(ctx, opts...)
 	return err
+}
+
+// awaitSession is ensureSession with a repeated warning while the client cannot connect because of its credential.
+func (p *waiter) awaitSession(ctx context.Context) (*sdk.Session, error) {
+	for {
+		attempt, cancel := context.WithTimeout(ctx, credentialWarningInterval)
+		s, err := p.ensureSession(attempt)
+		hasTimedOut := err != nil && attempt.Err() != nil && ctx.Err() == nil
+		cancel()
+		if !hasTimedOut {
+			return s, err
+		}
+		if errors.Is(err, sdk.ErrUnauthenticated) {
+			p.program.warnf("%s: waiting for a valid credential: %s", p.request.Description, describeTimeout(err))
+		}
+	}
 }
 
 // ensureSession returns the current session, or opens a new session if it has ended. It blocks while the cluster is unreachable.

@@ -1,0 +1,84 @@
+//go:build linux
+
+package e2e
+
+import (
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/conch-lock/conch/chaos/released"
+	"github.com/conch-lock/conch/internal/testing/tier"
+)
+
+func TestStatusOfThisAndReleasedCLINamesFailingElectionsAndPassesCheck(t *testing.T) {
+	tier.Require(t, tier.CI, "it builds a release, and starts a node")
+	t.Parallel()
+	g := newShardGroup(t, startSingleNode(t))
+	elections := []struct{ name, args, cause string }{
+		{"exits", "-- false", "exit code 1"},
+		{"overruns", "--once --lock-delay 0s --at-most 300ms -- sleep 600", "the maximum time as leader expired"},
+		{"stalls", "--once --lock-delay 0s --watch-file missing --stale 1s -- sleep 600", "no progress was reported for 1s"},
+	}
+	for range 4 {
+		for _, e := range elections {
+			t.Log(runConch(t.Context(), g.dir, g.env, strings.Fields("elect "+e.name+" "+e.args)...).errors)
+		}
+		g.conch("elect healthy-once --once -- true")
+		deployed := exec.Command(binary, "elect", "healthy-stop", "--", "sh", "-c", "echo; exec sleep 600")
+		deployed.Env = append(os.Environ(), g.env...)
+		output, err := deployed.StdoutPipe()
+		must(t, err)
+		must(t, deployed.Start())
+		_, err = output.Read(make([]byte, 1))
+		must(t, err)
+		must(t, deployed.Process.Signal(syscall.SIGTERM))
+		_ = deployed.Wait() // The signal ends conch too.
+	}
+	for _, program := range []string{binary, released.Version("1.3.0").NeedProgram(t)} {
+		status := func(args ...string) string {
+			cmd := exec.Command(program, append([]string{"status"}, args...)...)
+			cmd.Env = append(os.Environ(), g.env...)
+			out, err := cmd.CombinedOutput()
+			if err != nil {
+				t.Fatalf("%v ended with %v, want exit code 0:\n%s", cmd.Args, err, out)
+			}
+			return strings.Join(strings.Fields(string(out)), " ") // Long warnings are wrapped.
+		}
+		status("--check")
+		got := status()
+		for _, e := range elections {
+			if !strings.Contains(got, "election "+e.name+" has failed 4 times") || !strings.Contains(got, e.cause) {
+				t.Errorf("%s status printed:\n%s\nwant a warning about %s with the cause %q", program, got, e.name, e.cause)
+			}
+		}
+		if strings.Contains(got, "healthy-") {
+			t.Errorf("%s status printed:\n%s\nwant no warning about the healthy elections", program, got)
+		}
+	}
+	g.conch("elect exits -- true")
+	if got := g.conch("status"); strings.Contains(got, "election exits") {
+		t.Errorf("after a success, conch status printed:\n%s\nwant no warning about the election", got)
+	}
+}
+
+func TestReleasedWorkerWithOtherCountWaitsForCommandsOfCutOffWorker(t *testing.T) {
+	tier.Require(t, tier.Release, "it waits for a session to expire, and for a lock delay")
+	t.Parallel()
+	g := newShardGroup(t, startSingleNode(t))
+	old := released.Version("1.3.0").NeedProgram(t)
+	g.touch("stubborn")
+	cutOff := g.startWorker("new", 2, "--ttl", "4s")
+	g.awaitOwners("new", "new")
+	g.program = old
+	g.script = `for file in running.0 running.1; do read _ pid _ <$file; kill -0 $pid && echo $pid >>overlap; done; echo >started; sleep 600`
+	g.startWorker("old", 3)
+	g.awaitLog("old", "a number of shards other than 3")
+	must(t, cutOff.Process.Signal(syscall.SIGSTOP)) // The cluster hears nothing more, while the commands keep running.
+	waitFor(t, "the released worker to start a command", func() bool { return g.read("started") != "" })
+	if got := g.read("overlap"); got != "" {
+		t.Errorf("the released worker started while the processes %q were running, want none", got)
+	}
+}
