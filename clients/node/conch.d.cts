@@ -133,7 +133,7 @@ export type Predecessor = {
      */
     value: string;
     /**
-     * The operator's reason, if an operator ended the hold.
+     * The operator's reason, if an operator ended the hold, or how a leader's work ended.
      */
     reason: string;
     /**
@@ -325,7 +325,7 @@ export type ClientOptions = {
      */
     cell?: string;
     /**
-     * Logs lost locks and changes of the node.
+     * Logs lost locks, node changes and retried errors.
      */
     logger?: {
         info(message: string): void;

@@ -66,7 +66,7 @@
  * @property {string} session The ID of the previous holder's session.
  * @property {string} ended How the hold ended: released, transferred, closed, expired, ended (by an operator) or broken.
  * @property {string} value The last value that the holder set, with invalid UTF-8 replaced.
- * @property {string} reason The operator's reason, if an operator ended the hold.
+ * @property {string} reason The operator's reason, if an operator ended the hold, or how a leader's work ended.
  * @property {string} by The name of the operator who ended the hold, as reported by the operator's client.
  * @property {string} byIdentity The authenticated identity of the operator who ended the hold, if it is known.
  */
@@ -154,7 +154,7 @@
  * @property {TLS} [tls] Enables TLS. By default CONCH_CACERT, CONCH_CERT and CONCH_KEY name the files.
  * @property {boolean} [insecure] Lets the access token go to other machines without TLS.
  * @property {string} [cell] The name of the cell; by default the value of CONCH_CELL, or else "default".
- * @property {{ info(message: string): void, warn(message: string): void }} [logger] Logs lost locks and changes of the node.
+ * @property {{ info(message: string): void, warn(message: string): void }} [logger] Logs lost locks, node changes and retried errors.
  */
 
 import { types, isDeepStrictEqual, debuglog } from 'node:util';
@@ -1367,6 +1367,7 @@ class Hold {
   withdrawalPending = false;
 
   #ended = new AbortController();
+  #resignReason = "";
   #sequence = 0; // of the last request that changed something
   /** @type {Promise<unknown>} */
   #lastWrite = Promise.resolve(); // writes go one by one
@@ -1470,6 +1471,13 @@ class Hold {
     throw this.signal.reason;
   }
 
+  /** Makes close resign with a reason, unless the leadership was lost or given up. @param {string} reason */
+  resignWith(reason) {
+    if (this.released || (this.isOver() && !hasCode(this.signal.reason, "CLOSED"))) return;
+    this.#resignReason = reason;
+    this.needsRelease = true;
+  }
+
   /** Releases the lock, and ends its session. If no node responds, the TTL ends them. It never throws. */
   close() {
     const lost = this.signal.aborted && !hasCode(this.signal.reason, "CLOSED");
@@ -1533,7 +1541,7 @@ class Hold {
     };
     if (!lost) {
       try {
-        await send(this.name);
+        await send(this.name, this.#resignReason ? { reason: this.#resignReason } : {});
         return true;
       } catch (error) {
         if (!hasCode(error, "NOT_HOLDER")) return false; // the end of the session frees the lock, after the full lock delay
@@ -1941,6 +1949,32 @@ class Monitor {
   }
 }
 
+// Reports the errors that a call retries, which its caller never sees.
+
+
+const warningIntervalMs = 30_000; // after which the same cause is reported again
+
+/** Reports a new cause at once, and a lasting cause at a low rate. */
+class RetryLog {
+  #report;
+  #cause = "";
+  #reportedAt = -Infinity;
+
+  /** @param {(message: string) => void} report */
+  constructor(report) {
+    this.#report = report;
+  }
+
+  /** @param {string} kind @param {string} name @param {unknown} error @param {string} consequence */
+  warn(kind, name, error, consequence) {
+    const cause = messageOf(error);
+    if (cause === this.#cause && now() - this.#reportedAt < warningIntervalMs) return;
+    this.#cause = cause;
+    this.#reportedAt = now();
+    this.#report(`${kind} ${JSON.stringify(name)}: ${cause}; ${consequence}`);
+  }
+}
+
 // The parts that the locks, jobs and watches of one client share, and how they are closed.
 
 
@@ -1972,6 +2006,13 @@ class Core {
     this.transport = new Transport(config, this.limits, (message) => this.log("warn", message));
     this.monitor = new Monitor(this.transport, this.limits);
     this.keepAlives = new KeepAlives(this.transport, this.monitor);
+    /** All watches share one rate limit, because they share the credential. */
+    this.credentialLog = this.newRetryLog("UNAUTHENTICATED");
+  }
+
+  /** Returns a log that writes to the application's logger, or else emits process warnings with a code. @param {string} code */
+  newRetryLog(code) {
+    return new RetryLog((message) => (this.#logger ? this.log("warn", message) : warn(message, code)));
   }
 
   /** @param {"info" | "warn"} level @param {string} message */
@@ -2653,6 +2694,36 @@ class Acquisition {
   }
 }
 
+// How a leader tells the cluster whether its work has failed. docs/wire-protocol.md describes the reasons.
+
+const failedPrefix = "failed: ";
+const stoppedReason = "stopped";
+
+/**
+ * Calls a leader's work, and notes its outcome for the resignation.
+ * @template T @param {Hold} hold @param {() => T} work @param {AbortSignal} stop Aborts if the application stops the work.
+ */
+async function reportingOutcome(hold, work, stop) {
+  const { reason = "", ended } = hold.predecessor ?? {};
+  // The cluster may be counting failures, and only a success ends them.
+  const followsFailure = reason.startsWith(failedPrefix) || reason === stoppedReason || ended === "expired";
+  try {
+    const result = await work();
+    if (followsFailure) hold.resignWith(stop.aborted ? stoppedReason : "");
+    return result;
+  } catch (error) {
+    if (!stop.aborted && !isCancellation(error)) hold.resignWith(`${failedPrefix}the function threw ${typeNameOf(error)}`);
+    else if (followsFailure) hold.resignWith(stoppedReason);
+    throw error;
+  }
+}
+
+/** Node also wraps the timeout of a signal in an AbortError. @param {any} error */
+const isCancellation = (error) => error?.name === "AbortError" && error.cause?.name !== "TimeoutError";
+
+/** Returns a short name for what was thrown. An error's message may contain secrets. @param {unknown} error */
+const typeNameOf = (error) => (error instanceof Error && /^\w{1,100}$/.test(error.name) ? error.name : "an error");
+
 // A singleton worker: it runs while this process leads, and campaigns again after a loss.
 
 
@@ -2670,18 +2741,18 @@ function isPermanent(error) {
 /**
  * Runs work as the leader, and resigns. It returns the result of work if this process led until the end, and otherwise the error.
  * @param {Hold} hold @param {(leader: Claim, signal: AbortSignal) => unknown} work @param {AbortSignal} stop
- * @returns {Promise<{ value: unknown } | { error: unknown }>}
+ * @returns {Promise<{ value: unknown } | { error: unknown, wasLost?: boolean }>}
  */
 async function runTerm(hold, work, stop) {
   const { signal, unlink } = linkSignals(hold.signal, stop);
   try {
     return await runWhileHeld(hold, async (leader) => {
-      const [outcome] = await Promise.allSettled([(async () => work(leader, signal))()]);
-      if (hold.isOver()) return { error: hold.signal.reason }; // an error of work is then only a consequence
+      const [outcome] = await Promise.allSettled([reportingOutcome(hold, () => work(leader, signal), stop)]);
+      if (hold.isOver()) return { error: hold.signal.reason, wasLost: true }; // an error of work is then only a consequence
       return outcome.status === "fulfilled" ? { value: outcome.value } : { error: outcome.reason };
     });
   } catch (error) {
-    return { error };
+    return { error, wasLost: error instanceof Lost };
   } finally {
     unlink();
   }
@@ -2696,6 +2767,7 @@ async function runLead(core, name, rest) {
   const { options, work } = splitArguments(name, rest);
   const checked = new ClaimOptions("elections", name, options);
   if (!work) throw new TypeError(`${name}: lead needs the function that the leader runs as its last argument`);
+  const retryLog = core.newRetryLog("CAMPAIGNING_AGAIN");
   return core.call(checked.signal, async (signal) => {
     for (let pauseMs = minCampaignPauseMs; ; pauseMs = Math.min(2 * pauseMs, maxCampaignPauseMs)) {
       let outcome;
@@ -2706,13 +2778,13 @@ async function runLead(core, name, rest) {
         if (now() - electedAt >= longTermMs) pauseMs = minCampaignPauseMs;
       } catch (error) {
         if (isPermanent(error)) throw error;
-        outcome = { error };
+        outcome = { error, wasLost: error instanceof Lost };
       }
       signal.throwIfAborted();
       if ("value" in outcome) return outcome.value;
-      const message = `election ${JSON.stringify(name)}: ${messageOf(outcome.error)}; campaigning again`;
-      if (outcome.error instanceof Lost) core.log("info", message);
-      else warn(message, "CAMPAIGNING_AGAIN"); // the caller never sees this error otherwise
+      const { error, wasLost } = outcome;
+      if (wasLost) core.log("info", `election ${JSON.stringify(name)}: ${messageOf(error)}; campaigning again`);
+      else retryLog.warn("election", name, error, "campaigning again");
       await pause(jitter(pauseMs), signal);
     }
   });
@@ -3173,6 +3245,7 @@ function plannedRun({ beginUnixMs, endUnixMs, startedUnixMs, attempt = 0, missed
 class PlannedJobCall {
   #core;
   #name;
+  #retryLog;
   #fields; // of every PlanRun request
   #retries;
   #lockOptions;
@@ -3187,6 +3260,7 @@ class PlannedJobCall {
     checkLabels(name, labels);
     const { host, user } = { ...processLabels(), ...labels };
     this.#core = core;
+    this.#retryLog = core.newRetryLog("ATTEMPT_FAILED");
     this.#name = name;
     this.#fields = { name, host, user, ...scheduleFields(name, options) };
     this.#retries = Boolean(retry || attempts);
@@ -3287,6 +3361,7 @@ class PlannedJobCall {
   #fail(error) {
     if (!this.#retries || this.#signal.aborted) throw error;
     this.#failure = { error };
+    this.#retryLog.warn("job", this.#name, error, "this attempt has failed");
   }
 
   /**
@@ -3382,6 +3457,7 @@ class JobState {
 class JobCall {
   #core;
   #name;
+  #retryLog;
   #key;
   #schedule;
   #retry;
@@ -3394,6 +3470,7 @@ class JobCall {
   constructor(core, name, options, signal) {
     const { everyMs, at, timeZone, retry = false, ttlMs, labels = {}, lockDelayMs, atMostMs } = options;
     this.#core = core;
+    this.#retryLog = core.newRetryLog("ATTEMPT_FAILED");
     this.#signal = signal;
     this.#name = name;
     this.#key = `once/${name}`;
@@ -3556,6 +3633,7 @@ class JobCall {
   #fail(error, attempt) {
     if (!this.#retry || this.#signal.aborted) throw error;
     this.#failure = { error, attempt };
+    this.#retryLog.warn("job", this.#name, error, "this attempt has failed");
   }
 
   /** @param {Hold} [lock] @param {AbortSignal} [signal] */
@@ -3596,7 +3674,8 @@ async function take(core, kind, name, rest) {
   const checked = new ClaimOptions(kind, name, options);
   return core.call(checked.signal, async (signal) => {
     const hold = await acquire(core, checked, signal);
-    return work ? runWhileHeld(hold, work) : new Claim(hold);
+    if (!work) return new Claim(hold);
+    return runWhileHeld(hold, kind === "locks" ? work : (leader) => reportingOutcome(hold, () => work(leader), signal));
   });
 }
 
@@ -3803,6 +3882,10 @@ class Watch {
       };
       const values = await limits.requests.run(read, signal).catch((error) => {
         if (!isTransient(error)) throw error;
+        // A single rejection can come from a credential that is being replaced.
+        if (failures > 0 && hasCode(error, "UNAUTHENTICATED")) {
+          this.#core.credentialLog.warn("watch", this.#source.name, error, "retrying until the credential is accepted");
+        }
       });
       if (values) {
         if (!connected) this.#options.onConnection?.(true);

@@ -848,7 +848,7 @@ class Predecessor:
     session: str
     ended: str  # released, transferred, closed, expired, ended or broken
     value: str  # the last value that the holder set, with invalid UTF-8 replaced
-    reason: str  # the operator's reason, if an operator ended the hold
+    reason: str  # the operator's reason, if an operator ended the hold, or how a leader's work ended
     by: str  # that operator's name, as reported by the operator's client
     by_identity: str  # that operator's authenticated identity, if it is known
 
@@ -1866,6 +1866,26 @@ class _Observer:
         return "the cluster has ended the session"
 
 
+# ---- _retry_log.py ----
+# Reports the errors that a call retries, which its caller never sees.
+
+_WARNING_INTERVAL = 30.0  # seconds after which the same cause is logged again
+
+
+class _RetryLog:
+    """Logs a new cause at once, and a lasting cause at a low rate. Threads that race for it may both log."""
+
+    def __init__(self) -> None:
+        self._cause, self._logged_at = "", -math.inf
+
+    def warn(self, message: str, name: str, error: BaseException) -> None:
+        """Log a warning. message has one placeholder for the name, and one for the error."""
+        cause = f"{type(error).__name__}: {error}"
+        if cause != self._cause or _now() - self._logged_at >= _WARNING_INTERVAL:
+            self._cause, self._logged_at = cause, _now()
+            _log_later(logging.WARNING, message, name, cause)
+
+
 # ---- _sessions.py ----
 # Keeps the sessions of a client alive, and checks that their locks are still held.
 
@@ -2027,6 +2047,12 @@ class _Runtime:
         self.separate_until = -math.inf  # until when sessions open without their claims
         # Each function warns of a lock request that an outage has interrupted, and whose waiter still tries to withdraw it.
         self.unconfirmed: Dict[Callable[[], None], None] = {}
+        self._credential_log = _RetryLog()
+
+    def warn_if_unauthenticated(self, name: str, error: ConchError) -> None:
+        """Report that a watch or a lock request waits for a valid credential. All calls of a client share one rate limit."""
+        if error.code == "UNAUTHENTICATED":
+            self._credential_log.warn("%r: %s; retrying until the credential is accepted", name, error)
 
     def check_open(self) -> None:
         if self.transport.closed.is_set:
@@ -2060,6 +2086,32 @@ class _Runtimes:
     @property
     def transport(self) -> _Transport:
         return self.current.transport
+
+
+# ---- _term_reason.py ----
+# How a leader tells the cluster whether its work has failed. docs/wire-protocol.md describes the reasons.
+
+_FAILED, _STOPPED = "failed: ", "stopped"
+_MAX_TYPE_NAME = 50  # characters, so that a reason stays within the cluster's 256 bytes
+
+
+def _term_reason(error: Optional[BaseException], predecessor: Mapping[str, Any]) -> Optional[str]:
+    """Return the reason to resign with after work that ended with error, or None if the cluster needs no report.
+
+    The reason has only the type of an exception, because its message may contain secrets.
+    """
+    if _is_failure(error):
+        return f"{_FAILED}the function raised {type(error).__name__[:_MAX_TYPE_NAME]}"
+    previous = predecessor.get("reason", "")
+    if previous.startswith(_FAILED) or previous == _STOPPED or predecessor.get("ended") == "END_EXPIRED":
+        return "" if error is None else _STOPPED  # the cluster may be counting failures, and only a success ends them
+    return None
+
+
+def _is_failure(error: Optional[BaseException]) -> bool:
+    if isinstance(error, SystemExit):
+        return error.code not in (None, 0)
+    return isinstance(error, Exception) and not (isinstance(error, ConchError) and error.code == "CLOSED")
 
 
 # ---- _hold.py ----
@@ -2108,6 +2160,7 @@ class _Hold(_HoldState):
         self.writing = threading.Lock()  # held while the session is opened or writes
         self.sequences = itertools.count(1)  # of the requests that change something
         self.needs_release = False  # closing the session is not enough, because it would not count as a release
+        self._resign_reason = ""
         self._has_temporary_keys = False
 
         # How it ends.
@@ -2158,6 +2211,14 @@ class _Hold(_HoldState):
                 _log_later(logging.WARNING, "lost %s %s", "lock" if self.kind == "locks" else "election", error)
             if self.on_loss:
                 self.on_loss(error)
+
+    def note_outcome(self, error: Optional[BaseException]) -> None:
+        """Note how a leader's work has ended, for its resignation."""
+        if self.kind != "elections" or self.over():
+            return
+        reason = _term_reason(error, self.grant.get("predecessor", {}))
+        if reason is not None:
+            self._resign_reason, self.needs_release = reason, True
 
     def give_back(self) -> None:
         """Start to release the hold, or to withdraw it if its caller never got it. The job closing does the rest."""
@@ -2255,13 +2316,13 @@ class _Hold(_HoldState):
     def _release(self, until: float) -> bool:
         """Report whether the claim was released. If it was lost, say that the holder's work has stopped, which ends the lock delay."""
 
-        def send(name: str, **fields: bool) -> None:
+        def send(name: str, **fields: object) -> None:
             body = {"session": self.session, "sequence": next(self.sequences), "name": name, "token": self.token, **fields}
             self.transport.repeat("Release" if self.kind == "locks" else "Resign", body, until)
 
         if not self._was_lost:
             try:
-                send(self.name)
+                send(self.name, **({"reason": self._resign_reason} if self._resign_reason else {}))
                 return True
             except ConchError as e:
                 if e.code != "NOT_HOLDER":
@@ -2271,7 +2332,7 @@ class _Hold(_HoldState):
                 send(name, ended=True)
         return False
 
-    def withdraw(self, began: float) -> None:
+    def withdraw(self, began: float, repeated: bool = False) -> None:
         """Cancel a claim that its caller never held. If it was granted meanwhile, the next holder gets its predecessor's value."""
         while not self.writing.acquire(True, _OPENING_GRACE):
             self.opening_interrupter.interrupt()
@@ -2292,6 +2353,8 @@ class _Hold(_HoldState):
                 self.withdrawal_pending, self.left_behind = False, ""
             except ConchError as e:  # the end of the session ends the claim too, but not its minimum hold time
                 self.withdrawal_pending = e.code in _RENEWED
+                if repeated:
+                    self.runtime.warn_if_unauthenticated(self.name, e)
                 may_stay = self.withdrawal_pending or (e.code.startswith("SESSION_") and self.options.fields.get("atLeastMs"))
                 self.left_behind = self._describe_left_behind() if may_stay else ""
         self._close_session(not claim, until)
@@ -3028,7 +3091,7 @@ async def _withdraw_for_certain(hold: _Hold, blocking: bool) -> None:
     try:
         await _wait_for((hold.closing.done,), None, blocking)
         while not await _wait_for((hold.transport.closed,), _jitter(_MAX_PAUSE), blocking) and hold.withdrawal_pending:
-            await hold.runtime.request(functools.partial(hold.withdraw, _now()), blocking)
+            await hold.runtime.request(functools.partial(hold.withdraw, _now(), repeated=True), blocking)
     finally:
         if hold.process == os.getpid():
             hold.warn_if_left_behind()
@@ -3189,6 +3252,7 @@ class _Claim:
         if not hold:
             raise RuntimeError(f"{self.name}: __exit__ was called without __enter__")
         holds.entered_directly.pop(hold, None)
+        hold.note_outcome(error)
         lost = self._lock.begin_release(hold, caller)
         cancelled = isinstance(hold.on_loss, _LossHandler) and hold.on_loss.take_back_cancellation()
         report = (check and error is None) or (cancelled and isinstance(error, asyncio.CancelledError))
@@ -3475,7 +3539,7 @@ async def _lead(candidate: _Claim, function: Callable[[Any], Any], blocking: boo
     """Return the result of the first call of function that ends while this process still leads."""
     name, closed = candidate.name, candidate._lock.runtimes.transport.closed
     _check_leader_function(name, function, blocking)
-    pause, process = _MIN_CAMPAIGN_PAUSE, os.getpid()
+    pause, process, retry_log = _MIN_CAMPAIGN_PAUSE, os.getpid(), _RetryLog()
     while process == os.getpid():  # a forked child must not campaign in its parent's place
         section, lost = _Section(candidate, candidate._lock.options.wait, blocking), False
         try:
@@ -3495,7 +3559,10 @@ async def _lead(candidate: _Claim, function: Callable[[Any], Any], blocking: boo
         except ConchError as e:
             if process != os.getpid() or not _may_campaign_again(e, section, lost, candidate._lock.options.wait is None):
                 raise
-            _log_later(logging.INFO if section.hold else logging.WARNING, "election %r: %s; campaigning again", name, str(e))
+            if section.hold:
+                _log_later(logging.INFO, "election %r: %s; campaigning again", name, str(e))
+            else:
+                retry_log.warn("election %r: %s; campaigning again", name, e)
         await _wait_for((closed,), _jitter(pause), blocking)
         pause = min(2 * pause, _MAX_CAMPAIGN_PAUSE)
     raise _forked()
@@ -3860,6 +3927,7 @@ class _JobCall:
         self._key = f"once/{claim.name}"
         self._failure: Optional[BaseException] = None  # of the last attempt, if it may be retried
         self._attempt = 0  # the number of that attempt in its period
+        self._retry_log = _RetryLog()
 
     async def call(self, job: Callable[[Any, JobRun], Any]) -> _JobOutcome[Any]:
         _check_job(self._claim.name, job)
@@ -3975,6 +4043,7 @@ class _JobCall:
         if not self._retry or not isinstance(failure, Exception):
             raise failure
         self._failure = failure
+        self._retry_log.warn("job %r: %s; this attempt has failed", self._claim.name, failure)
         return None
 
     def _result(
@@ -4120,6 +4189,7 @@ class _PlannedJobCall:
         self._retry = retry or "attempts" in fields
         self._state = ""  # of the last plan that was carried out
         self._failure: Optional[BaseException] = None  # of this call's last attempt
+        self._retry_log = _RetryLog()
 
     async def call(self, job: Callable[[Any, JobRun], Any]) -> _JobOutcome[Any]:
         _check_job(self._name, job)
@@ -4194,6 +4264,7 @@ class _PlannedJobCall:
         if not self._retry or not isinstance(failure, Exception):
             raise failure
         self._failure = failure
+        self._retry_log.warn("job %r: %s; this attempt has failed", self._name, failure)
 
     def _skip(self, plan: _Plan) -> JobResult[Any]:
         """Return the result of a call that has nothing more to run. It raises the call's own failure, unless a later run has succeeded."""
@@ -4358,6 +4429,8 @@ class _Watch:
             except ConchError as e:
                 if e.code not in _RENEWED:
                     raise
+                if tries:  # a single rejection can come from a credential that is being replaced
+                    self._runtimes.current.warn_if_unauthenticated(self._name, e)
             if connected and self._on_connection and _now() - began >= _PROBE:
                 connected = False
                 self._on_connection(False)

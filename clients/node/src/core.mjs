@@ -3,11 +3,12 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { debuglog } from "node:util";
 import { Config } from "./config.mjs";
-import { ConchError } from "./errors.mjs";
+import { ConchError, warn } from "./errors.mjs";
 import { closingSessions } from "./hold.mjs";
 import { KeepAlives } from "./keep-alives.mjs";
 import { Limits } from "./limits.mjs";
 import { Monitor } from "./monitor.mjs";
+import { RetryLog } from "./retry-log.mjs";
 import { linkSignals } from "./timing.mjs";
 import { Transport } from "./transport.mjs";
 
@@ -42,6 +43,13 @@ export class Core {
     this.transport = new Transport(config, this.limits, (message) => this.log("warn", message));
     this.monitor = new Monitor(this.transport, this.limits);
     this.keepAlives = new KeepAlives(this.transport, this.monitor);
+    /** All watches share one rate limit, because they share the credential. */
+    this.credentialLog = this.newRetryLog("UNAUTHENTICATED");
+  }
+
+  /** Returns a log that writes to the application's logger, or else emits process warnings with a code. @param {string} code */
+  newRetryLog(code) {
+    return new RetryLog((message) => (this.#logger ? this.log("warn", message) : warn(message, code)));
   }
 
   /** @param {"info" | "warn"} level @param {string} message */

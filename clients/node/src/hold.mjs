@@ -54,6 +54,7 @@ export class Hold {
   withdrawalPending = false;
 
   #ended = new AbortController();
+  #resignReason = "";
   #sequence = 0; // of the last request that changed something
   /** @type {Promise<unknown>} */
   #lastWrite = Promise.resolve(); // writes go one by one
@@ -157,6 +158,13 @@ export class Hold {
     throw this.signal.reason;
   }
 
+  /** Makes close resign with a reason, unless the leadership was lost or given up. @param {string} reason */
+  resignWith(reason) {
+    if (this.released || (this.isOver() && !hasCode(this.signal.reason, "CLOSED"))) return;
+    this.#resignReason = reason;
+    this.needsRelease = true;
+  }
+
   /** Releases the lock, and ends its session. If no node responds, the TTL ends them. It never throws. */
   close() {
     const lost = this.signal.aborted && !hasCode(this.signal.reason, "CLOSED");
@@ -220,7 +228,7 @@ export class Hold {
     };
     if (!lost) {
       try {
-        await send(this.name);
+        await send(this.name, this.#resignReason ? { reason: this.#resignReason } : {});
         return true;
       } catch (error) {
         if (!hasCode(error, "NOT_HOLDER")) return false; // the end of the session frees the lock, after the full lock delay

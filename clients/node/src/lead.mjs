@@ -3,8 +3,9 @@
 import { acquire } from "./acquire.mjs";
 import { splitArguments } from "./arguments.mjs";
 import { runWhileHeld } from "./claim.mjs";
-import { ConchError, Lost, NotGranted, hasCode, messageOf, warn } from "./errors.mjs";
+import { ConchError, Lost, NotGranted, hasCode, messageOf } from "./errors.mjs";
 import { ClaimOptions } from "./options.mjs";
+import { reportingOutcome } from "./term-reason.mjs";
 import { jitter, linkSignals, now, pause } from "./timing.mjs";
 
 /** @import { Claim } from "./claim.mjs" */
@@ -25,18 +26,18 @@ function isPermanent(error) {
 /**
  * Runs work as the leader, and resigns. It returns the result of work if this process led until the end, and otherwise the error.
  * @param {Hold} hold @param {(leader: Claim, signal: AbortSignal) => unknown} work @param {AbortSignal} stop
- * @returns {Promise<{ value: unknown } | { error: unknown }>}
+ * @returns {Promise<{ value: unknown } | { error: unknown, wasLost?: boolean }>}
  */
 async function runTerm(hold, work, stop) {
   const { signal, unlink } = linkSignals(hold.signal, stop);
   try {
     return await runWhileHeld(hold, async (leader) => {
-      const [outcome] = await Promise.allSettled([(async () => work(leader, signal))()]);
-      if (hold.isOver()) return { error: hold.signal.reason }; // an error of work is then only a consequence
+      const [outcome] = await Promise.allSettled([reportingOutcome(hold, () => work(leader, signal), stop)]);
+      if (hold.isOver()) return { error: hold.signal.reason, wasLost: true }; // an error of work is then only a consequence
       return outcome.status === "fulfilled" ? { value: outcome.value } : { error: outcome.reason };
     });
   } catch (error) {
-    return { error };
+    return { error, wasLost: error instanceof Lost };
   } finally {
     unlink();
   }
@@ -51,6 +52,7 @@ export async function runLead(core, name, rest) {
   const { options, work } = splitArguments(name, rest);
   const checked = new ClaimOptions("elections", name, options);
   if (!work) throw new TypeError(`${name}: lead needs the function that the leader runs as its last argument`);
+  const retryLog = core.newRetryLog("CAMPAIGNING_AGAIN");
   return core.call(checked.signal, async (signal) => {
     for (let pauseMs = minCampaignPauseMs; ; pauseMs = Math.min(2 * pauseMs, maxCampaignPauseMs)) {
       let outcome;
@@ -61,13 +63,13 @@ export async function runLead(core, name, rest) {
         if (now() - electedAt >= longTermMs) pauseMs = minCampaignPauseMs;
       } catch (error) {
         if (isPermanent(error)) throw error;
-        outcome = { error };
+        outcome = { error, wasLost: error instanceof Lost };
       }
       signal.throwIfAborted();
       if ("value" in outcome) return outcome.value;
-      const message = `election ${JSON.stringify(name)}: ${messageOf(outcome.error)}; campaigning again`;
-      if (outcome.error instanceof Lost) core.log("info", message);
-      else warn(message, "CAMPAIGNING_AGAIN"); // the caller never sees this error otherwise
+      const { error, wasLost } = outcome;
+      if (wasLost) core.log("info", `election ${JSON.stringify(name)}: ${messageOf(error)}; campaigning again`);
+      else retryLog.warn("election", name, error, "campaigning again");
       await pause(jitter(pauseMs), signal);
     }
   });

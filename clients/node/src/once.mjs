@@ -71,6 +71,7 @@ class JobState {
 class JobCall {
   #core;
   #name;
+  #retryLog;
   #key;
   #schedule;
   #retry;
@@ -83,6 +84,7 @@ class JobCall {
   constructor(core, name, options, signal) {
     const { everyMs, at, timeZone, retry = false, ttlMs, labels = {}, lockDelayMs, atMostMs } = options;
     this.#core = core;
+    this.#retryLog = core.newRetryLog("ATTEMPT_FAILED");
     this.#signal = signal;
     this.#name = name;
     this.#key = `once/${name}`;
@@ -245,6 +247,7 @@ class JobCall {
   #fail(error, attempt) {
     if (!this.#retry || this.#signal.aborted) throw error;
     this.#failure = { error, attempt };
+    this.#retryLog.warn("job", this.#name, error, "this attempt has failed");
   }
 
   /** @param {Hold} [lock] @param {AbortSignal} [signal] */

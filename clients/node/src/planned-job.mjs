@@ -59,6 +59,7 @@ function plannedRun({ beginUnixMs, endUnixMs, startedUnixMs, attempt = 0, missed
 export class PlannedJobCall {
   #core;
   #name;
+  #retryLog;
   #fields; // of every PlanRun request
   #retries;
   #lockOptions;
@@ -73,6 +74,7 @@ export class PlannedJobCall {
     checkLabels(name, labels);
     const { host, user } = { ...processLabels(), ...labels };
     this.#core = core;
+    this.#retryLog = core.newRetryLog("ATTEMPT_FAILED");
     this.#name = name;
     this.#fields = { name, host, user, ...scheduleFields(name, options) };
     this.#retries = Boolean(retry || attempts);
@@ -173,6 +175,7 @@ export class PlannedJobCall {
   #fail(error) {
     if (!this.#retries || this.#signal.aborted) throw error;
     this.#failure = { error };
+    this.#retryLog.warn("job", this.#name, error, "this attempt has failed");
   }
 
   /**

@@ -4,6 +4,7 @@ import { acquire } from "./acquire.mjs";
 import { splitArguments } from "./arguments.mjs";
 import { Claim, runWhileHeld } from "./claim.mjs";
 import { ClaimOptions } from "./options.mjs";
+import { reportingOutcome } from "./term-reason.mjs";
 
 /** @import { Core } from "./core.mjs" */
 
@@ -18,6 +19,7 @@ export async function take(core, kind, name, rest) {
   const checked = new ClaimOptions(kind, name, options);
   return core.call(checked.signal, async (signal) => {
     const hold = await acquire(core, checked, signal);
-    return work ? runWhileHeld(hold, work) : new Claim(hold);
+    if (!work) return new Claim(hold);
+    return runWhileHeld(hold, kind === "locks" ? work : (leader) => reportingOutcome(hold, () => work(leader), signal));
   });
 }

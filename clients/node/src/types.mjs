@@ -49,7 +49,7 @@
  * @property {string} session The ID of the previous holder's session.
  * @property {string} ended How the hold ended: released, transferred, closed, expired, ended (by an operator) or broken.
  * @property {string} value The last value that the holder set, with invalid UTF-8 replaced.
- * @property {string} reason The operator's reason, if an operator ended the hold.
+ * @property {string} reason The operator's reason, if an operator ended the hold, or how a leader's work ended.
  * @property {string} by The name of the operator who ended the hold, as reported by the operator's client.
  * @property {string} byIdentity The authenticated identity of the operator who ended the hold, if it is known.
  */
@@ -137,7 +137,7 @@
  * @property {TLS} [tls] Enables TLS. By default CONCH_CACERT, CONCH_CERT and CONCH_KEY name the files.
  * @property {boolean} [insecure] Lets the access token go to other machines without TLS.
  * @property {string} [cell] The name of the cell; by default the value of CONCH_CELL, or else "default".
- * @property {{ info(message: string): void, warn(message: string): void }} [logger] Logs lost locks and changes of the node.
+ * @property {{ info(message: string): void, warn(message: string): void }} [logger] Logs lost locks, node changes and retried errors.
  */
 
 export {};

@@ -1,7 +1,7 @@
 // Watches of keys and leaders.
 
 import { readOptions } from "./arguments.mjs";
-import { ConchError, isTransient } from "./errors.mjs";
+import { ConchError, hasCode, isTransient } from "./errors.mjs";
 import { Exchange } from "./exchange.mjs";
 import { linkSignals, now, pause } from "./timing.mjs";
 import { maxProbeTimeoutMs, pollSilenceMs, probeIntervalMs, retryPauseMs } from "./transport.mjs";
@@ -210,6 +210,10 @@ export class Watch {
       };
       const values = await limits.requests.run(read, signal).catch((error) => {
         if (!isTransient(error)) throw error;
+        // A single rejection can come from a credential that is being replaced.
+        if (failures > 0 && hasCode(error, "UNAUTHENTICATED")) {
+          this.#core.credentialLog.warn("watch", this.#source.name, error, "retrying until the credential is accepted");
+        }
       });
       if (values) {
         if (!connected) this.#options.onConnection?.(true);

@@ -67,6 +67,12 @@ export async function startFakeNode(t, respond) {
   return node;
 }
 
+/** Expects warnings until the end of a test, and returns a function that lists their messages. */
+export function captureWarnings(t) {
+  const { mock } = t.mock.method(process, "emitWarning", () => {});
+  return () => mock.calls.map((call) => call.arguments[0]);
+}
+
 // A warning that no test expects is a failure, such as that of too many listeners.
 process.on("warning", (warning) => {
   if (warning.name !== "ExperimentalWarning") throw warning;

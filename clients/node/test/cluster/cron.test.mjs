@@ -4,7 +4,7 @@ import { hostname } from "node:os";
 import { test } from "node:test";
 import { promisify } from "node:util";
 import * as conch from "../../src/index.mjs";
-import { cli, startFakeNode, times, until } from "../helpers.mjs";
+import { captureWarnings, cli, startFakeNode, times, until } from "../helpers.mjs";
 
 // The next due time is always half a year away, so that no period ends during a test.
 const month = ((new Date().getUTCMonth() + 6) % 12) + 1;
@@ -60,7 +60,8 @@ test("the default time zone is that of conch once", async (t) => {
   await assert.rejects(conch.once("node/zone", { cron }, never), /unknown time zone "Europe\/Rom"/);
 });
 
-test("attempts limits the runs of all callers together", async () => {
+test("attempts limits the runs of all callers together", async (t) => {
+  const warnings = captureWarnings(t);
   const attempts = [];
   const fail = (_, run) => {
     attempts.push(run.attempt);
@@ -68,12 +69,14 @@ test("attempts limits the runs of all callers together", async () => {
   };
   const outcomes = await Promise.allSettled([1, 2].map(() => conch.once("node/attempts", { cron, attempts: 2 }, fail)));
   assert.deepEqual(attempts, [1, 2]);
+  assert.deepEqual(warnings(), attempts.map((n) => `job "node/attempts": attempt ${n}; this attempt has failed`));
   assert(outcomes.some(({ reason }) => reason?.message === "attempt 2"));
   assert.equal((await conch.once("node/attempts", { cron, attempts: 2 }, never)).run.exit, 1);
   assert.equal(await runsByCommand("node/attempts", "--attempts", "3"), true);
 });
 
-test("a run that has lost its lock throws, or is repeated with attempts", async () => {
+test("a run that has lost its lock throws, or is repeated with attempts", async (t) => {
+  captureWarnings(t);
   const loseFirst = async (lock, run) => {
     if (run.attempt > 1) return;
     cli("locks", "break", lock.name, "--token", lock.token, "--reason", "test");
@@ -85,7 +88,8 @@ test("a run that has lost its lock throws, or is repeated with attempts", async 
   assert.deepEqual([run.attempt, run.exit], [2, 0]);
 });
 
-test("a pause during a run is kept, and ends the retries", async () => {
+test("a pause during a run is kept, and ends the retries", async (t) => {
+  captureWarnings(t);
   const pauseAndFail = (lock) => {
     cli("once", "pause", lock.name);
     throw new Error("before the pause");

@@ -2,12 +2,13 @@ import assert from "node:assert";
 import { hostname } from "node:os";
 import { test } from "node:test";
 import * as conch from "../../src/index.mjs";
-import { cli, shown, times, until } from "../helpers.mjs";
+import { captureWarnings, cli, shown, times, until } from "../helpers.mjs";
 
 const everyMs = 366 * 86_400_000;
 const record = async (name) => JSON.parse(await conch.get("once/" + name));
 
-test("a call is skipped while the job runs, and a failed job is retried", async () => {
+test("a call is skipped while the job runs, and a failed job is retried", async (t) => {
+  const warnings = captureWarnings(t);
   const result = await conch.once("node/flaky", { everyMs, retry: true }, async (lock, run) => {
     const other = await conch.once(lock.name, { everyMs }, () => {});
     if (other.ran || other.run.exit !== undefined) process.exitCode = 1;
@@ -15,6 +16,7 @@ test("a call is skipped while the job runs, and a failed job is retried", async 
     return "value";
   });
   assert.deepEqual([result.ran, result.value, result.run.attempt, result.run.exit], [true, "value", 2, 0]);
+  assert.deepEqual(warnings(), ['job "node/flaky": first attempt; this attempt has failed']);
 });
 
 test("unknown fields of the record are kept", async () => {
@@ -27,7 +29,8 @@ test("unknown fields of the record are kept", async () => {
   assert.deepEqual([got.future, got.runs[0].future, got.runs[0].exit], [[1], 2, 0]);
 });
 
-test("a pause ends the retries", async () => {
+test("a pause ends the retries", async (t) => {
+  captureWarnings(t);
   const pause = (lock) => (cli("once", "pause", lock.name), Promise.reject(new Error("before the pause")));
   await assert.rejects(conch.once("node/paused", { everyMs, retry: true }, pause), /before the pause/);
   await conch.lock("node/paused", async () => assert((await conch.once("node/paused", { everyMs, retry: true }, () => {})).paused));

@@ -172,6 +172,7 @@ class _Claim:
         if not hold:
             raise RuntimeError(f"{self.name}: __exit__ was called without __enter__")
         holds.entered_directly.pop(hold, None)
+        hold.note_outcome(error)
         lost = self._lock.begin_release(hold, caller)
         cancelled = isinstance(hold.on_loss, _LossHandler) and hold.on_loss.take_back_cancellation()
         report = (check and error is None) or (cancelled and isinstance(error, asyncio.CancelledError))

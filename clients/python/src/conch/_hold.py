@@ -21,6 +21,7 @@ from ._limits import _FIRST, _LEAST, _RENEWED, _REPEAT
 from ._observer import _Observer
 from ._options import _Options
 from ._runtime import _Runtime
+from ._term_reason import _term_reason
 from ._workers import _Job, _log_later, _workers
 
 _OPENING_GRACE = 0.25  # seconds for which a withdrawal waits for the response to OpenSession, before it asks for the session itself
@@ -66,6 +67,7 @@ class _Hold(_HoldState):
         self.writing = threading.Lock()  # held while the session is opened or writes
         self.sequences = itertools.count(1)  # of the requests that change something
         self.needs_release = False  # closing the session is not enough, because it would not count as a release
+        self._resign_reason = ""
         self._has_temporary_keys = False
 
         # How it ends.
@@ -116,6 +118,14 @@ class _Hold(_HoldState):
                 _log_later(logging.WARNING, "lost %s %s", "lock" if self.kind == "locks" else "election", error)
             if self.on_loss:
                 self.on_loss(error)
+
+    def note_outcome(self, error: Optional[BaseException]) -> None:
+        """Note how a leader's work has ended, for its resignation."""
+        if self.kind != "elections" or self.over():
+            return
+        reason = _term_reason(error, self.grant.get("predecessor", {}))
+        if reason is not None:
+            self._resign_reason, self.needs_release = reason, True
 
     def give_back(self) -> None:
         """Start to release the hold, or to withdraw it if its caller never got it. The job closing does the rest."""
@@ -213,13 +223,13 @@ class _Hold(_HoldState):
     def _release(self, until: float) -> bool:
         """Report whether the claim was released. If it was lost, say that the holder's work has stopped, which ends the lock delay."""
 
-        def send(name: str, **fields: bool) -> None:
+        def send(name: str, **fields: object) -> None:
             body = {"session": self.session, "sequence": next(self.sequences), "name": name, "token": self.token, **fields}
             self.transport.repeat("Release" if self.kind == "locks" else "Resign", body, until)
 
         if not self._was_lost:
             try:
-                send(self.name)
+                send(self.name, **({"reason": self._resign_reason} if self._resign_reason else {}))
                 return True
             except ConchError as e:
                 if e.code != "NOT_HOLDER":
@@ -229,7 +239,7 @@ class _Hold(_HoldState):
                 send(name, ended=True)
         return False
 
-    def withdraw(self, began: float) -> None:
+    def withdraw(self, began: float, repeated: bool = False) -> None:
         """Cancel a claim that its caller never held. If it was granted meanwhile, the next holder gets its predecessor's value."""
         while not self.writing.acquire(True, _OPENING_GRACE):
             self.opening_interrupter.interrupt()
@@ -250,6 +260,8 @@ class _Hold(_HoldState):
                 self.withdrawal_pending, self.left_behind = False, ""
             except ConchError as e:  # the end of the session ends the claim too, but not its minimum hold time
                 self.withdrawal_pending = e.code in _RENEWED
+                if repeated:
+                    self.runtime.warn_if_unauthenticated(self.name, e)
                 may_stay = self.withdrawal_pending or (e.code.startswith("SESSION_") and self.options.fields.get("atLeastMs"))
                 self.left_behind = self._describe_left_behind() if may_stay else ""
         self._close_session(not claim, until)

@@ -13,6 +13,7 @@ from ._errors import ConchError, Lost, _forked
 from ._events import _wait_for
 from ._limits import _RENEWED
 from ._options import _accepts
+from ._retry_log import _RetryLog
 from ._workers import _log_later
 
 # Seconds. The pause between campaigns doubles as long as the terms are short.
@@ -32,7 +33,7 @@ async def _lead(candidate: _Claim, function: Callable[[Any], Any], blocking: boo
     """Return the result of the first call of function that ends while this process still leads."""
     name, closed = candidate.name, candidate._lock.runtimes.transport.closed
     _check_leader_function(name, function, blocking)
-    pause, process = _MIN_CAMPAIGN_PAUSE, os.getpid()
+    pause, process, retry_log = _MIN_CAMPAIGN_PAUSE, os.getpid(), _RetryLog()
     while process == os.getpid():  # a forked child must not campaign in its parent's place
         section, lost = _Section(candidate, candidate._lock.options.wait, blocking), False
         try:
@@ -52,7 +53,10 @@ async def _lead(candidate: _Claim, function: Callable[[Any], Any], blocking: boo
         except ConchError as e:
             if process != os.getpid() or not _may_campaign_again(e, section, lost, candidate._lock.options.wait is None):
                 raise
-            _log_later(logging.INFO if section.hold else logging.WARNING, "election %r: %s; campaigning again", name, str(e))
+            if section.hold:
+                _log_later(logging.INFO, "election %r: %s; campaigning again", name, str(e))
+            else:
+                retry_log.warn("election %r: %s; campaigning again", name, e)
         await _wait_for((closed,), _jitter(pause), blocking)
         pause = min(2 * pause, _MAX_CAMPAIGN_PAUSE)
     raise _forked()

@@ -188,7 +188,7 @@ async def _withdraw_for_certain(hold: _Hold, blocking: bool) -> None:
     try:
         await _wait_for((hold.closing.done,), None, blocking)
         while not await _wait_for((hold.transport.closed,), _jitter(_MAX_PAUSE), blocking) and hold.withdrawal_pending:
-            await hold.runtime.request(functools.partial(hold.withdraw, _now()), blocking)
+            await hold.runtime.request(functools.partial(hold.withdraw, _now(), repeated=True), blocking)
     finally:
         if hold.process == os.getpid():
             hold.warn_if_left_behind()

@@ -20,7 +20,7 @@ class Predecessor:
     session: str
     ended: str  # released, transferred, closed, expired, ended or broken
     value: str  # the last value that the holder set, with invalid UTF-8 replaced
-    reason: str  # the operator's reason, if an operator ended the hold
+    reason: str  # the operator's reason, if an operator ended the hold, or how a leader's work ended
     by: str  # that operator's name, as reported by the operator's client
     by_identity: str  # that operator's authenticated identity, if it is known
 

@@ -18,6 +18,7 @@ from ._job_result import JobResult, JobRun, _JobOutcome
 from ._limits import _OPENING
 from ._messages import _text_of
 from ._options import _accepts, _labels
+from ._retry_log import _RetryLog
 from ._schedule import _MAX_SKEW, _Schedule
 
 _MAX_WRITE_ATTEMPTS = 10  # while operators keep changing a record
@@ -99,6 +100,7 @@ class _JobCall:
         self._key = f"once/{claim.name}"
         self._failure: Optional[BaseException] = None  # of the last attempt, if it may be retried
         self._attempt = 0  # the number of that attempt in its period
+        self._retry_log = _RetryLog()
 
     async def call(self, job: Callable[[Any, JobRun], Any]) -> _JobOutcome[Any]:
         _check_job(self._claim.name, job)
@@ -214,6 +216,7 @@ class _JobCall:
         if not self._retry or not isinstance(failure, Exception):
             raise failure
         self._failure = failure
+        self._retry_log.warn("job %r: %s; this attempt has failed", self._claim.name, failure)
         return None
 
     def _result(

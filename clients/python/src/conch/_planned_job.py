@@ -28,6 +28,7 @@ from ._once import (
     _warn_not_recorded,
 )
 from ._options import _Duration, _labels, _seconds
+from ._retry_log import _RetryLog
 from ._schedule import _HOUR, _MAX_EVERY, _Schedule
 from ._zone_name import _machine_zone_name, _Zone, _zone_name
 
@@ -82,6 +83,7 @@ class _PlannedJobCall:
         self._retry = retry or "attempts" in fields
         self._state = ""  # of the last plan that was carried out
         self._failure: Optional[BaseException] = None  # of this call's last attempt
+        self._retry_log = _RetryLog()
 
     async def call(self, job: Callable[[Any, JobRun], Any]) -> _JobOutcome[Any]:
         _check_job(self._name, job)
@@ -156,6 +158,7 @@ class _PlannedJobCall:
         if not self._retry or not isinstance(failure, Exception):
             raise failure
         self._failure = failure
+        self._retry_log.warn("job %r: %s; this attempt has failed", self._name, failure)
 
     def _skip(self, plan: _Plan) -> JobResult[Any]:
         """Return the result of a call that has nothing more to run. It raises the call's own failure, unless a later run has succeeded."""

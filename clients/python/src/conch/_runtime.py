@@ -10,6 +10,7 @@ from ._config import _Credentials, _read_endpoints
 from ._errors import ConchError, _client_closed
 from ._events import _T, _Event, _Gate
 from ._limits import _MAX_CHECKS, _MAX_LOCK_POLLS, _MAX_POLLS, _MAX_REQUESTS, _descriptor_limit
+from ._retry_log import _RetryLog
 from ._sessions import _Sessions
 from ._transport import _Transport
 from ._workers import _LONG_LINGER, _Pool
@@ -34,6 +35,12 @@ class _Runtime:
         self.separate_until = -math.inf  # until when sessions open without their claims
         # Each function warns of a lock request that an outage has interrupted, and whose waiter still tries to withdraw it.
         self.unconfirmed: Dict[Callable[[], None], None] = {}
+        self._credential_log = _RetryLog()
+
+    def warn_if_unauthenticated(self, name: str, error: ConchError) -> None:
+        """Report that a watch or a lock request waits for a valid credential. All calls of a client share one rate limit."""
+        if error.code == "UNAUTHENTICATED":
+            self._credential_log.warn("%r: %s; retrying until the credential is accepted", name, error)
 
     def check_open(self) -> None:
         if self.transport.closed.is_set:

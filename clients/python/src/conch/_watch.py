@@ -143,6 +143,8 @@ class _Watch:
             except ConchError as e:
                 if e.code not in _RENEWED:
                     raise
+                if tries:  # a single rejection can come from a credential that is being replaced
+                    self._runtimes.current.warn_if_unauthenticated(self._name, e)
             if connected and self._on_connection and _now() - began >= _PROBE:
                 connected = False
                 self._on_connection(False)

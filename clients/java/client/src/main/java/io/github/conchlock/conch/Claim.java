@@ -38,6 +38,8 @@ final class Claim {
   boolean mayExist;
   /** Closing the session is not enough, because it would not count as a release. */
   boolean needsRelease;
+  /** How a leader's work has ended; see {@link TermReason}. */
+  String resignReason = "";
   boolean hasTemporaryKeys;
   /** A transfer is in flight, or has succeeded. */
   boolean transferring;
@@ -228,6 +230,12 @@ final class Claim {
     } else if (!isGivenUp) {
       core.workers.log(Level.WARNING, "lost " + reason.getMessage());
     }
+  }
+
+  /** Makes the release of a leadership resign with a reason. */
+  void resignWith(String reason) {
+    resignReason = reason;
+    needsRelease = true;
   }
 
   /** Gives the claim up, whatever its state. */

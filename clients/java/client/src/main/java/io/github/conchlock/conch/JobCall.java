@@ -36,6 +36,7 @@ final class JobCall<E extends Exception> {
   private final Conch.Job<E> job;
   private final PlanRunRequest.Builder request;
   private final boolean retries;
+  private final RetryLog retryLog;
   private Lease lease; // null without the lock
   private JobRun ownRun; // null until this call has run the job
   /** What the last run has thrown; null if it succeeded. It is an E, or unchecked. */
@@ -45,6 +46,7 @@ final class JobCall<E extends Exception> {
 
   JobCall(Core core, String name, Schedule schedule, JobOptions options, Conch.Job<E> job) {
     this.core = core;
+    retryLog = new RetryLog(core);
     this.job = Objects.requireNonNull(job);
     spec = options.lock.toSpec(name);
     request = schedule.template.toBuilder().setName(name).setHost(Labels.host()).setUser(Labels.user());
@@ -114,6 +116,9 @@ final class JobCall<E extends Exception> {
     }
     PlanRunResponse done = PlanRunResponse.newBuilder().setAction(PlanRunResponse.Action.DONE).build();
     boolean mayRetry = retries && !(failure instanceof InterruptedException) && !(failure instanceof Error);
+    if (failure != null && mayRetry) {
+      retryLog.warn("job " + spec.name() + ": this attempt has failed", failure);
+    }
     if (failure != null && !lease.isHeld()) {
       release();
       return mayRetry ? plan() : done;

@@ -13,12 +13,14 @@ final class LeadLoop {
   private LeadLoop() {}
 
   static void run(Core core, ClaimSpec spec, Conch.Task<Leadership, ?> task) throws InterruptedException {
+    RetryLog retryLog = new RetryLog(core);
+    String message = "election " + spec.name() + ": campaigning again";
     for (long pauseMillis = MIN_PAUSE_MILLIS; ; pauseMillis = Math.min(2 * pauseMillis, MAX_PAUSE_MILLIS)) {
       long electedAt = Clock.NEVER;
       try {
         Leadership leadership = new Leadership(Acquirer.acquire(core, spec, Thread.currentThread()));
         electedAt = Clock.now();
-        LockScope.runAndRelease(leadership, Conch.asWork(task));
+        LockScope.runAndRelease(leadership, Conch.asWork(leader -> TermReason.runAndNote(leader, task)));
         return;
       } catch (InterruptedException e) {
         throw e;
@@ -27,7 +29,11 @@ final class LeadLoop {
           throw error;
         }
         core.checkOpen();
-        Core.LOG.log(e instanceof LockLostException ? Level.INFO : Level.WARNING, "election " + spec.name() + ": campaigning again", e);
+        if (e instanceof LockLostException) {
+          core.workers.log(Level.INFO, message, e);
+        } else {
+          retryLog.warn(message, e);
+        }
       }
       if (Clock.now() - electedAt >= LONG_TERM_MILLIS) {
         pauseMillis = MIN_PAUSE_MILLIS;

@@ -10,7 +10,7 @@ import java.util.Optional;
  * @param token its fencing token
  * @param ended released, closed, expired, ended (by an operator), broken or transferred
  * @param value the last value that it set
- * @param reason the reason, if an operator ended the hold
+ * @param reason the reason, if an operator ended the hold, or how a leader's work ended
  * @param by the name of that operator
  */
 public record Predecessor(long token, String ended, String value, String reason, String by) {

@@ -88,7 +88,7 @@ final class Release {
     if (claim.spec.isElection()) {
       return Request.newBuilder().setResign(ResignRequest.newBuilder()
           .setSession(session.id).setSequence(sequence).setAcked(session.acked()).setName(name).setToken(claim.grant.token())
-          .setEnded(stopped));
+          .setEnded(stopped).setReason(stopped ? "" : claim.resignReason));
     }
     return Request.newBuilder().setRelease(ReleaseRequest.newBuilder()
         .setSession(session.id).setSequence(sequence).setAcked(session.acked()).setName(name).setToken(claim.grant.token())

@@ -12,6 +12,7 @@ import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.stream.Stream;
 
 /** Delivers calls over one connection, and replaces the connection if its node is bad. The lock of the core guards everything. */
 final class Transport {
@@ -28,6 +29,7 @@ final class Transport {
 
   final HealthCheck health = new HealthCheck(this);
   private final Core core;
+  private final RetryLog rejections;
   /** In the order of their start. Each waiting thread, watch and closing session has one or two. */
   private final Set<Call> calls = new LinkedHashSet<>();
   private final Map<Long, Call> inFlight = new HashMap<>();
@@ -46,6 +48,7 @@ final class Transport {
 
   Transport(Core core) {
     this.core = core;
+    rejections = new RetryLog(core);
   }
 
   void send(Call call) {
@@ -191,7 +194,15 @@ final class Transport {
     core.workers.log(Level.DEBUG, "cannot connect to " + lastProblem);
     if (failure instanceof ConchException error && !error.isRetryable() && connection == null) {
       calls.stream().filter(call -> !call.outlastsOutage()).toList().forEach(call -> fail(call, error));
+      warnOfRejection(error);
     }
+  }
+
+  /** Watches and queued claims outlast a rejected credential, so no caller gets the error. The warning names one of them. */
+  private void warnOfRejection(ConchException error) {
+    Stream<String> claims = core.claims.stream().filter(claim -> !claim.ended.isDone()).map(claim -> claim.spec.name());
+    Stream.concat(claims, core.watches.stream().map(Watch::name)).findFirst()
+        .ifPresent(name -> rejections.warn(name + ": the cluster rejects the connection; retrying", error));
   }
 
   /** Closes the connection. Its calls wait for the next connection. */

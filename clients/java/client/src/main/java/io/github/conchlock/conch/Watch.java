@@ -74,6 +74,10 @@ public final class Watch implements AutoCloseable {
     core.transport.send(call);
   }
 
+  String name() {
+    return key.toStringUtf8();
+  }
+
   void tick(long now) {
     boolean isConnected = core.transport.health.outageMillis(now) < OUTAGE_MILLIS;
     if (connected != isConnected) {

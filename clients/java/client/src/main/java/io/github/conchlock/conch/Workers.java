@@ -38,10 +38,14 @@ final class Workers {
     tasks.execute(() -> runLogged(task));
   }
 
-  /** Logs a message later, for a caller that holds the lock of the core. */
+  /** Logs a message later, for a caller that holds the lock of the core, or whose work a blocked log must not stop. */
   void log(Level level, String message) {
+    log(level, message, null);
+  }
+
+  void log(Level level, String message, Throwable cause) {
     if (Core.LOG.isLoggable(level)) {
-      messages.execute(() -> Core.LOG.log(level, message));
+      messages.execute(() -> Core.LOG.log(level, message, cause));
     }
   }
 }

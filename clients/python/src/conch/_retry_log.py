@@ -1,0 +1,25 @@
+"""Reports the errors that a call retries, which its caller never sees."""
+
+from __future__ import annotations
+
+import logging
+import math
+
+from ._clock import _now
+from ._workers import _log_later
+
+_WARNING_INTERVAL = 30.0  # seconds after which the same cause is logged again
+
+
+class _RetryLog:
+    """Logs a new cause at once, and a lasting cause at a low rate. Threads that race for it may both log."""
+
+    def __init__(self) -> None:
+        self._cause, self._logged_at = "", -math.inf
+
+    def warn(self, message: str, name: str, error: BaseException) -> None:
+        """Log a warning. message has one placeholder for the name, and one for the error."""
+        cause = f"{type(error).__name__}: {error}"
+        if cause != self._cause or _now() - self._logged_at >= _WARNING_INTERVAL:
+            self._cause, self._logged_at = cause, _now()
+            _log_later(logging.WARNING, message, name, cause)
