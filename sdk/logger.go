@@ -17,6 +17,10 @@ func loggerOf(cfg Config) *slog.Logger {
 	return slog.New(noTimestampHandler{zerolog.NewSlogHandler(cfg.Logger)})
 }
 
+// Logger returns the logger of the client's Config, or slog.Default if the Config has none. Packages that build on the client use it
+// for problems that would otherwise go unnoticed.
+func (c *Client) Logger() *slog.Logger { return c.loggerOrDefault() }
+
 // loggerOrDefault returns the logger for problems that the program cannot learn of in any other way.
 func (c *core) loggerOrDefault() *slog.Logger {
 	if c.cfg.Slog == nil && reflect.ValueOf(c.cfg.Logger).IsZero() { // A zerolog.Logger is not comparable.

@@ -46,7 +46,7 @@ type jobRunRow struct {
 	Due         int64  `json:"due"`
 	Started     int64  `json:"started"`
 	Ended       int64  `json:"ended,omitempty"`
-	Result      string `json:"result"` // running, lost, ended, succeeded or "exit code N"
+	Result      string `json:"result"` // running, lost, ended, succeeded or "exit code N", and any cause in parentheses
 	Failed      bool   `json:"failed,omitempty"`
 	Host        string `json:"host,omitempty"`
 	Attempt     int    `json:"attempt,omitempty"`
@@ -188,7 +188,7 @@ func jobRunTable(runs []jobrecord.Run, j jobindex.Job) table {
 		row := newJobRunRow(&run, i == len(runs)-1 && (j.Running || j.Last() == nil || run.Token != j.Last().Token))
 		addStderr(&row, run.Stderr)
 		if failure := jobrecord.ReplacedFailure(&run); failure != nil {
-			attempt := jobrecord.Run{Period: run.Period, Host: failure.Host, Started: failure.Started, Exit: failure.Exit}
+			attempt := jobrecord.Run{Period: run.Period, Host: failure.Host, Started: failure.Started, Exit: failure.Exit, Cause: failure.Cause}
 			row.Replaced = new(newJobRunRow(&attempt, false))
 			addStderr(row.Replaced, failure.Stderr)
 		}
@@ -203,20 +203,20 @@ func newJobRunRow(run *jobrecord.Run, holdsLock bool) jobRunRow {
 		Due: run.Begin.UnixMilli(), Started: run.Started.UnixMilli(), Host: jobrecord.TruncateText(run.Host),
 		Attempt: run.Attempt, MaxAttempts: run.MaxAttempts, Missed: run.Missed,
 	}
-	if run.Ended != nil {
-		row.Ended = run.Ended.UnixMilli()
+	if end, ok := jobrecord.EndOf(run); ok {
+		row.Ended = end.UnixMilli()
 	}
 	switch {
 	case run.Succeeded():
 		row.Result = "succeeded"
 	case run.Exit != nil:
-		row.Result, row.Failed = fmt.Sprintf("exit code %d", *run.Exit), true
+		row.Result, row.Failed = jobrecord.FailureLabel(run.Exit, run.Cause), true
 	case run.Ended != nil:
 		row.Result = "ended"
 	case holdsLock:
 		row.Result = "running"
 	default:
-		row.Result, row.Failed = "lost", true
+		row.Result, row.Failed = jobrecord.FailureLabel(nil, run.Cause), true
 	}
 	return row
 }

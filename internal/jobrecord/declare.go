@@ -66,15 +66,17 @@ func IsJob(r *Record) bool {
 	return isDeclared
 }
 
-// Declare records that the cron schedule s is installed for a job, and reports whether the record has changed. It changes nothing if s
-// is the declared schedule or, without a declaration, the schedule of the last run. Due times from since on need a run, so since should
-// be the current time or the due time that the caller is handling.
+// Declare records that the cron schedule s is installed for a job, and reports whether the record has changed. If s is the declared
+// schedule or, without a declaration, the schedule of the last run, only the grace time can change. Due times from since on need a run, so
+// since should be the current time or the due time that the caller is handling.
 func Declare(r *Record, s Schedule, since time.Time) bool {
 	d := declaration{Cron: s.Cron(), Zone: s.zone().String(), GraceMillis: s.Grace.Milliseconds(), Since: since.UTC().Round(0)}
 	old, last := r.activeDeclaration(), r.Last()
 	switch {
-	case old == nil && last != nil && last.Cron == d.Cron && last.Zone == d.Zone:
-		return false
+	case old == nil && last != nil && last.Cron == d.Cron && last.Zone == d.Zone && s.cron.Next(last.Begin).Equal(last.End):
+		isChanged := last.GraceMillis != d.GraceMillis
+		last.GraceMillis = d.GraceMillis
+		return isChanged
 	case old != nil && old.Cron == d.Cron && old.Zone == d.Zone:
 		d.Since, d.Overdue, d.Missed = old.Since, old.Overdue, old.Missed
 		r.declared = &d
@@ -84,6 +86,7 @@ func Declare(r *Record, s Schedule, since time.Time) bool {
 	case last != nil:
 		d.Since = later(d.Since, last.Begin.Add(time.Millisecond))
 	}
+	r.keepDeclaredSkip(d.Since)
 	d.Overdue, d.Missed = r.findOverdue(d.Since)
 	r.declared = &d
 	if last == nil {
@@ -157,8 +160,8 @@ func (r *Record) nextDeclaredDue(s Schedule) time.Time {
 
 // isStillOverdue reports whether the job was overdue when its schedule was declared, and no run or pause has covered that due time since.
 func (r *Record) isStillOverdue() bool {
-	overdue, last := r.declared.Overdue, r.Last()
-	return !overdue.IsZero() && (last == nil || !last.End.After(overdue)) && (r.Pause == nil || !r.Pause.Until.After(overdue))
+	overdue := r.declared.Overdue
+	return !overdue.IsZero() && !r.hasRunSince(overdue) && (r.Pause == nil || !r.Pause.Until.After(overdue))
 }
 
 // missedSinceDeclaration implements Missed for the declared schedule s.
@@ -182,7 +185,7 @@ func (r *Record) declaredPeriodsWithoutRun(begin time.Time) (n int, ok bool) {
 		return 0, false
 	}
 	n = s.Between(r.firstDeclaredDue(s), begin)
-	if last := r.Last(); last == nil || !last.End.After(r.declared.Overdue) {
+	if !r.hasRunSince(r.declared.Overdue) {
 		n += r.declared.Missed
 	}
 	if r.Pause != nil && r.Pause.From.Before(since) {

@@ -110,14 +110,20 @@ func TestChangedScheduleSetsTheNextDueTime(t *testing.T) {
 	}
 }
 
-func TestJobIsNotLateForDueTimeSkippedAfterScheduleChange(t *testing.T) {
+func TestDueTimeSkippedAfterScheduleChangeIsReportedAsSkippedNotLate(t *testing.T) {
 	var r Record
 	callAt(t, &r, cronIn(t, "0 0 * * *", "UTC"), friday)
 	s := declareAt(t, &r, "0 1 * * *", friday.Add(time.Minute))
 	if callAt(t, &r, s, friday.Add(time.Hour)) {
 		t.Fatal("the daily job ran again an hour after its last run, want the call to be skipped")
 	}
-	checkMonitoring(t, r, friday.Add(day+time.Hour), friday.Add(day+time.Hour), false, 0)
+	checkMonitoring(t, r, friday.Add(time.Hour), friday.Add(day+time.Hour), false, 0)
+	const want = "skipped its run of 2027-01-01 01:00:00 UTC, because it had already run under another schedule"
+	if got := problemAt(t, r, friday.Add(day+time.Hour), false); got != want {
+		t.Errorf("until the next run, Problem = %q, want %q", got, want)
+	}
+	callAt(t, &r, s, friday.Add(day+time.Hour))
+	checkMonitoring(t, r, friday.Add(day+time.Hour), friday.Add(2*day+time.Hour), false, 0)
 }
 
 func TestOverdueJobStaysLateAfterScheduleChange(t *testing.T) {

@@ -16,13 +16,15 @@ func largestRecord() Record {
 			Period: Period{at, at.Add(time.Minute)}, Missed: 1 << 30, Paused: 1 << 30, Attempt: 1 << 30, Token: 1 << 63,
 			Under: escaped(512), Host: escaped(256), User: escaped(256), Started: at, Ended: &at, Exit: &exit, Called: at,
 			MovedMillis: 1 << 40, Done: true, Cron: strings.Repeat("1", 512), Zone: strings.Repeat("z", 64), GraceMillis: 1 << 34,
-			MaxAttempts: 1 << 30, replaced: &Failure{Host: escaped(256), Started: at, Exit: &exit},
+			MaxAttempts: 1 << 30, Cause: CauseNotStarted, DurationMillis: 1 << 40,
+			replaced: &Failure{Host: escaped(256), Started: at, Exit: &exit, Cause: CauseNotStarted, Attempt: 1 << 30},
 		})
 	}
 	r.Last().Stderr = escaped(MaxStderrBytes)
 	r.declared = &declaration{
 		Cron: r.Last().Cron, Zone: r.Last().Zone, GraceMillis: 1 << 34, Since: at.Add(time.Hour), Overdue: at, Missed: 1 << 30,
 	}
+	NoteRejectedCrontab(&r, escaped(256), at)
 	StartPause(&r, at, 0, escaped(256), escaped(256))
 	return r
 }

@@ -1,6 +1,10 @@
 package jobrecord
 
-import "time"
+import (
+	"maps"
+	"slices"
+	"time"
+)
 
 // notes holds the optional fields of a record that describe no single run. Versions up to 1.3 may drop a note when they rewrite the
 // record, and the Python and Node clients preserve a note without knowing it. So no note may prevent a double run, and a reader
@@ -9,6 +13,13 @@ import "time"
 type notes struct {
 	// Overdue is the due time for which the job was reported when a pause began, or zero.
 	Overdue time.Time `json:"overdue,omitzero"`
+	// LastSuccess is the end of the latest successful run, once the record no longer has that run.
+	LastSuccess time.Time   `json:"last_success,omitzero"`
+	Skipped     *skip       `json:"skipped,omitempty"`
+	Rejected    *rejection  `json:"rejected,omitempty"`
+	Withdrawn   *withdrawal `json:"withdrawn,omitempty"`
+	// Standbys says, by a random ID of each replica, until when the replica waits for a free slot.
+	Standbys map[string]time.Time `json:"standbys,omitempty"`
 }
 
 // currentNotes returns the notes that the runs have not made obsolete.
@@ -17,7 +28,34 @@ func (r *Record) currentNotes() notes {
 	if r.hasRunSince(n.Overdue) {
 		n.Overdue = time.Time{}
 	}
+	if !n.LastSuccess.After(r.lastRetainedSuccess()) {
+		n.LastSuccess = time.Time{}
+	}
+	if n.Skipped != nil && n.Skipped.isObsolete(r) {
+		n.Skipped = nil
+	}
+	if n.Rejected != nil && r.hasRunSince(n.Rejected.Until) {
+		n.Rejected = nil
+	}
+	if w := n.Withdrawn; w != nil && w.cronID != r.monitoredCron() {
+		n.Withdrawn = nil
+	}
+	n.Standbys = maps.Clone(n.Standbys)
+	maps.DeleteFunc(n.Standbys, func(_ string, until time.Time) bool { return r.hasRunSince(until) })
 	return n
+}
+
+// lastSuccess returns the end of the job's latest successful run, or zero.
+func (r *Record) lastSuccess() time.Time { return later(r.notes.LastSuccess, r.lastRetainedSuccess()) }
+
+// lastRetainedSuccess is like lastSuccess, but covers only the record's runs.
+func (r *Record) lastRetainedSuccess() time.Time {
+	for _, run := range slices.Backward(r.Runs) {
+		if run.Succeeded() && run.Ended != nil {
+			return *run.Ended
+		}
+	}
+	return time.Time{}
 }
 
 // hasRunSince reports whether a run has started at or after t. A run that an early clock has started counts from its due time.

@@ -18,8 +18,8 @@ type Pause struct {
 // endOfTime is the Until of an indefinite pause.
 var endOfTime = time.Date(9999, time.January, 1, 0, 0, 0, 0, time.UTC)
 
-// Indefinite reports whether the pause lasts until an operator resumes the job.
-func (p *Pause) Indefinite() bool { return !p.Until.Before(endOfTime) }
+// Indefinite reports whether the pause lasts until an operator resumes the job. It returns false if p is nil.
+func (p *Pause) Indefinite() bool { return p != nil && !p.Until.Before(endOfTime) }
 
 // Paused reports whether the job is paused at the given time on the cluster's clock.
 func (r *Record) Paused(now time.Time) bool { return r.Pause != nil && now.Before(r.Pause.Until) }
@@ -31,6 +31,7 @@ func StartPause(r *Record, now time.Time, d time.Duration, user, reason string) 
 		p.Until = p.From.Add(d)
 	}
 	r.keepOverdue(now)
+	r.keepDeclaredSkip(now)
 	_, p.Missed = r.Missed(now)
 	if r.Pause != nil {
 		p.Missed += r.Pause.Missed

@@ -84,6 +84,10 @@ type Run struct {
 	MaxAttempts int `json:"max_attempts,omitempty"`
 	// Stderr is the last 2 KiB of the command's standard error, if the caller kept it. Only the newest failed run has it.
 	Stderr string `json:"stderr,omitempty"`
+	// Cause says why the run failed or was lost, if more than its exit code is known. DurationMillis is how long a lost run lasted, or 0
+	// if that is unknown. Versions up to 1.3 drop these fields when they rewrite the record.
+	Cause          string `json:"cause,omitempty"`
+	DurationMillis int64  `json:"duration_ms,omitempty"`
 
 	replaced *Failure // see ReplacedFailure
 }
@@ -151,6 +155,14 @@ func (r *Record) Last() *Run {
 	return &r.Runs[len(r.Runs)-1]
 }
 
+// LastRun returns a copy of the latest run. ok is false, and the run is zero, if the job has never run.
+func (r *Record) LastRun() (run Run, ok bool) {
+	if last := r.Last(); last != nil {
+		return *last, true
+	}
+	return Run{}, false
+}
+
 // Next returns the run that a call at t may start. ok is false if the job already ran in that period. Callers must check
 // [Record.Paused] first.
 func (r *Record) Next(s Schedule, t time.Time, retry bool) (run Run, ok bool) {
@@ -161,6 +173,8 @@ func (r *Record) Next(s Schedule, t time.Time, retry bool) (run Run, ok bool) {
 	switch {
 	case last == nil || r.isDue(s, p):
 		return r.newRun(s, p, r.periodsWithoutRun(s, p.Begin)), true
+	case NeedsRestart(r, s, t):
+		return Run{Period: last.Period, Attempt: last.Attempt, Missed: last.Missed, Paused: last.Paused}, true
 	case retry && !last.Succeeded() && !last.Done && t.Before(last.End):
 		return Run{Period: last.Period, Attempt: last.Attempt + 1, Missed: last.Missed, Paused: last.Paused}, true
 	}
@@ -329,6 +343,7 @@ func (r *Record) Missed(now time.Time) (Period, int) {
 
 // Put records a run, and replaces any earlier attempt in the same period.
 func (r *Record) Put(s Schedule, run Run) {
+	r.notes.LastSuccess = r.lastSuccess()
 	r.EveryMillis, r.AtMillis = s.Every.Milliseconds(), nil
 	run.Cron, run.Zone, run.GraceMillis = s.Cron(), "", s.Grace.Milliseconds()
 	if s.cron != nil { // Without AtMillis, released versions skip the job until the end of this run's period.
@@ -381,15 +396,15 @@ func (r *Record) Encode() ([]byte, error) {
 	return value, nil
 }
 
-// EndRun records that a run ended after the given time. exit is nil if the outcome is unknown. EndRun returns false if the record
-// no longer contains the run, because the job was removed.
+// EndRun records that a run ended after the given time. exit is nil if the outcome is unknown. The run gets the Cause of started.
+// EndRun returns false if the record no longer contains the run, because the job was removed.
 func EndRun(r *Record, started Run, took time.Duration, exit *int) bool {
 	for i := range r.Runs {
 		run := &r.Runs[i]
 		// A correction of the cluster's clock changes Started, but only in a run that has Called.
 		if run.Token == started.Token && run.Called.Equal(started.Called) && (!run.Called.IsZero() || run.Started.Equal(started.Started)) {
 			ended := run.Started.Add(took).Truncate(time.Millisecond)
-			run.Ended, run.Exit = &ended, exit
+			run.Ended, run.Exit, run.Cause = &ended, exit, started.Cause
 			return true
 		}
 	}

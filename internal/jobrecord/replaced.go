@@ -10,10 +10,13 @@ type Failure struct {
 	Host    string    `json:"host"`
 	Started time.Time `json:"started"` // on the cluster's clock; later corrections of that clock do not change it
 	Exit    *int      `json:"exit"`    // the exit code; nil if the attempt was lost
+	Cause   string    `json:"cause,omitempty"`
 	// Stderr is the attempt's [Run.Stderr], until a later run fails.
 	Stderr string `json:"stderr,omitempty"`
 	// Attempt is set only for an extra run in a period that already had a success. It shows whether another success has followed.
 	Attempt int `json:"attempt,omitempty"`
+
+	isImplied bool // only the number of the next attempt shows the failure, because versions up to 1.2 keep no replaced attempt
 }
 
 // ReplacedFailure returns the latest failure among the earlier attempts of a run's period, or nil. The caller must not change it.
@@ -21,7 +24,7 @@ func ReplacedFailure(run *Run) *Failure { return run.replaced }
 
 // failureReplacedBy returns the latest failure of the period, once next has taken the place of r.
 func (r *Run) failureReplacedBy(next Run) *Failure {
-	if next.Attempt <= r.Attempt || !r.failed(false) {
+	if (next.Attempt <= r.Attempt && r.Cause != CauseNotStarted) || !r.failed(false) {
 		return r.replaced
 	}
 	failure := r.asFailure()
@@ -32,11 +35,10 @@ func (r *Run) failureReplacedBy(next Run) *Failure {
 }
 
 func (r *Run) asFailure() *Failure {
-	return &Failure{Host: TruncateText(r.Host), Started: r.Started, Exit: r.Exit, Stderr: r.Stderr}
+	return &Failure{Host: TruncateText(r.Host), Started: r.Started, Exit: r.Exit, Cause: r.Cause, Stderr: r.Stderr}
 }
 
 // failureBeforeLast returns the failure of the run or attempt that preceded the last run, or nil if there was no such failure.
-// The result is empty if a version up to 1.2 has repeated a run, because those versions keep no replaced attempt.
 func (r *Record) failureBeforeLast() *Failure {
 	last := r.Last()
 	switch {
@@ -47,7 +49,7 @@ func (r *Record) failureBeforeLast() *Failure {
 	case last.Done:
 		return nil
 	case last.Attempt > 1 && !IsFloating(r): // The replaced run of a floating schedule may have ended with an unknown result.
-		return &Failure{}
+		return &Failure{isImplied: true}
 	}
 	for _, run := range slices.Backward(r.Runs[:len(r.Runs)-1]) {
 		switch {

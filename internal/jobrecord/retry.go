@@ -18,33 +18,42 @@ func HasAttemptsLeft(run Run, maxAttempts int) bool {
 	return maxAttempts <= 0 || run.Attempt < maxAttempts
 }
 
-// retryBackoff returns the time between the end of a failed attempt and the start of the next.
-func retryBackoff(s Schedule, attempt int) time.Duration {
-	return min(minRetryBackoff<<min(max(attempt-1, 0), 10), maxRetryBackoff, s.Every/10)
+// RetryPolicy decides when a caller repeats a failed run.
+type RetryPolicy struct {
+	Attempts int           // the limit of runs in one period, or 0
+	MinDelay time.Duration // the shortest backoff, or 0
 }
 
-// OwnRetryBackoff returns how long the caller of a failed attempt waits before it tries the next.
-func OwnRetryBackoff(s Schedule, attempt, maxAttempts int) time.Duration {
-	backoff := retryBackoff(s, attempt)
-	if maxAttempts <= 0 {
+// Backoff returns the time between the end of a failed attempt and the start of the next.
+func (p RetryPolicy) Backoff(s Schedule, attempt int) time.Duration {
+	return max(p.MinDelay, min(minRetryBackoff<<min(max(attempt-1, 0), 10), maxRetryBackoff, s.Every/10))
+}
+
+// isShared reports whether the backoff applies to all callers. Callers without a limit have no attempts to save, and released versions
+// run at once.
+func (p RetryPolicy) isShared() bool { return p.Attempts > 0 || p.MinDelay > 0 }
+
+// OwnBackoff returns how long the caller of a failed attempt waits before it tries the next.
+func (p RetryPolicy) OwnBackoff(s Schedule, attempt int) time.Duration {
+	backoff := p.Backoff(s, attempt)
+	if !p.isShared() {
 		return backoff
 	}
 	return backoff + min(backoff/2, maxRetryHandicap)
 }
 
-// RetryDelay returns how long any caller must still wait before it repeats the last run. now is on the cluster's clock. The backoff
-// counts from the recorded end of that run, or from its start if the run was lost. The job must have a run.
-//
-// Only callers with a limit share the backoff. Callers without a limit have no attempts to save, and released versions run at once.
-func RetryDelay(r *Record, s Schedule, maxAttempts int, now time.Time) time.Duration {
-	if maxAttempts <= 0 {
+// Remaining returns how long any caller must still wait before it repeats the last run. now is on the cluster's clock. The backoff
+// counts from the end of that run, or from its start if the end is unknown.
+func (p RetryPolicy) Remaining(r *Record, s Schedule, now time.Time) time.Duration {
+	last := r.Last()
+	if last == nil || !p.isShared() {
 		return 0
 	}
-	last := r.Last()
-	backoff, since := retryBackoff(s, last.Attempt), last.Started
-	if last.Ended != nil {
-		since = *last.Ended
+	since, ok := EndOf(last)
+	if !ok {
+		since = last.Started
 	}
+	backoff := p.Backoff(s, last.Attempt)
 	return min(max(since.Add(backoff).Sub(now), 0), backoff)
 }
 

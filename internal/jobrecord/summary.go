@@ -38,7 +38,12 @@ type Summary struct {
 	AwaitedDue time.Time
 	// LateAfter is when the job becomes late for AwaitedDue, or zero if the job has no grace time.
 	LateAfter time.Time
+	// LastSuccess is when the latest successful run ended, or zero.
+	LastSuccess time.Time
+	// LastDuration is how long the latest run with a known end took, or nil.
+	LastDuration *time.Duration
 
+	declaredSkip    *skip    // the first due time of the declared schedule, if that due time can get no run
 	priorFailure    *Failure // the failure directly before the last run, or nil
 	earlierFailures int      // failed or lost runs before the last run
 	toleratedGap    int      // periods without a run that are normal for this job
@@ -55,6 +60,7 @@ func Summarize(r Record) (s Summary, ok bool) {
 	case isDeclared:
 		s.Cron, s.Zone, s.Every, s.DeclaredSince = declared.Cron(), declared.Zone.String(), declared.Every, since
 		s.NextPeriod, s.Grace, grace = r.nextDeclaredDue(declared), declared.Grace, declared.Grace
+		s.declaredSkip = r.findDeclaredSkip(declared)
 		if r.isStillOverdue() {
 			s.NextPeriod = r.declared.Overdue
 		}
@@ -64,7 +70,7 @@ func Summarize(r Record) (s Summary, ok bool) {
 	default:
 		return Summary{}, false
 	}
-	s.notes, s.priorFailure = r.currentNotes(), shortenFailure(r.failureBeforeLast())
+	s.notes, s.priorFailure, s.LastSuccess = shortenNotes(r.currentNotes()), shortenFailure(r.failureBeforeLast()), r.lastSuccess()
 	s.setLateAfter(grace)
 	if r.Pause != nil {
 		pause := *r.Pause
@@ -73,6 +79,9 @@ func Summarize(r Record) (s Summary, ok bool) {
 	}
 	for i, run := range r.Runs {
 		s.MissedPeriods += run.Missed
+		if end, ok := EndOf(&run); ok {
+			s.LastDuration = new(max(0, end.Sub(run.Started)))
+		}
 		if i < len(r.Runs)-1 && run.failed(false) {
 			s.earlierFailures++
 		}
@@ -96,12 +105,24 @@ func (s *Summary) setLateAfter(grace time.Duration) {
 	}
 }
 
-// shortenFailure returns a copy of a failure without its texts. f may be nil.
+// shortenFailure returns the parts of a failure that monitoring reads. f may be nil.
 func shortenFailure(f *Failure) *Failure {
 	if f == nil {
 		return nil
 	}
-	return &Failure{Started: f.Started, Exit: f.Exit}
+	return &Failure{Exit: f.Exit, Cause: clonePrefix(f.Cause, maxCauseBytes), isImplied: f.isImplied}
+}
+
+// shortenNotes returns the parts of the notes that monitoring reads.
+func shortenNotes(n notes) notes {
+	short := notes{Overdue: n.Overdue}
+	if n.Skipped != nil {
+		short.Skipped = &skip{Due: n.Skipped.Due}
+	}
+	if n.Rejected != nil {
+		short.Rejected = &rejection{clonePrefix(n.Rejected.Host, maxTextBytes), n.Rejected.Until}
+	}
+	return short
 }
 
 // shortenRun drops a run's standard error, and cuts its other texts to the lengths that clients write.
@@ -109,7 +130,7 @@ func shortenRun(run Run) Run {
 	run.Host, run.User = clonePrefix(run.Host, maxTextBytes), clonePrefix(run.User, maxTextBytes)
 	run.Under, run.Cron = clonePrefix(run.Under, maxLockNameBytes), clonePrefix(run.Cron, cron.MaxExpressionBytes)
 	run.Zone, run.Stderr = clonePrefix(run.Zone, maxZoneBytes), ""
-	run.replaced = nil
+	run.Cause, run.replaced = clonePrefix(run.Cause, maxCauseBytes), nil
 	return run
 }
 
@@ -143,7 +164,7 @@ func (r *Run) failed(running bool) bool {
 	if r.Exit != nil {
 		return *r.Exit != 0
 	}
-	return r.Ended == nil && !running
+	return r.Ended == nil && (!running || !IsUnexplained(r))
 }
 
 // IsFailing reports whether the last finished run ended with a non-zero exit code, or was lost. A run in progress changes nothing.
@@ -173,28 +194,46 @@ func (s *Summary) FailedRuns(running bool) int {
 	return s.earlierFailures
 }
 
-// Problem says why the job needs attention, such as "failed with exit code 3". It returns "" unless the job is failing,
-// is late or has missed a period since its last run. A paused job is neither late, nor are its missed periods reported.
-func (s *Summary) Problem(now time.Time, running bool) string {
-	failure := ""
-	switch f := s.currentFailure(running); {
-	case f == nil:
-	case f.Exit != nil:
-		failure = fmt.Sprintf("failed with exit code %d", *f.Exit)
-	case f.Started.IsZero():
-		failure = "failed in its previous attempt"
-	default:
-		failure = "lost its lock before it finished"
+// SkippedDue returns the due time that is reported because it has lost its run to another schedule, or zero.
+func (s *Summary) SkippedDue(now time.Time) time.Time {
+	switch noted, declared := s.notes.Skipped, s.declaredSkip; {
+	case s.Paused(now):
+	case noted != nil:
+		return noted.Due
+	case declared != nil && now.Sub(declared.Due) > s.Grace: // No replica was there to note the skip, or only an older version.
+		return declared.Due
 	}
-	absence := s.describeAbsence(now)
-	switch {
-	case failure == "" || absence == "":
-		return failure + absence
-	case strings.HasPrefix(absence, "has missed"):
-		return failure + ", and " + absence + " since"
-	}
-	return failure + ", and " + absence
+	return time.Time{}
 }
+
+// HasRejectedCrontab reports whether a replica schedules the job from an earlier version of its crontab.
+func (s *Summary) HasRejectedCrontab(now time.Time) bool {
+	return s.notes.Rejected != nil && now.Before(s.notes.Rejected.Until)
+}
+
+// Problem says why the job needs attention, such as "failed with exit code 3", or returns "" for a healthy job. While a job is paused,
+// its missing runs are not reported.
+func (s *Summary) Problem(now time.Time, running bool) string {
+	var problems []string
+	if f := s.currentFailure(running); f != nil {
+		problems = append(problems, f.describe())
+	}
+	if absence := s.describeAbsence(now); absence != "" {
+		if problems != nil && strings.HasPrefix(absence, "has missed") {
+			absence += " since"
+		}
+		problems = append(problems, absence)
+	}
+	if due := s.SkippedDue(now); !due.IsZero() {
+		problems = append(problems, "skipped its run of "+formatDue(due)+", because it had already run under another schedule")
+	}
+	if s.HasRejectedCrontab(now) {
+		problems = append(problems, fmt.Sprintf("is in a crontab that conch cron cannot reload on %q", s.notes.Rejected.Host))
+	}
+	return strings.Join(problems, ", and ")
+}
+
+func formatDue(due time.Time) string { return due.UTC().Format("2006-01-02 15:04:05 MST") }
 
 // describeAbsence says which runs are missing since the last run, or returns "" if none is overdue. It evaluates no cron expression,
 // because a server calls it for thousands of jobs.
@@ -212,7 +251,7 @@ func (s *Summary) describeAbsence(now time.Time) string {
 	case missed > s.toleratedGap:
 		return fmt.Sprintf("has missed %d periods", missed)
 	case isLate:
-		return "is late for its run of " + s.AwaitedDue.UTC().Format("2006-01-02 15:04:05 MST")
+		return "is late for its run of " + formatDue(s.AwaitedDue)
 	}
 	return ""
 }

@@ -90,3 +90,44 @@ func TestLateJobIsLateAgainAfterPause(t *testing.T) {
 		}
 	}
 }
+
+func TestLastSuccessOutlivesItsRun(t *testing.T) {
+	for _, history := range []string{"0", "03", "0" + strings.Repeat(" 3", MaxRuns+1)} {
+		r, _ := playRuns(t, Schedule{Every: time.Hour}, history)
+		if s, _ := Summarize(r); !s.LastSuccess.Equal(friday.Add(time.Millisecond)) {
+			t.Errorf("after the runs %q, LastSuccess = %v, want the end of the first run", history, s.LastSuccess)
+		}
+	}
+}
+
+func TestLostRunWithCauseHasNoEndForOlderVersions(t *testing.T) {
+	r, now := playRuns(t, Schedule{Every: time.Hour}, "?")
+	RecordLoss(&r, 1, CauseTimeLimit, time.Minute)
+	const want = `"ended":null,"exit":null,"cause":"time_limit","duration_ms":60000`
+	if value, _ := r.Encode(); !strings.Contains(string(value), want) {
+		t.Errorf("the record is %s, want it to contain %s", value, want)
+	}
+	if got := problemAt(t, r, now, true); !strings.HasSuffix(got, "because it reached its time limit") {
+		t.Errorf("Problem = %q, want the time limit named", got)
+	}
+}
+
+func TestAccessorsAcceptJobThatNeverRan(t *testing.T) {
+	var declared Record
+	s := declareAt(t, &declared, "0 0 * * *", friday)
+	for _, r := range []Record{{}, declared} {
+		r.Correct(nil, Clock{Now: friday, Moved: time.Hour})
+		last, hasRun := r.LastRun()
+		_, missed := r.Missed(friday)
+		_, isDue := r.Next(s, friday, true)
+		for name, got := range map[string]bool{
+			"has a run": hasRun, "has succeeded": last.Succeeded(), "has missed a period": missed > 0, "is not due": !isDue,
+			"is paused": r.Paused(friday), "is paused indefinitely": r.Pause.Indefinite(),
+			"has a backoff": RetryPolicy{Attempts: 2}.Remaining(&r, s, friday) > 0,
+		} {
+			if got {
+				t.Errorf("a job that never ran %s, want the opposite", name)
+			}
+		}
+	}
+}

@@ -62,6 +62,9 @@ type Ending struct {
 	Final bool  // the caller must exit, so no retry may follow
 	// Stderr is the command's standard error, or the end of it. The record keeps the last 2 KiB if the run has failed.
 	Stderr string
+	// Cause is stored in the run unless the lock was lost; see [Run]. After "not_started", a later call within the schedule's Grace runs
+	// the command even without Retry, so that cause must be certain.
+	Cause string
 }
 
 // Caller makes one attempt to run a job.
@@ -78,6 +81,8 @@ type Caller struct {
 	// Join makes a call that would be skipped wait for the end of the period's run, so that [Skipped] has the run's result. A run
 	// without an end time was lost. The Cell's Lock method should have no timeout.
 	Join bool
+	// RetryDelay is the shortest time between the end of a failed run and its repetition, whichever caller made that run.
+	RetryDelay time.Duration
 
 	state callState
 	skew  time.Duration // the clock skew that has moved the current call into another period, or 0
@@ -141,8 +146,7 @@ func (c *Caller) acquireLock() (Lock, error) {
 	}
 	last := r.Last()
 	if last != nil && !c.mayRepeat(*last) && last.Token == holder && c.Schedule.Called(called, clock.Now).Before(last.End) {
-		c.noteSkew(called, clock.Now)
-		return nil, &Skipped{Run: *last}
+		return nil, c.skip(&r, called, clock.Now)
 	}
 	return c.waitForLock()
 }
@@ -170,8 +174,13 @@ func (c *Caller) checkStillDue() error {
 	if due && (run.Attempt == 1 || c.mayRepeat(*r.Last())) {
 		return nil
 	}
-	c.noteSkew(called, clock.Now)
-	return &Skipped{Run: *r.Last()}
+	return c.skip(&r, called, clock.Now)
+}
+
+// skip returns the result of a call that the record's last run makes unnecessary.
+func (c *Caller) skip(r *Record, called, cluster time.Time) error {
+	c.noteSkew(called, cluster)
+	return &Skipped{Run: *r.Last(), Due: jobrecord.SkippedDue(r, c.Schedule, c.Schedule.Called(called, cluster))}
 }
 
 // noteSkew makes Call return a ClockSkewError if the skew between the two clocks moves the call into another period.
@@ -192,6 +201,11 @@ func (c *Caller) recordStart(lock Lock) (Record, Run, error) {
 		now = lock.Since()
 	}
 	run, err := c.dueRun(&r, called, now)
+	if errors.As(err, new(*Skipped)) && jobrecord.NoteSkip(&r, c.Schedule, c.Schedule.Called(called, now)) {
+		if errors.Is(writeRecord(lock, r), ErrChanged) { // After any other error, the result of the call still tells of the skip.
+			err = ErrChanged
+		}
+	}
 	if err != nil {
 		return r, run, err
 	}
@@ -217,11 +231,12 @@ func (c *Caller) dueRun(r *Record, called, now time.Time) (Run, error) {
 			return Run{}, ErrNone
 		}
 		c.Schedule = schedule
+		jobrecord.ClearSkip(r)
 		return jobrecord.ExtraRun(r, c.Schedule, c.Schedule.Called(called, now)), nil
 	}
 	paused := r.Paused(cmp.Or(now, called))
 	run, due := r.Next(c.Schedule, c.Schedule.Called(called, now), c.retries())
-	isRetry := due && run.Attempt > 1
+	isRetry := due && run.Attempt > 1 && run.Attempt > r.Last().Attempt // A restart keeps its number.
 	if isRetry && !c.mayRepeat(*r.Last()) {
 		due = false
 	}
@@ -233,8 +248,7 @@ func (c *Caller) dueRun(r *Record, called, now time.Time) (Run, error) {
 	case paused:
 		return run, &Skipped{Pause: r.Pause}
 	case !due:
-		c.noteSkew(called, now)
-		return run, &Skipped{Run: *r.Last()}
+		return run, c.skip(r, called, now)
 	case isRetry:
 		return run, c.checkBackoff(r, cmp.Or(now, called))
 	}
@@ -244,6 +258,7 @@ func (c *Caller) dueRun(r *Record, called, now time.Time) (Run, error) {
 // recordEnd writes how a run ended, and preserves the changes that operators made to the record r during the run. If the write
 // fails, the run is reported as lost.
 func (c *Caller) recordEnd(lock Lock, r Record, run Run, took time.Duration, e Ending) {
+	run.Cause = e.Cause
 	for range maxWriteAttempts {
 		if !jobrecord.EndRun(&r, run, took, &e.Exit) {
 			return

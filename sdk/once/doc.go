@@ -38,6 +38,7 @@
 // After a schedule change, step 3 could skip a run, so the next period may start earlier. A shorter Every counts
 // from the start of the last period. With a different At, half of Every after that start is enough. A cron period
 // must start after the last run was called, and over half of the shorter Every after the last period began.
+// A due time that this rule leaves without a run is noted in the record, so that monitoring reports it.
 //
 // With [Caller.Retry], a call waits for the lock, and step 3 also repeats the last period's run until a run
 // succeeds, the period ends, or [Caller.Attempts] runs have started. The caller of a failed run backs off without the

@@ -24,6 +24,8 @@ var ErrPeriodEnded = errors.New("the period ended without a run, because an earl
 type Skipped struct {
 	Run   Run    // the period's run, unless the job is paused
 	Pause *Pause // nil unless the job is paused
+	// Due is zero unless the call's due time gets no run at all, because Run belongs to another schedule and was too recent.
+	Due time.Time
 }
 
 // Error describes the period's run.
@@ -31,6 +33,8 @@ func (s *Skipped) Error() string {
 	switch r := s.Run; {
 	case s.Pause != nil:
 		return "the job is paused"
+	case !s.Due.IsZero():
+		return "the run of " + s.Due.Format(time.RFC3339) + " was skipped, because the job had already run under another schedule"
 	case r.Exit == nil:
 		return "the job has already started in this period"
 	case *r.Exit == 0:

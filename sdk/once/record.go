@@ -45,7 +45,8 @@ type Schedule = jobrecord.Schedule
 //	End   time.Time
 type Period = jobrecord.Period
 
-// Record is a job's run history and its pause, which are stored in one key.
+// Record is a job's run history and its pause, which are stored in one key. A job that conch cron has loaded has a record before its
+// first run, so check the result of Last for nil, or use LastRun.
 //
 // Fields:
 //
@@ -59,6 +60,7 @@ type Period = jobrecord.Period
 //	Correct(zone *time.Location, now Clock)               // adjusts the runs after the cluster's clock was corrected
 //	Encode() ([]byte, error)                              // returns the format that Parse reads
 //	Last() *Run                                           // returns the latest run, or nil
+//	LastRun() (Run, bool)                                 // returns a copy of the latest run, or a zero Run and false
 //	Missed(now time.Time) (Period, int)                   // returns the span and number of periods missed since the last run
 //	Next(s Schedule, t time.Time, retry bool) (Run, bool) // returns the run that a call at t may start; check Paused first
 //	Paused(now time.Time) bool                            // reports whether the job is paused, on the cluster's clock
@@ -88,6 +90,11 @@ type Record = jobrecord.Record
 //	GraceMillis int64      // that schedule's Grace
 //	MaxAttempts int        // the caller's limit for Attempt, or 0; only for display
 //	Stderr      string     // the last 2 KiB of standard error, if the caller kept it; only in the newest failed run
+//
+//	Cause          string // why the run failed or was lost, or ""
+//	DurationMillis int64  // how long a lost run lasted, or 0 if that is unknown
+//
+// The causes are "signal", "time_limit", "stalled", "broken", "expired" and "not_started". Later versions may add others.
 //
 // Methods:
 //

@@ -33,6 +33,10 @@ type callState struct {
 // retries reports whether the caller repeats failed runs.
 func (c *Caller) retries() bool { return c.Retry || c.Attempts > 0 }
 
+func (c *Caller) retryPolicy() jobrecord.RetryPolicy {
+	return jobrecord.RetryPolicy{Attempts: c.Attempts, MinDelay: c.RetryDelay}
+}
+
 // mayRepeat reports whether the caller would repeat a run if that run failed.
 func (c *Caller) mayRepeat(run Run) bool {
 	return c.retries() && jobrecord.HasAttemptsLeft(run, c.Attempts)
@@ -49,7 +53,7 @@ func (c *Caller) runUntilDone() error {
 		case e.Final || (e.Exit == 0 && !e.Lost) || !c.mayRepeat(run):
 			return c.result(e.Err)
 		default:
-			delay = backoffError(jobrecord.OwnRetryBackoff(c.Schedule, run.Attempt, c.Attempts))
+			delay = backoffError(c.retryPolicy().OwnBackoff(c.Schedule, run.Attempt))
 			c.noteFailure(run, e.Err)
 		}
 		err = c.Cell.Pause(time.Duration(delay))
@@ -108,7 +112,7 @@ func (c *Caller) boundResult(r *Record, paused bool) error {
 // checkBackoff returns a backoffError if the call must wait before it repeats the record's last run. now is the cluster's time.
 func (c *Caller) checkBackoff(r *Record, now time.Time) error {
 	last := r.Last()
-	delay := jobrecord.RetryDelay(r, c.Schedule, c.Attempts, now)
+	delay := c.retryPolicy().Remaining(r, c.Schedule, now)
 	if delay == 0 || last.Token == c.state.backedOffToken {
 		return nil
 	}

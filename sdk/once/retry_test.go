@@ -309,3 +309,17 @@ func TestOnlyTheNewestFailedRunKeepsStderr(t *testing.T) {
 		}
 	})
 }
+
+func TestRetryDelayAppliesToEveryCaller(t *testing.T) {
+	withSharedJob(t, func(t *testing.T, f *sharedJob) {
+		options := Caller{Retry: true, RetryDelay: 10 * time.Minute}
+		broken := f.startCall("broken", options, commandExiting(time.Minute, 1))
+		if err := f.startCall("healthy", options, commandExiting(time.Minute, 0))(); err != nil {
+			t.Errorf("the healthy call returned %v, want no error", err)
+		}
+		_ = broken()
+		if want := []commandStart{{"broken", 0}, {"healthy", 11 * time.Minute}}; !slices.Equal(f.starts, want) {
+			t.Errorf("the starts are %v, want %v", f.starts, want)
+		}
+	})
+}

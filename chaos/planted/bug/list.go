@@ -192,6 +192,11 @@ const (
 	// Jobs.
 
 	LateRunUnreported
+	StartClearsFailure
+	PauseClearsLate
+	SkipUnreported
+	UnstartedCallDropped
+	FailedStartUsesPeriod
 
 	// Sharded elections.
 
@@ -367,7 +372,12 @@ var bugs = [...]struct{ name, breaks string }{
 	MissingZoneIgnored:    {"missing-zone-ignored", "the health check passes while a cell runs on a node whose zone is unknown"},
 	PlacementIgnoresZones: {"placement-ignores-zones", "a cell is placed in a recovery site that no request has named"},
 
-	LateRunUnreported: {"late-run-unreported", "a cron job whose run has not started within the grace time gets no warning"},
+	LateRunUnreported:     {"late-run-unreported", "a cron job whose run has not started within the grace time gets no warning"},
+	StartClearsFailure:    {"start-clears-failure", "a job's failure is cleared when its next run starts"},
+	PauseClearsLate:       {"pause-clears-late", "a late job is healthy after a pause"},
+	SkipUnreported:        {"skip-unreported", "a due time that loses its run to another schedule gets no warning"},
+	UnstartedCallDropped:  {"unstarted-call-dropped", "a call that fails before it records its run is not repeated"},
+	FailedStartUsesPeriod: {"failed-start-uses-period", "a recorded run whose command never started is not repeated"},
 
 	ShardMovesEarly: {"shard-moves-early", "a worker resigns a shard that moves before the shard's work has returned"},
 	ShardNotRescued: {"shard-not-rescued", "no worker takes the shard that the plan gives to a failing worker"},

@@ -15,6 +15,9 @@ import (
 // reconnect continually.
 const minConnectionAge = 5 * time.Second
 
+// maxTenures limits the result of [Store.Tenures]. Skipped calls may have held the lock since a job's last run.
+const maxTenures = 20
+
 // Store is the scheduler's access to the records and locks of jobs. Its methods are safe for concurrent use.
 type Store interface {
 	Read(ctx context.Context, job string) (Snapshot, error)
@@ -22,6 +25,8 @@ type Store interface {
 	Write(ctx context.Context, job string, record []byte, modRevision uint64) (bool, error)
 	// IsHeld reports whether a fencing token belongs to the current holder of a job's lock.
 	IsHeld(ctx context.Context, job string, token uint64) (bool, error)
+	// Tenures returns the latest holders of a job's lock.
+	Tenures(ctx context.Context, job string) ([]sdk.Tenure, error)
 	Close()
 }
 
@@ -92,6 +97,16 @@ func (c *Client) IsHeld(ctx context.Context, job string, token uint64) (isHeld b
 		return err
 	})
 	return isHeld, err
+}
+
+// Tenures implements [Store].
+func (c *Client) Tenures(ctx context.Context, job string) (tenures []sdk.Tenure, err error) {
+	err = c.request(ctx, func(ctx context.Context, client *sdk.Client) error {
+		history, err := client.LockHistory(ctx, job, maxTenures)
+		tenures = history.Tenures
+		return err
+	})
+	return tenures, err
 }
 
 // Close implements [Store]. The connection is closed when its last request has ended.

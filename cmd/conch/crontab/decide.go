@@ -18,6 +18,11 @@ const (
 	maxLeadWait = 5 * time.Second
 	// retryJoinSlack is added to the grace time within which a new replica repeats a failed run. It is the longest backoff.
 	retryJoinSlack = 5 * time.Minute
+	// retryHandicap is how much longer than the backoff a replica waits if the job has failed on it in this period. It exceeds maxSpread,
+	// so that a replica without a failure goes first. The replica of the latest failure waits twice as long.
+	retryHandicap = 1500 * time.Millisecond
+	// standbyPollInterval is the time between two reads while a replica leaves the last attempt to another replica.
+	standbyPollInterval = 15 * time.Second
 )
 
 // loadedJob is what the scheduler's ticks have found out about a job.
@@ -53,23 +58,28 @@ func (j *Job) hasSameLine(other *Job) bool {
 // jobState is what a replica remembers about a job. Everything that must survive a restart is in the job's record.
 type jobState struct {
 	loadedJob
+	replica string // see Scheduler.id
 
 	owed       time.Time // the due time for which this replica must still try to run the job, or zero
 	superseded time.Time // a due time that was still owed at the next due time, until the record shows whether it had a run; or zero
 	giveUpAt   time.Time // the time from which an outage drops owed; zero if the cluster has responded since the last failure
 	isNewLine  bool      // the record has not been examined since the line was loaded
-	mayDeclare bool      // a load or a due time is being handled, which are the only occasions to write
+	mayDeclare bool      // a load or a due time is being handled, which are the only occasions to declare
 	standBy    time.Time // the start of the period whose failed runs this replica repeats, or zero
+	lastCallBy time.Time // until when calls for owed that do not start the command are repeated; zero before the first such call
+	ownRun     once.Run  // the period and the number of the latest attempt that this replica has made with the current line
 }
 
 // assign applies what a tick has found. It returns a superseded due time for which the record could not be read in time, or zero.
 func (s *jobState) assign(a loadedJob) (missed time.Time) {
-	s.isNewLine = s.isNewLine || a.job != s.job
+	if a.job != s.job {
+		s.isNewLine, s.ownRun = true, once.Run{}
+	}
 	if !a.due.Equal(s.due) {
 		missed, s.superseded = s.superseded, s.owed
 		s.owed, s.giveUpAt = a.due, a.due.Add(a.job.Schedule.Grace)
 	}
-	s.loadedJob, s.mayDeclare = a, true
+	s.loadedJob, s.mayDeclare, s.lastCallBy = a, true, time.Time{}
 	return missed
 }
 
@@ -93,6 +103,22 @@ func (s *jobState) noteFailure(at time.Time) (dropped time.Time) {
 	return dropped
 }
 
+// noteNotStarted applies a call that has ended without starting the command.
+func (s *jobState) noteNotStarted(at time.Time) {
+	switch grace := s.job.Schedule.Grace; {
+	case !s.lastCallBy.IsZero():
+	case at.Sub(s.owed) < grace:
+		s.lastCallBy = s.owed.Add(grace)
+	default: // The job has been waiting for something else, and the failure gets a grace time of its own.
+		s.lastCallBy = at.Add(grace)
+	}
+}
+
+// hasTried reports whether this replica has made an attempt in the period of a run.
+func (s *jobState) hasTried(run once.Run) bool {
+	return s.ownRun.Attempt > 0 && s.ownRun.Begin.Equal(run.Begin)
+}
+
 // noteContact applies a response of the cluster.
 func (s *jobState) noteContact() { s.giveUpAt = time.Time{} }
 
@@ -107,7 +133,10 @@ func (s *jobState) examine(r *once.Record, now time.Time, clock once.Clock) (isC
 	if s.isNewLine && now.Sub(due) < schedule.Grace && jobrecord.WasScheduled(r, due) && !wasPausedAt(r, due) {
 		s.owed = due
 	}
-	return s.mayDeclare && jobrecord.Declare(r, schedule, s.installedSince(now, clock))
+	isDeclared := s.mayDeclare && jobrecord.Declare(r, schedule, s.installedSince(now, clock))
+	isSkipped := !s.owed.IsZero() && jobrecord.NoteSkip(r, schedule, s.owed)
+	hasLeftStandby := s.ownRun.Begin.Equal(due) && jobrecord.SetStandby(r, s.replica, cmp.Or(clock.Now, now), time.Time{})
+	return isDeclared || isSkipped || hasLeftStandby
 }
 
 // wasPausedAt reports whether the record's pause, which may have ended since, covers a time.
@@ -132,12 +161,15 @@ func (s *jobState) installedSince(now time.Time, clock once.Clock) time.Time {
 // decision is what a replica does about a job. The zero value means nothing until the next due time or edit.
 type decision struct {
 	isCall bool
+	run    once.Run // with isCall: the period and the number of the attempt
 	// holder is the token of a run without a recorded end, or 0. While that run holds the lock, isCall and delay do not apply.
 	holder uint64
 	// delay is the time after which to decide again, or 0.
 	delay time.Duration
 	// skipped is why a due time needs no call: a *once.Skipped or a *once.ClockSkewError. It is nil if no due time was settled.
 	skipped error
+	// dropped is a due time whose calls have failed to start the command for its whole grace time, or zero.
+	dropped time.Time
 }
 
 // decide returns what to do, given the record that examine has seen.
@@ -149,32 +181,56 @@ func (s *jobState) decide(r *once.Record, now time.Time, clock once.Clock) decis
 	}
 	next, isDue := r.Next(schedule, schedule.Called(now, clock.Now), s.job.Retry)
 	isPaused, last := r.Paused(cluster), r.Last()
-	var d decision
+	d := decision{run: next}
 	switch {
 	case isPaused || !isDue:
+	case jobrecord.NeedsRestart(r, schedule, schedule.Called(now, clock.Now)):
+		d.isCall = true
+	case next.Attempt == 1 && isOwed && !s.lastCallBy.IsZero() && now.After(s.lastCallBy):
+		d.dropped, s.owed = s.owed, time.Time{}
 	case next.Attempt == 1:
 		d.isCall = isOwed
 	case s.joinsRetries(last, cluster):
-		d.delay = jobrecord.RetryDelay(r, schedule, max(s.job.Attempts, 1), cluster) // Replicas share the backoff also without a limit.
+		d.delay = s.retryDelay(r, cluster)
 		d.isCall = d.delay == 0
 	}
 	if (d.isCall || d.delay > 0) && last != nil && last.Ended == nil {
 		d.holder = last.Token
 	}
 	if isOwed && (isPaused || next.Attempt != 1) {
-		s.owed = time.Time{}
 		d.skipped = s.explainSkip(r, now, cluster)
+		s.owed = time.Time{}
 	}
 	return d
 }
 
 // joinsRetries reports whether this replica repeats a run that has not succeeded. It leaves an old failure alone, so that adding
-// --attempts to a line does not repeat last week's run.
+// --attempts to a line does not repeat last week's run. A run that was lost with its machine is repeated at any age.
 func (s *jobState) joinsRetries(last *once.Run, cluster time.Time) bool {
-	if last.Ended == nil || cluster.Sub(*last.Ended) <= s.job.Schedule.Grace+retryJoinSlack {
+	end, _ := jobrecord.EndOf(last)
+	isMachineLost := last.Ended == nil && (last.Cause == "" || last.Cause == jobrecord.CauseExpired)
+	if isMachineLost || cluster.Sub(end) <= s.job.Schedule.Grace+max(retryJoinSlack, s.job.RetryDelay) {
 		s.standBy = last.Begin
 	}
 	return s.standBy.Equal(last.Begin) && jobrecord.HasAttemptsLeft(*last, s.job.Attempts)
+}
+
+// retryDelay returns how long this replica waits before it repeats the last run. The cause of a failure is often local, so a replica
+// that has had an attempt lets the others go first. It leaves the last attempt to a busy replica for up to nine tenths of the period.
+func (s *jobState) retryDelay(r *once.Record, cluster time.Time) time.Duration {
+	last := r.Last()
+	backoff := jobrecord.RetryPolicy{MinDelay: s.job.RetryDelay}.Backoff(s.job.Schedule, last.Attempt)
+	if s.hasTried(*last) {
+		reservedFor := last.End.Sub(cluster) - last.End.Sub(last.Begin)/10
+		if last.Attempt+1 == s.job.Attempts && reservedFor > 0 && jobrecord.HasOtherStandby(r, s.replica, cluster) {
+			return min(reservedFor, standbyPollInterval)
+		}
+		backoff += retryHandicap
+		if s.ownRun.Attempt == last.Attempt {
+			backoff += retryHandicap
+		}
+	}
+	return jobrecord.RetryPolicy{MinDelay: backoff}.Remaining(r, s.job.Schedule, cluster)
 }
 
 // explainSkip returns why a due time needs no call.
@@ -185,5 +241,5 @@ func (s *jobState) explainSkip(r *once.Record, now, cluster time.Time) error {
 	case jobrecord.IsMovedBySkew(s.job.Schedule, now, cluster):
 		return &once.ClockSkewError{Skew: now.Sub(cluster), Skipped: true}
 	}
-	return &once.Skipped{Run: *r.Last()}
+	return &once.Skipped{Run: *r.Last(), Due: jobrecord.SkippedDue(r, s.job.Schedule, s.owed)}
 }

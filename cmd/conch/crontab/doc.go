@@ -23,4 +23,8 @@
 //     Retry: the line asks for retries, attempts are left, and the backoff has passed.
 //  4. While another call runs the job, it checks that call's fencing token every second, and then returns to step 2.
 //  5. It starts a call, which makes one attempt. A changed line ends the call if it still waits, but never stops its command.
+//     If the call ends without starting the command, the worker backs off and returns to step 2, until the grace time has passed.
+//
+// Between due times, the reconciler visits the records for monitoring. It reports a rejected file, replaces the schedule of a replica that
+// has left, and records how a lost run ended.
 package crontab

@@ -16,6 +16,7 @@ import (
 
 	"github.com/conch-lock/conch/cmd/conch/child"
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/internal/jobrecord"
 	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/once"
@@ -26,25 +27,32 @@ type fakeCluster struct {
 	t        *testing.T
 	midnight time.Time
 
-	mu       sync.Mutex
-	latency  time.Duration
-	lag      time.Duration // how far the cluster's clock is behind
-	readErr  error
-	writeErr error
-	records  map[string][]byte
-	revision map[string]uint64
-	holders  map[string]uint64 // the token of each held lock
-	token    uint64
-	runs     []fakeRun
-	calls    int
-	writes   int // by schedulers
-	replicas []*fakeReplica
+	mu          sync.Mutex
+	latency     time.Duration
+	lag         time.Duration // how far the cluster's clock is behind
+	readErr     error
+	writeErr    error
+	records     map[string][]byte
+	parsed      map[string]once.Record // see parse
+	revision    map[string]uint64
+	holders     map[string]uint64 // the token of each held lock
+	token       uint64
+	runs        []fakeRun
+	tenures     []sdk.Tenure  // of the lost runs
+	failedStart time.Duration // when a recorded command last could not start, since midnight
+	calls       int
+	writes      int // by schedulers
+	replicas    []*fakeReplica
 }
 
 // fakeRun is a start of a command.
 type fakeRun struct {
 	job, command, replica string
 	at                    time.Duration // since midnight
+	line                  *Job
+	due                   time.Duration // CONCH_PERIOD, since midnight
+	ended                 time.Duration // since midnight; 0 while the command runs
+	hasFailed             bool          // the command failed, was killed, or could not report its success
 }
 
 // simulate runs a test in virtual time, and kills the replicas at its end.
@@ -52,6 +60,7 @@ func simulate(t *testing.T, test func(c *fakeCluster)) {
 	bubble.Test(t, func(t *testing.T) {
 		c := &fakeCluster{
 			t: t, midnight: time.Now(), records: map[string][]byte{}, revision: map[string]uint64{}, holders: map[string]uint64{},
+			parsed: map[string]once.Record{},
 		}
 		defer func() {
 			for _, r := range c.replicas {
@@ -96,7 +105,7 @@ func (c *fakeCluster) roundTrip(serve func() error) error {
 func (c *fakeCluster) Read(_ context.Context, job string) (s Snapshot, err error) {
 	err = c.roundTrip(func() (err error) {
 		s.ModRevision, s.Clock.Now = c.revision[job], time.Now().Add(-c.lag)
-		s.Record, err = once.Parse(c.records[job])
+		s.Record, err = c.parse(job)
 		return err
 	})
 	return s, err
@@ -122,10 +131,42 @@ func (c *fakeCluster) IsHeld(_ context.Context, job string, token uint64) (isHel
 	return isHeld, err
 }
 
+func (c *fakeCluster) Tenures(context.Context, string) (tenures []sdk.Tenure, err error) {
+	err = c.roundTrip(func() error {
+		tenures = slices.Clone(c.tenures)
+		return nil
+	})
+	return tenures, err
+}
+
+// problem returns what monitoring reports about a job.
+func (c *fakeCluster) problem(job string) string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	r, err := c.parse(job)
+	if err != nil {
+		return err.Error()
+	}
+	s, _ := jobrecord.Summarize(r)
+	return s.Problem(time.Now(), r.Last() != nil && c.holders[job] == r.Last().Token)
+}
+
+// parse returns a copy of a job's record. It decodes each revision once, which makes long simulations several times faster.
+func (c *fakeCluster) parse(job string) (r once.Record, err error) {
+	r, ok := c.parsed[job]
+	if !ok {
+		r, err = once.Parse(c.records[job])
+		c.parsed[job] = r
+	}
+	r.Runs = slices.Clone(r.Runs)
+	return r, err
+}
+
 func (c *fakeCluster) Close() {}
 
 func (c *fakeCluster) put(job string, record []byte) {
 	c.records[job] = record
+	delete(c.parsed, job)
 	c.revision[job]++
 }
 
@@ -164,6 +205,36 @@ func (c *fakeCluster) expectRuns(want ...string) {
 
 func (r fakeRun) String() string { return fmt.Sprintf("%q on %s at %v", r.command, r.replica, r.at) }
 
+// fault is a lasting fault of one machine.
+type fault string
+
+const (
+	commandFails fault = "commands fail at once"
+	callRejected fault = "calls have a rejected credential" // The scheduler's older connection still works.
+	allRejected  fault = "the scheduler and its calls have a rejected credential"
+	startFails   fault = "recorded commands cannot start"
+)
+
+// replicaStore is one replica's access to the cluster.
+type replicaStore struct {
+	*fakeCluster
+	replica *fakeReplica
+}
+
+func (s replicaStore) Read(ctx context.Context, job string) (Snapshot, error) {
+	if s.replica.has(allRejected) {
+		return Snapshot{}, sdk.ErrUnauthenticated
+	}
+	return s.fakeCluster.Read(ctx, job)
+}
+
+func (r *fakeReplica) has(f fault) (has bool) {
+	r.cluster.set(func() { has = r.fault == f })
+	return has
+}
+
+func (r *fakeReplica) setFault(f fault) { r.cluster.set(func() { r.fault = f }) }
+
 // fakeReplica is a Scheduler whose calls are goroutines. It implements Processes. A command is "DURATION EXIT_CODE", and then any text.
 type fakeReplica struct {
 	cluster *fakeCluster
@@ -176,13 +247,15 @@ type fakeReplica struct {
 	forwarded syscall.Signal
 
 	// The cluster's mutex guards the remaining fields.
-	jobs      []Job
-	log       []string
-	lastPID   int
-	calls     map[int]*fakeCall
-	peakCalls int
-	exits     []child.Exit
-	startErr  error
+	jobs       []Job
+	log        []string
+	lastPID    int
+	calls      map[int]*fakeCall
+	peakCalls  int
+	exits      []child.Exit
+	startErr   error
+	isRejected bool // the file is invalid, and jobs is its last valid version
+	fault      fault
 }
 
 // startReplica starts a replica with a crontab. A positive maxRunning limits its calls.
@@ -195,8 +268,8 @@ func (c *fakeCluster) startReplica(name, text string, maxRunning int) *fakeRepli
 	messages := report.New(io.Discard, false)
 	messages.Now, messages.Zone = time.Now, time.UTC
 	s := &Scheduler{
-		Load: r.load, Open: func(*Job) Store { return c }, Processes: r, MaxRunning: maxRunning, Signals: r.signals,
-		Messages: messages, Warn: r.logf, Inform: r.logf,
+		Load: r.load, Open: func(*Job) Store { return replicaStore{c, r} }, Processes: r, MaxRunning: maxRunning, Signals: r.signals,
+		Host: name, Messages: messages, Warn: r.logf, Inform: r.logf,
 	}
 	go func() {
 		defer close(r.done)
@@ -206,7 +279,7 @@ func (c *fakeCluster) startReplica(name, text string, maxRunning int) *fakeRepli
 	return r
 }
 
-// jobsOf parses a crontab, and applies the flags --retry, --attempts=N and --grace=DURATION.
+// jobsOf parses a crontab, and applies the flags --retry, --attempts=N, --retry-delay=D, --tz=ZONE and --grace=D.
 func jobsOf(t *testing.T, text string) []Job {
 	t.Helper()
 	file := Parse(text, testMachine{})
@@ -223,6 +296,11 @@ func jobsOf(t *testing.T, text string) []Job {
 			case "--attempts":
 				job.Retry = true
 				_, err = fmt.Sscan(value, &job.Attempts)
+			case "--retry-delay":
+				job.RetryDelay, err = time.ParseDuration(value)
+			case "--tz": // It must precede --grace.
+				zone, _ := time.LoadLocation(value)
+				job.Schedule, err = once.ParseCron(job.Expression, zone)
 			case "--grace":
 				job.Schedule.Grace, err = time.ParseDuration(value)
 			}
@@ -234,13 +312,13 @@ func jobsOf(t *testing.T, text string) []Job {
 	return file.Jobs
 }
 
-func (r *fakeReplica) load() (jobs []Job) {
-	r.cluster.set(func() { jobs = r.jobs })
-	return jobs
+func (r *fakeReplica) load() (jobs []Job, isRejected bool) {
+	r.cluster.set(func() { jobs, isRejected = r.jobs, r.isRejected })
+	return jobs, isRejected
 }
 
 func (r *fakeReplica) reload(text string) {
-	r.cluster.set(func() { r.jobs = jobsOf(r.cluster.t, text) })
+	r.cluster.set(func() { r.jobs, r.isRejected = jobsOf(r.cluster.t, text), false })
 	r.signal(syscall.SIGHUP)
 }
 
@@ -254,6 +332,7 @@ func (r *fakeReplica) kill() {
 	select {
 	case <-r.killed:
 	default:
+		r.setFault(allRejected) // A killed scheduler writes nothing more.
 		r.signals <- syscall.SIGTERM
 		synctest.Wait()
 		close(r.killed)
@@ -334,8 +413,12 @@ type fakeCall struct {
 }
 
 func (f *fakeCall) run() {
+	if f.replica.has(callRejected) || f.replica.has(allRejected) {
+		return
+	}
 	caller := once.Caller{
 		Cell: f, Schedule: f.job.Schedule, Retry: f.job.Retry, Attempts: f.job.Attempts, Host: f.replica.name, Now: time.Now,
+		RetryDelay: f.job.RetryDelay,
 	}
 	if errors.Is(caller.Call(), sdk.ErrUnreachable) {
 		f.reports <- child.Report{Progress: child.Unavailable}
@@ -409,11 +492,21 @@ func (f *fakeCall) Pause(time.Duration) error {
 	return errCallEnded
 }
 
-func (f *fakeCall) Run(once.Run) once.Ending {
+func (f *fakeCall) Run(run once.Run) once.Ending {
 	c := f.replica.cluster
 	f.reports <- child.Report{Progress: child.Started}
+	if f.replica.has(startFails) {
+		f.reports <- child.Report{Progress: child.Unavailable}
+		c.set(func() { c.failedStart = time.Since(c.midnight) })
+		return once.Ending{Exit: 126, Cause: jobrecord.CauseNotStarted, Final: true}
+	}
+	var index int
 	c.set(func() {
-		c.runs = append(c.runs, fakeRun{f.job.Name, f.job.Command, f.replica.name, time.Since(c.midnight)})
+		index = len(c.runs)
+		c.runs = append(c.runs, fakeRun{
+			job: f.job.Name, command: f.job.Command, replica: f.replica.name, at: time.Since(c.midnight),
+			line: f.job, due: run.Begin.Sub(c.midnight),
+		})
 	})
 	var length string
 	ending := once.Ending{Final: true}
@@ -422,13 +515,30 @@ func (f *fakeCall) Run(once.Run) once.Ending {
 	if err := errors.Join(errScan, errParse); err != nil {
 		c.t.Errorf("invalid command %q: %v", f.job.Command, err)
 	}
+	if f.replica.has(commandFails) {
+		d, ending.Exit = time.Millisecond, 1
+	}
+	var atMost <-chan time.Time
+	if slices.Contains(f.job.Flags, "--at-most=1m") {
+		atMost = time.After(time.Minute)
+	}
 	select {
+	case <-atMost:
+		ending.Lost = true
+		c.edit(f.job.Name, func(r *once.Record) { jobrecord.RecordLoss(r, f.token, jobrecord.CauseTimeLimit, time.Minute) })
 	case <-time.After(d):
 	case f.diedFrom = <-f.signaled:
 		ending.Lost = true
 	case <-f.replica.killed:
 		ending.Lost = true
 	}
+	c.set(func() {
+		c.runs[index].ended, c.runs[index].hasFailed = time.Since(c.midnight), ending.Lost || ending.Exit != 0 || c.readErr != nil
+		if ending.Lost {
+			tenure := sdk.Tenure{Token: sdk.Token(f.token), FromTime: run.Started, ToTime: new(time.Now()), Ended: sdk.ReasonExpired}
+			c.tenures = append(c.tenures, tenure)
+		}
+	})
 	return ending
 }
 

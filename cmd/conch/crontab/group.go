@@ -3,6 +3,7 @@ package crontab
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -19,6 +20,8 @@ const (
 type group struct {
 	store Store
 	turns chan struct{} // holds a value for each worker that may begin
+	// isRetired is set before the store is closed because no job uses the group any more.
+	isRetired atomic.Bool
 
 	mu          sync.Mutex
 	width       int           // the number of turns, free or taken

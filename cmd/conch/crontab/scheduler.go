@@ -3,11 +3,13 @@ package crontab
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"maps"
 	"math"
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -37,8 +39,10 @@ type Link interface {
 
 // Scheduler is the main loop of conch cron. It keeps a worker for each job, and tells the workers about edits and due times.
 type Scheduler struct {
-	// Load returns the current jobs. It is called at each tick, so that an edit applies to the next due time.
-	Load func() []Job
+	// Load returns the current jobs. It is called at each tick, so that an edit applies to the next due time. isRejected says
+	// that the file is invalid, and that the jobs belong to an earlier version.
+	Load func() (jobs []Job, isRejected bool)
+	Host string // names this replica in warnings
 	// Open returns the store for all jobs that have the Connection of the given job.
 	Open       func(job *Job) Store
 	Processes  Processes
@@ -49,11 +53,13 @@ type Scheduler struct {
 	// Warn logs a problem, and Inform logs an expected event. Both must be safe for concurrent use.
 	Warn, Inform func(format string, args ...any)
 
-	jobs     map[string]*scheduledJob // by name
-	groups   map[string]*group        // by Job.Connection
-	lastTick time.Time
-	workers  sync.WaitGroup
-	slots    chan struct{} // holds a value for each call
+	jobs       map[string]*scheduledJob // by name
+	groups     map[string]*group        // by Job.Connection
+	id         string                   // tells this replica from others on the same host
+	reconciler *reconciler
+	lastTick   time.Time
+	workers    sync.WaitGroup
+	slots      chan struct{} // holds a value for each call
 
 	mu      sync.Mutex
 	running map[int]string // the job of each process, by process ID
@@ -72,6 +78,8 @@ type scheduledJob struct {
 // has forwarded to those commands because the request was repeated.
 func (s *Scheduler) Run() syscall.Signal {
 	s.running, s.slots = map[int]string{}, make(chan struct{}, cmp.Or(s.MaxRunning, math.MaxInt32))
+	s.id, s.reconciler = rand.Text(), newReconciler(s.Host)
+	s.workers.Go(s.reconciler.run)
 	timer := time.NewTimer(s.tick())
 	defer timer.Stop()
 	for {
@@ -98,7 +106,8 @@ func isStopRequest(sig os.Signal) bool {
 
 // tick loads the jobs, gives each worker its changed line or its due time, and returns the time until the next tick.
 func (s *Scheduler) tick() time.Duration {
-	jobs := s.Load()
+	jobs, isRejected := s.Load()
+	file := loadedFile{isRejected: isRejected}
 	now := time.Now()
 	oldJobs, oldGroups := s.jobs, s.groups
 	s.jobs, s.groups = make(map[string]*scheduledJob, len(jobs)), map[string]*group{}
@@ -116,13 +125,16 @@ func (s *Scheduler) tick() time.Duration {
 		delete(oldJobs, job.Name)
 		delete(oldGroups, job.Connection)
 		s.update(scheduled, job, g, now)
+		file.jobs = append(file.jobs, scheduled.order)
 	}
+	s.reconciler.setFile(file)
 	for _, name := range slices.Sorted(maps.Keys(oldJobs)) {
 		oldJobs[name].cancel()
 		s.Warn("%s: removed from the file, and will be reported as late: when no replica has the line any more, run %s",
 			report.Escape(name), removalCommand(oldJobs[name].order.job))
 	}
 	for _, g := range oldGroups {
+		g.isRetired.Store(true)
 		g.store.Close()
 	}
 	s.lastTick = now
@@ -140,7 +152,8 @@ func removalCommand(job *Job) string {
 func (s *Scheduler) startWorker() *scheduledJob {
 	j := &scheduledJob{orders: make(chan order, 1), cancelLine: func() {}}
 	j.ctx, j.cancel = context.WithCancel(context.Background())
-	w := &worker{scheduler: s, orders: j.orders}
+	j.order.isContested = new(atomic.Bool)
+	w := &worker{scheduler: s, orders: j.orders, state: jobState{replica: s.id}}
 	s.workers.Go(func() { w.run(j.ctx) })
 	return j
 }
@@ -207,6 +220,7 @@ func (s *Scheduler) stop() (forwarded syscall.Signal) {
 	for _, j := range s.jobs {
 		j.cancel()
 	}
+	close(s.reconciler.files)
 	running := s.reap(0)
 	if running > 0 {
 		s.Warn("stopping when the running jobs have ended; a second signal is forwarded to them")

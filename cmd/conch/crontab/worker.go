@@ -12,6 +12,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/child"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/cmd/conch/run"
+	"github.com/conch-lock/conch/internal/jobrecord"
 	"github.com/conch-lock/conch/sdk/once"
 )
 
@@ -24,30 +25,26 @@ const (
 	maxFailureBackoff = time.Minute
 	// ownRetryDelay is how long a replica waits after its own attempt, so that another replica tends to take the next.
 	ownRetryDelay = 4 * time.Second
+	// warningInterval is how often a lasting failure is logged again between due times.
+	warningInterval = 10 * time.Minute
+	// A worker that waits for a slot announces that for as long again as it has waited, within these limits.
+	minStandbyTTL = time.Minute
+	maxStandbyTTL = 10 * time.Minute
+	// withdrawTimeout limits the last write of a worker, which delays the exit of the process.
+	withdrawTimeout = 2 * time.Second
 	// maxTurn is how long a call that reports nothing can keep other jobs from starting.
 	maxTurn = 10 * time.Second
 	// idle is the delay of a worker that only waits for its next order.
 	idle = time.Duration(math.MaxInt64)
 )
 
-// order is a message from the scheduler to a worker.
-type order struct {
-	loadedJob
-	group *group
-	// lineCtx ends when the job's line is changed or removed, or the scheduler stops.
-	lineCtx context.Context
-	// isNewDue reports that no earlier order has brought the due time to the worker.
-	isNewDue bool
-}
-
 // worker is the goroutine that calls one job. It has at most one call at a time.
 type worker struct {
 	scheduler *Scheduler
 	orders    <-chan order // holds only the latest order
 
-	state   jobState
-	group   *group
-	lineCtx context.Context
+	order // the latest accepted order
+	state jobState
 
 	holder      uint64        // the token of another call that must end before the next decision, or 0
 	rival       uint64        // the token of a call to which the worker's call has just lost the lock, or 0
@@ -55,7 +52,9 @@ type worker struct {
 	runEnded    time.Time     // when the worker's latest run ended
 	hasSlot     bool          // the worker holds one of the scheduler's slots
 	backoff     time.Duration // the delay after the latest of consecutive failures, or 0
-	reported    string        // the failure that was logged last, so that it is not repeated
+	reported    string        // the failure that was logged last, so that it is not repeated at once
+	reportedAt  time.Time
+	slotWanted  time.Time // since when the worker waits for a slot, or zero
 }
 
 // run takes a step whenever the previous step or a new order asks for one, until ctx ends.
@@ -67,6 +66,7 @@ func (w *worker) run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
+			w.withdraw()
 			return
 		case o := <-w.orders:
 			w.accept(o)
@@ -82,16 +82,32 @@ func (w *worker) run(ctx context.Context) {
 		freeSlot = nil
 		if needsSlot {
 			freeSlot = w.scheduler.slots
+		} else {
+			w.slotWanted = time.Time{}
 		}
 		timer.Reset(delay)
 	}
 }
 
 func (w *worker) accept(o order) {
-	w.group, w.lineCtx, w.holder, w.backoff, w.reported = o.group, o.lineCtx, 0, 0, ""
+	w.order, w.holder, w.backoff, w.reported, w.slotWanted = o, 0, 0, "", time.Time{}
 	w.logMissed(w.state.assign(o.loadedJob))
 	if w.runEnded.After(o.due) { // The due time has waited for this replica's previous run, and not for the cluster.
 		w.state.noteContact()
+	}
+}
+
+// withdraw lets replicas with another schedule take over the monitoring of the job, because this replica no longer calls it.
+func (w *worker) withdraw() {
+	if w.job == nil || !w.isContested.Load() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), withdrawTimeout)
+	defer cancel()
+	// After a failure, the job is reported as late, as it is after a crash.
+	_ = w.amend(ctx, func(r *once.Record, cluster time.Time) bool { return jobrecord.Withdraw(r, w.job.Schedule, cluster) })
+	if w.group.isRetired.Load() { // The request has connected again.
+		w.group.store.Close()
 	}
 }
 
@@ -126,14 +142,12 @@ func (w *worker) step() (delay time.Duration, needsSlot bool) {
 	}
 	switch {
 	case d.holder != 0 && d.holder != w.endedHolder:
-		w.holder = d.holder
+		w.holder, w.state.lastCallBy = d.holder, time.Time{}
 		return 0, false
 	case d.isCall && !w.takeSlot():
-		w.scheduler.Inform("%s: waiting, because this replica is at its limit of %s",
-			w.name(), report.Count(w.scheduler.MaxRunning, "running job"))
-		return idle, true
+		return w.announceStandby(d.run), true
 	case d.isCall:
-		return w.call(endTurn), false
+		return w.call(d.run, endTurn), false
 	case d.delay > 0:
 		return d.delay + rand.N(maxSpread), false
 	case w.state.mayDeclare:
@@ -142,12 +156,33 @@ func (w *worker) step() (delay time.Duration, needsSlot bool) {
 	return idle, false
 }
 
+// announceStandby says that the worker waits for a slot to make the run next, so that a replica on which the job fails leaves an attempt
+// for this replica. It returns the time until the announcement must be renewed.
+func (w *worker) announceStandby(next once.Run) (delay time.Duration) {
+	if w.slotWanted.IsZero() {
+		w.slotWanted = time.Now()
+		w.scheduler.Inform("%s: waiting, because this replica is at its limit of %s",
+			w.name(), report.Count(w.scheduler.MaxRunning, "running job"))
+	}
+	if w.job.Attempts < 2 || w.state.hasTried(next) {
+		return idle
+	}
+	ttl := min(max(time.Since(w.slotWanted), minStandbyTTL), maxStandbyTTL)
+	err := w.amend(w.lineCtx, func(r *once.Record, cluster time.Time) bool {
+		return jobrecord.SetStandby(r, w.state.replica, cluster, cluster.Add(ttl))
+	})
+	if err != nil {
+		return w.nextBackoff()
+	}
+	return ttl / 2
+}
+
 // awaitHolder reports whether the call that the worker waits for may still be running, and when to check again.
 func (w *worker) awaitHolder() (delay time.Duration, isWaiting bool) {
 	if w.holder == 0 {
 		return 0, false
 	}
-	isHeld, err := w.group.store.IsHeld(w.lineCtx, w.state.job.Name, w.holder)
+	isHeld, err := w.group.store.IsHeld(w.lineCtx, w.job.Name, w.holder)
 	if err != nil {
 		return w.fail(err), true
 	}
@@ -161,7 +196,7 @@ func (w *worker) awaitHolder() (delay time.Duration, isWaiting bool) {
 // decide reads the job's record, declares the job if that is needed, and decides about a call.
 func (w *worker) decide() (decision, error) {
 	began := time.Now()
-	found, err := w.group.store.Read(w.lineCtx, w.state.job.Name)
+	found, err := w.group.store.Read(w.lineCtx, w.job.Name)
 	if err != nil {
 		return decision{}, err
 	}
@@ -169,9 +204,12 @@ func (w *worker) decide() (decision, error) {
 	w.group.noteLatency(now.Sub(began))
 	w.noteContact()
 	w.logMissed(w.state.settleSuperseded(&found.Record))
-	if !w.state.examine(&found.Record, now, found.Clock) {
+	w.noteContest(&found.Record)
+	last, _ := found.Record.LastRun()
+	isExplained := last.Token == w.endedHolder && w.explainLoss(&found.Record)
+	if isChanged := w.state.examine(&found.Record, now, found.Clock); !isChanged && !isExplained {
 		w.state.mayDeclare = false
-	} else if isStale := w.declare(found); isStale {
+	} else if isStale := w.update(found); isStale {
 		return decision{delay: time.Millisecond}, nil
 	}
 	d := w.state.decide(&found.Record, now, found.Clock)
@@ -180,31 +218,29 @@ func (w *worker) decide() (decision, error) {
 	}
 	w.rival = 0
 	w.logSkip(d.skipped)
+	w.logDropped(d.dropped)
 	return d, nil
 }
 
-// declare writes a record with the job's declaration, and reports whether another writer came first. A failure blocks no run.
-func (w *worker) declare(changed Snapshot) (isStale bool) {
-	value, err := changed.Record.Encode()
-	isWritten := false
-	if err == nil {
-		isWritten, err = w.group.store.Write(w.lineCtx, w.state.job.Name, value, changed.ModRevision)
-	}
+// update writes a changed record, and reports whether another writer came first. A failure blocks no run.
+func (w *worker) update(changed Snapshot) (isStale bool) {
+	isWritten, err := w.write(w.lineCtx, changed)
 	switch {
 	case err == nil:
-		w.state.mayDeclare = !isWritten
+		w.state.mayDeclare = w.state.mayDeclare && !isWritten
 		return !isWritten
 	case !run.IsOutage(err) && w.lineCtx.Err() == nil:
 		w.state.mayDeclare = false
-		w.warn("cannot declare the job, so its schedule is not monitored before its next run: %s", w.scheduler.Messages.DescribeError(err))
+		w.warn("cannot update the job's record, so its monitoring may be wrong until its next run: %s", w.scheduler.Messages.DescribeError(err))
 	}
 	return false
 }
 
 // call runs one conch once process, and returns the time until the next step. It ends the worker's turn with the process's first report.
-func (w *worker) call(endTurn func()) (delay time.Duration) {
-	link, err := w.scheduler.start(w.lineCtx, w.state.job)
+func (w *worker) call(next once.Run, endTurn func()) (delay time.Duration) {
+	link, err := w.scheduler.start(w.lineCtx, w.job)
 	if err != nil {
+		w.state.noteNotStarted(time.Now())
 		return w.fail(err)
 	}
 	defer link.Close()
@@ -219,17 +255,15 @@ func (w *worker) call(endTurn func()) (delay time.Duration) {
 	case last.Progress == child.Busy: // By the next read, the record usually shows the rival's run, which settles the due time.
 		w.rival = last.Holder
 		return pollInterval
-	case last.Progress == child.Unavailable:
-		return w.nextBackoff()
 	case last.Progress != child.Started && w.lineCtx.Err() != nil: // The new line takes over the due time.
 		return idle
+	case last.Progress != child.Started: // Whatever has stopped the call, the record decides whether another call may follow.
+		w.state.noteNotStarted(time.Now())
+		return w.nextBackoff()
 	}
-	w.state.owed, w.backoff = time.Time{}, 0
-	if last.Progress != child.Started {
-		return idle
-	}
+	w.state.owed, w.state.ownRun, w.backoff = time.Time{}, next, 0
 	w.runEnded = time.Now()
-	if w.state.job.Retry {
+	if w.job.Retry {
 		return ownRetryDelay
 	}
 	return idle
@@ -268,20 +302,27 @@ func (w *worker) fail(err error) (delay time.Duration) {
 		}
 		return pollInterval
 	}
-	if text != w.reported {
-		w.reported = text
+	if text != w.reported || time.Since(w.reportedAt) >= warningInterval {
+		w.reported, w.reportedAt = text, time.Now()
 		w.scheduler.Warn("warning: %s cannot run until this is resolved: %s", w.name(), text)
 	}
 	return w.nextBackoff()
 }
 
+// nextBackoff returns the time until the next try. Even a short grace time has room for several tries.
 func (w *worker) nextBackoff() time.Duration {
 	w.backoff = min(max(2*w.backoff, pollInterval), maxFailureBackoff)
+	if s := w.job.Schedule; time.Since(s.Period(time.Now()).Begin) < s.Grace {
+		return min(w.backoff, max(s.Grace/10, pollInterval))
+	}
 	return w.backoff
 }
 
-func (w *worker) noteFailure(at time.Time) {
-	if dropped := w.state.noteFailure(at); !dropped.IsZero() {
+func (w *worker) noteFailure(at time.Time) { w.logDropped(w.state.noteFailure(at)) }
+
+// logDropped logs a due time that failures have kept from its run. dropped may be zero.
+func (w *worker) logDropped(dropped time.Time) {
+	if !dropped.IsZero() {
 		w.warn("not called for %s, because the grace time has passed", w.formatTime(dropped))
 	}
 }
@@ -308,6 +349,9 @@ func (w *worker) logSkip(reason error) {
 	case reason == nil:
 	case !errors.As(reason, &skipped):
 		w.warn("%v", reason)
+	case !skipped.Due.IsZero():
+		w.warn("%s", run.DescribeSkippedDue(messages, skipped))
+	case !w.state.lastCallBy.IsZero(): // The call has logged its own result.
 	case skipped.Pause != nil:
 		w.scheduler.Inform("%s: skipped, %s", w.name(), messages.DescribePause(skipped.Pause))
 	default:
@@ -319,6 +363,6 @@ func (w *worker) warn(format string, args ...any) {
 	w.scheduler.Warn("%s: %s", w.name(), fmt.Sprintf(format, args...))
 }
 
-func (w *worker) name() string { return report.Escape(w.state.job.Name) }
+func (w *worker) name() string { return report.Escape(w.job.Name) }
 
 func (w *worker) formatTime(t time.Time) string { return w.scheduler.Messages.FormatTime(t) }

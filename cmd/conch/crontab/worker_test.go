@@ -260,7 +260,7 @@ func TestRetriesAlternateBetweenReplicasUpToAttemptLimit(t *testing.T) {
 		c.startReplica("a", text, 0)
 		c.startReplica("b", text, 0)
 		c.advanceTo("1h")
-		c.expectRuns("1m 1 in 10m..10m1s", "1m 1 in 11m1s..11m3s", "1m 1 in 12m3s..12m6s")
+		c.expectRuns("1m 1 in 10m..10m1s", "1m 1 in 11m1s..11m3s", "1m 1 in 12m4s..12m8s")
 		c.expectCalls(3)
 		if len(c.runs) == 3 && (c.runs[0].replica == c.runs[1].replica || c.runs[1].replica == c.runs[2].replica) {
 			c.t.Errorf("the runs are %v, want each retry on another replica than the attempt before it", c.runs)
@@ -277,7 +277,7 @@ func TestNewReplicaRetriesRunOfKilledReplicaEvenAfterGraceTime(t *testing.T) {
 		c.advanceTo("41m")
 		old.kill()
 		c.advanceTo("3h")
-		c.expectRuns("1h 0 in 10m..10m1s", "1h 0 in 41m..41m1s")
+		c.expectRuns("1h 0 in 10m..10m1s", "1h 0 in 41m1s..41m2s")
 	})
 }
 

@@ -69,7 +69,7 @@ func Advance(ctx context.Context, getenv Getenv, h Holder, warn func(text string
 
 	conn, acceptsOptions, err := connect(ctx, config, tokens)
 	if err != nil {
-		return nil, explainConnectError(err, source)
+		return nil, markIfTransient(explainConnectError(err, source), err)
 	}
 	defer disconnect(conn)
 	if err := checkTokensArrive(ctx, conn, tokens); err != nil {
@@ -158,7 +158,7 @@ func query(ctx context.Context, conn *pgconn.PgConn, statement string, args ...s
 	}
 	result := conn.ExecParams(ctx, statement, values, nil, nil, nil).Read()
 	if result.Err != nil {
-		return "", explainQueryError(result.Err)
+		return "", markIfTransient(explainQueryError(result.Err), result.Err)
 	}
 	if len(result.Rows) == 0 || len(result.Rows[0]) == 0 {
 		return "", nil

@@ -10,6 +10,9 @@ import (
 	"github.com/conch-lock/conch/sdk/once"
 )
 
+// SkipRemedy says what to do about a due time that has lost its run to another schedule.
+const SkipRemedy = "run the job by hand, and rename it if two services share its name"
+
 // jobRunJSON is the JSON form of one run of a job.
 type jobRunJSON struct {
 	once.Run
@@ -185,10 +188,10 @@ func (p *Printer) Jobs(pages iter.Seq2[[]Job, error]) error {
 		})
 }
 
-// describeRunResult returns the exit code of a failed run, or else the run's state.
+// describeRunResult returns the exit code and the cause of a failed or lost run, or else the run's state.
 func describeRunResult(run jobRunJSON) string {
-	if run.State == "failed" {
-		return fmt.Sprintf("exit code %d", *run.Exit)
+	if run.State == "failed" || run.State == "lost" {
+		return jobrecord.FailureLabel(run.Exit, run.Cause)
 	}
 	return run.State
 }
@@ -221,6 +224,12 @@ func (p *Printer) Job(j Job) error {
 		t.addLine("late: a run was due at %s", p.FormatTime(summary.AwaitedDue))
 	case !summary.DeclaredSince.IsZero() && !j.Paused(j.Now):
 		t.addLine("next run due at %s", p.FormatTime(summary.NextPeriod))
+	}
+	if due := summary.SkippedDue(j.Now); !due.IsZero() {
+		t.addLine("skipped: the run of %s followed a run of another schedule too closely; %s", p.FormatTime(due), SkipRemedy)
+	}
+	if summary.HasRejectedCrontab(j.Now) {
+		t.addLine("a replica cannot reload its crontab, and uses the last valid version: check the file with conch cron --check")
 	}
 	if j.Paused(j.Now) {
 		t.addLine("%s", p.DescribePause(j.Pause))
@@ -267,10 +276,7 @@ func (p *Printer) historyRows(j *Job, runs []jobRunJSON) (rows [][]string) {
 		addGap(gapBegin, run.Missed, run.Paused)
 		gapBegin = p.FormatTime(run.End)
 		if failure := run.Replaced; failure != nil {
-			result := "lost, repeated"
-			if failure.Exit != nil {
-				result = fmt.Sprintf("exit code %d, repeated", *failure.Exit)
-			}
+			result := jobrecord.FailureLabel(failure.Exit, failure.Cause) + ", repeated"
 			rows = append(rows, []string{p.FormatTime(run.Begin), result, p.FormatTime(failure.Started), "", Escape(failure.Host)})
 		}
 		result, took := describeRunResult(run), ""
@@ -280,8 +286,8 @@ func (p *Printer) historyRows(j *Job, runs []jobRunJSON) (rows [][]string) {
 		if run.Attempt > 1 && run.Attempt <= run.MaxAttempts {
 			result += fmt.Sprintf(" of %d", run.MaxAttempts)
 		}
-		if run.Ended != nil {
-			took = Duration(max(0, run.Ended.Sub(run.Started)))
+		if end, ok := jobrecord.EndOf(&run.Run); ok {
+			took = Duration(max(0, end.Sub(run.Started)))
 		}
 		rows = append(rows, []string{
 			p.FormatTime(run.Begin), result, p.FormatTime(run.Started), took, Escape(run.Host), Escape(run.User), fmt.Sprint(run.Token),

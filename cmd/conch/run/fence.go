@@ -14,7 +14,10 @@ import (
 const exitNotStarted = 126
 
 // FenceError means that the command was not started, because --fence failed. It is printed even with --quiet.
-type FenceError struct{ error }
+type FenceError struct {
+	error
+	isTransient bool // see pgfence.IsTransient
+}
 
 // checkFenceConfig makes invalid connection settings of --fence fail before conch waits for the lock, or uses up a job's period.
 func (t *Request) checkFenceConfig(a *Program) error {
@@ -22,7 +25,7 @@ func (t *Request) checkFenceConfig(a *Program) error {
 		return nil
 	}
 	if err := pgfence.CheckConfig(a.Getenv); err != nil {
-		return exitWith(exitNotStarted, FenceError{fmt.Errorf("--fence: %w", err)})
+		return exitWith(exitNotStarted, FenceError{error: fmt.Errorf("--fence: %w", err)})
 	}
 	return nil
 }
@@ -65,7 +68,7 @@ func (s *holder) advanceFence() (env []string, err error) {
 		if s.stderrCopy != nil {
 			fmt.Fprintln(s.stderrCopy, "conch:", report.SingleLine(text))
 		}
-		err = exitWith(exitNotStarted, FenceError{errors.New(text)})
+		err = exitWith(exitNotStarted, FenceError{errors.New(text), pgfence.IsTransient(failure)})
 	}
 	if s.request.AtLeast > 0 {
 		s.discard(s.tenure)

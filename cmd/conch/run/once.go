@@ -28,6 +28,8 @@ type Job struct {
 	Manual          bool // run now, even if the job already ran in this period
 	SkippedExitCode int  // exit code if the job is paused or, without Join, already ran in this period
 
+	RetryDelay time.Duration // the shortest time between two attempts, or 0
+
 	link *child.PoolLink // nil unless conch cron has started this process
 }
 
@@ -71,15 +73,16 @@ type onceRun struct {
 // run runs the command if it is due in the current period.
 func (j *onceRun) run() error {
 	caller := once.Caller{
-		Cell:     j,
-		Schedule: j.job.Schedule,
-		Retry:    j.job.Retry,
-		Extra:    j.job.Manual,
-		Host:     j.request.Labels["host"],
-		User:     j.request.Labels["user"],
-		Now:      j.program.Results.Now,
-		Attempts: j.job.Attempts,
-		Join:     j.job.Join,
+		Cell:       j,
+		Schedule:   j.job.Schedule,
+		Retry:      j.job.Retry,
+		Extra:      j.job.Manual,
+		Host:       j.request.Labels["host"],
+		User:       j.request.Labels["user"],
+		Now:        j.program.Results.Now,
+		Attempts:   j.job.Attempts,
+		Join:       j.job.Join,
+		RetryDelay: j.job.RetryDelay,
 	}
 	return j.explainResult(caller.Call())
 }
@@ -201,11 +204,23 @@ func (l *jobLock) Write(record []byte) error {
 		l.program.PrintAlways("%s finished, but its result could not be recorded: %s",
 			l.request.Cmd[0], l.program.Messages.DescribeError(err))
 	}
-	if err != nil && !l.ran && mayBeWritten {
+	if err != nil && !l.ran && mayBeWritten && l.startsRun(record) && !l.allowRestart(err) {
 		l.program.PrintAlways("%s was not started, but the cluster may count this period's run of %s as started: "+
 			"check conch once status, and repeat the run with conch once run", l.request.Cmd[0], report.Escape(name))
 	}
 	return err
+}
+
+// startsRun reports whether a record has the run of this lock. The record of a skipped call has only a new note.
+func (l *jobLock) startsRun(record []byte) bool {
+	r, err := once.Parse(record)
+	last, _ := r.LastRun()
+	return err == nil && last.Token == l.Token()
+}
+
+// allowRestart records that a call of conch cron gives up before its command because of err, and reports whether that has succeeded.
+func (l *jobLock) allowRestart(err error) bool {
+	return l.job.link.TakesReports() && causeOfLoss(err) == jobrecord.CauseExpired && l.recordLoss(jobrecord.CauseNotStarted, 0, "")
 }
 
 // Run implements once.Lock.
@@ -214,10 +229,10 @@ func (l *jobLock) Run(run once.Run) once.Ending {
 	var tail stderrTail
 	if l.job.KeepStderr {
 		h.stderrCopy = &tail
-		h.afterLoss = func() { l.keepStderrOfLostRun(string(tail.text)) }
 	}
 	l.announceStart(run)
 	began := time.Now()
+	h.afterLoss = func() { l.recordLoss(causeOfLoss(l.held.Err()), time.Since(began), string(tail.text)) }
 	err := h.run("CONCH_LOCK="+name, "CONCH_PERIOD="+run.Begin.In(l.zoneOf(run)).Format(time.RFC3339))
 	l.ran, l.took = true, time.Since(began)
 	final := isFinal(err) || l.request.isStopRequested()
@@ -226,7 +241,18 @@ func (l *jobLock) Run(run once.Run) once.Ending {
 			report.Escape(name), run.Attempt, l.program.Messages.DescribeError(err))
 	}
 	final = final || l.job.link.TakesReports() // The scheduler starts the next attempt, with the job's current line.
-	return once.Ending{Exit: exitCodeOf(err), Err: err, Lost: l.held.Err() != nil, Final: final, Stderr: string(tail.text)}
+	e := once.Ending{Exit: exitCodeOf(err), Err: err, Lost: l.held.Err() != nil, Final: final, Stderr: string(tail.text)}
+	switch {
+	case h.result != nil && h.result.DiedFrom != 0 && e.Exit == h.result.Code:
+		e.Cause = jobrecord.CauseSignal
+	case h.result == nil && l.job.link.TakesReports() && isTransientStartFailure(err):
+		e.Cause = jobrecord.CauseNotStarted
+		l.job.link.Send(child.Report{Progress: child.Unavailable})
+	}
+	if e.Lost && h.result == nil {
+		l.recordLoss(cmp.Or(e.Cause, causeOfLoss(l.held.Err())), l.took, e.Stderr)
+	}
+	return e
 }
 
 // announceStart tells conch cron and its log that the command starts.
@@ -242,23 +268,40 @@ func (l *jobLock) announceStart(run once.Run) {
 	l.program.printf("%s: started for %s%s", report.Escape(l.job.Name), l.program.Messages.FormatTime(run.Begin), attempt)
 }
 
-// keepStderrOfLostRun adds the text to a run that has lost its lock, for example to --at-most. The write needs no lock, because it
-// only succeeds while the record is unchanged, and decides nothing. A failure is ignored, because the cluster is often unreachable.
-func (l *jobLock) keepStderrOfLostRun(text string) {
-	ctx, done := l.cleanupContext(min(l.program.Timeout, closeTimeout))
+// recordLoss adds the details to a run that has lost its lock, for example to --at-most. It reports whether they were written.
+func (l *jobLock) recordLoss(cause string, took time.Duration, stderr string) bool {
+	return l.amendRecord(func(r *once.Record) bool {
+		if l.job.KeepStderr {
+			jobrecord.KeepStderr(r, l.Token(), stderr)
+		}
+		return jobrecord.RecordLoss(r, l.Token(), cause, took)
+	})
+}
+
+// amendRecord changes the job's record by compare-and-swap, which needs no lock, and reports whether it has. change returns false if there
+// is nothing to write. A failure is not logged, because the cluster is often unreachable after a loss.
+func (j *onceRun) amendRecord(change func(*once.Record) bool) bool {
+	ctx, done := j.cleanupContext(min(j.program.Timeout, closeTimeout))
 	defer done()
-	c, _ := l.clientAndSession()
-	key := once.Key(l.job.Name)
-	found, err := c.Range(ctx, sdk.One(key))
-	if err != nil || len(found.KVs) == 0 {
-		return
-	}
-	r, err := once.Parse(found.KVs[0].Value)
-	if err != nil || !jobrecord.KeepStderr(&r, l.Token(), text) {
-		return
-	}
-	if value, err := r.Encode(); err == nil {
-		_, _ = c.Txn(ctx, PutIfUnchanged(key, value, found.KVs[0].ModRevision))
+	c, _ := j.clientAndSession()
+	key := once.Key(j.job.Name)
+	for {
+		found, err := c.Range(ctx, sdk.One(key))
+		if err != nil || len(found.KVs) == 0 {
+			return false
+		}
+		r, err := once.Parse(found.KVs[0].Value)
+		if err != nil || !change(&r) {
+			return false
+		}
+		value, err := r.Encode()
+		if err != nil {
+			return false
+		}
+		result, err := c.Txn(ctx, PutIfUnchanged(key, value, found.KVs[0].ModRevision))
+		if err != nil || result.Succeeded {
+			return result.Succeeded
+		}
 	}
 }
 

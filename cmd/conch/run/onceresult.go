@@ -28,6 +28,10 @@ func (j *onceRun) explainResult(err error) error {
 	case skipped != nil && j.isNested && skipped.Run.Cron != "": // Exit code 0 would report a job that never does its work as healthy.
 		return fmt.Errorf("%s: not run, because the job calls itself: remove conch once from the job's command or script", name)
 	case skipped != nil:
+		if !skipped.Due.IsZero() { // A call that did not get the lock has not noted the skip yet.
+			j.amendRecord(func(r *once.Record) bool { return jobrecord.NoteSkip(r, j.job.Schedule, skipped.Due) })
+			j.program.PrintAlways("%s: %s", name, DescribeSkippedDue(j.program.Messages, skipped))
+		}
 		return j.skippedError(skipped.Run)
 	case errors.Is(err, once.ErrPeriodEnded):
 		return exitWith(j.request.ConflictExitCode, fmt.Errorf("%s: %w", name, err))
@@ -55,6 +59,12 @@ func (j *onceRun) skippedError(run once.Run) error {
 		return exitWith(1, err)
 	}
 	return exitWith(joinedCode, err)
+}
+
+// DescribeSkippedDue says why a due time gets no run, and what to do.
+func DescribeSkippedDue(p *report.Printer, s *once.Skipped) string {
+	return fmt.Sprintf("no run for %s, because the job ran under another schedule on %s at %s: %s",
+		p.FormatTime(s.Due), report.Escape(s.Run.Host), p.FormatTime(s.Run.Started), report.SkipRemedy)
 }
 
 // DescribeEarlierRun says which run makes a call unnecessary. isLost says that the run is known to have lost its lock.

@@ -34,7 +34,7 @@ type parsedRecord struct {
 
 // isUnfinished reports whether the record has a last run without a recorded end.
 func (p *parsedRecord) isUnfinished() bool {
-	return p.summary != nil && p.summary.Last() != nil && p.summary.Last().Ended == nil && p.summary.Last().Exit == nil
+	return p.summary != nil && jobrecord.IsUnexplained(p.summary.Last())
 }
 
 // parseTask is an entry and its key's current value.

@@ -80,6 +80,7 @@ func (p *planner) planStart() error {
 	case !due:
 		p.response.Run = encodeRun(p.coveringRun())
 		p.noteSkew()
+		return p.planSkipNote()
 	case p.request.GetToken() == 0:
 		p.planWait(0)
 	case run.Attempt > 1 && p.remainingBackoff() > 0:
@@ -88,6 +89,14 @@ func (p *planner) planStart() error {
 		return p.planRun(run)
 	}
 	return nil
+}
+
+// planSkipNote has the holder of the lock record that its due time gets no run, if that is so.
+func (p *planner) planSkipNote() (err error) {
+	if p.request.GetToken() != 0 && jobrecord.NoteSkip(&p.record, p.schedule, p.schedule.Called(p.called, p.clock.Now)) {
+		p.response.Record, err = p.record.Encode()
+	}
+	return err
 }
 
 // dueRun returns the run that the call may start, unless the job is paused.
@@ -121,7 +130,11 @@ func (p *planner) remainingBackoff() time.Duration {
 	if p.record.Last().Token == p.state.backedOffToken {
 		return 0
 	}
-	return jobrecord.RetryDelay(&p.record, p.schedule, int(p.request.GetAttempts()), p.clock.Now)
+	return p.retryPolicy().Remaining(&p.record, p.schedule, p.clock.Now)
+}
+
+func (p *planner) retryPolicy() jobrecord.RetryPolicy {
+	return jobrecord.RetryPolicy{Attempts: int(p.request.GetAttempts())}
 }
 
 // planBackoff tells the caller to wait before it repeats the last run, and binds the call to that run's period.
@@ -168,7 +181,7 @@ func (p *planner) planEnd() (err error) {
 	jobrecord.KeepStderr(&p.record, run.Token, "")
 	p.state.periodUnixMillis, p.state.ownToken = run.Begin.UnixMilli(), run.Token
 	if _, due := p.dueRun(); due && !p.record.Paused(p.clock.Now) {
-		p.planBackoff(jobrecord.OwnRetryBackoff(p.schedule, run.Attempt, int(p.request.GetAttempts())))
+		p.planBackoff(p.retryPolicy().OwnBackoff(p.schedule, run.Attempt))
 	}
 	p.response.Run = encodeRun(run)
 	p.response.Record, err = p.record.Encode()

@@ -257,3 +257,26 @@ func TestInvalidPlanRequestsAreRejected(t *testing.T) {
 		t.Errorf("Plan with the stored value 42 returned the error %v, want one that contains \"not a job record\"", err)
 	}
 }
+
+func TestSkippedDueTimeOfLibraryIsReportedUntilManualRun(t *testing.T) {
+	j := &job{now: friday}
+	skippedDue := func() time.Time {
+		r, _ := jobrecord.Parse(j.record)
+		s, _ := jobrecord.Summarize(r)
+		return s.SkippedDue(j.now)
+	}
+	j.call(t, weekdays(), 0)
+	j.now = friday.Add(2 * time.Hour)
+	j.call(t, weekdays(), 0)
+	if due := skippedDue(); !due.IsZero() {
+		t.Errorf("after a second call with the same schedule, %v is reported as skipped, want nothing", due)
+	}
+	j.call(t, &api.PlanRunRequest{Name: "backup", Cron: "30 4 * * *"}, 0)
+	if due := skippedDue(); !due.Equal(j.now) {
+		t.Errorf("after a call with another schedule, %v is reported as skipped, want %v", due, j.now)
+	}
+	manual := once.Caller{Cell: j, Extra: true, Now: j.Since}
+	if err := manual.Call(); err != nil || !skippedDue().IsZero() {
+		t.Errorf("the manual run returned %v, and %v is reported as skipped, want no error and no skip", err, skippedDue())
+	}
+}

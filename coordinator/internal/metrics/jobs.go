@@ -44,17 +44,42 @@ func putJob(put putFunc, j jobindex.Job, now time.Time, isDetailed bool) {
 	putFlag("conch_job_late", j.IsLate(now))
 	putFlag("conch_job_paused", j.Paused(now))
 	putFlag("conch_job_last_run_failed", j.IsFailing(j.Running))
-	if isDetailed || now.After(j.NextPeriod.Add(j.Every)) { // The alert ConchJobMissed needs these two series.
+	if !j.SkippedDue(now).IsZero() {
+		put("conch_job_skipped", 1, j.Name)
+	}
+	if j.HasRejectedCrontab(now) {
+		put("conch_job_crontab_rejected", 1, j.Name)
+	}
+	var runningFor time.Duration
+	if j.Running {
+		runningFor = max(0, now.Sub(j.Last().Started))
+	}
+	isOverlong := runningFor > j.Every
+	if isDetailed || isOverlong {
+		put("conch_job_running_seconds", runningFor.Seconds(), j.Name)
+	}
+	if isDetailed || isOverlong || now.After(j.NextPeriod.Add(j.Every)) { // ConchJobRunsTooLong and ConchJobMissed need these series.
 		put("conch_job_period_seconds", j.Every.Seconds(), j.Name)
 		put("conch_job_next_period_timestamp_seconds", unixSeconds(j.NextPeriod), j.Name)
 	}
-	if last := j.Last(); isDetailed && last != nil {
+	if isDetailed {
+		putJobHistory(put, j)
+	}
+}
+
+// putJobHistory exports the series that no shipped alert needs.
+func putJobHistory(put putFunc, j jobindex.Job) {
+	if last := j.Last(); last != nil {
 		put("conch_job_last_run_timestamp_seconds", unixSeconds(last.Started), j.Name)
 	}
-	if isDetailed {
-		put("conch_job_failed_runs", float64(j.FailedRuns(j.Running)), j.Name)
-		put("conch_job_missed_periods", float64(j.MissedPeriods), j.Name)
+	if !j.LastSuccess.IsZero() {
+		put("conch_job_last_success_timestamp_seconds", unixSeconds(j.LastSuccess), j.Name)
 	}
+	if j.LastDuration != nil {
+		put("conch_job_last_run_duration_seconds", j.LastDuration.Seconds(), j.Name)
+	}
+	put("conch_job_failed_runs", float64(j.FailedRuns(j.Running)), j.Name)
+	put("conch_job_missed_periods", float64(j.MissedPeriods), j.Name)
 }
 
 func unixSeconds(t time.Time) float64 { return float64(t.UnixMilli()) / 1000 }

@@ -47,7 +47,33 @@ func TestJobsBeyondFirstThousandExportOnlyAlertSeries(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("apart from those of the first %d jobs, the series are %q, want %q", maxDetailedJobs, got, want)
 	}
-	if detailed != 8*maxDetailedJobs {
-		t.Errorf("the first %d jobs have %d series, want %d", maxDetailedJobs, detailed, 8*maxDetailedJobs)
+	if detailed != 9*maxDetailedJobs {
+		t.Errorf("the first %d jobs have %d series, want %d", maxDetailedJobs, detailed, 9*maxDetailedJobs)
+	}
+}
+
+func TestJobInLongRunExportsItsTimesAndItsEarlierFailure(t *testing.T) {
+	r, err := jobrecord.Parse([]byte(`{"every_ms":60000,"at_ms":0,"runs":[
+		{"end":"1970-01-01T00:01:00Z","started":"1970-01-01T00:00:00Z","ended":"1970-01-01T00:00:05Z","exit":0},
+		{"end":"1970-01-01T00:02:00Z","started":"1970-01-01T00:01:00Z","cause":"time_limit","duration_ms":7000},
+		{"end":"1970-01-01T00:03:00Z","started":"1970-01-01T00:02:00Z"}],
+		"skipped":{"cron":"@daily","due":"1970-01-01T00:02:10Z","until":"1970-01-02T00:00:00Z"},
+		"rejected":{"until":"1970-01-02T00:00:00Z"}}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	summary, _ := jobrecord.Summarize(r)
+	for isDetailed, want := range map[bool]map[string]float64{
+		true:  {"last_success_timestamp_seconds": 5, "last_run_duration_seconds": 7, "running_seconds": 70, "failed_runs": 1},
+		false: {"last_run_failed": 1, "running_seconds": 70, "period_seconds": 60, "skipped": 1, "crontab_rejected": 1},
+	} {
+		got := map[string]float64{}
+		put := func(name string, v float64, _ ...string) { got[name] = v }
+		putJob(put, jobindex.Job{Summary: &summary, Running: true}, time.Unix(190, 0), isDetailed)
+		for name, value := range want {
+			if got["conch_job_"+name] != value {
+				t.Errorf("with isDetailed = %t, conch_job_%s is %v, want %v", isDetailed, name, got["conch_job_"+name], value)
+			}
+		}
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/conch-lock/conch/internal/shellcmd"
 )
 
-// ForJobs returns a warning for each job whose last run failed, that is late or has missed a period since, or whose record is invalid.
+// ForJobs returns a warning for each job that has a problem; see [jobindex.Job.Problem].
 // After MaxPerKind warnings, one more warning counts the remaining jobs. The teams take turns, so that one team's problems do not
 // displace another team's.
 func ForJobs(s *jobindex.Snapshot) (list []Warning) {

@@ -54,9 +54,9 @@ healthy. The monitor alerts you when the calls stop:
   # conch: heartbeat
   */5 * * * *  conch once ls --check >/dev/null && curl -fsS --max-time 10 "$HEARTBEAT_URL"
 
-FILE is read again every minute and on SIGHUP. While it is invalid, the previous jobs stay in use. A
-running command is never stopped by an edit, and retries use the new line.
-FILE may have %d jobs, %d variables, %d KiB per line and %d MiB in total.
+FILE is read again every minute and on SIGHUP. While it is invalid, the previous jobs stay in use,
+and its first job gets a warning. A running command is never stopped by an edit, and retries use the new
+line. FILE may have %d jobs, %d variables, %d KiB per line and %d MiB in total.
 
 After SIGTERM or SIGINT, conch cron starts no more runs or retries, waits for the running commands, and
 exits with code 0. A second signal is forwarded to the commands.`,
@@ -129,6 +129,7 @@ func (o *cronOptions) schedule(a *app.App, file *crontabFile) error {
 	connector := &cronConnector{app: a}
 	scheduler := crontab.Scheduler{
 		Load:       file.reload,
+		Host:       app.ProcessLabels(nil, false)["host"],
 		Open:       connector.open,
 		Processes:  cronProcesses{pool, a},
 		MaxRunning: o.maxRunning,

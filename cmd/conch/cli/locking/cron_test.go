@@ -34,7 +34,10 @@ func TestCronKeepsLastValidCrontabWhenReloadFails(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		jobs := file.reload()
+		jobs, isRejected := file.reload()
+		if want := !strings.Contains(step.text, "@daily"); isRejected != want {
+			t.Errorf("step %d: isRejected = %t, want %t", i, isRejected, want)
+		}
 		if jobs[0].Name != step.job {
 			t.Errorf("step %d: the loaded job is %s, want %s", i, jobs[0].Name, step.job)
 		}

@@ -55,6 +55,7 @@ func installOnceCommand(call *app.App) *onceOptions {
 // describeJob sets the fields of a job that follow from its checked options. cmd has parsed those options.
 func (r *onceOptions) describeJob(cmd *cobra.Command, job *crontab.Job) {
 	job.Schedule, job.Retry, job.Attempts = r.Schedule, r.Retry || r.Attempts > 0, r.Attempts
+	job.RetryDelay = r.RetryDelay
 	job.Connection = connectionKey(cmd, job)
 	if !app.IsFlagSet(cmd, "leftovers") { // Cron lets background work finish.
 		job.Defaults = append(job.Defaults, "--leftovers=leave")

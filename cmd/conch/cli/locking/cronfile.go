@@ -47,10 +47,10 @@ func (f *crontabFile) loadFirst() error {
 	return app.ExitWith(app.ExitUsage, nil)
 }
 
-// reload reads the file again, and returns the jobs of its last valid version.
-func (f *crontabFile) reload() []crontab.Job {
+// reload reads the file again, and returns the jobs of its last valid version. isRejected says that the current version is invalid.
+func (f *crontabFile) reload() (jobs []crontab.Job, isRejected bool) {
 	if !f.isRegular {
-		return f.jobs
+		return f.jobs, false
 	}
 	var problems []string
 	switch text, err := f.read(); {
@@ -69,7 +69,7 @@ func (f *crontabFile) reload() []crontab.Job {
 		f.app.NotifyAlways("cannot reload %s: still scheduling the %s of its last valid version", f.path, report.Count(len(f.jobs), "job"))
 	}
 	f.logged = problems
-	return f.jobs
+	return f.jobs, problems != nil
 }
 
 func (f *crontabFile) read() (string, error) {

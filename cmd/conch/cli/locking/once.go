@@ -66,6 +66,7 @@ By default, a run that fails or crashes is not repeated in the same period. With
 restarted on any calling machine until it exits with code 0 or the period ends. Calls with --retry
 wait while another machine runs CMD, so that they can take over if it fails. The delay between
 retries doubles from 1s to at most 5m or a tenth of the period; with --attempts, all machines share it.
+To outlast an outage, set a minimum for all machines with --retry-delay.
 --retry may repeat a successful run if the machine loses its connection before it records the success.
 
 With --join, the exit code is that of the period's run on any machine, 70 if that run was lost, and 75
@@ -94,6 +95,7 @@ pause --every 1h -- CMD runs the job named pause.`,
 	r.scheduleFlags.add(c)
 	f.BoolVar(&r.Retry, "retry", false, "rerun CMD until it succeeds or the period ends")
 	f.IntVar(&r.Attempts, "attempts", 0, "like --retry, but all machines together run CMD at most `N` times per period")
+	f.DurationVar(&r.RetryDelay, "retry-delay", 0, "with --retry or --attempts, wait at least this long between two attempts")
 	f.BoolVar(&r.Join, "join", false, "instead of skipping, wait for the period's run and exit with its code")
 	r.addLockFlags(c)
 	f.IntVarP(&r.SkippedExitCode, "conflict-exit-code", "E", app.ExitSuccess,
@@ -200,8 +202,8 @@ func (r *onceOptions) check(a *app.App) error {
 	if r.SkippedExitCode < 0 || r.SkippedExitCode > 255 {
 		return app.UsageErrorf("-E must be between 0 and 255, got %d", r.SkippedExitCode)
 	}
-	if !r.Manual && app.IsFlagSet(a.Cmd, "attempts") && r.Attempts < 1 {
-		return app.UsageErrorf("--attempts must be at least 1, got %d; for no limit, use --retry", r.Attempts)
+	if err := r.checkRetries(a); err != nil {
+		return err
 	}
 	if r.Join && !app.IsFlagSet(a.Cmd, "conflict-exit-code") {
 		r.SkippedExitCode = app.ExitNotAcquired // The next step of a chain must not follow a paused job.
@@ -215,6 +217,21 @@ func (r *onceOptions) check(a *app.App) error {
 	}
 	if r.Labels[run.CallLabel] == "" && len(r.Labels) < bounds.Labels {
 		r.Labels[run.CallLabel] = r.Schedule.Every.String()
+	}
+	return nil
+}
+
+// checkRetries validates the flags for retries. CONCH_RETRY_DELAY may be set for a whole crontab, in which some jobs have no retries.
+func (r *onceOptions) checkRetries(a *app.App) error {
+	switch retries := r.Retry || r.Attempts > 0; {
+	case r.Manual:
+	case app.IsFlagSet(a.Cmd, "attempts") && r.Attempts < 1:
+		return app.UsageErrorf("--attempts must be at least 1, got %d; for no limit, use --retry", r.Attempts)
+	case !retries && app.IsOnCommandLine(a.Cmd, "retry-delay"):
+		return app.UsageErrorf("--retry-delay requires --attempts or --retry")
+	case retries && (r.RetryDelay < 0 || r.RetryDelay >= r.Schedule.Every):
+		return app.UsageErrorf("--retry-delay must be at least 0 and less than the job's shortest period of %s, got %s",
+			report.ExactDuration(r.Schedule.Every), report.ExactDuration(r.RetryDelay))
 	}
 	return nil
 }
@@ -248,6 +265,7 @@ func onceStatus() *cobra.Command {
 				if err != nil {
 					return err
 				}
+				explainLosses(ctx, c, &j)
 				return a.StdoutPrinter().Job(j)
 			})
 		}),
@@ -263,10 +281,10 @@ func onceLs() *cobra.Command {
 		Long: `Lists the jobs that have run, and the jobs that conch cron has loaded. FAILED counts runs that failed or
 lost their lock, and MISSED counts periods without a run. FAILED and MISSED cover the last 50 periods.
 
---check is for monitoring. The check lists each job whose last run failed or lost its lock, or that
-is late or has missed a period since its last run. Earlier failures do not count. --check lists a
-paused job only if its last run failed. The check also fails if a job's record is invalid, or if
-PREFIX matches no job.`,
+--check is for monitoring. The check lists each job that has not succeeded since it failed or lost its
+lock, that is late, or that has missed or skipped a run. A paused job's missing runs do not count. The
+check also fails if a job's record is invalid, if conch cron cannot reload a crontab, or if PREFIX
+matches no job. A check that a job runs ignores that job's own earlier failure.`,
 		Example: "  conch once ls\n  conch once ls --check >/dev/null || echo \"a job needs attention\"\n  conch once ls -o json | jq -r '.jobs[] | select(.missed > 0).name'",
 		Args:    app.RangeArgs(0, "PREFIX"),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"slices"
 	"strings"
 	"sync"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/cmd/conch/run"
+	"github.com/conch-lock/conch/internal/jobrecord"
 	"github.com/conch-lock/conch/internal/pagetimer"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/once"
@@ -97,7 +99,7 @@ func newJob(a *app.App, kv sdk.KeyValue, r once.Record, clock once.Clock) report
 // none, and a request about that lock would fail the whole listing.
 func isUnfinished(j *report.Job) bool {
 	last := j.Last()
-	return last != nil && last.Ended == nil && last.Token != 0 && bounds.CheckName(cmp.Or(last.Under, j.Name)) == nil
+	return jobrecord.IsUnexplained(last) && last.Token != 0 && bounds.CheckName(cmp.Or(last.Under, j.Name)) == nil
 }
 
 // checkRunning sets Running if the job's unfinished run still holds its lock.
@@ -112,8 +114,25 @@ func checkRunning(ctx context.Context, c *sdk.Client, j *report.Job, kv sdk.KeyV
 	if err != nil || j.Running {
 		return err
 	}
-	// The run may have ended after its record was read. Only an unchanged record means that the run was lost.
-	latest, err := c.Range(ctx, sdk.One(kv.Key), sdk.KeysOnly())
-	j.Running = len(latest.KVs) > 0 && latest.KVs[0].ModRevision != kv.ModRevision
+	// The run may have ended after its record was read. The run was lost only if it still has no end.
+	latest, err := c.Range(ctx, sdk.One(kv.Key))
+	if len(latest.KVs) > 0 && latest.KVs[0].ModRevision != kv.ModRevision {
+		r, _ := once.Parse(latest.KVs[0].Value) // The next listing reports an invalid record.
+		j.Running = slices.ContainsFunc(r.Runs, func(run once.Run) bool { return run.Token == last.Token && run.Ended != nil })
+	}
 	return err
+}
+
+// explainLosses adds what the lock's history knows to the job's lost runs. Without that history, the runs are shown without a cause.
+func explainLosses(ctx context.Context, c *sdk.Client, j *report.Job) {
+	finished := j.Runs
+	if j.Running {
+		finished = finished[:len(finished)-1]
+	}
+	if !slices.ContainsFunc(finished, func(run once.Run) bool { return jobrecord.IsUnexplained(&run) }) {
+		return
+	}
+	if history, err := c.LockHistory(ctx, j.Name, 0); err == nil {
+		run.ExplainLosses(&once.Record{Runs: finished}, history.Tenures)
+	}
 }

@@ -1,0 +1,155 @@
+//go:build linux
+
+package e2e
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/chaos/released"
+	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/tier"
+)
+
+// awaitProblem waits until conch once ls --check reports a text for a job.
+func (s *cronSite) awaitProblem(job, want string) {
+	s.t.Helper()
+	waitFor(s.t, "the problem "+want, func() bool { return strings.Contains(s.conch("once", "ls", "--check", job).errors, want) })
+}
+
+// TestRecordSaysHowRunEnded also checks that released versions still report each of these runs.
+func TestRecordSaysHowRunEnded(t *testing.T) {
+	s := newCronSite(t)
+	runs := []struct{ job, flags, command, want string }{
+		{"code", "", "exit 137", "exit code 137  "},
+		{"signal", "", "kill -9 $$", "exit code 137 (signal 9)"},
+		{"limit", "--at-most=1s", "sleep 100", "lost (time limit)"},
+		{"stall", "--watch-file=. --stale=1s", "sleep 100", "lost (stalled)"},
+		{"break", "", binary + " locks break break --token $CONCH_TOKEN --reason test; sleep 100", "lost (broken by an operator)"},
+	}
+	for _, run := range runs {
+		s.conch(append(strings.Fields("once --cron=@yearly "+run.job+" "+run.flags), "--", "sh", "-c", run.command)...)
+		if got := s.conch("once", "ls", run.job).out; !strings.Contains(got, run.want) {
+			t.Errorf("conch once ls printed %q, want the result %q", got, run.want)
+		}
+	}
+	for _, r := range released.Since("1.3.0") {
+		t.Run(r.Commit, func(t *testing.T) {
+			r.RequireTier(t)
+			out, _ := exec.Command(r.NeedProgram(t), endpointsFlag(s.cluster), "once", "ls", "--check").CombinedOutput()
+			if strings.Count(string(out), "conch: job ") != len(runs) {
+				t.Errorf("the released check printed %s, want a problem for each job", out)
+			}
+		})
+	}
+}
+
+func TestOnceStatusExplainsRunOfLostMachine(t *testing.T) {
+	s, due := newCronSite(t), anHourAgo()
+	declareLastDueTime(t, s.client, "job", due, "UTC")
+	s.write("crontab", "# conch: job --grace 2h --ttl 2s\n"+due+"echo run >runs; sleep 100\n")
+	r := startCron(t, s.dir, "a", endpointsFlag(s.cluster))
+	waitFor(t, "the run", func() bool { return fileText(s.dir, "runs") != "" })
+	r.killAll()
+	waitFor(t, "the cause", func() bool { return strings.Contains(s.conch("once", "status", "job").out, "lost (lock expired)") })
+}
+
+func TestCheckWithinJobIgnoresOnlyItsOwnFailure(t *testing.T) {
+	s := newCronSite(t)
+	s.conch("once", "heartbeat", "--cron=@yearly", "--", "false")
+	for _, step := range []struct {
+		wrapper string
+		code    int
+	}{{"env CONCH_TOKEN=1", 1}, {"", 0}, {"false", 1}, {binary + " lock nested --", 0}} {
+		if got := s.conch(strings.Fields("once run heartbeat -- " + step.wrapper + " " + binary + " once ls --check")...); got.code != step.code {
+			t.Errorf("the check under %q exited with code %d, want %d: %s", step.wrapper, got.code, step.code, got.errors)
+		}
+	}
+}
+
+// TestCronRepeatsJobWhoseFenceDatabaseIsDown also has the replica reject an edit, before another edit repairs the job.
+func TestCronRepeatsJobWhoseFenceDatabaseIsDown(t *testing.T) {
+	s, due := newCronSite(t), anHourAgo()
+	declareLastDueTime(t, s.client, "job", due, "UTC")
+	s.write("crontab", "PGHOST="+s.dir+"\n# conch: job --grace 2h --fence\n"+due+"true\n")
+	r := startCron(t, s.dir, "a", endpointsFlag(s.cluster))
+	waitFor(t, "a second call", func() bool { return strings.Count(fileText(r.logFile), "cannot connect to PostgreSQL") >= 2 })
+	s.awaitProblem("job", "exit code 126, because its command could not start")
+	s.write("crontab", "invalid\n")
+	must(t, r.cmd.Process.Signal(syscall.SIGHUP))
+	s.awaitProblem("job", "cannot reload")
+	s.write("crontab", "# conch: job --grace 2h\n"+due+"true\n")
+	must(t, r.cmd.Process.Signal(syscall.SIGHUP))
+	r.awaitLog(t, "job: succeeded")
+	waitFor(t, "the check to pass", func() bool { return s.conch("once", "ls", "--check").code == 0 })
+}
+
+func TestPrometheusAlertStaysOnForJobThatAlwaysFails(t *testing.T) {
+	tier.Require(t, tier.Release, "waits for Prometheus")
+	programs.Require(t, "prometheus")
+	s := newCronSite(t)
+	isFiring := s.startPrometheus()
+	run := func(command string) { s.conch("once", "job", "--every=1s", "--", "sh", "-c", command) }
+	run("exit 3")
+	waitFor(t, "the alert", func() bool { return isFiring("ConchJobFailed") })
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		for range 6 {
+			run("sleep 2; exit 3")
+		}
+	}()
+	samples, firing := 0, 0
+	for isDone := false; !isDone; samples++ {
+		select {
+		case <-done:
+			isDone = true
+		case <-time.After(200 * time.Millisecond):
+		}
+		if isFiring("ConchJobFailed") {
+			firing++
+		}
+	}
+	t.Logf("the alert fired in %d of %d samples", firing, samples)
+	if firing != samples {
+		t.Error("the alert ended without a success, want it to fire in every sample")
+	}
+	run("true")
+	waitFor(t, "the alert to end", func() bool { return !isFiring("ConchJobFailed") })
+}
+
+// startPrometheus starts a Prometheus with the shipped alerts, and returns a function that reports whether an alert is firing.
+func (s *cronSite) startPrometheus() (isFiring func(alert string) bool) {
+	rules, err := filepath.Abs("../../../packaging/files/monitoring/alerts.yaml")
+	must(s.t, err)
+	s.write("prometheus.yaml", fmt.Sprintf(`global: {scrape_interval: 1s, evaluation_interval: 1s}
+rule_files: [%q]
+scrape_configs: [{job_name: conch, static_configs: [{targets: [%q]}]}]
+`, rules, s.cluster.Endpoints()[0]))
+	ports, err := cluster.FreePorts(1)
+	must(s.t, err)
+	address := fmt.Sprint("127.0.0.1:", ports[0])
+	cmd := exec.CommandContext(s.t.Context(),
+		"prometheus", "--config.file=prometheus.yaml", "--storage.tsdb.path=tsdb", "--web.listen-address="+address)
+	cmd.Dir, cmd.SysProcAttr = s.dir, cluster.ProcessAttributes()
+	must(s.t, cmd.Start())
+	s.t.Cleanup(func() { _ = cmd.Wait() }) // The end of the test kills the process.
+	return func(alert string) bool {
+		response, err := http.Get("http://" + address + "/api/v1/query?query=" + url.QueryEscape(`ALERTS{alertname="`+alert+`"}`))
+		if err != nil {
+			return false
+		}
+		defer response.Body.Close()
+		body, err := io.ReadAll(response.Body)
+		return err == nil && strings.Contains(string(body), `"firing"`)
+	}
+}

@@ -1,0 +1,107 @@
+package jobrecord
+
+import (
+	"fmt"
+	"time"
+)
+
+// The values of [Run.Cause]. Readers ignore other values.
+const (
+	CauseSignal     = "signal"      // a signal killed the command; the exit code is 128 plus the signal's number
+	CauseTimeLimit  = "time_limit"  // the run reached --at-most
+	CauseStalled    = "stalled"     // the run did not modify its --watch-file in time
+	CauseBroken     = "broken"      // an operator broke the lock, or ended the session
+	CauseExpired    = "expired"     // the lock expired, usually because the machine died or was cut off
+	CauseNotStarted = "not_started" // a transient error kept the command from starting
+)
+
+// maxCauseBytes limits the cause in a summary.
+const maxCauseBytes = 32
+
+// signalExitBase is what shells add to the number of the signal that has killed a command.
+const signalExitBase = 128
+
+// describeCause returns a few words for a table, and a clause for a sentence. Both are empty if the cause is unknown.
+func describeCause(exit *int, cause string) (label, clause string) {
+	switch cause {
+	case CauseSignal:
+		if exit != nil {
+			label = fmt.Sprint("signal ", *exit-signalExitBase)
+			return label, label + " killed it"
+		}
+	case CauseTimeLimit:
+		return "time limit", "it reached its time limit"
+	case CauseStalled:
+		return "stalled", "it made no progress"
+	case CauseBroken:
+		return "broken by an operator", "an operator broke the lock"
+	case CauseExpired:
+		return "lock expired", "the lock expired"
+	case CauseNotStarted:
+		return "not started", "its command could not start"
+	}
+	return "", ""
+}
+
+// FailureLabel returns the result of a failed or lost run for a table, such as "exit code 3" or "lost (time limit)".
+func FailureLabel(exit *int, cause string) string {
+	text := "lost"
+	if exit != nil {
+		text = fmt.Sprint("exit code ", *exit)
+	}
+	if label, _ := describeCause(exit, cause); label != "" {
+		text += " (" + label + ")"
+	}
+	return text
+}
+
+// describe returns the failure in the form of [Summary.Problem].
+func (f *Failure) describe() string {
+	text := "lost its lock before it finished"
+	switch {
+	case f.Exit != nil:
+		text = fmt.Sprint("failed with exit code ", *f.Exit)
+	case f.isImplied:
+		return "failed in its previous attempt"
+	case f.Cause == CauseNotStarted:
+		return "lost its lock before its command started"
+	}
+	if _, clause := describeCause(f.Exit, f.Cause); clause != "" {
+		text += ", because " + clause
+	}
+	return text
+}
+
+// EndOf returns when a run ended or lost its lock. ok is false if the run is in progress, or if nobody has recorded its loss.
+func EndOf(run *Run) (end time.Time, ok bool) {
+	switch {
+	case run.Ended != nil:
+		return *run.Ended, true
+	case run.DurationMillis <= 0 || run.DurationMillis > maxRecordedEvery.Milliseconds():
+		return time.Time{}, false
+	}
+	return run.Started.Add(time.Duration(run.DurationMillis) * time.Millisecond), true
+}
+
+// IsUnexplained reports whether the record says nothing about the end of a run, which is then in progress or lost. run may be nil.
+func IsUnexplained(run *Run) bool {
+	return run != nil && run.Ended == nil && run.Exit == nil && run.DurationMillis == 0
+}
+
+// RecordLoss adds the cause, which may be empty, and the duration to the lost run with the given token. It reports whether the record
+// has that run. Ended and Exit stay nil, because versions up to 1.3 would take a run with an end and no exit code for healthy.
+func RecordLoss(r *Record, token uint64, cause string, took time.Duration) bool {
+	for i := range r.Runs {
+		if run := &r.Runs[i]; run.Token == token && run.Ended == nil && run.Exit == nil {
+			run.Cause, run.DurationMillis = cause, max(took.Milliseconds(), 1)
+			return true
+		}
+	}
+	return false
+}
+
+// NeedsRestart reports whether a call at t repeats the last run because its command never started. That uses up no attempt.
+func NeedsRestart(r *Record, s Schedule, t time.Time) bool {
+	last := r.Last()
+	return last != nil && last.Cause == CauseNotStarted && t.Sub(last.Begin) < s.Grace && s.Period(t).Begin.Equal(last.Begin)
+}
