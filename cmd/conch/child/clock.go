@@ -37,6 +37,14 @@ func addSaturating(at int64, d time.Duration) int64 {
 	return math.MaxInt64
 }
 
+// limitTimeout shortens a timeout so that it ends no later than the boot time end, unless end is 0.
+func limitTimeout(timeout time.Duration, end int64) time.Duration {
+	if end == 0 {
+		return timeout
+	}
+	return min(timeout, time.Duration(end-boottimeOrMax()))
+}
+
 // boottimeOf converts t to a boot time. A system suspend between the two clock readings can only make the result earlier, which
 // is safe.
 func boottimeOf(t time.Time) (int64, error) {

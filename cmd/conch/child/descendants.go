@@ -13,27 +13,89 @@ import (
 )
 
 // descendants lists the living descendants of this process, parents first. It omits the running guards and their processes.
-func descendants() []proc { return descendantsWith(0) }
+func descendants() []proc { return descendantsOf(os.Getpid()) }
 
-// descendantsWith is like descendants, but includes the given guard and its processes.
-func descendantsWith(guardPID int) []proc {
+// descendantsOf is like descendants for the subreaper root. It reads only the entries of root's own processes in /proc, unless the
+// kernel lacks CONFIG_PROC_CHILDREN or the processes change too fast.
+func descendantsOf(root int) []proc {
+	if _, err := os.Stat("/proc/thread-self/children"); err == nil {
+		if found, ok := walkUntilStable(root, readChildren); ok {
+			return found
+		}
+	}
+	return scanDescendants(root)
+}
+
+// scanDescendants is descendantsOf by a scan of the whole process table.
+func scanDescendants(root int) []proc {
 	byParent := processesByParent()
-	isOtherGuard := func(p proc) bool { return p.pid != guardPID && isRunningGuard(p.pid) }
-	byParent[os.Getpid()] = slices.DeleteFunc(byParent[os.Getpid()], isOtherGuard)
-	var out []proc
-	queue := []int{os.Getpid()}
-	for len(queue) > 0 {
-		children := byParent[queue[0]]
-		delete(byParent, queue[0]) // A process that was reparented during the scan must not cause an endless loop.
-		queue = queue[1:]
-		for _, p := range children {
-			queue = append(queue, p.pid)
+	return livingProcesses(walkTree(root, func(parent int) (children []int) {
+		for _, p := range byParent[parent] {
+			children = append(children, p.pid)
+		}
+		return children
+	}))
+}
+
+// maxTreeWalks limits the attempts to get a consistent list of descendants.
+const maxTreeWalks = 8
+
+// walkUntilStable walks the tree until two walks agree. One walk can miss a process whose parent or sibling exits meanwhile.
+func walkUntilStable(root int, childrenOf func(pid int) []int) (found []proc, ok bool) {
+	previous := walkTree(root, childrenOf)
+	for range maxTreeWalks - 1 {
+		current := walkTree(root, childrenOf)
+		if slices.Equal(previous, current) {
+			return livingProcesses(current), true
+		}
+		previous = current
+	}
+	return nil, false
+}
+
+// walkTree returns the IDs of root and its descendants, parents first, without the running guards and their processes.
+func walkTree(root int, childrenOf func(pid int) []int) []int {
+	pids, seen := []int{root}, map[int]bool{root: true}
+	for i := 0; i < len(pids); i++ {
+		children := childrenOf(pids[i])
+		if pids[i] == os.Getpid() {
+			children = withoutRunningGuards(children)
+		}
+		for _, pid := range children {
+			if !seen[pid] { // A process that is reparented during the walk can appear twice.
+				pids, seen[pid] = append(pids, pid), true
+			}
+		}
+	}
+	return pids
+}
+
+// livingProcesses looks up the descendants in a result of walkTree. It omits an ID that a process outside the tree has reused.
+func livingProcesses(tree []int) (out []proc) {
+	inTree := map[int]bool{tree[0]: true}
+	for _, pid := range tree[1:] {
+		if p, ok := readProc(pid); ok && inTree[p.parent] {
+			inTree[pid] = true
 			if !p.zombie {
 				out = append(out, p)
 			}
 		}
 	}
 	return out
+}
+
+// readChildren returns the IDs of the children of all threads of a process.
+func readChildren(pid int) (children []int) {
+	tasks := "/proc/" + strconv.Itoa(pid) + "/task/"
+	for _, thread := range listIDs(tasks) {
+		text, _ := readProcFile(tasks+strconv.Itoa(thread)+"/children", nil) // The thread may have exited.
+		for field := range bytes.FieldsSeq(text) {
+			if child, err := strconv.Atoi(string(field)); err == nil {
+				children = append(children, child)
+			}
+		}
+	}
+	return children
 }
 
 // sendSignal sends sig to p, and never to a later process with the same ID. It returns EPERM if signaling p is not permitted,
@@ -116,10 +178,10 @@ func effectiveUserID(pid int) string {
 	return string(f[1])
 }
 
-func isRunningGuard(pid int) bool {
+func withoutRunningGuards(pids []int) []int {
 	startMu.Lock()
 	defer startMu.Unlock()
-	return runningGuards[pid]
+	return slices.DeleteFunc(pids, func(pid int) bool { return runningGuards[pid] })
 }
 
 func hasRunningGuards() bool {

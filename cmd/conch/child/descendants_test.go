@@ -4,10 +4,15 @@ package child
 
 import (
 	"fmt"
+	"os"
 	"os/exec"
+	"slices"
+	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
 // TestAllZombieProcessesAreReapedInOnePass checks that one call of reapDead reaps all dead processes. When hundreds of processes
@@ -60,5 +65,43 @@ func TestAllZombieProcessesAreReapedInOnePass(t *testing.T) {
 	})
 	if isAlive(lives) || len(dead) > 0 {
 		t.Errorf("isAlive(%d) = %t after SIGKILL and the unreaped processes are %v, want false and none", lives, isAlive(lives), dead)
+	}
+}
+
+// The guard of a command with two processes must not read a file for each process of the machine.
+func TestStoppingCommandDoesNotReadUnrelatedProcesses(t *testing.T) {
+	const unrelated = 300
+	others := startConch(t, `for i in $(seq `+itoa(unrelated)+`); do sleep 1000 & done; echo $$ >> pids; wait`)
+	others.waitForPIDs(1)
+	c := startConch(t, `setsid sh -c 'echo $$ >> pids; exec sleep 1000' & trap '' TERM; echo $$ >> pids; exec sleep 1000`)
+	pids, guard := c.waitForPIDs(2), c.guardPID()
+	countReads := func() (reads int) {
+		text, _ := os.ReadFile("/proc/" + itoa(guard) + "/io")
+		_, counter, _ := strings.Cut(string(text), "syscr:")
+		if _, err := fmt.Sscan(counter, &reads); err != nil {
+			testenv.SkipMissing(t, "the kernel does not count the reads of a process")
+		}
+		return reads
+	}
+	before := countReads()
+	c.loseLock()
+	c.waitUntil("the detached process has exited", func() bool { return !isAlive(pids[0]) || !isAlive(pids[1]) })
+	if reads := countReads() - before; reads >= unrelated {
+		t.Errorf("the guard made %d reads to stop two processes, want fewer than the %d unrelated processes", reads, unrelated)
+	}
+}
+
+func TestWalkAndFullScanFindSameDescendants(t *testing.T) {
+	c := startConch(t, `(setsid sleep 1000 & echo $! >> pids); sleep 1000 & echo $! >> pids; echo $$ >> pids; wait`)
+	want, guard := slices.Sorted(slices.Values(c.waitForPIDs(3))), c.guardPID()
+	for name, list := range map[string]func(int) []proc{"descendantsOf": descendantsOf, "scanDescendants": scanDescendants} {
+		var got []int
+		for _, p := range list(guard) {
+			got = append(got, p.pid)
+		}
+		slices.Sort(got)
+		if !slices.Equal(got, want) {
+			t.Errorf("%s found the processes %v, want %v", name, got, want)
+		}
 	}
 }

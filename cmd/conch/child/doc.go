@@ -11,6 +11,7 @@
 //  1. Run starts the conch binary again as the guard, and connects to it with a socket pair. The guard is a child subreaper, so
 //     it adopts every descendant whose parent dies.
 //  2. The guard starts CMD, which inherits standard input, output and error, and all other descriptors that conch inherited.
+//     CMD does not start if the lock's deadline has passed.
 //  3. conch forwards the signals that it receives to CMD's process group. SIGTERM and SIGHUP are followed by SIGCONT, as with
 //     timeout(1), service managers and shells. Otherwise a stopped command would not handle the signal, and would keep the lock.
 //     A hint is a signal that conch itself originates, for example because others wait for the lock. It goes only to CMD, once
@@ -30,6 +31,12 @@
 //     it may not signal, processes that are stuck in the kernel, and work that a daemon runs for CMD.
 //
 // If conch and the guard get SIGKILL at the same instant, CMD dies, but its descendants may survive.
+//
+// # Many commands
+//
+// All commands of a machine can lose their locks at once, so the work before SIGKILL must not depend on the number of processes.
+// The guard first kills CMD's group, or CMD itself if it shares conch's group. It then finds other descendants by following the lists
+// of children in /proc. Only the search for the work of daemons reads the whole process table, after the guard's exit; see scan.go.
 //
 // # Output
 //

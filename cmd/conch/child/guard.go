@@ -26,6 +26,14 @@ const (
 // orphanPollInterval is how often the guard checks for the exit of processes that it could not adopt.
 const orphanPollInterval = 20 * time.Millisecond
 
+const (
+	// killedCommandTimeout is how long the guard waits for CMD's processes to die from SIGKILL before it searches for others.
+	killedCommandTimeout = 30 * time.Millisecond
+	// exitDelayAfterKill is how long the guard stays after it has killed all processes. Its exit and conch's next steps cost much more
+	// CPU time than SIGKILL, and hundreds of other guards may have the same deadline.
+	exitDelayAfterKill = 400 * time.Millisecond
+)
+
 // guard is the supervisor process between conch and CMD. It kills CMD if conch dies or the lock's deadline passes.
 type guard struct {
 	args         []string // CMD's arguments, including its name
@@ -46,6 +54,7 @@ type guard struct {
 	running      bool // CMD has not been reaped
 	exitReported bool // conch was told that CMD has exited and left processes behind
 	lost         bool // the lock is lost
+	killSent     bool // killCommand was called
 	result       exitReport
 
 	// These times are on bootClock, and 0 if not set.
@@ -129,6 +138,11 @@ func (g *guard) run(orders <-chan order) {
 		return // conch died before it sent the first order.
 	}
 	g.config = first.Start
+	if first.Deadline != 0 && boottimeOrMax() >= first.Deadline {
+		g.notify(guardMessage{Expired: true})
+		g.notify(guardMessage{Finished: &exitReport{NotStarted: true}})
+		return
+	}
 	pid, err := startCommand(first.Start, g.args)
 	if err != nil {
 		errno, _ := err.(syscall.Errno)
@@ -160,13 +174,17 @@ func (g *guard) run(orders <-chan order) {
 		case <-g.hintTimer:
 			g.deliverHint()
 		case <-g.leftoverTimer:
-			for _, p := range g.tree.list() {
+			left, _ := g.tree.list() // The list is only for a message.
+			for _, p := range left {
 				g.result.Left = append(g.result.Left, Process{PID: p.pid, Name: p.name})
 			}
 			g.terminateAll(math.MaxInt64)
 		}
 	}
 	g.notify(guardMessage{Finished: &g.result})
+	if g.lost && g.result.Killed && !g.result.Survivors {
+		time.Sleep(exitDelayAfterKill)
+	}
 }
 
 // handleAlarm sends SIGTERM if the lock's deadline has passed, and SIGKILL if that is due. It reports whether the guard's work
@@ -178,33 +196,73 @@ func (g *guard) handleAlarm() (finished bool) {
 		g.handleLockLost(addSaturating(g.deadline, g.config.Overrun))
 	}
 	if g.killAt != 0 && now >= g.killAt {
+		g.killCommand()
+		if g.running && !g.config.SharedGroup && g.awaitKilledCommand() {
+			return true
+		}
 		// conch takes over the processes that survive, and reports them.
-		g.result.Killed, g.result.Survivors = g.tree.kill(g.recordExit)
+		killed, left := g.tree.kill(g.recordExit)
+		g.result.Killed, g.result.Survivors = g.result.Killed || killed, left
 		return true
 	}
 	g.setAlarm()
 	return false
 }
 
-// setAlarm sets the alarm to the lock's deadline or the time for SIGKILL, whichever is earlier.
+// awaitKilledCommand reports whether SIGKILL for CMD's group has left no process. That is the usual case, and needs no search.
+func (g *guard) awaitKilledCommand() (finished bool) {
+	for timeout := time.After(killedCommandTimeout); !finished; finished = g.reap() {
+		select {
+		case <-g.sigchld:
+		case <-timeout:
+			return g.reap()
+		}
+	}
+	return true
+}
+
+// nextAlarm returns the lock's deadline or the time for SIGKILL, whichever is earlier, or 0 if neither is set.
+func (g *guard) nextAlarm() int64 {
+	if g.killAt == 0 || (g.deadline != 0 && g.deadline < g.killAt) {
+		return g.deadline
+	}
+	return g.killAt
+}
+
 func (g *guard) setAlarm() {
-	next := g.killAt
-	if next == 0 || (g.deadline != 0 && g.deadline < next) {
-		next = g.deadline
-	}
-	if next != 0 {
+	if next := g.nextAlarm(); next != 0 {
 		g.alarm.set(next)
+		g.tree.limitScans(next)
 	}
+}
+
+// signalCommand sends sig to CMD's own process group, or only to CMD if it shares conch's group. It needs no list of processes.
+// It does nothing once CMD has been reaped, because the kernel may then reuse the ID.
+func (g *guard) signalCommand(sig unix.Signal) {
+	switch {
+	case !g.running:
+	case g.config.SharedGroup:
+		_ = unix.Kill(g.cmdPID, sig)
+	default:
+		_ = unix.Kill(-g.cmdPID, sig)
+	}
+}
+
+// killCommand is the first step of killing all processes; see signalCommand.
+func (g *guard) killCommand() {
+	g.signalCommand(unix.SIGKILL)
+	g.killSent = true
 }
 
 // cleanUpAfterConch kills all descendants after conch has died. It keeps running while any of them survive, because only the
 // guard is left to warn about them.
 func (g *guard) cleanUpAfterConch() {
+	g.killCommand()
 	for w := (warningThrottle{}); ; time.Sleep(killRetryInterval) {
 		if _, left := g.tree.kill(g.recordExit); !left {
 			return
 		}
-		if ps := g.tree.listUnstoppable(true); w.shouldWarn(ps) {
+		if ps, _ := g.tree.listUnstoppable(true); w.shouldWarn(ps) {
 			for _, p := range ps {
 				fmt.Fprintf(os.Stderr, "conch: conch was killed and no longer renews the lock, but process %v is still running: %s\n",
 					p, p.Reason)
@@ -263,8 +321,11 @@ func (g *guard) terminateAll(killBy int64) {
 	}
 	g.killAt, g.leftoverTimer = killBy, nil
 	g.setAlarm()
-	g.signalAll(unix.SIGTERM)
-	g.signalAll(unix.SIGCONT)
+	if boottimeOrMax() >= g.killAt { // No time is left to list the descendants first.
+		g.signalCommand(unix.SIGTERM)
+		g.killCommand()
+	}
+	g.signalAll(unix.SIGTERM, unix.SIGCONT)
 }
 
 // reap handles the children that have exited or were stopped, and reports whether the guard's work is finished.
@@ -311,6 +372,7 @@ func (g *guard) recordExit(pid int, status unix.WaitStatus) {
 	if g.running && pid == g.cmdPID {
 		g.running = false
 		g.result.Code, g.result.Signaled = exitCode(status), status.Signaled()
+		g.result.Killed = g.killSent && status.Signal() == unix.SIGKILL
 	}
 }
 

@@ -133,6 +133,10 @@ func playConch(args []string) int {
 	if err == nil {
 		var r Result
 		r, err = Run(spec)
+		if r.NotStarted {
+			fmt.Fprintln(os.Stderr, "result: not started")
+			return 1
+		}
 		if err == nil {
 			fmt.Fprintf(os.Stderr, "result: code=%d lost=%t killed=%t guard-died=%t left=%d\n",
 				r.Code, r.Lost, r.Killed, r.GuardDied, len(r.Leftovers))

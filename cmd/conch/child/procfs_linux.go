@@ -3,13 +3,45 @@ package child
 import (
 	"bytes"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
+
+	"golang.org/x/sys/unix"
 )
+
+// readProcFile reads a file into the storage of buffer, which may be nil. It needs fewer than half the system calls of os.ReadFile.
+func readProcFile(path string, buffer []byte) ([]byte, error) {
+	buffer = buffer[:0]
+	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return buffer, err
+	}
+	defer unix.Close(fd)
+	for {
+		buffer = slices.Grow(buffer, 512)
+		n, err := unix.Read(fd, buffer[len(buffer):cap(buffer)])
+		if n <= 0 {
+			return buffer, err
+		}
+		buffer = buffer[:len(buffer)+n]
+	}
+}
+
+// listIDs returns the IDs of the processes or threads in a directory of /proc.
+func listIDs(dir string) (ids []int) {
+	entries, _ := os.ReadDir(dir)
+	for _, e := range entries {
+		if id, err := strconv.Atoi(e.Name()); err == nil {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
 
 // readProc reads /proc/PID/stat. ok is false if the process no longer exists.
 func readProc(pid int) (p proc, ok bool) {
-	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
+	b, err := readProcFile("/proc/"+strconv.Itoa(pid)+"/stat", nil)
 	if err != nil {
 		return proc{}, false
 	}
@@ -33,12 +65,7 @@ func readProc(pid int) (p proc, ok bool) {
 // processesByParent returns all visible processes, grouped by their parent's ID.
 func processesByParent() map[int][]proc {
 	byParent := make(map[int][]proc)
-	entries, _ := os.ReadDir("/proc")
-	for _, e := range entries {
-		pid, err := strconv.Atoi(e.Name())
-		if err != nil {
-			continue
-		}
+	for _, pid := range listIDs("/proc") {
 		if p, ok := readProc(pid); ok {
 			byParent[p.parent] = append(byParent[p.parent], p)
 		}

@@ -45,9 +45,10 @@ type guardMessage struct {
 
 // exitReport describes how CMD and its descendants ended.
 type exitReport struct {
-	Code      int
-	Signaled  bool      // a signal killed CMD
-	Killed    bool      // a process had to be killed with SIGKILL
-	Left      []Process `json:",omitempty"`
-	Survivors bool      `json:",omitempty"` // some processes could not be killed, and conch takes them over
+	Code       int
+	Signaled   bool      // a signal killed CMD
+	Killed     bool      // a process had to be killed with SIGKILL
+	Left       []Process `json:",omitempty"`
+	Survivors  bool      `json:",omitempty"` // some processes could not be killed, and conch takes them over
+	NotStarted bool      `json:",omitempty"` // the deadline had passed before CMD could start
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"syscall"
@@ -34,6 +33,9 @@ const (
 	minDeadlinePollInterval = 5 * time.Millisecond
 )
 
+// errAlreadyLost means that the lock was lost before the guard was started.
+var errAlreadyLost = errors.New("the lock is already lost")
+
 // runner is the state of one call of Run in the conch process.
 type runner struct {
 	spec           Spec
@@ -43,11 +45,12 @@ type runner struct {
 	tty            bool // there is a controlling terminal
 	sharedGroup    bool // the guard and CMD are in conch's process group
 	tree           processTree
-	suspended      bool             // SIGTSTP was forwarded, and no SIGCONT has followed
-	deadlineTimer  <-chan time.Time // fires when to poll the lock's deadline again
-	killGuardTimer <-chan time.Time // set when the lock is lost; fires when an unresponsive guard must be killed
-	warnTimer      <-chan time.Time // set when the lock is lost; fires when to warn again about unstoppable processes
-	hasSurvivors   bool             // the guard has exited, but some of its descendants may still run
+	suspended      bool              // SIGTSTP was forwarded, and no SIGCONT has followed
+	deadlineTimer  <-chan time.Time  // fires when to poll the lock's deadline again
+	killGuardTimer <-chan time.Time  // set when the lock is lost; fires when an unresponsive guard must be killed
+	warnTimer      <-chan time.Time  // set when the lock is lost; fires when to warn again about unstoppable processes
+	inspected      <-chan inspection // set while a search for unstoppable processes is running
+	hasSurvivors   bool              // the guard has exited, but some of its descendants may still run
 	warnings       warningThrottle
 	result         Result
 
@@ -73,11 +76,14 @@ func Run(s Spec) (Result, error) {
 	}
 	defer output.finish()
 	socket, err := r.startGuard(output.stdout, output.stderr)
+	if err == errAlreadyLost {
+		return Result{Lost: true, NotStarted: true}, nil
+	}
 	if err != nil {
 		return Result{}, err
 	}
 	defer socket.Close()
-	r.orders = outbox{socket: socket}
+	r.orders, r.tree = outbox{socket: socket}, newProcessTree(0, r.guard.Pid)
 	r.orders.send(order{
 		Start: &startConfig{
 			Path: []byte(s.Path), KillAfter: s.KillAfter, Overrun: s.Overrun, Leftovers: s.Leftovers,
@@ -90,11 +96,23 @@ func Run(s Spec) (Result, error) {
 	socket.Close()
 	for range notices { // Drain the channel, so that its goroutine can exit.
 	}
+	hung := time.AfterFunc(exitDelayAfterKill+guardKillDelay, func() { _ = r.guard.Kill() })
 	_, _ = r.guard.Wait()
+	hung.Stop()
 	forgetGuard(r.guard.Pid)
+	r.tree = newProcessTree(r.cmdPID, 0)
+	if r.hasSurvivors { // Kill before waiting for any search.
+		_, r.hasSurvivors = r.tree.kill(r.recordExit)
+	}
+	if r.result.Lost && r.inspected != nil {
+		r.reportInspection(<-r.inspected)
+	}
 	r.killSurvivors()
 	if r.tty {
 		r.restoreTerminal()
+	}
+	if r.cmdSignaled {
+		r.result.DiedFrom = syscall.Signal(r.result.Code - 128)
 	}
 	r.result.Signal = r.terminatingSignal()
 	return r.result, err
@@ -108,6 +126,9 @@ func (r *runner) startGuard(stdout, stderr *os.File) (socket *os.File, err error
 	}
 	startMu.Lock()
 	defer startMu.Unlock()
+	if r.isLost() { // Hundreds of other commands may have started during the wait for startMu.
+		return nil, errAlreadyLost
+	}
 	pair, err := newSocketPair()
 	if err != nil {
 		return nil, fmt.Errorf("cannot create a socket for the helper process that supervises the command: %w", err)
@@ -171,7 +192,7 @@ func (r *runner) loop(notices <-chan guardMessage) error {
 			case !ok:
 				r.result.GuardDied, r.result.Killed, r.hasSurvivors = true, true, true
 				if !r.cmdExited {
-					r.result.Code = 128 + int(syscall.SIGKILL)
+					r.result.Code, r.cmdSignaled = 128+int(syscall.SIGKILL), true
 				}
 				return nil
 			case n.Started != 0:
@@ -185,12 +206,13 @@ func (r *runner) loop(notices <-chan guardMessage) error {
 				}
 			case n.Ended != nil:
 				r.cmdExited = true
-				r.result.Code = n.Ended.Code
+				r.result.Code, r.cmdSignaled = n.Ended.Code, n.Ended.Signaled
 			case n.Expired:
 				r.handleLockLost()
 			case n.Finished != nil:
 				r.result.Code, r.result.Killed, r.result.Leftovers = n.Finished.Code, n.Finished.Killed, n.Finished.Left
 				r.hasSurvivors, r.cmdSignaled = n.Finished.Survivors, n.Finished.Signaled
+				r.result.NotStarted = n.Finished.NotStarted
 				return nil
 			}
 		case s := <-signals:
@@ -208,7 +230,9 @@ func (r *runner) loop(notices <-chan guardMessage) error {
 			r.orders.flush()
 		case <-r.warnTimer:
 			r.warnTimer = time.After(minWarnInterval)
-			r.warnUnstoppable(r.findUnstoppable(false))
+			r.startInspection(false)
+		case found := <-r.inspected:
+			r.reportInspection(found)
 		case <-r.killGuardTimer:
 			r.killGuardTimer = nil
 			_ = r.guard.Kill()
@@ -232,12 +256,21 @@ func (r *runner) handleLockLost() {
 	if err != nil {
 		at = 1 // Use a time in the distant past.
 	}
-	r.orders.send(order{Stop: max(at, 1)})
-	if !r.result.Lost {
-		// Reset the warner, so that processes reported while the lock was held are reported again.
-		r.result.Lost, r.warnings = true, warningThrottle{}
-		r.warnTimer = time.After(minWarnInterval)
-		r.warnUnstoppable(r.findUnstoppable(false))
+	stop := order{Stop: max(at, 1)}
+	if r.result.Lost {
+		r.orders.send(stop)
+		return
+	}
+	// Reset the throttle, so that processes reported while the lock was held are reported again.
+	r.result.Lost, r.warnings = true, warningThrottle{}
+	r.warnTimer = time.After(minWarnInterval)
+	r.startInspection(false)
+	select {
+	case found := <-r.inspected:
+		r.orders.send(stop)
+		r.reportInspection(found)
+	case <-time.After(inspectionHeadStart):
+		r.orders.send(stop)
 	}
 }
 
@@ -257,9 +290,7 @@ func (r *runner) forwardSignal(sig syscall.Signal) {
 		if sig == r.lastTermSignal && time.Since(r.lastTermSignalAt) < duplicateSignalWindow {
 			return
 		}
-		r.lastTermSignal = sig
-		// Start the window when this function returns, because the duplicate may arrive during the scan of the processes.
-		defer func() { r.lastTermSignalAt = time.Now() }()
+		r.lastTermSignal, r.lastTermSignalAt = sig, time.Now()
 		r.result.Interrupted = true
 	}
 	r.orders.send(order{Signal: int(sig)})
@@ -272,13 +303,23 @@ func (r *runner) forwardSignal(sig syscall.Signal) {
 	if key := sig == syscall.SIGINT || sig == syscall.SIGQUIT; isTerminating(sig) && !r.result.Lost && !(r.sharedGroup && key) {
 		// A process that conch may not signal keeps running, and conch keeps the lock. Terminal keys need no warning, because
 		// they reach the processes of every user.
-		r.warnUnstoppable(slices.DeleteFunc(r.findUnstoppable(false), func(p Process) bool { return p.Reason != NoPermission }))
+		r.startInspection(false)
 	}
 	switch sig {
 	case syscall.SIGTERM, syscall.SIGHUP: // A stopped command handles these signals only once it is continued.
 		r.forwardSignal(syscall.SIGCONT)
 	case syscall.SIGTSTP: // The terminal may have stopped CMD before conch received the signal.
 		r.handleCommandStopped(sig)
+	}
+}
+
+// isLost reports whether the loss of the lock has been announced, or its deadline has passed.
+func (r *runner) isLost() bool {
+	select {
+	case <-r.spec.Lost:
+		return true
+	default:
+		return r.deadlinePassed()
 	}
 }
 
@@ -358,66 +399,4 @@ func (r *runner) terminatingSignal() syscall.Signal {
 		}
 	}
 	return sig
-}
-
-// findUnstoppable lists the descendants that conch cannot stop. If /proc hides the processes of other users (mount option
-// hidepid), only CMD can be listed.
-func (r *runner) findUnstoppable(afterKill bool) []Process {
-	ps := r.tree.listUnstoppable(afterKill)
-	if _, visible := findProcess(r.cmdPID); !visible && r.cmdPID != 0 && !r.cmdExited && unix.Kill(r.cmdPID, 0) == unix.EPERM {
-		ps = append(ps, Process{PID: r.cmdPID, Name: filepath.Base(r.spec.Path), Reason: NoPermission})
-	}
-	return ps
-}
-
-// warnUnstoppable reports the descendants in ps that conch cannot stop. After the lock is lost, it also reports the processes
-// that daemons run for CMD. more is false if there are no such processes.
-func (r *runner) warnUnstoppable(ps []Process) (more bool) {
-	if r.result.Lost {
-		ps = append(ps, daemonStartedProcesses(r.spec)...)
-	}
-	if r.warnings.shouldWarn(ps) && r.spec.Unstoppable != nil {
-		r.spec.Unstoppable(ps, r.result.Lost)
-	}
-	r.result.Unstoppable = r.warnings.reported
-	return len(ps) > 0
-}
-
-// killSurvivors kills the processes that remain because the guard died or could not kill them. It returns when none is left, or
-// when a signal tells conch to exit anyway.
-func (r *runner) killSurvivors() {
-	lost := r.spec.Lost
-	if r.result.Lost {
-		lost = nil
-	}
-	for r.hasSurvivors || r.result.Lost {
-		var left []Process
-		if r.hasSurvivors {
-			_, r.hasSurvivors = r.tree.kill(r.recordExit)
-		}
-		if r.hasSurvivors {
-			left = r.findUnstoppable(true)
-		}
-		if more := r.warnUnstoppable(left); !more && !r.hasSurvivors {
-			return
-		}
-		select {
-		case s := <-r.spec.Signals:
-			if isTerminating(s.(syscall.Signal)) && (r.spec.MayGiveUp == nil || r.spec.MayGiveUp()) {
-				r.result.GaveUp = true
-				return
-			}
-		case <-lost:
-			lost, r.result.Lost, r.warnings = nil, true, warningThrottle{}
-		case <-time.After(killRetryInterval):
-		}
-	}
-}
-
-// recordExit records CMD's exit code if conch, and not the guard, has reaped CMD.
-func (r *runner) recordExit(pid int, status unix.WaitStatus) {
-	if pid == r.cmdPID {
-		r.cmdExited = true
-		r.result.Code = exitCode(status)
-	}
 }

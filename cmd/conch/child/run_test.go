@@ -3,6 +3,7 @@
 package child
 
 import (
+	"encoding/json"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -277,10 +278,20 @@ func TestCommandKeepsRunningWhileLockDeadlineIsExtended(t *testing.T) {
 	}
 }
 
-func TestCommandIsTerminatedIfLockDeadlineHasPassedAtStart(t *testing.T) {
+func TestCommandDoesNotStartIfLockDeadlineHasPassed(t *testing.T) {
 	c := startConch(t, `exec sleep 1000`, "CHILD_DEADLINE=-1s")
-	if code, result := c.waitForExit(); code != 143 || !strings.Contains(result, "lost=true") {
-		t.Errorf("got exit code %d and result %q, want 143 and lost=true", code, result)
+	if _, result := c.waitForExit(); result != "not started" {
+		t.Errorf("the result is %q, want not started", result)
+	}
+}
+
+func TestGuardDoesNotStartCommandIfDeadlinePassedDuringItsOwnStart(t *testing.T) {
+	var replies strings.Builder
+	orders := make(chan order, 1)
+	orders <- order{Start: &startConfig{Path: []byte("/missing")}, Deadline: 1}
+	(&guard{replies: json.NewEncoder(&replies)}).run(orders)
+	if !strings.Contains(replies.String(), `"NotStarted":true`) {
+		t.Errorf("the guard replied %q, want NotStarted, and no attempt to start the command", replies.String())
 	}
 }
 

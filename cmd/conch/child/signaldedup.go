@@ -43,9 +43,9 @@ func (g *guard) commandAlreadyReceived(sig unix.Signal) bool {
 }
 
 // guardAlsoReceived reports whether a signal that conch received has also reached the guard. It waits for up to
-// broadcastWindowAfter.
+// broadcastWindowAfter, but not beyond the next alarm.
 func (g *guard) guardAlsoReceived(sig os.Signal) bool {
-	end := time.After(broadcastWindowAfter)
+	end := time.After(limitTimeout(broadcastWindowAfter, g.nextAlarm()))
 	for time.Since(g.receivedAt[sig]) > broadcastWindowBefore {
 		select {
 		case s := <-g.signals:

@@ -88,7 +88,7 @@ type Process struct {
 	Reason UnstoppableReason `json:",omitempty"`
 }
 
-// Why is the reason why conch cannot stop a process.
+// UnstoppableReason is the reason why conch cannot stop a process.
 type UnstoppableReason string
 
 // The reasons why conch cannot stop a process.
@@ -113,8 +113,14 @@ type Result struct {
 	Code int
 	// Signal is the signal that ended CMD, if it was sent to conch or typed at the terminal. Otherwise it is 0.
 	Signal syscall.Signal
+	// DiedFrom is the signal that killed CMD, whoever sent it. It is 0 if CMD exited.
+	DiedFrom syscall.Signal
 	// Lost is true if the lock was lost while CMD or one of its descendants was running.
 	Lost bool
+	// NotStarted is true if the lock was lost before CMD could start. Lost is then true as well.
+	NotStarted bool
+	// SearchSkipped is true if the process table could not be read in time after a loss, so Unstoppable may be incomplete.
+	SearchSkipped bool
 	// Killed is true if a process had to be killed with SIGKILL.
 	Killed bool
 	// Terminated is true if conch received SIGTERM and forwarded it to CMD.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"sync"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -17,17 +18,46 @@ const Portable = false
 
 // processTree tracks CMD and all its descendants. It needs no list of them, because the guard and conch adopt every orphan.
 type processTree struct {
-	guardPID int // tells CMD's guard from those of other commands; 0 in the guard itself
+	guardPID int // tells CMD's guard from those of other commands; 0 in the guard itself, and after its exit
 }
 
 func newProcessTree(_, guardPID int) processTree { return processTree{guardPID: guardPID} }
 
+// listMu keeps the goroutines of hundreds of commands from occupying all threads while other goroutines have orders to send.
+var listMu sync.Mutex
+
 // list returns the living processes.
-func (t *processTree) list() []proc { return descendantsWith(t.guardPID) }
+func (t *processTree) list() ([]proc, error) {
+	listMu.Lock()
+	defer listMu.Unlock()
+	if t.guardPID != 0 {
+		return descendantsOf(t.guardPID), nil
+	}
+	return descendants(), nil
+}
+
+// limitScans does nothing, because list waits for no other process.
+func (*processTree) limitScans(int64) {}
+
+type (
+	exitHandler = func(pid int, status unix.WaitStatus)
+	killOutcome struct{ killed, left bool }
+)
+
+// kills combines the calls of kill, because the orphans of all dead guards are children of this process.
+var kills batcher[exitHandler, killOutcome]
 
 // kill kills all processes; see killDescendants.
-func (*processTree) kill(onExit func(pid int, status unix.WaitStatus)) (killed, left bool) {
-	return killDescendants(onExit)
+func (*processTree) kill(onExit exitHandler) (killed, left bool) {
+	outcome, _ := kills.do(onExit, func(handlers []exitHandler) (o killOutcome, _ error) {
+		o.killed, o.left = killDescendants(func(pid int, status unix.WaitStatus) {
+			for _, handle := range handlers {
+				handle(pid, status)
+			}
+		})
+		return o, nil
+	})
+	return outcome.killed, outcome.left
 }
 
 // hasOrphans reports whether processes remain although this process has no children, which cannot happen to a subreaper.
@@ -74,15 +104,19 @@ func (g *guard) forwardSignal(sig unix.Signal) {
 	}
 }
 
-// signalAll sends sig to CMD's process group, and to all descendants outside that group.
-func (g *guard) signalAll(sig unix.Signal) {
+// signalAll sends the signals to CMD's process group, and then to all descendants outside that group.
+func (g *guard) signalAll(signals ...unix.Signal) {
 	signalGroup := g.running && !g.config.SharedGroup
 	if signalGroup {
-		_ = unix.Kill(-g.cmdPID, sig)
+		for _, sig := range signals {
+			g.signalCommand(sig)
+		}
 	}
 	for _, p := range descendants() {
 		if !signalGroup || p.group != g.cmdPID {
-			_ = p.sendSignal(sig)
+			for _, sig := range signals {
+				_ = p.sendSignal(sig)
+			}
 		}
 	}
 }

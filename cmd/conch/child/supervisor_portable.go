@@ -5,7 +5,6 @@ package child
 import (
 	"os"
 	"os/signal"
-	"slices"
 	"syscall"
 	"time"
 
@@ -27,6 +26,7 @@ type processTree struct {
 	group        int
 	nextScan     time.Time // when hasOrphans next runs ps
 	scanInterval time.Duration
+	scanDeadline int64 // the boot time at which a scan is abandoned, or 0
 }
 
 func newProcessTree(cmdPID, _ int) processTree { return processTree{group: cmdPID} }
@@ -43,19 +43,16 @@ func (t *processTree) signal(sig unix.Signal) bool {
 	return err == nil
 }
 
-// list returns the living members. It returns none if ps fails.
-func (t *processTree) list() []proc {
-	members, _ := t.scan()
-	return members
-}
-
-func (t *processTree) scan() (members []proc, err error) {
+// list returns the living members.
+func (t *processTree) list() ([]proc, error) {
 	if t.group == 0 {
 		return nil, nil
 	}
-	all, err := queryProcesses("-A")
-	return slices.DeleteFunc(all, func(p proc) bool { return p.group != t.group || p.zombie }), err
+	return queryGroup(t.group, limitTimeout(scanTimeout, t.scanDeadline))
 }
+
+// limitScans makes every scan end by the given boot time, at which the guard must send a signal.
+func (t *processTree) limitScans(end int64) { t.scanDeadline = end }
 
 // hasOrphans reports whether the group still has living members. A zombie that the init process does not reap keeps its group
 // in existence, so ps checks now and then whether only zombies are left.
@@ -81,7 +78,7 @@ func (t *processTree) hasOrphans() bool {
 }
 
 func (t *processTree) seemsEmpty() bool {
-	members, err := t.scan()
+	members, err := t.list()
 	return err == nil && len(members) == 0 && !t.isHidden()
 }
 
@@ -101,7 +98,7 @@ func (t *processTree) kill(onExit func(pid int, status unix.WaitStatus)) (killed
 	if cmdPID == 0 {
 		return false, false
 	}
-	t.nextScan, t.scanInterval = time.Time{}, 0
+	t.nextScan, t.scanInterval, t.scanDeadline = time.Time{}, 0, 0
 	for pause := time.Millisecond; ; pause = min(2*pause, orphanPollInterval) {
 		killed = t.signal(unix.SIGKILL) || killed
 		time.Sleep(pause)
@@ -133,14 +130,18 @@ func commandAttributes(bool) *syscall.SysProcAttr { return &syscall.SysProcAttr{
 // suppress.
 func (g *guard) forwardSignal(sig unix.Signal) { g.tree.signal(sig) }
 
-// signalAll sends sig to CMD's process group.
-func (g *guard) signalAll(sig unix.Signal) { g.tree.signal(sig) }
+// signalAll sends the signals to CMD's process group.
+func (g *guard) signalAll(signals ...unix.Signal) {
+	for _, sig := range signals {
+		g.tree.signal(sig)
+	}
+}
 
 // handlesSignal always returns true, because there is no portable way to read the signal handlers of another process.
 func handlesSignal(int, unix.Signal) bool { return true }
 
 // daemonStartedProcesses finds nothing, because there is no portable way to read the environment of another process.
-func daemonStartedProcesses(Spec) []Process { return nil }
+func daemonStartedProcesses(*Spec) ([]Process, error) { return nil, nil }
 
 // suspendAndWait stops this process, and returns when it is continued.
 func suspendAndWait() {

@@ -20,9 +20,10 @@ var daemonClients = []string{"docker", "docker-compose", "nerdctl", "systemd-run
 
 // listUnstoppable lists the descendants that this process cannot stop. If afterKill is set, SIGKILL has already been
 // sent, so every remaining descendant counts.
-func (t *processTree) listUnstoppable(afterKill bool) []Process {
+func (t *processTree) listUnstoppable(afterKill bool) ([]Process, error) {
 	var out []Process
-	for _, p := range t.list() {
+	living, err := t.list()
+	for _, p := range living {
 		switch {
 		case p.sendSignal(0) == unix.EPERM:
 			out = append(out, p.asUnstoppable(NoPermission))
@@ -32,7 +33,7 @@ func (t *processTree) listUnstoppable(afterKill bool) []Process {
 			out = append(out, p.asUnstoppable(DaemonClient))
 		}
 	}
-	return out
+	return out, err
 }
 
 func (p proc) asUnstoppable(why UnstoppableReason) Process {

@@ -1,6 +1,7 @@
 package run
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,6 +33,8 @@ type holder struct {
 	advances chan struct{}
 	// mayGiveUp is passed on as child.Spec.MayGiveUp. It is nil if every signal comes from outside this process.
 	mayGiveUp func() bool
+	// result says how the command ended, and is set before afterLoss is called. It stays nil if the command certainly never started.
+	result *child.Result
 }
 
 // run runs the command. extraEnv holds NAME=VALUE entries that describe the lock or election; run adds the token and the
@@ -42,15 +45,15 @@ func (s *holder) run(extraEnv ...string) error {
 	if err != nil {
 		return err
 	}
-	if err := s.tenure.Err(); err != nil {
-		s.endLockDelay(child.Result{Lost: true})
-		return exitWith(ExitLost, t.newLossError(err, " before %[3]s was started: %[2]v", t.Cmd[0]))
+	if s.tenure.Err() != nil {
+		return s.handleLossBeforeStart()
 	}
 	_, session := s.clientAndSession()
 	extraEnv = slices.Concat(extraEnv, []string{"CONCH_TOKEN=" + s.tenure.Token().String(), "CONCH_SESSION=" + session.ID().String()})
 	if outer := a.outerSessions(); len(outer) > 0 {
 		extraEnv = append(extraEnv, OuterVariable+"="+strings.Join(outer, " "))
 	}
+	defer s.countCommand()()
 	hints, stop := s.supervise()
 	defer stop()
 	result, err := child.Run(child.Spec{
@@ -80,6 +83,10 @@ func (s *holder) run(extraEnv ...string) error {
 		}
 		return WithStartExitCode(err)
 	}
+	if result.NotStarted {
+		return s.handleLossBeforeStart()
+	}
+	s.result = &result
 	if len(result.Leftovers) > 0 {
 		var left []string
 		for _, p := range result.Leftovers {
@@ -112,10 +119,17 @@ func (s *holder) run(extraEnv ...string) error {
 	return nil
 }
 
+// handleLossBeforeStart ends the lock delay, and returns the error for a tenure that ended before the command could start.
+func (s *holder) handleLossBeforeStart() error {
+	why := cmp.Or(s.tenure.Err(), errLeaseExpired)
+	s.endLockDelay(child.Result{Lost: true})
+	return exitWith(ExitLost, s.request.newLossError(why, " before %[3]s was started: %[2]v", s.request.Cmd[0]))
+}
+
 // endLockDelay tells the cell that the command has exited after a loss, so that the next holder can start before the lock delay
 // is over. It keeps the delay if any of the command's work may still be running.
 func (s *holder) endLockDelay(r child.Result) {
-	if r.GaveUp || r.GuardDied || len(r.Unstoppable) > 0 || (!r.Lost && s.request.Leftovers == child.LeaveLeftovers) {
+	if r.GaveUp || r.GuardDied || r.SearchSkipped || len(r.Unstoppable) > 0 || (!r.Lost && s.request.Leftovers == child.LeaveLeftovers) {
 		return
 	}
 	ctx, done := s.cleanupContext(min(s.program.Timeout, closeTimeout))
@@ -148,6 +162,9 @@ func describeStop(command string, r child.Result) string {
 		default:
 			return fmt.Sprintf("process %v could not be stopped, and exited on its own", p)
 		}
+	}
+	if r.SearchSkipped {
+		command += ", but could not check in time whether a daemon still runs its work"
 	}
 	if r.Killed {
 		return "killed " + command

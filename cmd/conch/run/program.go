@@ -29,6 +29,8 @@ type Program struct {
 	// Environment returns the environment for the command. It omits the variables in exclude, and adds the NAME=VALUE entries in
 	// extra.
 	Environment func(exclude []string, extra ...string) []string
+
+	commands commandCounter
 }
 
 // printf writes a message to standard error, unless Quiet is set.
