@@ -28,11 +28,21 @@ func (c CommandLine) Run(args []string) int { return runCommandLine(c.App, args)
 // Commands returns the tree of all commands, for manual pages and completion.
 func (c CommandLine) Commands() *cobra.Command { return newRootCommand(c.App) }
 
+// supervisesPrograms reports whether args select a command that starts and stops other programs.
+func supervisesPrograms(root *cobra.Command, args []string) bool {
+	cmd, _, err := root.Find(args)
+	return err == nil && (app.TakesCommand(cmd) || cmd.Name() == "cron")
+}
+
 // runCommandLine parses args, runs the selected command with a, prints its error, and returns the exit code.
 func runCommandLine(a *app.App, args []string) int {
 	root := newRootCommand(a)
 	cmd, err := locking.ResolveOnceJobName(root, args)
 	root.SetArgs(protectNegativeNumbers(root, args))
+	log := &app.LogWriter{To: a.Err}
+	if supervisesPrograms(root, args) {
+		a.Err = log
+	}
 	root.SetIn(a.In)
 	root.SetOut(a.Out)
 	root.SetErr(a.Err)
@@ -56,6 +66,7 @@ func runCommandLine(a *app.App, args []string) int {
 	}
 	a.PrintError(err, cmd.CommandPath())
 	a.FinishSSORenewals()
+	log.Flush()
 	if errors.As(err, &s) && s.Signal != 0 && a.ExitBySignal != nil {
 		a.ExitBySignal(s.Signal)
 	}
