@@ -42,7 +42,7 @@ func (p *Printer) Recovered(r coordinator.Restored, b *coordinator.Backup, membe
 		"4. Start the other nodes with empty data directories, and add each: conch members add NAME HOST:PORT.",
 		"   Nodes that run with --rejoin are added automatically.",
 		"5. Once the cluster is healthy, remove " + Escape(kept) + ", which contains the data from before the recovery.",
-	}, "\n"))
+	}, "\n")+dueJobsWarning(skipJobCommands(b.Cell, r.DueJobs)))
 }
 
 func (p *Printer) recoveredJSON(r coordinator.Restored, b *coordinator.Backup, hosted []coordinator.HostedCell, dir string) error {
@@ -119,5 +119,5 @@ func (p *Printer) RecoveredInPlace(r coordinator.Restored, b *coordinator.Backup
 	}
 	step("Once conch status --check passes, remove " + Escape(filepath.Join(dir, coordinator.KeptFile(b.Cell))) +
 		", a backup from before the recovery.")
-	return p.Line("%s", strings.Join(lines, "\n"))
+	return p.Line("%s", strings.Join(lines, "\n")+dueJobsWarning(skipJobCommands(b.Cell, r.DueJobs)))
 }

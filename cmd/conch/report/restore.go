@@ -45,7 +45,33 @@ func (p *Printer) Restored(r coordinator.Restored, b *coordinator.Backup, cfg co
 	for i, step := range restoreSteps(r, cfg, longestHold) {
 		lines = append(lines, fmt.Sprintf("%d. %s", i+1, strings.Join(step, "\n   ")))
 	}
-	return p.Line("%s", strings.Join(lines, "\n"))
+	jobs := skipJobCommands(coordinator.DefaultCell, r.DueJobs)
+	for _, c := range r.RestoredCells {
+		jobs = append(jobs, skipJobCommands(c.Name, c.DueJobs)...)
+	}
+	return p.Line("%s%s", strings.Join(lines, "\n"), dueJobsWarning(jobs))
+}
+
+// dueJobsWarning returns a paragraph that ends with the result of skipJobCommands, or "" if no job is due.
+func dueJobsWarning(commands []string) string {
+	if len(commands) == 0 {
+		return ""
+	}
+	return "\n\nThese jobs could run twice, because this node has no record of a success in their current period.\n" +
+		"Stop their schedulers before you start this node. Then record each job that has already run, and start the schedulers:\n" +
+		strings.Join(commands, "\n")
+}
+
+// skipJobCommands returns for each job an indented command that records its current period as done.
+func skipJobCommands(cell string, jobs []string) (commands []string) {
+	conch := "conch"
+	if cell != coordinator.DefaultCell {
+		conch = shellcmd.Format("conch --cell=%s", cell)
+	}
+	for _, job := range jobs {
+		commands = append(commands, "   "+conch+" once run "+shellcmd.Quote(job)+" -- true")
+	}
+	return commands
 }
 
 // restoreSteps returns what the operator does after a restore, as the lines of each step.
@@ -62,6 +88,9 @@ func restoreSteps(r coordinator.Restored, cfg coordinator.RestoreConfig, longest
 			"Start the other nodes with empty data directories and --join, and add each: conch members add NAME HOST:PORT",
 			"Do not restore the backup on them: each restore creates a separate cluster, which would grant the same locks.",
 		},
+	}
+	if len(r.DueJobs) > 0 || slices.ContainsFunc(r.RestoredCells, func(c coordinator.RestoredCell) bool { return len(c.DueJobs) > 0 }) {
+		steps[0] = append(steps[0], "Also stop conch cron and all other schedulers of the jobs that are listed below.")
 	}
 	add := []string{"Use the old names of the nodes, so that each cell returns to its nodes:"}
 	for _, n := range r.FormerNodes {
@@ -145,6 +174,10 @@ func RestoredCellWarnings(c coordinator.RestoredCell, b *coordinator.Backup, cfg
 	if ahead := b.Time.Sub(now); ahead > time.Minute && cfg.Above == 0 {
 		lines = append(lines, "The clock is behind the backup by "+Duration(ahead)+
 			", and new fencing tokens depend on the clock. If a resource rejects them, restore again with --above TOKEN.")
+	}
+	if len(c.DueJobs) > 0 {
+		lines = append(lines, "These jobs could run twice. Before their schedulers start, record each job that has already run in this period:")
+		lines = append(lines, skipJobCommands(c.Name, c.DueJobs)...)
 	}
 	return append(lines, slices.Concat(credentialSteps(c, cfg)...)...)
 }

@@ -85,6 +85,8 @@ type Restored struct {
 	OmittedCells  []string       `json:"omitted_cells,omitempty"`
 	// FormerNodes are the members of the old cluster. They are known only if other cells were restored.
 	FormerNodes []FormerNode `json:"former_nodes,omitempty"`
+	// DueJobs names the jobs whose current period has no successful run in the backup. They can run a second time.
+	DueJobs []string `json:"due_jobs,omitempty"`
 }
 
 // AccessToken identifies an access token, without its secret.
@@ -187,6 +189,7 @@ func describeRestored(m *machine.Machine, cfg RestoreConfig) Restored {
 		Token:        uint64(m.Token()),
 		Keys:         int(m.Store().Len(store.Keys)),
 		AccessTokens: validAccessTokens(m),
+		DueJobs:      dueJobs(m, time.Now()),
 		Judges:       m.Rights().Mode().Enabled(),
 	}
 }

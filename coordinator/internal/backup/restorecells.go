@@ -27,6 +27,8 @@ type RestoredCell struct {
 	Authenticates bool `json:"-"`
 	// LongestHold is the longest session TTL plus lock delay in the cell's backup.
 	LongestHold time.Duration `json:"-"`
+	// DueJobs names the jobs whose current period has no successful run in the backup. They can run a second time.
+	DueJobs []string `json:"due_jobs,omitempty"`
 }
 
 // FormerNode is a member of the cluster that a backup was taken from.
@@ -59,7 +61,7 @@ func (b *Backup) export(r machine.Renewal, out io.Writer) (RestoredCell, error) 
 	if err := m.Amend(r); err != nil {
 		return RestoredCell{}, fmt.Errorf("cannot apply the restore options to the backup of cell %s: %w", b.Cell, err)
 	}
-	c := RestoredCell{Name: b.Cell, Authenticates: m.Rights().Mode().Enabled(), LongestHold: b.LongestHold}
+	c := RestoredCell{Name: b.Cell, Authenticates: m.Rights().Mode().Enabled(), LongestHold: b.LongestHold, DueJobs: dueJobs(m, time.Now())}
 	if r.Administrator == nil {
 		c.AccessTokens = validAccessTokens(m)
 	}
