@@ -67,8 +67,8 @@ func (s *cronSite) awaitWaiters(name string, want int) {
 	})
 }
 
-// untilFinish is a command that runs until the file finish exists.
-const untilFinish = "until [ -e finish ]; do sleep 0.05; done"
+// untilFinish is a command that runs until the file finish exists, or the test's directory is removed.
+const untilFinish = `until [ -e finish ] || [ ! -d "$PWD" ]; do sleep 0.05; done`
 
 func TestWaitingOnceCommandsExitWhenAnotherStartsTheJob(t *testing.T) {
 	s := newCronSite(t)
@@ -127,7 +127,7 @@ func TestCronRunFlagRunsOneJobImmediately(t *testing.T) {
 	s := newCronSite(t)
 	s.write("crontab", `WORD=word
 # conch: job --attempts 3
-@yearly echo "$WORD $CONCH_LOCK"; (`+untilFinish+`; touch background) >/dev/null 2>&1 & exit 7
+@yearly echo "$WORD $CONCH_LOCK"; (`+untilFinish+`; echo done >>background) >/dev/null 2>&1 & exit 7
 # conch: other
 @yearly echo other
 `)
@@ -139,10 +139,7 @@ func TestCronRunFlagRunsOneJobImmediately(t *testing.T) {
 		must(t, s.conch("once", "pause", "job").err())
 	}
 	s.write("finish", "")
-	waitFor(t, "the background work to finish", func() bool {
-		_, err := os.Stat(filepath.Join(s.dir, "background"))
-		return err == nil
-	})
+	waitFor(t, "the background work of both runs to finish", func() bool { return fileText(s.dir, "background") == "done\ndone\n" })
 }
 
 // TestCronPicksUpChangedConfigAndCredentialFiles starts a replica whose local node and access token are wrong, and corrects both while
