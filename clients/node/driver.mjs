@@ -3,6 +3,11 @@
 import { createInterface } from "node:readline";
 import * as conch from "./conch.mjs";
 
+// Some cases let a job fail. Any other warning goes to standard error, and fails the suite.
+process.removeAllListeners("warning").on("warning", (warning) => {
+  if (!warning.message.endsWith("the job fails; this attempt has failed")) console.error(warning);
+});
+
 /** @type {Record<string, { held: conch.Claim, release: (value?: unknown) => void }>} */
 const claims = {};
 /** @type {Record<string, string[]>} By watch: whether it is connected, and then its values. */

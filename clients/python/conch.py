@@ -1880,7 +1880,7 @@ class _RetryLog:
 
     def warn(self, message: str, name: str, error: BaseException) -> None:
         """Log a warning. message has one placeholder for the name, and one for the error."""
-        cause = f"{type(error).__name__}: {error}"
+        cause = f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
         if cause != self._cause or _now() - self._logged_at >= _WARNING_INTERVAL:
             self._cause, self._logged_at = cause, _now()
             _log_later(logging.WARNING, message, name, cause)

@@ -1,6 +1,7 @@
 """Plays the client's part in clients/cases.txt. clients/README.md has the rules."""
 
 import json
+import logging
 import math
 import queue
 import sys
@@ -8,6 +9,9 @@ import threading
 from typing import Any, Dict, List
 
 import conch
+
+# Some cases let a job fail. Any other warning goes to standard error, and fails the suite.
+logging.getLogger("conch").addFilter(lambda record: not record.getMessage().endswith("ChildProcessError; this attempt has failed"))
 
 DURATIONS = {
     "waitMs": "wait", "ttlMs": "ttl", "lockDelayMs": "lock_delay", "atLeastMs": "at_least", "atMostMs": "at_most", "tenureMs": "tenure", "agingMs": "aging",
