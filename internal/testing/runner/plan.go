@@ -7,7 +7,11 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-const endToEnd = "cmd/conch/e2e"
+// These packages have steps of their own.
+const (
+	endToEnd = "cmd/conch/e2e"
+	outcomes = "chaos/outcomes"
+)
 
 // portableSupervisor is the flag that selects the command supervisor of macOS and the BSDs on Linux.
 const portableSupervisor = "-tags=portable_supervisor"
@@ -77,6 +81,7 @@ func clusterSteps() []step {
 		goTest("compat", "chaos/compat", []string{"./..."}),
 		goTest("web-ui", "coordinator/page/browser", []string{"./..."}),
 		goTest("examples", "examples", []string{"./..."}),
+		goTest("outcomes", "", []string{outcomes}), // CI runs only the tests of its table and its checker.
 		{name: "demo", command: makeTargets("demo", "demo-cut")},
 	}
 }
@@ -85,7 +90,7 @@ func clusterSteps() []step {
 func unitSteps() []step {
 	return []step{
 		goTest("race", "", append([]string{"./...", "-" + endToEnd}, excludePatterns(withoutRace)...), "-race", "-p=3"),
-		goTest("unit", "", withoutRace),
+		goTest("unit", "", append(slices.Clone(withoutRace), "-"+outcomes)),
 	}
 }
 
