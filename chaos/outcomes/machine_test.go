@@ -50,7 +50,8 @@ func startMachine(t *testing.T, bed *testbed, s *resource, index int, env []stri
 	m := &machine{t: t, bed: bed, row: s.row, index: index, dir: t.TempDir()}
 	m.env = slices.Concat(bed.env, env, []string{
 		"CONCH_CREDENTIAL_FILE=" + m.tokenFile(), "WORK_NAME=" + m.row.String(), "WORK_RESOURCE=" + s.address,
-		fmt.Sprint("WORK_MACHINE=", index), fmt.Sprint("WORK_PERIOD=", m.row.period.Seconds()), fmt.Sprint("WORK_ATTEMPTS=", m.row.attempts),
+		fmt.Sprint("WORK_MACHINE=", index), fmt.Sprint("WORK_PERIOD=", m.row.period.Seconds()),
+		fmt.Sprint("WORK_ATTEMPTS=", m.row.attempts),
 	})
 	if m.row.fault == hangs {
 		m.env = append(m.env, fmt.Sprint("WORK_GUARD=", guardTime.Seconds()))
