@@ -183,7 +183,9 @@ func (s *Session) closeInCellLocked(note string) {
 	s.closeCall = &call{
 		op: "close session", name: s.id.String(), policy: idempotent, owner: s, deadline: s.closeDeadlineLocked(),
 		req: &api.Request{
-			Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Cell: s.table.cfg.Cell, Session: uint64(s.id), Reason: note}},
+			Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{
+				Cell: s.table.cfg.Cell, Session: uint64(s.id), Reason: note,
+			}},
 		},
 		onFinish: func(_ *api.Response, err error) {
 			if e, ok := err.(*Error); ok && e.Code == CodeSessionNotFound {

@@ -89,8 +89,11 @@ func TestLeadLogsLastingProblemsAtLowRateByDefault(t *testing.T) {
 		},
 	} {
 		logged, _ := s.run(t)
-		if n := strings.Count(logged, "election=mailer"); n < 2 || n > 4 || !strings.Contains(logged, want) {
-			t.Errorf("Lead logged %q, want 2 to 4 warnings with the election's name and %q", logged, want)
+		if n := strings.Count(logged, "election=mailer"); n < 2 || n > 4 {
+			t.Errorf("Lead logged %q, want 2 to 4 warnings with the election's name", logged)
+		}
+		if !strings.Contains(logged, want) {
+			t.Errorf("Lead logged %q, want the cause %q", logged, want)
 		}
 	}
 }

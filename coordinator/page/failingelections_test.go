@@ -13,7 +13,9 @@ func TestFailingElectionWarningsAreGroupedLimitedAndFilteredByPermission(t *test
 	s := newPageHarness(t)
 	s.applyOps(permitOp(1, threeShards), shardOp(1, 2, 0), shardOp(1, 3, 1), shardOp(1, 4, 2))
 	failing := []failedterms.Election{
-		{Name: "a b", Failures: 4, Cause: "red\x1b[31m"}, {Name: "orders/0", Failures: 5, Cause: "exit code 1", Host: "h1"}, {Name: "orders/2"},
+		{Name: "a b", Failures: 4, Cause: "red\x1b[31m"},
+		{Name: "orders/0", Failures: 5, Cause: "exit code 1", Host: "h1"},
+		{Name: "orders/2"},
 	}
 	s.cfg.FailedTerms = func() failedterms.Report { return failedterms.Report{Failing: slices.Clone(failing)} }
 	const hint = ": see the leaders' logs, and conch elections history "

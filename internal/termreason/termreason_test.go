@@ -12,8 +12,11 @@ func FuzzFailedReturnsReasonThatCellAccepts(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, cause string) {
 		reason := Failed(cause)
-		if _, ok := Cause(reason); !ok || len(reason) > 256 || !utf8.ValidString(reason) || strings.Contains(reason, "\n") {
-			t.Errorf("the reason for %q is %q, want a failure in one line of at most 256 bytes of UTF-8", cause, reason)
+		if _, ok := Cause(reason); !ok || strings.Contains(reason, "\n") {
+			t.Errorf("the reason for %q is %q, want a failure in one line", cause, reason)
+		}
+		if len(reason) > 256 || !utf8.ValidString(reason) {
+			t.Errorf("the reason for %q is %q, want at most 256 bytes of UTF-8", cause, reason)
 		}
 	})
 }

@@ -26,8 +26,11 @@ func TestWaiterRepeatsWarningWhileItsCredentialIsRejected(t *testing.T) {
 		}
 		s.a.Connect = func(ctx context.Context) (*sdk.Client, error) { return sdk.Dial(ctx, cfg) }
 	})
-	if n := strings.Count(fmt.Sprint(w.lines), "the token has expired"); w.err != nil || n < 4 || n > 7 {
-		t.Errorf("conch lock ended with %v; want the lock after 4 to 7 warnings about the token", w)
+	if w.err != nil {
+		t.Errorf("conch lock ended with %v; want the lock", w)
+	}
+	if n := strings.Count(fmt.Sprint(w.lines), "the token has expired"); n < 4 || n > 7 {
+		t.Errorf("conch lock ended with %v; want 4 to 7 warnings about the token", w)
 	}
 }
 
