@@ -11753,11 +11753,12 @@ type StatusResponse struct {
 	// The zones whose loss would stop this cell or, in the cell `default`, any cell. Empty unless
 	// all voters have a zone.
 	CriticalZones []*CriticalZone `protobuf:"bytes,170,rep,name=critical_zones,json=criticalZones,proto3" json:"critical_zones,omitempty"`
-	// The warnings about unsafe settings that the client may see, of the kinds job-quota and
-	// plaintext. Each has a `text`. Like `job_warnings`, they say nothing about the cluster's health.
-	ConfigWarnings []*Look `protobuf:"bytes,180,rep,name=config_warnings,json=configWarnings,proto3" json:"config_warnings,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The warnings about the setup that the client may see, of the kinds job-quota, plaintext, zone-name
+	// and leader-changes. Each has a `text`. Like `job_warnings`, they do not fail the health check.
+	ConfigWarnings      []*Look `protobuf:"bytes,180,rep,name=config_warnings,json=configWarnings,proto3" json:"config_warnings,omitempty"`
+	RecentLeaderChanges uint32  `protobuf:"varint,181,opt,name=recent_leader_changes,json=recentLeaderChanges,proto3" json:"recent_leader_changes,omitempty"` // the Raft leaders that the responding node has seen elected in the last 10 minutes, up to 100
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -12054,6 +12055,13 @@ func (x *StatusResponse) GetConfigWarnings() []*Look {
 		return x.ConfigWarnings
 	}
 	return nil
+}
+
+func (x *StatusResponse) GetRecentLeaderChanges() uint32 {
+	if x != nil {
+		return x.RecentLeaderChanges
+	}
+	return 0
 }
 
 // Configure changes only the non-zero settings. It is unavailable until all nodes are upgraded.
@@ -12964,6 +12972,7 @@ type CellReplica struct {
 	AdminResets        uint64                 `protobuf:"varint,15,opt,name=admin_resets,json=adminResets,proto3" json:"admin_resets,omitempty"`                        // number of ADMINISTER_CELL changes that the replica has applied
 	MachineMemoryBytes uint64                 `protobuf:"varint,70,opt,name=machine_memory_bytes,json=machineMemoryBytes,proto3" json:"machine_memory_bytes,omitempty"` // for `default`: the physical memory of the node's machine; 0 if unknown
 	Proof              *WriteProof            `protobuf:"bytes,150,opt,name=proof,proto3" json:"proof,omitempty"`                                                       // for `prove`; older nodes omit it
+	SilentVoters       []string               `protobuf:"bytes,180,rep,name=silent_voters,json=silentVoters,proto3" json:"silent_voters,omitempty"`                     // the other voters from which the replica has had no message for 3 s
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -13113,6 +13122,13 @@ func (x *CellReplica) GetMachineMemoryBytes() uint64 {
 func (x *CellReplica) GetProof() *WriteProof {
 	if x != nil {
 		return x.Proof
+	}
+	return nil
+}
+
+func (x *CellReplica) GetSilentVoters() []string {
+	if x != nil {
+		return x.SilentVoters
 	}
 	return nil
 }
@@ -16605,7 +16621,7 @@ const file_conch_proto_rawDesc = "" +
 	"\n" +
 	"NodeDamage\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
-	"\x04text\x18\x02 \x01(\tR\x04text\"\x8d\v\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\"\xc2\v\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x16\n" +
@@ -16652,7 +16668,8 @@ const file_conch_proto_rawDesc = "" +
 	"\x14max_cell_quota_bytes\x18F \x01(\x04R\x11maxCellQuotaBytes\x12/\n" +
 	"\x13zookeeper_addresses\x18Z \x01(\tR\x12zookeeperAddresses\x12>\n" +
 	"\x0ecritical_zones\x18\xaa\x01 \x03(\v2\x16.conch.v1.CriticalZoneR\rcriticalZones\x128\n" +
-	"\x0fconfig_warnings\x18\xb4\x01 \x03(\v2\x0e.conch.v1.LookR\x0econfigWarnings\"\xaf\x02\n" +
+	"\x0fconfig_warnings\x18\xb4\x01 \x03(\v2\x0e.conch.v1.LookR\x0econfigWarnings\x123\n" +
+	"\x15recent_leader_changes\x18\xb5\x01 \x01(\rR\x13recentLeaderChanges\"\xaf\x02\n" +
 	"\x10ConfigureRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x1f\n" +
 	"\vquota_bytes\x18\x02 \x01(\x04R\n" +
@@ -16725,7 +16742,7 @@ const file_conch_proto_rawDesc = "" +
 	"\radmin_pending\x18\x10 \x01(\bR\fadminPending\x121\n" +
 	"\breplicas\x18\x11 \x03(\v2\x15.conch.v1.CellReplicaR\breplicas\x12\x1a\n" +
 	"\bunjoined\x18( \x03(\tR\bunjoined\x12%\n" +
-	"\x0ememory_warning\x18F \x01(\tR\rmemoryWarning\"\xfb\x03\n" +
+	"\x0ememory_warning\x18F \x01(\tR\rmemoryWarning\"\xa1\x04\n" +
 	"\vCellReplica\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x12\n" +
@@ -16746,7 +16763,8 @@ const file_conch_proto_rawDesc = "" +
 	"\x06voters\x18\x0e \x03(\rR\x06voters\x12!\n" +
 	"\fadmin_resets\x18\x0f \x01(\x04R\vadminResets\x120\n" +
 	"\x14machine_memory_bytes\x18F \x01(\x04R\x12machineMemoryBytes\x12+\n" +
-	"\x05proof\x18\x96\x01 \x01(\v2\x14.conch.v1.WriteProofR\x05proof\"\xcc\x01\n" +
+	"\x05proof\x18\x96\x01 \x01(\v2\x14.conch.v1.WriteProofR\x05proof\x12$\n" +
+	"\rsilent_voters\x18\xb4\x01 \x03(\tR\fsilentVoters\"\xcc\x01\n" +
 	"\n" +
 	"WriteProof\x12\"\n" +
 	"\rsynced_age_ms\x18\x01 \x01(\x04R\vsyncedAgeMs\x121\n" +

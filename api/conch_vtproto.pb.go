@@ -10287,6 +10287,13 @@ func (m *StatusResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.RecentLeaderChanges != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.RecentLeaderChanges))
+		i--
+		dAtA[i] = 0xb
+		i--
+		dAtA[i] = 0xa8
+	}
 	if len(m.ConfigWarnings) > 0 {
 		for iNdEx := len(m.ConfigWarnings) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.ConfigWarnings[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -11459,6 +11466,17 @@ func (m *CellReplica) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if len(m.SilentVoters) > 0 {
+		for iNdEx := len(m.SilentVoters) - 1; iNdEx >= 0; iNdEx-- {
+			i -= len(m.SilentVoters[iNdEx])
+			copy(dAtA[i:], m.SilentVoters[iNdEx])
+			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.SilentVoters[iNdEx])))
+			i--
+			dAtA[i] = 0xb
+			i--
+			dAtA[i] = 0xa2
+		}
 	}
 	if m.Proof != nil {
 		size, err := m.Proof.MarshalToSizedBufferVT(dAtA[:i])
@@ -18543,6 +18561,9 @@ func (m *StatusResponse) SizeVT() (n int) {
 			n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
 	}
+	if m.RecentLeaderChanges != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.RecentLeaderChanges))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -18944,6 +18965,12 @@ func (m *CellReplica) SizeVT() (n int) {
 	if m.Proof != nil {
 		l = m.Proof.SizeVT()
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if len(m.SilentVoters) > 0 {
+		for _, s := range m.SilentVoters {
+			l = len(s)
+			n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+		}
 	}
 	n += len(m.unknownFields)
 	return n
@@ -47288,6 +47315,25 @@ func (m *StatusResponse) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 181:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field RecentLeaderChanges", wireType)
+			}
+			m.RecentLeaderChanges = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.RecentLeaderChanges |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -49871,6 +49917,38 @@ func (m *CellReplica) UnmarshalVT(dAtA []byte) error {
 			if err := m.Proof.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
+			iNdEx = postIndex
+		case 180:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field SilentVoters", wireType)
+			}
+			var stringLen uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				stringLen |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.SilentVoters = append(m.SilentVoters, string(dAtA[iNdEx:postIndex]))
 			iNdEx = postIndex
 		default:
 			iNdEx = preIndex

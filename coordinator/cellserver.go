@@ -402,6 +402,7 @@ func (s *cellServer) tick() {
 	s.loop.RunRecovering(func() { s.cell.Tick(s.loop.Now()) })
 	s.service.Tick()
 	s.loop.RunRecovering(s.peers.Tick)
+	s.loop.RunRecovering(func() { s.stats.silentVoters.Store(new(s.peers.SilentVoters())) })
 	s.loop.RunRecovering(s.advanceWriteProof)
 	s.loop.RunRecovering(s.auth.RecordTokenUse)
 	s.loop.RunRecovering(s.auth.PrefetchIssuerKeys)
@@ -431,25 +432,6 @@ func (s *cellServer) checkCell(cell string) *api.Error {
 			cell, s.name)
 	}
 	return nil
-}
-
-// transferLeadership hands the leadership to the best other voter, if this node is the leader and not the only voter.
-func (s *cellServer) transferLeadership(ctx context.Context) {
-	st := s.loop.Group.Status()
-	voters := 0
-	for _, m := range st.Members {
-		if !m.Learner {
-			voters++
-		}
-	}
-	if st.Role != raftnode.Leader || voters < 2 {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.HandOver)
-	defer cancel()
-	if err := s.loop.Group.TransferLeader(ctx, 0); err != nil {
-		s.log.Warn().Err(err).Msg("stopping without a leadership transfer")
-	}
 }
 
 var errStoppingNode = &api.Error{

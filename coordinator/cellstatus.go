@@ -20,6 +20,7 @@ import (
 type cellStats struct {
 	incarnationID, appliedIndex, sessions, locks, dataBytes, quotaBytes atomic.Uint64
 	directory                                                           atomic.Pointer[machine.Directory]
+	silentVoters                                                        atomic.Pointer[[]string] // nil before the first tick
 	adminResets, level, maxCellQuota                                    atomic.Uint64
 }
 
@@ -70,6 +71,9 @@ func (s *cellServer) replicaReport() *api.CellReplica {
 		QuotaBytes:  f.quotaBytes.Load(),
 		Rights:      api.RightsMode(s.auth.Table().Mode()),
 		AdminResets: f.adminResets.Load(),
+	}
+	if silent := f.silentVoters.Load(); silent != nil {
+		r.SilentVoters = *silent
 	}
 	switch votes := slices.Contains(st.Voters, st.Node); {
 	case !votes:

@@ -113,6 +113,40 @@ func (s *Server) stopComponents(ctx context.Context, graceful bool) {
 	s.logWriter.Close()
 }
 
+// transferRetryDelay is the pause after a failed leadership transfer, in which the cell accepts proposals again.
+const transferRetryDelay = 100 * time.Millisecond
+
+// transferLeadership hands the leadership to the best other voter, if this node is the leader and not the only voter.
+func (s *cellServer) transferLeadership(ctx context.Context) {
+	st := s.loop.Group.Status()
+	voters := 0
+	for _, m := range st.Members {
+		if !m.Learner {
+			voters++
+		}
+	}
+	if st.Role != raftnode.Leader || voters < 2 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.HandOver)
+	defer cancel()
+	err := s.loop.Group.TransferLeader(ctx, 0)
+	// Another transfer may be running, and Raft gives a busy successor only one election timeout.
+	for ctx.Err() == nil && mayRetryTransfer(err) && s.loop.Group.Status().Role == raftnode.Leader {
+		time.Sleep(transferRetryDelay)
+		err = s.loop.Group.TransferLeader(ctx, 0)
+	}
+	if err != nil && !errors.Is(err, raftnode.ErrNotLeader) {
+		s.log.Warn().Err(err).Msg("stopping without a leadership transfer")
+	}
+}
+
+// mayRetryTransfer reports whether a leadership transfer has failed although a successor may be ready.
+func mayRetryTransfer(err error) bool {
+	return errors.Is(err, raftnode.ErrTransferInProgress) ||
+		(errors.Is(err, raftnode.ErrTransferFailed) && !errors.Is(err, raftnode.ErrNotCaughtUp))
+}
+
 // forEachConcurrently calls f for all cells concurrently, and waits for the calls to return.
 func forEachConcurrently(all []*cellServer, f func(*cellServer)) {
 	var wg sync.WaitGroup

@@ -177,7 +177,7 @@ const (
 	messageSurveyRequest                     // requests the status of the receiver's replicas of all cells
 	messageSurveyResponse                    // the status of the sender's replicas of all cells
 	messageRelay                             // the reports of all learners, from the leader
-	messageZoneLabel                         // the sender's zone; it precedes each status report
+	messageZoneLabel                         // the sender's zone and silent voters; it precedes each status report
 )
 
 // IsPeerMessage reports whether a message from another node is for [Peers.Receive] instead of package cell.
@@ -192,7 +192,7 @@ func (p *Peers) Receive(from raftnode.NodeID, payload []byte) {
 	case messageReport:
 		p.clusterView.handleReport(from, r)
 	case messageZoneLabel:
-		p.clusterView.handleLabel(from, r)
+		p.clusterView.handleLabelMessage(from, r)
 	case messageRelay:
 		p.clusterView.handleRelayedReports(r)
 	case messageHash:
@@ -231,6 +231,7 @@ func (p *Peers) Tick() {
 	p.memory.tick(now)
 	p.health.tick(now)
 	p.disks.tick(now)
+	p.leaders.observe(p.group.Status(), now)
 	p.leaderZone.tick(now)
 	p.clusterView.reportIfDue(now)
 	p.changes.promoteLearners(now)

@@ -22,6 +22,9 @@ type trio struct {
 	nodes []*node
 	todo  []func()
 	sent  int // messages
+
+	leader raftnode.NodeID // only for the Raft status
+	term   uint64
 }
 
 // node is all that the peers of one have around them.
@@ -104,7 +107,7 @@ func (c *trio) run() {
 }
 
 func (n *node) Status() (s raftnode.Status) {
-	s.SlowDiskAt = n.slowDiskAt
+	s.SlowDiskAt, s.Leader, s.Term = n.slowDiskAt, n.of.leader, n.of.term
 	for _, m := range n.of.nodes {
 		s.Members = append(s.Members, raftnode.Member{ID: m.self, Name: m.cfg.Self.Name, Learner: m.self > 3})
 	}

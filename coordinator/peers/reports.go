@@ -35,6 +35,7 @@ type clusterView struct {
 	state        State         // this node's health state, set by healthChecker
 	localMemory  memoryUse     // this node's memory use, set by memoryMonitor
 	relay        reportRelay
+	leaders      leaderHistory
 
 	// graceEndsAt is the end of the [startupGracePeriod], or 0 if this node has not sent a report as a member yet.
 	graceEndsAt time.Duration

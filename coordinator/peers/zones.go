@@ -56,6 +56,8 @@ type receivedLabel struct {
 	zoneLabel
 	received     bool // a label has arrived since this replica started
 	reportsSince int  // the number of status reports since the last label, up to maxReportsPerLabel + 1
+
+	silentVoters []string // the voters that the node does not hear; older nodes name none
 }
 
 // localLabel returns this node's label.
@@ -71,7 +73,28 @@ func (ns *clusterView) labelMessage() []byte {
 	if l.zone == "" {
 		return nil
 	}
-	return l.appendEncoded([]byte{messageZoneLabel})
+	silent := ns.SilentVoters()
+	b := record.AppendUint(l.appendEncoded([]byte{messageZoneLabel}), uint64(len(silent)))
+	for _, name := range silent {
+		b = record.AppendString(b, name)
+	}
+	return b
+}
+
+// handleLabelMessage stores the content of a node's labelMessage.
+func (ns *clusterView) handleLabelMessage(from raftnode.NodeID, r *record.Reader) {
+	ns.handleLabel(from, r)
+	if r.Len() == 0 {
+		return
+	}
+	l := ns.labels[from]
+	l.silentVoters = nil
+	for range min(r.Count(), maxReportingNodes) {
+		l.silentVoters = append(l.silentVoters, r.String())
+	}
+	if r.Err() == nil {
+		ns.storeLabel(from, l)
+	}
 }
 
 // handleLabel decodes and stores the label of a node.

@@ -156,6 +156,57 @@ func TestLeadershipIsNotTransferredToFlappingVoter(t *testing.T) {
 	c.nodes[0].checkTransfers(t, "n2 is cut off every 5 s")
 }
 
+func TestLeadershipIsNotTransferredToVoterWithMoreBrokenLinks(t *testing.T) {
+	for from, to := range map[int]raftnode.NodeID{2: 3, 3: 2} {
+		c := newTrio(t)
+		c.label("b", "a", "b", "c")
+		c.nodes[from-1].cut = to
+		c.tickFor(time.Minute)
+		c.nodes[0].checkTransfers(t, fmt.Sprintf("n%d does not hear n%d", uint64(to), from))
+		c.nodes[2].down = true
+		c.tickFor(maxSilence + leaderZoneDelay + time.Second)
+		c.nodes[0].checkTransfers(t, "no node hears n3", 2)
+	}
+}
+
+// elect shows the nodes one term for each leader.
+func (c *trio) elect(leaders ...raftnode.NodeID) {
+	for _, id := range leaders {
+		c.leader, c.term = id, c.term+1
+		c.pass(reportInterval)
+	}
+}
+
+func TestVoterThatKeepsLosingLeadershipWaitsLongerEachTime(t *testing.T) {
+	for losses, want := range map[int]time.Duration{1: leaderZoneDelay, 2: time.Minute, 3: 2 * time.Minute, 200: 16 * time.Minute} {
+		c := newTrio(t)
+		c.elect(slices.Repeat([]raftnode.NodeID{2, 1}, losses)...)
+		c.label("b", "a", "b", "c")
+		c.tickFor(want)
+		c.nodes[0].checkTransfers(t, fmt.Sprintf("for %v after %d losses", want, losses))
+		c.tickFor(time.Second)
+		c.nodes[0].checkTransfers(t, "afterwards", 2)
+	}
+}
+
+func TestFlappingVoterDoesNotDelayTransferToSteadyVoter(t *testing.T) {
+	c := newTrio(t)
+	c.elect(2, 1, 2, 1)
+	c.label("b", "a", "b", "b")
+	c.tickFor(leaderZoneDelay + time.Second)
+	c.nodes[0].checkTransfers(t, "n2 has lost the leadership twice", 3)
+}
+
+func TestStatusCountsLeaderChangesOfLastTenMinutes(t *testing.T) {
+	c := newTrio(t)
+	c.elect(1, 2)
+	c.pass(leaderChangeWindow)
+	c.elect(0, 2, 1)
+	if got := c.nodes[0].Overview().GetRecentLeaderChanges(); got != 2 {
+		t.Errorf("the status has %d recent leader changes, want 2", got)
+	}
+}
+
 func TestLeaderIsKeptIfZonePreferenceFavorsNoOtherVoter(t *testing.T) {
 	for name, label := range map[string]func(c *trio){
 		"no leader zone":                func(c *trio) { c.label("", "a", "b", "c", "b") },
@@ -187,6 +238,7 @@ func TestSlowDiskDelaysLeadershipTransferToPreferredZone(t *testing.T) {
 func FuzzZoneLabel(f *testing.F) {
 	f.Add(zoneLabel{zone: "a", leaderZone: "b"}.appendEncoded(nil))
 	f.Add(zoneLabel{zone: "a\n", attractsLeaders: true}.appendEncoded(nil))
+	f.Add(record.AppendString(append(zoneLabel{zone: "a"}.appendEncoded(nil), 1), "n3"))
 	f.Add(record.AppendString(nil, strings.Repeat("z", maxNameBytes+1)))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		here := newTrio(t).nodes[0]

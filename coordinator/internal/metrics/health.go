@@ -21,7 +21,7 @@ func newHealthCollector(report func() *health.Report) *healthCollector {
 		failureTolerance: prometheus.NewDesc("conch_cell_failure_tolerance",
 			"Voters that the cell can still lose; -1 if it cannot commit.", []string{"cell"}, nil),
 		problems: prometheus.NewDesc("conch_health_problems",
-			"Problems that make conch status --check fail, by kind: cell, vote, frontend or zone.", []string{"kind"}, nil),
+			"Problems that make conch status --check fail, by kind: cell, vote, frontend, link or zone.", []string{"kind"}, nil),
 	}
 }
 
@@ -42,7 +42,7 @@ func (c *healthCollector) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(c.healthy, prometheus.GaugeValue, oneIf(cell.Healthy()), cell.Name)
 		ch <- prometheus.MustNewConstMetric(c.failureTolerance, prometheus.GaugeValue, float64(cell.FailureTolerance()), cell.Name)
 	}
-	counts := map[string]float64{health.KindCell: 0, health.KindVote: 0, health.KindFrontend: 0, health.KindZone: 0}
+	counts := map[string]float64{health.KindCell: 0, health.KindVote: 0, health.KindFrontend: 0, health.KindLink: 0, health.KindZone: 0}
 	for _, p := range report.Problems() {
 		counts[p.GetWhat()]++
 	}

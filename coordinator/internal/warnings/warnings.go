@@ -21,7 +21,7 @@ const (
 // Warning is one condition that needs attention. Kind determines which other fields are set. Times are Unix milliseconds.
 type Warning struct {
 	// Kind is node, disk, differs, clock, certificate, quota, memory, held, expiring, lost, cell, vote, frontend, plaintext,
-	// job-quota, job, election or monitoring.
+	// link, zone, zone-name, leader-changes, job-quota, job, election or monitoring.
 	Kind        string `json:"what"`
 	Name        string `json:"name,omitempty"` // the node, lock, election or job
 	Cell        string `json:"-"`              // set only for a problem from the health check
@@ -146,7 +146,7 @@ func Find(s State) []Warning {
 			list = appendOnce(list, Warning{Kind: "certificate", Name: n.GetName(), Expiry: int64(n.GetCertificateExpiresUnixMs())})
 		}
 	}
-	return slices.Concat(list, forFailingElections(s.FailedTerms, s.ShardGroups), forPlainText(s.Status),
+	return slices.Concat(list, forFailingElections(s.FailedTerms, s.ShardGroups), forTopology(s.Status), forPlainText(s.Status),
 		forUnmonitoredElections(s.ElectionCount, s.FailedTerms), s.Jobs)
 }
 

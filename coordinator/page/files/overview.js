@@ -42,6 +42,9 @@ const kinds = {
   election: { word: 'failing', colour: 'amber', view: 'election', says: (_, l) => l.text },
   monitoring: { word: 'monitoring', colour: 'amber', view: 'jobs', says: (_, l) => l.text },
   job: { word: 'job', colour: 'amber', view: 'jobs', says: (_, l) => l.text },
+  link: { word: 'broken link', colour: 'red', view: 'cluster', says: (_, l) => l.text },
+  'zone-name': { word: 'zone name', colour: 'amber', view: 'cluster', says: (_, l) => l.text },
+  'leader-changes': { word: 'unstable leader', colour: 'amber', view: 'cluster', says: (_, l) => l.text },
   plaintext: { word: 'TLS not required', colour: 'amber', view: 'cluster', says: (_, l) => l.text },
   certificate: {
     word: 'certificate', colour: 'amber', view: 'cluster',
