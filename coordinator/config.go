@@ -148,7 +148,8 @@ type Config struct {
 	WatchStall time.Duration
 	// Patience is the timeout of a request, including any leader changes. The default is 10 s.
 	Patience time.Duration
-	// HandOver is how long Stop waits for another node to take over the leadership. The default is 3 s.
+	// HandOver is how long Stop waits for another node to take over the leadership. The default is 7 s, which allows for a
+	// large write on a slow link.
 	HandOver time.Duration
 
 	// initialUptime is the time at which the Raft host's clock starts. Tests set it to imitate a node that has run for long.
@@ -190,7 +191,7 @@ func (c Config) withDefaults() Config {
 	defaultTo(&c.WriteTimeout, 10*time.Second)
 	defaultTo(&c.WatchStall, 8*time.Second)
 	defaultTo(&c.Patience, 10*time.Second)
-	defaultTo(&c.HandOver, 3*time.Second)
+	defaultTo(&c.HandOver, 7*time.Second)
 	defaultTo(&c.idleTimeout, 10*time.Second)
 	defaultTo(&c.maxInboundBytes, 256<<20)
 	defaultTo(&c.inboundGracePeriod, 10*time.Second)

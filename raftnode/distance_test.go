@@ -123,12 +123,12 @@ func TestLeadershipMovesToNearbyNodeRatherThanDistantNode(t *testing.T) {
 // TestLeadershipTransferWaitsForReplicationOfLargeEntry holds back all appends for longer than Raft allows for a transfer, as a large
 // entry on a slow link does.
 func TestLeadershipTransferWaitsForReplicationOfLargeEntry(t *testing.T) {
-	for _, named := range []bool{false, true} {
+	for named, delay := range map[bool]time.Duration{false: 3800 * time.Millisecond, true: 1300 * time.Millisecond} {
 		c := newSimCluster(t, 1, 3, smallTuning())
 		old := c.waitForLeader()
 		c.roundTrip = equalDistances(150 * time.Millisecond)
 		c.runFor(time.Second)
-		arrivesAt := c.now + 1300*time.Millisecond
+		arrivesAt := c.now + delay
 		c.onSend = func(from *simNode, m *raftpb.Message) {
 			c.blocked[[2]NodeID{from.id, NodeID(m.GetTo())}] = m.GetType() == raftpb.MsgApp && c.now < arrivesAt
 		}
@@ -142,7 +142,7 @@ func TestLeadershipTransferWaitsForReplicationOfLargeEntry(t *testing.T) {
 		}
 		old.in.Transfers = []TransferRequest{request}
 		old.runTurn()
-		c.runFor(3 * time.Second)
+		c.runFor(delay + 1700*time.Millisecond)
 		if result != nil {
 			t.Errorf("the transfer to node %v (0 means any voter) ended with the error %v, want no error", request.To, result)
 		}

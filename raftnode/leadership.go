@@ -126,6 +126,9 @@ func (l *leadership) beginTransfer(now time.Duration, req TransferRequest) {
 	default:
 		timeout := l.electionTimeout()
 		l.transfer = &leaderTransfer{to: req.To, done: req.Done, deadline: now + 2*timeout, waitUntil: now + 4*timeout}
+		if req.To == 0 { // The node may be stopping, and a failure would then cost an election.
+			l.transfer.waitUntil = now + 8*timeout
+		}
 		l.checkTransfer(now)
 	}
 }
