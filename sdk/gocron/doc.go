@@ -50,6 +50,11 @@
 // run. Clock skew against the cluster is capped at 2 minutes, or 10% of Every if that is less, so one wrong clock
 // cannot block a job.
 //
+// # Logging
+//
+// gocron discards errors by default. So this package logs a warning if a tick cannot start, as with a rejected
+// credential, or if the function of a Task fails. It uses [sdk.Client.Logger], at most every 30 s for each job.
+//
 // # What is not guaranteed
 //
 // A tick may be missed. It is not repeated if it is due while there is no leader, or if its process dies.

@@ -103,8 +103,10 @@ func (e *Elector) setTenure(t *tenure) {
 // the clock, so it is correct even after the process was suspended.
 func (e *Elector) IsLeader(context.Context) error {
 	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.checkLeader()
+	err, rejection := e.checkLeader(), e.err
+	e.mu.Unlock()
+	e.ticks.failures.warn(e.client, DefaultPrefix+e.cfg.Election, "no job can start, because the elector has left its election", rejection)
+	return err
 }
 
 // checkLeader is IsLeader for callers that hold mu.
@@ -171,6 +173,7 @@ func (e *Elector) Task(job string, fn Func) func(ctx context.Context) error {
 		defer t.jobs.Done()
 		b, err := e.recordTick(ctx, t.Leadership, name)
 		if err != nil {
+			e.ticks.failures.warn(e.client, name, "the job cannot start", err)
 			return err
 		}
 		ctx, cancel := context.WithCancelCause(ctx)

@@ -61,7 +61,8 @@ func NewLocker(client *sdk.Client, cfg LockerConfig) (*Locker, error) {
 // Lock acquires a job's lock for the tick that is due. If the job must not run in this process, it returns
 // ErrLocked, ErrRan or another error. Lock does not wait for another holder, and waits for the cluster for less
 // than half of Every.
-func (l *Locker) Lock(ctx context.Context, key string) (gocron.Lock, error) {
+func (l *Locker) Lock(ctx context.Context, key string) (_ gocron.Lock, err error) {
+	defer func() { l.ticks.failures.warn(l.client, l.prefix+key, "the job cannot start", err) }()
 	ctx, cancel := context.WithTimeout(ctx, l.ticks.beginTimeout)
 	defer cancel()
 	s, err := l.session.get(ctx)

@@ -25,6 +25,7 @@ type tickRecorder struct {
 	beginTimeout time.Duration // how long a tick may wait for the cluster before its run begins
 	now          func() time.Time
 	clock        func(sdk.RangeResult) once.Clock // extracts the cluster's clock from a read
+	failures     *failureLog
 }
 
 func newTickRecorder(every time.Duration) (tickRecorder, error) {
@@ -33,7 +34,8 @@ func newTickRecorder(every time.Duration) (tickRecorder, error) {
 			"conchcron: invalid Every %v: must be the shortest interval between two scheduled runs of the job, and at least %v",
 			every, MinEvery)
 	}
-	return tickRecorder{every: every, beginTimeout: every / 2, now: time.Now, clock: clockOf}, nil
+	failures := &failureLog{warnedAt: map[string]time.Time{}}
+	return tickRecorder{every: every, beginTimeout: every / 2, now: time.Now, clock: clockOf, failures: failures}, nil
 }
 
 func clockOf(r sdk.RangeResult) once.Clock { return once.Clock{Now: r.Clock.Now, Moved: r.Clock.Moved} }
@@ -210,6 +212,7 @@ func (b *activeRun) runJob(ctx context.Context, fn Func) error {
 	defer cancel(nil)
 	defer context.AfterFunc(b.holder.Context(), func() { cancel(context.Cause(b.holder.Context())) })()
 	err := fn(jobCtx, b.Run)
+	b.ticks.failures.warn(b.client, b.job, "the job failed", err)
 	if lost := b.holder.Err(); lost != nil {
 		if !errors.Is(err, lost) {
 			err = errors.Join(fmt.Errorf("conchcron: lock or leadership lost while the job ran: %w", lost), err)
@@ -236,7 +239,11 @@ func (b *activeRun) recordEnd(ctx context.Context, exit *int) {
 	defer done()
 	for range maxWriteAttempts {
 		read, err := b.ticks.readHistory(ctx, b.client, b.job) // An operator may have paused or removed the job during the run.
-		if err != nil || !jobrecord.EndRun(&read.record, b.run, took, exit) || !errors.Is(b.writeRecord(ctx, read), once.ErrChanged) {
+		if err == nil && jobrecord.EndRun(&read.record, b.run, took, exit) {
+			err = b.writeRecord(ctx, read)
+		}
+		if !errors.Is(err, once.ErrChanged) {
+			b.ticks.failures.warn(b.client, b.job, "the job's result was not recorded, so the run counts as lost", err)
 			return
 		}
 	}
