@@ -49,3 +49,42 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: conch, name: "x;>marker"}
             exp_annotations: {summary: "The last run of x;>marker failed: see conch once status NAME."}
+
+  - name: problems from the fifth minute on, and a cut-off node with outdated series
+    interval: 1m
+    input_series:
+      - {series: 'conch_raft_has_leader{job="conch", instance="n2"}', values: 0x20}
+      - {series: 'conch_node_info{job="conch", instance="n1", cluster="conch"}', values: 1x20}
+      - {series: 'conch_job_skipped{job="conch", instance="n1", name="x"}', values: _x5 1x15}
+      - {series: 'conch_job_crontab_rejected{job="conch", instance="n1", name="x"}', values: _x5 1x15}
+      - {series: 'conch_election_failing{job="conch", instance="n1", name="x"}', values: _x5 1x15}
+      - {series: 'conch_election_failing{job="conch", instance="n2", name="old"}', values: 1x20}
+      - {series: 'conch_job_running_seconds{job="conch", instance="n1", name="x"}', values: 0+60x20}
+      - {series: 'conch_job_period_seconds{job="conch", instance="n1", name="x"}', values: 250x20}
+      - {series: 'conch_job_running_seconds{job="conch", instance="n2", name="old"}', values: 900+60x20}
+      - {series: 'conch_job_period_seconds{job="conch", instance="n2", name="old"}', values: 250x20}
+    alert_rule_test:
+      - {alertname: ConchJobSkipped, eval_time: 4m, exp_alerts: []}
+      - alertname: ConchJobSkipped
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conch, conch_cluster: conch, name: x}
+            exp_annotations: {summary: "x skipped a run, because it had run under another schedule: see conch once ls --check."}
+      - {alertname: ConchJobRunsTooLong, eval_time: 9m, exp_alerts: []}
+      - alertname: ConchJobRunsTooLong
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conch, conch_cluster: conch, name: x}
+            exp_annotations: {summary: "A run of x is taking longer than its period: check whether it hangs."}
+      - {alertname: ConchCrontabRejected, eval_time: 4m, exp_alerts: []}
+      - alertname: ConchCrontabRejected
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conch, conch_cluster: conch, name: x}
+            exp_annotations: {summary: "A replica cannot reload the crontab of x: see conch once ls --check."}
+      - {alertname: ConchElectionFailing, eval_time: 6m, exp_alerts: []}
+      - alertname: ConchElectionFailing
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conch, conch_cluster: conch, name: x}
+            exp_annotations: {summary: "The leaders of election x keep failing: see conch status."}

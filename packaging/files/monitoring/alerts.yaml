@@ -260,6 +260,41 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.name }} did not run in its last period: see conch once status {{ reReplaceAll `^-.*|.*[^\w./:-].*` "NAME" $labels.name }}.'
+      - alert: ConchJobSkipped
+        expr: |
+          max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell, name) (
+            (
+              conch_job_skipped * on (job, namespace, instance) group_left (conch_cluster) instance:conch_node:info
+              or ignoring (conch_cluster) conch_job_skipped
+            ) unless on (job, namespace, instance, cell) conch_raft_has_leader == 0
+          ) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.name }} skipped a run, because it had run under another schedule: see conch once ls --check."
+      - alert: ConchJobRunsTooLong
+        expr: |
+          max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell, name) (
+            (
+              (conch_job_running_seconds / conch_job_period_seconds)
+                * on (job, namespace, instance) group_left (conch_cluster) instance:conch_node:info
+              or ignoring (conch_cluster) (conch_job_running_seconds / conch_job_period_seconds)
+            ) unless on (job, namespace, instance, cell) conch_raft_has_leader == 0
+          ) > 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A run of {{ $labels.name }} is taking longer than its period: check whether it hangs."
+      - alert: ConchCrontabRejected
+        expr: |
+          max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell, name) (
+            (
+              conch_job_crontab_rejected * on (job, namespace, instance) group_left (conch_cluster) instance:conch_node:info
+              or ignoring (conch_cluster) conch_job_crontab_rejected
+            ) unless on (job, namespace, instance, cell) conch_raft_has_leader == 0
+          ) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "A replica cannot reload the crontab of {{ $labels.name }}: see conch once ls --check."
       - alert: ConchJobPaused
         expr: |
           max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell, name) (
@@ -289,6 +324,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Some jobs{{ with $labels.cell }} in cell {{ . }}{{ end }} cannot fire an alert: see conch status."
+      - alert: ConchElectionFailing
+        expr: |
+          max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell, name) (
+            (
+              conch_election_failing * on (job, namespace, instance) group_left (conch_cluster) instance:conch_node:info
+              or ignoring (conch_cluster) conch_election_failing
+            ) unless on (job, namespace, instance, cell) conch_raft_has_leader == 0
+          ) == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The leaders of election {{ $labels.name }} keep failing: see conch status."
       - alert: ConchElectionsUnmonitored
         expr: |
           max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell) (
