@@ -188,7 +188,9 @@ func jobRunTable(runs []jobrecord.Run, j jobindex.Job) table {
 		row := newJobRunRow(&run, i == len(runs)-1 && (j.Running || j.Last() == nil || run.Token != j.Last().Token))
 		addStderr(&row, run.Stderr)
 		if failure := jobrecord.ReplacedFailure(&run); failure != nil {
-			attempt := jobrecord.Run{Period: run.Period, Host: failure.Host, Started: failure.Started, Exit: failure.Exit, Cause: failure.Cause}
+			attempt := jobrecord.Run{
+				Period: run.Period, Host: failure.Host, Started: failure.Started, Exit: failure.Exit, Cause: failure.Cause,
+			}
 			row.Replaced = new(newJobRunRow(&attempt, false))
 			addStderr(row.Replaced, failure.Stderr)
 		}

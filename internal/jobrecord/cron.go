@@ -118,6 +118,9 @@ func (r *Record) isCronPeriodDue(s Schedule, p Period) bool {
 	if !p.Begin.After(last.Begin) || !p.Begin.After(called.Add(cronLead)) {
 		return false
 	}
+	if last.Cause == CauseNotStarted && last.Attempt == 1 { // The last period had no run that this period could double.
+		return true
+	}
 	if IsFloating(r) { // The start of a floating period is no due time, so the distance from it means nothing.
 		return true
 	}

@@ -228,7 +228,7 @@ func (s *Summary) Problem(now time.Time, running bool) string {
 		problems = append(problems, "skipped its run of "+formatDue(due)+", because it had already run under another schedule")
 	}
 	if s.HasRejectedCrontab(now) {
-		problems = append(problems, fmt.Sprintf("is in a crontab that conch cron cannot reload on %q", s.notes.Rejected.Host))
+		problems = append(problems, fmt.Sprintf("is in a crontab that a replica cannot reload on %q", s.notes.Rejected.Host))
 	}
 	return strings.Join(problems, ", and ")
 }

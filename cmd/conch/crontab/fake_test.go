@@ -43,6 +43,8 @@ type fakeCluster struct {
 	calls       int
 	writes      int // by schedulers
 	replicas    []*fakeReplica
+
+	unstartedRetries []fakeRun // the second and later attempts whose commands could not start
 }
 
 // fakeRun is a start of a command.
@@ -497,7 +499,12 @@ func (f *fakeCall) Run(run once.Run) once.Ending {
 	f.reports <- child.Report{Progress: child.Started}
 	if f.replica.has(startFails) {
 		f.reports <- child.Report{Progress: child.Unavailable}
-		c.set(func() { c.failedStart = time.Since(c.midnight) })
+		c.set(func() {
+			c.failedStart = time.Since(c.midnight)
+			if run.Attempt > 1 {
+				c.unstartedRetries = append(c.unstartedRetries, fakeRun{at: c.failedStart, line: f.job, due: run.Begin.Sub(c.midnight)})
+			}
+		})
 		return once.Ending{Exit: 126, Cause: jobrecord.CauseNotStarted, Final: true}
 	}
 	var index int

@@ -21,8 +21,7 @@ type ledger struct {
 	events  []string
 
 	live                    []*modelReplica
-	lines                   map[modelLine]bool              // the lines that the cluster may take for current; see forgetOldLines
-	everLoaded              map[modelSchedule]time.Duration // when each schedule was first loaded
+	lines                   map[modelLine]bool // the lines that the cluster may take for current; see forgetOldLines
 	lineOf                  map[*Job]modelLine
 	pausedFrom, pausedUntil time.Duration // the latest pause
 	calmSince               time.Duration // the latest change of the replicas, or sample with a fault or a running command
@@ -64,10 +63,7 @@ func (l *ledger) failf(format string, args ...any) {
 func (l *ledger) noteLoad(r *modelReplica, line modelLine) {
 	l.logf("%s loads %v", r.name, line)
 	if l.lines == nil {
-		l.lines, l.everLoaded, l.lineOf = map[modelLine]bool{}, map[modelSchedule]time.Duration{}, map[*Job]modelLine{}
-	}
-	if l.everLoaded[line.modelSchedule] == 0 {
-		l.everLoaded[line.modelSchedule] = l.now
+		l.lines, l.lineOf = map[modelLine]bool{}, map[*Job]modelLine{}
 	}
 	jobs, _ := r.load()
 	l.lines[line], l.lineOf[&jobs[0]], l.calmSince = true, line, l.now
@@ -243,7 +239,7 @@ func (l *ledger) checkDueTimes(problem string, isDown bool, failedStart time.Dur
 		if l.lastRun().at > d.at+d.line.period()+d.maxGrace {
 			continue
 		}
-		mayBeSkipped = mayBeSkipped || l.followsOtherSchedule(d, failedStart)
+		mayBeSkipped = mayBeSkipped || l.followsOtherSchedule(d)
 		if !isOpen {
 			continue
 		}
@@ -253,7 +249,7 @@ func (l *ledger) checkDueTimes(problem string, isDown bool, failedStart time.Dur
 		case d.isPaused || d.isUnknown || isPaused:
 		case age > d.maxGrace && !isLate && !isSkipped && failedStart < d.at:
 			l.failf("the problem is %q, want a report of the due time %v, which had no run", problem, d.at)
-		case age < d.minGrace && l.hasOnlySchedule(d.line.modelSchedule) && !l.followsOtherSchedule(d, 0):
+		case age < d.minGrace && l.hasOnlySchedule(d.line.modelSchedule) && !l.followsOtherSchedule(d):
 			l.checkNobodyCouldRun(d)
 		}
 	}
@@ -274,14 +270,17 @@ func (l *ledger) updateDueTime(d *dueTime, isDown bool) {
 	}
 }
 
-// followsOtherSchedule reports whether the rule against double runs may apply to a due time.
-func (l *ledger) followsOtherSchedule(d *dueTime, failedStart time.Duration) bool {
-	for _, run := range slices.Backward(l.runs) {
+// followsOtherSchedule reports whether the rule against double runs may apply to a due time. That rule also counts a retry that could not
+// start, because an earlier attempt may have run.
+func (l *ledger) followsOtherSchedule(d *dueTime) bool {
+	var counted []fakeRun
+	l.cluster.set(func() { counted = slices.Concat(l.runs, l.cluster.unstartedRetries) })
+	for _, run := range counted {
 		if run.at < d.at && d.at-run.due <= 30*time.Minute && l.lineOf[run.line].modelSchedule != d.line.modelSchedule {
 			return !slices.ContainsFunc(l.runs, func(run fakeRun) bool { return run.due == d.at })
 		}
 	}
-	return failedStart > 0 && len(l.everLoaded) > 1
+	return false
 }
 
 // checkNobodyCouldRun applies rule 2 to a due time within its grace time.

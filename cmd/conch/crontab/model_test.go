@@ -33,7 +33,7 @@ func TestMonitoringMatchesLedgerInRandomHistories(t *testing.T) {
 	case tier.Includes(tier.Full):
 		seeds = 3000
 	case tier.Includes(tier.CI):
-		seeds = 60
+		seeds = 100
 	default:
 		seeds = 12
 	}
@@ -89,7 +89,7 @@ type delayedChange struct {
 func pick[T any](m *model, values ...T) T { return values[m.rand.IntN(len(values))] }
 
 func (m *model) run() {
-	m.current = modelLine{modelSchedule: modelSchedule{10, 0, "UTC"}, grace: 3 * time.Minute, command: "2s 0"}
+	m.current = modelLine{modelSchedule: modelSchedule{pick(m, 10, 30), 0, "UTC"}, grace: 3 * time.Minute, command: "2s 0"}
 	m.now = sampleInterval / 2
 	m.cluster.advanceTo(m.now.String())
 	for range pick(m, 1, 2) {
@@ -161,10 +161,15 @@ func (m *model) deploy() {
 		r.reload(m.current.text())
 		m.noteLoad(r, m.current)
 	}
+	if pick(m, false, true) { // Only a missing run shows whether an edit has reached monitoring.
+		m.later(m.startOutage)
+	}
 }
 
 func (m *model) addCanary() {
-	canary := m.start(m.edit())
+	trial := m.current
+	trial.every = 10 // A canary often runs the job more frequently.
+	canary := m.start(pick(m, trial, m.edit()))
 	m.later(func() { m.stop(canary) })
 }
 

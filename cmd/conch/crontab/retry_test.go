@@ -100,3 +100,15 @@ func TestRetryDelayAppliesToAllReplicas(t *testing.T) {
 		}
 	})
 }
+
+func TestFailedStartDoesNotBlockNewSchedule(t *testing.T) {
+	simulate(t, func(c *fakeCluster) {
+		r := c.startReplica("a", line("job", nightly, "1s 0"), 0)
+		r.setFault(startFails)
+		c.advanceTo("30m")
+		r.setFault("")
+		r.reload(line("job", "40 0 * * *", "1s 0"))
+		c.advanceTo("1h")
+		c.expectRuns("1s 0 in 40m..40m1s")
+	})
+}

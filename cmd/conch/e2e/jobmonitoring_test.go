@@ -18,6 +18,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/sdk/once"
 )
 
 // awaitProblem waits until conch once ls --check reports a text for a job.
@@ -70,8 +71,44 @@ func TestCheckWithinJobIgnoresOnlyItsOwnFailure(t *testing.T) {
 		wrapper string
 		code    int
 	}{{"env CONCH_TOKEN=1", 1}, {"", 0}, {"false", 1}, {binary + " lock nested --", 0}} {
-		if got := s.conch(strings.Fields("once run heartbeat -- " + step.wrapper + " " + binary + " once ls --check")...); got.code != step.code {
+		got := s.conch(strings.Fields("once run heartbeat -- " + step.wrapper + " " + binary + " once ls --check")...)
+		if got.code != step.code {
 			t.Errorf("the check under %q exited with code %d, want %d: %s", step.wrapper, got.code, step.code, got.errors)
+		}
+	}
+}
+
+func TestQuietOnceReportsSkippedDueTime(t *testing.T) {
+	s := newCronSite(t)
+	earlier, exit := time.Now().Add(-3*time.Hour), 0
+	var r once.Record
+	r.Put(once.Schedule{Every: 24 * time.Hour}, once.Run{
+		Period: once.Period{Begin: earlier, End: earlier.Add(24 * time.Hour)}, Attempt: 1, Started: earlier, Ended: &earlier, Exit: &exit,
+	})
+	value, err := r.Encode()
+	must(t, err)
+	defer s.holdLock("held")()
+	for _, job := range []string{"free", "held"} {
+		must(t, s.conch("kv", "put", once.Key(job), string(value)).err())
+		if got := s.conch("once", job, "--quiet", "--cron", anHourAgo(), "--", "false"); !strings.Contains(got.errors, "no run for") {
+			t.Errorf("with a %s lock, conch once printed %q, want a message about the skip", job, got.errors)
+		}
+		s.awaitProblem(job, "skipped its run")
+	}
+}
+
+func TestRetryDelayFlagIsValidatedAndApplied(t *testing.T) {
+	s := newCronSite(t)
+	call := func(flags string) commandResult {
+		return s.conch(strings.Fields("once job --cron=@yearly " + flags + " -- false")...)
+	}
+	began := time.Now()
+	if got := call("--attempts=2 --retry-delay=2s"); got.code != 1 || time.Since(began) < 2*time.Second {
+		t.Errorf("two attempts ended with code %d after %v, want 1 after at least 2s: %s", got.code, time.Since(began), got.errors)
+	}
+	for flags, want := range map[string]string{"--retry-delay=2s": "requires --attempts", "--retry --retry-delay=9000h": "less than"} {
+		if got := call(flags); !strings.Contains(got.errors, want) {
+			t.Errorf("conch once %s printed %q, want %q in it", flags, got.errors, want)
 		}
 	}
 }
