@@ -90,11 +90,13 @@ type probeResponse struct {
 	Stage bootstrapStage `json:"stage"`
 	// Name is the name of the responding node.
 	Name string `json:"name,omitempty"`
-	// Node is the ID under which an invited node joins. RejectReason says why the node rejects the invitation.
+	// Node is the ID of a member, or the ID under which an invited node joins. RejectReason says why the node rejects the invitation.
 	Node         string `json:"node,omitempty"`
 	RejectReason string `json:"refusal,omitempty"`
 	// Directory is the responding node's directory ID, in hexadecimal.
 	Directory string `json:"directory,omitempty"`
+	// PeerDirectories lists the directory IDs that a member has recorded, also those of former members; see strangers.go.
+	PeerDirectories []string `json:"peer_directories,omitempty"`
 	// InitialMembers is the configured or agreed list, depending on Stage. It is empty if the responder's group started without
 	// probing.
 	InitialMembers []storedMember `json:"founders,omitempty"`

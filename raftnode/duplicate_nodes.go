@@ -251,11 +251,7 @@ func (h *Host) probeAll(ctx context.Context, group GroupID, question []byte) (re
 	var probes sync.WaitGroup
 	for _, address := range list {
 		probes.Go(func() {
-			b, err := h.transport.Ask(ctx, group, Member{Address: address}, question)
-			var a probeResponse
-			if err == nil {
-				err = json.Unmarshal(b, &a)
-			}
+			a, err := h.probe(ctx, group, Member{Address: address}, question)
 			if err != nil {
 				found <- addressProbe{err: fmt.Errorf("%s: %w", address, err)}
 				return

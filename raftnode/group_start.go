@@ -184,14 +184,17 @@ func (g *Group) membershipResponse(from NodeID, directoryID uint64, name string)
 	if len(members) == 0 {
 		return probeResponse{Stage: stageJoining, Name: g.host.cfg.Identity.Name}
 	}
+	directories := g.host.registry.encodedDirectoryIDs()
 	a := probeResponse{
-		Stage:          stageMember,
-		Name:           g.host.cfg.Identity.Name,
-		Directory:      strconv.FormatUint(g.host.cfg.Identity.Directory, 16),
-		InitialMembers: encodeMembers(g.initialMembers),
-		SenderStatus:   senderNotMember,
-		SenderRemoved:  g.host.Removed(from),
-		NoLeaderReason: g.whyNoLeader(),
+		Stage:           stageMember,
+		Name:            g.host.cfg.Identity.Name,
+		Directory:       strconv.FormatUint(g.host.cfg.Identity.Directory, 16),
+		Node:            g.self.encoded(),
+		PeerDirectories: directories[:min(len(directories), maxReportedDirectories)],
+		InitialMembers:  encodeMembers(g.initialMembers),
+		SenderStatus:    senderNotMember,
+		SenderRemoved:   g.host.Removed(from),
+		NoLeaderReason:  g.whyNoLeader(),
 	}
 	for _, m := range members {
 		a.Members = append(a.Members, m.Name)

@@ -41,6 +41,8 @@ type Host struct {
 	// dropIncoming is set once a peer has rejected this node while it waits for an invitation. Its groups then receive no
 	// messages, so the node neither votes nor accepts data under the ID of the member that it is to replace.
 	dropIncoming atomic.Bool
+	// nextUnconfirmedWarning is the earliest time, on the clock now, for the next warning about an ignored rejection.
+	nextUnconfirmedWarning atomic.Int64
 
 	nodeByReplicaPrefix atomic.Pointer[map[NodeID]NodeID] // maps ReplicaID(node, 0) to the ID of each known node
 

@@ -43,7 +43,7 @@ func (h *Host) Invite(ctx context.Context, group GroupID, in Invitation) (Member
 		return Member{}, err
 	}
 	for lastResponse := time.Now(); ; {
-		a, err := h.inviteOnce(ctx, group, address, b)
+		a, err := h.probe(ctx, group, Member{Address: address}, b)
 		switch {
 		case err == nil && a.Stage == stageJoining && a.RejectReason == "":
 			id, err := strconv.ParseUint(a.Node, 16, 64)
@@ -64,8 +64,9 @@ func (h *Host) Invite(ctx context.Context, group GroupID, in Invitation) (Member
 	}
 }
 
-func (h *Host) inviteOnce(ctx context.Context, group GroupID, address string, question []byte) (a probeResponse, err error) {
-	b, err := h.transport.Ask(ctx, group, Member{Address: address}, question)
+// probe sends an encoded probeRequest to a node, and decodes the response.
+func (h *Host) probe(ctx context.Context, group GroupID, to Member, question []byte) (a probeResponse, err error) {
+	b, err := h.transport.Ask(ctx, group, to, question)
 	if err != nil {
 		return a, err
 	}

@@ -61,7 +61,15 @@ func (g *Group) diagnoseNoLeader(s Status) {
 	defer done()
 	found := noLeaderDiagnosis{self: h.cfg.Identity, dir: h.cfg.Dir, members: s.Members, directoryIDOf: h.registry.directoryIDOf}
 	for r := range results {
-		if r.err == nil {
+		if r.err != nil {
+			continue
+		}
+		switch origin := h.originOf(r.response); {
+		case origin == originOtherCluster:
+			found.foreignMember = r.response.Name
+		case origin == originUnknown && r.response.SenderRemoved && !h.obeysAnyRejection():
+			found.unconfirmedRemovalReporter = r.response.Name
+		default:
 			found.add(r.response)
 		}
 	}
@@ -118,6 +126,9 @@ type noLeaderDiagnosis struct {
 	foreignMember     string   // the name of a member of a cell that this node never belonged to
 	responders        []string // the names of the nodes that responded
 	votersWithoutData []string // the names of voters that are running but have lost their data
+
+	// unconfirmedRemovalReporter is the name of a node that reports this node as removed, but may belong to another cluster.
+	unconfirmedRemovalReporter string
 }
 
 func (f *noLeaderDiagnosis) add(a probeResponse) {
@@ -160,10 +171,14 @@ func (f *noLeaderDiagnosis) reason() string {
 		emptied = strings.Join(f.votersWithoutData, ", ") + " have lost their data"
 	}
 	switch {
+	case f.unconfirmedRemovalReporter != "" && !f.knownAsMember:
+		return fmt.Sprintf("%s reports that this node was removed, but may belong to another cluster: check its address. "+
+			"If conch members ls does not list this node, it was removed; %s", f.unconfirmedRemovalReporter, rejoinHint(f.self.Name))
 	case f.foreignMember != "" && !f.knownAsMember:
 		return fmt.Sprintf(
-			"the cluster of %s does not know this node: it was restored from a backup or recreated after the data in %s was written. "+
-				"To join it, start this node with an empty directory", f.foreignMember, f.dir)
+			"the cluster of %s does not know this node: it was restored from a backup or recreated after the data in %s was written, "+
+				"or it is another cluster at a reused address. Check the address first. "+
+				"To join that cluster, start this node with an empty directory", f.foreignMember, f.dir)
 	case voters-len(f.votersWithoutData) <= voters/2:
 		return fmt.Sprintf("quorum lost: %s. Mount the disks again; if the data is permanently lost, %s", emptied, recover)
 	case voters-len(f.votersWithoutData)-len(unreachable) <= voters/2:

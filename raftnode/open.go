@@ -152,11 +152,13 @@ func (r *Replica) resume(found wal.Contents) error {
 	if err := r.snapshots.scanFiles(found.Base); err != nil {
 		return err
 	}
+	found.Entries = r.snapshots.dropCoveredEntries(found.Entries, found.Base)
 	used, err := r.snapshots.loadNewest(found.Entries, found.Base)
 	if err != nil {
 		return err
 	}
 	r.log.load(found.Entries, used, raftSnapshot(used.index, used.term, r.applied.members))
+	clear(found.Entries) // the configuration may still refer to this array, which would keep compacted entries in memory
 	r.snapshots.compactLog(used.index)
 	// The commit index on disk may be stale. A snapshot contains only committed entries, so the commit index is at least the
 	// snapshot's index.

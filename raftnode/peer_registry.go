@@ -33,6 +33,7 @@ type storedPeers struct {
 	Version     int                      `json:"version"`
 	Directories map[string]string        `json:"directories"`
 	Addresses   map[string]storedAddress `json:"addresses,omitempty"`
+	SourceIPs   map[string]string        `json:"source_ips,omitempty"` // versions up to 1.3.0 drop this field
 }
 
 // peerRegistry stores the directory IDs and addresses of the other nodes, and rejects a node that comes back with a different
@@ -44,6 +45,7 @@ type peerRegistry struct {
 	mu           sync.Mutex
 	directoryIDs map[NodeID]uint64
 	addresses    map[NodeID]storedAddress // at most maxMembers entries
+	sourceIPs    map[string]string        // where each node last connected from, by encoded ID; at most maxMembers entries
 	// provisional is set while this node has no data. The node then accepts no Raft messages, so a peer's directory ID may still
 	// change, and directory IDs are not written to disk.
 	provisional bool
@@ -52,6 +54,7 @@ type peerRegistry struct {
 // openPeerRegistry reads peersFile.
 func openPeerRegistry(filesystem disk.FS, dir string) (*peerRegistry, error) {
 	a := &peerRegistry{fs: filesystem, dir: dir, directoryIDs: map[NodeID]uint64{}, addresses: map[NodeID]storedAddress{}}
+	a.sourceIPs = map[string]string{}
 	var s storedPeers
 	name := dir + "/" + peersFile
 	err := readChecksummedJSON(filesystem, name, maxPeersBytes, &s)
@@ -66,6 +69,7 @@ func openPeerRegistry(filesystem disk.FS, dir string) (*peerRegistry, error) {
 			"raftnode: %s has format version %d, but this binary reads version 1: use the binary that wrote it, or a newer one",
 			name, s.Version)
 	}
+	maps.Copy(a.sourceIPs, s.SourceIPs)
 	for node, directory := range s.Directories {
 		id, err1 := strconv.ParseUint(node, 16, 64)
 		number, err2 := strconv.ParseUint(directory, 16, 64)
@@ -126,7 +130,7 @@ func (a *peerRegistry) finalize(found map[NodeID]uint64) error {
 
 // write durably stores the directory IDs and addresses. The caller must hold mu.
 func (a *peerRegistry) write(known map[NodeID]uint64) error {
-	s := storedPeers{Version: 1, Directories: map[string]string{}, Addresses: map[string]storedAddress{}}
+	s := storedPeers{Version: 1, Directories: map[string]string{}, Addresses: map[string]storedAddress{}, SourceIPs: a.sourceIPs}
 	for id, number := range known {
 		s.Directories[id.encoded()] = strconv.FormatUint(number, 16)
 	}
@@ -156,6 +160,21 @@ func (a *peerRegistry) updateAddress(node NodeID, w storedAddress) (updated bool
 	return true, nil
 }
 
+// updateSourceIP durably stores the IP address from which a node has connected.
+func (a *peerRegistry) updateSourceIP(node NodeID, ip string) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	old, known := a.sourceIPs[node.encoded()]
+	if ip == old || (!known && len(a.sourceIPs) >= maxMembers) {
+		return nil
+	}
+	a.sourceIPs[node.encoded()] = ip
+	if a.provisional {
+		return nil // finalize writes the file
+	}
+	return a.write(a.directoryIDs)
+}
+
 // nodesWithAddress returns the sorted IDs of the nodes that have a stored address.
 func (a *peerRegistry) nodesWithAddress() []NodeID {
 	a.mu.Lock()
@@ -168,6 +187,7 @@ func (a *peerRegistry) forgetAddress(node NodeID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	delete(a.addresses, node)
+	delete(a.sourceIPs, node.encoded())
 }
 
 func (a *peerRegistry) addressOf(node NodeID) storedAddress {
@@ -182,6 +202,32 @@ func (a *peerRegistry) directoryIDOf(node NodeID) (number uint64, known bool) {
 	defer a.mu.Unlock()
 	number, known = a.directoryIDs[node]
 	return number, known
+}
+
+// encodedDirectoryIDs returns all recorded directory IDs in hexadecimal, sorted.
+func (a *peerRegistry) encodedDirectoryIDs() (list []string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, id := range a.directoryIDs {
+		list = append(list, strconv.FormatUint(id, 16))
+	}
+	slices.Sort(list)
+	return list
+}
+
+// RecordedPeer returns a peer's directory ID and the IP address from which the peer last connected, for the transport. A value that is
+// not recorded is zero.
+func (h *Host) RecordedPeer(id NodeID) (directoryID uint64, sourceIP string) {
+	h.registry.mu.Lock()
+	defer h.registry.mu.Unlock()
+	return h.registry.directoryIDs[id], h.registry.sourceIPs[id.encoded()]
+}
+
+// RecordSourceIP stores the IP address from which an admitted peer has connected. It may wait for the disk.
+func (h *Host) RecordSourceIP(id NodeID, sourceIP string) {
+	if err := h.registry.updateSourceIP(id, sourceIP); err != nil && !isDiskFull(err) {
+		h.fail(err)
+	}
 }
 
 // Admit implements Receiver. While the disk is full, the node rejects new peers and keeps running, because it could not start again.
@@ -200,11 +246,14 @@ func (h *Host) Removed(id NodeID) bool {
 	return h.wasRemoved(id)
 }
 
-// Expelled implements Receiver.
+// Expelled implements Receiver. It ignores a rejection that may come from another cluster; see strangers.go.
 func (h *Host) Expelled(by NodeID, reason error) {
 	self := h.cfg.Identity
 	if !h.dir.belongsTo(self.Node) {
 		return // the node was invited, and is about to restart with a new id that the rejection does not concern
+	}
+	if !h.obeysAnyRejection() && !h.confirmRejection(by, reason) {
+		return
 	}
 	if errors.Is(reason, ErrRemoved) {
 		h.fail(errors.Join(fmt.Errorf("%w, as reported by node %v; %s", ErrRemoved, by, rejoinHint(self.Name)), h.dir.markRemoved()))

@@ -156,6 +156,8 @@ func TestNodeStopsWhenPeerRejectsItsDataDirectory(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newHostCluster(t, 3)
 		f.waitForLeader()
+		f.recordDirectory(0, 2, f.hosts[1].Self().Directory)
+		f.recordDirectory(1, 1, 99)
 		f.hosts[0].Expelled(2, errors.New("node 2 says so"))
 		<-f.groups[0].Done()
 		if err := f.groups[0].Err(); !errors.Is(err, ErrOtherDirectory) || !strings.Contains(err.Error(), "node 2 says so") {

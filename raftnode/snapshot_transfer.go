@@ -293,6 +293,7 @@ func (r *Replica) installSnapshot(now time.Duration, s *raftpb.Snapshot) error {
 	}
 	r.incomingSnapshot = nil
 	r.snapshots.abort()
+	r.log.compact(r.log.lastIndex()) // frees the memory of the entries, which the snapshot replaces
 	if err := r.snapshots.load(in.Path, meta.GetIndex(), meta.GetTerm()); err != nil {
 		return err
 	}

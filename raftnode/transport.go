@@ -59,7 +59,7 @@ type Transport interface {
 }
 
 // Receiver handles what a Transport receives. Host implements it. Its methods may be called from any goroutine. Only
-// ReceiveSnapshot blocks for long.
+// ReceiveSnapshot and Expelled block for long.
 type Receiver interface {
 	// ReceiveMessage handles a raft message from an authenticated node. The receiver owns m, and drops it if the group's
 	// queue is full or there is no such group.
@@ -92,7 +92,7 @@ type Receiver interface {
 	Removed(node NodeID) bool
 
 	// Expelled is called when a peer has permanently rejected this node, because its data directory changed (ErrOtherDirectory)
-	// or because it was removed (ErrRemoved).
+	// or because it was removed (ErrRemoved). It may call Transport.Ask, to check that the peer belongs to this cluster.
 	Expelled(by NodeID, reason error)
 
 	// Asked responds to a Transport.Ask request from a node with the given directory ID. The sender need not be a peer. The

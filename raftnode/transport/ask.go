@@ -19,7 +19,7 @@ func (t *Transport) Ask(ctx context.Context, group raftnode.GroupID, to raftnode
 	p := newPeer(t, to.ID, to.Address) // a temporary peer, which is not registered
 	defer p.cancel()
 	defer context.AfterFunc(ctx, p.cancel)()
-	o, err := p.dial(p.ctx, to.Address, rpcAsk)
+	o, err := p.dial(p.ctx, endpoint{address: to.Address}, rpcAsk)
 	if err != nil {
 		return nil, mapUnsupportedAsk(err)
 	}

@@ -92,7 +92,7 @@ func TestConnectionClosedBeforeItsRequestIsNotCountedAsRejected(t *testing.T) {
 	a, b := startNode(t, 1, nil), startNode(t, 2, nil)
 	p := newPeer(a.Transport, 2, b.addr)
 	defer p.cancel()
-	l, err := p.dial(t.Context(), b.addr, rpcAsk)
+	l, err := p.dial(t.Context(), endpoint{address: b.addr}, rpcAsk)
 	if err != nil {
 		t.Fatal(err)
 	}

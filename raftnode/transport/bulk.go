@@ -13,10 +13,10 @@ import (
 //
 // Diverted messages wait while the connection is being dialed, because Raft repeats a lost entry sooner than a distant peer can
 // accept a new connection. They take the main connection only after a dial has failed.
-func (p *peer) runBulk(ctx context.Context, address string) {
+func (p *peer) runBulk(ctx context.Context, at endpoint) {
 	for failing := false; ; {
 		pause := p.t.cfg.RetryMin
-		stream, err := p.dialBulk(ctx, address)
+		stream, err := p.dialBulk(ctx, at)
 		p.router.setBulkAvailable(err == nil)
 		if err == nil {
 			p.sendBulk(ctx, stream)
@@ -37,9 +37,9 @@ func (p *peer) runBulk(ctx context.Context, address string) {
 }
 
 // dialBulk opens a bulk connection with its stripes.
-func (p *peer) dialBulk(ctx context.Context, address string) (*frameStream, error) {
+func (p *peer) dialBulk(ctx context.Context, at endpoint) (*frameStream, error) {
 	began := time.Now()
-	stream, err := p.dial(ctx, address, rpcBulk)
+	stream, err := p.dial(ctx, at, rpcBulk)
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +48,7 @@ func (p *peer) dialBulk(ctx context.Context, address string) (*frameStream, erro
 		stripes = stripesPerPeer
 	}
 	defer context.AfterFunc(ctx, stream.close)()
-	if err := p.dialStripes(ctx, address, stream, stripes); err != nil {
+	if err := p.dialStripes(ctx, at, stream, stripes); err != nil {
 		stream.close()
 		return nil, err
 	}
@@ -74,10 +74,6 @@ func (p *peer) serveBulk(in *inboundStream) {
 
 // sendBulk writes the diverted messages to a bulk connection until the connection fails or ctx ends.
 func (p *peer) sendBulk(ctx context.Context, stream *frameStream) {
-	// Raft notices nothing if only this connection hangs, because the heartbeats still arrive. So missing pongs end the connection.
-	if err := stream.conn.setReadTimeout(p.t.cfg.SnapshotStallTimeout); err != nil {
-		stream.conn.fail(err)
-	}
 	err := p.newSender(p.router.bulk, stream).run(ctx)
 	p.log.Debug().Err(err).Msg("bulk connection to peer closed")
 	p.droppedDisconnected.Add(uint64(p.router.handleBulkLost(p.reportDrop)))

@@ -147,7 +147,7 @@ func TestLargeMessagesDelayOnlyMessagesOfSameGroupAndType(t *testing.T) {
 
 func TestLostBulkConnectionIsReplaced(t *testing.T) {
 	quickTimeout := func(c *Config, _ *bulkFaults) {
-		c.SnapshotStallTimeout, c.PingInterval = 2*time.Second, 20*time.Millisecond
+		c.SilenceTimeout, c.PingInterval = 2*time.Second, 20*time.Millisecond
 	}
 	for name, tt := range map[string]struct {
 		change func(*Config, *bulkFaults)
@@ -244,7 +244,7 @@ func TestBulkConnectionIsClosedIfMainConnectionHasAlreadyEnded(t *testing.T) {
 		p.mu.Lock()
 		p.in = nil // The socket stays open, so the dialing node opens no new main connection.
 		p.mu.Unlock()
-		stream, err := a.peer(2).dialBulk(t.Context(), b.addr)
+		stream, err := a.peer(2).dialBulk(t.Context(), endpoint{address: b.addr})
 		if err != nil {
 			t.Fatal(err)
 		}

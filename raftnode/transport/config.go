@@ -55,17 +55,18 @@ type Config struct {
 	HandshakeTimeout time.Duration
 	// WriteTimeout is how long a write may block before the connection is closed. Default 5 s.
 	WriteTimeout time.Duration
-	// SilenceTimeout is how long data or TCP keep-alive probes may remain unacknowledged before the connection is closed.
-	// Default 5 s, at least 1 s.
+	// SilenceTimeout is how long data or TCP keep-alive probes may remain unacknowledged before the connection is closed. It is also
+	// how long the peer may send nothing on a connection, but at least five ping intervals. If the peer answers on no connection,
+	// three fifths of that time apply. Default 5 s, at least 1 s.
 	SilenceTimeout time.Duration
 	// RetryMin and RetryMax limit the exponential backoff between connection attempts, which has a jitter of ±50%. Defaults 30
 	// ms and 650 ms, so that the first retry comes after 15 to 45 ms and later retries within 1 s.
 	RetryMin, RetryMax time.Duration
-	// PingInterval is how often the round-trip time to a peer is measured. Default 1 s.
+	// PingInterval is how often the round-trip time to a peer is measured, and how often the peer sends keep-alives. Default 1 s.
 	PingInterval time.Duration
 
-	// SnapshotStallTimeout is how long a snapshot transfer may make no progress, on either side, and how long the peer may leave
-	// the bulk connection unanswered. Default 30 s.
+	// SnapshotStallTimeout is how long a snapshot transfer may make no progress, on either side, and replaces SilenceTimeout
+	// for the answers of peers up to version 1.3.0. Default 30 s.
 	SnapshotStallTimeout time.Duration
 	// SnapshotFinishTimeout is how long the receiver may take after the last
 	// byte, to make the snapshot durable and load it. Default 5 min.

@@ -32,6 +32,7 @@ type conn struct {
 	writeTimeout            atomic.Int64 // nanoseconds
 	readLimit               atomic.Int64 // bytes that may still be read during the handshake; negative means no limit
 	bytesRead, bytesWritten atomic.Pointer[atomic.Uint64]
+	readSteps               atomic.Uint64 // incremented before and after each read, so it is odd while a read waits
 
 	handshakeElem *list.Element // the connection's element in Transport.handshaking; guarded by Transport.mu
 
@@ -75,7 +76,9 @@ func (c *conn) Read(p []byte) (int, error) {
 		c.fail(err)
 		return 0, err
 	}
+	c.readSteps.Add(1)
 	n, err := c.Conn.Read(p)
+	c.readSteps.Add(1)
 	c.bytesRead.Load().Add(uint64(n))
 	if left := c.readLimit.Load(); left >= 0 {
 		left -= int64(n)

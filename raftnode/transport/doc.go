@@ -25,6 +25,8 @@
 //     and Raft's election timeout covers both.
 //  4. An unidentified connection costs one goroutine and some kilobytes for a few seconds: connections are counted, the
 //     handshake has a deadline and a size limit, and nothing reaches the node before the handshake is complete.
+//  5. A connection that stops answering is replaced, even if it is idle, or a proxy still acknowledges its data; see liveness.go.
+//  6. A peer that connects from a new IP address is dialed there if its own address fails; see source.go.
 //
 // Delivery is not guaranteed. Raft and the users of SendPayload retry as needed.
 //

@@ -21,9 +21,11 @@ const protocolVersion = 1
 // helloMagic starts every hello and welcome.
 const helloMagic = "CNPR"
 
-// welcomeOffersBulk is a flag in the seventh byte of a welcome, which nodes up to version 1.2.0 neither send nor read. It says that
-// the node accepts rpcBulk and rpcStripe.
-const welcomeOffersBulk = 1
+// The flags in the seventh byte of a welcome, which nodes up to version 1.2.0 neither send nor read.
+const (
+	welcomeOffersBulk      = 1 // the node accepts rpcBulk and rpcStripe
+	welcomeSendsKeepAlives = 2 // the node obeys callOptions.keepAliveInterval
+)
 
 // hello is the first message of a stream:
 //
@@ -116,20 +118,26 @@ func (t *Transport) sendHello(l *frameStream, to raftnode.NodeID) error {
 		return fmt.Errorf("transport: node %v responded to the handshake with the unexpected message type %d", to, reply.kind)
 	}
 	l.offersBulk = len(reply.data) > 6 && reply.data[6]&welcomeOffersBulk != 0
+	l.hasKeepAlives = len(reply.data) > 6 && reply.data[6]&welcomeSendsKeepAlives != 0
 	return nil
 }
 
 // sendWelcome completes the accepting side of the handshake.
 func (t *Transport) sendWelcome(l *frameStream) error {
 	data := binary.BigEndian.AppendUint16([]byte(helloMagic), protocolVersion)
-	return l.send(&frame{kind: kindWelcome, data: append(data, welcomeOffersBulk)})
+	return l.send(&frame{kind: kindWelcome, data: append(data, welcomeOffersBulk|welcomeSendsKeepAlives)})
 }
 
 // dial connects to the peer and performs the handshake for the given RPC method.
-func (p *peer) dial(ctx context.Context, address, rpc string) (_ *frameStream, err error) {
-	t := p.t
+func (p *peer) dial(ctx context.Context, at endpoint, rpc string) (_ *frameStream, err error) {
+	t, address := p.t, at.address
+	var options callOptions
+	if rpc != rpcAsk {
+		options.expectedDirectory, _ = p.recorded()
+		options.keepAliveInterval = t.cfg.PingInterval
+	}
 	attempt, cancel := context.WithTimeout(ctx, t.cfg.DialTimeout)
-	raw, err := t.cfg.Dial(attempt, address)
+	raw, err := t.cfg.Dial(attempt, at.dialAddress())
 	cancel()
 	if err != nil {
 		return nil, err
@@ -169,13 +177,17 @@ func (p *peer) dial(ctx context.Context, address, rpc string) (_ *frameStream, e
 		}
 	}
 	l := newFrameStream(c, t.codec)
-	l.in.ExpectResponses()
-	l.out.OpenFirstCall(rpc)
+	if err := l.openCall(rpc, options); err != nil {
+		return nil, err
+	}
 	if err := t.sendHello(l, p.id); err != nil {
 		return nil, l.failureReason(p, err)
 	}
 	if err := c.finishHandshake(0); err != nil {
 		return nil, err
+	}
+	if timeout := t.cfg.silenceTimeout(rpc, l.hasKeepAlives); timeout > 0 {
+		t.wg.Go(func() { p.closeWhenSilent(c, rpc, timeout) })
 	}
 	return l, nil
 }
@@ -186,6 +198,7 @@ type inboundStream struct {
 	peer    *peer // nil for an Ask request
 	from    hello // the sender's hello; set only for an Ask request
 	rpc     string
+	options callOptions
 	isPlain bool // the connection does not use TLS
 }
 
@@ -230,7 +243,7 @@ func (t *Transport) acceptHandshake(c *conn) (*inboundStream, error) {
 		}
 		return nil, fmt.Errorf("transport: the peer sent no handshake message: %w", err)
 	}
-	in.rpc = call.Method
+	in.rpc, in.options = call.Method, decodeCallOptions(call.Metadata)
 	in.out.SetCall(call.Number)
 	if !slices.Contains([]string{rpcMessages, rpcBulk, rpcStripe, rpcSnapshot, rpcAsk}, in.rpc) {
 		return in, rejectionf(RefusedMessage, "unknown method %.64q: this is the peer port; clients must use the client port", in.rpc)
@@ -248,6 +261,10 @@ func (t *Transport) acceptHandshake(c *conn) (*inboundStream, error) {
 		// members, and the sender's claims are not trusted.
 		in.from = h
 		return in, t.sendWelcome(in.frameStream)
+	}
+	if expected := in.options.expectedDirectory; err == nil && expected != 0 && expected != t.self.Directory {
+		err = rejectionf(RefusedNode, "this node (%s) does not have the data directory that the connecting node expects: "+
+			"it belongs to another cluster, or has lost its data", t.self.Name)
 	}
 	if err == nil {
 		in.peer, err = t.admit(h.from)

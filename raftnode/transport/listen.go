@@ -130,6 +130,9 @@ func (t *Transport) serve(c *conn) {
 		return
 	}
 	defer in.peer.unregister(c)
+	if in.options.keepAliveInterval > 0 {
+		t.wg.Go(func() { t.sendKeepAlives(in) })
+	}
 	switch in.rpc {
 	case rpcSnapshot:
 		in.peer.receiveSnapshot(in)
@@ -195,6 +198,7 @@ func (p *peer) clearMainConn(c *conn) {
 func (p *peer) receive(in *inboundStream) {
 	// The peer is alive, so dial it without waiting for the backoff.
 	p.dialNow()
+	p.recordSourceIP(in.conn)
 
 	cause := p.deliverUntilClosed(in)
 	p.clearMainConn(in.conn)

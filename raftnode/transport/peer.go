@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -23,6 +24,7 @@ type peer struct {
 	router  *router
 	redial  chan struct{}      // signaled to end the backoff and dial immediately
 	stripes chan inboundStripe // passes accepted stripes to their bulk connection
+	pongs   atomic.Uint64      // counts the pongs on the main and the bulk connection
 	counters
 
 	ctx    context.Context // canceled when the peer is removed or the transport is closed
@@ -34,6 +36,7 @@ type peer struct {
 	queueing           bool     // messages are accepted, because a connection exists or is being dialed
 	connected          bool
 	out                *conn              // the main connection to the peer
+	outEndpoint        endpoint           // where out was dialed
 	sender             *sender            // writes to the main connection; nil if not connected
 	in                 *conn              // the main connection from the peer
 	inboundConns       map[*conn]struct{} // all inbound connections from the peer, including bulk and snapshot connections

@@ -13,7 +13,7 @@ import (
 // runConnection dials the peer and writes queued messages until the connection fails. ready reports whether the connection was
 // established; err is never nil.
 func (p *peer) runConnection(address string) (ready bool, err error) {
-	o, err := p.dial(p.ctx, address, rpcMessages)
+	o, at, err := p.dialMain(address)
 	if err != nil {
 		return false, err
 	}
@@ -22,16 +22,17 @@ func (p *peer) runConnection(address string) (ready bool, err error) {
 	p.mu.Lock()
 	moved := !slices.Contains(p.addresses, address)
 	p.out, p.sender, p.connected, p.lastError = o.conn, s, true, ""
+	p.outEndpoint = at
 	p.mu.Unlock()
 	if moved { // setAddresses ran during the dial, and found no connection to close
 		o.conn.fail(errAddressChanged)
 	}
 	p.connects.Add(1)
-	p.log.Info().Str("address", address).Msg("connected to peer")
+	p.log.Info().Str("address", at.dialAddress()).Msg("connected to peer")
 
 	var bulk sync.WaitGroup
 	if o.offersBulk {
-		bulk.Go(func() { p.runBulk(o.conn.ctx, address) })
+		bulk.Go(func() { p.runBulk(o.conn.ctx, at) })
 	} else {
 		p.router.setBulkAvailable(false)
 	}
@@ -88,6 +89,7 @@ func (s *sender) readPongs() error {
 			s.out.conn.fail(fmt.Errorf("stream ended: %w", err))
 			return err
 		}
+		s.peer.pongs.Add(1)
 		switch {
 		case f.kind != kindPong:
 		case len(f.data) == markerBytes:

@@ -36,8 +36,8 @@ func (p *peer) sendSnapshot(group raftnode.GroupID, m *raftpb.Message, open func
 		return fmt.Errorf("transport: snapshot of group %v for node %v: %w", group, p.id, ErrBusy)
 	}
 	defer p.endSnapshot(p.sendingSnapshots, group)
-	address := p.address()
-	if address == "" {
+	at := p.currentEndpoint()
+	if at.address == "" {
 		return fmt.Errorf("transport: snapshot for node %v: address unknown: %w", p.id, ErrUnknownPeer)
 	}
 	content, err := open()
@@ -46,7 +46,7 @@ func (p *peer) sendSnapshot(group raftnode.GroupID, m *raftpb.Message, open func
 	}
 	defer func() { _ = content.Close() }()
 	start := time.Now()
-	o, err := p.dial(p.ctx, address, rpcSnapshot)
+	o, err := p.dial(p.ctx, at, rpcSnapshot)
 	var sent uint64
 	if err == nil {
 		stop := context.AfterFunc(p.ctx, o.close)
@@ -71,6 +71,9 @@ func (p *peer) streamSnapshot(o *frameStream, group raftnode.GroupID, m *raftpb.
 	p.t.wg.Go(func() { // ends with the connection
 		var f frame
 		err := o.receive(&f)
+		for err == nil && f.kind == kindPong { // a keep-alive
+			err = o.receive(&f)
+		}
 		if err == nil && f.kind != kindSnapshotAck {
 			err = fmt.Errorf("%w: the peer sent the unexpected response type %d", ErrAborted, f.kind)
 		}

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"fmt"
+	"sync"
 	"time"
 
 	"storj.io/drpc/drpcwire"
@@ -21,9 +22,12 @@ type frameStream struct {
 	out   *wire.Writer
 	buf   []byte // encoded frame
 
-	offersBulk bool           // the peer's welcome had the flag welcomeOffersBulk
-	stripes    []*frameStream // the stripes of a bulk connection; see stripes.go
-	fragment   []byte         // encoded fragment
+	hasKeepAlives bool           // the peer's welcome had the flag welcomeSendsKeepAlives
+	offersBulk    bool           // the peer's welcome had the flag welcomeOffersBulk
+	stripes       []*frameStream // the stripes of a bulk connection; see stripes.go
+	fragment      []byte         // encoded fragment
+
+	sendMu sync.Mutex // lets sendKeepAlive run concurrently with send and sendError
 }
 
 func newFrameStream(c *conn, codec *codec) *frameStream {
@@ -64,14 +68,28 @@ func (l *frameStream) flush() error { return l.out.Flush() }
 
 // send writes a frame and flushes.
 func (l *frameStream) send(f *frame) error {
+	l.sendMu.Lock()
+	defer l.sendMu.Unlock()
 	if err := l.write(f); err != nil {
 		return err
 	}
 	return l.flush()
 }
 
+// sendKeepAlive sends an empty pong.
+func (l *frameStream) sendKeepAlive() {
+	l.sendMu.Lock()
+	defer l.sendMu.Unlock()
+	l.writeEncoded([]byte{byte(kindPong)})
+	if l.flush() != nil {
+		l.close()
+	}
+}
+
 // sendError tells the peer why this node ends the call.
 func (l *frameStream) sendError(why error) {
+	l.sendMu.Lock()
+	defer l.sendMu.Unlock()
 	l.out.Add(drpcwire.KindError, drpcwire.MarshalError(why))
 	_ = l.flush() // the connection ends in either case
 }

@@ -59,8 +59,8 @@ func (p *peer) receiveStripeHeader(in *inboundStream) (stripeHeader, error) {
 // attach makes a stripe end with the connection of l.
 func (l *frameStream) attach(stripe *frameStream) { context.AfterFunc(l.conn.ctx, stripe.close) }
 
-// watchStripe waits until a dialed stripe ends, and then closes the connection of l. The peer sends nothing on a stripe, but without a
-// read, the loss of an idle stripe would be noticed only by losing the next large message.
+// watchStripe waits until a dialed stripe ends, and then closes the connection of l. It discards the keep-alives, which are
+// all that the peer sends on a stripe.
 func (l *frameStream) watchStripe(stripe *frameStream) {
 	stripe.in.Drain()
 	l.conn.fail(stripe.conn.failureCause())
@@ -68,13 +68,13 @@ func (l *frameStream) watchStripe(stripe *frameStream) {
 }
 
 // dialStripes opens count stripes for a new bulk connection, and announces them.
-func (p *peer) dialStripes(ctx context.Context, address string, bulk *frameStream, count int) error {
+func (p *peer) dialStripes(ctx context.Context, at endpoint, bulk *frameStream, count int) error {
 	header := stripeHeader{id: rand.Uint64(), number: count}
 	stripes, errs := make([]*frameStream, count), make([]error, count)
 	var dials sync.WaitGroup
 	for i := range stripes {
 		dials.Go(func() {
-			stripes[i], errs[i] = p.dial(ctx, address, rpcStripe)
+			stripes[i], errs[i] = p.dial(ctx, at, rpcStripe)
 			if errs[i] == nil {
 				bulk.attach(stripes[i])
 				p.t.wg.Go(func() { bulk.watchStripe(stripes[i]) })

@@ -31,7 +31,7 @@ const (
 	kindRaft           frameKind = 3  // varint group, raftpb.Message
 	kindApp            frameKind = 4  // varint group, payload
 	kindPing           frameKind = 5  // bytes that the peer echoes: a time of 8 bytes, or a marker (see router.go)
-	kindPong           frameKind = 6  // the bytes of the ping
+	kindPong           frameKind = 6  // the bytes of the ping; empty in a keep-alive (see liveness.go)
 	kindSnapshotHeader frameKind = 7  // varint group, raftpb.Message: announces a snapshot
 	kindSnapshotChunk  frameKind = 8  // bytes of a snapshot
 	kindSnapshotEnd    frameKind = 9  // 8 bytes length, 4 bytes CRC32C of all chunks
