@@ -18,6 +18,7 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestSIGKILLAfterLockLossComesEarlyIfGracePeriodIsShort checks that SIGKILL is sent before KillAfter has elapsed if the cell would grant
@@ -298,6 +299,21 @@ func TestUnkillableCommandIsReportedEvenIfProcfsHidesIt(t *testing.T) {
 // TestProcessStartedByDaemonIsReportedAndAwaitedOnLockLoss checks that a process that a daemon runs on behalf of the command is reported
 // and waited for.
 func TestProcessStartedByDaemonIsReportedAndAwaitedOnLockLoss(t *testing.T) {
+	checkDaemonWorkIsAwaited(t)
+}
+
+func TestProcessStartedByDaemonIsAwaitedAlthoughAnotherScanIsSlow(t *testing.T) {
+	tier.Require(t, tier.Release, "it delays the scans of all conch processes for 3 s")
+	release, err := (&scanLock{path: "/proc"}).acquire(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer release()
+	time.AfterFunc(scanTimeout+time.Second, release)
+	checkDaemonWorkIsAwaited(t)
+}
+
+func checkDaemonWorkIsAwaited(t *testing.T) {
 	requireNative(t, "cannot read the environment of other processes")
 	mark := itoa(os.Getpid()) + "-" + t.Name()
 	c := startConch(t, `echo $$ >> pids; exec sleep 1000`, "CHILD_MARK="+mark)

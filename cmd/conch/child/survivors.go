@@ -64,9 +64,9 @@ func (r *runner) killSurvivors() {
 	if r.result.Lost {
 		lost = nil
 	}
-	var daemonWork []Process // the result of the last search that succeeded
 	for r.hasSurvivors || r.result.Lost {
-		var left []Process
+		var left, daemonWork []Process
+		var err error
 		if r.hasSurvivors {
 			_, r.hasSurvivors = r.tree.kill(r.recordExit)
 		}
@@ -75,14 +75,10 @@ func (r *runner) killSurvivors() {
 			left = (<-r.inspected).unstoppable
 		}
 		if r.result.Lost {
-			if found, err := daemonStartedProcesses(&r.spec); err == nil {
-				daemonWork = found
-			} else {
-				r.result.SearchSkipped = true
-			}
+			daemonWork, err = daemonStartedProcesses(&r.spec) // After a few timeouts, the search no longer waits for its turn.
 		}
 		r.warnUnstoppable(append(left, daemonWork...))
-		if len(daemonWork) == 0 && !r.hasSurvivors {
+		if err == nil && len(daemonWork) == 0 && !r.hasSurvivors {
 			return
 		}
 		select {
