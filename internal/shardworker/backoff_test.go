@@ -6,13 +6,13 @@ import (
 )
 
 func TestOnlyRepeatedlyUnhealthyWorkerIsPutOnProbation(t *testing.T) {
-	w, now := New(Config{}), time.Now()
+	w, now := &Worker{retries: make([]retryState, 1)}, time.Now()
 	for _, step := range []struct {
 		after, want time.Duration
 	}{{0, 0}, {time.Minute, probationTime}, {probationTime + time.Minute, probationTime}, {time.Hour, 0}} {
 		now = now.Add(step.after)
 		w.recordUnhealthy(now)
-		if got := max(w.probationEnd.Sub(now), 0); got != step.want {
+		if got := max(w.retries[0].probationEnd.Sub(now), 0); got != step.want {
 			t.Errorf("leaving %v after the previous departure causes a probation of %v, want %v", step.after, got, step.want)
 		}
 	}

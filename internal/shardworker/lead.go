@@ -36,7 +36,9 @@ func (m *member) startLocked(ctx context.Context, shard int, isRescue bool) {
 		var backoff time.Duration
 		m.update(func() {
 			s.stop, s.leadership, s.idleAt = nil, nil, time.Now()
-			m.hasFailed = m.hasFailed || a.hasFailed
+			if a.hasFailed {
+				m.failedAt = s.idleAt
+			}
 			backoff = m.recordAttempt(shard, a, s.idleAt)
 		})
 		if a.ended == "" {
@@ -44,7 +46,7 @@ func (m *member) startLocked(ctx context.Context, shard int, isRescue bool) {
 		}
 		event := fmt.Sprintf("%s; leaving it to others for %v", a.ended, backoff)
 		if a.hasFailed {
-			event += fmt.Sprintf(", and taking no shard from another worker for %v", probationTime)
+			event += fmt.Sprintf(", and not taking it from another worker for %v", probationTime)
 		}
 		m.Log(slog.LevelWarn, shardplan.ElectionName(m.Name, shard), event)
 	})

@@ -35,7 +35,7 @@ type member struct {
 	elections []election // by shard; nil until the elections have been read
 	slots     []slot     // by shard
 	startAt   time.Time  // from when the member campaigns
-	hasFailed bool       // work has failed under this permit
+	failedAt  time.Time  // when work last failed under this permit
 	watching  bool       // a goroutine waits for a standby behind the permit
 }
 
@@ -126,7 +126,7 @@ func (m *member) reconcile(ctx context.Context) (next time.Time) {
 				m.yieldLocked(ctx, s, planned)
 			}
 		case s.stop != nil:
-			if (!isPlanned || now.Before(m.probationEnd)) && hasLeader && e.Owner != m.id {
+			if (!isPlanned || now.Before(m.retries[i].probationEnd)) && hasLeader && e.Owner != m.id {
 				s.stop(errWithdrawn)
 			}
 		case isPlanned || !hasLeader:
@@ -147,8 +147,8 @@ func (m *member) nextCampaignLocked(shard, rank int, isPlanned bool) (due time.T
 	wait := rescueDelay
 	switch {
 	case e.hasLeader():
-		return latest(r.retryAt, m.probationEnd), false
-	case time.Since(r.failedAt) < probationTime:
+		return latest(r.retryAt, r.probationEnd), false
+	case time.Now().Before(r.probationEnd):
 		wait = 2 * rescueDelay // Otherwise two failing workers could pass the shard back and forth.
 	case isPlanned:
 		return r.retryAt, false
@@ -163,7 +163,7 @@ func (m *member) shouldMakeWay(ctx context.Context) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	isIdle := !slices.ContainsFunc(m.slots, func(s slot) bool { return s.stop != nil })
-	isOnProbation := m.hasFailed && time.Now().Before(m.probationEnd)
+	isOnProbation := time.Since(m.failedAt) < probationTime
 	return isOnProbation && isIdle && len(m.workers) == m.Shards && m.hasWaiterLocked(ctx, m.permit, &m.watching)
 }
 

@@ -80,9 +80,8 @@ type Worker struct {
 	Config
 
 	// While the worker is a member, member.mu guards these fields.
-	retries      []retryState // by shard; nil before the first call of Run
-	probationEnd time.Time    // until when the worker takes no shard from a live owner
-	unhealthyAt  time.Time    // when the worker last left because of its health check
+	retries     []retryState // by shard; nil before the first call of Run
+	unhealthyAt time.Time    // when the worker last left because of its health check
 }
 
 // New returns a worker that has not joined yet.

@@ -12,7 +12,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
-func failsAfter(d time.Duration) *earlyEnd { return &earlyEnd{d, errors.New("the disk is full")} }
+func failsAfter(d time.Duration) *earlyEnd {
+	return &earlyEnd{after: d, err: errors.New("the disk is full")}
+}
 
 func (f *fleet) repair(workers ...*worker) {
 	f.mu.Lock()
@@ -53,7 +55,7 @@ func TestFailingWorkStaysOnHealthyWorkersUntilItIsRepaired(t *testing.T) {
 					}
 					time.Sleep(startDelay + after)
 					f.expectProgress(6, 10*time.Minute)
-					f.expectLog("(the disk is full); leaving it to others for 4s, and taking no shard from another worker for 8m0s")
+					f.expectLog("(the disk is full); leaving it to others for 4s, and not taking it from another worker for 8m0s")
 					f.repair(f.workers...)
 					f.expectShares(10*time.Minute, "a=2 b=2 c=2")
 				})
@@ -73,6 +75,19 @@ func TestOnlyRepairedWorkerGetsAllShardsAfterAllHaveFailed(t *testing.T) {
 			f.expectShares(2*time.Minute, name+"=6")
 		})
 	}
+}
+
+func TestShardThatFailsEverywhereDoesNotStopRebalancing(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		poisoned := &earlyEnd{err: errors.New("a bad record"), shards: []int{7}}
+		f.start(&worker{name: "a", count: 8, earlyEnd: poisoned})
+		b := f.start(&worker{name: "b", count: 8, earlyEnd: poisoned})
+		f.expectShares(time.Minute, "a=4 b=3")
+		f.cutOff(b, true)
+		f.expectShares(time.Minute, "a=7")
+		f.cutOff(b, false)
+		f.expectShares(time.Minute, "a=4 b=3")
+	})
 }
 
 func TestFailingWorkersMakeWayForStandby(t *testing.T) {

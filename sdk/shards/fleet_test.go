@@ -60,8 +60,9 @@ type worker struct {
 
 // earlyEnd describes work that makes no progress, and returns by itself.
 type earlyEnd struct {
-	after time.Duration
-	err   error
+	after  time.Duration
+	err    error
+	shards []int // the affected shards; nil for all
 }
 
 func withFleet(t *testing.T, test func(t *testing.T, f *fleet)) {
@@ -148,7 +149,7 @@ func (f *fleet) work(ctx context.Context, w *worker, shard int, token sdk.Token)
 		f.t.Errorf("shard %d started with fencing token %d, want more than its previous token %d", shard, token, f.tokens[shard])
 	}
 	f.tokens[shard], f.starts, w.calls = token, append(f.starts, shard), append(w.calls, time.Now())
-	if end := w.earlyEnd; end != nil {
+	if end := w.earlyEnd; end != nil && (end.shards == nil || slices.Contains(end.shards, shard)) {
 		f.mu.Unlock()
 		defer f.mu.Lock()
 		select {

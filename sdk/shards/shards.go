@@ -44,7 +44,7 @@ func WithLogger(logger *slog.Logger) Option { return func(o *options) { o.logger
 // The context passed to fn is canceled when the shard moves, the leadership is lost or ctx is done, and context.Cause returns the
 // reason. fn must then return promptly. If fn returns earlier, with any result, another worker takes the shard. This worker tries
 // again after a backoff of 4 s, which doubles up to a minute until a call lasts for 30 s. If the result is an error, this worker
-// also takes no shard from a live owner for 8 minutes, and the cluster warns after the shard's fourth failure in a row.
+// does not take the shard from a live owner for 8 minutes, and the cluster warns after the shard's fourth failure in a row.
 //
 // If no shard has an owner, Lead first waits up to 2 s for other workers.
 //
