@@ -123,11 +123,11 @@ func (l *Leadership) ResignWithError(ctx context.Context, cause error) error {
 
 // resignationNote returns the reason that the election's history gets for the argument of ResignWithError.
 func (l *Leadership) resignationNote(cause error) string {
-	switch _, followsFailure := termreason.Cause(l.predecessor.Reason); {
+	switch {
 	case cause == nil:
 	case !errors.Is(cause, ErrStop):
 		return termreason.Failed(cause.Error())
-	case followsFailure: // The successor sees the reason, so a healthy election has none.
+	case termreason.IsReport(l.predecessor.Reason): // The successor sees the reason, so a healthy election has none.
 		return termreason.Stopped
 	}
 	return ""

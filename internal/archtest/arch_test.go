@@ -151,7 +151,7 @@ func commandImports(own ...string) []string {
 		"api", "sdk/...", "coordinator/...", "etcd/...", "rest", "zookeeper/...", "redis/...", "consul/...", "terraform",
 		"internal/frontend/disabled", "raftnode/...", "locks", "sessions", "record", "rights/...", "internal/failover",
 		"internal/health", "internal/jobrecord", "internal/lineage", "internal/pagetimer", "internal/shardplan",
-		"internal/shardworker", "internal/testing/cluster/...")
+		"internal/shardworker", "internal/termreason", "internal/testing/cluster/...")
 }
 
 // frontendImports lists what a frontend may import, in addition to its own packages.

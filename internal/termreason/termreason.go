@@ -20,3 +20,8 @@ func Failed(cause string) string {
 
 // Cause is the inverse of Failed. ok is false for any other reason.
 func Cause(reason string) (cause string, ok bool) { return strings.CutPrefix(reason, failedPrefix) }
+
+// IsReport reports whether a reason is Stopped or a result of Failed.
+func IsReport(reason string) bool {
+	return reason == Stopped || strings.HasPrefix(reason, failedPrefix)
+}

@@ -27,6 +27,7 @@ func TestStatusOfThisAndReleasedCLINamesFailingElectionsAndPassesCheck(t *testin
 			t.Log(runConch(t.Context(), g.dir, g.env, strings.Fields("elect "+e.name+" "+e.args)...).errors)
 		}
 		g.conch("elect healthy-once --once -- true")
+		runConch(t.Context(), g.dir, g.env, "elect", "healthy-yield", "--on-contention", "TERM", "--", "sh", "-c", "exit 143")
 		deployed := exec.Command(binary, "elect", "healthy-stop", "--", "sh", "-c", "echo; exec sleep 600")
 		deployed.Env = append(os.Environ(), g.env...)
 		output, err := deployed.StdoutPipe()
@@ -58,7 +59,9 @@ func TestStatusOfThisAndReleasedCLINamesFailingElectionsAndPassesCheck(t *testin
 			t.Errorf("%s status printed:\n%s\nwant no warning about the healthy elections", program, got)
 		}
 	}
-	g.conch("elect exits -- true")
+	if got := g.conch("elect exits -- env"); strings.Contains(got, "CONCH_PREDECESSOR_REASON") {
+		t.Error("the successor of a failed leader has CONCH_PREDECESSOR_REASON, want it only after an operator's action")
+	}
 	if got := g.conch("status"); strings.Contains(got, "election exits") {
 		t.Errorf("after a success, conch status printed:\n%s\nwant no warning about the election", got)
 	}

@@ -148,7 +148,11 @@ func (c *electRun) campaignAndLead(ctx context.Context) error {
 	h := holder{waiter: c.waiter, tenure: l, lockDelay: l.Delay()}
 	if c.request.path != "" {
 		err := h.run("CONCH_ELECTION=" + r.Name)
-		c.release(l, func(ctx context.Context) error { return l.ResignWithError(ctx, termOutcome(err)) })
+		outcome := termOutcome(err)
+		if c.wasAskedToStop(h.result) {
+			outcome = sdk.ErrStop
+		}
+		c.release(l, func(ctx context.Context) error { return l.ResignWithError(ctx, outcome) })
 		return err
 	}
 	_, s := c.clientAndSession()
@@ -169,6 +173,12 @@ func (c *electRun) campaignAndLead(ctx context.Context) error {
 		return err
 	}
 	return &interruptedError{syscall.SIGINT, c.request.Description}
+}
+
+// wasAskedToStop reports whether the command ended after a terminating signal, or because of --on-contention. r may be nil.
+func (c *electRun) wasAskedToStop(r *child.Result) bool {
+	hint := c.request.Contention.Signal
+	return r != nil && (r.Interrupted || (hint != 0 && r.Code == 128+int(hint)))
 }
 
 // termOutcome converts the result of a leader's command to the argument of ResignWithError. It leaves out the details, because every

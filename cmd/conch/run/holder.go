@@ -14,6 +14,7 @@ import (
 
 	"github.com/conch-lock/conch/cmd/conch/child"
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/internal/termreason"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -216,7 +217,8 @@ func predecessorEnv(p sdk.Predecessor) []string {
 	if len(p.Value) > 0 && child.FitsEnv(p.Value) {
 		env = append(env, "CONCH_PREDECESSOR_VALUE="+p.Value.String())
 	}
-	if p.Reason != "" && child.FitsEnv([]byte(p.Reason)) {
+	isLeadersReport := p.By == "" && termreason.IsReport(p.Reason) // Scripts take the variable to mean that an operator has acted.
+	if p.Reason != "" && !isLeadersReport && child.FitsEnv([]byte(p.Reason)) {
 		env = append(env, "CONCH_PREDECESSOR_REASON="+p.Reason)
 	}
 	if p.By != "" && child.FitsEnv([]byte(p.By)) {

@@ -82,9 +82,10 @@ func (t *Tracker) applyElection(change *store.Event, now sessions.Time) {
 	}
 }
 
-// hasSucceeded reports whether a leader has just resigned without a reason, after using its term.
+// hasSucceeded reports whether a leader has just resigned without a reason, after using its term. Some clients resign by closing
+// their session.
 func hasSucceeded(r *elections.Record) bool {
-	return r.Ended && r.Last.Ended == locks.Released && r.Last.Note == nil && r.PassedOn == nil
+	return r.Ended && (r.Last.Ended == locks.Released || r.Last.Ended == locks.Closed) && r.Last.Note == nil && r.PassedOn == nil
 }
 
 // countIfFailed counts the term that a change has ended, if the leader's work has failed.
