@@ -24,6 +24,7 @@ tests:
       - {series: 'conch_health_problems{job="conch", instance="n1", kind="cell"}', values: 1x20}
       - {series: 'conch_health_problems{job="conch", instance="n1", kind="vote"}', values: 0x10 1x9}
       - {series: 'conch_health_problems{job="conch", instance="n1", kind="frontend"}', values: 0x10 1x9}
+      - {series: 'conch_health_problems{job="conch", instance="n1", kind="link"}', values: 0x15 1x4}
       - {series: 'conch_health_problems{job="conch", instance="n1", kind="zone"}', values: 0x10 1x9}
       - {series: 'conch_state_bytes{job="conch", instance="n1"}', values: 799x20}
       - {series: 'conch_quota_bytes{job="conch", instance="n1"}', values: 1000x20}
@@ -63,6 +64,7 @@ tests:
       - {alertname: ConchCellDown, eval_time: 19m30s, exp_alerts: []}
       - {alertname: ConchVoterMissing, eval_time: 19m30s, exp_alerts: []}
       - {alertname: ConchFrontendMisconfigured, eval_time: 19m30s, exp_alerts: []}
+      - {alertname: ConchLinkBroken, eval_time: 19m30s, exp_alerts: []}
       - {alertname: ConchZoneRisk, eval_time: 19m30s, exp_alerts: []}
       - {alertname: ConchNodeDamaged, eval_time: 19m30s, exp_alerts: []}
       - {alertname: ConchWrongClock, eval_time: 19m30s, exp_alerts: []}

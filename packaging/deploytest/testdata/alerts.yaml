@@ -176,6 +176,7 @@ tests:
       - {series: 'conch_raft_has_leader{job="conch", instance="n1", cell="billing"}', values: 0x70}
       - {series: 'conch_health_problems{job="conch", instance="n1", kind="vote"}', values: 2x70}
       - {series: 'conch_health_problems{job="conch", instance="n1", kind="frontend"}', values: 1x70}
+      - {series: 'conch_health_problems{job="conch", instance="n1", kind="link"}', values: 1x70}
       - {series: 'conch_health_problems{job="conch", instance="n1", kind="zone"}', values: 1x70}
     alert_rule_test:
       - alertname: ConchCellDegraded
@@ -193,6 +194,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: conch}
             exp_annotations: {summary: "A node of conch should vote, but is a learner: see conch status."}
+      - alertname: ConchLinkBroken
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conch}
+            exp_annotations: {summary: "Two nodes of conch cannot reach each other: see conch status."}
       - alertname: ConchZoneRisk
         eval_time: 11m
         exp_alerts:

@@ -142,6 +142,16 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The cell of a compatible API of {{ or $labels.app $labels.job }} differs between nodes, or does not exist: see conch status."
+      - alert: ConchLinkBroken
+        expr: |
+          max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster) (
+            conch_health_problems{kind="link"} * on (job, namespace, instance) group_left (conch_cluster) instance:conch_node:info
+            or ignoring (conch_cluster) conch_health_problems{kind="link"}
+          ) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Two nodes of {{ or $labels.app $labels.job }} cannot reach each other: see conch status."
       - alert: ConchZoneRisk
         expr: |
           max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster) (
