@@ -162,15 +162,16 @@
 Object.defineProperty(exports, Symbol.toStringTag, { value: 'Module' });
 
 const node_util = require('node:util');
-const promises = require('node:timers/promises');
 const node_net = require('node:net');
 const node_fs = require('node:fs');
 const node_tls = require('node:tls');
+const node_os = require('node:os');
+const node_perf_hooks = require('node:perf_hooks');
+const promises = require('node:timers/promises');
+const node_worker_threads = require('node:worker_threads');
 const http = require('node:http');
 const https = require('node:https');
 const node_dns = require('node:dns');
-const node_os = require('node:os');
-const node_perf_hooks = require('node:perf_hooks');
 const node_path = require('node:path');
 const node_crypto = require('node:crypto');
 
@@ -199,6 +200,9 @@ class NotGranted extends ConchError {}
 
 /** Another client may hold the lock now: stop the work that it protects. */
 class Lost extends ConchError {}
+
+// A minifier renames classes, but programs compare error.name.
+for (const [value, type] of Object.entries({ ConchError, NotGranted, Lost })) Object.defineProperty(type, "name", { value });
 
 /** @param {unknown} error @param {...string} codes */
 const hasCode = (error, ...codes) => error instanceof ConchError && codes.includes(error.code);
@@ -478,10 +482,14 @@ class Config {
     return this.#options.insecure ?? /^\s*(true|t|yes|y|on|1)\s*$/i.test(process.env.CONCH_INSECURE ?? "");
   }
 
+  readToken() {
+    const tokenFile = process.env.CONCH_CREDENTIAL_FILE;
+    return this.#options.token ?? (tokenFile ? readText(tokenFile).trim() : undefined);
+  }
+
   #readCredentials() {
     const tls = this.#options.tls ?? readTLSFiles();
-    const tokenFile = process.env.CONCH_CREDENTIAL_FILE;
-    const token = this.#options.token ?? (tokenFile ? readText(tokenFile).trim() : undefined);
+    const token = this.readToken();
     if (token && !/^[!-~]+$/.test(token)) {
       throw new ConchError("INVALID_ARGUMENT", "the access token has characters that no token has: its file must be text in UTF-8");
     }
@@ -618,6 +626,47 @@ async function keepingProcessAlive(promise) {
   }
 }
 
+/** Waits for the next turn of the event loop. It uses no timer, because a program's tests may have replaced all timers with fakes. */
+function nextTurn() {
+  return new Promise((resolve) => new node_worker_threads.MessageChannel().port1.once("close", resolve).close());
+}
+
+// The warning that a holder's credential is about to expire.
+
+
+const minNoticeMs = 30_000; // a JWT gets no more, because its file is usually renewed shortly before its end
+const maxNoticeMs = 14 * 24 * 3600_000;
+
+/** Asks the cluster once for the lifetime of each credential, and again when a warning is due. */
+class CredentialExpiry {
+  #config;
+  #transport;
+  #warn;
+  #token = ""; // that the other fields describe
+  #checkAt = 0;
+  #noticeMs = 0; // the remaining lifetime from which on the client warns
+
+  /** @param {Config} config @param {Transport} transport @param {(message: string) => void} warn */
+  constructor(config, transport, warn) {
+    this.#config = config;
+    this.#transport = transport;
+    this.#warn = warn;
+  }
+
+  /** Warns if the credential expires soon. After an error, the next call tries again. @param {string} name Of a lock at risk. */
+  async check(name) {
+    const token = String(this.#config.readToken() ?? "");
+    if (!token || (token === this.#token && now() < this.#checkAt)) return;
+    const { credential, expiresInMs } = await this.#transport.probe("WhoAmI", {}, this.#transport.timeoutMs());
+    const leftMs = Number(expiresInMs) || Infinity;
+    if (token !== this.#token) this.#noticeMs = Math.max(minNoticeMs, credential ? Math.min(leftMs / 3, maxNoticeMs) : 0);
+    this.#token = token;
+    const isSoon = leftMs <= this.#noticeMs;
+    this.#checkAt = now() + (isSoon ? Math.max(minNoticeMs, leftMs / 2) : leftMs - this.#noticeMs);
+    if (isSoon) this.#warn(`the credential expires in ${Math.round(leftMs / 1000)} s: renew it, or ${JSON.stringify(name)} will be lost`);
+  }
+}
+
 // What all clients of the process know about the nodes: their IP addresses, and when they last failed.
 // Each address of a name counts as a node.
 
@@ -625,7 +674,9 @@ async function keepingProcessAlive(promise) {
 /** @type {Map<string, number>} */
 const endpointFailures = new Map(); // when the last request to an endpoint failed
 /** @type {Map<string, number>} */
-const addressFailures = new Map(); // the same by IP address and port
+const disruptions = new Map(); // when the connections to an endpoint last came into doubt; this outlasts the endpoint's recovery
+/** @type {Map<string, number>} */
+const addressFailures = new Map(); // when the last request to an IP address and port failed
 /** @type {Map<string, import("node:dns").LookupAddress[]>} */
 const hostAddresses = new Map(); // cached, so that an outage of the name server harms nothing
 
@@ -657,11 +708,14 @@ function addressesOf({ host, port }) {
   return [...(hostAddresses.get(host) ?? [])].sort((a, b) => failedAt(a) - failedAt(b));
 }
 
-/** Returns a replacement for dns.lookup that prefers the addresses that have not failed. @param {Endpoint} endpoint */
-function lookupFor(endpoint) {
+/**
+ * Returns a replacement for dns.lookup that prefers the addresses that have not failed.
+ * @param {Endpoint} endpoint @param {import("node:dns").LookupAddress} [only] Replaces the endpoint's addresses.
+ */
+function lookupFor(endpoint, only) {
   return (/** @type {string} */ host, /** @type {any} */ options, /** @type {(...result: any[]) => void} */ done) => {
     const report = (/** @type {Error | null} */ error) => {
-      const found = addressesOf(endpoint);
+      const found = only ? [only] : addressesOf(endpoint);
       if (error || options.all) return done(error, found);
       const first = found.find(({ family }) => family === options.family) ?? found[0];
       done(null, first.address, first.family);
@@ -674,16 +728,35 @@ function lookupFor(endpoint) {
 /** Returns when a request to an endpoint last failed, or -1. @param {Endpoint} endpoint */
 const lastFailure = (endpoint) => endpointFailures.get(endpoint.text) ?? -1;
 
+/** Returns the time before which a long poll at an endpoint may be on a dead connection, or -1. @param {Endpoint} endpoint */
+const lastDisruption = (endpoint) => disruptions.get(endpoint.text) ?? -1;
+
+/** @param {Endpoint} endpoint */
+function markDisrupted(endpoint) {
+  disruptions.set(endpoint.text, now());
+}
+
 /** Sends the next requests to another node. @param {Endpoint} endpoint @param {string} [address] The address that failed, if known. */
 function markFailed(endpoint, address = addressesOf(endpoint)[0]?.address) {
   if (address) addressFailures.set(`${address} ${endpoint.port}`, now());
   endpointFailures.set(endpoint.text, now());
+  markDisrupted(endpoint);
   if (hostAddresses.has(endpoint.host)) refreshAddresses(endpoint.host); // the name may have moved
 }
 
-/** Gives an endpoint its place in the configured order back. @param {Endpoint} endpoint */
-function markServing(endpoint) {
+/** Gives an endpoint its place in the configured order back. @param {Endpoint} endpoint @param {string} [address] */
+function markServing(endpoint, address) {
+  if (address) addressFailures.delete(`${address} ${endpoint.port}`);
   endpointFailures.delete(endpoint.text);
+}
+
+/** The way to one node. */
+class Route {
+  /** @param {Endpoint} endpoint @param {import("node:dns").LookupAddress} [pinned] One of several addresses of its name. */
+  constructor(endpoint, pinned) {
+    this.endpoint = endpoint;
+    this.pinned = pinned;
+  }
 }
 
 // Limits on how many callers do something at the same time.
@@ -877,6 +950,8 @@ class Exchange {
   polledAt = 0;
   /** The IP address that the request went to. @type {string | undefined} */
   address;
+  /** The only address that a new connection may go to. @type {import("node:dns").LookupAddress | undefined} */
+  pinned;
   /** @type {http.ClientRequest | undefined} */
   #request;
   /** @type {Abandoned | undefined} */
@@ -899,7 +974,8 @@ class Exchange {
   /**
    * Returns the response. Without a response, it throws UNKNOWN_OUTCOME with the network error as its cause.
    * @param {Endpoint} endpoint
-   * @param {{ path: string, body?: string, token?: string, tls?: object, repeatable: boolean }} message Without a body, it is a GET.
+   * @param {{ path: string, body?: string, token?: string, tls?: object, repeatable: boolean, hostAsAddress?: boolean }} message
+   *   Without a body, it is a GET. With hostAsAddress, the Host header has the IP address in place of the endpoint's name.
    * @param {number} timeoutMs For how long the node may be silent.
    */
   async send(endpoint, message, timeoutMs) {
@@ -923,7 +999,7 @@ class Exchange {
   }
 
   /**
-   * @param {Endpoint} endpoint @param {{ path: string, body?: string, token?: string, tls?: object }} message @param {number} timeoutMs
+   * @param {Endpoint} endpoint @param {Parameters<Exchange["send"]>[1]} message @param {number} timeoutMs
    * @returns {Promise<{ status: number, text: string }>}
    */
   #roundTrip(endpoint, message, timeoutMs) {
@@ -957,18 +1033,17 @@ class Exchange {
     }).finally(() => clearTimeout(timer));
   }
 
-  /** @param {Endpoint} endpoint @param {{ path: string, body?: string, token?: string, tls?: object }} message */
-  #open(endpoint, { path, body, token, tls }) {
+  /** @param {Endpoint} endpoint @param {Parameters<Exchange["send"]>[1]} message */
+  #open(endpoint, { path, body, token, tls, hostAsAddress }) {
     const { host, port } = endpoint;
-    const [first] = addressesOf(endpoint);
+    const first = this.pinned ?? addressesOf(endpoint)[0];
     this.address = first?.address;
     /** @type {Record<string, string>} */
     const headers = { "Content-Type": "application/json" };
     if (token) headers.Authorization = `Bearer ${token}`;
-    // A node checks the Host of an anonymous GET, and does not know all names that lead to it.
-    if (!body && !token && !tls && first) headers.Host = first.family === 6 ? `[${first.address}]:${port}` : `${first.address}:${port}`;
+    if (hostAsAddress && first) headers.Host = first.family === 6 ? `[${first.address}]:${port}` : `${first.address}:${port}`;
     const pool = !body && this.polled ? pollPool : requestPool;
-    const options = { host, port, method: body ? "POST" : "GET", path, headers, lookup: lookupFor(endpoint) };
+    const options = { host, port, method: body ? "POST" : "GET", path, headers, lookup: lookupFor(endpoint, this.pinned) };
     return tls ? https.request({ ...tls, ...options, agent: pool.https }) : http.request({ ...options, agent: pool.http });
   }
 }
@@ -1080,6 +1155,13 @@ const maxBackoffMs = 500; // the same in a long outage
 const maxRetryAfterMs = 1_000; // by which an overloaded node can extend a pause
 const returnDelayMs = 30_000; // after which an endpoint that has failed is probed, if it is listed before the one in use
 const maxEndpoints = 128;
+const slowLinkBytesPerSecond = 400 << 10; // what the worst supported link achieves in a bad case
+
+/**
+ * Returns how long a write may need to reach a node, the leader, and then the other nodes. It is 0 for a small write.
+ * @param {object} body
+ */
+const maxTransferMs = (body) => 1000 * Math.floor((3 * Buffer.byteLength(JSON.stringify(body))) / slowLinkBytesPerSecond);
 
 /** Returns the pause of a background task after a number of failures in a row. @param {number} failures */
 const retryPauseMs = (failures) => jitter(Math.min(minBackoffMs * failures, maxBackoffMs));
@@ -1090,6 +1172,10 @@ class Transport {
   decidedAt = -Infinity;
   /** How long recent responses took, with more weight on slow ones. */
   latencyMs = 0;
+  /** Why the cluster rejects the credential; empty once a request has succeeded. */
+  rejection = "";
+  /** @type {Set<string>} */
+  #unknownHosts = new Set(); // the endpoints whose names a node has rejected in the Host header
   #config;
   #limits;
   #log;
@@ -1147,11 +1233,13 @@ class Transport {
   /**
    * Repeats a request unchanged until a node has decided it, or until a deadline.
    * @param {string} method @param {object} body @param {number} deadline @param {AbortSignal} [signal]
+   * @param {number} [transferMs] Extends the timeout of each attempt, also beyond the deadline.
    */
-  async retryUntil(method, body, deadline, signal) {
+  async retryUntil(method, body, deadline, signal, transferMs = 0) {
     for (let failures = 0; ; failures++) {
       try {
-        return await this.attempt(method, body, Math.max(50, Math.min(this.timeoutMs(failures), deadline - now())), { signal });
+        const timeoutMs = Math.max(50, Math.min(this.timeoutMs(failures), deadline - now())) + transferMs;
+        return await this.attempt(method, body, timeoutMs, { signal });
       } catch (error) {
         const leftMs = deadline - minBackoffMs - now();
         if (!isRetryable(error) || leftMs <= 0) throw error;
@@ -1184,10 +1272,12 @@ class Transport {
    * @param {AbortSignal} [options.signal]
    * @param {boolean} [options.background] The request does not keep the process alive.
    * @param {(error: unknown) => boolean} [options.harmless] Reports whether a retryable error is no failure of the node.
+   * @param {Route} [options.route] Replaces the best node.
    */
-  async attempt(method, body, timeoutMs, { signal, background, harmless } = {}) {
-    const endpoint = this.#bestEndpoint();
+  async attempt(method, body, timeoutMs, { signal, background, harmless, route } = {}) {
+    const endpoint = route?.endpoint ?? this.#bestEndpoint();
     const exchange = new Exchange(signal, background);
+    exchange.pinned = route?.pinned;
     const sent = now();
     try {
       const response = await this.#send(endpoint, method, body, timeoutMs, exchange);
@@ -1228,7 +1318,7 @@ class Transport {
   /** Ends a long poll unless it is at the node that the next request would go to. @param {Exchange} exchange */
   movePoll(exchange) {
     if (!exchange.polled) return;
-    const failedSince = lastFailure(exchange.polled) > exchange.polledAt; // a name or a load balancer now leads to another node
+    const failedSince = lastDisruption(exchange.polled) > exchange.polledAt; // a name or a load balancer now leads to another node
     if (failedSince || exchange.polled.text !== this.#bestEndpoint().text) exchange.abandon();
   }
 
@@ -1253,6 +1343,31 @@ class Transport {
 
   closeIdleConnections() {
     this.#endpoints.forEach(closeIdleConnections);
+  }
+
+  bestRoute() {
+    return new Route(this.#bestEndpoint());
+  }
+
+  /**
+   * Gives up the connections that may have stalled, and returns a route to each node, the best first. A single node gets two routes,
+   * because it may be a round-robin load balancer, where two consecutive connections reach different nodes.
+   */
+  freshRoutes() {
+    const best = this.#bestEndpoint();
+    markDisrupted(best);
+    this.closeIdleConnections();
+    const routes = [...new Set([best, ...this.#endpoints])].flatMap((endpoint) => {
+      const addresses = addressesOf(endpoint);
+      return addresses.length > 1 ? addresses.map((pinned) => new Route(endpoint, pinned)) : [new Route(endpoint)];
+    });
+    return routes.length > 1 ? routes : [routes[0], new Route(best)];
+  }
+
+  /** Forgets the failures of a node that has responded, and avoids slower nodes. @param {Route} route @param {Iterable<Route>} slower */
+  prefer(route, slower) {
+    for (const { endpoint, pinned } of slower) markFailed(endpoint, pinned?.address);
+    markServing(route.endpoint, route.pinned?.address);
   }
 
   /** Returns the node that never failed, or whose last failure is the oldest. */
@@ -1311,10 +1426,15 @@ class Transport {
     let path = body ? rpcPath(method) : method;
     if (cell) path += `${path.includes("?") ? "&" : "?"}cell=${encodeURIComponent(cell)}`;
     const request = { path, body: body && JSON.stringify(body), token, tls, repeatable: isRepeatable(method) };
-    const response = await exchange.send(endpoint, request, timeoutMs);
+    const response = await (body ? exchange.send(endpoint, request, timeoutMs) : this.#get(endpoint, request, timeoutMs, exchange));
     const message = parseResponse(endpoint, method, response);
     this.#respondedAt = now();
-    if (response.status === 200 && !("definite" in message)) return message; // an error after a long wait has the status 200, too
+    const succeeded = response.status === 200 && !("definite" in message); // an error after a long wait has the status 200, too
+    if (succeeded) {
+      this.rejection = "";
+      return message;
+    }
+    if (message.code === "UNAUTHENTICATED") this.rejection = message.message;
     if (message.code !== "CELL_ELSEWHERE") throw responseError(endpoint, message, response.text);
     // The nodes that have the cell come first from now on, and the configured ones among them keep their order.
     const configured = this.#config.endpoints.map(({ text }) => text).filter((text) => message.endpoints.includes(text));
@@ -1322,6 +1442,24 @@ class Transport {
     const others = this.#endpoints.filter(({ text }) => !message.endpoints.includes(text));
     this.#endpoints = [...hosts, ...others].slice(0, maxEndpoints);
     throw new ConchError("UNAVAILABLE", message.message, message);
+  }
+
+  /**
+   * Sends a GET with the endpoint's name, by which a proxy may route. A node that does not know the name gets its IP address instead.
+   * @param {Endpoint} endpoint @param {Parameters<Exchange["send"]>[1]} request @param {number} timeoutMs @param {Exchange} exchange
+   */
+  async #get(endpoint, request, timeoutMs, exchange) {
+    let byName;
+    if (!this.#unknownHosts.has(endpoint.text)) {
+      byName = await exchange.send(endpoint, request, timeoutMs);
+      if (byName.status !== 403 || !byName.text.includes("--allow-host")) return byName;
+      exchange.signal?.throwIfAborted();
+    }
+    const byAddress = await exchange.send(endpoint, { ...request, hostAsAddress: true }, timeoutMs);
+    const reachedNode = byAddress.status === 200 || byAddress.text.includes('"definite"');
+    if (reachedNode) this.#unknownHosts.add(endpoint.text);
+    const needsName = !reachedNode && byAddress.status < 500; // a proxy routes by name, so the node's error has the remedy
+    return needsName && byName ? byName : byAddress;
   }
 }
 
@@ -1336,6 +1474,8 @@ class Hold {
   session = "";
   /** Until when the session is safe without another keep-alive. */
   deadline = Infinity;
+  /** When the newest acknowledged keep-alive was sent. */
+  renewedAt = -Infinity;
   /**
    * The claim as it was sent; undefined if it is unsent or rejected. Repeating the request tells what became of the claim.
    * @type {Record<string, any> | undefined}
@@ -1407,7 +1547,10 @@ class Hold {
 
   /** Reports whether another client may hold the lock. It ends a hold whose time is over. */
   isOver(time = now()) {
-    if (time >= this.deadline) this.end("SESSION_OVER", "the cluster was not reached in time");
+    if (time >= this.deadline) {
+      const { rejection } = this.core.transport;
+      this.end("SESSION_OVER", rejection ? `the cluster rejects the credential: ${rejection}` : "the cluster was not reached in time");
+    }
     if (time >= this.#maxHoldDeadline) this.end("CLAIM_EXPIRED", "its maximum hold time (atMostMs) is over");
     return this.signal.aborted;
   }
@@ -1455,7 +1598,7 @@ class Hold {
       const sequence = this.nextSequence();
       const body = { ...fields, session: this.session, sequence, acked: sequence - 1 };
       try {
-        return await limits.requests.run(() => transport.retryUntil(method, body, this.deadline));
+        return await limits.requests.run(() => this.#sendWrite(method, body));
       } catch (error) {
         if (!hasCode(error, "NOT_HOLDER", "SESSION_NOT_FOUND")) throw error;
         await keepingProcessAlive(monitor.verify(this, transport.timeoutMs())).catch(() => {}); // finds the reason
@@ -1465,6 +1608,22 @@ class Hold {
     });
     this.#lastWrite = written.catch(() => {});
     return written;
+  }
+
+  /**
+   * Repeats a write until the session's deadline. A large write can outlast that deadline, so it gets a second period if the session
+   * was renewed meanwhile.
+   * @param {string} method @param {object} body
+   */
+  async #sendWrite(method, body) {
+    const transferMs = maxTransferMs(body);
+    const send = () => this.core.transport.retryUntil(method, body, this.deadline, undefined, transferMs);
+    try {
+      return await send();
+    } catch (error) {
+      if (!transferMs || !isRetryable(error) || this.isOver()) throw error;
+      return send();
+    }
   }
 
   /** Runs an operation on a key if the lock is held, and throws Lost otherwise. @param {string} key @param {object} operation */
@@ -1602,11 +1761,47 @@ class Hold {
   }
 }
 
+// One keep-alive, with its copies to several nodes.
+
+
+/** Silence says nothing about a node while no node responds: the cluster may be electing a leader. @param {any} error */
+const isSilence = (error) => error.cause instanceof Abandoned;
+
+/**
+ * Sends a keep-alive on each route, and returns the first response, or else throws the error of the first route. The first response
+ * makes the client avoid the nodes that have not responded. Each of them gets its place back if it responds within the next second.
+ * @param {Transport} transport @param {Route[]} routes @param {object} body @param {number} timeoutMs
+ * @param {() => boolean} isNeeded Reports whether a response could still extend a session. If not, the result is undefined.
+ */
+async function sendKeepAlive(transport, routes, body, timeoutMs, isNeeded) {
+  const stop = new AbortController();
+  const silent = new Set(routes);
+  const timer = setInterval(() => isNeeded() || stop.abort(), firstTimeoutMs).unref();
+  const copies = routes.map(async (route) => {
+    const options = { route, background: true, signal: stop.signal, harmless: isSilence };
+    const response = await transport.attempt("KeepAlive", body, timeoutMs, options);
+    silent.delete(route);
+    if (silent.size) timer.refresh();
+    if (routes.length > 1) transport.prefer(route, silent);
+    silent.clear();
+    return response;
+  });
+  Promise.allSettled(copies).then(() => clearInterval(timer));
+  try {
+    return await Promise.any(copies);
+  } catch (/** @type {any} */ failures) {
+    if (stop.signal.aborted) return undefined;
+    throw failures.errors[0];
+  }
+}
+
 // The renewal of sessions.
 
 
 const safeFraction = 0.9; // the part of the TTL in which the holder may rely on its session
 const maxKeepAlives = 1024; // sessions in one request, as the cluster allows
+const maxCopies = 7; // of one keep-alive
+const maxOpeningCopies = 2; // for a session that is being opened, because each of those has keep-alives of its own
 
 /** Keeps the sessions of a client alive, with few requests however many sessions there are. */
 class KeepAlives {
@@ -1637,54 +1832,51 @@ class KeepAlives {
   }
 
   /**
-   * Sends one keep-alive for sessions of the same TTL. false: it failed, and the pause before the next one is over.
-   * @param {Hold[]} holds @param {boolean} background
+   * Sends one keep-alive for sessions of the same TTL: to the best node, or to all nodes after a failure. false: the keep-alive has
+   * failed or is overdue, and the next one is due. The response to an overdue keep-alive still counts.
+   * @param {Hold[]} holds @param {boolean} background It is false while a caller waits for its session to open.
    */
   async renew(holds, background) {
     const [{ ttlMs }] = holds;
-    const sent = now();
-    const number = ++this.#number;
-    const body = { sessions: holds.map(({ session }) => ({ session, number })) };
-    const timeoutMs = Math.min(ttlMs / 3, Math.max(ttlMs / 6, 2 * this.#transport.latencyMs));
+    const transport = this.#transport;
+    const routes = this.#lastFailed ? transport.freshRoutes().slice(0, background ? maxCopies : maxOpeningCopies) : [transport.bestRoute()];
+    const overdueMs = Math.min(ttlMs / 3, Math.max(ttlMs / 6, 2 * transport.latencyMs));
+    const decided = new AbortController();
     try {
-      const { alive = [] } = await this.#send(body, timeoutMs, background);
-      this.#lastFailed = false;
-      const renewed = new Set(alive.map((/** @type {any} */ entry) => entry.session));
-      for (const hold of holds) {
-        if (renewed.has(hold.session)) this.#extend(hold, sent);
-        else this.#expire(hold);
-      }
-      return true;
+      const renewed = await Promise.race([this.#send(holds, routes), pause(overdueMs, decided.signal, background)]);
+      this.#lastFailed = !renewed;
+      return Boolean(renewed);
     } catch (/** @type {any} */ error) {
       this.#lastFailed = !isOverloaded(error);
       if (!isTransient(error)) for (const hold of holds) hold.end(error.code, error.details?.message ?? error.message);
       await pause(jitter(Math.min(1000, ttlMs / 20)), undefined, background);
       return false;
+    } finally {
+      decided.abort();
     }
   }
 
-  /**
-   * Returns the response to a keep-alive. After a failure, it sends two copies at once, each on a connection of its own. The
-   * TTL leaves time for only two or three attempts, and a round-robin load balancer could pass each of them to the same bad node,
-   * because other connections advance its rotation in between. Two consecutive connections reach different nodes.
-   * @param {object} body @param {number} timeoutMs @param {boolean} background
-   */
-  async #send(body, timeoutMs, background) {
-    if (!this.#lastFailed) return this.#transport.attempt("KeepAlive", body, timeoutMs, { background });
-    const answered = new AbortController();
-    const sendCopy = () => this.#transport.attempt("KeepAlive", body, timeoutMs, { background, signal: answered.signal });
-    try {
-      return await Promise.any([sendCopy(), sendCopy()]);
-    } catch (/** @type {any} */ failures) {
-      throw failures.errors[0];
-    } finally {
-      answered.abort();
+  /** Reports whether a node has responded while a session needed the response. @param {Hold[]} holds @param {Route[]} routes */
+  async #send(holds, routes) {
+    const sent = now();
+    const number = ++this.#number;
+    const body = { sessions: holds.map(({ session }) => ({ session, number })) };
+    const timeoutMs = Math.min(holds[0].ttlMs * safeFraction, pollSilenceMs);
+    const isNeeded = () => holds.some((hold) => !hold.isOver() && hold.renewedAt < sent);
+    const response = await sendKeepAlive(this.#transport, routes, body, timeoutMs, isNeeded);
+    if (!response) return false;
+    const renewed = new Set(response.alive?.map((/** @type {any} */ entry) => entry.session));
+    for (const hold of holds) {
+      if (renewed.has(hold.session)) this.#extend(hold, sent);
+      else this.#expire(hold);
     }
+    return true;
   }
 
   /** @param {Hold} hold @param {number} sent When the keep-alive was sent that the cluster has acknowledged. */
   #extend(hold, sent) {
-    if (hold.isOver()) return; // a response after the deadline does not bring the lock back
+    if (hold.isOver() || sent < hold.renewedAt) return; // a response after the deadline does not bring the lock back
+    hold.renewedAt = sent;
     hold.deadline = sent + hold.ttlMs * safeFraction;
     this.#monitor.refreshPoll(hold);
   }
@@ -1709,10 +1901,9 @@ class KeepAlives {
         await pause(Math.min(dueMs, 2 * tickMs), undefined, true);
         continue;
       }
-      for (let i = 0; i < holds.length; i += maxKeepAlives) {
-        const renewed = await this.renew(holds.slice(i, i + maxKeepAlives), true);
-        if (!renewed) break;
-      }
+      const batches = [];
+      while (holds.length) batches.push(this.renew(holds.splice(0, maxKeepAlives), true));
+      await Promise.all(batches);
     }
     clearInterval(deadlines);
     this.#groups.delete(ttlMs);
@@ -1738,6 +1929,7 @@ const sessionEnded = "the cluster has ended the session";
 class Monitor {
   #transport;
   #limits;
+  #expiry;
   /** @type {Set<Hold>} */
   #holds = new Set(); // with the waiters
   /** @type {Map<Hold, ReturnType<typeof setTimeout>>} */
@@ -1748,10 +1940,11 @@ class Monitor {
   #running = false;
   #mayBatch = true; // the client may check many tokens in one transaction
 
-  /** @param {Transport} transport @param {Limits} limits */
-  constructor(transport, limits) {
+  /** @param {Transport} transport @param {Limits} limits @param {CredentialExpiry} expiry */
+  constructor(transport, limits, expiry) {
     this.#transport = transport;
     this.#limits = limits;
+    this.#expiry = expiry;
   }
 
   /** @param {Hold} hold */
@@ -1882,6 +2075,7 @@ class Monitor {
     for (const hold of this.#holds) this.refreshPoll(hold);
     const size = this.#mayBatch && held.length > maxSingleProbes ? maxCompares : 1;
     for (let i = 1; i < held.length; i += size) await this.#verifyBatch(held.slice(i, i + size), timeoutMs);
+    await this.#expiry.check((held[0] ?? all[0]).name).catch(() => {});
   }
 
   /** @param {number} timeoutMs */
@@ -2008,7 +2202,8 @@ class Core {
     this.signal = this.#closing.signal;
     this.limits = new Limits();
     this.transport = new Transport(config, this.limits, (message) => this.log("warn", message));
-    this.monitor = new Monitor(this.transport, this.limits);
+    const expiry = new CredentialExpiry(config, this.transport, (message) => this.#warn(message, "CREDENTIAL_EXPIRES"));
+    this.monitor = new Monitor(this.transport, this.limits, expiry);
     this.keepAlives = new KeepAlives(this.transport, this.monitor);
     /** All watches share one rate limit, because they share the credential. */
     this.credentialLog = this.newRetryLog("UNAUTHENTICATED");
@@ -2016,7 +2211,13 @@ class Core {
 
   /** Returns a log that writes to the application's logger, or else emits process warnings with a code. @param {string} code */
   newRetryLog(code) {
-    return new RetryLog((message) => (this.#logger ? this.log("warn", message) : warn(message, code)));
+    return new RetryLog((message) => this.#warn(message, code));
+  }
+
+  /** @param {string} message @param {string} code */
+  #warn(message, code) {
+    if (this.#logger) this.log("warn", message);
+    else warn(message, code);
   }
 
   /** @param {"info" | "warn"} level @param {string} message */
@@ -2062,7 +2263,7 @@ class Core {
     await Promise.allSettled(this.acquisitions); // each starts its withdrawal before it ends
     await Promise.all(this.releases);
     await Promise.all(closingSessions);
-    await promises.setImmediate(); // Node emits warnings asynchronously, and the caller may exit at once
+    await nextTurn(); // Node emits warnings asynchronously, and the caller may exit at once
     this.monitor.abandonPolls();
     this.transport.closeIdleConnections();
   }

@@ -483,7 +483,8 @@ class _Guard:
     2. The statement has called __exit__, but an exception kept the method from running.
     3. The program has no object of the lock any more.
 
-    Otherwise the program may still rely on the lock, as after ExitStack.pop_all, so the hold stays.
+    Otherwise the program may still rely on the lock, as after ExitStack.pop_all, so the hold stays. A with statement whose __exit__
+    the interpreter has skipped makes the same calls, so its hold stays too.
     """
 
     def __init__(self, user: object, exit_method: Any = None) -> None:
@@ -682,6 +683,7 @@ _SURPLUS_IDLE = 1.0  # seconds after which idle connections beyond _MAX_CHECKS a
 # What all clients of the process know of the nodes, by endpoint.
 _failed: Dict[str, float] = {}  # when the last request failed
 _failed_addresses: Dict[str, float] = {}  # the same by IP address and port, since each address of a name is a node
+_disrupted: Dict[str, float] = {}  # long polls from before this time may be on dead connections, even if the node has recovered
 _addresses: Dict[str, List[Any]] = {}  # where the node is, so that a name server that is away harms nothing
 _lookups: Dict[Tuple[int, str], _Event] = {}  # by process ID and endpoint; set when the lookup's thread is done
 
@@ -796,13 +798,14 @@ def _look_up(endpoint: str, timeout: float) -> None:
     done.wait(timeout)
 
 
-def _connect(endpoint: str, timeout: float, tls: Optional[ssl.SSLContext], optional: bool) -> _Connection:
-    """Connect to the best address of a node. An optional connection takes none of the last quarter of the file descriptors."""
+def _connect(endpoint: str, timeout: float, tls: Optional[ssl.SSLContext], optional: bool, only: str = "") -> _Connection:
+    """Connect to the best address of a node, or only to one. An optional connection takes none of the last quarter of the file descriptors."""
     if endpoint not in _addresses:
         _look_up(endpoint, timeout)
     error: Exception = OSError("its name is not known")
-    known = sorted(_addresses.get(endpoint, []), key=lambda a: _failed_addresses.get(_format_address(a[4]), -math.inf))
-    for family, kind, protocol, _, address in known:
+    for family, kind, protocol, _, address in _best_addresses(endpoint):
+        if only and only != _format_address(address):
+            continue
         try:
             connection = _Connection(_Stream(family, kind, protocol), _format_address(address))
         except OSError as e:
@@ -826,6 +829,11 @@ def _connect(endpoint: str, timeout: float, tls: Optional[ssl.SSLContext], optio
                 break
     _look_up(endpoint, 0)  # it may have moved
     raise error
+
+
+def _best_addresses(endpoint: str) -> List[Any]:
+    """Return the known addresses of an endpoint, ordered by their last failure, oldest first."""
+    return sorted(_addresses.get(endpoint, []), key=lambda a: _failed_addresses.get(_format_address(a[4]), -math.inf))
 
 
 def _host_of(endpoint: str) -> str:
@@ -1419,6 +1427,8 @@ atexit.register(lambda: _workers().finish())
 # Sends requests to any node that answers, with retries and failover. These calls block, and run on worker threads.
 
 _Body = Union[Mapping[str, Any], Callable[[], Mapping[str, Any]], None]  # a function is called for each attempt
+_Route = Tuple[str, str]  # an endpoint, and one address of its name or "" for the best
+_SLOW_LINK = 400 << 10  # bytes per second that the worst supported link achieves in a bad case
 _MAX_RETRY_AFTER = 1.0  # seconds by which an overloaded node can extend a pause
 _MAX_NODES = 128  # that a client knows of
 _RETURN_INTERVAL = 30.0  # seconds after a node's failure, and between the checks whether the node serves again
@@ -1440,6 +1450,8 @@ class _Transport:
         self._process = os.getpid()
         self.latency = 0.0  # seconds that recent responses took, with more weight on slow ones
         self.served = -math.inf  # when a node last decided a request
+        self.rejection = ""  # why the cluster rejects the credential; empty once a request has succeeded
+        self._unknown_hosts: Set[str] = set()  # the endpoints whose names a node has rejected in the Host header
         self._heard = -math.inf  # when a node last responded
         self._gave_up = -math.inf  # when a request last failed because no node decided it in time
         self._failing_since = math.inf  # when the first request failed after the last decided one
@@ -1501,12 +1513,14 @@ class _Transport:
                 _pause(min(self.backoff(e), left))
             tries += 1
 
-    def repeat(self, method: str, body: Mapping[str, Any], until: float, stop: Optional[_Event] = None) -> Dict[str, Any]:
-        """Repeat a request unchanged until a node has decided it, the time is over, or stop is set."""
+    def repeat(
+        self, method: str, body: Mapping[str, Any], until: float, stop: Optional[_Event] = None, transfer: float = 0,
+    ) -> Dict[str, Any]:
+        """Repeat a request unchanged until a node has decided it, the time is over, or stop is set. transfer extends each attempt."""
         tries = 0
         while True:
             try:
-                return self.attempt(method, body, max(0.05, min(self.timeout(tries), until - _now())))
+                return self.attempt(method, body, max(0.05, min(self.timeout(tries), until - _now())) + transfer)
             except ConchError as e:
                 left = until - _PAUSE - _now()
                 if e.code not in _REPEAT or left <= 0 or (stop and stop.is_set):
@@ -1548,6 +1562,43 @@ class _Transport:
         self._record_response(endpoint, sent)
         return answer
 
+    def best_route(self) -> _Route:
+        return self._best(), ""
+
+    def fresh_routes(self) -> List[_Route]:
+        """Give up the connections that may have stalled, and return a route to each node, the best first.
+
+        A single node gets two routes. It may be a round-robin load balancer, where two consecutive connections reach different nodes.
+        """
+        best = self._best()
+        _disrupted[best] = _now()
+        self.close_idle()
+        routes: List[_Route] = []
+        for endpoint in dict.fromkeys([best, *self.endpoints]):
+            addresses = [_format_address(a[4]) for a in _best_addresses(endpoint)]
+            routes += [(endpoint, address) for address in addresses or [""]]
+        return routes if len(routes) > 1 else routes * 2
+
+    def keep_alive(self, route: _Route, body: Mapping[str, Any], timeout: float, interrupter: _Interrupter) -> Dict[str, Any]:
+        """Send a keep-alive to one node. Silence is no failure of that node."""
+        (endpoint, address), sent = route, _now()
+        try:
+            answer = self.exchange(endpoint, "KeepAlive", body, timeout, interrupter, polling=True, only=address)
+        except ConchError as e:
+            if e.code in _REPEAT and not isinstance(e.__cause__, (socket.timeout, InterruptedError)):
+                self._avoid(endpoint, e)
+            raise
+        if endpoint == self._best():
+            self._record_response(endpoint, sent)
+        return answer
+
+    def prefer(self, route: _Route, slower: List[_Route]) -> None:
+        """Forget the failures of a node that has responded, and avoid slower nodes."""
+        for endpoint, address in slower:
+            _failed[endpoint] = _failed_addresses[address] = _now()
+        _failed.pop(route[0], None)
+        _failed_addresses.pop(route[1], None)
+
     def poll(self, method: str, body: Optional[Mapping[str, Any]], timeout: float, interrupter: _Interrupter) -> Optional[Dict[str, Any]]:
         """Send a request that a node answers only after a change. None: it timed out or was interrupted, which is no failure.
 
@@ -1566,7 +1617,7 @@ class _Transport:
 
     def has_left(self, poll: _Interrupter) -> bool:
         """Report whether requests go to another node than a long poll did. After a failure, a name or a proxy leads to another."""
-        return bool(poll.endpoint) and (poll.endpoint != self._best() or _failed.get(poll.endpoint, -math.inf) > poll.sent)
+        return bool(poll.endpoint) and (poll.endpoint != self._best() or _disrupted.get(poll.endpoint, -math.inf) > poll.sent)
 
     def _record_response(self, endpoint: str, sent: float) -> None:
         self.served, self._failing_since = _now(), math.inf
@@ -1598,7 +1649,7 @@ class _Transport:
     def _avoid(self, endpoint: str, error: ConchError) -> None:
         """Send the next requests to another node. Idle connections may be as dead as the one that failed, so close them."""
         _log_later(logging.INFO if self._failing_since == math.inf else logging.DEBUG, "a request to node %s failed: %s", endpoint, error)
-        _failed[endpoint] = _now()
+        _failed[endpoint] = _disrupted[endpoint] = _now()
         self._failing_since = min(self._failing_since, _now())
         self.close_idle()
         if any(a[4][0] != _host_of(endpoint) for a in _addresses.get(endpoint, [])):  # the name may have moved
@@ -1611,9 +1662,36 @@ class _Transport:
 
     def exchange(
         self, endpoint: str, method: str, body: Optional[Mapping[str, Any]], timeout: float,
-        interrupter: Optional[_Interrupter] = None, polling: bool = False, idle: Optional[_IdleConnections] = None,
+        interrupter: Optional[_Interrupter] = None, polling: bool = False, idle: Optional[_IdleConnections] = None, only: str = "",
     ) -> Dict[str, Any]:
-        """Send a request to one node, and return its response. idle replaces the client's own idle connections."""
+        """Send a request to one node, and return its response.
+
+        idle replaces the client's own idle connections. With only, the request takes a new connection to that address.
+        The Host header has the endpoint's name, by which a proxy may route. A node that does not know the name gets its IP address.
+        """
+        request = endpoint, method, body, timeout, interrupter, polling, idle, only
+        host_as_address = body is None and endpoint in self._unknown_hosts
+        try:
+            return self._round_trip(*request, host_as_address)
+        except ConchError as e:
+            if body is not None or host_as_address or e.code != "PERMISSION_DENIED" or "--allow-host" not in e.message:
+                raise
+            rejection = e
+        self._unknown_hosts.add(endpoint)
+        try:
+            return self._round_trip(*request, True)
+        except ConchError as e:
+            if "definite" in e.details:  # a node has responded
+                raise
+            self._unknown_hosts.discard(endpoint)
+            if e.code in _REPEAT:
+                raise
+            raise rejection from e  # a proxy routes by name, so the node's error has the remedy
+
+    def _round_trip(
+        self, endpoint: str, method: str, body: Optional[Mapping[str, Any]], timeout: float,
+        interrupter: Optional[_Interrupter], polling: bool, idle: Optional[_IdleConnections], only: str, host_as_address: bool,
+    ) -> Dict[str, Any]:
         if self._process != os.getpid():
             raise _forked()
         verb, path, data = "GET", method, b""
@@ -1624,16 +1702,16 @@ class _Transport:
         idle = idle or (self._idle_polls if optional else self._idle)
         try:
             headers = self._headers(endpoint)
-            kept = idle.take(endpoint)
+            kept = None if only else idle.take(endpoint)
             tls = None if kept else self.credentials.tls()
         except (OSError, ValueError) as e:  # they are being renewed
             raise ConchError("UNAVAILABLE", f"the access token or the certificate cannot be read: {e}") from e
         connection, address = kept, ""
         try:
-            connection = connection or _connect(endpoint, timeout, tls, optional)
+            connection = connection or _connect(endpoint, timeout, tls, optional, only)
             address = connection.address
-            if verb == "GET" and "Authorization" not in headers and not self.credentials.uses_tls():
-                headers["Host"] = address  # nodes do not know all names that lead to them
+            if host_as_address:
+                headers["Host"] = address
             with interrupter.attached(connection) if interrupter else contextlib.nullcontext():
                 status, text = connection.request(verb, _in_cell(path, self.cell), headers, data, timeout)
         except BaseException as e:
@@ -1643,7 +1721,7 @@ class _Transport:
                 raise
             closed = kept and not isinstance(e, (socket.timeout, InterruptedError))  # by the node, probably since the last request
             if closed and method not in _UNREPEATABLE:
-                return self.exchange(endpoint, method, body, timeout, interrupter, polling, idle)
+                return self._round_trip(endpoint, method, body, timeout, interrupter, polling, idle, only, host_as_address)
             if not isinstance(e, InterruptedError) and not (polling and isinstance(e, socket.timeout)):
                 _failed_addresses[address] = _now()
             raise ConchError("UNKNOWN_OUTCOME", f"{endpoint} does not answer: {str(e) or repr(e)}") from e
@@ -1694,9 +1772,17 @@ class _Transport:
             unknown = re.search(r'^(?:unknown rpc:|the body of .* unknown field) "[^"]*"', answer["message"])
             if unknown:
                 raise _unsupported(endpoint, re.split('["/]', unknown[0])[-2], answer)
+        if answer.get("code") == "UNAUTHENTICATED":
+            self.rejection = answer.get("message", "")
         if status != 200 or "definite" in answer:  # an answer that took long has begun with 200
             raise ConchError(answer.get("code", "INTERNAL"), answer.get("message", str(answer)), answer)
+        self.rejection = ""
         return answer
+
+
+def _max_transfer(body: Mapping[str, Any]) -> int:
+    """Return the seconds that a write may need to reach a node, the leader, and then the other nodes. It is 0 for a small write."""
+    return 3 * len(_utf8(json.dumps(body, ensure_ascii=False))) // _SLOW_LINK
 
 
 def _unsupported(endpoint: str, feature: str, answer: Optional[Mapping[str, Any]]) -> ConchError:
@@ -1716,6 +1802,8 @@ class _HoldState:
         self.opened = math.inf  # when the session was opened
         self.renewing = False  # the monitor keeps the session alive
         self.deadline = math.inf  # until when the session is safe
+        self.renewed = -math.inf  # when the newest acknowledged keep-alive was sent
+        self._extending = threading.Lock()  # only worker threads take it
         self.max_hold_deadline = math.inf  # when at_most ends the hold
         self.token = 0  # until it is held
         self.method = "Acquire" if self.kind == "locks" else "Campaign"
@@ -1732,10 +1820,18 @@ class _HoldState:
         if not self._reasons:
             now = _now()
             if now >= self.deadline:
-                self.end("SESSION_OVER", "the cluster was not reached in time")
+                rejection = self.transport.rejection
+                why = f"the cluster rejects the credential: {rejection}" if rejection else "the cluster was not reached in time"
+                self.end("SESSION_OVER", why)
             elif now >= self.max_hold_deadline:
                 self.end("CLAIM_EXPIRED", "its maximum hold time (at_most) is over")
         return not self._reasons
+
+    def extend(self, sent: float) -> None:
+        """Count the deadline from when an acknowledged keep-alive was sent. After the deadline, that does not bring the claim back."""
+        with self._extending:
+            if self.is_live() and sent > self.renewed:
+                self.renewed, self.deadline = sent, sent + self.ttl * _SAFE
 
     def end(self, code: str, why: str) -> None:
         """End the claim for its user, with the first reason. Its keep-alives stop."""
@@ -1886,6 +1982,113 @@ class _RetryLog:
             _log_later(logging.WARNING, message, name, cause)
 
 
+# ---- _credential_expiry.py ----
+# Warns a holder that its credential is about to expire.
+
+_MIN_NOTICE = 30.0  # seconds; a JWT gets no more, because its file is usually renewed shortly before its end
+_MAX_NOTICE = 14 * 24 * 3600.0
+
+
+class _CredentialExpiry:
+    """Asks the cluster once for the lifetime of each credential, and again when a warning is due."""
+
+    def __init__(self, transport: _Transport) -> None:
+        self._transport = transport
+        self._token = ""  # that the other attributes describe
+        self._check_due = 0.0
+        self._notice = 0.0  # the remaining lifetime from which on the client warns
+
+    def check(self, name: str) -> None:
+        """Warn if the credential expires soon. name is a lock at risk."""
+        try:
+            token = self._transport.credentials.token()
+            if not token or (token == self._token and _now() < self._check_due):
+                return
+            answer = self._transport.attempt("WhoAmI", {}, self._transport.timeout(), probe=True)
+        except (ConchError, OSError, ValueError):
+            return  # the next call tries again
+        left = int(answer.get("expiresInMs", 0)) / 1000 or math.inf
+        if token != self._token:
+            self._token, self._notice = token, max(_MIN_NOTICE, min(left / 3, _MAX_NOTICE) if answer.get("credential") else 0)
+        if left > self._notice:
+            self._check_due = _now() + left - self._notice
+        else:
+            self._check_due = _now() + max(_MIN_NOTICE, left / 2)
+            _log_later(logging.WARNING, "the credential expires in %.0f s: renew it, or %r will be lost", left, name)
+
+
+# ---- _keep_alive.py ----
+# One keep-alive, with its copies to several nodes.
+
+class _KeepAlive:
+    """Renews sessions of the same TTL with the first response of any node, however late it is.
+
+    That response makes the client avoid the nodes that are still silent. Each of them gets its place back if it responds within
+    the next second. Without any response no silent node is avoided, because the cluster may be electing a leader.
+    """
+
+    def __init__(self, transport: _Transport, lookups: _Pool, observers: List[_Observer], number: int, routes: List[_Route]) -> None:
+        self._transport, self._lookups, self.observers = transport, lookups, observers
+        self._body = {"sessions": [{"session": o.hold.session, "number": number} for o in observers]}
+        self._sent = _now()
+        self._stopped = _Event()
+        self._routes = routes
+        self._lock = threading.Lock()  # guards the next two attributes
+        self._open = {i: _Interrupter(self._stopped) for i in range(len(routes))}  # by the index of the route
+        self.answered = False
+        self.error: Optional[ConchError] = None  # of the first route
+        self.decided = _Event()  # a node has responded, or all copies have failed
+
+    def start(self, pool: _Pool) -> None:
+        for index in range(len(self._routes)):
+            pool.submit(_Job(functools.partial(self._send_copy, index)), inline=True)
+
+    def end_when_useless(self, pool: _Pool) -> None:
+        """End the open copies in the background, a second after no session can gain from them any more."""
+
+        def supervise() -> None:
+            needed = True
+            while needed and self._open:
+                needed = not self.answered and any(o.hold.is_live() and o.hold.renewed < self._sent for o in self.observers)
+                self._stopped.wait(_FIRST)
+            self._stopped.set()
+            for interrupter in self._open.copy().values():
+                interrupter.interrupt()
+
+        if self._open:
+            pool.submit(_Job(supervise))
+
+    def _send_copy(self, index: int) -> None:
+        route, timeout = self._routes[index], min(self.observers[0].hold.ttl * _SAFE, _LISTEN)
+        answer = None
+        try:
+            answer = self._transport.keep_alive(route, self._body, timeout, self._open[index])
+        except ConchError as e:
+            if index == 0:
+                self.error = e
+        finally:
+            with self._lock:
+                del self._open[index]
+                if answer is not None:
+                    self._accept(route, answer)
+                if self.answered or not self._open:
+                    self.decided.set()
+
+    def _accept(self, route: _Route, answer: Dict[str, Any]) -> None:
+        if len(self._routes) > 1:
+            self._transport.prefer(route, [] if self.answered else [self._routes[i] for i in self._open])
+        if self.answered:
+            return
+        alive = {a["session"] for a in answer.get("alive", [])}
+        for observer in self.observers:
+            if observer.hold.session in alive:
+                observer.hold.extend(self._sent)
+                observer.follow()
+            else:
+                observer.expire(self._lookups)
+        self.answered = True
+
+
 # ---- _sessions.py ----
 # Keeps the sessions of a client alive, and checks that their locks are still held.
 
@@ -1893,6 +2096,8 @@ _BATCH_PROBE = 1.0  # seconds between the checks of a client that has locks with
 _MAX_KEEP_ALIVES = 1024  # sessions in one request, as the cluster allows
 _MAX_COMPARES = 128  # in one transaction, as the cluster allows
 _MAX_UPKEEP = 64  # keep-alives in flight, of which there is one for each TTL, and the probe
+_MAX_COPIES = 7  # of one keep-alive
+_MAX_OPENING_COPIES = 2  # for a session that is being opened, because each of those has keep-alives of its own
 
 
 class _Sessions:
@@ -1902,7 +2107,8 @@ class _Sessions:
         self._transport = transport
         self._lookups = lookups  # finds out why a session has ended
         self._pool = _Pool(_MAX_UPKEEP, _LONG_LINGER)
-        self._copies = _Pool(2 * _MAX_UPKEEP)  # of keep-alives
+        self._copies = _Pool(_MAX_COPIES * _MAX_UPKEEP, _LONG_LINGER)  # of keep-alives
+        self._expiry = _CredentialExpiry(transport)
         self._last_failed = False  # the last keep-alive may have gone to a node that hangs or is cut off
         self._running: Dict[Optional[float], _Job[None]] = {}  # by TTL for keep-alives, and None for the probe
         self._numbers = itertools.count(1)  # of keep-alives
@@ -1934,59 +2140,39 @@ class _Sessions:
         return math.inf
 
     def _keep_alive(self, observers: List[_Observer]) -> None:
-        observers.sort(key=lambda o: o.hold.deadline)
-        for i in range(0, len(observers), _MAX_KEEP_ALIVES):
-            if not self.renew(observers[i : i + _MAX_KEEP_ALIVES]):
-                return
+        self.renew(observers, _MAX_COPIES)
 
-    def renew(self, observers: List[_Observer]) -> bool:
-        """Send one keep-alive for sessions of the same TTL. False: it failed, and the pause before the next one is over."""
-        ttl, sent = observers[0].hold.ttl, _now()
-        number = next(self._numbers)
-        body = {"sessions": [{"session": o.hold.session, "number": number} for o in observers]}
-        try:
-            answer = self._send(body, min(ttl / 3, max(ttl / 6, 2 * self._transport.latency)))
-        except ConchError as e:
-            self._last_failed = e.code != "OVERLOADED"
-            if e.code not in _RENEWED:
-                for observer in observers:
-                    observer.hold.end(e.code, e.message)
-            _pause(_jitter(min(1.0, ttl / 20)))
-            return False
-        self._last_failed = False
-        alive = {a["session"] for a in answer.get("alive", [])}
-        for observer in observers:
-            hold = observer.hold
-            if hold.session not in alive:
-                observer.expire(self._lookups)
-            elif hold.is_live():  # an answer after the deadline does not bring the claim back
-                hold.deadline = sent + ttl * _SAFE
-                observer.follow()
-        return True
+    def renew(self, observers: List[_Observer], max_copies: int = _MAX_OPENING_COPIES) -> bool:
+        """Send a keep-alive for sessions of the same TTL: to the best node, or to all nodes after a failure.
 
-    def _send(self, body: Mapping[str, Any], timeout: float) -> Dict[str, Any]:
-        """Return the response to a keep-alive. After a failure, send two copies at once, each on a connection of its own.
-
-        The TTL leaves time for only two or three attempts. A round-robin load balancer could pass each of them to the same bad node,
-        because other connections advance its rotation in between. Two consecutive connections reach different nodes.
+        False: the keep-alive has failed or is overdue, and the next one is due. The response to an overdue keep-alive still counts.
         """
-        send = functools.partial(self._transport.attempt, "KeepAlive", body, timeout)
-        if not self._last_failed:
-            return send()
-        answered = _Event()
-        interrupters = _Interrupter(answered), _Interrupter(answered)
-        copies = [self._copies.submit(_Job(functools.partial(send, interrupter=i)), inline=True) for i in interrupters]
-        try:
-            _block([copy.done for copy in copies], None)
-            first, second = copies if copies[0].done.is_set else reversed(copies)
-            with contextlib.suppress(ConchError):
-                return first.result()
-            second.done.wait()
-            return second.result()
-        finally:
-            answered.set()
-            for interrupter in interrupters:
-                interrupter.interrupt()
+        ttl, transport = observers[0].hold.ttl, self._transport
+        overdue = _now() + min(ttl / 3, max(ttl / 6, 2 * transport.latency))
+        routes = transport.fresh_routes()[:max_copies] if self._last_failed else [transport.best_route()]
+        batches = [
+            _KeepAlive(transport, self._lookups, observers[i : i + _MAX_KEEP_ALIVES], next(self._numbers), routes)
+            for i in range(0, len(observers), _MAX_KEEP_ALIVES)
+        ]
+        for batch in batches:
+            batch.start(self._copies)
+        for batch in batches:
+            batch.decided.wait(overdue - _now())
+            batch.end_when_useless(self._copies)
+        failed = next((batch for batch in batches if not batch.answered), None)
+        self._last_failed = failed is not None
+        if failed and failed.decided.is_set and not failed.answered:
+            self._handle_failure(failed)
+            _pause(_jitter(min(1.0, ttl / 20)))
+        return not failed
+
+    def _handle_failure(self, failed: _KeepAlive) -> None:
+        error = failed.error
+        if error and error.code == "OVERLOADED":
+            self._last_failed = False
+        elif error and error.code not in _RENEWED:
+            for observer in failed.observers:
+                observer.hold.end(error.code, error.message)
 
     def _probe_interval(self, observers: List[_Observer]) -> float:
         locks = sum(1 for o in observers if o.hold.token and o.hold.kind == "locks")
@@ -2005,6 +2191,7 @@ class _Sessions:
             for i in range(1, len(held), _MAX_COMPARES):
                 self._verify(held[i : i + _MAX_COMPARES], timeout, self.may_batch and len(held) > _MAX_LOCK_POLLS)
             self._probe_failures = 0
+            self._expiry.check((held or observers)[0].hold.name)
         except ConchError as e:
             if e.code == "OVERLOADED":  # begin the next round elsewhere, so that every holder gets its turn
                 self._probe_due, self._probe_failures, self._first_probed = _now() + _PROBE, 0, _random.randrange(len(observers))
@@ -2274,7 +2461,7 @@ class _Hold(_HoldState):
             sequence = next(self.sequences)  # with it a repeated request takes effect once
             body = {**fields, "session": self.session, "sequence": sequence, "acked": sequence - 1}
             try:
-                return self.transport.repeat(method, body, self.deadline)
+                return self._send_write(method, body)
             except ConchError as e:
                 if e.code not in ("NOT_HOLDER", "SESSION_NOT_FOUND"):
                     raise
@@ -2282,6 +2469,16 @@ class _Hold(_HoldState):
                     self.observer.verify(self.transport.timeout())  # finds the reason
                 self.check()
                 raise
+
+    def _send_write(self, method: str, body: Mapping[str, Any]) -> Dict[str, Any]:
+        """Repeat a write until the session's deadline. A large write can outlast that, and gets a second period after a renewal."""
+        transfer = _max_transfer(body)
+        try:
+            return self.transport.repeat(method, body, self.deadline, transfer=transfer)
+        except ConchError as e:
+            if not transfer or e.code not in _REPEAT or not self.is_live():
+                raise
+        return self.transport.repeat(method, body, self.deadline, transfer=transfer)
 
     def _close(self) -> None:
         """End the session, and the claim with it. If no node answers, its TTL ends it."""
@@ -2570,6 +2767,8 @@ def _warn_of_missing_exit(hold: _Hold, abandoned: bool) -> None:
     elif guard.lost_its_statement() and guard.keeps_hold() and not guard.warned:
         guard.warned = True
         advice = "it stays held until release() is called, or its object is garbage collected"
+        if sys.version_info[:2] in ((3, 13), (3, 14)):
+            advice += "; this Python can skip __exit__ if a signal interrupts a loop in the block, so move the loop into a function"
         _log_later(logging.WARNING, "keeping %r, whose with statement or ExitStack is gone without calling __exit__; %s", hold.name, advice)
 
 

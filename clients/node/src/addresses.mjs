@@ -9,7 +9,9 @@ import { now } from "./timing.mjs";
 /** @type {Map<string, number>} */
 const endpointFailures = new Map(); // when the last request to an endpoint failed
 /** @type {Map<string, number>} */
-const addressFailures = new Map(); // the same by IP address and port
+const disruptions = new Map(); // when the connections to an endpoint last came into doubt; this outlasts the endpoint's recovery
+/** @type {Map<string, number>} */
+const addressFailures = new Map(); // when the last request to an IP address and port failed
 /** @type {Map<string, import("node:dns").LookupAddress[]>} */
 const hostAddresses = new Map(); // cached, so that an outage of the name server harms nothing
 
@@ -41,11 +43,14 @@ export function addressesOf({ host, port }) {
   return [...(hostAddresses.get(host) ?? [])].sort((a, b) => failedAt(a) - failedAt(b));
 }
 
-/** Returns a replacement for dns.lookup that prefers the addresses that have not failed. @param {Endpoint} endpoint */
-export function lookupFor(endpoint) {
+/**
+ * Returns a replacement for dns.lookup that prefers the addresses that have not failed.
+ * @param {Endpoint} endpoint @param {import("node:dns").LookupAddress} [only] Replaces the endpoint's addresses.
+ */
+export function lookupFor(endpoint, only) {
   return (/** @type {string} */ host, /** @type {any} */ options, /** @type {(...result: any[]) => void} */ done) => {
     const report = (/** @type {Error | null} */ error) => {
-      const found = addressesOf(endpoint);
+      const found = only ? [only] : addressesOf(endpoint);
       if (error || options.all) return done(error, found);
       const first = found.find(({ family }) => family === options.family) ?? found[0];
       done(null, first.address, first.family);
@@ -58,14 +63,33 @@ export function lookupFor(endpoint) {
 /** Returns when a request to an endpoint last failed, or -1. @param {Endpoint} endpoint */
 export const lastFailure = (endpoint) => endpointFailures.get(endpoint.text) ?? -1;
 
+/** Returns the time before which a long poll at an endpoint may be on a dead connection, or -1. @param {Endpoint} endpoint */
+export const lastDisruption = (endpoint) => disruptions.get(endpoint.text) ?? -1;
+
+/** @param {Endpoint} endpoint */
+export function markDisrupted(endpoint) {
+  disruptions.set(endpoint.text, now());
+}
+
 /** Sends the next requests to another node. @param {Endpoint} endpoint @param {string} [address] The address that failed, if known. */
 export function markFailed(endpoint, address = addressesOf(endpoint)[0]?.address) {
   if (address) addressFailures.set(`${address} ${endpoint.port}`, now());
   endpointFailures.set(endpoint.text, now());
+  markDisrupted(endpoint);
   if (hostAddresses.has(endpoint.host)) refreshAddresses(endpoint.host); // the name may have moved
 }
 
-/** Gives an endpoint its place in the configured order back. @param {Endpoint} endpoint */
-export function markServing(endpoint) {
+/** Gives an endpoint its place in the configured order back. @param {Endpoint} endpoint @param {string} [address] */
+export function markServing(endpoint, address) {
+  if (address) addressFailures.delete(`${address} ${endpoint.port}`);
   endpointFailures.delete(endpoint.text);
+}
+
+/** The way to one node. */
+export class Route {
+  /** @param {Endpoint} endpoint @param {import("node:dns").LookupAddress} [pinned] One of several addresses of its name. */
+  constructor(endpoint, pinned) {
+    this.endpoint = endpoint;
+    this.pinned = pinned;
+  }
 }

@@ -95,10 +95,14 @@ export class Config {
     return this.#options.insecure ?? /^\s*(true|t|yes|y|on|1)\s*$/i.test(process.env.CONCH_INSECURE ?? "");
   }
 
+  readToken() {
+    const tokenFile = process.env.CONCH_CREDENTIAL_FILE;
+    return this.#options.token ?? (tokenFile ? readText(tokenFile).trim() : undefined);
+  }
+
   #readCredentials() {
     const tls = this.#options.tls ?? readTLSFiles();
-    const tokenFile = process.env.CONCH_CREDENTIAL_FILE;
-    const token = this.#options.token ?? (tokenFile ? readText(tokenFile).trim() : undefined);
+    const token = this.readToken();
     if (token && !/^[!-~]+$/.test(token)) {
       throw new ConchError("INVALID_ARGUMENT", "the access token has characters that no token has: its file must be text in UTF-8");
     }

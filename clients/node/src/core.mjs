@@ -1,15 +1,15 @@
 // The parts that the locks, jobs and watches of one client share, and how they are closed.
 
-import { setImmediate as nextTurn } from "node:timers/promises";
 import { debuglog } from "node:util";
 import { Config } from "./config.mjs";
+import { CredentialExpiry } from "./credential-expiry.mjs";
 import { ConchError, warn } from "./errors.mjs";
 import { closingSessions } from "./hold.mjs";
 import { KeepAlives } from "./keep-alives.mjs";
 import { Limits } from "./limits.mjs";
 import { Monitor } from "./monitor.mjs";
 import { RetryLog } from "./retry-log.mjs";
-import { linkSignals } from "./timing.mjs";
+import { linkSignals, nextTurn } from "./timing.mjs";
 import { Transport } from "./transport.mjs";
 
 /** @import { Hold } from "./hold.mjs" */
@@ -41,7 +41,8 @@ export class Core {
     this.signal = this.#closing.signal;
     this.limits = new Limits();
     this.transport = new Transport(config, this.limits, (message) => this.log("warn", message));
-    this.monitor = new Monitor(this.transport, this.limits);
+    const expiry = new CredentialExpiry(config, this.transport, (message) => this.#warn(message, "CREDENTIAL_EXPIRES"));
+    this.monitor = new Monitor(this.transport, this.limits, expiry);
     this.keepAlives = new KeepAlives(this.transport, this.monitor);
     /** All watches share one rate limit, because they share the credential. */
     this.credentialLog = this.newRetryLog("UNAUTHENTICATED");
@@ -49,7 +50,13 @@ export class Core {
 
   /** Returns a log that writes to the application's logger, or else emits process warnings with a code. @param {string} code */
   newRetryLog(code) {
-    return new RetryLog((message) => (this.#logger ? this.log("warn", message) : warn(message, code)));
+    return new RetryLog((message) => this.#warn(message, code));
+  }
+
+  /** @param {string} message @param {string} code */
+  #warn(message, code) {
+    if (this.#logger) this.log("warn", message);
+    else warn(message, code);
   }
 
   /** @param {"info" | "warn"} level @param {string} message */

@@ -24,6 +24,9 @@ export class NotGranted extends ConchError {}
 /** Another client may hold the lock now: stop the work that it protects. */
 export class Lost extends ConchError {}
 
+// A minifier renames classes, but programs compare error.name.
+for (const [value, type] of Object.entries({ ConchError, NotGranted, Lost })) Object.defineProperty(type, "name", { value });
+
 /** @param {unknown} error @param {...string} codes */
 export const hasCode = (error, ...codes) => error instanceof ConchError && codes.includes(error.code);
 

@@ -47,6 +47,8 @@ export class Exchange {
   polledAt = 0;
   /** The IP address that the request went to. @type {string | undefined} */
   address;
+  /** The only address that a new connection may go to. @type {import("node:dns").LookupAddress | undefined} */
+  pinned;
   /** @type {http.ClientRequest | undefined} */
   #request;
   /** @type {Abandoned | undefined} */
@@ -69,7 +71,8 @@ export class Exchange {
   /**
    * Returns the response. Without a response, it throws UNKNOWN_OUTCOME with the network error as its cause.
    * @param {Endpoint} endpoint
-   * @param {{ path: string, body?: string, token?: string, tls?: object, repeatable: boolean }} message Without a body, it is a GET.
+   * @param {{ path: string, body?: string, token?: string, tls?: object, repeatable: boolean, hostAsAddress?: boolean }} message
+   *   Without a body, it is a GET. With hostAsAddress, the Host header has the IP address in place of the endpoint's name.
    * @param {number} timeoutMs For how long the node may be silent.
    */
   async send(endpoint, message, timeoutMs) {
@@ -93,7 +96,7 @@ export class Exchange {
   }
 
   /**
-   * @param {Endpoint} endpoint @param {{ path: string, body?: string, token?: string, tls?: object }} message @param {number} timeoutMs
+   * @param {Endpoint} endpoint @param {Parameters<Exchange["send"]>[1]} message @param {number} timeoutMs
    * @returns {Promise<{ status: number, text: string }>}
    */
   #roundTrip(endpoint, message, timeoutMs) {
@@ -127,18 +130,17 @@ export class Exchange {
     }).finally(() => clearTimeout(timer));
   }
 
-  /** @param {Endpoint} endpoint @param {{ path: string, body?: string, token?: string, tls?: object }} message */
-  #open(endpoint, { path, body, token, tls }) {
+  /** @param {Endpoint} endpoint @param {Parameters<Exchange["send"]>[1]} message */
+  #open(endpoint, { path, body, token, tls, hostAsAddress }) {
     const { host, port } = endpoint;
-    const [first] = addressesOf(endpoint);
+    const first = this.pinned ?? addressesOf(endpoint)[0];
     this.address = first?.address;
     /** @type {Record<string, string>} */
     const headers = { "Content-Type": "application/json" };
     if (token) headers.Authorization = `Bearer ${token}`;
-    // A node checks the Host of an anonymous GET, and does not know all names that lead to it.
-    if (!body && !token && !tls && first) headers.Host = first.family === 6 ? `[${first.address}]:${port}` : `${first.address}:${port}`;
+    if (hostAsAddress && first) headers.Host = first.family === 6 ? `[${first.address}]:${port}` : `${first.address}:${port}`;
     const pool = !body && this.polled ? pollPool : requestPool;
-    const options = { host, port, method: body ? "POST" : "GET", path, headers, lookup: lookupFor(endpoint) };
+    const options = { host, port, method: body ? "POST" : "GET", path, headers, lookup: lookupFor(endpoint, this.pinned) };
     return tls ? https.request({ ...tls, ...options, agent: pool.https }) : http.request({ ...options, agent: pool.http });
   }
 }

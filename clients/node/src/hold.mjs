@@ -4,7 +4,7 @@ import { Lost, hasCode, hasCodePrefix, isRetryable, isTransient } from "./errors
 import { Exchange } from "./exchange.mjs";
 import { maxRequests } from "./limits.mjs";
 import { keepingProcessAlive, maxTimerMs, now } from "./timing.mjs";
-import { firstTimeoutMs, silenceTimeoutMs } from "./transport.mjs";
+import { firstTimeoutMs, maxTransferMs, silenceTimeoutMs } from "./transport.mjs";
 import { heldCompare } from "./wire.mjs";
 
 /** @import { Core } from "./core.mjs" */
@@ -19,6 +19,8 @@ export class Hold {
   session = "";
   /** Until when the session is safe without another keep-alive. */
   deadline = Infinity;
+  /** When the newest acknowledged keep-alive was sent. */
+  renewedAt = -Infinity;
   /**
    * The claim as it was sent; undefined if it is unsent or rejected. Repeating the request tells what became of the claim.
    * @type {Record<string, any> | undefined}
@@ -90,7 +92,10 @@ export class Hold {
 
   /** Reports whether another client may hold the lock. It ends a hold whose time is over. */
   isOver(time = now()) {
-    if (time >= this.deadline) this.end("SESSION_OVER", "the cluster was not reached in time");
+    if (time >= this.deadline) {
+      const { rejection } = this.core.transport;
+      this.end("SESSION_OVER", rejection ? `the cluster rejects the credential: ${rejection}` : "the cluster was not reached in time");
+    }
     if (time >= this.#maxHoldDeadline) this.end("CLAIM_EXPIRED", "its maximum hold time (atMostMs) is over");
     return this.signal.aborted;
   }
@@ -138,7 +143,7 @@ export class Hold {
       const sequence = this.nextSequence();
       const body = { ...fields, session: this.session, sequence, acked: sequence - 1 };
       try {
-        return await limits.requests.run(() => transport.retryUntil(method, body, this.deadline));
+        return await limits.requests.run(() => this.#sendWrite(method, body));
       } catch (error) {
         if (!hasCode(error, "NOT_HOLDER", "SESSION_NOT_FOUND")) throw error;
         await keepingProcessAlive(monitor.verify(this, transport.timeoutMs())).catch(() => {}); // finds the reason
@@ -148,6 +153,22 @@ export class Hold {
     });
     this.#lastWrite = written.catch(() => {});
     return written;
+  }
+
+  /**
+   * Repeats a write until the session's deadline. A large write can outlast that deadline, so it gets a second period if the session
+   * was renewed meanwhile.
+   * @param {string} method @param {object} body
+   */
+  async #sendWrite(method, body) {
+    const transferMs = maxTransferMs(body);
+    const send = () => this.core.transport.retryUntil(method, body, this.deadline, undefined, transferMs);
+    try {
+      return await send();
+    } catch (error) {
+      if (!transferMs || !isRetryable(error) || this.isOver()) throw error;
+      return send();
+    }
   }
 
   /** Runs an operation on a key if the lock is held, and throws Lost otherwise. @param {string} key @param {object} operation */

@@ -1,14 +1,19 @@
 // The renewal of sessions.
 
 import { isOverloaded, isTransient } from "./errors.mjs";
+import { sendKeepAlive } from "./keep-alive-round.mjs";
 import { jitter, now, pause } from "./timing.mjs";
+import { pollSilenceMs } from "./transport.mjs";
 
+/** @import { Route } from "./addresses.mjs" */
 /** @import { Hold } from "./hold.mjs" */
 /** @import { Monitor } from "./monitor.mjs" */
 /** @import { Transport } from "./transport.mjs" */
 
 export const safeFraction = 0.9; // the part of the TTL in which the holder may rely on its session
 const maxKeepAlives = 1024; // sessions in one request, as the cluster allows
+const maxCopies = 7; // of one keep-alive
+const maxOpeningCopies = 2; // for a session that is being opened, because each of those has keep-alives of its own
 
 /** Keeps the sessions of a client alive, with few requests however many sessions there are. */
 export class KeepAlives {
@@ -39,54 +44,51 @@ export class KeepAlives {
   }
 
   /**
-   * Sends one keep-alive for sessions of the same TTL. false: it failed, and the pause before the next one is over.
-   * @param {Hold[]} holds @param {boolean} background
+   * Sends one keep-alive for sessions of the same TTL: to the best node, or to all nodes after a failure. false: the keep-alive has
+   * failed or is overdue, and the next one is due. The response to an overdue keep-alive still counts.
+   * @param {Hold[]} holds @param {boolean} background It is false while a caller waits for its session to open.
    */
   async renew(holds, background) {
     const [{ ttlMs }] = holds;
-    const sent = now();
-    const number = ++this.#number;
-    const body = { sessions: holds.map(({ session }) => ({ session, number })) };
-    const timeoutMs = Math.min(ttlMs / 3, Math.max(ttlMs / 6, 2 * this.#transport.latencyMs));
+    const transport = this.#transport;
+    const routes = this.#lastFailed ? transport.freshRoutes().slice(0, background ? maxCopies : maxOpeningCopies) : [transport.bestRoute()];
+    const overdueMs = Math.min(ttlMs / 3, Math.max(ttlMs / 6, 2 * transport.latencyMs));
+    const decided = new AbortController();
     try {
-      const { alive = [] } = await this.#send(body, timeoutMs, background);
-      this.#lastFailed = false;
-      const renewed = new Set(alive.map((/** @type {any} */ entry) => entry.session));
-      for (const hold of holds) {
-        if (renewed.has(hold.session)) this.#extend(hold, sent);
-        else this.#expire(hold);
-      }
-      return true;
+      const renewed = await Promise.race([this.#send(holds, routes), pause(overdueMs, decided.signal, background)]);
+      this.#lastFailed = !renewed;
+      return Boolean(renewed);
     } catch (/** @type {any} */ error) {
       this.#lastFailed = !isOverloaded(error);
       if (!isTransient(error)) for (const hold of holds) hold.end(error.code, error.details?.message ?? error.message);
       await pause(jitter(Math.min(1000, ttlMs / 20)), undefined, background);
       return false;
+    } finally {
+      decided.abort();
     }
   }
 
-  /**
-   * Returns the response to a keep-alive. After a failure, it sends two copies at once, each on a connection of its own. The
-   * TTL leaves time for only two or three attempts, and a round-robin load balancer could pass each of them to the same bad node,
-   * because other connections advance its rotation in between. Two consecutive connections reach different nodes.
-   * @param {object} body @param {number} timeoutMs @param {boolean} background
-   */
-  async #send(body, timeoutMs, background) {
-    if (!this.#lastFailed) return this.#transport.attempt("KeepAlive", body, timeoutMs, { background });
-    const answered = new AbortController();
-    const sendCopy = () => this.#transport.attempt("KeepAlive", body, timeoutMs, { background, signal: answered.signal });
-    try {
-      return await Promise.any([sendCopy(), sendCopy()]);
-    } catch (/** @type {any} */ failures) {
-      throw failures.errors[0];
-    } finally {
-      answered.abort();
+  /** Reports whether a node has responded while a session needed the response. @param {Hold[]} holds @param {Route[]} routes */
+  async #send(holds, routes) {
+    const sent = now();
+    const number = ++this.#number;
+    const body = { sessions: holds.map(({ session }) => ({ session, number })) };
+    const timeoutMs = Math.min(holds[0].ttlMs * safeFraction, pollSilenceMs);
+    const isNeeded = () => holds.some((hold) => !hold.isOver() && hold.renewedAt < sent);
+    const response = await sendKeepAlive(this.#transport, routes, body, timeoutMs, isNeeded);
+    if (!response) return false;
+    const renewed = new Set(response.alive?.map((/** @type {any} */ entry) => entry.session));
+    for (const hold of holds) {
+      if (renewed.has(hold.session)) this.#extend(hold, sent);
+      else this.#expire(hold);
     }
+    return true;
   }
 
   /** @param {Hold} hold @param {number} sent When the keep-alive was sent that the cluster has acknowledged. */
   #extend(hold, sent) {
-    if (hold.isOver()) return; // a response after the deadline does not bring the lock back
+    if (hold.isOver() || sent < hold.renewedAt) return; // a response after the deadline does not bring the lock back
+    hold.renewedAt = sent;
     hold.deadline = sent + hold.ttlMs * safeFraction;
     this.#monitor.refreshPoll(hold);
   }
@@ -111,10 +113,9 @@ export class KeepAlives {
         await pause(Math.min(dueMs, 2 * tickMs), undefined, true);
         continue;
       }
-      for (let i = 0; i < holds.length; i += maxKeepAlives) {
-        const renewed = await this.renew(holds.slice(i, i + maxKeepAlives), true);
-        if (!renewed) break;
-      }
+      const batches = [];
+      while (holds.length) batches.push(this.renew(holds.splice(0, maxKeepAlives), true));
+      await Promise.all(batches);
     }
     clearInterval(deadlines);
     this.#groups.delete(ttlMs);

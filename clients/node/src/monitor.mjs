@@ -6,6 +6,7 @@ import { now, pause } from "./timing.mjs";
 import { maxProbeTimeoutMs, pollSilenceMs, probeIntervalMs, retryPauseMs } from "./transport.mjs";
 import { heldCompare, pathOf } from "./wire.mjs";
 
+/** @import { CredentialExpiry } from "./credential-expiry.mjs" */
 /** @import { Hold } from "./hold.mjs" */
 /** @import { Limits } from "./limits.mjs" */
 /** @import { Transport } from "./transport.mjs" */
@@ -26,6 +27,7 @@ const sessionEnded = "the cluster has ended the session";
 export class Monitor {
   #transport;
   #limits;
+  #expiry;
   /** @type {Set<Hold>} */
   #holds = new Set(); // with the waiters
   /** @type {Map<Hold, ReturnType<typeof setTimeout>>} */
@@ -36,10 +38,11 @@ export class Monitor {
   #running = false;
   #mayBatch = true; // the client may check many tokens in one transaction
 
-  /** @param {Transport} transport @param {Limits} limits */
-  constructor(transport, limits) {
+  /** @param {Transport} transport @param {Limits} limits @param {CredentialExpiry} expiry */
+  constructor(transport, limits, expiry) {
     this.#transport = transport;
     this.#limits = limits;
+    this.#expiry = expiry;
   }
 
   /** @param {Hold} hold */
@@ -170,6 +173,7 @@ export class Monitor {
     for (const hold of this.#holds) this.refreshPoll(hold);
     const size = this.#mayBatch && held.length > maxSingleProbes ? maxCompares : 1;
     for (let i = 1; i < held.length; i += size) await this.#verifyBatch(held.slice(i, i + size), timeoutMs);
+    await this.#expiry.check((held[0] ?? all[0]).name).catch(() => {});
   }
 
   /** @param {number} timeoutMs */

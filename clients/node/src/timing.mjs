@@ -3,6 +3,7 @@
 import { uptime } from "node:os";
 import { performance } from "node:perf_hooks";
 import { setTimeout as sleep } from "node:timers/promises";
+import { MessageChannel } from "node:worker_threads";
 
 export const clockErrorMs = 12; // a margin for the rounding of the cluster's clock and of timers
 export const maxTimerMs = 2 ** 31 - 1; // Node fires a longer timer at once
@@ -128,4 +129,9 @@ export async function keepingProcessAlive(promise) {
   } finally {
     clearInterval(timer);
   }
+}
+
+/** Waits for the next turn of the event loop. It uses no timer, because a program's tests may have replaced all timers with fakes. */
+export function nextTurn() {
+  return new Promise((resolve) => new MessageChannel().port1.once("close", resolve).close());
 }

@@ -1,6 +1,6 @@
 // Requests to the cluster: the choice of a node, timeouts and retries.
 
-import { addressesOf, lastFailure, markFailed, markServing } from "./addresses.mjs";
+import { Route, addressesOf, lastDisruption, lastFailure, markDisrupted, markFailed, markServing } from "./addresses.mjs";
 import { parseEndpoints } from "./config.mjs";
 import { ConchError, isOverloaded, isRetryable, messageOf } from "./errors.mjs";
 import { Abandoned, Exchange, closeIdleConnections } from "./exchange.mjs";
@@ -22,6 +22,13 @@ const maxBackoffMs = 500; // the same in a long outage
 const maxRetryAfterMs = 1_000; // by which an overloaded node can extend a pause
 const returnDelayMs = 30_000; // after which an endpoint that has failed is probed, if it is listed before the one in use
 const maxEndpoints = 128;
+const slowLinkBytesPerSecond = 400 << 10; // what the worst supported link achieves in a bad case
+
+/**
+ * Returns how long a write may need to reach a node, the leader, and then the other nodes. It is 0 for a small write.
+ * @param {object} body
+ */
+export const maxTransferMs = (body) => 1000 * Math.floor((3 * Buffer.byteLength(JSON.stringify(body))) / slowLinkBytesPerSecond);
 
 /** Returns the pause of a background task after a number of failures in a row. @param {number} failures */
 export const retryPauseMs = (failures) => jitter(Math.min(minBackoffMs * failures, maxBackoffMs));
@@ -32,6 +39,10 @@ export class Transport {
   decidedAt = -Infinity;
   /** How long recent responses took, with more weight on slow ones. */
   latencyMs = 0;
+  /** Why the cluster rejects the credential; empty once a request has succeeded. */
+  rejection = "";
+  /** @type {Set<string>} */
+  #unknownHosts = new Set(); // the endpoints whose names a node has rejected in the Host header
   #config;
   #limits;
   #log;
@@ -89,11 +100,13 @@ export class Transport {
   /**
    * Repeats a request unchanged until a node has decided it, or until a deadline.
    * @param {string} method @param {object} body @param {number} deadline @param {AbortSignal} [signal]
+   * @param {number} [transferMs] Extends the timeout of each attempt, also beyond the deadline.
    */
-  async retryUntil(method, body, deadline, signal) {
+  async retryUntil(method, body, deadline, signal, transferMs = 0) {
     for (let failures = 0; ; failures++) {
       try {
-        return await this.attempt(method, body, Math.max(50, Math.min(this.timeoutMs(failures), deadline - now())), { signal });
+        const timeoutMs = Math.max(50, Math.min(this.timeoutMs(failures), deadline - now())) + transferMs;
+        return await this.attempt(method, body, timeoutMs, { signal });
       } catch (error) {
         const leftMs = deadline - minBackoffMs - now();
         if (!isRetryable(error) || leftMs <= 0) throw error;
@@ -126,10 +139,12 @@ export class Transport {
    * @param {AbortSignal} [options.signal]
    * @param {boolean} [options.background] The request does not keep the process alive.
    * @param {(error: unknown) => boolean} [options.harmless] Reports whether a retryable error is no failure of the node.
+   * @param {Route} [options.route] Replaces the best node.
    */
-  async attempt(method, body, timeoutMs, { signal, background, harmless } = {}) {
-    const endpoint = this.#bestEndpoint();
+  async attempt(method, body, timeoutMs, { signal, background, harmless, route } = {}) {
+    const endpoint = route?.endpoint ?? this.#bestEndpoint();
     const exchange = new Exchange(signal, background);
+    exchange.pinned = route?.pinned;
     const sent = now();
     try {
       const response = await this.#send(endpoint, method, body, timeoutMs, exchange);
@@ -170,7 +185,7 @@ export class Transport {
   /** Ends a long poll unless it is at the node that the next request would go to. @param {Exchange} exchange */
   movePoll(exchange) {
     if (!exchange.polled) return;
-    const failedSince = lastFailure(exchange.polled) > exchange.polledAt; // a name or a load balancer now leads to another node
+    const failedSince = lastDisruption(exchange.polled) > exchange.polledAt; // a name or a load balancer now leads to another node
     if (failedSince || exchange.polled.text !== this.#bestEndpoint().text) exchange.abandon();
   }
 
@@ -195,6 +210,31 @@ export class Transport {
 
   closeIdleConnections() {
     this.#endpoints.forEach(closeIdleConnections);
+  }
+
+  bestRoute() {
+    return new Route(this.#bestEndpoint());
+  }
+
+  /**
+   * Gives up the connections that may have stalled, and returns a route to each node, the best first. A single node gets two routes,
+   * because it may be a round-robin load balancer, where two consecutive connections reach different nodes.
+   */
+  freshRoutes() {
+    const best = this.#bestEndpoint();
+    markDisrupted(best);
+    this.closeIdleConnections();
+    const routes = [...new Set([best, ...this.#endpoints])].flatMap((endpoint) => {
+      const addresses = addressesOf(endpoint);
+      return addresses.length > 1 ? addresses.map((pinned) => new Route(endpoint, pinned)) : [new Route(endpoint)];
+    });
+    return routes.length > 1 ? routes : [routes[0], new Route(best)];
+  }
+
+  /** Forgets the failures of a node that has responded, and avoids slower nodes. @param {Route} route @param {Iterable<Route>} slower */
+  prefer(route, slower) {
+    for (const { endpoint, pinned } of slower) markFailed(endpoint, pinned?.address);
+    markServing(route.endpoint, route.pinned?.address);
   }
 
   /** Returns the node that never failed, or whose last failure is the oldest. */
@@ -253,10 +293,15 @@ export class Transport {
     let path = body ? rpcPath(method) : method;
     if (cell) path += `${path.includes("?") ? "&" : "?"}cell=${encodeURIComponent(cell)}`;
     const request = { path, body: body && JSON.stringify(body), token, tls, repeatable: isRepeatable(method) };
-    const response = await exchange.send(endpoint, request, timeoutMs);
+    const response = await (body ? exchange.send(endpoint, request, timeoutMs) : this.#get(endpoint, request, timeoutMs, exchange));
     const message = parseResponse(endpoint, method, response);
     this.#respondedAt = now();
-    if (response.status === 200 && !("definite" in message)) return message; // an error after a long wait has the status 200, too
+    const succeeded = response.status === 200 && !("definite" in message); // an error after a long wait has the status 200, too
+    if (succeeded) {
+      this.rejection = "";
+      return message;
+    }
+    if (message.code === "UNAUTHENTICATED") this.rejection = message.message;
     if (message.code !== "CELL_ELSEWHERE") throw responseError(endpoint, message, response.text);
     // The nodes that have the cell come first from now on, and the configured ones among them keep their order.
     const configured = this.#config.endpoints.map(({ text }) => text).filter((text) => message.endpoints.includes(text));
@@ -264,5 +309,23 @@ export class Transport {
     const others = this.#endpoints.filter(({ text }) => !message.endpoints.includes(text));
     this.#endpoints = [...hosts, ...others].slice(0, maxEndpoints);
     throw new ConchError("UNAVAILABLE", message.message, message);
+  }
+
+  /**
+   * Sends a GET with the endpoint's name, by which a proxy may route. A node that does not know the name gets its IP address instead.
+   * @param {Endpoint} endpoint @param {Parameters<Exchange["send"]>[1]} request @param {number} timeoutMs @param {Exchange} exchange
+   */
+  async #get(endpoint, request, timeoutMs, exchange) {
+    let byName;
+    if (!this.#unknownHosts.has(endpoint.text)) {
+      byName = await exchange.send(endpoint, request, timeoutMs);
+      if (byName.status !== 403 || !byName.text.includes("--allow-host")) return byName;
+      exchange.signal?.throwIfAborted();
+    }
+    const byAddress = await exchange.send(endpoint, { ...request, hostAsAddress: true }, timeoutMs);
+    const reachedNode = byAddress.status === 200 || byAddress.text.includes('"definite"');
+    if (reachedNode) this.#unknownHosts.add(endpoint.text);
+    const needsName = !reachedNode && byAddress.status < 500; // a proxy routes by name, so the node's error has the remedy
+    return needsName && byName ? byName : byAddress;
   }
 }

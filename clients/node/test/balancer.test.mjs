@@ -30,7 +30,7 @@ async function startBalancer(t, nodes) {
 
 /** Returns a hold with a TTL so long that no timeout matters, and a function that sends one keep-alive for it. */
 function openSession(endpoint) {
-  const hold = { session: "1", ttlMs: 600_000, deadline: 0, isOver: () => false, end: assert.fail };
+  const hold = { session: "1", ttlMs: 600_000, deadline: 0, renewedAt: 0, isOver: () => false, end: assert.fail };
   const keepAlives = new KeepAlives(openClient(endpoint).core.transport, { refreshPoll() {} });
   return { hold, renew: () => keepAlives.renew([hold], false) };
 }

@@ -55,7 +55,7 @@ class Node(BaseHTTPRequestHandler):
 def balancer(monkeypatch):
     """Has the function renew, which sends one keep-alive for a session whose TTL is so long that no timeout matters."""
     monkeypatch.setattr(_sessions, "_jitter", lambda _: 0)
-    hold = SimpleNamespace(session="1", ttl=6 * TIMEOUT, is_live=lambda: True)
+    hold = SimpleNamespace(session="1", ttl=6 * TIMEOUT, renewed=0, is_live=lambda: True, extend=lambda _: None)
     observer = SimpleNamespace(hold=hold, follow=lambda: None)
     with Balancer([NO_LEADER, ALIVE, ALIVE]) as server, conch.Client(f"127.0.0.1:{server.server_port}") as client:
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()

@@ -25,6 +25,7 @@ _SURPLUS_IDLE = 1.0  # seconds after which idle connections beyond _MAX_CHECKS a
 # What all clients of the process know of the nodes, by endpoint.
 _failed: Dict[str, float] = {}  # when the last request failed
 _failed_addresses: Dict[str, float] = {}  # the same by IP address and port, since each address of a name is a node
+_disrupted: Dict[str, float] = {}  # long polls from before this time may be on dead connections, even if the node has recovered
 _addresses: Dict[str, List[Any]] = {}  # where the node is, so that a name server that is away harms nothing
 _lookups: Dict[Tuple[int, str], _Event] = {}  # by process ID and endpoint; set when the lookup's thread is done
 
@@ -139,13 +140,14 @@ def _look_up(endpoint: str, timeout: float) -> None:
     done.wait(timeout)
 
 
-def _connect(endpoint: str, timeout: float, tls: Optional[ssl.SSLContext], optional: bool) -> _Connection:
-    """Connect to the best address of a node. An optional connection takes none of the last quarter of the file descriptors."""
+def _connect(endpoint: str, timeout: float, tls: Optional[ssl.SSLContext], optional: bool, only: str = "") -> _Connection:
+    """Connect to the best address of a node, or only to one. An optional connection takes none of the last quarter of the file descriptors."""
     if endpoint not in _addresses:
         _look_up(endpoint, timeout)
     error: Exception = OSError("its name is not known")
-    known = sorted(_addresses.get(endpoint, []), key=lambda a: _failed_addresses.get(_format_address(a[4]), -math.inf))
-    for family, kind, protocol, _, address in known:
+    for family, kind, protocol, _, address in _best_addresses(endpoint):
+        if only and only != _format_address(address):
+            continue
         try:
             connection = _Connection(_Stream(family, kind, protocol), _format_address(address))
         except OSError as e:
@@ -169,6 +171,11 @@ def _connect(endpoint: str, timeout: float, tls: Optional[ssl.SSLContext], optio
                 break
     _look_up(endpoint, 0)  # it may have moved
     raise error
+
+
+def _best_addresses(endpoint: str) -> List[Any]:
+    """Return the known addresses of an endpoint, ordered by their last failure, oldest first."""
+    return sorted(_addresses.get(endpoint, []), key=lambda a: _failed_addresses.get(_format_address(a[4]), -math.inf))
 
 
 def _host_of(endpoint: str) -> str:

@@ -24,7 +24,8 @@ class _Guard:
     2. The statement has called __exit__, but an exception kept the method from running.
     3. The program has no object of the lock any more.
 
-    Otherwise the program may still rely on the lock, as after ExitStack.pop_all, so the hold stays.
+    Otherwise the program may still rely on the lock, as after ExitStack.pop_all, so the hold stays. A with statement whose __exit__
+    the interpreter has skipped makes the same calls, so its hold stays too.
     """
 
     def __init__(self, user: object, exit_method: Any = None) -> None:

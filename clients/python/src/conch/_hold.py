@@ -22,6 +22,7 @@ from ._observer import _Observer
 from ._options import _Options
 from ._runtime import _Runtime
 from ._term_reason import _term_reason
+from ._transport import _max_transfer
 from ._workers import _Job, _log_later, _workers
 
 _OPENING_GRACE = 0.25  # seconds for which a withdrawal waits for the response to OpenSession, before it asks for the session itself
@@ -181,7 +182,7 @@ class _Hold(_HoldState):
             sequence = next(self.sequences)  # with it a repeated request takes effect once
             body = {**fields, "session": self.session, "sequence": sequence, "acked": sequence - 1}
             try:
-                return self.transport.repeat(method, body, self.deadline)
+                return self._send_write(method, body)
             except ConchError as e:
                 if e.code not in ("NOT_HOLDER", "SESSION_NOT_FOUND"):
                     raise
@@ -189,6 +190,16 @@ class _Hold(_HoldState):
                     self.observer.verify(self.transport.timeout())  # finds the reason
                 self.check()
                 raise
+
+    def _send_write(self, method: str, body: Mapping[str, Any]) -> Dict[str, Any]:
+        """Repeat a write until the session's deadline. A large write can outlast that, and gets a second period after a renewal."""
+        transfer = _max_transfer(body)
+        try:
+            return self.transport.repeat(method, body, self.deadline, transfer=transfer)
+        except ConchError as e:
+            if not transfer or e.code not in _REPEAT or not self.is_live():
+                raise
+        return self.transport.repeat(method, body, self.deadline, transfer=transfer)
 
     def _close(self) -> None:
         """End the session, and the claim with it. If no node answers, its TTL ends it."""

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import math
+import threading
 from typing import Any, Callable, Dict, Optional, Tuple
 
 from ._clock import _now
 from ._events import _Event
+from ._limits import _SAFE
 from ._options import _Options
 from ._transport import _Transport
 
@@ -21,6 +23,8 @@ class _HoldState:
         self.opened = math.inf  # when the session was opened
         self.renewing = False  # the monitor keeps the session alive
         self.deadline = math.inf  # until when the session is safe
+        self.renewed = -math.inf  # when the newest acknowledged keep-alive was sent
+        self._extending = threading.Lock()  # only worker threads take it
         self.max_hold_deadline = math.inf  # when at_most ends the hold
         self.token = 0  # until it is held
         self.method = "Acquire" if self.kind == "locks" else "Campaign"
@@ -37,10 +41,18 @@ class _HoldState:
         if not self._reasons:
             now = _now()
             if now >= self.deadline:
-                self.end("SESSION_OVER", "the cluster was not reached in time")
+                rejection = self.transport.rejection
+                why = f"the cluster rejects the credential: {rejection}" if rejection else "the cluster was not reached in time"
+                self.end("SESSION_OVER", why)
             elif now >= self.max_hold_deadline:
                 self.end("CLAIM_EXPIRED", "its maximum hold time (at_most) is over")
         return not self._reasons
+
+    def extend(self, sent: float) -> None:
+        """Count the deadline from when an acknowledged keep-alive was sent. After the deadline, that does not bring the claim back."""
+        with self._extending:
+            if self.is_live() and sent > self.renewed:
+                self.renewed, self.deadline = sent, sent + self.ttl * _SAFE
 
     def end(self, code: str, why: str) -> None:
         """End the claim for its user, with the first reason. Its keep-alives stop."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import os
+import sys
 from typing import Dict, List
 
 from ._clock import _now
@@ -95,6 +96,8 @@ def _warn_of_missing_exit(hold: _Hold, abandoned: bool) -> None:
     elif guard.lost_its_statement() and guard.keeps_hold() and not guard.warned:
         guard.warned = True
         advice = "it stays held until release() is called, or its object is garbage collected"
+        if sys.version_info[:2] in ((3, 13), (3, 14)):
+            advice += "; this Python can skip __exit__ if a signal interrupts a loop in the block, so move the loop into a function"
         _log_later(logging.WARNING, "keeping %r, whose with statement or ExitStack is gone without calling __exit__; %s", hold.name, advice)
 
 

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-import contextlib
 import functools
 import itertools
 import math
-from typing import Any, Callable, Dict, List, Mapping, Optional
+from typing import Callable, Dict, List, Optional
 
 from ._clock import _jitter, _now, _random
-from ._connections import _Interrupter
+from ._credential_expiry import _CredentialExpiry
 from ._errors import ConchError
-from ._events import _block, _Event, _pause
+from ._events import _pause
+from ._keep_alive import _KeepAlive
 from ._limits import _MAX_LOCK_POLLS, _MAX_PAUSE, _PAUSE, _PROBE, _PROBE_TIMEOUT, _RENEWED, _SAFE
 from ._observer import _Observer
 from ._transport import _Transport
@@ -21,6 +21,8 @@ _BATCH_PROBE = 1.0  # seconds between the checks of a client that has locks with
 _MAX_KEEP_ALIVES = 1024  # sessions in one request, as the cluster allows
 _MAX_COMPARES = 128  # in one transaction, as the cluster allows
 _MAX_UPKEEP = 64  # keep-alives in flight, of which there is one for each TTL, and the probe
+_MAX_COPIES = 7  # of one keep-alive
+_MAX_OPENING_COPIES = 2  # for a session that is being opened, because each of those has keep-alives of its own
 
 
 class _Sessions:
@@ -30,7 +32,8 @@ class _Sessions:
         self._transport = transport
         self._lookups = lookups  # finds out why a session has ended
         self._pool = _Pool(_MAX_UPKEEP, _LONG_LINGER)
-        self._copies = _Pool(2 * _MAX_UPKEEP)  # of keep-alives
+        self._copies = _Pool(_MAX_COPIES * _MAX_UPKEEP, _LONG_LINGER)  # of keep-alives
+        self._expiry = _CredentialExpiry(transport)
         self._last_failed = False  # the last keep-alive may have gone to a node that hangs or is cut off
         self._running: Dict[Optional[float], _Job[None]] = {}  # by TTL for keep-alives, and None for the probe
         self._numbers = itertools.count(1)  # of keep-alives
@@ -62,59 +65,39 @@ class _Sessions:
         return math.inf
 
     def _keep_alive(self, observers: List[_Observer]) -> None:
-        observers.sort(key=lambda o: o.hold.deadline)
-        for i in range(0, len(observers), _MAX_KEEP_ALIVES):
-            if not self.renew(observers[i : i + _MAX_KEEP_ALIVES]):
-                return
+        self.renew(observers, _MAX_COPIES)
 
-    def renew(self, observers: List[_Observer]) -> bool:
-        """Send one keep-alive for sessions of the same TTL. False: it failed, and the pause before the next one is over."""
-        ttl, sent = observers[0].hold.ttl, _now()
-        number = next(self._numbers)
-        body = {"sessions": [{"session": o.hold.session, "number": number} for o in observers]}
-        try:
-            answer = self._send(body, min(ttl / 3, max(ttl / 6, 2 * self._transport.latency)))
-        except ConchError as e:
-            self._last_failed = e.code != "OVERLOADED"
-            if e.code not in _RENEWED:
-                for observer in observers:
-                    observer.hold.end(e.code, e.message)
-            _pause(_jitter(min(1.0, ttl / 20)))
-            return False
-        self._last_failed = False
-        alive = {a["session"] for a in answer.get("alive", [])}
-        for observer in observers:
-            hold = observer.hold
-            if hold.session not in alive:
-                observer.expire(self._lookups)
-            elif hold.is_live():  # an answer after the deadline does not bring the claim back
-                hold.deadline = sent + ttl * _SAFE
-                observer.follow()
-        return True
+    def renew(self, observers: List[_Observer], max_copies: int = _MAX_OPENING_COPIES) -> bool:
+        """Send a keep-alive for sessions of the same TTL: to the best node, or to all nodes after a failure.
 
-    def _send(self, body: Mapping[str, Any], timeout: float) -> Dict[str, Any]:
-        """Return the response to a keep-alive. After a failure, send two copies at once, each on a connection of its own.
-
-        The TTL leaves time for only two or three attempts. A round-robin load balancer could pass each of them to the same bad node,
-        because other connections advance its rotation in between. Two consecutive connections reach different nodes.
+        False: the keep-alive has failed or is overdue, and the next one is due. The response to an overdue keep-alive still counts.
         """
-        send = functools.partial(self._transport.attempt, "KeepAlive", body, timeout)
-        if not self._last_failed:
-            return send()
-        answered = _Event()
-        interrupters = _Interrupter(answered), _Interrupter(answered)
-        copies = [self._copies.submit(_Job(functools.partial(send, interrupter=i)), inline=True) for i in interrupters]
-        try:
-            _block([copy.done for copy in copies], None)
-            first, second = copies if copies[0].done.is_set else reversed(copies)
-            with contextlib.suppress(ConchError):
-                return first.result()
-            second.done.wait()
-            return second.result()
-        finally:
-            answered.set()
-            for interrupter in interrupters:
-                interrupter.interrupt()
+        ttl, transport = observers[0].hold.ttl, self._transport
+        overdue = _now() + min(ttl / 3, max(ttl / 6, 2 * transport.latency))
+        routes = transport.fresh_routes()[:max_copies] if self._last_failed else [transport.best_route()]
+        batches = [
+            _KeepAlive(transport, self._lookups, observers[i : i + _MAX_KEEP_ALIVES], next(self._numbers), routes)
+            for i in range(0, len(observers), _MAX_KEEP_ALIVES)
+        ]
+        for batch in batches:
+            batch.start(self._copies)
+        for batch in batches:
+            batch.decided.wait(overdue - _now())
+            batch.end_when_useless(self._copies)
+        failed = next((batch for batch in batches if not batch.answered), None)
+        self._last_failed = failed is not None
+        if failed and failed.decided.is_set and not failed.answered:
+            self._handle_failure(failed)
+            _pause(_jitter(min(1.0, ttl / 20)))
+        return not failed
+
+    def _handle_failure(self, failed: _KeepAlive) -> None:
+        error = failed.error
+        if error and error.code == "OVERLOADED":
+            self._last_failed = False
+        elif error and error.code not in _RENEWED:
+            for observer in failed.observers:
+                observer.hold.end(error.code, error.message)
 
     def _probe_interval(self, observers: List[_Observer]) -> float:
         locks = sum(1 for o in observers if o.hold.token and o.hold.kind == "locks")
@@ -133,6 +116,7 @@ class _Sessions:
             for i in range(1, len(held), _MAX_COMPARES):
                 self._verify(held[i : i + _MAX_COMPARES], timeout, self.may_batch and len(held) > _MAX_LOCK_POLLS)
             self._probe_failures = 0
+            self._expiry.check((held or observers)[0].hold.name)
         except ConchError as e:
             if e.code == "OVERLOADED":  # begin the next round elsewhere, so that every holder gets its turn
                 self._probe_due, self._probe_failures, self._first_probed = _now() + _PROBE, 0, _random.randrange(len(observers))

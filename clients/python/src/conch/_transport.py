@@ -13,15 +13,18 @@ import os
 import re
 import socket
 import weakref
-from typing import Any, Callable, Dict, List, Mapping, Optional, Union
+from typing import Any, Callable, Dict, List, Mapping, Optional, Set, Tuple, Union
 
 from ._clock import _now, _random
 from ._config import _Credentials, _read_endpoints
 from ._connections import (
     _addresses,
+    _best_addresses,
     _connect,
+    _disrupted,
     _failed,
     _failed_addresses,
+    _format_address,
     _host_of,
     _IdleConnections,
     _Interrupter,
@@ -34,6 +37,8 @@ from ._messages import _in_cell, _is_cut_short, _parse_answer, _utf8
 from ._workers import _Job, _log_later, _Pool
 
 _Body = Union[Mapping[str, Any], Callable[[], Mapping[str, Any]], None]  # a function is called for each attempt
+_Route = Tuple[str, str]  # an endpoint, and one address of its name or "" for the best
+_SLOW_LINK = 400 << 10  # bytes per second that the worst supported link achieves in a bad case
 _MAX_RETRY_AFTER = 1.0  # seconds by which an overloaded node can extend a pause
 _MAX_NODES = 128  # that a client knows of
 _RETURN_INTERVAL = 30.0  # seconds after a node's failure, and between the checks whether the node serves again
@@ -55,6 +60,8 @@ class _Transport:
         self._process = os.getpid()
         self.latency = 0.0  # seconds that recent responses took, with more weight on slow ones
         self.served = -math.inf  # when a node last decided a request
+        self.rejection = ""  # why the cluster rejects the credential; empty once a request has succeeded
+        self._unknown_hosts: Set[str] = set()  # the endpoints whose names a node has rejected in the Host header
         self._heard = -math.inf  # when a node last responded
         self._gave_up = -math.inf  # when a request last failed because no node decided it in time
         self._failing_since = math.inf  # when the first request failed after the last decided one
@@ -116,12 +123,14 @@ class _Transport:
                 _pause(min(self.backoff(e), left))
             tries += 1
 
-    def repeat(self, method: str, body: Mapping[str, Any], until: float, stop: Optional[_Event] = None) -> Dict[str, Any]:
-        """Repeat a request unchanged until a node has decided it, the time is over, or stop is set."""
+    def repeat(
+        self, method: str, body: Mapping[str, Any], until: float, stop: Optional[_Event] = None, transfer: float = 0,
+    ) -> Dict[str, Any]:
+        """Repeat a request unchanged until a node has decided it, the time is over, or stop is set. transfer extends each attempt."""
         tries = 0
         while True:
             try:
-                return self.attempt(method, body, max(0.05, min(self.timeout(tries), until - _now())))
+                return self.attempt(method, body, max(0.05, min(self.timeout(tries), until - _now())) + transfer)
             except ConchError as e:
                 left = until - _PAUSE - _now()
                 if e.code not in _REPEAT or left <= 0 or (stop and stop.is_set):
@@ -163,6 +172,43 @@ class _Transport:
         self._record_response(endpoint, sent)
         return answer
 
+    def best_route(self) -> _Route:
+        return self._best(), ""
+
+    def fresh_routes(self) -> List[_Route]:
+        """Give up the connections that may have stalled, and return a route to each node, the best first.
+
+        A single node gets two routes. It may be a round-robin load balancer, where two consecutive connections reach different nodes.
+        """
+        best = self._best()
+        _disrupted[best] = _now()
+        self.close_idle()
+        routes: List[_Route] = []
+        for endpoint in dict.fromkeys([best, *self.endpoints]):
+            addresses = [_format_address(a[4]) for a in _best_addresses(endpoint)]
+            routes += [(endpoint, address) for address in addresses or [""]]
+        return routes if len(routes) > 1 else routes * 2
+
+    def keep_alive(self, route: _Route, body: Mapping[str, Any], timeout: float, interrupter: _Interrupter) -> Dict[str, Any]:
+        """Send a keep-alive to one node. Silence is no failure of that node."""
+        (endpoint, address), sent = route, _now()
+        try:
+            answer = self.exchange(endpoint, "KeepAlive", body, timeout, interrupter, polling=True, only=address)
+        except ConchError as e:
+            if e.code in _REPEAT and not isinstance(e.__cause__, (socket.timeout, InterruptedError)):
+                self._avoid(endpoint, e)
+            raise
+        if endpoint == self._best():
+            self._record_response(endpoint, sent)
+        return answer
+
+    def prefer(self, route: _Route, slower: List[_Route]) -> None:
+        """Forget the failures of a node that has responded, and avoid slower nodes."""
+        for endpoint, address in slower:
+            _failed[endpoint] = _failed_addresses[address] = _now()
+        _failed.pop(route[0], None)
+        _failed_addresses.pop(route[1], None)
+
     def poll(self, method: str, body: Optional[Mapping[str, Any]], timeout: float, interrupter: _Interrupter) -> Optional[Dict[str, Any]]:
         """Send a request that a node answers only after a change. None: it timed out or was interrupted, which is no failure.
 
@@ -181,7 +227,7 @@ class _Transport:
 
     def has_left(self, poll: _Interrupter) -> bool:
         """Report whether requests go to another node than a long poll did. After a failure, a name or a proxy leads to another."""
-        return bool(poll.endpoint) and (poll.endpoint != self._best() or _failed.get(poll.endpoint, -math.inf) > poll.sent)
+        return bool(poll.endpoint) and (poll.endpoint != self._best() or _disrupted.get(poll.endpoint, -math.inf) > poll.sent)
 
     def _record_response(self, endpoint: str, sent: float) -> None:
         self.served, self._failing_since = _now(), math.inf
@@ -213,7 +259,7 @@ class _Transport:
     def _avoid(self, endpoint: str, error: ConchError) -> None:
         """Send the next requests to another node. Idle connections may be as dead as the one that failed, so close them."""
         _log_later(logging.INFO if self._failing_since == math.inf else logging.DEBUG, "a request to node %s failed: %s", endpoint, error)
-        _failed[endpoint] = _now()
+        _failed[endpoint] = _disrupted[endpoint] = _now()
         self._failing_since = min(self._failing_since, _now())
         self.close_idle()
         if any(a[4][0] != _host_of(endpoint) for a in _addresses.get(endpoint, [])):  # the name may have moved
@@ -226,9 +272,36 @@ class _Transport:
 
     def exchange(
         self, endpoint: str, method: str, body: Optional[Mapping[str, Any]], timeout: float,
-        interrupter: Optional[_Interrupter] = None, polling: bool = False, idle: Optional[_IdleConnections] = None,
+        interrupter: Optional[_Interrupter] = None, polling: bool = False, idle: Optional[_IdleConnections] = None, only: str = "",
     ) -> Dict[str, Any]:
-        """Send a request to one node, and return its response. idle replaces the client's own idle connections."""
+        """Send a request to one node, and return its response.
+
+        idle replaces the client's own idle connections. With only, the request takes a new connection to that address.
+        The Host header has the endpoint's name, by which a proxy may route. A node that does not know the name gets its IP address.
+        """
+        request = endpoint, method, body, timeout, interrupter, polling, idle, only
+        host_as_address = body is None and endpoint in self._unknown_hosts
+        try:
+            return self._round_trip(*request, host_as_address)
+        except ConchError as e:
+            if body is not None or host_as_address or e.code != "PERMISSION_DENIED" or "--allow-host" not in e.message:
+                raise
+            rejection = e
+        self._unknown_hosts.add(endpoint)
+        try:
+            return self._round_trip(*request, True)
+        except ConchError as e:
+            if "definite" in e.details:  # a node has responded
+                raise
+            self._unknown_hosts.discard(endpoint)
+            if e.code in _REPEAT:
+                raise
+            raise rejection from e  # a proxy routes by name, so the node's error has the remedy
+
+    def _round_trip(
+        self, endpoint: str, method: str, body: Optional[Mapping[str, Any]], timeout: float,
+        interrupter: Optional[_Interrupter], polling: bool, idle: Optional[_IdleConnections], only: str, host_as_address: bool,
+    ) -> Dict[str, Any]:
         if self._process != os.getpid():
             raise _forked()
         verb, path, data = "GET", method, b""
@@ -239,16 +312,16 @@ class _Transport:
         idle = idle or (self._idle_polls if optional else self._idle)
         try:
             headers = self._headers(endpoint)
-            kept = idle.take(endpoint)
+            kept = None if only else idle.take(endpoint)
             tls = None if kept else self.credentials.tls()
         except (OSError, ValueError) as e:  # they are being renewed
             raise ConchError("UNAVAILABLE", f"the access token or the certificate cannot be read: {e}") from e
         connection, address = kept, ""
         try:
-            connection = connection or _connect(endpoint, timeout, tls, optional)
+            connection = connection or _connect(endpoint, timeout, tls, optional, only)
             address = connection.address
-            if verb == "GET" and "Authorization" not in headers and not self.credentials.uses_tls():
-                headers["Host"] = address  # nodes do not know all names that lead to them
+            if host_as_address:
+                headers["Host"] = address
             with interrupter.attached(connection) if interrupter else contextlib.nullcontext():
                 status, text = connection.request(verb, _in_cell(path, self.cell), headers, data, timeout)
         except BaseException as e:
@@ -258,7 +331,7 @@ class _Transport:
                 raise
             closed = kept and not isinstance(e, (socket.timeout, InterruptedError))  # by the node, probably since the last request
             if closed and method not in _UNREPEATABLE:
-                return self.exchange(endpoint, method, body, timeout, interrupter, polling, idle)
+                return self._round_trip(endpoint, method, body, timeout, interrupter, polling, idle, only, host_as_address)
             if not isinstance(e, InterruptedError) and not (polling and isinstance(e, socket.timeout)):
                 _failed_addresses[address] = _now()
             raise ConchError("UNKNOWN_OUTCOME", f"{endpoint} does not answer: {str(e) or repr(e)}") from e
@@ -309,9 +382,17 @@ class _Transport:
             unknown = re.search(r'^(?:unknown rpc:|the body of .* unknown field) "[^"]*"', answer["message"])
             if unknown:
                 raise _unsupported(endpoint, re.split('["/]', unknown[0])[-2], answer)
+        if answer.get("code") == "UNAUTHENTICATED":
+            self.rejection = answer.get("message", "")
         if status != 200 or "definite" in answer:  # an answer that took long has begun with 200
             raise ConchError(answer.get("code", "INTERNAL"), answer.get("message", str(answer)), answer)
+        self.rejection = ""
         return answer
+
+
+def _max_transfer(body: Mapping[str, Any]) -> int:
+    """Return the seconds that a write may need to reach a node, the leader, and then the other nodes. It is 0 for a small write."""
+    return 3 * len(_utf8(json.dumps(body, ensure_ascii=False))) // _SLOW_LINK
 
 
 def _unsupported(endpoint: str, feature: str, answer: Optional[Mapping[str, Any]]) -> ConchError:
