@@ -26,6 +26,7 @@ type fault struct {
 	delaysAllClients bool    // The fault may delay every client.
 	flapping         bool    // The link of the node is blocked and unblocked repeatedly.
 	mustTolerate     bool    // The nodes must keep working: the fault excuses no failure, and no other fault may affect the nodes.
+	exclusive        bool    // No other fault may affect the nodes.
 	length           time.Duration
 	begin            func() error                    // Starts the fault. After errNoEffect, end is still called.
 	end              func(ctx context.Context) error // Heals the fault. May be nil.
@@ -76,7 +77,8 @@ func (fs *faultFactory) availableKinds() []faultKind {
 		list = append(list, faultKind{6, "isolated", fs.isolateNode}, faultKind{5, "one way", fs.partitionOneWay},
 			faultKind{4, "peers cut", fs.isolateFromPeers},
 			faultKind{3, "clients cut", fs.isolateFromClients}, faultKind{3, "flapping", fs.flapLink},
-			faultKind{3, "loss", fs.dropRandomPackets}, faultKind{4, "ss -K", fs.resetConnections})
+			faultKind{3, "loss", fs.dropRandomPackets}, faultKind{4, "ss -K", fs.resetConnections},
+			faultKind{1, "proxy stalled", fs.stallProxy}, faultKind{1, "proxy forgets", fs.forgetIdleConnections})
 	}
 	if len(fs.syncTriggers) > 0 {
 		list = append(list, faultKind{3, "a sync fails", fs.failOneSync})

@@ -145,7 +145,7 @@ func (f *fault) requiredResources() []string {
 	var out []string
 	for _, i := range f.nodes {
 		out = append(out, fmt.Sprintf("%d of node %d", f.target, i))
-		if f.mustTolerate { // No network fault may excuse a failure of the node.
+		if f.mustTolerate || f.exclusive { // No network fault may excuse a failure of the node.
 			out = append(out, fmt.Sprintf("%d of node %d", targetNetwork, i))
 		}
 	}

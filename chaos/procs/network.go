@@ -89,6 +89,32 @@ func (w *network) setPacketRules(node int, input, output []string) error {
 		}
 		script += "}\n"
 	}
+	return w.runNftables(node, script)
+}
+
+// peerPort is the port on which a node in a namespace listens for its peers.
+const peerPort = "7754"
+
+// redirectPeers breaks all connections between the nodes. routes maps the IP address of a node to the address that receives the
+// node's new peer connections. Without routes, the nodes connect directly.
+func (w *network) redirectPeers(routes map[string]string) error {
+	script := "table ip proxy\ndelete table ip proxy\n"
+	if len(routes) > 0 {
+		script += "table ip proxy {\nchain output { type nat hook output priority -100;\n"
+		for node, proxy := range routes {
+			script += fmt.Sprintf("ip daddr %s tcp dport %s dnat to %s\n", node, peerPort, proxy)
+		}
+		script += "}\n}\n"
+	}
+	var errs []error
+	for node, space := range w.namespaces {
+		errs = append(errs, w.runNftables(node, script), runCommandLine("nsenter --net=/run/netns/"+space+" ss -K -t dport = :"+peerPort))
+	}
+	return errors.Join(errs...)
+}
+
+// runNftables runs an nftables script in a node's namespace.
+func (w *network) runNftables(node int, script string) error {
 	cmd := exec.Command("nsenter", "--net=/run/netns/"+w.namespaces[node], "nft", "-f", "-")
 	cmd.Stdin = strings.NewReader(script)
 	if out, err := cmd.CombinedOutput(); err != nil {
