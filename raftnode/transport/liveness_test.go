@@ -198,7 +198,8 @@ func TestSnapshotSenderTellsSlowReceiverFromStalledConnection(t *testing.T) {
 				time.Sleep(time.Minute)
 				return err
 			})
-			a.SendSnapshot(1, snapshotMessage(1, 2, 5), func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(largeEntry)), nil })
+			open := func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(largeEntry)), nil }
+			a.SendSnapshot(1, snapshotMessage(1, 2, 5), open)
 			if end := <-a.ended; !errors.Is(end.err, want) {
 				t.Errorf("the transfer ended with the error %v, want %v", end.err, want)
 			}
