@@ -96,7 +96,12 @@ func (p *Peers) HashSnapshots(pinned []machine.HashSnapshot) {
 }
 
 // Restored abandons the running hash jobs after a Raft snapshot has replaced the state that they were reading.
-func (p *Peers) Restored() { p.hashes.jobs = nil }
+func (p *Peers) Restored() {
+	for _, h := range p.hashes.jobs {
+		h.state.Close() // An open snapshot would keep the replaced state in memory.
+	}
+	p.hashes.jobs = nil
+}
 
 // startJob hashes a state snapshot in the background, reading one chunk per turn.
 func (hs *consistencyChecker) startJob(h *hashJob) {
