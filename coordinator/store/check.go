@@ -54,6 +54,7 @@ func (c *checker) checkRows() {
 	s.ascend("", func(key, value string) bool {
 		if key[0] == tableHistory {
 			value = s.compressor.text(value)
+			c.bytes += int64(s.chunkTails[key].bytes)
 		}
 		value = s.currentValue(key, value)
 		c.bytes += int64(len(key) + len(value) + rowOverhead)
@@ -133,8 +134,8 @@ func (c *checker) checkChunks() {
 		}
 		if i < len(h.closedChunks) {
 			bytes += h.closedChunks[i].bytes
-			if text := s.chunkText(h.closedChunkKey(i)); int64(len(text)) != h.closedChunks[i].bytes {
-				c.fail("chunk %d has %d bytes, known are %d", i, len(text), h.closedChunks[i].bytes)
+			if size := len(r.d.rest) + r.tail.bytes; int64(size) != h.closedChunks[i].bytes {
+				c.fail("chunk %d has %d bytes, known are %d", i, size, h.closedChunks[i].bytes)
 			}
 		}
 		events := 0

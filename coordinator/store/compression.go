@@ -69,12 +69,8 @@ func (c *chunkCompressor) text(stored string) string {
 	return c.lastText
 }
 
-// detach returns an event's key and record in a form that is cheap to keep.
-// A small record is copied, because its strings may be part of a decompressed chunk, all of which they would keep in memory.
+// detach copies an event's key and record out of a temporary copy of a chunk, all of which they would keep in memory.
 func detach(key string, r Record) (string, Record) {
-	if len(key)+len(r.Value) > maxCompressedChunkBytes {
-		return key, r
-	}
 	both := string(append(append(make([]byte, 0, 256), key...), r.Value...))
 	key = both[:len(key)]
 	if r.Exists() {

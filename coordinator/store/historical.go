@@ -36,7 +36,11 @@ func (p *historicalRange) loadChanges(s *Store, spend func() bool) bool {
 		}
 		if e.Space == p.q.Space && inKeyRange(e.Record.Key, p.q.Key, p.q.End) {
 			if _, ok := p.oldRecords.Get(e.Record.Key); !ok {
-				p.oldRecords.Set(detach(e.Record.Key, e.Prev))
+				key, old := e.Record.Key, e.Prev
+				if s.isTemporary(revision) {
+					key, old = detach(key, old)
+				}
+				p.oldRecords.Set(key, old)
 			}
 		}
 		p.nextRevision, p.seenEvents = revision, n

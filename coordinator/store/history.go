@@ -3,6 +3,7 @@ package store
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"sort"
 )
 
@@ -25,7 +26,8 @@ type history struct {
 	truncatedMillis   *int64      // wall-clock time of the oldest revision if some of its events were dropped; otherwise nil
 	closedBytes       int64       // total size of the closed chunks
 	openFirstRevision uint64      // first revision of the open chunk, even while the chunk is empty
-	openChunk         []byte      // the encoded events of the chunk being filled
+	openParts         chunkParts  // the finished parts of the open chunk; empty except within a large revision
+	openChunk         []byte      // the encoded events of the chunk being filled, after openParts
 	openEvents        int         // number of events in the open chunk
 	openLastMillis    int64       // wall-clock time of the open chunk's last revision
 
@@ -37,6 +39,7 @@ type chunkInfo struct {
 	firstRevision uint64 // first revision in the chunk
 	millis        int64  // wall-clock time of the chunk's last revision
 	bytes         int64
+	compressed    bool // the chunk was compressed when it was closed or restored
 }
 
 // Revision returns the revision of the newest change, or 1 if the store has never changed.
@@ -61,7 +64,11 @@ func (h *history) checkRevision(rev uint64) error {
 // resetOpenChunk empties the open chunk, which will begin with the revision first.
 func (h *history) resetOpenChunk(first uint64) {
 	h.openFirstRevision, h.openChunk, h.openEvents, h.openChunkCopy = first, h.openChunk[:0], 0, ""
+	h.openParts = chunkParts{}
 }
+
+// openBytes returns the size of the open chunk.
+func (h *history) openBytes() int { return h.openParts.bytes + len(h.openChunk) }
 
 // addClosedChunk appends a chunk to the list of closed chunks.
 func (h *history) addClosedChunk(m chunkInfo) {
@@ -71,19 +78,28 @@ func (h *history) addClosedChunk(m chunkInfo) {
 
 // openChunkFull reports whether the open chunk has enough events or bytes to be closed.
 func (h *history) openChunkFull() bool {
-	return h.openEvents >= chunkEvents || len(h.openChunk) >= chunkBytes
+	return h.openEvents >= chunkEvents || h.openBytes() >= chunkBytes
 }
 
 // append adds an event to the open chunk, and returns the number of bytes added.
 func (h *history) append(first bool, e *Event) int {
-	size := len(h.openChunk)
-	h.openChunk = appendEvent(growSlice(h.openChunk, maxEventOverhead+len(e.Record.Key)+len(e.Record.Value)+len(e.Prev.Value)), first, e)
+	size, movable := h.openBytes(), len(e.Record.Key)+len(e.Prev.Value)
+	if size+movable <= maxCompressedChunkBytes {
+		h.openChunk = appendEvent(growSlice(h.openChunk, maxEventOverhead+movable+len(e.Record.Value)), nil, first, e)
+	} else {
+		if len(h.openChunk) >= copiedPartBytes {
+			h.openParts.push(string(h.openChunk))
+			h.openChunk = h.openChunk[:0]
+		}
+		h.openChunk = growSlice(h.openChunk, maxEventOverhead+len(e.Record.Key)+len(e.Record.Value))
+		h.openChunk, h.openChunkCopy = appendEvent(h.openChunk, &h.openParts, first, e), ""
+	}
 	h.openEvents++
 	h.openLastMillis = e.Millis
-	return len(h.openChunk) - size
+	return h.openBytes() - size
 }
 
-// openText returns a copy of the open chunk.
+// openText returns a copy of openChunk.
 func (h *history) openText() string {
 	if len(h.openChunkCopy) != len(h.openChunk) {
 		h.openChunkCopy = string(h.openChunk)
@@ -93,9 +109,9 @@ func (h *history) openText() string {
 
 // closeChunk stores the open chunk as a history row, and starts a new open chunk.
 func (h *history) closeChunk() {
-	h.rows.resize(-len(h.openChunk))
-	h.rows.putChunk(chunkKey(h.openFirstRevision), h.openChunk)
-	h.addClosedChunk(chunkInfo{h.openFirstRevision, h.openLastMillis, int64(len(h.openChunk))})
+	h.rows.resize(-h.openBytes())
+	compressed := h.rows.putChunk(chunkKey(h.openFirstRevision), h.openParts, h.openChunk)
+	h.addClosedChunk(chunkInfo{h.openFirstRevision, h.openLastMillis, int64(h.openBytes()), compressed})
 	h.resetOpenChunk(h.revision + 1)
 	if cap(h.openChunk) > 4*chunkBytes {
 		h.openChunk = nil // release the buffer after an unusually large revision
@@ -118,13 +134,8 @@ func (h *history) replay(from uint64, fn func(e *Event) bool) {
 	if from > h.revision {
 		return
 	}
-	// Find the last chunk whose first revision is <= from, or else the oldest chunk.
-	i := sort.Search(len(h.closedChunks), func(i int) bool { return h.closedChunks[i].firstRevision > from }) - 1
-	if from >= h.openFirstRevision {
-		i = len(h.closedChunks)
-	}
 	var e Event
-	for i = max(i, 0); i <= len(h.closedChunks); i++ {
+	for i := h.chunkIndex(from); i <= len(h.closedChunks); i++ {
 		r := h.chunkReader(i)
 		for r.next(&e) {
 			if e.Revision() >= from && !fn(&e) {
@@ -140,13 +151,40 @@ func (h *history) replay(from uint64, fn func(e *Event) bool) {
 // chunkReader returns a reader for the i-th closed chunk, or for the open chunk if i is the number of closed chunks.
 func (h *history) chunkReader(i int) eventReader {
 	if i == len(h.closedChunks) {
-		return readChunk(h.openFirstRevision, h.openText())
+		if h.openParts.bytes == 0 {
+			return readChunk(h.openFirstRevision, h.openText())
+		}
+		parts := chunkParts{slices.Clip(h.openParts.list), h.openParts.bytes}
+		parts.push(h.openText())
+		r := readChunk(h.openFirstRevision, parts.pop())
+		r.tail = parts
+		return r
 	}
-	text := h.rows.chunkText(h.closedChunkKey(i))
+	stored, tail := h.rows.storedChunk(h.closedChunkKey(i))
+	text := h.rows.compressor.text(stored)
+	r := readChunk(h.closedChunks[i].firstRevision, text)
 	if i == 0 && h.truncatedMillis != nil {
-		return readTruncatedChunk(h.closedChunks[i].firstRevision, *h.truncatedMillis, text)
+		r = readTruncatedChunk(h.closedChunks[i].firstRevision, *h.truncatedMillis, text)
 	}
-	return readChunk(h.closedChunks[i].firstRevision, text)
+	r.tail = tail
+	return r
+}
+
+// isTemporary reports whether the events of a retained revision are read from a temporary copy of their chunk.
+func (h *history) isTemporary(rev uint64) bool {
+	i := h.chunkIndex(rev)
+	if i == len(h.closedChunks) {
+		return h.openParts.bytes == 0
+	}
+	return h.closedChunks[i].compressed
+}
+
+// chunkIndex returns the argument of chunkReader for the chunk that contains a revision, or else for the oldest chunk.
+func (h *history) chunkIndex(rev uint64) int {
+	if rev >= h.openFirstRevision {
+		return len(h.closedChunks)
+	}
+	return max(0, sort.Search(len(h.closedChunks), func(i int) bool { return h.closedChunks[i].firstRevision > rev })-1)
 }
 
 // Since returns the events starting at revision from, in whole revisions, and the revision to continue from. It returns at least
@@ -173,7 +211,7 @@ func (h *history) Since(from uint64, maxEvents, maxBytes int) (events []Event, n
 		if events == nil {
 			events = make([]Event, 0, min(h.revision-e.Revision()+1, chunkEvents))
 		}
-		events = append(events, *e)
+		events = h.collectEvent(events, e)
 		return true
 	})
 	if next == 0 {
@@ -182,12 +220,27 @@ func (h *history) Since(from uint64, maxEvents, maxBytes int) (events []Event, n
 	return events, next, nil
 }
 
+// collectEvent appends e to events. For a large revision it allocates the whole list at once, because growing the list in steps would
+// take five times the memory.
+func (h *history) collectEvent(events []Event, e *Event) []Event {
+	const manyEvents = 1024
+	if rev := e.Revision(); len(events) == manyEvents && events[0].Revision() == rev {
+		count := 0
+		h.replay(rev, func(e *Event) bool {
+			count++
+			return e.Revision() == rev
+		})
+		events = slices.Grow(events, count-len(events))
+	}
+	return append(events, *e)
+}
+
 // ChangesAt returns the retained events of one revision. It returns no events for a compacted revision, and only the last events
 // while the revision is being dropped.
 func (h *history) ChangesAt(rev uint64) (events []Event) {
 	h.replay(rev, func(e *Event) bool {
 		if e.Revision() == rev {
-			events = append(events, *e)
+			events = h.collectEvent(events, e)
 		}
 		return e.Revision() == rev
 	})
@@ -341,7 +394,7 @@ func (t *Tx) dropChunksBelow(upTo uint64) {
 		h.truncatedMillis = nil
 		if r.d.rest != "" {
 			h.truncateOldestChunk(&r)
-			s.replaceChunk(key, h.closedChunkKey(0), r.d.rest)
+			s.replaceChunk(key, h.closedChunkKey(0), r.d.rest, r.tail)
 			continue
 		}
 		s.dropChunk(key)
@@ -352,7 +405,7 @@ func (t *Tx) dropChunksBelow(upTo uint64) {
 // truncateOldestChunk updates the metadata of the oldest chunk to cover only the events that r has not read.
 func (h *history) truncateOldestChunk(r *eventReader) {
 	m := &h.closedChunks[0]
-	m.firstRevision, m.bytes = r.revision, int64(len(r.d.rest))
+	m.firstRevision, m.bytes = r.revision, int64(len(r.d.rest)+r.tail.bytes)
 	h.closedBytes += m.bytes
 	if r.d.rest[0]&eventFirst != 0 {
 		m.firstRevision++

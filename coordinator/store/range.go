@@ -106,7 +106,7 @@ func (p *rangeCollector) addIfMatching(r Record) {
 		p.sorter.add(r)
 		return
 	}
-	p.records = append(p.records, r)
+	p.records = append(growSlice(p.records, 1), r)
 }
 
 // sortStep sorts the collected records for up to maxWork work units. It reports whether the caller may collect the next record

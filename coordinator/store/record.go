@@ -75,7 +75,7 @@ func mustRecord(key, row string) Record {
 	return r
 }
 
-// decoder reads varints and length-prefixed strings from a string without copying. A failure is sticky.
+// decoder reads bytes and varints from a string without copying. A failure is sticky.
 type decoder struct {
 	rest   string
 	failed bool
@@ -111,19 +111,6 @@ func (d *decoder) uvarint() uint64 {
 	return 0
 }
 
-// text reads a length-prefixed string.
-func (d *decoder) text() string {
-	n := d.uvarint()
-	if n > uint64(len(d.rest)) {
-		d.failed = true
-		d.rest = ""
-		return ""
-	}
-	s := d.rest[:n]
-	d.rest = d.rest[n:]
-	return s
-}
-
 // Event is one change of one record.
 type Event struct {
 	Space   Space
@@ -150,8 +137,9 @@ const (
 const maxEventOverhead = 2 + 10*binary.MaxVarintLen64
 
 // appendEvent appends an encoded event to a chunk. It omits what a reader can derive: the create revision and version from the
-// previous record, and the revision from the position in the chunk.
-func appendEvent(b []byte, first bool, e *Event) []byte {
+// previous record, and the revision from the position in the chunk. If parts is not nil, b continues those parts, and
+// the strings of the previous record may move there.
+func appendEvent(b []byte, parts *chunkParts, first bool, e *Event) []byte {
 	var flags byte
 	if e.Deleted {
 		flags |= eventDelete
@@ -166,8 +154,10 @@ func appendEvent(b []byte, first bool, e *Event) []byte {
 	if first {
 		b = binary.AppendVarint(b, e.Millis)
 	}
-	b = appendText(b, e.Record.Key)
-	if !e.Deleted {
+	if e.Deleted {
+		b = parts.appendMoved(b, e.Record.Key)
+	} else {
+		b = appendText(b, e.Record.Key)
 		b = binary.AppendUvarint(b, e.Record.Session)
 		b = appendText(b, e.Record.Value)
 	}
@@ -176,7 +166,7 @@ func appendEvent(b []byte, first bool, e *Event) []byte {
 		b = binary.AppendUvarint(b, p.Mod-p.Create)
 		b = binary.AppendUvarint(b, p.Version)
 		b = binary.AppendUvarint(b, p.Session)
-		b = appendText(b, p.Value)
+		b = parts.appendMoved(b, p.Value)
 	}
 	return b
 }
@@ -188,7 +178,8 @@ func appendText(b []byte, s string) []byte {
 
 // eventReader reads the events of one chunk in order.
 type eventReader struct {
-	d        decoder
+	d        decoder    // the unread bytes of the current part; between events, empty only at the end of the chunk
+	tail     chunkParts // the parts after the current part
 	revision uint64
 	millis   int64
 	started  bool // an event has been read
@@ -220,13 +211,13 @@ func (r *eventReader) next(e *Event) bool {
 		r.millis = int64(zigzag>>1) ^ -int64(zigzag&1)
 	}
 	*e = Event{Space: space, Deleted: flags&eventDelete != 0, Millis: r.millis}
-	e.Record.Key = r.d.text()
+	e.Record.Key = r.text()
 	e.Record.Mod = r.revision
 	if !e.Deleted {
 		e.Record.Create = r.revision
 		e.Record.Version = 1
 		e.Record.Session = r.d.uvarint()
-		e.Record.Value = r.d.text()
+		e.Record.Value = r.text()
 	}
 	valid := true
 	if flags&eventPrev != 0 {
@@ -238,7 +229,7 @@ func (r *eventReader) next(e *Event) bool {
 		p.Create = p.Mod - age
 		p.Version = r.d.uvarint()
 		p.Session = r.d.uvarint()
-		p.Value = r.d.text()
+		p.Value = r.text()
 		valid = since < r.revision && p.Mod > 1 && age < p.Mod && p.Create > 1 && p.Version > 0 && p.Version < 1<<63
 		if !e.Deleted {
 			e.Record.Create = p.Create
@@ -249,5 +240,22 @@ func (r *eventReader) next(e *Event) bool {
 		len(e.Record.Key) >= 1 && len(e.Record.Key) <= MaxKey &&
 		(flags&eventFirst != 0 || r.started) && (!e.Deleted || flags&eventPrev != 0)
 	r.started, r.corrupt = true, !valid
+	if r.d.rest == "" {
+		r.d.rest = r.tail.pop()
+	}
 	return valid
+}
+
+// text reads a length-prefixed string without copying it.
+func (r *eventReader) text() (s string) {
+	d := &r.d
+	n := d.uvarint()
+	if n <= uint64(len(d.rest)) {
+		s, d.rest = d.rest[:n], d.rest[n:]
+		return s
+	}
+	s = r.tail.pop() // the string must be a part of its own
+	d.failed = d.failed || d.rest != "" || uint64(len(s)) != n
+	d.rest = r.tail.pop()
+	return s
 }

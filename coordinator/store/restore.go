@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
+	"strings"
 )
 
 // ErrSnapshot means that the data given to Restore is not a snapshot of a store.
@@ -115,7 +117,14 @@ func (l *loader) readRow() (more bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	value, err := l.readString(values, maxRowValue) // allocated separately from the key, which outlives the value
+	var value string // allocated separately from the key, which outlives the value
+	var tail chunkParts
+	if key[0] == tableHistory && values > restoredPartBytes {
+		tail, err = l.readLargeChunk(values)
+		value = tail.pop()
+	} else {
+		value, err = l.readString(values, maxRowValue)
+	}
 	if err != nil {
 		return false, err
 	}
@@ -123,9 +132,10 @@ func (l *loader) readRow() (more bool, err error) {
 		return false, corruptError("rows out of order")
 	}
 	l.lastKey = key
+	l.rows++
 	switch key[0] {
 	case tableHistory:
-		err = l.loadChunk(key, value)
+		return true, l.loadChunk(key, value, tail)
 	case tableRecords:
 		err = l.loadRecord(key, value)
 	case tableRows:
@@ -139,11 +149,39 @@ func (l *loader) readRow() (more bool, err error) {
 		return false, err
 	}
 	l.s.load(key, value)
-	l.rows++
 	return true, nil
 }
 
-func (l *loader) loadChunk(key, value string) error {
+// restoredPartBytes is how much of a large chunk is read at a time.
+const restoredPartBytes = 1 << 20
+
+// readLargeChunk reads a history chunk of n bytes into parts of whole events, so that no large buffer is needed.
+func (l *loader) readLargeChunk(n uint64) (parts chunkParts, err error) {
+	const maxEventBytes = maxEventOverhead + MaxKey + 2*MaxValue
+	var e Event
+	rest := "" // the beginning of an event
+	for n > 0 && len(rest) <= maxEventBytes {
+		block, err := l.readString(min(n, restoredPartBytes), restoredPartBytes)
+		if err != nil {
+			return chunkParts{}, err
+		}
+		n -= uint64(len(block))
+		text := rest + block
+		rest = text
+		// This finds only the ends of the events. loadChunk validates them against their real revisions.
+		for r := readTruncatedChunk(math.MaxInt64, 0, text); r.next(&e); {
+			rest = r.d.rest
+		}
+		parts.push(strings.Clone(text[:len(text)-len(rest)]))
+	}
+	if rest != "" {
+		return chunkParts{}, corruptError("a chunk of history has an event that cannot be read")
+	}
+	return parts, nil
+}
+
+// loadChunk validates a history row, whose chunk consists of value followed by tail, and adds the row to the store.
+func (l *loader) loadChunk(key, value string, tail chunkParts) error {
 	if len(key) != chunkKeyBytes && len(key) != truncatedChunkKeyBytes {
 		return corruptError("history with a key of %d bytes", len(key))
 	}
@@ -165,10 +203,17 @@ func (l *loader) loadChunk(key, value string) error {
 		}
 		r, l.s.truncatedMillis = readTruncatedChunk(first, millis, value), &millis
 	}
+	r.tail = tail
 	if _, err := l.scanEvents(r); err != nil {
 		return err
 	}
-	l.s.history.addClosedChunk(chunkInfo{first, l.millis, int64(len(value))})
+	size := len(value) + tail.bytes
+	if tail.bytes == 0 {
+		value = l.s.compressor.compress(value)
+	}
+	l.s.insertChunk(key, value, tail)
+	l.s.resize(len(key) + size + rowOverhead)
+	l.s.history.addClosedChunk(chunkInfo{first, l.millis, int64(size), isCompressed(value)})
 	return nil
 }
 

@@ -27,6 +27,7 @@ type rows struct {
 	engine       engine                     // orders the keys of all rows, and stores the history rows
 	slab         rowSlab                    // stores all rows other than history
 	compressor   chunkCompressor            // compresses the history rows
+	chunkTails   map[string]chunkParts      // the parts of large history rows after the first, which engine stores
 	recordsByKey [numSpaces]map[string]*row // the rows of the records, by space and key
 	machineRows  map[string]*row            // the state machine's rows, by full row key
 	bytes        int64                      // see Bytes
@@ -111,7 +112,7 @@ func (r *rows) RowKeys(table Table, from []byte, fn func(key string) bool) {
 }
 
 // ascend calls fn with all rows from a key on, in order, until it returns false. History rows are in their stored form, which may
-// be compressed. fn must not write.
+// be compressed or continue in chunkTails. fn must not write.
 func (r *rows) ascend(from string, fn func(key, value string) bool) {
 	r.engine.ascend(from, "", func(x dbItem) bool {
 		if x.key[0] != tableHistory {
@@ -206,13 +207,9 @@ func (r *rows) indexRow(x *row) {
 	}
 }
 
-// load adds a row during a restore. The row cannot be read or written until buildIndexes has run.
+// load adds a record or a state machine row during a restore. The row cannot be read or written until buildIndexes has run.
 func (r *rows) load(key, value string) {
-	if key[0] == tableHistory {
-		r.engine.put(dbItem{key, r.compressor.compress(value)})
-	} else {
-		r.engine.put(r.slab.alloc(key, value).item())
-	}
+	r.engine.put(r.slab.alloc(key, value).item())
 	r.account(key, 1, len(key)+len(value)+rowOverhead)
 }
 
@@ -235,45 +232,69 @@ func (r *rows) buildIndexes() {
 	}
 }
 
-// putChunk stores a closed history chunk as a row. It keeps no reference to plain.
-func (r *rows) putChunk(key string, plain []byte) {
-	stored := r.compressor.tryCompress(plain)
+// putChunk stores a closed history chunk, which consists of parts followed by plain. It keeps no reference to plain.
+func (r *rows) putChunk(key string, parts chunkParts, plain []byte) (compressed bool) {
+	r.resize(len(key) + parts.bytes + len(plain) + rowOverhead)
+	var stored string
+	if parts.bytes > 0 {
+		parts.push(string(plain))
+		stored = parts.pop()
+	} else {
+		stored = r.compressor.tryCompress(plain)
+	}
 	if stored == "" {
 		stored = string(plain)
 	}
-	r.engine.put(dbItem{key, stored})
+	r.insertChunk(key, stored, parts)
 	r.engine.flush()
-	r.resize(len(key) + len(plain) + rowOverhead)
-	r.savePreimage(key, "", false)
+	return isCompressed(stored)
 }
 
-func (r *rows) dropChunk(key string) {
-	text := r.chunkText(key)
-	r.engine.drop(key)
-	r.engine.flush()
-	r.resize(-len(key) - len(text) - rowOverhead)
-	r.savePreimage(key, text, true)
-}
+func (r *rows) dropChunk(key string) { r.resize(-len(key) - r.removeChunk(key) - rowOverhead) }
 
 // replaceChunk replaces a history chunk with a new key and contents. It changes the size in one step, so that a full store does
 // not briefly appear to have space.
-func (r *rows) replaceChunk(from, to, text string) {
-	was := r.chunkText(from)
-	r.engine.drop(from)
-	r.savePreimage(from, was, true)
-	r.engine.put(dbItem{to, text})
+func (r *rows) replaceChunk(from, to, head string, tail chunkParts) {
+	was := r.removeChunk(from)
+	r.insertChunk(to, head, tail)
 	r.engine.flush()
-	r.savePreimage(to, "", false)
-	r.resize(len(to) + len(text) - len(from) - len(was))
+	r.resize(len(to) + len(head) + tail.bytes - len(from) - was)
 }
 
-// chunkText returns the encoded events of a closed history chunk.
-func (r *rows) chunkText(key string) string {
+// insertChunk adds a history row. The caller flushes the engine, and adjusts the size of the state.
+func (r *rows) insertChunk(key, stored string, tail chunkParts) {
+	r.engine.put(dbItem{key, stored})
+	if tail.bytes > 0 {
+		r.chunkTails[key] = tail
+	}
+	r.savePreimage(key, "", false)
+}
+
+// removeChunk deletes a history row, and returns the plain size of its chunk. The caller adjusts the size of the state.
+func (r *rows) removeChunk(key string) (bytes int) {
+	stored, tail := r.storedChunk(key)
+	r.savePreimage(key, stored, true)
+	r.engine.drop(key)
+	r.engine.flush()
+	delete(r.chunkTails, key)
+	return len(r.compressor.text(stored)) + tail.bytes
+}
+
+// storedChunk returns the first part of a closed history chunk, which may be compressed, and its other parts.
+func (r *rows) storedChunk(key string) (stored string, tail chunkParts) {
 	stored, ok := r.engine.get(key)
 	if !ok {
 		panic("store: a chunk of the history is missing")
 	}
-	return r.compressor.text(stored)
+	return stored, r.chunkTails[key]
+}
+
+// tailOf returns the parts that follow the stored value of a row, or nil if there are none.
+func (r *rows) tailOf(key string) *chunkParts {
+	if key[0] != tableHistory || r.chunkTails[key].bytes == 0 {
+		return nil
+	}
+	return new(r.chunkTails[key])
 }
 
 func rowKey(table Table, key []byte) string {

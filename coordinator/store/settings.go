@@ -35,7 +35,7 @@ type Shares struct {
 func (s *Store) Shares() Shares {
 	h := &s.history
 	x := Shares{Keys: s.spaceBytes[Keys], Locks: s.spaceBytes[Locks] + s.spaceBytes[Holders], Elections: s.spaceBytes[Elections]}
-	x.History = h.closedBytes + int64(len(h.closedChunks))*(rowOverhead+chunkKeyBytes) + int64(len(h.openChunk))
+	x.History = h.closedBytes + int64(len(h.closedChunks))*(rowOverhead+chunkKeyBytes) + int64(h.openBytes())
 	if h.truncatedMillis != nil {
 		x.History += truncatedChunkKeyBytes - chunkKeyBytes
 	}

@@ -25,9 +25,10 @@ const snapshotPieceBytes = 64 << 10
 // finish or close it promptly.
 type Snapshot struct {
 	s         *Store
-	pending   []byte // starts the next piece: the encoded header, or the rest of a decompressed chunk
-	valueRest string // the part of the last row's value that Next has not returned yet
-	rows      uint64 // number of rows written
+	pending   []byte     // starts the next piece: the encoded header, or the rest of a decompressed chunk
+	valueRest string     // the part of the last row's value that Next has not returned yet
+	valueTail chunkParts // the parts of that value after valueRest
+	rows      uint64     // number of rows written
 	snapshotProgress
 }
 
@@ -43,7 +44,8 @@ type snapshotProgress struct {
 // until the snapshot is closed, because removing it from the tree costs more than writing it.
 type preimage struct {
 	value   string
-	existed bool // false if the row was created after the snapshot started
+	tail    *chunkParts // the rest of a large history chunk, or nil
+	existed bool        // false if the row was created after the snapshot started
 }
 
 // The flags in a snapshot's header. The first releases know only flagFull.
@@ -93,7 +95,7 @@ func (w *Snapshot) Close() {
 	}
 	w.s.snapshots = slices.DeleteFunc(w.s.snapshots, func(o *snapshotProgress) bool { return o == &w.snapshotProgress })
 	w.s.closeEngineIfUnused()
-	w.s, w.preimages, w.ended, w.pending, w.valueRest = nil, nil, true, nil, ""
+	w.s, w.preimages, w.ended, w.pending, w.valueRest, w.valueTail = nil, nil, true, nil, "", chunkParts{}
 }
 
 // Held returns the estimated memory of the old rows that the snapshot has saved. It grows with each change ahead of the cursor,
@@ -111,6 +113,9 @@ func (w *Snapshot) Next(buf []byte) (piece []byte, done bool) {
 		switch {
 		case len(w.valueRest) > 0 || len(b) >= snapshotPieceBytes:
 			return b, false
+		case w.valueTail.bytes > 0:
+			w.valueRest = w.valueTail.pop()
+			continue
 		case w.ended:
 			return b, true
 		}
@@ -118,11 +123,15 @@ func (w *Snapshot) Next(buf []byte) (piece []byte, done bool) {
 	}
 }
 
-// appendRows appends rows to b until the piece is full or no row is left.
+// appendRows appends rows to b until the piece is full, a row has further parts, or no row is left.
 func (w *Snapshot) appendRows(b []byte) []byte {
-	emit := func(key, value string) bool {
+	emit := func(key, value string, tail *chunkParts) bool {
+		w.valueTail = chunkParts{}
+		if tail != nil {
+			w.valueTail = *tail
+		}
 		b = w.appendRow(b, key, value)
-		return len(b) < snapshotPieceBytes
+		return len(b) < snapshotPieceBytes && tail == nil
 	}
 	from := w.cursor
 	if from != "" {
@@ -142,14 +151,14 @@ func (w *Snapshot) appendRows(b []byte) []byte {
 			replaced = imageKey == key
 			w.cursor = imageKey
 			if i.existed {
-				going = emit(imageKey, i.value)
+				going = emit(imageKey, i.value, i.tail)
 			}
 		}
 		return replaced
 	}
 	w.s.ascend(from, func(key, value string) bool {
 		if !emitPreimages(key, false) && going {
-			going = emit(key, w.s.currentValue(key, value))
+			going = emit(key, w.s.currentValue(key, value), w.s.tailOf(key))
 		}
 		return going
 	})
@@ -171,7 +180,7 @@ func (w *Snapshot) appendRow(b []byte, key, value string) []byte {
 		chunk, value = w.s.compressor.decompress(value), ""
 	}
 	b = binary.AppendUvarint(b, uint64(len(key)))
-	b = binary.AppendUvarint(b, uint64(len(value)+len(chunk)))
+	b = binary.AppendUvarint(b, uint64(len(value)+len(chunk)+w.valueTail.bytes))
 	b = append(b, key...)
 	w.cursor = key
 	w.rows++
@@ -196,7 +205,12 @@ func (r *rows) currentValue(key, value string) string {
 func (r *rows) savePreimage(key, was string, had bool) {
 	for _, w := range r.snapshots {
 		if w.needsPreimage(key) {
-			w.preimages.Set(key, preimage{was, had})
+			image := preimage{value: was, existed: had}
+			if tail := r.tailOf(key); had && tail != nil {
+				image.tail = tail
+				w.preimageBytes += int64(tail.bytes)
+			}
+			w.preimages.Set(key, image)
 			w.preimageBytes += int64(len(key) + len(was) + rowOverhead)
 		}
 	}

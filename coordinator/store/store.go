@@ -81,7 +81,7 @@ func New(o Options) *Store {
 	if o.DropEvents == 0 {
 		o.DropEvents = defaultDropEvents
 	}
-	s := &Store{rows: rows{options: o, engine: newEngine()}, sessionKeyIndex: sessionKeyIndex{}}
+	s := &Store{rows: rows{options: o, engine: newEngine(), chunkTails: map[string]chunkParts{}}, sessionKeyIndex: sessionKeyIndex{}}
 	s.buildIndexes()
 	s.history.rows, s.pathQuotas.rows = &s.rows, &s.rows
 	s.revision = 1
@@ -97,10 +97,12 @@ func (s *Store) Close() {
 	s.closeEngineIfUnused()
 }
 
-// closeEngineIfUnused closes buntdb once the store and all of its snapshots are closed.
+// closeEngineIfUnused closes buntdb once the store and all of its snapshots are closed. It also frees the rows, because a
+// paused read may still refer to the store.
 func (r *rows) closeEngineIfUnused() {
 	if r.closed && len(r.snapshots) == 0 {
 		r.engine.close()
+		r.slab, r.chunkTails, r.recordsByKey, r.machineRows = rowSlab{}, nil, [numSpaces]map[string]*row{}, nil
 	}
 }
 

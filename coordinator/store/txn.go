@@ -246,11 +246,7 @@ func (t *Tx) execute(txn *Txn, w txnPath) TxnResult {
 		case op.Put != nil:
 			r.Put = t.executePut(op.Put)
 		case op.Delete != nil:
-			prevs := t.DeleteRange(Keys, op.Delete.Key, op.Delete.End)
-			r.Delete = &DeleteResult{Deleted: uint64(len(prevs))}
-			if op.Delete.Prev {
-				r.Delete.Prevs = prevs
-			}
+			r.Delete = t.executeDelete(op.Delete)
 		case op.Txn != nil:
 			nested := t.execute(op.Txn, w.nested[0])
 			w.nested = w.nested[1:]
@@ -284,25 +280,40 @@ func (t *Tx) executePut(op *PutOp) *PutResult {
 	return &PutResult{Prev: prev}
 }
 
+func (t *Tx) executeDelete(op *DeleteOp) *DeleteResult {
+	if !op.Prev {
+		return &DeleteResult{Deleted: uint64(t.deleteKeys(Keys, op.Key, op.End))}
+	}
+	prevs := t.DeleteRange(Keys, op.Key, op.End)
+	return &DeleteResult{Deleted: uint64(len(prevs)), Prevs: prevs}
+}
+
 // DeleteRange deletes the records of a key or range, given as in a Query, and returns them in key order.
 func (t *Tx) DeleteRange(space Space, key, end string) []Record {
-	if end == "" {
-		if r := t.Delete(space, key); r.Exists() {
-			return []Record{r}
-		}
-		return nil
+	n := t.deleteKeys(space, key, end)
+	deleted := growSlice([]Record(nil), n)
+	for _, e := range t.events[len(t.events)-n:] {
+		deleted = append(deleted, e.Prev)
 	}
-	var found []Record
-	size := 0
+	return deleted
+}
+
+// deleteKeys is like DeleteRange, but returns only the number of records.
+func (t *Tx) deleteKeys(space Space, key, end string) int {
+	if end == "" {
+		if t.Delete(space, key).Exists() {
+			return 1
+		}
+		return 0
+	}
+	var keys []string
 	t.s.Visit(Query{Space: space, Key: key, End: end}, func(r Record) bool {
-		found = append(growSlice(found, 1), r)
-		size += maxEventOverhead + len(r.Key) + len(r.Value)
+		keys = append(growSlice(keys, 1), r.Key)
 		return true
 	})
-	t.events = growSlice(t.events, len(found))
-	t.s.history.openChunk = growSlice(t.s.history.openChunk, size)
-	for _, r := range found {
-		t.Delete(space, r.Key)
+	t.events = growSlice(t.events, len(keys))
+	for _, k := range keys {
+		t.Delete(space, k)
 	}
-	return found
+	return len(keys)
 }
