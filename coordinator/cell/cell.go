@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/internal/slowlink"
 	"github.com/conch-lock/conch/raftnode"
 	"github.com/conch-lock/conch/sessions"
@@ -211,10 +212,20 @@ func (c *Cell) Tick(now time.Duration) {
 	c.timer.roundTrip = c.clocks.quorumRoundTrip()
 }
 
+// maxDeletesPerBatch is the number of deleted keys after which a batch of entries ends early. A batch keeps all its events in
+// memory, and the few small entries that a node replays together may delete the whole state.
+const maxDeletesPerBatch = 10_000
+
 // Apply implements [raftnode.Machine].
 func (c *Cell) Apply(entries []raftnode.Entry) error {
+	keys := c.machine.Store().Len(store.Keys)
 	c.machine.Begin()
 	for _, e := range entries {
+		if left := c.machine.Store().Len(store.Keys); left+maxDeletesPerBatch <= keys {
+			keys = left
+			c.commitBatch()
+			c.machine.Begin()
+		}
 		if err := c.machine.Apply(e.Index, e.Term, e.Data); err != nil {
 			return err // continuing would make this node diverge from the others
 		}
@@ -222,6 +233,12 @@ func (c *Cell) Apply(entries []raftnode.Entry) error {
 			c.timer.onEntryApplied()
 		}
 	}
+	c.commitBatch()
+	return nil
+}
+
+// commitBatch ends a batch of applied entries, and delivers its replies and effects.
+func (c *Cell) commitBatch() {
 	out := c.machine.Commit()
 	c.clocks.onApplied()
 	for _, x := range out.Results {
@@ -233,7 +250,6 @@ func (c *Cell) Apply(entries []raftnode.Entry) error {
 		}
 	}
 	c.cfg.Output(out)
-	return nil
 }
 
 // Applied implements [raftnode.Machine].

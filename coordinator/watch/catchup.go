@@ -2,6 +2,7 @@ package watch
 
 import (
 	"cmp"
+	"time"
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/store"
@@ -66,12 +67,11 @@ func (h *Hub) catchUpStep() {
 		h.continueCatchUp()
 		return
 	}
-	events, next, err := s.Since(from, maxCatchUpEvents, maxCatchUpBytes)
+	m, next, err := h.readStep(s, from)
 	if err != nil { // cannot happen, because skipCompacted has checked every watch
 		h.cfg.Failed(from, err)
 		return
 	}
-	m := newEventMatcher(events)
 	events, next, ready := h.attachCatchUpHolders(s, m, from, next)
 	if !ready {
 		h.continueCatchUp()
@@ -114,6 +114,31 @@ func (h *Hub) catchUpStep() {
 		}
 	}
 	h.continueCatchUp()
+}
+
+// largeRevision holds the events of a revision that takes many catch-up steps, so that each step does not allocate them again.
+type largeRevision struct {
+	source   *store.Store
+	revision uint64
+	matcher  eventMatcher
+	usedAt   time.Duration
+}
+
+// largeRevisionTTL is how long an unused largeRevision is kept.
+const largeRevisionTTL = time.Second
+
+// readStep returns the events of the catch-up step that starts at revision from, and the revision after them.
+func (h *Hub) readStep(s *store.Store, from uint64) (m *eventMatcher, next uint64, err error) {
+	if l := &h.largeRevision; l.source == s && l.revision == from {
+		l.usedAt = h.cfg.Now()
+		return new(l.matcher), from + 1, nil
+	}
+	events, next, err := s.Since(from, maxCatchUpEvents, maxCatchUpBytes)
+	m = newEventMatcher(events)
+	if len(events) > maxCatchUpEvents && next == from+1 {
+		h.largeRevision = largeRevision{s, from, *m, h.cfg.Now()}
+	}
+	return m, next, err
 }
 
 func (h *Hub) continueCatchUp() {

@@ -38,10 +38,13 @@ type holderCursor struct {
 	nextRevision uint64
 }
 
-// attachHolders returns a copy of events with the needed holder lists attached, and advances the cursor past them. It omits the
-// last revisions if the lists exceed maxHolderListBytes.
+// attachHolders returns the events with the needed holder lists attached, and advances the cursor past them. It omits the
+// last revisions if the lists exceed maxHolderListBytes. It does not modify events.
 func (l *holderCursor) attachHolders(events []store.Event, needs []holderNeed) []store.Event {
-	whole, size := slices.Clone(events), 0
+	whole, size := events, 0
+	if slices.ContainsFunc(needs, func(n holderNeed) bool { return n != 0 }) {
+		whole = slices.Clone(events)
+	}
 	add := func(r *store.Record) {
 		size -= len(r.Value)
 		*r = l.Whole(*r)

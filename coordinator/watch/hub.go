@@ -104,6 +104,7 @@ type Hub struct {
 	setsCatchingUp   ordered.Map[uint64, *Set] // the sets that have watches behind and can accept events now
 	catchUpScheduled bool                      // a catch-up step is already scheduled
 	holderCursor     holderCursor              // the lock holders at the current catch-up position
+	largeRevision    largeRevision             // the large revision that watches last caught up with, if any
 
 	lastProgressTime     time.Duration // when watches last got a progress report
 	lastProgressRevision uint64        // the revision of the last progress report
@@ -414,6 +415,9 @@ func (h *Hub) sendProgress(w *watch, revision uint64) {
 
 // Sweep ends the lagging watches of clients that have not read for Config.Stall, and sends periodic progress reports.
 func (h *Hub) Sweep(now time.Duration) {
+	if now-h.largeRevision.usedAt >= largeRevisionTTL {
+		h.largeRevision = largeRevision{}
+	}
 	for _, st := range ordered.All(h.sets) {
 		st.confirmIfSynced() // the store may have reached a future start revision
 		if len(st.catchingUp) > 0 && !st.Steady && st.stalledSince != 0 && now-st.stalledSince >= h.cfg.Stall {

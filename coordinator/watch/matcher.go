@@ -34,10 +34,13 @@ func (m *eventMatcher) eventsFor(w *watch) (which []int) {
 		e := &m.all[m.byKey[i]]
 		return e.Space > w.space || (e.Space == w.space && e.Record.Key >= w.key)
 	})
-	for _, i := range m.byKey[first:] {
-		if e := &m.all[i]; e.Space != w.space || !w.covers(e.Record.Key) {
-			break
-		}
+	candidates := m.byKey[first:]
+	count := sort.Search(len(candidates), func(i int) bool {
+		e := &m.all[candidates[i]]
+		return e.Space != w.space || !w.covers(e.Record.Key)
+	})
+	which = slices.Grow(which, count)
+	for _, i := range candidates[:count] {
 		if i < len(m.events) && w.matchesEvent(&m.events[i]) {
 			which = append(which, i)
 		}
