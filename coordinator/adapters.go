@@ -87,6 +87,7 @@ func (n peersAdapter) Facts() peers.Facts {
 func (n peersAdapter) Memory() (needed, unread, limit uint64) {
 	needed, limit = n.s.cfg.measureMemory()
 	n.s.cfg.load.Responses.SetMemoryLimit(limit)
+	n.s.cfg.load.Responses.SetMemoryUse(needed, limit)
 	return needed, uint64(n.s.cfg.load.Responses.Used()), limit
 }
 

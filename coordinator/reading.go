@@ -44,6 +44,9 @@ func (r *Reading) Add(ctx context.Context, bytes int) {
 	r.reservation.Add(bytes, func() string { return r.tenant(ctx) })
 }
 
+// SpareMemory returns how many bytes the node could spend on a response that must be held in memory whole.
+func (r *Reading) SpareMemory() int { return r.reservation.Budget.SpareMemory() }
+
 // Bytes returns the number of bytes that are counted.
 func (r *Reading) Bytes() int { return r.reservation.Bytes() }
 

@@ -24,9 +24,15 @@ const (
 	maxPageBytes     = 2 << 20  // size of one page from the cell
 )
 
-// errRangeTooLarge rejects a range that does not fit into one response.
-var errRangeTooLarge = status.Errorf(codes.ResourceExhausted,
-	"conch: the range exceeds the response limit of %d MiB: set a limit, and read it in pages", maxResponseBytes>>20)
+// rangeTooLargeError rejects a range that does not fit into one response of limit bytes.
+func rangeTooLargeError(limit int) error {
+	reason := ""
+	if limit < maxResponseBytes {
+		reason = ", for which this node has memory"
+	}
+	return status.Errorf(codes.ResourceExhausted,
+		"conch: the range exceeds the response limit of %d MiB%s: set a limit, and read it in pages", limit>>20, reason)
+}
 
 // Range reads keys.
 func (k *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
@@ -63,8 +69,9 @@ func (k *kvServer) collectPages(ctx context.Context, q *api.RangeRequest, first 
 	o := pendingResponseFrom(ctx)
 	o.encodedParts = nil
 	o.reservation.End() // release the first page, which is read again below
+	limit := min(maxResponseBytes, o.reservation.SpareMemory())
 	whole := first.SizeVT() / len(first.GetKvs()) * int(first.GetCount())
-	if e := o.reservation.Reserve(ctx, min(whole+whole/8, maxResponseBytes)+2*maxPageBytes); e != nil {
+	if e := o.reservation.Reserve(ctx, min(whole+whole/8, limit)+2*maxPageBytes); e != nil {
 		return k.errorForCaller(ctx, e)
 	}
 	// The cell returns pages in key order, so any other sort order is applied here.
@@ -79,8 +86,8 @@ func (k *kvServer) collectPages(ctx context.Context, q *api.RangeRequest, first 
 	var list []*mvccpb.KeyValue
 	err := k.forEachPage(ctx, q, func(page *api.RangeResponse) error {
 		size += page.SizeVT()
-		if size > maxResponseBytes {
-			return errRangeTooLarge
+		if size > limit {
+			return rangeTooLargeError(limit)
 		}
 		if sorted {
 			list = append(list, toEtcdKeyValues(page.GetKvs())...)

@@ -97,6 +97,9 @@ func (s *watchStream) serve(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
+			if s.reservedBytes > 0 { // a large revision is being buffered
+				s.sequencer.LimitMemory(s.reservation.SpareMemory())
+			}
 			if err := s.executeStep(ctx, s.sequencer.Hear(updates, s.local.NodeStatus().Revision)); err != nil {
 				return err
 			}

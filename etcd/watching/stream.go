@@ -3,6 +3,7 @@ package watching
 import (
 	"bytes"
 	"fmt"
+	"math"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -31,9 +32,11 @@ const (
 	reasonEmptyRange  = "mvcc: watcher range is empty"
 )
 
-var reasonRevisionTooLarge = fmt.Sprintf(
-	"conch: a revision's events exceed the limit of %d MiB for an unfragmented watch: enable fragments, or watch fewer keys",
-	maxRevisionBytes>>20)
+// reasonRevisionTooLarge returns the reason for ending a watch whose buffered events exceed limit bytes.
+func reasonRevisionTooLarge(limit int) string {
+	return fmt.Sprintf(
+		"conch: a revision's events exceed the limit of %d MiB for an unfragmented watch: enable fragments, or watch fewer keys", limit>>20)
+}
 
 // Stream is the state of all watches on one client stream.
 type Stream struct {
@@ -48,11 +51,21 @@ type Stream struct {
 	deferredUpdates []Heard // updates for other watches, held back until the last fragment is sent
 	pendingFlush    []*watch
 	bufferedBytes   int
+	memoryLimit     int // in bytes; see LimitMemory
 }
 
 // New returns a stream without watches.
 func New() *Stream {
-	return &Stream{byID: map[int64]*watch{}, byNumber: map[uint64]*watch{}, endedIDs: map[int64]bool{}}
+	return &Stream{byID: map[int64]*watch{}, byNumber: map[uint64]*watch{}, endedIDs: map[int64]bool{}, memoryLimit: math.MaxInt}
+}
+
+// LimitMemory sets how many bytes the events of an unfragmented revision may take, together with their encoded copy.
+func (s *Stream) LimitMemory(bytes int) { s.memoryLimit = bytes }
+
+// revisionLimit returns how many encoded bytes of an incomplete revision a watch may buffer.
+func (s *Stream) revisionLimit(w *watch) int {
+	const decodedEventBytes = 256 // the memory of an event without its keys and values
+	return min(maxRevisionBytes, max(maxResponseBytes, (s.memoryLimit-len(w.unsentEvents)*decodedEventBytes)/2))
 }
 
 // watch is one watch of a stream.

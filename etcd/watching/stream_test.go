@@ -88,3 +88,15 @@ func TestWatchBacklogIsSplitIntoSeveralResponses(t *testing.T) {
 		}
 	}
 }
+
+func TestUnfragmentedWatchEndsIfRevisionDoesNotFitIntoMemory(t *testing.T) {
+	for memory, wantEnded := range map[int]int{32 << 20: 0, 16 << 20: 1} {
+		s := New()
+		s.LimitMemory(memory)
+		id := s.Ask(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{}}}, 1).Start.Number
+		part := Heard{Watch: id, Events: []*mvccpb.Event{{Kv: &mvccpb.KeyValue{ModRevision: 2}}}, Bytes: 10 << 20, Revision: 1}
+		if out := s.Hear([]Heard{{Watch: id, Started: true}, part}, 2); len(out.Stop) != wantEnded {
+			t.Errorf("with %d MiB of memory, %d watches ended, want %d", memory>>20, len(out.Stop), wantEnded)
+		}
+	}
+}

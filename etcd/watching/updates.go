@@ -120,10 +120,10 @@ func (s *Stream) handleEvents(out *Step, w *watch, h *Heard, now uint64) {
 		s.pendingFlush = append(s.pendingFlush, w) // earlier revisions are complete and can be flushed
 		w.bufferedBytes += h.Bytes
 		s.bufferedBytes += h.Bytes
-		if w.bufferedBytes > maxRevisionBytes {
+		if limit := s.revisionLimit(w); w.bufferedBytes > limit {
 			s.flush(out)
 			out.Stop = append(out.Stop, w.cellWatchID)
-			s.endWatch(out, w, &End{Reason: reasonRevisionTooLarge}, now)
+			s.endWatch(out, w, &End{Reason: reasonRevisionTooLarge(limit)}, now)
 		}
 	}
 }

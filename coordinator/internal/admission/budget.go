@@ -2,6 +2,7 @@ package admission
 
 import (
 	"cmp"
+	"math"
 	"sync"
 	"time"
 
@@ -14,6 +15,7 @@ const (
 	memoryDivisor = 8 // the budget is an eighth of the memory limit
 	minBudget     = 32 << 20
 	maxBudget     = 512 << 20
+	minSpare      = 8 << 20 // fits into the margin between the runtime's limit and the cgroup's
 	// SmallResponse is the size up to which a response is not counted, because the kernel accepts it at once.
 	SmallResponse = 64 << 10
 	// budgetWaitTimeout is how long a request waits for response memory.
@@ -29,6 +31,7 @@ type ResponseBudget struct {
 	mu       sync.Mutex
 	size     int64 // bytes; 0 means maxBudget, for a node without a memory limit
 	used     int64
+	spare    int64            // see SpareMemory; 0 for a node without a memory limit
 	byTenant map[string]int64 // bytes in use
 	waiting  []*budgetWaiter  // in the order of service
 }
@@ -49,6 +52,24 @@ func (b *ResponseBudget) SetMemoryLimit(memory uint64) {
 	if memory != 0 {
 		b.size = int64(min(max(memory/memoryDivisor, minBudget), maxBudget))
 	}
+}
+
+// SetMemoryUse records the node's memory use, which includes its responses, and its limit. A limit of 0 means none.
+func (b *ResponseBudget) SetMemoryUse(needed, limit uint64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.spare = 0
+	if limit != 0 {
+		// The measurement may be older than the responses, so it is not reduced by their size. A quarter is left for garbage.
+		b.spare = max(minSpare, (int64(limit)-int64(needed))/4*3)
+	}
+}
+
+// SpareMemory returns how many bytes the node could spend on a response that must be held in memory whole.
+func (b *ResponseBudget) SpareMemory() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return int(min(cmp.Or(b.spare, math.MaxInt32), math.MaxInt32))
 }
 
 // limitLocked returns the size of the budget in bytes.
