@@ -11,8 +11,13 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// Refuses returns an error if op must be rejected because too many disks are full, and otherwise nil.
+// Refuses returns an error if op must be rejected because too many disks are full or a node lacks the memory, and otherwise nil.
 func (p *Peers) Refuses(op machine.Op) *api.Error {
+	if t, ok := op.(*machine.Txn); ok {
+		if e := p.memory.checkTxn(t); e != nil {
+			return e
+		}
+	}
 	if p.disks.fullNodes == "" || op.Relieves() {
 		return nil
 	}
@@ -79,8 +84,12 @@ type memoryMonitor struct {
 	measuredAt     time.Duration // when memory use was last measured
 	lastGCAt       time.Duration // when the monitor last forced a garbage collection
 	proposedAt     time.Duration // when this node, as the leader, last proposed to stop or resume growth
+	proposedNode   string        // the low-memory node of that proposal, or ""
 	lastLoggedNode string        // the low-memory node named in the last log message, or ""
 	lowOnMemory    bool          // this node is near its memory limit, whichever cell caused that
+	measuredBytes  int64         // the size of the state at measuredAt
+	lastGCBytes    int64         // the size of the state at lastGCAt
+	keptRevision   uint64        // the compacted revision whose events finishCompaction has to drop, or 0
 	shares         memoryShares
 }
 
@@ -99,22 +108,27 @@ const (
 	memoryRecoveredPercent = 75
 	// memoryReportMaxAge is how long a node counts as low on memory after its last report.
 	memoryReportMaxAge = 10 * time.Second
-	// forcedGCInterval is how often a node that is low on memory forces a garbage collection.
+	// forcedGCInterval is how often a node that is low on memory forces a garbage collection, unless its state shrinks.
 	forcedGCInterval = 10 * time.Second
+	shrunkGCInterval = 2 * time.Second
 )
 
 func (m *memoryMonitor) tick(now time.Duration) {
-	if m.measuredAt == 0 || now-m.measuredAt >= memoryCheckInterval || (m.lowOnMemory && now-m.measuredAt >= reportInterval) {
-		m.measuredAt = now
+	size := m.machine().Store().Bytes()
+	grown := size >= m.measuredBytes+significantBytes
+	if m.measuredAt == 0 || grown || now-m.measuredAt >= memoryCheckInterval || (m.lowOnMemory && now-m.measuredAt >= reportInterval) {
+		m.measuredAt, m.measuredBytes = now, size
 		m.measure(now, false)
 	}
 	m.logChange()
-	short := m.lowMemoryNode()
-	if !m.cell.Leading() || m.machine().Level() < 3 || short == m.machine().Short() ||
-		(m.proposedAt != 0 && now-m.proposedAt < time.Second) {
+	if !m.cell.Leading() || m.machine().Level() < 3 {
 		return
 	}
-	m.proposedAt = now
+	short := m.lowMemoryNode(m.finishCompaction())
+	if short == m.machine().Short() || (short == m.proposedNode && m.proposedAt != 0 && now-m.proposedAt < time.Second) {
+		return
+	}
+	m.proposedAt, m.proposedNode = now, short
 	m.cell.Submit(now, &machine.StopGrowth{Node: short}, func(machine.Reply, error) {}) // a later tick retries if the proposal fails
 }
 
@@ -124,14 +138,15 @@ func (m *memoryMonitor) measure(now time.Duration, collected bool) {
 	u, wasLow := &m.localMemory, m.lowOnMemory
 	var unread uint64
 	u.neededBytes, unread, u.limit = m.cfg.Node.Memory()
-	thresholdPercent := uint64(memoryHighPercent)
+	threshold := u.limit/100*memoryHighPercent - m.deleteReserve(u.limit)
 	if wasLow {
-		thresholdPercent = memoryRecoveredPercent
+		threshold = u.limit / 100 * memoryRecoveredPercent
 	}
 	needed := u.neededBytes - min(u.neededBytes, unread)
-	short := u.limit != 0 && needed >= u.limit/100*thresholdPercent
-	if short && !collected && (!wasLow || now-m.lastGCAt >= forcedGCInterval) {
-		m.lastGCAt = now
+	short := u.limit != 0 && needed >= threshold
+	shrunk := m.measuredBytes <= m.lastGCBytes-significantBytes && now-m.lastGCAt >= shrunkGCInterval
+	if short && !collected && (!wasLow || shrunk || now-m.lastGCAt >= forcedGCInterval) {
+		m.lastGCAt, m.lastGCBytes = now, m.measuredBytes
 		m.cfg.Beside.Collect(func() { m.measure(m.now(), true) })
 	}
 	if short && !wasLow && !collected {
@@ -158,19 +173,28 @@ func (m *memoryMonitor) cellSizes() cellSizes {
 }
 
 // lowMemoryNode returns the name of a member that is low on memory, or "". It prefers the member because of which growth is
-// already stopped.
-func (m *memoryMonitor) lowMemoryNode() (name string) {
+// already stopped. A member below its limit does not count if freeing reclaimable bytes would end its shortage.
+func (m *memoryMonitor) lowMemoryNode(reclaimable uint64) (name string) {
 	for _, member := range m.group.Status().Members {
-		n := m.reports[member.ID]
-		short := n.memory.stopGrowth && m.now()-n.receivedAt <= memoryReportMaxAge
-		if member.ID == m.self {
-			short = m.localMemory.stopGrowth
-		}
+		u := m.memoryOf(member.ID)
+		recovers := reclaimable > 0 && u.neededBytes < min(u.limit, u.limit/100*memoryRecoveredPercent+reclaimable)
+		short := u.stopGrowth && !recovers
 		if short && (name == "" || member.Name == m.machine().Short()) {
 			name = member.Name
 		}
 	}
 	return name
+}
+
+// memoryOf returns a member's memory use, or the zero value if the member has not reported recently.
+func (m *memoryMonitor) memoryOf(id raftnode.NodeID) memoryUse {
+	if id == m.self {
+		return m.localMemory
+	}
+	if n := m.reports[id]; m.now()-n.receivedAt <= memoryReportMaxAge {
+		return n.memory
+	}
+	return memoryUse{}
 }
 
 func (m *memoryMonitor) logChange() {

@@ -246,5 +246,5 @@ func formatMiB(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<2
 // lowMemoryMessage returns the error message of a cell that rejects writes because a node is low on memory.
 func lowMemoryMessage(node string) string {
 	return fmt.Sprintf("node %s is close to its memory limit: writes that add data are rejected until memory is available. Give the "+
-		"nodes more memory, or delete keys, end sessions or run conch kv compact", node)
+		"nodes more memory, or delete keys or end sessions and then run conch kv compact", node)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/internal/slowlink"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -165,6 +166,11 @@ func kvDel() *cobra.Command {
 			}
 			return a.WithClient(ctx, func(ctx context.Context, c *sdk.Client) error {
 				r, err := w.run(ctx, c)
+				var rejected *sdk.Error
+				if prefix && errors.Is(err, sdk.ErrLimitReached) && errors.As(err, &rejected) {
+					rejected.Message += ". Repeat the command with longer prefixes. To list the keys, run: " +
+						shellcmd.Format("conch kv get %s --prefix --keys-only", args[0])
+				}
 				if err != nil {
 					return err
 				}
