@@ -305,9 +305,6 @@ func (m raftMachine) Apply(entries []raftnode.Entry) error {
 // AppliedRequests lets the Raft group limit how many requests a restart has to replay.
 func (m raftMachine) AppliedRequests() uint64 { return m.server.appliedRequests }
 
-// SnapshotBytes lets the Raft group keep its log in proportion to the state.
-func (m raftMachine) SnapshotBytes() int64 { return m.server.cell.Machine().Store().SnapshotBytes() }
-
 // publishRevisions makes the current and the compacted revision visible to other goroutines.
 func (s *cellServer) publishRevisions() {
 	st := s.cell.Machine().Store()
@@ -363,12 +360,7 @@ func (s *cellServer) onSnapshotRestored() {
 	s.publishStats()
 	s.auth.SetNow(int64(s.cell.Machine().Now()))
 	s.service.Restored()
-	s.peers.Restored()
 	s.failedTerms = failedterms.Tracker{} // The skipped changes may have cleared any failure.
-	s.backups.source.AbortAll(errors.New("backup aborted: the node installed a snapshot from the leader"))
-	if s.page != nil {
-		s.page.Restored()
-	}
 }
 
 // groupMembers returns the members of the Raft group, and whether the membership is changing or still unknown.

@@ -158,7 +158,6 @@ func (r *Replica) resume(found wal.Contents) error {
 		return err
 	}
 	r.log.load(found.Entries, used, raftSnapshot(used.index, used.term, r.applied.members))
-	clear(found.Entries) // the configuration may still refer to this array, which would keep compacted entries in memory
 	r.snapshots.compactLog(used.index)
 	// The commit index on disk may be stale. A snapshot contains only committed entries, so the commit index is at least the
 	// snapshot's index.

@@ -1,0 +1,34 @@
+package coordinator
+
+import (
+	"errors"
+	"io"
+	"strings"
+)
+
+// This file keeps snapshots and the Raft log within the node's memory.
+
+// Restore implements [raftnode.Machine]. It frees the old state first, because a node may lack the memory for two states. The old
+// state is of no use after an error either: the replica then stops, or loads another snapshot.
+func (m raftMachine) Restore(r io.Reader, index, term uint64) error {
+	s := m.server
+	s.backups.source.AbortAll(errors.New("backup aborted: the node installed a snapshot from the leader"))
+	s.peers.Restored()
+	if s.page != nil {
+		s.page.Restored()
+	}
+	if err := m.Machine().Restore(strings.NewReader(""), 0, 0); err != nil {
+		return err
+	}
+	return m.Cell.Restore(r, index, term)
+}
+
+// SnapshotBytes lets the Raft group keep its log in proportion to the state: the log may use half of the result. Rejected writes
+// enter the log too, so a node that has used half of its memory limits the log to a sixteenth of that memory.
+func (m raftMachine) SnapshotBytes() int64 {
+	size := m.Machine().Store().SnapshotBytes()
+	if needed, limit := m.server.peers.Memory(); limit != 0 && needed >= limit/2 {
+		return min(size, int64(limit/8))
+	}
+	return size
+}
