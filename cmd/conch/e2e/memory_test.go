@@ -80,8 +80,8 @@ func TestWritesAreRejectedBeforeLowMemoryNodeRunsOutOfMemory(t *testing.T) {
 }
 
 // TestMemoryAtFullQuotaStaysBelowRecommendedLimit measures the memory that nodes need when the state nearly fills the quota, and checks
-// the memory limit that the guide recommends for that quota. Even a node that receives another node's state, and briefly holds two
-// states, must stay below the limit. CONCH_E2E_QUOTA is a comma-separated list of quotas in MiB.
+// the memory limit that the guide recommends for that quota. Even a node that receives another node's state
+// must stay below the limit. CONCH_E2E_QUOTA is a comma-separated list of quotas in MiB.
 func TestMemoryAtFullQuotaStaysBelowRecommendedLimit(t *testing.T) {
 	tier.Require(t, tier.Full, "writes hundreds of megabytes")
 	t.Parallel()
