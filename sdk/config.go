@@ -51,7 +51,9 @@ type Config struct {
 	// GetCredential overrides CredentialFile. The client calls it whenever it would read the file.
 	GetCredential func() (string, error)
 	// CredentialExpires is called once when the access token is about to expire: when less than 14 days, and less than
-	// a third of its lifetime, remain. The client also logs a warning. [Client.Close] waits for the call to return.
+	// a third of its lifetime, remain. For a JWT, it is called in the last 30 seconds if the JWT was not renewed. The client
+	// also logs a warning, to [slog.Default] if it has neither this function nor a logger.
+	// [Client.Close] waits for the call to return.
 	CredentialExpires func(at time.Time)
 	// PlainCredential allows sending the credential to another machine without TLS, which exposes it to the network.
 	PlainCredential bool
@@ -62,7 +64,7 @@ type Config struct {
 	// ends another client's session. The limit is 128 bytes.
 	Operator string
 	// Logger logs connection changes and lost sessions. Without Logger and Slog, the client logs only the errors
-	// that [Client.Lead] retries, to [slog.Default].
+	// that [Client.Lead] retries and an expiring credential, to [slog.Default].
 	Logger zerolog.Logger
 	// Slog overrides Logger. Its handler must not call the client, because the client waits for the handler.
 	Slog *slog.Logger

@@ -43,7 +43,7 @@ type conn struct {
 	adoptedAt             time.Duration     // when this became the client's current connection
 	// busyUntil says until when responses may be slow, because of other reconnecting clients or a slow link; 0 for a planned connection.
 	busyUntil        time.Duration
-	transferUntil    time.Duration // until when a large request may be on its way between the nodes
+	transferUntil    time.Duration // until when a large request may be on its way to the node, or between the nodes
 	reconnectSpread  time.Duration // over how long the node's clients should spread their reconnects if the node dies
 	lastReceivedAt   time.Duration // when the last message arrived
 	servedAt         time.Duration // when a request other than a ping last succeeded
@@ -61,6 +61,8 @@ type conn struct {
 type queuedRequest struct {
 	req  *api.Request
 	call *call
+	// renewed is set for a large request once the keep-alives that precede it are queued.
+	renewed bool
 }
 
 // start starts the connection's goroutines.
@@ -191,11 +193,14 @@ func (l *conn) Next() *api.ClientFrames {
 		if size+n > maxFrameBytes && len(frame.Requests) > 0 {
 			break
 		}
+		if transfer := slowlink.MaxTransferTime(n); transfer > 0 {
+			if l.renewBeforeLocked(&l.queue[taken], now) || len(frame.Requests) > 0 {
+				break // A node reads whole messages, so nothing may wait for the large request in the same message.
+			}
+			l.transferUntil = max(l.transferUntil, now+transfer*3/2) // The client's own link may be a third slow link.
+		}
 		size += n
 		taken++
-		if transfer := slowlink.MaxTransferTime(n); transfer > 0 {
-			l.transferUntil = max(l.transferUntil, now+transfer)
-		}
 		frame.Requests = append(frame.Requests, o.req)
 		if o.call != nil {
 			o.call.markSentLocked(l, now)
@@ -219,6 +224,17 @@ func (l *conn) Next() *api.ClientFrames {
 		return nil
 	}
 	return frame
+}
+
+// renewBeforeLocked has the sessions renewed ahead of a large request, which delays all later keep-alives. It reports whether the
+// request must wait for those keep-alives.
+func (l *conn) renewBeforeLocked(large *queuedRequest, now time.Duration) bool {
+	if large.renewed {
+		return false
+	}
+	large.renewed = true
+	l.conns.listener.renewEarlyLocked(l, now)
+	return len(l.keepAliveQueue) > 0
 }
 
 // addInFlightLocked counts a request that was sent on the connection.

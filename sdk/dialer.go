@@ -21,6 +21,8 @@ const (
 	dialStagger       = 250 * time.Millisecond
 	reconnectStagger  = DefaultTTL / staggerTTLDivisor
 	staggerTTLDivisor = 8
+	// urgentDialPass is the time in which all endpoints are tried if a silent node has used up half of a session's TTL.
+	urgentDialPass = 500 * time.Millisecond
 )
 
 // messageShapes describes the protocol's messages. It is immutable, so all clients of a process share it.
@@ -176,6 +178,9 @@ func (d *dialer) staggerDelay(endpoints int) time.Duration {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if d.timedOut && d.listener.reconnectSlackLocked(d.cfg.Now()) < 0 { // The next endpoint may be in the same lost site.
+		delay = min(delay, urgentDialPass/time.Duration(max(1, endpoints)))
+	}
 	return min(delay, d.listener.shortestTTLLocked()/staggerTTLDivisor)
 }
 

@@ -71,6 +71,14 @@ func (d *dispatcher) awaitsEventsLocked() bool {
 
 func (d *dispatcher) needsFailoverLocked(l *conn) bool { return d.sessions.needsFailoverLocked(l) }
 
+func (d *dispatcher) renewEarlyLocked(l *conn, now time.Duration) {
+	for _, s := range d.sessions.byID {
+		if b := &s.keepAlives; s.attachedConn == l && !b.queued && now-b.leaseStart > s.ttl/20 {
+			b.enqueueLocked(l, now)
+		}
+	}
+}
+
 func (d *dispatcher) shortestTTLLocked() time.Duration { return d.sessions.shortestTTLLocked() }
 
 // reconnectSlackLocked leaves every session at least half of its TTL, so the sessions that would expire first return first.

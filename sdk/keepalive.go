@@ -126,12 +126,11 @@ func (s *Session) updateStateLocked(now time.Duration) {
 	case now >= s.stallDeadlineLocked():
 		s.endStalledLocked()
 	case quiet >= s.safeTTL:
-		why := ""
+		why := fmt.Sprintf("no response from the cluster for %v (TTL %v)", quiet.Round(time.Millisecond), s.ttl)
 		if err := s.table.conns.dialer.authErrorLocked(); err != nil {
-			why = fmt.Sprintf(". The cluster rejects the client: %v", err)
+			why = fmt.Sprintf("the cluster rejects the client: %v", err)
 		}
-		s.markLostLocked(&Error{Op: "session", Name: s.id.String(), Code: CodeSessionOver, cause: ErrSessionExpired,
-			Message: fmt.Sprintf("no response from the cluster for %v (TTL %v)%s", quiet.Round(time.Millisecond), s.ttl, why)})
+		s.markLostLocked(&Error{Op: "session", Name: s.id.String(), Code: CodeSessionOver, cause: ErrSessionExpired, Message: why})
 		// The cell may still have the session, for example after an outage that stopped the cell's clock. Close the session
 		// there too, or it would keep its locks.
 		s.closeInCellLocked("")
@@ -199,9 +198,9 @@ func (s *Session) failoverTimeLocked(l *conn) (from time.Duration, ok bool) {
 	default:
 		return 0, false
 	}
-	// Late acknowledgements postpone the failover, but only until just enough time is left to try another node.
+	// Late acknowledgements and a large request postpone the failover, but only until just enough time is left to try another node.
 	wait := s.ttl / failoverTTLDivisor
-	return max(l.adoptedAt+wait, min(max(from, b.ackedAt)+wait, b.leaseStart+s.safeTTL*3/4)), true
+	return max(l.adoptedAt+wait, min(max(from+wait, b.ackedAt+wait, l.transferUntil), b.leaseStart+s.safeTTL*3/4)), true
 }
 
 // handleKeepAliveAckLocked handles the acknowledgement of a keep-alive. An acknowledgement after the deadline does not revive the

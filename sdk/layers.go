@@ -29,6 +29,9 @@ type connListener interface {
 	// and the time at which the keep-alive was sent.
 	handleKeepAliveAckLocked(l *conn, ack *api.KeepAlive, now time.Duration) (sentAt time.Duration, ok bool)
 
+	// renewEarlyLocked queues a keep-alive on l for each session that was not renewed just now.
+	renewEarlyLocked(l *conn, now time.Duration)
+
 	// awaitsEventsLocked reports whether anything depends on events from the cell.
 	awaitsEventsLocked() bool
 	// needsFailoverLocked reports whether a keep-alive on l has been unacknowledged for too long,

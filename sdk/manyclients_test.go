@@ -163,6 +163,19 @@ func TestManyClientsJitterTheirSecondConnectionAttempts(t *testing.T) {
 	}
 }
 
+// TestFailoverFromSilentSiteTriesEveryNodeSoon checks that a second silent node does not use up the rest of a session's TTL.
+func TestFailoverFromSilentSiteTriesEveryNodeSoon(t *testing.T) {
+	withManyClients(t, 1, nil, func(f *fakeCell, dials *dialLog, sessions []*Session) {
+		f.withLock(func() { f.nodes["n1:1"].dropsTraffic, f.nodes["n2:1"].dropsTraffic = true, true })
+		time.Sleep(DefaultTTL)
+		silent, healthy := dials.dialTimes("n2:1"), dials.dialTimes("n3:1")
+		if len(silent) != 1 || len(healthy) != 1 || healthy[0]-silent[0] > urgentDialPass {
+			t.Errorf("the client dialed the silent n2 at %v and n3 at %v, want one dial each within %v", silent, healthy, urgentDialPass)
+		}
+		wantHealthy(t, sessions)
+	})
+}
+
 // TestFailoverFromKilledNodesIsImmediate checks that a client loses no time on killed nodes, which refuse connections.
 func TestFailoverFromKilledNodesIsImmediate(t *testing.T) {
 	withManyClients(t, 1, nil, func(f *fakeCell, dials *dialLog, _ []*Session) {

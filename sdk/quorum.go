@@ -65,7 +65,7 @@ func (l *conn) checkQuorumLocked(now time.Duration) time.Duration {
 			l.wakeByLocked(now) // Let the watches update their connection state.
 		}
 	}
-	next := q.waitingSince + quorumTimeout
+	next := max(q.waitingSince+quorumTimeout, l.transferUntil)
 	if q.expeditedAt != 0 {
 		next = min(next, q.expeditedAt+l.stallTimeoutLocked())
 	}

@@ -149,7 +149,7 @@ func (l *conn) pingIfSilentLocked(now time.Duration) time.Duration {
 	if l.pingedAt != 0 {
 		if l.lastReceivedAt >= l.pingedAt {
 			l.pingedAt = 0
-		} else if deadline := max(l.pingedAt+silence*2/3, l.busyUntil); now >= deadline {
+		} else if deadline := max(l.pingedAt+silence*2/3, l.busyUntil, l.transferUntil); now >= deadline {
 			l.Fail(fmt.Errorf("no message from the node for %v", (now - l.lastReceivedAt).Round(time.Millisecond)))
 			return never
 		} else {

@@ -12,6 +12,9 @@ const (
 	minRenewalInterval = time.Second
 	// renewalTimeout is how long the client waits for the response to a renewal.
 	renewalTimeout = 10 * time.Second
+	// finalExpiryNotice is the remaining lifetime from which on any credential that was not renewed causes a warning. It is short,
+	// because the file of a JWT is usually renewed shortly before its end.
+	finalExpiryNotice = 30 * time.Second
 )
 
 // renewCredential reads the client's credential again after 80% of its remaining lifetime, and sends it to the node. It repeats
@@ -23,20 +26,25 @@ func (l *conn) renewCredential() {
 		if !sleepContext(l.Context(), pause) {
 			return
 		}
-		next, err := l.reauthenticate()
+		next, soon, err := l.reauthenticate()
 		if err != nil {
 			l.log.Debug("cannot renew the credential", "endpoint", l.Endpoint, "error", err)
 			next = left - pause
+		}
+		isUnrenewed := (err != nil || next > 0) && next <= max(left-pause/2, minRenewalInterval)
+		soon = soon || (isUnrenewed && next <= finalExpiryNotice)
+		if l.Context().Err() == nil && (soon || err == nil) {
+			l.warnOfExpiry(soon, next)
 		}
 		left = next
 	}
 }
 
 // reauthenticate sends the current credential to the node, and returns how long it stays valid, or 0 if it never expires.
-func (l *conn) reauthenticate() (time.Duration, error) {
+func (l *conn) reauthenticate() (left time.Duration, expiresSoon bool, err error) {
 	text, err := l.cfg.Credential(nil) // The handshake has already checked that this connection may carry a credential.
 	if err != nil {
-		return 0, err
+		return 0, false, err
 	}
 	ctx, cancel := context.WithTimeout(l.Context(), renewalTimeout)
 	defer cancel()
@@ -45,19 +53,20 @@ func (l *conn) reauthenticate() (time.Duration, error) {
 			Cell: l.cfg.Cell, Credential: text,
 		}},
 	}, connScoped)
-	left := durationFromMillis(resp.GetAuthenticate().GetExpiresInMs())
-	l.warnOfExpiry(resp.GetAuthenticate().GetExpiresSoon(), left)
-	return left, err
+	return durationFromMillis(resp.GetAuthenticate().GetExpiresInMs()), resp.GetAuthenticate().GetExpiresSoon(), err
 }
 
-// warnOfExpiry tells the application once that its access token expires soon.
+// warnOfExpiry tells the application once that its credential expires soon.
 func (l *conn) warnOfExpiry(soon bool, left time.Duration) {
 	if l.conns.expiryWarned.Swap(soon) || !soon {
 		return
 	}
 	at := time.Now().Add(left)
-	l.log.Warn("the access token expires soon", "expires", at)
-	if l.cfg.CredentialExpires != nil {
-		l.wg.Go(func() { l.cfg.CredentialExpires(at) }) // A slow callback must not delay keep-alives.
+	const message = "the access token expires soon"
+	if l.cfg.CredentialExpires == nil {
+		l.wg.Go(func() { l.loggerOrDefault().Warn(message, "expires", at, "endpoint", l.Endpoint) }) // The default log may block.
+		return
 	}
+	l.log.Warn(message, "expires", at)
+	l.wg.Go(func() { l.cfg.CredentialExpires(at) }) // A slow callback must not delay keep-alives.
 }

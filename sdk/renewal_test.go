@@ -70,3 +70,27 @@ func TestCredentialExpiryWarnsOncePerToken(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyUnrenewedJWTCausesWarning(t *testing.T) {
+	var warnings atomic.Int64
+	withHook := func(c *Config) { c.CredentialExpires = func(time.Time) { warnings.Add(1) } }
+	withFakeCell(t, withHook, func(t *testing.T, f *fakeCell, c *Client) {
+		setLifetime := func(millis uint64) {
+			f.mu.Lock()
+			defer f.mu.Unlock()
+			f.credentialMillis = millis
+		}
+		setLifetime(20_000)
+		f.disconnectAll()
+		f.restoreNodes()
+		time.Sleep(time.Minute) // virtual time
+		if n := warnings.Load(); n != 0 {
+			t.Errorf("a JWT that is renewed caused %d warnings, want none", n)
+		}
+		setLifetime(1)
+		time.Sleep(time.Minute)
+		if n := warnings.Load(); n != 1 {
+			t.Errorf("a JWT at its end caused %d warnings, want 1", n)
+		}
+	})
+}

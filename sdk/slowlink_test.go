@@ -73,3 +73,20 @@ func TestLargeWriteCompletesOverSlowLinkWithLongSilenceTimeout(t *testing.T) {
 		}
 	})
 }
+
+// TestHolderSendsLargeWriteOnceOverSlowLink starts a write, which blocks the connection for over 5 s, at each phase of the keep-alives.
+func TestHolderSendsLargeWriteOnceOverSlowLink(t *testing.T) {
+	for phase := range 4 {
+		withFakeCell(t, useSlowLink, func(t *testing.T, _ *fakeCell, c *Client) {
+			s := mustOpenSession(t, c)
+			time.Sleep(time.Duration(phase) * time.Second) // virtual time
+			if _, err := c.Put(timeoutContext(t, time.Minute), "large", make([]byte, 1_400_000)); err != nil {
+				t.Errorf("Put after %d s, which is never retried, returned %v, want no error", phase, err)
+			}
+			time.Sleep(DefaultTTL)
+			if err := s.Err(); err != nil {
+				t.Errorf("after a large write at %d s, the session has ended with %v, want it alive", phase, err)
+			}
+		})
+	}
+}

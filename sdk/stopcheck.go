@@ -204,7 +204,8 @@ func (s *stopChecker) askEndpoint(ctx context.Context, endpoint string) bool {
 			task := "address " + address + " of " + endpoint
 			s.start(task, func() {
 				cfg := s.cfg
-				cfg.Endpoints, cfg.IgnoreLeader, cfg.ConnectOnFirstUse, cfg.CredentialExpires = []string{endpoint}, true, false, nil
+				cfg.Endpoints, cfg.IgnoreLeader, cfg.ConnectOnFirstUse = []string{endpoint}, true, false
+				cfg.CredentialExpires = func(time.Time) {} // The main client has warned.
 				cfg.lookupHost = nil
 				cfg.Dial = func(ctx context.Context, _ string) (net.Conn, error) { return s.cfg.Dial(ctx, address) }
 				if c, err := Dial(ctx, cfg); err == nil {

@@ -10,7 +10,7 @@ import (
 // MaxLockValue is the maximum size of a lock's value, in bytes.
 const MaxLockValue = 1 << 10
 
-// Proclaim sets the value of an exclusive lock, such as a progress checkpoint. The next holder finds the last value
+// Proclaim sets the value of an exclusive lock, such as the holder's address. The next holder finds the last value
 // in its Predecessor, even if this holder dies. To pass the value on, that holder must set it again. The value of a
 // free lock is dropped with the history, so store durable data in a key.
 //

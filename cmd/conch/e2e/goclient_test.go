@@ -154,7 +154,9 @@ func runGoDriver() int {
 	defer client.Close()
 	claims := map[string]chan driverRequest{}
 	watches := map[string]*watchState{}
-	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+	lines := bufio.NewScanner(os.Stdin)
+	lines.Buffer(nil, 4<<20) // A request may have the largest value.
+	for lines.Scan() {
 		var q driverRequest
 		if err := json.Unmarshal(lines.Bytes(), &q); err != nil {
 			fmt.Fprintln(os.Stderr, err)

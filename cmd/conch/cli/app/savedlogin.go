@@ -57,7 +57,7 @@ func (a *App) LoginFile() (string, error) {
 
 // warnOfExpiry warns that the access token expires soon.
 func (a *App) warnOfExpiry(at time.Time) {
-	Warn(a, "the access token in %s expires soon, at %s: ask an administrator for a new token",
+	Warn(a, "the access token in %s expires soon, at %s: renew it, or ask an administrator for a new token",
 		report.Escape(a.credentialFile()), a.Printer(a.Err).FormatTime(at))
 }
 

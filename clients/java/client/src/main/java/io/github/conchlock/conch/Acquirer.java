@@ -51,7 +51,7 @@ final class Acquirer {
         if (!mayQueueAgain(claim, e)) {
           throw withdraw(claim) ? e : withLeftBehind(claim, e);
         }
-        Core.LOG.log(Level.INFO, e.getMessage() + "; requesting \"" + claim.spec.name() + "\" again when the cluster is back");
+        core.workers.log(Level.INFO, e.getMessage() + "; requesting \"" + claim.spec.name() + "\" again when the cluster is back");
       } catch (Exception | Error failure) {
         if (!withdraw(claim)) {
           Core.LOG.log(Level.WARNING, claim.spec.describeLeftBehind());

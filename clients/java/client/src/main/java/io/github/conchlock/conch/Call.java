@@ -24,6 +24,8 @@ final class Call {
   int attempts;
   long startedAt;
   long sentAt;
+  /** How much longer than usual the response may take, because the request is large. */
+  long transferMillis;
   long resendAt;
   /** When a node first rejected the credential. */
   long unauthenticatedAt = Clock.NEVER;

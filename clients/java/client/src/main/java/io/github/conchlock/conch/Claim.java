@@ -283,7 +283,8 @@ final class Claim {
 
   private void expire(long now) {
     if (now >= session.deadline && session.deadline < expiresAt) {
-      end(new ConchException(Code.SESSION_OVER, "no response from the cluster within the TTL of " + session.ttlMillis + " ms"));
+      String silence = "no response from the cluster within the TTL of " + session.ttlMillis + " ms";
+      end(new ConchException(Code.SESSION_OVER, core.transport.credential.rejection().orElse(silence)));
     } else {
       end(new ConchException(Code.CLAIM_EXPIRED, "its maximum hold time is over"));
     }

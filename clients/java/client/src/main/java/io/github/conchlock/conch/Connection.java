@@ -29,6 +29,8 @@ final class Connection {
   /** Leaves room in a message for the envelope of a request. */
   static final int MAX_REQUEST_BYTES = Drpc.MAX_MESSAGE_BYTES - 64;
   private static final int MAX_BATCH = 1024;
+  /** What the worst supported link achieves in a bad case. */
+  private static final int SLOW_LINK_BYTES_PER_SECOND = 400 << 10;
   private static final int HANDSHAKE_TIMEOUT_MILLIS = 8_000;
   private static final long HELLO_ID = 1;
   private static final long PROBE_ID = 2;
@@ -66,6 +68,11 @@ final class Connection {
   /** Returns a linearizable read that needs no permission. Only a node with a quorum responds to it without a retryable error. */
   static Request.Builder probe() {
     return Request.newBuilder().setWhoAmI(WhoAmIRequest.getDefaultInstance());
+  }
+
+  /** Returns how long a request may need to reach its node, the leader, and then the other nodes. It is 0 for a small request. */
+  static long maxTransferMillis(int bytes) {
+    return 3L * bytes / SLOW_LINK_BYTES_PER_SECOND * 1000;
   }
 
   /** Returns the first message of a stream. */
@@ -196,8 +203,10 @@ final class Connection {
     ClientFrames.Builder batch = ClientFrames.newBuilder();
     int bytes = 0;
     for (int count = 0; count < MAX_BATCH && !outbox.isEmpty(); count++) {
-      bytes += outbox.peek().getSerializedSize() + 8;
-      if (bytes > Drpc.MAX_MESSAGE_BYTES) {
+      int size = outbox.peek().getSerializedSize();
+      bytes += size + 8;
+      // A node reads whole messages, so a keep-alive must not share its message with a large request.
+      if (bytes > Drpc.MAX_MESSAGE_BYTES || (count > 0 && maxTransferMillis(size) > 0)) {
         break;
       }
       batch.addRequests(outbox.remove());

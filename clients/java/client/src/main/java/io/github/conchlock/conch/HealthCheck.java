@@ -65,8 +65,10 @@ final class HealthCheck {
     if (probeId == 0) {
       probe(now);
     }
-    noteOutage(probedAt);
-    transport.dial();
+    if (!transport.awaitsLargeRequest(now)) {
+      noteOutage(probedAt);
+      transport.dial();
+    }
   }
 
   void onResponse(long id) {

@@ -59,7 +59,7 @@ final class JobCall<E extends Exception> {
       try {
         hold(Acquirer.acquire(core, spec.withWait(0), Thread.currentThread()));
       } catch (NotGrantedException e) {
-        Core.LOG.log(Level.DEBUG, "the job's lock is held: {0}", e.getMessage());
+        core.workers.log(Level.DEBUG, "the job's lock is held: " + e.getMessage());
       }
       PlanRunResponse plan = plan();
       while (plan.getAction() == PlanRunResponse.Action.RUN || plan.getAction() == PlanRunResponse.Action.WAIT) {
@@ -94,7 +94,7 @@ final class JobCall<E extends Exception> {
         throw new NothingToRun(plan);
       }
     } catch (ConchException e) {
-      Core.LOG.log(Level.DEBUG, "the queued call cannot read its job, and keeps its place: {0}", e.getMessage());
+      core.workers.log(Level.DEBUG, "the queued call cannot read its job, and keeps its place: " + e.getMessage());
     }
   }
 

@@ -51,6 +51,15 @@ final class Sessions {
     return byId.values().stream().mapToLong(session -> session.deadline - session.ttlMillis / 2 - now).min().orElse(Clock.NEVER);
   }
 
+  boolean isAnyNearDeadline(long now) {
+    return byId.values().stream().anyMatch(session -> session.isRenewable() && session.deadline - now < session.ttlMillis / 4);
+  }
+
+  /** Renews the sessions ahead of a large request, which delays all later keep-alives. It skips those that were renewed just now. */
+  void renewEarly(long now) {
+    send(byId.values().stream().filter(each -> each.isRenewable() && each.deadline - now < each.ttlMillis * 17 / 20).toList(), now);
+  }
+
   /** Sends the keep-alives that are due, and returns when the next one is. */
   long renew(long now) {
     List<Session> renewable = byId.values().stream().filter(Session::isRenewable).toList();

@@ -28,6 +28,7 @@ final class Transport {
   private static final long MIN_RENEWAL_MILLIS = 250;
 
   final HealthCheck health = new HealthCheck(this);
+  final CredentialStatus credential;
   private final Core core;
   private final RetryLog rejections;
   /** In the order of their start. Each waiting thread, watch and closing session has one or two. */
@@ -48,6 +49,7 @@ final class Transport {
 
   Transport(Core core) {
     this.core = core;
+    credential = new CredentialStatus(core);
     rejections = new RetryLog(core);
   }
 
@@ -61,6 +63,7 @@ final class Transport {
       call.onError.accept(ConchException.closed());
       return;
     }
+    call.transferMillis = Connection.maxTransferMillis(size);
     call.startedAt = Clock.now();
     calls.add(call);
     transmit(call);
@@ -80,6 +83,9 @@ final class Transport {
   void transmit(Call call) {
     if (connection == null || call.id != 0 || (call.session != null && !call.session.isAttached())) {
       return;
+    }
+    if (call.transferMillis > 0) {
+      core.sessions.renewEarly(Clock.now());
     }
     call.id = nextId();
     call.attempts++;
@@ -142,7 +148,8 @@ final class Transport {
 
   /** Returns the error for a caller that gives up during an outage. */
   ConchException unavailable(Code code) {
-    return new ConchException(code, "no node with a quorum responds at " + core.config.endpoints + ": " + lastProblem);
+    String silence = "no node with a quorum responds at " + core.config.endpoints + ": " + lastProblem;
+    return new ConchException(code, credential.rejection().orElse(silence));
   }
 
   /** Looks for another node. The present connection stays in use until one is found. */
@@ -159,6 +166,15 @@ final class Transport {
     }
   }
 
+  /**
+   * Reports whether a large request explains the node's silence, and every session has time left to try another node. A new connection
+   * would send the request again.
+   */
+  boolean awaitsLargeRequest(long now) {
+    return inFlight.values().stream().anyMatch(call -> call.transferMillis > 0 && now < call.sentAt + call.transferMillis)
+        && !core.sessions.isAnyNearDeadline(now);
+  }
+
   boolean isConnected() {
     return connection != null;
   }
@@ -171,7 +187,7 @@ final class Transport {
     lastAddress = next.address;
     lastProblem = "no response";
     health.reset();
-    scheduleRenewal(next.hello.getCredentialExpiresInMs());
+    scheduleRenewal(next.hello.getCredentialExpiresInMs(), next.hello.getCredentialExpiresSoon());
     next.start(responses -> receive(next, responses), failure -> {
       synchronized (core) {
         if (connection == next) {
@@ -194,6 +210,7 @@ final class Transport {
     core.workers.log(Level.DEBUG, "cannot connect to " + lastProblem);
     if (failure instanceof ConchException error && !error.isRetryable() && connection == null) {
       calls.stream().filter(call -> !call.outlastsOutage()).toList().forEach(call -> fail(call, error));
+      credential.onError(error);
       warnOfRejection(error);
     }
   }
@@ -259,7 +276,7 @@ final class Transport {
       }
       call.onResponse.accept(response);
     } else if (response.hasAuthenticate()) {
-      scheduleRenewal(response.getAuthenticate().getExpiresInMs());
+      scheduleRenewal(response.getAuthenticate().getExpiresInMs(), response.getAuthenticate().getExpiresSoon());
     } else if (response.getId() == 0) {
       spreadMillis = response.hasAlive() ? response.getAlive().getReconnectSpreadMs() : spreadMillis;
       core.sessions.onEvent(response);
@@ -301,7 +318,8 @@ final class Transport {
     }
   }
 
-  private void scheduleRenewal(long expiresInMillis) {
+  private void scheduleRenewal(long expiresInMillis, boolean expiresSoon) {
+    credential.onAccepted(expiresInMillis, expiresSoon);
     renewCredentialAt = expiresInMillis == 0 ? Clock.NEVER : Clock.now() + Math.max(MIN_RENEWAL_MILLIS, expiresInMillis / 2);
   }
 

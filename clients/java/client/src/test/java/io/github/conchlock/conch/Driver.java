@@ -50,7 +50,9 @@ final class Driver {
   }
 
   public static void main(String[] arguments) throws IOException {
-    LOGGER.setLevel(java.util.logging.Level.SEVERE);
+    if (System.getenv("DRIVER_WARNINGS") == null) {
+      LOGGER.setLevel(java.util.logging.Level.SEVERE);
+    }
     Driver driver = new Driver();
     BufferedReader input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
     for (String line = input.readLine(); line != null; line = input.readLine()) {

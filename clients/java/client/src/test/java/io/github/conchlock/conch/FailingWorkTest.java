@@ -58,6 +58,25 @@ class FailingWorkTest extends ClusterFixture {
   }
 
   @Test
+  void blockedLoggerDoesNotKeepAWaiterFromQueueingAgain() throws Exception {
+    CompletableFuture<Boolean> blocked = new CompletableFuture<>();
+    CompletableFuture<Boolean> unblocked = new CompletableFuture<>();
+    onMessage(message -> message.contains("when the cluster is back"), record -> blocked.complete(true) && unblocked.join());
+    try {
+      Lease held = other.lock(name, LONG_TTL);
+      Background<Lease> waiter = start(() -> conch.lock(name, LockOptions.builder().ttl(Duration.ofSeconds(2)).build()));
+      awaitWaiters(name, 1);
+      TestNode.await(() -> relay.requests.stream().anyMatch(request -> request.hasKeepAlive()));
+      relay.hidden = response -> response.hasAlive() && !blocked.isDone();
+      blocked.get();
+      held.close();
+      assertEquals(name, waiter.get().name());
+    } finally {
+      unblocked.complete(false);
+    }
+  }
+
+  @Test
   void retriedErrorOfAJobIsLogged() throws Exception {
     BlockingQueue<Throwable> warnings = collectWarnings();
     conch.once(name, Schedule.every(Duration.ofDays(366)), JobOptions.builder().retry().build(), (lease, run) -> {

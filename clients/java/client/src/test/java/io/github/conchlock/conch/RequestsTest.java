@@ -98,6 +98,20 @@ class RequestsTest extends ClusterFixture {
   }
 
   @Test
+  void largeWriteThatBlocksItsConnectionIsSentOnce() throws Exception {
+    Lease lease = conch.lock(name, LONG_TTL);
+    relay.takeOperations();
+    relay.rewrite = request -> {
+      if (request.hasTxn() && relay.requests.stream().filter(sent -> sent.hasTxn()).count() == 1) {
+        Futures.joinDone(new java.util.concurrent.CompletableFuture<>(), 2_500); // longer than a probe's timeout
+      }
+      return request;
+    };
+    lease.put(name, "x".repeat(1_400_000));
+    assertEquals("TXN", relay.takeOperations());
+  }
+
+  @Test
   void interruptDuringAnOutageIsCompletedAfterIt() throws Exception {
     other.lock(name, LONG_TTL);
     Background<Lease> call = start(() -> conch.lock(name, LONG_TTL));
