@@ -85,6 +85,10 @@ func (k *keySet) verifySignature(ctx context.Context, signed *jose.JSONWebSignat
 		return nil, fmt.Errorf("this node failed to fetch the issuer's signing keys at %s, and retries after %v: see its log",
 			formatTime(k.lastFetchAt), minRefetchInterval)
 	}
+	if !known && k.issuer.Keys != "" {
+		return nil, fmt.Errorf("%w: none of the pinned keys matches, so the issuer may have rotated its keys: "+
+			"an administrator must add the issuer again, with its new keys or without --keys", errSignature)
+	}
 	return nil, errSignature
 }
 

@@ -357,3 +357,16 @@ func (k *keySet) ageBy(d time.Duration) {
 	defer k.mu.Unlock()
 	k.lastFetchAt = k.lastFetchAt.Add(-d)
 }
+
+func TestRejectionNamesRotationOfPinnedKeys(t *testing.T) {
+	m := newMockIssuer(t)
+	pinned := m.recordWithoutKeys()
+	pinned.Keys = m.keys()
+	v := New(func(string, error) {})
+	for _, want := range []string{"k8s/team-a/cron", "may have rotated its keys"} {
+		if got := identityOrError(v.Verify(t.Context(), []*rights.Issuer{pinned}, m.token(nil))); !strings.Contains(got, want) {
+			t.Errorf("Verify returned the identity or error %q, want it to contain %q", got, want)
+		}
+		m.rotate("second")
+	}
+}

@@ -48,7 +48,7 @@ def test_a_lock_that_its_with_statement_creates_is_freed(client, name, time_limi
 
 
 def test_a_lock_stays_held_after_the_same_calls_as_those_of_a_skipped_exit(client, name, caplog):
-    """A helper binds __exit__ as a with statement does, for a failure that does not happen. The program goes on using the lock."""
+    """ExitStack.pop_all makes these calls from Python 3.15 on, as any helper may before. The program goes on using the lock."""
     lock = client.lock(name, ttl=600)
     undo = inspect.getattr_static(type(lock), "__exit__").__get__(lock, type(lock))
     lock.__enter__()

@@ -79,3 +79,26 @@ func TestJavaGuideExamplesRun(t *testing.T) {
 	}
 	runDocExamples(t, repository, []docexamples.Page{page})
 }
+
+// TestCheckpointRecipesOutlastFailedRunAndIdleHour runs each guide's recipe again after a holder that stores nothing, and again after the
+// compaction that an idle hour causes.
+func TestCheckpointRecipesOutlastFailedRunAndIdleHour(t *testing.T) {
+	tier.Require(t, tier.CI, "builds the examples of the Go guide")
+	t.Parallel()
+	var pages []docexamples.Page
+	for _, name := range []string{"docs/go-client.md", "clients/python/README.md"} {
+		page := markdownPage(t, name)
+		first := page.Examples[exampleIndex(t, page, "export/checkpoint")]
+		resumed := first
+		resumed.Prints = []string{"resuming after …row 700…"}
+		page.Examples = []docexamples.Example{
+			first,
+			{Language: "sh", Text: "conch lock export -- false || echo failed\n", Prints: []string{"failed"}},
+			resumed,
+			{Language: "sh", Text: "conch kv put other 1\nconch kv compact\n"},
+			resumed,
+		}
+		pages = append(pages, page)
+	}
+	runDocExamples(t, repository, pages)
+}

@@ -62,6 +62,21 @@ func TestPythonClientWorksOnOldestAndRecentPython(t *testing.T) {
 	}
 }
 
+// TestPythonClientWorksOnNewestPython runs the tests on the newest Python, because the ownership of a lock depends on how the interpreter
+// runs a with statement. Python 3.14 can skip __exit__.
+func TestPythonClientWorksOnNewestPython(t *testing.T) {
+	tier.Require(t, tier.Release, "installs Python from conda-forge")
+	programs.Require(t, "micromamba")
+	t.Parallel()
+	for version, tests := range map[string]string{"python=3.14": "tests/test_time_limits.py", "python>=3.15": "tests"} {
+		t.Run(version, func(t *testing.T) {
+			prefix := filepath.Join(t.TempDir(), "python")
+			runInstaller(t, "", "micromamba", "create", "-q", "-y", "-p", prefix, "-c", "conda-forge", "pytest", version)
+			runPytest(t, filepath.Join(prefix, "bin", "python"), "not slow and not full", tests)
+		})
+	}
+}
+
 // TestPythonOnceRunsOnReleasedNodesButRejectsNewerOptions checks that the every option works with nodes that lack PlanRun, and that the
 // newer options say what they need.
 func TestPythonOnceRunsOnReleasedNodesButRejectsNewerOptions(t *testing.T) {
