@@ -225,8 +225,8 @@ func (h *Host) RecordedPeer(id NodeID) (directoryID uint64, sourceIP string) {
 
 // RecordSourceIP stores the IP address from which an admitted peer has connected. It may wait for the disk.
 func (h *Host) RecordSourceIP(id NodeID, sourceIP string) {
-	if err := h.registry.updateSourceIP(id, sourceIP); err != nil && !isDiskFull(err) {
-		h.fail(err)
+	if err := h.registry.updateSourceIP(id, sourceIP); err != nil { // The address is only a hint, so the node keeps running.
+		h.cfg.Logger.Warn().Err(err).Str("address", sourceIP).Msg("cannot store the source address of a peer")
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/internal/testing/memdisk"
+	"github.com/conch-lock/conch/raftnode/disk"
 )
 
 func TestPeerWithChangedDataDirectoryIDIsRejected(t *testing.T) {
@@ -281,4 +282,23 @@ func TestNodeThatLostDataDoesNotBootstrapAgain(t *testing.T) {
 			})
 		})
 	}
+}
+
+// noDescriptorsFS is the file system of a process that has no free file descriptor.
+type noDescriptorsFS struct{ disk.FS }
+
+func (noDescriptorsFS) Create(string) (disk.File, error) { return nil, syscall.EMFILE }
+
+func TestNodeKeepsRunningIfSourceIPCannotBeStored(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := newHostCluster(t, 1)
+		f.waitForLeader()
+		h := f.hosts[0]
+		h.registry.fs = noDescriptorsFS{f.fs[0]}
+		h.RecordSourceIP(2, "192.0.2.2")
+		synctest.Wait()
+		if err := f.groups[0].Err(); err != nil {
+			t.Errorf("the node stopped with the error %v, want it to keep running", err)
+		}
+	})
 }
