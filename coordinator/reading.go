@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"context"
+	"runtime"
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/internal/admission"
@@ -46,6 +47,14 @@ func (r *Reading) Add(ctx context.Context, bytes int) {
 
 // SpareMemory returns how many bytes the node could spend on a response that must be held in memory whole.
 func (r *Reading) SpareMemory() int { return r.reservation.Budget.SpareMemory() }
+
+// MeasureSpareMemory is like SpareMemory, but collects garbage and measures again, because the last measurement may include
+// responses that have been sent since. That is slow, so call it only before rejecting a response.
+func (r *Reading) MeasureSpareMemory() int {
+	runtime.GC()
+	r.reservation.Budget.SetMemoryUse(r.server.cfg.measureMemory())
+	return r.SpareMemory()
+}
 
 // Bytes returns the number of bytes that are counted.
 func (r *Reading) Bytes() int { return r.reservation.Bytes() }

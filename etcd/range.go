@@ -60,16 +60,26 @@ func (k *kvServer) readRange(ctx context.Context, q *api.RangeRequest) (*pb.Rang
 	if !page.GetMore() || q.GetLimit() != 0 {
 		return resp, nil
 	}
-	return resp, k.collectPages(ctx, q, page, resp)
+	o := pendingResponseFrom(ctx)
+	limit := min(maxResponseBytes, o.reservation.SpareMemory())
+	err = k.collectPages(ctx, q, page, resp, limit)
+	if limit < maxResponseBytes && errors.Is(err, rangeTooLargeError(limit)) {
+		o.encodedParts = nil
+		if measured := min(maxResponseBytes, o.reservation.MeasureSpareMemory()); measured > limit {
+			err = k.collectPages(ctx, q, page, resp, measured)
+		}
+	}
+	return resp, err
 }
 
 // collectPages builds the response for a range that spans several pages. It keeps the key-value pairs in encoded form, to save
-// memory.
-func (k *kvServer) collectPages(ctx context.Context, q *api.RangeRequest, first *api.RangeResponse, resp *pb.RangeResponse) error {
+// memory. It fails if they exceed limit bytes.
+func (k *kvServer) collectPages(
+	ctx context.Context, q *api.RangeRequest, first *api.RangeResponse, resp *pb.RangeResponse, limit int,
+) error {
 	o := pendingResponseFrom(ctx)
 	o.encodedParts = nil
 	o.reservation.End() // release the first page, which is read again below
-	limit := min(maxResponseBytes, o.reservation.SpareMemory())
 	whole := first.SizeVT() / len(first.GetKvs()) * int(first.GetCount())
 	if e := o.reservation.Reserve(ctx, min(whole+whole/8, limit)+2*maxPageBytes); e != nil {
 		return k.errorForCaller(ctx, e)
