@@ -390,6 +390,9 @@ func (s *cellServer) persistFeatureLevel(level machine.Level) {
 
 // tick handles the timeouts of all components.
 func (s *cellServer) tick() {
+	if s.loop.StateLost() {
+		return
+	}
 	defer s.service.Flush()
 	s.loop.RunRecovering(func() { s.cell.Tick(s.loop.Now()) })
 	s.service.Tick()

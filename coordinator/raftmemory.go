@@ -17,10 +17,13 @@ func (m raftMachine) Restore(r io.Reader, index, term uint64) error {
 	if s.page != nil {
 		s.page.Restored()
 	}
+	s.loop.SetStateLost(true)
 	if err := m.Machine().Restore(strings.NewReader(""), 0, 0); err != nil {
 		return err
 	}
-	return m.Cell.Restore(r, index, term)
+	err := m.Cell.Restore(r, index, term)
+	s.loop.SetStateLost(err != nil)
+	return err
 }
 
 // SnapshotBytes lets the Raft group keep its log in proportion to the state: the log may use half of the result. Rejected writes

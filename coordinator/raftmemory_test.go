@@ -3,8 +3,13 @@ package coordinator
 import (
 	"bytes"
 	"io"
+	"strings"
 	"testing"
+	"time"
+	"weak"
 
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/internal/admission"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/internal/testing/testnet"
 )
@@ -42,4 +47,47 @@ func TestOldStateIsFreedBeforeSnapshotIsRead(t *testing.T) {
 			t.Errorf("the node has %d keys while it reads the snapshot and %d afterwards, want 0 and 1", during, after)
 		}
 	})
+}
+
+// A group that stops after a failed load still runs the functions that were queued during the load.
+func TestEmptyStateIsNotServedAfterSnapshotFailsToLoad(t *testing.T) {
+	testnet.Run(t, func(t *testing.T) {
+		s := newTestCluster(t, 1, nil).nodes[0]
+		createCells(t, s, "a")
+		eventually(t, "a put to succeed", func() bool { return putInCell(t, s, "a") == nil })
+		read := &api.RangeRequest{Key: []byte("k"), Serializable: true}
+		if _, e := callInCell(t, s, "a", read); e != nil {
+			t.Fatalf("the read before the load failed: %v", e)
+		}
+		cell := s.cells.lookup("a")
+		loading := make(chan struct{})
+		go cell.loop.Do(t.Context(), func() {
+			close(loading)
+			for cell.loop.QueueLen() == 0 {
+				time.Sleep(time.Millisecond)
+			}
+			panic(cell.raftMachine().Restore(strings.NewReader("no snapshot"), 100, 1)) // stops the group
+		})
+		<-loading
+		response, e := (&Local{server: s}).Do(t.Context(), Caller{Cell: "a"}, read)
+		if e.GetCode() != api.Code_UNAVAILABLE {
+			t.Errorf("the read during the load got %v and the error %v, want UNAVAILABLE", response, e)
+		}
+	})
+}
+
+func TestMeasuredSpareMemoryExcludesSentResponses(t *testing.T) {
+	sent := weak.Make(new([1 << 20]byte))
+	s := &cellServer{}
+	s.cfg.measureMemory = func() (needed, limit uint64) {
+		if sent.Value() != nil {
+			return 80 << 20, 100 << 20
+		}
+		return 20 << 20, 100 << 20
+	}
+	r := &Reading{server: s, reservation: admission.Reservation{Budget: &admission.ResponseBudget{}}}
+	r.reservation.Budget.SetMemoryUse(80<<20, 100<<20)
+	if got := r.MeasureSpareMemory(); got != 60<<20 {
+		t.Errorf("MeasureSpareMemory = %d MiB, want 60 MiB", got>>20)
+	}
 }

@@ -51,7 +51,15 @@ type Loop struct {
 	inbox      inbox
 	spareBatch []service.Item // the previous batch, whose memory the inbox reuses
 	nextTurn   turnWaiter
+	stateLost  bool // see SetStateLost; only for use on the loop
 }
+
+// SetStateLost records whether the cell lacks its state, because a snapshot has failed to load. The group then stops, but first runs
+// its queued functions, which must not take the empty state for the cell's. It must be called on the loop, or before the loop starts.
+func (l *Loop) SetStateLost(lost bool) { l.stateLost = lost }
+
+// StateLost returns the value of SetStateLost. It must be called on the loop.
+func (l *Loop) StateLost() bool { return l.stateLost }
 
 // inbox is the queue of items for the next turn.
 type inbox struct {
@@ -135,6 +143,11 @@ func (l *Loop) rejectInbox(e *api.Error, closed bool) {
 // drain gives the service a turn with the items in the inbox.
 func (l *Loop) drain() {
 	defer l.Service.Flush()
+	if l.stateLost {
+		l.Close()
+		l.Service.Shed(refusal.Stopping())
+		return
+	}
 	l.inbox.mu.Lock()
 	items := l.inbox.items
 	l.inbox.items = l.spareBatch[:0]
@@ -182,6 +195,9 @@ func (l *Loop) Now() time.Duration { return time.Since(l.Started) }
 func (l *Loop) Do(ctx context.Context, f func()) bool {
 	ran := make(chan struct{})
 	err := l.Group.Do(func() {
+		if l.stateLost {
+			return
+		}
 		defer close(ran)
 		f()
 		l.Service.Flush()
