@@ -107,3 +107,39 @@ func BenchmarkWriteOverhead(b *testing.B) {
 		})
 	}
 }
+
+// BenchmarkAdvance reports the server CPU time of an uncontended advance on an open connection. Each round measures every version.
+func BenchmarkAdvance(b *testing.B) {
+	server := startPostgres(b)
+	scripts := map[string]string{"current": server.fenceScript(b)}
+	for _, version := range []string{"1.2.0", "1.3.0"} {
+		scripts[version] = releasedFenceScript(b, released.Version(version))
+	}
+	for _, fences := range []int{10, 1_000_000} {
+		b.Run(fmt.Sprint(fences), func(b *testing.B) {
+			databases, micros := map[string]*sql.DB{}, map[string][]float64{}
+			for version, script := range scripts {
+				db := openDB(b, "pgx", server.DSN("app", server.newDatabase(b)))
+				db.SetMaxOpenConns(1)
+				execAll(b, db, script, "CREATE TABLE carts (id int)", "CALL conch_fence_protect('carts', 'customer/*')",
+					fmt.Sprintf("INSERT INTO conch_fence SELECT 'customer/' || i, i FROM generate_series(1, %d) i", fences),
+					"ANALYZE conch_fence")
+				databases[version] = db
+			}
+			const advances = 5
+			for token := fences + 1; b.Loop(); token += advances {
+				for version, db := range databases {
+					before := backendCPU(b, db)
+					for i := range advances {
+						execAll(b, db, fmt.Sprintf("CALL conch_fence_advance('customer/%d', %d)", i+1, token+i))
+					}
+					micros[version] = append(micros[version], float64((backendCPU(b, db)-before).Microseconds())/advances)
+				}
+			}
+			b.ReportMetric(0, "ns/op")
+			for version, values := range micros {
+				b.ReportMetric(median(values), version+"-µs")
+			}
+		})
+	}
+}

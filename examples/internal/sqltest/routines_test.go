@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/conch-lock/conch/internal/testing/poll"
 	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk/fence"
 )
@@ -142,6 +143,42 @@ func TestPostgresFenceSupportsShardsTokenListsAndTokenInAppName(t *testing.T) {
 		execAll(t, db, script)
 		protectOrders(t, db)
 	})
+	t.Run("an advance reads few rows", func(t *testing.T) { testAdvanceReadsFewRows(t, server) })
+	t.Run("protecting a table names its parents", func(t *testing.T) { testProtectNamesParents(t, server) })
+}
+
+func testAdvanceReadsFewRows(t *testing.T, server *pgServer) {
+	db := openDB(t, "pgx", server.DSN("app", server.newDatabase(t)))
+	db.SetMaxIdleConns(0) // A connection reports its statistics when it closes.
+	execAll(t, db, server.fenceScript(t), "CREATE TABLE carts (id int)", "CALL conch_fence_protect('carts', 'customer/*')",
+		"INSERT INTO conch_fence SELECT 'customer/' || i, i, NULL, 'lock of cell b' FROM generate_series(1, 5000) i", "ANALYZE conch_fence",
+		"CALL conch_fence_advance('customer/1', 6000, 'lock of cell b')")
+	const statistics = " FROM pg_stat_user_tables WHERE relname = 'conch_fence'"
+	poll.Eventually(t, "the statistics", func() bool { return queryInt(t, db, "SELECT n_tup_upd"+statistics) > 0 })
+	if rows := queryInt(t, db, "SELECT seq_tup_read + idx_tup_fetch"+statistics); rows > 50 {
+		t.Errorf("an advance read %d of 5000 fences, want at most 50", rows)
+	}
+	for _, cell := range []string{"a", "c"} {
+		execAll(t, db, "UPDATE conch_fence SET kind = 'lock of cell "+cell+"' WHERE token = 2500")
+		_, err := db.Exec("CALL conch_fence_advance('customer/1', 6001, 'lock of cell b')")
+		if !strings.Contains(fmt.Sprint(err), "ZC007") {
+			t.Errorf("with one sibling in the cell %s, the advance returned %v, want ZC007", cell, err)
+		}
+	}
+}
+
+func testProtectNamesParents(t *testing.T, server *pgServer) {
+	out, err := server.psqlShell(t, server.newDatabase(t)).runScript(upgradeCommand + `; psql -Xqc "
+		CREATE TABLE customers (id int UNIQUE); CREATE TABLE regions (id int UNIQUE); CREATE TABLE plans (id int UNIQUE);
+		CREATE TABLE scores (id int UNIQUE, a int REFERENCES customers (id) ON DELETE CASCADE, b int REFERENCES plans (id),
+			c int REFERENCES regions (id) ON UPDATE SET NULL, d int REFERENCES scores (id) ON DELETE CASCADE);
+		CALL conch_fence_protect('scores', 'r'); INSERT INTO plans VALUES (1); DELETE FROM plans"`)
+	requireNoError(t, err)
+	for text, want := range map[string]int{"WARNING": 2, "deleting any row of customers": 1, "changing any key of regions": 1} {
+		if got := strings.Count(out, text); got != want {
+			t.Errorf("conch_fence_protect printed %q %d times, want %d:\n%s", text, got, want, out)
+		}
+	}
 }
 
 // followHint requires that a statement fails with a code, and returns the last command that the error's hint recommends.

@@ -23,16 +23,17 @@ upgrades an earlier version in place. It creates the table conch_fence and these
 
   CALL conch_fence_protect('orders', 'import');  once: guard the table orders with the lock import
   SELECT * FROM conch_fence_tables();            list the protected tables
+  SELECT * FROM conch_fence_problems();          list the gaps in their protection
   CALL conch_fence_advance('import', 42);        each new holder, before it reads
-  SELECT conch_fence_check('import', 42);        first in a transaction that writes to other tables
+  SELECT conch_fence_check('import', 42);        first in each transaction
 
 A protected table accepts a write only with the newest fencing token. The flag --fence advances the
 fence, and passes the token to most database drivers:
 
   conch lock import --fence -- ./import
 
-Without that flag, call conch_fence_advance outside a transaction, and set conch.token to the token.
-An advance ends the open transactions of the previous holder.`,
+Without that flag, call conch_fence_advance outside a transaction, and set conch.token in each
+transaction. An advance ends the open transactions of the previous holder.`,
 		Example: example,
 		Args:    app.ExactArgs(),
 		RunE: app.RunWithApp(func(_ context.Context, a *app.App, _ []string) error {
