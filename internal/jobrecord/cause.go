@@ -103,5 +103,8 @@ func RecordLoss(r *Record, token uint64, cause string, took time.Duration) bool 
 // NeedsRestart reports whether a call at t repeats the last run because its command never started. That uses up no attempt.
 func NeedsRestart(r *Record, s Schedule, t time.Time) bool {
 	last := r.Last()
-	return last != nil && last.Cause == CauseNotStarted && t.Sub(last.Begin) < s.Grace && s.Period(t).Begin.Equal(last.Begin)
+	if last == nil || last.Cause != CauseNotStarted {
+		return false
+	}
+	return (s.Grace == 0 || t.Sub(last.Begin) < s.Grace) && s.Period(t).Begin.Equal(last.Begin)
 }

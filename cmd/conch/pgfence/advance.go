@@ -1,31 +1,23 @@
 package pgfence
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
-
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/conch-lock/conch/sdk"
 )
 
 const (
-	// advanceTimeout limits all steps of Advance together.
+	// advanceTimeout limits all steps and attempts of an advance together.
 	advanceTimeout = time.Minute
-	// disconnectTimeout limits the wait for the server to cancel an interrupted statement.
-	disconnectTimeout = time.Second
-)
-
-// The SQLSTATE codes that change the next step or the advice.
-const (
-	protocolViolation = "08P01" // PgBouncer's code for a startup parameter that it does not support
-	undefinedObject   = "42704" // PostgreSQL's code for the same
-	undefinedFunction = "42883"
-	undefinedTable    = "42P01"
+	// The delay between two attempts doubles from minRetryDelay to maxRetryDelay.
+	minRetryDelay, maxRetryDelay = 100 * time.Millisecond, 2 * time.Second
+	// maxConcurrentAdvances limits the connections that one process opens for new holders.
+	maxConcurrentAdvances = 4
 )
 
 // Kind says what a holder holds. A lock and an election of one name do not exclude each other, so a fence accepts only one kind.
@@ -45,79 +37,116 @@ type Holder struct {
 	Token sdk.Token
 }
 
+// Fencer advances and monitors the fences of all holders in one process. It is safe for concurrent use.
+type Fencer struct {
+	getenv   Getenv
+	warnings warningFilter
+	advances chan struct{} // has an element for each running call of Advance
+	monitor  monitor
+}
+
+// New returns a Fencer that passes its warnings, and those of the server, to warn.
+func New(getenv Getenv, warn func(text string)) *Fencer {
+	f := &Fencer{getenv: getenv, warnings: warningFilter{print: warn}, advances: make(chan struct{}, maxConcurrentAdvances)}
+	f.monitor = monitor{check: f.repeatLostAdvances, warn: f.warnings.warn, holders: map[*watchedHolder]bool{}}
+	return f
+}
+
 // Advance advances the holder's fences, and returns the NAME=VALUE entries to add to its command's environment. The command must not
-// start after an error. warn receives the server's warnings.
+// start after an error.
 //
-// Each call reads the settings again and has its own connection, so calls for several holders may run concurrently. The error wraps
-// no other error, so that a timeout of the database is never taken for an outage of the cluster.
-func Advance(ctx context.Context, getenv Getenv, h Holder, warn func(text string)) (env []string, err error) {
-	tokens, err := joinTokens(getenv, h)
+// The error wraps no other error, so that a timeout of the database is never taken for an outage of the cluster.
+func (f *Fencer) Advance(ctx context.Context, h Holder) (env []string, err error) {
+	tokens, err := joinTokens(f.getenv, h)
 	if err != nil {
 		return nil, err
 	}
-	config, source, err := loadConfig(getenv)
-	if err != nil {
-		return nil, err
+	select {
+	case f.advances <- struct{}{}:
+		defer func() { <-f.advances }()
+	case <-ctx.Done():
+		return nil, errors.New("the advance was canceled")
 	}
-	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) {
-		if n.SeverityUnlocalized == "WARNING" {
-			warn(withHint(n.Message, n.Hint))
-		}
-	}
+	err = retry(ctx, f.warnings.warn, func(ctx context.Context) (err error) {
+		env, err = f.tryAdvance(ctx, h, tokens)
+		return err
+	})
+	return env, err
+}
+
+// retry repeats an attempt that fails with a retryable error, for up to advanceTimeout.
+func retry(ctx context.Context, warn func(string), attempt func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, advanceTimeout)
 	defer cancel()
-
-	conn, acceptsOptions, err := connect(ctx, config, tokens)
-	if err != nil {
-		return nil, markIfTransient(explainConnectError(err, source), err)
+	var previous error
+	for delay := minRetryDelay; ; delay = min(2*delay, maxRetryDelay) {
+		err := attempt(ctx)
+		switch {
+		case !isRetryable(err):
+			return err
+		case ctx.Err() != nil:
+			return cmp.Or(previous, err) // An interrupted attempt does not know the cause.
+		case previous == nil:
+			warn(fmt.Sprintf("retrying --fence for up to %.0fs: %v", advanceTimeout.Seconds(), err))
+		}
+		previous = err
+		select {
+		case <-time.After(delay):
+		case <-ctx.Done():
+			return err
+		}
 	}
-	defer disconnect(conn)
-	if err := checkTokensArrive(ctx, conn, tokens); err != nil {
+}
+
+// tryAdvance takes the steps of Advance once, on a new connection.
+func (f *Fencer) tryAdvance(ctx context.Context, h Holder, tokens string) (env []string, err error) {
+	db, err := openDatabase(ctx, f.getenv, tokens, f.warnings.warn)
+	if err != nil {
+		return nil, err
+	}
+	defer db.close()
+	if err := db.checkTokensArrive(ctx, tokens); err != nil {
 		return nil, err
 	}
 	for _, name := range h.Names {
-		_, err := query(ctx, conn, "CALL conch_fence_advance($1, $2, $3)", name, h.Token.String(), string(h.Kind)+" of cell "+h.Cell)
-		if err != nil {
+		if err := db.advance(ctx, h, name); err != nil {
+			return nil, err
+		}
+		if err := db.reportProblems(ctx, name, f.warnings.warn); err != nil {
 			return nil, err
 		}
 	}
-	if err := checkProtectsTable(ctx, conn, h.Names); err != nil {
+	if err := db.checkProtectsTable(ctx, h.Names); err != nil {
 		return nil, err
 	}
-	return commandEnv(getenv, h.Cell, tokens, acceptsOptions), nil
+	return commandEnv(f.getenv, h.Cell, tokens, db.acceptsOptions), nil
 }
 
-// connect opens a connection that carries the tokens. acceptsOptions is false if only the application name can carry them.
-func connect(ctx context.Context, config *pgconn.Config, tokens string) (conn *pgconn.PgConn, acceptsOptions bool, err error) {
-	params, options := config.RuntimeParams, withoutTokens(config.RuntimeParams["options"])
-	params["application_name"] = applicationName(tokens)
-	params["options"] = withTokens(options, tokens)
-	conn, err = pgconn.ConnectConfig(ctx, config)
-	if sqlState(err) != protocolViolation {
-		return conn, true, err
-	}
-	params["options"] = options
-	if options == "" {
-		delete(params, "options")
-	}
-	conn, err = pgconn.ConnectConfig(ctx, config)
-	return conn, false, err
+// advance raises one fence to the holder's token. The procedure rejects a token that would lower the fence.
+func (db *database) advance(ctx context.Context, h Holder, name string) error {
+	_, err := db.query(ctx, "CALL @schema@.conch_fence_advance($1, $2, $3)", name, h.Token.String(), string(h.Kind)+" of cell "+h.Cell)
+	return err
 }
 
-// disconnect closes the connection. pgconn cancels an interrupted statement in the background, which the exit of conch would cut short.
-func disconnect(conn *pgconn.PgConn) {
-	ctx, cancel := context.WithTimeout(context.Background(), disconnectTimeout)
-	defer cancel()
-	_ = conn.Close(ctx) // The advance has been committed or has failed, whatever happens to the connection.
-	select {
-	case <-conn.CleanupDone():
-	case <-ctx.Done():
+// reportProblems warns of the tables of a name that would accept a stale write. Problems with one remedy share a warning.
+func (db *database) reportProblems(ctx context.Context, name string, warn func(string)) error {
+	if !db.listsProblems {
+		return nil
 	}
+	const statement = `SELECT DISTINCT ON (remedy)
+			format('fence: the table %s does not stop stale writes: %s. As its owner, run: %s', name, problem, remedy)
+		FROM @schema@.conch_fence_problems() WHERE resource IS NULL OR resource IN ($1::text, @schema@.conch_fence_wildcard($1::text))
+		ORDER BY remedy, name LIMIT 10`
+	rows, err := db.queryRows(ctx, statement, name)
+	for _, row := range rows {
+		warn(string(row[0]))
+	}
+	return err
 }
 
 // checkTokensArrive returns an error unless the trigger of a protected table would see the tokens on this connection.
-func checkTokensArrive(ctx context.Context, conn *pgconn.PgConn, tokens string) error {
-	seen, err := query(ctx, conn, "SELECT conch_fence_tokens()")
+func (db *database) checkTokensArrive(ctx context.Context, tokens string) error {
+	seen, err := db.query(ctx, "SELECT @schema@.conch_fence_tokens()")
 	switch {
 	case err != nil:
 		return err
@@ -133,85 +162,19 @@ func checkTokensArrive(ctx context.Context, conn *pgconn.PgConn, tokens string) 
 
 // checkProtectsTable returns an error unless one of the names protects a table. A recorded table counts even if it has been dropped,
 // because the command may be about to create it again.
-func checkProtectsTable(ctx context.Context, conn *pgconn.PgConn, names []string) error {
-	const statement = `SELECT EXISTS (SELECT FROM conch_fence WHERE resource = $1::text AND tables <> '{}')
-		OR EXISTS (SELECT FROM conch_fence_tables() WHERE resource IN ($1::text, conch_fence_wildcard($1::text)))`
+func (db *database) checkProtectsTable(ctx context.Context, names []string) error {
+	const statement = `SELECT EXISTS (SELECT FROM @schema@.conch_fence WHERE resource = $1::text AND tables <> '{}')
+		OR EXISTS (SELECT FROM @schema@.conch_fence_tables() WHERE resource IN ($1::text, @schema@.conch_fence_wildcard($1::text)))`
 	for _, name := range names {
-		protects, err := query(ctx, conn, statement, name)
+		protects, err := db.query(ctx, statement, name)
 		if err != nil || protects == "t" {
 			return err
 		}
 	}
-	database, err := query(ctx, conn, "SELECT current_database()")
+	current, err := db.query(ctx, "SELECT current_database()")
 	if err != nil {
 		return err
 	}
 	return fmt.Errorf("no table of the database %s is protected by %s: check the name, or run: CALL conch_fence_protect('TABLE', '%s')",
-		database, strings.Join(names, " or "), strings.ReplaceAll(names[0], "'", "''"))
-}
-
-// query runs a statement, and returns the first value of its result, or "" if that is missing or NULL.
-func query(ctx context.Context, conn *pgconn.PgConn, statement string, args ...string) (string, error) {
-	var values [][]byte
-	for _, arg := range args {
-		values = append(values, []byte(arg))
-	}
-	result := conn.ExecParams(ctx, statement, values, nil, nil, nil).Read()
-	if result.Err != nil {
-		return "", markIfTransient(explainQueryError(result.Err), result.Err)
-	}
-	if len(result.Rows) == 0 || len(result.Rows[0]) == 0 {
-		return "", nil
-	}
-	return string(result.Rows[0][0]), nil
-}
-
-// explainConnectError says why the connection failed, and where its settings came from.
-func explainConnectError(err error, source string) error {
-	var failed *pgconn.ConnectError
-	if errors.As(err, &failed) {
-		err = failed.Unwrap()
-	}
-	// Each address is tried with and without TLS, which often fails in the same way.
-	cause := strings.Join(slices.Compact(strings.Split(err.Error(), "\n")), "; ")
-	switch {
-	case sqlState(err) == undefinedObject && source == fallbackURLVariable:
-		cause += "; set " + urlVariable + " to a URL without the parameters that only your driver knows"
-	case source != urlVariable && source != fallbackURLVariable:
-		cause += "; check PGHOST, PGUSER and PGDATABASE, or set " + urlVariable
-	}
-	return fmt.Errorf("cannot connect to PostgreSQL with %s: %s", source, cause)
-}
-
-// explainQueryError adds the remedy to the error of a statement.
-func explainQueryError(err error) error {
-	var rejection *pgconn.PgError
-	switch {
-	case errors.Is(err, context.DeadlineExceeded):
-		return fmt.Errorf("PostgreSQL did not advance the fence within %.0fs: look for a blocking transaction in pg_stat_activity",
-			advanceTimeout.Seconds())
-	case !errors.As(err, &rejection):
-		return fmt.Errorf("lost the connection to PostgreSQL: %v", err)
-	}
-	hint := rejection.Hint
-	if rejection.Code == undefinedFunction || rejection.Code == undefinedTable {
-		hint = "Check the database and the search_path, or install the current routines: conch fence sql | psql -v ON_ERROR_STOP=1"
-	}
-	return errors.New(withHint(fmt.Sprintf("%s (SQLSTATE %s)", rejection.Message, rejection.Code), hint))
-}
-
-func withHint(message, hint string) string {
-	if hint == "" {
-		return message
-	}
-	return message + ". " + hint
-}
-
-// sqlState returns the code of an error that the server sent, or "" for any other error.
-func sqlState(err error) string {
-	var rejection *pgconn.PgError
-	if errors.As(err, &rejection) {
-		return rejection.Code
-	}
-	return ""
+		current, strings.Join(names, " or "), strings.ReplaceAll(names[0], "'", "''"))
 }

@@ -22,6 +22,8 @@ var (
 	// misplacedAt matches the rest of a URL with an @ that may not end the credentials. pgconn would take a part of the password for
 	// the host or the database, and print that part in its errors.
 	misplacedAt = regexp.MustCompile(`(?s)(@|/|\?.*=).*@`)
+	// parseErrorPrefix matches the part of a pgconn.ParseConfigError that quotes the URL.
+	parseErrorPrefix = regexp.MustCompile("^cannot parse `[^`]*`: ")
 	// printableCause matches the causes of a pgconn.ParseConfigError that never quote the credentials.
 	printableCause = regexp.MustCompile("^cannot parse ``: ((failed to configure TLS|failed to read service|invalid connect_timeout).*)")
 )
@@ -40,26 +42,26 @@ func CheckConfig(getenv Getenv) error {
 	return err
 }
 
-// loadConfig returns the connection settings, and the name of their source for messages. pgconn itself reads the PG variables of this
-// process, and the files of passwords and certificates.
-func loadConfig(getenv Getenv) (config *pgconn.Config, source string, err error) {
+// loadConfig returns the connection settings of each host, and the name of their source for messages. pgconn itself reads the PG variables
+// of this process, and the files of passwords and certificates.
+func loadConfig(getenv Getenv) (hosts []*pgconn.Config, source string, err error) {
 	switch {
 	case getenv.value(urlVariable) != "":
 		source = urlVariable
 	case urlScheme.MatchString(getenv.value(fallbackURLVariable)):
 		source = fallbackURLVariable
 	default:
-		config, err = pgconn.ParseConfig("")
+		hosts, err = parseHosts(getenv, "postgresql://", pgconn.ParseConfig)
 		if err != nil {
-			return nil, "", fmt.Errorf("the PG variables are invalid: %s", strings.TrimPrefix(err.Error(), "cannot parse ``: "))
+			return nil, "", fmt.Errorf("the PG variables are invalid: %s", parseErrorPrefix.ReplaceAllString(err.Error(), ""))
 		}
-		return config, "the PG variables", nil
+		return hosts, "the PG variables", nil
 	}
-	config, err = parseURL(getenv.value(source))
+	hosts, err = parseHosts(getenv, getenv.value(source), parseURL)
 	if err != nil {
 		return nil, "", fmt.Errorf("%s is invalid: %w", source, err)
 	}
-	return config, source, nil
+	return hosts, source, nil
 }
 
 // parseURL parses a PostgreSQL URL. The error quotes no part of the credentials, even if the URL is malformed.

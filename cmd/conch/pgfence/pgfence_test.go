@@ -30,11 +30,11 @@ func TestConfigPrefersFenceURLThenDatabaseURLThenPGHOST(t *testing.T) {
 		{[]string{"DATABASE_URL=mysql://second/db"}, "third"},
 		{nil, "third"},
 	} {
-		config, _, err := loadConfig(environment(c.env...))
+		hosts, _, err := loadConfig(environment(c.env...))
 		if err != nil {
 			t.Errorf("loadConfig with %q failed: %v", c.env, err)
-		} else if config.Host != c.want {
-			t.Errorf("loadConfig with %q chose the host %s, want %s", c.env, config.Host, c.want)
+		} else if hosts[0].Host != c.want {
+			t.Errorf("loadConfig with %q chose the host %s, want %s", c.env, hosts[0].Host, c.want)
 		}
 	}
 }

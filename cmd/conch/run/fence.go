@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/conch-lock/conch/cmd/conch/pgfence"
 	"github.com/conch-lock/conch/cmd/conch/report"
@@ -42,17 +43,7 @@ func (s *holder) advanceFence() (env []string, err error) {
 	var failure error
 	go func() {
 		defer close(done)
-		if s.advances != nil {
-			select {
-			case s.advances <- struct{}{}:
-				defer func() { <-s.advances }()
-			case <-ctx.Done():
-				return
-			}
-		}
-		env, failure = pgfence.Advance(ctx, s.program.Getenv, s.fenceHolder(), func(text string) {
-			s.program.PrintAlways("warning: %s", report.SingleLine(text))
-		})
+		env, failure = s.program.sharedFencer().Advance(ctx, s.fenceHolder())
 	}()
 	interrupt := s.awaitAdvance(done)
 	cancel()
@@ -74,6 +65,21 @@ func (s *holder) advanceFence() (env []string, err error) {
 		s.discard(s.tenure)
 	}
 	return nil, err
+}
+
+// sharedFencer returns the Fencer of all holders in this process.
+func (a *Program) sharedFencer() *pgfence.Fencer {
+	a.fencerOnce.Do(func() {
+		a.fencer = pgfence.New(a.Getenv, func(text string) { a.PrintAlways("warning: %s", report.SingleLine(text)) })
+	})
+	return a.fencer
+}
+
+// watchFence keeps the fence at the holder's token until ctx ends. After a pause, the deadline can show a loss before Err does.
+func (s *holder) watchFence(ctx context.Context) {
+	s.program.sharedFencer().Watch(ctx, s.fenceHolder(), func() bool {
+		return s.tenure.Err() == nil && time.Now().Before(s.tenure.Deadline())
+	})
 }
 
 // awaitAdvance waits until done is closed or the tenure is lost. It returns an error if a terminating signal arrives first.

@@ -30,8 +30,6 @@ type holder struct {
 	stderrCopy io.Writer
 	// afterLoss is called when the command has ended after a loss, before the lock delay is cut short. It may be nil.
 	afterLoss func()
-	// advances limits the concurrent advances of fences to its capacity. It is nil if this process has only one holder.
-	advances chan struct{}
 	// mayGiveUp is passed on as child.Spec.MayGiveUp. It is nil if every signal comes from outside this process.
 	mayGiveUp func() bool
 	// result says how the command ended, and is set before afterLoss is called. It stays nil if the command certainly never started.

@@ -236,18 +236,22 @@ func (l *jobLock) Run(run once.Run) once.Ending {
 	err := h.run("CONCH_LOCK="+name, "CONCH_PERIOD="+run.Begin.In(l.zoneOf(run)).Format(time.RFC3339))
 	l.ran, l.took = true, time.Since(began)
 	final := isFinal(err) || l.request.isStopRequested()
-	if err != nil && l.job.retries() && jobrecord.HasAttemptsLeft(run, l.job.Attempts) && !final {
+	willRetry := err != nil && l.job.retries() && jobrecord.HasAttemptsLeft(run, l.job.Attempts) && !final
+	if willRetry {
 		l.program.warnf("%s, attempt %d: %s; retrying in this period",
 			report.Escape(name), run.Attempt, l.program.Messages.DescribeError(err))
 	}
 	final = final || l.job.link.TakesReports() // The scheduler starts the next attempt, with the job's current line.
 	e := once.Ending{Exit: exitCodeOf(err), Err: err, Lost: l.held.Err() != nil, Final: final, Stderr: string(tail.text)}
+	isExtra := l.job.Manual && run.Attempt > 1 // The period has had its run.
 	switch {
 	case h.result != nil && h.result.DiedFrom != 0 && e.Exit == h.result.Code:
 		e.Cause = jobrecord.CauseSignal
 	case h.result == nil && l.job.link.TakesReports() && isTransientStartFailure(err):
 		e.Cause = jobrecord.CauseNotStarted
 		l.job.link.Send(child.Report{Progress: child.Unavailable})
+	case h.result == nil && !e.Lost && !willRetry && !isExtra && isTransientStartFailure(err):
+		e.Cause, e.Final = jobrecord.CauseNotStarted, true // The period is left to the next call.
 	}
 	if e.Lost && h.result == nil {
 		l.recordLoss(cmp.Or(e.Cause, causeOfLoss(l.held.Err())), l.took, e.Stderr)

@@ -2,8 +2,10 @@ package run
 
 import (
 	"context"
+	"sync"
 	"time"
 
+	"github.com/conch-lock/conch/cmd/conch/pgfence"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -31,6 +33,9 @@ type Program struct {
 	Environment func(exclude []string, extra ...string) []string
 
 	commands commandCounter
+
+	fencerOnce sync.Once
+	fencer     *pgfence.Fencer // see sharedFencer
 }
 
 // printf writes a message to standard error, unless Quiet is set.

@@ -24,9 +24,6 @@ const (
 	ShardCountVariable = "CONCH_SHARDS"
 )
 
-// maxConcurrentAdvances limits the connections that one worker opens to PostgreSQL for --fence.
-const maxConcurrentAdvances = 4
-
 // stopSignal is the reason why a worker stops after a signal.
 type stopSignal struct{ syscall.Signal }
 
@@ -40,10 +37,7 @@ func ElectShards(ctx context.Context, a *Program, r Request, c Candidacy, count 
 	if err := r.checkFenceConfig(a); err != nil {
 		return err
 	}
-	w := &shardRun{
-		program: a, request: r, count: count,
-		advances: make(chan struct{}, maxConcurrentAdvances), commands: map[int]chan<- os.Signal{},
-	}
+	w := &shardRun{program: a, request: r, count: count, commands: map[int]chan<- os.Signal{}}
 	ctx, stop := w.listen(ctx)
 	defer stop()
 	err := w.run(ctx, c)
@@ -55,10 +49,9 @@ func ElectShards(ctx context.Context, a *Program, r Request, c Candidacy, count 
 
 // shardRun is one invocation of conch elect --shards.
 type shardRun struct {
-	program  *Program
-	request  Request
-	count    int
-	advances chan struct{} // has an element for each running advance of a fence
+	program *Program
+	request Request
+	count   int
 	// isStopping is true after a terminating signal. Before that, a command's SIGTERM only means that its shard should move, and the
 	// shard must stay while a process of the command is running.
 	isStopping atomic.Bool
@@ -176,7 +169,7 @@ func (w *shardRun) runCommand(ctx context.Context, s shardworker.Shard) error {
 
 	h := holder{
 		waiter: &waiter{program: w.program, request: &request, signals: signals, session: l.Session()},
-		tenure: &shardTenure{Leadership: l, held: held}, lockDelay: l.Delay(), advances: w.advances, mayGiveUp: w.isStopping.Load,
+		tenure: &shardTenure{Leadership: l, held: held}, lockDelay: l.Delay(), mayGiveUp: w.isStopping.Load,
 	}
 	err := h.run("CONCH_ELECTION="+l.Name(), ShardVariable+"="+strconv.Itoa(s.Index), ShardCountVariable+"="+strconv.Itoa(w.count))
 	if errors.Is(err, errKillAfterExpired) {

@@ -19,7 +19,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// supervise starts the goroutines that implement --on-contention and --watch-file while the command runs. hints delivers the
+// supervise starts the goroutines that implement --on-contention, --fence and --watch-file while the command runs. hints delivers the
 // signals to send to the command, and stop ends the goroutines.
 func (s *holder) supervise() (hints <-chan syscall.Signal, stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
@@ -27,6 +27,9 @@ func (s *holder) supervise() (hints <-chan syscall.Signal, stop func()) {
 	c := make(chan syscall.Signal, 1)
 	if s.request.Contention.Signal != 0 {
 		wg.Go(func() { s.awaitContention(ctx, c) })
+	}
+	if s.request.Fence {
+		wg.Go(func() { s.watchFence(ctx) })
 	}
 	if s.request.WatchFile != "" {
 		wg.Go(func() { watchFile(ctx, s.request.WatchFile, s.request.StaleAfter, s.tenure.Session().Progress) })

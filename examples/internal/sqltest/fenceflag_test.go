@@ -33,6 +33,7 @@ func TestFenceFlagRunsCommandOnlyAfterAdvancingFence(t *testing.T) {
 		{"a leader advances the fence in each term", testEachTerm},
 		{"TLS", testTLS},
 		{"the password stays secret", testPasswordStaysSecret},
+		{"a job that could not start keeps its period", testPeriodIsKept},
 		{"crontab", testCrontab},
 		{"a second cell", testSecondCell},
 		{"authentication", testAuthentication},
@@ -88,7 +89,7 @@ func testFailedSteps(t *testing.T, b bank) {
 	const flags = " --try --at-least 1h --quiet --fence -- touch started"
 	b.expect(t, "conch lock deposit"+flags, 126, "is protected by deposit: check the name")
 	for env, want := range map[string]string{
-		"PGPORT=" + freePort(t):          "cannot connect to PostgreSQL with the PG variables",
+		"PGDATABASE=missing":             "cannot connect to PostgreSQL with the PG variables",
 		"PGDATABASE=postgres":            "conch fence sql | psql",
 		"PGPORT=" + b.startPooler(t, ""): "set application_name_add_host = 1",
 		"CONCH_FENCE_URL=mysql://db":     "CONCH_FENCE_URL is invalid",
@@ -189,13 +190,18 @@ func testPasswordStaysSecret(t *testing.T, b bank) {
 	}
 	for i, c := range []struct{ url, want string }{
 		{postgresURL("secured:wrong-SECRET", b.rig.port, b.name), "password authentication failed"},
-		{postgresURL("secured:SECRET", freePort(t), b.name), "connection refused"},
+		{b.securedURL() + "missing", "does not exist"},
 		{postgresURL("secured:SECRET%zz", b.rig.port, b.name), "CONCH_FENCE_URL is invalid"},
 		{b.securedURL(), "no table of the database"},
 	} {
 		line := fmt.Sprintf("conch once secret%d --every 24h --keep-stderr --fence -- true", i)
 		wantSecret("the error", b.with("CONCH_FENCE_URL="+c.url).expect(t, line, 126, c.want))
 	}
+	unreachable := b.with("CONCH_FENCE_URL=" + postgresURL("secured:SECRET", freePort(t), b.name))
+	retrying := unreachable.start(t, "conch lock deposits --fence -- true")
+	retrying.await(t, "connection refused")
+	retrying.signal(t, syscall.SIGTERM)
+	wantSecret("the warning", retrying.wantExit(t, -1, "retrying --fence"))
 	misplaced := b.with("CONCH_FENCE=" + b.securedURL())
 	wantSecret("the usage error", misplaced.expect(t, "conch lock deposits -- true", 64, "put the database's URL into CONCH_FENCE_URL"))
 	wantSecret("the usage error", b.expect(t, "conch lock deposits --fence="+b.securedURL()+" -- true", 64, "CONCH_FENCE_URL"))
@@ -206,6 +212,20 @@ func testPasswordStaysSecret(t *testing.T, b bank) {
 	const listAncestors = `sh -c 'ps -ww -o args -p $$,$PPID,$(ps -o ppid= -p $PPID | tr -d " "); conch locks show deposits -o json'`
 	holder := b.with("CONCH_FENCE_URL=" + b.securedURL())
 	wantSecret("the process list", holder.expect(t, "conch lock deposits --show-args --fence -- "+listAncestors, 0, "__guard"))
+}
+
+// A rejected credential is the transient error that fails without a wait.
+func testPeriodIsKept(t *testing.T, b bank) {
+	rejected := b.with("CONCH_FENCE_URL=" + postgresURL("secured:expired", b.rig.port, b.name))
+	for i, flags := range []string{"", "--attempts 2"} {
+		execAll(t, b.db, fmt.Sprintf("CALL conch_fence_protect('account', 'kept%d')", i))
+		line := fmt.Sprintf("conch once kept%d --every 8760h %s --fence -- %s", i, flags, psqlAddOne)
+		rejected.expect(t, line, 126, "was not started")
+		b.expect(t, line, 0, "")
+		rejected.expect(t, fmt.Sprintf("conch once run kept%d --fence -- true", i), 126, "was not started")
+		b.expect(t, line, 0, "skipped")
+		b.wantBalance(t, 101+i)
+	}
 }
 
 func testCrontab(t *testing.T, b bank) {

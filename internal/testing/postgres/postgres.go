@@ -101,18 +101,41 @@ func (s *Server) Restart(downtime time.Duration) error {
 	return s.startProcess()
 }
 
+// CreateReplica copies the server's data to a replica, which receives no later change.
+func (s *Server) CreateReplica() error {
+	// The last --pgdata counts.
+	return s.runBinary("pg_basebackup", "--pgdata", s.replicaDir(), "--host", s.Dir, "--username", "conch",
+		"--write-recovery-conf", "--checkpoint", "fast", "--no-sync")
+}
+
+// FailOver crashes the server, and promotes the replica of CreateReplica at the same address.
+func (s *Server) FailOver() error {
+	if err := s.runBinary("pg_ctl", "--mode", "immediate", "--wait", "stop"); err != nil {
+		return err
+	}
+	if err := errors.Join(os.RemoveAll(s.dataDir()), os.Rename(s.replicaDir(), s.dataDir())); err != nil {
+		return err
+	}
+	if err := s.startProcess(); err != nil {
+		return err
+	}
+	return s.runBinary("pg_ctl", "--wait", "promote")
+}
+
 func (s *Server) startProcess() error {
 	options := fmt.Sprintf("-c listen_addresses='' -c unix_socket_directories='%s' -c fsync=off", s.Dir)
 	return s.runBinary("pg_ctl", "--log", s.logFile(), "--options", options, "--wait", "start")
 }
 
-func (s *Server) logFile() string { return filepath.Join(s.Dir, "server.log") }
+func (s *Server) dataDir() string    { return filepath.Join(s.Dir, "data") }
+func (s *Server) replicaDir() string { return filepath.Join(s.Dir, "replica") }
+func (s *Server) logFile() string    { return filepath.Join(s.Dir, "server.log") }
 
 // runBinary runs one of the server's binaries on its data directory.
 func (s *Server) runBinary(program string, args ...string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, filepath.Join(s.Bin, program), append([]string{"--pgdata", filepath.Join(s.Dir, "data")}, args...)...)
+	cmd := exec.CommandContext(ctx, filepath.Join(s.Bin, program), append([]string{"--pgdata", s.dataDir()}, args...)...)
 	cmd.Dir = s.Dir
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: s.User}
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "LC_ALL=C"}
