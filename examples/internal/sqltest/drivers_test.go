@@ -51,6 +51,10 @@ func driverRows() []driverRow {
 	pg8000 := driverChange{
 		"pass `application_name=os.environ[\"PGAPPNAME\"]`", pythonClient + "pg8000 $URL $AMOUNT application_name=$PGAPPNAME", withoutToken,
 	}
+	sqlalchemy := driverChange{
+		"pass `connect_args={\"server_settings\": {\"application_name\": os.environ[\"PGAPPNAME\"]}}`",
+		pythonClient + "sqlalchemy $URL $AMOUNT application_name=$PGAPPNAME", withoutToken,
+	}
 	psycopg, django := pipInstall("psycopg[binary]"), pipInstall("psycopg[binary]", "django")
 	return []driverRow{
 		{name: "psql", tier: tier.CI, command: `"$SOURCES/deposit.sh" $URL $AMOUNT`},
@@ -63,6 +67,10 @@ func driverRows() []driverRow {
 		{
 			name: "asyncpg", tier: tier.Full, install: pipInstall("asyncpg"), command: pythonClient + "asyncpg $URL $AMOUNT",
 			direct: asyncpg, pooled: asyncpg,
+		},
+		{
+			name: "SQLAlchemy with asyncpg", tier: tier.Full, install: pipInstall("sqlalchemy[asyncio]", "asyncpg"),
+			command: pythonClient + "sqlalchemy $URL $AMOUNT", direct: sqlalchemy, pooled: sqlalchemy,
 		},
 		{
 			name: "pg8000", tier: tier.Full, install: pipInstall("pg8000"), command: pythonClient + "pg8000 $URL $AMOUNT",

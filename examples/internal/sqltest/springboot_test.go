@@ -57,7 +57,7 @@ func TestSpringBootExampleLosesNoUpdateWhenInstanceIsPaused(t *testing.T) {
 	url := "jdbc:postgresql://" + forwardToSocket(t, filepath.Join(database.Dir, ".s.PGSQL.5432")) + "/postgres?user=conch"
 	first, second := startInstance(t, project, url, c), startInstance(t, project, url, c)
 	// On a busy machine the pause can miss the time between the read and the write.
-	for first.count("rejected the stale token") == 0 {
+	for first.count("the deposit failed: Connection is closed") == 0 {
 		first.awaitMore(t, " read ", 1)
 		requireNoError(t, first.process.Signal(syscall.SIGSTOP))
 		second.awaitMore(t, " wrote ", 2)

@@ -86,6 +86,13 @@ var postgresTraps = map[string]string{
 		a: BEGIN; SELECT * FROM orders FOR UPDATE
 		b: advance r 6
 		a: SET LOCAL conch.token = 5; DELETE FROM orders => ZC001`,
+	"a session's token lets the next user of a pooled connection write, unless it checks its own token": `
+		a: CALL conch_fence_advance('r', 6)
+		a: SET conch.token = 6
+		a: INSERT INTO orders VALUES (5)
+		a: SELECT conch_fence_check('r', 5), set_config('conch.token', '5', true); INSERT INTO orders VALUES (5) => ZC001
+		b: SELECT conch_fence_check('r', 6), set_config('conch.token', '6', true); INSERT INTO orders VALUES (6)
+		b: INSERT INTO orders VALUES (5) => ZC003`,
 	"partitions": `
 		a: CREATE TABLE p (id int) PARTITION BY LIST (id); CREATE TABLE p1 PARTITION OF p FOR VALUES IN (1)
 		a: CALL conch_fence_protect('p1', 'r') => protect the parent

@@ -5,6 +5,7 @@ The optional argument is passed to the driver's connect function.
 
 import asyncio
 import sys
+import uuid
 from urllib.parse import urlsplit
 
 
@@ -41,6 +42,22 @@ def connect_asyncpg(url, keywords):
     return lambda statement: loop.run_until_complete(db.fetch(statement))
 
 
+def connect_sqlalchemy(url, keywords):
+    from sqlalchemy.ext.asyncio import create_async_engine
+
+    # PgBouncer's transaction mode needs unique names for prepared statements.
+    pooling = {"statement_cache_size": 0, "prepared_statement_name_func": lambda: uuid.uuid4().hex}
+    engine = create_async_engine(url.replace("://", "+asyncpg://"), connect_args={"server_settings": keywords, **pooling})
+    loop = asyncio.new_event_loop()
+
+    async def run(statement):
+        async with engine.begin() as db:
+            result = await db.exec_driver_sql(statement)
+            return result.all() if result.returns_rows else None
+
+    return lambda statement: loop.run_until_complete(run(statement))
+
+
 def connect_pg8000(url, keywords):
     import pg8000.native
 
@@ -49,7 +66,7 @@ def connect_pg8000(url, keywords):
 
 
 def main(driver, url, amount, *keywords):
-    connect = {"psycopg": connect_psycopg, "django": connect_django, "asyncpg": connect_asyncpg, "pg8000": connect_pg8000}[driver]
+    connect = globals()["connect_" + driver]
     run = connect(url, dict(keyword.split("=", 1) for keyword in keywords))
     balance = run("SELECT balance FROM account")[0][0]
     print("read", balance, flush=True)

@@ -20,6 +20,7 @@ class Account {
   /** Adds 1, with a slow step between the read and the write. Without fencing, a paused instance would undo deposits. */
   @Transactional
   public void deposit(long token) throws InterruptedException {
+    database.queryForList("SELECT conch_fence_check('account', ?)", token);
     database.queryForObject("SELECT set_config('conch.token', ?, true)", String.class, Long.toString(token));
     int balance = database.queryForObject("SELECT balance FROM account", Integer.class);
     LOG.info("read {} with token {}", balance, token);

@@ -4,7 +4,6 @@ import io.github.conchlock.conch.Conch;
 import io.github.conchlock.conch.Lease;
 import io.github.conchlock.conch.LockLostException;
 import io.github.conchlock.conch.LockOptions;
-import java.sql.SQLException;
 import java.time.Duration;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
@@ -12,13 +11,13 @@ import org.springframework.dao.DataAccessException;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.scheduling.annotation.Scheduled;
 import org.springframework.stereotype.Component;
+import org.springframework.transaction.TransactionException;
 
 /** Makes a deposit under a lock. The lock encloses the transaction, so that it covers both the read and the commit. */
 @Component
 class Deposits {
   private static final Logger LOG = LoggerFactory.getLogger(Deposits.class);
   private static final LockOptions OPTIONS = LockOptions.builder().ttl(Duration.ofSeconds(3)).build();
-  private static final String STALE_TOKEN = "ZC001";
 
   private final Conch conch;
   private final JdbcTemplate database;
@@ -39,11 +38,9 @@ class Deposits {
       LOG.info("wrote a deposit with token {}", lease.token());
     } catch (LockLostException e) {
       LOG.warn("lost the lock: {}", e.getMessage());
-    } catch (DataAccessException e) {
-      if (!(e.getMostSpecificCause() instanceof SQLException cause && STALE_TOKEN.equals(cause.getSQLState()))) {
-        throw e;
-      }
-      LOG.warn("PostgreSQL rejected the stale token");
+    } catch (DataAccessException | TransactionException e) {
+      // A stale token fails with ZC001. If the successor has ended the connection instead, the rollback fails too.
+      LOG.warn("the deposit failed: {}", e.getMostSpecificCause().getMessage());
     }
   }
 }
