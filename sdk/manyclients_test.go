@@ -169,8 +169,11 @@ func TestFailoverFromSilentSiteTriesEveryNodeSoon(t *testing.T) {
 		f.withLock(func() { f.nodes["n1:1"].dropsTraffic, f.nodes["n2:1"].dropsTraffic = true, true })
 		time.Sleep(DefaultTTL)
 		silent, healthy := dials.dialTimes("n2:1"), dials.dialTimes("n3:1")
-		if len(silent) != 1 || len(healthy) != 1 || healthy[0]-silent[0] > urgentDialPass {
-			t.Errorf("the client dialed the silent n2 at %v and n3 at %v, want one dial each within %v", silent, healthy, urgentDialPass)
+		if len(silent) != 1 || len(healthy) != 1 {
+			t.Fatalf("the client dialed the silent n2 at %v and n3 at %v, want one dial each", silent, healthy)
+		}
+		if gap := healthy[0] - silent[0]; gap > urgentDialPass {
+			t.Errorf("the client dialed n3 %v after the silent n2, want at most %v", gap, urgentDialPass)
 		}
 		wantHealthy(t, sessions)
 	})

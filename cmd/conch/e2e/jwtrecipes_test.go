@@ -125,14 +125,17 @@ func TestKubernetesJWTRecipeSurvivesKeyRotation(t *testing.T) {
 	kubectl := "kubectl() { curl -fsS " + c.issuer.URL + "$3; }\n"
 	c.writeFile("backup.sh", "#!/bin/sh\n")
 	c.writeFile("pod", c.newJWT(time.Hour))
+	recipe := func(text string) string {
+		return kubectl + strings.ReplaceAll(exampleWith(t, "docs/security.md", text), "https://oidc.example.com", c.issuer.URL)
+	}
 	localize := strings.NewReplacer("/var/run/secrets/tokens/conch", "pod", "issuer add", "issuer add --keys-cacert ca")
-	c.runScript(kubectl + localize.Replace(exampleWith(t, "docs/security.md", "./backup.sh    # in a pod")))
+	c.runScript(localize.Replace(recipe("# in a pod")))
 	const lock = "--credential-file pod --timeout 2s lock team-a/backup -- true"
 	c.rotateKey()
 	c.writeFile("pod", c.newJWT(time.Hour))
 	c.retryUntilAccepted(lock)
 
-	pin := kubectl + "issuer=" + c.issuer.URL + "\n" + exampleWith(t, "docs/security.md", "/openid/v1/jwks")
+	pin := recipe("/openid/v1/jwks")
 	c.runScript(pin)
 	c.mustRun(lock)
 	c.rotateKey()
