@@ -57,7 +57,7 @@ Nodes fetch the issuer's signing keys (JWKS) through OIDC discovery, or from the
 nodes cannot reach the issuer, pass the keys as a file:
 
   kubectl get --raw /openid/v1/jwks > keys.json`,
-		Example: `  conch auth issuer add k8s --url https://kubernetes.default.svc.cluster.local --keys keys.json
+		Example: `  conch auth issuer add k8s --url https://oidc.k8s.example.com
   conch auth issuer add ci --url https://gitlab.example.com --claim project_path
   conch auth issuer add sso --url https://login.example.com --client-id conch --claim sub
   conch auth grant add client k8s/team-a/ --under team-a`,
