@@ -108,6 +108,9 @@ func (f *Fencer) tryAdvance(ctx context.Context, h Holder, tokens string) (env [
 	if err := db.checkTokensArrive(ctx, tokens); err != nil {
 		return nil, err
 	}
+	if err := db.checkRestored(ctx); err != nil {
+		return nil, err
+	}
 	for _, name := range h.Names {
 		if err := db.advance(ctx, h, name); err != nil {
 			return nil, err
@@ -142,6 +145,21 @@ func (db *database) reportProblems(ctx context.Context, name string, warn func(s
 		warn(string(row[0]))
 	}
 	return err
+}
+
+// checkRestored returns a transient error while a dump is being restored, which creates keys and triggers last. An advance before
+// then would insert a duplicate of its fence, and the restore would fail to create the primary key.
+func (db *database) checkRestored(ctx context.Context) error {
+	// A table without the column next needs an upgrade instead, which the advance reports.
+	const statement = `SELECT EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass($1) AND attname = 'next'
+		AND NOT (EXISTS (SELECT FROM pg_index WHERE indrelid = attrelid AND indisunique)
+			AND EXISTS (SELECT FROM pg_trigger WHERE tgrelid = attrelid AND tgname = 'conch_fence_drain')))`
+	isIncomplete, err := db.query(ctx, statement, db.schema+".conch_fence")
+	if isIncomplete != "t" {
+		return err
+	}
+	return transientError{error: errors.New("the table conch_fence lacks its primary key or its trigger: " +
+		"wait for the restore to finish, or add a missing key and run: " + installCommand)}
 }
 
 // checkTokensArrive returns an error unless the trigger of a protected table would see the tokens on this connection.

@@ -147,10 +147,21 @@ func removeClientParams(config *pgconn.Config) {
 	}
 }
 
+// appliesTo reports whether psql would use a parameter for the host of the settings.
+func appliesTo(config *pgconn.Config, name string) bool {
+	switch name {
+	case "requirepeer":
+		return isSocket(config.Host)
+	case "sslcrl", "sslcrldir":
+		return slices.ContainsFunc(listAttempts(config), func(attempt *pgconn.FallbackConfig) bool { return attempt.TLSConfig != nil })
+	}
+	return true
+}
+
 // applySecurityParams enforces or rejects each parameter that asks for more security. The settings must have one host.
 func applySecurityParams(getenv Getenv, config *pgconn.Config) error {
 	for _, name := range unsupportedParams {
-		if takeParam(getenv, config, name) != "" {
+		if takeParam(getenv, config, name) != "" && appliesTo(config, name) {
 			return fmt.Errorf("%s is not supported: to connect without it, set %s to a URL with an empty %[1]s=", name, urlVariable)
 		}
 	}

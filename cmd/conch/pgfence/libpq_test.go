@@ -35,8 +35,9 @@ func TestSecurityParametersAreEnforcedOrRejected(t *testing.T) {
 	for _, param := range []string{"sslcrl=file", "sslcrldir=dir", "requirepeer=postgres", "gssencmode=require", "requiressl=1"} {
 		name, value, _ := strings.Cut(param, "=")
 		variable := "PG" + strings.ToUpper(name) + "=" + value
-		mustLoad(t, "postgres://db?"+name+"=", variable)
-		for _, env := range [][]string{{"DATABASE_URL=postgres://db?" + param}, {"DATABASE_URL=postgres://db", variable}} {
+		const url = "postgres://db,%2Fsocket"
+		mustLoad(t, url+"?"+name+"=", variable)
+		for _, env := range [][]string{{"DATABASE_URL=" + url + "?" + param}, {"DATABASE_URL=" + url, variable}} {
 			if err := CheckConfig(environment(env...)); !strings.Contains(fmt.Sprint(err), name) {
 				t.Errorf("CheckConfig with %q returned %v, want an error that names %s", env, err, name)
 			}
@@ -45,6 +46,15 @@ func TestSecurityParametersAreEnforcedOrRejected(t *testing.T) {
 	for _, host := range mustLoad(t, "postgres://a,b?sslmode=require", "PGSSLMINPROTOCOLVERSION=TLSv1.3") {
 		if got := host.TLSConfig.MinVersion; got != tls.VersionTLS13 {
 			t.Errorf("the host %s needs %s, want TLS 1.3", host.Host, tls.VersionName(got))
+		}
+	}
+}
+
+func TestSecurityParametersOfAnotherTransportAreAccepted(t *testing.T) {
+	for _, rest := range []string{"db?requirepeer=postgres", "db?sslmode=disable&sslcrl=file", "%2Fsocket?sslcrldir=dir"} {
+		params := mustLoad(t, "postgres://"+rest)[0].RuntimeParams
+		if params["requirepeer"]+params["sslcrl"]+params["sslcrldir"] != "" {
+			t.Errorf("with %s, the server gets %v, want no parameter of the client", rest, params)
 		}
 	}
 }

@@ -105,6 +105,9 @@ func (f *Fencer) repeatLostAdvances(ctx context.Context, holders []*watchedHolde
 		return err
 	}
 	defer db.close()
+	if err := db.checkRestored(searchCtx); err != nil {
+		return err
+	}
 	stored, err := db.readFences(searchCtx, holders)
 	if err != nil {
 		return err

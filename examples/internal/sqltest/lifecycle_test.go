@@ -257,3 +257,30 @@ func TestFencedHoldersOutlastRestartAndFailover(t *testing.T) {
 		t.Errorf("the newer holder's fence is at %d, want %d", got, newer)
 	}
 }
+
+func TestAdvancesWaitForARestoreToFinish(t *testing.T) {
+	tier.Require(t, tier.Release, "it waits for the periodic check of the fences")
+	t.Parallel()
+	b := startLifeRig(t).newLifeBank(t, plainAccount)
+	execAll(t, b.db, "CREATE TABLE orders (id int)", "CALL conch_fence_protect('orders', 'orders')",
+		"CALL conch_fence_advance('orders', 1)")
+	stale := b.connectAsHolder(t, "app")
+	b.mustRun(t, "pg_dump -Fc -f dump")
+	holder := b.start(t, "conch lock deposits --fence -- sh -c 'echo started; read -r _; "+psqlAddOne+"'")
+	holder.await(t, "started\n")
+
+	const restore = `pg_restore --single-transaction -d "$PGDATABASE" dump `
+	execAll(t, b.db, "DROP TABLE account, orders, conch_fence")
+	b.mustRun(t, restore+"--clean --if-exists --section pre-data")
+	newcomer := b.start(t, "conch lock orders --fence -- true")
+	newcomer.await(t, "wait for the restore")
+	holder.await(t, "wait for the restore")
+	b.mustRun(t, restore+"--section data --section post-data")
+
+	newcomer.wantExit(t, 0, "")
+	holder.await(t, "advanced again")
+	wantStale(t, stale, "account")
+	holder.proceed(t)
+	holder.wantExit(t, 0, "")
+	b.wantBalance(t, 101)
+}
