@@ -71,6 +71,19 @@ var lifeEvents = []lifeEvent{
 			CREATE VIEW account AS TABLE table_behind_the_view`,
 		report: "ZC008", exitCode: 126, remedy: "CALL conch_fence_protect('TABLE_BEHIND_THE_VIEW', 'deposits')",
 	},
+	{
+		name: "view of a new table and the old one", sql: renameAccount + `CREATE TABLE table_behind_the_view AS TABLE renamed;
+			CREATE VIEW account AS SELECT * FROM table_behind_the_view WHERE id IN (SELECT id FROM renamed)`,
+		report: "ZC008", exitCode: 126, remedy: "CALL conch_fence_protect('TABLE_BEHIND_THE_VIEW', 'deposits')",
+	},
+	{
+		name: "table in place of the view", sql: "DROP VIEW account; CREATE TABLE account AS TABLE renamed",
+		action: func(t *testing.T, b bank) {
+			execAll(t, b.db, renameAccount+"CREATE VIEW account AS TABLE renamed")
+			b.mustRun(t, `psql -Xc "CALL conch_fence_advance('deposits', $(psql -XAtc 'SELECT token FROM conch_fence'))"`)
+		},
+		report: "ZC008", exitCode: 126, remedy: "CALL conch_fence_protect('public.account', 'deposits')",
+	},
 	{name: "swap and protect", sql: swapAccount + protectAccount},
 	{name: "swap by a holder", sql: swapAccount, staleRole: "app", nextRole: "app", report: "accepted stale writes until now"},
 	{
@@ -112,6 +125,12 @@ var lifeEvents = []lifeEvent{
 	},
 
 	{name: "separate owner"},
+	{name: "upgrade without EXECUTE for PUBLIC", action: func(t *testing.T, b bank) {
+		execAll(t, b.db, "DROP FUNCTION conch_fence_current_tables, conch_fence_disconnect",
+			"ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON ROUTINES FROM PUBLIC",
+			"REVOKE EXECUTE ON ALL ROUTINES IN SCHEMA public FROM PUBLIC",
+			"GRANT EXECUTE ON ALL ROUTINES IN SCHEMA public TO other", b.rig.fenceScript(t))
+	}},
 	{name: "group role", staleRole: "blue", nextRole: "green"},
 	{name: "SET role to the owner", staleRole: "deployer", nextRole: "deployer"},
 	{name: "SET role to a group", staleRole: "blue", nextRole: "temporary_login"},

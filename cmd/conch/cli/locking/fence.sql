@@ -228,7 +228,7 @@ LANGUAGE sql IMMUTABLE AS $$
   SELECT regexp_replace(resource_name, '/[^/]*$', '/*')
 $$;
 
--- Internal: reports whether a relation has the trigger, or is a view of a table that has it, as after a rename without downtime.
+-- Internal: reports whether a relation has the trigger, or is a view of tables that all have it, as after a rename without downtime.
 CREATE OR REPLACE FUNCTION conch_fence_is_protected(target oid) RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -239,17 +239,20 @@ BEGIN
       SELECT refobjid FROM sources JOIN pg_rewrite r ON ev_class = id AND rulename = '_RETURN'
         JOIN pg_depend ON classid = 'pg_rewrite'::regclass AND objid = r.oid AND refclassid = 'pg_class'::regclass
     )
-    SELECT FROM sources JOIN pg_trigger ON tgrelid = id AND tgname = 'conch_fence');
+    SELECT FROM sources JOIN pg_class c ON c.oid = id AND relkind <> 'v' LEFT JOIN pg_trigger ON tgrelid = id AND tgname = 'conch_fence'
+    HAVING bool_and(tgrelid IS NOT NULL));
 END $$;
 
 -- Internal: lists the recorded tables that are gone, with the unprotected table that now has the name, if there is one.
 -- A table that has kept its OID and lost its trigger is not listed, because its protection was removed on purpose.
+-- A protected view is listed without a replacement, so that its name stays recorded.
 CREATE OR REPLACE FUNCTION conch_fence_lost_tables(resource_name text) RETURNS TABLE (name text, entry jsonb, replacement oid)
 LANGUAGE sql STABLE AS $$
-  SELECT key, value, c.oid
+  SELECT key, value, CASE WHEN NOT @schema@.conch_fence_is_protected(c.oid) THEN c.oid END
   FROM @schema@.conch_fence CROSS JOIN jsonb_each(tables)
     LEFT JOIN pg_class c ON relname = (parse_ident(key))[2]::name AND format('%s.%I', relnamespace::regnamespace, relname) = key
-  WHERE resource = resource_name AND c.oid IS DISTINCT FROM (value ->> 'id')::oid AND NOT @schema@.conch_fence_is_protected(c.oid)
+  WHERE resource = resource_name AND c.oid IS DISTINCT FROM (value ->> 'id')::oid
+    AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgname = 'conch_fence')
 $$;
 
 -- Internal: returns the tables that a resource protects now, in the format of the column tables.
@@ -519,6 +522,21 @@ BEGIN
     RAISE WARNING 'fence: "%": % of % now needs the lock too, because the foreign key % writes to %',
       resource_name, reference.action, reference.parent, reference.conname, target
       USING HINT = 'Make those changes under the lock, change the foreign key to NO ACTION, or drop it and let the holder remove orphans.';
+  END LOOP;
+END $$;
+
+-- Where PUBLIC may not execute new routines, the roles that may advance need the routines that version 1.3.0 lacked.
+DO $$
+DECLARE
+  holder text;
+BEGIN
+  FOR holder IN
+    SELECT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END
+    FROM pg_proc, aclexplode(coalesce(proacl, acldefault('f', proowner)))
+    WHERE oid = $name$@schema@.conch_fence_advance(text, bigint, text)$name$::regprocedure
+  LOOP
+    EXECUTE 'GRANT EXECUTE ON FUNCTION conch_fence_disconnect, conch_fence_root, conch_fence_problems, conch_fence_is_protected, '
+      'conch_fence_current_tables TO ' || holder;
   END LOOP;
 END $$;
 
