@@ -18,6 +18,7 @@ type artifacts struct {
 	out        string // the output directory
 	version    string
 	commitTime time.Time // the timestamp of all packed files
+	signer     *signer   // nil if the artifacts are not signed
 	names      []string
 	binaries   []*builtBinary
 }

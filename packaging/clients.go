@@ -28,6 +28,9 @@ with tempfile.TemporaryDirectory() as tools:
 
 // buildPythonClient makes the packages that pip installs.
 func buildPythonClient(r *artifacts, source string) error {
+	if err := rewriteReadmeLinks(source, "clients/python", r.version); err != nil {
+		return err
+	}
 	dir := filepath.Join(source, "clients", "python")
 	if err := replaceOnce(
 		filepath.Join(dir, "src", "conch", "__init__.py"), `"`+cli.Release+`"`, `"`+pythonVersion(r.version)+`"`,
@@ -59,6 +62,9 @@ func pythonVersion(version string) string {
 
 // buildNodeClient builds the npm package, which is an archive of the files that package.json lists, in the directory package.
 func buildNodeClient(r *artifacts, source string) error {
+	if err := rewriteReadmeLinks(source, "clients/node", r.version); err != nil {
+		return err
+	}
 	dir := filepath.Join(source, "clients", "node")
 	if err := replaceOnce(filepath.Join(dir, "package.json"), `"version": "`+cli.Release+`"`, `"version": "`+r.version+`"`); err != nil {
 		return err

@@ -16,6 +16,9 @@ var javaModules = []struct{ dir, artifact string }{
 	{".", "conch-parent"}, {"client", "conch-client"}, {"shedlock", "conch-shedlock"}, {"spring-integration", "conch-spring-integration"},
 }
 
+// javaFileSuffixes lists the files that are published for each module.
+var javaFileSuffixes = []string{".pom", ".jar", "-sources.jar", "-javadoc.jar"}
+
 // buildJavaClient makes the jars of the Java client, with their sources, Javadoc and POMs.
 func buildJavaClient(r *artifacts, source string) error {
 	root := filepath.Join(source, "clients", "java")
@@ -31,7 +34,7 @@ func buildJavaClient(r *artifacts, source string) error {
 		return fmt.Errorf("mvn package: %w\n%s", err, bytes.TrimSpace(out))
 	}
 	for _, module := range javaModules[1:] {
-		for _, suffix := range []string{".pom", ".jar", "-sources.jar", "-javadoc.jar"} {
+		for _, suffix := range javaFileSuffixes {
 			name := module.artifact + "-" + r.version + suffix
 			r.addName(name)
 			if err := copyFile(filepath.Join(root, module.dir, "target", module.artifact+suffix), filepath.Join(r.out, name)); err != nil {

@@ -60,11 +60,10 @@ func selectTargets(list string) (some []target, err error) {
 
 func buildArtifacts(out string, targets []target, whole bool, version string, checkout func(dir string) error) (err error) {
 	r := &artifacts{out: out, version: cli.Release}
-	var key *signer
 	if whole {
 		r.version, err = releaseVersion(version)
 		if err == nil {
-			key, err = loadSigner(os.Getenv)
+			r.signer, err = loadSigner(os.Getenv)
 		}
 		if err != nil {
 			return err
@@ -100,7 +99,7 @@ func buildArtifacts(out string, targets []target, whole bool, version string, ch
 			continue
 		}
 		for _, format := range []string{"deb", "rpm"} {
-			if err := buildLinuxPackage(r, p, shared, format, key); err != nil {
+			if err := buildLinuxPackage(r, p, shared, format, r.signer); err != nil {
 				return fmt.Errorf("%s for %s: %w", format, t, err)
 			}
 		}
@@ -123,10 +122,10 @@ func buildArtifacts(out string, targets []target, whole bool, version string, ch
 	if err := r.writeChecksums(); err != nil || !whole {
 		return err
 	}
-	if key == nil {
+	if r.signer == nil {
 		fmt.Println("UNSIGNED: SIGNING_KEY=FILE names a private key of OpenPGP")
 		return nil
 	}
-	fmt.Printf("signed by %X\n", key.key.PrimaryKey.Fingerprint)
-	return key.signFile(out, sumsFile)
+	fmt.Printf("signed by %X\n", r.signer.key.PrimaryKey.Fingerprint)
+	return r.signer.signFile(out, sumsFile)
 }

@@ -7,8 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"golang.org/x/mod/module"
-
+	"github.com/conch-lock/conch/cmd/conch/cli"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
@@ -94,24 +93,41 @@ func TestGoGetWorksFromPrivateRepositoryAsDocumented(t *testing.T) {
 	runBash(t, user, "go mod init user\n"+lines+"go build", isolatedGoEnv(t)...)
 }
 
-// TestGocronModuleRequiresConchVersionWithEverySDKNameThatItUses checks that the commit of Conch that sdk/gocron/go.mod requires declares
-// everything that sdk/gocron uses of the packages sdk and once. Users of sdk/gocron get that commit, not the current commit.
-func TestGocronModuleRequiresConchVersionWithEverySDKNameThatItUses(t *testing.T) {
-	mod, err := os.ReadFile("../sdk/gocron/go.mod")
+// TestGoGetWorksFromTagsWithChecksumsOfProxyArchive tags a copy of the repository with the documented commands. Users of sdk/gocron
+// get the root module that its go.mod requires, because Go ignores the replacements of dependencies.
+func TestGoGetWorksFromTagsWithChecksumsOfProxyArchive(t *testing.T) {
+	archive := filepath.Join(buildTestRelease(t), "conch-"+testVersion+"-goproxy.tar.gz")
+	repository, user, proxy := bareClone(t), t.TempDir(), t.TempDir()
+	env := append(isolatedGoEnv(t), "GOPRIVATE="+rootModule, "REPOSITORY="+repository)
+	tagging := strings.ReplaceAll(exampleByReason(t, "docs/development/releasing.md", "publishes a release"), cli.Release, testVersion)
+	runBash(t, t.TempDir(), `git clone --quiet "$REPOSITORY" .; `+tagging, env...)
+
+	must(t, os.WriteFile(filepath.Join(user, "main.go"), []byte(importingProgram), 0o644))
+	download := "go mod download " + rootModule + " " + rootModule + "/" + gocronDir + "\n"
+	upgrade := "go get " + rootModule + "@v" + testVersion + "\n"
+	runBash(t, user, `git config --global url."file://$REPOSITORY".insteadOf `+repositoryURL+`
+go mod init user
+go get `+rootModule+"/"+gocronDir+"@v"+testVersion+`
+go run .
+cp go.mod first.mod; cp go.sum first.sum
+`+upgrade, env...)
+
+	// With an empty module cache, Go checks the modules of the archive against the checksums of the tags.
+	runBash(t, proxy, `tar xzf "$FROM"`, "FROM="+archive)
+	runBash(t, user, download+"mv first.mod go.mod; mv first.sum go.sum\n"+download, isolatedGoEnv(t, "file://"+proxy+"/goproxy")...)
+}
+
+// TestGocronModuleRequiresCurrentSDK checks that users of sdk/gocron alone get the fixes of this version.
+func TestGocronModuleRequiresCurrentSDK(t *testing.T) {
+	tier.Require(t, tier.Release, "the requirement is raised before a release")
+	required, err := gocronRequirement("..")
 	must(t, err)
-	commit, err := module.PseudoVersionRev(strings.Fields(string(conchRequirement.Find(mod)))[1])
-	if err != nil {
-		commit = strings.Fields(string(conchRequirement.Find(mod)))[1] // a tag
-	}
-	if err := exec.Command("git", "cat-file", "-e", commit+"^{commit}").Run(); err != nil {
-		testenv.SkipMissing(t, "sdk/gocron/go.mod requires the commit %s, which this clone lacks: %v", commit, err)
-	}
-	missing := runBash(t, "..", `
-git grep -hoP '\b(sdk|once)\.[A-Z]\w*' -- ':(glob)sdk/gocron/*.go' ':!*_test.go' | sort -u | while IFS=. read -r package name; do
-	[ $package = sdk ] || package=sdk/$package
-	git grep -qP "^(func |type |const |var |\t)$name\b" "$COMMIT" -- ":(glob)$package/*.go" || echo $package.$name
-done`, "COMMIT="+commit)
-	if missing != "" {
-		t.Errorf("sdk/gocron/go.mod has to require a later commit of Conch than %s, which lacks\n%s", commit, missing)
+	changed := runBash(t, "..", `set -o pipefail
+dirs=$(go -C sdk/gocron list -deps . | sed -n "\#/sdk/gocron#d; s#^$MODULE/##p")
+for dir in ${dirs:?}; do
+	git diff --name-only "$REVISION" HEAD -- ":(glob)$dir/*.go" ':!*_test.go' | sed 's/^/changed: /'
+done`, "REVISION="+required.revision, "MODULE="+rootModule)
+	if strings.Contains(changed, "changed: ") {
+		t.Errorf("sdk/gocron/go.mod requires the outdated commit %s: run make pin-sdk, and commit\n%s", required.revision, changed)
 	}
 }

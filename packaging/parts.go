@@ -29,7 +29,7 @@ func sourceParts(forRelease bool) []part {
 	}
 	if forRelease {
 		parts = append(parts, part{"the Go modules", buildGoModules}, part{"the Homebrew formula", buildHomebrewFormula},
-			part{"the SBOM", writeSBOM}, part{"the release notes", writeReleaseNotes})
+			part{"the Maven bundle", buildMavenBundle}, part{"the SBOM", writeSBOM}, part{"the release notes", writeReleaseNotes})
 	}
 	return parts
 }
@@ -70,8 +70,18 @@ func copyFile(from, to string) error {
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
+	return writeFiles(filepath.Dir(to), map[string][]byte{filepath.Base(to): content})
+}
+
+// writeFiles creates a directory if necessary, and writes files into it.
+func writeFiles(dir string, files map[string][]byte) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	return os.WriteFile(to, content, 0o644)
+	for name, content := range files {
+		if err := os.WriteFile(filepath.Join(dir, name), content, 0o644); err != nil {
+			return err
+		}
+	}
+	return nil
 }

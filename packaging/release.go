@@ -60,9 +60,6 @@ func releaseVersion(wanted string) (string, error) {
 	return wanted, nil
 }
 
-// relativeLink matches the target of a Markdown link to a file of the repository.
-var relativeLink = regexp.MustCompile(`\]\(([^#:)][^:)]*)\)`)
-
 // writeReleaseNotes writes the changelog's section for this version. The fallbacks are the section of the final version of
 // a pre-release, and the unreleased section. Relative links are made absolute.
 func writeReleaseNotes(r *artifacts, source string) error {
@@ -82,7 +79,7 @@ func writeReleaseNotes(r *artifacts, source string) error {
 	if section == "" {
 		return fmt.Errorf("CHANGELOG.md has no section for %s: add one with the heading ## %s, and commit it", r.version, final)
 	}
-	section = relativeLink.ReplaceAllString(section, "]("+repositoryURL+"/blob/v"+r.version+"/$1)")
+	section = absoluteLinks(section, ".", r.version)
 	return r.writeFile("conch-"+r.version+"-changes.md", []byte("# Conch "+r.version+"\n\n"+section+"\n"))
 }
 

@@ -154,8 +154,8 @@ conch lock first -- conch locks show first`)
 // the checksums.
 func TestReleaseHasValidChecksumsAndSignature(t *testing.T) {
 	dir := buildTestRelease(t)
-	if out := runBash(t, dir, "sha256sum --check SHA256SUMS"); strings.Count(out, ": OK") != 24 {
-		t.Errorf("sha256sum verified %d files, want 24, of which 12 are for Java:\n%s", strings.Count(out, ": OK"), out)
+	if out := runBash(t, dir, "sha256sum --check SHA256SUMS"); strings.Count(out, ": OK") != 25 {
+		t.Errorf("sha256sum verified %d files, want 25, of which 13 are for Java:\n%s", strings.Count(out, ": OK"), out)
 	}
 	open := func(name string) *os.File {
 		t.Helper()

@@ -45,16 +45,24 @@ func loadSigner(getenv func(string) string) (*signer, error) {
 	return s, nil
 }
 
+// sign returns a detached, armored signature.
+func (s *signer) sign(content []byte) ([]byte, error) {
+	var signature bytes.Buffer
+	err := openpgp.ArmoredDetachSign(&signature, s.key, bytes.NewReader(content), nil)
+	return signature.Bytes(), err
+}
+
 // signFile writes a detached signature for `gpg --verify` next to a file, and writes the public key.
 func (s *signer) signFile(out, name string) error {
 	content, err := os.ReadFile(filepath.Join(out, name))
 	if err != nil {
 		return err
 	}
-	var signature, public bytes.Buffer
-	if err := openpgp.ArmoredDetachSign(&signature, s.key, bytes.NewReader(content), nil); err != nil {
+	signature, err := s.sign(content)
+	if err != nil {
 		return fmt.Errorf("sign %s: %w", name, err)
 	}
+	var public bytes.Buffer
 	w, err := armor.Encode(&public, openpgp.PublicKeyType, nil)
 	if err == nil {
 		err = s.key.Serialize(w)
@@ -63,7 +71,7 @@ func (s *signer) signFile(out, name string) error {
 		err = w.Close()
 	}
 	if err == nil {
-		err = os.WriteFile(filepath.Join(out, name+".asc"), signature.Bytes(), 0o644)
+		err = os.WriteFile(filepath.Join(out, name+".asc"), signature, 0o644)
 	}
 	if err == nil {
 		err = os.WriteFile(filepath.Join(out, "KEY.asc"), public.Bytes(), 0o644)

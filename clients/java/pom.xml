@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<project xmlns="http://maven.apache.org/POM/4.0.0">
+<project xmlns="http://maven.apache.org/POM/4.0.0" child.project.url.inherit.append.path="false">
   <modelVersion>4.0.0</modelVersion>
 
   <groupId>io.github.conch-lock</groupId>
@@ -8,12 +8,28 @@
   <packaging>pom</packaging>
   <name>Conch for Java</name>
   <description>Distributed locks, leader election and periodic jobs</description>
+  <url>https://github.com/conch-lock/conch</url>
 
   <licenses>
     <license>
       <name>Apache-2.0</name>
+      <url>https://www.apache.org/licenses/LICENSE-2.0</url>
     </license>
   </licenses>
+
+  <developers>
+    <developer>
+      <name>The Conch project</name>
+      <url>https://github.com/conch-lock/conch</url>
+    </developer>
+  </developers>
+
+  <scm child.scm.connection.inherit.append.path="false" child.scm.developerConnection.inherit.append.path="false"
+      child.scm.url.inherit.append.path="false">
+    <connection>scm:git:https://github.com/conch-lock/conch.git</connection>
+    <developerConnection>scm:git:https://github.com/conch-lock/conch.git</developerConnection>
+    <url>https://github.com/conch-lock/conch</url>
+  </scm>
 
   <modules>
     <module>client</module>
