@@ -23,7 +23,7 @@ package release: GOFLAGS := $(USER_GOFLAGS)
 .PHONY: help build examples test release-check full vet vet-platforms staticcheck check-tidy lint-other page-types npm-tools compat-clients \
 	demo-binaries demo demo-cut example-batchjob example-campaign example-cronleader example-fencedwriter \
 	example-backup example-shards example-terraform example-postgres example-fencedjob \
-	full-chaos chaos bench microbench pictures package release generate tzdata python-client node-client java-client java-all clean
+	full-chaos chaos bench microbench pictures package release pin-sdk generate tzdata python-client node-client java-client java-all clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-22s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -72,7 +72,8 @@ staticcheck: ## run staticcheck on the root module and the examples
 check-tidy: ## check that go mod tidy changes nothing in any module
 	$(call each-module,$(MODULES),go mod tidy -diff)
 
-lint-other: npm-tools ## lint the Python, JavaScript and shell files that tools/lint/exempt.txt does not list
+lint-other: npm-tools ## lint the workflows, and the Python, JavaScript and shell files that tools/lint/exempt.txt does not list
+	actionlint .github/workflows/*.yml
 	go run ./internal/testing/lint
 	python3 clients/python/bundle.py --check
 
@@ -156,6 +157,11 @@ package: ## dist/: archives, .deb and .rpm, container image, Helm chart, wheel, 
 # SIGNING_KEY names the file of a private key of OpenPGP, and SIGNING_PASSPHRASE opens it.
 release: ## dist/: all release artifacts; VERSION defaults to the current Git tag
 	cd packaging && go run . -out ../dist -for '$(FOR)' -release -version '$(VERSION)'
+
+# A commit works as a requirement before and after its release is tagged. The examples import sdk/gocron.
+pin-sdk: ## make sdk/gocron require the SDK of the current commit
+	$(call each-module,sdk/gocron examples,go mod edit -require=github.com/conch-lock/conch@v0.0.0-$$( \
+		TZ=UTC git log -1 --abbrev=12 --date=format-local:%Y%m%d%H%M%S --format=%cd-%h))
 
 BENCH := -quick
 
