@@ -1,4 +1,4 @@
-// Package outcomes tests that work gets done, or that somebody is told. The other layers prove that holders never overlap, which
+// Package outcomes tests that work gets done, or that its failure is reported. The other layers prove that holders never overlap, which
 // is also true of a cluster in which nothing runs. The faults here leave every process alive: work that keeps failing, a rejected
 // credential, a log that nobody reads.
 //

@@ -139,7 +139,7 @@ func (c *jobCaller) readRecord() {
 		switch {
 		case found == nil || c.called != of:
 		case found.Clock == nil:
-			// Without the cell's clock nothing caps a caller's skew, as docs/upgrading.md states. A caller with a wrong clock
+			// Without the cell's clock nothing caps a caller's skew, as CHANGELOG.md states. A caller with a wrong clock
 			// therefore retries on another node.
 			if c.off == 0 {
 				c.runIfDue(recordOf(found), once.Clock{})
