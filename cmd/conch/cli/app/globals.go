@@ -35,6 +35,12 @@ type GlobalFlags struct {
 	Insecure       bool
 
 	httpsFlags []string // the names of the flags whose address starts with https://
+
+	// preferSocket makes every command try the local node's Unix socket first; see ignoreNodeCertificate.
+	preferSocket bool
+	// pipedCredential reads the file pipePath, if that is a pipe. Check sets both, and conch logout changes CredentialFile later.
+	pipedCredential func() (string, error)
+	pipePath        string
 }
 
 // Register adds the global flags to a flag set.
@@ -77,6 +83,7 @@ func (g *GlobalFlags) Check() error {
 	if (g.Cert == "") != (g.Key == "") {
 		return UsageErrorf("--cert and --key must be used together, got --cert %q and --key %q", g.Cert, g.Key)
 	}
+	g.pipePath, g.pipedCredential = g.CredentialFile, pipedCredentialSource(g.CredentialFile)
 	return nil
 }
 
@@ -113,6 +120,15 @@ func (a *App) ClientTLS() (func() *tls.Config, error) {
 
 // Connect dials the cell within --timeout.
 func (a *App) Connect(ctx context.Context) (*sdk.Client, error) {
+	return a.connect(ctx, a.Global.preferSocket)
+}
+
+func (a *App) connect(ctx context.Context, preferSocket bool) (*sdk.Client, error) {
+	if preferSocket {
+		if c := ConnectToLocalSocket(ctx, a); c != nil {
+			return c, nil
+		}
+	}
 	cfg, err := a.ClientConfig()
 	if err != nil {
 		return nil, err
@@ -126,10 +142,13 @@ func (a *App) ClientConfig() (sdk.Config, error) {
 	if err != nil {
 		return sdk.Config{}, err
 	}
-	file := a.credentialFile()
+	file, source := a.credentialFile(), a.Global.pipedCredential
+	if source == nil || file != a.Global.pipePath {
+		source = ssoTokenSource(a, file)
+	}
 	return sdk.Config{
 		Endpoints: a.Global.Endpoints, Cell: a.Global.Cell, GetTLS: secure,
-		CredentialFile: file, GetCredential: ssoTokenSource(a, file), PlainCredential: a.Global.Insecure,
+		CredentialFile: file, GetCredential: source, PlainCredential: a.Global.Insecure,
 		CredentialExpires: a.warnOfExpiry, Operator: OperatorName(), DialTimeout: a.Global.Timeout,
 	}, nil
 }
