@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/shellcmd"
 )
 
 const (
@@ -47,6 +48,11 @@ func ForNodes(s *api.StatusResponse, nowMillis int64) (list []Warning) {
 			w.Kind = "clock"
 		case !n.GetHealthy():
 			w.Kind = "node"
+			// Three healthy voters tolerate a failure once the absent voters are removed.
+			if n.GetState() == "" && !n.GetLearner() && healthy >= 3 && healthy == voters/2+1 {
+				w.Text = n.GetName() + ": unreachable; one more failure would lose quorum; start the node, or if it is permanently gone, " +
+					"as after a scale-down, run: " + shellcmd.Format("conch members remove %s", n.GetName())
+			}
 		default:
 			continue
 		}
