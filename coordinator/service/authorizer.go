@@ -70,7 +70,7 @@ func (s *Standing) checkPermissions(list ...rights.Need) *denial {
 		return &denial{identity: s.Identity, reason: s.Refusal}
 	}
 	if n := s.Held.Missing(list); n != nil {
-		return &denial{identity: s.Identity, missingRule: n.Around().String(), reason: permissionDenied(s.Identity, *n)}
+		return &denial{identity: s.Identity, missingRule: n.Around().String(), reason: s.permissionDenied(*n)}
 	}
 	return nil
 }
@@ -198,8 +198,8 @@ func decide(t *rights.Table, d *denial) Decision {
 }
 
 // permissionDenied returns the error for a missing permission. The error does not reveal whether the resource exists.
-func permissionDenied(identity string, n rights.Need) *api.Error {
-	return refusal.New(api.Code_PERMISSION_DENIED, "%s", n.Refusal(identity))
+func (s *Standing) permissionDenied(n rights.Need) *api.Error {
+	return refusal.New(api.Code_PERMISSION_DENIED, "%s", s.Held.ExplainDenial(s.Identity, n))
 }
 
 // runIfSessionsAllowed calls run if the sender may use the sessions that the call names. Before rejecting the call, it makes

@@ -200,7 +200,7 @@ func (ss *streamRegistry) reauthorize() {
 		}
 		st.watches.Review(func(space api.Space, key, end string) *api.Error {
 			if n := machine.ReadPermission(store.Space(space), key, end); !s.Held.May(n) {
-				return permissionDenied(s.Identity, n)
+				return s.permissionDenied(n)
 			}
 			return nil
 		})
