@@ -27,4 +27,4 @@ tests:
         eval_time: 7d1h
         exp_alerts:
           - exp_labels: {severity: warning, job: conch, conch_cluster: conch, name: forgotten}
-            exp_annotations: {summary: "forgotten has been paused for a week: see conch once status forgotten."}
+            exp_annotations: {summary: "forgotten has been paused for a week: see conch jobs status forgotten."}

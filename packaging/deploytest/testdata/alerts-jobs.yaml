@@ -17,7 +17,7 @@ tests:
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: warning, job: conch, conch_cluster: conch, name: team-a/odd}
-            exp_annotations: {summary: "team-a/odd cannot run, because its record is invalid: see conch once ls --check."}
+            exp_annotations: {summary: "team-a/odd cannot run, because its record is invalid: see conch jobs ls --check."}
       - alertname: ConchJobsUnmonitored
         eval_time: 10m
         exp_alerts:
@@ -48,7 +48,7 @@ tests:
         eval_time: 1m
         exp_alerts:
           - exp_labels: {severity: warning, job: conch, name: "x;>marker"}
-            exp_annotations: {summary: "The last run of x;>marker failed: see conch once status NAME."}
+            exp_annotations: {summary: "The last run of x;>marker failed: see conch jobs status NAME."}
 
   - name: problems from the fifth minute on, and a cut-off node with outdated series
     interval: 1m
@@ -69,7 +69,7 @@ tests:
         eval_time: 5m
         exp_alerts:
           - exp_labels: {severity: warning, job: conch, conch_cluster: conch, name: x}
-            exp_annotations: {summary: "x skipped a run, because it had run under another schedule: see conch once ls --check."}
+            exp_annotations: {summary: "x skipped a run, because it had run under another schedule: see conch jobs ls --check."}
       - {alertname: ConchJobRunsTooLong, eval_time: 9m, exp_alerts: []}
       - alertname: ConchJobRunsTooLong
         eval_time: 10m
@@ -81,7 +81,7 @@ tests:
         eval_time: 5m
         exp_alerts:
           - exp_labels: {severity: warning, job: conch, conch_cluster: conch, name: x}
-            exp_annotations: {summary: "A replica cannot reload the crontab of x: see conch once ls --check."}
+            exp_annotations: {summary: "A replica cannot reload the crontab of x: see conch jobs ls --check."}
       - {alertname: ConchElectionFailing, eval_time: 6m, exp_alerts: []}
       - alertname: ConchElectionFailing
         eval_time: 7m

@@ -106,17 +106,17 @@ tests:
         eval_time: 0m
         exp_alerts:
           - exp_labels: {severity: warning, job: conch, name: backup}
-            exp_annotations: {summary: "The last run of backup failed: see conch once status backup."}
+            exp_annotations: {summary: "The last run of backup failed: see conch jobs status backup."}
       - alertname: ConchJobLate
         eval_time: 0m
         exp_alerts:
           - exp_labels: {severity: warning, job: conch, cell: team-a, name: report}
-            exp_annotations: {summary: "report did not start within its grace time: see conch once status report."}
+            exp_annotations: {summary: "report did not start within its grace time: see conch jobs status report."}
       - alertname: ConchJobMissed
         eval_time: 0m
         exp_alerts:
           - exp_labels: {severity: warning, job: conch, name: backup}
-            exp_annotations: {summary: "backup did not run in its last period: see conch once status backup."}
+            exp_annotations: {summary: "backup did not run in its last period: see conch jobs status backup."}
   - name: a node without a leader cannot make a job late
     interval: 1m
     input_series:

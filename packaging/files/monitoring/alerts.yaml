@@ -244,7 +244,7 @@ groups:
           ) == 1
         labels: {severity: warning}
         annotations:
-          summary: 'The last run of {{ $labels.name }} failed: see conch once status {{ reReplaceAll `^-.*|.*[^\w./:-].*` "NAME" $labels.name }}.'
+          summary: 'The last run of {{ $labels.name }} failed: see conch jobs status {{ reReplaceAll `^-.*|.*[^\w./:-].*` "NAME" $labels.name }}.'
       - alert: ConchJobLate
         expr: |
           max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell, name) (
@@ -255,7 +255,7 @@ groups:
           ) == 1
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.name }} did not start within its grace time: see conch once status {{ reReplaceAll `^-.*|.*[^\w./:-].*` "NAME" $labels.name }}.'
+          summary: '{{ $labels.name }} did not start within its grace time: see conch jobs status {{ reReplaceAll `^-.*|.*[^\w./:-].*` "NAME" $labels.name }}.'
       - alert: ConchJobMissed
         expr: |
           time() - max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell, name) (
@@ -269,7 +269,7 @@ groups:
           ) > 3600
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.name }} did not run in its last period: see conch once status {{ reReplaceAll `^-.*|.*[^\w./:-].*` "NAME" $labels.name }}.'
+          summary: '{{ $labels.name }} did not run in its last period: see conch jobs status {{ reReplaceAll `^-.*|.*[^\w./:-].*` "NAME" $labels.name }}.'
       - alert: ConchJobSkipped
         expr: |
           max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell, name) (
@@ -280,7 +280,7 @@ groups:
           ) == 1
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.name }} skipped a run, because it had run under another schedule: see conch once ls --check."
+          summary: "{{ $labels.name }} skipped a run, because it had run under another schedule: see conch jobs ls --check."
       - alert: ConchJobRunsTooLong
         expr: |
           max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell, name) (
@@ -304,7 +304,7 @@ groups:
           ) == 1
         labels: {severity: warning}
         annotations:
-          summary: "A replica cannot reload the crontab of {{ $labels.name }}: see conch once ls --check."
+          summary: "A replica cannot reload the crontab of {{ $labels.name }}: see conch jobs ls --check."
       - alert: ConchJobPaused
         expr: |
           max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell, name) (
@@ -314,7 +314,7 @@ groups:
         for: 7d
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.name }} has been paused for a week: see conch once status {{ reReplaceAll `^-.*|.*[^\w./:-].*` "NAME" $labels.name }}.'
+          summary: '{{ $labels.name }} has been paused for a week: see conch jobs status {{ reReplaceAll `^-.*|.*[^\w./:-].*` "NAME" $labels.name }}.'
       - alert: ConchJobRecordInvalid
         expr: |
           max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell, name) (
@@ -323,7 +323,7 @@ groups:
           ) == 1
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.name }} cannot run, because its record is invalid: see conch once ls --check."
+          summary: "{{ $labels.name }} cannot run, because its record is invalid: see conch jobs ls --check."
       - alert: ConchJobsUnmonitored
         expr: |
           max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell) (
