@@ -13,4 +13,6 @@
 //  3. Acquire the locks that the operations need (lock.go). Consul clients do not see a grant until its token is in the key.
 //  4. Commit one native transaction that compares the snapshot, writes the keys, and ends the grants of released and deleted
 //     keys (commit.go). If a comparison fails, start again.
+//
+// An acquire first reads its session linearizably. The reads of steps 1 and 3 then need no round trip: see package caughtup.
 package consul

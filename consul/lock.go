@@ -80,6 +80,9 @@ func (c *httpCall) tryAcquire(ctx context.Context, key string, s *session) (toke
 	} else if !frontend.MayBeFree(l) {
 		return 0, len(l.GetHolders()) == 0, nil
 	}
+	// Wait for the outcome even if the client disconnects. Otherwise the read in releaseUncommittedGrants could overtake the grant.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
+	defer cancel()
 	r, e := doWithSequence[*api.AcquireResponse](ctx, c, func(sequence, acked uint64) proto.Message {
 		return &api.AcquireRequest{
 			Session: s.id, Sequence: sequence, Acked: acked, Items: []*api.ClaimItem{{Name: key}}, Try: true,

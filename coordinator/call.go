@@ -26,6 +26,7 @@ type call struct {
 	// Only for a unary call.
 	respond        func(*api.Response) // called at most once; does not block
 	responseBudget *Reading            // counts the response until the client has read it; may be nil
+	caughtUp       bool                // see package caughtup
 }
 
 // newCall returns a call that has not been admitted yet.
@@ -36,6 +37,9 @@ func (s *cellServer) newCall(k *service.Kind, who Caller, from *authn.Caller, be
 }
 
 func (c *call) caller() *authn.Caller { return c.Caller.(*authn.Caller) }
+
+// CaughtUp tells the service whether the call's reads are linearizable without a ReadIndex round.
+func (c *call) CaughtUp() bool { return c.caughtUp }
 
 // admit runs all checks of a request whose message has the given encoded size. The call must be finished even if admit fails.
 func (c *call) admit(ctx context.Context, conn net.Conn, message any, size int) (service.Item, admission.Step, *api.Error) {
