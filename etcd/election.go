@@ -41,16 +41,7 @@ func electionService() *grpc.ServiceDesc {
 
 // campaign blocks until the caller's lease wins the election.
 func (q *queueServer) campaign(ctx context.Context, r *queue.CampaignRequest) (*queue.CampaignResponse, error) {
-	p, err := q.enqueue(ctx, r.GetName(), r.GetLease(), r.GetValue())
-	if err != nil {
-		return nil, err
-	}
-	if !bytes.Equal(p.value, r.GetValue()) { // the lease was already a candidate or the leader, with another value
-		if err := q.setValue(ctx, p, r.GetValue()); err != nil {
-			return nil, err
-		}
-	}
-	revision, err := q.waitUntilFirst(ctx, p)
+	p, revision, err := q.acquire(ctx, r.GetName(), r.GetLease(), r.GetValue(), false)
 	if err != nil {
 		return nil, err
 	}

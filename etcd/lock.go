@@ -35,11 +35,7 @@ func unaryMethodDesc[Q, A any](service, name string, call func(q *queueServer, c
 
 // lock blocks until the caller's lease holds the lock. The key in the response exists for as long as the lock is held.
 func (q *queueServer) lock(ctx context.Context, r *queue.LockRequest) (*queue.LockResponse, error) {
-	p, err := q.enqueue(ctx, r.GetName(), r.GetLease(), nil)
-	if err != nil {
-		return nil, err
-	}
-	revision, err := q.waitUntilFirst(ctx, p)
+	p, revision, err := q.acquire(ctx, r.GetName(), r.GetLease(), nil, true)
 	if err != nil {
 		return nil, err
 	}

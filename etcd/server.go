@@ -42,6 +42,8 @@ type server struct {
 	leaderWatcher *frontend.LeaderWatcher
 	keepAliveSeq  atomic.Uint64 // last sequence number given to a keep-alive
 	callsTotal    *prometheus.CounterVec
+
+	grantedWrites grantedWrites
 }
 
 // New returns the frontend that serves the etcd API for the cell "default".

@@ -99,6 +99,24 @@ func TestCancelledLockRequestLeavesTheQueue(t *testing.T) {
 	must[*v3lockpb.LockResponse](t)(lock(timeoutContext(t), newEtcdSession(t, c)))
 }
 
+func TestRepeatedCallOfLeaderWritesKeyOnlyToChangeValue(t *testing.T) {
+	c, _ := sharedClient(t)
+	name, lease := []byte("repeated"), int64(newEtcdSession(t, c).Lease())
+	for _, step := range []struct {
+		value   string
+		version int64
+	}{{"a", 1}, {"a", 1}, {"b", 2}, {"b", 2}, {"", 3}, {"", 3}} {
+		must[*v3electionpb.CampaignResponse](t)(v3electionpb.NewElectionClient(c.ActiveConnection()).Campaign(
+			timeoutContext(t), &v3electionpb.CampaignRequest{Name: name, Lease: lease, Value: []byte(step.value)}))
+		held := must[*v3lockpb.LockResponse](t)(v3lockpb.NewLockClient(c.ActiveConnection()).Lock(
+			timeoutContext(t), &v3lockpb.LockRequest{Name: name, Lease: lease}))
+		kv := must[*clientv3.GetResponse](t)(c.Get(timeoutContext(t), string(held.Key))).Kvs[0]
+		if string(kv.Value) != step.value || kv.Version != step.version {
+			t.Fatalf("the key has the value %q and the version %d, want %q and %d", kv.Value, kv.Version, step.value, step.version)
+		}
+	}
+}
+
 func TestElectionObserverSeesCampaignProclaimAndNextLeader(t *testing.T) {
 	c, _ := sharedClient(t)
 	service := v3electionpb.NewElectionClient(c.ActiveConnection())
