@@ -37,9 +37,14 @@ func Start(t testing.TB, front inproc.Frontend) *Node {
 }
 
 // Cluster starts count nodes with a frontend each, and waits until they serve.
-func Cluster(t testing.TB, count int, front inproc.Frontend) (nodes []*Node) {
+func Cluster(t testing.TB, count int, front inproc.Frontend) []*Node {
 	t.Helper()
-	configs := inproc.Configs(t, count, front)
+	return ClusterOf(t, inproc.Configs(t, count, front))
+}
+
+// ClusterOf starts a node for each configuration, and waits until the nodes serve.
+func ClusterOf(t testing.TB, configs []coordinator.Config) (nodes []*Node) {
+	t.Helper()
 	for i, n := range inproc.Cluster(t, configs) {
 		nodes = append(nodes, &Node{Server: n.Server, t: t, dataDir: configs[i].DataDir, admin: frontend.Client{Local: n.Local}})
 	}
@@ -54,6 +59,12 @@ func Ask[A any](n *Node, request proto.Message) A {
 		n.t.Fatalf("%T: %v", request, e)
 	}
 	return answer
+}
+
+// IsLeader reports whether the node is the Raft leader.
+func (n *Node) IsLeader() bool {
+	status := n.admin.Local.NodeStatus()
+	return status.Leader == status.Node
 }
 
 // Keys returns the cell's keys with a prefix.

@@ -30,6 +30,12 @@ func Run(t *testing.T, f func(*testing.T)) {
 		f(t)
 		return
 	}
+	RunVirtual(t, f)
+}
+
+// RunVirtual is like [Run], but uses virtual time in every tier. It is for tests that depend on the exact order of delayed events.
+func RunVirtual(t *testing.T, f func(*testing.T)) {
+	t.Helper()
 	bubble.Test(t, func(t *testing.T) {
 		hosts.Store(t, memnet.New(memnet.Config{}).BootHost("127.0.0.1"))
 		t.Cleanup(func() {
