@@ -28,6 +28,9 @@ type layout struct {
 }
 
 func (l layout) String() string {
+	if l.roundTrip == 0 {
+		return "loopback"
+	}
 	if l.tieBreaker {
 		return fmt.Sprintf("two near sites, tie-breaker at %v", l.roundTrip)
 	}

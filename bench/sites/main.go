@@ -32,6 +32,7 @@ type options struct {
 	roundTrips       []time.Duration
 	locks, failovers int
 	data             string
+	lockCall         bool
 }
 
 func main() {
@@ -52,6 +53,7 @@ func parseOptions(args []string) (o options, err error) {
 	roundTrips := f.String("rtt", "30ms,80ms,150ms", "round-trip times between distant sites, with commas between")
 	f.IntVar(&o.locks, "locks", 21, "number of timed locks from each site")
 	f.IntVar(&o.failovers, "failovers", 20, "number of failovers at each round-trip time")
+	f.BoolVar(&o.lockCall, "lock-call", false, "measure only etcd's Lock call against both systems, on loopback and at each -rtt")
 	f.StringVar(&o.data, "data", os.TempDir(), "directory for the data of the servers; it should be on a disk")
 	if err := f.Parse(args); err != nil {
 		return o, err
@@ -94,6 +96,24 @@ func runComparison(ctx context.Context, o options) error {
 	}
 	results := table.New([]string{latencyKind, failoverKind}, columns)
 	defer func() { fmt.Printf("%s", results.Markdown(header)) }()
+	addSamples := func(samples [][]table.Sample) {
+		for i, column := range columns {
+			for window, sample := range samples[i] { // The table computes a ratio for each pair of samples in the same window.
+				results.Window(window)
+				results.Add(column, []table.Sample{sample})
+			}
+		}
+	}
+	if o.lockCall {
+		for _, roundTrip := range append([]time.Duration{0}, o.roundTrips...) {
+			samples, err := compareLockCalls(ctx, systems, roundTrip, dir, o.locks)
+			if err != nil {
+				return err
+			}
+			addSamples(samples)
+		}
+		return nil
+	}
 	for _, roundTrip := range o.roundTrips {
 		for _, l := range []layout{{roundTrip: roundTrip}, {roundTrip: roundTrip, tieBreaker: true}} {
 			fmt.Fprintln(os.Stderr, "measuring", l)
@@ -108,12 +128,7 @@ func runComparison(ctx context.Context, o options) error {
 			if err != nil {
 				return err
 			}
-			for i, column := range columns {
-				for window, sample := range samples[i] { // The table computes a ratio for each pair of samples in the same window.
-					results.Window(window)
-					results.Add(column, []table.Sample{sample})
-				}
-			}
+			addSamples(samples)
 		}
 	}
 	return nil
