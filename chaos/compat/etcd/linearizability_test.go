@@ -236,19 +236,21 @@ func TestTransactionsAreLinearizableWhileLeadersAreKilledOrPaused(t *testing.T) 
 		t.Fatal(err)
 	}
 	c := dialEtcd(t, nodes.Endpoints()...)
-	// After this last write, no abandoned request can still take effect.
+	// Every acknowledged request precedes this write. An abandoned request may still follow it, for example from a node that has
+	// just been resumed, so the audit extends to the last revision that the watch delivers.
 	last := must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "last", "v")).Header.Revision
 	put := &check.Txn{Then: []check.KeyOp{{Action: check.Put, Key: "last", Value: "v"}}}
 	r.history.Operations = append(r.history.Operations, check.Operation{
 		Client: "last", Kind: check.Keys, Txn: put, Invoke: r.now(), Return: r.now(), Outcome: check.Done, Revision: uint64(last),
 		Result: &check.Result{Succeeded: true, Results: []check.KeyResult{{}}},
 	})
-	r.history.Audit, r.history.AuditFrom, r.history.AuditTo = r.recordWatch(t, c, uint64(last)), 2, uint64(last)
+	audit := r.recordWatch(t, c, uint64(last))
+	r.history.Audit, r.history.AuditFrom, r.history.AuditTo = audit, 2, audit[len(audit)-1].Revision
 	judged := check.RunAll(&r.history)
 	for _, v := range judged.Violations[:min(len(judged.Violations), 10)] {
 		t.Errorf("the consistency checker found a violation in the history, want none: %v", v)
 	}
-	t.Logf("%d operations, %d revisions", len(r.history.Operations), last)
+	t.Logf("%d operations, %d revisions", len(r.history.Operations), r.history.AuditTo)
 	if !r.hasEnoughOperations() {
 		unknown := 0
 		for _, o := range r.history.Operations {
