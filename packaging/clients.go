@@ -46,7 +46,7 @@ func buildPythonClient(r *artifacts, source string) error {
 	cmd.Stderr = os.Stderr
 	made, err := cmd.Output()
 	if err != nil {
-		return fmt.Errorf("python3 needs pip or hatchling to build the client: %w", err)
+		return fmt.Errorf("python3 needs pip, or hatchling 1.27 or newer, to build the client: %w", err)
 	}
 	for _, name := range bytes.Fields(made) {
 		r.addName(string(name))

@@ -29,7 +29,8 @@ func buildMavenBundle(r *artifacts, source string) error {
 				name + ".sha1": fmt.Appendf(nil, "%x", sha1.Sum(content)),
 			}
 			if r.signer != nil {
-				if files[name+".asc"], err = r.signer.sign(content); err != nil {
+				files[name+".asc"], err = r.signer.sign(content)
+				if err != nil {
 					return fmt.Errorf("sign %s: %w", name, err)
 				}
 			}
