@@ -116,7 +116,7 @@ func TestDialReportsWhyEachEndpointFailed(t *testing.T) {
 		if took := time.Since(start); took != 5*time.Second {
 			t.Errorf("Dial took %v, want the dial timeout of 5s", took)
 		}
-		for _, part := range []string{"n1:1: connection refused", "n2:1: no response", "n3:1: connection refused"} {
+		for _, part := range []string{"n1:1, n3:1: connection refused", "n2:1: no response"} {
 			if !strings.Contains(err.Error(), part) {
 				t.Errorf("Dial returned the error %q, want it to contain %q", err, part)
 			}

@@ -24,6 +24,9 @@ func readCredential(path string) (string, error) {
 		return "", errors.New(
 			"cannot read the credential: expected a file name, but got the credential itself: write it to a file that only you can read")
 	}
+	if errors.Is(err, os.ErrPermission) {
+		return "", fmt.Errorf("cannot read the credential: %w: run as the file's owner, or change the owner with chown", err)
+	}
 	if err != nil {
 		return "", fmt.Errorf("cannot read the credential: %w", err)
 	}
@@ -81,8 +84,8 @@ func (c *Config) Credential(conn net.Conn) (text string, err error) {
 		return "", err
 	}
 	if conn != nil && !c.maySendSecret(conn) {
-		return "", errors.New(
-			"refusing to send the credential to another machine in plain text: use TLS, or set PlainCredential (conch: --insecure)")
+		return "", errors.New("refusing to send the credential to another machine in plain text: " +
+			"use TLS (--cacert or CONCH_CACERT), or set PlainCredential (conch: --insecure)")
 	}
 	return text, nil
 }

@@ -85,9 +85,10 @@ func TestDialSucceedsOnlyIfClientAndServerTLSSettingsMatch(t *testing.T) {
 	}{
 		{name: "plain"},
 		{name: "tls", server: server, client: &tls.Config{RootCAs: pool}},
-		{name: "unknown authority", server: server, client: &tls.Config{RootCAs: x509.NewCertPool()}, want: "unknown authority"},
-		{name: "tls to a plain port", client: &tls.Config{RootCAs: pool}, want: "TLS is enabled on both sides or on neither"},
-		{name: "plain to a tls port", server: server, want: "handshake"},
+		{name: "unknown authority", server: server, client: &tls.Config{RootCAs: x509.NewCertPool()}, want: "authority: set --cacert"},
+		{name: "tls to a plain port", client: &tls.Config{RootCAs: pool}, want: "remove --cacert"},
+		{name: "plain to a tls port", server: server, want: "if the node uses TLS, set --cacert"},
+		{name: "wrong name", server: server, client: &tls.Config{RootCAs: pool, ServerName: "other"}, want: "that the certificate names"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel() // A rejected client retries until its timeout, which is long enough for a slow machine.
@@ -167,5 +168,14 @@ func TestDialTimeoutDoesNotReplaceErrorOfEarlierAttempt(t *testing.T) {
 	d.handleDialError(lateContext{t.Context()}, "n1:1", errors.New("i/o timeout"))
 	if err := d.unreachableErrorLocked(nil); !errors.Is(err, refused) {
 		t.Errorf("the dial error is %v, want the earlier error %q", err, refused)
+	}
+}
+
+func TestUnreachableErrorMergesEndpointsWithSameReason(t *testing.T) {
+	err := &UnreachableError{Attempts: []Attempt{
+		{"a:1", errors.New("dial tcp a:1: refused")}, {"b:1", errors.New("timeout")}, {"c:1", errors.New("dial tcp c:1: refused")},
+	}}
+	if want := "no endpoint could be reached: a:1, c:1: refused; b:1: timeout"; err.Error() != want {
+		t.Errorf("the error is %q, want %q", err, want)
 	}
 }

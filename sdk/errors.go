@@ -357,18 +357,23 @@ type UnreachableError struct {
 	cause    error
 }
 
-// Error lists the endpoints in their configured order.
+// Error lists the endpoints in their configured order. Endpoints that failed for the same reason share one entry.
 func (e *UnreachableError) Error() string {
+	var reasons []string
+	endpoints := map[string][]string{} // by reason
+	for _, a := range e.Attempts {
+		reason := strings.Replace(a.Err.Error(), "dial tcp "+a.Endpoint+": ", "", 1) // A dialer's error names the address once more.
+		if endpoints[reason] == nil {
+			reasons = append(reasons, reason)
+		}
+		endpoints[reason] = append(endpoints[reason], a.Endpoint)
+	}
 	var b strings.Builder
 	b.WriteString(ErrUnreachable.Error())
-	for i, a := range e.Attempts {
-		if i == 0 {
-			b.WriteString(": ")
-		} else {
-			b.WriteString("; ")
-		}
-		// A dialer's error names the address once more.
-		fmt.Fprintf(&b, "%s: %s", a.Endpoint, strings.Replace(a.Err.Error(), "dial tcp "+a.Endpoint+": ", "", 1))
+	separator := ": "
+	for _, reason := range reasons {
+		fmt.Fprintf(&b, "%s%s: %s", separator, strings.Join(endpoints[reason], ", "), reason)
+		separator = "; "
 	}
 	if e.cause != nil && len(e.Attempts) == 0 {
 		b.WriteString(": " + e.cause.Error())

@@ -10,7 +10,7 @@ var (
 	ErrLocked = errors.New("conchcron: the job is running in another process")
 	// ErrRan means that this tick, or a later one, has already run.
 	ErrRan = errors.New("conchcron: this scheduled run has already happened")
-	// ErrPaused means that an operator has paused the job with conch once pause.
+	// ErrPaused means that an operator has paused the job with conch jobs pause.
 	ErrPaused = errors.New("conchcron: the job is paused")
 	// ErrLost means that the leadership or lock was lost before the job started.
 	ErrLost = errors.New("conchcron: lock or leadership lost before the job started")

@@ -132,7 +132,7 @@ func TestTaskFailsIfItsLockIsNotHeldOrIsBroken(t *testing.T) {
 	}
 }
 
-// TestFailedRunIsRecordedWithExitCodeEndTimeAndHost checks that each run and its result are recorded where `conch once status` reads them.
+// TestFailedRunIsRecordedWithExitCodeEndTimeAndHost checks that each run and its result are recorded where `conch jobs status` reads them.
 func TestFailedRunIsRecordedWithExitCodeEndTimeAndHost(t *testing.T) {
 	name := uniqueName(t)
 	l, client := newTestLocker(t, name+"/", time.Hour)

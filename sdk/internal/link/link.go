@@ -10,10 +10,8 @@ import (
 	"io"
 	"net"
 	"runtime"
-	"syscall"
 	"time"
 
-	"storj.io/drpc"
 	"storj.io/drpc/drpcerr"
 
 	"github.com/conch-lock/conch/api"
@@ -91,24 +89,7 @@ func Handshake(ctx context.Context, raw net.Conn, endpoint string, cfg Handshake
 		return l, nil
 	}
 	_ = raw.Close()
-	return nil, addHandshakeHint(streamError(err, cfg.ConvertError))
-}
-
-// addHandshakeHint adds a likely cause to a handshake error if the other side does not seem to be a Conch node.
-func addHandshakeHint(err error) error {
-	const portHint = "check that this is a Conch client port, and that TLS is enabled on both sides or on neither"
-	const portOrLimitHint = "check that this is a Conch client port with free connections, and that TLS is enabled on both sides or on neither"
-	switch {
-	case err == errPeerClosed:
-		return fmt.Errorf("%w during the handshake: %s", err, portOrLimitHint)
-	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET):
-		return fmt.Errorf("%w: %s", err, portOrLimitHint)
-	case drpc.ProtocolError.Has(err):
-		return errors.New("the other side does not speak the Conch protocol: " + portHint)
-	case errors.As(err, new(tls.RecordHeaderError)):
-		return fmt.Errorf("%w: %s", err, portHint)
-	}
-	return err
+	return nil, explainHandshakeError(streamError(err, cfg.ConvertError), cfg.TLS != nil)
 }
 
 func handshake(ctx context.Context, raw net.Conn, endpoint string, cfg HandshakeConfig) (*Link, error) {
