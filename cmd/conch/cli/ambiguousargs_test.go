@@ -75,7 +75,7 @@ func TestMistypedCommandGetsSuggestion(t *testing.T) {
 		"lokc x -- df -h":          `unknown command "lokc": did you mean conch lock?`,
 		"electon":                  `unknown command "electon": did you mean conch elect or conch elections?`,
 		"comp":                     `unknown command "comp": did you mean conch completion?`,
-		"ls":                       `unknown command "ls": did you mean conch cells ls, conch elections ls, conch locks ls, conch members ls, conch once ls, conch sessions ls or conch snapshot ls?`,
+		"ls":                       `unknown command "ls": did you mean conch cells ls, conch elections ls, conch jobs ls, conch locks ls, conch members ls, conch sessions ls or conch snapshot ls?`,
 		"put k v":                  `unknown command "put": did you mean conch kv put?`,
 		"nonsense":                 `unknown command "nonsense"`,
 		"locks shwo x":             `unknown command "shwo": did you mean conch locks show?`,

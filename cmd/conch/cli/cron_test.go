@@ -75,3 +75,10 @@ func TestCronRejectsInvalidCommandLineFlags(t *testing.T) {
 		checkExit(t, "cron "+flags, commandResult{code: code, err: errs.String()}, wantCode, want)
 	}
 }
+
+func TestCronCheckWarnsOfMisspelledVariable(t *testing.T) {
+	got := checkCrontab("CONCH_ENDPOINTS=a:1\nCONCH_ENDPOINT=a:1\nCONCH_MY_OWN=1\n# conch: a\n@daily true\n")
+	if want := "conch: -:2: warning: CONCH_ENDPOINT has no effect: did you mean CONCH_ENDPOINTS?\n"; got.code != 0 || got.err != want {
+		t.Errorf("cron --check: got %v, want exit code 0 and the stderr %q", got, want)
+	}
+}

@@ -55,7 +55,7 @@ func TestHelpOfEveryCommandHasExampleAndMatchesGoldenFile(t *testing.T) {
 	a, _, _ := newTestApp(nil, nil, nil)
 	var walk func(c *cobra.Command)
 	walk = func(c *cobra.Command) {
-		if c.Name() == "help" {
+		if c.Name() == "help" || c.Hidden {
 			return
 		}
 		words := strings.Fields(c.CommandPath())[1:]

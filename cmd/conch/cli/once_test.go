@@ -134,9 +134,9 @@ func TestOnceRunUsesCurrentPeriodAndRequiresJobRecord(t *testing.T) {
 	}
 	c.Delete(once.Key("backup"))
 	got = execute(c, "once", "run", "backup", "--", "true")
-	if got.code != app.ExitFailed || !strings.Contains(got.err, "the job has not run yet: check the name with conch once ls") {
+	if got.code != app.ExitFailed || !strings.Contains(got.err, "the job has not run yet: check the name with conch jobs ls") {
 		t.Errorf("once run of a job without a record: got %v, want exit code %d and %q in stderr",
-			got, app.ExitFailed, "the job has not run yet: check the name with conch once ls")
+			got, app.ExitFailed, "the job has not run yet: check the name with conch jobs ls")
 	}
 }
 

@@ -63,7 +63,7 @@ func TestOnceStatusEscapesControlCharactersInJobStderr(t *testing.T) {
 	failed := nightlyRun(0, 3)
 	failed.Stderr = "disk\tfull\r\n\x1b[2Jgone"
 	got := execute(cellWithRuns(t, failed), "once", "status", "backup")
-	if want := "standard error of the run started at 00:00:01:\n  | disk    full\n  | \\x1b[2Jgone\n"; !strings.HasSuffix(got.out, want) {
-		t.Errorf("once status: got %v, want stdout that ends with %q", got, want)
+	if want := "standard error of the run started at 00:00:01:\n  | disk    full\n  | \\x1b[2Jgone\n"; !strings.Contains(got.out, want) {
+		t.Errorf("once status: got %v, want %q in stdout", got, want)
 	}
 }

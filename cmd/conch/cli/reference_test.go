@@ -75,7 +75,9 @@ func (r *reference) addCommand(c *cobra.Command, heading string) {
 	r.addFlags(c.LocalNonPersistentFlags())
 	r.addSubcommands(c, "")
 	for _, below := range c.Commands() {
-		r.addCommand(below, "###")
+		if !below.Hidden {
+			r.addCommand(below, "###")
+		}
 	}
 }
 
@@ -83,7 +85,7 @@ func (r *reference) addCommand(c *cobra.Command, heading string) {
 func (r *reference) addSubcommands(c *cobra.Command, group string) {
 	var rows []string
 	for _, below := range c.Commands() {
-		if path := below.CommandPath(); below.GroupID == group {
+		if path := below.CommandPath(); below.GroupID == group && !below.Hidden {
 			rows = append(rows, fmt.Sprintf("[`%s`](#%s) | %s", path, strings.ReplaceAll(path, " ", "-"), toMarkdown(below.Short)))
 		}
 	}

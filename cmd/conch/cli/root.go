@@ -17,6 +17,7 @@ import (
 // These are the command groups in the top-level help.
 const (
 	groupServer    = "server"
+	groupJobs      = "jobs"
 	groupLocks     = "locks"
 	groupElections = "elections"
 	groupData      = "data"
@@ -42,6 +43,8 @@ Write durations as 500ms, 30s, 1h30m or 2d, and separate list items with commas.
 that starts with a dash, put "--" before it; negative numbers do not need this. "list" is an alias for
 "ls".` + app.ExitCodesHelp(),
 		Example: `  conch dev
+  conch cron /etc/conch.crontab
+  conch jobs ls
   conch lock backup -- ./backup.sh
   conch elect primary -- ./serve
   conch locks ls`,
@@ -80,6 +83,7 @@ that starts with a dash, put "--" before it; negative numbers do not need this. 
 	root.SetFlagErrorFunc(app.ExplainFlagError)
 	root.AddGroup(
 		&cobra.Group{ID: groupServer, Title: "Server:"},
+		&cobra.Group{ID: groupJobs, Title: "Jobs:"},
 		&cobra.Group{ID: groupLocks, Title: "Locks:"},
 		&cobra.Group{ID: groupElections, Title: "Elections:"},
 		&cobra.Group{ID: groupData, Title: "Data:"},
@@ -93,10 +97,8 @@ that starts with a dash, put "--" before it; negative numbers do not need this. 
 		commands []*cobra.Command
 	}{
 		{groupServer, []*cobra.Command{server.DevCommand(), server.ServeCommand()}},
-		{groupLocks, []*cobra.Command{
-			locking.LockCommand(), locking.OnceCommand(), locking.CronCommand(), locking.LocksCommand(),
-			locking.TokenCommand(), locking.FenceCommand(),
-		}},
+		{groupJobs, []*cobra.Command{locking.CronCommand(), locking.JobsCommand(), locking.OnceCommand()}},
+		{groupLocks, []*cobra.Command{locking.LockCommand(), locking.LocksCommand(), locking.TokenCommand(), locking.FenceCommand()}},
 		{groupElections, []*cobra.Command{locking.ElectCommand(), locking.ElectionsCommand()}},
 		{groupData, []*cobra.Command{data.KVCommand(), data.SessionsCommand(), data.ImportCommand()}},
 		{groupCluster, []*cobra.Command{

@@ -26,6 +26,9 @@ var synonyms = [][]string{
 // acquireVerbs are the verbs that other tools put before the name of a lock or an election.
 var acquireVerbs = []string{"acquire", "take", "campaign"}
 
+// runVerbs are the verbs with which other schedulers start a job by hand.
+var runVerbs = []string{"run", "rerun", "retry", "trigger"}
+
 // addListAliases adds the alias "list" to every ls command below cmd.
 func addListAliases(cmd *cobra.Command) {
 	for _, c := range cmd.Commands() {
@@ -39,6 +42,9 @@ func addListAliases(cmd *cobra.Command) {
 // subcommandsLike returns the paths of the subcommands of cmd that have the name word or a synonym of it, and whether word
 // is a known verb.
 func subcommandsLike(cmd *cobra.Command, word string) (paths []string, isVerb bool) {
+	if cmd.Name() == "jobs" && slices.Contains(runVerbs, word) { // The cluster does not store a job's command.
+		return []string{"conch cron FILE --run NAME", "conch once run NAME -- CMD"}, true
+	}
 	verbs := []string{word}
 	if i := slices.IndexFunc(synonyms, func(group []string) bool { return slices.Contains(group, word) }); i >= 0 {
 		verbs, isVerb = synonyms[i], true
@@ -60,7 +66,7 @@ func checkMisplacedVerb(cmd *cobra.Command, name string, rest []string, hasEvery
 		if hasEvery {
 			return nil
 		}
-		return app.UsageErrorf("%v (to run a job: %s NAME --every DURATION -- CMD)", unknownCommand(cmd, name), path)
+		return app.UsageErrorf("%v (to run a job: %s NAME --every DURATION -- CMD)", unknownCommand(findJobsCommand(cmd), name), path)
 	}
 	plural := app.PluralOf(cmd)
 	if plural == nil {
@@ -76,14 +82,16 @@ func checkMisplacedVerb(cmd *cobra.Command, name string, rest []string, hasEvery
 	return app.UsageErrorf("did you mean %s %s? (to run a command: %s NAME -- CMD)", meant[0], app.ShellQuote(rest), path)
 }
 
+// findJobsCommand returns the command conch jobs in the tree of cmd.
+func findJobsCommand(cmd *cobra.Command) *cobra.Command {
+	jobs, _, _ := cmd.Root().Find([]string{"jobs"})
+	return jobs
+}
+
 // checkCronVerb returns the usage error for a command line such as "conch cron ls", whose FILE does not exist and is named like a
-// subcommand of conch once. Otherwise it returns nil.
+// subcommand of conch jobs. Otherwise it returns nil.
 func checkCronVerb(cron *cobra.Command, file string) error {
-	once, _, err := cron.Root().Find([]string{"once"})
-	if err != nil {
-		return nil
-	}
-	meant, _ := subcommandsLike(once, file)
+	meant, _ := subcommandsLike(findJobsCommand(cron), file)
 	if _, err := os.Stat(file); err == nil || len(meant) == 0 {
 		return nil
 	}
@@ -102,7 +110,7 @@ func unknownCommand(cmd *cobra.Command, word string) error {
 	}
 	for _, group := range cmd.Commands() {
 		for _, c := range group.Commands() {
-			if c.Name() == word || c.HasAlias(word) || slices.Contains(c.SuggestFor, word) {
+			if !c.Hidden && (c.Name() == word || c.HasAlias(word) || slices.Contains(c.SuggestFor, word)) {
 				meant = append(meant, c.CommandPath())
 			}
 		}

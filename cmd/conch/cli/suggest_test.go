@@ -27,14 +27,14 @@ func TestSynonymOfSubcommandGetsSuggestion(t *testing.T) {
 		"auth password get ann":  `unknown command "get": expected conch auth password ls|rm|set`,
 		"snapshot backup f":      `unknown command "backup": did you mean conch snapshot save?`,
 		"leader":                 "missing subcommand: conch leader transfer NODE",
-		"once frob backup":       `unknown command "frob": expected conch once ls|pause|resume|rm|run|status` + job,
-		"once show backup":       `unknown command "show": did you mean conch once status?` + job,
+		"once frob backup":       `unknown command "frob": expected conch jobs ls|pause|resume|rm|status` + job,
+		"once show backup":       `unknown command "show": did you mean conch jobs status?` + job,
 		"lock release backup":    "did you mean conch locks break backup? (to run a command: conch lock NAME -- CMD)",
 		"lock acquire backup":    "did you mean conch lock backup? (to run a command: conch lock NAME -- CMD)",
 		"elect watch primary":    "did you mean conch elections observe primary? (to run a command: conch elect NAME -- CMD)",
 		"once rm x --every 1h":   "conch once rm takes no schedule and no command: remove --every",
 		"once rm --every 1h x":   "put -- before the command: conch once rm --every 1h -- x",
-		"once unpause backup":    `unknown command "unpause": did you mean conch once resume?` + job,
+		"once unpause backup":    `unknown command "unpause": did you mean conch jobs resume?` + job,
 		"serve --found-withou x": "unknown flag: --found-withou",
 	} {
 		if got := usageMessage(t, strings.Fields(args)...); got != want {
@@ -47,12 +47,12 @@ func TestSynonymOfSubcommandGetsSuggestion(t *testing.T) {
 func TestUnknownJobOrCronSubcommandSuggestsConchOnce(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for args, want := range map[string]string{
-		"jobs":              `unknown command "jobs": did you mean conch once ls?`,
-		"jobs ls":           `unknown command "jobs": did you mean conch once ls?`,
-		"job list":          `unknown command "job": did you mean conch once ls?`,
-		"cron ls":           `there is no crontab file "ls": did you mean conch once ls?`,
-		"cron list":         `there is no crontab file "list": did you mean conch once ls?`,
-		"cron pause backup": `there is no crontab file "pause": did you mean conch once pause?`,
+		"jobs":              "missing subcommand: conch jobs ls|pause|resume|rm|status",
+		"jobs run backup":   `unknown command "run": did you mean conch cron FILE --run NAME or conch once run NAME -- CMD?`,
+		"job list":          `unknown command "job": did you mean conch jobs?`,
+		"cron ls":           `there is no crontab file "ls": did you mean conch jobs ls?`,
+		"cron list":         `there is no crontab file "list": did you mean conch jobs ls?`,
+		"cron pause backup": `there is no crontab file "pause": did you mean conch jobs pause?`,
 	} {
 		if got := usageMessage(t, strings.Fields(args)...); got != want {
 			t.Errorf("conch %s: the usage error is %q, want %q", args, got, want)

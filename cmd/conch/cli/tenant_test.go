@@ -42,8 +42,17 @@ func TestHistorySettingsHashAndCompactWorkWithLimitedRoles(t *testing.T) {
 			t.Errorf("conch %s as %s printed %q, want %q in it", x.command, x.who, got, x.shows)
 		}
 	}
-	if got := c.runCommand(as("team", "hash")...); !strings.Contains(got.err, "conch: hash: team may not") {
-		t.Errorf("conch hash without permission: got %v, want %q in stderr", got, "conch: hash: team may not")
+	for command, want := range map[string]string{
+		"lock backup -- true": `conch: team may not acquire the lock "backup", only locks that start with "team/"`,
+		"jobs status backup":  `conch: team may not read the job "backup", only jobs that start with "team/"`,
+		"jobs ls":             `conch: team may not read all jobs, only jobs that start with "team/"; a role that is limited to a prefix`,
+	} {
+		if got := c.runCommand(as("team", strings.Fields(command)...)...); !strings.HasPrefix(got.err, want) {
+			t.Errorf("conch %s without permission: got %v, want stderr that starts with %q", command, got, want)
+		}
+	}
+	if got := c.runCommand(as("team", "hash")...); !strings.Contains(got.err, "conch: team may not") {
+		t.Errorf("conch hash without permission: got %v, want %q in stderr", got, "conch: team may not")
 	}
 }
 

@@ -19,6 +19,7 @@ const optionalRequestTimeout = 2 * time.Second
 const (
 	hintsWithCluster = `  conch lock NAME -- COMMAND    run a command while holding a lock
   conch locks ls                list the locks and their holders
+  conch jobs ls                 list the scheduled jobs and their last runs
   conch status                  show cluster health
   conch ui                      open the web UI
 `

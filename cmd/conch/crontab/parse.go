@@ -83,6 +83,8 @@ type File struct {
 type Machine interface {
 	// Resolve checks the flags of a job, and sets the fields that follow from them.
 	Resolve(j *Job) error
+	// CheckSpelling returns an error if the name of a variable looks like a misspelled setting of conch.
+	CheckSpelling(variable string) error
 	IsUser(name string) bool
 	// IsProgram reports whether the job can start a program of that name.
 	IsProgram(j *Job, name string) bool
@@ -205,7 +207,7 @@ func (p *parser) dropPendingName() {
 	switch {
 	case name == nil || name.words == nil:
 	case name.disabled:
-		p.warn(name.line, "job %q is commented out, and is reported as late if it has run before: use conch once pause or rm",
+		p.warn(name.line, "job %q is commented out, and is reported as late if it has run before: use conch jobs pause or rm",
 			name.words[0])
 	default:
 		p.fail(name.line, fmt.Errorf("job %q has no schedule and command: add them on the next line, or remove this line", name.words[0]))

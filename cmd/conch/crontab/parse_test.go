@@ -19,6 +19,8 @@ import (
 // testMachine has the users root, backup and sync, of which sync is also a program. It knows the flags other than --bad.
 type testMachine struct{}
 
+func (testMachine) CheckSpelling(string) error { return nil }
+
 func (testMachine) IsUser(name string) bool {
 	return slices.Contains([]string{"root", "backup", "sync"}, name)
 }

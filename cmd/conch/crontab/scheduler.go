@@ -144,9 +144,9 @@ func (s *Scheduler) tick() time.Duration {
 // removalCommand returns the command that retires a job.
 func removalCommand(job *Job) string {
 	if job.Cell == "" {
-		return shellcmd.Format("conch once rm %s", job.Name)
+		return shellcmd.Format("conch jobs rm %s", job.Name)
 	}
-	return shellcmd.Format("conch once rm --cell %s %s", job.Cell, job.Name)
+	return shellcmd.Format("conch jobs rm --cell %s %s", job.Cell, job.Name)
 }
 
 func (s *Scheduler) startWorker() *scheduledJob {

@@ -91,11 +91,11 @@ func TestRemovedCrontabLineLogsCommandThatDeletesJobRecord(t *testing.T) {
 		c.advanceTo("1m")
 		r.reload(line("kept", nightly, "1s 0"))
 		c.advanceTo("11m")
-		r.expectLog("conch once rm", 1)
-		r.expectLog("conch once rm 'old job'", 1)
+		r.expectLog("conch jobs rm", 1)
+		r.expectLog("conch jobs rm 'old job'", 1)
 		c.expectRuns("1s 0 in 10m..10m1s")
 	})
-	if got, want := removalCommand(&Job{Name: "job", Cell: "team"}), "conch once rm --cell team job"; got != want {
+	if got, want := removalCommand(&Job{Name: "job", Cell: "team"}), "conch jobs rm --cell team job"; got != want {
 		t.Errorf("removalCommand for a job in the cell team = %q, want %q", got, want)
 	}
 }

@@ -45,6 +45,9 @@ func (p *parser) parseVariable(number int, line string) error {
 	case strings.TrimRight(value, " \t") != value:
 		p.warn(number, "the value of %s keeps its final blanks, which Debian's cron removes: remove them unless you need them", name)
 	}
+	if err := p.machine.CheckSpelling(name); err != nil {
+		p.warn(number, "%v", err)
+	}
 	if err := p.checkVariable(number, name, value); err != nil {
 		return err
 	}

@@ -46,7 +46,10 @@ func (p *Printer) FailureOf(err error) Failure {
 // and the caller's queue position.
 func (p *Printer) DescribeError(err error) string {
 	var e *sdk.Error
-	if !errors.As(err, &e) || e.Holder == 0 || errors.As(err, new(*sdk.UnconfirmedError)) {
+	if errors.As(err, &e) && e.Code == sdk.CodePermissionDenied { // The message names the resource, so the request's name adds nothing.
+		return SingleLine(strings.Replace(err.Error(), e.Error(), errorMessage(e), 1))
+	}
+	if e == nil || e.Holder == 0 || errors.As(err, new(*sdk.UnconfirmedError)) {
 		return SingleLine(err.Error())
 	}
 	name := Escape(e.Name)

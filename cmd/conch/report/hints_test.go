@@ -15,7 +15,7 @@ func TestStatusKeepsEachSuggestedCommandOnOneLine(t *testing.T) {
 	for _, name := range []string{
 		"a", "-a", "x;>marker", "/bin/" + long, long + " ;touch marker; ", "it's conch a, b: " + long + " conch c d", "\u202e " + long,
 	} {
-		job := shellcmd.Format("conch once status %s", name)
+		job := shellcmd.Format("conch jobs status %s", name)
 		var out strings.Builder
 		err := New(&out, false).Status(sdk.Status{
 			Leader:      "n1",

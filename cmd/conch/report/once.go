@@ -46,7 +46,8 @@ func newDeclarationJSON(s *jobrecord.Summary) *declarationJSON {
 type Job struct {
 	once.Record
 	Name    string
-	Running bool // the job's newest run is still in progress
+	Cell    string // for suggested commands; empty for the default cell
+	Running bool   // the job's newest run is still in progress
 	Now     time.Time
 	Invalid error // why the job's key holds no valid record; Record is then empty
 	// IsOwnRun says that this process is part of the run in progress, as the check of a heartbeat job is.
@@ -86,7 +87,7 @@ func describeSchedule(s *jobrecord.Summary) string {
 // pauseJSON is the JSON form of an active pause.
 type pauseJSON struct {
 	Since  time.Time  `json:"since"`
-	Until  *time.Time `json:"until"` // null if the pause lasts until conch once resume
+	Until  *time.Time `json:"until"` // null if the pause lasts until conch jobs resume
 	User   string     `json:"user"`
 	Reason string     `json:"reason,omitempty"`
 }
@@ -212,7 +213,7 @@ func (p *Printer) Job(j Job) error {
 		}{j.Name, j.EveryMillis, runs, j.missedBeforePause() + missed, j.activePause(), newDeclarationJSON(&summary)})
 	}
 	if !isJob {
-		return p.Line("no recorded run of %s", Escape(j.Name))
+		return p.Line("no recorded run of %s: list the jobs with conch jobs ls", Escape(j.Name))
 	}
 	t := p.newTextReport()
 	t.addLine("%s: %s", Escape(j.Name), describeSchedule(&summary))
@@ -246,6 +247,7 @@ func (p *Printer) Job(j Job) error {
 		}
 		t.addStderr(p.FormatTime(run.Started), run.Stderr)
 	}
+	t.addRepairSteps(&j, &summary)
 	return t.write()
 }
 

@@ -72,6 +72,9 @@ type onceRun struct {
 
 // run runs the command if it is due in the current period.
 func (j *onceRun) run() error {
+	if j.job.Manual {
+		j.waitNote = "; this command will then run the job once more, even if that run succeeds (Ctrl-C cancels)"
+	}
 	caller := once.Caller{
 		Cell:       j,
 		Schedule:   j.job.Schedule,
@@ -206,7 +209,7 @@ func (l *jobLock) Write(record []byte) error {
 	}
 	if err != nil && !l.ran && mayBeWritten && l.startsRun(record) && !l.allowRestart(err) {
 		l.program.PrintAlways("%s was not started, but the cluster may count this period's run of %s as started: "+
-			"check conch once status, and repeat the run with conch once run", l.request.Cmd[0], report.Escape(name))
+			"check conch jobs status, and repeat the run with conch once run", l.request.Cmd[0], report.Escape(name))
 	}
 	return err
 }

@@ -36,7 +36,7 @@ func (j *onceRun) explainResult(err error) error {
 	case errors.Is(err, once.ErrPeriodEnded):
 		return exitWith(j.request.ConflictExitCode, fmt.Errorf("%s: %w", name, err))
 	case errors.Is(err, once.ErrNone):
-		return fmt.Errorf("%s: %w: check the name with conch once ls, or start the first run with conch once NAME --every 24h -- CMD",
+		return fmt.Errorf("%s: %w: check the name with conch jobs ls, or start the first run with conch once NAME --every 24h -- CMD",
 			name, err)
 	}
 	return err

@@ -155,9 +155,9 @@ func (p *waiter) printWaitStatus(ctx context.Context, find blockerFinder) bool {
 	case o.description == "":
 		return false
 	case o.position == 0:
-		a.printf("waiting in a long queue: %s", o.description)
+		a.printf("waiting in a long queue: %s%s", o.description, p.waitNote)
 	default:
-		a.printf("waiting, %s in line: %s", report.Ordinal(o.position), o.description)
+		a.printf("waiting, %s in line: %s%s", report.Ordinal(o.position), o.description, p.waitNote)
 	}
 	return true
 }

@@ -34,6 +34,7 @@ type waiter struct {
 	// healthTimeout is how long the health check that precedes a request may take, in addition to --timeout. It is 0 without one.
 	healthTimeout time.Duration
 
+	waitNote            string      // appended to the wait status, which is then printed early
 	statusTimer         *time.Timer // fires when the next message about the wait is due
 	interruptedBySignal atomic.Bool // a signal asked conch to exit, so the cleanup uses a short timeout
 
@@ -180,7 +181,7 @@ func (p *waiter) ensureSession(ctx context.Context, opts ...sdk.SessionOption) (
 // resetStatusTimer schedules the first message that says what conch is waiting for.
 func (p *waiter) resetStatusTimer() {
 	delay := firstStatusDelayLog
-	if p.program.Terminal {
+	if p.program.Terminal || p.waitNote != "" {
 		delay = firstStatusDelayTerminal
 	}
 	if p.statusTimer == nil {

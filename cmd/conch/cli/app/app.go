@@ -106,6 +106,8 @@ func (a *App) PrintError(err error, path string) {
 	case (errors.Is(err, sdk.ErrUnreachable) || errors.Is(err, ErrWebUIUnreachable)) &&
 		slices.Equal(a.Global.Endpoints, []string{DefaultEndpoint}):
 		note = "; if the cluster runs elsewhere, set --endpoints or CONCH_ENDPOINTS"
+	case isRefusedEverywhere(err):
+		note = "; start the nodes, or correct --endpoints or CONCH_ENDPOINTS"
 	}
 	if p.JSON {
 		f := p.FailureOf(err)
@@ -122,6 +124,13 @@ func (a *App) PrintError(err error, path string) {
 	if isUsage {
 		fmt.Fprintf(a.Err, "See %s --help.\n", path)
 	}
+}
+
+// isRefusedEverywhere reports whether err says that nothing listens at any endpoint.
+func isRefusedEverywhere(err error) bool {
+	unreachable, ok := err.(*sdk.UnreachableError) // A wrapped error can be a later outage, in which the endpoints were right.
+	return ok && len(unreachable.Attempts) > 0 &&
+		!slices.ContainsFunc(unreachable.Attempts, func(a sdk.Attempt) bool { return !errors.Is(a.Err, syscall.ECONNREFUSED) })
 }
 
 // Notify writes a message to standard error, unless --quiet is set.

@@ -1,6 +1,7 @@
 package app
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -132,22 +133,38 @@ func DescribeVariable(f *pflag.Flag) {
 // resemble shorter names often belong to other programs: Kubernetes sets CONCH_PORT for a service called conch.
 const minSuggestedNameLength = 6
 
-// WarnOfMisspelledVariables warns of unknown CONCH_ variables whose names are close to a known variable.
-func WarnOfMisspelledVariables(a *App, root *cobra.Command) {
+// KnownVariables lists the environment variables that conch reads or sets.
+type KnownVariables []string
+
+// ListVariables returns the variables of all commands.
+func ListVariables(root *cobra.Command) KnownVariables {
 	known := slices.Concat(run.Variables(), pgfence.Variables(), EventVariables(),
 		[]string{tlsKeyVariable, run.OuterVariable, run.UnderVariable, run.ShardVariable, run.ShardCountVariable})
 	VisitFlags(root, func(f *pflag.Flag) { known = append(known, EnvVarName(f)) })
+	return known
+}
+
+// CheckSpelling returns an error for an unknown CONCH_ variable whose name is close to a known variable.
+func (known KnownVariables) CheckSpelling(name string) error {
+	if !strings.HasPrefix(name, variablePrefix) || slices.Contains(known, name) {
+		return nil
+	}
+	typos := 1 + (len(name)-len(variablePrefix))/10 // longer names may have more typos
+	for _, meant := range known {
+		if len(meant) >= len(variablePrefix)+minSuggestedNameLength && config.EditDistance(name, meant) <= typos {
+			return fmt.Errorf("%s has no effect: did you mean %s?", name, meant)
+		}
+	}
+	return nil
+}
+
+// WarnOfMisspelledVariables checks the spelling of the variables in the environment.
+func WarnOfMisspelledVariables(a *App, root *cobra.Command) {
+	known := ListVariables(root)
 	for _, kv := range a.Environ() {
 		name, _, _ := strings.Cut(kv, "=")
-		if !strings.HasPrefix(name, variablePrefix) || slices.Contains(known, name) {
-			continue
-		}
-		typos := 1 + (len(name)-len(variablePrefix))/10 // longer names may have more typos
-		meant := slices.IndexFunc(known, func(k string) bool {
-			return len(k) >= len(variablePrefix)+minSuggestedNameLength && config.EditDistance(name, k) <= typos
-		})
-		if meant >= 0 {
-			Warn(a, "%s has no effect: did you mean %s?", name, known[meant])
+		if err := known.CheckSpelling(name); err != nil {
+			Warn(a, "%v", err)
 		}
 	}
 }

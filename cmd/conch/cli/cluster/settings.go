@@ -31,9 +31,8 @@ themselves. --max-cell-quota does not change existing quotas, and does not limit
 --quota.
 
 --zookeeper-addresses lists the nodes' client addresses in the znode /zookeeper/config; it is off in a
-new cluster, and on after an upgrade from version 1.0. While --zookeeper-addresses is on, Apache
-Curator clients replace their connection string with the nodes' addresses, and can lose their chroot
-path.`,
+new cluster. While --zookeeper-addresses is on, Apache Curator clients replace their connection string
+with the nodes' addresses, and can lose their chroot path.`,
 		Example: "  conch settings\n  conch settings --quota 4GiB --history-age 2h\n  conch settings --max-cell-quota 1GiB",
 		Args:    app.ExactArgs(),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, _ []string) error {

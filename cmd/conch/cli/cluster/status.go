@@ -24,7 +24,7 @@ cells on different nodes. With three zones, they also name the cells that would 
 of a zone.
 
 Warnings about long holds, expiring sessions, elections without a leader, unsafe settings and failed
-jobs do not affect --check. To check jobs, use conch once ls --check.`,
+jobs do not affect --check. To check jobs, use conch jobs ls --check.`,
 		Example: "  conch status\n  conch status -o json | jq -r .leader\n  conch status --check >/dev/null || echo \"conch is unhealthy\"",
 		Args:    app.ExactArgs(),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, _ []string) error {

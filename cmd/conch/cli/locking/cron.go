@@ -52,7 +52,7 @@ MAILTO has no effect. For failure notices, add a job that calls a heartbeat moni
 healthy. The monitor alerts you when the calls stop:
 
   # conch: heartbeat
-  */5 * * * *  conch once ls --check >/dev/null && curl -fsS --max-time 10 "$HEARTBEAT_URL"
+  */5 * * * *  conch jobs ls --check >/dev/null && curl -fsS --max-time 10 "$HEARTBEAT_URL"
 
 FILE is read again every minute and on SIGHUP. While it is invalid, the previous jobs stay in use,
 and its first job gets a warning. A running command is never stopped by an edit, and retries use the new
@@ -82,7 +82,7 @@ func (o *cronOptions) run(_ context.Context, a *app.App, args []string) error {
 	case app.IsFlagSet(a.Cmd, "max-running") && o.maxRunning < 1:
 		return app.UsageErrorf("--max-running must be at least 1, got %d; for no limit, omit the flag", o.maxRunning)
 	}
-	file := &crontabFile{app: a, path: args[0]}
+	file := &crontabFile{KnownVariables: app.ListVariables(a.Cmd.Root()), app: a, path: args[0]}
 	if err := file.loadFirst(); err != nil {
 		return err
 	}

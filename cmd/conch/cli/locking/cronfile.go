@@ -18,6 +18,7 @@ import (
 
 // crontabFile is the file of conch cron, and the jobs of its last valid version. It implements crontab.Machine.
 type crontabFile struct {
+	app.KnownVariables
 	app  *app.App
 	path string
 

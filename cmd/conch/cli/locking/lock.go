@@ -76,10 +76,11 @@ maximum hold time, after which the lock is revoked and CMD is stopped.
 
 To hold a lock across several commands or machines, use conch locks acquire.
 
-To run a cron job once per period across machines, use conch once. To skip a run only while the lock
-is held, use --try -E 0 --quiet: a skipped run prints nothing and exits with code 0.`,
+To skip a run while the lock is held, use --try -E 0 --quiet: a skipped run prints nothing and exits
+with code 0. For a cron job on several machines, use conch cron or conch once instead. With --try, a
+short job can finish before another machine tries the lock, and then runs twice.`,
 		Example: `  conch lock backup -- ./backup.sh /srv
-  conch lock backup --try --at-least 1m -E 0 --quiet -- ./backup.sh || echo "backup: exit code $?"   # in a crontab
+  conch lock sync --try -E 0 --quiet -- ./sync.sh  # skip the run if another one is in progress
   conch lock report --wait 30s --ttl 5s -- make report
   conch lock import --fence -- ./import            # PostgreSQL rejects the writes of a stale holder
   conch lock index --shared -- ./query             # share the lock with other readers

@@ -2,7 +2,6 @@ package locking
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -13,7 +12,6 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/cmd/conch/run"
-	"github.com/conch-lock/conch/internal/jobrecord"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/once"
 )
@@ -30,7 +28,11 @@ type onceOptions struct {
 // OnceCommand returns the command conch once.
 func OnceCommand() *cobra.Command {
 	c := (&onceOptions{}).command()
-	c.AddCommand(onceStatus(), onceLs(), onceRun(), oncePause(), onceResume(), onceRm())
+	c.AddCommand(onceRun())
+	for _, alias := range jobsSubcommands() {
+		alias.Hidden = true
+		c.AddCommand(alias)
+	}
 	return c
 }
 
@@ -83,11 +85,12 @@ If this machine's clock differs from the cluster's by more than 2 minutes, and t
 therefore disagree about the current period, conch reports the clock skew and exits with code 71
 instead of 0.
 
-The key once/NAME stores a job's history. A job may have the same name as a subcommand: conch once
-pause --every 1h -- CMD runs the job named pause.`,
+The key once/NAME stores a job's history. To inspect or pause a job, use conch jobs, whose subcommands
+also work after conch once. A job may have the same name as a subcommand: with a schedule, as in
+conch once pause --every 1h -- CMD, the word is the job's name.`,
 		Example: `  conch once backup --cron '30 2 * * *' --quiet -- ./backup.sh || echo "backup: exit code $?"
   conch once dump --cron @daily --attempts 3 --join -- ./dump.sh && conch once upload --cron @daily -- ./upload.sh
-  conch once ls`,
+  conch jobs ls`,
 		Args: checkNameAndCommand,
 		RunE: app.RunWithApp(r.run),
 	}
@@ -139,7 +142,9 @@ func onceRun() *cobra.Command {
 		Annotations: app.Traits{FirstArg: app.JobName, RunsProgram: true}.Annotations(),
 		Long: `Use this command to repeat a failed run or make up for a missed run. If the job has not run in this
 period yet, the manual run replaces the scheduled run. The next period is not affected. If the job is
-currently running, the command waits for that run to finish.`,
+currently running, the command waits for that run to finish, and then runs the job once more.
+
+For a job in a crontab, conch cron FILE --run NAME also applies the variables and flags of its line.`,
 		Example: "  conch once run backup -- ./backup.sh",
 		Args:    checkNameAndCommand,
 		RunE:    app.RunWithApp(r.run),
@@ -244,76 +249,4 @@ func (r *onceOptions) setSchedule(a *app.App) (err error) {
 	}
 	r.Schedule, err = r.scheduleFlags.schedule(a)
 	return err
-}
-
-func onceStatus() *cobra.Command {
-	return &cobra.Command{
-		Use: "status NAME", Short: "Show the recent runs and missed periods of a job",
-		Annotations: app.Traits{FirstArg: app.JobName}.Annotations(),
-		Example:     "  conch once status backup\n  conch once status backup -o json | jq '.runs[-1].exit'",
-		Args:        nameAndArgs(),
-		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
-			return a.WithClient(ctx, func(ctx context.Context, c *sdk.Client) error {
-				found, err := c.Range(ctx, sdk.One(once.Key(args[0])), sdk.WithClock())
-				if err != nil {
-					return err
-				}
-				j := report.Job{Name: args[0]}
-				if len(found.KVs) > 0 {
-					j, err = loadJob(ctx, a, c, found.KVs[0], run.ClockOf(found))
-				}
-				if err != nil {
-					return err
-				}
-				explainLosses(ctx, c, &j)
-				return a.StdoutPrinter().Job(j)
-			})
-		}),
-	}
-}
-
-func onceLs() *cobra.Command {
-	check := false
-	c := &cobra.Command{
-		Use: "ls [PREFIX]", Short: "List jobs with their last run, next period, failures and missed periods",
-		SuggestFor:  []string{"jobs", "job"},
-		Annotations: app.Traits{FirstArg: app.JobName}.Annotations(),
-		Long: `Lists the jobs that have run, and the jobs that conch cron has loaded. FAILED counts runs that failed or
-lost their lock, and MISSED counts periods without a run. FAILED and MISSED cover the last 50 periods.
-
---check is for monitoring. The check lists each job that has not succeeded since it failed or lost its
-lock, that is late, or that has missed or skipped a run. A paused job's missing runs do not count. The
-check also fails if a job's record is invalid, if conch cron cannot reload a crontab, or if PREFIX
-matches no job. A check that a job runs ignores that job's own earlier failure.`,
-		Example: "  conch once ls\n  conch once ls --check >/dev/null || echo \"a job needs attention\"\n  conch once ls -o json | jq -r '.jobs[] | select(.missed > 0).name'",
-		Args:    app.RangeArgs(0, "PREFIX"),
-		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
-			var problems []string
-			prefix, found := strings.Join(args, ""), false
-			err := a.WithListingClient(ctx, func(ctx context.Context, c *sdk.Client) error {
-				return a.StdoutPrinter().Jobs(jobPages(ctx, a, c, prefix, func(j report.Job) {
-					found = found || jobrecord.IsJob(&j.Record) || j.Invalid != nil
-					if problem := j.Problem(); check && problem != "" {
-						problems = append(problems, "job "+report.Escape(j.Name)+" "+problem)
-					}
-				}))
-			})
-			if err == nil && check && prefix != "" && !found {
-				return fmt.Errorf("no job whose name starts with %s has ever run: check the name and the job's crontab line",
-					app.Quote(prefix))
-			}
-			if err != nil || len(problems) == 0 {
-				return err
-			}
-			if !a.StdoutPrinter().JSON { // The JSON form of a job includes its problem.
-				for _, problem := range problems {
-					a.Notify("%s", problem)
-				}
-			}
-			return app.ExitWith(app.ExitFailed, nil)
-		}),
-	}
-	c.Flags().BoolVar(&check, "check", false,
-		"exit with code 1 if a job has failed, is late or has missed a period, or PREFIX matches no job")
-	return c
 }

@@ -30,19 +30,19 @@ var (
 	errNotPaused = errors.New("the job is not paused")
 )
 
-// jobControl is one invocation of conch once pause, resume or rm.
+// jobControl is one invocation of conch jobs pause, resume or rm.
 type jobControl struct {
 	action     sdk.JobAction
 	name       string
 	reasonFlag string
-	pauseFor   time.Duration // 0 pauses until conch once resume
+	pauseFor   time.Duration // 0 pauses until conch jobs resume
 	isPrefix   bool          // --prefix: the argument selects all jobs whose names start with it
 
 	holdsLock bool        // this command holds the job's lock, so no run can write the record
 	previous  once.Record // the record on which the latest change was based
 }
 
-func oncePause() *cobra.Command {
+func jobsPause() *cobra.Command {
 	j := &jobControl{action: sdk.PauseJob}
 	c := j.command(&cobra.Command{
 		Use: "pause NAME [--for DURATION]", Short: "Pause a job on all machines",
@@ -51,33 +51,33 @@ func oncePause() *cobra.Command {
 overlaps the pause does not count as missed. A run that is in progress continues, and conch once run
 still works. Pausing a job again replaces the end time of its pause, but --prefix never shortens a
 pause. A job can be paused once it has run, or once conch cron has loaded its line.`,
-		Example: `  conch once pause backup --for 2h --reason "database migration"
-  conch once pause --prefix db/   # until conch once resume --prefix db/`,
+		Example: `  conch jobs pause backup --for 2h --reason "database migration"
+  conch jobs pause --prefix db/   # until conch jobs resume --prefix db/`,
 	})
 	c.Flags().DurationVar(&j.pauseFor, "for", 0, "resume the job automatically after this time, from 1s to 366d (default: never)")
 	c.Flags().BoolVar(&j.isPrefix, "prefix", false, "pause all jobs whose names start with NAME")
 	return c
 }
 
-func onceResume() *cobra.Command {
+func jobsResume() *cobra.Command {
 	j := &jobControl{action: sdk.ResumeJob}
 	c := j.command(&cobra.Command{
 		Use: "resume NAME", Short: "Resume a paused job",
 		Annotations: app.Traits{FirstArg: app.JobName}.Annotations(),
 		Long:        `The next call runs the job, unless the job already ran in this period.`,
-		Example:     "  conch once resume backup",
+		Example:     "  conch jobs resume backup",
 	})
 	c.Flags().BoolVar(&j.isPrefix, "prefix", false, "resume all jobs whose names start with NAME")
 	return c
 }
 
-func onceRm() *cobra.Command {
+func jobsRm() *cobra.Command {
 	return (&jobControl{action: sdk.RemoveJob}).command(&cobra.Command{
 		Use: "rm NAME", Short: "Remove a job's history, pause, warnings and metrics",
 		Annotations: app.Traits{FirstArg: app.JobName}.Annotations(),
 		Long: `Delete the job's crontab lines first: the next call creates the job again and runs CMD, even if the
 job already ran in this period. A run that is in progress continues, but is not recorded.`,
-		Example: "  conch once rm backup",
+		Example: "  conch jobs rm backup",
 	})
 }
 
@@ -190,7 +190,7 @@ func (j *jobControl) apply(ctx context.Context, a *app.App, c *sdk.Client) (repo
 			return job, err
 		case applied:
 		case kv.Key == "", !jobrecord.IsJob(&job.Record) && j.action != sdk.RemoveJob:
-			return job, fmt.Errorf("job %s not found: list the jobs with conch once ls", app.Quote(j.name))
+			return job, fmt.Errorf("job %s not found: list the jobs with conch jobs ls", app.Quote(j.name))
 		case j.action == sdk.ResumeJob && !job.Paused(job.Now):
 			return job, errNotPaused
 		case j.isPrefix && j.wouldShortenPause(job):

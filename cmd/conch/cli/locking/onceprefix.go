@@ -21,7 +21,7 @@ func (j *jobControl) changeAll(ctx context.Context, a *app.App, c *sdk.Client) e
 		return err
 	}
 	if len(names) == 0 {
-		return fmt.Errorf("no job's name starts with %s: list the jobs with conch once ls", app.Quote(j.name))
+		return fmt.Errorf("no job's name starts with %s: list the jobs with conch jobs ls", app.Quote(j.name))
 	}
 	p, changed := a.StdoutPrinter(), []map[string]any{}
 	var failure error

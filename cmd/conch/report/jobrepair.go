@@ -1,0 +1,68 @@
+package report
+
+import (
+	"slices"
+	"time"
+
+	"github.com/conch-lock/conch/internal/jobrecord"
+	"github.com/conch-lock/conch/internal/shellcmd"
+)
+
+// addRepairSteps ends the status of a job that has failed or lacks a run with what an operator needs next.
+func (t *textReport) addRepairSteps(j *Job, s *jobrecord.Summary) {
+	isFailing := s.IsFailing(j.Running)
+	if !isFailing && !s.IsLate(j.Now) && s.SkippedDue(j.Now).IsZero() {
+		return
+	}
+	t.addLine("")
+	if failure := j.latestFailure(); isFailing && failure != nil {
+		t.addFailure(failure, s.Cron != "")
+	}
+	switch last := j.Last(); {
+	case j.Running:
+		t.addLine("a run is in progress on %s: wait for its result", Escape(last.Host))
+		return
+	case isFailing && last.Attempt < last.MaxAttempts && j.Now.Before(last.End) && !j.Paused(j.Now):
+		t.addLine("that was attempt %d of %d, so a retry may still follow", last.Attempt, last.MaxAttempts)
+	}
+	// The record has neither the job's command nor the path of its crontab.
+	withCron := shellcmd.Format("conch cron /etc/conch.crontab --run=%s", j.Name)
+	withOnce := shellcmd.Format("conch once run %s", j.Name)
+	if j.Cell != "" {
+		withCron = shellcmd.Format("conch cron /etc/conch.crontab --cell=%s --run=%s", j.Cell, j.Name)
+		withOnce = shellcmd.Format("conch once run --cell=%s %s", j.Cell, j.Name)
+	}
+	t.addLine("to run the job now, on one of its machines:")
+	if s.Cron != "" {
+		t.addLine("  %s   # with the path of its crontab", withCron)
+	}
+	t.addLine("  %s -- CMD   # with its command, if conch cron does not schedule it", withOnce)
+}
+
+// addFailure says how and where a run failed, and where its standard error is. Only a job with an expression can belong to conch cron.
+func (t *textReport) addFailure(f *jobrecord.Failure, hasExpression bool) {
+	t.addLine("last failure: %s on %s, started at %s", jobrecord.FailureLabel(f.Exit, f.Cause), Escape(f.Host), t.p.FormatTime(f.Started))
+	if f.Stderr != "" {
+		return
+	}
+	t.addLine("for its standard error, see the scheduler's log on %s; add --keep-stderr to the job to see it here", Escape(f.Host))
+	if hasExpression {
+		since := f.Started.UTC().Format(time.DateTime) + " UTC"
+		t.addLine("  %s   # with the packaged unit", shellcmd.Format("journalctl --unit=conch-cron --since=%s", since))
+	}
+}
+
+// latestFailure returns the result of the last finished run or attempt if it has failed, or else nil.
+func (j *Job) latestFailure() *jobrecord.Failure {
+	for _, run := range slices.Backward(j.runs()) {
+		switch {
+		case run.State == "failed", run.State == "lost":
+			return &jobrecord.Failure{Host: run.Host, Started: run.Started, Exit: run.Exit, Cause: run.Cause, Stderr: run.Stderr}
+		case run.State != "running":
+			return nil
+		case run.Replaced != nil, run.Attempt > 1:
+			return run.Replaced
+		}
+	}
+	return nil
+}

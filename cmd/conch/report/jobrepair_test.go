@@ -1,0 +1,48 @@
+package report
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/sdk/once"
+)
+
+func TestJobStatusEndsWithRepairSteps(t *testing.T) {
+	begin := time.Date(2026, 3, 14, 0, 0, 0, 0, time.UTC)
+	for _, tt := range []struct {
+		name           string
+		change         func(*Job)
+		want, unwanted string
+	}{
+		{"failed", func(*Job) {}, "last failure: exit code 3 on web1", "retry"},
+		{"log", func(*Job) {}, "journalctl --unit conch-cron --since '2026-03-14 00:00:00 UTC'", "--cell"},
+		{"lost", func(j *Job) { j.Last().Exit, j.Last().Ended = nil, nil }, "last failure: lost on web1", "in progress"},
+		{"kept stderr", func(j *Job) { j.Last().Stderr = "full" }, "conch cron /etc/conch.crontab --run backup ", "--keep-stderr"},
+		{"no expression", func(j *Job) { j.Last().Cron = "" }, "conch once run backup -- CMD", "crontab"},
+		{"quoting and cell", func(j *Job) { j.Name, j.Cell = "a;b", "team" }, "--cell team --run 'a;b'", " a;b"},
+		{"attempts left", func(j *Job) { j.Last().MaxAttempts = 3 }, "attempt 1 of 3", "in progress"},
+		{"healthy", func(j *Job) { j.Last().Exit = new(0) }, "succeeded", "conch"},
+		{"late", func(j *Job) { j.Last().Exit, j.Now = new(0), begin.Add(30*time.Hour) }, "--run backup", "failure"},
+		{"running again", func(j *Job) {
+			next := *j.Last()
+			next.Host, next.Exit, next.Ended = "web2", nil, nil
+			j.Runs, j.Running = append(j.Runs, next), true
+		}, "in progress on web2", "--run"},
+	} {
+		j := Job{Name: "backup", Now: begin.Add(time.Hour)}
+		j.EveryMillis = (24 * time.Hour).Milliseconds()
+		j.Runs = []once.Run{{
+			Period: once.Period{Begin: begin, End: begin.Add(24 * time.Hour)}, Cron: "@daily", Zone: "UTC",
+			Attempt: 1, Host: "web1", Started: begin, Ended: &begin, Exit: new(3),
+		}}
+		tt.change(&j)
+		var out strings.Builder
+		if err := New(&out, false).Job(j); err != nil {
+			t.Fatal(err)
+		}
+		if got := out.String(); !strings.Contains(got, tt.want) || strings.Contains(got, tt.unwanted) {
+			t.Errorf("%s: the status is\n%s\nwant %q and no %q", tt.name, got, tt.want, tt.unwanted)
+		}
+	}
+}
