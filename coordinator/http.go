@@ -32,7 +32,7 @@ func (s *Server) newHTTPServer() *http.Server {
 	}))
 	mux.HandleFunc("POST /snapshot", s.cells.serveBackup)
 	cellRoutes := http.HandlerFunc(s.cells.routeToCell)
-	for _, pattern := range []string{"GET /{$}", "GET /page/", "POST /page/stream", "POST /page/account"} {
+	for _, pattern := range []string{"GET /{$}", "GET /page/", "POST /page/stream", "POST /page/pause-plan", "POST /page/account"} {
 		mux.Handle(pattern, cellRoutes)
 	}
 	s.cells.registerMethods(mux)

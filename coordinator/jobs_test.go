@@ -108,7 +108,7 @@ func TestDeclaredJobThatNeverRanIsReportedLateOnceDue(t *testing.T) {
 			t.Error("the metrics have conch_job_last_run_timestamp_seconds before any job has run, want the metric to be absent")
 		}
 		status := a.callAndWait(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{Look: true}}}).GetStatus()
-		want := "job late is late for its run of " + due.Format(time.DateTime) + " UTC (it has never run): see conch once status late"
+		want := "job late is late for its run of " + due.Format(time.DateTime) + " UTC (it has never run): see conch jobs status late"
 		if list := status.GetJobWarnings(); len(list) != 1 || list[0].GetText() != want {
 			t.Errorf("the job warnings are %v, want only %q", list, want)
 		}

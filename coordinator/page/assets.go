@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"net/url"
 	"path"
+	"regexp"
 	"strings"
 	"sync"
 )
@@ -34,6 +35,14 @@ type asset struct {
 	plain, gzipped    []byte
 }
 
+// blankComments empties the comments at the start of a script's lines, which are a quarter of the download. Line numbers do not change.
+// No line within a template literal may start like a comment.
+func blankComments(script []byte) []byte {
+	return regexp.MustCompile(`(?m)^ *(//.*|/\*(?s:.*?)\*/)`).ReplaceAllFunc(script, func(comment []byte) []byte {
+		return bytes.Repeat([]byte("\n"), bytes.Count(comment, []byte("\n")))
+	})
+}
+
 // readAssets reads and compresses the files once.
 var readAssets = sync.OnceValue(func() map[string]asset {
 	all := map[string]asset{}
@@ -45,6 +54,9 @@ var readAssets = sync.OnceValue(func() map[string]asset {
 		b, err := embedded.ReadFile(name)
 		if err != nil {
 			panic(err) // the file is embedded in the binary
+		}
+		if path.Ext(name) == ".js" {
+			b = blankComments(b)
 		}
 		var small bytes.Buffer
 		zip, _ := gzip.NewWriterLevel(&small, gzip.BestCompression) // the level is a constant

@@ -120,4 +120,10 @@ func (p *Page) addHost(f *frame, t *tab) {
 }
 
 // hostList returns the list of one kind for the detail view of a host.
-func (q *Request) hostList(kind int) listRef { return q.visiblePart.list(kind, Key{Host: q.Name}) }
+func (q *Request) hostList(kind int) listRef {
+	key := Key{Host: q.Name}
+	if kind == kindElections && q.key().Order == byShard {
+		key.Order = byShard
+	}
+	return q.visiblePart.list(kind, key)
+}

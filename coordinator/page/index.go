@@ -28,6 +28,7 @@ const (
 	ByWaiting       // the most waiters first
 	ByFirst         // the longest wait first
 	ByUrgent        // the most urgent first
+	byShard         // by name, with the shards of a group by number
 )
 
 // less compares names only to break ties: names are scattered in memory, and sorting 100,000 entries takes two million
@@ -51,6 +52,8 @@ func (o Order) less(a, b *Entry) bool {
 		c = compareTimes(a.First, b.First)
 	case ByUrgent:
 		c = compareTimes(a.Urgent, b.Urgent)
+	case byShard:
+		c = compareShardNames(a.Name, b.Name)
 	}
 	if c == 0 {
 		c = strings.Compare(a.Name, b.Name)

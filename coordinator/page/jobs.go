@@ -15,89 +15,96 @@ import (
 const (
 	// jobsView shows one page of the jobs or, if the request has a name, one job with its runs.
 	jobsView = "jobs"
-	// jobsPerPage is how many jobs a page of the list has, regardless of the request's number of rows.
+	// jobsPerPage is how many jobs a page has in name order, regardless of the request's number of rows.
 	jobsPerPage = 500
 	// tabJobParseTime limits the time that one update of a tab spends on changed job records. The browser reconnects after 3 s of silence.
 	tabJobParseTime = 500 * time.Millisecond
+	// A view that shows only the number of jobs with a problem updates that number every jobCountInterval, and spends at most
+	// jobCountParseTime on changed records.
+	jobCountInterval  = 5 * time.Second
+	jobCountParseTime = 50 * time.Millisecond
+	// maxOverdueCountTime limits the time that one update of a tab spends on cron expressions. The next update continues the work.
+	maxOverdueCountTime = 100 * time.Millisecond
 )
 
-// jobRow is a job's summary. If the job's record is invalid, only Name, Invalid and Problem are set. Times are Unix milliseconds.
-type jobRow struct {
-	Name    string `json:"name"`
-	Invalid bool   `json:"invalid,omitempty"`
-	Problem string `json:"problem,omitempty"`
-
-	EveryMillis int64  `json:"every,omitempty"`
-	AtMillis    *int64 `json:"at,omitempty"`
-	Cron        string `json:"cron,omitempty"`
-	Zone        string `json:"tz,omitempty"`
-	GraceMillis int64  `json:"grace,omitempty"`
-	NextDue     int64  `json:"next,omitempty"`     // 0 during a pause without an end
-	Declared    int64  `json:"declared,omitempty"` // when conch cron installed the schedule, if no run has used it yet
-
-	Last          *jobRunRow   `json:"last,omitempty"` // nil if the job has never run
-	FailedRuns    int          `json:"failed,omitempty"`
-	MissedPeriods int          `json:"missed,omitempty"`
-	Pause         *jobPauseRow `json:"pause,omitempty"` // nil unless the job is paused now
+// jobProblems is the number that the navigation shows for the jobs.
+type jobProblems struct {
+	Count        int  `json:"count"`
+	IsIncomplete bool `json:"incomplete,omitempty"` // further jobs may have a problem
 }
 
-// jobRunRow is one run of a job. Times are Unix milliseconds.
-type jobRunRow struct {
-	Due         int64  `json:"due"`
-	Started     int64  `json:"started"`
-	Ended       int64  `json:"ended,omitempty"`
-	Result      string `json:"result"` // running, lost, ended, succeeded or "exit code N", and any cause in parentheses
-	Failed      bool   `json:"failed,omitempty"`
-	Host        string `json:"host,omitempty"`
-	Attempt     int    `json:"attempt,omitempty"`
-	MaxAttempts int    `json:"attempts,omitempty"`
-	Missed      int    `json:"missed,omitempty"` // periods without a run before this run
-	Stderr      string `json:"stderr,omitempty"` // only in the view of one job
-	// Replaced is the latest failure among the earlier attempts in the run's period. Only the view of one job has it.
-	Replaced *jobRunRow `json:"replaced,omitempty"`
-}
-
-// jobPauseRow is an active pause. Times are Unix milliseconds.
-type jobPauseRow struct {
-	From   int64  `json:"from"`
-	Until  int64  `json:"until,omitempty"` // 0 if the pause has no end
-	User   string `json:"user,omitempty"`
-	Reason string `json:"reason,omitempty"`
-}
-
-// jobsState is what a tab in the view of jobs shows. The tab's goroutine computes it outside the event loop.
+// jobsState is what a tab shows of the jobs. The tab's goroutine computes it outside the event loop.
 type jobsState struct {
-	updated time.Time
+	updated  time.Time
+	counted  time.Time // when problems last covered all records
+	problems jobProblems
+	warnings []warnings.Warning // only in the overview
+
 	jobs    table
-	notice  string // says which jobs a limit has left out
-	runs    table  // only in the view of one job
+	counts  map[string]int          // the jobs that match the search, by the name of a state, and under "all"
+	overdue map[string]overdueCount // by name, for the rows of jobs
+	notice  string                  // says which jobs a limit has left out
+	runs    table                   // only in the view of one job
 	runsOf  jobindex.Job
 }
 
-// updateJobs keeps the jobs of a tab that shows them up to date. It must not be called on the event loop.
+// overdueCount caches [jobrecord.Summary.CountOverdue]. For a cron expression, the count changes only at a full minute.
+type overdueCount struct {
+	summary *jobrecord.Summary
+	minute  time.Time
+	periods int
+}
+
+// updateJobs keeps a tab's jobs up to date. It must not be called on the event loop.
 func (p *Page) updateJobs(ctx context.Context, t *tab) {
 	q, state := &t.request, &t.jobs
-	if q.View != jobsView || p.cfg.Jobs == nil || time.Since(state.updated) < warningInterval {
+	if p.cfg.Jobs == nil || time.Since(state.updated) < warningInterval {
 		return
 	}
-	s := p.cfg.Jobs.Read(ctx, jobindex.Query{
-		MaxAge:    warningInterval,
-		ParseTime: tabJobParseTime,
-		IsVisible: func(name string) bool { return (q.Name == "" || name == q.Name) && q.visiblePart.showsJob(name) },
-	})
-	state.updated, state.jobs, state.notice = time.Now(), jobTable(s, q), ""
-	for _, w := range warnings.ForUnmonitoredJobs(s) {
-		state.notice = w.Text
-	}
-	if s.Unparsed > 0 {
-		state.notice = fmt.Sprintf("reading the remaining jobs (%d)", s.Unparsed)
-	}
+	query := jobindex.Query{MaxAge: warningInterval, ParseTime: tabJobParseTime, IsVisible: q.visiblePart.showsJob}
+	var all *jobindex.Snapshot
 	switch {
-	case q.Name == "" || len(s.Jobs) == 0 || s.Jobs[0].Invalid != nil:
-		state.runs, state.runsOf = table{}, jobindex.Job{}
-	case s.Jobs[0] != state.runsOf:
-		if runs, ok := p.cfg.Jobs.ReadRuns(ctx, q.Name); ok {
-			state.runs, state.runsOf = jobRunTable(runs, s.Jobs[0]), s.Jobs[0]
+	case q.View == "overview":
+		all = p.cfg.Jobs.Read(ctx, query)
+		state.warnings = jobWarnings(all)
+	case q.View == jobsView && q.Name == "":
+		all = p.cfg.Jobs.Read(ctx, query)
+		state.setList(all, q)
+	case q.View == jobsView:
+		query.IsVisible = func(name string) bool { return name == q.Name && q.visiblePart.showsJob(name) }
+		one := p.cfg.Jobs.Read(ctx, query)
+		state.setList(one, &Request{})
+		state.updateRuns(ctx, p.cfg.Jobs, one)
+	}
+	if all == nil && time.Since(state.counted) >= jobCountInterval {
+		all = p.cfg.Jobs.Read(ctx, jobindex.Query{MaxAge: warningInterval, ParseTime: jobCountParseTime, IsVisible: q.visiblePart.showsJob})
+	}
+	if all != nil {
+		state.countProblems(all)
+	}
+	state.updated = time.Now()
+}
+
+func (s *jobsState) countProblems(all *jobindex.Snapshot) {
+	s.problems = jobProblems{IsIncomplete: all.IsIncomplete()}
+	for _, j := range all.Jobs {
+		if j.Problem(all.Now) != "" {
+			s.problems.Count++
+		}
+	}
+	if all.Unparsed == 0 {
+		s.counted = time.Now()
+	}
+}
+
+// updateRuns reads the runs of a snapshot's only job, if the job has changed.
+func (s *jobsState) updateRuns(ctx context.Context, index *jobindex.Index, one *jobindex.Snapshot) {
+	switch {
+	case len(one.Jobs) == 0 || one.Jobs[0].Invalid != nil:
+		s.runs, s.runsOf = table{}, jobindex.Job{}
+	case one.Jobs[0] != s.runsOf:
+		if record, err := index.ReadRecord(ctx, one.Jobs[0].Name); err == nil {
+			s.runs, s.runsOf = jobRunTable(record.Runs, one.Jobs[0]), one.Jobs[0]
 		}
 	}
 }
@@ -105,28 +112,85 @@ func (p *Page) updateJobs(ctx context.Context, t *tab) {
 // addTo adds the state to a frame.
 func (s *jobsState) addTo(f *frame) {
 	jobs, runs := s.jobs, s.runs
-	f.tables[jobsView], f.tables["runs"], f.objects["jobsNotice"] = &jobs, &runs, s.notice
+	f.tables[jobsView], f.tables["runs"] = &jobs, &runs
+	f.objects["jobsNotice"], f.objects["jobCounts"] = s.notice, s.counts
 }
 
-// jobTable returns the requested page of the jobs that match the request's search. If the page starts beyond the end, jobTable returns
-// the last page.
-func jobTable(s *jobindex.Snapshot, q *Request) table {
-	jobs := s.Jobs
-	if words := strings.Fields(q.search()); len(words) > 0 && q.Name == "" {
-		jobs = slices.DeleteFunc(slices.Clone(jobs), func(j jobindex.Job) bool { return !jobMatches(j, s.Now, words) })
+// setList selects the requested page of the jobs. If the page starts beyond the end, setList selects the last page.
+func (s *jobsState) setList(snapshot *jobindex.Snapshot, q *Request) {
+	jobs, counts := selectJobs(snapshot, q)
+	first, rows := q.First, jobsPerPage
+	if q.key().Order == ByUrgent {
+		rows = q.Rows
 	}
-	result := table{total: len(jobs), firstRow: q.First}
-	if q.First >= len(jobs) {
-		result.firstRow = max(0, len(jobs)-1) / jobsPerPage * jobsPerPage
+	if first >= len(jobs) {
+		first = max(0, len(jobs)-1) / rows * rows
 	}
+	s.jobs, s.counts, s.notice = table{total: len(jobs), firstRow: first}, counts, ""
+	jobs = jobs[first:min(len(jobs), first+rows)]
+	s.countOverdue(jobs, snapshot.Now)
 	seen := map[string]bool{} // Names that are not UTF-8 may look alike, and the keys of rows must differ.
-	for _, j := range jobs[result.firstRow:min(len(jobs), result.firstRow+jobsPerPage)] {
-		if row := newJobRow(j, s.Now); !seen[row.Name] {
+	for _, j := range jobs {
+		if row := newJobRow(*j, snapshot.Now, s.overdue[j.Name].periods); !seen[row.Name] {
 			seen[row.Name] = true
-			result.add(row.Name, row)
+			s.jobs.add(row.Name, row)
 		}
 	}
-	return result
+	for _, w := range warnings.ForUnmonitoredJobs(snapshot) {
+		s.notice = w.Text
+	}
+	if snapshot.Unparsed > 0 {
+		s.notice = fmt.Sprintf("reading the remaining jobs (%d)", snapshot.Unparsed)
+	}
+}
+
+// countOverdue updates the counts of the listed jobs, and drops the other counts.
+func (s *jobsState) countOverdue(jobs []*jobindex.Job, now time.Time) {
+	counts, minute, start := map[string]overdueCount{}, now.Truncate(time.Minute), time.Now()
+	for _, j := range jobs {
+		if j.Invalid != nil || !now.After(j.NextPeriod) {
+			continue
+		}
+		count := s.overdue[j.Name]
+		isCurrent := count.summary == j.Summary && count.minute.Equal(minute)
+		if j.Cron == "" || (!isCurrent && time.Since(start) < maxOverdueCountTime) {
+			count = overdueCount{j.Summary, minute, j.CountOverdue(now)}
+		}
+		counts[j.Name] = count
+	}
+	s.overdue = counts
+}
+
+// selectJobs returns the jobs that match a request's search and state, and the counts for jobsState. The order ByUrgent starts with the
+// jobs that need attention and the paused jobs. The other jobs stay in name order, so that a row does not move whenever its job runs.
+func selectJobs(s *jobindex.Snapshot, q *Request) ([]*jobindex.Job, map[string]int) {
+	words, wanted, lastRank := strings.Fields(q.search()), jobindex.ParseState(q.JobState), 0
+	if q.key().Order == ByUrgent {
+		lastRank = jobindex.Running.Rank()
+	}
+	byRank, byStates := make([][]*jobindex.Job, lastRank+1), map[jobindex.States]int{}
+	for i := range s.Jobs {
+		j := &s.Jobs[i]
+		if len(words) > 0 && !jobMatches(*j, s.Now, words) {
+			continue
+		}
+		states := j.States(s.Now)
+		byStates[states]++
+		if wanted == 0 || states&wanted != 0 {
+			rank := min(states.Rank(), lastRank)
+			byRank[rank] = append(byRank[rank], j)
+		}
+	}
+	counts := map[string]int{}
+	for states, n := range byStates {
+		counts["all"] += n
+		for _, name := range jobindex.StateNames {
+			if states&jobindex.ParseState(name) != 0 {
+				counts[name] += n
+			}
+		}
+	}
+	return slices.Concat(byRank...), counts
 }
 
 // jobMatches reports whether each word occurs in the job's name, its last host or its state. The words are in lower case.
@@ -148,77 +212,4 @@ func jobMatches(j jobindex.Job, now time.Time, words []string) bool {
 	}
 	text = strings.ToLower(text)
 	return !slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(text, word) })
-}
-
-func newJobRow(j jobindex.Job, now time.Time) jobRow {
-	row := jobRow{Name: strings.ToValidUTF8(j.Name, "\uFFFD"), Invalid: j.Invalid != nil, Problem: j.Problem(now)}
-	if row.Invalid {
-		return row
-	}
-	row.EveryMillis, row.Cron, row.Zone, row.GraceMillis = j.Every.Milliseconds(), j.Cron, j.Zone, j.Grace.Milliseconds()
-	row.NextDue, row.FailedRuns, row.MissedPeriods = j.NextPeriod.UnixMilli(), j.FailedRuns(j.Running), j.MissedPeriods
-	if j.DeclaredSince.IsZero() {
-		row.AtMillis = j.AtMillis
-	} else {
-		row.Declared = j.DeclaredSince.UnixMilli()
-	}
-	if last := j.Last(); last != nil {
-		row.Last = new(newJobRunRow(last, j.Running))
-	}
-	if j.Paused(now) {
-		pause := j.Pause
-		row.Pause = &jobPauseRow{From: pause.From.UnixMilli(), Until: pause.Until.UnixMilli(), User: pause.User, Reason: pause.Reason}
-		if pause.Indefinite() {
-			row.NextDue, row.Pause.Until = 0, 0
-		}
-	}
-	return row
-}
-
-// jobRunTable returns a job's runs, the newest first. runs may be newer than the job's summary.
-func jobRunTable(runs []jobrecord.Run, j jobindex.Job) table {
-	result := table{total: len(runs)}
-	hasStderr := false
-	addStderr := func(row *jobRunRow, text string) {
-		if !hasStderr && text != "" {
-			row.Stderr, hasStderr = text[max(0, len(text)-jobrecord.MaxStderrBytes):], true
-		}
-	}
-	for i, run := range slices.Backward(runs) {
-		row := newJobRunRow(&run, i == len(runs)-1 && (j.Running || j.Last() == nil || run.Token != j.Last().Token))
-		addStderr(&row, run.Stderr)
-		if failure := jobrecord.ReplacedFailure(&run); failure != nil {
-			attempt := jobrecord.Run{
-				Period: run.Period, Host: failure.Host, Started: failure.Started, Exit: failure.Exit, Cause: failure.Cause,
-			}
-			row.Replaced = new(newJobRunRow(&attempt, false))
-			addStderr(row.Replaced, failure.Stderr)
-		}
-		result.add(fmt.Sprint(i), row)
-	}
-	return result
-}
-
-// newJobRunRow describes a run. holdsLock says that the run, if it has not ended, is still in progress.
-func newJobRunRow(run *jobrecord.Run, holdsLock bool) jobRunRow {
-	row := jobRunRow{
-		Due: run.Begin.UnixMilli(), Started: run.Started.UnixMilli(), Host: jobrecord.TruncateText(run.Host),
-		Attempt: run.Attempt, MaxAttempts: run.MaxAttempts, Missed: run.Missed,
-	}
-	if end, ok := jobrecord.EndOf(run); ok {
-		row.Ended = end.UnixMilli()
-	}
-	switch {
-	case run.Succeeded():
-		row.Result = "succeeded"
-	case run.Exit != nil:
-		row.Result, row.Failed = jobrecord.FailureLabel(run.Exit, run.Cause), true
-	case run.Ended != nil:
-		row.Result = "ended"
-	case holdsLock:
-		row.Result = "running"
-	default:
-		row.Result, row.Failed = jobrecord.FailureLabel(nil, run.Cause), true
-	}
-	return row
 }

@@ -53,7 +53,7 @@ func TestFailedJobWarningsAreLimitedAndFilteredByPermission(t *testing.T) {
 		Sessions:  nothing,
 		MaySeeJob: func(name string) bool { return strings.HasPrefix(name, "team-b/") },
 	}
-	const want = "job team-b/backup failed with exit code 3 (last run on h1): see conch once status team-b/backup"
+	const want = "job team-b/backup failed with exit code 3 (last run on h1): see conch jobs status team-b/backup"
 	if texts := jobTexts(teamB); len(texts) != 1 || texts[0] != want {
 		t.Errorf("team-b sees the warnings %q, want only %q", texts, want)
 	}
@@ -92,14 +92,20 @@ func TestJobTableShowsRequestedPageOfJobsThatMatchSearch(t *testing.T) {
 		{Request{Search: "host-1", First: 500}, "100 of 600, from a/1001"},
 		{Request{Search: "A/ Failed"}, "1 of 1, from a/1199"},
 		{Request{Search: "invalid"}, "1 of 1, from b/odd"},
+		{Request{Order: "urgent", Rows: 100}, "100 of 1201, from a/1199"},
+		{Request{Order: "urgent", Rows: 100, First: 100}, "100 of 1201, from a/0098"},
+		{Request{JobState: "attention"}, "2 of 2, from a/1199"},
+		{Request{JobState: "ok", Search: "host-1"}, "500 of 599, from a/0001"},
 	} {
-		page := jobTable(s, &c.request)
+		var state jobsState
+		state.setList(s, &c.request)
+		page := state.jobs
 		if got := fmt.Sprintf("%d of %d, from %s", len(page.keys), page.total, page.keys[0]); got != c.want {
 			t.Errorf("the job table for the search %q from row %d shows the rows %q, want %q",
 				c.request.Search, c.request.First, got, c.want)
 		}
 	}
-	row := newJobRow(s.Jobs[1199], s.Now)
+	row := newJobRow(s.Jobs[1199], s.Now, 0)
 	monday := time.Date(2027, 1, 11, 2, 30, 0, 0, time.UTC).UnixMilli()
 	if want := "failed with exit code 3"; row.Problem != want {
 		t.Errorf("the problem of the failed job is %q, want %q", row.Problem, want)

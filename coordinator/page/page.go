@@ -9,12 +9,11 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/internal/failedterms"
 	"github.com/conch-lock/conch/coordinator/internal/jobindex"
-	"github.com/conch-lock/conch/coordinator/internal/warnings"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/sessions"
 )
 
-// Action is an operator action that the web UI offers for a lock, a session or an election.
+// Action is an operator action that the web UI offers for a lock, a session, an election or a job.
 type Action string
 
 // The actions.
@@ -22,6 +21,7 @@ const (
 	BreakLock  Action = "break a lock"
 	EndSession Action = "end a session"
 	HandOver   Action = "hand over an election"
+	PauseJob   Action = "pause or resume a job"
 )
 
 // Config connects the web UI to its node. All fields except Problems, Jobs and FailedTerms are required.
@@ -49,7 +49,7 @@ type Config struct {
 	Shows func(r *http.Request, view string) bool
 	// Part returns the names that a client with restricted permissions may see, or nil if the client may see everything.
 	Part func(r *http.Request) *Part
-	// May reports whether the client may perform an action on the named lock, election or session. The web UI hides other
+	// May reports whether the client may perform an action on the named lock, election, session or job. The web UI hides other
 	// actions. The node authorizes the action again when the client requests it.
 	May func(r *http.Request, a Action, name string) bool
 	// Who returns the client's identity, or "" if authentication is disabled.
@@ -90,6 +90,9 @@ func (p *Page) Register(mux *http.ServeMux) {
 	mux.Handle("GET /{$}", assetHandler)
 	mux.Handle("GET /page/", assetHandler)
 	mux.HandleFunc("POST /page/stream", p.serveStream)
+	if p.cfg.Jobs != nil {
+		mux.HandleFunc("POST /page/pause-plan", p.servePausePlan)
+	}
 }
 
 // Restored must be called within Do after a snapshot has replaced the state machine's state.
@@ -116,8 +119,6 @@ type tab struct {
 
 	cachedWarnings     *table // used only if the viewer's permissions are restricted
 	warningsUpdated    time.Time
-	jobWarnings        []warnings.Warning
-	jobWarningsUpdated time.Time
 	jobs               jobsState
 	recentLocks        *table // free locks that were held recently
 	recentLocksUpdated time.Time

@@ -7,6 +7,7 @@ import (
 	"io"
 	"strings"
 
+	"github.com/conch-lock/conch/coordinator/internal/jobindex"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/locks"
 )
@@ -23,6 +24,8 @@ type Request struct {
 
 	KeyBase64 string `json:"key"`           // the key that the key view shows
 	Before    uint64 `json:"before,string"` // the key view lists the versions below this revision; 0 means the newest versions
+
+	JobState string `json:"state"` // the list of jobs shows only the jobs in this state; empty means all jobs
 
 	visiblePart *Part       // nil if the viewer may see everything
 	history     *keyHistory // nil except in the key view; its scan runs on the event loop
@@ -51,7 +54,7 @@ var defaultOrders = map[string]Order{
 
 var ordersByName = map[string]Order{
 	"name": ByName, "host": ByHost, "since": BySince, "waiting": ByWaiting,
-	"first": ByFirst, "urgent": ByUrgent,
+	"first": ByFirst, "urgent": ByUrgent, "shard": byShard,
 }
 
 func readRequest(r io.Reader) (q Request, err error) {
@@ -70,7 +73,9 @@ func readRequest(r io.Reader) (q Request, err error) {
 		return q, fmt.Errorf("unknown view %.20q: must be overview, locks, lock, elections, election, sessions, session, host, cluster, jobs, keys, key or audit",
 			q.View)
 	case q.Order != "" && !knownOrder:
-		return q, fmt.Errorf("unknown order %.20q: must be name, host, since, waiting, first or urgent", q.Order)
+		return q, fmt.Errorf("unknown order %.20q: must be name, host, since, waiting, first, urgent or shard", q.Order)
+	case q.JobState != "" && jobindex.ParseState(q.JobState) == 0:
+		return q, fmt.Errorf("unknown state %.20q: must be one of %s", q.JobState, strings.Join(jobindex.StateNames[:], ", "))
 	case q.Rows < 1 || q.Rows > maxRows:
 		return q, fmt.Errorf("invalid number of rows %d: must be between 1 and %d", q.Rows, maxRows)
 	case q.First < 0:

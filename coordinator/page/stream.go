@@ -132,7 +132,6 @@ func (p *Page) sendUpdates(ctx context.Context, t *tab, send func(*event) error)
 		if !t.permissionsUnchanged() {
 			return // the browser reconnects, and gets what the new permissions allow
 		}
-		p.updateJobWarnings(ctx, t)
 		p.updateJobs(ctx, t)
 		if p.runOnLoop(ctx, func() {
 			pic, complete = p.renderFrame(t, time.Since(began) >= updateInterval)

@@ -67,7 +67,8 @@ func (q *Request) neededLists() (list []listRef) {
 	own := -1
 	switch q.View {
 	case "overview":
-		list = append(warningLists(q.visiblePart), q.visiblePart.list(kindElections, Key{Order: ByName}))
+		list = append(warningLists(q.visiblePart),
+			q.visiblePart.list(kindElections, Key{Order: ByName}), q.visiblePart.list(kindElections, Key{Order: byShard}))
 	case "locks":
 		own = kindLocks
 	case "elections":
@@ -107,11 +108,12 @@ func (p *Page) renderFrame(t *tab, acceptPartial bool) (f *frame, complete bool)
 	f = &frame{now: now, revision: status.GetRevision(), objects: map[string]any{}, tables: map[string]*table{}}
 	cell := summarizeCell(c, status, t, lists)
 	cell.Cluster, cell.Loading = p.cfg.Cluster, !complete
-	f.objects["cell"] = cell
+	f.objects["cell"], f.objects["jobProblems"] = cell, t.jobs.problems
 	switch q.View {
 	case "overview":
 		f.tables["locks"] = p.visibleRows(t, q.visiblePart.list(kindLocks, Key{Order: ByWaiting}), 0, overviewLockRows, false)
 		f.tables["elections"] = p.visibleRows(t, q.visiblePart.list(kindElections, Key{Order: ByName}), 0, overviewElectionRows, false)
+		f.tables["leaders"] = c.leaderTable(q.visiblePart)
 		f.tables["look"] = p.warningTable(t, status, now)
 		f.tables["nodes"] = nodeTable(status, now)
 		f.tables["recent"] = c.recentlyHeldLocks(t, overviewLockRows-f.tables["locks"].total)
@@ -131,6 +133,7 @@ func (p *Page) renderFrame(t *tab, acceptPartial bool) (f *frame, complete bool)
 		}
 	case jobsView:
 		t.jobs.addTo(f)
+		f.objects["mayPause"] = q.Name != "" && t.mayPerform(PauseJob, q.Name)
 	case KeysView, AuditView: // the browser reads their rows through the JSON API
 	default:
 		f.tables[q.View] = p.visibleRows(t, t.lists[0], q.First, q.Rows, q.Reverse)

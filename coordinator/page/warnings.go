@@ -30,7 +30,10 @@ const (
 // Look returns the overview's warnings, the most important first. If part is not nil, the result covers only the locks, elections
 // and jobs that the viewer is permitted to see. Look omits [Config.Problems], whose result may be several seconds old.
 func (p *Page) Look(ctx context.Context, part *Part) []*api.Look {
-	jobs := p.jobWarnings(ctx, part, jobindex.Query{ParseTime: lookJobParseTime})
+	var jobs []warnings.Warning
+	if p.cfg.Jobs != nil {
+		jobs = jobWarnings(p.cfg.Jobs.Read(ctx, jobindex.Query{ParseTime: lookJobParseTime, IsVisible: part.showsJob}))
+	}
 	lists := warningLists(part)
 	p.lookups.Add(1)
 	defer p.lookups.Add(-1)
@@ -66,22 +69,9 @@ func warningLists(part *Part) []listRef {
 	}
 }
 
-// jobWarnings returns the warnings about the jobs that a viewer may see. It must not be called on the event loop.
-func (p *Page) jobWarnings(ctx context.Context, part *Part, q jobindex.Query) []warnings.Warning {
-	if p.cfg.Jobs == nil {
-		return nil
-	}
-	q.IsVisible = part.showsJob
-	s := p.cfg.Jobs.Read(ctx, q)
+// jobWarnings returns the warnings about the jobs of a snapshot.
+func jobWarnings(s *jobindex.Snapshot) []warnings.Warning {
 	return append(warnings.ForUnmonitoredJobs(s), warnings.ForJobs(s)...)
-}
-
-// updateJobWarnings keeps the job warnings of a tab that shows the overview up to date.
-func (p *Page) updateJobWarnings(ctx context.Context, t *tab) {
-	if t.request.View == "overview" && time.Since(t.jobWarningsUpdated) >= warningInterval {
-		q := jobindex.Query{MaxAge: warningInterval, ParseTime: tabJobParseTime}
-		t.jobWarnings, t.jobWarningsUpdated = p.jobWarnings(ctx, t.request.visiblePart, q), time.Now()
-	}
 }
 
 // warningTable returns the overview's table of warnings. Tabs without restricted permissions share one cached table.
@@ -95,7 +85,7 @@ func (p *Page) warningTable(t *tab, s *api.StatusResponse, now int64) *table {
 		return *cached
 	}
 	state := p.warningState(t.request.visiblePart, s, now)
-	state.Jobs = t.jobWarnings
+	state.Jobs = t.jobs.warnings
 	if p.cfg.Problems != nil {
 		state.Problems = p.cfg.Problems(restricted, warnings.Messages(warnings.ForNodes(s, now)))
 	}

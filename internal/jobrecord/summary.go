@@ -47,6 +47,9 @@ type Summary struct {
 	priorFailure    *Failure // the failure directly before the last run, or nil
 	earlierFailures int      // failed or lost runs before the last run
 	toleratedGap    int      // periods without a run that are normal for this job
+
+	declaration *declaration // the active declaration, which Record omits so that its methods evaluate no declared schedule
+	outcomes    string       // see recordedOutcomes
 }
 
 // Summarize returns the summary of a record. ok is false if the job has never run and is not declared.
@@ -55,6 +58,7 @@ func Summarize(r Record) (s Summary, ok bool) {
 	if last := r.Last(); last != nil {
 		s.Runs = []Run{shortenRun(*last)}
 	}
+	s.declaration, s.outcomes = r.activeDeclaration(), r.recordedOutcomes()
 	var grace time.Duration
 	switch declared, since, isDeclared := DeclaredSchedule(&r); {
 	case isDeclared:

@@ -13,6 +13,7 @@ package jobindex
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"sync"
@@ -127,15 +128,25 @@ func (x *Index) Read(ctx context.Context, q Query) *Snapshot {
 	return s
 }
 
-// ReadRuns returns the recorded runs of a job, oldest first. ok is false if the event loop does not respond, or the record is invalid.
-func (x *Index) ReadRuns(ctx context.Context, name string) (runs []jobrecord.Run, ok bool) {
+// ErrBusy means that the event loop did not respond in time.
+var ErrBusy = errors.New("the node is busy: try again")
+
+// StoredRecord is a job's whole record in the node's state. The record is empty if the job does not exist.
+type StoredRecord struct {
+	jobrecord.Record
+	ModRevision uint64
+	Now         time.Time // the cluster's clock when the record was read
+}
+
+// ReadRecord returns a job's record. It fails with [ErrBusy], or because the record is invalid.
+func (x *Index) ReadRecord(ctx context.Context, name string) (StoredRecord, error) {
 	var rec store.Record
 	var clock jobrecord.Clock
 	if !x.runStep(ctx, func() { rec, clock = x.getRecord(name), x.readClock() }) {
-		return nil, false
+		return StoredRecord{}, ErrBusy
 	}
 	r, err := parseRecord(rec.Value, clock)
-	return r.Runs, err == nil
+	return StoredRecord{r, rec.Mod, clock.Now}, err
 }
 
 // runStep runs f on the event loop. It returns false if the loop does not respond in time.

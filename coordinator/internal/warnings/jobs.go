@@ -38,7 +38,7 @@ func ForJobs(s *jobindex.Snapshot) (list []Warning) {
 		list = append(list, forJob(c.job, s.Now))
 	}
 	if omitted := len(candidates) - len(shown); omitted > 0 {
-		list = append(list, Warning{Kind: "job", Text: fmt.Sprintf("more jobs have a problem (%d): see conch once ls --check", omitted)})
+		list = append(list, Warning{Kind: "job", Text: fmt.Sprintf("more jobs have a problem (%d): see conch jobs ls --check", omitted)})
 	}
 	return list
 }
@@ -57,9 +57,9 @@ func forJob(j *jobindex.Job, now time.Time) Warning {
 	if w.Host != "" {
 		problem += " (last run on " + quoteIfNeeded(w.Host) + ")"
 	}
-	hint := shellcmd.Format("conch once status %s", j.Name)
-	if bounds.CheckName(j.Name) != nil { // Any key can be written, but conch once status accepts only the name of a lock.
-		hint = "conch once ls --check"
+	hint := shellcmd.Format("conch jobs status %s", j.Name)
+	if bounds.CheckName(j.Name) != nil { // Any key can be written, but conch jobs status accepts only the name of a lock.
+		hint = "conch jobs ls --check"
 	}
 	w.Text = fmt.Sprintf("job %s %s: see %s", quoteIfNeeded(j.Name), problem, hint)
 	return w

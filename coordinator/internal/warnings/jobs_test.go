@@ -33,9 +33,9 @@ func TestManyJobWarningsUnderOnePrefixDoNotHideAnotherPrefix(t *testing.T) {
 
 func TestJobWarningSuggestsListCommandForInvalidJobName(t *testing.T) {
 	for name, want := range map[string]string{
-		"backup": "see conch once status backup",
-		"":       "see conch once ls --check",
-		"a\nb":   "see conch once ls --check",
+		"backup": "see conch jobs status backup",
+		"":       "see conch jobs ls --check",
+		"a\nb":   "see conch jobs ls --check",
 	} {
 		got := ForJobs(&jobindex.Snapshot{Jobs: []jobindex.Job{invalidJob(name)}})[0].Text
 		if !strings.HasSuffix(got, want) {

@@ -37,6 +37,7 @@ func TestViewsHaveNoWCAGViolations(t *testing.T) {
 	if _, err := w.client.Put(t.Context(), fmt.Sprintf("night/%x", uint64(owner)), []byte("import"), sdk.OwnedBy(owner)); err != nil {
 		t.Fatal(err)
 	}
+	storeDeclaredAndRepeatedJobs(t, w.client)
 	check := func(tab *Tab, where string) {
 		t.Helper()
 		for _, dark := range []bool{false, true} {
@@ -58,6 +59,7 @@ func TestViewsHaveNoWCAGViolations(t *testing.T) {
 			{"#/sessions", "holds deploy"}, {"#/cluster", "Failure tolerance"}, {"#/locks?q=nothing", "No matches in this view"},
 			{"#/election/primary", "1 candidate waiting"}, {"#/host/ci-runner-07", "holds deploy"},
 			{fmt.Sprint("#/session/", uint64(owner)), "Owns 1 key"},
+			{"#/jobs", "Needs attention 1"}, {"#/job/repeated", "Durations"},
 			{"#/locks?q=night", fmt.Sprint("session ", uint64(owner))},
 		} {
 			w.runSteps(visitView(tab, x.view), waitForText(tab, x.says))

@@ -80,7 +80,7 @@ func storeDeclaredAndRepeatedJobs(t *testing.T, client *sdk.Client) {
 		t.Fatal(err)
 	}
 	var declared once.Record
-	jobrecord.Declare(&declared, monthly, time.Now().AddDate(0, -2, 0))
+	jobrecord.Declare(&declared, monthly, time.Now().AddDate(0, -4, 0))
 	repeated := sampleJobs(time.Now(), 0)[failingJob]
 	run := *repeated.Last()
 	run.Attempt, run.Host, run.Exit, run.Stderr = run.Attempt+1, "worker-02", new(0), ""
@@ -96,9 +96,9 @@ func storeDeclaredAndRepeatedJobs(t *testing.T, client *sdk.Client) {
 	}
 }
 
-// TestJobListHasPagesOf500AndSearchCoversAllPages checks the pages and the search of the job list, and that an invalid
+// TestJobListSortsFiltersAndSearchesAcrossPages checks that problems come first although their names are last, and that an invalid
 // record has a row. It also checks the views of a job that has never run, and of a run that has replaced a failure.
-func TestJobListHasPagesOf500AndSearchCoversAllPages(t *testing.T) {
+func TestJobListSortsFiltersAndSearchesAcrossPages(t *testing.T) {
 	w := newUIHarness(t)
 	record := sampleJobs(time.Now(), 0)["backup/main-db"]
 	value, err := record.Encode()
@@ -116,16 +116,31 @@ func TestJobListHasPagesOf500AndSearchCoversAllPages(t *testing.T) {
 	}
 	tab := w.openTab(0, "#/jobs", desktop)
 	w.runSteps(
-		waitForText(tab, "1 to 500 of 601"), clickElement(tab, `.pages a[href="#/jobs?first=500"]`),
-		waitForText(tab, "501 to 601 of 601"), waitForText(tab, "has an invalid record"),
+		waitForText(tab, "1 to 100 of 601"), waitForRows(tab, "odd,job/000,.*,job/098"), waitForText(tab, "has an invalid record"),
+		followLink(tab, "Last"), waitForRows(tab, "job/599"),
 		visitView(tab, "#/jobs?q=job/599"), waitForRows(tab, "job/599"),
 		visitView(tab, "#/job/odd"), waitForText(tab, "The job cannot run until its key once/odd is deleted."),
 	)
 	storeDeclaredAndRepeatedJobs(t, w.client)
+	if err := w.runConch("once", "zip", "--every", "24h", "--", "false"); err == nil {
+		t.Fatal("conch once succeeded, want the failure of its command")
+	}
 	w.runSteps(
-		visitView(tab, "#/jobs?q=invoices"), waitForText(tab, "never run"), waitForText(tab, "0 6 1 * *"),
+		func() error { return w.runConch("once", "pause", "job/300") },
+		visitView(tab, "#/jobs"), waitForRows(tab, "zip,invoices,odd,job/300,job/000,.*"),
+		followLink(tab, "Needs attention 3"), waitForRows(tab, "zip,invoices,odd"),
+		followLink(tab, "Paused 1"), waitForRows(tab, "job/300"),
+		followLink(tab, "OK 600"), waitForText(tab, "1 to 100 of 600"), followLink(tab, "Next"), waitForText(tab, "101 to 200 of 600"),
+		followLink(tab, "Never run 1"), waitForRows(tab, "invoices"), waitForText(tab, "0 6 1 * *"),
+		waitUntil(tab, "Number(document.querySelector('[data-label=missed]').innerText) >= 2"),
+	)
+	tab = w.openTab(1, "#/locks", phone)
+	w.runSteps(
+		waitForText(tab, "Jobs 3"), visitView(tab, "#/job/zip"),
+		waitForText(tab, "Last failure Result exit code 1"), waitForText(tab, "--keep-stderr"), waitForText(tab, " zip -- CMD"),
 		visitView(tab, "#/job/invoices"), waitForText(tab, "This job is late for its run of"), waitForText(tab, "Scheduled since"),
 		waitForText(tab, "This job has never run."),
 		visitView(tab, "#/job/repeated"), waitForText(tab, "exit code 137 on worker-with-a-long-name-01"), waitForText(tab, "Killed"),
+		waitUntil(tab, "document.querySelectorAll('.plot rect').length === 3"),
 	)
 }

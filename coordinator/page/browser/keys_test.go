@@ -160,7 +160,7 @@ func TestKeyBrowserAndAuditLogWorkByKeyboardAndObeyPermissions(t *testing.T) {
 		clickElement(tab, "#who button"), visitView(tab, "#/keys"), logIn(tab, tenant), waitForRows(tab, "once/,team-a/"),
 		visitView(tab, "#/keys?prefix=team-b/"), waitForText(tab, "No keys have this prefix"),
 		visitView(tab, "#/key/team-a/limit"), waitForText(tab, "fourth"), visitView(tab, "#/key/team-b/secret"),
-		waitForText(tab, "may not read keys exactly team-b/secret"),
+		waitForText(tab, `may not read the key "team-b/secret"`),
 		visitView(tab, "#/audit"), waitForText(tab, "Permission denied team-a/ann may not observe identities"),
 	)
 	w.runSteps( // an identity without permissions on locks, which then loses its permissions

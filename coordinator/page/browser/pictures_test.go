@@ -31,17 +31,18 @@ func TestPicturesForDocsStayWithinSizeLimit(t *testing.T) {
 	}
 	browser, address := newBrowser(t), serveDemoCluster(t)
 	for _, x := range []struct {
-		name, view, says string
-		size             windowSize
+		light, dark, view, says string // light and dark are the names of the files
+		size                    windowSize
 	}{
-		{"overview", "#/overview", "Held by ci-runner-07 for 14h 22m (typically", windowSize{1280, 780, false}},
-		{"lock", "#/lock/deploy", "runner was rebooted", windowSize{1280, 756, false}},
+		{"page-overview-light", "page-overview-dark", "#/overview", "ci-runner-07 for 14h 22m (typically", windowSize{1280, 780, false}},
+		{"jobs", "jobs-dark", "#/jobs", "Needs attention 5", windowSize{1400, 640, false}},
+		{"page-lock-light", "page-lock-dark", "#/lock/deploy", "runner was rebooted", windowSize{1280, 756, false}},
 	} {
 		tab, stop, err := openBrowserTab(browser, address+"/"+x.view, x.size)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for scheme, dark := range map[string]bool{"light": false, "dark": true} {
+		for name, dark := range map[string]bool{x.light: false, x.dark: true} {
 			if err := runInOrder(
 				func() error { return tab.setDarkMode(dark) }, func() error { return tab.waitForText(x.says) },
 			); err != nil {
@@ -52,14 +53,14 @@ func TestPicturesForDocsStayWithinSizeLimit(t *testing.T) {
 				shot, err = encodePalettedPNG(shot)
 			}
 			if err == nil {
-				err = os.WriteFile(filepath.Join(dir, "page-"+x.name+"-"+scheme+".png"), shot, 0o644)
+				err = os.WriteFile(filepath.Join(dir, name+".png"), shot, 0o644)
 			}
 			if err != nil {
 				t.Fatal(err)
 			}
-			t.Logf("%s, %s: %d bytes", x.name, scheme, len(shot))
+			t.Logf("%s: %d bytes", name, len(shot))
 			if len(shot) > maxScreenshotBytes {
-				t.Errorf("%s, %s: the screenshot has %d bytes, want at most %d", x.name, scheme, len(shot), maxScreenshotBytes)
+				t.Errorf("%s: the screenshot has %d bytes, want at most %d", name, len(shot), maxScreenshotBytes)
 			}
 		}
 		stop()

@@ -187,8 +187,6 @@ func serveDemoCluster(t *testing.T, more ...lockScenario) string {
 		hosts []string
 		value string
 	}{
-		{"ingest/shard-0", []string{"ingest-01", "ingest-02"}, "10.20.6.21:9000"},
-		{"ingest/shard-1", []string{"ingest-02", "ingest-03"}, "10.20.6.22:9000"},
 		{"ledger/writer", []string{"ledger-1", "ledger-2"}, "10.20.8.11:7001"},
 		{"primary/main-db", []string{"db-main-1", "db-main-2", "db-main-3"}, "10.20.4.11:5432"},
 		{"scheduler", []string{"batch-01", "batch-02"}, "ready, 212 jobs"},
@@ -212,7 +210,24 @@ func serveDemoCluster(t *testing.T, more ...lockScenario) string {
 	}
 	s.applyEntry(now, 75*sessions.Second) // the holder with the short TTL sent no keep-alive in this time
 	s.storeJobs(now)
+	s.storeJobScenarios(now)
+	s.startShardWorkers(now)
 	return s.serveUI()
+}
+
+// startShardWorkers spreads the 16 shards of the group ingest over three hosts.
+func (s *demoCluster) startShardWorkers(now time.Time) {
+	for shard := range 16 {
+		host := fmt.Sprint("ingest-0", shard%3+1)
+		id, labels := s.hostSession(now, host, 0), sessions.LabelsOf(map[string]string{"host": host, "shards": "16"})
+		if shard < 3 {
+			permit := locks.Item{Name: "ingest/workers", Mode: locks.Permits, Permits: 1, Capacity: 16}
+			op := &machine.Acquire{Request: s.nextRequest(id), Items: []locks.Item{permit}}
+			op.Labels = labels
+			s.applyEntry(now, 0, op)
+		}
+		s.applyEntry(now, 0, &machine.Campaign{Request: s.nextRequest(id), Name: locks.Name(fmt.Sprint("ingest/", shard)), Labels: labels})
+	}
 }
 
 func (s *demoCluster) serveUI() string {

@@ -1,11 +1,12 @@
 // What people do to what is another's. Each action is confirmed in a dialog that says what will happen. The
 // node decides, and the page shows what it has decided.
 
-/** @import { Action, View } from './types.js' */
+/** @import { Action, Question, View } from './types.js' */
 import { ask } from './ask.js';
 import { html, nothing } from './html.js';
 import { belongings } from './lists.js';
 import { authorization } from './login.js';
+import { pauseQuestion } from './pause.js';
 import { conch, copyable } from './shell.js';
 import { command, count, host, lasting, moment } from './words.js';
 
@@ -16,11 +17,16 @@ import { command, count, host, lasting, moment } from './words.js';
  */
 export const call = async (method, request) => ask(`conch.v1.Conch/${method}`, request, await authorization());
 
+/** @param {string} method @param {object} request @returns {Question['send']} */
+const sender = (method, request) => (reason, by) => call(method, { ...request, reason, by });
+
 /**
  * What is asked for an action. `who` may have changed until it is done, and `seen` says how that is noticed.
  * @param {Action} a @param {View} v
+ * @returns {Question}
  */
 function question(a, v) {
+  if (a.does === 'pause') return pauseQuestion(a, v);
   if (a.does === 'break') {
     const h = a.holder, who = host(h.labels, h.session);
     return {
@@ -37,7 +43,7 @@ function question(a, v) {
         html`If ${who} is paused or disconnected, it may keep writing. Only a resource that checks the fencing token rejects those writes.`,
       ],
       shell: conch(v, 'locks break', a.name, `--token ${h.token} --reason "…"`),
-      method: 'BreakLock', request: { name: a.name, token: h.token }, done: `Lock broken: ${who} no longer holds it.`,
+      send: sender('BreakLock', { name: a.name, token: h.token }), done: `Lock broken: ${who} no longer holds it.`,
       stale: `The lock was not broken: ${who} no longer holds it with this token.`,
     };
   }
@@ -51,7 +57,7 @@ function question(a, v) {
         'The client is notified and receives your reason.',
       ],
       shell: conch(v, 'sessions end', s.id, '--reason "…"'),
-      method: 'EndSession', request: { session: s.id }, done: `Session ${s.id} ended.`, stale: 'The session has already ended.',
+      send: sender('EndSession', { session: s.id }), done: `Session ${s.id} ended.`, stale: 'The session has already ended.',
     };
   }
   const e = a.election, next = e.next?.[0], who = host(e.labels, e.session), heir = host(next?.labels, next?.session);
@@ -60,7 +66,7 @@ function question(a, v) {
     facts: [['Current leader', who], ['Next leader', `${heir} (first in the queue)`], ['Fencing token', html`<span class="code">${e.token}</span>. The leadership is transferred only if it still has this token.`]],
     happens: [html`<b>${heir} becomes the leader</b>, with a higher fencing token. If ${who} has a lock delay, the transfer waits for it.`, `${who} is notified that it is no longer the leader.`],
     shell: conch(v, 'elections transfer', e.name, `--token ${e.token} --to ${next?.session} --reason "…"`),
-    method: 'Transfer', request: { name: e.name, token: e.token, to: next?.session }, done: `Leadership of ${e.name} transferred to ${heir}.`,
+    send: sender('Transfer', { name: e.name, token: e.token, to: next?.session }), done: `Leadership of ${e.name} transferred to ${heir}.`,
     stale: 'The leadership was not transferred: the leader or the candidate has changed.',
   };
 }
@@ -123,13 +129,13 @@ export class Dialog {
     if (!this.action || this.sending || this.stale) return;
     const field = /** @type {HTMLTextAreaElement} */ (this.element.querySelector('textarea')), reason = field.value.trim();
     const q = question(this.action, v), action = this.action;
-    this.error = reason ? '' : 'Enter a reason.';
-    if (!reason) field.focus();
+    this.error = reason || q.isReversible ? '' : 'Enter a reason.';
+    if (this.error) field.focus();
     else {
       this.sending = true;
       this.redraw();
       try {
-        await call(q.method, { ...q.request, reason, by: by(v) });
+        await q.send(reason, by(v));
         if (this.action === action) this.element.close();
         this.tell(q.done);
       } catch (e) {
@@ -151,12 +157,14 @@ export class Dialog {
       <dl>${q.facts.map(([name, value]) => html`<dt>${name}</dt><dd>${value}</dd>`)}</dl>
       <h2>What will happen</h2>
       <ol>${q.happens.map((line) => html`<li>${line}</li>`)}</ol>
-      <h2><label for="why">Reason</label> <small>sent to the holder and recorded in the audit log</small></h2>`}
-      <textarea id="why" rows="2" maxlength="200" required aria-describedby="refused" ?hidden=${!q}></textarea>
+      <h2><label for="why">Reason</label>
+        <small>${q.isReversible ? 'optional,' : 'sent to the holder and'} recorded in the audit log</small></h2>`}
+      <textarea id="why" rows="2" maxlength="200" ?required=${!q?.isReversible} aria-describedby="refused" ?hidden=${!q}></textarea>
       <p id="refused" class="red" role="alert">${this.error}${this.stale && this.action ? instead(this.action, v) : ''}</p>
       <menu>
         <li><button class="button" @click=${() => this.element.close()}>${this.stale ? 'Close' : 'Cancel'}</button></li>
-        <li ?hidden=${this.stale}><button class="button bad" ?disabled=${this.sending} @click=${() => this.act(v)}>${q?.verb}</button></li>
+        <li ?hidden=${this.stale}><button class="button ${q?.isReversible ? 'primary' : 'bad'}" ?disabled=${this.sending}
+          @click=${() => this.act(v)}>${q?.verb}</button></li>
       </menu>
       ${q ? html`<div class="shell"><h2>Equivalent command</h2>${copyable(v, q.shell)}</div>` : nothing}
     </dialog>`;

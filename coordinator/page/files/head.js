@@ -20,6 +20,13 @@ export function hue(name) {
   return 140 + 30 * ([...name].reduce((sum, c) => (31 * sum + c.charCodeAt(0)) % 1009, 0) % 7);
 }
 
+/** Shows how many jobs need attention. @param {View} v */
+function jobBadge({ picture: { jobProblems: problems } }) {
+  if (!problems?.count) return nothing;
+  const number = count(problems.count) + (problems.incomplete ? '+' : '');
+  return html`<b class="badge" role="img" title="Jobs that need attention" aria-label="needing attention: ${number}">${number}</b>`;
+}
+
 /** @param {View} v @param {Connection} connection @param {() => void} logout */
 export function header(v, connection, logout) {
   const c = v.picture.cell, shown = lists[v.route.view] ?? v.route.view;
@@ -29,7 +36,8 @@ export function header(v, connection, logout) {
   return html`<header>
     <span id="where"><b id="cluster" title="Cluster name">${c?.cluster || 'conch'}</b>${cells(v)}</span>
     <nav aria-label="Views">${views.map((name) => html`
-      <a href=${address({ view: name, search: v.route.search })} aria-current=${name === shown ? 'page' : nothing}>${names[name]} <span>${beside[name]}</span></a>`)}</nav>
+      <a href=${address({ view: name, search: v.route.search })} aria-current=${name === shown ? 'page' : nothing}>${names[name]} ${
+  name === 'jobs' ? jobBadge(v) : html`<span>${beside[name]}</span>`}</a>`)}</nav>
     ${field()}
     ${c && c.rights !== 'on' ? html`<a id="rights" class="amber" href=${address({ view: 'cluster' })}>${c.rights === 'off' ? 'auth disabled' : 'auth dry run'}</a>` : nothing}
     ${c?.who ? html`<span id="who">${c.who} <button class="button" @click=${logout}>Log out</button></span>` : nothing}

@@ -1,17 +1,18 @@
-// The view of one job: its schedule, its pause and its stored runs.
+// The view of one job: its failure, its schedule, its pause and its stored runs.
 
 /** @import { Column, Job, JobRun, OnDemandView, View } from './types.js' */
 import { html, nothing } from './html.js';
-import { interval, notice, pauseState, schedule } from './jobparts.js';
+import { durationOf, durationPlot, stateMark, stateOf, strip } from './jobmarks.js';
+import { interval, missedPeriods, notice, pauseState, relative, schedule } from './jobparts.js';
 import { hostLink, lockLink } from './links.js';
-import { commands, conch } from './shell.js';
+import { commands, conch, quoted } from './shell.js';
 import { table } from './table.js';
-import { count, lasting, moment, took } from './words.js';
+import { count, moment, took } from './words.js';
 
 /** @param {View} v @param {JobRun} run */
 function duration(v, run) {
-  if (run.ended) return took(run.ended - run.started);
-  return run.result === 'running' ? lasting(v.now - run.started) : '';
+  const ms = durationOf(v, run);
+  return ms === undefined ? '' : took(ms);
 }
 
 /** @param {JobRun} run */
@@ -40,12 +41,12 @@ const columns = (v) => [
 /** @param {View} v @param {Job} job */
 function facts(v, job) {
   const { pause, grace, next, declared } = job;
-  const relative = next && (next > v.now ? `in ${lasting(next - v.now)}` : `${lasting(v.now - next)} ago`);
   return html`<h2>Schedule</h2><dl>
     <dt>Runs</dt><dd>${schedule(job)}</dd>
     ${declared ? html`<dt>Scheduled since</dt><dd>${moment(declared, v.now)}</dd>` : nothing}
     ${grace ? html`<dt>Grace time</dt><dd>${interval(grace)}</dd>` : nothing}
-    ${next ? html`<dt>Next due</dt><dd>${moment(next, v.now)} (${relative})</dd>` : nothing}
+    ${next ? html`<dt>Next due</dt><dd>${moment(next, v.now)} (${relative(v, next)})</dd>` : nothing}
+    ${missedPeriods(job) ? html`<dt>Missed periods</dt><dd>${count(missedPeriods(job))}</dd>` : nothing}
     ${pause ? html`<dt>Pause</dt><dd><span class="amber">${pauseState(v, job)}</span>, since ${moment(pause.from, v.now)}${
     pause.user ? `, by ${pause.user}` : ''}${pause.reason ? `: ${pause.reason}` : ''}</dd>` : nothing}
     <dt>Lock</dt><dd>${lockLink(job.name)}</dd></dl>`;
@@ -60,6 +61,32 @@ function keptOutput(v, runs) {
     <div class="value" role="region" aria-label="Standard error" tabindex="0">${lines}</div>`;
 }
 
+/** Says how and where the latest failure ended, and where its standard error is. @param {View} v @param {JobRun[]} runs */
+function lastFailure(v, runs) {
+  const run = runs.flatMap((r) => [r, r.replaced]).find((r) => r?.failed);
+  if (!run) return nothing;
+  return html`<h2>Last failure</h2><dl>
+    <dt>Result</dt><dd><span class="red">${run.result}</span>${run.ended ? ` after ${duration(v, run)}` : ''}${
+    attempt(run) ? `, attempt ${attempt(run)}` : ''}</dd>
+    <dt>Host</dt><dd>${hostLink(run.host) || 'unknown'}</dd>
+    <dt>Started</dt><dd>${moment(run.started, v.now)} (${relative(v, run.started)})</dd>
+    ${run.stderr ? nothing : html`<dt>Standard error</dt><dd>None was kept. See the job’s log on ${run.host || 'its host'}.
+      With <code>--keep-stderr</code>, the end of a failed command’s standard error appears here.</dd>`}</dl>`;
+}
+
+/** The cluster knows neither the job's crontab nor its command. @param {View} v @param {Job} job */
+const rerun = (v, { name, cron }) => commands(v, [
+  !!cron && ['From its crontab FILE', conch(v, 'cron', 'FILE', `--run ${quoted(name)}`)],
+  !name.startsWith('-') && ['With its command CMD', conch(v, 'once run', name, '-- CMD')],
+], 'Run the job again');
+
+/** @param {View} v @param {Job} job */
+function pauseButton(v, job) {
+  if (!v.acts || !v.picture.mayPause) return nothing;
+  const open = () => v.ask({ does: 'pause', job, hours: 0 });
+  return html`<button class="button" @click=${open}>${job.pause ? 'Resume' : 'Pause'}…</button>`;
+}
+
 /** @type {OnDemandView['streamRequest']} */
 export const streamRequest = () => ({ view: 'jobs' });
 
@@ -72,11 +99,15 @@ export function draw(v) {
   const problem = job.problem ? html`<p class="warning">This job ${job.problem}.</p>` : nothing;
   if (job.invalid) return html`${title}${problem}<p>The job cannot run until its key <code>once/${name}</code> is deleted.</p>`;
   const list = [...runs.rows.values()];
-  return html`${title}${problem}${facts(v, job)}${keptOutput(v, list)}
+  return html`${title}
+    <p class="act summary"><span class=${stateOf(job).colour}>${stateMark(job)}${stateOf(job).word}</span>
+      ${job.recent ? strip(job.recent) : nothing}${pauseButton(v, job)}<span role="status">${v.told}</span></p>
+    ${problem}${job.state === 'failed' ? lastFailure(v, list) : nothing}${keptOutput(v, list)}
+    ${job.state === 'failed' || job.state === 'late' ? rerun(v, job) : nothing}${facts(v, job)}${durationPlot(v, list)}
     <h2>Runs <small>newest first</small></h2>
     ${list.length ? table(v, 'Runs', columns(v), list, runs.keys) : html`<p class="none">This job has never run.</p>`}
     ${commands(v, [
-    ['Show the runs', conch(v, 'once status', name)],
-    job.pause ? ['Resume the job', conch(v, 'once resume', name)] : ['Pause the job', conch(v, 'once pause', name)],
+    ['Show the runs', conch(v, 'jobs status', name)],
+    job.pause ? ['Resume the job', conch(v, 'jobs resume', name)] : ['Pause the job', conch(v, 'jobs pause', name)],
   ])}`;
 }

@@ -19,6 +19,12 @@ export function pauseState(v, { pause }) {
   return pause.until ? `paused until ${moment(pause.until, v.now)}` : 'paused';
 }
 
+/** Says how far away a time is, such as "in 5m". @param {View} v @param {number} at */
+export const relative = (v, at) => (at > v.now ? `in ${lasting(at - v.now)}` : `${lasting(v.now - at)} ago`);
+
+/** Counts missed periods as conch jobs ls does. @param {Job} job */
+export const missedPeriods = ({ missed = 0, overdue = 0 }) => missed + overdue;
+
 /** Says which jobs the node has left out. @param {View} v */
 export function notice({ picture: { jobsNotice: text } }) {
   return text ? html`<p class="warning" role="status">${text[0].toUpperCase() + text.slice(1)}.</p>` : nothing;

@@ -1,44 +1,66 @@
-// The list of the jobs of conch once. The node searches the jobs, and sends one page of their summaries.
+// The list of jobs. The node searches, filters and sorts the jobs, and sends one page of their summaries.
 
-/** @import { Column, Job, View } from './types.js' */
+/** @import { Column, Job, OnDemandView, View } from './types.js' */
 import { html, nothing } from './html.js';
-import { notice, pauseState, schedule } from './jobparts.js';
+import { legend, stateMark, stateOf, strip } from './jobmarks.js';
+import { missedPeriods, notice, pauseState, relative, schedule } from './jobparts.js';
 import { hostLink, jobLink } from './links.js';
+import { address } from './route.js';
 import { commands, conch } from './shell.js';
 import { pages, table } from './table.js';
 import { count, moment } from './words.js';
 
-/** The same number as in jobs.go. */
-const jobsPerPage = 500;
+const filterLabels = {
+  all: 'All', attention: 'Needs attention', failed: 'Failed', late: 'Late', invalid: 'Invalid', paused: 'Paused', running: 'Running',
+  new: 'Never run', ok: 'OK',
+};
 
-/** @param {Job} job */
-const lastResult = (job) => job.last?.result ?? (job.invalid ? 'unknown' : 'never run');
+/** @param {View} v */
+function filters({ route, picture: { jobCounts } }) {
+  if (!jobCounts?.all && !route.state) return nothing;
+  const shown = Object.entries(filterLabels).filter(([state]) => state !== 'invalid' || jobCounts?.invalid);
+  return html`<nav class="states" aria-label="Filter by state">${shown.map(([state, label]) => html`
+    <a href=${address({ ...route, state: state === 'all' ? '' : state, first: 0 })}
+      aria-current=${state === (route.state || 'all') ? 'true' : nothing}>${label} <b>${count(jobCounts?.[state] ?? 0)}</b></a>`)}</nav>`;
+}
+
+/** @param {View} v @param {number} [at] */
+const time = (v, at) => at && html`<span title=${moment(at, v.now)}>${relative(v, at)}</span>`;
+
+/** @param {View} v @param {Job} job */
+function details(v, job) {
+  const reason = job.pause?.reason ? `: ${job.pause.reason}` : '';
+  return [job.problem, pauseState(v, job) + reason].filter(Boolean).join('; ');
+}
 
 /** @type {(v: View) => Column<Job>[]} */
 const columns = (v) => [
-  { head: 'Job', class: 'wrap', show: (j) => jobLink(j.name) },
-  { head: 'Last run', class: 'top right', label: 'last run', show: (j) => j.last && moment(j.last.started, v.now) },
-  { head: 'Result', class: 'sub', mark: (j) => (j.invalid || j.last?.failed ? 'red' : ''), show: lastResult },
-  { head: 'Host', class: 'rest wrap', show: (j) => hostLink(j.last?.host) },
-  { head: 'Schedule', class: 'quiet rest spare', show: schedule },
-  { head: 'Next due', class: 'right rest', show: (j) => j.next && moment(j.next, v.now) },
-  { head: 'Failed', class: 'right low', label: 'failed', show: (j) => j.failed && count(j.failed) },
-  { head: 'Missed', class: 'right full', label: 'missed', mark: () => 'amber', show: (j) => j.missed && count(j.missed) },
+  { head: 'Job', class: 'wrap job', show: (j) => html`${stateMark(j)}${jobLink(j.name)}` },
+  { head: 'State', class: 'top', mark: (j) => stateOf(j).colour, show: (j) => stateOf(j).word },
+  { head: 'Recent runs', class: 'sub right', show: (j) => j.recent && strip(j.recent) },
+  { head: 'Last run', class: 'right rest spare', show: (j) => time(v, j.last?.started) },
+  { head: 'Next due', class: 'right low', label: 'due', show: (j) => time(v, j.next) },
   {
-    head: 'State', optional: true, class: 'full wrap', mark: () => 'amber',
-    show: (j) => [pauseState(v, j), j.problem].filter(Boolean).join('; '),
+    head: 'Missed', class: 'right full', label: 'missed', mark: (j) => (j.overdue && j.problem ? 'amber' : ''),
+    show: (j) => missedPeriods(j) && count(missedPeriods(j)),
   },
+  { head: 'Schedule', class: 'quiet rest spare cut', show: schedule },
+  { head: 'Host', class: 'rest spare cut host', show: (j) => hostLink(j.last?.host) },
+  { head: 'Details', optional: true, class: 'full wrap', show: (j) => details(v, j) },
 ];
+
+/** @type {OnDemandView['streamRequest']} */
+export const streamRequest = ({ state }) => ({ order: 'urgent', state: state || undefined });
 
 /** @param {View} v */
 export function draw(v) {
   const { jobs } = v.picture.tables, title = html`<h1 class="hidden">Jobs</h1>`;
   if (!jobs) return title;
-  const list = [...jobs.rows.values()];
-  const example = list.length ? ['Show the runs of a job', conch(v, 'once status', (list.find((j) => j.problem) ?? list[0]).name)]
+  const list = [...jobs.rows.values()], empty = v.route.search || v.route.state ? 'No matches in this view.' : 'No jobs.';
+  const example = list.length ? ['Show the runs of a job', conch(v, 'jobs status', list[0].name)]
     : ['Run a job once a day', conch(v, 'once', 'report', '--every 24h -- date')];
-  return html`${title}${notice(v)}${pages(v, 'jobs', jobsPerPage)}
-    ${list.length ? table(v, 'Jobs', columns(v), list, jobs.keys) : nothing}
-    ${list.length || v.picture.jobsNotice ? nothing : html`<p class="none">${v.route.search ? 'No matches in this view.' : 'No jobs.'}</p>`}
-    ${commands(v, [example])}`;
+  return html`${title}${notice(v)}<div class="toolbar">${filters(v)}${legend(list)}</div>
+    ${list.length ? table(v, 'Jobs', columns(v), list, jobs.keys, 'jobs') : nothing}${pages(v, 'jobs')}
+    ${list.length || v.picture.jobsNotice ? nothing : html`<p class="none">${empty}</p>`}
+    ${commands(v, [example, ['Check all jobs', conch(v, 'jobs ls', '', '--check')]])}`;
 }

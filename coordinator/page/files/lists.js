@@ -1,9 +1,10 @@
 // The views that are lists: locks, elections, sessions and nodes.
 
-/** @import { Column, Election, Has, KeyLock, Lock, Node, Session, View } from './types.js' */
+/** @import { Column, Election, Has, KeyLock, Lock, Node, Session, ShardGroup, View } from './types.js' */
 import { html, nothing } from './html.js';
 import { unguarded } from './head.js';
 import { electionLink, hostLink, lockLink, owner, sessionLink } from './links.js';
+import { address } from './route.js';
 import { commands, conch } from './shell.js';
 import { live, pages } from './table.js';
 import { bytes, command, count, date, lasting, took } from './words.js';
@@ -97,10 +98,26 @@ const ofElection = (v) => ({
   },
 });
 
-/** @param {View} v */
+/** @param {ShardGroup} g */
+const groupLink = (g) => html`<a class="name" href=${address({ view: 'elections', search: `${g.name}/` })}>${g.name}</a>
+  <span class="quiet nowrap">${count(g.shards)} ${g.shards === 1 ? 'shard' : 'shards'}</span>`;
+
+/** Shows how many shards each host owns. @param {ShardGroup} g */
+const shares = ({ owners = [], others, ownerless }) => html`<span class="shares">
+  ${owners.map((o) => html`<span>${hostLink(o.host) || 'unknown host'} ×${count(o.shards)}</span>`)}
+  ${others ? html`<span>${count(others)} more ${others === 1 ? 'host' : 'hosts'}</span>` : nothing}
+  ${ownerless ? html`<b class="amber">${count(ownerless)} without an owner</b>` : nothing}</span>`;
+
+/** The overview's elections, with one row for each group of shards. @param {View} v */
 export function leaders(v) {
-  const c = ofElection(v);
-  return v.picture.tables.elections?.total === 0 ? none(v, 'No active elections.') : live(v, 'elections', 'Elections', [c.name, c.leader, c.since]);
+  const c = ofElection(v), t = v.picture.tables.leaders;
+  if (!t?.total) return t ? none(v, 'No active elections.') : nothing;
+  /** @type {(column: Column<Election>, ofGroup: (g: ShardGroup) => unknown) => Column<Election | ShardGroup>} */
+  const either = ({ head, class: kind, show }, ofGroup) => ({ head, class: kind, show: (r) => ('shards' in r ? ofGroup(r) : show(r)) });
+  const columns = [either(c.name, groupLink), either(c.leader, shares), either(c.since, () => '')];
+  const more = t.total - t.keys.length;
+  return html`${live(v, 'leaders', 'Elections', columns)}${more ? html`<p class="none">
+    <a href=${address({ view: 'elections' })}>${count(more)} more ${more === 1 ? 'election' : 'elections'}</a></p>` : nothing}`;
 }
 
 /** @param {View} v */

@@ -28,7 +28,7 @@ export function route() {
     // The address was typed wrongly: the overview is shown.
   }
   return {
-    view: name || views.includes(view) ? view : 'overview', name, params: q,
+    view: name || views.includes(view) ? view : 'overview', name, params: q, state: q.get('state') ?? '',
     search: q.get('q') ?? '', order: q.get('order') ?? '', reverse: q.has('reverse'), first: Math.max(0, parseInt(q.get('first') ?? '', 10) || 0),
   };
 }
@@ -40,6 +40,7 @@ export function route() {
 export function address(to) {
   const q = new URLSearchParams();
   if (to.search) q.set('q', to.search);
+  if (to.state) q.set('state', to.state);
   if (to.order) q.set('order', to.order);
   if (to.reverse) q.set('reverse', '');
   if (to.first) q.set('first', String(to.first));

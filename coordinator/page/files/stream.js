@@ -20,8 +20,8 @@ export function merge(picture, event) {
   for (const [name, change] of Object.entries(event.tables ?? {})) {
     const old = tables[name];
     const keys = change.keys ?? old?.keys ?? [];
-    const next = new Map();
-    for (const key of keys) next.set(key, change.rows?.[key] ?? old?.rows.get(key));
+    const next = new Map(), changed = new Map(Object.entries(change.rows ?? {})); // A key may be "constructor".
+    for (const key of keys) next.set(key, changed.get(key) ?? old?.rows.get(key));
     tables[name] = { total: change.total, first: change.first, keys, rows: next };
   }
   return { ...picture, ...event.facts, now: event.now, at: performance.now(), revision: event.revision, tables };
@@ -56,8 +56,9 @@ async function* events(body) {
  * @param {object} [overrides] fields of the request that the view sets itself
  */
 export async function follow(route, picture, signal, tell, overrides) {
+  const order = ['elections', 'host'].includes(route.view) && ['', 'name'].includes(route.order) ? 'shard' : route.order;
   const body = JSON.stringify({
-    view: route.view, name: route.name, search: route.search, order: route.order, reverse: route.reverse, first: route.first, rows, ...overrides,
+    view: route.view, name: route.name, search: route.search, order, reverse: route.reverse, first: route.first, rows, ...overrides,
   });
   while (!signal.aborted) {
     const who = await authorization(); // which may have to be renewed

@@ -3,6 +3,7 @@
 /** @import { Column, Rows, Table, View } from './types.js' */
 import { html, keyed, nothing } from './html.js';
 import { address } from './route.js';
+import { rows as step } from './stream.js';
 import { count } from './words.js';
 
 /** The order in which each view begins. */
@@ -88,9 +89,8 @@ export function live(v, name, label, columns, kind) {
  * Where the rows on the screen stand in the whole list, and the way to the others.
  * @param {View} v
  * @param {keyof Rows} name
- * @param {number} [step] how many rows a page has
  */
-export function pages(v, name, step = 100) {
+export function pages(v, name) {
   const t = v.picture.tables[name];
   if (!t || t.total <= t.keys.length) return nothing;
   const end = t.first + t.keys.length;

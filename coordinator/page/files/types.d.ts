@@ -25,6 +25,9 @@ export interface Election {
   name: string; term: string; session?: string; labels?: Labels; token?: string; since?: Time; value?: string; lost?: boolean;
   delayed?: Time; waiting?: number; next?: { session: string; labels: Labels | null }[]; may: boolean;
 }
+export interface ShardGroup {
+  name: string; shards: number; ownerless?: number; owners?: { host: string; shards: number }[]; others?: number;
+}
 export interface Session {
   id: string; labels: Labels | null; ttl: number; ends?: Time; has?: Has[]; claims: number; keys?: number; may: boolean;
 }
@@ -41,10 +44,10 @@ export interface Look {
   spare: number; free?: number; text?: string;
 }
 
-/** A job's summary, one of its runs and its active pause, as jobs.go writes them. */
+/** A job's summary, one of its runs and its active pause, as jobrows.go writes them. */
 export interface Job {
   name: string; invalid?: boolean; problem?: string; every?: number; at?: number; cron?: string; tz?: string; grace?: number; next?: Time;
-  declared?: Time; last?: JobRun; failed?: number; missed?: number; pause?: JobPause;
+  declared?: Time; last?: JobRun; failed?: number; missed?: number; pause?: JobPause; state?: string; overdue?: number; recent?: string;
 }
 export interface JobRun {
   due: Time; started: Time; ended?: Time; result: string; failed?: boolean; host?: string; attempt?: number; attempts?: number;
@@ -73,7 +76,7 @@ export interface AuditResponse { events?: AuditEvent[]; next: string; more?: boo
 
 export interface Rows {
   locks: Lock; keylocks: KeyLock; elections: Election; sessions: Session; nodes: Node; look: Look; holders: Holder; queue: Waiter; claims: Has; recent: Recent;
-  versions: KeyVersion; jobs: Job; runs: JobRun;
+  versions: KeyVersion; jobs: Job; runs: JobRun; leaders: Election | ShardGroup;
 }
 export interface Table<R> { total: number; first: number; keys: string[]; rows: Map<string, R> }
 export type Tables = { [K in keyof Rows]?: Table<Rows[K]> };
@@ -82,6 +85,7 @@ export type Tables = { [K in keyof Rows]?: Table<Rows[K]> };
 export interface Picture extends Facts { now: Time; at: number; revision: string; tables: Tables }
 export interface Facts {
   cell?: Cell; lock?: LockFact; election?: ElectionFact; session?: SessionFact; key?: KeySummary; jobsNotice?: string;
+  jobProblems?: { count: number; incomplete?: boolean }; jobCounts?: Record<string, number> | null; mayPause?: boolean;
 }
 
 export interface StreamEvent {
@@ -89,7 +93,9 @@ export interface StreamEvent {
   tables?: Record<string, { total: number; first: number; keys: string[] | null; rows?: Record<string, unknown> }>;
 }
 
-export interface Route { view: string; name: string; search: string; order: string; reverse: boolean; first: number; params: URLSearchParams }
+export interface Route {
+  view: string; name: string; search: string; order: string; reverse: boolean; first: number; state: string; params: URLSearchParams;
+}
 
 /** The exports of a view that is loaded on demand. */
 export interface OnDemandView {
@@ -117,7 +123,16 @@ export interface Account {
 export type Action =
   | { does: 'break'; name: string; holder: Holder; next: string; others: number }
   | { does: 'end'; session: Session }
-  | { does: 'hand over'; election: Election };
+  | { does: 'hand over'; election: Election }
+  | { does: 'pause'; job: Job; hours: number };
+
+/** The dialog of an action. */
+export interface Question {
+  verb: string; title: unknown; facts: unknown[][]; happens: unknown[]; shell: string; done: string; stale: string;
+  /** A reversible action needs no reason. */
+  isReversible?: boolean;
+  send: (reason: string, by: string) => Promise<unknown>;
+}
 
 /** What a view is made of. */
 export interface View {

@@ -1,0 +1,134 @@
+package page
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/conch-lock/conch/coordinator/internal/jobindex"
+	"github.com/conch-lock/conch/internal/jobrecord"
+)
+
+// jobRow is a job's summary. If the job's record is invalid, only Name, Invalid, Problem and State are set. Times are Unix milliseconds.
+type jobRow struct {
+	Name    string `json:"name"`
+	Invalid bool   `json:"invalid,omitempty"`
+	Problem string `json:"problem,omitempty"`
+
+	EveryMillis int64  `json:"every,omitempty"`
+	AtMillis    *int64 `json:"at,omitempty"`
+	Cron        string `json:"cron,omitempty"`
+	Zone        string `json:"tz,omitempty"`
+	GraceMillis int64  `json:"grace,omitempty"`
+	NextDue     int64  `json:"next,omitempty"`     // 0 during a pause without an end
+	Declared    int64  `json:"declared,omitempty"` // when conch cron installed the schedule, if no run has used it yet
+
+	Last          *jobRunRow   `json:"last,omitempty"` // nil if the job has never run
+	FailedRuns    int          `json:"failed,omitempty"`
+	MissedPeriods int          `json:"missed,omitempty"`
+	Pause         *jobPauseRow `json:"pause,omitempty"` // nil unless the job is paused now
+
+	State   string `json:"state"`             // the most important of the job's states
+	Overdue int    `json:"overdue,omitempty"` // the periods missed since the last run or pause, which MissedPeriods omits
+	Recent  string `json:"recent,omitempty"`  // see [jobrecord.Summary.RecentOutcomes]
+}
+
+// jobRunRow is one run of a job. Times are Unix milliseconds.
+type jobRunRow struct {
+	Due         int64  `json:"due"`
+	Started     int64  `json:"started"`
+	Ended       int64  `json:"ended,omitempty"`
+	Result      string `json:"result"` // running, lost, ended, succeeded or "exit code N", and any cause in parentheses
+	Failed      bool   `json:"failed,omitempty"`
+	Host        string `json:"host,omitempty"`
+	Attempt     int    `json:"attempt,omitempty"`
+	MaxAttempts int    `json:"attempts,omitempty"`
+	Missed      int    `json:"missed,omitempty"` // periods without a run before this run
+	Stderr      string `json:"stderr,omitempty"` // only in the view of one job
+	// Replaced is the latest failure among the earlier attempts in the run's period. Only the view of one job has it.
+	Replaced *jobRunRow `json:"replaced,omitempty"`
+}
+
+// jobPauseRow is an active pause. Times are Unix milliseconds.
+type jobPauseRow struct {
+	From   int64  `json:"from"`
+	Until  int64  `json:"until,omitempty"` // 0 if the pause has no end
+	User   string `json:"user,omitempty"`
+	Reason string `json:"reason,omitempty"`
+}
+
+func newJobRow(j jobindex.Job, now time.Time, overdue int) jobRow {
+	row := jobRow{Name: strings.ToValidUTF8(j.Name, "\uFFFD"), Invalid: j.Invalid != nil, Problem: j.Problem(now)}
+	row.State = jobindex.StateNames[j.States(now).Rank()]
+	if row.Invalid {
+		return row
+	}
+	row.Overdue, row.Recent = overdue, j.RecentOutcomes(j.Running, overdue)
+	row.EveryMillis, row.Cron, row.Zone, row.GraceMillis = j.Every.Milliseconds(), j.Cron, j.Zone, j.Grace.Milliseconds()
+	row.NextDue, row.FailedRuns, row.MissedPeriods = j.NextPeriod.UnixMilli(), j.FailedRuns(j.Running), j.MissedPeriods
+	if j.DeclaredSince.IsZero() {
+		row.AtMillis = j.AtMillis
+	} else {
+		row.Declared = j.DeclaredSince.UnixMilli()
+	}
+	if last := j.Last(); last != nil {
+		row.Last = new(newJobRunRow(last, j.Running))
+	}
+	if j.Paused(now) {
+		pause := j.Pause
+		row.Pause = &jobPauseRow{From: pause.From.UnixMilli(), Until: pause.Until.UnixMilli(), User: pause.User, Reason: pause.Reason}
+		if pause.Indefinite() {
+			row.NextDue, row.Pause.Until = 0, 0
+		}
+	}
+	return row
+}
+
+// jobRunTable returns a job's runs, the newest first. runs may be newer than the job's summary.
+func jobRunTable(runs []jobrecord.Run, j jobindex.Job) table {
+	result := table{total: len(runs)}
+	hasStderr := false
+	addStderr := func(row *jobRunRow, text string) {
+		if !hasStderr && text != "" {
+			row.Stderr, hasStderr = text[max(0, len(text)-jobrecord.MaxStderrBytes):], true
+		}
+	}
+	for i, run := range slices.Backward(runs) {
+		row := newJobRunRow(&run, i == len(runs)-1 && (j.Running || j.Last() == nil || run.Token != j.Last().Token))
+		addStderr(&row, run.Stderr)
+		if failure := jobrecord.ReplacedFailure(&run); failure != nil {
+			attempt := jobrecord.Run{
+				Period: run.Period, Host: failure.Host, Started: failure.Started, Exit: failure.Exit, Cause: failure.Cause,
+			}
+			row.Replaced = new(newJobRunRow(&attempt, false))
+			addStderr(row.Replaced, failure.Stderr)
+		}
+		result.add(fmt.Sprint(i), row)
+	}
+	return result
+}
+
+// newJobRunRow describes a run. holdsLock says that the run, if it has not ended, is still in progress.
+func newJobRunRow(run *jobrecord.Run, holdsLock bool) jobRunRow {
+	row := jobRunRow{
+		Due: run.Begin.UnixMilli(), Started: run.Started.UnixMilli(), Host: jobrecord.TruncateText(run.Host),
+		Attempt: run.Attempt, MaxAttempts: run.MaxAttempts, Missed: run.Missed,
+	}
+	if end, ok := jobrecord.EndOf(run); ok {
+		row.Ended = end.UnixMilli()
+	}
+	switch {
+	case run.Succeeded():
+		row.Result = "succeeded"
+	case run.Exit != nil:
+		row.Result, row.Failed = jobrecord.FailureLabel(run.Exit, run.Cause), true
+	case run.Ended != nil:
+		row.Result = "ended"
+	case holdsLock:
+		row.Result = "running"
+	default:
+		row.Result, row.Failed = jobrecord.FailureLabel(nil, run.Cause), true
+	}
+	return row
+}

@@ -1,0 +1,73 @@
+package jobrecord
+
+import (
+	"strings"
+	"time"
+)
+
+// maxOutcomes is how many periods [Summary.RecentOutcomes] covers.
+const maxOutcomes = 20
+
+// The letters of [Summary.RecentOutcomes].
+const (
+	outcomeSucceeded = "s"
+	outcomeRepaired  = "a" // succeeded after a failed attempt
+	outcomeFailed    = "f" // failed or lost
+	outcomeEnded     = "e" // ended with an unknown result
+	outcomeRunning   = "r"
+	outcomeMissed    = "m"
+	outcomePaused    = "p"
+)
+
+// outcome returns the letter of a run. A run without a recorded end counts as lost.
+func (r *Run) outcome() string {
+	switch {
+	case r.failed(false):
+		return outcomeFailed
+	case !r.Succeeded():
+		return outcomeEnded
+	case r.replaced != nil:
+		return outcomeRepaired
+	}
+	return outcomeSucceeded
+}
+
+// repeatOutcome accepts any count, because any client can write a record.
+func repeatOutcome(outcome string, count int) string {
+	return strings.Repeat(outcome, min(max(count, 0), maxOutcomes))
+}
+
+// recordedOutcomes returns the outcomes of the latest periods up to the last run.
+func (r *Record) recordedOutcomes() string {
+	outcomes := make([]byte, 0, maxOutcomes)
+	for _, run := range r.Runs[max(0, len(r.Runs)-maxOutcomes):] {
+		outcomes = append(outcomes, repeatOutcome(outcomeMissed, run.Missed)+repeatOutcome(outcomePaused, run.Paused)+run.outcome()...)
+	}
+	return string(outcomes[max(0, len(outcomes)-maxOutcomes):])
+}
+
+// RecentOutcomes returns a letter for each of the job's latest periods, oldest first. running says that the last run still holds its
+// lock, and overdue is the result of [Summary.CountOverdue].
+func (s *Summary) RecentOutcomes(running bool, overdue int) string {
+	outcomes := s.outcomes
+	if running && IsUnexplained(s.Last()) {
+		outcomes = outcomes[:len(outcomes)-1] + outcomeRunning
+	}
+	if s.Pause != nil {
+		overdue += s.Pause.Missed
+	}
+	outcomes += repeatOutcome(outcomeMissed, overdue)
+	return outcomes[max(0, len(outcomes)-maxOutcomes):]
+}
+
+// CountOverdue returns the count of [Record.Missed] for the summarized record: the missed periods that MissedPeriods does not include yet.
+// It may evaluate a cron expression a thousand times.
+func (s *Summary) CountOverdue(now time.Time) int {
+	r := s.Record
+	r.declared = s.declaration
+	_, n := r.Missed(now)
+	return n
+}
+
+// IsOverdue reports whether [Summary.Problem] says that the job is late or has missed a period.
+func (s *Summary) IsOverdue(now time.Time) bool { return s.describeAbsence(now) != "" }
