@@ -4,49 +4,13 @@ import (
 	"context"
 	"os"
 	"os/exec"
-	"path"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
-
-	apps "k8s.io/api/apps/v1"
-	core "k8s.io/api/core/v1"
-
-	"github.com/conch-lock/conch/cmd/conch/cli"
 )
-
-// TestCronDeploymentMountsValidCrontabFromConfigMap checks that the pods are admitted, and that their command reads a valid crontab from
-// the ConfigMap.
-func TestCronDeploymentMountsValidCrontabFromConfigMap(t *testing.T) {
-	text, err := os.ReadFile("files/kubernetes/cron.yaml")
-	must(t, err)
-	objects := decodeManifest(t, string(text))
-	files, template := objects["ConfigMap"].(*core.ConfigMap), objects["Deployment"].(*apps.Deployment).Spec.Template
-	checkRestricted(t, &apps.StatefulSet{Spec: apps.StatefulSetSpec{Template: template}})
-	container, volume := template.Spec.Containers[0], template.Spec.Volumes[0]
-	mount, file := container.VolumeMounts[0], container.Command[2]
-	if volume.ConfigMap.Name != files.Name {
-		t.Errorf("the volume refers to the ConfigMap %q, want %q", volume.ConfigMap.Name, files.Name)
-	}
-	if mount.Name != volume.Name {
-		t.Errorf("the container mounts the volume %q, want %q", mount.Name, volume.Name)
-	}
-	if mount.SubPath != "" {
-		t.Errorf("the mount has the subPath %q, want none so that it follows changes of the ConfigMap", mount.SubPath)
-	}
-	if mount.MountPath != path.Dir(file) {
-		t.Errorf("the volume is mounted at %s, want the directory of %s", mount.MountPath, file)
-	}
-	var out strings.Builder
-	app := cli.New()
-	app.In, app.Out, app.Err = strings.NewReader(files.Data[path.Base(file)]), &out, &out
-	if code := app.Run([]string{container.Command[1], "--check", "-"}); code != 0 || !strings.Contains(out.String(), "app/cleanup") {
-		t.Errorf("checking the crontab exited with code %d and printed %q, want 0 and the job app/cleanup", code, &out)
-	}
-}
 
 // TestCronUnitRunsAsRootInHomeDirectory checks that the jobs get HOME and start there, so that they find files such as .pgpass.
 func TestCronUnitRunsAsRootInHomeDirectory(t *testing.T) {

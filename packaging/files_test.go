@@ -1,17 +1,12 @@
 package main
 
 import (
-	"flag"
-	"fmt"
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
-	"text/template"
 
-	"github.com/Masterminds/sprig/v3"
 	apps "k8s.io/api/apps/v1"
 	core "k8s.io/api/core/v1"
 	policy "k8s.io/api/policy/v1"
@@ -22,57 +17,6 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/programs"
 )
-
-var update = flag.Bool("update", false, "write files/kubernetes/conch.yaml anew from the chart")
-
-// TestChartMatchesManifestAndAppliesSettings checks that the manifest equals the Helm chart rendered with its defaults, and that the chart
-// applies settings.
-func TestChartMatchesManifestAndAppliesSettings(t *testing.T) {
-	const manifest = "files/kubernetes/conch.yaml"
-	made := "# kubectl apply -f conch.yaml, or install the Helm chart, of which this is the result.\n" + renderChart(t, nil)
-	if *update {
-		must(t, os.WriteFile(manifest, []byte(made), 0o644))
-	}
-	b, err := os.ReadFile(manifest)
-	must(t, err)
-	if string(b) != made {
-		t.Errorf("%s differs from the rendered chart: run go test . -run TestChartMatchesManifestAndAppliesSettings -update", manifest)
-	}
-	other := renderChart(t, map[string]any{
-		"imagePullSecrets": []map[string]string{{"name": "login"}}, "replicas": 5, "scheme": "HTTPS",
-		"storageClass": "fast", "env": []map[string]string{{"name": "CONCH_CERT", "value": "/tls/tls.crt"}},
-		"volumes":      []map[string]any{{"name": "tls", "secret": map[string]string{"secretName": "conch"}}},
-		"volumeMounts": []map[string]string{{"name": "tls", "mountPath": "/tls"}},
-	})
-	set := decodeManifest(t, other)["StatefulSet"].(*apps.StatefulSet)
-	checkRestricted(t, set)
-	checkRestricted(t, decodeManifest(t, made)["StatefulSet"].(*apps.StatefulSet))
-	pod := set.Spec.Template.Spec
-	c := pod.Containers[0]
-	for _, s := range []struct{ setting, got, want string }{
-		{"replicas", fmt.Sprint(*set.Spec.Replicas), "5"},
-		{"imagePullSecrets", pod.ImagePullSecrets[0].Name, "login"},
-		{"scheme", string(c.LivenessProbe.HTTPGet.Scheme), "HTTPS"},
-		{"env", c.Env[len(c.Env)-1].Value, "/tls/tls.crt"},
-		{"volumeMounts", c.VolumeMounts[1].Name, "tls"},
-		{"volumes", pod.Volumes[0].Secret.SecretName, "conch"},
-		{"storageClass", *set.Spec.VolumeClaimTemplates[0].Spec.StorageClassName, "fast"},
-	} {
-		if s.got != s.want {
-			t.Errorf("the setting %s is rendered as %q, want %q", s.setting, s.got, s.want)
-		}
-	}
-}
-
-// TestChartSpreadsPodsOverZonesAndPassesZoneToEachPod checks that zones.enabled spreads the pods over the zones, and passes each pod
-// its zone.
-func TestChartSpreadsPodsOverZonesAndPassesZoneToEachPod(t *testing.T) {
-	manifest := renderChart(t, map[string]any{"zones": map[string]any{"enabled": true, "leader": "1"}})
-	checkZones(t, decodeManifest(t, manifest)["StatefulSet"].(*apps.StatefulSet), "1")
-	if renderChart(t, map[string]any{"zones": nil}) != renderChart(t, nil) {
-		t.Error("the chart renders differently without the value zones than with the defaults, want the same manifest")
-	}
-}
 
 func checkZones(t *testing.T, set *apps.StatefulSet, leaderZone string) {
 	t.Helper()
@@ -106,27 +50,6 @@ func checkRestricted(t *testing.T, set *apps.StatefulSet) {
 	if !result.Allowed {
 		t.Errorf("the Pod Security level \"restricted\" rejects the pods, want them admitted: %s", result.ForbiddenDetail())
 	}
-}
-
-// renderChart renders the chart as Helm does for the release name conch. Helm's templates are Go templates with the
-// functions of sprig.
-func renderChart(t *testing.T, settings map[string]any) string {
-	t.Helper()
-	text, err := os.ReadFile("files/chart/values.yaml")
-	must(t, err)
-	values := map[string]any{}
-	must(t, yaml.Unmarshal(text, &values))
-	maps.Copy(values, settings)
-	functions := sprig.TxtFuncMap()
-	functions["toYaml"] = func(v any) (string, error) {
-		b, err := yaml.Marshal(v)
-		return strings.TrimSuffix(string(b), "\n"), err
-	}
-	page, err := template.New("conch.yaml").Funcs(functions).ParseFiles("files/chart/templates/conch.yaml")
-	must(t, err)
-	var out strings.Builder
-	must(t, page.Execute(&out, map[string]any{"Values": values, "Release": map[string]string{"Name": "conch"}}))
-	return out.String()
 }
 
 // TestNodeUnitPassesSystemdSecurityCheck checks that systemd-analyze rates the exposure of the node's unit as low.
@@ -180,8 +103,6 @@ func decodeManifest(t *testing.T, manifest string) map[string]any {
 		"policy/v1 PodDisruptionBudget":            func() any { return &policy.PodDisruptionBudget{} },
 		"rbac.authorization.k8s.io/v1 Role":        func() any { return &rbac.Role{} },
 		"rbac.authorization.k8s.io/v1 RoleBinding": func() any { return &rbac.RoleBinding{} },
-		"v1 ConfigMap":                             func() any { return &core.ConfigMap{} },
-		"apps/v1 Deployment":                       func() any { return &apps.Deployment{} },
 		"apps/v1 StatefulSet":                      func() any { return &apps.StatefulSet{} },
 	}
 	objects := map[string]any{}

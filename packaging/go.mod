@@ -6,7 +6,6 @@ replace github.com/conch-lock/conch => ../
 
 require (
 	github.com/CycloneDX/cyclonedx-go v0.12.0
-	github.com/Masterminds/sprig/v3 v3.3.0
 	github.com/ProtonMail/go-crypto v1.5.2
 	github.com/conch-lock/conch v0.0.0-20261225191843-9ccb8ce6b059
 	github.com/google/go-containerregistry v0.22.1
@@ -25,6 +24,7 @@ require (
 	github.com/BurntSushi/toml v1.6.0 // indirect
 	github.com/Masterminds/goutils v1.1.1 // indirect
 	github.com/Masterminds/semver/v3 v3.5.0 // indirect
+	github.com/Masterminds/sprig/v3 v3.3.0 // indirect
 	github.com/Microsoft/go-winio v0.6.2 // indirect
 	github.com/beorn7/perks v1.0.1 // indirect
 	github.com/blakesmith/ar v0.0.0-20190502131153-809d4375e1fb // indirect

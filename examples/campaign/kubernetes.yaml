@@ -1,4 +1,6 @@
-# Three members of the service, beside a cluster of Conch that has the Service conch.
+# This manifest runs three members of the service.
+# It needs the setup of docs/kubernetes.md, "Authenticate pods". For a cluster without TLS and authentication, remove
+# serviceAccountName, the volume conch, CONCH_CACERT and CONCH_CREDENTIAL_FILE.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -11,11 +13,13 @@ spec:
     metadata:
       labels: {app: campaign}
     spec:
+      serviceAccountName: app
       automountServiceAccountToken: false # the election needs nothing of Kubernetes
       enableServiceLinks: false # the Service conch would set CONCH_PORT and others
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
+        seccompProfile: {type: RuntimeDefault}
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -29,6 +33,8 @@ spec:
           args: [serve, "--name=$(POD_NAME)", "--listen=[$(POD_IP)]:8080", --ttl=10s]
           env:
             - {name: CONCH_ENDPOINTS, value: "conch:7654"}
+            - {name: CONCH_CACERT, value: /var/run/secrets/conch/ca.crt}
+            - {name: CONCH_CREDENTIAL_FILE, value: /var/run/secrets/conch/token}
             - name: POD_NAME
               valueFrom:
                 fieldRef: {fieldPath: metadata.name}
@@ -46,6 +52,14 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: conch, mountPath: /var/run/secrets/conch, readOnly: true}
+      volumes:
+        - name: conch
+          projected:
+            sources:
+              - serviceAccountToken: {audience: conch, path: token}
+              - configMap: {name: conch-ca}
 ---
 # POST /number reaches any member, which passes it on to the primary.
 apiVersion: v1

@@ -96,10 +96,15 @@ func runCommand(ctx context.Context, args []string, out io.Writer) error {
 	if args[0] == "show" {
 		return do(nil)
 	}
-	if *endpoints == "" {
-		*endpoints = "127.0.0.1:7654"
+	cfg, err := sdk.ConfigFromEnv()
+	if err != nil {
+		return err
 	}
-	client, err := sdk.Dial(ctx, sdk.Config{Endpoints: splitEndpoints(*endpoints), Name: name, SessionTTL: ttl})
+	cfg.Name, cfg.SessionTTL = name, ttl
+	if *endpoints != "" {
+		cfg.Endpoints = splitEndpoints(*endpoints)
+	}
+	client, err := sdk.Dial(ctx, cfg)
 	if err != nil {
 		return err
 	}

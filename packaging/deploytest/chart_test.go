@@ -1,63 +1,117 @@
 package deploytest
 
 import (
+	"flag"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
-	"sigs.k8s.io/yaml"
-
 	"github.com/conch-lock/conch/internal/testing/programs"
+)
+
+var update = flag.Bool("update", false, "regenerate files/kubernetes/conch.yaml from the chart")
+
+const (
+	chartDir        = "../files/chart"
+	chartPod        = "StatefulSet/locks.spec.template"
+	backupPod       = "Deployment/locks-backup.spec.template"
+	backupContainer = backupPod + ".spec.containers[backup]"
 )
 
 func TestHelmRendersDefaultChartAsManifest(t *testing.T) {
 	programs.Require(t, "helm")
-	runBash(t, "../files", "helm lint --strict ./chart")
-	manifest, err := os.ReadFile("../files/kubernetes/conch.yaml")
+	runBash(t, chartDir, "helm lint --strict .")
+	const file = "../files/kubernetes/conch.yaml"
+	// The manifest must fit any namespace.
+	helmOnly := regexp.MustCompile(`(?m)\A---\n|^(# Source: .*|  namespace: .*|)\n`)
+	want := "# This is the output of the Helm chart with its default values; see docs/kubernetes.md. It has no TLS.\n" +
+		helmOnly.ReplaceAllString(runBash(t, chartDir, "helm template conch ."), "")
+	if *update {
+		must(t, os.WriteFile(file, []byte(want), 0o644))
+	}
+	got, err := os.ReadFile(file)
 	must(t, err)
-	got, want := normalizeManifest(t, runBash(t, "../files", "helm template conch ./chart")), normalizeManifest(t, string(manifest))
-	if got != want {
-		t.Errorf("Helm renders\n%s\nwant the objects of kubernetes/conch.yaml:\n%s", got, want)
+	if string(got) != want {
+		t.Errorf("%s differs from the chart's output, want them equal: run this test with -update", file)
 	}
 }
 
-func TestHelmAppliesChartSettings(t *testing.T) {
+// TestChartValuesReachTheirFields covers the values that TestChartUpgradesInstallationsOfReleasedCharts does not.
+func TestChartValuesReachTheirFields(t *testing.T) {
 	programs.Require(t, "helm")
-	wants := map[string]string{
-		"replicas=5":                             "replicas: 5",
-		"scheme=HTTPS":                           "scheme: HTTPS",
-		"storageClass=fast":                      "storageClassName: fast",
-		"imagePullSecrets[0].name=login":         "name: login",
-		"env[0].name=CONCH_CERT":                 "name: CONCH_CERT",
-		"volumes[0].secret.secretName=conch-tls": "secretName: conch-tls",
-		"volumeMounts[0].mountPath=/tls":         "mountPath: /tls",
-		"zones.enabled=true":                     "name: CONCH_ZONE",
-		"zones.leader=eu-1a":                     "value: eu-1a",
-	}
-	command := "helm template conch ./chart"
-	for setting := range wants {
-		command += " --set '" + setting + "'"
-	}
-	manifest := normalizeManifest(t, runBash(t, "../files", command))
-	for setting, want := range wants {
-		if !strings.Contains(manifest, want+"\n") {
-			t.Errorf("with %s, Helm renders no line %q:\n%s", setting, want, manifest)
+	// Each value is the prefix of a field. After "!", no field may have the prefix.
+	for settings, wants := range map[string][]string{
+		"replicas=1":             {chartContainer + ".args[0]=serve", "!" + chartContainer + ".args[1]"},
+		"fullnameOverride=other": {"Service/other-nodes.spec.selector.app=other", "!Service/locks", "!ServiceAccount/locks"},
+		"quota=1GiB":             {chartContainer + ".env[CONCH_QUOTA].value=1GiB"},
+		"tls.secretName=cert": {
+			chartContainer + ".env[CONCH_ADVERTISE_PEER].value=$(CONCH_NAME).locks-nodes.$(NAMESPACE).svc:7754",
+			chartContainer + ".livenessProbe.httpGet.scheme=HTTPS", chartPod + ".spec.volumes[node-certificate].secret.secretName=cert",
+		},
+		"env[0].name=CONCH_ALLOW_HOST,env[0].value=mine": {
+			chartContainer + ".env[CONCH_ALLOW_HOST].value=mine", "!" + chartContainer + ".env[CONCH_ALLOW_HOST].value=locks",
+		},
+		"nodeSelector.pool=a,tolerations[0].key=b,priorityClassName=c,affinity.nodeAffinity.d=e,backup.every=1h": {
+			chartPod + ".spec.nodeSelector.pool=a", chartPod + ".spec.tolerations[0].key=b", chartPod + ".spec.priorityClassName=c",
+			chartPod + ".spec.affinity.nodeAffinity.d=e", backupPod + ".spec.nodeSelector.pool=a",
+		},
+		`podLabels.team=a,podLabels.app=b,podAnnotations.prometheus\.io/scrape=false`: {
+			chartPod + ".metadata.labels.team=a", chartPod + ".metadata.labels.app=locks",
+			chartPod + ".metadata.annotations.prometheus.io/scrape=false",
+		},
+		"podSecurityContext.runAsUser=1000,podSecurityContext.fsGroup=": {
+			chartPod + ".spec.securityContext.runAsUser=1000", chartPod + ".spec.securityContext.runAsNonRoot=true",
+			"!" + chartPod + ".spec.securityContext.fsGroup",
+		},
+		"podMonitor.enabled=true,podMonitor.labels.release=a": {
+			"PodMonitor/locks.metadata.labels.release=a", "PodMonitor/locks.spec.selector.matchLabels.app=locks",
+		},
+		// A restore deletes the claims with the nodes' label, and the Service and the disruption budget select the pods with it.
+		"backup.every=1h": {
+			"PersistentVolumeClaim/locks-backup.metadata.labels.app=locks-backup", backupPod + ".metadata.labels.app=locks-backup",
+		},
+		"backup.every=1h,backup.url=s3://a/b/,backup.env[0].name=AWS_REGION,maintenance=true,replicas=1": {
+			backupContainer + ".args[2]=s3://a/b/", backupContainer + ".env[AWS_REGION]", chartContainer + ".env[AWS_REGION]",
+			"!PersistentVolumeClaim/", "!" + chartPod + ".spec.volumes",
+		},
+	} {
+		fields := renderFields(t, chartDir, "--set", settings)
+		for _, want := range wants {
+			prefix, absent := strings.CutPrefix(want, "!")
+			if got := fields.withPrefix(prefix); (len(got) == 0) != absent {
+				t.Errorf("with %s, the matching fields are %q, want %s", settings, got, want)
+			}
 		}
 	}
 }
 
-// normalizeManifest removes the comments of a manifest, and sorts its objects and their fields.
-func normalizeManifest(t *testing.T, manifest string) string {
-	t.Helper()
-	var objects []string
-	for document := range strings.SplitSeq(manifest, "\n---\n") {
-		var object map[string]any
-		must(t, yaml.UnmarshalStrict([]byte(document), &object))
-		text, err := yaml.Marshal(object)
-		must(t, err)
-		objects = append(objects, string(text))
+// Kubernetes expands only the references to earlier variables.
+func TestReplacedVariablesFollowThoseThatTheyReferTo(t *testing.T) {
+	programs.Require(t, "helm")
+	manifest := runBash(t, chartDir, "helm template locks . --set 'env[0].name=ZONE,env[1].name=CONCH_ALLOW_HOST,env[2].name=NAMESPACE'")
+	got := regexp.MustCompile(`(?m)(ZONE|ALLOW_HOST|NAMESPACE|ADVERTISE_CLIENT)$`).FindAllString(manifest, -1)
+	if want := []string{"NAMESPACE", "ADVERTISE_CLIENT", "ZONE", "ALLOW_HOST"}; !slices.Equal(got, want) {
+		t.Errorf("the variables have the order %q, want %q", got, want)
 	}
-	slices.Sort(objects)
-	return strings.Join(objects, "---\n")
+}
+
+func TestChartReportsWrongValues(t *testing.T) {
+	programs.Require(t, "helm")
+	const install = "KUBECONFIG=/dev/null helm install locks . --dry-run=client"
+	if out := runBash(t, chartDir, install); strings.Contains(out, "WARNING") {
+		t.Errorf("with the default values, Helm printed\n%s\nwant no warning", out)
+	}
+	for settings, want := range map[string]string{
+		"replicaCount=5,tls.enabled=true": "have no effect: replicaCount, tls.enabled",
+		"tolerations=infra":               "/tolerations",
+		"backup.url=s3://a/file":          "/backup/url",
+		"backup.every=1h,scheme=HTTPS":    "backup.every requires tls.secretName",
+		"zones.leader=east":               "zones.leader requires zones.enabled=true",
+	} {
+		if out := runBash(t, chartDir, install+" --set "+settings+" 2>&1 || true"); !strings.Contains(out, want) {
+			t.Errorf("with %s, Helm printed\n%s\nwant %q", settings, out, want)
+		}
+	}
 }

@@ -73,7 +73,10 @@ tests:
         eval_time: 8m
         exp_alerts:
           - exp_labels: {severity: warning, job: pods, namespace: prod, app: locks, conch_cluster: conch, name: locks-0}
-            exp_annotations: {summary: No other node of locks can reach node locks-0. Check its pod or machine.}
+            exp_annotations:
+              summary: >-
+                No other node of locks can reach node locks-0. Check its pod or machine.
+                If the node is permanently gone, run conch members remove.
       - {alertname: ConchNodeDown, eval_time: 20m, exp_alerts: []}
       - {alertname: ConchClusterDown, eval_time: 20m, exp_alerts: []}
 

@@ -1,9 +1,29 @@
+# docs/kubernetes.md explains how to install and operate Conch with this chart.
+
 # The Conch image in your registry.
 image: conch
 # For a registry that needs a login, as in [{name: my-registry}].
 imagePullSecrets: []
+# The name of all objects. The default is the release name, so set this in a subchart. It cannot be changed later.
+fullnameOverride: ""
 # Number of nodes. Three tolerate one failure, and five tolerate two.
 replicas: 3
+
+tls:
+  # A Secret with tls.crt, tls.key and ca.crt, which enables TLS. For a release named conch, the certificate needs the names conch,
+  # conch.NAMESPACE.svc and *.conch-nodes.NAMESPACE.svc. A cluster that was installed without this value also needs *.conch-nodes
+  secretName: ""
+
+# The volume of each node. An empty storageClass selects the default class.
+storage: 20Gi
+storageClass: ""
+# The maximum data size of a new cluster; the default is 2GiB. Change it later with `conch settings --quota`.
+quota: ""
+# Set the memory limit to 2.5 times the quota plus 256 MiB.
+resources:
+  requests: {cpu: 500m, memory: 1Gi}
+  limits: {memory: 5376Mi}
+
 zones:
   # Spread the pods evenly over topology.kubernetes.io/zone, and give each node the zone in its pod's label of that name.
   # Kubernetes 1.35 and later copy that label from the Kubernetes node. Without it, the pods are spread, but Conch has no zones.
@@ -11,16 +31,39 @@ zones:
   enabled: false
   # The zone to which Raft leadership returns. It requires enabled.
   leader: ""
-# The volume of each node. An empty storageClass selects the default class.
-storage: 20Gi
-storageClass: ""
-# Set the memory limit to 2.5 times the storage quota plus 256 MiB.
-resources:
-  requests: {cpu: 500m, memory: 1Gi}
-  limits: {memory: 5376Mi}
-# Extra settings from `conch serve --help`, as environment variables (name and value).
+# These values apply to the pods of the nodes and, except for affinity, to the backup pod.
+nodeSelector: {}
+tolerations: []
+affinity: {}
+priorityClassName: ""
+podLabels: {}
+podAnnotations: {}
+# Fields that replace those of the default, which has runAsUser and fsGroup 65532. The value "" removes a field.
+podSecurityContext: {}
+
+# A PodMonitor for the Prometheus Operator. The pods always have the prometheus.io annotations.
+podMonitor:
+  enabled: false
+  labels: {}
+
+backup:
+  # The interval, such as 1h, which enables scheduled backups.
+  every: ""
+  keep: 48
+  # An s3://BUCKET/PREFIX/ for the backups. Without it, they go to a volume of the size in storage.
+  url: ""
+  storage: 100Gi
+  # A Secret with an access token under the key "token". It is required once authentication is enabled.
+  secretName: ""
+  # Environment variables, such as the credentials for S3.
+  env: []
+
+# New pods start no node, so that `kubectl exec` can restore or recover their data directories.
+maintenance: false
+
+# Settings from `conch serve --help`, as environment variables. They replace the chart's variables of the same name.
 env: []
-# For TLS: mount the certificates, and set scheme to HTTPS for the probes.
 volumes: []
 volumeMounts: []
+# The scheme of the probes. Set it to HTTPS if you enable TLS through env.
 scheme: HTTP

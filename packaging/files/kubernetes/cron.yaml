@@ -1,4 +1,6 @@
-# Cron jobs on two replicas, beside a Conch cluster that has the Service conch.
+# This manifest runs cron jobs on two replicas.
+# It needs the setup of docs/kubernetes.md, "Authenticate pods". For a cluster without TLS and authentication, remove
+# serviceAccountName, the volume conch, CONCH_CACERT and CONCH_CREDENTIAL_FILE.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -22,6 +24,7 @@ spec:
       labels: {app: cron}
     spec:
       terminationGracePeriodSeconds: 660 # longer than the longest job, which a rollout lets finish
+      serviceAccountName: app
       automountServiceAccountToken: false
       enableServiceLinks: false # the Service conch would set CONCH_PORT and others
       securityContext:
@@ -41,11 +44,19 @@ spec:
           command: [conch, cron, /etc/conch/crontab]
           env:
             - {name: CONCH_ENDPOINTS, value: "conch:7654"}
+            - {name: CONCH_CACERT, value: /var/run/secrets/conch/ca.crt}
+            - {name: CONCH_CREDENTIAL_FILE, value: /var/run/secrets/conch/token}
           volumeMounts: # without subPath, so that an edit of the ConfigMap reaches the running pods
+            - {name: conch, mountPath: /var/run/secrets/conch, readOnly: true}
             - {name: crontab, mountPath: /etc/conch, readOnly: true}
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}
       volumes:
+        - name: conch
+          projected:
+            sources:
+              - serviceAccountToken: {audience: conch, path: token}
+              - configMap: {name: conch-ca}
         - name: crontab
           configMap: {name: cron}

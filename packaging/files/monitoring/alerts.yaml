@@ -83,7 +83,9 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: No other node of {{ or $labels.app $labels.job }} can reach node {{ $labels.name }}. Check its pod or machine.
+          summary: >-
+            No other node of {{ or $labels.app $labels.job }} can reach node {{ $labels.name }}. Check its pod or machine.
+            If the node is permanently gone, run conch members remove.
       - alert: ConchNodeUnwell
         expr: max without (state) (conch_node_state{state=~"serving|read-only|wrong-clock"}) == 0
         for: 1m

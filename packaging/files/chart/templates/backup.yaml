@@ -1,0 +1,89 @@
+{{- define "conch.backupEnv" -}}
+- {name: CONCH_ENDPOINTS, value: "{{ include "conch.name" . }}.{{ .Release.Namespace }}.svc:7654"}
+{{- if (.Values.tls).secretName }}
+- {name: CONCH_CACERT, value: /etc/conch/tls/ca.crt}
+{{- end }}
+{{- if .Values.backup.secretName }}
+- {name: CONCH_CREDENTIAL_FILE, value: /etc/conch/credential/token}
+{{- end }}
+{{- end -}}
+
+{{- if (.Values.backup).every -}}
+{{- $backup := .Values.backup -}}
+{{- $name := print (include "conch.name" .) "-backup" -}}
+{{- $tls := (.Values.tls).secretName -}}
+{{- if and (eq .Values.scheme "HTTPS") (not $tls) }}{{ fail "with TLS, backup.every requires tls.secretName" }}{{ end -}}
+# The pod keeps running between backups, so that it retries a failed backup, and kubectl exec can list and verify the files.
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: {{ $name }}
+  {{- include "conch.metadata" (list . "backup") | nindent 2 }}
+spec:
+  replicas: {{ if .Values.maintenance }}0{{ else }}1{{ end }} # a restore needs the volume
+  strategy: {type: Recreate}
+  selector:
+    matchLabels: {app: {{ $name }}}
+  template:
+    metadata:
+      labels:
+        {{- include "conch.podLabels" (list . "backup") | nindent 8 }}
+      annotations:
+        {{- include "conch.strings" (list .Values.podAnnotations) | nindent 8 }}
+    spec:
+      automountServiceAccountToken: false
+      {{- include "conch.podSpec" . | nindent 6 }}
+      containers:
+        - name: backup
+          {{- include "conch.container" . | nindent 10 }}
+          args:
+            - snapshot
+            - save
+            - {{ $backup.url | default "/backup" | quote }}
+            - --all-cells
+            - --every={{ $backup.every }}
+            - --keep={{ $backup.keep | default 48 | int }}
+          env:
+            {{- include "conch.env" (list (include "conch.backupEnv" . | fromYamlArray) $backup.env) | nindent 12 }}
+          resources:
+            requests: {cpu: 10m, memory: 64Mi}
+            {{- with (.Values.resources).limits }}
+            limits: {{ toJson . }} # verifying a backup loads its data
+            {{- end }}
+          volumeMounts:
+            {{- if not $backup.url }}
+            - {name: backup, mountPath: /backup}
+            {{- end }}
+            {{- if $tls }}
+            - {name: ca, mountPath: /etc/conch/tls, readOnly: true}
+            {{- end }}
+            {{- if $backup.secretName }}
+            - {name: credential, mountPath: /etc/conch/credential, readOnly: true}
+            {{- end }}
+      volumes:
+        {{- if not $backup.url }}
+        - {name: backup, persistentVolumeClaim: {claimName: {{ $name }}}}
+        {{- end }}
+        {{- with $tls }}
+        - {name: ca, secret: {secretName: {{ quote . }}, items: [{key: ca.crt, path: ca.crt}]}}
+        {{- end }}
+        {{- with $backup.secretName }}
+        - {name: credential, secret: {secretName: {{ quote . }}}}
+        {{- end }}
+{{- if not $backup.url }}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: {{ $name }}
+  {{- include "conch.metadata" (list . "backup") | nindent 2 }}
+  annotations: {helm.sh/resource-policy: keep}
+spec:
+  accessModes: [ReadWriteOnce]
+  {{- with .Values.storageClass }}
+  storageClassName: {{ . }}
+  {{- end }}
+  resources:
+    requests: {storage: {{ $backup.storage | default "100Gi" }}}
+{{- end }}
+{{- end }}
