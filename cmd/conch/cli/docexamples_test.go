@@ -68,6 +68,9 @@ func allShellExamples(t *testing.T) (out []shellExample) {
 		for _, e := range page.Examples {
 			switch e.Language {
 			case "sh":
+				if page.Name == "docs/kubernetes.md" {
+					continue // Package packaging/kubetest runs these examples.
+				}
 				blocks = append(blocks, e.Text)
 			case "crontab":
 				if strings.Contains(e.Text, "# conch:") {

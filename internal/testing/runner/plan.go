@@ -131,7 +131,10 @@ func releaseSteps() []step {
 		{name: "lint-go", command: makeTargets("vet", "staticcheck")},
 		goTest("redis-scripts", "", []string{"redis"}, "-run=TestRandomLuaScripts"), // It is not built with the race detector.
 	}
-	for _, s := range append(clusterSteps(), goTest("packaging", "packaging", []string{"./..."})) {
+	packaging := goTest("packaging", "packaging", []string{"./...", "-kubetest"})
+	kubernetes := goTest("kubernetes", "packaging", []string{"kubetest"})
+	kubernetes.needsRoot = true
+	for _, s := range append(clusterSteps(), packaging, kubernetes) {
 		s.exclusive = true
 		steps = append(steps, s)
 	}

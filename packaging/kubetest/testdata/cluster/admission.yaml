@@ -1,0 +1,10 @@
+# Every pod of a test must meet the restricted Pod Security Standard.
+apiVersion: apiserver.config.k8s.io/v1
+kind: AdmissionConfiguration
+plugins:
+  - name: PodSecurity
+    configuration:
+      apiVersion: pod-security.admission.config.k8s.io/v1
+      kind: PodSecurityConfiguration
+      defaults: {enforce: restricted}
+      exemptions: {namespaces: [kube-system]}

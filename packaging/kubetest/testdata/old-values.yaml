@@ -1,0 +1,8 @@
+# TLS as the chart of 1.3.0 configures it.
+scheme: HTTPS
+env:
+  - {name: CONCH_CERT, value: /tls/tls.crt}
+  - {name: CONCH_KEY, value: /tls/tls.key}
+  - {name: CONCH_CACERT, value: /tls/ca.crt}
+volumes: [{name: tls, secret: {secretName: conch-tls}}]
+volumeMounts: [{name: tls, mountPath: /tls}]
