@@ -129,7 +129,7 @@
  */
 /**
  * The result of a call of once. value is what the job returned. run is this call's run, or the run because of which the call
- * was skipped. paused is true if the call was skipped because of conch once pause. recordError is why the run's result could
+ * was skipped. paused is true if the call was skipped because of conch jobs pause. recordError is why the run's result could
  * not be recorded; the run then counts as lost.
  * @template T
  * @typedef {{ ran: true, paused: false, value: T, run: JobRun, recordError?: ConchError }
@@ -227,6 +227,21 @@ const invalid = (name, problem) => new ConchError("INVALID_ARGUMENT", `${name}: 
 
 /** Reports a problem that the caller's result or error does not show. @param {string} message @param {string} [code] */
 const warn = (message, code) => process.emitWarning(message, { type: "ConchWarning", code });
+
+/**
+ * Says why each endpoint has failed. Endpoints with the same reason share one entry.
+ * @param {Map<string, Error>} errors By endpoint. Each message starts with its endpoint.
+ */
+function describeSilence(errors) {
+  /** @type {Map<string, string[]>} */
+  const byReason = new Map();
+  for (const [endpoint, { message }] of errors) {
+    const reason = message.slice(endpoint.length).replace(/ \(\w+\)$/, "").replace(` ${endpoint}`, "");
+    byReason.set(reason, [...(byReason.get(reason) ?? []), endpoint]);
+  }
+  const entries = [...byReason].map(([reason, nodes]) => nodes.join(", ") + (nodes.length > 1 ? reason.replace(/^ does/, " do") : reason));
+  return `${entries.join("; ")}; the nodes are named in CONCH_ENDPOINTS`;
+}
 
 // Checks of the arguments of public functions. A misplaced argument must throw, because ignoring it could leave a lock held.
 
@@ -473,7 +488,7 @@ class Config {
       throw new ConchError("UNAVAILABLE", `the access token or the certificate cannot be read: ${messageOf(error)}`);
     }
     if (credentials.token && !credentials.tls && !endpoint.isLoopback && !this.#insecure) {
-      throw new ConchError("INVALID_ARGUMENT", `the access token does not go to ${endpoint.text} without TLS`);
+      throw new ConchError("INVALID_ARGUMENT", `the access token does not go to ${endpoint.text} without TLS: set CONCH_CACERT`);
     }
     return credentials;
   }
@@ -988,7 +1003,9 @@ class Exchange {
         const closedWhileIdle = !this.#abandoned && this.#request?.reusedSocket && error.code === "ECONNRESET" && !this.#text;
         if (closedWhileIdle && message.repeatable) continue;
         const cause = this.#abandoned ?? error;
-        throw Object.assign(new ConchError("UNKNOWN_OUTCOME", `${endpoint.text} does not answer: ${messageOf(cause)}`), { cause });
+        const mayNeedTls = cause.code === "ECONNRESET" && !message.tls && !closedWhileIdle && !this.#text;
+        const reason = mayNeedTls ? "connection closed: if the cluster uses TLS, set CONCH_CACERT" : messageOf(cause);
+        throw Object.assign(new ConchError("UNKNOWN_OUTCOME", `${endpoint.text} does not answer: ${reason}`), { cause });
       } finally {
         unsubscribe();
         this.#request = undefined;
@@ -1206,7 +1223,7 @@ class Transport {
     return this.#limits.requests.run(async () => {
       let start = this.#gaveUpAt > Math.max(queuedAt, this.decidedAt) ? queuedAt : now();
       const silentUntil = () => Math.max(start, this.#respondedAt) + silenceTimeoutMs;
-      /** @type {Map<string, string>} */
+      /** @type {Map<string, Error>} */
       const silentNodes = new Map(); // with the reasons
       for (let failures = 0; ; failures++) {
         const sent = now();
@@ -1215,14 +1232,16 @@ class Transport {
           return await this.attempt(method, typeof body === "function" ? body() : body, attemptMs, { signal });
         } catch (/** @type {any} */ error) {
           if (!isRetryable(error)) throw error;
-          if (error.cause) silentNodes.set(error.message.split(" ")[0], error.message.replace(/ \(\w+\)$/, ""));
-          else silentNodes.clear(); // a node has responded
+          const endpoint = error.message.split(" ")[0];
+          const timedOut = !error.cause?.code; // A timeout says less than an earlier error, because the last attempts are very short.
+          if (!error.cause) silentNodes.clear(); // a node has responded
+          else if (!timedOut || !silentNodes.has(endpoint)) silentNodes.set(endpoint, error);
           start += Math.max(0, now() - sent - attemptMs); // time in which the event loop was blocked is no silence of the nodes
           const leftMs = Math.min(start + timeoutMs, silentUntil()) - minBackoffMs - now();
           if (leftMs <= 0) {
             this.#gaveUpAt = now();
             if (!silentNodes.size) throw error;
-            throw new ConchError("UNAVAILABLE", `${[...silentNodes.values()].join("; ")}; the nodes are named in CONCH_ENDPOINTS`);
+            throw new ConchError("UNAVAILABLE", describeSilence(silentNodes));
           }
           await pause(Math.min(this.backoffMs(error), leftMs), signal);
         }

@@ -257,7 +257,7 @@ export type JobRun = {
 };
 /**
  * The result of a call of once. value is what the job returned. run is this call's run, or the run because of which the call
- * was skipped. paused is true if the call was skipped because of conch once pause. recordError is why the run's result could
+ * was skipped. paused is true if the call was skipped because of conch jobs pause. recordError is why the run's result could
  * not be recorded; the run then counts as lost.
  */
 export type JobResult<T> = {

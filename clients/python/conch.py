@@ -953,6 +953,7 @@ else:
 
 _Duration = Union[float, timedelta]  # a number counts seconds
 _OnLost = Union[Callable[[Lost], object], Callable[[], object], None]
+_Factory = TypeVar("_Factory", bound=Callable[..., Any])
 _MAX_LABELS, _MAX_LABEL_BYTES = 16, 1024  # in one request, as the cluster allows
 
 
@@ -989,6 +990,22 @@ class _Options:
         if "permits" in mine and "permits" in theirs:
             return bool(mine["permits"] + theirs["permits"] > mine["capacity"])
         return not mine.get("mode") == theirs.get("mode") == "SHARED"
+
+
+def _suggests_wait(factory: _Factory) -> _Factory:
+    """Make a function that creates a lock point to its option wait, if it gets the options that other libraries have for waiting."""
+
+    @functools.wraps(factory)
+    def checked(*args: Any, **options: Any) -> Any:
+        for option in "timeout", "blocking", "blocking_timeout":
+            if option in options:
+                raise TypeError(
+                    f"{factory.__name__}() got an unexpected keyword argument {option!r}: "
+                    "use wait=SECONDS to limit the wait, wait=0 to try once, or at_most=SECONDS to limit the hold time"
+                )
+        return factory(*args, **options)
+
+    return cast(_Factory, checked)
 
 
 def _accepts(function: Callable[..., Any], count: int) -> bool:
@@ -1436,6 +1453,16 @@ _NEWER_SERVICES = {"ResizeSemaphore": "Locks", "PlanRun": "Jobs"}  # by method
 _UNREPEATABLE = {"ResizeSemaphore"}  # writes that neither a sequence number nor a nonce protects
 
 
+def _describe_silence(reasons: Mapping[str, str]) -> str:
+    """Say why each endpoint has failed. Endpoints with the same reason share one entry."""
+    entries = []
+    for reason in dict.fromkeys(reasons.values()):
+        endpoints = [endpoint for endpoint in reasons if reasons[endpoint] == reason]
+        predicate = re.sub("^does ", "do ", reason) if len(endpoints) > 1 else reason
+        entries.append(f"{', '.join(endpoints)} {predicate}")
+    return f"{'; '.join(entries)}; the nodes are named in CONCH_ENDPOINTS"
+
+
 class _Transport:
     """The connections of a client in one process, and what the client knows of its nodes.
 
@@ -1502,13 +1529,15 @@ class _Transport:
                 if e.code != "UNKNOWN_OUTCOME" or e.details:  # a node has answered
                     silent.clear()
                 else:
-                    silent[e.message.split(" ")[0]] = e.message
+                    endpoint, _, reason = e.message.partition(" ")
+                    if endpoint not in silent or not isinstance(e.__cause__, socket.timeout):  # the last attempts are very short
+                        silent[endpoint] = reason
                 start += max(0.0, _now() - sent - timeout)  # time in which the process was stalled is no silence of the nodes
                 left = min(start + limit, max(start, self._heard) + _LEAST) - _PAUSE - _now()
                 if left <= 0:
                     self._gave_up = _now()
                     if silent:
-                        raise ConchError("UNAVAILABLE", f"{'; '.join(silent.values())}; the nodes are named in CONCH_ENDPOINTS") from e
+                        raise ConchError("UNAVAILABLE", _describe_silence(silent)) from e
                     raise
                 _pause(min(self.backoff(e), left))
             tries += 1
@@ -1724,7 +1753,10 @@ class _Transport:
                 return self._round_trip(endpoint, method, body, timeout, interrupter, polling, idle, only, host_as_address)
             if not isinstance(e, InterruptedError) and not (polling and isinstance(e, socket.timeout)):
                 _failed_addresses[address] = _now()
-            raise ConchError("UNKNOWN_OUTCOME", f"{endpoint} does not answer: {str(e) or repr(e)}") from e
+            reason = str(e) or repr(e)
+            if isinstance(e, ConnectionResetError) and self._heard == -math.inf and not self.credentials.uses_tls():
+                reason = "connection closed: if the cluster uses TLS, set CONCH_CACERT"
+            raise ConchError("UNKNOWN_OUTCOME", f"{endpoint} does not answer: {reason}") from e
         reusable = connection.reusable
         try:
             return self._decode(endpoint, address, method, status, text)
@@ -1745,7 +1777,7 @@ class _Transport:
         headers, token = {"Host": host, "Content-Type": "application/json"}, self.credentials.token()
         if token:
             if not self.credentials.may_send_token(_host_of(endpoint)):
-                raise ConchError("INVALID_ARGUMENT", f"the access token does not go to {endpoint} without TLS")
+                raise ConchError("INVALID_ARGUMENT", f"the access token does not go to {endpoint} without TLS: set CONCH_CACERT")
             headers["Authorization"] = "Bearer " + token
         return headers
 
@@ -3691,7 +3723,7 @@ class JobResult(Generic[_T]):
     ran: bool
     value: Optional[_T]  # what the job returned
     run: Optional[JobRun]  # this call's run, or the run because of which the call was skipped
-    paused: bool = False  # the call was skipped because of conch once pause
+    paused: bool = False  # the call was skipped because of conch jobs pause
     record_error: Optional[ConchError] = None  # why the run's result could not be recorded; the run then counts as lost
 
     def __bool__(self) -> bool:
@@ -4281,7 +4313,7 @@ class _JobCall:
         return _JobState(record, int(kvs[0]["modRevision"]) if kvs else 0, called, now or called, moved)
 
     async def _write(self, state: _JobState) -> bool:
-        """Write the record. False: it has changed since it was read, because conch once pause and rm do not take the lock."""
+        """Write the record. False: it has changed since it was read, because conch jobs pause and rm do not take the lock."""
         write = functools.partial(self._hold.put_if_unchanged, self._key, state.record.encode(), state.revision)
         state.revision = await self._runtime.request(write, self._blocking)
         return state.revision != 0
@@ -4767,6 +4799,7 @@ class _BaseClient(Generic[_C]):
         details = (f", cell {transport.cell!r}" if transport.cell else "") + (", closed" if transport.closed.is_set else "")
         return f"<conch.{type(self).__name__} {','.join(transport.endpoints)}{details}>"
 
+    @_suggests_wait
     def lock(
         self,
         name: str,
@@ -4808,6 +4841,7 @@ class _BaseClient(Generic[_C]):
         fields = {**_items(name, shared, or_, and_, permits, capacity), **_claim_fields(name, labels, lock_delay, at_least, at_most)}
         return self._new_claim("locks", name, fields, wait, ttl, under, on_lost, cancel_on_loss)
 
+    @_suggests_wait
     def elect(
         self,
         name: str,
@@ -5090,6 +5124,7 @@ def _default_client() -> Client:
     return default[1]
 
 
+@_suggests_wait
 def lock(
     name: str,
     *,
@@ -5135,6 +5170,7 @@ def lock(
     )
 
 
+@_suggests_wait
 def elect(
     name: str,
     value: str = "",

@@ -86,7 +86,7 @@ export class Config {
       throw new ConchError("UNAVAILABLE", `the access token or the certificate cannot be read: ${messageOf(error)}`);
     }
     if (credentials.token && !credentials.tls && !endpoint.isLoopback && !this.#insecure) {
-      throw new ConchError("INVALID_ARGUMENT", `the access token does not go to ${endpoint.text} without TLS`);
+      throw new ConchError("INVALID_ARGUMENT", `the access token does not go to ${endpoint.text} without TLS: set CONCH_CACERT`);
     }
     return credentials;
   }

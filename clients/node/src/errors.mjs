@@ -50,3 +50,18 @@ export const invalid = (name, problem) => new ConchError("INVALID_ARGUMENT", `${
 
 /** Reports a problem that the caller's result or error does not show. @param {string} message @param {string} [code] */
 export const warn = (message, code) => process.emitWarning(message, { type: "ConchWarning", code });
+
+/**
+ * Says why each endpoint has failed. Endpoints with the same reason share one entry.
+ * @param {Map<string, Error>} errors By endpoint. Each message starts with its endpoint.
+ */
+export function describeSilence(errors) {
+  /** @type {Map<string, string[]>} */
+  const byReason = new Map();
+  for (const [endpoint, { message }] of errors) {
+    const reason = message.slice(endpoint.length).replace(/ \(\w+\)$/, "").replace(` ${endpoint}`, "");
+    byReason.set(reason, [...(byReason.get(reason) ?? []), endpoint]);
+  }
+  const entries = [...byReason].map(([reason, nodes]) => nodes.join(", ") + (nodes.length > 1 ? reason.replace(/^ does/, " do") : reason));
+  return `${entries.join("; ")}; the nodes are named in CONCH_ENDPOINTS`;
+}

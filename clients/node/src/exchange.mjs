@@ -85,7 +85,9 @@ export class Exchange {
         const closedWhileIdle = !this.#abandoned && this.#request?.reusedSocket && error.code === "ECONNRESET" && !this.#text;
         if (closedWhileIdle && message.repeatable) continue;
         const cause = this.#abandoned ?? error;
-        throw Object.assign(new ConchError("UNKNOWN_OUTCOME", `${endpoint.text} does not answer: ${messageOf(cause)}`), { cause });
+        const mayNeedTls = cause.code === "ECONNRESET" && !message.tls && !closedWhileIdle && !this.#text;
+        const reason = mayNeedTls ? "connection closed: if the cluster uses TLS, set CONCH_CACERT" : messageOf(cause);
+        throw Object.assign(new ConchError("UNKNOWN_OUTCOME", `${endpoint.text} does not answer: ${reason}`), { cause });
       } finally {
         unsubscribe();
         this.#request = undefined;

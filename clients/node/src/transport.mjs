@@ -2,7 +2,7 @@
 
 import { Route, addressesOf, lastDisruption, lastFailure, markDisrupted, markFailed, markServing } from "./addresses.mjs";
 import { parseEndpoints } from "./config.mjs";
-import { ConchError, isOverloaded, isRetryable, messageOf } from "./errors.mjs";
+import { ConchError, describeSilence, isOverloaded, isRetryable, messageOf } from "./errors.mjs";
 import { Abandoned, Exchange, closeIdleConnections } from "./exchange.mjs";
 import { jitter, now, pause } from "./timing.mjs";
 import { isRepeatable, parseResponse, responseError, rpcPath } from "./wire.mjs";
@@ -73,7 +73,7 @@ export class Transport {
     return this.#limits.requests.run(async () => {
       let start = this.#gaveUpAt > Math.max(queuedAt, this.decidedAt) ? queuedAt : now();
       const silentUntil = () => Math.max(start, this.#respondedAt) + silenceTimeoutMs;
-      /** @type {Map<string, string>} */
+      /** @type {Map<string, Error>} */
       const silentNodes = new Map(); // with the reasons
       for (let failures = 0; ; failures++) {
         const sent = now();
@@ -82,14 +82,16 @@ export class Transport {
           return await this.attempt(method, typeof body === "function" ? body() : body, attemptMs, { signal });
         } catch (/** @type {any} */ error) {
           if (!isRetryable(error)) throw error;
-          if (error.cause) silentNodes.set(error.message.split(" ")[0], error.message.replace(/ \(\w+\)$/, ""));
-          else silentNodes.clear(); // a node has responded
+          const endpoint = error.message.split(" ")[0];
+          const timedOut = !error.cause?.code; // A timeout says less than an earlier error, because the last attempts are very short.
+          if (!error.cause) silentNodes.clear(); // a node has responded
+          else if (!timedOut || !silentNodes.has(endpoint)) silentNodes.set(endpoint, error);
           start += Math.max(0, now() - sent - attemptMs); // time in which the event loop was blocked is no silence of the nodes
           const leftMs = Math.min(start + timeoutMs, silentUntil()) - minBackoffMs - now();
           if (leftMs <= 0) {
             this.#gaveUpAt = now();
             if (!silentNodes.size) throw error;
-            throw new ConchError("UNAVAILABLE", `${[...silentNodes.values()].join("; ")}; the nodes are named in CONCH_ENDPOINTS`);
+            throw new ConchError("UNAVAILABLE", describeSilence(silentNodes));
           }
           await pause(Math.min(this.backoffMs(error), leftMs), signal);
         }

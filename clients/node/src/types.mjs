@@ -110,7 +110,7 @@
  */
 /**
  * The result of a call of once. value is what the job returned. run is this call's run, or the run because of which the call
- * was skipped. paused is true if the call was skipped because of conch once pause. recordError is why the run's result could
+ * was skipped. paused is true if the call was skipped because of conch jobs pause. recordError is why the run's result could
  * not be recorded; the run then counts as lost.
  * @template T
  * @typedef {{ ran: true, paused: false, value: T, run: JobRun, recordError?: ConchError }

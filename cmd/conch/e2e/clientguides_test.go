@@ -102,3 +102,20 @@ func TestCheckpointRecipesOutlastFailedRunAndIdleHour(t *testing.T) {
 	}
 	runDocExamples(t, repository, pages)
 }
+
+// TestServerlessRecipesHoldNoLockWhileFrozen stops each handler's process after an invocation. Another client must get the lock at once,
+// and the next invocation must work.
+func TestServerlessRecipesHoldNoLockWhileFrozen(t *testing.T) {
+	tier.Require(t, tier.CI, "starts a cluster")
+	t.Parallel()
+	const freeze = `"kill -STOP $PPID; conch lock orders/7 --try -- echo free; kill -CONT $PPID"`
+	page := markdownPage(t, "clients/README.md")
+	python, node := page.Examples[exampleIndex(t, page, "def handler")], page.Examples[exampleIndex(t, page, "function handler")]
+	python.Text += "import os\nhandler({'order': 7}, None)\nos.system(" + freeze + ")\nprint(handler({'order': 7}, None))\n"
+	node.Text += "import { execSync } from 'node:child_process';\nawait handler({ order: 7 });\n" +
+		"execSync(" + freeze + ", { stdio: 'inherit' });\nconsole.log(await handler({ order: 7 }));\n"
+	python.Prints = []string{"free", "processed with token …"}
+	node.Prints = python.Prints
+	page.Examples = []docexamples.Example{python, node}
+	runDocExamples(t, repository, []docexamples.Page{page})
+}

@@ -43,6 +43,7 @@ from ._options import (
     _OnLost,
     _Options,
     _seconds,
+    _suggests_wait,
     _timeout_seconds,
     _with_defaults,
 )
@@ -105,6 +106,7 @@ class _BaseClient(Generic[_C]):
         details = (f", cell {transport.cell!r}" if transport.cell else "") + (", closed" if transport.closed.is_set else "")
         return f"<conch.{type(self).__name__} {','.join(transport.endpoints)}{details}>"
 
+    @_suggests_wait
     def lock(
         self,
         name: str,
@@ -146,6 +148,7 @@ class _BaseClient(Generic[_C]):
         fields = {**_items(name, shared, or_, and_, permits, capacity), **_claim_fields(name, labels, lock_delay, at_least, at_most)}
         return self._new_claim("locks", name, fields, wait, ttl, under, on_lost, cancel_on_loss)
 
+    @_suggests_wait
     def elect(
         self,
         name: str,

@@ -11,7 +11,7 @@ from ._client import Client, _LeadOptions
 from ._config import _Credentials
 from ._events import _T
 from ._job_result import JobRun, _JobOutcome
-from ._options import Unpack, _Duration, _OnLost
+from ._options import Unpack, _Duration, _OnLost, _suggests_wait
 from ._zone_name import _Zone
 
 _VARIABLES = "CONCH_ENDPOINTS", "CONCH_CELL", "CONCH_INSECURE", "CONCH_CACERT", "CONCH_CERT"  # that a client or its connections keep
@@ -31,6 +31,7 @@ def _default_client() -> Client:
     return default[1]
 
 
+@_suggests_wait
 def lock(
     name: str,
     *,
@@ -76,6 +77,7 @@ def lock(
     )
 
 
+@_suggests_wait
 def elect(
     name: str,
     value: str = "",

@@ -30,7 +30,7 @@ class JobResult(Generic[_T]):
     ran: bool
     value: Optional[_T]  # what the job returned
     run: Optional[JobRun]  # this call's run, or the run because of which the call was skipped
-    paused: bool = False  # the call was skipped because of conch once pause
+    paused: bool = False  # the call was skipped because of conch jobs pause
     record_error: Optional[ConchError] = None  # why the run's result could not be recorded; the run then counts as lost
 
     def __bool__(self) -> bool:

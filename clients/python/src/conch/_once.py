@@ -255,7 +255,7 @@ class _JobCall:
         return _JobState(record, int(kvs[0]["modRevision"]) if kvs else 0, called, now or called, moved)
 
     async def _write(self, state: _JobState) -> bool:
-        """Write the record. False: it has changed since it was read, because conch once pause and rm do not take the lock."""
+        """Write the record. False: it has changed since it was read, because conch jobs pause and rm do not take the lock."""
         write = functools.partial(self._hold.put_if_unchanged, self._key, state.record.encode(), state.revision)
         state.revision = await self._runtime.request(write, self._blocking)
         return state.revision != 0

@@ -11,7 +11,7 @@ import socket
 import sys
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Callable, Dict, Iterable, List, Mapping, Optional, Union
+from typing import TYPE_CHECKING, Any, Callable, Dict, Iterable, List, Mapping, Optional, TypeVar, Union, cast
 
 from ._errors import Lost, _invalid
 from ._messages import _utf8
@@ -29,6 +29,7 @@ else:
 
 _Duration = Union[float, timedelta]  # a number counts seconds
 _OnLost = Union[Callable[[Lost], object], Callable[[], object], None]
+_Factory = TypeVar("_Factory", bound=Callable[..., Any])
 _MAX_LABELS, _MAX_LABEL_BYTES = 16, 1024  # in one request, as the cluster allows
 
 
@@ -65,6 +66,22 @@ class _Options:
         if "permits" in mine and "permits" in theirs:
             return bool(mine["permits"] + theirs["permits"] > mine["capacity"])
         return not mine.get("mode") == theirs.get("mode") == "SHARED"
+
+
+def _suggests_wait(factory: _Factory) -> _Factory:
+    """Make a function that creates a lock point to its option wait, if it gets the options that other libraries have for waiting."""
+
+    @functools.wraps(factory)
+    def checked(*args: Any, **options: Any) -> Any:
+        for option in "timeout", "blocking", "blocking_timeout":
+            if option in options:
+                raise TypeError(
+                    f"{factory.__name__}() got an unexpected keyword argument {option!r}: "
+                    "use wait=SECONDS to limit the wait, wait=0 to try once, or at_most=SECONDS to limit the hold time"
+                )
+        return factory(*args, **options)
+
+    return cast(_Factory, checked)
 
 
 def _accepts(function: Callable[..., Any], count: int) -> bool:

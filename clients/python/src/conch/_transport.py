@@ -46,6 +46,16 @@ _NEWER_SERVICES = {"ResizeSemaphore": "Locks", "PlanRun": "Jobs"}  # by method
 _UNREPEATABLE = {"ResizeSemaphore"}  # writes that neither a sequence number nor a nonce protects
 
 
+def _describe_silence(reasons: Mapping[str, str]) -> str:
+    """Say why each endpoint has failed. Endpoints with the same reason share one entry."""
+    entries = []
+    for reason in dict.fromkeys(reasons.values()):
+        endpoints = [endpoint for endpoint in reasons if reasons[endpoint] == reason]
+        predicate = re.sub("^does ", "do ", reason) if len(endpoints) > 1 else reason
+        entries.append(f"{', '.join(endpoints)} {predicate}")
+    return f"{'; '.join(entries)}; the nodes are named in CONCH_ENDPOINTS"
+
+
 class _Transport:
     """The connections of a client in one process, and what the client knows of its nodes.
 
@@ -112,13 +122,15 @@ class _Transport:
                 if e.code != "UNKNOWN_OUTCOME" or e.details:  # a node has answered
                     silent.clear()
                 else:
-                    silent[e.message.split(" ")[0]] = e.message
+                    endpoint, _, reason = e.message.partition(" ")
+                    if endpoint not in silent or not isinstance(e.__cause__, socket.timeout):  # the last attempts are very short
+                        silent[endpoint] = reason
                 start += max(0.0, _now() - sent - timeout)  # time in which the process was stalled is no silence of the nodes
                 left = min(start + limit, max(start, self._heard) + _LEAST) - _PAUSE - _now()
                 if left <= 0:
                     self._gave_up = _now()
                     if silent:
-                        raise ConchError("UNAVAILABLE", f"{'; '.join(silent.values())}; the nodes are named in CONCH_ENDPOINTS") from e
+                        raise ConchError("UNAVAILABLE", _describe_silence(silent)) from e
                     raise
                 _pause(min(self.backoff(e), left))
             tries += 1
@@ -334,7 +346,10 @@ class _Transport:
                 return self._round_trip(endpoint, method, body, timeout, interrupter, polling, idle, only, host_as_address)
             if not isinstance(e, InterruptedError) and not (polling and isinstance(e, socket.timeout)):
                 _failed_addresses[address] = _now()
-            raise ConchError("UNKNOWN_OUTCOME", f"{endpoint} does not answer: {str(e) or repr(e)}") from e
+            reason = str(e) or repr(e)
+            if isinstance(e, ConnectionResetError) and self._heard == -math.inf and not self.credentials.uses_tls():
+                reason = "connection closed: if the cluster uses TLS, set CONCH_CACERT"
+            raise ConchError("UNKNOWN_OUTCOME", f"{endpoint} does not answer: {reason}") from e
         reusable = connection.reusable
         try:
             return self._decode(endpoint, address, method, status, text)
@@ -355,7 +370,7 @@ class _Transport:
         headers, token = {"Host": host, "Content-Type": "application/json"}, self.credentials.token()
         if token:
             if not self.credentials.may_send_token(_host_of(endpoint)):
-                raise ConchError("INVALID_ARGUMENT", f"the access token does not go to {endpoint} without TLS")
+                raise ConchError("INVALID_ARGUMENT", f"the access token does not go to {endpoint} without TLS: set CONCH_CACERT")
             headers["Authorization"] = "Bearer " + token
         return headers
 
