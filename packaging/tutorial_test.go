@@ -37,11 +37,14 @@ func TestTutorialCommandsWorkAsPrinted(t *testing.T) {
 			switch manner {
 			case "", "until the output matches":
 				r.follow(t, m, block, manner != "")
+			case "in a new terminal":
+				m.run(t, "runuser reader --command ': >/home/reader/.variables'")
+				r.follow(t, m, block, false)
 			case "which crashes":
 				crashed = m
 				r.crash(t, m, block)
 			default:
-				t.Fatalf("%s:%d: the code block has the unknown annotation %q, want none, \"until the output matches\" or \"which crashes\"",
+				t.Fatalf("%s:%d: the code block has the unknown annotation %q, want none, or one such as \"until the output matches\"",
 					tutorialPage, block.Line, manner)
 			}
 		}
@@ -160,7 +163,7 @@ func (r *reader) crash(t *testing.T, m *machine, block docexamples.Example) {
 	m.removeCgroup(t)
 }
 
-// jobRun is a run in the output of conch once status.
+// jobRun is a run in the output of conch jobs status.
 type jobRun struct {
 	State, Host string
 	Attempt     int
@@ -169,13 +172,13 @@ type jobRun struct {
 // runs returns the runs of the tutorial's job, oldest first. The result is never empty.
 func (r *reader) runs(t *testing.T) []jobRun {
 	t.Helper()
-	out, err := r.enter(t, r.machines[0], "conch once status demo/report -o json")
+	out, err := r.enter(t, r.machines[0], "conch jobs status demo/report -o json")
 	var status struct{ Runs []jobRun }
 	if err != nil {
-		t.Fatalf("conch once status failed: %v\n%s", err, out)
+		t.Fatalf("conch jobs status failed: %v\n%s", err, out)
 	}
 	if err := json.Unmarshal([]byte(out), &status); err != nil || len(status.Runs) == 0 {
-		t.Fatalf("conch once status printed %s (decoding error: %v), want the job's runs", out, err)
+		t.Fatalf("conch jobs status printed %s (decoding error: %v), want the job's runs", out, err)
 	}
 	return status.Runs
 }
@@ -224,13 +227,16 @@ func (r *reader) checkExecutions(t *testing.T) {
 // checkAccess checks that only the job's token gives access to the job's locks, and that it gives no other access.
 func (r *reader) checkAccess(t *testing.T) {
 	t.Helper()
+	if out, err := r.enter(t, r.machines[0], "conch jobs ls --credential-file viewer.token"); !strings.Contains(out, "demo/report") {
+		t.Errorf("conch jobs ls with the browser's token printed %q, error %v, want the job", out, err)
+	}
 	const withToken = "conch --credential-file /etc/conch/cron.token "
 	m := r.machines[1]
 	m.expect(t, withToken+"lock demo/other -- echo locked", "locked")
 	for _, c := range []struct{ command, want string }{
-		{withToken + "lock other -- true", "demo/cron may not acquire"},
+		{withToken + "lock other -- true", `may not acquire the lock "other", only locks that start with "demo/"`},
 		{"conch lock demo/other -- true", "anonymous cannot open a session"},
-		{"CONCH_CONFIG=/dev/null conch --endpoints 10.0.0.1:7654 lock demo/other -- true", "TLS is enabled on both sides"},
+		{"CONCH_CONFIG=/dev/null conch --endpoints 10.0.0.1:7654 lock demo/other -- true", "if the node uses TLS, set --cacert"},
 	} {
 		if out, err := m.try(c.command); err == nil || !strings.Contains(out, c.want) {
 			t.Errorf("%s printed %q, error %v, want it to fail and print %q", c.command, out, err, c.want)
