@@ -120,10 +120,10 @@ func (a *App) ClientTLS() (func() *tls.Config, error) {
 
 // Connect dials the cell within --timeout.
 func (a *App) Connect(ctx context.Context) (*sdk.Client, error) {
-	return a.connect(ctx, a.Global.preferSocket)
+	return connect(ctx, a, a.Global.preferSocket)
 }
 
-func (a *App) connect(ctx context.Context, preferSocket bool) (*sdk.Client, error) {
+func connect(ctx context.Context, a *App, preferSocket bool) (*sdk.Client, error) {
 	if preferSocket {
 		if c := ConnectToLocalSocket(ctx, a); c != nil {
 			return c, nil

@@ -63,7 +63,7 @@ func (a *App) DefaultToLocalNode(cmd *cobra.Command) {
 		return
 	}
 	a.Global.Endpoints = []string{node.Endpoint}
-	a.ignoreNodeCertificate(cmd, node.Endpoint)
+	ignoreNodeCertificate(a, cmd, node.Endpoint)
 	if a.Global.CACert == "" && node.Cacert != "" {
 		if f, err := os.Open(node.Cacert); err == nil { // use the CA file only if this user may read it
 			f.Close()
@@ -106,7 +106,7 @@ func ConnectViaDataDir(ctx context.Context, a *App, dir string) (*sdk.Client, er
 // ConnectPreferringSocket connects to the cell. Without --endpoints, it first tries the Unix socket in the local node's data
 // directory, which works regardless of the node's addresses and certificates.
 func (a *App) ConnectPreferringSocket(ctx context.Context) (*sdk.Client, error) {
-	return a.connect(ctx, true)
+	return connect(ctx, a, true)
 }
 
 // ConnectToLocalSocket returns a client on the local node's Unix socket, or nil if the command cannot use the socket.

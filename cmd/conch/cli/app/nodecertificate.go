@@ -13,7 +13,7 @@ import (
 
 // ignoreNodeCertificate handles a command that inherits a node's environment, as under kubectl exec. CONCH_CERT is then the node's own
 // certificate. The command ignores it and prefers the Unix socket, unless the certificate works as the command's credential.
-func (a *App) ignoreNodeCertificate(cmd *cobra.Command, endpoint string) {
+func ignoreNodeCertificate(a *App, cmd *cobra.Command, endpoint string) {
 	g := &a.Global
 	dataDir, _ := a.Getenv("CONCH_DATA_DIR")
 	if dataDir == "" || g.Cert == "" || g.CACert == "" || IsOnCommandLine(cmd, "cert") {
