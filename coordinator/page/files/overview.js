@@ -95,7 +95,9 @@ export function overview(v) {
     <p>${c.leader ? html`Raft leader: <b>${c.leader}</b>. ` : nothing}${c.up} of ${c.voters} nodes are up.${c.part ? nothing : ` Data size: ${bytes(c.bytes)} of ${bytes(c.quota)}.`}</p>
     ${c.exposed ? nothing : unguarded(v)}
     ${v.picture.tables.look?.total ? html`<h2>Warnings</h2>
-      ${live(v, 'look', 'Warnings', [...whatAndWhere, { head: 'Details', class: 'full wrap', show: (l) => shortText(l) ?? kinds[l.what]?.says(v, l) }], 'look')}` : nothing}
+      ${live(v, 'look', 'Warnings', [
+    ...whatAndWhere, { head: 'Details', class: 'full wrap', show: (l) => shortText(l) ?? kinds[l.what]?.says(v, l) },
+  ], 'look')}` : nothing}
     <div class="two">
       <section><h2>Most contended <small>locks with the most waiters</small></h2>${mostAwaited(v)}</section>
       <section><h2>Elections</h2>${leaders(v)}<h2>Nodes</h2>${nodes(v)}</section>
