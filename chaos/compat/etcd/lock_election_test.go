@@ -1,6 +1,7 @@
 package etcd
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -214,5 +215,19 @@ func TestSessionsAndWatchesSurviveFailover(t *testing.T) {
 	}
 	if r := must[*clientv3.TxnResponse](t)(c.Txn(timeoutContext(t)).If(m.IsOwner()).Commit()); !r.Succeeded {
 		t.Error("the lock was lost during the failover, want it to stay held")
+	}
+}
+
+func TestCampaignAcceptsValueOfOneMebibyte(t *testing.T) {
+	c, _ := sharedClient(t)
+	name, lease := []byte("large-value"), int64(newEtcdSession(t, c).Lease())
+	for _, letter := range []string{"a", "b"} {
+		value := bytes.Repeat([]byte(letter), 1<<20)
+		won := must[*v3electionpb.CampaignResponse](t)(v3electionpb.NewElectionClient(c.ActiveConnection()).Campaign(
+			timeoutContext(t), &v3electionpb.CampaignRequest{Name: name, Lease: lease, Value: value}))
+		kv := must[*clientv3.GetResponse](t)(c.Get(timeoutContext(t), string(won.Leader.Key))).Kvs[0]
+		if !bytes.Equal(kv.Value, value) {
+			t.Fatalf("the value has %d bytes and begins with %.8q, want 1 MiB of %q", len(kv.Value), kv.Value, letter)
+		}
 	}
 }

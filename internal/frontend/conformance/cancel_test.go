@@ -158,3 +158,30 @@ func TestCancelledEtcdCallOfHolderKeepsLock(t *testing.T) {
 		})
 	})
 }
+
+// The call that is cancelled writes the key last, as if the network had delayed it until after its retry.
+func TestCancelledEtcdWaiterDoesNotUndoGrantOfEarlierCall(t *testing.T) {
+	tier.Require(t, tier.CI, "it hands over dozens of locks")
+	onDistantClusters(t, etcdProtocols(), func(t *testing.T, p protocol, nodes distantCluster) {
+		holder, _ := p.connectClient(t, nodes.leader.ClientAddress())
+		c, _ := p.connectClient(t, nodes.leader.ClientAddress())
+		requireNoError(t, "lock", <-startLock(c, "other")) // grants the lease
+		waiter := c.(*etcdClient)
+		nodes.cancelAtEachStep(t, func(n *frontendtest.Node, name string, after time.Duration) error {
+			requireNoError(t, "lock", <-startLock(holder, name))
+			late := *waiter
+			acquired, cancelled := make(chan error, 1), make(chan error, 1)
+			go func() { acquired <- waiter.lockWithLease(name) }()
+			time.Sleep(settleTime)
+			go func() { cancelled <- cancelEtcdCall(t, &late, n, name, settleTime+after) }()
+			time.Sleep(settleTime)
+			requireNoError(t, "unlock", holder.unlock())
+			err := <-acquired
+			time.Sleep(settleTime)
+			if held := p.isHeld(nodes.leader, name); held != (err == nil) {
+				t.Errorf("the earlier call for %s returned %v and held is %v, want the lock held exactly after a success", name, err, held)
+			}
+			return <-cancelled
+		})
+	})
+}
