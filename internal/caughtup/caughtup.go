@@ -2,6 +2,7 @@
 //
 // A node has caught up for a request once it has completed a write or a linearizable read that began after the request arrived.
 // The node's state then contains every write that was acknowledged before the request, so reading that state is linearizable.
+// A keep-alive does not count as such a write, because an earlier keep-alive with a higher number also acknowledges it.
 package caughtup
 
 import "context"

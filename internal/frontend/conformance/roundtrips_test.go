@@ -28,6 +28,7 @@ const (
 // a write, the followers have not applied the write yet.
 type distantCluster struct {
 	configs                         []coordinator.Config
+	listeners                       map[string]*laggingListener // the peer listeners, by node name
 	leader, follower, otherFollower *frontendtest.Node
 }
 
@@ -35,10 +36,13 @@ func startDistantCluster(t *testing.T, p protocol) distantCluster {
 	t.Helper()
 	configs := inproc.Configs(t, 3, p.frontend)
 	host := memnet.New(memnet.Config{Latency: peerRoundTrip / 2}).BootHost("127.0.0.1")
+	listeners := map[string]*laggingListener{}
 	for i := range configs {
 		listener, err := host.Listen(configs[i].ListenPeer)
 		requireNoError(t, "listen", err)
-		configs[i].PeerListener, configs[i].DialPeer = listener, host.Dial
+		lagging := &laggingListener{Listener: listener}
+		listeners[configs[i].Name] = lagging
+		configs[i].PeerListener, configs[i].DialPeer = lagging, host.Dial
 	}
 	nodes := frontendtest.ClusterOf(t, configs)
 	var leader int
@@ -46,7 +50,9 @@ func startDistantCluster(t *testing.T, p protocol) distantCluster {
 		leader = slices.IndexFunc(nodes, (*frontendtest.Node).IsLeader)
 		return leader >= 0
 	})
-	return distantCluster{configs: configs, leader: nodes[leader], follower: nodes[(leader+1)%3], otherFollower: nodes[(leader+2)%3]}
+	return distantCluster{
+		configs: configs, listeners: listeners, leader: nodes[leader], follower: nodes[(leader+1)%3], otherFollower: nodes[(leader+2)%3],
+	}
 }
 
 func protocolNamed(name string) protocol {
@@ -209,6 +215,26 @@ func TestLaggingFollowerSeesAcknowledgedWritesWithAuthentication(t *testing.T) {
 		requireNoError(t, "renewing a new session", rival.extend())
 		requireNoError(t, "destroy", holder.callHTTP("PUT", "/v1/session/destroy/"+session.ID, "", nil))
 		if err := rival.extend(); !strings.HasPrefix(fmt.Sprint(err), "404") {
+			t.Errorf("renewing a destroyed session returned %v, want status 404", err)
+		}
+	})
+}
+
+// The follower applies the earlier renewal, but not yet the session's end, while the later renewal waits for its keep-alive.
+func TestLaggingFollowerDoesNotRenewDestroyedConsulSession(t *testing.T) {
+	onDistantClusters(t, []protocol{protocolNamed("consul")}, func(t *testing.T, p protocol, nodes distantCluster) {
+		connect := func(n *frontendtest.Node) *consulClient {
+			c, _ := p.connectClient(t, n.ClientAddress())
+			return c.(*consulClient)
+		}
+		holder, atFollower := connect(nodes.leader), connect(nodes.follower)
+		requireNoError(t, "lock", <-startLock(holder, "job"))
+		atFollower.session = holder.session
+		requireNoError(t, "renew", atFollower.extend())
+		nodes.listeners[nodes.follower.Name()].lag.Store(int64(6 * peerRoundTrip))
+		requireNoError(t, "the earlier renewal", holder.extend())
+		requireNoError(t, "destroy", holder.callHTTP("PUT", "/v1/session/destroy/"+holder.session, "", nil))
+		if err := atFollower.extend(); !strings.HasPrefix(fmt.Sprint(err), "404") {
 			t.Errorf("renewing a destroyed session returned %v, want status 404", err)
 		}
 	})
