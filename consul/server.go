@@ -27,7 +27,8 @@ type server struct {
 	config          Config
 	lifecycle       *frontend.Lifecycle
 	leaderWatcher   *frontend.LeaderWatcher
-	sequenceCounter atomic.Uint64  // source of keep-alive numbers and sequence numbers
+	keepAliveSeq    frontend.KeepAliveNumbers
+	sequenceCounter atomic.Uint64  // source of sequence numbers
 	warnNoTTL       rate.Sometimes // limits the warnings about sessions without a TTL
 }
 

@@ -177,10 +177,10 @@ func (l *leaseServer) respondFromCache(ctx context.Context, batch []uint64, h *k
 func (l *leaseServer) renewLeases(ctx context.Context, batch []uint64, h *keepAliveCache) ([]*pb.LeaseKeepAliveResponse, error) {
 	// Read the revision before the renewal, so that it cannot be higher than the revision at which a lease ends.
 	header, began := l.header(l.local.NodeStatus().Revision), time.Now()
-	q := &api.KeepAliveRequest{}
+	q, number := &api.KeepAliveRequest{}, l.keepAliveSeq.Next()
 	for _, id := range batch {
 		if id != 0 {
-			q.Sessions = append(q.Sessions, &api.KeepAlive{Session: id, Number: l.keepAliveSeq.Add(1)})
+			q.Sessions = append(q.Sessions, &api.KeepAlive{Session: id, Number: number})
 		}
 	}
 	ttl := make(map[uint64]int64, len(batch)) // leases that have ended get no entry

@@ -5,7 +5,6 @@ import (
 	"math"
 	"net/http"
 	"runtime/debug"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -40,7 +39,7 @@ type server struct {
 	lifecycle     *frontend.Lifecycle
 	stopping      context.Context // ends when the node begins to stop
 	leaderWatcher *frontend.LeaderWatcher
-	keepAliveSeq  atomic.Uint64 // last sequence number given to a keep-alive
+	keepAliveSeq  frontend.KeepAliveNumbers
 	callsTotal    *prometheus.CounterVec
 
 	grantedWrites grantedWrites

@@ -239,3 +239,24 @@ func TestLaggingFollowerDoesNotRenewDestroyedConsulSession(t *testing.T) {
 		}
 	})
 }
+
+// The leader has numbered more keep-alives than the follower, as after a client has switched nodes.
+func TestLaggingFollowerDoesNotRenewRevokedEtcdLease(t *testing.T) {
+	onDistantClusters(t, []protocol{protocolNamed("etcd")}, func(t *testing.T, p protocol, nodes distantCluster) {
+		connect := func(n *frontendtest.Node) *etcdClient {
+			c, _ := p.connectClient(t, n.ClientAddress())
+			return c.(*etcdClient)
+		}
+		holder, atFollower := connect(nodes.leader), connect(nodes.follower)
+		requireNoError(t, "lock", <-startLock(holder, "job"))
+		atFollower.lease = holder.lease
+		requireNoError(t, "renew at the leader", holder.extend())
+		requireNoError(t, "renew at the follower", atFollower.extend())
+		nodes.listeners[nodes.follower.Name()].lag.Store(int64(6 * peerRoundTrip))
+		requireNoError(t, "the earlier renewal", holder.extend())
+		requireNoError(t, "revoke", holder.callHTTP("POST", "/v3/lease/revoke", fmt.Sprintf(`{"ID": %q}`, holder.lease), nil))
+		if err := atFollower.extend(); !strings.Contains(fmt.Sprint(err), "was not renewed") {
+			t.Errorf("renewing a revoked lease returned the error %v, want a response without a TTL", err)
+		}
+	})
+}
