@@ -2,13 +2,15 @@ package report
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/conch-lock/conch/internal/jobrecord"
 	"github.com/conch-lock/conch/internal/shellcmd"
 )
 
-// addRepairSteps ends the status of a job that has failed or lacks a run with what an operator needs next.
+// addRepairSteps ends the status of a job that has failed or lacks a run with what an operator needs next. No command has a
+// trailing comment, because an interactive zsh would pass the comment as arguments.
 func (t *textReport) addRepairSteps(j *Job, s *jobrecord.Summary) {
 	isFailing := s.IsFailing(j.Running)
 	if !isFailing && !s.IsLate(j.Now) && s.SkippedDue(j.Now).IsZero() {
@@ -32,11 +34,16 @@ func (t *textReport) addRepairSteps(j *Job, s *jobrecord.Summary) {
 		withCron = shellcmd.Format("conch cron /etc/conch.crontab --cell=%s --run=%s", j.Cell, j.Name)
 		withOnce = shellcmd.Format("conch once run --cell=%s %s", j.Cell, j.Name)
 	}
-	t.addLine("to run the job now, on one of its machines:")
+	intro := "to run the job now, on one of its machines"
 	if s.Cron != "" {
-		t.addLine("  %s   # with the path of its crontab", withCron)
+		t.addLine("%s, with the path of its crontab:", intro)
+		t.addLine("  %s", withCron)
+		intro = "or, if conch cron does not schedule it"
 	}
-	t.addLine("  %s -- CMD   # with its command, if conch cron does not schedule it", withOnce)
+	if j.Last() != nil && !strings.HasPrefix(j.Name, "-") { // conch once run rejects other jobs.
+		t.addLine("%s, with its command as CMD:", intro)
+		t.addLine("  %s -- CMD", withOnce)
+	}
 }
 
 // addFailure says how and where a run failed, and where its standard error is. Only a job with an expression can belong to conch cron.
@@ -48,7 +55,8 @@ func (t *textReport) addFailure(f *jobrecord.Failure, hasExpression bool) {
 	t.addLine("for its standard error, see the scheduler's log on %s; add --keep-stderr to the job to see it here", Escape(f.Host))
 	if hasExpression {
 		since := f.Started.UTC().Format(time.DateTime) + " UTC"
-		t.addLine("  %s   # with the packaged unit", shellcmd.Format("journalctl --unit=conch-cron --since=%s", since))
+		t.addLine("to read the log of the packaged unit:")
+		t.addLine("  %s", shellcmd.Format("journalctl --unit=conch-cron --since=%s", since))
 	}
 }
 

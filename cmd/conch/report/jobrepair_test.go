@@ -5,11 +5,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/internal/jobrecord"
 	"github.com/conch-lock/conch/sdk/once"
 )
 
 func TestJobStatusEndsWithRepairSteps(t *testing.T) {
 	begin := time.Date(2026, 3, 14, 0, 0, 0, 0, time.UTC)
+	daily, err := once.ParseCron("@daily", time.UTC)
+	if err != nil {
+		t.Fatal(err)
+	}
 	for _, tt := range []struct {
 		name           string
 		change         func(*Job)
@@ -18,9 +23,15 @@ func TestJobStatusEndsWithRepairSteps(t *testing.T) {
 		{"failed", func(*Job) {}, "last failure: exit code 3 on web1", "retry"},
 		{"log", func(*Job) {}, "journalctl --unit conch-cron --since '2026-03-14 00:00:00 UTC'", "--cell"},
 		{"lost", func(j *Job) { j.Last().Exit, j.Last().Ended = nil, nil }, "last failure: lost on web1", "in progress"},
-		{"kept stderr", func(j *Job) { j.Last().Stderr = "full" }, "conch cron /etc/conch.crontab --run backup ", "--keep-stderr"},
+		{"kept stderr", func(j *Job) { j.Last().Stderr = "full" }, "conch cron /etc/conch.crontab --run backup\n", "--keep-stderr"},
 		{"no expression", func(j *Job) { j.Last().Cron = "" }, "conch once run backup -- CMD", "crontab"},
 		{"quoting and cell", func(j *Job) { j.Name, j.Cell = "a;b", "team" }, "--cell team --run 'a;b'", " a;b"},
+		{"no shell comment", func(*Job) {}, "backup -- CMD\n", "#"},
+		{"leading dash", func(j *Job) { j.Name = "-x" }, "--run -x", "once run"},
+		{"never run", func(j *Job) {
+			j.Record = once.Record{}
+			jobrecord.Declare(&j.Record, daily, begin.AddDate(0, 0, -3))
+		}, "--run backup", "once run"},
 		{"attempts left", func(j *Job) { j.Last().MaxAttempts = 3 }, "attempt 1 of 3", "in progress"},
 		{"healthy", func(j *Job) { j.Last().Exit = new(0) }, "succeeded", "conch"},
 		{"late", func(j *Job) { j.Last().Exit, j.Now = new(0), begin.Add(30*time.Hour) }, "--run backup", "failure"},
