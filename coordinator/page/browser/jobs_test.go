@@ -139,8 +139,34 @@ func TestJobListSortsFiltersAndSearchesAcrossPages(t *testing.T) {
 		waitForText(tab, "Jobs 3"), visitView(tab, "#/job/zip"),
 		waitForText(tab, "Last failure Result exit code 1"), waitForText(tab, "--keep-stderr"), waitForText(tab, " zip -- CMD"),
 		visitView(tab, "#/job/invoices"), waitForText(tab, "This job is late for its run of"), waitForText(tab, "Scheduled since"),
-		waitForText(tab, "This job has never run."),
+		waitForText(tab, "This job has never run."), waitUntil(tab, "!document.body.innerText.includes('conch once run')"),
 		visitView(tab, "#/job/repeated"), waitForText(tab, "exit code 137 on worker-with-a-long-name-01"), waitForText(tab, "Killed"),
 		waitUntil(tab, "document.querySelectorAll('.plot rect').length === 3"),
+	)
+}
+
+func TestFailedJobOffersNoManualRunWhileRunIsInProgress(t *testing.T) {
+	w := newUIHarness(t)
+	session, err := w.client.NewSession(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	lock, err := session.Lock(t.Context(), "import")
+	if err != nil {
+		t.Fatal(err)
+	}
+	record := sampleJobs(time.Now(), uint64(lock.Token()))["catalogue/import"]
+	record.Runs[2].Exit = new(1)
+	value, err := record.Encode()
+	if err == nil {
+		_, err = w.client.Txn(t.Context(), sdk.Txn{Then: []sdk.Op{sdk.PutOp(once.Key("import"), value)}})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	tab := w.openTab(0, "#/job/import", desktop)
+	w.runSteps(
+		waitForText(tab, "A run is in progress on batch-03"), waitUntil(tab, "!document.body.innerText.includes('conch once run')"),
+		func() error { return session.Close(t.Context()) }, waitForText(tab, " import -- CMD"),
 	)
 }

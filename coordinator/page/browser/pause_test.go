@@ -25,10 +25,11 @@ func TestPauseAndResumeNeedPermissionAndAreAudited(t *testing.T) {
 	)
 	tab := w.openTab(1, "#/job/"+url.PathEscape(hostileJob), desktop)
 	// pauseWithoutButton sends the dialog's requests, as happens if the permission is revoked while the dialog is open.
+	// The reason has the maximum length.
 	pauseWithoutButton := func(job string) func() error {
 		return func() error {
 			return tab.eval(fmt.Sprintf(`window.denial = ''; import('./page/pause.js')
-				.then((m) => m.pauseQuestion({ job: { name: %q }, hours: 0 }, { picture: {} }).send('', 'bob'))
+				.then((m) => m.pauseQuestion({ job: { name: %q }, hours: 2 }, { picture: {} }).send('é'.repeat(128), 'bob'))
 				.catch((e) => { window.denial = e.code + ': ' + e.message; })`, job))
 		}
 	}
@@ -48,5 +49,6 @@ func TestPauseAndResumeNeedPermissionAndAreAudited(t *testing.T) {
 		followLink(tab, hostileJob), waitForText(tab, "Resume…"), clickElement(tab, ".summary button"),
 		clickElement(tab, "dialog .primary"), waitForText(tab, "Pause… Job resumed."), waitUntil(tab, "!document.querySelector('img')"),
 		visitView(tab, "#/audit"), waitForText(tab, "<b> (for 2h)"), waitForText(tab, "resume"), waitForText(tab, "once/"+hostileJob),
+		pauseWithoutButton("z"), visitView(tab, "#/job/z"), waitForText(tab, "by admin: éé"),
 	)
 }

@@ -75,10 +75,14 @@ function lastFailure(v, runs) {
 }
 
 /** The cluster knows neither the job's crontab nor its command. @param {View} v @param {Job} job */
-const rerun = (v, { name, cron }) => commands(v, [
-  !!cron && ['From its crontab FILE', conch(v, 'cron', 'FILE', `--run ${quoted(name)}`)],
-  !name.startsWith('-') && ['With its command CMD', conch(v, 'once run', name, '-- CMD')],
-], 'Run the job again');
+function rerun(v, { name, cron, last }) {
+  if (last?.result === 'running') return html`<p>A run is in progress on ${last.host || 'an unknown host'}. Wait for its result.</p>`;
+  const list = [
+    !!cron && ['From its crontab FILE', conch(v, 'cron', 'FILE', `--run ${quoted(name)}`)],
+    last && !name.startsWith('-') && ['With its command CMD', conch(v, 'once run', name, '-- CMD')],
+  ];
+  return list.some(Boolean) ? commands(v, list, 'Run the job now') : nothing;
+}
 
 /** @param {View} v @param {Job} job */
 function pauseButton(v, job) {

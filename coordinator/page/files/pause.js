@@ -8,6 +8,8 @@ import { conch, quoted } from './shell.js';
 
 /** How often a change is tried while runs keep changing the record, or the node is behind. */
 const maxAttempts = 5;
+/** The longest reason in an audit event. Like the CLI, the dialog omits the pause's duration if the duration does not fit. */
+const maxReasonBytes = 256;
 
 /**
  * @param {{ name: string, resume: boolean, for: number, reason: string }} change
@@ -47,7 +49,8 @@ export function pauseQuestion(a, v) {
     shell: conch(v, `jobs ${action}`, name, length && `--for ${quoted(length)}`),
     send(reason, by) {
       const timed = reason ? `${reason} (for ${length})` : `for ${length}`;
-      return changeJob({ name, resume: !!pause, for: a.hours * 3_600_000, reason }, { action, reason: length ? timed : reason, by });
+      const audited = length && new TextEncoder().encode(timed).length <= maxReasonBytes ? timed : reason;
+      return changeJob({ name, resume: !!pause, for: a.hours * 3_600_000, reason }, { action, reason: audited, by });
     },
     done: `Job ${action}d.`, stale: 'The job no longer exists.',
   };
