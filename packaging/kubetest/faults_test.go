@@ -74,6 +74,7 @@ func TestFaults(t *testing.T) {
 		k.await(t, "admin status --check | grep '5 of 5 nodes healthy'")
 		k.run(t, upgrade+"--set replicas=0; kubectl wait --for delete --timeout 2m pods -l app=conch")
 		k.expect(t, upgrade+"--set replicas=3 --wait", "conch members remove conch-4")
+		k.await(t, "admin status | grep '3 of 5 nodes healthy'")
 		k.expect(t, "! admin status --check", "conch members remove conch-4")
 		k.follow(t, "Remove members that have no pod")
 		h.checkSafe(t)
