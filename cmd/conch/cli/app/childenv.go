@@ -61,6 +61,7 @@ func (a *App) ChildEnvironment(not []string, own ...string) []string {
 		"CONCH_CELL":       true,
 		"CONCH_CACERT":     true,
 		"CONCH_CERT":       true,
+		"CONCH_KEY":        a.Global.preferSocket, // the key of an ignored node certificate
 		tlsKeyVariable:     true,
 		CredentialVariable: true,
 		"CONCH_INSECURE":   true,

@@ -31,7 +31,9 @@ func ignoreNodeCertificate(a *App, cmd *cobra.Command, endpoint string) {
 		return // This is a client's certificate.
 	}
 	host, _, _ := net.SplitHostPort(endpoint)
-	if g.CredentialFile != "" || leaf.VerifyHostname(host) != nil || !identifiesClient(leaf, chain, loaded.RootCAs) {
+	peerHost, _, _ := net.SplitHostPort(NodeSettings(a, cmd)(config.KeyAdvertisePeer))
+	onlyForPeers := leaf.VerifyHostname(peerHost) == nil && leaf.VerifyHostname(host) != nil
+	if g.CredentialFile != "" || onlyForPeers || !identifiesClient(leaf, chain, loaded.RootCAs) {
 		g.Cert, g.Key, g.preferSocket = "", "", true
 	}
 }
