@@ -87,6 +87,18 @@ func TestChartValuesReachTheirFields(t *testing.T) {
 	}
 }
 
+func TestChartAcceptsNumbersAndEmptyValuesFromFile(t *testing.T) {
+	programs.Require(t, "helm")
+	const values = `{"quota": 1073741824, "podLabels": {"cost": 12345678, "removed": null},
+"scheme": "", "env": "", "imagePullSecrets": {}, "volumes": {}, "volumeMounts": {}}`
+	manifest := runBash(t, chartDir, "helm template locks . -f - <<<'"+values+"'")
+	for text, want := range map[string]bool{`value: "1073741824"`: true, `cost: "12345678"`: true, "removed:": false} {
+		if got := strings.Contains(manifest, text); got != want {
+			t.Errorf("the manifest contains %q: %v, want %v", text, got, want)
+		}
+	}
+}
+
 // Kubernetes expands only the references to earlier variables.
 func TestReplacedVariablesFollowThoseThatTheyReferTo(t *testing.T) {
 	programs.Require(t, "helm")
@@ -104,11 +116,12 @@ func TestChartReportsWrongValues(t *testing.T) {
 		t.Errorf("with the default values, Helm printed\n%s\nwant no warning", out)
 	}
 	for settings, want := range map[string]string{
-		"replicaCount=5,tls.enabled=true": "have no effect: replicaCount, tls.enabled",
-		"tolerations=infra":               "/tolerations",
-		"backup.url=s3://a/file":          "/backup/url",
-		"backup.every=1h,scheme=HTTPS":    "backup.every requires tls.secretName",
-		"zones.leader=east":               "zones.leader requires zones.enabled=true",
+		"replicaCount=5,tls.enabled=true":     "have no effect: replicaCount, tls.enabled",
+		"tolerations=infra":                   "/tolerations",
+		"backup.url=s3://a/file":              "/backup/url",
+		"backup.every=1h,scheme=HTTPS":        "backup.every requires tls.secretName",
+		"backup.every=1h,backup.secretName=a": "backup.secretName requires tls.secretName",
+		"zones.leader=east":                   "zones.leader requires zones.enabled=true",
 	} {
 		if out := runBash(t, chartDir, install+" --set "+settings+" 2>&1 || true"); !strings.Contains(out, want) {
 			t.Errorf("with %s, Helm printed\n%s\nwant %q", settings, out, want)

@@ -27,10 +27,17 @@ labels:
 {{ include "conch.strings" (list (include "conch.labels" . | fromYaml) $custom) }}
 {{- end }}
 
-{{- /* conch.strings merges a list of maps, of which later ones win, and turns numbers and booleans into strings. */ -}}
+{{- /* conch.string formats a scalar. Numbers from a values file are floats, which toString would print as 1e+06. */ -}}
+{{- define "conch.string" -}}
+{{ kindIs "string" . | ternary . (toJson .) }}
+{{- end }}
+
+{{- /* conch.strings merges a list of maps, of which later ones win. It drops nulls, and turns other values into strings. */ -}}
 {{- define "conch.strings" -}}
 {{- $merged := dict -}}
-{{- range . }}{{ range $key, $value := . }}{{ $_ := set $merged $key (toString $value) }}{{ end }}{{ end -}}
+{{- range . }}{{ range $key, $value := . -}}
+  {{- if not (kindIs "invalid" $value) }}{{ $_ := set $merged $key (include "conch.string" $value) }}{{ end -}}
+{{- end }}{{ end -}}
 {{ toYaml $merged }}
 {{- end }}
 
@@ -70,7 +77,7 @@ replacement goes to the end, unless the chart's own variables refer to it.
 {{- define "conch.env" -}}
 {{- $names := list -}}
 {{- $variables := dict -}}
-{{- range . }}{{ range . -}}
+{{- range . }}{{ range . | default list -}}
   {{- if not (has .name (list "CONCH_NAME" "NAMESPACE")) }}{{ $names = without $names .name }}{{ end -}}
   {{- $names = append $names .name | uniq -}}
   {{- $_ := set $variables .name . -}}

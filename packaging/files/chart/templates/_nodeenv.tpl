@@ -28,7 +28,7 @@
 - {name: CONCH_LEADER_ZONE, value: {{ quote . }}}
 {{- end }}
 {{- with .Values.quota }}
-- {name: CONCH_QUOTA, value: {{ quote . }}}
+- {name: CONCH_QUOTA, value: {{ include "conch.string" . | quote }}}
 {{- end }}
 {{- if (.Values.tls).secretName }}
 - {name: CONCH_CERT, value: /etc/conch/tls/tls.crt}

@@ -13,6 +13,9 @@
 {{- $name := print (include "conch.name" .) "-backup" -}}
 {{- $tls := (.Values.tls).secretName -}}
 {{- if and (eq .Values.scheme "HTTPS") (not $tls) }}{{ fail "with TLS, backup.every requires tls.secretName" }}{{ end -}}
+{{- if and $backup.secretName (not $tls) (not (toJson $backup.env | contains "CONCH_INSECURE")) -}}
+  {{- fail "backup.secretName requires tls.secretName; to send the token in plain text, set CONCH_INSECURE=true in backup.env" -}}
+{{- end -}}
 # The pod keeps running between backups, so that it retries a failed backup, and kubectl exec can list and verify the files.
 apiVersion: apps/v1
 kind: Deployment
