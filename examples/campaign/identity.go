@@ -8,7 +8,7 @@ import (
 )
 
 // electionName is the name of the election in which the members campaign.
-const electionName = "campaign/primary"
+const electionName = "campaign"
 
 // identity is a member's campaign value, which observers of the election can read.
 type identity struct {
