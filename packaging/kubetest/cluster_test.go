@@ -16,6 +16,7 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 var chart = flag.String("chart", "../files/chart", "the chart to test")
@@ -50,6 +51,9 @@ func requireMachine(t testing.TB) {
 	programs.Require(t, "etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy", "kubelet", "coredns")
 	programs.Require(t, "containerd", "runc", "kubectl", "helm", "ip", "nft", "nsenter", "unshare", "openssl", "curl", "jq")
 	if _, err := os.Stat("/sys/fs/cgroup/memory/tasks"); err != nil {
+		if tier.Includes(tier.Full) {
+			t.Skip("the kubelets need cgroup v1")
+		}
 		testenv.SkipMissing(t, "the kubelets need cgroup v1")
 	}
 }

@@ -20,6 +20,7 @@ var expectedSkips = []expectedSkip{
 	{"cmd/conch/e2e", "the first cases have run, and nodes before 1.2.0 lack", "the remaining cases run with newer nodes"},
 	{"coordinator", "it measures, for a minute of real time", "the step chaos of the full tier runs it"},
 	{"internal/frontend/conformance", "the API is always enabled", "the test is about APIs that a flag enables"},
+	{"packaging/kubetest", "the kubelets need cgroup v1", "only the nightly search skips them; the release check fails instead"},
 }
 
 func (e expectedSkip) matches(s skippedTest) bool {
