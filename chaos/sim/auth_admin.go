@@ -152,5 +152,9 @@ func (g *authAdmin) restorePermissions(t *rights.Table) (list []rights.Change) {
 	for _, c := range g.w.clients {
 		list = append(list, rights.Change{Item: &rights.Identity{Name: c.identity()}})
 	}
+	if g.w.distance != nil && t.Mode() == rights.On {
+		// enableAuth replaces a role, which makes every write in flight start again. That delay is not caused by distance.
+		return append(list, rights.Change{Item: &rights.Grant{To: everyClient, Role: "client"}})
+	}
 	return append(list, g.enableAuth()...)
 }

@@ -72,5 +72,7 @@ func RegressionSeeds() []RegressionSeed {
 		{"1798675726544", "the simulation's own: an operator broke a lock that had outlasted its session, which had been notified of its own end"},
 		{"373 links=distant", "the simulation's own: a client that changed streams did not repeat its unacknowledged keep-alive"},
 		{"1798820970116 links=distant", "the simulation's own: a client stayed on a node that had never joined, until its session ended"},
+		{"1798888919280 clients=1 length=468.75ms work=shared,permits,rights programs=today links=distant",
+			"the simulation's own: it kept replacing a role in the phase without faults, and each change made a distant write start again"},
 	}
 }
