@@ -149,11 +149,14 @@ func (g *authAdmin) restorePermissions(t *rights.Table) (list []rights.Change) {
 		list = append(list, rights.Change{Item: x, Remove: true})
 		return true
 	})
+	// Replacing an identity or a role makes every write in flight start again, for which the distanceCheck would blame distance.
+	onlyNecessary := g.w.net.geography != nil && g.w.now >= g.w.healed+faultAftermath && t.Mode() == rights.On
 	for _, c := range g.w.clients {
-		list = append(list, rights.Change{Item: &rights.Identity{Name: c.identity()}})
+		if !onlyNecessary || t.Blocked(c.identity()) {
+			list = append(list, rights.Change{Item: &rights.Identity{Name: c.identity()}})
+		}
 	}
-	if g.w.distance != nil && t.Mode() == rights.On {
-		// enableAuth replaces a role, which makes every write in flight start again. That delay is not caused by distance.
+	if onlyNecessary {
 		return append(list, rights.Change{Item: &rights.Grant{To: everyClient, Role: "client"}})
 	}
 	return append(list, g.enableAuth()...)
