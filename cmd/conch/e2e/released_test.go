@@ -121,12 +121,20 @@ func findDifferencesExcept(varying *regexp.Regexp, at string, then, now any) (ou
 		if strings.HasSuffix(at, ".sql") {
 			return findMissingRoutines(at, fmt.Sprint(then), fmt.Sprint(now))
 		}
+		if strings.Contains(at, ".job_warnings[") && now == withCurrentJobHint(fmt.Sprint(then)) {
+			return nil
+		}
 		if randomTokenID.ReplaceAllString(fmt.Sprint(then), "") != randomTokenID.ReplaceAllString(fmt.Sprint(now), "") &&
 			!varying.MatchString(at) {
 			return []string{fmt.Sprintf("%s is %s, the release has %s", at, toJSON(now), toJSON(then))}
 		}
 	}
 	return out
+}
+
+// withCurrentJobHint renames the command that a job's warning suggests in releases before 1.4.0. Both names run the same command.
+func withCurrentJobHint(warning string) string {
+	return strings.Replace(warning, ": see conch once status ", ": see conch jobs status ", 1)
 }
 
 // sqlRoutine matches the signature of a routine in the script of conch fence sql.
