@@ -296,7 +296,8 @@ func (c *connector) tryFailover(l *conn, pause *backoff.ExponentialBackOff) *con
 }
 
 // dialOther connects to a node other than l's, and returns nil on failure. After a failed quorum check it accepts only a node
-// that has a quorum, so that the client stays where it is if no node has a quorum.
+// that has a quorum, so that the client stays where it is if no node has a quorum. It does the same behind a load balancer, which may
+// lead to l's node again.
 func (c *connector) dialOther(ctx context.Context, l *conn) *link.Link {
 	c.mu.Lock()
 	failed := l.quorum.failed
@@ -304,7 +305,7 @@ func (c *connector) dialOther(ctx context.Context, l *conn) *link.Link {
 	c.mu.Unlock()
 	// The same endpoint comes last: a name or a load balancer can lead to another node.
 	endpoints := c.dialer.orderedEndpoints()
-	if !failed {
+	if !failed && !c.dialer.mayUseBalancer() {
 		return c.dialer.dialFirst(ctx, endpoints[:len(endpoints)-1], c.dialer.open)
 	}
 	next := c.dialer.dialFirst(ctx, endpoints, c.dialer.openWithQuorum)

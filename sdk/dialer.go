@@ -36,6 +36,7 @@ type dialer struct {
 	// Only the connecting goroutine uses these fields.
 	reconnecting bool            // Dial has succeeded
 	lastFailed   failover.Target // where a connection broke last
+	lastNode     string          // the name of that connection's node; empty if it is unknown
 	timedOut     bool            // that connection's node had stopped responding, so an election has usually finished
 
 	// Guarded by core.mu.
@@ -111,10 +112,15 @@ func (d *dialer) dialOnce(ctx context.Context) (*link.Link, error) {
 // still rejected after authTimeout.
 func (d *dialer) connect(ctx context.Context, authTimeout time.Duration) *link.Link {
 	pause, began := newBackoff(50*time.Millisecond, 2*time.Second), d.cfg.Now()
+	open := d.open
+	if d.mayUseBalancer() && d.lastNode != "" {
+		open = d.openAvoidingLastNode
+	}
 	for {
-		if l := d.dialFirst(ctx, d.orderedEndpoints(), d.open); l != nil {
+		if l := d.dialFirst(ctx, d.orderedEndpoints(), open); l != nil {
 			return l
 		}
+		open = d.open // A node without a quorum is better than no node.
 		if d.cfg.Now()-began >= authTimeout && d.authError() != nil {
 			return nil
 		}
@@ -124,7 +130,7 @@ func (d *dialer) connect(ctx context.Context, authTimeout time.Duration) *link.L
 	}
 }
 
-// openFunc is open or openWithQuorum.
+// openFunc is open or one of its variants.
 type openFunc func(context.Context, failover.Target) (*link.Link, error)
 
 // dialFirst races the endpoints, and returns the first connection that succeeds. It returns nil if all attempts fail. The client's
@@ -134,8 +140,9 @@ func (d *dialer) dialFirst(parent context.Context, endpoints []string, open open
 	defer cancel()
 	race := failover.Race[*link.Link]{
 		Endpoints: endpoints, LookupHost: d.cfg.lookupHost, Avoid: d.lastFailed.Address, Stagger: d.staggerDelay(len(endpoints)), Try: open,
-		Discard: func(l *link.Link) { l.Close(ErrClosed) },
-		Failed:  func(endpoint string, err error) { d.handleDialError(ctx, endpoint, err) },
+		Balancer: d.balancer(),
+		Discard:  func(l *link.Link) { l.Close(ErrClosed) },
+		Failed:   func(endpoint string, err error) { d.handleDialError(ctx, endpoint, err) },
 		Redirects: func(err error) []string { // A caller that has left out the failed endpoint does not want it back.
 			return slices.DeleteFunc(slices.Clone(d.redirectsIn(err)), func(e string) bool { return e == d.lastFailed.Endpoint })
 		},
@@ -265,6 +272,7 @@ func (d *dialer) recordFailureLocked(endpoint string, err error) { d.failures[en
 // address. It uses the dialer's hint, because a cut-off leader steps down and clears the connection's hint.
 func (d *dialer) avoidLocked(l *conn) {
 	d.lastFailed = failover.Target{Endpoint: l.Endpoint, Address: l.Address}
+	d.lastNode = l.Node
 	d.timedOut = l.suspectSince != 0 || l.pingedAt > l.lastReceivedAt
 	if l.Node != "" && d.leader.GetNode() == l.Node && d.leader.GetEndpoint() != l.Endpoint {
 		d.leader = nil

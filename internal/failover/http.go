@@ -64,10 +64,11 @@ func (c HTTPConfig) FindReady(ctx context.Context) *Node {
 	race := Race[*Node]{
 		Endpoints: c.Endpoints, LookupHost: net.DefaultResolver.LookupHost, Stagger: httpStagger, Try: c.checkReady,
 		Degraded: func(n *Node) bool { return !n.ready }, Discard: (*Node).Close, Failed: c.Failed,
+		Balancer: PossibleBalancer(c.Endpoints),
 	}
 	n, ok := race.Run(ctx)
-	if !ok && ctx.Err() == nil {
-		n, _ = race.Run(ctx) // A load balancer leads to another node this time.
+	if !ok && ctx.Err() == nil && len(c.Endpoints) > 1 {
+		n, _ = race.Run(ctx) // Each of several load balancers leads to another node this time.
 	}
 	return n
 }

@@ -7,7 +7,8 @@
 //  2. It resolves a name when the name's turn comes, and tries all its addresses before the next endpoint.
 //  3. If a node redirects to other endpoints, they come next, also while other attempts hang.
 //  4. While an attempt hangs, it goes through the endpoints again every second.
-//  5. The first success wins. A degraded success wins only if no better one follows soon.
+//  5. If the first attempts hang or fail, it makes extra attempts at an endpoint that may be a [Balancer].
+//  6. The first success wins. A degraded success wins only if no better one follows soon.
 package failover
 
 import (
@@ -24,7 +25,7 @@ const (
 	repeatDelay = time.Second
 	// maxFallbackWait limits the stagger delay once there is a degraded result, which is better than a long wait for a hung node.
 	maxFallbackWait = 250 * time.Millisecond
-	// maxAttemptsPerTarget limits the concurrent attempts for one endpoint or address.
+	// maxAttemptsPerTarget limits the concurrent attempts that the passes make for one endpoint or address.
 	maxAttemptsPerTarget = 3
 	// maxAddresses limits how many addresses of a name are tried.
 	maxAddresses = 64
@@ -56,11 +57,13 @@ type Race[T any] struct {
 	Failed func(endpoint string, err error)
 	// Redirects returns the endpoints to which the error of an attempt refers. It may be nil.
 	Redirects func(err error) []string
+	// Balancer describes the endpoint that may be a load balancer. The zero value stands for none.
+	Balancer Balancer
 }
 
-// event is the end of an attempt, or else the further addresses of a name.
+// event is the end of an attempt, or else the result of a name lookup.
 type event[T any] struct {
-	further []Target
+	resolved []Target // the attempt goes on with the first of them
 
 	target Target // as it was queued
 	result T
@@ -77,12 +80,15 @@ type run[T any] struct {
 	started  int
 	reached  map[string]bool // endpoints with an error that says more than a refused connection
 	fallback *T              // the first degraded result
+	extra    *extraAttempts
 }
 
 // Run returns the winning result, or false if all attempts have failed or ctx is done. All attempts have ended by then,
 // but a name lookup may still run until the resolver gives up.
 func (r *Race[T]) Run(ctx context.Context) (result T, ok bool) {
 	s := &run[T]{Race: r, events: make(chan event[T]), running: map[Target]int{}, reached: map[string]bool{}}
+	s.extra = newExtraAttempts(r.Balancer)
+	defer s.extra.timer.Stop()
 	attempts, cancel := context.WithCancel(ctx)
 	winner := s.awaitWinner(attempts)
 	cancel()
@@ -114,9 +120,16 @@ func (s *run[T]) awaitWinner(ctx context.Context) *T {
 	s.beginPass()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	for ctx.Err() == nil && (len(s.queue) > 0 || len(s.running) > 0) {
+	for ctx.Err() == nil {
+		if len(s.queue) == 0 && len(s.running) == 0 && (s.fallback != nil || !s.extra.expedite()) {
+			return nil
+		}
 		select {
 		case <-ctx.Done():
+		case <-s.extra.timer.C:
+			if target, ok := s.extra.next(); ok {
+				s.start(ctx, target)
+			}
 		case <-timer.C:
 			if len(s.queue) == 0 && s.fallback != nil {
 				return nil
@@ -128,13 +141,16 @@ func (s *run[T]) awaitWinner(ctx context.Context) *T {
 			timer.Reset(s.nextDelay())
 		case e := <-s.events:
 			if !s.record(e) {
-				timer.Reset(s.nextDelay())
+				if len(e.resolved) > 1 {
+					timer.Reset(s.nextDelay())
+				}
 				continue
 			}
 			switch {
 			case e.err != nil:
 				s.reportFailure(e)
 				s.followRedirects(e.err)
+				s.extra.recordFailure(e.err)
 			case s.Degraded == nil || !s.Degraded(e.result):
 				return &e.result
 			default:
@@ -168,8 +184,9 @@ func (s *run[T]) nextDelay() time.Duration {
 
 // record updates the queue and the running attempts, and reports whether the event is the end of an attempt.
 func (s *run[T]) record(e event[T]) bool {
-	if e.further != nil {
-		s.queue = slices.Concat(e.further, s.queue)
+	if e.resolved != nil {
+		s.queue = slices.Concat(e.resolved[1:], s.queue)
+		s.extra.recordAddresses(e.resolved)
 		return false
 	}
 	s.running[e.target]--
@@ -220,9 +237,13 @@ func (s *run[T]) followRedirects(err error) {
 func (s *run[T]) startNext(ctx context.Context) {
 	queued := s.queue[0]
 	s.queue = s.queue[1:]
-	if s.running[queued] == maxAttemptsPerTarget {
-		return
+	if s.running[queued] < maxAttemptsPerTarget {
+		s.start(ctx, queued)
 	}
+}
+
+func (s *run[T]) start(ctx context.Context, queued Target) {
+	s.extra.recordAttempt(queued)
 	s.running[queued]++
 	s.started++
 	go func() {
@@ -231,8 +252,8 @@ func (s *run[T]) startNext(ctx context.Context) {
 		if queued.Address == "" {
 			targets, e.err = s.resolve(ctx, queued.Endpoint)
 		}
-		if len(targets) > 1 {
-			s.events <- event[T]{further: targets[1:]}
+		if queued.Address == "" && e.err == nil {
+			s.events <- event[T]{resolved: targets}
 		}
 		if e.err == nil {
 			e.result, e.err = s.Try(ctx, targets[0])

@@ -86,6 +86,48 @@ func TestConnectionRacePrefersHealthyNode(t *testing.T) {
 	}
 }
 
+func TestConnectionRaceLimitsExtraAttemptsAtLoadBalancer(t *testing.T) {
+	errOverloaded := errors.New("overloaded")
+	isFinal := func(err error) bool { return errors.Is(err, errOverloaded) }
+	for name, c := range map[string]struct {
+		responseTime time.Duration
+		err          error
+		wantAttempts int64
+		wantSuccess  bool
+	}{
+		"distant":    {900 * time.Millisecond, nil, 1, true},
+		"slow":       {4 * time.Second, nil, maxBalancerAttempts, true},
+		"hung":       {time.Hour, nil, maxBalancerAttempts, false},
+		"down":       {0, errors.New("refused"), maxBalancerAttempts, false},
+		"overloaded": {0, errOverloaded, 1, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				var attempts atomic.Int64
+				race := Race[bool]{
+					Endpoints: []string{"balancer:1"}, Stagger: 250 * time.Millisecond,
+					Discard: func(bool) {}, Failed: func(string, error) {},
+					Balancer: Balancer{Endpoint: "balancer:1", Delay: time.Second, Final: isFinal},
+					Try: func(ctx context.Context, _ Target) (bool, error) {
+						attempts.Add(1)
+						select {
+						case <-time.After(c.responseTime):
+							return true, c.err
+						case <-ctx.Done():
+							return false, ctx.Err()
+						}
+					},
+				}
+				ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+				defer cancel()
+				if _, ok := race.Run(ctx); ok != c.wantSuccess || attempts.Load() != c.wantAttempts {
+					t.Errorf("success = %t after %d attempts, want %t after %d", ok, attempts.Load(), c.wantSuccess, c.wantAttempts)
+				}
+			})
+		})
+	}
+}
+
 // redirectError refers to other endpoints.
 type redirectError []string
 

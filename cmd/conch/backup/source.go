@@ -182,7 +182,7 @@ func (s *Source) requestFromAnyEndpoint(ctx context.Context) (*http.Response, *f
 		Try: func(attempt context.Context, to failover.Target) (response, error) {
 			return s.requestBackup(ctx, attempt, to)
 		},
-		Discard: response.close,
+		Discard: response.close, Balancer: failover.PossibleBalancer(s.Endpoints),
 		Redirects: func(err error) []string {
 			if e := (*sdk.Error)(nil); errors.As(err, &e) {
 				return e.Endpoints

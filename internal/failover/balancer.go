@@ -1,0 +1,80 @@
+package failover
+
+import "time"
+
+const (
+	// maxBalancerAttempts is the number of attempts after which a race makes no extra ones. If a load balancer picks one of three
+	// nodes at random, that many attempts all reach the same node in one of 531,000 races.
+	maxBalancerAttempts = 12
+	// extraAttemptInterval is the time between extra attempts. It fits them all into a call's default timeout.
+	extraAttemptInterval = 200 * time.Millisecond
+	// retryStep is how much each failed attempt adds to the pause before the next one, up to extraAttemptInterval.
+	retryStep = 50 * time.Millisecond
+)
+
+// Balancer is an endpoint that may pick a node at random for each connection, as a Kubernetes Service does. Several attempts in a row
+// can then reach the same bad node, so a race makes extra attempts there. Earlier attempts stay open, because their node may only be slow.
+type Balancer struct {
+	Endpoint string
+	// Delay is how long the first attempts may hang before the extra attempts begin.
+	Delay time.Duration
+	// Final reports whether an error rules out extra attempts. It may be nil.
+	Final func(err error) bool
+}
+
+// PossibleBalancer returns the balancer among the endpoints that a user has configured. A single endpoint counts as one, and a list
+// has none.
+func PossibleBalancer(endpoints []string) Balancer {
+	if len(endpoints) != 1 {
+		return Balancer{}
+	}
+	return Balancer{Endpoint: endpoints[0], Delay: repeatDelay}
+}
+
+// extraAttempts schedules the extra attempts of one race.
+type extraAttempts struct {
+	Balancer
+	timer     *time.Timer // fires when the next extra attempt is due
+	addresses []Target    // empty until a pass has resolved the endpoint
+	attempts  int         // at the endpoint, including those of the passes
+	stopped   bool        // an attempt has failed with a final error
+}
+
+func newExtraAttempts(b Balancer) *extraAttempts {
+	return &extraAttempts{Balancer: b, timer: time.NewTimer(b.Delay)}
+}
+
+func (x *extraAttempts) recordAddresses(resolved []Target) {
+	if resolved[0].Endpoint == x.Endpoint {
+		x.addresses = resolved
+	}
+}
+
+func (x *extraAttempts) recordAttempt(target Target) {
+	if target.Endpoint == x.Endpoint {
+		x.attempts++
+	}
+}
+
+func (x *extraAttempts) recordFailure(err error) {
+	x.stopped = x.stopped || (x.Final != nil && x.Final(err))
+}
+
+func (x *extraAttempts) hasNext() bool {
+	return len(x.addresses) > 0 && x.attempts < maxBalancerAttempts && !x.stopped
+}
+
+// expedite brings the next extra attempt forward, because all attempts have failed. It returns false if none is left.
+func (x *extraAttempts) expedite() bool {
+	x.timer.Reset(min(time.Duration(x.attempts)*retryStep, extraAttemptInterval))
+	return x.hasNext()
+}
+
+// next returns the target of the extra attempt that is due, if there is one, and restarts the timer.
+func (x *extraAttempts) next() (Target, bool) {
+	x.timer.Reset(extraAttemptInterval)
+	if !x.hasNext() {
+		return Target{}, false
+	}
+	return x.addresses[x.attempts%len(x.addresses)], true
+}
