@@ -28,6 +28,9 @@ final class Dialer {
   private static final long STAGGER_MILLIS = 1_000;
   private static final long MIN_PAUSE_MILLIS = 100;
   private static final long MAX_PAUSE_MILLIS = 500;
+  /** With random picks among three nodes, this many attempts all reach the same node in one of 531,000 cases. */
+  private static final int MAX_BALANCER_ATTEMPTS = 12;
+  private static final long BALANCER_STAGGER_MILLIS = 200;
   private static final Pattern IP_ADDRESS = Pattern.compile("(\\d+\\.){3}\\d+|.*:.*");
 
   private final Core core;
@@ -42,6 +45,9 @@ final class Dialer {
   /** The nodes that host the cell, if a node has named them. */
   private volatile List<Endpoint> redirects = List.of();
   private volatile long retryAfterMillis;
+  /** A node has rejected the client for a reason that faster attempts would not remove, or would worsen. */
+  private volatile boolean isRejected;
+  private int startedAttempts; // Only the thread of the rounds uses the count.
 
   Dialer(Core core, Transport transport, InetSocketAddress avoided) {
     this.core = core;
@@ -53,8 +59,16 @@ final class Dialer {
     core.workers.run(() -> {
       try {
         for (int round = 1; !isStopped(); round++) {
-          runRound(round == 1 ? FIRST_STAGGER_MILLIS : STAGGER_MILLIS);
-          stopped.await(retryAfterMillis + Clock.jitter(Math.min(round * MIN_PAUSE_MILLIS, MAX_PAUSE_MILLIS)), TimeUnit.MILLISECONDS);
+          long pauseMillis;
+          if (round > 2 && needsBalancerAttempts()) {
+            long nextRoundAt = Clock.now() + BALANCER_STAGGER_MILLIS;
+            runRound(BALANCER_STAGGER_MILLIS);
+            pauseMillis = isRejected ? retryAfterMillis : nextRoundAt - Clock.now();
+          } else {
+            runRound(round == 1 ? FIRST_STAGGER_MILLIS : STAGGER_MILLIS);
+            pauseMillis = retryAfterMillis + Clock.jitter(Math.min(round * MIN_PAUSE_MILLIS, MAX_PAUSE_MILLIS));
+          }
+          stopped.await(pauseMillis, TimeUnit.MILLISECONDS);
           retryAfterMillis = 0;
         }
       } catch (InterruptedException e) {
@@ -79,6 +93,11 @@ final class Dialer {
 
   private boolean isStopped() {
     return stopped.getCount() == 0;
+  }
+
+  /** A single endpoint may be a load balancer that picks nodes at random, so several attempts in a row can reach the same bad node. */
+  private boolean needsBalancerAttempts() {
+    return core.config.endpoints.size() == 1 && startedAttempts < MAX_BALANCER_ATTEMPTS && !isRejected;
   }
 
   private void runRound(long staggerMillis) throws InterruptedException {
@@ -142,6 +161,7 @@ final class Dialer {
       }
       failures.drainPermits();
       attempts.add(connection);
+      startedAttempts++;
       core.workers.run(() -> attempt(connection));
     }
     failures.tryAcquire(staggerMillis, TimeUnit.MILLISECONDS);
@@ -170,6 +190,7 @@ final class Dialer {
   private void handleFailure(Endpoint endpoint, Throwable failure) {
     if (failure instanceof ConchException error && error.details != null) {
       retryAfterMillis = Math.min(error.details.getRetryAfterMs(), STAGGER_MILLIS);
+      isRejected |= error.is(Code.OVERLOADED) || !error.isRetryable();
       if (error.is(Code.CELL_ELSEWHERE) && error.details.getEndpointsCount() > 0) {
         redirects = error.details.getEndpointsList().stream().map(Endpoint::parse).toList();
       }

@@ -16,6 +16,7 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Predicate;
 import java.util.function.UnaryOperator;
@@ -31,6 +32,8 @@ final class Relay implements AutoCloseable {
   volatile Predicate<Response> hidden = response -> false;
   /** New connections are closed at once. */
   volatile boolean refusing;
+  /** How many of the next connections get no response. */
+  final AtomicInteger silentConnections = new AtomicInteger();
   /** The lifetime of the credential that the response to Hello states; 0 for never. */
   volatile long expiresInMillis;
 
@@ -94,6 +97,10 @@ final class Relay implements AutoCloseable {
 
   private void serve(Socket client) throws IOException {
     if (refusing) {
+      return;
+    }
+    if (silentConnections.getAndUpdate(left -> Math.max(0, left - 1)) > 0) {
+      client.getInputStream().readAllBytes();
       return;
     }
     try (Socket node = new Socket(InetAddress.getLoopbackAddress(), nodePort)) {
