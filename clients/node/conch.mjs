@@ -950,6 +950,14 @@ function closeIdleConnections({ host, port }) {
   }
 }
 
+/** Reports whether a request would reuse a connection. @param {Endpoint} endpoint @param {{ contextID?: number }} [tls] */
+function hasIdleConnection({ host, port }, tls) {
+  return Object.entries((tls ? requestPool.https : requestPool.http).freeSockets).some(([name, sockets = []]) => {
+    const matches = name.startsWith(`${host}:${port}:`) && (!tls || name.endsWith(`:${tls.contextID}`));
+    return matches && sockets.some((socket) => !socket.destroyed);
+  });
+}
+
 /** The client has ended a request without a response. */
 class Abandoned extends Error {}
 
@@ -1058,6 +1066,162 @@ class Exchange {
     const pool = !body && this.polled ? pollPool : requestPool;
     const options = { host, port, method: body ? "POST" : "GET", path, headers, lookup: lookupFor(endpoint, this.pinned) };
     return tls ? https.request({ ...tls, ...options, agent: pool.https }) : http.request({ ...options, agent: pool.http });
+  }
+}
+
+// Finds working connections through a load balancer that picks a node at random for each connection.
+
+
+const searchIntervalMs = 150; // between probes
+const maxSearchProbes = 12; // that are open at a time
+const slowSearchIntervalMs = 400; // after maxSearchProbes probes without a success, when the whole cluster is probably down
+const searchActiveMs = 5_000; // after a failure, which covers the retry of the failed request
+const searchLingerMs = 600; // for which probes stay open without a waiter, which covers the pause before a retry
+
+/**
+ * While the search is active, requests wait in order for a connection on which a node has responded. Meanwhile the search sends
+ * probes, which are quorum reads on new connections. Probes overlap, so a slow node has time to respond.
+ */
+class ConnectionSearch {
+  /** How long the last successful probe took. */
+  latencyMs = 0;
+  #hasIdle;
+  #sendProbe;
+  /** @type {Set<() => void>} */
+  #waiters = new Set(); // one for each request, oldest first; the function sends the request
+  /** @type {Map<AbortController, number>} */
+  #probes = new Map(); // the open probes, oldest first, with their start times
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  #timer; // starts the next probe, or cancels the probes that no request waits for
+  #activeUntil = -Infinity;
+  #probeDue = -Infinity;
+  #started = 0; // probes since the last success
+  /** @type {ConchError | undefined} */
+  #error; // of the last probe that failed since the last success
+
+  /**
+   * @param {() => boolean} hasIdle Reports whether the next request would reuse a connection.
+   * @param {(signal: AbortSignal) => Promise<unknown>} sendProbe
+   */
+  constructor(hasIdle, sendProbe) {
+    this.#hasIdle = hasIdle;
+    this.#sendProbe = sendProbe;
+  }
+
+  isActive() {
+    return now() < this.#activeUntil;
+  }
+
+  activate() {
+    if (!this.isActive()) this.#reset(0);
+    this.#activeUntil = now() + searchActiveMs;
+  }
+
+  /** Lets requests open their own connections again. */
+  stop() {
+    this.#activeUntil = -Infinity;
+    this.#cancelProbes();
+    for (const send of this.#waiters) send();
+  }
+
+  /** Gives the idle connections to waiters, and starts a probe if one is needed and due. */
+  wake() {
+    for (const send of this.#waiters) {
+      if (!this.#hasIdle()) break;
+      send();
+    }
+    if (!this.#waiters.size) return;
+    if (now() >= this.#probeDue) this.#runProbe();
+    this.#schedule(() => this.wake(), Math.max(1, this.#probeDue - now()));
+  }
+
+  /**
+   * Waits for an idle connection, and returns the result of send. After the timeout, it fails like a request that got no response.
+   * @param {() => Promise<any>} send Must take the connection before its first await.
+   * @param {Endpoint} endpoint @param {number} timeoutMs @param {{ signal?: AbortSignal, background?: boolean }} options
+   * @returns {Promise<any>}
+   */
+  whenConnected(send, endpoint, timeoutMs, { signal, background }) {
+    return new Promise((resolve, reject) => {
+      signal?.throwIfAborted();
+      const leave = (lingerMs = 0) => {
+        clearTimeout(timer);
+        unsubscribe();
+        this.#waiters.delete(waiter);
+        if (!this.#waiters.size) this.#schedule(() => this.#cancelProbes(), lingerMs);
+      };
+      const waiter = () => {
+        leave();
+        resolve(send());
+      };
+      const timer = setTimeout(() => {
+        leave(background ? 0 : searchLingerMs); // a socket that is still connecting keeps the process alive
+        reject(this.#timeoutError(endpoint, timeoutMs));
+      }, timeoutMs);
+      if (background) timer.unref();
+      const unsubscribe = onAbort(signal, () => {
+        leave();
+        reject(signal?.reason);
+      });
+      this.#waiters.add(waiter);
+      this.wake();
+    });
+  }
+
+  /** Returns a separate error for each waiter, because callers extend the message. @param {Endpoint} endpoint @param {number} timeoutMs */
+  #timeoutError(endpoint, timeoutMs) {
+    if (this.#error) return Object.assign(new ConchError(this.#error.code, this.#error.message.replace(/ \(\w+\)$/, "")), this.#error);
+    const cause = new Abandoned(`no answer within ${Math.round(timeoutMs)} ms`);
+    return Object.assign(new ConchError("UNKNOWN_OUTCOME", `${endpoint.text} does not answer: ${cause.message}`), { cause });
+  }
+
+  async #runProbe() {
+    if (this.#probes.size >= maxSearchProbes) {
+      this.#cancel([...this.#probes.keys()][maxSearchProbes / 2]); // the oldest probes wait for a slow node
+    }
+    const probe = new AbortController();
+    const started = now();
+    this.#started++;
+    this.#probeDue = started + (this.#started < maxSearchProbes ? searchIntervalMs : slowSearchIntervalMs);
+    this.#probes.set(probe, started);
+    try {
+      await this.#sendProbe(probe.signal).finally(() => this.#probes.delete(probe));
+    } catch (/** @type {any} */ error) {
+      if (probe.signal.aborted) return;
+      if (isRetryable(error) && !isOverloaded(error)) this.#error = error;
+      else this.stop(); // more probes would not help
+      return;
+    }
+    this.#reset(now() - started);
+    this.#cancelProbes(started);
+    if (this.#hasIdle()) this.wake();
+    else this.stop(); // a proxy closes the connection after each response
+  }
+
+  #cancelProbes(startedBefore = Infinity) {
+    for (const [probe, started] of this.#probes) {
+      if (started < startedBefore) this.#cancel(probe);
+    }
+  }
+
+  /** @param {AbortController} probe */
+  #cancel(probe) {
+    this.#probes.delete(probe);
+    probe.abort();
+  }
+
+  /** @param {() => void} step @param {number} delayMs */
+  #schedule(step, delayMs) {
+    clearTimeout(this.#timer);
+    this.#timer = setTimeout(step, delayMs).unref();
+  }
+
+  /** @param {number} latencyMs */
+  #reset(latencyMs) {
+    this.#started = 0;
+    this.#probeDue = -Infinity;
+    this.#error = undefined;
+    this.latencyMs = latencyMs;
   }
 }
 
@@ -1199,6 +1363,10 @@ class Transport {
   #gaveUpAt = -Infinity; // when a request last failed because no node decided it in time
   #failingSince = Infinity; // when the first request failed after the last decided one
   #probingEarlier = false; // an endpoint that is listed before the one in use is being probed
+  #search = new ConnectionSearch(
+    () => this.#hasIdleConnection(),
+    (signal) => this.#probeNewConnection(signal),
+  );
 
   /** @param {Config} config @param {Limits} limits @param {(message: string) => void} log Reports a change of the node. */
   constructor(config, limits, log) {
@@ -1225,7 +1393,7 @@ class Transport {
         const sent = now();
         const attemptMs = Math.max(50, Math.min(timeoutMs / 3, this.timeoutMs(failures), silentUntil() - sent));
         try {
-          return await this.attempt(method, typeof body === "function" ? body() : body, attemptMs, { signal });
+          return await this.attempt(method, body, attemptMs, { signal });
         } catch (/** @type {any} */ error) {
           if (!isRetryable(error)) throw error;
           const endpoint = error.message.split(" ")[0];
@@ -1282,24 +1450,33 @@ class Transport {
 
   /**
    * Sends a request once, to the best node. If that node fails, the next request goes to another node.
-   * @param {string} method @param {object | undefined} body @param {number} timeoutMs
+   * During a connection search, the timeout applies first to the wait for a connection, and then to the request.
+   * @param {string} method @param {object | (() => object) | undefined} body @param {number} timeoutMs
    * @param {object} [options]
    * @param {AbortSignal} [options.signal]
    * @param {boolean} [options.background] The request does not keep the process alive.
    * @param {(error: unknown) => boolean} [options.harmless] Reports whether a retryable error is no failure of the node.
-   * @param {Route} [options.route] Replaces the best node.
+   * @param {Route} [options.route] Replaces the best node. The request does not wait for a connection search.
    */
   async attempt(method, body, timeoutMs, { signal, background, harmless, route } = {}) {
-    const endpoint = route?.endpoint ?? this.#bestEndpoint();
+    let endpoint = route?.endpoint ?? this.#bestEndpoint();
     const exchange = new Exchange(signal, background);
     exchange.pinned = route?.pinned;
-    const sent = now();
+    let sent = now();
+    const send = (limitMs = timeoutMs) => this.#send(endpoint, method, typeof body === "function" ? body() : body, limitMs, exchange);
+    const sendAfterSearch = async () => {
+      endpoint = this.#bestEndpoint();
+      sent = now();
+      return send(Math.max(timeoutMs, 1.5 * this.#search.latencyMs));
+    };
     try {
-      const response = await this.#send(endpoint, method, body, timeoutMs, exchange);
+      const searching = !route && this.#search.isActive();
+      const response = await (searching ? this.#search.whenConnected(sendAfterSearch, endpoint, timeoutMs, exchange) : send());
       this.#recordDecision(endpoint, sent);
       return response;
     } catch (error) {
       if (isRetryable(error) && !harmless?.(error)) this.#recordFailure(endpoint, exchange, error);
+      if (isRetryable(error) && !route) this.#updateSearch(error, sent);
       if (!isRetryable(error) && !signal?.aborted) this.#recordDecision(endpoint, sent);
       throw error;
     }
@@ -1352,8 +1529,7 @@ class Transport {
   timeoutMs(failures = 0) {
     const baseMs = Math.min(Math.max(firstTimeoutMs, 2 * this.latencyMs), silenceTimeoutMs / 2);
     if (!failures) return baseMs;
-    const nodes = this.#endpoints.reduce((sum, endpoint) => sum + (addressesOf(endpoint).length || 1), 0);
-    return baseMs * 2 ** Math.min(Math.floor(failures / nodes), 6);
+    return baseMs * 2 ** Math.min(Math.floor(failures / this.#countNodes()), 6);
   }
 
   closeIdleConnections() {
@@ -1365,10 +1541,11 @@ class Transport {
   }
 
   /**
-   * Gives up the connections that may have stalled, and returns a route to each node, the best first. A single node gets two routes,
-   * because it may be a round-robin load balancer, where two consecutive connections reach different nodes.
+   * Gives up the connections that may have stalled, and returns a route to each node, the best first. A single address gets a route
+   * for each copy, because it may be a load balancer, which picks a node for each connection.
+   * @param {number} copies
    */
-  freshRoutes() {
+  freshRoutes(copies) {
     const best = this.#bestEndpoint();
     markDisrupted(best);
     this.closeIdleConnections();
@@ -1376,13 +1553,48 @@ class Transport {
       const addresses = addressesOf(endpoint);
       return addresses.length > 1 ? addresses.map((pinned) => new Route(endpoint, pinned)) : [new Route(endpoint)];
     });
-    return routes.length > 1 ? routes : [routes[0], new Route(best)];
+    return routes.length > 1 ? routes : Array.from({ length: copies }, () => new Route(best));
   }
 
   /** Forgets the failures of a node that has responded, and avoids slower nodes. @param {Route} route @param {Iterable<Route>} slower */
   prefer(route, slower) {
     for (const { endpoint, pinned } of slower) markFailed(endpoint, pinned?.address);
     markServing(route.endpoint, route.pinned?.address);
+  }
+
+  #countNodes() {
+    return this.#endpoints.reduce((sum, endpoint) => sum + (addressesOf(endpoint).length || 1), 0);
+  }
+
+  /**
+   * Searches after a second without success at a single address, unless attempts fail so quickly that retries are as fast.
+   * @param {unknown} error @param {number} sent
+   */
+  #updateSearch(error, sent) {
+    const failingMs = now() - Math.min(sent, this.#failingSince);
+    if (isOverloaded(error) || this.#countNodes() > 1) this.#search.stop();
+    else if (now() - sent > searchIntervalMs && failingMs >= firstTimeoutMs - clockErrorMs) this.#search.activate();
+  }
+
+  #hasIdleConnection() {
+    const endpoint = this.#bestEndpoint();
+    try {
+      return hasIdleConnection(endpoint, this.#config.credentialsFor(endpoint).tls);
+    } catch {
+      return false; // the next probe reports that the credentials cannot be read
+    }
+  }
+
+  /** Sends a read that only a node with a quorum responds to. No connection is idle, so it opens one. @param {AbortSignal} signal */
+  async #probeNewConnection(signal) {
+    const endpoint = this.#bestEndpoint();
+    try {
+      await this.#send(endpoint, "WhoAmI", {}, silenceTimeoutMs, new Exchange(signal, true));
+    } catch (/** @type {any} */ error) {
+      const fromBadNode = isRetryable(error) && !isOverloaded(error) && !error.cause;
+      if (fromBadNode) closeIdleConnections(endpoint); // the response has left its connection in the pool
+      throw error;
+    }
   }
 
   /** Returns the node that never failed, or whose last failure is the oldest. */
@@ -1409,6 +1621,7 @@ class Transport {
     this.#failingSince = Infinity;
     this.decidedAt = now();
     this.latencyMs = Math.max(this.decidedAt - sent, this.latencyMs / 2);
+    this.#search.wake();
     if (endpoint !== this.#endpoints[0] && !this.#probingEarlier) this.#probeEarlierEndpoint();
   }
 
@@ -1456,6 +1669,7 @@ class Transport {
     const hosts = parseEndpoints([...new Set([...configured, ...message.endpoints])].join(","));
     const others = this.#endpoints.filter(({ text }) => !message.endpoints.includes(text));
     this.#endpoints = [...hosts, ...others].slice(0, maxEndpoints);
+    this.#search.stop();
     throw new ConchError("UNAVAILABLE", message.message, message);
   }
 
@@ -1816,6 +2030,8 @@ async function sendKeepAlive(transport, routes, body, timeoutMs, isNeeded) {
 const safeFraction = 0.9; // the part of the TTL in which the holder may rely on its session
 const maxKeepAlives = 1024; // sessions in one request, as the cluster allows
 const maxCopies = 7; // of one keep-alive
+const failedCopies = 2; // to a single address after a failed keep-alive
+const overdueCopies = 4; // the same after the first overdue keep-alive, which leaves time for few others
 const maxOpeningCopies = 2; // for a session that is being opened, because each of those has keep-alives of its own
 
 /** Keeps the sessions of a client alive, with few requests however many sessions there are. */
@@ -1823,7 +2039,7 @@ class KeepAlives {
   #transport;
   #monitor;
   #number = 0; // of the last keep-alive
-  #lastFailed = false; // the last keep-alive may have gone to a node that hangs or is cut off
+  #nextCopies = 1; // of the next keep-alive to a single address; more than 1 after a failed or overdue keep-alive
   /** @type {Map<number, Set<Hold>>} */
   #groups = new Map(); // by TTL, with a loop each
 
@@ -1854,15 +2070,16 @@ class KeepAlives {
   async renew(holds, background) {
     const [{ ttlMs }] = holds;
     const transport = this.#transport;
-    const routes = this.#lastFailed ? transport.freshRoutes().slice(0, background ? maxCopies : maxOpeningCopies) : [transport.bestRoute()];
+    const copies = this.#nextCopies;
+    const routes = copies > 1 ? transport.freshRoutes(copies).slice(0, background ? maxCopies : maxOpeningCopies) : [transport.bestRoute()];
     const overdueMs = Math.min(ttlMs / 3, Math.max(ttlMs / 6, 2 * transport.latencyMs));
     const decided = new AbortController();
     try {
       const renewed = await Promise.race([this.#send(holds, routes), pause(overdueMs, decided.signal, background)]);
-      this.#lastFailed = !renewed;
+      this.#nextCopies = renewed ? 1 : Math.min(Math.max(overdueCopies, 2 * copies), maxCopies);
       return Boolean(renewed);
     } catch (/** @type {any} */ error) {
-      this.#lastFailed = !isOverloaded(error);
+      this.#nextCopies = isOverloaded(error) ? 1 : failedCopies;
       if (!isTransient(error)) for (const hold of holds) hold.end(error.code, error.details?.message ?? error.message);
       await pause(jitter(Math.min(1000, ttlMs / 20)), undefined, background);
       return false;

@@ -754,27 +754,27 @@ class _Interrupter:
         self.endpoint = ""  # of the last request
         self.sent = 0.0  # when that was sent
         self._lock = threading.RLock()
-        self._connection: Optional[_Connection] = None
+        self._abort: Optional[Callable[[], None]] = None  # ends the request in progress
 
     @contextlib.contextmanager
-    def attached(self, connection: _Connection) -> Iterator[None]:
+    def attached(self, abort: Callable[[], None]) -> Iterator[None]:
         """Let other threads interrupt a request, which then raises InterruptedError."""
-        self._connection = connection
+        self._abort = abort
         if self.stopped.is_set:
             self.interrupt()
         try:
             yield
         finally:
             with self._lock:
-                interrupted, self._connection = self._connection is None, None
+                interrupted, self._abort = self._abort is None, None
             if interrupted:
                 raise InterruptedError("the request was interrupted")
 
     def interrupt(self) -> None:
         with self._lock:
-            connection, self._connection = self._connection, None
-            if connection:
-                connection.stream.shut_down()
+            abort, self._abort = self._abort, None
+            if abort:
+                abort()
 
 
 def _look_up(endpoint: str, timeout: float) -> None:
@@ -798,7 +798,10 @@ def _look_up(endpoint: str, timeout: float) -> None:
     done.wait(timeout)
 
 
-def _connect(endpoint: str, timeout: float, tls: Optional[ssl.SSLContext], optional: bool, only: str = "") -> _Connection:
+def _connect(
+    endpoint: str, timeout: float, tls: Optional[ssl.SSLContext], optional: bool, only: str = "",
+    interrupter: Optional[_Interrupter] = None,
+) -> _Connection:
     """Connect to the best address of a node, or only to one. An optional connection takes none of the last quarter of the file descriptors."""
     if endpoint not in _addresses:
         _look_up(endpoint, timeout)
@@ -817,10 +820,14 @@ def _connect(endpoint: str, timeout: float, tls: Optional[ssl.SSLContext], optio
             raise _OutOfDescriptors
         try:
             connection.stream.set_timeout(timeout)
-            connection.stream.connect(address)
-            if tls:
-                connection.stream.start_tls(tls, _host_of(endpoint))
+            with interrupter.attached(connection.stream.shut_down) if interrupter else contextlib.nullcontext():
+                connection.stream.connect(address)
+                if tls:
+                    connection.stream.start_tls(tls, _host_of(endpoint))
             return connection
+        except InterruptedError:
+            connection.close()
+            raise
         except (OSError, ValueError) as e:
             connection.close()
             _failed_addresses[connection.address] = _now()
@@ -1440,6 +1447,134 @@ def _log_later(level: int, message: str, *arguments: object) -> None:
 atexit.register(lambda: _workers().finish())
 
 
+# ---- _connection_search.py ----
+# Finds working connections through a load balancer that picks a node at random for each connection.
+
+_MAX_SEARCH_PROBES = 12  # that are open at a time
+_SEARCH_INTERVAL = 0.15  # seconds between probes
+_SLOW_SEARCH_INTERVAL = 0.4  # the same after _MAX_SEARCH_PROBES probes without a success, when the whole cluster is probably down
+
+
+class _ConnectionSearch:
+    """While the search is active, requests wait in order for a connection on which a node has responded.
+
+    The first waiter starts probes, which are quorum reads on new connections. Probes overlap, so a slow node has time to respond.
+    """
+
+    def __init__(self, idle: _IdleConnections, send_probe: Callable[[str, _Interrupter], bool]) -> None:
+        """send_probe reports whether it has added a connection to idle. A proxy may close the connection after each response."""
+        self._idle, self._send_probe = idle, send_probe
+        self._pool = _Pool(_MAX_SEARCH_PROBES)
+        self._waiters: Dict[object, _Event] = {}  # one for each request, oldest first, with the event that wakes it
+        self._probes: Dict[_Interrupter, float] = {}  # the open probes, oldest first, with their start times
+        self._active_until = -math.inf
+        self._probe_due = -math.inf
+        self._started = 0  # probes since the last success
+        self._error: Optional[ConchError] = None  # of the last probe that failed since the last success
+        self.latency = 0.0  # seconds that the last successful probe took
+
+    def is_active(self) -> bool:
+        return _now() < self._active_until
+
+    def activate(self) -> None:
+        """Keep the search active for long enough to cover the retry of a request that has just failed."""
+        if not self.is_active():
+            self._reset(0)
+        self._active_until = _now() + _LEAST
+
+    def stop(self) -> None:
+        """Let requests open their own connections again."""
+        self._active_until = -math.inf
+        self._cancel_probes()
+        self.wake()
+
+    def wake(self) -> None:
+        """Make the first waiter look for an idle connection."""
+        for woken in list(self._waiters.values())[:1]:
+            woken.set()
+
+    def _cancel_probes(self, started_before: float = math.inf) -> None:
+        for probe, started in self._probes.copy().items():
+            if started < started_before:
+                self._cancel(probe)
+
+    def take(self, endpoint: str, timeout: float, interrupter: Optional[_Interrupter]) -> Optional[_Connection]:
+        """Wait for a connection, or fail like a request that got no response. None: the search has stopped."""
+        interrupted, connection = _Event(), None
+        try:
+            with interrupter.attached(interrupted.set) if interrupter else contextlib.nullcontext():
+                connection = self._wait(endpoint, _now() + timeout, interrupted)
+        except (socket.timeout, InterruptedError) as e:
+            if connection:
+                connection.close()
+            error = self._error
+            if error and isinstance(e, socket.timeout):
+                raise ConchError(error.code, error.message, error.details) from error.__cause__
+            raise ConchError("UNKNOWN_OUTCOME", f"{endpoint} does not answer: {e}") from e
+        if not self._waiters:  # after a timeout, the probes stay open for the retry
+            self._cancel_probes()
+        return connection
+
+    def _wait(self, endpoint: str, deadline: float, interrupted: _Event) -> Optional[_Connection]:
+        waiter = object()
+        try:
+            while True:
+                woken = self._waiters[waiter] = _Event()
+                if interrupted.is_set or self._active_until == -math.inf:
+                    return None
+                first = next(iter(self._waiters.copy())) is waiter
+                connection = self._idle.take(endpoint) if first else None
+                if connection:
+                    return connection
+                if _now() >= deadline:
+                    raise socket.timeout("timed out")
+                if first and _now() >= self._probe_due:
+                    self._start_probe(endpoint)
+                _block((woken, interrupted), min(deadline, self._probe_due if first else math.inf) - _now())
+        finally:
+            self._waiters.pop(waiter, None)
+            self.wake()
+
+    def _start_probe(self, endpoint: str) -> None:
+        probes = list(self._probes)
+        if len(probes) >= _MAX_SEARCH_PROBES:
+            self._cancel(probes[len(probes) // 2])  # the oldest probes wait for a slow node
+        self._started += 1
+        self._probe_due = _now() + (_SEARCH_INTERVAL if self._started < _MAX_SEARCH_PROBES else _SLOW_SEARCH_INTERVAL)
+        probe = _Interrupter(_Event())
+        self._probes[probe] = _now()
+        job = self._pool.submit(_Job(functools.partial(self._run_probe, endpoint, probe)))
+        if job.done.is_set and probe in self._probes:  # the process can start no thread
+            self.stop()
+
+    def _run_probe(self, endpoint: str, probe: _Interrupter) -> None:
+        started = self._probes.get(probe)
+        if started is None:
+            return
+        try:
+            if self._send_probe(endpoint, probe):
+                self._reset(_now() - started)
+                self._cancel_probes(started)
+                self.wake()
+            else:
+                self.stop()
+        except ConchError as e:
+            if e.code not in _REPEAT or e.code == "OVERLOADED":  # more probes would not help
+                self.stop()
+            elif not probe.stopped.is_set:
+                self._error = e
+        finally:
+            self._probes.pop(probe, None)
+
+    def _cancel(self, probe: _Interrupter) -> None:
+        self._probes.pop(probe, None)
+        probe.stopped.set()
+        probe.interrupt()
+
+    def _reset(self, latency: float) -> None:
+        self._started, self._probe_due, self._error, self.latency = 0, -math.inf, None, latency
+
+
 # ---- _transport.py ----
 # Sends requests to any node that answers, with retries and failover. These calls block, and run on worker threads.
 
@@ -1447,6 +1582,7 @@ _Body = Union[Mapping[str, Any], Callable[[], Mapping[str, Any]], None]  # a fun
 _Route = Tuple[str, str]  # an endpoint, and one address of its name or "" for the best
 _SLOW_LINK = 400 << 10  # bytes per second that the worst supported link achieves in a bad case
 _MAX_RETRY_AFTER = 1.0  # seconds by which an overloaded node can extend a pause
+_TIMER_ERROR = 0.02  # seconds by which a timeout may end early
 _MAX_NODES = 128  # that a client knows of
 _RETURN_INTERVAL = 30.0  # seconds after a node's failure, and between the checks whether the node serves again
 _NEWER_SERVICES = {"ResizeSemaphore": "Locks", "PlanRun": "Jobs"}  # by method
@@ -1491,6 +1627,8 @@ class _Transport:
         self._idle_polls = _IdleConnections()
         for idle in self._idle, self._idle_polls:
             weakref.finalize(self, idle.close)  # unlike __del__, it runs before the sockets of a reference cycle are collected
+        transport = weakref.proxy(self)  # without a reference cycle, a dropped client closes its connections at once
+        self._search = _ConnectionSearch(self._idle, functools.partial(_Transport._probe_new_connection, transport))
 
     def close_idle(self) -> None:
         self._idle.close()
@@ -1522,7 +1660,7 @@ class _Transport:
             sent = _now()
             timeout = max(0.05, min(limit / 3, self.timeout(tries), max(start, self._heard) + _LEAST - sent))
             try:
-                return self.attempt(method, body() if callable(body) else body, timeout, interrupter=interrupter)
+                return self.attempt(method, body, timeout, interrupter=interrupter)
             except ConchError as e:
                 if e.code not in _REPEAT or (stop and stop.is_set):
                     raise
@@ -1568,21 +1706,28 @@ class _Transport:
 
     def timeout(self, tries: int = 0) -> float:
         """Return the seconds to wait for a response after so many failed attempts. They double once all nodes were tried."""
-        nodes = sum(len(_addresses.get(e) or [e]) for e in self.endpoints)
-        return min(max(_FIRST, 2 * self.latency), _LEAST / 2) * 2.0 ** min(tries // nodes, 6)
+        return min(max(_FIRST, 2 * self.latency), _LEAST / 2) * 2.0 ** min(tries // self._count_nodes(), 6)
+
+    def _count_nodes(self) -> int:
+        return sum(len(_addresses.get(e) or [e]) for e in self.endpoints)
 
     def attempt(
-        self, method: str, body: Optional[Mapping[str, Any]], timeout: float, probe: bool = False,
-        interrupter: Optional[_Interrupter] = None,
+        self, method: str, body: _Body, timeout: float, probe: bool = False, interrupter: Optional[_Interrupter] = None,
     ) -> Dict[str, Any]:
         """Call the best node, or read a path of it (no body). If it fails, the next request goes to another one.
 
         A node that rejects a probe with OVERLOADED has not failed.
+        During a connection search, the timeout applies first to the wait for a connection, and then to the request.
         """
-        endpoint, sent = self._best(), _now()
+        endpoint, sent, found = self._best(), _now(), None
         try:
-            answer = self.exchange(endpoint, method, body, timeout, interrupter)
+            if self._search.is_active():
+                found = self._search.take(endpoint, timeout, interrupter)
+                sent, timeout = _now(), max(timeout, 1.5 * self._search.latency)
+                endpoint = endpoint if found else self._best()
+            answer = self.exchange(endpoint, method, body() if callable(body) else body, timeout, interrupter, found=found)
         except ConchError as e:
+            self._update_search(e, sent)
             if e.code not in _REPEAT:
                 self._record_response(endpoint, sent)
             elif not (probe and e.code == "OVERLOADED") and not isinstance(e.__cause__, InterruptedError):
@@ -1591,13 +1736,30 @@ class _Transport:
         self._record_response(endpoint, sent)
         return answer
 
+    def _update_search(self, error: ConchError, sent: float) -> None:
+        """Search after a second without success at a single address, unless attempts fail so quickly that retries are as fast."""
+        if error.code == "OVERLOADED" or self._count_nodes() > 1:
+            self._search.stop()
+        elif error.code in _REPEAT and not isinstance(error.__cause__, InterruptedError):
+            if _now() - sent > _SEARCH_INTERVAL and _now() - min(sent, self._failing_since) >= _FIRST - _TIMER_ERROR:
+                self._search.activate()
+
+    def _probe_new_connection(self, endpoint: str, interrupter: _Interrupter) -> bool:
+        """Report whether a new connection has reached a node with a quorum, and is now idle."""
+        with contextlib.closing(_IdleConnections()) as separate:
+            self.exchange(endpoint, "WhoAmI", {}, _LEAST, interrupter, idle=separate)
+            connection = separate.take(endpoint)
+        if connection:
+            self._idle.put(endpoint, connection)
+        return connection is not None
+
     def best_route(self) -> _Route:
         return self._best(), ""
 
-    def fresh_routes(self) -> List[_Route]:
+    def fresh_routes(self, copies: int) -> List[_Route]:
         """Give up the connections that may have stalled, and return a route to each node, the best first.
 
-        A single node gets two routes. It may be a round-robin load balancer, where two consecutive connections reach different nodes.
+        A single address gets a route for each copy. It may be a load balancer, which picks a node for each connection.
         """
         best = self._best()
         _disrupted[best] = _now()
@@ -1606,7 +1768,7 @@ class _Transport:
         for endpoint in dict.fromkeys([best, *self.endpoints]):
             addresses = [_format_address(a[4]) for a in _best_addresses(endpoint)]
             routes += [(endpoint, address) for address in addresses or [""]]
-        return routes if len(routes) > 1 else routes * 2
+        return routes if len(routes) > 1 else routes * copies
 
     def keep_alive(self, route: _Route, body: Mapping[str, Any], timeout: float, interrupter: _Interrupter) -> Dict[str, Any]:
         """Send a keep-alive to one node. Silence is no failure of that node."""
@@ -1651,6 +1813,7 @@ class _Transport:
     def _record_response(self, endpoint: str, sent: float) -> None:
         self.served, self._failing_since = _now(), math.inf
         self.latency = max(self.served - sent, self.latency / 2)
+        self._search.wake()
         before, self._serving = self._serving, endpoint
         if before and before != endpoint:
             _log_later(logging.INFO, "switched from node %s to node %s", before, endpoint)
@@ -1692,16 +1855,18 @@ class _Transport:
     def exchange(
         self, endpoint: str, method: str, body: Optional[Mapping[str, Any]], timeout: float,
         interrupter: Optional[_Interrupter] = None, polling: bool = False, idle: Optional[_IdleConnections] = None, only: str = "",
+        found: Optional[_Connection] = None,
     ) -> Dict[str, Any]:
         """Send a request to one node, and return its response.
 
         idle replaces the client's own idle connections. With only, the request takes a new connection to that address.
+        With found, the request takes that connection.
         The Host header has the endpoint's name, by which a proxy may route. A node that does not know the name gets its IP address.
         """
         request = endpoint, method, body, timeout, interrupter, polling, idle, only
         host_as_address = body is None and endpoint in self._unknown_hosts
         try:
-            return self._round_trip(*request, host_as_address)
+            return self._round_trip(*request, host_as_address, found)
         except ConchError as e:
             if body is not None or host_as_address or e.code != "PERMISSION_DENIED" or "--allow-host" not in e.message:
                 raise
@@ -1720,6 +1885,7 @@ class _Transport:
     def _round_trip(
         self, endpoint: str, method: str, body: Optional[Mapping[str, Any]], timeout: float,
         interrupter: Optional[_Interrupter], polling: bool, idle: Optional[_IdleConnections], only: str, host_as_address: bool,
+        found: Optional[_Connection] = None,
     ) -> Dict[str, Any]:
         if self._process != os.getpid():
             raise _forked()
@@ -1731,17 +1897,17 @@ class _Transport:
         idle = idle or (self._idle_polls if optional else self._idle)
         try:
             headers = self._headers(endpoint)
-            kept = None if only else idle.take(endpoint)
+            kept = None if only else found or idle.take(endpoint)
             tls = None if kept else self.credentials.tls()
         except (OSError, ValueError) as e:  # they are being renewed
             raise ConchError("UNAVAILABLE", f"the access token or the certificate cannot be read: {e}") from e
         connection, address = kept, ""
         try:
-            connection = connection or _connect(endpoint, timeout, tls, optional, only)
+            connection = connection or _connect(endpoint, timeout, tls, optional, only, interrupter)
             address = connection.address
             if host_as_address:
                 headers["Host"] = address
-            with interrupter.attached(connection) if interrupter else contextlib.nullcontext():
+            with interrupter.attached(connection.stream.shut_down) if interrupter else contextlib.nullcontext():
                 status, text = connection.request(verb, _in_cell(path, self.cell), headers, data, timeout)
         except BaseException as e:
             if connection:
@@ -1770,7 +1936,7 @@ class _Transport:
             else:
                 connection.close()
             if self.closed.is_set:  # after put, because the client may be closed at any moment
-                idle.close()
+                self.close_idle()
 
     def _headers(self, endpoint: str) -> Dict[str, str]:
         host = endpoint if endpoint.isascii() else f"{_host_of(endpoint).encode('idna').decode()}:{endpoint.rpartition(':')[2]}"
@@ -1799,6 +1965,7 @@ class _Transport:
             named = _read_endpoints(",".join(answer["endpoints"]))
             ordered = [*(e for e in self._listed if e in named), *named, *self.endpoints]
             self.endpoints = list(dict.fromkeys(ordered))[:_MAX_NODES]
+            self._search.stop()
             raise ConchError("UNAVAILABLE", answer["message"], answer)
         if answer.get("code") == "INVALID_ARGUMENT":
             unknown = re.search(r'^(?:unknown rpc:|the body of .* unknown field) "[^"]*"', answer["message"])
@@ -2129,6 +2296,8 @@ _MAX_KEEP_ALIVES = 1024  # sessions in one request, as the cluster allows
 _MAX_COMPARES = 128  # in one transaction, as the cluster allows
 _MAX_UPKEEP = 64  # keep-alives in flight, of which there is one for each TTL, and the probe
 _MAX_COPIES = 7  # of one keep-alive
+_FAILED_COPIES = 2  # to a single address after a failed keep-alive
+_OVERDUE_COPIES = 4  # the same after the first overdue keep-alive, which leaves time for few others
 _MAX_OPENING_COPIES = 2  # for a session that is being opened, because each of those has keep-alives of its own
 
 
@@ -2141,7 +2310,7 @@ class _Sessions:
         self._pool = _Pool(_MAX_UPKEEP, _LONG_LINGER)
         self._copies = _Pool(_MAX_COPIES * _MAX_UPKEEP, _LONG_LINGER)  # of keep-alives
         self._expiry = _CredentialExpiry(transport)
-        self._last_failed = False  # the last keep-alive may have gone to a node that hangs or is cut off
+        self._next_copies = 1  # of the next keep-alive to a single address; more than 1 after a failed or overdue keep-alive
         self._running: Dict[Optional[float], _Job[None]] = {}  # by TTL for keep-alives, and None for the probe
         self._numbers = itertools.count(1)  # of keep-alives
         self._probe_due = 0.0
@@ -2179,9 +2348,9 @@ class _Sessions:
 
         False: the keep-alive has failed or is overdue, and the next one is due. The response to an overdue keep-alive still counts.
         """
-        ttl, transport = observers[0].hold.ttl, self._transport
+        ttl, transport, copies = observers[0].hold.ttl, self._transport, self._next_copies
         overdue = _now() + min(ttl / 3, max(ttl / 6, 2 * transport.latency))
-        routes = transport.fresh_routes()[:max_copies] if self._last_failed else [transport.best_route()]
+        routes = transport.fresh_routes(copies)[:max_copies] if copies > 1 else [transport.best_route()]
         batches = [
             _KeepAlive(transport, self._lookups, observers[i : i + _MAX_KEEP_ALIVES], next(self._numbers), routes)
             for i in range(0, len(observers), _MAX_KEEP_ALIVES)
@@ -2192,7 +2361,7 @@ class _Sessions:
             batch.decided.wait(overdue - _now())
             batch.end_when_useless(self._copies)
         failed = next((batch for batch in batches if not batch.answered), None)
-        self._last_failed = failed is not None
+        self._next_copies = min(max(_OVERDUE_COPIES, 2 * copies), _MAX_COPIES) if failed else 1
         if failed and failed.decided.is_set and not failed.answered:
             self._handle_failure(failed)
             _pause(_jitter(min(1.0, ttl / 20)))
@@ -2200,8 +2369,9 @@ class _Sessions:
 
     def _handle_failure(self, failed: _KeepAlive) -> None:
         error = failed.error
+        self._next_copies = _FAILED_COPIES
         if error and error.code == "OVERLOADED":
-            self._last_failed = False
+            self._next_copies = 1
         elif error and error.code not in _RENEWED:
             for observer in failed.observers:
                 observer.hold.end(error.code, error.message)

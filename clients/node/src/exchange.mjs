@@ -36,6 +36,14 @@ export function closeIdleConnections({ host, port }) {
   }
 }
 
+/** Reports whether a request would reuse a connection. @param {Endpoint} endpoint @param {{ contextID?: number }} [tls] */
+export function hasIdleConnection({ host, port }, tls) {
+  return Object.entries((tls ? requestPool.https : requestPool.http).freeSockets).some(([name, sockets = []]) => {
+    const matches = name.startsWith(`${host}:${port}:`) && (!tls || name.endsWith(`:${tls.contextID}`));
+    return matches && sockets.some((socket) => !socket.destroyed);
+  });
+}
+
 /** The client has ended a request without a response. */
 export class Abandoned extends Error {}
 

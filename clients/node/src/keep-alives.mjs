@@ -13,6 +13,8 @@ import { pollSilenceMs } from "./transport.mjs";
 export const safeFraction = 0.9; // the part of the TTL in which the holder may rely on its session
 const maxKeepAlives = 1024; // sessions in one request, as the cluster allows
 const maxCopies = 7; // of one keep-alive
+const failedCopies = 2; // to a single address after a failed keep-alive
+const overdueCopies = 4; // the same after the first overdue keep-alive, which leaves time for few others
 const maxOpeningCopies = 2; // for a session that is being opened, because each of those has keep-alives of its own
 
 /** Keeps the sessions of a client alive, with few requests however many sessions there are. */
@@ -20,7 +22,7 @@ export class KeepAlives {
   #transport;
   #monitor;
   #number = 0; // of the last keep-alive
-  #lastFailed = false; // the last keep-alive may have gone to a node that hangs or is cut off
+  #nextCopies = 1; // of the next keep-alive to a single address; more than 1 after a failed or overdue keep-alive
   /** @type {Map<number, Set<Hold>>} */
   #groups = new Map(); // by TTL, with a loop each
 
@@ -51,15 +53,16 @@ export class KeepAlives {
   async renew(holds, background) {
     const [{ ttlMs }] = holds;
     const transport = this.#transport;
-    const routes = this.#lastFailed ? transport.freshRoutes().slice(0, background ? maxCopies : maxOpeningCopies) : [transport.bestRoute()];
+    const copies = this.#nextCopies;
+    const routes = copies > 1 ? transport.freshRoutes(copies).slice(0, background ? maxCopies : maxOpeningCopies) : [transport.bestRoute()];
     const overdueMs = Math.min(ttlMs / 3, Math.max(ttlMs / 6, 2 * transport.latencyMs));
     const decided = new AbortController();
     try {
       const renewed = await Promise.race([this.#send(holds, routes), pause(overdueMs, decided.signal, background)]);
-      this.#lastFailed = !renewed;
+      this.#nextCopies = renewed ? 1 : Math.min(Math.max(overdueCopies, 2 * copies), maxCopies);
       return Boolean(renewed);
     } catch (/** @type {any} */ error) {
-      this.#lastFailed = !isOverloaded(error);
+      this.#nextCopies = isOverloaded(error) ? 1 : failedCopies;
       if (!isTransient(error)) for (const hold of holds) hold.end(error.code, error.details?.message ?? error.message);
       await pause(jitter(Math.min(1000, ttlMs / 20)), undefined, background);
       return false;

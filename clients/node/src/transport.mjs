@@ -2,9 +2,10 @@
 
 import { Route, addressesOf, lastDisruption, lastFailure, markDisrupted, markFailed, markServing } from "./addresses.mjs";
 import { parseEndpoints } from "./config.mjs";
+import { ConnectionSearch, searchIntervalMs } from "./connection-search.mjs";
 import { ConchError, describeSilence, isOverloaded, isRetryable, messageOf } from "./errors.mjs";
-import { Abandoned, Exchange, closeIdleConnections } from "./exchange.mjs";
-import { jitter, now, pause } from "./timing.mjs";
+import { Abandoned, Exchange, closeIdleConnections, hasIdleConnection } from "./exchange.mjs";
+import { clockErrorMs, jitter, now, pause } from "./timing.mjs";
 import { isRepeatable, parseResponse, responseError, rpcPath } from "./wire.mjs";
 
 /** @import { Config, Endpoint } from "./config.mjs" */
@@ -53,6 +54,10 @@ export class Transport {
   #gaveUpAt = -Infinity; // when a request last failed because no node decided it in time
   #failingSince = Infinity; // when the first request failed after the last decided one
   #probingEarlier = false; // an endpoint that is listed before the one in use is being probed
+  #search = new ConnectionSearch(
+    () => this.#hasIdleConnection(),
+    (signal) => this.#probeNewConnection(signal),
+  );
 
   /** @param {Config} config @param {Limits} limits @param {(message: string) => void} log Reports a change of the node. */
   constructor(config, limits, log) {
@@ -79,7 +84,7 @@ export class Transport {
         const sent = now();
         const attemptMs = Math.max(50, Math.min(timeoutMs / 3, this.timeoutMs(failures), silentUntil() - sent));
         try {
-          return await this.attempt(method, typeof body === "function" ? body() : body, attemptMs, { signal });
+          return await this.attempt(method, body, attemptMs, { signal });
         } catch (/** @type {any} */ error) {
           if (!isRetryable(error)) throw error;
           const endpoint = error.message.split(" ")[0];
@@ -136,24 +141,33 @@ export class Transport {
 
   /**
    * Sends a request once, to the best node. If that node fails, the next request goes to another node.
-   * @param {string} method @param {object | undefined} body @param {number} timeoutMs
+   * During a connection search, the timeout applies first to the wait for a connection, and then to the request.
+   * @param {string} method @param {object | (() => object) | undefined} body @param {number} timeoutMs
    * @param {object} [options]
    * @param {AbortSignal} [options.signal]
    * @param {boolean} [options.background] The request does not keep the process alive.
    * @param {(error: unknown) => boolean} [options.harmless] Reports whether a retryable error is no failure of the node.
-   * @param {Route} [options.route] Replaces the best node.
+   * @param {Route} [options.route] Replaces the best node. The request does not wait for a connection search.
    */
   async attempt(method, body, timeoutMs, { signal, background, harmless, route } = {}) {
-    const endpoint = route?.endpoint ?? this.#bestEndpoint();
+    let endpoint = route?.endpoint ?? this.#bestEndpoint();
     const exchange = new Exchange(signal, background);
     exchange.pinned = route?.pinned;
-    const sent = now();
+    let sent = now();
+    const send = (limitMs = timeoutMs) => this.#send(endpoint, method, typeof body === "function" ? body() : body, limitMs, exchange);
+    const sendAfterSearch = async () => {
+      endpoint = this.#bestEndpoint();
+      sent = now();
+      return send(Math.max(timeoutMs, 1.5 * this.#search.latencyMs));
+    };
     try {
-      const response = await this.#send(endpoint, method, body, timeoutMs, exchange);
+      const searching = !route && this.#search.isActive();
+      const response = await (searching ? this.#search.whenConnected(sendAfterSearch, endpoint, timeoutMs, exchange) : send());
       this.#recordDecision(endpoint, sent);
       return response;
     } catch (error) {
       if (isRetryable(error) && !harmless?.(error)) this.#recordFailure(endpoint, exchange, error);
+      if (isRetryable(error) && !route) this.#updateSearch(error, sent);
       if (!isRetryable(error) && !signal?.aborted) this.#recordDecision(endpoint, sent);
       throw error;
     }
@@ -206,8 +220,7 @@ export class Transport {
   timeoutMs(failures = 0) {
     const baseMs = Math.min(Math.max(firstTimeoutMs, 2 * this.latencyMs), silenceTimeoutMs / 2);
     if (!failures) return baseMs;
-    const nodes = this.#endpoints.reduce((sum, endpoint) => sum + (addressesOf(endpoint).length || 1), 0);
-    return baseMs * 2 ** Math.min(Math.floor(failures / nodes), 6);
+    return baseMs * 2 ** Math.min(Math.floor(failures / this.#countNodes()), 6);
   }
 
   closeIdleConnections() {
@@ -219,10 +232,11 @@ export class Transport {
   }
 
   /**
-   * Gives up the connections that may have stalled, and returns a route to each node, the best first. A single node gets two routes,
-   * because it may be a round-robin load balancer, where two consecutive connections reach different nodes.
+   * Gives up the connections that may have stalled, and returns a route to each node, the best first. A single address gets a route
+   * for each copy, because it may be a load balancer, which picks a node for each connection.
+   * @param {number} copies
    */
-  freshRoutes() {
+  freshRoutes(copies) {
     const best = this.#bestEndpoint();
     markDisrupted(best);
     this.closeIdleConnections();
@@ -230,13 +244,48 @@ export class Transport {
       const addresses = addressesOf(endpoint);
       return addresses.length > 1 ? addresses.map((pinned) => new Route(endpoint, pinned)) : [new Route(endpoint)];
     });
-    return routes.length > 1 ? routes : [routes[0], new Route(best)];
+    return routes.length > 1 ? routes : Array.from({ length: copies }, () => new Route(best));
   }
 
   /** Forgets the failures of a node that has responded, and avoids slower nodes. @param {Route} route @param {Iterable<Route>} slower */
   prefer(route, slower) {
     for (const { endpoint, pinned } of slower) markFailed(endpoint, pinned?.address);
     markServing(route.endpoint, route.pinned?.address);
+  }
+
+  #countNodes() {
+    return this.#endpoints.reduce((sum, endpoint) => sum + (addressesOf(endpoint).length || 1), 0);
+  }
+
+  /**
+   * Searches after a second without success at a single address, unless attempts fail so quickly that retries are as fast.
+   * @param {unknown} error @param {number} sent
+   */
+  #updateSearch(error, sent) {
+    const failingMs = now() - Math.min(sent, this.#failingSince);
+    if (isOverloaded(error) || this.#countNodes() > 1) this.#search.stop();
+    else if (now() - sent > searchIntervalMs && failingMs >= firstTimeoutMs - clockErrorMs) this.#search.activate();
+  }
+
+  #hasIdleConnection() {
+    const endpoint = this.#bestEndpoint();
+    try {
+      return hasIdleConnection(endpoint, this.#config.credentialsFor(endpoint).tls);
+    } catch {
+      return false; // the next probe reports that the credentials cannot be read
+    }
+  }
+
+  /** Sends a read that only a node with a quorum responds to. No connection is idle, so it opens one. @param {AbortSignal} signal */
+  async #probeNewConnection(signal) {
+    const endpoint = this.#bestEndpoint();
+    try {
+      await this.#send(endpoint, "WhoAmI", {}, silenceTimeoutMs, new Exchange(signal, true));
+    } catch (/** @type {any} */ error) {
+      const fromBadNode = isRetryable(error) && !isOverloaded(error) && !error.cause;
+      if (fromBadNode) closeIdleConnections(endpoint); // the response has left its connection in the pool
+      throw error;
+    }
   }
 
   /** Returns the node that never failed, or whose last failure is the oldest. */
@@ -263,6 +312,7 @@ export class Transport {
     this.#failingSince = Infinity;
     this.decidedAt = now();
     this.latencyMs = Math.max(this.decidedAt - sent, this.latencyMs / 2);
+    this.#search.wake();
     if (endpoint !== this.#endpoints[0] && !this.#probingEarlier) this.#probeEarlierEndpoint();
   }
 
@@ -310,6 +360,7 @@ export class Transport {
     const hosts = parseEndpoints([...new Set([...configured, ...message.endpoints])].join(","));
     const others = this.#endpoints.filter(({ text }) => !message.endpoints.includes(text));
     this.#endpoints = [...hosts, ...others].slice(0, maxEndpoints);
+    this.#search.stop();
     throw new ConchError("UNAVAILABLE", message.message, message);
   }
 

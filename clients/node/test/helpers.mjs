@@ -5,13 +5,15 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
+import { ConnectionSearch } from "../src/connection-search.mjs";
 import { Core } from "../src/core.mjs";
 import { take } from "../src/take.mjs";
 import { Transport } from "../src/transport.mjs";
 
-// A busy machine must not look like a node that hangs, so these timeouts replace the client's own.
+// A busy machine must not look like a node that hangs, so these timeouts replace the client's own, and no search starts.
 const responseTimeoutMs = 60_000;
 const { attempt } = Transport.prototype;
+ConnectionSearch.prototype.activate = () => {};
 Transport.prototype.timeoutMs = () => responseTimeoutMs;
 Transport.prototype.attempt = function (method, body, _, options) {
   return attempt.call(this, method, body, responseTimeoutMs, options);

@@ -59,7 +59,7 @@ def test_a_poll_leaves_the_idle_connection_to_the_release(name):
     python(COUNTERS + f"""
 conch._sessions._PROBE = 600
 with conch.lock("{name}", ttl=600) as lock:
-    until(lambda: lock._hold().observer.interrupter._connection)
+    until(lambda: lock._hold().observer.interrupter._abort and events.count("connection") > 1)
 assert events.count("connection") == 2, events
 """)
 

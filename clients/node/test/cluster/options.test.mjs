@@ -37,7 +37,7 @@ test("an option that the node ignores is reported", async () => {
   const withoutLimit = ({ acquire, ...body }) => ({ ...body, atMostMs: undefined, acquire: acquire && withoutLimit(acquire) });
   for (const name of ["attempt", "poll"]) {
     const send = transport[name].bind(transport);
-    transport[name] = (method, body, ...rest) => send(method, body && withoutLimit(body), ...rest);
+    transport[name] = (method, body, ...rest) => send(method, body && withoutLimit(typeof body === "function" ? body() : body), ...rest);
   }
   await assert.rejects(client.lock("options", { atMostMs: 60_000 }), { code: "NOT_ENABLED" });
   await conch.lock("options", { waitMs: 0 }, () => {});

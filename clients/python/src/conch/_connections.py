@@ -12,7 +12,7 @@ import socket
 import ssl
 import threading
 from collections import deque
-from typing import Any, Dict, Iterator, List, Mapping, Optional, Tuple, cast
+from typing import Any, Callable, Dict, Iterator, List, Mapping, Optional, Tuple, cast
 
 from ._clock import _now
 from ._events import _Event
@@ -96,27 +96,27 @@ class _Interrupter:
         self.endpoint = ""  # of the last request
         self.sent = 0.0  # when that was sent
         self._lock = threading.RLock()
-        self._connection: Optional[_Connection] = None
+        self._abort: Optional[Callable[[], None]] = None  # ends the request in progress
 
     @contextlib.contextmanager
-    def attached(self, connection: _Connection) -> Iterator[None]:
+    def attached(self, abort: Callable[[], None]) -> Iterator[None]:
         """Let other threads interrupt a request, which then raises InterruptedError."""
-        self._connection = connection
+        self._abort = abort
         if self.stopped.is_set:
             self.interrupt()
         try:
             yield
         finally:
             with self._lock:
-                interrupted, self._connection = self._connection is None, None
+                interrupted, self._abort = self._abort is None, None
             if interrupted:
                 raise InterruptedError("the request was interrupted")
 
     def interrupt(self) -> None:
         with self._lock:
-            connection, self._connection = self._connection, None
-            if connection:
-                connection.stream.shut_down()
+            abort, self._abort = self._abort, None
+            if abort:
+                abort()
 
 
 def _look_up(endpoint: str, timeout: float) -> None:
@@ -140,7 +140,10 @@ def _look_up(endpoint: str, timeout: float) -> None:
     done.wait(timeout)
 
 
-def _connect(endpoint: str, timeout: float, tls: Optional[ssl.SSLContext], optional: bool, only: str = "") -> _Connection:
+def _connect(
+    endpoint: str, timeout: float, tls: Optional[ssl.SSLContext], optional: bool, only: str = "",
+    interrupter: Optional[_Interrupter] = None,
+) -> _Connection:
     """Connect to the best address of a node, or only to one. An optional connection takes none of the last quarter of the file descriptors."""
     if endpoint not in _addresses:
         _look_up(endpoint, timeout)
@@ -159,10 +162,14 @@ def _connect(endpoint: str, timeout: float, tls: Optional[ssl.SSLContext], optio
             raise _OutOfDescriptors
         try:
             connection.stream.set_timeout(timeout)
-            connection.stream.connect(address)
-            if tls:
-                connection.stream.start_tls(tls, _host_of(endpoint))
+            with interrupter.attached(connection.stream.shut_down) if interrupter else contextlib.nullcontext():
+                connection.stream.connect(address)
+                if tls:
+                    connection.stream.start_tls(tls, _host_of(endpoint))
             return connection
+        except InterruptedError:
+            connection.close()
+            raise
         except (OSError, ValueError) as e:
             connection.close()
             _failed_addresses[connection.address] = _now()

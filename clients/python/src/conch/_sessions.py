@@ -22,6 +22,8 @@ _MAX_KEEP_ALIVES = 1024  # sessions in one request, as the cluster allows
 _MAX_COMPARES = 128  # in one transaction, as the cluster allows
 _MAX_UPKEEP = 64  # keep-alives in flight, of which there is one for each TTL, and the probe
 _MAX_COPIES = 7  # of one keep-alive
+_FAILED_COPIES = 2  # to a single address after a failed keep-alive
+_OVERDUE_COPIES = 4  # the same after the first overdue keep-alive, which leaves time for few others
 _MAX_OPENING_COPIES = 2  # for a session that is being opened, because each of those has keep-alives of its own
 
 
@@ -34,7 +36,7 @@ class _Sessions:
         self._pool = _Pool(_MAX_UPKEEP, _LONG_LINGER)
         self._copies = _Pool(_MAX_COPIES * _MAX_UPKEEP, _LONG_LINGER)  # of keep-alives
         self._expiry = _CredentialExpiry(transport)
-        self._last_failed = False  # the last keep-alive may have gone to a node that hangs or is cut off
+        self._next_copies = 1  # of the next keep-alive to a single address; more than 1 after a failed or overdue keep-alive
         self._running: Dict[Optional[float], _Job[None]] = {}  # by TTL for keep-alives, and None for the probe
         self._numbers = itertools.count(1)  # of keep-alives
         self._probe_due = 0.0
@@ -72,9 +74,9 @@ class _Sessions:
 
         False: the keep-alive has failed or is overdue, and the next one is due. The response to an overdue keep-alive still counts.
         """
-        ttl, transport = observers[0].hold.ttl, self._transport
+        ttl, transport, copies = observers[0].hold.ttl, self._transport, self._next_copies
         overdue = _now() + min(ttl / 3, max(ttl / 6, 2 * transport.latency))
-        routes = transport.fresh_routes()[:max_copies] if self._last_failed else [transport.best_route()]
+        routes = transport.fresh_routes(copies)[:max_copies] if copies > 1 else [transport.best_route()]
         batches = [
             _KeepAlive(transport, self._lookups, observers[i : i + _MAX_KEEP_ALIVES], next(self._numbers), routes)
             for i in range(0, len(observers), _MAX_KEEP_ALIVES)
@@ -85,7 +87,7 @@ class _Sessions:
             batch.decided.wait(overdue - _now())
             batch.end_when_useless(self._copies)
         failed = next((batch for batch in batches if not batch.answered), None)
-        self._last_failed = failed is not None
+        self._next_copies = min(max(_OVERDUE_COPIES, 2 * copies), _MAX_COPIES) if failed else 1
         if failed and failed.decided.is_set and not failed.answered:
             self._handle_failure(failed)
             _pause(_jitter(min(1.0, ttl / 20)))
@@ -93,8 +95,9 @@ class _Sessions:
 
     def _handle_failure(self, failed: _KeepAlive) -> None:
         error = failed.error
+        self._next_copies = _FAILED_COPIES
         if error and error.code == "OVERLOADED":
-            self._last_failed = False
+            self._next_copies = 1
         elif error and error.code not in _RENEWED:
             for observer in failed.observers:
                 observer.hold.end(error.code, error.message)

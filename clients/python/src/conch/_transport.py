@@ -17,10 +17,12 @@ from typing import Any, Callable, Dict, List, Mapping, Optional, Set, Tuple, Uni
 
 from ._clock import _now, _random
 from ._config import _Credentials, _read_endpoints
+from ._connection_search import _SEARCH_INTERVAL, _ConnectionSearch
 from ._connections import (
     _addresses,
     _best_addresses,
     _connect,
+    _Connection,
     _disrupted,
     _failed,
     _failed_addresses,
@@ -40,6 +42,7 @@ _Body = Union[Mapping[str, Any], Callable[[], Mapping[str, Any]], None]  # a fun
 _Route = Tuple[str, str]  # an endpoint, and one address of its name or "" for the best
 _SLOW_LINK = 400 << 10  # bytes per second that the worst supported link achieves in a bad case
 _MAX_RETRY_AFTER = 1.0  # seconds by which an overloaded node can extend a pause
+_TIMER_ERROR = 0.02  # seconds by which a timeout may end early
 _MAX_NODES = 128  # that a client knows of
 _RETURN_INTERVAL = 30.0  # seconds after a node's failure, and between the checks whether the node serves again
 _NEWER_SERVICES = {"ResizeSemaphore": "Locks", "PlanRun": "Jobs"}  # by method
@@ -84,6 +87,8 @@ class _Transport:
         self._idle_polls = _IdleConnections()
         for idle in self._idle, self._idle_polls:
             weakref.finalize(self, idle.close)  # unlike __del__, it runs before the sockets of a reference cycle are collected
+        transport = weakref.proxy(self)  # without a reference cycle, a dropped client closes its connections at once
+        self._search = _ConnectionSearch(self._idle, functools.partial(_Transport._probe_new_connection, transport))
 
     def close_idle(self) -> None:
         self._idle.close()
@@ -115,7 +120,7 @@ class _Transport:
             sent = _now()
             timeout = max(0.05, min(limit / 3, self.timeout(tries), max(start, self._heard) + _LEAST - sent))
             try:
-                return self.attempt(method, body() if callable(body) else body, timeout, interrupter=interrupter)
+                return self.attempt(method, body, timeout, interrupter=interrupter)
             except ConchError as e:
                 if e.code not in _REPEAT or (stop and stop.is_set):
                     raise
@@ -161,21 +166,28 @@ class _Transport:
 
     def timeout(self, tries: int = 0) -> float:
         """Return the seconds to wait for a response after so many failed attempts. They double once all nodes were tried."""
-        nodes = sum(len(_addresses.get(e) or [e]) for e in self.endpoints)
-        return min(max(_FIRST, 2 * self.latency), _LEAST / 2) * 2.0 ** min(tries // nodes, 6)
+        return min(max(_FIRST, 2 * self.latency), _LEAST / 2) * 2.0 ** min(tries // self._count_nodes(), 6)
+
+    def _count_nodes(self) -> int:
+        return sum(len(_addresses.get(e) or [e]) for e in self.endpoints)
 
     def attempt(
-        self, method: str, body: Optional[Mapping[str, Any]], timeout: float, probe: bool = False,
-        interrupter: Optional[_Interrupter] = None,
+        self, method: str, body: _Body, timeout: float, probe: bool = False, interrupter: Optional[_Interrupter] = None,
     ) -> Dict[str, Any]:
         """Call the best node, or read a path of it (no body). If it fails, the next request goes to another one.
 
         A node that rejects a probe with OVERLOADED has not failed.
+        During a connection search, the timeout applies first to the wait for a connection, and then to the request.
         """
-        endpoint, sent = self._best(), _now()
+        endpoint, sent, found = self._best(), _now(), None
         try:
-            answer = self.exchange(endpoint, method, body, timeout, interrupter)
+            if self._search.is_active():
+                found = self._search.take(endpoint, timeout, interrupter)
+                sent, timeout = _now(), max(timeout, 1.5 * self._search.latency)
+                endpoint = endpoint if found else self._best()
+            answer = self.exchange(endpoint, method, body() if callable(body) else body, timeout, interrupter, found=found)
         except ConchError as e:
+            self._update_search(e, sent)
             if e.code not in _REPEAT:
                 self._record_response(endpoint, sent)
             elif not (probe and e.code == "OVERLOADED") and not isinstance(e.__cause__, InterruptedError):
@@ -184,13 +196,30 @@ class _Transport:
         self._record_response(endpoint, sent)
         return answer
 
+    def _update_search(self, error: ConchError, sent: float) -> None:
+        """Search after a second without success at a single address, unless attempts fail so quickly that retries are as fast."""
+        if error.code == "OVERLOADED" or self._count_nodes() > 1:
+            self._search.stop()
+        elif error.code in _REPEAT and not isinstance(error.__cause__, InterruptedError):
+            if _now() - sent > _SEARCH_INTERVAL and _now() - min(sent, self._failing_since) >= _FIRST - _TIMER_ERROR:
+                self._search.activate()
+
+    def _probe_new_connection(self, endpoint: str, interrupter: _Interrupter) -> bool:
+        """Report whether a new connection has reached a node with a quorum, and is now idle."""
+        with contextlib.closing(_IdleConnections()) as separate:
+            self.exchange(endpoint, "WhoAmI", {}, _LEAST, interrupter, idle=separate)
+            connection = separate.take(endpoint)
+        if connection:
+            self._idle.put(endpoint, connection)
+        return connection is not None
+
     def best_route(self) -> _Route:
         return self._best(), ""
 
-    def fresh_routes(self) -> List[_Route]:
+    def fresh_routes(self, copies: int) -> List[_Route]:
         """Give up the connections that may have stalled, and return a route to each node, the best first.
 
-        A single node gets two routes. It may be a round-robin load balancer, where two consecutive connections reach different nodes.
+        A single address gets a route for each copy. It may be a load balancer, which picks a node for each connection.
         """
         best = self._best()
         _disrupted[best] = _now()
@@ -199,7 +228,7 @@ class _Transport:
         for endpoint in dict.fromkeys([best, *self.endpoints]):
             addresses = [_format_address(a[4]) for a in _best_addresses(endpoint)]
             routes += [(endpoint, address) for address in addresses or [""]]
-        return routes if len(routes) > 1 else routes * 2
+        return routes if len(routes) > 1 else routes * copies
 
     def keep_alive(self, route: _Route, body: Mapping[str, Any], timeout: float, interrupter: _Interrupter) -> Dict[str, Any]:
         """Send a keep-alive to one node. Silence is no failure of that node."""
@@ -244,6 +273,7 @@ class _Transport:
     def _record_response(self, endpoint: str, sent: float) -> None:
         self.served, self._failing_since = _now(), math.inf
         self.latency = max(self.served - sent, self.latency / 2)
+        self._search.wake()
         before, self._serving = self._serving, endpoint
         if before and before != endpoint:
             _log_later(logging.INFO, "switched from node %s to node %s", before, endpoint)
@@ -285,16 +315,18 @@ class _Transport:
     def exchange(
         self, endpoint: str, method: str, body: Optional[Mapping[str, Any]], timeout: float,
         interrupter: Optional[_Interrupter] = None, polling: bool = False, idle: Optional[_IdleConnections] = None, only: str = "",
+        found: Optional[_Connection] = None,
     ) -> Dict[str, Any]:
         """Send a request to one node, and return its response.
 
         idle replaces the client's own idle connections. With only, the request takes a new connection to that address.
+        With found, the request takes that connection.
         The Host header has the endpoint's name, by which a proxy may route. A node that does not know the name gets its IP address.
         """
         request = endpoint, method, body, timeout, interrupter, polling, idle, only
         host_as_address = body is None and endpoint in self._unknown_hosts
         try:
-            return self._round_trip(*request, host_as_address)
+            return self._round_trip(*request, host_as_address, found)
         except ConchError as e:
             if body is not None or host_as_address or e.code != "PERMISSION_DENIED" or "--allow-host" not in e.message:
                 raise
@@ -313,6 +345,7 @@ class _Transport:
     def _round_trip(
         self, endpoint: str, method: str, body: Optional[Mapping[str, Any]], timeout: float,
         interrupter: Optional[_Interrupter], polling: bool, idle: Optional[_IdleConnections], only: str, host_as_address: bool,
+        found: Optional[_Connection] = None,
     ) -> Dict[str, Any]:
         if self._process != os.getpid():
             raise _forked()
@@ -324,17 +357,17 @@ class _Transport:
         idle = idle or (self._idle_polls if optional else self._idle)
         try:
             headers = self._headers(endpoint)
-            kept = None if only else idle.take(endpoint)
+            kept = None if only else found or idle.take(endpoint)
             tls = None if kept else self.credentials.tls()
         except (OSError, ValueError) as e:  # they are being renewed
             raise ConchError("UNAVAILABLE", f"the access token or the certificate cannot be read: {e}") from e
         connection, address = kept, ""
         try:
-            connection = connection or _connect(endpoint, timeout, tls, optional, only)
+            connection = connection or _connect(endpoint, timeout, tls, optional, only, interrupter)
             address = connection.address
             if host_as_address:
                 headers["Host"] = address
-            with interrupter.attached(connection) if interrupter else contextlib.nullcontext():
+            with interrupter.attached(connection.stream.shut_down) if interrupter else contextlib.nullcontext():
                 status, text = connection.request(verb, _in_cell(path, self.cell), headers, data, timeout)
         except BaseException as e:
             if connection:
@@ -363,7 +396,7 @@ class _Transport:
             else:
                 connection.close()
             if self.closed.is_set:  # after put, because the client may be closed at any moment
-                idle.close()
+                self.close_idle()
 
     def _headers(self, endpoint: str) -> Dict[str, str]:
         host = endpoint if endpoint.isascii() else f"{_host_of(endpoint).encode('idna').decode()}:{endpoint.rpartition(':')[2]}"
@@ -392,6 +425,7 @@ class _Transport:
             named = _read_endpoints(",".join(answer["endpoints"]))
             ordered = [*(e for e in self._listed if e in named), *named, *self.endpoints]
             self.endpoints = list(dict.fromkeys(ordered))[:_MAX_NODES]
+            self._search.stop()
             raise ConchError("UNAVAILABLE", answer["message"], answer)
         if answer.get("code") == "INVALID_ARGUMENT":
             unknown = re.search(r'^(?:unknown rpc:|the body of .* unknown field) "[^"]*"', answer["message"])

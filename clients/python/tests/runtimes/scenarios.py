@@ -203,7 +203,7 @@ def child_takes_no_response_of_the_parent():
     conch._acquisition._PROBE_TIMEOUT = 600
     assert blocker.acquire()
     join = runtime.spawn(lambda: claims.append(error_code(waiter.acquire)))
-    until(lambda: shown(NAME).get("waiterCount") and waiter._hold().observer.interrupter._connection)
+    until(lambda: shown(NAME).get("waiterCount") and waiter._hold().observer.interrupter._abort)
     parent = os.getpid()
 
     def child():
