@@ -18,7 +18,8 @@ func (d *dialer) mayUseBalancer() bool { return len(d.cfg.Endpoints) == 1 }
 // balancer says when a load balancer gets extra connection attempts. They begin soonest if half of a session's TTL is used up.
 func (d *dialer) balancer() failover.Balancer {
 	b := failover.PossibleBalancer(d.cfg.Endpoints)
-	b.Final = isRejection
+	b.AcceptDegraded = d.reconnecting // During an election, no node has a leader, and many clients reconnect.
+	b.Final = func(err error) bool { return d.backingOff || isRejection(err) }
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	switch {

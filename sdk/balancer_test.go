@@ -63,12 +63,30 @@ func TestNewClientGetsPastBadNodeBehindRandomLoadBalancer(t *testing.T) {
 					t.Fatalf("Dial failed after %d connections: %v", balancer.picks.Load(), err)
 				}
 				defer c.Close()
+				if picks := balancer.picks.Load(); name != "cut off" && picks <= unluckyPicks { // That node's hello looks healthy.
+					t.Errorf("Dial settled for the bad node after %d connections, want a good node", picks)
+				}
 				if _, err := c.NewSession(ctx); err != nil {
 					t.Errorf("NewSession failed after %d connections: %v", balancer.picks.Load(), err)
 				}
 			})
 		})
 	}
+}
+
+func TestClientBacksOffFromSingleEndpointThatStaysDown(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var attempts atomic.Int64
+		cfg := newFakeCell(t, "n1:1").clientConfig()
+		cfg.Endpoints, cfg.DialTimeout = []string{"n1:1"}, time.Minute
+		cfg.Dial = func(context.Context, string) (net.Conn, error) {
+			attempts.Add(1)
+			return nil, net.ErrClosed
+		}
+		if _, err := Dial(t.Context(), cfg); err == nil || attempts.Load() > 80 {
+			t.Errorf("Dial returned %v after %d attempts in a minute, want an error after at most 80", err, attempts.Load())
+		}
+	})
 }
 
 // TestHolderGetsPastBadNodeBehindRandomLoadBalancer has the fault begin at each point between two keep-alives. A direct client has

@@ -35,6 +35,7 @@ type dialer struct {
 
 	// Only the connecting goroutine uses these fields.
 	reconnecting bool            // Dial has succeeded
+	backingOff   bool            // connect has tried all endpoints in vain
 	lastFailed   failover.Target // where a connection broke last
 	lastNode     string          // the name of that connection's node; empty if it is unknown
 	timedOut     bool            // that connection's node had stopped responding, so an election has usually finished
@@ -112,6 +113,7 @@ func (d *dialer) dialOnce(ctx context.Context) (*link.Link, error) {
 // still rejected after authTimeout.
 func (d *dialer) connect(ctx context.Context, authTimeout time.Duration) *link.Link {
 	pause, began := newBackoff(50*time.Millisecond, 2*time.Second), d.cfg.Now()
+	defer func() { d.backingOff = false }()
 	open := d.open
 	if d.mayUseBalancer() && d.lastNode != "" {
 		open = d.openAvoidingLastNode
@@ -120,6 +122,7 @@ func (d *dialer) connect(ctx context.Context, authTimeout time.Duration) *link.L
 		if l := d.dialFirst(ctx, d.orderedEndpoints(), open); l != nil {
 			return l
 		}
+		d.backingOff = true
 		open = d.open // A node without a quorum is better than no node.
 		if d.cfg.Now()-began >= authTimeout && d.authError() != nil {
 			return nil

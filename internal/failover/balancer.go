@@ -18,6 +18,8 @@ type Balancer struct {
 	Endpoint string
 	// Delay is how long the first attempts may hang before the extra attempts begin.
 	Delay time.Duration
+	// AcceptDegraded rules out extra attempts after a degraded result. Otherwise they follow each other at once, until Delay is over.
+	AcceptDegraded bool
 	// Final reports whether an error rules out extra attempts. It may be nil.
 	Final func(err error) bool
 }
@@ -35,13 +37,14 @@ func PossibleBalancer(endpoints []string) Balancer {
 type extraAttempts struct {
 	Balancer
 	timer     *time.Timer // fires when the next extra attempt is due
-	addresses []Target    // empty until a pass has resolved the endpoint
-	attempts  int         // at the endpoint, including those of the passes
-	stopped   bool        // an attempt has failed with a final error
+	began     time.Time
+	addresses []Target // empty until a pass has resolved the endpoint
+	attempts  int      // at the endpoint, including those of the passes
+	stopped   bool     // an attempt has failed with a final error
 }
 
 func newExtraAttempts(b Balancer) *extraAttempts {
-	return &extraAttempts{Balancer: b, timer: time.NewTimer(b.Delay)}
+	return &extraAttempts{Balancer: b, began: time.Now(), timer: time.NewTimer(b.Delay)}
 }
 
 func (x *extraAttempts) recordAddresses(resolved []Target) {
@@ -64,8 +67,12 @@ func (x *extraAttempts) hasNext() bool {
 	return len(x.addresses) > 0 && x.attempts < maxBalancerAttempts && !x.stopped
 }
 
-// expedite brings the next extra attempt forward, because all attempts have failed. It returns false if none is left.
-func (x *extraAttempts) expedite() bool {
+// expedite brings the next extra attempt forward, because all attempts have failed or were degraded. It returns false if none is left.
+func (x *extraAttempts) expedite(degraded bool) bool {
+	if degraded {
+		x.timer.Reset(0)
+		return x.hasNext() && !x.AcceptDegraded && time.Since(x.began) < x.Delay
+	}
 	x.timer.Reset(min(time.Duration(x.attempts)*retryStep, extraAttemptInterval))
 	return x.hasNext()
 }

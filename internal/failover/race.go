@@ -7,7 +7,7 @@
 //  2. It resolves a name when the name's turn comes, and tries all its addresses before the next endpoint.
 //  3. If a node redirects to other endpoints, they come next, also while other attempts hang.
 //  4. While an attempt hangs, it goes through the endpoints again every second.
-//  5. If the first attempts hang or fail, it makes extra attempts at an endpoint that may be a [Balancer].
+//  5. If the first attempts hang, fail or are degraded, it makes extra attempts at an endpoint that may be a [Balancer].
 //  6. The first success wins. A degraded success wins only if no better one follows soon.
 package failover
 
@@ -121,7 +121,7 @@ func (s *run[T]) awaitWinner(ctx context.Context) *T {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for ctx.Err() == nil {
-		if len(s.queue) == 0 && len(s.running) == 0 && (s.fallback != nil || !s.extra.expedite()) {
+		if len(s.queue) == 0 && len(s.running) == 0 && !s.extra.expedite(s.fallback != nil) {
 			return nil
 		}
 		select {
