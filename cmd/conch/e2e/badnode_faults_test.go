@@ -92,6 +92,7 @@ const (
 // faultyCluster has three nodes on one port of three loopback addresses. The fault affects the first node.
 type faultyCluster struct {
 	fault     nodeFault
+	faulty    atomic.Bool // the injection of the fault has begun
 	faultyAt  time.Time
 	bad       *cluster.Node
 	addresses []string // the nodes' client addresses
@@ -267,7 +268,7 @@ const (
 const badGateway = "HTTP/1.1 502 Bad Gateway\r\nContent-Type: application/json\r\nConnection: close\r\nContent-Length: 25\r\n\r\n" +
 	`{"message":"Bad Gateway"}`
 
-// faultProxy is a round-robin TCP load balancer without health checks. With one backend it is a proxy that can fail.
+// faultProxy is a TCP load balancer without health checks. With one backend it is a proxy that can fail.
 type faultProxy struct {
 	address string
 	mode    atomic.Int32
@@ -276,7 +277,13 @@ type faultProxy struct {
 	stopForwarding context.CancelFunc
 }
 
+// startFaultProxy starts a proxy that uses its backends in round-robin order.
 func startFaultProxy(t *testing.T, address string, backends ...string) *faultProxy {
+	return startPickingProxy(t, address, func(connection int) string { return backends[connection%len(backends)] })
+}
+
+// startPickingProxy starts a proxy that calls pickBackend for one connection after the other.
+func startPickingProxy(t *testing.T, address string, pickBackend func(connection int) string) *faultProxy {
 	listener, err := net.Listen("tcp", address)
 	must(t, err)
 	p := &faultProxy{address: listener.Addr().String()}
@@ -292,7 +299,8 @@ func startFaultProxy(t *testing.T, address string, backends ...string) *faultPro
 			if err != nil {
 				return
 			}
-			running.Go(func() { p.serveConn(client, backends[i%len(backends)]) })
+			backend := pickBackend(i)
+			running.Go(func() { p.serveConn(client, backend) })
 		}
 	})
 	return p

@@ -18,6 +18,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // route is how one caller reaches the cluster.
@@ -68,6 +69,24 @@ var commonForms = []endpointForm{
 	}},
 }
 
+// unluckyPicks is how often in a row a load balancer may pick the bad node. With three nodes and random picks, as a Kubernetes
+// Service makes them, one caller in 177,000 meets a longer series.
+const unluckyPicks = 10
+
+// startUnluckyBalancer starts a load balancer that picks the bad node before the fault, and for unluckyPicks connections after it.
+func startUnluckyBalancer(owner *testing.T, c *faultyCluster) []string {
+	picks := 0
+	return []string{startPickingProxy(owner, "127.0.0.1:0", func(int) string {
+		if c.faulty.Load() {
+			picks++
+		}
+		if picks <= unluckyPicks {
+			return c.addresses[0]
+		}
+		return c.addresses[1+picks%2]
+	}).address}
+}
+
 // redirectForms list only nodes that lack the caller's cell: the bad node, and a node that redirects.
 var redirectForms = []endpointForm{
 	{name: "bad-first", cell: remoteCell, endpoints: func(_ *testing.T, c *faultyCluster) []string { return c.addresses[:2] }},
@@ -86,10 +105,13 @@ var nodeNameForms = []endpointForm{{name: "node-names", usesNames: true, endpoin
 }}}
 
 func (c *faultyCluster) forms() []endpointForm {
-	if c.fault.forms == nil {
-		return commonForms
+	switch {
+	case c.fault.forms != nil:
+		return c.fault.forms
+	case tier.Includes(tier.Release): // Each caller of this form waits for about 3 s.
+		return append(slices.Clone(commonForms), endpointForm{name: "unlucky-balancer", endpoints: startUnluckyBalancer})
 	}
-	return c.fault.forms
+	return commonForms
 }
 
 // scheme returns how the URLs of the cluster begin.

@@ -72,6 +72,7 @@ func runBadNodeRow(t *testing.T, c *faultyCluster) {
 			}
 		}
 	}
+	c.faulty.Store(true)
 	c.fault.inject(t, c)
 	c.faultyAt = time.Now()
 	runNewCallers(t, c, "early", withJava)
