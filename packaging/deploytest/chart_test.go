@@ -90,7 +90,7 @@ func TestChartValuesReachTheirFields(t *testing.T) {
 func TestChartAcceptsNumbersAndEmptyValuesFromFile(t *testing.T) {
 	programs.Require(t, "helm")
 	const values = `{"quota": 1073741824, "podLabels": {"cost": 12345678, "removed": null},
-"scheme": "", "env": "", "imagePullSecrets": {}, "volumes": {}, "volumeMounts": {}}`
+"zones": false, "scheme": "", "env": "", "imagePullSecrets": {}, "volumes": {}, "volumeMounts": {}}`
 	manifest := runBash(t, chartDir, "helm template locks . -f - <<<'"+values+"'")
 	for text, want := range map[string]bool{`value: "1073741824"`: true, `cost: "12345678"`: true, "removed:": false} {
 		if got := strings.Contains(manifest, text); got != want {

@@ -19,12 +19,12 @@
 {{- $peers := list }}
 {{- range until (int .Values.replicas) }}{{ $peers = append $peers (printf "%s-%d=%s-%d.%s:7754" $name . $name . $domain) }}{{ end }}
 - {name: CONCH_INITIAL_CLUSTER, value: {{ join "," $peers | quote }}}
-{{- if (.Values.zones).enabled }}
+{{- if (.Values.zones | default dict).enabled }}
 - name: CONCH_ZONE
   valueFrom:
     fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}
 {{- end }}
-{{- with (.Values.zones).leader }}
+{{- with (.Values.zones | default dict).leader }}
 - {name: CONCH_LEADER_ZONE, value: {{ quote . }}}
 {{- end }}
 {{- with .Values.quota }}
