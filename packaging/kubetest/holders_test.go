@@ -17,9 +17,12 @@ type holders struct {
 }
 
 // startHolders starts the pod beside conch-0. It needs the page's section "Authenticate pods".
-func startHolders(t testing.TB, k *kubernetes) *holders {
+func startHolders(t testing.TB, k *kubernetes) *holders { return startEditedHolders(t, k, "") }
+
+// startEditedHolders is like startHolders, but first applies a sed script to the manifest.
+func startEditedHolders(t testing.TB, k *kubernetes, script string) *holders {
 	k.run(t, `node=$(kubectl get pod conch-0 -o 'jsonpath={.spec.nodeName}')
-sed "s/NODE/$node/" packaging/kubetest/testdata/holders.yaml | kubectl create -f -
+sed "s/NODE/$node/;`+script+`" packaging/kubetest/testdata/holders.yaml | kubectl create -f -
 kubectl wait --for condition=Ready --timeout 2m pod/holders`)
 	h := &holders{k: k}
 	h.checkSafe(t)
