@@ -747,9 +747,14 @@ function markDisrupted(endpoint) {
   disruptions.set(endpoint.text, now());
 }
 
-/** Sends the next requests to another node. @param {Endpoint} endpoint @param {string} [address] The address that failed, if known. */
-function markFailed(endpoint, address = addressesOf(endpoint)[0]?.address) {
+/** Makes new connections prefer the other addresses of an endpoint. @param {Endpoint} endpoint @param {string} [address] */
+function avoidAddress(endpoint, address = addressesOf(endpoint)[0]?.address) {
   if (address) addressFailures.set(`${address} ${endpoint.port}`, now());
+}
+
+/** Sends the next requests to another node. @param {Endpoint} endpoint @param {string} [address] The address that failed, if known. */
+function markFailed(endpoint, address) {
+  avoidAddress(endpoint, address);
   endpointFailures.set(endpoint.text, now());
   markDisrupted(endpoint);
   if (hostAddresses.has(endpoint.host)) refreshAddresses(endpoint.host); // the name may have moved
@@ -1362,6 +1367,7 @@ class Transport {
   #respondedAt = -Infinity; // when a node last responded
   #gaveUpAt = -Infinity; // when a request last failed because no node decided it in time
   #failingSince = Infinity; // when the first request failed after the last decided one
+  #extendedUntil = -Infinity; // when the last attempt that has waited for a connection search times out
   #probingEarlier = false; // an endpoint that is listed before the one in use is being probed
   #search = new ConnectionSearch(
     () => this.#hasIdleConnection(),
@@ -1393,14 +1399,15 @@ class Transport {
         const sent = now();
         const attemptMs = Math.max(50, Math.min(timeoutMs / 3, this.timeoutMs(failures), silentUntil() - sent));
         try {
-          return await this.attempt(method, body, attemptMs, { signal });
+          return await this.attempt(method, body, attemptMs, { signal, deadline: start + timeoutMs });
         } catch (/** @type {any} */ error) {
           if (!isRetryable(error)) throw error;
           const endpoint = error.message.split(" ")[0];
           const timedOut = !error.cause?.code; // A timeout says less than an earlier error, because the last attempts are very short.
           if (!error.cause) silentNodes.clear(); // a node has responded
           else if (!timedOut || !silentNodes.has(endpoint)) silentNodes.set(endpoint, error);
-          start += Math.max(0, now() - sent - attemptMs); // time in which the event loop was blocked is no silence of the nodes
+          // Time in which the event loop was blocked is no silence of the nodes.
+          start += Math.max(0, now() - Math.max(sent + attemptMs, this.#extendedUntil));
           const leftMs = Math.min(start + timeoutMs, silentUntil()) - minBackoffMs - now();
           if (leftMs <= 0) {
             this.#gaveUpAt = now();
@@ -1422,7 +1429,7 @@ class Transport {
     for (let failures = 0; ; failures++) {
       try {
         const timeoutMs = Math.max(50, Math.min(this.timeoutMs(failures), deadline - now())) + transferMs;
-        return await this.attempt(method, body, timeoutMs, { signal });
+        return await this.attempt(method, body, timeoutMs, { signal, deadline: deadline + transferMs });
       } catch (error) {
         const leftMs = deadline - minBackoffMs - now();
         if (!isRetryable(error) || leftMs <= 0) throw error;
@@ -1457,8 +1464,9 @@ class Transport {
    * @param {boolean} [options.background] The request does not keep the process alive.
    * @param {(error: unknown) => boolean} [options.harmless] Reports whether a retryable error is no failure of the node.
    * @param {Route} [options.route] Replaces the best node. The request does not wait for a connection search.
+   * @param {number} [options.deadline] A connection search does not extend the attempt beyond this time.
    */
-  async attempt(method, body, timeoutMs, { signal, background, harmless, route } = {}) {
+  async attempt(method, body, timeoutMs, { signal, background, harmless, route, deadline = Infinity } = {}) {
     let endpoint = route?.endpoint ?? this.#bestEndpoint();
     const exchange = new Exchange(signal, background);
     exchange.pinned = route?.pinned;
@@ -1466,8 +1474,11 @@ class Transport {
     const send = (limitMs = timeoutMs) => this.#send(endpoint, method, typeof body === "function" ? body() : body, limitMs, exchange);
     const sendAfterSearch = async () => {
       endpoint = this.#bestEndpoint();
+      const leftMs = Math.max(deadline, sent + timeoutMs) - now();
+      const limitMs = Math.max(50, Math.min(Math.max(timeoutMs, 1.5 * this.#search.latencyMs), leftMs));
       sent = now();
-      return send(Math.max(timeoutMs, 1.5 * this.#search.latencyMs));
+      this.#extendedUntil = Math.max(this.#extendedUntil, sent + limitMs);
+      return send(limitMs);
     };
     try {
       const searching = !route && this.#search.isActive();
@@ -1541,8 +1552,8 @@ class Transport {
   }
 
   /**
-   * Gives up the connections that may have stalled, and returns a route to each node, the best first. A single address gets a route
-   * for each copy, because it may be a load balancer, which picks a node for each connection.
+   * Gives up the connections that may have stalled, and returns a route to each node, the best first. A single endpoint gets at least
+   * one route for each copy, because it may be a load balancer, which picks a node for each connection.
    * @param {number} copies
    */
   freshRoutes(copies) {
@@ -1553,7 +1564,8 @@ class Transport {
       const addresses = addressesOf(endpoint);
       return addresses.length > 1 ? addresses.map((pinned) => new Route(endpoint, pinned)) : [new Route(endpoint)];
     });
-    return routes.length > 1 ? routes : Array.from({ length: copies }, () => new Route(best));
+    if (this.#endpoints.length > 1) return routes;
+    return Array.from({ length: Math.max(copies, routes.length) }, (_, i) => new Route(best, routes[i % routes.length].pinned));
   }
 
   /** Forgets the failures of a node that has responded, and avoids slower nodes. @param {Route} route @param {Iterable<Route>} slower */
@@ -1567,12 +1579,12 @@ class Transport {
   }
 
   /**
-   * Searches after a second without success at a single address, unless attempts fail so quickly that retries are as fast.
+   * Searches after a second without success at a single endpoint, unless attempts fail so quickly that retries are as fast.
    * @param {unknown} error @param {number} sent
    */
   #updateSearch(error, sent) {
     const failingMs = now() - Math.min(sent, this.#failingSince);
-    if (isOverloaded(error) || this.#countNodes() > 1) this.#search.stop();
+    if (isOverloaded(error) || this.#endpoints.length > 1) this.#search.stop();
     else if (now() - sent > searchIntervalMs && failingMs >= firstTimeoutMs - clockErrorMs) this.#search.activate();
   }
 
@@ -1588,9 +1600,11 @@ class Transport {
   /** Sends a read that only a node with a quorum responds to. No connection is idle, so it opens one. @param {AbortSignal} signal */
   async #probeNewConnection(signal) {
     const endpoint = this.#bestEndpoint();
+    const exchange = new Exchange(signal, true);
     try {
-      await this.#send(endpoint, "WhoAmI", {}, silenceTimeoutMs, new Exchange(signal, true));
+      await this.#send(endpoint, "WhoAmI", {}, silenceTimeoutMs, exchange);
     } catch (/** @type {any} */ error) {
+      if (isRetryable(error)) avoidAddress(endpoint, exchange.address);
       const fromBadNode = isRetryable(error) && !isOverloaded(error) && !error.cause;
       if (fromBadNode) closeIdleConnections(endpoint); // the response has left its connection in the pool
       throw error;
@@ -2030,7 +2044,7 @@ async function sendKeepAlive(transport, routes, body, timeoutMs, isNeeded) {
 const safeFraction = 0.9; // the part of the TTL in which the holder may rely on its session
 const maxKeepAlives = 1024; // sessions in one request, as the cluster allows
 const maxCopies = 7; // of one keep-alive
-const failedCopies = 2; // to a single address after a failed keep-alive
+const failedCopies = 2; // to a single endpoint after a failed keep-alive
 const overdueCopies = 4; // the same after the first overdue keep-alive, which leaves time for few others
 const maxOpeningCopies = 2; // for a session that is being opened, because each of those has keep-alives of its own
 
@@ -2039,7 +2053,7 @@ class KeepAlives {
   #transport;
   #monitor;
   #number = 0; // of the last keep-alive
-  #nextCopies = 1; // of the next keep-alive to a single address; more than 1 after a failed or overdue keep-alive
+  #nextCopies = 1; // of the next keep-alive to a single endpoint; more than 1 after a failed or overdue keep-alive
   /** @type {Map<number, Set<Hold>>} */
   #groups = new Map(); // by TTL, with a loop each
 

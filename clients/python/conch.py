@@ -843,6 +843,12 @@ def _best_addresses(endpoint: str) -> List[Any]:
     return sorted(_addresses.get(endpoint, []), key=lambda a: _failed_addresses.get(_format_address(a[4]), -math.inf))
 
 
+def _avoid_best_address(endpoint: str) -> None:
+    """Make the next connection go to another address of an endpoint, if it has several."""
+    for best in _best_addresses(endpoint)[:1]:
+        _failed_addresses[_format_address(best[4])] = _now()
+
+
 def _host_of(endpoint: str) -> str:
     return endpoint.rpartition(":")[0].strip("[]")
 
@@ -1527,6 +1533,7 @@ class _ConnectionSearch:
                 if connection:
                     return connection
                 if _now() >= deadline:
+                    _avoid_best_address(endpoint)
                     raise socket.timeout("timed out")
                 if first and _now() >= self._probe_due:
                     self._start_probe(endpoint)
@@ -1618,6 +1625,7 @@ class _Transport:
         self._heard = -math.inf  # when a node last responded
         self._gave_up = -math.inf  # when a request last failed because no node decided it in time
         self._failing_since = math.inf  # when the first request failed after the last decided one
+        self._extended_until = -math.inf  # when the last attempt that has waited for a connection search times out
         self._serving = ""  # the endpoint that decided the last request
         self._return_checks = _Pool(1)
         self._return_checked = -math.inf  # when the last check began
@@ -1629,6 +1637,11 @@ class _Transport:
             weakref.finalize(self, idle.close)  # unlike __del__, it runs before the sockets of a reference cycle are collected
         transport = weakref.proxy(self)  # without a reference cycle, a dropped client closes its connections at once
         self._search = _ConnectionSearch(self._idle, functools.partial(_Transport._probe_new_connection, transport))
+
+    def disconnect(self) -> None:
+        """Close the idle connections, and the probes that a failed request has left open for its retry."""
+        self._search.stop()
+        self.close_idle()
 
     def close_idle(self) -> None:
         self._idle.close()
@@ -1660,7 +1673,7 @@ class _Transport:
             sent = _now()
             timeout = max(0.05, min(limit / 3, self.timeout(tries), max(start, self._heard) + _LEAST - sent))
             try:
-                return self.attempt(method, body, timeout, interrupter=interrupter)
+                return self.attempt(method, body, timeout, interrupter=interrupter, until=start + limit)
             except ConchError as e:
                 if e.code not in _REPEAT or (stop and stop.is_set):
                     raise
@@ -1670,7 +1683,8 @@ class _Transport:
                     endpoint, _, reason = e.message.partition(" ")
                     if endpoint not in silent or not isinstance(e.__cause__, socket.timeout):  # the last attempts are very short
                         silent[endpoint] = reason
-                start += max(0.0, _now() - sent - timeout)  # time in which the process was stalled is no silence of the nodes
+                # Time in which the process was stalled is no silence of the nodes.
+                start += max(0.0, _now() - max(sent + timeout, self._extended_until))
                 left = min(start + limit, max(start, self._heard) + _LEAST) - _PAUSE - _now()
                 if left <= 0:
                     self._gave_up = _now()
@@ -1687,7 +1701,7 @@ class _Transport:
         tries = 0
         while True:
             try:
-                return self.attempt(method, body, max(0.05, min(self.timeout(tries), until - _now())) + transfer)
+                return self.attempt(method, body, max(0.05, min(self.timeout(tries), until - _now())) + transfer, until=until + transfer)
             except ConchError as e:
                 left = until - _PAUSE - _now()
                 if e.code not in _REPEAT or left <= 0 or (stop and stop.is_set):
@@ -1713,17 +1727,21 @@ class _Transport:
 
     def attempt(
         self, method: str, body: _Body, timeout: float, probe: bool = False, interrupter: Optional[_Interrupter] = None,
+        until: float = math.inf,
     ) -> Dict[str, Any]:
         """Call the best node, or read a path of it (no body). If it fails, the next request goes to another one.
 
         A node that rejects a probe with OVERLOADED has not failed.
         During a connection search, the timeout applies first to the wait for a connection, and then to the request.
+        That extends the attempt to the time until at most.
         """
         endpoint, sent, found = self._best(), _now(), None
         try:
             if self._search.is_active():
                 found = self._search.take(endpoint, timeout, interrupter)
-                sent, timeout = _now(), max(timeout, 1.5 * self._search.latency)
+                until, sent = max(until, sent + timeout), _now()
+                timeout = max(0.05, min(max(timeout, 1.5 * self._search.latency), until - sent))
+                self._extended_until = max(self._extended_until, sent + timeout)
                 endpoint = endpoint if found else self._best()
             answer = self.exchange(endpoint, method, body() if callable(body) else body, timeout, interrupter, found=found)
         except ConchError as e:
@@ -1737,8 +1755,8 @@ class _Transport:
         return answer
 
     def _update_search(self, error: ConchError, sent: float) -> None:
-        """Search after a second without success at a single address, unless attempts fail so quickly that retries are as fast."""
-        if error.code == "OVERLOADED" or self._count_nodes() > 1:
+        """Search after a second without success at a single endpoint, unless attempts fail so quickly that retries are as fast."""
+        if error.code == "OVERLOADED" or len(self.endpoints) > 1:
             self._search.stop()
         elif error.code in _REPEAT and not isinstance(error.__cause__, InterruptedError):
             if _now() - sent > _SEARCH_INTERVAL and _now() - min(sent, self._failing_since) >= _FIRST - _TIMER_ERROR:
@@ -1759,7 +1777,7 @@ class _Transport:
     def fresh_routes(self, copies: int) -> List[_Route]:
         """Give up the connections that may have stalled, and return a route to each node, the best first.
 
-        A single address gets a route for each copy. It may be a load balancer, which picks a node for each connection.
+        A single endpoint gets at least one route for each copy. It may be a load balancer, which picks a node for each connection.
         """
         best = self._best()
         _disrupted[best] = _now()
@@ -1768,7 +1786,7 @@ class _Transport:
         for endpoint in dict.fromkeys([best, *self.endpoints]):
             addresses = [_format_address(a[4]) for a in _best_addresses(endpoint)]
             routes += [(endpoint, address) for address in addresses or [""]]
-        return routes if len(routes) > 1 else routes * copies
+        return routes if len(self.endpoints) > 1 else (routes * copies)[: max(copies, len(routes))]
 
     def keep_alive(self, route: _Route, body: Mapping[str, Any], timeout: float, interrupter: _Interrupter) -> Dict[str, Any]:
         """Send a keep-alive to one node. Silence is no failure of that node."""
@@ -2296,7 +2314,7 @@ _MAX_KEEP_ALIVES = 1024  # sessions in one request, as the cluster allows
 _MAX_COMPARES = 128  # in one transaction, as the cluster allows
 _MAX_UPKEEP = 64  # keep-alives in flight, of which there is one for each TTL, and the probe
 _MAX_COPIES = 7  # of one keep-alive
-_FAILED_COPIES = 2  # to a single address after a failed keep-alive
+_FAILED_COPIES = 2  # to a single endpoint after a failed keep-alive
 _OVERDUE_COPIES = 4  # the same after the first overdue keep-alive, which leaves time for few others
 _MAX_OPENING_COPIES = 2  # for a session that is being opened, because each of those has keep-alives of its own
 
@@ -2310,7 +2328,7 @@ class _Sessions:
         self._pool = _Pool(_MAX_UPKEEP, _LONG_LINGER)
         self._copies = _Pool(_MAX_COPIES * _MAX_UPKEEP, _LONG_LINGER)  # of keep-alives
         self._expiry = _CredentialExpiry(transport)
-        self._next_copies = 1  # of the next keep-alive to a single address; more than 1 after a failed or overdue keep-alive
+        self._next_copies = 1  # of the next keep-alive to a single endpoint; more than 1 after a failed or overdue keep-alive
         self._running: Dict[Optional[float], _Job[None]] = {}  # by TTL for keep-alives, and None for the probe
         self._numbers = itertools.count(1)  # of keep-alives
         self._probe_due = 0.0
@@ -5105,7 +5123,7 @@ class _BaseClient(Generic[_C]):
             warn()
         for job in workers.closing_sessions():
             await _wait_for((job.done,), None, blocking)
-        await runtime.releases.run(runtime.transport.close_idle, blocking)
+        await runtime.releases.run(runtime.transport.disconnect, blocking)
         for job in workers.pending_logs()[-1:]:  # for a limited time, because a signal handler may have interrupted a log handler
             await _wait_for((job.done,), _FIRST, blocking)
         workers.retire()

@@ -71,9 +71,14 @@ export function markDisrupted(endpoint) {
   disruptions.set(endpoint.text, now());
 }
 
-/** Sends the next requests to another node. @param {Endpoint} endpoint @param {string} [address] The address that failed, if known. */
-export function markFailed(endpoint, address = addressesOf(endpoint)[0]?.address) {
+/** Makes new connections prefer the other addresses of an endpoint. @param {Endpoint} endpoint @param {string} [address] */
+export function avoidAddress(endpoint, address = addressesOf(endpoint)[0]?.address) {
   if (address) addressFailures.set(`${address} ${endpoint.port}`, now());
+}
+
+/** Sends the next requests to another node. @param {Endpoint} endpoint @param {string} [address] The address that failed, if known. */
+export function markFailed(endpoint, address) {
+  avoidAddress(endpoint, address);
   endpointFailures.set(endpoint.text, now());
   markDisrupted(endpoint);
   if (hostAddresses.has(endpoint.host)) refreshAddresses(endpoint.host); // the name may have moved

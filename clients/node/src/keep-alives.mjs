@@ -13,7 +13,7 @@ import { pollSilenceMs } from "./transport.mjs";
 export const safeFraction = 0.9; // the part of the TTL in which the holder may rely on its session
 const maxKeepAlives = 1024; // sessions in one request, as the cluster allows
 const maxCopies = 7; // of one keep-alive
-const failedCopies = 2; // to a single address after a failed keep-alive
+const failedCopies = 2; // to a single endpoint after a failed keep-alive
 const overdueCopies = 4; // the same after the first overdue keep-alive, which leaves time for few others
 const maxOpeningCopies = 2; // for a session that is being opened, because each of those has keep-alives of its own
 
@@ -22,7 +22,7 @@ export class KeepAlives {
   #transport;
   #monitor;
   #number = 0; // of the last keep-alive
-  #nextCopies = 1; // of the next keep-alive to a single address; more than 1 after a failed or overdue keep-alive
+  #nextCopies = 1; // of the next keep-alive to a single endpoint; more than 1 after a failed or overdue keep-alive
   /** @type {Map<number, Set<Hold>>} */
   #groups = new Map(); // by TTL, with a loop each
 

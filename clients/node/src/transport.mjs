@@ -1,6 +1,6 @@
 // Requests to the cluster: the choice of a node, timeouts and retries.
 
-import { Route, addressesOf, lastDisruption, lastFailure, markDisrupted, markFailed, markServing } from "./addresses.mjs";
+import { Route, addressesOf, avoidAddress, lastDisruption, lastFailure, markDisrupted, markFailed, markServing } from "./addresses.mjs";
 import { parseEndpoints } from "./config.mjs";
 import { ConnectionSearch, searchIntervalMs } from "./connection-search.mjs";
 import { ConchError, describeSilence, isOverloaded, isRetryable, messageOf } from "./errors.mjs";
@@ -53,6 +53,7 @@ export class Transport {
   #respondedAt = -Infinity; // when a node last responded
   #gaveUpAt = -Infinity; // when a request last failed because no node decided it in time
   #failingSince = Infinity; // when the first request failed after the last decided one
+  #extendedUntil = -Infinity; // when the last attempt that has waited for a connection search times out
   #probingEarlier = false; // an endpoint that is listed before the one in use is being probed
   #search = new ConnectionSearch(
     () => this.#hasIdleConnection(),
@@ -84,14 +85,15 @@ export class Transport {
         const sent = now();
         const attemptMs = Math.max(50, Math.min(timeoutMs / 3, this.timeoutMs(failures), silentUntil() - sent));
         try {
-          return await this.attempt(method, body, attemptMs, { signal });
+          return await this.attempt(method, body, attemptMs, { signal, deadline: start + timeoutMs });
         } catch (/** @type {any} */ error) {
           if (!isRetryable(error)) throw error;
           const endpoint = error.message.split(" ")[0];
           const timedOut = !error.cause?.code; // A timeout says less than an earlier error, because the last attempts are very short.
           if (!error.cause) silentNodes.clear(); // a node has responded
           else if (!timedOut || !silentNodes.has(endpoint)) silentNodes.set(endpoint, error);
-          start += Math.max(0, now() - sent - attemptMs); // time in which the event loop was blocked is no silence of the nodes
+          // Time in which the event loop was blocked is no silence of the nodes.
+          start += Math.max(0, now() - Math.max(sent + attemptMs, this.#extendedUntil));
           const leftMs = Math.min(start + timeoutMs, silentUntil()) - minBackoffMs - now();
           if (leftMs <= 0) {
             this.#gaveUpAt = now();
@@ -113,7 +115,7 @@ export class Transport {
     for (let failures = 0; ; failures++) {
       try {
         const timeoutMs = Math.max(50, Math.min(this.timeoutMs(failures), deadline - now())) + transferMs;
-        return await this.attempt(method, body, timeoutMs, { signal });
+        return await this.attempt(method, body, timeoutMs, { signal, deadline: deadline + transferMs });
       } catch (error) {
         const leftMs = deadline - minBackoffMs - now();
         if (!isRetryable(error) || leftMs <= 0) throw error;
@@ -148,8 +150,9 @@ export class Transport {
    * @param {boolean} [options.background] The request does not keep the process alive.
    * @param {(error: unknown) => boolean} [options.harmless] Reports whether a retryable error is no failure of the node.
    * @param {Route} [options.route] Replaces the best node. The request does not wait for a connection search.
+   * @param {number} [options.deadline] A connection search does not extend the attempt beyond this time.
    */
-  async attempt(method, body, timeoutMs, { signal, background, harmless, route } = {}) {
+  async attempt(method, body, timeoutMs, { signal, background, harmless, route, deadline = Infinity } = {}) {
     let endpoint = route?.endpoint ?? this.#bestEndpoint();
     const exchange = new Exchange(signal, background);
     exchange.pinned = route?.pinned;
@@ -157,8 +160,11 @@ export class Transport {
     const send = (limitMs = timeoutMs) => this.#send(endpoint, method, typeof body === "function" ? body() : body, limitMs, exchange);
     const sendAfterSearch = async () => {
       endpoint = this.#bestEndpoint();
+      const leftMs = Math.max(deadline, sent + timeoutMs) - now();
+      const limitMs = Math.max(50, Math.min(Math.max(timeoutMs, 1.5 * this.#search.latencyMs), leftMs));
       sent = now();
-      return send(Math.max(timeoutMs, 1.5 * this.#search.latencyMs));
+      this.#extendedUntil = Math.max(this.#extendedUntil, sent + limitMs);
+      return send(limitMs);
     };
     try {
       const searching = !route && this.#search.isActive();
@@ -232,8 +238,8 @@ export class Transport {
   }
 
   /**
-   * Gives up the connections that may have stalled, and returns a route to each node, the best first. A single address gets a route
-   * for each copy, because it may be a load balancer, which picks a node for each connection.
+   * Gives up the connections that may have stalled, and returns a route to each node, the best first. A single endpoint gets at least
+   * one route for each copy, because it may be a load balancer, which picks a node for each connection.
    * @param {number} copies
    */
   freshRoutes(copies) {
@@ -244,7 +250,8 @@ export class Transport {
       const addresses = addressesOf(endpoint);
       return addresses.length > 1 ? addresses.map((pinned) => new Route(endpoint, pinned)) : [new Route(endpoint)];
     });
-    return routes.length > 1 ? routes : Array.from({ length: copies }, () => new Route(best));
+    if (this.#endpoints.length > 1) return routes;
+    return Array.from({ length: Math.max(copies, routes.length) }, (_, i) => new Route(best, routes[i % routes.length].pinned));
   }
 
   /** Forgets the failures of a node that has responded, and avoids slower nodes. @param {Route} route @param {Iterable<Route>} slower */
@@ -258,12 +265,12 @@ export class Transport {
   }
 
   /**
-   * Searches after a second without success at a single address, unless attempts fail so quickly that retries are as fast.
+   * Searches after a second without success at a single endpoint, unless attempts fail so quickly that retries are as fast.
    * @param {unknown} error @param {number} sent
    */
   #updateSearch(error, sent) {
     const failingMs = now() - Math.min(sent, this.#failingSince);
-    if (isOverloaded(error) || this.#countNodes() > 1) this.#search.stop();
+    if (isOverloaded(error) || this.#endpoints.length > 1) this.#search.stop();
     else if (now() - sent > searchIntervalMs && failingMs >= firstTimeoutMs - clockErrorMs) this.#search.activate();
   }
 
@@ -279,9 +286,11 @@ export class Transport {
   /** Sends a read that only a node with a quorum responds to. No connection is idle, so it opens one. @param {AbortSignal} signal */
   async #probeNewConnection(signal) {
     const endpoint = this.#bestEndpoint();
+    const exchange = new Exchange(signal, true);
     try {
-      await this.#send(endpoint, "WhoAmI", {}, silenceTimeoutMs, new Exchange(signal, true));
+      await this.#send(endpoint, "WhoAmI", {}, silenceTimeoutMs, exchange);
     } catch (/** @type {any} */ error) {
+      if (isRetryable(error)) avoidAddress(endpoint, exchange.address);
       const fromBadNode = isRetryable(error) && !isOverloaded(error) && !error.cause;
       if (fromBadNode) closeIdleConnections(endpoint); // the response has left its connection in the pool
       throw error;

@@ -2,12 +2,15 @@
 // These tests need the connection search, which helpers.mjs disables. They run concurrently, because they mostly wait.
 
 import assert from "node:assert";
+import dns from "node:dns";
 import { once } from "node:events";
 import { createServer } from "node:http";
+import { syncBuiltinESMExports } from "node:module";
 import { describe, it } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Core } from "../src/core.mjs";
 import { KeepAlives } from "../src/keep-alives.mjs";
+import { now } from "../src/timing.mjs";
 
 const generousMs = 60_000; // for what must happen, however busy the machine is
 const alive = { alive: [{ session: "1" }] };
@@ -16,8 +19,14 @@ const reject = (code) => (response) => response.writeHead(503).end(JSON.stringif
 const hang = () => {};
 const faults = { hung: hang, "cut-off": reject("NO_LEADER"), closed: (response) => response.destroy() };
 
+const dualName = "dual.conch.test"; // has the same address twice, because not every system has a second loopback address
+const loopback = { address: "127.0.0.1", family: 4 };
+const { lookup } = dns;
+dns.lookup = (host, ...rest) => (host === dualName ? setImmediate(rest.at(-1), null, [loopback, loopback]) : lookup(host, ...rest));
+syncBuiltinESMExports();
+
 /** Starts a balancer that plays the nodes too. The first connections get the behaviours in draws, and all later ones get rest. */
-async function startBalancer(t, draws, rest = serve) {
+async function startBalancer(t, draws, rest = serve, host = "127.0.0.1") {
   const open = new Map();
   const requests = [];
   const server = createServer((request, response) => {
@@ -30,13 +39,13 @@ async function startBalancer(t, draws, rest = serve) {
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
   t.after(() => server.close().closeAllConnections());
-  const { transport } = new Core(`127.0.0.1:${server.address().port}`);
+  const { transport } = new Core(`${host}:${server.address().port}`);
   return { transport, open, count: (method) => requests.filter((sent) => sent === method).length };
 }
 
 /** Is startBalancer for a client whose first connection has been silent for a second. */
-async function startSearch(t, draws, rest) {
-  const balancer = await startBalancer(t, [hang, ...draws], rest);
+async function startSearch(t, draws, rest, host) {
+  const balancer = await startBalancer(t, [hang, ...draws], rest, host);
   await assert.rejects(balancer.transport.attempt("Range", {}, 1_100), { code: "UNKNOWN_OUTCOME" });
   return balancer;
 }
@@ -50,6 +59,21 @@ describe("behind a random balancer", { concurrency: true, timeout: 2 * generousM
       while ([...open.values()].includes(fault)) await sleep(20, undefined, { signal: t.signal });
     });
   }
+
+  it("a balancer with two addresses gets a search and all keep-alive copies", async (t) => {
+    const { transport } = await startSearch(t, Array(10).fill(faults.closed), serve, dualName);
+    assert.deepEqual(await transport.attempt("Txn", {}, generousMs), alive);
+    assert.equal(transport.freshRoutes(7).length, 7);
+  });
+
+  it("a search does not extend a deadline", async (t) => {
+    const serveOnlyProbes = (response) => response.req.url.endsWith("WhoAmI") && setTimeout(serve, 1_200, response);
+    const { transport } = await startSearch(t, [], serveOnlyProbes);
+    transport.timeoutMs = () => generousMs;
+    const error = await transport.retryUntil("Release", {}, now() + 1_500).catch((failure) => failure);
+    const timeoutMs = Number(/no answer within (\d+) ms/.exec(error.message)[1]);
+    assert(timeoutMs <= 1_500, `the request got ${timeoutMs} ms, want at most the 1500 ms of the whole call`);
+  });
 
   it("a release gets past more bad connections than may be open", async (t) => {
     const { transport } = await startSearch(t, Array(12).fill(hang));

@@ -1,5 +1,6 @@
 """Requests behind a load balancer that picks the bad node many times in a row."""
 
+import socket
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -8,7 +9,7 @@ from types import SimpleNamespace
 
 import conch
 import pytest
-from conch import _connection_search, _transport
+from conch import _connection_search, _connections, _transport
 from conch._clock import _now
 from support import raises, until
 
@@ -64,7 +65,7 @@ def balancer(monkeypatch):
     monkeypatch.setattr(_connection_search, "_SLOW_SEARCH_INTERVAL", 0.04)
     with Balancer() as server, conch.Client(f"127.0.0.1:{server.server_port}") as client:
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
-        server.runtime = client._runtimes.current
+        server.client, server.runtime = client, client._runtimes.current
         server.call = lambda: client._transport.call("Txn", {}, _now(), GENEROUS)
         yield server
         server.shutdown()
@@ -76,6 +77,50 @@ def test_a_write_gets_past_ten_bad_connections_without_copies(balancer, fault):
     assert balancer.call()
     assert [node for method, node in balancer.requests if method == "Txn" and node != SERVING] == [HANG]
     until(lambda: fault not in balancer.open.copy().values())
+
+
+def resolve_to(monkeypatch, balancer, ports):
+    """Give the endpoint several addresses. They differ by port, because not every system has a second loopback address."""
+    addresses = [socket.getaddrinfo("127.0.0.1", port, 0, socket.SOCK_STREAM)[0] for port in ports]
+    monkeypatch.setitem(_connections._addresses, balancer.runtime.transport.endpoints[0], addresses)
+
+
+def test_a_balancer_with_two_addresses_gets_a_search_and_all_keep_alive_copies(balancer, monkeypatch):
+    resolve_to(monkeypatch, balancer, [balancer.server_port] * 2)
+    balancer.draws = [HANG] * 4
+    assert balancer.call()
+    assert balancer.requests.count(("Txn", HANG)) == 1
+    assert len(balancer.runtime.transport.fresh_routes(7)) == 7
+
+
+def test_the_search_leaves_silent_addresses(balancer, monkeypatch):
+    with socket.create_server(("127.0.0.1", 0)) as first, socket.create_server(("127.0.0.1", 0)) as second:
+        resolve_to(monkeypatch, balancer, [first.getsockname()[1], second.getsockname()[1], balancer.server_port])
+        assert balancer.call()
+
+
+def test_a_search_does_not_extend_a_deadline(balancer):
+    transport, timeouts = balancer.runtime.transport, {}
+    exchange = transport.exchange
+
+    def record_timeout(endpoint, method, body, timeout, *rest, **options):
+        timeouts[method] = timeout
+        return exchange(endpoint, method, body, timeout, *rest, **options)
+
+    transport.exchange, transport.timeout, balancer.delay = record_timeout, lambda _: GENEROUS, 0.2
+    transport._search.activate()
+    assert transport.repeat("Release", {}, _now() + GENEROUS)
+    assert timeouts["Release"] <= GENEROUS - 0.1
+
+
+def test_close_ends_the_probes(balancer):
+    balancer.rest, transport = HANG, balancer.runtime.transport
+    transport._search.activate()
+    with raises("UNKNOWN_OUTCOME"):
+        transport.attempt("Txn", {}, 0.2)
+    balancer.client.close()
+    assert not transport._search._probes
+    until(lambda: not balancer.open)
 
 
 def test_a_release_gets_past_more_bad_connections_than_may_be_open(balancer):

@@ -9,7 +9,7 @@ import socket
 from typing import Callable, Dict, Optional
 
 from ._clock import _now
-from ._connections import _Connection, _IdleConnections, _Interrupter
+from ._connections import _avoid_best_address, _Connection, _IdleConnections, _Interrupter
 from ._errors import ConchError
 from ._events import _block, _Event
 from ._limits import _LEAST, _REPEAT
@@ -92,6 +92,7 @@ class _ConnectionSearch:
                 if connection:
                     return connection
                 if _now() >= deadline:
+                    _avoid_best_address(endpoint)
                     raise socket.timeout("timed out")
                 if first and _now() >= self._probe_due:
                     self._start_probe(endpoint)

@@ -185,6 +185,12 @@ def _best_addresses(endpoint: str) -> List[Any]:
     return sorted(_addresses.get(endpoint, []), key=lambda a: _failed_addresses.get(_format_address(a[4]), -math.inf))
 
 
+def _avoid_best_address(endpoint: str) -> None:
+    """Make the next connection go to another address of an endpoint, if it has several."""
+    for best in _best_addresses(endpoint)[:1]:
+        _failed_addresses[_format_address(best[4])] = _now()
+
+
 def _host_of(endpoint: str) -> str:
     return endpoint.rpartition(":")[0].strip("[]")
 

@@ -22,7 +22,7 @@ _MAX_KEEP_ALIVES = 1024  # sessions in one request, as the cluster allows
 _MAX_COMPARES = 128  # in one transaction, as the cluster allows
 _MAX_UPKEEP = 64  # keep-alives in flight, of which there is one for each TTL, and the probe
 _MAX_COPIES = 7  # of one keep-alive
-_FAILED_COPIES = 2  # to a single address after a failed keep-alive
+_FAILED_COPIES = 2  # to a single endpoint after a failed keep-alive
 _OVERDUE_COPIES = 4  # the same after the first overdue keep-alive, which leaves time for few others
 _MAX_OPENING_COPIES = 2  # for a session that is being opened, because each of those has keep-alives of its own
 
@@ -36,7 +36,7 @@ class _Sessions:
         self._pool = _Pool(_MAX_UPKEEP, _LONG_LINGER)
         self._copies = _Pool(_MAX_COPIES * _MAX_UPKEEP, _LONG_LINGER)  # of keep-alives
         self._expiry = _CredentialExpiry(transport)
-        self._next_copies = 1  # of the next keep-alive to a single address; more than 1 after a failed or overdue keep-alive
+        self._next_copies = 1  # of the next keep-alive to a single endpoint; more than 1 after a failed or overdue keep-alive
         self._running: Dict[Optional[float], _Job[None]] = {}  # by TTL for keep-alives, and None for the probe
         self._numbers = itertools.count(1)  # of keep-alives
         self._probe_due = 0.0

@@ -78,6 +78,7 @@ class _Transport:
         self._heard = -math.inf  # when a node last responded
         self._gave_up = -math.inf  # when a request last failed because no node decided it in time
         self._failing_since = math.inf  # when the first request failed after the last decided one
+        self._extended_until = -math.inf  # when the last attempt that has waited for a connection search times out
         self._serving = ""  # the endpoint that decided the last request
         self._return_checks = _Pool(1)
         self._return_checked = -math.inf  # when the last check began
@@ -89,6 +90,11 @@ class _Transport:
             weakref.finalize(self, idle.close)  # unlike __del__, it runs before the sockets of a reference cycle are collected
         transport = weakref.proxy(self)  # without a reference cycle, a dropped client closes its connections at once
         self._search = _ConnectionSearch(self._idle, functools.partial(_Transport._probe_new_connection, transport))
+
+    def disconnect(self) -> None:
+        """Close the idle connections, and the probes that a failed request has left open for its retry."""
+        self._search.stop()
+        self.close_idle()
 
     def close_idle(self) -> None:
         self._idle.close()
@@ -120,7 +126,7 @@ class _Transport:
             sent = _now()
             timeout = max(0.05, min(limit / 3, self.timeout(tries), max(start, self._heard) + _LEAST - sent))
             try:
-                return self.attempt(method, body, timeout, interrupter=interrupter)
+                return self.attempt(method, body, timeout, interrupter=interrupter, until=start + limit)
             except ConchError as e:
                 if e.code not in _REPEAT or (stop and stop.is_set):
                     raise
@@ -130,7 +136,8 @@ class _Transport:
                     endpoint, _, reason = e.message.partition(" ")
                     if endpoint not in silent or not isinstance(e.__cause__, socket.timeout):  # the last attempts are very short
                         silent[endpoint] = reason
-                start += max(0.0, _now() - sent - timeout)  # time in which the process was stalled is no silence of the nodes
+                # Time in which the process was stalled is no silence of the nodes.
+                start += max(0.0, _now() - max(sent + timeout, self._extended_until))
                 left = min(start + limit, max(start, self._heard) + _LEAST) - _PAUSE - _now()
                 if left <= 0:
                     self._gave_up = _now()
@@ -147,7 +154,7 @@ class _Transport:
         tries = 0
         while True:
             try:
-                return self.attempt(method, body, max(0.05, min(self.timeout(tries), until - _now())) + transfer)
+                return self.attempt(method, body, max(0.05, min(self.timeout(tries), until - _now())) + transfer, until=until + transfer)
             except ConchError as e:
                 left = until - _PAUSE - _now()
                 if e.code not in _REPEAT or left <= 0 or (stop and stop.is_set):
@@ -173,17 +180,21 @@ class _Transport:
 
     def attempt(
         self, method: str, body: _Body, timeout: float, probe: bool = False, interrupter: Optional[_Interrupter] = None,
+        until: float = math.inf,
     ) -> Dict[str, Any]:
         """Call the best node, or read a path of it (no body). If it fails, the next request goes to another one.
 
         A node that rejects a probe with OVERLOADED has not failed.
         During a connection search, the timeout applies first to the wait for a connection, and then to the request.
+        That extends the attempt to the time until at most.
         """
         endpoint, sent, found = self._best(), _now(), None
         try:
             if self._search.is_active():
                 found = self._search.take(endpoint, timeout, interrupter)
-                sent, timeout = _now(), max(timeout, 1.5 * self._search.latency)
+                until, sent = max(until, sent + timeout), _now()
+                timeout = max(0.05, min(max(timeout, 1.5 * self._search.latency), until - sent))
+                self._extended_until = max(self._extended_until, sent + timeout)
                 endpoint = endpoint if found else self._best()
             answer = self.exchange(endpoint, method, body() if callable(body) else body, timeout, interrupter, found=found)
         except ConchError as e:
@@ -197,8 +208,8 @@ class _Transport:
         return answer
 
     def _update_search(self, error: ConchError, sent: float) -> None:
-        """Search after a second without success at a single address, unless attempts fail so quickly that retries are as fast."""
-        if error.code == "OVERLOADED" or self._count_nodes() > 1:
+        """Search after a second without success at a single endpoint, unless attempts fail so quickly that retries are as fast."""
+        if error.code == "OVERLOADED" or len(self.endpoints) > 1:
             self._search.stop()
         elif error.code in _REPEAT and not isinstance(error.__cause__, InterruptedError):
             if _now() - sent > _SEARCH_INTERVAL and _now() - min(sent, self._failing_since) >= _FIRST - _TIMER_ERROR:
@@ -219,7 +230,7 @@ class _Transport:
     def fresh_routes(self, copies: int) -> List[_Route]:
         """Give up the connections that may have stalled, and return a route to each node, the best first.
 
-        A single address gets a route for each copy. It may be a load balancer, which picks a node for each connection.
+        A single endpoint gets at least one route for each copy. It may be a load balancer, which picks a node for each connection.
         """
         best = self._best()
         _disrupted[best] = _now()
@@ -228,7 +239,7 @@ class _Transport:
         for endpoint in dict.fromkeys([best, *self.endpoints]):
             addresses = [_format_address(a[4]) for a in _best_addresses(endpoint)]
             routes += [(endpoint, address) for address in addresses or [""]]
-        return routes if len(routes) > 1 else routes * copies
+        return routes if len(self.endpoints) > 1 else (routes * copies)[: max(copies, len(routes))]
 
     def keep_alive(self, route: _Route, body: Mapping[str, Any], timeout: float, interrupter: _Interrupter) -> Dict[str, Any]:
         """Send a keep-alive to one node. Silence is no failure of that node."""
