@@ -9,8 +9,14 @@ import (
 	"github.com/conch-lock/conch/sdk/internal/link"
 )
 
-// busyBalancerDelay is how long a client waits before extra connection attempts after a crash, when the other nodes respond slowly.
-const busyBalancerDelay = 2 * time.Second
+const (
+	// busyBalancerDelay is how long a client waits before extra connection attempts after a crash, when the other nodes respond slowly.
+	busyBalancerDelay = 2 * time.Second
+	// A node with 1,000 clients asks for crowdedSpread. When such a node fails, its clients slow the other nodes down, and extra
+	// connections would overload those nodes. So for crowdedTime, the client makes no extra attempt while a node has accepted one.
+	crowdedSpread = 500 * time.Millisecond
+	crowdedTime   = time.Minute
+)
 
 // mayUseBalancer reports whether the client has a single endpoint, where each connection may reach any node.
 func (d *dialer) mayUseBalancer() bool { return len(d.cfg.Endpoints) == 1 }
@@ -20,16 +26,29 @@ func (d *dialer) balancer() failover.Balancer {
 	b := failover.PossibleBalancer(d.cfg.Endpoints)
 	b.AcceptDegraded = d.reconnecting // During an election, no node has a leader, and many clients reconnect.
 	b.Final = func(err error) bool { return d.backingOff || isRejection(err) }
+	crowded := d.cfg.Now() < d.crowdedUntil
+	if crowded {
+		b.Paused = func() bool { return d.accepted.Load() > 0 }
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	switch {
 	case !d.reconnecting:
-	case d.listener.reconnectSlackLocked(d.cfg.Now()) < 0:
+	case !crowded && d.listener.reconnectSlackLocked(d.cfg.Now()) < 0:
 		b.Delay = urgentDialPass
 	case !d.timedOut:
 		b.Delay = busyBalancerDelay
 	}
 	return b
+}
+
+// countAccepted counts a connection that the load balancer has accepted, until the returned function is called.
+func (d *dialer) countAccepted(endpoint string) (done func()) {
+	if endpoint != d.cfg.Endpoints[0] {
+		return func() {}
+	}
+	d.accepted.Add(1)
+	return func() { d.accepted.Add(-1) }
 }
 
 // isRejection reports whether a connection attempt has failed for a reason that more attempts would not remove, or would worsen.
@@ -44,8 +63,5 @@ func (d *dialer) openAvoidingLastNode(ctx context.Context, target failover.Targe
 	if err != nil || l.Node != d.lastNode {
 		return l, err
 	}
-	if err := l.AwaitQuorum(ctx); err != nil {
-		return nil, err
-	}
-	return l, nil
+	return d.awaitQuorum(ctx, l)
 }

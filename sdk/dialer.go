@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/conch-lock/conch/api"
@@ -32,6 +33,7 @@ var messageShapes = sync.OnceValue(api.NewShapes)
 type dialer struct {
 	*core
 	listener connListener
+	accepted atomic.Int32 // see countAccepted
 
 	// Only the connecting goroutine uses these fields.
 	reconnecting bool            // Dial has succeeded
@@ -39,6 +41,7 @@ type dialer struct {
 	lastFailed   failover.Target // where a connection broke last
 	lastNode     string          // the name of that connection's node; empty if it is unknown
 	timedOut     bool            // that connection's node had stopped responding, so an election has usually finished
+	crowdedUntil time.Duration   // see crowdedSpread
 
 	// Guarded by core.mu.
 	lazy       lazyStart
@@ -55,6 +58,7 @@ func (d *dialer) open(ctx context.Context, target failover.Target) (*link.Link, 
 	if err != nil {
 		return nil, err
 	}
+	defer d.countAccepted(target.Endpoint)()
 	credential, err := d.cfg.Credential(raw)
 	if err != nil {
 		_ = raw.Close()
@@ -88,6 +92,11 @@ func (d *dialer) openWithQuorum(ctx context.Context, target failover.Target) (*l
 	if err != nil {
 		return nil, err
 	}
+	return d.awaitQuorum(ctx, l)
+}
+
+func (d *dialer) awaitQuorum(ctx context.Context, l *link.Link) (*link.Link, error) {
+	defer d.countAccepted(l.Endpoint)()
 	if err := l.AwaitQuorum(ctx); err != nil {
 		return nil, err
 	}
@@ -276,6 +285,9 @@ func (d *dialer) recordFailureLocked(endpoint string, err error) { d.failures[en
 func (d *dialer) avoidLocked(l *conn) {
 	d.lastFailed = failover.Target{Endpoint: l.Endpoint, Address: l.Address}
 	d.lastNode = l.Node
+	if l.reconnectSpread >= crowdedSpread {
+		d.crowdedUntil = d.cfg.Now() + crowdedTime
+	}
 	d.timedOut = l.suspectSince != 0 || l.pingedAt > l.lastReceivedAt
 	if l.Node != "" && d.leader.GetNode() == l.Node && d.leader.GetEndpoint() != l.Endpoint {
 		d.leader = nil

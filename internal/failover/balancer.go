@@ -16,10 +16,12 @@ const (
 // can then reach the same bad node, so a race makes extra attempts there. Earlier attempts stay open, because their node may only be slow.
 type Balancer struct {
 	Endpoint string
-	// Delay is how long the first attempts may hang before the extra attempts begin.
+	// Delay is the time from the start of the race in which an extra attempt begins only if no other attempt is running.
 	Delay time.Duration
 	// AcceptDegraded rules out extra attempts after a degraded result. Otherwise they follow each other at once, until Delay is over.
 	AcceptDegraded bool
+	// Paused reports whether the extra attempt that is due must wait. It may be nil.
+	Paused func() bool
 	// Final reports whether an error rules out extra attempts. It may be nil.
 	Final func(err error) bool
 }
@@ -63,6 +65,15 @@ func (x *extraAttempts) recordFailure(err error) {
 	x.stopped = x.stopped || (x.Final != nil && x.Final(err))
 }
 
+// isFull reports whether a queued target would begin a new pass at the balancer, although enough attempts are running there.
+func (x *extraAttempts) isFull(queued Target, running map[Target]int) bool {
+	count := running[queued]
+	for _, address := range x.addresses {
+		count += running[address]
+	}
+	return queued == Target{Endpoint: x.Endpoint} && count >= maxBalancerAttempts
+}
+
 func (x *extraAttempts) hasNext() bool {
 	return len(x.addresses) > 0 && x.attempts < maxBalancerAttempts && !x.stopped
 }
@@ -79,8 +90,8 @@ func (x *extraAttempts) expedite(degraded bool) bool {
 
 // next returns the target of the extra attempt that is due, if there is one, and restarts the timer.
 func (x *extraAttempts) next() (Target, bool) {
-	x.timer.Reset(extraAttemptInterval)
-	if !x.hasNext() {
+	x.timer.Reset(max(extraAttemptInterval, x.Delay-time.Since(x.began)))
+	if !x.hasNext() || (x.Paused != nil && x.Paused()) {
 		return Target{}, false
 	}
 	return x.addresses[x.attempts%len(x.addresses)], true

@@ -127,8 +127,13 @@ func (s *run[T]) awaitWinner(ctx context.Context) *T {
 		select {
 		case <-ctx.Done():
 		case <-s.extra.timer.C:
-			if target, ok := s.extra.next(); ok {
-				s.start(ctx, target)
+			target, ok := s.extra.next()
+			if !ok {
+				continue
+			}
+			s.start(ctx, target)
+			if len(s.queue) == 0 && s.fallback == nil { // The attempt takes the place of a pass.
+				timer.Reset(s.nextDelay())
 			}
 		case <-timer.C:
 			if len(s.queue) == 0 && s.fallback != nil {
@@ -237,7 +242,7 @@ func (s *run[T]) followRedirects(err error) {
 func (s *run[T]) startNext(ctx context.Context) {
 	queued := s.queue[0]
 	s.queue = s.queue[1:]
-	if s.running[queued] < maxAttemptsPerTarget {
+	if s.running[queued] < maxAttemptsPerTarget && !s.extra.isFull(queued, s.running) {
 		s.start(ctx, queued)
 	}
 }

@@ -97,6 +97,11 @@ final class Dialer {
 
   /** A single endpoint may be a load balancer that picks nodes at random, so several attempts in a row can reach the same bad node. */
   private boolean needsBalancerAttempts() {
+    synchronized (core) {
+      if (transport.isCrowded() && attempts.stream().anyMatch(Connection::isAccepted)) {
+        return false; // More connections from so many clients would overload a node that is only slow.
+      }
+    }
     return core.config.endpoints.size() == 1 && startedAttempts < MAX_BALANCER_ATTEMPTS && !isRejected;
   }
 

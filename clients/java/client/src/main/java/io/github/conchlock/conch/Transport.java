@@ -26,6 +26,9 @@ final class Transport {
   private static final long REAUTHENTICATION_MILLIS = 60_000;
   private static final long MAX_RETRY_PAUSE_MILLIS = 100;
   private static final long MIN_RENEWAL_MILLIS = 250;
+  /** The spread for which a node with 1,000 clients asks. The client then counts as crowded for CROWDED_MILLIS. */
+  private static final long CROWDED_SPREAD_MILLIS = 500;
+  private static final long CROWDED_MILLIS = 60_000;
 
   final HealthCheck health = new HealthCheck(this);
   final CredentialStatus credential;
@@ -43,6 +46,7 @@ final class Transport {
   /** Spreads the reconnects of a node's clients. Only a client without waiting calls delays its dial until then. */
   private long idleDialAt;
   private long spreadMillis;
+  private long crowdedUntil;
   private long renewCredentialAt = Clock.NEVER;
   private volatile long lastContactAt;
   private String lastProblem = "no response";
@@ -175,6 +179,11 @@ final class Transport {
         && !core.sessions.isAnyNearDeadline(now);
   }
 
+  /** Reports whether the client's node had so many clients that their reconnects slow the other nodes down. */
+  boolean isCrowded() {
+    return Clock.now() < crowdedUntil;
+  }
+
   boolean isConnected() {
     return connection != null;
   }
@@ -279,6 +288,9 @@ final class Transport {
       scheduleRenewal(response.getAuthenticate().getExpiresInMs(), response.getAuthenticate().getExpiresSoon());
     } else if (response.getId() == 0) {
       spreadMillis = response.hasAlive() ? response.getAlive().getReconnectSpreadMs() : spreadMillis;
+      if (spreadMillis >= CROWDED_SPREAD_MILLIS) {
+        crowdedUntil = Clock.now() + CROWDED_MILLIS;
+      }
       core.sessions.onEvent(response);
     }
     // A new connection reads the credential again.

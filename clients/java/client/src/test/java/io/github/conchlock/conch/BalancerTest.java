@@ -1,6 +1,7 @@
 package io.github.conchlock.conch;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.util.concurrent.atomic.AtomicBoolean;
@@ -18,6 +19,20 @@ class BalancerTest extends ClusterFixture {
       }
       assertTrue(ran.get());
       assertEquals(0, balancer.silentConnections.get());
+    }
+  }
+
+  @Test
+  void clientOfCrowdedNodeOpensFewConnectionsToSlowNode() throws Exception {
+    try (Relay balancer = new Relay(node);
+        Conch caller = Conch.create(ClientConfig.builder().endpoints(balancer.endpoint()).build())) {
+      balancer.reconnectSpreadMillis = 500;
+      caller.withLock(name, lease -> Thread.sleep(5_000)); // The first keep-alive is due after a third of the TTL.
+      balancer.silentConnections.set(100);
+      balancer.cut();
+      assertThrows(ConchException.class, () -> caller.get(name));
+      int connections = 100 - balancer.silentConnections.getAndSet(0);
+      assertTrue(connections <= 8, "the client opened " + connections + " connections in 5 s, want at most 8");
     }
   }
 }

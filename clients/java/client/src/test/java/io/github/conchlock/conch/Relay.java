@@ -36,6 +36,8 @@ final class Relay implements AutoCloseable {
   final AtomicInteger silentConnections = new AtomicInteger();
   /** The lifetime of the credential that the response to Hello states; 0 for never. */
   volatile long expiresInMillis;
+  /** The spread that Alive events state; 0 for that of the node. */
+  volatile int reconnectSpreadMillis;
 
   private final ServerSocket listener = new ServerSocket(0, 50, InetAddress.getLoopbackAddress());
   private final int nodePort;
@@ -147,6 +149,8 @@ final class Relay implements AutoCloseable {
           doomed.get(response.getId()).happened().complete(null);
         } else if (response.hasHello()) {
           batch.addResponses(response.toBuilder().setHello(response.getHello().toBuilder().setCredentialExpiresInMs(expiresInMillis)));
+        } else if (response.hasAlive() && reconnectSpreadMillis > 0) {
+          batch.addResponses(response.toBuilder().setAlive(response.getAlive().toBuilder().setReconnectSpreadMs(reconnectSpreadMillis)));
         } else if (!hidden.test(response)) {
           batch.addResponses(response);
         }
