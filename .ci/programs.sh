@@ -63,7 +63,7 @@ install_conda() {
 	"$micromamba" "$action" -q -y -p "$prefix" -c conda-forge "$@" >/dev/null
 }
 
-# install_programs TIERS MICROMAMBA PREFIX installs what the tiers need, and sets PATH and NEW_JAVA_HOME for the tests.
+# install_programs TIERS MICROMAMBA PREFIX installs what the tiers need, and sets PATH and the variables of programs.txt.
 install_programs() {
 	local tiers=$1 micromamba=$2 prefix=$3 missing
 	mapfile -t missing < <(missing_packages "$tiers" manual)
@@ -79,6 +79,7 @@ install_programs() {
 	PATH=$PATH:$prefix/bin
 	mapfile -t missing < <(missing_packages "$tiers" conda)
 	[ "${#missing[@]}" = 0 ] || install_conda "$micromamba" "$prefix" "${missing[@]}"
+	[ ! -x "$prefix/bin/prometheus" ] || export KUBERNETES_PROMETHEUS=${KUBERNETES_PROMETHEUS:-$prefix/bin/prometheus}
 
 	mapfile -t missing < <(missing_packages "$tiers" jdk)
 	if [ "${#missing[@]}" -gt 0 ]; then

@@ -15,8 +15,9 @@ import (
 func TestValuesTakeEffect(t *testing.T) {
 	tier.Require(t, tier.Full, "it runs a Kubernetes cluster for minutes")
 	requireMachine(t)
-	programs.Require(t, "prometheus", "minio")
+	programs.Require(t, "prometheus-kubernetes", "minio")
 	k := startKubernetes(t, baseImages(t)...)
+	k.env = append(k.env, "PROMETHEUS="+programs.Path(t, "prometheus-kubernetes"))
 	k.run(t, `kubectl create namespace locks
 kubectl config set-context --current --namespace locks
 kubectl label node node2 node3 pool=locks
@@ -33,7 +34,7 @@ admin() { kubectl exec -i conch-0 -- conch "$@"; }`)
 	})
 	t.Run("Prometheus", func(t *testing.T) {
 		k.run(t, `cp packaging/kubetest/testdata/prometheus.yaml .
-prometheus --config.file prometheus.yaml --storage.tsdb.path metrics --web.listen-address 127.0.0.1:9090 &>prometheus.log &
+"$PROMETHEUS" --config.file prometheus.yaml --storage.tsdb.path metrics --web.listen-address 127.0.0.1:9090 &>prometheus.log &
 until curl -s 127.0.0.1:9090/api/v1/query -d 'query=sum(conch_raft_has_leader)' | jq -r '.data.result[0].value[1]' | grep -x 3; do
 	kill -0 $! || { cat prometheus.log; exit 1; }
 	sleep 1
