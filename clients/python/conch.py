@@ -1590,6 +1590,7 @@ _Route = Tuple[str, str]  # an endpoint, and one address of its name or "" for t
 _SLOW_LINK = 400 << 10  # bytes per second that the worst supported link achieves in a bad case
 _MAX_RETRY_AFTER = 1.0  # seconds by which an overloaded node can extend a pause
 _TIMER_ERROR = 0.02  # seconds by which a timeout may end early
+_DEAD_NODE = 10.0  # seconds for which a refused or reset connection counts as the sign of a dead node
 _MAX_NODES = 128  # that a client knows of
 _RETURN_INTERVAL = 30.0  # seconds after a node's failure, and between the checks whether the node serves again
 _NEWER_SERVICES = {"ResizeSemaphore": "Locks", "PlanRun": "Jobs"}  # by method
@@ -1625,6 +1626,7 @@ class _Transport:
         self._heard = -math.inf  # when a node last responded
         self._gave_up = -math.inf  # when a request last failed because no node decided it in time
         self._failing_since = math.inf  # when the first request failed after the last decided one
+        self._refused = -math.inf  # when a connection was last refused or reset
         self._extended_until = -math.inf  # when the last attempt that has waited for a connection search times out
         self._serving = ""  # the endpoint that decided the last request
         self._return_checks = _Pool(1)
@@ -1732,12 +1734,13 @@ class _Transport:
         """Call the best node, or read a path of it (no body). If it fails, the next request goes to another one.
 
         A node that rejects a probe with OVERLOADED has not failed.
+        A probe does not wait for a connection search, because all holders would search at once during an election.
         During a connection search, the timeout applies first to the wait for a connection, and then to the request.
         That extends the attempt to the time until at most.
         """
         endpoint, sent, found = self._best(), _now(), None
         try:
-            if self._search.is_active():
+            if not probe and self._search.is_active():
                 found = self._search.take(endpoint, timeout, interrupter)
                 until, sent = max(until, sent + timeout), _now()
                 timeout = max(0.05, min(max(timeout, 1.5 * self._search.latency), until - sent))
@@ -1745,20 +1748,28 @@ class _Transport:
                 endpoint = endpoint if found else self._best()
             answer = self.exchange(endpoint, method, body() if callable(body) else body, timeout, interrupter, found=found)
         except ConchError as e:
-            self._update_search(e, sent)
             if e.code not in _REPEAT:
                 self._record_response(endpoint, sent)
             elif not (probe and e.code == "OVERLOADED") and not isinstance(e.__cause__, InterruptedError):
                 self._avoid(endpoint, e)
+            self._update_search(e, sent)
             raise
         self._record_response(endpoint, sent)
         return answer
+
+    def saw_dead_node(self) -> bool:
+        """Report whether a node has just died.
+
+        Silence then means that the other nodes are electing a leader or taking over the dead node's clients, and extra connections
+        would slow them down.
+        """
+        return _now() - self._refused < _DEAD_NODE
 
     def _update_search(self, error: ConchError, sent: float) -> None:
         """Search after a second without success at a single endpoint, unless attempts fail so quickly that retries are as fast."""
         if error.code == "OVERLOADED" or len(self.endpoints) > 1:
             self._search.stop()
-        elif error.code in _REPEAT and not isinstance(error.__cause__, InterruptedError):
+        elif error.code in _REPEAT and not isinstance(error.__cause__, InterruptedError) and not self.saw_dead_node():
             if _now() - sent > _SEARCH_INTERVAL and _now() - min(sent, self._failing_since) >= _FIRST - _TIMER_ERROR:
                 self._search.activate()
 
@@ -1861,6 +1872,8 @@ class _Transport:
         _log_later(logging.INFO if self._failing_since == math.inf else logging.DEBUG, "a request to node %s failed: %s", endpoint, error)
         _failed[endpoint] = _disrupted[endpoint] = _now()
         self._failing_since = min(self._failing_since, _now())
+        if isinstance(error.__cause__, (ConnectionRefusedError, ConnectionResetError)):
+            self._refused = _now()
         self.close_idle()
         if any(a[4][0] != _host_of(endpoint) for a in _addresses.get(endpoint, [])):  # the name may have moved
             with contextlib.suppress(RuntimeError):  # the process may start no more threads
@@ -2366,7 +2379,8 @@ class _Sessions:
 
         False: the keep-alive has failed or is overdue, and the next one is due. The response to an overdue keep-alive still counts.
         """
-        ttl, transport, copies = observers[0].hold.ttl, self._transport, self._next_copies
+        ttl, transport = observers[0].hold.ttl, self._transport
+        copies = min(self._next_copies, _FAILED_COPIES if transport.saw_dead_node() else _MAX_COPIES)
         overdue = _now() + min(ttl / 3, max(ttl / 6, 2 * transport.latency))
         routes = transport.fresh_routes(copies)[:max_copies] if copies > 1 else [transport.best_route()]
         batches = [

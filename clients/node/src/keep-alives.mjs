@@ -53,7 +53,7 @@ export class KeepAlives {
   async renew(holds, background) {
     const [{ ttlMs }] = holds;
     const transport = this.#transport;
-    const copies = this.#nextCopies;
+    const copies = Math.min(this.#nextCopies, transport.sawDeadNode() ? failedCopies : maxCopies);
     const routes = copies > 1 ? transport.freshRoutes(copies).slice(0, background ? maxCopies : maxOpeningCopies) : [transport.bestRoute()];
     const overdueMs = Math.min(ttlMs / 3, Math.max(ttlMs / 6, 2 * transport.latencyMs));
     const decided = new AbortController();

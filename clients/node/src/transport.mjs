@@ -22,6 +22,7 @@ const minBackoffMs = 100; // the longest pause between attempts at the start of 
 const maxBackoffMs = 500; // the same in a long outage
 const maxRetryAfterMs = 1_000; // by which an overloaded node can extend a pause
 const returnDelayMs = 30_000; // after which an endpoint that has failed is probed, if it is listed before the one in use
+const deadNodeMs = 10_000; // for which a refused or reset connection counts as the sign of a dead node
 const maxEndpoints = 128;
 const slowLinkBytesPerSecond = 400 << 10; // what the worst supported link achieves in a bad case
 
@@ -53,6 +54,7 @@ export class Transport {
   #respondedAt = -Infinity; // when a node last responded
   #gaveUpAt = -Infinity; // when a request last failed because no node decided it in time
   #failingSince = Infinity; // when the first request failed after the last decided one
+  #refusedAt = -Infinity; // when a connection was last refused or reset
   #extendedUntil = -Infinity; // when the last attempt that has waited for a connection search times out
   #probingEarlier = false; // an endpoint that is listed before the one in use is being probed
   #search = new ConnectionSearch(
@@ -147,7 +149,8 @@ export class Transport {
    * @param {string} method @param {object | (() => object) | undefined} body @param {number} timeoutMs
    * @param {object} [options]
    * @param {AbortSignal} [options.signal]
-   * @param {boolean} [options.background] The request does not keep the process alive.
+   * @param {boolean} [options.background] The request does not keep the process alive. It does not wait for a connection search,
+   *   because all holders would search at once during an election.
    * @param {(error: unknown) => boolean} [options.harmless] Reports whether a retryable error is no failure of the node.
    * @param {Route} [options.route] Replaces the best node. The request does not wait for a connection search.
    * @param {number} [options.deadline] A connection search does not extend the attempt beyond this time.
@@ -167,7 +170,7 @@ export class Transport {
       return send(limitMs);
     };
     try {
-      const searching = !route && this.#search.isActive();
+      const searching = !route && !background && this.#search.isActive();
       const response = await (searching ? this.#search.whenConnected(sendAfterSearch, endpoint, timeoutMs, exchange) : send());
       this.#recordDecision(endpoint, sent);
       return response;
@@ -229,6 +232,14 @@ export class Transport {
     return baseMs * 2 ** Math.min(Math.floor(failures / this.#countNodes()), 6);
   }
 
+  /**
+   * Reports whether a node has just died. Silence then means that the other nodes are electing a leader or taking over the dead node's
+   * clients, and extra connections would slow them down.
+   */
+  sawDeadNode() {
+    return now() - this.#refusedAt < deadNodeMs;
+  }
+
   closeIdleConnections() {
     this.#endpoints.forEach(closeIdleConnections);
   }
@@ -271,7 +282,7 @@ export class Transport {
   #updateSearch(error, sent) {
     const failingMs = now() - Math.min(sent, this.#failingSince);
     if (isOverloaded(error) || this.#endpoints.length > 1) this.#search.stop();
-    else if (now() - sent > searchIntervalMs && failingMs >= firstTimeoutMs - clockErrorMs) this.#search.activate();
+    else if (now() - sent > searchIntervalMs && failingMs >= firstTimeoutMs - clockErrorMs && !this.sawDeadNode()) this.#search.activate();
   }
 
   #hasIdleConnection() {
@@ -302,8 +313,9 @@ export class Transport {
     return this.#endpoints.reduce((best, other) => (lastFailure(other) < lastFailure(best) ? other : best));
   }
 
-  /** @param {Endpoint} endpoint @param {Exchange} exchange @param {unknown} error */
+  /** @param {Endpoint} endpoint @param {Exchange} exchange @param {any} error */
   #recordFailure(endpoint, exchange, error) {
+    if (["ECONNREFUSED", "ECONNRESET"].includes(error.cause?.code)) this.#refusedAt = now();
     this.#lastError = messageOf(error);
     this.#failingSince = Math.min(this.#failingSince, now());
     markFailed(endpoint, exchange.address);

@@ -108,6 +108,24 @@ describe("behind a random balancer", { concurrency: true, timeout: 2 * generousM
     });
   }
 
+  it("the checks of a holder do not search", async (t) => {
+    const { transport, count } = await startSearch(t, []);
+    assert.deepEqual(await transport.probe("ShowSession", {}, generousMs), alive);
+    assert.equal(count("WhoAmI"), 0);
+  });
+
+  it("silence after the death of a node causes no extra connections", async (t) => {
+    const { transport, count } = await startBalancer(t, [faults.closed], hang);
+    for (const timeoutMs of [generousMs, 1_100, 200]) {
+      await assert.rejects(transport.attempt("Txn", {}, timeoutMs), { code: "UNKNOWN_OUTCOME" });
+    }
+    assert.equal(count("WhoAmI"), 0);
+    const hold = { session: "1", ttlMs: 900, deadline: 0, renewedAt: 0, isOver: () => false, end: assert.fail };
+    const keepAlives = new KeepAlives(transport, {});
+    for (let i = 0; i < 3; i++) await keepAlives.renew([hold], true);
+    assert(count("KeepAlive") <= 5, `the client sent ${count("KeepAlive")} keep-alives, want at most 1 + 2 + 2`);
+  });
+
   it("the third keep-alive gets past ten more bad connections", async (t) => {
     const { transport } = await startBalancer(t, Array(11).fill(hang));
     const hold = { session: "1", ttlMs: 9_000, deadline: 0, renewedAt: 0, isOver: () => false, end: assert.fail };

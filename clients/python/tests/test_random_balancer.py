@@ -6,6 +6,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import conch
 import pytest
@@ -161,6 +162,25 @@ def test_the_caller_gets_the_rejection_that_the_search_meets(balancer, code, res
 
     until(is_rejected)
     assert transport._search.is_active() == (code == "NO_LEADER")
+
+
+def test_the_checks_of_a_holder_do_not_search(balancer):
+    balancer.runtime.transport._search.activate()
+    assert balancer.runtime.transport.attempt("ShowSession", {}, GENEROUS, probe=True)
+    assert balancer.requests == [("ShowSession", SERVING)]
+
+
+def test_silence_after_the_death_of_a_node_causes_no_extra_connections(balancer, monkeypatch):
+    balancer.draws, balancer.rest, transport = [CLOSE], HANG, balancer.runtime.transport
+    for timeout in GENEROUS, 0.2:
+        with raises("UNKNOWN_OUTCOME"):
+            transport.attempt("Txn", {}, timeout)
+    assert not transport._search.is_active()
+    monkeypatch.setattr(transport, "fresh_routes", Mock(wraps=transport.fresh_routes))
+    hold = SimpleNamespace(session="1", ttl=0.6, renewed=0, is_live=lambda: False)
+    for _ in range(2):
+        balancer.runtime.sessions._keep_alive([SimpleNamespace(hold=hold)])
+    transport.fresh_routes.assert_called_once_with(2)
 
 
 def test_the_third_keep_alive_gets_past_ten_more_bad_connections(balancer):

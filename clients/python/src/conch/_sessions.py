@@ -74,7 +74,8 @@ class _Sessions:
 
         False: the keep-alive has failed or is overdue, and the next one is due. The response to an overdue keep-alive still counts.
         """
-        ttl, transport, copies = observers[0].hold.ttl, self._transport, self._next_copies
+        ttl, transport = observers[0].hold.ttl, self._transport
+        copies = min(self._next_copies, _FAILED_COPIES if transport.saw_dead_node() else _MAX_COPIES)
         overdue = _now() + min(ttl / 3, max(ttl / 6, 2 * transport.latency))
         routes = transport.fresh_routes(copies)[:max_copies] if copies > 1 else [transport.best_route()]
         batches = [
