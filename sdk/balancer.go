@@ -12,6 +12,8 @@ import (
 const (
 	// busyBalancerDelay is how long a client waits before extra connection attempts after a crash, when the other nodes respond slowly.
 	busyBalancerDelay = 2 * time.Second
+	// urgentBalancerDelay applies once half of a session's TTL is used up.
+	urgentBalancerDelay = 200 * time.Millisecond
 	// A node with 1,000 clients asks for crowdedSpread. When such a node fails, its clients slow the other nodes down, and extra
 	// connections would overload those nodes. So for crowdedTime, the client makes no extra attempt while a node has accepted one.
 	crowdedSpread = 500 * time.Millisecond
@@ -21,23 +23,22 @@ const (
 // mayUseBalancer reports whether the client has a single endpoint, where each connection may reach any node.
 func (d *dialer) mayUseBalancer() bool { return len(d.cfg.Endpoints) == 1 }
 
-// balancer says when a load balancer gets extra connection attempts. They begin soonest if half of a session's TTL is used up.
+// balancer says when a load balancer gets extra connection attempts. They begin early if a session runs out of time.
 func (d *dialer) balancer() failover.Balancer {
 	b := failover.PossibleBalancer(d.cfg.Endpoints)
 	b.AcceptDegraded = d.reconnecting // During an election, no node has a leader, and many clients reconnect.
 	b.Final = func(err error) bool { return d.backingOff || isRejection(err) }
-	crowded := d.cfg.Now() < d.crowdedUntil
-	if crowded {
+	if d.reconnecting && !d.timedOut {
+		b.Delay = busyBalancerDelay
+	}
+	if d.cfg.Now() < d.crowdedUntil {
 		b.Paused = func() bool { return d.accepted.Load() > 0 }
+		return b
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	switch {
-	case !d.reconnecting:
-	case !crowded && d.listener.reconnectSlackLocked(d.cfg.Now()) < 0:
-		b.Delay = urgentDialPass
-	case !d.timedOut:
-		b.Delay = busyBalancerDelay
+	if slack := d.listener.reconnectSlackLocked(d.cfg.Now()); d.reconnecting && slack != 0 { // It is 0 without a session.
+		b.Delay = min(b.Delay, max(slack, urgentBalancerDelay))
 	}
 	return b
 }

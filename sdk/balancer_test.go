@@ -106,7 +106,10 @@ func TestHolderGetsPastBadNodeBehindRandomLoadBalancer(t *testing.T) {
 							}
 							time.Sleep(idle)
 							balancer.faulty.Store(true)
-							f.withLock(func() { inject(bad) })
+							f.withLock(func() {
+								inject(bad)
+								f.nodes["n2:1"].responseDelay = 200 * time.Millisecond // The client needs time to spare.
+							})
 							time.Sleep(disconnectsAfter)
 							f.breakConnections(bad.endpoint)
 							time.Sleep(DefaultTTL)

@@ -6,7 +6,7 @@ const (
 	// maxBalancerAttempts is the number of attempts after which a race makes no extra ones. If a load balancer picks one of three
 	// nodes at random, that many attempts all reach the same node in one of 531,000 races.
 	maxBalancerAttempts = 12
-	// extraAttemptInterval is the time between extra attempts. It fits them all into a call's default timeout.
+	// extraAttemptInterval is the longest time between extra attempts. It fits them all into a call's default timeout.
 	extraAttemptInterval = 200 * time.Millisecond
 	// retryStep is how much each failed attempt adds to the pause before the next one, up to extraAttemptInterval.
 	retryStep = 50 * time.Millisecond
@@ -74,6 +74,11 @@ func (x *extraAttempts) isFull(queued Target, running map[Target]int) bool {
 	return queued == Target{Endpoint: x.Endpoint} && count >= maxBalancerAttempts
 }
 
+// interval returns the time between extra attempts. A short delay says that time is running out.
+func (x *extraAttempts) interval() time.Duration {
+	return min(max(x.Delay/2, retryStep), extraAttemptInterval)
+}
+
 func (x *extraAttempts) hasNext() bool {
 	return len(x.addresses) > 0 && x.attempts < maxBalancerAttempts && !x.stopped
 }
@@ -84,13 +89,13 @@ func (x *extraAttempts) expedite(degraded bool) bool {
 		x.timer.Reset(0)
 		return x.hasNext() && !x.AcceptDegraded && time.Since(x.began) < x.Delay
 	}
-	x.timer.Reset(min(time.Duration(x.attempts)*retryStep, extraAttemptInterval))
+	x.timer.Reset(min(time.Duration(x.attempts)*retryStep, x.interval()))
 	return x.hasNext()
 }
 
 // next returns the target of the extra attempt that is due, if there is one, and restarts the timer.
 func (x *extraAttempts) next() (Target, bool) {
-	x.timer.Reset(max(extraAttemptInterval, x.Delay-time.Since(x.began)))
+	x.timer.Reset(max(x.interval(), x.Delay-time.Since(x.began)))
 	if !x.hasNext() || (x.Paused != nil && x.Paused()) {
 		return Target{}, false
 	}
