@@ -254,7 +254,7 @@ func TestOnceInPythonAndNodeClientsRunsAndRecordsJobsLikeGoClient(t *testing.T) 
 const pythonJobCalls = `
 import conch, json, logging, os, sys, time
 
-def respond(endpoint, method, body, timeout, interrupter=None, polling=False):
+def respond(endpoint, method, body, timeout, interrupter=None, polling=False, found=None):
     if body is None:
         interrupter.stopped.wait()
         return None
@@ -303,6 +303,7 @@ let call;
 process.emitWarning = (_, { code }) => warned.push(code);
 Transport.prototype.poll = () => new Promise(() => {});
 Transport.prototype.attempt = async (method, body) => {
+  if (typeof body === "function") body = body();
   if (method === "Range") return { kvs: call.Record ? [{ value: call.Record, modRevision: "1" }] : [], clock: { unixMs: String(call.Now), movedMs: String(call.Moved) } };
   if (method === "ShowSession") return { session: { locks: ["job"] } };
   if (method !== "Txn") return { session: "1", token: String(call.Token), revision: "1" };

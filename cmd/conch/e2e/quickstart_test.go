@@ -21,8 +21,9 @@ func TestQuickStartRunsJobOnOneReplica(t *testing.T) {
 		docexamples.Example{Language: "sh", Text: "until conch jobs status hello | grep -q succeeded; do sleep 1; done\n"},
 		list,
 		docexamples.Example{
-			Language: "sh", Text: "kill %2 %3\nwait %2 %3\necho runs: $(grep -c '^hello from replica [ab]$' printed)\n",
-			Prints: []string{"runs: 1"},
+			Language: "sh",
+			Text:     "replicas=$(jobs -p %2 %3)\nkill $replicas\nwait $replicas\necho runs: $(grep -c '^hello from replica [ab]$' printed)\n",
+			Prints:   []string{"runs: 1"},
 		})
 	runDocExamples(t, repository, []docexamples.Page{page})
 }
