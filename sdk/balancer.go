@@ -15,25 +15,26 @@ const (
 	// urgentBalancerDelay applies once half of a session's TTL is used up.
 	urgentBalancerDelay = 200 * time.Millisecond
 	// A node with 1,000 clients asks for crowdedSpread. When such a node fails, its clients slow the other nodes down, and extra
-	// connections would overload those nodes. So for crowdedTime, the client makes no extra attempt while a node has accepted one.
+	// connections would overload those nodes. So for crowdedTime, the client makes no extra attempts.
 	crowdedSpread = 500 * time.Millisecond
 	crowdedTime   = time.Minute
 )
 
-// mayUseBalancer reports whether the client has a single endpoint, where each connection may reach any node.
-func (d *dialer) mayUseBalancer() bool { return len(d.cfg.Endpoints) == 1 }
+// searchesBalancer reports whether the client makes extra connection attempts at its single endpoint, which may be a load balancer.
+func (d *dialer) searchesBalancer() bool {
+	return len(d.cfg.Endpoints) == 1 && d.cfg.Now() >= d.crowdedUntil
+}
 
 // balancer says when a load balancer gets extra connection attempts. They begin early if a session runs out of time.
 func (d *dialer) balancer() failover.Balancer {
+	if !d.searchesBalancer() {
+		return failover.Balancer{}
+	}
 	b := failover.PossibleBalancer(d.cfg.Endpoints)
 	b.AcceptDegraded = d.reconnecting // During an election, no node has a leader, and many clients reconnect.
 	b.Final = func(err error) bool { return d.backingOff || isRejection(err) }
 	if d.reconnecting && !d.timedOut {
 		b.Delay = busyBalancerDelay
-	}
-	if d.cfg.Now() < d.crowdedUntil {
-		b.Paused = func() bool { return d.accepted.Load() > 0 }
-		return b
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -41,15 +42,6 @@ func (d *dialer) balancer() failover.Balancer {
 		b.Delay = min(b.Delay, max(slack, urgentBalancerDelay))
 	}
 	return b
-}
-
-// countAccepted counts a connection that the load balancer has accepted, until the returned function is called.
-func (d *dialer) countAccepted(endpoint string) (done func()) {
-	if endpoint != d.cfg.Endpoints[0] {
-		return func() {}
-	}
-	d.accepted.Add(1)
-	return func() { d.accepted.Add(-1) }
 }
 
 // isRejection reports whether a connection attempt has failed for a reason that more attempts would not remove, or would worsen.
@@ -64,5 +56,5 @@ func (d *dialer) openAvoidingLastNode(ctx context.Context, target failover.Targe
 	if err != nil || l.Node != d.lastNode {
 		return l, err
 	}
-	return d.awaitQuorum(ctx, l)
+	return awaitQuorum(ctx, l)
 }

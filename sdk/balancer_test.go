@@ -124,46 +124,25 @@ func TestHolderGetsPastBadNodeBehindRandomLoadBalancer(t *testing.T) {
 	}
 }
 
-func TestClientOfCrowdedNodeMakesExtraAttemptsOnlyIfNoneIsAccepted(t *testing.T) {
-	for name, c := range map[string]struct{ lostPicks, maxDials int64 }{
-		"slow node":    {0, 3},
-		"lost machine": {unluckyPicks, unluckyPicks + 1},
-	} {
-		t.Run(name, func(t *testing.T) {
-			var dials atomic.Int64 // after the first
-			dials.Store(-1)
-			configure := func(cfg *Config) {
-				dial := cfg.Dial
-				cfg.Endpoints = []string{"balancer:1"}
-				cfg.Dial = func(ctx context.Context, _ string) (net.Conn, error) {
-					switch n := dials.Add(1); {
-					case n == 0:
-						return dial(ctx, "n1:1")
-					case n <= c.lostPicks:
-						<-ctx.Done()
-						return nil, ctx.Err()
-					}
-					return dial(ctx, "n2:1")
-				}
+func TestClientOfCrowdedNodeMakesNoExtraAttempts(t *testing.T) {
+	var balancer unluckyBalancer
+	withFakeCell(t, balancer.configure, func(t *testing.T, f *fakeCell, c *Client) {
+		s := mustOpenSession(t, c)
+		askForLongestSpread(s)
+		f.setHook("n1:1", func(r *api.Request) fault {
+			if r.GetHello() != nil {
+				return fault{delay: 4 * time.Second}
 			}
-			withFakeCell(t, configure, func(t *testing.T, f *fakeCell, client *Client) {
-				s := mustOpenSession(t, client)
-				askForLongestSpread(s)
-				f.setHook("n2:1", func(r *api.Request) fault {
-					if r.GetHello() != nil && c.lostPicks == 0 {
-						return fault{delay: 4 * time.Second}
-					}
-					return fault{}
-				})
-				f.killNode("n1:1")
-				time.Sleep(DefaultTTL)
-				wantHealthy(t, []*Session{s})
-				if n := dials.Load(); n > c.maxDials {
-					t.Errorf("the client made %d connection attempts, want at most %d", n, c.maxDials)
-				}
-			})
+			return fault{}
 		})
-	}
+		balancer.faulty.Store(true)
+		f.breakConnections("n1:1")
+		time.Sleep(DefaultTTL)
+		wantHealthy(t, []*Session{s})
+		if n := balancer.picks.Load(); n > 3 {
+			t.Errorf("the client opened %d connections to a slow node, want at most 3", n)
+		}
+	})
 }
 
 // announceLeaderAddress makes the clients of a node move to the node's own address.

@@ -305,7 +305,7 @@ func (c *connector) dialOther(ctx context.Context, l *conn) *link.Link {
 	c.mu.Unlock()
 	// The same endpoint comes last: a name or a load balancer can lead to another node.
 	endpoints := c.dialer.orderedEndpoints()
-	if !failed && !c.dialer.mayUseBalancer() {
+	if !failed && !c.dialer.searchesBalancer() {
 		return c.dialer.dialFirst(ctx, endpoints[:len(endpoints)-1], c.dialer.open)
 	}
 	next := c.dialer.dialFirst(ctx, endpoints, c.dialer.openWithQuorum)

@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/conch-lock/conch/api"
@@ -33,7 +32,6 @@ var messageShapes = sync.OnceValue(api.NewShapes)
 type dialer struct {
 	*core
 	listener connListener
-	accepted atomic.Int32 // see countAccepted
 
 	// Only the connecting goroutine uses these fields.
 	reconnecting bool            // Dial has succeeded
@@ -58,7 +56,6 @@ func (d *dialer) open(ctx context.Context, target failover.Target) (*link.Link, 
 	if err != nil {
 		return nil, err
 	}
-	defer d.countAccepted(target.Endpoint)()
 	credential, err := d.cfg.Credential(raw)
 	if err != nil {
 		_ = raw.Close()
@@ -92,11 +89,10 @@ func (d *dialer) openWithQuorum(ctx context.Context, target failover.Target) (*l
 	if err != nil {
 		return nil, err
 	}
-	return d.awaitQuorum(ctx, l)
+	return awaitQuorum(ctx, l)
 }
 
-func (d *dialer) awaitQuorum(ctx context.Context, l *link.Link) (*link.Link, error) {
-	defer d.countAccepted(l.Endpoint)()
+func awaitQuorum(ctx context.Context, l *link.Link) (*link.Link, error) {
 	if err := l.AwaitQuorum(ctx); err != nil {
 		return nil, err
 	}
@@ -124,7 +120,7 @@ func (d *dialer) connect(ctx context.Context, authTimeout time.Duration) *link.L
 	pause, began := newBackoff(50*time.Millisecond, 2*time.Second), d.cfg.Now()
 	defer func() { d.backingOff = false }()
 	open := d.open
-	if d.mayUseBalancer() && d.lastNode != "" {
+	if d.searchesBalancer() && d.lastNode != "" {
 		open = d.openAvoidingLastNode
 	}
 	for {

@@ -20,8 +20,6 @@ type Balancer struct {
 	Delay time.Duration
 	// AcceptDegraded rules out extra attempts after a degraded result. Otherwise they follow each other at once, until Delay is over.
 	AcceptDegraded bool
-	// Paused reports whether the extra attempt that is due must wait. It may be nil.
-	Paused func() bool
 	// Final reports whether an error rules out extra attempts. It may be nil.
 	Final func(err error) bool
 }
@@ -46,7 +44,11 @@ type extraAttempts struct {
 }
 
 func newExtraAttempts(b Balancer) *extraAttempts {
-	return &extraAttempts{Balancer: b, began: time.Now(), timer: time.NewTimer(b.Delay)}
+	x := &extraAttempts{Balancer: b, began: time.Now(), timer: time.NewTimer(b.Delay)}
+	if b.Endpoint == "" {
+		x.timer.Stop()
+	}
+	return x
 }
 
 func (x *extraAttempts) recordAddresses(resolved []Target) {
@@ -96,7 +98,7 @@ func (x *extraAttempts) expedite(degraded bool) bool {
 // next returns the target of the extra attempt that is due, if there is one, and restarts the timer.
 func (x *extraAttempts) next() (Target, bool) {
 	x.timer.Reset(max(x.interval(), x.Delay-time.Since(x.began)))
-	if !x.hasNext() || (x.Paused != nil && x.Paused()) {
+	if !x.hasNext() {
 		return Target{}, false
 	}
 	return x.addresses[x.attempts%len(x.addresses)], true

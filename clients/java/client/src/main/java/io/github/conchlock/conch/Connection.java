@@ -65,11 +65,6 @@ final class Connection {
     this.address = address;
   }
 
-  /** Reports whether the TCP connection was established. */
-  boolean isAccepted() {
-    return socket.isConnected();
-  }
-
   /** Returns a linearizable read that needs no permission. Only a node with a quorum responds to it without a retryable error. */
   static Request.Builder probe() {
     return Request.newBuilder().setWhoAmI(WhoAmIRequest.getDefaultInstance());

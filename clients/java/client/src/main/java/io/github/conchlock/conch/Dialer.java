@@ -98,7 +98,7 @@ final class Dialer {
   /** A single endpoint may be a load balancer that picks nodes at random, so several attempts in a row can reach the same bad node. */
   private boolean needsBalancerAttempts() {
     synchronized (core) {
-      if (transport.isCrowded() && attempts.stream().anyMatch(Connection::isAccepted)) {
+      if (transport.isCrowded()) {
         return false; // More connections from so many clients would overload a node that is only slow.
       }
     }
