@@ -3,7 +3,7 @@ module github.com/conch-lock/conch/examples
 go 1.26.0
 
 require (
-	github.com/conch-lock/conch v0.0.0-20270102155908-d688a0e872c5
+	github.com/conch-lock/conch v0.0.0-20270102162117-c99d78424aa6
 	github.com/conch-lock/conch/sdk/gocron v0.0.0
 	github.com/go-co-op/gocron/v2 v2.21.2
 	github.com/go-sql-driver/mysql v1.11.0
