@@ -16,7 +16,7 @@ import (
 //     more clocks confirm. In a tie, the time keeps running as long as it is between the two middle readings. If the earlier
 //     reading is clearly behind the cell's time, the later reading is used, unless it is maxApplyLagMillis or more ahead. A node
 //     that knows exactly half of at least four clocks applies the rule for a tie to its earliest and latest reading, unless its
-//     last entry may be old.
+//     last entry may be old. If only a minority of the members contradicts the cell's time, the median does not correct it.
 //  3. An entry that sets the time back, or far ahead, is marked as a correction ([machine.Header]).
 //
 // A new leader waits briefly for the clocks of a quorum. On a node that knows only its own clock, or fewer than half of the clocks,
@@ -213,6 +213,8 @@ func (l *clockSync) wallTime() (now, extrapolated int64) {
 		return compensateApplyLag(extrapolated, l.readingsBuf), extrapolated
 	case isMinority && l.baseIsCurrent: // a leader does not compensate, because its entries would make an error permanent
 		return extrapolated, extrapolated
+	case l.baseIsCurrent && lowMedian == highMedian && exceedsDrift(lowMedian, extrapolated) && l.onlyMinorityContradicts(extrapolated):
+		return extrapolated, extrapolated
 	case !l.baseIsCurrent && extrapolated-lowMedian >= minCorrectionMillis:
 		// No node ran for a while, so a clock that is behind is wrong.
 		return highMedian, extrapolated
@@ -221,6 +223,11 @@ func (l *clockSync) wallTime() (now, extrapolated int64) {
 		return highMedian, extrapolated
 	}
 	return min(max(extrapolated, lowMedian), highMedian), extrapolated
+}
+
+// onlyMinorityContradicts reports whether the known clocks that contradict a time belong to a minority of the members.
+func (l *clockSync) onlyMinorityContradicts(millis int64) bool {
+	return 2*(len(l.readingsBuf)-countAgreeing(l.readingsBuf, millis)) < l.memberCount
 }
 
 // medians returns the two middle values of the sorted readings. If they contradict each other and more clocks confirm one of them,

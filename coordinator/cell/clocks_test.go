@@ -135,6 +135,19 @@ func TestWallTimeStaysCorrectWhenOnlyTwoReachableClocksDisagree(t *testing.T) {
 	}
 }
 
+// TestWallTimeIgnoresWrongClocksThatAreOnlyAMajorityOfTheKnownClocks gives the leader three of five clocks, of which two are wrong alike.
+func TestWallTimeIgnoresWrongClocksThatAreOnlyAMajorityOfTheKnownClocks(t *testing.T) {
+	for _, off := range []time.Duration{time.Hour, -time.Hour} {
+		c := newSkewedCluster(t, 5)
+		c.offsets[1], c.offsets[2] = off, off
+		c.cells[4].sendFails, c.cells[5].sendFails = true, true
+		c.advanceClocks(maxClockSampleAge + time.Second)
+		if wrong := c.clockError(); wrong.Abs() > time.Second {
+			t.Errorf("with two clocks off by %v, the cell's time is off by %v, want at most 1s", off, wrong)
+		}
+	}
+}
+
 // TestRestoredNodeUsesTheSnapshotsTime checks that a node that was restored from a snapshot reports the cell's wall time, whatever its
 // own clock shows, before it has applied an entry or read the clocks of other nodes.
 func TestRestoredNodeUsesTheSnapshotsTime(t *testing.T) {
