@@ -293,7 +293,11 @@ func (c *Cell) Propose(now time.Duration, maxBytes int) (entries [][]byte, again
 	// Returned commands still cause an entry, whose acknowledgements tell the replica if the disks have space again.
 	returned := c.disksFull && c.returnDeferrable()
 	due := c.throttle.ready(now, &c.timer)
-	if len(c.proposalQueue) == 0 && !due && !returned && !c.timer.entryDue(now, c.machine) && !c.levelUpgrader.needsUpgradeEntry() {
+	ready, isLarge := c.readyCommands(now)
+	if isLarge && len(c.timer.keepAlives) > 0 {
+		c.ExpediteKeepAlives()
+	}
+	if len(ready) == 0 && !due && !returned && !c.timer.entryDue(now, c.machine) && !c.levelUpgrader.needsUpgradeEntry() {
 		return nil, c.nextProposeTime(now)
 	}
 	mayCorrect := c.levelUpgrader.Level() >= 4
@@ -310,14 +314,18 @@ func (c *Cell) Propose(now time.Duration, maxBytes int) (entries [][]byte, again
 			entries = append(entries, b)
 		}
 	}
-	rest := c.proposalQueue
-	for first := !due; first || (len(c.proposalQueue)-len(rest) < budget && len(rest) > 0) || len(c.timer.keepAlives) > 0; first = false {
+	for isLarge && len(ready) > 0 && len(c.timer.keepAlives) > 0 {
+		b, _ := c.buildEntry(now, nil, maxBytes, mayCorrect)
+		entries = append(entries, b)
+	}
+	rest := ready
+	for first := !due; first || (len(ready)-len(rest) < budget && len(rest) > 0) || len(c.timer.keepAlives) > 0; first = false {
 		var b []byte
 		b, rest = c.buildEntry(now, rest, maxBytes, mayCorrect)
 		entries = append(entries, b)
 	}
-	c.proposalQueue = append(c.proposalQueue[:0], rest...)
-	if len(rest) == 0 && cap(c.proposalQueue) > outboxFlushBytes {
+	c.proposalQueue = append(c.proposalQueue[:0], c.proposalQueue[len(ready)-len(rest):]...)
+	if len(c.proposalQueue) == 0 && cap(c.proposalQueue) > outboxFlushBytes {
 		c.proposalQueue = nil // free the memory of a burst
 	}
 	return entries, c.nextProposeTime(now)
@@ -339,6 +347,7 @@ func (c *Cell) buildEntry(now time.Duration, commands []byte, maxBytes int, mayC
 		commands = c.rejectOversized(commands, maxBytes)
 		n = bytesForEntry(commands, maxBytes-len(b))
 	}
+	c.timer.inFlight[len(c.timer.inFlight)-1].isLarge = n > largeCommandBytes
 	return append(b, commands[:n]...), commands[n:]
 }
 

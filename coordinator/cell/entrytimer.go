@@ -52,11 +52,13 @@ type entryTimer struct {
 	sessionIDBuf      []sessions.ID
 	recentPauses      []time.Duration // end times of the latest long gaps, at most maxIgnoredPauses
 	roundTrip         time.Duration   // how long a message to a majority and its responses take
+	renewalWaitUntil  time.Duration   // until when a large command waits for late keep-alives; 0 if none waits
 }
 
 type inFlightEntry struct {
 	proposedAt time.Duration
 	elapsed    time.Duration
+	isLarge    bool
 }
 
 // reset restarts the time count from 0, but keeps the collected keep-alives.
@@ -173,7 +175,7 @@ func (t *entryTimer) nextHeader(now time.Duration) machine.Header {
 		delete(t.keepAlives, id)
 	}
 	t.keepAlivesWaiting = t.keepAlivesWaiting && len(t.keepAlives) > 0
-	t.inFlight = append(t.inFlight, inFlightEntry{now, t.elapsed})
+	t.inFlight = append(t.inFlight, inFlightEntry{proposedAt: now, elapsed: t.elapsed})
 	t.elapsed, t.lastProposedAt = 0, now
 	return h
 }

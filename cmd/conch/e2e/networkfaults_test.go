@@ -39,6 +39,7 @@ var networkFaults = []networkFault{
 	{"site loss with five voters", "aabbc", []int{4, 0, 1, 2, 3}, 4, (*distantCluster).silenceLeaderZone},
 	{"own large write", "abc", []int{2, 0, 1}, 1, (*distantCluster).writeAsEachHolder},
 	{"own large write to a distant node", "abc", []int{1, 0, 2}, 1, (*distantCluster).writeAsEachHolder},
+	{"own slow upload to the leader", "abc", []int{0, 1, 2}, 1, (*distantCluster).uploadSlowlyToLeader},
 	{"large writes of others", "abc", []int{2, 0, 1}, 2, (*distantCluster).writeAtEachNode},
 	{"large writes through a frontend", "abc", []int{2, 0, 1}, 2, (*distantCluster).writeThroughEachEtcdFrontend},
 	{"stalled connection to the nearest node", "abc", []int{2, 0, 1}, 2, func(c *distantCluster) { c.stallClientsOf(2) }},
@@ -184,10 +185,25 @@ func (c *distantCluster) writeAsEachHolder() {
 			c.runLargeWrite(exec.CommandContext(c.t.Context(), line[0], line[1:]...))
 			continue
 		}
-		value := largeValue()
-		text := base64.StdEncoding.EncodeToString(value)[:len(value)]
-		must(c.t, p.sendRequest("call", map[string]any{"do": "put", "key": "large", "value": text}))
-		c.checkResponse(p, "a large write", "done")
+		c.writeAsHolder(p)
+	}
+}
+
+func (c *distantCluster) writeAsHolder(p *driverProcess) {
+	value := largeValue()
+	text := base64.StdEncoding.EncodeToString(value)[:len(value)]
+	must(c.t, p.sendRequest("call", map[string]any{"do": "put", "key": "large", "value": text}))
+	c.checkResponse(p, "a large write", "done")
+}
+
+// uploadSlowlyToLeader makes an upload take 7 s, as it can on the worst link after an early packet loss. The value then arrives just when
+// its writer gives the node up. Only the clients with a stream write, because their keep-alives wait behind the value.
+func (c *distantCluster) uploadSlowlyToLeader() {
+	c.network.SetLink(c.clientSite, 0, wan.Link{Latency: worstLink.Latency, BitsPerSecond: 1.75e6})
+	for _, p := range c.holders {
+		if p.client == "go" || p.client == "java" {
+			c.writeAsHolder(p)
+		}
 	}
 }
 

@@ -1,0 +1,59 @@
+package cell
+
+import (
+	"slices"
+	"time"
+
+	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/internal/slowlink"
+)
+
+// Between distant nodes, a large command takes seconds to commit, and all keep-alives behind it in the log wait as long. Three rules
+// keep that delay within the TTL:
+//
+//  1. Keep-alives precede the command in an entry of their own.
+//  2. The command waits until the previous large command is applied, so that no keep-alive waits for two of them.
+//  3. The command waits briefly if a late session may expire during its transfer. After a slow upload, the writer's own keep-alives
+//     arrive just behind the command, or through another node.
+const (
+	largeCommandBytes = 768 << 10
+	// distantRoundTrip is the shortest round trip to a majority for which the rules apply.
+	distantRoundTrip = 20 * time.Millisecond
+	// renewalWait is the wait of rule 3. It lets a distant client attach its session to another node, and send a keep-alive. A renewal
+	// does not end the wait, because a client that is switching nodes misses the acknowledgement.
+	renewalWait = 1500 * time.Millisecond
+)
+
+// readyCommands returns the prefix of the proposal queue that may enter the log now. If isLarge is set, the prefix is one large
+// command, or empty because that command must wait.
+func (c *Cell) readyCommands(now time.Duration) (commands []byte, isLarge bool) {
+	t, queue := &c.timer, c.proposalQueue
+	waitUntil := t.renewalWaitUntil
+	t.renewalWaitUntil = 0
+	if t.roundTrip < distantRoundTrip || len(queue) <= largeCommandBytes {
+		return queue, false
+	}
+	_, rest, err := machine.Split(queue)
+	size := len(queue) - len(rest)
+	switch {
+	case err != nil:
+		return queue, false
+	case size <= largeCommandBytes:
+		return queue[:wholeCommandBytes(queue, largeCommandBytes)], false
+	case slices.ContainsFunc(t.inFlight, func(e inFlightEntry) bool { return e.isLarge }):
+		return nil, true
+	case waitUntil == 0 && c.lateSessionExpiresWithin(slowlink.MaxTransferTime(size)):
+		waitUntil = now + renewalWait
+	}
+	if now < waitUntil {
+		t.renewalWaitUntil = waitUntil
+		return nil, true
+	}
+	return queue[:size], true
+}
+
+// lateSessionExpiresWithin reports whether the next session to expire has less than d, and less than half of its TTL, left.
+func (c *Cell) lateSessionExpiresWithin(d time.Duration) bool {
+	s := c.machine.Sessions().NextToExpire()
+	return s != nil && s.Deadline < c.machine.Now()+min(micros(d), s.TTL/2)
+}
