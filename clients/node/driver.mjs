@@ -59,6 +59,7 @@ const describePredecessor = ({ predecessor }) => (predecessor ? `${predecessor.e
 
 /** @type {Record<string, (q: any) => unknown>} */
 const actions = {
+  ready: () => "ready",
   lock: hold,
   elect: hold,
   once,

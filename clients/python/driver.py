@@ -111,7 +111,9 @@ def follow(report: List[str], q: Dict[str, Any]) -> None:
 for line in sys.stdin:
     request = json.loads(line)
     name = request["claim"]
-    if request["do"] == "get":
+    if request["do"] == "ready":
+        say(name, "ready")
+    elif request["do"] == "get":
         value = conch.get(request["key"])
         say(name, "none" if value is None else value)
     elif request["do"] in ("watch", "observe"):

@@ -45,8 +45,16 @@ func (r route) startCaller(t *testing.T, name string, command []string, env stri
 	return startDriverProcess(t, r.endpoints, filepath.Join(repository, "clients"), name, r.wrap(command), env)
 }
 
+// startDriver returns when the driver's runtime has loaded, which takes seconds on a busy machine and is no part of a call. The Go
+// driver connects as it starts, so its start counts towards its first call.
 func (r route) startDriver(t *testing.T, i int) *driverProcess {
-	return r.startCaller(t, drivers[i].client, drivers[i].command, drivers[i].env)
+	p := r.startCaller(t, drivers[i].client, drivers[i].command, drivers[i].env)
+	if p.client != "go" {
+		must(t, p.sendRequest("start", map[string]any{"do": "ready"}))
+		_, err := p.readResponse("start")
+		must(t, err)
+	}
+	return p
 }
 
 // endpointForm is a way to configure callers so that they meet the bad node.
@@ -189,8 +197,9 @@ func rerunInPrivateNetwork(t *testing.T) {
 		t.Skipf("a private name server needs user namespaces: %v: %s", err, out)
 	}
 	out, err := run(testBinary, "-test.v", "-test.run", "^"+strings.ReplaceAll(regexp.QuoteMeta(t.Name()), "/", "$/^")+"$")
-	// The prefix keeps go test from taking these lines for its own.
-	t.Logf("the output in the private network:\n%s", regexp.MustCompile(`(?m)^`).ReplaceAll(out, []byte("| ")))
+	// A summary quotes only a few lines, which must be the failures. The prefix keeps go test from taking the lines for its own.
+	messages := regexp.MustCompile(`(?m)^\s*(=== |--- PASS: |\{"level":).*\n`).ReplaceAll(out, nil)
+	t.Logf("the output in the private network:\n%s", regexp.MustCompile(`(?m)^`).ReplaceAll(messages, []byte("| ")))
 	if err != nil || !strings.Contains(string(out), "--- PASS: "+t.Name()+" ") {
 		t.Errorf("the test in the private network ended with error %v and the output above, want no error and a PASS line", err)
 	}

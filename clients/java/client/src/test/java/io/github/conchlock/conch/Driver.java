@@ -81,6 +81,7 @@ final class Driver {
   private String perform(Step step) throws InterruptedException {
     Lease lease = leases.get(step.text("claim"));
     return switch (step.text("do")) {
+      case "ready" -> "ready";
       case "lock" -> granted(step, conch.lock(step.text("name"), lockOptions(step)));
       case "elect" -> granted(step, conch.elect(step.text("name"), step.text("value"), electionOptions(step)));
       case "remaining" -> Long.toString(lease.remaining().toMillis());
