@@ -1147,10 +1147,10 @@ class ConnectionSearch {
   /**
    * Waits for an idle connection, and returns the result of send. After the timeout, it fails like a request that got no response.
    * @param {() => Promise<any>} send Must take the connection before its first await.
-   * @param {Endpoint} endpoint @param {number} timeoutMs @param {{ signal?: AbortSignal, background?: boolean }} options
+   * @param {Endpoint} endpoint @param {number} timeoutMs @param {{ signal?: AbortSignal }} options
    * @returns {Promise<any>}
    */
-  whenConnected(send, endpoint, timeoutMs, { signal, background }) {
+  whenConnected(send, endpoint, timeoutMs, { signal }) {
     return new Promise((resolve, reject) => {
       signal?.throwIfAborted();
       const leave = (lingerMs = 0) => {
@@ -1164,10 +1164,9 @@ class ConnectionSearch {
         resolve(send());
       };
       const timer = setTimeout(() => {
-        leave(background ? 0 : searchLingerMs); // a socket that is still connecting keeps the process alive
+        leave(searchLingerMs);
         reject(this.#timeoutError(endpoint, timeoutMs));
       }, timeoutMs);
-      if (background) timer.unref();
       const unsubscribe = onAbort(signal, () => {
         leave();
         reject(signal?.reason);

@@ -27,7 +27,7 @@ class BalancerTest extends ClusterFixture {
     try (Relay balancer = new Relay(node);
         Conch caller = Conch.create(ClientConfig.builder().endpoints(balancer.endpoint()).build())) {
       balancer.reconnectSpreadMillis = 500;
-      caller.withLock(name, lease -> Thread.sleep(5_000)); // The first keep-alive is due after a third of the TTL.
+      caller.withLock(name, lease -> balancer.spreadStated.get());
       balancer.silentConnections.set(100);
       balancer.cut();
       assertThrows(ConchException.class, () -> caller.get(name));

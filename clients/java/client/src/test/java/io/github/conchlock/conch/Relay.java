@@ -38,6 +38,8 @@ final class Relay implements AutoCloseable {
   volatile long expiresInMillis;
   /** The spread that Alive events state; 0 for that of the node. */
   volatile int reconnectSpreadMillis;
+  /** Completes with the first such event, which reaches the client before the response to any later request. */
+  final CompletableFuture<Void> spreadStated = new CompletableFuture<>();
 
   private final ServerSocket listener = new ServerSocket(0, 50, InetAddress.getLoopbackAddress());
   private final int nodePort;
@@ -151,6 +153,7 @@ final class Relay implements AutoCloseable {
           batch.addResponses(response.toBuilder().setHello(response.getHello().toBuilder().setCredentialExpiresInMs(expiresInMillis)));
         } else if (response.hasAlive() && reconnectSpreadMillis > 0) {
           batch.addResponses(response.toBuilder().setAlive(response.getAlive().toBuilder().setReconnectSpreadMs(reconnectSpreadMillis)));
+          spreadStated.complete(null);
         } else if (!hidden.test(response)) {
           batch.addResponses(response);
         }
