@@ -207,13 +207,14 @@ func (l *clockSync) wallTime() (now, extrapolated int64) {
 	if knowsHalf && l.baseIsCurrent { // Half of the clocks include a correct one, but it may be any of them.
 		lowMedian, highMedian = l.readingsBuf[0], l.readingsBuf[len(l.readingsBuf)-1]
 	}
+	median := min(max(extrapolated, lowMedian), highMedian)
 	isMinority := !l.hasQuorum() && !knowsHalf // the few known clocks may be the wrong ones
 	switch {
 	case isMinority && !l.leading:
 		return compensateApplyLag(extrapolated, l.readingsBuf), extrapolated
 	case isMinority && l.baseIsCurrent: // a leader does not compensate, because its entries would make an error permanent
 		return extrapolated, extrapolated
-	case l.baseIsCurrent && lowMedian == highMedian && exceedsDrift(lowMedian, extrapolated) && l.onlyMinorityContradicts(extrapolated):
+	case l.baseIsCurrent && exceedsDrift(median, extrapolated) && l.onlyMinorityContradicts(extrapolated):
 		return extrapolated, extrapolated
 	case !l.baseIsCurrent && extrapolated-lowMedian >= minCorrectionMillis:
 		// No node ran for a while, so a clock that is behind is wrong.
@@ -222,7 +223,7 @@ func (l *clockSync) wallTime() (now, extrapolated int64) {
 		// One clock is behind, and the last entry may have been applied late.
 		return highMedian, extrapolated
 	}
-	return min(max(extrapolated, lowMedian), highMedian), extrapolated
+	return median, extrapolated
 }
 
 // onlyMinorityContradicts reports whether the known clocks that contradict a time belong to a minority of the members.

@@ -135,15 +135,19 @@ func TestWallTimeStaysCorrectWhenOnlyTwoReachableClocksDisagree(t *testing.T) {
 	}
 }
 
-// TestWallTimeIgnoresWrongClocksThatAreOnlyAMajorityOfTheKnownClocks gives the leader three of five clocks, of which two are wrong alike.
+// TestWallTimeIgnoresWrongClocksThatAreOnlyAMajorityOfTheKnownClocks leaves the leader a quorum with only one correct clock.
 func TestWallTimeIgnoresWrongClocksThatAreOnlyAMajorityOfTheKnownClocks(t *testing.T) {
 	for _, off := range []time.Duration{time.Hour, -time.Hour} {
-		c := newSkewedCluster(t, 5)
-		c.offsets[1], c.offsets[2] = off, off
-		c.cells[4].sendFails, c.cells[5].sendFails = true, true
-		c.advanceClocks(maxClockSampleAge + time.Second)
-		if wrong := c.clockError(); wrong.Abs() > time.Second {
-			t.Errorf("with two clocks off by %v, the cell's time is off by %v, want at most 1s", off, wrong)
+		for _, members := range []int{5, 7} {
+			c := newSkewedCluster(t, members)
+			for i, id := range c.nodeIDs()[:members/2] {
+				c.offsets[id] = off + time.Duration(i)*5*time.Millisecond
+				c.cells[raftnode.NodeID(members-i)].sendFails = true
+			}
+			c.advanceClocks(maxClockSampleAge + time.Second)
+			if wrong := c.clockError(); wrong.Abs() > time.Second {
+				t.Errorf("%d members, a minority off by %v: the cell's time is off by %v, want at most 1s", members, off, wrong)
+			}
 		}
 	}
 }

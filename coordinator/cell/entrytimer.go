@@ -52,7 +52,7 @@ type entryTimer struct {
 	sessionIDBuf      []sessions.ID
 	recentPauses      []time.Duration // end times of the latest long gaps, at most maxIgnoredPauses
 	roundTrip         time.Duration   // how long a message to a majority and its responses take
-	renewalWaitUntil  time.Duration   // until when a large command waits for late keep-alives; 0 if none waits
+	renewalWaitUntil  time.Duration   // the end of a large command's latest wait for keep-alives; 0 before the first
 }
 
 type inFlightEntry struct {
@@ -61,9 +61,9 @@ type inFlightEntry struct {
 	isLarge    bool
 }
 
-// reset restarts the time count from 0, but keeps the collected keep-alives.
+// reset restarts the time count from 0, but keeps the collected keep-alives and the round trip.
 func (t *entryTimer) reset() {
-	*t = entryTimer{keepAlives: t.keepAlives, keepAlivesWaiting: t.keepAlivesWaiting}
+	*t = entryTimer{keepAlives: t.keepAlives, keepAlivesWaiting: t.keepAlivesWaiting, roundTrip: t.roundTrip}
 }
 
 // recordKeepAlive records keep-alive number n of a session.

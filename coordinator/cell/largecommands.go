@@ -22,14 +22,14 @@ const (
 	// renewalWait is the wait of rule 3. It lets a distant client attach its session to another node, and send a keep-alive. A renewal
 	// does not end the wait, because a client that is switching nodes misses the acknowledgement.
 	renewalWait = 1500 * time.Millisecond
+	// renewalWaitPause is the shortest time between two waits. A cell whose leases are left to expire always has a late session.
+	renewalWaitPause = 5 * time.Second
 )
 
 // readyCommands returns the prefix of the proposal queue that may enter the log now. If isLarge is set, the prefix is one large
 // command, or empty because that command must wait.
 func (c *Cell) readyCommands(now time.Duration) (commands []byte, isLarge bool) {
 	t, queue := &c.timer, c.proposalQueue
-	waitUntil := t.renewalWaitUntil
-	t.renewalWaitUntil = 0
 	if t.roundTrip < distantRoundTrip || len(queue) <= largeCommandBytes {
 		return queue, false
 	}
@@ -42,18 +42,17 @@ func (c *Cell) readyCommands(now time.Duration) (commands []byte, isLarge bool) 
 		return queue[:wholeCommandBytes(queue, largeCommandBytes)], false
 	case slices.ContainsFunc(t.inFlight, func(e inFlightEntry) bool { return e.isLarge }):
 		return nil, true
-	case waitUntil == 0 && c.lateSessionExpiresWithin(slowlink.MaxTransferTime(size)):
-		waitUntil = now + renewalWait
+	case (t.renewalWaitUntil == 0 || now >= t.renewalWaitUntil+renewalWaitPause) && c.lateSessionExpiresDuringTransfer(size):
+		t.renewalWaitUntil = now + renewalWait
 	}
-	if now < waitUntil {
-		t.renewalWaitUntil = waitUntil
+	if now < t.renewalWaitUntil {
 		return nil, true
 	}
 	return queue[:size], true
 }
 
-// lateSessionExpiresWithin reports whether the next session to expire has less than d, and less than half of its TTL, left.
-func (c *Cell) lateSessionExpiresWithin(d time.Duration) bool {
+// lateSessionExpiresDuringTransfer examines only the next session to expire. It is late if less than half of its TTL is left.
+func (c *Cell) lateSessionExpiresDuringTransfer(bytes int) bool {
 	s := c.machine.Sessions().NextToExpire()
-	return s != nil && s.Deadline < c.machine.Now()+min(micros(d), s.TTL/2)
+	return s != nil && s.Deadline < c.machine.Now()+min(micros(slowlink.MaxTransferTime(bytes)), s.TTL/2)
 }

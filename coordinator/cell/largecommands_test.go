@@ -100,8 +100,22 @@ func TestWaitingLargeCommandSurvivesLeaderChange(t *testing.T) {
 	c.expectProposals(t, "")
 	c.loseLeader()
 	c.electLeader(1)
-	c.runRound(1, minEntryInterval)
+	c.expectProposals(t, "") // The new leader knows its distance before its first tick.
+	c.now += renewalWait
+	c.commitEntries(c.expectProposals(t, "large")...)
 	expectOutcome(t, written, "ok")
+}
+
+func TestQueuedLargeCommandsShareOneWaitForAbandonedSession(t *testing.T) {
+	c := newLargeWriteCluster(t, 150*time.Millisecond, 7*time.Second)
+	for range 8 {
+		c.writeLargeValue()
+	}
+	c.expectProposals(t, "")
+	c.now += renewalWait
+	for range 8 {
+		c.commitEntries(c.expectProposals(t, "large")...)
+	}
 }
 
 func TestLargeCommandsDoNotWaitBetweenNearNodes(t *testing.T) {
