@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os/exec"
 	"path"
+	"runtime/debug"
 	"strings"
 	"testing"
 
@@ -26,6 +27,7 @@ func TestStateMachineMatchesReleasedVersionsOnRandomLogs(t *testing.T) {
 		}
 		return
 	}
+	debug.SetGCPercent(800)                       // The comparison allocates much and keeps little, and has this process to itself.
 	for _, level := range released.Levels()[1:] { // the runs for the second level also cover the first one
 		t.Run(fmt.Sprint("level", level), func(t *testing.T) {
 			t.Parallel()

@@ -55,8 +55,10 @@ func planSteps(t tier.Tier) []step {
 	case tier.CI:
 		steps = slices.Concat([]step{build, npm, java}, unitSteps(), clusterSteps(), ciSteps(), sampleSteps(), shortSteps())
 	case tier.Release:
-		steps = slices.Concat([]step{build, npm, javaAll}, unitSteps(), shortSteps(), sampleSteps(), releaseSteps(),
-			fixedFaultSteps())
+		// In CI, the race detector sees raftnode only through the clusters of other packages' tests.
+		raceRaftnode := goTest("race-raftnode", "", []string{"raftnode"}, "-race", "-skip=WhenAnyDiskOperationFails")
+		steps = slices.Concat([]step{build, npm, javaAll}, unitSteps(), shortSteps(), sampleSteps(), []step{raceRaftnode},
+			releaseSteps(), fixedFaultSteps())
 	case tier.Full:
 		steps = slices.Concat([]step{build, npm, javaAll}, unitSteps(), shortSteps(), releaseSteps(), fullSteps())
 	}
@@ -118,7 +120,6 @@ func ciSteps() []step {
 func sampleSteps() []step {
 	return []step{
 		goTest("race-sdk", "", []string{"sdk"}, "-race", "-skip=OptionPairs|TestBurst|TestManyClientsSpread"),
-		goTest("race-raftnode", "", []string{"raftnode"}, "-race", "-skip=WhenAnyDiskOperationFails"),
 		goTest("portable-supervisor", "", []string{"cmd/conch/child"}, portableSupervisor,
 			"-run=TestExitCodeOf|KillTimer|TestLockLoss|AtDeadline|TestNoOrphan|TestBackgroundChildren|ConchAndSupervisor|TestCtrl|Terminal|Process"),
 	}
