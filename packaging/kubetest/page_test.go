@@ -72,7 +72,11 @@ func TestPageWorksAsPrinted(t *testing.T) {
 	var h *holders
 	section("Install", func(t *testing.T) { checkInstallation(t, k) })
 	section("Run administrative commands", func(t *testing.T) { k.run(t, "admin hash; admin kv put state saved") })
-	section("Authenticate pods", func(t *testing.T) { h = startHolders(t, k) })
+	section("Authenticate pods", func(t *testing.T) {
+		h = startHolders(t, k)
+		k.expect(t, `pods=$(echo conch-{0,1,2}.conch-nodes.locks.svc:7654 | tr ' ' ,)
+kubectl exec holders -- sh -c "CONCH_ENDPOINTS=$pods conch lock app/listed -- sh -c 'echo granted'"`, "granted")
+	})
 	section("Run a Job under a lock", func(t *testing.T) { k.expect(t, "kubectl logs job/migrate", "/app/migrate has token") })
 	section("Run a crontab", func(t *testing.T) {
 		k.run(t, `sed 's/30 2 /* * /' packaging/files/kubernetes/cron.yaml | kubectl apply -f -`)
