@@ -56,14 +56,14 @@ func TestClientsPassConformanceCases(t *testing.T) {
 	runClientSuite(t, filepath.Join(repository, "clients"), binary)
 }
 
-// TestReleasedClientsWorkWithCurrentNodes checks that the clients of each release work with current nodes.
+// TestReleasedClientsWorkWithCurrentNodes checks that the clients of each release work with current nodes. The releases run one after the
+// other, because each starts dozens of processes, and all together would leave the leaders too little CPU time for their heartbeats.
 func TestReleasedClientsWorkWithCurrentNodes(t *testing.T) {
 	tier.Require(t, tier.CI, "runs all client cases again for each release")
 	runAloneInFullTier(t)
 	for _, r := range released.All[1:] { // The first release has only the Go client.
 		t.Run(r.Commit, func(t *testing.T) {
 			r.RequireTier(t)
-			runAloneInFullTier(t)
 			clients := filepath.Join(r.NeedSource(t), "clients")
 			if r.HasJavaClient() && includesJava(t, tier.CI) {
 				clients = r.NeedJavaBuild(t, "client")
