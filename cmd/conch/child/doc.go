@@ -54,6 +54,9 @@
 // Without a terminal, CMD has its own process group, so that one signal reaches all its processes. If a service manager signals
 // both conch and CMD, CMD still gets the signal only once.
 //
+// At a terminal and in a systemd service, the guard has a second child, an idle cat(1), which shows whether a signal was sent to all
+// processes; see signalprobe.go.
+//
 // # The portable supervisor
 //
 // The steps above need Linux. macOS and the BSDs get the portable supervisor, which the build tag portable_supervisor also selects

@@ -45,6 +45,7 @@ type guard struct {
 	suppressedAt map[os.Signal]time.Time // when a signal was last not forwarded, because CMD seemed to have received it
 	config       *startConfig
 	tree         processTree
+	probe        signalProbe
 
 	hint      unix.Signal      // the signal that deliverHint sends to CMD
 	hintTimer <-chan time.Time // set while CMD is not ready for the hint
@@ -155,6 +156,7 @@ func (g *guard) run(orders <-chan order) {
 	if first.Deadline != 0 {
 		g.handleOrder(order{Deadline: first.Deadline})
 	}
+	g.probe = startSignalProbe(g.config.SharedGroup) // It starts after CMD, so that it receives no signal that CMD misses.
 	for finished := false; !finished; {
 		select {
 		case o, ok := <-orders:
@@ -369,7 +371,9 @@ func (g *guard) handleLeftovers() bool {
 }
 
 func (g *guard) recordExit(pid int, status unix.WaitStatus) {
+	g.probe.recordExit(pid)
 	if g.running && pid == g.cmdPID {
+		g.probe.stop()
 		g.running = false
 		g.result.Code, g.result.Signaled = exitCode(status), status.Signaled()
 		g.result.Killed = g.killSent && status.Signal() == unix.SIGKILL

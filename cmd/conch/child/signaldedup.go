@@ -12,29 +12,51 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// These windows replace the broadcast windows for a signal that has reached the probe, and allow for a busy machine. The guard must
+// still receive the signal, because "killall cat" reaches only the probe.
+const (
+	probedWindowBefore = 5 * time.Second
+	probedWindowAfter  = 2 * broadcastWindowAfter
+)
+
 // commandAlreadyReceived reports whether a signal that conch received has also reached CMD directly. CMD must not get it twice,
 // because many programs clean up on the first signal and abort on the second.
 //
-// A terminal key, a shell's "kill %1" and the stop of a service signal all processes, including the guard. But "kill $(pidof
-// conch)" signals only conch and the guard. That case shows in a process that is still alive although the signal would have
-// killed it. If all processes handle the signal, there is no such evidence. At a terminal or in a systemd service, the signal
-// then counts as received, unless it is sent again.
+// A terminal key, a shell's "kill %1" and the stop of a service signal all processes, including the guard and the probe.
 func (g *guard) commandAlreadyReceived(sig unix.Signal) bool {
-	if !g.guardAlsoReceived(sig) {
+	maxAge, timeout := broadcastWindowBefore, broadcastWindowAfter
+	if g.probe.hasReceived(sig) {
+		maxAge, timeout = probedWindowBefore, probedWindowAfter
+	}
+	if !g.guardAlsoReceived(sig, maxAge, timeout) {
 		return false
 	}
+	// A service manager signals one process after the other, so the probe can be later than the guard.
+	if g.probe.consume(sig, limitTimeout(broadcastWindowAfter, g.nextAlarm())) &&
+		(g.config.SharedGroup || g.probe.sharesCgroup(g.cmdPID)) {
+		g.suppressedAt[sig] = time.Now()
+		return true
+	}
+	return g.commandProbablyReceived(sig)
+}
+
+// commandProbablyReceived estimates whether a signal that reached the guard has also reached CMD, if the probe does not show that.
+//
+// "kill $(pidof conch)" signals only conch and the guard. That case shows in a process that is still alive although the signal
+// would have killed it. If all processes handle the signal, there is no such evidence. At a terminal or in a systemd service, the
+// signal then counts as received, unless it is sent again.
+func (g *guard) commandProbablyReceived(sig unix.Signal) bool {
 	now := boottimeOrMax()
 	at := now - int64(time.Since(g.receivedAt[sig]))
 	for _, p := range g.signalTargets() {
-		if p.provablyMissedSignal(sig, at) && p.sendSignal(0) == nil {
+		if p.probablyMissedSignal(sig, at) && p.sendSignal(0) == nil {
 			return false
 		}
 	}
-	_, service := os.LookupEnv("INVOCATION_ID")
 	switch key := sig == unix.SIGINT || sig == unix.SIGQUIT; {
 	case key && g.config.SharedGroup:
 		return true
-	case !service && !g.config.SharedGroup:
+	case !inService() && !g.config.SharedGroup:
 		return false
 	}
 	before, again := g.suppressedAt[sig]
@@ -42,11 +64,17 @@ func (g *guard) commandAlreadyReceived(sig unix.Signal) bool {
 	return !again || time.Since(before) < broadcastWindowBefore
 }
 
-// guardAlsoReceived reports whether a signal that conch received has also reached the guard. It waits for up to
-// broadcastWindowAfter, but not beyond the next alarm.
-func (g *guard) guardAlsoReceived(sig os.Signal) bool {
-	end := time.After(limitTimeout(broadcastWindowAfter, g.nextAlarm()))
-	for time.Since(g.receivedAt[sig]) > broadcastWindowBefore {
+// inService reports whether conch runs in a systemd service.
+func inService() bool {
+	_, found := os.LookupEnv("INVOCATION_ID")
+	return found
+}
+
+// guardAlsoReceived reports whether sig has reached the guard at most maxAge ago, or does so within the timeout. It does not wait
+// beyond the next alarm.
+func (g *guard) guardAlsoReceived(sig os.Signal, maxAge, timeout time.Duration) bool {
+	end := time.After(limitTimeout(timeout, g.nextAlarm()))
+	for time.Since(g.receivedAt[sig]) > maxAge {
 		select {
 		case s := <-g.signals:
 			g.receivedAt[s] = time.Now()
@@ -57,7 +85,7 @@ func (g *guard) guardAlsoReceived(sig os.Signal) bool {
 	return true
 }
 
-// signalTargets returns the descendants in CMD's process group.
+// signalTargets returns the descendants in CMD's process group, except the probe.
 func (g *guard) signalTargets() []proc {
 	group := g.cmdPID
 	if g.config.SharedGroup {
@@ -65,16 +93,16 @@ func (g *guard) signalTargets() []proc {
 	}
 	var out []proc
 	for _, p := range descendants() {
-		if p.group == group {
+		if p.group == group && p.pid != g.probe.pid {
 			out = append(out, p)
 		}
 	}
 	return out
 }
 
-// provablyMissedSignal reports whether p cannot have received sig at the given boot time: p was running then, sig would have
-// killed it, and it is still running.
-func (p proc) provablyMissedSignal(sig unix.Signal, at int64) bool {
+// probablyMissedSignal reports whether p was running at the given boot time and still is, although sig would kill it. That is no
+// proof, because p may have removed its handler when it received sig.
+func (p proc) probablyMissedSignal(sig unix.Signal, at int64) bool {
 	const tick = int64(10 * time.Millisecond) // the unit of times in /proc on every machine
 	started, err := strconv.ParseInt(p.startTicks, 10, 64)
 	if err != nil || (started+2)*tick > at || p.exiting || sig == unix.SIGTSTP {

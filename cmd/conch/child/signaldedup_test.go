@@ -27,19 +27,26 @@ func terminateProcesses(t *testing.T, pids ...int) {
 // later signal.
 func awaitSleeper(t *testing.T, conch int) {
 	t.Helper()
+	awaitDescendant(t, conch, "sleep")
+	time.Sleep(50 * time.Millisecond)
+}
+
+// awaitDescendant waits until a process with the given name runs under conch, and returns its ID.
+func awaitDescendant(t *testing.T, conch int, name string) int {
+	t.Helper()
 	for end := time.Now().Add(waitTimeout); time.Now().Before(end); time.Sleep(2 * time.Millisecond) {
 		byParent := processesByParent()
 		for queue := []int{conch}; len(queue) > 0; queue = queue[1:] {
 			for _, p := range byParent[queue[0]] {
-				if p.name == "sleep" {
-					time.Sleep(50 * time.Millisecond)
-					return
+				if p.name == name {
+					return p.pid
 				}
 				queue = append(queue, p.pid)
 			}
 		}
 	}
-	t.Fatalf("timed out after %v waiting until sleep runs under conch", waitTimeout)
+	t.Fatalf("timed out after %v waiting until %s runs under conch", waitTimeout, name)
+	return 0
 }
 
 // TestDuplicateSIGTERMReachesCommandOnlyOnce checks that the command receives a signal only once, although stopping a service signals every

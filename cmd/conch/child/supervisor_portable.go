@@ -130,6 +130,13 @@ func commandAttributes(bool) *syscall.SysProcAttr { return &syscall.SysProcAttr{
 // suppress.
 func (g *guard) forwardSignal(sig unix.Signal) { g.tree.signal(sig) }
 
+// signalProbe has no process, because forwardSignal does not look for duplicates.
+type signalProbe struct{}
+
+func startSignalProbe(bool) signalProbe { return signalProbe{} }
+func (signalProbe) stop()               {}
+func (signalProbe) recordExit(int)      {}
+
 // signalAll sends the signals to CMD's process group.
 func (g *guard) signalAll(signals ...unix.Signal) {
 	for _, sig := range signals {

@@ -251,6 +251,9 @@ func TestSignalAtTerminalReachesCommandOnce(t *testing.T) {
 		"-c", `trap 'n=$((n + 1)); echo "heard $n"' INT; trap 'exit 7' USR1; trap 'echo continued' CONT
 		echo ready; while :; do sleep 0.01; done`)
 	s.waitForText("ready")
+	if !Portable {
+		awaitDescendant(t, s.cmd.Process.Pid, "cat")
+	}
 	s.typeKeys("\x03")
 	s.waitForText("heard 1")
 	// The window for duplicates starts when the guard handles Ctrl-C, which can be late on a busy machine. SIGCONT follows SIGINT

@@ -1,0 +1,102 @@
+//go:build linux && !portable_supervisor
+
+package child
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// handleOnceScript removes its handlers when the first signal arrives, as Node's process.once does, so a duplicate kills it.
+// It exits with 7 on SIGUSR2.
+const handleOnceScript = `trap 'trap - INT TERM; echo cleaning' INT TERM; trap 'exit 7' USR2
+	echo ready; echo $$ >> pids; while :; do sleep 0.01; done`
+
+// awaitProbe returns the ID of the signal probe, once the guard can see that the command is older than any later signal.
+func awaitProbe(t *testing.T, conch int) int {
+	t.Helper()
+	probe := awaitDescendant(t, conch, "cat")
+	time.Sleep(50 * time.Millisecond)
+	return probe
+}
+
+func TestCtrlCDoesNotKillCommandThatRemovesItsHandler(t *testing.T) {
+	for name, delay := range map[string]time.Duration{"idle machine": 0, "conch is late": 2 * broadcastWindowBefore} {
+		t.Run(name, func(t *testing.T) {
+			s := startOnTerminal(t, "/proc/self/exe", "/bin/sh", "-c", handleOnceScript)
+			signalConch := func(sig unix.Signal) {
+				if err := s.cmd.Process.Signal(sig); err != nil {
+					t.Fatalf("sending %v to conch: %v; the terminal shows:\n%s", sig, err, s.output())
+				}
+			}
+			s.waitForText("ready")
+			awaitProbe(t, s.cmd.Process.Pid)
+			signalConch(unix.SIGSTOP) // The command must react before the guard does.
+			s.typeKeys("\x03")
+			s.waitForText("cleaning")
+			time.Sleep(delay)
+			signalConch(unix.SIGCONT)
+			time.Sleep(2 * broadcastWindowAfter) // A duplicate signal would arrive within this time.
+			signalConch(unix.SIGUSR2)
+			s.waitForText("left=")
+			if want := "result: code=7 lost=false killed=false guard-died=false left=0"; !strings.Contains(s.output(), want) {
+				t.Errorf("the terminal shows %q, want %q", s.output(), want)
+			}
+		})
+	}
+}
+
+func TestServiceStopDoesNotKillCommandThatRemovesItsHandler(t *testing.T) {
+	c := startConch(t, `trap 'echo x > continued' CONT; `+handleOnceScript, "INVOCATION_ID=1")
+	command, guard, probe := c.waitForPIDs(1)[0], c.guardPID(), awaitProbe(t, c.cmd.Process.Pid)
+	terminateProcesses(t, command)
+	c.waitUntil("the command has removed its handler", func() bool { return strings.Contains(c.readFile("stdout"), "cleaning") })
+	terminateProcesses(t, probe, guard, c.cmd.Process.Pid)
+	c.waitUntil("the guard has handled SIGTERM", func() bool { return c.readFile("continued") != "" || !isAlive(command) })
+	c.sendSignal(unix.SIGUSR2)
+	if code, _ := c.waitForExit(); code != 7 {
+		t.Errorf("the exit code is %d, want 7", code)
+	}
+}
+
+// TestSignalToProbeAloneHidesNoSignal covers "killall cat".
+func TestSignalToProbeAloneHidesNoSignal(t *testing.T) {
+	for _, sig := range []unix.Signal{unix.SIGTERM, unix.SIGKILL} {
+		t.Run(sig.String(), func(t *testing.T) {
+			c := startConch(t, "exec sleep 1000", "INVOCATION_ID=1")
+			if err := unix.Kill(awaitProbe(t, c.cmd.Process.Pid), sig); err != nil {
+				t.Fatal(err)
+			}
+			c.sendSignal(unix.SIGTERM)
+			if code, _ := c.waitForExit(); code != 143 {
+				t.Errorf("the exit code is %d, want 143", code)
+			}
+		})
+	}
+}
+
+func TestProbeEndsWithTheCommand(t *testing.T) {
+	for name, end := range map[string]func(*conchProcess){
+		"command exits": func(c *conchProcess) { c.createFile("end") },
+		"lock is lost":  func(c *conchProcess) { c.loseLock() },
+		"conch and the guard are killed": func(c *conchProcess) {
+			guard := c.guardPID()
+			c.sendSignal(unix.SIGSTOP)
+			_ = unix.Kill(guard, unix.SIGKILL)
+			c.sendSignal(unix.SIGKILL)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := startConch(t, "while [ ! -e end ]; do sleep 0.01; done", "INVOCATION_ID=1", "CHILD_LEFTOVERS=wait")
+			probe := awaitProbe(t, c.cmd.Process.Pid)
+			end(c)
+			if _, result := c.waitForExit(); strings.Contains(result, "killed=true") {
+				t.Errorf("the result is %q, want no process that had to be killed", result)
+			}
+			c.waitUntilDead(probe)
+		})
+	}
+}
