@@ -28,6 +28,7 @@ func TestAllZombieProcessesAreReapedInOnePass(t *testing.T) {
 		return pid
 	}
 	c := &conchProcess{t: t, dir: t.TempDir()} // only needed for waitUntil
+	reapDead(func(int, unix.WaitStatus) {})    // This process may have adopted the orphans of earlier tests.
 	lives := start("sleep", "1000")
 	dead := make(map[int]bool)
 	for range 20 {

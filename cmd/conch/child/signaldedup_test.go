@@ -49,6 +49,25 @@ func awaitDescendant(t *testing.T, conch int, name string) int {
 	return 0
 }
 
+// startAndTerminate runs countSIGTERMScript in a service, and sends SIGTERM to the selected processes in quick succession. It starts
+// again if a busy machine has delayed the sender, because signals that are far apart are not duplicates.
+func startAndTerminate(t *testing.T, to func(conch, guard, command int) []int) *conchProcess {
+	t.Helper()
+	for end := time.Now().Add(waitTimeout); time.Now().Before(end); {
+		c := startConch(t, countSIGTERMScript, "INVOCATION_ID=1")
+		pids := to(c.cmd.Process.Pid, c.guardPID(), c.waitForPIDs(1)[0])
+		began := time.Now()
+		terminateProcesses(t, pids...)
+		if time.Since(began) < duplicateSignalWindow/4 {
+			return c
+		}
+		c.createFile("end")
+		c.waitForExit()
+	}
+	t.Fatalf("the machine was too busy for %v to send signals in quick succession", waitTimeout)
+	return nil
+}
+
 // TestDuplicateSIGTERMReachesCommandOnlyOnce checks that the command receives a signal only once, although stopping a service signals every
 // process, and timeout(1) signals conch twice.
 func TestDuplicateSIGTERMReachesCommandOnlyOnce(t *testing.T) {
@@ -60,9 +79,7 @@ func TestDuplicateSIGTERMReachesCommandOnlyOnce(t *testing.T) {
 			if name == "every process" {
 				requireNative(t, "does not detect signals from systemd")
 			}
-			c := startConch(t, countSIGTERMScript, "INVOCATION_ID=1")
-			command := c.waitForPIDs(1)[0]
-			terminateProcesses(t, to(c.cmd.Process.Pid, c.guardPID(), command)...)
+			c := startAndTerminate(t, to)
 			c.waitUntil("the command has received SIGTERM", func() bool { return c.readFile("heard") != "" })
 			time.Sleep(2 * broadcastWindowAfter) // A duplicate signal would arrive within this time.
 			c.createFile("end")

@@ -11,9 +11,8 @@ import (
 )
 
 // handleOnceScript removes its handlers when the first signal arrives, as Node's process.once does, so a duplicate kills it.
-// It exits with 7 on SIGUSR2.
-const handleOnceScript = `trap 'trap - INT TERM; echo cleaning' INT TERM; trap 'exit 7' USR2
-	echo ready; echo $$ >> pids; while :; do sleep 0.01; done`
+// It does that with exec, because dash still catches SIGINT after "trap - INT".
+const handleOnceScript = `trap 'exec tail -f /dev/null' INT TERM; echo ready; while :; do sleep 0.01; done`
 
 // awaitProbe returns the ID of the signal probe, once the guard can see that the command is older than any later signal.
 func awaitProbe(t *testing.T, conch int) int {
@@ -36,13 +35,13 @@ func TestCtrlCDoesNotKillCommandThatRemovesItsHandler(t *testing.T) {
 			awaitProbe(t, s.cmd.Process.Pid)
 			signalConch(unix.SIGSTOP) // The command must react before the guard does.
 			s.typeKeys("\x03")
-			s.waitForText("cleaning")
+			awaitDescendant(t, s.cmd.Process.Pid, "tail")
 			time.Sleep(delay)
 			signalConch(unix.SIGCONT)
 			time.Sleep(2 * broadcastWindowAfter) // A duplicate signal would arrive within this time.
-			signalConch(unix.SIGUSR2)
+			signalConch(unix.SIGTERM)
 			s.waitForText("left=")
-			if want := "result: code=7 lost=false killed=false guard-died=false left=0"; !strings.Contains(s.output(), want) {
+			if want := "result: code=143 lost=false killed=false guard-died=false left=0"; !strings.Contains(s.output(), want) {
 				t.Errorf("the terminal shows %q, want %q", s.output(), want)
 			}
 		})
@@ -50,16 +49,18 @@ func TestCtrlCDoesNotKillCommandThatRemovesItsHandler(t *testing.T) {
 }
 
 func TestServiceStopDoesNotKillCommandThatRemovesItsHandler(t *testing.T) {
-	c := startConch(t, `trap 'echo x > continued' CONT; `+handleOnceScript, "INVOCATION_ID=1")
+	c := startConch(t, "echo $$ >> pids; "+handleOnceScript, "INVOCATION_ID=1")
 	command, guard, probe := c.waitForPIDs(1)[0], c.guardPID(), awaitProbe(t, c.cmd.Process.Pid)
+	c.waitUntil("the command has a handler", func() bool { return c.readFile("stdout") != "" })
 	terminateProcesses(t, command)
-	c.waitUntil("the command has removed its handler", func() bool { return strings.Contains(c.readFile("stdout"), "cleaning") })
+	awaitDescendant(t, c.cmd.Process.Pid, "tail")
 	terminateProcesses(t, probe, guard, c.cmd.Process.Pid)
-	c.waitUntil("the guard has handled SIGTERM", func() bool { return c.readFile("continued") != "" || !isAlive(command) })
-	c.sendSignal(unix.SIGUSR2)
-	if code, _ := c.waitForExit(); code != 7 {
-		t.Errorf("the exit code is %d, want 7", code)
+	time.Sleep(2 * broadcastWindowAfter) // A duplicate signal would arrive within this time.
+	if !isAlive(command) {
+		t.Fatal("the command was killed, want it to receive only one SIGTERM")
 	}
+	c.loseLock()
+	c.waitForExit()
 }
 
 // TestSignalToProbeAloneHidesNoSignal covers "killall cat".
