@@ -19,25 +19,45 @@ const (
 	probedWindowAfter  = 2 * broadcastWindowAfter
 )
 
-// commandAlreadyReceived reports whether a signal that conch received has also reached CMD directly. CMD must not get it twice,
-// because many programs clean up on the first signal and abort on the second.
-//
-// A terminal key, a shell's "kill %1" and the stop of a service signal all processes, including the guard and the probe.
-func (g *guard) commandAlreadyReceived(sig unix.Signal) bool {
-	maxAge, timeout := broadcastWindowBefore, broadcastWindowAfter
-	if g.probe.hasReceived(sig) {
+// otherRecipients reports whether a signal that conch received has also reached the guard, and if so, the probe. A terminal key, a
+// shell's "kill %1" and the stop of a service reach both.
+func (g *guard) otherRecipients(sig unix.Signal) (toGuard, toProbe bool) {
+	began, maxAge, timeout := time.Now(), broadcastWindowBefore, broadcastWindowAfter
+	switch {
+	case sig == unix.SIGCONT:
+		return false, false
+	case g.probe.hasReceived(sig):
 		maxAge, timeout = probedWindowBefore, probedWindowAfter
+	case !g.running:
+		return false, false
 	}
 	if !g.guardAlsoReceived(sig, maxAge, timeout) {
-		return false
+		return false, false
 	}
 	// A service manager signals one process after the other, so the probe can be later than the guard.
-	if g.probe.consume(sig, limitTimeout(broadcastWindowAfter, g.nextAlarm())) &&
-		(g.config.SharedGroup || g.probe.sharesCgroup(g.cmdPID)) {
-		g.suppressedAt[sig] = time.Now()
-		return true
+	return true, g.probe.consume(sig, limitTimeout(timeout-time.Since(began), g.nextAlarm()))
+}
+
+// signaledWithProbe reports whether p belongs to the same terminal job or service as the guard and the probe. Programs such as
+// "su -" move out of their service.
+func (g *guard) signaledWithProbe(p proc) bool {
+	if g.config.SharedGroup {
+		return p.group == unix.Getpgrp()
 	}
-	return g.commandProbablyReceived(sig)
+	own, _ := readProcFile("/proc/self/cgroup", nil) // Without cgroups, no process can leave.
+	other, _ := readProcFile("/proc/"+strconv.Itoa(p.pid)+"/cgroup", nil)
+	return withinCgroups(string(other), string(own))
+}
+
+// withinCgroups compares two /proc/PID/cgroup files. It reports whether each cgroup of inner is at or below that of outer.
+func withinCgroups(inner, outer string) bool {
+	inner = "\n" + strings.ReplaceAll(inner, "\n", "/\n")
+	for line := range strings.Lines(outer) {
+		if !strings.Contains(inner, "\n"+strings.TrimRight(line, "/\n")+"/") {
+			return false
+		}
+	}
+	return true
 }
 
 // commandProbablyReceived estimates whether a signal that reached the guard has also reached CMD, if the probe does not show that.
@@ -85,8 +105,11 @@ func (g *guard) guardAlsoReceived(sig os.Signal, maxAge, timeout time.Duration) 
 	return true
 }
 
-// signalTargets returns the descendants in CMD's process group, except the probe.
+// signalTargets returns the descendants in CMD's process group, except the probe. After CMD has exited, it returns all descendants.
 func (g *guard) signalTargets() []proc {
+	if !g.running {
+		return descendants()
+	}
 	group := g.cmdPID
 	if g.config.SharedGroup {
 		group = unix.Getpgrp()

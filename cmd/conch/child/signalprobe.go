@@ -3,9 +3,7 @@
 package child
 
 import (
-	"bytes"
 	"os"
-	"strconv"
 	"syscall"
 	"time"
 
@@ -23,11 +21,12 @@ const (
 type signalProbe struct {
 	pid      int
 	input    int    // the descriptor whose closing ends the probe if the guard is killed
+	pending  uint64 // the signals that the probe has received; they are kept after its exit
 	consumed uint64 // the signals that consume has reported; the kernel does not record their repetitions
 }
 
-// startSignalProbe returns the zero value if no signal can reach both the guard and CMD, or if the probe cannot start, as in a container
-// without probeProgram. The caller must be locked to its thread, whose signal mask the probe inherits.
+// startSignalProbe starts a probe at a terminal or in a service. It returns the zero value elsewhere, or if the probe cannot start, as
+// in a container without probeProgram. The caller must be locked to its thread, whose signal mask the probe inherits.
 func startSignalProbe(sharedGroup bool) signalProbe {
 	var pipe [2]int
 	if (!sharedGroup && !inService()) || unix.Pipe2(pipe[:], unix.O_CLOEXEC) != nil {
@@ -57,24 +56,23 @@ func startWithBlockedSignals(path string, stdin uintptr) (pid int, err error) {
 	return syscall.ForkExec(path, []string{path}, &syscall.ProcAttr{Files: []uintptr{stdin, null.Fd(), null.Fd()}})
 }
 
-// canReport reports whether the probe can still show that sig was sent.
-func (p *signalProbe) canReport(sig unix.Signal) bool {
-	return p.pid != 0 && p.consumed&(1<<(sig-1)) == 0
+// update reads the signals that have reached the probe.
+func (p *signalProbe) update() {
+	if p.pid != 0 {
+		p.pending, _ = readSignalMasks(p.pid, "ShdPnd") // An unreadable probe reports no signal.
+	}
 }
 
 // hasReceived reports whether sig has reached the probe, and has not been consumed.
 func (p *signalProbe) hasReceived(sig unix.Signal) bool {
-	if !p.canReport(sig) {
-		return false
-	}
-	pending, _ := readSignalMasks(p.pid, "ShdPnd")
-	return pending&(1<<(sig-1)) != 0
+	p.update()
+	return p.pending&^p.consumed&(1<<(sig-1)) != 0
 }
 
 // consume reports whether sig reaches the probe within the timeout. It returns true at most once for each signal.
 func (p *signalProbe) consume(sig unix.Signal, timeout time.Duration) bool {
 	for end := time.Now().Add(timeout); !p.hasReceived(sig); time.Sleep(probePollInterval) {
-		if !p.canReport(sig) || time.Until(end) < probePollInterval {
+		if p.pid == 0 || p.consumed&(1<<(sig-1)) != 0 || time.Until(end) < probePollInterval {
 			return false
 		}
 	}
@@ -82,18 +80,12 @@ func (p *signalProbe) consume(sig unix.Signal, timeout time.Duration) bool {
 	return true
 }
 
-// sharesCgroup reports whether a process is in the probe's cgroup. Programs such as "su -" move out of their service.
-func (p *signalProbe) sharesCgroup(pid int) bool {
-	own, _ := readProcFile("/proc/"+strconv.Itoa(p.pid)+"/cgroup", nil)
-	other, err := readProcFile("/proc/"+strconv.Itoa(pid)+"/cgroup", nil)
-	return err == nil && bytes.Equal(own, other)
-}
-
 // stop kills and reaps the probe, so that it does not count as a process that CMD left behind.
 func (p *signalProbe) stop() {
 	if p.pid == 0 {
 		return
 	}
+	p.update()
 	_ = unix.Kill(p.pid, unix.SIGKILL) // A child exists until it is reaped.
 	for {
 		if _, err := unix.Wait4(p.pid, nil, 0, nil); err != unix.EINTR {
@@ -107,6 +99,6 @@ func (p *signalProbe) stop() {
 func (p *signalProbe) recordExit(pid int) {
 	if pid == p.pid {
 		unix.Close(p.input)
-		*p = signalProbe{}
+		p.pid = 0
 	}
 }

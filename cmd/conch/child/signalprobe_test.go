@@ -63,6 +63,39 @@ func TestServiceStopDoesNotKillCommandThatRemovesItsHandler(t *testing.T) {
 	c.waitForExit()
 }
 
+// TestServiceStopReachesChildOfDeadShellOnce covers a shell that dies from the signal before conch forwards it.
+func TestServiceStopReachesChildOfDeadShellOnce(t *testing.T) {
+	c := startConch(t, `echo $$ >> pids; sh -c "$SCRIPT"; true`,
+		"SCRIPT=echo $$ >> pids; "+handleOnceScript, "INVOCATION_ID=1", "CHILD_LEFTOVERS=wait")
+	pids, guard, probe := c.waitForPIDs(2), c.guardPID(), awaitProbe(t, c.cmd.Process.Pid)
+	c.waitUntil("the child has a handler", func() bool { return c.readFile("stdout") != "" })
+	terminateProcesses(t, probe, pids[0], pids[1])
+	awaitDescendant(t, c.cmd.Process.Pid, "tail")
+	c.waitUntilDead(probe)
+	terminateProcesses(t, guard, c.cmd.Process.Pid)
+	time.Sleep(2 * broadcastWindowAfter) // A duplicate signal would arrive within this time.
+	if !isAlive(pids[1]) {
+		t.Fatal("the child was killed, want it to receive only one SIGTERM")
+	}
+	c.loseLock()
+	c.waitForExit()
+}
+
+func TestWithinCgroups(t *testing.T) {
+	const service = "1:cpu:/\n0::/system/job\n"
+	for inner, want := range map[string]bool{
+		service:                                true,
+		"1:cpu:/slow\n0::/system/job/worker\n": true,
+		"1:cpu:/\n0::/system/job2\n":           false,
+		"1:cpu:/\n0::/user\n":                  false,
+		"":                                     false,
+	} {
+		if got := withinCgroups(inner, service); got != want {
+			t.Errorf("withinCgroups(%q, %q) = %t, want %t", inner, service, got, want)
+		}
+	}
+}
+
 // TestSignalToProbeAloneHidesNoSignal covers "killall cat".
 func TestSignalToProbeAloneHidesNoSignal(t *testing.T) {
 	for _, sig := range []unix.Signal{unix.SIGTERM, unix.SIGKILL} {

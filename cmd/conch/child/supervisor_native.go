@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"sync"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -86,19 +87,21 @@ func commandAttributes(sharedGroup bool) *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: !sharedGroup, Pdeathsig: syscall.SIGKILL}
 }
 
-// forwardSignal sends sig to CMD's process group, unless the group has already received it. After CMD has exited, the kernel may
-// reuse the group's ID, so each descendant is signaled individually.
+// forwardSignal sends sig to CMD's process group, unless the group has already received it: many programs clean up on the first
+// signal and abort on the second. After CMD has exited, the kernel may reuse the group's ID, so each descendant is signaled individually.
 func (g *guard) forwardSignal(sig unix.Signal) {
+	toGuard, toProbe := g.otherRecipients(sig)
 	switch {
-	case !g.running:
-		for _, p := range descendants() {
-			_ = p.sendSignal(sig)
-		}
-	case sig != unix.SIGCONT && g.commandAlreadyReceived(sig):
-	case !g.config.SharedGroup:
+	case toProbe:
+		g.suppressedAt[sig] = time.Now()
+	case toGuard && g.commandProbablyReceived(sig):
+		return
+	case g.running && !g.config.SharedGroup:
 		_ = unix.Kill(-g.cmdPID, sig)
-	default:
-		for _, p := range g.signalTargets() {
+		return
+	}
+	for _, p := range g.signalTargets() {
+		if !toProbe || !g.signaledWithProbe(p) {
 			_ = p.sendSignal(sig)
 		}
 	}
