@@ -50,6 +50,7 @@ func (row badNodeRow) run(t *testing.T, name string) {
 	} else {
 		tier.Require(t, tier.Full, "starts a cluster and some 100 processes")
 	}
+	excludeOtherLargeTests(t)
 	if row.fault.needsNameServer {
 		withSilentNameServer(t, func() { runBadNodeRow(t, startFaultyCluster(t, row)) })
 		return

@@ -56,8 +56,7 @@ func TestClientsPassConformanceCases(t *testing.T) {
 	runClientSuite(t, filepath.Join(repository, "clients"), binary)
 }
 
-// TestReleasedClientsWorkWithCurrentNodes checks that the clients of each release work with current nodes. The releases run one after the
-// other, because each starts dozens of processes, and all together would leave the leaders too little CPU time for their heartbeats.
+// TestReleasedClientsWorkWithCurrentNodes checks that the clients of each release work with current nodes.
 func TestReleasedClientsWorkWithCurrentNodes(t *testing.T) {
 	tier.Require(t, tier.CI, "runs all client cases again for each release")
 	runAloneInFullTier(t)
@@ -100,6 +99,7 @@ func runClientSuite(t *testing.T, clients, server string) {
 
 // runClientSuiteWith is like runClientSuite, with the given drivers.
 func runClientSuiteWith(t *testing.T, drivers []clientDriver, clients, server string) {
+	excludeOtherLargeTests(t)
 	text, err := os.ReadFile(filepath.Join(clients, "cases.txt"))
 	must(t, err)
 	sections := strings.Split(string(text), "\n"+faultHeading)

@@ -12,6 +12,7 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -82,6 +83,15 @@ func runAloneInFullTier(t *testing.T) {
 	if !tier.Includes(tier.Full) {
 		t.Parallel()
 	}
+}
+
+var largeTestMu sync.Mutex
+
+// excludeOtherLargeTests lets only one test with some 50 processes run at a time. Several would leave the leaders too little CPU time
+// for their heartbeats.
+func excludeOtherLargeTests(t *testing.T) {
+	largeTestMu.Lock()
+	t.Cleanup(largeTestMu.Unlock)
 }
 
 // startCluster starts three healthy nodes at the newest feature level, which are killed at the end of the test.
