@@ -156,7 +156,9 @@ func (g *guard) run(orders <-chan order) {
 	if first.Deadline != 0 {
 		g.handleOrder(order{Deadline: first.Deadline})
 	}
-	g.probe = startSignalProbe(g.config.SharedGroup) // It starts after CMD, so that it receives no signal that CMD misses.
+	if g.config.Probe { // The probe starts after CMD, so that it receives no signal that CMD misses.
+		g.probe = startSignalProbe(g.config.SharedGroup)
+	}
 	for finished := false; !finished; {
 		select {
 		case o, ok := <-orders:
@@ -310,6 +312,7 @@ func (g *guard) handleOrder(o order) {
 func (g *guard) handleLockLost(killBy int64) {
 	g.lost, g.deadline = true, 0
 	g.terminateAll(killBy)
+	g.probe.kill() // If hundreds of probes ended with their commands, they would delay the SIGKILL for other commands.
 }
 
 // terminateAll sends SIGTERM to CMD and all descendants that the guard can track. SIGKILL follows after KillAfter, or at

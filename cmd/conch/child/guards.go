@@ -6,6 +6,9 @@ package child
 // guard that a scan of the process table has found is always listed by the time the scan looks it up.
 var runningGuards = map[int]bool{}
 
+// maxProbes limits the commands of this process that get a signalProbe. Hundreds of probes would delay the reaction to an outage.
+const maxProbes = 32
+
 func forgetGuard(pid int) {
 	startMu.Lock()
 	defer startMu.Unlock()

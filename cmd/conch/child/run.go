@@ -44,6 +44,7 @@ type runner struct {
 	cmdPID         int  // 0 until CMD has started
 	tty            bool // there is a controlling terminal
 	sharedGroup    bool // the guard and CMD are in conch's process group
+	probe          bool // the guard may start a signalProbe
 	tree           processTree
 	suspended      bool              // SIGTSTP was forwarded, and no SIGCONT has followed
 	deadlineTimer  <-chan time.Time  // fires when to poll the lock's deadline again
@@ -87,7 +88,7 @@ func Run(s Spec) (Result, error) {
 	r.orders.send(order{
 		Start: &startConfig{
 			Path: []byte(s.Path), KillAfter: s.KillAfter, Overrun: s.Overrun, Leftovers: s.Leftovers,
-			SharedGroup: r.sharedGroup,
+			SharedGroup: r.sharedGroup, Probe: r.probe,
 		},
 		Deadline: r.pollDeadline(),
 	})
@@ -155,6 +156,7 @@ func (r *runner) startGuard(stdout, stderr *os.File) (socket *os.File, err error
 		return nil, fmt.Errorf("cannot start the guard process that supervises the command: %w", err)
 	}
 	runningGuards[r.guard.Pid] = true
+	r.probe = len(runningGuards) <= maxProbes
 	return socket, nil
 }
 

@@ -80,13 +80,20 @@ func (p *signalProbe) consume(sig unix.Signal, timeout time.Duration) bool {
 	return true
 }
 
+// kill kills the probe, and does not wait for it.
+func (p *signalProbe) kill() {
+	if p.pid != 0 {
+		_ = unix.Kill(p.pid, unix.SIGKILL) // A child exists until it is reaped.
+	}
+}
+
 // stop kills and reaps the probe, so that it does not count as a process that CMD left behind.
 func (p *signalProbe) stop() {
 	if p.pid == 0 {
 		return
 	}
 	p.update()
-	_ = unix.Kill(p.pid, unix.SIGKILL) // A child exists until it is reaped.
+	p.kill()
 	for {
 		if _, err := unix.Wait4(p.pid, nil, 0, nil); err != unix.EINTR {
 			break

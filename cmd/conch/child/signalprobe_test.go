@@ -112,6 +112,18 @@ func TestSignalToProbeAloneHidesNoSignal(t *testing.T) {
 	}
 }
 
+func TestProbeEndsBeforeSIGKILLIsDue(t *testing.T) {
+	c := startConch(t, `trap '' TERM; echo $$ >> pids; while [ ! -e end ]; do sleep 0.01; done; exit 7`, "INVOCATION_ID=1")
+	c.waitForPIDs(1)
+	probe := awaitProbe(t, c.cmd.Process.Pid)
+	c.loseLock()
+	c.waitUntilDead(probe)
+	c.createFile("end")
+	if code, _ := c.waitForExit(); code != 7 {
+		t.Errorf("the exit code is %d, want 7", code)
+	}
+}
+
 func TestProbeEndsWithTheCommand(t *testing.T) {
 	for name, end := range map[string]func(*conchProcess){
 		"command exits": func(c *conchProcess) { c.createFile("end") },

@@ -134,6 +134,7 @@ func (g *guard) forwardSignal(sig unix.Signal) { g.tree.signal(sig) }
 type signalProbe struct{}
 
 func startSignalProbe(bool) signalProbe { return signalProbe{} }
+func (signalProbe) kill()               {}
 func (signalProbe) stop()               {}
 func (signalProbe) recordExit(int)      {}
 
