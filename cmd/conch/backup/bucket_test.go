@@ -25,6 +25,29 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
+// seaweedFSPort returns a free port that has no socket file of SeaweedFS, and removes the port's socket files after the test.
+// SeaweedFS creates these files regardless of TMPDIR, and cannot start if another user has left one behind.
+func seaweedFSPort(t *testing.T) int {
+	t.Helper()
+	for {
+		ports, err := cluster.FreePorts(1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		pattern := fmt.Sprintf("/tmp/seaweedfs-*-%d.sock", ports[0])
+		if stale, _ := filepath.Glob(pattern); len(stale) > 0 {
+			continue
+		}
+		t.Cleanup(func() {
+			sockets, _ := filepath.Glob(pattern)
+			for _, socket := range sockets {
+				_ = os.Remove(socket)
+			}
+		})
+		return ports[0]
+	}
+}
+
 // startSeaweedFS starts SeaweedFS, and returns the environment variables for connecting to the server.
 func startSeaweedFS(t *testing.T) map[string]string {
 	t.Helper()
@@ -40,14 +63,12 @@ func startSeaweedFS(t *testing.T) map[string]string {
 		"server", "-dir=" + dir, "-ip=127.0.0.1", "-volume.max=20", "-master.volumeSizeLimitMB=64",
 		"-master.telemetry=false", "-filer", "-s3", "-s3.port.iceberg=0", "-s3.config=" + keys,
 	}
-	ports, err := cluster.FreePorts(8)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i, port := range []string{
-		"s3.port", "master.port", "master.port.grpc", "volume.port", "volume.port.grpc", "filer.port", "filer.port.grpc", "s3.port.grpc",
+	s3Port := seaweedFSPort(t)
+	args = append(args, fmt.Sprintf("-s3.port=%d", s3Port))
+	for _, flag := range []string{
+		"master.port", "master.port.grpc", "volume.port", "volume.port.grpc", "filer.port", "filer.port.grpc", "s3.port.grpc",
 	} {
-		args = append(args, fmt.Sprintf("-%s=%d", port, ports[i]))
+		args = append(args, fmt.Sprintf("-%s=%d", flag, seaweedFSPort(t)))
 	}
 	var log bytes.Buffer
 	cmd := exec.Command(weed, args...)
@@ -63,7 +84,7 @@ func startSeaweedFS(t *testing.T) map[string]string {
 	env := map[string]string{
 		"AWS_ACCESS_KEY_ID":     "conch",
 		"AWS_SECRET_ACCESS_KEY": "secret",
-		"AWS_ENDPOINT_URL":      fmt.Sprintf("http://127.0.0.1:%d", ports[0]),
+		"AWS_ENDPOINT_URL":      fmt.Sprintf("http://127.0.0.1:%d", s3Port),
 	}
 	for begun := time.Now(); ; time.Sleep(50 * time.Millisecond) { // retries until a bucket can be created
 		b := openTestBucket(t, env, "s3://backups/")
