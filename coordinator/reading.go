@@ -48,8 +48,8 @@ func (r *Reading) Add(ctx context.Context, bytes int) {
 // SpareMemory returns how many bytes the node could spend on a response that must be held in memory whole.
 func (r *Reading) SpareMemory() int { return r.reservation.Budget.SpareMemory() }
 
-// MeasureSpareMemory is like SpareMemory, but collects garbage and measures again, because the last measurement may include
-// responses that have been sent since. That is slow, so call it only before rejecting a response.
+// MeasureSpareMemory is like SpareMemory, but collects garbage and measures again, because the last measurement may miss recent
+// writes, or include responses that have been sent since. That is slow, so call it only for a response that may not fit.
 func (r *Reading) MeasureSpareMemory() int {
 	runtime.GC()
 	r.reservation.Budget.SetMemoryUse(r.server.cfg.measureMemory())

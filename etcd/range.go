@@ -10,29 +10,10 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conch-lock/conch/api"
 )
-
-// Size limits for a Range request without a key limit. The cell returns such a range in pages, but etcd clients expect the whole
-// range in one response.
-const (
-	maxResponseBytes = 64 << 20 // total size of the key-value pairs in one response
-	maxPageBytes     = 2 << 20  // size of one page from the cell
-)
-
-// rangeTooLargeError rejects a range that does not fit into one response of limit bytes.
-func rangeTooLargeError(limit int) error {
-	reason := ""
-	if limit < maxResponseBytes {
-		reason = ", for which this node has memory"
-	}
-	return status.Errorf(codes.ResourceExhausted,
-		"conch: the range exceeds the response limit of %d MiB%s: set a limit, and read it in pages", limit>>20, reason)
-}
 
 // Range reads keys.
 func (k *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
@@ -60,28 +41,17 @@ func (k *kvServer) readRange(ctx context.Context, q *api.RangeRequest) (*pb.Rang
 	if !page.GetMore() || q.GetLimit() != 0 {
 		return resp, nil
 	}
-	o := pendingResponseFrom(ctx)
-	limit := min(maxResponseBytes, o.reservation.SpareMemory())
-	err = k.collectPages(ctx, q, page, resp, limit)
-	if limit < maxResponseBytes && errors.Is(err, rangeTooLargeError(limit)) {
-		o.encodedParts = nil
-		if measured := min(maxResponseBytes, o.reservation.MeasureSpareMemory()); measured > limit {
-			err = k.collectPages(ctx, q, page, resp, measured)
-		}
-	}
-	return resp, err
+	return resp, k.collectPages(ctx, q, page, resp)
 }
 
 // collectPages builds the response for a range that spans several pages. It keeps the key-value pairs in encoded form, to save
-// memory. It fails if they exceed limit bytes.
-func (k *kvServer) collectPages(
-	ctx context.Context, q *api.RangeRequest, first *api.RangeResponse, resp *pb.RangeResponse, limit int,
-) error {
+// memory. It fails if they exceed the rangeLimit.
+func (k *kvServer) collectPages(ctx context.Context, q *api.RangeRequest, first *api.RangeResponse, resp *pb.RangeResponse) error {
 	o := pendingResponseFrom(ctx)
 	o.encodedParts = nil
 	o.reservation.End() // release the first page, which is read again below
 	whole := first.SizeVT() / len(first.GetKvs()) * int(first.GetCount())
-	if e := o.reservation.Reserve(ctx, min(whole+whole/8, limit)+2*maxPageBytes); e != nil {
+	if e := o.reservation.Reserve(ctx, min(whole+whole/8, maxResponseBytes)+2*maxPageBytes); e != nil {
 		return k.errorForCaller(ctx, e)
 	}
 	// The cell returns pages in key order, so any other sort order is applied here.
@@ -92,12 +62,11 @@ func (k *kvServer) collectPages(
 	keysOnly := q.GetKeysOnly()
 	q.KeysOnly = keysOnly && order != api.Order_ORDER_VALUE
 	resp.Kvs, resp.More = nil, false
-	size := 0
+	limit := rangeLimit{spare: o.reservation.SpareMemory(), measure: o.reservation.MeasureSpareMemory}
 	var list []*mvccpb.KeyValue
 	err := k.forEachPage(ctx, q, func(page *api.RangeResponse) error {
-		size += page.SizeVT()
-		if size > limit {
-			return rangeTooLargeError(limit)
+		if err := limit.add(page.SizeVT()); err != nil {
+			return err
 		}
 		if sorted {
 			list = append(list, toEtcdKeyValues(page.GetKvs())...)
