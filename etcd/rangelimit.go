@@ -10,6 +10,7 @@ import (
 const (
 	maxResponseBytes = 64 << 20 // total size of the key-value pairs in one response
 	maxPageBytes     = 2 << 20  // size of one page from the cell
+	minSpareBytes    = 8 << 20  // spare memory that a node reports even if it has no free memory
 )
 
 // rangeTooLargeError rejects a range that does not fit into one response of limit bytes.
@@ -25,7 +26,8 @@ func rangeTooLargeError(limit int) error {
 // rangeLimit limits one response to maxResponseBytes and to the node's spare memory.
 //
 // The node's figure for its spare memory dates from the last garbage collection. It is too high after a burst of writes, and too low
-// after a large response. Measuring is slow, so only a response that outgrows a quarter of that figure measures again.
+// after a large response. Measuring is slow, so a response measures again only when it outgrows a quarter of that figure.
+// Up to that size, it fits even if most of the spare memory is gone.
 type rangeLimit struct {
 	spare   int        // the bytes that the whole response may use
 	measure func() int // returns the current spare memory; nil after its one call
@@ -36,8 +38,10 @@ type rangeLimit struct {
 func (l *rangeLimit) add(bytes int) error {
 	l.size += bytes
 	if l.measure != nil && l.size > l.spare/4 {
-		// Spare memory is three quarters of the free memory, which this response has already reduced.
-		l.spare, l.measure = l.measure()+l.size/4*3, nil
+		l.spare, l.measure = l.measure(), nil
+		if l.spare > minSpareBytes {
+			l.spare += l.size / 4 * 3 // Spare memory is three quarters of the free memory, which this response has already reduced.
+		}
 	}
 	if limit := min(l.spare, maxResponseBytes); l.size > limit {
 		return rangeTooLargeError(limit)

@@ -15,13 +15,14 @@ func TestRangeLimitFollowsCurrentSpareMemory(t *testing.T) {
 		{"after a burst of writes to a node that had enough memory", 100, 40, 40, 1},
 		{"after a large response", 8, 48, 48, 1},
 		{"after a large response on a large node", 8, 500, 64, 1},
+		{"without free memory", 8, 0, 8, 1},
 		{"with plenty of memory", 500, 500, 64, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			held, measurements := 0, 0
 			limit := rangeLimit{spare: c.staleMiB << 20, measure: func() int {
 				measurements++
-				return c.actualMiB<<20 - held/4*3
+				return max(minSpareBytes, c.actualMiB<<20-held/4*3)
 			}}
 			var err error
 			for err == nil && held <= 2*maxResponseBytes {
