@@ -160,8 +160,34 @@ func (f *fullCluster) fill() {
 	write("prev/", 10_000, 1<<20)
 	write("etcd/", 65_536, 10<<20)
 	must(f.t, f.cluster.Nodes()[2].Kill())
+	f.forceLogCompaction()
 	write("owned/", 100_000, 30<<20, sdk.OwnedBy(f.session.ID()))
 	f.fillUp()
+}
+
+// forceLogCompaction makes both running nodes drop log entries that the stopped node lacks. The state does not change, because the
+// transactions never run their Else branch.
+func (f *fullCluster) forceLogCompaction() {
+	padding := sdk.Txn{Else: []sdk.Op{sdk.PutOp("padding", incompressibleBytes(f.t, 200_000))}}
+	growLog := func() {
+		waitForSuccess(f.t, "the log to grow", func() error {
+			_, err := f.client.Txn(f.ctx, padding)
+			return err
+		})
+	}
+	countSnapshots := func(node int) int {
+		log, err := os.ReadFile(f.cluster.Nodes()[node].LogFile)
+		must(f.t, err)
+		return strings.Count(string(log), "snapshot taken")
+	}
+	for range 100 { // more than the 16 MiB of entries that a node keeps before a snapshot
+		growLog()
+	}
+	// Wait for two snapshots, because the first may have begun too early.
+	want0, want1 := countSnapshots(0)+2, countSnapshots(1)+2
+	for countSnapshots(0) < want0 || countSnapshots(1) < want1 {
+		growLog()
+	}
 }
 
 // keepWriting ignores the rejections.
