@@ -145,7 +145,8 @@ func TestLateWriteOfHolderPausedBeyondTTLIsRejectedByFencingToken(t *testing.T) 
 	}
 
 	// 5. Then conch resumes and reports that the lock was lost.
-	signalAll(t, family[:2], syscall.SIGCONT)
+	signalAll(t, family[:1], syscall.SIGCONT)
+	_ = syscall.Kill(family[1], syscall.SIGCONT) // conch may already have killed its overdue guard.
 	if code := first.waitForExit(t); code != 70 || !strings.Contains(first.errors.String(), "lost") {
 		t.Errorf("the first holder exited with code %d and printed %q, want 70 and a message with \"lost\"", code, first.errors.String())
 	}
