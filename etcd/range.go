@@ -48,7 +48,6 @@ func (k *kvServer) readRange(ctx context.Context, q *api.RangeRequest) (*pb.Rang
 // memory. It fails if they exceed the rangeLimit.
 func (k *kvServer) collectPages(ctx context.Context, q *api.RangeRequest, first *api.RangeResponse, resp *pb.RangeResponse) error {
 	o := pendingResponseFrom(ctx)
-	o.encodedParts = nil
 	o.reservation.End() // release the first page, which is read again below
 	whole := first.SizeVT() / len(first.GetKvs()) * int(first.GetCount())
 	if e := o.reservation.Reserve(ctx, min(whole+whole/8, maxResponseBytes)+2*maxPageBytes); e != nil {
@@ -74,8 +73,12 @@ func (k *kvServer) collectPages(ctx context.Context, q *api.RangeRequest, first 
 		}
 		return o.appendPart(&pb.RangeResponse{Kvs: toEtcdKeyValues(page.GetKvs())})
 	})
-	if err != nil || !sorted {
+	if err != nil {
+		o.encodedParts = nil // Range may start again, and its response must not include these pages.
 		return err
+	}
+	if !sorted {
+		return nil
 	}
 	sortKeyValues(list, order, descending)
 	if keysOnly {
