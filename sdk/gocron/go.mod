@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/conch-lock/conch v0.0.0-20270102162117-c99d78424aa6
-	github.com/go-co-op/gocron/v2 v2.21.2
+	github.com/go-co-op/gocron/v2 v2.23.2
 )
 
 require (
@@ -17,10 +17,10 @@ require (
 	github.com/robfig/cron/v3 v3.0.1 // indirect
 	github.com/rs/zerolog v1.35.1 // indirect
 	github.com/zeebo/errs v1.2.2 // indirect
-	golang.org/x/crypto v0.61.0 // indirect
+	golang.org/x/crypto v0.62.0 // indirect
 	golang.org/x/sys v0.51.0 // indirect
 	google.golang.org/protobuf v1.36.12 // indirect
-	storj.io/drpc v1.0.1 // indirect
+	storj.io/drpc v1.1.1 // indirect
 )
 
 replace github.com/conch-lock/conch => ../../
