@@ -70,6 +70,7 @@ jobs:
       - run: go run ./cmd/conch version
       - run: go test ./sdk
 
+  # The nightly run finds an advisory that appears without a commit. The job scans the modules that users import, copy or install from.
   vulnerabilities:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
@@ -84,3 +85,5 @@ jobs:
       - run: go install golang.org/x/vuln/cmd/govulncheck@latest
       - run: govulncheck ./...
       - run: govulncheck -C sdk/gocron ./...
+      - run: govulncheck -C examples ./...
+      - run: govulncheck -C packaging ./...

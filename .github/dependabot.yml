@@ -1,0 +1,39 @@
+version: 2
+
+updates:
+  # The other modules replace the root module, so one pull request updates a dependency in all of them.
+  - package-ecosystem: gomod
+    directories:
+      - /
+      - /bench
+      - /chaos/compat
+      - /coordinator/page/browser
+      - /examples
+      - /packaging
+      - /sdk/gocron
+      - /tools
+    schedule:
+      interval: weekly
+    groups:
+      go:
+        patterns: ["*"]
+
+  - package-ecosystem: github-actions
+    directory: /
+    schedule:
+      interval: monthly
+    groups:
+      actions:
+        patterns: ["*"]
+
+  # The Python and Node clients have no dependencies at run time.
+  - package-ecosystem: maven
+    directory: /clients/java
+    schedule:
+      interval: monthly
+    groups:
+      java:
+        patterns: ["*"]
+    ignore:
+      - dependency-name: "*"
+        update-types: ["version-update:semver-major"]
