@@ -1,7 +1,6 @@
 package pgfence
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,14 +10,8 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-const (
-	// advanceTimeout limits all steps and attempts of an advance together.
-	advanceTimeout = time.Minute
-	// The delay between two attempts doubles from minRetryDelay to maxRetryDelay.
-	minRetryDelay, maxRetryDelay = 100 * time.Millisecond, 2 * time.Second
-	// maxConcurrentAdvances limits the connections that one process opens for new holders.
-	maxConcurrentAdvances = 4
-)
+// maxConcurrentAdvances limits the connections that one process opens for new holders.
+const maxConcurrentAdvances = 4
 
 // Kind says what a holder holds. A lock and an election of one name do not exclude each other, so a fence accepts only one kind.
 type Kind string
@@ -53,10 +46,10 @@ func New(getenv Getenv, warn func(text string)) *Fencer {
 }
 
 // Advance advances the holder's fences, and returns the NAME=VALUE entries to add to its command's environment. The command must not
-// start after an error.
+// start after an error. An unavailable database is retried for outageTimeout, and at most for AdvanceTimeout.
 //
 // The error wraps no other error, so that a timeout of the database is never taken for an outage of the cluster.
-func (f *Fencer) Advance(ctx context.Context, h Holder) (env []string, err error) {
+func (f *Fencer) Advance(ctx context.Context, h Holder, outageTimeout time.Duration) (env []string, err error) {
 	tokens, err := joinTokens(f.getenv, h)
 	if err != nil {
 		return nil, err
@@ -67,44 +60,20 @@ func (f *Fencer) Advance(ctx context.Context, h Holder) (env []string, err error
 	case <-ctx.Done():
 		return nil, errors.New("the advance was canceled")
 	}
-	err = retry(ctx, f.warnings.warn, func(ctx context.Context) (err error) {
-		env, err = f.tryAdvance(ctx, h, tokens)
+	err = retry(ctx, outageTimeout, f.warnings.warn, func(ctx, connectCtx context.Context) error {
+		db, err := openDatabase(connectCtx, f.getenv, tokens, f.warnings.warn)
+		if err != nil {
+			return err
+		}
+		defer db.close()
+		env, err = f.tryAdvance(ctx, db, h, tokens)
 		return err
 	})
 	return env, err
 }
 
-// retry repeats an attempt that fails with a retryable error, for up to advanceTimeout.
-func retry(ctx context.Context, warn func(string), attempt func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, advanceTimeout)
-	defer cancel()
-	var previous error
-	for delay := minRetryDelay; ; delay = min(2*delay, maxRetryDelay) {
-		err := attempt(ctx)
-		switch {
-		case !isRetryable(err):
-			return err
-		case ctx.Err() != nil:
-			return cmp.Or(previous, err) // An interrupted attempt does not know the cause.
-		case previous == nil:
-			warn(fmt.Sprintf("retrying --fence for up to %.0fs: %v", advanceTimeout.Seconds(), err))
-		}
-		previous = err
-		select {
-		case <-time.After(delay):
-		case <-ctx.Done():
-			return err
-		}
-	}
-}
-
-// tryAdvance takes the steps of Advance once, on a new connection.
-func (f *Fencer) tryAdvance(ctx context.Context, h Holder, tokens string) (env []string, err error) {
-	db, err := openDatabase(ctx, f.getenv, tokens, f.warnings.warn)
-	if err != nil {
-		return nil, err
-	}
-	defer db.close()
+// tryAdvance takes the steps of Advance once.
+func (f *Fencer) tryAdvance(ctx context.Context, db *database, h Holder, tokens string) (env []string, err error) {
 	if err := db.checkTokensArrive(ctx, tokens); err != nil {
 		return nil, err
 	}

@@ -1,7 +1,7 @@
 // Package pgfence implements --fence: it advances the fences of a new holder in PostgreSQL, and returns the environment that carries
 // the holder's fencing token to a command. The database needs the routines of conch fence sql.
 //
-// [Fencer.Advance] takes these steps, and repeats them for up to a minute during an outage:
+// [Fencer.Advance] takes these steps, and repeats them for up to a minute. The caller can give up sooner during an outage.
 //
 //  1. Connect, and send the tokens in the two ways in which the command's driver may send them: as the setting conch.token, and in
 //     the application name. PgBouncer rejects the setting, so the second attempt leaves it out.

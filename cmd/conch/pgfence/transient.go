@@ -12,17 +12,24 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// transientStates lists the SQLSTATE classes and codes of errors that can end without a change to the settings or the schema.
-var transientStates = []string{
-	"08",    // connection exception
-	"25006", // read-only transaction, as during a failover
-	"40",    // serialization failure or deadlock
-	"53",    // insufficient resources
-	"55P03", // lock timeout
-	"57",    // canceled statement, startup or shutdown
-	"ZC005", // an unknown transaction blocks the fence
-	"ZC006", // a transaction of another role blocks the fence
-}
+// These SQLSTATE classes and codes belong to errors that can end without a change to the settings or the schema.
+var (
+	// outageStates mean that the database is unavailable.
+	outageStates = []string{
+		"08",    // connection exception
+		"25006", // read-only transaction, as during a failover
+		"53",    // insufficient resources
+		"57",    // startup or shutdown
+	}
+	// blockedStates mean that the database works, and that another transaction is in the way.
+	blockedStates = []string{
+		"40",    // serialization failure or deadlock
+		"55P03", // lock timeout
+		"57014", // statement timeout
+		"ZC005", // an unknown transaction blocks the fence
+		"ZC006", // a transaction of another role blocks the fence
+	}
+)
 
 // invalidAuthorization is the SQLSTATE class of a rejected credential.
 const invalidAuthorization = "28"
@@ -40,6 +47,7 @@ type transientError struct {
 	error
 	// isCredential marks a rejected credential. A later call may have a rotated one, but a wrong password must fail at once.
 	isCredential bool
+	isBlocked    bool // see blockedStates
 }
 
 // IsTransient reports whether another call of Advance may succeed soon after the given error.
@@ -51,6 +59,12 @@ func isRetryable(err error) bool {
 	return errors.As(err, &transient) && !transient.isCredential
 }
 
+// isBlocked reports whether an attempt reached the database, and failed because of another transaction.
+func isBlocked(err error) bool {
+	var transient transientError
+	return errors.As(err, &transient) && transient.isBlocked
+}
+
 // markIfTransient returns the explanation of an error of the driver, which is transient if that error is.
 func markIfTransient(explanation, cause error) error {
 	state := sqlState(cause)
@@ -60,7 +74,9 @@ func markIfTransient(explanation, cause error) error {
 		return transientError{error: explanation, isCredential: true}
 	case state == protocolViolation && poolerSetupError.MatchString(cause.Error()):
 		return explanation
-	case slices.ContainsFunc(transientStates, hasPrefix), state == "" && isUnreachable(cause):
+	case slices.ContainsFunc(blockedStates, hasPrefix):
+		return transientError{error: explanation, isBlocked: true}
+	case slices.ContainsFunc(outageStates, hasPrefix), state == "" && isUnreachable(cause):
 		return transientError{error: explanation}
 	}
 	return explanation

@@ -31,6 +31,17 @@ func (t *Request) checkFenceConfig(a *Program) error {
 	return nil
 }
 
+// fenceOutageTimeout returns how long after the grant --fence retries an unavailable database.
+func (t *Request) fenceOutageTimeout() time.Duration {
+	switch {
+	case !t.IsWaitExplicit:
+		return pgfence.AdvanceTimeout
+	case t.Try:
+		return 0
+	}
+	return t.Wait
+}
+
 // advanceFence implements --fence, and returns the environment entries that carry the token to the command's database driver. A
 // terminating signal or a loss cancels the advance. A loss is no error here, because the caller checks the tenure next.
 func (s *holder) advanceFence() (env []string, err error) {
@@ -43,7 +54,7 @@ func (s *holder) advanceFence() (env []string, err error) {
 	var failure error
 	go func() {
 		defer close(done)
-		env, failure = s.program.sharedFencer().Advance(ctx, s.fenceHolder())
+		env, failure = s.program.sharedFencer().Advance(ctx, s.fenceHolder(), s.request.fenceOutageTimeout())
 	}()
 	interrupt := s.awaitAdvance(done)
 	cancel()

@@ -21,7 +21,8 @@ type Request struct {
 	Wait             time.Duration
 	HasWait          bool // Wait is set and limits the wait
 	Try              bool
-	ConflictExitCode int // exit code if the lock is held or the wait times out
+	IsWaitExplicit   bool // the user has set Try or Wait, which conch once chooses by itself
+	ConflictExitCode int  // exit code if the lock is held or the wait times out
 
 	TTL             time.Duration
 	AtLeast, AtMost time.Duration

@@ -27,6 +27,7 @@ func TestFenceFlagRunsCommandOnlyAfterAdvancingFence(t *testing.T) {
 		{"several and nested locks", testSeveralLocks},
 		{"a lock and an election of one name", testLockAndElection},
 		{"a failed step does not start the command", testFailedSteps},
+		{"the caller's wait limits an outage", testWaitLimitsOutage},
 		{"a replaced table causes a warning", testWarning},
 		{"a loss cancels the advance", testLossDuringAdvance},
 		{"a signal cancels the advance", testSignalDuringAdvance},
@@ -103,6 +104,24 @@ func testFailedSteps(t *testing.T, b bank) {
 	b.wantNotStarted(t)
 }
 
+func testWaitLimitsOutage(t *testing.T, b bank) {
+	down := b.with("PGPORT=" + freePort(t))
+	for _, command := range []string{"conch lock deposits", "conch elect deposits"} {
+		down.expect(t, command+" --wait 1s -E 0 --fence -- touch started", 126, "retrying --fence for up to 1s")
+		if out := down.expect(t, command+" --try -E 0 --fence -- touch started", 126, "refused"); strings.Contains(out, "retrying") {
+			t.Errorf("%s --try printed %q, want no retry", command, out)
+		}
+	}
+	// conch once tries its lock too, but its user has not asked for a shorter time.
+	for _, command := range []string{"conch lock deposits", "conch once deposits --every 8760h"} {
+		p := down.start(t, command+" --fence -- touch started")
+		p.await(t, "retrying --fence for up to 60s")
+		p.signal(t, syscall.SIGTERM)
+		<-p.exited
+	}
+	b.wantNotStarted(t)
+}
+
 func testWarning(t *testing.T, b bank) {
 	b.expect(t, "conch lock deposits --fence -- true", 0, "")
 	execAll(t, b.db, "DROP TABLE account", "CREATE TABLE account AS SELECT 100 AS balance")
@@ -171,6 +190,14 @@ func testTLS(t *testing.T, b bank) {
 	b.with("PGUSER=secured", "HOME="+b.dir, "PGSSLMODE=verify-full", "PGSSLROOTCERT="+b.rig.certificate).
 		expect(t, "conch lock deposits --fence -- env PGPASSFILE=.pgpass "+psqlAddOne, 0, "") // psql 14 ignores HOME.
 	b.wantBalance(t, 102)
+
+	// A public CA certifies any host for its owner, so only the host name can identify the database.
+	publicCA := b.with("SSL_CERT_FILE="+b.rig.certificate, "HOME="+b.dir)
+	for _, params := range []string{"?sslmode=verify-ca", "?sslmode=verify-ca&sslrootcert=system"} {
+		publicCA.with("CONCH_FENCE_URL="+b.securedURL()+params).expect(t, "conch lock deposits --fence -- true", 0, "")
+		otherHost := strings.Replace(b.securedURL(), "127.0.0.1", "db.example", 1) + params + "&hostaddr=127.0.0.1"
+		publicCA.with("CONCH_FENCE_URL="+otherHost).expect(t, "conch lock deposits --fence -- touch started", 126, "match db.example")
+	}
 	for url, want := range map[string]string{
 		strings.Replace(verified, "127.0.0.1", "localhost", 1): "failed to verify certificate",
 		b.securedURL() + "?sslmode=verify-full":                "unknown authority",

@@ -57,7 +57,8 @@ each lock before CMD starts, and passes the token in PGOPTIONS and PGAPPNAME, wh
 without a change (see docs/fencing.md). Conch connects to CONCH_FENCE_URL, or else to DATABASE_URL if
 it is a PostgreSQL URL, or else with PGHOST and the other PG variables. If CMD uses a connection
 pooler, conch must use it too. If the fence cannot be advanced within a minute, or the lock protects no
-table, conch releases the lock and exits with code 126. Nested --fence commands must use one cell.`
+table, conch releases the lock and exits with code 126. --wait and --try also limit how long conch
+retries an unavailable database. Nested --fence commands must use one cell.`
 
 // leftoverPolicies maps the values of --leftovers to their policies.
 var leftoverPolicies = map[string]child.Leftovers{
@@ -184,6 +185,7 @@ func (r *runOptions) resolveTryAndWait(cmd *cobra.Command) {
 	if try, wait := app.IsOnCommandLine(cmd, "try"), app.IsOnCommandLine(cmd, "wait"); r.Try && r.HasWait && try != wait {
 		r.Try, r.HasWait = try, wait
 	}
+	r.IsWaitExplicit = r.Try || r.HasWait
 }
 
 // checkNameAndCommand validates arguments of the form NAME [-- CMD ARG…].
