@@ -104,6 +104,8 @@ BEGIN
 END $$;
 
 -- Internal: ends a connection. A connection belongs to its login role, whose privileges the caller lacks after SET ROLE.
+-- A gateway such as PostgREST relies on SET ROLE to confine its users. The login role's privileges therefore serve only a caller that
+-- may advance fences, and only against the connection of a holder.
 CREATE OR REPLACE FUNCTION conch_fence_disconnect(backend int) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -111,9 +113,18 @@ DECLARE
 BEGIN
   PERFORM pg_terminate_backend(backend);
 EXCEPTION WHEN insufficient_privilege THEN
-  SET LOCAL ROLE NONE;
-  PERFORM pg_terminate_backend(backend);
-  PERFORM set_config('role', caller_role, true);
+  IF NOT has_column_privilege($name$@schema@.conch_fence$name$, 'token', 'UPDATE') THEN
+    RAISE;
+  END IF;
+  -- A transaction that has ended in the meantime no longer blocks the caller, so that is no error.
+  IF EXISTS (
+    SELECT FROM pg_stat_activity WHERE pid = backend AND datname = current_database() AND (application_name LIKE 'conch:%'
+      OR pid IN (SELECT pid FROM pg_locks WHERE relation = $name$@schema@.conch_fence$name$::regclass AND mode <> 'AccessShareLock'))
+  ) THEN
+    SET LOCAL ROLE NONE;
+    PERFORM pg_terminate_backend(backend);
+    PERFORM set_config('role', caller_role, true);
+  END IF;
 END $$;
 
 -- Internal: ends the transactions that block a higher token, unless a still higher token has been announced.
