@@ -1,6 +1,7 @@
 package deploytest
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"os"
@@ -17,8 +18,10 @@ import (
 	"github.com/conch-lock/conch/internal/testing/programs"
 )
 
-// customChartValues changes every value of every released chart.
-const customChartValues = `
+// customChartValues are installations that together change every value of every released chart. Values that hide each other's effect
+// are in different installations.
+var customChartValues = map[string]string{
+	"nodes": `
 image: example/conch:custom
 imagePullSecrets: [{name: login}]
 replicas: 5
@@ -30,19 +33,45 @@ env: [{name: CONCH_CERT, value: /tls/tls.crt}]
 volumes: [{name: tls, secret: {secretName: certificates}}]
 volumeMounts: [{name: tls, mountPath: /tls}]
 scheme: HTTPS
-`
+quota: 512MiB
+nodeSelector: {pool: locks}
+tolerations: [{key: dedicated, operator: Exists}]
+affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: rack}]}}
+priorityClassName: critical
+podLabels: {team: platform}
+podAnnotations: {owner: platform}
+podSecurityContext: {runAsUser: 1000, fsGroup: ""}
+podMonitor: {enabled: true, labels: {release: prometheus}}
+`,
+	"TLS and backups on a volume": `
+fullnameOverride: renamed
+tls: {secretName: certificates}
+backup: {every: 1h, keep: 12, storage: 9Gi, secretName: backup-token}
+`,
+	"restore from S3": `
+replicas: 1
+maintenance: true
+backup: {every: 2h, url: "s3://backups/conch/", env: [{name: AWS_REGION, value: east}]}
+`,
+}
 
 // stableChartFields are the prefixes of the fields that an upgrade must not add, change or remove. Kubernetes rejects a change of most
 // of them. The others say where a node finds its data and its peers.
 var stableChartFields = []string{
 	"StatefulSet/locks.spec.selector", "StatefulSet/locks.spec.serviceName", "StatefulSet/locks.spec.podManagementPolicy",
 	"StatefulSet/locks.spec.volumeClaimTemplates", "StatefulSet/locks.spec.template.metadata.labels.app=",
-	"Service/locks.spec.selector", "Service/locks.spec.clusterIP", "Service/locks.spec.ports[client]",
+	"Service/locks.spec.selector", "Service/locks.spec.ports[client]",
 	"Service/locks-nodes.spec.selector", "Service/locks-nodes.spec.clusterIP",
 	"Service/locks-nodes.spec.ports[client]", "Service/locks-nodes.spec.ports[nodes]",
 	"PodDisruptionBudget/locks.spec.selector", "RoleBinding/locks.roleRef",
 	chartContainer + ".volumeMounts[data]", chartContainer + ".env[CONCH_DATA_DIR]", chartContainer + ".env[CONCH_NAME]",
 	chartContainer + ".env[CONCH_ADVERTISE_PEER]", chartContainer + ".env[CONCH_INITIAL_CLUSTER]",
+}
+
+// optionalStableChartFields are like stableChartFields, but an installation may lack them.
+var optionalStableChartFields = []string{
+	"Service/locks.spec.clusterIP", // Kubernetes assigns that address.
+	"Deployment/locks-backup.spec.selector", "PersistentVolumeClaim/locks-backup.spec",
 }
 
 const chartContainer = "StatefulSet/locks.spec.template.spec.containers[locks]"
@@ -55,44 +84,87 @@ func TestChartUpgradesInstallationsOfReleasedCharts(t *testing.T) {
 			r.RequireTier(t)
 			old := filepath.Join(r.NeedSource(t), "packaging", "files", "chart")
 			programs.Require(t, "helm")
-			custom := writeCustomValues(t, old)
-			oldDefault, oldCustom := renderFields(t, old), renderFields(t, old, "--values", custom)
+			oldDefault := renderFields(t, old)
 
 			// With --reuse-values, the defaults of the installed chart replace today's defaults, so newer values are absent.
 			reusing := t.TempDir()
 			must(t, os.CopyFS(reusing, os.DirFS("../files/chart")))
 			copyFile(t, filepath.Join(old, "values.yaml"), filepath.Join(reusing, "values.yaml"))
+			upgrades := map[string]string{"upgrade": "../files/chart", "upgrade --reuse-values": reusing}
 
-			for name, chart := range map[string]string{"upgrade": "../files/chart", "upgrade --reuse-values": reusing} {
-				t.Run(name, func(t *testing.T) {
-					checkStableFields(t, oldDefault, renderFields(t, chart))
-					current := renderFields(t, chart, "--values", custom)
-					checkStableFields(t, oldCustom, current)
-					for field := range oldCustom {
-						if !oldDefault[field] && !current[field] {
-							t.Errorf("the custom values do not produce %s, want the same effect as in the release", field)
-						}
-					}
-				})
+			for upgrade, chart := range upgrades {
+				t.Run("defaults/"+upgrade, func(t *testing.T) { checkStableFields(t, "locks", oldDefault, renderFields(t, chart)) })
+			}
+			for installation, values := range supportedCustomValues(t, old) {
+				file := writeValues(t, values)
+				oldCustom := renderFields(t, old, "--values", file)
+				name, _ := values["fullnameOverride"].(string)
+				for upgrade, chart := range upgrades {
+					t.Run(installation+"/"+upgrade, func(t *testing.T) {
+						current := renderFields(t, chart, "--values", file)
+						checkStableFields(t, cmp.Or(name, "locks"), oldCustom, current)
+						checkSameEffect(t, oldDefault, oldCustom, current)
+					})
+				}
 			}
 		})
 	}
 }
 
-// writeCustomValues returns a file with the custom values that a chart supports.
-func writeCustomValues(t *testing.T, chart string) (file string) {
-	var defaults, custom map[string]any
-	values, err := os.ReadFile(filepath.Join(chart, "values.yaml"))
-	must(t, err)
-	must(t, yaml.Unmarshal(values, &defaults))
-	must(t, yaml.Unmarshal([]byte(customChartValues), &custom))
-	maps.DeleteFunc(custom, func(name string, _ any) bool { return defaults[name] == nil })
-	for name, value := range defaults {
-		if custom[name] == nil || reflect.DeepEqual(custom[name], value) {
-			t.Errorf("customChartValues leaves the released value %s at its default, want another value", name)
+// checkSameEffect checks that custom values add and remove the same fields as in the release.
+func checkSameEffect(t *testing.T, oldDefault, oldCustom, current manifestFields) {
+	t.Helper()
+	for field := range oldCustom {
+		if !oldDefault[field] && !current[field] {
+			t.Errorf("the custom values do not produce %s, want the same effect as in the release", field)
 		}
 	}
-	text, err := yaml.Marshal(custom)
+	for field := range oldDefault {
+		if !oldCustom[field] && current[field] {
+			t.Errorf("the custom values do not remove %s, want the same effect as in the release", field)
+		}
+	}
+}
+
+// supportedCustomValues returns the installations of customChartValues, without the values that a chart lacks.
+func supportedCustomValues(t *testing.T, chart string) map[string]map[string]any {
+	var defaults map[string]any
+	text, err := os.ReadFile(filepath.Join(chart, "values.yaml"))
+	must(t, err)
+	must(t, yaml.Unmarshal(text, &defaults))
+	installations := map[string]map[string]any{}
+	for installation, text := range customChartValues {
+		var custom map[string]any
+		must(t, yaml.Unmarshal([]byte(text), &custom))
+		maps.DeleteFunc(custom, func(name string, _ any) bool { return defaults[name] == nil })
+		if len(custom) > 0 {
+			installations[installation] = custom
+		}
+	}
+	checkEveryValueChanged(t, "", defaults, slices.Collect(maps.Values(installations)))
+	return installations
+}
+
+// checkEveryValueChanged fails unless each default, at any depth, has another value in at least one installation.
+func checkEveryValueChanged(t *testing.T, path string, defaults map[string]any, installations []map[string]any) {
+	for name, value := range defaults {
+		var groups []map[string]any
+		isChanged := false
+		for _, custom := range installations {
+			group, _ := custom[name].(map[string]any)
+			groups = append(groups, group)
+			isChanged = isChanged || (custom[name] != nil && !reflect.DeepEqual(custom[name], value))
+		}
+		if !isChanged {
+			t.Errorf("customChartValues leaves the released value %s at its default, want another value", path+name)
+		} else if group, ok := value.(map[string]any); ok {
+			checkEveryValueChanged(t, path+name+".", group, groups)
+		}
+	}
+}
+
+func writeValues(t *testing.T, values map[string]any) (file string) {
+	text, err := yaml.Marshal(values)
 	must(t, err)
 	file = filepath.Join(t.TempDir(), "custom.yaml")
 	must(t, os.WriteFile(file, text, 0o644))
@@ -150,16 +222,18 @@ func (f manifestFields) withPrefix(prefix string) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(f)), func(field string) bool { return !strings.HasPrefix(field, prefix) })
 }
 
-func checkStableFields(t *testing.T, old, current manifestFields) {
+// checkStableFields compares two manifests whose objects have the given name in place of locks.
+func checkStableFields(t *testing.T, name string, old, current manifestFields) {
 	t.Helper()
 	for entry := range old {
 		if !strings.Contains(entry, "=") && !current[entry] {
 			t.Errorf("the chart lacks the released object %s, want it kept, because an upgrade would delete it", entry)
 		}
 	}
-	for _, prefix := range stableChartFields {
+	for _, field := range slices.Concat(stableChartFields, optionalStableChartFields) {
+		prefix := strings.ReplaceAll(field, "locks", name)
 		got, want := current.withPrefix(prefix), old.withPrefix(prefix)
-		if len(want) == 0 && prefix != "Service/locks.spec.clusterIP" { // Kubernetes assigns that address.
+		if len(want) == 0 && !slices.Contains(optionalStableChartFields, field) {
 			t.Errorf("the released chart has no field %s, want at least one to compare", prefix)
 		}
 		if !slices.Equal(got, want) {
