@@ -13,7 +13,8 @@
 //	openapi_test.go   the HTTP routes and JSON fields in docs/openapi.json
 //	commands_test.go  commands and flags of conch
 //	java_test.go      the public classes of the Java client and its adapters
+//	clients_test.go   the public names of the Python and Node clients
 //
-// The files released*_test.go in other packages check stored data and JSON output (cmd/conch/e2e), the SQL routines
-// (examples/internal/sqltest) and the Helm chart (packaging).
+// The files released*_test.go in other packages check stored data and JSON output (cmd/conch/e2e, internal/jobrecord, raftnode),
+// the SQL routines (examples/internal/sqltest) and the Helm chart (packaging).
 package released

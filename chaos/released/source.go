@@ -31,6 +31,7 @@ var All = []Release{
 	{Commit: "752f373", Level: 5, Version: "1.1.0"},
 	{Commit: "8040c79", Level: 6, Version: "1.2.0"},
 	{Commit: "eb2501f", Level: 6, Version: "1.3.0"},
+	{Commit: "7f2faf9", Level: 6, Version: "1.4.0"},
 }
 
 // Since returns the release with a version and all later releases. It panics if no release has the version.

@@ -38,7 +38,7 @@ func TestStatusOfThisAndReleasedCLINamesFailingElectionsAndPassesCheck(t *testin
 		must(t, deployed.Process.Signal(syscall.SIGTERM))
 		_ = deployed.Wait() // The signal ends conch too.
 	}
-	for _, program := range []string{binary, released.Version("1.3.0").NeedProgram(t)} {
+	checkStatus := func(t *testing.T, program string) {
 		status := func(args ...string) string {
 			cmd := exec.Command(program, append([]string{"status"}, args...)...)
 			cmd.Env = append(os.Environ(), g.env...)
@@ -58,6 +58,13 @@ func TestStatusOfThisAndReleasedCLINamesFailingElectionsAndPassesCheck(t *testin
 		if strings.Contains(got, "healthy-") {
 			t.Errorf("%s status printed:\n%s\nwant no warning about the healthy elections", program, got)
 		}
+	}
+	checkStatus(t, binary)
+	for _, r := range released.Since("1.3.0") { // Version 1.3.0 does not know this kind of warning.
+		t.Run(r.Commit, func(t *testing.T) {
+			r.RequireTier(t)
+			checkStatus(t, r.NeedProgram(t))
+		})
 	}
 	if got := g.conch("elect exits -- env"); strings.Contains(got, "CONCH_PREDECESSOR_REASON") {
 		t.Error("the successor of a failed leader has CONCH_PREDECESSOR_REASON, want it only after an operator's action")

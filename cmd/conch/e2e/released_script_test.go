@@ -76,6 +76,9 @@ func runCompatScript(t *testing.T, r released.Release, client, server string, le
 	if r.AtLeast("1.3.0") {
 		u.useVersion130Features()
 	}
+	if r.AtLeast("1.4.0") {
+		u.useVersion140Features()
+	}
 	u.runCommand("hash")
 	u.runCommand("leader transfer n1")
 	u.runCommand("bench own --clients 2 --duration 100ms")

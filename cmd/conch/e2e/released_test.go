@@ -226,6 +226,14 @@ var uncoveredFields = map[released.Release][]string{
 		"longest_hold_ms", "looks", "memory_limit_bytes", "memory_warning", "moved", "other_administrators", "own", "plain_text",
 		"providers", "round_trip_us", "short_of_memory", "spare", "too_large", "unfit", "unhealthy", "usual_ms",
 	},
+	released.All[6]: {
+		"accepts_clients", "accepts_peers", "admin_pending", "anonymous_sessions", "awaits", "backup_time", "by_identity",
+		"certificate_expires", "certificates", "circle", "client", "client_connections", "command", "config_warnings", "data_dir",
+		"dials_peers", "differs_index", "doors", "drained", "ends", "ephemeral", "error", "expired", "expiring", "exposed",
+		"foreign_acl", "hosted", "kept", "last_client", "last_client_at", "last_token", "late", "leased", "leaving", "level_waits",
+		"longest_hold_ms", "looks", "memory_limit_bytes", "memory_warning", "moved", "other_administrators", "own", "plain_text",
+		"providers", "round_trip_us", "short_of_memory", "spare", "too_large", "unfit", "unhealthy", "usual_ms",
+	},
 }
 
 // checkEveryFieldCovered fails unless the responses have every JSON field that the released source names, because an

@@ -54,8 +54,8 @@ func TestDeclaredJobsZonesAndShardGroupsOfReleaseSurviveUpgrade(t *testing.T) {
 
 // These commands show the stored data.
 var (
-	jobReports   = []string{"once ls", "once status pending", "once status paused", "once status repeated"}
-	shardReports = []string{"elections ls team/orders/", "locks show team/orders/workers"}
+	jobReports   = []string{"once ls", "once status pending", "once status paused", "once status repeated", "once status overrun"}
+	shardReports = []string{"elections ls team/orders/", "locks show team/orders/workers", "elections history failing"}
 )
 
 // readPosition matches the only values of the reports that may change. Stored tokens, sessions and times must be equal.
@@ -96,6 +96,7 @@ func startReleasedWorkloads(t *testing.T, r released.Release) *releasedWorkloads
 	waitForLevel(t, c, r.Level, "")
 	w.waitForStoredZones()
 	w.declareJobs()
+	w.recordFailures()
 
 	w.group.program = old
 	w.workers[0] = w.group.startWorker("a", 4, "--value", "a:80")
@@ -109,7 +110,11 @@ func startReleasedWorkloads(t *testing.T, r released.Release) *releasedWorkloads
 	for _, words := range append(jobReports, shardReports...) {
 		w.reports[words] = w.readReport(old, c.Nodes()[0], words)
 	}
-	for _, want := range []string{`"declared"`, `"Europe/Rome"`, `"pause"`, `"replaced"`, "broken", `"team/orders/3"`} {
+	wanted := []string{`"declared"`, `"Europe/Rome"`, `"pause"`, `"replaced"`, "broken", `"team/orders/3"`}
+	if r.AtLeast("1.4.0") {
+		wanted = append(wanted, `"cause":"signal"`, `"cause":"time_limit"`, `"duration_ms"`, `"reason":"failed: exit code 1"`)
+	}
+	for _, want := range wanted {
 		if all := string(toJSON(w.reports)); !strings.Contains(all, want) {
 			t.Fatalf("the reports of the release lack %s, want every kind of data in them: %s", want, all)
 		}
@@ -128,6 +133,14 @@ func (w *releasedWorkloads) declareJobs() {
 	u.runCommand("cron --run repeated", crontab)
 	must(t, os.WriteFile(repaired, nil, 0o600))
 	mustRun(t, w.old, n, "cron --run repeated", crontab)
+}
+
+// recordFailures leaves a job whose run was killed and then exceeded its time limit, and an election whose leader has failed.
+func (w *releasedWorkloads) recordFailures() {
+	u := &scriptUser{t: w.t, program: w.old, endpoint: w.Nodes()[0].Endpoint}
+	u.runCommand("once overrun --cron @yearly -- sh -c", "kill -KILL $$")
+	u.runCommand("once run overrun --at-most 1s -- sleep 600")
+	u.runCommand("elect failing --once -- false")
 }
 
 // loadCrontab runs conch cron until the given number of jobs is declared.

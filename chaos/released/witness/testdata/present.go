@@ -5,6 +5,7 @@ package witness
 import (
 	first "github.com/conch-lock/conch/chaos/released/code/690a838/coordinator/machine"
 	fourth "github.com/conch-lock/conch/chaos/released/code/752f373/coordinator/machine"
+	seventh "github.com/conch-lock/conch/chaos/released/code/7f2faf9/coordinator/machine"
 	fifth "github.com/conch-lock/conch/chaos/released/code/8040c79/coordinator/machine"
 	third "github.com/conch-lock/conch/chaos/released/code/84e56e2/coordinator/machine"
 	second "github.com/conch-lock/conch/chaos/released/code/c2e00c8/coordinator/machine"
@@ -59,6 +60,18 @@ var machines = map[string]func(machine.Limits) releasedState{
 		m := sixth.New(limits)
 		return stateWithCells{newAdapter(m), func(number uint64) ([32]byte, error) {
 			cell, err := sixth.InitialState(limits, m.Directory().Find(number))
+			if err != nil {
+				return [32]byte{}, err
+			}
+			defer cell.Close()
+			return cell.Store().Hash(), nil
+		}}
+	},
+	"7f2faf9": func(l machine.Limits) releasedState {
+		limits := convertFields[seventh.Limits](l)
+		m := seventh.New(limits)
+		return stateWithCells{newAdapter(m), func(number uint64) ([32]byte, error) {
+			cell, err := seventh.InitialState(limits, m.Directory().Find(number))
 			if err != nil {
 				return [32]byte{}, err
 			}

@@ -1,0 +1,56 @@
+package jobrecord
+
+import (
+	"bytes"
+	"encoding/json"
+	"os"
+	"testing"
+	"time"
+)
+
+// TestRecordOfVersion140KeepsItsFieldsAndTheirMeaning uses a record with every field that version 1.4.0 added. Clusters store such
+// records, so the file must not change.
+func TestRecordOfVersion140KeepsItsFieldsAndTheirMeaning(t *testing.T) {
+	stored, err := os.ReadFile("testdata/record-1.4.0.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, err := Parse(stored)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var want bytes.Buffer
+	if err := json.Compact(&want, stored); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := r.Encode(); err != nil || !bytes.Equal(got, want.Bytes()) {
+		t.Errorf("Encode returned the error %v and the record\n%s\nwant the stored record\n%s", err, got, &want)
+	}
+
+	now := time.Date(2026, time.March, 7, 0, 30, 0, 0, time.UTC)
+	summary, _ := Summarize(r)
+	const problem = "lost its lock before it finished, because it reached its time limit, " +
+		"and is late for its run of 2026-03-07 00:00:00 UTC, " +
+		"and skipped its run of 2026-03-06 01:00:00 UTC, because it had already run under another schedule, " +
+		`and is in a crontab that a replica cannot reload on "c"`
+	if got := summary.Problem(now, false); got != problem {
+		t.Errorf("the job's problem is %q, want %q", got, problem)
+	}
+	if got, want := summary.LastSuccess, time.Date(2026, time.March, 6, 0, 1, 0, 0, time.UTC); !got.Equal(want) {
+		t.Errorf("the last success is at %v, want %v", got, want)
+	}
+	if !HasOtherStandby(&r, "other", now) {
+		t.Error("HasOtherStandby returned false, want the stored standby to count")
+	}
+}
+
+func TestStoredCausesOfVersion140KeepTheirMeaning(t *testing.T) {
+	for cause, want := range map[string]string{
+		"signal": "signal 9", "time_limit": "time limit", "stalled": "stalled",
+		"broken": "broken by an operator", "expired": "lock expired", "not_started": "not started",
+	} {
+		if got, _ := describeCause(new(137), cause); got != want {
+			t.Errorf("the stored cause %q is described as %q, want %q", cause, got, want)
+		}
+	}
+}
