@@ -47,15 +47,16 @@
 //
 // With a controlling terminal, the guard and CMD stay in conch's process group, as if the shell had started CMD directly. Keys
 // such as Ctrl-C reach CMD and the rest of the job, CMD can prompt on the terminal whatever its standard input is, and the shell
-// sees one job. A signal to the whole group also reaches the guard, which then knows not to forward it to CMD a second time.
-// When Ctrl-Z stops CMD, conch stops too, so that the shell notices. conch does not renew the lock while it is stopped, and
-// eventually loses it.
+// sees one job. When Ctrl-Z stops CMD, conch stops too, so that the shell notices. conch does not renew the lock while it is
+// stopped, and eventually loses it.
 //
-// Without a terminal, CMD has its own process group, so that one signal reaches all its processes. If a service manager signals
-// both conch and CMD, CMD still gets the signal only once.
+// Without a terminal, CMD has its own process group, so that one signal reaches all its processes.
 //
-// At a terminal and in a systemd service, the guard has a second child, an idle cat(1), which shows whether a signal was sent to all
-// processes; see signalprobe.go.
+// # Duplicate signals
+//
+// A terminal key and the stop of a systemd service reach both conch and CMD. In these two settings the guard has a second child, the
+// probe, which shows whether a signal was sent to all processes; see signalprobe.go. The guard forwards such a signal only to the
+// processes that have left the job or service. It forwards every other signal to CMD's whole group.
 //
 // # The portable supervisor
 //

@@ -16,12 +16,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A signal was sent to more processes than conch if the guard also receives it, at most broadcastWindowBefore earlier or
-// broadcastWindowAfter later than conch forwards it.
-const (
-	broadcastWindowBefore = 500 * time.Millisecond
-	broadcastWindowAfter  = 200 * time.Millisecond
-)
+// guardName is the guard's name in Linux's process lists. The capital letter keeps "pkill -9 conch" from killing the guard, which
+// must outlive conch to kill the command's processes.
+const guardName = "Conch-guard"
+
+// broadcastTimeout is how long a signal to all processes of a terminal job or service may take to reach the last of them.
+const broadcastTimeout = 200 * time.Millisecond
 
 // orphanPollInterval is how often the guard checks for the exit of processes that it could not adopt.
 const orphanPollInterval = 20 * time.Millisecond
@@ -36,16 +36,15 @@ const (
 
 // guard is the supervisor process between conch and CMD. It kills CMD if conch dies or the lock's deadline passes.
 type guard struct {
-	args         []string // CMD's arguments, including its name
-	replies      *json.Encoder
-	alarm        *alarm
-	sigchld      chan os.Signal
-	signals      chan os.Signal // signals that were meant for CMD or conch, but also reached the guard
-	receivedAt   map[os.Signal]time.Time
-	suppressedAt map[os.Signal]time.Time // when a signal was last not forwarded, because CMD seemed to have received it
-	config       *startConfig
-	tree         processTree
-	probe        signalProbe
+	args       []string // CMD's arguments, including its name
+	replies    *json.Encoder
+	alarm      *alarm
+	sigchld    chan os.Signal
+	signals    chan os.Signal // signals that were meant for CMD or conch, but also reached the guard
+	receivedAt map[os.Signal]time.Time
+	config     *startConfig
+	tree       processTree
+	probe      signalProbe
 
 	hint      unix.Signal      // the signal that deliverHint sends to CMD
 	hintTimer <-chan time.Time // set while CMD is not ready for the hint
@@ -78,13 +77,13 @@ func Guard(args []string) int {
 		fmt.Fprintf(os.Stderr, "conch: %s is an internal command; use conch lock NAME -- CMD\n", GuardArg)
 		return 64
 	}
+	_ = os.WriteFile("/proc/self/comm", []byte(guardName), 0) // Other systems show the name of the binary.
 	g := &guard{
-		args:         args[2:],
-		replies:      json.NewEncoder(socket),
-		sigchld:      make(chan os.Signal, 1),
-		signals:      make(chan os.Signal, 16),
-		receivedAt:   make(map[os.Signal]time.Time),
-		suppressedAt: make(map[os.Signal]time.Time),
+		args:       args[2:],
+		replies:    json.NewEncoder(socket),
+		sigchld:    make(chan os.Signal, 1),
+		signals:    make(chan os.Signal, 16),
+		receivedAt: make(map[os.Signal]time.Time),
 	}
 	if err := g.prepare(); err != nil {
 		fmt.Fprintf(os.Stderr, "conch: guard: %v\n", err)
@@ -157,7 +156,7 @@ func (g *guard) run(orders <-chan order) {
 		g.handleOrder(order{Deadline: first.Deadline})
 	}
 	if g.config.Probe { // The probe starts after CMD, so that it receives no signal that CMD misses.
-		g.probe = startSignalProbe(g.config.SharedGroup)
+		g.probe = startSignalProbe()
 	}
 	for finished := false; !finished; {
 		select {
@@ -178,6 +177,7 @@ func (g *guard) run(orders <-chan order) {
 		case <-g.hintTimer:
 			g.deliverHint()
 		case <-g.leftoverTimer:
+			g.probe.stop()
 			left, _ := g.tree.list() // The list is only for a message.
 			for _, p := range left {
 				g.result.Left = append(g.result.Left, Process{PID: p.pid, Name: p.name})
@@ -185,6 +185,7 @@ func (g *guard) run(orders <-chan order) {
 			g.terminateAll(math.MaxInt64)
 		}
 	}
+	g.probe.stop()
 	g.notify(guardMessage{Finished: &g.result})
 	if g.lost && g.result.Killed && !g.result.Survivors {
 		time.Sleep(exitDelayAfterKill)
@@ -342,6 +343,8 @@ func (g *guard) reap() (finished bool) {
 		case err == unix.EINTR:
 		case err != nil && !g.tree.hasOrphans(): // ECHILD
 			return true
+		case pid == 0 && !g.running && g.probe.isLastProcess():
+			g.probe.stop()
 		case err != nil:
 			g.orphanTimer = time.After(orphanPollInterval)
 			fallthrough
@@ -376,7 +379,6 @@ func (g *guard) handleLeftovers() bool {
 func (g *guard) recordExit(pid int, status unix.WaitStatus) {
 	g.probe.recordExit(pid)
 	if g.running && pid == g.cmdPID {
-		g.probe.stop()
 		g.running = false
 		g.result.Code, g.result.Signaled = exitCode(status), status.Signaled()
 		g.result.Killed = g.killSent && status.Signal() == unix.SIGKILL

@@ -29,7 +29,7 @@ func (g *guard) deliverHint() {
 	case handles && age >= minHintDelay:
 		_ = unix.Kill(g.cmdPID, g.hint)
 	case age >= maxHintDelay:
-		g.forwardSignal(g.hint)
+		g.signalGroup(g.hint)
 	default:
 		g.hintTimer = time.After(hintPollInterval)
 	}

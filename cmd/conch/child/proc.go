@@ -15,8 +15,7 @@ type proc struct {
 	zombie, stopped    bool
 	name               string
 
-	// Only /proc provides these fields.
-	exiting    bool   // the process is about to become a zombie
+	// Only /proc provides this field.
 	startTicks string // start time in clock ticks since boot; distinguishes the process from a later one with the same ID
 }
 

@@ -57,8 +57,6 @@ func readProc(pid int) (p proc, ok bool) {
 	p = proc{pid: pid, zombie: f[0] == "Z" || f[0] == "X", stopped: f[0] == "T", startTicks: f[19], name: string(b[open+1 : end])}
 	p.parent, _ = strconv.Atoi(f[1])
 	p.group, _ = strconv.Atoi(f[2])
-	flags, _ := strconv.ParseUint(f[6], 10, 64)
-	p.exiting = flags&4 != 0 // PF_EXITING
 	return p, true
 }
 

@@ -31,7 +31,7 @@ type startConfig struct {
 	Overrun     time.Duration
 	Leftovers   Leftovers
 	SharedGroup bool // the guard and CMD stay in conch's process group
-	Probe       bool // the guard may start a signalProbe
+	Probe       bool // the guard starts a signalProbe
 }
 
 // guardMessage is a message from the guard to conch. Exactly one field is set.

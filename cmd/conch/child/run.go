@@ -44,7 +44,7 @@ type runner struct {
 	cmdPID         int  // 0 until CMD has started
 	tty            bool // there is a controlling terminal
 	sharedGroup    bool // the guard and CMD are in conch's process group
-	probe          bool // the guard may start a signalProbe
+	probe          bool // the guard starts a signalProbe
 	tree           processTree
 	suspended      bool              // SIGTSTP was forwarded, and no SIGCONT has followed
 	deadlineTimer  <-chan time.Time  // fires when to poll the lock's deadline again
@@ -156,7 +156,8 @@ func (r *runner) startGuard(stdout, stderr *os.File) (socket *os.File, err error
 		return nil, fmt.Errorf("cannot start the guard process that supervises the command: %w", err)
 	}
 	runningGuards[r.guard.Pid] = true
-	r.probe = len(runningGuards) <= maxProbes
+	_, inService := os.LookupEnv("INVOCATION_ID") // systemd sets this variable.
+	r.probe = (r.sharedGroup || inService) && len(runningGuards) <= maxProbes
 	return socket, nil
 }
 
@@ -389,7 +390,7 @@ func (r *runner) terminatingSignal() syscall.Signal {
 		return 0
 	}
 	// At a terminal, the signal may have ended CMD before conch has read it from its own channel.
-	for late := time.After(broadcastWindowAfter); !slices.Contains(r.forwarded, sig); {
+	for late := time.After(broadcastTimeout); !slices.Contains(r.forwarded, sig); {
 		if !r.tty {
 			return 0
 		}

@@ -3,7 +3,6 @@
 package child
 
 import (
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,35 +11,53 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// These windows replace the broadcast windows for a signal that has reached the probe, and allow for a busy machine. The guard must
-// still receive the signal, because "killall cat" reaches only the probe.
 const (
-	probedWindowBefore = 5 * time.Second
-	probedWindowAfter  = 2 * broadcastWindowAfter
+	// broadcastPollInterval is how often the guard looks for a signal in the probe.
+	broadcastPollInterval = 5 * time.Millisecond
+	// maxBroadcastAge is how much later than the guard conch may handle the same signal, on a busy machine.
+	maxBroadcastAge = 5 * time.Second
 )
 
-// otherRecipients reports whether a signal that conch received has also reached the guard, and if so, the probe. A terminal key, a
-// shell's "kill %1" and the stop of a service reach both.
-func (g *guard) otherRecipients(sig unix.Signal) (toGuard, toProbe bool) {
-	began, maxAge, timeout := time.Now(), broadcastWindowBefore, broadcastWindowAfter
-	switch {
-	case sig == unix.SIGCONT:
-		return false, false
-	case g.probe.hasReceived(sig):
-		maxAge, timeout = probedWindowBefore, probedWindowAfter
-	case !g.running:
-		return false, false
+// forwardSignal passes a signal that conch has received on to the processes that have not received it themselves. Many programs
+// clean up on the first signal and abort on the second.
+func (g *guard) forwardSignal(sig unix.Signal) {
+	if !g.wasBroadcast(sig) {
+		g.signalGroup(sig)
+		return
 	}
-	if !g.guardAlsoReceived(sig, maxAge, timeout) {
-		return false, false
+	for _, p := range g.signalTargets() {
+		if !g.receivesBroadcasts(p) {
+			_ = p.sendSignal(sig)
+		}
 	}
-	// A service manager signals one process after the other, so the probe can be later than the guard.
-	return true, g.probe.consume(sig, limitTimeout(timeout-time.Since(began), g.nextAlarm()))
 }
 
-// signaledWithProbe reports whether p belongs to the same terminal job or service as the guard and the probe. Programs such as
-// "su -" move out of their service.
-func (g *guard) signaledWithProbe(p proc) bool {
+// wasBroadcast reports whether sig was sent to all processes of the terminal job or service, which shows in the probe. Without a
+// probe, only a terminal key counts, because a duplicate is better than a loss. A broadcast also reaches the guard, unlike "killall cat".
+func (g *guard) wasBroadcast(sig unix.Signal) bool {
+	hasProbe := g.probe.pid != 0
+	isKey := g.config.SharedGroup && (sig == unix.SIGINT || sig == unix.SIGQUIT || sig == unix.SIGTSTP)
+	if sig == unix.SIGCONT || (!hasProbe && !isKey) {
+		return false
+	}
+	defer delete(g.receivedAt, sig)
+	// A service manager signals conch first. Counting the polls keeps a pause of the guard from using up the timeout.
+	for range broadcastTimeout / broadcastPollInterval {
+		if time.Since(g.receivedAt[sig]) < maxBroadcastAge && (!hasProbe || g.probe.consume(sig)) {
+			return true
+		}
+		select {
+		case s := <-g.signals:
+			g.receivedAt[s] = time.Now()
+		case <-time.After(limitTimeout(broadcastPollInterval, g.nextAlarm())):
+		}
+	}
+	return false
+}
+
+// receivesBroadcasts reports whether p belongs to the same terminal job or service as the guard and the probe. timeout(1) leaves its
+// job, and "su -" leaves its service.
+func (g *guard) receivesBroadcasts(p proc) bool {
 	if g.config.SharedGroup {
 		return p.group == unix.Getpgrp()
 	}
@@ -60,100 +77,22 @@ func withinCgroups(inner, outer string) bool {
 	return true
 }
 
-// commandProbablyReceived estimates whether a signal that reached the guard has also reached CMD, if the probe does not show that.
-//
-// "kill $(pidof conch)" signals only conch and the guard. That case shows in a process that is still alive although the signal
-// would have killed it. If all processes handle the signal, there is no such evidence. At a terminal or in a systemd service, the
-// signal then counts as received, unless it is sent again.
-func (g *guard) commandProbablyReceived(sig unix.Signal) bool {
-	now := boottimeOrMax()
-	at := now - int64(time.Since(g.receivedAt[sig]))
+// signalGroup sends sig to all of signalTargets.
+func (g *guard) signalGroup(sig unix.Signal) {
+	if g.running && !g.config.SharedGroup {
+		g.signalCommand(sig)
+		return
+	}
 	for _, p := range g.signalTargets() {
-		if p.probablyMissedSignal(sig, at) && p.sendSignal(0) == nil {
-			return false
-		}
+		_ = p.sendSignal(sig)
 	}
-	switch key := sig == unix.SIGINT || sig == unix.SIGQUIT; {
-	case key && g.config.SharedGroup:
-		return true
-	case !inService() && !g.config.SharedGroup:
-		return false
-	}
-	before, again := g.suppressedAt[sig]
-	g.suppressedAt[sig] = time.Now()
-	return !again || time.Since(before) < broadcastWindowBefore
 }
 
-// inService reports whether conch runs in a systemd service.
-func inService() bool {
-	_, found := os.LookupEnv("INVOCATION_ID")
-	return found
-}
-
-// guardAlsoReceived reports whether sig has reached the guard at most maxAge ago, or does so within the timeout. It does not wait
-// beyond the next alarm.
-func (g *guard) guardAlsoReceived(sig os.Signal, maxAge, timeout time.Duration) bool {
-	end := time.After(limitTimeout(timeout, g.nextAlarm()))
-	for time.Since(g.receivedAt[sig]) > maxAge {
-		select {
-		case s := <-g.signals:
-			g.receivedAt[s] = time.Now()
-		case <-end:
-			return false
-		}
-	}
-	return true
-}
-
-// signalTargets returns the descendants in CMD's process group, except the probe. After CMD has exited, it returns all descendants.
+// signalTargets returns the command's processes in the group in which CMD has started, and in the group that CMD has made for itself.
+// After CMD has exited, the kernel may reuse the group's ID, so signalTargets returns all of the command's processes.
 func (g *guard) signalTargets() []proc {
-	if !g.running {
-		return descendants()
-	}
-	group := g.cmdPID
-	if g.config.SharedGroup {
-		group = unix.Getpgrp()
-	}
-	var out []proc
-	for _, p := range descendants() {
-		if p.group == group && p.pid != g.probe.pid {
-			out = append(out, p)
-		}
-	}
-	return out
-}
-
-// probablyMissedSignal reports whether p was running at the given boot time and still is, although sig would kill it. That is no
-// proof, because p may have removed its handler when it received sig.
-func (p proc) probablyMissedSignal(sig unix.Signal, at int64) bool {
-	const tick = int64(10 * time.Millisecond) // the unit of times in /proc on every machine
-	started, err := strconv.ParseInt(p.startTicks, 10, 64)
-	if err != nil || (started+2)*tick > at || p.exiting || sig == unix.SIGTSTP {
-		return false
-	}
-	// A signal in these masks does not kill the process, or has not done so yet.
-	spared, ok := readSignalMasks(p.pid, "SigPnd", "ShdPnd", "SigBlk", "SigIgn", "SigCgt")
-	// The kernel turns a fatal signal into a pending SIGKILL.
-	return ok && spared&(1<<(sig-1)|1<<(unix.SIGKILL-1)) == 0
-}
-
-// readSignalMasks returns the union of the named signal masks in /proc/PID/status, with one bit per signal. ok is false if they
-// cannot be read.
-func readSignalMasks(pid int, sets ...string) (union uint64, ok bool) {
-	status, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status")
-	if err != nil {
-		return 0, false
-	}
-	for line := range strings.Lines(string(status)) {
-		name, value, _ := strings.Cut(line, ":\t")
-		if !slices.Contains(sets, name) {
-			continue
-		}
-		set, err := strconv.ParseUint(strings.TrimSpace(value), 16, 64)
-		if err != nil {
-			return 0, false
-		}
-		union |= set
-	}
-	return union, true
+	return slices.DeleteFunc(descendants(), func(p proc) bool {
+		inGroup := p.group == g.cmdPID || (g.config.SharedGroup && p.group == unix.Getpgrp())
+		return p.pid == g.probe.pid || (g.running && !inGroup)
+	})
 }

@@ -3,8 +3,6 @@
 package child
 
 import (
-	"os"
-	"strings"
 	"testing"
 	"time"
 
@@ -21,14 +19,6 @@ func terminateProcesses(t *testing.T, pids ...int) {
 			t.Fatal(err)
 		}
 	}
-}
-
-// awaitSleeper waits until sleep(1) has run under conch long enough for the guard to see that sleep started before any
-// later signal.
-func awaitSleeper(t *testing.T, conch int) {
-	t.Helper()
-	awaitDescendant(t, conch, "sleep")
-	time.Sleep(50 * time.Millisecond)
 }
 
 // awaitDescendant waits until a process with the given name runs under conch, and returns its ID.
@@ -49,15 +39,16 @@ func awaitDescendant(t *testing.T, conch int, name string) int {
 	return 0
 }
 
-// startAndTerminate runs countSIGTERMScript in a service, and sends SIGTERM to the selected processes in quick succession. It starts
-// again if a busy machine has delayed the sender, because signals that are far apart are not duplicates.
-func startAndTerminate(t *testing.T, to func(conch, guard, command int) []int) *conchProcess {
+// terminateTwice runs countSIGTERMScript, and sends conch two SIGTERMs in quick succession. It starts again if a busy machine has
+// delayed the sender, because signals that are far apart are not duplicates.
+func terminateTwice(t *testing.T) *conchProcess {
 	t.Helper()
 	for end := time.Now().Add(waitTimeout); time.Now().Before(end); {
 		c := startConch(t, countSIGTERMScript, "INVOCATION_ID=1")
-		pids := to(c.cmd.Process.Pid, c.guardPID(), c.waitForPIDs(1)[0])
+		c.waitForPIDs(1)
+		c.guardPID()
 		began := time.Now()
-		terminateProcesses(t, pids...)
+		terminateProcesses(t, c.cmd.Process.Pid, c.cmd.Process.Pid)
 		if time.Since(began) < duplicateSignalWindow/4 {
 			return c
 		}
@@ -68,80 +59,36 @@ func startAndTerminate(t *testing.T, to func(conch, guard, command int) []int) *
 	return nil
 }
 
-// TestDuplicateSIGTERMReachesCommandOnlyOnce checks that the command receives a signal only once, although stopping a service signals every
-// process, and timeout(1) signals conch twice.
+// TestDuplicateSIGTERMReachesCommandOnlyOnce covers timeout(1), which signals conch twice.
 func TestDuplicateSIGTERMReachesCommandOnlyOnce(t *testing.T) {
-	for name, to := range map[string]func(conch, guard, command int) []int{
-		"every process": func(conch, guard, command int) []int { return []int{conch, guard, command} },
-		"conch twice":   func(conch, _, _ int) []int { return []int{conch, conch} },
-	} {
-		t.Run(name, func(t *testing.T) {
-			if name == "every process" {
-				requireNative(t, "does not detect signals from systemd")
-			}
-			c := startAndTerminate(t, to)
-			c.waitUntil("the command has received SIGTERM", func() bool { return c.readFile("heard") != "" })
-			time.Sleep(2 * broadcastWindowAfter) // A duplicate signal would arrive within this time.
-			c.createFile("end")
-			if code, _ := c.waitForExit(); code != 7 || c.readFile("heard") != "x\n" {
-				t.Errorf("got exit code %d and the signal log %q, want 7 and one line for one SIGTERM", code, c.readFile("heard"))
-			}
-		})
+	c := terminateTwice(t)
+	c.waitUntil("the command has received SIGTERM", func() bool { return c.readFile("heard") != "" })
+	time.Sleep(2 * broadcastTimeout) // A duplicate signal would arrive within this time.
+	c.createFile("end")
+	if code, _ := c.waitForExit(); code != 7 || c.readFile("heard") != "x\n" {
+		t.Errorf("got exit code %d and the signal log %q, want 7 and one line for one SIGTERM", code, c.readFile("heard"))
 	}
 }
 
 // TestSignalToConchAndSupervisorReachesCommand covers kill $(pidof conch), which signals conch and the guard but not the command. The
-// signal must still reach the command.
+// first such signal must reach the command.
 func TestSignalToConchAndSupervisorReachesCommand(t *testing.T) {
-	for name, script := range map[string]string{
-		"with a child":     `trap 'exit 7' TERM; sleep 1000 & wait`,
-		"without handlers": `exec sleep 1000`,
-	} {
+	const script = `trap 'echo cleaned up; exit 7' TERM; echo ready; while :; do read x <> /dev/null; done`
+	for name, env := range map[string][]string{"plain": nil, "in a service": {"INVOCATION_ID=1"}} {
 		t.Run(name, func(t *testing.T) {
-			c := startConch(t, script)
-			awaitSleeper(t, c.cmd.Process.Pid)
+			c := startConch(t, script, env...)
+			c.waitUntil("the command has a handler", func() bool { return c.readFile("stdout") != "" })
 			// The guard is signaled first, as with pidof, because the guard may exit once conch has received the signal.
 			terminateProcesses(t, c.guardPID(), c.cmd.Process.Pid)
-			if code, _ := c.waitForExit(); code != 7 && code != 143 {
-				t.Errorf("the exit code after SIGTERM is %d, want 7 or 143", code)
+			if code, _ := c.waitForExit(); code != 7 {
+				t.Errorf("the exit code after SIGTERM is %d, want 7", code)
 			}
 		})
 	}
-	t.Run("handler without children", func(t *testing.T) {
-		t.Setenv("INVOCATION_ID", "") // This restores the variable when the test ends.
-		os.Unsetenv("INVOCATION_ID")
-		c := startConch(t, countSIGTERMScript)
-		c.waitForPIDs(1)
-		terminateProcesses(t, c.cmd.Process.Pid, c.guardPID())
-		c.waitUntil("the command has received SIGTERM", func() bool { return c.readFile("heard") != "" })
-		c.createFile("end")
-		c.waitForExit()
-	})
-	t.Run("handler without children in a service", func(t *testing.T) {
-		c := startConch(t, `trap 'echo x > continued' CONT; `+countSIGTERMScript, "INVOCATION_ID=1")
-		c.waitForPIDs(1)
-		terminateProcesses(t, c.cmd.Process.Pid, c.guardPID())
-		// The window for duplicates starts when the guard handles the signal, which can be late on a busy machine. conch sends
-		// SIGCONT along the same path after every SIGTERM, and SIGCONT is never suppressed.
-		c.waitUntil("the command has received SIGCONT", func() bool { return c.readFile("continued") != "" })
-		time.Sleep(broadcastWindowBefore + 2*broadcastWindowAfter)
-		terminateProcesses(t, c.cmd.Process.Pid, c.guardPID())
-		c.waitUntil("the command has received the repeated SIGTERM", func() bool { return c.readFile("heard") != "" })
-		c.createFile("end")
-		if code, _ := c.waitForExit(); code != 7 {
-			t.Errorf("the exit code is %d, want 7", code)
-		}
-	})
 	t.Run("at a terminal", func(t *testing.T) {
-		s := startOnTerminal(t, "/proc/self/exe", "/bin/sh", "-c", `trap 'echo cleaned up; exit 7' TERM; sleep 1000 & echo ready; wait`)
+		s := startOnTerminal(t, "/proc/self/exe", "/bin/sh", "-c", script)
 		s.waitForText("ready")
-		awaitSleeper(t, s.cmd.Process.Pid)
-		for _, p := range processesByParent()[s.cmd.Process.Pid] {
-			terminateProcesses(t, p.pid, s.cmd.Process.Pid)
-		}
+		terminateProcesses(t, awaitDescendant(t, s.cmd.Process.Pid, guardName), s.cmd.Process.Pid)
 		s.waitForText("result: code=7")
-		if n := strings.Count(s.output(), "cleaned up"); n != 1 {
-			t.Errorf("the SIGTERM handler ran %d times, want 1", n)
-		}
 	})
 }

@@ -8,22 +8,21 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
 // handleOnceScript removes its handlers when the first signal arrives, as Node's process.once does, so a duplicate kills it.
 // It does that with exec, because dash still catches SIGINT after "trap - INT".
 const handleOnceScript = `trap 'exec tail -f /dev/null' INT TERM; echo ready; while :; do sleep 0.01; done`
 
-// awaitProbe returns the ID of the signal probe, once the guard can see that the command is older than any later signal.
 func awaitProbe(t *testing.T, conch int) int {
 	t.Helper()
-	probe := awaitDescendant(t, conch, "cat")
-	time.Sleep(50 * time.Millisecond)
-	return probe
+	return awaitDescendant(t, conch, "cat")
 }
 
 func TestCtrlCDoesNotKillCommandThatRemovesItsHandler(t *testing.T) {
-	for name, delay := range map[string]time.Duration{"idle machine": 0, "conch is late": 2 * broadcastWindowBefore} {
+	for name, delay := range map[string]time.Duration{"idle machine": 0, "conch is late": time.Second} {
 		t.Run(name, func(t *testing.T) {
 			s := startOnTerminal(t, "/proc/self/exe", "/bin/sh", "-c", handleOnceScript)
 			signalConch := func(sig unix.Signal) {
@@ -38,7 +37,7 @@ func TestCtrlCDoesNotKillCommandThatRemovesItsHandler(t *testing.T) {
 			awaitDescendant(t, s.cmd.Process.Pid, "tail")
 			time.Sleep(delay)
 			signalConch(unix.SIGCONT)
-			time.Sleep(2 * broadcastWindowAfter) // A duplicate signal would arrive within this time.
+			time.Sleep(2 * broadcastTimeout) // A duplicate signal would arrive within this time.
 			signalConch(unix.SIGTERM)
 			s.waitForText("left=")
 			if want := "result: code=143 lost=false killed=false guard-died=false left=0"; !strings.Contains(s.output(), want) {
@@ -55,7 +54,7 @@ func TestServiceStopDoesNotKillCommandThatRemovesItsHandler(t *testing.T) {
 	terminateProcesses(t, command)
 	awaitDescendant(t, c.cmd.Process.Pid, "tail")
 	terminateProcesses(t, probe, guard, c.cmd.Process.Pid)
-	time.Sleep(2 * broadcastWindowAfter) // A duplicate signal would arrive within this time.
+	time.Sleep(2 * broadcastTimeout) // A duplicate signal would arrive within this time.
 	if !isAlive(command) {
 		t.Fatal("the command was killed, want it to receive only one SIGTERM")
 	}
@@ -69,16 +68,67 @@ func TestServiceStopReachesChildOfDeadShellOnce(t *testing.T) {
 		"SCRIPT=echo $$ >> pids; "+handleOnceScript, "INVOCATION_ID=1", "CHILD_LEFTOVERS=wait")
 	pids, guard, probe := c.waitForPIDs(2), c.guardPID(), awaitProbe(t, c.cmd.Process.Pid)
 	c.waitUntil("the child has a handler", func() bool { return c.readFile("stdout") != "" })
-	terminateProcesses(t, probe, pids[0], pids[1])
+	terminateProcesses(t, pids[0], pids[1])
 	awaitDescendant(t, c.cmd.Process.Pid, "tail")
-	c.waitUntilDead(probe)
-	terminateProcesses(t, guard, c.cmd.Process.Pid)
-	time.Sleep(2 * broadcastWindowAfter) // A duplicate signal would arrive within this time.
+	c.waitUntilDead(pids[0])
+	terminateProcesses(t, probe, guard, c.cmd.Process.Pid)
+	time.Sleep(2 * broadcastTimeout) // A duplicate signal would arrive within this time.
 	if !isAlive(pids[1]) {
 		t.Fatal("the child was killed, want it to receive only one SIGTERM")
 	}
 	c.loseLock()
 	c.waitForExit()
+}
+
+// countSignalsScript prints the number of each SIGINT. It prints "synced" for SIGUSR2, which takes the same path as a duplicate would.
+const countSignalsScript = `trap 'n=$((n + 1)); echo "heard $n"' INT; trap 'echo "synced at $n"' USR2; trap 'exit 7' TERM
+	echo ready; while :; do sleep 0.01; done`
+
+// pressCtrlC presses the key for the nth time, and checks that countSignalsScript has received n signals.
+func (s *terminalProcess) pressCtrlC(n int) {
+	s.t.Helper()
+	s.typeKeys("\x03")
+	s.waitForText("heard " + itoa(n))
+	if err := s.cmd.Process.Signal(unix.SIGUSR2); err != nil {
+		s.t.Fatal(err)
+	}
+	s.waitForText("synced at " + itoa(n))
+}
+
+func TestRepeatedCtrlCReachesCommandOnceEachTime(t *testing.T) {
+	s := startOnTerminal(t, "/proc/self/exe", "/bin/sh", "-c", countSignalsScript)
+	s.waitForText("ready")
+	awaitProbe(t, s.cmd.Process.Pid)
+	for n := 1; n <= 3; n++ {
+		s.pressCtrlC(n)
+	}
+}
+
+func TestWithoutProbeOnlyTerminalKeysAreNotForwarded(t *testing.T) {
+	s := startOnTerminal(t, "/proc/self/exe", "/bin/sh", "-c", countSignalsScript)
+	s.waitForText("ready")
+	probe := awaitProbe(t, s.cmd.Process.Pid)
+	if err := unix.Kill(probe, unix.SIGKILL); err != nil {
+		t.Fatal(err)
+	}
+	for end := time.Now().Add(waitTimeout); processState(probe) != ""; time.Sleep(2 * time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatal("the guard did not reap the killed probe")
+		}
+	}
+	s.pressCtrlC(1)
+	terminateProcesses(t, awaitDescendant(t, s.cmd.Process.Pid, guardName), s.cmd.Process.Pid)
+	s.waitForText("result: code=7")
+}
+
+func TestGuardWithoutProbeForwardsSignalWithoutWaiting(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		began := time.Now()
+		(&guard{config: &startConfig{}}).wasBroadcast(unix.SIGTERM)
+		if waited := time.Since(began); waited != 0 {
+			t.Errorf("the guard waited for %v of virtual time, want 0", waited)
+		}
+	})
 }
 
 func TestWithinCgroups(t *testing.T) {

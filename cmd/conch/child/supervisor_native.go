@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"syscall"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -87,36 +89,16 @@ func commandAttributes(sharedGroup bool) *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: !sharedGroup, Pdeathsig: syscall.SIGKILL}
 }
 
-// forwardSignal sends sig to CMD's process group, unless the group has already received it: many programs clean up on the first
-// signal and abort on the second. After CMD has exited, the kernel may reuse the group's ID, so each descendant is signaled individually.
-func (g *guard) forwardSignal(sig unix.Signal) {
-	toGuard, toProbe := g.otherRecipients(sig)
-	switch {
-	case toProbe:
-		g.suppressedAt[sig] = time.Now()
-	case toGuard && g.commandProbablyReceived(sig):
-		return
-	case g.running && !g.config.SharedGroup:
-		_ = unix.Kill(-g.cmdPID, sig)
-		return
-	}
-	for _, p := range g.signalTargets() {
-		if !toProbe || !g.signaledWithProbe(p) {
-			_ = p.sendSignal(sig)
-		}
-	}
-}
-
 // signalAll sends the signals to CMD's process group, and then to all descendants outside that group.
 func (g *guard) signalAll(signals ...unix.Signal) {
-	signalGroup := g.running && !g.config.SharedGroup
-	if signalGroup {
+	ownGroup := g.running && !g.config.SharedGroup
+	if ownGroup {
 		for _, sig := range signals {
 			g.signalCommand(sig)
 		}
 	}
 	for _, p := range descendants() {
-		if !signalGroup || p.group != g.cmdPID {
+		if !ownGroup || p.group != g.cmdPID {
 			for _, sig := range signals {
 				_ = p.sendSignal(sig)
 			}
@@ -127,8 +109,20 @@ func (g *guard) signalAll(signals ...unix.Signal) {
 // handlesSignal reports whether a process is prepared for sig. A program that uses sigwait or signalfd blocks the signal instead
 // of catching it.
 func handlesSignal(pid int, sig unix.Signal) bool {
-	masks, _ := readSignalMasks(pid, "SigCgt", "SigBlk")
-	return masks&(1<<(sig-1)) != 0
+	return readSignalMasks(pid, "SigCgt", "SigBlk")&(1<<(sig-1)) != 0
+}
+
+// readSignalMasks returns the union of the named signal masks in /proc/PID/status, with one bit per signal. A mask that cannot be read
+// counts as empty.
+func readSignalMasks(pid int, sets ...string) (union uint64) {
+	status, _ := readProcFile("/proc/"+strconv.Itoa(pid)+"/status", nil)
+	for line := range strings.Lines(string(status)) {
+		if name, value, _ := strings.Cut(line, ":\t"); slices.Contains(sets, name) {
+			set, _ := strconv.ParseUint(strings.TrimSpace(value), 16, 64)
+			union |= set
+		}
+	}
+	return union
 }
 
 // suspendAndWait stops this process, and returns when it is continued.

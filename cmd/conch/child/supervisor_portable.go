@@ -128,12 +128,15 @@ func commandAttributes(bool) *syscall.SysProcAttr { return &syscall.SysProcAttr{
 
 // forwardSignal sends sig to CMD's process group. No terminal key reaches both that group and conch, so there is no duplicate to
 // suppress.
-func (g *guard) forwardSignal(sig unix.Signal) { g.tree.signal(sig) }
+func (g *guard) forwardSignal(sig unix.Signal) { g.signalGroup(sig) }
+
+func (g *guard) signalGroup(sig unix.Signal) { g.tree.signal(sig) }
 
 // signalProbe has no process, because forwardSignal does not look for duplicates.
 type signalProbe struct{}
 
-func startSignalProbe(bool) signalProbe { return signalProbe{} }
+func startSignalProbe() signalProbe     { return signalProbe{} }
+func (signalProbe) isLastProcess() bool { return false }
 func (signalProbe) kill()               {}
 func (signalProbe) stop()               {}
 func (signalProbe) recordExit(int)      {}

@@ -262,12 +262,12 @@ func TestSignalAtTerminalReachesCommandOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.waitForText("continued")
-	time.Sleep(broadcastWindowBefore + broadcastWindowAfter) // A duplicate signal would arrive within this time.
+	time.Sleep(2 * broadcastTimeout) // A duplicate signal would arrive within this time.
 	if err := s.cmd.Process.Signal(syscall.SIGINT); err != nil {
 		t.Fatal(err)
 	}
 	s.waitForText("heard 2")
-	time.Sleep(broadcastWindowAfter)
+	time.Sleep(broadcastTimeout)
 	if err := s.cmd.Process.Signal(syscall.SIGUSR1); err != nil {
 		t.Fatal(err)
 	}

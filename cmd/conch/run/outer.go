@@ -119,17 +119,15 @@ func (a *Program) isFromOtherCell(entry string, token sdk.Token) bool {
 }
 
 // isAwaitedBy reports whether the conch process with the given ID cannot continue until this process has ended. That process
-// must be the parent of the guard. Each process in between must have one thread and one child, and be blocked in wait. The check
-// needs /proc, so it succeeds only on Linux.
+// must be the parent of the guard, whose main thread must have one child; the guard's signal probe belongs to another thread. Each
+// process below the guard must have one thread and one child, and be blocked in wait. The check needs /proc, so it succeeds only on
+// Linux.
 func isAwaitedBy(conch int) bool {
 	for child, pid := os.Getpid(), os.Getppid(); pid > 1; {
 		dir := "/proc/" + strconv.Itoa(pid)
 		threads, _ := os.ReadDir(dir + "/task")
 		onlyChild := func() bool {
-			children := ""
-			for _, t := range threads {
-				children += readProcFile(dir + "/task/" + t.Name() + "/children")
-			}
+			children := readProcFile(dir + "/task/" + strconv.Itoa(pid) + "/children")
 			return strings.TrimSpace(children) == strconv.Itoa(child)
 		}
 		_, after, _ := strings.Cut(readProcFile(dir+"/status"), "\nPPid:")
