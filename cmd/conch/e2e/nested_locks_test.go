@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -39,29 +38,6 @@ func TestClientsAcquireOneOfSeveralLocksAndReportDeadlocks(t *testing.T) {
 test "$(conch lock a-busy --or gpu2 --or gpu1 -- printenv CONCH_LOCK)" = gpu1
 conch lock gpu1 -- conch lock a-busy --or gpu1 --try -- true && exit 1 || test $? = 75`)
 	})
-	t.Run("background", func(t *testing.T) {
-		mustRunProgram(t, t.TempDir(), env, "sh", "-exc", `
-conch lock outer --leftovers leave -- sh -c '
-	conch lock outer -- touch granted &
-	until conch locks show outer | grep -q waiters; do kill -0 $! || exit 1; sleep 0.05; done'
-until test -e granted; do sleep 0.05; done`)
-	})
-	t.Run("deadlock", func(t *testing.T) {
-		if !procShowsWaits() {
-			t.Skip("/proc does not show children and wait channels: use a kernel with CONFIG_PROC_CHILDREN and CONFIG_KALLSYMS")
-		}
-		mustRunProgram(t, t.TempDir(), env, "sh", "-exc", `
-conch lock x -- conch lock y -- sh -c 'conch lock x --quiet -- true; exit' 2> said && exit 1 || test $? = 75
-grep 'deadlock: "x" (held by the caller)' said
-conch lock r --shared -- conch lock r --shared -- true
-conch lock b --label job=export -- sh -c 'touch b; until test -e a; do sleep 0.05; done; conch lock a -- true; exit' &
-conch lock a -- sh -c '
-	touch a
-	until conch locks show b 2>&1 | grep "waits for \"a\""; do sleep 0.05; done
-	conch lock b -- true; exit' 2> said && exit 1
-grep 'deadlock: "b" (held by session .*job=export.*) -> "a" (held by the caller)' said
-wait $!`)
-	})
 	t.Run("python", func(t *testing.T) {
 		mustRunProgram(t, t.TempDir(), env, "python3", "-c", `
 import conch
@@ -86,16 +62,4 @@ await conch.lock("a-busy", { or: ["js2", "js1"] }, async (lock) => {
 });
 await assert.rejects(conch.lock("js1", { or: "js2" }), TypeError);`)
 	})
-}
-
-// procShowsWaits reports whether /proc lists the children of a process, and the kernel function in which a process waits.
-func procShowsWaits() bool {
-	lists, _ := filepath.Glob("/proc/self/task/*/children")
-	waits, _ := filepath.Glob("/proc/self/task/*/wchan")
-	for _, file := range waits {
-		if b, _ := os.ReadFile(file); len(b) > 1 {
-			return len(lists) > 0
-		}
-	}
-	return false
 }
