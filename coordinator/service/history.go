@@ -1,35 +1,41 @@
 package service
 
 import (
-	"cmp"
-	"slices"
-
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/coordinator/store"
-	"github.com/conch-lock/conch/elections"
-	"github.com/conch-lock/conch/locks"
 )
 
-// Limits on how much of the store's history is read in one step.
-const (
-	maxHistoryStepEvents = 4096
-	maxHistoryStepBytes  = 1 << 20
-)
+// maxHistoryStepRevisions limits the revisions that one step reads. Each revision may need a chunk of the history decompressed.
+const maxHistoryStepRevisions = 256
 
-// historyReader collects the tenures of a lock or election by scanning the store's retained history in steps.
+// historyReader collects the newest tenures of a lock or election as of one revision. It reads only the revisions that changed that
+// name, in steps:
+//
+//  1. Follow the previous revisions of the name's record, until enough tenures have begun or the retained history ends.
+//  2. Pass the changes of those revisions to the collector, oldest first.
 type historyReader struct {
-	call         *Call
-	space        store.Space
-	name         string
-	nextRevision uint64
-	seeded       bool // the record from before the retained history has been handled
-	tenures      tenureCollector
+	call    *Call
+	space   store.Space
+	name    string
+	limit   int
+	tenures tenureCollector
+
+	revision uint64       // the store's revision when the read began
+	current  store.Record // the name's record at that revision
+
+	earlier   uint64   // the revision that step 1 reads next; 0 once step 1 is complete
+	later     int      // the tenures that ended after the revision earlier, or have not ended
+	revisions []uint64 // the revisions that step 2 has yet to read, newest first
+	seeded    bool     // the collector has the record from before its first change
 }
 
 // tenureCollector reconstructs tenures from the successive records of one lock or election.
 type tenureCollector interface {
-	// setInitialRecord receives the record as it was before the first retained change.
+	// countTenures returns how many tenures ended with a record, and how many are in progress.
+	countTenures(rec store.Record) (ended, active int)
+	// reset discards all records and events that the collector has received.
+	reset()
+	// setInitialRecord receives the record as it was before the first event.
 	setInitialRecord(rec store.Record)
 	// addTenureEnd receives the record of a lock holder whose tenure ends with the next event.
 	addTenureEnd(rec store.Record)
@@ -48,7 +54,7 @@ func (in *queryHandler) electionHistory(c *Call, q *api.ElectionHistoryRequest) 
 func (in *queryHandler) beginHistory(c *Call, space store.Space, q interface {
 	GetName() string
 	GetLimit() uint32
-}, of func(limit int) tenureCollector) {
+}, newCollector func(limit int) tenureCollector) {
 	limit, e := pageLimit(q.GetLimit())
 	if e == nil {
 		e = checkName("name", q.GetName())
@@ -57,237 +63,81 @@ func (in *queryHandler) beginHistory(c *Call, space store.Space, q interface {
 		in.reject(c, e)
 		return
 	}
-	h := &historyReader{call: c, space: space, name: q.GetName(), tenures: of(limit)}
 	in.reads.runAfterCatchUp(c, func() {
-		h.nextRevision = max(1, in.machine().Store().Compacted())
+		s := in.machine().Store()
+		h := &historyReader{call: c, space: space, name: q.GetName(), limit: limit, tenures: newCollector(limit), revision: s.Revision()}
+		h.current, _ = s.Get(space, h.name)
+		h.earlier = h.current.Mod
+		_, h.later = h.tenures.countTenures(h.current)
 		in.continueHistory(h)
 	})
 }
 
-// continueHistory scans the next batch of changes, and responds once it reaches the current revision.
+// continueHistory reads the next batch of revisions, and responds after the last one.
 func (in *queryHandler) continueHistory(h *historyReader) {
 	s := in.machine().Store()
-	events, next, err := s.Since(max(h.nextRevision, s.WatchableFrom()), maxHistoryStepEvents, maxHistoryStepBytes)
-	if err != nil {
-		in.reject(h.call, readError(s, err))
+	examinedLimit := s.Examined() + MaxVisited
+	for read := 0; h.earlier != 0 || len(h.revisions) > 0; read++ {
+		switch {
+		case read == maxHistoryStepRevisions || s.Examined() >= examinedLimit:
+			in.scheduleNextStep(h.call, func() { in.continueHistory(h) })
+			return
+		case h.earlier != 0:
+			h.findEarlierRevision(s)
+		default:
+			h.collectOldestRevision(s)
+		}
+	}
+	if !h.seeded && h.current.Exists() { // the record did not change within the retained history
+		h.tenures.setInitialRecord(h.current)
+	}
+	in.reply(h.call, h.tenures.buildResponse(s.Compacted(), h.revision, in.authorizer.identityFilterFor(h.call)))
+}
+
+// findEarlierRevision takes step 1 for one revision.
+func (h *historyReader) findEarlierRevision(s *store.Store) {
+	revision := h.earlier
+	h.earlier = 0
+	if revision < s.WatchableFrom() {
 		return
 	}
-	for i := range events {
-		e := &events[i]
-		if e.Space == store.Holders && e.Deleted && h.space == store.Locks && store.HeldLock(e.Prev) == h.name {
-			h.tenures.addTenureEnd(e.Prev)
-		}
-		if e.Space != h.space || e.Record.Key != h.name {
+	for _, e := range s.ChangesAt(revision) {
+		if !h.isOwnChange(&e) {
 			continue
 		}
-		if !h.seeded {
-			h.seeded = true
-			if e.Prev.Exists() {
+		// The newest tenures have the highest tokens, so a tenure that began up to this revision cannot displace a later one.
+		if ended, active := h.tenures.countTenures(e.Record); h.later-active < h.limit {
+			h.revisions, h.earlier, h.later = append(h.revisions, revision), e.Prev.Mod, h.later+ended
+		}
+		return
+	}
+}
+
+// collectOldestRevision takes step 2 for one revision.
+func (h *historyReader) collectOldestRevision(s *store.Store) {
+	last := len(h.revisions) - 1
+	revision := h.revisions[last]
+	h.revisions = h.revisions[:last]
+	if revision < s.WatchableFrom() { // Compaction has overtaken the read, which would miss the ends of tenures.
+		h.tenures.reset()
+		h.seeded = false
+		return
+	}
+	for _, e := range s.ChangesAt(revision) {
+		switch {
+		case e.Space == store.Holders && e.Deleted && h.space == store.Locks && store.HeldLock(e.Prev) == h.name:
+			h.tenures.addTenureEnd(e.Prev)
+		case h.isOwnChange(&e):
+			if !h.seeded && e.Prev.Exists() {
 				h.tenures.setInitialRecord(e.Prev)
 			}
-		}
-		if !e.Deleted {
-			h.tenures.addEvent(e)
-		}
-	}
-	h.nextRevision = next
-	if next <= s.Revision() && !h.call.Over() {
-		in.scheduleNextStep(h.call, func() { in.continueHistory(h) })
-		return
-	}
-	if !h.seeded { // the record did not change within the retained history
-		if rec, ok := s.Get(h.space, h.name); ok {
-			h.tenures.setInitialRecord(rec)
-		}
-	}
-	in.reply(h.call, h.tenures.buildResponse(s.Compacted(), s.Revision(), in.authorizer.identityFilterFor(h.call)))
-}
-
-// lockTenures are the tenures of a lock, which may have several holders at a time.
-type lockTenures struct {
-	*eventLoop
-	name   string
-	limit  int
-	found  bool
-	active map[locks.Token]*api.LockTenure
-	ended  []*api.LockTenure
-}
-
-func newLockTenures(name string, limit int, l *eventLoop) *lockTenures {
-	return &lockTenures{eventLoop: l, name: name, limit: limit, active: map[locks.Token]*api.LockTenure{}}
-}
-
-func (h *lockTenures) addTenureEnd(rec store.Record) {
-	if x, err := locks.ReadHolder([]byte(rec.Value)); err == nil {
-		h.beginTenures([]locks.Holder{x})
-	}
-}
-
-func (h *lockTenures) setInitialRecord(rec store.Record) {
-	if r, err := locks.ReadRecord([]byte(rec.Value)); err == nil {
-		h.found = true
-		h.beginTenures(r.Holders)
-	}
-}
-
-func (h *lockTenures) beginTenures(holders []locks.Holder) {
-	for _, x := range holders {
-		if h.active[x.Token] != nil {
-			continue
-		}
-		h.active[x.Token] = &api.LockTenure{
-			Name: h.name, Token: uint64(x.Token), Session: uint64(x.Claim.Session), Labels: x.Labels.Map(),
-			FromRevision: x.Revision, FromUnixMs: x.Since, Identity: h.sessionOwner(x.Identity, x.Claim),
+			h.seeded = true
+			h.tenures.addEvent(&e)
 		}
 	}
 }
 
-func (h *lockTenures) addEvent(e *store.Event) {
-	r, err := locks.ReadRecord([]byte(e.Record.Value))
-	if err != nil {
-		return
-	}
-	h.found = true
-	for _, t := range r.Ended {
-		x := h.active[t.Token]
-		if x == nil {
-			x = &api.LockTenure{Name: h.name, Token: uint64(t.Token), Session: uint64(t.Session)}
-		}
-		delete(h.active, t.Token)
-		x.ToRevision, x.ToUnixMs, x.Ended = e.Record.Mod, e.Millis, api.EndReason(t.Ended)
-		note := noteOrEmpty(t.Note)
-		x.Reason, x.By, x.ByIdentity = note.Reason, note.By, note.Identity
-		x.LastToken, x.Value = lastCachedToken(t), []byte(t.Value)
-		h.ended = append(h.ended, x)
-	}
-	if over := len(h.ended) - 2*h.limit; over > 0 { // drop the oldest tenures
-		h.ended = slices.Delete(h.ended, 0, over+h.limit/2)
-	}
-	h.beginTenures(r.Holders)
-}
-
-// addCurrentState adds the current holders, and the most recent tenures, which the state retains even after compaction.
-func (h *lockTenures) addCurrentState() {
-	m, name := h.machine(), locks.Name(h.name)
-	if l := m.Locks().Get(name); l != nil {
-		h.beginTenures(l.Record().Holders)
-	}
-	for _, t := range m.Tenures(name) {
-		if h.active[t.Token] != nil || slices.ContainsFunc(h.ended, func(x *api.LockTenure) bool { return x.Token == uint64(t.Token) }) {
-			continue
-		}
-		h.found = true
-		note := noteOrEmpty(t.Note)
-		h.ended = append(h.ended, &api.LockTenure{
-			Name: h.name, Token: uint64(t.Token), Session: uint64(t.Session), Labels: t.Labels.Map(),
-			FromRevision: t.From, FromUnixMs: t.Since, ToRevision: t.To, ToUnixMs: t.Until,
-			Ended: api.EndReason(t.Ended), Reason: note.Reason, By: note.By, ByIdentity: note.Identity, Identity: t.Identity,
-			LastToken: lastCachedToken(t.Tenure), Value: []byte(t.Value),
-		})
-	}
-}
-
-// buildResponse returns the most recent tenures, ordered by fencing token, oldest first.
-func (h *lockTenures) buildResponse(compacted, revision uint64, see identityFilter) *api.Response {
-	h.addCurrentState()
-	if !h.found {
-		return &api.Response{
-			Error: refusal.New(api.Code_LOCK_NOT_FOUND, "lock %q: it was never held, or its history was compacted", h.name),
-		}
-	}
-	list := h.ended
-	for _, x := range h.active {
-		list = append(list, x)
-	}
-	slices.SortFunc(list, func(a, b *api.LockTenure) int { return cmp.Compare(a.Token, b.Token) })
-	list = list[max(0, len(list)-h.limit):]
-	for i, size := len(list)-1, 0; i >= 0; i-- {
-		list[i].Identity = see(list[i].Identity)
-		size += list[i].SizeVT() + 8
-		if size > maxPageBytes {
-			list = list[i+1:]
-			break
-		}
-	}
-	return &api.Response{Result: &api.Response_LockHistory{LockHistory: &api.LockHistoryResponse{
-		Tenures: list, CompactedRevision: compacted, Revision: revision,
-	}}}
-}
-
-// leaderTenures collects the tenures of an election, which has one leader at a time.
-type leaderTenures struct {
-	*eventLoop
-	name       locks.Name
-	found      bool
-	history    *elections.History
-	valueBytes int // upper bound on the total size of the values in history
-}
-
-func newLeaderTenures(name string, limit int, l *eventLoop) *leaderTenures {
-	return &leaderTenures{eventLoop: l, name: locks.Name(name), history: elections.NewHistory(limit)}
-}
-
-func (h *leaderTenures) setInitialRecord(rec store.Record) {
-	if r, err := elections.ReadRecord([]byte(rec.Value)); err == nil {
-		h.found = true
-		r.Ended = false // a tenure that ended before the retained history is not reported
-		h.history.Add(&r, rec.Mod, 0)
-	}
-}
-
-func (h *leaderTenures) addTenureEnd(store.Record) {} // elections have no holder records
-
-func (h *leaderTenures) addEvent(e *store.Event) {
-	r, err := elections.ReadRecord([]byte(e.Record.Value))
-	if err != nil {
-		return
-	}
-	h.found = true
-	h.history.Add(&r, e.Record.Mod, e.Millis)
-	h.valueBytes += len(e.Record.Value)
-	if h.valueBytes > 4*maxPageBytes {
-		h.history.Trim(maxPageBytes)
-		h.valueBytes = maxPageBytes
-	}
-}
-
-// buildResponse returns the most recent tenures that fit into a response, oldest first.
-func (h *leaderTenures) buildResponse(compacted, revision uint64, see identityFilter) *api.Response {
-	if !h.found {
-		return &api.Response{Error: electionNotFound(h.name)}
-	}
-	kept := h.history.Tenures()
-	list := make([]*api.LeaderTenure, len(kept))
-	for i, t := range kept {
-		note := noteOrEmpty(t.Note)
-		list[i] = &api.LeaderTenure{
-			Name:         string(h.name),
-			Term:         t.Term,
-			Token:        uint64(t.Token),
-			Session:      uint64(t.Session),
-			Value:        t.Value,
-			Labels:       t.Labels.Map(),
-			FromRevision: t.From,
-			FromUnixMs:   t.Since,
-			ToRevision:   t.To,
-			ToUnixMs:     t.Until,
-			Ended:        api.EndReason(t.Ended),
-			Reason:       note.Reason,
-			By:           note.By,
-			ByIdentity:   note.Identity,
-			Identity:     see(h.sessionOwner(t.Identity, locks.ClaimID{Session: t.Session})),
-			Unhealthy:    note.Unhealthy,
-		}
-	}
-	size := 0
-	for i := len(list) - 1; i >= 0; i-- {
-		size += list[i].SizeVT() + 8
-		if size > maxPageBytes && i < len(list)-1 {
-			list = list[i+1:]
-			break
-		}
-	}
-	return &api.Response{Result: &api.Response_ElectionHistory{ElectionHistory: &api.ElectionHistoryResponse{
-		Tenures: list, CompactedRevision: compacted, Revision: revision,
-	}}}
+// isOwnChange reports whether an event wrote the name's record. A revision writes that record at most once.
+func (h *historyReader) isOwnChange(e *store.Event) bool {
+	return e.Space == h.space && e.Record.Key == h.name && !e.Deleted
 }

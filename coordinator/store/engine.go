@@ -20,6 +20,8 @@ type engine struct {
 	pendingDeletes map[string]struct{}
 	pinnedBytes    int // memory that deleted rows still occupy until pendingDeletes is applied
 
+	examined uint64 // see Store.Examined
+
 	batch []dbWrite // the writes of the next buntdb transaction
 	page  []dbItem  // reusable buffer for ordered reads; nil while a read is using it
 }
@@ -169,6 +171,7 @@ func (e *engine) ascend(from, last string, fn func(dbItem) bool) {
 		page = page[:0]
 		must(e.db.(*buntdb.DB).View(read))
 		for _, x := range page {
+			e.examined++
 			if !fn(x) {
 				return
 			}

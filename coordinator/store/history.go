@@ -138,6 +138,7 @@ func (h *history) replay(from uint64, fn func(e *Event) bool) {
 	for i := h.chunkIndex(from); i <= len(h.closedChunks); i++ {
 		r := h.chunkReader(i)
 		for r.next(&e) {
+			h.rows.engine.examined++
 			if e.Revision() >= from && !fn(&e) {
 				return
 			}

@@ -122,6 +122,10 @@ func (r *rows) ascend(from string, fn func(key, value string) bool) {
 	})
 }
 
+// Examined counts the rows and the events that this Store has read in order, which is the work of all its scans. A lookup of one key
+// does not count. The count is not part of the replicated state.
+func (r *rows) Examined() uint64 { return r.engine.examined }
+
 // Bytes returns the size of the state: the keys and values of all rows, plus 96 bytes per row. It depends only on the state, so
 // all replicas agree on it.
 func (r *rows) Bytes() int64 { return r.bytes }

@@ -108,6 +108,7 @@ func (c *Cell) readLoopValues(m *machine.Machine) map[string]float64 {
 		"conch_candidates":                          float64(m.Elections().Waiting()),
 		"conch_revision":                            float64(m.Store().Revision()),
 		"conch_compacted_revision":                  float64(m.Store().Compacted()),
+		"conch_records_examined_total":              float64(m.Store().Examined()),
 		"conch_state_bytes":                         float64(m.Store().Bytes()),
 		"conch_quota_bytes":                         float64(m.Store().Settings().QuotaBytes),
 		"conch_memory_needed_bytes":                 float64(s.MemoryNeeded),
