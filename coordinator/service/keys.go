@@ -104,6 +104,7 @@ type rangeReader struct {
 	store         *store.Store           // the store that reading was started on
 	scan          *store.IncrementalRead // nil if the scan has to start or restart
 	found         *store.RangeResult
+	hasMemory     bool // memory for the largest response is reserved before the scan
 	responseBytes int
 	response      api.RangeResponse
 }
@@ -111,30 +112,40 @@ type rangeReader struct {
 // begin responds immediately if the range is small. Otherwise the scan restarts when the call reaches the front of the fair
 // queue, and holds no memory until then.
 func (r *rangeReader) begin(in *queryHandler) {
-	err := r.readRecords(in.machine().Store(), maxVisitedInline)
-	switch {
-	case err != nil:
-		in.reject(r.call, readError(in.machine().Store(), err))
-	case r.found != nil:
-		in.withResponseMemory(r.call, estimateRangeBytes(r.query.Space, r.found.Records), func() { r.encodeAndReply(in) })
-	case r.query.CountOnly:
-		in.scheduleNextStep(r.call, func() { r.continueRead(in) })
-	default:
-		r.scan = nil
-		in.withResponseMemory(r.call, maxRangeBytes, func() { in.scheduleNextStep(r.call, func() { r.continueRead(in) }) })
+	if r.scanStep(in, maxVisitedInline) {
+		return
 	}
+	r.scan = nil
+	next := func() { in.scheduleNextStep(r.call, func() { r.continueRead(in) }) }
+	if r.query.CountOnly || (r.query.Limit > 0 && r.query.Limit <= maxVisitedInline) {
+		next() // The result is as small as that of a first step, so the call can wait for memory after the scan.
+		return
+	}
+	r.hasMemory = true
+	in.withResponseMemory(r.call, maxRangeBytes, next)
 }
 
 // continueRead scans the next batch of records.
 func (r *rangeReader) continueRead(in *queryHandler) {
-	switch err := r.readRecords(in.machine().Store(), MaxVisited); {
-	case err != nil:
-		in.reject(r.call, readError(in.machine().Store(), err))
-	case r.found != nil:
-		r.encodeAndReply(in)
-	default:
+	if !r.scanStep(in, MaxVisited) {
 		in.scheduleNextStep(r.call, func() { r.continueRead(in) })
 	}
+}
+
+// scanStep scans at most maxRecords more records. If that ends the scan, it starts the response and returns true.
+func (r *rangeReader) scanStep(in *queryHandler, maxRecords int) (hasEnded bool) {
+	err := r.readRecords(in.machine().Store(), maxRecords)
+	switch {
+	case err != nil:
+		in.reject(r.call, readError(in.machine().Store(), err))
+	case r.found == nil:
+		return false
+	case r.hasMemory:
+		r.encodeAndReply(in)
+	default:
+		in.withResponseMemory(r.call, estimateRangeBytes(r.query.Space, r.found.Records), func() { r.encodeAndReply(in) })
+	}
+	return true
 }
 
 // encodeAndReply encodes the next batch of records, and responds once all records are encoded.
@@ -193,6 +204,7 @@ func (r *rangeReader) readRecords(s *store.Store, maxRecords int) error {
 	case done:
 		r.call.chargeWork(r.scan.Work())
 		r.setResult(r.scan.Result())
+		r.scan = nil
 	}
 	return err
 }

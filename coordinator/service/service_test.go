@@ -100,18 +100,24 @@ func (n *node) applyEntry(entry []byte) {
 // runUntilIdle runs the service loop until no work is left.
 func (n *node) runUntilIdle() {
 	for more := true; more || len(n.inbox)+len(n.reads) > 0; {
-		items, reads := n.inbox, n.reads
-		n.inbox, n.reads = nil, nil
-		more = n.service.Turn(items)
-		for _, done := range reads {
-			done(nil)
-		}
-		entries, _ := n.cell.Propose(n.now, 1<<20)
-		for _, e := range entries {
-			n.applyEntry(e)
-		}
-		n.service.Flush()
+		more = n.runTurn()
 	}
+}
+
+// runTurn runs one turn of the service loop, and reports whether the service has work left.
+func (n *node) runTurn() (more bool) {
+	items, reads := n.inbox, n.reads
+	n.inbox, n.reads = nil, nil
+	more = n.service.Turn(items)
+	for _, done := range reads {
+		done(nil)
+	}
+	entries, _ := n.cell.Propose(n.now, 1<<20)
+	for _, e := range entries {
+		n.applyEntry(e)
+	}
+	n.service.Flush()
+	return more || !n.service.backlog.empty()
 }
 
 // enableAuth enables authentication, with "root" as an administrator and "me" as an ordinary client.
@@ -150,11 +156,17 @@ type client struct {
 	tenant string
 	answer *api.Response
 	over   bool
+
+	reservedBytes int // the response memory that the call has asked for
+}
+
+func (c *client) Room(bytes int, _ func()) bool {
+	c.reservedBytes += bytes
+	return true
 }
 
 func (c *client) Respond(r *api.Response) { c.Deliver(r) }
 func (c *client) Over() bool              { return c.over }
-func (c *client) Room(int, func()) bool   { return true }
 func (c *client) Charge(int)              {}
 func (c *client) Tenant() string          { return c.tenant }
 

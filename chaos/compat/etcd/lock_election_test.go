@@ -16,6 +16,8 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 func newEtcdSession(t *testing.T, c *clientv3.Client) *concurrency.Session {
@@ -228,6 +230,28 @@ func TestCampaignAcceptsValueOfOneMebibyte(t *testing.T) {
 		kv := must[*clientv3.GetResponse](t)(c.Get(timeoutContext(t), string(won.Leader.Key))).Kvs[0]
 		if !bytes.Equal(kv.Value, value) {
 			t.Fatalf("the value has %d bytes and begins with %.8q, want 1 MiB of %q", len(kv.Value), kv.Value, letter)
+		}
+	}
+}
+
+// Each waiter scans all keys of the lock for its predecessor, and the scans of one client share the memory for responses.
+func TestThousandsOfWaitersOfOneMutexAreAllServed(t *testing.T) {
+	tier.Require(t, tier.Release, "it keeps a node busy for ten seconds")
+	const waiters = 2000
+	c := dialEtcd(t, startOwnCluster(t, 1).Endpoints()...)
+	mutexes := make([]*concurrency.Mutex, waiters)
+	for i := range mutexes {
+		mutexes[i] = concurrency.NewMutex(must[*concurrency.Session](t)(concurrency.NewSession(c, concurrency.WithTTL(600))), "job")
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	defer cancel()
+	results := make(chan error, waiters)
+	for _, m := range mutexes {
+		go func() { results <- errors.Join(m.Lock(ctx), m.Unlock(ctx)) }()
+	}
+	for range waiters {
+		if err := <-results; err != nil {
+			t.Fatalf("a waiter failed with %v, want all %d waiters served", err, waiters)
 		}
 	}
 }
