@@ -1,6 +1,7 @@
 package elections
 
 import (
+	"github.com/conch-lock/conch/internal/termreason"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/record"
 	"github.com/conch-lock/conch/sessions"
@@ -61,6 +62,13 @@ func (r *Record) unusedTenure() locks.Tenure {
 func (r *Record) Disposable(now sessions.Time) bool {
 	ended := r.Predecessor().Ended
 	return r.Leader == nil && r.Delayed <= now && (ended == locks.NotEnded || ended == locks.Released || ended == locks.Closed)
+}
+
+// Removed reports whether the last term removed the election. The record remains until its history is compacted, so that terms
+// keep counting for observers, but listings and metrics omit the election.
+func (r *Record) Removed() bool {
+	last := r.Predecessor()
+	return r.Leader == nil && last.Ended == locks.Released && last.Note != nil && last.Note.Reason == termreason.Removed
 }
 
 // The encoding versions of a record. delayVersion appends the delay fields, and holdVersion also appends the leader's hold time

@@ -188,7 +188,7 @@ func (c *catalog) readLock(name string) (e Entry, text func() string, ok bool) {
 
 func (c *catalog) readElection(name string) (e Entry, text func() string, ok bool) {
 	v, ok := c.m.Election(locks.Name(name), 0)
-	if !ok {
+	if !ok || v.Record.Removed() {
 		return e, nil, false
 	}
 	e = Entry{Name: name, Waiting: v.Waiting}

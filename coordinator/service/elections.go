@@ -164,7 +164,7 @@ func (in *queryHandler) encodeElectionValue(rec store.Record, see identityFilter
 	return nil
 }
 
-// listElections responds with one page of the elections that have a leader or a retained record.
+// listElections responds with one page of the elections that have a leader or a retained record, except removed elections.
 func (in *queryHandler) listElections(c *Call, q *api.ListElectionsRequest) {
 	w := &spaceListing[*api.ElectionInfo]{
 		call: c, space: store.Elections,
@@ -174,7 +174,7 @@ func (in *queryHandler) listElections(c *Call, q *api.ListElectionsRequest) {
 				in.logCorruptElection(rec)
 				return nil, false
 			}
-			return in.electionInfo(&v, in.authorizer.identityFilterFor(c)), true
+			return in.electionInfo(&v, in.authorizer.identityFilterFor(c)), !v.Record.Removed()
 		},
 		buildResponse: func(list []*api.ElectionInfo, more bool, revision uint64) *api.Response {
 			return &api.Response{

@@ -32,7 +32,7 @@ var direction = []struct {
 	{"record", nil, "it is the spelling of bytes that everything durable shares"},
 	{"sessions", []string{"record"}, "sessions know of nothing that is held in them"},
 	{"locks", []string{"record", "sessions"}, "locks are held in sessions and know of nothing above"},
-	{"elections", []string{"record", "sessions", "locks"}, "an election is a lock with an audience"},
+	{"elections", []string{"record", "sessions", "locks", "internal/termreason"}, "an election is a lock with an audience"},
 	{"rights/accesstoken", nil, "clients come with it"},
 	{"rights/password", []string{"api"}, "clients come with it"},
 	{"rights", []string{"record"}, "rights are about names, and know of nothing that has them"},

@@ -7,6 +7,8 @@ import "strings"
 const (
 	// Stopped is the reason of a leader whose work was stopped before it could succeed or fail.
 	Stopped = "stopped"
+	// Removed is the reason of the term with which conch elections rm retires an election.
+	Removed = "removed by conch elections rm"
 
 	failedPrefix = "failed: "
 	maxBytes     = 256 // the cell's limit for any reason

@@ -26,7 +26,7 @@ func TestStatusKeepsEachSuggestedCommandOnOneLine(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, want := range []string{
-			job, shellcmd.Format("conch locks show %s", name), shellcmd.Format("conch elect %s -- true", "e"+name),
+			job, shellcmd.Format("conch locks show %s", name), shellcmd.Format("conch elections rm %s", "e"+name),
 		} {
 			if !strings.Contains(out.String(), " "+want+"\n") {
 				t.Errorf("no line of the status ends with the whole command %q:\n%s", want, &out)

@@ -133,11 +133,7 @@ func (p *Printer) describeWarning(s sdk.Status, l sdk.Look) string {
 		if l.Since != nil {
 			text = "election " + name + " has had no leader for " + p.formatElapsed(l.Since)
 		}
-		text += ", and has no candidates"
-		if strings.HasPrefix(l.Name, "-") { // conch elect cannot take such a name, because its command follows "--"
-			return text
-		}
-		return text + "; to clear this warning, run " + shellcmd.Format("conch elect %s -- true", l.Name)
+		return text + ", and has no candidates; if it is retired, run " + shellcmd.Format("conch elections rm %s", l.Name)
 	}
 	return strings.TrimSpace(Escape(l.What) + " " + name)
 }

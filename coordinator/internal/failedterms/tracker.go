@@ -1,4 +1,4 @@
-// Package failedterms finds the elections whose leaders keep failing.
+// Package failedterms finds the elections whose leaders keep failing, and those that were just removed.
 //
 // The counts are not part of the replicated state. Each node derives them from the changes that it applies, so a node that starts from a
 // snapshot knows only the failures after that snapshot. Reading the history instead would miss failures in a busy cell, which compacts
@@ -28,6 +28,9 @@ const (
 	healthyTerm = time.Minute
 	// maxAge ends the failures of an election that has been abandoned.
 	maxAge = 24 * time.Hour
+	// removalAge is how long a removal is reported. An alert on a missing election must learn of it, although compaction may drop the
+	// election's record before the next scrape.
+	removalAge = time.Hour
 	// sweepInterval is the shortest time between two removals of cleared failures while changes are applied.
 	sweepInterval = time.Minute
 )
@@ -49,8 +52,9 @@ func (e *Election) isCleared(now int64) bool {
 
 // Tracker counts the failed terms of a cell's elections. The zero value is ready for use. The cell's event loop owns it.
 type Tracker struct {
-	byName  map[string]*Election
-	sweptAt int64 // in Unix milliseconds
+	byName    map[string]*Election
+	removedAt map[string]int64 // in Unix milliseconds, for at most MaxElections
+	sweptAt   int64            // in Unix milliseconds
 }
 
 // Apply follows the changes of a log entry. now is the cluster time after that entry.
@@ -68,6 +72,11 @@ func (t *Tracker) applyElection(change *store.Event, now sessions.Time) {
 		return
 	}
 	name := change.Record.Key
+	delete(t.removedAt, name)
+	if record.Removed() {
+		t.noteRemoval(name, change.Millis)
+		return
+	}
 	if e := t.byName[name]; e != nil && (e.isCleared(change.Millis) || hasSucceeded(&record)) {
 		delete(t.byName, name)
 	}
@@ -79,6 +88,18 @@ func (t *Tracker) applyElection(change *store.Event, now sessions.Time) {
 		if record.Leader != nil {
 			e.leaderSince = record.Leader.Since
 		}
+	}
+}
+
+// noteRemoval ends the failures of an election that has been removed.
+func (t *Tracker) noteRemoval(name string, nowMillis int64) {
+	delete(t.byName, name)
+	t.sweepIfDue(nowMillis)
+	if t.removedAt == nil {
+		t.removedAt = map[string]int64{}
+	}
+	if len(t.removedAt) < MaxElections {
+		t.removedAt[strings.Clone(name)] = nowMillis
 	}
 }
 
@@ -98,9 +119,7 @@ func (t *Tracker) countIfFailed(change *store.Event, term locks.Tenure, now sess
 	if !hasFailed {
 		return
 	}
-	if change.Millis-t.sweptAt >= sweepInterval.Milliseconds() {
-		t.sweep(change.Millis)
-	}
+	t.sweepIfDue(change.Millis)
 	e := t.byName[change.Record.Key]
 	if e == nil {
 		if len(t.byName) >= MaxElections {
@@ -129,15 +148,23 @@ func failureOf(term locks.Tenure, leader *elections.Leader, now sessions.Time) (
 	return "", false
 }
 
-// sweep forgets the elections whose failures are cleared.
+func (t *Tracker) sweepIfDue(nowMillis int64) {
+	if nowMillis-t.sweptAt >= sweepInterval.Milliseconds() {
+		t.sweep(nowMillis)
+	}
+}
+
+// sweep forgets the elections whose failures are cleared, and old removals.
 func (t *Tracker) sweep(nowMillis int64) {
 	t.sweptAt = nowMillis
 	maps.DeleteFunc(t.byName, func(_ string, e *Election) bool { return e.isCleared(nowMillis) })
+	maps.DeleteFunc(t.removedAt, func(_ string, at int64) bool { return nowMillis-at >= removalAge.Milliseconds() })
 }
 
 // Report is the state of a Tracker at one time.
 type Report struct {
 	Failing []Election // in name order
+	Removed []string   // the elections that were removed within removalAge, in name order
 	IsFull  bool       // failures of further elections are not counted
 }
 
@@ -150,6 +177,7 @@ func (t *Tracker) Report(nowMillis int64) (r Report) {
 		}
 	}
 	slices.SortFunc(r.Failing, func(a, b Election) int { return cmp.Compare(a.Name, b.Name) })
+	r.Removed = slices.Sorted(maps.Keys(t.removedAt))
 	r.IsFull = len(t.byName) >= MaxElections
 	return r
 }

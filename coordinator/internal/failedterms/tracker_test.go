@@ -8,6 +8,7 @@ import (
 
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/elections"
+	"github.com/conch-lock/conch/internal/termreason"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
 )
@@ -19,6 +20,7 @@ var termEnds = map[string]locks.Tenure{
 	"succeed":   {Ended: locks.Released},
 	"close":     {Ended: locks.Closed},
 	"stop":      {Ended: locks.Released, Note: &locks.Note{Reason: "stopped"}},
+	"remove":    {Ended: locks.Released, Note: &locks.Note{Reason: termreason.Removed}},
 	"crash":     {Ended: locks.Expired},
 	"preempt":   {Ended: locks.Transferred},
 	"break":     {Ended: locks.Broken, Note: &locks.Note{Reason: "failed: says an operator"}},
@@ -93,5 +95,20 @@ func TestFullTrackerSaysSoAndRecovers(t *testing.T) {
 	}
 	if r := tracker.Report(play(&tracker, "mailer", "24h fail fail fail fail")); r.IsFull || len(r.Failing) != 1 {
 		t.Errorf("a day later the report is %+v, want only one failing election", r)
+	}
+}
+
+func TestRemovalEndsFailuresAndIsReportedForAnHourOrUntilTheNextTerm(t *testing.T) {
+	for script, want := range map[string]int{
+		"fail fail fail fail remove":     1,
+		"fail fail fail fail remove 59m": 1,
+		"remove 1h":                      0,
+		"remove lead":                    0,
+	} {
+		var tracker Tracker
+		report := tracker.Report(play(&tracker, "e", script))
+		if len(report.Removed) != want || len(report.Failing) != 0 {
+			t.Errorf("after %q, the report is %+v, want %d removed elections and no failing one", script, report, want)
+		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/internal/warnings"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/elections"
 	"github.com/conch-lock/conch/locks"
 )
 
@@ -22,6 +23,7 @@ const (
 type electionValues struct {
 	name       string
 	hasLeader  bool
+	isRemoved  bool
 	candidates int
 }
 
@@ -32,6 +34,8 @@ func readElections(m *machine.Machine, from string) (list []electionValues) {
 		v := electionValues{name: strings.Clone(rec.Key)}
 		if e := m.Elections().Get(locks.Name(rec.Key)); e != nil {
 			v.hasLeader, v.candidates = e.Leader() != nil, e.Waiting()
+		} else if r, err := elections.ReadRecord([]byte(rec.Value)); err == nil {
+			v.isRemoved = r.Removed()
 		}
 		list = append(list, v)
 		return len(list) < electionsPerStep
@@ -49,18 +53,24 @@ func (c *Cell) collectElections(put putFunc) {
 			break
 		}
 		for _, e := range list {
+			from = e.name + "\x00"
+			if e.isRemoved {
+				continue
+			}
 			count++
 			if count <= maxDetailedElections || (!e.hasLeader && count <= warnings.MaxMonitoredElections) {
 				put("conch_election_has_leader", oneIf(e.hasLeader), e.name)
 				put("conch_election_candidates", float64(e.candidates), e.name)
 			}
-			from = e.name + "\x00"
 		}
 		isComplete = len(list) < electionsPerStep
 	}
 	failed, ok := readOnLoop(c, func(*machine.Machine) failedterms.Report { return c.FailedTerms() })
 	for _, e := range failed.Failing {
 		put("conch_election_failing", 1, e.Name)
+	}
+	for _, name := range failed.Removed {
+		put("conch_election_removed", 1, name)
 	}
 	put("conch_election_metrics_truncated", oneIf(!isComplete || count > maxDetailedElections))
 	put("conch_election_monitoring_incomplete", oneIf(!isComplete || count > warnings.MaxMonitoredElections || !ok || failed.IsFull))

@@ -14,9 +14,9 @@ tests:
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: warning, job: conch, name: vacant}
-            exp_annotations: {summary: "Election vacant has no leader: check its candidates and their health checks."}
+            exp_annotations: {summary: "Election vacant has no leader: check its candidates and their health checks. If it is retired, remove it with conch elections rm."}
           - exp_labels: {severity: warning, job: conch, name: compacted}
-            exp_annotations: {summary: "Election compacted has no leader: check its candidates and their health checks."}
+            exp_annotations: {summary: "Election compacted has no leader: check its candidates and their health checks. If it is retired, remove it with conch elections rm."}
 
   - name: a short failover, a cell without a Raft leader, and a cell with too many elections
     interval: 1m
@@ -31,3 +31,42 @@ tests:
       - {series: 'conch_election_metrics_truncated{job="conch", instance="n1", cell="large"}', values: 0x4 1x15}
     alert_rule_test:
       - {alertname: ConchElectionHasNoLeader, eval_time: 14m, exp_alerts: []}
+
+  - name: three elections lose their leaders; one is removed, one is removed and used again, and one is left alone
+    interval: 1m
+    input_series:
+      - {series: 'conch_raft_has_leader{job="conch", instance="n1"}', values: 1x200}
+      - {series: 'conch_election_has_leader{job="conch", instance="n1", name="left"}', values: 1x4 0x195}
+      - {series: 'conch_election_has_leader{job="conch", instance="n1", name="removed"}', values: 1x4 0x14 stale}
+      - {series: 'conch_election_failing{job="conch", instance="n1", name="removed"}', values: 1x19 stale}
+      - {series: 'conch_election_removed{job="conch", instance="n1", name="removed"}', values: _x20 1x59 stale}
+      - {series: 'conch_election_has_leader{job="conch", instance="n1", name="reused"}', values: 1x4 0x14 stale _x9 1x9 stale}
+      - {series: 'conch_election_removed{job="conch", instance="n1", name="reused"}', values: _x20 1x9 stale}
+    alert_rule_test:
+      - alertname: ConchElectionHasNoLeader
+        eval_time: 19m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conch, name: left}
+            exp_annotations: {summary: "Election left has no leader: check its candidates and their health checks. If it is retired, remove it with conch elections rm."}
+          - exp_labels: {severity: warning, job: conch, name: removed}
+            exp_annotations: {summary: "Election removed has no leader: check its candidates and their health checks. If it is retired, remove it with conch elections rm."}
+          - exp_labels: {severity: warning, job: conch, name: reused}
+            exp_annotations: {summary: "Election reused has no leader: check its candidates and their health checks. If it is retired, remove it with conch elections rm."}
+      - alertname: ConchElectionFailing
+        eval_time: 19m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conch, name: removed}
+            exp_annotations: {summary: "The leaders of election removed keep failing: see conch status."}
+      - {alertname: ConchElectionFailing, eval_time: 21m, exp_alerts: []}
+      - alertname: ConchElectionHasNoLeader
+        eval_time: 21m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conch, name: left}
+            exp_annotations: {summary: "Election left has no leader: check its candidates and their health checks. If it is retired, remove it with conch elections rm."}
+      - alertname: ConchElectionHasNoLeader
+        eval_time: 190m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conch, name: left}
+            exp_annotations: {summary: "Election left has no leader: check its candidates and their health checks. If it is retired, remove it with conch elections rm."}
+          - exp_labels: {severity: warning, job: conch, name: reused}
+            exp_annotations: {summary: "Election reused has no leader: check its candidates and their health checks. If it is retired, remove it with conch elections rm."}

@@ -30,6 +30,15 @@ groups:
               or ignoring (conch_cluster) conch_election_has_leader
             ) and on (job, namespace, instance, cell) conch_raft_has_leader == 1
           )
+      - record: election:conch_election_removed:max # The last value tells a removed election from one that has disappeared.
+        expr: |
+          max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell, name) (
+            (
+              conch_election_removed * on (job, namespace, instance) group_left (conch_cluster) instance:conch_node:info
+              or ignoring (conch_cluster) conch_election_removed
+            ) and on (job, namespace, instance, cell) conch_raft_has_leader == 1
+          )
+          or election:conch_election_has_leader:max * 0
       - record: cell:conch_backup_timestamp_seconds:max
         expr: |
           max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell) (
@@ -364,9 +373,10 @@ groups:
         expr: |
           election:conch_election_has_leader:max == 0
           or last_over_time(election:conch_election_has_leader:max[1d]) unless election:conch_election_has_leader:max
+            unless last_over_time(election:conch_election_removed:max[1d]) == 1
             unless on (job, namespace, kubernetes_namespace, app, cell) conch_election_metrics_truncated == 1
             and ignoring (name) cell:conch_raft_has_leader:max == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Election {{ $labels.name }} has no leader: check its candidates and their health checks."
+          summary: "Election {{ $labels.name }} has no leader: check its candidates and their health checks. If it is retired, remove it with conch elections rm."

@@ -26,7 +26,7 @@ func ElectionsCommand() *cobra.Command {
 		historyCommand(app.ElectionName, "Show the past leaders of an election, and how each term ended",
 			"  conch elections history primary --limit 20",
 			"show only the last `N` leaders (default 1000)", (*sdk.Client).ElectionHistory, (*report.Printer).LeaderHistory),
-		electionsObserve(), electionsProclaim(), electionsResign(), electionsTransfer())
+		electionsObserve(), electionsProclaim(), electionsResign(), electionsTransfer(), electionsRemove())
 }
 
 func electionsObserve() *cobra.Command {
