@@ -342,7 +342,10 @@ func (s *cellServer) onApplied(out machine.Output) {
 	s.appliedRequests += uint64(max(len(out.Results), len(out.Changes)))
 	s.service.Output(out)
 	s.loop.RunRecovering(func() { s.peers.HashSnapshots(out.Hashes) })
-	s.loop.RunRecovering(func() { s.failedTerms.Apply(out.Changes, s.cell.Machine().Now()) })
+	s.loop.RunRecovering(func() {
+		m := s.cell.Machine()
+		s.failedTerms.Apply(out.Changes, failedterms.Cell{Now: m.Now(), NewestSession: m.Sessions().Given()})
+	})
 	if s.page != nil {
 		s.loop.RunRecovering(func() { s.page.Changed(out.Changes) })
 	}

@@ -127,7 +127,8 @@ func (l *Leadership) resignationNote(cause error) string {
 	case cause == nil:
 	case !errors.Is(cause, ErrStop):
 		return termreason.Failed(cause.Error())
-	case termreason.IsReport(l.predecessor.Reason): // The successor sees the reason, so a healthy election has none.
+	case termreason.IsReport(l.predecessor.Reason), l.predecessor.Ended == ReasonExpired:
+		// The cluster may be counting failures. The successor sees the reason, so a healthy election has none.
 		return termreason.Stopped
 	}
 	return ""

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/conch-lock/conch/sdk"
 )
 
 const (
@@ -138,10 +140,14 @@ func (o outcome) signalDue() time.Time {
 	if o.isJob() || o.isGuardedBy(healthCheck) { // An unhealthy candidate does not try again.
 		count = 1
 	}
+	delay := signalDelay
+	if o.fault == crashes { // The cluster learns of a crash when the session expires.
+		delay += sdk.DefaultTTL
+	}
 	due := []time.Time{o.end.Add(-minSignalTime)}
 	for shard := range o.shardCount() {
 		if failures := o.during(failed).inShard(shard); len(failures) >= count {
-			due = append(due, failures[count-1].at.Add(signalDelay))
+			due = append(due, failures[count-1].at.Add(delay))
 		}
 	}
 	return slices.MinFunc(due, time.Time.Compare)
@@ -163,7 +169,7 @@ func (o outcome) checkCredentialWarnings() []violation {
 
 // checkErrorIsLogged requires that a library does not swallow the error of a leader's function. A job's record shows its failures.
 func (o outcome) checkErrorIsLogged() []violation {
-	if o.client == cli || o.isJob() || o.fault == hangs {
+	if o.client == cli || o.isJob() || o.fault == hangs || o.fault == crashes {
 		return nil
 	}
 	for _, machine := range o.faulty {

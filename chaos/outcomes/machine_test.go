@@ -36,6 +36,7 @@ type machine struct {
 	bed     *testbed
 	row     row
 	index   int
+	work    *resource
 	dir     string   // the working directory
 	env     []string // see testdata/worker.go for the variables of the work
 	tokenID string
@@ -47,7 +48,7 @@ type machine struct {
 }
 
 func startMachine(t *testing.T, bed *testbed, s *resource, index int, env []string) *machine {
-	m := &machine{t: t, bed: bed, row: s.row, index: index, dir: t.TempDir()}
+	m := &machine{t: t, bed: bed, row: s.row, index: index, work: s, dir: t.TempDir()}
 	m.env = slices.Concat(bed.env, env, []string{
 		"CONCH_CREDENTIAL_FILE=" + m.tokenFile(), "WORK_NAME=" + m.row.String(), "WORK_RESOURCE=" + s.address,
 		fmt.Sprint("WORK_MACHINE=", index), fmt.Sprint("WORK_PERIOD=", m.row.period.Seconds()),
@@ -133,7 +134,10 @@ func (m *machine) start() {
 			cmd.Dir, cmd.Env, cmd.Stderr, cmd.SysProcAttr = m.dir, m.env, m.log, cluster.ProcessAttributes()
 			cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 			cmd.WaitDelay = restartDelay
-			if err := cmd.Run(); cmd.Process == nil && ctx.Err() == nil {
+			if err := cmd.Start(); err == nil {
+				m.work.setProcess(m.index, cmd.Process)
+				_ = cmd.Wait() // The process is restarted, whatever its result.
+			} else if ctx.Err() == nil {
 				m.t.Errorf("start %v: %v", args, err)
 			}
 			sleep(ctx, restartDelay)

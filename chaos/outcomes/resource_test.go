@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"slices"
 	"sync"
 	"testing"
@@ -17,7 +18,7 @@ const (
 	workError        = "the volume is not mounted"
 )
 
-// A resource is the server that a row's work uses. It counts progress, and makes the work of faulty machines fail or hang.
+// A resource is the server that a row's work uses. It counts progress, and makes the work of faulty machines fail, hang or crash.
 //
 // Each run of the work opens a connection, and sends the line "work MACHINE SHARD" for each unit. The response is "more", "done"
 // (the job has succeeded), "hang" (wait until Conch stops the work), or an error with which the work must fail. A health check sends
@@ -31,6 +32,19 @@ type resource struct {
 	isBroken   bool  // the row's fault is on
 	faulty     []int // the machines with the fault; if empty, the next machine that works gets the fault
 	failedOnce [machineCount]bool
+	processes  [machineCount]*os.Process // the latest process of each machine
+}
+
+func (s *resource) setProcess(machine int, p *os.Process) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.processes[machine] = p
+}
+
+func (s *resource) killProcess(machine int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_ = s.processes[machine].Kill() // Another shard may have killed the process already.
 }
 
 // startResource starts a resource that stops with the test, after the machines have closed their connections.
@@ -109,6 +123,10 @@ func (s *resource) serve(conn net.Conn) {
 			fmt.Fprintln(conn, "hang")
 			_, _ = io.Copy(io.Discard, requests)
 			record(failed)
+		case f == crashes:
+			record(failed)
+			s.killProcess(machine)
+			_, _ = io.Copy(io.Discard, requests)
 		case f == failsLate && stalled < lateFailureDelay:
 			time.Sleep(unitTime)
 			stalled += unitTime

@@ -77,13 +77,14 @@ const (
 	failsAtOnce  fault = "fails-at-once"
 	failsLate    fault = "fails-late"    // the work makes no progress, and fails after lateFailureDelay
 	hangs        fault = "hangs"         // the work makes no progress until its guard stops it
+	crashes      fault = "crashes"       // the process is killed when its work starts, and is restarted
 	noPermission fault = "no-permission" // the machine restarts without its role
 	tokenRevoked fault = "token-revoked" // the access token of the running process ends, and is later replaced in its file
 	logBlocked   fault = "log-blocked"   // standard error is a full pipe; work that is retried also fails once on each machine
 	databaseDown fault = "database-down" // implies --fence
 )
 
-var faults = []fault{failsAtOnce, failsLate, hangs, noPermission, tokenRevoked, logBlocked, databaseDown}
+var faults = []fault{failsAtOnce, failsLate, hangs, crashes, noPermission, tokenRevoked, logBlocked, databaseDown}
 
 func (f fault) breaksWork() bool       { return f == failsAtOnce || f == failsLate || f == hangs }
 func (f fault) breaksCredential() bool { return f == noPermission || f == tokenRevoked }
@@ -121,13 +122,16 @@ var table = []row{
 
 	{elect, failsAtOnce, onAll},
 	{elect, hangs, onAll},
+	{elect, crashes, onAll},
 	{elect, tokenRevoked, onOne},
 	{elect, logBlocked, onAll},
 	{electPreempt, failsAtOnce, onOne},
 	{electPreempt, hangs, onOne},
+	{electPreempt, crashes, onOne},
 	{electPreempt, noPermission, onOne},
 	{electShards, failsLate, onOne},
 	{electShards, failsLate, onAll},
+	{electShards, crashes, onAll},
 	{electShards, tokenRevoked, onAll},
 	{electShards, logBlocked, onOne},
 	{electFence, failsLate, onOne},
@@ -136,12 +140,15 @@ var table = []row{
 
 	{goLead, failsLate, onAll},
 	{goLead, hangs, onOne},
+	{goLead, crashes, onAll},
 	{goLead, noPermission, onAll},
 	{goLead, logBlocked, onAll},
 	{pythonLead, failsAtOnce, onAll},
 	{pythonLead, failsLate, onOne},
+	{pythonLead, crashes, onOne},
 	{pythonLead, tokenRevoked, onAll},
 	{nodeLead, failsAtOnce, onAll},
+	{nodeLead, crashes, onAll},
 	{nodeLead, tokenRevoked, onAll},
 	{nodeLead, logBlocked, onAll},
 	{javaLead, failsAtOnce, onAll},

@@ -3,6 +3,10 @@
 // The counts are not part of the replicated state. Each node derives them from the changes that it applies, so a node that starts from a
 // snapshot knows only the failures after that snapshot. Reading the history instead would miss failures in a busy cell, which compacts
 // its history within seconds.
+//
+// A term that expires soon after its start is a failure, because its leader has probably crashed. A deploy that kills its replicas one
+// after the other causes such terms too. But a deploy kills only processes that already ran when it began, whereas a crash loop also
+// kills their replacements. So crashes alone make an election failing only after a session has crashed that is newer than the first crash.
 package failedterms
 
 import (
@@ -26,6 +30,8 @@ const (
 	minFailures = 4
 	// healthyTerm is how long a term must last to clear the failures before it.
 	healthyTerm = time.Minute
+	// minOutage is how long the cluster time must have stood still during a term for the outage to explain the term's expiry.
+	minOutage = time.Second
 	// maxAge ends the failures of an election that has been abandoned.
 	maxAge = 24 * time.Hour
 	// removalAge is how long a removal is reported. An alert on a missing election must learn of it, although compaction may drop the
@@ -44,6 +50,20 @@ type Election struct {
 
 	failedAt    int64 // when the latest failed term ended
 	leaderSince int64 // when the current term began; 0 without a leader
+
+	crashes       int         // the failures that were crashes
+	newestAtCrash sessions.ID // the newest session of the cell at the first crash
+	isCrashLoop   bool        // a leader with a newer session has crashed too
+}
+
+func (e *Election) isFailing() bool {
+	return e.Failures-e.crashes >= minFailures || (e.isCrashLoop && e.Failures >= minFailures)
+}
+
+// Cell is the state of the cell after a log entry.
+type Cell struct {
+	Now           sessions.Time // the cluster time
+	NewestSession sessions.ID
 }
 
 func (e *Election) isCleared(now int64) bool {
@@ -57,16 +77,16 @@ type Tracker struct {
 	sweptAt   int64            // in Unix milliseconds
 }
 
-// Apply follows the changes of a log entry. now is the cluster time after that entry.
-func (t *Tracker) Apply(changes []store.Event, now sessions.Time) {
+// Apply follows the changes of a log entry.
+func (t *Tracker) Apply(changes []store.Event, cell Cell) {
 	for i := range changes {
 		if change := &changes[i]; change.Space == store.Elections && !change.Deleted {
-			t.applyElection(change, now)
+			t.applyElection(change, cell)
 		}
 	}
 }
 
-func (t *Tracker) applyElection(change *store.Event, now sessions.Time) {
+func (t *Tracker) applyElection(change *store.Event, cell Cell) {
 	record, err := elections.ReadRecord([]byte(change.Record.Value))
 	if err != nil {
 		return
@@ -81,7 +101,7 @@ func (t *Tracker) applyElection(change *store.Event, now sessions.Time) {
 		delete(t.byName, name)
 	}
 	if record.Ended && !hasSucceeded(&record) {
-		t.countIfFailed(change, record.Last, now)
+		t.countIfFailed(change, record.Last, cell)
 	}
 	if e := t.byName[name]; e != nil {
 		e.leaderSince = 0
@@ -110,12 +130,12 @@ func hasSucceeded(r *elections.Record) bool {
 }
 
 // countIfFailed counts the term that a change has ended, if the leader's work has failed.
-func (t *Tracker) countIfFailed(change *store.Event, term locks.Tenure, now sessions.Time) {
+func (t *Tracker) countIfFailed(change *store.Event, term locks.Tenure, cell Cell) {
 	before, err := elections.ReadRecord([]byte(change.Prev.Value))
 	if err != nil || before.Leader == nil {
 		return
 	}
-	cause, hasFailed := failureOf(term, before.Leader, now)
+	cause, hasFailed := failureOf(term, before.Leader, cell.Now, change.Millis)
 	if !hasFailed {
 		return
 	}
@@ -133,15 +153,26 @@ func (t *Tracker) countIfFailed(change *store.Event, term locks.Tenure, now sess
 	}
 	e.Failures++
 	e.Cause, e.Host, e.failedAt = cause, before.Leader.Labels.Map()["host"], change.Millis
+	if cause == crashCause {
+		e.crashes++
+		e.newestAtCrash = cmp.Or(e.newestAtCrash, cell.NewestSession)
+		e.isCrashLoop = e.isCrashLoop || term.Session > e.newestAtCrash
+	}
 }
 
-// failureOf returns why a leader's work has failed. A crash is no failure of the work, because a deploy may look the same.
-func failureOf(term locks.Tenure, leader *elections.Leader, now sessions.Time) (cause string, hasFailed bool) {
+const crashCause = "its session expired within a minute, as after a crash"
+
+// failureOf returns why a leader's work has failed. The term has ended at the given cluster time and wall-clock time.
+func failureOf(term locks.Tenure, leader *elections.Leader, now sessions.Time, nowMillis int64) (cause string, hasFailed bool) {
 	switch limit := leader.Hold.Ends(); {
 	case term.EndedUnhealthy():
 		return "the health check failed", true
 	case term.Ended == locks.Expired && limit != 0 && limit <= now:
 		return "the maximum time as leader expired", true
+	case term.Ended == locks.Expired:
+		lasted := time.Duration(nowMillis-leader.Since) * time.Millisecond
+		outage := lasted - time.Duration((now-leader.Began)/sessions.Millisecond)*time.Millisecond
+		return crashCause, lasted < healthyTerm && outage < minOutage
 	case term.Note != nil && (term.Ended == locks.Released || term.Ended == locks.Closed):
 		return termreason.Cause(term.Note.Reason)
 	}
@@ -172,7 +203,7 @@ type Report struct {
 func (t *Tracker) Report(nowMillis int64) (r Report) {
 	t.sweep(nowMillis)
 	for _, e := range t.byName {
-		if e.Failures >= minFailures {
+		if e.isFailing() {
 			r.Failing = append(r.Failing, *e)
 		}
 	}

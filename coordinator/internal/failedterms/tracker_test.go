@@ -26,30 +26,47 @@ var termEnds = map[string]locks.Tenure{
 	"break":     {Ended: locks.Broken, Note: &locks.Note{Reason: "failed: says an operator"}},
 }
 
-// play applies a script to one election, and returns the time at its end. Each step is a duration, a key of termEnds, or "lead".
+// replicas is the number of processes that campaign when a script starts.
+const replicas = 20
+
+// play applies a script to one election, and returns the time at its end. Each step is one of these:
+//   - a duration, or "outage" for 20 s in which the cluster time stands still;
+//   - "lead", which starts a term of the next replica, or "restarted", which starts a term of a new session;
+//   - a key of termEnds, which ends the current term, or else a new term of the next replica.
 func play(tracker *Tracker, name, script string) (nowMillis int64) {
 	nowMillis = 1
+	cell := Cell{NewestSession: replicas}
 	var record elections.Record
 	var previous store.Record
 	write := func() {
 		current := store.Record{Key: name, Value: string(record.Append(nil))}
-		change := store.Event{Space: store.Elections, Record: current, Prev: previous, Millis: nowMillis}
-		tracker.Apply([]store.Event{change}, sessions.Time(nowMillis*1000))
+		tracker.Apply([]store.Event{{Space: store.Elections, Record: current, Prev: previous, Millis: nowMillis}}, cell)
 		previous = current
 	}
+	var session sessions.ID
 	for step := range strings.FieldsSeq(script) {
 		if d, err := time.ParseDuration(step); err == nil {
 			nowMillis += d.Milliseconds()
+			cell.Now += sessions.Time(d.Microseconds())
 			continue
 		}
 		if record.Leader == nil {
 			record.Term++
 			record.Token++
-			record.Leader, record.Ended = &elections.Leader{Since: nowMillis, Terms: elections.Terms{Aging: sessions.Second}}, false
+			session = sessions.ID(record.Term%replicas + 1)
+			if step == "restarted" {
+				cell.NewestSession++
+				session = cell.NewestSession
+			}
+			record.Leader = &elections.Leader{Since: nowMillis, Began: cell.Now, Terms: elections.Terms{Aging: sessions.Second}}
+			record.Ended = false
 			write()
 		}
+		if step == "outage" {
+			nowMillis += 20_000
+		}
 		if end, ok := termEnds[step]; ok {
-			end.Token, end.Session = record.Token, 1
+			end.Token, end.Session = record.Token, session
 			record.Leader, record.Last, record.Ended = nil, end, true
 			write()
 		}
@@ -62,7 +79,7 @@ func TestElectionIsFailingFromFourthFailureUntilSuccessOrLongTerm(t *testing.T) 
 		"fail fail fail":                               0,
 		"fail fail fail fail":                          4,
 		"fail stall unhealthy fail fail":               5,
-		"fail stop fail crash fail preempt fail break": 4,
+		"fail stop fail crash fail preempt fail break": 5,
 		"stop crash preempt break fail fail fail":      0,
 		"fail fail succeed fail fail":                  0,
 		"fail fail fail fail succeed":                  0,
@@ -73,6 +90,16 @@ func TestElectionIsFailingFromFourthFailureUntilSuccessOrLongTerm(t *testing.T) 
 		"fail fail lead 1h fail fail fail fail":        4,
 		"fail fail fail fail 23h":                      4,
 		"fail fail fail fail 24h":                      0,
+
+		strings.Repeat("lead 10s crash ", replicas):                         0, // a deploy
+		strings.Repeat("lead 10s crash ", replicas) + "restarted 10s crash": replicas + 1,
+		strings.Repeat("restarted 10s crash ", 3):                           0,
+		strings.Repeat("restarted 10s crash ", 4):                           4,
+		strings.Repeat("restarted 10s crash lead 5s preempt ", 4):           4,
+		strings.Repeat("restarted 10s crash ", 4) + "lead 60s":              0,
+		strings.Repeat("restarted 60s crash ", 9):                           0,
+		strings.Repeat("restarted outage 10s crash ", 9):                    0,
+		"fail fail restarted 10s crash restarted 10s crash":                 4,
 	} {
 		var tracker Tracker
 		got := 0
