@@ -13,6 +13,8 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
+var errPanicked = errors.New("the function panicked")
+
 // slowStopMargin is how much longer than the lock delay work may take to return before the worker warns.
 const slowStopMargin = 10 * time.Second
 
@@ -86,8 +88,9 @@ func (m *member) campaignAndWork(ctx context.Context, shard int, isRescue bool) 
 	ctx, cancel := withCancelOn(ctx, held)
 	defer cancel(nil)
 	began := time.Now()
+	outcome = errPanicked // The resignation is deferred, so it also runs after a panic.
 	err = m.runWork(ctx, Shard{Index: shard, Leadership: l, Permit: m.permit, Held: held})
-	a.ran = time.Since(began)
+	outcome, a.ran = sdk.ErrStop, time.Since(began)
 
 	switch lost := cmp.Or(l.Err(), m.permit.Err()); {
 	case errors.Is(lost, sdk.ErrResigned):

@@ -53,7 +53,7 @@
 // # Logging
 //
 // gocron discards errors by default. So this package logs a warning if a tick cannot start, as with a rejected
-// credential, or if the function of a Task fails. It uses [sdk.Client.Logger], at most every 30 s for each job.
+// credential, or if the function of a Task fails or panics. It uses [sdk.Client.Logger], at most every 30 s for each job.
 //
 // # What is not guaranteed
 //

@@ -40,3 +40,32 @@ func TestLockerWarnsOnceAboutEachFailingJob(t *testing.T) {
 		}
 	}
 }
+
+func TestPanicIsAFailedRunAndReachesTheScheduler(t *testing.T) {
+	c, prefix := dialCluster(t), uniqueName(t)+"/"
+	l, err := NewLocker(c, LockerConfig{Every: time.Hour, Prefix: prefix, TTL: waitTimeout})
+	if err != nil {
+		t.Fatal(err)
+	}
+	held, err := l.Lock(t.Context(), "job")
+	if err != nil {
+		t.Fatal(err)
+	}
+	func() {
+		defer func() {
+			if p := recover(); p != "nil map" {
+				t.Errorf("the scheduler recovered %v, want the job's panic", p)
+			}
+		}()
+		_ = l.Task("job", func(context.Context, Run) error { panic("nil map") })(t.Context())
+	}()
+	_ = held.Unlock(t.Context())
+	kv, errGet := c.Get(t.Context(), once.Key(prefix+"job"))
+	record, errParse := once.Parse(kv.Value)
+	if err := errors.Join(errGet, errParse); err != nil {
+		t.Fatal(err)
+	}
+	if exit := record.Last().Exit; exit == nil || *exit != 1 {
+		t.Errorf("the job's record is %s, want a run with the exit code 1", kv.Value)
+	}
+}

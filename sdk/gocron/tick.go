@@ -204,14 +204,22 @@ func (t tickRecorder) readKey(ctx context.Context, client *sdk.Client, key strin
 
 // runJob runs fn, and records how it ended. fn's context is canceled when ctx is done, or with the reason as its cause when the
 // lock or leadership is lost. The error reports such a loss even if fn returned nil.
-func (b *activeRun) runJob(ctx context.Context, fn Func) error {
+func (b *activeRun) runJob(ctx context.Context, fn Func) (err error) {
 	if err := b.holder.Err(); err != nil {
 		return fmt.Errorf("%w: %w", ErrLost, err)
 	}
 	jobCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(b.holder.Context(), func() { cancel(context.Cause(b.holder.Context())) })()
-	err := fn(jobCtx, b.Run)
+	err = errPanicked // The result is recorded in a deferred call, so that a panic keeps its stack and reaches gocron.
+	defer func() { err = b.endJob(ctx, err) }()
+	return fn(jobCtx, b.Run)
+}
+
+var errPanicked = errors.New("the function panicked")
+
+// endJob records the result of the job's function, and returns the result of runJob.
+func (b *activeRun) endJob(ctx context.Context, err error) error {
 	b.ticks.failures.warn(b.client, b.job, "the job failed", err)
 	if lost := b.holder.Err(); lost != nil {
 		if !errors.Is(err, lost) {

@@ -1,8 +1,10 @@
 package shards_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -10,6 +12,8 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/internal/testing/memcell"
+	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/sdk/shards"
 )
 
 func failsAfter(d time.Duration) *earlyEnd {
@@ -116,6 +120,25 @@ func TestWorkerReportsFailureWithoutItsMessageAndMoveAsNoSuccess(t *testing.T) {
 		}
 		if want := []string{"failed: the function returned an error", "stopped"}; !slices.Equal(reasons, want) {
 			t.Errorf("the workers resigned with the reasons %q, want %q", reasons, want)
+		}
+	})
+}
+
+// runtime.Goexit runs the same deferred calls as a panic, which would end the test's process.
+func TestPanicOfWorkIsReportedAsFailure(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		client := f.dial(&worker{})
+		defer client.Close()
+		_ = shards.Lead(ctx, client, group, 1, func(context.Context, int, sdk.Token) error {
+			cancel()
+			runtime.Goexit()
+			return nil
+		})
+		const want = "failed: the function panicked"
+		if got := memcell.Asked[*api.ResignRequest](f.node); len(got) != 1 || got[0].GetReason() != want {
+			t.Errorf("the worker sent the resignations %v, want one with the reason %q", got, want)
 		}
 	})
 }
