@@ -43,9 +43,9 @@ var (
 // succeed: an option is invalid or conflicts with the election, the [WithWait] timeout has expired, or the client
 // is closed.
 //
-// Lead logs a warning at most every 30 s while fn or the health check fails, or the cluster rejects the credential or
-// the campaign. It uses the logger of [Config], or else the default logger of log/slog. It also tells the cluster that fn
-// has failed; see [Leadership.ResignWithError].
+// Lead logs a warning at most every 30 s while fn, the health check or the campaign fails, or the cluster has been
+// unavailable for several seconds. It uses the logger of [Config], or else the default logger of log/slog. It also tells
+// the cluster that fn has failed or panicked; see [Leadership.ResignWithError].
 //
 // [WithValue] sets the candidate's value, and [WithHealthCheck] lets only a healthy process lead. All calls of Lead
 // and Do share one session, whose TTL is Config.SessionTTL.
@@ -87,15 +87,13 @@ func (sh *sharedSession) leadOnce(
 	}
 	s, err := sh.get(ctx, WithFirstCampaign(name, o.value, opts...))
 	if err != nil {
-		o.warnings.addIfRejected(err)
-		return 0, ctx.Err() == nil && isPermanentCampaignError(err), err
+		return 0, endsLead(ctx, err, o.warnings), err
 	}
 	s.beginFunction(nil)
 	defer s.endFunction()
 	l, err := s.Campaign(ctx, name, o.value, opts...)
 	if err != nil {
-		o.warnings.addIfRejected(err)
-		return 0, ctx.Err() == nil && isPermanentCampaignError(err), err
+		return 0, endsLead(ctx, err, o.warnings), err
 	}
 	began := sh.table.cfg.Now()
 	done, err = l.runAsLeader(ctx, fn, o.warnings)
@@ -129,13 +127,17 @@ func (l *Leadership) runAsLeader(ctx context.Context, fn func(context.Context, T
 	return false, err
 }
 
-// isPermanentCampaignError reports whether another campaign would fail with the same error.
-func isPermanentCampaignError(err error) bool {
+// endsLead reports whether another campaign would fail with the same error. It warns of an error that Lead retries.
+func endsLead(ctx context.Context, err error, warnings leadWarnings) bool {
+	if ctx.Err() != nil {
+		return false
+	}
 	for _, permanent := range []error{ErrInvalid, ErrAgingMismatch, ErrCellNotFound, ErrClosed, ErrHeld, ErrWaitTimedOut, ErrUnhealthy} {
 		if errors.Is(err, permanent) {
 			return true
 		}
 	}
+	warnings.add(cannotCampaign, err)
 	return false
 }
 

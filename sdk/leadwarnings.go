@@ -1,6 +1,7 @@
 package sdk
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -9,9 +10,13 @@ import (
 const (
 	// leadWarningInterval is the shortest time between two warnings of one call of Lead.
 	leadWarningInterval = 30 * time.Second
-	// credentialCheckInterval is how often Lead checks whether the client is disconnected because of its credential.
-	credentialCheckInterval = 5 * time.Second
+	// outageCheckInterval is how often Lead checks its session. An outage must last for two checks, so a failover causes no warning.
+	outageCheckInterval = 5 * time.Second
 )
+
+const cannotCampaign = "conch: cannot campaign; retrying"
+
+var errNoResponse = errors.New("the cluster does not respond, and may have lost its quorum")
 
 // leadWarning is a problem that Lead retries, so that its caller never gets the error.
 type leadWarning struct {
@@ -33,19 +38,24 @@ func (w leadWarnings) add(message string, err error) {
 // campaign implements CampaignOption.
 func (w leadWarnings) campaign(o *campaignOptions) { o.warnings = w }
 
-// addIfRejected reports the error of a campaign, if the error is likely to last until an operator acts.
-func (w leadWarnings) addIfRejected(err error) {
-	if errors.Is(err, ErrUnauthenticated) || errors.Is(err, ErrPermissionDenied) || errors.Is(err, ErrLimitReached) ||
-		errors.Is(err, ErrNoSpace) {
-		w.add("conch: cannot campaign; retrying", err)
+// outage returns why the shared session cannot be opened or kept alive at the moment, or nil if it can. Requests do not fail then,
+// but wait.
+func (sh *sharedSession) outage() error {
+	sh.table.mu.Lock()
+	s, isOpening := sh.session, sh.opening != nil
+	sh.table.mu.Unlock()
+	if !isOpening && (s == nil || s.State() != Jeopardy) {
+		return nil
 	}
+	return cmp.Or(sh.table.conns.disconnectReason(), errNoResponse)
 }
 
 // logLeadWarnings logs the warnings about an election at a low rate, until ctx is done.
 func (c *Client) logLeadWarnings(ctx context.Context, election string, warnings leadWarnings) {
-	checks := time.NewTicker(credentialCheckInterval)
+	checks := time.NewTicker(outageCheckInterval)
 	defer checks.Stop()
 	var loggedAt time.Time
+	var previousOutage error
 	for {
 		select {
 		case w := <-warnings:
@@ -53,8 +63,12 @@ func (c *Client) logLeadWarnings(ctx context.Context, election string, warnings 
 				loggedAt = time.Now()
 				c.loggerOrDefault().Warn(w.message, "election", election, "error", w.err)
 			}
-		case <-checks.C: // While the nodes reject the credential, requests do not fail, but wait for a connection.
-			warnings.addIfRejected(c.conns.disconnectReason())
+		case <-checks.C:
+			outage := c.shared.outage()
+			if outage != nil && previousOutage != nil {
+				warnings.add(cannotCampaign, outage)
+			}
+			previousOutage = outage
 		case <-ctx.Done():
 			return
 		}

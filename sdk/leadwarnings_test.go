@@ -70,6 +70,11 @@ func TestLeadLogsLastingProblemsAtLowRateByDefault(t *testing.T) {
 		"no permission": {fn: workUntilStopped, fault: func(n *memcell.Node) {
 			memcell.Fail[*api.CampaignRequest](n, memcell.Refuse(api.Code_PERMISSION_DENIED, "no permission"))
 		}},
+		"any other error": {fn: workUntilStopped, fault: func(n *memcell.Node) {
+			memcell.Fail[*api.CampaignRequest](n, memcell.Refuse(api.Code_NOT_ENABLED, "any other error"))
+		}},
+		"node:1":          {fn: workUntilStopped, fault: func(n *memcell.Node) { time.AfterFunc(time.Second, func() { n.Down(true) }) }},
+		"cannot campaign": {fn: workUntilStopped, fault: func(n *memcell.Node) { n.FailAll(memcell.Refuse(api.Code_NO_LEADER, "")) }},
 		"no database": {fn: workUntilStopped, options: []sdk.CampaignOption{
 			sdk.WithHealthCheck(sdk.HealthCheck{Check: func(context.Context) error { return errors.New("no database") }}),
 		}},
@@ -102,8 +107,12 @@ func TestLeadLeavesDefaultLoggerAloneIfHealthyOrGivenLogger(t *testing.T) {
 	var own strings.Builder
 	for name, s := range map[string]leadScenario{
 		"healthy work": {fn: workUntilStopped},
-		"zerolog":      {fn: failAtOnce, config: sdk.Config{Logger: zerolog.Nop()}},
-		"slog":         {fn: failAtOnce, config: sdk.Config{Slog: slog.New(slog.NewTextHandler(&own, nil))}},
+		"a failover": {fn: workUntilStopped, fault: func(n *memcell.Node) { // It includes one check of the session.
+			time.AfterFunc(19*time.Second, func() { n.Down(true) })
+			time.AfterFunc(21*time.Second, func() { n.Down(false) })
+		}},
+		"zerolog": {fn: failAtOnce, config: sdk.Config{Logger: zerolog.Nop()}},
+		"slog":    {fn: failAtOnce, config: sdk.Config{Slog: slog.New(slog.NewTextHandler(&own, nil))}},
 	} {
 		if logged, _ := s.run(t); logged != "" {
 			t.Errorf("with %s, the default logger got %q, want nothing", name, logged)
