@@ -77,6 +77,21 @@ class FailingWorkTest extends ClusterFixture {
   }
 
   @Test
+  void standbyReportsAnUnreachableCluster() throws Exception {
+    BlockingQueue<Throwable> warnings = collectWarnings();
+    try (Leadership leader = other.elect(name, "")) {
+      Background<Void> standby = start(() -> {
+        conch.lead(leader.name(), "", ElectionOptions.builder().ttl(Duration.ofSeconds(2)).build(), elected -> { });
+        return null;
+      });
+      TestNode.await(() -> relay.requests.stream().anyMatch(request -> request.hasKeepAlive()));
+      relay.close();
+      assertEquals("UNAVAILABLE", ((ConchException) warnings.take()).code());
+      standby.thread().interrupt();
+    }
+  }
+
+  @Test
   void retriedErrorOfAJobIsLogged() throws Exception {
     BlockingQueue<Throwable> warnings = collectWarnings();
     conch.once(name, Schedule.every(Duration.ofDays(366)), JobOptions.builder().retry().build(), (lease, run) -> {
