@@ -10,6 +10,7 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/internal/admission"
 	"github.com/conch-lock/conch/coordinator/internal/authn"
+	"github.com/conch-lock/conch/coordinator/internal/certs"
 	"github.com/conch-lock/conch/coordinator/internal/healthcheck"
 	"github.com/conch-lock/conch/coordinator/internal/membership"
 	"github.com/conch-lock/conch/coordinator/internal/metrics"
@@ -68,7 +69,8 @@ type cellConfig struct {
 	disk      *sysinfo.DiskMonitor
 	// measureMemory returns the memory use and the memory limit of the process, in bytes.
 	measureMemory func() (needed, limit uint64)
-	shared        *sharedResources // nil gives the cell its own resources
+	shared        *sharedResources     // nil gives the cell its own resources
+	certificates  *certs.ExpiryMonitor // nil if the cell has no client port
 	// platform gives access to all cells of the node. It is nil in tests without a node.
 	platform nodeCells
 	// site is nil in tests without a node.

@@ -96,6 +96,8 @@ type Config struct {
 	// ClientTLS enables TLS on the client port. Like PeerServerTLS and PeerClientTLS, it is called for each connection, so that
 	// certificates can be renewed.
 	ClientTLS func() *tls.Config
+	// ClientCAs lists the certificates in the ClientCAs of ClientTLS, so that the node can warn before they expire. It may be nil.
+	ClientCAs func() []*x509.Certificate
 	// PeerServerTLS and PeerClientTLS enable TLS between the nodes, and must be set together. If the server's ClientAuth is
 	// tls.RequireAndVerifyClientCert, each peer must present its own certificate: either a certificate that PeerClientTLS
 	// accepts for the peer's address, or a certificate with the URI conch://CLUSTER/node/NAME.

@@ -97,7 +97,7 @@ func (s *Server) start() error {
 	s.SetLogLevel(s.cfg.LogLevel)
 	s.log = logging.New(s.logWriter, s.cfg.Name, &s.logLevel)
 	s.metrics = metrics.NewRegistry()
-	s.certificates = certs.NewExpiryMonitor(s.cfg.ClientTLS, s.cfg.PeerServerTLS, s.cfg.PeerClientTLS, s.log)
+	s.certificates = certs.NewExpiryMonitor(s.cfg.ClientTLS, s.cfg.PeerServerTLS, s.cfg.PeerClientTLS, s.cfg.ClientCAs, s.log)
 	s.load = admission.NewLoad(s.cfg.MaxInFlight)
 	// 2. Open the data directory, and connect to the other nodes.
 	s.trackFiles()
@@ -229,6 +229,7 @@ func (s *Server) startDefaultCell() error {
 		disk:              &s.disk,
 		measureMemory:     sysinfo.ProcessMemory,
 		shared:            newSharedResources(),
+		certificates:      s.certificates,
 		platform:          &s.cells,
 		onDirectoryChange: manager.wake,
 		replicaReports:    s.cells.replicaReports,

@@ -50,9 +50,9 @@ type Config struct {
 	CredentialFile string
 	// GetCredential overrides CredentialFile. The client calls it whenever it would read the file.
 	GetCredential func() (string, error)
-	// CredentialExpires is called once when the access token is about to expire: when less than 14 days, and less than
-	// a third of its lifetime, remain. For a JWT, it is called in the last 30 seconds if the JWT was not renewed. The client
-	// also logs a warning, to [slog.Default] if it has neither this function nor a logger.
+	// CredentialExpires is called once when the access token or the client certificate is about to expire: when less than
+	// 14 days, and less than a third of its lifetime, remain. For a JWT, it is called in the last 30 seconds if the JWT was
+	// not renewed. The client also logs a warning, to [slog.Default] if it has neither this function nor a logger.
 	// [Client.Close] waits for the call to return.
 	CredentialExpires func(at time.Time)
 	// PlainCredential allows sending the credential to another machine without TLS, which exposes it to the network.

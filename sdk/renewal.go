@@ -1,6 +1,7 @@
 package sdk
 
 import (
+	"bytes"
 	"context"
 	"time"
 
@@ -19,12 +20,17 @@ const (
 
 // renewCredential reads the client's credential again after 80% of its remaining lifetime, and sends it to the node. It repeats
 // this if the file still has the old credential. If the credential expires anyway, the connection ends, and the next connection
-// reads the credential again.
+// reads the credential again. A connection cannot replace its client certificate, so for a certificate the renewal only
+// finds out whether a warning is due.
 func (l *conn) renewCredential() {
+	certificate := l.cfg.identifyingCertificate()
 	for left := l.CredentialTTL; left > 0; {
 		pause := max(left*4/5, minRenewalInterval)
 		if !sleepContext(l.Context(), pause) {
 			return
+		}
+		if !bytes.Equal(certificate, l.cfg.identifyingCertificate()) {
+			return // The certificate was renewed, and the next connection presents the new one.
 		}
 		next, soon, err := l.reauthenticate()
 		if err != nil {
@@ -38,6 +44,21 @@ func (l *conn) renewCredential() {
 		}
 		left = next
 	}
+}
+
+// hasToken reports whether the client has an access token or a JWT, which takes precedence over a client certificate.
+func (c *Config) hasToken() bool { return c.GetCredential != nil || c.CredentialFile != "" }
+
+// identifyingCertificate returns the client certificate that would identify a new connection, or nil if none is known.
+func (c *Config) identifyingCertificate() []byte {
+	if c.hasToken() {
+		return nil
+	}
+	secure := c.GetTLS()
+	if secure == nil || len(secure.Certificates) == 0 {
+		return nil
+	}
+	return bytes.Join(secure.Certificates[0].Certificate, nil)
 }
 
 // reauthenticate sends the current credential to the node, and returns how long it stays valid, or 0 if it never expires.
@@ -62,7 +83,10 @@ func (l *conn) warnOfExpiry(soon bool, left time.Duration) {
 		return
 	}
 	at := time.Now().Add(left)
-	const message = "the access token expires soon"
+	message := "the client certificate expires soon"
+	if l.cfg.hasToken() {
+		message = "the access token expires soon"
+	}
 	if l.cfg.CredentialExpires == nil {
 		l.wg.Go(func() { l.loggerOrDefault().Warn(message, "expires", at, "endpoint", l.Endpoint) }) // The default log may block.
 		return

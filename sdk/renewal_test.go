@@ -1,6 +1,7 @@
 package sdk
 
 import (
+	"crypto/tls"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -93,4 +94,26 @@ func TestOnlyUnrenewedJWTCausesWarning(t *testing.T) {
 			t.Errorf("a JWT at its end caused %d warnings, want 1", n)
 		}
 	})
+}
+
+func TestOnlyUnrenewedClientCertificateCausesWarning(t *testing.T) {
+	for isRenewed, want := range map[bool]int64{false: 1, true: 0} {
+		var warnings atomic.Int64
+		var secure atomic.Pointer[tls.Config] // The fake cell has no TLS, so the certificate appears after the handshake.
+		configure := func(c *Config) { c.GetTLS, c.CredentialExpires = secure.Load, func(time.Time) { warnings.Add(1) } }
+		withFakeCell(t, configure, func(t *testing.T, f *fakeCell, c *Client) {
+			f.withLock(func() { f.credentialMillis = 60_000 })
+			f.disconnectAll()
+			f.restoreNodes()
+			time.Sleep(5 * time.Second) // virtual time
+			f.withLock(func() { f.credentialMillis = 1 })
+			if isRenewed {
+				secure.Store(&tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{[]byte("new")}}}})
+			}
+			time.Sleep(time.Minute)
+			if n := warnings.Load(); n != want {
+				t.Errorf("a certificate (renewed: %v) caused %d warnings, want %d", isRenewed, n, want)
+			}
+		})
+	}
 }

@@ -166,6 +166,7 @@ type Standing struct {
 	Credential string             // ID of the caller's access token, or empty
 	Login      *rights.Credential // the access token, if it came from a login and is renewed by use
 	Certified  bool               // the caller was authenticated by a client certificate
-	Expires    int64              // expiry of the caller's JWT in Unix milliseconds, or 0 without a JWT
+	Expires    int64              // expiry of the caller's JWT or client certificate in Unix milliseconds, or 0
+	Renewal    int64              // Unix milliseconds from which on the caller's client certificate expires soon, or 0
 	Refusal    *api.Error         // why the credential is invalid; Identity is then the anonymous identity
 }

@@ -61,10 +61,14 @@ func (a *rbacHandler) firstTokenExpiry() (first int64, soon int) {
 	return first, soon
 }
 
-// credentialExpiresSoon reports whether a caller has to replace its access token soon.
+// credentialExpiresSoon reports whether a caller has to replace its access token or client certificate soon.
 func (l *eventLoop) credentialExpiresSoon(c Caller) bool {
 	t, at := l.machine().Rights(), l.currentTime()
-	x := t.Credential(c.Under(t, at.Now).Credential)
+	s := c.Under(t, at.Now)
+	if s.Certified {
+		return s.Renewal != 0 && l.cfg.Wall() >= s.Renewal
+	}
+	x := t.Credential(s.Credential)
 	return x != nil && x.ExpiresSoon(at)
 }
 

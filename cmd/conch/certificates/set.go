@@ -49,6 +49,7 @@ type Set struct {
 type loadedFiles struct {
 	cert, key, rootCAs, clientCAs []byte
 	client, server, peer          *tls.Config
+	parsedClientCAs               []*x509.Certificate
 }
 
 // Open loads the files into a new Set.
@@ -127,6 +128,9 @@ func (s *Set) ClientConfig() *tls.Config { return s.current.Load().client }
 // does not verify them: the caller must check them against ClientCAs.
 func (s *Set) ServerConfig() *tls.Config { return s.current.Load().server }
 
+// ClientCAs returns the current CAs that verify client certificates.
+func (s *Set) ClientCAs() []*x509.Certificate { return s.current.Load().parsedClientCAs }
+
 // PeerConfig returns the current TLS configuration for the peer port, which requires and verifies certificates.
 func (s *Set) PeerConfig() *tls.Config { return s.current.Load().peer }
 
@@ -167,6 +171,7 @@ func (s *Set) read() (*loadedFiles, error) {
 			return nil, err
 		}
 		c.server.ClientAuth = tls.RequestClientCert
+		c.parsedClientCAs = parseCertificates(c.clientCAs)
 	}
 	c.peer = &tls.Config{
 		MinVersion: tls.VersionTLS12, Certificates: c.server.Certificates,
@@ -189,6 +194,16 @@ func (f File) readCertPool() (text []byte, pool *x509.CertPool, err error) {
 		return nil, nil, fmt.Errorf("%v: the file contains no PEM certificate", f)
 	}
 	return text, pool, nil
+}
+
+// parseCertificates returns the certificates in a PEM file. Like a certificate pool, it ignores all other blocks.
+func parseCertificates(text []byte) (list []*x509.Certificate) {
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if cert, err := x509.ParseCertificate(block.Bytes); err == nil && block.Type == "CERTIFICATE" {
+			list = append(list, cert)
+		}
+	}
+	return list
 }
 
 // checkCompletePEM rejects a PEM file with an unterminated block, as when the file is still being written.

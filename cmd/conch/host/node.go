@@ -130,7 +130,7 @@ func Start(s Spec) (Node, error) {
 		LogLevel:           level,
 	}
 	if s.TLS.Client != nil {
-		cfg.ClientTLS = s.TLS.Client.ServerConfig
+		cfg.ClientTLS, cfg.ClientCAs = s.TLS.Client.ServerConfig, s.TLS.Client.ClientCAs
 	}
 	if s.TLS.Peer != nil {
 		cfg.PeerServerTLS, cfg.PeerClientTLS = s.TLS.Peer.PeerConfig, s.TLS.Peer.ClientConfig

@@ -117,6 +117,9 @@ func (c *Caller) Under(t *rights.Table, now int64) *service.Standing {
 	if cred.jwt != nil {
 		s.Expires = cred.jwt.Expires.UnixMilli()
 	}
+	if s.Certified {
+		s.Expires, s.Renewal = c.conn.validity.Expiry.UnixMilli(), c.conn.validity.Renewal.UnixMilli()
+	}
 	if token := t.Credential(s.Credential); token != nil && token.Expires != 0 {
 		s.validUntil = token.Expires
 		if token.Login {

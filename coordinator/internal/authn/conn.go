@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/clientport"
+	"github.com/conch-lock/conch/coordinator/internal/certs"
 	"github.com/conch-lock/conch/rights"
 )
 
@@ -17,10 +18,11 @@ import (
 type Conn struct {
 	port      *clientport.Conn
 	tlsConfig func() *tls.Config // configuration of the client port; nil without TLS
+	expiry    *certs.ExpiryMonitor
 
 	once     sync.Once
 	identity string // empty without a valid certificate
-	expires  time.Time
+	validity certs.Validity
 	err      error
 }
 
@@ -35,14 +37,14 @@ func (c *Conn) certIdentity() (string, error) {
 	}
 	c.once.Do(func() { c.identity, c.err = c.verifyCert() })
 	if c.certExpired() {
-		return "", fmt.Errorf("client certificate expired at %s: use a new certificate", c.expires.UTC().Format(time.RFC3339))
+		return "", fmt.Errorf("client certificate expired at %s: use a new certificate", c.validity.Expiry.UTC().Format(time.RFC3339))
 	}
 	return c.identity, c.err
 }
 
 // certExpired reports whether the certificate has expired since certIdentity verified it.
 func (c *Conn) certExpired() bool {
-	return c != nil && c.identity != "" && time.Since(c.expires) > maxClockSkew
+	return c != nil && c.identity != "" && time.Since(c.validity.Expiry) > maxClockSkew
 }
 
 func (c *Conn) verifyCert() (string, error) {
@@ -72,15 +74,17 @@ func (c *Conn) verifyCert() (string, error) {
 	if name == "" {
 		return "", errors.New("client certificate has no identity: it must have a URI SAN or a common name")
 	}
-	c.expires = leaf.NotAfter
+	c.validity = certs.ValidityOf(leaf)
 	identity := rights.Certified + name
 	if err := rights.CheckIdentity(identity); err != nil {
 		return "", fmt.Errorf("invalid identity in the client certificate: %w", err)
 	}
+	c.expiry.CheckClient(identity, c.validity)
 	return identity, nil
 }
 
 // NewConn describes a client's connection, which may be nil. tlsConfig is nil if the client port does not use TLS.
-func NewConn(port *clientport.Conn, tlsConfig func() *tls.Config) *Conn {
-	return &Conn{port: port, tlsConfig: tlsConfig}
+// expiry is told of each certificate that the connection accepts.
+func NewConn(port *clientport.Conn, tlsConfig func() *tls.Config, expiry *certs.ExpiryMonitor) *Conn {
+	return &Conn{port: port, tlsConfig: tlsConfig, expiry: expiry}
 }

@@ -1,5 +1,5 @@
-// Package certs checks the TLS certificates of nodes: whether a peer's certificate belongs to that peer, and when this node's
-// own certificates expire.
+// Package certs checks the TLS certificates of nodes: whether a peer's certificate belongs to that peer, and when the
+// certificates of this node and of its clients expire.
 package certs
 
 import (
@@ -19,15 +19,22 @@ const (
 	maxWarningPeriod    = 14 * 24 * time.Hour
 	expiryCheckInterval = 10 * time.Second
 	renewalHint         = "run conch certs renew --dir DIR on the machine that has the CA keys"
+	clientCAHint        = "add a new CA to --client-cacert, replace the certificates of the clients, and then remove the old CA"
+
+	// clientCAName stands for the CAs of client certificates among the names of the ports.
+	clientCAName = "client-ca"
 )
 
-// ExpiryMonitor tracks when the certificates of a node's client port and peer port expire.
+// ExpiryMonitor tracks when the certificates of a node's client port and peer port expire, and the CAs of its clients.
 type ExpiryMonitor struct {
-	ports    map[string]func() *tls.Config // the ports that use TLS, by name
-	peerDial func() *tls.Config            // has the peers' CAs; nil without TLS between nodes
-	log      zerolog.Logger
+	ports     map[string]func() *tls.Config // the ports that use TLS, by name
+	peerDial  func() *tls.Config            // has the peers' CAs; nil without TLS between nodes
+	clientCAs func() []*x509.Certificate    // nil without client certificates
+	log       zerolog.Logger
 	// The first expiry and the first renewal time, in Unix milliseconds; 0 without certificates.
 	earliest, earliestRenewal atomic.Int64
+
+	warnedClients warnedClients
 }
 
 // Validity says how long a certificate and its issuers can be used.
@@ -47,9 +54,11 @@ func (v Validity) and(other Validity) Validity {
 	return v
 }
 
-// NewExpiryMonitor returns a monitor for a node's TLS configurations, each of which may be nil.
-func NewExpiryMonitor(client, peerServer, peerDial func() *tls.Config, log zerolog.Logger) *ExpiryMonitor {
-	c := &ExpiryMonitor{ports: map[string]func() *tls.Config{}, peerDial: peerDial, log: log}
+// NewExpiryMonitor returns a monitor for a node's TLS configurations and client CAs, each of which may be nil.
+func NewExpiryMonitor(
+	client, peerServer, peerDial func() *tls.Config, clientCAs func() []*x509.Certificate, log zerolog.Logger,
+) *ExpiryMonitor {
+	c := &ExpiryMonitor{ports: map[string]func() *tls.Config{}, peerDial: peerDial, clientCAs: clientCAs, log: log}
 	for name, port := range map[string]func() *tls.Config{"client": client, "peer": peerServer} {
 		if port != nil && len(port().Certificates) > 0 {
 			c.ports[name] = port
@@ -58,12 +67,17 @@ func NewExpiryMonitor(client, peerServer, peerDial func() *tls.Config, log zerol
 	return c
 }
 
-// Expiries returns the validity of each port's certificate, by port name.
+// Expiries returns the validity of each port's certificate, by port name, and the validity of the client CAs as "client-ca".
 func (c *ExpiryMonitor) Expiries() map[string]Validity {
 	ends := map[string]Validity{}
 	for name, port := range c.ports {
 		if end := c.portExpiry(port()); !end.Expiry.IsZero() {
 			ends[name] = end
+		}
+	}
+	if c.clientCAs != nil {
+		if end := firstCAExpiry(c.clientCAs()); !end.Expiry.IsZero() {
+			ends[clientCAName] = end
 		}
 	}
 	return ends
@@ -105,14 +119,15 @@ func (c *ExpiryMonitor) portExpiry(port *tls.Config) Validity {
 }
 
 func chainExpiry(chain []*x509.Certificate) Validity {
-	v := validityOf(chain[0])
+	v := ValidityOf(chain[0])
 	for _, c := range chain[1:] {
-		v = v.and(validityOf(c))
+		v = v.and(ValidityOf(c))
 	}
 	return v
 }
 
-func validityOf(c *x509.Certificate) Validity {
+// ValidityOf returns the validity of a certificate, without regard to its issuers.
+func ValidityOf(c *x509.Certificate) Validity {
 	return Validity{Renewal: c.NotAfter.Add(-min(maxWarningPeriod, c.NotAfter.Sub(c.NotBefore)/3)), Expiry: c.NotAfter}
 }
 
@@ -150,13 +165,18 @@ func (c *ExpiryMonitor) warnIfExpiring(port string, v Validity, warnedDays map[s
 		return
 	}
 	warnedDays[port] = days
-	if left <= 0 {
+	switch {
+	case port == clientCAName && left <= 0:
+		c.log.Error().Time("expired", end).Str("remedy", clientCAHint).Msg("client CA has expired")
+	case port == clientCAName:
+		c.log.Warn().Time("expires", end).Int("days", days).Str("remedy", clientCAHint).Msg("client CA expires soon")
+	case left <= 0:
 		c.log.Error().Str("port", port).Time("expired", end).Str("remedy", renewalHint).
 			Msg("node certificate has expired")
-		return
+	default:
+		c.log.Warn().Str("port", port).Time("expires", end).Int("days", days).Str("remedy", renewalHint).
+			Msg("node certificate expires soon")
 	}
-	c.log.Warn().Str("port", port).Time("expires", end).Int("days", days).Str("remedy", renewalHint).
-		Msg("node certificate expires soon")
 }
 
 // Earliest returns when the first certificate expires, in Unix milliseconds, or 0 if the node has no certificates.

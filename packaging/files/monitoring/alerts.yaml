@@ -209,7 +209,9 @@ groups:
           unless conch_certificate_renewal_timestamp_seconds > time()
         labels: {severity: warning}
         annotations:
-          summary: The {{ $labels.port }} port certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
+          summary: >-
+            {{ if eq $labels.port "client-ca" }}A client CA{{ else }}The {{ $labels.port }} port certificate{{ end }}
+            of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
       - alert: ConchAccessTokenExpires
         expr: |
           max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell) (

@@ -55,8 +55,13 @@ func (a *App) LoginFile() (string, error) {
 	return filepath.Join(dir, "conch", "logins", fmt.Sprintf("%x", sum[:8])), nil
 }
 
-// warnOfExpiry warns that the access token expires soon.
+// warnOfExpiry warns that the access token or the client certificate expires soon.
 func (a *App) warnOfExpiry(at time.Time) {
+	if a.credentialFile() == "" && a.Global.Cert != "" {
+		Warn(a, "the client certificate in %s expires soon, at %s: renew it, for example with conch certs renew",
+			report.Escape(a.Global.Cert), a.Printer(a.Err).FormatTime(at))
+		return
+	}
 	Warn(a, "the access token in %s expires soon, at %s: renew it, or ask an administrator for a new token",
 		report.Escape(a.credentialFile()), a.Printer(a.Err).FormatTime(at))
 }

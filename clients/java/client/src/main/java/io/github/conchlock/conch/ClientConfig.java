@@ -24,6 +24,7 @@ public final class ClientConfig {
   final boolean insecure;
   private final Supplier<String> credential;
   private final Supplier<SSLContext> tls;
+  private final Path certificateFile; // null unless the client certificate comes from a file
 
   private ClientConfig(Builder builder) {
     endpoints = Endpoint.parseList(builder.endpoints);
@@ -31,6 +32,7 @@ public final class ClientConfig {
     insecure = builder.insecure;
     credential = builder.credential;
     tls = builder.tls;
+    certificateFile = builder.certificateFile;
     readCredential(); // A file that is missing or invalid now is an error of the caller.
     if (readTls() == null && builder.endpoints.toLowerCase(Locale.ROOT).contains("https://")) {
       throw ConchException.invalid("an https:// endpoint requires TLS: name the CA file in CONCH_CACERT");
@@ -76,6 +78,11 @@ public final class ClientConfig {
     return token;
   }
 
+  /** Returns the current text of the client certificate's file, or "" if there is no such file. */
+  String readCertificate() {
+    return certificateFile == null ? "" : readText(certificateFile);
+  }
+
   /** Returns the current TLS settings, or null for plain TCP. */
   SSLContext readTls() {
     return tls.get();
@@ -106,6 +113,7 @@ public final class ClientConfig {
     private boolean insecure;
     private Supplier<String> credential = () -> "";
     private Supplier<SSLContext> tls = () -> null;
+    private Path certificateFile;
 
     private Builder() {}
 
@@ -143,6 +151,7 @@ public final class ClientConfig {
     public Builder tls(SSLContext context) {
       Objects.requireNonNull(context);
       tls = () -> context;
+      certificateFile = null;
       return this;
     }
 
@@ -158,6 +167,7 @@ public final class ClientConfig {
         throw ConchException.invalid("a client certificate and its key must be set together (CONCH_CERT and CONCH_KEY)");
       }
       tls = () -> TlsFiles.load(ca, certificate, key);
+      certificateFile = certificate;
       return this;
     }
 

@@ -45,6 +45,8 @@ final class Connection {
   final InetSocketAddress address;
   /** The node's response to Hello; null before the handshake. */
   HelloResponse hello;
+  /** The text of the certificate file that identifies this connection; empty if a token does, or if there is no such file. */
+  String certificate = "";
 
   private final Socket socket = new Socket(java.net.Proxy.NO_PROXY);
   /** Holds at most the pending calls, and the keep-alives until the transport gives a silent connection up. */
@@ -90,6 +92,7 @@ final class Connection {
     SSLContext tls;
     try {
       credential = config.readCredential();
+      certificate = credential.isEmpty() ? config.readCertificate() : "";
       tls = config.readTls();
     } catch (RuntimeException e) { // The files are probably being renewed.
       throw new IOException("the access token or the certificate is unavailable: " + e.getMessage(), e);

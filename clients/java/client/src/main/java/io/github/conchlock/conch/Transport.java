@@ -340,9 +340,22 @@ final class Transport {
     renewCredentialAt = Clock.now() + SILENCE_TIMEOUT_MILLIS; // The response replaces this time.
     long id = nextId();
     core.workers.run(() -> {
+      if (!current.certificate.isEmpty() && !current.certificate.equals(core.config.readCertificate())) {
+        stopRenewal(current);
+        return;
+      }
       var request = AuthenticateRequest.newBuilder().setCell(core.config.cell).setCredential(core.config.readCredential());
       current.send(Request.newBuilder().setId(id).setAuthenticate(request).build());
     });
+  }
+
+  /** A renewed certificate needs no warning. The connection cannot replace its certificate, but the next one presents the new file. */
+  private void stopRenewal(Connection current) {
+    synchronized (core) {
+      if (connection == current) {
+        renewCredentialAt = Clock.NEVER;
+      }
+    }
   }
 
   private static String describe(Throwable failure) {
