@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 	"time"
 )
 
@@ -27,7 +28,7 @@ type LeaderChange struct {
 	Election string `json:"election"`
 	Change   Change `json:"change"`
 	Revision uint64 `json:"revision"` // the revision of the change
-	// Time is the time of the change on the Raft leader's clock. It is zero for the initial state.
+	// Time is the time of the change on the Raft leader's clock. It is zero for the initial state, and after a skip.
 	Time time.Time `json:"time,omitzero"`
 	// Term is the number of leaders that the election has had, and Token is the latest leader's fencing token. Both
 	// are 0 if no leader is known.
@@ -43,9 +44,20 @@ type LeaderChange struct {
 type ObserveOption interface{ observe(*observeOptions) }
 
 type observeOptions struct {
-	from         uint64
-	onConnection func(error)
+	from           uint64
+	onConnection   func(error)
+	skipsCompacted bool
+	onSkip         func() // nil: a skip is logged
 }
+
+// SkipCompacted makes an observer continue with the current state if changes were compacted before it read them, instead of
+// ending with ErrCompacted. Use it if you need the current leader rather than every leader. The observer first calls onSkip, or
+// logs a warning if onSkip is nil. It still ends if the cluster was recreated or restored.
+func SkipCompacted(onSkip func()) ObserveOption { return skipOption(onSkip) }
+
+type skipOption func()
+
+func (f skipOption) observe(o *observeOptions) { o.skipsCompacted, o.onSkip = true, f }
 
 // Observe yields every leader of an election and its values, in order. It yields the current state first, and then
 // each change. With [FromRevision], it yields every change starting at that revision. It continues across
@@ -54,7 +66,7 @@ type observeOptions struct {
 //
 // Unless the loop exits, the last element is an error: the context's error, ErrCompacted if the required history is
 // gone, or another error from the cluster. If the cluster was recreated or restored, the error also matches
-// ErrCellReplaced. A slow consumer misses nothing as long as the history is retained.
+// ErrCellReplaced. A slow consumer misses nothing as long as the history is retained. See also [SkipCompacted].
 func (c *Client) Observe(ctx context.Context, name string, opts ...ObserveOption) iter.Seq2[LeaderChange, error] {
 	if err := checkElectionName("observe", name); err != nil {
 		return func(yield func(LeaderChange, error) bool) { yield(LeaderChange{}, err) }
@@ -116,12 +128,13 @@ func (c *Client) observe(ctx context.Context, names KeyRange, opts []ObserveOpti
 			if errors.Is(err, ErrLagging) {
 				continue // The watch resumes where it stopped.
 			}
-			if errors.Is(err, ErrCompacted) && !errors.Is(err, ErrCellReplaced) && names.End == "" {
-				// The cell's history was compacted, but the missed part may contain no change to this election.
-				var same bool
-				same, err = obs.resumeIfUnchanged(ctx, err)
-				if same {
-					continue
+			if errors.Is(err, ErrCompacted) && !errors.Is(err, ErrCellReplaced) {
+				var changes []LeaderChange
+				changes, err = obs.resumeAfterCompaction(ctx, err, o)
+				for _, change := range changes {
+					if !yield(change, nil) {
+						return
+					}
 				}
 			}
 			if err != nil {
@@ -218,27 +231,67 @@ func (o *observer) readSnapshot(ctx context.Context) (electionSnapshot, error) {
 	}
 }
 
-// resumeIfUnchanged starts a new watch after the previous watch failed with watchErr. It returns true if the election is still
-// in its last observed state, so that no change was missed. Otherwise it returns the error with which the observer must end.
-func (o *observer) resumeIfUnchanged(ctx context.Context, watchErr error) (bool, error) {
+// resumeAfterCompaction starts a new watch after the previous watch failed with watchErr, and returns the current state of the
+// elections that have changed since. Without SkipCompacted, it returns watchErr unless it is certain that no change was missed.
+func (o *observer) resumeAfterCompaction(ctx context.Context, watchErr error, options observeOptions) ([]LeaderChange, error) {
+	// An election that the observer does not know leaves no trace if it is created and deleted during the gap.
+	isGapVisible := o.names.End == "" && len(o.elections) > 0
+	if !isGapVisible && !options.skipsCompacted {
+		return nil, watchErr
+	}
 	o.stopWatch()
 	o.startWatch(ctx, 0)
-	if len(o.elections) == 0 {
-		return false, watchErr
-	}
 	if _, err, _ := o.nextBatch(); err != nil {
-		return false, err
+		return nil, err
 	}
 	snapshot, err := o.readSnapshot(ctx)
 	if err != nil {
-		return false, err
+		return nil, err
 	}
-	if len(snapshot.records) == 0 || snapshot.records[0].ModRevision != o.elections[o.names.Key].revision {
-		return false, watchErr
+	changes, hasChanged, err := o.replaceState(snapshot)
+	switch {
+	case err != nil:
+		return nil, err
+	case !hasChanged:
+	case !options.skipsCompacted:
+		return nil, watchErr
+	case options.onSkip != nil:
+		options.onSkip()
+	default:
+		o.client.Logger().Warn("missed leader changes were compacted; continuing with the current leader", "election", o.names.displayName())
 	}
-	o.from = snapshot.revision + 1
 	o.reportConnection(nil)
-	return true, nil
+	return changes, nil
+}
+
+// replaceState continues from a snapshot, and returns the changes that lead to it in the order of their revisions. hasChanged
+// also covers the deletion of an election without a leader, which yields no change.
+func (o *observer) replaceState(snapshot electionSnapshot) (changes []LeaderChange, hasChanged bool, err error) {
+	previous := o.elections
+	o.elections, o.lastDeleteRevision, o.from = map[string]observedElection{}, 0, snapshot.revision+1
+	for _, kv := range snapshot.records {
+		change, err := o.applyRecord(kv, time.Time{})
+		if err != nil {
+			return nil, false, err
+		}
+		before := previous[kv.Key]
+		delete(previous, kv.Key)
+		if change.Change == Elected && before.hasLeader && before.token == change.Token {
+			change.Change = Proclaimed
+		}
+		if before.revision != kv.ModRevision {
+			changes = append(changes, change)
+		}
+	}
+	for name, deleted := range previous {
+		if deleted.hasLeader {
+			changes = append(changes, LeaderChange{Election: name, Change: Vacant, Revision: snapshot.revision})
+		}
+	}
+	slices.SortFunc(changes, func(a, b LeaderChange) int {
+		return cmp.Or(cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.Election, b.Election))
+	})
+	return changes, len(changes) > 0 || len(previous) > 0, nil
 }
 
 // handleDelete drops the state of an election whose record the cell has deleted, which happens after a long time without a

@@ -616,6 +616,49 @@ func TestObserverResumesAfterCompactionOnlyIfElectionIsUnchanged(t *testing.T) {
 	})
 }
 
+// TestSkipCompactedContinuesWithCurrentLeader compacts changes while an observer is disconnected.
+func TestSkipCompactedContinuesWithCurrentLeader(t *testing.T) {
+	for name, observe := range map[string]func(*Client, context.Context, string, ...ObserveOption) iter.Seq2[LeaderChange, error]{
+		"one election": (*Client).Observe, "prefix": (*Client).ObservePrefix,
+	} {
+		t.Run(name, func(t *testing.T) {
+			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+				mustLead(t, mustOpenSession(t, c), "e", "first")
+				skips := 0
+				next, stop := iter.Pull2(observe(c, t.Context(), "e", SkipCompacted(func() { skips++ })))
+				defer stop()
+				expect := func(kind Change, value string, wantSkips int) {
+					t.Helper()
+					x, err, _ := next()
+					if err != nil {
+						t.Fatalf("the observer ended with %v, want the value %q", err, value)
+					}
+					wantEqual(t, "the kind of change", x.Change, kind)
+					wantEqual(t, "the leader's value", x.Leader.Value.String(), value)
+					wantEqual(t, "the number of reported skips", skips, wantSkips)
+				}
+				compactWhileAway := func(values ...string) {
+					synctest.Wait()
+					f.disconnectAll()
+					f.withLock(func() {
+						for _, value := range values {
+							f.setLeaderValue("e", value)
+						}
+						f.writeAndCompact(10)
+					})
+					f.restoreNodes()
+				}
+				expect(Elected, "first", 0)
+				compactWhileAway("missed", "current")
+				expect(Proclaimed, "current", 1)
+				compactWhileAway()
+				time.AfterFunc(time.Second, func() { f.withLock(func() { f.setLeaderValue("e", "later") }) })
+				expect(Proclaimed, "later", 1)
+			})
+		})
+	}
+}
+
 // TestObserveGetsChangeCompactedDuringFirstRead checks that the observer gets a change that happens, and is compacted, while the
 // observer reads the current state.
 func TestObserveGetsChangeCompactedDuringFirstRead(t *testing.T) {

@@ -36,9 +36,11 @@ func electionsObserve() *cobra.Command {
 		Use: "observe NAME", Short: "Watch an election, and print each leader change",
 		Annotations: app.Traits{FirstArg: app.ElectionName}.Annotations(),
 		Long: `Prints the current leader, and then one line per change: the revision, the fencing token, the leader
-and its value. No change is skipped or repeated, even after a reconnect. When a leader sets a new
-value, conch prints another line with the same token. A "no leader" line shows how the last term
-ended.
+and its value. When a leader sets a new value, conch prints another line with the same token. A
+"no leader" line shows how the last term ended.
+
+After a reconnect, conch prints the changes that it has missed. If they were compacted, conch warns
+and continues with the current leader. With --from-revision, it fails instead.
 
 If the election does not exist yet, conch reports that on standard error and waits for the first
 leader. With --must-exist, a missing election is an error.`,
@@ -64,7 +66,13 @@ leader. With --must-exist, a missing election is an error.`,
 					}
 					a.Notify("%s; waiting for its first leader", a.DescribeError(err))
 				}
-				for change, err := range observe(ctx, args[0], sdk.FromRevision(from), app.ReportConnection(a)) {
+				options := []sdk.ObserveOption{sdk.FromRevision(from), app.ReportConnection(a)}
+				if from == 0 {
+					options = append(options, sdk.SkipCompacted(func() {
+						app.Warn(a, "missed leader changes were compacted; continuing with the current leader")
+					}))
+				}
+				for change, err := range observe(ctx, args[0], options...) {
 					if err != nil {
 						return err
 					}

@@ -12,6 +12,7 @@ import io.github.conchlock.conch.internal.api.Space;
 import io.github.conchlock.conch.internal.api.WatchEvent;
 import io.github.conchlock.conch.internal.api.WatchRequest;
 import io.github.conchlock.conch.internal.api.WatchResponse;
+import java.lang.System.Logger.Level;
 import java.net.ProtocolException;
 import java.util.ArrayDeque;
 import java.util.Deque;
@@ -20,7 +21,7 @@ import java.util.Optional;
 
 /**
  * Follows a key or the leader of an election, across node failures, until it is closed. Values are skipped only if the cluster has
- * compacted them, or if the listener is more than 1,000 values behind.
+ * compacted them, which logs a warning, or if the listener is more than 1,000 values behind.
  */
 public final class Watch implements AutoCloseable {
   private static final int MAX_BACKLOG = 1_000;
@@ -33,6 +34,7 @@ public final class Watch implements AutoCloseable {
   private final WatchListener listener;
   private final Deque<Optional<String>> backlog = new ArrayDeque<>();
   private Optional<String> newest; // null before the first value
+  private long modRevision; // of the newest record, or 0 if there is none
   private ConchException failure;
   private Call call;
   private boolean connected = true;
@@ -70,7 +72,7 @@ public final class Watch implements AutoCloseable {
   /** Continues from the present value, because the revision of the watch is no longer valid. */
   void reload() {
     core.transport.cancel(call);
-    call = new Call(readRequest(), this::onRead, this::fail);
+    call = new Call(readRequest(), this::onReload, this::fail);
     core.transport.send(call);
   }
 
@@ -94,8 +96,17 @@ public final class Watch implements AutoCloseable {
     return Request.newBuilder().setWatch(WatchRequest.newBuilder().setSpace(space).setKey(key).setFromRevision(from).setProgress(true));
   }
 
+  private void onReload(Response response) {
+    long seen = modRevision;
+    onRead(response);
+    if (modRevision != seen) {
+      core.workers.log(Level.WARNING, "watch \"" + name() + "\": the history is not available; skipping any missed values");
+    }
+  }
+
   private void onRead(Response response) {
     RangeResponse range = response.getRange();
+    modRevision = range.getKvsCount() == 0 ? 0 : range.getKvs(0).getModRevision();
     add(range.getKvsCount() == 0 ? Optional.empty() : decode(range.getKvs(0)));
     follow(watchRequest(range.getRevision() + 1));
   }
@@ -120,6 +131,7 @@ public final class Watch implements AutoCloseable {
     long delivered = events.getStarted() ? 0 : events.getRevision();
     for (WatchEvent event : events.getEventsList()) {
       add(event.getDeleted() ? Optional.empty() : decode(event.getKv()));
+      modRevision = event.getDeleted() ? 0 : event.getKv().getModRevision();
       delivered = Math.max(delivered, event.getKv().getModRevision());
     }
     call.request = watchRequest(Math.max(call.request.getWatch().getFromRevision(), delivered + 1)).build();

@@ -188,6 +188,8 @@ class HolderTest extends ClusterFixture {
   @Test
   void watchContinuesAfterACompaction() throws Exception {
     BlockingQueue<Optional<String>> values = new LinkedBlockingQueue<>();
+    BlockingQueue<Object> warnings = new LinkedBlockingQueue<>();
+    onMessage(message -> message.contains("skipping any missed values"), warnings::add);
     conch.watch(name, values::add);
     values.take();
     relay.refusing = true;
@@ -199,5 +201,6 @@ class HolderTest extends ClusterFixture {
     node.succeed("kv compact " + callHttp("GET", "/keys?prefix=" + name).get("revision"));
     relay.refusing = false;
     assertEquals(Optional.of("newest"), values.take());
+    warnings.take();
   }
 }
