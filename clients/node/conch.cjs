@@ -165,6 +165,7 @@ const node_util = require('node:util');
 const node_net = require('node:net');
 const node_fs = require('node:fs');
 const node_tls = require('node:tls');
+const node_crypto = require('node:crypto');
 const node_os = require('node:os');
 const node_perf_hooks = require('node:perf_hooks');
 const promises = require('node:timers/promises');
@@ -173,7 +174,6 @@ const http = require('node:http');
 const https = require('node:https');
 const node_dns = require('node:dns');
 const node_path = require('node:path');
-const node_crypto = require('node:crypto');
 
 // The errors of the client, and which of them permit a retry.
 
@@ -502,6 +502,13 @@ class Config {
     return this.#options.token ?? (tokenFile ? readText(tokenFile).trim() : undefined);
   }
 
+  /** Returns the client certificate, or the PKCS #12 archive that contains it, if there is one. */
+  readCertificate() {
+    /** @type {{ cert?: unknown, pfx?: unknown } | undefined} */
+    const tls = this.#options.tls ?? readTLSFiles();
+    return tls?.cert ?? tls?.pfx;
+  }
+
   #readCredentials() {
     const tls = this.#options.tls ?? readTLSFiles();
     const token = this.readToken();
@@ -652,12 +659,22 @@ function nextTurn() {
 const minNoticeMs = 30_000; // a JWT gets no more, because its file is usually renewed shortly before its end
 const maxNoticeMs = 14 * 24 * 3600_000;
 
+/** Returns a certificate's lifetime, or 0 if it is not in PEM format. @param {string} pem */
+function lifetimeMsOf(pem) {
+  try {
+    const { validFrom, validTo } = new node_crypto.X509Certificate(pem);
+    return Date.parse(validTo) - Date.parse(validFrom);
+  } catch {
+    return 0;
+  }
+}
+
 /** Asks the cluster once for the lifetime of each credential, and again when a warning is due. */
 class CredentialExpiry {
   #config;
   #transport;
   #warn;
-  #token = ""; // that the other fields describe
+  #credential = ""; // the token or the client certificate that the other fields describe
   #checkAt = 0;
   #noticeMs = 0; // the remaining lifetime from which on the client warns
 
@@ -671,14 +688,20 @@ class CredentialExpiry {
   /** Warns if the credential expires soon. After an error, the next call tries again. @param {string} name Of a lock at risk. */
   async check(name) {
     const token = String(this.#config.readToken() ?? "");
-    if (!token || (token === this.#token && now() < this.#checkAt)) return;
+    const current = token || String(this.#config.readCertificate() ?? "");
+    if (!current || (current === this.#credential && now() < this.#checkAt)) return;
     const { credential, expiresInMs } = await this.#transport.probe("WhoAmI", {}, this.#transport.timeoutMs());
     const leftMs = Number(expiresInMs) || Infinity;
-    if (token !== this.#token) this.#noticeMs = Math.max(minNoticeMs, credential ? Math.min(leftMs / 3, maxNoticeMs) : 0);
-    this.#token = token;
+    if (current !== this.#credential) {
+      const isJWT = token && !credential;
+      const lifetimeMs = (!token && lifetimeMsOf(current)) || leftMs;
+      this.#noticeMs = Math.max(minNoticeMs, isJWT ? 0 : Math.min(lifetimeMs / 3, maxNoticeMs));
+      this.#credential = current;
+    }
     const isSoon = leftMs <= this.#noticeMs;
     this.#checkAt = now() + (isSoon ? Math.max(minNoticeMs, leftMs / 2) : leftMs - this.#noticeMs);
-    if (isSoon) this.#warn(`the credential expires in ${Math.round(leftMs / 1000)} s: renew it, or ${JSON.stringify(name)} will be lost`);
+    const kind = token ? "credential" : "client certificate";
+    if (isSoon) this.#warn(`the ${kind} expires in ${Math.round(leftMs / 1000)} s: renew it, or ${JSON.stringify(name)} will be lost`);
   }
 }
 
@@ -1524,6 +1547,17 @@ class Transport {
     }
   }
 
+  /**
+   * Sends one request for past events. A history may be slow on a healthy node, so a timeout does not count against the node.
+   * @param {string} method @param {object} body @param {number} deadline @param {AbortSignal} [signal]
+   */
+  async readHistory(method, body, deadline, signal) {
+    const timeoutMs = deadline - now();
+    const response = timeoutMs > 0 && (await this.poll(method, body, timeoutMs, new Exchange(signal)));
+    if (!response) throw new ConchError("UNAVAILABLE", "the history was not read in time");
+    return response;
+  }
+
   /** Ends a long poll unless it is at the node that the next request would go to. @param {Exchange} exchange */
   movePoll(exchange) {
     if (!exchange.polled) return;
@@ -1761,7 +1795,7 @@ class Hold {
   hasWork = false;
   /** A transfer is in flight, or has succeeded. */
   transferring = false;
-  /** A node failed when it was asked why the lock was lost. The holder must stop without delay, so only close asks again. */
+  /** The loss was reported without its cause. The holder must stop without delay, so only close asks for the cause. */
   reasonUnknown = false;
   /** The cluster did not confirm the cancellation of the claim. */
   leftBehind = false;
@@ -1940,14 +1974,32 @@ class Hold {
     return Math.min(sessionEnd, Math.max(began, this.core.transport.decidedAt) + silenceTimeoutMs);
   }
 
-  /** Replaces NOT_HOLDER with the cluster's reason for the loss, in the error that the release throws. @param {number} deadline */
+  /**
+   * Replaces NOT_HOLDER with the cluster's reason for the loss, and adds an operator's reason to SESSION_OVER, in the error that
+   * the release throws.
+   * @param {number} deadline
+   */
   async #findReason(deadline) {
-    if (!hasCode(this.signal.reason, "NOT_HOLDER") || !this.request) return;
-    await this.core.transport.retryUntil(this.method, this.request, deadline).catch((error) => {
-      if (!hasCodePrefix(error, "CLAIM_")) return;
-      const { code, message, stack } = new Lost(error.code, `${this.name}: ${error.details.message}`);
-      Object.assign(this.signal.reason, { code, message, stack }); // callers recognize the loss by the identity of signal.reason
-    });
+    const { transport } = this.core;
+    if (hasCode(this.signal.reason, "SESSION_OVER")) {
+      const method = this.kind === "locks" ? "LockHistory" : "ElectionHistory";
+      const history = transport.readHistory(method, { name: this.name, limit: 100 }, Math.min(deadline, now() + transport.timeoutMs()));
+      const { tenures = [] } = await history.catch(() => ({}));
+      const ended = tenures.find((/** @type {any} */ tenure) => tenure.token === String(this.token) && tenure.reason);
+      if (!ended) return;
+      this.#replaceReason("SESSION_OVER", `its session was ended by an operator (${ended.by ?? ""}): ${ended.reason}`);
+      this.core.log("warn", this.signal.reason.message);
+    } else if (hasCode(this.signal.reason, "NOT_HOLDER") && this.request) {
+      await transport.retryUntil(this.method, this.request, deadline).catch((error) => {
+        if (hasCodePrefix(error, "CLAIM_")) this.#replaceReason(error.code, error.details.message);
+      });
+    }
+  }
+
+  /** Changes the error in place, because callers recognize the loss by its identity. @param {string} code @param {string} why */
+  #replaceReason(code, why) {
+    const { message, stack } = new Lost(code, `${this.name}: ${why}`);
+    Object.assign(this.signal.reason, { code, message, stack });
   }
 
   /**
@@ -2181,7 +2233,6 @@ const batchIntervalMs = 1_000; // between the checks of holders without a long p
 const maxSingleProbes = 32; // holders that are checked one by one; more are checked in batches, if the client is permitted to
 const maxCompares = 128; // in one transaction, as the cluster allows
 const repollSpreadMs = 1_000; // over which holders spread their new long polls after a node has failed
-const sessionEnded = "the cluster has ended the session";
 
 /**
  * Watches the locks of a client. A long poll reports a loss at once, and holders without one are checked each second. Every
@@ -2275,6 +2326,7 @@ class Monitor {
       held = (session[hold.kind] ?? []).includes(hold.name);
     } catch (error) {
       if (isTransient(error)) throw error;
+      if (token && hasCodePrefix(error, "SESSION_")) return this.reportSessionEnd(hold);
     }
     if (!token || held) return;
     try {
@@ -2287,14 +2339,11 @@ class Monitor {
     }
   }
 
-  /** Ends a hold whose session the cluster no longer knows. @param {Hold} hold */
-  async reportSessionEnd(hold) {
-    const { releases } = this.#limits;
+  /** Ends a hold whose session the cluster no longer knows. The release looks up the reason. @param {Hold} hold */
+  reportSessionEnd(hold) {
     this.remove(hold);
-    const mayAsk = hold.token && !hold.isOver() && releases.tryEnter();
-    if (!mayAsk) return hold.end("SESSION_OVER", sessionEnded);
-    hold.end("SESSION_OVER", await this.#readSessionEndReason(hold));
-    releases.leave();
+    if (!hold.isOver()) hold.reasonUnknown = true;
+    hold.end("SESSION_OVER", "the cluster has ended the session");
   }
 
   async #run() {
@@ -2392,19 +2441,9 @@ class Monitor {
     } catch (/** @type {any} */ error) {
       if (hold.signal.aborted) return;
       if (hasCodePrefix(error, "CLAIM_")) hold.end(error.code, error.details.message);
-      else if (hasCodePrefix(error, "SESSION_")) hold.end("SESSION_OVER", await this.#readSessionEndReason(hold));
+      else if (hasCodePrefix(error, "SESSION_")) this.reportSessionEnd(hold);
       else if (isTransient(error)) throw error;
     }
-  }
-
-  /** Returns why the cluster has ended a session, with the reason that an operator gave. @param {Hold} hold */
-  async #readSessionEndReason(hold) {
-    const method = hold.kind === "locks" ? "LockHistory" : "ElectionHistory";
-    const timeoutMs = Math.min(hold.ttlMs / 6, this.#transport.timeoutMs());
-    const history = this.#transport.attempt(method, { name: hold.name, limit: 100 }, timeoutMs, { background: true });
-    const { tenures = [] } = await history.catch(() => ({}));
-    const ended = tenures.find((/** @type {any} */ tenure) => tenure.token === String(hold.token) && tenure.reason);
-    return ended ? `its session was ended by an operator (${ended.by ?? ""}): ${ended.reason}` : sessionEnded;
   }
 }
 
@@ -4149,6 +4188,7 @@ async function take(core, kind, name, rest) {
 
 
 const maxMissed = 1000; // values that a watch reads from the history at a time
+const catchUpMs = 3_000; // for which a watch may hold back the current value to read missed values
 const slowCallerMs = 1_000; // a caller that takes longer for the values of a key is given the newest value next
 
 /** How a watch reads a key. */
@@ -4205,9 +4245,9 @@ class LeaderSource {
     if (first > last) return;
     const limit = Math.min(last - first + 17, maxMissed); // further leaders may have followed
     const { tenures = [] } = await request("ElectionHistory", { name: this.name, limit });
-    for (const tenure of tenures.reverse()) {
-      if (tenure.term >= first && tenure.term <= last && tenure.fromRevision > Number(seen.revision)) yield textOf(this.name, tenure);
-    }
+    const missed = tenures.filter((/** @type {any} */ t) => t.term >= first && t.term <= last && t.fromRevision > Number(seen.revision));
+    for (const tenure of missed.reverse()) yield textOf(this.name, tenure);
+    if (missed.length <= last - first) throw new ConchError("COMPACTED", "the history lacks some of the missed leaders");
   }
 }
 
@@ -4247,6 +4287,7 @@ class Watch {
   /** @type {WatchOptions} */
   #options;
   #signal;
+  #skipLog;
   /** @type {any} */
   #seen; // the last response
   #seenAt = 0;
@@ -4259,6 +4300,7 @@ class Watch {
     this.#source = source;
     this.#options = readOptions(source.name, options, { signal: "AbortSignal", onConnection: "function" }, "warn");
     this.#signal = core.signal;
+    this.#skipLog = core.newRetryLog("VALUES_SKIPPED");
   }
 
   /** @returns {AsyncGenerator<string | undefined, void, void>} */
@@ -4327,7 +4369,7 @@ class Watch {
       if (poll.outcome.status === "rejected") throw poll.outcome.reason;
       const response = poll.outcome.value;
       const overtaken = poll.after !== this.#seen.revision && Number(response?.revision) < Number(this.#seen.revision); // by a check
-      return !response || overtaken ? [] : await this.#accept(response, transport.timeoutMs(), skip);
+      return !response || overtaken ? [] : await this.#accept(response, now() + catchUpMs, skip);
     } catch (error) {
       if (!isTransient(error)) throw error;
       return await pause(transport.backoffMs(error), this.#signal);
@@ -4342,9 +4384,10 @@ class Watch {
     let connected = true;
     for (let failures = 0; ; failures++) {
       const timeoutMs = Math.min(transport.timeoutMs(failures), maxProbeTimeoutMs);
+      const deadline = now() + catchUpMs; // the wait for a slot counts, so that the slow histories of many watches do not add up
       const read = async () => {
         const response = await transport.attempt(this.#source.path, undefined, timeoutMs, { signal }).catch(allowNotFound);
-        return this.#accept(response, timeoutMs, false);
+        return this.#accept(response, deadline, false);
       };
       const values = await limits.requests.run(read, signal).catch((error) => {
         if (!isTransient(error)) throw error;
@@ -4366,18 +4409,20 @@ class Watch {
   }
 
   /**
-   * Advances the watch to a response, and returns the values up to it, oldest first.
-   * @param {any} response @param {number} timeoutMs @param {boolean} skip Only the newest value is wanted.
+   * Advances the watch to a response, and returns the values up to it, oldest first. Missed values that cannot be read by the
+   * deadline are skipped.
+   * @param {any} response @param {number} deadline @param {boolean} skip Only the newest value is wanted.
    */
-  async #accept(response, timeoutMs, skip) {
+  async #accept(response, deadline, skip) {
     const values = [this.#source.valueIn(response)];
     /** @param {string} method @param {object} body */
-    const request = (method, body) => this.#core.transport.attempt(method, body, timeoutMs, { signal: this.#signal });
+    const request = (method, body) => this.#core.transport.readHistory(method, body, deadline, this.#signal);
     try {
       if (!skip) for await (const value of this.#source.missedValues(this.#seen, response, request)) values.push(value);
     } catch (error) {
-      if (!(error instanceof ConchError) || isTransient(error)) throw error;
-      // After other errors, such as COMPACTED, the history is not available.
+      this.#signal.throwIfAborted();
+      if (!(error instanceof ConchError)) throw error;
+      this.#skipLog.warn("watch", this.#source.name, error, "skipping any missed values");
     }
     this.#seen = response;
     this.#seenAt = now();

@@ -1188,6 +1188,10 @@ class _Credentials:
     def may_send_token(self, host: str) -> bool:
         return self.uses_tls() or self._insecure or _is_loopback(host)
 
+    def certificate(self) -> Optional[ssl.SSLContext]:
+        """Return the TLS context if it may have a client certificate. A renewed certificate file yields another context."""
+        return self.tls() if self._tls or os.environ.get("CONCH_CERT") else None
+
     def tls(self) -> Optional[ssl.SSLContext]:
         """Return the TLS context for a new connection."""
         return self._tls or _tls_of_environment()
@@ -1835,6 +1839,19 @@ class _Transport:
                 self._avoid(endpoint, e)
             raise
 
+    def read_history(self, method: str, body: Mapping[str, Any], deadline: float) -> Dict[str, Any]:
+        """Send one request for past events. A history may be slow on a healthy node, so a timeout does not count against the node."""
+        timeout = deadline - _now()
+        answer = self.poll(method, body, timeout, _Interrupter(_Event())) if timeout > 0 else None
+        if answer is None:
+            raise ConchError("UNAVAILABLE", "the history was not read in time")
+        return answer
+
+    def identify_new_connection(self) -> Dict[str, Any]:
+        """Call WhoAmI with the current client certificate. Open connections keep the certificate that they began with."""
+        with contextlib.closing(_IdleConnections()) as separate:
+            return self.exchange(self._best(), "WhoAmI", {}, self.timeout(), idle=separate)
+
     def has_left(self, poll: _Interrupter) -> bool:
         """Report whether requests go to another node than a long poll did. After a failure, a name or a proxy leads to another."""
         return bool(poll.endpoint) and (poll.endpoint != self._best() or _disrupted.get(poll.endpoint, -math.inf) > poll.sent)
@@ -2039,7 +2056,7 @@ class _HoldState:
         self.method = "Acquire" if self.kind == "locks" else "Campaign"
         self.request: Optional[Dict[str, Any]] = None  # repeating it tells what became of the claim; None: unsent or refused
         self.ended = _Event()
-        # A node failed when it was asked why the claim was lost. The holder must stop without delay, so only the release asks again.
+        # The loss was reported without its cause. The holder must stop without delay, so only the release asks for the cause.
         self.reason_unknown = False
         self._reasons: Dict[str, Tuple[str, str]] = {}  # has the code and text of the first reason, which setdefault decides
         self._transferring = False  # a transfer is in flight, or has succeeded
@@ -2108,14 +2125,13 @@ class _Observer:
         if self.hold.transport.has_left(self.interrupter):
             self.interrupter.interrupt()
 
-    def expire(self, pool: _Pool) -> None:
-        """End the claim because the cluster has ended its session. Looking up the reason must not delay other keep-alives."""
+    def expire(self) -> None:
+        """End the claim because the cluster has ended its session. The release looks up the reason."""
         hold = self.hold
         hold.renewing = False
-        if hold.token and hold.is_live() and pool.has_free_slot():
-            pool.submit(_Job(lambda: hold.end("SESSION_OVER", self._reason())), inline=True)
-        else:
-            hold.end("SESSION_OVER", "the cluster has ended the session")
+        if hold.is_live():
+            hold.reason_unknown = True
+        hold.end("SESSION_OVER", "the cluster has ended the session")
 
     def verify(self, timeout: float) -> None:
         """Read whether the claim is still held, and end it if not. It raises ConchError if no node with a quorum answers."""
@@ -2127,6 +2143,9 @@ class _Observer:
         except ConchError as e:
             if e.code in _RENEWED:
                 raise
+            if token and e.code.startswith("SESSION_"):
+                self.expire()
+                return
         if token and not held:
             try:
                 self._ask_for_end(timeout)
@@ -2174,22 +2193,20 @@ class _Observer:
             if e.code.startswith("CLAIM_"):
                 hold.end(e.code, e.message)
             elif e.code.startswith("SESSION_"):
-                hold.end("SESSION_OVER", self._reason())
+                self.expire()
             elif e.code in _RENEWED:
                 raise
 
-    def _reason(self) -> str:
-        """Return why the cluster has ended the session, with what an operator gave as the reason."""
+    def read_operator_reason(self, until: float) -> Optional[str]:
+        """Return who has ended the session and why, if an operator did and the history says so in time."""
         hold = self.hold
-        method, timeout = "LockHistory" if hold.kind == "locks" else "ElectionHistory", min(hold.ttl / 6, hold.transport.timeout())
-        try:
-            tenures = hold.transport.attempt(method, {"name": hold.name, "limit": 100}, timeout)["tenures"]
-        except (ConchError, KeyError):
-            tenures = []
-        for tenure in tenures:
-            if tenure["token"] == str(hold.token) and tenure.get("reason"):
-                return f"its session was ended by an operator ({tenure.get('by', '')}): {tenure['reason']}"
-        return "the cluster has ended the session"
+        method = "LockHistory" if hold.kind == "locks" else "ElectionHistory"
+        deadline = min(until, _now() + hold.transport.timeout())
+        with contextlib.suppress(ConchError):
+            for tenure in hold.transport.read_history(method, {"name": hold.name, "limit": 100}, deadline).get("tenures", []):
+                if tenure["token"] == str(hold.token) and tenure.get("reason"):
+                    return f"its session was ended by an operator ({tenure.get('by', '')}): {tenure['reason']}"
+        return None
 
 
 # ---- _retry_log.py ----
@@ -2224,7 +2241,7 @@ class _CredentialExpiry:
 
     def __init__(self, transport: _Transport) -> None:
         self._transport = transport
-        self._token = ""  # that the other attributes describe
+        self._credential: object = None  # the token, or the TLS context of the certificate, that the other attributes describe
         self._check_due = 0.0
         self._notice = 0.0  # the remaining lifetime from which on the client warns
 
@@ -2232,19 +2249,25 @@ class _CredentialExpiry:
         """Warn if the credential expires soon. name is a lock at risk."""
         try:
             token = self._transport.credentials.token()
-            if not token or (token == self._token and _now() < self._check_due):
+            credential = token or self._transport.credentials.certificate()
+            if not credential or (credential == self._credential and _now() < self._check_due):
                 return
-            answer = self._transport.attempt("WhoAmI", {}, self._transport.timeout(), probe=True)
+            if token:
+                answer = self._transport.attempt("WhoAmI", {}, self._transport.timeout(), probe=True)
+            else:
+                answer = self._transport.identify_new_connection()
         except (ConchError, OSError, ValueError):
             return  # the next call tries again
         left = int(answer.get("expiresInMs", 0)) / 1000 or math.inf
-        if token != self._token:
-            self._token, self._notice = token, max(_MIN_NOTICE, min(left / 3, _MAX_NOTICE) if answer.get("credential") else 0)
+        if credential != self._credential:
+            is_jwt = token and not answer.get("credential")
+            self._credential, self._notice = credential, max(_MIN_NOTICE, 0 if is_jwt else min(left / 3, _MAX_NOTICE))
         if left > self._notice:
             self._check_due = _now() + left - self._notice
         else:
             self._check_due = _now() + max(_MIN_NOTICE, left / 2)
-            _log_later(logging.WARNING, "the credential expires in %.0f s: renew it, or %r will be lost", left, name)
+            kind = "credential" if token else "client certificate"
+            _log_later(logging.WARNING, "the %s expires in %.0f s: renew it, or %r will be lost", kind, left, name)
 
 
 # ---- _keep_alive.py ----
@@ -2257,8 +2280,8 @@ class _KeepAlive:
     the next second. Without any response no silent node is avoided, because the cluster may be electing a leader.
     """
 
-    def __init__(self, transport: _Transport, lookups: _Pool, observers: List[_Observer], number: int, routes: List[_Route]) -> None:
-        self._transport, self._lookups, self.observers = transport, lookups, observers
+    def __init__(self, transport: _Transport, observers: List[_Observer], number: int, routes: List[_Route]) -> None:
+        self._transport, self.observers = transport, observers
         self._body = {"sessions": [{"session": o.hold.session, "number": number} for o in observers]}
         self._sent = _now()
         self._stopped = _Event()
@@ -2315,7 +2338,7 @@ class _KeepAlive:
                 observer.hold.extend(self._sent)
                 observer.follow()
             else:
-                observer.expire(self._lookups)
+                observer.expire()
         self.answered = True
 
 
@@ -2335,9 +2358,8 @@ _MAX_OPENING_COPIES = 2  # for a session that is being opened, because each of t
 class _Sessions:
     """The periodic requests for the holds of a client. The monitor calls schedule, which starts those that are due."""
 
-    def __init__(self, transport: _Transport, lookups: _Pool) -> None:
+    def __init__(self, transport: _Transport) -> None:
         self._transport = transport
-        self._lookups = lookups  # finds out why a session has ended
         self._pool = _Pool(_MAX_UPKEEP, _LONG_LINGER)
         self._copies = _Pool(_MAX_COPIES * _MAX_UPKEEP, _LONG_LINGER)  # of keep-alives
         self._expiry = _CredentialExpiry(transport)
@@ -2384,7 +2406,7 @@ class _Sessions:
         overdue = _now() + min(ttl / 3, max(ttl / 6, 2 * transport.latency))
         routes = transport.fresh_routes(copies)[:max_copies] if copies > 1 else [transport.best_route()]
         batches = [
-            _KeepAlive(transport, self._lookups, observers[i : i + _MAX_KEEP_ALIVES], next(self._numbers), routes)
+            _KeepAlive(transport, observers[i : i + _MAX_KEEP_ALIVES], next(self._numbers), routes)
             for i in range(0, len(observers), _MAX_KEEP_ALIVES)
         ]
         for batch in batches:
@@ -2464,7 +2486,7 @@ class _Runtime:
         self.polls = _Pool(self.max_polls)  # of leaders and watches
         self.lock_polls = _Pool(min(_MAX_LOCK_POLLS, self.max_polls))
         self.admission = _Gate(_MIN_WAITERS, self.max_polls * 3 // 4)  # to the cluster's queues; further waiters queue here
-        self.sessions = _Sessions(transport, self.releases)
+        self.sessions = _Sessions(transport)
         self.separate_until = -math.inf  # until when sessions open without their claims
         # Each function warns of a lock request that an outage has interrupted, and whose waiter still tries to withdraw it.
         self.unconfirmed: Dict[Callable[[], None], None] = {}
@@ -2735,7 +2757,10 @@ class _Hold(_HoldState):
             self._monitor.remove(self)
 
     def _find_reason(self, until: float) -> None:
-        """Replace NOT_HOLDER with the cluster's reason for the loss."""
+        """Replace NOT_HOLDER with the cluster's reason for the loss, and add an operator's reason to SESSION_OVER."""
+        if self._reasons["first"][0] == "SESSION_OVER" and (reason := self.observer.read_operator_reason(until)):
+            self._reasons["first"] = "SESSION_OVER", reason
+            _log_later(logging.WARNING, "%s: %s", self.name, reason)
         if self._reasons["first"][0] != "NOT_HOLDER" or not self.request:
             return
         try:
@@ -4738,7 +4763,9 @@ class _PlannedJobCall:
 
 _OnConnection = Optional[Callable[[bool], object]]
 _Update = Tuple[Mapping[str, Any], List[Optional[str]]]  # a response, and the values since the previous response, oldest first
+_Request = Callable[[str, Mapping[str, Any]], Mapping[str, Any]]  # takes a method and a body
 _MAX_MISSED = 1000  # values that a watch reads from the history at a time
+_CATCH_UP = 3.0  # seconds for which a watch may hold back the current value to read missed values
 _SLOW_CALLER = 1.0  # seconds; a caller that takes longer for the values of a key is given the newest one next
 
 
@@ -4761,6 +4788,7 @@ class _Watch:
         self._seen_at = 0.0
         self._pending: deque[Optional[str]] = deque()  # values that the caller has not got yet
         self._last: Optional[str] = None  # the newest value
+        self._skip_log = _RetryLog()
 
     @property
     def _transport(self) -> _Transport:
@@ -4776,7 +4804,7 @@ class _Watch:
     def _value(self, answer: Mapping[str, Any]) -> Optional[str]:
         raise NotImplementedError
 
-    def _missed(self, seen: Mapping[str, Any], answer: Mapping[str, Any], slow: bool, timeout: float) -> Iterator[Optional[str]]:
+    def _missed(self, seen: Mapping[str, Any], answer: Mapping[str, Any], slow: bool, request: _Request) -> Iterator[Optional[str]]:
         """Yield the values between two responses, newest first. slow: the caller has fallen behind."""
         raise NotImplementedError
 
@@ -4842,7 +4870,7 @@ class _Watch:
         """Wait for a change. None: no node has told of one."""
         try:
             answer = _read_or_missing(self._transport.poll, f"{self._path}?after={seen['revision']}", None, _LISTEN, interrupter)
-            return self._update(seen, answer, slow, self._transport.timeout()) if answer else None
+            return self._update(seen, answer, slow, _now() + _CATCH_UP) if answer else None
         except _OutOfDescriptors:
             interrupter.stopped.wait(_PROBE)
         except ConchError as e:
@@ -4855,7 +4883,8 @@ class _Watch:
         """Read the present state, from one node after the other, until a node with a quorum answers."""
         began, connected, tries = _now(), True, 0
         while True:
-            read = functools.partial(self._read, self._seen, min(self._transport.timeout(tries), _PROBE_TIMEOUT))
+            # The wait for a worker counts towards the deadline, so that the slow histories of many watches do not add up.
+            read = functools.partial(self._read, self._seen, min(self._transport.timeout(tries), _PROBE_TIMEOUT), _now() + _CATCH_UP)
             try:
                 update = await self._run(self._runtimes.current.checks, read, blocking)
                 break
@@ -4873,17 +4902,18 @@ class _Watch:
             self._on_connection(True)
         return update
 
-    def _read(self, seen: Mapping[str, Any], timeout: float) -> _Update:
-        return self._update(seen, _read_or_missing(self._transport.attempt, self._path, None, timeout), False, timeout)
+    def _read(self, seen: Mapping[str, Any], timeout: float, deadline: float) -> _Update:
+        return self._update(seen, _read_or_missing(self._transport.attempt, self._path, None, timeout), False, deadline)
 
-    def _update(self, seen: Mapping[str, Any], answer: Mapping[str, Any], slow: bool, timeout: float) -> _Update:
+    def _update(self, seen: Mapping[str, Any], answer: Mapping[str, Any], slow: bool, deadline: float) -> _Update:
+        """Add the missed values that can be read by the deadline to a response. The older ones are skipped."""
         values = [self._value(answer)]
+        request = functools.partial(self._transport.read_history, deadline=deadline)
         try:
-            for value in itertools.islice(self._missed(seen, answer, slow, timeout), _MAX_MISSED):
+            for value in itertools.islice(self._missed(seen, answer, slow, request), _MAX_MISSED):
                 values.append(value)
         except ConchError as e:
-            if e.code in _RENEWED:  # after other errors, such as COMPACTED, the history is not to be had
-                raise
+            self._skip_log.warn("%r: %s; skipping any missed values", self._name, e)
         return answer, values[::-1]
 
     def _accept(self, update: _Update) -> None:
@@ -4921,11 +4951,11 @@ class _KeyWatch(_Watch):
     def _value(self, answer: Mapping[str, Any]) -> Optional[str]:
         return _text_of(self._name, answer.get("kvs"))
 
-    def _missed(self, seen: Mapping[str, Any], answer: Mapping[str, Any], slow: bool, timeout: float) -> Iterator[Optional[str]]:
+    def _missed(self, seen: Mapping[str, Any], answer: Mapping[str, Any], slow: bool, request: _Request) -> Iterator[Optional[str]]:
         if slow:
             return  # a caller that is slower than the writers gets the newest value
         while answer.get("kvs") and (revision := int(answer["kvs"][0]["modRevision"]) - 1) > int(seen["revision"]):
-            answer = self._transport.attempt("Range", {"key": self._name, "revision": revision}, timeout)
+            answer = request("Range", {"key": self._name, "revision": revision})
             yield self._value(answer)
 
 
@@ -4937,15 +4967,18 @@ class _LeaderWatch(_Watch):
         leader = answer.get("election", {}).get("leader")
         return _text_of(self._name, [leader] if leader else None)
 
-    def _missed(self, seen: Mapping[str, Any], answer: Mapping[str, Any], slow: bool, timeout: float) -> Iterator[Optional[str]]:
+    def _missed(self, seen: Mapping[str, Any], answer: Mapping[str, Any], slow: bool, request: _Request) -> Iterator[Optional[str]]:
         before, after = seen.get("election", {}), answer.get("election", {})
         first = int(before.get("term", 0)) + 1 if before.get("createRevision") == after.get("createRevision") else 1
         terms = range(first, int(after.get("term", 0)) + (0 if after.get("leader") else 1))
         if terms:
             body = {"name": self._name, "limit": min(len(terms) + 16, _MAX_MISSED)}  # further leaders may have followed
-            for tenure in reversed(self._transport.attempt("ElectionHistory", body, timeout).get("tenures", [])):
-                if int(tenure["term"]) in terms and int(tenure["fromRevision"]) > int(seen["revision"]):
-                    yield _text_of(self._name, [tenure])
+            history = request("ElectionHistory", body).get("tenures", [])
+            missed = [t for t in history if int(t["term"]) in terms and int(t["fromRevision"]) > int(seen["revision"])]
+            for tenure in reversed(missed):
+                yield _text_of(self._name, [tenure])
+            if len(missed) < len(terms):
+                raise ConchError("COMPACTED", "the history lacks some of the missed leaders")
 
 
 # ---- _client.py ----

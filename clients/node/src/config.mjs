@@ -100,6 +100,13 @@ export class Config {
     return this.#options.token ?? (tokenFile ? readText(tokenFile).trim() : undefined);
   }
 
+  /** Returns the client certificate, or the PKCS #12 archive that contains it, if there is one. */
+  readCertificate() {
+    /** @type {{ cert?: unknown, pfx?: unknown } | undefined} */
+    const tls = this.#options.tls ?? readTLSFiles();
+    return tls?.cert ?? tls?.pfx;
+  }
+
   #readCredentials() {
     const tls = this.#options.tls ?? readTLSFiles();
     const token = this.readToken();

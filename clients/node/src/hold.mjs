@@ -48,7 +48,7 @@ export class Hold {
   hasWork = false;
   /** A transfer is in flight, or has succeeded. */
   transferring = false;
-  /** A node failed when it was asked why the lock was lost. The holder must stop without delay, so only close asks again. */
+  /** The loss was reported without its cause. The holder must stop without delay, so only close asks for the cause. */
   reasonUnknown = false;
   /** The cluster did not confirm the cancellation of the claim. */
   leftBehind = false;
@@ -227,14 +227,32 @@ export class Hold {
     return Math.min(sessionEnd, Math.max(began, this.core.transport.decidedAt) + silenceTimeoutMs);
   }
 
-  /** Replaces NOT_HOLDER with the cluster's reason for the loss, in the error that the release throws. @param {number} deadline */
+  /**
+   * Replaces NOT_HOLDER with the cluster's reason for the loss, and adds an operator's reason to SESSION_OVER, in the error that
+   * the release throws.
+   * @param {number} deadline
+   */
   async #findReason(deadline) {
-    if (!hasCode(this.signal.reason, "NOT_HOLDER") || !this.request) return;
-    await this.core.transport.retryUntil(this.method, this.request, deadline).catch((error) => {
-      if (!hasCodePrefix(error, "CLAIM_")) return;
-      const { code, message, stack } = new Lost(error.code, `${this.name}: ${error.details.message}`);
-      Object.assign(this.signal.reason, { code, message, stack }); // callers recognize the loss by the identity of signal.reason
-    });
+    const { transport } = this.core;
+    if (hasCode(this.signal.reason, "SESSION_OVER")) {
+      const method = this.kind === "locks" ? "LockHistory" : "ElectionHistory";
+      const history = transport.readHistory(method, { name: this.name, limit: 100 }, Math.min(deadline, now() + transport.timeoutMs()));
+      const { tenures = [] } = await history.catch(() => ({}));
+      const ended = tenures.find((/** @type {any} */ tenure) => tenure.token === String(this.token) && tenure.reason);
+      if (!ended) return;
+      this.#replaceReason("SESSION_OVER", `its session was ended by an operator (${ended.by ?? ""}): ${ended.reason}`);
+      this.core.log("warn", this.signal.reason.message);
+    } else if (hasCode(this.signal.reason, "NOT_HOLDER") && this.request) {
+      await transport.retryUntil(this.method, this.request, deadline).catch((error) => {
+        if (hasCodePrefix(error, "CLAIM_")) this.#replaceReason(error.code, error.details.message);
+      });
+    }
+  }
+
+  /** Changes the error in place, because callers recognize the loss by its identity. @param {string} code @param {string} why */
+  #replaceReason(code, why) {
+    const { message, stack } = new Lost(code, `${this.name}: ${why}`);
+    Object.assign(this.signal.reason, { code, message, stack });
   }
 
   /**

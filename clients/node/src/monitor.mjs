@@ -18,7 +18,6 @@ const batchIntervalMs = 1_000; // between the checks of holders without a long p
 const maxSingleProbes = 32; // holders that are checked one by one; more are checked in batches, if the client is permitted to
 const maxCompares = 128; // in one transaction, as the cluster allows
 const repollSpreadMs = 1_000; // over which holders spread their new long polls after a node has failed
-const sessionEnded = "the cluster has ended the session";
 
 /**
  * Watches the locks of a client. A long poll reports a loss at once, and holders without one are checked each second. Every
@@ -112,6 +111,7 @@ export class Monitor {
       held = (session[hold.kind] ?? []).includes(hold.name);
     } catch (error) {
       if (isTransient(error)) throw error;
+      if (token && hasCodePrefix(error, "SESSION_")) return this.reportSessionEnd(hold);
     }
     if (!token || held) return;
     try {
@@ -124,14 +124,11 @@ export class Monitor {
     }
   }
 
-  /** Ends a hold whose session the cluster no longer knows. @param {Hold} hold */
-  async reportSessionEnd(hold) {
-    const { releases } = this.#limits;
+  /** Ends a hold whose session the cluster no longer knows. The release looks up the reason. @param {Hold} hold */
+  reportSessionEnd(hold) {
     this.remove(hold);
-    const mayAsk = hold.token && !hold.isOver() && releases.tryEnter();
-    if (!mayAsk) return hold.end("SESSION_OVER", sessionEnded);
-    hold.end("SESSION_OVER", await this.#readSessionEndReason(hold));
-    releases.leave();
+    if (!hold.isOver()) hold.reasonUnknown = true;
+    hold.end("SESSION_OVER", "the cluster has ended the session");
   }
 
   async #run() {
@@ -229,18 +226,8 @@ export class Monitor {
     } catch (/** @type {any} */ error) {
       if (hold.signal.aborted) return;
       if (hasCodePrefix(error, "CLAIM_")) hold.end(error.code, error.details.message);
-      else if (hasCodePrefix(error, "SESSION_")) hold.end("SESSION_OVER", await this.#readSessionEndReason(hold));
+      else if (hasCodePrefix(error, "SESSION_")) this.reportSessionEnd(hold);
       else if (isTransient(error)) throw error;
     }
-  }
-
-  /** Returns why the cluster has ended a session, with the reason that an operator gave. @param {Hold} hold */
-  async #readSessionEndReason(hold) {
-    const method = hold.kind === "locks" ? "LockHistory" : "ElectionHistory";
-    const timeoutMs = Math.min(hold.ttlMs / 6, this.#transport.timeoutMs());
-    const history = this.#transport.attempt(method, { name: hold.name, limit: 100 }, timeoutMs, { background: true });
-    const { tenures = [] } = await history.catch(() => ({}));
-    const ended = tenures.find((/** @type {any} */ tenure) => tenure.token === String(hold.token) && tenure.reason);
-    return ended ? `its session was ended by an operator (${ended.by ?? ""}): ${ended.reason}` : sessionEnded;
   }
 }

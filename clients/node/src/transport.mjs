@@ -207,6 +207,17 @@ export class Transport {
     }
   }
 
+  /**
+   * Sends one request for past events. A history may be slow on a healthy node, so a timeout does not count against the node.
+   * @param {string} method @param {object} body @param {number} deadline @param {AbortSignal} [signal]
+   */
+  async readHistory(method, body, deadline, signal) {
+    const timeoutMs = deadline - now();
+    const response = timeoutMs > 0 && (await this.poll(method, body, timeoutMs, new Exchange(signal)));
+    if (!response) throw new ConchError("UNAVAILABLE", "the history was not read in time");
+    return response;
+  }
+
   /** Ends a long poll unless it is at the node that the next request would go to. @param {Exchange} exchange */
   movePoll(exchange) {
     if (!exchange.polled) return;

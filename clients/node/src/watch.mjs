@@ -11,6 +11,7 @@ import { allowNotFound, pathOf, textOf } from "./wire.mjs";
 /** @import { WatchOptions } from "./types.mjs" */
 
 const maxMissed = 1000; // values that a watch reads from the history at a time
+const catchUpMs = 3_000; // for which a watch may hold back the current value to read missed values
 const slowCallerMs = 1_000; // a caller that takes longer for the values of a key is given the newest value next
 
 /** How a watch reads a key. */
@@ -67,9 +68,9 @@ export class LeaderSource {
     if (first > last) return;
     const limit = Math.min(last - first + 17, maxMissed); // further leaders may have followed
     const { tenures = [] } = await request("ElectionHistory", { name: this.name, limit });
-    for (const tenure of tenures.reverse()) {
-      if (tenure.term >= first && tenure.term <= last && tenure.fromRevision > Number(seen.revision)) yield textOf(this.name, tenure);
-    }
+    const missed = tenures.filter((/** @type {any} */ t) => t.term >= first && t.term <= last && t.fromRevision > Number(seen.revision));
+    for (const tenure of missed.reverse()) yield textOf(this.name, tenure);
+    if (missed.length <= last - first) throw new ConchError("COMPACTED", "the history lacks some of the missed leaders");
   }
 }
 
@@ -109,6 +110,7 @@ export class Watch {
   /** @type {WatchOptions} */
   #options;
   #signal;
+  #skipLog;
   /** @type {any} */
   #seen; // the last response
   #seenAt = 0;
@@ -121,6 +123,7 @@ export class Watch {
     this.#source = source;
     this.#options = readOptions(source.name, options, { signal: "AbortSignal", onConnection: "function" }, "warn");
     this.#signal = core.signal;
+    this.#skipLog = core.newRetryLog("VALUES_SKIPPED");
   }
 
   /** @returns {AsyncGenerator<string | undefined, void, void>} */
@@ -189,7 +192,7 @@ export class Watch {
       if (poll.outcome.status === "rejected") throw poll.outcome.reason;
       const response = poll.outcome.value;
       const overtaken = poll.after !== this.#seen.revision && Number(response?.revision) < Number(this.#seen.revision); // by a check
-      return !response || overtaken ? [] : await this.#accept(response, transport.timeoutMs(), skip);
+      return !response || overtaken ? [] : await this.#accept(response, now() + catchUpMs, skip);
     } catch (error) {
       if (!isTransient(error)) throw error;
       return await pause(transport.backoffMs(error), this.#signal);
@@ -204,9 +207,10 @@ export class Watch {
     let connected = true;
     for (let failures = 0; ; failures++) {
       const timeoutMs = Math.min(transport.timeoutMs(failures), maxProbeTimeoutMs);
+      const deadline = now() + catchUpMs; // the wait for a slot counts, so that the slow histories of many watches do not add up
       const read = async () => {
         const response = await transport.attempt(this.#source.path, undefined, timeoutMs, { signal }).catch(allowNotFound);
-        return this.#accept(response, timeoutMs, false);
+        return this.#accept(response, deadline, false);
       };
       const values = await limits.requests.run(read, signal).catch((error) => {
         if (!isTransient(error)) throw error;
@@ -228,18 +232,20 @@ export class Watch {
   }
 
   /**
-   * Advances the watch to a response, and returns the values up to it, oldest first.
-   * @param {any} response @param {number} timeoutMs @param {boolean} skip Only the newest value is wanted.
+   * Advances the watch to a response, and returns the values up to it, oldest first. Missed values that cannot be read by the
+   * deadline are skipped.
+   * @param {any} response @param {number} deadline @param {boolean} skip Only the newest value is wanted.
    */
-  async #accept(response, timeoutMs, skip) {
+  async #accept(response, deadline, skip) {
     const values = [this.#source.valueIn(response)];
     /** @param {string} method @param {object} body */
-    const request = (method, body) => this.#core.transport.attempt(method, body, timeoutMs, { signal: this.#signal });
+    const request = (method, body) => this.#core.transport.readHistory(method, body, deadline, this.#signal);
     try {
       if (!skip) for await (const value of this.#source.missedValues(this.#seen, response, request)) values.push(value);
     } catch (error) {
-      if (!(error instanceof ConchError) || isTransient(error)) throw error;
-      // After other errors, such as COMPACTED, the history is not available.
+      this.#signal.throwIfAborted();
+      if (!(error instanceof ConchError)) throw error;
+      this.#skipLog.warn("watch", this.#source.name, error, "skipping any missed values");
     }
     this.#seen = response;
     this.#seenAt = now();

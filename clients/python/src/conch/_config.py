@@ -74,6 +74,10 @@ class _Credentials:
     def may_send_token(self, host: str) -> bool:
         return self.uses_tls() or self._insecure or _is_loopback(host)
 
+    def certificate(self) -> Optional[ssl.SSLContext]:
+        """Return the TLS context if it may have a client certificate. A renewed certificate file yields another context."""
+        return self.tls() if self._tls or os.environ.get("CONCH_CERT") else None
+
     def tls(self) -> Optional[ssl.SSLContext]:
         """Return the TLS context for a new connection."""
         return self._tls or _tls_of_environment()

@@ -19,7 +19,7 @@ class _CredentialExpiry:
 
     def __init__(self, transport: _Transport) -> None:
         self._transport = transport
-        self._token = ""  # that the other attributes describe
+        self._credential: object = None  # the token, or the TLS context of the certificate, that the other attributes describe
         self._check_due = 0.0
         self._notice = 0.0  # the remaining lifetime from which on the client warns
 
@@ -27,16 +27,22 @@ class _CredentialExpiry:
         """Warn if the credential expires soon. name is a lock at risk."""
         try:
             token = self._transport.credentials.token()
-            if not token or (token == self._token and _now() < self._check_due):
+            credential = token or self._transport.credentials.certificate()
+            if not credential or (credential == self._credential and _now() < self._check_due):
                 return
-            answer = self._transport.attempt("WhoAmI", {}, self._transport.timeout(), probe=True)
+            if token:
+                answer = self._transport.attempt("WhoAmI", {}, self._transport.timeout(), probe=True)
+            else:
+                answer = self._transport.identify_new_connection()
         except (ConchError, OSError, ValueError):
             return  # the next call tries again
         left = int(answer.get("expiresInMs", 0)) / 1000 or math.inf
-        if token != self._token:
-            self._token, self._notice = token, max(_MIN_NOTICE, min(left / 3, _MAX_NOTICE) if answer.get("credential") else 0)
+        if credential != self._credential:
+            is_jwt = token and not answer.get("credential")
+            self._credential, self._notice = credential, max(_MIN_NOTICE, 0 if is_jwt else min(left / 3, _MAX_NOTICE))
         if left > self._notice:
             self._check_due = _now() + left - self._notice
         else:
             self._check_due = _now() + max(_MIN_NOTICE, left / 2)
-            _log_later(logging.WARNING, "the credential expires in %.0f s: renew it, or %r will be lost", left, name)
+            kind = "credential" if token else "client certificate"
+            _log_later(logging.WARNING, "the %s expires in %.0f s: renew it, or %r will be lost", kind, left, name)

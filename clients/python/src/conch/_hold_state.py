@@ -30,7 +30,7 @@ class _HoldState:
         self.method = "Acquire" if self.kind == "locks" else "Campaign"
         self.request: Optional[Dict[str, Any]] = None  # repeating it tells what became of the claim; None: unsent or refused
         self.ended = _Event()
-        # A node failed when it was asked why the claim was lost. The holder must stop without delay, so only the release asks again.
+        # The loss was reported without its cause. The holder must stop without delay, so only the release asks for the cause.
         self.reason_unknown = False
         self._reasons: Dict[str, Tuple[str, str]] = {}  # has the code and text of the first reason, which setdefault decides
         self._transferring = False  # a transfer is in flight, or has succeeded

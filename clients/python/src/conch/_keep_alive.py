@@ -23,8 +23,8 @@ class _KeepAlive:
     the next second. Without any response no silent node is avoided, because the cluster may be electing a leader.
     """
 
-    def __init__(self, transport: _Transport, lookups: _Pool, observers: List[_Observer], number: int, routes: List[_Route]) -> None:
-        self._transport, self._lookups, self.observers = transport, lookups, observers
+    def __init__(self, transport: _Transport, observers: List[_Observer], number: int, routes: List[_Route]) -> None:
+        self._transport, self.observers = transport, observers
         self._body = {"sessions": [{"session": o.hold.session, "number": number} for o in observers]}
         self._sent = _now()
         self._stopped = _Event()
@@ -81,5 +81,5 @@ class _KeepAlive:
                 observer.hold.extend(self._sent)
                 observer.follow()
             else:
-                observer.expire(self._lookups)
+                observer.expire()
         self.answered = True

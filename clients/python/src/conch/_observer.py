@@ -43,14 +43,13 @@ class _Observer:
         if self.hold.transport.has_left(self.interrupter):
             self.interrupter.interrupt()
 
-    def expire(self, pool: _Pool) -> None:
-        """End the claim because the cluster has ended its session. Looking up the reason must not delay other keep-alives."""
+    def expire(self) -> None:
+        """End the claim because the cluster has ended its session. The release looks up the reason."""
         hold = self.hold
         hold.renewing = False
-        if hold.token and hold.is_live() and pool.has_free_slot():
-            pool.submit(_Job(lambda: hold.end("SESSION_OVER", self._reason())), inline=True)
-        else:
-            hold.end("SESSION_OVER", "the cluster has ended the session")
+        if hold.is_live():
+            hold.reason_unknown = True
+        hold.end("SESSION_OVER", "the cluster has ended the session")
 
     def verify(self, timeout: float) -> None:
         """Read whether the claim is still held, and end it if not. It raises ConchError if no node with a quorum answers."""
@@ -62,6 +61,9 @@ class _Observer:
         except ConchError as e:
             if e.code in _RENEWED:
                 raise
+            if token and e.code.startswith("SESSION_"):
+                self.expire()
+                return
         if token and not held:
             try:
                 self._ask_for_end(timeout)
@@ -109,19 +111,17 @@ class _Observer:
             if e.code.startswith("CLAIM_"):
                 hold.end(e.code, e.message)
             elif e.code.startswith("SESSION_"):
-                hold.end("SESSION_OVER", self._reason())
+                self.expire()
             elif e.code in _RENEWED:
                 raise
 
-    def _reason(self) -> str:
-        """Return why the cluster has ended the session, with what an operator gave as the reason."""
+    def read_operator_reason(self, until: float) -> Optional[str]:
+        """Return who has ended the session and why, if an operator did and the history says so in time."""
         hold = self.hold
-        method, timeout = "LockHistory" if hold.kind == "locks" else "ElectionHistory", min(hold.ttl / 6, hold.transport.timeout())
-        try:
-            tenures = hold.transport.attempt(method, {"name": hold.name, "limit": 100}, timeout)["tenures"]
-        except (ConchError, KeyError):
-            tenures = []
-        for tenure in tenures:
-            if tenure["token"] == str(hold.token) and tenure.get("reason"):
-                return f"its session was ended by an operator ({tenure.get('by', '')}): {tenure['reason']}"
-        return "the cluster has ended the session"
+        method = "LockHistory" if hold.kind == "locks" else "ElectionHistory"
+        deadline = min(until, _now() + hold.transport.timeout())
+        with contextlib.suppress(ConchError):
+            for tenure in hold.transport.read_history(method, {"name": hold.name, "limit": 100}, deadline).get("tenures", []):
+                if tenure["token"] == str(hold.token) and tenure.get("reason"):
+                    return f"its session was ended by an operator ({tenure.get('by', '')}): {tenure['reason']}"
+        return None

@@ -31,7 +31,7 @@ class _Runtime:
         self.polls = _Pool(self.max_polls)  # of leaders and watches
         self.lock_polls = _Pool(min(_MAX_LOCK_POLLS, self.max_polls))
         self.admission = _Gate(_MIN_WAITERS, self.max_polls * 3 // 4)  # to the cluster's queues; further waiters queue here
-        self.sessions = _Sessions(transport, self.releases)
+        self.sessions = _Sessions(transport)
         self.separate_until = -math.inf  # until when sessions open without their claims
         # Each function warns of a lock request that an outage has interrupted, and whose waiter still tries to withdraw it.
         self.unconfirmed: Dict[Callable[[], None], None] = {}

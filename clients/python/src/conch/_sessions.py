@@ -30,9 +30,8 @@ _MAX_OPENING_COPIES = 2  # for a session that is being opened, because each of t
 class _Sessions:
     """The periodic requests for the holds of a client. The monitor calls schedule, which starts those that are due."""
 
-    def __init__(self, transport: _Transport, lookups: _Pool) -> None:
+    def __init__(self, transport: _Transport) -> None:
         self._transport = transport
-        self._lookups = lookups  # finds out why a session has ended
         self._pool = _Pool(_MAX_UPKEEP, _LONG_LINGER)
         self._copies = _Pool(_MAX_COPIES * _MAX_UPKEEP, _LONG_LINGER)  # of keep-alives
         self._expiry = _CredentialExpiry(transport)
@@ -79,7 +78,7 @@ class _Sessions:
         overdue = _now() + min(ttl / 3, max(ttl / 6, 2 * transport.latency))
         routes = transport.fresh_routes(copies)[:max_copies] if copies > 1 else [transport.best_route()]
         batches = [
-            _KeepAlive(transport, self._lookups, observers[i : i + _MAX_KEEP_ALIVES], next(self._numbers), routes)
+            _KeepAlive(transport, observers[i : i + _MAX_KEEP_ALIVES], next(self._numbers), routes)
             for i in range(0, len(observers), _MAX_KEEP_ALIVES)
         ]
         for batch in batches:

@@ -288,6 +288,19 @@ class _Transport:
                 self._avoid(endpoint, e)
             raise
 
+    def read_history(self, method: str, body: Mapping[str, Any], deadline: float) -> Dict[str, Any]:
+        """Send one request for past events. A history may be slow on a healthy node, so a timeout does not count against the node."""
+        timeout = deadline - _now()
+        answer = self.poll(method, body, timeout, _Interrupter(_Event())) if timeout > 0 else None
+        if answer is None:
+            raise ConchError("UNAVAILABLE", "the history was not read in time")
+        return answer
+
+    def identify_new_connection(self) -> Dict[str, Any]:
+        """Call WhoAmI with the current client certificate. Open connections keep the certificate that they began with."""
+        with contextlib.closing(_IdleConnections()) as separate:
+            return self.exchange(self._best(), "WhoAmI", {}, self.timeout(), idle=separate)
+
     def has_left(self, poll: _Interrupter) -> bool:
         """Report whether requests go to another node than a long poll did. After a failure, a name or a proxy leads to another."""
         return bool(poll.endpoint) and (poll.endpoint != self._best() or _disrupted.get(poll.endpoint, -math.inf) > poll.sent)

@@ -13,13 +13,16 @@ from ._errors import ConchError
 from ._events import _T, _complete, _Event, _wait_for
 from ._limits import _LISTEN, _MAX_PAUSE, _OPENING, _PAUSE, _PROBE, _PROBE_TIMEOUT, _RENEWED
 from ._messages import _path, _read_or_missing, _text_of
+from ._retry_log import _RetryLog
 from ._runtime import _Runtimes
 from ._transport import _Transport
 from ._workers import _Job, _Pool
 
 _OnConnection = Optional[Callable[[bool], object]]
 _Update = Tuple[Mapping[str, Any], List[Optional[str]]]  # a response, and the values since the previous response, oldest first
+_Request = Callable[[str, Mapping[str, Any]], Mapping[str, Any]]  # takes a method and a body
 _MAX_MISSED = 1000  # values that a watch reads from the history at a time
+_CATCH_UP = 3.0  # seconds for which a watch may hold back the current value to read missed values
 _SLOW_CALLER = 1.0  # seconds; a caller that takes longer for the values of a key is given the newest one next
 
 
@@ -42,6 +45,7 @@ class _Watch:
         self._seen_at = 0.0
         self._pending: deque[Optional[str]] = deque()  # values that the caller has not got yet
         self._last: Optional[str] = None  # the newest value
+        self._skip_log = _RetryLog()
 
     @property
     def _transport(self) -> _Transport:
@@ -57,7 +61,7 @@ class _Watch:
     def _value(self, answer: Mapping[str, Any]) -> Optional[str]:
         raise NotImplementedError
 
-    def _missed(self, seen: Mapping[str, Any], answer: Mapping[str, Any], slow: bool, timeout: float) -> Iterator[Optional[str]]:
+    def _missed(self, seen: Mapping[str, Any], answer: Mapping[str, Any], slow: bool, request: _Request) -> Iterator[Optional[str]]:
         """Yield the values between two responses, newest first. slow: the caller has fallen behind."""
         raise NotImplementedError
 
@@ -123,7 +127,7 @@ class _Watch:
         """Wait for a change. None: no node has told of one."""
         try:
             answer = _read_or_missing(self._transport.poll, f"{self._path}?after={seen['revision']}", None, _LISTEN, interrupter)
-            return self._update(seen, answer, slow, self._transport.timeout()) if answer else None
+            return self._update(seen, answer, slow, _now() + _CATCH_UP) if answer else None
         except _OutOfDescriptors:
             interrupter.stopped.wait(_PROBE)
         except ConchError as e:
@@ -136,7 +140,8 @@ class _Watch:
         """Read the present state, from one node after the other, until a node with a quorum answers."""
         began, connected, tries = _now(), True, 0
         while True:
-            read = functools.partial(self._read, self._seen, min(self._transport.timeout(tries), _PROBE_TIMEOUT))
+            # The wait for a worker counts towards the deadline, so that the slow histories of many watches do not add up.
+            read = functools.partial(self._read, self._seen, min(self._transport.timeout(tries), _PROBE_TIMEOUT), _now() + _CATCH_UP)
             try:
                 update = await self._run(self._runtimes.current.checks, read, blocking)
                 break
@@ -154,17 +159,18 @@ class _Watch:
             self._on_connection(True)
         return update
 
-    def _read(self, seen: Mapping[str, Any], timeout: float) -> _Update:
-        return self._update(seen, _read_or_missing(self._transport.attempt, self._path, None, timeout), False, timeout)
+    def _read(self, seen: Mapping[str, Any], timeout: float, deadline: float) -> _Update:
+        return self._update(seen, _read_or_missing(self._transport.attempt, self._path, None, timeout), False, deadline)
 
-    def _update(self, seen: Mapping[str, Any], answer: Mapping[str, Any], slow: bool, timeout: float) -> _Update:
+    def _update(self, seen: Mapping[str, Any], answer: Mapping[str, Any], slow: bool, deadline: float) -> _Update:
+        """Add the missed values that can be read by the deadline to a response. The older ones are skipped."""
         values = [self._value(answer)]
+        request = functools.partial(self._transport.read_history, deadline=deadline)
         try:
-            for value in itertools.islice(self._missed(seen, answer, slow, timeout), _MAX_MISSED):
+            for value in itertools.islice(self._missed(seen, answer, slow, request), _MAX_MISSED):
                 values.append(value)
         except ConchError as e:
-            if e.code in _RENEWED:  # after other errors, such as COMPACTED, the history is not to be had
-                raise
+            self._skip_log.warn("%r: %s; skipping any missed values", self._name, e)
         return answer, values[::-1]
 
     def _accept(self, update: _Update) -> None:
@@ -202,11 +208,11 @@ class _KeyWatch(_Watch):
     def _value(self, answer: Mapping[str, Any]) -> Optional[str]:
         return _text_of(self._name, answer.get("kvs"))
 
-    def _missed(self, seen: Mapping[str, Any], answer: Mapping[str, Any], slow: bool, timeout: float) -> Iterator[Optional[str]]:
+    def _missed(self, seen: Mapping[str, Any], answer: Mapping[str, Any], slow: bool, request: _Request) -> Iterator[Optional[str]]:
         if slow:
             return  # a caller that is slower than the writers gets the newest value
         while answer.get("kvs") and (revision := int(answer["kvs"][0]["modRevision"]) - 1) > int(seen["revision"]):
-            answer = self._transport.attempt("Range", {"key": self._name, "revision": revision}, timeout)
+            answer = request("Range", {"key": self._name, "revision": revision})
             yield self._value(answer)
 
 
@@ -218,12 +224,15 @@ class _LeaderWatch(_Watch):
         leader = answer.get("election", {}).get("leader")
         return _text_of(self._name, [leader] if leader else None)
 
-    def _missed(self, seen: Mapping[str, Any], answer: Mapping[str, Any], slow: bool, timeout: float) -> Iterator[Optional[str]]:
+    def _missed(self, seen: Mapping[str, Any], answer: Mapping[str, Any], slow: bool, request: _Request) -> Iterator[Optional[str]]:
         before, after = seen.get("election", {}), answer.get("election", {})
         first = int(before.get("term", 0)) + 1 if before.get("createRevision") == after.get("createRevision") else 1
         terms = range(first, int(after.get("term", 0)) + (0 if after.get("leader") else 1))
         if terms:
             body = {"name": self._name, "limit": min(len(terms) + 16, _MAX_MISSED)}  # further leaders may have followed
-            for tenure in reversed(self._transport.attempt("ElectionHistory", body, timeout).get("tenures", [])):
-                if int(tenure["term"]) in terms and int(tenure["fromRevision"]) > int(seen["revision"]):
-                    yield _text_of(self._name, [tenure])
+            history = request("ElectionHistory", body).get("tenures", [])
+            missed = [t for t in history if int(t["term"]) in terms and int(t["fromRevision"]) > int(seen["revision"])]
+            for tenure in reversed(missed):
+                yield _text_of(self._name, [tenure])
+            if len(missed) < len(terms):
+                raise ConchError("COMPACTED", "the history lacks some of the missed leaders")

@@ -1,0 +1,51 @@
+import assert from "node:assert";
+import { once } from "node:events";
+import { test } from "node:test";
+import { Client } from "../src/index.mjs";
+import { granted, startFakeNode } from "./helpers.mjs";
+
+const election = (term) => ({ revision: `${term}0`, election: { createRevision: "1", term: `${term}`, leader: { value: `v${term}` } } });
+const tenure = (term) => ({ term: `${term}`, fromRevision: `${term}0`, value: `v${term}` });
+
+/** Watches an election whose terms 2 and 3 are only in the history. Returns the values, and the number of warnings. */
+async function watchWith(t, history) {
+  const states = [1, 4, 5].map(election);
+  const node = await startFakeNode(t, (method) => (method === "ElectionHistory" ? history : states.shift()));
+  const seen = { values: [], warnings: 0 };
+  const logger = { info() {}, warn: (message) => (seen.warnings += message.includes("skipping any missed values")) };
+  for await (const value of new Client(node.endpoint, { logger }).watchLeader("primary")) {
+    seen.values.push(value);
+    if (value === "v5") return seen;
+  }
+}
+
+test("a watch skips the leaders that the history does not report in time, and continues", async (t) => {
+  const skipped = { values: ["v1", "v4", "v5"], warnings: 1 };
+  const cases = [
+    [{ tenures: [2, 3].map(tenure) }, { values: ["v1", "v2", "v3", "v4", "v5"], warnings: 0 }],
+    [{ tenures: [tenure(3)] }, { values: ["v1", "v3", "v4", "v5"], warnings: 1 }],
+    [{ code: "OVERLOADED", message: "injected" }, skipped],
+    [{ code: "UNAVAILABLE", message: "injected" }, skipped],
+    [undefined, skipped], // the request hangs
+  ];
+  await Promise.all(cases.map(async ([history, want]) => assert.deepEqual(await watchWith(t, history), want)));
+});
+
+test("a lost session is reported before its cause is requested, and the release adds the cause", async (t) => {
+  let requests = 0;
+  const node = await startFakeNode(t, (method) => {
+    if (method.startsWith("/")) return undefined;
+    if (method === "ShowSession") return { code: "SESSION_NOT_FOUND", message: "injected" };
+    if (method !== "LockHistory") return granted;
+    requests++;
+    return { tenures: [{ token: granted.token, by: "ann", reason: "maintenance" }] };
+  });
+  let requestsAtLoss;
+  const work = async ({ signal }) => {
+    await once(signal, "abort");
+    requestsAtLoss = requests;
+  };
+  const holding = new Client(node.endpoint).lock("job", { ttlMs: 600_000 }, work);
+  await assert.rejects(holding, { code: "SESSION_OVER", message: /ended by an operator \(ann\): maintenance/ });
+  assert.equal(requestsAtLoss, 0);
+});
