@@ -44,7 +44,7 @@ func (s *cellServer) callerFor(ctx context.Context, who Caller) *authn.Caller {
 		return c
 	}
 	conn, _ := who.Conn.(*clientport.Conn)
-	return s.auth.NewCaller(ctx, who.Credential, authn.NewConn(conn, s.cfg.ClientTLS, s.cfg.certificates), who.Headers)
+	return s.auth.NewCaller(ctx, who.Credential, authn.NewConn(conn, s.cfg.ClientTLS, s.cfg.certificates.CheckClient), who.Headers)
 }
 
 // senderOf returns the sender of an HTTP request.

@@ -49,7 +49,7 @@ func (s *Server) newHTTPServer() *http.Server {
 		Handler: markConnInUse(guard.Protect(attachCaller(mux))),
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			conn, _ := c.(*clientport.Conn)
-			return authn.WithConn(ctx, authn.NewConn(conn, s.cfg.ClientTLS, s.certificates))
+			return authn.WithConn(ctx, authn.NewConn(conn, s.cfg.ClientTLS, s.certificates.CheckClient))
 		},
 		ConnState: func(c net.Conn, state http.ConnState) {
 			if c, ok := c.(*clientport.Conn); ok && state == http.StateIdle {

@@ -258,7 +258,8 @@ func (o *observer) resumeAfterCompaction(ctx context.Context, watchErr error, op
 	case options.onSkip != nil:
 		options.onSkip()
 	default:
-		o.client.Logger().Warn("missed leader changes were compacted; continuing with the current leader", "election", o.names.displayName())
+		o.client.Logger().Warn("missed leader changes were compacted; continuing with the current leader",
+			"election", o.names.displayName())
 	}
 	o.reportConnection(nil)
 	return changes, nil

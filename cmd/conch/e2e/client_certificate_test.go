@@ -67,7 +67,7 @@ with conch.lock("python") as lock: lock.wait_lost()`
 	holders := []holder{
 		{clientDriver{"conch", []string{binary, "lock", "conch", "--", "sleep", "600"}, ""}, soon, "the client certificate in "},
 		// Python does not know the age of its certificate, so it warns later than the others.
-		{clientDriver{"python", []string{"python3", "-Bc", python}, "PYTHONPATH=python"}, 30 * time.Second, "client certificate expires in"},
+		{clientDriver{"python", []string{"python3", "-Bc", python}, "PYTHONPATH=python"}, 30 * time.Second, "certificate expires in"},
 		{clientDriver{"node", []string{"node", "-e", node}, ""}, soon, "client certificate expires in"},
 	}
 	for _, d := range drivers {

@@ -118,7 +118,7 @@ func (c *Caller) Under(t *rights.Table, now int64) *service.Standing {
 		s.Expires = cred.jwt.Expires.UnixMilli()
 	}
 	if s.Certified {
-		s.Expires, s.Renewal = c.conn.validity.Expiry.UnixMilli(), c.conn.validity.Renewal.UnixMilli()
+		s.Expires, s.Renewal = c.conn.expires.UnixMilli(), c.conn.renewal.UnixMilli()
 	}
 	if token := t.Credential(s.Credential); token != nil && token.Expires != 0 {
 		s.validUntil = token.Expires

@@ -9,22 +9,25 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/clientport"
-	"github.com/conch-lock/conch/coordinator/internal/certs"
 	"github.com/conch-lock/conch/rights"
 )
 
 // Conn is a client's connection with the identity in its TLS client certificate. Certificates are optional. They are verified
 // when a request first needs the identity and not in the handshake, so that a client gets a readable error.
 type Conn struct {
-	port      *clientport.Conn
-	tlsConfig func() *tls.Config // configuration of the client port; nil without TLS
-	expiry    *certs.ExpiryMonitor
+	port        *clientport.Conn
+	tlsConfig   func() *tls.Config // configuration of the client port; nil without TLS
+	checkExpiry ExpiryCheck
 
 	once     sync.Once
 	identity string // empty without a valid certificate
-	validity certs.Validity
+	expires  time.Time
+	renewal  time.Time // from when the certificate expires soon
 	err      error
 }
+
+// ExpiryCheck is called for each accepted client certificate, and returns from when that certificate expires soon.
+type ExpiryCheck func(identity string, certificate *x509.Certificate) (renewal time.Time)
 
 // maxClockSkew is how far the clocks of the node and of the CA may differ.
 const maxClockSkew = time.Minute
@@ -37,14 +40,14 @@ func (c *Conn) certIdentity() (string, error) {
 	}
 	c.once.Do(func() { c.identity, c.err = c.verifyCert() })
 	if c.certExpired() {
-		return "", fmt.Errorf("client certificate expired at %s: use a new certificate", c.validity.Expiry.UTC().Format(time.RFC3339))
+		return "", fmt.Errorf("client certificate expired at %s: use a new certificate", c.expires.UTC().Format(time.RFC3339))
 	}
 	return c.identity, c.err
 }
 
 // certExpired reports whether the certificate has expired since certIdentity verified it.
 func (c *Conn) certExpired() bool {
-	return c != nil && c.identity != "" && time.Since(c.validity.Expiry) > maxClockSkew
+	return c != nil && c.identity != "" && time.Since(c.expires) > maxClockSkew
 }
 
 func (c *Conn) verifyCert() (string, error) {
@@ -74,17 +77,16 @@ func (c *Conn) verifyCert() (string, error) {
 	if name == "" {
 		return "", errors.New("client certificate has no identity: it must have a URI SAN or a common name")
 	}
-	c.validity = certs.ValidityOf(leaf)
+	c.expires = leaf.NotAfter
 	identity := rights.Certified + name
 	if err := rights.CheckIdentity(identity); err != nil {
 		return "", fmt.Errorf("invalid identity in the client certificate: %w", err)
 	}
-	c.expiry.CheckClient(identity, c.validity)
+	c.renewal = c.checkExpiry(identity, leaf)
 	return identity, nil
 }
 
 // NewConn describes a client's connection, which may be nil. tlsConfig is nil if the client port does not use TLS.
-// expiry is told of each certificate that the connection accepts.
-func NewConn(port *clientport.Conn, tlsConfig func() *tls.Config, expiry *certs.ExpiryMonitor) *Conn {
-	return &Conn{port: port, tlsConfig: tlsConfig, expiry: expiry}
+func NewConn(port *clientport.Conn, tlsConfig func() *tls.Config, checkExpiry ExpiryCheck) *Conn {
+	return &Conn{port: port, tlsConfig: tlsConfig, checkExpiry: checkExpiry}
 }

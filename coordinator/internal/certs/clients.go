@@ -14,14 +14,14 @@ const (
 	maxWarnedClients = 1000
 )
 
-// CheckClient logs a warning if the certificate that a client has presented expires soon. The warning also covers clients that
-// cannot warn themselves, such as those of the compatible APIs.
-func (c *ExpiryMonitor) CheckClient(identity string, v Validity) {
-	now := time.Now()
-	if now.Before(v.Renewal) || !c.warnedClients.add(identity, now) {
-		return
+// CheckClient returns from when the certificate of a client expires soon, and logs a warning after that time. The warning also covers
+// clients that cannot warn themselves, such as those of the compatible APIs.
+func (c *ExpiryMonitor) CheckClient(identity string, certificate *x509.Certificate) (renewal time.Time) {
+	v, now := validityOf(certificate), time.Now()
+	if !now.Before(v.Renewal) && c.warnedClients.add(identity, now) {
+		c.log.Warn().Str("identity", identity).Time("expires", v.Expiry).Str("remedy", renewalHint).Msg("client certificate expires soon")
 	}
-	c.log.Warn().Str("identity", identity).Time("expires", v.Expiry).Str("remedy", renewalHint).Msg("client certificate expires soon")
+	return v.Renewal
 }
 
 // warnedClients is the set of identities of which the node has warned in the current interval.
@@ -53,7 +53,7 @@ func firstCAExpiry(cas []*x509.Certificate) Validity {
 	for _, ca := range cas {
 		id := issuer{string(ca.RawSubject), string(ca.RawSubjectPublicKeyInfo)}
 		if ca.NotAfter.After(longest[id].Expiry) {
-			longest[id] = ValidityOf(ca)
+			longest[id] = validityOf(ca)
 		}
 	}
 	var first Validity

@@ -41,12 +41,12 @@ func TestFirstClientCAToExpireCountsUnlessItWasIssuedAgain(t *testing.T) {
 func TestWarningsAboutClientCertificatesAreLimited(t *testing.T) {
 	var log strings.Builder
 	monitor, now := NewExpiryMonitor(nil, nil, nil, nil, zerolog.New(&log)), time.Now()
-	monitor.CheckClient("cert/new", Validity{Renewal: now.Add(time.Hour), Expiry: now.Add(2 * time.Hour)})
+	monitor.CheckClient("cert/new", &x509.Certificate{NotBefore: now, NotAfter: now.Add(time.Hour)})
 	if log.Len() != 0 {
 		t.Errorf("a new certificate logged %q, want no warning", log.String())
 	}
 	for i := range 4 * maxWarnedClients {
-		monitor.CheckClient(fmt.Sprint("cert/", i/2), Validity{Renewal: now, Expiry: now.Add(time.Hour)})
+		monitor.CheckClient(fmt.Sprint("cert/", i/2), &x509.Certificate{NotBefore: now.Add(-time.Hour), NotAfter: now.Add(time.Minute)})
 	}
 	if n := strings.Count(log.String(), `"cert/0"`); n != 1 {
 		t.Errorf("two connections of one identity caused %d warnings, want 1", n)

@@ -119,15 +119,14 @@ func (c *ExpiryMonitor) portExpiry(port *tls.Config) Validity {
 }
 
 func chainExpiry(chain []*x509.Certificate) Validity {
-	v := ValidityOf(chain[0])
+	v := validityOf(chain[0])
 	for _, c := range chain[1:] {
-		v = v.and(ValidityOf(c))
+		v = v.and(validityOf(c))
 	}
 	return v
 }
 
-// ValidityOf returns the validity of a certificate, without regard to its issuers.
-func ValidityOf(c *x509.Certificate) Validity {
+func validityOf(c *x509.Certificate) Validity {
 	return Validity{Renewal: c.NotAfter.Add(-min(maxWarningPeriod, c.NotAfter.Sub(c.NotBefore)/3)), Expiry: c.NotAfter}
 }
 
