@@ -18,12 +18,14 @@ tests:
           - exp_labels: {severity: warning, job: conch, name: compacted}
             exp_annotations: {summary: "Election compacted has no leader: check its candidates and their health checks. If it is retired, remove it with conch elections rm."}
 
-  - name: a short failover, a cell without a Raft leader, and a cell with too many elections
+  - name: a short failover, a removed election, a cell without a Raft leader, and a cell with too many elections
     interval: 1m
     input_series:
       - {series: 'conch_node_info{job="conch", instance="n1", cluster="conch"}', values: 1x20}
       - {series: 'conch_raft_has_leader{job="conch", instance="n1"}', values: 1x20}
       - {series: 'conch_election_has_leader{job="conch", instance="n1", name="primary"}', values: 1x13 0 1x5}
+      - {series: 'conch_election_has_leader{job="conch", instance="n1", name="retired"}', values: 1x2 0x2 stale}
+      - {series: 'conch_election_removed{job="conch", instance="n1", name="retired"}', values: _x6 1x2 stale}
       - {series: 'conch_raft_has_leader{job="conch", instance="n1", cell="down"}', values: 1x4 0x15}
       - {series: 'conch_election_has_leader{job="conch", instance="n1", cell="down", name="primary"}', values: 1x20}
       - {series: 'conch_raft_has_leader{job="conch", instance="n1", cell="large"}', values: 1x20}
