@@ -29,7 +29,8 @@ type jobRow struct {
 	MissedPeriods int          `json:"missed,omitempty"`
 	Pause         *jobPauseRow `json:"pause,omitempty"` // nil unless the job is paused now
 
-	State   string `json:"state"`             // the most important of the job's states
+	State   string `json:"state"`             // see [jobrecord.State]
+	Failing bool   `json:"failing,omitempty"` // the last finished run has failed, even if the job is paused or retrying
 	Overdue int    `json:"overdue,omitempty"` // the periods missed since the last run or pause, which MissedPeriods omits
 	Recent  string `json:"recent,omitempty"`  // see [jobrecord.Summary.RecentOutcomes]
 }
@@ -60,11 +61,11 @@ type jobPauseRow struct {
 
 func newJobRow(j jobindex.Job, now time.Time, overdue int) jobRow {
 	row := jobRow{Name: strings.ToValidUTF8(j.Name, "\uFFFD"), Invalid: j.Invalid != nil, Problem: j.Problem(now)}
-	row.State = jobindex.StateNames[j.States(now).Rank()]
+	row.State = j.State(now).String()
 	if row.Invalid {
 		return row
 	}
-	row.Overdue, row.Recent = overdue, j.RecentOutcomes(j.Running, overdue)
+	row.Failing, row.Overdue, row.Recent = j.IsFailing(j.Running), overdue, j.RecentOutcomes(j.Running, overdue)
 	row.EveryMillis, row.Cron, row.Zone, row.GraceMillis = j.Every.Milliseconds(), j.Cron, j.Zone, j.Grace.Milliseconds()
 	row.NextDue, row.FailedRuns, row.MissedPeriods = j.NextPeriod.UnixMilli(), j.FailedRuns(j.Running), j.MissedPeriods
 	if j.DeclaredSince.IsZero() {

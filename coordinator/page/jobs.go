@@ -3,8 +3,6 @@ package page
 import (
 	"context"
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/internal/jobindex"
@@ -41,7 +39,7 @@ type jobsState struct {
 	warnings []warnings.Warning // only in the overview
 
 	jobs    table
-	counts  map[string]int          // the jobs that match the search, by the name of a state, and under "all"
+	counts  map[string]int          // the jobs that match the search, by the name of a filter, and under "all"
 	overdue map[string]overdueCount // by name, for the rows of jobs
 	notice  string                  // says which jobs a limit has left out
 	runs    table                   // only in the view of one job
@@ -88,7 +86,7 @@ func (p *Page) updateJobs(ctx context.Context, t *tab) {
 func (s *jobsState) countProblems(all *jobindex.Snapshot) {
 	s.problems = jobProblems{IsIncomplete: all.IsIncomplete()}
 	for _, j := range all.Jobs {
-		if j.Problem(all.Now) != "" {
+		if needsAttention(&j, j.State(all.Now), all.Now) {
 			s.problems.Count++
 		}
 	}
@@ -159,57 +157,4 @@ func (s *jobsState) countOverdue(jobs []*jobindex.Job, now time.Time) {
 		counts[j.Name] = count
 	}
 	s.overdue = counts
-}
-
-// selectJobs returns the jobs that match a request's search and state, and the counts for jobsState. The order ByUrgent starts with the
-// jobs that need attention and the paused jobs. The other jobs stay in name order, so that a row does not move whenever its job runs.
-func selectJobs(s *jobindex.Snapshot, q *Request) ([]*jobindex.Job, map[string]int) {
-	words, wanted, lastRank := strings.Fields(q.search()), jobindex.ParseState(q.JobState), 0
-	if q.key().Order == ByUrgent {
-		lastRank = jobindex.Running.Rank()
-	}
-	byRank, byStates := make([][]*jobindex.Job, lastRank+1), map[jobindex.States]int{}
-	for i := range s.Jobs {
-		j := &s.Jobs[i]
-		if len(words) > 0 && !jobMatches(*j, s.Now, words) {
-			continue
-		}
-		states := j.States(s.Now)
-		byStates[states]++
-		if wanted == 0 || states&wanted != 0 {
-			rank := min(states.Rank(), lastRank)
-			byRank[rank] = append(byRank[rank], j)
-		}
-	}
-	counts := map[string]int{}
-	for states, n := range byStates {
-		counts["all"] += n
-		for _, name := range jobindex.StateNames {
-			if states&jobindex.ParseState(name) != 0 {
-				counts[name] += n
-			}
-		}
-	}
-	return slices.Concat(byRank...), counts
-}
-
-// jobMatches reports whether each word occurs in the job's name, its last host or its state. The words are in lower case.
-func jobMatches(j jobindex.Job, now time.Time, words []string) bool {
-	text := j.Name + " " + j.Problem(now)
-	if j.Invalid == nil {
-		if last := j.Last(); last != nil {
-			text += " " + last.Host
-		}
-		if j.Paused(now) {
-			text += " paused"
-		}
-		if j.IsLate(now) {
-			text += " late"
-		}
-		if j.IsFailing(j.Running) {
-			text += " failed"
-		}
-	}
-	text = strings.ToLower(text)
-	return !slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(text, word) })
 }

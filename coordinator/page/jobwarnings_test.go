@@ -92,7 +92,7 @@ func TestJobTableShowsRequestedPageOfJobsThatMatchSearch(t *testing.T) {
 		{Request{Search: "host-1", First: 500}, "100 of 600, from a/1001"},
 		{Request{Search: "A/ Failed"}, "1 of 1, from a/1199"},
 		{Request{Search: "invalid"}, "1 of 1, from b/odd"},
-		{Request{Order: "urgent", Rows: 100}, "100 of 1201, from a/1199"},
+		{Request{Order: "urgent", Rows: 100}, "100 of 1201, from b/odd"},
 		{Request{Order: "urgent", Rows: 100, First: 100}, "100 of 1201, from a/0098"},
 		{Request{JobState: "attention"}, "2 of 2, from a/1199"},
 		{Request{JobState: "ok", Search: "host-1"}, "500 of 599, from a/0001"},

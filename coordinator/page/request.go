@@ -5,9 +5,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
-	"github.com/conch-lock/conch/coordinator/internal/jobindex"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/locks"
 )
@@ -74,8 +74,8 @@ func readRequest(r io.Reader) (q Request, err error) {
 			q.View)
 	case q.Order != "" && !knownOrder:
 		return q, fmt.Errorf("unknown order %.20q: must be name, host, since, waiting, first, urgent or shard", q.Order)
-	case q.JobState != "" && jobindex.ParseState(q.JobState) == 0:
-		return q, fmt.Errorf("unknown state %.20q: must be one of %s", q.JobState, strings.Join(jobindex.StateNames[:], ", "))
+	case q.JobState != "" && !slices.Contains(jobFilterNames[:], q.JobState):
+		return q, fmt.Errorf("unknown state %.20q: must be one of %s", q.JobState, strings.Join(jobFilterNames[:], ", "))
 	case q.Rows < 1 || q.Rows > maxRows:
 		return q, fmt.Errorf("invalid number of rows %d: must be between 1 and %d", q.Rows, maxRows)
 	case q.First < 0:

@@ -16,7 +16,7 @@ func largestRecord() Record {
 			Period: Period{at, at.Add(time.Minute)}, Missed: 1 << 30, Paused: 1 << 30, Attempt: 1 << 30, Token: 1 << 63,
 			Under: escaped(512), Host: escaped(256), User: escaped(256), Started: at, Ended: &at, Exit: &exit, Called: at,
 			MovedMillis: 1 << 40, Done: true, Cron: strings.Repeat("1", 512), Zone: strings.Repeat("z", 64), GraceMillis: 1 << 34,
-			MaxAttempts: 1 << 30, Cause: CauseNotStarted, DurationMillis: 1 << 40,
+			MaxAttempts: 1 << 30, RetryDelayMillis: 1 << 35, Cause: CauseNotStarted, DurationMillis: 1 << 40,
 			replaced: &Failure{Host: escaped(256), Started: at, Exit: &exit, Cause: CauseNotStarted, Attempt: 1 << 30},
 		})
 	}

@@ -80,7 +80,7 @@ type Run struct {
 	Cron        string `json:"cron,omitempty"`
 	Zone        string `json:"tz,omitempty"`
 	GraceMillis int64  `json:"grace_ms,omitempty"`
-	// MaxAttempts is the caller's limit for Attempt, or 0. It is only displayed: each caller applies its own limit.
+	// MaxAttempts is the caller's limit for Attempt, or 0. It is only for monitoring: each caller applies its own limit.
 	MaxAttempts int `json:"max_attempts,omitempty"`
 	// Stderr is the last 2 KiB of the command's standard error, if the caller kept it. Only the newest failed run has it.
 	Stderr string `json:"stderr,omitempty"`
@@ -88,6 +88,9 @@ type Run struct {
 	// if that is unknown. Versions up to 1.3 drop these fields when they rewrite the record.
 	Cause          string `json:"cause,omitempty"`
 	DurationMillis int64  `json:"duration_ms,omitempty"`
+	// RetryDelayMillis is the caller's shortest time between two attempts, which tells monitoring when to expect the next. Versions up
+	// to 1.4 drop it, so that the job alerts earlier.
+	RetryDelayMillis int64 `json:"retry_delay_ms,omitempty"`
 
 	replaced *Failure // see ReplacedFailure
 }

@@ -48,6 +48,8 @@ type Summary struct {
 	earlierFailures int      // failed or lost runs before the last run
 	toleratedGap    int      // periods without a run that are normal for this job
 
+	hasPreviousPeriodFailed bool // the period before the last run's period ended with a failure
+
 	declaration *declaration // the active declaration, which Record omits so that its methods evaluate no declared schedule
 	outcomes    string       // see recordedOutcomes
 }
@@ -88,6 +90,7 @@ func Summarize(r Record) (s Summary, ok bool) {
 		}
 		if i < len(r.Runs)-1 && run.failed(false) {
 			s.earlierFailures++
+			s.hasPreviousPeriodFailed = i == len(r.Runs)-2
 		}
 		if IsFloating(&r) { // A floating schedule states only the shortest interval between runs, so longer gaps may be regular.
 			s.toleratedGap = max(s.toleratedGap, run.Missed)
@@ -114,7 +117,7 @@ func shortenFailure(f *Failure) *Failure {
 	if f == nil {
 		return nil
 	}
-	return &Failure{Exit: f.Exit, Cause: clonePrefix(f.Cause, maxCauseBytes), isImplied: f.isImplied}
+	return &Failure{Host: clonePrefix(f.Host, maxTextBytes), Exit: f.Exit, Cause: clonePrefix(f.Cause, maxCauseBytes), isImplied: f.isImplied}
 }
 
 // shortenNotes returns the parts of the notes that monitoring reads.

@@ -210,7 +210,7 @@ func (c *Caller) recordStart(lock Lock) (Record, Run, error) {
 		return r, run, err
 	}
 	run.Token, run.Host, run.User = lock.Token(), jobrecord.TruncateText(c.Host), jobrecord.TruncateText(c.User)
-	run.MaxAttempts = max(c.Attempts, 0)
+	run.MaxAttempts, run.RetryDelayMillis = max(c.Attempts, 0), c.RetryDelay.Milliseconds()
 	run.At(called, clock)
 	if !now.IsZero() {
 		run.Started = now.UTC()

@@ -88,11 +88,13 @@ type Record = jobrecord.Record
 //	Cron        string     // the cron expression of the run's schedule
 //	Zone        string     // the name of that schedule's time zone
 //	GraceMillis int64      // that schedule's Grace
-//	MaxAttempts int        // the caller's limit for Attempt, or 0; only for display
+//	MaxAttempts int        // the caller's limit for Attempt, or 0; only for monitoring
 //	Stderr      string     // the last 2 KiB of standard error, if the caller kept it; only in the newest failed run
 //
 //	Cause          string // why the run failed or was lost, or ""
 //	DurationMillis int64  // how long a lost run lasted, or 0 if that is unknown
+//
+//	RetryDelayMillis int64 // the caller's shortest time between two attempts; only for monitoring
 //
 // The causes are "signal", "time_limit", "stalled", "broken", "expired" and "not_started". Later versions may add others.
 //

@@ -153,6 +153,15 @@ func (c *fakeCluster) problem(job string) string {
 	return s.Problem(time.Now(), r.Last() != nil && c.holders[job] == r.Last().Token)
 }
 
+// state returns the state of a job.
+func (c *fakeCluster) state(job string) jobrecord.State {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	r, _ := c.parse(job) // problem reports an error.
+	s, _ := jobrecord.Summarize(r)
+	return s.State(time.Now(), r.Last() != nil && c.holders[job] == r.Last().Token)
+}
+
 // parse returns a copy of a job's record. It decodes each revision once, which makes long simulations several times faster.
 func (c *fakeCluster) parse(job string) (r once.Record, err error) {
 	r, ok := c.parsed[job]

@@ -15,6 +15,7 @@ import (
 //  3. A due time without a run is reported until the next run, unless it was paused.
 //  4. A failure is reported until a success, and a rejected file until its repair.
 //  5. Nothing else is reported.
+//  6. A reported job alerts, unless it is paused or its line promises another attempt. No other job alerts.
 type ledger struct {
 	cluster *fakeCluster
 	now     time.Duration
@@ -95,6 +96,7 @@ func (l *ledger) check() {
 	}
 	l.forgetOldLines()
 	l.checkFailure(problem, failedStart)
+	l.checkAlert(problem, failedStart)
 	l.checkRejection(problem)
 	l.checkDueTimes(problem, isDown, failedStart)
 }
@@ -215,6 +217,40 @@ func (l *ledger) checkFailure(problem string, failedStart time.Duration) {
 	if want := finished.hasFailed || failedStart > finished.at; isReported != want {
 		l.failf("the problem is %q, but the last finished run has failed: %t", problem, want)
 	}
+}
+
+// checkAlert applies rule 6.
+func (l *ledger) checkAlert(problem string, failedStart time.Duration) {
+	state := l.cluster.state("job")
+	isOnlyFailure := (strings.HasPrefix(problem, "failed") || strings.HasPrefix(problem, "lost")) && !strings.Contains(problem, ", and ")
+	switch {
+	case state.Alerts() == (problem != ""):
+	case state.Alerts():
+		l.failf("the state %v alerts, but the job has no problem", state)
+	case !isOnlyFailure:
+		l.failf("the state %v does not alert, but the problem is %q", state, problem)
+	case l.now > l.pausedUntil && !l.isRetryPromised(failedStart):
+		l.failf("the state is %v, but the problem is %q, and no pause or retry excuses that", state, problem)
+	}
+}
+
+// isRetryPromised reports whether a retry is running, or is at most a minute overdue.
+func (l *ledger) isRetryPromised(failedStart time.Duration) bool {
+	const maxBackoff, maxLateness = 4 * time.Second, time.Minute // The model's lines have at most three attempts.
+	last := l.lastRun()
+	if failedStart > last.at { // The ledger does not know the line of a command that could not start.
+		return l.now <= failedStart+90*time.Second+maxLateness
+	}
+	attempts := 0
+	for _, run := range l.runs {
+		if run.due == last.due {
+			attempts++
+		}
+	}
+	if last.ended == 0 {
+		return attempts <= last.line.Attempts
+	}
+	return attempts < last.line.Attempts && l.now <= last.ended+max(last.line.RetryDelay, maxBackoff)+maxLateness
 }
 
 // checkRejection applies rules 4 and 5 to rejected files.

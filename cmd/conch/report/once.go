@@ -76,6 +76,27 @@ func (j *Job) Problem() string {
 	return ""
 }
 
+// JobState is a job's state and, if that state alerts, the reason. State is empty if the record describes no job.
+type JobState struct {
+	State string `json:"state,omitempty"`
+	Alert string `json:"alert,omitempty"`
+}
+
+// State returns the job's state.
+func (j *Job) State() JobState {
+	if j.Invalid != nil {
+		return JobState{jobrecord.StateInvalid.String(), jobrecord.DescribeInvalid(j.Invalid)}
+	}
+	if s, ok := jobrecord.Summarize(j.Record); ok {
+		return j.stateOf(&s)
+	}
+	return JobState{}
+}
+
+func (j *Job) stateOf(s *jobrecord.Summary) JobState {
+	return JobState{s.State(j.Now, j.Running).String(), s.Alert(j.Now, j.Running)}
+}
+
 // describeSchedule returns a job's schedule, such as "every 24h" or "30 2 * * 1-5 (Europe/Rome)".
 func describeSchedule(s *jobrecord.Summary) string {
 	if s.Cron != "" {
@@ -140,6 +161,7 @@ func (p *Printer) Jobs(pages iter.Seq2[[]Job, error]) error {
 		Late     bool             `json:"late,omitempty"`
 		Invalid  bool             `json:"invalid,omitempty"`
 		Declared *declarationJSON `json:"declared,omitempty"`
+		JobState
 
 		schedule string // empty if the record describes no job
 	}
@@ -147,8 +169,10 @@ func (p *Printer) Jobs(pages iter.Seq2[[]Job, error]) error {
 		e := entry{Name: j.Name, EveryMillis: j.EveryMillis, Pause: j.activePause(), Problem: j.Problem(), Invalid: j.Invalid != nil}
 		summary, ok := jobrecord.Summarize(j.Record)
 		if !ok {
+			e.JobState = j.State()
 			return e
 		}
+		e.JobState = j.stateOf(&summary)
 		gap, missed := j.Missed(j.Now)
 		e.Late, e.Declared, e.schedule = summary.IsLate(j.Now), newDeclarationJSON(&summary), describeSchedule(&summary)
 		if last := j.Last(); last != nil {
@@ -210,7 +234,8 @@ func (p *Printer) Job(j Job) error {
 			Missed      int              `json:"missed"` // the number of periods missed since the newest run
 			Pause       *pauseJSON       `json:"pause,omitempty"`
 			Declared    *declarationJSON `json:"declared,omitempty"`
-		}{j.Name, j.EveryMillis, runs, j.missedBeforePause() + missed, j.activePause(), newDeclarationJSON(&summary)})
+			JobState
+		}{j.Name, j.EveryMillis, runs, j.missedBeforePause() + missed, j.activePause(), newDeclarationJSON(&summary), j.State()})
 	}
 	if !isJob {
 		return p.Line("no recorded run of %s: list the jobs with conch jobs ls", Escape(j.Name))

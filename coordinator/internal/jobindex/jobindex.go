@@ -44,6 +44,9 @@ type Job struct {
 	Running bool
 }
 
+// State returns the job's state.
+func (j *Job) State(now time.Time) jobrecord.State { return j.Summary.State(now, j.Running) }
+
 // Problem says why the job needs attention, or returns "" for a healthy job.
 func (j *Job) Problem(now time.Time) string {
 	if j.Invalid != nil {

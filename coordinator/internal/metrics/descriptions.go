@@ -86,6 +86,7 @@ var descriptions = []struct {
 	{"conch_job_crontab_rejected", "1 if a replica of conch cron cannot reload the crontab that contains the job.", []string{"name"}},
 	{"conch_job_failed_runs", "Failed or lost runs of the job in the last 50 periods.", []string{"name"}},
 	{"conch_job_missed_periods", "Periods in which the job did not run, among the last 50 up to its latest run.", []string{"name"}},
+	{"conch_job_state", "1 for the job's state; absent while the job is running, new or ok.", []string{"name", "state"}},
 	{"conch_job_record_invalid", "1 if the job's key holds no valid record, so that the job cannot run.", []string{"name"}},
 	{"conch_job_monitoring_incomplete", "1 if this scrape has not examined all jobs, so that an alert may be missing.", nil},
 	{"conch_peer_connected", "1 if the peer is connected, otherwise 0.", []string{"peer", "name"}},

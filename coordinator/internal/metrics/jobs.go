@@ -6,6 +6,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/conch-lock/conch/coordinator/internal/jobindex"
+	"github.com/conch-lock/conch/internal/jobrecord"
 )
 
 const (
@@ -24,14 +25,18 @@ func putJobs(put putFunc, s *jobindex.Snapshot) {
 	put("conch_job_monitoring_incomplete", oneIf(s.IsIncomplete()))
 	valid := 0
 	for _, j := range s.Jobs {
-		switch {
-		case !utf8.ValidString(j.Name): // Prometheus accepts only UTF-8 in labels. No client can run a job with such a name.
-		case j.Invalid != nil:
-			put("conch_job_record_invalid", 1, j.Name)
-		default:
-			valid++
-			putJob(put, j, s.Now, valid <= maxDetailedJobs)
+		if !utf8.ValidString(j.Name) { // Prometheus accepts only UTF-8 in labels. No client can run a job with such a name.
+			continue
 		}
+		if state := j.State(s.Now); state < jobrecord.StateRunning {
+			put("conch_job_state", 1, j.Name, state.String())
+		}
+		if j.Invalid != nil {
+			put("conch_job_record_invalid", 1, j.Name)
+			continue
+		}
+		valid++
+		putJob(put, j, s.Now, valid <= maxDetailedJobs)
 	}
 }
 

@@ -39,10 +39,12 @@ func TestJobsBeyondFirstThousandExportOnlyAlertSeries(t *testing.T) {
 		got = append(got, fmt.Sprintf("%s%v %.0f", name, labels, v))
 	}, s)
 	want := []string{
-		"conch_job_monitoring_incomplete[] 1", "conch_job_last_run_failed[z/failed] 1", "conch_job_late[z/late] 1",
-		"conch_job_late[z/missed] 1", "conch_job_period_seconds[z/missed] 3600",
+		"conch_job_monitoring_incomplete[] 1", "conch_job_state[z/failed failed] 1", "conch_job_last_run_failed[z/failed] 1",
+		"conch_job_state[z/late late] 1", "conch_job_late[z/late] 1",
+		"conch_job_state[z/missed late] 1", "conch_job_late[z/missed] 1", "conch_job_period_seconds[z/missed] 3600",
 		fmt.Sprint("conch_job_next_period_timestamp_seconds[z/missed] ", now.Add(-2*time.Hour).Unix()),
-		"conch_job_paused[z/paused] 1", "conch_job_record_invalid[z/invalid] 1",
+		"conch_job_state[z/paused paused] 1", "conch_job_paused[z/paused] 1",
+		"conch_job_state[z/invalid invalid] 1", "conch_job_record_invalid[z/invalid] 1",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("apart from those of the first %d jobs, the series are %q, want %q", maxDetailedJobs, got, want)

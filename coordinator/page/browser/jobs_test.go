@@ -127,8 +127,8 @@ func TestJobListSortsFiltersAndSearchesAcrossPages(t *testing.T) {
 	}
 	w.runSteps(
 		func() error { return w.runConch("once", "pause", "job/300") },
-		visitView(tab, "#/jobs"), waitForRows(tab, "zip,invoices,odd,job/300,job/000,.*"),
-		followLink(tab, "Needs attention 3"), waitForRows(tab, "zip,invoices,odd"),
+		visitView(tab, "#/jobs"), waitForRows(tab, "odd,zip,invoices,job/300,job/000,.*"),
+		followLink(tab, "Needs attention 3"), waitForRows(tab, "odd,zip,invoices"),
 		followLink(tab, "Paused 1"), waitForRows(tab, "job/300"),
 		followLink(tab, "OK 600"), waitForText(tab, "1 to 100 of 600"), followLink(tab, "Next"), waitForText(tab, "101 to 200 of 600"),
 		followLink(tab, "Never run 1"), waitForRows(tab, "invoices"), waitForText(tab, "0 6 1 * *"),

@@ -106,8 +106,8 @@ export function draw(v) {
   return html`${title}
     <p class="act summary"><span class=${stateOf(job).colour}>${stateMark(job)}${stateOf(job).word}</span>
       ${job.recent ? strip(job.recent) : nothing}${pauseButton(v, job)}<span role="status">${v.told}</span></p>
-    ${problem}${job.state === 'failed' ? lastFailure(v, list) : nothing}${keptOutput(v, list)}
-    ${job.state === 'failed' || job.state === 'late' ? rerun(v, job) : nothing}${facts(v, job)}${durationPlot(v, list)}
+    ${problem}${job.failing ? lastFailure(v, list) : nothing}${keptOutput(v, list)}
+    ${job.problem ? rerun(v, job) : nothing}${facts(v, job)}${durationPlot(v, list)}
     <h2>Runs <small>newest first</small></h2>
     ${list.length ? table(v, 'Runs', columns(v), list, runs.keys) : html`<p class="none">This job has never run.</p>`}
     ${commands(v, [

@@ -7,20 +7,23 @@ import { moment, took } from './words.js';
 const circle = 'M2 8a6 6 0 1 0 12 0A6 6 0 1 0 2 8';
 const triangle = 'M8 2l6.5 12h-13zM8 7v2m0 2.5v.1';
 
-/** The states of jobindex/state.go. @type {Record<string, { word: string, colour: string, path: string }>} */
+/** The states of jobrecord/state.go. @type {Record<string, { word: string, colour: string, path: string }>} */
 const states = {
   failed: { word: 'failed', colour: 'red', path: 'M3 3l10 10M13 3L3 13' },
+  overrun: { word: 'overrun', colour: 'amber', path: 'M4 2h8L4 14h8L4 2' },
   late: { word: 'late', colour: 'amber', path: `${circle}M8 5v3l2 2` },
+  missed: { word: 'missed', colour: 'amber', path: `${circle}M4 12l8-8` },
   invalid: { word: 'invalid', colour: 'red', path: triangle },
-  attention: { word: 'warning', colour: 'amber', path: triangle },
+  warning: { word: 'warning', colour: 'amber', path: triangle },
   paused: { word: 'paused', colour: 'quiet', path: 'M5 3v10M11 3v10' },
+  retrying: { word: 'retrying', colour: 'blue', path: 'M13 8a5 5 0 1 1-2-4M12 1v4H8' },
   running: { word: 'running', colour: 'blue', path: 'M4 3l9 5-9 5z' },
   new: { word: 'never run', colour: 'quiet', path: circle },
   ok: { word: 'OK', colour: 'green', path: 'M2 9l4 4 8-9' },
 };
 
-/** During an upgrade, a load balancer may pick an older node, which sends no state. @param {Job} job */
-export const stateOf = (job) => states[job.state ?? (job.problem ? 'attention' : 'ok')];
+/** During an upgrade, a load balancer may pick an older node, which sends no state or another one. @param {Job} job */
+export const stateOf = (job) => states[job.state ?? ''] ?? states[job.problem ? 'warning' : 'ok'];
 
 /** @param {Job} job */
 export function stateMark(job) {

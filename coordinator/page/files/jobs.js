@@ -11,8 +11,8 @@ import { pages, table } from './table.js';
 import { count, moment } from './words.js';
 
 const filterLabels = {
-  all: 'All', attention: 'Needs attention', failed: 'Failed', late: 'Late', invalid: 'Invalid', paused: 'Paused', running: 'Running',
-  new: 'Never run', ok: 'OK',
+  all: 'All', attention: 'Needs attention', failed: 'Failed', late: 'Overdue', invalid: 'Invalid', paused: 'Paused',
+  running: 'Running', new: 'Never run', ok: 'OK',
 };
 
 /** @param {View} v */

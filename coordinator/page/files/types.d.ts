@@ -48,6 +48,7 @@ export interface Look {
 export interface Job {
   name: string; invalid?: boolean; problem?: string; every?: number; at?: number; cron?: string; tz?: string; grace?: number; next?: Time;
   declared?: Time; last?: JobRun; failed?: number; missed?: number; pause?: JobPause; state?: string; overdue?: number; recent?: string;
+  failing?: boolean;
 }
 export interface JobRun {
   due: Time; started: Time; ended?: Time; result: string; failed?: boolean; host?: string; attempt?: number; attempts?: number;

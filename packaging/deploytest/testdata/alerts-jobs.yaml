@@ -88,3 +88,20 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: conch, conch_cluster: conch, name: x}
             exp_annotations: {summary: "The leaders of election x keep failing: see conch status."}
+
+  - name: a retry and a pause hold the alert of a failure back until they end
+    interval: 1m
+    input_series:
+      - {series: 'conch_node_info{job="conch", instance="n1", cluster="conch"}', values: 1x10}
+      - {series: 'conch_job_last_run_failed{job="conch", instance="n1", name="sync"}', values: 1x10}
+      - {series: 'conch_job_state{job="conch", instance="n1", name="sync", state="retrying"}', values: 1x2 stale}
+      - {series: 'conch_job_state{job="conch", instance="n1", name="sync", state="paused"}', values: _x3 1x2 stale}
+      - {series: 'conch_job_state{job="conch", instance="n1", name="sync", state="failed"}', values: _x6 1x4}
+    alert_rule_test:
+      - {alertname: ConchJobFailed, eval_time: 1m, exp_alerts: []}
+      - {alertname: ConchJobFailed, eval_time: 4m, exp_alerts: []}
+      - alertname: ConchJobFailed
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conch, conch_cluster: conch, name: sync}
+            exp_annotations: {summary: "The last run of sync failed: see conch jobs status sync."}

@@ -252,8 +252,10 @@ groups:
       - alert: ConchJobFailed
         expr: |
           max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell, name) (
-            conch_job_last_run_failed * on (job, namespace, instance) group_left (conch_cluster) instance:conch_node:info
-            or ignoring (conch_cluster) conch_job_last_run_failed
+            (
+              conch_job_last_run_failed * on (job, namespace, instance) group_left (conch_cluster) instance:conch_node:info
+              or ignoring (conch_cluster) conch_job_last_run_failed
+            ) unless on (job, namespace, instance, cell, name) conch_job_state{state=~"retrying|paused"}
           ) == 1
         labels: {severity: warning}
         annotations:
