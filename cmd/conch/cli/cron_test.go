@@ -82,3 +82,17 @@ func TestCronCheckWarnsOfMisspelledVariable(t *testing.T) {
 		t.Errorf("cron --check: got %v, want exit code 0 and the stderr %q", got, want)
 	}
 }
+
+func TestCronCheckWarnsOfTimeoutWithoutTimeLimit(t *testing.T) {
+	const warning = "conch: -:2: warning: --timeout limits only the wait for the cluster: to limit the job's run time, add --at-most\n"
+	for lines, want := range map[string]string{
+		"# conch: a --timeout 2s":                   warning,
+		"# conch: a --timeout 2s --at-most 1h":      "",
+		"CONCH_AT_MOST=1h\n# conch: a --timeout 2s": "",
+		"CONCH_TIMEOUT=2s\n# conch: a":              "",
+	} {
+		if got := checkCrontab(lines + "\n@daily true\n"); got.code != 0 || got.err != want {
+			t.Errorf("cron --check of %q: got %v, want exit code 0 and the stderr %q", lines, got, want)
+		}
+	}
+}

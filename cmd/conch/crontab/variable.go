@@ -78,7 +78,7 @@ func (p *parser) checkVariable(number int, name, value string) error {
 		p.warn(number, "the jobs get this LOGNAME, which Debian's cron ignores: remove it unless they need it")
 	case "MAILTO":
 		p.warn(number, "MAILTO has no effect: output goes to the log of conch cron; "+
-			"for failure notices, add the heartbeat job of conch cron --help")
+			"for failure notices, add the notify job of conch cron --help")
 	case "RANDOM_DELAY":
 		p.warn(number, "RANDOM_DELAY has no effect: start the command with sleep instead")
 	}

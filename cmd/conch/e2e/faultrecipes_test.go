@@ -3,21 +3,17 @@
 package e2e
 
 import (
-	"net/http"
-	"net/http/httptest"
 	"os/exec"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"testing"
 
 	"github.com/conch-lock/conch/internal/testing/docexamples"
-	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// This file tests the recipes for heartbeats and migrations with the faults that they must handle.
+// This file tests the recipe for migrations with the faults that it must handle.
 
 // markdownPage returns the page with a path such as docs/jobs.md.
 func markdownPage(t *testing.T, name string) docexamples.Page {
@@ -54,36 +50,6 @@ func (r *recipe) wantExit(cmd *exec.Cmd, want int) {
 	if got := shellStatus(cmd.ProcessState); got != want {
 		r.Fatalf("the script exited with code %d, want %d; the script is:\n%s", got, want, cmd.Args[2])
 	}
-}
-
-func TestHeartbeatRecipePingsMonitorOnlyIfJobsAreHealthy(t *testing.T) {
-	tier.Require(t, tier.CI, "starts a cluster")
-	requireShell(t)
-	programs.Require(t, "curl")
-	t.Parallel()
-	var pings atomic.Int32
-	monitor := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { pings.Add(1) }))
-	defer monitor.Close()
-	r := newRecipe(t, startCluster(t))
-	crontab := strings.Replace(exampleWith(t, "docs/jobs.md", "HEARTBEAT_URL"), "https://monitor.example.com", monitor.URL, 1)
-	r.writeExecutable("crontab", "no_proxy=127.0.0.1\n"+crontab)
-	wantHeartbeat := func(situation string, wantCode int, wantPings int32) {
-		t.Helper()
-		r.wantExit(r.startShell("conch cron crontab --run heartbeat"), wantCode)
-		if got := pings.Swap(0); got != wantPings {
-			t.Fatalf("%s: the monitor got %d calls, want %d", situation, got, wantPings)
-		}
-	}
-	wantHeartbeat("without another job", 0, 1)
-
-	r.wantExit(r.startShell("conch once backup --cron @yearly -- false"), 1)
-	wantHeartbeat("after a failed job", 1, 0)
-	wantHeartbeat("while the job stays failed", 1, 0)
-	r.waitForAll(r.startShell("conch once run backup -- true"))
-	wantHeartbeat("after the repair, and its own failed runs", 0, 1)
-
-	declareLastDueTime(t, dialCluster(t, r.cluster), "invoices", anHourAgo(), "UTC")
-	wantHeartbeat("while a job is late", 1, 0)
 }
 
 // migrationProgram records its start and its end. In between, it waits while the file block exists, and fails if the file fail exists.

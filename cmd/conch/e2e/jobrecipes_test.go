@@ -34,7 +34,7 @@ func TestDocumentedJobRecipesRun(t *testing.T) {
 			var test func(*recipe, string)
 			switch {
 			case strings.Contains(e.Text, "HEARTBEAT_URL"):
-				continue // TestHeartbeatRecipePingsMonitorOnlyIfJobsAreHealthy runs this example.
+				continue // TestNotifyRecipeSendsEachChangeOnce runs this example.
 			case e.Language == "crontab" && strings.Contains(e.Text, "# conch:"):
 				test = (*recipe).runWithConchCron
 			case e.Language == "crontab":

@@ -48,11 +48,11 @@ output is a socket or a file, they get a pipe, so that they can open /dev/stdout
 Variables apply to the lines below them, on top of the inherited environment, and are not expanded.
 SHELL (default /bin/sh) runs the commands, and CRON_TZ or TZ sets the time zone.
 
-MAILTO has no effect. For failure notices, add a job that calls a heartbeat monitor while all jobs are
-healthy. The monitor alerts you when the calls stop:
+MAILTO has no effect. For failure notices, add a job that sends a message about each job that fails, is
+late or recovers. A heartbeat monitor alerts you if that job stops working:
 
-  # conch: heartbeat
-  */5 * * * *  conch jobs ls --check >/dev/null && curl -fsS --max-time 10 "$HEARTBEAT_URL"
+  # conch: notify --at-most 50s
+  * * * * *  conch jobs notify -- mail -s 'Conch job' ops@example.com && curl -fsS -m 10 "$HEARTBEAT_URL"
 
 FILE is read again every minute and on SIGHUP. While it is invalid, the previous jobs stay in use,
 and its first job gets a warning. A running command is never stopped by an edit, and retries use the new
@@ -82,7 +82,7 @@ func (o *cronOptions) run(_ context.Context, a *app.App, args []string) error {
 	case app.IsFlagSet(a.Cmd, "max-running") && o.maxRunning < 1:
 		return app.UsageErrorf("--max-running must be at least 1, got %d; for no limit, omit the flag", o.maxRunning)
 	}
-	file := &crontabFile{KnownVariables: app.ListVariables(a.Cmd.Root()), app: a, path: args[0]}
+	file := &crontabFile{KnownVariables: app.ListVariables(a.Cmd.Root()), app: a, path: args[0], isCheck: o.check}
 	if err := file.loadFirst(); err != nil {
 		return err
 	}

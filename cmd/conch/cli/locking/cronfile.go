@@ -19,8 +19,9 @@ import (
 // crontabFile is the file of conch cron, and the jobs of its last valid version. It implements crontab.Machine.
 type crontabFile struct {
 	app.KnownVariables
-	app  *app.App
-	path string
+	app     *app.App
+	path    string
+	isCheck bool // the command is conch cron --check, which also warns of settings that may be intended
 
 	isRegular bool   // the file can be read again, unlike a pipe
 	text      string // the last valid version
@@ -144,6 +145,10 @@ func (f *crontabFile) Resolve(job *crontab.Job) error {
 	}
 	options.Name, options.Cmd = job.Name, []string{job.Shell()}
 	err := options.check(call)
+	if f.isCheck && app.IsOnCommandLine(call.Cmd, "timeout") && options.AtMost == 0 {
+		f.app.NotifyAlways("%s:%d: warning: --timeout limits only the wait for the cluster: to limit the job's run time, add --at-most",
+			f.path, job.Line)
+	}
 	options.describeJob(call.Cmd, job)
 	job.Cell = cellOfJob(f.app, call, job)
 	return err

@@ -1,0 +1,88 @@
+//go:build linux
+
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/tier"
+)
+
+func TestNotifyRecipeSendsEachChangeOnce(t *testing.T) {
+	tier.Require(t, tier.CI, "starts a cluster")
+	requireShell(t)
+	programs.Require(t, "curl")
+	programs.Require(t, "jq")
+	t.Parallel()
+	var pings atomic.Int32
+	var isChatDown atomic.Bool
+	messages := make(chan string, 100)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
+		var body struct{ Text string }
+		switch {
+		case request.URL.Path == "/ping/jobs":
+			pings.Add(1)
+		case isChatDown.Load() || json.NewDecoder(request.Body).Decode(&body) != nil:
+			w.WriteHeader(http.StatusBadGateway)
+		default:
+			messages <- body.Text
+		}
+	}))
+	defer server.Close()
+	r := newRecipe(t, startCluster(t))
+	local := strings.NewReplacer("https://monitor.example.com", server.URL, "https://chat.example.com", server.URL, "/usr/local/bin", ".")
+	r.writeExecutable("crontab", "no_proxy=127.0.0.1\n"+local.Replace(exampleWith(t, "docs/jobs.md", "HEARTBEAT_URL")))
+	r.writeExecutable("send-to-chat", exampleWith(t, "docs/jobs.md", "--data-binary"))
+	run := func(script string, wantCode int) { r.wantExit(r.startShell(script), wantCode) }
+	pass := func(situation string, want ...string) {
+		t.Helper()
+		wantCode, wantPings := 0, int32(1)
+		if isChatDown.Load() {
+			wantCode, wantPings = 1, 0
+		}
+		run("conch cron crontab --run notify", wantCode)
+		if got := pings.Swap(0); got != wantPings || len(messages) != len(want) {
+			t.Fatalf("%s: got %d heartbeats and %d messages, want %d and %q", situation, got, len(messages), wantPings, want)
+		}
+		for _, start := range want {
+			if got := <-messages; !strings.HasPrefix(got, start) {
+				t.Errorf("%s: got the message %q, want it to start with %q", situation, got, start)
+			}
+		}
+	}
+	pass("without another job")
+	run("conch once backup --cron @yearly -- sh -c 'exit 3'", 3)
+	pass("after a failure", "job backup failed with exit code 3 (host ")
+	pass("while the job stays failed")
+
+	const odd = `a "b" $(c) \d`
+	run("conch once '"+odd+"' --cron @yearly -- false", 1)
+	isChatDown.Store(true)
+	pass("while the chat is down")
+	isChatDown.Store(false)
+	pass("after a second failure", "job "+odd+" failed")
+	run("conch once run backup -- true && conch jobs pause '"+odd+"'", 0)
+	pass("after a repair and a pause", "job "+odd+" was paused", "job backup has recovered")
+
+	declareLastDueTime(t, dialCluster(t, r.cluster), "invoices", anHourAgo(), "UTC")
+	pass("while a job is late", "job invoices is late")
+	run("conch jobs rm invoices", 0)
+	pass("after a removal", "job invoices was removed")
+
+	var many []string
+	for i := range 21 {
+		if _, err := dialCluster(t, r.cluster).Put(t.Context(), fmt.Sprintf("once/broken%02d\n", i), []byte("no record")); err != nil {
+			t.Fatal(err)
+		}
+		many = append(many, fmt.Sprintf("job broken%02d  ", i))
+	}
+	pass("after many problems", many[:20]...)
+	pass("in the next pass", many[20:]...)
+}
