@@ -85,10 +85,8 @@ func (n peersAdapter) Facts() peers.Facts {
 
 // Memory implements [peers.Node]. It also resizes the budget for unread responses to the current memory limit.
 func (n peersAdapter) Memory() (needed, unread, limit uint64) {
-	needed, limit = n.s.cfg.measureMemory()
-	n.s.cfg.load.Responses.SetMemoryLimit(limit)
-	n.s.cfg.load.Responses.SetMemoryUse(needed, limit)
-	return needed, uint64(n.s.cfg.load.Responses.Used()), limit
+	u := n.s.readMemory()
+	return u.Needed, uint64(n.s.cfg.load.Responses.Used()), u.Limit
 }
 
 // Losses implements [peers.Node].

@@ -56,3 +56,11 @@ func RefuseHTTP(w http.ResponseWriter, e *api.Error) { WriteHTTPError(w, e) }
 //
 //go:fix inline
 func StartAgain(err error) bool { return NeedsRestart(err) }
+
+// MeasureSpareMemory is like [Reading.SpareMemory], but first collects garbage, unless the node has done so within the last second.
+//
+// Deprecated: Use MayGrowTo.
+func (r *Reading) MeasureSpareMemory() int {
+	u, _ := memoryMeter{r.server}.Measure()
+	return u.Spare()
+}

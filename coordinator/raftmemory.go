@@ -4,6 +4,8 @@ import (
 	"errors"
 	"io"
 	"strings"
+
+	"github.com/conch-lock/conch/internal/memorybudget"
 )
 
 // This file keeps snapshots and the Raft log within the node's memory.
@@ -26,12 +28,14 @@ func (m raftMachine) Restore(r io.Reader, index, term uint64) error {
 	return err
 }
 
-// SnapshotBytes lets the Raft group keep its log in proportion to the state: the log may use half of the result. Rejected writes
-// enter the log too, so a node that has used half of its memory limits the log to a sixteenth of that memory.
+// SnapshotBytes lets the Raft group keep its log in proportion to the state, and within the memory budget: the log may use half of the
+// result.
 func (m raftMachine) SnapshotBytes() int64 {
+	var u memorybudget.Usage
+	u.Needed, u.Limit = m.server.peers.Memory()
 	size := m.Machine().Store().SnapshotBytes()
-	if needed, limit := m.server.peers.Memory(); limit != 0 && needed >= limit/2 {
-		return min(size, int64(limit/8))
+	if maxLog := u.MaxLogBytes(); size/2 > maxLog {
+		return 2 * maxLog
 	}
 	return size
 }

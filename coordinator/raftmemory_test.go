@@ -11,6 +11,7 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/internal/admission"
 	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/internal/memorybudget"
 	"github.com/conch-lock/conch/internal/testing/testnet"
 )
 
@@ -78,15 +79,15 @@ func TestEmptyStateIsNotServedAfterSnapshotFailsToLoad(t *testing.T) {
 
 func TestMeasuredSpareMemoryExcludesSentResponses(t *testing.T) {
 	sent := weak.Make(new([1 << 20]byte))
-	s := &cellServer{}
+	s := &cellServer{cfg: cellConfig{shared: newSharedResources(), load: admission.NewLoad(1)}}
 	s.cfg.measureMemory = func() (needed, limit uint64) {
 		if sent.Value() != nil {
 			return 80 << 20, 100 << 20
 		}
 		return 20 << 20, 100 << 20
 	}
-	r := &Reading{server: s, reservation: admission.Reservation{Budget: &admission.ResponseBudget{}}}
-	r.reservation.Budget.SetMemoryUse(80<<20, 100<<20)
+	r := &Reading{server: s, reservation: admission.Reservation{Budget: &s.cfg.load.Responses}}
+	r.reservation.Budget.SetMemory(memorybudget.Usage{Needed: 80 << 20, Limit: 100 << 20})
 	if got := r.MeasureSpareMemory(); got != 60<<20 {
 		t.Errorf("MeasureSpareMemory = %d MiB, want 60 MiB", got>>20)
 	}

@@ -2,10 +2,10 @@ package coordinator
 
 import (
 	"context"
-	"runtime"
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/internal/admission"
+	"github.com/conch-lock/conch/internal/memorybudget"
 )
 
 // Reading counts the responses that one client has requested but not read yet. They count towards the node's limit on response
@@ -46,14 +46,12 @@ func (r *Reading) Add(ctx context.Context, bytes int) {
 }
 
 // SpareMemory returns how many bytes the node could spend on a response that must be held in memory whole.
-func (r *Reading) SpareMemory() int { return r.reservation.Budget.SpareMemory() }
+func (r *Reading) SpareMemory() int { return r.reservation.Budget.Memory().Spare() }
 
-// MeasureSpareMemory is like SpareMemory, but collects garbage and measures again, because the last measurement may miss recent
-// writes, or include responses that have been sent since. That is slow, so call it only for a response that may not fit.
-func (r *Reading) MeasureSpareMemory() int {
-	runtime.GC()
-	r.reservation.Budget.SetMemoryUse(r.server.cfg.measureMemory())
-	return r.SpareMemory()
+// MayGrowTo reports whether the node has the memory for a response that must be held in memory whole, and that has grown to size bytes.
+// Otherwise it returns the limit in bytes. It may wait a second for a garbage collection.
+func (r *Reading) MayGrowTo(ctx context.Context, size int) (ok bool, limit int) {
+	return r.reservation.MayGrowTo(ctx, size, memoryMeter{r.server})
 }
 
 // Bytes returns the number of bytes that are counted.
@@ -64,3 +62,25 @@ func (r *Reading) Read(bytes int) { r.reservation.Release(bytes) }
 
 // End records that the client has read all responses or is gone. It may be called more than once.
 func (r *Reading) End() { r.Read(r.Bytes()) }
+
+// memoryMeter implements [admission.MemoryMeter] with the garbage collector that the cells of a node share.
+type memoryMeter struct{ s *cellServer }
+
+// Measure implements [admission.MemoryMeter].
+func (m memoryMeter) Measure() (u memorybudget.Usage, current bool) {
+	current = m.s.cfg.shared.gc.Collect()
+	return m.s.readMemory(), current
+}
+
+// AwaitMeasurement implements [admission.MemoryMeter].
+func (m memoryMeter) AwaitMeasurement(ctx context.Context) memorybudget.Usage {
+	m.s.cfg.shared.gc.Await(ctx)
+	return m.s.readMemory()
+}
+
+// readMemory returns the node's memory use as of the last garbage collection, and passes it on to the budget for responses.
+func (s *cellServer) readMemory() (u memorybudget.Usage) {
+	u.Needed, u.Limit = s.cfg.measureMemory()
+	s.cfg.load.Responses.SetMemory(u)
+	return u
+}

@@ -10,9 +10,18 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conch-lock/conch/api"
+)
+
+// Size limits for a Range request without a key limit. The cell returns such a range in pages, but etcd clients expect the whole
+// range in one response.
+const (
+	maxResponseBytes = 64 << 20 // total size of the key-value pairs in one response
+	maxPageBytes     = 2 << 20  // size of one page from the cell
 )
 
 // Range reads keys.
@@ -45,7 +54,7 @@ func (k *kvServer) readRange(ctx context.Context, q *api.RangeRequest) (*pb.Rang
 }
 
 // collectPages builds the response for a range that spans several pages. It keeps the key-value pairs in encoded form, to save
-// memory. It fails if they exceed the rangeLimit.
+// memory. It fails if they exceed maxResponseBytes or the node's spare memory.
 func (k *kvServer) collectPages(ctx context.Context, q *api.RangeRequest, first *api.RangeResponse, resp *pb.RangeResponse) error {
 	o := pendingResponseFrom(ctx)
 	o.reservation.End() // release the first page, which is read again below
@@ -61,11 +70,12 @@ func (k *kvServer) collectPages(ctx context.Context, q *api.RangeRequest, first 
 	keysOnly := q.GetKeysOnly()
 	q.KeysOnly = keysOnly && order != api.Order_ORDER_VALUE
 	resp.Kvs, resp.More = nil, false
-	limit := rangeLimit{spare: o.reservation.SpareMemory(), measure: o.reservation.MeasureSpareMemory}
+	size := 0
 	var list []*mvccpb.KeyValue
 	err := k.forEachPage(ctx, q, func(page *api.RangeResponse) error {
-		if err := limit.add(page.SizeVT()); err != nil {
-			return err
+		size += page.SizeVT()
+		if ok, limit := o.reservation.MayGrowTo(ctx, size); !ok || size > maxResponseBytes {
+			return rangeTooLargeError(limit)
 		}
 		if sorted {
 			list = append(list, toEtcdKeyValues(page.GetKvs())...)
@@ -98,6 +108,17 @@ func (k *kvServer) collectPages(ctx context.Context, q *api.RangeRequest, first 
 		list = list[n:]
 	}
 	return nil
+}
+
+// rangeTooLargeError rejects a range that does not fit into one response, on a node that has memory for spareBytes.
+func rangeTooLargeError(spareBytes int) error {
+	reason := ""
+	if spareBytes < maxResponseBytes {
+		reason = ", for which this node has memory"
+	}
+	return status.Errorf(codes.ResourceExhausted,
+		"conch: the range exceeds the response limit of %d MiB%s: set a limit, and read it in pages",
+		min(spareBytes, maxResponseBytes)>>20, reason)
 }
 
 // pinToRevision returns a copy of q for reading further pages. If q has no revision, the copy reads at the given revision.

@@ -8,6 +8,8 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/internal/memorybudget"
 	"github.com/conch-lock/conch/raftnode"
 )
 
@@ -95,17 +97,12 @@ type memoryMonitor struct {
 
 // memoryUse is a node's memory use in bytes, as sent in its status reports.
 type memoryUse struct {
-	neededBytes uint64
-	limit       uint64 // 0 if there is no limit
-	stopGrowth  bool   // the node is near its limit, and this cell must stop growing
+	memorybudget.Usage
+	stopGrowth bool // the node is near its limit, and this cell must stop growing
 }
 
 const (
 	memoryCheckInterval = time.Second
-	// A node is low on memory from memoryHighPercent of its limit on, and recovers below memoryRecoveredPercent. At the limit
-	// itself, the node spends half of its CPU time on garbage collection.
-	memoryHighPercent      = 85
-	memoryRecoveredPercent = 75
 	// memoryReportMaxAge is how long a node counts as low on memory after its last report.
 	memoryReportMaxAge = 10 * time.Second
 	// forcedGCInterval is how often a node that is low on memory forces a garbage collection, unless its state shrinks.
@@ -137,13 +134,9 @@ func (m *memoryMonitor) tick(now time.Duration) {
 func (m *memoryMonitor) measure(now time.Duration, collected bool) {
 	u, wasLow := &m.localMemory, m.lowOnMemory
 	var unread uint64
-	u.neededBytes, unread, u.limit = m.cfg.Node.Memory()
-	threshold := u.limit/100*memoryHighPercent - m.deleteReserve(u.limit)
-	if wasLow {
-		threshold = u.limit / 100 * memoryRecoveredPercent
-	}
-	needed := u.neededBytes - min(u.neededBytes, unread)
-	short := u.limit != 0 && needed >= threshold
+	u.Needed, unread, u.Limit = m.cfg.Node.Memory()
+	own := u.Without(unread)
+	short := own.IsShort(wasLow, min(m.machine().Store().Len(store.Keys), store.MaxDeleted))
 	shrunk := m.measuredBytes <= m.lastGCBytes-significantBytes && now-m.lastGCAt >= shrunkGCInterval
 	if short && !collected && (!wasLow || shrunk || now-m.lastGCAt >= forcedGCInterval) {
 		m.lastGCAt, m.lastGCBytes = now, m.measuredBytes
@@ -156,12 +149,12 @@ func (m *memoryMonitor) measure(now time.Duration, collected bool) {
 	if !short {
 		m.shares.endShortage()
 	}
-	if needed < u.limit/100*memoryRecoveredPercent {
+	if u.Limit != 0 && own.Pressure() < memorybudget.High {
 		m.shares.sample(now, m.cellSizes)
 	}
-	u.stopGrowth = short && m.shares.mustStop(m.cfg.CellName, m.cellSizes(), needed, u.limit)
+	u.stopGrowth = short && m.shares.mustStop(m.cfg.CellName, m.cellSizes(), own)
 	if short && !wasLow {
-		m.log.Warn("this node is low on memory", "needed_bytes", u.neededBytes, "limit_bytes", u.limit)
+		m.log.Warn("this node is low on memory", "needed_bytes", u.Needed, "limit_bytes", u.Limit)
 	}
 }
 
@@ -177,7 +170,7 @@ func (m *memoryMonitor) cellSizes() cellSizes {
 func (m *memoryMonitor) lowMemoryNode(reclaimable uint64) (name string) {
 	for _, member := range m.group.Status().Members {
 		u := m.memoryOf(member.ID)
-		recovers := reclaimable > 0 && u.neededBytes < min(u.limit, u.limit/100*memoryRecoveredPercent+reclaimable)
+		recovers := reclaimable > 0 && u.Pressure() < memorybudget.Exhausted && !u.Without(reclaimable).IsShort(true, 0)
 		short := u.stopGrowth && !recovers
 		if short && (name == "" || member.Name == m.machine().Short()) {
 			name = member.Name
@@ -211,5 +204,5 @@ func (m *memoryMonitor) logChange() {
 
 // Memory returns this node's last measured memory use in bytes, and its limit, or 0 if there is no limit.
 func (p *Peers) Memory() (needed, limit uint64) {
-	return p.localMemory.neededBytes, p.localMemory.limit
+	return p.localMemory.Needed, p.localMemory.Limit
 }

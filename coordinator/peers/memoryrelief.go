@@ -7,6 +7,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/internal/memorybudget"
 )
 
 // This file handles the cases in which stopping a cell's growth is not enough.
@@ -42,22 +43,8 @@ func (m *memoryMonitor) finishCompaction() (reclaimable uint64) {
 	return 0
 }
 
-const (
-	// largePutBytes is the total size of values from which the puts of a transaction count as large.
-	largePutBytes = 16 << 10
-	// memoryThrottlePercent is the percentage of a member's limit from which even the large puts of sessions stay out of the log.
-	memoryThrottlePercent = 90
-	// deleteBytesPerKey is the memory that deleting a key needs for a moment: its event, and a copy of the event for watches.
-	deleteBytesPerKey = 320
-	// maxDeleteReservePercent keeps the start of a shortage above memoryRecoveredPercent.
-	maxDeleteReservePercent = 8
-)
-
-// deleteReserve returns the memory that a node with this limit keeps free for the largest possible delete.
-func (m *memoryMonitor) deleteReserve(limit uint64) uint64 {
-	keys := min(m.machine().Store().Len(store.Keys), store.MaxDeleted)
-	return min(keys*deleteBytesPerKey, limit/100*maxDeleteReservePercent)
-}
+// largePutBytes is the total size of values from which the puts of a transaction count as large.
+const largePutBytes = 16 << 10
 
 // checkTxn rejects a transaction for which a member lacks the memory, before it is proposed:
 //
@@ -72,10 +59,10 @@ func (m *memoryMonitor) checkTxn(t *machine.Txn) *api.Error {
 	}
 	for _, member := range m.group.Status().Members {
 		switch u := m.memoryOf(member.ID); {
-		case copies && u.limit != 0 && u.neededBytes+2*kept > u.limit:
+		case copies && !u.Fits(2*kept):
 			return rejectTxn(t, fmt.Sprintf("the transaction rewrites %d MiB of existing values, for which node %s lacks the memory: "+
 				"write one key at a time, or give the nodes more memory", kept>>20, member.Name))
-		case large && u.stopGrowth && (t.Session == 0 || u.neededBytes >= u.limit/100*memoryThrottlePercent):
+		case large && u.stopGrowth && (t.Session == 0 || u.Pressure() >= memorybudget.Critical):
 			return rejectTxn(t, fmt.Sprintf("node %s is close to its memory limit: writes that add data are rejected until memory is "+
 				"available. Give the nodes more memory, or delete keys or end sessions and then run conch kv compact", member.Name))
 		}

@@ -4,17 +4,12 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/conch-lock/conch/internal/memorybudget"
 )
 
-const (
-	// memoryCriticalPercent is the percentage of the memory limit from which cells that did not cause a shortage are limited, too.
-	memoryCriticalPercent = 90
-	// reservePercent is the percentage of the memory limit that the data of those cells may still grow by, all together. Data
-	// needs up to 2.5 times its size, so the reserve fills the memory between memoryCriticalPercent and the limit.
-	reservePercent = 4
-	// baselineInterval is how often the sizes of the cells are sampled while the node has enough memory.
-	baselineInterval = 2 * time.Second
-)
+// baselineInterval is how often the sizes of the cells are sampled while the node has enough memory.
+const baselineInterval = 2 * time.Second
 
 // cellSizes has the data size of each cell on a node, in bytes.
 type cellSizes = map[string]uint64
@@ -23,7 +18,7 @@ type cellSizes = map[string]uint64
 //
 //  1. The cells that caused the shortage stop at once. They are the cells that grew most since the node last had enough memory,
 //     or the largest cell if none grew much.
-//  2. From memoryCriticalPercent on, any other cell stops once it has used its equal share of the reserve.
+//  2. From [memorybudget.Critical] on, any other cell stops once it has used its equal share of the reserve.
 //  3. At the limit, all cells stop if the other cells have used the whole reserve. Stopping a cell takes a moment, so many cells
 //     could otherwise overrun their shares one after another.
 type memoryShares struct {
@@ -47,12 +42,12 @@ func (s *memoryShares) sample(now time.Duration, sizes func() cellSizes) {
 func (s *memoryShares) endShortage() { s.atShortage, s.causes = nil, nil }
 
 // mustStop reports whether a cell must stop growing on a node that is low on memory.
-func (s *memoryShares) mustStop(cell string, sizes cellSizes, needed, limit uint64) bool {
+func (s *memoryShares) mustStop(cell string, sizes cellSizes, u memorybudget.Usage) bool {
 	if len(sizes) <= 1 {
 		return true
 	}
 	names := slices.Sorted(maps.Keys(sizes))
-	reserve := limit / 100 * reservePercent
+	reserve := u.CellReserve()
 	share := reserve / uint64(len(names))
 	if s.atShortage == nil {
 		s.atShortage, s.causes = sizes, s.findCauses(names, sizes, share)
@@ -66,8 +61,8 @@ func (s *memoryShares) mustStop(cell string, sizes cellSizes, needed, limit uint
 			reserveUsed += growth(s.atShortage, sizes, name)
 		}
 	}
-	return (needed >= limit/100*memoryCriticalPercent && growth(s.atShortage, sizes, cell) > share) ||
-		(needed >= limit && reserveUsed > reserve)
+	return (u.Pressure() >= memorybudget.Critical && growth(s.atShortage, sizes, cell) > share) ||
+		(u.Pressure() >= memorybudget.Exhausted && reserveUsed > reserve)
 }
 
 // findCauses returns the cells that grew by more than share, and by at least a quarter as much as the cell that grew most.

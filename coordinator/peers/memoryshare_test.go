@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/conch-lock/conch/internal/memorybudget"
 )
 
 // The memory limit is 10,000, so the reserve is 400, and each of the four cells has a share of 100.
@@ -48,7 +50,7 @@ func TestLowMemoryBlocksWritesOfGrowingCellsFirst(t *testing.T) {
 				shares.sample(baselineInterval, func() cellSizes { return sizes })
 			}
 			stopped := slices.DeleteFunc(slices.Sorted(maps.Keys(sizes)), func(cell string) bool {
-				return !shares.mustStop(cell, sizes, step.needed, 10000)
+				return !shares.mustStop(cell, sizes, memorybudget.Usage{Needed: step.needed, Limit: 10000})
 			})
 			if got := strings.Join(stopped, " "); got != step.stopped {
 				t.Errorf("%s, step %d: writes are blocked in the cells %q, want %q", name, i+1, got, step.stopped)

@@ -87,8 +87,8 @@ func (n *statusReport) appendEncoded(b []byte) []byte {
 	b = record.AppendBool(b, n.healthy)
 	b = record.AppendString(b, n.state)
 	b = record.AppendUint(b, n.wallMillis)
-	b = record.AppendUint(b, n.memory.neededBytes)
-	b = record.AppendUint(b, n.memory.limit)
+	b = record.AppendUint(b, n.memory.Needed)
+	b = record.AppendUint(b, n.memory.Limit)
 	b = record.AppendBool(b, n.memory.stopGrowth)
 	b = record.AppendUint(b, n.diskBytes)
 	b = record.AppendUint(b, n.diskFreeBytes)
@@ -149,7 +149,7 @@ func readReport(r *record.Reader) (n statusReport, ok bool) {
 		n.healthy, n.state, n.wallMillis = r.Bool(), r.String(), r.Uint()
 	}
 	if r.Len() > 0 {
-		n.memory = memoryUse{neededBytes: r.Uint(), limit: r.Uint(), stopGrowth: r.Bool()}
+		n.memory.Needed, n.memory.Limit, n.memory.stopGrowth = r.Uint(), r.Uint(), r.Bool()
 	}
 	if r.Len() > 0 {
 		n.diskBytes, n.diskFreeBytes, n.leaderSinceMillis = r.Uint(), r.Uint(), int64(r.Uint())

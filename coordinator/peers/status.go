@@ -63,7 +63,7 @@ func (ns *clusterView) nodeStatus(m raftnode.Member) *api.NodeStatus {
 	r.Endpoint, r.Version, r.Term, r.Applied = n.endpoint, n.version, n.term, n.applied
 	r.Level, r.CertificateExpiresUnixMs = ns.supportedLevel(m.ID), n.certExpiryMillis
 	r.CertificateRenewalUnixMs = ns.certificateRenewal(n)
-	r.MemoryBytes, r.MemoryLimitBytes = n.memory.neededBytes, n.memory.limit
+	r.MemoryBytes, r.MemoryLimitBytes = n.memory.Needed, n.memory.Limit
 	r.DiskBytes, r.DiskFreeBytes, r.Doors = n.diskBytes, n.diskFreeBytes, n.frontends
 	r.PlainText = n.plainText
 	age := ns.now() - n.receivedAt

@@ -21,6 +21,7 @@ var direction = []struct {
 	{"internal/ordered", nil, "every package may import it"},
 	{"internal/shellcmd", nil, "every package may import it"},
 	{"internal/slowlink", nil, "every package may import it"},
+	{"internal/memorybudget", nil, "every package may import it"},
 	{"internal/caughtup", nil, "a frontend marks a request, and the server reads the mark"},
 	{"internal/pagetimer", nil, "the command line starts the timer, and the client resets it"},
 	{"internal/shardplan", nil, "servers and clients share the names and the plan of sharded elections"},
@@ -168,7 +169,7 @@ const releasedPath = module + "/chaos/released"
 // pure are the packages that must give the same outputs for the same inputs on
 // every node, today and at every replay of the log.
 var pure = []string{
-	"bounds", "internal/health", "internal/ordered", "internal/shellcmd", "internal/slowlink",
+	"bounds", "internal/health", "internal/memorybudget", "internal/ordered", "internal/shellcmd", "internal/slowlink",
 	"record", "sessions", "locks", "elections", "rights", "rights/accesstoken",
 	"coordinator/store", "coordinator/machine", "coordinator/cell",
 	"coordinator/refusal", "coordinator/service", "coordinator/peers", "coordinator/watch", "coordinator/fleet", "etcd/watching",
@@ -329,7 +330,7 @@ func TestEmbeddedNodeAndClientDoNotLinkPgx(t *testing.T) {
 	}
 }
 
-var importableByAll = []string{"bounds", "internal/ordered", "internal/shellcmd", "internal/slowlink"}
+var importableByAll = []string{"bounds", "internal/memorybudget", "internal/ordered", "internal/shellcmd", "internal/slowlink"}
 
 // forbidden says why the package at path, below the module, may not import a
 // package; empty: it may.

@@ -1,21 +1,15 @@
 package admission
 
 import (
-	"cmp"
-	"math"
 	"sync"
 	"time"
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/internal/memorybudget"
 )
 
-// Limits of the memory for all responses that clients have not read yet.
 const (
-	memoryDivisor = 8 // the budget is an eighth of the memory limit
-	minBudget     = 32 << 20
-	maxBudget     = 512 << 20
-	minSpare      = 8 << 20 // fits into the margin between the runtime's limit and the cgroup's
 	// SmallResponse is the size up to which a response is not counted, because the kernel accepts it at once.
 	SmallResponse = 64 << 10
 	// budgetWaitTimeout is how long a request waits for response memory.
@@ -29,9 +23,8 @@ const (
 // each. A further tenant then finds free memory at once, and no tenant has to give memory back.
 type ResponseBudget struct {
 	mu       sync.Mutex
-	size     int64 // bytes; 0 means maxBudget, for a node without a memory limit
+	memory   memorybudget.Usage // the last measurement of the node, which sizes the budget
 	used     int64
-	spare    int64            // see SpareMemory; 0 for a node without a memory limit
 	byTenant map[string]int64 // bytes in use
 	waiting  []*budgetWaiter  // in the order of service
 }
@@ -44,36 +37,19 @@ type budgetWaiter struct {
 	done   func(ok bool) // called once, on any goroutine
 }
 
-// SetMemoryLimit sizes the budget for a node with this memory limit in bytes. 0 means that the node has no limit.
-func (b *ResponseBudget) SetMemoryLimit(memory uint64) {
+// SetMemory records a measurement of the node's memory. The memory use includes the responses.
+func (b *ResponseBudget) SetMemory(u memorybudget.Usage) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.size = 0
-	if memory != 0 {
-		b.size = int64(min(max(memory/memoryDivisor, minBudget), maxBudget))
-	}
+	b.memory = u
 }
 
-// SetMemoryUse records the node's memory use, which includes its responses, and its limit. A limit of 0 means none.
-func (b *ResponseBudget) SetMemoryUse(needed, limit uint64) {
+// Memory returns the last measurement of the node's memory.
+func (b *ResponseBudget) Memory() memorybudget.Usage {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.spare = 0
-	if limit != 0 {
-		// The measurement may be older than the responses, so it is not reduced by their size. A quarter is left for garbage.
-		b.spare = max(minSpare, (int64(limit)-int64(needed))/4*3)
-	}
+	return b.memory
 }
-
-// SpareMemory returns how many bytes the node could spend on a response that must be held in memory whole.
-func (b *ResponseBudget) SpareMemory() int {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return int(min(cmp.Or(b.spare, math.MaxInt32), math.MaxInt32))
-}
-
-// limitLocked returns the size of the budget in bytes.
-func (b *ResponseBudget) limitLocked() int64 { return cmp.Or(b.size, maxBudget) }
 
 // Used returns the bytes that are reserved or wait to be read.
 func (b *ResponseBudget) Used() int64 {
@@ -85,7 +61,8 @@ func (b *ResponseBudget) Used() int64 {
 // fitsLocked reports whether a tenant may use so many more bytes. A response larger than the whole budget fits into an empty
 // budget.
 func (b *ResponseBudget) fitsLocked(tenant string, bytes int64) bool {
-	return min(bytes, b.limitLocked())+b.byTenant[tenant] <= b.limitLocked()-b.used
+	limit := b.memory.MaxResponseBytes()
+	return min(bytes, limit)+b.byTenant[tenant] <= limit-b.used
 }
 
 // isFull reports whether not even a new tenant would get memory.

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/conch-lock/conch/internal/memorybudget"
 	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
@@ -17,7 +18,7 @@ func TestEachTenantReservesAtMostHalfOfFreeResponseMemory(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const answer = 1 << 20
 		var u ResponseBudget
-		u.SetMemoryLimit(memoryDivisor * 64 * answer)
+		u.SetMemory(memorybudget.Usage{Limit: 8 * 64 * answer}) // Responses get an eighth.
 		var served []string
 		var mu sync.Mutex
 		ask := func(tenant string) {

@@ -15,7 +15,7 @@ func TestExhaustedResponseBudgetDisconnectsClientsWithLargeQueues(t *testing.T) 
 	response := func(size int) *api.Response {
 		return &api.Response{Result: &api.Response_Range{Range: &api.RangeResponse{Kvs: []*api.KeyValue{{Value: make([]byte, size)}}}}}
 	}
-	const others = maxBudget - 600<<10
+	others := all.Memory().MaxResponseBytes() - 600<<10
 	all.add("others", others)
 	me := func() string { return "me" }
 	a, b := NewOutbox(8<<20, all, me), NewOutbox(8<<20, all, me)

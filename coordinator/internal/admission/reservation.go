@@ -12,6 +12,8 @@ import (
 type Reservation struct {
 	Budget *ResponseBudget
 
+	growth growthLimit // owned by the goroutine that builds the response
+
 	mu       sync.Mutex
 	tenant   string // empty until the first bytes are counted
 	bytes    int64  // all bytes that are counted in Budget

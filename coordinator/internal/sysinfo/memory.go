@@ -2,10 +2,7 @@ package sysinfo
 
 import (
 	"math"
-	"runtime"
 	"runtime/metrics"
-	"sync"
-	"time"
 )
 
 // ProcessMemory returns the memory that this process uses, excluding garbage, and the memory limit of the Go runtime, in bytes.
@@ -26,21 +23,4 @@ func ProcessMemory() (needed, limit uint64) {
 		needed -= heap.Value.Uint64()
 	}
 	return needed, limit
-}
-
-// GarbageCollector runs the garbage collector on behalf of the cells of a node.
-type GarbageCollector struct {
-	mu      sync.Mutex
-	lastRun time.Time
-}
-
-// Collect runs the garbage collector, unless a run for another cell ended less than a second before this call.
-func (c *GarbageCollector) Collect() {
-	called := time.Now()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if called.Sub(c.lastRun) >= time.Second {
-		runtime.GC()
-		c.lastRun = time.Now()
-	}
 }

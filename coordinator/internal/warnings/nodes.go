@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/memorybudget"
 	"github.com/conch-lock/conch/internal/shellcmd"
 )
 
@@ -16,8 +17,6 @@ const (
 	fullPercent = 90
 	// ampleDiskBytes is enough free space at any usage: more than a node needs for a state of the default quota.
 	ampleDiskBytes = 5 << 30
-	// lowMemoryPercent is the share of its memory limit at which a node stops the growth of cells.
-	lowMemoryPercent = 85
 )
 
 // ForNodes returns the warnings about the members of a cell, their disks and memory, and the storage quota.
@@ -62,8 +61,8 @@ func ForNodes(s *api.StatusResponse, nowMillis int64) (list []Warning) {
 		list = append(list, Warning{Kind: "memory", Name: node})
 	}
 	for _, n := range s.GetNodes() { // another cell may have caused the shortage
-		limit := n.GetMemoryLimitBytes()
-		if n.GetState() != "" && limit != 0 && n.GetMemoryBytes() >= limit/100*lowMemoryPercent {
+		memory := memorybudget.Usage{Needed: n.GetMemoryBytes(), Limit: n.GetMemoryLimitBytes()}
+		if n.GetState() != "" && memory.Pressure() >= memorybudget.Short {
 			text := n.GetName() + " is LOW ON MEMORY: the cells that filled it reject requests that add data; see conch cells ls"
 			list = appendOnce(list, Warning{Kind: "memory", Name: n.GetName(), Text: text})
 		}
