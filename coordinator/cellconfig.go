@@ -67,6 +67,8 @@ type cellConfig struct {
 	// connected reports whether the connection to another node is ready.
 	connected func(raftnode.NodeID) bool
 	disk      *sysinfo.DiskMonitor
+	// connections returns the number of the node's client connections. It is nil in tests without a node.
+	connections func() int
 	// measureMemory returns the memory use and the memory limit of the process, in bytes.
 	measureMemory func() (needed, limit uint64)
 	shared        *sharedResources     // nil gives the cell its own resources

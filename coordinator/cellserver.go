@@ -78,6 +78,7 @@ type cellServer struct {
 	state               atomic.Value // holds a peers.State
 	stale               atomic.Bool  // see [service.StaleAfter]
 	stats               cellStats
+	history             historyMemory
 	prover              writeProver
 }
 
@@ -140,6 +141,7 @@ func newCellServer(cfg cellConfig) *cellServer {
 		Now:            l.Now,
 		Wall:           wall,
 		CellSizes:      sizes,
+		Connections:    cfg.connections,
 		ProvenReplicas: provenReplicas,
 		Damage:         s.damageOf,
 		Node:           peersAdapter{s},
@@ -155,28 +157,29 @@ func newCellServer(cfg cellConfig) *cellServer {
 	counters := cfg.counters
 	s.planner = &runPlanner{background: cfg.background, logPanic: l.LogPanic}
 	s.service = service.New(service.Config{
-		Cell:         s.cell,
-		CellName:     cfg.cellName,
-		NodeName:     cfg.Name,
-		Version:      cfg.Version,
-		Now:          l.Now,
-		Wall:         wall,
-		WatchStall:   cfg.WatchStall,
-		CrowdedStay:  cfg.timeSlice,
-		Questions:    cfg.maxRecheckBurst,
-		Node:         serviceAdapter{s},
-		Secrets:      s.passwords,
-		Peers:        s.peers,
-		Cells:        others,
-		Platform:     cfg.platform,
-		Denials:      s.auth.Denials(),
-		Log:          logAdapter{&s.log},
-		PlanRun:      s.planner.plan,
-		StaleChanged: s.stale.Store,
-		CountClients: func() int { return int(cfg.load.RemoteStreams.Load()) },
-		Delivered:    func(events int) { counters.WatchEvents.Add(float64(events)) },
-		Lagging:      counters.LaggingWatches.Inc,
-		Beyond:       counters.CountQuotaExceeded,
+		Cell:            s.cell,
+		CellName:        cfg.cellName,
+		NodeName:        cfg.Name,
+		Version:         cfg.Version,
+		Now:             l.Now,
+		Wall:            wall,
+		WatchStall:      cfg.WatchStall,
+		CrowdedStay:     cfg.timeSlice,
+		Questions:       cfg.maxRecheckBurst,
+		Node:            serviceAdapter{s},
+		Secrets:         s.passwords,
+		Peers:           s.peers,
+		Cells:           others,
+		Platform:        cfg.platform,
+		Denials:         s.auth.Denials(),
+		Log:             logAdapter{&s.log},
+		PlanRun:         s.planner.plan,
+		ExplainShortage: s.peers.ExplainShortage,
+		StaleChanged:    s.stale.Store,
+		CountClients:    func() int { return int(cfg.load.RemoteStreams.Load()) },
+		Delivered:       func(events int) { counters.WatchEvents.Add(float64(events)) },
+		Lagging:         counters.LaggingWatches.Inc,
+		Beyond:          counters.CountQuotaExceeded,
 	})
 	l.Cell, l.Service = s.cell, s.service
 	s.cell.Machine().ObserveLocks(func(at locks.Step, c *locks.Claim, why locks.EndReason) {

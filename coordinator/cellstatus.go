@@ -36,6 +36,7 @@ func (s *cellServer) publishStats() {
 	f.locks.Store(uint64(m.Locks().Locked()))
 	f.dataBytes.Store(uint64(m.Store().Bytes()))
 	f.quotaBytes.Store(uint64(m.Store().Settings().QuotaBytes))
+	s.history.publish(m)
 	if d := m.Directory(); f.directory.Load() != d {
 		f.directory.Store(d)
 		f.adminResets.Store(m.Adopted())
@@ -143,11 +144,12 @@ func (s *cellServer) metricsSource() *metrics.Cell {
 		Stats: func() metrics.CellStats {
 			needed, limit := s.peers.Memory()
 			return metrics.CellStats{
-				Service:      s.service.Stats(),
-				MemoryNeeded: needed,
-				MemoryLimit:  limit,
-				Pending:      s.cell.Pending(),
-				Proposals:    s.proposedEntries,
+				Service:          s.service.Stats(),
+				MemoryNeeded:     needed,
+				MemoryLimit:      limit,
+				Pending:          s.cell.Pending(),
+				Proposals:        s.proposedEntries,
+				EarlyCompactions: s.history.earlyCompactions,
 			}
 		},
 	}

@@ -81,6 +81,16 @@ func (s *Server) serveClientPort(l *clientport.Listener) {
 	}
 }
 
+// countConnections returns the number of connections to the client port, which is 0 until the port is open.
+func (s *Server) countConnections() int {
+	select {
+	case <-s.listening:
+		return s.listener.Stats().Connections
+	default:
+		return 0
+	}
+}
+
 // maxSocketConnections limits the connections to the Unix socket in the data directory.
 const maxSocketConnections = 64
 

@@ -58,6 +58,9 @@ func TestPutsAreRejectedWhileFollowerIsLowOnMemory(t *testing.T) {
 		if s := status(); s.GetShortOfMemory() != name {
 			t.Errorf("the status names %q as low on memory, want %q", s.GetShortOfMemory(), name)
 		}
+		if e := putInCell(t, c.nodes[c.waitForLeader()], DefaultCell); !strings.Contains(e.GetMessage(), "Largest consumers: ") {
+			t.Errorf("a put got the error %v, want it to name the largest consumers of memory", e)
+		}
 		eventually(t, "the node to be read-only", func() bool { return stateOf(t, a, name).GetState() == string(peers.ReadOnly) })
 		a.mustCall(&api.Request{
 			Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Delete{Delete: &api.DeleteOp{Key: []byte("k")}}}}}},

@@ -19,6 +19,7 @@ func (s *Server) metricsSource() metrics.Node {
 			return metrics.NodeStats{
 				RequestsInFlight: requests, BytesInFlight: bytes, Damage: s.damage.own.Findings(),
 				ClientPort: s.listener.Stats(), Peers: s.transport.Stats().Peers,
+				IdleEvictions:   s.relief.evictions.Load(),
 				DroppedLogLines: s.logWriter.Dropped(), CertificateExpiry: s.certificates.Expiries(),
 			}
 		},

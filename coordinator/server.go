@@ -53,6 +53,7 @@ type Server struct {
 	disk         sysinfo.DiskMonitor
 	damage       nodeDamage
 	files        fileBudget
+	relief       *memoryRelief
 	// onOSFileSystem is false if Config.FS has replaced the file system of the operating system.
 	onOSFileSystem bool
 
@@ -130,6 +131,7 @@ func (s *Server) start() error {
 	s.listener = clientport.Listen(s.cfg.ClientListener, port)
 	close(s.listening)
 	s.files.setConnections = s.listener.SetMaxConnections
+	s.relief = s.newMemoryRelief()
 	s.metrics.RegisterNode(s.metricsSource())
 	s.http = s.newHTTPServer()
 	s.cellManager.start()
@@ -144,6 +146,7 @@ func (s *Server) start() error {
 	s.tasks.Go(s.warnLoopbackPeer)
 	s.tasks.Go(s.defaultCell.resetAdministrator)
 	s.tasks.Go(func(ctx context.Context) { s.disk.Run(ctx, s.cfg.DataDir) })
+	s.tasks.Go(func(ctx context.Context) { s.relief.run(ctx, s.hostNow) })
 	go s.stopOnGroupFailure() // ends with the Raft group, which stopComponents waits for
 	s.log.Info().Str("client", s.cfg.AdvertiseClient).Str("peer", s.PeerAddress()).Str("data_dir", s.cfg.DataDir).
 		Str("version", s.cfg.Version).Msg("node started")
@@ -227,6 +230,7 @@ func (s *Server) startDefaultCell() error {
 		connectionLosses:  s.transport.Losses,
 		connected:         s.transport.Connected,
 		disk:              &s.disk,
+		connections:       s.countConnections,
 		measureMemory:     sysinfo.ProcessMemory,
 		shared:            newSharedResources(),
 		certificates:      s.certificates,

@@ -73,8 +73,12 @@ func (c *Conn) BeginUse(u *Use) (done func()) {
 }
 
 // MarkInUseFor marks the connection as in use for the given duration, because the client needs it to send its next keep-alive.
+// It never shortens an earlier mark, which may belong to a session with a longer TTL.
 func (c *Conn) MarkInUseFor(within time.Duration) {
-	c.neededUntil.Store(time.Now().Add(within).UnixNano())
+	until := time.Now().Add(within).UnixNano()
+	c.usesMu.Lock()
+	defer c.usesMu.Unlock()
+	c.neededUntil.Store(max(until, c.neededUntil.Load()))
 }
 
 func (c *Conn) lastRequestTime() time.Time { return time.Unix(0, c.lastRequestAt.Load()) }

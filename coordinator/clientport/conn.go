@@ -37,6 +37,7 @@ type Conn struct {
 	slot          slotState // guarded by listener.mu
 	plain         bool      // the connection counts as a plain client; guarded by listener.mu
 	admitted      atomic.Bool
+	openedAt      int64        // in Unix nanoseconds
 	lastRequestAt atomic.Int64 // when the client sent its last request, in Unix nanoseconds
 	neededUntil   atomic.Int64 // until when the client needs the connection for keep-alives, in Unix nanoseconds
 

@@ -9,5 +9,5 @@
 //  4. That server authenticates a request, and then asks for a connection slot with [Conn.AcquireSlot].
 //
 // At the connection limit, idle connections are evicted first; see connLimiter. At the memory limit, the connection whose last
-// large message is the oldest is closed; see inboundBudget.
+// large message is the oldest is closed; see inboundBudget. A node that needs memory calls [Listener.EvictIdle].
 package clientport

@@ -119,6 +119,7 @@ func (l *Listener) startConn(raw net.Conn) {
 		inbound:         l.inbound,
 		maxPendingBytes: maxUncountedBytes,
 		listener:        l,
+		openedAt:        time.Now().UnixNano(),
 	}
 	c.initSender()
 	l.mu.Lock()

@@ -53,12 +53,13 @@ func (p *connLimiter) resize(maxConns int, now time.Time) (victims []*Conn, ok b
 	return victims, true
 }
 
-// idleConns returns the idle connections outside the reserved slots, in the order of their last requests.
+// idleConns returns the idle connections outside the reserved slots, in the order of their last requests. A connection
+// without a request counts from when it was opened.
 func (p *connLimiter) idleConns(now time.Time) (idle []*Conn) {
 	lastRequestAt := map[*Conn]int64{} // a copy, because the times change while the list is sorted
 	for c := range p.conns {
-		if !c.slot.reserved && c.evictionCost(now) == Idle {
-			idle, lastRequestAt[c] = append(idle, c), c.lastRequestAt.Load()
+		if c.isEvictableIdle(now) {
+			idle, lastRequestAt[c] = append(idle, c), max(c.lastRequestAt.Load(), c.openedAt)
 		}
 	}
 	slices.SortFunc(idle, func(a, b *Conn) int { return cmp.Compare(lastRequestAt[a], lastRequestAt[b]) })

@@ -98,7 +98,8 @@ type memoryMonitor struct {
 // memoryUse is a node's memory use in bytes, as sent in its status reports.
 type memoryUse struct {
 	memorybudget.Usage
-	stopGrowth bool // the node is near its limit, and this cell must stop growing
+	stopGrowth bool            // the node is near its limit, and this cell must stop growing
+	consumers  memoryConsumers // travels in a message of its own
 }
 
 const (
@@ -153,16 +154,20 @@ func (m *memoryMonitor) measure(now time.Duration, collected bool) {
 		m.shares.sample(now, m.cellSizes)
 	}
 	u.stopGrowth = short && m.shares.mustStop(m.cfg.CellName, m.cellSizes(), own)
+	if u.stopGrowth {
+		u.consumers = m.localConsumers()
+		u.consumers.receivedAt = now
+	}
 	if short && !wasLow {
 		m.log.Warn("this node is low on memory", "needed_bytes", u.Needed, "limit_bytes", u.Limit)
 	}
 }
 
-func (m *memoryMonitor) cellSizes() cellSizes {
-	if m.cfg.CellSizes == nil {
+func (ns *clusterView) cellSizes() cellSizes {
+	if ns.cfg.CellSizes == nil {
 		return nil
 	}
-	return m.cfg.CellSizes()
+	return ns.cfg.CellSizes()
 }
 
 // lowMemoryNode returns the name of a member that is low on memory, or "". It prefers the member because of which growth is

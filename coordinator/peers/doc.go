@@ -3,7 +3,8 @@
 //
 //   - Every node reports its status to all others four times a second (reports.go). The reports determine the status of the cell
 //     (status.go), the health of this node (health.go), and whether there is enough disk space and memory (capacity.go).
-//     Learners get each other's reports through the leader (relay.go).
+//     Learners get each other's reports through the leader (relay.go). A node that is low on memory adds what takes its memory
+//     (memoryconsumers.go).
 //   - A node with a zone sends a label with each report (zones.go), and a leader outside the leader zone transfers leadership
 //     to a voter inside that zone (leaderzone.go), unless that voter has more broken links (links.go) or keeps losing the leadership
 //     (leaderchanges.go).

@@ -63,8 +63,7 @@ func (m *memoryMonitor) checkTxn(t *machine.Txn) *api.Error {
 			return rejectTxn(t, fmt.Sprintf("the transaction rewrites %d MiB of existing values, for which node %s lacks the memory: "+
 				"write one key at a time, or give the nodes more memory", kept>>20, member.Name))
 		case large && u.stopGrowth && (t.Session == 0 || u.Pressure() >= memorybudget.Critical):
-			return rejectTxn(t, fmt.Sprintf("node %s is close to its memory limit: writes that add data are rejected until memory is "+
-				"available. Give the nodes more memory, or delete keys or end sessions and then run conch kv compact", member.Name))
+			return rejectTxn(t, m.explainShortage(member.Name))
 		}
 	}
 	return nil

@@ -2,6 +2,7 @@ package peers
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/conch-lock/conch/api"
@@ -98,6 +99,22 @@ func TestTransactionThatDoesNotFitIntoFollowerIsNotProposed(t *testing.T) {
 		}
 		if e := c.nodes[0].Refuses(x.txn); e.GetCode() != x.want {
 			t.Errorf("%s beside %d MiB: got %v, want %v", x.name, x.otherMiB, e, x.want)
+		}
+	}
+}
+
+func TestEveryNodeNamesWhatTakesMemoryOfFollower(t *testing.T) {
+	c, follower := newLimitedTrio(t)
+	follower.n.cfg.Connections = func() int { return 1024 }
+	follower.n.cfg.CellSizes = func() map[string]uint64 { return map[string]uint64{"": 15 << 20, "billing": 5 << 20} }
+	follower.otherMiB = 72
+	if code := c.submitAndSettle(putOf("a", 1)); code != machine.OK {
+		t.Fatalf("a put before the shortage got %v, want OK", code)
+	}
+	const want = "1024 client connections (about 48.0 MiB), keys (15.0 MiB of data), other cells (5.0 MiB of data)"
+	for _, n := range c.nodes {
+		if got := n.ExplainShortage(n.machine().Short()); !strings.Contains(got, want) {
+			t.Errorf("the message of %s is %q, want it to contain %q", n.cfg.Self.Name, got, want)
 		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // Config configures Peers. All fields are required, except Exposed, Settings, Doors, Replicas, ProvenReplicas, CellSizes,
-// Damage and Site.
+// Connections, Damage and Site.
 type Config struct {
 	Cell     *cell.Cell
 	CellName string
@@ -29,6 +29,8 @@ type Config struct {
 	ProvenReplicas func() []*api.CellReplica
 	// CellSizes returns the data size of each cell on this node, in bytes. If CellSizes is nil, this cell is the only cell.
 	CellSizes func() map[string]uint64
+	// Connections returns the number of the node's client connections.
+	Connections func() int
 	// Damage returns what the node of a member has found wrong with its own files. It is optional.
 	Damage func(raftnode.NodeID) []*api.NodeDamage
 	// Connected reports whether the connection to another node is ready. It is optional.
@@ -167,17 +169,18 @@ func (p *Peers) Join(g Group) { p.group = g }
 
 // The kinds of messages between nodes. The kind is a message's first byte. Package damage uses 0xc0.
 const (
-	messageReport         byte = iota + 0x80 // the sender's status report
-	messageHash                              // a state hash that the sender computed
-	messageResendHash                        // requests a state hash again
-	messageTransfer                          // requests a leadership transfer from the leader
-	messageTransferFailed                    // reports that a leadership transfer failed
-	messageChangeRequest                     // requests a membership change from the leader
-	messageChangeResponse                    // the result of a membership change
-	messageSurveyRequest                     // requests the status of the receiver's replicas of all cells
-	messageSurveyResponse                    // the status of the sender's replicas of all cells
-	messageRelay                             // the reports of all learners, from the leader
-	messageZoneLabel                         // the sender's zone and silent voters; it precedes each status report
+	messageReport          byte = iota + 0x80 // the sender's status report
+	messageHash                               // a state hash that the sender computed
+	messageResendHash                         // requests a state hash again
+	messageTransfer                           // requests a leadership transfer from the leader
+	messageTransferFailed                     // reports that a leadership transfer failed
+	messageChangeRequest                      // requests a membership change from the leader
+	messageChangeResponse                     // the result of a membership change
+	messageSurveyRequest                      // requests the status of the receiver's replicas of all cells
+	messageSurveyResponse                     // the status of the sender's replicas of all cells
+	messageRelay                              // the reports of all learners, from the leader
+	messageZoneLabel                          // the sender's zone and silent voters; it precedes each status report
+	messageMemoryConsumers                    // what takes the sender's memory; it follows each status report during a shortage
 )
 
 // IsPeerMessage reports whether a message from another node is for [Peers.Receive] instead of package cell.
@@ -193,6 +196,8 @@ func (p *Peers) Receive(from raftnode.NodeID, payload []byte) {
 		p.clusterView.handleReport(from, r)
 	case messageZoneLabel:
 		p.clusterView.handleLabelMessage(from, r)
+	case messageMemoryConsumers:
+		p.clusterView.handleConsumers(from, r)
 	case messageRelay:
 		p.clusterView.handleRelayedReports(r)
 	case messageHash:

@@ -193,7 +193,7 @@ func (ns *clusterView) storeReport(from raftnode.NodeID, n statusReport, age tim
 			time.Millisecond + age
 	}
 	old := ns.reports[from]
-	n.countedAt = n.receivedAt
+	n.countedAt, n.memory.consumers = n.receivedAt, old.memory.consumers
 	if ns.mayPrecedeLoss(from, old, n) {
 		n.connLosses, n.countedAt = old.connLosses, old.countedAt
 	}
@@ -269,7 +269,7 @@ func (ns *clusterView) sendReport(now time.Duration, all bool) {
 	if ns.graceEndsAt == 0 && len(members) > 0 {
 		ns.graceEndsAt = now + startupGracePeriod
 	}
-	label := ns.labelMessage()
+	label, consumers := ns.labelMessage(), ns.consumersMessage()
 	for _, m := range members {
 		if m.ID == ns.self || (!all && ns.servedByRelay(m)) {
 			continue
@@ -278,6 +278,9 @@ func (ns *clusterView) sendReport(now time.Duration, all bool) {
 			ns.group.Send(m.ID, label)
 		}
 		ns.group.Send(m.ID, b) // the next report replaces a lost report
+		if consumers != nil {
+			ns.group.Send(m.ID, consumers)
+		}
 	}
 }
 

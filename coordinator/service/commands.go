@@ -97,6 +97,9 @@ func (s *Service) finishRejection(c *Call, p *machine.Reply, e *api.Error) *api.
 	if p.Code == machine.Deadlock {
 		describeDeadlock(e, p, s.authorizer.visibleLockFilter(c))
 	}
+	if p.Code == machine.NoSpace && p.Key != "" && s.cfg.ExplainShortage != nil {
+		e.Message = s.cfg.ExplainShortage(p.Key)
+	}
 	if p.Resource != 0 {
 		s.cfg.Beyond(p.Key, p.Resource)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/internal/memorybudget"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
 )
@@ -113,7 +114,7 @@ func replyError(m *machine.Machine, p *machine.Reply) *api.Error {
 	case machine.NoSpace:
 		switch {
 		case p.Key != "":
-			e.Message = lowMemoryMessage(p.Key)
+			e.Message = memorybudget.Shortage{Node: p.Key}.Message()
 		case p.Limit != 0: // a reply cached below feature level 3 has a message but no numbers
 			e.Message = quotaExhaustedMessage(m, p.Number, p.Limit)
 		}
@@ -242,9 +243,3 @@ func quotaExhaustedMessage(m *machine.Machine, used, quota uint64) string {
 }
 
 func formatMiB(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }
-
-// lowMemoryMessage returns the error message of a cell that rejects writes because a node is low on memory.
-func lowMemoryMessage(node string) string {
-	return fmt.Sprintf("node %s is close to its memory limit: writes that add data are rejected until memory is available. Give the "+
-		"nodes more memory, or delete keys or end sessions and then run conch kv compact", node)
-}

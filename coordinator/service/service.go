@@ -12,7 +12,8 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// Config holds the dependencies and settings of a Service. All fields are required except Cells, Platform, StaleChanged and PlanRun.
+// Config holds the dependencies and settings of a Service. All fields are required except Cells, Platform, StaleChanged, PlanRun and
+// ExplainShortage.
 type Config struct {
 	Cell     *cell.Cell
 	CellName string
@@ -36,6 +37,8 @@ type Config struct {
 	Secrets  Secrets
 	Denials  Denials
 	Log      Log
+	// ExplainShortage returns the error message for a request that is rejected because the named node is low on memory.
+	ExplainShortage func(node string) string
 	// StaleChanged is called when the node becomes stale, and when it is up to date again. See [StaleAfter].
 	StaleChanged func(stale bool)
 	// CountClients returns how many clients, of all cells, would reconnect if the node died. If it is nil, the service counts its

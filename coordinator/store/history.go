@@ -25,6 +25,7 @@ type history struct {
 	closedChunks      []chunkInfo // in ascending order, with contiguous revisions
 	truncatedMillis   *int64      // wall-clock time of the oldest revision if some of its events were dropped; otherwise nil
 	closedBytes       int64       // total size of the closed chunks
+	storedEnd         int64       // the storedOffset of the next closed chunk
 	openFirstRevision uint64      // first revision of the open chunk, even while the chunk is empty
 	openParts         chunkParts  // the finished parts of the open chunk; empty except within a large revision
 	openChunk         []byte      // the encoded events of the chunk being filled, after openParts
@@ -39,7 +40,8 @@ type chunkInfo struct {
 	firstRevision uint64 // first revision in the chunk
 	millis        int64  // wall-clock time of the chunk's last revision
 	bytes         int64
-	compressed    bool // the chunk was compressed when it was closed or restored
+	compressed    bool  // the chunk was compressed when it was closed or restored
+	storedOffset  int64 // the stored size of all chunks that this process has closed or restored before this chunk
 }
 
 // Revision returns the revision of the newest change, or 1 if the store has never changed.
@@ -70,8 +72,15 @@ func (h *history) resetOpenChunk(first uint64) {
 // openBytes returns the size of the open chunk.
 func (h *history) openBytes() int { return h.openParts.bytes + len(h.openChunk) }
 
-// addClosedChunk appends a chunk to the list of closed chunks.
-func (h *history) addClosedChunk(m chunkInfo) {
+// addClosedChunk appends a chunk to the list of closed chunks. head is the stored form of the chunk's first part, which is
+// the whole chunk if it is compressed.
+func (h *history) addClosedChunk(m chunkInfo, head string) {
+	storedBytes := m.bytes
+	m.compressed, m.storedOffset = isCompressed(head), h.storedEnd
+	if m.compressed {
+		storedBytes = int64(len(head))
+	}
+	h.storedEnd += storedBytes
 	h.closedChunks = append(h.closedChunks, m)
 	h.closedBytes += m.bytes
 }
@@ -110,8 +119,8 @@ func (h *history) openText() string {
 // closeChunk stores the open chunk as a history row, and starts a new open chunk.
 func (h *history) closeChunk() {
 	h.rows.resize(-h.openBytes())
-	compressed := h.rows.putChunk(chunkKey(h.openFirstRevision), h.openParts, h.openChunk)
-	h.addClosedChunk(chunkInfo{h.openFirstRevision, h.openLastMillis, int64(h.openBytes()), compressed})
+	head := h.rows.putChunk(chunkKey(h.openFirstRevision), h.openParts, h.openChunk)
+	h.addClosedChunk(chunkInfo{firstRevision: h.openFirstRevision, millis: h.openLastMillis, bytes: int64(h.openBytes())}, head)
 	h.resetOpenChunk(h.revision + 1)
 	if cap(h.openChunk) > 4*chunkBytes {
 		h.openChunk = nil // release the buffer after an unusually large revision

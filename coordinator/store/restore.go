@@ -213,7 +213,7 @@ func (l *loader) loadChunk(key, value string, tail chunkParts) error {
 	}
 	l.s.insertChunk(key, value, tail)
 	l.s.resize(len(key) + size + rowOverhead)
-	l.s.history.addClosedChunk(chunkInfo{first, l.millis, int64(size), isCompressed(value)})
+	l.s.history.addClosedChunk(chunkInfo{firstRevision: first, millis: l.millis, bytes: int64(size)}, value)
 	return nil
 }
 

@@ -236,10 +236,10 @@ func (r *rows) buildIndexes() {
 	}
 }
 
-// putChunk stores a closed history chunk, which consists of parts followed by plain. It keeps no reference to plain.
-func (r *rows) putChunk(key string, parts chunkParts, plain []byte) (compressed bool) {
+// putChunk stores a closed history chunk, which consists of parts followed by plain. It keeps no reference to plain, and returns
+// the stored form of the first part.
+func (r *rows) putChunk(key string, parts chunkParts, plain []byte) (stored string) {
 	r.resize(len(key) + parts.bytes + len(plain) + rowOverhead)
-	var stored string
 	if parts.bytes > 0 {
 		parts.push(string(plain))
 		stored = parts.pop()
@@ -251,7 +251,7 @@ func (r *rows) putChunk(key string, parts chunkParts, plain []byte) (compressed 
 	}
 	r.insertChunk(key, stored, parts)
 	r.engine.flush()
-	return isCompressed(stored)
+	return stored
 }
 
 func (r *rows) dropChunk(key string) { r.resize(-len(key) - r.removeChunk(key) - rowOverhead) }

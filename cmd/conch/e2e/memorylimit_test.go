@@ -25,7 +25,8 @@ import (
 const smallNodeMiB = 256
 
 // TestRequestsFitIntoMemoryOfFullNodes fills three nodes of 256 MiB until they reject writes, and reports the peak memory of the
-// most expensive operations. The rows build on each other. Deleted values stay in the history, so the nodes stay full until the last row.
+// most expensive operations. The rows build on each other. A full node soon compacts deleted values away, so the rows that read
+// them follow their delete, and the nodes are filled again before later rows.
 func TestRequestsFitIntoMemoryOfFullNodes(t *testing.T) {
 	tier.Require(t, tier.Release, "writes hundreds of megabytes")
 	if runtime.GOOS != "linux" {
@@ -45,10 +46,11 @@ func TestRequestsFitIntoMemoryOfFullNodes(t *testing.T) {
 				{"large read, etcd", f.readWithEtcd},
 				{"delete with previous values", f.deleteWithPrev},
 				{"delete, watched", f.deleteWatched},
-				{"delete, etcd", f.deleteWithEtcd},
-				{"end of a session, watched", f.endSession},
 				{"reads of deleted keys", func() { f.readRange(f.filledRevision) }},
 				{"watch of the history, etcd", f.watchWithEtcd},
+				{"delete, etcd", f.deleteWithEtcd},
+				{"end of a session, watched", f.endSession},
+				{"refill", f.fillUp},
 				{"backup", func() { f.conch("snapshot", "save", filepath.Join(t.TempDir(), "backup")) }},
 				{"restart", f.restart},
 				{"compaction, then writes", f.compactAndWrite},
@@ -77,7 +79,7 @@ type fullCluster struct {
 
 	valueBytes     int
 	keys           map[string]int // the number of keys written under each prefix
-	filledRevision uint64         // the revision before the first delete
+	filledRevision uint64         // the revision before the last watched delete
 }
 
 func newFullCluster(t *testing.T, valueBytes int) *fullCluster {
@@ -207,7 +209,6 @@ func (f *fullCluster) fillUp() {
 	}
 	s, err := f.client.Status(f.ctx)
 	must(f.t, err)
-	f.filledRevision = s.Revision
 	f.t.Logf("full with a state of %d MiB, and the keys %v", s.StateBytes>>20, f.keys)
 }
 
@@ -262,6 +263,9 @@ func (f *fullCluster) deleteWithPrev() {
 
 // whileWatching runs remove, and checks that two watches get the previous value of every key under a prefix.
 func (f *fullCluster) whileWatching(prefix string, remove func()) {
+	s, err := f.client.Status(f.ctx)
+	must(f.t, err)
+	f.filledRevision = s.Revision
 	var watchers sync.WaitGroup
 	defer watchers.Wait()
 	for range 2 {
@@ -288,6 +292,7 @@ func (f *fullCluster) deleteWatched() {
 }
 
 func (f *fullCluster) endSession() {
+	f.fillUp()
 	f.whileWatching("owned/", func() { f.conch("sessions", "end", fmt.Sprint(f.session.ID()), "--reason=test") })
 }
 

@@ -36,6 +36,7 @@ type CellStats struct {
 	MemoryNeeded, MemoryLimit uint64 // in bytes
 	Pending                   int    // commands from this node that have not been applied
 	Proposals                 uint64
+	EarlyCompactions          uint64 // requested by this node to free memory
 }
 
 // Replica is the source of the metrics for this node's replica of a named cell. The default cell is reported separately.
@@ -109,6 +110,7 @@ func (c *Cell) readLoopValues(m *machine.Machine) map[string]float64 {
 		"conch_revision":                            float64(m.Store().Revision()),
 		"conch_compacted_revision":                  float64(m.Store().Compacted()),
 		"conch_records_examined_total":              float64(m.Store().Examined()),
+		"conch_early_compactions_total":             float64(s.EarlyCompactions),
 		"conch_state_bytes":                         float64(m.Store().Bytes()),
 		"conch_quota_bytes":                         float64(m.Store().Settings().QuotaBytes),
 		"conch_memory_needed_bytes":                 float64(s.MemoryNeeded),

@@ -1,0 +1,41 @@
+package clientport
+
+import (
+	"net"
+	"testing"
+	"time"
+)
+
+func TestEvictIdleClosesLongestIdleConnectionsAndSparesHolders(t *testing.T) {
+	l := &Listener{limiter: newConnLimiter(100), inbound: newInboundBudget(1<<20, time.Second)}
+	conns := map[string]*Conn{}
+	open := func(name string, age time.Duration) *Conn {
+		raw, client := net.Pipe()
+		t.Cleanup(func() { _ = client.Close() })
+		c := &Conn{Conn: raw, raw: raw, listener: l, inbound: l.inbound, openedAt: time.Now().Add(-age).UnixNano()}
+		l.limiter.add(c)
+		conns[name] = c
+		return c
+	}
+	open("with a call", 9*time.Hour).BeginUse(&Use{})
+	open("with a held lock", 9*time.Hour).BeginUse(&Use{Weight: func() EvictionCost { return Holds }})
+	twoLeases := open("with a long and a short lease", 9*time.Hour)
+	twoLeases.MarkInUseFor(time.Hour)
+	twoLeases.MarkInUseFor(0)
+	open("with a recent request", 9*time.Hour).Asked(time.Now())
+	open("new", 0)
+	open("leaked", 2*time.Hour).Asked(time.Now().Add(-time.Hour))
+	open("silent", time.Hour)
+
+	if got := l.IdleConnections(); got != 4 {
+		t.Errorf("%d connections are idle, want 4", got)
+	}
+	if got := l.EvictIdle(2); got != 2 {
+		t.Errorf("EvictIdle(2) closed %d connections, want 2", got)
+	}
+	for name, c := range conns {
+		if got, want := c.closed.Load(), name == "leaked" || name == "silent"; got != want {
+			t.Errorf("the connection %q has closed = %t, want %t", name, got, want)
+		}
+	}
+}

@@ -1,0 +1,54 @@
+package coordinator
+
+import (
+	"testing"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/memorybudget"
+	"github.com/conch-lock/conch/internal/testing/testnet"
+)
+
+// growHistory rewrites a key of a cell, which adds 256 KiB to the history each time.
+func growHistory(t *testing.T, s *Server, cell string, mib int) {
+	t.Helper()
+	put := &api.PutOp{Key: []byte("k"), Value: make([]byte, 128<<10)}
+	for range 4 * mib {
+		if _, e := callInCell(t, s, cell, &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Put{Put: put}}}}); e != nil {
+			t.Fatalf("a put in the cell %s failed: %v", cell, e)
+		}
+	}
+}
+
+// TestFollowerThatNeedsMemoryHasLargestHistoryCompactedOnce checks that only the cell with the large history loses any, and that a
+// measurement which still includes the dropped history causes no second compaction.
+func TestFollowerThatNeedsMemoryHasLargestHistoryCompactedOnce(t *testing.T) {
+	testnet.Run(t, func(t *testing.T) {
+		c := newTestCluster(t, 3, nil)
+		leader, follower := c.nodes[c.waitForLeader()], c.nodes[c.anyFollower()]
+		createCells(t, leader, "small")
+		growHistory(t, follower, "small", 2)
+		growHistory(t, follower, DefaultCell, 6)
+		relief, history := follower.newMemoryRelief(), &follower.defaultCell.history
+		measured := memorybudget.Usage{Needed: 29 << 20, Limit: 40 << 20} // 3 MiB above the target
+		relief.measure = func() (memorybudget.Usage, uint64) { return measured, 1 }
+		before := history.totalBytes.Load()
+
+		eventually(t, "the follower's history to shrink by 3 MiB", func() bool {
+			relief.step()
+			return history.totalBytes.Load() < before-(11<<20)/4
+		})
+		relief.step()
+		growHistory(t, follower, "small", 1) // gives a second compaction time to be applied
+		if got := leader.defaultCell.history.retainedBytes.Load(); got < before-3<<20 || got > before-2<<20 {
+			t.Errorf("the leader retains %d of %d bytes of history, want about 3 MiB less", got, before)
+		}
+		if got := follower.cells.lookup("small").compacted.Load(); got != 0 {
+			t.Errorf("the cell small is compacted to revision %d, want it to keep its history", got)
+		}
+		var count uint64
+		follower.defaultCell.loop.Do(t.Context(), func() { count = history.earlyCompactions })
+		if count != 1 {
+			t.Errorf("the follower has counted %d early compactions, want 1", count)
+		}
+	})
+}

@@ -1,0 +1,73 @@
+package memorybudget
+
+import (
+	"slices"
+	"time"
+)
+
+// Estimates of memory that the runtime cannot attribute. An error only changes how many steps a node needs, because each garbage
+// collection measures the result.
+const (
+	// ConnectionBytes is the memory of a client connection: its buffers and goroutines.
+	ConnectionBytes = 48 << 10
+	// ReleasedRecordBytes is the memory of the record of a free lock or election, which stays until its last change is compacted.
+	ReleasedRecordBytes = 320
+)
+
+const (
+	// reliefTargetPercent is the use to which a node returns from Tight. The distance keeps the steps few and large.
+	reliefTargetPercent = 65
+	// minReliefPercent is the smallest step that is worth taking.
+	minReliefPercent = 1
+	// The consumers together keep 1/floorDivisor of the budget, and none is reduced below minFloorBytes. Watches and paged reads need
+	// recent history, and a new connection is idle until its first request.
+	floorDivisor  = 16
+	minFloorBytes = 1 << 20
+
+	// LargeChangeRetention is how long the history keeps a single change that exceeds the ceiling, such as a large delete. The floor
+	// cannot protect the watchers of such a change, and without a time limit the deleted values would never give way.
+	LargeChangeRetention = time.Minute
+)
+
+// Ceiling decides whether a node frees memory. sizes has the bytes of each consumer that can give way: the history of a cell, or
+// the idle connections. If ok is true, each consumer that is larger than the ceiling must shrink to it. The largest consumers thus give
+// way first, and small ones lose nothing.
+//
+// ok is false below [Tight], and if the node has a shortage that shrinking all consumers to the floor would not end.
+func (u Usage) Ceiling(sizes []uint64) (ceiling uint64, ok bool) {
+	if u.Pressure() < Tight {
+		return 0, false
+	}
+	total := bytesAbove(sizes, 0)
+	floor := max(levelThatFrees(sizes, total-min(total, u.Limit/floorDivisor)), minFloorBytes)
+	reclaimable := bytesAbove(sizes, floor)
+	if reclaimable < u.percent(minReliefPercent) {
+		return 0, false
+	}
+	if u.Pressure() >= Short && u.Without(reclaimable).IsShort(true, 0) {
+		return 0, false
+	}
+	return max(levelThatFrees(sizes, u.Needed-u.percent(reliefTargetPercent)), floor), true
+}
+
+// bytesAbove returns how many bytes are freed if all sizes are limited to level.
+func bytesAbove(sizes []uint64, level uint64) (sum uint64) {
+	for _, size := range sizes {
+		sum += size - min(size, level)
+	}
+	return sum
+}
+
+// levelThatFrees is the inverse of bytesAbove. It returns 0 if the sizes add up to less than bytes.
+func levelThatFrees(sizes []uint64, bytes uint64) uint64 {
+	sorted := slices.Sorted(slices.Values(sizes))
+	var sum uint64 // of the sizes from index i on
+	for i, size := range slices.Backward(sorted) {
+		sum += size
+		level := (sum - min(sum, bytes)) / uint64(len(sorted)-i)
+		if i == 0 || level >= sorted[i-1] {
+			return level
+		}
+	}
+	return 0
+}
