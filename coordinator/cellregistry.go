@@ -12,11 +12,11 @@ import (
 	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/coordinator/fleet"
 	"github.com/conch-lock/conch/coordinator/internal/datadir"
-	"github.com/conch-lock/conch/coordinator/internal/sysinfo"
 	"github.com/conch-lock/conch/coordinator/internal/taskgroup"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/peers"
 	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/internal/physicalmemory"
 	"github.com/conch-lock/conch/raftnode"
 )
 
@@ -172,7 +172,7 @@ const maxFailureTextBytes = 400
 // replicaReports describes all replicas on this node, for a survey of the cluster.
 func (cs *cellRegistry) replicaReports() []*api.CellReplica {
 	list := []*api.CellReplica{cs.defaultCell.replicaReport()}
-	list[0].MachineMemoryBytes = sysinfo.PhysicalMemory()
+	list[0].MachineMemoryBytes = physicalmemory.Bytes()
 	for _, r := range cs.replicas() {
 		x := &api.CellReplica{
 			Node:    cs.defaultCell.cfg.Name,

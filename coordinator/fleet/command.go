@@ -10,6 +10,7 @@ import (
 	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/internal/memorybudget"
 	"github.com/conch-lock/conch/raftnode"
 )
 
@@ -238,7 +239,7 @@ func (k Cluster) drainedAmong(names []string) []string {
 // nodes in current, which already host the cell. If on is empty, it checks the voters of the default cell.
 func (k Cluster) checkQuotaFits(on, current []string, quota uint64, force bool) *api.Error {
 	for _, n := range k.Nodes {
-		name, limit := n.GetName(), n.GetMemoryLimitBytes()
+		name, limit := n.GetName(), k.configuredMemoryLimit(n)
 		if force || limit == 0 || slices.Contains(current, name) || (!slices.Contains(on, name) && (len(on) > 0 || n.GetLearner())) {
 			continue
 		}
@@ -255,7 +256,7 @@ func CheckQuotaIncrease(k Cluster, cell string, quota uint64) *api.Error {
 	for _, n := range k.Nodes {
 		cells := k.cellsOnNode(n.GetName())
 		i := slices.IndexFunc(cells, func(c *api.CellInfo) bool { return c.GetName() == cell })
-		sum, limit := totalQuota(cells), n.GetMemoryLimitBytes()
+		sum, limit := totalQuota(cells), k.configuredMemoryLimit(n)
 		if i < 0 || len(cells) == 1 || sum > limit {
 			continue
 		}
@@ -265,6 +266,22 @@ func CheckQuotaIncrease(k Cluster, cell string, quota uint64) *api.Error {
 		}
 	}
 	return nil
+}
+
+// configuredMemoryLimit returns the memory limit that an operator has given a node, or 0 if its budget only follows its machine. The
+// quotas of such a node may exceed its memory, as those of a few cells with the default quota do, and cause only a warning. The result
+// is also 0 for a node that has not responded, because the size of its machine is unknown.
+func (k Cluster) configuredMemoryLimit(n *api.NodeStatus) uint64 {
+	for _, c := range k.Cells.GetCells() {
+		for _, r := range c.GetReplicas() {
+			// Only the report of the default cell's replica has the size of the machine.
+			isNodeReport := r.GetNumber() == defaultCellNumber && r.GetNode() == n.GetName()
+			if isNodeReport && n.GetMemoryLimitBytes() != memorybudget.Of(r.GetMachineMemoryBytes()) {
+				return n.GetMemoryLimitBytes()
+			}
+		}
+	}
+	return 0
 }
 
 // cellsOnNode returns the cells that are assigned to a node, including the default cell.

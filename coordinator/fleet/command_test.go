@@ -146,6 +146,22 @@ func TestQuotaIncreaseIsLimitedByNodeMemory(t *testing.T) {
 	}
 }
 
+func TestQuotasMayExceedBudgetThatOnlyFollowsMachine(t *testing.T) {
+	for machineMiB, wantRejected := range map[uint64]bool{1000: false, 4000: true} {
+		k := someCluster()
+		k.Nodes[3].MemoryLimitBytes = 900 << 20
+		for _, r := range k.Cells.Cells[0].Replicas {
+			r.MachineMemoryBytes = machineMiB << 20
+		}
+		if e := CheckQuotaIncrease(k, "billing", 9000<<20); (e != nil) != wantRejected {
+			t.Errorf("on a machine with %d MiB, raising a quota returned the error %v, want rejected = %t", machineMiB, e, wantRejected)
+		}
+		if e := k.checkQuotaFits([]string{"n4"}, nil, 9000<<20, false); (e != nil) != wantRejected {
+			t.Errorf("on a machine with %d MiB, placing a cell returned the error %v, want rejected = %t", machineMiB, e, wantRejected)
+		}
+	}
+}
+
 // TestNodeThatACellNeedsIsNotRemovable checks that a node cannot be removed while a cell is assigned to it, or while a cell could
 // not continue without it.
 func TestNodeThatACellNeedsIsNotRemovable(t *testing.T) {

@@ -22,6 +22,7 @@ var direction = []struct {
 	{"internal/shellcmd", nil, "every package may import it"},
 	{"internal/slowlink", nil, "every package may import it"},
 	{"internal/memorybudget", nil, "every package may import it"},
+	{"internal/physicalmemory", nil, "the command sets the memory budget by it, and the server reports it"},
 	{"internal/caughtup", nil, "a frontend marks a request, and the server reads the mark"},
 	{"internal/pagetimer", nil, "the command line starts the timer, and the client resets it"},
 	{"internal/shardplan", nil, "servers and clients share the names and the plan of sharded elections"},
@@ -72,6 +73,7 @@ var direction = []struct {
 	{"coordinator/...", []string{
 		"api", "record", "sessions", "locks", "elections", "rights/...", "coordinator/...", "raftnode/...", "internal/caughtup",
 		"internal/health", "internal/jobrecord", "internal/lineage", "internal/shardplan", "internal/termreason", "internal/wire",
+		"internal/physicalmemory",
 	},
 		"the server must not lean on its own client, nor on the command line"},
 	{"internal/testing/cost", nil, "it is for tests, and no package that is tested may come with it"},
@@ -153,7 +155,7 @@ func commandImports(own ...string) []string {
 		"api", "sdk/...", "coordinator/...", "etcd/...", "rest", "zookeeper/...", "redis/...", "consul/...", "terraform",
 		"internal/frontend/disabled", "raftnode/...", "locks", "sessions", "record", "rights/...", "internal/failover",
 		"internal/health", "internal/jobrecord", "internal/lineage", "internal/pagetimer", "internal/shardplan",
-		"internal/shardworker", "internal/termreason", "internal/testing/cluster/...")
+		"internal/physicalmemory", "internal/shardworker", "internal/termreason", "internal/testing/cluster/...")
 }
 
 // frontendImports lists what a frontend may import, in addition to its own packages.

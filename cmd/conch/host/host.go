@@ -70,7 +70,7 @@ func (h *Host) Serve(s Spec) error {
 	}
 }
 
-func (h *Host) serveOnce(s Spec, memory memoryLimiter) error {
+func (h *Host) serveOnce(s Spec, memory *memoryLimiter) error {
 	restoreGC := DeferGC()
 	var n Node
 	var err error
@@ -110,6 +110,7 @@ func (h *Host) serveOnce(s Spec, memory memoryLimiter) error {
 
 // ServeCluster runs all nodes of a cluster until one node fails or a signal stops them.
 func (h *Host) ServeCluster(specs []Spec) (err error) {
+	newMemoryLimiter(os.DirFS("/")).apply()
 	var nodes []Node
 	defer func() {
 		for _, n := range nodes {

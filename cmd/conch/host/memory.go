@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"path"
 	"runtime/debug"
 	"slices"
@@ -13,42 +14,54 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+
+	"github.com/conch-lock/conch/internal/memorybudget"
+	"github.com/conch-lock/conch/internal/physicalmemory"
 )
 
 const (
-	// memoryPollInterval is how often a node reads its cgroup's memory limit, which may change while the node runs.
+	// memoryPollInterval is how often a node reads its cgroup's limit and its machine's memory, which may change while the node runs.
 	memoryPollInterval = 2 * time.Second
 	// unlimitedBytes is the value from which a limit means none. Version 1 of cgroups shows no limit as a number near 2^63.
 	unlimitedBytes = 1 << 62
 )
 
-// memoryLimiter keeps the Go runtime's memory limit at 90% of the cgroup's limit. The runtime then collects garbage more often, and
-// a node notices a memory shortage in time. The other 10% is for memory that the runtime does not count, such as kernel buffers.
-// A lower GOMEMLIMIT is kept.
+// memoryLimiter keeps the Go runtime's memory limit at the node's budget, which follows the cgroup's limit or the machine's memory,
+// whichever is lower. The runtime then collects garbage more often, and a node notices a memory shortage in time. GOMEMLIMIT replaces
+// the machine's memory, but not a lower limit of the cgroup.
 type memoryLimiter struct {
-	root       fs.FS
-	configured int64 // the runtime's limit at the start, from GOMEMLIMIT
+	root         fs.FS
+	machineBytes func() uint64 // returns 0 if the machine's memory is unknown or does not count
+	configured   int64         // the runtime's limit at the start, from GOMEMLIMIT
+	cgroupBytes  int64         // the last limit that could be read; 0 if there is none
 }
 
-func newMemoryLimiter(root fs.FS) memoryLimiter {
-	return memoryLimiter{root: root, configured: debug.SetMemoryLimit(-1)}
+func newMemoryLimiter(root fs.FS) *memoryLimiter {
+	m := &memoryLimiter{root: root, machineBytes: physicalmemory.Bytes, configured: debug.SetMemoryLimit(-1)}
+	if os.Getenv("GOMEMLIMIT") != "" { // The runtime's limit does not tell "off" from no setting.
+		m.machineBytes = func() uint64 { return 0 }
+	}
+	return m
 }
 
-// apply sets the runtime's limit, and reports whether it has changed. If the cgroup cannot be read, the previous limit stays.
-func (m memoryLimiter) apply() (budget int64, changed bool) {
-	limit, err := cgroupMemoryLimit(m.root)
-	if err != nil {
-		return 0, false
+// apply sets the runtime's limit, and reports whether it has changed.
+func (m *memoryLimiter) apply() (budget int64, changed bool) {
+	if limit, err := cgroupMemoryLimit(m.root); err == nil {
+		m.cgroupBytes = limit
+	}
+	available := uint64(m.cgroupBytes)
+	if machine := m.machineBytes(); machine != 0 && (available == 0 || machine < available) {
+		available = machine
 	}
 	budget = m.configured
-	if limit > 0 && limit <= m.configured {
-		budget = limit - limit/10
+	if available != 0 && available <= uint64(m.configured) {
+		budget = int64(memorybudget.Of(available))
 	}
 	return budget, debug.SetMemoryLimit(budget) != budget
 }
 
-// run applies changes of the cgroup's limit until ctx ends.
-func (m memoryLimiter) run(ctx context.Context, log *zerolog.Logger) {
+// run applies changes of the available memory until ctx ends.
+func (m *memoryLimiter) run(ctx context.Context, log *zerolog.Logger) {
 	ticker := time.NewTicker(memoryPollInterval)
 	defer ticker.Stop()
 	for {

@@ -2,6 +2,7 @@ package host
 
 import (
 	"context"
+	"fmt"
 	"math"
 	"runtime/debug"
 	"testing"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/conch-lock/conch/internal/physicalmemory"
 	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
@@ -66,6 +68,7 @@ func TestGoMemoryLimitFollowsChangesOfCgroupLimit(t *testing.T) {
 			debug.SetMemoryLimit(configured)
 			limit := &fstest.MapFile{}
 			limiter := newMemoryLimiter(fstest.MapFS{"proc/self/cgroup": {Data: []byte("0::/\n")}, "sys/fs/cgroup/memory.max": limit})
+			limiter.machineBytes = func() uint64 { return 0 }
 			for _, s := range steps {
 				limit.Data = []byte(s.cgroup + "\n")
 				ctx, cancel := context.WithTimeout(t.Context(), memoryPollInterval+time.Second)
@@ -77,5 +80,34 @@ func TestGoMemoryLimitFollowsChangesOfCgroupLimit(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestBudgetFollowsMachineUnlessCgroupIsLowerOrGOMEMLIMITIsSet(t *testing.T) {
+	machine := physicalmemory.Bytes()
+	if machine == 0 {
+		t.Skip("the machine's memory is unknown on this system")
+	}
+	ofMachine := int64(machine - machine/10)
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
+	for _, x := range []struct {
+		cgroup, variable string
+		configured, want int64
+	}{
+		{"max", "", math.MaxInt64, ofMachine},
+		{"unreadable", "", math.MaxInt64, ofMachine},
+		{fmt.Sprint(2 * machine), "", math.MaxInt64, ofMachine},
+		{"524288000", "", math.MaxInt64, 450 << 20},
+		{"max", "100TiB", 100 << 40, 100 << 40},
+		{"max", "400MiB", 400 << 20, 400 << 20},
+		{"max", "off", math.MaxInt64, math.MaxInt64},
+		{"524288000", "off", math.MaxInt64, 450 << 20},
+	} {
+		t.Setenv("GOMEMLIMIT", x.variable)
+		debug.SetMemoryLimit(x.configured)
+		files := fstest.MapFS{"proc/self/cgroup": {Data: []byte("0::/\n")}, "sys/fs/cgroup/memory.max": {Data: []byte(x.cgroup)}}
+		if got, _ := newMemoryLimiter(files).apply(); got != x.want {
+			t.Errorf("with GOMEMLIMIT=%q and a cgroup limit of %s, the budget is %d, want %d", x.variable, x.cgroup, got, x.want)
+		}
 	}
 }

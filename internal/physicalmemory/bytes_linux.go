@@ -1,9 +1,9 @@
-package sysinfo
+package physicalmemory
 
 import "golang.org/x/sys/unix"
 
-// PhysicalMemory returns the physical memory of the machine in bytes, or 0 if it is unknown.
-func PhysicalMemory() uint64 {
+// Bytes returns the physical memory of the machine in bytes, or 0 if it is unknown.
+func Bytes() uint64 {
 	var info unix.Sysinfo_t
 	if unix.Sysinfo(&info) != nil {
 		return 0

@@ -1,0 +1,2 @@
+// Package physicalmemory reports how much memory the machine has.
+package physicalmemory
