@@ -284,7 +284,7 @@ func (c *callTable) handleRejectionLocked(l *conn, ca *call, e *api.Error) {
 		}
 		return
 	case CodeNoLeader, CodeUnavailable:
-		l.recordRejectionLocked(err)
+		l.recordRejectionLocked()
 	case CodeOverloaded, CodeUnknownOutcome:
 	case CodeNotEnabled:
 		if err.RetryAfter == 0 || ca.owner != nil { // With RetryAfter, the cell is new and will raise its feature level in a moment.

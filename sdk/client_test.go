@@ -468,6 +468,22 @@ func TestClientFailsOverFromLeaderlessNode(t *testing.T) {
 	})
 }
 
+func TestCallAndWatchFailOverFromUnavailableNode(t *testing.T) {
+	unavailable := func(*api.Request) fault { return fault{refuse: &api.Error{Code: api.Code_UNAVAILABLE, Definite: true}} }
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		f.setHook("n1:1", unavailable)
+		_, err := c.Put(timeoutContext(t, defaultSilenceTimeout), "k", []byte("v"))
+		wantError(t, "Put", err, nil)
+	})
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		f.setHook("n1:1", unavailable)
+		watch := logWatch(t, c)
+		time.Sleep(defaultSilenceTimeout)
+		f.withLock(func() { f.putKeys("new", "k") })
+		watch.expectLines(t, 0, "new")
+	})
+}
+
 func TestClientFailsOverFromSilentNode(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)

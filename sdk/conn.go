@@ -51,8 +51,6 @@ type conn struct {
 	waitingSince     time.Duration // when inFlight last rose from 0
 	pingedAt         time.Duration // when the unanswered ping was sent; 0 if there is none
 	overdueCheckedAt time.Duration // when the client last scanned for overdue requests
-	rejectingSince   time.Duration // when the node began to reject all requests; 0 while it serves them
-	lastRejection    error         // the node's most recent NO_LEADER or UNAVAILABLE error
 	quorum           quorumCheck
 }
 

@@ -33,7 +33,7 @@ var errNoQuorum = errors.New("the node is not in sync with a leader: it may be c
 type quorumCheck struct {
 	confirmedAt  time.Duration // when the node was last known to be in sync; 0: never
 	waitingSince time.Duration // when the pending check began; 0: none is pending
-	expeditedAt  time.Duration // when a stall or a NO_LEADER error shortened the check; 0: not since the last check
+	expeditedAt  time.Duration // when a symptom of a bad node shortened the check; 0: not since the last check
 	probedAt     time.Duration // when the probe in flight was sent
 	probeID      uint64        // request ID of the probe in flight; 0: none is
 	retryAt      time.Duration // when to repeat a rejected probe
@@ -102,16 +102,20 @@ func (l *conn) stallTimeLocked() time.Duration {
 }
 
 // stallTimeoutLocked returns how long a healthy node may take to respond. A read through a distant follower takes two round trips
-// between the nodes, in addition to the client's own. A node that rejects requests is not merely slow, so it gets no extra time.
+// between the nodes, in addition to the client's own.
 func (l *conn) stallTimeoutLocked() time.Duration {
-	if l.rejectingSince != 0 {
-		return minStallTimeout
-	}
 	return min(max(2*l.latency, minStallTimeout), maxStallTimeout)
 }
 
 // recordLatencyLocked records how long a response took.
 func (l *conn) recordLatencyLocked(took time.Duration) { l.latency = max(took, l.latency/2) }
+
+// recordRejectionLocked expedites the check after a NO_LEADER or UNAVAILABLE error. A node that rejects requests is not merely slow,
+// so it gets no extra time for its latency.
+func (l *conn) recordRejectionLocked() {
+	l.latency = 0
+	l.expediteQuorumCheckLocked(l.cfg.Now())
+}
 
 // failedSilently reports whether the quorum check has failed and the node has not responded to a ping either.
 func (l *conn) failedSilently() bool {

@@ -42,14 +42,11 @@ func (l *conn) Receive(frames *api.ServerFrames) {
 		}
 		if r.GetError() != nil {
 			l.hintFromErrorLocked(r.GetError())
-			if r.GetError().GetCode() == api.Code_NO_LEADER {
-				l.expediteQuorumCheckLocked(now)
-			}
 			l.conns.calls.handleRejectionLocked(l, ca, r.GetError())
 			continue
 		}
 		if ca.policy != connScoped {
-			l.rejectingSince, l.servedAt = 0, now
+			l.servedAt = now
 			l.recordLatencyLocked(now - ca.sentAt)
 		}
 		l.conns.calls.completeLocked(ca, r, nil)
@@ -60,7 +57,6 @@ func (l *conn) Receive(frames *api.ServerFrames) {
 func (l *conn) handleEventLocked(r *api.Response, now time.Duration) {
 	switch {
 	case r.GetAlive() != nil:
-		l.rejectingSince = 0
 		l.reconnectSpread = time.Duration(r.GetAlive().GetReconnectSpreadMs()) * time.Millisecond
 		l.handleKeepAliveAcksLocked(r.GetAlive(), now)
 	case r.GetLeader() != nil:
@@ -110,18 +106,8 @@ func (l *conn) markSuspectLocked() {
 	l.suspected <- struct{}{}
 }
 
-// recordRejectionLocked records that the node cannot serve requests. If the node sends only such errors for Config.SilenceTimeout,
-// checkHealthLocked fails the connection.
-func (l *conn) recordRejectionLocked(err error) {
-	l.lastRejection = err
-	if l.rejectingSince == 0 {
-		l.rejectingSince = l.cfg.Now()
-		l.wakeByLocked(l.rejectingSince + l.cfg.SilenceTimeout)
-	}
-}
-
-// checkHealthLocked fails the connection if its node rejects all requests, is silent, or has lost a request. It also runs the quorum
-// check, and returns when to call it again.
+// checkHealthLocked fails the connection if its node is silent, or has lost a request. It also runs the quorum check, and returns when
+// to call it again.
 func (l *conn) checkHealthLocked(now time.Duration) time.Duration {
 	next := l.checkQuorumLocked(now)
 	if now-l.overdueCheckedAt >= clockPollInterval && l.inFlight > 0 {
@@ -130,14 +116,6 @@ func (l *conn) checkHealthLocked(now time.Duration) time.Duration {
 			l.Fail(fmt.Errorf("no response to %s %q for %v", ca.op, ca.name, now-ca.sentAt))
 			return never
 		}
-	}
-	if l.rejectingSince != 0 && l.conns.dialer.hasOtherEndpointsLocked(l.Endpoint) {
-		deadline := l.rejectingSince + l.cfg.SilenceTimeout
-		if now >= deadline {
-			l.Fail(fmt.Errorf("the node has rejected all requests for %v: %w", now-l.rejectingSince, l.lastRejection))
-			return never
-		}
-		return min(next, deadline, l.pingIfSilentLocked(now))
 	}
 	return min(next, l.pingIfSilentLocked(now))
 }

@@ -296,7 +296,6 @@ func (w *watch) receiveLocked(r *api.Response, now time.Duration) {
 	w.backoff = nil
 	if w.connection.rejection != nil {
 		w.connection.rejection = nil
-		w.table.conns.current.rejectingSince = 0
 		w.table.wakeByLocked(now)
 	}
 	resp := r.GetWatch()
@@ -380,7 +379,7 @@ func (w *watch) handleRejectionLocked(err *Error, now time.Duration) {
 // scheduleRetryLocked restarts the watch after a backoff.
 func (w *watch) scheduleRetryLocked(err *Error, now time.Duration) {
 	if w.table.conns.current != nil && (err.Code == CodeNoLeader || err.Code == CodeUnavailable) {
-		w.table.conns.current.recordRejectionLocked(err)
+		w.table.conns.current.recordRejectionLocked()
 	}
 	if w.connection.rejection == nil {
 		w.table.wakeByLocked(now)
