@@ -12,8 +12,6 @@ import (
 const (
 	// busyBalancerDelay is how long a client waits before extra connection attempts after a crash, when the other nodes respond slowly.
 	busyBalancerDelay = 2 * time.Second
-	// urgentBalancerDelay applies once half of a session's TTL is used up.
-	urgentBalancerDelay = 200 * time.Millisecond
 	// A node with 1,000 clients asks for crowdedSpread. When such a node fails, its clients slow the other nodes down, and extra
 	// connections would overload those nodes. So for crowdedTime, the client makes no extra attempts.
 	crowdedSpread = 500 * time.Millisecond
@@ -36,11 +34,7 @@ func (d *dialer) balancer() failover.Balancer {
 	if d.reconnecting && !d.timedOut {
 		b.Delay = busyBalancerDelay
 	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if slack := d.listener.reconnectSlackLocked(d.cfg.Now()); d.reconnecting && slack != 0 { // It is 0 without a session.
-		b.Delay = min(b.Delay, max(slack, urgentBalancerDelay))
-	}
+	b.Delay = min(b.Delay, d.maxAttemptDelay())
 	return b
 }
 

@@ -16,13 +16,12 @@ import (
 
 const (
 	// If a connection attempt takes longer than the stagger delay, the next endpoint is tried in parallel. Dial waits for
-	// dialStagger. A reconnecting client waits for up to reconnectStagger, but never for more than its shortest session TTL
-	// divided by staggerTTLDivisor.
-	dialStagger       = 250 * time.Millisecond
-	reconnectStagger  = DefaultTTL / staggerTTLDivisor
-	staggerTTLDivisor = 8
-	// urgentDialPass is the time in which all endpoints are tried if a silent node has used up half of a session's TTL.
-	urgentDialPass = 500 * time.Millisecond
+	// dialStagger, and a reconnecting client for up to reconnectStagger.
+	dialStagger      = 250 * time.Millisecond
+	reconnectStagger = DefaultTTL / staggerTTLDivisor
+	// A session allows one attempt its TTL divided by staggerTTLDivisor, and only urgentAttemptDelay once half of its TTL is used up.
+	staggerTTLDivisor  = 8
+	urgentAttemptDelay = 200 * time.Millisecond
 )
 
 // messageShapes describes the protocol's messages. It is immutable, so all clients of a process share it.
@@ -191,12 +190,14 @@ func (d *dialer) staggerDelay(endpoints int) time.Duration {
 		longest := min(reconnectStagger, d.cfg.DialTimeout/time.Duration(endpoints+1))
 		delay = max(delay, longest-rand.N(longest/4+1))
 	}
+	return min(delay, d.maxAttemptDelay())
+}
+
+// maxAttemptDelay returns how long the sessions can wait for one connection attempt before another one begins.
+func (d *dialer) maxAttemptDelay() time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.timedOut && d.listener.reconnectSlackLocked(d.cfg.Now()) < 0 { // The next endpoint may be in the same lost site.
-		delay = min(delay, urgentDialPass/time.Duration(max(1, endpoints)))
-	}
-	return min(delay, d.listener.shortestTTLLocked()/staggerTTLDivisor)
+	return d.listener.maxAttemptDelayLocked(d.cfg.Now())
 }
 
 // orderedEndpoints returns the endpoints in the order in which to try them: the leader, the endpoints from a redirect, and the

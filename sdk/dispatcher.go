@@ -79,7 +79,14 @@ func (d *dispatcher) renewEarlyLocked(l *conn, now time.Duration) {
 	}
 }
 
-func (d *dispatcher) shortestTTLLocked() time.Duration { return d.sessions.shortestTTLLocked() }
+func (d *dispatcher) maxAttemptDelayLocked(now time.Duration) time.Duration {
+	delay := never
+	for _, s := range d.sessions.byID {
+		untilHalfTTL := s.keepAlives.leaseStart + s.ttl/2 - now
+		delay = min(delay, s.ttl/staggerTTLDivisor, max(untilHalfTTL, urgentAttemptDelay))
+	}
+	return delay
+}
 
 // reconnectSlackLocked leaves every session at least half of its TTL, so the sessions that would expire first return first.
 func (d *dispatcher) reconnectSlackLocked(now time.Duration) time.Duration {

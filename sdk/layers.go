@@ -37,8 +37,8 @@ type connListener interface {
 	// needsFailoverLocked reports whether a keep-alive on l has been unacknowledged for too long,
 	// and the client knows another endpoint.
 	needsFailoverLocked(l *conn) bool
-	// shortestTTLLocked returns the shortest TTL of all sessions, or never.
-	shortestTTLLocked() time.Duration
+	// maxAttemptDelayLocked returns how long the sessions can wait for one connection attempt, or never if there is no session.
+	maxAttemptDelayLocked(now time.Duration) time.Duration
 	// reconnectSlackLocked returns for how long a reconnect may be delayed. The result may be negative.
 	reconnectSlackLocked(now time.Duration) time.Duration
 }

@@ -172,8 +172,8 @@ func TestFailoverFromSilentSiteTriesEveryNodeSoon(t *testing.T) {
 		if len(silent) != 1 || len(healthy) != 1 {
 			t.Fatalf("the client dialed the silent n2 at %v and n3 at %v, want one dial each", silent, healthy)
 		}
-		if gap := healthy[0] - silent[0]; gap > urgentDialPass {
-			t.Errorf("the client dialed n3 %v after the silent n2, want at most %v", gap, urgentDialPass)
+		if gap := healthy[0] - silent[0]; gap > urgentAttemptDelay {
+			t.Errorf("the client dialed n3 %v after the silent n2, want at most %v", gap, urgentAttemptDelay)
 		}
 		wantHealthy(t, sessions)
 	})

@@ -346,15 +346,6 @@ func (c *sessionTable) needsFailoverLocked(l *conn) bool {
 	return false
 }
 
-// shortestTTLLocked returns the shortest TTL of all sessions, or never if there are no sessions.
-func (c *sessionTable) shortestTTLLocked() time.Duration {
-	shortest := never
-	for _, s := range c.byID {
-		shortest = min(shortest, s.ttl)
-	}
-	return shortest
-}
-
 // sortedLocked returns the live sessions in ID order.
 func (c *sessionTable) sortedLocked() []*Session {
 	out := make([]*Session, 0, len(c.byID))
