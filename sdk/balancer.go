@@ -10,8 +10,6 @@ import (
 )
 
 const (
-	// busyBalancerDelay is how long a client waits before extra connection attempts after a crash, when the other nodes respond slowly.
-	busyBalancerDelay = 2 * time.Second
 	// A node with 1,000 clients asks for crowdedSpread. When such a node fails, its clients slow the other nodes down, and extra
 	// connections would overload those nodes. So for crowdedTime, the client makes no extra attempts.
 	crowdedSpread = 500 * time.Millisecond
@@ -31,9 +29,6 @@ func (d *dialer) balancer() failover.Balancer {
 	b := failover.PossibleBalancer(d.cfg.Endpoints)
 	b.AcceptDegraded = d.reconnecting // During an election, no node has a leader, and many clients reconnect.
 	b.Final = func(err error) bool { return d.backingOff || isRejection(err) }
-	if d.reconnecting && !d.timedOut {
-		b.Delay = busyBalancerDelay
-	}
 	b.Delay = min(b.Delay, d.maxAttemptDelay())
 	return b
 }
