@@ -27,7 +27,9 @@ func (d *dialer) balancer() failover.Balancer {
 		return failover.Balancer{}
 	}
 	b := failover.PossibleBalancer(d.cfg.Endpoints)
-	b.AcceptDegraded = d.reconnecting // During an election, no node has a leader, and many clients reconnect.
+	if d.reconnecting { // During an election, no node has a leader, and many clients reconnect.
+		b.MaxDegradedAttempts = 2
+	}
 	b.Final = func(err error) bool { return d.backingOff || isRejection(err) }
 	b.Delay = min(b.Delay, d.maxAttemptDelay())
 	return b

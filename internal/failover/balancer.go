@@ -18,8 +18,9 @@ type Balancer struct {
 	Endpoint string
 	// Delay is the time from the start of the race in which an extra attempt begins only if no other attempt is running.
 	Delay time.Duration
-	// AcceptDegraded rules out extra attempts after a degraded result. Otherwise they follow each other at once, until Delay is over.
-	AcceptDegraded bool
+	// MaxDegradedAttempts is the number of attempts after which a race settles for a degraded result. Until then, and until Delay is
+	// over, each degraded result starts the next attempt at once.
+	MaxDegradedAttempts int
 	// Final reports whether an error rules out extra attempts. It may be nil.
 	Final func(err error) bool
 }
@@ -30,7 +31,7 @@ func PossibleBalancer(endpoints []string) Balancer {
 	if len(endpoints) != 1 {
 		return Balancer{}
 	}
-	return Balancer{Endpoint: endpoints[0], Delay: repeatDelay}
+	return Balancer{Endpoint: endpoints[0], Delay: repeatDelay, MaxDegradedAttempts: maxBalancerAttempts}
 }
 
 // extraAttempts schedules the extra attempts of one race.
@@ -89,7 +90,7 @@ func (x *extraAttempts) hasNext() bool {
 func (x *extraAttempts) expedite(degraded bool) bool {
 	if degraded {
 		x.timer.Reset(0)
-		return x.hasNext() && !x.AcceptDegraded && time.Since(x.began) < x.Delay
+		return x.hasNext() && x.attempts < x.MaxDegradedAttempts && time.Since(x.began) < x.Delay
 	}
 	x.timer.Reset(min(time.Duration(x.attempts)*retryStep, x.interval()))
 	return x.hasNext()

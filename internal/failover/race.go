@@ -74,10 +74,9 @@ type event[T any] struct {
 type run[T any] struct {
 	*Race[T]
 	events   chan event[T]
-	learned  []string       // endpoints from redirects that Endpoints lacks
-	queue    []Target       // the rest of this pass; Address is empty until the endpoint is resolved
-	running  map[Target]int // has no zero values
-	started  int
+	learned  []string        // endpoints from redirects that Endpoints lacks
+	queue    []Target        // the rest of this pass; Address is empty until the endpoint is resolved
+	running  map[Target]int  // has no zero values
 	reached  map[string]bool // endpoints with an error that says more than a refused connection
 	fallback *T              // the first degraded result
 	extra    *extraAttempts
@@ -158,8 +157,10 @@ func (s *run[T]) awaitWinner(ctx context.Context) *T {
 				s.extra.recordFailure(e.err)
 			case s.Degraded == nil || !s.Degraded(e.result):
 				return &e.result
+			case s.fallback == nil:
+				s.fallback = &e.result
 			default:
-				s.keepFallback(e.result)
+				s.Discard(e.result)
 			}
 			if len(s.queue) > 0 {
 				timer.Reset(0)
@@ -201,18 +202,6 @@ func (s *run[T]) record(e event[T]) bool {
 	return true
 }
 
-// keepFallback stores the first degraded result. The only endpoint gets a second attempt, because it may be a load balancer.
-func (s *run[T]) keepFallback(result T) {
-	if s.fallback != nil {
-		s.Discard(result)
-		return
-	}
-	s.fallback = &result
-	if s.started == 1 && len(s.queue) == 0 {
-		s.beginPass()
-	}
-}
-
 // reportFailure calls Failed. An address that accepts no connection does not hide the error from another address of its name.
 func (s *run[T]) reportFailure(e event[T]) {
 	var netErr *net.OpError
@@ -250,7 +239,6 @@ func (s *run[T]) startNext(ctx context.Context) {
 func (s *run[T]) start(ctx context.Context, queued Target) {
 	s.extra.recordAttempt(queued)
 	s.running[queued]++
-	s.started++
 	go func() {
 		e := event[T]{target: queued}
 		targets := []Target{queued}
