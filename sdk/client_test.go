@@ -496,6 +496,61 @@ func TestClientFailsOverFromSilentNode(t *testing.T) {
 	})
 }
 
+func TestSilenceTimeoutBoundsWaitForHungNode(t *testing.T) {
+	for _, timeout := range []time.Duration{100 * time.Millisecond, defaultSilenceTimeout, 10 * time.Second} {
+		withFakeCell(t, func(c *Config) { c.SilenceTimeout = timeout }, func(t *testing.T, f *fakeCell, c *Client) {
+			time.Sleep(minStableConnTime)
+			c.mu.Lock()
+			c.conns.current.recordLatencyLocked(time.Minute)
+			c.mu.Unlock()
+			f.withLock(func() { f.nodes["n1:1"].dropsTraffic = true })
+			start := time.Now()
+			_, err := c.Status(t.Context())
+			wantError(t, "Status", err, nil)
+			wantEqual(t, "the duration of Status with a hung node", time.Since(start), timeout+recoveryGrace)
+		})
+	}
+}
+
+func TestCallerWithShortTimeoutGetsAwayFromHungNode(t *testing.T) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		f.withLock(func() { f.nodes["n1:1"].dropsTraffic = true })
+		_, err := c.Status(timeoutContext(t, 700*time.Millisecond))
+		wantError(t, "the first Status", err, context.DeadlineExceeded)
+		time.Sleep(defaultSilenceTimeout)
+		_, err = c.Status(timeoutContext(t, 700*time.Millisecond))
+		wantError(t, "the second Status", err, nil)
+	})
+}
+
+// TestClientLeavesHungNodeAlthoughNoNodeHasQuorum checks that a request which needs no leader reaches a node that responds.
+func TestClientLeavesHungNodeAlthoughNoNodeHasQuorum(t *testing.T) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		f.setHook("n2:1", func(r *api.Request) fault { return fault{lose: r.GetStatus() == nil} })
+		f.withLock(func() { f.nodes["n1:1"].dropsTraffic, f.nodes["n3:1"].down = true, true })
+		_, err := c.Status(timeoutContext(t, maxStaleness))
+		wantError(t, "Status", err, nil)
+	})
+}
+
+// TestHolderReplacesDeadConnectionToOnlyReachableNode has a firewall forget the connection, while the other nodes are unreachable.
+func TestHolderReplacesDeadConnectionToOnlyReachableNode(t *testing.T) {
+	for _, ttl := range []time.Duration{8 * time.Second, DefaultTTL} {
+		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+			s := mustOpenSession(t, c, WithTTL(ttl))
+			time.Sleep(ttl)
+			f.withLock(func() {
+				f.nodes["n2:1"].dropsTraffic, f.nodes["n3:1"].dropsTraffic = true, true
+				for st := range f.nodes["n1:1"].streams {
+					st.sendNow = func(*api.Response) {}
+				}
+			})
+			time.Sleep(2 * ttl)
+			wantHealthy(t, []*Session{s})
+		})
+	}
+}
+
 // TestTimeoutErrorSaysThatNodeHasNoLeader checks that the error of a call without a response names a missing leader as the cause.
 func TestTimeoutErrorSaysThatNodeHasNoLeader(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {

@@ -46,10 +46,9 @@ type conn struct {
 	transferUntil    time.Duration // until when a large request may be on its way to the node, or between the nodes
 	reconnectSpread  time.Duration // over how long the node's clients should spread their reconnects if the node dies
 	lastReceivedAt   time.Duration // when the last message arrived
-	servedAt         time.Duration // when a request other than a ping last succeeded
+	servedAt         time.Duration // when a request that is not connScoped last succeeded
 	latency          time.Duration // how long recent responses took, with more weight on slow ones
 	waitingSince     time.Duration // when inFlight last rose from 0
-	pingedAt         time.Duration // when the unanswered ping was sent; 0 if there is none
 	overdueCheckedAt time.Duration // when the client last scanned for overdue requests
 	quorum           quorumCheck
 }
@@ -73,7 +72,8 @@ func (l *conn) start() {
 	}
 }
 
-// allowSlowResponses suspends the silence and stall checks; see busySilenceFactor. Call it before the connection is adopted.
+// allowSlowResponses keeps slow responses from shortening the quorum check; see busySilenceFactor. Call it before the
+// connection is adopted.
 func (l *conn) allowSlowResponses() {
 	l.busyUntil = l.cfg.Now() + busySilenceFactor*l.cfg.SilenceTimeout
 }
@@ -240,8 +240,8 @@ func (l *conn) addInFlightLocked(k retryPolicy, now time.Duration) {
 	l.inFlight++
 	if l.inFlight == 1 {
 		l.waitingSince = now
-		l.wakeByLocked(now + min(l.cfg.SilenceTimeout/3, minStallTimeout))
 	}
+	l.wakeByLocked(now + l.stallDelay())
 	if k == nonIdempotent {
 		l.nonIdempotentInFlight++
 	}

@@ -3,6 +3,7 @@ package sdk
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"sync/atomic"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/cenkalti/backoff/v4"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/failover"
 	"github.com/conch-lock/conch/sdk/internal/link"
 )
 
@@ -291,25 +293,33 @@ func (c *connector) tryFailover(l *conn, pause *backoff.ExponentialBackOff) *con
 	c.failoverTriedAt = c.cfg.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.failoverTriedAt >= l.silenceDeadlineLocked() { // A node without a quorum is better than a silent node.
+		l.Fail(fmt.Errorf("no message from the node for %v", (c.failoverTriedAt - l.lastReceivedAt).Round(time.Millisecond)))
+	}
 	l.suspectSince = 0 // The timer goroutine may suspect the node again.
 	return nil
 }
 
-// dialOther connects to a node other than l's, and returns nil on failure. After a failed quorum check it accepts only a node
-// that has a quorum, so that the client stays where it is if no node has a quorum. It does the same behind a load balancer, which may
-// lead to l's node again.
+// dialOther finds a replacement for the suspect connection l, and returns nil on failure. It accepts only a node that has a quorum,
+// so that the client stays where it is during an election. If a session runs out of time and no call has stalled, only l's own node
+// needs a quorum.
 func (c *connector) dialOther(ctx context.Context, l *conn) *link.Link {
 	c.mu.Lock()
-	failed := l.quorum.failed
 	c.dialer.avoidLocked(l)
+	callsStalled := l.quorum.failed && l.quorum.expeditedAt != 0
+	urgent := !callsStalled && c.listener.maxAttemptDelayLocked(c.cfg.Now()) <= urgentAttemptDelay
 	c.mu.Unlock()
-	// The same endpoint comes last: a name or a load balancer can lead to another node.
-	endpoints := c.dialer.orderedEndpoints()
-	if !failed && !c.dialer.searchesBalancer() {
-		return c.dialer.dialFirst(ctx, endpoints[:len(endpoints)-1], c.dialer.open)
-	}
-	next := c.dialer.dialFirst(ctx, endpoints, c.dialer.openWithQuorum)
-	if next != nil && !c.recovered(l) {
+	balanced := c.dialer.searchesBalancer()
+	next := c.dialer.dialFirst(ctx, c.dialer.orderedEndpoints(), func(ctx context.Context, to failover.Target) (*link.Link, error) {
+		switch {
+		case to.Endpoint == l.Endpoint && !balanced && !l.failedQuorumCheck():
+			return nil, errUnacknowledged // The connection may be intact, and a second one to the same node would be no better.
+		case urgent:
+			return c.dialer.openAvoidingLastNode(ctx, to)
+		}
+		return c.dialer.openWithQuorum(ctx, to)
+	})
+	if next != nil && !urgent && !c.recovered(l) {
 		sleepContext(ctx, recoveryGrace)
 	}
 	return next

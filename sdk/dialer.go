@@ -285,7 +285,7 @@ func (d *dialer) avoidLocked(l *conn) {
 	if l.reconnectSpread >= crowdedSpread {
 		d.crowdedUntil = d.cfg.Now() + crowdedTime
 	}
-	d.timedOut = l.suspectSince != 0 || l.pingedAt > l.lastReceivedAt
+	d.timedOut = l.suspectSince != 0 || l.quorum.failed
 	if l.Node != "" && d.leader.GetNode() == l.Node && d.leader.GetEndpoint() != l.Endpoint {
 		d.leader = nil
 	}

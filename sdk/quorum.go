@@ -16,11 +16,10 @@ const (
 	quorumInterval = 4 * time.Second
 	// quorumTimeout is how long a probe may take before other nodes are tried. A leader election takes less time.
 	quorumTimeout = 3 * time.Second
-	// If the node serves none of the requests in flight for the stall timeout, it is probed, and the probe has the same timeout.
-	// The timeout is twice the measured latency, within these limits. A caller with a timeout of 5 s then still has time for
-	// another node. The delay before the probe grows by any excess of Config.SilenceTimeout over its default.
+	// A symptom of a bad node, which is a stalled or rejected request, expedites the check. The probe's timeout is then twice the
+	// measured latency, within these limits. A caller with a timeout of 5 s still has time for another node.
 	minStallTimeout = 500 * time.Millisecond
-	maxStallTimeout = 1250 * time.Millisecond
+	maxStallTimeout = time.Second
 	// quorumRetryDelay is the pause before a rejected probe is repeated.
 	quorumRetryDelay = 250 * time.Millisecond
 )
@@ -34,7 +33,7 @@ type quorumCheck struct {
 	confirmedAt  time.Duration // when the node was last known to be in sync; 0: never
 	waitingSince time.Duration // when the pending check began; 0: none is pending
 	expeditedAt  time.Duration // when a symptom of a bad node shortened the check; 0: not since the last check
-	probedAt     time.Duration // when the probe in flight was sent
+	probedAt     time.Duration // when the last probe was sent
 	probeID      uint64        // request ID of the probe in flight; 0: none is
 	retryAt      time.Duration // when to repeat a rejected probe
 	failed       bool          // the pending check has timed out
@@ -44,14 +43,16 @@ type quorumCheck struct {
 // times out. It returns when to call it again.
 func (l *conn) checkQuorumLocked(now time.Duration) time.Duration {
 	q := &l.quorum
-	stallsAt := max(l.stallTimeLocked(), l.transferUntil)
+	stallsAt := l.stallTimeLocked()
 	if now >= stallsAt {
 		l.expediteQuorumCheckLocked(now)
 	}
 	if q.expeditedAt != 0 {
 		stallsAt = never
 	}
-	if !l.conns.listener.awaitsEventsLocked() && (q.expeditedAt == 0 || len(l.conns.calls.pending) == 0) {
+	// The check of a silent node outlasts the calls, or callers with short timeouts would never get away from that node.
+	concernsCalls := q.expeditedAt != 0 && (len(l.conns.calls.pending) > 0 || l.isSilentLocked())
+	if !concernsCalls && !l.conns.listener.awaitsEventsLocked() {
 		l.endQuorumCheckLocked()
 		return stallsAt
 	}
@@ -65,46 +66,64 @@ func (l *conn) checkQuorumLocked(now time.Duration) time.Duration {
 			l.wakeByLocked(now) // Let the watches update their connection state.
 		}
 	}
-	next := max(q.waitingSince+quorumTimeout, l.transferUntil)
-	if q.expeditedAt != 0 {
-		next = min(next, q.expeditedAt+l.stallTimeoutLocked())
+	if q.probeID == 0 && now >= q.retryAt {
+		l.sendProbeLocked(now)
 	}
+	next := l.probeDeadlineLocked()
 	if now >= next {
 		q.failed, next = true, now+clockPollInterval
 		l.markSuspectLocked()
 	}
-	switch {
-	case q.probeID != 0:
-	case now < q.retryAt:
+	if q.probeID == 0 {
 		next = min(next, q.retryAt)
-	default:
-		q.probeID, q.probedAt = l.conns.calls.nextIDLocked(), now
-		l.enqueueAndWakeLocked(queuedRequest{req: l.QuorumProbe(q.probeID)})
-		l.addInFlightLocked(connScoped, now)
 	}
 	return min(next, stallsAt)
 }
 
-// stallTimeLocked returns when the requests in flight count as stalled. That is never before busyUntil.
-func (l *conn) stallTimeLocked() time.Duration {
-	requests := l.inFlight
-	if l.quorum.probeID != 0 {
-		requests--
-	}
-	if l.pingedAt > l.lastReceivedAt {
-		requests--
-	}
-	if requests <= 0 {
-		return never
-	}
-	delay := l.stallTimeoutLocked() + max(0, l.cfg.SilenceTimeout-defaultSilenceTimeout)
-	return max(max(l.waitingSince, l.servedAt, l.ackedAt, l.quorum.confirmedAt)+delay, l.busyUntil)
+// sendProbeLocked queues a probe, together with a ping. Every node responds to the ping at once, even during an election, so silence
+// after a probe means that the node or the connection hangs.
+func (l *conn) sendProbeLocked(now time.Duration) {
+	l.quorum.probeID, l.quorum.probedAt = l.conns.calls.nextIDLocked(), now
+	l.enqueueLocked(queuedRequest{req: link.Ping(l.conns.calls.nextIDLocked())})
+	l.enqueueAndWakeLocked(queuedRequest{req: l.QuorumProbe(l.quorum.probeID)})
+	l.addInFlightLocked(connScoped, now)
 }
 
-// stallTimeoutLocked returns how long a healthy node may take to respond. A read through a distant follower takes two round trips
-// between the nodes, in addition to the client's own.
-func (l *conn) stallTimeoutLocked() time.Duration {
-	return min(max(2*l.latency, minStallTimeout), maxStallTimeout)
+// isSilentLocked reports whether no message has arrived since the last probe.
+func (l *conn) isSilentLocked() bool { return l.lastReceivedAt < l.quorum.probedAt }
+
+// silenceDeadlineLocked returns when a silent node has used up Config.SilenceTimeout, or never if the node is not silent.
+func (l *conn) silenceDeadlineLocked() time.Duration {
+	if !l.isSilentLocked() {
+		return never
+	}
+	return max(l.quorum.probedAt+l.cfg.SilenceTimeout, l.busyUntil, l.transferUntil)
+}
+
+// probeDeadlineLocked returns when the pending check fails.
+func (l *conn) probeDeadlineLocked() time.Duration {
+	q := &l.quorum
+	deadline := min(max(q.waitingSince+quorumTimeout, l.transferUntil), l.silenceDeadlineLocked())
+	if q.expeditedAt == 0 {
+		return deadline
+	}
+	// A read through a distant follower takes two round trips between the nodes, in addition to the client's own.
+	timeout := min(max(2*l.latency, minStallTimeout), l.cfg.SilenceTimeout-l.stallDelay())
+	return min(deadline, q.expeditedAt+timeout)
+}
+
+// stallDelay returns for how long the node may serve no request before it is probed. The probe gets the rest of Config.SilenceTimeout
+// at most.
+func (l *conn) stallDelay() time.Duration {
+	return max(l.cfg.SilenceTimeout/3, l.cfg.SilenceTimeout-maxStallTimeout)
+}
+
+// stallTimeLocked returns when the requests in flight count as stalled.
+func (l *conn) stallTimeLocked() time.Duration {
+	if l.inFlight == 0 || (l.inFlight == 1 && l.quorum.probeID != 0) {
+		return never
+	}
+	return max(max(l.waitingSince, l.servedAt, l.ackedAt, l.quorum.confirmedAt)+l.stallDelay(), l.busyUntil, l.transferUntil)
 }
 
 // recordLatencyLocked records how long a response took.
@@ -117,11 +136,18 @@ func (l *conn) recordRejectionLocked() {
 	l.expediteQuorumCheckLocked(l.cfg.Now())
 }
 
-// failedSilently reports whether the quorum check has failed and the node has not responded to a ping either.
+// failedQuorumCheck reports whether the pending check has timed out.
+func (l *conn) failedQuorumCheck() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.quorum.failed
+}
+
+// failedSilently reports whether the check has timed out without any message from the node.
 func (l *conn) failedSilently() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.quorum.failed && l.pingedAt > l.lastReceivedAt
+	return l.quorum.failed && l.isSilentLocked()
 }
 
 // expediteQuorumCheckLocked starts a check with a short timeout, or shortens the timeout of the pending check.

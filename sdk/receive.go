@@ -106,10 +106,9 @@ func (l *conn) markSuspectLocked() {
 	l.suspected <- struct{}{}
 }
 
-// checkHealthLocked fails the connection if its node is silent, or has lost a request. It also runs the quorum check, and returns when
-// to call it again.
+// checkHealthLocked runs the quorum check, and returns when to call it again. It also fails the connection if the node has lost a
+// request, which a probe cannot reveal.
 func (l *conn) checkHealthLocked(now time.Duration) time.Duration {
-	next := l.checkQuorumLocked(now)
 	if now-l.overdueCheckedAt >= clockPollInterval && l.inFlight > 0 {
 		l.overdueCheckedAt = now
 		if ca := l.conns.calls.findOverdueLocked(l, now); ca != nil {
@@ -117,39 +116,5 @@ func (l *conn) checkHealthLocked(now time.Duration) time.Duration {
 			return never
 		}
 	}
-	return min(next, l.pingIfSilentLocked(now))
-}
-
-// pingIfSilentLocked pings a node that is silent while requests are in flight, and fails the connection if the node stays silent. It
-// returns when to call it again.
-func (l *conn) pingIfSilentLocked(now time.Duration) time.Duration {
-	silence := l.cfg.SilenceTimeout
-	if l.pingedAt != 0 {
-		if l.lastReceivedAt >= l.pingedAt {
-			l.pingedAt = 0
-		} else if deadline := max(l.pingedAt+silence*2/3, l.busyUntil, l.transferUntil); now >= deadline {
-			l.Fail(fmt.Errorf("no message from the node for %v", (now - l.lastReceivedAt).Round(time.Millisecond)))
-			return never
-		} else {
-			return deadline
-		}
-	}
-	if l.inFlight == 0 {
-		return never // An idle connection with sessions or watches is checked by quorum probes instead.
-	}
-	if due := max(l.lastReceivedAt, l.waitingSince) + silence/3; now < due {
-		return due
-	}
-	l.pingLocked(now)
-	return now + silence*2/3
-}
-
-// pingLocked sends a request that cancels a nonexistent watch. Every node responds to that immediately, and needs no leader,
-// permission or quota for it.
-func (l *conn) pingLocked(now time.Duration) {
-	l.pingedAt = now
-	l.conns.calls.enqueueLocked(&call{
-		op: "ping", policy: connScoped, onFinish: func(*api.Response, error) {},
-		req: &api.Request{Op: &api.Request_CancelWatch{CancelWatch: &api.CancelWatchRequest{}}},
-	})
+	return l.checkQuorumLocked(now)
 }

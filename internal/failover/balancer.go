@@ -79,7 +79,7 @@ func (x *extraAttempts) isFull(queued Target, running map[Target]int) bool {
 
 // interval returns the time between extra attempts. A short delay says that time is running out.
 func (x *extraAttempts) interval() time.Duration {
-	return min(max(x.Delay/2, retryStep), extraAttemptInterval)
+	return min(max(x.Delay/4, retryStep), extraAttemptInterval)
 }
 
 func (x *extraAttempts) hasNext() bool {

@@ -17,6 +17,11 @@ func (l *Link) QuorumProbe(id uint64) *api.Request {
 	return &api.Request{Id: id, Op: &api.Request_WhoAmI{WhoAmI: &api.WhoAmIRequest{Cell: l.cell}}} // needs no permission
 }
 
+// Ping returns a request that cancels a nonexistent watch. A node needs no leader, permission or quota to respond to it.
+func Ping(id uint64) *api.Request {
+	return &api.Request{Id: id, Op: &api.Request_CancelWatch{CancelWatch: &api.CancelWatchRequest{}}}
+}
+
 // LacksQuorum reports whether the response to a probe says that the node is out of sync. Other errors, such as an exhausted
 // quota, are no reason to leave the node.
 func LacksQuorum(r *api.Response) bool {
