@@ -66,7 +66,7 @@ func Dial(ctx context.Context, cfg Config) (*Client, error) {
 	return c, nil
 }
 
-// runTimers is the timer goroutine. It drives keep-alives, session deadlines, retries and the detection of silent connections.
+// runTimers is the timer goroutine. It drives keep-alives, session deadlines, retries and the quorum check.
 func (c *Client) runTimers() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()

@@ -75,7 +75,7 @@ type Config struct {
 	// another endpoint. The default is 1.5 s, and the minimum is 100 ms. Just after a connection has failed, the client
 	// waits up to four times as long, because the next node may be busy with other reconnecting clients. Raise the
 	// timeout if a large value can take over a second to transfer. A client with a session or a watch allows at most 3 s
-	// for a check of its node, whatever this timeout is.
+	// for a probe of its node, whatever this timeout is.
 	SilenceTimeout time.Duration
 	// SessionTTL is the TTL of the session that Do and Lead share. The default is 10 s.
 	SessionTTL time.Duration

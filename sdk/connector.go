@@ -301,13 +301,13 @@ func (c *connector) tryFailover(l *conn, pause *backoff.ExponentialBackOff) *con
 }
 
 // dialOther finds a replacement for the suspect connection l, and returns nil on failure. It accepts only a node that has a quorum,
-// so that the client stays where it is during an election. If a session runs out of time and no call has stalled, only l's own node
-// needs a quorum.
+// so that the client stays where it is during an election. If a session is running out of time, only l's own node needs a quorum.
+// That shortcut does not apply after an expedited check, because a switch would make the outcome of a stalled write unknown.
 func (c *connector) dialOther(ctx context.Context, l *conn) *link.Link {
 	c.mu.Lock()
 	c.dialer.avoidLocked(l)
-	callsStalled := l.quorum.failed && l.quorum.expeditedAt != 0
-	urgent := !callsStalled && c.listener.maxAttemptDelayLocked(c.cfg.Now()) <= urgentAttemptDelay
+	failedExpedited := l.quorum.failed && l.quorum.expeditedAt != 0
+	urgent := !failedExpedited && c.listener.maxAttemptDelayLocked(c.cfg.Now()) <= urgentAttemptDelay
 	c.mu.Unlock()
 	balanced := c.dialer.searchesBalancer()
 	next := c.dialer.dialFirst(ctx, c.dialer.orderedEndpoints(), func(ctx context.Context, to failover.Target) (*link.Link, error) {

@@ -182,7 +182,8 @@ func (s *Session) handleTimersLocked(now time.Duration) time.Duration {
 }
 
 // failoverTimeLocked returns when to try another node because the node of l does not acknowledge the session's keep-alives, and may be
-// partitioned. ok is false if there is no reason to switch.
+// partitioned. ok is false if there is no reason to switch. The quorum probe cannot decide this, because a node can answer reads while
+// it commits nothing, and a short TTL is over before a probe times out.
 func (s *Session) failoverTimeLocked(l *conn) (from time.Duration, ok bool) {
 	if s.err != nil || s.state != Jeopardy {
 		return 0, false
