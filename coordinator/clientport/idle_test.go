@@ -2,6 +2,7 @@ package clientport
 
 import (
 	"net"
+	"slices"
 	"testing"
 	"time"
 )
@@ -24,6 +25,10 @@ func TestEvictIdleClosesLongestIdleConnectionsAndSparesHolders(t *testing.T) {
 	twoLeases.MarkInUseFor(0)
 	open("with a recent request", 9*time.Hour).Asked(time.Now())
 	open("new", 0)
+	attaching := open("with a new stream", time.Second)
+	attaching.BeginUse(&Use{Weight: func() EvictionCost { return Idle }})
+	attaching.Asked(time.Now())
+	open("new, with a finished call", time.Second).Asked(time.Now())
 	open("leaked", 2*time.Hour).Asked(time.Now().Add(-time.Hour))
 	open("silent", time.Hour)
 
@@ -36,6 +41,13 @@ func TestEvictIdleClosesLongestIdleConnectionsAndSparesHolders(t *testing.T) {
 	for name, c := range conns {
 		if got, want := c.closed.Load(), name == "leaked" || name == "silent"; got != want {
 			t.Errorf("the connection %q has closed = %t, want %t", name, got, want)
+		}
+	}
+	l.EvictIdle(0)
+	for name, c := range conns {
+		idle := []string{"leaked", "silent", "with a recent request", "new, with a finished call"}
+		if got, want := c.closed.Load(), slices.Contains(idle, name); got != want {
+			t.Errorf("after EvictIdle(0), the connection %q has closed = %t, want %t", name, got, want)
 		}
 	}
 }
