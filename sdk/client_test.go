@@ -523,6 +523,22 @@ func TestCallerWithShortTimeoutGetsAwayFromHungNode(t *testing.T) {
 	})
 }
 
+func TestCallerWithShortTimeoutGetsAwayFromNodeWithoutLeader(t *testing.T) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		f.setHook("n1:1", func(r *api.Request) fault {
+			if r.GetRange() == nil && r.GetWhoAmI() == nil {
+				return fault{}
+			}
+			return fault{refuse: &api.Error{Code: api.Code_NO_LEADER, Definite: true}}
+		})
+		_, err := c.Range(timeoutContext(t, 100*time.Millisecond), One("key"))
+		wantError(t, "the first Range", err, context.DeadlineExceeded)
+		time.Sleep(defaultSilenceTimeout)
+		_, err = c.Range(timeoutContext(t, 100*time.Millisecond), One("key"))
+		wantError(t, "the second Range", err, nil)
+	})
+}
+
 // TestClientLeavesHungNodeAlthoughNoNodeHasQuorum checks that a request which needs no leader reaches a node that responds.
 func TestClientLeavesHungNodeAlthoughNoNodeHasQuorum(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {

@@ -50,8 +50,8 @@ func (l *conn) checkQuorumLocked(now time.Duration) time.Duration {
 	if q.expeditedAt != 0 {
 		stallsAt = never
 	}
-	// The check of a silent node outlasts the calls, or callers with short timeouts would never get away from that node.
-	concernsCalls := q.expeditedAt != 0 && (len(l.conns.calls.pending) > 0 || l.isSilentLocked())
+	// The check outlasts the calls, or callers with short timeouts would never get away from a bad node.
+	concernsCalls := q.expeditedAt != 0 && (!q.failed || len(l.conns.calls.pending) > 0 || l.isSilentLocked())
 	if !concernsCalls && !l.conns.listener.awaitsEventsLocked() {
 		l.endQuorumCheckLocked()
 		return stallsAt
