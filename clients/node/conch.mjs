@@ -4405,6 +4405,24 @@ class Watch {
   }
 
   /**
+   * Reads past events. After a transient error, it tries again if the deadline allows it.
+   * @param {string} method @param {object} body @param {number} deadline
+   */
+  async #readHistory(method, body, deadline) {
+    const { transport } = this.#core;
+    for (;;) {
+      try {
+        return await transport.readHistory(method, body, deadline, this.#signal);
+      } catch (error) {
+        if (!isTransient(error)) throw error;
+        const pauseMs = transport.backoffMs(error);
+        if (now() + pauseMs >= deadline) throw error;
+        await pause(pauseMs, this.#signal);
+      }
+    }
+  }
+
+  /**
    * Advances the watch to a response, and returns the values up to it, oldest first. Missed values that cannot be read by the
    * deadline are skipped.
    * @param {any} response @param {number} deadline @param {boolean} skip Only the newest value is wanted.
@@ -4412,7 +4430,7 @@ class Watch {
   async #accept(response, deadline, skip) {
     const values = [this.#source.valueIn(response)];
     /** @param {string} method @param {object} body */
-    const request = (method, body) => this.#core.transport.readHistory(method, body, deadline, this.#signal);
+    const request = (method, body) => this.#readHistory(method, body, deadline);
     try {
       if (!skip) for await (const value of this.#source.missedValues(this.#seen, response, request)) values.push(value);
     } catch (error) {

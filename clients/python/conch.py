@@ -4908,13 +4908,24 @@ class _Watch:
     def _update(self, seen: Mapping[str, Any], answer: Mapping[str, Any], slow: bool, deadline: float) -> _Update:
         """Add the missed values that can be read by the deadline to a response. The older ones are skipped."""
         values = [self._value(answer)]
-        request = functools.partial(self._transport.read_history, deadline=deadline)
+        request = functools.partial(self._read_history, deadline=deadline)
         try:
             for value in itertools.islice(self._missed(seen, answer, slow, request), _MAX_MISSED):
                 values.append(value)
         except ConchError as e:
             self._skip_log.warn("%r: %s; skipping any missed values", self._name, e)
         return answer, values[::-1]
+
+    def _read_history(self, method: str, body: Mapping[str, Any], deadline: float) -> Mapping[str, Any]:
+        """Read past events. After a transient error, try again if the deadline allows it."""
+        while True:
+            try:
+                return self._transport.read_history(method, body, deadline)
+            except ConchError as e:
+                pause = self._transport.backoff(e)
+                if e.code not in _RENEWED or _now() + pause >= deadline:
+                    raise
+                time.sleep(pause)
 
     def _accept(self, update: _Update) -> None:
         self._seen, self._seen_at = update[0], _now()

@@ -10,7 +10,8 @@ const tenure = (term) => ({ term: `${term}`, fromRevision: `${term}0`, value: `v
 /** Watches an election whose terms 2 and 3 are only in the history. Returns the values, and the number of warnings. */
 async function watchWith(t, history) {
   const states = [1, 4, 5].map(election);
-  const node = await startFakeNode(t, (method) => (method === "ElectionHistory" ? history : states.shift()));
+  const respond = () => (Array.isArray(history) ? history.shift() : history);
+  const node = await startFakeNode(t, (method) => (method === "ElectionHistory" ? respond() : states.shift()));
   const seen = { values: [], warnings: 0 };
   const logger = { info() {}, warn: (message) => (seen.warnings += message.includes("skipping any missed values")) };
   for await (const value of new Client(node.endpoint, { logger }).watchLeader("primary")) {
@@ -21,8 +22,10 @@ async function watchWith(t, history) {
 
 test("a watch skips the leaders that the history does not report in time, and continues", async (t) => {
   const skipped = { values: ["v1", "v4", "v5"], warnings: 1 };
+  const complete = { values: ["v1", "v2", "v3", "v4", "v5"], warnings: 0 };
   const cases = [
-    [{ tenures: [2, 3].map(tenure) }, { values: ["v1", "v2", "v3", "v4", "v5"], warnings: 0 }],
+    [{ tenures: [2, 3].map(tenure) }, complete],
+    [[{ code: "NO_LEADER", message: "injected" }, { tenures: [2, 3].map(tenure) }], complete],
     [{ tenures: [tenure(3)] }, { values: ["v1", "v3", "v4", "v5"], warnings: 1 }],
     [{ code: "OVERLOADED", message: "injected" }, skipped],
     [{ code: "UNAVAILABLE", message: "injected" }, skipped],

@@ -1,5 +1,6 @@
 """A history that fails or hangs delays neither the current leader nor the report of a lost session."""
 
+import math
 import queue
 import socket
 import threading
@@ -12,12 +13,12 @@ from support import TIMEOUT, cli, raises, until
 HISTORIES = "ElectionHistory", "LockHistory", "Range"
 
 
-def break_history(client, code):
-    """Let each request for a history fail with a code, or time out for None. Returns the list of those requests."""
+def break_history(client, code, count=math.inf):
+    """Let up to count requests for a history fail with a code, or time out for None. Returns the list of those requests."""
     exchange, requests = client._transport.exchange, []
 
     def broken(endpoint, method, body, timeout, *rest, **options):
-        if method not in HISTORIES:
+        if method not in HISTORIES or len(requests) >= count:
             return exchange(endpoint, method, body, timeout, *rest, **options)
         requests.append(method)
         if code:
@@ -31,7 +32,7 @@ def break_history(client, code):
 
 @pytest.mark.parametrize("code", ["OVERLOADED", "UNAVAILABLE", "UNAUTHENTICATED", "COMPACTED", None])
 def test_watch_skips_missed_leaders_and_continues(client, name, caplog, monkeypatch, code):
-    monkeypatch.setattr("conch._watch._CATCH_UP", TIMEOUT if code else 0.1)
+    monkeypatch.setattr("conch._watch._CATCH_UP", 0.5 if code else 0.1)
     values = client.watch_leader(name)
     assert next(values) is None
     break_history(client, code)
@@ -43,14 +44,15 @@ def test_watch_skips_missed_leaders_and_continues(client, name, caplog, monkeypa
     assert until(lambda: [m for m in caplog.messages if name in m and "skipping any missed values" in m])
 
 
-def test_key_watch_skips_missed_values(client, name):
+@pytest.mark.parametrize(("failures", "first"), [(1, "missed"), (math.inf, "current")])
+def test_key_watch_skips_missed_values_only_if_the_history_keeps_failing(client, name, failures, first):
     values = client.watch(name)
     assert next(values) is None
-    break_history(client, "OVERLOADED")
+    break_history(client, "OVERLOADED", failures)
     with conch.lock(name) as lock:
         lock.put(name, "missed")
         lock.put(name, "current")
-    assert next(values) == "current"
+    assert next(values) == first
 
 
 def test_hanging_histories_of_queued_checks_do_not_add_up(client, name, monkeypatch):
