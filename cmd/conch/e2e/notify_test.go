@@ -86,3 +86,15 @@ func TestNotifyRecipeSendsEachChangeOnce(t *testing.T) {
 	pass("after many problems", many[:20]...)
 	pass("in the next pass", many[20:]...)
 }
+
+func TestNotifySendsAllMessagesAlthoughItCannotRecordThem(t *testing.T) {
+	tier.Require(t, tier.CI, "starts a cluster")
+	requireShell(t)
+	t.Parallel()
+	r := newRecipe(t, startCluster(t))
+	r.wantExit(r.startShell(`conch auth quota set notified/ --key-bytes 8 || exit 9
+conch once a --cron @yearly -- false
+conch once b --cron @yearly -- false
+conch jobs notify -- cat >sent && exit 8
+grep 'job a failed' sent && grep 'job b failed' sent`), 0)
+}

@@ -137,21 +137,22 @@ func messageFor(name string, now report.JobState, sentState string) (m jobMessag
 	return m, sentState != ""
 }
 
-// sendAll records each message after sending it, so a crash may repeat a message, but loses none.
-func (n *notifier) sendAll(ctx context.Context, c *sdk.Client, messages []jobMessage) error {
+// sendAll records each message after sending it, so a crash may repeat a message, but loses none. If the cluster rejects the
+// records, the other messages are still sent.
+func (n *notifier) sendAll(ctx context.Context, c *sdk.Client, messages []jobMessage) (recordErr error) {
 	for _, m := range messages[:min(len(messages), maxMessagesPerPass)] {
 		if err := n.send(ctx, m); err != nil {
 			return fmt.Errorf("the message about job %s was not sent, and the next pass repeats it: %s: %w",
 				app.Quote(m.name), report.Escape(n.command[0]), err)
 		}
-		if err := n.record(ctx, c, m); err != nil {
-			return err
+		if recordErr == nil { // Further attempts would each take their timeout.
+			recordErr = n.record(ctx, c, m)
 		}
 	}
 	if left := len(messages) - maxMessagesPerPass; left > 0 {
 		n.a.Notify("left %s for the next pass", report.Count(left, "message"))
 	}
-	return nil
+	return recordErr
 }
 
 // send passes a message only as input, because any client can choose the name of a job.
