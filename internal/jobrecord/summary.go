@@ -117,7 +117,8 @@ func shortenFailure(f *Failure) *Failure {
 	if f == nil {
 		return nil
 	}
-	return &Failure{Host: clonePrefix(f.Host, maxTextBytes), Exit: f.Exit, Cause: clonePrefix(f.Cause, maxCauseBytes), isImplied: f.isImplied}
+	host, cause := clonePrefix(f.Host, maxTextBytes), clonePrefix(f.Cause, maxCauseBytes)
+	return &Failure{Host: host, Exit: f.Exit, Cause: cause, isImplied: f.isImplied}
 }
 
 // shortenNotes returns the parts of the notes that monitoring reads.

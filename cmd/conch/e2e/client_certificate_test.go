@@ -76,7 +76,7 @@ with conch.lock("python") as lock: lock.wait_lost()`
 		}
 	}
 	for _, h := range holders {
-		f.mustRun("auth grant add client cert/" + h.client)
+		f.mustRun("auth grant add client cert/%s", h.client)
 		clients.signCertificate(h.client, x509.Certificate{Subject: pkix.Name{CommonName: h.client}, NotAfter: time.Now().Add(h.left)})
 		log := filepath.Join(f.dir, h.client+".log")
 		command := slices.Concat([]string{
