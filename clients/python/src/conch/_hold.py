@@ -225,7 +225,8 @@ class _Hold(_HoldState):
         """Replace NOT_HOLDER with the cluster's reason for the loss, and add an operator's reason to SESSION_OVER."""
         if self._reasons["first"][0] == "SESSION_OVER" and (reason := self.observer.read_operator_reason(until)):
             self._reasons["first"] = "SESSION_OVER", reason
-            _log_later(logging.WARNING, "%s: %s", self.name, reason)
+            if _log.hasHandlers():  # as in report_loss
+                _log_later(logging.WARNING, "%s: %s", self.name, reason)
         if self._reasons["first"][0] != "NOT_HOLDER" or not self.request:
             return
         try:
