@@ -138,7 +138,10 @@ func (f *mixedVersionCallers) checkEveryOrder() {
 		f.t.Errorf("the run counts of four concurrent calls are %v, want one run in total", runs)
 	}
 	for _, program := range []string{binary, f.old} {
-		if listed := f.runProgram(program, "once", "ls", "-o", "json"); !strings.Contains(listed, `"failed":0,"missed":0}`) {
+		listed := f.runProgram(program, "once", "ls", "-o", "json")
+		var got struct{ Jobs []map[string]any }
+		must(f.t, json.Unmarshal([]byte(listed), &got))
+		if len(got.Jobs) != 1 || got.Jobs[0]["failed"] != 0.0 || got.Jobs[0]["missed"] != 0.0 {
 			f.t.Errorf("%s once ls printed %s, want 0 for both \"failed\" and \"missed\"", program, listed)
 		}
 	}
