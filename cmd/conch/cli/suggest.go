@@ -26,9 +26,6 @@ var synonyms = [][]string{
 // acquireVerbs are the verbs that other tools put before the name of a lock or an election.
 var acquireVerbs = []string{"acquire", "take", "campaign"}
 
-// runVerbs are the verbs with which other schedulers start a job by hand.
-var runVerbs = []string{"run", "rerun", "retry", "trigger"}
-
 // addListAliases adds the alias "list" to every ls command below cmd.
 func addListAliases(cmd *cobra.Command) {
 	for _, c := range cmd.Commands() {
@@ -42,9 +39,6 @@ func addListAliases(cmd *cobra.Command) {
 // subcommandsLike returns the paths of the subcommands of cmd that have the name word or a synonym of it, and whether word
 // is a known verb.
 func subcommandsLike(cmd *cobra.Command, word string) (paths []string, isVerb bool) {
-	if cmd.Name() == "jobs" && slices.Contains(runVerbs, word) { // The cluster does not store a job's command.
-		return []string{"conch cron FILE --run NAME", "conch once run NAME -- CMD"}, true
-	}
 	verbs := []string{word}
 	if i := slices.IndexFunc(synonyms, func(group []string) bool { return slices.Contains(group, word) }); i >= 0 {
 		verbs, isVerb = synonyms[i], true

@@ -27,7 +27,7 @@ func TestSynonymOfSubcommandGetsSuggestion(t *testing.T) {
 		"auth password get ann":  `unknown command "get": expected conch auth password ls|rm|set`,
 		"snapshot backup f":      `unknown command "backup": did you mean conch snapshot save?`,
 		"leader":                 "missing subcommand: conch leader transfer NODE",
-		"once frob backup":       `unknown command "frob": expected conch jobs ls|notify|pause|resume|rm|status` + job,
+		"once frob backup":       `unknown command "frob": expected conch jobs ls|notify|pause|resume|rm|run|status` + job,
 		"once show backup":       `unknown command "show": did you mean conch jobs status?` + job,
 		"lock release backup":    "did you mean conch locks break backup? (to run a command: conch lock NAME -- CMD)",
 		"lock acquire backup":    "did you mean conch lock backup? (to run a command: conch lock NAME -- CMD)",
@@ -48,7 +48,7 @@ func TestUnknownJobOrCronSubcommandSuggestsConchOnce(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for args, want := range map[string]string{
 		"jobs":              "missing subcommand: conch jobs ls|notify|pause|resume|rm|status",
-		"jobs run backup":   `unknown command "run": did you mean conch cron FILE --run NAME or conch once run NAME -- CMD?`,
+		"jobs rerun backup": `unknown command "rerun": did you mean conch jobs run?`,
 		"job list":          `unknown command "job": did you mean conch jobs?`,
 		"cron ls":           `there is no crontab file "ls": did you mean conch jobs ls?`,
 		"cron list":         `there is no crontab file "list": did you mean conch jobs ls?`,

@@ -27,6 +27,9 @@ type Store interface {
 	IsHeld(ctx context.Context, job string, token uint64) (bool, error)
 	// Tenures returns the latest holders of a job's lock.
 	Tenures(ctx context.Context, job string) ([]sdk.Tenure, error)
+	// WatchHolders reports the latest holders of a job's lock in any order, and then each new holder. It returns nil when ctx ends, or
+	// when the watch must be started again. report is never called concurrently, and may get a holder twice.
+	WatchHolders(ctx context.Context, job string, report func(sdk.Tenure)) error
 	Close()
 }
 
@@ -58,6 +61,9 @@ type sharedConnection struct {
 	Connection
 	opened time.Time
 	users  int // the requests in progress, plus 1 while the connection is current
+	// whileCurrent ends when the connection is retired, so that its watches move to the next connection.
+	whileCurrent context.Context
+	endWatches   context.CancelFunc
 }
 
 // NewClient returns a Client that calls connect with its first request.
@@ -147,6 +153,7 @@ func (c *Client) acquire(ctx context.Context) (*sharedConnection, error) {
 			return nil, err
 		}
 		c.current = &sharedConnection{Connection: conn, opened: time.Now(), users: 1}
+		c.current.whileCurrent, c.current.endWatches = context.WithCancel(context.Background())
 	}
 	c.current.users++
 	return c.current, nil
@@ -171,6 +178,7 @@ func (c *Client) retire(conn *sharedConnection) {
 	}
 	c.mu.Unlock()
 	if isCurrent {
+		conn.endWatches()
 		c.release(conn)
 	}
 }

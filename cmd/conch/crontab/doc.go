@@ -27,4 +27,11 @@
 //
 // Between due times, the reconciler visits the records for monitoring. It reports a rejected file, replaces the schedule of a replica that
 // has left, and records how a lost run ended.
+//
+// # Requests
+//
+// conch jobs run and the web UI ask for a run by holding the job's lock for a moment; see [run.JobRequest]. A replica watches the lock of
+// each job whose line has --allow-run, and reads the lock's history whenever that watch starts. For a request, the worker takes a slot
+// and starts a manual call of its current line. That call only tries the lock, and checks the request again under the lock. While the
+// lock is held by others, the worker repeats the call every second, until the record shows a later run or the request has expired.
 package crontab

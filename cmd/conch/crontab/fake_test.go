@@ -16,6 +16,7 @@ import (
 
 	"github.com/conch-lock/conch/cmd/conch/child"
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/cmd/conch/run"
 	"github.com/conch-lock/conch/internal/jobrecord"
 	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/sdk"
@@ -43,6 +44,8 @@ type fakeCluster struct {
 	calls       int
 	writes      int // by schedulers
 	replicas    []*fakeReplica
+	requests    []sdk.Tenure // the holds of conch jobs run; see requestRun
+	watches     int          // the watches in progress
 
 	unstartedRetries []fakeRun // the second and later attempts whose commands could not start
 }
@@ -290,7 +293,7 @@ func (c *fakeCluster) startReplica(name, text string, maxRunning int) *fakeRepli
 	return r
 }
 
-// jobsOf parses a crontab, and applies the flags --retry, --attempts=N, --retry-delay=D, --tz=ZONE and --grace=D.
+// jobsOf parses a crontab, and applies the flags --allow-run, --retry, --attempts=N, --retry-delay=D, --tz=ZONE and --grace=D.
 func jobsOf(t *testing.T, text string) []Job {
 	t.Helper()
 	file := Parse(text, testMachine{})
@@ -302,6 +305,8 @@ func jobsOf(t *testing.T, text string) []Job {
 		for _, flag := range job.Flags {
 			var err error
 			switch name, value, _ := strings.Cut(flag, "="); name {
+			case "--allow-run":
+				job.AllowRun = true
 			case "--retry":
 				job.Retry = true
 			case "--attempts":
@@ -365,7 +370,7 @@ func (r *fakeReplica) expectLog(text string, want int) {
 	}
 }
 
-func (r *fakeReplica) Start(job *Job) (int, Link, error) {
+func (r *fakeReplica) Start(job *Job, request *run.JobRequest) (int, Link, error) {
 	c := r.cluster
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -376,7 +381,8 @@ func (r *fakeReplica) Start(job *Job) (int, Link, error) {
 	r.lastPID++
 	pid := r.lastPID
 	call := &fakeCall{
-		replica: r, job: job, reports: make(chan child.Report, 2), stop: make(chan struct{}), signaled: make(chan syscall.Signal, 1),
+		replica: r, job: job, request: request,
+		reports: make(chan child.Report, 2), stop: make(chan struct{}), signaled: make(chan syscall.Signal, 1),
 	}
 	r.calls[pid] = call
 	r.peakCalls = max(r.peakCalls, len(r.calls))
@@ -415,6 +421,7 @@ var errCallEnded = errors.New("the call has ended early")
 type fakeCall struct {
 	replica  *fakeReplica
 	job      *Job
+	request  *run.JobRequest // nil for a scheduled call
 	reports  chan child.Report
 	stop     chan struct{}
 	signaled chan syscall.Signal
@@ -430,6 +437,9 @@ func (f *fakeCall) run() {
 	caller := once.Caller{
 		Cell: f, Schedule: f.job.Schedule, Retry: f.job.Retry, Attempts: f.job.Attempts, Host: f.replica.name, Now: time.Now,
 		RetryDelay: f.job.RetryDelay,
+	}
+	if f.request != nil {
+		caller.Extra, caller.Retry, caller.Attempts = true, false, 0
 	}
 	if errors.Is(caller.Call(), sdk.ErrUnreachable) {
 		f.reports <- child.Report{Progress: child.Unavailable}
@@ -465,6 +475,9 @@ func (f *fakeCall) TryLock() (once.Lock, uint64, error) {
 }
 
 func (f *fakeCall) Lock() (once.Lock, error) {
+	if f.request != nil {
+		return f.lockForRequest()
+	}
 	f.reports <- child.Report{Progress: child.Waiting}
 	for {
 		select {

@@ -44,6 +44,7 @@ type Job struct {
 	Attempts int      // the limit of runs in one period, or 0
 	Defaults []string // the flags for which conch cron has other defaults than conch once, unless the job sets them
 	Cell     string   // empty for the default cell
+	AllowRun bool     // conch jobs run and the web UI may start the job
 	// RetryDelay is the shortest time between two attempts, or 0.
 	RetryDelay time.Duration
 	// Connection is equal for jobs that reach the cluster with the same settings.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/conch-lock/conch/cmd/conch/child"
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/cmd/conch/run"
 	"github.com/conch-lock/conch/internal/shellcmd"
 )
 
@@ -22,9 +23,9 @@ import (
 // process group.
 const duplicateSignalWindow = 100 * time.Millisecond
 
-// Processes starts and observes the conch once processes. See [child.Pool] for the methods.
+// Processes starts and observes the conch once processes. See [child.Pool] for the methods. request is nil for a scheduled call.
 type Processes interface {
-	Start(job *Job) (pid int, link Link, err error)
+	Start(job *Job, request *run.JobRequest) (pid int, link Link, err error)
 	Changed() <-chan os.Signal
 	Reap() []child.Exit
 	Signal(pid int, sig syscall.Signal)
@@ -186,13 +187,13 @@ func (s *Scheduler) update(j *scheduledJob, job *Job, g *group, now time.Time) {
 }
 
 // start starts a call, unless ctx has ended. Workers call it concurrently.
-func (s *Scheduler) start(ctx context.Context, job *Job) (Link, error) {
+func (s *Scheduler) start(ctx context.Context, job *Job, request *run.JobRequest) (Link, error) {
 	s.mu.Lock() // reap and stop must not miss the new process.
 	defer s.mu.Unlock()
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	pid, link, err := s.Processes.Start(job)
+	pid, link, err := s.Processes.Start(job, request)
 	if err == nil {
 		s.running[pid] = job.Name
 	}

@@ -41,7 +41,8 @@ const (
 // worker is the goroutine that calls one job. It has at most one call at a time.
 type worker struct {
 	scheduler *Scheduler
-	orders    <-chan order // holds only the latest order
+	orders    <-chan order   // holds only the latest order
+	requests  <-chan Request // holds only the latest request; nil unless the job's line allows requests
 
 	order // the latest accepted order
 	state jobState
@@ -73,11 +74,16 @@ func (w *worker) run(ctx context.Context) {
 			freeSlot = nil
 			timer.Reset(rand.N(maxSpread))
 			continue
+		case r := <-w.requests: // A request leaves the timer and the state of the scheduled runs alone.
+			onOwnStack(func() { w.serve(r) })
+			continue
 		case freeSlot <- struct{}{}:
 			w.hasSlot = true
 		case <-timer.C:
 		}
-		delay, needsSlot := w.stepOnOwnStack()
+		var delay time.Duration
+		var needsSlot bool
+		onOwnStack(func() { delay, needsSlot = w.step() })
 		w.releaseSlot()
 		freeSlot = nil
 		if needsSlot {
@@ -90,6 +96,9 @@ func (w *worker) run(ctx context.Context) {
 }
 
 func (w *worker) accept(o order) {
+	if o.job != w.job {
+		w.requests = w.scheduler.watchRequests(o)
+	}
 	w.order, w.holder, w.backoff, w.reported, w.slotWanted = o, 0, 0, "", time.Time{}
 	w.logMissed(w.state.assign(o.loadedJob))
 	if w.runEnded.After(o.due) { // The due time has waited for this replica's previous run, and not for the cluster.
@@ -111,12 +120,11 @@ func (w *worker) withdraw() {
 	}
 }
 
-// stepOnOwnStack calls step in another goroutine. Decoding a record grows a stack, which each idle worker would otherwise keep.
-func (w *worker) stepOnOwnStack() (delay time.Duration, needsSlot bool) {
-	var step sync.WaitGroup
-	step.Go(func() { delay, needsSlot = w.step() })
-	step.Wait()
-	return delay, needsSlot
+// onOwnStack calls f in another goroutine. Decoding a record grows a stack, which each idle worker would otherwise keep.
+func onOwnStack(f func()) {
+	var call sync.WaitGroup
+	call.Go(f)
+	call.Wait()
 }
 
 // step reads the job's record, and starts a call if the job needs one. It returns the time until the next step.
@@ -238,20 +246,13 @@ func (w *worker) update(changed Snapshot) (isStale bool) {
 
 // call runs one conch once process, and returns the time until the next step. It ends the worker's turn with the process's first report.
 func (w *worker) call(next once.Run, endTurn func()) (delay time.Duration) {
-	link, err := w.scheduler.start(w.lineCtx, w.job)
+	link, err := w.scheduler.start(w.lineCtx, w.job, nil)
 	if err != nil {
 		w.state.noteNotStarted(time.Now())
 		return w.fail(err)
 	}
-	defer link.Close()
-	defer context.AfterFunc(w.lineCtx, link.RequestStop)()
 	defer time.AfterFunc(maxTurn, endTurn).Stop()
-	var last child.Report
-	for r, ok := link.Receive(); ok; r, ok = link.Receive() {
-		last = r
-		endTurn()
-	}
-	switch {
+	switch last := w.awaitCall(link, endTurn); {
 	case last.Progress == child.Busy: // By the next read, the record usually shows the rival's run, which settles the due time.
 		w.rival = last.Holder
 		return pollInterval
@@ -267,6 +268,17 @@ func (w *worker) call(next once.Run, endTurn func()) (delay time.Duration) {
 		return ownRetryDelay
 	}
 	return idle
+}
+
+// awaitCall returns the last report of a call once its process has exited. It calls onReport for each report.
+func (w *worker) awaitCall(link Link, onReport func()) (last child.Report) {
+	defer link.Close()
+	defer context.AfterFunc(w.lineCtx, link.RequestStop)()
+	for r, ok := link.Receive(); ok; r, ok = link.Receive() {
+		last = r
+		onReport()
+	}
+	return last
 }
 
 // takeSlot reports whether the worker has one of the scheduler's slots, or could take one without waiting.

@@ -27,21 +27,25 @@ func (t *textReport) addRepairSteps(j *Job, s *jobrecord.Summary) {
 	case isFailing && last.Attempt < last.MaxAttempts && j.Now.Before(last.End) && !j.Paused(j.Now):
 		t.addLine("that was attempt %d of %d, so a retry may still follow", last.Attempt, last.MaxAttempts)
 	}
-	// The record has neither the job's command nor the path of its crontab.
-	withCron := shellcmd.Format("conch cron /etc/conch.crontab --run=%s", j.Name)
+	t.addRerunCommand(j, s.Cron != "")
+}
+
+// addRerunCommand says how to run a job now. The record has neither the job's command nor its crontab, and does not say whether that
+// crontab allows conch jobs run. Only a job with an expression can belong to conch cron.
+func (t *textReport) addRerunCommand(j *Job, hasExpression bool) {
+	withJobs := shellcmd.Format("conch jobs run %s", j.Name)
 	withOnce := shellcmd.Format("conch once run %s", j.Name)
 	if j.Cell != "" {
-		withCron = shellcmd.Format("conch cron /etc/conch.crontab --cell=%s --run=%s", j.Cell, j.Name)
+		withJobs = shellcmd.Format("conch jobs run --cell=%s %s", j.Cell, j.Name)
 		withOnce = shellcmd.Format("conch once run --cell=%s %s", j.Cell, j.Name)
 	}
-	intro := "to run the job now, on one of its machines"
-	if s.Cron != "" {
-		t.addLine("%s, with the path of its crontab:", intro)
-		t.addLine("  %s", withCron)
-		intro = "or, if conch cron does not schedule it"
-	}
-	if j.Last() != nil && !strings.HasPrefix(j.Name, "-") { // conch once run rejects other jobs.
-		t.addLine("%s, with its command as CMD:", intro)
+	switch {
+	case hasExpression:
+		t.addLine("to run the job now, if its crontab sets CONCH_ALLOW_RUN=true:")
+		t.addLine("  %s", withJobs)
+		t.addLine("otherwise, use conch cron --run or conch once run on one of its machines")
+	case j.Last() != nil && !strings.HasPrefix(j.Name, "-"): // conch once run rejects other jobs.
+		t.addLine("to run the job now, on one of its machines, with its command as CMD:")
 		t.addLine("  %s -- CMD", withOnce)
 	}
 }

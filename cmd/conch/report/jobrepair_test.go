@@ -23,23 +23,23 @@ func TestJobStatusEndsWithRepairSteps(t *testing.T) {
 		{"failed", func(*Job) {}, "last failure: exit code 3 on web1", "retry"},
 		{"log", func(*Job) {}, "journalctl --unit conch-cron --since '2026-03-14 00:00:00 UTC'", "--cell"},
 		{"lost", func(j *Job) { j.Last().Exit, j.Last().Ended = nil, nil }, "last failure: lost on web1", "in progress"},
-		{"kept stderr", func(j *Job) { j.Last().Stderr = "full" }, "conch cron /etc/conch.crontab --run backup\n", "--keep-stderr"},
+		{"kept stderr", func(j *Job) { j.Last().Stderr = "full" }, "conch jobs run backup\n", "--keep-stderr"},
 		{"no expression", func(j *Job) { j.Last().Cron = "" }, "conch once run backup -- CMD", "crontab"},
-		{"quoting and cell", func(j *Job) { j.Name, j.Cell = "a;b", "team" }, "--cell team --run 'a;b'", " a;b"},
-		{"no shell comment", func(*Job) {}, "backup -- CMD\n", "#"},
-		{"leading dash", func(j *Job) { j.Name = "-x" }, "--run -x", "once run"},
+		{"quoting and cell", func(j *Job) { j.Name, j.Cell = "a;b", "team" }, "conch jobs run --cell team 'a;b'", " a;b"},
+		{"no shell comment", func(*Job) {}, "conch jobs run backup\n", "#"},
+		{"leading dash", func(j *Job) { j.Name = "-x" }, "conch jobs run -- -x", "-- CMD"},
 		{"never run", func(j *Job) {
 			j.Record = once.Record{}
 			jobrecord.Declare(&j.Record, daily, begin.AddDate(0, 0, -3))
-		}, "--run backup", "once run"},
+		}, "conch jobs run backup", "-- CMD"},
 		{"attempts left", func(j *Job) { j.Last().MaxAttempts = 3 }, "attempt 1 of 3", "in progress"},
 		{"healthy", func(j *Job) { j.Last().Exit = new(0) }, "succeeded", "conch"},
-		{"late", func(j *Job) { j.Last().Exit, j.Now = new(0), begin.Add(30*time.Hour) }, "--run backup", "failure"},
+		{"late", func(j *Job) { j.Last().Exit, j.Now = new(0), begin.Add(30*time.Hour) }, "conch jobs run backup", "failure"},
 		{"running again", func(j *Job) {
 			next := *j.Last()
 			next.Host, next.Exit, next.Ended = "web2", nil, nil
 			j.Runs, j.Running = append(j.Runs, next), true
-		}, "in progress on web2", "--run"},
+		}, "in progress on web2", "jobs run"},
 	} {
 		j := Job{Name: "backup", Now: begin.Add(time.Hour)}
 		j.EveryMillis = (24 * time.Hour).Milliseconds()

@@ -29,6 +29,7 @@ type Job struct {
 	SkippedExitCode int  // exit code if the job is paused or, without Join, already ran in this period
 
 	RetryDelay time.Duration // the shortest time between two attempts, or 0
+	Requested  *JobRequest   // the request that a Manual call of conch cron serves, or nil
 
 	link *child.PoolLink // nil unless conch cron has started this process
 }
@@ -87,6 +88,9 @@ func (j *onceRun) run() error {
 		Join:       j.job.Join,
 		RetryDelay: j.job.RetryDelay,
 	}
+	if j.job.Requested != nil {
+		caller.User = j.job.Requested.User
+	}
 	return j.explainResult(caller.Call())
 }
 
@@ -106,7 +110,12 @@ func (j *onceRun) TryLock() (once.Lock, uint64, error) {
 }
 
 // Lock implements once.Cell.
-func (j *onceRun) Lock() (once.Lock, error) { return j.jobLockOf(j.queue()) }
+func (j *onceRun) Lock() (once.Lock, error) {
+	if j.job.Requested != nil {
+		return j.lockForRequest()
+	}
+	return j.jobLockOf(j.queue())
+}
 
 // queue waits for the job's lock. An extra run and a call with --join wait without a timeout.
 func (j *onceRun) queue() (*sdk.Lock, error) {

@@ -38,6 +38,9 @@ run. At each due time, one replica starts the job within about a second, and log
 result. A due time that falls into an outage or a restart is caught up until the job's --grace has
 passed. Any replica can take the next attempt of a job with --retry or --attempts.
 
+With CONCH_ALLOW_RUN=true above a job's line, conch jobs run and the web UI can make a replica run that
+line now.
+
 Two defaults differ from conch once. --leftovers is leave, so background processes may finish. Without
 retries, --ttl is a tenth of the period, at most half of --grace, and between 10s and 5m.
 

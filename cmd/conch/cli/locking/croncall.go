@@ -1,6 +1,7 @@
 package locking
 
 import (
+	"encoding/json"
 	"slices"
 	"strings"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/child"
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/crontab"
+	"github.com/conch-lock/conch/cmd/conch/run"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -20,7 +22,8 @@ import (
 const (
 	cronCallFlag    = "cron-call" // a scheduled call; its value raises --timeout
 	cronCatchUpFlag = "cron-catch-up"
-	cronRunFlag     = "cron-run" // the call of conch cron --run
+	cronRunFlag     = "cron-run"     // the call of conch cron --run
+	cronRequestFlag = "cron-request" // with cronCallFlag: the request of conch jobs run that the call serves, as JSON
 )
 
 // maxDefaultCronTTL limits the default --ttl of a job without retries.
@@ -32,7 +35,8 @@ func (r *onceOptions) addCronCallFlags(c *cobra.Command) {
 	f.DurationVar(&r.clusterWait, cronCallFlag, 0, "set by conch cron")
 	f.BoolVar(&r.CatchUp, cronCatchUpFlag, false, "set by conch cron")
 	f.BoolVar(&r.isCronRun, cronRunFlag, false, "set by conch cron")
-	for _, name := range []string{cronCallFlag, cronCatchUpFlag, cronRunFlag} {
+	f.Func(cronRequestFlag, "set by conch cron", func(value string) error { return json.Unmarshal([]byte(value), &r.Requested) })
+	for _, name := range []string{cronCallFlag, cronCatchUpFlag, cronRunFlag, cronRequestFlag} {
 		f.Lookup(name).Hidden = true
 	}
 	addCronOutputFlag(c)
@@ -55,7 +59,7 @@ func installOnceCommand(call *app.App) *onceOptions {
 // describeJob sets the fields of a job that follow from its checked options. cmd has parsed those options.
 func (r *onceOptions) describeJob(cmd *cobra.Command, job *crontab.Job) {
 	job.Schedule, job.Retry, job.Attempts = r.Schedule, r.Retry || r.Attempts > 0, r.Attempts
-	job.RetryDelay = r.RetryDelay
+	job.RetryDelay, job.AllowRun = r.RetryDelay, r.allowRun
 	job.Connection = connectionKey(cmd, job)
 	if !app.IsFlagSet(cmd, "leftovers") { // Cron lets background work finish.
 		job.Defaults = append(job.Defaults, "--leftovers=leave")
@@ -74,14 +78,22 @@ type cronProcesses struct {
 }
 
 // Start implements crontab.Processes.
-func (p cronProcesses) Start(job *crontab.Job) (pid int, link crontab.Link, err error) {
-	return p.Pool.Start(callArguments(p.app, job, "--"+cronCallFlag+"=0"), jobEnvironment(p.app, job))
+func (p cronProcesses) Start(job *crontab.Job, request *run.JobRequest) (pid int, link crontab.Link, err error) {
+	mode := []string{"--" + cronCallFlag + "=0"}
+	if request != nil {
+		value, err := json.Marshal(request)
+		if err != nil {
+			return 0, nil, err
+		}
+		mode = append(mode, "--"+cronRequestFlag+"="+string(value))
+	}
+	return p.Pool.Start(callArguments(p.app, job, mode...), jobEnvironment(p.app, job))
 }
 
-// callArguments returns the arguments of a job's call. mode is the hidden flag that says why the job is called.
-func callArguments(a *app.App, job *crontab.Job, mode string) []string {
-	own := []string{"once", job.Name, "--cron", job.Expression, "--tz", job.Schedule.Zone.String(), mode}
-	return slices.Concat(own, cronOutputArgs(a.Cmd), job.Defaults, callFlags(a, job), []string{"--", job.Shell(), "-c", job.Command})
+// callArguments returns the arguments of a job's call. mode has the hidden flags that say why the job is called.
+func callArguments(a *app.App, job *crontab.Job, mode ...string) []string {
+	own := []string{"once", job.Name, "--cron", job.Expression, "--tz", job.Schedule.Zone.String()}
+	return slices.Concat(own, mode, cronOutputArgs(a.Cmd), job.Defaults, callFlags(a, job), []string{"--", job.Shell(), "-c", job.Command})
 }
 
 // callFlags returns the flags that conch cron passes on, and then the job's own flags, which therefore take precedence.

@@ -18,8 +18,9 @@ import (
 
 // JobsCommand returns the command conch jobs.
 func JobsCommand() *cobra.Command {
-	return app.CommandGroup("jobs", "List, inspect, pause and remove scheduled jobs",
-		"  conch jobs ls\n  conch jobs status backup\n  conch jobs pause backup --for 2h", append(jobsSubcommands(), jobsNotify())...)
+	return app.CommandGroup("jobs", "List, inspect, run, pause and remove scheduled jobs",
+		"  conch jobs ls\n  conch jobs status backup\n  conch jobs pause backup --for 2h",
+		append(jobsSubcommands(), jobsNotify(), jobsRun())...)
 }
 
 // jobsSubcommands returns the subcommands of conch jobs, which conch once also has as hidden aliases.

@@ -23,6 +23,7 @@ type onceOptions struct {
 	scheduleFlags scheduleFlags
 	clusterWait   time.Duration // the value of cronCallFlag
 	isCronRun     bool          // the value of cronRunFlag
+	allowRun      bool          // the value of --allow-run, which only conch cron reads
 }
 
 // OnceCommand returns the command conch once.
@@ -103,6 +104,7 @@ conch once pause --every 1h -- CMD, the word is the job's name.`,
 	r.addLockFlags(c)
 	f.IntVarP(&r.SkippedExitCode, "conflict-exit-code", "E", app.ExitSuccess,
 		"exit with code `N` if the job already ran in this period, or is paused")
+	f.BoolVar(&r.allowRun, "allow-run", false, "in a crontab of conch cron: let conch jobs run and the web UI start the job")
 	r.addCronCallFlags(c)
 	return c
 }
@@ -124,13 +126,15 @@ func (r *onceOptions) run(ctx context.Context, a *app.App, args []string) error 
 	}
 	if a.Cmd.Flags().Changed(cronCallFlag) || r.isCronRun {
 		r.Output = cronOutput(a.Cmd, r.Name)
+	} else if r.allowRun && app.IsOnCommandLine(a.Cmd, "allow-run") {
+		return app.UsageErrorf("--allow-run works only in a crontab of conch cron, whose replicas wait for requests: remove the flag")
+	}
+	if r.isCronRun || r.Requested != nil {
+		r.Manual, r.Retry, r.Attempts, r.Join = true, false, 0, false
 	}
 	if a.Cmd.Flags().Changed(cronCallFlag) {
 		a.Global.Timeout = max(a.Global.Timeout, r.clusterWait)
 		return run.CronCall(ctx, newProgram(a), r.Request, r.Job)
-	}
-	if r.isCronRun {
-		r.Manual, r.Retry, r.Attempts, r.Join = true, false, 0, false
 	}
 	return run.Once(ctx, newProgram(a), r.Request, r.Job)
 }
@@ -144,7 +148,8 @@ func onceRun() *cobra.Command {
 period yet, the manual run replaces the scheduled run. The next period is not affected. If the job is
 currently running, the command waits for that run to finish, and then runs the job once more.
 
-For a job in a crontab, conch cron FILE --run NAME also applies the variables and flags of its line.`,
+For a job in a crontab, conch cron FILE --run NAME also applies the variables and flags of its line, and
+conch jobs run NAME does the same from any machine.`,
 		Example: "  conch once run backup -- ./backup.sh",
 		Args:    checkNameAndCommand,
 		RunE:    app.RunWithApp(r.run),

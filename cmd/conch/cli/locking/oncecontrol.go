@@ -14,12 +14,13 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/cmd/conch/run"
 	"github.com/conch-lock/conch/internal/jobrecord"
+	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/once"
 )
 
 const (
-	// runStartTimeout is how long a pause waits for the holder of the job's lock to record a run. The holder may be no job at all.
+	// runStartTimeout is how long a command waits for the holder of the job's lock to record a run. The holder may be no job at all.
 	runStartTimeout      = 2 * time.Second
 	runStartPollInterval = 50 * time.Millisecond
 )
@@ -48,9 +49,10 @@ func jobsPause() *cobra.Command {
 		Use: "pause NAME [--for DURATION]", Short: "Pause a job on all machines",
 		Annotations: app.Traits{FirstArg: app.JobName}.Annotations(),
 		Long: `While a job is paused, its scheduled calls exit with code 0 without running CMD. A period that
-overlaps the pause does not count as missed. A run that is in progress continues, and conch once run
-still works. Pausing a job again replaces the end time of its pause, but --prefix never shortens a
-pause. A job can be paused once it has run, or once conch cron has loaded its line.`,
+overlaps the pause does not count as missed. Manual runs still work. A run that is in progress
+continues, and the output has the command that stops it. Pausing a job again replaces the end time of
+its pause, but --prefix never shortens a pause. A job can be paused once it has run, or once conch cron
+has loaded its line.`,
 		Example: `  conch jobs pause backup --for 2h --reason "database migration"
   conch jobs pause --prefix db/   # until conch jobs resume --prefix db/`,
 	})
@@ -130,17 +132,17 @@ func (j *jobControl) change(ctx context.Context, a *app.App, c *sdk.Client) (tex
 	case errors.Is(err, errNotPaused):
 		return report.Escape(j.name) + " is not paused", map[string]any{"name": j.name, "paused": false}, nil
 	case err != nil:
-		return "", nil, err
+		return "", nil, nameJobPermission(err)
 	case j.action == sdk.RemoveJob:
 		j.removeLastTick(ctx, a, c)
 	}
-	text, fields = j.describeResult(a.StdoutPrinter(), job)
+	text, fields = j.describeResult(a, job)
 	return text, fields, nil
 }
 
-// read returns the job and its key, which are empty if the job does not exist.
-func (j *jobControl) read(ctx context.Context, a *app.App, c *sdk.Client) (report.Job, sdk.KeyValue, error) {
-	found, err := c.Range(ctx, sdk.One(once.Key(j.name)), sdk.WithClock())
+// readJob returns a job and its key, which are empty if the job does not exist.
+func readJob(ctx context.Context, a *app.App, c *sdk.Client, name string) (report.Job, sdk.KeyValue, error) {
+	found, err := c.Range(ctx, sdk.One(once.Key(name)), sdk.WithClock())
 	if err != nil || len(found.KVs) == 0 {
 		return report.Job{}, sdk.KeyValue{}, err
 	}
@@ -182,7 +184,7 @@ func (j *jobControl) apply(ctx context.Context, a *app.App, c *sdk.Client) (repo
 	defer cancel()
 	change := sdk.JobChange{Action: j.action, Key: once.Key(j.name), Reason: j.auditReason()}
 	for {
-		job, kv, err := j.read(ctx, a, c)
+		job, kv, err := readJob(ctx, a, c, j.name)
 		// A change can be applied although ChangeJob returns false, if the request had to be resent.
 		applied := change.Record != nil && (bytes.Equal(kv.Value, change.Record) || (j.action == sdk.RemoveJob && kv.Key == ""))
 		switch {
@@ -260,7 +262,7 @@ func (j *jobControl) auditReason() string {
 func (j *jobControl) isOverwritten(ctx context.Context, a *app.App, c *sdk.Client) bool {
 	for deadline := time.Now().Add(runStartTimeout); ; time.Sleep(runStartPollInterval) {
 		lock, _ := c.ShowLock(ctx, j.name) // A free lock is an error.
-		job, _, err := j.read(ctx, a, c)
+		job, _, err := readJob(ctx, a, c, j.name)
 		switch {
 		case err != nil || job.Last() == nil:
 			return false
@@ -273,7 +275,7 @@ func (j *jobControl) isOverwritten(ctx context.Context, a *app.App, c *sdk.Clien
 }
 
 // describeResult returns the confirmation of a change. job is the state after the change.
-func (j *jobControl) describeResult(p *report.Printer, job report.Job) (text string, fields map[string]any) {
+func (j *jobControl) describeResult(a *app.App, job report.Job) (text string, fields map[string]any) {
 	name := report.Escape(j.name)
 	switch j.action {
 	case sdk.RemoveJob:
@@ -281,9 +283,20 @@ func (j *jobControl) describeResult(p *report.Printer, job report.Job) (text str
 	case sdk.ResumeJob:
 		return "resumed " + name, map[string]any{"name": j.name, "paused": false}
 	}
-	text = "paused " + name + " " + p.PauseEnd(job.Pause)
+	text = "paused " + name + " " + a.StdoutPrinter().PauseEnd(job.Pause)
 	if job.Running {
 		text += "; the current run on " + report.Escape(job.Last().Host) + " continues"
 	}
+	if job.Running && job.Last().Under == "" { // Otherwise the token belongs to a leader, which does other work too.
+		text += "; to stop it, run " + stopCommand(a.Global.Cell, j.name, sdk.Token(job.Last().Token))
+	}
 	return text, map[string]any{"name": j.name, "paused": true, "until": report.PauseUntil(job.Pause)}
+}
+
+// stopCommand returns the command that stops the run with the given token. While the job is paused, no retry follows.
+func stopCommand(cell, job string, token sdk.Token) string {
+	if cell != app.DefaultCell {
+		return shellcmd.Format("conch locks break --cell=%s %s --token=%s --reason=stopped", cell, job, token.String())
+	}
+	return shellcmd.Format("conch locks break %s --token=%s --reason=stopped", job, token.String())
 }

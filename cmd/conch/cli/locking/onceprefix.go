@@ -18,7 +18,7 @@ import (
 func (j *jobControl) changeAll(ctx context.Context, a *app.App, c *sdk.Client) error {
 	names, err := listJobNames(ctx, a, c, j.name)
 	if err != nil {
-		return err
+		return nameJobPermission(err)
 	}
 	if len(names) == 0 {
 		return fmt.Errorf("no job's name starts with %s: list the jobs with conch jobs ls", app.Quote(j.name))
