@@ -128,8 +128,8 @@ func (s *cellServer) viewerIdentity(r *http.Request) string {
 	return ""
 }
 
-// mayPerformAction reports whether the sender of a request may break a lock, hand over an election, pause a job or end a session.
-// It runs on the loop.
+// mayPerformAction reports whether the sender of a request may break a lock, hand over an election, pause or run a job, or end a
+// session. It runs on the loop.
 func (s *cellServer) mayPerformAction(r *http.Request, a page.Action, name string) bool {
 	m := s.cell.Machine()
 	p := service.PrincipalOf(s.senderOf(r), m.Rights(), int64(m.Now()))
@@ -140,6 +140,8 @@ func (s *cellServer) mayPerformAction(r *http.Request, a page.Action, name strin
 	switch a {
 	case page.HandOver:
 		n.Kind = rights.Elections
+	case page.RunJob:
+		n.Verb = rights.Acquire
 	case page.PauseJob:
 		n = rights.Need{Kind: rights.Keys, Verb: rights.Write, Names: rights.Exactly(rights.Runs + name)}
 	case page.EndSession:

@@ -43,6 +43,7 @@ type jobRunRow struct {
 	Result      string `json:"result"` // running, lost, ended, succeeded or "exit code N", and any cause in parentheses
 	Failed      bool   `json:"failed,omitempty"`
 	Host        string `json:"host,omitempty"`
+	Token       jsonID `json:"token,omitempty"` // 0 unless the job's own lock has issued the token
 	Attempt     int    `json:"attempt,omitempty"`
 	MaxAttempts int    `json:"attempts,omitempty"`
 	Missed      int    `json:"missed,omitempty"` // periods without a run before this run
@@ -115,6 +116,9 @@ func newJobRunRow(run *jobrecord.Run, holdsLock bool) jobRunRow {
 	row := jobRunRow{
 		Due: run.Begin.UnixMilli(), Started: run.Started.UnixMilli(), Host: jobrecord.TruncateText(run.Host),
 		Attempt: run.Attempt, MaxAttempts: run.MaxAttempts, Missed: run.Missed,
+	}
+	if run.Under == "" {
+		row.Token = jsonID(run.Token)
 	}
 	if end, ok := jobrecord.EndOf(run); ok {
 		row.Ended = end.UnixMilli()

@@ -22,6 +22,7 @@ const (
 	EndSession Action = "end a session"
 	HandOver   Action = "hand over an election"
 	PauseJob   Action = "pause or resume a job"
+	RunJob     Action = "request a run of a job"
 )
 
 // Config connects the web UI to its node. All fields except Problems, Jobs and FailedTerms are required.

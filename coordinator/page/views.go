@@ -134,6 +134,8 @@ func (p *Page) renderFrame(t *tab, acceptPartial bool) (f *frame, complete bool)
 	case jobsView:
 		t.jobs.addTo(f)
 		f.objects["mayPause"] = q.Name != "" && t.mayPerform(PauseJob, q.Name)
+		f.objects["mayRun"] = q.Name != "" && t.mayPerform(RunJob, q.Name)
+		f.objects["mayStop"] = q.Name != "" && t.mayPerform(BreakLock, q.Name)
 	case KeysView, AuditView: // the browser reads their rows through the JSON API
 	default:
 		f.tables[q.View] = p.visibleRows(t, t.lists[0], q.First, q.Rows, q.Reverse)

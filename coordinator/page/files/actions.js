@@ -27,6 +27,7 @@ const sender = (method, request) => (reason, by) => call(method, { ...request, r
  */
 function question(a, v) {
   if (a.does === 'pause') return pauseQuestion(a, v);
+  if (a.does === 'ask') return a.question(v);
   if (a.does === 'break') {
     const h = a.holder, who = host(h.labels, h.session);
     return {
@@ -158,7 +159,7 @@ export class Dialog {
       <h2>What will happen</h2>
       <ol>${q.happens.map((line) => html`<li>${line}</li>`)}</ol>
       <h2><label for="why">Reason</label>
-        <small>${q.isReversible ? 'optional,' : 'sent to the holder and'} recorded in the audit log</small></h2>`}
+        <small>${q.reasonNote ?? `${q.isReversible ? 'optional,' : 'sent to the holder and'} recorded in the audit log`}</small></h2>`}
       <textarea id="why" rows="2" maxlength="200" ?required=${!q?.isReversible} aria-describedby="refused" ?hidden=${!q}></textarea>
       <p id="refused" class="red" role="alert">${this.error}${this.stale && this.action ? instead(this.action, v) : ''}</p>
       <menu>

@@ -4,8 +4,9 @@
 import { html, nothing } from './html.js';
 import { durationOf, durationPlot, stateMark, stateOf, strip } from './jobmarks.js';
 import { interval, missedPeriods, notice, pauseState, relative, schedule } from './jobparts.js';
+import { requestStatus, runQuestion, stopQuestion } from './jobrun.js';
 import { hostLink, lockLink } from './links.js';
-import { commands, conch, quoted } from './shell.js';
+import { commands, conch } from './shell.js';
 import { table } from './table.js';
 import { count, moment, took } from './words.js';
 
@@ -74,21 +75,38 @@ function lastFailure(v, runs) {
       With <code>--keep-stderr</code>, the end of a failed command’s standard error appears here.</dd>`}</dl>`;
 }
 
-/** The cluster knows neither the job's crontab nor its command. @param {View} v @param {Job} job */
+/** Says how to run a job that conch cron does not schedule. The cluster does not know its command. @param {View} v @param {Job} job */
 function rerun(v, { name, cron, last }) {
-  if (last?.result === 'running') return html`<p>A run is in progress on ${last.host || 'an unknown host'}. Wait for its result.</p>`;
-  const list = [
-    !!cron && ['From its crontab FILE', conch(v, 'cron', 'FILE', `--run ${quoted(name)}`)],
-    last && !name.startsWith('-') && ['With its command CMD', conch(v, 'once run', name, '-- CMD')],
-  ];
-  return list.some(Boolean) ? commands(v, list, 'Run the job now') : nothing;
+  if (cron || !last || last.result === 'running' || name.startsWith('-')) return nothing;
+  return commands(v, [['With its command CMD', conch(v, 'once run', name, '-- CMD')]], 'Run the job now');
 }
 
-/** @param {View} v @param {Job} job */
-function pauseButton(v, job) {
-  if (!v.acts || !v.picture.mayPause) return nothing;
-  const open = () => v.ask({ does: 'pause', job, hours: 0 });
-  return html`<button class="button" @click=${open}>${job.pause ? 'Resume' : 'Pause'}…</button>`;
+/** Says what is wrong with a job, in the colour of its state, and whether a run may repair that. @param {Job} job */
+function problemBanner(job) {
+  const repair = job.last?.result === 'running' ? ` A run is in progress on ${job.last.host || 'an unknown host'}. Wait for its result.` : '';
+  return html`<p class="warning ${stateOf(job).colour === 'red' ? 'failure' : ''}">This job ${job.problem}.${repair}</p>`;
+}
+
+/** Offers the actions that the user may take. @param {View} v @param {Job} job */
+function buttons(v, job) {
+  if (!v.acts) return nothing;
+  const { mayRun, mayPause, mayStop } = v.picture, running = job.last?.result === 'running' ? job.last : undefined;
+  const run = () => v.ask({ does: 'ask', question: (current) => runQuestion(current, job) });
+  const pause = () => v.ask({ does: 'pause', job, hours: 0 });
+  const stop = () => running && v.ask({ does: 'ask', question: (current) => stopQuestion(current, job, running) });
+  return html`<span class="buttons">${mayRun && job.cron ? html`<button class="button ${job.problem ? 'primary' : ''}"
+    ?disabled=${!!running || requestStatus(v, job)?.isPending} @click=${run}>Run now…</button>` : nothing}
+    ${mayPause ? html`<button class="button" @click=${pause}>${job.pause ? 'Resume' : 'Pause'}…</button>` : nothing}
+    ${mayStop && running?.token ? html`<button class="button" @click=${stop}>Stop run…</button>` : nothing}</span>`;
+}
+
+/** Names the permissions for the buttons that are missing. An older node does not send them. @param {View} v @param {Job} job */
+function missingPermissions({ picture: { mayRun, mayPause, mayStop } }, { cron, last }) {
+  const denied = [mayRun === false && cron && 'run', mayPause === false && 'pause'].filter(Boolean).join(' or ');
+  /** @param {string} action @param {string} permission */
+  const note = (action, permission) => html`<p class="act quiet">To ${action}, you need the permission “${permission}” for its name.</p>`;
+  return html`${denied ? note(`${denied} this job`, 'acquire locks') : nothing}
+    ${mayStop === false && last?.result === 'running' ? note('stop this job’s run', 'break locks') : nothing}`;
 }
 
 /** @type {OnDemandView['streamRequest']} */
@@ -100,18 +118,21 @@ export function draw(v) {
   const { jobs, runs } = v.picture.tables, job = jobs?.rows.get(name);
   if (!jobs || !runs) return title;
   if (!job) return html`${title}${v.picture.jobsNotice ? notice(v) : html`<p class="answer">No job has this name.</p>`}`;
-  const problem = job.problem ? html`<p class="warning">This job ${job.problem}.</p>` : nothing;
+  const problem = job.problem ? problemBanner(job) : nothing;
   if (job.invalid) return html`${title}${problem}<p>The job cannot run until its key <code>once/${name}</code> is deleted.</p>`;
-  const list = [...runs.rows.values()];
+  const list = [...runs.rows.values()], request = requestStatus(v, job);
   return html`${title}
     <p class="act summary"><span class=${stateOf(job).colour}>${stateMark(job)}${stateOf(job).word}</span>
-      ${job.recent ? strip(job.recent) : nothing}${pauseButton(v, job)}<span role="status">${v.told}</span></p>
-    ${problem}${job.failing ? lastFailure(v, list) : nothing}${keptOutput(v, list)}
+      ${job.recent ? strip(job.recent) : nothing}${buttons(v, job)}
+      <span role="status" class=${!v.told && request?.isWarning ? 'amber' : ''}>${v.told || request?.text}</span></p>
+    ${problem}${missingPermissions(v, job)}
+    ${job.failing ? lastFailure(v, list) : nothing}${keptOutput(v, list)}
     ${job.problem ? rerun(v, job) : nothing}${facts(v, job)}${durationPlot(v, list)}
     <h2>Runs <small>newest first</small></h2>
     ${list.length ? table(v, 'Runs', columns(v), list, runs.keys) : html`<p class="none">This job has never run.</p>`}
     ${commands(v, [
     ['Show the runs', conch(v, 'jobs status', name)],
+    !!job.cron && ['Run the job now', conch(v, 'jobs run', name)],
     job.pause ? ['Resume the job', conch(v, 'jobs resume', name)] : ['Pause the job', conch(v, 'jobs pause', name)],
   ])}`;
 }

@@ -8,7 +8,7 @@
 //   ondemand.js  loads the other views when they are opened
 //   links.js, shell.js   names as links, and in commands to copy
 //   login.js     who is at this tab, by a password or token, or by account.js with the account at a provider
-//   actions.js   the dialog that confirms an action, and the request by ask.js; pause.js has the action for jobs
+//   actions.js   the dialog that confirms an action, and the request by ask.js; pause.js and jobrun.js have the actions for jobs
 //   away.js      what happens when the node is gone
 //   html.js      templates, whose text is made safe to look at by text.js
 //   render.js, template.js   the renderer and its parser

@@ -52,7 +52,7 @@ export interface Job {
 }
 export interface JobRun {
   due: Time; started: Time; ended?: Time; result: string; failed?: boolean; host?: string; attempt?: number; attempts?: number;
-  missed?: number; stderr?: string; replaced?: JobRun;
+  missed?: number; stderr?: string; replaced?: JobRun; token?: string;
 }
 export interface JobPause { from: Time; until?: Time; user?: string; reason?: string }
 
@@ -87,6 +87,7 @@ export interface Picture extends Facts { now: Time; at: number; revision: string
 export interface Facts {
   cell?: Cell; lock?: LockFact; election?: ElectionFact; session?: SessionFact; key?: KeySummary; jobsNotice?: string;
   jobProblems?: { count: number; incomplete?: boolean }; jobCounts?: Record<string, number> | null; mayPause?: boolean;
+  mayRun?: boolean; mayStop?: boolean;
 }
 
 export interface StreamEvent {
@@ -125,13 +126,17 @@ export type Action =
   | { does: 'break'; name: string; holder: Holder; next: string; others: number }
   | { does: 'end'; session: Session }
   | { does: 'hand over'; election: Election }
-  | { does: 'pause'; job: Job; hours: number };
+  | { does: 'pause'; job: Job; hours: number }
+  /** The action of a view that is loaded on demand, and brings its own dialog. */
+  | { does: 'ask'; question: (v: View) => Question };
 
 /** The dialog of an action. */
 export interface Question {
   verb: string; title: unknown; facts: unknown[][]; happens: unknown[]; shell: string; done: string; stale: string;
   /** A reversible action needs no reason. */
   isReversible?: boolean;
+  /** Says where the reason is recorded, if that is not the audit log. */
+  reasonNote?: string;
   send: (reason: string, by: string) => Promise<unknown>;
 }
 

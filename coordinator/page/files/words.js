@@ -30,7 +30,7 @@ const timeOf = new Intl.DateTimeFormat('en-GB', { hour: '2-digit', minute: '2-di
  */
 export function moment(at, now) {
   const day = dayOf.format(at);
-  return (day === dayOf.format(now) && now - at < 864e5 ? '' : day + ' ') + timeOf.format(at);
+  return (day === dayOf.format(now) && Math.abs(now - at) < 864e5 ? '' : day + ' ') + timeOf.format(at);
 }
 
 /** @param {Time} at */

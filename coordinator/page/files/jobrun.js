@@ -1,0 +1,83 @@
+// Running a job now, and stopping its run. As in the CLI, a request is a short hold of the job's lock, which the replicas watch.
+
+/** @import { Job, JobRun, Question, View } from './types.js' */
+import { call } from './actions.js';
+import { html } from './html.js';
+import { conch, quoted } from './shell.js';
+import { lasting, moment } from './words.js';
+
+/** How long after a request its run may start; see RequestTTL in cmd/conch/run. */
+const requestTTLMillis = 15_000;
+/** How long the view may take to show a run that has started. */
+const displayLagMillis = 3000;
+/** If the tab closes while it holds the lock, the lock is free again before the request expires. */
+const sessionTTLMillis = 5000;
+
+/** This tab's latest request. @type {{ name: string, token: bigint, granted: number } | undefined} */
+let request;
+
+/** @param {string} name @param {Record<string, string>} labels */
+async function requestRun(name, labels) {
+  const nonce = btoa(String.fromCharCode(...crypto.getRandomValues(new Uint8Array(16))));
+  const { session } = await call('OpenSession', { nonce, ttlMs: sessionTTLMillis, labels });
+  try {
+    const grant = await call('Acquire', { session, sequence: 1, items: [{ name }], try: true, labels });
+    request = { name, token: BigInt(grant.token), granted: Number(grant.sinceUnixMs) };
+  } finally {
+    await call('CloseSession', { session }).catch(() => {}); // After a failure, the session expires.
+  }
+}
+
+/** Throws the error of a request again, in the words of jobs. @param {Error & { code?: string }} error */
+function explainRejection(error) {
+  if (error.code === 'HELD') error.message = 'The job was not started, because its lock is held. A run may be in progress.';
+  if (error.code === 'PERMISSION_DENIED') error.message = 'To run this job, you need the permission “acquire locks” for its name.';
+  throw error;
+}
+
+/** Returns the dialog that requests a run. @param {View} v @param {Job} job @returns {Question} */
+export function runQuestion(v, { name, last, pause }) {
+  return {
+    verb: 'Run job', title: html`Run job <span class="code">${name}</span> now?`,
+    isReversible: true, reasonNote: 'optional, recorded in the lock’s history',
+    facts: [['Last run', last ? `${last.result}, started ${moment(last.started, v.now)}` : 'none']],
+    happens: [
+      html`<b>One replica runs the job’s line once</b>, if its crontab sets <code>CONCH_ALLOW_RUN=true</code>.`,
+      pause ? 'The job stays paused.' : 'If the job has not run in this period yet, this run replaces the scheduled run.',
+    ],
+    shell: conch(v, 'jobs run', name),
+    send: (reason) => requestRun(name, { once: 'request', user: v.picture.cell?.who || 'web UI', ...(reason && { reason }) })
+      .catch(explainRejection),
+    done: '', stale: 'The job was not started, because the request took too long. Try again.',
+  };
+}
+
+/** Returns the dialog that stops a run. @param {View} v @param {Job} job @param {JobRun} run @returns {Question} */
+export function stopQuestion(v, { name, pause }, { host, started, token }) {
+  return {
+    verb: 'Stop run', title: html`Stop the run of <span class="code">${name}</span>?`,
+    facts: [['Host', host || 'unknown'], ['Running for', lasting(v.now - started)]],
+    happens: [
+      html`<b>The run loses its lock, and counts as failed.</b> Its command receives SIGTERM, then SIGKILL after 5s by default.`,
+      pause ? 'No retry follows while the job is paused.' : html`<b>A job with retries starts again.</b> To prevent that, pause the job first.`,
+    ],
+    shell: conch(v, 'locks break', name, `--token ${quoted(token ?? '')} --reason stopped`),
+    send: (reason, by) => call('BreakLock', { name, token, reason, by }),
+    done: 'Run stopped.', stale: 'The run has already ended.',
+  };
+}
+
+/** Says what has become of this tab's request for a job, or returns undefined. @param {View} v @param {Job} job */
+export function requestStatus(v, { name, last }) {
+  if (request?.name !== name) return undefined;
+  if (last && BigInt(last.token ?? 0) > request.token) {
+    const verb = last.result === 'running' ? 'started' : last.failed ? 'failed' : last.result;
+    return { text: `The run ${verb} on ${last.host || 'an unknown host'} at ${moment(last.ended ?? last.started, v.now)}.` };
+  }
+  if (v.now - request.granted < requestTTLMillis + displayLagMillis) return { text: 'Waiting for a replica to start the run…', isPending: true };
+  return {
+    text: `No replica took the request within ${lasting(requestTTLMillis)}. Check that conch cron 1.5 or later is running and has a free slot, `
+      + 'and that its crontab sets CONCH_ALLOW_RUN=true above the job’s line.',
+    isWarning: true,
+  };
+}
