@@ -11,8 +11,8 @@
 //  4. The command's error determines the exit code: see [app.ExitCodeOf].
 //
 // This package builds the command tree, and provides the help, shell completion and suggestions for mistyped commands. The
-// commands are in the packages server, locking, data, cluster and auth, which import package app and not each other. Tests that
-// run whole command lines are in this package.
+// commands are in the packages server, locking, jobs, data, cluster and auth, which import package app and not each other. Tests
+// that run whole command lines are in this package.
 //
 // Long-running work is in other packages:
 //

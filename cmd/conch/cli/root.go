@@ -10,6 +10,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/auth"
 	"github.com/conch-lock/conch/cmd/conch/cli/cluster"
 	"github.com/conch-lock/conch/cmd/conch/cli/data"
+	"github.com/conch-lock/conch/cmd/conch/cli/jobs"
 	"github.com/conch-lock/conch/cmd/conch/cli/locking"
 	"github.com/conch-lock/conch/cmd/conch/cli/server"
 )
@@ -97,7 +98,7 @@ that starts with a dash, put "--" before it; negative numbers do not need this. 
 		commands []*cobra.Command
 	}{
 		{groupServer, []*cobra.Command{server.DevCommand(), server.ServeCommand()}},
-		{groupJobs, []*cobra.Command{locking.CronCommand(), locking.JobsCommand(), locking.OnceCommand()}},
+		{groupJobs, []*cobra.Command{locking.CronCommand(), jobs.Command(), locking.OnceCommand(jobs.SharedWithOnce())}},
 		{groupLocks, []*cobra.Command{locking.LockCommand(), locking.LocksCommand(), locking.TokenCommand(), locking.FenceCommand()}},
 		{groupElections, []*cobra.Command{locking.ElectCommand(), locking.ElectionsCommand()}},
 		{groupData, []*cobra.Command{data.KVCommand(), data.SessionsCommand(), data.ImportCommand()}},

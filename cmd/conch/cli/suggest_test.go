@@ -47,7 +47,7 @@ func TestSynonymOfSubcommandGetsSuggestion(t *testing.T) {
 func TestUnknownJobOrCronSubcommandSuggestsConchOnce(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for args, want := range map[string]string{
-		"jobs":              "missing subcommand: conch jobs ls|notify|pause|resume|rm|status",
+		"jobs":              "missing subcommand: conch jobs ls|notify|pause|resume|rm|run|status",
 		"jobs rerun backup": `unknown command "rerun": did you mean conch jobs run?`,
 		"job list":          `unknown command "job": did you mean conch jobs?`,
 		"cron ls":           `there is no crontab file "ls": did you mean conch jobs ls?`,

@@ -53,7 +53,7 @@ func (s *Scheduler) forwardRequests(o order, requests chan Request) {
 		}
 		if text := s.Messages.DescribeError(err); text != reported && !run.IsOutage(err) {
 			reported = text
-			s.Warn("warning: conch jobs run cannot start %s until this is resolved: %s", report.Escape(o.job.Name), text)
+			s.Warn("warning: %s cannot be run on request until this is resolved: %s", report.Escape(o.job.Name), text)
 		}
 		sleep(o.lineCtx, rewatchDelay)
 	}

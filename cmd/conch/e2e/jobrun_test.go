@@ -195,8 +195,9 @@ func TestJobsRunAndPauseNameMissingPermissionAndWorkWithDocumentedRole(t *testin
 		Exit *int
 	}
 	out := s.expect("conch --credential-file ann jobs run shop/export --reason repaired -o json", 0, "")
-	if err := json.Unmarshal([]byte(out), &result); err != nil || result.Host == "" || result.Exit == nil {
-		t.Errorf("conch jobs run printed %q (error: %v), want JSON with a host and an exit code", out, err)
+	must(t, json.Unmarshal([]byte(out), &result))
+	if result.Host == "" || result.Exit == nil {
+		t.Errorf("conch jobs run printed %q, want JSON with a host and an exit code", out)
 	}
 	s.expectRuns(1)
 	replica.awaitLog(t, "shop/export: run requested by ")

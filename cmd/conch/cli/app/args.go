@@ -8,6 +8,8 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/spf13/cobra"
+
 	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/cmd/conch/report"
@@ -109,4 +111,15 @@ func ReadValueArg(a *App, arg string, maxBytes int) ([]byte, error) {
 		return nil, UsageErrorf("VALUE must be at most %d bytes", maxBytes)
 	}
 	return value, nil
+}
+
+// NameAndArgs returns an argument check that requires a valid lock or election name, followed by the arguments named in more.
+func NameAndArgs(more ...string) cobra.PositionalArgs {
+	all := ExactArgs(append([]string{"NAME"}, more...)...)
+	return func(cmd *cobra.Command, args []string) error {
+		if err := all(cmd, args); err != nil {
+			return err
+		}
+		return CheckName("NAME", args[0])
+	}
 }

@@ -1,4 +1,4 @@
-package locking
+package jobs
 
 import (
 	"context"
@@ -16,15 +16,15 @@ import (
 	"github.com/conch-lock/conch/sdk/once"
 )
 
-// JobsCommand returns the command conch jobs.
-func JobsCommand() *cobra.Command {
+// Command returns the command conch jobs.
+func Command() *cobra.Command {
 	return app.CommandGroup("jobs", "List, inspect, run, pause and remove scheduled jobs",
 		"  conch jobs ls\n  conch jobs status backup\n  conch jobs pause backup --for 2h",
-		append(jobsSubcommands(), jobsNotify(), jobsRun())...)
+		append(SharedWithOnce(), jobsNotify(), jobsRun())...)
 }
 
-// jobsSubcommands returns the subcommands of conch jobs, which conch once also has as hidden aliases.
-func jobsSubcommands() []*cobra.Command {
+// SharedWithOnce returns the subcommands of conch jobs that conch once also has, as hidden aliases.
+func SharedWithOnce() []*cobra.Command {
 	return []*cobra.Command{jobsLs(), jobsStatus(), jobsPause(), jobsResume(), jobsRm()}
 }
 
@@ -35,7 +35,7 @@ func jobsStatus() *cobra.Command {
 		Long: `For a failed job, the output ends with how and where the run ended, where to find its standard error,
 and the command that runs the job again.`,
 		Example: "  conch jobs status backup\n  conch jobs status backup -o json | jq '.runs[-1].exit'",
-		Args:    nameAndArgs(),
+		Args:    app.NameAndArgs(),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *sdk.Client) error {
 				found, err := c.Range(ctx, sdk.One(once.Key(args[0])), sdk.WithClock())

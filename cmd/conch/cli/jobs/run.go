@@ -1,4 +1,4 @@
-package locking
+package jobs
 
 import (
 	"context"
@@ -48,7 +48,7 @@ The exit code is 75 if the job is already running, or if no replica starts it wi
 then starts no run later. The command needs the permission to acquire the lock NAME, and
 conch locks history NAME shows the request.`, run.RequestTTL),
 		Example: `  conch jobs run backup --reason "disk cleaned"`,
-		Args:    nameAndArgs(),
+		Args:    app.NameAndArgs(),
 		RunE:    app.RunWithApp(j.run),
 	}
 	c.Flags().StringVar(&j.reason, "reason", "", "reason `TEXT` for the lock's history and the replicas' logs (at most 256 bytes)")

@@ -172,7 +172,7 @@ func electionsProclaim() *cobra.Command {
 		Annotations: app.Traits{FirstArg: app.ElectionName}.Annotations(),
 		Long:        "Sets the value that observers of the election NAME see (at most 64 KiB).\n\n" + leaderTokenHelp,
 		Example:     "  conch elections proclaim primary 10.0.0.7:5432\n  conch elections proclaim primary --token 91 - < state.json",
-		Args:        nameAndArgs("VALUE"),
+		Args:        app.NameAndArgs("VALUE"),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
 			if err := f.check(a, args[0]); err != nil {
 				return err
@@ -212,7 +212,7 @@ this command with that leader's fencing token as --token to cancel the rest of t
 
 ` + leaderTokenHelp,
 		Example: `  conch elections resign primary --reason "maintenance of host a"`,
-		Args:    nameAndArgs(),
+		Args:    app.NameAndArgs(),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
 			if err := f.check(a, args[0]); err != nil {
 				return err
@@ -256,7 +256,7 @@ delay, CANDIDATE is elected if it is still waiting.
 		Example: `  conch elections show primary       # list the candidates
   conch elections transfer primary --to 23 --reason "host a is drained"
   conch elections transfer primary --to 10.0.0.8:5432`,
-		Args: nameAndArgs(),
+		Args: app.NameAndArgs(),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
 			if err := f.check(a, args[0]); err != nil {
 				return err

@@ -24,7 +24,7 @@ campaign.
 The command leads the election for a moment, so observers and the history see one more term, with an
 empty value. The next candidate starts the election again.`,
 		Example: "  conch elections rm preview-17/primary",
-		Args:    nameAndArgs(),
+		Args:    app.NameAndArgs(),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
 			name := args[0]
 			return a.WithClient(ctx, func(ctx context.Context, c *sdk.Client) error {

@@ -40,7 +40,7 @@ func showCommand[T any](
 	print func(*report.Printer, T) error,
 ) *cobra.Command {
 	return &cobra.Command{
-		Use: "show NAME", Short: short, Example: example, Args: nameAndArgs(),
+		Use: "show NAME", Short: short, Example: example, Args: app.NameAndArgs(),
 		Annotations: app.Traits{FirstArg: kind}.Annotations(),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
 			return a.WithClient(ctx, func(ctx context.Context, c *sdk.Client) error {
@@ -61,7 +61,7 @@ func historyCommand[T any](
 ) *cobra.Command {
 	limit := 0
 	c := &cobra.Command{
-		Use: "history NAME", Short: short, Example: example, Args: nameAndArgs(),
+		Use: "history NAME", Short: short, Example: example, Args: app.NameAndArgs(),
 		Annotations: app.Traits{FirstArg: kind}.Annotations(),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
 			if limit < 0 {
@@ -78,15 +78,4 @@ func historyCommand[T any](
 	}
 	c.Flags().IntVar(&limit, "limit", 0, limits)
 	return c
-}
-
-// nameAndArgs returns an argument check that requires a valid lock or election name, followed by the arguments named in more.
-func nameAndArgs(more ...string) cobra.PositionalArgs {
-	all := app.ExactArgs(append([]string{"NAME"}, more...)...)
-	return func(cmd *cobra.Command, args []string) error {
-		if err := all(cmd, args); err != nil {
-			return err
-		}
-		return app.CheckName("NAME", args[0])
-	}
 }

@@ -62,7 +62,7 @@ Breaking a lock never shortens its lock delay, because the holder may still be r
 After a restore or recovery, a lock that was held stays unavailable for its holder's TTL. --force
 ends that wait on all locks that T held. Use it only if all their former holders have stopped.`,
 		Example: `  conch locks break backup --token 91 --reason "host a is gone"`,
-		Args:    nameAndArgs(),
+		Args:    app.NameAndArgs(),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
 			if token == "" {
 				return app.UsageErrorf("--token is required: find the current token with %s",

@@ -34,7 +34,7 @@ leaves the queue within 10s.`,
 		Example: `  conch locks acquire deploy --ttl 30m
   conch locks acquire deploy --ttl 30m --wait 10m -o json | jq -r .handle
   conch locks acquire reboot --permits 1 --capacity 2 --ttl 1h`,
-		Args: nameAndArgs(),
+		Args: app.NameAndArgs(),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
 			if err := r.resolve(a.Cmd, args); err != nil {
 				return err

@@ -27,9 +27,9 @@ semaphore is idle, until you run this command with --forget.`,
   conch locks resize render --forget`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if forget {
-				return nameAndArgs()(cmd, args)
+				return app.NameAndArgs()(cmd, args)
 			}
-			return nameAndArgs("CAPACITY")(cmd, args)
+			return app.NameAndArgs("CAPACITY")(cmd, args)
 		},
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
 			if err := app.CheckReason(reason); err != nil && reason != "" {

@@ -26,11 +26,11 @@ type onceOptions struct {
 	allowRun      bool          // the value of --allow-run, which only conch cron reads
 }
 
-// OnceCommand returns the command conch once.
-func OnceCommand() *cobra.Command {
+// OnceCommand returns the command conch once, with the given hidden subcommands.
+func OnceCommand(aliases []*cobra.Command) *cobra.Command {
 	c := (&onceOptions{}).command()
 	c.AddCommand(onceRun())
-	for _, alias := range jobsSubcommands() {
+	for _, alias := range aliases {
 		alias.Hidden = true
 		c.AddCommand(alias)
 	}

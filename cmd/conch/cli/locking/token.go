@@ -21,7 +21,7 @@ The check cannot prevent every stale write, because the lock can be lost between
 write. For full protection, a new holder stores its token in the resource before it reads, and the
 resource rejects writes with lower tokens.`,
 		Example: `  conch token check backup "$CONCH_TOKEN" && mv out.tmp out`,
-		Args:    nameAndArgs("TOKEN"),
+		Args:    app.NameAndArgs("TOKEN"),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
 			token, err := app.ParseNumber("TOKEN", args[1])
 			if err != nil {
