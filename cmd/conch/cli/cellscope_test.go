@@ -100,6 +100,7 @@ func (p *cellProbe) validArguments(cmd *cobra.Command) []string {
 		"serve":            "--data-dir data",
 		"locks renew":      teamHandle,
 		"locks release":    teamHandle,
+		"jobs notify":      "-- true",
 		"token check":      "x 1",
 		"lock":             "x -- true",
 		"once":             "x --every 1h -- true",

@@ -114,7 +114,7 @@ func TestInvalidCommandLineExitsWith64AndNamesTheMistake(t *testing.T) {
 		{[]string{"elect", "x", "--kill-after", "-1s"}, "--kill-after must not be negative, got -1s"},
 		{[]string{"elect", "x", "-E", "-1"}, "-E must be between 0 and 255, got -1"},
 		{[]string{"elect", "x", "--label", "novalue"}, `--label must be KEY=VALUE, got "novalue"`},
-		{[]string{"elections"}, "missing subcommand: conch elections history|ls|observe|proclaim|resign|show|transfer"},
+		{[]string{"elections"}, "missing subcommand: conch elections history|ls|observe|proclaim|resign|rm|show|transfer"},
 		{[]string{"elections", "show", ""}, `NAME ""`},
 		{[]string{"elections", "observe", ""}, `NAME ""`},
 		{[]string{"elections", "observe", "x", "--from-revision", "-1"}, "invalid argument"},

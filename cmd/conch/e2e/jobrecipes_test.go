@@ -52,6 +52,9 @@ func TestDocumentedJobRecipesRun(t *testing.T) {
 			})
 		}
 		for _, m := range regexp.MustCompile("`(conch [^`\n]* -- (?:CMD|\\./[^`\n]+))`").FindAllStringSubmatch(page.Text, -1) {
+			if strings.HasPrefix(m[1], "conch jobs notify ") {
+				continue // The command runs CMD only for an alert, and under no lock. See TestNotifyRecipeSendsEachChangeOnce.
+			}
 			r := newRecipe(t, c)
 			r.forgetJobs()
 			r.waitForAll(r.startShell(r.localizeText(strings.NewReplacer("CMD", "/srv/cmd", "./", "/srv/").Replace(m[1]))))
