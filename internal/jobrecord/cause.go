@@ -43,11 +43,17 @@ func describeCause(exit *int, cause string) (label, clause string) {
 	return "", ""
 }
 
-// FailureLabel returns the result of a failed or lost run for a table, such as "exit code 3" or "lost (time limit)".
+// isOwnLimit reports whether one of the job's own limits has ended the run. The word "lost" would suggest a fault of the cluster.
+func isOwnLimit(cause string) bool { return cause == CauseTimeLimit || cause == CauseStalled }
+
+// FailureLabel returns the result of a failed or lost run for a table, such as "exit code 3" or "stopped (time limit)".
 func FailureLabel(exit *int, cause string) string {
 	text := "lost"
-	if exit != nil {
+	switch {
+	case exit != nil:
 		text = fmt.Sprint("exit code ", *exit)
+	case isOwnLimit(cause):
+		text = "stopped"
 	}
 	if label, _ := describeCause(exit, cause); label != "" {
 		text += " (" + label + ")"
@@ -63,6 +69,8 @@ func (f *Failure) describe() string {
 		text = fmt.Sprint("failed with exit code ", *f.Exit)
 	case f.isImplied:
 		return "failed in its previous attempt"
+	case isOwnLimit(f.Cause):
+		text = "was stopped"
 	case f.Cause == CauseNotStarted:
 		return "lost its lock before its command started"
 	}

@@ -29,7 +29,7 @@ func TestRecordOfVersion140KeepsItsFieldsAndTheirMeaning(t *testing.T) {
 
 	now := time.Date(2026, time.March, 7, 0, 30, 0, 0, time.UTC)
 	summary, _ := Summarize(r)
-	const problem = "lost its lock before it finished, because it reached its time limit, " +
+	const problem = "was stopped, because it reached its time limit, " +
 		"and is late for its run of 2026-03-07 00:00:00 UTC, " +
 		"and skipped its run of 2026-03-06 01:00:00 UTC, because it had already run under another schedule, " +
 		`and is in a crontab that a replica cannot reload on "c"`

@@ -33,8 +33,8 @@ func TestRecordSaysHowRunEnded(t *testing.T) {
 	runs := []struct{ job, flags, command, want string }{
 		{"code", "", "exit 137", "exit code 137  "},
 		{"signal", "", "kill -9 $$", "exit code 137 (signal 9)"},
-		{"limit", "--at-most=1s", "sleep 100", "lost (time limit)"},
-		{"stall", "--watch-file=. --stale=1s", "sleep 100", "lost (stalled)"},
+		{"limit", "--at-most=1s", "sleep 100", "stopped (time limit)"},
+		{"stall", "--watch-file=. --stale=1s", "sleep 100", "stopped (stalled)"},
 		{"break", "", binary + " locks break break --token $CONCH_TOKEN --reason test; sleep 100", "lost (broken by an operator)"},
 	}
 	for _, run := range runs {
