@@ -1,6 +1,7 @@
 package page
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -40,14 +41,15 @@ type jobRunRow struct {
 	Due         int64  `json:"due"`
 	Started     int64  `json:"started"`
 	Ended       int64  `json:"ended,omitempty"`
-	Result      string `json:"result"` // running, lost, ended, succeeded or "exit code N", and any cause in parentheses
+	Result      string `json:"result"` // running, lost, stopped, ended, succeeded or "exit code N", and any cause in parentheses
 	Failed      bool   `json:"failed,omitempty"`
 	Host        string `json:"host,omitempty"`
 	Token       jsonID `json:"token,omitempty"` // 0 unless the job's own lock has issued the token
 	Attempt     int    `json:"attempt,omitempty"`
 	MaxAttempts int    `json:"attempts,omitempty"`
-	Missed      int    `json:"missed,omitempty"` // periods without a run before this run
-	Stderr      string `json:"stderr,omitempty"` // only in the view of one job
+	Missed      int    `json:"missed,omitempty"`   // periods without a run before this run
+	Stderr      string `json:"stderr,omitempty"`   // only in the view of one job
+	NoOutput    string `json:"noOutput,omitempty"` // for a failure without Stderr in that view: where to find the output
 	// Replaced is the latest failure among the earlier attempts in the run's period. Only the view of one job has it.
 	Replaced *jobRunRow `json:"replaced,omitempty"`
 }
@@ -90,11 +92,15 @@ func newJobRow(j jobindex.Job, now time.Time, overdue int) jobRow {
 // jobRunTable returns a job's runs, the newest first. runs may be newer than the job's summary.
 func jobRunTable(runs []jobrecord.Run, j jobindex.Job) table {
 	result := table{total: len(runs)}
-	hasStderr := false
+	hasStderr, hasFailure := false, false
 	addStderr := func(row *jobRunRow, text string) {
 		if !hasStderr && text != "" {
-			row.Stderr, hasStderr = text[max(0, len(text)-jobrecord.MaxStderrBytes):], true
+			row.Stderr, hasStderr = jobrecord.LastBytes(text, jobrecord.MaxOutputBytes), true
 		}
+		if !hasFailure && row.Failed && text == "" {
+			row.NoOutput, _ = jobrecord.ExplainMissingOutput(&runs[len(runs)-1], cmp.Or(row.Host, "its host"))
+		}
+		hasFailure = hasFailure || row.Failed
 	}
 	for i, run := range slices.Backward(runs) {
 		row := newJobRunRow(&run, i == len(runs)-1 && (j.Running || j.Last() == nil || run.Token != j.Last().Token))

@@ -82,7 +82,7 @@ type Run struct {
 	GraceMillis int64  `json:"grace_ms,omitempty"`
 	// MaxAttempts is the caller's limit for Attempt, or 0. It is only for monitoring: each caller applies its own limit.
 	MaxAttempts int `json:"max_attempts,omitempty"`
-	// Stderr is the last 2 KiB of the command's standard error, if the caller kept it. Only the newest failed run has it.
+	// Stderr is an excerpt of the command's output, if the caller kept one; see Keeps. Only the newest failed run has it.
 	Stderr string `json:"stderr,omitempty"`
 	// Cause says why the run failed or was lost, if more than its exit code is known. DurationMillis is how long a lost run lasted, or 0
 	// if that is unknown. Versions up to 1.3 drop these fields when they rewrite the record.
@@ -91,6 +91,8 @@ type Run struct {
 	// RetryDelayMillis is the caller's shortest time between two attempts, which tells monitoring when to expect the next. Versions up
 	// to 1.4 drop it, so that the job alerts earlier.
 	RetryDelayMillis int64 `json:"retry_delay_ms,omitempty"`
+	// Keeps says which streams the caller stores if the run fails, or is empty. Versions up to 1.4 drop this field too.
+	Keeps string `json:"keeps,omitempty"`
 
 	replaced *Failure // see ReplacedFailure
 }

@@ -137,7 +137,7 @@ func shortenNotes(n notes) notes {
 func shortenRun(run Run) Run {
 	run.Host, run.User = clonePrefix(run.Host, maxTextBytes), clonePrefix(run.User, maxTextBytes)
 	run.Under, run.Cron = clonePrefix(run.Under, maxLockNameBytes), clonePrefix(run.Cron, cron.MaxExpressionBytes)
-	run.Zone, run.Stderr = clonePrefix(run.Zone, maxZoneBytes), ""
+	run.Zone, run.Stderr, run.Keeps = clonePrefix(run.Zone, maxZoneBytes), "", ""
 	run.Cause, run.replaced = clonePrefix(run.Cause, maxCauseBytes), nil
 	return run
 }

@@ -54,6 +54,9 @@ type Lock interface {
 	Unlock()
 }
 
+// maxStderrBytes is how much of Ending.Stderr a record keeps.
+const maxStderrBytes = 2 << 10
+
 // Ending describes how a run of the command ended.
 type Ending struct {
 	Exit  int
@@ -62,6 +65,8 @@ type Ending struct {
 	Final bool  // the caller must exit, so no retry may follow
 	// Stderr is the command's standard error, or the end of it. The record keeps the last 2 KiB if the run has failed.
 	Stderr string
+	// Output is an excerpt of the command's output that the caller has made. If it is set, the record keeps its last 8 KiB instead of Stderr.
+	Output string
 	// Cause is stored in the run unless the lock was lost; see [Run]. After "not_started", a later call within the schedule's Grace runs
 	// the command even without Retry, so that cause must be certain.
 	Cause string
@@ -83,6 +88,8 @@ type Caller struct {
 	Join bool
 	// RetryDelay is the shortest time between the end of a failed run and its repetition, whichever caller made that run.
 	RetryDelay time.Duration
+	// Keeps is stored in each run; see [Run].
+	Keeps string
 
 	state callState
 	skew  time.Duration // the clock skew that has moved the current call into another period, or 0
@@ -210,7 +217,7 @@ func (c *Caller) recordStart(lock Lock) (Record, Run, error) {
 		return r, run, err
 	}
 	run.Token, run.Host, run.User = lock.Token(), jobrecord.TruncateText(c.Host), jobrecord.TruncateText(c.User)
-	run.MaxAttempts, run.RetryDelayMillis = max(c.Attempts, 0), c.RetryDelay.Milliseconds()
+	run.MaxAttempts, run.RetryDelayMillis, run.Keeps = max(c.Attempts, 0), c.RetryDelay.Milliseconds(), c.Keeps
 	run.At(called, clock)
 	if !now.IsZero() {
 		run.Started = now.UTC()
@@ -263,7 +270,7 @@ func (c *Caller) recordEnd(lock Lock, r Record, run Run, took time.Duration, e E
 		if !jobrecord.EndRun(&r, run, took, &e.Exit) {
 			return
 		}
-		jobrecord.KeepStderr(&r, run.Token, e.Stderr)
+		jobrecord.KeepStderr(&r, run.Token, cmp.Or(e.Output, jobrecord.LastBytes(e.Stderr, maxStderrBytes)))
 		if !errors.Is(writeRecord(lock, r), ErrChanged) {
 			return
 		}

@@ -89,12 +89,13 @@ type Record = jobrecord.Record
 //	Zone        string     // the name of that schedule's time zone
 //	GraceMillis int64      // that schedule's Grace
 //	MaxAttempts int        // the caller's limit for Attempt, or 0; only for monitoring
-//	Stderr      string     // the last 2 KiB of standard error, if the caller kept it; only in the newest failed run
+//	Stderr      string     // up to 8 KiB of output, if the caller kept it; only in the newest failed run
 //
 //	Cause          string // why the run failed or was lost, or ""
 //	DurationMillis int64  // how long a lost run lasted, or 0 if that is unknown
 //
-//	RetryDelayMillis int64 // the caller's shortest time between two attempts; only for monitoring
+//	RetryDelayMillis int64  // the caller's shortest time between two attempts; only for monitoring
+//	Keeps            string // what the caller stores in Stderr: "stderr", "output" for both streams, or "" if that is unknown
 //
 // The causes are "signal", "time_limit", "stalled", "broken", "expired" and "not_started". Later versions may add others.
 //

@@ -40,7 +40,7 @@
 //
 // # Output
 //
-// Spec.Output and Spec.StderrCopy can give CMD pipes for its output, which conch copies to its own. If a process that CMD left
+// Spec.Output and the copies in Spec can give CMD pipes for its output, which conch copies to its own. If a process that CMD left
 // behind still has such a pipe when Run returns, a third process (conch __relay) copies the rest, and exits when the pipe ends.
 //
 // # Terminals

@@ -25,12 +25,12 @@ type commandOutput struct {
 	copiers        []*outputCopier
 }
 
-// openOutput starts the copiers that the options need. stderrCopy may be nil.
-func openOutput(options Output, stderrCopy io.Writer) (*commandOutput, error) {
+// openOutput starts the copiers that the options need. The copies may be nil.
+func openOutput(options Output, stdoutCopy, stderrCopy io.Writer) (*commandOutput, error) {
 	o := &commandOutput{stdout: os.Stdout, stderr: os.Stderr}
 	var err error
-	if options.needsPipe(os.Stdout, "/dev/stdout") {
-		o.stdout, err = o.startCopier(os.Stdout, options.Prefix, nil)
+	if stdoutCopy != nil || options.needsPipe(os.Stdout, "/dev/stdout") {
+		o.stdout, err = o.startCopier(os.Stdout, options.Prefix, stdoutCopy)
 		if err != nil {
 			return nil, err
 		}

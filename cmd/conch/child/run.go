@@ -71,7 +71,7 @@ func Run(s Spec) (Result, error) {
 	}
 	r := &runner{spec: s, tty: hasTerminal()}
 	r.sharedGroup = r.tty && !Portable
-	output, err := openOutput(s.Output, s.StderrCopy)
+	output, err := openOutput(s.Output, s.StdoutCopy, s.StderrCopy)
 	if err != nil {
 		return Result{}, err
 	}

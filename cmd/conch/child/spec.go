@@ -18,9 +18,10 @@ type Spec struct {
 	Args []string // includes the command's name as Args[0]
 	Env  []string // the whole environment, KEY=value
 
-	// StderrCopy, if set, receives a copy of CMD's standard error until Run returns. CMD then writes to a pipe, never to a terminal.
-	StderrCopy io.Writer
-	Output     Output
+	// StdoutCopy and StderrCopy, if set, each receive a copy of a stream of CMD until Run returns. That stream is then a pipe, never a
+	// terminal. StdoutCopy requires StderrCopy.
+	StdoutCopy, StderrCopy io.Writer
+	Output                 Output
 
 	// KillAfter is the time between SIGTERM and SIGKILL; 0 sends both at once.
 	KillAfter time.Duration

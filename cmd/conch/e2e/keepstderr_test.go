@@ -13,9 +13,9 @@ import (
 	"github.com/conch-lock/conch/sdk/once"
 )
 
-// TestKeepStderrForwardsAllOutputAndRecordsItsTail runs a failing command that writes more than a pipe holds, and leaves a process
+// TestKeepStderrForwardsAllOutputAndRecordsBothEnds runs a failing command that writes more than a pipe holds, and leaves a process
 // behind that keeps the pipe open.
-func TestKeepStderrForwardsAllOutputAndRecordsItsTail(t *testing.T) {
+func TestKeepStderrForwardsAllOutputAndRecordsBothEnds(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	requireShell(t)
 	t.Parallel()
@@ -43,8 +43,9 @@ echo data; head -c 300000 /dev/zero | tr '\0' x >&2; echo ' disk full' >&2; exit
 	var status struct{ Runs []once.Run }
 	got := runConch(timeoutContext(t, time.Minute), dir, nil, "once", "status", "dump", endpointsFlag(c), "--timeout", "1m", "-o", "json")
 	must(t, json.Unmarshal([]byte(got.out), &status))
-	if len(status.Runs) != 1 || status.Runs[0].Stderr != written[len(written)-2048:] {
-		t.Errorf("conch once status printed %s, want one run whose stderr is the last 2048 bytes that the job wrote", got.out)
+	want := written[:2048] + "\n[bytes omitted: 295915]\n" + written[len(written)-2048:]
+	if len(status.Runs) != 1 || status.Runs[0].Stderr != want {
+		t.Errorf("conch once status printed %s, want one run with only the first and last 2048 bytes of standard error", got.out)
 	}
 }
 
@@ -73,5 +74,37 @@ func TestKeepStderrRecordsOutputOfRunThatLostItsLock(t *testing.T) {
 	}
 	if stderr := status.Runs[0].Stderr; !strings.HasPrefix(stderr, "no response\n") {
 		t.Errorf("the run that lost its lock has the recorded stderr %q, want the prefix %q", stderr, "no response\n")
+	}
+}
+
+func TestKeepOutputStoresBothStreamsUnlessQuotaIsInTheWay(t *testing.T) {
+	tier.Require(t, tier.CI, "starts a cluster")
+	requireShell(t)
+	t.Parallel()
+	c, dir := startCluster(t), t.TempDir()
+	conch := func(wantCode int, args ...string) string {
+		t.Helper()
+		got := runConch(timeoutContext(t, time.Minute), dir, nil, append([]string{endpointsFlag(c), "--timeout", "1m"}, args...)...)
+		if got.code != wantCode {
+			t.Fatalf("conch %q exited with code %d, want %d: %s", args, got.code, wantCode, got.errors)
+		}
+		return got.out
+	}
+	conch(0, "auth", "quota", "set", "once/small/", "--key-bytes", "2KiB")
+	const script = `echo out-first; seq 5000; echo out-last; { echo err-first; seq 5000; echo err-last; } >&2; exit 3`
+	for name, wanted := range map[string][]string{
+		"large/job": {"| [standard output]\n  | out-first\n", "| out-last\n  | [standard error]\n  | err-first\n", "| err-last\n"},
+		"small/job": {"last failure: exit code 3", "omitted because of a quota"},
+	} {
+		out := conch(3, "once", name, "--every", "8784h", "--keep-output", "--", "sh", "-c", script)
+		if lines := strings.Count(out, "\n"); lines != 5002 {
+			t.Errorf("the job %s passed on %d lines of standard output, want 5002", name, lines)
+		}
+		status := conch(0, "jobs", "status", name)
+		for _, want := range wanted {
+			if !strings.Contains(status, want) {
+				t.Errorf("the status of %s lacks %q:\n%s", name, want, status)
+			}
+		}
 	}
 }

@@ -18,7 +18,7 @@ func (t *textReport) addRepairSteps(j *Job, s *jobrecord.Summary) {
 	}
 	t.addLine("")
 	if failure := j.latestFailure(); isFailing && failure != nil {
-		t.addFailure(failure, s.Cron != "")
+		t.addFailure(failure, j.Last(), s.Cron != "")
 	}
 	switch last := j.Last(); {
 	case j.Running:
@@ -50,14 +50,15 @@ func (t *textReport) addRerunCommand(j *Job, hasExpression bool) {
 	}
 }
 
-// addFailure says how and where a run failed, and where its standard error is. Only a job with an expression can belong to conch cron.
-func (t *textReport) addFailure(f *jobrecord.Failure, hasExpression bool) {
+// addFailure says how and where a run failed, and where its output is. Only a job with an expression can belong to conch cron.
+func (t *textReport) addFailure(f *jobrecord.Failure, last *jobrecord.Run, hasExpression bool) {
 	t.addLine("last failure: %s on %s, started at %s", jobrecord.FailureLabel(f.Exit, f.Cause), Escape(f.Host), t.p.FormatTime(f.Started))
 	if f.Stderr != "" {
 		return
 	}
-	t.addLine("for its standard error, see the scheduler's log on %s; add --keep-stderr to the job to see it here", Escape(f.Host))
-	if hasExpression {
+	explanation, isInLog := jobrecord.ExplainMissingOutput(last, Escape(f.Host))
+	t.addLine("%s", explanation)
+	if isInLog && hasExpression {
 		since := f.Started.UTC().Format(time.DateTime) + " UTC"
 		t.addLine("to read the log of the packaged unit:")
 		t.addLine("  %s", shellcmd.Format("journalctl --unit=conch-cron --since=%s", since))

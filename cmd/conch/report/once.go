@@ -268,9 +268,9 @@ func (p *Printer) Job(j Job) error {
 	}
 	for _, run := range runs {
 		if run.Replaced != nil {
-			t.addStderr(p.FormatTime(run.Replaced.Started), run.Replaced.Stderr)
+			t.addOutput(run.Keeps, p.FormatTime(run.Replaced.Started), run.Replaced.Stderr)
 		}
-		t.addStderr(p.FormatTime(run.Started), run.Stderr)
+		t.addOutput(run.Keeps, p.FormatTime(run.Started), run.Stderr)
 	}
 	t.addRepairSteps(&j, &summary)
 	return t.write()
@@ -326,13 +326,17 @@ func (p *Printer) historyRows(j *Job, runs []jobRunJSON) (rows [][]string) {
 	return rows
 }
 
-// addStderr adds the standard error that a failed run has kept, if there is any. A line cannot move the cursor or pose as a row.
-func (t *textReport) addStderr(started, text string) {
+// addOutput adds the output that a failed run has kept, if there is any. A line cannot move the cursor or pose as a row.
+func (t *textReport) addOutput(keeps, started, text string) {
 	if text == "" {
 		return
 	}
 	t.addLine("")
-	t.addLine("standard error of the run started at %s:", started)
+	what := "standard error"
+	if keeps == jobrecord.KeepsOutput {
+		what = "output"
+	}
+	t.addLine("%s of the run started at %s:", what, started)
 	for line := range strings.Lines(text) {
 		t.addLine("  | %s", Escape(strings.ReplaceAll(strings.TrimRight(line, "\r\n"), "\t", "    ")))
 	}

@@ -26,8 +26,8 @@ type holder struct {
 	// hasRivals reports whether any waiter should trigger --on-contention. next holds the labels of the first waiter. If
 	// hasRivals is nil, every waiter does.
 	hasRivals func(ctx context.Context, next map[string]string) bool
-	// stderrCopy receives a copy of the command's standard error. It may be nil.
-	stderrCopy io.Writer
+	// stdoutCopy and stderrCopy receive copies of the command's output. They may be nil.
+	stdoutCopy, stderrCopy io.Writer
 	// afterLoss is called when the command has ended after a loss, before the lock delay is cut short. It may be nil.
 	afterLoss func()
 	// mayGiveUp is passed on as child.Spec.MayGiveUp. It is nil if every signal comes from outside this process.
@@ -73,6 +73,7 @@ func (s *holder) run(extraEnv ...string) error {
 		MarkerVariables: append(extraEnv, a.Endpoints),
 		IsForeignEntry:  func(entry string) bool { return a.isFromOtherCell(entry, s.tenure.Token()) },
 		Unstoppable:     s.warnUnstoppable,
+		StdoutCopy:      s.stdoutCopy,
 		StderrCopy:      s.stderrCopy,
 		Output:          t.Output,
 	})

@@ -23,7 +23,8 @@ type Job struct {
 	Retry           bool // retry until the command succeeds or the period ends
 	Attempts        int  // implies Retry if it is positive, and limits the runs of all machines in one period
 	Join            bool // wait for the period's run instead of skipping it, and return its exit code
-	KeepStderr      bool // record the end of a failed command's standard error
+	KeepStderr      bool // record both ends of a failed command's standard error
+	KeepOutput      bool // implies KeepStderr, and does the same for standard output
 	CatchUp         bool // run only if the job has run before
 	Manual          bool // run now, even if the job already ran in this period
 	SkippedExitCode int  // exit code if the job is paused or, without Join, already ran in this period
@@ -87,6 +88,7 @@ func (j *onceRun) run() error {
 		Attempts:   j.job.Attempts,
 		Join:       j.job.Join,
 		RetryDelay: j.job.RetryDelay,
+		Keeps:      j.job.keeps(),
 	}
 	if j.job.Requested != nil {
 		caller.User = j.job.Requested.User
@@ -199,6 +201,11 @@ func (l *jobLock) Write(record []byte) error {
 	_, s := l.clientAndSession()
 	ifUnchanged := PutIfUnchanged(once.Key(name), record, l.modRevision)
 	res, err := s.Txn(ctx, sdk.Txn{If: []sdk.Compare{sdk.LockHeld(name, l.held.Token())}, Then: []sdk.Op{sdk.TxnOp(ifUnchanged)}})
+	if errors.Is(err, sdk.ErrNoSpace) || errors.Is(err, sdk.ErrLimitReached) {
+		if shorter, ok := withoutOutput(record); ok && l.ran { // The output must not cost the run its result.
+			return l.Write(shorter)
+		}
+	}
 	var rejection *sdk.Error
 	mayBeWritten := res.Succeeded || (err != nil && !(errors.As(err, &rejection) && rejection.Definite))
 	if err == nil && res.Succeeded && !res.Results[0].Txn.Succeeded {
@@ -238,13 +245,10 @@ func (l *jobLock) allowRestart(err error) bool {
 // Run implements once.Lock.
 func (l *jobLock) Run(run once.Run) once.Ending {
 	name, h := l.lock.Names[0], holder{waiter: l.waiter, tenure: l.held, lockDelay: l.request.effectiveLockDelay(), hasRivals: l.hasRivals}
-	var tail stderrTail
-	if l.job.KeepStderr {
-		h.stderrCopy = &tail
-	}
+	kept := l.job.keepOutput(&h)
 	l.announceStart(run)
 	began := time.Now()
-	h.afterLoss = func() { l.recordLoss(causeOfLoss(l.held.Err()), time.Since(began), string(tail.text)) }
+	h.afterLoss = func() { l.recordLoss(causeOfLoss(l.held.Err()), time.Since(began), kept.String()) }
 	err := h.run("CONCH_LOCK="+name, "CONCH_PERIOD="+run.Begin.In(l.zoneOf(run)).Format(time.RFC3339))
 	l.ran, l.took = true, time.Since(began)
 	final := isFinal(err) || l.request.isStopRequested()
@@ -254,7 +258,7 @@ func (l *jobLock) Run(run once.Run) once.Ending {
 			report.Escape(name), run.Attempt, l.program.Messages.DescribeError(err))
 	}
 	final = final || l.job.link.TakesReports() // The scheduler starts the next attempt, with the job's current line.
-	e := once.Ending{Exit: exitCodeOf(err), Err: err, Lost: l.held.Err() != nil, Final: final, Stderr: string(tail.text)}
+	e := once.Ending{Exit: exitCodeOf(err), Err: err, Lost: l.held.Err() != nil, Final: final, Output: kept.String()}
 	isExtra := l.job.Manual && run.Attempt > 1 // The period has had its run.
 	switch {
 	case h.result != nil && h.result.DiedFrom != 0 && e.Exit == h.result.Code:
@@ -266,7 +270,7 @@ func (l *jobLock) Run(run once.Run) once.Ending {
 		e.Cause, e.Final = jobrecord.CauseNotStarted, true // The period is left to the next call.
 	}
 	if e.Lost && h.result == nil {
-		l.recordLoss(cmp.Or(e.Cause, causeOfLoss(l.held.Err())), l.took, e.Stderr)
+		l.recordLoss(cmp.Or(e.Cause, causeOfLoss(l.held.Err())), l.took, e.Output)
 	}
 	return e
 }
@@ -285,10 +289,10 @@ func (l *jobLock) announceStart(run once.Run) {
 }
 
 // recordLoss adds the details to a run that has lost its lock, for example to --at-most. It reports whether they were written.
-func (l *jobLock) recordLoss(cause string, took time.Duration, stderr string) bool {
+func (l *jobLock) recordLoss(cause string, took time.Duration, output string) bool {
 	return l.amendRecord(func(r *once.Record) bool {
-		if l.job.KeepStderr {
-			jobrecord.KeepStderr(r, l.Token(), stderr)
+		if l.job.keeps() != "" {
+			jobrecord.KeepStderr(r, l.Token(), output)
 		}
 		return jobrecord.RecordLoss(r, l.Token(), cause, took)
 	})

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"unicode/utf8"
 
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/internal/jobrecord"
@@ -90,16 +89,4 @@ func IsPartOfRun(getenv func(string) (string, bool), job string, token sdk.Token
 	under, _ := getenv(UnderVariable)
 	enclosing, ok := parseEnclosingCommand(under)
 	return ok && slices.Contains(enclosing.tokens[:len(enclosing.tokens)-1], token)
-}
-
-// stderrTail keeps the last bytes that are written to it. It keeps a few more than a record stores, so that the record can start
-// with a whole character.
-type stderrTail struct{ text []byte }
-
-// Write implements io.Writer.
-func (t *stderrTail) Write(p []byte) (int, error) {
-	const size = jobrecord.MaxStderrBytes + utf8.UTFMax
-	t.text = append(t.text, p[max(0, len(p)-size):]...)
-	t.text = t.text[max(0, len(t.text)-size):]
-	return len(p), nil
 }

@@ -75,8 +75,9 @@ To outlast an outage, set a minimum for all machines with --retry-delay.
 With --join, the exit code is that of the period's run on any machine, 70 if that run was lost, and 75
 if the job is paused (see -E) or the period ended without a run.
 
-With --keep-stderr, CMD's standard error is a pipe, and is still passed on. Only the newest failed or
-lost run keeps its text. Everyone who may observe the lock can read that text, and backups contain it.
+With --keep-output or --keep-stderr, each kept stream is a pipe, and is still passed on. Programs may
+then buffer their output, and the order between the streams is lost. Only the newest failed or lost
+run keeps its text. Everyone who may observe the lock can read that text, and backups contain it.
 
 CMD runs under the lock NAME, with the same signal handling and environment variables as in
 conch lock. CONCH_PERIOD contains the start time of the period. If --fence cannot advance the fence,
@@ -111,7 +112,8 @@ conch once pause --every 1h -- CMD, the word is the job's name.`,
 
 func (r *onceOptions) addLockFlags(c *cobra.Command) {
 	c.Flags().DurationVar(&r.TTL, "ttl", sdk.DefaultTTL, "session TTL: how long the lock stays held without contact to the cluster")
-	c.Flags().BoolVar(&r.KeepStderr, "keep-stderr", false, "if CMD fails, store the last 2 KiB of its standard error in the job's history")
+	c.Flags().BoolVar(&r.KeepStderr, "keep-stderr", false, "like --keep-output, but only for standard error")
+	c.Flags().BoolVar(&r.KeepOutput, "keep-output", false, "if CMD fails, store the first and last 2 kB of both its output streams")
 	r.addFlags(c, "lock")
 }
 
