@@ -137,8 +137,9 @@ func TestJobListSortsFiltersAndSearchesAcrossPages(t *testing.T) {
 	tab = w.openTab(1, "#/locks", phone)
 	w.runSteps(
 		waitForText(tab, "Jobs 3"), visitView(tab, "#/job/zip"),
-		waitForText(tab, "Last failure Result exit code 1"), waitForText(tab, "--keep-stderr"), waitForText(tab, " zip -- CMD"),
+		waitForText(tab, "Last failure Result exit code 1"), waitForText(tab, "--keep-output"), waitForText(tab, " zip -- CMD"),
 		visitView(tab, "#/job/invoices"), waitForText(tab, "This job is late for its run of"), waitForText(tab, "Scheduled since"),
+		waitUntil(tab, "!document.querySelector('p.warning').innerText.includes('UTC')"), // The footer names the zone of all times.
 		waitForText(tab, "This job has never run."), waitUntil(tab, "!document.body.innerText.includes('conch once run')"),
 		visitView(tab, "#/job/repeated"), waitForText(tab, "exit code 137 on worker-with-a-long-name-01"), waitForText(tab, "Killed"),
 		waitUntil(tab, "document.querySelectorAll('.plot rect').length === 3"),

@@ -8,7 +8,7 @@ import { requestStatus, runQuestion, stopQuestion } from './jobrun.js';
 import { hostLink, lockLink } from './links.js';
 import { commands, conch } from './shell.js';
 import { table } from './table.js';
-import { count, moment, took } from './words.js';
+import { count, moment, took, withLocalTimes } from './words.js';
 
 /** @param {View} v @param {JobRun} run */
 function duration(v, run) {
@@ -53,16 +53,16 @@ function facts(v, job) {
     <dt>Lock</dt><dd>${lockLink(job.name)}</dd></dl>`;
 }
 
-/** Renders the standard error that a failed run has kept. @param {View} v @param {JobRun[]} runs */
+/** Renders the output that a failed run has kept. @param {View} v @param {JobRun[]} runs */
 function keptOutput(v, runs) {
   const run = runs.flatMap((r) => [r, r.replaced]).find((r) => r?.stderr);
   if (!run?.stderr) return nothing;
   const lines = run.stderr.trimEnd().split(/\r?\n/).map((line) => html`${line.replaceAll('\t', '    ')}<br>`);
-  return html`<h2>Standard error <small>of the run at ${moment(run.started, v.now)}</small></h2>
-    <div class="value" role="region" aria-label="Standard error" tabindex="0">${lines}</div>`;
+  return html`<h2>Output <small>of the run at ${moment(run.started, v.now)}</small></h2>
+    <div class="value" role="region" aria-label="Output" tabindex="0">${lines}</div>`;
 }
 
-/** Says how and where the latest failure ended, and where its standard error is. @param {View} v @param {JobRun[]} runs */
+/** Says how and where the latest failure ended, and where its output is. @param {View} v @param {JobRun[]} runs */
 function lastFailure(v, runs) {
   const run = runs.flatMap((r) => [r, r.replaced]).find((r) => r?.failed);
   if (!run) return nothing;
@@ -71,8 +71,7 @@ function lastFailure(v, runs) {
     attempt(run) ? `, attempt ${attempt(run)}` : ''}</dd>
     <dt>Host</dt><dd>${hostLink(run.host) || 'unknown'}</dd>
     <dt>Started</dt><dd>${moment(run.started, v.now)} (${relative(v, run.started)})</dd>
-    ${run.stderr ? nothing : html`<dt>Standard error</dt><dd>None was kept. See the job’s log on ${run.host || 'its host'}.
-      With <code>--keep-stderr</code>, the end of a failed command’s standard error appears here.</dd>`}</dl>`;
+    ${run.noOutput ? html`<dt>Output</dt><dd>${run.noOutput}</dd>` : nothing}</dl>`;
 }
 
 /** Says how to run a job that conch cron does not schedule. The cluster does not know its command. @param {View} v @param {Job} job */
@@ -81,10 +80,11 @@ function rerun(v, { name, cron, last }) {
   return commands(v, [['With its command CMD', conch(v, 'once run', name, '-- CMD')]], 'Run the job now');
 }
 
-/** Says what is wrong with a job, in the colour of its state, and whether a run may repair that. @param {Job} job */
-function problemBanner(job) {
+/** Says what is wrong with a job, in the colour of its state, and whether a run may repair that. @param {View} v @param {Job} job */
+function problemBanner(v, job) {
   const repair = job.last?.result === 'running' ? ` A run is in progress on ${job.last.host || 'an unknown host'}. Wait for its result.` : '';
-  return html`<p class="warning ${stateOf(job).colour === 'red' ? 'failure' : ''}">This job ${job.problem}.${repair}</p>`;
+  const problem = withLocalTimes(job.problem ?? '', v.now);
+  return html`<p class="warning ${stateOf(job).colour === 'red' ? 'failure' : ''}">This job ${problem}.${repair}</p>`;
 }
 
 /** Offers the actions that the user may take. @param {View} v @param {Job} job */
@@ -118,7 +118,7 @@ export function draw(v) {
   const { jobs, runs } = v.picture.tables, job = jobs?.rows.get(name);
   if (!jobs || !runs) return title;
   if (!job) return html`${title}${v.picture.jobsNotice ? notice(v) : html`<p class="answer">No job has this name.</p>`}`;
-  const problem = job.problem ? problemBanner(job) : nothing;
+  const problem = job.problem ? problemBanner(v, job) : nothing;
   if (job.invalid) return html`${title}${problem}<p>The job cannot run until its key <code>once/${name}</code> is deleted.</p>`;
   const list = [...runs.rows.values()], request = requestStatus(v, job);
   return html`${title}

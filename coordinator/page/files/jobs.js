@@ -8,7 +8,7 @@ import { hostLink, jobLink } from './links.js';
 import { address } from './route.js';
 import { commands, conch } from './shell.js';
 import { pages, table } from './table.js';
-import { count, moment } from './words.js';
+import { count, moment, withLocalTimes } from './words.js';
 
 const filterLabels = {
   all: 'All', attention: 'Needs attention', failed: 'Failed', late: 'Overdue', invalid: 'Invalid', paused: 'Paused',
@@ -30,7 +30,7 @@ const time = (v, at) => at && html`<span title=${moment(at, v.now)}>${relative(v
 /** @param {View} v @param {Job} job */
 function details(v, job) {
   const reason = job.pause?.reason ? `: ${job.pause.reason}` : '';
-  return [job.problem, pauseState(v, job) + reason].filter(Boolean).join('; ');
+  return [withLocalTimes(job.problem ?? '', v.now), pauseState(v, job) + reason].filter(Boolean).join('; ');
 }
 
 /** @type {(v: View) => Column<Job>[]} */

@@ -9,7 +9,7 @@ import { address } from './route.js';
 import { commands, conch } from './shell.js';
 import { live } from './table.js';
 import { colour } from './tenures.js';
-import { bytes, count, lasting, moment, took } from './words.js';
+import { bytes, count, lasting, moment, took, withLocalTimes } from './words.js';
 
 /** How many more nodes may fail. @param {number} spare */
 const spare = (spare) => ['The cluster cannot tolerate another node failure.', 'The cluster tolerates 1 more node failure.'][spare]
@@ -65,9 +65,9 @@ const whatAndWhere = [
   },
 ];
 
-/** Omits a job's name and the command for its status, because the row links to the job. @param {Look} l */
-const shortText = ({ what, name, text }) => (what === 'job' && name
-  ? text?.replace(`job ${name} `, '').replace(/: see conch jobs .*/, '') : text);
+/** Omits a job's name and the command for its status, because the row links to the job. @param {View} v @param {Look} l */
+const shortText = (v, { what, name, text }) => (what === 'job' && name && text
+  ? withLocalTimes(text.replace(`job ${name} `, '').replace(/: see conch jobs .*/, ''), v.now) : text);
 
 /** The locks that are free again. @param {View} v */
 function recent(v) {
@@ -96,7 +96,7 @@ export function overview(v) {
     ${c.exposed ? nothing : unguarded(v)}
     ${v.picture.tables.look?.total ? html`<h2>Warnings</h2>
       ${live(v, 'look', 'Warnings', [
-    ...whatAndWhere, { head: 'Details', class: 'full wrap', show: (l) => shortText(l) ?? kinds[l.what]?.says(v, l) },
+    ...whatAndWhere, { head: 'Details', class: 'full wrap', show: (l) => shortText(v, l) ?? kinds[l.what]?.says(v, l) },
   ], 'look')}` : nothing}
     <div class="two">
       <section><h2>Most contended <small>locks with the most waiters</small></h2>${mostAwaited(v)}</section>

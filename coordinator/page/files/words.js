@@ -33,6 +33,16 @@ export function moment(at, now) {
   return (day === dayOf.format(now) && Math.abs(now - at) < 864e5 ? '' : day + ' ') + timeOf.format(at);
 }
 
+/**
+ * Converts the times in a node's text, which are in UTC, to the zone of the page.
+ * @param {string} text
+ * @param {Time} now
+ */
+export const withLocalTimes = (text, now) => text.replace(/(\d{4}-\d\d-\d\d) (\d\d:\d\d:\d\d) UTC/g, (match, day, time) => {
+  const at = Date.parse(`${day}T${time}Z`);
+  return Number.isNaN(at) ? match : moment(at, now);
+});
+
 /** @param {Time} at */
 export const date = (at) => dateOf.format(at);
 
