@@ -14,13 +14,13 @@ HISTORIES = "ElectionHistory", "LockHistory", "Range"
 
 
 def break_history(client, code, count=math.inf):
-    """Let up to count requests for a history fail with a code, or time out for None. Returns the list of those requests."""
+    """Let up to count requests for a history fail with a code, or time out for None. Returns their timeouts."""
     exchange, requests = client._transport.exchange, []
 
     def broken(endpoint, method, body, timeout, *rest, **options):
         if method not in HISTORIES or len(requests) >= count:
             return exchange(endpoint, method, body, timeout, *rest, **options)
-        requests.append(method)
+        requests.append(timeout)
         if code:
             raise conch.ConchError(code, "injected")
         time.sleep(timeout)
@@ -60,16 +60,17 @@ def test_hanging_histories_of_queued_checks_do_not_add_up(client, name, monkeypa
     monkeypatch.setattr("conch._watch._PROBE", 0.01)
     monkeypatch.setattr(client._transport.__class__, "timeout", lambda *_: TIMEOUT)
     monkeypatch.setattr(conch._workers._Pool, "has_free_slot", lambda _: False)  # so that the watches have no long polls
-    watches, seen = [client.watch_leader(name) for _ in range(80)], queue.Queue()
+    watches, seen, start = [client.watch_leader(name) for _ in range(80)], queue.Queue(), threading.Event()
     assert [next(values) for values in watches] == [None] * len(watches)
     requests = break_history(client, None)
     with conch.elect(name, value="missed"):
         pass
     with conch.elect(name, value="current"):
         for values in watches:
-            threading.Thread(target=lambda values=values: seen.put(next(values)), daemon=True).start()
+            threading.Thread(target=lambda values=values: start.wait() and seen.put(next(values)), daemon=True).start()
+        start.set()
         assert {seen.get(timeout=TIMEOUT) for _ in watches} == {"current"}
-    assert len(requests) < len(watches)
+    assert sum(requests) < 0.5 * len(watches) / 2
 
 
 def test_lost_session_is_reported_before_its_cause_is_requested(client, name):
