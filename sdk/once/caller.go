@@ -65,7 +65,7 @@ type Ending struct {
 	Final bool  // the caller must exit, so no retry may follow
 	// Stderr is the command's standard error, or the end of it. The record keeps the last 2 KiB if the run has failed.
 	Stderr string
-	// Output is an excerpt of the command's output that the caller has made. If it is set, the record keeps its last 8 KiB instead of Stderr.
+	// Output is the caller's own excerpt of the command's output. If it is set, the record keeps its last 8 KiB instead of Stderr.
 	Output string
 	// Cause is stored in the run unless the lock was lost; see [Run]. After "not_started", a later call within the schedule's Grace runs
 	// the command even without Retry, so that cause must be certain.

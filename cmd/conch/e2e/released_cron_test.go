@@ -141,7 +141,10 @@ func (f *mixedVersionCallers) checkEveryOrder() {
 		listed := f.runProgram(program, "once", "ls", "-o", "json")
 		var got struct{ Jobs []map[string]any }
 		must(f.t, json.Unmarshal([]byte(listed), &got))
-		if len(got.Jobs) != 1 || got.Jobs[0]["failed"] != 0.0 || got.Jobs[0]["missed"] != 0.0 {
+		if len(got.Jobs) != 1 {
+			f.t.Fatalf("%s once ls printed %s, want one job", program, listed)
+		}
+		if got.Jobs[0]["failed"] != 0.0 || got.Jobs[0]["missed"] != 0.0 {
 			f.t.Errorf("%s once ls printed %s, want 0 for both \"failed\" and \"missed\"", program, listed)
 		}
 	}

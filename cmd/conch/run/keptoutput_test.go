@@ -43,8 +43,12 @@ func TestKeptOutputAlwaysFitsIntoRecord(t *testing.T) {
 			_, _ = e.Write(written)
 			e.total = math.MaxInt64
 		}
-		if got := k.String(); len(got) > jobrecord.MaxOutputBytes || !utf8.ValidString(got) || !strings.Contains(got, "\n[standard error]\n") {
-			t.Errorf("got the %d bytes %q, want both streams in valid UTF-8 of at most %d bytes", len(got), got, jobrecord.MaxOutputBytes)
+		got := k.String()
+		if len(got) > jobrecord.MaxOutputBytes {
+			t.Errorf("the text has %d bytes, want at most %d", len(got), jobrecord.MaxOutputBytes)
+		}
+		if !utf8.ValidString(got) || !strings.Contains(got, "\n[standard error]\n") {
+			t.Errorf("got the text %q, want both streams in valid UTF-8", got)
 		}
 	}
 }

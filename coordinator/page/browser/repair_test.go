@@ -18,7 +18,7 @@ import (
 // sends the messages. The schedule was due an hour ago, and is not due again for a year.
 const repairCrontab = `CONCH_TTL=1m
 CONCH_TIMEOUT=1m
-CONCH_KEEP_STDERR=true
+CONCH_KEEP_OUTPUT=true
 CONCH_ALLOW_RUN=true
 # conch: shop/export
 %[1]s test -e repaired || { echo "export: /srv/export is full" >&2; exit 3; }; echo run >>runs; while test -e hold; do sleep 0.05; done
