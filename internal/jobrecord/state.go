@@ -26,6 +26,7 @@ const (
 
 var stateNames = [...]string{"invalid", "failed", "overrun", "late", "missed", "warning", "paused", "retrying", "running", "new", "ok"}
 
+// String returns the name that JSON, the metrics and the web UI use.
 func (s State) String() string { return stateNames[s] }
 
 // Alerts reports whether the job's team should be told about a job in this state.
