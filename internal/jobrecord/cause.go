@@ -2,6 +2,7 @@ package jobrecord
 
 import (
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -61,16 +62,30 @@ func FailureLabel(exit *int, cause string) string {
 	return text
 }
 
+const (
+	lostText    = "lost its lock before it finished"
+	stoppedText = "was stopped"
+)
+
+// ProblemForJSON returns a [Summary.Problem] in the wording that programs know from the JSON field "problem", in which a stopped run
+// has lost its lock.
+func ProblemForJSON(problem string) string {
+	if rest, ok := strings.CutPrefix(problem, stoppedText); ok {
+		return lostText + rest
+	}
+	return problem
+}
+
 // describe returns the failure in the form of [Summary.Problem].
 func (f *Failure) describe() string {
-	text := "lost its lock before it finished"
+	text := lostText
 	switch {
 	case f.Exit != nil:
 		text = fmt.Sprint("failed with exit code ", *f.Exit)
 	case f.isImplied:
 		return "failed in its previous attempt"
 	case isOwnLimit(f.Cause):
-		text = "was stopped"
+		text = stoppedText
 	case f.Cause == CauseNotStarted:
 		return "lost its lock before its command started"
 	}

@@ -29,11 +29,11 @@ func TestRecordOfVersion140KeepsItsFieldsAndTheirMeaning(t *testing.T) {
 
 	now := time.Date(2026, time.March, 7, 0, 30, 0, 0, time.UTC)
 	summary, _ := Summarize(r)
-	const problem = "was stopped, because it reached its time limit, " +
+	const problem = "lost its lock before it finished, because it reached its time limit, " +
 		"and is late for its run of 2026-03-07 00:00:00 UTC, " +
 		"and skipped its run of 2026-03-06 01:00:00 UTC, because it had already run under another schedule, " +
 		`and is in a crontab that a replica cannot reload on "c"`
-	if got := summary.Problem(now, false); got != problem {
+	if got := ProblemForJSON(summary.Problem(now, false)); got != problem {
 		t.Errorf("the job's problem is %q, want %q", got, problem)
 	}
 	if got, want := summary.LastSuccess, time.Date(2026, time.March, 6, 0, 1, 0, 0, time.UTC); !got.Equal(want) {

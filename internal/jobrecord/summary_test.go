@@ -107,7 +107,7 @@ func TestLostRunWithCauseHasNoEndForOlderVersions(t *testing.T) {
 	if value, _ := r.Encode(); !strings.Contains(string(value), want) {
 		t.Errorf("the record is %s, want it to contain %s", value, want)
 	}
-	if got := problemAt(t, r, now, true); !strings.HasSuffix(got, "because it reached its time limit") {
+	if got := problemAt(t, r, now, true); got != "was stopped, because it reached its time limit" {
 		t.Errorf("Problem = %q, want the time limit named", got)
 	}
 }

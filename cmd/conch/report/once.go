@@ -166,7 +166,8 @@ func (p *Printer) Jobs(pages iter.Seq2[[]Job, error]) error {
 		schedule string // empty if the record describes no job
 	}
 	of := func(j Job) entry {
-		e := entry{Name: j.Name, EveryMillis: j.EveryMillis, Pause: j.activePause(), Problem: j.Problem(), Invalid: j.Invalid != nil}
+		e := entry{Name: j.Name, EveryMillis: j.EveryMillis, Pause: j.activePause(), Invalid: j.Invalid != nil}
+		e.Problem = jobrecord.ProblemForJSON(j.Problem())
 		summary, ok := jobrecord.Summarize(j.Record)
 		if !ok {
 			e.JobState = j.State()
