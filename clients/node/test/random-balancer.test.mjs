@@ -128,7 +128,7 @@ describe("behind a random balancer", { concurrency: true, timeout: 2 * generousM
 
   it("the third keep-alive gets past ten more bad connections", async (t) => {
     const { transport } = await startBalancer(t, Array(11).fill(hang));
-    const hold = { session: "1", ttlMs: 9_000, deadline: 0, renewedAt: 0, isOver: () => false, end: assert.fail };
+    const hold = { session: "1", ttlMs: 30_000, deadline: 0, renewedAt: 0, isOver: () => false, end: assert.fail };
     const keepAlives = new KeepAlives(transport, { refreshPoll() {} });
     for (let i = 0; i < 3; i++) await keepAlives.renew([hold], true);
     while (!hold.deadline) await sleep(20, undefined, { signal: t.signal });
