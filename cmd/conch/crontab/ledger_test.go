@@ -213,16 +213,20 @@ func (l *ledger) checkFailure(problem string, failedStart time.Duration) {
 			finished = run
 		}
 	}
-	isReported := strings.HasPrefix(problem, "failed") || strings.HasPrefix(problem, "lost")
-	if want := finished.hasFailed || failedStart > finished.at; isReported != want {
+	if want := finished.hasFailed || failedStart > finished.at; isFailure(problem) != want {
 		l.failf("the problem is %q, but the last finished run has failed: %t", problem, want)
 	}
+}
+
+// isFailure reports whether a problem begins with the failure of a run.
+func isFailure(problem string) bool {
+	return strings.HasPrefix(problem, "failed") || strings.HasPrefix(problem, "lost") || strings.HasPrefix(problem, "was stopped")
 }
 
 // checkAlert applies rule 6.
 func (l *ledger) checkAlert(problem string, failedStart time.Duration) {
 	state := l.cluster.state("job")
-	isOnlyFailure := (strings.HasPrefix(problem, "failed") || strings.HasPrefix(problem, "lost")) && !strings.Contains(problem, ", and ")
+	isOnlyFailure := isFailure(problem) && !strings.Contains(problem, ", and ")
 	switch {
 	case state.Alerts() == (problem != ""):
 	case state.Alerts():
