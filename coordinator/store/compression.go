@@ -42,6 +42,7 @@ func (c *chunkCompressor) tryCompress(plain []byte) string {
 	}
 	c.compressed = growSlice(c.compressed[:0], 1+s2.MaxEncodedLen(len(plain)))
 	c.compressed = append(c.compressed, compressedMark)
+	//lint:ignore SA1019 The successor of S2 would be one more dependency of the core.
 	size := 1 + len(s2.Encode(c.compressed[1:cap(c.compressed)], plain))
 	if size > len(plain)-len(plain)/4 {
 		return ""
