@@ -24,14 +24,33 @@ func TestImportStopsWhenItsLockIsBroken(t *testing.T) {
 	}
 }
 
+func TestImportRestartsAfterLosingLeadership(t *testing.T) {
+	c := conchtest.New(t)
+	var stopped error
+	err := c.Client().Lead(t.Context(), "importer", func(ctx context.Context, token sdk.Token) error {
+		if stopped != nil {
+			return nil // the second term ends the test
+		}
+		leadership, _ := sdk.LeadershipOf(ctx)
+		c.Expire(leadership.Session().ID())
+		stopped = runImport(ctx, token)
+		return stopped
+	})
+	if err != nil {
+		t.Errorf("Lead returned %v, want nil after a second term", err)
+	}
+	if !errors.Is(stopped, sdk.ErrSessionExpired) {
+		t.Errorf("the first term ended with %v, want ErrSessionExpired", stopped)
+	}
+}
+
 // runImport works until its context ends.
 func runImport(ctx context.Context, _ sdk.Token) error {
 	<-ctx.Done()
 	return context.Cause(ctx)
 }
 
-// TestExampleInDocsIsExactCopyOfRunnableTest checks that the documentation shows TestImportStopsWhenItsLockIsBroken exactly as it is in
-// this file.
+// TestExampleInDocsIsExactCopyOfRunnableTest checks that the documentation shows the tests above exactly as they are in this file.
 func TestExampleInDocsIsExactCopyOfRunnableTest(t *testing.T) {
 	source, err := os.ReadFile("shown_test.go")
 	if err != nil {
