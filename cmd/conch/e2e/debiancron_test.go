@@ -44,7 +44,7 @@ type cronProbe struct {
 
 	// The other fields are set if conch cron differs.
 	conchWant string
-	docsRow   string // the row of the table in docs/jobs.md
+	docsRow   string // the row of the table in docs/scheduling.md
 	message   string // what conch cron --check says, if the file shows the difference
 	rejected  bool   // the message is an error
 }
@@ -202,10 +202,10 @@ func TestDifferencesFromDebianCronAreDocumentedAndShownByCheck(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a process for each line")
 	programs.Require(t, "bash")
 	t.Parallel()
-	dir, manual := t.TempDir(), fileText(repository, "docs/jobs.md")
+	dir, manual := t.TempDir(), fileText(repository, "docs/scheduling.md")
 	for _, p := range cronProbes {
 		if p.docsRow != "" && !strings.Contains(manual, "\n| "+p.docsRow+" |") {
-			t.Errorf("%s: docs/jobs.md has no table row %q, want one for this difference from Debian's cron", p.name, p.docsRow)
+			t.Errorf("%s: docs/scheduling.md has no table row %q, want one for this difference from Debian's cron", p.name, p.docsRow)
 		}
 		must(t, os.WriteFile(filepath.Join(dir, "crontab"), []byte(probeCrontab(dir, time.Time{}, p)), 0o600))
 		got := runConch(timeoutContext(t, time.Minute), dir, []string{"TZ=UTC"}, "cron", "--check", "crontab")
