@@ -178,3 +178,21 @@ func snapshotBytes(s *Store) []byte {
 		}
 	}
 }
+
+// BenchmarkChurn creates a row with a scattered key, and deletes the oldest row.
+func BenchmarkChurn(b *testing.B) {
+	for _, live := range []int{256, 200_000} {
+		b.Run(fmt.Sprint("rows=", live), func(b *testing.B) {
+			s, _ := newFilledStore(b, 1000)
+			buf, value := make([]byte, 8), make([]byte, 100)
+			key := func(i int) []byte { return binary.BigEndian.AppendUint64(buf[:0], uint64(i)*0x9e3779b97f4a7c15) }
+			b.ReportAllocs()
+			for i := 0; b.Loop(); i++ {
+				tx := s.Begin()
+				tx.Set('c', key(i), value)
+				tx.Unset('c', key(i-live))
+				tx.Commit()
+			}
+		})
+	}
+}

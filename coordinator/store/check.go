@@ -11,8 +11,11 @@ import (
 )
 
 // Check verifies the counters, the history and the indexes against the rows. It is meant for tests and simulation, because it
-// scans the whole state twice. An error indicates a bug in this package. No batch may be open.
+// scans the whole state several times. An error indicates a bug in this package. No batch may be open.
 func (s *Store) Check() error {
+	if err := s.table.check(); err != nil {
+		return err
+	}
 	c := checker{s: s, owned: sessionKeyIndex{}, newest: map[recordName]Record{}}
 	c.checkRows()
 	c.checkChunks()
@@ -35,7 +38,6 @@ type checker struct {
 	errs        []error
 	bytes       int64
 	records     [numSpaces]uint64
-	machineRows int // number of rows in the state machine's tables
 	spaceBytes  [numSpaces]int64
 	owned       sessionKeyIndex
 	chunkStarts []uint64              // the first revision of each stored history chunk
@@ -80,7 +82,6 @@ func (c *checker) checkRows() {
 				c.owned.move(r.Key, 0, r.Session)
 			}
 		case tableRows:
-			c.machineRows++
 		default:
 			c.fail("row of table %q", key[0])
 		}
@@ -89,14 +90,6 @@ func (c *checker) checkRows() {
 	c.bytes += int64(len(s.history.openChunk))
 	if c.bytes != s.Bytes() {
 		c.fail("%d bytes, counted as %d", c.bytes, s.Bytes())
-	}
-	for space, found := range s.recordsByKey {
-		if uint64(len(found)) != c.records[space] {
-			c.fail("%d records of space %d are found by their keys, there are %d", len(found), space, c.records[space])
-		}
-	}
-	if len(s.machineRows) != c.machineRows {
-		c.fail("%d rows of the machine are found by their keys, there are %d", len(s.machineRows), c.machineRows)
 	}
 	if c.records != s.records {
 		c.fail("%d records by space, counted as %d", c.records, s.records)

@@ -10,11 +10,11 @@ import (
 	"github.com/conch-lock/conch/internal/testing/cost"
 )
 
-// storedHistoryBytes returns the size of the closed chunks as buntdb holds them.
+// storedHistoryBytes returns the size of the closed chunks in their stored form.
 func storedHistoryBytes(s *Store) (n int64) {
 	for i := range s.closedChunks {
-		stored, _ := s.engine.get(s.closedChunkKey(i))
-		n += int64(len(stored))
+		stored, tail := s.storedChunk(s.closedChunkKey(i))
+		n += int64(len(stored) + tail.bytes)
 	}
 	return n
 }
@@ -100,14 +100,7 @@ func TestCostOfReadingPastRevisionStaysWithinMemoryLimit(t *testing.T) {
 		}
 		return "other", value
 	})
-	live := func() float64 {
-		runtime.GC()
-		runtime.GC()
-		var m runtime.MemStats
-		runtime.ReadMemStats(&m)
-		return float64(m.HeapAlloc)
-	}
-	before := live()
+	before := cost.LiveBytes()
 	r, err := s.Read(Query{Key: "read/", End: "read0", Revision: 2})
 	for done := false; !done && err == nil; {
 		done, err = r.Step(1000)
@@ -115,6 +108,6 @@ func TestCostOfReadingPastRevisionStaysWithinMemoryLimit(t *testing.T) {
 	if err != nil || len(r.Result().Records) != 1 {
 		t.Fatalf("the read at revision 2 returned %+v, error %v, want 1 record and no error", r.Result(), err)
 	}
-	cost.AtMost(t, "bytes that a past read keeps for each changed key", (live()-before)/chunks, 1000)
+	cost.AtMost(t, "bytes that a past read keeps for each changed key", (cost.LiveBytes()-before)/chunks, 1000)
 	runtime.KeepAlive(r)
 }

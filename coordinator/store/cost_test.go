@@ -10,12 +10,12 @@ import (
 // These are the allocation limits. A change that raises a limit gives the reason here; a change that allocates less lowers
 // the limit.
 const (
-	allocsOfPut     = 2.7  // per overwritten record, in a batch of 200
-	allocsOfTxn     = 3.2  // per transaction with one put, as a client sends it
-	allocsOfRange   = 0.21 // per record, for 100 records read in three transactions
+	allocsOfPut     = 0.25 // per overwritten record, in a batch of 200
+	allocsOfTxn     = 2.3  // per transaction with one put, as a client sends it
+	allocsOfRange   = 0.17 // per record, for 100 records
 	allocsOfEvent   = 0.16 // per event, for 100 events
-	allocsOfPiece   = 9.8  // per 64 KiB of a snapshot, read in four transactions into a reused buffer
-	allocsOfRestore = 4.8  // per record of a snapshot: the key, the mutable value and buntdb's item
+	allocsOfPiece   = 7    // per 64 KiB of a snapshot, read into a reused buffer
+	allocsOfRestore = 0.35 // per record of a snapshot: its share of a block, a leaf and a history chunk
 )
 
 func TestCostOfPutStaysWithinAllocationLimit(t *testing.T) {

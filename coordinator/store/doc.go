@@ -25,11 +25,24 @@
 //     process.
 //   - Concurrent use. One goroutine owns a Store and everything obtained from it.
 //
+// # Keeping strings
+//
+// The keys and values that the store returns stay valid indefinitely, but share their memory with other data. A short key can pin a
+// block of 16 KiB, a large value or a chunk of the history. Clone every string that outlives the request or the batch.
+//
 // # How it works
 //
-// An in-memory buntdb keeps the row keys in order. The first byte of a key selects the table: history, records or machine rows.
-// buntdb also holds the contents of the history. The values of all other rows are kept outside buntdb and found through maps,
-// because values change constantly and the key order does not.
+// The first byte of a row's key selects the table: history, records or machine rows. An in-memory buntdb holds the history. The other
+// rows are stored so that the garbage collector has almost no pointers to follow (rowTable):
+//
+//   - Rows of up to 512 bytes are appended to immutable blocks. Once a third of a
+//     block is dead, a later Commit moves the remaining rows, a few blocks at a
+//     time. A larger row has an allocation of its own.
+//   - A numbered slot says where a row is, and a hash index finds the slot of a key.
+//   - A leaf lists the slots of up to 128 neighbouring rows, and buntdb keeps the
+//     leaves in order.
+//
+// A change passes through these steps:
 //
 //  1. A write finds the current record, builds the new record and sets its row.
 //  2. It appends an event, which includes the previous record, to the open chunk
@@ -39,7 +52,7 @@
 //     it becomes a history row, keyed by its first revision. A revision never
 //     spans two chunks. buntdb holds the chunk compressed; snapshots, hashes and
 //     quotas see its plain bytes. A large chunk is not compressed, and takes over
-//     the keys and values of deleted records without copying them.
+//     the keys and values of large deleted records without copying them.
 //  4. Closing a chunk, AutoCompact and Compact advance the compacted revision.
 //     Chunks below that revision are dropped a few at a time, and a chunk with a
 //     large revision is dropped in parts.
@@ -59,7 +72,7 @@
 //     because it has no checksums or transaction framing, so that a torn write
 //     would go unnoticed.
 //   - Reads may be nested although buntdb takes locks: an ordered read fetches
-//     rows in pages, and no buntdb transaction is open while a page is visited.
+//     leaves in pages, and no buntdb transaction is open while a page is visited.
 //   - Joining a wait queue creates no revision. Waiting claims are machine rows,
 //     and a lock's record changes only when its holders change, so the history of
 //     the record is the history of the holders.

@@ -96,16 +96,30 @@ func (h *history) append(first bool, e *Event) int {
 	if size+movable <= maxCompressedChunkBytes {
 		h.openChunk = appendEvent(growSlice(h.openChunk, maxEventOverhead+movable+len(e.Record.Value)), nil, first, e)
 	} else {
-		if len(h.openChunk) >= copiedPartBytes {
-			h.openParts.push(string(h.openChunk))
-			h.openChunk = h.openChunk[:0]
-		}
-		h.openChunk = growSlice(h.openChunk, maxEventOverhead+len(e.Record.Key)+len(e.Record.Value))
-		h.openChunk, h.openChunkCopy = appendEvent(h.openChunk, &h.openParts, first, e), ""
+		h.appendToParts(first, e)
 	}
 	h.openEvents++
 	h.openLastMillis = e.Millis
 	return h.openBytes() - size
+}
+
+// appendToParts adds an event to an open chunk that is too large to compress. The chunk takes over the strings of a large row. It
+// copies a small row, which would pin its block.
+func (h *history) appendToParts(first bool, e *Event) {
+	copied, movable := maxEventOverhead+len(e.Record.Key)+len(e.Record.Value), len(e.Prev.Value)
+	if e.Deleted {
+		movable += len(e.Record.Key)
+	}
+	moveTo := &h.openParts
+	if !h.rows.table.layout.isLarge(movable) {
+		moveTo = nil
+		copied += len(e.Prev.Value)
+	}
+	if len(h.openChunk)+copied > copiedPartBytes {
+		h.openParts.push(string(h.openChunk))
+		h.openChunk = h.openChunk[:0]
+	}
+	h.openChunk, h.openChunkCopy = appendEvent(growSlice(h.openChunk, copied), moveTo, first, e), ""
 }
 
 // openText returns a copy of openChunk.
@@ -442,7 +456,7 @@ func (t *Tx) dropEvents(r *eventReader) {
 		}
 		now, ok := s.Get(e.Space, e.Record.Key)
 		if ok && now.Mod == e.Record.Mod && now.Version == e.Record.Version {
-			s.remove(s.recordsByKey[e.Space][e.Record.Key])
+			s.remove(s.recordRow(e.Space, e.Record.Key))
 		}
 	}
 }

@@ -14,7 +14,7 @@ import (
 func TestLazilyEncodedRowsBehaveLikeStoredRows(t *testing.T) {
 	const table = 's'
 	rapid.Check(t, func(rt *rapid.T) {
-		plain, lazy := New(Options{QuotaBytes: 600}), New(Options{QuotaBytes: 600})
+		plain, lazy := New(Options{QuotaBytes: 600}), newWithLayout(Options{QuotaBytes: 600}, drawLayout(rt))
 		defer plain.Close()
 		defer lazy.Close()
 		values := map[string]string{}

@@ -128,7 +128,7 @@ func (p *pathQuotas) CountTo(name, next string, whole bool) {
 	if at, ok := p.find(name); ok {
 		x := p.list[at]
 		x.count(p.rows, func(key string) bool { return !whole && key >= next })
-		x.nextUncounted, x.fullyCounted = next, whole
+		x.nextUncounted, x.fullyCounted = strings.Clone(next), whole
 	}
 }
 

@@ -93,7 +93,7 @@ func (r *IncrementalRead) keysAddedSince() (n uint64) {
 			return false
 		}
 		r.changes++
-		if r.s.recordsByKey[Keys][key] != nil {
+		if r.s.recordRow(Keys, key).exists() {
 			n++
 		}
 		if was.Exists() {

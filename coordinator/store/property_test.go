@@ -25,7 +25,7 @@ var testOptions = Options{QuotaBytes: 40_000, KeepRevisions: 150, KeepMillis: 20
 func isHeldInTest(lock string, token uint64) bool { return lock == "a" && token == 1 }
 
 // modelHarness applies the same random operations to the model and to two stores. The first store commits after every
-// step, and the second store commits at random times.
+// step and has a tiny layout. The second store has the default layout, and commits at random times.
 type modelHarness struct {
 	t               *rapid.T
 	unbatched       *Store
@@ -598,7 +598,7 @@ func (m *modelHarness) restartFromSnapshot(t *rapid.T) {
 	if m.openSnapshot != nil {
 		return
 	}
-	s, err := Restore(testOptions, bytes.NewReader(snapshotBytes(m.unbatched)))
+	s, err := restoreInto(newWithLayout(testOptions, drawLayout(t)), bytes.NewReader(snapshotBytes(m.unbatched)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -641,7 +641,7 @@ func (m *modelHarness) checkState(t *rapid.T) {
 
 // runModel applies random operations to two stores and the model, and returns the machine with its counts.
 func runModel(t *rapid.T) *modelHarness {
-	m := &modelHarness{t: t, unbatched: New(testOptions), batched: New(testOptions), model: newModel()}
+	m := &modelHarness{t: t, unbatched: newWithLayout(testOptions, drawLayout(t)), batched: New(testOptions), model: newModel()}
 	m.rows, m.dropped = map[string]string{}, map[droppedRecord]bool{}
 	m.batched.Gradual = rapid.Bool().Draw(t, "gradual")
 	m.unbatched.Gradual = m.batched.Gradual

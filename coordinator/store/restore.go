@@ -2,11 +2,11 @@ package store
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"slices"
 	"strings"
 )
@@ -19,8 +19,10 @@ const RestoreBuffer = 16 << 10
 
 // Restore builds a store from a snapshot, reading r up to io.EOF. o must be the cell's options. It returns ErrSnapshot if the
 // data is corrupt, incomplete or followed by other data, and passes read errors through.
-func Restore(o Options, r io.Reader) (*Store, error) {
-	s := New(o)
+func Restore(o Options, r io.Reader) (*Store, error) { return restoreInto(New(o), r) }
+
+// restoreInto fills an empty store from a snapshot, or closes the store on an error.
+func restoreInto(s *Store, r io.Reader) (*Store, error) {
 	l := loader{s: s, r: bufio.NewReaderSize(r, RestoreBuffer)}
 	s.Begin()
 	err := l.load()
@@ -37,13 +39,13 @@ type loader struct {
 	s            *Store
 	r            *bufio.Reader
 	offset       int64 // bytes read
-	lastKey      string
+	lastKey      []byte
 	rows         uint64
 	openChunk    string
 	next         uint64 // the revision at which the next chunk must begin; 0 if not known yet
 	millis       int64  // wall-clock time of the last event read
 	quotaReached bool
-	scratch      []byte
+	buf          []byte // the bytes of the current row or string
 }
 
 func corruptError(format string, a ...any) error {
@@ -113,43 +115,57 @@ func (l *loader) readRow() (more bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	key, err := l.readString(keys, maxRowKey)
-	if err != nil {
+	l.buf = l.buf[:0]
+	if err := l.readMore(keys, maxRowKey); err != nil {
 		return false, err
 	}
-	var value string // allocated separately from the key, which outlives the value
-	var tail chunkParts
-	if key[0] == tableHistory && values > restoredPartBytes {
-		tail, err = l.readLargeChunk(values)
-		value = tail.pop()
-	} else {
-		value, err = l.readString(values, maxRowValue)
-	}
-	if err != nil {
-		return false, err
-	}
-	if key <= l.lastKey {
+	if bytes.Compare(l.buf, l.lastKey) <= 0 {
 		return false, corruptError("rows out of order")
 	}
-	l.lastKey = key
+	l.lastKey = append(l.lastKey[:0], l.buf...)
 	l.rows++
-	switch key[0] {
+	switch l.buf[0] {
 	case tableHistory:
-		return true, l.loadChunk(key, value, tail)
-	case tableRecords:
-		err = l.loadRecord(key, value)
-	case tableRows:
-		if len(key) < 3 {
-			err = corruptError("row without a key")
+		return true, l.readHistoryRow(string(l.buf), values)
+	case tableRecords, tableRows:
+		return true, l.readTableRow(values)
+	}
+	return false, corruptError("row of table %q, which does not exist", l.buf[0])
+}
+
+// readTableRow loads the record or state machine row whose key is in buf. The row goes from buf into its block without an allocation.
+func (l *loader) readTableRow(valueBytes uint64) error {
+	keyBytes := len(l.buf)
+	if keyBytes <= keyPrefixBytes {
+		return corruptError("row without a key")
+	}
+	if err := l.readMore(valueBytes, maxRowValue); err != nil {
+		return err
+	}
+	x := l.s.table.addLast(l.buf, keyBytes)
+	if x.key()[0] == tableRecords {
+		if err := l.loadRecord(x.key(), x.value()); err != nil {
+			return err
 		}
-	default:
-		err = corruptError("row of table %q, which does not exist", key[0])
+	}
+	l.s.account(x.key(), 1, len(l.buf)+rowOverhead)
+	return nil
+}
+
+// readHistoryRow loads a history chunk of n bytes.
+func (l *loader) readHistoryRow(key string, n uint64) (err error) {
+	var head string
+	var tail chunkParts
+	if n > restoredPartBytes {
+		tail, err = l.readLargeChunk(n)
+		head = tail.pop()
+	} else {
+		head, err = l.readString(n, restoredPartBytes)
 	}
 	if err != nil {
-		return false, err
+		return err
 	}
-	l.s.load(key, value)
-	return true, nil
+	return l.loadChunk(key, head, tail)
 }
 
 // restoredPartBytes is how much of a large chunk is read at a time.
@@ -158,7 +174,6 @@ const restoredPartBytes = 1 << 20
 // readLargeChunk reads a history chunk of n bytes into parts of whole events, so that no large buffer is needed.
 func (l *loader) readLargeChunk(n uint64) (parts chunkParts, err error) {
 	const maxEventBytes = maxEventOverhead + MaxKey + 2*MaxValue
-	var e Event
 	rest := "" // the beginning of an event
 	for n > 0 && len(rest) <= maxEventBytes {
 		block, err := l.readString(min(n, restoredPartBytes), restoredPartBytes)
@@ -167,12 +182,9 @@ func (l *loader) readLargeChunk(n uint64) (parts chunkParts, err error) {
 		}
 		n -= uint64(len(block))
 		text := rest + block
-		rest = text
-		// This finds only the ends of the events. loadChunk validates them against their real revisions.
-		for r := readTruncatedChunk(math.MaxInt64, 0, text); r.next(&e); {
-			rest = r.d.rest
-		}
-		parts.push(strings.Clone(text[:len(text)-len(rest)]))
+		whole := wholeEventBytes(text)
+		parts.push(strings.Clone(text[:whole]))
+		rest = text[whole:]
 	}
 	if rest != "" {
 		return chunkParts{}, corruptError("a chunk of history has an event that cannot be read")
@@ -210,6 +222,9 @@ func (l *loader) loadChunk(key, value string, tail chunkParts) error {
 	size := len(value) + tail.bytes
 	if tail.bytes == 0 {
 		value = l.s.compressor.compress(value)
+		if !isCompressed(value) {
+			value, tail = splitOverhang(value)
+		}
 	}
 	l.s.insertChunk(key, value, tail)
 	l.s.resize(len(key) + size + rowOverhead)
@@ -232,7 +247,7 @@ func (l *loader) scanEvents(r eventReader) (n int, err error) {
 }
 
 func (l *loader) loadRecord(key, value string) error {
-	if len(key) < 3 || len(key) > 2+MaxKey || Space(key[1]) >= numSpaces {
+	if len(key) > keyPrefixBytes+MaxKey || Space(key[1]) >= numSpaces {
 		return corruptError("record with a key of %d bytes", len(key))
 	}
 	space := Space(key[1])
@@ -249,7 +264,6 @@ func (l *loader) loadRecord(key, value string) error {
 // finish restores the open chunk, and checks that the history is complete.
 func (l *loader) finish() error {
 	s, h := l.s, &l.s.history
-	s.buildIndexes()
 	if len(h.closedChunks) > 0 && h.openFirstRevision != l.next {
 		return corruptError("open chunk from revision %d where %d is due", h.openFirstRevision, l.next)
 	}
@@ -294,35 +308,33 @@ func (l *loader) uvarint() (uint64, error) {
 	return 0, corruptError("a number of more than 64 bits")
 }
 
-// readString reads a string of n bytes, and fails if n exceeds limit. It allocates memory only for bytes that actually arrive.
+// readString reads a string of n bytes, and fails if n exceeds limit.
 func (l *loader) readString(n, limit uint64) (string, error) {
+	l.buf = l.buf[:0]
+	if err := l.readMore(n, limit); err != nil {
+		return "", err
+	}
+	return string(l.buf), nil
+}
+
+// readMore appends n bytes to buf, and fails if n exceeds limit. It allocates memory only for bytes that actually arrive.
+func (l *loader) readMore(n, limit uint64) error {
 	if n > limit {
-		return "", corruptError("a length of %d bytes where at most %d are allowed", n, limit)
+		return corruptError("a length of %d bytes where at most %d are allowed", n, limit)
 	}
-	if n <= RestoreBuffer { // fast path for nearly all rows, without a second copy
-		piece, err := l.r.Peek(int(n))
-		l.offset += int64(len(piece))
-		if err != nil {
-			return "", l.wrapReadError(err)
-		}
-		text := string(piece)
-		_, err = l.r.Discard(int(n))
-		return text, err
-	}
-	l.scratch = l.scratch[:0]
 	for left := int(n); left > 0; {
 		step := min(left, 64<<10)
-		l.scratch = slices.Grow(l.scratch, step)
-		at := len(l.scratch)
-		m, err := io.ReadFull(l.r, l.scratch[at:at+step])
-		l.scratch = l.scratch[:at+m]
+		l.buf = slices.Grow(l.buf, step)
+		at := len(l.buf)
+		m, err := io.ReadFull(l.r, l.buf[at:at+step])
+		l.buf = l.buf[:at+m]
 		l.offset += int64(m)
 		if err != nil {
-			return "", l.wrapReadError(err)
+			return l.wrapReadError(err)
 		}
 		left -= step
 	}
-	return string(l.scratch), nil
+	return nil
 }
 
 // wrapReadError turns an unexpected end of input into ErrSnapshot, and returns other errors unchanged.

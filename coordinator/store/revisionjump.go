@@ -42,6 +42,6 @@ func (t *Tx) disposeAll(space Space) {
 		return true
 	})
 	for _, key := range keys {
-		s.remove(s.recordsByKey[space][key])
+		s.remove(s.recordRow(space, key))
 	}
 }

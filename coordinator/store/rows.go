@@ -24,19 +24,17 @@ type rows struct {
 	Newest func(table Table, key, row string) string
 
 	options      Options
-	engine       engine                     // orders the keys of all rows, and stores the history rows
-	slab         rowSlab                    // stores all rows other than history
-	compressor   chunkCompressor            // compresses the history rows
-	chunkTails   map[string]chunkParts      // the parts of large history rows after the first, which engine stores
-	recordsByKey [numSpaces]map[string]*row // the rows of the records, by space and key
-	machineRows  map[string]*row            // the state machine's rows, by full row key
-	bytes        int64                      // see Bytes
-	quotaReached bool                       // see Full
-	records      [numSpaces]uint64          // how many records each space has
-	spaceBytes   [numSpaces]int64           // each space's share of bytes
-	snapshots    []*snapshotProgress        // the open snapshots
-	prefixCounts prefixCountCache           // cached key counts of prefixes
-	closed       bool                       // see Close
+	engine       engine                // orders the leaves of table, and stores the history rows
+	table        *rowTable             // stores all rows other than history
+	compressor   chunkCompressor       // compresses the history rows
+	chunkTails   map[string]chunkParts // the parts of history rows after the first, which engine stores
+	bytes        int64                 // see Bytes
+	quotaReached bool                  // see Full
+	records      [numSpaces]uint64     // how many records each space has
+	spaceBytes   [numSpaces]int64      // each space's share of bytes
+	snapshots    []*snapshotProgress   // the open snapshots
+	prefixCounts prefixCountCache      // cached key counts of prefixes
+	closed       bool                  // see Close
 }
 
 // Len is the number of records of a space.
@@ -52,11 +50,16 @@ func (r *rows) Get(space Space, key string) (Record, bool) {
 	if space >= numSpaces {
 		return Record{}, false
 	}
-	x := r.recordsByKey[space][key]
-	if x == nil {
+	x := r.recordRow(space, key)
+	if !x.exists() {
 		return Record{}, false
 	}
-	return mustRecord(key, x.value), true
+	return mustRecord(key, x.value()), true
+}
+
+// recordRow returns the row of a record, or the zero row.
+func (r *rows) recordRow(space Space, key string) row {
+	return r.table.find(tableRecords, byte(space), key)
 }
 
 // Visit calls fn for each current record in a query's range, in key order, until fn returns false. It uses only the query's
@@ -75,51 +78,63 @@ func (r *rows) Visit(q Query, fn func(Record) bool) {
 	if first >= last {
 		return
 	}
-	r.engine.ascend(first, last, func(x dbItem) bool { return fn(mustRecord(x.key[2:], r.slab.at(x).value)) })
+	r.ascendTable(first, last, func(x row) bool { return fn(mustRecord(x.key()[2:], x.value())) })
 }
 
 // Row returns the value with which a state machine row was last set. After [Tx.SetLazy], it gets the value from Newest.
 func (r *rows) Row(table Table, key []byte) (value string, ok bool) {
-	if x := r.machineRow(table, key); x != nil {
+	if x := r.machineRow(table, key); x.exists() {
 		return r.machineValue(x), true
 	}
 	return "", false
 }
 
 // machineValue returns the value of a state machine row, even if the store holds only its length.
-func (r *rows) machineValue(x *row) string {
+func (r *rows) machineValue(x row) string {
 	if x.lazyBytes > 0 {
-		return r.Newest(Table(x.key[1]), x.key[2:], "")
+		return r.Newest(Table(x.key()[1]), x.key()[2:], "")
 	}
-	return x.value
+	return x.value()
 }
 
-// machineRow returns a row of the state machine, or nil.
-func (r *rows) machineRow(table Table, key []byte) *row {
-	b := append(make([]byte, 0, 64), tableRows, byte(table))
-	return r.machineRows[string(append(b, key...))]
+// machineRow returns a row of the state machine, or the zero row.
+func (r *rows) machineRow(table Table, key []byte) row {
+	return r.table.findBytes(tableRows, byte(table), key)
 }
 
 // Rows calls fn for each row of a state machine table, in key order and starting at from, until fn returns false. fn gets the
 // values that Row returns, and must not write to the store.
 func (r *rows) Rows(table Table, from []byte, fn func(key, value string) bool) {
-	r.engine.ascend(rowKey(table, from), tableEnd(table), func(x dbItem) bool { return fn(x.key[2:], r.machineValue(r.slab.at(x))) })
+	r.ascendTable(rowKey(table, from), tableEnd(table), func(x row) bool { return fn(x.key()[2:], r.machineValue(x)) })
 }
 
 // RowKeys is like Rows, but does not compute the values.
 func (r *rows) RowKeys(table Table, from []byte, fn func(key string) bool) {
-	r.engine.ascend(rowKey(table, from), tableEnd(table), func(x dbItem) bool { return fn(x.key[2:]) })
+	r.ascendTable(rowKey(table, from), tableEnd(table), func(x row) bool { return fn(x.key()[2:]) })
+}
+
+// ascendTable is [rowOrder.ascend]. It panics once Close has freed the rows, so that a late read cannot report an empty range.
+func (r *rows) ascendTable(from, end string, fn func(row) bool) {
+	if r.closed && len(r.snapshots) == 0 {
+		panic("store: read after Close")
+	}
+	r.table.order.ascend(from, end, fn)
 }
 
 // ascend calls fn with all rows from a key on, in order, until it returns false. History rows are in their stored form, which may
 // be compressed or continue in chunkTails. fn must not write.
 func (r *rows) ascend(from string, fn func(key, value string) bool) {
-	r.engine.ascend(from, "", func(x dbItem) bool {
-		if x.key[0] != tableHistory {
-			x.value = r.slab.at(x).value
-		}
-		return fn(x.key, x.value)
-	})
+	more := true
+	if from < firstRowKey {
+		r.engine.ascend(from, firstRowKey, func(x dbItem) bool {
+			r.engine.examined++
+			more = fn(x.key, x.value)
+			return more
+		})
+	}
+	if more {
+		r.ascendTable(max(from, firstRowKey), endRowKey, func(x row) bool { return fn(x.key(), x.value()) })
+	}
 }
 
 // Examined counts the rows and the events that this Store has read in order, which is the work of all its scans. A lookup of one key
@@ -164,76 +179,40 @@ func (r *rows) account(key string, more, bytes int) {
 	r.resize(bytes)
 }
 
-// write stores the encoded record of a key. x is the key's existing row, or nil. It returns the key as a substring of the row's
-// key, which shares its memory.
-func (r *rows) write(x *row, space Space, key, value string) string {
-	if x != nil {
-		r.replace(x, value)
+// write stores and returns a record or a state machine row. The first keyBytes of data are the key, and the rest is the value. old is
+// the key's existing row, or the zero row.
+func (r *rows) write(old row, data []byte, keyBytes int) row {
+	if old.exists() {
+		r.account(old.key(), 0, len(data)-keyBytes-old.valueBytes())
+		r.savePreimage(old.key(), old.value(), true)
+		return r.table.replace(old, data)
+	}
+	x := r.table.add(data, keyBytes)
+	r.account(x.key(), 1, len(data)+rowOverhead)
+	r.savePreimage(x.key(), "", false)
+	return x
+}
+
+// writeLazy is like write, but stores only the length of the value, and does not save the old value for snapshots.
+func (r *rows) writeLazy(x row, key []byte, valueBytes int) {
+	if !x.exists() {
+		x = r.table.add(key, len(key))
+		r.account(x.key(), 1, len(key)+valueBytes+rowOverhead)
+		r.savePreimage(x.key(), "", false)
 	} else {
-		x = r.slab.alloc(recordKey(space, key), value)
-		r.add(x)
+		r.account(x.key(), 0, valueBytes-x.valueBytes())
 	}
-	return x.key[2:]
+	if x.value() != "" {
+		r.table.replace(x, key)
+	}
+	r.table.blocks.setLazyBytes(x.slot, valueBytes)
 }
 
-// add inserts a new row. Outside of a restore, all records and state machine rows are created by add and deleted by remove.
-func (r *rows) add(x *row) {
-	r.indexRow(x)
-	r.engine.add(x)
-	r.account(x.key, 1, len(x.key)+x.valueBytes()+rowOverhead)
-	r.savePreimage(x.key, "", false)
-}
-
-func (r *rows) replace(x *row, value string) {
-	r.account(x.key, 0, len(value)-x.valueBytes())
-	r.savePreimage(x.key, x.value, true)
-	x.value, x.lazyBytes = value, 0
-}
-
-func (r *rows) remove(x *row) {
-	if x.key[0] == tableRecords {
-		delete(r.recordsByKey[x.key[1]], x.key[2:])
-	} else {
-		delete(r.machineRows, x.key)
-	}
-	r.engine.remove(x)
-	r.account(x.key, -1, -len(x.key)-x.valueBytes()-rowOverhead)
-	r.savePreimage(x.key, x.value, true)
-	r.slab.release(x)
-}
-
-// indexRow adds a row to the map that finds it by key.
-func (r *rows) indexRow(x *row) {
-	if x.key[0] == tableRecords {
-		r.recordsByKey[x.key[1]][x.key[2:]] = x
-	} else {
-		r.machineRows[x.key] = x
-	}
-}
-
-// load adds a record or a state machine row during a restore. The row cannot be read or written until buildIndexes has run.
-func (r *rows) load(key, value string) {
-	r.engine.put(r.slab.alloc(key, value).item())
-	r.account(key, 1, len(key)+len(value)+rowOverhead)
-}
-
-// buildIndexes builds the maps that find rows by key. The row counts are known by then, so no map has to grow.
-func (r *rows) buildIndexes() {
-	r.engine.flush()
-	others := 0
-	for _, b := range r.slab.pages {
-		others += len(b)
-	}
-	for space, n := range r.records {
-		r.recordsByKey[space] = make(map[string]*row, n)
-		others -= int(n)
-	}
-	r.machineRows = make(map[string]*row, others)
-	for _, b := range r.slab.pages {
-		for i := range b {
-			r.indexRow(&b[i])
-		}
-	}
+// remove deletes an existing row.
+func (r *rows) remove(x row) {
+	r.account(x.key(), -1, -len(x.key())-x.valueBytes()-rowOverhead)
+	r.savePreimage(x.key(), x.value(), true)
+	r.table.remove(x.slot)
 }
 
 // putChunk stores a closed history chunk, which consists of parts followed by plain. It keeps no reference to plain, and returns
@@ -247,10 +226,9 @@ func (r *rows) putChunk(key string, parts chunkParts, plain []byte) (stored stri
 		stored = r.compressor.tryCompress(plain)
 	}
 	if stored == "" {
-		stored = string(plain)
+		stored, parts = splitOverhang(string(plain))
 	}
 	r.insertChunk(key, stored, parts)
-	r.engine.flush()
 	return stored
 }
 
@@ -261,13 +239,12 @@ func (r *rows) dropChunk(key string) { r.resize(-len(key) - r.removeChunk(key) -
 func (r *rows) replaceChunk(from, to, head string, tail chunkParts) {
 	was := r.removeChunk(from)
 	r.insertChunk(to, head, tail)
-	r.engine.flush()
 	r.resize(len(to) + len(head) + tail.bytes - len(from) - was)
 }
 
-// insertChunk adds a history row. The caller flushes the engine, and adjusts the size of the state.
+// insertChunk adds a history row. The caller adjusts the size of the state.
 func (r *rows) insertChunk(key, stored string, tail chunkParts) {
-	r.engine.put(dbItem{key, stored})
+	r.engine.put(key, stored)
 	if tail.bytes > 0 {
 		r.chunkTails[key] = tail
 	}
@@ -279,7 +256,6 @@ func (r *rows) removeChunk(key string) (bytes int) {
 	stored, tail := r.storedChunk(key)
 	r.savePreimage(key, stored, true)
 	r.engine.drop(key)
-	r.engine.flush()
 	delete(r.chunkTails, key)
 	return len(r.compressor.text(stored)) + tail.bytes
 }

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"slices"
+	"strings"
 
 	"github.com/conch-lock/conch/internal/ordered"
 )
@@ -44,7 +45,7 @@ type snapshotProgress struct {
 // until the snapshot is closed, because removing it from the tree costs more than writing it.
 type preimage struct {
 	value   string
-	tail    *chunkParts // the rest of a large history chunk, or nil
+	tail    *chunkParts // the rest of a history chunk, or nil
 	existed bool        // false if the row was created after the snapshot started
 }
 
@@ -81,10 +82,7 @@ func (s *Store) Snapshot() *Snapshot {
 // SnapshotBytes estimates the size of a snapshot of the current state, in constant time. It omits the snapshot's header and the
 // length prefixes of the rows.
 func (s *Store) SnapshotBytes() int64 {
-	count := int64(len(s.machineRows) + len(s.closedChunks))
-	for _, n := range s.records {
-		count += int64(n)
-	}
+	count := int64(s.table.len() + len(s.closedChunks))
 	return s.bytes - count*rowOverhead
 }
 
@@ -201,16 +199,20 @@ func (r *rows) currentValue(key, value string) string {
 	return r.Newest(Table(key[1]), key[2:], value)
 }
 
-// savePreimage saves a row's old value in every open snapshot that has not reached the row yet.
+// savePreimage saves a row's old value in every open snapshot that has not reached the row yet. It copies the strings that could
+// pin a block, so that Held covers what the snapshot keeps in memory.
 func (r *rows) savePreimage(key, was string, had bool) {
 	for _, w := range r.snapshots {
 		if w.needsPreimage(key) {
 			image := preimage{value: was, existed: had}
+			if !r.table.layout.isLarge(len(was)) {
+				image.value = strings.Clone(was)
+			}
 			if tail := r.tailOf(key); had && tail != nil {
 				image.tail = tail
 				w.preimageBytes += int64(tail.bytes)
 			}
-			w.preimages.Set(key, image)
+			w.preimages.Set(strings.Clone(key), image)
 			w.preimageBytes += int64(len(key) + len(was) + rowOverhead)
 		}
 	}

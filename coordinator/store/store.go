@@ -71,7 +71,9 @@ type Store struct {
 }
 
 // New returns an empty store.
-func New(o Options) *Store {
+func New(o Options) *Store { return newWithLayout(o, defaultRowLayout()) }
+
+func newWithLayout(o Options, layout rowLayout) *Store {
 	if o.KeepRevisions == 0 {
 		o.KeepRevisions = defaultKeepRevisions
 	}
@@ -82,7 +84,7 @@ func New(o Options) *Store {
 		o.DropEvents = defaultDropEvents
 	}
 	s := &Store{rows: rows{options: o, engine: newEngine(), chunkTails: map[string]chunkParts{}}, sessionKeyIndex: sessionKeyIndex{}}
-	s.buildIndexes()
+	s.table = newRowTable(layout, &s.engine)
 	s.history.rows, s.pathQuotas.rows = &s.rows, &s.rows
 	s.revision = 1
 	s.history.resetOpenChunk(2)
@@ -102,7 +104,7 @@ func (s *Store) Close() {
 func (r *rows) closeEngineIfUnused() {
 	if r.closed && len(r.snapshots) == 0 {
 		r.engine.close()
-		r.slab, r.chunkTails, r.recordsByKey, r.machineRows = rowSlab{}, nil, [numSpaces]map[string]*row{}, nil
+		r.table, r.chunkTails = newRowTable(r.table.layout, &r.engine), nil
 	}
 }
 
@@ -153,6 +155,6 @@ func (o sessionKeyIndex) move(key string, from, to uint64) {
 		if o[to] == nil {
 			o[to] = ordered.NewMap[string, struct{}]()
 		}
-		o[to].Set(strings.Clone(key), struct{}{}) // a substring would keep the key's whole row in memory
+		o[to].Set(strings.Clone(key), struct{}{}) // a substring would pin the row's block
 	}
 }

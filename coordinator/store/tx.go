@@ -39,10 +39,11 @@ func (t *Tx) Commit() {
 		panic("store: commit within a revision")
 	}
 	t.s.inBatch = false
+	t.s.table.blocks.repack()
 }
 
 // Events returns the changes of the batch so far, in order. The slice stays valid until the next Begin, and the strings in it
-// stay valid indefinitely.
+// stay valid indefinitely. Clone a string to keep it for long; see the package comment.
 func (t *Tx) Events() []Event { return t.events }
 
 // Get returns the current record of a key, including the batch's writes.
@@ -99,18 +100,17 @@ func checkWrite(space Space, key string, value, maxValue int) error {
 func (t *Tx) put(space Space, key string, value []byte, session uint64) (prev Record) {
 	s := t.s
 	first := t.allocateRevision()
-	at := s.recordsByKey[space][key]
-	next, had := Record{Create: s.revision, Mod: s.revision, Version: 1, Session: session}, at != nil
+	at := s.recordRow(space, key)
+	next, had := Record{Create: s.revision, Mod: s.revision, Version: 1, Session: session}, at.exists()
 	if had {
-		prev = mustRecord(at.key[2:], at.value)
+		prev = mustRecord(at.key()[2:], at.value())
 		next.Create, next.Version = prev.Create, prev.Version+1
 	}
-	s.rowBuf = appendRecord(s.rowBuf[:0], next.Create, next.Mod, next.Version, session)
-	head := len(s.rowBuf)
+	s.rowBuf = append(append(s.rowBuf[:0], tableRecords, byte(space)), key...)
+	s.rowBuf = appendRecord(s.rowBuf, next.Create, next.Mod, next.Version, session)
 	s.rowBuf = append(s.rowBuf, value...)
-	row := string(s.rowBuf)
-	next.Value = row[head:]
-	next.Key = s.write(at, space, key, row)
+	x := s.write(at, s.rowBuf, keyPrefixBytes+len(key))
+	next.Key, next.Value = x.key()[keyPrefixBytes:], x.value()[len(x.value())-len(value):]
 	if space == Keys {
 		s.sessionKeyIndex.move(key, prev.Session, session)
 		if had {
@@ -126,11 +126,11 @@ func (t *Tx) put(space Space, key string, value []byte, session uint64) (prev Re
 // Delete removes a record and returns it. If the key does not exist, it changes nothing and returns the zero Record.
 func (t *Tx) Delete(space Space, key string) (prev Record) {
 	s := t.s
-	x := s.recordsByKey[space][key]
-	if x == nil {
+	x := s.recordRow(space, key)
+	if !x.exists() {
 		return Record{}
 	}
-	prev = mustRecord(x.key[2:], x.value)
+	prev = mustRecord(x.key()[2:], x.value())
 	s.remove(x)
 	first := t.allocateRevision()
 	if space == Keys {
@@ -179,14 +179,8 @@ func (t *Tx) Set(table Table, key, value []byte) {
 	checkRowSize(len(key), len(value))
 	s.rowBuf = append(s.rowBuf[:0], tableRows, byte(table))
 	s.rowBuf = append(s.rowBuf, key...)
-	n := len(s.rowBuf)
-	if x := s.machineRows[string(s.rowBuf)]; x != nil {
-		s.replace(x, string(value))
-		return
-	}
 	s.rowBuf = append(s.rowBuf, value...)
-	row := string(s.rowBuf) // one allocation for key and value, which have the same lifetime
-	s.rows.add(s.slab.alloc(row[:n], row[n:]))
+	s.write(s.machineRow(table, key), s.rowBuf, keyPrefixBytes+len(key))
 }
 
 // SetLazy is like Set, but stores only the length of the value. Reads, snapshots and hashes get the value from Store.Newest,
@@ -195,20 +189,13 @@ func (t *Tx) Set(table Table, key, value []byte) {
 func (t *Tx) SetLazy(table Table, key []byte, valueBytes int) {
 	s := t.s
 	checkRowSize(len(key), valueBytes)
-	if x := s.machineRow(table, key); x != nil {
-		s.account(x.key, 0, valueBytes-x.valueBytes())
-		x.value, x.lazyBytes = "", uint32(valueBytes)
-		return
-	}
-	x := s.slab.alloc(rowKey(table, key), "")
-	x.lazyBytes = uint32(valueBytes)
-	s.rows.add(x)
+	s.rowBuf = append(append(s.rowBuf[:0], tableRows, byte(table)), key...)
+	s.writeLazy(s.machineRow(table, key), s.rowBuf, valueBytes)
 }
 
 // checkRowSize panics if a state machine row cannot have a key and a value of these lengths.
 func checkRowSize(keyBytes, valueBytes int) {
-	const tablePrefixBytes = 2
-	if keyBytes == 0 || tablePrefixBytes+keyBytes > maxRowKey || valueBytes < 0 || valueBytes > maxRowValue {
+	if keyBytes == 0 || keyPrefixBytes+keyBytes > maxRowKey || valueBytes < 0 || valueBytes > maxRowValue {
 		panic(fmt.Sprintf("store: row with a key of %d and a value of %d bytes", keyBytes, valueBytes))
 	}
 }
@@ -224,7 +211,7 @@ func (t *Tx) SavePreimage(table Table, key []byte, encode func() []byte) {
 	if !slices.ContainsFunc(s.snapshots, func(w *snapshotProgress) bool { return w.needsPreimage(k) }) {
 		return
 	}
-	if s.machineRows[k] != nil {
+	if s.machineRow(table, key).exists() {
 		s.savePreimage(k, string(encode()), true)
 	}
 }
@@ -232,8 +219,8 @@ func (t *Tx) SavePreimage(table Table, key []byte, encode func() []byte) {
 // Unset deletes a state machine row, and reports whether it existed.
 func (t *Tx) Unset(table Table, key []byte) bool {
 	x := t.s.machineRow(table, key)
-	if x != nil {
+	if x.exists() {
 		t.s.remove(x)
 	}
-	return x != nil
+	return x.exists()
 }

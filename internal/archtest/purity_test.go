@@ -22,6 +22,7 @@ var harmless = []string{
 	"encoding/base32", "encoding/binary", "encoding/hex",
 	"errors", "fmt", "hash", "hash/crc32", "hash/crc64", "io", "iter", "maps", "math", "math/bits", "slices",
 	"sort", "strconv", "strings", "time", "unicode", "unicode/utf8",
+	"hash/maphash", // finds the rows of the store; its random seed reaches no output
 	// This package compresses history in memory; the compressed bytes reach no output.
 	"github.com/klauspost/compress/s2",
 	"github.com/tidwall/btree", // an ordered tree in memory
