@@ -2,6 +2,7 @@ package machine
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/elections"
@@ -115,7 +116,7 @@ func (g *grantTables) rebuildElections(order uint64) (err error) {
 	restorer := elections.NewRestorer(g.elections, g.now, int(g.store.Len(store.Elections)))
 	restorer.Amend = g.applyMinHoldBreak
 	g.store.Visit(store.Query{Space: store.Elections, End: store.Everything}, func(rec store.Record) bool {
-		err = restorer.Election(locks.Name(rec.Key), []byte(rec.Value))
+		err = restorer.Election(locks.Name(strings.Clone(rec.Key)), []byte(rec.Value))
 		return err == nil
 	})
 	if err != nil {

@@ -3,6 +3,7 @@ package machine
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/record"
@@ -112,7 +113,7 @@ func (g *grantTables) writeResize(n locks.Name) {
 // restoreResizes passes the rows of all resizes to the restorer.
 func (g *grantTables) restoreResizes(to *locks.Restorer) (err error) {
 	g.store.Rows(tableResize, nil, func(name, row string) bool {
-		err = to.Resize(locks.Name(name), []byte(row))
+		err = to.Resize(locks.Name(strings.Clone(name)), []byte(row))
 		return err == nil
 	})
 	return err

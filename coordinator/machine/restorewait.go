@@ -2,6 +2,7 @@ package machine
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/locks"
@@ -53,7 +54,7 @@ func (o *Break) endRestoreWait(m *Machine) bool {
 	var names []locks.Name
 	m.store.Visit(store.Query{Space: store.Locks, End: store.Everything}, func(r store.Record) bool { // a tenure does not list its locks
 		if _, ok := m.tenureEndedByRestore(locks.Name(r.Key), o.Token); ok {
-			names = append(names, locks.Name(r.Key))
+			names = append(names, locks.Name(strings.Clone(r.Key)))
 		}
 		return true
 	})

@@ -217,7 +217,8 @@ func (c *catalog) readElection(name string) (e Entry, text func() string, ok boo
 func (c *catalog) walkSpace(space store.Space) func(string, func(name, next string) bool) {
 	return func(from string, f func(name, next string) bool) {
 		c.m.Store().Visit(store.Query{Space: space, Key: from, End: store.Everything}, func(rec store.Record) bool {
-			return f(rec.Key, rec.Key+"\x00")
+			next := rec.Key + "\x00"
+			return f(next[:len(rec.Key)], next) // the lists keep the name, and rec.Key would pin a block of the store
 		})
 	}
 }

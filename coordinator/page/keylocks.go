@@ -46,7 +46,7 @@ func (p *Page) Changed(events []store.Event) {
 			continue
 		}
 		if name, ok := lockNameOfKey(e.Record.Key, sessions.ID(owner)); ok {
-			p.catalog.keyLocks.markDirty(name)
+			p.catalog.keyLocks.markDirty(strings.Clone(name))
 		}
 	}
 }
@@ -98,6 +98,7 @@ func (c *catalog) readKeyLock(name string) (e Entry, text func() string, ok bool
 		return e, nil, false
 	}
 	if len(c.keyLockRows) < maxIndexedEntries {
+		r.Value = strings.Clone(r.Value) // would pin a block of the store
 		c.keyLockRows[name] = r
 	}
 	return Entry{Name: name, Waiting: r.Waiting}, func() string {
