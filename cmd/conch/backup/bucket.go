@@ -12,14 +12,12 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
 const (
@@ -44,42 +42,26 @@ type Bucket struct {
 	lastDialError atomic.Pointer[error]      // the error of the last connection attempt; nil after a success
 }
 
-// OpenBucket parses an s3:// URL and reads the AWS credentials from the environment, without connecting. Each operation fails if
+// OpenBucket parses an s3:// URL and reads the AWS settings from the environment, without connecting. Each operation fails if
 // it makes no progress for stallTimeout.
 func OpenBucket(ctx context.Context, name string, getenv func(string) (string, bool), stallTimeout time.Duration) (*Bucket, error) {
-	variable := func(names ...string) string {
-		for _, name := range names {
-			if value, _ := getenv(name); strings.TrimSpace(value) != "" {
-				return strings.TrimSpace(value) // values from environment files and secrets may end with a newline
-			}
-		}
-		return ""
-	}
 	b := &Bucket{ctx: ctx, stallTimeout: stallTimeout}
 	b.bucket, b.key, _ = strings.Cut(strings.TrimPrefix(name, bucketScheme), "/")
 	if b.bucket == "" {
 		return nil, fmt.Errorf("invalid S3 URL %s: must be s3://BUCKET/NAME", name)
 	}
-	id, secret := variable("AWS_ACCESS_KEY_ID"), variable("AWS_SECRET_ACCESS_KEY")
-	if id == "" || secret == "" {
-		return nil, fmt.Errorf("%s: missing S3 credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", name)
+	endpoint, options, err := awsEnvironment(getenv).clientOptions(stallTimeout)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
 	}
-	region := cmp.Or(variable("AWS_REGION", "AWS_DEFAULT_REGION"), "us-east-1")
-	endpoint := cmp.Or(variable("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"), "https://s3.amazonaws.com")
-	at, err := url.Parse(endpoint)
-	if err != nil || at.Host == "" || (at.Scheme != "http" && at.Scheme != "https") || strings.Trim(at.Path, "/") != "" {
-		return nil, fmt.Errorf("AWS_ENDPOINT_URL must be a URL such as https://HOST:PORT, got %q", endpoint)
+	b.endpoint = endpoint
+	options.Transport = &http.Transport{
+		Proxy:               http.ProxyFromEnvironment,
+		DialContext:         b.dial,
+		DisableCompression:  true,
+		TLSHandshakeTimeout: stallTimeout,
 	}
-	b.endpoint = at.Host
-	client, err := minio.New(at.Host, &minio.Options{
-		Creds: credentials.NewStaticV4(id, secret, variable("AWS_SESSION_TOKEN")), Secure: at.Scheme == "https", Region: region,
-		Transport: &http.Transport{
-			Proxy:               http.ProxyFromEnvironment,
-			DialContext:         b.dial,
-			DisableCompression:  true,
-			TLSHandshakeTimeout: stallTimeout,
-		},
-	})
+	client, err := minio.New(endpoint, options)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}

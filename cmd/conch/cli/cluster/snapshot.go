@@ -58,8 +58,9 @@ from before the cluster was recreated empty. With --every, the command runs unti
 retries failed backups, and warns when one is overdue. A restart does not reset the schedule.
 
 For object storage, use s3://BUCKET/NAME as a file, or s3://BUCKET/PREFIX/ as a directory. Set the
-credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. For S3-compatible storage, also set
-AWS_ENDPOINT_URL. conch snapshot ls, verify and restore also accept s3:// URLs.
+credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use a role (see docs/backup.md). For
+S3-compatible storage, also set AWS_ENDPOINT_URL. conch snapshot ls, verify and restore also accept
+s3:// URLs.
 
 If the cluster cannot start, --data-dir reads the data directory of a stopped node without changing
 it. Among backups from several nodes, the newest has the highest Raft term, or on a tie the highest
