@@ -41,6 +41,8 @@ func TestHelmRendersDefaultChartAsManifest(t *testing.T) {
 // TestChartValuesReachTheirFields covers the values that TestChartUpgradesInstallationsOfReleasedCharts does not.
 func TestChartValuesReachTheirFields(t *testing.T) {
 	programs.Require(t, "helm")
+	const privateS3 = "backup.url=s3://a/b/,backup.caSecretName=ca," +
+		"backup.serviceAccount.create=true,backup.serviceAccount.annotations.role=a"
 	// Each value is the prefix of a field. After "!", no field may have the prefix.
 	for settings, wants := range map[string][]string{
 		"replicas=1":             {chartContainer + ".args[0]=serve", "!" + chartContainer + ".args[1]"},
@@ -71,6 +73,18 @@ func TestChartValuesReachTheirFields(t *testing.T) {
 		// A restore deletes the claims with the nodes' label, and the Service and the disruption budget select the pods with it.
 		"backup.every=1h": {
 			"PersistentVolumeClaim/locks-backup.metadata.labels.app=locks-backup", backupPod + ".metadata.labels.app=locks-backup",
+			backupPod + ".spec.serviceAccountName=default", "!ServiceAccount/locks-backup",
+		},
+		privateS3 + ",backup.every=1h": {
+			"ServiceAccount/locks-backup.metadata.annotations.role=a", backupPod + ".spec.serviceAccountName=locks-backup",
+			backupPod + ".spec.volumes[s3-ca].secret.secretName=ca", backupContainer + ".volumeMounts[s3-ca].mountPath=/etc/conch/s3",
+			backupContainer + ".env[SSL_CERT_FILE].value=/etc/conch/s3/ca.crt",
+			"!" + chartPod + ".spec.serviceAccountName=locks-backup", "!" + chartContainer + ".env[SSL_CERT_FILE]",
+		},
+		privateS3 + ",maintenance=true,replicas=1": {
+			"ServiceAccount/locks-backup", chartPod + ".spec.serviceAccountName=locks-backup",
+			chartPod + ".spec.volumes[s3-ca].secret.secretName=ca", chartContainer + ".volumeMounts[s3-ca].mountPath=/etc/conch/s3",
+			chartContainer + ".env[SSL_CERT_FILE].value=/etc/conch/s3/ca.crt",
 		},
 		"backup.every=1h,backup.url=s3://a/b/,backup.env[0].name=AWS_REGION,maintenance=true,replicas=1": {
 			backupContainer + ".args[2]=s3://a/b/", backupContainer + ".env[AWS_REGION]", chartContainer + ".env[AWS_REGION]",
@@ -116,12 +130,13 @@ func TestChartReportsWrongValues(t *testing.T) {
 		t.Errorf("with the default values, Helm printed\n%s\nwant no warning", out)
 	}
 	for settings, want := range map[string]string{
-		"replicaCount=5,tls.enabled=true":     "have no effect: replicaCount, tls.enabled",
-		"tolerations=infra":                   "/tolerations",
-		"backup.url=s3://a/file":              "/backup/url",
-		"backup.every=1h,scheme=HTTPS":        "backup.every requires tls.secretName",
-		"backup.every=1h,backup.secretName=a": "backup.secretName requires tls.secretName",
-		"zones.leader=east":                   "zones.leader requires zones.enabled=true",
+		"replicaCount=5,tls.enabled=true":       "have no effect: replicaCount, tls.enabled",
+		"tolerations=infra":                     "/tolerations",
+		"backup.url=s3://a/file":                "/backup/url",
+		"backup.every=1h,scheme=HTTPS":          "backup.every requires tls.secretName",
+		"backup.every=1h,backup.secretName=a":   "backup.secretName requires tls.secretName",
+		"backup.serviceAccount.annotations.a=b": "requires backup.serviceAccount.create=true",
+		"zones.leader=east":                     "zones.leader requires zones.enabled=true",
 	} {
 		if out := runBash(t, chartDir, install+" --set "+settings+" 2>&1 || true"); !strings.Contains(out, want) {
 			t.Errorf("with %s, Helm printed\n%s\nwant %q", settings, out, want)

@@ -225,6 +225,9 @@ func (f manifestFields) withPrefix(prefix string) []string {
 // checkStableFields compares two manifests whose objects have the given name in place of locks.
 func checkStableFields(t *testing.T, name string, old, current manifestFields) {
 	t.Helper()
+	// Kubernetes has added these fields to the installed object. Argo CD reports a difference unless the chart has them too.
+	old = maps.Clone(old)
+	old.add("StatefulSet/"+name+".spec.volumeClaimTemplates[0]", map[string]any{"apiVersion": "v1", "kind": "PersistentVolumeClaim"})
 	for entry := range old {
 		if !strings.Contains(entry, "=") && !current[entry] {
 			t.Errorf("the chart lacks the released object %s, want it kept, because an upgrade would delete it", entry)

@@ -57,6 +57,13 @@ backup:
   secretName: ""
   # Environment variables, such as the credentials for S3.
   env: []
+  # A service account for the backup pod and the pod of a restore. For a release named conch, its name is conch-backup.
+  serviceAccount:
+    create: false
+    # For a role on EKS, set eks.amazonaws.com/role-arn. EKS Pod Identity needs no annotation.
+    annotations: {}
+  # A Secret with the private CA of the S3 store under the key "ca.crt".
+  caSecretName: ""
 
 # New pods start no node, so that `kubectl exec` can restore or recover their data directories.
 maintenance: false

@@ -184,7 +184,9 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /data}
   volumeClaimTemplates:
-    - metadata:
+    - apiVersion: v1 # Kubernetes adds apiVersion and kind, which Argo CD would report as a difference
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
       spec:
         accessModes: [ReadWriteOnce]

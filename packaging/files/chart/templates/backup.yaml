@@ -6,6 +6,18 @@
 {{- if .Values.backup.secretName }}
 - {name: CONCH_CREDENTIAL_FILE, value: /etc/conch/credential/token}
 {{- end }}
+{{ include "conch.s3Env" .Values.backup }}
+{{- end -}}
+
+{{- /* The pod of a restore also uses the next two templates. Go still reads the public CAs from /etc/ssl/certs. */ -}}
+{{- define "conch.s3Env" -}}
+{{- if .caSecretName -}}
+- {name: SSL_CERT_FILE, value: /etc/conch/s3/ca.crt}
+{{- end -}}
+{{- end -}}
+
+{{- define "conch.s3CAVolume" -}}
+{name: s3-ca, secret: {secretName: {{ quote . }}, items: [{key: ca.crt, path: ca.crt}]}}
 {{- end -}}
 
 {{- if (.Values.backup).every -}}
@@ -34,6 +46,8 @@ spec:
       annotations:
         {{- include "conch.strings" (list .Values.podAnnotations) | nindent 8 }}
     spec:
+      {{- /* Kubernetes keeps the previous account if an upgrade only removes this field. */}}
+      serviceAccountName: {{ if ($backup.serviceAccount).create }}{{ $name }}{{ else }}default{{ end }}
       automountServiceAccountToken: false
       {{- include "conch.podSpec" . | nindent 6 }}
       containers:
@@ -63,6 +77,9 @@ spec:
             {{- if $backup.secretName }}
             - {name: credential, mountPath: /etc/conch/credential, readOnly: true}
             {{- end }}
+            {{- if $backup.caSecretName }}
+            - {name: s3-ca, mountPath: /etc/conch/s3, readOnly: true}
+            {{- end }}
       volumes:
         {{- if not $backup.url }}
         - {name: backup, persistentVolumeClaim: {claimName: {{ $name }}}}
@@ -72,6 +89,9 @@ spec:
         {{- end }}
         {{- with $backup.secretName }}
         - {name: credential, secret: {secretName: {{ quote . }}}}
+        {{- end }}
+        {{- with $backup.caSecretName }}
+        - {{ include "conch.s3CAVolume" . }}
         {{- end }}
 {{- if not $backup.url }}
 ---

@@ -27,7 +27,7 @@ spec:
         {{- $scrape := dict "prometheus.io/scrape" true "prometheus.io/port" 7854 }}
         {{- include "conch.strings" (list $scrape .Values.podAnnotations) | nindent 8 }}
     spec:
-      serviceAccountName: {{ $name }}
+      serviceAccountName: {{ $name }}{{ if ($backup.serviceAccount).create }}-backup{{ end }}
       terminationGracePeriodSeconds: {{ if .Values.maintenance }}1{{ else }}30{{ end }}
       {{- include "conch.podSpec" . | nindent 6 }}
       {{- with .Values.affinity }}
@@ -57,7 +57,8 @@ spec:
           args: [serve{{ if not $single }}, --rejoin{{ end }}]
           {{- end }}
           env:
-            {{- include "conch.env" (list $backup.env (include "conch.nodeEnv" . | fromYamlArray) .Values.env) | nindent 12 }}
+            {{- $s3Env := include "conch.s3Env" $backup | fromYamlArray }}
+            {{- include "conch.env" (list $s3Env $backup.env (include "conch.nodeEnv" . | fromYamlArray) .Values.env) | nindent 12 }}
           ports:
             - {name: client, containerPort: 7654}
             - {name: nodes, containerPort: 7754}
@@ -90,6 +91,10 @@ spec:
             {{- $volumes = append $volumes (dict "name" "backup" "persistentVolumeClaim" (dict "claimName" (print $name "-backup"))) }}
             - {name: backup, mountPath: /backup, readOnly: true}
             {{- end }}
+            {{- with $backup.caSecretName }}
+            {{- $volumes = append $volumes (include "conch.s3CAVolume" . | fromYaml) }}
+            - {name: s3-ca, mountPath: /etc/conch/s3, readOnly: true}
+            {{- end }}
             {{- with .Values.volumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -98,7 +103,9 @@ spec:
         {{- toYaml . | nindent 8 }}
       {{- end }}
   volumeClaimTemplates:
-    - metadata:
+    - apiVersion: v1 # Kubernetes adds apiVersion and kind, which Argo CD would report as a difference
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
       spec:
         accessModes: [ReadWriteOnce]
