@@ -18,7 +18,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
         with:
           fetch-depth: 0 # The Go proxy archive includes the commit that sdk/gocron requires.
           persist-credentials: false
@@ -28,12 +28,12 @@ jobs:
             echo "::error::This commit lacks the tag sdk/gocron/$GITHUB_REF_NAME. Push that tag, and run this workflow again."
             exit 1
           fi
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v6
         with:
           go-version: "1.26"
           check-latest: true
           cache: false
-      - uses: actions/setup-java@v4
+      - uses: actions/setup-java@v5
         with:
           distribution: temurin
           java-version: 17
@@ -53,7 +53,7 @@ jobs:
           fi
           unset PRIVATE_KEY
           make release VERSION="$GITHUB_REF_NAME"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: dist
           path: dist
@@ -66,7 +66,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v7
         with:
           name: dist
       - name: Attach the artifacts to a release
@@ -86,7 +86,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v7
         with:
           name: dist
       - name: Publish the image
@@ -105,7 +105,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v7
         with:
           name: dist
       - name: Publish the chart, with the published image as its default
@@ -131,7 +131,7 @@ jobs:
     permissions:
       id-token: write # PyPI authenticates the workflow as a trusted publisher.
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v7
         with:
           name: dist
       - run: mkdir dist && mv conch_client-* dist
@@ -142,18 +142,19 @@ jobs:
     needs: release
     runs-on: ubuntu-24.04
     timeout-minutes: 20
+    permissions:
+      id-token: write # npm authenticates the workflow as a trusted publisher.
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v7
         with:
           name: dist
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 24 # Trusted publishing needs npm 11.5.1 or newer.
       - name: Publish the Node client
         env:
-          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
           DIST_TAG: ${{ contains(github.ref_name, '-') && 'next' || 'latest' }}
-        run: |
-          registry=$(npm config get registry)
-          npm config set "${registry#*:}:_authToken" "$NPM_TOKEN"
-          npm publish "./conch-client-${GITHUB_REF_NAME#v}.tgz" --tag "$DIST_TAG"
+        run: npm publish "./conch-client-${GITHUB_REF_NAME#v}.tgz" --tag "$DIST_TAG"
 
   java:
     if: vars.MAVEN_UPLOAD_URL != ''
@@ -161,7 +162,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v7
         with:
           name: dist
       - name: Upload the Java client for validation

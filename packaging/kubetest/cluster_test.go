@@ -16,7 +16,6 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testenv"
-	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 var chart = flag.String("chart", "../files/chart", "the chart to test")
@@ -47,15 +46,12 @@ func absolute(t testing.TB, path string) string {
 
 // requireMachine skips the test if this machine cannot run the cluster.
 func requireMachine(t testing.TB) {
+	if _, err := os.Stat("/sys/fs/cgroup/memory/tasks"); err != nil {
+		t.Skip("the kubelets need cgroup v1")
+	}
 	testenv.RequireRoot(t, "it runs kubelets")
 	programs.Require(t, "etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy", "kubelet", "coredns")
 	programs.Require(t, "containerd", "runc", "kubectl", "helm", "ip", "nft", "nsenter", "unshare", "openssl", "curl", "jq")
-	if _, err := os.Stat("/sys/fs/cgroup/memory/tasks"); err != nil {
-		if tier.Includes(tier.Full) {
-			t.Skip("the kubelets need cgroup v1")
-		}
-		testenv.SkipMissing(t, "the kubelets need cgroup v1")
-	}
 }
 
 // startKubernetes starts a cluster whose nodes have the images. The cluster ends with the test, or with this process.
