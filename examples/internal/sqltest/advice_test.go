@@ -9,7 +9,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestFencingGuideAdviceWorks follows the advice of docs/fencing.md for paused programs, poolers and deployments.
+// TestFencingGuideAdviceWorks follows the advice of the fencing pages for paused programs, poolers and deployments.
 func TestFencingGuideAdviceWorks(t *testing.T) {
 	tier.Require(t, tier.Release, "it installs Django")
 	t.Parallel()
@@ -77,7 +77,7 @@ class Orders(test.TestCase):
 class Migration(migrations.Migration):
     dependencies, operations = [`+dependencies+`], [migrations.RunSQL("`+statement+`")]`)
 	}
-	deploy := recipeFromDocs(t, "manage.py migrate")
+	deploy := recipeFromReference(t, "manage.py migrate")
 
 	addMigration("create", "", "CREATE TABLE orders AS SELECT 'pen' AS item")
 	b.mustRun(t, deploy)

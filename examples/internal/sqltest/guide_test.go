@@ -18,7 +18,7 @@ func (s shell) mustFail(t *testing.T, script, want string) {
 	}
 }
 
-// TestPostgresFencingGuideCommandsWork runs the commands of docs/fencing.md, from the installation to the removal.
+// TestPostgresFencingGuideCommandsWork runs the commands of the fencing guide and its reference, from the installation to the removal.
 func TestPostgresFencingGuideCommandsWork(t *testing.T) {
 	tier.Require(t, tier.Full, "it starts a server and two clusters")
 	t.Parallel()
@@ -36,7 +36,7 @@ func TestPostgresFencingGuideCommandsWork(t *testing.T) {
 	sh.mustFail(t, "./import", "with --fence")
 
 	// 2. The status shows the fence and its table.
-	status, err := sh.runScript(recipeFromDocs(t, "conch_fence_tables()"))
+	status, err := sh.runScript(recipeFromReference(t, "conch_fence_tables()"))
 	requireNoError(t, err)
 	for _, want := range []string{"lock of cell default", "public.orders"} {
 		if !strings.Contains(status, want) {
@@ -48,7 +48,7 @@ func TestPostgresFencingGuideCommandsWork(t *testing.T) {
 	sh.env = append(sh.env, "CONCH_ENDPOINTS="+startConch(t, server.conch))
 	const reset = "DELETE FROM conch_fence WHERE resource = 'import'"
 	sh.mustFail(t, runImport, reset)
-	sh.mustRun(t, recipeFromDocs(t, reset))
+	sh.mustRun(t, recipeFromReference(t, reset))
 	sh.mustFail(t, "./import", "with --fence")
 	sh.mustRun(t, runImport)
 
@@ -64,17 +64,17 @@ func TestPostgresFencingGuideCommandsWork(t *testing.T) {
 		return err == nil
 	})
 	sh.mustFail(t, "conch lock billing --fence -- true", "ZC007")
-	sh.mustRun(t, `echo "INSERT INTO invoices VALUES ('repair')" | `+recipeFromDocs(t, "--preempt"))
+	sh.mustRun(t, `echo "INSERT INTO invoices VALUES ('repair')" | `+recipeFromReference(t, "--preempt"))
 	if rows := queryInt(t, db, "SELECT count(*) FROM invoices"); rows != 1 {
 		t.Errorf("the table invoices has %d rows after the documented repair, want 1", rows)
 	}
 
 	// 5. The owner of a shard writes, and the owner of the former lock does not start.
-	sh.mustRun(t, recipeFromDocs(t, "'orders/*'")+"conch lock orders/1 --fence -- ./import")
+	sh.mustRun(t, recipeFromReference(t, "'orders/*'")+"conch lock orders/1 --fence -- ./import")
 	sh.mustFail(t, runImport, "no table of the database")
 
 	// 6. Without the trigger, anyone writes.
-	sh.mustRun(t, recipeFromDocs(t, "DROP TRIGGER")+"./import")
+	sh.mustRun(t, recipeFromReference(t, "DROP TRIGGER")+"./import")
 	if rows := queryInt(t, db, "SELECT count(*) FROM orders"); rows != 6 {
 		t.Errorf("the table orders has %d rows after all commands of the guide, want 6", rows)
 	}

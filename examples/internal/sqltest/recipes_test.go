@@ -21,6 +21,12 @@ func recipeFromDocs(t *testing.T, text string) string {
 	return recipeFromPage(t, "fencing.md", text)
 }
 
+// recipeFromReference returns the code block of docs/fencing-reference.md that contains a text.
+func recipeFromReference(t *testing.T, text string) string {
+	t.Helper()
+	return recipeFromPage(t, "fencing-reference.md", text)
+}
+
 // recipeFromPage returns the code block that contains a text, from a page of the directory docs.
 func recipeFromPage(t *testing.T, name, text string) string {
 	t.Helper()
@@ -201,6 +207,7 @@ func TestS3RecipeRejectsStaleTokensAndReportsFaults(t *testing.T) {
 	startInBackground(t, server, nil)
 	sh := shell{env: []string{
 		"AWS_REGION=us-east-1", "AWS_ACCESS_KEY_ID=tester", "AWS_SECRET_ACCESS_KEY=test-secret", "BUCKET=http://" + address + "/reports",
+		"AWS_SESSION_TOKEN=",
 	}}
 	functions := recipeFromDocs(t, "--aws-sigv4")
 	sh.retryUntilSuccess(t, functions+`s3 -X PUT "$BUCKET"`)
@@ -212,6 +219,17 @@ curl() {
 }
 rejected store 9007199254740993 stale
 [ "$(fetch)" = second ]
+`)
+	// The temporary credentials come from MinIO's STS.
+	sh.mustRun(t, functions+`
+role=$(curl -fsS --aws-sigv4 aws:amz:us-east-1:sts -u tester:test-secret -d 'Action=AssumeRole&Version=2011-06-15' "${BUCKET%/*}/")
+field() { [[ $role =~ "<$1>"([^<]+) ]] && echo "${BASH_REMATCH[1]}"; }
+AWS_ACCESS_KEY_ID=$(field AccessKeyId) AWS_SECRET_ACCESS_KEY=$(field SecretAccessKey)
+if fetch; then echo "MinIO accepted a request without the session token"; exit 1; fi
+AWS_SESSION_TOKEN=$(field SessionToken)
+large=@$(seq 200000)
+store 9007199254740994 "$large"
+[ "$(fetch)" = "$large" ]
 `)
 
 	proxy := startFaultProxy(t, "tcp", address)
