@@ -75,8 +75,12 @@ func TestSSOLoginIsRenewedUntilLogout(t *testing.T) {
 
 	p.Lock()
 	p.TokenLifetime = 4 * time.Second
+	p.ClientSecret = "the-secret"
 	p.Unlock()
-	run("logged in as work/ann@work.example", "login", "--sso", "--code", "work")
+	if err := os.WriteFile(filepath.Join(dir, "secret"), []byte("the-secret\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	run("logged in as work/ann@work.example", "login", "--sso", "--code", "work", "--client-secret-file", "secret")
 	waitFor(t, "two renewals of the login", func() bool {
 		run("work/ann@work.example", "auth", "whoami")
 		return p.Count("refresh_token") > 1

@@ -29,7 +29,11 @@ func (p Provider) LoginWithDeviceCode(ctx context.Context, show func(address, co
 	}
 	// Keycloak requires PKCE in this flow too, if the client is registered with PKCE. Other providers ignore the parameters.
 	verifier := oauth2.GenerateVerifier()
-	device, err := s.oauth.DeviceAuth(s.ctx, s.authorizationOptions(verifier)...)
+	options := s.authorizationOptions(verifier)
+	if p.ClientSecret != "" {
+		options = append(options, oauth2.SetAuthURLParam("client_secret", p.ClientSecret)) // DeviceAuth puts the options into the body
+	}
+	device, err := s.oauth.DeviceAuth(s.ctx, options...)
 	if err != nil {
 		return nil, fmt.Errorf("cannot get a device code from %s: %w", p.URL, err)
 	}

@@ -23,7 +23,8 @@ func (l *Login) Revoke(ctx context.Context) error {
 	if err := s.discovery.Claims(&about); err != nil || about.Revocation == "" {
 		return err
 	}
-	form := url.Values{"token": {l.RefreshToken}, "token_type_hint": {"refresh_token"}, "client_id": {l.Provider.ClientID}}
+	form := url.Values{"token": {l.RefreshToken}, "token_type_hint": {"refresh_token"}}
+	s.identifyClient(form)
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, about.Revocation, strings.NewReader(form.Encode()))
 	if err != nil {
 		return err

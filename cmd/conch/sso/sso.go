@@ -18,6 +18,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"strings"
 	"time"
 
@@ -35,8 +36,18 @@ type Provider struct {
 	Name     string `json:"name"` // the issuer's name in the cell, which is the prefix of its identities
 	URL      string `json:"url"`
 	ClientID string `json:"client"` // Conch's OIDC client ID at the provider
+	// ClientSecret is empty for a public client. It is saved with the login for renewals, and is sent only to the provider.
+	ClientSecret string `json:"client_secret,omitempty"`
 	// The PEM certificates that verify the provider's server; if empty, the system's CAs are used.
 	CACerts string `json:"authorities,omitempty"`
+}
+
+// identifyClient adds the client's ID and secret to a request for the provider.
+func (p Provider) identifyClient(form url.Values) {
+	form.Set("client_id", p.ClientID)
+	if p.ClientSecret != "" {
+		form.Set("client_secret", p.ClientSecret)
+	}
 }
 
 // Login holds the tokens that a provider has issued to a user.

@@ -31,16 +31,19 @@ func (e *providerError) Error() string {
 	switch {
 	case e.Code == "":
 		return fmt.Sprintf("HTTP status %d without a valid token response", e.status)
+	case e.Code == "invalid_client" || strings.Contains(e.Description, "client_secret"):
+		return fmt.Sprintf("the provider returned %.100q: %.300q; if the client has a secret, pass it to conch login with --client-secret-file",
+			e.Code, e.Description)
 	case e.Description == "":
 		return fmt.Sprintf("the provider returned %.100q", e.Code)
 	}
 	return fmt.Sprintf("the provider returned %.100q: %.300q", e.Code, e.Description)
 }
 
-// requestTokens sends one request to the token endpoint, as a public client. If maySend is not nil, it is called once the
+// requestTokens sends one request to the token endpoint. If maySend is not nil, it is called once the
 // connection is established, and the form is sent only if maySend returns true.
 func (s *providerClient) requestTokens(ctx context.Context, form url.Values, maySend func() bool) (*tokenResponse, error) {
-	form.Set("client_id", s.ClientID)
+	s.identifyClient(form)
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, s.oauth.Endpoint.TokenURL, strings.NewReader(form.Encode()))
 	if err != nil {
 		return nil, err

@@ -22,8 +22,9 @@ import (
 // Provider is an OpenID provider on a loopback address. Every login succeeds as ann@work.example.
 type Provider struct {
 	*httptest.Server
-	ClientID string // the OAuth client ID of conch
-	key      jose.JSONWebKey
+	ClientID     string // the OAuth client ID of conch
+	ClientSecret string // if set, each POST request must have it
+	key          jose.JSONWebKey
 
 	sync.Mutex                        // guards the following fields
 	TokenLifetime    time.Duration    // the lifetime of ID tokens
@@ -78,6 +79,14 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(status)
 		_ = json.NewEncoder(w).Encode(x)
+	}
+	if secret := r.PostFormValue("client_secret"); r.Method == http.MethodPost && secret != p.ClientSecret {
+		if secret == "" { // This is Google's response.
+			answer(http.StatusBadRequest, map[string]string{"error": "invalid_request", "error_description": "client_secret is missing."})
+		} else {
+			answer(http.StatusUnauthorized, map[string]string{"error": "invalid_client"})
+		}
+		return
 	}
 	switch r.URL.Path {
 	case "/.well-known/openid-configuration":

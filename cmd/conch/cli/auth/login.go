@@ -72,7 +72,9 @@ single sign-on login lasts as long as the provider keeps renewing its token.`,
 	f.BoolVar(&other, "sso", false, "log in with single sign-on (OIDC)")
 	f.BoolVar(&with.useDeviceCode, "code", false, "with --sso: log in by entering a code on another device")
 	f.StringVar(&with.callbackAddress, "callback", "127.0.0.1:0",
-		"with --sso: local `HOST:PORT` of the redirect URI, if the provider requires a fixed one")
+		"with --sso: local `HOST:PORT` of the redirect URI, if the provider compares the port, as Okta and Dex do")
+	f.StringVar(&with.clientSecretFile, "client-secret-file", "",
+		"with --sso: `FILE` with the OIDC client secret, if the provider requires one, as Google does")
 	return c
 }
 

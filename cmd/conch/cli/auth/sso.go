@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/cmd/conch/sso"
 	"github.com/conch-lock/conch/sdk"
@@ -23,8 +24,9 @@ const (
 
 // ssoOptions holds the flags of conch login --sso.
 type ssoOptions struct {
-	useDeviceCode   bool   // log in by entering a code on another device
-	callbackAddress string // the local address that the provider redirects the browser to
+	useDeviceCode    bool   // log in by entering a code on another device
+	callbackAddress  string // the local address that the provider redirects the browser to
+	clientSecretFile string // empty for a public client
 }
 
 // login logs in at the named OIDC provider. The name may be empty if the cell has only one provider.
@@ -37,6 +39,12 @@ func (e ssoOptions) login(ctx context.Context, a *app.App, name string) error {
 	if err != nil {
 		return err
 	}
+	if e.clientSecretFile != "" {
+		provider.ClientSecret, err = config.ReadSecret(e.clientSecretFile)
+		if err != nil {
+			return fmt.Errorf("--client-secret-file: %w", err)
+		}
+	}
 	at, cancel := context.WithTimeout(ctx, ssoLoginTimeout)
 	defer cancel()
 	var l *sso.Login
@@ -47,6 +55,9 @@ func (e ssoOptions) login(ctx context.Context, a *app.App, name string) error {
 	} else {
 		l, err = provider.LoginInBrowser(at, e.callbackAddress, func(address string) {
 			a.NotifyAlways("log in at %s", address)
+			if strings.HasSuffix(e.callbackAddress, ":0") { // a provider reports a wrong redirect URI only in the browser
+				a.Notify("if the provider rejects the redirect URI, pass the registered port with --callback 127.0.0.1:PORT")
+			}
 			go func() { // the call may block until the browser exits
 				if err := a.OpenURL(context.WithoutCancel(ctx), address); err != nil {
 					a.Notify("cannot open a browser (%v): open the URL on this machine, or use --code", err)
