@@ -32,6 +32,7 @@ type cellSettings struct {
 	FS                                        disk.FS
 	ClientTLS                                 func() *tls.Config
 	AdminBySocket                             bool
+	IssuerKeySources                          map[string]func(context.Context) ([]byte, error)
 	Limits                                    machine.Limits
 	Settings                                  store.Settings
 	Tuning                                    raftnode.Tuning

@@ -94,6 +94,7 @@ func newCellServer(cfg cellConfig) *cellServer {
 	l := &eventloop.Loop{Log: &s.log, Started: time.Now(), CatchUpTimeout: cfg.Patience, Go: cfg.background}
 	s.startedAt = cfg.hostNow()
 	s.loop, s.auth = l, authn.New(l, cfg.AdminBySocket)
+	s.auth.UseKeySources(cfg.IssuerKeySources)
 	s.auth.SaveIssuerKeysIn(cfg.FS, path.Join(cfg.DataDir, datadir.CellsDir, cfg.cellName))
 	s.passwords = authn.NewPasswords(s.auth, cfg.shared.hashSlots)
 	s.admission = admission.NewController(cfg.cellName, cfg.load, s.auth.Principal, cfg.counters.CountQuotaExceeded)

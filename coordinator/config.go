@@ -90,6 +90,9 @@ type Config struct {
 	// AdminBySocket allows only clients of the Unix socket in the data directory, and clients with a certificate, to create the
 	// first administrator. Otherwise root and the node's own user may also do so over TCP from this machine.
 	AdminBySocket bool
+	// IssuerKeySources maps the URL of a JWT issuer to a function that returns its JSON Web Key Set, in place of OIDC discovery.
+	// A cell must still trust the issuer.
+	IssuerKeySources map[string]func(context.Context) ([]byte, error)
 	// Insecure suppresses the warning that other machines can reach the node while authentication is disabled.
 	Insecure bool
 
@@ -351,7 +354,7 @@ func (c *Config) cellSettings() cellSettings {
 	return cellSettings{
 		Name: c.Name, Cluster: c.Cluster, DataDir: c.DataDir, Version: c.Version,
 		AdvertiseClient: c.AdvertiseClient, AdvertisePeer: c.AdvertisePeer, Frontends: c.Doors, FS: c.FS,
-		ClientTLS: c.ClientTLS, AdminBySocket: c.AdminBySocket, Limits: c.Limits, Settings: c.Settings,
+		ClientTLS: c.ClientTLS, AdminBySocket: c.AdminBySocket, Limits: c.Limits, Settings: c.Settings, IssuerKeySources: c.IssuerKeySources,
 		Tuning: c.Tuning, MaxLevel: c.MaxLevel, MaxQueueBytes: c.MaxQueueBytes, maxRecheckBurst: c.maxRecheckBurst,
 		Patience: c.Patience, WatchStall: c.WatchStall, HandOver: c.HandOver,
 		idleTimeout: c.idleTimeout, timeSlice: c.timeSlice, maxBackupMemory: c.maxBackupMemory,

@@ -64,6 +64,16 @@ func (c *client) discover(ctx context.Context) (*discoveryDocument, error) {
 	return doc, nil
 }
 
+// statusError reports an unexpected HTTP status.
+type statusError struct {
+	address string
+	code    int
+}
+
+func (e *statusError) Error() string {
+	return fmt.Sprintf("%s returned HTTP status %d", e.address, e.code)
+}
+
 // get returns the response body of a GET request. Any status other than 200 is an error.
 func (c *client) get(ctx context.Context, address string) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
@@ -72,7 +82,7 @@ func (c *client) get(ctx context.Context, address string) ([]byte, error) {
 	}
 	status, body, err := c.do(req)
 	if err == nil && status != http.StatusOK {
-		err = fmt.Errorf("%s returned HTTP status %d", address, status)
+		err = &statusError{address: address, code: status}
 	}
 	return body, err
 }

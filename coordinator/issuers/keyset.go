@@ -2,9 +2,7 @@ package issuers
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,10 +24,11 @@ const (
 type keySet struct {
 	issuer            *rights.Issuer
 	onFetchError      func(issuer string, err error)
-	store             KeyStore                          // nil if keys are not saved
-	saved             func() savedKeys                  // reads the store once
-	keys              atomic.Pointer[[]jose.JSONWebKey] // nil until keys have been loaded
-	maxClockSkewNanos atomic.Int64                      // the most by which the issuer's clock has been seen ahead of this node's clock
+	source            func(context.Context) ([]byte, error) // if not nil, replaces OIDC discovery
+	store             KeyStore                              // nil if keys are not saved
+	saved             func() savedKeys                      // reads the store once
+	keys              atomic.Pointer[[]jose.JSONWebKey]     // nil until keys have been loaded
+	maxClockSkewNanos atomic.Int64                          // the most by which the issuer's clock has been seen ahead of this node's clock
 
 	mu          sync.Mutex
 	fetching    chan struct{} // closed when the running fetch ends; nil while no fetch is running
@@ -82,8 +81,7 @@ func (k *keySet) verifySignature(ctx context.Context, signed *jose.JSONWebSignat
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if !known && k.lastErr != nil {
-		return nil, fmt.Errorf("this node failed to fetch the issuer's signing keys at %s, and retries after %v: see its log",
-			formatTime(k.lastFetchAt), minRefetchInterval)
+		return nil, fetchFailure(k.lastFetchAt, k.lastErr)
 	}
 	if !known && k.issuer.Keys != "" {
 		return nil, fmt.Errorf("%w: none of the pinned keys matches, so the issuer may have rotated its keys: "+
@@ -145,7 +143,7 @@ func (k *keySet) refresh(ctx context.Context) {
 	fetchCtx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	var keys []jose.JSONWebKey
-	text, err := fetchKeySet(fetchCtx, k.issuer)
+	text, err := k.fetch(fetchCtx)
 	if err == nil {
 		keys, err = parseKeySet(text)
 	}
@@ -163,23 +161,4 @@ func (k *keySet) refresh(ctx context.Context) {
 	k.lastFetchAt, k.lastErr = time.Now(), err
 	close(k.fetching)
 	k.fetching = nil
-}
-
-func fetchKeySet(ctx context.Context, issuer *rights.Issuer) ([]byte, error) {
-	issuerClient, err := newClient(issuer)
-	if err != nil {
-		return nil, err
-	}
-	keysURL := issuer.KeysURL
-	if keysURL == "" {
-		doc, err := issuerClient.discover(ctx)
-		if err != nil {
-			return nil, err
-		}
-		keysURL = doc.JWKSURI
-		if !strings.HasPrefix(keysURL, "https://") {
-			return nil, errors.New("the discovery document has no jwks_uri: set the URL of the keys with --keys")
-		}
-	}
-	return issuerClient.get(ctx, keysURL)
 }

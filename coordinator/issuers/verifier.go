@@ -21,6 +21,7 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 	"github.com/go-jose/go-jose/v4"
 
+	"github.com/conch-lock/conch/internal/issuerprobe"
 	"github.com/conch-lock/conch/rights"
 )
 
@@ -101,7 +102,8 @@ func (t *Token) Expired() bool { return t != nil && time.Since(t.Expires) > Leew
 // Verifier verifies JWTs, and caches verified tokens and the issuers' keys. It is safe for concurrent use.
 type Verifier struct {
 	onFetchError func(issuer string, err error)
-	store        KeyStore // nil if keys are not saved
+	store        KeyStore                                         // nil if keys are not saved
+	sources      map[string]func(context.Context) ([]byte, error) // by issuer URL
 
 	mu      sync.Mutex
 	cache   map[[sha256.Size]byte]*Token
@@ -172,6 +174,9 @@ func (v *Verifier) Prefetch(ctx context.Context, trusted []*rights.Issuer) {
 func (v *Verifier) verify(ctx context.Context, trusted []*rights.Issuer, text string) (*Token, error) {
 	if len(text) > MaxSize {
 		return nil, errMalformed
+	}
+	if issuerprobe.Is(text) {
+		return nil, v.rejectProbe(ctx, trusted, text)
 	}
 	signed, err := jose.ParseSignedCompact(text, algorithms)
 	if err != nil {
@@ -261,6 +266,7 @@ func (v *Verifier) keySetsForURL(trusted []*rights.Issuer, url string) (sets []*
 		}
 		if v.keySets[*issuer] == nil {
 			v.keySets[*issuer] = newKeySet(issuer, v.onFetchError, v.store)
+			v.keySets[*issuer].source = v.sources[url]
 		}
 		sets = append(sets, v.keySets[*issuer])
 	}

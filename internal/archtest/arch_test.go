@@ -24,6 +24,7 @@ var direction = []struct {
 	{"internal/memorybudget", nil, "every package may import it"},
 	{"internal/physicalmemory", nil, "the command sets the memory budget by it, and the server reports it"},
 	{"internal/caughtup", nil, "a frontend marks a request, and the server reads the mark"},
+	{"internal/issuerprobe", nil, "the command line sends a probe, and the server recognizes it"},
 	{"internal/pagetimer", nil, "the command line starts the timer, and the client resets it"},
 	{"internal/shardplan", nil, "servers and clients share the names and the plan of sharded elections"},
 	{"internal/termreason", nil, "servers and clients share the reasons of a resignation"},
@@ -63,7 +64,7 @@ var direction = []struct {
 	{"coordinator/internal/authn",
 		[]string{"api", "rights/...", "coordinator/clientport", "coordinator/issuers", "coordinator/machine", "coordinator/refusal",
 			"coordinator/service", "coordinator/internal/apierror", "coordinator/internal/eventloop", "coordinator/internal/localsocket",
-			"coordinator/internal/datadir", "raftnode/disk"},
+			"coordinator/internal/datadir", "raftnode/disk", "internal/issuerprobe"},
 		"it identifies clients, and knows nothing of overload control"},
 	{"coordinator/internal/eventloop",
 		[]string{"api", "raftnode", "coordinator/cell", "coordinator/machine", "coordinator/refusal", "coordinator/service"},
@@ -73,7 +74,7 @@ var direction = []struct {
 	{"coordinator/...", []string{
 		"api", "record", "sessions", "locks", "elections", "rights/...", "coordinator/...", "raftnode/...", "internal/caughtup",
 		"internal/health", "internal/jobrecord", "internal/lineage", "internal/shardplan", "internal/termreason", "internal/wire",
-		"internal/physicalmemory",
+		"internal/issuerprobe", "internal/physicalmemory",
 	},
 		"the server must not lean on its own client, nor on the command line"},
 	{"internal/testing/cost", nil, "it is for tests, and no package that is tested may come with it"},
@@ -155,7 +156,7 @@ func commandImports(own ...string) []string {
 		"cmd/conch/host", "cmd/conch/importer", "cmd/conch/pgfence", "cmd/conch/report", "cmd/conch/run", "cmd/conch/sso",
 		"api", "sdk/...", "coordinator/...", "etcd/...", "rest", "zookeeper/...", "redis/...", "consul/...", "terraform",
 		"internal/frontend/disabled", "raftnode/...", "locks", "sessions", "record", "rights/...", "internal/failover",
-		"internal/health", "internal/jobrecord", "internal/lineage", "internal/pagetimer", "internal/shardplan",
+		"internal/health", "internal/issuerprobe", "internal/jobrecord", "internal/lineage", "internal/pagetimer", "internal/shardplan",
 		"internal/physicalmemory", "internal/shardworker", "internal/termreason", "internal/testing/cluster/...")
 }
 

@@ -77,6 +77,10 @@ func TestPageWorksAsPrinted(t *testing.T) {
 		k.expect(t, `pods=$(echo conch-{0,1,2}.conch-nodes.locks.svc:7654 | tr ' ' ,)
 kubectl exec holders -- sh -c "CONCH_ENDPOINTS=$pods conch lock app/listed -- sh -c 'echo granted'"`, "granted")
 	})
+	section("k3s, RKE2 and Talos", func(t *testing.T) {
+		k.run(t, "kubectl delete clusterrolebinding issuer-discovery") // From here on, a node with a new volume needs its token.
+		h.checkUndisturbed(t)
+	})
 	section("Run a Job under a lock", func(t *testing.T) { k.expect(t, "kubectl logs job/migrate", "/app/migrate has token") })
 	section("Run a crontab", func(t *testing.T) {
 		k.run(t, `sed 's/30 2 /* * /' packaging/files/kubernetes/cron.yaml | kubectl apply -f -`)

@@ -30,6 +30,7 @@ const (
 	KeyAllowHost           = "allow-host"
 	KeyAllowOrigin         = "allow-origin"
 	KeyAdminSocket         = "admin-by-socket"
+	KeyKubernetesIssuer    = "kubernetes-issuer"
 	KeyEtcdCell            = "etcd-cell"
 	KeyZooKeeperCell       = "zookeeper-cell"
 	KeyZooKeeperMinTimeout = "zookeeper-min-session-timeout"
@@ -90,6 +91,8 @@ type Serve struct {
 	// AdminBySocket allows creating the first administrator only through the Unix socket in DataDir, or with a client
 	// certificate.
 	AdminBySocket bool
+	// KubernetesIssuer is the URL of the JWT issuer whose keys the node reads from its pod's API server. It is optional.
+	KubernetesIssuer string
 	// Frontends selects the cell that each compatible API serves.
 	Frontends Frontends
 	// InitialCluster lists the 1 to 15 nodes of the cluster with their peer addresses, including this node.
@@ -242,6 +245,10 @@ func (s Serve) Check() error {
 		if err := checkOrigin(origin); err != nil {
 			return err
 		}
+	}
+	if s.KubernetesIssuer != "" && !strings.HasPrefix(s.KubernetesIssuer, "https://") {
+		return invalidSetting(KeyKubernetesIssuer, s.KubernetesIssuer,
+			"must be the https:// URL of the issuer, which kubectl get --raw /.well-known/openid-configuration shows")
 	}
 	if err := s.Frontends.Check(); err != nil {
 		return err

@@ -10,13 +10,16 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
 
+	"github.com/conch-lock/conch/internal/testing/openid"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -81,4 +84,41 @@ func TestRestartedNodeVerifiesJWTsWithSavedKeysWhileIssuerIsDown(t *testing.T) {
 	restart()
 	f.expectRejected("failed to fetch the issuer's signing keys", whoami+" --timeout 2s", "team")
 	f.expectOutput(0, fmt.Sprintf(whoami, "default"), "ci/ann")
+}
+
+func TestIssuerAddNamesRemedyIfIssuerRejectsAnonymousRequests(t *testing.T) {
+	tier.Require(t, tier.CI, "starts a node")
+	t.Parallel()
+	working := openid.New(t)
+	rejecting := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusUnauthorized)
+	}))
+	defer rejecting.Close()
+	f, n := newSingleNodeCluster(t, binary)
+	must(t, os.WriteFile(filepath.Join(f.dir, "ca"), []byte(working.Authorities()), 0o600)) // Test servers share one certificate.
+	f.retryUntilAccepted("auth enable --trial --data-dir %s --out admin", n.Data)
+	run := func(line string) string {
+		cmd := exec.CommandContext(t.Context(), binary, strings.Fields("--credential-file admin auth "+line)...)
+		cmd.Dir, cmd.Env = f.dir, f.env
+		out, err := cmd.CombinedOutput()
+		if err != nil {
+			t.Fatalf("conch auth %s failed: %v: %s", line, err, out)
+		}
+		return string(out)
+	}
+	for _, nextMode := range []string{"enable --now", "disable", "enable --trial"} {
+		if out := run("issuer add k8s --keys-cacert ca --url " + working.URL); strings.Count(out, "\n") != 1 {
+			t.Errorf("adding a working issuer printed %q, want no warning", out)
+		}
+		if out := run("issuer add k8s --keys-cacert ca --url " + rejecting.URL); !strings.Contains(out, "--kubernetes-issuer") {
+			t.Errorf("adding an issuer that responds with 401 printed %q, want the remedy --kubernetes-issuer", out)
+		}
+		if out := run("issuer ls"); !strings.Contains(out, rejecting.URL) {
+			t.Errorf("the issuers are %q, want %s among them", out, rejecting.URL)
+		}
+		if out := run("report"); strings.Contains(out, "anonymous") {
+			t.Errorf("the denials are %q, want none, because a denial prolongs dry-run mode", out)
+		}
+		run(nextMode)
+	}
 }

@@ -47,7 +47,7 @@ func (u *scriptUser) useLevel3Features(server string) {
 	u.runCommand("auth identity ls")
 	u.runCommand("auth identity unblock mallory")
 	u.runCommand("auth issuer add ci --url https://issuer.example --claim sub --keys", file("keys", keySet))
-	u.runCommand("auth issuer add k8s --url https://k8s.example --keys https://k8s.example/keys --keys-cacert", file("ca", issuerAuthority))
+	u.runCommand("auth issuer add k8s --url https://k8s.example --keys https://127.0.0.1:0/keys --keys-cacert", file("ca", issuerAuthority))
 	u.runCommand("auth issuer ls")
 	u.runCommand("auth quota set team-a/ --sessions 100 --locks 50 --waiting 40 --requests 500 --keys 30 --key-bytes 1MiB")
 	u.runCommand("auth quota ls")

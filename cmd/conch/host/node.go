@@ -6,6 +6,7 @@ import (
 	"io"
 	"maps"
 	"net"
+	"os"
 
 	"github.com/rs/zerolog"
 
@@ -128,6 +129,10 @@ func Start(s Spec) (Node, error) {
 		Version:            s.Version,
 		Log:                s.Log,
 		LogLevel:           level,
+	}
+	cfg.IssuerKeySources, err = findKubernetesAPI(os.LookupEnv, os.DirFS("/")).issuerKeySources(s.KubernetesIssuer)
+	if err != nil {
+		return nil, err
 	}
 	if s.TLS.Client != nil {
 		cfg.ClientTLS, cfg.ClientCAs = s.TLS.Client.ServerConfig, s.TLS.Client.ClientCAs

@@ -2,16 +2,9 @@ package host
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
-	"net"
-	"net/http"
-	"net/url"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -25,10 +18,7 @@ import (
 const (
 	// leaveTimeout limits the time to check for a scale-down and to leave the cluster. Kubernetes kills a pod 30 s after asking
 	// it to stop.
-	leaveTimeout             = 15 * time.Second
-	kubernetesRequestTimeout = 3 * time.Second
-	// serviceAccountDir holds the pod's credentials for the Kubernetes API.
-	serviceAccountDir = "var/run/secrets/kubernetes.io/serviceaccount/"
+	leaveTimeout = 15 * time.Second
 	// leavingMarkerFile is created in the data directory when the node asks to be removed from the cluster.
 	leavingMarkerFile = "leaving"
 )
@@ -37,16 +27,13 @@ const (
 // not come back, so their nodes leave the cluster. Nodes stay members if their pod is restarted or moved, or if the set is
 // scaled to 0, because those pods return with their data.
 type statefulSet struct {
-	name       string // empty if the process does not run in a StatefulSet
-	apiAddress string // the host:port of the Kubernetes API server
-	rootFS     fs.FS
+	name string // empty if the process does not run in a StatefulSet
+	api  kubernetesAPI
 }
 
 func findStatefulSet(getenv func(string) (string, bool), root fs.FS) statefulSet {
 	name, _ := getenv("CONCH_STATEFULSET")
-	host, _ := getenv("KUBERNETES_SERVICE_HOST")
-	port, _ := getenv("KUBERNETES_SERVICE_PORT")
-	return statefulSet{name: name, apiAddress: net.JoinHostPort(host, port), rootFS: root}
+	return statefulSet{name: name, api: findKubernetesAPI(getenv, root)}
 }
 
 // excludesPod reports whether the StatefulSet was scaled down so far that the pod will not be recreated.
@@ -73,41 +60,12 @@ type statefulSetResource struct {
 }
 
 func (s statefulSet) fetch(ctx context.Context) (now statefulSetResource, err error) {
-	var files [3]string
-	for i, name := range []string{"namespace", "token", "ca.crt"} {
-		text, err := fs.ReadFile(s.rootFS, serviceAccountDir+name)
-		if err != nil {
-			return now, err
-		}
-		files[i] = strings.TrimSpace(string(text))
-	}
-	roots := x509.NewCertPool()
-	if !roots.AppendCertsFromPEM([]byte(files[2])) {
-		return now, fmt.Errorf("/%sca.crt contains no certificate", serviceAccountDir)
-	}
-	ctx, cancel := context.WithTimeout(ctx, kubernetesRequestTimeout)
-	defer cancel()
-	address := url.URL{Scheme: "https", Host: s.apiAddress, Path: "/apis/apps/v1/namespaces/" + files[0] + "/statefulsets/" + s.name}
-	q, err := http.NewRequestWithContext(ctx, http.MethodGet, address.String(), nil)
+	namespace, err := s.api.readServiceAccount("namespace")
 	if err != nil {
 		return now, err
-	}
-	q.Header.Set("Authorization", "Bearer "+files[1])
-	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}}
-	defer transport.CloseIdleConnections()
-	answer, err := (&http.Client{Transport: transport}).Do(q)
-	if err != nil {
-		return now, err
-	}
-	defer answer.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(answer.Body, 4<<20))
-	if err == nil && answer.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s: %.200s", answer.Status, text)
 	}
 	now.Spec.Replicas = 1 // Kubernetes defaults to one replica if the field is absent
-	if err == nil {
-		err = json.Unmarshal(text, &now)
-	}
+	err = s.api.get(ctx, "/apis/apps/v1/namespaces/"+namespace+"/statefulsets/"+s.name, &now)
 	return now, err
 }
 

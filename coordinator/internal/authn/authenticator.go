@@ -43,6 +43,11 @@ func New(loop *eventloop.Loop, adminBySocket bool) *Authenticator {
 	}
 }
 
+// UseKeySources sets the node's own sources of signing keys, before the first client connects. See [issuers.Verifier.UseKeySources].
+func (a *Authenticator) UseKeySources(sources map[string]func(context.Context) ([]byte, error)) {
+	a.verifier.UseKeySources(sources)
+}
+
 // SetTable publishes a new permission table. It runs on the loop.
 func (a *Authenticator) SetTable(t *rights.Table) {
 	old := a.table.Swap(t)
@@ -95,6 +100,9 @@ func (a *Authenticator) Resolve(c *Caller) *service.Standing { return c.Under(a.
 // Authenticate checks the credential of a new stream or a unary call. Before it rejects a credential, it waits until this node has
 // caught up with the leader. It must not be called from the loop.
 func (a *Authenticator) Authenticate(ctx context.Context, c *Caller) *api.Error {
+	if c.current().isProbe { // rejected in every mode, so that dry-run mode counts no denial
+		return a.Resolve(c).Refusal
+	}
 	p := a.Principal(c)
 	if p.Authorize() == service.Deny {
 		if e := a.loop.CatchUp(ctx); e != nil {

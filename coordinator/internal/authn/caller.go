@@ -12,6 +12,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/coordinator/service"
+	"github.com/conch-lock/conch/internal/issuerprobe"
 	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/rights/accesstoken"
 )
@@ -31,6 +32,7 @@ type Caller struct {
 type credential struct {
 	tokenID             string              // ID of the access token; empty for other credentials
 	hash                [32]byte            // hash of the access token's secret
+	isProbe             bool                // see package issuerprobe
 	jwt                 *issuers.Token      // verified JWT of a trusted issuer; nil for other credentials
 	parseErr            error               // why the credential is malformed or could not be verified
 	internalIdentity    string              // identity of the node's own work; empty for a client
@@ -64,12 +66,12 @@ func (a *Authenticator) parse(ctx context.Context, text string) *credential {
 	if text == "" {
 		return noCredential
 	}
-	cred := &credential{}
+	cred := &credential{isProbe: issuerprobe.Is(text)}
 	if issuers.LooksLikeJWT(text) {
 		t := a.table.Load()
 		cred.jwt, cred.parseErr = a.verifier.Verify(ctx, t.Issuers(), text)
 		// The issuer may have been added just now.
-		if cred.parseErr != nil && t.Mode().Enforced() && a.loop.CatchUp(ctx) == nil && a.table.Load() != t {
+		if cred.parseErr != nil && (t.Mode().Enforced() || cred.isProbe) && a.loop.CatchUp(ctx) == nil && a.table.Load() != t {
 			cred.jwt, cred.parseErr = a.verifier.Verify(ctx, a.table.Load().Issuers(), text)
 		}
 		return cred

@@ -7,14 +7,33 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/internal/issuerprobe"
 	"github.com/conch-lock/conch/sdk"
 )
+
+// issuerProbeTimeout is added to --timeout for a probe. It exceeds the time for which a node waits for an issuer.
+const issuerProbeTimeout = 7 * time.Second
+
+// warnOfUnavailableKeys warns if a node cannot fetch the signing keys of an issuer that the cell trusts.
+func warnOfUnavailableKeys(ctx context.Context, a *app.App, issuer sdk.Issuer) {
+	a.Global.Timeout += issuerProbeTimeout
+	a.Global.Insecure = true // a probe is no secret
+	_, err := identityOf(ctx, a, issuerprobe.New(issuer.Name, issuer.URL))
+	var rejection *sdk.Error
+	switch {
+	case errors.As(err, &rejection) && strings.Contains(rejection.Message, issuerprobe.FetchFailed):
+		a.Notify("the issuer is stored, but %s", report.Escape(rejection.Message))
+	case err != nil && !errors.Is(err, sdk.ErrUnauthenticated):
+		a.Notify("the issuer is stored, but it is unknown whether the nodes can fetch its signing keys: %v", err)
+	}
+}
 
 // warnOfIssuerOverlap warns if an issuer's tokens can authenticate as an identity that already has an access token or password.
 // Users who may not list credentials get no warning.
@@ -53,8 +72,9 @@ service account tokens: the account cron in the namespace team-a becomes the ide
 NAME/team-a/cron. Clients pass the token file with --credential-file, and reload it before the token
 expires.
 
-Nodes fetch the issuer's signing keys (JWKS) through OIDC discovery, or from the URL in --keys. If the
-nodes cannot reach the issuer, pass the keys as a file:
+Nodes fetch the issuer's signing keys (JWKS) through OIDC discovery, or from the URL in --keys. The
+command warns if its node cannot fetch them. If Kubernetes rejects anonymous requests, start the nodes
+with --kubernetes-issuer. If the nodes cannot reach the issuer, pass the keys as a file:
 
   kubectl get --raw /openid/v1/jwks > keys.json`,
 		Example: `  conch auth issuer add k8s --url https://oidc.k8s.example.com
@@ -82,7 +102,7 @@ nodes cannot reach the issuer, pass the keys as a file:
 			if err := readFlagFile(&i.Authorities, "--keys-cacert", cacert); err != nil {
 				return err
 			}
-			return withAuthEditor(ctx, a, func(e *authEditor) error {
+			err := withAuthEditor(ctx, a, func(e *authEditor) error {
 				err := e.applyChanges("tokens of "+i.URL+" are accepted for "+i.Name+"/…",
 					map[string]any{"name": i.Name, "url": i.URL}, sdk.SetIssuer(i))
 				if err != nil {
@@ -95,6 +115,10 @@ nodes cannot reach the issuer, pass the keys as a file:
 				}
 				return nil
 			})
+			if err == nil && i.Keys == "" {
+				warnOfUnavailableKeys(ctx, a, i)
+			}
+			return err
 		}),
 	}
 	f := add.Flags()

@@ -73,6 +73,8 @@ are the flag names.`,
 	addFrontendFlags(f, &s.Frontends)
 	f.BoolVar(&s.AdminBySocket, config.KeyAdminSocket, false,
 		"allow creating the first administrator only through the Unix socket in --data-dir, or with a client certificate")
+	f.StringVar(&s.KubernetesIssuer, config.KeyKubernetesIssuer, "",
+		"in a pod: read the keys of the JWT issuer `URL` from the Kubernetes API, with the pod's service account")
 	f.StringVar(&cluster, config.KeyInitialCluster, "",
 		"comma-separated `NAME=HOST:PORT` peer addresses of all nodes, for bootstrap (default: only this node)")
 	f.StringSliceVar(&s.FoundWithout, config.KeyBootstrapWithout, nil,
