@@ -3,14 +3,17 @@
 package procs
 
 import (
-	"context"
 	"errors"
+	"net"
 	"time"
 
 	"github.com/conch-lock/conch/chaos/recorder"
+	"github.com/conch-lock/conch/internal/testing/faultproxy"
 )
 
 const (
+	// proxyConnectDelay makes a peer behind the proxy count as distant, so that a node opens every kind of connection to the peer.
+	proxyConnectDelay = 30 * time.Millisecond
 	// proxySettleTime is how long the nodes get to connect through a new proxy.
 	proxySettleTime = time.Second
 	// proxyIdleLimit is the idle time after which the proxy forgets a connection.
@@ -19,37 +22,57 @@ const (
 	stallRecoveryTimeout = 10 * time.Second
 )
 
+// peerProxies has a proxy for the peer port of each node.
+type peerProxies []*faultproxy.Proxy
+
+func (proxies peerProxies) stallAll() {
+	for _, p := range proxies {
+		p.StallConns()
+	}
+}
+
+func (proxies peerProxies) countConns() (open, stalled int) {
+	for _, p := range proxies {
+		o, s := p.CountConns()
+		open, stalled = open+o, stalled+s
+	}
+	return open, stalled
+}
+
 // stallProxy returns a fault that stalls all connections between the nodes, while new connections work.
-func (fs *faultFactory) stallProxy() *fault { return fs.proxyFault(0, (*peerProxy).stallAll) }
+func (fs *faultFactory) stallProxy() *fault { return fs.proxyFault(0, peerProxies.stallAll) }
 
 // forgetIdleConnections returns a fault that stalls each idle connection between the nodes.
 func (fs *faultFactory) forgetIdleConnections() *fault {
-	return fs.proxyFault(proxyIdleLimit, func(*peerProxy) { recorder.Sleep(fs.ctx, proxyIdleLimit) })
+	return fs.proxyFault(proxyIdleLimit, func(peerProxies) { recorder.Sleep(fs.ctx, proxyIdleLimit) })
 }
 
 // proxyFault returns a fault that routes the peer connections through a proxy, and calls impair. The nodes must recover while the proxy
 // is in place. A permanent proxy would hide the refused connections and the addresses on which other faults rely.
-func (fs *faultFactory) proxyFault(idleLimit time.Duration, impair func(*peerProxy)) *fault {
+func (fs *faultFactory) proxyFault(idleLimit time.Duration, impair func(peerProxies)) *fault {
 	return &fault{nodes: fs.allIndexes(), exclusive: true, begin: func() error {
-		ctx, cancel := context.WithCancel(fs.ctx)
-		proxy := newPeerProxy(ctx, idleLimit)
-		defer proxy.running.Wait()
-		defer cancel()
+		var proxies peerProxies
 		routes := map[string]string{}
 		for i, host := range fs.net.hosts {
-			address, err := proxy.listen(fs.net.gateway, fs.node(i).Peer)
+			proxy, err := faultproxy.Listen(faultproxy.Config{
+				Address: net.JoinHostPort(fs.net.gateway, "0"), Backend: faultproxy.RoundRobin(fs.node(i).Peer),
+				ConnectDelay: proxyConnectDelay, IdleLimit: idleLimit,
+				NeverStall: "Peer/Snapshot", // Snapshot transfers have a longer timeout than the fault lasts.
+			})
 			if err != nil {
 				return err
 			}
-			routes[host.Address] = address
+			defer proxy.Close()
+			proxies = append(proxies, proxy)
+			routes[host.Address] = proxy.Address()
 		}
 		if err := fs.net.redirectPeers(routes); err != nil {
 			return errors.Join(err, fs.net.redirectPeers(nil))
 		}
-		recorder.Sleep(ctx, proxySettleTime)
-		open, _ := proxy.countConns()
-		impair(proxy)
-		fs.awaitStallRecovery(proxy)
+		recorder.Sleep(fs.ctx, proxySettleTime)
+		open, _ := proxies.countConns()
+		impair(proxies)
+		fs.awaitStallRecovery(proxies)
 		if err := fs.net.redirectPeers(nil); err != nil || open > 0 {
 			return err
 		}
@@ -58,9 +81,9 @@ func (fs *faultFactory) proxyFault(idleLimit time.Duration, impair func(*peerPro
 }
 
 // awaitStallRecovery records a violation unless the nodes close all stalled connections, and have a leader, in time.
-func (fs *faultFactory) awaitStallRecovery(proxy *peerProxy) {
+func (fs *faultFactory) awaitStallRecovery(proxies peerProxies) {
 	for since := now(); fs.ctx.Err() == nil; recorder.Sleep(fs.ctx, 100*time.Millisecond) {
-		_, stalled := proxy.countConns()
+		_, stalled := proxies.countConns()
 		hasLeader, took := fs.findLeader() >= 0, now()-since
 		if stalled == 0 && hasLeader {
 			return

@@ -90,6 +90,7 @@ var direction = []struct {
 		"it runs the tests, and must build before any tested package"},
 	{"internal/archtest", nil, "it has only tests"},
 	{"internal/testing/wan", []string{"internal/testing/testenv"}, "it is a network for tests, and knows nothing of its traffic"},
+	{"internal/testing/faultproxy", []string{"internal/testing/latency"}, "it is a network for tests, and knows nothing of its traffic"},
 	{"internal/testing/poll", nil, "every test may import it"},
 	{"internal/testing/bubble", nil, "every test may import it"},
 	{"internal/testing/memnet", nil, "it is a network for tests, and knows nothing of its traffic"},

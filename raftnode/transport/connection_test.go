@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/internal/testing/faultproxy"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/raftnode"
 	"github.com/rs/zerolog"
@@ -108,97 +109,20 @@ func TestKilledPeerProcessIsReportedAsLostPromptly(t *testing.T) {
 	}
 }
 
-// proxy forwards bytes to an address until the test mutes the proxy or closes the connections.
-type proxy struct {
-	net.Listener
-	to string
-
-	mu    sync.Mutex
-	cond  *sync.Cond
-	mute  bool
-	conns []net.Conn
-}
-
-func newProxy(t *testing.T, to string) *proxy {
-	p := &proxy{Listener: listenTCP(t, "127.0.0.1:0"), to: to}
-	p.cond = sync.NewCond(&p.mu)
-	go func() {
-		for {
-			in, err := p.Accept()
-			if err != nil {
-				return
-			}
-			out, err := net.Dial("tcp", p.to)
-			if err != nil {
-				_ = in.Close()
-				continue
-			}
-			p.mu.Lock()
-			p.conns = append(p.conns, in, out)
-			p.mu.Unlock()
-			go p.forwardBytes(in, out)
-			go p.forwardBytes(out, in)
-		}
-	}()
-	t.Cleanup(func() {
-		_ = p.Close()
-		p.setMuted(false)
-		p.closeConns()
-	})
-	return p
-}
-
-func (p *proxy) forwardBytes(from, to net.Conn) {
-	buf := make([]byte, 32<<10)
-	for {
-		n, err := from.Read(buf)
-		p.mu.Lock()
-		for p.mute {
-			p.cond.Wait()
-		}
-		p.mu.Unlock()
-		if n > 0 {
-			if _, err := to.Write(buf[:n]); err != nil {
-				return
-			}
-		}
-		if err != nil {
-			_ = to.Close()
-			return
-		}
-	}
-}
-
-func (p *proxy) setMuted(mute bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.mute = mute
-	p.cond.Broadcast()
-}
-
-func (p *proxy) closeConns() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, c := range p.conns {
-		_ = c.Close()
-	}
-	p.conns = nil
-}
-
 func TestBrokenConnectionInEitherDirectionReportsPeerLost(t *testing.T) {
 	for _, which := range []string{"to the peer", "from the peer"} {
 		t.Run(which, func(t *testing.T) {
 			a, b := startNode(t, 1, nil), startNode(t, 2, nil)
-			toA, toB := newProxy(t, a.addr), newProxy(t, b.addr)
-			a.SetPeers(map[raftnode.NodeID][]string{2: {toB.Addr().String()}})
-			b.SetPeers(map[raftnode.NodeID][]string{1: {toA.Addr().String()}})
+			toA, toB := faultproxy.To(t, a.addr), faultproxy.To(t, b.addr)
+			a.SetPeers(map[raftnode.NodeID][]string{2: {toB.Address()}})
+			b.SetPeers(map[raftnode.NodeID][]string{1: {toA.Address()}})
 			for _, n := range []*node{a, b} {
 				n.waitFor(t, 3-n.id, "connected both ways", func(s PeerStats) bool { return s.Connected && s.Receiving })
 			}
 			if which == "to the peer" {
-				toB.closeConns()
+				toB.CloseConns()
 			} else {
-				toA.closeConns()
+				toA.CloseConns()
 			}
 			receiveOrFail(t, a.lost, "the PeerLost call on node 1")
 			receiveOrFail(t, b.lost, "the PeerLost call on node 2")
@@ -214,12 +138,12 @@ func TestUnresponsivePeerIsNotReportedAsLostUntilItRefusesConnections(t *testing
 		c.WriteTimeout = 100 * time.Millisecond
 		c.HandshakeTimeout = 100 * time.Millisecond
 	}), startNode(t, 2, nil)
-	toB := newProxy(t, b.addr)
-	a.SetPeers(map[raftnode.NodeID][]string{2: {toB.Addr().String()}})
+	toB := faultproxy.To(t, b.addr)
+	a.SetPeers(map[raftnode.NodeID][]string{2: {toB.Address()}})
 	b.SetPeers(map[raftnode.NodeID][]string{1: {a.addr}})
 	a.waitFor(t, 2, "connected", func(s PeerStats) bool { return s.Connected })
 
-	toB.setMuted(true)
+	toB.SetMode(faultproxy.Block)
 	data := make([]byte, 256<<10)
 	a.waitFor(t, 2, "silent", func(s PeerStats) bool {
 		a.Send(1, appendMessage(1, 2, 1, data)) // Send until the buffers between the nodes are full.
@@ -232,9 +156,7 @@ func TestUnresponsivePeerIsNotReportedAsLostUntilItRefusesConnections(t *testing
 	receiveOrFail(t, a.unreachable, "the Unreachable call for the dropped messages")
 
 	// The peer's process has exited in the meantime, which the first refused connection attempt reveals.
-	_ = toB.Close()
-	toB.setMuted(false)
-	toB.closeConns()
+	toB.Close()
 	receiveOrFail(t, a.lost, "the PeerLost call")
 }
 
@@ -254,10 +176,10 @@ func TestRemovedPeerIsDisconnectedAndCannotReconnect(t *testing.T) {
 
 func TestTransportReconnectsWhenPeerAddressIsUpdated(t *testing.T) {
 	a, b := startConnectedPair(t, nil)
-	moved := newProxy(t, b.addr)
-	a.SetPeers(map[raftnode.NodeID][]string{2: {moved.Addr().String()}})
+	moved := faultproxy.To(t, b.addr)
+	a.SetPeers(map[raftnode.NodeID][]string{2: {moved.Address()}})
 	a.waitFor(t, 2, "connected at the new address", func(s PeerStats) bool {
-		return s.Connects == 2 && s.Connected && s.Address == moved.Addr().String()
+		return s.Connects == 2 && s.Connected && s.Address == moved.Address()
 	})
 	a.Send(1, heartbeatMessage(1, 2, 1))
 	receiveOrFail(t, b.got, "a message")

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/internal/testing/faultproxy"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -43,7 +44,7 @@ func TestBackupSucceedsWithCredentialUnknownToPartitionedNode(t *testing.T) {
 		return runConch(timeoutContext(t, time.Minute), "", []string{"CONCH_CREDENTIAL_FILE=" + credential}, args...)
 	}
 	must(t, run(c.addresses[:1], "", "auth", "enable", "--now", "--data-dir", c.bad.Data, "--out", admin).err())
-	c.peerProxy.setMode(proxyDrops)
+	c.peerProxy.SetMode(faultproxy.Drop)
 	must(t, run(c.addresses[1:], admin, "auth", "credential", "create", "admin", "--out", newer).err())
 	waitFor(t, "the node to log that it is stale", func() bool {
 		log, err := os.ReadFile(c.bad.LogFile)

@@ -3,9 +3,7 @@
 package e2e
 
 import (
-	"context"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"path/filepath"
@@ -20,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/faultproxy"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -40,7 +39,7 @@ var nodeFaults = []nodeFault{
 		must(t, c.bad.Kill())
 		c.writeHostsFile(t, c.bad.Name) // The resolver now asks the name server for the node's name.
 	}},
-	{name: "cut-off", inject: func(_ *testing.T, c *faultyCluster) { c.peerProxy.setMode(proxyDrops) }}, // It hears no peer.
+	{name: "cut-off", inject: func(_ *testing.T, c *faultyCluster) { c.peerProxy.SetMode(faultproxy.Drop) }}, // It hears no peer.
 	{name: "emptied", inject: func(t *testing.T, c *faultyCluster) {
 		must(t, c.bad.Kill())
 		must(t, os.RemoveAll(c.bad.Data))
@@ -52,7 +51,7 @@ var nodeFaults = []nodeFault{
 		for range 16 {
 			w.waitForProgress(t)
 		}
-		c.peerProxy.setMode(proxyThrottles)
+		c.peerProxy.SetMode(faultproxy.Throttle)
 		c.restartBadNode(t)
 	}},
 	{name: "full-disk", needsDisk: true, inject: func(t *testing.T, c *faultyCluster) {
@@ -63,8 +62,12 @@ var nodeFaults = []nodeFault{
 		}
 	}},
 	{name: "hung-disk", needsDisk: true, inject: func(t *testing.T, c *faultyCluster) { freezeDisk(t, c.disk) }},
-	{name: "closing-proxy", needsProxy: true, inject: func(_ *testing.T, c *faultyCluster) { c.clientProxy.setMode(proxyCloses) }},
-	{name: "502-proxy", needsProxy: true, inject: func(_ *testing.T, c *faultyCluster) { c.clientProxy.setMode(proxyAnswers502) }},
+	{name: "closing-proxy", needsProxy: true, inject: func(_ *testing.T, c *faultyCluster) {
+		c.clientProxy.SetMode(faultproxy.Disconnect)
+	}},
+	{name: "502-proxy", needsProxy: true, inject: func(_ *testing.T, c *faultyCluster) {
+		c.clientProxy.SetMode(faultproxy.BadGateway)
+	}},
 }
 
 func hangBadNode(t *testing.T, c *faultyCluster) { must(t, c.bad.Signal(syscall.SIGSTOP)) }
@@ -103,8 +106,8 @@ type faultyCluster struct {
 	tokenDir  string      // has the access token of each cell's administrator, under the cell's name
 	operator  *sdk.Client // uses only the good nodes
 
-	disk                   *loopDisk   // the bad node's disk; nil unless the fault needs a disk
-	clientProxy, peerProxy *faultProxy // in front of the bad node; clientProxy is nil unless the fault needs it
+	disk                   *loopDisk         // the bad node's disk; nil unless the fault needs a disk
+	clientProxy, peerProxy *faultproxy.Proxy // in front of the bad node; clientProxy is nil unless the fault needs it
 
 	probeOnce sync.Once
 	probeErr  error
@@ -122,14 +125,14 @@ func startFaultyCluster(t *testing.T, row badNodeRow) *faultyCluster {
 	nodes := prepareCluster(t)
 	c := &faultyCluster{fault: row.fault, bad: nodes.Nodes()[0], hostsFile: filepath.Join(t.TempDir(), "hosts"), tokenDir: t.TempDir()}
 	_, c.port, _ = net.SplitHostPort(c.bad.Endpoint)
-	c.peerProxy = startFaultProxy(t, "127.0.0.1:0", c.bad.Peer)
+	c.peerProxy = faultproxy.To(t, c.bad.Peer)
 	for i, n := range nodes.Nodes() {
 		address := net.JoinHostPort(nodeIP(i), c.port)
 		c.addresses, c.names = append(c.addresses, address), append(c.names, n.Name)
-		n.Members = strings.Replace(n.Members, "="+c.bad.Peer, "="+c.peerProxy.address, 1)
+		n.Members = strings.Replace(n.Members, "="+c.bad.Peer, "="+c.peerProxy.Address(), 1)
 		n.Env = []string{"CONCH_ADVERTISE_CLIENT=" + address, "CONCH_ALLOW_HOST=" + clusterName + "," + nodeHostName(n.Name)}
 		if n == c.bad && row.fault.needsProxy {
-			c.clientProxy = startFaultProxy(t, address, n.Endpoint)
+			c.clientProxy = faultproxy.Start(t, faultproxy.Config{Address: address, Backend: faultproxy.RoundRobin(n.Endpoint)})
 		} else {
 			n.Endpoint = address
 		}
@@ -251,113 +254,4 @@ func (c *faultyCluster) restartBadNode(t *testing.T) {
 		conn, err := net.Dial("tcp", c.bad.Endpoint)
 		return err == nil && conn.Close() == nil
 	})
-}
-
-// proxyMode is what a faultProxy does with connections.
-type proxyMode int32
-
-const (
-	proxyForwards  proxyMode = iota
-	proxyDrops               // connections stay open and carry nothing
-	proxyThrottles           // connections carry 40 KiB/s
-	proxyCloses
-	proxyAnswers502
-)
-
-// badGateway has a JSON body, as the errors of API gateways do.
-const badGateway = "HTTP/1.1 502 Bad Gateway\r\nContent-Type: application/json\r\nConnection: close\r\nContent-Length: 25\r\n\r\n" +
-	`{"message":"Bad Gateway"}`
-
-// faultProxy is a TCP load balancer without health checks. With one backend it is a proxy that can fail.
-type faultProxy struct {
-	address string
-	mode    atomic.Int32
-
-	forwarding     context.Context // ends when the forwarded connections have to be closed
-	stopForwarding context.CancelFunc
-}
-
-// startFaultProxy starts a proxy that uses its backends in round-robin order.
-func startFaultProxy(t *testing.T, address string, backends ...string) *faultProxy {
-	return startPickingProxy(t, address, func(connection int) string { return backends[connection%len(backends)] })
-}
-
-// startPickingProxy starts a proxy that calls pickBackend for one connection after the other.
-func startPickingProxy(t *testing.T, address string, pickBackend func(connection int) string) *faultProxy {
-	listener, err := net.Listen("tcp", address)
-	must(t, err)
-	p := &faultProxy{address: listener.Addr().String()}
-	p.forwarding, p.stopForwarding = context.WithCancel(t.Context())
-	var running sync.WaitGroup
-	t.Cleanup(func() {
-		listener.Close()
-		running.Wait()
-	})
-	running.Go(func() {
-		for i := 0; ; i++ {
-			client, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			backend := pickBackend(i)
-			running.Go(func() { p.serveConn(client, backend) })
-		}
-	})
-	return p
-}
-
-func (p *faultProxy) setMode(mode proxyMode) {
-	p.mode.Store(int32(mode))
-	if mode == proxyCloses || mode == proxyAnswers502 {
-		p.stopForwarding()
-	}
-}
-
-func (p *faultProxy) serveConn(client net.Conn, backend string) {
-	defer client.Close()
-	switch proxyMode(p.mode.Load()) {
-	case proxyCloses:
-		return
-	case proxyAnswers502:
-		_ = client.SetDeadline(time.Now().Add(5 * time.Second))
-		_, _ = client.Read(make([]byte, 4<<10))
-		_, _ = io.WriteString(client, badGateway)
-		_, _ = io.Copy(io.Discard, client) // Closing with unread data would reset the connection.
-		return
-	}
-	node, err := net.Dial("tcp", backend)
-	if err != nil {
-		return
-	}
-	closeBoth := func() {
-		client.Close()
-		node.Close()
-	}
-	defer context.AfterFunc(p.forwarding, closeBoth)()
-	var directions sync.WaitGroup
-	for from, to := range map[net.Conn]net.Conn{client: node, node: client} {
-		directions.Go(func() {
-			p.forwardData(from, to)
-			closeBoth()
-		})
-	}
-	directions.Wait()
-}
-
-func (p *faultProxy) forwardData(from, to net.Conn) {
-	for buffer := make([]byte, 32<<10); ; {
-		n, err := from.Read(buffer)
-		if err != nil {
-			return
-		}
-		switch proxyMode(p.mode.Load()) {
-		case proxyDrops:
-			continue
-		case proxyThrottles:
-			time.Sleep(time.Duration(n) * time.Second / (40 << 10))
-		}
-		if _, err := to.Write(buffer[:n]); err != nil {
-			return
-		}
-	}
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/faultproxy"
 	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
@@ -73,7 +74,7 @@ var commonForms = []endpointForm{
 		return []string{clusterName + ":" + c.port}
 	}},
 	{name: "balancer", endpoints: func(owner *testing.T, c *faultyCluster) []string {
-		return []string{startFaultProxy(owner, "127.0.0.1:0", c.addresses...).address}
+		return []string{faultproxy.To(owner, c.addresses...).Address()}
 	}},
 }
 
@@ -84,7 +85,7 @@ const unluckyPicks = 10
 // startUnluckyBalancer starts a load balancer that picks the bad node before the fault, and for unluckyPicks connections after it.
 func startUnluckyBalancer(owner *testing.T, c *faultyCluster) []string {
 	picks := 0
-	return []string{startPickingProxy(owner, "127.0.0.1:0", func(int) string {
+	return []string{faultproxy.Start(owner, faultproxy.Config{Backend: func(int) string {
 		if c.faulty.Load() {
 			picks++
 		}
@@ -92,7 +93,7 @@ func startUnluckyBalancer(owner *testing.T, c *faultyCluster) []string {
 			return c.addresses[0]
 		}
 		return c.addresses[1+picks%2]
-	}).address}
+	}}).Address()}
 }
 
 // redirectForms list only nodes that lack the caller's cell: the bad node, and a node that redirects.

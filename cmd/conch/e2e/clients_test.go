@@ -9,7 +9,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -24,6 +23,7 @@ import (
 
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/faultproxy"
 	"github.com/conch-lock/conch/internal/testing/javaclient"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
@@ -141,10 +141,10 @@ func newRelayedSuite(t *testing.T, c *cluster.Cluster) *clientSuite {
 	s := &clientSuite{c: c}
 	var members []string
 	for _, n := range s.c.Nodes() {
-		client, peer := startRelay(t, n.Endpoint), startRelay(t, n.Peer)
+		client, peer := faultproxy.To(t, n.Endpoint), faultproxy.To(t, n.Peer)
 		s.clientRelays, s.peerRelays = append(s.clientRelays, client), append(s.peerRelays, peer)
-		s.endpoints, members = append(s.endpoints, client.address), append(members, n.Name+"="+peer.address)
-		n.Env = []string{"CONCH_ADVERTISE_CLIENT=" + client.address}
+		s.endpoints, members = append(s.endpoints, client.Address()), append(members, n.Name+"="+peer.Address())
+		n.Env = []string{"CONCH_ADVERTISE_CLIENT=" + client.Address()}
 	}
 	for _, n := range s.c.Nodes() {
 		n.Members = strings.Join(members, ",")
@@ -238,8 +238,8 @@ type clientSuite struct {
 
 	hasOldNodes bool // the nodes run a release before 1.2.0
 
-	endpoints                []string // the endpoints that the drivers get
-	clientRelays, peerRelays []*relay // in front of each node; empty without relays
+	endpoints                []string            // the endpoints that the drivers get
+	clientRelays, peerRelays []*faultproxy.Proxy // in front of each node; empty without relays
 }
 
 // runSharedStep runs a step that affects all clients together. The result is empty if each client must run the step
@@ -265,16 +265,16 @@ func (s *clientSuite) runSharedStep(t *testing.T, d *datadriven.TestData) (strin
 	case "hang second":
 		err = s.c.Nodes()[1].Signal(syscall.SIGSTOP)
 	case "cut first": // The node receives nothing from the other nodes, and still serves its clients.
-		s.peerRelays[0].stalled.Store(math.MaxInt64)
+		s.peerRelays[0].SetMode(faultproxy.Stall)
 	case "stall connections": // The clients' open connections carry no more data. New connections work.
 		for _, r := range s.clientRelays {
-			r.stalled.Store(r.accepted.Load())
+			r.StallConns()
 		}
 	case "delay responses":
 		var delay time.Duration
 		delay, err = time.ParseDuration(strings.Join(d.CmdArgs[0].Vals, ""))
 		for _, r := range s.clientRelays {
-			r.delay.Store(int64(delay))
+			r.SetResponseDelay(delay)
 		}
 	case "resume all":
 		for _, n := range s.c.Nodes() {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/internal/testing/faultproxy"
 	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/once"
@@ -21,8 +22,8 @@ func TestCronRunsAThousandJobs(t *testing.T) {
 	tier.Require(t, tier.Full, "waits for a due time, and starts 1,000 jobs")
 	const jobs = 1000
 	s := newCronSite(t)
-	link := startRelay(t, s.cluster.Endpoints()[0])
-	link.delay.Store(int64(50 * time.Millisecond))
+	link := faultproxy.To(t, s.cluster.Endpoints()[0])
+	link.SetResponseDelay(50 * time.Millisecond)
 	due := time.Now().UTC().Add(90 * time.Second).Truncate(time.Minute)
 	var text strings.Builder
 	for i := range jobs {
@@ -31,7 +32,7 @@ func TestCronRunsAThousandJobs(t *testing.T) {
 	s.write("crontab", text.String())
 	var replicas []*cronReplica
 	for _, name := range []string{"a", "b", "c"} {
-		replicas = append(replicas, startCron(t, s.dir, name, "--endpoints="+link.address, "--quiet"))
+		replicas = append(replicas, startCron(t, s.dir, name, "--endpoints="+link.Address(), "--quiet"))
 	}
 	sample, peak := time.NewTicker(500*time.Millisecond), 0
 	defer sample.Stop()
@@ -61,7 +62,7 @@ func TestCronRunsAThousandJobs(t *testing.T) {
 		}
 	}
 	t.Logf("the last job started after %.1f s; the replicas opened %d connections, and used up to %d MiB with their processes",
-		lastStart.Sub(due).Seconds(), link.accepted.Load(), peak>>10)
+		lastStart.Sub(due).Seconds(), link.Accepted(), peak>>10)
 }
 
 func lastRunOf(t *testing.T, client *sdk.Client, job string) *once.Run {

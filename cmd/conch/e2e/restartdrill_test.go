@@ -20,6 +20,7 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/docexamples"
+	"github.com/conch-lock/conch/internal/testing/faultproxy"
 	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -84,7 +85,7 @@ var latentFaults = []latentFault{
 			return err == nil && strings.Contains(string(log), "certificates reloaded")
 		})
 	}},
-	{name: "cut-off", plant: func(d *restartDrill) { d.peerProxy.setMode(proxyDrops) }},
+	{name: "cut-off", plant: func(d *restartDrill) { d.peerProxy.SetMode(faultproxy.Drop) }},
 }
 
 // ciRestartDrillRows are the rows that run before the full tier.
@@ -143,8 +144,8 @@ type restartDrill struct {
 	fault     latentFault
 	bad       *cluster.Node
 	ca        *testCA
-	disk      *loopDisk   // the bad node's disk; nil unless the fault needs a disk
-	peerProxy *faultProxy // in front of the bad node
+	disk      *loopDisk         // the bad node's disk; nil unless the fault needs a disk
+	peerProxy *faultproxy.Proxy // in front of the bad node
 	holders   []drillHolder
 	restarted []string
 }
@@ -159,11 +160,11 @@ type drillHolder struct {
 func startRestartDrill(t *testing.T, fault latentFault, position int) *restartDrill {
 	d := &restartDrill{Cluster: prepareCluster(t), t: t, fault: fault, ca: newTestCA(t)}
 	d.bad = d.Nodes()[position]
-	d.peerProxy = startFaultProxy(t, "127.0.0.1:0", d.bad.Peer)
+	d.peerProxy = faultproxy.To(t, d.bad.Peer)
 	for _, n := range d.Nodes() {
 		d.ca.signNode(n.Name)
 		must(t, os.Link(d.ca.filePath("ca.crt"), d.ca.filePath(n.Name+"-ca.crt")))
-		n.Members = strings.Replace(n.Members, "="+d.bad.Peer, "="+d.peerProxy.address, 1)
+		n.Members = strings.Replace(n.Members, "="+d.bad.Peer, "="+d.peerProxy.Address(), 1)
 		n.Env = []string{
 			"CONCH_PEER_CERT=" + d.ca.filePath(n.Name+".crt"), "CONCH_PEER_KEY=" + d.ca.filePath(n.Name+".key"),
 			"CONCH_PEER_CACERT=" + d.ca.filePath(n.Name+"-ca.crt"),
