@@ -191,11 +191,11 @@ func (l *conn) Next() *api.ClientFrames {
 		if size+n > maxFrameBytes && len(frame.Requests) > 0 {
 			break
 		}
-		if transfer := slowlink.MaxTransferTime(n); transfer > 0 {
+		if slowlink.IsLargeRequest(n) {
 			if l.renewBeforeLocked(&l.queue[taken], now) || len(frame.Requests) > 0 {
 				break // A node reads whole messages, so nothing may wait for the large request in the same message.
 			}
-			l.transferUntil = max(l.transferUntil, now+transfer*3/2) // The client's own link may be a third slow link.
+			l.transferUntil = max(l.transferUntil, now+slowlink.MaxClientTransferTime(n))
 		}
 		size += n
 		taken++

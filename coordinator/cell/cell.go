@@ -347,7 +347,7 @@ func (c *Cell) buildEntry(now time.Duration, commands []byte, maxBytes int, mayC
 		commands = c.rejectOversized(commands, maxBytes)
 		n = bytesForEntry(commands, maxBytes-len(b))
 	}
-	c.timer.inFlight[len(c.timer.inFlight)-1].isLarge = n > largeCommandBytes
+	c.timer.inFlight[len(c.timer.inFlight)-1].isLarge = n > slowlink.LargeCommandBytes
 	return append(b, commands[:n]...), commands[n:]
 }
 

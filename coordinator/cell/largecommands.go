@@ -16,9 +16,6 @@ import (
 //  3. The command waits briefly if a late session may expire during its transfer. After a slow upload, the writer's own keep-alives
 //     arrive just behind the command, or through another node.
 const (
-	largeCommandBytes = 768 << 10
-	// distantRoundTrip is the shortest round trip to a majority for which the rules apply.
-	distantRoundTrip = 20 * time.Millisecond
 	// renewalWait is the wait of rule 3. It lets a distant client attach its session to another node, and send a keep-alive. A renewal
 	// does not end the wait, because a client that is switching nodes misses the acknowledgement.
 	renewalWait = 1500 * time.Millisecond
@@ -30,7 +27,7 @@ const (
 // command, or empty because that command must wait.
 func (c *Cell) readyCommands(now time.Duration) (commands []byte, isLarge bool) {
 	t, queue := &c.timer, c.proposalQueue
-	if t.roundTrip < distantRoundTrip || len(queue) <= largeCommandBytes {
+	if t.roundTrip < slowlink.DistantRoundTrip || len(queue) <= slowlink.LargeCommandBytes {
 		return queue, false
 	}
 	_, rest, err := machine.Split(queue)
@@ -38,8 +35,8 @@ func (c *Cell) readyCommands(now time.Duration) (commands []byte, isLarge bool) 
 	switch {
 	case err != nil:
 		return queue, false
-	case size <= largeCommandBytes:
-		return queue[:wholeCommandBytes(queue, largeCommandBytes)], false
+	case size <= slowlink.LargeCommandBytes:
+		return queue[:wholeCommandBytes(queue, slowlink.LargeCommandBytes)], false
 	case slices.ContainsFunc(t.inFlight, func(e inFlightEntry) bool { return e.isLarge }):
 		return nil, true
 	case (t.renewalWaitUntil == 0 || now >= t.renewalWaitUntil+renewalWaitPause) && c.lateSessionExpiresDuringTransfer(size):

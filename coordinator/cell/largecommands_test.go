@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/internal/slowlink"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -54,7 +55,7 @@ func (c *largeWriteCluster) expectProposals(t *testing.T, want string) [][]byte 
 		if len(header.Heard) > 0 {
 			parts = append(parts, "keep-alive")
 		}
-		if len(commands) > largeCommandBytes {
+		if len(commands) > slowlink.LargeCommandBytes {
 			parts = append(parts, "large")
 		} else if len(commands) > 0 {
 			parts = append(parts, "small")
