@@ -354,8 +354,9 @@ func (c *Config) cellSettings() cellSettings {
 	return cellSettings{
 		Name: c.Name, Cluster: c.Cluster, DataDir: c.DataDir, Version: c.Version,
 		AdvertiseClient: c.AdvertiseClient, AdvertisePeer: c.AdvertisePeer, Frontends: c.Doors, FS: c.FS,
-		ClientTLS: c.ClientTLS, AdminBySocket: c.AdminBySocket, Limits: c.Limits, Settings: c.Settings, IssuerKeySources: c.IssuerKeySources,
-		Tuning: c.Tuning, MaxLevel: c.MaxLevel, MaxQueueBytes: c.MaxQueueBytes, maxRecheckBurst: c.maxRecheckBurst,
+		ClientTLS: c.ClientTLS, AdminBySocket: c.AdminBySocket, Limits: c.Limits, Settings: c.Settings,
+		IssuerKeySources: c.IssuerKeySources,
+		Tuning:           c.Tuning, MaxLevel: c.MaxLevel, MaxQueueBytes: c.MaxQueueBytes, maxRecheckBurst: c.maxRecheckBurst,
 		Patience: c.Patience, WatchStall: c.WatchStall, HandOver: c.HandOver,
 		idleTimeout: c.idleTimeout, timeSlice: c.timeSlice, maxBackupMemory: c.maxBackupMemory,
 		exposedAddress: c.exposedAddress(),

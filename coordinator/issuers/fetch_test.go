@@ -20,7 +20,8 @@ func TestKeySourceReplacesOnlyDiscoveryOfItsIssuer(t *testing.T) {
 	}})
 	sameURL := own.recordWithoutKeys()
 	sameURL.KeysURL = other.server.URL + "/keys"
-	for issuer, signer := range map[*rights.Issuer]*mockIssuer{own.recordWithoutKeys(): own, other.recordWithoutKeys(): other, sameURL: other} {
+	signers := map[*rights.Issuer]*mockIssuer{own.recordWithoutKeys(): own, other.recordWithoutKeys(): other, sameURL: other}
+	for issuer, signer := range signers {
 		if _, err := v.Verify(t.Context(), []*rights.Issuer{issuer}, signer.token(map[string]any{"iss": issuer.URL})); err != nil {
 			t.Errorf("Verify for the issuer %s with the keys at %q failed: %v", issuer.URL, issuer.KeysURL, err)
 		}

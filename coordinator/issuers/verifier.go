@@ -250,16 +250,24 @@ func (k *keySet) verifyToken(ctx context.Context, signed *jose.JSONWebSignature,
 	return verifyResult{signatureValid: true, token: token, err: err}
 }
 
-// keySetsForURL returns the key sets of the trusted issuers with the given URL. It also drops the key sets of issuers that are
-// no longer trusted.
-func (v *Verifier) keySetsForURL(trusted []*rights.Issuer, url string) (sets []*keySet) {
+// ForgetUntrusted drops the cached keys of all issuers except the trusted ones. If such an issuer is added again, its keys are fetched
+// again.
+func (v *Verifier) ForgetUntrusted(trusted []*rights.Issuer) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for old := range v.keySets {
-		if (&Token{Issuer: &old, Expires: time.Now()}).CheckStillValid(trusted) != nil {
+		if !slices.ContainsFunc(trusted, func(i *rights.Issuer) bool { return *i == old }) {
 			delete(v.keySets, old)
 		}
 	}
+}
+
+// keySetsForURL returns the key sets of the trusted issuers with the given URL. It also drops the key sets of issuers that are
+// no longer trusted.
+func (v *Verifier) keySetsForURL(trusted []*rights.Issuer, url string) (sets []*keySet) {
+	v.ForgetUntrusted(trusted)
+	v.mu.Lock()
+	defer v.mu.Unlock()
 	for _, issuer := range trusted {
 		if issuer.URL != url {
 			continue

@@ -51,6 +51,7 @@ func (a *Authenticator) UseKeySources(sources map[string]func(context.Context) (
 // SetTable publishes a new permission table. It runs on the loop.
 func (a *Authenticator) SetTable(t *rights.Table) {
 	old := a.table.Swap(t)
+	a.verifier.ForgetUntrusted(t.Issuers())
 	if a.savedKeys != nil {
 		a.savedKeys.forgetRemoved(old, t)
 	}
