@@ -76,7 +76,8 @@
 // A snapshot is a view of the state at the applied index, and is written in chunks between turns. When the file is durable, a
 // marker is written to the log, the in-memory log is compacted except for some trailing entries, and everything before the
 // second newest snapshot is removed. If the newest snapshot is corrupt, the previous snapshot and the log still yield the whole
-// state. A leader that cannot read its snapshot for a follower writes a new one.
+// state. A leader that cannot read its snapshot for a follower writes a new one. Entries that every member has leave memory without
+// waiting for a snapshot (log_replicated.go).
 //
 // A follower that needs compacted entries gets a snapshot on a separate connection, and Raft sees the message only when the file
 // is durable on the follower. Until that follower resumes replication, the leader keeps the log after that snapshot; otherwise a

@@ -27,6 +27,8 @@ type raftLog struct {
 	baseTerm  uint64
 	entries   []*raftpb.Entry
 
+	// replicatedIndex is an index up to which every member has the log, according to the leader. It is 0 if none is known.
+	replicatedIndex uint64
 	// snapshotLacksMember is set while the newest snapshot does not list every current member. Raft on an unlisted member would
 	// reject the snapshot.
 	snapshotLacksMember bool
@@ -93,7 +95,8 @@ func (l *raftLog) FirstIndex() (uint64, error) { return l.baseIndex + 1, nil }
 
 // Snapshot implements raft.Storage.
 func (l *raftLog) Snapshot() (*raftpb.Snapshot, error) {
-	if l.snapshot == nil || l.snapshotLacksMember {
+	// A follower could not continue from a snapshot that is older than the entries in memory.
+	if l.snapshot == nil || l.snapshotLacksMember || l.snapshot.GetMetadata().GetIndex() < l.baseIndex {
 		l.snapshotWanted = true
 		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}

@@ -90,7 +90,7 @@ func TestLogCompactionWaitsForSlowButNotPartitionedFollower(t *testing.T) {
 			leader.proposeValues("first")
 			c.waitAppliedEverywhere("first")
 			follower := c.nodes[(slices.Index(c.nodes, leader)+1)%3]
-			log, needed := &leader.replica.log, follower.replica.log.lastIndex()+1
+			log := &leader.replica.log
 			follower.slow = livenessWindow * 3 / 4
 			if cutOff {
 				c.blockLinks(leader.id, follower.id)
@@ -100,7 +100,7 @@ func TestLogCompactionWaitsForSlowButNotPartitionedFollower(t *testing.T) {
 				c.runFor(10 * time.Millisecond)
 			}
 			c.runFor(100 * time.Millisecond)
-			trimIndex := leader.replica.snapshots.trimIndex
+			trimIndex, needed := leader.replica.snapshots.trimIndex, leader.replica.node.Status().Progress[uint64(follower.id)].Match+1
 			if trimIndex <= needed || log.baseIndex >= needed {
 				t.Fatalf("the trim index is %d and the log's base index is %d, want the follower's next index, %d, strictly between them",
 					trimIndex, log.baseIndex, needed)

@@ -31,6 +31,7 @@ func (r *Replica) step(now time.Duration, messages []PeerMessage) {
 				safeIndex = min(safeIndex, m.GetIndex()+n)
 			}
 		case raftpb.MsgHeartbeat:
+			r.log.replicatedIndex = m.GetIndex()
 			if m.GetCommit() > safeIndex {
 				// A lower commit index is always safe, and a later message carries the higher index.
 				m = proto.Clone(m).(*raftpb.Message)

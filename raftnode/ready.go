@@ -135,6 +135,7 @@ func (r *Replica) send(m *raftpb.Message) {
 		r.leadership.yielding = false
 	case raftpb.MsgHeartbeat:
 		r.lastHeartbeat = max(r.lastHeartbeat, decodeHeartbeatContext(m.GetContext()))
+		m.Index = new(r.log.replicatedIndex) // Raft keeps no reference to a heartbeat.
 	case raftpb.MsgReadIndex:
 		// Another node sent its read here, but this node no longer leads. Raft forwards the read under that node's id. The new
 		// leader would close the connection because of the wrong sender, and this node would believe that the leader is

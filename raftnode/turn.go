@@ -182,6 +182,7 @@ func (r *Replica) tick(now time.Duration) {
 	}
 	r.reads.expire(now)
 	r.snapshotSends.releaseHolds(now)
+	r.dropReplicatedEntries()
 }
 
 // beginReads starts the next round of reads if a leader is known.
