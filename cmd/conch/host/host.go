@@ -71,7 +71,8 @@ func (h *Host) Serve(s Spec) error {
 }
 
 func (h *Host) serveOnce(s Spec, memory *memoryLimiter) error {
-	restoreGC := DeferGC()
+	restored := make(chan struct{})
+	defer startGCPacer(restored)()
 	var n Node
 	var err error
 	h.manager.runStartup(func() { n, err = h.startNode(s) })
@@ -86,7 +87,7 @@ func (h *Host) serveOnce(s Spec, memory *memoryLimiter) error {
 	go h.manager.reportStatus(background, n)
 	select {
 	case <-n.Ready():
-		restoreGC()
+		close(restored)
 		h.Ready([]string{n.ClientAddress()})
 		h.manager.notify("READY=1", "STATUS="+servingStatus(n))
 		_ = os.Remove(filepath.Join(s.DataDir, leavingMarkerFile)) // the node is still a member, so an earlier request to leave has failed
@@ -111,6 +112,8 @@ func (h *Host) serveOnce(s Spec, memory *memoryLimiter) error {
 // ServeCluster runs all nodes of a cluster until one node fails or a signal stops them.
 func (h *Host) ServeCluster(specs []Spec) (err error) {
 	newMemoryLimiter(os.DirFS("/")).apply()
+	restored := make(chan struct{})
+	defer startGCPacer(restored)()
 	var nodes []Node
 	defer func() {
 		for _, n := range nodes {
@@ -139,6 +142,7 @@ func (h *Host) ServeCluster(specs []Spec) (err error) {
 			return nil
 		}
 	}
+	close(restored)
 	h.Ready(endpoints)
 	select {
 	case n := <-ended:

@@ -153,14 +153,3 @@ func readIfVisible(root fs.FS, name string) (string, error) {
 	}
 	return string(content), err
 }
-
-// DeferGC reduces garbage collection until the returned function is called. While a state is restored, nearly all allocations
-// stay live, and scanning them at each doubling of the heap would take as long as the restore itself. GOMEMLIMIT still applies.
-func DeferGC() (restore func()) {
-	before := debug.SetGCPercent(-1)
-	debug.SetGCPercent(max(before, 400))
-	if before < 0 { // garbage collection was disabled, so keep it disabled
-		debug.SetGCPercent(before)
-	}
-	return func() { debug.SetGCPercent(before) }
-}
