@@ -31,11 +31,15 @@ func (m raftMachine) Restore(r io.Reader, index, term uint64) error {
 // SnapshotBytes lets the Raft group keep its log in proportion to the state, and within the memory budget: the log may use half of the
 // result.
 func (m raftMachine) SnapshotBytes() int64 {
-	var u memorybudget.Usage
-	u.Needed, u.Limit = m.server.peers.Memory()
 	size := m.Machine().Store().SnapshotBytes()
-	if maxLog := u.MaxLogBytes(); size/2 > maxLog {
+	if maxLog := m.server.memoryUsage().MaxLogBytes(); size/2 > maxLog {
 		return 2 * maxLog
 	}
 	return size
+}
+
+// memoryUsage returns the node's last measurement of its memory. Only the loop may call it.
+func (s *cellServer) memoryUsage() (u memorybudget.Usage) {
+	u.Needed, u.Limit = s.peers.Memory()
+	return u
 }

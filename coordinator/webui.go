@@ -20,8 +20,9 @@ import (
 func newWebUI(ctx context.Context, c *cellServer) *page.Page {
 	return page.New(page.Config{
 		Cluster: c.cfg.Cluster, Jobs: c.jobs, FailedTerms: c.reportFailedTerms,
-		Do:      func(ctx context.Context, f func()) bool { return c.loop.Do(ctx, func() { c.loop.RunRecovering(f) }) },
-		Machine: func() *machine.Machine { return c.cell.Machine() },
+		Do:          func(ctx context.Context, f func()) bool { return c.loop.Do(ctx, func() { c.loop.RunRecovering(f) }) },
+		Machine:     func() *machine.Machine { return c.cell.Machine() },
+		SpareMemory: func() int { return c.memoryUsage().Spare() },
 		Status: func(part bool) *api.StatusResponse {
 			s := c.peers.Overview()
 			if c.stale.Load() && s.Leader != "" { // the web UI then warns that it may be out of date

@@ -24,6 +24,7 @@ const (
 	queuedTry                              // the claim is a try-lock, queued for CachedLockTryWait behind a cached lock
 	grantUnused                            // the claim is being cancelled, and its caller never used the grant
 	soleDelayCause                         // the claim has ended, and its lock delay alone keeps its locks unavailable
+	hasRef                                 // the claim is in its session's claimRefs instead of the linked list
 )
 
 // IsCached reports whether the claim holds a cached lock, with a block of tokens. Its client may not be using the lock at the
@@ -67,7 +68,7 @@ func (t *Table) ShouldQueueTry(q *Request) bool {
 		return false
 	}
 	for _, it := range q.Items {
-		if (t.available(q, it) || t.byName[it.Name].mayQueueTry()) == q.Any {
+		if (t.available(q, it) || t.Get(it.Name).mayQueueTry()) == q.Any {
 			return q.Any
 		}
 	}
@@ -93,7 +94,7 @@ func (l *Lock) isCached() bool {
 // TryTimeoutError returns the "lock is held" rejection for a queued try-lock whose short wait has timed out.
 func (t *Table) TryTimeoutError(c *Claim) *Refusal {
 	for _, it := range c.Items() {
-		if l := t.byName[it.Name]; l != nil && !l.grantsImmediately(it, c.payloadBytes()) {
+		if l := t.Get(it.Name); l != nil && !l.grantsImmediately(it, c.payloadBytes()) {
 			return t.newRejection(l, ErrHeld, "")
 		}
 	}

@@ -9,8 +9,12 @@ import (
 
 // Check verifies the invariants of the table. open reports whether a session exists.
 func (t *Table) Check(now sessions.Time, open func(sessions.ID) bool) error {
+	if err := t.checkParking(); err != nil {
+		return err
+	}
 	locked, waiting := 0, map[*Claim]bool{}
-	for n, l := range t.byName {
+	for n := range t.allNames {
+		l := t.Get(n)
 		if l.Name != n || l.idle() {
 			return fmt.Errorf("lock %q: known as %q, idle %v", l.Name, n, l.idle())
 		}
@@ -30,7 +34,7 @@ func (t *Table) Check(now sessions.Time, open func(sessions.ID) bool) error {
 			return fmt.Errorf("session %d is over and has %d claims", id, l.count)
 		}
 		order, items, held := uint64(0), int32(0), int32(0)
-		for c := l.first; c != nil; c = c.nextInSession {
+		for c := range t.ClaimsOf(id) {
 			n++
 			items += int32(len(c.parts))
 			if c.Granted() {
@@ -40,7 +44,7 @@ func (t *Table) Check(now sessions.Time, open func(sessions.ID) bool) error {
 				return fmt.Errorf("claim %v has place %d after place %d of %d", c.ID, c.Order, order, t.lastOrder)
 			}
 			order = c.Order
-			if t.byID[c.ID] != c || c.ID.Session != id {
+			if t.Find(c.ID) != c || c.ID.Session != id {
 				return fmt.Errorf("claim %v: its indexes disagree", c.ID)
 			}
 			if !c.Granted() && !waiting[c] {
@@ -60,8 +64,8 @@ func (t *Table) Check(now sessions.Time, open func(sessions.ID) bool) error {
 			return fmt.Errorf("session %d: %d items, %d of them held; %d and %d counted", id, items, held, l.itemCount, l.heldItemCount)
 		}
 	}
-	if n != len(t.byID) {
-		return fmt.Errorf("locks: %d claims in sessions, %d by id", n, len(t.byID))
+	if n != t.claimCount() {
+		return fmt.Errorf("locks: %d claims in sessions, %d by id", n, t.claimCount())
 	}
 	if callers != len(t.enclosingGrants) {
 		return fmt.Errorf("locks: %d claims wait under grants, %d are known", callers, len(t.enclosingGrants))

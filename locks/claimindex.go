@@ -12,13 +12,14 @@ type claimIndex struct {
 	// waits for.
 	Count func(id sessions.ID, held, waiting int)
 
-	byID      map[ClaimID]*Claim
+	byID      map[ClaimID]*Claim // lacks the claims of parked locks, so look a claim up with Table.Find
 	bySession map[sessions.ID]sessionClaims
 }
 
-// sessionClaims is the linked list of one session's claims, in order of acceptance.
+// sessionClaims has the claims of one session. Each claim is in one of two lists, which are both in order of acceptance.
 type sessionClaims struct {
-	first, last   *Claim
+	first, last   *Claim     // the linked list of the claims that were never parked
+	refs          *claimRefs // the other claims; may be nil
 	count         int32
 	itemCount     int32 // number of locks in all claims of the session
 	heldItemCount int32 // number of locks in the session's granted claims
@@ -42,13 +43,27 @@ func (s *claimIndex) add(c *Claim) {
 		l.first = c
 	}
 	l.last = c
+	held, waiting := c.itemCounts()
+	s.countAdded(c.ID.Session, l, held, waiting)
+}
+
+// countAdded counts a new claim that holds or waits for so many locks, and stores l as the claims of the session.
+func (s *claimIndex) countAdded(id sessions.ID, l sessionClaims, held, waiting int) {
 	l.count++
-	l.itemCount += int32(len(c.parts))
-	if c.Granted() {
-		l.heldItemCount += int32(len(c.parts))
+	l.itemCount += int32(held + waiting)
+	l.heldItemCount += int32(held)
+	s.bySession[id] = l
+	if s.Count != nil {
+		s.Count(id, held, waiting)
 	}
-	s.bySession[c.ID.Session] = l
-	s.reportCount(c, 1)
+}
+
+// itemCounts returns how many locks the claim holds, and how many it waits for.
+func (c *Claim) itemCounts() (held, waiting int) {
+	if c.Granted() {
+		return len(c.parts), 0
+	}
+	return 0, len(c.parts)
 }
 
 // countGranted updates the session's counters when a waiting claim is granted.
@@ -63,24 +78,20 @@ func (s *claimIndex) countGranted(c *Claim) {
 
 // remove removes a claim from both indexes.
 func (s *claimIndex) remove(c *Claim) {
-	s.reportCount(c, -1)
+	held, waiting := c.itemCounts()
+	if s.Count != nil {
+		s.Count(c.ID.Session, -held, -waiting)
+	}
 	delete(s.byID, c.ID)
 	l := s.bySession[c.ID.Session]
-	if c.prevInSession != nil {
-		c.prevInSession.nextInSession = c.nextInSession
+	if c.flags&hasRef != 0 {
+		l.refs.remove(c.ID.Sequence)
+		c.flags &^= hasRef
 	} else {
-		l.first = c.nextInSession
+		l.unlink(c)
 	}
-	if c.nextInSession != nil {
-		c.nextInSession.prevInSession = c.prevInSession
-	} else {
-		l.last = c.prevInSession
-	}
-	c.prevInSession, c.nextInSession = nil, nil
-	l.itemCount -= int32(len(c.parts))
-	if c.Granted() {
-		l.heldItemCount -= int32(len(c.parts))
-	}
+	l.itemCount -= int32(held + waiting)
+	l.heldItemCount -= int32(held)
 	l.count--
 	if l.count == 0 {
 		delete(s.bySession, c.ID.Session)
@@ -89,34 +100,19 @@ func (s *claimIndex) remove(c *Claim) {
 	}
 }
 
-// reportCount calls the Count hook for a claim that is added (by is 1) or removed (by is -1).
-func (s *claimIndex) reportCount(c *Claim, by int) {
-	switch {
-	case s.Count == nil:
-	case c.Granted():
-		s.Count(c.ID.Session, by*len(c.parts), 0)
-	default:
-		s.Count(c.ID.Session, 0, by*len(c.parts))
+// unlink removes a claim from the linked list.
+func (s *sessionClaims) unlink(c *Claim) {
+	if c.prevInSession != nil {
+		c.prevInSession.nextInSession = c.nextInSession
+	} else {
+		s.first = c.nextInSession
 	}
-}
-
-// Find returns the waiting or granted claim with the ID, or nil.
-func (s *claimIndex) Find(id ClaimID) *Claim { return s.byID[id] }
-
-// Claims calls f for each claim of a session in order of acceptance.
-func (s *claimIndex) Claims(id sessions.ID, f func(*Claim)) {
-	for c := s.bySession[id].first; c != nil; c = c.nextInSession {
-		f(c)
+	if c.nextInSession != nil {
+		c.nextInSession.prevInSession = c.prevInSession
+	} else {
+		s.last = c.prevInSession
 	}
-}
-
-// Oldest returns a session's oldest claims, just enough to cover the given number of items, or all claims if they cover fewer.
-func (s *claimIndex) Oldest(id sessions.ID, items int) (l []*Claim) {
-	for c := s.bySession[id].first; c != nil && items > 0; c = c.nextInSession {
-		l = append(l, c)
-		items -= len(c.parts)
-	}
-	return l
+	c.prevInSession, c.nextInSession = nil, nil
 }
 
 // Items returns the total number of locks that a session holds or waits for.

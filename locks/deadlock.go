@@ -80,8 +80,11 @@ func (t *Table) Awaited(holder *Claim, limit int) (l []Wait) {
 	if len(l) > 0 {
 		return l
 	}
-	c := t.bySession[holder.ID.Session].last
-	for i := 0; c != nil && i < maxScannedClaims && len(l) < limit; i, c = i+1, c.prevInSession {
+	s := t.bySession[holder.ID.Session]
+	for i, c := 0, s.last; c != nil && len(l) < limit; i, c = i+1, c.prevInSession {
+		if i+s.refs.countNewer(c.Order, maxScannedClaims) >= maxScannedClaims {
+			break
+		}
 		if !c.Granted() && c.First() != holder.First() {
 			l = append(l, Wait{Claim: c})
 		}
@@ -160,7 +163,7 @@ func (t *Table) findCycle(at Step, q *Request) []Link {
 		visited:      map[*Claim]bool{},
 	}
 	for _, it := range q.Items {
-		if l := t.byName[it.Name]; l != nil {
+		if l := t.Get(it.Name); l != nil {
 			if own := s.visitBlockers(l, it, l.tail); own != nil {
 				return s.buildCycle(*own)
 			}

@@ -53,7 +53,7 @@ func (t *Table) setSurplus(l *Lock, surplus sessions.Duration) {
 // EndSurplus cancels the remaining minimum hold time (Hold.Least) of a lock's last tenure, on all locks of that tenure. Any lock
 // delay remains. It returns the tenure; ok is false if token does not match the tenure or the lock has no surplus.
 func (t *Table) EndSurplus(at Step, n Name, token Token) (last Tenure, ok bool) {
-	l := t.byName[n]
+	l := t.Get(n)
 	if l == nil || l.minHoldSurplus == 0 || l.lastTenure.Token != token {
 		return Tenure{}, false
 	}
@@ -92,7 +92,7 @@ func ReadSurplus(r *record.Reader, delayed sessions.Time) sessions.Duration {
 // FirstToken maps any token of a cached lock's token block to the first token of the block, if that block's tenure caused the
 // lock's current delay. Otherwise it returns token unchanged.
 func (t *Table) FirstToken(n Name, token Token) Token {
-	if l := t.byName[n]; l != nil && l.delayedUntil != 0 && l.lastTenure.Token <= token && token <= l.lastTenure.Newest() {
+	if l := t.Get(n); l != nil && l.delayedUntil != 0 && l.lastTenure.Token <= token && token <= l.lastTenure.Newest() {
 		return l.lastTenure.Token
 	}
 	return token
@@ -101,10 +101,18 @@ func (t *Table) FirstToken(n Name, token Token) Token {
 // EndDelay ends a lock delay early, because the former holder confirms that it has stopped working. The holder's claim must have
 // been the only cause of the delay ([Claim.Sole]). ok is false if the delay is already over.
 func (t *Table) EndDelay(at Step, n Name, token Token) (ok bool) {
-	l := t.byName[n]
+	l := t.Get(n)
 	if l == nil || l.delayedUntil == 0 || l.lastTenure.Token != token {
 		return false
 	}
 	t.endDelayAndGrant(at, l)
 	return true
+}
+
+// ExtendDelays adds extra to the lock delay of each claim of a session. It rewrites no record, so the same step must end the session.
+func (t *Table) ExtendDelays(id sessions.ID, extra sessions.Duration) {
+	for c := range t.ClaimsOf(id) {
+		t.wake(c.parts[0].lock)
+		c.Delay += extra
+	}
 }

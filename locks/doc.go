@@ -37,7 +37,8 @@
 // Names have no hierarchy: "a" and "a/b" are independent locks.
 //
 // The table holds only resizes, and locks that are held, awaited or delayed. The last record of any other lock, which says how its last
-// tenure ended, stays in the store until compaction.
+// tenure ended, stays in the store until compaction. After [Table.EnableParking], a large table also leaves its quiet locks to the store
+// (parking.go).
 //
 // A queue is a linked list, since most queues are empty. A queue of more than 64 claims also gets an index, so that a claim's
 // position is found by binary search. The index is not part of the replicated state.

@@ -185,6 +185,11 @@ func (rec *Record) Read(data []byte) error {
 	return r.Done()
 }
 
+// hasOneInlineHolder reports whether data is a record that contains exactly one holder and no resized capacity.
+func hasOneInlineHolder(data string) bool {
+	return len(data) > 1 && data[0] == rowVersion && data[1] == 1
+}
+
 func (rec *Record) readHolders(r *record.Reader, n int) {
 	for range n {
 		h := readHolder(r)

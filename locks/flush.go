@@ -50,10 +50,13 @@ func (t *Table) Flush(to Sink) {
 	}
 	for _, l := range t.changed {
 		t.removeIfIdle(l)
+		t.scheduleParking(l)
 	}
 	for _, l := range t.maybeIdle {
 		t.removeIfIdle(l)
+		t.scheduleParking(l)
 	}
+	t.parkOldest()
 	clear(t.maybeIdle)
 	t.maybeIdle = t.maybeIdle[:0]
 	clear(t.changed)

@@ -28,7 +28,7 @@ func (t *Table) gracePeriodFor(at Step, q *Request) gracePeriod {
 	}
 	g := gracePeriod{originalDeadline: at.Now + q.Wait}
 	for i, it := range q.Items {
-		switch l := t.byName[it.Name]; {
+		switch l := t.Get(it.Name); {
 		case t.available(q, it):
 		case l.isCached() && (l.tail == nil || t.gracePeriods[l.tail.claim].pendingParts&l.tail.graceBit() != 0):
 			g.pendingParts |= 1 << i

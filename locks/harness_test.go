@@ -35,8 +35,8 @@ func newModelHarness(t *rapid.T) *modelHarness {
 	}
 	w.model.ceiling = rapid.SampledFrom([]Token{1 << 30, 1 << 30, 3 * TokenBlockSize}).Draw(t, "ceiling")
 	w.model.level5, w.model.lockDelay = rapid.IntRange(0, 2).Draw(t, "level") < 2, map[Name]sessions.Time{}
-	w.table = NewTable(testLimits, &w.token)
-	w.table.Recall = w.sink.lastGrant
+	w.sink.awakeLocks = rapid.Ptr(rapid.IntRange(0, 1), true).Draw(t, "awake")
+	w.table = w.sink.newTable(testLimits, &w.token)
 	return w
 }
 

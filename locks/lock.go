@@ -148,6 +148,8 @@ type Lock struct {
 	needsRecheck      bool   // the lock is in Table.recheckQueue, because a waiter may have become grantable
 	lastEndedThisStep bool   // lastTenure ended in the current step
 	hasHolderRows     bool   // the holders are stored in separate rows; see WriteHolderRows
+	parked            bool   // this is a temporary copy of a parked lock
+	inParkQueue       bool   // the lock is in Table.parkQueue
 }
 
 func (t *Table) newLock(n Name) *Lock {

@@ -212,6 +212,8 @@ func (m *model) isOnlyCauseOfDelay(c *modelClaim) bool {
 
 // recorder is a Sink that retains all writes, as the store would.
 type recorder struct {
+	awakeLocks *int // enables parking in the tables of this store, unless it is nil
+
 	records map[Name][]byte
 	rows    map[uint64][]byte
 	granted []ClaimID
@@ -255,8 +257,7 @@ func (r *recorder) lastGrant(n Name) (Token, Tenure) {
 
 // restoreTable builds a table from the recorded writes.
 func (r *recorder) restoreTable(limits Limits, order uint64, token *Token) (*Table, error) {
-	t := NewTable(limits, token)
-	t.Recall = r.lastGrant
+	t := r.newTable(limits, token)
 	restorer := NewRestorer(t, 0)
 	for _, n := range sortedKeys(r.records) {
 		if err := restorer.Lock(n, r.records[n]); err != nil {
@@ -274,6 +275,16 @@ func (r *recorder) restoreTable(limits Limits, order uint64, token *Token) (*Tab
 		}
 	}
 	return t, restorer.Finish(order)
+}
+
+// newTable returns an empty table that reads the recorded state.
+func (r *recorder) newTable(limits Limits, token *Token) *Table {
+	t := NewTable(limits, token)
+	t.Recall = r.lastGrant
+	if r.awakeLocks != nil {
+		t.EnableParking(func(n Name) string { return string(r.records[n]) }, *r.awakeLocks)
+	}
+	return t
 }
 
 func sortedKeys[K interface{ ~string | ~uint64 }, V any](m map[K]V) []K {

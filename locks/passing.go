@@ -135,7 +135,7 @@ func (t *Table) queueBlockedBy(l *Lock, grants []Token) (blocked bool, cost int)
 
 // available reports whether the request would get the lock of the given item without waiting.
 func (t *Table) available(q *Request, it Item) bool {
-	l := t.byName[it.Name]
+	l := t.Get(it.Name)
 	switch {
 	case l == nil || l.grantsImmediately(it, q.payloadBytes()):
 		return true

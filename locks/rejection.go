@@ -48,12 +48,12 @@ func (t *Table) checkRequest(q Request, yields bool) error {
 		return &Refusal{Err: ErrTooMany, Number: uint64(n), Limit: uint64(t.limits.ClaimsOfSession),
 			Message: fmt.Sprintf("session %d has %d claims, which is the limit", q.ID.Session, n)}
 	}
-	if len(t.byID) >= t.limits.Claims {
-		return &Refusal{Err: ErrTooMany, Number: uint64(len(t.byID)), Limit: uint64(t.limits.Claims),
-			Message: fmt.Sprintf("the cell has %d claims, which is the limit", len(t.byID))}
+	if t.claimCount() >= t.limits.Claims {
+		return &Refusal{Err: ErrTooMany, Number: uint64(t.claimCount()), Limit: uint64(t.limits.Claims),
+			Message: fmt.Sprintf("the cell has %d claims, which is the limit", t.claimCount())}
 	}
 	for _, it := range q.Items {
-		l := t.byName[it.Name]
+		l := t.Get(it.Name)
 		if l == nil {
 			continue
 		}

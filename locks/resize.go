@@ -143,7 +143,7 @@ func (t *Table) Resized(n Name) (r Resize, ok bool) {
 
 // Capacity returns the capacity of a semaphore, or 0 if the semaphore is neither in use nor resized.
 func (t *Table) Capacity(n Name) uint32 {
-	if l := t.byName[n]; l != nil && l.permitClaims > 0 {
+	if l := t.Get(n); l != nil && l.permitClaims > 0 {
 		return l.capacity
 	}
 	return t.resizes[n].Capacity
@@ -159,7 +159,7 @@ type RejectedWaiter struct {
 // the capacity. Resize withdraws and returns the waiters that can never be granted: they request more permits than the
 // capacity, or are now in a deadlock. The caller must store the result of [Table.Resized].
 func (t *Table) Resize(at Step, n Name, capacity uint32) ([]RejectedWaiter, error) {
-	l, previous := t.byName[n], t.Capacity(n)
+	l, previous := t.Get(n), t.Capacity(n)
 	r, known := t.resizes[n]
 	switch {
 	case previous == 0 && l != nil && len(l.holders) > 0:
@@ -232,7 +232,7 @@ func (t *Table) rejectDeadlockedWaiters(at Step, l *Lock) (rejected []RejectedWa
 // ForgetResize removes the resize of a semaphore, so that its claims set the capacity again. It fails while a holder or waiter
 // names another capacity, or while the holders exceed the capacity.
 func (t *Table) ForgetResize(n Name) error {
-	if l := t.byName[n]; l != nil && l.resized {
+	if l := t.Get(n); l != nil && l.resized {
 		depends := l.usedPermits > l.capacity
 		check := func(_ *Claim, it Item) bool {
 			depends = depends || l.Effective(it) != it

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 )
 
 // Restorer rebuilds a table from stored lock records and claim rows.
@@ -15,10 +16,15 @@ type Restorer struct {
 
 	gracePeriods  map[*Claim]gracePeriod // the grace periods of the restored waiters
 	locksWithRows []*Lock                // locks whose holders are stored in separate rows
+
+	newestParkedOrder uint64 // the highest Claim.Order of a parked lock
 }
 
 // NewRestorer returns a Restorer that fills the empty table t. locks is the expected number of locks, as a capacity hint.
 func NewRestorer(t *Table, locks int) *Restorer {
+	if t.storedRecord != nil {
+		locks = min(locks, t.awakeLocks)
+	}
 	t.byName, t.byID = make(map[Name]*Lock, locks), make(map[ClaimID]*Claim, locks)
 	return &Restorer{t: t, held: make([]*Claim, 0, locks), gracePeriods: map[*Claim]gracePeriod{}}
 }
@@ -34,12 +40,11 @@ func (r *Restorer) Lock(n Name, data []byte) error {
 
 // Record restores a lock from an already decoded record. The caller may reuse rec afterwards.
 func (r *Restorer) Record(n Name, rec *Record) {
-	if rec.Free() && rec.Delayed == 0 {
+	if (rec.Free() && rec.Delayed == 0) || r.restoreParked(n, rec) {
 		return
 	}
-	l := r.t.newLock(n)
-	l.newestToken, l.lastTenure, l.delayedUntil, l.historyLoaded = rec.Token, rec.Last, rec.Delayed, true
-	r.t.byName[n] = l
+	l := r.t.newStoredLock(n, rec)
+	r.t.byName[l.Name] = l
 	if l.delayedUntil != 0 {
 		r.t.delays.Push(l)
 		r.t.setSurplus(l, rec.Surplus)
@@ -49,7 +54,7 @@ func (r *Restorer) Record(n Name, rec *Record) {
 		r.locksWithRows = append(r.locksWithRows, l)
 	}
 	for i := range rec.Holders {
-		r.addHolder(l, &rec.Holders[i])
+		r.held = append(r.held, newStoredClaim(l, &rec.Holders[i]))
 	}
 }
 
@@ -59,15 +64,23 @@ func (r *Restorer) Holder(n Name, row []byte) error {
 	if err != nil {
 		return fmt.Errorf("lock %q: %w", n, err)
 	}
-	l := r.t.byName[n]
+	l := r.t.Get(n)
 	if l == nil || !l.hasHolderRows {
 		return fmt.Errorf("lock %q: a row of its holder with token %d, which its record does not count", n, h.Token)
 	}
-	r.addHolder(l, &h)
+	r.held = append(r.held, newStoredClaim(l, &h))
 	return nil
 }
 
-func (r *Restorer) addHolder(l *Lock, h *Holder) {
+// newStoredLock returns the lock of a record, without its holders. It copies the name, which may be part of a large string.
+func (t *Table) newStoredLock(n Name, rec *Record) *Lock {
+	l := t.newLock(Name(strings.Clone(string(n))))
+	l.newestToken, l.lastTenure, l.delayedUntil, l.historyLoaded = rec.Token, rec.Last, rec.Delayed, true
+	return l
+}
+
+// newStoredClaim returns a claim with one part for a stored holder of l.
+func newStoredClaim(l *Lock, h *Holder) *Claim {
 	c := &Claim{
 		ID: h.Claim, Order: h.Order, Labels: h.Labels, Value: h.Value, Delay: h.Delay, Hold: h.Hold,
 		Token: h.Token, Revision: h.Revision, Since: h.Since, Predecessor: h.Predecessor, heapIndex: -1,
@@ -80,7 +93,7 @@ func (r *Restorer) addHolder(l *Lock, h *Holder) {
 	}
 	c.inlinePart[0] = claimPart{claim: c, lock: l, item: Item{Name: l.Name, Mode: h.Mode, Permits: h.Permits, Capacity: h.Capacity}}
 	c.parts = c.inlinePart[:]
-	r.held = append(r.held, c)
+	return c
 }
 
 // Claim restores a waiting claim from its row. Call it in order of acceptance.
@@ -109,6 +122,10 @@ func (r *Restorer) Ranked(order uint64, row []byte, rank int64) (*Claim, error) 
 func (r *Restorer) Finish(order uint64) error {
 	t := r.t
 	t.lastOrder = order
+	if r.newestParkedOrder > order {
+		return fmt.Errorf("a granted claim has the place %d of %d", r.newestParkedOrder, order)
+	}
+	r.unparkClaimParts()
 	r.mergeClaimParts()
 	all := slices.Concat(r.held, r.waiters)
 	slices.SortFunc(all, func(a, b *Claim) int { return cmp.Compare(a.Order, b.Order) })
@@ -116,10 +133,10 @@ func (r *Restorer) Finish(order uint64) error {
 		if c.Order == 0 || c.Order > order || (i > 0 && all[i-1].Order == c.Order) {
 			return fmt.Errorf("claim %d of session %d has the place %d of %d", c.ID.Sequence, c.ID.Session, c.Order, order)
 		}
-		t.add(c)
-		if len(t.byID) != i+1 {
+		if t.Find(c.ID) != nil {
 			return fmt.Errorf("claim %d of session %d stands twice", c.ID.Sequence, c.ID.Session)
 		}
+		t.add(c)
 	}
 	var several []*Lock
 	for _, c := range r.held {

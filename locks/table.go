@@ -43,10 +43,11 @@ type Table struct {
 	// ends. It may be nil.
 	Observe func(Step, *Claim, EndReason)
 
-	claimIndex   // all claims, by ID and by session
-	nestedClaims // the claims whose callers hold other grants
-	byName       map[Name]*Lock
-	lastOrder    uint64 // Claim.Order of the most recently accepted claim
+	claimIndex                  // all claims, by ID and by session
+	parking                     // the locks that exist only as their records
+	nestedClaims                // the claims whose callers hold other grants
+	byName       map[Name]*Lock // lacks the parked locks, so look a lock up with Get
+	lastOrder    uint64         // Claim.Order of the most recently accepted claim
 	deadlines    *sessions.Deadlines[claimDeadlineKey, *Claim]
 	delays       *sessions.Deadlines[delayDeadlineKey, *Lock]
 	waitingCount int
@@ -197,12 +198,13 @@ func (t *Table) enqueue(c *Claim) {
 // getOrCreateLock returns the named lock. If the table does not have the lock, it creates the lock and loads its history from
 // the store.
 func (t *Table) getOrCreateLock(n Name) *Lock {
-	l := t.byName[n]
+	l := t.Get(n)
 	if l == nil {
 		l = t.newLock(n)
 		t.loadHistory(l)
 		t.byName[n] = l
 	}
+	t.wake(l)
 	return l
 }
 
@@ -292,6 +294,7 @@ func (t *Table) endGrant(at Step, c *Claim, why EndReason) {
 
 // endGrantWithUsedTokens is like endGrant, and records that the holder used only the given number of its tokens.
 func (t *Table) endGrantWithUsedTokens(at Step, c *Claim, why EndReason, used int) {
+	t.wake(c.parts[0].lock)
 	tenure := Tenure{Token: c.Token, Session: c.ID.Session, Ended: why, Value: c.Value, Note: at.Note}
 	if c.IsCached() {
 		tenure.Used = uint16(used)
@@ -397,7 +400,7 @@ func (t *Table) scheduleRecheck(l *Lock) {
 
 // Held returns the claim that holds lock n with the given token, or nil.
 func (t *Table) Held(n Name, token Token) *Claim {
-	l := t.byName[n]
+	l := t.Get(n)
 	if l == nil || token == 0 {
 		return nil
 	}
@@ -434,6 +437,7 @@ func (t *Table) Transfer(at Step, from, to *Claim) {
 func (t *Table) SetValue(c *Claim, value string) {
 	for i := range c.parts {
 		l := c.parts[i].lock
+		t.wake(l)
 		l.heldBytes += int32(len(value) - len(c.Value))
 		t.markChanged(l)
 	}
@@ -471,7 +475,7 @@ func (t *Table) Withdraw(at Step, claims []*Claim) {
 func (t *Table) Break(at Step, n Name, token Token) (*Claim, error) {
 	c := t.Held(n, token)
 	if c == nil {
-		if l := t.byName[n]; l != nil && len(l.holders) > 0 {
+		if l := t.Get(n); l != nil && len(l.holders) > 0 {
 			return nil, fmt.Errorf("lock %q, token %d: %w, which is %d", n, token, ErrMismatch, l.newestToken)
 		}
 		return nil, fmt.Errorf("lock %q, token %d: %w: nobody holds the lock", n, token, ErrMismatch)

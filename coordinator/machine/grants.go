@@ -3,6 +3,7 @@ package machine
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"slices"
 
 	"github.com/conch-lock/conch/coordinator/store"
@@ -25,7 +26,14 @@ func newGrantTables(s *commandState) *grantTables {
 	l := locks.Limits{Claims: s.limits.Claims, ClaimsOfSession: s.limits.ClaimsOfSession, Waiters: s.limits.Waiters}
 	g := &grantTables{commandState: s, locks: locks.NewTable(l, &s.lastToken), elections: elections.NewTable(l, &s.lastToken)}
 	g.locks.Recall, g.elections.Recall = g.loadFreeLock, g.loadElectionRecord
+	g.locks.EnableParking(g.storedLockRecord, max(0, s.limits.AwakeLocks))
 	return g
+}
+
+// storedLockRecord returns the newest record of a lock, or "".
+func (g *grantTables) storedLockRecord(n locks.Name) string {
+	rec, _ := g.store.Get(store.Locks, string(n))
+	return rec.Value
 }
 
 // loadFreeLock reads the last token and the last tenure of a lock without holders from the store.
@@ -216,7 +224,7 @@ func (g *grantTables) waitingClaims(
 	of []*sessions.Session, pick func(*sessions.Session, rights.Kind, ...locks.Name) bool,
 ) (claims []*locks.Claim, candidates []*elections.Candidate) {
 	for _, s := range of {
-		g.locks.Claims(s.ID, func(c *locks.Claim) {
+		g.locks.WaitingOrCached(s.ID, func(c *locks.Claim) {
 			if !c.Granted() && pick(s, rights.Locks, c.Names(nil)...) {
 				claims = append(claims, c)
 			}
@@ -233,7 +241,7 @@ func (g *grantTables) waitingClaims(
 // recallCachedLocks asks the given sessions to return the cached locks for which pick returns true.
 func (g *grantTables) recallCachedLocks(of []*sessions.Session, pick func(*sessions.Session, rights.Kind, ...locks.Name) bool) {
 	for _, s := range of {
-		g.locks.Claims(s.ID, func(c *locks.Claim) {
+		g.locks.WaitingOrCached(s.ID, func(c *locks.Claim) {
 			if c.IsCached() && pick(s, rights.Locks, c.First()) {
 				(*lockSink)(g).Wanted(c)
 			}
@@ -305,9 +313,18 @@ func (g *grantTables) ObserveLocks(f func(locks.Step, *locks.Claim, locks.EndRea
 
 // Claims lists the claims of a session in order of acceptance.
 func (g *grantTables) Claims(id sessions.ID) []*ClaimState {
-	var l []*ClaimState
-	g.locks.Claims(id, func(c *locks.Claim) { l = append(l, g.claimState(c)) })
-	return l
+	return slices.Collect(g.ClaimsOf(id))
+}
+
+// ClaimsOf yields the claims of a session in order of acceptance.
+func (g *grantTables) ClaimsOf(id sessions.ID) iter.Seq[*ClaimState] {
+	return func(yield func(*ClaimState) bool) {
+		for c := range g.locks.ClaimsOf(id) {
+			if !yield(g.claimState(c)) {
+				return
+			}
+		}
+	}
 }
 
 // Done returns the cluster time up to which all expired lock waits and delays have been processed. That is Now, unless work is

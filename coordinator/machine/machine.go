@@ -23,6 +23,10 @@ type Limits struct {
 	Counted         int // keys counted per entry for a new quota: 10,000, which takes about a millisecond
 	Nonces          int // remembered nonces of recently opened sessions: 10,000
 	Store           store.Options
+
+	// AwakeLocks is how many quiet locks stay in the lock table before further ones are parked: 1,024. A negative value parks every
+	// quiet lock at once. The value affects no result, so it may differ between the nodes of a cell.
+	AwakeLocks int
 }
 
 func (l Limits) withDefaults() Limits {
@@ -40,6 +44,7 @@ func (l Limits) withDefaults() Limits {
 		{&l.Audit, 100_000},
 		{&l.Counted, 10_000},
 		{&l.Nonces, 10_000},
+		{&l.AwakeLocks, 1024},
 	} {
 		if *x.v == 0 {
 			*x.v = x.d

@@ -81,6 +81,7 @@ func TestReplicasAgreeOnStateAndOutputForRandomLogs(t *testing.T) {
 		limits.Counted = rapid.IntRange(0, 2).Draw(rt, "counted")
 		var replicas [3]*replica
 		for i := range replicas {
+			limits.AwakeLocks = -i // Only the first replica parks no lock.
 			replicas[i] = &replica{m: New(limits), limit: limits}
 			defer func() { replicas[i].m.Close() }()
 		}

@@ -46,6 +46,7 @@ func TestReplayingRecordedLogsProducesRecordedStates(t *testing.T) {
 
 func replayLog(t *testing.T, name string, every int) {
 	r := &replica{m: New(recordedLimits), limit: recordedLimits}
+	r.limit.AwakeLocks = -1 // A restored machine parks every lock.
 	for i, line := range readRecorded(t, name) {
 		if every > 0 && i%every == every-1 {
 			r.reloadSnapshot(t)

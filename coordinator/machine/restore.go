@@ -171,9 +171,8 @@ func (m *Machine) endAllSessions() {
 			if extraDelay > sessions.MaxTTL { // such a long lease says nothing about how long its holder runs
 				extraDelay = locks.MaxDelay
 			}
-			extendDelay := func(c *locks.Claim) { c.Delay += extraDelay }
-			m.locks.Claims(s.ID, extendDelay)
-			m.elections.ForEachCandidacy(s.ID, func(c *elections.Candidate) { extendDelay(c.Claim) })
+			m.locks.ExtendDelays(s.ID, extraDelay)
+			m.elections.ForEachCandidacy(s.ID, func(c *elections.Candidate) { c.Claim.Delay += extraDelay })
 			m.removeSession(s)
 			m.locks.EndSession(at, s.ID, locks.Ended, math.MaxInt)
 			m.elections.EndSession(at, s.ID, locks.Ended, math.MaxInt)

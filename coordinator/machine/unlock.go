@@ -78,7 +78,7 @@ func (m *Machine) selectGrants(list []Unlock) (selected []selectedGrant, p Reply
 	if len(list) == 0 {
 		return nil, p
 	}
-	visited, seen := 0, map[*locks.Claim]bool{}
+	visited, seen := 0, map[locks.ClaimID]bool{}
 	for _, u := range list {
 		m.store.Visit(store.Query{Space: store.Locks, Key: u.Name, End: u.End}, func(r store.Record) bool {
 			visited++
@@ -87,7 +87,7 @@ func (m *Machine) selectGrants(list []Unlock) (selected []selectedGrant, p Reply
 				return false
 			}
 			c := m.exclusiveGrant(locks.Name(r.Key), u.Client)
-			if c == nil || seen[c] {
+			if c == nil || seen[c.ID] {
 				return true
 			}
 			switch foreign := m.isForeign(c.ID.Session); {
@@ -96,7 +96,7 @@ func (m *Machine) selectGrants(list []Unlock) (selected []selectedGrant, p Reply
 			case len(selected) == m.limits.Together:
 				p = Reply{Code: LimitReached, Number: uint64(len(selected) + 1), Limit: uint64(m.limits.Together)}
 			default:
-				selected, seen[c] = append(selected, selectedGrant{c, foreign}), true
+				selected, seen[c.ID] = append(selected, selectedGrant{c, foreign}), true
 			}
 			return p.Code == OK
 		})

@@ -82,3 +82,19 @@ func TestTxnThatReleasesLocksNeedsPermissionsAndFeatureLevel5(t *testing.T) {
 		t.Errorf("MinLevel of a transaction with unlocks = %d, want 5", l)
 	}
 }
+
+func TestOverlappingUnlocksSelectParkedLockOnce(t *testing.T) {
+	m := New(Limits{AwakeLocks: -1})
+	defer m.Close()
+	id := applyOps(t, m, openSessionOp(1, ""))[0].Session
+	for i, name := range []locks.Name{"a", "b"} {
+		applyOps(t, m, &Acquire{
+			Request: Request{Session: id, Sequence: sessions.Sequence(i + 1)}, Items: []locks.Item{{Name: name}},
+			Labels: sessions.Labels{{Key: "client", Value: "consul"}},
+		})
+	}
+	selected, _ := m.selectGrants([]Unlock{{Name: "a", End: "c", Client: "consul"}, {Name: "a", Client: "consul"}})
+	if len(selected) != 2 || m.Locks().Parked() != 2 {
+		t.Errorf("the unlocks select %d grants of %d parked locks, want 2 of 2", len(selected), m.Locks().Parked())
+	}
+}

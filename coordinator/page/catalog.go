@@ -1,6 +1,7 @@
 package page
 
 import (
+	"cmp"
 	"encoding/binary"
 	"math"
 	"strings"
@@ -13,8 +14,10 @@ import (
 )
 
 const (
-	// maxIndexedEntries limits how many objects of one kind are listed. Each takes about 200 bytes.
+	// maxIndexedEntries limits how many objects of one kind are listed.
 	maxIndexedEntries = 1_000_000
+	// indexedEntryBytes is the memory of one listed object, with a margin for long names.
+	indexedEntryBytes = 320
 	// maxDirtyEntries limits how many changed objects wait to be reread. Beyond the limit, the whole collection is rebuilt.
 	maxDirtyEntries = 200_000
 	// maxSearchedClaims is how many holders, and how many waiters, of a lock a search examines.
@@ -44,6 +47,7 @@ type catalog struct {
 // collection indexes the objects of one kind, such as locks.
 type collection struct {
 	*sortedIndex
+	maxEntries int
 	dirty      map[string]struct{} // names of the objects that must be reread
 	scanning   bool                // a full scan is populating new lists
 	scanCursor string              // where the full scan resumes
@@ -54,15 +58,17 @@ type collection struct {
 	walk func(from string, f func(name, next string) bool)
 }
 
-// newCatalog returns a catalog that subscribes to the changes of m.
-func newCatalog(m *machine.Machine) *catalog {
+// newCatalog returns a catalog that subscribes to the changes of m. Its lists of locks fit into spareBytes, because a listed lock needs
+// as much memory again as the lock itself.
+func newCatalog(m *machine.Machine, spareBytes int) *catalog {
 	c := &catalog{m: m, typicalHolds: map[grantKey]int64{}, keyLockRows: map[string]keyLockRow{}}
 	c.workerSemaphores = map[string]struct{}{}
-	c.locks = collection{read: c.readLock, walk: c.walkSpace(store.Locks)}
+	c.locks = collection{read: c.readLock, walk: c.walkSpace(store.Locks), maxEntries: spareBytes / indexedEntryBytes}
 	c.elections = collection{read: c.readElection, walk: c.walkSpace(store.Elections)}
 	c.sessions = collection{read: c.readSession, walk: c.walkSessions}
 	c.keyLocks = collection{read: c.readKeyLock, walk: c.walkKeyLocks}
 	for _, l := range []*collection{&c.locks, &c.elections, &c.sessions, &c.keyLocks} {
+		l.maxEntries = min(cmp.Or(l.maxEntries, maxIndexedEntries), maxIndexedEntries)
 		l.reset()
 	}
 	m.Watch(machine.Watcher{
@@ -77,7 +83,7 @@ func newCatalog(m *machine.Machine) *catalog {
 func (c *catalog) close() { c.m.Watch(machine.Watcher{}) }
 
 func (l *collection) reset() {
-	l.sortedIndex, l.dirty, l.scanning, l.scanCursor = newSortedIndex(maxIndexedEntries), map[string]struct{}{}, false, ""
+	l.sortedIndex, l.dirty, l.scanning, l.scanCursor = newSortedIndex(l.maxEntries), map[string]struct{}{}, false, ""
 }
 
 // markDirty schedules an object to be reread.

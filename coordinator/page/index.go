@@ -96,7 +96,7 @@ type sortedIndex struct {
 	lists   map[Key]*List
 }
 
-// newSortedIndex returns an index of at most limit objects. Further objects are ignored.
+// newSortedIndex returns an index of limit objects. Beyond the limit, it accepts only objects with waiters, up to maxIndexedEntries.
 func newSortedIndex(limit int) *sortedIndex {
 	return &sortedIndex{limit: limit, entries: map[string]*Entry{}, lists: map[Key]*List{}}
 }
@@ -161,7 +161,7 @@ func (r *sortedIndex) UpdateSortKey(e Entry, text func() string) { r.put(e, text
 
 func (r *sortedIndex) put(e Entry, text func() string, changed bool) {
 	old := r.entries[e.Name]
-	if old == nil && r.Full() {
+	if old == nil && r.Full() && (e.Waiting == 0 || r.Len() >= maxIndexedEntries) {
 		return
 	}
 	next := old

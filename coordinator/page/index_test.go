@@ -47,11 +47,11 @@ func TestIndexListsEntriesInEachSortOrder(t *testing.T) {
 	}
 }
 
-func TestFullIndexIgnoresNewEntries(t *testing.T) {
+func TestFullIndexIgnoresNewEntriesWithoutWaiters(t *testing.T) {
 	r := newSortedIndex(2)
 	l, _ := r.List(Key{})
 	for _, name := range []string{"a", "b", "c", "a"} {
-		r.Set(Entry{Name: name, Waiting: 1}, constantText(""))
+		r.Set(Entry{Name: name}, constantText(""))
 	}
 	if got := l.Names(0, 9, false); !slices.Equal(got, []string{"a", "b"}) || !r.Full() {
 		t.Errorf("the index lists %v and Full = %t, want [a b] and true", got, r.Full())
@@ -60,6 +60,10 @@ func TestFullIndexIgnoresNewEntries(t *testing.T) {
 	r.Set(Entry{Name: "c"}, constantText(""))
 	if got := l.Names(0, 9, false); !slices.Equal(got, []string{"b", "c"}) {
 		t.Errorf("after removing a and adding c, the index lists %v, want [b c]", got)
+	}
+	r.Set(Entry{Name: "contended", Waiting: 1}, constantText(""))
+	if got := l.Names(0, 9, false); !slices.Contains(got, "contended") {
+		t.Errorf("the full index lists %v, want the contended lock too", got)
 	}
 }
 

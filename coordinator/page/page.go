@@ -2,6 +2,7 @@ package page
 
 import (
 	"context"
+	"math"
 	"net/http"
 	"sync/atomic"
 	"time"
@@ -25,7 +26,7 @@ const (
 	RunJob     Action = "request a run of a job"
 )
 
-// Config connects the web UI to its node. All fields except Problems, Jobs and FailedTerms are required.
+// Config connects the web UI to its node. All fields except Problems, Jobs, FailedTerms and SpareMemory are required.
 type Config struct {
 	// Cluster is the name of the cluster.
 	Cluster string
@@ -43,6 +44,8 @@ type Config struct {
 	Jobs *jobindex.Index
 	// FailedTerms returns the elections whose leaders keep failing. It is called within Do.
 	FailedTerms func() failedterms.Report
+	// SpareMemory returns how many bytes the node can spend on the lists of locks. It is called within Do.
+	SpareMemory func() int
 	// See authorizes a request for a view. It returns the denial, or nil if the client may see the view.
 	See func(r *http.Request, view string) *api.Error
 	// Shows reports whether the client may still see a view. It is called before each update, and does not count as a denied
@@ -102,7 +105,11 @@ func (p *Page) Restored() { p.catalog, p.cachedWarnings = nil, nil }
 // ensureCatalog returns the catalog, and creates it if necessary.
 func (p *Page) ensureCatalog() *catalog {
 	if p.catalog == nil {
-		p.catalog = newCatalog(p.cfg.Machine())
+		spareBytes := math.MaxInt
+		if p.cfg.SpareMemory != nil {
+			spareBytes = p.cfg.SpareMemory()
+		}
+		p.catalog = newCatalog(p.cfg.Machine(), spareBytes)
 	}
 	return p.catalog
 }

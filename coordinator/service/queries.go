@@ -11,8 +11,10 @@ import (
 // MaxShown limits the entries that are listed for one session, lock or election. maxPageBytes limits the size of one page of a
 // listing.
 const (
-	MaxShown     = 1000
-	maxPageBytes = 2 << 20
+	MaxShown = 1000
+	// MaxResponseBytes is the size of the largest single response.
+	MaxResponseBytes = 3 << 20
+	maxPageBytes     = 2 << 20
 )
 
 // queryHandler serves read-only requests, and encodes records for clients.

@@ -121,8 +121,16 @@ func (a *sessionRouter) attachSession(c *Call, q *api.AttachSessionRequest) {
 		r := &api.AttachSessionResponse{
 			Session: uint64(id), TtlMs: uint64(s.TTL / sessions.Millisecond), Revision: m.Store().Revision(),
 		}
-		for _, d := range m.Claims(id) {
-			r.Claims = append(r.Claims, encodeLockClaim(d, r.Revision))
+		size := 0
+		for d := range m.ClaimsOf(id) {
+			claim := encodeLockClaim(d, r.Revision)
+			size += claim.SizeVT()
+			if size > MaxResponseBytes { // The whole list may need more memory than the locks themselves.
+				a.reject(c, refusal.New(api.Code_LIMIT_REACHED,
+					"session %d is attached, but the list of its locks exceeds %d bytes: resend the request of each lock", id, MaxResponseBytes))
+				return
+			}
+			r.Claims = append(r.Claims, claim)
 		}
 		for _, d := range m.Candidacies(id) {
 			r.Candidacies = append(r.Candidacies, encodeCandidacy(d, r.Revision))

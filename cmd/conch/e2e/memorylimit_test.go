@@ -35,10 +35,7 @@ func TestRequestsFitIntoMemoryOfFullNodes(t *testing.T) {
 	for _, valueBytes := range []int{200_000, 1000, 16} {
 		t.Run(fmt.Sprintf("values of %d bytes", valueBytes), func(t *testing.T) {
 			f := newFullCluster(t, valueBytes)
-			for _, row := range []struct {
-				name string
-				run  func()
-			}{
+			f.measurePeaks([]memoryStep{
 				{"fill", f.fill},
 				{"rejected writes", f.keepWriting},
 				{"catch-up from a snapshot", f.catchUp},
@@ -54,18 +51,29 @@ func TestRequestsFitIntoMemoryOfFullNodes(t *testing.T) {
 				{"backup", func() { f.conch("snapshot", "save", filepath.Join(t.TempDir(), "backup")) }},
 				{"restart", f.restart},
 				{"compaction, then writes", f.compactAndWrite},
-			} {
-				start := time.Now()
-				row.run()
-				peak := f.takePeakMiB()
-				t.Logf("%-28s %3d MiB %5.1f s", row.name, peak, time.Since(start).Seconds())
-				if peak > smallNodeMiB {
-					t.Errorf("%s: the peak memory is %d MiB, want at most %d MiB", row.name, peak, smallNodeMiB)
-				}
-			}
-			checkSameState(t, f.cluster, f.client)
+			})
 		})
 	}
+}
+
+// memoryStep is an operation whose peak memory is measured.
+type memoryStep struct {
+	name string
+	run  func()
+}
+
+// measurePeaks runs the steps, and checks that each fits into the nodes, and that the nodes then have the same state.
+func (f *fullCluster) measurePeaks(steps []memoryStep) {
+	for _, step := range steps {
+		start := time.Now()
+		step.run()
+		peak := f.takePeakMiB()
+		f.t.Logf("%-28s %3d MiB %5.1f s", step.name, peak, time.Since(start).Seconds())
+		if peak > smallNodeMiB {
+			f.t.Errorf("%s: the peak memory is %d MiB, want at most %d MiB", step.name, peak, smallNodeMiB)
+		}
+	}
+	checkSameState(f.t, f.cluster, f.client)
 }
 
 // fullCluster is a cluster whose nodes have smallNodeMiB of memory.

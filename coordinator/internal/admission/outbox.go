@@ -6,6 +6,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/service"
 )
 
 // Limits of one frame to a client, which accepts up to 4 MiB.
@@ -13,7 +14,7 @@ const (
 	// targetFrameBytes is the size up to which responses are batched into one frame. MaxResponse is the size of the largest single
 	// response.
 	targetFrameBytes = 1 << 20
-	MaxResponse      = 3 << 20
+	MaxResponse      = service.MaxResponseBytes
 )
 
 // guaranteedQueueBytes is how much may be queued for a client even when the node's response budget is exhausted.
