@@ -67,6 +67,7 @@ var (
 	snapshotSent             = coverage.Register("snapshot sent")
 	snapshotInstalled        = coverage.Register("snapshot installed")
 	snapshotInstalledHeld    = coverage.Register("snapshot installed while locks are held and awaited")
+	lockParked               = coverage.Register("lock parked")
 	retried                  = coverage.Register("request repeated")
 	reopeningRejected        = coverage.Register("late copy of an opening rejected after its session had ended")
 	sessionExpired           = coverage.Register("session expired")

@@ -75,6 +75,9 @@ type node struct {
 	unappliedProposals int                    // entries that it proposed and has not seen applied
 	dropped            uint64                 // rounds that it dropped since too much was not committed
 	quorums            *quorums               // of the last applied configuration; nil right after a start or restore
+
+	starts     int    // how many cells the node has created
+	batchStart uint64 // the index of the first entry whose output has not been checked
 }
 
 // newNode creates a node on a new machine.
@@ -130,8 +133,9 @@ func (n *node) start() {
 		return
 	}
 	n.host = host
+	n.starts++
 	config := cell.Config{
-		Self: n.id, Boot: n.boot, Limits: n.w.settings.limits,
+		Self: n.id, Boot: n.boot, Limits: n.machineLimits(),
 		Wall:       n.wallMillis,
 		Send:       n.sendPayload,
 		Output:     n.handleOutput,
@@ -336,6 +340,7 @@ func (n *node) handleOutput(out machine.Output) {
 	if n.up {
 		n.work += n.w.degraded.applyDuration(len(out.Changes))
 	}
+	n.w.witness.compareOutput(n, out)
 	n.server.handleOutput(out)
 }
 

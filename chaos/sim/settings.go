@@ -74,7 +74,7 @@ func newRunSettings(rng *rand.Rand, cfg Config) runSettings {
 		ChangeTimeout:   4 * time.Second,
 	}
 	s.limits = machine.Limits{
-		Sessions: 1000, Claims: 1000, Waiters: 100, Nonces: 4,
+		Sessions: 1000, Claims: 1000, Waiters: 100, Nonces: 4, AwakeLocks: parkNoLock,
 		Store: store.Options{KeepRevisions: uint64(pick(30, 100, 1000))},
 	}
 	if s.work&Crowd != 0 {

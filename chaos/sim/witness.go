@@ -29,6 +29,7 @@ type witness struct {
 	matched uint64            // the number of entries after which the released state machines had the same state
 
 	log              logCheck
+	outputs          outputCheck
 	raft             raftCheck
 	snapshots        snapshotCheck
 	realTime         realTimeCheck
@@ -97,6 +98,7 @@ func (x *witness) applyAndCheck(e raftnode.Entry) {
 	x.w.check(Harness, x.machine.Apply(e.Index, e.Term, e.Data))
 	out := x.machine.Commit()
 	x.chains = append(x.chains, x.stateChecksum(x.machine))
+	x.outputs.record(e.Index, out)
 	x.checked += uint64(len(out.Results))
 	x.matchRelease(e.Data, out)
 	if rises {
@@ -186,6 +188,7 @@ func (x *witness) stateChecksum(m *machine.Machine) uint64 {
 	h := m.Chain()
 	for _, v := range [...]uint64{
 		uint64(m.Level()), m.Life(), uint64(m.Now()), uint64(m.Token()), m.Store().Revision(),
+		uint64(m.Locks().Len()), uint64(m.Locks().Locked()),
 		uint64(m.Sessions().Len()), uint64(m.Locks().Waiting()), uint64(m.Elections().Waiting()), uint64(m.Store().Bytes()),
 	} {
 		h = h*0x100000001b3 ^ v

@@ -48,6 +48,7 @@ func (t observedCell) Apply(entries []raftnode.Entry) error {
 			a.tenant.chargeApplyTime(n, e.Data)
 		}
 	}
+	n.batchStart = entries[0].Index
 	if err := t.Cell.Apply(entries); err != nil {
 		return err
 	}

@@ -75,6 +75,11 @@ const (
 	OpenedTooEarly
 	WaiterNotRestored
 	HolderRowStays
+	ParkedLockLooksFree
+	ParkedClaimNotFound
+	ParkedWithWaiter
+	ParkedCopyOutdated
+	ParkedClaimSplit
 	TenureForgotten
 	TokensAgain
 	RestoreRunsAhead
@@ -268,6 +273,11 @@ var bugs = [...]struct{ name, breaks string }{
 	HoldNeverEnds:         {"hold-never-ends", "a grant outlasts its maximum hold time"},
 	OpenedTooEarly:        {"opened-too-early", "a lock with a minimum hold time is granted again as soon as it is released"},
 	WaiterNotRestored:     {"waiter-not-restored", "a restored state has no claims that wait"},
+	ParkedLockLooksFree:   {"parked-lock-looks-free", "a lookup by name misses a parked lock"},
+	ParkedClaimNotFound:   {"parked-claim-not-found", "a retry or a cancellation misses the claim of a parked lock"},
+	ParkedWithWaiter:      {"parked-with-waiter", "a lock is parked although it has a waiter"},
+	ParkedCopyOutdated:    {"parked-copy-outdated", "a lookup returns the copy of a parked lock after the lock has changed"},
+	ParkedClaimSplit:      {"parked-claim-split", "a restore leaves one lock of a multi-lock claim parked"},
 	HolderRowStays:        {"holder-row-stays", "the row of a shared holder stays when its tenure ends"},
 	TenureForgotten:       {"tenure-forgotten", "the last tenures of a lock go with its history"},
 	TokensAgain:           {"tokens-again", "after a restore tokens are drawn again from the first"},
