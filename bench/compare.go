@@ -238,6 +238,11 @@ func (c *comparison) measureMemory(ctx context.Context, sys system.System, recip
 	measure(load.HeldLock, c.held/5)
 	measure(load.Key, c.held/5)
 	measure(load.Session, c.held/50)
+	c.withSystem(ctx, sys, func(cluster system.Cluster) {
+		c.runWorkload(ctx, "memory", r.Name, func(ctx context.Context) ([]table.Sample, error) {
+			return load.Churn(ctx, cluster, sys, recipe, max(2, c.held/5*4))
+		})
+	})
 }
 
 // measureNetwork measures a fresh cluster whose links are delayed.
@@ -287,8 +292,8 @@ func (c *comparison) runWorkload(ctx context.Context, kind, column string, do fu
 		return
 	}
 	most := workloadTimeout
-	if kind == "crowd" {
-		most *= 3 // This workload consists of many smaller workloads.
+	if kind == "crowd" || kind == "memory" {
+		most *= 3 // These workloads consist of many steps.
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.timing.Warmup+2*c.timing.Length+most)
 	defer cancel()

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/conch-lock/conch/bench/process"
 	"github.com/conch-lock/conch/bench/system"
 	"github.com/conch-lock/conch/bench/table"
 )
@@ -26,10 +25,13 @@ const (
 	memoryWorkers    = 256       // how many clients create locks and keys
 	memoryValueBytes = 256       // the size of a key's random value
 	memoryTTL        = time.Hour // long enough for keep-alives not to count
+	// restartSettleTime lets a restarted server free its log and serve its reconnecting clients.
+	restartSettleTime = 3 * time.Second
 )
 
 // Memory creates n items in a cluster that has had no other load, and measures how the resident memory of the servers has
-// grown after a tenth of the items and after all items. It also measures their CPU time.
+// grown after a tenth of the items and after all items. It also measures their CPU time. With locks and keys, it then restarts the
+// servers, and measures again.
 func Memory(ctx context.Context, cluster system.Cluster, sys system.System, recipe int, item MemoryItem, n int) ([]table.Sample, error) {
 	endpoints, err := system.LeaderFirst(ctx, cluster)
 	if err != nil {
@@ -55,7 +57,7 @@ func Memory(ctx context.Context, cluster system.Cluster, sys system.System, reci
 		}
 		create = func(from, to int) error { return createRecords(ctx, fleets[0].Clients, item, from, to) }
 	}
-	before, err := readUsage(cluster)
+	before, err := readFootprint(ctx, cluster)
 	if err != nil {
 		return nil, err
 	}
@@ -66,23 +68,44 @@ func Memory(ctx context.Context, cluster system.Cluster, sys system.System, reci
 			return nil, err
 		}
 		created = total
-		after, err := readUsage(cluster)
+		after, err := readFootprint(ctx, cluster)
 		if err != nil {
 			return nil, err
 		}
-		row := table.Row{
-			Kind:    "memory",
-			Work:    formatCount(total, string(item)),
-			Measure: "memory of each, on all servers",
-			Unit:    "B",
-			Better:  table.Less,
-		}
-		samples = append(samples, table.Sample{Row: row, Value: float64(after.serverMemory()-before.serverMemory()) / float64(total)})
-		row.Measure, row.Unit = "CPU of all servers to create each", "µs"
-		cpu := process.Total(after.servers).CPU - process.Total(before.servers).CPU
-		samples = append(samples, table.Sample{Row: row, Value: float64(cpu.Microseconds()) / float64(total)})
+		grown, work := after.since(before), formatCount(total, string(item))
+		samples = append(samples, grown.samples(work, "memory of each, on all servers", "B", float64(total))...)
+		samples = append(samples,
+			memorySample(work, "CPU of all servers to create each", "µs", float64(grown.cpu.Microseconds())/float64(total)))
 	}
-	return samples, nil
+	if item != HeldLock && item != Key {
+		return samples, nil
+	}
+	took, after, err := restartEach(ctx, cluster)
+	if err != nil {
+		return nil, err
+	}
+	work := formatCount(created, string(item))
+	samples = append(samples, after.since(before).samples(work, "memory of each after a restart", "B", float64(created))...)
+	return append(samples, memorySample(work, "restart of one server", "ms", float64(took.Milliseconds()))), nil
+}
+
+// restartEach kills and restarts one server after the other. It returns the mean time until a server was ready, and the final footprint.
+func restartEach(ctx context.Context, cluster system.Cluster) (mean time.Duration, after footprint, err error) {
+	servers, start := cluster.Servers(), time.Now()
+	for i, server := range servers {
+		server.Kill()
+		if err := cluster.Restart(ctx, i); err != nil {
+			return 0, after, err
+		}
+	}
+	mean = time.Since(start) / time.Duration(len(servers))
+	select {
+	case <-time.After(restartSettleTime):
+	case <-ctx.Done():
+		return 0, after, ctx.Err()
+	}
+	after, err = readFootprint(ctx, cluster)
+	return mean, after, err
 }
 
 // createRecords has the clients acquire the locks, or write the keys, with the numbers in [from, to).
@@ -100,9 +123,14 @@ func createRecords(ctx context.Context, clients []system.Client, item MemoryItem
 		rand.Read(value)
 		return kv.Put(ctx, name, value)
 	}
+	return forEachItem(ctx, clients, from, to, create)
+}
+
+// forEachItem spreads the names with the numbers in [from, to) over the clients, which work concurrently.
+func forEachItem(ctx context.Context, clients []system.Client, from, to int, do func(context.Context, system.Client, string) error) error {
 	return system.Parallel(ctx, len(clients), len(clients), func(ctx context.Context, c int) error {
 		for i := from + c; i < to; i += len(clients) {
-			if err := create(ctx, clients[c], fmt.Sprintf("item-%08d", i)); err != nil {
+			if err := do(ctx, clients[c], fmt.Sprintf("item-%08d", i)); err != nil {
 				return err
 			}
 		}

@@ -3,6 +3,7 @@ package process
 import (
 	"fmt"
 	"os"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -32,6 +33,23 @@ func Of(pid int) (Usage, error) {
 		return Usage{}, fmt.Errorf("parse /proc/%d/statm %q: %w", pid, statm, err)
 	}
 	return Usage{CPU: time.Duration(cpu.Nano()), Memory: residentPages * int64(os.Getpagesize())}, nil
+}
+
+// ResidentFileBytes returns how much of a process's resident memory belongs to mapped files whose paths end with suffix.
+func ResidentFileBytes(pid int, suffix string) (total int64, err error) {
+	smaps, err := os.ReadFile(fmt.Sprintf("/proc/%d/smaps", pid))
+	if err != nil {
+		return 0, err
+	}
+	for _, mapping := range strings.Split(string(smaps), suffix+"\n")[1:] {
+		_, rss, _ := strings.Cut(mapping, "\nRss:")
+		var kiB int64
+		if _, err := fmt.Sscan(rss, &kiB); err != nil {
+			return 0, fmt.Errorf("parse /proc/%d/smaps: %w", pid, err)
+		}
+		total += kiB << 10
+	}
+	return total, nil
 }
 
 // Each reads the usage of each process. A process that has ended is an error.

@@ -114,6 +114,18 @@ type Snapshotter interface {
 	Snapshotting(server int) (bool, error)
 }
 
+// FileBacked is a cluster whose servers read from a database file, and therefore need the page cache in addition to their own memory.
+type FileBacked interface {
+	// NonResidentBytes returns the size of all servers' database files, without the parts that count as resident memory.
+	NonResidentBytes(ctx context.Context) (int64, error)
+}
+
+// Compacter is a cluster that keeps its whole history by default.
+type Compacter interface {
+	// KeepRevisions drops the history before the newest revisions.
+	KeepRevisions(ctx context.Context, revisions int64) error
+}
+
 // Operated is a cluster that offers administrative operations on its whole state.
 type Operated interface {
 	// Term returns the Raft term, which increases with each leader election.
