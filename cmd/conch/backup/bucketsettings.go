@@ -47,7 +47,7 @@ func (e awsEnvironment) clientOptions(stallTimeout time.Duration) (host string, 
 	}
 	options = &minio.Options{
 		Secure: at.Scheme == "https",
-		Region: cmp.Or(e.get("AWS_REGION", "AWS_DEFAULT_REGION"), s3utils.GetRegionFromURL(*at), "us-east-1"),
+		Region: cmp.Or(e.get("AWS_REGION", "AWS_DEFAULT_REGION"), regionOfEndpoint(at)),
 	}
 	virtualHosted, err := e.isFalse("AWS_S3_FORCE_PATH_STYLE")
 	if err != nil {
@@ -57,12 +57,21 @@ func (e awsEnvironment) clientOptions(stallTimeout time.Duration) (host string, 
 		options.BucketLookup = minio.BucketLookupDNS
 	}
 	// A request for credentials times out before its operation does, so that the error names the right service.
-	options.Creds, err = e.selectCredentials(options.Region, stallTimeout/2)
+	options.Creds, err = e.selectCredentials(at, options.Region, stallTimeout/2)
 	return at.Host, options, err
 }
 
+// regionOfEndpoint returns the region in the name of an Amazon endpoint, or else the default region.
+func regionOfEndpoint(storage *url.URL) string {
+	region := s3utils.GetRegionFromURL(*storage)
+	if !strings.Contains(region, "-") { // minio-go takes "accelerate" in s3-accelerate.amazonaws.com for a region.
+		return "us-east-1"
+	}
+	return region
+}
+
 // selectCredentials returns the access key, or else a role. Half of an access key is an error, and does not select another identity.
-func (e awsEnvironment) selectCredentials(region string, timeout time.Duration) (*credentials.Credentials, error) {
+func (e awsEnvironment) selectCredentials(storage *url.URL, region string, timeout time.Duration) (*credentials.Credentials, error) {
 	id, secret := e.get("AWS_ACCESS_KEY_ID"), e.get("AWS_SECRET_ACCESS_KEY")
 	switch {
 	case id != "" && secret != "":
@@ -70,7 +79,7 @@ func (e awsEnvironment) selectCredentials(region string, timeout time.Duration) 
 	case id != "" || secret != "":
 		return nil, errors.New("missing S3 credentials: set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
 	}
-	role, err := e.selectRole(region, timeout)
+	role, err := e.selectRole(storage, region, timeout)
 	if err != nil {
 		return nil, err
 	}
@@ -79,7 +88,7 @@ func (e awsEnvironment) selectCredentials(region string, timeout time.Duration) 
 
 // selectRole returns the provider of the first role that is configured. The provider reads the role's other variables from the
 // process's environment. It would fall back to the instance metadata service, so it is returned only for an explicit choice.
-func (e awsEnvironment) selectRole(region string, timeout time.Duration) (*roleProvider, error) {
+func (e awsEnvironment) selectRole(storage *url.URL, region string, timeout time.Duration) (*roleProvider, error) {
 	// minio-go never cancels a request for credentials. Without a timeout, one hung request would block all later backups.
 	transport := &http.Transport{DisableKeepAlives: true}
 	p := &roleProvider{IAM: credentials.IAM{Region: region, Client: &http.Client{Transport: transport, Timeout: timeout}}}
@@ -92,6 +101,10 @@ func (e awsEnvironment) selectRole(region string, timeout time.Duration) (*roleP
 		p.source = "the web identity in AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ROLE_ARN"
 		// AWS_ENDPOINT_URL does not apply here, because it usually names a host that serves only S3.
 		p.Endpoint = e.get("AWS_ENDPOINT_URL_STS")
+		if p.Endpoint == "" && !s3utils.IsAmazonEndpoint(*storage) { // minio-go would send the token for another store to Amazon.
+			return nil, fmt.Errorf("%s is not Amazon S3: set AWS_ENDPOINT_URL_STS to the service that accepts the token in "+
+				"AWS_WEB_IDENTITY_TOKEN_FILE", storage.Host)
+		}
 		transport.Proxy = http.ProxyFromEnvironment // The other services are local to the machine.
 	case p.Container.CredentialsRelativeURI != "":
 		p.source = "the container's role at AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"

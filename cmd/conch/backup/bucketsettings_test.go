@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -120,7 +121,7 @@ func TestTaskRoleIsPreferredToInstanceRole(t *testing.T) {
 	serverURL := startRoleServer(t)
 	setAWSEnvironment(t, serverURL,
 		"AWS_CONTAINER_CREDENTIALS_RELATIVE_URI=/container AWS_CONTAINER_AUTHORIZATION_TOKEN=fixed AWS_EC2_METADATA_DISABLED=false")
-	role, err := awsEnvironment(os.LookupEnv).selectRole("", testenv.Timeout)
+	role, err := awsEnvironment(os.LookupEnv).selectRole(&url.URL{}, "", testenv.Timeout)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -157,6 +158,21 @@ func TestUnusableS3SettingsAreNamedAndNeverSelectAnotherRole(t *testing.T) {
 	}
 }
 
+// OpenBucket sends no request.
+func TestWebIdentityDefaultsToAmazonSTSOnlyForAmazonS3(t *testing.T) {
+	const settings = "AWS_WEB_IDENTITY_TOKEN_FILE=$FILE.absent AWS_ENDPOINT_URL_STS="
+	for _, endpoint := range []string{"", "https://s3.eu-west-1.amazonaws.com"} {
+		setAWSEnvironment(t, endpoint, settings)
+		if _, err := openBucketFromEnvironment(t); err != nil {
+			t.Errorf("with the endpoint %q, OpenBucket failed: %v", endpoint, err)
+		}
+	}
+	setAWSEnvironment(t, "http://127.0.0.1:0", settings)
+	if _, err := openBucketFromEnvironment(t); !strings.Contains(fmt.Sprint(err), "set AWS_ENDPOINT_URL_STS") {
+		t.Errorf("with another store, OpenBucket returned %v, want an error that names AWS_ENDPOINT_URL_STS", err)
+	}
+}
+
 func TestHungRequestForCredentialsTimesOut(t *testing.T) {
 	setAWSEnvironment(t, startRoleServer(t), "AWS_CONTAINER_CREDENTIALS_FULL_URI=$URL/hung")
 	b, err := OpenBucket(t.Context(), "s3://backups/one", os.LookupEnv, 20*time.Millisecond)
@@ -175,6 +191,7 @@ func TestS3SettingsSelectHostAndRegion(t *testing.T) {
 	for _, x := range []struct{ endpoint, settings, object, region string }{
 		{"https://s3.eu-west-1.amazonaws.com", "", "backups.s3.dualstack.eu-west-1.amazonaws.com/one", "eu-west-1"},
 		{"https://s3.eu-west-1.amazonaws.com", "AWS_REGION=us-west-2", "backups.s3.dualstack.us-west-2.amazonaws.com/one", "us-west-2"},
+		{"https://s3-accelerate.amazonaws.com", "", "backups.s3.dualstack.us-east-1.amazonaws.com/one", "us-east-1"},
 		{"https://store.example", "", "store.example/backups/one", "us-east-1"},
 		{"https://store.example", virtualHosted, "backups.store.example/one", "us-east-1"},
 		{"http://127.0.0.1:9000", virtualHosted, "127.0.0.1:9000/backups/one", "us-east-1"},
