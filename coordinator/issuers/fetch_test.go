@@ -2,6 +2,7 @@ package issuers
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"testing"
 
@@ -49,5 +50,19 @@ func TestProbeReportsOnlyItsIssuerAndIsRateLimited(t *testing.T) {
 	m.rotate("second")
 	if _, err := v.Verify(t.Context(), trusted, m.token(nil)); err != nil {
 		t.Errorf("Verify with a new key right after a probe failed: %v", err)
+	}
+}
+
+func TestTokenOfWithdrawnKeyIsRejectedAfterIssuerIsAddedAgain(t *testing.T) {
+	m := newMockIssuer(t)
+	v := New(func(string, error) {})
+	trusted, token := []*rights.Issuer{m.recordWithoutKeys()}, m.token(nil)
+	if _, err := v.Verify(t.Context(), trusted, token); err != nil {
+		t.Fatal(err)
+	}
+	v.ForgetUntrusted(nil)
+	m.rotate("replacement")
+	if _, err := v.Verify(t.Context(), trusted, token); !errors.Is(err, errSignature) {
+		t.Errorf("Verify returned the error %v, want %v", err, errSignature)
 	}
 }

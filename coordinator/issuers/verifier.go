@@ -12,6 +12,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -250,14 +251,15 @@ func (k *keySet) verifyToken(ctx context.Context, signed *jose.JSONWebSignature,
 	return verifyResult{signatureValid: true, token: token, err: err}
 }
 
-// ForgetUntrusted drops the cached keys of all issuers except the trusted ones. If such an issuer is added again, its keys are fetched
-// again.
+// ForgetUntrusted drops the cached keys and tokens of all issuers except the trusted ones. If such an issuer is added again, its tokens
+// are verified with newly fetched keys.
 func (v *Verifier) ForgetUntrusted(trusted []*rights.Issuer) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for old := range v.keySets {
 		if !slices.ContainsFunc(trusted, func(i *rights.Issuer) bool { return *i == old }) {
 			delete(v.keySets, old)
+			maps.DeleteFunc(v.cache, func(_ [sha256.Size]byte, t *Token) bool { return *t.Issuer == old })
 		}
 	}
 }
