@@ -1,6 +1,8 @@
 package service
 
 import (
+	"strings"
+
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/locks"
@@ -137,6 +139,7 @@ func (w *spaceListing[T]) continueListing(in *queryHandler) {
 			w.from, unfinished = rec.Key, true
 			return false
 		}
+		rec.Key = strings.Clone(rec.Key) // a response that waits for a slow client must not pin blocks of the store
 		info, ok := w.encodeRecord(rec)
 		return !ok || w.add(info)
 	})

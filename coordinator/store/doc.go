@@ -35,7 +35,7 @@
 // The first byte of a row's key selects the table: history, records or machine rows. An in-memory buntdb holds the history. The other
 // rows are stored so that the garbage collector has almost no pointers to follow (rowTable):
 //
-//   - Rows of up to 512 bytes are appended to immutable blocks. Once a third of a
+//   - Rows of up to 384 bytes are appended to immutable blocks. Once a third of a
 //     block is dead, a later Commit moves the remaining rows, a few blocks at a
 //     time. A larger row has an allocation of its own.
 //   - A numbered slot says where a row is, and a hash index finds the slot of a key.

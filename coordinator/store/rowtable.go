@@ -15,7 +15,7 @@ type rowLayout struct {
 // history copies the small rows that a transaction deletes, so MaxDeleted times maxSmallRowBytes must be affordable.
 func defaultRowLayout() rowLayout {
 	return rowLayout{
-		blockBytes: 16 << 10, maxSmallRowBytes: 512, maxSparseBlocks: 8,
+		blockBytes: 16 << 10, maxSmallRowBytes: 384, maxSparseBlocks: 8,
 		maxLeafRows: 128, minLeafRows: 24, maxPendingRows: 1024, hashMask: 1<<32 - 1,
 	}
 }

@@ -32,7 +32,7 @@ func TestRequestsFitIntoMemoryOfFullNodes(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("/proc is needed to read the memory of a process: run the test on Linux")
 	}
-	for _, valueBytes := range []int{200_000, 1000, 16} {
+	for _, valueBytes := range []int{200_000, 1000, 360, 16} { // A delete copies values of 360 bytes, and moves larger values.
 		t.Run(fmt.Sprintf("values of %d bytes", valueBytes), func(t *testing.T) {
 			f := newFullCluster(t, valueBytes)
 			f.measurePeaks([]memoryStep{
