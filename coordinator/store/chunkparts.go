@@ -8,7 +8,7 @@ import (
 
 // One revision can delete most of the state, and its chunk of the history contains all deleted keys and values. A copy of them
 // would double the node's memory. A chunk that is too large to compress is therefore a list of parts, and takes over the strings
-// of the large records that it replaces. Snapshots, hashes and quotas see the concatenation of the parts.
+// of the records that it replaces. Snapshots, hashes and quotas see the concatenation of the parts.
 //
 // A chunk never shares a string with a current record. A restored store could not share it, and would need more memory than the
 // store that wrote the snapshot.

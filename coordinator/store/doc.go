@@ -52,7 +52,7 @@
 //     it becomes a history row, keyed by its first revision. A revision never
 //     spans two chunks. buntdb holds the chunk compressed; snapshots, hashes and
 //     quotas see its plain bytes. A large chunk is not compressed, and takes over
-//     the keys and values of large deleted records without copying them.
+//     the keys and values of deleted records, once they are outside of blocks.
 //  4. Closing a chunk, AutoCompact and Compact advance the compacted revision.
 //     Chunks below that revision are dropped a few at a time, and a chunk with a
 //     large revision is dropped in parts.

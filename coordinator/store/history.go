@@ -93,7 +93,7 @@ func (h *history) openChunkFull() bool {
 // append adds an event to the open chunk, and returns the number of bytes added.
 func (h *history) append(first bool, e *Event) int {
 	size, movable := h.openBytes(), len(e.Record.Key)+len(e.Prev.Value)
-	if size+movable <= maxCompressedChunkBytes {
+	if !h.needsParts(movable) {
 		h.openChunk = appendEvent(growSlice(h.openChunk, maxEventOverhead+movable+len(e.Record.Value)), nil, first, e)
 	} else {
 		h.appendToParts(first, e)
@@ -103,15 +103,14 @@ func (h *history) append(first bool, e *Event) int {
 	return h.openBytes() - size
 }
 
-// appendToParts adds an event to an open chunk that is too large to compress. The chunk takes over the strings of a large row. It
-// copies a small row, which would pin its block.
+// needsParts reports whether the open chunk is too large to compress once it has so many more bytes.
+func (h *history) needsParts(bytes int) bool { return h.openBytes()+bytes > maxCompressedChunkBytes }
+
+// appendToParts adds an event to an open chunk that is too large to compress. The chunk takes over the strings of a large row, and
+// of a deleted row, which [Tx.Delete] has detached. It copies the old value of a small row, which would pin its block.
 func (h *history) appendToParts(first bool, e *Event) {
-	copied, movable := maxEventOverhead+len(e.Record.Key)+len(e.Record.Value), len(e.Prev.Value)
-	if e.Deleted {
-		movable += len(e.Record.Key)
-	}
-	moveTo := &h.openParts
-	if !h.rows.table.layout.isLarge(movable) {
+	copied, moveTo := maxEventOverhead+len(e.Record.Key)+len(e.Record.Value), &h.openParts
+	if !e.Deleted && !h.rows.table.layout.isLarge(len(e.Prev.Value)) {
 		moveTo = nil
 		copied += len(e.Prev.Value)
 	}

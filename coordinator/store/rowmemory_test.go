@@ -89,6 +89,15 @@ func TestCostOfRowsFallsInSmallStepsAfterMassDelete(t *testing.T) {
 	cost.AtMost(t, "bytes that remain for each former key", (cost.LiveBytes()-before)/memoryTestRows, 30)
 }
 
+func TestCostOfLargeDeleteWithOpenSnapshotIncludesNoSecondCopy(t *testing.T) {
+	s := newRandomStore(t)
+	snapshot := s.Snapshot()
+	defer snapshot.Close()
+	before := cost.LiveBytes()
+	deleteWhere(s, func(int) bool { return true })
+	cost.AtMost(t, "bytes of the event, the parts and the preimage of a key", (cost.LiveBytes()-before)/memoryTestRows, 560)
+}
+
 func TestCostOfRowsLevelsOffUnderChurn(t *testing.T) {
 	const keys = 5000
 	s, _ := newFilledStore(t, 0)

@@ -184,12 +184,12 @@ func (r *rows) account(key string, more, bytes int) {
 func (r *rows) write(old row, data []byte, keyBytes int) row {
 	if old.exists() {
 		r.account(old.key(), 0, len(data)-keyBytes-old.valueBytes())
-		r.savePreimage(old.key(), old.value(), true)
+		r.saveRowPreimage(old, true)
 		return r.table.replace(old, data)
 	}
 	x := r.table.add(data, keyBytes)
 	r.account(x.key(), 1, len(data)+rowOverhead)
-	r.savePreimage(x.key(), "", false)
+	r.saveRowPreimage(x, false)
 	return x
 }
 
@@ -198,7 +198,7 @@ func (r *rows) writeLazy(x row, key []byte, valueBytes int) {
 	if !x.exists() {
 		x = r.table.add(key, len(key))
 		r.account(x.key(), 1, len(key)+valueBytes+rowOverhead)
-		r.savePreimage(x.key(), "", false)
+		r.saveRowPreimage(x, false)
 	} else {
 		r.account(x.key(), 0, valueBytes-x.valueBytes())
 	}
@@ -211,7 +211,7 @@ func (r *rows) writeLazy(x row, key []byte, valueBytes int) {
 // remove deletes an existing row.
 func (r *rows) remove(x row) {
 	r.account(x.key(), -1, -len(x.key())-x.valueBytes()-rowOverhead)
-	r.savePreimage(x.key(), x.value(), true)
+	r.saveRowPreimage(x, true)
 	r.table.remove(x.slot)
 }
 

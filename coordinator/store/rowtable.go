@@ -1,5 +1,7 @@
 package store
 
+import "strings"
+
 // rowLayout sizes the structures of a rowTable. No output of the store depends on the layout.
 type rowLayout struct {
 	blockBytes       int    // capacity of a block; below 64 KiB
@@ -11,8 +13,8 @@ type rowLayout struct {
 	hashMask         uint32 // the bits of a key's hash that are used
 }
 
-// defaultRowLayout returns the layout of New and Restore. A block and a full leaf each fill a size class of Go's allocator. The
-// history copies the small rows that a transaction deletes, so MaxDeleted times maxSmallRowBytes must be affordable.
+// defaultRowLayout returns the layout of New and Restore. A block and a full leaf each fill a size class of Go's allocator. A large
+// delete copies the small rows out of their blocks, so MaxDeleted times maxSmallRowBytes must be affordable.
 func defaultRowLayout() rowLayout {
 	return rowLayout{
 		blockBytes: 16 << 10, maxSmallRowBytes: 384, maxSparseBlocks: 8,
@@ -108,6 +110,14 @@ func (t *rowTable) findBytes(table, subtable byte, name []byte) row {
 		}
 	}
 	return row{}
+}
+
+// detach returns a view of a row whose strings pin no block.
+func (t *rowTable) detach(x row) row {
+	if !t.layout.isLarge(len(x.text)) {
+		x.text = strings.Clone(x.text)
+	}
+	return x
 }
 
 // add stores a new row. The first keyBytes of data are the key, and the rest is the value.

@@ -199,23 +199,37 @@ func (r *rows) currentValue(key, value string) string {
 	return r.Newest(Table(key[1]), key[2:], value)
 }
 
-// savePreimage saves a row's old value in every open snapshot that has not reached the row yet. It copies the strings that could
-// pin a block, so that Held covers what the snapshot keeps in memory.
+// savePreimage saves a row's old value in every open snapshot that has not reached the row yet. The strings must pin no block, so
+// that Held covers what the snapshot keeps in memory.
 func (r *rows) savePreimage(key, was string, had bool) {
 	for _, w := range r.snapshots {
 		if w.needsPreimage(key) {
 			image := preimage{value: was, existed: had}
-			if !r.table.layout.isLarge(len(was)) {
-				image.value = strings.Clone(was)
-			}
 			if tail := r.tailOf(key); had && tail != nil {
 				image.tail = tail
 				w.preimageBytes += int64(tail.bytes)
 			}
-			w.preimages.Set(strings.Clone(key), image)
+			w.preimages.Set(key, image)
 			w.preimageBytes += int64(len(key) + len(was) + rowOverhead)
 		}
 	}
+}
+
+// saveRowPreimage is savePreimage for a row of the table that is about to change or, unless it existed, has just been added.
+func (r *rows) saveRowPreimage(x row, existed bool) {
+	switch {
+	case !r.isPreimageNeeded(x.key()):
+	case existed:
+		x = r.table.detach(x)
+		r.savePreimage(x.key(), x.value(), true)
+	default:
+		r.savePreimage(strings.Clone(x.key()), "", false)
+	}
+}
+
+// isPreimageNeeded reports whether any open snapshot needs the old value of a row.
+func (r *rows) isPreimageNeeded(key string) bool {
+	return slices.ContainsFunc(r.snapshots, func(w *snapshotProgress) bool { return w.needsPreimage(key) })
 }
 
 // needsPreimage reports whether the snapshot has neither written the row nor saved its old value.

@@ -130,6 +130,11 @@ func (t *Tx) Delete(space Space, key string) (prev Record) {
 	if !x.exists() {
 		return Record{}
 	}
+	if s.history.needsParts(len(x.text)) {
+		// The event, the history and the snapshots share one copy, so that a large delete frees blocks as fast as it copies rows.
+		x = s.table.detach(x)
+		s.savePreimage(x.key(), x.value(), true)
+	}
 	prev = mustRecord(x.key()[2:], x.value())
 	s.remove(x)
 	first := t.allocateRevision()
@@ -208,10 +213,7 @@ func (t *Tx) SavePreimage(table Table, key []byte, encode func() []byte) {
 		return
 	}
 	k := rowKey(table, key)
-	if !slices.ContainsFunc(s.snapshots, func(w *snapshotProgress) bool { return w.needsPreimage(k) }) {
-		return
-	}
-	if s.machineRow(table, key).exists() {
+	if s.isPreimageNeeded(k) && s.machineRow(table, key).exists() {
 		s.savePreimage(k, string(encode()), true)
 	}
 }

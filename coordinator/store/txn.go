@@ -312,8 +312,9 @@ func (t *Tx) deleteKeys(space Space, key, end string) int {
 		return true
 	})
 	t.events = growSlice(t.events, len(keys))
-	for _, k := range keys {
+	for i, k := range keys {
 		t.Delete(space, k)
+		keys[i] = "" // unpins the block
 	}
 	return len(keys)
 }
