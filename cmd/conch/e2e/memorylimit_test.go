@@ -342,8 +342,12 @@ func (f *fullCluster) restart() {
 
 func (f *fullCluster) compactAndWrite() {
 	f.fillUp() // the restart has freed some memory
-	for i := 0; i*10_000 < f.keys["rest/"]; i++ {
-		f.conch("kv", "del", fmt.Sprintf("rest/%04d", i), "--prefix")
+	keysPerDelete, prefix := 10_000, "rest/%04d"
+	if keysPerDelete*f.valueBytes > 60<<20 { // more than one transaction may delete
+		keysPerDelete, prefix = 100, "rest/%06d"
+	}
+	for i := 0; i*keysPerDelete < f.keys["rest/"]; i++ {
+		f.conch("kv", "del", fmt.Sprintf(prefix, i), "--prefix")
 	}
 	f.conch("kv", "compact")
 	waitForSuccess(f.t, "writes to resume", func() error { return f.write("new/", 100_000, 20<<20) })
