@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/internal/testing/cost"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
@@ -98,6 +99,7 @@ func (s *scriptRunner) runStep(d *datadriven.TestData) string {
 		if err := fresh.Restore(bytes.NewReader(snapshotOf(s.m)), index, term); err != nil {
 			s.t.Fatal(err)
 		}
+		cost.NoSharedStrings(s.t, fresh, fresh.Store())
 		s.m = fresh
 		return fmt.Sprintf("entry %d, cluster time %d ms, revision %d, token %d\n",
 			index, s.m.Now()/sessions.Millisecond, s.m.Store().Revision(), s.m.Token())
