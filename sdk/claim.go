@@ -327,24 +327,6 @@ func (cl *claim) newRetryCallLocked() *call {
 	return cl.call
 }
 
-// handleGrantCheckLocked handles the response to a request from verifyGrantsLocked. The grant ends unless the cell confirms it.
-func (cl *claim) handleGrantCheckLocked(err error) {
-	if err == nil || cl.grant.err != nil {
-		return
-	}
-	switch g, code := cl.grant, codeOf(err); {
-	case code == CodeSequenceTooOld:
-		g.endAfterReconnectLocked(cl.op, nil) // The cell has forgotten why the grant ended.
-	case endsClaim(code):
-		g.endWithServerErrorLocked(err.(*Error))
-	default:
-		// An unconfirmed grant is unsafe to use. The cell may still have the grant, so release it to avoid blocking other
-		// clients.
-		g.endLocked(err)
-		cl.session.enqueueCleanupLocked("release", cl, g.releaseRequest, nil)
-	}
-}
-
 // claimTable holds the claims of one session.
 type claimTable struct {
 	session        *Session
@@ -441,16 +423,5 @@ func (cs *claimTable) resendLocked() {
 			continue
 		}
 		cl.resendLocked()
-	}
-}
-
-// verifyGrantsLocked resends each granted claim to check that it is still held. It is the fallback if the cell cannot list the
-// session's claims, for example because the list is too large.
-func (cs *claimTable) verifyGrantsLocked() {
-	for _, cl := range cs.sortedLocked() {
-		if cl.grant != nil {
-			cs.session.table.calls.enqueueLocked(&call{op: cl.op, name: cl.name(), policy: connScoped, owner: cs.session,
-				req: &api.Request{Op: cl.req.Op}, onFinish: func(_ *api.Response, err error) { cl.handleGrantCheckLocked(err) }})
-		}
 	}
 }
