@@ -98,6 +98,7 @@ type Tuning struct {
 	// SnapshotEntries is the maximum number of entries applied between two snapshots. Default 1,000,000.
 	SnapshotEntries uint64
 	// SnapshotSlices is how many snapshot chunks of about 64 KiB are written in one turn, while requests wait. Default 1.
+	// A snapshot that pins much memory writes up to SnapshotSync bytes instead.
 	SnapshotSlices int
 	// SnapshotPause is the delay between two chunks of a snapshot. Without a delay, a large snapshot uses a CPU core for
 	// seconds. The delay shrinks while many entries arrive, down to zero when the next snapshot is due. Default 5 ms; a negative

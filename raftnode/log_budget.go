@@ -37,6 +37,20 @@ type meteredMachine interface {
 	SnapshotBytes() int64
 }
 
+// A snapshot in progress keeps the old values of the rows that change. A tiny entry can change many rows, for example while a large
+// session ends, so the size of the log does not limit that memory. Beyond freePinnedBytes, a snapshot therefore writes
+// snapshotBytesPerPinnedByte for each byte that it keeps.
+const (
+	freePinnedBytes            = maxExtraLogBytes / 2
+	snapshotBytesPerPinnedByte = 16
+)
+
+// isOutrun reports whether the state changes too fast for the snapshot's normal pace.
+func (w *snapshotWriter) isOutrun() bool {
+	source, ok := w.source.(interface{ Held() int64 })
+	return ok && w.bytes < snapshotBytesPerPinnedByte*(source.Held()-freePinnedBytes)
+}
+
 // appliedRequests returns the machine's count of requests, or 0 if the machine does not count them.
 func (s *snapshotStore) appliedRequests() uint64 {
 	if m, ok := s.cfg.Machine.(meteredMachine); ok {

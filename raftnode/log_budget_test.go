@@ -134,3 +134,28 @@ func TestEntriesBeforeSnapshotAreFreedOnlyIfSnapshotIsIntact(t *testing.T) {
 		}
 	}
 }
+
+// pinningSource is a snapshot that keeps old rows in memory.
+type pinningSource struct {
+	zeroSource
+	pinned int64
+}
+
+func (s *pinningSource) Held() int64 { return s.pinned }
+
+func TestSnapshotSpeedsUpWithPinnedMemory(t *testing.T) {
+	for pinned, wantBytes := range map[int64]int64{freePinnedBytes: 64 << 10, freePinnedBytes + 32<<10: 512 << 10, 1 << 30: 1 << 20} {
+		s := &newSimCluster(t, 65, 1, Tuning{}).waitForLeader().replica.snapshots
+		if err := s.begin(0); err != nil {
+			t.Fatal(err)
+		}
+		s.writer.source.Close()
+		s.writer.source = &pinningSource{zeroSource{8 << 20}, pinned}
+		if err := s.write(0, s.writer); err != nil {
+			t.Fatal(err)
+		}
+		if s.writer.bytes != wantBytes {
+			t.Errorf("with %d pinned bytes, one turn wrote %d bytes, want %d", pinned, s.writer.bytes, wantBytes)
+		}
+	}
+}

@@ -213,7 +213,7 @@ func (s *snapshotStore) begin(now time.Duration) error {
 // SnapshotSync bytes.
 func (s *snapshotStore) write(now time.Duration, w *snapshotWriter) error {
 	w.nextChunkAt = now + max(0, s.chunkDelay())
-	for range s.cfg.Tuning.SnapshotSlices {
+	for n := 0; n < s.cfg.Tuning.SnapshotSlices || w.isOutrun(); n++ {
 		chunk, done := w.source.Next(s.chunkBuf)
 		if _, err := w.file.Write(chunk); err != nil {
 			return fmt.Errorf("cannot write a snapshot: %w", err)
