@@ -11,7 +11,7 @@ const (
 	// ConnectionBytes is the memory of a client connection: its buffers and goroutines.
 	ConnectionBytes = 48 << 10
 	// ReleasedRecordBytes is the memory of the record of a free lock or election, which stays until its last change is compacted.
-	ReleasedRecordBytes = 320
+	ReleasedRecordBytes = 128
 )
 
 const (

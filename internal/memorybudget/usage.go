@@ -83,6 +83,8 @@ const (
 	maxResponseBytes = 512 << 20
 	// minSpareBytes fits into the margin between the budget and the limit of the cgroup.
 	minSpareBytes = 8 << 20
+	// streamReserveBytes exceeds the largest message of a stream.
+	streamReserveBytes = 4 << 20
 )
 
 // MaxResponseBytes returns how much memory all responses that clients have not read yet may use.
@@ -101,6 +103,12 @@ func (u Usage) Spare() int {
 	}
 	free := u.Limit - min(u.Limit, u.Needed)
 	return int(min(max(free/4*3, minSpareBytes), math.MaxInt32))
+}
+
+// SpareForStream is like [Usage.Spare] for a response that is collected from a stream. Half of the result is for the collected parts,
+// and half for their encoded copy. The parts count as unread responses, and must leave space for the stream's next message.
+func (u Usage) SpareForStream() int {
+	return min(u.Spare(), 2*int(u.MaxResponseBytes()-streamReserveBytes))
 }
 
 // SurelySpare returns the part of [Usage.Spare] that is still free if the measurement has missed a burst of writes.
