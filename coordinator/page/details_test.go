@@ -121,3 +121,18 @@ func TestOverviewListsRecentlyReleasedLocks(t *testing.T) {
 		t.Errorf("a reader restricted to a/ sees the recent locks %q, want only a/first", got)
 	}
 }
+
+func TestLockListFitsIntoSpareMemoryAndReportsOmittedLocks(t *testing.T) {
+	for entries, want := range map[int][]string{1: {"a", "contended"}, 3: {"a", "b", "contended"}} {
+		s := newPageHarness(t)
+		s.cfg.SpareMemory = func() int { return entries * indexedEntryBytes }
+		s.applyOps(acquireOp(1, 1, "a"), acquireOp(1, 2, "b"), acquireOp(1, 3, "contended"), acquireOp(2, 1, "contended"))
+		p := s.nextFrame(Request{View: "locks"})
+		if got := slices.Sorted(slices.Values(p.tables["locks"].keys)); !slices.Equal(got, want) {
+			t.Errorf("with memory for %d locks, the view lists %q, want %q", entries, got, want)
+		}
+		if omitted := p.objects["cell"].(cellSummary).LocksOmitted; omitted != (entries < 3) {
+			t.Errorf("with memory for %d of 3 locks, LocksOmitted = %t, want %t", entries, omitted, !omitted)
+		}
+	}
+}

@@ -94,6 +94,8 @@ type sortedIndex struct {
 	limit   int
 	entries map[string]*Entry
 	lists   map[Key]*List
+
+	overflowed bool // an object was ignored because of the limit
 }
 
 // newSortedIndex returns an index of limit objects. Beyond the limit, it accepts only objects with waiters, up to maxIndexedEntries.
@@ -162,6 +164,7 @@ func (r *sortedIndex) UpdateSortKey(e Entry, text func() string) { r.put(e, text
 func (r *sortedIndex) put(e Entry, text func() string, changed bool) {
 	old := r.entries[e.Name]
 	if old == nil && r.Full() && (e.Waiting == 0 || r.Len() >= maxIndexedEntries) {
+		r.overflowed = true
 		return
 	}
 	next := old

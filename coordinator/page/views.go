@@ -40,6 +40,7 @@ type cellSummary struct {
 	Loading           bool     `json:"reading,omitempty"` // the lists are not complete yet
 	CompactedRevision jsonID   `json:"kept,omitempty"`    // start of the retained history; set only in the cluster view
 	Restricted        bool     `json:"part,omitempty"`    // only the objects that the viewer may see are shown
+	LocksOmitted      bool     `json:"omitted,omitempty"` // the lists lack some locks without waiters
 }
 
 // Kinds of objects, in the order of the catalog's collections.
@@ -177,6 +178,7 @@ func summarizeCell(c *catalog, s *api.StatusResponse, t *tab, lists map[listRef]
 		AuthMode:       strings.ToLower(strings.TrimPrefix(s.GetRights().String(), "RIGHTS_")),
 		ExposedAddress: s.GetExposed(),
 		SessionsHidden: t.sessionsHidden,
+		LocksOmitted:   c.locks.overflowed,
 	}
 	for _, n := range s.GetNodes() {
 		if n.GetName() == s.GetNode() {

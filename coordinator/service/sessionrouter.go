@@ -126,8 +126,10 @@ func (a *sessionRouter) attachSession(c *Call, q *api.AttachSessionRequest) {
 			claim := encodeLockClaim(d, r.Revision)
 			size += claim.SizeVT()
 			if size > MaxResponseBytes { // The whole list may need more memory than the locks themselves.
-				a.reject(c, refusal.New(api.Code_LIMIT_REACHED,
-					"session %d is attached, but the list of its locks exceeds %d bytes: resend the request of each lock", id, MaxResponseBytes))
+				e := refusal.New(api.Code_LIMIT_REACHED,
+					"session %d is attached, but the list of its locks exceeds %d bytes: resend the request of each lock", id, MaxResponseBytes)
+				e.Definite = false // The request has taken effect.
+				a.reject(c, e)
 				return
 			}
 			r.Claims = append(r.Claims, claim)

@@ -21,6 +21,7 @@ func TestParkedLocksFitIntoMemoryOfFullNodes(t *testing.T) {
 		t.Skip("/proc is needed to read the memory of a process: run the test on Linux")
 	}
 	f := &clusterFullOfLocks{fullCluster: newFullCluster(t, 0)}
+	f.ctx = timeoutContext(t, 15*time.Minute)
 	var err error
 	f.session, err = f.client.NewSession(f.ctx, sdk.WithTTL(time.Hour))
 	must(t, err)

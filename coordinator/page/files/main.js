@@ -115,7 +115,9 @@ function draw() {
   const v = view(), c = picture.cell;
   document.title = `${text(current.name) || names[current.view]} · ${c?.cluster || 'conch'}${cell && ` ${text(cell)}`}`;
   render(html`${header(v, connection, leave)}${banner({ picture, connection, since, now: now() })}
-    <main tabindex="-1" class=${connection.state === 'live' ? '' : 'old'}>${c?.exposed && current.view !== 'cluster' ? unguarded(v) : nothing}${body()}</main>
+    <main tabindex="-1" class=${connection.state === 'live' ? '' : 'old'}>${c?.exposed && current.view !== 'cluster' ? unguarded(v) : nothing}${c?.omitted
+      ? html`<p class="warning"><span><b class="amber">There are too many locks to list.</b> Lists and searches omit some locks without waiters. Use <code>conch locks ls</code> to see all locks.</span></p>`
+      : nothing}${body()}</main>
     <footer><span>Conch</span><span>Times in ${zone}</span>${c?.part ? html`<span>Filtered by your permissions</span>` : nothing}${keys()}</footer>${dialog.view(v)}`, document.body);
   back();
   if (fresh) settle(v);

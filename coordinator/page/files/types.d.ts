@@ -6,7 +6,7 @@ export type Time = number;
 export type Labels = Record<string, string>;
 
 export interface Cell {
-  cluster: string; rights: string; exposed?: string; blind?: boolean;
+  cluster: string; rights: string; exposed?: string; blind?: boolean; omitted?: boolean;
   cell: string; who?: string; node: string; endpoint: string; others: string[] | null; state: string; leader: string; since?: Time;
   voters: number; up: number; locks: number; elections: number; sessions: number; bytes: number; quota: number; reading?: boolean; part?: boolean; kept?: string;
 }
