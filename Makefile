@@ -165,7 +165,7 @@ pin-sdk: ## make sdk/gocron require the SDK of the current commit
 
 BENCH := -quick
 
-bench: ## compare Conch with other systems; BENCH= runs every benchmark, about an hour
+bench: ## compare Conch with other systems; BENCH= runs every benchmark, over an hour
 	cd bench && go run . $(BENCH)
 
 microbench: ## run the Go benchmarks of all packages

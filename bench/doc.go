@@ -1,7 +1,7 @@
 // Command bench compares Conch with etcd, ZooKeeper and Redis on one machine:
 //
 //	go run .                  # everything, about an hour
-//	go run . -report          # the figures of docs/performance.md, about 40 minutes
+//	go run . -report          # the figures of docs/performance.md, over an hour
 //	go run . -quick           # one short round, a few minutes
 //	go run . -systems conch,etcd -work cycles,handover
 //	go run . -systems conch-etcd,etcd   # etcd's client against Conch and against etcd

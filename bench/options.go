@@ -69,7 +69,7 @@ func parseOptions(args []string) (options, error) {
 	work := f.String("work", strings.Join(workloadKinds, ","), "workloads, `NAMES` with commas between")
 	nodes := f.Int("nodes", system.DefaultNodes, "nodes per cluster, 1 or 3; with 1, failover, reconnect, scale and crowd are skipped")
 	quick := f.Bool("quick", false, "one round of 1s each with a tenth of the sessions, where no other flag says otherwise")
-	f.BoolVar(&o.report, "report", false, "measure every figure of docs/performance.md, in about 40 minutes")
+	f.BoolVar(&o.report, "report", false, "measure every figure of docs/performance.md, in over an hour")
 	f.IntVar(&o.rounds, "rounds", 0, "number of rounds, each with fresh servers (default 3, or 10 with two builds)")
 	f.IntVar(&o.windows, "windows", 0, "number of windows of each steady-load workload in each round (default 1, or 6 with two builds)")
 	f.DurationVar(&o.maxWarmUp, "run-in", 40*time.Second, "maximum warm-up time of fresh servers")

@@ -14,7 +14,7 @@ var reportStages = []string{
 	"-systems conch,etcd -work failover,crash -quick -run-in 500ms",
 	"-systems conch -work reconnect",
 	"-systems conch -work idle",
-	"-systems conch,etcd -work memory",
+	"-systems conch,etcd -work memory -nodes 1",
 	"-systems conch -work scale -time 1s",
 	"-systems conch -work crowd -quick -held 200000",
 }
