@@ -146,6 +146,9 @@ func replicateLargeWritesWithRelease(t *testing.T, r released.Release) {
 	t.Parallel()
 	s.Nodes()[2].Binary = old
 	s.startNodes(s.Nodes()...)
+	for _, n := range s.Nodes() { // A mixed cluster raises its feature level after its start, and rejects large values until then.
+		awaitCellLevel(t, n, "default", int(r.Level), "")
+	}
 	for _, leader := range []string{"n1", "n3"} {
 		s.retryUntilAccepted("leader transfer %s", leader)
 		for site := range s.Nodes() {
