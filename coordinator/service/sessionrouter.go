@@ -118,30 +118,44 @@ func (a *sessionRouter) attachSession(c *Call, q *api.AttachSessionRequest) {
 			a.reject(c, e)
 			return
 		}
-		r := &api.AttachSessionResponse{
-			Session: uint64(id), TtlMs: uint64(s.TTL / sessions.Millisecond), Revision: m.Store().Revision(),
-		}
-		size := 0
-		for d := range m.ClaimsOf(id) {
-			claim := encodeLockClaim(d, r.Revision)
-			size += claim.SizeVT()
-			if size > MaxResponseBytes { // The whole list may need more memory than the locks themselves.
-				e := refusal.New(api.Code_LIMIT_REACHED,
-					"session %d is attached, but the list of its locks exceeds %d bytes: resend the request of each lock", id, MaxResponseBytes)
-				e.Definite = false // The request has taken effect.
-				a.reject(c, e)
-				return
-			}
-			r.Claims = append(r.Claims, claim)
-		}
-		for _, d := range m.Candidacies(id) {
-			r.Candidacies = append(r.Candidacies, encodeCandidacy(d, r.Revision))
-		}
-		for _, e := range m.Ended(id) {
-			r.Ended = append(r.Ended, encodeEvent(a.machine(), &e).GetClaim())
-		}
-		a.reply(c, &api.Response{Result: &api.Response_AttachSession{AttachSession: r}})
+		a.replyWithClaims(c, s)
 	})
+}
+
+// maxClaimListBytes leaves space in a response for its ID and its framing.
+const maxClaimListBytes = MaxResponseBytes - 32
+
+// replyWithClaims responds to the attach of a session. If the list of claims is too large, the client must check each claim, which
+// can take minutes. The claims that have ended therefore follow the error as events, so that their holders stop at once.
+func (a *sessionRouter) replyWithClaims(c *Call, s *sessions.Session) {
+	m := a.machine()
+	r := &api.AttachSessionResponse{Session: uint64(s.ID), TtlMs: uint64(s.TTL / sessions.Millisecond), Revision: m.Store().Revision()}
+	size := 0
+	for d := range m.ClaimsOf(s.ID) {
+		claim := encodeLockClaim(d, r.Revision)
+		r.Claims = append(r.Claims, claim)
+		size += claim.SizeVT()
+		if size > maxClaimListBytes { // The whole list may need more memory than the locks themselves.
+			break
+		}
+	}
+	for _, d := range m.Candidacies(s.ID) {
+		r.Candidacies = append(r.Candidacies, encodeCandidacy(d, r.Revision))
+	}
+	for _, e := range m.Ended(s.ID) {
+		r.Ended = append(r.Ended, encodeEvent(m, &e).GetClaim())
+	}
+	if r.SizeVT() <= maxClaimListBytes {
+		a.reply(c, &api.Response{Result: &api.Response_AttachSession{AttachSession: r}})
+		return
+	}
+	e := refusal.New(api.Code_LIMIT_REACHED,
+		"session %d is attached, but the list of its locks exceeds %d MiB: resend the request of each lock", s.ID, MaxResponseBytes>>20)
+	e.Definite = false // The request has taken effect.
+	a.reject(c, e)
+	for _, ended := range r.Ended { // Clients ignore the events that precede the response.
+		a.pushToStream(c.Stream, &api.Response{Result: &api.Response_Claim{Claim: ended}})
+	}
 }
 
 // keepAlive forwards keep-alives to the cell. A stream later receives an Alive or SessionEnded event. A unary call waits until
