@@ -45,9 +45,12 @@ func (r *Reading) Add(ctx context.Context, bytes int) {
 	r.reservation.Add(bytes, func() string { return r.tenant(ctx) })
 }
 
-// SpareMemory returns how many bytes the node could spend on a response that is collected from a stream, and must be held in
-// memory whole.
-func (r *Reading) SpareMemory() int { return r.reservation.Budget.Memory().SpareForStream() }
+// SpareMemory returns how many bytes the node could spend on a response that must be held in memory whole.
+func (r *Reading) SpareMemory() int { return r.reservation.Budget.Memory().Spare() }
+
+// MaxBufferedBytes returns how many bytes the reader of a [LocalStream] may count with Add, and still leave space for the stream's
+// next message.
+func (r *Reading) MaxBufferedBytes() int { return r.reservation.Budget.Memory().MaxBufferedBytes() }
 
 // MayGrowTo reports whether the node has the memory for a response that must be held in memory whole, and that has grown to size bytes.
 // Otherwise it returns the limit in bytes. It may wait a second for a garbage collection.

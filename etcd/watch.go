@@ -99,6 +99,7 @@ func (s *watchStream) serve(ctx context.Context) error {
 			}
 			if s.reservedBytes > 0 { // a large revision is being buffered
 				s.sequencer.LimitMemory(s.reservation.SpareMemory())
+				s.sequencer.LimitBuffer(s.reservation.MaxBufferedBytes())
 			}
 			if err := s.executeStep(ctx, s.sequencer.Hear(updates, s.local.NodeStatus().Revision)); err != nil {
 				return err

@@ -52,20 +52,29 @@ type Stream struct {
 	pendingFlush    []*watch
 	bufferedBytes   int
 	memoryLimit     int // in bytes; see LimitMemory
+	bufferLimit     int // in bytes; see LimitBuffer
 }
 
 // New returns a stream without watches.
 func New() *Stream {
-	return &Stream{byID: map[int64]*watch{}, byNumber: map[uint64]*watch{}, endedIDs: map[int64]bool{}, memoryLimit: math.MaxInt}
+	return &Stream{
+		byID: map[int64]*watch{}, byNumber: map[uint64]*watch{}, endedIDs: map[int64]bool{},
+		memoryLimit: math.MaxInt, bufferLimit: math.MaxInt,
+	}
 }
 
 // LimitMemory sets how many bytes the events of an unfragmented revision may take, together with their encoded copy.
 func (s *Stream) LimitMemory(bytes int) { s.memoryLimit = bytes }
 
+// LimitBuffer sets how many encoded bytes of incomplete revisions all watches of the stream may buffer together.
+func (s *Stream) LimitBuffer(bytes int) { s.bufferLimit = bytes }
+
 // revisionLimit returns how many encoded bytes of an incomplete revision a watch may buffer.
 func (s *Stream) revisionLimit(w *watch) int {
 	const decodedEventBytes = 256 // the memory of an event without its keys and values
-	return min(maxRevisionBytes, max(maxResponseBytes, (s.memoryLimit-len(w.unsentEvents)*decodedEventBytes)/2))
+	fitsMemory := (s.memoryLimit - len(w.unsentEvents)*decodedEventBytes) / 2
+	fitsBuffer := s.bufferLimit - (s.bufferedBytes - w.bufferedBytes)
+	return max(maxResponseBytes, min(maxRevisionBytes, fitsMemory, fitsBuffer))
 }
 
 // watch is one watch of a stream.

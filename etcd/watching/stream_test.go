@@ -100,3 +100,22 @@ func TestUnfragmentedWatchEndsIfRevisionDoesNotFitIntoMemory(t *testing.T) {
 		}
 	}
 }
+
+func TestBufferLimitCountsEncodedBytesOfAllWatches(t *testing.T) {
+	events := slices.Repeat([]*mvccpb.Event{{Kv: &mvccpb.KeyValue{ModRevision: 2}}}, 65_536)
+	for _, c := range []struct{ watches, revisionMiB, wantEnded int }{{1, 24, 0}, {1, 29, 1}, {2, 14, 0}, {2, 20, 1}} {
+		s := New()
+		s.LimitMemory(112 << 20)
+		s.LimitBuffer(28 << 20)
+		ended := 0
+		for range c.watches {
+			create := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{}}}
+			id := s.Ask(create, 1).Start.Number
+			part := Heard{Watch: id, Events: events, Bytes: c.revisionMiB << 20, Revision: 1}
+			ended += len(s.Hear([]Heard{{Watch: id, Started: true}, part}, 2).Stop)
+		}
+		if ended != c.wantEnded {
+			t.Errorf("%d of %d watches ended for a revision of %d MiB, want %d", ended, c.watches, c.revisionMiB, c.wantEnded)
+		}
+	}
+}

@@ -105,11 +105,9 @@ func (u Usage) Spare() int {
 	return int(min(max(free/4*3, minSpareBytes), math.MaxInt32))
 }
 
-// SpareForStream is like [Usage.Spare] for a response that is collected from a stream. Half of the result is for the collected parts,
-// and half for their encoded copy. The parts count as unread responses, and must leave space for the stream's next message.
-func (u Usage) SpareForStream() int {
-	return min(u.Spare(), 2*int(u.MaxResponseBytes()-streamReserveBytes))
-}
+// MaxBufferedBytes returns how many bytes of a stream's messages may be collected into whole responses. The collected messages count
+// as unread responses, and must leave space for the stream's next message.
+func (u Usage) MaxBufferedBytes() int { return int(u.MaxResponseBytes() - streamReserveBytes) }
 
 // SurelySpare returns the part of [Usage.Spare] that is still free if the measurement has missed a burst of writes.
 func (u Usage) SurelySpare() int { return u.Spare() / 4 }

@@ -57,7 +57,7 @@ func TestSpareIsThreeQuartersOfFreeMemoryAndAtLeast8MiB(t *testing.T) {
 
 func TestCollectedResponseLeavesSpaceForNextMessage(t *testing.T) {
 	u := Usage{Needed: 20 << 20, Limit: 230 << 20}
-	if parts := int64(u.SpareForStream() / 2); parts+3<<20 > u.MaxResponseBytes() {
+	if parts := int64(u.MaxBufferedBytes()); parts+3<<20 > u.MaxResponseBytes() {
 		t.Errorf("the collected parts may take %d of %d bytes, want space for a message of 3 MiB", parts, u.MaxResponseBytes())
 	}
 }
