@@ -28,7 +28,6 @@ import (
 // recordingConch is a script that replaces conch, and records its arguments and input. The script prints only the handle
 // of conch locks acquire.
 const recordingConch = `#!/bin/bash
-trap '' TERM # an example may end it before it has written
 IFS= read -r -d '' input
 printf '%s\0' "$input" "$@" > "$RECORDED/$$"
 [[ "$1 $2" != "locks acquire" ]] || echo "$HANDLE 91"
@@ -42,6 +41,7 @@ const exampleHandle = "lock1_AAAAAAAAAAAAAAAAAAAAAAEBZGVmYXVsdABkZXBsb3l_1czk"
 const shellPrelude = `fpath=(- .)
 shopt -s expand_aliases
 cat() { [[ $1 == reboot.handle ]] && echo "$HANDLE"; }
+kill() { :; } # A killed conch would leave an incomplete record.
 alias sleep='break; :'
 `
 
