@@ -10,12 +10,11 @@ package tier
 
 import (
 	"cmp"
-	"flag"
 	"fmt"
 	"os"
-	"regexp"
-	"strings"
 	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
 // Tier is a set of tests with a time budget.
@@ -70,14 +69,8 @@ func Includes(t Tier) bool {
 // expensive. A top-level test also runs if the -run flag spells out its whole name.
 func Require(tb testing.TB, t Tier, reason string) {
 	tb.Helper()
-	if Includes(t) || isNamed(tb.Name(), flag.Lookup("test.run").Value.String()) {
+	if Includes(t) || testenv.IsNamed(tb) {
 		return
 	}
 	tb.Skip(t.SkipPrefix() + reason)
-}
-
-// isNamed reports whether a -run pattern contains the name of a top-level test as a whole word. Subtests do
-// not count, so that the rerun of a failed test does not add subtests of a longer tier.
-func isNamed(test, pattern string) bool {
-	return !strings.Contains(test, "/") && regexp.MustCompile(`\b`+regexp.QuoteMeta(test)+`\b`).MatchString(pattern)
 }

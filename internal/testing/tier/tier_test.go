@@ -48,18 +48,3 @@ func TestMisspelledTierFailsTheRun(t *testing.T) {
 		t.Errorf("the tests ended with the error %v and the output %q, want a failure with %q", err, output, want)
 	}
 }
-
-func TestRunPatternNamesTestOnlyIfItContainsExactName(t *testing.T) {
-	for pattern, want := range map[string]bool{
-		"TestLong":           true,
-		"^(TestA|TestLong)$": true,
-		"":                   false,
-		"Long":               false,
-		"TestLon":            false,
-		"TestLonger":         false,
-	} {
-		if got := isNamed("TestLong", pattern); got != want {
-			t.Errorf("isNamed(TestLong, %q) = %v, want %v", pattern, got, want)
-		}
-	}
-}

@@ -1,0 +1,25 @@
+package testenv
+
+import (
+	"os"
+	"testing"
+)
+
+const (
+	// IdleSkipPrefix begins the skip message of [RequireIdle].
+	IdleSkipPrefix = "needs an idle machine: "
+	// IdleVariable names the environment variable that is set while nothing else runs on the machine.
+	IdleVariable = "TEST_IDLE"
+)
+
+// RequireIdle marks a test of a deadline: a test that fails if a real TTL, a default timeout or a measured time runs out. The reason
+// names the deadline. The test is skipped unless TEST_IDLE is set, or the -run flag spells out its whole name.
+//
+// The runner's step deadlines runs these tests one at a time, and finds them in the source. The test function itself must therefore
+// call RequireIdle, after tier.Require, and must not call t.Parallel.
+func RequireIdle(t testing.TB, reason string) {
+	t.Helper()
+	if os.Getenv(IdleVariable) == "" && !IsNamed(t) {
+		t.Skip(IdleSkipPrefix + reason)
+	}
+}
