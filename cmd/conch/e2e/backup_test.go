@@ -31,7 +31,7 @@ import (
 func TestRestoredClusterRejectsOldNodesSessionsAndWatches(t *testing.T) {
 	tier.Require(t, tier.CI, "starts real nodes")
 	t.Parallel()
-	c := startCluster(t)
+	c := startThreeNodes(t)
 	client := dialCluster(t, c)
 	session, err := client.NewSession(timeoutContext(t, 10*time.Second), sdk.WithTTL(sdk.DefaultTTL)) // The restored lock waits this long.
 	must(t, err)

@@ -60,7 +60,7 @@ func TestExtendedInitialClusterListDoesNotBootstrapSecondCluster(t *testing.T) {
 func TestNodeWithoutItsDataWaitsAndSaysWhy(t *testing.T) {
 	tier.Require(t, tier.CI, "it repeats a test of chaos/founding with real processes")
 	t.Parallel()
-	c := startCluster(t)
+	c := startThreeNodes(t)
 	n3 := c.Nodes()[2]
 	must(t, n3.Kill())
 	kept := n3.Data

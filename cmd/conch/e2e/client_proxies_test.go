@@ -65,7 +65,7 @@ func TestClientsPassConformanceCasesBehindHTTPProxy(t *testing.T) {
 		t.Run(proxy.program, func(t *testing.T) {
 			programs.Require(t, proxy.program)
 			t.Parallel()
-			c := startCluster(t)
+			c := startThreeNodes(t)
 			ports, err := cluster.FreePorts(1)
 			must(t, err)
 			address, nodes := fmt.Sprint("127.0.0.1:", ports[0]), ""

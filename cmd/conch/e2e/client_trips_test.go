@@ -108,7 +108,7 @@ func (l *requestLog) recordRPC(method, remote string) (fault string, stepEnded <
 func TestPythonAndNodeClientsAcquireAndReleaseWithOneRequestEach(t *testing.T) {
 	tier.Require(t, tier.CI, "runs the clients in other languages")
 	t.Parallel()
-	c := startCluster(t)
+	c := startThreeNodes(t)
 	leader, err := c.Leader(t.Context())
 	must(t, err)
 	for client, command := range map[string][]string{

@@ -55,7 +55,7 @@ func TestNoUpdateIsLostWhileLeadersAreKilled(t *testing.T) {
 	if minLength == 0 { // A long run saturates the CPU, so it runs alone.
 		t.Parallel()
 	}
-	c, dir := startCluster(t), newCounterDir(t)
+	c, dir := startThreeNodes(t), newCounterDir(t)
 	began := time.Now()
 	updates, stop := startIncrements(t, c, dir)
 	waitForUpdates := func() {

@@ -18,7 +18,7 @@ import (
 func TestAcknowledgedWritesSurviveKillingAllNodes(t *testing.T) {
 	tier.Require(t, tier.CI, "starts real nodes")
 	t.Parallel()
-	c := startCluster(t)
+	c := startThreeNodes(t)
 	checkAcknowledgedSurvives(t, c, 3, func() error {
 		if err := c.KillAll(); err != nil {
 			return err

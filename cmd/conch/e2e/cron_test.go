@@ -204,7 +204,7 @@ func TestCronRunsDueJobAfterClusterOutageEnds(t *testing.T) {
 	tier.Require(t, tier.CI, "restarts a cluster")
 	requireShell(t)
 	t.Parallel()
-	c, dir, due := startCluster(t), t.TempDir(), anHourAgo()
+	c, dir, due := startThreeNodes(t), t.TempDir(), anHourAgo()
 	declareLastDueTime(t, dialCluster(t, c), "late", due, "UTC")
 	must(t, c.KillAll())
 	must(t, os.WriteFile(filepath.Join(dir, "crontab"), []byte("# conch: late --grace 2d\n"+due+"true\n"), 0o600))
@@ -221,7 +221,7 @@ func TestCronFinishesEachRunOnceDespiteReplicaAndLeaderCrashes(t *testing.T) {
 	tier.Require(t, tier.Full, "waits for three due times")
 	requireShell(t)
 	t.Parallel()
-	c, dir := startCluster(t), t.TempDir()
+	c, dir := startThreeNodes(t), t.TempDir()
 	const text = `# conch: tick --attempts 2
 * * * * * echo "$CONCH_PERIOD $REPLICA" >>started; mkdir first 2>/dev/null && sleep 600; echo "$CONCH_PERIOD" >>finished
 `

@@ -17,7 +17,7 @@ import (
 func TestDataDirectoryMovedUnderRunningNodeIsReported(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for the node's periodic check")
 	t.Parallel()
-	c := startCluster(t)
+	c := startThreeNodes(t)
 	bad, other := c.Nodes()[2], c.Nodes()[0]
 	awaitPage := func(path string, status int, text string) {
 		t.Helper()

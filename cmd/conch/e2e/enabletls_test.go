@@ -36,7 +36,7 @@ func TestTLSCanBeEnabledOnRunningClusterUnderLoad(t *testing.T) {
 	requireShell(t)
 	t.Parallel()
 	restarts := documentedTLSRestarts(t)
-	d := &tlsDrill{t: t, cluster: startCluster(t), certs: t.TempDir()}
+	d := &tlsDrill{t: t, cluster: startThreeNodes(t), certs: t.TempDir()}
 	d.cluster.Disconnect()
 	d.run("certs", "create", "--dir", d.certs, "--node", "n1=127.0.0.1", "--node", "n2=127.0.0.1", "--node", "n3=127.0.0.1")
 	d.run("cells", "create", "second", endpointsFlag(d.cluster))

@@ -33,7 +33,7 @@ func TestLockIsGrantedSoonAfterLeaderIsKilled(t *testing.T) {
 	if tier.Includes(tier.CI) {
 		kills = 10
 	}
-	c := startCluster(t)
+	c := startThreeNodes(t)
 	client := dialCluster(t, c)
 	session, err := client.NewSession(timeoutContext(t, 10*time.Second), sdk.WithTTL(time.Minute))
 	if err != nil {

@@ -24,7 +24,7 @@ type locksRunner struct {
 }
 
 func newLocksRunner(t *testing.T) *locksRunner {
-	c := startCluster(t)
+	c := startThreeNodes(t)
 	return &locksRunner{t, c, dialCluster(t, c)}
 }
 

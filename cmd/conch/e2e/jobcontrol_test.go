@@ -15,7 +15,7 @@ func TestJobPauseAndResumeWorkAcrossLeaderFailover(t *testing.T) {
 	tier.Require(t, tier.Full, "waits for several periods and a failover")
 	requireShell(t)
 	t.Parallel()
-	c, dir := startCluster(t), t.TempDir()
+	c, dir := startThreeNodes(t), t.TempDir()
 	run := func(line string, command ...string) commandResult {
 		args := append([]string{endpointsFlag(c)}, strings.Fields(line)...)
 		return runConch(timeoutContext(t, time.Minute), dir, nil, append(args, command...)...)

@@ -43,7 +43,7 @@ type requestScene struct {
 func newRequestScene(t *testing.T) *requestScene {
 	requireShell(t)
 	t.Parallel()
-	s := &requestScene{T: t, cluster: startCluster(t), dir: t.TempDir()}
+	s := &requestScene{T: t, cluster: startThreeNodes(t), dir: t.TempDir()}
 	s.env = []string{"CONCH_ENDPOINTS=" + strings.Join(s.cluster.Endpoints(), ","), "CONCH_TIMEOUT=1m", pathWithConch(t)}
 	must(t, os.WriteFile(filepath.Join(s.dir, "crontab"), fmt.Appendf(nil, requestableJobs, anHourAgo()), 0o600))
 	return s

@@ -132,7 +132,7 @@ func TestHAProxyRoutesRequestsOnlyToElectionLeader(t *testing.T) {
 	tier.Require(t, tier.Release, "needs HAProxy, and waits for several lock delays")
 	programs.Require(t, "haproxy")
 	t.Parallel()
-	c := startCluster(t)
+	c := startThreeNodes(t)
 	client := dialCluster(t, c)
 	s := &balancedService{}
 	leader, standby := s.newInstance(t, "a"), s.newInstance(t, "b")

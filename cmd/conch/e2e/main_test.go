@@ -94,16 +94,26 @@ func excludeOtherLargeTests(t *testing.T) {
 	t.Cleanup(largeTestMu.Unlock)
 }
 
-// startCluster starts three healthy nodes at the newest feature level, which are killed at the end of the test.
-// The nodes' logs are shown if the test fails.
+// startCluster starts one healthy node at the newest feature level, which is killed at the end of the test.
+// The node's log is shown if the test fails.
 func startCluster(t *testing.T) *cluster.Cluster {
+	t.Helper()
+	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 1})
+	must(t, err)
+	closeAtCleanup(t, c)
+	startAll(t, c)
+	return c
+}
+
+// startThreeNodes is like startCluster, for a test in which a node fails.
+func startThreeNodes(t *testing.T) *cluster.Cluster {
 	t.Helper()
 	c := prepareCluster(t)
 	startAll(t, c)
 	return c
 }
 
-// prepareCluster creates a cluster, and does not start any node.
+// prepareCluster creates a cluster of three nodes, and does not start any node.
 func prepareCluster(t *testing.T) *cluster.Cluster {
 	t.Helper()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir()})

@@ -48,7 +48,7 @@ func TestNodeClientPassesItsIntegrationTests(t *testing.T) {
 	tier.Require(t, tier.CI, "runs the clients in other languages")
 	programs.Require(t, "node")
 	t.Parallel()
-	runNodeTests(t, "node", "cluster/*.test.mjs", scriptEnv(startCluster(t)))
+	runNodeTests(t, "node", "cluster/*.test.mjs", scriptEnv(startThreeNodes(t)))
 }
 
 // TestNodeClientRunsJobsOnOldServersButRejectsOptionsTheyLack checks that everyMs works with nodes that lack PlanRun, and that the newer
@@ -78,7 +78,7 @@ func TestNodeClientWorksOnOldestSupportedNodeJS(t *testing.T) {
 	t.Parallel()
 	prefix := filepath.Join(t.TempDir(), "node18")
 	runInstaller(t, "", "micromamba", "create", "-q", "-y", "-p", prefix, "-c", "conda-forge", "nodejs=18")
-	node, env := filepath.Join(prefix, "bin", "node"), scriptEnv(startCluster(t))
+	node, env := filepath.Join(prefix, "bin", "node"), scriptEnv(startThreeNodes(t))
 	runNodeTests(t, node, "*.test.mjs", nil)
 	runNodeTests(t, node, "cluster/*.test.mjs", env)
 	mustRunProgram(t, installNodePackage(t), env, node, "program.cjs")

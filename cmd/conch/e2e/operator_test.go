@@ -34,7 +34,7 @@ func TestLockAndElectionHistoryShowOperatorWhoForcedRelease(t *testing.T) {
 	tier.Require(t, tier.CI, "kills the leader of a cluster of real processes")
 	requireShell(t)
 	t.Parallel()
-	c, dir, ctx := startCluster(t), t.TempDir(), timeoutContext(t, 3*time.Minute)
+	c, dir, ctx := startThreeNodes(t), t.TempDir(), timeoutContext(t, 3*time.Minute)
 	as := func(identity string, args ...string) commandResult {
 		return runConch(ctx, dir, []string{"CONCH_TIMEOUT=30s"},
 			append([]string{endpointsFlag(c), "--credential-file", identity}, args...)...)

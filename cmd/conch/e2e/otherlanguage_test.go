@@ -41,7 +41,7 @@ func TestRubyRecipeStopsWorkerBeforeNextHolderStarts(t *testing.T) {
 	page, err := os.ReadFile(filepath.Join(repository, "clients/README.md"))
 	must(t, err)
 	recipe := regexp.MustCompile(`(?s)def conch_lock.*?\nend\n`).Find(page)
-	c := startCluster(t)
+	c := startThreeNodes(t)
 	client := dialCluster(t, c)
 	type worker struct {
 		*exec.Cmd

@@ -20,7 +20,7 @@ import (
 func TestHolderLosesLockOnReconnectingToRecreatedCluster(t *testing.T) {
 	tier.Require(t, tier.CI, "starts real nodes")
 	t.Parallel()
-	c := startCluster(t)
+	c := startThreeNodes(t)
 	var away atomic.Bool
 	holder, err := sdk.Dial(timeoutContext(t, 10*time.Second), sdk.Config{
 		Endpoints: c.Endpoints(), Dial: func(ctx context.Context, endpoint string) (net.Conn, error) {

@@ -21,7 +21,7 @@ import (
 func TestStatusReportsRestartedNodeHealthyOnlyWhenReady(t *testing.T) {
 	tier.Require(t, tier.CI, "restarts nodes with 24 MiB of data")
 	t.Parallel()
-	c := startCluster(t)
+	c := startThreeNodes(t)
 	client := dialCluster(t, c)
 	value := incompressibleBytes(t, 1<<20)
 	for i := range 24 { // Each node has to load this data when it restarts.

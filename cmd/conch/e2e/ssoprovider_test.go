@@ -132,7 +132,7 @@ func TestSSOLoginSurvivesRefreshTokenRotationOfRealOIDCProvider(t *testing.T) {
 	requireShell(t)
 	programs.Require(t, "npm")
 	t.Parallel()
-	c, dir, ctx := startCluster(t), t.TempDir(), timeoutContext(t, 8*time.Minute)
+	c, dir, ctx := startThreeNodes(t), t.TempDir(), timeoutContext(t, 8*time.Minute)
 	webUI := "http://" + c.Endpoints()[0]
 	p := startRealProvider(ctx, t, webUI+"/")
 	must(t, os.WriteFile(filepath.Join(dir, "ca.pem"),

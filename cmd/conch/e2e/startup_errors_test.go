@@ -21,7 +21,7 @@ func TestNodeWithBadDataOrSettingsExitsWithReasonAtStartup(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a node with twelve wrong configurations")
 	requireShell(t)
 	t.Parallel()
-	c := startCluster(t)
+	c := startThreeNodes(t)
 	client := dialCluster(t, c)
 	s, err := client.NewSession(timeoutContext(t, 10*time.Second))
 	if err != nil {
