@@ -28,7 +28,7 @@ func isPlainBuild() bool {
 func rerunWithReleases(args []string) (int, error) {
 	ctx, stop := runs.SignalContext()
 	defer stop()
-	source, err := released.Machines(ctx)
+	source, err := released.Machines(ctx, released.All)
 	if err != nil {
 		return 0, err
 	}

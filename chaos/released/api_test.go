@@ -56,7 +56,7 @@ func TestGoAPIIsCompatibleWithReleases(t *testing.T) {
 	root := repositoryRoot(t)
 	for _, r := range All {
 		t.Run(r.Commit, func(t *testing.T) {
-			r.RequireTier(t)
+			r.SkipInCIUnlessNewest(t)
 			source := r.NeedSource(t)
 			modules := importablePackages(t, source, r.guarantees)
 			if !slices.Contains(modules["."], "sdk") {

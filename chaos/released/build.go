@@ -75,10 +75,11 @@ func (r Release) Program(ctx context.Context) (path string, err error) {
 	return createOnce(path, func(fresh string) error { return overlay.Build(ctx, source, "./cmd/conch", fresh, change) })
 }
 
-// NeedProgram is like Program, for use in a test. It skips the test in the same cases as NeedSource.
+// NeedProgram is like Program, for use in a test. It skips the test in the same cases as NeedSource and SkipInCIUnlessNewest.
 func (r Release) NeedProgram(t testing.TB) (path string) {
 	t.Helper()
 	tier.Require(t, tier.CI, "it builds a released binary")
+	r.SkipInCIUnlessNewest(t)
 	path, err := r.Program(t.Context())
 	skipOrFail(t, err)
 	return path

@@ -34,7 +34,7 @@ func TestPythonAndNodeClientsKeepReleasedNames(t *testing.T) {
 		}
 		for _, r := range Since("1.3.0") {
 			t.Run(r.Commit+"/"+filepath.Dir(client.file), func(t *testing.T) {
-				r.RequireTier(t)
+				r.SkipInCIUnlessNewest(t)
 				old := listNames(t, r.NeedSource(t))
 				if len(old) < 25 {
 					t.Fatalf("the released client has the names %q, want at least 25", old)

@@ -18,7 +18,6 @@ func TestCommandsAreCompatibleWithReleases(t *testing.T) {
 	current := commandlist.Lines(cli.New().Commands())
 	for _, r := range All {
 		t.Run(r.Commit, func(t *testing.T) {
-			r.RequireTier(t)
 			cmd := exec.CommandContext(t.Context(), r.NeedProgram(t))
 			cmd.Env = append(os.Environ(), listCommandsVariable+"=1")
 			out, err := cmd.Output()

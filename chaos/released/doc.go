@@ -3,8 +3,10 @@
 //
 // [All] lists the releases. [Release.Source] and [Release.Program] provide a release's source and conch binary. [Machines] adds
 // all released state machines to a build of the current module, where package witness compares them. Sources and binaries are
-// cached in .cache. In a clone without history, the tests are skipped (see [Release.NeedSource]). The quick tier uses no release,
-// CI uses mainly the first and the latest release, and the release tier uses all releases.
+// cached in .cache. In a clone without history, the tests are skipped (see [Release.NeedSource]).
+//
+// The quick tier uses no release, and CI compiles only the latest (see [Release.SkipInCIUnlessNewest]). The release tier checks the
+// API, the stored data and the state machine against all releases, and runs other tests with [OldestAndNewest].
 //
 // This package's own tests check that the public contracts have only additions:
 //

@@ -13,9 +13,10 @@ import (
 func (r Release) HasJavaClient() bool { return r.Level >= 6 }
 
 // NeedJavaBuild returns a copy of the release's directory clients, in which Maven has built a module of clients/java with its
-// tests. The copy stays in .cache, and the caller must not modify it.
+// tests. The copy stays in .cache, and the caller must not modify it. It skips the test in the same cases as NeedProgram.
 func (r Release) NeedJavaBuild(t testing.TB, module string) (clients string) {
 	t.Helper()
+	r.SkipInCIUnlessNewest(t)
 	source := r.NeedSource(t)
 	root, err := createOnce(source+"-java-"+module, func(fresh string) error { return buildJava(t.Context(), source, fresh, module) })
 	if err != nil {

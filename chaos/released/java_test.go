@@ -28,7 +28,6 @@ func TestJavaAPIIsCompatibleWithReleases(t *testing.T) {
 		}
 		for _, module := range []string{"client", "shedlock", "spring-integration"} {
 			t.Run(r.Commit+"/"+module, func(t *testing.T) {
-				r.RequireTier(t)
 				if module != "client" {
 					tier.Require(t, tier.Release, "it needs make java-all")
 					_, err := os.Stat(moduleJar(today, module))

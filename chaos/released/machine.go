@@ -2,13 +2,14 @@ package released
 
 import (
 	"context"
-	_ "embed" // present.go
+	_ "embed" // present.go.tmpl
 	"fmt"
 	"go/build"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"text/template"
 
 	"github.com/conch-lock/conch/chaos/overlay"
 	"github.com/conch-lock/conch/internal/testing/testcache"
@@ -21,22 +22,26 @@ const module = "github.com/conch-lock/conch"
 // releasedCodeDir is where a build with the released packages has one directory for each release.
 const releasedCodeDir = "chaos/released/code"
 
-// presentFile is the file of package witness that imports the released packages. The file is kept in testdata, because go mod tidy
-// ignores build tags and would search for packages that exist only in an overlay.
+// presentTemplate generates the file of package witness that imports the released packages. The file is not in the repository, because
+// go mod tidy ignores build tags and would search for packages that exist only in an overlay.
 //
-//go:embed witness/testdata/present.go
-var presentFile string
+//go:embed witness/testdata/present.go.tmpl
+var presentTemplate string
 
-// Machines returns the changes that add the released state machines to a build of this module. The packages are added below
-// chaos/released/code, and the build tag "released" makes package witness use the packages.
-func Machines(ctx context.Context) (overlay.Source, error) {
+// Machines returns the changes that add the state machines of the given releases to a build of this module. The packages are added
+// below chaos/released/code, and the build tag "released" makes package witness use the packages.
+func Machines(ctx context.Context, releases []Release) (overlay.Source, error) {
 	s := overlay.Source{
 		Added: map[string]string{}, Flags: append(buildFlags(module+"/"+releasedCodeDir+"/..."), "-tags=released"),
 		// The file is not changed. Reading the file tells the go test cache that the result depends on the file.
 		Module: map[string]overlay.File{"chaos/released/witness/adapter.go": {}},
 	}
-	s.Added["chaos/released/witness/present.go"] = presentFile
-	for _, r := range All {
+	var present strings.Builder
+	if err := template.Must(template.New("present.go").Parse(presentTemplate)).Execute(&present, releases); err != nil {
+		return overlay.Source{}, err
+	}
+	s.Added["chaos/released/witness/present.go"] = present.String()
+	for _, r := range releases {
 		source, err := r.Source(ctx)
 		if err != nil {
 			return overlay.Source{}, err
@@ -78,12 +83,21 @@ func (r Release) addPackage(added map[string]string, source, name string) error 
 // overlayDir returns the directory of the release's packages in a build with [Machines].
 func (r Release) overlayDir() string { return releasedCodeDir + "/" + r.Commit }
 
-// NeedMachines is like Machines, for use in a test. It skips the test in the same cases as NeedSource.
+// NeedMachines is like Machines, for use in a test. It adds the latest release in CI, and all releases in the longer tiers. It skips
+// the test in the same cases as NeedSource.
 func NeedMachines(t testing.TB) overlay.Source {
 	t.Helper()
 	tier.Require(t, tier.CI, "it builds the released state machines")
 	testcache.Disable()
-	s, err := Machines(t.Context())
+	s, err := Machines(t.Context(), machinesOfTier())
 	skipOrFail(t, err)
 	return s
+}
+
+// machinesOfTier returns the releases whose state machines the running tests compile.
+func machinesOfTier() []Release {
+	if tier.Includes(tier.Release) {
+		return All
+	}
+	return []Release{Newest()}
 }

@@ -23,7 +23,7 @@ type Release struct {
 	Version string // Empty for the releases before 1.0.0.
 }
 
-// All lists the releases, oldest first. witness/testdata/present.go also has an entry for each release.
+// All lists the releases, oldest first.
 var All = []Release{
 	{Commit: "690a838", Level: 2},
 	{Commit: "c2e00c8", Level: 3},
@@ -32,6 +32,7 @@ var All = []Release{
 	{Commit: "8040c79", Level: 6, Version: "1.2.0"},
 	{Commit: "eb2501f", Level: 6, Version: "1.3.0"},
 	{Commit: "7f2faf9", Level: 6, Version: "1.4.0"},
+	{Commit: "ea0f3651", Level: 6, Version: "1.5.0"},
 }
 
 // Since returns the release with a version and all later releases. It panics if no release has the version.
@@ -68,6 +69,24 @@ func NewestBelow(level int) (newest Release) {
 		}
 	}
 	return newest
+}
+
+// OldestAndNewest returns the releases for a test with live nodes or clients, so that the test does not grow with each release.
+// The argument lists the releases that have the tested feature, oldest first. The full tier keeps them all.
+func OldestAndNewest(releases []Release) []Release {
+	if len(releases) <= 2 || tier.Includes(tier.Full) {
+		return releases
+	}
+	return []Release{releases[0], releases[len(releases)-1]}
+}
+
+// SkipInCIUnlessNewest leaves the test to the release tier, unless r is the latest release. [Release.NeedProgram] and
+// [Release.NeedJavaBuild] call it, so CI compiles only one release.
+func (r Release) SkipInCIUnlessNewest(t testing.TB) {
+	t.Helper()
+	if r != Newest() {
+		tier.Require(t, tier.Release, "CI compares only with the latest release")
+	}
 }
 
 // RequireTier leaves a slow comparison to the release tier, unless r is the first or the latest release.

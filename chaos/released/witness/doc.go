@@ -5,7 +5,7 @@
 // state includes cached replies.
 //
 //  1. [released.Machines] adds the released packages to a build. A normal build compiles without them
-//     (see [Available]). testdata/present.go has one line for each release.
+//     (see [Available]). testdata/present.go.tmpl generates the file that imports them.
 //  2. [New] creates the witness for a new cell.
 //  3. [Witness.RaiseLevel] drops the releases that do not support the feature level of the next entry, because
 //     their nodes could no longer be members of the cell.

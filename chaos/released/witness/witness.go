@@ -19,12 +19,12 @@ type releasedMachine struct {
 	releasedState
 }
 
-// New returns the witness for a new cell. In a build without the released state machines, the witness checks nothing.
+// New returns the witness for a new cell. The witness checks only the releases whose state machines this build has.
 func New(l machine.Limits) *Witness {
 	w := &Witness{}
-	if Available {
-		for _, r := range released.All {
-			w.machines = append(w.machines, releasedMachine{r, machines[r.Commit](l)})
+	for _, r := range released.All {
+		if newState, ok := machines[r.Commit]; ok {
+			w.machines = append(w.machines, releasedMachine{r, newState(l)})
 		}
 	}
 	return w
