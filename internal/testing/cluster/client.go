@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"time"
 
@@ -15,12 +16,23 @@ const (
 	requestTimeout = 3 * time.Minute
 )
 
+// UseCredentials makes Dial, Status and the methods that wait for a status use TLS and an access token.
+func (c *Cluster) UseCredentials(secure *tls.Config, credentialFile string) {
+	c.mu.Lock()
+	c.tls, c.credentialFile = secure, credentialFile
+	c.mu.Unlock()
+	c.Disconnect()
+}
+
 // Dial connects a client, by default to all nodes. The session of Do and Lead has a long TTL, unless cfg sets a TTL.
 func (c *Cluster) Dial(ctx context.Context, cfg sdk.Config) (*sdk.Client, error) {
 	if len(cfg.Endpoints) == 0 {
 		cfg.Endpoints = c.Endpoints()
 	}
 	cfg.SessionTTL = cmp.Or(cfg.SessionTTL, sessionTTL)
+	c.mu.Lock()
+	cfg.TLS, cfg.CredentialFile = cmp.Or(cfg.TLS, c.tls), cmp.Or(cfg.CredentialFile, c.credentialFile)
+	c.mu.Unlock()
 	return sdk.Dial(ctx, cfg)
 }
 

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"os"
@@ -49,6 +50,9 @@ type Cluster struct {
 	mu     sync.Mutex
 	ports  []int       // reserved until Close
 	client *sdk.Client // the connection of Status, opened on first use
+
+	tls            *tls.Config // for the cluster's own connection and for Dial; nil without TLS
+	credentialFile string      // likewise; empty without authentication
 }
 
 // New chooses the ports and directories of a cluster, and does not start any node.
@@ -203,7 +207,7 @@ func (c *Cluster) statusClient(ctx context.Context) (*sdk.Client, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.client == nil {
-		client, err := sdk.Dial(ctx, sdk.Config{Endpoints: c.Endpoints(), Name: "cluster"})
+		client, err := sdk.Dial(ctx, sdk.Config{Endpoints: c.Endpoints(), Name: "cluster", TLS: c.tls, CredentialFile: c.credentialFile})
 		if err != nil {
 			return nil, err
 		}
