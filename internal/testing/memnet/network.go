@@ -59,14 +59,18 @@ func New(cfg Config) *Network {
 type Host struct {
 	net  *Network
 	name string
-	dead bool // Guarded by Network.mu.
+
+	// Network.mu guards these fields.
+	dead   bool
+	frozen bool            // The host accepts connections, but sends and receives no data.
+	cutOff map[string]bool // The names of the hosts with which this host exchanges no packets.
 }
 
 // BootHost creates a new host with the given name.
 func (n *Network) BootHost(name string) *Host {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	h := &Host{net: n, name: name}
+	h := &Host{net: n, name: name, cutOff: map[string]bool{}}
 	n.hosts[name] = h
 	return h
 }
@@ -96,9 +100,25 @@ func (n *Network) StopHost(h *Host, powerCut bool) {
 	}
 }
 
+// FreezeHost makes a host look like a machine whose process hangs. Its ports still accept connections, but no data arrives or leaves.
+func (n *Network) FreezeHost(h *Host) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	h.frozen = true
+}
+
+// Partition drops all packets between a host and some other hosts. Their connections stay open.
+func (n *Network) Partition(h *Host, others ...*Host) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, other := range others {
+		h.cutOff[other.name], other.cutOff[h.name] = true, true
+	}
+}
+
 // reachableLocked reports whether packets get from one host to another host.
 func (n *Network) reachableLocked(from, to string) bool {
-	return n.hosts[to] != nil && n.hosts[from] != nil
+	return n.hosts[to] != nil && n.hosts[from] != nil && !n.hosts[from].cutOff[to]
 }
 
 // latencyLocked returns a random latency for one packet.
@@ -130,7 +150,7 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 			n.mu.Unlock()
 			return fail(net.ErrClosed)
 		}
-		reachable := n.reachableLocked(h.name, name) && n.reachableLocked(name, h.name)
+		reachable := !h.frozen && n.reachableLocked(h.name, name) && n.reachableLocked(name, h.name)
 		wait := pause
 		if reachable {
 			wait = n.latencyLocked() + n.latencyLocked()

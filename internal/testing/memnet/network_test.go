@@ -110,3 +110,32 @@ func TestDataSentBeforeResetIsReadAtOnceWithoutLatency(t *testing.T) {
 		}
 	})
 }
+
+// TestFrozenHostAcceptsConnectionsButPartitionedHostDoesNot also checks that neither host receives data.
+func TestFrozenHostAcceptsConnectionsButPartitionedHostDoesNot(t *testing.T) {
+	for _, isFrozen := range []bool{true, false} {
+		bubble.Test(t, func(t *testing.T) {
+			n, a, b, here, there := connectHosts(t, lan)
+			if _, err := b.Listen("b:2"); err != nil {
+				t.Fatal(err)
+			}
+			if isFrozen {
+				n.FreezeHost(b)
+			} else {
+				n.Partition(a, b)
+			}
+			for sender, receiver := range map[net.Conn]net.Conn{here: there, there: here} {
+				send(t, sender, "data")
+				_ = receiver.SetReadDeadline(time.Now().Add(time.Minute))
+				if _, err := receiver.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
+					t.Errorf("with frozen = %v, Read returned error %v, want a timeout", isFrozen, err)
+				}
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			if _, err := a.Dial(ctx, "b:2"); (err == nil) != isFrozen {
+				t.Errorf("with frozen = %v, Dial returned error %v, want a connection only to a frozen host", isFrozen, err)
+			}
+		})
+	}
+}

@@ -33,6 +33,12 @@ type segment struct {
 // hostNames returns the names of the stream's sender and receiver.
 func (s *stream) hostNames() (from, to string) { return s.to.peer.host.name, s.to.host.name }
 
+// isBlockedLocked reports whether a frozen host or a partition keeps the stream's data from arriving.
+func (s *stream) isBlockedLocked() bool {
+	sender, receiver := s.to.peer.host, s.to.host
+	return sender.frozen || receiver.frozen || sender.cutOff[receiver.name]
+}
+
 // sendLocked sends a segment.
 func (s *stream) sendLocked(data []byte, end error) {
 	n := s.to.hostNetwork()
@@ -80,7 +86,7 @@ func (s *stream) deliverLocked() {
 			s.scheduleLocked(wait)
 			return
 		}
-		if n.hosts[to] == nil {
+		if n.hosts[to] == nil || s.isBlockedLocked() {
 			s.retransmitLocked()
 			return
 		}
