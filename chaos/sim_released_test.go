@@ -17,7 +17,7 @@ import (
 // that a reworded reply is detected.
 func TestSimulationMatchesReleasedStateMachines(t *testing.T) {
 	tier.Require(t, tier.Release, "it builds the simulation twice with the released state machines")
-	source := released.NeedMachines(t)
+	source := released.NeedMachines(t, released.All)
 	out, err := simulate(t, source)
 	matched := regexp.MustCompile(`(\d+)  entries with the same outcome`).FindStringSubmatch(out)
 	if err != nil {

@@ -83,21 +83,12 @@ func (r Release) addPackage(added map[string]string, source, name string) error 
 // overlayDir returns the directory of the release's packages in a build with [Machines].
 func (r Release) overlayDir() string { return releasedCodeDir + "/" + r.Commit }
 
-// NeedMachines is like Machines, for use in a test. It adds the latest release in CI, and all releases in the longer tiers. It skips
-// the test in the same cases as NeedSource.
-func NeedMachines(t testing.TB) overlay.Source {
+// NeedMachines is like Machines, for use in a test. It skips the test in the same cases as NeedSource.
+func NeedMachines(t testing.TB, releases []Release) overlay.Source {
 	t.Helper()
 	tier.Require(t, tier.CI, "it builds the released state machines")
 	testcache.Disable()
-	s, err := Machines(t.Context(), machinesOfTier())
+	s, err := Machines(t.Context(), releases)
 	skipOrFail(t, err)
 	return s
-}
-
-// machinesOfTier returns the releases whose state machines the running tests compile.
-func machinesOfTier() []Release {
-	if tier.Includes(tier.Release) {
-		return All
-	}
-	return []Release{Newest()}
 }

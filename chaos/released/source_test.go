@@ -14,8 +14,8 @@ import (
 
 // TestReleasedPackagesImportOnlyTheirOwnRelease checks that the packages of each release import each other at their overlay paths.
 func TestReleasedPackagesImportOnlyTheirOwnRelease(t *testing.T) {
-	added := NeedMachines(t).Added
-	for _, r := range machinesOfTier() {
+	added := NeedMachines(t, All).Added
+	for _, r := range All {
 		for _, name := range []string{"record", "locks", "coordinator/store", "coordinator/machine"} {
 			if !slices.ContainsFunc(slices.Collect(maps.Keys(added)), func(file string) bool {
 				return filepath.ToSlash(filepath.Dir(file)) == r.overlayDir()+"/"+name

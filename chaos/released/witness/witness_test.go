@@ -22,7 +22,11 @@ import (
 // with the released state machines.
 func TestStateMachineMatchesReleasedVersionsOnRandomLogs(t *testing.T) {
 	if !Available {
-		if said, err := runRebuilt(t, released.NeedMachines(t)); err != nil {
+		releases := released.All
+		if !tier.Includes(tier.Release) { // CI compiles only one release.
+			releases = []released.Release{released.Newest()}
+		}
+		if said, err := runRebuilt(t, released.NeedMachines(t, releases)); err != nil {
 			t.Fatalf("the test failed in the build with the released state machines: %v\n%s", err, said)
 		}
 		return
@@ -71,7 +75,7 @@ func TestComparisonDetectsMutationInReleasedStateMachine(t *testing.T) {
 		{"eb2501f", "coordinator/machine/resize.go", "(resized || !o.Pin)", "(resized || o.Pin)"},
 	} {
 		t.Run(x.release+"/"+path.Base(x.file), func(t *testing.T) {
-			source := released.NeedMachines(t)
+			source := released.NeedMachines(t, released.All)
 			file := "chaos/released/code/" + x.release + "/" + x.file
 			text := source.Added[file]
 			source.Added[file] = strings.Replace(text, x.was, x.is, 1)
