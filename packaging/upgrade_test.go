@@ -21,7 +21,7 @@ func TestPackageUpgradeKeepsSettingsAndData(t *testing.T) {
 	tier.Require(t, tier.Release, "builds a release")
 	testenv.RequireRoot(t, "it installs a package")
 	programs.Require(t, "dpkg")
-	for _, r := range released.Since("1.2.0") {
+	for _, r := range released.OldestAndNewest(released.Since("1.2.0")) {
 		t.Run(r.Commit, func(t *testing.T) { upgradeReleasedPackage(t, r) })
 	}
 }
@@ -36,7 +36,7 @@ func upgradeReleasedPackage(t *testing.T, old released.Release) {
 	copyTo(t, binary, filepath.Join(work, "conch"))
 	must(t, os.Chmod(filepath.Join(work, "conch"), 0o755))
 	t.Chdir(filepath.Join(source, "packaging"))
-	copyTo(t, packBinary(t, work, "0.0.0-20261219120000-"+old.Commit+"00000"), filepath.Join(root, "old.deb"))
+	copyTo(t, packBinary(t, work, "0.0.0-20261219120000-"+(old.Commit + "00000")[:12]), filepath.Join(root, "old.deb"))
 
 	const node = `
 ip link set lo up

@@ -8,10 +8,11 @@ import (
 	"time"
 )
 
-// TestRecordOfVersion140KeepsItsFieldsAndTheirMeaning uses a record with every field that version 1.4.0 added. Clusters store such
-// records, so the file must not change.
-func TestRecordOfVersion140KeepsItsFieldsAndTheirMeaning(t *testing.T) {
-	stored, err := os.ReadFile("testdata/record-1.4.0.json")
+// parseReleasedRecord returns a record with every field that a version added, and checks that encoding it changes nothing. Clusters
+// store such records, so the files must not change.
+func parseReleasedRecord(t *testing.T, version string) Record {
+	t.Helper()
+	stored, err := os.ReadFile("testdata/record-" + version + ".json")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -26,7 +27,11 @@ func TestRecordOfVersion140KeepsItsFieldsAndTheirMeaning(t *testing.T) {
 	if got, err := r.Encode(); err != nil || !bytes.Equal(got, want.Bytes()) {
 		t.Errorf("Encode returned the error %v and the record\n%s\nwant the stored record\n%s", err, got, &want)
 	}
+	return r
+}
 
+func TestRecordOfVersion140KeepsItsFieldsAndTheirMeaning(t *testing.T) {
+	r := parseReleasedRecord(t, "1.4.0")
 	now := time.Date(2026, time.March, 7, 0, 30, 0, 0, time.UTC)
 	summary, _ := Summarize(r)
 	const problem = "lost its lock before it finished, because it reached its time limit, " +
@@ -51,6 +56,36 @@ func TestStoredCausesOfVersion140KeepTheirMeaning(t *testing.T) {
 	} {
 		if got, _ := describeCause(new(137), cause); got != want {
 			t.Errorf("the stored cause %q is described as %q, want %q", cause, got, want)
+		}
+	}
+}
+
+func TestRecordOfVersion150KeepsItsFieldsAndTheirMeaning(t *testing.T) {
+	r := parseReleasedRecord(t, "1.5.0")
+	summary, _ := Summarize(r)
+	ended := *r.Runs[1].Ended
+	for elapsed, want := range map[time.Duration]string{time.Hour: "retrying", time.Hour + 2*time.Minute: "failed"} {
+		if got := summary.State(ended.Add(elapsed), false).String(); got != want {
+			t.Errorf("%v after an attempt with a retry delay of 1h, the job is %s, want %s", elapsed, got, want)
+		}
+	}
+	if got, want := r.Runs[0].Keeps, KeepsStderr; got != want {
+		t.Errorf("the first run keeps %q, want %q", got, want)
+	}
+	const want = "the command wrote no output"
+	if got, _ := ExplainMissingOutput(&r.Runs[1], "a"); got != want {
+		t.Errorf("the missing output of the last run is explained as %q, want %q", got, want)
+	}
+}
+
+// The keys of conch jobs notify store these names. A renamed state would repeat every alert after an upgrade.
+func TestAlertingStatesOfVersion150KeepTheirNames(t *testing.T) {
+	for state, want := range map[State]string{
+		StateInvalid: "invalid", StateFailed: "failed", StateOverrun: "overrun", StateLate: "late", StateMissed: "missed",
+		StateWarning: "warning",
+	} {
+		if got := state.String(); got != want {
+			t.Errorf("the state %d has the name %q, want %q", state, got, want)
 		}
 	}
 }

@@ -53,14 +53,13 @@ func TestRetentionKeepsBackupsFromBeforeClusterDataLoss(t *testing.T) {
 }
 
 func TestRetentionKeepsBackupsSavedByReleasedVersionsAfterDataLoss(t *testing.T) {
-	tier.Require(t, tier.CI, "needs the released binaries")
+	tier.Require(t, tier.Release, "runs the binary of each release")
 	t.Parallel()
 	for _, r := range released.All {
 		if r.Level < 4 { // These releases do not support backups.
 			continue
 		}
 		t.Run(r.Commit, func(t *testing.T) {
-			r.RequireTier(t)
 			t.Parallel()
 			scope := "--all-cells"
 			if r.Level == 4 {

@@ -195,10 +195,10 @@ func TestOnceAcceptsFlagsPassedByReleasedCronVersion(t *testing.T) {
 // TestReleasedAndCurrentCronVersionsShareJobsWithoutDuplicateRuns runs a released conch cron beside today's. Each version takes over a
 // failed run of the other, and then both race for the same jobs.
 func TestReleasedAndCurrentCronVersionsShareJobsWithoutDuplicateRuns(t *testing.T) {
+	tier.Require(t, tier.Release, "runs released replicas of conch cron")
 	t.Parallel()
-	for _, r := range released.Since("1.2.0") {
+	for _, r := range released.OldestAndNewest(released.Since("1.2.0")) {
 		t.Run(r.Commit, func(t *testing.T) {
-			r.RequireTier(t)
 			shareJobsWithReleasedCron(t, r)
 		})
 	}

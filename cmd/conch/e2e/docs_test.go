@@ -58,15 +58,14 @@ func TestDocumentationExamplesRun(t *testing.T) {
 // TestReleasedDocExamplesRunWithCurrentBinary checks that the examples of each release run with today's binary and Go client,
 // and with the release's other clients. It leaves pages with unchanged examples to TestDocumentationExamplesRun.
 func TestReleasedDocExamplesRunWithCurrentBinary(t *testing.T) {
-	tier.Require(t, tier.CI, "runs the examples again for each release")
+	tier.Require(t, tier.Release, "runs the examples of releases again")
 	t.Parallel()
 	today := map[string]string{}
 	for _, p := range append(markdownPages(t, repository), packageDocExamples(t, repository)) {
 		today[p.Name] = commandsIn(p)
 	}
-	for _, r := range released.All[1:] { // The pages of the first release do not mark which examples can run.
+	for _, r := range released.OldestAndNewest(released.All[1:]) { // The pages of the first release do not mark which examples can run.
 		t.Run(r.Commit, func(t *testing.T) {
-			r.RequireTier(t)
 			t.Parallel()
 			source := r.NeedSource(t)
 			pages := markdownPages(t, source)

@@ -16,7 +16,7 @@ import (
 func TestStatusOfThisAndReleasedCLINamesFailingElectionsAndPassesCheck(t *testing.T) {
 	tier.Require(t, tier.CI, "it builds a release, and starts a node")
 	t.Parallel()
-	g := newShardGroup(t, startSingleNode(t))
+	g := newShardGroup(t, startCluster(t))
 	elections := []struct{ name, args, cause string }{
 		{"exits", "-- false", "exit code 1"},
 		{"overruns", "--once --lock-delay 0s --at-most 300ms -- sleep 600", "the maximum time as leader expired"},
@@ -60,9 +60,8 @@ func TestStatusOfThisAndReleasedCLINamesFailingElectionsAndPassesCheck(t *testin
 		}
 	}
 	checkStatus(t, binary)
-	for _, r := range released.Since("1.3.0") { // Version 1.3.0 does not know this kind of warning.
+	for _, r := range released.OldestAndNewest(released.Since("1.3.0")) { // Version 1.3.0 does not know this kind of warning.
 		t.Run(r.Commit, func(t *testing.T) {
-			r.RequireTier(t)
 			checkStatus(t, r.NeedProgram(t))
 		})
 	}
@@ -77,7 +76,7 @@ func TestStatusOfThisAndReleasedCLINamesFailingElectionsAndPassesCheck(t *testin
 func TestReleasedWorkerWithOtherCountWaitsForCommandsOfCutOffWorker(t *testing.T) {
 	tier.Require(t, tier.Release, "it waits for a session to expire, and for a lock delay")
 	t.Parallel()
-	g := newShardGroup(t, startSingleNode(t))
+	g := newShardGroup(t, startCluster(t))
 	old := released.Version("1.3.0").NeedProgram(t)
 	g.touch("stubborn")
 	cutOff := g.startWorker("new", 2, "--ttl", "4s")

@@ -17,6 +17,7 @@ import (
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk/once"
 )
@@ -43,9 +44,8 @@ func TestRecordSaysHowRunEnded(t *testing.T) {
 			t.Errorf("conch once ls printed %q, want the result %q", got, run.want)
 		}
 	}
-	for _, r := range released.Since("1.3.0") {
+	for _, r := range released.OldestAndNewest(released.Since("1.3.0")) {
 		t.Run(r.Commit, func(t *testing.T) {
-			r.RequireTier(t)
 			out, _ := exec.Command(r.NeedProgram(t), endpointsFlag(s.cluster), "once", "ls", "--check").CombinedOutput()
 			if strings.Count(string(out), "conch: job ") != len(runs) {
 				t.Errorf("the released check printed %s, want a problem for each job", out)
@@ -55,6 +55,8 @@ func TestRecordSaysHowRunEnded(t *testing.T) {
 }
 
 func TestOnceStatusExplainsRunOfLostMachine(t *testing.T) {
+	tier.Require(t, tier.Release, "waits for a session to expire")
+	testenv.RequireIdle(t, "the job must start within a TTL of 2 s")
 	s, due := newCronSite(t), anHourAgo()
 	declareLastDueTime(t, s.client, "job", due, "UTC")
 	s.write("crontab", "# conch: job --grace 2h --ttl 2s\n"+due+"echo run >runs; sleep 100\n")

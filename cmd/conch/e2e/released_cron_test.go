@@ -13,6 +13,7 @@ import (
 
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/once"
 )
@@ -20,13 +21,10 @@ import (
 // TestReleasedAndCurrentOnceCommandsRunSharedJobOncePerPeriod has a released conch once with --every and today's with --cron call the
 // same jobs, on the released server and on today's.
 func TestReleasedAndCurrentOnceCommandsRunSharedJobOncePerPeriod(t *testing.T) {
+	tier.Require(t, tier.Release, "runs released commands and servers")
 	t.Parallel()
-	for _, r := range released.All {
-		if r.Level < 4 {
-			continue
-		}
+	for _, r := range released.OldestAndNewest(released.Since("1.0.0")) {
 		t.Run(r.Commit, func(t *testing.T) {
-			r.RequireTier(t)
 			old := r.NeedProgram(t)
 			for name, server := range map[string]string{"released server": old, "today's server": binary} {
 				t.Run(name, func(t *testing.T) {

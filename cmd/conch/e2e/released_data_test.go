@@ -17,7 +17,6 @@ func TestCurrentBinaryReadsDataDirectoryOfEachRelease(t *testing.T) {
 	t.Parallel()
 	for _, r := range released.All {
 		t.Run(r.Commit, func(t *testing.T) {
-			r.RequireTier(t)
 			t.Parallel()
 			then := r.NeedProgram(t)
 			c, err := cluster.New(cluster.Config{Binary: then, Dir: t.TempDir(), Nodes: 1})

@@ -23,6 +23,7 @@ import (
 	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // frontendCell serves ZooKeeper, Redis and Terraform in TestCurrentBinaryServesFrontendDataWrittenByRelease. The cell default serves
@@ -32,11 +33,11 @@ const frontendCell = "frontends"
 // TestCurrentBinaryServesFrontendDataWrittenByRelease has a release write data through every frontend into two cells. Today's binary
 // must return the same data through the same frontends, whether it starts from the log, from snapshots or from backups.
 func TestCurrentBinaryServesFrontendDataWrittenByRelease(t *testing.T) {
+	tier.Require(t, tier.Release, "restarts and restores a node of each release")
 	t.Parallel()
 	for _, r := range released.All {
 		if r.Level >= 4 { // earlier releases have neither cells nor most of the frontends
 			t.Run(r.Commit, func(t *testing.T) {
-				r.RequireTier(t)
 				releasedFrontendData(t, r)
 			})
 		}

@@ -79,6 +79,9 @@ func runCompatScript(t *testing.T, r released.Release, client, server string, le
 	if r.AtLeast("1.4.0") {
 		u.useVersion140Features()
 	}
+	if r.AtLeast("1.5.0") {
+		u.useVersion150Features()
+	}
 	u.runCommand("hash")
 	u.runCommand("leader transfer n1")
 	u.runCommand("bench own --clients 2 --duration 100ms")
@@ -312,7 +315,7 @@ func (u *scriptUser) newCommand(program, words string, more ...string) *exec.Cmd
 		}
 	}
 	// The release has a lock delay only on request, and has none for elections.
-	cmd.Env = append(cmd.Env, "CONCH_OUTPUT=json", "CONCH_LOCK_DELAY=0s")
+	cmd.Env = append(cmd.Env, "CONCH_OUTPUT=json", "CONCH_LOCK_DELAY=0s", "CONCH_TIMEOUT=1m", "CONCH_TTL=5m")
 	if u.home != "" {
 		cmd.Env = append(cmd.Env, "HOME="+u.home, "XDG_CONFIG_HOME="+u.home, "XDG_STATE_HOME="+u.home)
 	}

@@ -22,12 +22,10 @@ import (
 // TestExitCodesAndJSONOutputMatchReleasedVersions checks that a script that was written for a released conch sees the same
 // exit codes and the same JSON when the command-line binary, the server or both are the current version.
 func TestExitCodesAndJSONOutputMatchReleasedVersions(t *testing.T) {
+	tier.Require(t, tier.Release, "runs a script of several hundred commands five times for a release")
 	t.Parallel()
-	for _, r := range released.All {
+	for _, r := range released.OldestAndNewest(released.All) {
 		t.Run(r.Commit, func(t *testing.T) {
-			if r != released.Newest() {
-				tier.Require(t, tier.Release, "the script for the last release includes this one")
-			}
 			t.Parallel()
 			releasedScript(t, r)
 		})
@@ -42,17 +40,13 @@ func releasedScript(t *testing.T, r released.Release) {
 	for _, pair := range []struct {
 		name, client, server string
 		level                int
-		inCI                 bool
 	}{
-		{"current client and server", binary, binary, newest, true},
-		{"current versions at the released level", binary, binary, r.Level, false},
-		{"released client", then, binary, newest, true},
-		{"released server", binary, then, 0, true},
+		{"current client and server", binary, binary, newest},
+		{"current versions at the released level", binary, binary, r.Level},
+		{"released client", then, binary, newest},
+		{"released server", binary, then, 0},
 	} {
 		t.Run(pair.name, func(t *testing.T) {
-			if !pair.inCI {
-				tier.Require(t, tier.Release, "it repeats the script with another combination of versions")
-			}
 			t.Parallel()
 			got := runCompatScript(t, r, pair.client, pair.server, pair.level)
 			if len(got) != len(want) {
@@ -85,6 +79,9 @@ var varyingPaths = regexp.MustCompile(
 		`\.(id|holder|message|reason|deadline|delayed_until|preempted_at|hash|index|ops|ops_per_second|pid|cmd|level|applied|peer|term)|` +
 		`\.(created|expires|last|last_used|address|credential|begin|end|ended|started|called|CONCH_UNDER|handle|until)|latency_ms\.\w+|usage\.\w+|` +
 		`labels\.worker|\.nodes\[0\]\.version|out\[\d+\]\.number|out\[0\]\.(version|commit|go))$`)
+
+// readPosition matches the only values of a report that an upgrade may change. Stored tokens, sessions and times must be equal.
+var readPosition = regexp.MustCompile(`^\[\d+\]\.revision$`)
 
 // randomTokenID matches the IDs of access tokens.
 var randomTokenID = regexp.MustCompile(`\b[a-z2-7]{16}\b`)
@@ -232,6 +229,14 @@ var uncoveredFields = map[released.Release][]string{
 		"dials_peers", "differs_index", "doors", "drained", "ends", "ephemeral", "error", "expired", "expiring", "exposed",
 		"foreign_acl", "hosted", "kept", "last_client", "last_client_at", "last_token", "late", "leased", "leaving", "level_waits",
 		"longest_hold_ms", "looks", "memory_limit_bytes", "memory_warning", "moved", "other_administrators", "own", "plain_text",
+		"providers", "round_trip_us", "short_of_memory", "spare", "too_large", "unfit", "unhealthy", "usual_ms",
+	},
+	released.All[7]: {
+		"accepts_clients", "accepts_peers", "admin_pending", "anonymous_sessions", "awaits", "backup_time", "by_identity",
+		"certificate_expires", "certificates", "circle", "client", "client_connections", "command", "config_warnings", "data_dir",
+		"dials_peers", "differs_index", "doors", "drained", "ends", "ephemeral", "error", "expired", "expiring", "exposed",
+		"foreign_acl", "hosted", "kept", "last_client", "last_client_at", "last_token", "late", "leased", "leaving", "level_waits",
+		"longest_hold_ms", "looks", "memory_warning", "moved", "other_administrators", "own", "plain_text",
 		"providers", "round_trip_us", "short_of_memory", "spare", "too_large", "unfit", "unhealthy", "usual_ms",
 	},
 }

@@ -7,22 +7,22 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestDeclaredJobsZonesAndShardGroupsOfReleaseSurviveUpgrade has the nodes, conch cron and the shard workers of a release store their
 // data. Today's binary must report the same data after a crash and at each step of a rolling upgrade, and must then continue the work.
 // A backup contains only the jobs, because zones belong to nodes and shards belong to sessions.
 func TestDeclaredJobsZonesAndShardGroupsOfReleaseSurviveUpgrade(t *testing.T) {
+	tier.Require(t, tier.Release, "upgrades and rolls back a cluster of each release")
 	t.Parallel()
 	for _, r := range released.Since("1.3.0") {
 		t.Run(r.Commit, func(t *testing.T) {
-			r.RequireTier(t)
 			requireShell(t)
 			w := startReleasedWorkloads(t, r)
 			n1, backup := w.Nodes()[0], filepath.Join(w.dir, "backup")
@@ -57,9 +57,6 @@ var (
 	jobReports   = []string{"once ls", "once status pending", "once status paused", "once status repeated", "once status overrun"}
 	shardReports = []string{"elections ls team/orders/", "locks show team/orders/workers", "elections history failing"}
 )
-
-// readPosition matches the only values of the reports that may change. Stored tokens, sessions and times must be equal.
-var readPosition = regexp.MustCompile(`^\[\d+\]\.revision$`)
 
 const declaringCrontab = `CRON_TZ=Europe/Rome
 CONCH_TIMEOUT=1m

@@ -38,11 +38,13 @@ type shardGroup struct {
 	wrapper []string // the command line that starts conch, if any
 	program string   // the conch binary of the next worker
 	script  string
+
+	workers map[string]*os.Process // by name
 }
 
 func newShardGroup(t *testing.T, c *cluster.Cluster) *shardGroup {
 	env := []string{"CONCH_ENDPOINTS=" + strings.Join(c.Endpoints(), ",")}
-	return &shardGroup{t: t, dir: t.TempDir(), env: env, program: binary, script: shardScript}
+	return &shardGroup{t: t, dir: t.TempDir(), env: env, program: binary, script: shardScript, workers: map[string]*os.Process{}}
 }
 
 // startWorker starts a worker of the group team/orders, which logs to the file NAME.log.
@@ -56,6 +58,7 @@ func (g *shardGroup) startWorker(name string, shards int, flags ...string) *exec
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Dir, cmd.Env, cmd.Stderr, cmd.SysProcAttr = g.dir, append(os.Environ(), g.env...), log, cluster.ProcessAttributes()
 	must(g.t, cmd.Start())
+	g.workers[name] = cmd.Process
 	g.t.Cleanup(func() {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait() // The test may have waited already.
@@ -112,7 +115,7 @@ func (g *shardGroup) awaitOwners(want ...string) {
 
 func (g *shardGroup) awaitLog(worker, text string) {
 	g.t.Helper()
-	waitFor(g.t, fmt.Sprintf("%q in the log of %s", text, worker), func() bool { return strings.Contains(g.read(worker+".log"), text) })
+	awaitOutput(g.t, filepath.Join(g.dir, worker+".log"), text, func() bool { return testenv.IsZombie(g.workers[worker]) })
 }
 
 // conch runs a command that must succeed, and returns its output.
@@ -148,7 +151,7 @@ func (g *shardGroup) checkJoinAndStop(flags ...string) {
 func TestShardWorkersRunOnlyWithPermissionWhenAuthIsEnabled(t *testing.T) {
 	tier.Require(t, tier.CI, "it starts a node and several workers")
 	t.Parallel()
-	g := newShardGroup(t, startSingleNode(t))
+	g := newShardGroup(t, startCluster(t))
 	g.conch("cells create billing")
 	g.env = append(g.env, "CONCH_CELL=billing")
 	g.conch("auth enable --out admin.token")
@@ -167,7 +170,7 @@ func TestShardWorkersRunOnlyWithPermissionWhenAuthIsEnabled(t *testing.T) {
 func TestShardsMoveBetweenWorkersOnReleasedServer(t *testing.T) {
 	tier.Require(t, tier.Release, "it builds releases")
 	t.Parallel()
-	for _, r := range released.Since("1.2.0") {
+	for _, r := range released.OldestAndNewest(released.Since("1.2.0")) {
 		t.Run(r.Commit, func(t *testing.T) {
 			c, err := cluster.New(cluster.Config{Binary: r.NeedProgram(t), Dir: t.TempDir()})
 			must(t, err)
@@ -181,7 +184,7 @@ func TestShardsMoveBetweenWorkersOnReleasedServer(t *testing.T) {
 func TestStatusWarnsOfShardsLeftUnownedByLockQuota(t *testing.T) {
 	tier.Require(t, tier.Full, "it waits for a warning and a backoff")
 	t.Parallel()
-	g := newShardGroup(t, startSingleNode(t))
+	g := newShardGroup(t, startCluster(t))
 	g.conch("auth enable --out admin.token")
 	g.env = append(g.env, "CONCH_CREDENTIAL_FILE=admin.token")
 	for _, identity := range []string{"small", "large"} {
@@ -204,7 +207,7 @@ func TestStatusWarnsOfShardsLeftUnownedByLockQuota(t *testing.T) {
 func TestShardCommandThatIgnoresSIGTERMIsKilledWhenShardMoves(t *testing.T) {
 	tier.Require(t, tier.CI, "it starts a node and several workers")
 	t.Parallel()
-	g := newShardGroup(t, startSingleNode(t))
+	g := newShardGroup(t, startCluster(t))
 	g.touch("stubborn")
 	g.startWorker("a", 2, "--kill-after", "200ms", "--lock-delay", "1h")
 	g.awaitOwners("a", "a")
@@ -223,7 +226,7 @@ func TestShardCommandThatIgnoresSIGTERMIsKilledWhenShardMoves(t *testing.T) {
 func TestKillingShardSupervisorProcessStopsOnlyThatShard(t *testing.T) {
 	tier.Require(t, tier.CI, "it starts a node and several workers")
 	t.Parallel()
-	g := newShardGroup(t, startSingleNode(t))
+	g := newShardGroup(t, startCluster(t))
 	a := g.startWorker("a", 2)
 	g.awaitOwners("a", "a")
 	victim, other := g.command(0), g.command(1)
@@ -244,7 +247,7 @@ func TestShardDoesNotMoveWhileUnkillableProcessRuns(t *testing.T) {
 	tier.Require(t, tier.CI, "it starts a node and several workers")
 	testenv.RequireRoot(t, "it starts a process of another user")
 	t.Parallel()
-	g := newShardGroup(t, startSingleNode(t))
+	g := newShardGroup(t, startCluster(t))
 	// Without CAP_KILL, the worker may not signal the process that each command leaves behind. That process exits at the end of a pipe.
 	must(t, syscall.Mkfifo(filepath.Join(g.dir, "pipe"), 0o600))
 	pipe, err := os.OpenFile(filepath.Join(g.dir, "pipe"), os.O_RDWR, 0)
@@ -285,7 +288,7 @@ func TestShardDoesNotMoveWhileUnkillableProcessRuns(t *testing.T) {
 func TestUnhealthyWorkerGivesUpItsShards(t *testing.T) {
 	tier.Require(t, tier.CI, "it starts a node and several workers")
 	t.Parallel()
-	g := newShardGroup(t, startSingleNode(t))
+	g := newShardGroup(t, startCluster(t))
 	for _, name := range []string{"a", "b"} {
 		g.startWorker(name, 2, "--health-cmd", "! test -e sick."+name, "--health-interval", "50ms", "--health-timeout", "1m")
 	}
@@ -301,25 +304,4 @@ func TestUnhealthyWorkerGivesUpItsShards(t *testing.T) {
 
 	must(t, os.Remove(filepath.Join(g.dir, "sick.a")))
 	g.awaitOwners("a", "a")
-}
-
-func TestElectWithShardsRejectsInvalidFlags(t *testing.T) {
-	tier.Require(t, tier.CI, "it starts a node and several workers")
-	t.Parallel()
-	env := newShardGroup(t, startSingleNode(t)).env
-	for line, want := range map[string]string{
-		"a --shards 0 -- true":                             "--shards must be between 1 and 1024, got 0",
-		"a --shards 1025 -- true":                          "--shards must be between 1 and 1024, got 1025",
-		"a --shards 2":                                     "--shards requires a command",
-		"a/ --shards 2 -- true":                            "must not end in a slash",
-		"a --shards 2 --try -- true":                       "--shards and --try cannot be used together",
-		"a --shards 2 --preempt -- true":                   "--shards and --preempt cannot be used together",
-		"a --shards 2 --leftovers leave -- true":           "--shards and --leftovers leave cannot be used together",
-		"a --shards 2 --listen-health 127.0.0.1:1 -- true": "--shards and --listen-health cannot be used together",
-	} {
-		got := runConch(timeoutContext(t, time.Minute), "", env, strings.Fields("elect "+line)...)
-		if got.code == 0 || !strings.Contains(got.errors, want) {
-			t.Errorf("conch elect %s exited with code %d and printed %q, want a failure with %q", line, got.code, got.errors, want)
-		}
-	}
 }

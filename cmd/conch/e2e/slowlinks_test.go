@@ -15,6 +15,7 @@ import (
 
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/internal/testing/wan"
 )
@@ -109,9 +110,9 @@ func TestLargeWritesOnSlowLinksCauseNoLeaderChangeOrLockLoss(t *testing.T) {
 }
 
 func TestLargeWriteThatDelaysKeepAlivesIsLogged(t *testing.T) {
-	tier.Require(t, tier.CI, "sends a large value over a slow link")
+	tier.Require(t, tier.Release, "sends a large value over a slow link")
+	testenv.RequireIdle(t, "the holder must keep a lock with a TTL of 5 s")
 	s := prepareSites(t, 3, wan.Link{Latency: 10 * time.Millisecond, BitsPerSecond: 5e6})
-	t.Parallel()
 	s.startNodes(s.Nodes()...)
 	s.retryUntilAccepted("status --check")
 	s.startInBackground(s.commandAt(0, "lock", "job", "--ttl", "5s", "--", "sleep", "600"))
@@ -130,11 +131,10 @@ func TestLargeWriteThatDelaysKeepAlivesIsLogged(t *testing.T) {
 // TestLargeWritesReplicateBetweenReleasedAndCurrentNodes replicates large values in both directions between two versions.
 // Nodes of version 1.2.0 have no bulk connection.
 func TestLargeWritesReplicateBetweenReleasedAndCurrentNodes(t *testing.T) {
-	tier.Require(t, tier.CI, "builds the latest release")
+	tier.Require(t, tier.Release, "replicates large values between two versions")
 	t.Parallel()
-	for _, r := range released.Since("1.2.0") {
+	for _, r := range released.OldestAndNewest(released.Since("1.2.0")) {
 		t.Run(r.Commit, func(t *testing.T) {
-			r.RequireTier(t)
 			replicateLargeWritesWithRelease(t, r)
 		})
 	}

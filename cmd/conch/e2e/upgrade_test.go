@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -17,6 +18,7 @@ import (
 	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -26,15 +28,23 @@ import (
 // newest level, all nodes are rolled back instead. A release that supports cells is upgraded with several cells; see upgradeCells.
 func TestRollingUpgradeAndRollbackUnderLoadLoseNoLocksOrData(t *testing.T) {
 	t.Parallel()
-	for _, r := range released.All {
+	releases := released.OldestAndNewest(released.All)
+	_, newest := coordinator.Levels()
+	if r := released.NewestBelow(newest); !slices.Contains(releases, r) { // The first release has no cells whose level could rise.
+		releases = append(releases, r)
+	}
+	for _, r := range releases {
 		t.Run(r.Commit, func(t *testing.T) {
-			if _, newest := coordinator.Levels(); r != released.NewestBelow(newest) { // CI also tests the last rise of the level.
-				r.RequireTier(t)
-			}
 			t.Parallel()
-			runUpgrade(t, r)
+			runUpgrade(t, r, 10*time.Minute)
 		})
 	}
+}
+
+func TestRollingUpgradeAndRollbackKeepSessionsWithShortTTL(t *testing.T) {
+	tier.Require(t, tier.Release, "repeats the upgrade from the latest release")
+	testenv.RequireIdle(t, "sessions have a TTL of 5 s")
+	runUpgrade(t, released.Newest(), 5*time.Second)
 }
 
 // upgradeStep restarts a node with a program.
@@ -45,7 +55,7 @@ type upgradeStep struct {
 	waits   string // the reason why the level cannot rise then, as the first node reports
 }
 
-func runUpgrade(t *testing.T, r released.Release) {
+func runUpgrade(t *testing.T, r released.Release, ttl time.Duration) {
 	then := r.NeedProgram(t)
 	_, newest := coordinator.Levels()
 	runs := " runs an older version"
@@ -60,11 +70,11 @@ func runUpgrade(t *testing.T, r released.Release) {
 	startAll(t, c)
 	client := dialCluster(t, c)
 	past := readHistory(t, client)
-	loads := []*upgradeLoad{newUpgradeLoad(t, c, "default", then)}
+	loads := []*upgradeLoad{newUpgradeLoad(t, c, "default", then, ttl)}
 	var cells *upgradeCells
 	if r.Level >= 4 {
 		cells = newUpgradeCells(t, c, r)
-		loads = append(loads, newUpgradeLoad(t, c, loadedCell, then))
+		loads = append(loads, newUpgradeLoad(t, c, loadedCell, then, ttl))
 	}
 
 	held := fmt.Sprintf("CONCH_MAX_LEVEL=%d", r.Level)
@@ -298,19 +308,16 @@ type upgradeLoad struct {
 	written map[string]string // keys with their acknowledged values
 }
 
-const (
-	upgradeTTL = 5 * time.Second
-	// loadPause is the time between the turns of a session. The pause leaves CPU time to the tests that run in parallel.
-	loadPause = 20 * time.Millisecond
-)
+// loadPause is the time between the turns of a session. The pause leaves CPU time to the tests that run in parallel.
+const loadPause = 20 * time.Millisecond
 
-func newUpgradeLoad(t *testing.T, c *cluster.Cluster, cell, then string) *upgradeLoad {
+func newUpgradeLoad(t *testing.T, c *cluster.Cluster, cell, then string, ttl time.Duration) *upgradeLoad {
 	t.Helper()
 	client := dialCell(t, c, cell)
 	ctx, stop := context.WithCancel(t.Context())
 	l := &upgradeLoad{t: t, client: client, stop: stop, written: make(map[string]string)}
 	for i := range 4 {
-		s, err := client.NewSession(ctx, sdk.WithTTL(upgradeTTL))
+		s, err := client.NewSession(ctx, sdk.WithTTL(ttl))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -327,7 +334,7 @@ func newUpgradeLoad(t *testing.T, c *cluster.Cluster, cell, then string) *upgrad
 	l.leader = leader
 	script := &scriptUser{t: t, program: then, endpoint: strings.Join(c.Endpoints(), ",")}
 	for i := range 2 {
-		l.commands = append(l.commands, script.startHolder(fmt.Sprintf("--cell %s lock command/%d --ttl %v", cell, i, upgradeTTL)))
+		l.commands = append(l.commands, script.startHolder(fmt.Sprintf("--cell %s lock command/%d --ttl %v", cell, i, ttl)))
 	}
 	for i, s := range l.sessions {
 		l.wg.Go(func() {

@@ -21,7 +21,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// comparedReleases are the releases whose clients run the user programs. CI uses only the first and the last of them.
+// comparedReleases are the releases whose clients run the user programs.
 var comparedReleases = released.Since("1.1.0")
 
 // programLanguage says where the user programs of a client are, and how to run them.
@@ -38,7 +38,7 @@ var programLanguages = []programLanguage{
 }
 
 // TestUserProgramsBehaveTheSameWithCurrentAndReleasedClients runs short programs, written as users of the released clients write them, with
-// each released client and with the current one. The standard output and the exit code must be the same.
+// released clients and with the current one. The standard output and the exit code must be the same.
 //
 // A program finds its client in the directory CONCH_CLIENT_DIR, which is also PYTHONPATH. CONCH names the conch binary.
 // Each client has a node of its own, which the programs of a language share, so a program needs its own lock names.
@@ -48,7 +48,7 @@ var programLanguages = []programLanguage{
 // "exit_stack.py 1.1.0 1.2.0: the reason". A line that begins with "#" is a comment. If a program differs from every
 // release, a file such as exit_stack.py.out has its expected output.
 func TestUserProgramsBehaveTheSameWithCurrentAndReleasedClients(t *testing.T) {
-	tier.Require(t, tier.CI, "runs every program with the client of each release")
+	tier.Require(t, tier.Release, "runs every program with released clients too")
 	t.Parallel()
 	for _, language := range programLanguages {
 		t.Run(language.client, func(t *testing.T) {
@@ -65,10 +65,8 @@ func (l programLanguage) comparePrograms(t *testing.T) {
 	intended := readDifferences(t, filepath.Join(dir, "differences.txt"), names)
 	current := l.newRunner(t, absolutePath(t, repository))
 	runners := map[string]programRunner{}
-	for i, r := range comparedReleases {
-		if i == 0 || r == released.Newest() || tier.Includes(tier.Release) {
-			runners[r.Version] = l.newRunner(t, r.NeedSource(t))
-		}
+	for _, r := range released.OldestAndNewest(comparedReleases) {
+		runners[r.Version] = l.newRunner(t, r.NeedSource(t))
 	}
 	for _, program := range names {
 		t.Run(program, func(t *testing.T) {

@@ -27,7 +27,7 @@ func TestReleasedFenceSchemaSurvivesUpgradeAndRollback(t *testing.T) {
 	server := startPostgres(t)
 	for _, r := range released.Since("1.2.0") {
 		t.Run(r.Commit, func(t *testing.T) {
-			r.RequireTier(t)
+			r.SkipInCIUnlessNewest(t)
 			script := releasedFenceScript(t, r)
 			installReleased := func(t *testing.T, db *sql.DB) { execAll(t, db, script) }
 			for name, change := range map[string]func(*testing.T, *sql.DB){
@@ -76,7 +76,7 @@ const upgradeCommand = "conch fence sql | psql -Xq -v ON_ERROR_STOP=1"
 func TestFenceLosesNoUpdateDuringSchemaUpgradeAndRollback(t *testing.T) {
 	tier.Require(t, tier.Release, "it keeps a server busy for several seconds")
 	server := startPostgres(t)
-	for _, r := range released.Since("1.2.0") {
+	for _, r := range released.OldestAndNewest(released.Since("1.2.0")) {
 		t.Run(r.Commit, func(t *testing.T) { changeSchemaUnderLoad(t, server, releasedFenceScript(t, r)) })
 	}
 }

@@ -1,0 +1,80 @@
+package e2e
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/conch-lock/conch/chaos/released"
+	"github.com/conch-lock/conch/internal/testing/cluster"
+)
+
+// TestJobStatesAndSentAlertsOfReleaseSurviveUpgrade has a release record failed runs, and the alerts that conch jobs notify has sent.
+// After a crash and an upgrade, no alert may be repeated, and a recovery must be reported. The same must hold after a rollback.
+func TestJobStatesAndSentAlertsOfReleaseSurviveUpgrade(t *testing.T) {
+	t.Parallel()
+	for _, r := range released.Since("1.5.0") {
+		t.Run(r.Commit, func(t *testing.T) {
+			old := r.NeedProgram(t)
+			requireShell(t)
+			c, err := cluster.New(cluster.Config{Binary: old, Dir: t.TempDir(), Nodes: 1})
+			must(t, err)
+			closeAtCleanup(t, c)
+			startAll(t, c)
+			u := &scriptUser{t: t, program: old, endpoint: c.Nodes()[0].Endpoint}
+			restartWith := func(program string) {
+				must(t, c.KillAll())
+				c.Nodes()[0].Binary, u.program = program, program
+				startAll(t, c)
+			}
+			u.failFirstAttempt("retrying", "--keep-stderr")
+			u.runCommand("once team/loud --cron @yearly --attempts 1 --keep-output -- sh -c", "echo broken; exit 3")
+			u.expectAlert("job team/loud failed")
+			before := u.readJobStates()
+			for _, want := range []string{`"retry_delay_ms":3600000`, `"keeps":"stderr"`, `"keeps":"output"`, `"state":"retrying"`} {
+				if all := string(toJSON(before)); !strings.Contains(all, want) {
+					t.Fatalf("the reports of the release lack %s, want every kind of data in them: %s", want, all)
+				}
+			}
+
+			restartWith(binary)
+			for _, d := range findDifferencesExcept(readPosition, "", before, u.readJobStates()) {
+				t.Errorf("after the upgrade, the status of the jobs differs from the release: %s", d)
+			}
+			u.expectAlert("")
+			u.runCommand("once run team/loud -- true")
+			u.expectAlert("job team/loud has recovered")
+			u.runCommand("once run team/loud -- false")
+			u.expectAlert("job team/loud failed")
+
+			restartWith(old)
+			u.expectAlert("")
+		})
+	}
+}
+
+func (u *scriptUser) readJobStates() (states []any) {
+	u.t.Helper()
+	for _, job := range []string{"retrying", "team/loud"} {
+		out, err := u.newCommand(u.program, "jobs status "+job).Output()
+		must(u.t, err)
+		states = append(states, parseJSONLines(out)...)
+	}
+	return states
+}
+
+// expectAlert runs conch jobs notify as two senders, whose keys differ in every part. Each must send one message that begins with
+// want, or no message if want is empty.
+func (u *scriptUser) expectAlert(want string) {
+	u.t.Helper()
+	for prefix, sender := range map[string]string{"": "", "team/": "team/notify"} {
+		cmd := u.newCommand(u.program, "jobs notify "+prefix+" -- cat")
+		cmd.Env = append(cmd.Env, "CONCH_LOCK="+sender)
+		out, err := cmd.CombinedOutput()
+		if err != nil {
+			u.t.Fatalf("%v failed: %v\n%s", cmd, err, out)
+		}
+		if got, count := string(out), min(len(want), 1); !strings.HasPrefix(got, want) || strings.Count(got, "\n") != count {
+			u.t.Errorf("%v sent %q, want %d messages that begin with %q", cmd, got, count, want)
+		}
+	}
+}
