@@ -53,6 +53,10 @@ replicas: 1
 maintenance: true
 backup: {every: 2h, url: "s3://backups/conch/", env: [{name: AWS_REGION, value: east}]}
 `,
+	"backups and a restore with a role and a private CA": `
+maintenance: true
+backup: {every: 2h, url: "s3://backups/conch/", caSecretName: store-ca, serviceAccount: {create: true, annotations: {role: backups}}}
+`,
 }
 
 // stableChartFields are the prefixes of the fields that an upgrade must not add, change or remove. Kubernetes rejects a change of most
@@ -81,7 +85,7 @@ const chartContainer = "StatefulSet/locks.spec.template.spec.containers[locks]"
 func TestChartUpgradesInstallationsOfReleasedCharts(t *testing.T) {
 	for _, r := range released.Since("1.0.0") {
 		t.Run(r.Commit, func(t *testing.T) {
-			r.RequireTier(t)
+			r.SkipInCIUnlessNewest(t)
 			old := filepath.Join(r.NeedSource(t), "packaging", "files", "chart")
 			programs.Require(t, "helm")
 			oldDefault := renderFields(t, old)
@@ -136,13 +140,21 @@ func supportedCustomValues(t *testing.T, chart string) map[string]map[string]any
 	for installation, text := range customChartValues {
 		var custom map[string]any
 		must(t, yaml.Unmarshal([]byte(text), &custom))
-		maps.DeleteFunc(custom, func(name string, _ any) bool { return defaults[name] == nil })
+		deleteUnknownValues(custom, defaults)
+		// The other groups take any Kubernetes field, whether it has a default or not.
+		if backup, ok := custom["backup"].(map[string]any); ok {
+			deleteUnknownValues(backup, defaults["backup"].(map[string]any))
+		}
 		if len(custom) > 0 {
 			installations[installation] = custom
 		}
 	}
 	checkEveryValueChanged(t, "", defaults, slices.Collect(maps.Values(installations)))
 	return installations
+}
+
+func deleteUnknownValues(custom, defaults map[string]any) {
+	maps.DeleteFunc(custom, func(name string, _ any) bool { return defaults[name] == nil })
 }
 
 // checkEveryValueChanged fails unless each default, at any depth, has another value in at least one installation.
