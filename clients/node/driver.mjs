@@ -1,4 +1,4 @@
-// Plays the client's part in clients/cases.txt. clients/README.md has the rules.
+// Plays the client's part in clients/cases.txt, whose header has the rules.
 
 import { createInterface } from "node:readline";
 import * as conch from "./conch.mjs";
@@ -35,10 +35,10 @@ async function follow({ claim, key, name }) {
 }
 
 /** @param {any} request */
-async function once({ name, everyMs, cron, timeZone, graceMs, retry, attempts, fail }) {
+async function once({ name, ttlMs, everyMs, cron, timeZone, graceMs, retry, attempts, fail }) {
   const failure = new Error("the job fails");
   try {
-    const options = { everyMs, cron, timeZone, graceMs, retry, attempts };
+    const options = { ttlMs, everyMs, cron, timeZone, graceMs, retry, attempts };
     const { ran } = await conch.once(name, options, (lock) => (fail ? Promise.reject(failure) : lock.check()));
     return ran ? "ran" : "skipped";
   } catch (e) {

@@ -1,4 +1,4 @@
-"""Plays the client's part in clients/cases.txt. clients/README.md has the rules."""
+"""Plays the client's part in clients/cases.txt, whose header has the rules."""
 
 import json
 import logging
@@ -81,7 +81,7 @@ def once(q: Dict[str, Any]) -> str:
         if q.get("fail"):
             raise ChildProcessError
 
-    options = {to: q[of] / 1000 for of, to in (("everyMs", "every"), ("graceMs", "grace")) if of in q}
+    options = {to: q[of] / 1000 for of, to in (("ttlMs", "ttl"), ("everyMs", "every"), ("graceMs", "grace")) if of in q}
     options.update({to: q[of] for of, to in (("cron", "cron"), ("timeZone", "zone"), ("retry", "retry"), ("attempts", "attempts")) if of in q})
     try:
         return "ran" if conch.once(q["name"], job, **options) else "skipped"

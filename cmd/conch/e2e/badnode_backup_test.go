@@ -12,12 +12,13 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/faultproxy"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 func TestBackupWithStaleFlagSkipsNodeThatLostItsData(t *testing.T) {
-	tier.Require(t, tier.CI, "starts a cluster")
-	t.Parallel()
+	tier.Require(t, tier.Release, "starts a cluster with two cells")
+	testenv.RequireIdle(t, "the backup must find a good node within its timeout")
 	emptied := nodeFaults[slices.IndexFunc(nodeFaults, func(f nodeFault) bool { return f.name == "emptied" })]
 	c := startFaultyCluster(t, badNodeRow{fault: emptied})
 	emptied.inject(t, c)
@@ -34,8 +35,8 @@ func TestBackupWithStaleFlagSkipsNodeThatLostItsData(t *testing.T) {
 }
 
 func TestBackupSucceedsWithCredentialUnknownToPartitionedNode(t *testing.T) {
-	tier.Require(t, tier.CI, "starts a cluster")
-	t.Parallel()
+	tier.Require(t, tier.Release, "starts a cluster with two cells")
+	testenv.RequireIdle(t, "the backup must find a good node within its timeout")
 	c := startFaultyCluster(t, badNodeRow{})
 	dir := t.TempDir()
 	admin, newer := filepath.Join(dir, "admin"), filepath.Join(dir, "newer")

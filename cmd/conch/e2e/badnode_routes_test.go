@@ -19,7 +19,6 @@ import (
 	"github.com/conch-lock/conch/internal/testing/faultproxy"
 	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testenv"
-	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // route is how one caller reaches the cluster.
@@ -76,6 +75,7 @@ var commonForms = []endpointForm{
 	{name: "balancer", endpoints: func(owner *testing.T, c *faultyCluster) []string {
 		return []string{faultproxy.To(owner, c.addresses...).Address()}
 	}},
+	{name: "unlucky-balancer", endpoints: startUnluckyBalancer},
 }
 
 // unluckyPicks is how often in a row a load balancer may pick the bad node. With three nodes and random picks, as a Kubernetes
@@ -114,11 +114,8 @@ var nodeNameForms = []endpointForm{{name: "node-names", usesNames: true, endpoin
 }}}
 
 func (c *faultyCluster) forms() []endpointForm {
-	switch {
-	case c.fault.forms != nil:
+	if c.fault.forms != nil {
 		return c.fault.forms
-	case tier.Includes(tier.Release): // Each caller of this form waits for about 3 s.
-		return append(slices.Clone(commonForms), endpointForm{name: "unlucky-balancer", endpoints: startUnluckyBalancer})
 	}
 	return commonForms
 }

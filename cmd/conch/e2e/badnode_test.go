@@ -21,8 +21,8 @@ import (
 // node of three is bad. It combines every fault, as leader and as follower, with every form of endpoints and every caller. Some rows
 // run again with TLS and authentication. The callers of one row share a cluster. A client that is added to drivers is tested here too.
 func TestClientsKeepWorkingWithOneFaultyNode(t *testing.T) {
-	tier.Require(t, tier.CI, "runs the clients in other languages")
-	runAloneInFullTier(t)
+	tier.Require(t, tier.Release, "starts a cluster and some 50 processes for each fault")
+	testenv.RequireIdle(t, "the callers have default timeouts and TTLs")
 	for _, fault := range nodeFaults {
 		for _, role := range []string{"leader", "follower"} {
 			name, row := fault.name+" "+role, badNodeRow{fault: fault, leads: role == "leader"}
@@ -39,18 +39,12 @@ func TestClientsKeepWorkingWithOneFaultyNode(t *testing.T) {
 var secureBadNodeRows = []string{"hung leader", "cut-off leader", "emptied follower", "hung-beside-redirect follower", "slow-name follower"}
 
 // earlyBadNodeRows are the rows that run before the full tier.
-var earlyBadNodeRows = map[string]tier.Tier{
-	"emptied follower": tier.Quick, "hung leader": tier.CI, "cut-off leader": tier.CI,
-	"hung-beside-redirect follower": tier.CI, "slow-name follower": tier.CI,
-}
+var earlyBadNodeRows = []string{"emptied follower", "hung leader", "cut-off leader", "hung-beside-redirect follower", "slow-name follower"}
 
 func (row badNodeRow) run(t *testing.T, name string) {
-	if from, early := earlyBadNodeRows[name]; early {
-		tier.Require(t, from, "starts a cluster and some 50 processes")
-	} else {
+	if !slices.Contains(earlyBadNodeRows, name) {
 		tier.Require(t, tier.Full, "starts a cluster and some 100 processes")
 	}
-	excludeOtherLargeTests(t)
 	if row.fault.needsNameServer {
 		withSilentNameServer(t, func() { runBadNodeRow(t, startFaultyCluster(t, row)) })
 		return
@@ -58,28 +52,23 @@ func (row badNodeRow) run(t *testing.T, name string) {
 	runBadNodeRow(t, startFaultyCluster(t, row))
 }
 
-// runBadNodeRow makes calls just after the fault, while the bad node may still believe in its leader. Beyond the quick
-// tier, the row also has holders, and calls again after their TTL, when the node knows that it is stale.
+// runBadNodeRow makes calls just after the fault, while the bad node may still believe in its leader. It checks the holders and
+// calls again after their TTL, when the node knows that it is stale.
 func runBadNodeRow(t *testing.T, c *faultyCluster) {
 	var holders []func()
-	withJava := includesJava(t, tier.Full) // Starting so many JVMs takes too long for CI.
-	if tier.Includes(tier.CI) {
-		for _, form := range c.forms() {
-			for _, start := range holderKinds(withJava) {
-				t.Run("start holder/"+form.name+"/"+start.name, func(starting *testing.T) {
-					check := start.hold(t, c.newRoute(starting, t, form), "held/"+form.name+"/"+start.name)
-					holders = append(holders, func() { t.Run("holder/"+form.name+"/"+start.name, check) })
-				})
-			}
+	withJava := includesJava(t, tier.Full) // Starting so many JVMs takes too long for the release check.
+	for _, form := range c.forms() {
+		for _, start := range holderKinds(withJava) {
+			t.Run("start holder/"+form.name+"/"+start.name, func(starting *testing.T) {
+				check := start.hold(t, c.newRoute(starting, t, form), "held/"+form.name+"/"+start.name)
+				holders = append(holders, func() { t.Run("holder/"+form.name+"/"+start.name, check) })
+			})
 		}
 	}
 	c.faulty.Store(true)
 	c.fault.inject(t, c)
 	c.faultyAt = time.Now()
 	runNewCallers(t, c, "early", withJava)
-	if len(holders) == 0 {
-		return
-	}
 	<-time.After(time.Until(c.faultyAt.Add(sdk.DefaultTTL))) // A holder that has not renewed its session has lost it by now.
 	for _, check := range holders {
 		check()
@@ -152,12 +141,10 @@ func newCallers(withJava bool) []newCaller {
 			expectResponse(t, p, map[string]any{"do": "lock", "name": name}, "granted")
 			expectResponse(t, p, map[string]any{"do": "release"}, "released")
 		}})
-		if tier.Includes(tier.CI) {
-			callers = append(callers, newCaller{d.client + " get", func(t *testing.T, r route, _ string) {
-				requireCommand(t, d.command)
-				expectResponse(t, r.startDriver(t, i), map[string]any{"do": "get", "key": storedKey}, storedValue)
-			}})
-		}
+		callers = append(callers, newCaller{d.client + " get", func(t *testing.T, r route, _ string) {
+			requireCommand(t, d.command)
+			expectResponse(t, r.startDriver(t, i), map[string]any{"do": "get", "key": storedKey}, storedValue)
+		}})
 	}
 	return callers
 }
@@ -199,14 +186,8 @@ func holderKinds(withJava bool) []holderKind {
 	return kinds
 }
 
-// expectResponse sends a request to a driver. The limit is the timeout of conch: the libraries leave timeouts to their callers.
+// expectResponse sends a request to a driver, which must respond within the default timeout.
 func expectResponse(t *testing.T, p *driverProcess, q map[string]any, want string) {
 	t.Helper()
-	const limit = 5 * time.Second
-	watch := testenv.StartStopwatch(t)
-	must(t, p.sendRequest("call", q))
-	if got, err := p.readResponse("call"); got != want {
-		t.Fatalf("the %s client's response to %q is %q with error %v, want %q", p.client, q["do"], got, err, want)
-	}
-	watch.AtMost(t, limit, fmt.Sprint(q["do"]))
+	must(t, p.callWithinTimeout("call", q, want))
 }

@@ -8,11 +8,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -52,20 +55,28 @@ listen conch
 	},
 }
 
-// TestClientsPassConformanceCasesBehindHTTPProxy runs the shared cases with the Python and Node clients, which know only the address of
-// an HTTP proxy. The cases include the loss of nodes behind the proxy. The Go client needs TCP to the nodes.
+// TestClientsPassConformanceCasesBehindHTTPProxy runs the first cases of results with the Python and Node clients, which know only the
+// address of an HTTP proxy. The Go and Java clients need TCP to the nodes.
 func TestClientsPassConformanceCasesBehindHTTPProxy(t *testing.T) {
 	tier.Require(t, tier.Release, "needs nginx and HAProxy, and runs the client cases again")
 	t.Parallel()
-	clients := filepath.Join(repository, "clients")
-	text, err := os.ReadFile(filepath.Join(clients, "cases.txt"))
-	must(t, err)
-	basics, _, _ := strings.Cut(string(text), "\n"+faultHeading)
+	runBehindHTTPProxies(t, conformanceRun.checkResults)
+}
+
+// TestClientsMeetConformanceDeadlinesBehindHTTPProxy runs the first cases of deadlines, which include the loss of nodes behind the proxy.
+func TestClientsMeetConformanceDeadlinesBehindHTTPProxy(t *testing.T) {
+	tier.Require(t, tier.Release, "needs nginx and HAProxy, and runs the client cases again")
+	testenv.RequireIdle(t, "the cases have short TTLs and time limits")
+	runBehindHTTPProxies(t, conformanceRun.checkDeadlines)
+}
+
+// runBehindHTTPProxies runs cases behind all proxies at the same time.
+func runBehindHTTPProxies(t *testing.T, check func(conformanceRun, *testing.T)) {
+	httpDrivers := slices.DeleteFunc(slices.Clone(drivers), func(d clientDriver) bool { return d.client == "go" || d.client == "java" })
+	var running sync.WaitGroup
+	defer running.Wait()
 	for _, proxy := range httpProxies {
-		t.Run(proxy.program, func(t *testing.T) {
-			programs.Require(t, proxy.program)
-			t.Parallel()
-			c := startThreeNodes(t)
+		start := func(t *testing.T, c *cluster.Cluster) string {
 			ports, err := cluster.FreePorts(1)
 			must(t, err)
 			address, nodes := fmt.Sprint("127.0.0.1:", ports[0]), ""
@@ -73,8 +84,13 @@ func TestClientsPassConformanceCasesBehindHTTPProxy(t *testing.T) {
 				nodes += fmt.Sprintf(proxy.node, endpoint)
 			}
 			startHTTPProxy(t, address, fmt.Sprintf(proxy.config, address, nodes), proxy.program, strings.Fields(proxy.flags))
-			s := &clientSuite{c: c, operator: dialCluster(t, c), endpoints: []string{address}, onlyHTTP: true}
-			s.runCases(t, drivers, clients, basics)
+			return address
+		}
+		running.Go(func() {
+			t.Run(proxy.program, func(t *testing.T) {
+				programs.Require(t, proxy.program)
+				check(conformanceRun{drivers: httpDrivers, startProxy: start}, t)
+			})
 		})
 	}
 }

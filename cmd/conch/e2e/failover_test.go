@@ -14,32 +14,20 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// parallelUnlessFull runs a test with a time limit alone in the full tier, where the stopwatch then excuses no delay.
-func parallelUnlessFull(t *testing.T) {
-	if !tier.Includes(tier.Full) {
-		t.Parallel()
-	}
-}
-
 // TestLockIsGrantedSoonAfterLeaderIsKilled measures the time from the kill of the leader to the next grant, in turn for a connected
 // client and for a client that has to connect first.
 func TestLockIsGrantedSoonAfterLeaderIsKilled(t *testing.T) {
-	tier.Require(t, tier.CI, "starts real nodes")
+	tier.Require(t, tier.Release, "kills ten leaders")
+	testenv.RequireIdle(t, "it measures failovers")
 	requireShell(t)
-	parallelUnlessFull(t)
-	const maxMedian = 3 * time.Second // The target is 600 ms.
-	const maxFresh = 10 * time.Second
-	kills := 4
-	if tier.Includes(tier.CI) {
-		kills = 10
-	}
+	const kills, maxMedian = 10, 600 * time.Millisecond
 	c := startThreeNodes(t)
 	client := dialCluster(t, c)
 	session, err := client.NewSession(timeoutContext(t, 10*time.Second), sdk.WithTTL(time.Minute))
 	if err != nil {
 		t.Fatal(err)
 	}
-	var known, fresh, adjusted []time.Duration
+	var known, fresh []time.Duration
 	for i := range kills {
 		ctx := timeoutContext(t, time.Minute)
 		if err := c.Healthy(ctx); err != nil {
@@ -58,7 +46,7 @@ func TestLockIsGrantedSoonAfterLeaderIsKilled(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		killed, watch := time.Now(), testenv.StartStopwatch(t)
+		killed := time.Now()
 		if err := leader.Kill(); err != nil {
 			t.Fatal(err)
 		}
@@ -68,15 +56,12 @@ func TestLockIsGrantedSoonAfterLeaderIsKilled(t *testing.T) {
 			}
 			known = append(known, time.Since(killed))
 		} else {
-			o := runConch(ctx, t.TempDir(), nil, "lock", fmt.Sprintf("fresh/%d", i), "--timeout="+testenv.Timeout.String(),
-				endpointsFlag(c), "--", "true")
+			o := runConch(ctx, t.TempDir(), nil, "lock", fmt.Sprintf("fresh/%d", i), endpointsFlag(c), "--", "true")
 			if o.code != 0 {
 				t.Fatalf("after the leader was killed, conch lock exited with code %d, want 0: %s", o.code, o.errors)
 			}
 			fresh = append(fresh, time.Since(killed))
-			watch.AtMost(t, maxFresh, "conch lock after the kill of the leader")
 		}
-		adjusted = append(adjusted, watch.Adjusted())
 		next, err := c.Leader(ctx)
 		if err != nil {
 			t.Fatal(err)
@@ -100,8 +85,11 @@ func TestLockIsGrantedSoonAfterLeaderIsKilled(t *testing.T) {
 	t.Logf("from SIGKILL of the leader to the next grant: median %v of %d", medianDuration(all), kills)
 	t.Logf("  by a client that was there: %v", roundDurations(known))
 	t.Logf("  by a conch lock that was started then, to its end: %v", roundDurations(fresh))
-	if got := medianDuration(adjusted); got > maxMedian {
-		t.Errorf("the median failover time, adjusted for a busy machine, is %v, want at most %v", got, maxMedian)
+	if slowest := slices.Max(all); slowest > 5*time.Second {
+		t.Errorf("the slowest failover took %v, want at most the default timeout of 5 s", slowest)
+	}
+	if got := medianDuration(all); got > maxMedian {
+		t.Errorf("the median failover time is %v, want at most %v", got, maxMedian)
 	}
 }
 
@@ -134,12 +122,9 @@ func roundDurations(all []time.Duration) []time.Duration {
 // TestCommandsReportLostQuorumWithinTimeout checks that long-running commands report within --timeout that the cell has no leader,
 // and say what still works without one.
 func TestCommandsReportLostQuorumWithinTimeout(t *testing.T) {
-	tier.Require(t, tier.CI, "waits for timeouts")
-	t.Parallel()
-	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir()})
-	must(t, err)
-	closeAtCleanup(t, c)
-	startAll(t, c)
+	tier.Require(t, tier.Release, "waits for timeouts")
+	testenv.RequireIdle(t, "the last node must respond within a timeout of 3 s")
+	c := startThreeNodes(t)
 	must(t, c.Nodes()[0].Kill())
 	must(t, c.Nodes()[1].Kill())
 	for _, x := range []struct {

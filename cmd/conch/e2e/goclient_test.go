@@ -18,7 +18,7 @@ import (
 )
 
 // goDriverVariable names the environment variable that makes this test binary the driver of the Go client; see
-// clients/README.md.
+// clients/cases.txt.
 const goDriverVariable = "CONCH_E2E_CLIENT"
 
 // driverRequest is a request to a driver.
@@ -66,14 +66,18 @@ func (q driverRequest) campaignOptions() []sdk.CampaignOption {
 	return options
 }
 
-// runConchOnce serves the request once with the command conch once, and returns the driver's response.
-func runConchOnce(program, endpoints string, q driverRequest) (string, error) {
+// runConchOnce serves the request once with the command conch once, and returns the driver's response. env has further
+// variables for the command.
+func runConchOnce(program string, env []string, q driverRequest) (string, error) {
 	const skippedExitCode = 3
-	args := []string{"once", q.Name, "--endpoints", endpoints, "--timeout=1m", "-E", fmt.Sprint(skippedExitCode), "--quiet"}
+	args := []string{"once", q.Name, "--timeout=1m", "-E", fmt.Sprint(skippedExitCode), "--quiet"}
 	if q.Cron != "" {
 		args = append(args, "--cron", q.Cron, "--tz", q.TimeZone)
 	} else {
 		args = append(args, "--every", fromMillis(q.EveryMs).String())
+	}
+	if q.TTLMs != 0 {
+		args = append(args, "--ttl", fromMillis(q.TTLMs).String())
 	}
 	if q.GraceMs != 0 {
 		args = append(args, "--grace", fromMillis(q.GraceMs).String())
@@ -84,6 +88,7 @@ func runConchOnce(program, endpoints string, q driverRequest) (string, error) {
 		args = append(args, fmt.Sprint("--retry=", q.Retry))
 	}
 	cmd := exec.Command(program, append(args, "--", fmt.Sprint(!q.Fail))...)
+	cmd.Env = append(cmd.Environ(), env...)
 	out, err := cmd.CombinedOutput()
 	switch code := cmd.ProcessState.ExitCode(); {
 	case code == 0:
@@ -122,16 +127,18 @@ type heldClaim interface {
 	EndDelay(ctx context.Context) error
 }
 
-// dialFromEnvironment connects with the variables that the other clients read by themselves.
+// dialFromEnvironment connects with the variables that the other clients read by themselves. CONCH_TIMEOUT, which is the timeout of the
+// conch command, replaces the client's default timeouts.
 func dialFromEnvironment() (*sdk.Client, error) {
-	secure, err := trustCAFile(os.Getenv("CONCH_CACERT"))
+	cfg, err := sdk.ConfigFromEnv()
+	if timeout := os.Getenv("CONCH_TIMEOUT"); timeout != "" && err == nil {
+		cfg.DialTimeout, err = time.ParseDuration(timeout)
+		cfg.SilenceTimeout = cfg.DialTimeout
+	}
 	if err != nil {
 		return nil, err
 	}
-	return sdk.Dial(context.Background(), sdk.Config{
-		Endpoints: strings.Split(os.Getenv("CONCH_ENDPOINTS"), ","), Cell: os.Getenv("CONCH_CELL"),
-		TLS: secure, CredentialFile: os.Getenv("CONCH_CREDENTIAL_FILE"),
-	})
+	return sdk.Dial(context.Background(), cfg)
 }
 
 // trustCAFile returns a TLS configuration that trusts the CAs in a file. It returns nil if the path is empty.
@@ -175,7 +182,7 @@ func runGoDriver() int {
 			go w.recordValues(client, q)
 			printResponse(q.Claim, "started", nil)
 		case "once":
-			answer, err := runConchOnce(os.Getenv("CONCH"), os.Getenv("CONCH_ENDPOINTS"), q)
+			answer, err := runConchOnce(os.Getenv("CONCH"), nil, q)
 			printResponse(q.Claim, answer, err)
 		case "resize":
 			_, err := client.ResizeSemaphore(context.Background(), q.Name, q.Capacity, "")
@@ -329,7 +336,7 @@ func printResponse(claim, answer string, err error) {
 		name string
 	}{
 		{sdk.ErrNotHolder, "Lost NOT_HOLDER"}, {sdk.ErrReleased, "Lost NOT_HOLDER"}, {sdk.ErrResigned, "Lost NOT_HOLDER"},
-		{sdk.ErrBroken, "Lost CLAIM_BROKEN"}, {sdk.ErrSessionExpired, "Lost SESSION_OVER"},
+		{sdk.ErrBroken, "Lost CLAIM_BROKEN"}, {sdk.ErrSessionExpired, "Lost SESSION_OVER"}, {sdk.ErrSessionEnded, "Lost SESSION_OVER"},
 		{sdk.ErrHeld, "NotGranted HELD"}, {sdk.ErrWaitTimedOut, "NotGranted WAIT_TIMED_OUT"},
 		{sdk.ErrInvalid, "ConchError INVALID_ARGUMENT"},
 		{sdk.ErrHoldExpired, "Lost CLAIM_EXPIRED"}, {sdk.ErrTransferred, "Lost CLAIM_TRANSFERRED"},

@@ -14,13 +14,13 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestMedianFailoverAfterLeaderPartitionIsWithinFiveSeconds measures how soon a new lock can be acquired after the leader's network goes
+// TestLockIsGrantedSoonAfterLeaderIsPartitioned measures how soon a new lock can be acquired after the leader's network goes
 // silent. No connection is closed or refused. Packets are dropped, so the other nodes notice only the missing heartbeats.
-func TestMedianFailoverAfterLeaderPartitionIsWithinFiveSeconds(t *testing.T) {
-	tier.Require(t, tier.CI, "needs root for network namespaces")
-	parallelUnlessFull(t)
+func TestLockIsGrantedSoonAfterLeaderIsPartitioned(t *testing.T) {
+	tier.Require(t, tier.Release, "needs root for network namespaces")
+	testenv.RequireIdle(t, "it measures failovers")
 	const rounds = 5
-	const maxMedian = 5 * time.Second // The target is 1.5 s.
+	const maxMedian = 1500 * time.Millisecond // The election timeout is 0.6 to 1.2 s.
 	net := newBridgedNetwork(t, 3)
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Hosts: net.hosts})
 	if err != nil {
@@ -29,7 +29,7 @@ func TestMedianFailoverAfterLeaderPartitionIsWithinFiveSeconds(t *testing.T) {
 	closeAtCleanup(t, c)
 	startAll(t, c)
 	client := dialCluster(t, c)
-	var took, adjusted []time.Duration
+	var took []time.Duration
 	for i := range rounds {
 		ctx := timeoutContext(t, time.Minute)
 		if err := c.Healthy(ctx); err != nil {
@@ -54,9 +54,9 @@ func TestMedianFailoverAfterLeaderPartitionIsWithinFiveSeconds(t *testing.T) {
 			t.Fatal(err)
 		}
 		net.setPortSilent(t, port, true)
-		since, watch := time.Now(), testenv.StartStopwatch(t)
+		since := time.Now()
 		_, err = session.Lock(ctx, fmt.Sprintf("silent/%d", i))
-		took, adjusted = append(took, time.Since(since)), append(adjusted, watch.Adjusted())
+		took = append(took, time.Since(since))
 		net.setPortSilent(t, port, false)
 		if err != nil {
 			t.Fatalf("round %d: Lock failed after the leader was partitioned: %v", i, err)
@@ -66,8 +66,8 @@ func TestMedianFailoverAfterLeaderPartitionIsWithinFiveSeconds(t *testing.T) {
 		}
 	}
 	t.Logf("from the silence of the leader's network to the next grant: median %v of %v", medianDuration(took), roundDurations(took))
-	if got := medianDuration(adjusted); got > maxMedian {
-		t.Errorf("the median time to the next grant, adjusted for a busy machine, is %v, want at most %v", got, maxMedian)
+	if got := medianDuration(took); got > maxMedian {
+		t.Errorf("the median time to the next grant is %v, want at most %v", got, maxMedian)
 	}
 }
 

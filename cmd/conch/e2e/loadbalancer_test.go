@@ -20,6 +20,7 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -130,8 +131,8 @@ func bodyOrEmpty(ctx context.Context, url string) string {
 // However the leader changes, HAProxy sends no request to the old leader once the new one leads.
 func TestHAProxyRoutesRequestsOnlyToElectionLeader(t *testing.T) {
 	tier.Require(t, tier.Release, "needs HAProxy, and waits for several lock delays")
+	testenv.RequireIdle(t, "HAProxy must notice a change within the lock delay")
 	programs.Require(t, "haproxy")
-	t.Parallel()
 	c := startThreeNodes(t)
 	client := dialCluster(t, c)
 	s := &balancedService{}
@@ -208,7 +209,7 @@ func TestElectWithoutCommandReportsExitOfParentProcess(t *testing.T) {
 	requireShell(t)
 	t.Parallel()
 	c := startCluster(t)
-	script := `"$0" elect web "$1" >state & until grep -qs leader state; do sleep 0.05; done`
+	script := `"$0" elect web --ttl 1h --timeout 3m "$1" >state & until grep -qs leader state; do sleep 0.05; done`
 	starter := exec.CommandContext(timeoutContext(t, time.Minute), "sh", "-c", script, binary, endpointsFlag(c))
 	starter.Dir = t.TempDir()
 	said, err := starter.CombinedOutput() // This also waits for conch, which has the same standard error.

@@ -36,8 +36,8 @@ end
 // only after the worker has stopped.
 func TestRubyRecipeStopsWorkerBeforeNextHolderStarts(t *testing.T) {
 	tier.Require(t, tier.Release, "needs Ruby, and waits for a TTL and lock delays")
+	testenv.RequireIdle(t, "the worker has the default TTL, and must stop within its lock delay")
 	programs.Require(t, "ruby", "pgrep")
-	t.Parallel()
 	page, err := os.ReadFile(filepath.Join(repository, "clients/README.md"))
 	must(t, err)
 	recipe := regexp.MustCompile(`(?s)def conch_lock.*?\nend\n`).Find(page)

@@ -7,14 +7,15 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestClientsConformanceCasesPassInPythonUnderGevent runs the cases of clients/cases.txt with the Python client, after gevent has
-// patched everything.
+// TestClientsConformanceCasesPassInPythonUnderGevent runs all conformance cases with the Python client, after gevent has patched
+// everything.
 func TestClientsConformanceCasesPassInPythonUnderGevent(t *testing.T) {
-	tier.Require(t, tier.CI, "installs gevent, and runs all client cases again")
-	runAloneInFullTier(t)
+	tier.Require(t, tier.Release, "installs gevent from PyPI, and runs all client cases again")
+	testenv.RequireIdle(t, "the cases have short TTLs and time limits")
 	runPatchedClientSuite(t, installFromPyPI(t, "gevent"), "gevent")
 }
 
@@ -22,7 +23,7 @@ func TestClientsConformanceCasesPassInPythonUnderGevent(t *testing.T) {
 // gevent and eventlet.
 func TestPythonClientWorksUnderEveryDocumentedRuntime(t *testing.T) {
 	tier.Require(t, tier.Full, "installs gevent and eventlet, and waits for locks to expire")
-	t.Parallel()
+	testenv.RequireIdle(t, "the cases have short TTLs and time limits")
 	python := installFromPyPI(t, "gevent", "eventlet", "pytest")
 	t.Run("cases", func(t *testing.T) {
 		runPatchedClientSuite(t, python, "gevent-native-threads", "eventlet", "eventlet-native-threads")
@@ -30,14 +31,15 @@ func TestPythonClientWorksUnderEveryDocumentedRuntime(t *testing.T) {
 	t.Run("scenarios", func(t *testing.T) { runPytest(t, python, "", "tests/test_runtimes.py") })
 }
 
-// runPatchedClientSuite runs the client cases with one Python driver for each runtime.
+// runPatchedClientSuite runs all conformance cases with one Python driver for each runtime.
 func runPatchedClientSuite(t *testing.T, python string, runtimes ...string) {
-	var patched []clientDriver
+	var run conformanceRun
 	for _, runtime := range runtimes {
 		command := []string{python, "-B", "python/tests/runtimes/patched_driver.py", runtime}
-		patched = append(patched, clientDriver{client: runtime, command: command})
+		run.drivers = append(run.drivers, clientDriver{client: runtime, command: command})
 	}
-	runClientSuiteWith(t, patched, filepath.Join(repository, "clients"), binary)
+	t.Run("results", run.checkResults)
+	t.Run("deadlines", run.checkDeadlines)
 }
 
 // installFromPyPI returns a Python interpreter that has the newest versions of some packages.

@@ -9,21 +9,23 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestHolderLosesLockOnReconnectingToRecreatedCluster deletes all data while a holder is briefly disconnected. The nodes bootstrap a new
-// cluster at the same addresses, which reissues the holder's session ID and token. When the holder reconnects, it must stop before
+// TestHolderLosesLockOnReconnectingToRecreatedCluster deletes all data while a holder is briefly disconnected. The node bootstraps a new
+// cluster at the same address, which reissues the holder's session ID and token. When the holder reconnects, it must stop before
 // another client acquires the lock, and must not affect the new owner of its session ID.
 func TestHolderLosesLockOnReconnectingToRecreatedCluster(t *testing.T) {
 	tier.Require(t, tier.CI, "starts real nodes")
 	t.Parallel()
-	c := startThreeNodes(t)
+	c := startCluster(t)
 	var away atomic.Bool
 	holder, err := sdk.Dial(timeoutContext(t, 10*time.Second), sdk.Config{
-		Endpoints: c.Endpoints(), Dial: func(ctx context.Context, endpoint string) (net.Conn, error) {
+		Endpoints: c.Endpoints(), DialTimeout: testenv.Timeout, SilenceTimeout: testenv.Timeout,
+		Dial: func(ctx context.Context, endpoint string) (net.Conn, error) {
 			if away.Load() {
 				return nil, errors.New("the holder is disconnected")
 			}
@@ -36,7 +38,7 @@ func TestHolderLosesLockOnReconnectingToRecreatedCluster(t *testing.T) {
 	defer holder.Close()
 	open := func(client *sdk.Client) *sdk.Session {
 		t.Helper()
-		s, err := client.NewSession(timeoutContext(t, 10*time.Second), sdk.WithTTL(10*time.Minute))
+		s, err := client.NewSession(timeoutContext(t, 10*time.Second), sdk.WithTTL(time.Hour))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -50,9 +52,7 @@ func TestHolderLosesLockOnReconnectingToRecreatedCluster(t *testing.T) {
 
 	put := func(client *sdk.Client) {
 		t.Helper()
-		if _, err := client.Put(timeoutContext(t, 10*time.Second), "key", nil); err != nil {
-			t.Fatal(err)
-		}
+		cluster.MustPut(t, client, "key", nil)
 	}
 	put(holder)
 	inPlace, watched := make(chan struct{}, 1), make(chan error, 1)
@@ -94,23 +94,19 @@ func TestHolderLosesLockOnReconnectingToRecreatedCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// 2. The holder reconnects and stops.
+	// 2. The holder reconnects and stops, long before its next keep-alive is due.
 	if err := held.Err(); err != nil {
 		t.Fatalf("the holder lost its lock with %v before it reconnected, want the lock held until then", err)
 	}
-	watch := testenv.StartStopwatch(t)
 	away.Store(false)
 	mustReceive(t, "the holder to lose its lock", held.Done())
-	watch.AtMost(t, 20*time.Second, "stopping the holder")
 	if err := held.Err(); !errors.Is(err, sdk.ErrSessionNotFound) {
 		t.Errorf("the lock ended with %v, want ErrSessionNotFound", err)
 	}
 
-	watch = testenv.StartStopwatch(t)
 	if err := mustReceive(t, "the watch to end", watched); !errors.Is(err, sdk.ErrCellReplaced) {
 		t.Errorf("the watch ended with %v, want ErrCellReplaced", err)
 	}
-	watch.AtMost(t, 20*time.Second, "ending the watch")
 
 	// 3. A third session acquires the lock. The new owner of the session ID still holds its own lock.
 	if _, err := open(others).TryLock(timeoutContext(t, 10*time.Second), "job"); err != nil {

@@ -169,6 +169,7 @@ final class Driver {
         ? Schedule.cron(step.text("cron"), ZoneId.of(step.text("timeZone")))
         : Schedule.every(Duration.ofMillis(Long.parseLong(step.text("everyMs"))));
     JobOptions.Builder options = JobOptions.builder();
+    step.withDuration("ttlMs", options::ttl);
     if (step.has("retry")) {
       options.retry();
     }

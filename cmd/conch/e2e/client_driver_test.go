@@ -1,0 +1,234 @@
+//go:build unix
+
+package e2e
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/internal/testing/javaclient"
+	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/sdk"
+)
+
+// clientDriver is a program through which the tests control a client library. clients/cases.txt describes the protocol.
+type clientDriver struct {
+	client  string
+	command []string // relative to clients/
+	env     string
+}
+
+// drivers has one driver for each client library.
+var drivers = []clientDriver{
+	{"go", []string{testBinary}, goDriverVariable + "=1"},
+	{"python", []string{"python3", "python/driver.py"}, "PYTHONDONTWRITEBYTECODE=1"},
+	{"node", []string{"node", "node/driver.mjs"}, ""},
+	{"java", javaclient.Command(".", "Driver"), ""},
+}
+
+// clientPollInterval is the time between two requests to a driver whose state is expected to change.
+const clientPollInterval = 50 * time.Millisecond
+
+// driverProcess is a client driver in its own process.
+type driverProcess struct {
+	client  string
+	process *os.Process
+	in      io.Writer
+	lines   chan string
+	early   map[string]string // responses that arrived before the test asked, by claim
+	claims  map[string]claimInfo
+	newest  map[string]sdk.Token // the newest token of each lock
+
+	leaders   map[string]*sdk.Session // the operator's sessions, by election
+	changedAt time.Time               // when the operator last changed something that the client must learn
+}
+
+// claimInfo holds the name, key and token of a claim.
+type claimInfo struct {
+	name, key string
+	token     sdk.Token
+}
+
+// availableDrivers returns the drivers that can run the clients in a directory. A skipped subtest reports each missing program.
+func availableDrivers(t *testing.T, candidates []clientDriver, clients string) (available []clientDriver) {
+	for _, d := range candidates {
+		if d.client == "java" && (!includesJava(t, tier.Quick) || javaclient.Check(clients) != nil) {
+			continue // Releases before 1.2.0 have no Java client.
+		}
+		if d.isInstalled(t) {
+			available = append(available, d)
+		}
+	}
+	return available
+}
+
+// startConnectedDrivers starts drivers, and waits until each client has read a key. On a busy machine, a client's first request can time
+// out while the runtime loads, so the response may be an error.
+func startConnectedDrivers(t *testing.T, drivers []clientDriver, clients string, endpoints, env []string) (started []*driverProcess) {
+	for _, d := range drivers {
+		p := startDriverProcess(t, endpoints, clients, d.client, d.command, append(slices.Clone(env), d.env)...)
+		must(t, p.sendRequest("first", map[string]any{"do": "get", "key": "first"}))
+		started = append(started, p)
+	}
+	for _, p := range started {
+		_, err := p.readResponse("first")
+		must(t, err)
+	}
+	return started
+}
+
+// startDriverProcess starts a driver, which is killed at the end of the test.
+func startDriverProcess(t *testing.T, endpoints []string, clients, client string, command []string, env ...string) *driverProcess {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
+	cmd.Dir = clients
+	cmd.Env = slices.Concat(os.Environ(), env, []string{"CONCH=" + binary, "CONCH_ENDPOINTS=" + strings.Join(endpoints, ",")})
+	var complaints bytes.Buffer
+	cmd.Stderr = &complaints
+	in, err := cmd.StdinPipe()
+	must(t, err)
+	out, err := cmd.StdoutPipe()
+	must(t, err)
+	must(t, cmd.Start())
+	p := &driverProcess{
+		client: client, process: cmd.Process, in: in,
+		lines: make(chan string, 16), early: map[string]string{}, claims: map[string]claimInfo{}, newest: map[string]sdk.Token{},
+		leaders: map[string]*sdk.Session{},
+	}
+	go func() {
+		defer close(p.lines)
+		for lines := bufio.NewScanner(out); lines.Scan(); {
+			p.lines <- lines.Text()
+		}
+	}()
+	t.Cleanup(func() {
+		_ = cmd.Process.Kill() // The process may have exited.
+		for range p.lines {    // Drain the output.
+		}
+		_ = cmd.Wait() // The process was killed.
+		if complaints.Len() > 0 {
+			t.Errorf("the %s driver wrote to stderr, want no output there: %s", client, complaints.String())
+		}
+	})
+	return p
+}
+
+func (p *driverProcess) sendRequest(claim string, q map[string]any) error {
+	q["claim"] = claim
+	if name, ok := q["name"]; ok {
+		p.claims[claim] = claimInfo{name: name.(string)}
+	} else if q["do"] == "watch" {
+		p.claims[claim] = claimInfo{key: q["key"].(string)}
+	}
+	line, err := json.Marshal(q)
+	if err == nil {
+		_, err = p.in.Write(append(line, '\n'))
+	}
+	return err
+}
+
+// readResponse waits for the driver's response about a claim. Each grant must have a larger token than the earlier grants.
+func (p *driverProcess) readResponse(claim string) (string, error) {
+	for p.early[claim] == "" {
+		select {
+		case line, open := <-p.lines:
+			if !open {
+				return "", fmt.Errorf("the driver has ended")
+			}
+			about, text, _ := strings.Cut(line, " ")
+			p.early[about] = text
+		case <-time.After(testenv.Timeout):
+			return "", fmt.Errorf("timed out waiting for the driver's response about %s", claim)
+		}
+	}
+	text := p.early[claim]
+	delete(p.early, claim)
+	if number, granted := strings.CutPrefix(text, "granted "); granted {
+		n, err := strconv.ParseUint(number, 10, 64)
+		c := p.claims[claim]
+		c.token = sdk.Token(n)
+		if err != nil || c.token <= p.newest[c.name] {
+			return "", fmt.Errorf("%s was granted with token %s, want a number above %d", c.name, number, p.newest[c.name])
+		}
+		p.claims[claim], p.newest[c.name] = c, c.token
+		return "granted", nil
+	}
+	return text, nil
+}
+
+// waitForLoss waits until a client reports its claim as lost. A limit other than 0 is the deadline for that report.
+func (p *driverProcess) waitForLoss(claim string, limit time.Duration) error {
+	if limit == 0 {
+		limit = testenv.Timeout
+	}
+	began := time.Now()
+	for {
+		asked := time.Since(began)
+		if err := p.sendRequest(claim, map[string]any{"do": "remaining"}); err != nil {
+			return err
+		}
+		left, err := p.readResponse(claim)
+		switch {
+		case err != nil:
+			return err
+		case left == "0" && time.Since(began) > limit+clientPollInterval:
+			return fmt.Errorf("the client reported the loss after %v, want at most %v", time.Since(began), limit)
+		case left == "0":
+			return nil
+		case asked > limit:
+			return fmt.Errorf("after %v the client reports %s ms of remaining lease time, want 0 within %v", asked, left, limit)
+		}
+		time.Sleep(min(clientPollInterval, limit-time.Since(began))) // The last request comes right at the limit.
+	}
+}
+
+// noteChange records that the operator has changed something that the client must learn.
+func (p *driverProcess) noteChange() { p.changedAt = time.Now() }
+
+// checkLearnedWithin checks the time since the operator's last change, unless the limit is 0.
+func (p *driverProcess) checkLearnedWithin(t *testing.T, limit time.Duration, what string) {
+	if took := time.Since(p.changedAt); limit != 0 && took > limit {
+		t.Errorf("the %s client reported %s after %v, want at most %v", p.client, what, took, limit)
+	}
+}
+
+// waitForValues waits until a watch has seen the wanted values, and returns the values seen by then or by the timeout.
+func (p *driverProcess) waitForValues(claim, want string) (string, error) {
+	for end := time.Now().Add(time.Minute); ; time.Sleep(clientPollInterval) {
+		if err := p.sendRequest(claim, map[string]any{"do": "seen"}); err != nil {
+			return "", err
+		}
+		if seen, err := p.readResponse(claim); err != nil || seen == want || time.Now().After(end) {
+			return seen, err
+		}
+	}
+}
+
+// defaultCallTimeout is the default timeout of conch. It also limits the calls of the libraries, which leave timeouts to their callers.
+const defaultCallTimeout = 5 * time.Second
+
+// callWithinTimeout sends a request, and returns an error unless the wanted response arrives within defaultCallTimeout.
+func (p *driverProcess) callWithinTimeout(claim string, q map[string]any, want string) error {
+	began := time.Now()
+	if err := p.sendRequest(claim, q); err != nil {
+		return err
+	}
+	if got, err := p.readResponse(claim); got != want {
+		return fmt.Errorf("the %s client's response to %q is %q with error %v, want %q", p.client, q["do"], got, err, want)
+	}
+	if took := time.Since(began); took > defaultCallTimeout {
+		return fmt.Errorf("the %s client responded to %q after %v, want at most %v", p.client, q["do"], took, defaultCallTimeout)
+	}
+	return nil
+}
