@@ -316,6 +316,9 @@ func validateClaims(ctx context.Context, issuer *rights.Issuer, text string, pay
 	case err != nil:
 		return nil, fmt.Errorf("wrong token audience: it must be %q", issuer.Audience)
 	}
+	if err := checkAuthorizedParty(issuer, claims); err != nil {
+		return nil, err
+	}
 	name, err := identityFromClaims(claims, issuer.Claim)
 	if err != nil {
 		return nil, err
