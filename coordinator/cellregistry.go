@@ -12,11 +12,11 @@ import (
 	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/coordinator/fleet"
 	"github.com/conch-lock/conch/coordinator/internal/datadir"
+	"github.com/conch-lock/conch/coordinator/internal/sysinfo"
 	"github.com/conch-lock/conch/coordinator/internal/taskgroup"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/peers"
 	"github.com/conch-lock/conch/coordinator/refusal"
-	"github.com/conch-lock/conch/internal/physicalmemory"
 	"github.com/conch-lock/conch/raftnode"
 )
 
@@ -26,8 +26,9 @@ const findCellTimeout = 2 * time.Second
 
 // cellRegistry finds the cells of a node by name. Any goroutine may read it, and only the [cellManager] changes it.
 type cellRegistry struct {
-	defaultCell *cellServer
-	others      atomic.Pointer[map[string]*replica] // all other cells by name; the map is copied on write
+	defaultCell    *cellServer
+	others         atomic.Pointer[map[string]*replica] // all other cells by name; the map is copied on write
+	machineMonitor sysinfo.MachineMonitor
 
 	memberAddresses atomic.Pointer[[]datadir.MemberAddresses] // see recordMemberAddresses
 	selfCheck       selfChecker
@@ -172,7 +173,7 @@ const maxFailureTextBytes = 400
 // replicaReports describes all replicas on this node, for a survey of the cluster.
 func (cs *cellRegistry) replicaReports() []*api.CellReplica {
 	list := []*api.CellReplica{cs.defaultCell.replicaReport()}
-	list[0].MachineMemoryBytes = physicalmemory.Bytes()
+	list[0].MachineMemoryBytes = cs.machineMonitor.MemoryBytes()
 	for _, r := range cs.replicas() {
 		x := &api.CellReplica{
 			Node:    cs.defaultCell.cfg.Name,

@@ -146,6 +146,7 @@ func (s *Server) start() error {
 	s.tasks.Go(s.warnLoopbackPeer)
 	s.tasks.Go(s.defaultCell.resetAdministrator)
 	s.tasks.Go(func(ctx context.Context) { s.disk.Run(ctx, s.cfg.DataDir) })
+	s.tasks.Go(s.cells.machineMonitor.Run)
 	s.tasks.Go(func(ctx context.Context) { s.relief.run(ctx, s.hostNow) })
 	go s.stopOnGroupFailure() // ends with the Raft group, which stopComponents waits for
 	s.log.Info().Str("client", s.cfg.AdvertiseClient).Str("peer", s.PeerAddress()).Str("data_dir", s.cfg.DataDir).

@@ -1,9 +1,13 @@
 package physicalmemory
 
-import "golang.org/x/sys/unix"
+import (
+	"io/fs"
+
+	"golang.org/x/sys/unix"
+)
 
 // Bytes returns the physical memory of the machine in bytes, or 0 if it is unknown.
-func Bytes() uint64 {
+func Bytes(fs.FS) uint64 {
 	size, _ := unix.SysctlUint64("hw.memsize")
 	return size
 }

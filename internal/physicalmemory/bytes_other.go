@@ -2,5 +2,7 @@
 
 package physicalmemory
 
+import "io/fs"
+
 // Bytes returns 0: the physical memory of the machine is unknown.
-func Bytes() uint64 { return 0 }
+func Bytes(fs.FS) uint64 { return 0 }

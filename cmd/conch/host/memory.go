@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,18 +31,16 @@ const (
 // whichever is lower. The runtime then collects garbage more often, and a node notices a memory shortage in time. GOMEMLIMIT replaces
 // the machine's memory, but not a lower limit of the cgroup.
 type memoryLimiter struct {
-	root         fs.FS
-	machineBytes func() uint64 // returns 0 if the machine's memory is unknown or does not count
-	configured   int64         // the runtime's limit at the start, from GOMEMLIMIT
-	cgroupBytes  int64         // the last limit that could be read; 0 if there is none
+	root          fs.FS
+	ignoreMachine bool   // GOMEMLIMIT is set
+	configured    int64  // the runtime's limit at the start, from GOMEMLIMIT
+	cgroupBytes   int64  // the last limit that could be read; 0 if there is none
+	machineBytes  uint64 // the last size of the machine's memory that could be read; 0 if it is unknown or ignored
 }
 
 func newMemoryLimiter(root fs.FS) *memoryLimiter {
-	m := &memoryLimiter{root: root, machineBytes: physicalmemory.Bytes, configured: debug.SetMemoryLimit(-1)}
-	if os.Getenv("GOMEMLIMIT") != "" { // The runtime's limit does not tell "off" from no setting.
-		m.machineBytes = func() uint64 { return 0 }
-	}
-	return m
+	// The runtime's limit does not tell GOMEMLIMIT=off from no setting.
+	return &memoryLimiter{root: root, ignoreMachine: os.Getenv("GOMEMLIMIT") != "", configured: debug.SetMemoryLimit(-1)}
 }
 
 // apply sets the runtime's limit, and reports whether it has changed.
@@ -49,9 +48,12 @@ func (m *memoryLimiter) apply() (budget int64, changed bool) {
 	if limit, err := cgroupMemoryLimit(m.root); err == nil {
 		m.cgroupBytes = limit
 	}
+	if !m.ignoreMachine {
+		m.machineBytes = cmp.Or(physicalmemory.Bytes(m.root), m.machineBytes)
+	}
 	available := uint64(m.cgroupBytes)
-	if machine := m.machineBytes(); machine != 0 && (available == 0 || machine < available) {
-		available = machine
+	if m.machineBytes != 0 && (available == 0 || m.machineBytes < available) {
+		available = m.machineBytes
 	}
 	budget = m.configured
 	if available != 0 && available <= uint64(m.configured) {

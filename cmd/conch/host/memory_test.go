@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"runtime"
 	"runtime/debug"
 	"testing"
 	"testing/fstest"
@@ -68,7 +69,6 @@ func TestGoMemoryLimitFollowsChangesOfCgroupLimit(t *testing.T) {
 			debug.SetMemoryLimit(configured)
 			limit := &fstest.MapFile{}
 			limiter := newMemoryLimiter(fstest.MapFS{"proc/self/cgroup": {Data: []byte("0::/\n")}, "sys/fs/cgroup/memory.max": limit})
-			limiter.machineBytes = func() uint64 { return 0 }
 			for _, s := range steps {
 				limit.Data = []byte(s.cgroup + "\n")
 				ctx, cancel := context.WithTimeout(t.Context(), memoryPollInterval+time.Second)
@@ -84,7 +84,8 @@ func TestGoMemoryLimitFollowsChangesOfCgroupLimit(t *testing.T) {
 }
 
 func TestBudgetFollowsMachineUnlessCgroupIsLowerOrGOMEMLIMITIsSet(t *testing.T) {
-	machine := physicalmemory.Bytes()
+	meminfo := &fstest.MapFile{Data: []byte("MemTotal: 8388608 kB\n")}
+	machine := physicalmemory.Bytes(fstest.MapFS{"proc/meminfo": meminfo})
 	if machine == 0 {
 		t.Skip("the machine's memory is unknown on this system")
 	}
@@ -106,8 +107,29 @@ func TestBudgetFollowsMachineUnlessCgroupIsLowerOrGOMEMLIMITIsSet(t *testing.T) 
 		t.Setenv("GOMEMLIMIT", x.variable)
 		debug.SetMemoryLimit(x.configured)
 		files := fstest.MapFS{"proc/self/cgroup": {Data: []byte("0::/\n")}, "sys/fs/cgroup/memory.max": {Data: []byte(x.cgroup)}}
+		files["proc/meminfo"] = meminfo
 		if got, _ := newMemoryLimiter(files).apply(); got != x.want {
 			t.Errorf("with GOMEMLIMIT=%q and a cgroup limit of %s, the budget is %d, want %d", x.variable, x.cgroup, got, x.want)
+		}
+	}
+}
+
+// An LXC container has no visible cgroup limit. Its /proc/meminfo comes from lxcfs, which can be down.
+func TestBudgetFollowsMeminfoOfLXCContainer(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux has /proc/meminfo")
+	}
+	t.Setenv("GOMEMLIMIT", "")
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(math.MaxInt64))
+	files := fstest.MapFS{"proc/self/cgroup": {Data: []byte("0::/\n")}, "sys/fs/cgroup/memory.max": {Data: []byte("max\n")}}
+	limiter := newMemoryLimiter(files)
+	for _, x := range []struct {
+		meminfo string
+		want    int64
+	}{{"MemTotal: 512000 kB\n", 450 << 20}, {"", 450 << 20}, {"MemTotal: 1024000 kB\n", 900 << 20}} {
+		files["proc/meminfo"] = &fstest.MapFile{Data: []byte(x.meminfo)}
+		if got, _ := limiter.apply(); got != x.want {
+			t.Errorf("with the meminfo %q, the budget is %d, want %d", x.meminfo, got, x.want)
 		}
 	}
 }
