@@ -50,7 +50,8 @@ func OpenBucket(ctx context.Context, name string, getenv func(string) (string, b
 	if b.bucket == "" {
 		return nil, fmt.Errorf("invalid S3 URL %s: must be s3://BUCKET/NAME", name)
 	}
-	endpoint, options, err := awsEnvironment(getenv).clientOptions(stallTimeout)
+	env := awsEnvironment(getenv)
+	endpoint, options, err := env.clientOptions(stallTimeout)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
@@ -64,6 +65,9 @@ func OpenBucket(ctx context.Context, name string, getenv func(string) (string, b
 	client, err := minio.New(endpoint, options)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	if env.endpoint() != "" {
+		pinEndpoint(client, b.bucket, options.Region)
 	}
 	b.core = minio.Core{Client: client}
 	return b, nil

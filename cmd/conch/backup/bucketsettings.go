@@ -38,9 +38,12 @@ func (e awsEnvironment) isFalse(name string) (bool, error) {
 	return !value, nil
 }
 
+// endpoint returns the URL of the storage, or "" if the user has set none.
+func (e awsEnvironment) endpoint() string { return e.get("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL") }
+
 // clientOptions returns the storage's host, and the options of its client except for the transport.
 func (e awsEnvironment) clientOptions(stallTimeout time.Duration) (host string, options *minio.Options, err error) {
-	endpoint := cmp.Or(e.get("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"), "https://s3.amazonaws.com")
+	endpoint := cmp.Or(e.endpoint(), "https://s3.amazonaws.com")
 	at, err := url.Parse(endpoint)
 	if err != nil || at.Host == "" || (at.Scheme != "http" && at.Scheme != "https") || strings.Trim(at.Path, "/") != "" {
 		return "", nil, fmt.Errorf("AWS_ENDPOINT_URL must be a URL such as https://HOST:PORT, got %q", endpoint)
@@ -68,6 +71,24 @@ func regionOfEndpoint(storage *url.URL) string {
 		return "us-east-1"
 	}
 	return region
+}
+
+// pinEndpoint makes a client send its requests to its own endpoint. minio-go would replace an Amazon endpoint with the dual-stack name
+// of the region, which VPC endpoints and allow-lists miss. The client of any other store ignores both settings.
+func pinEndpoint(client *minio.Client, bucket, region string) {
+	at := client.EndpointURL()
+	client.SetS3EnableDualstack(strings.Contains(at.Host, "dualstack"))
+	// In the following cases, minio-go still looks up the name of the region's endpoint.
+	switch {
+	case !strings.HasSuffix(regionOfEndpoint(at), region) && !strings.HasPrefix(at.Host, "s3-accelerate."):
+		// The endpoint of another region would reject the requests.
+	case s3utils.IsAmazonExpressRegionalEndpoint(*at):
+		// The objects of a directory bucket are at the endpoint of its zone.
+	case strings.Contains(bucket, "."):
+		// minio-go rejects a fixed host for such a bucket.
+	default:
+		client.SetS3TransferAccelerate(at.Host) // Despite its name, this method only sets a fixed host.
+	}
 }
 
 // selectCredentials returns the access key, or else a role. Half of an access key is an error, and does not select another identity.

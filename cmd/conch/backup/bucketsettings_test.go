@@ -189,9 +189,14 @@ func TestHungRequestForCredentialsTimesOut(t *testing.T) {
 func TestS3SettingsSelectHostAndRegion(t *testing.T) {
 	const virtualHosted = "AWS_S3_FORCE_PATH_STYLE=false"
 	for _, x := range []struct{ endpoint, settings, object, region string }{
-		{"https://s3.eu-west-1.amazonaws.com", "", "backups.s3.dualstack.eu-west-1.amazonaws.com/one", "eu-west-1"},
-		{"https://s3.eu-west-1.amazonaws.com", "AWS_REGION=us-west-2", "backups.s3.dualstack.us-west-2.amazonaws.com/one", "us-west-2"},
-		{"https://s3-accelerate.amazonaws.com", "", "backups.s3.dualstack.us-east-1.amazonaws.com/one", "us-east-1"},
+		{"", "", "backups.s3.dualstack.us-east-1.amazonaws.com/one", "us-east-1"},
+		{"", "AWS_REGION=us-west-2", "backups.s3.dualstack.us-west-2.amazonaws.com/one", "us-west-2"},
+		{"", "AWS_ENDPOINT_URL_S3=https://s3.eu-west-1.amazonaws.com", "backups.s3.eu-west-1.amazonaws.com/one", "eu-west-1"},
+		{"https://s3.eu-west-1.amazonaws.com", "", "backups.s3.eu-west-1.amazonaws.com/one", "eu-west-1"},
+		{"https://s3.eu-west-1.amazonaws.com", "AWS_REGION=us-west-2", "backups.s3.us-west-2.amazonaws.com/one", "us-west-2"},
+		{"https://s3.amazonaws.com", "AWS_REGION=af-south-1", "backups.s3.af-south-1.amazonaws.com/one", "af-south-1"},
+		{"https://s3-accelerate.amazonaws.com", "", "backups.s3-accelerate.amazonaws.com/one", "us-east-1"},
+		{"https://s3-accelerate.amazonaws.com", "AWS_REGION=us-west-2", "backups.s3-accelerate.amazonaws.com/one", "us-west-2"},
 		{"https://store.example", "", "store.example/backups/one", "us-east-1"},
 		{"https://store.example", virtualHosted, "backups.store.example/one", "us-east-1"},
 		{"http://127.0.0.1:9000", virtualHosted, "127.0.0.1:9000/backups/one", "us-east-1"},
@@ -208,5 +213,37 @@ func TestS3SettingsSelectHostAndRegion(t *testing.T) {
 		if got.Host+got.Path != x.object || !strings.Contains(got.RawQuery, x.region) {
 			t.Errorf("with %s and %q, the URL is %s, want %s signed for %s", x.endpoint, x.settings, got, x.object, x.region)
 		}
+	}
+}
+
+func TestRequestsGoToAmazonEndpointThatUserHasSet(t *testing.T) {
+	check := func(host, bucket, want string) {
+		t.Helper()
+		setAWSEnvironment(t, "https://"+host, "AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=b")
+		b, err := OpenBucket(t.Context(), "s3://"+bucket+"/one", os.LookupEnv, testenv.Timeout)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got, err := b.core.PresignedGetObject(t.Context(), b.bucket, b.key, time.Minute, nil) // sends no request
+		if err != nil {
+			t.Fatalf("with the endpoint %s, the bucket %s has no URL: %v", host, bucket, err)
+		}
+		if got.Host+got.Path != want {
+			t.Errorf("with the endpoint %s, the object is at %s, want %s", host, got.Host+got.Path, want)
+		}
+	}
+	for _, host := range []string{
+		"s3.eu-west-1.amazonaws.com", "s3.dualstack.eu-west-1.amazonaws.com", "s3.cn-north-1.amazonaws.com.cn",
+		"s3-fips.us-east-2.amazonaws.com", "s3-fips.dualstack.us-east-2.amazonaws.com",
+		"bucket.vpce-1a2b3c4d-5e6f.s3.eu-west-1.vpce.amazonaws.com",
+	} {
+		check(host, "backups", "backups."+host+"/one")
+		check(host, "backups.example", host+"/backups.example/one")
+	}
+	for _, host := range []string{
+		"s3.amazonaws.com", "s3-external-1.amazonaws.com", "s3-eu-west-1.amazonaws.com", "s3-accelerate.dualstack.amazonaws.com",
+		"s3.eu-west-1.amazonaws.com:8443", "s3.xx-future-1.amazonaws.com",
+	} {
+		check(host, "backups", "backups."+host+"/one")
 	}
 }
