@@ -209,7 +209,7 @@ func (b *memoryBucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case err != nil:
 		w.WriteHeader(http.StatusBadRequest)
-	case condition != "" && condition != etag:
+	case (condition != "" && condition != etag) || (exists && r.Header.Get("If-None-Match") == "*"):
 		w.WriteHeader(http.StatusPreconditionFailed)
 	case r.Method == http.MethodPut:
 		b.objects[r.URL.Path] = string(body)
