@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -54,7 +55,9 @@ func (cs *cellRegistry) checkSelf() *selfCheck {
 	if (total != 0 && free < minFreeBytesToStart) || s.nodeState() == peers.DiskFull {
 		result.restartProblems = append(result.restartProblems, health.DiskIsFull)
 	}
-	if expiry := s.cfg.certExpiry(); expiry != 0 && expiry <= time.Now().UnixMilli() {
+	if subject, found := s.cfg.certificates.ExpiredCA(); found {
+		result.restartProblems = append(result.restartProblems, fmt.Sprintf("its CA %.100q has expired", subject))
+	} else if expiry := s.cfg.certExpiry(); expiry != 0 && expiry <= time.Now().UnixMilli() {
 		result.restartProblems = append(result.restartProblems, "its certificate has expired")
 	}
 	return result

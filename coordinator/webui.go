@@ -19,7 +19,7 @@ import (
 // newWebUI returns the web UI of a cell. Its streams end with ctx.
 func newWebUI(ctx context.Context, c *cellServer) *page.Page {
 	return page.New(page.Config{
-		Cluster: c.cfg.Cluster, Jobs: c.jobs, FailedTerms: c.reportFailedTerms,
+		Cluster: c.cfg.Cluster, Jobs: c.jobs, FailedTerms: c.reportFailedTerms, Certificates: c.cfg.certificates,
 		Do:          func(ctx context.Context, f func()) bool { return c.loop.Do(ctx, func() { c.loop.RunRecovering(f) }) },
 		Machine:     func() *machine.Machine { return c.cell.Machine() },
 		SpareMemory: func() int { return c.memoryUsage().Spare() },

@@ -223,8 +223,8 @@ type Status struct {
 	// A warning of the kind "election" names an election whose leaders keep failing.
 	// A warning of the kind "monitoring" says that a limit leaves jobs or elections unmonitored.
 	JobWarnings []Look `json:"job_warnings,omitempty"`
-	// ConfigWarnings names problems of the setup. These warnings have the kind job-quota, plaintext, zone-name or leader-changes and a
-	// Text, and do not fail the health check. Only [Client.Inspect] sets them.
+	// ConfigWarnings names problems of the setup. These warnings have the kind job-quota, plaintext, zone-name, leader-changes or
+	// client-ca and a Text, and do not fail the health check. Only [Client.Inspect] sets them.
 	ConfigWarnings []Look `json:"config_warnings,omitempty"`
 	// CriticalZones lists the zones whose loss would stop this cell or, in the cell "default", any cell. It is empty unless all
 	// voters have a zone.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/internal/certs"
 	"github.com/conch-lock/conch/coordinator/internal/failedterms"
 	"github.com/conch-lock/conch/coordinator/internal/jobindex"
 	"github.com/conch-lock/conch/coordinator/machine"
@@ -44,6 +45,8 @@ type Config struct {
 	Jobs *jobindex.Index
 	// FailedTerms returns the elections whose leaders keep failing. It is called within Do.
 	FailedTerms func() failedterms.Report
+	// Certificates provides the CAs that the node knows. It may be nil.
+	Certificates *certs.ExpiryMonitor
 	// SpareMemory returns how many bytes the node can spend on the lists of locks. It is called within Do.
 	SpareMemory func() int
 	// See authorizes a request for a view. It returns the denial, or nil if the client may see the view.

@@ -107,6 +107,7 @@ func (p *Page) warningState(part *Part, status *api.StatusResponse, now int64) w
 	s := warnings.State{Status: status, NowMillis: now, ShardGroups: c.shardGroups(part, now), FailedTerms: p.failedTerms(part)}
 	if part == nil {
 		s.ElectionCount = int(c.m.Store().Len(store.Elections))
+		s.CAs = p.cfg.Certificates.CAs()
 	}
 	for _, name := range append(top(kindLocks, ByWaiting, maxOverdueCandidates), top(kindLocks, BySince, maxOverdueCandidates)...) {
 		if r, ok := c.lockRow(name); ok {

@@ -251,6 +251,10 @@ func (s *Set) checkUsable(c *loadedFiles) error {
 	if errors.As(err, new(x509.UnknownAuthorityError)) {
 		err = fmt.Errorf("%w; replace the certificate, or add its CA to %s on all nodes", err, s.files.RootCAs.Flag)
 	}
+	var invalid x509.CertificateInvalidError
+	if errors.As(err, &invalid) && !invalid.Cert.Equal(cert) { // The error does not say which certificate it means.
+		err = fmt.Errorf("its CA %.100q is invalid: %w", invalid.Cert.Subject.String(), err)
+	}
 	if err == nil && s.files.CheckOwner != nil {
 		err = s.files.CheckOwner(cert)
 	}

@@ -257,3 +257,15 @@ func TestPeerCertificateMustAllowServerAndClientAuth(t *testing.T) {
 		checkError(t, fmt.Sprintf("CheckPeerUsage with the usages %v", x.usage), f.openSet().CheckPeerUsage(), x.says)
 	}
 }
+
+func TestErrorNamesExpiredCAOfValidCertificate(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		ca, f := newTestCA(t), certificateDir{t, t.TempDir()}
+		cert, key := ca.issueKeyPair(t, 24*time.Hour)
+		f.writeFiles(cert, key, ca.pem)
+		s := f.openSet()
+		checkError(t, "CheckCurrent with a valid CA", s.CheckCurrent(), "")
+		time.Sleep(2 * time.Hour)
+		checkError(t, "CheckCurrent with an expired CA", s.CheckCurrent(), "its CA ")
+	})
+}

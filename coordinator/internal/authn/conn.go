@@ -68,6 +68,10 @@ func (c *Conn) verifyCert() (string, error) {
 		check.Intermediates.AddCert(x)
 	}
 	if _, err := leaf.Verify(check); err != nil {
+		var invalid x509.CertificateInvalidError
+		if errors.As(err, &invalid) && !invalid.Cert.Equal(leaf) { // The error does not say which certificate it means.
+			err = fmt.Errorf("its CA %.100q is invalid: %w", invalid.Cert.Subject.String(), err)
+		}
 		return "", fmt.Errorf("client certificate rejected: %w (this node's clock: %s)", err, now.UTC().Format(time.RFC3339))
 	}
 	name := leaf.Subject.CommonName

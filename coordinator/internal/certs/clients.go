@@ -1,8 +1,8 @@
 package certs
 
 import (
-	"cmp"
 	"crypto/x509"
+	"slices"
 	"sync"
 	"time"
 )
@@ -45,20 +45,19 @@ func (w *warnedClients) add(identity string, now time.Time) bool {
 	return true
 }
 
-// firstCAExpiry returns how long all CAs of a list can be used, because each CA may have clients. A CA that was issued again with the
-// same name and key counts with its longest validity.
-func firstCAExpiry(cas []*x509.Certificate) Validity {
-	type issuer struct{ subject, key string }
-	longest := map[issuer]Validity{}
-	for _, ca := range cas {
-		id := issuer{string(ca.RawSubject), string(ca.RawSubjectPublicKeyInfo)}
-		if ca.NotAfter.After(longest[id].Expiry) {
-			longest[id] = validityOf(ca)
+// clientCAs returns the CAs that verify client certificates. A CA that was issued again with the same name and key counts with its
+// longest validity.
+func (c *ExpiryMonitor) clientCAs() (list []CA) {
+	if c.readClientCAs == nil {
+		return nil
+	}
+	var seen []*x509.Certificate
+	latestFirst := func(a, b *x509.Certificate) int { return b.NotAfter.Compare(a.NotAfter) }
+	for _, ca := range slices.SortedFunc(slices.Values(c.readClientCAs()), latestFirst) {
+		if !slices.ContainsFunc(seen, func(other *x509.Certificate) bool { return isSameCA(ca, other) }) {
+			seen = append(seen, ca)
+			list = append(list, CA{Subject: ca.Subject.String(), Validity: validityOf(ca), ForClients: true})
 		}
 	}
-	var first Validity
-	for _, v := range longest {
-		first = cmp.Or(first, v).and(v)
-	}
-	return first
+	return list
 }

@@ -31,7 +31,9 @@ func TestFirstClientCAToExpireCountsUnlessItWasIssuedAgain(t *testing.T) {
 		if left := got.Expiry.Sub(now); left != x.left {
 			t.Errorf("%s: the client CAs expire in %v, want %v", name, left, x.left)
 		}
-		monitor.warnIfExpiring(clientCAName, got, map[string]int{})
+		for _, w := range monitor.check() {
+			w.write(monitor.log)
+		}
 		if !strings.Contains(log.String(), x.log) || (x.log == "") != (log.Len() == 0) {
 			t.Errorf("%s: the log is %q, want the message %q", name, log.String(), x.log)
 		}

@@ -19,22 +19,41 @@ const (
 	maxWarningPeriod    = 14 * 24 * time.Hour
 	expiryCheckInterval = 10 * time.Second
 	renewalHint         = "run conch certs renew --dir DIR on the machine that has the CA keys"
-	clientCAHint        = "add a new CA to --client-cacert, replace the certificates of the clients, and then remove the old CA"
+
+	// NodeCARemedy is what to do if a CA in the chain of a node's certificate expires.
+	NodeCARemedy = "add a new CA to --cacert, replace the certificates, and then remove the old CA"
+	// ClientCARemedy is what to do if a CA that verifies client certificates expires.
+	ClientCARemedy = "replace any client certificates from this CA, and remove the CA from --client-cacert, or else from --cacert"
 
 	// clientCAName stands for the CAs of client certificates among the names of the ports.
 	clientCAName = "client-ca"
 )
 
-// ExpiryMonitor tracks when the certificates of a node's client port and peer port expire, and the CAs of its clients.
+// ExpiryMonitor tracks when the certificates of a node's client port and peer port expire, and the CAs of its clients. Only the chains
+// of the node's own certificates affect its health: the node cannot know whether any client still needs a CA.
 type ExpiryMonitor struct {
-	ports     map[string]func() *tls.Config // the ports that use TLS, by name
-	peerDial  func() *tls.Config            // has the peers' CAs; nil without TLS between nodes
-	clientCAs func() []*x509.Certificate    // nil without client certificates
-	log       zerolog.Logger
-	// The first expiry and the first renewal time, in Unix milliseconds; 0 without certificates.
-	earliest, earliestRenewal atomic.Int64
+	ports         map[string]func() *tls.Config // the ports that use TLS, by name
+	peerDial      func() *tls.Config            // has the peers' CAs; nil without TLS between nodes
+	readClientCAs func() []*x509.Certificate    // nil without client certificates
+	log           zerolog.Logger
 
+	last          atomic.Pointer[expiryCheck] // never nil
 	warnedClients warnedClients
+}
+
+// expiryCheck is the immutable result of one check.
+type expiryCheck struct {
+	own Validity // of the chains of all ports; zero without certificates
+	cas []CA
+}
+
+// CA describes a CA that a node knows.
+type CA struct {
+	Subject string
+	Validity
+	// ForClients is true for a CA that verifies client certificates, and false for a CA in the chain of the node's certificate.
+	// A CA that does both is listed twice.
+	ForClients bool
 }
 
 // Validity says how long a certificate and its issuers can be used.
@@ -58,7 +77,8 @@ func (v Validity) and(other Validity) Validity {
 func NewExpiryMonitor(
 	client, peerServer, peerDial func() *tls.Config, clientCAs func() []*x509.Certificate, log zerolog.Logger,
 ) *ExpiryMonitor {
-	c := &ExpiryMonitor{ports: map[string]func() *tls.Config{}, peerDial: peerDial, clientCAs: clientCAs, log: log}
+	c := &ExpiryMonitor{ports: map[string]func() *tls.Config{}, peerDial: peerDial, readClientCAs: clientCAs, log: log}
+	c.last.Store(&expiryCheck{})
 	for name, port := range map[string]func() *tls.Config{"client": client, "peer": peerServer} {
 		if port != nil && len(port().Certificates) > 0 {
 			c.ports[name] = port
@@ -67,63 +87,31 @@ func NewExpiryMonitor(
 	return c
 }
 
-// Expiries returns the validity of each port's certificate, by port name, and the validity of the client CAs as "client-ca".
+// Expiries returns the validity of each port's certificate, by port name, and the validity of the first client CA to expire as "client-ca".
 func (c *ExpiryMonitor) Expiries() map[string]Validity {
 	ends := map[string]Validity{}
-	for name, port := range c.ports {
-		if end := c.portExpiry(port()); !end.Expiry.IsZero() {
-			ends[name] = end
-		}
+	for port, chain := range c.chains() {
+		ends[port] = chainExpiry(chain)
 	}
-	if c.clientCAs != nil {
-		if end := firstCAExpiry(c.clientCAs()); !end.Expiry.IsZero() {
-			ends[clientCAName] = end
-		}
+	for _, ca := range c.clientCAs() {
+		ends[clientCAName] = cmp.Or(ends[clientCAName], ca.Validity).and(ca.Validity)
 	}
 	return ends
 }
 
-func (c *ExpiryMonitor) portExpiry(port *tls.Config) Validity {
-	var chain []*x509.Certificate
-	for _, der := range port.Certificates[0].Certificate {
-		if cert, err := x509.ParseCertificate(der); err == nil {
-			chain = append(chain, cert)
+// chains returns the chain that each port's certificate uses, by port name.
+func (c *ExpiryMonitor) chains() map[string][]*x509.Certificate {
+	var roots *x509.CertPool
+	if c.peerDial != nil {
+		roots = c.peerDial().RootCAs
+	}
+	chains := map[string][]*x509.Certificate{}
+	for name, port := range c.ports {
+		if chain := usedChain(port(), roots); len(chain) > 0 {
+			chains[name] = chain
 		}
 	}
-	if len(chain) == 0 {
-		return Validity{}
-	}
-	until := chainExpiry(chain)
-	if c.peerDial == nil {
-		return until
-	}
-	check := x509.VerifyOptions{
-		Roots: c.peerDial().RootCAs, Intermediates: x509.NewCertPool(),
-		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}, CurrentTime: chain[0].NotBefore.Add(time.Second),
-	}
-	for _, issuer := range chain[1:] {
-		check.Intermediates.AddCert(issuer)
-	}
-	// If several chains verify, the longest-lived chain counts. If none does, the certificate is from another CA than the peers'.
-	chains, _ := chain[0].Verify(check)
-	var longest Validity
-	for _, with := range chains {
-		if end := chainExpiry(with); end.Expiry.After(longest.Expiry) {
-			longest = end
-		}
-	}
-	if longest.Expiry.IsZero() {
-		return until
-	}
-	return until.and(longest)
-}
-
-func chainExpiry(chain []*x509.Certificate) Validity {
-	v := validityOf(chain[0])
-	for _, c := range chain[1:] {
-		v = v.and(validityOf(c))
-	}
-	return v
+	return chains
 }
 
 func validityOf(c *x509.Certificate) Validity {
@@ -132,19 +120,18 @@ func validityOf(c *x509.Certificate) Validity {
 
 // Run logs a daily warning for each certificate that expires soon or has expired, until ctx ends.
 func (c *ExpiryMonitor) Run(ctx context.Context) {
-	warnedDays := map[string]int{} // days left at the last warning, by port
+	var warned map[expiryWarning]bool
 	ticker := time.NewTicker(expiryCheckInterval)
 	defer ticker.Stop()
 	for {
-		var first Validity
-		for port, v := range c.Expiries() {
-			c.warnIfExpiring(port, v, warnedDays)
-			first = cmp.Or(first, v).and(v)
+		due := map[expiryWarning]bool{}
+		for _, w := range c.check() {
+			if !warned[w] {
+				w.write(c.log)
+			}
+			due[w] = true
 		}
-		if !first.Expiry.IsZero() {
-			c.earliestRenewal.Store(first.Renewal.UnixMilli())
-			c.earliest.Store(first.Expiry.UnixMilli())
-		}
+		warned = due
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():
@@ -153,33 +140,85 @@ func (c *ExpiryMonitor) Run(ctx context.Context) {
 	}
 }
 
-func (c *ExpiryMonitor) warnIfExpiring(port string, v Validity, warnedDays map[string]int) {
-	end, left := v.Expiry, time.Until(v.Expiry)
-	if time.Now().Before(v.Renewal) {
-		delete(warnedDays, port)
-		return
+// check updates what the monitor reports, and returns the warnings that are due.
+func (c *ExpiryMonitor) check() (due []expiryWarning) {
+	result, now := &expiryCheck{}, time.Now()
+	warnIfDue := func(w expiryWarning, v Validity) {
+		if !now.Before(v.Renewal) {
+			w.expiry, w.daysLeft = v.Expiry.UTC(), int(math.Floor(v.Expiry.Sub(now).Hours()/24))
+			due = append(due, w)
+		}
 	}
-	days := int(math.Floor(left.Hours() / 24))
-	if was, known := warnedDays[port]; known && was == days {
-		return
+	for port, chain := range c.chains() {
+		v := chainExpiry(chain)
+		result.own = cmp.Or(result.own, v).and(v)
+		warnIfDue(expiryWarning{what: "node certificate", port: port, remedy: renewalHint}, validityOf(chain[0]))
+		for _, cert := range chain[1:] {
+			ca := CA{Subject: cert.Subject.String(), Validity: validityOf(cert)}
+			result.cas = append(result.cas, ca)
+			warnIfDue(expiryWarning{what: "node CA", port: port, subject: ca.Subject, remedy: NodeCARemedy}, ca.Validity)
+		}
 	}
-	warnedDays[port] = days
-	switch {
-	case port == clientCAName && left <= 0:
-		c.log.Error().Time("expired", end).Str("remedy", clientCAHint).Msg("client CA has expired")
-	case port == clientCAName:
-		c.log.Warn().Time("expires", end).Int("days", days).Str("remedy", clientCAHint).Msg("client CA expires soon")
-	case left <= 0:
-		c.log.Error().Str("port", port).Time("expired", end).Str("remedy", renewalHint).
-			Msg("node certificate has expired")
-	default:
-		c.log.Warn().Str("port", port).Time("expires", end).Int("days", days).Str("remedy", renewalHint).
-			Msg("node certificate expires soon")
+	for _, ca := range c.clientCAs() {
+		result.cas = append(result.cas, ca)
+		warnIfDue(expiryWarning{what: "client CA", subject: ca.Subject, remedy: ClientCARemedy}, ca.Validity)
+	}
+	c.last.Store(result)
+	return due
+}
+
+// expiryWarning is a log line about one certificate. The warning changes once a day.
+type expiryWarning struct {
+	what, remedy  string
+	port, subject string // either may be empty
+	expiry        time.Time
+	daysLeft      int // negative after the expiry
+}
+
+func (w expiryWarning) write(log zerolog.Logger) {
+	fields := log.With()
+	if w.port != "" {
+		fields = fields.Str("port", w.port)
+	}
+	if w.subject != "" {
+		fields = fields.Str("subject", w.subject)
+	}
+	log = fields.Logger()
+	if w.daysLeft < 0 {
+		log.Error().Time("expired", w.expiry).Str("remedy", w.remedy).Msg(w.what + " has expired")
+	} else {
+		log.Warn().Time("expires", w.expiry).Int("days", w.daysLeft).Str("remedy", w.remedy).Msg(w.what + " expires soon")
 	}
 }
 
-// Earliest returns when the first certificate expires, in Unix milliseconds, or 0 if the node has no certificates.
-func (c *ExpiryMonitor) Earliest() int64 { return c.earliest.Load() }
+// Earliest returns when the first of the node's certificates or of their CAs expires, in Unix milliseconds, or 0 if the node has no
+// certificates.
+func (c *ExpiryMonitor) Earliest() int64 { return unixMillis(c.last.Load().own.Expiry) }
 
 // EarliestRenewal returns when the warnings about the first certificate begin, in Unix milliseconds, or 0 if the node has no certificates.
-func (c *ExpiryMonitor) EarliestRenewal() int64 { return c.earliestRenewal.Load() }
+func (c *ExpiryMonitor) EarliestRenewal() int64 { return unixMillis(c.last.Load().own.Renewal) }
+
+func unixMillis(t time.Time) int64 {
+	if t.IsZero() {
+		return 0
+	}
+	return t.UnixMilli()
+}
+
+// CAs returns the CAs of the node's certificates, followed by the CAs of its clients. c may be nil.
+func (c *ExpiryMonitor) CAs() []CA {
+	if c == nil {
+		return nil
+	}
+	return c.last.Load().cas
+}
+
+// ExpiredCA returns the subject of an expired CA in the chain of one of the node's certificates, and whether there is one. c may be nil.
+func (c *ExpiryMonitor) ExpiredCA() (subject string, found bool) {
+	for _, ca := range c.CAs() {
+		if !ca.ForClients && !ca.Expiry.After(time.Now()) {
+			return ca.Subject, true
+		}
+	}
+	return "", false
+}

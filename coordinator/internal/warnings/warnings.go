@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/internal/certs"
 	"github.com/conch-lock/conch/coordinator/internal/failedterms"
 )
 
@@ -21,7 +22,7 @@ const (
 // Warning is one condition that needs attention. Kind determines which other fields are set. Times are Unix milliseconds.
 type Warning struct {
 	// Kind is node, disk, differs, clock, certificate, quota, memory, held, expiring, lost, cell, vote, frontend, plaintext,
-	// link, zone, zone-name, leader-changes, job-quota, job, election or monitoring.
+	// link, client-ca, zone, zone-name, leader-changes, job-quota, job, election or monitoring.
 	Kind        string `json:"what"`
 	Name        string `json:"name,omitempty"` // the node, lock, election or job
 	Cell        string `json:"-"`              // set only for a problem from the health check
@@ -36,7 +37,7 @@ type Warning struct {
 	FailureTolerance int    `json:"spare"`
 	FreeBytes        uint64 `json:"free,omitempty"`
 	// Text is the complete message, for problems from the health check, for jobs, for unsafe settings, for an unhealthy
-	// leader, for failing elections, for shards, and for memory that another cell uses.
+	// leader, for failing elections, for shards, for CAs, and for memory that another cell uses.
 	Text string `json:"text,omitempty"`
 }
 
@@ -98,6 +99,8 @@ type State struct {
 	Jobs []Warning
 	// ElectionCount is the number of elections in the cell, or 0 if the viewer may not see all of them.
 	ElectionCount int
+	// CAs are the CAs that the responding node knows, or nil if the viewer may not observe the cluster.
+	CAs []certs.CA
 }
 
 // Find returns the warnings for a cell, the most important first.
@@ -141,11 +144,7 @@ func Find(s State) []Warning {
 		}
 		list = append(list, w)
 	}
-	for _, n := range nodesByName(s.Status) {
-		if CertificateExpiresSoon(n, s.NowMillis) {
-			list = appendOnce(list, Warning{Kind: "certificate", Name: n.GetName(), Expiry: int64(n.GetCertificateExpiresUnixMs())})
-		}
-	}
+	list = append(list, forCertificates(s.Status, s.CAs, s.NowMillis)...)
 	return slices.Concat(list, forFailingElections(s.FailedTerms, s.ShardGroups), forTopology(s.Status), forPlainText(s.Status),
 		forUnmonitoredElections(s.ElectionCount, s.FailedTerms), s.Jobs)
 }

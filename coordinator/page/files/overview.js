@@ -46,9 +46,10 @@ const kinds = {
   'zone-name': { word: 'zone name', colour: 'amber', view: 'cluster', says: (_, l) => l.text },
   'leader-changes': { word: 'unstable leader', colour: 'amber', view: 'cluster', says: (_, l) => l.text },
   plaintext: { word: 'TLS not required', colour: 'amber', view: 'cluster', says: (_, l) => l.text },
+  'client-ca': { word: 'client CA', colour: 'amber', view: 'cluster', says: (_, l) => l.text },
   certificate: {
     word: 'certificate', colour: 'amber', view: 'cluster',
-    says: (v, l) => `${(l.ends ?? 0) > v.now ? `Expires in ${lasting((l.ends ?? 0) - v.now)}, on` : 'Expired on'} ${moment(l.ends ?? 0, v.now).slice(0, -3)}. Run conch certs renew on the machine that has the CA keys.`,
+    says: (v, l) => l.text || `${(l.ends ?? 0) > v.now ? `Expires in ${lasting((l.ends ?? 0) - v.now)}, on` : 'Expired on'} ${moment(l.ends ?? 0, v.now).slice(0, -3)}. Run conch certs renew on the machine that has the CA keys.`,
   },
 };
 
