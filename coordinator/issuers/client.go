@@ -59,9 +59,27 @@ func (c *client) discover(ctx context.Context) (*discoveryDocument, error) {
 		return nil, fmt.Errorf("%s is not a valid OIDC discovery document: %w", address, err)
 	}
 	if doc.Issuer != c.issuer.URL {
-		return nil, fmt.Errorf("%s reports the issuer %.200q, expected %q", address, doc.Issuer, c.issuer.URL)
+		return nil, &mismatchError{address: address, reported: doc.Issuer, configured: c.issuer.URL}
 	}
 	return doc, nil
+}
+
+// mismatchError reports a discovery document whose issuer URL is not the configured one.
+type mismatchError struct{ address, reported, configured string }
+
+func (e *mismatchError) Error() string {
+	return fmt.Sprintf("%s reports the issuer %.200q, expected %q", e.address, e.reported, e.configured)
+}
+
+// advice returns the remedy, without quoting either URL.
+func (e *mismatchError) advice() string {
+	switch {
+	case e.reported+"/" == e.configured:
+		return "the issuer's URL has no trailing slash: add the issuer again, without the slash in --url"
+	case e.reported == e.configured+"/":
+		return "the issuer's URL has a trailing slash: add the issuer again, with the slash in --url"
+	}
+	return "the issuer reports another URL: add the issuer again, and set --url to the field issuer of its /.well-known/openid-configuration"
 }
 
 // statusError reports an unexpected HTTP status.

@@ -53,6 +53,7 @@ func (k *keySet) fetch(ctx context.Context) ([]byte, error) {
 // the kind of the failure and its remedy. Addresses and responses stay in the node's log.
 func fetchFailure(at time.Time, cause error) error {
 	var status *statusError
+	var mismatch *mismatchError
 	advice := "check the issuer's --url and --keys, and that the nodes can reach the issuer; otherwise add the issuer with --keys FILE"
 	switch {
 	case errors.Is(cause, errKeySource):
@@ -60,6 +61,8 @@ func fetchFailure(at time.Time, cause error) error {
 	case errors.As(cause, &status) && (status.code == http.StatusUnauthorized || status.code == http.StatusForbidden):
 		advice = fmt.Sprintf("the issuer rejects anonymous requests (HTTP status %d). If the nodes are pods of that Kubernetes cluster, "+
 			"start them with --kubernetes-issuer URL; otherwise add the issuer with --keys FILE", status.code)
+	case errors.As(cause, &mismatch):
+		advice = mismatch.advice()
 	case errors.As(cause, new(*tls.CertificateVerificationError)):
 		advice = "the issuer's certificate is not trusted. If the issuer has a private CA, add the issuer with --keys-cacert FILE"
 	}

@@ -46,27 +46,7 @@ func TestSSOLoginIsRenewedUntilLogout(t *testing.T) {
 		"--client-id", p.ClientID, "--claim", "email", "--keys-cacert", "ca.pem")
 	run("", "--credential-file", "admin.token", "auth", "grant", "add", "client", "work/ann@work.example")
 
-	login := command("login", "--sso")
-	out := &strings.Builder{}
-	login.Stdout = out
-	says, err := login.StderrPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := login.Start(); err != nil {
-		t.Fatal(err)
-	}
-	lines, said := bufio.NewScanner(says), ""
-	for lines.Scan() {
-		said += lines.Text() + "\n"
-		if _, address, ok := strings.Cut(lines.Text(), "log in at "); ok {
-			browseTo(ctx, t, p.Client(), address)
-		}
-	}
-	if err := login.Wait(); err != nil || !strings.Contains(out.String(), "logged in as work/ann@work.example") {
-		t.Fatalf("conch login --sso printed %q and ended with error %v, want a login as work/ann@work.example and no error; stderr: %s",
-			out, err, said)
-	}
+	loginInBrowser(ctx, t, p, command("login", "--sso"), "work/ann@work.example")
 	run("work/ann@work.example", "auth", "whoami")
 	run("", "lock", "job", "--", "true")
 	if n := p.Count("refresh_token"); n != 0 {
@@ -110,5 +90,30 @@ func browseTo(ctx context.Context, t *testing.T, client *http.Client, address st
 	defer answer.Body.Close()
 	if text, _ := io.ReadAll(answer.Body); !strings.Contains(string(text), "You are logged in") {
 		t.Errorf("the browser shows %q, want it to contain \"You are logged in\"", text)
+	}
+}
+
+// loginInBrowser runs a conch login --sso, follows its address, and checks the identity that it prints.
+func loginInBrowser(ctx context.Context, t *testing.T, p *openid.Provider, login *exec.Cmd, identity string) {
+	t.Helper()
+	out := &strings.Builder{}
+	login.Stdout = out
+	says, err := login.StderrPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := login.Start(); err != nil {
+		t.Fatal(err)
+	}
+	lines, said := bufio.NewScanner(says), ""
+	for lines.Scan() {
+		said += lines.Text() + "\n"
+		if _, address, ok := strings.Cut(lines.Text(), "log in at "); ok {
+			browseTo(ctx, t, p.Client(), address)
+		}
+	}
+	if err := login.Wait(); err != nil || !strings.Contains(out.String(), "logged in as "+identity) {
+		t.Fatalf("conch login --sso printed %q and ended with error %v, want a login as %s and no error; stderr: %s",
+			out, err, identity, said)
 	}
 }

@@ -24,6 +24,7 @@ type Provider struct {
 	*httptest.Server
 	ClientID     string // the OAuth client ID of conch
 	ClientSecret string // if set, each POST request must have it
+	Path         string // the path of the issuer's URL; it must be set before the first request
 	key          jose.JSONWebKey
 
 	sync.Mutex                        // guards the following fields
@@ -88,10 +89,10 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		return
 	}
-	switch r.URL.Path {
+	switch strings.TrimPrefix(r.URL.Path, strings.TrimSuffix(p.Path, "/")) {
 	case "/.well-known/openid-configuration":
 		answer(http.StatusOK, map[string]any{
-			"issuer": p.URL, "jwks_uri": p.URL + "/keys", "authorization_endpoint": p.URL + "/authorize",
+			"issuer": p.URL + p.Path, "jwks_uri": p.URL + "/keys", "authorization_endpoint": p.URL + "/authorize",
 			"token_endpoint":                p.URL + "/token",
 			"device_authorization_endpoint": p.URL + "/device", "revocation_endpoint": p.URL + "/revoke",
 			"scopes_supported": scopes, "id_token_signing_alg_values_supported": []string{"ES256"},
@@ -172,8 +173,8 @@ func (p *Provider) idToken() string {
 	}
 	now := time.Now()
 	payload, _ := json.Marshal(map[string]any{
-		"iss": p.URL, "aud": p.ClientID, "sub": "4711", "email": "ann@work.example", "email_verified": true, "nonce": p.nonce,
-		"iat": now.Unix(), "exp": now.Add(p.TokenLifetime).Unix(), "jti": rand.Text(),
+		"iss": p.URL + p.Path, "aud": p.ClientID, "sub": "4711", "email": "ann@work.example", "email_verified": true, "nonce": p.nonce,
+		"oid": "0815", "iat": now.Unix(), "exp": now.Add(p.TokenLifetime).Unix(), "jti": rand.Text(),
 	})
 	signed, err := signer.Sign(payload)
 	if err != nil {

@@ -87,7 +87,11 @@ with --kubernetes-issuer. If the nodes cannot reach the issuer, pass the keys as
 			if i.URL == "" {
 				return app.UsageErrorf("--url is required: the issuer URL, as in the iss claim of its tokens")
 			}
+			i.URL = strings.TrimSuffix(i.URL, "/.well-known/openid-configuration") // Keycloak and Entra ID show only this URL.
 			if client != "" {
+				if keys == "" && !strings.HasPrefix(i.URL, "https://") { // Okta shows only a domain.
+					return app.UsageErrorf("with --client-id, --url must start with https://, got %q", i.URL)
+				}
 				if i.Claim == "" {
 					return app.UsageErrorf(
 						"--client-id requires --claim: the claim that identifies users, such as sub, or oid for Entra ID")

@@ -74,7 +74,7 @@ single sign-on login lasts as long as the provider keeps renewing its token.`,
 	f.StringVar(&with.callbackAddress, "callback", "127.0.0.1:0",
 		"with --sso: local `HOST:PORT` of the redirect URI, if the provider compares the port, as Okta and Dex do")
 	f.StringVar(&with.clientSecretFile, "client-secret-file", "",
-		"with --sso: `FILE` with the OIDC client secret, if the provider requires one, as Google does")
+		"with --sso: `FILE` with the OIDC client secret, or the client's JSON file from Google")
 	return c
 }
 

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
-	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/cmd/conch/sso"
 	"github.com/conch-lock/conch/sdk"
@@ -40,7 +39,7 @@ func (e ssoOptions) login(ctx context.Context, a *app.App, name string) error {
 		return err
 	}
 	if e.clientSecretFile != "" {
-		provider.ClientSecret, err = config.ReadSecret(e.clientSecretFile)
+		provider.ClientSecret, err = readClientSecret(e.clientSecretFile, provider.ClientID)
 		if err != nil {
 			return fmt.Errorf("--client-secret-file: %w", err)
 		}
