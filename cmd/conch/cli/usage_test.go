@@ -152,6 +152,15 @@ func TestInvalidCommandLineExitsWith64AndNamesTheMistake(t *testing.T) {
 		{[]string{"kv", "watch", "k", "--"}, "missing command after --"},
 		{[]string{"kv", "compact", "x"}, `REVISION must be a positive integer, got "x"`},
 
+		{strings.Fields("elect a --shards 0 -- true"), "--shards must be between 1 and 1024, got 0"},
+		{strings.Fields("elect a --shards 1025 -- true"), "--shards must be between 1 and 1024, got 1025"},
+		{strings.Fields("elect a --shards 2"), "--shards requires a command"},
+		{strings.Fields("elect a/ --shards 2 -- true"), "must not end in a slash"},
+		{strings.Fields("elect a --shards 2 --try -- true"), "--shards and --try cannot be used together"},
+		{strings.Fields("elect a --shards 2 --preempt -- true"), "--shards and --preempt cannot be used together"},
+		{strings.Fields("elect a --shards 2 --leftovers leave -- true"), "--shards and --leftovers leave cannot be used together"},
+		{strings.Fields("elect a --shards 2 --listen-health 127.0.0.1:1 -- true"), "--shards and --listen-health cannot be used together"},
+
 		{[]string{"bench", "everything"}, `LOAD must be own (one lock per client), contended (one lock for all) or kv, got "everything"`},
 		{[]string{"bench", "own", "--clients", "0"}, "--clients must be between 1 and 10000, got 0"},
 		{[]string{"bench", "own", "--duration", "0s"}, "--duration must be positive and at most 1h, got 0s"},

@@ -9,17 +9,25 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk/once"
 )
 
-// TestKeepStderrForwardsAllOutputAndRecordsBothEnds runs a failing command that writes more than a pipe holds, and leaves a process
-// behind that keeps the pipe open.
-func TestKeepStderrForwardsAllOutputAndRecordsBothEnds(t *testing.T) {
+func TestJobOutputIsForwardedAndRecorded(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	requireShell(t)
 	t.Parallel()
-	c, dir := startCluster(t), t.TempDir()
+	c := startCluster(t)
+	t.Run("both ends of a long standard error", func(t *testing.T) { checkLongStderr(t, c) })
+	t.Run("a run that lost its lock", func(t *testing.T) { checkStderrOfLostRun(t, c) })
+	t.Run("both streams unless a quota forbids it", func(t *testing.T) { checkBothStreamsAndQuota(t, c) })
+}
+
+// checkLongStderr runs a failing command that writes more than a pipe holds, and leaves a process
+// behind that keeps the pipe open.
+func checkLongStderr(t *testing.T, c *cluster.Cluster) {
+	dir := t.TempDir()
 	const script = `
 (until [ -e go ] || [ ! -e stderr ]; do sleep 0.05; done; echo leftover >&2) >/dev/null &
 echo data; head -c 300000 /dev/zero | tr '\0' x >&2; echo ' disk full' >&2; exit 3`
@@ -27,7 +35,7 @@ echo data; head -c 300000 /dev/zero | tr '\0' x >&2; echo ' disk full' >&2; exit
 	must(t, err)
 	defer stderr.Close()
 	cmd := exec.CommandContext(timeoutContext(t, time.Minute), binary, "once", "dump", endpointsFlag(c),
-		"--every", "8784h", "--timeout", "1m",
+		"--every", "8784h",
 		"--keep-stderr", "--leftovers", "leave", "--", "sh", "-c", script)
 	cmd.Dir, cmd.Stderr = dir, stderr
 	if out, err := cmd.Output(); string(out) != "data\n" || cmd.ProcessState.ExitCode() != 3 {
@@ -41,7 +49,7 @@ echo data; head -c 300000 /dev/zero | tr '\0' x >&2; echo ' disk full' >&2; exit
 		return string(text) == written+"leftover\n"
 	})
 	var status struct{ Runs []once.Run }
-	got := runConch(timeoutContext(t, time.Minute), dir, nil, "once", "status", "dump", endpointsFlag(c), "--timeout", "1m", "-o", "json")
+	got := runConch(timeoutContext(t, time.Minute), dir, nil, "once", "status", "dump", endpointsFlag(c), "-o", "json")
 	must(t, json.Unmarshal([]byte(got.out), &status))
 	want := written[:2048] + "\n[bytes omitted: 295915]\n" + written[len(written)-2048:]
 	if len(status.Runs) != 1 || status.Runs[0].Stderr != want {
@@ -49,22 +57,19 @@ echo data; head -c 300000 /dev/zero | tr '\0' x >&2; echo ' disk full' >&2; exit
 	}
 }
 
-// TestKeepStderrRecordsOutputOfRunThatLostItsLock ends the lock during the run, as --at-most does, but only after the command has
+// checkStderrOfLostRun ends the lock during the run, as --at-most does, but only after the command has
 // written its text.
-func TestKeepStderrRecordsOutputOfRunThatLostItsLock(t *testing.T) {
-	tier.Require(t, tier.CI, "starts a cluster")
-	requireShell(t)
-	t.Parallel()
-	c, dir := startCluster(t), t.TempDir()
-	const script = `echo 'no response' >&2; "$0" locks break dump --token $CONCH_TOKEN --reason hangs >/dev/null 2>&1; exec sleep 1000`
-	got := runConch(timeoutContext(t, time.Minute), dir, nil, "once", "dump", endpointsFlag(c),
-		"--every", "8784h", "--timeout", "1m", "--keep-stderr",
+func checkStderrOfLostRun(t *testing.T, c *cluster.Cluster) {
+	dir := t.TempDir()
+	const script = `echo 'no response' >&2; "$0" locks break lost --token $CONCH_TOKEN --reason hangs >/dev/null 2>&1; exec sleep 1000`
+	got := runConch(timeoutContext(t, time.Minute), dir, nil, "once", "lost", endpointsFlag(c),
+		"--every", "8784h", "--keep-stderr",
 		"--", "sh", "-c", script, binary)
 	if got.code != 70 {
 		t.Fatalf("conch once with a broken lock exited with code %d, want 70: %s", got.code, got.errors)
 	}
 	var status struct{ Runs []once.Run }
-	got = runConch(timeoutContext(t, time.Minute), dir, nil, "once", "status", "dump", endpointsFlag(c), "--timeout", "1m", "-o", "json")
+	got = runConch(timeoutContext(t, time.Minute), dir, nil, "once", "status", "lost", endpointsFlag(c), "-o", "json")
 	must(t, json.Unmarshal([]byte(got.out), &status))
 	if len(status.Runs) != 1 {
 		t.Fatalf("the job has %d runs, want 1: %s", len(status.Runs), got.out)
@@ -77,14 +82,11 @@ func TestKeepStderrRecordsOutputOfRunThatLostItsLock(t *testing.T) {
 	}
 }
 
-func TestKeepOutputStoresBothStreamsUnlessQuotaIsInTheWay(t *testing.T) {
-	tier.Require(t, tier.CI, "starts a cluster")
-	requireShell(t)
-	t.Parallel()
-	c, dir := startCluster(t), t.TempDir()
+func checkBothStreamsAndQuota(t *testing.T, c *cluster.Cluster) {
+	dir := t.TempDir()
 	conch := func(wantCode int, args ...string) string {
 		t.Helper()
-		got := runConch(timeoutContext(t, time.Minute), dir, nil, append([]string{endpointsFlag(c), "--timeout", "1m"}, args...)...)
+		got := runConch(timeoutContext(t, time.Minute), dir, nil, append([]string{endpointsFlag(c)}, args...)...)
 		if got.code != wantCode {
 			t.Fatalf("conch %q exited with code %d, want %d: %s", args, got.code, wantCode, got.errors)
 		}

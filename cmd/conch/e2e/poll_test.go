@@ -2,9 +2,14 @@ package e2e
 
 import (
 	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
@@ -46,6 +51,15 @@ func waitForSuccess(t *testing.T, what string, check func() error) {
 	}
 }
 
+// awaitOutput polls until a process has written a text to a file. The test fails at once if the process exits without doing so.
+func awaitOutput(t *testing.T, file, text string, hasExited func() bool) {
+	t.Helper()
+	waitFor(t, fmt.Sprintf("%q in %s", text, file), func() bool { return hasExited() || strings.Contains(fileText(file), text) })
+	if output := fileText(file); !strings.Contains(output, text) {
+		t.Fatalf("the process has exited with the output %q, want %q in it", output, text)
+	}
+}
+
 // mustReceive returns the next value from a channel. The test fails after testenv.Timeout.
 func mustReceive[T any](t *testing.T, what string, values <-chan T) (value T) {
 	t.Helper()
@@ -65,4 +79,27 @@ func sleepContext(ctx context.Context, d time.Duration) bool {
 	case <-time.After(d):
 		return true
 	}
+}
+
+// waitForNotReady waits until GET /readyz reports the given reason. The test fails if the node is ready.
+func waitForNotReady(t *testing.T, n *cluster.Node, why string) {
+	t.Helper()
+	last := ""
+	for ctx := timeoutContext(t, time.Minute); ctx.Err() == nil; time.Sleep(20 * time.Millisecond) {
+		r, err := http.Get("http://" + n.Endpoint + "/readyz")
+		if err != nil {
+			last = err.Error()
+			continue
+		}
+		text, err := io.ReadAll(r.Body)
+		_ = r.Body.Close()
+		last = fmt.Sprintf("status %s with the body %q and read error %v", r.Status, text, err)
+		if r.StatusCode == http.StatusOK {
+			t.Fatalf("%s is ready, want /readyz to fail with %q", n.Name, why)
+		}
+		if strings.Contains(string(text), why) {
+			return
+		}
+	}
+	t.Fatalf("timed out waiting for /readyz of %s to fail with %q; the last response was %s", n.Name, why, last)
 }
