@@ -128,14 +128,14 @@ func TestLockLostEventNamesItsCause(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), limit)
 		defer cancel()
-		watch := testenv.StartStopwatch(t)
+		began := time.Now()
 		if err := s.Stop(ctx); err != nil {
 			t.Error(err)
 		}
 		if lost := waits.expect("lost"); lost["code"] != "UNAVAILABLE" {
 			t.Errorf("the lost event after the node stopped is %v, want code UNAVAILABLE", lost)
 		}
-		watch.AtMost(t, 5*time.Second, "stopping")
+		testenv.CheckElapsed(t, began, 5*time.Second, "stopping")
 	})
 }
 

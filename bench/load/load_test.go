@@ -302,7 +302,7 @@ func TestIdleWorkloadReportsNoLostSessionsOnHealthySystem(t *testing.T) {
 func TestFailOverWorkloadMeasuresTimeToFirstWriteAndRestartsServer(t *testing.T) {
 	ctx, _, cluster, clients := startMemorySystem(t, 0, 2)
 	for _, fault := range []load.Fault{load.Killed, load.Stopped, load.Killed} {
-		watch, began := testenv.StartStopwatch(t), time.Now()
+		began := time.Now()
 		samples, err := load.FailOver(ctx, cluster, clients, fault)
 		if err != nil {
 			t.Fatal(err)
@@ -312,8 +312,8 @@ func TestFailOverWorkloadMeasuresTimeToFirstWriteAndRestartsServer(t *testing.T)
 			t.Errorf("%s: the measured failover time is %v, want between the election time %v and the workload's duration %v",
 				fault, took, memory.Election, elapsed)
 		}
-		if limit := 100 * memory.Election; took > limit { // the stopwatch also counts the restart, which has no limit
-			watch.AtMost(t, limit, "the failover after "+string(fault))
+		if limit := 100 * memory.Election; took > limit {
+			t.Errorf("%s: the measured failover time is %v, want at most %v", fault, took, limit)
 		}
 		for _, p := range cluster.Servers() {
 			if !p.Running() {

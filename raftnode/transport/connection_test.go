@@ -12,10 +12,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"github.com/conch-lock/conch/internal/testing/faultproxy"
 	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/raftnode"
-	"github.com/rs/zerolog"
 )
 
 func TestTransportReconnectsAfterPeerRestarts(t *testing.T) {
@@ -71,7 +73,18 @@ func runNodeUntilKilled(address string) {
 	_, _ = io.Copy(io.Discard, os.Stdin) // returns when the test process exits without killing this process
 }
 
+func TestKilledPeerProcessIsReportedAsLost(t *testing.T) { killPeerProcess(t) }
+
 func TestKilledPeerProcessIsReportedAsLostPromptly(t *testing.T) {
+	tier.Require(t, tier.Release, "measures a time")
+	testenv.RequireIdle(t, "measures the report of a kill")
+	if took := killPeerProcess(t); took > 100*time.Millisecond {
+		t.Errorf("the report of a kill took %v, want at most 100ms", took)
+	}
+}
+
+// killPeerProcess checks that a killed peer counts as a broken connection, and returns the time from the kill to its report.
+func killPeerProcess(t *testing.T) time.Duration {
 	a := startNode(t, 1, nil)
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), "TRANSPORT_TEST_VICTIM_OF="+a.addr)
@@ -95,18 +108,19 @@ func TestKilledPeerProcessIsReportedAsLostPromptly(t *testing.T) {
 	a.waitFor(t, 2, "connected both ways", func(s PeerStats) bool { return s.Connected && s.Receiving })
 
 	// Nothing is being sent.
-	watch := testenv.StartStopwatch(t)
+	began := time.Now()
 	if err := cmd.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
 	receiveOrFail(t, a.lost, "the PeerLost call")
-	watch.AtMost(t, 500*time.Millisecond, "the report of a kill")
+	took := time.Since(began)
 	_ = cmd.Wait()
 	// The connection is marked as closed before the disconnect is counted.
 	counted := func(s PeerStats) bool { return !s.Connected && s.Broken+s.Silent > 0 }
 	if s := a.waitFor(t, 2, "disconnected", counted); s.Broken != 1 || s.Silent != 0 {
 		t.Errorf("the statistics count %d broken and %d silent connections, want 1 and 0", s.Broken, s.Silent)
 	}
+	return took
 }
 
 func TestBrokenConnectionInEitherDirectionReportsPeerLost(t *testing.T) {

@@ -9,12 +9,23 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// TestDialUsesLastResolvedAddressIfDNSIsUnresponsive checks that an unresponsive DNS server uses up only part of a connection attempt's
-// time, and that a host that was resolved earlier is still reached.
-func TestDialUsesLastResolvedAddressIfDNSIsUnresponsive(t *testing.T) {
+func TestDialUsesLastResolvedAddressIfDNSIsUnresponsive(t *testing.T) { dialWithoutDNS(t) }
+
+func TestUnresponsiveDNSUsesUpOnlyPartOfAnAttempt(t *testing.T) {
+	tier.Require(t, tier.Release, "measures a time")
+	testenv.RequireIdle(t, "measures a failing lookup")
+	// The resolver asks each of up to three servers twice, for 100ms each.
+	if took := dialWithoutDNS(t); took > time.Second {
+		t.Errorf("a dial with an unresponsive DNS server took %v, want at most 1s", took)
+	}
+}
+
+// dialWithoutDNS checks that a host that was resolved earlier is still reached, and returns how long a lookup takes to fail.
+func dialWithoutDNS(t *testing.T) time.Duration {
 	server, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -33,17 +44,18 @@ func TestDialUsesLastResolvedAddressIfDNSIsUnresponsive(t *testing.T) {
 	}
 	_, port, _ := net.SplitHostPort(l.Addr().String())
 	name := net.JoinHostPort("n2.conch.invalid.", port)
-	watch := testenv.StartStopwatch(t)
+	began := time.Now()
 	if _, err := d.dial(t.Context(), name); !strings.Contains(fmt.Sprint(err), "lookup n2.conch.invalid") {
 		t.Fatalf("dial with an unresponsive DNS server = %v, want a lookup error for n2.conch.invalid", err)
 	}
-	watch.AtMost(t, 20*timeout, "a dial with an unresponsive DNS server")
+	took := time.Since(began)
 	d.lastResolved[name] = l.Addr().String()
 	c, err := d.dial(t.Context(), name)
 	if err != nil {
 		t.Fatalf("dial with an unresponsive DNS server returned %v, want a connection to the last resolved address", err)
 	}
 	_ = c.Close()
+	return took
 }
 
 // TestWorkingAddressOfPeerIsFoundAndKept checks that the transport tries each address of a peer, and keeps using the address that worked.

@@ -55,7 +55,7 @@ func withCluster(run func() int) (int, error) {
 // dialCluster returns a new client, which the cell treats like a separate process.
 func dialCluster(t *testing.T) *sdk.Client {
 	t.Helper()
-	c, err := sdk.Dial(t.Context(), sdk.Config{Endpoints: endpoints, Name: "conchcron test", SessionTTL: 10 * time.Second})
+	c, err := sdk.Dial(t.Context(), sdk.Config{Endpoints: endpoints, Name: "conchcron test", SessionTTL: waitTimeout})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -103,7 +103,7 @@ func conchCommand(args ...string) *exec.Cmd {
 // newCommand returns a conch process that connects to this cluster.
 func (c *testCluster) newCommand(args ...string) *exec.Cmd {
 	cmd := conchCommand(args...)
-	cmd.Env = append(cmd.Env, "CONCH_ENDPOINTS="+c.endpoints, "CONCH_TIMEOUT="+waitTimeout.String())
+	cmd.Env = append(cmd.Env, "CONCH_ENDPOINTS="+c.endpoints, "CONCH_TIMEOUT="+waitTimeout.String(), "CONCH_TTL="+waitTimeout.String())
 	return cmd
 }
 
@@ -221,7 +221,12 @@ func (h *holderProcess) waitForCommand() {
 	h.t.Helper()
 	before := h.pid
 	waitUntil(h.t, "the command of "+strings.Join(h.cmd.Args[1:3], " ")+" runs", func() bool {
+		hasExited := testenv.IsZombie(h.cmd.Process)
 		text, err := os.ReadFile(filepath.Join(h.dir, "pid"))
+		if err != nil && hasExited {
+			_ = h.cmd.Wait() // Only then is the error output complete.
+			h.t.Fatalf("conch ended with %v before its command ran: %v", h.cmd.ProcessState, h.errs)
+		}
 		if err != nil {
 			return false
 		}
@@ -430,35 +435,6 @@ func TestCommandsWorkAgainstDevCluster(t *testing.T) {
 		}
 	})
 
-	t.Run("killed holder frees the lock", func(t *testing.T) {
-		h := c.holdLock("killed", "--ttl", "3s")
-		if err := h.cmd.Process.Kill(); err != nil {
-			t.Fatal(err)
-		}
-		h.waitForExit()
-		waitUntil(t, "the command has exited", func() bool { return !h.isAlive() })
-		if got := c.runCommand("lock", "killed", "--wait", "3m", "--", "true"); got.code != 0 {
-			t.Errorf("lock after the holder was killed: got %v, want exit code 0", got)
-		}
-	})
-
-	t.Run("a holder paused for longer than its TTL loses the lock", func(t *testing.T) {
-		h := c.holdLock("stopped", "--ttl", "3s")
-		if err := h.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
-			t.Fatal(err)
-		}
-		waitUntil(t, "the supervisor process stops the command", func() bool { return !h.isAlive() })
-		if got := c.runCommand("lock", "stopped", "--wait", "3m", "--", "true"); got.code != 0 {
-			t.Errorf("lock after the holder was paused: got %v, want exit code 0", got)
-		}
-		if err := h.cmd.Process.Signal(syscall.SIGCONT); err != nil {
-			t.Fatal(err)
-		}
-		if got := h.waitForExit(); got.code != 70 {
-			t.Errorf("the resumed holder: got %v, want exit code 70", got)
-		}
-	})
-
 	t.Run("an interrupted waiter leaves the queue", func(t *testing.T) {
 		h := c.holdLock("busy")
 		waiter := c.newCommand("lock", "busy", "--", "true")
@@ -592,9 +568,9 @@ func TestCommandsWorkAgainstDevCluster(t *testing.T) {
 			return e
 		}
 		standing(0)
-		b := c.startHolder("elect", "primary", "--value", "b", "--quiet", "--ttl", "30s", "--kill-after", "100ms")
+		b := c.startHolder("elect", "primary", "--value", "b", "--quiet", "--kill-after", "100ms")
 		standing(1)
-		d := c.startHolder("elect", "primary", "--value", "d", "--ttl", "6s", "--kill-after", "100ms")
+		d := c.startHolder("elect", "primary", "--value", "d", "--kill-after", "100ms")
 		e := standing(2)
 		if e.Leader.Value != "a" {
 			t.Errorf("the leader's value is %q, want a", e.Leader.Value)
@@ -647,18 +623,17 @@ func TestCommandsWorkAgainstDevCluster(t *testing.T) {
 		waitUntil(t, "the command of a has exited", func() bool { return !a.isAlive() })
 		standing(2)
 
-		// 5. The leader is killed. The next candidate leads, and learns how its predecessor's term ended.
-		begin := time.Now()
+		// 5. The leader is killed, and its session is ended. The next candidate leads, and learns how its predecessor's term ended.
 		if err := d.cmd.Process.Kill(); err != nil {
 			t.Fatal(err)
 		}
 		d.waitForExit()
+		c.mustRun("sessions", "end", d.commandEnv("CONCH_SESSION"), "--reason", "test")
 		b.waitForCommand()
-		t.Logf("b runs %v after d was killed", time.Since(begin))
-		next("no leader, the last one expired")
+		next("no leader, the last one ended")
 		next("  b")
-		if b.commandEnv("CONCH_PREDECESSOR_ENDED") != "expired" || b.commandEnv("CONCH_PREDECESSOR_VALUE") != "d" {
-			t.Errorf("candidate b has CONCH_PREDECESSOR_ENDED=%q and CONCH_PREDECESSOR_VALUE=%q, want expired and d",
+		if b.commandEnv("CONCH_PREDECESSOR_ENDED") != "ended" || b.commandEnv("CONCH_PREDECESSOR_VALUE") != "d" {
+			t.Errorf("candidate b has CONCH_PREDECESSOR_ENDED=%q and CONCH_PREDECESSOR_VALUE=%q, want ended and d",
 				b.commandEnv("CONCH_PREDECESSOR_ENDED"), b.commandEnv("CONCH_PREDECESSOR_VALUE"))
 		}
 
@@ -697,7 +672,7 @@ func TestCommandsWorkAgainstDevCluster(t *testing.T) {
 				t.Errorf("history entry %d has the token %d, want more than the previous %d", i, x.Token, history.Tenures[i-1].Token)
 			}
 		}
-		if want := "a, ready transferred; d expired; b released; a released; "; told != want {
+		if want := "a, ready transferred; d ended; b released; a released; "; told != want {
 			t.Errorf("elections history lists the values and end reasons %q, want %q", told, want)
 		}
 		if out := c.mustRun("elections", "ls", "prim"); !strings.Contains(out, "primary  4 ") {

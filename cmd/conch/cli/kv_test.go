@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
+	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -37,24 +39,26 @@ func (c *testCluster) mustWrite(input string, args ...string) string {
 	return got.out
 }
 
+func TestKVHistoryOfQuietKeyDoesNotWaitForProgressNotification(t *testing.T) {
+	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
+		checkExit(t, "kv put", execute(c, "kv", "put", "quiet", "1"), 0)
+		checkExit(t, "kv put", execute(c, "kv", "put", "busy", "1"), 0)
+		began := time.Now()
+		for range 2 {
+			if got := execute(c, "kv", "history", "quiet"); !strings.HasSuffix(got.out, "put quiet = 1\n") {
+				t.Errorf("kv history: got %v, want output that ends with %q", got, "put quiet = 1\n")
+			}
+		}
+		checkExit(t, "kv history of an unknown key", execute(c, "kv", "history", "nobody"), 1,
+			`history "nobody": no version of this key is recorded`)
+		testenv.CheckElapsed(t, began, time.Second, "reading three histories")
+	})
+}
+
 // checkKVEdgeCases is the part of TestCommandsWorkAgainstDevCluster that checks edge cases of the kv commands.
 func checkKVEdgeCases(t *testing.T, c *testCluster) {
-	// The history of a key that has not changed recently, while other keys have changed.
-	c.mustRun("kv", "put", "quiet", "1")
 	var last struct{ Revision uint64 }
 	c.mustRunJSON(&last, "kv", "put", "busy", "1")
-	watch := testenv.StartStopwatch(t)
-	for range 2 {
-		if out := c.mustRun("kv", "history", "quiet"); !strings.HasSuffix(out, "put quiet = 1\n") {
-			t.Errorf("kv history: got %q, want output that ends with %q", out, "put quiet = 1\n")
-		}
-	}
-	got := c.runCommand("kv", "history", "nobody")
-	if got.code != 1 || !strings.Contains(got.err, `history "nobody": no version of this key is recorded`) {
-		t.Errorf("kv history of an unknown key: got %v, want exit code 1 and %q in stderr",
-			got, `history "nobody": no version of this key is recorded`)
-	}
-	watch.AtMost(t, 4*time.Second, "reading three histories, which must not wait for a progress notification,")
 
 	// Future revisions, including the next revision.
 	future := strconv.FormatUint(last.Revision+1000, 10)
@@ -68,7 +72,7 @@ func checkKVEdgeCases(t *testing.T, c *testCluster) {
 	}
 
 	// A failed condition is a definite rejection.
-	got = c.runCommand("kv", "put", "quiet", "2", "--if-mod-revision", "1", "-o", "json")
+	got := c.runCommand("kv", "put", "quiet", "2", "--if-mod-revision", "1", "-o", "json")
 	checkExit(t, "kv put with a false condition", got, 1, `"code":"CONDITION_FAILED"`, `"definite":true`)
 
 	// More data than one response can carry.

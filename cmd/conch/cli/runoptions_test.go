@@ -13,6 +13,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/internal/testing/memcell"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -137,6 +138,7 @@ func TestNestedTryReportsThatEnclosingCommandHoldsTheLock(t *testing.T) {
 // starts, however the lock was lost.
 func TestCommandThatLostItsLockIsKilledBeforeNextHolderStarts(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for sessions to expire")
+	testenv.RequireIdle(t, "a command must be killed within the lock delay")
 	c := startCluster(t, "--nodes", "1")
 	waitUntil(t, "the cluster is at feature level 3 or higher", func() bool {
 		var status struct{ Level int }

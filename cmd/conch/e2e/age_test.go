@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -26,6 +27,7 @@ const archivedTenures = 100_000
 // fills, and is then replaced twice, as is the history. The second replacement must need no more of any resource than the first.
 func TestAgingClusterLevelsOffAndRejectsNoLock(t *testing.T) {
 	tier.Require(t, tier.Release, "takes 500,000 locks")
+	testenv.RequireIdle(t, "its load must reach the limits of the nodes in time")
 	c := startClusterInCgroups(t, smallNodeMiB)
 	client := dialCluster(t, c)
 	held, err := cluster.MustOpenSession(t, client).Lock(t.Context(), "held")

@@ -29,8 +29,8 @@ import (
 // cluster from the backup. The other nodes must join the restored cluster, and old data directories, sessions, watches and tokens must be
 // rejected.
 func TestRestoredClusterRejectsOldNodesSessionsAndWatches(t *testing.T) {
-	tier.Require(t, tier.CI, "starts real nodes")
-	t.Parallel()
+	tier.Require(t, tier.Release, "starts real nodes")
+	testenv.RequireIdle(t, "the old holder must keep, and then lose, a lock with the default TTL")
 	c := startThreeNodes(t)
 	client := dialCluster(t, c)
 	session, err := client.NewSession(timeoutContext(t, 10*time.Second), sdk.WithTTL(sdk.DefaultTTL)) // The restored lock waits this long.
@@ -154,9 +154,9 @@ func TestRestoredClusterRejectsOldNodesSessionsAndWatches(t *testing.T) {
 	}
 
 	// 4. No client of the old cluster interferes with the new cluster.
-	watch := testenv.StartStopwatch(t)
+	began := time.Now()
 	mustReceive(t, "the old holder to lose its lock", held.Done())
-	watch.AtMost(t, 20*time.Second, "stopping the old holder")
+	testenv.CheckElapsed(t, began, sdk.DefaultTTL, "stopping the old holder")
 	if err := mustReceive(t, "the old watch to end", watched); !errors.Is(err, sdk.ErrCellReplaced) {
 		t.Errorf("the old watch ended with %v, want ErrCellReplaced", err)
 	}

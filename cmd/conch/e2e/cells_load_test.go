@@ -19,6 +19,7 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/docexamples"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -102,6 +103,7 @@ func (cs *lockCyclers) stopAll() time.Duration {
 // session in any other cell may end.
 func TestMultiCellClusterIsolatesSessionsFromFloodedFullOrDamagedCells(t *testing.T) {
 	tier.Require(t, tier.Full, "saturates the CPU with a flood of writes")
+	testenv.RequireIdle(t, "its sessions have short TTLs")
 	f := newMultiCellCluster(t, cluster.Config{})
 	for _, how := range []string{"calm", "flooded", "filled --quota 2MiB", "damaged"} {
 		f.mustRun("cells create %s", how)
@@ -153,6 +155,7 @@ func TestMultiCellClusterIsolatesSessionsFromFloodedFullOrDamagedCells(t *testin
 // TestMultiCellClusterRecoversFromKilledNode kills a node while 64 cells are in use, and checks that the node rejoins all of them.
 func TestMultiCellClusterRecoversFromKilledNode(t *testing.T) {
 	tier.Require(t, tier.Full, "saturates the CPU with 64 cells")
+	testenv.RequireIdle(t, "its sessions have short TTLs")
 	f := newMultiCellCluster(t, cluster.Config{})
 	first, all := f.dialCell("default"), f.newLockCyclers()
 	for i := range 64 {
@@ -178,6 +181,7 @@ func TestMultiCellClusterRecoversFromKilledNode(t *testing.T) {
 // node and back.
 func TestMultiCellClusterKeepsSessionsWhenCellMovesBetweenNodes(t *testing.T) {
 	tier.Require(t, tier.Full, "saturates the CPU with 10,000 sessions")
+	testenv.RequireIdle(t, "its sessions have short TTLs")
 	f := newMultiCellCluster(t, cluster.Config{Nodes: 4})
 	f.mustRun("cells create orders --on n1,n2,n3")
 	sessions := make([]*sdk.Session, 10_000)

@@ -66,7 +66,7 @@ func fileText(path ...string) string {
 
 func (r *cronReplica) awaitLog(t *testing.T, text string) {
 	t.Helper()
-	waitFor(t, "the log line "+text, func() bool { return strings.Contains(fileText(r.logFile), text) })
+	awaitOutput(t, r.logFile, text, r.hasExited)
 }
 
 func (r *cronReplica) hasExited() bool {

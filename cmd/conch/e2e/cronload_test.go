@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/faultproxy"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/once"
@@ -20,6 +21,7 @@ import (
 // time of the last start and the peak memory.
 func TestCronRunsAThousandJobs(t *testing.T) {
 	tier.Require(t, tier.Full, "waits for a due time, and starts 1,000 jobs")
+	testenv.RequireIdle(t, "the jobs must start in time")
 	const jobs = 1000
 	s := newCronSite(t)
 	link := faultproxy.To(t, s.cluster.Endpoints()[0])

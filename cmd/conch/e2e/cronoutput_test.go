@@ -19,16 +19,6 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// startSingleNode starts a cluster of one node.
-func startSingleNode(t *testing.T) *cluster.Cluster {
-	t.Helper()
-	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 1})
-	must(t, err)
-	closeAtCleanup(t, c)
-	startAll(t, c)
-	return c
-}
-
 // outputSink is a destination for the output of conch cron. Its text arrives in a log file.
 type outputSink struct {
 	writer  *os.File
@@ -131,7 +121,7 @@ func TestCronJobsCanOpenDevStdoutAndDevStderr(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	requireShell(t)
 	t.Parallel()
-	c := startSingleNode(t)
+	c := startCluster(t)
 	const script = "echo 1; echo 2 >/dev/stderr; echo 3 >/dev/stdout; echo 4 >&2; (" + awaitRelease + "; echo 5; echo 6 >/dev/stderr) &"
 	for _, kind := range []string{"socket", "file", "pipe"} {
 		t.Run(kind, func(t *testing.T) {
@@ -140,7 +130,7 @@ func TestCronJobsCanOpenDevStdoutAndDevStderr(t *testing.T) {
 			r := startCronWithOutput(t, cronWithDueJobs(t, c, map[string]string{kind: script}), sink, sink)
 			stopAndRelease(t, r, kind)
 			mustReceive(t, "the last process to close the output", sink.ended)
-			r.awaitLog(t, "\n6\n")
+			waitFor(t, "the last line of the background work", func() bool { return strings.Contains(fileText(sink.logFile), "\n6\n") })
 			if got, want := strings.Join(jobLines(sink.logFile), ""), "1\n2\n3\n4\n5\n6\n"; got != want {
 				t.Errorf("the job's output is %q, want %q", got, want)
 			}
@@ -157,7 +147,7 @@ func TestCronRunFlagForwardsDevStderrWithAndWithoutJobPrefix(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	requireShell(t)
 	t.Parallel()
-	c := startSingleNode(t)
+	c := startCluster(t)
 	for flag, want := range map[string]string{"--prefix-output=false": "text", "--prefix-output": "job | text\n"} {
 		sink := newOutputSink(t, "socket")
 		cmd := cronWithDueJobs(t, c, map[string]string{"job": "printf text >/dev/stderr"}, "--run", "job", "--quiet", flag)
@@ -188,7 +178,7 @@ func TestCronPrefixesEachOutputLineWithItsJobName(t *testing.T) {
 			"; echo late; printf 'late problem' >&2) &",
 	}
 	stdout, stderr := newOutputSink(t, "pipe"), newOutputSink(t, "socket")
-	r := startCronWithOutput(t, cronWithDueJobs(t, startSingleNode(t), jobs, "--prefix-output"), stdout, stderr)
+	r := startCronWithOutput(t, cronWithDueJobs(t, startCluster(t), jobs, "--prefix-output"), stdout, stderr)
 	stopAndRelease(t, r, "a", "b", "c")
 	mustReceive(t, "the last process to close standard output", stdout.ended)
 	mustReceive(t, "the last process to close standard error", stderr.ended)

@@ -142,7 +142,7 @@ func TestCronMatchesDebianCronExceptForDocumentedDifferences(t *testing.T) {
 	t.Parallel()
 	root, err := user.LookupId("0")
 	must(t, err)
-	c := startSingleNode(t)
+	c := startCluster(t)
 	due := time.Now().UTC().Add(10 * time.Second).Truncate(time.Minute).Add(time.Minute)
 	accepted := slices.DeleteFunc(slices.Clone(cronProbes), func(p cronProbe) bool { return p.rejected })
 	debian := startProbes(t, root.HomeDir, due, cronProbes,

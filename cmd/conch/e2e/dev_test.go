@@ -15,13 +15,12 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestDevClusterIsReadyWithinTenSeconds measures the time from the start of conch dev to its ready line, acquires a lock, and checks that
+// TestDevClusterIsReadyWithinTwoSeconds measures the time from the start of conch dev to its ready line, acquires a lock, and checks that
 // nothing is left behind after the exit.
-func TestDevClusterIsReadyWithinTenSeconds(t *testing.T) {
-	tier.Require(t, tier.CI, "starts real nodes")
+func TestDevClusterIsReadyWithinTwoSeconds(t *testing.T) {
+	tier.Require(t, tier.Release, "starts real nodes")
+	testenv.RequireIdle(t, "measures the start of conch dev")
 	requireShell(t)
-	t.Parallel()
-	const bound = 10 * time.Second // The target is 2 s on an idle machine.
 	var took []time.Duration
 	for range 3 {
 		temp := t.TempDir()
@@ -34,7 +33,7 @@ func TestDevClusterIsReadyWithinTenSeconds(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		began, watch := time.Now(), testenv.StartStopwatch(t)
+		began := time.Now()
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
@@ -46,7 +45,6 @@ func TestDevClusterIsReadyWithinTenSeconds(t *testing.T) {
 			t.Fatalf("conch dev printed no ready line; stderr: %s", complaints.String())
 		}
 		took = append(took, time.Since(began))
-		watch.AtMost(t, bound, "conch dev until it is ready")
 		endpoints, ok := strings.CutPrefix(lines.Text(), "ready ")
 		if !ok {
 			t.Errorf("the first line of conch dev is %q, want \"ready \" followed by the endpoints", lines.Text())
@@ -68,5 +66,7 @@ func TestDevClusterIsReadyWithinTenSeconds(t *testing.T) {
 			t.Errorf("after conch dev, the temporary directory has %v (error: %v), want it empty", left, err)
 		}
 	}
-	t.Logf("conch dev with three nodes is ready after %v (median of %v)", medianDuration(took), roundDurations(took))
+	if median := medianDuration(took); median > 2*time.Second {
+		t.Errorf("conch dev with three nodes is ready after %v, the median of %v, want at most 2s", median, roundDurations(took))
+	}
 }

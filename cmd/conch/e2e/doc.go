@@ -12,10 +12,11 @@
 //
 // # Writing a test
 //
-// Tests run in parallel, often on a busy machine. A test waits for a condition with waitFor, takes its
-// timeouts from within, and checks an upper limit on a duration with a testenv.Stopwatch.
-// A test runs alone only if it saturates the CPU for a long time. Most tests mostly wait, so TestMain raises
-// the default of -parallel.
+// A test of a result runs in parallel, and must pass at any load. It waits for a condition with waitFor, takes its timeouts from
+// timeoutContext, and ends a session on command in place of letting it expire. Its conch commands have a TTL and a timeout of a minute.
+// Most tests mostly wait, so TestMain raises the default of -parallel.
+//
+// A test of a deadline calls testenv.RequireIdle. It runs alone, its commands have their default settings, and it checks real bounds.
 //
 // # Environment variables
 //

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -196,7 +197,7 @@ func (d *tlsDrill) hold(name string, secure *tls.Config) (release func()) {
 		client, err := sdk.Dial(ctx, sdk.Config{Endpoints: d.cluster.Endpoints(), Cell: cell, TLS: secure})
 		must(d.t, err)
 		d.t.Cleanup(func() { client.Close() })
-		session, err := client.NewSession(ctx)
+		session, err := client.NewSession(ctx, sdk.WithTTL(testenv.Timeout))
 		must(d.t, err)
 		lock, err := session.Lock(ctx, name)
 		must(d.t, err)

@@ -40,6 +40,7 @@ func TestMain(m *testing.M) {
 		os.Exit(runGoDriver()) // The test binary acts as the Go client; see clients_test.go.
 	}
 	testenv.Reset()
+	testenv.ExtendDeadlines()
 	if err := buildAndRun(m); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)

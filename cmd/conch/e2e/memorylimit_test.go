@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -29,6 +30,7 @@ const smallNodeMiB = 256
 // them follow their delete, and the nodes are filled again before later rows.
 func TestRequestsFitIntoMemoryOfFullNodes(t *testing.T) {
 	tier.Require(t, tier.Release, "writes hundreds of megabytes")
+	testenv.RequireIdle(t, "saturates the CPU beside sessions that must stay alive")
 	if runtime.GOOS != "linux" {
 		t.Skip("/proc is needed to read the memory of a process: run the test on Linux")
 	}

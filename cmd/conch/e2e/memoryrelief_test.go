@@ -16,6 +16,7 @@ import (
 
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -50,6 +51,7 @@ func checkGaveWay(t *testing.T, n *cluster.Node, metric, message string) {
 
 func TestHistoryGivesWayOnSmallFollowerAndRecentHistoryStays(t *testing.T) {
 	tier.Require(t, tier.Release, "writes 100 MB")
+	testenv.RequireIdle(t, "saturates the CPU beside sessions that must stay alive")
 	const writes = 1000
 	c, small := startWithSmallFollower(t)
 	client, ctx := dialCluster(t, c), timeoutContext(t, time.Minute)
@@ -74,6 +76,7 @@ func TestHistoryGivesWayOnSmallFollowerAndRecentHistoryStays(t *testing.T) {
 
 func TestLeakedEtcdClientsGiveWayOnSmallFollowerAndHoldersStay(t *testing.T) {
 	tier.Require(t, tier.Release, "opens 3,000 connections")
+	testenv.RequireIdle(t, "saturates the CPU beside sessions that must stay alive")
 	c, small := startWithSmallFollower(t)
 	ctx := timeoutContext(t, time.Minute)
 	dialEtcd := func() *grpc.ClientConn {
@@ -119,6 +122,7 @@ func TestLeakedEtcdClientsGiveWayOnSmallFollowerAndHoldersStay(t *testing.T) {
 // compactions. The nodes of 1.4.0 may reject writes while they are low on memory, but writes must resume while any node is upgraded.
 func TestRollingUpgradeAndRollbackWhileHistoryIsCompactedEarly(t *testing.T) {
 	tier.Require(t, tier.Release, "writes hundreds of megabytes")
+	testenv.RequireIdle(t, "saturates the CPU beside sessions that must stay alive")
 	old := released.Version("1.4.0").NeedProgram(t)
 	c := prepareCluster(t)
 	for _, n := range c.Nodes() {

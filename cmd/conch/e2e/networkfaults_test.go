@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/internal/testing/wan"
 	"github.com/conch-lock/conch/sdk"
@@ -51,6 +52,7 @@ var networkFaults = []networkFault{
 // other, because this process forwards their packets.
 func TestHoldersKeepLocksDuringNetworkFaults(t *testing.T) {
 	tier.Require(t, tier.Release, "waits for a TTL after each fault")
+	testenv.RequireIdle(t, "holders must keep locks with the default TTL")
 	wan.Require(t)
 	for _, fault := range networkFaults {
 		t.Run(fault.name, func(t *testing.T) {

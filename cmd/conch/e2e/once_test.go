@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -41,9 +42,9 @@ func TestOnceRunsAtMostOncePerPeriod(t *testing.T) {
 // TestOnceRetriesFailedJobWithoutOverlappingRuns makes the first run of each period fail. Retries must follow until one succeeds, and two
 // must never run at once.
 func TestOnceRetriesFailedJobWithoutOverlappingRuns(t *testing.T) {
-	tier.Require(t, tier.CI, "waits for several periods")
+	tier.Require(t, tier.Release, "waits for several periods")
+	testenv.RequireIdle(t, "a killed run must end within a TTL of 2 s")
 	programs.Require(t, "flock")
-	t.Parallel()
 	workload := onceWorkload{periods: 2, calls: 60}
 	if tier.Includes(tier.Full) {
 		workload = onceWorkload{periods: 4, calls: 200}

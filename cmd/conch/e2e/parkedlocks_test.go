@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -17,6 +18,7 @@ import (
 // while they are parked, so no request may load them all.
 func TestParkedLocksFitIntoMemoryOfFullNodes(t *testing.T) {
 	tier.Require(t, tier.Release, "acquires hundreds of thousands of locks")
+	testenv.RequireIdle(t, "saturates the CPU beside sessions that must stay alive")
 	if runtime.GOOS != "linux" {
 		t.Skip("/proc is needed to read the memory of a process: run the test on Linux")
 	}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/fence"
 )
@@ -97,10 +98,23 @@ func (r *fencedResource) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	}
 }
 
-// TestLateWriteOfHolderPausedBeyondTTLIsRejectedByFencingToken pauses a holder and all its processes beyond its TTL. The next holder must
-// acquire the lock, and the first holder's late write must be rejected.
-func TestLateWriteOfHolderPausedBeyondTTLIsRejectedByFencingToken(t *testing.T) {
+func TestLateWriteOfPausedHolderIsRejectedByFencingToken(t *testing.T) {
 	t.Parallel()
+	checkLateWriteIsRejected(t, "10m", func(c *cluster.Cluster) {
+		args := []string{"locks", "break", "resource", "--token=1", "--reason=test", endpointsFlag(c)}
+		must(t, runConch(timeoutContext(t, time.Minute), "", nil, args...).err())
+	})
+}
+
+func TestLateWriteOfHolderPausedBeyondTTLIsRejectedByFencingToken(t *testing.T) {
+	tier.Require(t, tier.CI, "waits for a session to expire")
+	testenv.RequireIdle(t, "the holder must start within a TTL of 3 s")
+	checkLateWriteIsRejected(t, "3s", func(*cluster.Cluster) {})
+}
+
+// checkLateWriteIsRejected pauses a holder and all its processes, and calls whilePaused. The next holder must acquire the lock, and
+// the first holder's late write must be rejected.
+func checkLateWriteIsRejected(t *testing.T, ttl string, whilePaused func(*cluster.Cluster)) {
 	if _, err := os.Stat("/proc/self/stat"); err != nil {
 		t.Skip("/proc is needed to find the processes of a command: run the test on Linux")
 	}
@@ -110,8 +124,8 @@ func TestLateWriteOfHolderPausedBeyondTTLIsRejectedByFencingToken(t *testing.T) 
 	defer server.Close()
 
 	// 1. The first holder has started.
-	first := lockWriter(t, c, server.URL, "--ttl=3s", "--kill-after=1m", "--lock-delay=0s")
-	if token := mustReceive(t, "the first holder", r.began); token != 1 {
+	first := lockWriter(t, c, server.URL, "--ttl="+ttl, "--kill-after=1m", "--lock-delay=0s")
+	if token := first.awaitStart(t, r); token != 1 {
 		t.Fatalf("the first token of a new cell is %d, want 1", token)
 	}
 
@@ -121,14 +135,13 @@ func TestLateWriteOfHolderPausedBeyondTTLIsRejectedByFencingToken(t *testing.T) 
 		t.Fatalf("the first holder has the process IDs %v, want at least 3: conch, its supervisor process and the command", family)
 	}
 	signalAll(t, family, syscall.SIGSTOP)
-	stopped := time.Now()
+	whilePaused(c)
 
 	// 3. The second holder acquires the lock and writes.
 	second := lockWriter(t, c, server.URL)
-	if token := mustReceive(t, "the second holder", r.began); token != 2 {
+	if token := second.awaitStart(t, r); token != 2 {
 		t.Fatalf("the second holder has the fencing token %d, want 2", token)
 	}
-	t.Logf("the next holder got in %v after the first, with a TTL of 3s, was stopped", time.Since(stopped).Round(time.Millisecond))
 	if code := second.waitForExit(t); code != 0 || !strings.HasPrefix(second.out.String(), "200") {
 		t.Errorf("the second holder exited with code %d and printed %q, want 0 and HTTP status 200; stderr: %s",
 			code, second.out.String(), second.errors.String())
@@ -160,29 +173,52 @@ func TestLateWriteOfHolderPausedBeyondTTLIsRejectedByFencingToken(t *testing.T) 
 // runningCommand is a running conch process.
 type runningCommand struct {
 	cmd         *exec.Cmd
-	out, errors bytes.Buffer
+	out, errors bytes.Buffer  // complete once exited is closed
+	exited      chan struct{} // closed when the process has exited
 }
 
 // lockWriter starts a conch lock whose command is the writer.
 func lockWriter(t *testing.T, c *cluster.Cluster, resource string, flags ...string) *runningCommand {
 	t.Helper()
 	args := append([]string{"lock", "resource", endpointsFlag(c)}, flags...)
-	l := &runningCommand{cmd: exec.Command(binary, append(args, "--", testBinary)...)}
+	l := &runningCommand{cmd: exec.Command(binary, append(args, "--", testBinary)...), exited: make(chan struct{})}
 	l.cmd.Env = append(os.Environ(), writerVariable+"="+resource)
 	l.cmd.Stdout, l.cmd.Stderr = &l.out, &l.errors
 	l.cmd.SysProcAttr = cluster.ProcessAttributes()
 	if err := l.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+	go func() {
+		defer close(l.exited)
+		_ = l.cmd.Wait() // waitForExit returns the exit code.
+	}()
 	t.Cleanup(func() {
-		if l.cmd.ProcessState == nil {
+		select {
+		case <-l.exited:
+		default:
 			for _, pid := range append(descendantPIDs(t, l.cmd.Process.Pid), l.cmd.Process.Pid) {
 				_ = syscall.Kill(pid, syscall.SIGKILL)
 			}
-			_ = l.cmd.Wait()
+			<-l.exited
 		}
 	})
 	return l
+}
+
+// awaitStart returns the token with which the writer has begun. The test fails at once if conch exits before that.
+func (l *runningCommand) awaitStart(t *testing.T, r *fencedResource) sdk.Token {
+	t.Helper()
+	select {
+	case <-l.exited:
+	case token := <-r.began:
+		return token
+	case <-time.After(testenv.Timeout):
+		t.Fatal("timed out waiting for the writer to begin")
+	}
+	if len(r.began) == 0 {
+		t.Fatalf("conch lock ended with %v before its command began: %s", l.cmd.ProcessState, l.errors.String())
+	}
+	return <-r.began
 }
 
 // waitForExit waits until the process exits, and returns the exit code.
@@ -190,7 +226,7 @@ func (l *runningCommand) waitForExit(t *testing.T) int {
 	t.Helper()
 	late := time.AfterFunc(testenv.Timeout, func() { _ = l.cmd.Process.Kill() })
 	defer late.Stop()
-	_ = l.cmd.Wait() // The exit code is returned below.
+	<-l.exited
 	return l.cmd.ProcessState.ExitCode()
 }
 

@@ -51,20 +51,20 @@ func TestMembersRecoverIsRejectedWhileClusterMayHaveQuorum(t *testing.T) {
 		return runConch(timeoutContext(t, time.Minute), "", nil, "kv", "put", "k", "v",
 			"--credential-file", ca.filePath("admin.token"), trust, endpointsFlag(c)).code == 0
 	})
-	refused("still has a quorum", trust, "--timeout=1m")
+	refused("still has a quorum", trust)
 	refused("cannot be asked")
 
 	// The data directories of older versions have no client addresses.
 	must(t, os.Rename(addresses, addresses+".away"))
 	refused("n1 is running at "+n1.Peer, trust)
-	refused("still has a quorum", trust, "--timeout=1m", "--endpoints", n2.Endpoint)
+	refused("still has a quorum", trust, "--endpoints", n2.Endpoint)
 	must(t, os.Rename(addresses+".away", addresses))
 
 	must(t, n1.Kill())
 	must(t, n2.Signal(syscall.SIGSTOP))
-	refused(n2.Endpoint+" accepts connections, but cannot be asked", trust)
+	refused(n2.Endpoint+" accepts connections, but cannot be asked", trust, "--timeout=5s")
 	must(t, n2.Signal(syscall.SIGCONT))
-	must(t, recoverN3(trust, "--timeout=1m").err()) // n1 is down, and n2 has no leader
+	must(t, recoverN3(trust).err()) // n1 is down, and n2 has no leader
 
 	must(t, os.RemoveAll(filepath.Join(n3.Data, "before-recovery")))
 	refused("cannot be asked", "--endpoints", n2.Endpoint)

@@ -54,6 +54,7 @@ func countInLog(t *testing.T, n *cluster.Node, text string) int {
 // default timeouts, while every site holds a lock in that cell and in another.
 func TestLargeWritesOnSlowLinksCauseNoLeaderChangeOrLockLoss(t *testing.T) {
 	tier.Require(t, tier.Full, "needs an idle machine, because any pause causes an election")
+	testenv.RequireIdle(t, "holders must keep locks with the default TTL")
 	s := prepareSites(t, 3, wan.Link{Latency: 75 * time.Millisecond, BitsPerSecond: 10e6, Loss: 0.001})
 	s.enableTLS()
 	s.startNodes(s.Nodes()...)

@@ -145,8 +145,8 @@ func TestNodeWithBadDataOrSettingsExitsWithReasonAtStartup(t *testing.T) {
 // TestClientReportsUnreachableEndpoints checks that a client that cannot reach any node promptly reports which endpoints it tried
 // and why each failed.
 func TestClientReportsUnreachableEndpoints(t *testing.T) {
-	tier.Require(t, tier.CI, "waits for timeouts")
-	t.Parallel()
+	tier.Require(t, tier.Release, "waits for timeouts")
+	testenv.RequireIdle(t, "commands must end soon after their --timeout")
 	silent, err := net.Listen("tcp", "127.0.0.1:0") // This listener accepts connections and never responds.
 	if err != nil {
 		t.Fatal(err)
@@ -158,10 +158,10 @@ func TestClientReportsUnreachableEndpoints(t *testing.T) {
 	for _, command := range [][]string{
 		{"locks", "ls"}, {"status"}, {"lock", "x", "--", "true"}, {"lock", "x", "--try"}, {"token", "check", "x", "1"},
 	} {
-		watch := testenv.StartStopwatch(t)
+		began := time.Now()
 		o := runConch(timeoutContext(t, 30*time.Second), "", nil,
 			append([]string{"--timeout", "1s", "--endpoints", closed + "," + silent.Addr().String()}, command...)...)
-		watch.AtMost(t, 4*time.Second, fmt.Sprint(command, ", with a --timeout of 1s,"))
+		testenv.CheckElapsed(t, began, 2*time.Second, fmt.Sprint(command, ", with a --timeout of 1s,"))
 		if o.code != 69 || o.out != "" {
 			t.Errorf("conch %v exited with code %d and printed %q, want 69 and no output", command, o.code, o.out)
 		}

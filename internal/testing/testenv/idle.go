@@ -22,4 +22,21 @@ func RequireIdle(t testing.TB, reason string) {
 	if os.Getenv(IdleVariable) == "" && !IsNamed(t) {
 		t.Skip(IdleSkipPrefix + reason)
 	}
+	for _, name := range deadlineVariables { // t.Setenv would forbid parallel subtests.
+		if value, ok := os.LookupEnv(name); ok {
+			_ = os.Unsetenv(name)
+			t.Cleanup(func() { _ = os.Setenv(name, value) })
+		}
+	}
+}
+
+// deadlineVariables set the TTL and the timeout of the conch command.
+var deadlineVariables = []string{"CONCH_TTL", "CONCH_TIMEOUT"}
+
+// ExtendDeadlines gives the conch commands of all tests a TTL and a timeout that no load exhausts. TestMain calls ExtendDeadlines
+// after [Reset]. A test that calls [RequireIdle] gets the defaults.
+func ExtendDeadlines() {
+	for _, name := range deadlineVariables {
+		_ = os.Setenv(name, "1m")
+	}
 }

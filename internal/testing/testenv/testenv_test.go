@@ -56,31 +56,37 @@ type failureRecorder struct {
 
 func (r *failureRecorder) Errorf(string, ...any) { r.failed = true }
 
-// TestStopwatchDiscountsSchedulingDelayFromElapsedTime checks that a slow operation fails a test on an idle machine, but not on a busy
-// machine.
-func TestStopwatchDiscountsSchedulingDelayFromElapsedTime(t *testing.T) {
+func TestCheckElapsedFailsOnlyBeyondItsLimit(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		w := StartStopwatch(t)
+		began := time.Now()
 		time.Sleep(10 * time.Second)
-		fails := func(most time.Duration) bool {
+		for limit, want := range map[time.Duration]bool{10 * time.Second: false, 10*time.Second - 1: true} {
 			r := &failureRecorder{TB: t}
-			w.AtMost(r, most, "it")
-			return r.failed
-		}
-		if at11, at9 := fails(11*time.Second), fails(9*time.Second); at11 || !at9 {
-			t.Errorf("after 10s, AtMost(11s) failed = %t and AtMost(9s) failed = %t, want false and true", at11, at9)
-		}
-		w.schedulingDelay.Add(int64(time.Second))
-		if at9, at4 := fails(9*time.Second), fails(4*time.Second); at9 || !at4 {
-			t.Errorf("after 10s with 1s of scheduling delay, AtMost(9s) failed = %t and AtMost(4s) failed = %t, want false and true",
-				at9, at4)
-		}
-		if got := w.Adjusted(); got != 5*time.Second {
-			t.Errorf("Adjusted() = %v, want 5s", got)
-		}
-		w.schedulingDelay.Add(int64(time.Minute))
-		if w.Adjusted() != 0 {
-			t.Errorf("Adjusted() = %v on an overloaded machine, want 0", w.Adjusted())
+			CheckElapsed(r, began, limit, "it")
+			if r.failed != want {
+				t.Errorf("after 10s, the check with a limit of %v has failed = %t, want %t", limit, r.failed, want)
+			}
 		}
 	})
+}
+
+func TestOnlyDeadlineTestsGetDefaultTTL(t *testing.T) {
+	for _, name := range deadlineVariables {
+		t.Setenv(name, "")
+	}
+	ExtendDeadlines()
+	for _, idle := range []string{"", "1"} {
+		t.Setenv(IdleVariable, idle)
+		ttl := "skipped"
+		t.Run("idle="+idle, func(t *testing.T) {
+			RequireIdle(t, "it is the input of this test")
+			ttl = os.Getenv("CONCH_TTL")
+		})
+		if want := map[string]string{"": "skipped", "1": ""}[idle]; ttl != want {
+			t.Errorf("with %s=%q, the deadline test saw the TTL %q, want %q", IdleVariable, idle, ttl, want)
+		}
+		if got := os.Getenv("CONCH_TTL"); got != "1m" {
+			t.Errorf("after the deadline test, CONCH_TTL is %q, want 1m", got)
+		}
+	}
 }
