@@ -38,6 +38,15 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      # These are the caches of the user who runs the tests; see .ci/tester.sh. An entry never changes, so each commit saves a new one.
+      - uses: actions/cache@v5
+        with:
+          path: |
+            /var/lib/conch-ci/home/.cache
+            /var/lib/conch-ci/home/go/pkg/mod
+            /var/lib/conch-ci/home/.m2/repository
+          key: linux-${{ env.TIER }}-${{ hashFiles('**/go.sum') }}-${{ github.sha }}
+          restore-keys: linux-${{ env.TIER }}-${{ hashFiles('**/go.sum') }}-
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run "TIER=$TIER"
 
