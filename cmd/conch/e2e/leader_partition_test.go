@@ -19,7 +19,7 @@ import (
 func TestLockIsGrantedSoonAfterLeaderIsPartitioned(t *testing.T) {
 	tier.Require(t, tier.Release, "needs root for network namespaces")
 	testenv.RequireIdle(t, "it measures failovers")
-	const rounds = 5
+	const rounds = 11 // About one failover in ten needs a second election timeout.
 	const maxMedian = 1500 * time.Millisecond // The election timeout is 0.6 to 1.2 s.
 	net := newBridgedNetwork(t, 3)
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Hosts: net.hosts})
@@ -28,14 +28,14 @@ func TestLockIsGrantedSoonAfterLeaderIsPartitioned(t *testing.T) {
 	}
 	closeAtCleanup(t, c)
 	startAll(t, c)
-	client := dialCluster(t, c)
 	var took []time.Duration
 	for i := range rounds {
 		ctx := timeoutContext(t, time.Minute)
 		if err := c.Healthy(ctx); err != nil {
 			t.Fatal(err)
 		}
-		session, err := client.NewSession(ctx, sdk.WithTTL(time.Minute))
+		// A client that has just left a failed node waits longer for the next node; see sdk.Config.SilenceTimeout.
+		session, err := dialCluster(t, c).NewSession(ctx, sdk.WithTTL(time.Minute))
 		if err != nil {
 			t.Fatal(err)
 		}
