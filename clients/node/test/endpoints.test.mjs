@@ -28,7 +28,7 @@ async function startSites(t, count) {
   return { down, probes, used: async () => Number(await client.get("key")) };
 }
 
-test("the client returns to its first endpoint 30 s after a failure", { timeout: 30_000 }, async (t) => {
+test("the client returns to its first endpoint 30 s after a failure", async (t) => {
   const { down, probes, used } = await startSites(t, 2);
   down.add(0);
   assert.equal(await used(), 1);
@@ -41,7 +41,7 @@ test("the client returns to its first endpoint 30 s after a failure", { timeout:
   assert.deepEqual(probes, [0]);
 });
 
-test("a first endpoint that is still down is probed every 30 s, and the second one is used", { timeout: 30_000 }, async (t) => {
+test("a first endpoint that is still down is probed every 30 s, and the second one is used", async (t) => {
   const { down, probes, used } = await startSites(t, 3);
   down.add(0).add(1);
   assert.equal(await used(), 2);

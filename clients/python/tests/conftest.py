@@ -1,12 +1,14 @@
 """Starts one node for all tests. CONCH_BINARY names the program, which is bin/conch of the repository by default."""
 
+import inspect
 import os
 import re
 import subprocess
 
 import conch
 import pytest
-from support import BINARY, Relay, rpc, until
+from conch import _acquisition, _transport
+from support import BINARY, TIMEOUT, Relay, rpc, until
 
 
 @pytest.fixture(scope="session", autouse=True)
@@ -21,6 +23,20 @@ def node():
             yield
         finally:
             process.terminate()
+
+
+@pytest.fixture(autouse=True)
+def long_timeouts(request, monkeypatch):
+    """Replace the default TTL and the timeouts of requests, so that a test without the marker deadline passes on a busy machine."""
+    if request.node.get_closest_marker("deadline"):
+        return
+    ttl = 300.0  # less than the 600 s with which tests request a session apart from its claim
+    for method in conch.Client.lock, conch.Client.elect, conch.Client.once, conch.AsyncClient.once:
+        monkeypatch.setitem(inspect.unwrap(method).__kwdefaults__, "ttl", ttl)
+    monkeypatch.setattr(_acquisition, "_DEFAULT_TTL", ttl)
+    monkeypatch.setattr(_acquisition, "_LEAST", TIMEOUT)
+    monkeypatch.setattr(_transport, "_LEAST", TIMEOUT)
+    monkeypatch.setattr(_transport, "_FIRST", TIMEOUT)
 
 
 @pytest.fixture

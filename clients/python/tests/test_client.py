@@ -186,6 +186,7 @@ def test_close_just_before_a_with_statement_gets_its_lock(client, name):
 
 
 @pytest.mark.parametrize("unanswered", ["CancelClaim", "OpenSession"])
+@pytest.mark.deadline
 def test_close_warns_of_a_request_that_it_cannot_withdraw(client, name, caplog, monkeypatch, unanswered):
     monkeypatch.setattr(conch._hold, "_LEAST", 0.2)
     sent = threading.Event()

@@ -50,6 +50,7 @@ def mock_node():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("wait", [None, 0])
+@pytest.mark.deadline
 def test_a_name_whose_lookup_hangs_fails_no_call(name, endpoint, monkeypatch, wait):
     over, resolve = threading.Event(), socket.getaddrinfo
 
@@ -69,6 +70,7 @@ def test_a_name_whose_lookup_hangs_fails_no_call(name, endpoint, monkeypatch, wa
 
 @pytest.mark.slow
 @pytest.mark.parametrize("hung_first", [True, False])
+@pytest.mark.deadline
 def test_a_hung_endpoint_does_not_block_a_redirect(name, endpoint, hung, mock_node, hung_first):
     mock_node.error = {"code": "CELL_ELSEWHERE", "endpoints": [endpoint]}
     endpoints = [hung, mock_node.endpoint] if hung_first else [mock_node.endpoint, hung]
@@ -137,6 +139,7 @@ def test_a_new_cell_has_3_s_to_enable_a_feature(client, name, monkeypatch, secon
 
 @pytest.mark.slow
 @pytest.mark.parametrize("round_trip", [0.15, pytest.param(0.3, marks=pytest.mark.full)])
+@pytest.mark.deadline
 def test_a_distant_node(name, round_trip):
     far = Relay(round_trip)
     try:

@@ -15,7 +15,7 @@ import conch
 import pytest
 from support import PACKAGE, TIMEOUT, free, shown, until
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.deadline]
 APPS = Path(__file__).parent / "apps"
 
 

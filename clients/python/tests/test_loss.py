@@ -31,6 +31,7 @@ def test_wait_lost_on_lost_and_the_log(client, name, caplog):
 
 
 @pytest.mark.slow
+@pytest.mark.deadline
 def test_a_deadline_is_reported_without_a_response(name, relay):
     errors = queue.Queue()
     lock = conch.Client(relay.endpoint).lock(name, ttl=2, on_lost=errors.put)
@@ -125,6 +126,7 @@ def test_cancel_on_loss(name):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["lock", "elect"])
+@pytest.mark.deadline
 def test_a_standby_survives_an_outage(name, relay, caplog, kind):
     caplog.set_level(logging.INFO, "conch")
     queued = (lambda: shown(name).get("waiterCount")) if kind == "lock" else conch.elect(name).candidates
@@ -143,6 +145,7 @@ def test_a_standby_survives_an_outage(name, relay, caplog, kind):
 
 
 @pytest.mark.full
+@pytest.mark.deadline
 def test_threads_that_share_a_standby_survive_an_outage(name, relay, caplog):
     caplog.set_level(logging.INFO, "conch")
 
@@ -225,6 +228,7 @@ def test_async_lead_cancels_a_deposed_leader(name):
 
 
 @pytest.mark.slow
+@pytest.mark.deadline
 def test_lead_starts_during_an_outage(name, relay, caplog):
     relay.cut()
     with conch.Client(relay.endpoint) as client, ThreadPoolExecutor(1) as pool:

@@ -14,6 +14,8 @@ from conch import _connection_search, _connections, _transport
 from conch._clock import _now
 from support import raises, until
 
+pytestmark = pytest.mark.deadline
+
 SERVING = 200, b'{"alive": [{"session": "1"}]}'
 NO_LEADER = 503, b'{"code": "NO_LEADER", "message": "the node is cut off", "definite": true}'
 OVERLOADED = 429, b'{"code": "OVERLOADED", "message": "rate limit", "definite": true}'

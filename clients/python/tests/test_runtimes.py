@@ -23,7 +23,7 @@ SCENARIOS = [
     "child_leaves_the_parent_alone",
     "child_takes_no_response_of_the_parent",
 ]
-pytestmark = [pytest.mark.full, pytest.mark.parametrize("runtime", RUNTIMES)]
+pytestmark = [pytest.mark.full, pytest.mark.deadline, pytest.mark.parametrize("runtime", RUNTIMES)]
 
 
 def play(runtime, scenario, name, **variables):

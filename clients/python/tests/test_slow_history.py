@@ -31,6 +31,7 @@ def break_history(client, code, count=math.inf):
 
 
 @pytest.mark.parametrize("code", ["OVERLOADED", "UNAVAILABLE", "UNAUTHENTICATED", "COMPACTED", None])
+@pytest.mark.deadline
 def test_watch_skips_missed_leaders_and_continues(client, name, caplog, monkeypatch, code):
     monkeypatch.setattr("conch._watch._CATCH_UP", 0.5 if code else 0.1)
     values = client.watch_leader(name)
@@ -45,6 +46,7 @@ def test_watch_skips_missed_leaders_and_continues(client, name, caplog, monkeypa
 
 
 @pytest.mark.parametrize(("failures", "first"), [(1, "missed"), (math.inf, "current")])
+@pytest.mark.deadline
 def test_key_watch_skips_missed_values_only_if_the_history_keeps_failing(client, name, failures, first):
     values = client.watch(name)
     assert next(values) is None
@@ -55,6 +57,7 @@ def test_key_watch_skips_missed_values_only_if_the_history_keeps_failing(client,
     assert next(values) == first
 
 
+@pytest.mark.deadline
 def test_hanging_histories_of_queued_checks_do_not_add_up(client, name, monkeypatch):
     monkeypatch.setattr("conch._watch._CATCH_UP", 0.5)
     monkeypatch.setattr("conch._watch._PROBE", 0.01)

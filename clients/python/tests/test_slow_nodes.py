@@ -79,6 +79,7 @@ def test_a_response_after_the_deadline_revives_no_session(cluster):
     assert cluster.hold.deadline == deadline
 
 
+@pytest.mark.deadline
 def test_the_timeout_of_a_write_grows_with_its_size(client, name):
     timeouts, attempt = [], client._transport.attempt
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -21,8 +22,8 @@ import (
 // in the last third of its lifetime.
 func TestClientsAndNodeWarnOfExpiringClientCertificateAndCA(t *testing.T) {
 	tier.Require(t, tier.Release, "runs the clients in other languages")
+	testenv.RequireIdle(t, "a certificate is valid for only 30 s")
 	programs.Require(t, "python3", "node")
-	t.Parallel()
 	const soon = 20 * time.Minute // Every certificate of a testCA is an hour old.
 	newCA := func(left time.Duration) *testCA {
 		ca := &testCA{t: t, dir: t.TempDir()}

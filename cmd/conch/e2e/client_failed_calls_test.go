@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -27,8 +28,8 @@ import (
 // default options may be sent together with OpenSession. Any other request must be cancelled, or the error must say how long its lock
 // may stay held.
 func TestPythonAndNodeClientsCancelLockRequestOnLostResponse(t *testing.T) {
-	tier.Require(t, tier.CI, "waits for calls to time out")
-	t.Parallel()
+	tier.Require(t, tier.Release, "waits for calls to time out")
+	testenv.RequireIdle(t, "the clients have default timeouts and TTLs")
 	c := startCluster(t)
 	operator := dialCluster(t, c)
 	programs := map[string][]string{

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/chaos/released"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -13,7 +14,7 @@ import (
 // The clients must use the features of that release, and name the features that it lacks.
 func TestClientsWorkWithOldServersAndReportMissingFeatures(t *testing.T) {
 	tier.Require(t, tier.Release, "builds a release")
-	t.Parallel()
+	testenv.RequireIdle(t, "the clients have the default TTL")
 	c := prepareCluster(t)
 	for _, n := range c.Nodes() {
 		n.Binary = released.All[1].NeedProgram(t)

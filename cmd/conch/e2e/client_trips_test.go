@@ -17,6 +17,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -106,8 +107,8 @@ func (l *requestLog) recordRPC(method, remote string) (fault string, stepEnded <
 // TestPythonAndNodeClientsAcquireAndReleaseWithOneRequestEach counts the requests and connections that the callers of the Python and Node
 // clients wait for.
 func TestPythonAndNodeClientsAcquireAndReleaseWithOneRequestEach(t *testing.T) {
-	tier.Require(t, tier.CI, "runs the clients in other languages")
-	t.Parallel()
+	tier.Require(t, tier.Release, "runs the clients in other languages")
+	testenv.RequireIdle(t, "only a lock with the default TTL takes one request")
 	c := startThreeNodes(t)
 	leader, err := c.Leader(t.Context())
 	must(t, err)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/docexamples"
 	"github.com/conch-lock/conch/internal/testing/javaclient"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -37,8 +38,8 @@ func secureSetup(t *testing.T, page docexamples.Page) docexamples.Example {
 // TestClientGuideExamplesRunWithTLS sets the variables that each guide gives for a production cluster, and runs the guide's first
 // programs again.
 func TestClientGuideExamplesRunWithTLS(t *testing.T) {
-	tier.Require(t, tier.CI, "runs the first examples of the clients a second time")
-	t.Parallel()
+	tier.Require(t, tier.Release, "runs the first examples of the clients a second time")
+	testenv.RequireIdle(t, "the examples have the default TTL")
 	var pages []docexamples.Page
 	for name, last := range map[string]string{"docs/go-client.md": "package main", "clients/README.md": "watchLeader"} {
 		page := markdownPage(t, name)
@@ -55,8 +56,8 @@ func TestClientGuideExamplesRunWithTLS(t *testing.T) {
 // token.
 func TestJavaGuideExamplesRun(t *testing.T) {
 	tier.Require(t, tier.Release, "compiles and runs a Java program")
+	testenv.RequireIdle(t, "the examples have the default TTL")
 	requireJava(t)
-	t.Parallel()
 	const placeholder = "// The remaining examples go here."
 	page := markdownPage(t, "clients/java/README.md")
 	first := page.Examples[exampleIndex(t, page, placeholder)]
@@ -83,8 +84,8 @@ func TestJavaGuideExamplesRun(t *testing.T) {
 // TestCheckpointRecipesOutlastFailedRunAndIdleHour runs each guide's recipe again after a holder that stores nothing, and again after the
 // compaction that an idle hour causes.
 func TestCheckpointRecipesOutlastFailedRunAndIdleHour(t *testing.T) {
-	tier.Require(t, tier.CI, "builds the examples of the Go guide")
-	t.Parallel()
+	tier.Require(t, tier.Release, "builds the examples of the Go guide")
+	testenv.RequireIdle(t, "the examples have the default TTL")
 	var pages []docexamples.Page
 	for _, name := range []string{"docs/go-client.md", "clients/python/README.md"} {
 		page := markdownPage(t, name)
@@ -106,8 +107,8 @@ func TestCheckpointRecipesOutlastFailedRunAndIdleHour(t *testing.T) {
 // TestServerlessRecipesHoldNoLockWhileFrozen stops each handler's process after an invocation. Another client must get the lock at once,
 // and the next invocation must work.
 func TestServerlessRecipesHoldNoLockWhileFrozen(t *testing.T) {
-	tier.Require(t, tier.CI, "starts a cluster")
-	t.Parallel()
+	tier.Require(t, tier.Release, "starts a cluster")
+	testenv.RequireIdle(t, "the examples have the default TTL")
 	const freeze = `"kill -STOP $PPID; conch lock orders/7 --try -- echo free; kill -CONT $PPID"`
 	page := markdownPage(t, "clients/README.md")
 	python, node := page.Examples[exampleIndex(t, page, "def handler")], page.Examples[exampleIndex(t, page, "function handler")]

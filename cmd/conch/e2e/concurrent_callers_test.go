@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -67,7 +68,7 @@ func runNode(t *testing.T, c *cluster.Cluster, script string) {
 }
 
 func scriptEnv(c *cluster.Cluster) []string {
-	return []string{"CONCH_ENDPOINTS=" + strings.Join(c.Endpoints(), ","), "CONCH=" + binary}
+	return []string{"CONCH_ENDPOINTS=" + strings.Join(c.Endpoints(), ","), "CONCH=" + binary, "CONCH_TIMEOUT=" + testenv.Timeout.String()}
 }
 
 // TestNodeClientWaiterAbortedAtGrantIsNotPreviousHolder checks that a waiter that is aborted at the moment of its grant does not
@@ -87,8 +88,8 @@ func TestNodeClientWaiterAbortedAtGrantIsNotPreviousHolder(t *testing.T) {
 }
 
 const nodeCancelledAtGrant = `
-const first = await conch.lock("granted/node"), stop = new AbortController();
-const waiter = conch.lock(first.name, { signal: stop.signal });
+const first = await conch.lock("granted/node", { ttlMs: 600_000 }), stop = new AbortController();
+const waiter = conch.lock(first.name, { ttlMs: 600_000, signal: stop.signal });
 await until(async () => (await shown(first.name)).waiterCount);
 cli("locks", "break", first.name, "--token", first.token, "--reason", "evidence");
 stop.abort();
@@ -98,7 +99,7 @@ await assert.rejects(waiter, { name: "AbortError" });
 // TestPythonAndNodeClientsHoldMoreLocksThanOpenFileLimit checks that one client serves more tasks than the process may open files.
 func TestPythonAndNodeClientsHoldMoreLocksThanOpenFileLimit(t *testing.T) {
 	tier.Require(t, tier.Full, "takes thousands of locks")
-	t.Parallel()
+	testenv.RequireIdle(t, "thousands of sessions must not expire")
 	c := startCluster(t)
 	t.Run("python", func(t *testing.T) { runPython(t, c, pythonMany) })
 	t.Run("node", func(t *testing.T) {

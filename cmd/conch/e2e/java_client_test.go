@@ -59,8 +59,8 @@ func withoutPlanRun(d *datadriven.TestData, answer string, err error) (string, e
 // TestJavaClientWorksWithReleasedNodes runs the JUnit tests of the client with the binary of version 1.1.0.
 func TestJavaClientWorksWithReleasedNodes(t *testing.T) {
 	tier.Require(t, tier.Full, "runs the tests of the Java client again")
+	testenv.RequireIdle(t, "the JUnit tests have short TTLs")
 	requireJava(t)
-	t.Parallel()
 	program := released.All[3].NeedProgram(t)
 	cmd := exec.CommandContext(timeoutContext(t, 10*time.Minute), "mvn", "-B", "-pl", "client", "surefire:test")
 	cmd.Dir, cmd.Env = filepath.Join(repository, "clients", "java"), append(os.Environ(), "CONCH="+program, "CONCH_IS_RELEASED=1")
@@ -73,13 +73,11 @@ func TestJavaClientWorksWithReleasedNodes(t *testing.T) {
 // TestJavaClientWorksOnNewJDK runs the JUnit tests of the client on a current JDK that denies sun.misc.Unsafe, and has virtual threads.
 func TestJavaClientWorksOnNewJDK(t *testing.T) {
 	tier.Require(t, tier.Full, "runs the tests of the Java client again")
+	testenv.RequireIdle(t, "the JUnit tests have short TTLs")
 	requireJava(t)
 	home := javaclient.NewJDK(t)
-	t.Parallel()
-	// Another test may run Surefire in this module at the same time, so the files get names of their own.
 	cmd := exec.CommandContext(timeoutContext(t, 10*time.Minute), "mvn", "-B", "-pl", "client", "surefire:test",
-		"-Djvm="+filepath.Join(home, "bin", "java"), "-Dtest.jvm.options=--sun-misc-unsafe-memory-access=deny",
-		"-DtempDir=surefire-new-jdk", "-Dsurefire.reportNameSuffix=new-jdk")
+		"-Djvm="+filepath.Join(home, "bin", "java"), "-Dtest.jvm.options=--sun-misc-unsafe-memory-access=deny")
 	cmd.Dir, cmd.Env = filepath.Join(repository, "clients", "java"), append(os.Environ(), "CONCH="+binary)
 	out, err := cmd.CombinedOutput()
 	if err != nil || !regexp.MustCompile(`Tests run: [1-9]\d*, .*Skipped: 0, .*PoolTest`).Match(out) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/javaclient"
 	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -41,8 +42,8 @@ func TestJavaReadmeDependencyMatchesFrameworkTestPOM(t *testing.T) {
 // and each major version of the frameworks.
 func TestJavaAdaptersWorkInFrameworks(t *testing.T) {
 	tier.Require(t, tier.Full, "builds the Java client with an empty Maven repository")
+	testenv.RequireIdle(t, "the applications have the default TTL")
 	programs.Require(t, "mvn", "java")
-	t.Parallel()
 	ctx, work := timeoutContext(t, 30*time.Minute), t.TempDir()
 	maven, err := javaclient.Install(ctx, repository, work)
 	must(t, err)

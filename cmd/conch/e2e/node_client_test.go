@@ -16,6 +16,7 @@ import (
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -36,19 +37,26 @@ func runNodeTests(t *testing.T, node, pattern string, env []string) {
 	}
 }
 
-// TestNodeClientPassesItsUnitTests runs the tests of the Node client that need no cluster.
+// TestNodeClientPassesItsUnitTests runs the tests of the Node client that need no cluster, and pass on a busy machine.
 func TestNodeClientPassesItsUnitTests(t *testing.T) {
 	tier.Require(t, tier.CI, "runs the clients in other languages")
 	t.Parallel()
 	runNodeTests(t, "node", "*.test.mjs", nil)
 }
 
+// TestNodeClientMeetsItsDeadlines runs the tests of the Node client that need no cluster, but depend on a real TTL or timeout.
+func TestNodeClientMeetsItsDeadlines(t *testing.T) {
+	tier.Require(t, tier.Release, "waits for timeouts")
+	testenv.RequireIdle(t, "the tests have short TTLs and timeouts")
+	runNodeTests(t, "node", "deadlines/*.test.mjs", nil)
+}
+
 // TestNodeClientPassesItsIntegrationTests runs the tests of the Node client that need a cluster.
 func TestNodeClientPassesItsIntegrationTests(t *testing.T) {
-	tier.Require(t, tier.CI, "runs the clients in other languages")
+	tier.Require(t, tier.Release, "runs the clients in other languages")
+	testenv.RequireIdle(t, "the clients have the default TTL")
 	programs.Require(t, "node")
-	t.Parallel()
-	runNodeTests(t, "node", "cluster/*.test.mjs", scriptEnv(startThreeNodes(t)))
+	runNodeTests(t, "node", "cluster/*.test.mjs", scriptEnv(startCluster(t)))
 }
 
 // TestNodeClientRunsJobsOnOldServersButRejectsOptionsTheyLack checks that everyMs works with nodes that lack PlanRun, and that the newer
@@ -66,7 +74,7 @@ const everyMs = 3_600_000;
 for (const options of [{ cron: "@daily" }, { everyMs, graceMs: 60_000 }, { everyMs, attempts: 2 }]) {
   await assert.rejects(conch.once("job", options, assert.fail), { code: "NOT_ENABLED", message: /need Conch 1.2 or later/ });
 }
-assert((await conch.once("job", { everyMs }, () => {})).ran);
+assert((await conch.once("job", { everyMs, ttlMs: 600_000 }, () => {})).ran);
 `)
 }
 
@@ -74,12 +82,13 @@ assert((await conch.once("job", { everyMs }, () => {})).ran);
 // allows.
 func TestNodeClientWorksOnOldestSupportedNodeJS(t *testing.T) {
 	tier.Require(t, tier.Full, "installs Node 18 from conda-forge")
+	testenv.RequireIdle(t, "some tests have short TTLs")
 	programs.Require(t, "micromamba")
-	t.Parallel()
 	prefix := filepath.Join(t.TempDir(), "node18")
 	runInstaller(t, "", "micromamba", "create", "-q", "-y", "-p", prefix, "-c", "conda-forge", "nodejs=18")
-	node, env := filepath.Join(prefix, "bin", "node"), scriptEnv(startThreeNodes(t))
+	node, env := filepath.Join(prefix, "bin", "node"), scriptEnv(startCluster(t))
 	runNodeTests(t, node, "*.test.mjs", nil)
+	runNodeTests(t, node, "deadlines/*.test.mjs", nil)
 	runNodeTests(t, node, "cluster/*.test.mjs", env)
 	mustRunProgram(t, installNodePackage(t), env, node, "program.cjs")
 }

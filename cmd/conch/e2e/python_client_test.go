@@ -16,6 +16,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli"
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -34,24 +35,31 @@ func runPytest(t *testing.T, python, markers string, arguments ...string) {
 	}
 }
 
-// TestPythonClientPassesPytestSuite runs the tests of the Python client's own logic.
+// TestPythonClientPassesPytestSuite runs the tests of the Python client's own logic that pass on a busy machine.
 func TestPythonClientPassesPytestSuite(t *testing.T) {
 	tier.Require(t, tier.CI, "runs the clients in other languages")
 	t.Parallel()
 	python := programs.Path(t, "python3-pytest")
-	t.Run("quick", func(t *testing.T) { runPytest(t, python, "not slow and not full") })
+	t.Run("quick", func(t *testing.T) { runPytest(t, python, "not slow and not deadline and not full") })
 	t.Run("slow", func(t *testing.T) {
-		tier.Require(t, tier.CI, "waits for outages, and takes thousands of locks")
-		runPytest(t, python, "slow and not full")
+		tier.Require(t, tier.Release, "interrupts calls at every line, and takes thousands of locks")
+		runPytest(t, python, "slow and not deadline and not full")
 	})
+}
+
+// TestPythonClientMeetsItsDeadlines runs the tests of the Python client that depend on a real TTL or timeout.
+func TestPythonClientMeetsItsDeadlines(t *testing.T) {
+	tier.Require(t, tier.Release, "waits for outages")
+	testenv.RequireIdle(t, "the tests have short TTLs and timeouts")
+	runPytest(t, programs.Path(t, "python3-pytest"), "deadline and not full")
 }
 
 // TestPythonClientWorksOnOldestAndRecentPython runs all of those tests on the oldest Python that the package allows, and on a recent
 // one with Celery and FastAPI. Both have gevent.
 func TestPythonClientWorksOnOldestAndRecentPython(t *testing.T) {
 	tier.Require(t, tier.Full, "installs Python from conda-forge")
+	testenv.RequireIdle(t, "some tests have short TTLs")
 	programs.Require(t, "micromamba")
-	t.Parallel()
 	for _, packages := range []string{"python=3.8 gevent", "python=3.13 celery=5 fastapi uvicorn gevent"} {
 		t.Run(packages, func(t *testing.T) {
 			prefix := filepath.Join(t.TempDir(), "python")
@@ -72,7 +80,7 @@ func TestPythonClientWorksOnNewestPython(t *testing.T) {
 		t.Run(version, func(t *testing.T) {
 			prefix := filepath.Join(t.TempDir(), "python")
 			runInstaller(t, "", "micromamba", "create", "-q", "-y", "-p", prefix, "-c", "conda-forge", "pytest", version)
-			runPytest(t, filepath.Join(prefix, "bin", "python"), "not slow and not full", tests)
+			runPytest(t, filepath.Join(prefix, "bin", "python"), "not slow and not deadline and not full", tests)
 		})
 	}
 }
@@ -93,14 +101,14 @@ for options in {"cron": "@daily"}, {"every": 3600, "grace": 60}, {"every": 3600,
         raise AssertionError(conch.once("job", print, **options))
     except conch.ConchError as e:
         assert e.code == "NOT_ENABLED" and "need Conch 1.2 or later" in e.message, e
-assert conch.once("job", lambda *_: None, every=3600)
+assert conch.once("job", lambda *_: None, every=3600, ttl=600)
 `)
 }
 
 // TestPythonPackageInstallsFromGitAndInEditableMode installs the package from a git URL and in editable mode, and uses it outside the
 // repository.
 func TestPythonPackageInstallsFromGitAndInEditableMode(t *testing.T) {
-	tier.Require(t, tier.CI, "runs pip")
+	tier.Require(t, tier.Release, "runs pip, which installs the build backend from PyPI")
 	programs.Require(t, "git")
 	t.Parallel()
 	python, dir := programs.Path(t, "python3-pip"), t.TempDir()
@@ -131,7 +139,7 @@ package, about = pathlib.Path(conch.__file__).parent, importlib.metadata.distrib
 assert ("repository" in package.parts) == (sys.argv[3] == "editable"), package
 assert conch.__version__ == about.version == sys.argv[2] and not about.requires and (package / "py.typed").exists()
 assert "# Conch client for Python" in about.read_text("METADATA") and "LICENSE" in [file.name for file in about.files]
-with conch.lock("installed") as lock:
+with conch.lock("installed", ttl=600) as lock:
     lock.check()
 `
 

@@ -22,10 +22,11 @@ func TestPythonLockIsExclusiveAmongThreadsAndNotInheritedByFork(t *testing.T) {
 	t.Parallel()
 	mustRunProgram(t, t.TempDir(), []string{
 		"CONCH_ENDPOINTS=" + strings.Join(startCluster(t).Endpoints(), ","), "PYTHONDONTWRITEBYTECODE=1", "CONCH=" + binary,
+		"CONCH_TIMEOUT=3m",
 		"PYTHONPATH=" + filepath.Join(absolutePath(t, repository), "clients", "python"),
 	}, "python3", "-X", "dev", "-W", "error", "-c", `
 import conch, os, pickle, subprocess, sys, threading, time
-lock, inside = conch.lock("shared"), []
+lock, inside = conch.lock("shared", ttl=600), []
 
 def work():
     for _ in range(3):
@@ -48,9 +49,9 @@ if child == 0:
     os._exit(1)
 assert os.waitpid(child, 0)[1] == 0, "the child believes that it holds the lock, or got it"
 lock.check()
-assert not conch.lock("shared").acquire(blocking=False)
+assert not conch.lock("shared", ttl=600).acquire(blocking=False)
 lock.release()
-with conch.lock("shared", wait=0) as again:
+with conch.lock("shared", wait=0, ttl=600) as again:
     if os.fork() == 0:
         sys.exit(0)
     os.wait()
@@ -85,7 +86,7 @@ for name in "", os.fsdecode(b"\xff"):
 client = conch.Client()
 values, leaders = client.watch("a.b/c"), client.watch_leader("e/1")
 assert next(values) is None and next(leaders) is None
-with conch.elect("e/1", "here") as leader:
+with conch.elect("e/1", "here", ttl=600) as leader:
     assert next(leaders) == "here"
     leader.put("a.b/c", "1", temporary=True)
     assert next(values) == "1"
@@ -104,7 +105,7 @@ func TestPythonLockIsExclusiveAmongAsyncioTasksAndWaitIsCancellable(t *testing.T
 		"PYTHONPATH=" + filepath.Join(absolutePath(t, repository), "clients", "python"),
 	}, "python3", "-c", `
 import asyncio, conch, contextlib
-lock, inside = conch.lock("tasks"), []
+lock, inside = conch.lock("tasks", ttl=600), []
 
 async def work():
     async with lock:
@@ -117,27 +118,27 @@ async def work():
 async def main():
     await asyncio.gather(*(work() for _ in range(10)))
     async with contextlib.AsyncExitStack() as stack:
-        entered = await asyncio.create_task(stack.enter_async_context(conch.AsyncClient().lock("stack")))
+        entered = await asyncio.create_task(stack.enter_async_context(conch.AsyncClient().lock("stack", ttl=600)))
     assert not entered.locked(), "it is held after its with statement, which another task began"
     async with lock:
-        for other in lock, conch.lock("tasks"):
+        for other in lock, conch.lock("tasks", ttl=600):
             waiting = asyncio.create_task(other.__aenter__())
             await asyncio.sleep(0.1)
             waiting.cancel()
             (end,) = await asyncio.gather(waiting, return_exceptions=True)
             assert isinstance(end, asyncio.CancelledError), end
         lock.check()
-    async with conch.lock("tasks", wait=30) as last:
+    async with conch.lock("tasks", wait=150, ttl=600) as last:
         last.check()
     client = conch.AsyncClient()
-    again = client.lock("tasks")
+    again = client.lock("tasks", ttl=600)
     values, leaders = client.watch("a.b/c"), client.watch_leader("e/1")
     assert await anext(values) is None and await anext(leaders) is None
     assert await again.acquire() and again.locked()
-    assert not await client.lock("tasks").acquire(blocking=False)
+    assert not await client.lock("tasks", ttl=600).acquire(blocking=False)
     await again.put("a.b/c", "1", temporary=True)
     assert await anext(values) == "1" == await client.get("a.b/c")
-    async with client.elect("e/1", "here"):
+    async with client.elect("e/1", "here", ttl=600):
         assert await anext(leaders) == "here"
     await again.release()
     assert await anext(values) is None and await anext(leaders) is None and not again.locked()

@@ -13,7 +13,9 @@ async function main() {
   for (const name of exported) assert.strictEqual(imported[name], conch[name], name);
   for (const file of ["README.md", "LICENSE"]) assert(existsSync(`node_modules/conch-client/${file}`), file);
 
-  await conch.lock("installed/node", () => assert.rejects(imported.lock("installed/node", { waitMs: 0 }), conch.NotGranted));
+  const ttlMs = 600_000;
+  const tryAgain = () => assert.rejects(imported.lock("installed/node", { ttlMs, waitMs: 0 }), conch.NotGranted);
+  await conch.lock("installed/node", { ttlMs }, tryAgain);
 }
 
 main();

@@ -1,8 +1,8 @@
 import assert from "node:assert";
 import { once } from "node:events";
 import { test } from "node:test";
-import { Client } from "../src/index.mjs";
-import { granted, startFakeNode } from "./helpers.mjs";
+import { Client } from "../../src/index.mjs";
+import { granted, startFakeNode } from "../helpers.mjs";
 
 const election = (term) => ({ revision: `${term}0`, election: { createRevision: "1", term: `${term}`, leader: { value: `v${term}` } } });
 const tenure = (term) => ({ term: `${term}`, fromRevision: `${term}0`, value: `v${term}` });

@@ -2,9 +2,9 @@
 
 import assert from "node:assert";
 import { test } from "node:test";
-import { Hold } from "../src/hold.mjs";
-import { now } from "../src/timing.mjs";
-import { openClient, startFakeNode, times, until } from "./helpers.mjs";
+import { Hold } from "../../src/hold.mjs";
+import { now } from "../../src/timing.mjs";
+import { openClient, startFakeNode, times, until } from "../helpers.mjs";
 
 /** Returns a session at nodes that keep each request open until the test calls respond. Its keep-alives are overdue after 0.1 s. */
 async function openSession(t, count) {

@@ -1,8 +1,8 @@
 import assert from "node:assert";
 import { once } from "node:events";
 import { test } from "node:test";
-import { Client } from "../src/index.mjs";
-import { granted, startFakeNode, until } from "./helpers.mjs";
+import { Client } from "../../src/index.mjs";
+import { granted, startFakeNode, until } from "../helpers.mjs";
 
 const noLeader = { code: "NO_LEADER", message: "the cluster has no leader" };
 

@@ -8,9 +8,9 @@ import { createServer } from "node:http";
 import { syncBuiltinESMExports } from "node:module";
 import { describe, it } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Core } from "../src/core.mjs";
-import { KeepAlives } from "../src/keep-alives.mjs";
-import { now } from "../src/timing.mjs";
+import { Core } from "../../src/core.mjs";
+import { KeepAlives } from "../../src/keep-alives.mjs";
+import { now } from "../../src/timing.mjs";
 
 const generousMs = 60_000; // for what must happen, however busy the machine is
 const alive = { alive: [{ session: "1" }] };
