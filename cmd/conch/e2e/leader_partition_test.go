@@ -19,7 +19,7 @@ import (
 func TestLockIsGrantedSoonAfterLeaderIsPartitioned(t *testing.T) {
 	tier.Require(t, tier.Release, "needs root for network namespaces")
 	testenv.RequireIdle(t, "it measures failovers")
-	const rounds = 11 // About one failover in ten needs a second election timeout.
+	const rounds = 11                         // About one failover in ten needs a second election timeout.
 	const maxMedian = 1500 * time.Millisecond // The election timeout is 0.6 to 1.2 s.
 	net := newBridgedNetwork(t, 3)
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Hosts: net.hosts})

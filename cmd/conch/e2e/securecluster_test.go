@@ -30,7 +30,9 @@ func startSecureCluster(t *testing.T, c *cluster.Cluster) (applicationEnv []stri
 	c.UseCredentials(secure, "")
 	startAll(t, c)
 
-	env := []string{"CONCH_ENDPOINTS=" + strings.Join(c.Endpoints(), ","), "CONCH_CACERT=" + ca, "CONCH_TIMEOUT=" + testenv.Timeout.String()}
+	env := []string{
+		"CONCH_ENDPOINTS=" + strings.Join(c.Endpoints(), ","), "CONCH_CACERT=" + ca, "CONCH_TIMEOUT=" + testenv.Timeout.String(),
+	}
 	administer := func(args ...string) { // A busy machine can depose the leader during a command.
 		waitForSuccess(t, fmt.Sprint("conch ", args), func() error { return runConch(ctx, "", env, args...).err() })
 	}
