@@ -89,14 +89,6 @@ func (r Release) SkipInCIUnlessNewest(t testing.TB) {
 	}
 }
 
-// RequireTier leaves a slow comparison to the release tier, unless r is the first or the latest release.
-func (r Release) RequireTier(t testing.TB) {
-	t.Helper()
-	if r != All[0] && r != Newest() {
-		tier.Require(t, tier.Release, "CI compares with the first and the latest release")
-	}
-}
-
 // String returns the release's commit.
 func (r Release) String() string { return r.Commit }
 
