@@ -39,7 +39,7 @@ func buildImageArchive(r *artifacts) error {
 		if err != nil {
 			return err
 		}
-		platforms = mutate.AppendManifests(platforms, mutate.IndexAddendum{Add: img, Descriptor: v1.Descriptor{
+		platforms = mutate.AppendManifests(platforms, mutate.IndexAddendum{Add: plainImage{img}, Descriptor: v1.Descriptor{
 			Platform: &v1.Platform{OS: p.os, Architecture: p.arch},
 		}})
 		manifest, err := img.Manifest()
@@ -93,6 +93,13 @@ func buildImageArchive(r *artifacts) error {
 	r.addName(filepath.Base(f.Name()))
 	return f.Close()
 }
+
+// plainImage is an image whose entry in an index has no artifactType. skopeo before 1.16 drops that field, which changes the digest
+// of the index, so it refuses the archive with --preserve-digests.
+type plainImage struct{ v1.Image }
+
+// ArtifactType replaces the default of go-containerregistry, which is the media type of the image's configuration.
+func (plainImage) ArtifactType() (string, error) { return "", nil }
 
 // savedImage is an image in manifest.json, which `docker load` reads unless Docker keeps its
 // images in containerd.
