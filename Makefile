@@ -20,7 +20,7 @@ USER_GOFLAGS := $(strip $(subst $(BUILD_FLAGS),,$(shell go env GOFLAGS)))
 export GOFLAGS := $(BUILD_FLAGS) $(USER_GOFLAGS)
 package release: GOFLAGS := $(USER_GOFLAGS)
 
-.PHONY: help build examples test release-check full vet vet-platforms staticcheck check-tidy lint-other page-types npm-tools compat-clients \
+.PHONY: help build examples test release-check full vet vet-platforms staticcheck tidy check-tidy lint-other page-types npm-tools compat-clients \
 	demo-binaries demo demo-cut example-batchjob example-campaign example-cronleader example-fencedwriter \
 	example-backup example-shards example-terraform example-postgres example-fencedjob \
 	full-chaos chaos bench microbench pictures package release pin-sdk generate tzdata python-client node-client java-client java-all clean
@@ -69,7 +69,10 @@ staticcheck: ## run staticcheck on the root module and the examples
 	go build -modfile=tools/go.mod -o $(TOOLS)/ honnef.co/go/tools/cmd/staticcheck
 	$(call each-module,$(filter-out $(NO_STATICCHECK),. examples),GOGC=300 $(TOOLS)/staticcheck ./...)
 
-check-tidy: ## check that go mod tidy changes nothing in any module
+tidy: ## run go mod tidy in every module; this repairs the other modules after an update of the root module
+	$(call each-module,$(MODULES),go mod tidy)
+
+check-tidy: ## check that make tidy changes nothing
 	$(call each-module,$(MODULES),go mod tidy -diff)
 
 lint-other: npm-tools ## lint the workflows, and the Python, JavaScript and shell files that tools/lint/exempt.txt does not list

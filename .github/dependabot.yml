@@ -1,7 +1,8 @@
 version: 2
 
 updates:
-  # The other modules replace the root module, so one pull request updates a dependency in all of them.
+  # The other modules replace the root module, so they need its versions. Dependabot skips their indirect requirements:
+  # run make tidy on its branch, and push the result.
   - package-ecosystem: gomod
     directories:
       - /
