@@ -20,10 +20,10 @@ USER_GOFLAGS := $(strip $(subst $(BUILD_FLAGS),,$(shell go env GOFLAGS)))
 export GOFLAGS := $(BUILD_FLAGS) $(USER_GOFLAGS)
 package release: GOFLAGS := $(USER_GOFLAGS)
 
-.PHONY: help build examples test release-check full vet vet-platforms staticcheck tidy check-tidy lint-other page-types npm-tools compat-clients \
+.PHONY: help build examples test release-check full vet vet-platforms build-platforms staticcheck tidy check-tidy lint-other page-types npm-tools compat-clients \
 	demo-binaries demo demo-cut example-batchjob example-campaign example-cronleader example-fencedwriter \
 	example-backup example-shards example-terraform example-postgres example-fencedjob \
-	full-chaos chaos bench microbench pictures package release pin-sdk generate tzdata python-client node-client java-client java-all clean
+	full-chaos chaos bench microbench pictures package release pin-sdk generate tzdata python-client node-client java-smoke java-client java-all clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-22s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -57,13 +57,17 @@ vet: ## run go vet in every module
 	$(call each-module,$(filter-out tools $(NO_VET),$(MODULES)),go vet ./...)
 
 # go vet compiles every dependency, which is faster without optimizations.
-CROSS_VET := go vet '-gcflags=all=-N -l -dwarf=false'
+NO_OPTIMIZATION := '-gcflags=all=-N -l -dwarf=false'
 # These packages pause processes or signal process groups in their tests, which Windows cannot do.
 UNIX_ONLY := -e /chaos -e '/cmd/conch/e2e$$' -e '/cmd/conch/cli$$'
 
 vet-platforms: ## run go vet on the root module and its tests for macOS and Windows
-	GOOS=darwin GOARCH=arm64 $(CROSS_VET) ./...
-	export GOOS=windows GOARCH=amd64 && $(CROSS_VET) $$(go list ./... | grep -v $(UNIX_ONLY))
+	GOOS=darwin GOARCH=arm64 go vet $(NO_OPTIMIZATION) ./...
+	export GOOS=windows GOARCH=amd64 && go vet $(NO_OPTIMIZATION) $$(go list ./... | grep -v $(UNIX_ONLY))
+
+build-platforms: ## compile the Go client and the command supervisor for macOS and Windows
+	GOOS=darwin GOARCH=arm64 go build $(NO_OPTIMIZATION) ./sdk ./cmd/conch/child
+	GOOS=windows GOARCH=amd64 go build $(NO_OPTIMIZATION) ./sdk ./cmd/conch/child
 
 staticcheck: ## run staticcheck on the root module and the examples
 	go build -modfile=tools/go.mod -o $(TOOLS)/ honnef.co/go/tools/cmd/staticcheck
@@ -85,12 +89,15 @@ page-types: npm-tools ## check the types of the web UI and the Node client, and 
 	node tools/page/build-client.mjs --check
 
 # The options make Maven's short run cheaper. With CONCH, the tests start nodes of that binary.
+java-smoke: ## build and lint the Java client, and run only its tests without timers
 java-client: ## build, lint and test the Java client; needs JDK 17 and Maven
 java-all: ## the same with its adapters
-java-client java-all: build
+java-smoke: MAVEN_SELECTION := -pl client -Dtest=CodecTest,ConfigTest,DrpcTest
+java-client: MAVEN_SELECTION := -pl client
+java-smoke java-client java-all: build
 	@command -v mvn >/dev/null || { echo "mvn is missing: install a JDK and Maven"; exit 1; }
 	cd clients/java && CONCH=$(CURDIR)/$(BIN)/conch MAVEN_OPTS="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC $$MAVEN_OPTS" mvn -B -q verify \
-		$(if $(filter java-client,$@),-pl client)
+		$(MAVEN_SELECTION)
 
 npm-tools: tools/page/node_modules
 

@@ -12,14 +12,12 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/testenv"
-	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -37,7 +35,7 @@ func TestMain(m *testing.M) {
 		os.Exit(runWriter()) // The test binary runs as the command of a conch lock; see paused_holder_test.go.
 	}
 	if os.Getenv(goDriverVariable) != "" {
-		os.Exit(runGoDriver()) // The test binary acts as the Go client; see clients_test.go.
+		os.Exit(runGoDriver()) // The test binary acts as the Go client; see goclient_test.go.
 	}
 	testenv.Reset()
 	testenv.ExtendDeadlines()
@@ -76,23 +74,6 @@ func buildAndRun(m *testing.M) error {
 	}
 	m.Run() // The test binary exits with this result when TestMain returns.
 	return nil
-}
-
-// runAloneInFullTier replaces t.Parallel in a test that starts dozens of clients with their default timeouts. The parallel tests of
-// the full tier run Maven and whole test suites, and would leave a new client too little CPU time to meet a timeout of 5 s.
-func runAloneInFullTier(t *testing.T) {
-	if !tier.Includes(tier.Full) {
-		t.Parallel()
-	}
-}
-
-var largeTestMu sync.Mutex
-
-// excludeOtherLargeTests lets only one test with some 50 processes run at a time. Several would leave the leaders too little CPU time
-// for their heartbeats.
-func excludeOtherLargeTests(t *testing.T) {
-	largeTestMu.Lock()
-	t.Cleanup(largeTestMu.Unlock)
 }
 
 // startCluster starts one healthy node at the newest feature level, which is killed at the end of the test.

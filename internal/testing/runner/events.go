@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 )
 
 // packageFailure is a package that failed, with its failed top-level tests. There are no tests if the package did not
@@ -20,10 +21,19 @@ type packageFailure struct {
 }
 
 // testEvent is a line of go test -json; see go doc test2json.
-type testEvent struct{ Action, Package, Test, Output string }
+type testEvent struct {
+	Action, Package, Test, Output string
+	Time                          time.Time
+}
+
+// testTime is how long a top-level test ran, including its subtests.
+type testTime struct {
+	pkg, test string
+	elapsed   time.Duration
+}
 
 // eventReader consumes the output of go test -json. It prints one line for each package and the
-// whole output of failed tests, and collects skips and failures.
+// whole output of failed tests, and collects skips, failures and times.
 type eventReader struct {
 	out      io.Writer
 	partial  []byte // the beginning of the next line
@@ -31,12 +41,14 @@ type eventReader struct {
 
 	skips    []skippedTest
 	failures []packageFailure
+	times    []testTime
 }
 
 // packageRun is the state of a package whose tests have not ended.
 type packageRun struct {
-	output   map[string][]string // the output of each unfinished test; "" is the package itself
-	paused   map[string]bool     // parallel tests that wait for their turn
+	output   map[string][]string  // the output of each unfinished test; "" is the package itself
+	paused   map[string]bool      // parallel tests that wait for their turn
+	began    map[string]time.Time // when each top-level test started, or continued after a pause
 	failed   []string
 	excerpts []string
 }
@@ -70,9 +82,10 @@ func (r *eventReader) handleEvent(e testEvent) {
 	}
 	run := r.packages[e.Package]
 	if run == nil {
-		run = &packageRun{output: map[string][]string{}, paused: map[string]bool{}}
+		run = &packageRun{output: map[string][]string{}, paused: map[string]bool{}, began: map[string]time.Time{}}
 		r.packages[e.Package] = run
 	}
+	r.measureTest(e, run)
 	switch e.Action {
 	case "run":
 		run.output[e.Test] = nil
@@ -88,6 +101,19 @@ func (r *eventReader) handleEvent(e testEvent) {
 		} else {
 			r.endTest(e, run)
 		}
+	}
+}
+
+// measureTest records the time of top-level tests. The time that go test reports leaves out parallel subtests.
+func (r *eventReader) measureTest(e testEvent, run *packageRun) {
+	if e.Test == "" || strings.Contains(e.Test, "/") {
+		return
+	}
+	switch e.Action {
+	case "run", "cont":
+		run.began[e.Test] = e.Time
+	case "pass", "fail":
+		r.times = append(r.times, testTime{e.Package, e.Test, e.Time.Sub(run.began[e.Test])})
 	}
 }
 

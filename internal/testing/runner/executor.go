@@ -33,6 +33,7 @@ type result struct {
 	cpu      time.Duration // includes the child processes that were waited for
 	skips    []skippedTest
 	failures []packageFailure
+	times    []testTime
 
 	forbiddenSkips []skippedTest // the skips that failed the step
 	passedEarlier  bool          // the result comes from an earlier run on the same commit
@@ -58,15 +59,25 @@ func (e *executor) Write(p []byte) (int, error) {
 	return e.out.Write(p)
 }
 
-// runAll starts the steps in order, and returns their results in the same order.
+// runAll starts the steps in order, and returns their results in the same order. The steps that only compute have a lane of their
+// own, in which they fill the time that the tests spend waiting.
 func (e *executor) runAll(ctx context.Context, steps []step) []result {
 	results := make([]result, len(steps))
 	slots := make(chan struct{}, parallelSteps)
+	var computing sync.Mutex
 	var running sync.WaitGroup
 	for i, s := range steps {
 		if s.exclusive {
 			running.Wait()
 			results[i] = e.runStep(ctx, s)
+			continue
+		}
+		if s.computes {
+			running.Go(func() {
+				computing.Lock()
+				defer computing.Unlock()
+				results[i] = e.runStep(ctx, s)
+			})
 			continue
 		}
 		slots <- struct{}{}
@@ -151,7 +162,8 @@ func (e *executor) runTests(ctx context.Context, r *result) error {
 	cmd := e.newCommand(ctx, r, slices.Concat([]string{"go", "test", "-json"}, r.step.flags, packages)...)
 	cmd.Stdout, cmd.Stderr = events, events
 	err = r.runAndMeasure(cmd)
-	r.skips, r.failures = events.skips, events.failures
+	r.failures, r.times = events.failures, events.times
+	r.skips = slices.DeleteFunc(events.skips, skippedTest.needsIdle) // The step deadlines runs them.
 	r.forbiddenSkips = e.forbiddenSkips(r.step, r.skips)
 	if err == nil && len(r.forbiddenSkips) > 0 {
 		return errors.New("it skipped tests that must run")
@@ -193,9 +205,12 @@ func (e *executor) listPackages(ctx context.Context, r *result) ([]string, error
 
 func (e *executor) newCommand(ctx context.Context, r *result, args ...string) *exec.Cmd {
 	s := r.step
+	if s.computes {
+		args = append([]string{"nice", "-n", "19"}, args...)
+	}
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Dir = filepath.Join(e.root, s.dir)
-	cmd.Env = append(cmd.Environ(), s.tier.Setting())
+	cmd.Env = append(cmd.Environ(), s.settings()...)
 	cmd.Env = append(cmd.Env, "TMPDIR="+r.tempDir, "NODE_DISABLE_COMPILE_CACHE=1") // Node keeps that cache in TMPDIR.
 	if e.account != nil {
 		cmd.Env = append(cmd.Env, e.account.environment()...)

@@ -5,7 +5,9 @@
 //  2. It runs a few steps at a time, and continues after a failure. A step also fails if it leaves anything in its
 //     temporary directory, or skips a test that its tier must run (skips.go).
 //  3. With -user, it has run those steps as that user, and now runs as root the tests that were skipped for lack of root.
-//  4. It prints a summary: the time of each step, and for each failure a command that repeats it with the same flags and seed.
+//  4. It ends with the tests of deadlines, which run one at a time and beside nothing else (deadlines.go).
+//  5. It prints a summary: the time of each step, the slowest tests, and for each failure a command that repeats it with the same
+//     flags and seed.
 //
 // The exit code is 0 if all steps passed, 1 if a step failed, and 2 for invalid arguments.
 // Start it through make, which sets the compiler flags that all steps share.
@@ -36,12 +38,16 @@ func main() {
 	if err != nil {
 		exitUsage(err)
 	}
-	names := strings.Fields(strings.ReplaceAll(*only, ",", " "))
-	steps, err := selectSteps(planSteps(t), names)
+	root, err := os.Getwd()
 	if err != nil {
 		exitUsage(err)
 	}
-	root, err := os.Getwd()
+	deadlineTests, err := findDeadlineTests(os.DirFS(root))
+	if err != nil {
+		exitUsage(err)
+	}
+	names := strings.Fields(strings.ReplaceAll(*only, ",", " "))
+	steps, err := selectSteps(planSteps(t, deadlineTests), names)
 	if err != nil {
 		exitUsage(err)
 	}

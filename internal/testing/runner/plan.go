@@ -7,11 +7,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// These packages have steps of their own.
-const (
-	endToEnd = "cmd/conch/e2e"
-	outcomes = "chaos/outcomes"
-)
+// endToEnd is the package that has a step of its own.
+const endToEnd = "cmd/conch/e2e"
 
 // portableSupervisor is the flag that selects the command supervisor of macOS and the BSDs on Linux.
 const portableSupervisor = "-tags=portable_supervisor"
@@ -23,7 +20,7 @@ var (
 	simulations = []string{"chaos/sim", "chaos/fleetsim", "chaos/founding"}
 )
 
-// withoutRace lists the packages of the root module that CI tests without the race detector.
+// withoutRace lists the packages of the root module that the release check tests without the race detector.
 var withoutRace = append([]string{
 	// These packages start no goroutines.
 	"bounds", "record", "sessions", "locks", "elections", "rights/...", "sdk/once", "internal/cron",
@@ -42,25 +39,27 @@ var withoutRace = append([]string{
 var slowWithRace = []string{"cmd/conch/backup", "cmd/conch/cli/...", "raftnode", "sdk"}
 
 // planSteps returns the steps of a tier in starting order. Long steps come first, so that the CPUs are busy until the end.
-func planSteps(t tier.Tier) []step {
+func planSteps(t tier.Tier, deadlineTests []deadlineTest) []step {
 	// Concurrent go commands do not share work in progress, so the packages that most steps need are compiled first.
 	build := prepare("build", "build")
 	build.builds = "bin/conch"
-	npm := prepare("npm", "npm-tools", "compat-clients")
-	java, javaAll := prepare("java", "java-client"), prepare("java", "java-all") // The end-to-end tests run the jars.
+	// The end-to-end tests run the jars.
+	prepareCI := []step{build, prepare("npm", "npm-tools"), prepare("java", "java-smoke")}
+	prepareAll := []step{build, prepare("npm", "npm-tools", "compat-clients"), prepare("java", "java-all")}
 	var steps []step
 	switch t {
 	case tier.Quick:
 		steps = append([]step{build}, quickSteps()...)
 	case tier.CI:
-		steps = slices.Concat([]step{build, npm, java}, unitSteps(), clusterSteps(), ciSteps(), sampleSteps(), shortSteps())
+		steps = slices.Concat(prepareCI, ciSteps(), smokeSteps())
 	case tier.Release:
-		// In CI, the race detector sees raftnode only through the clusters of other packages' tests.
-		raceRaftnode := goTest("race-raftnode", "", []string{"raftnode"}, "-race", "-skip=WhenAnyDiskOperationFails")
-		steps = slices.Concat([]step{build, npm, javaAll}, unitSteps(), shortSteps(), sampleSteps(), []step{raceRaftnode},
-			releaseSteps(), fixedFaultSteps())
+		steps = slices.Concat(prepareAll, sampleSteps(), releaseSteps(), fixedFaultSteps())
 	case tier.Full:
-		steps = slices.Concat([]step{build, npm, javaAll}, unitSteps(), shortSteps(), releaseSteps(), fullSteps())
+		steps = slices.Concat(prepareAll, releaseSteps(), fullSteps())
+	}
+	if t >= tier.CI {
+		demo := step{name: "demo", command: makeTargets("demo", "demo-cut"), exclusive: true} // Its workers have short TTLs.
+		steps = append(steps, demo, deadlineStep(t, deadlineTests))
 	}
 	for i := range steps {
 		steps[i].tier = t
@@ -76,66 +75,76 @@ func quickSteps() []step {
 	}
 }
 
-// clusterSteps returns the steps that run real clusters in CI and the longer tiers.
-func clusterSteps() []step {
-	return []step{
-		goTest("end-to-end", "", []string{endToEnd}),
-		goTest("compat", "chaos/compat", []string{"./..."}),
-		goTest("web-ui", "coordinator/page/browser", []string{"./..."}),
-		goTest("examples", "examples", []string{"./..."}),
-		goTest("outcomes", "", []string{outcomes}), // CI runs only the tests of its table and its checker.
-		{name: "demo", command: makeTargets("demo", "demo-cut")},
-	}
+// racedInCI lists the packages that CI tests with the race detector. Their tests run most of the concurrent code of a node.
+var racedInCI = []string{"coordinator", "coordinator/clientport", "raftnode/transport"}
+
+// raceSDK returns the step that tests the Go client with the race detector, except for the tests that then take too long.
+func raceSDK() step {
+	return goTest("race-sdk", "", []string{"sdk"}, "-race", "-skip=OptionPairs|TestBurst|TestManyClientsSpread")
 }
 
-// unitSteps returns the steps that test the root module in CI and the longer tiers, except for its end-to-end tests.
-func unitSteps() []step {
-	return []step{
-		goTest("race", "", append([]string{"./...", "-" + endToEnd}, excludePatterns(withoutRace)...), "-race", "-p=3"),
-		goTest("unit", "", append(slices.Clone(withoutRace), "-"+outcomes)),
-	}
-}
-
-// shortSteps returns the other steps that CI and the longer tiers share.
-func shortSteps() []step {
-	return []step{
-		{name: "vet-platforms", command: makeTargets("vet-platforms")},
-		goTest("gocron", "sdk/gocron", []string{"./..."}),
-		goTest("race-wal", "", []string{"raftnode/wal"}, "-race", "-run=Preallocation|TestOpenChecksLock|TestOpenLogIsLocked"),
-		{name: "lint-other", command: makeTargets("lint-other", "page-types")},
-		{name: "tidy", command: makeTargets("check-tidy")},
-	}
-}
-
-// ciSteps returns the parts of releaseSteps that fit into CI.
+// ciSteps returns the steps of CI for the root module. None of them must keep time.
 func ciSteps() []step {
 	return []step{
 		// One step runs both linters, because they compile the same test packages. The exceptions have large dependencies.
-		{name: "lint-go", command: makeTargets("vet", "staticcheck", "NO_VET=packaging", "NO_STATICCHECK=examples")},
-		goTest("deploy", "packaging", []string{"deploytest"}),
+		compute("lint-go", "vet", "staticcheck", "NO_VET=packaging", "NO_STATICCHECK=examples"),
+		compute("lint-other", "lint-other", "page-types"),
+		compute("tidy", "check-tidy"),
+		goTest("unit", "", slices.Concat([]string{"./...", "-" + endToEnd}, excludePatterns(racedInCI)), "-p=3"),
+		goTest("end-to-end", "", []string{endToEnd}),
+		goTest("race", "", racedInCI, "-race"),
+		raceSDK(),
 	}
 }
 
-// sampleSteps returns the parts of the full tier's steps race-slow and portable-all that the shorter tiers run.
+// smokeSteps returns the part of each larger step of the release check that CI runs. The tests with releases are among them,
+// because CI guards the SQL routines and the chart.
+func smokeSteps() []step {
+	return []step{
+		compute("platforms", "build-platforms"),
+		goTest("compat", "chaos/compat", []string{"etcd"}, "-run=MutexAndLockServiceExcludeEachOther"),
+		goTest("examples", "examples", []string{"internal/sqltest"}, "-run=ReleasedFenceSchema|FenceFlagRunsCommand|S3Setup"),
+		goTest("web-ui", "coordinator/page/browser", []string{"./..."}, "-run=LockCanBeFoundAndBroken|ScriptInjection"),
+		goTest("deploy", "packaging", []string{"deploytest"}, "-run=Chart"),
+		goTest("gocron", "sdk/gocron", []string{"./..."}),
+		goTest("portable-supervisor", "", []string{"cmd/conch/child"}, portableSupervisor, "-run=TestExitCodeOf|TestNoOrphan"),
+	}
+}
+
+// sampleSteps returns the parts of the full tier's steps race-slow and portable-all that the release check runs.
 func sampleSteps() []step {
 	return []step{
-		goTest("race-sdk", "", []string{"sdk"}, "-race", "-skip=OptionPairs|TestBurst|TestManyClientsSpread"),
+		raceSDK(),
+		goTest("race-raftnode", "", []string{"raftnode"}, "-race", "-skip=WhenAnyDiskOperationFails"),
 		goTest("portable-supervisor", "", []string{"cmd/conch/child"}, portableSupervisor,
 			"-run=TestExitCodeOf|KillTimer|TestLockLoss|AtDeadline|TestNoOrphan|TestBackgroundChildren|ConchAndSupervisor|TestCtrl|Terminal|Process"),
 	}
 }
 
-// releaseSteps returns the steps that the release check shares with the full tier. Real clusters run alone there, because other
-// steps would cause timeouts.
+// releaseSteps returns the steps that the release check shares with the full tier.
 func releaseSteps() []step {
 	steps := []step{
-		{name: "lint-go", command: makeTargets("vet", "staticcheck")},
+		compute("lint-go", "vet", "staticcheck"),
+		compute("lint-other", "lint-other", "page-types"),
+		compute("tidy", "check-tidy"),
+		compute("platforms", "vet-platforms"),
+		goTest("end-to-end", "", []string{endToEnd}),
+		goTest("race", "", append([]string{"./...", "-" + endToEnd}, excludePatterns(withoutRace)...), "-race", "-p=3"),
+		goTest("unit", "", withoutRace),
+		goTest("race-wal", "", []string{"raftnode/wal"}, "-race", "-run=Preallocation|TestOpenChecksLock|TestOpenLogIsLocked"),
 		goTest("redis-scripts", "", []string{"redis"}, "-run=TestRandomLuaScripts"), // It is not built with the race detector.
+		goTest("gocron", "sdk/gocron", []string{"./..."}),
 	}
-	packaging := goTest("packaging", "packaging", []string{"./...", "-kubetest"})
+	// These steps run alone, because they run the programs of other projects, with those programs' timeouts.
 	kubernetes := goTest("kubernetes", "packaging", []string{"kubetest"})
 	kubernetes.needsRoot = true
-	for _, s := range append(clusterSteps(), packaging, kubernetes) {
+	for _, s := range []step{
+		goTest("compat", "chaos/compat", []string{"./..."}),
+		goTest("web-ui", "coordinator/page/browser", []string{"./..."}),
+		goTest("examples", "examples", []string{"./..."}),
+		goTest("packaging", "packaging", []string{"./...", "-kubetest"}),
+		kubernetes,
+	} {
 		s.exclusive = true
 		steps = append(steps, s)
 	}
@@ -154,11 +163,13 @@ func fixedFaultSteps() []step {
 }
 
 func fullSteps() []step {
+	bench := goTest("bench", "bench", []string{"./..."})
+	bench.exclusive = true // Its tests check measured times.
 	return []step{
 		goTest("race-slow", "", slowWithRace, "-race"),
 		goTest("portable-all", "", []string{"cmd/conch/child", "cmd/conch/run", "cmd/conch/cli/..."}, portableSupervisor),
-		goTest("bench", "bench", []string{"./..."}),
 		{name: "fleet-simulation", command: strings.Fields("go test -count=1 -timeout=60m ./chaos/fleetsim -seeds 20000")},
+		bench,
 		{name: "etcd-suites", dir: "chaos/compat/etcd", command: strings.Fields("go run ./suites"), exclusive: true},
 		{name: "planted", command: strings.Fields("go run ./chaos planted -first"), needsRoot: true},
 		{name: "chaos", command: makeTargets("full-chaos"), exclusive: true, needsRoot: true},
@@ -168,6 +179,11 @@ func fullSteps() []step {
 // prepare returns a step that builds files for the later steps.
 func prepare(name string, targets ...string) step {
 	return step{name: name, command: makeTargets(targets...), exclusive: true, prepares: true}
+}
+
+// compute returns a step that only compiles or analyzes code.
+func compute(name string, targets ...string) step {
+	return step{name: name, command: makeTargets(targets...), computes: true}
 }
 
 // goTest returns a step that tests packages. Its timeout is for a hung test, and is generous for a busy machine.

@@ -6,6 +6,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/fstest"
 
@@ -18,17 +19,7 @@ type goPackage struct{ module, dir string }
 // testedPackages finds the packages of all modules that have tests.
 func testedPackages(t *testing.T, repository fs.FS) (packages []goPackage) {
 	t.Helper()
-	err := fs.WalkDir(repository, ".", func(name string, entry fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		base := entry.Name()
-		if entry.IsDir() && name != "." && (base[0] == '.' || base == "testdata" || base == "node_modules") {
-			return fs.SkipDir
-		}
-		if !strings.HasSuffix(base, "_test.go") {
-			return nil
-		}
+	err := walkTestFiles(repository, func(name string) error {
 		p := goPackage{module: path.Dir(name), dir: "."}
 		for ; p.module != "."; p.module = path.Dir(p.module) {
 			if _, err := fs.Stat(repository, path.Join(p.module, "go.mod")); err == nil {
@@ -47,13 +38,24 @@ func testedPackages(t *testing.T, repository fs.FS) (packages []goPackage) {
 	return packages
 }
 
+// repositoryDeadlineTests returns the deadline tests of this repository.
+var repositoryDeadlineTests = sync.OnceValue(func() []deadlineTest {
+	tests, err := findDeadlineTests(os.DirFS(repositoryRoot))
+	if err != nil {
+		panic(err)
+	}
+	return tests
+})
+
+func plannedSteps(in tier.Tier) []step { return planSteps(in, repositoryDeadlineTests()) }
+
 func stepsOfAllTiers() []step {
-	return slices.Concat(planSteps(tier.Quick), planSteps(tier.CI), planSteps(tier.Release), planSteps(tier.Full))
+	return slices.Concat(plannedSteps(tier.Quick), plannedSteps(tier.CI), plannedSteps(tier.Release), plannedSteps(tier.Full))
 }
 
 // runsWhole reports whether a step of the tier runs all the tests that a package has for this tier.
 func runsWhole(in tier.Tier, p goPackage) bool {
-	return slices.ContainsFunc(planSteps(in), func(s step) bool {
+	return slices.ContainsFunc(plannedSteps(in), func(s step) bool {
 		partial := slices.ContainsFunc(s.flags, func(flag string) bool {
 			return strings.HasPrefix(flag, "-run") || strings.HasPrefix(flag, "-skip")
 		})
@@ -73,12 +75,15 @@ func TestEveryPackageWithTestsIsRunByItsTestTiers(t *testing.T) {
 			if (step{packages: testTools}).selectsPackage(p.dir) && !slices.Contains(simulations, p.dir) {
 				first = tier.CI
 			}
-		case "packaging": // This module and bench have the largest dependencies.
-			first = tier.Release
+		case "sdk/gocron":
+			first = tier.CI
 		case "bench":
 			first = tier.Full
 		default:
-			first = tier.CI
+			first = tier.Release
+			if !slices.ContainsFunc(plannedSteps(tier.CI), func(s step) bool { return s.dir == p.module }) {
+				t.Errorf(".ci/run has no smoke test of the module %s: add one to plan.go", p.module)
+			}
 		}
 		for in := first; in <= tier.Full; in++ {
 			if !runsWhole(in, p) {
@@ -117,7 +122,7 @@ func TestEveryPackagePatternOfStepsMatchesATestedPackage(t *testing.T) {
 func TestStepNamesAreUniqueInEachTier(t *testing.T) {
 	for in := tier.Quick; in <= tier.Full; in++ {
 		seen := map[string]bool{}
-		for _, s := range planSteps(in) {
+		for _, s := range plannedSteps(in) {
 			if seen[s.name] {
 				t.Errorf("%s has several steps named %s, want one", in.Command(), s.name)
 			}
@@ -130,7 +135,7 @@ func TestReleaseCheckFixesItsSeeds(t *testing.T) {
 	if seed := defaultSeed(tier.Release); seed != "1" {
 		t.Errorf("the seed of the property tests is %s, want 1", seed)
 	}
-	for _, s := range planSteps(tier.Release) {
+	for _, s := range plannedSteps(tier.Release) {
 		if slices.Contains(s.command, "./chaos") && !slices.Contains(s.command, "-seed") {
 			t.Errorf("the step %s runs %q, want a -seed flag", s.name, s.command)
 		}
@@ -138,14 +143,14 @@ func TestReleaseCheckFixesItsSeeds(t *testing.T) {
 }
 
 func TestSelectStepsKeepsPlanOrderAndRejectsUnknownStep(t *testing.T) {
-	steps, err := selectSteps(planSteps(tier.CI), []string{"race", "build"})
+	steps, err := selectSteps(plannedSteps(tier.CI), []string{"race", "build"})
 	if err != nil || len(steps) != 2 {
 		t.Fatalf("selectSteps returned %d steps and the error %v, want 2 steps and no error", len(steps), err)
 	}
 	if steps[0].name != "build" || steps[1].name != "race" {
 		t.Errorf("the selected steps are %s and %s, want build and race, in the order of the plan", steps[0].name, steps[1].name)
 	}
-	if _, err := selectSteps(planSteps(tier.Quick), []string{"race"}); err == nil || !strings.Contains(err.Error(), "unit") {
+	if _, err := selectSteps(plannedSteps(tier.Quick), []string{"race"}); err == nil || !strings.Contains(err.Error(), "unit") {
 		t.Errorf("selectSteps with an unknown step returned the error %v, want an error that lists the step \"unit\"", err)
 	}
 }

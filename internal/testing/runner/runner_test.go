@@ -2,6 +2,8 @@ package main
 
 import (
 	"bytes"
+	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -9,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testcache"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
@@ -221,4 +224,43 @@ func TestBinaryIsPassedToTestsOnlyAfterSuccessfulBuild(t *testing.T) {
 			t.Errorf("with the build command %q, the run has passed = %t, want %t", build, passed, build == "true")
 		}
 	}
+}
+
+func TestSummaryListsTenSlowestTestsWithoutTheirPauses(t *testing.T) {
+	events := newEventReader(io.Discard)
+	event := func(second int, action, test string) {
+		fmt.Fprintf(events, `{"Time":"2000-01-01T00:00:%02dZ","Action":%q,"Package":"m/a","Test":%q}`+"\n", second, action, test)
+	}
+	for i := range 12 {
+		name := fmt.Sprint("Test", i)
+		event(0, "run", name)
+		event(0, "pause", name)
+		event(30, "cont", name)
+		event(30, "run", name+"/part")
+		event(30+i, "pass", name+"/part")
+		event(30+i, "pass", name)
+	}
+	var got strings.Builder
+	printSlowestTests(&got, []result{{times: events.times}})
+	want := "\nSlowest tests:\n"
+	for i := 11; i >= 2; i-- {
+		want += fmt.Sprintf("  %5d s  m/a Test%[1]d\n", i)
+	}
+	if got.String() != want {
+		t.Errorf("the summary lists:%s\nwant:%s", &got, want)
+	}
+}
+
+func TestOnlyComputingStepsGetLowestPriority(t *testing.T) {
+	const command = "echo $0 has $(ps -o nice= -p $$)"
+	programs.Require(t, "pgrep") // The same package has ps.
+	own, err := exec.Command("sh", "-c", command, "tests").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	progress, _, _ := runSteps(t, t.TempDir(), nil,
+		step{name: "linter", command: []string{"sh", "-c", command, "linter"}, computes: true},
+		step{name: "tests", command: []string{"sh", "-c", command, "tests"}},
+	)
+	requireContains(t, progress, "linter has 19\n", string(own))
 }

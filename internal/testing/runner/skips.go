@@ -27,6 +27,8 @@ func (s skippedTest) String() string {
 
 func (s skippedTest) needsRoot() bool { return strings.HasPrefix(s.Message, testenv.RootSkipPrefix) }
 
+func (s skippedTest) needsIdle() bool { return strings.HasPrefix(s.Message, testenv.IdleSkipPrefix) }
+
 // belongsToTierAbove reports whether the test was skipped because it belongs to a longer tier than t.
 func (s skippedTest) belongsToTierAbove(t tier.Tier) bool {
 	for longer := t + 1; longer <= tier.Full; longer++ {

@@ -76,18 +76,19 @@ func TestEveryExpectedSkipHasAReasonAndOccursInItsPackage(t *testing.T) {
 	}
 }
 
-func TestSummaryOfPassingQuickTierHasAtMost15Lines(t *testing.T) {
+func TestSummaryOfPassingQuickTierHasAtMost25Lines(t *testing.T) {
 	var results []result
-	for _, s := range planSteps(tier.Quick) {
+	for _, s := range plannedSteps(tier.Quick) {
 		r := result{step: s}
 		for i := range 100 {
 			r.skips = append(r.skips, skippedTest{s.name, fmt.Sprint("Test", i), fmt.Sprint("missing: program ", i)})
+			r.times = append(r.times, testTime{s.name, fmt.Sprint("Test", i), time.Second})
 		}
 		results = append(results, r)
 	}
 	var summary strings.Builder
 	printSummary(&summary, "make test", results, time.Minute)
-	if lines := strings.Count(summary.String(), "\n"); lines > 15 {
-		t.Errorf("the summary has %d lines, want at most 15:\n%s", lines, &summary)
+	if lines := strings.Count(summary.String(), "\n"); lines > 25 {
+		t.Errorf("the summary has %d lines, want at most 25:\n%s", lines, &summary)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -25,9 +26,19 @@ type step struct {
 	command []string // the command to run if packages is empty
 
 	exclusive bool   // no other step runs at the same time
+	idle      bool   // the step runs the tests that call testenv.RequireIdle; it is exclusive
+	computes  bool   // the step keeps no time, and gets only the CPU time that other steps leave
 	prepares  bool   // later steps need its files, so a resumed run repeats it
 	needsRoot bool   // with -user, the step runs as root, after the steps that do not
 	builds    string // the conch binary that the command writes, which later runs of go test then use
+}
+
+// settings returns the environment variables that select the tests of the step.
+func (s step) settings() []string {
+	if s.idle {
+		return []string{s.tier.Setting(), testenv.IdleVariable + "=1"}
+	}
+	return []string{s.tier.Setting()}
 }
 
 // selectsPackage reports whether the step tests the package in a directory, which is relative to the module.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -11,8 +12,8 @@ import (
 	"time"
 )
 
-// printSummary prints the steps, the failures and the number of skipped tests, and reports whether all steps passed. The title says
-// what was run.
+// printSummary prints the steps, the slowest tests, the failures and the number of skipped tests, and reports whether all steps
+// passed. The title says what was run.
 func printSummary(out io.Writer, title string, results []result, elapsed time.Duration) bool {
 	var failed []string
 	fmt.Fprintf(out, "\n  %-10s %-24s %7s %7s\n", "result", "step", "wall", "CPU")
@@ -27,6 +28,7 @@ func printSummary(out io.Writer, title string, results []result, elapsed time.Du
 		}
 		fmt.Fprintf(out, "  %-10s %-24s %5.0f s %5.0f s\n", verdict, r.step.name, r.wall.Seconds(), r.cpu.Seconds())
 	}
+	printSlowestTests(out, results)
 	for _, r := range results {
 		if r.err != nil {
 			printFailure(out, r)
@@ -40,6 +42,24 @@ func printSummary(out io.Writer, title string, results []result, elapsed time.Du
 	}
 	fmt.Fprintf(out, "%s: %s after %.0f s\n", title, verdict, elapsed.Seconds())
 	return len(failed) == 0
+}
+
+// slowestTests is how many tests the summary lists with their times.
+const slowestTests = 10
+
+func printSlowestTests(out io.Writer, results []result) {
+	var times []testTime
+	for _, r := range results {
+		times = append(times, r.times...)
+	}
+	if len(times) == 0 {
+		return
+	}
+	slices.SortStableFunc(times, func(a, b testTime) int { return cmp.Compare(b.elapsed, a.elapsed) })
+	fmt.Fprintln(out, "\nSlowest tests:")
+	for _, t := range times[:min(len(times), slowestTests)] {
+		fmt.Fprintf(out, "  %5.0f s  %s %s\n", t.elapsed.Seconds(), strings.TrimPrefix(t.pkg, modulePrefix), t.test)
+	}
 }
 
 func printFailure(out io.Writer, r result) {
@@ -101,7 +121,7 @@ func testSettings(environ []string) []string {
 
 // rerunCommands returns shell commands, for the root of the repository, that repeat the failures of a step.
 func rerunCommands(r result, environ []string) []string {
-	settings := append(testSettings(environ), r.step.tier.Setting())
+	settings := append(testSettings(environ), r.step.settings()...)
 	format := func(args ...string) string {
 		var words []string
 		for _, setting := range settings {
