@@ -70,9 +70,8 @@ type commandCase struct {
 	check    func(*testing.T, *commandRig)
 }
 
-// runCommandCases runs each case with conch lock in each of its settings. The other subcommands share the code that depends on the
-// setting, so they run only in the case's first setting, which is usually the plain one. The quick tier runs conch lock in the plain
-// setting, CI adds the samples, and the release check runs the rest.
+// runCommandCases runs each case with conch lock in each of its settings, and with the other subcommands in the plain setting. The
+// quick tier runs conch lock in the plain setting, CI adds the samples, and the release check runs the rest.
 func runCommandCases(t *testing.T, cases []commandCase) {
 	requireShell(t)
 	programs.Require(t, "perl")
@@ -84,13 +83,9 @@ func runCommandCases(t *testing.T, cases []commandCase) {
 	env := append(os.Environ(), "CONCH_ENDPOINTS="+c.Endpoints()[0], "CONCH_TIMEOUT=1m", "CONCH_TTL=5m", pathWithConch(t))
 	var names atomic.Int64
 	for _, tt := range cases {
-		settings := tt.settings
-		if settings == nil {
-			settings = commandSettings
-		}
-		for _, setting := range settings {
+		for _, setting := range commandSettings {
 			for _, verb := range allVerbs {
-				if !isSelected(tt.verbs, verb) || (verb != "lock" && setting != settings[0]) {
+				if !isSelected(tt.settings, setting) || !isSelected(tt.verbs, verb) || (verb != "lock" && setting != plainSetting) {
 					continue
 				}
 				t.Run(fmt.Sprintf("%s/%s/%s", tt.name, setting, verb), func(t *testing.T) {
