@@ -74,7 +74,7 @@ func availableDrivers(t *testing.T, candidates []clientDriver, clients string) (
 }
 
 // startConnectedDrivers starts drivers, and waits until each client has read a key. On a busy machine, a client's first request can time
-// out while the runtime loads, so the response may be an error.
+// out while the runtime loads.
 func startConnectedDrivers(t *testing.T, drivers []clientDriver, clients string, endpoints, env []string) (started []*driverProcess) {
 	for _, d := range drivers {
 		p := startDriverProcess(t, endpoints, clients, d.client, d.command, append(slices.Clone(env), d.env)...)
@@ -82,8 +82,15 @@ func startConnectedDrivers(t *testing.T, drivers []clientDriver, clients string,
 		started = append(started, p)
 	}
 	for _, p := range started {
-		_, err := p.readResponse("first")
-		must(t, err)
+		waitFor(t, "the "+p.client+" client to connect", func() bool {
+			response, err := p.readResponse("first")
+			must(t, err)
+			if !strings.HasSuffix(response, "UNAVAILABLE") {
+				return true
+			}
+			must(t, p.sendRequest("first", map[string]any{"do": "get", "key": "first"}))
+			return false
+		})
 	}
 	return started
 }
