@@ -64,7 +64,7 @@ func (e *executor) Write(p []byte) (int, error) {
 func (e *executor) runAll(ctx context.Context, steps []step) []result {
 	results := make([]result, len(steps))
 	slots := make(chan struct{}, parallelSteps)
-	var computing sync.Mutex
+	computing := func() {} // runs the steps that only compute and have been queued so far, or waits for them
 	var running sync.WaitGroup
 	for i, s := range steps {
 		if s.exclusive {
@@ -73,11 +73,12 @@ func (e *executor) runAll(ctx context.Context, steps []step) []result {
 			continue
 		}
 		if s.computes {
-			running.Go(func() {
-				computing.Lock()
-				defer computing.Unlock()
+			previous := computing
+			computing = sync.OnceFunc(func() {
+				previous()
 				results[i] = e.runStep(ctx, s)
 			})
+			running.Go(computing)
 			continue
 		}
 		slots <- struct{}{}
