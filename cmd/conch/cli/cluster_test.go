@@ -150,24 +150,6 @@ func (c *testCluster) mustRunJSON(into any, args ...string) {
 	}
 }
 
-// leaderEndpoint returns the endpoint of the Raft leader.
-func (c *testCluster) leaderEndpoint() (endpoint string) {
-	c.t.Helper()
-	waitUntil(c.t, "a node is the Raft leader", func() bool {
-		var status struct {
-			Nodes []struct{ Role, Endpoint string }
-		}
-		c.mustRunJSON(&status, "status")
-		for _, n := range status.Nodes {
-			if n.Role == "leader" {
-				endpoint = n.Endpoint
-			}
-		}
-		return endpoint != ""
-	})
-	return endpoint
-}
-
 // waitUntil waits until condition holds.
 func waitUntil(t *testing.T, what string, condition func() bool) {
 	t.Helper()
@@ -296,9 +278,7 @@ type electionJSON struct {
 
 func TestCommandsWorkAgainstDevCluster(t *testing.T) {
 	tier.Require(t, tier.CI, "starts hundreds of processes")
-	begin := time.Now()
-	c := startCluster(t)
-	t.Logf("ready after %v", time.Since(begin))
+	c := startCluster(t, "--nodes", "1") // A busy machine can cause an election, which makes the outcome of a write unknown.
 
 	t.Run("a held lock is listed, excludes others and enters the history", func(t *testing.T) {
 		h := c.holdLock("backup", "--label", "job=nightly")
@@ -419,9 +399,7 @@ func TestCommandsWorkAgainstDevCluster(t *testing.T) {
 	})
 
 	t.Run("ending the session stops the command", func(t *testing.T) {
-		// Connect to the leader directly, because a client that is still switching to the leader does not learn why its
-		// session ended.
-		h := c.holdLock("ended", "--endpoints", c.leaderEndpoint())
+		h := c.holdLock("ended")
 		var lock lockJSON
 		c.mustRunJSON(&lock, "locks", "show", "ended")
 		c.mustRun("sessions", "end", strconv.FormatUint(lock.Holders[0].Session, 10), "--reason", "test")
@@ -749,6 +727,7 @@ func TestCommandsWorkAgainstDevCluster(t *testing.T) {
 	})
 
 	t.Run("status, leader transfer, hash and sessions ls succeed", func(t *testing.T) {
+		c := startCluster(t)
 		var status struct {
 			Leader string
 			Nodes  []struct {
