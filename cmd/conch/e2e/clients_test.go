@@ -54,7 +54,7 @@ func TestReleasedClientsWorkWithCurrentNodes(t *testing.T) {
 
 // TestCurrentClientsPassConformanceCasesWithReleasedNodes runs today's cases of results with the nodes of releases since 1.0.0.
 func TestCurrentClientsPassConformanceCasesWithReleasedNodes(t *testing.T) {
-	tier.Require(t, tier.Release, "runs the client cases again for each release")
+	tier.Require(t, tier.CI, "runs the client cases again for each release")
 	t.Parallel()
 	for _, r := range released.OldestAndNewest(released.Since("1.0.0")) {
 		t.Run(r.Commit, func(t *testing.T) { conformanceRun{server: r.NeedProgram(t)}.checkResults(t) })

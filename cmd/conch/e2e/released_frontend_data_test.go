@@ -33,7 +33,7 @@ const frontendCell = "frontends"
 // TestCurrentBinaryServesFrontendDataWrittenByRelease has a release write data through every frontend into two cells. Today's binary
 // must return the same data through the same frontends, whether it starts from the log, from snapshots or from backups.
 func TestCurrentBinaryServesFrontendDataWrittenByRelease(t *testing.T) {
-	tier.Require(t, tier.Release, "restarts and restores a node of each release")
+	tier.Require(t, tier.CI, "restarts and restores a node of each release")
 	t.Parallel()
 	for _, r := range released.All {
 		if r.Level >= 4 { // earlier releases have neither cells nor most of the frontends

@@ -16,7 +16,7 @@ import (
 // TestLockHandleSemaphoreCapacityAndJobPauseSurviveUpgrade has a release store a lock handle, a resized semaphore and a paused job in two
 // cells. They must keep their effect with today's binary, whether it starts from the data directory or from a backup of all cells.
 func TestLockHandleSemaphoreCapacityAndJobPauseSurviveUpgrade(t *testing.T) {
-	tier.Require(t, tier.Release, "restarts and restores a node of each release")
+	tier.Require(t, tier.CI, "restarts and restores a node of each release")
 	t.Parallel()
 	for _, r := range released.All {
 		if r.Level >= 5 {

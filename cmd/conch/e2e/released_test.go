@@ -22,7 +22,7 @@ import (
 // TestExitCodesAndJSONOutputMatchReleasedVersions checks that a script that was written for a released conch sees the same
 // exit codes and the same JSON when the command-line binary, the server or both are the current version.
 func TestExitCodesAndJSONOutputMatchReleasedVersions(t *testing.T) {
-	tier.Require(t, tier.Release, "runs a script of several hundred commands five times for a release")
+	tier.Require(t, tier.CI, "runs a script of several hundred commands five times for a release")
 	t.Parallel()
 	for _, r := range released.OldestAndNewest(released.All) {
 		t.Run(r.Commit, func(t *testing.T) {

@@ -19,7 +19,7 @@ import (
 // data. Today's binary must report the same data after a crash and at each step of a rolling upgrade, and must then continue the work.
 // A backup contains only the jobs, because zones belong to nodes and shards belong to sessions.
 func TestDeclaredJobsZonesAndShardGroupsOfReleaseSurviveUpgrade(t *testing.T) {
-	tier.Require(t, tier.Release, "upgrades and rolls back a cluster of each release")
+	tier.Require(t, tier.CI, "upgrades and rolls back a cluster of each release")
 	t.Parallel()
 	for _, r := range released.Since("1.3.0") {
 		t.Run(r.Commit, func(t *testing.T) {
