@@ -164,6 +164,7 @@ func (s *Set) read() (*loadedFiles, error) {
 		if err != nil {
 			return nil, err
 		}
+		c.server.RootCAs = c.client.RootCAs // A server verifies nothing with them, but watches the expiry of its own chain.
 	}
 	if s.files.ClientCAs.Path != "" {
 		c.clientCAs, c.server.ClientCAs, err = s.files.ClientCAs.readCertPool()

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// usedChain returns a port's certificate, followed by the CAs that the certificate depends on. Other CAs in roots or in the certificate's
-// file are left out. roots may be nil. The result is empty if the port has no valid certificate.
-func usedChain(port *tls.Config, roots *x509.CertPool) []*x509.Certificate {
+// usedChain returns a port's certificate, followed by the CAs that the certificate depends on. Other CAs that the node knows
+// are left out. peerRoots may be nil. The result is empty if the port has no valid certificate.
+func usedChain(port *tls.Config, peerRoots *x509.CertPool) []*x509.Certificate {
 	var presented []*x509.Certificate
 	for _, der := range port.Certificates[0].Certificate {
 		if cert, err := x509.ParseCertificate(der); err == nil {
@@ -19,10 +19,12 @@ func usedChain(port *tls.Config, roots *x509.CertPool) []*x509.Certificate {
 	if len(presented) == 0 {
 		return nil
 	}
-	if chain := longestVerifiedChain(presented, roots); chain != nil {
-		return chain
+	for _, roots := range []*x509.CertPool{port.RootCAs, port.ClientCAs, peerRoots} {
+		if chain := longestVerifiedChain(presented, roots); chain != nil {
+			return chain
+		}
 	}
-	// The certificate is from another CA than the peers'.
+	// The node does not know the root, as with a public CA.
 	return presentedChain(presented)
 }
 

@@ -91,3 +91,28 @@ func TestOnlyChainThatNodeCertificateUsesDecidesItsExpiry(t *testing.T) {
 		}
 	}
 }
+
+func TestCAOfClientPortCountsIfPeersHaveAnotherCA(t *testing.T) {
+	now := time.Now().UTC().Truncate(time.Second)
+	configure := func(ca string, daysLeft int) (*tls.Config, *x509.CertPool) {
+		pool := x509.NewCertPool()
+		pool.AddCert(issue(t, now, ca, ca, -900, daysLeft))
+		return &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{issue(t, now, "node", ca, -50, 100).Raw}}}}, pool
+	}
+	peer, peerRoots := configure("peers", 900)
+	peer.RootCAs = peerRoots
+	for _, flag := range []string{"--cacert", "--client-cacert"} {
+		client, roots := configure("clients", 2)
+		if flag == "--cacert" {
+			client.RootCAs = roots
+		} else {
+			client.ClientCAs = roots
+		}
+		peerPort := func() *tls.Config { return peer }
+		monitor := NewExpiryMonitor(func() *tls.Config { return client }, peerPort, peerPort, nil, zerolog.Nop())
+		monitor.check()
+		if got, want := time.UnixMilli(monitor.Earliest()), now.AddDate(0, 0, 2); !got.Equal(want) {
+			t.Errorf("with the client port's CA in %s, the node's certificates expire at %v, want %v", flag, got, want)
+		}
+	}
+}
