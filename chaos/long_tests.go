@@ -77,7 +77,8 @@ func runFailover(args []string) int {
 			return nil, fmt.Errorf("build conch: %w\n%s", err, output)
 		}
 		// The race detector makes servers several times slower. They need minutes to fill a disk, cannot keep up
-		// with the load of the TestMultiCellCluster tests, and leave no CPU for more parallel tests.
+		// with the load of the TestMultiCellCluster tests, and leave no CPU for more parallel tests. The tests of deadlines
+		// are skipped, because their bounds do not hold for such servers.
 		t := longTest{
 			pkg: "./cmd/conch/e2e", count: countFailover,
 			args: []string{"-parallel", "2", "-skip", "^(TestClusterKeepsLocksAndRecoversWhenDisksFillUp|TestMultiCellCluster.*)$"},
@@ -98,8 +99,7 @@ func countCrashes(output []byte, done *runs.Tally) {
 }
 
 func countFailover(output []byte, done *runs.Tally) {
-	done.Faults["SIGKILL of the leader"] = sumMatches(output, `the leader killed (\d+) times`) +
-		sumMatches(output, `to the next grant: median \S+ of (\d+)`)
+	done.Faults["SIGKILL of the leader"] = sumMatches(output, `the leader killed (\d+) times`)
 }
 
 // sumMatches adds up the numbers that the first group of a pattern matches in the output.

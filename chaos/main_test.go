@@ -51,14 +51,13 @@ func TestFixtureThatAlwaysSkips(t *testing.T) {
 func TestCrashFaultAndFuzzCountsAreParsedFromTestOutput(t *testing.T) {
 	done := runs.New()
 	countCrashes([]byte("    crash_test.go:286: seed 0: 1000 operations, 9594 crashes"), done)
-	countFailover([]byte("counter_test.go:85: 7 updates by 3 competing commands in 9s, the leader killed 2 times, no update lost\n"+
-		"failover_test.go:79: from SIGKILL of the leader to the next grant: median 1.2s of 5\n"), done)
+	countFailover([]byte("counter_test.go:85: 7 updates by 3 competing commands in 9s, the leader killed 2 times, no update lost\n"), done)
 	n := countExecutions([]byte("fuzz: elapsed: 3s, execs: 5 (1/sec)\nfuzz: elapsed: 6s, execs: 10 (1/sec)\n"))
 	if got := done.Counts[runs.Crashes]; got != 9594 {
 		t.Errorf("countCrashes parsed %d crashes from the test output, want 9594", got)
 	}
-	if got := done.TotalFaults(); got != 7 {
-		t.Errorf("countFailover parsed %d faults from the test output, want 7", got)
+	if got := done.TotalFaults(); got != 2 {
+		t.Errorf("countFailover parsed %d faults from the test output, want 2", got)
 	}
 	if n != 10 {
 		t.Errorf("countExecutions parsed %d executions from the fuzzer's output, want 10", n)

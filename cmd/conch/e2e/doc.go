@@ -5,7 +5,7 @@
 //
 //	go test                    the main uses: a batch job under a lock, cron workers, a fenced writer and a campaign
 //	TEST_TIER=ci go test       adds crashes, restores, membership, cells, clients, documentation and the tests that need root
-//	TEST_TIER=release go test  adds every release, proxies and load balancers
+//	TEST_TIER=release go test  adds older releases, proxies and load balancers
 //	TEST_TIER=full go test     adds the longest workloads, and the tests of memory limits and overload
 //
 // A test that lacks a program or root is skipped, and the message names the remedy.
@@ -20,6 +20,7 @@
 //
 // # Environment variables
 //
+//	TEST_IDLE          enables the tests of deadlines, which include those of memory limits
 //	CONCH_BINARY       a conch binary to test; by default TestMain builds one
 //	CONCH_E2E_LENGTH   the minimum duration of TestNoUpdateIsLostWhileLeadersAreKilled, such as 10m
 //	CONCH_E2E_QUOTA    the quotas of TestMemoryAtFullQuotaStaysBelowRecommendedLimit in MiB, such as 64,256
