@@ -21,8 +21,8 @@ func (l *Listener) IdleConnections() (count int) {
 	return count
 }
 
-// EvictIdle closes the connections that have been idle the longest, until keep idle connections are left. It returns how many it has
-// closed. It spares every connection that has a call, a watch or a session, and those whose clients are still connecting.
+// EvictIdle closes standbys, and then the connections that have been idle the longest, until keep idle connections are left. It returns
+// how many it has closed. It spares every connection that has a call, a watch or a session, and those that are still connecting.
 func (l *Listener) EvictIdle(keep int) (evicted int) {
 	l.mu.Lock()
 	now := time.Now()

@@ -35,6 +35,16 @@ func TestEvictIdleClosesLongestIdleConnectionsAndSparesHolders(t *testing.T) {
 	if got := l.IdleConnections(); got != 4 {
 		t.Errorf("%d connections are idle, want 4", got)
 	}
+	standby := open("standby", time.Minute)
+	standby.Asked(time.Now())
+	if err := l.admitStandby(standby); err != nil {
+		t.Fatal(err)
+	}
+	l.EvictIdle(4)
+	if !standby.closed.Load() {
+		t.Error("the standby is open after an eviction, want it closed before older idle connections")
+	}
+	delete(conns, "standby")
 	if got := l.EvictIdle(2); got != 2 {
 		t.Errorf("EvictIdle(2) closed %d connections, want 2", got)
 	}

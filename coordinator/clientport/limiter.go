@@ -42,8 +42,8 @@ const (
 
 // connLimiter enforces a port's connection limit by assigning slots to connections:
 //
-//   - A new connection is unadmitted. At the limit, it replaces the oldest unadmitted connection
-//     from the address that has the most unadmitted connections.
+//   - A new connection is unadmitted. At the limit, it replaces the oldest standby, or else the oldest
+//     unadmitted connection from the address that has the most unadmitted connections.
 //   - After its first authorized request, the connection is admitted and has a slot until it closes.
 //     Some slots are reserved for unadmitted connections and for administrators.
 //   - If no regular slot is free, an idle connection of the client with the most connections is evicted.
@@ -52,6 +52,7 @@ type connLimiter struct {
 	maxConns, reservedSlots int
 	conns                   map[*Conn]struct{}
 	withoutSlot             map[netip.Prefix]*list.List   // the connections without a slot, by source address, oldest first
+	standbys                *list.List                    // oldest first; they have no slot either, but are not in withoutSlot
 	admittedByClient        map[string]map[*Conn]struct{} // the connections with a slot, by client name
 	regularSlotsUsed        int                           // assigned slots, not counting reserved slots
 	reservedSlotsUsed       int                           // reserved slots that are assigned to administrators
@@ -59,7 +60,7 @@ type connLimiter struct {
 
 func newConnLimiter(maxConns int) connLimiter {
 	return connLimiter{
-		maxConns: maxConns, reservedSlots: reservedSlotsOf(maxConns),
+		maxConns: maxConns, reservedSlots: reservedSlotsOf(maxConns), standbys: list.New(),
 		conns: map[*Conn]struct{}{}, withoutSlot: map[netip.Prefix]*list.List{}, admittedByClient: map[string]map[*Conn]struct{}{},
 	}
 }
@@ -72,6 +73,7 @@ func reservedSlotsOf(maxConns int) int {
 type slotState struct {
 	source          netip.Prefix
 	unadmittedEntry *list.Element // the connection's entry in connLimiter.unadmitted; nil if it has none
+	standbyEntry    *list.Element // the connection's entry in connLimiter.standbys; nil unless it is a standby
 	client          string        // the client that is charged for the slot; empty if the connection has no slot
 	reserved        bool          // whether the slot is reserved for administrators
 	evicted         bool          // whether the connection lost its slot and is about to be closed
@@ -81,22 +83,33 @@ type slotState struct {
 // reached and no connection can be evicted.
 func (p *connLimiter) add(c *Conn) (victim *Conn, ok bool) {
 	if len(p.conns) >= p.maxConns {
-		var longest *list.List
-		for _, l := range p.withoutSlot {
-			if longest == nil || l.Len() > longest.Len() {
-				longest = l
-			}
-		}
-		if longest == nil {
+		victim = p.firstToReplace()
+		if victim == nil {
 			return nil, false
 		}
-		victim = longest.Front().Value.(*Conn)
 		p.remove(victim)
 	}
 	p.conns[c] = struct{}{}
 	c.slot.source = Source(c.raw.RemoteAddr())
 	c.slot.unadmittedEntry = p.unadmittedFromSameSource(c).PushBack(c)
 	return victim, true
+}
+
+// firstToReplace returns the connection that a new connection replaces at the limit, or nil if all connections have slots.
+func (p *connLimiter) firstToReplace() *Conn {
+	if oldest := p.standbys.Front(); oldest != nil {
+		return oldest.Value.(*Conn)
+	}
+	var longest *list.List
+	for _, l := range p.withoutSlot {
+		if longest == nil || l.Len() > longest.Len() {
+			longest = l
+		}
+	}
+	if longest == nil {
+		return nil
+	}
+	return longest.Front().Value.(*Conn)
 }
 
 // unadmittedFromSameSource returns the list of unadmitted connections from c's source address, creating the list if necessary.
@@ -125,6 +138,7 @@ func (p *connLimiter) removeFromUnadmitted(c *Conn) {
 // remove unregisters a connection and releases its slot.
 func (p *connLimiter) remove(c *Conn) {
 	p.removeFromUnadmitted(c)
+	p.removeFromStandbys(c)
 	p.releaseSlot(c)
 	delete(p.conns, c)
 }
@@ -163,6 +177,10 @@ func (p *connLimiter) assignSlot(c *Conn, d RequestKind, client Client, now time
 	}
 	if c.slot.client != "" {
 		return nil, nil
+	}
+	if c.slot.standbyEntry != nil {
+		p.removeFromStandbys(c)
+		c.slot.unadmittedEntry = p.unadmittedFromSameSource(c).PushBack(c)
 	}
 	switch {
 	case !p.regularSlotsFull():

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+
+	"github.com/conch-lock/conch/coordinator/internal/handshake"
 )
 
 // detectTimeout limits the time from accepting a connection until its protocol is known.
@@ -44,10 +46,11 @@ type Config struct {
 //
 // A failed accept is retried, so that the port recovers when, for example, the process has run out of file descriptors.
 type Listener struct {
-	cfg     Config
-	base    net.Listener
-	inbound *inboundBudget
-	pauses  *pauseDetector
+	cfg        Config
+	base       net.Listener
+	inbound    *inboundBudget
+	pauses     *pauseDetector
+	handshakes *handshake.Server
 
 	accepted, overLimit, acceptErrors, bytesIn, bytesOut atomic.Uint64
 
@@ -72,6 +75,7 @@ func Listen(base net.Listener, cfg Config) *Listener {
 		base:       base,
 		inbound:    newInboundBudget(cfg.IntakeBytes, cfg.IntakeRest),
 		pauses:     &pauseDetector{start: time.Now()},
+		handshakes: handshake.NewServer(),
 		http1Conns: make(chan net.Conn),
 		http2Conns: make(chan net.Conn),
 		closing:    make(chan struct{}),
@@ -107,8 +111,8 @@ func (l *Listener) acceptLoop() {
 	}
 }
 
-// startConn serves a new connection on its own goroutine. At the connection limit, it closes an unadmitted connection, or else
-// the new connection.
+// startConn serves a new connection on its own goroutine. At the connection limit, it closes a standby or an unadmitted
+// connection, or else the new connection.
 func (l *Listener) startConn(raw net.Conn) {
 	c := &Conn{
 		Conn:            raw,

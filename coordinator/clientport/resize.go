@@ -53,13 +53,17 @@ func (p *connLimiter) resize(maxConns int, now time.Time) (victims []*Conn, ok b
 	return victims, true
 }
 
-// idleConns returns the idle connections outside the reserved slots, in the order of their last requests. A connection
-// without a request counts from when it was opened.
+// idleConns returns the idle connections outside the reserved slots, standbys first, and then in the order of their last
+// requests. A connection without a request counts from when it was opened.
 func (p *connLimiter) idleConns(now time.Time) (idle []*Conn) {
 	lastRequestAt := map[*Conn]int64{} // a copy, because the times change while the list is sorted
 	for c := range p.conns {
-		if c.isEvictableIdle(now) {
-			idle, lastRequestAt[c] = append(idle, c), max(c.lastRequestAt.Load(), c.openedAt)
+		if !c.isEvictableIdle(now) {
+			continue
+		}
+		idle = append(idle, c)
+		if c.slot.standbyEntry == nil {
+			lastRequestAt[c] = max(c.lastRequestAt.Load(), c.openedAt)
 		}
 	}
 	slices.SortFunc(idle, func(a, b *Conn) int { return cmp.Compare(lastRequestAt[a], lastRequestAt[b]) })

@@ -1,11 +1,13 @@
 package clientport
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"net"
 	"time"
 
+	"github.com/conch-lock/conch/coordinator/internal/handshake"
 	"github.com/conch-lock/conch/internal/wire"
 )
 
@@ -30,10 +32,15 @@ func (l *Listener) secure(c *Conn) error {
 			return nil
 		}
 	}
-	secured := tls.Server(c.Conn, l.cfg.TLS())
+	ctx, cancel := context.WithDeadline(l.ctx, time.Unix(0, c.openedAt).Add(detectTimeout))
+	defer cancel()
+	secured, err := l.handshakes.Run(ctx, handshake.Client{
+		Conn: c.Conn, HasLeft: func() bool { return c.closed.Load() || peerClosed(c.raw) },
+		AdmitStandby: func() error { return l.admitStandby(c) },
+	}, l.cfg.TLS())
 	c.Conn = secured
 	c.initSender()
-	return secured.Handshake()
+	return err
 }
 
 // addPlain counts a plain connection until removeConn is called for it.

@@ -36,6 +36,9 @@ func (c *Controller) checkConnection(r Request) *api.Error {
 	if (public && p.LoginRequired()) || call.Denied() {
 		return nil // neither a request that anybody may send nor a denied request earns a slot
 	}
+	if checksStandby(r.Message) && conn.IsStandby() {
+		return nil
+	}
 	err := conn.AcquireSlot(demand, connectionOwner(p, conn), func() bool {
 		return mayUseReserved(p, call.Caller, demand == clientport.Handshake || isAdministrative(needs))
 	})
@@ -43,6 +46,15 @@ func (c *Controller) checkConnection(r Request) *api.Error {
 		return nil
 	}
 	return ConnectionLimitError(err)
+}
+
+// checksStandby reports whether clients send a message to open a standby connection, or to keep it usable.
+func checksStandby(message any) bool {
+	switch message.(type) {
+	case *api.Hello, *api.AuthenticateRequest, *api.WhoAmIRequest, *api.CancelWatchRequest:
+		return true
+	}
+	return false
 }
 
 // AdmitConn gives conn a slot for an authorized HTTP request that does not pass Admit, such as a backup. conn may be nil.

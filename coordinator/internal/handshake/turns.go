@@ -1,0 +1,59 @@
+package handshake
+
+import (
+	"container/list"
+	"context"
+	"sync"
+)
+
+// turns limits how many handshakes compute at a time. The port's connection limit bounds the number of waiters.
+type turns struct {
+	mu    sync.Mutex
+	taken int
+	limit func() int
+	// The waiters are channels, newest first. Closing a channel hands over a turn.
+	regular, standby list.List
+}
+
+// take waits for a turn. It returns false if ctx is done first.
+func (t *turns) take(ctx context.Context, isStandby bool) bool {
+	t.mu.Lock()
+	if t.taken < t.limit() {
+		t.taken++
+		t.mu.Unlock()
+		return true
+	}
+	queue, granted := &t.regular, make(chan struct{})
+	if isStandby {
+		queue = &t.standby
+	}
+	entry := queue.PushFront(granted)
+	t.mu.Unlock()
+	select {
+	case <-granted:
+		return true
+	case <-ctx.Done():
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	select {
+	case <-granted:
+		return true
+	default:
+		queue.Remove(entry)
+		return false
+	}
+}
+
+// release hands a turn to the next waiter.
+func (t *turns) release() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, queue := range []*list.List{&t.regular, &t.standby} {
+		if next := queue.Front(); next != nil && t.taken <= t.limit() {
+			close(queue.Remove(next).(chan struct{}))
+			return
+		}
+	}
+	t.taken--
+}
