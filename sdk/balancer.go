@@ -3,23 +3,14 @@ package sdk
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/conch-lock/conch/internal/failover"
 	"github.com/conch-lock/conch/sdk/internal/link"
 )
 
-const (
-	// A node with 1,000 clients asks for crowdedSpread. When such a node fails, its clients slow the other nodes down, and extra
-	// connections would overload those nodes. So for crowdedTime, the client makes no extra attempts.
-	crowdedSpread = 500 * time.Millisecond
-	crowdedTime   = time.Minute
-)
-
 // searchesBalancer reports whether the client makes extra connection attempts at its single endpoint, which may be a load balancer.
-func (d *dialer) searchesBalancer() bool {
-	return len(d.cfg.Endpoints) == 1 && d.cfg.Now() >= d.crowdedUntil
-}
+// If all attempts of a race have timed out, no single node is to blame, and more attempts would only add load.
+func (d *dialer) searchesBalancer() bool { return len(d.cfg.Endpoints) == 1 && !d.allTimedOut }
 
 // balancer says when a load balancer gets extra connection attempts. They begin early if a session runs out of time.
 func (d *dialer) balancer() failover.Balancer {

@@ -124,27 +124,6 @@ func TestHolderGetsPastBadNodeBehindRandomLoadBalancer(t *testing.T) {
 	}
 }
 
-func TestClientOfCrowdedNodeMakesNoExtraAttempts(t *testing.T) {
-	var balancer unluckyBalancer
-	withFakeCell(t, balancer.configure, func(t *testing.T, f *fakeCell, c *Client) {
-		s := mustOpenSession(t, c)
-		askForLongestSpread(s)
-		f.setHook("n1:1", func(r *api.Request) fault {
-			if r.GetHello() != nil {
-				return fault{delay: 4 * time.Second}
-			}
-			return fault{}
-		})
-		balancer.faulty.Store(true)
-		f.breakConnections("n1:1")
-		time.Sleep(DefaultTTL)
-		wantHealthy(t, []*Session{s})
-		if n := balancer.picks.Load(); n > 3 {
-			t.Errorf("the client opened %d connections to a slow node, want at most 3", n)
-		}
-	})
-}
-
 // announceLeaderAddress makes the clients of a node move to the node's own address.
 func announceLeaderAddress(f *fakeCell, n *fakeNode) {
 	f.withLock(func() {

@@ -208,9 +208,6 @@ func (c *callTable) registerLocked(ca *call) {
 	if ca.deadline != 0 {
 		c.setDeadlineLocked(ca, ca.deadline)
 	}
-	if c.conns.current == nil && releasesSomething(ca.req) {
-		signal(c.conns.releaseQueued)
-	}
 }
 
 // setDeadlineLocked sets the time at which a background call is abandoned.

@@ -11,8 +11,8 @@ import (
 // the client's clock keeps counting, so a single timer for a distant deadline would fire too late.
 const clockPollInterval = time.Second
 
-// Client is a client of a Conch cluster. It uses one connection for all its sessions, locks and watches. It is safe
-// for concurrent use.
+// Client is a client of a Conch cluster. It uses one connection for all its sessions, locks and watches. A client with
+// a session also keeps an idle connection to another node. It is safe for concurrent use.
 type Client struct {
 	*core    // the comment of core describes the client's components and their locking
 	calls    *callTable
@@ -28,7 +28,7 @@ func newClient(cfg Config) *Client {
 	listener := &dispatcher{}
 	conns := &connector{
 		core: co, listener: listener, cooldownUntil: make(map[string]time.Duration),
-		leaderChanged: make(chan struct{}, 1), releaseQueued: make(chan struct{}, 1),
+		leaderChanged: make(chan struct{}, 1), standby: newStandby(),
 		dialer: &dialer{core: co, listener: listener, lazy: lazyStart{pending: cfg.ConnectOnFirstUse}, failures: make(map[string]error)},
 	}
 	calls := &callTable{

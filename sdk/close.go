@@ -43,11 +43,9 @@ func (c *Client) Close() error {
 	for _, s := range c.sessions.sortedLocked() {
 		s.beginCloseLocked()
 	}
-	// A client that only delays its reconnect has not tried the other nodes yet.
-	mayReachCell := c.conns.current != nil || c.cfg.Now() < c.conns.reconnectAt
 	var closing []*Session
 	for _, ca := range c.calls.pending {
-		if ca.req.GetCloseSession() != nil && mayReachCell {
+		if ca.req.GetCloseSession() != nil && c.conns.current != nil {
 			closing = append(closing, ca.owner.(*Session))
 		}
 	}

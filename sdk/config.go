@@ -45,8 +45,8 @@ type Config struct {
 	// GetTLS overrides TLS. The client calls it for each connection, so it can return renewed certificates and CAs.
 	GetTLS func() *tls.Config
 	// CredentialFile is the path of a file that contains the client's access token, or a JWT from a trusted issuer.
-	// The client reads the file for each connection and again before the credential expires, so you can rotate it. The
-	// file must not be world-readable.
+	// The client reads the file for each connection, before the credential expires, and every 30 s while it has a session, so
+	// you can rotate it. The file must not be world-readable.
 	CredentialFile string
 	// GetCredential overrides CredentialFile. The client calls it whenever it would read the file.
 	GetCredential func() (string, error)
@@ -94,7 +94,7 @@ type Config struct {
 	ConnectOnFirstUse bool
 
 	// Dial replaces the TCP dialer, for tunnels and tests. It gets endpoints whose names are not resolved. TLS, if enabled, runs
-	// over the returned connection.
+	// over the returned connection. A client with a session has two connections at a time.
 	Dial func(ctx context.Context, endpoint string) (net.Conn, error)
 	// Now replaces the client's clock, for tests. The clock must be monotonic and keep counting while the machine is
 	// suspended; its origin does not matter. The default on Linux is CLOCK_BOOTTIME.

@@ -19,12 +19,14 @@ const (
 type conn struct {
 	*link.Link
 	*core
-	conns *connector
+	conns           *connector
+	authenticatedAt time.Duration // the time from which CredentialTTL counts
 
 	wake           chan struct{}  // signaled when there may be something to write
 	suspected      chan struct{}  // signaled when the connector should try another node
 	keepAliveAcked chan struct{}  // signaled when the node acknowledges a keep-alive
 	goroutines     sync.WaitGroup // the reader, the writer and the credential renewal
+	startedReading sync.Once
 
 	// Guarded by core.mu.
 	leader                *api.LeaderHint
@@ -37,20 +39,21 @@ type conn struct {
 	nonIdempotentInFlight int               // number of those calls that are unsafe to retry
 	draining              bool              // non-idempotent calls are held back, because the client is about to switch nodes
 	drained               chan struct{}     // closed when no non-idempotent call is in flight any more; nil unless a drain is waiting
-	cancelMove            func()            // cancels the switch to the leader; nil if no switch is in progress
+	cancelLeisure         func()            // cancels the work that only a healthy connection has time for; see whileHealthy
 	suspectSince          time.Duration     // when the client began to look for another node; 0 if it is not looking
 	ackedAt               time.Duration     // when a keep-alive was last acknowledged
 	adoptedAt             time.Duration     // when this became the client's current connection
 	// busyUntil says until when responses may be slow, because of other reconnecting clients or a slow link; 0 for a planned connection.
 	busyUntil        time.Duration
 	transferUntil    time.Duration // until when a large request may be on its way to the node, or between the nodes
-	reconnectSpread  time.Duration // over how long the node's clients should spread their reconnects if the node dies
 	lastReceivedAt   time.Duration // when the last message arrived
 	servedAt         time.Duration // when a request that is not connScoped last succeeded
 	latency          time.Duration // how long recent responses took, with more weight on slow ones
 	waitingSince     time.Duration // when inFlight last rose from 0
 	overdueCheckedAt time.Duration // when the client last scanned for overdue requests
 	quorum           quorumCheck
+	exchangeID       uint64             // the ID of the request for which exchange waits; 0 if there is none
+	exchanged        chan *api.Response // receives the response to that request
 }
 
 // queuedRequest is an entry in a connection's send queue. call is nil if callTable does not track the request, as for watches
@@ -65,11 +68,17 @@ type queuedRequest struct {
 // start starts the connection's goroutines.
 func (l *conn) start() {
 	l.goroutines.Go(func() { l.Write(l, l.wake) })
-	l.goroutines.Go(func() { l.Read(l) })
-	l.warnOfExpiry(l.CredentialExpiresSoon, l.CredentialTTL)
-	if l.CredentialTTL > 0 {
+	l.startReading()
+	if l.CredentialTTL > 0 { // A standby has used up a part of the time.
+		l.CredentialTTL = max(l.CredentialTTL-(l.adoptedAt-l.authenticatedAt), time.Millisecond)
 		l.goroutines.Go(l.renewCredential)
 	}
+	l.warnOfExpiry(l.CredentialExpiresSoon, l.CredentialTTL)
+}
+
+// startReading starts the reader, which a standby needs before it is adopted.
+func (l *conn) startReading() {
+	l.startedReading.Do(func() { l.goroutines.Go(func() { l.Read(l) }) })
 }
 
 // allowSlowResponses keeps slow responses from shortening the quorum check; see busySilenceFactor. Call it before the

@@ -50,9 +50,9 @@ type connector struct {
 	calls         *callTable
 	listener      connListener
 	leaderChanged chan struct{} // signaled when the leader may have changed
-	releaseQueued chan struct{} // signaled when the application releases something while the client is disconnected
 
 	// Only the goroutine of run uses these fields.
+	standby         standby
 	cooldownUntil   map[string]time.Duration // by endpoint: the client does not switch to that leader before this time
 	startedAt       time.Duration            // when Dial succeeded
 	movedAt         time.Duration            // when the client last switched to the leader
@@ -61,26 +61,27 @@ type connector struct {
 	// Guarded by core.mu.
 	current          *conn         // nil while the client is disconnected
 	unconfirmedSince time.Duration // when the client began to wait for any node to confirm a quorum; 0 if it is not waiting
-	reconnectAt      time.Duration // when the latest delay of waitToReconnect ends
 
 	expiryWarned atomic.Bool // the application was warned that the credential expires soon
 }
 
 func (c *connector) newConn(l *link.Link) *conn {
 	return &conn{
-		Link:           l,
-		core:           c.core,
-		conns:          c,
-		leader:         l.Leader,
-		latency:        l.ConnectTime,
-		wake:           make(chan struct{}, 1),
-		suspected:      make(chan struct{}, 1),
-		keepAliveAcked: make(chan struct{}, 1),
+		Link:            l,
+		core:            c.core,
+		conns:           c,
+		authenticatedAt: c.cfg.Now(),
+		leader:          l.Leader,
+		latency:         l.ConnectTime,
+		wake:            make(chan struct{}, 1),
+		suspected:       make(chan struct{}, 1),
+		keepAliveAcked:  make(chan struct{}, 1),
 	}
 }
 
 // run keeps the client connected until the client is closed. first is the connection that Dial has opened.
 func (c *connector) run(first *link.Link) {
+	defer c.standby.drop()
 	c.startedAt, c.dialer.reconnecting = c.cfg.Now(), true
 	l := c.newConn(first)
 	l.quorum.confirmedAt = c.cfg.Now() // a short-lived client needs no probe; later connections are probed at once
@@ -88,15 +89,10 @@ func (c *connector) run(first *link.Link) {
 	pause := newBackoff(minReconnectBackoff, maxReconnectBackoff)
 	for {
 		if l == nil {
-			next := c.dialer.connect(c.ctx, credentialRetryTimeout)
-			if next == nil && c.ctx.Err() != nil {
+			l = c.reconnect()
+			if l == nil {
 				return
 			}
-			if next == nil {
-				c.listener.handleAuthFailure()
-				continue
-			}
-			l = c.newConn(next)
 			l.allowSlowResponses()
 		}
 		c.adopt(l)
@@ -112,7 +108,6 @@ func (c *connector) run(first *link.Link) {
 			l.closeAndWait()
 			if c.cfg.Now()-l.adoptedAt >= minStableConnTime {
 				pause.Reset()
-				c.waitToReconnect(l)
 			} else {
 				sleepContext(c.ctx, pause.NextBackOff())
 			}
@@ -121,6 +116,22 @@ func (c *connector) run(first *link.Link) {
 		if l == nil && c.ctx.Err() != nil {
 			return
 		}
+	}
+}
+
+// reconnect returns the replacement for a connection that has failed, or nil if the client is closed.
+func (c *connector) reconnect() *conn {
+	if l := c.standby.working(); l != nil {
+		return l
+	}
+	for {
+		if next := c.dialer.connect(c.ctx, credentialRetryTimeout); next != nil {
+			return c.newConn(next)
+		}
+		if c.ctx.Err() != nil {
+			return nil
+		}
+		c.listener.handleAuthFailure()
 	}
 }
 
@@ -147,8 +158,22 @@ func (c *connector) monitorConn(l *conn, pause *backoff.ExponentialBackOff) *con
 	c.failoverTriedAt = 0
 	timer := time.NewTimer(c.nextMoveDelay(l))
 	defer timer.Stop()
+	if s := c.standby.conn; s != nil && s.Node == l.Node {
+		c.standby.drop()
+	}
+	c.standby.delay.Reset()
+	standbyTimer := time.NewTimer(c.standby.nextDelay())
+	defer standbyTimer.Stop()
 	for {
 		select {
+		case <-c.standby.failed():
+			c.standby.drop()
+			standbyTimer.Reset(c.standby.nextDelay())
+			continue
+		case <-standbyTimer.C:
+			c.maintainStandby(l)
+			standbyTimer.Reset(c.standby.nextDelay())
+			continue
 		case <-c.ctx.Done():
 			return nil
 		case <-l.Context().Done():
@@ -160,6 +185,7 @@ func (c *connector) monitorConn(l *conn, pause *backoff.ExponentialBackOff) *con
 			if next := c.tryFailover(l, pause); next != nil {
 				return next
 			}
+			standbyTimer.Reset(c.standby.nextDelay()) // The search may have dropped the standby.
 			continue
 		case <-timer.C:
 		}
@@ -206,16 +232,9 @@ func (c *connector) moveTarget(l *conn) string {
 // meanwhile, the client switches without draining l. If the leader is not connected by then, tryFailover looks for any other
 // node.
 func (c *connector) moveToLeader(l *conn, target string) *conn {
-	ctx, cancel := context.WithCancel(c.ctx)
-	defer cancel()
-	defer context.AfterFunc(l.Context(), cancel)()
-	c.setCancelMove(l, cancel)
-	defer c.setCancelMove(l, nil)
-	next := c.dialer.dialFirst(ctx, []string{target}, c.dialer.open)
-	if next != nil && next.Endpoint != target { // The leader's endpoint has redirected the client, so it leads to another node.
-		next.Close(ErrClosed)
-		next = nil
-	}
+	ctx, done := c.whileHealthy(l)
+	defer done()
+	next := c.connectToLeader(ctx, l, target)
 	if next == nil {
 		if ctx.Err() == nil {
 			c.cooldownUntil[target] = c.cfg.Now() + failedMoveCooldown
@@ -223,19 +242,55 @@ func (c *connector) moveToLeader(l *conn, target string) *conn {
 		return nil
 	}
 	if !c.drain(ctx, l) && (ctx.Err() == nil || c.ctx.Err() != nil || !c.abandonUnlessRecovered(l)) {
-		next.Close(ErrClosed)
+		c.discard(next)
 		return nil
 	}
 	c.movedAt = c.cfg.Now()
 	c.log.Debug("moving to the leader", "from", l.Endpoint, "to", target)
+	return next
+}
+
+// connectToLeader returns the standby if it leads to the leader's endpoint, or else a new connection, or nil.
+func (c *connector) connectToLeader(ctx context.Context, l *conn, target string) *conn {
+	if s := c.standby.working(); s != nil && s.Endpoint == target {
+		return s
+	}
+	open := c.dialer.open
+	if c.holdsSession(l) { // All holders move at about the same time.
+		open = c.dialer.openAtLeisure
+	}
+	next := c.dialer.dialFirst(ctx, []string{target}, open)
+	if next == nil {
+		return nil
+	}
+	if next.Endpoint != target { // The leader's endpoint has redirected the client, so it leads to another node.
+		next.Close(ErrClosed)
+		return nil
+	}
 	return c.newConn(next)
 }
 
-// setCancelMove stores the function that cancels the switch to the leader. nil means that no switch is in progress.
-func (c *connector) setCancelMove(l *conn, end context.CancelFunc) {
+// discard closes a connection that the client does not switch to after all, unless it is the standby.
+func (c *connector) discard(l *conn) {
+	if l != c.standby.conn {
+		l.closeAndWait()
+	}
+}
+
+// whileHealthy returns a context that ends when l fails or becomes suspect, so that work at leisure never delays a failover.
+func (c *connector) whileHealthy(l *conn) (ctx context.Context, done func()) {
+	ctx, cancel := context.WithCancel(c.ctx)
+	stop := context.AfterFunc(l.Context(), cancel)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	l.cancelMove = end
+	l.cancelLeisure = cancel
+	if l.suspectSince != 0 {
+		cancel()
+	}
+	return ctx, func() {
+		stop()
+		cancel()
+	}
 }
 
 // drain holds back non-idempotent requests, and waits until none is in flight. On a timeout, or if ctx is done, it resumes
@@ -276,19 +331,18 @@ func (c *connector) tryFailover(l *conn, pause *backoff.ExponentialBackOff) *con
 	} else {
 		sleepContext(ctx, pause.NextBackOff())
 	}
-	var next *link.Link
+	var next *conn
 	if !c.recovered(l) {
 		next = c.dialOther(ctx, l)
 	}
 	if next != nil && c.abandonUnlessRecovered(l) {
-		replacement := c.newConn(next)
 		if l.failedSilently() { // The cause may be a large message on a slow link, which needs more time.
-			replacement.allowSlowResponses()
+			next.allowSlowResponses()
 		}
-		return replacement
+		return next
 	}
 	if next != nil {
-		next.Close(ErrClosed)
+		c.discard(next)
 	}
 	c.failoverTriedAt = c.cfg.Now()
 	c.mu.Lock()
@@ -303,14 +357,14 @@ func (c *connector) tryFailover(l *conn, pause *backoff.ExponentialBackOff) *con
 // dialOther finds a replacement for the suspect connection l, and returns nil on failure. It accepts only a node that has a quorum,
 // so that the client stays where it is during an election. If a session is running out of time, only l's own node needs a quorum.
 // That shortcut does not apply after an expedited check, because a switch would make the outcome of a stalled write unknown.
-func (c *connector) dialOther(ctx context.Context, l *conn) *link.Link {
+func (c *connector) dialOther(ctx context.Context, l *conn) *conn {
 	c.mu.Lock()
 	c.dialer.avoidLocked(l)
 	failedExpedited := l.quorum.failed && l.quorum.expeditedAt != 0
 	urgent := !failedExpedited && c.listener.maxAttemptDelayLocked(c.cfg.Now()) <= urgentAttemptDelay
 	c.mu.Unlock()
 	balanced := c.dialer.searchesBalancer()
-	next := c.dialer.dialFirst(ctx, c.dialer.orderedEndpoints(), func(ctx context.Context, to failover.Target) (*link.Link, error) {
+	open := func(ctx context.Context, to failover.Target) (*link.Link, error) {
 		switch {
 		case to.Endpoint == l.Endpoint && !balanced && !l.failedQuorumCheck():
 			return nil, errUnacknowledged // The connection may be intact, and a second one to the same node would be no better.
@@ -318,6 +372,9 @@ func (c *connector) dialOther(ctx context.Context, l *conn) *link.Link {
 			return c.dialer.openAvoidingLastNode(ctx, to)
 		}
 		return c.dialer.openWithQuorum(ctx, to)
+	}
+	next := c.raceStandby(ctx, !urgent, func(ctx context.Context) *link.Link {
+		return c.dialer.dialFirst(ctx, c.dialer.orderedEndpoints(), open)
 	})
 	if next != nil && !urgent && !c.recovered(l) {
 		sleepContext(ctx, recoveryGrace)
@@ -358,6 +415,9 @@ func (c *connector) adopt(l *conn) {
 	defer c.mu.Unlock()
 	if old := c.current; old != nil {
 		c.detachLocked(old, cmp.Or(context.Cause(old.Context()), ErrClosed))
+	}
+	if c.standby.conn == l {
+		c.standby.conn = nil
 	}
 	now := c.cfg.Now()
 	c.current = l

@@ -16,7 +16,7 @@ const never = time.Duration(math.MaxInt64)
 // A client has two layers of components. The transport layer delivers requests:
 //
 //	callTable     pending requests and their retries
-//	connector     the current connection (conn), and switching to another node
+//	connector     the current connection (conn), the standby, and switching to another node
 //	dialer        which nodes to try, and why they could not be reached
 //
 // The session layer calls the transport layer, and is called back only through the interfaces in layers.go and call.onFinish:

@@ -38,7 +38,7 @@ type dialer struct {
 	lastFailed   failover.Target // where a connection broke last
 	lastNode     string          // the name of that connection's node; empty if it is unknown
 	timedOut     bool            // that connection's node had stopped responding, so an election has usually finished
-	crowdedUntil time.Duration   // see crowdedSpread
+	allTimedOut  bool            // connect's last race has used up Config.DialTimeout
 
 	// Guarded by core.mu.
 	lazy       lazyStart
@@ -50,6 +50,15 @@ type dialer struct {
 
 // open connects to a node and performs the handshake.
 func (d *dialer) open(ctx context.Context, target failover.Target) (*link.Link, error) {
+	return d.handshake(ctx, target, false)
+}
+
+// openAtLeisure is like open, for a connection that the client does not need yet. The node serves other handshakes first.
+func (d *dialer) openAtLeisure(ctx context.Context, target failover.Target) (*link.Link, error) {
+	return d.handshake(ctx, target, true)
+}
+
+func (d *dialer) handshake(ctx context.Context, target failover.Target, isStandby bool) (*link.Link, error) {
 	began := d.cfg.Now()
 	raw, err := d.cfg.Dial(ctx, target.Address)
 	if err != nil {
@@ -62,7 +71,7 @@ func (d *dialer) open(ctx context.Context, target failover.Target) (*link.Link, 
 	}
 	var first *call
 	l, err := link.Handshake(ctx, raw, target.Endpoint, link.HandshakeConfig{
-		TLS: d.cfg.GetTLS(), Cell: d.cfg.Cell, Client: d.cfg.Name, Credential: credential, Shapes: messageShapes(),
+		TLS: d.cfg.GetTLS(), Cell: d.cfg.Cell, Client: d.cfg.Name, Credential: credential, Shapes: messageShapes(), Standby: isStandby,
 		ConvertError: func(op string, e *api.Error) error { return errorFromWire(op, "", e) },
 		FirstRequest: func() (req *api.Request) {
 			first, req = d.takeFirstCall()
@@ -117,16 +126,17 @@ func (d *dialer) dialOnce(ctx context.Context) (*link.Link, error) {
 // still rejected after authTimeout.
 func (d *dialer) connect(ctx context.Context, authTimeout time.Duration) *link.Link {
 	pause, began := newBackoff(50*time.Millisecond, 2*time.Second), d.cfg.Now()
-	defer func() { d.backingOff = false }()
+	defer func() { d.backingOff, d.allTimedOut = false, false }()
 	open := d.open
 	if d.searchesBalancer() && d.lastNode != "" {
 		open = d.openAvoidingLastNode
 	}
 	for {
+		raceBegan := time.Now()
 		if l := d.dialFirst(ctx, d.orderedEndpoints(), open); l != nil {
 			return l
 		}
-		d.backingOff = true
+		d.backingOff, d.allTimedOut = true, time.Since(raceBegan) >= d.cfg.DialTimeout
 		open = d.open // A node without a quorum is better than no node.
 		if d.cfg.Now()-began >= authTimeout && d.authError() != nil {
 			return nil
@@ -155,11 +165,14 @@ func (d *dialer) dialFirst(parent context.Context, endpoints []string, open open
 		},
 	}
 	if !d.reconnecting || d.timedOut { // After a crash all clients reconnect during the election, and must not each connect to all nodes.
-		race.Degraded = func(l *link.Link) bool { return l.Leader != nil && l.Leader.GetNode() == "" }
+		race.Degraded = lacksLeader
 	}
 	l, _ := race.Run(ctx)
 	return l
 }
+
+// lacksLeader reports whether a node has said in its handshake that it knows no leader.
+func lacksLeader(l *link.Link) bool { return l.Leader != nil && l.Leader.GetNode() == "" }
 
 // authError returns the error of an endpoint that rejected the client's credential, or nil.
 func (d *dialer) authError() error {
@@ -282,9 +295,6 @@ func (d *dialer) recordFailureLocked(endpoint string, err error) { d.failures[en
 func (d *dialer) avoidLocked(l *conn) {
 	d.lastFailed = failover.Target{Endpoint: l.Endpoint, Address: l.Address}
 	d.lastNode = l.Node
-	if l.reconnectSpread >= crowdedSpread {
-		d.crowdedUntil = d.cfg.Now() + crowdedTime
-	}
 	d.timedOut = l.suspectSince != 0 || l.quorum.failed
 	if l.Node != "" && d.leader.GetNode() == l.Node && d.leader.GetEndpoint() != l.Endpoint {
 		d.leader = nil

@@ -3,7 +3,6 @@ package sdk
 import "time"
 
 // disconnectDelay is how long a watch may be interrupted before its consumer is notified. Moving to another node takes less time.
-// A deliberate delay of the reconnect does not count.
 const disconnectDelay = time.Second
 
 // OnConnectionChange reports when a watch or an observer may be missing changes. f is called with the reason when no node
@@ -49,7 +48,7 @@ func (w *watch) checkConnectionLocked(now time.Duration) time.Duration {
 	case state.interruptedSince == 0:
 		state.interruptedSince = now
 	}
-	if due := max(state.interruptedSince, conns.reconnectAt) + disconnectDelay; cause != nil && now < due {
+	if due := state.interruptedSince + disconnectDelay; cause != nil && now < due {
 		return due
 	}
 	if (cause == nil) != (state.err == nil) {

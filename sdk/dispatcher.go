@@ -88,14 +88,4 @@ func (d *dispatcher) maxAttemptDelayLocked(now time.Duration) time.Duration {
 	return delay
 }
 
-// reconnectSlackLocked leaves every session at least half of its TTL, so the sessions that would expire first return first.
-func (d *dispatcher) reconnectSlackLocked(now time.Duration) time.Duration {
-	if len(d.sessions.byID) == 0 { // A node's reconnect spread arrives with keep-alive acknowledgements, so it may be outdated.
-		return 0
-	}
-	slack := never
-	for _, s := range d.sessions.byID {
-		slack = min(slack, s.keepAlives.leaseStart+s.safeTTL-s.ttl/2-now)
-	}
-	return slack
-}
+func (d *dispatcher) hasSessionsLocked() bool { return len(d.sessions.byID) > 0 }

@@ -39,8 +39,8 @@ type connListener interface {
 	needsFailoverLocked(l *conn) bool
 	// maxAttemptDelayLocked returns how long the sessions can wait for one connection attempt, or never if there is no session.
 	maxAttemptDelayLocked(now time.Duration) time.Duration
-	// reconnectSlackLocked returns for how long a reconnect may be delayed. The result may be negative.
-	reconnectSlackLocked(now time.Duration) time.Duration
+	// hasSessionsLocked reports whether the client has a session.
+	hasSessionsLocked() bool
 }
 
 // callOwner is the session on whose behalf a call is made.

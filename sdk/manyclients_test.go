@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,10 +19,16 @@ type dialLog struct {
 	cell  *fakeCell
 	since time.Time
 	times map[string][]time.Duration // guarded by cell.mu
+
+	stalls atomic.Bool // the nodes are too busy to respond to a new connection
 }
 
 func (l *dialLog) dial(ctx context.Context, endpoint string) (net.Conn, error) {
 	l.cell.withLock(func() { l.times[endpoint] = append(l.times[endpoint], time.Since(l.since)) })
+	if l.stalls.Load() {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
 	return l.cell.dial(ctx, endpoint)
 }
 
@@ -36,7 +43,7 @@ func (l *dialLog) dialTimes(endpoint string) (times []time.Duration) {
 }
 
 // withManyClients runs a test in virtual time with n clients. Each client has a session, and has been connected to n1 for
-// a while.
+// a while, but has no standby yet.
 func withManyClients(t *testing.T, n int, change func(*Config), test func(f *fakeCell, dials *dialLog, sessions []*Session)) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newFakeCell(t, "n1:1", "n2:1", "n3:1")
@@ -84,10 +91,11 @@ func TestManyClientsFailOverToBusyNodeWithOneConnectionEach(t *testing.T) {
 	withManyClients(t, 50, nil, func(f *fakeCell, dials *dialLog, sessions []*Session) {
 		f.withLock(func() { f.nodes["n2:1"].responseDelay = 800 * time.Millisecond })
 		f.killNode("n1:1")
-		time.Sleep(DefaultTTL)
+		time.Sleep(3*800*time.Millisecond - 1) // The first keep-alive is acknowledged after three responses, and a standby may follow.
 		if busy, other := len(dials.dialTimes("n2:1")), len(dials.dialTimes("n3:1")); busy != len(sessions) || other != 0 {
 			t.Errorf("got %d connections to the busy node and %d to the other, want %d and 0", busy, other, len(sessions))
 		}
+		time.Sleep(DefaultTTL)
 		wantHealthy(t, sessions)
 	})
 }
@@ -106,31 +114,11 @@ func TestManyClientsDoNotReconnectAgainIfNewNodeIsSlow(t *testing.T) {
 		time.Sleep(2200 * time.Millisecond)
 		f.setHook("n2:1", nil)
 		time.Sleep(DefaultTTL)
-		if n := len(dials.dialTimes("n2:1")) + len(dials.dialTimes("n3:1")); n != len(sessions) {
-			t.Errorf("%d clients made %d connections, want one each", len(sessions), n)
+		if n := f.requestCount("attach_session"); n != len(sessions) {
+			t.Errorf("%d clients attached their sessions %d times, want once each", len(sessions), n)
 		}
-		wantHealthy(t, sessions)
-	})
-}
-
-// TestManyClientsSpreadTheirReconnectsOverTime checks that the clients of a node with many connections reconnect at a rate of 2,000 per
-// second.
-func TestManyClientsSpreadTheirReconnectsOverTime(t *testing.T) {
-	withManyClients(t, 300, nil, func(f *fakeCell, dials *dialLog, sessions []*Session) {
-		time.Sleep(DefaultTTL / keepAlivesPerTTL)
-		dials.reset()
-		f.killNode("n1:1")
-		time.Sleep(time.Second)
-		times := dials.dialTimes("n2:1")
-		if len(times) != len(sessions) {
-			t.Fatalf("%d clients made %d connections to n2 within 1s, want one each", len(sessions), len(times))
-		}
-		median, last := times[len(times)/2], times[len(times)-1]
-		if median < 40*time.Millisecond || median > 110*time.Millisecond {
-			t.Errorf("the median client reconnected after %v, want 40ms to 110ms", median)
-		}
-		if last > 150*time.Millisecond {
-			t.Errorf("the last client reconnected after %v, want at most 150ms", last)
+		if n := dials.count(); n != 2*len(sessions) {
+			t.Errorf("%d clients made %d connections, want one and a standby each", len(sessions), n)
 		}
 		wantHealthy(t, sessions)
 	})
@@ -169,8 +157,8 @@ func TestFailoverFromSilentSiteTriesEveryNodeSoon(t *testing.T) {
 		f.withLock(func() { f.nodes["n1:1"].dropsTraffic, f.nodes["n2:1"].dropsTraffic = true, true })
 		time.Sleep(DefaultTTL)
 		silent, healthy := dials.dialTimes("n2:1"), dials.dialTimes("n3:1")
-		if len(silent) != 1 || len(healthy) != 1 {
-			t.Fatalf("the client dialed the silent n2 at %v and n3 at %v, want one dial each", silent, healthy)
+		if len(silent) == 0 || len(healthy) != 1 { // The attempts at a standby follow later.
+			t.Fatalf("the client dialed the silent n2 at %v and n3 at %v, want both, and n3 once", silent, healthy)
 		}
 		if gap := healthy[0] - silent[0]; gap > urgentAttemptDelay {
 			t.Errorf("the client dialed n3 %v after the silent n2, want at most %v", gap, urgentAttemptDelay)

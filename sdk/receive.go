@@ -16,10 +16,9 @@ func (l *conn) Receive(frames *api.ServerFrames) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := l.cfg.Now()
-	// On an old connection only keep-alive acknowledgements count. The server sends the rest again on the new connection.
 	if l.conns.current != l {
 		for _, r := range frames.GetResponses() {
-			l.handleKeepAliveAcksLocked(r.GetAlive(), now)
+			l.receiveUnusedLocked(r, now)
 		}
 		return
 	}
@@ -57,7 +56,6 @@ func (l *conn) Receive(frames *api.ServerFrames) {
 func (l *conn) handleEventLocked(r *api.Response, now time.Duration) {
 	switch {
 	case r.GetAlive() != nil:
-		l.reconnectSpread = time.Duration(r.GetAlive().GetReconnectSpreadMs()) * time.Millisecond
 		l.handleKeepAliveAcksLocked(r.GetAlive(), now)
 	case r.GetLeader() != nil:
 		l.conns.recordLeaderHintLocked(l, r.GetLeader())
@@ -100,8 +98,8 @@ func (l *conn) markSuspectLocked() {
 		return
 	}
 	l.suspectSince = l.cfg.Now()
-	if l.cancelMove != nil {
-		l.cancelMove()
+	if l.cancelLeisure != nil {
+		l.cancelLeisure()
 	}
 	l.suspected <- struct{}{}
 }

@@ -353,11 +353,12 @@ func TestSessionSurvivesReconnectToRaftLeader(t *testing.T) {
 			if err := s.Err(); err != nil {
 				t.Errorf("the session ended with %v, want it to survive the reconnect to the leader", err)
 			}
-			f.withLock(func() {
-				if old, now := len(f.nodes["n1:1"].streams), len(f.nodes["n2:1"].streams); old != 0 || now != 1 {
-					t.Errorf("the previous node has %d connections and the leader %d, want 0 and 1", old, now)
-				}
-			})
+			c.mu.Lock()
+			endpoint := c.conns.current.Endpoint
+			c.mu.Unlock()
+			if counts := f.streamCounts(); endpoint != "n2:1" || counts[0]+counts[1]+counts[2] > 2 {
+				t.Errorf("the client uses %s, and the nodes have %v connections, want the leader n2:1 and at most a standby", endpoint, counts)
+			}
 		})
 	}
 }

@@ -59,22 +59,13 @@ func (x *extraAttempts) recordAddresses(resolved []Target) {
 }
 
 func (x *extraAttempts) recordAttempt(target Target) {
-	if target.Endpoint == x.Endpoint {
+	if target.Endpoint == x.Endpoint && target.Address != "" {
 		x.attempts++
 	}
 }
 
 func (x *extraAttempts) recordFailure(err error) {
 	x.stopped = x.stopped || (x.Final != nil && x.Final(err))
-}
-
-// isFull reports whether a queued target would begin a new pass at the balancer, although enough attempts are running there.
-func (x *extraAttempts) isFull(queued Target, running map[Target]int) bool {
-	count := running[queued]
-	for _, address := range x.addresses {
-		count += running[address]
-	}
-	return queued == Target{Endpoint: x.Endpoint} && count >= maxBalancerAttempts
 }
 
 // interval returns the time between extra attempts. A short delay says that time is running out.

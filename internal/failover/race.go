@@ -6,7 +6,8 @@
 //  1. It starts one attempt after the other: when the previous attempt has failed, or has taken longer than the stagger delay.
 //  2. It resolves a name when the name's turn comes, and tries all its addresses before the next endpoint.
 //  3. If a node redirects to other endpoints, they come next, also while other attempts hang.
-//  4. While an attempt hangs, it goes through the endpoints again every second.
+//  4. While an attempt hangs, it goes through the endpoints again every second. An address gets one attempt at a time, because a
+//     second one would only add load to a slow node.
 //  5. If the first attempts hang, fail or are degraded, it makes extra attempts at an endpoint that may be a [Balancer].
 //  6. The first success wins. A degraded success wins only if no better one follows soon.
 package failover
@@ -25,8 +26,6 @@ const (
 	repeatDelay = time.Second
 	// maxFallbackWait limits the stagger delay once there is a degraded result, which is better than a long wait for a hung node.
 	maxFallbackWait = 250 * time.Millisecond
-	// maxAttemptsPerTarget limits the concurrent attempts that the passes make for one endpoint or address.
-	maxAttemptsPerTarget = 3
 	// maxAddresses limits how many addresses of a name are tried.
 	maxAddresses = 64
 	// maxRedirectEndpoints limits how many endpoints a race takes from redirects.
@@ -63,9 +62,9 @@ type Race[T any] struct {
 
 // event is the end of an attempt, or else the result of a name lookup.
 type event[T any] struct {
-	resolved []Target // the attempt goes on with the first of them
+	target   Target   // has no address for a lookup
+	resolved []Target // the result of a successful lookup
 
-	target Target // as it was queued
 	result T
 	err    error
 }
@@ -145,9 +144,8 @@ func (s *run[T]) awaitWinner(ctx context.Context) *T {
 			timer.Reset(s.nextDelay())
 		case e := <-s.events:
 			if !s.record(e) {
-				if len(e.resolved) > 1 {
-					timer.Reset(s.nextDelay())
-				}
+				s.startNext(ctx)
+				timer.Reset(s.nextDelay())
 				continue
 			}
 			switch {
@@ -190,16 +188,15 @@ func (s *run[T]) nextDelay() time.Duration {
 
 // record updates the queue and the running attempts, and reports whether the event is the end of an attempt.
 func (s *run[T]) record(e event[T]) bool {
-	if e.resolved != nil {
-		s.queue = slices.Concat(e.resolved[1:], s.queue)
-		s.extra.recordAddresses(e.resolved)
-		return false
-	}
 	s.running[e.target]--
 	if s.running[e.target] == 0 {
 		delete(s.running, e.target)
 	}
-	return true
+	if e.resolved != nil {
+		s.queue = slices.Concat(e.resolved, s.queue)
+		s.extra.recordAddresses(e.resolved)
+	}
+	return e.resolved == nil
 }
 
 // reportFailure calls Failed. An address that accepts no connection does not hide the error from another address of its name.
@@ -228,28 +225,27 @@ func (s *run[T]) followRedirects(err error) {
 	s.queue = slices.Concat(targets, s.queue)
 }
 
+// startNext starts the first queued attempt or lookup that is not running yet.
 func (s *run[T]) startNext(ctx context.Context) {
-	queued := s.queue[0]
-	s.queue = s.queue[1:]
-	if s.running[queued] < maxAttemptsPerTarget && !s.extra.isFull(queued, s.running) {
-		s.start(ctx, queued)
+	for len(s.queue) > 0 {
+		queued := s.queue[0]
+		s.queue = s.queue[1:]
+		if s.running[queued] == 0 {
+			s.start(ctx, queued)
+			return
+		}
 	}
 }
 
-func (s *run[T]) start(ctx context.Context, queued Target) {
-	s.extra.recordAttempt(queued)
-	s.running[queued]++
+func (s *run[T]) start(ctx context.Context, target Target) {
+	s.extra.recordAttempt(target)
+	s.running[target]++
 	go func() {
-		e := event[T]{target: queued}
-		targets := []Target{queued}
-		if queued.Address == "" {
-			targets, e.err = s.resolve(ctx, queued.Endpoint)
-		}
-		if queued.Address == "" && e.err == nil {
-			s.events <- event[T]{resolved: targets}
-		}
-		if e.err == nil {
-			e.result, e.err = s.Try(ctx, targets[0])
+		e := event[T]{target: target}
+		if target.Address == "" {
+			e.resolved, e.err = s.resolve(ctx, target.Endpoint)
+		} else {
+			e.result, e.err = s.Try(ctx, target)
 		}
 		s.events <- e
 	}()

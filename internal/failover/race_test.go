@@ -66,9 +66,7 @@ func TestConnectionRacePrefersHealthyNode(t *testing.T) {
 				case "list":
 					race.Endpoints = nodes
 				case "balancer":
-					if nodes[0] == "degraded" {
-						race.Balancer = Balancer{Endpoint: "conch.test:1", Delay: repeatDelay, MaxDegradedAttempts: len(nodes)}
-					}
+					race.Balancer = Balancer{Endpoint: "conch.test:1", Delay: repeatDelay, MaxDegradedAttempts: len(nodes)}
 				case "name":
 					race.LookupHost = func(context.Context, string) ([]string, error) { return nodes, nil }
 				}

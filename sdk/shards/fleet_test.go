@@ -52,7 +52,7 @@ type worker struct {
 	done     chan struct{}
 
 	// Guarded by fleet.mu.
-	conn     net.Conn
+	conns    []net.Conn
 	isCutOff bool
 	earlyEnd *earlyEnd // nil if the worker is healthy
 	calls    []time.Time
@@ -90,8 +90,11 @@ func (f *fleet) dial(w *worker) *sdk.Client {
 			if w.isCutOff {
 				return nil, errors.New("cut off")
 			}
-			w.conn, err = f.node.Dial(ctx, endpoint)
-			return w.conn, err
+			conn, err = f.node.Dial(ctx, endpoint)
+			if err == nil {
+				w.conns = append(w.conns, conn)
+			}
+			return conn, err
 		},
 	})
 	if err != nil {
@@ -133,7 +136,10 @@ func (f *fleet) cutOff(w *worker, isCutOff bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	w.isCutOff = isCutOff
-	w.conn.Close()
+	for _, conn := range w.conns {
+		conn.Close()
+	}
+	w.conns = nil
 }
 
 func (f *fleet) work(ctx context.Context, w *worker, shard int, token sdk.Token) error {

@@ -10,11 +10,13 @@ import (
 	"io"
 	"net"
 	"runtime"
+	"slices"
 	"time"
 
 	"storj.io/drpc/drpcerr"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/wire"
 )
 
 // clientVersion identifies this client library in the Hello request.
@@ -27,9 +29,11 @@ var errNoHello = errors.New("the server's first response is not a Conch handshak
 
 // HandshakeConfig configures the handshake on a new connection.
 type HandshakeConfig struct {
-	TLS    *tls.Config // nil for plain TCP
-	Cell   string
-	Client string // name of the client; may be empty
+	TLS *tls.Config // nil for plain TCP
+	// Standby tells a node with TLS that the handshakes of other clients are more urgent.
+	Standby bool
+	Cell    string
+	Client  string // name of the client; may be empty
 	// Credential identifies the client; may be empty.
 	Credential string
 	Shapes     *api.Shapes
@@ -63,6 +67,7 @@ type Link struct {
 	Node                  string          // name of the connected node
 	CellIncarnation       uint64          // distinguishes the cell from an earlier cell with the same name; 0 if unknown
 	Leader                *api.LeaderHint // the leader at the time of the handshake; nil if unknown
+	Credential            string          // the access token that the handshake has sent; may be empty
 	CredentialTTL         time.Duration   // how long the credential stays valid after the handshake; 0 means forever
 	CredentialExpiresSoon bool            // the credential should be replaced soon
 	FirstRequestID        uint64          // ID of the request that was sent with the hello; 0 if there was none
@@ -94,10 +99,12 @@ func Handshake(ctx context.Context, raw net.Conn, endpoint string, cfg Handshake
 
 func handshake(ctx context.Context, raw net.Conn, endpoint string, cfg HandshakeConfig) (*Link, error) {
 	if cfg.TLS != nil {
-		conf := cfg.TLS
+		conf := cfg.TLS.Clone()
 		if conf.ServerName == "" {
-			conf = conf.Clone()
 			conf.ServerName, _, _ = net.SplitHostPort(endpoint)
+		}
+		if cfg.Standby {
+			conf.NextProtos = slices.Concat(conf.NextProtos, []string{"http/1.1", wire.StandbyProtocol})
 		}
 		tc := tls.Client(raw, conf)
 		if err := tc.HandshakeContext(ctx); err != nil {
@@ -105,7 +112,9 @@ func handshake(ctx context.Context, raw net.Conn, endpoint string, cfg Handshake
 		}
 		raw = tc
 	}
-	l := &Link{Endpoint: endpoint, cell: cfg.Cell, stream: newStream(raw, cfg.Shapes), convertError: cfg.ConvertError}
+	l := &Link{
+		Endpoint: endpoint, Credential: cfg.Credential, cell: cfg.Cell, stream: newStream(raw, cfg.Shapes), convertError: cfg.ConvertError,
+	}
 	l.ctx, l.fail = context.WithCancelCause(context.Background())
 	return l, l.exchangeHello(cfg)
 }
@@ -202,6 +211,15 @@ func (l *Link) Read(f FrameHandler) {
 		}
 		f.Receive(frames)
 	}
+}
+
+// Send writes one request. It must be called before [Link.Write], and fails the link on an error.
+func (l *Link) Send(req *api.Request) error {
+	err := l.stream.send(&api.ClientFrames{Requests: []*api.Request{req}})
+	if err != nil {
+		l.fail(fmt.Errorf("cannot write to the connection: %w", err))
+	}
+	return err
 }
 
 // Write writes all pending messages from f, and does so again whenever wake is signaled, until the link fails.

@@ -45,7 +45,7 @@ func (l *Link) AwaitQuorum(ctx context.Context) error {
 
 func (l *Link) probe() error {
 	const id = 1
-	if err := l.stream.send(&api.ClientFrames{Requests: []*api.Request{l.QuorumProbe(id)}}); err != nil {
+	if err := l.Send(l.QuorumProbe(id)); err != nil {
 		return err
 	}
 	for answered := false; !answered; {
