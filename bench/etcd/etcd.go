@@ -66,6 +66,9 @@ func (s *System) Prepare(ctx context.Context, cache string) error {
 	return nil
 }
 
+// Binary returns the path of the etcd server. The result is valid after Prepare.
+func (s *System) Binary() string { return s.binary }
+
 // Settings returns the version and the settings that differ from the defaults.
 func (s *System) Settings() []string {
 	return []string{
