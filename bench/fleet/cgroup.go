@@ -3,6 +3,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -16,16 +17,21 @@ type cpuCgroup struct {
 	noQuota   string // the value of quotaFile that means no limit
 }
 
-// newCPUCgroup creates a cgroup of version 1 or 2, without a limit.
+// newCPUCgroup creates a cgroup of version 1 or 2, without a limit. It has the highest priority, so that the clients cannot take a
+// node's CPU time.
 func newCPUCgroup() (g cpuCgroup, err error) {
-	parent := "/sys/fs/cgroup/cpu"
+	parent, weightFile, maxWeight := "/sys/fs/cgroup/cpu", "cpu.shares", "262144"
 	g.quotaFile, g.noQuota = "cpu.cfs_quota_us", "-1"
 	if _, err := os.Stat("/sys/fs/cgroup/cgroup.controllers"); err == nil {
-		parent, g.quotaFile, g.noQuota = "/sys/fs/cgroup", "cpu.max", "max"
+		parent, weightFile, maxWeight = "/sys/fs/cgroup", "cpu.weight", "10000"
+		g.quotaFile, g.noQuota = "cpu.max", "max"
 	}
 	g.dir, err = os.MkdirTemp(parent, "conch-fleet-")
 	if err != nil {
 		return g, fmt.Errorf("cannot limit the nodes' CPU: %w; run as root, or with -millicores 0", err)
+	}
+	if err := os.WriteFile(filepath.Join(g.dir, weightFile), []byte(maxWeight), 0); err != nil {
+		return g, errors.Join(fmt.Errorf("cannot use the CPU controller of cgroups: %w; run with -millicores 0", err), g.remove())
 	}
 	return g, nil
 }
