@@ -28,10 +28,14 @@ import javax.net.ssl.SSLSocket;
 final class Connection {
   /** Leaves room in a message for the envelope of a request. */
   static final int MAX_REQUEST_BYTES = Drpc.MAX_MESSAGE_BYTES - 64;
+  /** Limits each step of a handshake, and the check of a standby. */
+  static final int TIMEOUT_MILLIS = 5_000;
   private static final int MAX_BATCH = 1024;
   /** What the worst supported link achieves in a bad case. */
   private static final int SLOW_LINK_BYTES_PER_SECOND = 400 << 10;
-  private static final int HANDSHAKE_TIMEOUT_MILLIS = 8_000;
+  private static final long PROBE_PAUSE_MILLIS = 250;
+  /** A node serves the handshake of a standby last, and closes a standby first. Nodes before version 1.6 ignore the second name. */
+  private static final List<String> STANDBY_PROTOCOLS = List.of("http/1.1", "conch-standby");
   private static final long HELLO_ID = 1;
   private static final long PROBE_ID = 2;
   private static final String CLIENT_NAME =
@@ -52,6 +56,8 @@ final class Connection {
   /** Holds at most the pending calls, and the keep-alives until the transport gives a silent connection up. */
   private final Deque<Request> outbox = new ArrayDeque<>();
   private Drpc drpc;
+  private String credential;
+  private long greetedAt;
 
   /** A failed handshake, whose message names the likely cause and its remedy. */
   static final class HandshakeException extends IOException {
@@ -86,9 +92,11 @@ final class Connection {
         .build().toByteArray();
   }
 
-  /** Connects, and returns once the node has shown that it has a quorum. onHello runs as soon as the node responds. */
-  void handshake(ClientConfig config, Runnable onHello) throws IOException {
-    String credential;
+  /**
+   * Connects, and returns once the node has shown that it has a quorum. onProgress gets the response to Hello, and each NO_LEADER after
+   * which the handshake goes on.
+   */
+  void handshake(ClientConfig config, boolean isStandby, Consumer<Response> onProgress) throws IOException, InterruptedException {
     SSLContext tls;
     try {
       credential = config.readCredential();
@@ -101,18 +109,33 @@ final class Connection {
       throw ConchException.invalid("the access token is not sent to " + endpoint + " without TLS: set CONCH_CACERT, or CONCH_INSECURE=1");
     }
     socket.setTcpNoDelay(true);
-    socket.setSoTimeout(HANDSHAKE_TIMEOUT_MILLIS);
-    socket.connect(address, HANDSHAKE_TIMEOUT_MILLIS);
-    Socket stream = tls == null ? socket : secure(tls);
+    socket.setSoTimeout(TIMEOUT_MILLIS);
+    socket.connect(address, TIMEOUT_MILLIS);
+    Socket stream = tls == null ? socket : secure(tls, isStandby);
     drpc = new Drpc(stream.getInputStream(), stream.getOutputStream());
     try {
       drpc.invoke("/conch.v1.Conch/Stream");
       drpc.write(Drpc.MESSAGE, greeting(config.cell, credential));
-      awaitGreeting(onHello);
+      awaitQuorum(onProgress);
     } catch (EOFException | SocketException e) {
       throw tls == null && hello == null ? new HandshakeException(PLAIN_CLIENT_HINT, e) : e;
     }
     socket.setSoTimeout(0);
+  }
+
+  /** Returns the remaining lifetime of the credential in Hello, or 0 if it never expires. */
+  long credentialExpiresInMillis() {
+    long lifetimeMillis = hello.getCredentialExpiresInMs();
+    return lifetimeMillis == 0 ? 0 : Math.max(1, lifetimeMillis - (Clock.now() - greetedAt));
+  }
+
+  /** Reports whether a new connection would present another access token or certificate. */
+  boolean hasOutdatedCredential(ClientConfig config) {
+    try {
+      return !credential.equals(config.readCredential()) || (credential.isEmpty() && !certificate.equals(config.readCertificate()));
+    } catch (RuntimeException e) { // The files are probably being renewed, and a new connection would fail.
+      return false;
+    }
   }
 
   /** Starts the two threads. onFailure runs when the connection ends, possibly twice. */
@@ -153,10 +176,13 @@ final class Connection {
     notifyAll();
   }
 
-  private Socket secure(SSLContext tls) throws IOException {
+  private Socket secure(SSLContext tls, boolean isStandby) throws IOException {
     SSLSocket secured = (SSLSocket) tls.getSocketFactory().createSocket(socket, endpoint.host(), endpoint.port(), true);
     SSLParameters parameters = secured.getSSLParameters();
     parameters.setEndpointIdentificationAlgorithm("HTTPS");
+    if (isStandby) {
+      parameters.setApplicationProtocols(STANDBY_PROTOCOLS.toArray(String[]::new));
+    }
     secured.setSSLParameters(parameters);
     try {
       secured.startHandshake();
@@ -167,7 +193,21 @@ final class Connection {
     return secured;
   }
 
-  private void awaitGreeting(Runnable onHello) throws IOException {
+  /** Asks a node without a leader again for a while, which costs the node far less than another handshake. */
+  private void awaitQuorum(Consumer<Response> onProgress) throws IOException, InterruptedException {
+    Response probed = awaitProbe(onProgress);
+    while (probed.getError().getCode() == Code.NO_LEADER && Clock.now() - greetedAt < TIMEOUT_MILLIS) {
+      onProgress.accept(probed);
+      Thread.sleep(PROBE_PAUSE_MILLIS);
+      drpc.write(Drpc.MESSAGE, ClientFrames.newBuilder().addRequests(probe().setId(PROBE_ID)).build().toByteArray());
+      probed = awaitProbe(onProgress);
+    }
+    if (showsBadNode(probed)) {
+      throw ConchException.of(probed.getError());
+    }
+  }
+
+  private Response awaitProbe(Consumer<Response> onHello) throws IOException {
     Response probed = null;
     while (hello == null || probed == null) {
       for (Response response : read()) {
@@ -177,13 +217,12 @@ final class Connection {
           throw ConchException.of(response.getError());
         } else if (response.hasHello()) {
           hello = response.getHello();
-          onHello.run();
+          greetedAt = Clock.now();
+          onHello.accept(response);
         }
       }
     }
-    if (showsBadNode(probed)) {
-      throw ConchException.of(probed.getError());
-    }
+    return probed;
   }
 
   /** Reports whether a response says that the client should use another node. */

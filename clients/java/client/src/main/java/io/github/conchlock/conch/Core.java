@@ -161,8 +161,7 @@ final class Core {
         || claims.stream().anyMatch(claim -> isClosing || claim.needsConnection(now, CLOSE_TIMEOUT_MILLIS));
     if (!isNeeded && !shutDown) {
       shutDown = true;
-      transport.stopDialing();
-      transport.disconnect("the client is closed");
+      transport.shutDown();
     }
     return shutDown;
   }

@@ -1,15 +1,15 @@
 package io.github.conchlock.conch;
 
 import io.github.conchlock.conch.internal.api.Code;
+import java.lang.System.Logger.Level;
 import java.net.InetAddress;
 import java.net.InetSocketAddress;
 import java.net.UnknownHostException;
 import java.util.ArrayList;
+import java.util.Collections;
 import java.util.HashMap;
-import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
-import java.util.Set;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
@@ -21,11 +21,12 @@ import java.util.stream.Stream;
 
 /**
  * Finds a node with a quorum. It tries each address of each endpoint in order, and starts the next attempt when one fails or is slow.
- * The first attempt that succeeds wins. An attempt lasts at most 8 s per step, which limits the number of concurrent attempts.
+ * The first attempt that succeeds wins. An address gets one attempt at a time, unless it may be a load balancer.
  */
 final class Dialer {
-  private static final long FIRST_STAGGER_MILLIS = 250;
-  private static final long STAGGER_MILLIS = 1_000;
+  static final long MIN_STAGGER_MILLIS = 250;
+  static final long MAX_STAGGER_MILLIS = 1_000;
+  private static final long STANDBY_STAGGER_MILLIS = Connection.TIMEOUT_MILLIS / 2;
   private static final long MIN_PAUSE_MILLIS = 100;
   private static final long MAX_PAUSE_MILLIS = 500;
   /** With random picks among three nodes, this many attempts all reach the same node in one of 531,000 cases. */
@@ -35,9 +36,10 @@ final class Dialer {
 
   private final Core core;
   private final Transport transport;
-  /** The address that has just failed, which is tried last; null if there is none. */
+  /** The address of the latest connection, which is tried last; null if there is none. */
   private final InetSocketAddress avoided;
-  private final Set<Connection> attempts = new HashSet<>(); // guarded by core
+  /** The search is for a standby: it tries the nodes once, in random order, and its failures concern no call. */
+  private final boolean forStandby;
   /** The lookups whose results no round has used yet, by name. Only the thread of the rounds uses the map. */
   private final Map<String, FutureTask<InetAddress[]>> lookups = new HashMap<>();
   private final Semaphore failures = new Semaphore(0);
@@ -49,78 +51,116 @@ final class Dialer {
   private volatile boolean isRejected;
   private int startedAttempts; // Only the thread of the rounds uses the count.
 
-  Dialer(Core core, Transport transport, InetSocketAddress avoided) {
+  Dialer(Core core, Transport transport, InetSocketAddress avoided, boolean forStandby) {
     this.core = core;
     this.transport = transport;
     this.avoided = avoided;
+    this.forStandby = forStandby;
   }
 
-  Dialer start() {
+  /** Starts the search after a delay, which skipWait ends. onEnd runs under the lock of the core, unless the search was stopped. */
+  Dialer start(long delayMillis, Runnable onEnd) {
+    long staggerMillis = core.sessions.staggerMillis();
+    // Only a client with sessions is likely to be one of many that have just lost their node.
+    long firstStaggerMillis = core.sessions.isEmpty() ? MIN_STAGGER_MILLIS : staggerMillis;
     core.workers.run(() -> {
       try {
-        for (int round = 1; !isStopped(); round++) {
-          long pauseMillis;
-          if (round > 2 && needsBalancerAttempts()) {
-            long nextRoundAt = Clock.now() + BALANCER_STAGGER_MILLIS;
-            runRound(BALANCER_STAGGER_MILLIS);
-            pauseMillis = isRejected ? retryAfterMillis : nextRoundAt - Clock.now();
-          } else {
-            runRound(round == 1 ? FIRST_STAGGER_MILLIS : STAGGER_MILLIS);
-            pauseMillis = retryAfterMillis + Clock.jitter(Math.min(round * MIN_PAUSE_MILLIS, MAX_PAUSE_MILLIS));
-          }
-          stopped.await(pauseMillis, TimeUnit.MILLISECONDS);
-          retryAfterMillis = 0;
+        failures.tryAcquire(delayMillis, TimeUnit.MILLISECONDS);
+        if (forStandby) {
+          searchOnce();
+        } else {
+          searchUntilStopped(firstStaggerMillis, staggerMillis);
         }
       } catch (InterruptedException e) {
         Thread.currentThread().interrupt();
       } finally {
         synchronized (core) {
-          if (!isStopped()) { // After an error, the timer starts another dialer.
-            transport.stopDialing();
+          if (!isStopped()) { // The timer starts another dialer.
+            stop();
+            onEnd.run();
           }
         }
       }
     });
+    transport.attempts.dialer = this;
     return this;
   }
 
-  /** Ends all attempts. The caller holds the lock of the core. */
+  /** Starts no more attempts. The caller holds the lock of the core. */
   void stop() {
     stopped.countDown();
-    failures.release();
-    attempts.forEach(Connection::close);
+    skipWait();
   }
 
-  private boolean isStopped() {
+  /** Lets the next attempt start now. */
+  void skipWait() {
+    failures.release();
+  }
+
+  boolean isStopped() {
     return stopped.getCount() == 0;
   }
 
-  /** A single endpoint may be a load balancer that picks nodes at random, so several attempts in a row can reach the same bad node. */
-  private boolean needsBalancerAttempts() {
-    synchronized (core) {
-      if (transport.isCrowded()) {
-        return false; // More connections from so many clients would overload a node that is only slow.
-      }
+  private void searchOnce() throws InterruptedException {
+    runRound(STANDBY_STAGGER_MILLIS, false);
+    if (!redirects.isEmpty()) {
+      runRound(STANDBY_STAGGER_MILLIS, false);
     }
-    return core.config.endpoints.size() == 1 && startedAttempts < MAX_BALANCER_ATTEMPTS && !isRejected;
   }
 
-  private void runRound(long staggerMillis) throws InterruptedException {
+  private void searchUntilStopped(long firstStaggerMillis, long staggerMillis) throws InterruptedException {
+    long extraAttemptsAt = Clock.now() + staggerMillis;
+    for (int round = 1; !isStopped(); round++) {
+      long pauseMillis;
+      if (Clock.now() >= extraAttemptsAt && needsBalancerAttempts()) {
+        long nextRoundAt = Clock.now() + BALANCER_STAGGER_MILLIS;
+        runRound(BALANCER_STAGGER_MILLIS, true);
+        pauseMillis = isRejected ? retryAfterMillis : nextRoundAt - Clock.now();
+      } else {
+        runRound(round == 1 ? firstStaggerMillis : staggerMillis, false);
+        pauseMillis = retryAfterMillis + Clock.jitter(Math.min(round * MIN_PAUSE_MILLIS, MAX_PAUSE_MILLIS));
+      }
+      stopped.await(pauseMillis, TimeUnit.MILLISECONDS);
+      retryAfterMillis = 0;
+    }
+  }
+
+  /**
+   * A single endpoint may be a load balancer that picks nodes at random, so several attempts in a row can reach the same bad node. If
+   * all attempts of an earlier search went unanswered, the nodes are more likely overloaded.
+   */
+  private boolean needsBalancerAttempts() {
+    synchronized (core) {
+      int attempts = Math.max(startedAttempts, transport.attempts.unanswered);
+      return core.config.endpoints.size() == 1 && attempts < MAX_BALANCER_ATTEMPTS && !isRejected;
+    }
+  }
+
+  private void runRound(long staggerMillis, boolean isExtra) throws InterruptedException {
     List<Connection> last = new ArrayList<>();
     // Each name is resolved only when its turn comes, so that a slow name delays no earlier endpoint.
-    for (Endpoint endpoint : Stream.concat(redirects.stream(), core.config.endpoints.stream()).distinct().toList()) {
-      for (InetAddress host : resolve(endpoint, staggerMillis)) {
+    for (Endpoint endpoint : order(Stream.concat(redirects.stream(), core.config.endpoints.stream()).distinct().toList())) {
+      for (InetAddress host : order(resolve(endpoint, staggerMillis))) {
         Connection connection = new Connection(endpoint, new InetSocketAddress(host, endpoint.port()));
-        if (connection.address.equals(avoided)) {
+        if (!connection.address.equals(avoided)) {
+          launch(connection, staggerMillis, isExtra);
+        } else if (!forStandby || core.config.endpoints.size() == 1) {
           last.add(connection);
-        } else {
-          launch(connection, staggerMillis);
         }
       }
     }
     for (Connection connection : last) {
-      launch(connection, staggerMillis);
+      launch(connection, staggerMillis, isExtra);
     }
+  }
+
+  /** Shuffles the candidates for a standby, so that all nodes share the handshakes, and the load after a failover. */
+  private <T> List<T> order(List<T> candidates) {
+    List<T> ordered = new ArrayList<>(candidates);
+    if (forStandby) {
+      Collections.shuffle(ordered);
+    }
+    return ordered;
   }
 
   /** Returns no address if the lookup fails or is slow. A slow lookup goes on, and a later round uses its result. */
@@ -142,9 +182,7 @@ final class Dialer {
       failure = new UnknownHostException(host + ": no response from the name server");
     }
     synchronized (core) {
-      if (!isStopped()) {
-        transport.onDialFailed(endpoint, failure);
-      }
+      onFailure(endpoint, failure);
     }
     return List.of();
   }
@@ -159,48 +197,38 @@ final class Dialer {
     return lookup;
   }
 
-  private void launch(Connection connection, long staggerMillis) throws InterruptedException {
+  /** Starts an attempt, or joins the running attempt at the same address, and waits until an attempt fails or is slow. */
+  private void launch(Connection connection, long staggerMillis, boolean isExtra) throws InterruptedException {
     synchronized (core) {
       if (isStopped()) {
         return;
       }
       failures.drainPermits();
-      attempts.add(connection);
-      startedAttempts++;
-      core.workers.run(() -> attempt(connection));
+      if (isExtra || !transport.attempts.isRunning(connection.address)) {
+        startedAttempts++;
+        transport.attempts.start(connection, forStandby);
+      }
     }
     failures.tryAcquire(staggerMillis, TimeUnit.MILLISECONDS);
   }
 
-  private void attempt(Connection connection) {
-    Throwable failure = null;
-    try {
-      connection.handshake(core.config, transport::noteContact);
-    } catch (Exception | Error e) {
-      failure = e;
+  /** The caller holds the lock of the core. */
+  void onFailure(Endpoint endpoint, Throwable failure) {
+    if (isStopped()) {
+      return;
     }
-    synchronized (core) {
-      attempts.remove(connection);
-      if (failure == null && !isStopped()) {
-        transport.onConnected(connection);
-        return;
-      }
-      connection.close();
-      if (!isStopped()) {
-        handleFailure(connection.endpoint, failure);
-      }
-    }
-  }
-
-  private void handleFailure(Endpoint endpoint, Throwable failure) {
     if (failure instanceof ConchException error && error.details != null) {
-      retryAfterMillis = Math.min(error.details.getRetryAfterMs(), STAGGER_MILLIS);
+      retryAfterMillis = Math.min(error.details.getRetryAfterMs(), MAX_STAGGER_MILLIS);
       isRejected |= error.is(Code.OVERLOADED) || !error.isRetryable();
       if (error.is(Code.CELL_ELSEWHERE) && error.details.getEndpointsCount() > 0) {
         redirects = error.details.getEndpointsList().stream().map(Endpoint::parse).toList();
       }
     }
-    failures.release();
-    transport.onDialFailed(endpoint, failure);
+    skipWait();
+    if (forStandby) {
+      core.workers.log(Level.DEBUG, "cannot open a standby connection to " + endpoint + ": " + failure);
+    } else {
+      transport.onDialFailed(endpoint, failure);
+    }
   }
 }

@@ -46,9 +46,10 @@ final class Sessions {
     byId.values().forEach(Session::detach);
   }
 
-  /** Returns for how long a reconnect may wait, so that every session has half its TTL left. */
-  long slackMillis(long now) {
-    return byId.values().stream().mapToLong(session -> session.deadline - session.ttlMillis / 2 - now).min().orElse(Clock.NEVER);
+  /** Returns how long the sessions can wait for one node before the client also tries another. */
+  long staggerMillis() {
+    long shortestTtlMillis = byId.values().stream().mapToLong(session -> session.ttlMillis).min().orElse(Clock.NEVER);
+    return Math.max(Dialer.MIN_STAGGER_MILLIS, Math.min(shortestTtlMillis / 10, Dialer.MAX_STAGGER_MILLIS));
   }
 
   boolean isAnyNearDeadline(long now) {
@@ -93,6 +94,7 @@ final class Sessions {
   void onEvent(Response event) {
     for (KeepAlive alive : event.getAlive().getSessionsList()) {
       find(alive.getSession()).filter(Session::isAttached).ifPresent(session -> session.onAlive(alive.getNumber()));
+      core.transport.standby.onSessionRenewed();
     }
     if (event.hasClaim()) {
       find(event.getClaim().getSession()).ifPresent(session -> session.claim.onEvent(event.getClaim()));

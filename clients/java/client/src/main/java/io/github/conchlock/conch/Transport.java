@@ -26,12 +26,11 @@ final class Transport {
   private static final long REAUTHENTICATION_MILLIS = 60_000;
   private static final long MAX_RETRY_PAUSE_MILLIS = 100;
   private static final long MIN_RENEWAL_MILLIS = 250;
-  /** The spread for which a node with 1,000 clients asks. The client then counts as crowded for CROWDED_MILLIS. */
-  private static final long CROWDED_SPREAD_MILLIS = 500;
-  private static final long CROWDED_MILLIS = 60_000;
 
   final HealthCheck health = new HealthCheck(this);
   final CredentialStatus credential;
+  final Standby standby;
+  final Attempts attempts;
   private final Core core;
   private final RetryLog rejections;
   /** In the order of their start. Each waiting thread, watch and closing session has one or two. */
@@ -43,10 +42,6 @@ final class Transport {
   private long lastId = 2; // The handshake uses the IDs up to 2.
   private long life;
   private long dialAt;
-  /** Spreads the reconnects of a node's clients. Only a client without waiting calls delays its dial until then. */
-  private long idleDialAt;
-  private long spreadMillis;
-  private long crowdedUntil;
   private long renewCredentialAt = Clock.NEVER;
   private volatile long lastContactAt;
   private String lastProblem = "no response";
@@ -54,6 +49,8 @@ final class Transport {
   Transport(Core core) {
     this.core = core;
     credential = new CredentialStatus(core);
+    standby = new Standby(core, this);
+    attempts = new Attempts(core, this);
     rejections = new RetryLog(core);
   }
 
@@ -121,7 +118,6 @@ final class Transport {
   /** Repeats calls, ends calls that have timed out, and checks the node. */
   void tick(long now) {
     long oldestSentAt = Clock.NEVER;
-    boolean hasWaitingCalls = false;
     for (Call call : List.copyOf(calls)) {
       if (!calls.contains(call)) {
         continue;
@@ -131,7 +127,6 @@ final class Transport {
       } else if (now >= call.resendAt) {
         transmit(call);
       }
-      hasWaitingCalls |= !call.streaming;
       if (call.id != 0 && !call.streaming) {
         oldestSentAt = Math.min(oldestSentAt, call.sentAt);
       }
@@ -141,12 +136,15 @@ final class Transport {
       health.reset();
     } else if (connection != null) {
       health.tick(now, oldestSentAt);
-    } else if (now >= (hasWaitingCalls ? dialAt : idleDialAt)) {
+    } else if (now >= dialAt) {
       health.noteOutage(now);
       dial();
     }
     if (connection != null && now >= renewCredentialAt) {
       renewCredential(connection);
+    }
+    if (dialer == null && (connection != null || core.sessions.isEmpty())) {
+      standby.tick(now);
     }
   }
 
@@ -156,10 +154,27 @@ final class Transport {
     return new ConchException(code, credential.rejection().orElse(silence));
   }
 
-  /** Looks for another node. The present connection stays in use until one is found. */
+  /** Looks for another node, beginning with the standby's. The present connection stays in use until one is found. */
   void dial() {
     if (dialer == null) {
-      dialer = new Dialer(core, this, lastAddress).start();
+      standby.probe();
+      // The standby's response may have to wait for an election.
+      long headStartMillis = standby.isOpen() ? 2 * core.sessions.staggerMillis() : 0;
+      dialer = newDialer(false).start(headStartMillis, this::stopDialing);
+    }
+  }
+
+  Dialer newDialer(boolean forStandby) {
+    return new Dialer(core, this, lastAddress, forStandby);
+  }
+
+  boolean isDialing() {
+    return dialer != null;
+  }
+
+  void onStandbyLost() {
+    if (dialer != null) {
+      dialer.skipWait();
     }
   }
 
@@ -179,31 +194,43 @@ final class Transport {
         && !core.sessions.isAnyNearDeadline(now);
   }
 
-  /** Reports whether the client's node had so many clients that their reconnects slow the other nodes down. */
-  boolean isCrowded() {
-    return Clock.now() < crowdedUntil;
-  }
-
   boolean isConnected() {
     return connection != null;
   }
 
+  /** Uses a new connection, or keeps it as the standby. It returns false if the connection is not needed. */
+  boolean offer(Connection next) {
+    if (core.isShutDown()) {
+      return false;
+    }
+    boolean isNeededNow = connection == null || dialer != null;
+    if (!isNeededNow && (next.hello.getNode().equals(connection.hello.getNode()) || !standby.offer(next))) {
+      return false;
+    }
+    next.start(responses -> receive(next, responses), failure -> {
+      synchronized (core) {
+        if (connection == next) {
+          disconnect(describe(failure));
+        }
+        standby.onClosed(next, describe(failure));
+      }
+    });
+    if (isNeededNow) {
+      onConnected(next);
+    }
+    return true;
+  }
+
   void onConnected(Connection next) {
     stopDialing();
+    standby.reset();
     disconnect("another node responds sooner");
     core.workers.log(Level.DEBUG, "connected to " + next.endpoint);
     connection = next;
     lastAddress = next.address;
     lastProblem = "no response";
     health.reset();
-    scheduleRenewal(next.hello.getCredentialExpiresInMs(), next.hello.getCredentialExpiresSoon());
-    next.start(responses -> receive(next, responses), failure -> {
-      synchronized (core) {
-        if (connection == next) {
-          disconnect(describe(failure));
-        }
-      }
-    });
+    scheduleRenewal(next.credentialExpiresInMillis(), next.hello.getCredentialExpiresSoon());
     long nextLife = next.hello.getLife();
     boolean wasRebuilt = life != 0 && nextLife != 0 && life != nextLife;
     life = nextLife == 0 ? life : nextLife;
@@ -240,9 +267,7 @@ final class Transport {
     core.workers.log(Level.DEBUG, "disconnected from " + lastProblem);
     connection.close();
     connection = null;
-    long now = Clock.now();
-    dialAt = now + Clock.jitter(MAX_RETRY_PAUSE_MILLIS);
-    idleDialAt = dialAt + Clock.jitter(Math.min(spreadMillis, core.sessions.slackMillis(dialAt)));
+    dialAt = Clock.now() + Clock.jitter(MAX_RETRY_PAUSE_MILLIS);
     core.sessions.detachAll();
     List<Call> undecided = List.copyOf(inFlight.values());
     inFlight.clear();
@@ -252,6 +277,14 @@ final class Transport {
     }
     undecided.stream().filter(call -> call.atMostOnce)
         .forEach(call -> fail(call, new ConchException(Code.UNKNOWN_OUTCOME, "the response was lost: " + lastProblem)));
+  }
+
+  /** Closes all connections, and ends all attempts. */
+  void shutDown() {
+    stopDialing();
+    standby.reset();
+    attempts.closeAll();
+    disconnect("the client is closed");
   }
 
   /** Fails the calls that have callers other than sessions and watches. */
@@ -267,9 +300,12 @@ final class Transport {
   private void receive(Connection from, List<Response> responses) {
     noteContact();
     synchronized (core) {
+      attempts.unanswered = 0;
       for (Response response : responses) {
         if (connection == from) {
           dispatch(response);
+        } else {
+          standby.onResponse(from, response);
         }
       }
     }
@@ -287,14 +323,12 @@ final class Transport {
     } else if (response.hasAuthenticate()) {
       scheduleRenewal(response.getAuthenticate().getExpiresInMs(), response.getAuthenticate().getExpiresSoon());
     } else if (response.getId() == 0) {
-      spreadMillis = response.hasAlive() ? response.getAlive().getReconnectSpreadMs() : spreadMillis;
-      if (spreadMillis >= CROWDED_SPREAD_MILLIS) {
-        crowdedUntil = Clock.now() + CROWDED_MILLIS;
-      }
       core.sessions.onEvent(response);
     }
-    // A new connection reads the credential again.
-    if (Connection.showsBadNode(response) || response.getError().getCode() == Code.UNAUTHENTICATED) {
+    if (response.getError().getCode() == Code.UNAUTHENTICATED) {
+      standby.reset(); // Only a new connection reads the credential again.
+      disconnect(response.getError().getMessage());
+    } else if (Connection.showsBadNode(response)) {
       disconnect(response.getError().getMessage());
     } else {
       health.onResponse(response.getId());

@@ -23,16 +23,14 @@ class BalancerTest extends ClusterFixture {
   }
 
   @Test
-  void clientOfCrowdedNodeOpensFewConnectionsToSlowNode() throws Exception {
-    try (Relay balancer = new Relay(node);
-        Conch caller = Conch.create(ClientConfig.builder().endpoints(balancer.endpoint()).build())) {
-      balancer.reconnectSpreadMillis = 500;
-      caller.withLock(name, lease -> balancer.spreadStated.get());
-      balancer.silentConnections.set(100);
-      balancer.cut();
-      assertThrows(ConchException.class, () -> caller.get(name));
-      int connections = 100 - balancer.silentConnections.getAndSet(0);
-      assertTrue(connections <= 8, "the client opened " + connections + " connections in 5 s, want at most 8");
-    }
+  void searchAfterUnansweredAttemptsMakesNoExtraAttempts() throws Exception {
+    relay.silentConnections.set(100);
+    assertThrows(ConchException.class, () -> conch.get(name));
+    TestNode.await(() -> relay.openConnections.get() == 0);
+    int first = relay.acceptedConnections.get();
+    assertThrows(ConchException.class, () -> conch.get(name));
+    int total = relay.acceptedConnections.get();
+    // On a busy machine, the first search may not have had the time for all its 12 attempts.
+    assertTrue(total <= 14, "two searches opened " + first + " and " + (total - first) + " connections, want at most 14 in all");
   }
 }

@@ -73,8 +73,8 @@ class ConfigTest {
     Connection remote = new Connection(Endpoint.parse("node:1"), new InetSocketAddress(1));
     remote.close();
     ClientConfig.Builder config = ClientConfig.builder().credential(() -> "token");
-    assertInvalid("without TLS", () -> remote.handshake(config.build(), () -> { }));
-    assertThrows(java.net.SocketException.class, () -> remote.handshake(config.insecure(true).build(), () -> { }));
+    assertInvalid("without TLS", () -> remote.handshake(config.build(), false, ignored -> { }));
+    assertThrows(java.net.SocketException.class, () -> remote.handshake(config.insecure(true).build(), false, ignored -> { }));
   }
 
   @Test

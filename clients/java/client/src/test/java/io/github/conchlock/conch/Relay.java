@@ -36,10 +36,14 @@ final class Relay implements AutoCloseable {
   final AtomicInteger silentConnections = new AtomicInteger();
   /** The lifetime of the credential that the response to Hello states; 0 for never. */
   volatile long expiresInMillis;
-  /** The spread that Alive events state; 0 for that of the node. */
-  volatile int reconnectSpreadMillis;
-  /** Completes with the first such event, which reaches the client before the response to any later request. */
-  final CompletableFuture<Void> spreadStated = new CompletableFuture<>();
+  /** The node's name in the response to Hello, so that one node can stand for several; null for the real name. */
+  volatile String nodeName;
+  /** Replaces responses on their way to the client. */
+  volatile UnaryOperator<Response> rewriteResponse = UnaryOperator.identity();
+  /** New connections are served only once the future completes, as on a busy node. */
+  volatile CompletableFuture<Void> admission = CompletableFuture.completedFuture(null);
+  final AtomicInteger acceptedConnections = new AtomicInteger();
+  final AtomicInteger openConnections = new AtomicInteger();
 
   private final ServerSocket listener = new ServerSocket(0, 50, InetAddress.getLoopbackAddress());
   private final int nodePort;
@@ -58,7 +62,15 @@ final class Relay implements AutoCloseable {
       while (true) {
         Socket client = listener.accept();
         sockets.add(client);
-        spawn(client, () -> serve(client));
+        openConnections.incrementAndGet();
+        acceptedConnections.incrementAndGet();
+        spawn(client, () -> {
+          try {
+            serve(client);
+          } finally {
+            openConnections.decrementAndGet();
+          }
+        });
       }
     });
   }
@@ -100,6 +112,7 @@ final class Relay implements AutoCloseable {
   }
 
   private void serve(Socket client) throws IOException {
+    admission.join();
     if (refusing) {
       return;
     }
@@ -150,12 +163,10 @@ final class Relay implements AutoCloseable {
         if (doomed.containsKey(response.getId())) {
           doomed.get(response.getId()).happened().complete(null);
         } else if (response.hasHello()) {
-          batch.addResponses(response.toBuilder().setHello(response.getHello().toBuilder().setCredentialExpiresInMs(expiresInMillis)));
-        } else if (response.hasAlive() && reconnectSpreadMillis > 0) {
-          batch.addResponses(response.toBuilder().setAlive(response.getAlive().toBuilder().setReconnectSpreadMs(reconnectSpreadMillis)));
-          spreadStated.complete(null);
+          var hello = response.getHello().toBuilder().setCredentialExpiresInMs(expiresInMillis);
+          batch.addResponses(response.toBuilder().setHello(nodeName == null ? hello : hello.setNode(nodeName)));
         } else if (!hidden.test(response)) {
-          batch.addResponses(response);
+          batch.addResponses(rewriteResponse.apply(response));
         }
       }
       down.write(Drpc.MESSAGE, batch.build().toByteArray());

@@ -62,8 +62,13 @@ class SecurityTest {
       var plain = ClusterFixture.start(() -> failure(node, Map.of("CONCH_CACERT", "", "CONCH_CREDENTIAL_FILE", "")));
       Connection misnamed = new Connection(new Endpoint("impostor", node.port), new InetSocketAddress("127.0.0.1", node.port));
       ClientConfig config = ClientConfig.fromEnvironment(node.environment).build();
-      assertTrue(assertThrows(IOException.class, () -> misnamed.handshake(config, () -> { })).getMessage().contains("impostor"));
+      IOException mismatch = assertThrows(IOException.class, () -> misnamed.handshake(config, false, response -> { }));
+      assertTrue(mismatch.getMessage().contains("impostor"));
       misnamed.close();
+      Connection standby = new Connection(Endpoint.parse(node.endpoint()), new InetSocketAddress("127.0.0.1", node.port));
+      standby.handshake(config, true, response -> { });
+      standby.close();
+      assertEquals("default", standby.hello.getCell(), "the node accepts the protocol names of a standby");
       assertTrue(wrongCa.get().getMessage().contains("SSLHandshakeException"), wrongCa.get().getMessage());
       assertTrue(plain.get().getMessage().contains("it requires TLS"), plain.get().getMessage());
     }
@@ -74,7 +79,7 @@ class SecurityTest {
     try (TestNode node = TestNode.start(directory)) {
       Connection connection = new Connection(Endpoint.parse(node.endpoint()), new InetSocketAddress("127.0.0.1", node.port));
       ClientConfig config = ClientConfig.builder().tls(SSLContext.getDefault()).build();
-      String message = assertThrows(IOException.class, () -> connection.handshake(config, () -> { })).getMessage();
+      String message = assertThrows(IOException.class, () -> connection.handshake(config, false, response -> { })).getMessage();
       connection.close();
       assertTrue(message.contains("check that the node has TLS enabled"), message);
     }

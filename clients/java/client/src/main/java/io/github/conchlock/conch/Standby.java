@@ -1,0 +1,152 @@
+package io.github.conchlock.conch;
+
+import io.github.conchlock.conch.internal.api.Code;
+import io.github.conchlock.conch.internal.api.Response;
+import java.lang.System.Logger.Level;
+
+/**
+ * A holder's second, idle connection, which leads to another node. When a node fails, all its clients need another connection at once,
+ * and the remaining nodes could not complete that many TLS handshakes within a TTL. The lock of the core guards everything.
+ */
+final class Standby {
+  /** The mean delay before a standby is opened. It grows while a standby cannot be opened or does not last, as with a single node. */
+  private static final long MIN_DELAY_MILLIS = 3_000;
+  private static final long MAX_DELAY_MILLIS = 300_000;
+  /** Shorter than the idle timeouts of common load balancers. */
+  private static final long CHECK_INTERVAL_MILLIS = 30_000;
+
+  private final Core core;
+  private final Transport transport;
+  private Connection connection; // null if there is no standby
+  private Dialer dialer; // the latest search for a standby; null if there was none
+  private long probeId; // 0 unless a probe is in flight
+  private long delayMillis = MIN_DELAY_MILLIS;
+  /** When to open or check the standby, or to give up on its probe. It is NEVER until a session has been renewed. */
+  private long dueAt = Clock.NEVER;
+
+  Standby(Core core, Transport transport) {
+    this.core = core;
+    this.transport = transport;
+  }
+
+  boolean isOpen() {
+    return connection != null;
+  }
+
+  /** Plans a standby. A short call ends before its first keep-alive, and so opens none. */
+  void onSessionRenewed() {
+    if (dueAt == Clock.NEVER) {
+      scheduleOpening();
+    }
+  }
+
+  /** Opens, checks or closes the standby. The transport calls it only while its own connection is healthy. */
+  void tick(long now) {
+    if (now < dueAt || isDialing()) {
+      return;
+    }
+    if (core.sessions.isEmpty()) {
+      reset();
+    } else if (connection == null) {
+      dialer = transport.newDialer(true).start(0, this::scheduleOpening);
+    } else if (probeId != 0) {
+      drop("no response");
+    } else {
+      probe();
+      replaceIfCredentialChanged(connection);
+    }
+  }
+
+  /** Makes a new connection the standby, and returns false if it is not needed. */
+  boolean offer(Connection next) {
+    if (connection != null || core.sessions.isEmpty()) {
+      return false;
+    }
+    stopDialing();
+    core.workers.log(Level.DEBUG, "opened a standby connection to " + next.endpoint);
+    connection = next;
+    dueAt = Clock.now() + CHECK_INTERVAL_MILLIS;
+    return true;
+  }
+
+  /** Asks whether the standby's node has a quorum. If the transport is looking for a node by then, the response ends its search. */
+  void probe() {
+    stopDialing();
+    if (connection != null) {
+      probeId = transport.nextId();
+      dueAt = Clock.now() + Connection.TIMEOUT_MILLIS;
+      connection.send(Connection.probe().setId(probeId).build());
+    }
+  }
+
+  void onResponse(Connection from, Response response) {
+    if (from != connection) {
+      return;
+    }
+    if (Connection.showsBadNode(response) || response.getError().getCode() == Code.UNAUTHENTICATED) {
+      drop(response.getError().getMessage());
+    } else if (probeId != 0 && response.getId() == probeId) {
+      probeId = 0;
+      delayMillis = MIN_DELAY_MILLIS;
+      dueAt = Clock.now() + CHECK_INTERVAL_MILLIS;
+      if (transport.isDialing()) {
+        connection = null;
+        transport.onConnected(from);
+      }
+    }
+  }
+
+  void onClosed(Connection closed, String problem) {
+    if (closed == connection) {
+      drop(problem);
+    }
+  }
+
+  /** Closes the standby. The next keep-alive plans another. */
+  void reset() {
+    stopDialing();
+    if (connection != null) {
+      connection.close();
+      connection = null;
+    }
+    probeId = 0;
+    delayMillis = MIN_DELAY_MILLIS;
+    dueAt = Clock.NEVER;
+  }
+
+  private void drop(String problem) {
+    core.workers.log(Level.DEBUG, "closed the standby connection to " + connection.endpoint + ": " + problem);
+    connection.close();
+    connection = null;
+    probeId = 0;
+    scheduleOpening();
+    transport.onStandbyLost();
+  }
+
+  private void scheduleOpening() {
+    dueAt = Clock.now() + delayMillis / 4 + Clock.jitter(delayMillis * 3 / 2);
+    delayMillis = Math.min(delayMillis * 3 / 2, MAX_DELAY_MILLIS);
+  }
+
+  private boolean isDialing() {
+    return dialer != null && !dialer.isStopped();
+  }
+
+  private void stopDialing() {
+    if (isDialing()) {
+      dialer.stop();
+      scheduleOpening();
+    }
+  }
+
+  /** The application's source of credentials may block, so it runs without the lock. */
+  private void replaceIfCredentialChanged(Connection checked) {
+    core.workers.run(() -> {
+      if (checked.hasOutdatedCredential(core.config)) {
+        synchronized (core) {
+          onClosed(checked, "the access token or the certificate has changed");
+        }
+      }
+    });
+  }
+}
