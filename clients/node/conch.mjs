@@ -158,16 +158,15 @@
  */
 
 import { types, isDeepStrictEqual, debuglog } from 'node:util';
-import { isIPv4 } from 'node:net';
+import net, { isIPv4 } from 'node:net';
 import { readFileSync, statSync, openSync, closeSync } from 'node:fs';
-import { createSecureContext } from 'node:tls';
+import tls, { createSecureContext } from 'node:tls';
 import { X509Certificate, randomUUID } from 'node:crypto';
 import { uptime, hostname, userInfo } from 'node:os';
 import { performance } from 'node:perf_hooks';
 import { setTimeout as setTimeout$1 } from 'node:timers/promises';
 import { MessageChannel } from 'node:worker_threads';
 import http from 'node:http';
-import https from 'node:https';
 import { lookup } from 'node:dns';
 import { basename } from 'node:path';
 
@@ -384,7 +383,7 @@ function readTLSFiles() {
 }
 
 /**
- * Returns the options of an HTTPS request for TLS settings. contextID keeps the connections of different settings apart.
+ * Returns the options of a connection for TLS settings. contextID keeps the attempts with different settings apart.
  * @param {TLS} settings
  */
 function secureOptions(settings) {
@@ -398,8 +397,7 @@ function secureOptions(settings) {
 function parseSettings(settings) {
   const secureContext = createSecureContext(settings);
   lastContextID++;
-  // The agent would put the texts into the name of the connection pool for each request.
-  return { settings, options: { secureContext, ...settings, ca: undefined, cert: undefined, key: undefined, contextID: lastContextID } };
+  return { settings, options: { secureContext, ...settings, contextID: lastContextID } };
 }
 
 // The settings of a client, from its arguments and the environment.
@@ -791,10 +789,17 @@ function markServing(endpoint, address) {
 
 /** The way to one node. */
 class Route {
+  /** The request waits for a connection search. */
+  searches = false;
+  /** The standby connection, if the request takes it. @type {Connection | undefined} */
+  standby;
+
   /** @param {Endpoint} endpoint @param {import("node:dns").LookupAddress} [pinned] One of several addresses of its name. */
   constructor(endpoint, pinned) {
     this.endpoint = endpoint;
     this.pinned = pinned;
+    /** Is equal for routes to the same node. */
+    this.key = `${endpoint.text} ${pinned?.address}`;
   }
 }
 
@@ -948,43 +953,174 @@ class Limits {
   }
 }
 
-// One HTTP request and its response, on the connection pools that all clients of the process share.
+// The connections that all clients of the process share, and how they are opened without adding load to a slow node.
 
 
-/** Keeps connections with different TLS contexts apart, so that no request uses the certificate of another client. */
-class ContextAgent extends https.Agent {
-  /** @param {any} options */
-  getName(options) {
-    return `${super.getName(options)}:${options?.contextID}`;
+const connectTimeoutMs = 5_000; // for which other requests wait for a connection attempt, and it outlives its own request
+const tcpKeepAliveMs = 1_000;
+
+/** @type {WeakMap<object, Map<string, Buffer>>} */
+const tlsSessions = new WeakMap(); // by TLS settings and endpoint; a resumed session saves the node a signature
+
+/** A socket, with what it leads to. */
+class Connection {
+  startedAt = now();
+  /** The pool in which the connection is idle. @type {Pool | undefined} */
+  pool;
+  /** The connection has been idle, so its node may have closed it. */
+  reused = false;
+
+  /**
+   * Starts to connect.
+   * @param {Endpoint} endpoint @param {tls.ConnectionOptions | undefined} secure @param {import("node:dns").LookupAddress} [pinned]
+   * @param {boolean} [standby] Makes the node give the handshake the lowest priority.
+   */
+  constructor(endpoint, secure, pinned, standby) {
+    const { host, text } = endpoint;
+    const target = { host, port: Number(endpoint.port), lookup: lookupFor(endpoint, pinned) };
+    this.endpoint = endpoint;
+    this.secure = secure;
+    /** @type {net.Socket} */
+    let socket;
+    if (secure) {
+      const sessions = tlsSessions.get(secure) ?? new Map();
+      tlsSessions.set(secure, sessions);
+      const protocols = standby ? { ALPNProtocols: ["http/1.1", "conch-standby"] } : {};
+      socket = tls.connect({ servername: net.isIP(host) ? "" : host, session: sessions.get(text), ...secure, ...target, ...protocols });
+      socket.on("session", (session) => sessions.set(text, session)).on("error", () => sessions.delete(text));
+    } else {
+      socket = net.connect(target);
+    }
+    this.socket = socket.setNoDelay(true).setKeepAlive(true, tcpKeepAliveMs);
+    /** Resolves when the attempt ends, with the error if it has failed. @type {Promise<Error | undefined>} */
+    this.opened = new Promise((resolve) => {
+      socket.once(secure ? "secureConnect" : "connect", () => resolve(undefined)).on("error", resolve);
+      socket.once("close", () => {
+        this.pool?.remove(this);
+        resolve(new Error("the connection was closed"));
+      });
+    });
   }
 }
 
-function newPool() {
-  const options = { keepAlive: true, maxFreeSockets: maxRequests };
-  return { http: new http.Agent(options), https: new ContextAgent(options) };
+/** Connections that wait for their next request. They do not keep the process alive, and the newest one is used first. */
+class Pool {
+  /** @type {Map<string, Connection[]>} */
+  #idle = new Map(); // by endpoint
+
+  /**
+   * Returns the connection that a request would take. No request gets a connection with the certificate of another client.
+   * @param {Endpoint} endpoint @param {object | undefined} secure @param {import("node:dns").LookupAddress} [pinned]
+   */
+  find(endpoint, secure, pinned) {
+    const fits = (/** @type {Connection} */ { socket, secure: used }) =>
+      used === secure && socket.writable && (!pinned || socket.remoteAddress === pinned.address);
+    return this.#idle.get(endpoint.text)?.find(fits);
+  }
+
+  /** @param {Connection} connection */
+  put(connection) {
+    const idle = this.#idle.get(connection.endpoint.text) ?? [];
+    if (idle.filter(({ secure }) => secure === connection.secure).length >= maxRequests) return void connection.socket.destroy();
+    this.#idle.set(connection.endpoint.text, [connection, ...idle]);
+    connection.pool = this;
+    connection.reused = true;
+    connection.socket.unref();
+  }
+
+  /** @param {Connection} connection */
+  remove(connection) {
+    const { text } = connection.endpoint;
+    const others = this.#idle.get(text)?.filter((other) => other !== connection);
+    if (others?.length) this.#idle.set(text, others);
+    else this.#idle.delete(text);
+    connection.pool = undefined;
+  }
+
+  /** @param {Endpoint} endpoint */
+  close(endpoint) {
+    for (const { socket } of this.#idle.get(endpoint.text) ?? []) socket.destroy();
+  }
 }
 
-const requestPool = newPool();
+const requestPool = new Pool();
 // Long polls for changes have connections of their own. A poll may end by closing its connection, so taking one from
 // requestPool would make the next request, such as the release, connect again.
-const pollPool = newPool();
+const pollPool = new Pool();
 
 /** @param {Endpoint} endpoint */
-function closeIdleConnections({ host, port }) {
-  for (const agent of [requestPool.http, requestPool.https, pollPool.http, pollPool.https]) {
-    for (const [name, sockets = []] of Object.entries(agent.freeSockets)) {
-      if (name.startsWith(`${host}:${port}:`)) for (const socket of sockets) socket.destroy();
+function closeIdleConnections(endpoint) {
+  requestPool.close(endpoint);
+  pollPool.close(endpoint);
+}
+
+/** @type {Map<string, Promise<number>>} */
+const attempts = new Map(); // in progress, by endpoint, address and TLS settings; the result is that of shareAttempt
+
+/**
+ * Makes other requests wait for an attempt. Returns how long the attempt took, or Infinity if it has failed or timed out.
+ * @param {string} key @param {Connection} connection
+ */
+function shareAttempt(key, { opened, startedAt }) {
+  /** @type {Promise<number>} */
+  const attempt = new Promise((resolve) => {
+    const end = (/** @type {unknown} */ failed) => {
+      clearTimeout(timer);
+      if (attempts.get(key) === attempt) attempts.delete(key);
+      resolve(failed ? Infinity : now() - startedAt);
+    };
+    const timer = setTimeout(end, connectTimeoutMs, true).unref();
+    opened.then(end);
+  });
+  attempts.set(key, attempt);
+  return attempt;
+}
+
+/**
+ * Returns a connection for a request that has found none idle. Each address has one attempt at a time, and a handshake that
+ * outlives its request goes to the pool.
+ * @param {Endpoint} endpoint @param {tls.ConnectionOptions & { contextID?: number } | undefined} secure
+ * @param {object} options
+ * @param {Pool} options.pool
+ * @param {Promise<never>} options.abandoned Rejects when the request ends.
+ * @param {number} options.quickMs Concurrent requests need a connection each. After an attempt this quick, its waiters all connect.
+ * @param {import("node:dns").LookupAddress} [options.pinned]
+ * @param {boolean} [options.extra] The attempt runs beside any other, and ends with its request.
+ * @param {boolean} [options.standby]
+ * @param {boolean} [options.background]
+ */
+async function connect(endpoint, secure, { pool, abandoned, quickMs, pinned, extra, standby, background }) {
+  const keyOf = () => `${endpoint.text} ${(pinned ?? addressesOf(endpoint)[0])?.address} ${secure?.contextID}`;
+  while (!extra && attempts.has(keyOf())) {
+    const tookMs = await Promise.race([attempts.get(keyOf()) ?? Infinity, abandoned]);
+    const idle = pool.find(endpoint, secure, pinned);
+    if (idle) {
+      pool.remove(idle);
+      return idle;
     }
+    if (tookMs < quickMs) break;
+  }
+  const connection = new Connection(endpoint, secure, pinned, standby);
+  const { socket, opened } = connection;
+  if (background) socket.unref();
+  const attempt = extra ? undefined : shareAttempt(keyOf(), connection);
+  let orphaned = false;
+  attempt?.then((tookMs) => orphaned && (tookMs < Infinity ? pool.put(connection) : socket.destroy())); // before any waiter looks
+  try {
+    const error = await Promise.race([opened, abandoned]);
+    if (error) throw error;
+    return connection;
+  } catch (error) {
+    // Before the TCP connection is established, the node has spent nothing, and the attempt would keep the process alive.
+    orphaned = Boolean(attempt) && !socket.connecting && now() - connection.startedAt < connectTimeoutMs;
+    if (orphaned) socket.unref();
+    else socket.destroy();
+    throw error;
   }
 }
 
-/** Reports whether a request would reuse a connection. @param {Endpoint} endpoint @param {{ contextID?: number }} [tls] */
-function hasIdleConnection({ host, port }, tls) {
-  return Object.entries((tls ? requestPool.https : requestPool.http).freeSockets).some(([name, sockets = []]) => {
-    const matches = name.startsWith(`${host}:${port}:`) && (!tls || name.endsWith(`:${tls.contextID}`));
-    return matches && sockets.some((socket) => !socket.destroyed);
-  });
-}
+// One HTTP request and its response.
+
 
 /** The client has ended a request without a response. */
 class Abandoned extends Error {}
@@ -999,8 +1135,16 @@ class Exchange {
   address;
   /** The only address that a new connection may go to. @type {import("node:dns").LookupAddress | undefined} */
   pinned;
-  /** @type {http.ClientRequest | undefined} */
-  #request;
+  /** The connection that the next request takes in place of an idle or a new one. @type {Connection | undefined} */
+  reserved;
+  /** Replaces the shared pools, and marks a new connection as a standby. @type {Pool | undefined} */
+  standbyPool;
+  /** A new connection does not wait for another attempt at the same address. */
+  extra = false;
+  /** The connection of the last request, if the request got one. @type {Connection | undefined} */
+  connection;
+  /** @type {((reason: Abandoned) => void) | undefined} */
+  #abort; // ends the request in progress
   /** @type {Abandoned | undefined} */
   #abandoned;
   #text = ""; // of the response so far
@@ -1013,16 +1157,22 @@ class Exchange {
 
   /** Ends the request in progress, if any. */
   abandon(why = "it was given up") {
-    if (!this.#request) return;
+    if (!this.#abort) return;
     this.#abandoned ??= new Abandoned(why);
-    this.#request.destroy(this.#abandoned);
+    this.#abort(this.#abandoned);
   }
 
   /**
    * Returns the response. Without a response, it throws UNKNOWN_OUTCOME with the network error as its cause.
    * @param {Endpoint} endpoint
-   * @param {{ path: string, body?: string, token?: string, tls?: object, repeatable: boolean, hostAsAddress?: boolean }} message
-   *   Without a body, it is a GET. With hostAsAddress, the Host header has the IP address in place of the endpoint's name.
+   * @param {object} message
+   * @param {string} message.path
+   * @param {string} [message.body] Without a body, the request is a GET.
+   * @param {string} [message.token]
+   * @param {object} [message.tls]
+   * @param {boolean} message.repeatable
+   * @param {number} message.quickMs Up to this duration, a connection attempt shows that the node is not slow.
+   * @param {boolean} [message.hostAsAddress] The Host header has the IP address in place of the endpoint's name.
    * @param {number} timeoutMs For how long the node may be silent.
    */
   async send(endpoint, message, timeoutMs) {
@@ -1032,7 +1182,7 @@ class Exchange {
         return await this.#roundTrip(endpoint, message, timeoutMs);
       } catch (/** @type {any} */ error) {
         this.signal?.throwIfAborted();
-        const closedWhileIdle = !this.#abandoned && this.#request?.reusedSocket && error.code === "ECONNRESET" && !this.#text;
+        const closedWhileIdle = !this.#abandoned && this.connection?.reused && error.code === "ECONNRESET" && !this.#text;
         if (closedWhileIdle && message.repeatable) continue;
         const cause = this.#abandoned ?? error;
         const mayNeedTls = cause.code === "ECONNRESET" && !message.tls && !closedWhileIdle && !this.#text;
@@ -1040,7 +1190,7 @@ class Exchange {
         throw Object.assign(new ConchError("UNKNOWN_OUTCOME", `${endpoint.text} does not answer: ${reason}`), { cause });
       } finally {
         unsubscribe();
-        this.#request = undefined;
+        this.#abort = undefined;
         this.#abandoned = undefined;
         this.#text = "";
       }
@@ -1051,49 +1201,76 @@ class Exchange {
    * @param {Endpoint} endpoint @param {Parameters<Exchange["send"]>[1]} message @param {number} timeoutMs
    * @returns {Promise<{ status: number, text: string }>}
    */
-  #roundTrip(endpoint, message, timeoutMs) {
-    const request = this.#open(endpoint, message);
-    this.#request = request;
+  async #roundTrip(endpoint, message, timeoutMs) {
+    let running = true;
     // After a blocked event loop, timers run before sockets are read. setImmediate lets a response that has arrived come first.
-    const timeOut = () => this.#request === request && this.abandon(`no answer within ${Math.round(timeoutMs)} ms`);
+    const timeOut = () => running && this.abandon(`no answer within ${Math.round(timeoutMs)} ms`);
     const timer = setTimeout(() => setImmediate(timeOut), timeoutMs);
     if (this.background) timer.unref();
-    request.on("socket", (socket) => {
-      const noteAddress = () => {
-        this.address = socket.remoteAddress ?? this.address;
-      };
-      if (socket.connecting) socket.once("connect", noteAddress);
-      else noteAddress();
-      if (this.background) socket.unref();
-    });
-    return new Promise((resolve, reject) => {
-      request.on("error", reject);
-      request.on("response", (response) => {
-        response.setEncoding("utf8");
-        response.on("data", (part) => {
-          if (this.#request !== request) return;
-          this.#text += part;
-          timer.refresh(); // a space says that the response is still to come
+    const pool = this.standbyPool ?? (!message.body && this.polled ? pollPool : requestPool);
+    this.address = (this.pinned ?? addressesOf(endpoint)[0])?.address;
+    this.connection = this.reserved?.socket.writable ? this.reserved : pool.find(endpoint, message.tls, this.pinned);
+    this.reserved = undefined;
+    this.connection?.pool?.remove(this.connection);
+    try {
+      this.connection ??= await this.#connect(endpoint, message, pool);
+      if (this.#abandoned) {
+        pool.put(this.connection);
+        throw this.#abandoned;
+      }
+      const request = this.#open(this.connection, message, pool);
+      return await new Promise((resolve, reject) => {
+        request.on("error", reject);
+        request.on("response", (response) => {
+          response.setEncoding("utf8");
+          response.on("data", (part) => {
+            if (!running) return;
+            this.#text += part;
+            timer.refresh(); // a space says that the response is still to come
+          });
+          response.on("error", reject);
+          response.on("end", () => resolve({ status: response.statusCode ?? 0, text: this.#text }));
         });
-        response.on("error", reject);
-        response.on("end", () => resolve({ status: response.statusCode ?? 0, text: this.#text }));
+        request.end(message.body);
       });
-      request.end(message.body);
-    }).finally(() => clearTimeout(timer));
+    } finally {
+      running = false;
+      clearTimeout(timer);
+    }
   }
 
-  /** @param {Endpoint} endpoint @param {Parameters<Exchange["send"]>[1]} message */
-  #open(endpoint, { path, body, token, tls, hostAsAddress }) {
+  /** @param {Endpoint} endpoint @param {Parameters<Exchange["send"]>[1]} message @param {Pool} pool */
+  #connect(endpoint, { tls, quickMs }, pool) {
+    const { pinned, background, extra } = this;
+    /** @type {Promise<never>} */
+    const abandoned = new Promise((_, reject) => {
+      this.#abort = reject;
+    });
+    return connect(endpoint, tls, { pool, abandoned, quickMs, pinned, background, extra, standby: Boolean(this.standbyPool) });
+  }
+
+  /** @param {Connection} connection @param {Parameters<Exchange["send"]>[1]} message @param {Pool} pool */
+  #open(connection, { path, body, token, tls, hostAsAddress }, pool) {
+    const { socket, endpoint } = connection;
     const { host, port } = endpoint;
-    const first = this.pinned ?? addressesOf(endpoint)[0];
-    this.address = first?.address;
+    const address = socket.remoteAddress ?? this.address;
+    this.address = address;
     /** @type {Record<string, string>} */
-    const headers = { "Content-Type": "application/json" };
+    const headers = { "Content-Type": "application/json", Connection: "keep-alive" };
     if (token) headers.Authorization = `Bearer ${token}`;
-    if (hostAsAddress && first) headers.Host = first.family === 6 ? `[${first.address}]:${port}` : `${first.address}:${port}`;
-    const pool = !body && this.polled ? pollPool : requestPool;
-    const options = { host, port, method: body ? "POST" : "GET", path, headers, lookup: lookupFor(endpoint, this.pinned) };
-    return tls ? https.request({ ...tls, ...options, agent: pool.https }) : http.request({ ...options, agent: pool.http });
+    if (hostAsAddress && address) headers.Host = address.includes(":") ? `[${address}]:${port}` : `${address}:${port}`;
+    const options = { host, port, defaultPort: tls ? 443 : 80, method: body ? "POST" : "GET", path, headers };
+    if (this.background) socket.unref();
+    else socket.ref();
+    try {
+      const request = http.request({ ...options, createConnection: () => socket });
+      socket.once("free", () => pool.put(connection)); // as for an http.Agent: the response is complete, and allows another request
+      this.#abort = (reason) => request.destroy(reason);
+      return request;
+    } catch (error) {
+      pool.put(connection);
+      throw error;
+    }
   }
 }
 
@@ -1101,8 +1278,8 @@ class Exchange {
 
 
 const searchIntervalMs = 150; // between probes
-const maxSearchProbes = 12; // that are open at a time
-const slowSearchIntervalMs = 400; // after maxSearchProbes probes without a success, when the whole cluster is probably down
+const maxSearchProbes = 12; // that overlap; if none succeeds, the whole cluster is probably down or slow, and gets one probe at a time
+const slowSearchIntervalMs = 400; // after maxSearchProbes probes without a success
 const searchActiveMs = 5_000; // after a failure, which covers the retry of the failed request
 const searchLingerMs = 600; // for which probes stay open without a waiter, which covers the pause before a retry
 
@@ -1166,10 +1343,10 @@ class ConnectionSearch {
   /**
    * Waits for an idle connection, and returns the result of send. After the timeout, it fails like a request that got no response.
    * @param {() => Promise<any>} send Must take the connection before its first await.
-   * @param {Endpoint} endpoint @param {number} timeoutMs @param {{ signal?: AbortSignal }} options
+   * @param {Endpoint} endpoint @param {number} timeoutMs @param {{ signal?: AbortSignal, background?: boolean }} options
    * @returns {Promise<any>}
    */
-  whenConnected(send, endpoint, timeoutMs, { signal }) {
+  whenConnected(send, endpoint, timeoutMs, { signal, background }) {
     return new Promise((resolve, reject) => {
       signal?.throwIfAborted();
       const leave = (lingerMs = 0) => {
@@ -1186,6 +1363,7 @@ class ConnectionSearch {
         leave(searchLingerMs);
         reject(this.#timeoutError(endpoint, timeoutMs));
       }, timeoutMs);
+      if (background) timer.unref();
       const unsubscribe = onAbort(signal, () => {
         leave();
         reject(signal?.reason);
@@ -1203,13 +1381,12 @@ class ConnectionSearch {
   }
 
   async #runProbe() {
-    if (this.#probes.size >= maxSearchProbes) {
-      this.#cancel([...this.#probes.keys()][maxSearchProbes / 2]); // the oldest probes wait for a slow node
-    }
-    const probe = new AbortController();
+    const exhausted = this.#started >= maxSearchProbes;
     const started = now();
+    this.#probeDue = started + (exhausted ? slowSearchIntervalMs : searchIntervalMs);
+    if (exhausted && this.#probes.size) return;
+    const probe = new AbortController();
     this.#started++;
-    this.#probeDue = started + (this.#started < maxSearchProbes ? searchIntervalMs : slowSearchIntervalMs);
     this.#probes.set(probe, started);
     try {
       await this.#sendProbe(probe.signal).finally(() => this.#probes.delete(probe));
@@ -1358,7 +1535,6 @@ const minBackoffMs = 100; // the longest pause between attempts at the start of 
 const maxBackoffMs = 500; // the same in a long outage
 const maxRetryAfterMs = 1_000; // by which an overloaded node can extend a pause
 const returnDelayMs = 30_000; // after which an endpoint that has failed is probed, if it is listed before the one in use
-const deadNodeMs = 10_000; // for which a refused or reset connection counts as the sign of a dead node
 const maxEndpoints = 128;
 const slowLinkBytesPerSecond = 400 << 10; // what the worst supported link achieves in a bad case
 
@@ -1375,6 +1551,8 @@ const retryPauseMs = (failures) => jitter(Math.min(minBackoffMs * failures, maxB
 class Transport {
   /** When a node last decided a request. */
   decidedAt = -Infinity;
+  /** When a request last failed at the node in use. */
+  nodeFailedAt = -Infinity;
   /** How long recent responses took, with more weight on slow ones. */
   latencyMs = 0;
   /** Why the cluster rejects the credential; empty once a request has succeeded. */
@@ -1390,7 +1568,7 @@ class Transport {
   #respondedAt = -Infinity; // when a node last responded
   #gaveUpAt = -Infinity; // when a request last failed because no node decided it in time
   #failingSince = Infinity; // when the first request failed after the last decided one
-  #refusedAt = -Infinity; // when a connection was last refused or reset
+  #recoveredAt = -Infinity; // when a keep-alive last ended a failover; the failures of earlier requests say nothing new
   #extendedUntil = -Infinity; // when the last attempt that has waited for a connection search times out
   #probingEarlier = false; // an endpoint that is listed before the one in use is being probed
   #search = new ConnectionSearch(
@@ -1488,13 +1666,15 @@ class Transport {
    * @param {boolean} [options.background] The request does not keep the process alive. It does not wait for a connection search,
    *   because all holders would search at once during an election.
    * @param {(error: unknown) => boolean} [options.harmless] Reports whether a retryable error is no failure of the node.
-   * @param {Route} [options.route] Replaces the best node. The request does not wait for a connection search.
+   * @param {Route} [options.route] Replaces the best node, and decides whether the request waits for a connection search.
    * @param {number} [options.deadline] A connection search does not extend the attempt beyond this time.
    */
   async attempt(method, body, timeoutMs, { signal, background, harmless, route, deadline = Infinity } = {}) {
     let endpoint = route?.endpoint ?? this.#bestEndpoint();
     const exchange = new Exchange(signal, background);
     exchange.pinned = route?.pinned;
+    exchange.reserved = route?.standby;
+    if (route?.searches) this.#search.activate();
     let sent = now();
     const send = (limitMs = timeoutMs) => this.#send(endpoint, method, typeof body === "function" ? body() : body, limitMs, exchange);
     const sendAfterSearch = async () => {
@@ -1506,12 +1686,13 @@ class Transport {
       return send(limitMs);
     };
     try {
-      const searching = !route && !background && this.#search.isActive();
+      const searching = route ? route.searches : !background && this.#search.isActive();
       const response = await (searching ? this.#search.whenConnected(sendAfterSearch, endpoint, timeoutMs, exchange) : send());
       this.#recordDecision(endpoint, sent);
       return response;
-    } catch (error) {
-      if (isRetryable(error) && !harmless?.(error)) this.#recordFailure(endpoint, exchange, error);
+    } catch (/** @type {any} */ error) {
+      const slowHandshake = error.cause instanceof Abandoned && !exchange.connection && this.decidedAt > sent; // open connections work
+      if (isRetryable(error) && !harmless?.(error) && !slowHandshake) this.#recordFailure(endpoint, exchange, error, sent);
       if (isRetryable(error) && !route) this.#updateSearch(error, sent);
       if (!isRetryable(error) && !signal?.aborted) this.#recordDecision(endpoint, sent);
       throw error;
@@ -1538,7 +1719,7 @@ class Transport {
       return await this.#send(endpoint, method, body, timeoutMs, exchange);
     } catch (error) {
       if (error instanceof ConchError && error.cause instanceof Abandoned) return undefined;
-      if (isRetryable(error)) this.#recordFailure(endpoint, exchange, error);
+      if (isRetryable(error)) this.#recordFailure(endpoint, exchange, error, exchange.polledAt);
       throw error;
     }
   }
@@ -1579,14 +1760,6 @@ class Transport {
     return baseMs * 2 ** Math.min(Math.floor(failures / this.#countNodes()), 6);
   }
 
-  /**
-   * Reports whether a node has just died. Silence then means that the other nodes are electing a leader or taking over the dead node's
-   * clients, and extra connections would slow them down.
-   */
-  sawDeadNode() {
-    return now() - this.#refusedAt < deadNodeMs;
-  }
-
   closeIdleConnections() {
     this.#endpoints.forEach(closeIdleConnections);
   }
@@ -1595,25 +1768,51 @@ class Transport {
     return new Route(this.#bestEndpoint());
   }
 
-  /**
-   * Gives up the connections that may have stalled, and returns a route to each node, the best first. A single endpoint gets at least
-   * one route for each copy, because it may be a load balancer, which picks a node for each connection.
-   * @param {number} copies
-   */
-  freshRoutes(copies) {
-    const best = this.#bestEndpoint();
-    markDisrupted(best);
-    this.closeIdleConnections();
-    const routes = [...new Set([best, ...this.#endpoints])].flatMap((endpoint) => {
+  /** Returns a route to each node, the best first. */
+  routes() {
+    const endpoints = [...this.#endpoints].sort((a, b) => lastFailure(a) - lastFailure(b));
+    return endpoints.flatMap((endpoint) => {
       const addresses = addressesOf(endpoint);
       return addresses.length > 1 ? addresses.map((pinned) => new Route(endpoint, pinned)) : [new Route(endpoint)];
     });
-    if (this.#endpoints.length > 1) return routes;
-    return Array.from({ length: Math.max(copies, routes.length) }, (_, i) => new Route(best, routes[i % routes.length].pinned));
   }
 
-  /** Forgets the failures of a node that has responded, and avoids slower nodes. @param {Route} route @param {Iterable<Route>} slower */
+  /** Reports whether the client has only one endpoint, which may be a load balancer that picks a node for each connection. */
+  mayBeBalanced() {
+    return this.#endpoints.length === 1;
+  }
+
+  /** Stops using the connections that may have stalled. */
+  giveUpConnections() {
+    markDisrupted(this.#bestEndpoint());
+    this.closeIdleConnections();
+  }
+
+  /**
+   * Returns a standby on which a node with a quorum has responded: the given one, or a new one if that is closed or has an old
+   * certificate. undefined: a proxy keeps no connection.
+   * @param {Route} route @param {Connection | undefined} standby @param {AbortSignal} signal
+   */
+  async checkStandby({ endpoint, pinned }, standby, signal) {
+    const { tls } = this.#config.credentialsFor(endpoint);
+    const standbyPool = new Pool();
+    const reserved = standby?.secure === tls ? standby : undefined;
+    const exchange = Object.assign(new Exchange(signal, true), { pinned, reserved, standbyPool, extra: true });
+    try {
+      await this.#send(endpoint, "WhoAmI", {}, silenceTimeoutMs, exchange);
+    } catch (error) {
+      standbyPool.close(endpoint);
+      throw error;
+    }
+    return exchange.connection?.pool && exchange.connection;
+  }
+
+  /**
+   * Ends a failover: forgets the failures of a node that has responded, and avoids slower nodes.
+   * @param {Route} route @param {Iterable<Route>} slower
+   */
   prefer(route, slower) {
+    this.#recoveredAt = now();
     for (const { endpoint, pinned } of slower) markFailed(endpoint, pinned?.address);
     markServing(route.endpoint, route.pinned?.address);
   }
@@ -1629,30 +1828,27 @@ class Transport {
   #updateSearch(error, sent) {
     const failingMs = now() - Math.min(sent, this.#failingSince);
     if (isOverloaded(error) || this.#endpoints.length > 1) this.#search.stop();
-    else if (now() - sent > searchIntervalMs && failingMs >= firstTimeoutMs - clockErrorMs && !this.sawDeadNode()) this.#search.activate();
+    else if (now() - sent > searchIntervalMs && failingMs >= firstTimeoutMs - clockErrorMs) this.#search.activate();
   }
 
   #hasIdleConnection() {
     const endpoint = this.#bestEndpoint();
     try {
-      return hasIdleConnection(endpoint, this.#config.credentialsFor(endpoint).tls);
+      return Boolean(requestPool.find(endpoint, this.#config.credentialsFor(endpoint).tls));
     } catch {
       return false; // the next probe reports that the credentials cannot be read
     }
   }
 
-  /** Sends a read that only a node with a quorum responds to. No connection is idle, so it opens one. @param {AbortSignal} signal */
+  /**
+   * Sends a read that only a node with a quorum responds to. No connection is idle, so it opens one. Probes take turns among the addresses.
+   * @param {AbortSignal} signal
+   */
   async #probeNewConnection(signal) {
-    const endpoint = this.#bestEndpoint();
-    const exchange = new Exchange(signal, true);
-    try {
-      await this.#send(endpoint, "WhoAmI", {}, silenceTimeoutMs, exchange);
-    } catch (/** @type {any} */ error) {
-      if (isRetryable(error)) avoidAddress(endpoint, exchange.address);
-      const fromBadNode = isRetryable(error) && !isOverloaded(error) && !error.cause;
-      if (fromBadNode) closeIdleConnections(endpoint); // the response has left its connection in the pool
-      throw error;
-    }
+    const { endpoint, pinned } = this.routes()[0];
+    avoidAddress(endpoint);
+    await this.#send(endpoint, "WhoAmI", {}, silenceTimeoutMs, Object.assign(new Exchange(signal, true), { pinned, extra: true }));
+    markServing(endpoint, pinned?.address);
   }
 
   /** Returns the node that never failed, or whose last failure is the oldest. */
@@ -1660,9 +1856,10 @@ class Transport {
     return this.#endpoints.reduce((best, other) => (lastFailure(other) < lastFailure(best) ? other : best));
   }
 
-  /** @param {Endpoint} endpoint @param {Exchange} exchange @param {any} error */
-  #recordFailure(endpoint, exchange, error) {
-    if (["ECONNREFUSED", "ECONNRESET"].includes(error.cause?.code)) this.#refusedAt = now();
+  /** @param {Endpoint} endpoint @param {Exchange} exchange @param {any} error @param {number} sent */
+  #recordFailure(endpoint, exchange, error, sent) {
+    if (sent < this.#recoveredAt) return;
+    if (endpoint === this.#bestEndpoint()) this.nodeFailedAt = now();
     this.#lastError = messageOf(error);
     this.#failingSince = Math.min(this.#failingSince, now());
     markFailed(endpoint, exchange.address);
@@ -1692,7 +1889,7 @@ class Transport {
     const exchange = new Exchange(undefined, true);
     this.#probingEarlier = true;
     try {
-      await this.#send(endpoint, "WhoAmI", {}, this.timeoutMs(), exchange); // only a node with a quorum responds
+      await this.#send(endpoint, "WhoAmI", {}, silenceTimeoutMs, exchange); // only a node with a quorum responds
       markServing(endpoint);
     } catch {
       markFailed(endpoint, exchange.address);
@@ -1707,12 +1904,26 @@ class Transport {
    * @returns {Promise<any>}
    */
   async #send(endpoint, method, body, timeoutMs, exchange) {
+    try {
+      return await this.#sendAndParse(endpoint, method, body, timeoutMs, exchange);
+    } catch (error) {
+      // In the pool, the connection would lead another request to this bad node.
+      if (isRetryable(error) && !isOverloaded(error) && exchange.connection?.pool) exchange.connection.socket.destroy();
+      throw error;
+    }
+  }
+
+  /**
+   * @param {Endpoint} endpoint @param {string} method @param {object | undefined} body @param {number} timeoutMs
+   * @param {Exchange} exchange
+   */
+  async #sendAndParse(endpoint, method, body, timeoutMs, exchange) {
     exchange.signal?.throwIfAborted();
     const { cell } = this.#config;
     const { tls, token } = this.#config.credentialsFor(endpoint);
     let path = body ? rpcPath(method) : method;
     if (cell) path += `${path.includes("?") ? "&" : "?"}cell=${encodeURIComponent(cell)}`;
-    const request = { path, body: body && JSON.stringify(body), token, tls, repeatable: isRepeatable(method) };
+    const request = { path, body: body && JSON.stringify(body), token, tls, repeatable: isRepeatable(method), quickMs: this.timeoutMs() };
     const response = await (body ? exchange.send(endpoint, request, timeoutMs) : this.#get(endpoint, request, timeoutMs, exchange));
     const message = parseResponse(endpoint, method, response);
     this.#respondedAt = now();
@@ -2073,23 +2284,43 @@ class Hold {
 /** Silence says nothing about a node while no node responds: the cluster may be electing a leader. @param {any} error */
 const isSilence = (error) => error.cause instanceof Abandoned;
 
+/** The state of one keep-alive. */
+class Round {
+  sentAt = now();
+  isOverdue = false;
+  /** The routes that have not responded yet. @type {Set<Route>} */
+  awaited = new Set();
+
+  /** @param {Route[]} routes @param {boolean} isFailover @param {object[]} holds */
+  constructor(routes, isFailover, holds) {
+    this.routes = routes;
+    this.isFailover = isFailover;
+    this.holds = holds;
+  }
+}
+
 /**
- * Sends a keep-alive on each route, and returns the first response, or else throws the error of the first route. The first response
- * makes the client avoid the nodes that have not responded. Each of them gets its place back if it responds within the next second.
- * @param {Transport} transport @param {Route[]} routes @param {object} body @param {number} timeoutMs
+ * Sends a keep-alive on each route, and returns the first response, or else throws the error of the first route. In a failover, the
+ * first response makes the client avoid the nodes that have not responded, or that it would try first. Each of them gets its place
+ * back if it responds within the next second.
+ * @param {Transport} transport @param {Round} round @param {object} body @param {number} timeoutMs
  * @param {() => boolean} isNeeded Reports whether a response could still extend a session. If not, the result is undefined.
  */
-async function sendKeepAlive(transport, routes, body, timeoutMs, isNeeded) {
+async function sendKeepAlive(transport, round, body, timeoutMs, isNeeded) {
+  const { routes, awaited } = round;
+  const ranking = transport.routes();
+  let answered = false;
   const stop = new AbortController();
-  const silent = new Set(routes);
   const timer = setInterval(() => isNeeded() || stop.abort(), firstTimeoutMs).unref();
   const copies = routes.map(async (route) => {
     const options = { route, background: true, signal: stop.signal, harmless: isSilence };
-    const response = await transport.attempt("KeepAlive", body, timeoutMs, options);
-    silent.delete(route);
-    if (silent.size) timer.refresh();
-    if (routes.length > 1) transport.prefer(route, silent);
-    silent.clear();
+    const node = round.isFailover ? route : ranking[0];
+    awaited.add(node);
+    const response = await transport.attempt("KeepAlive", body, timeoutMs, options).finally(() => awaited.delete(node));
+    if (awaited.size && !answered) timer.refresh();
+    const ahead = ranking.slice(0, Math.max(0, ranking.findIndex(({ key }) => key === node.key)));
+    if (round.isFailover || round.isOverdue) transport.prefer(node, answered ? [] : [...ahead, ...awaited]);
+    answered = true;
     return response;
   });
   Promise.allSettled(copies).then(() => clearInterval(timer));
@@ -2101,22 +2332,139 @@ async function sendKeepAlive(transport, routes, body, timeoutMs, isNeeded) {
   }
 }
 
+// The idle connection to another node, with which a holder needs no TLS handshake to survive a failover.
+
+
+const standbyDelayMs = 3_000; // before a standby is opened, on average
+const maxStandbyDelayMs = 300_000; // to which that delay grows while no standby can be opened, or none lasts
+const standbyCheckMs = 30_000; // between checks, which is less than the idle timeouts of nodes and of common load balancers
+
+/**
+ * Only a keep-alive takes the standby, which then becomes an ordinary connection.
+ * HTTP responses do not name their node. Behind a load balancer, the standby may therefore lead to the node that is in use.
+ */
+class Standby {
+  /** When a keep-alive was last acknowledged. */
+  acknowledgedAt = -Infinity;
+  #transport;
+  /** @type {Route | undefined} */
+  #route; // has the connection; undefined during a check
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  #timer; // starts the next maintenance; undefined until a keep-alive is acknowledged
+  #closing = new AbortController();
+  #delayMs = standbyDelayMs;
+  #failures = 0; // of attempts in a row, each of which goes to the next node
+
+  /** @param {Transport} transport */
+  constructor(transport) {
+    this.#transport = transport;
+  }
+
+  /** Reports whether the node in use has failed since the last keep-alive, or requests now go to the standby's node. */
+  isNeeded() {
+    if (!this.#route) return false;
+    const [best, second] = this.#transport.routes();
+    return this.#transport.nodeFailedAt > this.acknowledgedAt || (Boolean(second) && best.key === this.#route.key);
+  }
+
+  /** Records that a session was renewed. Short calls never get that far. @param {boolean} hasSessions */
+  acknowledge(hasSessions) {
+    this.acknowledgedAt = now();
+    if (hasSessions && !this.#timer) this.#openLater();
+  }
+
+  /** Returns the route with the standby connection, if there is one. */
+  take() {
+    const route = this.#route;
+    if (route) this.#forget();
+    return route;
+  }
+
+  /** Does without a standby until the next keep-alive is acknowledged. */
+  close() {
+    this.#route?.standby?.socket.destroy();
+    this.#forget();
+    this.#closing.abort();
+    this.#closing = new AbortController();
+    this.#delayMs = standbyDelayMs;
+  }
+
+  /** Opens, checks or replaces the standby. */
+  async maintain() {
+    const { signal } = this.#closing;
+    const route = this.#route ?? this.#chooseRoute();
+    const old = route.standby;
+    this.#route = undefined;
+    const connection = await this.#transport.checkStandby(route, old, signal).catch(() => undefined);
+    if (connection !== old) old?.socket.destroy();
+    if (signal.aborted) return void connection?.socket.destroy();
+    this.#failures = connection ? 0 : this.#failures + 1;
+    if (!connection) return this.#openLater();
+    if (connection === old) this.#delayMs = standbyDelayMs;
+    else connection.socket.once("close", () => this.#route?.standby === connection && this.#openLater());
+    this.#route = Object.assign(route, { standby: connection });
+    this.#schedule(standbyCheckMs);
+  }
+
+  #chooseRoute() {
+    const [best, ...rest] = this.#transport.routes();
+    const others = rest.filter(({ key }) => key !== best.key);
+    return others[this.#failures % others.length] ?? best; // a single address may be a load balancer
+  }
+
+  #openLater() {
+    this.#route = undefined;
+    this.#schedule(this.#delayMs * (0.25 + 1.5 * Math.random()));
+    this.#delayMs = Math.min(1.5 * this.#delayMs, maxStandbyDelayMs);
+  }
+
+  /** @param {number} delayMs */
+  #schedule(delayMs) {
+    clearTimeout(this.#timer);
+    this.#timer = setTimeout(() => this.maintain(), delayMs).unref();
+  }
+
+  #forget() {
+    clearTimeout(this.#timer);
+    this.#route = undefined;
+    this.#timer = undefined;
+  }
+}
+
 // The renewal of sessions.
 
 
 const safeFraction = 0.9; // the part of the TTL in which the holder may rely on its session
 const maxKeepAlives = 1024; // sessions in one request, as the cluster allows
 const maxCopies = 7; // of one keep-alive
-const failedCopies = 2; // to a single endpoint after a failed keep-alive
-const overdueCopies = 4; // the same after the first overdue keep-alive, which leaves time for few others
+const maxOverdueRounds = 64; // that are remembered
 const maxOpeningCopies = 2; // for a session that is being opened, because each of those has keep-alives of its own
 
-/** Keeps the sessions of a client alive, with few requests however many sessions there are. */
+/**
+ * Returns the result of a promise, or undefined after a time.
+ * @template T @param {Promise<T>} promise @param {number} ms @param {boolean} background
+ */
+async function resultWithin(promise, ms, background) {
+  const decided = new AbortController();
+  try {
+    return await Promise.race([promise, pause(ms, decided.signal, background)]);
+  } finally {
+    decided.abort();
+  }
+}
+
+/**
+ * Keeps the sessions of a client alive, with few requests however many sessions there are. A keep-alive and the monitor's probe take
+ * turns, so that they need only one connection.
+ */
 class KeepAlives {
   #transport;
   #monitor;
   #number = 0; // of the last keep-alive
-  #nextCopies = 1; // of the next keep-alive to a single endpoint; more than 1 after a failed or overdue keep-alive
+  #failing = false; // a keep-alive has failed or is overdue, and none was acknowledged since
+  /** @type {Round[]} */
+  #overdue = []; // the recent ones since the last acknowledgement
+  #renewalBeganAt = -Infinity; // of the last keep-alive
   /** @type {Map<number, Set<Hold>>} */
   #groups = new Map(); // by TTL, with a loop each
 
@@ -2124,6 +2472,7 @@ class KeepAlives {
   constructor(transport, monitor) {
     this.#transport = transport;
     this.#monitor = monitor;
+    this.standby = new Standby(transport);
   }
 
   /** @param {Hold} hold */
@@ -2140,40 +2489,79 @@ class KeepAlives {
   }
 
   /**
-   * Sends one keep-alive for sessions of the same TTL: to the best node, or to all nodes after a failure. false: the keep-alive has
-   * failed or is overdue, and the next one is due. The response to an overdue keep-alive still counts.
+   * Reports whether a probe must leave the connection to a keep-alive. In a failover, a probe that times out would close it.
+   * @param {number} dueAt When the probe became due.
+   */
+  delaysProbe(dueAt) {
+    const { acknowledgedAt } = this.standby;
+    const beganAt = Math.max(this.#renewalBeganAt, this.standby.isNeeded() ? this.#transport.nodeFailedAt : -Infinity);
+    return acknowledgedAt < Math.min(dueAt, beganAt) && now() < beganAt + probeIntervalMs;
+  }
+
+  /**
+   * Sends one keep-alive for sessions of the same TTL: to the best node, and after a failure to the standby, and then to the others.
+   * false: the keep-alive has failed or is overdue, and the next one is due. The response to an overdue keep-alive still counts.
    * @param {Hold[]} holds @param {boolean} background It is false while a caller waits for its session to open.
    */
   async renew(holds, background) {
     const [{ ttlMs }] = holds;
     const transport = this.#transport;
-    const copies = Math.min(this.#nextCopies, transport.sawDeadNode() ? failedCopies : maxCopies);
-    const routes = copies > 1 ? transport.freshRoutes(copies).slice(0, background ? maxCopies : maxOpeningCopies) : [transport.bestRoute()];
-    const overdueMs = Math.min(ttlMs / 3, Math.max(ttlMs / 6, 2 * transport.latencyMs));
-    const decided = new AbortController();
+    let overdueMs = Math.min(ttlMs / 3, Math.max(ttlMs / 6, 2 * transport.latencyMs));
+    const { probing } = this.#monitor;
+    this.#renewalBeganAt = now();
+    if (probing && !this.#failing && !(await resultWithin(probing, overdueMs, background))) this.#beginFailover();
+    const standby = this.#failing || this.standby.isNeeded() ? this.standby.take() : undefined;
+    if (standby) {
+      // The standby has half of the remaining time, or less if it may lead to the same node.
+      const leftMs = Math.min(...holds.map(({ deadline }) => deadline)) - now();
+      overdueMs = Math.min(leftMs / 2, transport.routes().length > 1 ? probeIntervalMs : firstTimeoutMs);
+      this.#failing = true;
+    }
+    let routes = [standby ?? transport.bestRoute()];
+    if (this.#failing && !standby) routes = this.#failoverRoutes(holds[0]).slice(0, background ? maxCopies : maxOpeningCopies);
+    const round = new Round(routes, this.#failing, holds);
+    this.#renewalBeganAt = round.sentAt;
     try {
-      const renewed = await Promise.race([this.#send(holds, routes), pause(overdueMs, decided.signal, background)]);
-      this.#nextCopies = renewed ? 1 : Math.min(Math.max(overdueCopies, 2 * copies), maxCopies);
-      return Boolean(renewed);
+      if (await resultWithin(this.#send(holds, round), overdueMs, background)) return true;
+      round.isOverdue = true;
+      this.#overdue = [...this.#overdue.slice(-maxOverdueRounds), round];
+      if (!round.isFailover) this.#beginFailover(); // otherwise the failover goes on, unless a late response has ended it
     } catch (/** @type {any} */ error) {
-      this.#nextCopies = isOverloaded(error) ? 1 : failedCopies;
+      this.#failing = !isOverloaded(error);
       if (!isTransient(error)) for (const hold of holds) hold.end(error.code, error.details?.message ?? error.message);
       await pause(jitter(Math.min(1000, ttlMs / 20)), undefined, background);
-      return false;
-    } finally {
-      decided.abort();
     }
+    return false;
   }
 
-  /** Reports whether a node has responded while a session needed the response. @param {Hold[]} holds @param {Route[]} routes */
-  async #send(holds, routes) {
+  #beginFailover() {
+    if (!this.#failing) this.#transport.giveUpConnections();
+    this.#failing = true;
+  }
+
+  /** Returns the nodes that have no recent keep-alive of a session in progress. Another one would only add load. @param {Hold} hold */
+  #failoverRoutes(hold) {
+    const since = now() - Math.min(hold.ttlMs / 2, silenceTimeoutMs);
+    const recent = this.#overdue.filter(({ sentAt, holds }) => sentAt > since && holds.includes(hold));
+    const awaited = new Set(recent.flatMap((round) => [...round.awaited].map(({ key }) => key)));
+    const routes = this.#transport.routes();
+    const others = routes.filter(({ key }) => !awaited.has(key));
+    if (!this.#transport.mayBeBalanced()) return others.length ? others : routes.slice(0, 1);
+    return [Object.assign(new Route(routes[0].endpoint), { searches: true }), ...(routes.length > 1 ? others : [])];
+  }
+
+  /** Reports whether a node has responded while a session needed the response. @param {Hold[]} holds @param {Round} round */
+  async #send(holds, round) {
     const sent = now();
     const number = ++this.#number;
     const body = { sessions: holds.map(({ session }) => ({ session, number })) };
     const timeoutMs = Math.min(holds[0].ttlMs * safeFraction, pollSilenceMs);
     const isNeeded = () => holds.some((hold) => !hold.isOver() && hold.renewedAt < sent);
-    const response = await sendKeepAlive(this.#transport, routes, body, timeoutMs, isNeeded);
+    const response = await sendKeepAlive(this.#transport, round, body, timeoutMs, isNeeded);
     if (!response) return false;
+    this.#failing = false;
+    this.#overdue = [];
+    this.standby.acknowledge(this.#groups.size > 0);
     const renewed = new Set(response.alive?.map((/** @type {any} */ entry) => entry.session));
     for (const hold of holds) {
       if (renewed.has(hold.session)) this.#extend(hold, sent);
@@ -2206,7 +2594,7 @@ class KeepAlives {
     while (group.size) {
       const holds = [...group].sort((a, b) => a.deadline - b.deadline);
       const dueMs = holds[0].deadline - ttlMs * (safeFraction - 1 / 3) - now(); // a third of the TTL after the last one was sent
-      if (dueMs > 0) {
+      if (dueMs > 0 && !(this.standby.isNeeded() && ttlMs === Math.min(...this.#groups.keys()))) {
         await pause(Math.min(dueMs, 2 * tickMs), undefined, true);
         continue;
       }
@@ -2216,6 +2604,7 @@ class KeepAlives {
     }
     clearInterval(deadlines);
     this.#groups.delete(ttlMs);
+    if (!this.#groups.size) this.standby.close();
   }
 }
 
@@ -2228,16 +2617,21 @@ const maxLockPolls = 16; // locks with a long poll; the others are checked in ba
 const batchIntervalMs = 1_000; // between the checks of holders without a long poll
 const maxSingleProbes = 32; // holders that are checked one by one; more are checked in batches, if the client is permitted to
 const maxCompares = 128; // in one transaction, as the cluster allows
-const repollSpreadMs = 1_000; // over which holders spread their new long polls after a node has failed
+const minRepollMs = 3_000; // before a long poll follows a failover: its handshake can wait, since the probe notices a loss too
+const maxRepollMs = 12_000;
+const yieldMs = 100; // after which a probe that waits for a keep-alive looks again
 
 /**
  * Watches the locks of a client. A long poll reports a loss at once, and holders without one are checked each second. Every
  * 3 s, linearizable reads check that the node has a quorum and that all locks are held, whatever the long polls deliver.
  */
 class Monitor {
+  /** Resolves with true when the first request of the current probe ends. @type {Promise<boolean> | undefined} */
+  probing;
   #transport;
   #limits;
   #expiry;
+  #mustYield;
   /** @type {Set<Hold>} */
   #holds = new Set(); // with the waiters
   /** @type {Map<Hold, ReturnType<typeof setTimeout>>} */
@@ -2248,8 +2642,12 @@ class Monitor {
   #running = false;
   #mayBatch = true; // the client may check many tokens in one transaction
 
-  /** @param {Transport} transport @param {Limits} limits @param {CredentialExpiry} expiry */
-  constructor(transport, limits, expiry) {
+  /**
+   * @param {Transport} transport @param {Limits} limits @param {CredentialExpiry} expiry
+   * @param {(dueAt: number) => boolean} mustYield Reports whether a probe must wait for a keep-alive.
+   */
+  constructor(transport, limits, expiry, mustYield) {
+    this.#mustYield = mustYield;
     this.#transport = transport;
     this.#limits = limits;
     this.#expiry = expiry;
@@ -2350,9 +2748,11 @@ class Monitor {
     let first = 0; // the index of the hold that such a check begins with
     for (;;) {
       await pause(dueMs, undefined, true);
+      const dueAt = now();
+      while (this.#mustYield(dueAt)) await pause(yieldMs, undefined, true);
       if (!this.#holds.size) break;
       const began = now();
-      const timeoutMs = Math.min(this.#transport.timeoutMs(failures), maxProbeTimeoutMs);
+      const timeoutMs = Math.min(2 * this.#transport.timeoutMs(failures), maxProbeTimeoutMs); // outlasts an election
       try {
         if (began >= probeAt - batchIntervalMs / 2) {
           await this.#probeAll(first, timeoutMs);
@@ -2377,7 +2777,12 @@ class Monitor {
   async #probeAll(first, timeoutMs) {
     const all = [...this.#holds];
     const held = [...all.slice(first), ...all.slice(0, first)].filter((hold) => hold.token);
-    await this.verify(held[0] ?? all[0], timeoutMs);
+    const verified = this.verify(held[0] ?? all[0], timeoutMs);
+    this.probing = Promise.allSettled([verified]).then(() => {
+      this.probing = undefined;
+      return true;
+    });
+    await verified;
     for (const hold of this.#holds) this.refreshPoll(hold);
     const size = this.#mayBatch && held.length > maxSingleProbes ? maxCompares : 1;
     for (let i = 1; i < held.length; i += size) await this.#verifyBatch(held.slice(i, i + size), timeoutMs);
@@ -2414,10 +2819,11 @@ class Monitor {
     while (!signal.aborted) {
       const path = `${pathOf(hold.kind, hold.name)}?after=${hold.revision}`;
       const shown = await this.#transport.poll(path, undefined, pollSilenceMs, exchange).catch((error) => {
-        if (isRetryable(error)) return pause(Math.random() * repollSpreadMs, signal, true);
+        if (isRetryable(error)) return undefined;
         if (!hasCode(error, "LOCK_NOT_FOUND", "NOT_FOUND")) throw error;
         return { lock: {} };
       });
+      if (!shown) await pause(minRepollMs + Math.random() * (maxRepollMs - minRepollMs), signal, true);
       if (!shown || signal.aborted) continue;
       /** @type {{ token?: string }[]} */
       const holders = shown.lock ? (shown.lock.holders ?? []) : [shown.election.leader ?? {}];
@@ -2499,7 +2905,8 @@ class Core {
     this.limits = new Limits();
     this.transport = new Transport(config, this.limits, (message) => this.log("warn", message));
     const expiry = new CredentialExpiry(config, this.transport, (message) => this.#warn(message, "CREDENTIAL_EXPIRES"));
-    this.monitor = new Monitor(this.transport, this.limits, expiry);
+    /** @type {Monitor} */
+    this.monitor = new Monitor(this.transport, this.limits, expiry, (dueAt) => this.keepAlives.delaysProbe(dueAt));
     this.keepAlives = new KeepAlives(this.transport, this.monitor);
     /** All watches share one rate limit, because they share the credential. */
     this.credentialLog = this.newRetryLog("UNAUTHENTICATED");
@@ -2561,6 +2968,7 @@ class Core {
     await Promise.all(closingSessions);
     await nextTurn(); // Node emits warnings asynchronously, and the caller may exit at once
     this.monitor.abandonPolls();
+    this.keepAlives.standby.close();
     this.transport.closeIdleConnections();
   }
 }

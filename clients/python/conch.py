@@ -586,9 +586,20 @@ class _Stream:
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
     def start_tls(self, context: ssl.SSLContext, host: str) -> None:
-        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
-        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host)
+        """Complete the handshake. After a timeout, another call continues it."""
+        if not self._tls:
+            self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+            self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host)
         self._through_tls(self._tls.do_handshake)
+
+    def has_ended(self) -> bool:
+        """Report, without waiting, whether the peer has ended an idle stream. Any data counts, because no response is due."""
+        try:
+            self.set_timeout(0)
+            self._socket.recv(1, socket.MSG_PEEK)
+        except OSError as e:
+            return not isinstance(e, BlockingIOError)
+        return True
 
     def send(self, data: bytes) -> None:
         if not self._tls:
@@ -676,7 +687,7 @@ class _StreamReader(io.RawIOBase):
 
 
 # ---- _connections.py ----
-# Resolves the names of nodes, and opens connections to them.
+# Resolves the names of nodes, and keeps the connections to them.
 
 _SURPLUS_IDLE = 1.0  # seconds after which idle connections beyond _MAX_CHECKS are closed
 
@@ -697,6 +708,7 @@ class _Connection:
 
     def __init__(self, stream: _Stream, address: str) -> None:
         self.stream, self.address = stream, address
+        self.created = _now()
         self.reusable = True
 
     def request(self, verb: str, path: str, headers: Mapping[str, str], body: bytes, timeout: float) -> Tuple[int, bytes]:
@@ -798,55 +810,17 @@ def _look_up(endpoint: str, timeout: float) -> None:
     done.wait(timeout)
 
 
-def _connect(
-    endpoint: str, timeout: float, tls: Optional[ssl.SSLContext], optional: bool, only: str = "",
-    interrupter: Optional[_Interrupter] = None,
-) -> _Connection:
-    """Connect to the best address of a node, or only to one. An optional connection takes none of the last quarter of the file descriptors."""
-    if endpoint not in _addresses:
-        _look_up(endpoint, timeout)
-    error: Exception = OSError("its name is not known")
-    for family, kind, protocol, _, address in _best_addresses(endpoint):
-        if only and only != _format_address(address):
-            continue
-        try:
-            connection = _Connection(_Stream(family, kind, protocol), _format_address(address))
-        except OSError as e:
-            if optional and e.errno in (errno.EMFILE, errno.ENFILE):
-                raise _OutOfDescriptors from e
-            raise
-        if optional and connection.stream.fileno() >= _descriptor_limit() * 3 // 4:  # a new file gets the lowest free number
-            connection.close()
-            raise _OutOfDescriptors
-        try:
-            connection.stream.set_timeout(timeout)
-            with interrupter.attached(connection.stream.shut_down) if interrupter else contextlib.nullcontext():
-                connection.stream.connect(address)
-                if tls:
-                    connection.stream.start_tls(tls, _host_of(endpoint))
-            return connection
-        except InterruptedError:
-            connection.close()
-            raise
-        except (OSError, ValueError) as e:
-            connection.close()
-            _failed_addresses[connection.address] = _now()
-            error = e
-            if isinstance(e, socket.timeout):  # the next attempt begins with the next address
-                break
-    _look_up(endpoint, 0)  # it may have moved
-    raise error
-
-
 def _best_addresses(endpoint: str) -> List[Any]:
     """Return the known addresses of an endpoint, ordered by their last failure, oldest first."""
     return sorted(_addresses.get(endpoint, []), key=lambda a: _failed_addresses.get(_format_address(a[4]), -math.inf))
 
 
-def _avoid_best_address(endpoint: str) -> None:
-    """Make the next connection go to another address of an endpoint, if it has several."""
+def _rotate_addresses(endpoint: str) -> str:
+    """Return the best address of an endpoint, or "" if none is known, and make the next connection go to another one."""
     for best in _best_addresses(endpoint)[:1]:
         _failed_addresses[_format_address(best[4])] = _now()
+        return _format_address(best[4])
+    return ""
 
 
 def _host_of(endpoint: str) -> str:
@@ -1127,7 +1101,7 @@ def _with_defaults(given: Mapping[str, str], defaults: Mapping[str, str]) -> Dic
 _Endpoints = Union[str, Iterable[str], None]
 _MAX_TLS_CONTEXTS = 8
 
-_tls_contexts: Dict[Tuple[Optional[bytes], ...], ssl.SSLContext] = {}  # by the contents of their files
+_tls_contexts: Dict[Tuple[object, ...], ssl.SSLContext] = {}  # by the contents of their files, and whether they are for a standby
 
 
 def _endpoints_text(given: _Endpoints) -> str:
@@ -1192,9 +1166,9 @@ class _Credentials:
         """Return the TLS context if it may have a client certificate. A renewed certificate file yields another context."""
         return self.tls() if self._tls or os.environ.get("CONCH_CERT") else None
 
-    def tls(self) -> Optional[ssl.SSLContext]:
-        """Return the TLS context for a new connection."""
-        return self._tls or _tls_of_environment()
+    def tls(self, standby: bool = False) -> Optional[ssl.SSLContext]:
+        """Return the TLS context for a new connection. A caller's context cannot be copied, so it does not announce a standby."""
+        return self._tls or _tls_of_environment(standby)
 
 
 def _read_file(path: Optional[str]) -> Optional[bytes]:
@@ -1209,17 +1183,19 @@ def _token_of_environment() -> Optional[str]:
     return None if data is None else data.decode("utf-8-sig", "replace").strip()
 
 
-def _tls_of_environment() -> Optional[ssl.SSLContext]:
+def _tls_of_environment(standby: bool) -> Optional[ssl.SSLContext]:
     """Return the context for the files that the environment names. Unchanged files are parsed once."""
     ca, cert = os.environ.get("CONCH_CACERT"), os.environ.get("CONCH_CERT")
     if not ca and not cert:
         return None
     # conch hands the key to its commands as CONCH_TLS_KEY, since CONCH_KEY may be the key of an event.
     key = (os.environ.get("CONCH_TLS_KEY") or os.environ.get("CONCH_KEY")) if cert else None
-    contents = _read_file(ca), _read_file(cert), _read_file(key)
+    contents = _read_file(ca), _read_file(cert), _read_file(key), standby
     context = _tls_contexts.get(contents)
     if not context:
         context = _new_tls_context(contents[0], cert, key)
+        if standby:  # a node gives such a handshake the lowest priority
+            context.set_alpn_protocols(["http/1.1", "conch-standby"])
         if len(_tls_contexts) >= _MAX_TLS_CONTEXTS:
             _tls_contexts.clear()
         _tls_contexts[contents] = context
@@ -1460,9 +1436,9 @@ atexit.register(lambda: _workers().finish())
 # ---- _connection_search.py ----
 # Finds working connections through a load balancer that picks a node at random for each connection.
 
-_MAX_SEARCH_PROBES = 12  # that are open at a time
+_MAX_SEARCH_PROBES = 12  # that overlap; if none succeeds, the whole cluster is probably down or slow, and gets one probe at a time
 _SEARCH_INTERVAL = 0.15  # seconds between probes
-_SLOW_SEARCH_INTERVAL = 0.4  # the same after _MAX_SEARCH_PROBES probes without a success, when the whole cluster is probably down
+_SLOW_SEARCH_INTERVAL = 0.4  # the same after _MAX_SEARCH_PROBES probes without a success
 
 
 class _ConnectionSearch:
@@ -1537,7 +1513,6 @@ class _ConnectionSearch:
                 if connection:
                     return connection
                 if _now() >= deadline:
-                    _avoid_best_address(endpoint)
                     raise socket.timeout("timed out")
                 if first and _now() >= self._probe_due:
                     self._start_probe(endpoint)
@@ -1547,11 +1522,11 @@ class _ConnectionSearch:
             self.wake()
 
     def _start_probe(self, endpoint: str) -> None:
-        probes = list(self._probes)
-        if len(probes) >= _MAX_SEARCH_PROBES:
-            self._cancel(probes[len(probes) // 2])  # the oldest probes wait for a slow node
+        exhausted = self._started >= _MAX_SEARCH_PROBES
+        self._probe_due = _now() + (_SLOW_SEARCH_INTERVAL if exhausted else _SEARCH_INTERVAL)
+        if exhausted and self._probes:
+            return
         self._started += 1
-        self._probe_due = _now() + (_SEARCH_INTERVAL if self._started < _MAX_SEARCH_PROBES else _SLOW_SEARCH_INTERVAL)
         probe = _Interrupter(_Event())
         self._probes[probe] = _now()
         job = self._pool.submit(_Job(functools.partial(self._run_probe, endpoint, probe)))
@@ -1586,6 +1561,133 @@ class _ConnectionSearch:
         self._started, self._probe_due, self._error, self.latency = 0, -math.inf, None, latency
 
 
+# ---- _dialer.py ----
+# Opens connections without adding load to a node whose TLS handshakes are slow.
+
+class _ConnectTimeout(socket.timeout):
+    """A request has timed out before it had a connection."""
+
+
+class _Attempt(_Event):
+    """A connection attempt. The event is set when the attempt has ended."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.started = _now()
+        self.connection: Optional[_Connection] = None  # after a success
+
+
+class _Dialer:
+    """Has one connection attempt at a time for each address. If a request times out in a handshake, the next request continues it."""
+
+    def __init__(self) -> None:
+        self._attempts: Dict[str, _Attempt] = {}  # in progress, by address
+        self._unfinished: Dict[str, Tuple[_Connection, ssl.SSLContext]] = {}  # handshakes that no request waits for, by address
+
+    def close(self) -> None:
+        with contextlib.suppress(KeyError):
+            while True:
+                self._unfinished.popitem()[1][0].close()
+
+    def connect(
+        self, endpoint: str, only: str, tls: Optional[ssl.SSLContext], timeout: float, interrupter: Optional[_Interrupter],
+        optional: bool, idle: _IdleConnections, quick: float,
+    ) -> _Connection:
+        """Return a connection to the best address of a node, or only to one address.
+
+        Concurrent requests need a connection each. If an attempt takes less than quick seconds, its waiters all connect at once.
+        An optional connection takes none of the last quarter of the file descriptors.
+        """
+        deadline = _now() + timeout
+        if endpoint not in _addresses:
+            _look_up(endpoint, timeout)
+        if endpoint not in _addresses:
+            _look_up(endpoint, 0)
+            raise OSError("its name is not known")
+        while True:
+            address, attempt = only or _format_address(_best_addresses(endpoint)[0][4]), _Attempt()
+            running = self._attempts.setdefault(address, attempt)
+            if running is attempt or _now() >= running.started + _LEAST:
+                self._attempts[address] = attempt
+                break
+            interrupted = _Event()
+            with interrupter.attached(interrupted.set) if interrupter else contextlib.nullcontext():
+                _block((running, interrupted), min(deadline, running.started + _LEAST) - _now())
+            connection = None if only else idle.take(endpoint)
+            if connection:
+                return connection
+            if running.connection and _now() - running.connection.created < quick:
+                break
+            timeout = deadline - _now()
+            if timeout <= 0:
+                _failed_addresses[address] = _now()
+                raise _ConnectTimeout("timed out")
+        try:
+            attempt.connection = self._connect_to_any(endpoint, only, tls, timeout, interrupter, optional)
+            return attempt.connection
+        finally:
+            if self._attempts.get(address) is attempt:
+                self._attempts.pop(address, None)
+            attempt.set()
+
+    def _connect_to_any(
+        self, endpoint: str, only: str, tls: Optional[ssl.SSLContext], timeout: float, interrupter: Optional[_Interrupter], optional: bool,
+    ) -> _Connection:
+        error: Exception = OSError(f"its name no longer has the address {only}")
+        for target in _best_addresses(endpoint):
+            if only and only != _format_address(target[4]):
+                continue
+            resumed = self._take_unfinished(_format_address(target[4]), tls)
+            connection, connected = resumed or _new_connection(target, optional), bool(resumed)
+            try:
+                connection.stream.set_timeout(timeout)
+                with interrupter.attached(connection.stream.shut_down) if interrupter else contextlib.nullcontext():
+                    if not connected:
+                        connection.stream.connect(target[4])
+                        connected = True
+                    if tls:
+                        connection.stream.start_tls(tls, _host_of(endpoint))
+                return connection
+            except InterruptedError:
+                connection.close()
+                raise
+            except (OSError, ValueError) as e:
+                _failed_addresses[connection.address] = _now()
+                timed_out = isinstance(e, socket.timeout)
+                if not (timed_out and connected and tls and self._keep_unfinished(connection, tls)):
+                    connection.close()
+                error = _ConnectTimeout("timed out") if timed_out else e
+                if timed_out:  # the next attempt begins with the next address
+                    break
+        _look_up(endpoint, 0)  # it may have moved
+        raise error
+
+    def _keep_unfinished(self, connection: _Connection, tls: ssl.SSLContext) -> bool:
+        return _now() < connection.created + _LEAST and self._unfinished.setdefault(connection.address, (connection, tls))[0] is connection
+
+    def _take_unfinished(self, address: str, tls: Optional[ssl.SSLContext]) -> Optional[_Connection]:
+        connection, context = self._unfinished.pop(address, (None, None))
+        if connection and (context is not tls or _now() >= connection.created + _LEAST):
+            connection.close()
+            return None
+        return connection
+
+
+def _new_connection(target: Any, optional: bool) -> _Connection:
+    """Return a socket for a result of getaddrinfo. It is not connected yet."""
+    family, kind, protocol, _, address = target
+    try:
+        connection = _Connection(_Stream(family, kind, protocol), _format_address(address))
+    except OSError as e:
+        if optional and e.errno in (errno.EMFILE, errno.ENFILE):
+            raise _OutOfDescriptors from e
+        raise
+    if optional and connection.stream.fileno() >= _descriptor_limit() * 3 // 4:  # a new file gets the lowest free number
+        connection.close()
+        raise _OutOfDescriptors
+    return connection
+
+
 # ---- _transport.py ----
 # Sends requests to any node that answers, with retries and failover. These calls block, and run on worker threads.
 
@@ -1594,7 +1696,6 @@ _Route = Tuple[str, str]  # an endpoint, and one address of its name or "" for t
 _SLOW_LINK = 400 << 10  # bytes per second that the worst supported link achieves in a bad case
 _MAX_RETRY_AFTER = 1.0  # seconds by which an overloaded node can extend a pause
 _TIMER_ERROR = 0.02  # seconds by which a timeout may end early
-_DEAD_NODE = 10.0  # seconds for which a refused or reset connection counts as the sign of a dead node
 _MAX_NODES = 128  # that a client knows of
 _RETURN_INTERVAL = 30.0  # seconds after a node's failure, and between the checks whether the node serves again
 _NEWER_SERVICES = {"ResizeSemaphore": "Locks", "PlanRun": "Jobs"}  # by method
@@ -1630,7 +1731,8 @@ class _Transport:
         self._heard = -math.inf  # when a node last responded
         self._gave_up = -math.inf  # when a request last failed because no node decided it in time
         self._failing_since = math.inf  # when the first request failed after the last decided one
-        self._refused = -math.inf  # when a connection was last refused or reset
+        self.node_failed = -math.inf  # when a request last failed at the node in use
+        self._recovered = -math.inf  # when a keep-alive last ended a failover; the failures of earlier requests say nothing new
         self._extended_until = -math.inf  # when the last attempt that has waited for a connection search times out
         self._serving = ""  # the endpoint that decided the last request
         self._return_checks = _Pool(1)
@@ -1639,14 +1741,16 @@ class _Transport:
         # Long polls for changes have connections of their own. A poll usually ends by closing its connection, so taking
         # one from _idle would make the next request, such as the release, connect again.
         self._idle_polls = _IdleConnections()
-        for idle in self._idle, self._idle_polls:
-            weakref.finalize(self, idle.close)  # unlike __del__, it runs before the sockets of a reference cycle are collected
+        self._dialer = _Dialer()
+        for close in self._idle.close, self._idle_polls.close, self._dialer.close:
+            weakref.finalize(self, close)  # unlike __del__, it runs before the sockets of a reference cycle are collected
         transport = weakref.proxy(self)  # without a reference cycle, a dropped client closes its connections at once
         self._search = _ConnectionSearch(self._idle, functools.partial(_Transport._probe_new_connection, transport))
 
     def disconnect(self) -> None:
-        """Close the idle connections, and the probes that a failed request has left open for its retry."""
+        """Close the idle connections, and the probes and handshakes that a failed request has left open for its retry."""
         self._search.stop()
+        self._dialer.close()
         self.close_idle()
 
     def close_idle(self) -> None:
@@ -1752,72 +1856,82 @@ class _Transport:
                 endpoint = endpoint if found else self._best()
             answer = self.exchange(endpoint, method, body() if callable(body) else body, timeout, interrupter, found=found)
         except ConchError as e:
+            slow_handshake = isinstance(e.__cause__, _ConnectTimeout) and self.served > sent  # the node serves its open connections
             if e.code not in _REPEAT:
                 self._record_response(endpoint, sent)
-            elif not (probe and e.code == "OVERLOADED") and not isinstance(e.__cause__, InterruptedError):
-                self._avoid(endpoint, e)
+            elif not (probe and e.code == "OVERLOADED") and not isinstance(e.__cause__, InterruptedError) and not slow_handshake:
+                self._avoid(endpoint, e, sent)
             self._update_search(e, sent)
             raise
         self._record_response(endpoint, sent)
         return answer
 
-    def saw_dead_node(self) -> bool:
-        """Report whether a node has just died.
-
-        Silence then means that the other nodes are electing a leader or taking over the dead node's clients, and extra connections
-        would slow them down.
-        """
-        return _now() - self._refused < _DEAD_NODE
-
     def _update_search(self, error: ConchError, sent: float) -> None:
         """Search after a second without success at a single endpoint, unless attempts fail so quickly that retries are as fast."""
         if error.code == "OVERLOADED" or len(self.endpoints) > 1:
             self._search.stop()
-        elif error.code in _REPEAT and not isinstance(error.__cause__, InterruptedError) and not self.saw_dead_node():
+        elif error.code in _REPEAT and not isinstance(error.__cause__, InterruptedError):
             if _now() - sent > _SEARCH_INTERVAL and _now() - min(sent, self._failing_since) >= _FIRST - _TIMER_ERROR:
                 self._search.activate()
 
     def _probe_new_connection(self, endpoint: str, interrupter: _Interrupter) -> bool:
-        """Report whether a new connection has reached a node with a quorum, and is now idle."""
-        with contextlib.closing(_IdleConnections()) as separate:
-            self.exchange(endpoint, "WhoAmI", {}, _LEAST, interrupter, idle=separate)
-            connection = separate.take(endpoint)
+        """Report whether a new connection has reached a node with a quorum, and is now idle. Probes take turns among the addresses."""
+        connection = self._check_connection((endpoint, _rotate_addresses(endpoint)), interrupter)
         if connection:
+            _failed_addresses.pop(connection.address, None)
             self._idle.put(endpoint, connection)
         return connection is not None
 
-    def best_route(self) -> _Route:
-        return self._best(), ""
+    def _check_connection(
+        self, route: _Route, interrupter: Optional[_Interrupter], found: Optional[_Connection] = None, standby: bool = False,
+    ) -> Optional[_Connection]:
+        """Return a new connection, or found, once a node with a quorum has responded on it. None: a proxy keeps no connection."""
+        with contextlib.closing(_IdleConnections()) as separate:
+            self.exchange(route[0], "WhoAmI", {}, _LEAST, interrupter, idle=separate, only=route[1], found=found, standby=standby)
+            return separate.take(route[0])
 
-    def fresh_routes(self, copies: int) -> List[_Route]:
-        """Give up the connections that may have stalled, and return a route to each node, the best first.
+    def check_standby(self, route: _Route, standby: Optional[_Connection], interrupter: _Interrupter) -> Optional[_Connection]:
+        """Return a standby that works: the given one, or a new one."""
+        return self._check_connection(route, interrupter, standby, True)
 
-        A single endpoint gets at least one route for each copy. It may be a load balancer, which picks a node for each connection.
-        """
-        best = self._best()
-        _disrupted[best] = _now()
-        self.close_idle()
+    def routes(self) -> List[_Route]:
+        """Return a route to each node, the best first."""
         routes: List[_Route] = []
-        for endpoint in dict.fromkeys([best, *self.endpoints]):
-            addresses = [_format_address(a[4]) for a in _best_addresses(endpoint)]
-            routes += [(endpoint, address) for address in addresses or [""]]
-        return routes if len(self.endpoints) > 1 else (routes * copies)[: max(copies, len(routes))]
+        for endpoint in sorted(self.endpoints, key=lambda e: _failed.get(e, -math.inf)):
+            routes += [(endpoint, _format_address(a[4])) for a in _best_addresses(endpoint)] or [(endpoint, "")]
+        return list(dict.fromkeys(routes))
 
-    def keep_alive(self, route: _Route, body: Mapping[str, Any], timeout: float, interrupter: _Interrupter) -> Dict[str, Any]:
-        """Send a keep-alive to one node. Silence is no failure of that node."""
-        (endpoint, address), sent = route, _now()
+    def give_up_connections(self) -> None:
+        """Stop using the connections that may have stalled."""
+        _disrupted[self._best()] = _now()
+        self.close_idle()
+
+    def keep_alive(
+        self, route: _Route, body: Mapping[str, Any], timeout: float, interrupter: _Interrupter, failover: bool,
+        found: Optional[_Connection],
+    ) -> Dict[str, Any]:
+        """Send a keep-alive to one node, on the connection found if there is one. Silence is no failure of that node.
+
+        In a failover, the request otherwise takes a new connection. For a single endpoint without an address, a search finds it.
+        """
+        endpoint, address = route
+        if failover and not address and len(self.endpoints) == 1:
+            self._search.activate()
+            found = self._search.take(endpoint, timeout, interrupter)
+        sent, only = _now(), address if failover else ""
         try:
-            answer = self.exchange(endpoint, "KeepAlive", body, timeout, interrupter, polling=True, only=address)
+            answer = self.exchange(endpoint, "KeepAlive", body, timeout, interrupter, polling=True, only=only, found=found)
         except ConchError as e:
             if e.code in _REPEAT and not isinstance(e.__cause__, (socket.timeout, InterruptedError)):
-                self._avoid(endpoint, e)
+                self._avoid(endpoint, e, sent)
             raise
         if endpoint == self._best():
             self._record_response(endpoint, sent)
         return answer
 
     def prefer(self, route: _Route, slower: List[_Route]) -> None:
-        """Forget the failures of a node that has responded, and avoid slower nodes."""
+        """End a failover: forget the failures of a node that has responded, and avoid slower nodes."""
+        self._recovered = _now()
         for endpoint, address in slower:
             _failed[endpoint] = _failed_addresses[address] = _now()
         _failed.pop(route[0], None)
@@ -1836,7 +1950,7 @@ class _Transport:
             if isinstance(e.__cause__, (socket.timeout, InterruptedError)):
                 return None
             if e.code in _REPEAT:
-                self._avoid(endpoint, e)
+                self._avoid(endpoint, e, interrupter.sent)
             raise
 
     def read_history(self, method: str, body: Mapping[str, Any], deadline: float) -> Dict[str, Any]:
@@ -1879,18 +1993,24 @@ class _Transport:
     def _return_to_first(self, endpoints: List[str]) -> None:
         """Forget the failure of the first of these nodes that has the cell and a quorum, so that the next requests go there."""
         for endpoint in endpoints:
-            with contextlib.suppress(ConchError), contextlib.closing(_IdleConnections()) as separate:
-                self.exchange(endpoint, "WhoAmI", {}, self.timeout(), idle=separate)
+            with contextlib.suppress(ConchError):
+                connection = self._check_connection((endpoint, ""), None)
                 _failed.pop(endpoint, None)
+                if connection:
+                    self._idle.put(endpoint, connection)
+                if self.closed.is_set:
+                    self.close_idle()
                 return
 
-    def _avoid(self, endpoint: str, error: ConchError) -> None:
+    def _avoid(self, endpoint: str, error: ConchError, sent: float) -> None:
         """Send the next requests to another node. Idle connections may be as dead as the one that failed, so close them."""
         _log_later(logging.INFO if self._failing_since == math.inf else logging.DEBUG, "a request to node %s failed: %s", endpoint, error)
+        if sent < self._recovered:
+            return
+        if endpoint == self._best():
+            self.node_failed = _now()
         _failed[endpoint] = _disrupted[endpoint] = _now()
         self._failing_since = min(self._failing_since, _now())
-        if isinstance(error.__cause__, (ConnectionRefusedError, ConnectionResetError)):
-            self._refused = _now()
         self.close_idle()
         if any(a[4][0] != _host_of(endpoint) for a in _addresses.get(endpoint, [])):  # the name may have moved
             with contextlib.suppress(RuntimeError):  # the process may start no more threads
@@ -1903,15 +2023,16 @@ class _Transport:
     def exchange(
         self, endpoint: str, method: str, body: Optional[Mapping[str, Any]], timeout: float,
         interrupter: Optional[_Interrupter] = None, polling: bool = False, idle: Optional[_IdleConnections] = None, only: str = "",
-        found: Optional[_Connection] = None,
+        found: Optional[_Connection] = None, standby: bool = False,
     ) -> Dict[str, Any]:
         """Send a request to one node, and return its response.
 
-        idle replaces the client's own idle connections. With only, the request takes a new connection to that address.
-        With found, the request takes that connection.
+        idle replaces the client's own idle connections, and the request then waits for no other connection attempt.
+        With found, the request takes that connection. With only, it otherwise takes a new connection to that address.
+        With standby, a new connection tells the node that the client does not need it yet.
         The Host header has the endpoint's name, by which a proxy may route. A node that does not know the name gets its IP address.
         """
-        request = endpoint, method, body, timeout, interrupter, polling, idle, only
+        request = endpoint, method, body, timeout, interrupter, polling, idle, only, standby
         host_as_address = body is None and endpoint in self._unknown_hosts
         try:
             return self._round_trip(*request, host_as_address, found)
@@ -1932,8 +2053,8 @@ class _Transport:
 
     def _round_trip(
         self, endpoint: str, method: str, body: Optional[Mapping[str, Any]], timeout: float,
-        interrupter: Optional[_Interrupter], polling: bool, idle: Optional[_IdleConnections], only: str, host_as_address: bool,
-        found: Optional[_Connection] = None,
+        interrupter: Optional[_Interrupter], polling: bool, idle: Optional[_IdleConnections], only: str, standby: bool,
+        host_as_address: bool, found: Optional[_Connection] = None,
     ) -> Dict[str, Any]:
         if self._process != os.getpid():
             raise _forked()
@@ -1942,16 +2063,18 @@ class _Transport:
             service = _NEWER_SERVICES.get(method, "Conch")
             verb, path, data = "POST", f"/text/conch.v1.{service}/{method}", _utf8(json.dumps(body, ensure_ascii=False))
         optional = polling and body is None
-        idle = idle or (self._idle_polls if optional else self._idle)
+        pool = idle or (self._idle_polls if optional else self._idle)
         try:
             headers = self._headers(endpoint)
-            kept = None if only else found or idle.take(endpoint)
-            tls = None if kept else self.credentials.tls()
+            kept = found or (None if only else pool.take(endpoint))
+            tls = None if kept else self.credentials.tls(standby)
         except (OSError, ValueError) as e:  # they are being renewed
             raise ConchError("UNAVAILABLE", f"the access token or the certificate cannot be read: {e}") from e
         connection, address = kept, ""
         try:
-            connection = connection or _connect(endpoint, timeout, tls, optional, only, interrupter)
+            if not connection:
+                with contextlib.closing(_Dialer()) if idle else contextlib.nullcontext(self._dialer) as dialer:
+                    connection = dialer.connect(endpoint, only, tls, timeout, interrupter, optional, pool, self.timeout())
             address = connection.address
             if host_as_address:
                 headers["Host"] = address
@@ -1964,7 +2087,7 @@ class _Transport:
                 raise
             closed = kept and not isinstance(e, (socket.timeout, InterruptedError))  # by the node, probably since the last request
             if closed and method not in _UNREPEATABLE:
-                return self._round_trip(endpoint, method, body, timeout, interrupter, polling, idle, only, host_as_address)
+                return self._round_trip(endpoint, method, body, timeout, interrupter, polling, idle, only, standby, host_as_address)
             if not isinstance(e, InterruptedError) and not (polling and isinstance(e, socket.timeout)):
                 _failed_addresses[address] = _now()
             reason = str(e) or repr(e)
@@ -1980,7 +2103,7 @@ class _Transport:
             raise
         finally:
             if reusable:
-                idle.put(endpoint, connection)
+                pool.put(endpoint, connection)
             else:
                 connection.close()
             if self.closed.is_set:  # after put, because the client may be closed at any moment
@@ -2096,7 +2219,7 @@ class _HoldState:
 # ---- _observer.py ----
 # Finds out that the cluster has ended a hold, and why.
 
-_REPOLL_SPREAD = 1.0  # seconds over which holders spread their new long polls after a node has failed
+_REPOLL_DELAY = 3.0, 12.0  # seconds before a long poll follows a failover: its handshake can wait, since the probe notices a loss too
 
 
 class _Observer:
@@ -2173,14 +2296,15 @@ class _Observer:
                     return
                 if e.code not in _REPEAT:
                     raise
-                hold.ended.wait(_random.uniform(0, _REPOLL_SPREAD))
+                shown = None
+            if not shown:
+                hold.ended.wait(_random.uniform(*_REPOLL_DELAY))
                 continue
-            if shown:
-                holders = shown["lock"].get("holders", []) if "lock" in shown else [shown["election"].get("leader", {})]
-                if not any(h.get("token") == str(hold.token) for h in holders):
-                    return
-                self._revision = shown["revision"]
-                hold.ended.wait(len(holders) / 200)  # many may hold it, and come and go
+            holders = shown["lock"].get("holders", []) if "lock" in shown else [shown["election"].get("leader", {})]
+            if not any(h.get("token") == str(hold.token) for h in holders):
+                return
+            self._revision = shown["revision"]
+            hold.ended.wait(len(holders) / 200)  # many may hold it, and come and go
 
     def _ask_for_end(self, timeout: float) -> None:
         """Repeat the claim, whose answer says how it has ended. It raises ConchError if no node with a quorum answers."""
@@ -2276,12 +2400,20 @@ class _CredentialExpiry:
 class _KeepAlive:
     """Renews sessions of the same TTL with the first response of any node, however late it is.
 
-    That response makes the client avoid the nodes that are still silent. Each of them gets its place back if it responds within
-    the next second. Without any response no silent node is avoided, because the cluster may be electing a leader.
+    In a failover, that response makes the client avoid the nodes that are still silent, or that it would try first. Each of them
+    gets its place back if it responds within the next second. Without any response no silent node is avoided, because the cluster
+    may be electing a leader.
     """
 
-    def __init__(self, transport: _Transport, observers: List[_Observer], number: int, routes: List[_Route]) -> None:
+    def __init__(
+        self, transport: _Transport, observers: List[_Observer], number: int, routes: List[_Route], failover: bool,
+        standby: Optional[_Connection], on_answer: Callable[[], None],
+    ) -> None:
+        """standby is the connection for the only route, if there is one."""
         self._transport, self.observers = transport, observers
+        self._failover, self._standby, self._on_answer = failover, standby, on_answer
+        self._ranking = transport.routes()
+        self.overdue = False
         self._body = {"sessions": [{"session": o.hold.session, "number": number} for o in observers]}
         self._sent = _now()
         self._stopped = _Event()
@@ -2295,6 +2427,10 @@ class _KeepAlive:
     def start(self, pool: _Pool) -> None:
         for index in range(len(self._routes)):
             pool.submit(_Job(functools.partial(self._send_copy, index)), inline=True)
+
+    def awaited_routes(self, since: float) -> List[_Route]:
+        """Return the routes that have not responded yet, if the keep-alive was sent after a time."""
+        return [self._routes[i] for i in self._open.copy()] if self._sent > since else []
 
     def end_when_useless(self, pool: _Pool) -> None:
         """End the open copies in the background, a second after no session can gain from them any more."""
@@ -2315,7 +2451,7 @@ class _KeepAlive:
         route, timeout = self._routes[index], min(self.observers[0].hold.ttl * _SAFE, _LISTEN)
         answer = None
         try:
-            answer = self._transport.keep_alive(route, self._body, timeout, self._open[index])
+            answer = self._transport.keep_alive(route, self._body, timeout, self._open[index], self._failover, self._standby)
         except ConchError as e:
             if index == 0:
                 self.error = e
@@ -2328,10 +2464,12 @@ class _KeepAlive:
                     self.decided.set()
 
     def _accept(self, route: _Route, answer: Dict[str, Any]) -> None:
-        if len(self._routes) > 1:
-            self._transport.prefer(route, [] if self.answered else [self._routes[i] for i in self._open])
+        if self._failover or self.overdue:
+            ahead = self._ranking[: self._ranking.index(route)] if route in self._ranking else []
+            self._transport.prefer(route, [] if self.answered else ahead + [self._routes[i] for i in self._open])
         if self.answered:
             return
+        self._on_answer()
         alive = {a["session"] for a in answer.get("alive", [])}
         for observer in self.observers:
             if observer.hold.session in alive:
@@ -2342,29 +2480,144 @@ class _KeepAlive:
         self.answered = True
 
 
+# ---- _standby.py ----
+# The idle connection to another node, with which a holder needs no TLS handshake to survive a failover.
+
+_STANDBY_DELAY = 3.0  # seconds before a standby is opened, on average
+_MAX_STANDBY_DELAY = 300.0  # to which that delay grows while no standby can be opened, or none lasts
+_STANDBY_CHECK = 30.0  # seconds between checks, which is less than the idle timeouts of nodes and of common load balancers
+
+
+class _Standby:
+    """Only a keep-alive takes the standby, which then becomes an ordinary connection.
+
+    HTTP responses do not name their node. Behind a load balancer, the standby may therefore lead to the node that is in use.
+    """
+
+    def __init__(self, transport: _Transport) -> None:
+        self._transport = transport
+        self._lock = threading.RLock()  # guards the next three attributes
+        self._connection: Optional[_Connection] = None  # also None during a check
+        self._due = math.inf  # of the next call of maintain; infinite until a keep-alive is acknowledged
+        self._interrupter = _Interrupter(_Event())  # of maintain; close replaces it
+        self._route: _Route = "", ""  # of the connection
+        self._tls: Optional[ssl.SSLContext] = None  # a renewed certificate yields another context; each request has its own token
+        self._delay = _STANDBY_DELAY
+        self._failures = 0  # of attempts in a row, each of which goes to the next node
+        self.acknowledged = -math.inf  # when a keep-alive was last acknowledged
+
+    def route(self) -> Optional[_Route]:
+        return self._route if self._connection else None
+
+    def is_needed(self) -> bool:
+        """Report whether the node in use has failed since the last keep-alive, or requests now go to the standby's node."""
+        if not self._connection:
+            return False
+        routes = self._transport.routes()
+        return self._transport.node_failed > self.acknowledged or (len(routes) > 1 and routes[0] == self._route)
+
+    def acknowledge(self) -> None:
+        """Record that a session was renewed. Short calls never get that far."""
+        with self._lock:
+            self.acknowledged = _now()
+            if self._due == math.inf:
+                self._open_later()
+
+    def take(self, route: _Route) -> Optional[_Connection]:
+        with self._lock:
+            connection = self._connection if route == self._route else None
+            if connection:
+                self._connection, self._due = None, math.inf
+            return connection
+
+    def close(self) -> None:
+        """Do without a standby until the next keep-alive is acknowledged."""
+        with self._lock:
+            self._interrupter.stopped.set()
+            self._interrupter.interrupt()
+            self._drop()
+            self._interrupter, self._due, self._delay = _Interrupter(_Event()), math.inf, _STANDBY_DELAY
+
+    def next_maintenance(self) -> float:
+        """Drop a standby that its node has closed, and return when maintain is due."""
+        with self._lock:
+            if self._connection and self._connection.stream.has_ended():
+                self._drop()
+                self._open_later()
+            return self._due
+
+    def maintain(self) -> None:
+        """Open, check or replace the standby."""
+        with self._lock:
+            if self._due > _now():
+                return
+            old, self._connection, interrupter = self._connection, None, self._interrupter
+        new = None
+        with contextlib.suppress(ConchError, OSError, ValueError):
+            new = self._check(old, interrupter)
+        if old and new is not old:
+            old.close()
+        with self._lock:
+            self._connection, self._failures = new, 0 if new else self._failures + 1
+            if interrupter.stopped.is_set:
+                self._drop()
+            elif new:
+                self._due, self._delay = _now() + _STANDBY_CHECK, _STANDBY_DELAY if new is old else self._delay
+            else:
+                self._open_later()
+
+    def _check(self, old: Optional[_Connection], interrupter: _Interrupter) -> Optional[_Connection]:
+        if not old:
+            routes = self._transport.routes()
+            others = [route for route in routes if route[1] != routes[0][1]] or routes[:1]  # a single address may be a load balancer
+            self._route = others[self._failures % len(others)]
+        tls, old_tls = self._transport.credentials.tls(), self._tls
+        self._tls = tls
+        connection = self._transport.check_standby(self._route, old if tls is old_tls else None, interrupter)
+        if connection:
+            self._route = self._route[0], connection.address
+        return connection
+
+    def _open_later(self) -> None:
+        self._due = _now() + self._delay * _random.uniform(0.25, 1.75)
+        self._delay = min(1.5 * self._delay, _MAX_STANDBY_DELAY)
+
+    def _drop(self) -> None:
+        if self._connection:
+            self._connection.close()
+            self._connection = None
+
+
 # ---- _sessions.py ----
 # Keeps the sessions of a client alive, and checks that their locks are still held.
 
 _BATCH_PROBE = 1.0  # seconds between the checks of a client that has locks without a long poll
 _MAX_KEEP_ALIVES = 1024  # sessions in one request, as the cluster allows
 _MAX_COMPARES = 128  # in one transaction, as the cluster allows
-_MAX_UPKEEP = 64  # keep-alives in flight, of which there is one for each TTL, and the probe
+_MAX_UPKEEP = 64  # keep-alives in flight, of which there is one for each TTL, the probe, and the standby's check
 _MAX_COPIES = 7  # of one keep-alive
-_FAILED_COPIES = 2  # to a single endpoint after a failed keep-alive
-_OVERDUE_COPIES = 4  # the same after the first overdue keep-alive, which leaves time for few others
 _MAX_OPENING_COPIES = 2  # for a session that is being opened, because each of those has keep-alives of its own
 
 
 class _Sessions:
-    """The periodic requests for the holds of a client. The monitor calls schedule, which starts those that are due."""
+    """The periodic requests for the holds of a client. The monitor calls schedule, which starts those that are due.
+
+    A keep-alive and the probe take turns, so that they need only one connection. In a failover, the probe leaves the new node's
+    connection to the keep-alives, because a probe that times out closes its connection.
+    """
 
     def __init__(self, transport: _Transport) -> None:
         self._transport = transport
         self._pool = _Pool(_MAX_UPKEEP, _LONG_LINGER)
         self._copies = _Pool(_MAX_COPIES * _MAX_UPKEEP, _LONG_LINGER)  # of keep-alives
         self._expiry = _CredentialExpiry(transport)
-        self._next_copies = 1  # of the next keep-alive to a single endpoint; more than 1 after a failed or overdue keep-alive
-        self._running: Dict[Optional[float], _Job[None]] = {}  # by TTL for keep-alives, and None for the probe
+        self.standby = _Standby(transport)
+        self._failing = False  # a keep-alive has failed or is overdue, and none was acknowledged since
+        self._overdue: List[_KeepAlive] = []  # the recent ones since the last acknowledgement
+        self._renewal_began = -math.inf  # of the last keep-alive, until one is acknowledged
+        self._probed = _Event()  # set unless the first request of a probe is in progress
+        self._probed.set()
+        self._running: Dict[Union[float, str], _Job[None]] = {}  # by TTL for keep-alives, and otherwise by the name of the job
         self._numbers = itertools.count(1)  # of keep-alives
         self._probe_due = 0.0
         self._probe_failures = 0  # in a row
@@ -2380,11 +2633,20 @@ class _Sessions:
         due = math.inf
         for ttl, group in groups.items():
             renewal = min(o.hold.deadline for o in group) - ttl * (_SAFE - 1 / 3)  # a third of the TTL after the last one was sent
+            if ttl == min(groups) and self.standby.is_needed():
+                renewal = -math.inf
+            if ttl not in self._running and renewal <= _now():
+                self._renewal_began = _now()
             due = min(due, self._start_if_due(ttl, renewal, functools.partial(self._keep_alive, group), on_done))
         probe = max(self._probe_due, min(o.hold.opened for o in observers) + self._probe_interval(observers))
-        return min(due, self._start_if_due(None, probe, functools.partial(self._probe, observers), on_done))
+        if self.standby.acknowledged < probe:
+            probe = max(probe, self._renewal_began + _PROBE)
+        due = min(due, self._start_if_due("probe", probe, functools.partial(self._probe, observers), on_done))
+        if self._renewal_began == -math.inf and not self._transport.closed.is_set:
+            due = min(due, self._start_if_due("standby", self.standby.next_maintenance(), self.standby.maintain, on_done))
+        return due
 
-    def _start_if_due(self, key: Optional[float], due: float, work: Callable[[], None], on_done: Callable[[], None]) -> float:
+    def _start_if_due(self, key: Union[float, str], due: float, work: Callable[[], None], on_done: Callable[[], None]) -> float:
         if key not in self._running:
             if due > _now():
                 return due
@@ -2397,36 +2659,62 @@ class _Sessions:
         self.renew(observers, _MAX_COPIES)
 
     def renew(self, observers: List[_Observer], max_copies: int = _MAX_OPENING_COPIES) -> bool:
-        """Send a keep-alive for sessions of the same TTL: to the best node, or to all nodes after a failure.
+        """Send a keep-alive for sessions of the same TTL: to the best node, and after a failure to the standby, and then to the others.
 
         False: the keep-alive has failed or is overdue, and the next one is due. The response to an overdue keep-alive still counts.
         """
         ttl, transport = observers[0].hold.ttl, self._transport
-        copies = min(self._next_copies, _FAILED_COPIES if transport.saw_dead_node() else _MAX_COPIES)
-        overdue = _now() + min(ttl / 3, max(ttl / 6, 2 * transport.latency))
-        routes = transport.fresh_routes(copies)[:max_copies] if copies > 1 else [transport.best_route()]
-        batches = [
-            _KeepAlive(transport, observers[i : i + _MAX_KEEP_ALIVES], next(self._numbers), routes)
-            for i in range(0, len(observers), _MAX_KEEP_ALIVES)
-        ]
+        timeout = min(ttl / 3, max(ttl / 6, 2 * transport.latency))
+        if not self._failing and not self._probed.wait(timeout):
+            self._begin_failover()
+        route = self.standby.route() if self._failing or self.standby.is_needed() else None
+        standby = route and self.standby.take(route)
+        if route and standby:  # it has half of the remaining time, or less if it may lead to the same node
+            self._failing, left = True, min(o.hold.deadline for o in observers) - _now()
+            routes, timeout = [route], min(left / 2, _PROBE if len(transport.routes()) > 1 else _FIRST)
+        else:
+            routes = self._failover_routes(observers[0])[:max_copies] if self._failing else transport.routes()[:1]
+        failover, overdue, batches = self._failing or bool(standby), _now() + timeout, []
+        for i in range(0, len(observers), _MAX_KEEP_ALIVES):
+            part, number = observers[i : i + _MAX_KEEP_ALIVES], next(self._numbers)
+            batches.append(_KeepAlive(transport, part, number, routes, failover, None if i else standby, self._acknowledge))
         for batch in batches:
             batch.start(self._copies)
         for batch in batches:
-            batch.decided.wait(overdue - _now())
+            batch.overdue = not batch.decided.wait(overdue - _now())
             batch.end_when_useless(self._copies)
         failed = next((batch for batch in batches if not batch.answered), None)
-        self._next_copies = min(max(_OVERDUE_COPIES, 2 * copies), _MAX_COPIES) if failed else 1
-        if failed and failed.decided.is_set and not failed.answered:
+        if failed and failed.overdue:
+            self._overdue = [*self._overdue[-_MAX_UPKEEP:], failed]
+            if not failover:  # otherwise the failover goes on, unless a late response has ended it
+                self._begin_failover()
+        elif failed:
             self._handle_failure(failed)
             _pause(_jitter(min(1.0, ttl / 20)))
         return not failed
 
+    def _begin_failover(self) -> None:
+        if not self._failing:
+            self._failing = True
+            self._transport.give_up_connections()
+
+    def _failover_routes(self, observer: _Observer) -> List[_Route]:
+        """Return the nodes that have no recent keep-alive of a session in progress. Another one would only add load."""
+        since, routes = _now() - min(observer.hold.ttl / 2, _LEAST), self._transport.routes()
+        awaited = [route for batch in self._overdue if observer in batch.observers for route in batch.awaited_routes(since)]
+        others = [route for route in routes if route not in awaited]
+        if len(self._transport.endpoints) > 1:
+            return others or routes[:1]
+        return [(routes[0][0], ""), *(others if len(routes) > 1 else [])]  # a single endpoint may be a load balancer
+
+    def _acknowledge(self) -> None:
+        self._failing, self._overdue, self._renewal_began = False, [], -math.inf
+        self.standby.acknowledge()
+
     def _handle_failure(self, failed: _KeepAlive) -> None:
         error = failed.error
-        self._next_copies = _FAILED_COPIES
-        if error and error.code == "OVERLOADED":
-            self._next_copies = 1
-        elif error and error.code not in _RENEWED:
+        self._failing = not error or error.code != "OVERLOADED"
+        if error and error.code not in _RENEWED:
             for observer in failed.observers:
                 observer.hold.end(error.code, error.message)
 
@@ -2437,11 +2725,15 @@ class _Sessions:
     def _probe(self, observers: List[_Observer]) -> None:
         """Check with linearizable reads that the node has a quorum and that the locks are held, whatever long polls deliver."""
         began, first = _now(), self._first_probed
-        timeout = min(self._transport.timeout(self._probe_failures), _PROBE_TIMEOUT)
+        timeout = min(2 * self._transport.timeout(self._probe_failures), _PROBE_TIMEOUT)  # outlasts an election
         held = [o for o in observers[first:] + observers[:first] if o.hold.token]
         self._probe_due = began + self._probe_interval(observers)
+        self._probed = _Event()
         try:
-            (held or observers)[0].verify(timeout)
+            try:
+                (held or observers)[0].verify(timeout)
+            finally:
+                self._probed.set()
             for observer in observers:
                 observer.follow()
             for i in range(1, len(held), _MAX_COMPARES):
@@ -2500,6 +2792,10 @@ class _Runtime:
     def check_open(self) -> None:
         if self.transport.closed.is_set:
             raise _client_closed()
+
+    def disconnect(self) -> None:
+        self.sessions.standby.close()
+        self.transport.disconnect()
 
     def polls_for(self, kind: str) -> _Pool:
         """Return the pool for the long poll of a held lock or a leadership."""
@@ -2955,7 +3251,7 @@ class _Monitor:
 
     1. Give back the holds that nobody can release any more.
     2. End the holds whose deadline has passed, which tells their holders.
-    3. Start the long polls, keep-alives and probes that are due.
+    3. Start the long polls, keep-alives and probes that are due, and look after the standbys.
     """
 
     def __init__(self) -> None:
@@ -2963,6 +3259,7 @@ class _Monitor:
         self._process = os.getpid()
         self._pool = _Pool(1, _LONG_LINGER)
         self._running = False
+        self._renewed: Set[_Runtime] = set()  # the clients that had sessions at the last inspection
         self._changed = _Event()
 
     def add(self, hold: _Hold) -> None:
@@ -2979,7 +3276,7 @@ class _Monitor:
         self._changed.set()
 
     def _run(self) -> None:
-        while self.holds and self._process == os.getpid():
+        while (self.holds or self._renewed) and self._process == os.getpid():
             self._running = True
             try:
                 self._changed = _Event()
@@ -3013,6 +3310,9 @@ class _Monitor:
             elif hold.renewing:
                 renewed.setdefault(hold.runtime, []).append(hold.observer)
                 due = min(due, hold.deadline, hold.max_hold_deadline, hold.observer.start_poll_if_due(hold.runtime.polls_for(hold.kind)))
+        for runtime in self._renewed.difference(renewed):
+            runtime.sessions.standby.close()
+        self._renewed = set(renewed)
         for runtime, observers in renewed.items():
             due = min(due, runtime.sessions.schedule(observers, self.wake))
         return due
@@ -5182,7 +5482,7 @@ class _BaseClient(Generic[_C]):
             warn()
         for job in workers.closing_sessions():
             await _wait_for((job.done,), None, blocking)
-        await runtime.releases.run(runtime.transport.disconnect, blocking)
+        await runtime.releases.run(runtime.disconnect, blocking)
         for job in workers.pending_logs()[-1:]:  # for a limited time, because a signal handler may have interrupted a log handler
             await _wait_for((job.done,), _FIRST, blocking)
         workers.retire()

@@ -5,6 +5,7 @@ import { lookup } from "node:dns";
 import { now } from "./timing.mjs";
 
 /** @import { Endpoint } from "./config.mjs" */
+/** @import { Connection } from "./connections.mjs" */
 
 /** @type {Map<string, number>} */
 const endpointFailures = new Map(); // when the last request to an endpoint failed
@@ -92,9 +93,16 @@ export function markServing(endpoint, address) {
 
 /** The way to one node. */
 export class Route {
+  /** The request waits for a connection search. */
+  searches = false;
+  /** The standby connection, if the request takes it. @type {Connection | undefined} */
+  standby;
+
   /** @param {Endpoint} endpoint @param {import("node:dns").LookupAddress} [pinned] One of several addresses of its name. */
   constructor(endpoint, pinned) {
     this.endpoint = endpoint;
     this.pinned = pinned;
+    /** Is equal for routes to the same node. */
+    this.key = `${endpoint.text} ${pinned?.address}`;
   }
 }

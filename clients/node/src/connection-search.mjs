@@ -7,8 +7,8 @@ import { now, onAbort } from "./timing.mjs";
 /** @import { Endpoint } from "./config.mjs" */
 
 export const searchIntervalMs = 150; // between probes
-const maxSearchProbes = 12; // that are open at a time
-const slowSearchIntervalMs = 400; // after maxSearchProbes probes without a success, when the whole cluster is probably down
+const maxSearchProbes = 12; // that overlap; if none succeeds, the whole cluster is probably down or slow, and gets one probe at a time
+const slowSearchIntervalMs = 400; // after maxSearchProbes probes without a success
 const searchActiveMs = 5_000; // after a failure, which covers the retry of the failed request
 const searchLingerMs = 600; // for which probes stay open without a waiter, which covers the pause before a retry
 
@@ -72,10 +72,10 @@ export class ConnectionSearch {
   /**
    * Waits for an idle connection, and returns the result of send. After the timeout, it fails like a request that got no response.
    * @param {() => Promise<any>} send Must take the connection before its first await.
-   * @param {Endpoint} endpoint @param {number} timeoutMs @param {{ signal?: AbortSignal }} options
+   * @param {Endpoint} endpoint @param {number} timeoutMs @param {{ signal?: AbortSignal, background?: boolean }} options
    * @returns {Promise<any>}
    */
-  whenConnected(send, endpoint, timeoutMs, { signal }) {
+  whenConnected(send, endpoint, timeoutMs, { signal, background }) {
     return new Promise((resolve, reject) => {
       signal?.throwIfAborted();
       const leave = (lingerMs = 0) => {
@@ -92,6 +92,7 @@ export class ConnectionSearch {
         leave(searchLingerMs);
         reject(this.#timeoutError(endpoint, timeoutMs));
       }, timeoutMs);
+      if (background) timer.unref();
       const unsubscribe = onAbort(signal, () => {
         leave();
         reject(signal?.reason);
@@ -109,13 +110,12 @@ export class ConnectionSearch {
   }
 
   async #runProbe() {
-    if (this.#probes.size >= maxSearchProbes) {
-      this.#cancel([...this.#probes.keys()][maxSearchProbes / 2]); // the oldest probes wait for a slow node
-    }
-    const probe = new AbortController();
+    const exhausted = this.#started >= maxSearchProbes;
     const started = now();
+    this.#probeDue = started + (exhausted ? slowSearchIntervalMs : searchIntervalMs);
+    if (exhausted && this.#probes.size) return;
+    const probe = new AbortController();
     this.#started++;
-    this.#probeDue = started + (this.#started < maxSearchProbes ? searchIntervalMs : slowSearchIntervalMs);
     this.#probes.set(probe, started);
     try {
       await this.#sendProbe(probe.signal).finally(() => this.#probes.delete(probe));

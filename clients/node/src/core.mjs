@@ -42,7 +42,8 @@ export class Core {
     this.limits = new Limits();
     this.transport = new Transport(config, this.limits, (message) => this.log("warn", message));
     const expiry = new CredentialExpiry(config, this.transport, (message) => this.#warn(message, "CREDENTIAL_EXPIRES"));
-    this.monitor = new Monitor(this.transport, this.limits, expiry);
+    /** @type {Monitor} */
+    this.monitor = new Monitor(this.transport, this.limits, expiry, (dueAt) => this.keepAlives.delaysProbe(dueAt));
     this.keepAlives = new KeepAlives(this.transport, this.monitor);
     /** All watches share one rate limit, because they share the credential. */
     this.credentialLog = this.newRetryLog("UNAUTHENTICATED");
@@ -104,6 +105,7 @@ export class Core {
     await Promise.all(closingSessions);
     await nextTurn(); // Node emits warnings asynchronously, and the caller may exit at once
     this.monitor.abandonPolls();
+    this.keepAlives.standby.close();
     this.transport.closeIdleConnections();
   }
 }

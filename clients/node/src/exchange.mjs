@@ -1,48 +1,13 @@
-// One HTTP request and its response, on the connection pools that all clients of the process share.
+// One HTTP request and its response.
 
 import http from "node:http";
-import https from "node:https";
-import { addressesOf, lookupFor } from "./addresses.mjs";
+import { addressesOf } from "./addresses.mjs";
+import { connect, pollPool, requestPool } from "./connections.mjs";
 import { ConchError, messageOf } from "./errors.mjs";
-import { maxRequests } from "./limits.mjs";
 import { onAbort } from "./timing.mjs";
 
 /** @import { Endpoint } from "./config.mjs" */
-
-/** Keeps connections with different TLS contexts apart, so that no request uses the certificate of another client. */
-class ContextAgent extends https.Agent {
-  /** @param {any} options */
-  getName(options) {
-    return `${super.getName(options)}:${options?.contextID}`;
-  }
-}
-
-function newPool() {
-  const options = { keepAlive: true, maxFreeSockets: maxRequests };
-  return { http: new http.Agent(options), https: new ContextAgent(options) };
-}
-
-const requestPool = newPool();
-// Long polls for changes have connections of their own. A poll may end by closing its connection, so taking one from
-// requestPool would make the next request, such as the release, connect again.
-const pollPool = newPool();
-
-/** @param {Endpoint} endpoint */
-export function closeIdleConnections({ host, port }) {
-  for (const agent of [requestPool.http, requestPool.https, pollPool.http, pollPool.https]) {
-    for (const [name, sockets = []] of Object.entries(agent.freeSockets)) {
-      if (name.startsWith(`${host}:${port}:`)) for (const socket of sockets) socket.destroy();
-    }
-  }
-}
-
-/** Reports whether a request would reuse a connection. @param {Endpoint} endpoint @param {{ contextID?: number }} [tls] */
-export function hasIdleConnection({ host, port }, tls) {
-  return Object.entries((tls ? requestPool.https : requestPool.http).freeSockets).some(([name, sockets = []]) => {
-    const matches = name.startsWith(`${host}:${port}:`) && (!tls || name.endsWith(`:${tls.contextID}`));
-    return matches && sockets.some((socket) => !socket.destroyed);
-  });
-}
+/** @import { Connection, Pool } from "./connections.mjs" */
 
 /** The client has ended a request without a response. */
 export class Abandoned extends Error {}
@@ -57,8 +22,16 @@ export class Exchange {
   address;
   /** The only address that a new connection may go to. @type {import("node:dns").LookupAddress | undefined} */
   pinned;
-  /** @type {http.ClientRequest | undefined} */
-  #request;
+  /** The connection that the next request takes in place of an idle or a new one. @type {Connection | undefined} */
+  reserved;
+  /** Replaces the shared pools, and marks a new connection as a standby. @type {Pool | undefined} */
+  standbyPool;
+  /** A new connection does not wait for another attempt at the same address. */
+  extra = false;
+  /** The connection of the last request, if the request got one. @type {Connection | undefined} */
+  connection;
+  /** @type {((reason: Abandoned) => void) | undefined} */
+  #abort; // ends the request in progress
   /** @type {Abandoned | undefined} */
   #abandoned;
   #text = ""; // of the response so far
@@ -71,16 +44,22 @@ export class Exchange {
 
   /** Ends the request in progress, if any. */
   abandon(why = "it was given up") {
-    if (!this.#request) return;
+    if (!this.#abort) return;
     this.#abandoned ??= new Abandoned(why);
-    this.#request.destroy(this.#abandoned);
+    this.#abort(this.#abandoned);
   }
 
   /**
    * Returns the response. Without a response, it throws UNKNOWN_OUTCOME with the network error as its cause.
    * @param {Endpoint} endpoint
-   * @param {{ path: string, body?: string, token?: string, tls?: object, repeatable: boolean, hostAsAddress?: boolean }} message
-   *   Without a body, it is a GET. With hostAsAddress, the Host header has the IP address in place of the endpoint's name.
+   * @param {object} message
+   * @param {string} message.path
+   * @param {string} [message.body] Without a body, the request is a GET.
+   * @param {string} [message.token]
+   * @param {object} [message.tls]
+   * @param {boolean} message.repeatable
+   * @param {number} message.quickMs Up to this duration, a connection attempt shows that the node is not slow.
+   * @param {boolean} [message.hostAsAddress] The Host header has the IP address in place of the endpoint's name.
    * @param {number} timeoutMs For how long the node may be silent.
    */
   async send(endpoint, message, timeoutMs) {
@@ -90,7 +69,7 @@ export class Exchange {
         return await this.#roundTrip(endpoint, message, timeoutMs);
       } catch (/** @type {any} */ error) {
         this.signal?.throwIfAborted();
-        const closedWhileIdle = !this.#abandoned && this.#request?.reusedSocket && error.code === "ECONNRESET" && !this.#text;
+        const closedWhileIdle = !this.#abandoned && this.connection?.reused && error.code === "ECONNRESET" && !this.#text;
         if (closedWhileIdle && message.repeatable) continue;
         const cause = this.#abandoned ?? error;
         const mayNeedTls = cause.code === "ECONNRESET" && !message.tls && !closedWhileIdle && !this.#text;
@@ -98,7 +77,7 @@ export class Exchange {
         throw Object.assign(new ConchError("UNKNOWN_OUTCOME", `${endpoint.text} does not answer: ${reason}`), { cause });
       } finally {
         unsubscribe();
-        this.#request = undefined;
+        this.#abort = undefined;
         this.#abandoned = undefined;
         this.#text = "";
       }
@@ -109,48 +88,75 @@ export class Exchange {
    * @param {Endpoint} endpoint @param {Parameters<Exchange["send"]>[1]} message @param {number} timeoutMs
    * @returns {Promise<{ status: number, text: string }>}
    */
-  #roundTrip(endpoint, message, timeoutMs) {
-    const request = this.#open(endpoint, message);
-    this.#request = request;
+  async #roundTrip(endpoint, message, timeoutMs) {
+    let running = true;
     // After a blocked event loop, timers run before sockets are read. setImmediate lets a response that has arrived come first.
-    const timeOut = () => this.#request === request && this.abandon(`no answer within ${Math.round(timeoutMs)} ms`);
+    const timeOut = () => running && this.abandon(`no answer within ${Math.round(timeoutMs)} ms`);
     const timer = setTimeout(() => setImmediate(timeOut), timeoutMs);
     if (this.background) timer.unref();
-    request.on("socket", (socket) => {
-      const noteAddress = () => {
-        this.address = socket.remoteAddress ?? this.address;
-      };
-      if (socket.connecting) socket.once("connect", noteAddress);
-      else noteAddress();
-      if (this.background) socket.unref();
-    });
-    return new Promise((resolve, reject) => {
-      request.on("error", reject);
-      request.on("response", (response) => {
-        response.setEncoding("utf8");
-        response.on("data", (part) => {
-          if (this.#request !== request) return;
-          this.#text += part;
-          timer.refresh(); // a space says that the response is still to come
+    const pool = this.standbyPool ?? (!message.body && this.polled ? pollPool : requestPool);
+    this.address = (this.pinned ?? addressesOf(endpoint)[0])?.address;
+    this.connection = this.reserved?.socket.writable ? this.reserved : pool.find(endpoint, message.tls, this.pinned);
+    this.reserved = undefined;
+    this.connection?.pool?.remove(this.connection);
+    try {
+      this.connection ??= await this.#connect(endpoint, message, pool);
+      if (this.#abandoned) {
+        pool.put(this.connection);
+        throw this.#abandoned;
+      }
+      const request = this.#open(this.connection, message, pool);
+      return await new Promise((resolve, reject) => {
+        request.on("error", reject);
+        request.on("response", (response) => {
+          response.setEncoding("utf8");
+          response.on("data", (part) => {
+            if (!running) return;
+            this.#text += part;
+            timer.refresh(); // a space says that the response is still to come
+          });
+          response.on("error", reject);
+          response.on("end", () => resolve({ status: response.statusCode ?? 0, text: this.#text }));
         });
-        response.on("error", reject);
-        response.on("end", () => resolve({ status: response.statusCode ?? 0, text: this.#text }));
+        request.end(message.body);
       });
-      request.end(message.body);
-    }).finally(() => clearTimeout(timer));
+    } finally {
+      running = false;
+      clearTimeout(timer);
+    }
   }
 
-  /** @param {Endpoint} endpoint @param {Parameters<Exchange["send"]>[1]} message */
-  #open(endpoint, { path, body, token, tls, hostAsAddress }) {
+  /** @param {Endpoint} endpoint @param {Parameters<Exchange["send"]>[1]} message @param {Pool} pool */
+  #connect(endpoint, { tls, quickMs }, pool) {
+    const { pinned, background, extra } = this;
+    /** @type {Promise<never>} */
+    const abandoned = new Promise((_, reject) => {
+      this.#abort = reject;
+    });
+    return connect(endpoint, tls, { pool, abandoned, quickMs, pinned, background, extra, standby: Boolean(this.standbyPool) });
+  }
+
+  /** @param {Connection} connection @param {Parameters<Exchange["send"]>[1]} message @param {Pool} pool */
+  #open(connection, { path, body, token, tls, hostAsAddress }, pool) {
+    const { socket, endpoint } = connection;
     const { host, port } = endpoint;
-    const first = this.pinned ?? addressesOf(endpoint)[0];
-    this.address = first?.address;
+    const address = socket.remoteAddress ?? this.address;
+    this.address = address;
     /** @type {Record<string, string>} */
-    const headers = { "Content-Type": "application/json" };
+    const headers = { "Content-Type": "application/json", Connection: "keep-alive" };
     if (token) headers.Authorization = `Bearer ${token}`;
-    if (hostAsAddress && first) headers.Host = first.family === 6 ? `[${first.address}]:${port}` : `${first.address}:${port}`;
-    const pool = !body && this.polled ? pollPool : requestPool;
-    const options = { host, port, method: body ? "POST" : "GET", path, headers, lookup: lookupFor(endpoint, this.pinned) };
-    return tls ? https.request({ ...tls, ...options, agent: pool.https }) : http.request({ ...options, agent: pool.http });
+    if (hostAsAddress && address) headers.Host = address.includes(":") ? `[${address}]:${port}` : `${address}:${port}`;
+    const options = { host, port, defaultPort: tls ? 443 : 80, method: body ? "POST" : "GET", path, headers };
+    if (this.background) socket.unref();
+    else socket.ref();
+    try {
+      const request = http.request({ ...options, createConnection: () => socket });
+      socket.once("free", () => pool.put(connection)); // as for an http.Agent: the response is complete, and allows another request
+      this.#abort = (reason) => request.destroy(reason);
+      return request;
+    } catch (error) {
+      pool.put(connection);
+      throw error;
+    }
   }
 }

@@ -17,16 +17,21 @@ const maxLockPolls = 16; // locks with a long poll; the others are checked in ba
 const batchIntervalMs = 1_000; // between the checks of holders without a long poll
 const maxSingleProbes = 32; // holders that are checked one by one; more are checked in batches, if the client is permitted to
 const maxCompares = 128; // in one transaction, as the cluster allows
-const repollSpreadMs = 1_000; // over which holders spread their new long polls after a node has failed
+const minRepollMs = 3_000; // before a long poll follows a failover: its handshake can wait, since the probe notices a loss too
+const maxRepollMs = 12_000;
+const yieldMs = 100; // after which a probe that waits for a keep-alive looks again
 
 /**
  * Watches the locks of a client. A long poll reports a loss at once, and holders without one are checked each second. Every
  * 3 s, linearizable reads check that the node has a quorum and that all locks are held, whatever the long polls deliver.
  */
 export class Monitor {
+  /** Resolves with true when the first request of the current probe ends. @type {Promise<boolean> | undefined} */
+  probing;
   #transport;
   #limits;
   #expiry;
+  #mustYield;
   /** @type {Set<Hold>} */
   #holds = new Set(); // with the waiters
   /** @type {Map<Hold, ReturnType<typeof setTimeout>>} */
@@ -37,8 +42,12 @@ export class Monitor {
   #running = false;
   #mayBatch = true; // the client may check many tokens in one transaction
 
-  /** @param {Transport} transport @param {Limits} limits @param {CredentialExpiry} expiry */
-  constructor(transport, limits, expiry) {
+  /**
+   * @param {Transport} transport @param {Limits} limits @param {CredentialExpiry} expiry
+   * @param {(dueAt: number) => boolean} mustYield Reports whether a probe must wait for a keep-alive.
+   */
+  constructor(transport, limits, expiry, mustYield) {
+    this.#mustYield = mustYield;
     this.#transport = transport;
     this.#limits = limits;
     this.#expiry = expiry;
@@ -139,9 +148,11 @@ export class Monitor {
     let first = 0; // the index of the hold that such a check begins with
     for (;;) {
       await pause(dueMs, undefined, true);
+      const dueAt = now();
+      while (this.#mustYield(dueAt)) await pause(yieldMs, undefined, true);
       if (!this.#holds.size) break;
       const began = now();
-      const timeoutMs = Math.min(this.#transport.timeoutMs(failures), maxProbeTimeoutMs);
+      const timeoutMs = Math.min(2 * this.#transport.timeoutMs(failures), maxProbeTimeoutMs); // outlasts an election
       try {
         if (began >= probeAt - batchIntervalMs / 2) {
           await this.#probeAll(first, timeoutMs);
@@ -166,7 +177,12 @@ export class Monitor {
   async #probeAll(first, timeoutMs) {
     const all = [...this.#holds];
     const held = [...all.slice(first), ...all.slice(0, first)].filter((hold) => hold.token);
-    await this.verify(held[0] ?? all[0], timeoutMs);
+    const verified = this.verify(held[0] ?? all[0], timeoutMs);
+    this.probing = Promise.allSettled([verified]).then(() => {
+      this.probing = undefined;
+      return true;
+    });
+    await verified;
     for (const hold of this.#holds) this.refreshPoll(hold);
     const size = this.#mayBatch && held.length > maxSingleProbes ? maxCompares : 1;
     for (let i = 1; i < held.length; i += size) await this.#verifyBatch(held.slice(i, i + size), timeoutMs);
@@ -203,10 +219,11 @@ export class Monitor {
     while (!signal.aborted) {
       const path = `${pathOf(hold.kind, hold.name)}?after=${hold.revision}`;
       const shown = await this.#transport.poll(path, undefined, pollSilenceMs, exchange).catch((error) => {
-        if (isRetryable(error)) return pause(Math.random() * repollSpreadMs, signal, true);
+        if (isRetryable(error)) return undefined;
         if (!hasCode(error, "LOCK_NOT_FOUND", "NOT_FOUND")) throw error;
         return { lock: {} };
       });
+      if (!shown) await pause(minRepollMs + Math.random() * (maxRepollMs - minRepollMs), signal, true);
       if (!shown || signal.aborted) continue;
       /** @type {{ token?: string }[]} */
       const holders = shown.lock ? (shown.lock.holders ?? []) : [shown.election.leader ?? {}];

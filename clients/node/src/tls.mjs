@@ -41,7 +41,7 @@ export function readTLSFiles() {
 }
 
 /**
- * Returns the options of an HTTPS request for TLS settings. contextID keeps the connections of different settings apart.
+ * Returns the options of a connection for TLS settings. contextID keeps the attempts with different settings apart.
  * @param {TLS} settings
  */
 export function secureOptions(settings) {
@@ -55,6 +55,5 @@ export function secureOptions(settings) {
 function parseSettings(settings) {
   const secureContext = createSecureContext(settings);
   lastContextID++;
-  // The agent would put the texts into the name of the connection pool for each request.
-  return { settings, options: { secureContext, ...settings, ca: undefined, cert: undefined, key: undefined, contextID: lastContextID } };
+  return { settings, options: { secureContext, ...settings, contextID: lastContextID } };
 }

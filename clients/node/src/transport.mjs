@@ -3,12 +3,14 @@
 import { Route, addressesOf, avoidAddress, lastDisruption, lastFailure, markDisrupted, markFailed, markServing } from "./addresses.mjs";
 import { parseEndpoints } from "./config.mjs";
 import { ConnectionSearch, searchIntervalMs } from "./connection-search.mjs";
+import { Pool, closeIdleConnections, requestPool } from "./connections.mjs";
 import { ConchError, describeSilence, isOverloaded, isRetryable, messageOf } from "./errors.mjs";
-import { Abandoned, Exchange, closeIdleConnections, hasIdleConnection } from "./exchange.mjs";
+import { Abandoned, Exchange } from "./exchange.mjs";
 import { clockErrorMs, jitter, now, pause } from "./timing.mjs";
 import { isRepeatable, parseResponse, responseError, rpcPath } from "./wire.mjs";
 
 /** @import { Config, Endpoint } from "./config.mjs" */
+/** @import { Connection } from "./connections.mjs" */
 /** @import { Limits } from "./limits.mjs" */
 
 export const leaderlessTimeoutMs = 30_000; // for a cluster without a leader, unless the caller waits for less
@@ -22,7 +24,6 @@ const minBackoffMs = 100; // the longest pause between attempts at the start of 
 const maxBackoffMs = 500; // the same in a long outage
 const maxRetryAfterMs = 1_000; // by which an overloaded node can extend a pause
 const returnDelayMs = 30_000; // after which an endpoint that has failed is probed, if it is listed before the one in use
-const deadNodeMs = 10_000; // for which a refused or reset connection counts as the sign of a dead node
 const maxEndpoints = 128;
 const slowLinkBytesPerSecond = 400 << 10; // what the worst supported link achieves in a bad case
 
@@ -39,6 +40,8 @@ export const retryPauseMs = (failures) => jitter(Math.min(minBackoffMs * failure
 export class Transport {
   /** When a node last decided a request. */
   decidedAt = -Infinity;
+  /** When a request last failed at the node in use. */
+  nodeFailedAt = -Infinity;
   /** How long recent responses took, with more weight on slow ones. */
   latencyMs = 0;
   /** Why the cluster rejects the credential; empty once a request has succeeded. */
@@ -54,7 +57,7 @@ export class Transport {
   #respondedAt = -Infinity; // when a node last responded
   #gaveUpAt = -Infinity; // when a request last failed because no node decided it in time
   #failingSince = Infinity; // when the first request failed after the last decided one
-  #refusedAt = -Infinity; // when a connection was last refused or reset
+  #recoveredAt = -Infinity; // when a keep-alive last ended a failover; the failures of earlier requests say nothing new
   #extendedUntil = -Infinity; // when the last attempt that has waited for a connection search times out
   #probingEarlier = false; // an endpoint that is listed before the one in use is being probed
   #search = new ConnectionSearch(
@@ -152,13 +155,15 @@ export class Transport {
    * @param {boolean} [options.background] The request does not keep the process alive. It does not wait for a connection search,
    *   because all holders would search at once during an election.
    * @param {(error: unknown) => boolean} [options.harmless] Reports whether a retryable error is no failure of the node.
-   * @param {Route} [options.route] Replaces the best node. The request does not wait for a connection search.
+   * @param {Route} [options.route] Replaces the best node, and decides whether the request waits for a connection search.
    * @param {number} [options.deadline] A connection search does not extend the attempt beyond this time.
    */
   async attempt(method, body, timeoutMs, { signal, background, harmless, route, deadline = Infinity } = {}) {
     let endpoint = route?.endpoint ?? this.#bestEndpoint();
     const exchange = new Exchange(signal, background);
     exchange.pinned = route?.pinned;
+    exchange.reserved = route?.standby;
+    if (route?.searches) this.#search.activate();
     let sent = now();
     const send = (limitMs = timeoutMs) => this.#send(endpoint, method, typeof body === "function" ? body() : body, limitMs, exchange);
     const sendAfterSearch = async () => {
@@ -170,12 +175,13 @@ export class Transport {
       return send(limitMs);
     };
     try {
-      const searching = !route && !background && this.#search.isActive();
+      const searching = route ? route.searches : !background && this.#search.isActive();
       const response = await (searching ? this.#search.whenConnected(sendAfterSearch, endpoint, timeoutMs, exchange) : send());
       this.#recordDecision(endpoint, sent);
       return response;
-    } catch (error) {
-      if (isRetryable(error) && !harmless?.(error)) this.#recordFailure(endpoint, exchange, error);
+    } catch (/** @type {any} */ error) {
+      const slowHandshake = error.cause instanceof Abandoned && !exchange.connection && this.decidedAt > sent; // open connections work
+      if (isRetryable(error) && !harmless?.(error) && !slowHandshake) this.#recordFailure(endpoint, exchange, error, sent);
       if (isRetryable(error) && !route) this.#updateSearch(error, sent);
       if (!isRetryable(error) && !signal?.aborted) this.#recordDecision(endpoint, sent);
       throw error;
@@ -202,7 +208,7 @@ export class Transport {
       return await this.#send(endpoint, method, body, timeoutMs, exchange);
     } catch (error) {
       if (error instanceof ConchError && error.cause instanceof Abandoned) return undefined;
-      if (isRetryable(error)) this.#recordFailure(endpoint, exchange, error);
+      if (isRetryable(error)) this.#recordFailure(endpoint, exchange, error, exchange.polledAt);
       throw error;
     }
   }
@@ -243,14 +249,6 @@ export class Transport {
     return baseMs * 2 ** Math.min(Math.floor(failures / this.#countNodes()), 6);
   }
 
-  /**
-   * Reports whether a node has just died. Silence then means that the other nodes are electing a leader or taking over the dead node's
-   * clients, and extra connections would slow them down.
-   */
-  sawDeadNode() {
-    return now() - this.#refusedAt < deadNodeMs;
-  }
-
   closeIdleConnections() {
     this.#endpoints.forEach(closeIdleConnections);
   }
@@ -259,25 +257,51 @@ export class Transport {
     return new Route(this.#bestEndpoint());
   }
 
-  /**
-   * Gives up the connections that may have stalled, and returns a route to each node, the best first. A single endpoint gets at least
-   * one route for each copy, because it may be a load balancer, which picks a node for each connection.
-   * @param {number} copies
-   */
-  freshRoutes(copies) {
-    const best = this.#bestEndpoint();
-    markDisrupted(best);
-    this.closeIdleConnections();
-    const routes = [...new Set([best, ...this.#endpoints])].flatMap((endpoint) => {
+  /** Returns a route to each node, the best first. */
+  routes() {
+    const endpoints = [...this.#endpoints].sort((a, b) => lastFailure(a) - lastFailure(b));
+    return endpoints.flatMap((endpoint) => {
       const addresses = addressesOf(endpoint);
       return addresses.length > 1 ? addresses.map((pinned) => new Route(endpoint, pinned)) : [new Route(endpoint)];
     });
-    if (this.#endpoints.length > 1) return routes;
-    return Array.from({ length: Math.max(copies, routes.length) }, (_, i) => new Route(best, routes[i % routes.length].pinned));
   }
 
-  /** Forgets the failures of a node that has responded, and avoids slower nodes. @param {Route} route @param {Iterable<Route>} slower */
+  /** Reports whether the client has only one endpoint, which may be a load balancer that picks a node for each connection. */
+  mayBeBalanced() {
+    return this.#endpoints.length === 1;
+  }
+
+  /** Stops using the connections that may have stalled. */
+  giveUpConnections() {
+    markDisrupted(this.#bestEndpoint());
+    this.closeIdleConnections();
+  }
+
+  /**
+   * Returns a standby on which a node with a quorum has responded: the given one, or a new one if that is closed or has an old
+   * certificate. undefined: a proxy keeps no connection.
+   * @param {Route} route @param {Connection | undefined} standby @param {AbortSignal} signal
+   */
+  async checkStandby({ endpoint, pinned }, standby, signal) {
+    const { tls } = this.#config.credentialsFor(endpoint);
+    const standbyPool = new Pool();
+    const reserved = standby?.secure === tls ? standby : undefined;
+    const exchange = Object.assign(new Exchange(signal, true), { pinned, reserved, standbyPool, extra: true });
+    try {
+      await this.#send(endpoint, "WhoAmI", {}, silenceTimeoutMs, exchange);
+    } catch (error) {
+      standbyPool.close(endpoint);
+      throw error;
+    }
+    return exchange.connection?.pool && exchange.connection;
+  }
+
+  /**
+   * Ends a failover: forgets the failures of a node that has responded, and avoids slower nodes.
+   * @param {Route} route @param {Iterable<Route>} slower
+   */
   prefer(route, slower) {
+    this.#recoveredAt = now();
     for (const { endpoint, pinned } of slower) markFailed(endpoint, pinned?.address);
     markServing(route.endpoint, route.pinned?.address);
   }
@@ -293,30 +317,27 @@ export class Transport {
   #updateSearch(error, sent) {
     const failingMs = now() - Math.min(sent, this.#failingSince);
     if (isOverloaded(error) || this.#endpoints.length > 1) this.#search.stop();
-    else if (now() - sent > searchIntervalMs && failingMs >= firstTimeoutMs - clockErrorMs && !this.sawDeadNode()) this.#search.activate();
+    else if (now() - sent > searchIntervalMs && failingMs >= firstTimeoutMs - clockErrorMs) this.#search.activate();
   }
 
   #hasIdleConnection() {
     const endpoint = this.#bestEndpoint();
     try {
-      return hasIdleConnection(endpoint, this.#config.credentialsFor(endpoint).tls);
+      return Boolean(requestPool.find(endpoint, this.#config.credentialsFor(endpoint).tls));
     } catch {
       return false; // the next probe reports that the credentials cannot be read
     }
   }
 
-  /** Sends a read that only a node with a quorum responds to. No connection is idle, so it opens one. @param {AbortSignal} signal */
+  /**
+   * Sends a read that only a node with a quorum responds to. No connection is idle, so it opens one. Probes take turns among the addresses.
+   * @param {AbortSignal} signal
+   */
   async #probeNewConnection(signal) {
-    const endpoint = this.#bestEndpoint();
-    const exchange = new Exchange(signal, true);
-    try {
-      await this.#send(endpoint, "WhoAmI", {}, silenceTimeoutMs, exchange);
-    } catch (/** @type {any} */ error) {
-      if (isRetryable(error)) avoidAddress(endpoint, exchange.address);
-      const fromBadNode = isRetryable(error) && !isOverloaded(error) && !error.cause;
-      if (fromBadNode) closeIdleConnections(endpoint); // the response has left its connection in the pool
-      throw error;
-    }
+    const { endpoint, pinned } = this.routes()[0];
+    avoidAddress(endpoint);
+    await this.#send(endpoint, "WhoAmI", {}, silenceTimeoutMs, Object.assign(new Exchange(signal, true), { pinned, extra: true }));
+    markServing(endpoint, pinned?.address);
   }
 
   /** Returns the node that never failed, or whose last failure is the oldest. */
@@ -324,9 +345,10 @@ export class Transport {
     return this.#endpoints.reduce((best, other) => (lastFailure(other) < lastFailure(best) ? other : best));
   }
 
-  /** @param {Endpoint} endpoint @param {Exchange} exchange @param {any} error */
-  #recordFailure(endpoint, exchange, error) {
-    if (["ECONNREFUSED", "ECONNRESET"].includes(error.cause?.code)) this.#refusedAt = now();
+  /** @param {Endpoint} endpoint @param {Exchange} exchange @param {any} error @param {number} sent */
+  #recordFailure(endpoint, exchange, error, sent) {
+    if (sent < this.#recoveredAt) return;
+    if (endpoint === this.#bestEndpoint()) this.nodeFailedAt = now();
     this.#lastError = messageOf(error);
     this.#failingSince = Math.min(this.#failingSince, now());
     markFailed(endpoint, exchange.address);
@@ -356,7 +378,7 @@ export class Transport {
     const exchange = new Exchange(undefined, true);
     this.#probingEarlier = true;
     try {
-      await this.#send(endpoint, "WhoAmI", {}, this.timeoutMs(), exchange); // only a node with a quorum responds
+      await this.#send(endpoint, "WhoAmI", {}, silenceTimeoutMs, exchange); // only a node with a quorum responds
       markServing(endpoint);
     } catch {
       markFailed(endpoint, exchange.address);
@@ -371,12 +393,26 @@ export class Transport {
    * @returns {Promise<any>}
    */
   async #send(endpoint, method, body, timeoutMs, exchange) {
+    try {
+      return await this.#sendAndParse(endpoint, method, body, timeoutMs, exchange);
+    } catch (error) {
+      // In the pool, the connection would lead another request to this bad node.
+      if (isRetryable(error) && !isOverloaded(error) && exchange.connection?.pool) exchange.connection.socket.destroy();
+      throw error;
+    }
+  }
+
+  /**
+   * @param {Endpoint} endpoint @param {string} method @param {object | undefined} body @param {number} timeoutMs
+   * @param {Exchange} exchange
+   */
+  async #sendAndParse(endpoint, method, body, timeoutMs, exchange) {
     exchange.signal?.throwIfAborted();
     const { cell } = this.#config;
     const { tls, token } = this.#config.credentialsFor(endpoint);
     let path = body ? rpcPath(method) : method;
     if (cell) path += `${path.includes("?") ? "&" : "?"}cell=${encodeURIComponent(cell)}`;
-    const request = { path, body: body && JSON.stringify(body), token, tls, repeatable: isRepeatable(method) };
+    const request = { path, body: body && JSON.stringify(body), token, tls, repeatable: isRepeatable(method), quickMs: this.timeoutMs() };
     const response = await (body ? exchange.send(endpoint, request, timeoutMs) : this.#get(endpoint, request, timeoutMs, exchange));
     const message = parseResponse(endpoint, method, response);
     this.#respondedAt = now();

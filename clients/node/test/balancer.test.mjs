@@ -53,11 +53,11 @@ for (const [fault, response] of Object.entries(laterResponses)) {
     balancer.next = 0;
     assert.equal(await renew(), true);
     assert(hold.deadline > 0);
-    await until(() => balancer.open <= 1); // the copy at the bad node has ended
+    await until(() => balancer.open <= 1); // the probe at the bad node has ended
 
-    balancer.next = 1;
+    const before = goodRequests;
     assert.equal(await renew(), true);
-    assert.equal(goodRequests, 2, "after a success, a keep-alive is one request");
+    assert.equal(goodRequests, before + 1, "after a success, a keep-alive is one request");
   });
 }
 

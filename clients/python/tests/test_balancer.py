@@ -47,7 +47,7 @@ class Node(BaseHTTPRequestHandler):
         if self.server.nodes[node] is not HANG:
             status, message = self.server.nodes[node]
             body = message if isinstance(message, bytes) else json.dumps(message).encode()
-            with contextlib.suppress(OSError):  # the other copy has won
+            with contextlib.suppress(OSError):  # another probe has won
                 self.wfile.write(b"HTTP/1.1 %d -\r\nContent-Length: %d\r\n\r\n%s" % (status, len(body), body))
 
 
@@ -69,10 +69,10 @@ def test_the_second_keep_alive_gets_past_the_bad_node(balancer, fault):
     assert not balancer.renew()
     balancer.nodes[0], balancer.next = fault, 0  # the rotation is at the bad node again
     assert balancer.renew()
-    until(lambda: 0 not in balancer.open.copy().values())  # the copy at the bad node has ended
-    balancer.next = 1
+    until(lambda: 0 not in balancer.open.copy().values())  # the probe at the bad node has ended
+    before = len(balancer.requests)
     assert balancer.renew()
-    assert len([node for node in balancer.requests if node]) == 2, "after a success, a keep-alive is one request"
+    assert len(balancer.requests) == before + 1, "after a success, a keep-alive is one request"
 
 
 @pytest.mark.parametrize("fault", [NO_LEADER, LATE_ERROR, BAD_GATEWAY], ids=["cut off", "late error", "bad gateway"])

@@ -226,7 +226,7 @@ def test_a_rejected_probe_is_no_failure_of_the_node(name, monkeypatch):
             raise conch.ConchError("OVERLOADED", "rate limit")
 
     spy(client, reject)
-    monkeypatch.setattr(client._transport, "_avoid", lambda _, error: probes.append(0) if error.code == "OVERLOADED" else None)
+    monkeypatch.setattr(client._transport, "_avoid", lambda _, error, sent: probes.append(0) if error.code == "OVERLOADED" else None)
     with client.lock(name, ttl=600):
         until(lambda: len(probes) >= 2)
     assert probes[1] - probes[0] >= 0.6
@@ -260,7 +260,7 @@ def test_pauses_are_random_and_grow_with_the_outage(client, monkeypatch):
     def pauses(code):
         return [transport.backoff(conch.ConchError(code, "", {"retry_after_ms": 700})) for _ in range(200)]
 
-    transport._avoid("unused.invalid:1", conch.ConchError("NO_LEADER", ""))
+    transport._avoid("unused.invalid:1", conch.ConchError("NO_LEADER", ""), clock[0])
     assert 0 <= min(pauses("NO_LEADER")) < 0.03 and 0.07 < max(pauses("NO_LEADER")) <= 0.1 and min(pauses("OVERLOADED")) >= 0.7
     clock[0] = 160.0
     assert 0.4 < max(pauses("NO_LEADER")) <= 0.5

@@ -21,7 +21,7 @@ def test_closed_plain_connections_are_reported_once_and_suggest_tls(monkeypatch)
     def reset(*args, **options):
         raise errors.pop() if errors else socket.timeout()  # a later timeout must not hide the reason
 
-    monkeypatch.setattr(_transport, "_connect", reset)
+    monkeypatch.setattr(_transport._Dialer, "connect", reset)
     monkeypatch.setattr(_transport, "_LEAST", 1.0)
     with conch.Client("127.0.0.1:23901,127.0.0.1:23902") as client, pytest.raises(conch.ConchError) as caught:
         client.get("x")

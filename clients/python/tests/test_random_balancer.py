@@ -6,7 +6,6 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from types import SimpleNamespace
-from unittest.mock import Mock
 
 import conch
 import pytest
@@ -88,12 +87,11 @@ def resolve_to(monkeypatch, balancer, ports):
     monkeypatch.setitem(_connections._addresses, balancer.runtime.transport.endpoints[0], addresses)
 
 
-def test_a_balancer_with_two_addresses_gets_a_search_and_all_keep_alive_copies(balancer, monkeypatch):
+def test_a_balancer_with_two_addresses_gets_a_search(balancer, monkeypatch):
     resolve_to(monkeypatch, balancer, [balancer.server_port] * 2)
     balancer.draws = [HANG] * 4
     assert balancer.call()
     assert balancer.requests.count(("Txn", HANG)) == 1
-    assert len(balancer.runtime.transport.fresh_routes(7)) == 7
 
 
 def test_the_search_leaves_silent_addresses(balancer, monkeypatch):
@@ -110,7 +108,7 @@ def test_a_search_does_not_extend_a_deadline(balancer):
         timeouts[method] = timeout
         return exchange(endpoint, method, body, timeout, *rest, **options)
 
-    transport.exchange, transport.timeout, balancer.delay = record_timeout, lambda _: GENEROUS, 0.2
+    transport.exchange, transport.timeout, balancer.delay = record_timeout, lambda *_: GENEROUS, 0.2
     transport._search.activate()
     assert transport.repeat("Release", {}, _now() + GENEROUS)
     assert timeouts["Release"] <= GENEROUS - 0.1
@@ -126,17 +124,27 @@ def test_close_ends_the_probes(balancer):
     until(lambda: not balancer.open)
 
 
-def test_a_release_gets_past_more_bad_connections_than_may_be_open(balancer):
-    balancer.draws = [HANG] * 16
-    assert balancer.runtime.transport.repeat("Release", {}, _now() + GENEROUS)
+def test_a_search_without_a_success_goes_on_with_one_probe_at_a_time(balancer):
+    balancer.rest, transport = HANG, balancer.runtime.transport
+    transport._search.activate()
+    with raises("UNKNOWN_OUTCOME"):
+        transport.attempt("Txn", {}, 1)
+    assert balancer.requests == [("WhoAmI", HANG)] * 12
+    for connection in list(balancer.open):
+        connection.shutdown(socket.SHUT_RDWR)
+    with raises("UNKNOWN_OUTCOME"):
+        transport.attempt("Txn", {}, 1)
+    assert len(balancer.requests) == 13
 
 
 def test_concurrent_calls_share_one_search(balancer):
     balancer.rest = HANG
     with ThreadPoolExecutor(32) as threads:
         calls = [threads.submit(balancer.call) for _ in range(32)]
-        until(lambda: balancer.requests.count(("WhoAmI", HANG)) > 14 and len(balancer.open) <= 12)
+        until(lambda: balancer.requests.count(("WhoAmI", HANG)) == 12 and len(balancer.open) == 12)
         balancer.rest = SERVING
+        for connection in list(balancer.open):
+            connection.shutdown(socket.SHUT_RDWR)
         assert all(call.result() for call in calls)
 
 
@@ -172,22 +180,9 @@ def test_the_checks_of_a_holder_do_not_search(balancer):
     assert balancer.requests == [("ShowSession", SERVING)]
 
 
-def test_silence_after_the_death_of_a_node_causes_no_extra_connections(balancer, monkeypatch):
-    balancer.draws, balancer.rest, transport = [CLOSE], HANG, balancer.runtime.transport
-    for timeout in GENEROUS, 0.2:
-        with raises("UNKNOWN_OUTCOME"):
-            transport.attempt("Txn", {}, timeout)
-    assert not transport._search.is_active()
-    monkeypatch.setattr(transport, "fresh_routes", Mock(wraps=transport.fresh_routes))
-    hold = SimpleNamespace(session="1", ttl=0.6, renewed=0, is_live=lambda: False)
-    for _ in range(2):
-        balancer.runtime.sessions._keep_alive([SimpleNamespace(hold=hold)])
-    transport.fresh_routes.assert_called_once_with(2)
-
-
-def test_the_third_keep_alive_gets_past_ten_more_bad_connections(balancer):
+def test_the_second_keep_alive_gets_past_ten_more_bad_connections(balancer):
     balancer.draws, extended = [HANG] * 11, threading.Event()
     hold = SimpleNamespace(session="1", ttl=6, renewed=0, is_live=lambda: True, extend=lambda _: extended.set())
-    for _ in range(3):
+    for _ in range(2):
         balancer.runtime.sessions._keep_alive([SimpleNamespace(hold=hold, follow=lambda: None)])
     assert extended.wait(GENEROUS)

@@ -23,6 +23,7 @@ class SlowCluster:
         self._runtime = conch.Client(self.endpoints)._runtimes.current
         self._runtime.transport.exchange = self._exchange
         self.hold = _HoldState(self._runtime.transport, SimpleNamespace(kind="locks", name="a", ttl=0.6), lambda: None)
+        self._observer = _Observer(self.hold)
 
     def _exchange(self, endpoint, method, body, *_, **__):
         self.asked.append(endpoint)
@@ -30,7 +31,7 @@ class SlowCluster:
         return {"alive": body["sessions"]}
 
     def renew(self):
-        self._runtime.sessions._keep_alive([_Observer(self.hold)])
+        self._runtime.sessions._keep_alive([self._observer])
 
     def best(self):
         return self.endpoints.index(self._runtime.transport._best())
@@ -44,11 +45,13 @@ def cluster(name):
         event.set()
 
 
-def test_seven_nodes_get_the_next_keep_alive(cluster):
+def test_seven_other_nodes_get_the_next_keep_alive(cluster, monkeypatch):
+    monkeypatch.setattr(_keep_alive, "_now", lambda: _now() + TIMEOUT)  # the first keep-alive stays recent on a busy machine
     cluster.renew()
+    until(lambda: cluster.asked)
     cluster.renew()
     until(lambda: len(cluster.asked) >= 8)
-    assert set(cluster.asked) == set(cluster.endpoints[:7])
+    assert sorted(cluster.asked) == sorted(cluster.endpoints[:8]), "the first node, which has yet to respond, is not asked again"
 
 
 def test_a_node_is_left_only_while_another_responds_sooner(cluster):

@@ -26,7 +26,7 @@ async function openSession(t, count) {
   };
 }
 
-test("an overdue keep-alive is followed by one to every node, and a node is left only if another responds", async (t) => {
+test("an overdue keep-alive is followed by one to every other node, and a node is left only if another responds", async (t) => {
   const { hold, renew, respond, best } = await openSession(t, 5);
   assert.deepEqual([await renew(), await renew(), best()], [false, false, 0]);
   await respond(4, 0);
@@ -38,10 +38,10 @@ test("the client stays at its node if all nodes respond after an election", asyn
   const { pending, renew, respond, best } = await openSession(t, 2);
   await renew();
   await renew();
-  await until(() => pending[0].length === 2);
+  assert.equal(pending[0].length, 1);
   await respond(1, 0);
   await until(() => best() === 1);
-  await Promise.all([respond(0, 0), respond(0, 1)]);
+  await respond(0, 0);
   await until(() => best() === 0);
 });
 

@@ -60,10 +60,9 @@ describe("behind a random balancer", { concurrency: true, timeout: 2 * generousM
     });
   }
 
-  it("a balancer with two addresses gets a search and all keep-alive copies", async (t) => {
+  it("a balancer with two addresses gets a search", async (t) => {
     const { transport } = await startSearch(t, Array(10).fill(faults.closed), serve, dualName);
     assert.deepEqual(await transport.attempt("Txn", {}, generousMs), alive);
-    assert.equal(transport.freshRoutes(7).length, 7);
   });
 
   it("a search does not extend a deadline", async (t) => {
@@ -75,9 +74,14 @@ describe("behind a random balancer", { concurrency: true, timeout: 2 * generousM
     assert(timeoutMs <= 1_500, `the request got ${timeoutMs} ms, want at most the 1500 ms of the whole call`);
   });
 
-  it("a release gets past more bad connections than may be open", async (t) => {
-    const { transport } = await startSearch(t, Array(12).fill(hang));
-    assert.deepEqual(await transport.attempt("Release", {}, generousMs), alive);
+  it("a search without a success goes on with one probe at a time", async (t) => {
+    const { transport, open, count } = await startSearch(t, [], hang);
+    const failing = assert.rejects(transport.attempt("Txn", {}, 5_000), { code: "UNKNOWN_OUTCOME" });
+    await sleep(3_000);
+    assert.equal(count("WhoAmI"), 12);
+    for (const socket of open.keys()) socket.destroy();
+    await failing;
+    assert.equal(count("WhoAmI"), 13);
   });
 
   it("concurrent calls share one search", async (t) => {
@@ -114,23 +118,11 @@ describe("behind a random balancer", { concurrency: true, timeout: 2 * generousM
     assert.equal(count("WhoAmI"), 0);
   });
 
-  it("silence after the death of a node causes no extra connections", async (t) => {
-    const { transport, count } = await startBalancer(t, [faults.closed], hang);
-    for (const timeoutMs of [generousMs, 1_100, 200]) {
-      await assert.rejects(transport.attempt("Txn", {}, timeoutMs), { code: "UNKNOWN_OUTCOME" });
-    }
-    assert.equal(count("WhoAmI"), 0);
-    const hold = { session: "1", ttlMs: 900, deadline: 0, renewedAt: 0, isOver: () => false, end: assert.fail };
-    const keepAlives = new KeepAlives(transport, {});
-    for (let i = 0; i < 3; i++) await keepAlives.renew([hold], true);
-    assert(count("KeepAlive") <= 5, `the client sent ${count("KeepAlive")} keep-alives, want at most 1 + 2 + 2`);
-  });
-
-  it("the third keep-alive gets past ten more bad connections", async (t) => {
+  it("the second keep-alive gets past ten more bad connections", async (t) => {
     const { transport } = await startBalancer(t, Array(11).fill(hang));
     const hold = { session: "1", ttlMs: 30_000, deadline: 0, renewedAt: 0, isOver: () => false, end: assert.fail };
     const keepAlives = new KeepAlives(transport, { refreshPoll() {} });
-    for (let i = 0; i < 3; i++) await keepAlives.renew([hold], true);
+    for (let i = 0; i < 2; i++) await keepAlives.renew([hold], true);
     while (!hold.deadline) await sleep(20, undefined, { signal: t.signal });
   });
 });

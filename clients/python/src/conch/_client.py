@@ -242,7 +242,7 @@ class _BaseClient(Generic[_C]):
             warn()
         for job in workers.closing_sessions():
             await _wait_for((job.done,), None, blocking)
-        await runtime.releases.run(runtime.transport.disconnect, blocking)
+        await runtime.releases.run(runtime.disconnect, blocking)
         for job in workers.pending_logs()[-1:]:  # for a limited time, because a signal handler may have interrupted a log handler
             await _wait_for((job.done,), _FIRST, blocking)
         workers.retire()

@@ -13,7 +13,7 @@ from ._errors import ConchError
 _Endpoints = Union[str, Iterable[str], None]
 _MAX_TLS_CONTEXTS = 8
 
-_tls_contexts: Dict[Tuple[Optional[bytes], ...], ssl.SSLContext] = {}  # by the contents of their files
+_tls_contexts: Dict[Tuple[object, ...], ssl.SSLContext] = {}  # by the contents of their files, and whether they are for a standby
 
 
 def _endpoints_text(given: _Endpoints) -> str:
@@ -78,9 +78,9 @@ class _Credentials:
         """Return the TLS context if it may have a client certificate. A renewed certificate file yields another context."""
         return self.tls() if self._tls or os.environ.get("CONCH_CERT") else None
 
-    def tls(self) -> Optional[ssl.SSLContext]:
-        """Return the TLS context for a new connection."""
-        return self._tls or _tls_of_environment()
+    def tls(self, standby: bool = False) -> Optional[ssl.SSLContext]:
+        """Return the TLS context for a new connection. A caller's context cannot be copied, so it does not announce a standby."""
+        return self._tls or _tls_of_environment(standby)
 
 
 def _read_file(path: Optional[str]) -> Optional[bytes]:
@@ -95,17 +95,19 @@ def _token_of_environment() -> Optional[str]:
     return None if data is None else data.decode("utf-8-sig", "replace").strip()
 
 
-def _tls_of_environment() -> Optional[ssl.SSLContext]:
+def _tls_of_environment(standby: bool) -> Optional[ssl.SSLContext]:
     """Return the context for the files that the environment names. Unchanged files are parsed once."""
     ca, cert = os.environ.get("CONCH_CACERT"), os.environ.get("CONCH_CERT")
     if not ca and not cert:
         return None
     # conch hands the key to its commands as CONCH_TLS_KEY, since CONCH_KEY may be the key of an event.
     key = (os.environ.get("CONCH_TLS_KEY") or os.environ.get("CONCH_KEY")) if cert else None
-    contents = _read_file(ca), _read_file(cert), _read_file(key)
+    contents = _read_file(ca), _read_file(cert), _read_file(key), standby
     context = _tls_contexts.get(contents)
     if not context:
         context = _new_tls_context(contents[0], cert, key)
+        if standby:  # a node gives such a handshake the lowest priority
+            context.set_alpn_protocols(["http/1.1", "conch-standby"])
         if len(_tls_contexts) >= _MAX_TLS_CONTEXTS:
             _tls_contexts.clear()
         _tls_contexts[contents] = context

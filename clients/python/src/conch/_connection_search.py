@@ -9,15 +9,15 @@ import socket
 from typing import Callable, Dict, Optional
 
 from ._clock import _now
-from ._connections import _avoid_best_address, _Connection, _IdleConnections, _Interrupter
+from ._connections import _Connection, _IdleConnections, _Interrupter
 from ._errors import ConchError
 from ._events import _block, _Event
 from ._limits import _LEAST, _REPEAT
 from ._workers import _Job, _Pool
 
-_MAX_SEARCH_PROBES = 12  # that are open at a time
+_MAX_SEARCH_PROBES = 12  # that overlap; if none succeeds, the whole cluster is probably down or slow, and gets one probe at a time
 _SEARCH_INTERVAL = 0.15  # seconds between probes
-_SLOW_SEARCH_INTERVAL = 0.4  # the same after _MAX_SEARCH_PROBES probes without a success, when the whole cluster is probably down
+_SLOW_SEARCH_INTERVAL = 0.4  # the same after _MAX_SEARCH_PROBES probes without a success
 
 
 class _ConnectionSearch:
@@ -92,7 +92,6 @@ class _ConnectionSearch:
                 if connection:
                     return connection
                 if _now() >= deadline:
-                    _avoid_best_address(endpoint)
                     raise socket.timeout("timed out")
                 if first and _now() >= self._probe_due:
                     self._start_probe(endpoint)
@@ -102,11 +101,11 @@ class _ConnectionSearch:
             self.wake()
 
     def _start_probe(self, endpoint: str) -> None:
-        probes = list(self._probes)
-        if len(probes) >= _MAX_SEARCH_PROBES:
-            self._cancel(probes[len(probes) // 2])  # the oldest probes wait for a slow node
+        exhausted = self._started >= _MAX_SEARCH_PROBES
+        self._probe_due = _now() + (_SLOW_SEARCH_INTERVAL if exhausted else _SEARCH_INTERVAL)
+        if exhausted and self._probes:
+            return
         self._started += 1
-        self._probe_due = _now() + (_SEARCH_INTERVAL if self._started < _MAX_SEARCH_PROBES else _SLOW_SEARCH_INTERVAL)
         probe = _Interrupter(_Event())
         self._probes[probe] = _now()
         job = self._pool.submit(_Job(functools.partial(self._run_probe, endpoint, probe)))

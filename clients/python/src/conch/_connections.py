@@ -1,15 +1,13 @@
-"""Resolves the names of nodes, and opens connections to them."""
+"""Resolves the names of nodes, and keeps the connections to them."""
 
 from __future__ import annotations
 
 import _socket
 import contextlib
-import errno
 import http.client
 import math
 import os
 import socket
-import ssl
 import threading
 from collections import deque
 from typing import Any, Callable, Dict, Iterator, List, Mapping, Optional, Tuple, cast
@@ -17,7 +15,7 @@ from typing import Any, Callable, Dict, Iterator, List, Mapping, Optional, Tuple
 from ._clock import _now
 from ._events import _Event
 from ._green import _green, _start_thread
-from ._limits import _MAX_CHECKS, _descriptor_limit
+from ._limits import _MAX_CHECKS
 from ._streams import _Stream
 
 _SURPLUS_IDLE = 1.0  # seconds after which idle connections beyond _MAX_CHECKS are closed
@@ -39,6 +37,7 @@ class _Connection:
 
     def __init__(self, stream: _Stream, address: str) -> None:
         self.stream, self.address = stream, address
+        self.created = _now()
         self.reusable = True
 
     def request(self, verb: str, path: str, headers: Mapping[str, str], body: bytes, timeout: float) -> Tuple[int, bytes]:
@@ -140,55 +139,17 @@ def _look_up(endpoint: str, timeout: float) -> None:
     done.wait(timeout)
 
 
-def _connect(
-    endpoint: str, timeout: float, tls: Optional[ssl.SSLContext], optional: bool, only: str = "",
-    interrupter: Optional[_Interrupter] = None,
-) -> _Connection:
-    """Connect to the best address of a node, or only to one. An optional connection takes none of the last quarter of the file descriptors."""
-    if endpoint not in _addresses:
-        _look_up(endpoint, timeout)
-    error: Exception = OSError("its name is not known")
-    for family, kind, protocol, _, address in _best_addresses(endpoint):
-        if only and only != _format_address(address):
-            continue
-        try:
-            connection = _Connection(_Stream(family, kind, protocol), _format_address(address))
-        except OSError as e:
-            if optional and e.errno in (errno.EMFILE, errno.ENFILE):
-                raise _OutOfDescriptors from e
-            raise
-        if optional and connection.stream.fileno() >= _descriptor_limit() * 3 // 4:  # a new file gets the lowest free number
-            connection.close()
-            raise _OutOfDescriptors
-        try:
-            connection.stream.set_timeout(timeout)
-            with interrupter.attached(connection.stream.shut_down) if interrupter else contextlib.nullcontext():
-                connection.stream.connect(address)
-                if tls:
-                    connection.stream.start_tls(tls, _host_of(endpoint))
-            return connection
-        except InterruptedError:
-            connection.close()
-            raise
-        except (OSError, ValueError) as e:
-            connection.close()
-            _failed_addresses[connection.address] = _now()
-            error = e
-            if isinstance(e, socket.timeout):  # the next attempt begins with the next address
-                break
-    _look_up(endpoint, 0)  # it may have moved
-    raise error
-
-
 def _best_addresses(endpoint: str) -> List[Any]:
     """Return the known addresses of an endpoint, ordered by their last failure, oldest first."""
     return sorted(_addresses.get(endpoint, []), key=lambda a: _failed_addresses.get(_format_address(a[4]), -math.inf))
 
 
-def _avoid_best_address(endpoint: str) -> None:
-    """Make the next connection go to another address of an endpoint, if it has several."""
+def _rotate_addresses(endpoint: str) -> str:
+    """Return the best address of an endpoint, or "" if none is known, and make the next connection go to another one."""
     for best in _best_addresses(endpoint)[:1]:
         _failed_addresses[_format_address(best[4])] = _now()
+        return _format_address(best[4])
+    return ""
 
 
 def _host_of(endpoint: str) -> str:

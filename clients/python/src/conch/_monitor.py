@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import os
 import sys
-from typing import Dict, List
+from typing import Dict, List, Set
 
 from ._clock import _now
 from ._events import _Event, _pause
@@ -24,7 +24,7 @@ class _Monitor:
 
     1. Give back the holds that nobody can release any more.
     2. End the holds whose deadline has passed, which tells their holders.
-    3. Start the long polls, keep-alives and probes that are due.
+    3. Start the long polls, keep-alives and probes that are due, and look after the standbys.
     """
 
     def __init__(self) -> None:
@@ -32,6 +32,7 @@ class _Monitor:
         self._process = os.getpid()
         self._pool = _Pool(1, _LONG_LINGER)
         self._running = False
+        self._renewed: Set[_Runtime] = set()  # the clients that had sessions at the last inspection
         self._changed = _Event()
 
     def add(self, hold: _Hold) -> None:
@@ -48,7 +49,7 @@ class _Monitor:
         self._changed.set()
 
     def _run(self) -> None:
-        while self.holds and self._process == os.getpid():
+        while (self.holds or self._renewed) and self._process == os.getpid():
             self._running = True
             try:
                 self._changed = _Event()
@@ -82,6 +83,9 @@ class _Monitor:
             elif hold.renewing:
                 renewed.setdefault(hold.runtime, []).append(hold.observer)
                 due = min(due, hold.deadline, hold.max_hold_deadline, hold.observer.start_poll_if_due(hold.runtime.polls_for(hold.kind)))
+        for runtime in self._renewed.difference(renewed):
+            runtime.sessions.standby.close()
+        self._renewed = set(renewed)
         for runtime, observers in renewed.items():
             due = min(due, runtime.sessions.schedule(observers, self.wake))
         return due

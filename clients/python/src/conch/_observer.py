@@ -14,7 +14,7 @@ from ._limits import _LISTEN, _POLL_DELAY, _PROBE, _RENEWED, _REPEAT
 from ._messages import _path
 from ._workers import _Job, _Pool
 
-_REPOLL_SPREAD = 1.0  # seconds over which holders spread their new long polls after a node has failed
+_REPOLL_DELAY = 3.0, 12.0  # seconds before a long poll follows a failover: its handshake can wait, since the probe notices a loss too
 
 
 class _Observer:
@@ -91,14 +91,15 @@ class _Observer:
                     return
                 if e.code not in _REPEAT:
                     raise
-                hold.ended.wait(_random.uniform(0, _REPOLL_SPREAD))
+                shown = None
+            if not shown:
+                hold.ended.wait(_random.uniform(*_REPOLL_DELAY))
                 continue
-            if shown:
-                holders = shown["lock"].get("holders", []) if "lock" in shown else [shown["election"].get("leader", {})]
-                if not any(h.get("token") == str(hold.token) for h in holders):
-                    return
-                self._revision = shown["revision"]
-                hold.ended.wait(len(holders) / 200)  # many may hold it, and come and go
+            holders = shown["lock"].get("holders", []) if "lock" in shown else [shown["election"].get("leader", {})]
+            if not any(h.get("token") == str(hold.token) for h in holders):
+                return
+            self._revision = shown["revision"]
+            hold.ended.wait(len(holders) / 200)  # many may hold it, and come and go
 
     def _ask_for_end(self, timeout: float) -> None:
         """Repeat the claim, whose answer says how it has ended. It raises ConchError if no node with a quorum answers."""

@@ -46,6 +46,10 @@ class _Runtime:
         if self.transport.closed.is_set:
             raise _client_closed()
 
+    def disconnect(self) -> None:
+        self.sessions.standby.close()
+        self.transport.disconnect()
+
     def polls_for(self, kind: str) -> _Pool:
         """Return the pool for the long poll of a held lock or a leadership."""
         return self.lock_polls if kind == "locks" and self.sessions.may_batch else self.polls

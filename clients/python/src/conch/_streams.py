@@ -55,9 +55,20 @@ class _Stream:
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
     def start_tls(self, context: ssl.SSLContext, host: str) -> None:
-        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
-        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host)
+        """Complete the handshake. After a timeout, another call continues it."""
+        if not self._tls:
+            self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+            self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host)
         self._through_tls(self._tls.do_handshake)
+
+    def has_ended(self) -> bool:
+        """Report, without waiting, whether the peer has ended an idle stream. Any data counts, because no response is due."""
+        try:
+            self.set_timeout(0)
+            self._socket.recv(1, socket.MSG_PEEK)
+        except OSError as e:
+            return not isinstance(e, BlockingIOError)
+        return True
 
     def send(self, data: bytes) -> None:
         if not self._tls:

@@ -21,7 +21,6 @@ from ._connection_search import _SEARCH_INTERVAL, _ConnectionSearch
 from ._connections import (
     _addresses,
     _best_addresses,
-    _connect,
     _Connection,
     _disrupted,
     _failed,
@@ -31,7 +30,9 @@ from ._connections import (
     _IdleConnections,
     _Interrupter,
     _look_up,
+    _rotate_addresses,
 )
+from ._dialer import _ConnectTimeout, _Dialer
 from ._errors import ConchError, _forked
 from ._events import _Event, _pause
 from ._limits import _FIRST, _LEAST, _MAX_PAUSE, _OPENING, _PAUSE, _REPEAT
@@ -43,7 +44,6 @@ _Route = Tuple[str, str]  # an endpoint, and one address of its name or "" for t
 _SLOW_LINK = 400 << 10  # bytes per second that the worst supported link achieves in a bad case
 _MAX_RETRY_AFTER = 1.0  # seconds by which an overloaded node can extend a pause
 _TIMER_ERROR = 0.02  # seconds by which a timeout may end early
-_DEAD_NODE = 10.0  # seconds for which a refused or reset connection counts as the sign of a dead node
 _MAX_NODES = 128  # that a client knows of
 _RETURN_INTERVAL = 30.0  # seconds after a node's failure, and between the checks whether the node serves again
 _NEWER_SERVICES = {"ResizeSemaphore": "Locks", "PlanRun": "Jobs"}  # by method
@@ -79,7 +79,8 @@ class _Transport:
         self._heard = -math.inf  # when a node last responded
         self._gave_up = -math.inf  # when a request last failed because no node decided it in time
         self._failing_since = math.inf  # when the first request failed after the last decided one
-        self._refused = -math.inf  # when a connection was last refused or reset
+        self.node_failed = -math.inf  # when a request last failed at the node in use
+        self._recovered = -math.inf  # when a keep-alive last ended a failover; the failures of earlier requests say nothing new
         self._extended_until = -math.inf  # when the last attempt that has waited for a connection search times out
         self._serving = ""  # the endpoint that decided the last request
         self._return_checks = _Pool(1)
@@ -88,14 +89,16 @@ class _Transport:
         # Long polls for changes have connections of their own. A poll usually ends by closing its connection, so taking
         # one from _idle would make the next request, such as the release, connect again.
         self._idle_polls = _IdleConnections()
-        for idle in self._idle, self._idle_polls:
-            weakref.finalize(self, idle.close)  # unlike __del__, it runs before the sockets of a reference cycle are collected
+        self._dialer = _Dialer()
+        for close in self._idle.close, self._idle_polls.close, self._dialer.close:
+            weakref.finalize(self, close)  # unlike __del__, it runs before the sockets of a reference cycle are collected
         transport = weakref.proxy(self)  # without a reference cycle, a dropped client closes its connections at once
         self._search = _ConnectionSearch(self._idle, functools.partial(_Transport._probe_new_connection, transport))
 
     def disconnect(self) -> None:
-        """Close the idle connections, and the probes that a failed request has left open for its retry."""
+        """Close the idle connections, and the probes and handshakes that a failed request has left open for its retry."""
         self._search.stop()
+        self._dialer.close()
         self.close_idle()
 
     def close_idle(self) -> None:
@@ -201,72 +204,82 @@ class _Transport:
                 endpoint = endpoint if found else self._best()
             answer = self.exchange(endpoint, method, body() if callable(body) else body, timeout, interrupter, found=found)
         except ConchError as e:
+            slow_handshake = isinstance(e.__cause__, _ConnectTimeout) and self.served > sent  # the node serves its open connections
             if e.code not in _REPEAT:
                 self._record_response(endpoint, sent)
-            elif not (probe and e.code == "OVERLOADED") and not isinstance(e.__cause__, InterruptedError):
-                self._avoid(endpoint, e)
+            elif not (probe and e.code == "OVERLOADED") and not isinstance(e.__cause__, InterruptedError) and not slow_handshake:
+                self._avoid(endpoint, e, sent)
             self._update_search(e, sent)
             raise
         self._record_response(endpoint, sent)
         return answer
 
-    def saw_dead_node(self) -> bool:
-        """Report whether a node has just died.
-
-        Silence then means that the other nodes are electing a leader or taking over the dead node's clients, and extra connections
-        would slow them down.
-        """
-        return _now() - self._refused < _DEAD_NODE
-
     def _update_search(self, error: ConchError, sent: float) -> None:
         """Search after a second without success at a single endpoint, unless attempts fail so quickly that retries are as fast."""
         if error.code == "OVERLOADED" or len(self.endpoints) > 1:
             self._search.stop()
-        elif error.code in _REPEAT and not isinstance(error.__cause__, InterruptedError) and not self.saw_dead_node():
+        elif error.code in _REPEAT and not isinstance(error.__cause__, InterruptedError):
             if _now() - sent > _SEARCH_INTERVAL and _now() - min(sent, self._failing_since) >= _FIRST - _TIMER_ERROR:
                 self._search.activate()
 
     def _probe_new_connection(self, endpoint: str, interrupter: _Interrupter) -> bool:
-        """Report whether a new connection has reached a node with a quorum, and is now idle."""
-        with contextlib.closing(_IdleConnections()) as separate:
-            self.exchange(endpoint, "WhoAmI", {}, _LEAST, interrupter, idle=separate)
-            connection = separate.take(endpoint)
+        """Report whether a new connection has reached a node with a quorum, and is now idle. Probes take turns among the addresses."""
+        connection = self._check_connection((endpoint, _rotate_addresses(endpoint)), interrupter)
         if connection:
+            _failed_addresses.pop(connection.address, None)
             self._idle.put(endpoint, connection)
         return connection is not None
 
-    def best_route(self) -> _Route:
-        return self._best(), ""
+    def _check_connection(
+        self, route: _Route, interrupter: Optional[_Interrupter], found: Optional[_Connection] = None, standby: bool = False,
+    ) -> Optional[_Connection]:
+        """Return a new connection, or found, once a node with a quorum has responded on it. None: a proxy keeps no connection."""
+        with contextlib.closing(_IdleConnections()) as separate:
+            self.exchange(route[0], "WhoAmI", {}, _LEAST, interrupter, idle=separate, only=route[1], found=found, standby=standby)
+            return separate.take(route[0])
 
-    def fresh_routes(self, copies: int) -> List[_Route]:
-        """Give up the connections that may have stalled, and return a route to each node, the best first.
+    def check_standby(self, route: _Route, standby: Optional[_Connection], interrupter: _Interrupter) -> Optional[_Connection]:
+        """Return a standby that works: the given one, or a new one."""
+        return self._check_connection(route, interrupter, standby, True)
 
-        A single endpoint gets at least one route for each copy. It may be a load balancer, which picks a node for each connection.
-        """
-        best = self._best()
-        _disrupted[best] = _now()
-        self.close_idle()
+    def routes(self) -> List[_Route]:
+        """Return a route to each node, the best first."""
         routes: List[_Route] = []
-        for endpoint in dict.fromkeys([best, *self.endpoints]):
-            addresses = [_format_address(a[4]) for a in _best_addresses(endpoint)]
-            routes += [(endpoint, address) for address in addresses or [""]]
-        return routes if len(self.endpoints) > 1 else (routes * copies)[: max(copies, len(routes))]
+        for endpoint in sorted(self.endpoints, key=lambda e: _failed.get(e, -math.inf)):
+            routes += [(endpoint, _format_address(a[4])) for a in _best_addresses(endpoint)] or [(endpoint, "")]
+        return list(dict.fromkeys(routes))
 
-    def keep_alive(self, route: _Route, body: Mapping[str, Any], timeout: float, interrupter: _Interrupter) -> Dict[str, Any]:
-        """Send a keep-alive to one node. Silence is no failure of that node."""
-        (endpoint, address), sent = route, _now()
+    def give_up_connections(self) -> None:
+        """Stop using the connections that may have stalled."""
+        _disrupted[self._best()] = _now()
+        self.close_idle()
+
+    def keep_alive(
+        self, route: _Route, body: Mapping[str, Any], timeout: float, interrupter: _Interrupter, failover: bool,
+        found: Optional[_Connection],
+    ) -> Dict[str, Any]:
+        """Send a keep-alive to one node, on the connection found if there is one. Silence is no failure of that node.
+
+        In a failover, the request otherwise takes a new connection. For a single endpoint without an address, a search finds it.
+        """
+        endpoint, address = route
+        if failover and not address and len(self.endpoints) == 1:
+            self._search.activate()
+            found = self._search.take(endpoint, timeout, interrupter)
+        sent, only = _now(), address if failover else ""
         try:
-            answer = self.exchange(endpoint, "KeepAlive", body, timeout, interrupter, polling=True, only=address)
+            answer = self.exchange(endpoint, "KeepAlive", body, timeout, interrupter, polling=True, only=only, found=found)
         except ConchError as e:
             if e.code in _REPEAT and not isinstance(e.__cause__, (socket.timeout, InterruptedError)):
-                self._avoid(endpoint, e)
+                self._avoid(endpoint, e, sent)
             raise
         if endpoint == self._best():
             self._record_response(endpoint, sent)
         return answer
 
     def prefer(self, route: _Route, slower: List[_Route]) -> None:
-        """Forget the failures of a node that has responded, and avoid slower nodes."""
+        """End a failover: forget the failures of a node that has responded, and avoid slower nodes."""
+        self._recovered = _now()
         for endpoint, address in slower:
             _failed[endpoint] = _failed_addresses[address] = _now()
         _failed.pop(route[0], None)
@@ -285,7 +298,7 @@ class _Transport:
             if isinstance(e.__cause__, (socket.timeout, InterruptedError)):
                 return None
             if e.code in _REPEAT:
-                self._avoid(endpoint, e)
+                self._avoid(endpoint, e, interrupter.sent)
             raise
 
     def read_history(self, method: str, body: Mapping[str, Any], deadline: float) -> Dict[str, Any]:
@@ -328,18 +341,24 @@ class _Transport:
     def _return_to_first(self, endpoints: List[str]) -> None:
         """Forget the failure of the first of these nodes that has the cell and a quorum, so that the next requests go there."""
         for endpoint in endpoints:
-            with contextlib.suppress(ConchError), contextlib.closing(_IdleConnections()) as separate:
-                self.exchange(endpoint, "WhoAmI", {}, self.timeout(), idle=separate)
+            with contextlib.suppress(ConchError):
+                connection = self._check_connection((endpoint, ""), None)
                 _failed.pop(endpoint, None)
+                if connection:
+                    self._idle.put(endpoint, connection)
+                if self.closed.is_set:
+                    self.close_idle()
                 return
 
-    def _avoid(self, endpoint: str, error: ConchError) -> None:
+    def _avoid(self, endpoint: str, error: ConchError, sent: float) -> None:
         """Send the next requests to another node. Idle connections may be as dead as the one that failed, so close them."""
         _log_later(logging.INFO if self._failing_since == math.inf else logging.DEBUG, "a request to node %s failed: %s", endpoint, error)
+        if sent < self._recovered:
+            return
+        if endpoint == self._best():
+            self.node_failed = _now()
         _failed[endpoint] = _disrupted[endpoint] = _now()
         self._failing_since = min(self._failing_since, _now())
-        if isinstance(error.__cause__, (ConnectionRefusedError, ConnectionResetError)):
-            self._refused = _now()
         self.close_idle()
         if any(a[4][0] != _host_of(endpoint) for a in _addresses.get(endpoint, [])):  # the name may have moved
             with contextlib.suppress(RuntimeError):  # the process may start no more threads
@@ -352,15 +371,16 @@ class _Transport:
     def exchange(
         self, endpoint: str, method: str, body: Optional[Mapping[str, Any]], timeout: float,
         interrupter: Optional[_Interrupter] = None, polling: bool = False, idle: Optional[_IdleConnections] = None, only: str = "",
-        found: Optional[_Connection] = None,
+        found: Optional[_Connection] = None, standby: bool = False,
     ) -> Dict[str, Any]:
         """Send a request to one node, and return its response.
 
-        idle replaces the client's own idle connections. With only, the request takes a new connection to that address.
-        With found, the request takes that connection.
+        idle replaces the client's own idle connections, and the request then waits for no other connection attempt.
+        With found, the request takes that connection. With only, it otherwise takes a new connection to that address.
+        With standby, a new connection tells the node that the client does not need it yet.
         The Host header has the endpoint's name, by which a proxy may route. A node that does not know the name gets its IP address.
         """
-        request = endpoint, method, body, timeout, interrupter, polling, idle, only
+        request = endpoint, method, body, timeout, interrupter, polling, idle, only, standby
         host_as_address = body is None and endpoint in self._unknown_hosts
         try:
             return self._round_trip(*request, host_as_address, found)
@@ -381,8 +401,8 @@ class _Transport:
 
     def _round_trip(
         self, endpoint: str, method: str, body: Optional[Mapping[str, Any]], timeout: float,
-        interrupter: Optional[_Interrupter], polling: bool, idle: Optional[_IdleConnections], only: str, host_as_address: bool,
-        found: Optional[_Connection] = None,
+        interrupter: Optional[_Interrupter], polling: bool, idle: Optional[_IdleConnections], only: str, standby: bool,
+        host_as_address: bool, found: Optional[_Connection] = None,
     ) -> Dict[str, Any]:
         if self._process != os.getpid():
             raise _forked()
@@ -391,16 +411,18 @@ class _Transport:
             service = _NEWER_SERVICES.get(method, "Conch")
             verb, path, data = "POST", f"/text/conch.v1.{service}/{method}", _utf8(json.dumps(body, ensure_ascii=False))
         optional = polling and body is None
-        idle = idle or (self._idle_polls if optional else self._idle)
+        pool = idle or (self._idle_polls if optional else self._idle)
         try:
             headers = self._headers(endpoint)
-            kept = None if only else found or idle.take(endpoint)
-            tls = None if kept else self.credentials.tls()
+            kept = found or (None if only else pool.take(endpoint))
+            tls = None if kept else self.credentials.tls(standby)
         except (OSError, ValueError) as e:  # they are being renewed
             raise ConchError("UNAVAILABLE", f"the access token or the certificate cannot be read: {e}") from e
         connection, address = kept, ""
         try:
-            connection = connection or _connect(endpoint, timeout, tls, optional, only, interrupter)
+            if not connection:
+                with contextlib.closing(_Dialer()) if idle else contextlib.nullcontext(self._dialer) as dialer:
+                    connection = dialer.connect(endpoint, only, tls, timeout, interrupter, optional, pool, self.timeout())
             address = connection.address
             if host_as_address:
                 headers["Host"] = address
@@ -413,7 +435,7 @@ class _Transport:
                 raise
             closed = kept and not isinstance(e, (socket.timeout, InterruptedError))  # by the node, probably since the last request
             if closed and method not in _UNREPEATABLE:
-                return self._round_trip(endpoint, method, body, timeout, interrupter, polling, idle, only, host_as_address)
+                return self._round_trip(endpoint, method, body, timeout, interrupter, polling, idle, only, standby, host_as_address)
             if not isinstance(e, InterruptedError) and not (polling and isinstance(e, socket.timeout)):
                 _failed_addresses[address] = _now()
             reason = str(e) or repr(e)
@@ -429,7 +451,7 @@ class _Transport:
             raise
         finally:
             if reusable:
-                idle.put(endpoint, connection)
+                pool.put(endpoint, connection)
             else:
                 connection.close()
             if self.closed.is_set:  # after put, because the client may be closed at any moment
