@@ -26,7 +26,6 @@ class BalancerTest extends ClusterFixture {
   void searchAfterUnansweredAttemptsMakesNoExtraAttempts() throws Exception {
     relay.silentConnections.set(100);
     assertThrows(ConchException.class, () -> conch.get(name));
-    TestNode.await(() -> relay.openConnections.get() == 0);
     int first = relay.acceptedConnections.get();
     assertThrows(ConchException.class, () -> conch.get(name));
     int total = relay.acceptedConnections.get();

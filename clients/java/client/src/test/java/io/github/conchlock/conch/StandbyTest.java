@@ -140,6 +140,8 @@ class StandbyTest extends ClusterFixture {
     lockWithStandby();
     token.set("renewed");
     skipDelay();
+    TestNode.await(() -> !hasStandby() || second.acceptedConnections.get() > 1);
+    skipDelay();
     TestNode.await(() -> second.requests.stream().anyMatch(request -> request.getHello().getCredential().equals("renewed")));
   }
 
