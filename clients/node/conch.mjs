@@ -2508,8 +2508,12 @@ class KeepAlives {
     const transport = this.#transport;
     let overdueMs = Math.min(ttlMs / 3, Math.max(ttlMs / 6, 2 * transport.latencyMs));
     const { probing } = this.#monitor;
-    this.#renewalBeganAt = now();
-    if (probing && !this.#failing && !(await resultWithin(probing, overdueMs, background))) this.#beginFailover();
+    const dueAt = now();
+    this.#renewalBeganAt = dueAt;
+    if (probing && !this.#failing) {
+      const ended = await resultWithin(probing, overdueMs, background);
+      if (!ended || transport.nodeFailedAt > dueAt) this.#beginFailover(); // the probe has used up the time of a first keep-alive
+    }
     const standby = this.#failing || this.standby.isNeeded() ? this.standby.take() : undefined;
     if (standby) {
       // The standby has half of the remaining time, or less if it may lead to the same node.

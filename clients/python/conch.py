@@ -2664,9 +2664,9 @@ class _Sessions:
         False: the keep-alive has failed or is overdue, and the next one is due. The response to an overdue keep-alive still counts.
         """
         ttl, transport = observers[0].hold.ttl, self._transport
-        timeout = min(ttl / 3, max(ttl / 6, 2 * transport.latency))
-        if not self._failing and not self._probed.wait(timeout):
-            self._begin_failover()
+        due, timeout = _now(), min(ttl / 3, max(ttl / 6, 2 * transport.latency))
+        if not self._failing and (not self._probed.wait(timeout) or transport.node_failed > due):
+            self._begin_failover()  # the probe has used up the time of a first keep-alive
         route = self.standby.route() if self._failing or self.standby.is_needed() else None
         standby = route and self.standby.take(route)
         if route and standby:  # it has half of the remaining time, or less if it may lead to the same node

@@ -11,6 +11,12 @@ import { granted, openClient, startFakeNode, times, until } from "./helpers.mjs"
 
 const ttlMs = 600_000;
 
+// On a busy machine, a standby that times out would move to another node.
+const { send } = Exchange.prototype;
+Exchange.prototype.send = function (endpoint, message) {
+  return send.call(this, endpoint, message, ttlMs);
+};
+
 /** Starts a node that grants everything, and leaves long polls open. methods has the requests of each connection but the probes. */
 async function startNode(t) {
   const methods = new Map();
@@ -77,6 +83,17 @@ test("the standby", { concurrency: true }, async (suite) => {
   await Promise.all(Object.entries(cases).map(([name, run]) => suite.test(name, run)));
 });
 
+test("a keep-alive waits for the probe, and then leaves the node that has failed it", async (t) => {
+  const nodes = await times(2, () => startNode(t));
+  const { keepAlives, monitor, transport } = openClient(nodes.map((node) => node.endpoint)).core;
+  const hold = { session: "1", ttlMs, deadline: 0, renewedAt: 0, isOver: () => false, exchange: {} };
+  nodes[0].hung = true;
+  monitor.probing = Promise.resolve(true);
+  transport.nodeFailedAt = now() + ttlMs;
+  assert(await keepAlives.renew([hold], false));
+  assert.deepEqual(nodes[1].first(), ["KeepAlive"]);
+});
+
 /** Starts a server until the end of a test, and returns a client with TLS. */
 async function listen(t, server) {
   await once(server.listen(0, "127.0.0.1"), "listening");
@@ -113,13 +130,13 @@ test("requests share one handshake, which outlives them and is then used", async
   const setTimer = setTimeout;
   t.mock.method(globalThis, "setTimeout", (run) => setTimer(run, ttlMs)); // the attempt must not time out on a busy machine
   const exchanges = Array.from({ length: 8 }, () => new Exchange());
-  const failures = exchanges.map((exchange) => assert.rejects(exchange.send(endpoint, message, ttlMs), { code: "UNKNOWN_OUTCOME" }));
+  const failures = exchanges.map((exchange) => assert.rejects(exchange.send(endpoint, message), { code: "UNKNOWN_OUTCOME" }));
   await once(server, "connection");
   await new Promise(setImmediate);
   await new Promise(setImmediate); // the client has seen its TCP connection, too
   for (const exchange of exchanges) exchange.abandon();
   await Promise.all(failures);
-  const retry = new Exchange().send(endpoint, message, ttlMs);
+  const retry = new Exchange().send(endpoint, message);
   secure.emit("connection", accepted[0]);
   assert.equal((await retry).text, "{}");
   assert.equal(accepted.length, 1);

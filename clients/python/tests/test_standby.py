@@ -125,6 +125,16 @@ def test_an_overdue_keep_alive_is_followed_by_one_on_the_standby(nodes, holder):
     assert holder.client._transport._best() == nodes[1].endpoint
 
 
+def test_a_keep_alive_waits_for_the_probe_and_then_leaves_the_node_that_has_failed_it(nodes):
+    with conch.Client([node.endpoint for node in nodes]) as client:
+        sessions = client._runtimes.current.sessions
+        sessions._probed = SimpleNamespace(wait=lambda _: setattr(client._transport, "node_failed", _now() + 1) or True)
+        hold = SimpleNamespace(session="1", ttl=600, renewed=0, is_live=lambda: True, extend=lambda _: None)
+        nodes[0].hung = True
+        assert sessions.renew([SimpleNamespace(hold=hold, follow=lambda: None)])
+        assert [c.methods for c in nodes[1].connections] == [["KeepAlive"]]
+
+
 def test_a_late_failure_at_the_old_node_leaves_the_new_connection_open(nodes, holder):
     sent = _now()
     nodes[0].cut()

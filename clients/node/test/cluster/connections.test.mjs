@@ -28,7 +28,7 @@ test("the release answers the long poll of a longer hold, so the next hold reuse
     await client.lock("longer", { ttlMs }, () => until(() => polls.size >= i));
     await until(() => [...polls].every((request) => request.destroyed));
   }
-  assert([...polls].some((request) => request.reusedSocket));
+  assert(new Set([...polls].map((request) => request.socket)).size < polls.size, "each poll has opened a connection");
 });
 
 test("many locks need at most 50 connections, and a lock without a long poll is told of a break", async () => {
