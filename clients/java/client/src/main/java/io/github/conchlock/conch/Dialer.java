@@ -109,16 +109,18 @@ final class Dialer {
   }
 
   private void searchUntilStopped(long firstStaggerMillis, long staggerMillis) throws InterruptedException {
-    long extraAttemptsAt = Clock.now() + staggerMillis;
+    long began = Clock.now();
     for (int round = 1; !isStopped(); round++) {
       long pauseMillis;
-      if (Clock.now() >= extraAttemptsAt && needsBalancerAttempts()) {
+      long extraAttemptsAt = needsBalancerAttempts() ? began + staggerMillis : Clock.NEVER;
+      if (Clock.now() >= extraAttemptsAt) {
         long nextRoundAt = Clock.now() + BALANCER_STAGGER_MILLIS;
         runRound(BALANCER_STAGGER_MILLIS, true);
         pauseMillis = isRejected ? retryAfterMillis : nextRoundAt - Clock.now();
       } else {
-        runRound(round == 1 ? firstStaggerMillis : staggerMillis, false);
-        pauseMillis = retryAfterMillis + Clock.jitter(Math.min(round * MIN_PAUSE_MILLIS, MAX_PAUSE_MILLIS));
+        runRound(Math.min(round == 1 ? firstStaggerMillis : staggerMillis, extraAttemptsAt - Clock.now()), false);
+        long jitterMillis = Clock.jitter(Math.min(round * MIN_PAUSE_MILLIS, MAX_PAUSE_MILLIS));
+        pauseMillis = retryAfterMillis + Math.min(jitterMillis, extraAttemptsAt - Clock.now());
       }
       stopped.await(pauseMillis, TimeUnit.MILLISECONDS);
       retryAfterMillis = 0;
