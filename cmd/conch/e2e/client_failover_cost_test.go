@@ -4,13 +4,13 @@ package e2e
 
 import (
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/chaos/check"
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/faultproxy"
 	"github.com/conch-lock/conch/internal/testing/testenv"
@@ -29,22 +29,23 @@ func TestFailoverCostsHoldersNoLockAndFewConnections(t *testing.T) {
 	testenv.RequireIdle(t, "the sessions have the default TTL, and a slow node causes more connections")
 	clients := filepath.Join(repository, "clients")
 	available := availableDrivers(t, drivers, clients)
-	for name, signal := range map[string]syscall.Signal{"SIGKILL": syscall.SIGKILL, "SIGTERM": syscall.SIGTERM, "SIGSTOP": syscall.SIGSTOP} {
+	faults := map[string]syscall.Signal{"SIGKILL": syscall.SIGKILL, "SIGTERM": syscall.SIGTERM, "SIGSTOP": syscall.SIGSTOP}
+	for name, signal := range faults {
 		t.Run(name, func(t *testing.T) {
 			var holders []*countedHolder
 			for _, driver := range available {
 				holders = append(holders, startCountedHolder(t, driver, clients))
 			}
 			<-time.After(3 * sdk.DefaultTTL / 2) // Each holder has its standby connection by now.
-			history := make([]check.Failover, len(holders))
+			history := make([]failoverCost, len(holders))
 			var observing sync.WaitGroup
 			for i, holder := range holders {
 				observing.Go(func() { history[i] = holder.observeFailover(t, name, signal) })
 			}
 			observing.Wait()
 			t.Logf("%+v", history)
-			for _, violation := range check.Failovers(history) {
-				t.Error(violation)
+			for _, violation := range checkFailovers(history) {
+				t.Errorf("the failover was too costly: %s", violation)
 			}
 		})
 	}
@@ -53,14 +54,15 @@ func TestFailoverCostsHoldersNoLockAndFewConnections(t *testing.T) {
 // countedHolder is a driver that holds a lock in a cluster of its own. The nodes advertise proxies, which count the driver's connections.
 type countedHolder struct {
 	*driverProcess
-	leader     *cluster.Node
-	proxies    []*faultproxy.Proxy // the first leads to the leader
-	afterFault atomic.Bool
+	leader      *cluster.Node
+	proxies     []*faultproxy.Proxy
+	leaderProxy *faultproxy.Proxy
+	afterFault  atomic.Bool
 }
 
 func startCountedHolder(t *testing.T, driver clientDriver, clients string) *countedHolder {
 	c := prepareCluster(t)
-	h := &countedHolder{leader: c.Nodes()[0]}
+	h := &countedHolder{}
 	var endpoints []string
 	for _, n := range c.Nodes() {
 		slow := faultproxy.Start(t, faultproxy.Config{Backend: faultproxy.RoundRobin(n.Endpoint), ConnectDelay: queuedHandshakeDelay})
@@ -80,7 +82,24 @@ func startCountedHolder(t *testing.T, driver clientDriver, clients string) *coun
 	c.Disconnect()
 	h.driverProcess = startConnectedDrivers(t, []clientDriver{driver}, clients, endpoints, env)[0]
 	must(t, h.callWithinTimeout("held", map[string]any{"do": "lock", "name": "held"}, "granted"))
+	// A client that starts slowly can end up at a later endpoint. That node then becomes the leader.
+	used := slices.IndexFunc(h.proxies, hasOpenConns)
+	if used < 0 {
+		t.Fatalf("the %s client holds a lock without a connection through a proxy, want one", h.client)
+	}
+	h.leader, h.leaderProxy = c.Nodes()[used], h.proxies[used]
+	operator = dialCluster(t, c)
+	waitForSuccess(t, "the transfer of the leadership to "+h.leader.Name, func() error {
+		_, err := operator.TransferLeader(t.Context(), h.leader.Name)
+		return err
+	})
+	must(t, operator.Close())
 	return h
+}
+
+func hasOpenConns(proxy *faultproxy.Proxy) bool {
+	open, _ := proxy.CountConns()
+	return open > 0
 }
 
 func (h *countedHolder) countConnections() (accepted int) {
@@ -91,8 +110,8 @@ func (h *countedHolder) countConnections() (accepted int) {
 }
 
 // observeFailover sends the signal to the leader, and reports what the next two TTLs cost the holder.
-func (h *countedHolder) observeFailover(t *testing.T, fault string, signal syscall.Signal) check.Failover {
-	if open, _ := h.proxies[0].CountConns(); open == 0 {
+func (h *countedHolder) observeFailover(t *testing.T, fault string, signal syscall.Signal) failoverCost {
+	if !hasOpenConns(h.leaderProxy) {
 		t.Errorf("the %s client has no connection to the leader before the fault, want at least one", h.client)
 	}
 	h.afterFault.Store(true)
@@ -104,14 +123,14 @@ func (h *countedHolder) observeFailover(t *testing.T, fault string, signal sysca
 		if _, err := h.leader.Ended(timeoutContext(t, sdk.DefaultTTL)); err != nil {
 			t.Errorf("the leader did not exit after %s: %v", fault, err)
 		}
-		h.proxies[0].Close() // The address of a stopped node refuses connections.
+		h.leaderProxy.Close() // The address of a stopped node refuses connections.
 	}
 	<-end
-	failover := check.Failover{Client: h.client, Fault: fault, NewConnections: h.countConnections() - before}
+	failover := failoverCost{client: h.client, fault: fault, newConnections: h.countConnections() - before}
 	write := map[string]any{"do": "put", "key": "held", "value": "v"} // The cluster checks the token.
 	if err := h.callWithinTimeout("held", write, "done"); err != nil {
 		t.Log(err)
-		failover.LostLocks++
+		failover.lostLocks++
 	}
 	return failover
 }
