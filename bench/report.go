@@ -12,7 +12,6 @@ var reportStages = []string{
 	"-systems conch,etcd,redis -work floor,cycles,background,handover,affinity,observers,kv -clients 1,64,256 -time 3s -run-in 500ms",
 	"-systems zookeeper -work cycles -clients 64 -time 3s -warmup 1s -run-in 8s",
 	"-systems conch,etcd -work failover,crash -quick -run-in 500ms",
-	"-systems conch -work reconnect",
 	"-systems conch -work idle",
 	"-systems conch,etcd -work memory -nodes 1",
 	"-systems conch -work scale -time 1s",

@@ -54,7 +54,7 @@ func parseOptions(args []string) (o options, err error) {
 	f := flag.NewFlagSet("fleet", flag.ContinueOnError)
 	systems := f.String("systems", "conch,etcd", "systems, separated by commas")
 	faults := f.String("faults", faultKill+","+faultRestart, "a killed leader, a rolling restart, or both")
-	sizes := f.String("clients", "300,600,1000,1500,3000,4500", "fleet sizes, separated by commas; the first size that loses a lock is the last")
+	sizes := f.String("clients", "300,600,1000,1500,3000,4500", "fleet sizes, separated by commas; a lost lock ends the series")
 	f.IntVar(&o.millicores, "millicores", 100, "CPU limit of each node, which needs root; 0 means no limit")
 	f.DurationVar(&o.pause, "pause", 0, "pause between two nodes of a rolling restart, in addition to the health check")
 	if err := f.Parse(args); err != nil {
