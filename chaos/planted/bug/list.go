@@ -173,8 +173,8 @@ const (
 	AtMostFromArrival
 	CloseUnderFunction
 	NoBackpressure
-	ReconnectsNotSpread
-	ReleaseDelayed
+	StandbyUnused
+	SlowNodesFlooded
 	BusyNodeAbandoned
 	StaysOnBadNode
 	SettingsRepeated
@@ -355,16 +355,16 @@ var bugs = [...]struct{ name, breaks string }{
 	GrantsInJeopardy:  {"grants-in-jeopardy", "a client grants a kept lock while no notice can reach it"},
 	WaitHidesCircle: {"wait-hides-circle",
 		"a lock holder waits for a cached lock inside its client, which hides a deadlock from the cell"},
-	FenceOpen:           {"fence-open", "a fence lets a smaller token pass"},
-	AtMostFromArrival:   {"at-most-from-arrival", "a client counts AtMost from when the grant arrives"},
-	CloseUnderFunction:  {"close-under-function", "a client closes its session in the cell while a function of Do or Lead still runs"},
-	NoBackpressure:      {"no-backpressure", "a client sends more commands than the cell remembers responses for"},
-	ReconnectsNotSpread: {"reconnects-not-spread", "all clients of a dead node reconnect at the same moment"},
-	ReleaseDelayed:      {"release-delayed", "a release waits until the client's delay of its reconnect is over"},
-	BusyNodeAbandoned:   {"busy-node-abandoned", "a client leaves a node that is only slow because other clients are reconnecting"},
-	StaysOnBadNode:      {"stays-on-bad-node", "a new client stays on a node without a leader until its call times out"},
-	SettingsRepeated:    {"settings-repeated", "a client repeats a change of the settings, whose late copy undoes a later change"},
-	NewCellDropsDelay:   {"new-cell-drops-delay", "a candidate gives up its lock delay without waiting for a new cell to enable it"},
+	FenceOpen:          {"fence-open", "a fence lets a smaller token pass"},
+	AtMostFromArrival:  {"at-most-from-arrival", "a client counts AtMost from when the grant arrives"},
+	CloseUnderFunction: {"close-under-function", "a client closes its session in the cell while a function of Do or Lead still runs"},
+	NoBackpressure:     {"no-backpressure", "a client sends more commands than the cell remembers responses for"},
+	StandbyUnused:      {"standby-unused", "a holder waits for a handshake although it has a standby connection"},
+	SlowNodesFlooded:   {"slow-nodes-flooded", "a client keeps making extra attempts at a load balancer whose nodes are all slow"},
+	BusyNodeAbandoned:  {"busy-node-abandoned", "a client leaves a node that is only slow because other clients are reconnecting"},
+	StaysOnBadNode:     {"stays-on-bad-node", "a new client stays on a node without a leader until its call times out"},
+	SettingsRepeated:   {"settings-repeated", "a client repeats a change of the settings, whose late copy undoes a later change"},
+	NewCellDropsDelay:  {"new-cell-drops-delay", "a candidate gives up its lock delay without waiting for a new cell to enable it"},
 
 	LossNotNoticed:   {"loss-not-noticed", "the backups of a cluster that was recreated empty replace those of the lost cluster"},
 	DamageSpoilsRest: {"damage-spoils-rest", "a damaged frame in a cluster backup makes all later cells unreadable"},
