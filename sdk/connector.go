@@ -373,7 +373,7 @@ func (c *connector) dialOther(ctx context.Context, l *conn) *conn {
 		}
 		return c.dialer.openWithQuorum(ctx, to)
 	}
-	next := c.raceStandby(ctx, !urgent, func(ctx context.Context) *link.Link {
+	next := c.raceStandby(ctx, func(ctx context.Context) *link.Link {
 		return c.dialer.dialFirst(ctx, c.dialer.orderedEndpoints(), open)
 	})
 	if next != nil && !urgent && !c.recovered(l) {

@@ -104,7 +104,7 @@
 //     node if a session or a watch lacks a recent proof, or if a request stalls or is rejected as unavailable.
 //  4. If the probe or a keep-alive is overdue, it looks for a node that has a quorum, beginning with the standby. It
 //     treats a hung, a partitioned and an overloaded node alike, and stays if its node recovers first. A session that
-//     is running out of time accepts another node without proof of a quorum.
+//     is running out of time accepts a new connection without proof of a quorum.
 //  5. If the connection breaks, it uses the standby, or else returns to step 1. It also does so if the node has lost a
 //     request, or is still silent after a failed search and [Config.SilenceTimeout].
 //  6. On the new connection, it attaches its sessions, resends the requests that are safe to repeat, and resumes its

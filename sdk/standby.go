@@ -176,9 +176,9 @@ func (d *dialer) dialStandby(ctx context.Context, l *conn, endpoints []string) *
 	return next
 }
 
-// raceStandby returns the standby if its node responds, or else the result of dial. The standby has the head start of any first
+// raceStandby returns the standby if its node has a quorum, or else the result of dial. The standby has the head start of any first
 // attempt. The result stays the standby until it is adopted. It is nil if no node is of use.
-func (c *connector) raceStandby(ctx context.Context, needsQuorum bool, dial func(context.Context) *link.Link) *conn {
+func (c *connector) raceStandby(ctx context.Context, dial func(context.Context) *link.Link) *conn {
 	search, endSearch := context.WithTimeout(ctx, c.cfg.DialTimeout)
 	defer endSearch()
 	headStart, endHeadStart := context.WithTimeout(search, c.dialer.staggerDelay(len(c.cfg.Endpoints)))
@@ -186,7 +186,7 @@ func (c *connector) raceStandby(ctx context.Context, needsQuorum bool, dial func
 	standby, isReady := c.standby.working(), make(chan bool, 1)
 	go func() {
 		defer endHeadStart()
-		ready := standby != nil && standby.awaitReady(search, needsQuorum)
+		ready := standby != nil && standby.hasQuorum(search)
 		if ready {
 			endSearch()
 		}
@@ -210,14 +210,10 @@ func (c *connector) raceStandby(ctx context.Context, needsQuorum bool, dial func
 	return nil
 }
 
-// awaitReady reports whether the node of a standby responds, with a quorum if that is needed, before ctx is done.
-func (l *conn) awaitReady(ctx context.Context, needsQuorum bool) bool {
-	request := link.Ping
-	if needsQuorum {
-		request = l.QuorumProbe
-	}
+// hasQuorum reports whether the node of a standby confirms a quorum before ctx is done.
+func (l *conn) hasQuorum(ctx context.Context) bool {
 	for {
-		r, err := l.exchange(ctx, request)
+		r, err := l.exchange(ctx, l.QuorumProbe)
 		if err != nil || !link.LacksQuorum(r) {
 			return err == nil
 		}
