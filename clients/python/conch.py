@@ -1423,11 +1423,11 @@ def _workers() -> _Workers:
     return _workers_by_process.get(process) or _workers_by_process.setdefault(process, _Workers())
 
 
-def _log_later(level: int, message: str, *arguments: object) -> None:
+def _log_later(level: int, message: str, *arguments: object, error: Optional[BaseException] = None) -> None:
     """Log from a thread that no call waits for. A handler may be slow, or its mutex may be held by an interrupted thread."""
     workers = _workers()
     if workers.logs.queued() < _MAX_LOG_RECORDS and _log.getEffectiveLevel() <= level:
-        workers.run_in_background(workers.logs, functools.partial(_log.log, level, message, *arguments))
+        workers.run_in_background(workers.logs, functools.partial(_log.log, level, message, *arguments, exc_info=error))
 
 
 atexit.register(lambda: _workers().finish())
@@ -2345,12 +2345,16 @@ class _RetryLog:
     def __init__(self) -> None:
         self._cause, self._logged_at = "", -math.inf
 
-    def warn(self, message: str, name: str, error: BaseException) -> None:
+    def warn(self, message: str, name: str, error: BaseException, traceback: bool = False) -> None:
         """Log a warning. message has one placeholder for the name, and one for the error."""
-        cause = f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
+        cause = _describe_error(error)
         if cause != self._cause or _now() - self._logged_at >= _WARNING_INTERVAL:
             self._cause, self._logged_at = cause, _now()
-            _log_later(logging.WARNING, message, name, cause)
+            _log_later(logging.WARNING, message, name, cause, error=error if traceback else None)
+
+
+def _describe_error(error: BaseException) -> str:
+    return f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
 
 
 # ---- _credential_expiry.py ----
@@ -4279,10 +4283,11 @@ else:
 
 
 # ---- _lead.py ----
-# A singleton worker: it runs while this process leads, and campaigns again after a loss.
+# A singleton worker: it runs while this process leads, and campaigns again after a loss, or with retry after a failure.
 
 # Seconds. The pause between campaigns doubles as long as the terms are short.
 _MIN_CAMPAIGN_PAUSE, _MAX_CAMPAIGN_PAUSE, _LONG_TERM = 0.1, 15.0, 30.0
+_PERMANENT_CAMPAIGN_ERRORS = {"CLOSED", "DEADLOCK", "INVALID_ARGUMENT", "AGING_MISMATCH", "CELL_NOT_FOUND"}
 
 
 def _check_leader_function(name: str, function: Callable[..., Any], blocking: bool) -> None:
@@ -4294,13 +4299,23 @@ def _check_leader_function(name: str, function: Callable[..., Any], blocking: bo
         raise TypeError(f"{name}: the function is a coroutine function: use AsyncClient.lead")
 
 
-async def _lead(candidate: _Claim, function: Callable[[Any], Any], blocking: bool) -> Any:
+async def _lead(candidate: _Claim, function: Callable[[Any], Any], retry: bool, blocking: bool) -> Any:
     """Return the result of the first call of function that ends while this process still leads."""
-    name, closed = candidate.name, candidate._lock.runtimes.transport.closed
-    _check_leader_function(name, function, blocking)
+    try:
+        _check_leader_function(candidate.name, function, blocking)
+        return await _campaign_until_done(candidate, function, retry, blocking)
+    except Exception as e:
+        if not isinstance(e, NotGranted) and not (isinstance(e, ConchError) and e.code == "CLOSED"):
+            # Nobody sees the exception of a background task.
+            _log_later(logging.ERROR, "election %r: %s; no longer campaigning", candidate.name, _describe_error(e))
+        raise
+
+
+async def _campaign_until_done(candidate: _Claim, function: Callable[[Any], Any], retry: bool, blocking: bool) -> Any:
+    name, wait, closed = candidate.name, candidate._lock.options.wait, candidate._lock.runtimes.transport.closed
     pause, process, retry_log = _MIN_CAMPAIGN_PAUSE, os.getpid(), _RetryLog()
     while process == os.getpid():  # a forked child must not campaign in its parent's place
-        section, lost = _Section(candidate, candidate._lock.options.wait, blocking), False
+        section, lost = _Section(candidate, wait, blocking), False
         try:
             async with section as leader:
                 elected = _now()
@@ -4308,6 +4323,7 @@ async def _lead(candidate: _Claim, function: Callable[[Any], Any], blocking: boo
                     result = function(leader)
                     if inspect.isawaitable(result):
                         if blocking:
+                            retry = False
                             raise TypeError(f"{name}: the function returned an awaitable: use AsyncClient.lead")
                         result = await result
                 finally:
@@ -4315,24 +4331,31 @@ async def _lead(candidate: _Claim, function: Callable[[Any], Any], blocking: boo
                     pause = _MIN_CAMPAIGN_PAUSE if _now() - elected >= _LONG_TERM else pause
                 leader.check()
                 return result
-        except ConchError as e:
-            if process != os.getpid() or not _may_campaign_again(e, section, lost, candidate._lock.options.wait is None):
+        except Exception as e:
+            if process != os.getpid():
                 raise
-            if section.hold:
-                _log_later(logging.INFO, "election %r: %s; campaigning again", name, str(e))
-            else:
+            if not section.hold:
+                if not _may_repeat_campaign(e, retry, wait is None):
+                    raise
                 retry_log.warn("election %r: %s; campaigning again", name, e)
+            elif isinstance(e, ConchError) and (lost or str(e) == str(section.hold.over())):  # not an error about another lock
+                _log_later(logging.INFO, "election %r: %s; campaigning again", name, str(e))
+            elif retry:
+                retry_log.warn("election %r: %s; campaigning again", name, e, traceback=True)
+            else:
+                raise
         await _wait_for((closed,), _jitter(pause), blocking)
         pause = min(2 * pause, _MAX_CAMPAIGN_PAUSE)
     raise _forked()
 
 
-def _may_campaign_again(error: ConchError, section: _Section, lost: bool, waits_forever: bool) -> bool:
-    if section.hold:  # an error about another lock belongs to the function
-        return lost or str(error) == str(section.hold.over())
+def _may_repeat_campaign(error: Exception, retry: bool, waits_forever: bool) -> bool:
+    """Report whether to campaign again after a campaign that has ended without a term."""
+    if not isinstance(error, ConchError) or isinstance(error, NotGranted) or error.code in _PERMANENT_CAMPAIGN_ERRORS:
+        return False
     if error.code in _RENEWED:
-        return waits_forever
-    return isinstance(error, Lost) or error.code.startswith(("SESSION_", "CLAIM_"))
+        return retry or waits_forever
+    return retry or isinstance(error, Lost) or error.code.startswith(("SESSION_", "CLAIM_"))
 
 
 # ---- _schedule.py ----
@@ -5508,16 +5531,19 @@ class Client(_BaseClient[Claim]):
         """
         _complete(self._close(blocking=True))
 
-    def lead(self, name: str, fn: Callable[[Claim], _T], **options: Unpack[_LeadOptions]) -> _T:
+    def lead(self, name: str, fn: Callable[[Claim], _T], *, retry: bool = False, **options: Unpack[_LeadOptions]) -> _T:
         """Campaign in an election, call fn(leader) as the leader, resign, and return the result of fn.
 
         When the leadership is lost, fn must return or raise Lost: see Claim.check and Claim.wait_lost. lead then campaigns again,
-        as it does after an outage, with a pause that grows from 0.1 s to 15 s. After any other exception from fn, lead resigns
-        and raises that exception.
+        as it does after an outage, with a pause that grows from 0.1 s to 15 s. After any other exception from fn, lead resigns,
+        logs the exception, and raises it.
 
-        The options are the same as for elect.
+        retry: campaign again after such an exception, or after a campaign that the cluster has rejected, and log a warning.
+               Set this in a service. Cancellation, Ctrl-C, sys.exit and invalid arguments still end the call.
+
+        The other options are the same as for elect.
         """
-        result: _T = _complete(_lead(self.elect(name, **options), fn, blocking=True))
+        result: _T = _complete(_lead(self.elect(name, **options), fn, retry, blocking=True))
         return result
 
     def once(
@@ -5604,13 +5630,15 @@ class AsyncClient(_BaseClient[AsyncClaim]):
         """
         await self._close(blocking=False)
 
-    async def lead(self, name: str, fn: Callable[[AsyncClaim], Awaitable[_T]], **options: Unpack[_LeadOptions]) -> _T:
+    async def lead(
+        self, name: str, fn: Callable[[AsyncClaim], Awaitable[_T]], *, retry: bool = False, **options: Unpack[_LeadOptions]
+    ) -> _T:
         """Campaign in an election, await fn(leader) as the leader, resign, and return the result of fn.
 
         The loss of the leadership cancels fn, unless cancel_on_loss is False. See Client.lead for the details.
         """
         options.setdefault("cancel_on_loss", True)
-        result: _T = await _lead(self.elect(name, **options), fn, blocking=False)
+        result: _T = await _lead(self.elect(name, **options), fn, retry, blocking=False)
         return result
 
     async def once(
@@ -5755,18 +5783,21 @@ def elect(
     )
 
 
-def lead(name: str, fn: Callable[[Claim], _T], **options: Unpack[_LeadOptions]) -> _T:
+def lead(name: str, fn: Callable[[Claim], _T], *, retry: bool = False, **options: Unpack[_LeadOptions]) -> _T:
     """Campaign in an election, call fn(leader) as the leader, resign, and return the result of fn.
 
     When the leadership is lost, fn must return or raise Lost: see Claim.check and Claim.wait_lost. lead then campaigns again,
-    as it does after an outage, with a pause that grows from 0.1 s to 15 s. After any other exception from fn, lead resigns
-    and raises that exception.
+    as it does after an outage, with a pause that grows from 0.1 s to 15 s. After any other exception from fn, lead resigns,
+    logs the exception, and raises it.
 
-    The options are the same as for elect.
+    retry: campaign again after such an exception, or after a campaign that the cluster has rejected, and log a warning.
+           Set this in a service. Cancellation, Ctrl-C, sys.exit and invalid arguments still end the call.
+
+    The other options are the same as for elect.
 
     The environment variable CONCH_ENDPOINTS names the nodes of the cluster.
     """
-    return _default_client().lead(name, fn, **options)
+    return _default_client().lead(name, fn, retry=retry, **options)
 
 
 def once(

@@ -2,11 +2,12 @@
 
 import asyncio
 import sys
+from unittest import mock
 
 import conch
 import pytest
 from conch import _retry_log
-from support import python, rpc, spy, until
+from support import python, raises, rpc, spy, until
 
 
 def endings(name):
@@ -26,6 +27,50 @@ def test_leader_reports_failures_until_a_success(client, name):
     client.lead(name, lambda leader: None)
     reasons = ["failed: the function raised ValueError", "failed: the function raised SystemExit", "stopped", "stopped", "stopped", ""]
     assert endings(name) == [("END_CLOSED", ""), *[("END_RELEASED", reason) for reason in reasons], ("END_CLOSED", "")]
+
+
+@pytest.mark.parametrize("error", [OSError("the database is down"), conch.NotGranted("HELD", "another lock")], ids=["own", "other lock"])
+def test_lead_with_retry_campaigns_again_and_logs_the_traceback(name, caplog, error):
+    async def work(leader):
+        if leader.term < 3:
+            raise error
+        return leader.term
+
+    assert asyncio.run(conch.AsyncClient().lead(name, work, retry=True)) == 3
+    until(lambda: caplog.records)
+    assert caplog.messages == [f"election {name!r}: {type(error).__name__}: {error}; campaigning again"]
+    assert caplog.records[0].exc_info[1] is error
+    assert [reason for _, reason in endings(name)] == [f"failed: the function raised {type(error).__name__}"] * 2 + [""]
+
+
+def test_lead_with_retry_repeats_a_rejected_campaign(client, name):
+    rejections = [conch.ConchError("PERMISSION_DENIED", "the role is missing")]
+
+    def reject(method, body):
+        if rejections:
+            raise rejections.pop()
+
+    spy(client, reject)
+    assert client.lead(name, lambda leader: leader.term, retry=True) == 1 and not rejections
+
+
+def test_lead_with_retry_ends_when_another_term_cannot_help(client, name):
+    with pytest.raises(SystemExit):
+        client.lead(name, lambda leader: sys.exit(0), retry=True)
+    with pytest.raises(TypeError, match="use AsyncClient.lead"):
+        client.lead(name, lambda leader: asyncio.Future(loop=mock.Mock()), retry=True)
+    with raises("INVALID_ARGUMENT"):
+        client.lead(name, print, retry=True, priority=5000)
+    with conch.elect(name), raises("HELD"):
+        client.lead(name, print, retry=True, wait=0)
+    with raises("CLOSED"):
+        client.lead(name, lambda leader: client.close(), retry=True)
+
+
+def test_error_that_ends_a_background_task_is_printed_by_default(name):
+    task = f"asyncio.wait([asyncio.ensure_future(conch.AsyncClient().lead({name!r}, lambda leader: 1 / 0, ttl=600))])"
+    output = python(f"import asyncio, conch, sys\nsys.stderr = sys.stdout\nasync def main(): await {task}\nasyncio.run(main())")
+    assert f"election {name!r}: ZeroDivisionError: division by zero; no longer campaigning\n" in output
 
 
 @pytest.mark.parametrize("option", ["retry=True", "attempts=2"])
@@ -54,7 +99,7 @@ def test_watch_reports_a_rejected_credential_and_resumes(client, name, caplog):
 
 def test_lasting_cause_is_repeated_at_a_low_rate(monkeypatch):
     log, logged_at = _retry_log._RetryLog(), []
-    monkeypatch.setattr(_retry_log, "_log_later", lambda *_: logged_at.append(_retry_log._now()))
+    monkeypatch.setattr(_retry_log, "_log_later", lambda *_, **__: logged_at.append(_retry_log._now()))
     for second in range(70):
         monkeypatch.setattr(_retry_log, "_now", lambda second=second: second)
         log.warn("%r: %s", "name", OSError("first" if second < 65 else "second"))

@@ -115,18 +115,21 @@ def elect(
     )
 
 
-def lead(name: str, fn: Callable[[Claim], _T], **options: Unpack[_LeadOptions]) -> _T:
+def lead(name: str, fn: Callable[[Claim], _T], *, retry: bool = False, **options: Unpack[_LeadOptions]) -> _T:
     """Campaign in an election, call fn(leader) as the leader, resign, and return the result of fn.
 
     When the leadership is lost, fn must return or raise Lost: see Claim.check and Claim.wait_lost. lead then campaigns again,
-    as it does after an outage, with a pause that grows from 0.1 s to 15 s. After any other exception from fn, lead resigns
-    and raises that exception.
+    as it does after an outage, with a pause that grows from 0.1 s to 15 s. After any other exception from fn, lead resigns,
+    logs the exception, and raises it.
 
-    The options are the same as for elect.
+    retry: campaign again after such an exception, or after a campaign that the cluster has rejected, and log a warning.
+           Set this in a service. Cancellation, Ctrl-C, sys.exit and invalid arguments still end the call.
+
+    The other options are the same as for elect.
 
     The environment variable CONCH_ENDPOINTS names the nodes of the cluster.
     """
-    return _default_client().lead(name, fn, **options)
+    return _default_client().lead(name, fn, retry=retry, **options)
 
 
 def once(

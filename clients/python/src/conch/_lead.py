@@ -1,4 +1,4 @@
-"""A singleton worker: it runs while this process leads, and campaigns again after a loss."""
+"""A singleton worker: it runs while this process leads, and campaigns again after a loss, or with retry after a failure."""
 
 from __future__ import annotations
 
@@ -9,15 +9,16 @@ from typing import Any, Callable
 
 from ._claim import _Claim, _Section
 from ._clock import _jitter, _now
-from ._errors import ConchError, Lost, _forked
+from ._errors import ConchError, Lost, NotGranted, _forked
 from ._events import _wait_for
 from ._limits import _RENEWED
 from ._options import _accepts
-from ._retry_log import _RetryLog
+from ._retry_log import _describe_error, _RetryLog
 from ._workers import _log_later
 
 # Seconds. The pause between campaigns doubles as long as the terms are short.
 _MIN_CAMPAIGN_PAUSE, _MAX_CAMPAIGN_PAUSE, _LONG_TERM = 0.1, 15.0, 30.0
+_PERMANENT_CAMPAIGN_ERRORS = {"CLOSED", "DEADLOCK", "INVALID_ARGUMENT", "AGING_MISMATCH", "CELL_NOT_FOUND"}
 
 
 def _check_leader_function(name: str, function: Callable[..., Any], blocking: bool) -> None:
@@ -29,13 +30,23 @@ def _check_leader_function(name: str, function: Callable[..., Any], blocking: bo
         raise TypeError(f"{name}: the function is a coroutine function: use AsyncClient.lead")
 
 
-async def _lead(candidate: _Claim, function: Callable[[Any], Any], blocking: bool) -> Any:
+async def _lead(candidate: _Claim, function: Callable[[Any], Any], retry: bool, blocking: bool) -> Any:
     """Return the result of the first call of function that ends while this process still leads."""
-    name, closed = candidate.name, candidate._lock.runtimes.transport.closed
-    _check_leader_function(name, function, blocking)
+    try:
+        _check_leader_function(candidate.name, function, blocking)
+        return await _campaign_until_done(candidate, function, retry, blocking)
+    except Exception as e:
+        if not isinstance(e, NotGranted) and not (isinstance(e, ConchError) and e.code == "CLOSED"):
+            # Nobody sees the exception of a background task.
+            _log_later(logging.ERROR, "election %r: %s; no longer campaigning", candidate.name, _describe_error(e))
+        raise
+
+
+async def _campaign_until_done(candidate: _Claim, function: Callable[[Any], Any], retry: bool, blocking: bool) -> Any:
+    name, wait, closed = candidate.name, candidate._lock.options.wait, candidate._lock.runtimes.transport.closed
     pause, process, retry_log = _MIN_CAMPAIGN_PAUSE, os.getpid(), _RetryLog()
     while process == os.getpid():  # a forked child must not campaign in its parent's place
-        section, lost = _Section(candidate, candidate._lock.options.wait, blocking), False
+        section, lost = _Section(candidate, wait, blocking), False
         try:
             async with section as leader:
                 elected = _now()
@@ -43,6 +54,7 @@ async def _lead(candidate: _Claim, function: Callable[[Any], Any], blocking: boo
                     result = function(leader)
                     if inspect.isawaitable(result):
                         if blocking:
+                            retry = False
                             raise TypeError(f"{name}: the function returned an awaitable: use AsyncClient.lead")
                         result = await result
                 finally:
@@ -50,21 +62,28 @@ async def _lead(candidate: _Claim, function: Callable[[Any], Any], blocking: boo
                     pause = _MIN_CAMPAIGN_PAUSE if _now() - elected >= _LONG_TERM else pause
                 leader.check()
                 return result
-        except ConchError as e:
-            if process != os.getpid() or not _may_campaign_again(e, section, lost, candidate._lock.options.wait is None):
+        except Exception as e:
+            if process != os.getpid():
                 raise
-            if section.hold:
-                _log_later(logging.INFO, "election %r: %s; campaigning again", name, str(e))
-            else:
+            if not section.hold:
+                if not _may_repeat_campaign(e, retry, wait is None):
+                    raise
                 retry_log.warn("election %r: %s; campaigning again", name, e)
+            elif isinstance(e, ConchError) and (lost or str(e) == str(section.hold.over())):  # not an error about another lock
+                _log_later(logging.INFO, "election %r: %s; campaigning again", name, str(e))
+            elif retry:
+                retry_log.warn("election %r: %s; campaigning again", name, e, traceback=True)
+            else:
+                raise
         await _wait_for((closed,), _jitter(pause), blocking)
         pause = min(2 * pause, _MAX_CAMPAIGN_PAUSE)
     raise _forked()
 
 
-def _may_campaign_again(error: ConchError, section: _Section, lost: bool, waits_forever: bool) -> bool:
-    if section.hold:  # an error about another lock belongs to the function
-        return lost or str(error) == str(section.hold.over())
+def _may_repeat_campaign(error: Exception, retry: bool, waits_forever: bool) -> bool:
+    """Report whether to campaign again after a campaign that has ended without a term."""
+    if not isinstance(error, ConchError) or isinstance(error, NotGranted) or error.code in _PERMANENT_CAMPAIGN_ERRORS:
+        return False
     if error.code in _RENEWED:
-        return waits_forever
-    return isinstance(error, Lost) or error.code.startswith(("SESSION_", "CLAIM_"))
+        return retry or waits_forever
+    return retry or isinstance(error, Lost) or error.code.startswith(("SESSION_", "CLAIM_"))

@@ -17,9 +17,13 @@ class _RetryLog:
     def __init__(self) -> None:
         self._cause, self._logged_at = "", -math.inf
 
-    def warn(self, message: str, name: str, error: BaseException) -> None:
+    def warn(self, message: str, name: str, error: BaseException, traceback: bool = False) -> None:
         """Log a warning. message has one placeholder for the name, and one for the error."""
-        cause = f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
+        cause = _describe_error(error)
         if cause != self._cause or _now() - self._logged_at >= _WARNING_INTERVAL:
             self._cause, self._logged_at = cause, _now()
-            _log_later(logging.WARNING, message, name, cause)
+            _log_later(logging.WARNING, message, name, cause, error=error if traceback else None)
+
+
+def _describe_error(error: BaseException) -> str:
+    return f"{type(error).__name__}: {error}" if str(error) else type(error).__name__

@@ -222,11 +222,11 @@ def _workers() -> _Workers:
     return _workers_by_process.get(process) or _workers_by_process.setdefault(process, _Workers())
 
 
-def _log_later(level: int, message: str, *arguments: object) -> None:
+def _log_later(level: int, message: str, *arguments: object, error: Optional[BaseException] = None) -> None:
     """Log from a thread that no call waits for. A handler may be slow, or its mutex may be held by an interrupted thread."""
     workers = _workers()
     if workers.logs.queued() < _MAX_LOG_RECORDS and _log.getEffectiveLevel() <= level:
-        workers.run_in_background(workers.logs, functools.partial(_log.log, level, message, *arguments))
+        workers.run_in_background(workers.logs, functools.partial(_log.log, level, message, *arguments, exc_info=error))
 
 
 atexit.register(lambda: _workers().finish())
