@@ -195,7 +195,8 @@ generate: ## api/*.pb.go and etcd/queue/*.pb.go from their protos; needs protoc 
 	PATH="$(TOOLS):$$PATH" protoc -I api \
 		--go_out=api --go_opt=paths=source_relative \
 		--go-vtproto_out=api --go-vtproto_opt=paths=source_relative,features=marshal+unmarshal+size \
-		--go-drpc_out=api --go-drpc_opt=paths=source_relative,protolib=github.com/planetscale/vtprotobuf/codec/drpc \
+		--go-drpc_out=api --go-drpc_opt=paths=source_relative,protolib_marshalappend=false \
+		--go-drpc_opt=protolib=github.com/planetscale/vtprotobuf/codec/drpc \
 		conch.proto
 	PATH="$(TOOLS):$$PATH" protoc -I etcd/queue --go_out=etcd/queue --go_opt=paths=source_relative queue.proto
 
