@@ -765,6 +765,7 @@ class _Interrupter:
         self.stopped = stopped  # once it is set, further requests are interrupted at their start
         self.endpoint = ""  # of the last request
         self.sent = 0.0  # when that was sent
+        self.was_sent = False  # a request has had a connection, so a node may have received it
         self._lock = threading.RLock()
         self._abort: Optional[Callable[[], None]] = None  # ends the request in progress
 
@@ -1233,6 +1234,7 @@ class _Job(Generic[_T]):
         self._work = work
         self._taken = threading.Lock()  # by the thread that runs or cancels the job
         self._error: Optional[BaseException] = None
+        self.was_cancelled = False
         self.done = _Event()
 
     def run(self) -> bool:
@@ -1250,7 +1252,7 @@ class _Job(Generic[_T]):
         """Drop the job if it has not begun, and report whether it was dropped."""
         if not self._taken.acquire(False):
             return False
-        self._error = error
+        self._error, self.was_cancelled = error, True
         self.done.set()
         return True
 
@@ -1339,6 +1341,8 @@ class _Workers:
         self._background: Dict[_Job[None], _Pool] = {}  # the jobs that a normal exit of the interpreter waits for
         self.callbacks = _Pool(_MAX_REQUESTS)  # runs code of the user, which may block
         self.logs = _Pool(1)
+        self.withdrawals = _Pool(_MAX_CHECKS)  # retries them in turns
+        self.loss_reasons = _Pool(_MAX_CHECKS)  # reads them from the history
         self._closes = _Pool(_MAX_REQUESTS)
 
     def dispatch(self, pool: _Pool) -> bool:
@@ -1726,6 +1730,7 @@ class _Transport:
         self._process = os.getpid()
         self.latency = 0.0  # seconds that recent responses took, with more weight on slow ones
         self.served = -math.inf  # when a node last decided a request
+        self.history_served = -math.inf  # when a node last delivered past events
         self.rejection = ""  # why the cluster rejects the credential; empty once a request has succeeded
         self._unknown_hosts: Set[str] = set()  # the endpoints whose names a node has rejected in the Host header
         self._heard = -math.inf  # when a node last responded
@@ -1959,6 +1964,7 @@ class _Transport:
         answer = self.poll(method, body, timeout, _Interrupter(_Event())) if timeout > 0 else None
         if answer is None:
             raise ConchError("UNAVAILABLE", "the history was not read in time")
+        self.history_served = _now()
         return answer
 
     def identify_new_connection(self) -> Dict[str, Any]:
@@ -2078,6 +2084,8 @@ class _Transport:
             address = connection.address
             if host_as_address:
                 headers["Host"] = address
+            if interrupter:
+                interrupter.was_sent = True
             with interrupter.attached(connection.stream.shut_down) if interrupter else contextlib.nullcontext():
                 status, text = connection.request(verb, _in_cell(path, self.cell), headers, data, timeout)
         except BaseException as e:
@@ -2179,8 +2187,8 @@ class _HoldState:
         self.method = "Acquire" if self.kind == "locks" else "Campaign"
         self.request: Optional[Dict[str, Any]] = None  # repeating it tells what became of the claim; None: unsent or refused
         self.ended = _Event()
-        # The loss was reported without its cause. The holder must stop without delay, so only the release asks for the cause.
-        self.reason_unknown = False
+        self.session_over = False  # the cluster has ended the session; the claim ends as soon as the reason is known, or overdue
+        self.reason_unknown = False  # the loss was reported without its cause, so the release asks again
         self._reasons: Dict[str, Tuple[str, str]] = {}  # has the code and text of the first reason, which setdefault decides
         self._transferring = False  # a transfer is in flight, or has succeeded
         self._on_end = on_end
@@ -2210,6 +2218,12 @@ class _HoldState:
         self._reasons.setdefault("first", (code, why))
         self.ended.set()
         self._on_end()
+
+    def end_if_session_over(self) -> None:
+        """Stop waiting for the reason why the cluster has ended the session."""
+        if self.session_over and self.is_live():
+            self.reason_unknown = True
+            self.end("SESSION_OVER", "the cluster has ended the session")
 
     def compare(self) -> Dict[str, Any]:
         """Return the condition of a transaction that the claim is held."""
@@ -2249,12 +2263,22 @@ class _Observer:
             self.interrupter.interrupt()
 
     def expire(self) -> None:
-        """End the claim because the cluster has ended its session. The release looks up the reason."""
+        """End the claim because the cluster has ended its session. A short lookup of the reason comes first, on another thread."""
         hold = self.hold
-        hold.renewing = False
-        if hold.is_live():
-            hold.reason_unknown = True
-        hold.end("SESSION_OVER", "the cluster has ended the session")
+        known, hold.session_over, hold.renewing = hold.session_over, True, False
+        if not hold.token:
+            hold.end_if_session_over()
+        elif not known and hold.is_live():
+            until = _now() + min(hold.ttl / 6, hold.transport.timeout())  # includes the queue, so that slow histories do not add up
+            _workers().loss_reasons.submit(_Job(functools.partial(self._end_with_reason, until)), inline=True)
+
+    def _end_with_reason(self, until: float) -> None:
+        try:
+            reason = self.read_operator_reason(until)
+            if reason:
+                self.hold.end("SESSION_OVER", reason)
+        finally:
+            self.hold.end_if_session_over()
 
     def verify(self, timeout: float) -> None:
         """Read whether the claim is still held, and end it if not. It raises ConchError if no node with a quorum answers."""
@@ -2276,7 +2300,7 @@ class _Observer:
                 hold.reason_unknown = e.code in _REPEAT and e.code != "OVERLOADED"
                 raise
             finally:
-                if held is False:  # also if the request for the reason was rejected
+                if held is False and not hold.session_over:  # also if the request for the reason was rejected
                     hold.end("NOT_HOLDER", "another may hold it")
 
     def _listen(self) -> None:
@@ -2784,7 +2808,7 @@ class _Runtime:
         self.admission = _Gate(_MIN_WAITERS, self.max_polls * 3 // 4)  # to the cluster's queues; further waiters queue here
         self.sessions = _Sessions(transport)
         self.separate_until = -math.inf  # until when sessions open without their claims
-        # Each function warns of a lock request that an outage has interrupted, and whose waiter still tries to withdraw it.
+        # Each function warns of a lock request that the client still tries to withdraw in the background.
         self.unconfirmed: Dict[Callable[[], None], None] = {}
         self._credential_log = _RetryLog()
 
@@ -2861,6 +2885,7 @@ def _is_failure(error: Optional[BaseException]) -> bool:
 # One acquisition of a lock or a leadership: its state, its writes and its release.
 
 _OPENING_GRACE = 0.25  # seconds for which a withdrawal waits for the response to OpenSession, before it asks for the session itself
+_MAX_WITHDRAWALS = 4096  # that a process retries in the background; further claims end with their TTL
 
 
 class _HoldMonitor(Protocol):
@@ -2900,6 +2925,7 @@ class _Hold(_HoldState):
         self.names: List[str] = []  # of all granted locks
         self.grant: Mapping[str, Any] = {}  # the response that granted the claim
         self.opening: Optional[Dict[str, Any]] = None  # finds the session while an OpenSession with the claim has no response
+        self.opening_timed_out = False
         self.writing = threading.Lock()  # held while the session is opened or writes
         self.sequences = itertools.count(1)  # of the requests that change something
         self.needs_release = False  # closing the session is not enough, because it would not count as a release
@@ -2910,7 +2936,10 @@ class _Hold(_HoldState):
         self.observer = _Observer(self)
         self.opening_interrupter = _Interrupter(_Event())
         self.closing: _Job[None] = _Job(self._close)
-        self.withdrawal_pending = False  # the cluster has not confirmed the withdrawal of the claim
+        self.withdrawn = _Event()  # the client has stopped trying to withdraw the claim, which may be long after closing
+        self.requeues = False  # its caller waits for withdrawn, and then requests the lock again
+        self._claim_sequence = 0  # of the claim to withdraw; 0: none was made
+        self._withdrawal_pending = False  # the cluster has not confirmed the withdrawal of the claim
         self.left_behind = ""  # says what may then stay held
         self._reporting = threading.Lock()  # taken by the thread that reports the loss
         self._warning = threading.Lock()  # taken by the thread that warns of left_behind
@@ -2967,6 +2996,7 @@ class _Hold(_HoldState):
         """Start to release the hold, or to withdraw it if its caller never got it. The job closing does the rest."""
         if self.process != os.getpid():  # the hold is the parent's
             return
+        self.end_if_session_over()
         lost = not self.is_live()  # before given_back, or another thread's release could pass for a loss
         if not self.given_back:
             self._was_lost, self._given_back_at = lost, _now()
@@ -3023,6 +3053,8 @@ class _Hold(_HoldState):
                     raise
                 with contextlib.suppress(ConchError):
                     self.observer.verify(self.transport.timeout())  # finds the reason
+                if self.session_over:
+                    self.ended.wait(_LEAST)  # for the operator's reason
                 self.check()
                 raise
 
@@ -3048,7 +3080,7 @@ class _Hold(_HoldState):
                 empty = self._release(until) if self.needs_release else self._transferring
                 self._close_session(empty, until)
             else:
-                self.withdraw(self._given_back_at)
+                self._withdraw()
         finally:
             if self.on_closed:
                 self.on_closed(self)
@@ -3089,32 +3121,64 @@ class _Hold(_HoldState):
                 send(name, ended=True)
         return False
 
-    def withdraw(self, began: float, repeated: bool = False) -> None:
+    def _withdraw(self) -> None:
         """Cancel a claim that its caller never held. If it was granted meanwhile, the next holder gets its predecessor's value."""
         while not self.writing.acquire(True, _OPENING_GRACE):
             self.opening_interrupter.interrupt()
-        claim = self.request["sequence"] if self.request else 0
+        self._claim_sequence = self.request["sequence"] if self.request else 0
         self.writing.release()
-        if not self.session and self.opening:  # the interrupted request may have acquired the lock, as sequence number 1
-            with contextlib.suppress(ConchError):
-                self.session = self.transport.repeat("OpenSession", self.opening, _now() + self.transport.timeout())["session"]
-                claim = next(self.sequences)
-        if not self.session:
-            return
-        until = min(max(self.deadline, _now() + _FIRST), max(began, self.transport.served) + _LEAST)
-        self.withdrawal_pending = bool(claim)
-        if claim:
-            try:
-                body = {"session": self.session, "sequence": next(self.sequences), "claimSequence": claim}
-                self.transport.repeat("CancelClaim", body, until)
-                self.withdrawal_pending, self.left_behind = False, ""
-            except ConchError as e:  # the end of the session ends the claim too, but not its minimum hold time
-                self.withdrawal_pending = e.code in _RENEWED
-                if repeated:
-                    self.runtime.warn_if_unauthenticated(self.name, e)
-                may_stay = self.withdrawal_pending or (e.code.startswith("SESSION_") and self.options.fields.get("atLeastMs"))
-                self.left_behind = self._describe_left_behind() if may_stay else ""
-        self._close_session(not claim, until)
+        self._withdrawal_pending = bool(self._claim_sequence or (self.opening and not self.session))
+        if not self.opening_timed_out:  # otherwise the caller has waited long enough for this cluster
+            self._send_withdrawal(min(max(self.deadline, _now() + _FIRST), max(self._given_back_at, self.transport.served) + _LEAST))
+        if self._withdrawal_pending:
+            self.runtime.unconfirmed[self.warn_if_unconfirmed] = None
+        self._continue_withdrawal()
+
+    def _continue_withdrawal(self) -> None:
+        """Retry in the background while the client lives. Sessions outlast an outage, so the claim could otherwise be granted."""
+        pool = _workers().withdrawals
+        if self._withdrawal_pending and not self.transport.closed.is_set:
+            if self.requeues or pool.queued() < _MAX_WITHDRAWALS:
+                job = pool.submit(_Job(self._retry_withdrawal))
+                if not job.was_cancelled:
+                    return
+            self.warn_if_unconfirmed()
+        if not self.transport.closed.is_set:  # otherwise Client.close warns
+            self.runtime.unconfirmed.pop(self.warn_if_unconfirmed, None)
+        self.withdrawn.set()
+
+    def _retry_withdrawal(self) -> None:
+        try:
+            if not self.transport.closed.is_set:
+                error = self._send_withdrawal(_now() + self.transport.timeout(), self.transport.closed)
+                if error and self._withdrawal_pending:
+                    self.runtime.warn_if_unauthenticated(self.name, error)
+                    self.transport.closed.wait(_jitter(_MAX_PAUSE))
+        finally:
+            self._continue_withdrawal()
+
+    def _send_withdrawal(self, until: float, stop: Optional[_Event] = None) -> Optional[ConchError]:
+        """Cancel the claim and close the session. Return the error with which the cancellation has failed, if any."""
+        error = None
+        try:
+            if not self.session and self.opening:  # the unanswered request may have acquired the lock, as sequence number 1
+                self.session = self.transport.repeat("OpenSession", self.opening, until, stop)["session"]
+                self._claim_sequence = next(self.sequences)
+            if self._claim_sequence:
+                body = {"session": self.session, "sequence": next(self.sequences), "claimSequence": self._claim_sequence}
+                self.transport.repeat("CancelClaim", body, until, stop)
+        except ConchError as e:
+            error = e
+        code = error.code if error else ""
+        self._withdrawal_pending = code in _RENEWED
+        if not self.session and not self._withdrawal_pending:
+            self.opening = None
+        if self.session:
+            # The end of the session ends the claim too, but not its minimum hold time.
+            may_stay = self._withdrawal_pending or (code.startswith("SESSION_") and self.options.fields.get("atLeastMs"))
+            self.left_behind = self._describe_left_behind() if may_stay else ""
+            self._close_session(not self._claim_sequence, until)
+        return error
 
     def warn_if_left_behind(self) -> None:
         """Log once what may stay held after the withdrawal."""
@@ -3123,7 +3187,7 @@ class _Hold(_HoldState):
 
     def warn_if_unconfirmed(self) -> None:
         """Also warn if no node has answered the request that opens the session, which may have acquired the lock."""
-        if self.withdrawal_pending or (self.opening and not self.session):
+        if self._withdrawal_pending:
             self.left_behind = self._describe_left_behind()
         self.warn_if_left_behind()
 
@@ -3475,7 +3539,8 @@ class _Acquisition:
             return send(lambda: {**dated, hold.method.lower(): self._claim_fields(fields, wait)}, hold.opening_interrupter)
         except ConchError as e:
             if not hold.ended.is_set:
-                hold.opening = None
+                hold.opening_timed_out = e.code in _REPEAT and hold.opening_interrupter.was_sent
+                hold.opening = dated if hold.opening_timed_out else None
             if hold.opening or e.code not in ("NOT_ENABLED", "INVALID_ARGUMENT", "SESSION_NOT_FOUND"):
                 raise
             if e.code == "SESSION_NOT_FOUND":  # an earlier attempt may have acquired the lock in a session that has since ended
@@ -3735,8 +3800,7 @@ class _Lock:
                     raise _forked() from None
                 has_waited = has_waited or bool(hold.session) or (hold.was_queued and hold.transport.served > -math.inf)
                 again = wait is None and has_waited and _is_outage(e, hold) and not [h for h in outer if h.over()]
-                if again:
-                    hold.runtime.unconfirmed[hold.warn_if_unconfirmed] = None
+                hold.requeues = again
                 hold.give_back()
                 if not again:
                     await _await_withdrawal(hold, e, blocking)
@@ -3807,6 +3871,7 @@ class _Lock:
         """Start a release, which no cancellation stops. Return the loss of the hold, if this is its first release."""
         if hold.process != os.getpid():
             return hold.over()
+        hold.end_if_session_over()
         over = hold.over()  # before given_back, or another thread's release could pass for a loss
         lost = None if hold.given_back else over
         hold.releaser = hold.releaser or weakref.ref(caller)
@@ -3850,15 +3915,14 @@ async def _await_withdrawal(hold: _Hold, error: BaseException, blocking: bool) -
 
 
 async def _withdraw_for_certain(hold: _Hold, blocking: bool) -> None:
-    """Withdraw a claim, however long the cluster is away. Sessions outlive an outage, so the claim could otherwise be granted."""
+    """Wait for the withdrawal of a claim, however long the cluster is away. A new claim would otherwise queue behind it."""
     try:
         await _wait_for((hold.closing.done,), None, blocking)
-        while not await _wait_for((hold.transport.closed,), _jitter(_MAX_PAUSE), blocking) and hold.withdrawal_pending:
-            await hold.runtime.request(functools.partial(hold.withdraw, _now(), repeated=True), blocking)
+        await _wait_for((hold.withdrawn, hold.transport.closed), None, blocking)
+        await _wait_for((hold.transport.closed,), _jitter(_MAX_PAUSE), blocking)
     finally:
         if hold.process == os.getpid():
             hold.warn_if_left_behind()
-        hold.runtime.unconfirmed.pop(hold.warn_if_unconfirmed, None)
     if hold.process != os.getpid():
         raise _forked()
 
@@ -5089,7 +5153,7 @@ _OnConnection = Optional[Callable[[bool], object]]
 _Update = Tuple[Mapping[str, Any], List[Optional[str]]]  # a response, and the values since the previous response, oldest first
 _Request = Callable[[str, Mapping[str, Any]], Mapping[str, Any]]  # takes a method and a body
 _MAX_MISSED = 1000  # values that a watch reads from the history at a time
-_CATCH_UP = 3.0  # seconds for which a watch may hold back the current value to read missed values
+_HISTORY_TIMEOUT = 3.0  # seconds without a response from the history, after which a watch skips the remaining missed values
 _SLOW_CALLER = 1.0  # seconds; a caller that takes longer for the values of a key is given the newest one next
 
 
@@ -5107,7 +5171,7 @@ class _Watch:
         self._runtimes = runtimes
         self._name, self._path, self._on_connection = name, _path(kind, name), on_connection
         self.closed = _Event()
-        self._poll: Optional[Tuple[_Job[Optional[_Update]], _Interrupter]] = None
+        self._poll: Optional[Tuple[_Job[Optional[_Update]], _Interrupter, _Event]] = None  # the event: a node has responded
         self._seen: Mapping[str, Any] = {}  # the last response
         self._seen_at = 0.0
         self._pending: deque[Optional[str]] = deque()  # values that the caller has not got yet
@@ -5167,8 +5231,8 @@ class _Watch:
         """Wait for the long poll until the next check is due, and then check."""
         polls = self._runtimes.current.polls
         if not self._poll and polls.has_free_slot():
-            interrupter, slow = _Interrupter(_Event()), _now() - self._seen_at > _SLOW_CALLER
-            self._poll = _Job(functools.partial(self._listen, self._seen, slow, interrupter)), interrupter
+            interrupter, answered, slow = _Interrupter(_Event()), _Event(), _now() - self._seen_at > _SLOW_CALLER
+            self._poll = _Job(functools.partial(self._listen, self._seen, slow, interrupter, answered)), interrupter, answered
             polls.submit(self._poll[0])
         if await self._wait(self._poll[0].done if self._poll else _Event(), _PROBE, blocking) and self._poll:
             job, self._poll = self._poll[0], None
@@ -5176,6 +5240,8 @@ class _Watch:
             if update:
                 self._accept(update)
                 return
+        elif self._poll and self._poll[2].is_set:  # a check would read the same history a second time
+            return
         answer, values = await self._check(blocking)
         if self._poll and values == [self._last] and not self._transport.has_left(self._poll[1]):
             self._seen_at = _now()
@@ -5185,16 +5251,18 @@ class _Watch:
 
     def _stop_poll(self) -> None:
         if self._poll:
-            (job, interrupter), self._poll = self._poll, None
+            (job, interrupter, _), self._poll = self._poll, None
             interrupter.stopped.set()
             if not job.cancel():
                 self._runtimes.current.releases.submit(_Job(interrupter.interrupt), inline=True)
 
-    def _listen(self, seen: Mapping[str, Any], slow: bool, interrupter: _Interrupter) -> Optional[_Update]:
+    def _listen(self, seen: Mapping[str, Any], slow: bool, interrupter: _Interrupter, answered: _Event) -> Optional[_Update]:
         """Wait for a change. None: no node has told of one."""
         try:
             answer = _read_or_missing(self._transport.poll, f"{self._path}?after={seen['revision']}", None, _LISTEN, interrupter)
-            return self._update(seen, answer, slow, _now() + _CATCH_UP) if answer else None
+            if answer:
+                answered.set()
+                return self._update(seen, answer, slow, _now(), interrupter.stopped)
         except _OutOfDescriptors:
             interrupter.stopped.wait(_PROBE)
         except ConchError as e:
@@ -5207,8 +5275,8 @@ class _Watch:
         """Read the present state, from one node after the other, until a node with a quorum answers."""
         began, connected, tries = _now(), True, 0
         while True:
-            # The wait for a worker counts towards the deadline, so that the slow histories of many watches do not add up.
-            read = functools.partial(self._read, self._seen, min(self._transport.timeout(tries), _PROBE_TIMEOUT), _now() + _CATCH_UP)
+            # The wait for a worker counts towards the history's timeout, so that the hanging histories of many watches do not add up.
+            read = functools.partial(self._read, self._seen, min(self._transport.timeout(tries), _PROBE_TIMEOUT), _now())
             try:
                 update = await self._run(self._runtimes.current.checks, read, blocking)
                 break
@@ -5226,17 +5294,24 @@ class _Watch:
             self._on_connection(True)
         return update
 
-    def _read(self, seen: Mapping[str, Any], timeout: float, deadline: float) -> _Update:
-        return self._update(seen, _read_or_missing(self._transport.attempt, self._path, None, timeout), False, deadline)
+    def _read(self, seen: Mapping[str, Any], timeout: float, began: float) -> _Update:
+        return self._update(seen, _read_or_missing(self._transport.attempt, self._path, None, timeout), False, began, self.closed)
 
-    def _update(self, seen: Mapping[str, Any], answer: Mapping[str, Any], slow: bool, deadline: float) -> _Update:
-        """Add the missed values that can be read by the deadline to a response. The older ones are skipped."""
+    def _update(self, seen: Mapping[str, Any], answer: Mapping[str, Any], slow: bool, began: float, stop: _Event) -> _Update:
+        """Add the missed values to a response. They are skipped only if a node that serves other reads cannot deliver them."""
+
+        def request(method: str, body: Mapping[str, Any]) -> Mapping[str, Any]:
+            if stop.is_set or self._transport.closed.is_set:
+                raise _WatchStopped
+            return self._read_history(method, body, max(began, self._transport.history_served) + _HISTORY_TIMEOUT)
+
         values = [self._value(answer)]
-        request = functools.partial(self._read_history, deadline=deadline)
         try:
             for value in itertools.islice(self._missed(seen, answer, slow, request), _MAX_MISSED):
                 values.append(value)
         except ConchError as e:
+            if e.code in _RENEWED:  # if the node has failed, this raises, and the watch catches up at another node
+                _read_or_missing(self._transport.attempt, self._path, None, self._transport.timeout())
             self._skip_log.warn("%r: %s; skipping any missed values", self._name, e)
         return answer, values[::-1]
 
@@ -5249,7 +5324,7 @@ class _Watch:
                 pause = self._transport.backoff(e)
                 if e.code not in _RENEWED or _now() + pause >= deadline:
                     raise
-                time.sleep(pause)
+                _pause(pause)
 
     def _accept(self, update: _Update) -> None:
         self._seen, self._seen_at = update[0], _now()

@@ -6,7 +6,7 @@ import ssl
 
 import conch
 import pytest
-from support import break_lock, cli, python, spy, until
+from support import TIMEOUT, break_lock, cli, python, spy, until
 
 COUNTERS = """
 import asyncio, conch, os, resource, stat, sys, threading, time
@@ -53,6 +53,18 @@ def test_a_holder_polls_only_after_a_delay(client, name):
     before = conch._clock._now()
     with client.lock(name):
         assert until(lambda: polled)[0] - before >= 0.1
+
+
+def test_a_lock_cycle_gets_no_error_status(client, name, monkeypatch):
+    """Tracing libraries and proxies report each such status as an error."""
+    statuses, decode = [], client._transport._decode
+    monkeypatch.setattr(client._transport, "_decode", lambda *response: (statuses.append(response[3]), decode(*response))[1])
+    for claim in client.lock(name), client.lock(name, lock_delay=1), client.elect(name):
+        with claim as held:
+            observer = held._hold().observer
+            until(lambda observer=observer: observer.interrupter._abort)
+        assert observer._poll.done.wait(TIMEOUT)
+    assert set(statuses) == {200}
 
 
 def test_a_poll_leaves_the_idle_connection_to_the_release(name):

@@ -150,7 +150,8 @@ class _Acquisition:
             return send(lambda: {**dated, hold.method.lower(): self._claim_fields(fields, wait)}, hold.opening_interrupter)
         except ConchError as e:
             if not hold.ended.is_set:
-                hold.opening = None
+                hold.opening_timed_out = e.code in _REPEAT and hold.opening_interrupter.was_sent
+                hold.opening = dated if hold.opening_timed_out else None
             if hold.opening or e.code not in ("NOT_ENABLED", "INVALID_ARGUMENT", "SESSION_NOT_FOUND"):
                 raise
             if e.code == "SESSION_NOT_FOUND":  # an earlier attempt may have acquired the lock in a session that has since ended

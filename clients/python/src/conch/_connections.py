@@ -94,6 +94,7 @@ class _Interrupter:
         self.stopped = stopped  # once it is set, further requests are interrupted at their start
         self.endpoint = ""  # of the last request
         self.sent = 0.0  # when that was sent
+        self.was_sent = False  # a request has had a connection, so a node may have received it
         self._lock = threading.RLock()
         self._abort: Optional[Callable[[], None]] = None  # ends the request in progress
 

@@ -11,13 +11,13 @@ import weakref
 from typing import Any, Callable, Dict, List, Mapping, Optional, Protocol
 
 from ._callers import _Caller
-from ._clock import _now
+from ._clock import _jitter, _now
 from ._connections import _Interrupter
 from ._errors import ConchError, Lost, _log
 from ._events import _Event, _Ticket
 from ._guard import _Guard
 from ._hold_state import _HoldState
-from ._limits import _FIRST, _LEAST, _RENEWED, _REPEAT
+from ._limits import _FIRST, _LEAST, _MAX_PAUSE, _RENEWED, _REPEAT
 from ._observer import _Observer
 from ._options import _Options
 from ._runtime import _Runtime
@@ -26,6 +26,7 @@ from ._transport import _max_transfer
 from ._workers import _Job, _log_later, _workers
 
 _OPENING_GRACE = 0.25  # seconds for which a withdrawal waits for the response to OpenSession, before it asks for the session itself
+_MAX_WITHDRAWALS = 4096  # that a process retries in the background; further claims end with their TTL
 
 
 class _HoldMonitor(Protocol):
@@ -65,6 +66,7 @@ class _Hold(_HoldState):
         self.names: List[str] = []  # of all granted locks
         self.grant: Mapping[str, Any] = {}  # the response that granted the claim
         self.opening: Optional[Dict[str, Any]] = None  # finds the session while an OpenSession with the claim has no response
+        self.opening_timed_out = False
         self.writing = threading.Lock()  # held while the session is opened or writes
         self.sequences = itertools.count(1)  # of the requests that change something
         self.needs_release = False  # closing the session is not enough, because it would not count as a release
@@ -75,7 +77,10 @@ class _Hold(_HoldState):
         self.observer = _Observer(self)
         self.opening_interrupter = _Interrupter(_Event())
         self.closing: _Job[None] = _Job(self._close)
-        self.withdrawal_pending = False  # the cluster has not confirmed the withdrawal of the claim
+        self.withdrawn = _Event()  # the client has stopped trying to withdraw the claim, which may be long after closing
+        self.requeues = False  # its caller waits for withdrawn, and then requests the lock again
+        self._claim_sequence = 0  # of the claim to withdraw; 0: none was made
+        self._withdrawal_pending = False  # the cluster has not confirmed the withdrawal of the claim
         self.left_behind = ""  # says what may then stay held
         self._reporting = threading.Lock()  # taken by the thread that reports the loss
         self._warning = threading.Lock()  # taken by the thread that warns of left_behind
@@ -132,6 +137,7 @@ class _Hold(_HoldState):
         """Start to release the hold, or to withdraw it if its caller never got it. The job closing does the rest."""
         if self.process != os.getpid():  # the hold is the parent's
             return
+        self.end_if_session_over()
         lost = not self.is_live()  # before given_back, or another thread's release could pass for a loss
         if not self.given_back:
             self._was_lost, self._given_back_at = lost, _now()
@@ -188,6 +194,8 @@ class _Hold(_HoldState):
                     raise
                 with contextlib.suppress(ConchError):
                     self.observer.verify(self.transport.timeout())  # finds the reason
+                if self.session_over:
+                    self.ended.wait(_LEAST)  # for the operator's reason
                 self.check()
                 raise
 
@@ -213,7 +221,7 @@ class _Hold(_HoldState):
                 empty = self._release(until) if self.needs_release else self._transferring
                 self._close_session(empty, until)
             else:
-                self.withdraw(self._given_back_at)
+                self._withdraw()
         finally:
             if self.on_closed:
                 self.on_closed(self)
@@ -254,32 +262,64 @@ class _Hold(_HoldState):
                 send(name, ended=True)
         return False
 
-    def withdraw(self, began: float, repeated: bool = False) -> None:
+    def _withdraw(self) -> None:
         """Cancel a claim that its caller never held. If it was granted meanwhile, the next holder gets its predecessor's value."""
         while not self.writing.acquire(True, _OPENING_GRACE):
             self.opening_interrupter.interrupt()
-        claim = self.request["sequence"] if self.request else 0
+        self._claim_sequence = self.request["sequence"] if self.request else 0
         self.writing.release()
-        if not self.session and self.opening:  # the interrupted request may have acquired the lock, as sequence number 1
-            with contextlib.suppress(ConchError):
-                self.session = self.transport.repeat("OpenSession", self.opening, _now() + self.transport.timeout())["session"]
-                claim = next(self.sequences)
-        if not self.session:
-            return
-        until = min(max(self.deadline, _now() + _FIRST), max(began, self.transport.served) + _LEAST)
-        self.withdrawal_pending = bool(claim)
-        if claim:
-            try:
-                body = {"session": self.session, "sequence": next(self.sequences), "claimSequence": claim}
-                self.transport.repeat("CancelClaim", body, until)
-                self.withdrawal_pending, self.left_behind = False, ""
-            except ConchError as e:  # the end of the session ends the claim too, but not its minimum hold time
-                self.withdrawal_pending = e.code in _RENEWED
-                if repeated:
-                    self.runtime.warn_if_unauthenticated(self.name, e)
-                may_stay = self.withdrawal_pending or (e.code.startswith("SESSION_") and self.options.fields.get("atLeastMs"))
-                self.left_behind = self._describe_left_behind() if may_stay else ""
-        self._close_session(not claim, until)
+        self._withdrawal_pending = bool(self._claim_sequence or (self.opening and not self.session))
+        if not self.opening_timed_out:  # otherwise the caller has waited long enough for this cluster
+            self._send_withdrawal(min(max(self.deadline, _now() + _FIRST), max(self._given_back_at, self.transport.served) + _LEAST))
+        if self._withdrawal_pending:
+            self.runtime.unconfirmed[self.warn_if_unconfirmed] = None
+        self._continue_withdrawal()
+
+    def _continue_withdrawal(self) -> None:
+        """Retry in the background while the client lives. Sessions outlast an outage, so the claim could otherwise be granted."""
+        pool = _workers().withdrawals
+        if self._withdrawal_pending and not self.transport.closed.is_set:
+            if self.requeues or pool.queued() < _MAX_WITHDRAWALS:
+                job = pool.submit(_Job(self._retry_withdrawal))
+                if not job.was_cancelled:
+                    return
+            self.warn_if_unconfirmed()
+        if not self.transport.closed.is_set:  # otherwise Client.close warns
+            self.runtime.unconfirmed.pop(self.warn_if_unconfirmed, None)
+        self.withdrawn.set()
+
+    def _retry_withdrawal(self) -> None:
+        try:
+            if not self.transport.closed.is_set:
+                error = self._send_withdrawal(_now() + self.transport.timeout(), self.transport.closed)
+                if error and self._withdrawal_pending:
+                    self.runtime.warn_if_unauthenticated(self.name, error)
+                    self.transport.closed.wait(_jitter(_MAX_PAUSE))
+        finally:
+            self._continue_withdrawal()
+
+    def _send_withdrawal(self, until: float, stop: Optional[_Event] = None) -> Optional[ConchError]:
+        """Cancel the claim and close the session. Return the error with which the cancellation has failed, if any."""
+        error = None
+        try:
+            if not self.session and self.opening:  # the unanswered request may have acquired the lock, as sequence number 1
+                self.session = self.transport.repeat("OpenSession", self.opening, until, stop)["session"]
+                self._claim_sequence = next(self.sequences)
+            if self._claim_sequence:
+                body = {"session": self.session, "sequence": next(self.sequences), "claimSequence": self._claim_sequence}
+                self.transport.repeat("CancelClaim", body, until, stop)
+        except ConchError as e:
+            error = e
+        code = error.code if error else ""
+        self._withdrawal_pending = code in _RENEWED
+        if not self.session and not self._withdrawal_pending:
+            self.opening = None
+        if self.session:
+            # The end of the session ends the claim too, but not its minimum hold time.
+            may_stay = self._withdrawal_pending or (code.startswith("SESSION_") and self.options.fields.get("atLeastMs"))
+            self.left_behind = self._describe_left_behind() if may_stay else ""
+            self._close_session(not self._claim_sequence, until)
+        return error
 
     def warn_if_left_behind(self) -> None:
         """Log once what may stay held after the withdrawal."""
@@ -288,7 +328,7 @@ class _Hold(_HoldState):
 
     def warn_if_unconfirmed(self) -> None:
         """Also warn if no node has answered the request that opens the session, which may have acquired the lock."""
-        if self.withdrawal_pending or (self.opening and not self.session):
+        if self._withdrawal_pending:
             self.left_behind = self._describe_left_behind()
         self.warn_if_left_behind()
 

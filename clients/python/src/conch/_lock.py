@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import functools
 import logging
 import math
 import os
@@ -69,8 +68,7 @@ class _Lock:
                     raise _forked() from None
                 has_waited = has_waited or bool(hold.session) or (hold.was_queued and hold.transport.served > -math.inf)
                 again = wait is None and has_waited and _is_outage(e, hold) and not [h for h in outer if h.over()]
-                if again:
-                    hold.runtime.unconfirmed[hold.warn_if_unconfirmed] = None
+                hold.requeues = again
                 hold.give_back()
                 if not again:
                     await _await_withdrawal(hold, e, blocking)
@@ -141,6 +139,7 @@ class _Lock:
         """Start a release, which no cancellation stops. Return the loss of the hold, if this is its first release."""
         if hold.process != os.getpid():
             return hold.over()
+        hold.end_if_session_over()
         over = hold.over()  # before given_back, or another thread's release could pass for a loss
         lost = None if hold.given_back else over
         hold.releaser = hold.releaser or weakref.ref(caller)
@@ -184,14 +183,13 @@ async def _await_withdrawal(hold: _Hold, error: BaseException, blocking: bool) -
 
 
 async def _withdraw_for_certain(hold: _Hold, blocking: bool) -> None:
-    """Withdraw a claim, however long the cluster is away. Sessions outlive an outage, so the claim could otherwise be granted."""
+    """Wait for the withdrawal of a claim, however long the cluster is away. A new claim would otherwise queue behind it."""
     try:
         await _wait_for((hold.closing.done,), None, blocking)
-        while not await _wait_for((hold.transport.closed,), _jitter(_MAX_PAUSE), blocking) and hold.withdrawal_pending:
-            await hold.runtime.request(functools.partial(hold.withdraw, _now(), repeated=True), blocking)
+        await _wait_for((hold.withdrawn, hold.transport.closed), None, blocking)
+        await _wait_for((hold.transport.closed,), _jitter(_MAX_PAUSE), blocking)
     finally:
         if hold.process == os.getpid():
             hold.warn_if_left_behind()
-        hold.runtime.unconfirmed.pop(hold.warn_if_unconfirmed, None)
     if hold.process != os.getpid():
         raise _forked()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import math
 from typing import Optional
 
@@ -12,7 +13,7 @@ from ._errors import ConchError
 from ._hold_state import _HoldState
 from ._limits import _LISTEN, _POLL_DELAY, _PROBE, _RENEWED, _REPEAT
 from ._messages import _path
-from ._workers import _Job, _Pool
+from ._workers import _Job, _Pool, _workers
 
 _REPOLL_DELAY = 3.0, 12.0  # seconds before a long poll follows a failover: its handshake can wait, since the probe notices a loss too
 
@@ -44,12 +45,22 @@ class _Observer:
             self.interrupter.interrupt()
 
     def expire(self) -> None:
-        """End the claim because the cluster has ended its session. The release looks up the reason."""
+        """End the claim because the cluster has ended its session. A short lookup of the reason comes first, on another thread."""
         hold = self.hold
-        hold.renewing = False
-        if hold.is_live():
-            hold.reason_unknown = True
-        hold.end("SESSION_OVER", "the cluster has ended the session")
+        known, hold.session_over, hold.renewing = hold.session_over, True, False
+        if not hold.token:
+            hold.end_if_session_over()
+        elif not known and hold.is_live():
+            until = _now() + min(hold.ttl / 6, hold.transport.timeout())  # includes the queue, so that slow histories do not add up
+            _workers().loss_reasons.submit(_Job(functools.partial(self._end_with_reason, until)), inline=True)
+
+    def _end_with_reason(self, until: float) -> None:
+        try:
+            reason = self.read_operator_reason(until)
+            if reason:
+                self.hold.end("SESSION_OVER", reason)
+        finally:
+            self.hold.end_if_session_over()
 
     def verify(self, timeout: float) -> None:
         """Read whether the claim is still held, and end it if not. It raises ConchError if no node with a quorum answers."""
@@ -71,7 +82,7 @@ class _Observer:
                 hold.reason_unknown = e.code in _REPEAT and e.code != "OVERLOADED"
                 raise
             finally:
-                if held is False:  # also if the request for the reason was rejected
+                if held is False and not hold.session_over:  # also if the request for the reason was rejected
                     hold.end("NOT_HOLDER", "another may hold it")
 
     def _listen(self) -> None:

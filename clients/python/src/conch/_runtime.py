@@ -33,7 +33,7 @@ class _Runtime:
         self.admission = _Gate(_MIN_WAITERS, self.max_polls * 3 // 4)  # to the cluster's queues; further waiters queue here
         self.sessions = _Sessions(transport)
         self.separate_until = -math.inf  # until when sessions open without their claims
-        # Each function warns of a lock request that an outage has interrupted, and whose waiter still tries to withdraw it.
+        # Each function warns of a lock request that the client still tries to withdraw in the background.
         self.unconfirmed: Dict[Callable[[], None], None] = {}
         self._credential_log = _RetryLog()
 

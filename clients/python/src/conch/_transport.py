@@ -74,6 +74,7 @@ class _Transport:
         self._process = os.getpid()
         self.latency = 0.0  # seconds that recent responses took, with more weight on slow ones
         self.served = -math.inf  # when a node last decided a request
+        self.history_served = -math.inf  # when a node last delivered past events
         self.rejection = ""  # why the cluster rejects the credential; empty once a request has succeeded
         self._unknown_hosts: Set[str] = set()  # the endpoints whose names a node has rejected in the Host header
         self._heard = -math.inf  # when a node last responded
@@ -307,6 +308,7 @@ class _Transport:
         answer = self.poll(method, body, timeout, _Interrupter(_Event())) if timeout > 0 else None
         if answer is None:
             raise ConchError("UNAVAILABLE", "the history was not read in time")
+        self.history_served = _now()
         return answer
 
     def identify_new_connection(self) -> Dict[str, Any]:
@@ -426,6 +428,8 @@ class _Transport:
             address = connection.address
             if host_as_address:
                 headers["Host"] = address
+            if interrupter:
+                interrupter.was_sent = True
             with interrupter.attached(connection.stream.shut_down) if interrupter else contextlib.nullcontext():
                 status, text = connection.request(verb, _in_cell(path, self.cell), headers, data, timeout)
         except BaseException as e:

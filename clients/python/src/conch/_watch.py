@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import functools
 import itertools
-import time
 from collections import deque
 from typing import Any, AsyncGenerator, Callable, Generator, Iterator, List, Mapping, NoReturn, Optional, Tuple
 
 from ._clock import _jitter, _now
 from ._connections import _Interrupter, _OutOfDescriptors
 from ._errors import ConchError
-from ._events import _T, _complete, _Event, _wait_for
+from ._events import _T, _complete, _Event, _pause, _wait_for
 from ._limits import _LISTEN, _MAX_PAUSE, _OPENING, _PAUSE, _PROBE, _PROBE_TIMEOUT, _RENEWED
 from ._messages import _path, _read_or_missing, _text_of
 from ._retry_log import _RetryLog
@@ -23,7 +22,7 @@ _OnConnection = Optional[Callable[[bool], object]]
 _Update = Tuple[Mapping[str, Any], List[Optional[str]]]  # a response, and the values since the previous response, oldest first
 _Request = Callable[[str, Mapping[str, Any]], Mapping[str, Any]]  # takes a method and a body
 _MAX_MISSED = 1000  # values that a watch reads from the history at a time
-_CATCH_UP = 3.0  # seconds for which a watch may hold back the current value to read missed values
+_HISTORY_TIMEOUT = 3.0  # seconds without a response from the history, after which a watch skips the remaining missed values
 _SLOW_CALLER = 1.0  # seconds; a caller that takes longer for the values of a key is given the newest one next
 
 
@@ -41,7 +40,7 @@ class _Watch:
         self._runtimes = runtimes
         self._name, self._path, self._on_connection = name, _path(kind, name), on_connection
         self.closed = _Event()
-        self._poll: Optional[Tuple[_Job[Optional[_Update]], _Interrupter]] = None
+        self._poll: Optional[Tuple[_Job[Optional[_Update]], _Interrupter, _Event]] = None  # the event: a node has responded
         self._seen: Mapping[str, Any] = {}  # the last response
         self._seen_at = 0.0
         self._pending: deque[Optional[str]] = deque()  # values that the caller has not got yet
@@ -101,8 +100,8 @@ class _Watch:
         """Wait for the long poll until the next check is due, and then check."""
         polls = self._runtimes.current.polls
         if not self._poll and polls.has_free_slot():
-            interrupter, slow = _Interrupter(_Event()), _now() - self._seen_at > _SLOW_CALLER
-            self._poll = _Job(functools.partial(self._listen, self._seen, slow, interrupter)), interrupter
+            interrupter, answered, slow = _Interrupter(_Event()), _Event(), _now() - self._seen_at > _SLOW_CALLER
+            self._poll = _Job(functools.partial(self._listen, self._seen, slow, interrupter, answered)), interrupter, answered
             polls.submit(self._poll[0])
         if await self._wait(self._poll[0].done if self._poll else _Event(), _PROBE, blocking) and self._poll:
             job, self._poll = self._poll[0], None
@@ -110,6 +109,8 @@ class _Watch:
             if update:
                 self._accept(update)
                 return
+        elif self._poll and self._poll[2].is_set:  # a check would read the same history a second time
+            return
         answer, values = await self._check(blocking)
         if self._poll and values == [self._last] and not self._transport.has_left(self._poll[1]):
             self._seen_at = _now()
@@ -119,16 +120,18 @@ class _Watch:
 
     def _stop_poll(self) -> None:
         if self._poll:
-            (job, interrupter), self._poll = self._poll, None
+            (job, interrupter, _), self._poll = self._poll, None
             interrupter.stopped.set()
             if not job.cancel():
                 self._runtimes.current.releases.submit(_Job(interrupter.interrupt), inline=True)
 
-    def _listen(self, seen: Mapping[str, Any], slow: bool, interrupter: _Interrupter) -> Optional[_Update]:
+    def _listen(self, seen: Mapping[str, Any], slow: bool, interrupter: _Interrupter, answered: _Event) -> Optional[_Update]:
         """Wait for a change. None: no node has told of one."""
         try:
             answer = _read_or_missing(self._transport.poll, f"{self._path}?after={seen['revision']}", None, _LISTEN, interrupter)
-            return self._update(seen, answer, slow, _now() + _CATCH_UP) if answer else None
+            if answer:
+                answered.set()
+                return self._update(seen, answer, slow, _now(), interrupter.stopped)
         except _OutOfDescriptors:
             interrupter.stopped.wait(_PROBE)
         except ConchError as e:
@@ -141,8 +144,8 @@ class _Watch:
         """Read the present state, from one node after the other, until a node with a quorum answers."""
         began, connected, tries = _now(), True, 0
         while True:
-            # The wait for a worker counts towards the deadline, so that the slow histories of many watches do not add up.
-            read = functools.partial(self._read, self._seen, min(self._transport.timeout(tries), _PROBE_TIMEOUT), _now() + _CATCH_UP)
+            # The wait for a worker counts towards the history's timeout, so that the hanging histories of many watches do not add up.
+            read = functools.partial(self._read, self._seen, min(self._transport.timeout(tries), _PROBE_TIMEOUT), _now())
             try:
                 update = await self._run(self._runtimes.current.checks, read, blocking)
                 break
@@ -160,17 +163,24 @@ class _Watch:
             self._on_connection(True)
         return update
 
-    def _read(self, seen: Mapping[str, Any], timeout: float, deadline: float) -> _Update:
-        return self._update(seen, _read_or_missing(self._transport.attempt, self._path, None, timeout), False, deadline)
+    def _read(self, seen: Mapping[str, Any], timeout: float, began: float) -> _Update:
+        return self._update(seen, _read_or_missing(self._transport.attempt, self._path, None, timeout), False, began, self.closed)
 
-    def _update(self, seen: Mapping[str, Any], answer: Mapping[str, Any], slow: bool, deadline: float) -> _Update:
-        """Add the missed values that can be read by the deadline to a response. The older ones are skipped."""
+    def _update(self, seen: Mapping[str, Any], answer: Mapping[str, Any], slow: bool, began: float, stop: _Event) -> _Update:
+        """Add the missed values to a response. They are skipped only if a node that serves other reads cannot deliver them."""
+
+        def request(method: str, body: Mapping[str, Any]) -> Mapping[str, Any]:
+            if stop.is_set or self._transport.closed.is_set:
+                raise _WatchStopped
+            return self._read_history(method, body, max(began, self._transport.history_served) + _HISTORY_TIMEOUT)
+
         values = [self._value(answer)]
-        request = functools.partial(self._read_history, deadline=deadline)
         try:
             for value in itertools.islice(self._missed(seen, answer, slow, request), _MAX_MISSED):
                 values.append(value)
         except ConchError as e:
+            if e.code in _RENEWED:  # if the node has failed, this raises, and the watch catches up at another node
+                _read_or_missing(self._transport.attempt, self._path, None, self._transport.timeout())
             self._skip_log.warn("%r: %s; skipping any missed values", self._name, e)
         return answer, values[::-1]
 
@@ -183,7 +193,7 @@ class _Watch:
                 pause = self._transport.backoff(e)
                 if e.code not in _RENEWED or _now() + pause >= deadline:
                     raise
-                time.sleep(pause)
+                _pause(pause)
 
     def _accept(self, update: _Update) -> None:
         self._seen, self._seen_at = update[0], _now()

@@ -15,7 +15,7 @@ from typing import Any, Callable, Dict, Generic, List, Optional
 from ._errors import _log
 from ._events import _T, _Event, _on_worker, _wait_for
 from ._green import _start_thread
-from ._limits import _LEAST, _MAX_REQUESTS
+from ._limits import _LEAST, _MAX_CHECKS, _MAX_REQUESTS
 
 _SHORT_LINGER = 0.5  # seconds for which a thread waits for more work after a request
 _LONG_LINGER = 5.0  # the same after periodic work, and for the last idle threads
@@ -32,6 +32,7 @@ class _Job(Generic[_T]):
         self._work = work
         self._taken = threading.Lock()  # by the thread that runs or cancels the job
         self._error: Optional[BaseException] = None
+        self.was_cancelled = False
         self.done = _Event()
 
     def run(self) -> bool:
@@ -49,7 +50,7 @@ class _Job(Generic[_T]):
         """Drop the job if it has not begun, and report whether it was dropped."""
         if not self._taken.acquire(False):
             return False
-        self._error = error
+        self._error, self.was_cancelled = error, True
         self.done.set()
         return True
 
@@ -138,6 +139,8 @@ class _Workers:
         self._background: Dict[_Job[None], _Pool] = {}  # the jobs that a normal exit of the interpreter waits for
         self.callbacks = _Pool(_MAX_REQUESTS)  # runs code of the user, which may block
         self.logs = _Pool(1)
+        self.withdrawals = _Pool(_MAX_CHECKS)  # retries them in turns
+        self.loss_reasons = _Pool(_MAX_CHECKS)  # reads them from the history
         self._closes = _Pool(_MAX_REQUESTS)
 
     def dispatch(self, pool: _Pool) -> bool:
