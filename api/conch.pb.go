@@ -11753,8 +11753,8 @@ type StatusResponse struct {
 	// The zones whose loss would stop this cell or, in the cell `default`, any cell. Empty unless
 	// all voters have a zone.
 	CriticalZones []*CriticalZone `protobuf:"bytes,170,rep,name=critical_zones,json=criticalZones,proto3" json:"critical_zones,omitempty"`
-	// The warnings about the setup that the client may see, of the kinds job-quota, plaintext, zone-name
-	// and leader-changes. Each has a `text`. Like `job_warnings`, they do not fail the health check.
+	// The warnings about the setup that the client may see, of the kinds job-quota, plaintext, zone-name,
+	// client-ca and leader-changes. Each has a `text`. Like `job_warnings`, they do not fail the health check.
 	ConfigWarnings      []*Look `protobuf:"bytes,180,rep,name=config_warnings,json=configWarnings,proto3" json:"config_warnings,omitempty"`
 	RecentLeaderChanges uint32  `protobuf:"varint,181,opt,name=recent_leader_changes,json=recentLeaderChanges,proto3" json:"recent_leader_changes,omitempty"` // the Raft leaders that the responding node has seen elected in the last 10 minutes, up to 100
 	unknownFields       protoimpl.UnknownFields
@@ -13135,14 +13135,15 @@ func (x *CellReplica) GetSilentVoters() []string {
 
 // WriteProof says when a replica last showed that it can be part of a quorum. An age of 0 means never.
 type WriteProof struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	SyncedAgeMs     uint64                 `protobuf:"varint,1,opt,name=synced_age_ms,json=syncedAgeMs,proto3" json:"synced_age_ms,omitempty"`          // the replica has received, synced and applied an entry that is at most this old
-	Contacts        []*PeerContact         `protobuf:"bytes,2,rep,name=contacts,proto3" json:"contacts,omitempty"`                                      // the other voters from which the replica has received a message
-	CheckedAgeMs    uint64                 `protobuf:"varint,3,opt,name=checked_age_ms,json=checkedAgeMs,proto3" json:"checked_age_ms,omitempty"`       // age of the node's last check of its own files, which has found the following
-	Damage          string                 `protobuf:"bytes,4,opt,name=damage,proto3" json:"damage,omitempty"`                                          // why the replica's writes would not survive a restart; otherwise empty
-	RestartProblems []string               `protobuf:"bytes,5,rep,name=restart_problems,json=restartProblems,proto3" json:"restart_problems,omitempty"` // for `default`: why the node could not start again
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	SyncedAgeMs        uint64                 `protobuf:"varint,1,opt,name=synced_age_ms,json=syncedAgeMs,proto3" json:"synced_age_ms,omitempty"`                      // the replica has received, synced and applied an entry that is at most this old
+	Contacts           []*PeerContact         `protobuf:"bytes,2,rep,name=contacts,proto3" json:"contacts,omitempty"`                                                  // the other voters from which the replica has received a message
+	CheckedAgeMs       uint64                 `protobuf:"varint,3,opt,name=checked_age_ms,json=checkedAgeMs,proto3" json:"checked_age_ms,omitempty"`                   // age of the node's last check of its own files, which has found the following
+	Damage             string                 `protobuf:"bytes,4,opt,name=damage,proto3" json:"damage,omitempty"`                                                      // why the replica's writes would not survive a restart; otherwise empty
+	RestartProblems    []string               `protobuf:"bytes,5,rep,name=restart_problems,json=restartProblems,proto3" json:"restart_problems,omitempty"`             // for `default`: why the node could not start again
+	HandshakesBackedUp bool                   `protobuf:"varint,6,opt,name=handshakes_backed_up,json=handshakesBackedUp,proto3" json:"handshakes_backed_up,omitempty"` // for `default`: many TLS handshakes of clients have recently waited for the node's CPU
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *WriteProof) Reset() {
@@ -13208,6 +13209,13 @@ func (x *WriteProof) GetRestartProblems() []string {
 		return x.RestartProblems
 	}
 	return nil
+}
+
+func (x *WriteProof) GetHandshakesBackedUp() bool {
+	if x != nil {
+		return x.HandshakesBackedUp
+	}
+	return false
 }
 
 type PeerContact struct {
@@ -16764,14 +16772,15 @@ const file_conch_proto_rawDesc = "" +
 	"\fadmin_resets\x18\x0f \x01(\x04R\vadminResets\x120\n" +
 	"\x14machine_memory_bytes\x18F \x01(\x04R\x12machineMemoryBytes\x12+\n" +
 	"\x05proof\x18\x96\x01 \x01(\v2\x14.conch.v1.WriteProofR\x05proof\x12$\n" +
-	"\rsilent_voters\x18\xb4\x01 \x03(\tR\fsilentVoters\"\xcc\x01\n" +
+	"\rsilent_voters\x18\xb4\x01 \x03(\tR\fsilentVoters\"\xfe\x01\n" +
 	"\n" +
 	"WriteProof\x12\"\n" +
 	"\rsynced_age_ms\x18\x01 \x01(\x04R\vsyncedAgeMs\x121\n" +
 	"\bcontacts\x18\x02 \x03(\v2\x15.conch.v1.PeerContactR\bcontacts\x12$\n" +
 	"\x0echecked_age_ms\x18\x03 \x01(\x04R\fcheckedAgeMs\x12\x16\n" +
 	"\x06damage\x18\x04 \x01(\tR\x06damage\x12)\n" +
-	"\x10restart_problems\x18\x05 \x03(\tR\x0frestartProblems\"8\n" +
+	"\x10restart_problems\x18\x05 \x03(\tR\x0frestartProblems\x120\n" +
+	"\x14handshakes_backed_up\x18\x06 \x01(\bR\x12handshakesBackedUp\"8\n" +
 	"\vPeerContact\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x15\n" +
 	"\x06age_ms\x18\x02 \x01(\x04R\x05ageMs\"\xad\x03\n" +

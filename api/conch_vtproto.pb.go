@@ -11628,6 +11628,16 @@ func (m *WriteProof) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.HandshakesBackedUp {
+		i--
+		if m.HandshakesBackedUp {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x30
+	}
 	if len(m.RestartProblems) > 0 {
 		for iNdEx := len(m.RestartProblems) - 1; iNdEx >= 0; iNdEx-- {
 			i -= len(m.RestartProblems[iNdEx])
@@ -19003,6 +19013,9 @@ func (m *WriteProof) SizeVT() (n int) {
 			l = len(s)
 			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
+	}
+	if m.HandshakesBackedUp {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n
@@ -50137,6 +50150,26 @@ func (m *WriteProof) UnmarshalVT(dAtA []byte) error {
 			}
 			m.RestartProblems = append(m.RestartProblems, string(dAtA[iNdEx:postIndex]))
 			iNdEx = postIndex
+		case 6:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field HandshakesBackedUp", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.HandshakesBackedUp = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -70,6 +70,8 @@ type cellConfig struct {
 	disk      *sysinfo.DiskMonitor
 	// connections returns the number of the node's client connections. It is nil in tests without a node.
 	connections func() int
+	// handshakesBackedUp reports whether clients connect faster than the node can serve them. It is nil in tests without a node.
+	handshakesBackedUp func() bool
 	// measureMemory returns the memory use and the memory limit of the process, in bytes.
 	measureMemory func() (needed, limit uint64)
 	shared        *sharedResources     // nil gives the cell its own resources

@@ -81,13 +81,13 @@ func (s *Server) serveClientPort(l *clientport.Listener) {
 	}
 }
 
-// countConnections returns the number of connections to the client port, which is 0 until the port is open.
-func (s *Server) countConnections() int {
+// clientPortStats returns the statistics of the client port, which are zero until the node listens. Any goroutine may call it.
+func (s *Server) clientPortStats() clientport.Stats {
 	select {
 	case <-s.listening:
-		return s.listener.Stats().Connections
+		return s.listener.Stats()
 	default:
-		return 0
+		return clientport.Stats{}
 	}
 }
 

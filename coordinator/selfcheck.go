@@ -25,9 +25,10 @@ type selfChecker struct {
 
 // selfCheck is the immutable result of one check.
 type selfCheck struct {
-	startedAt       time.Time
-	restartProblems []string
-	damage          []damage.Finding
+	startedAt          time.Time
+	restartProblems    []string
+	damage             []damage.Finding
+	handshakesBackedUp bool
 }
 
 // requestSelfCheck returns the last finished check or nil, and starts the next check. It must be called on the loop of the default cell.
@@ -45,6 +46,7 @@ func (cs *cellRegistry) requestSelfCheck() *selfCheck {
 // checkSelf blocks while the disk hangs.
 func (cs *cellRegistry) checkSelf() *selfCheck {
 	s, result := cs.defaultCell, &selfCheck{startedAt: time.Now()}
+	result.handshakesBackedUp = s.cfg.handshakesBackedUp != nil && s.cfg.handshakesBackedUp()
 	if s.cfg.damage != nil {
 		result.damage = s.cfg.damage.own.CheckNow()
 	}
@@ -76,6 +78,6 @@ func (c *selfCheck) addTo(proof *api.WriteProof, cell string) {
 		}
 	}
 	if cell == DefaultCell {
-		proof.RestartProblems = c.restartProblems
+		proof.RestartProblems, proof.HandshakesBackedUp = c.restartProblems, c.handshakesBackedUp
 	}
 }

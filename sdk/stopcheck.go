@@ -50,7 +50,8 @@ type StopCheck struct {
 
 // CheckStop returns the effect of stopping one node now. It asks all endpoints and, unless [Config.IgnoreLeader] is set, all
 // members. In each cell, a quorum without the node has to write an entry to its disks, and its voters have to reach each
-// other. A cell about which the check cannot find out within 5 s, or before ctx is done, blocks the stop.
+// other. A cell about which the check cannot find out within 5 s, or before ctx is done, blocks the stop. So does the cell
+// "default" while a node has a backlog of TLS handshakes, because the holders are then not ready for another failover.
 //
 // CheckStop also works while the cell "default" has no quorum. The client must be connected to that cell. A name that no
 // member has affects no cell.

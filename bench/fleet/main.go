@@ -21,7 +21,6 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/conch-lock/conch/bench/etcd"
 	"github.com/conch-lock/conch/internal/testing/cluster"
@@ -38,7 +37,6 @@ type options struct {
 	faults     []string
 	sizes      []int // in ascending order
 	millicores int   // the CPU limit of each node, or 0 for none
-	pause      time.Duration
 }
 
 func main() {
@@ -56,7 +54,6 @@ func parseOptions(args []string) (o options, err error) {
 	faults := f.String("faults", faultKill+","+faultRestart, "a killed leader, a rolling restart, or both")
 	sizes := f.String("clients", "300,600,1000,1500,3000,4500", "fleet sizes, separated by commas; a lost lock ends the series")
 	f.IntVar(&o.millicores, "millicores", 100, "CPU limit of each node, which needs root; 0 means no limit")
-	f.DurationVar(&o.pause, "pause", 0, "pause between two nodes of a rolling restart, in addition to the health check")
 	if err := f.Parse(args); err != nil {
 		return o, err
 	}
@@ -65,9 +62,6 @@ func parseOptions(args []string) (o options, err error) {
 	}
 	if o.millicores != 0 && o.millicores < minMillicores {
 		return o, fmt.Errorf("-millicores must be 0 or at least %d, got %d", minMillicores, o.millicores)
-	}
-	if o.pause < 0 {
-		return o, fmt.Errorf("-pause must not be negative, got %v", o.pause)
 	}
 	for word := range strings.SplitSeq(*sizes, ",") {
 		n, err := strconv.Atoi(word)
@@ -131,7 +125,7 @@ func run(ctx context.Context, args []string) error {
 			newService = func(d *deployment) service { return &etcdService{deployment: d, binary: server.Binary()} }
 		}
 		for _, fault := range o.faults {
-			t := trial{conchBinary: conchBinary, newService: newService, fault: fault, millicores: o.millicores, pause: o.pause}
+			t := trial{conchBinary: conchBinary, newService: newService, fault: fault, millicores: o.millicores}
 			largest, err := findLargestFleet(os.Stdout, name+" | "+fault, o.sizes, func(n int) (result, error) { return t.run(ctx, n) })
 			if err != nil {
 				return fmt.Errorf("%s, %s: %w", name, fault, err)

@@ -14,12 +14,11 @@ import (
 
 func TestBadFlagsAreRejected(t *testing.T) {
 	for line, want := range map[string]string{
-		"-clients 10,20 -millicores 0 -faults kill -systems etcd -pause 1s": "<nil>",
+		"-clients 10,20 -millicores 0 -faults kill -systems etcd": "<nil>",
 		"-clients 10,0":    `-clients: "0" must be a number`,
 		"-millicores 5":    "must be 0 or at least 10",
 		"-faults hang":     `-faults: "hang" must be kill or restart`,
 		"-systems conch,x": `-systems: "x" must be conch or etcd`,
-		"-pause -1s":       "must not be negative",
 		"fast":             "unexpected argument",
 	} {
 		if _, err := parseOptions(strings.Fields(line)); !strings.Contains(fmt.Sprint(err), want) {

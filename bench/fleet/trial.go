@@ -34,7 +34,6 @@ type trial struct {
 	newService  func(*deployment) service
 	fault       string
 	millicores  int
-	pause       time.Duration
 }
 
 // result is the outcome of a trial.
@@ -177,10 +176,7 @@ func (t trial) restartNodes(ctx context.Context, d *deployment, s service, first
 		if err != nil || i == nodeCount {
 			return err
 		}
-		if i > 0 {
-			err = sleep(ctx, t.pause)
-		}
-		if err := errors.Join(err, d.nodes[node].Signal(syscall.SIGTERM)); err != nil {
+		if err := d.nodes[node].Signal(syscall.SIGTERM); err != nil {
 			return err
 		}
 		select {

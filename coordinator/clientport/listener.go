@@ -275,6 +275,7 @@ type Stats struct {
 	CrowdedOut                  uint64 // connections closed because incomplete messages used too much memory
 	Received, Sent              uint64 // bytes received from and sent to clients
 	Unfinished                  int64  // bytes now reserved for incomplete messages
+	HandshakesBackedUp          bool   // many TLS handshakes have recently waited for CPU time
 }
 
 // Stats returns the listener's current counters and gauges.
@@ -282,7 +283,8 @@ func (l *Listener) Stats() Stats {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return Stats{
-		Connections: len(l.limiter.conns), Accepted: l.accepted.Load(), Limited: l.overLimit.Load(), Failures: l.acceptErrors.Load(),
+		HandshakesBackedUp: l.handshakes.IsBackedUp(),
+		Connections:        len(l.limiter.conns), Accepted: l.accepted.Load(), Limited: l.overLimit.Load(), Failures: l.acceptErrors.Load(),
 		CrowdedOut: l.inbound.evictions.Load(), Received: l.bytesIn.Load(), Sent: l.bytesOut.Load(), Unfinished: l.inbound.usedBytes(),
 	}
 }

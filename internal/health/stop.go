@@ -72,6 +72,12 @@ func (e Evidence) Stop(node string) StopJudgement {
 	}
 	checking = checking && !slices.ContainsFunc(e.Views, func(view *Report) bool { return view.hasSelfCheck(node) })
 	j.Pending = j.InTransition || (checking && len(j.RestartProblems) == 0)
+	// A backlog outlasts the check, and polling would add to the nodes' load, so it does not make the result pending.
+	if busy := e.nodesWithBacklog(); len(busy) > 0 && len(j.Blocking) == 0 && j.Reachable && newest.toleratesFailure() {
+		j.add(DefaultCell, cellVerdict{unsettled: true, blocker: fmt.Sprintf(
+			"clients are still reconnecting to %s, and another failover could cost them their locks: try again in a few seconds",
+			strings.Join(busy, ", "))})
+	}
 	j.Proven = newest.proving && newest.status.GetLeader() != "" && !j.Pending && len(j.Blocking)+len(j.NoQuorum)+len(j.Unproven) == 0
 	return j
 }
@@ -123,6 +129,21 @@ func compareViews(a, b *Report) int {
 func (e Evidence) responded(node string) bool {
 	return slices.ContainsFunc(e.Views, func(view *Report) bool { return view.responded[node] })
 }
+
+// nodesWithBacklog returns the nodes that cannot keep up with the TLS handshakes of their clients.
+func (e Evidence) nodesWithBacklog() (nodes []string) {
+	for _, view := range e.Views {
+		for _, m := range view.Members() {
+			if view.hasSelfCheck(m.GetName()) && view.nodeProof(m.GetName()).GetHandshakesBackedUp() {
+				nodes = union(nodes, []string{m.GetName()})
+			}
+		}
+	}
+	return nodes
+}
+
+// toleratesFailure reports whether the default cell has a quorum and enough voters to outlive a node, so that holders can fail over.
+func (r *Report) toleratesFailure() bool { return r.Cells[0].HasQuorum() && !r.Cells[0].isSmall() }
 
 // judgeCell returns the verdict for a cell of the newest view.
 func (e Evidence) judgeCell(newest *Report, c *Cell, node string) cellVerdict {

@@ -48,6 +48,7 @@ func TestChartValuesReachTheirFields(t *testing.T) {
 		"replicas=1":             {chartContainer + ".args[0]=serve", "!" + chartContainer + ".args[1]"},
 		"fullnameOverride=other": {"Service/other-nodes.spec.selector.app=other", "!Service/locks", "!ServiceAccount/locks"},
 		"quota=1GiB":             {chartContainer + ".env[CONCH_QUOTA].value=1GiB"},
+		"minReadySeconds=60":     {"StatefulSet/locks.spec.minReadySeconds=60"},
 		"tls.secretName=cert": {
 			chartContainer + ".env[CONCH_ADVERTISE_PEER].value=$(CONCH_NAME).locks-nodes.$(NAMESPACE).svc:7754",
 			chartContainer + ".livenessProbe.httpGet.scheme=HTTPS", chartPod + ".spec.volumes[node-certificate].secret.secretName=cert",

@@ -192,6 +192,32 @@ func TestHandshakeThatGetsNoTurnTimesOut(t *testing.T) {
 	})
 }
 
+func TestBacklogIsReportedUntilClientsHaveHadTimeToReturn(t *testing.T) {
+	withPort(t, func(t *testing.T, p *testPort) {
+		expectBackedUp := func(when string, want bool) {
+			t.Helper()
+			synctest.Wait()
+			if got := p.server.IsBackedUp(); got != want {
+				t.Errorf("IsBackedUp() = %t %s, want %t", got, when, want)
+			}
+		}
+		var clients []*clientConn
+		for range minBacklog {
+			clients = append(clients, p.connect("holder", &tls.Config{}))
+		}
+		expectBackedUp("with a short queue", false)
+		clients = append(clients, p.connect("standby", &tls.Config{NextProtos: []string{wire.StandbyProtocol}}))
+		expectBackedUp("with a long queue", true)
+		for _, c := range clients {
+			_ = c.Close()
+		}
+		time.Sleep(backlogMemory)
+		expectBackedUp("soon after the queue has cleared", true)
+		time.Sleep(signingTime)
+		expectBackedUp("long after the queue has cleared", false)
+	})
+}
+
 func TestClientCanResumeItsTLSSession(t *testing.T) {
 	withPort(t, func(t *testing.T, p *testPort) {
 		cache := tls.NewLRUClientSessionCache(1)

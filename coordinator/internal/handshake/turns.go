@@ -4,6 +4,15 @@ import (
 	"container/list"
 	"context"
 	"sync"
+	"time"
+)
+
+const (
+	// minBacklog is the number of waiting handshakes that shows a fleet reconnecting faster than the node can serve it.
+	minBacklog = 32
+	// backlogMemory is how long a backlog counts after it has cleared. It covers the next attempts of clients that timed out, and
+	// the random delay after which a holder opens a standby.
+	backlogMemory = 10 * time.Second
 )
 
 // turns limits how many handshakes compute at a time. The port's connection limit bounds the number of waiters.
@@ -13,6 +22,7 @@ type turns struct {
 	limit func() int
 	// The waiters are channels, newest first. Closing a channel hands over a turn.
 	regular, standby list.List
+	backedUpUntil    time.Time
 }
 
 // take waits for a turn. It returns false if ctx is done first.
@@ -28,6 +38,7 @@ func (t *turns) take(ctx context.Context, isStandby bool) bool {
 		queue = &t.standby
 	}
 	entry := queue.PushFront(granted)
+	t.recordBacklogLocked()
 	t.mu.Unlock()
 	select {
 	case <-granted:
@@ -49,6 +60,7 @@ func (t *turns) take(ctx context.Context, isStandby bool) bool {
 func (t *turns) release() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.recordBacklogLocked()
 	for _, queue := range []*list.List{&t.regular, &t.standby} {
 		if next := queue.Front(); next != nil && t.taken <= t.limit() {
 			close(queue.Remove(next).(chan struct{}))
@@ -56,4 +68,16 @@ func (t *turns) release() {
 		}
 	}
 	t.taken--
+}
+
+func (t *turns) recordBacklogLocked() {
+	if t.regular.Len()+t.standby.Len() >= minBacklog {
+		t.backedUpUntil = time.Now().Add(backlogMemory)
+	}
+}
+
+func (t *turns) isBackedUp() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return time.Now().Before(t.backedUpUntil)
 }

@@ -8,6 +8,8 @@ imagePullSecrets: []
 fullnameOverride: ""
 # Number of nodes. Three tolerate one failure, and five tolerate two.
 replicas: 3
+# Pause between two pods of a rollout, in which a large fleet of clients reconnects.
+minReadySeconds: 0
 
 tls:
   # A Secret with tls.crt, tls.key and ca.crt, which enables TLS. For a release named conch, the certificate needs the names conch,

@@ -18,6 +18,7 @@ func membersOKToStopCommand() *cobra.Command {
 test write and is connected, and with code 1 if not, or if the check cannot find out. Cells with fewer
 than three voters, cells that are confirmed to have lost quorum, and reasons why NODE could not start
 again are listed, but do not change the exit code.
+The check also fails while a large fleet is still reconnecting with TLS after the last restart.
 
 Check and stop one node at a time. Before you erase a node's data, also run conch status --check.`,
 		Example: "  conch members ok-to-stop n2\n  until conch members ok-to-stop n2; do sleep 1; done",

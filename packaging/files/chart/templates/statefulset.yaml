@@ -17,6 +17,9 @@ spec:
   serviceName: {{ $name }}-nodes
   replicas: {{ .Values.replicas }}
   podManagementPolicy: Parallel
+  {{- with .Values.minReadySeconds }}
+  minReadySeconds: {{ int . }}
+  {{- end }}
   selector:
     matchLabels: {app: {{ $name }}}
   template:
