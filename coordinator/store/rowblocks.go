@@ -9,14 +9,14 @@ import (
 // collector frees a block, so the strings of a row stay valid after the row has changed or moved.
 type rowBlocks struct {
 	layout *rowLayout
-	slots  *pagedList[rowSlot]
+	slots  *slotList
 
 	list      []rowBlock
-	free      []uint32 // unused indexes of list
-	sparse    []uint32 // the blocks that wait for repack, oldest first
-	largeRows pagedList[largeRow]
+	free      []blockID // unused indexes of list
+	sparse    []blockID // the blocks that wait for repack, oldest first
+	largeRows pagedList[blockID, largeRow]
 
-	open         uint32          // the block that takes new rows
+	open         blockID         // the block that takes new rows
 	openText     strings.Builder // the memory of the open block
 	filledBlocks int             // how many blocks have been filled since the last repack
 }
@@ -24,7 +24,7 @@ type rowBlocks struct {
 // rowBlock is a run of small rows. A row's bytes are dead once the row has been replaced, moved or deleted.
 type rowBlock struct {
 	text      string
-	slots     []uint32 // the slots of all live rows, among stale entries of dead rows
+	slots     []slotID // the slots of all live rows, among stale entries of dead rows
 	liveBytes int32
 	queued    bool // the block is listed in rowBlocks.sparse
 }
@@ -35,7 +35,7 @@ func (b *rowBlock) isSparse() bool { return 3*int(b.liveBytes) < 2*len(b.text) }
 // largeRow is a row with an allocation of its own. It is never copied, and its strings pin no other row.
 type largeRow struct {
 	text string
-	slot uint32
+	slot slotID
 }
 
 // text returns the key of a row, followed by its stored value.
@@ -48,21 +48,21 @@ func (r *rowBlocks) text(s *rowSlot) string {
 }
 
 // key returns the key of the row in a slot.
-func (r *rowBlocks) key(slot uint32) string {
+func (r *rowBlocks) key(slot slotID) string {
 	s := r.slots.at(slot)
 	return r.text(s)[:s.keyBytes()]
 }
 
 // row returns the row in a slot.
-func (r *rowBlocks) row(slot uint32) row {
+func (r *rowBlocks) row(slot slotID) row {
 	s := r.slots.at(slot)
-	return row{text: r.text(s), keyBytes: uint32(s.keyBytes()), slot: slot, lazyBytes: uint32(max(0, -s.valueBytes))}
+	return row{text: r.text(s), keyBytes: uint32(s.keyBytes()), slot: slot, lazyBytes: s.value.lazyBytes()}
 }
 
 // write stores a copy of data, whose first keyBytes are the key, for a new or released slot.
-func (r *rowBlocks) write(slot uint32, data []byte, keyBytes int) {
+func (r *rowBlocks) write(slot slotID, data []byte, keyBytes int) {
 	s := r.slots.at(slot)
-	s.nameBytes, s.valueBytes = uint16(keyBytes-keyPrefixBytes), int32(len(data)-keyBytes)
+	s.nameBytes, s.value = uint16(keyBytes-keyPrefixBytes), storedValue(len(data)-keyBytes)
 	if r.layout.isLarge(len(data)) {
 		s.block = r.largeRows.push(largeRow{string(data), slot})
 		return
@@ -73,7 +73,7 @@ func (r *rowBlocks) write(slot uint32, data []byte, keyBytes int) {
 }
 
 // setLazyBytes sets the length of the value of a row that stores no value.
-func (r *rowBlocks) setLazyBytes(slot uint32, n int) { r.slots.at(slot).valueBytes = -int32(n) }
+func (r *rowBlocks) setLazyBytes(slot slotID, n int) { r.slots.at(slot).value = lazyValue(n) }
 
 // reserve ensures that the open block has space for size bytes.
 func (r *rowBlocks) reserve(size int) {
@@ -90,7 +90,7 @@ func (r *rowBlocks) openNextBlock() {
 	if last := len(r.free) - 1; last >= 0 {
 		r.open, r.free = r.free[last], r.free[:last]
 	} else {
-		r.open, r.list = uint32(len(r.list)), append(r.list, rowBlock{})
+		r.open, r.list = blockID(len(r.list)), append(r.list, rowBlock{})
 	}
 	slots := r.list[full].slots // only the open block needs the spare capacity
 	r.list[full].slots, r.list[r.open].slots = slices.Clone(slots), slots[:0]
@@ -100,7 +100,7 @@ func (r *rowBlocks) openNextBlock() {
 }
 
 // assignAppended points a slot to the bytes that were just appended to openText.
-func (r *rowBlocks) assignAppended(slot uint32) {
+func (r *rowBlocks) assignAppended(slot slotID) {
 	b, s := &r.list[r.open], r.slots.at(slot)
 	s.block, s.offset = r.open, uint16(len(b.text))
 	b.text, b.slots = r.openText.String(), append(b.slots, slot)
@@ -108,7 +108,7 @@ func (r *rowBlocks) assignAppended(slot uint32) {
 }
 
 // release gives up the bytes of a row.
-func (r *rowBlocks) release(slot uint32) {
+func (r *rowBlocks) release(slot slotID) {
 	s := r.slots.at(slot)
 	if !r.layout.isLarge(s.storedBytes()) {
 		r.list[s.block].liveBytes -= int32(s.storedBytes())
@@ -123,7 +123,7 @@ func (r *rowBlocks) release(slot uint32) {
 }
 
 // renumber prepares for the move of a row to another slot.
-func (r *rowBlocks) renumber(from, to uint32) {
+func (r *rowBlocks) renumber(from, to slotID) {
 	s := r.slots.at(from)
 	if r.layout.isLarge(s.storedBytes()) {
 		r.largeRows.at(s.block).slot = to
@@ -134,7 +134,7 @@ func (r *rowBlocks) renumber(from, to uint32) {
 }
 
 // queueIfSparse queues a full block for repack once it is sparse. A block without live rows loses its memory at once.
-func (r *rowBlocks) queueIfSparse(block uint32) {
+func (r *rowBlocks) queueIfSparse(block blockID) {
 	b := &r.list[block]
 	if block == r.open || !b.isSparse() {
 		return
@@ -167,7 +167,7 @@ func (r *rowBlocks) repack() {
 	r.filledBlocks = 0
 }
 
-func (r *rowBlocks) moveLiveRows(block uint32) {
+func (r *rowBlocks) moveLiveRows(block blockID) {
 	for _, slot := range r.list[block].slots {
 		if r.contains(block, slot) {
 			text := r.text(r.slots.at(slot))
@@ -179,7 +179,7 @@ func (r *rowBlocks) moveLiveRows(block uint32) {
 }
 
 // contains reports whether a slot is in use, and has its row in a block.
-func (r *rowBlocks) contains(block, slot uint32) bool {
+func (r *rowBlocks) contains(block blockID, slot slotID) bool {
 	if slot >= r.slots.len {
 		return false
 	}

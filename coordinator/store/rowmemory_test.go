@@ -56,7 +56,7 @@ func dropHistory(s *Store) {
 
 // moveAllRows rewrites every row, so that the table no longer refers to its old blocks.
 func moveAllRows(s *Store) {
-	for slot := uint32(1); slot < s.table.slots.len; slot++ {
+	for slot := noSlot + 1; slot < s.table.slots.len; slot++ {
 		x := s.table.blocks.row(slot)
 		s.table.replace(x, []byte(x.text))
 	}

@@ -14,36 +14,36 @@ const firstRowKey, endRowKey = string(tableRecords), string(tableRows + 1)
 // A buntdb item for each row would cost 90 bytes, and three objects for the garbage collector to mark.
 type rowOrder struct {
 	layout *rowLayout
-	slots  *pagedList[rowSlot]
+	slots  *slotList
 	blocks *rowBlocks
 	engine *engine
 
 	leaves []leaf
-	free   []int32 // unused indexes of leaves
-	recent int32   // the last result of leafFor
+	free   []leafID // unused indexes of leaves
+	recent leafID   // the last result of leafFor
 
 	// pending lists the new rows that are in no leaf yet. A short-lived row, such as that of a waiting claim, is often deleted before
 	// an ordered read needs it.
-	pending []uint32
+	pending []slotID
 }
 
 // leaf lists the rows with keys in [from, to). The next leaf begins at to.
 type leaf struct {
 	from, to string
-	slots    []uint32 // in key order
+	slots    []slotID // in key order
 }
 
 // firstLeaf begins at firstRowKey. It always exists, and needs no item in buntdb.
-const firstLeaf = 0
+const firstLeaf leafID = 0
 
-func encodeLeafIndex(n int32) string {
+func encodeLeafIndex(n leafID) string {
 	return string(binary.BigEndian.AppendUint32(make([]byte, 0, 4), uint32(n)))
 }
 
-func decodeLeafIndex(value string) int32 { return int32(binary.BigEndian.Uint32([]byte(value))) }
+func decodeLeafIndex(value string) leafID { return leafID(binary.BigEndian.Uint32([]byte(value))) }
 
 // leafFor returns the leaf whose range contains a key.
-func (o *rowOrder) leafFor(key string) int32 {
+func (o *rowOrder) leafFor(key string) leafID {
 	if l := &o.leaves[o.recent]; key >= l.from && key < l.to {
 		return o.recent
 	}
@@ -60,8 +60,8 @@ func (o *rowOrder) search(l *leaf, key string) int {
 }
 
 // add buffers the insertion of a new row.
-func (o *rowOrder) add(slot uint32) {
-	o.slots.at(slot).leaf = ^int32(len(o.pending))
+func (o *rowOrder) add(slot slotID) {
+	o.slots.at(slot).position = pendingAt(len(o.pending))
 	o.pending = append(o.pending, slot)
 	if len(o.pending) >= o.layout.maxPendingRows {
 		o.insertPending()
@@ -75,7 +75,7 @@ func (o *rowOrder) addLast(x row) {
 		n = o.split(n, size, x.key())
 	}
 	o.leaves[n].slots = append(o.leaves[n].slots, x.slot)
-	o.slots.at(x.slot).leaf = n
+	o.slots.at(x.slot).position = inLeaf(n)
 }
 
 func (o *rowOrder) insertPending() {
@@ -86,7 +86,7 @@ func (o *rowOrder) insertPending() {
 }
 
 // insert puts a row into its leaf.
-func (o *rowOrder) insert(slot uint32) {
+func (o *rowOrder) insert(slot slotID) {
 	key := o.blocks.key(slot)
 	n := o.leafFor(key)
 	if slots := o.leaves[n].slots; len(slots) == o.layout.maxLeafRows {
@@ -98,38 +98,39 @@ func (o *rowOrder) insert(slot uint32) {
 	}
 	l := &o.leaves[n]
 	l.slots = slices.Insert(l.slots, o.search(l, key), slot)
-	o.slots.at(slot).leaf = n
+	o.slots.at(slot).position = inLeaf(n)
 }
 
 // split moves all but the first keep rows of leaf n to a new leaf, which begins at the key from.
-func (o *rowOrder) split(n int32, keep int, from string) (upper int32) {
+func (o *rowOrder) split(n leafID, keep int, from string) (upper leafID) {
 	if last := len(o.free) - 1; last >= 0 {
 		upper, o.free = o.free[last], o.free[:last]
 	} else {
-		upper, o.leaves = int32(len(o.leaves)), append(o.leaves, leaf{})
+		upper, o.leaves = leafID(len(o.leaves)), append(o.leaves, leaf{})
 	}
 	from = strings.Clone(from) // the bound outlives its row
 	lower := &o.leaves[n]
-	moved := append(make([]uint32, 0, o.layout.maxLeafRows), lower.slots[keep:]...)
+	moved := append(make([]slotID, 0, o.layout.maxLeafRows), lower.slots[keep:]...)
 	o.leaves[upper] = leaf{from: from, to: lower.to, slots: moved}
 	lower.to, lower.slots = from, lower.slots[:keep]
 	for _, slot := range moved {
-		o.slots.at(slot).leaf = upper
+		o.slots.at(slot).position = inLeaf(upper)
 	}
 	o.engine.put(from, encodeLeafIndex(upper))
 	return upper
 }
 
 // remove takes a row out of the order.
-func (o *rowOrder) remove(slot uint32) {
-	n := o.slots.at(slot).leaf
-	if n < 0 {
+func (o *rowOrder) remove(slot slotID) {
+	p := o.slots.at(slot).position
+	if p.isPending() {
 		last := len(o.pending) - 1
-		o.slots.at(o.pending[last]).leaf = n
-		o.pending[^n] = o.pending[last]
+		o.slots.at(o.pending[last]).position = p
+		o.pending[p.pendingIndex()] = o.pending[last]
 		o.pending = o.pending[:last]
 		return
 	}
+	n := p.leaf()
 	l := &o.leaves[n]
 	i := lastIndex(l.slots, slot)
 	l.slots = slices.Delete(l.slots, i, i+1)
@@ -139,7 +140,7 @@ func (o *rowOrder) remove(slot uint32) {
 }
 
 // mergeIntoPredecessor removes a leaf. The preceding leaf takes over its range and rows, and is split if necessary.
-func (o *rowOrder) mergeIntoPredecessor(n int32) {
+func (o *rowOrder) mergeIntoPredecessor(n leafID) {
 	removed := o.leaves[n]
 	o.leaves[n], o.free = leaf{}, append(o.free, n)
 	o.engine.drop(removed.from)
@@ -154,13 +155,13 @@ func (o *rowOrder) mergeIntoPredecessor(n int32) {
 }
 
 // renumber prepares for the move of a row to another slot.
-func (o *rowOrder) renumber(from, to uint32) {
-	n := o.slots.at(from).leaf
-	if n < 0 {
-		o.pending[^n] = to
+func (o *rowOrder) renumber(from, to slotID) {
+	p := o.slots.at(from).position
+	if p.isPending() {
+		o.pending[p.pendingIndex()] = to
 		return
 	}
-	slots := o.leaves[n].slots
+	slots := o.leaves[p.leaf()].slots
 	slots[lastIndex(slots, from)] = to
 }
 

@@ -34,7 +34,7 @@ const keyPrefixBytes = 2
 type row struct {
 	text      string // the key and the stored value; valid indefinitely, but pins the row's block
 	keyBytes  uint32
-	slot      uint32 // valid until any row is removed
+	slot      slotID // valid until any row is removed
 	lazyBytes uint32 // the length of a value that the store does not hold; see Tx.SetLazy
 }
 
@@ -45,35 +45,27 @@ func (x row) exists() bool  { return x.slot != noSlot }
 // valueBytes returns the length of the row's value.
 func (x row) valueBytes() int { return len(x.value()) + int(x.lazyBytes) }
 
-// rowSlot describes one row, without a pointer for the garbage collector to follow.
-type rowSlot struct {
-	// rowBlocks owns these fields.
-	block      uint32 // index of the row's block or, for a large row, index in largeRows
-	offset     uint16 // start of the key in the block; the value follows the key
-	nameBytes  uint16 // length of the key without its prefix
-	valueBytes int32  // length of the value; negated if the value is lazy
-
-	// hashIndex owns these fields.
-	hash uint32
-	next uint32 // the next slot in the same bucket, or noSlot
-
-	// rowOrder owns this field.
-	leaf int32 // index of the row's leaf, or the complement of the row's index among the pending rows
-}
-
-// noSlot is the number of the first slot, which never has a row.
-const noSlot = 0
-
-func (s *rowSlot) keyBytes() int    { return keyPrefixBytes + int(s.nameBytes) }
-func (s *rowSlot) storedBytes() int { return s.keyBytes() + int(max(0, s.valueBytes)) }
-
-// rowTable stores the records and the state machine's rows. Its parts refer to a row by the number of the row's slot.
+// rowTable stores the records and the state machine's rows. Its three parts refer to a row by the row's slot:
+//
+//	index: buckets ---first---> +---------+ ---next---> another slot of the bucket
+//	                            | rowSlot |
+//	order: leaves  ---slots---> +---------+ ---block, offset---> blocks: |key value|dead bytes|key value|
+//	       pending ---slots-------^                                      or a large row of its own
+//
+// Invariant: every slot except noSlot has a row, and is in exactly one bucket's chain, one block, and one leaf or the pending list.
+//
+// Invariant: the leaves cover [firstRowKey, endRowKey) without gaps, and each lists its rows in key order. Only the first and the
+// last leaf may have fewer than minLeafRows.
+//
+// Invariant: a block's liveBytes is the size of its live rows. A block other than the open one is queued for repack if it is sparse.
+//
+// [rowTable.check] verifies these invariants.
 type rowTable struct {
 	layout rowLayout
-	slots  pagedList[rowSlot] // has no gaps, so that it shrinks with the number of rows
-	blocks rowBlocks          // holds keys and values
-	index  hashIndex          // finds a row by its key
-	order  rowOrder           // lists the rows in key order
+	slots  slotList  // has no gaps, so that it shrinks with the number of rows
+	blocks rowBlocks // holds keys and values
+	index  hashIndex // finds a row by its key
+	order  rowOrder  // lists the rows in key order
 }
 
 // newRowTable returns an empty table, whose leaves e orders.
@@ -149,7 +141,7 @@ func (t *rowTable) replace(x row, data []byte) row {
 }
 
 // remove deletes a row. The row in the last slot moves into the vacated slot.
-func (t *rowTable) remove(slot uint32) {
+func (t *rowTable) remove(slot slotID) {
 	t.order.remove(slot)
 	t.index.remove(slot)
 	t.blocks.release(slot)
@@ -163,7 +155,7 @@ func (t *rowTable) remove(slot uint32) {
 }
 
 // lastIndex returns the last position of a slot in a list that contains it. New rows, which change most, tend to be near the end.
-func lastIndex(list []uint32, slot uint32) int {
+func lastIndex(list []slotID, slot slotID) int {
 	i := len(list) - 1
 	for list[i] != slot {
 		i--

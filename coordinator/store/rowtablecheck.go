@@ -6,12 +6,12 @@ import (
 	"slices"
 )
 
-// check verifies that the blocks, the hash index and the order each account for every row exactly once.
+// check verifies the invariants of [rowTable].
 func (t *rowTable) check() error {
 	if err := errors.Join(t.blocks.check(), t.index.check(), t.order.check()); err != nil {
 		return err
 	}
-	for slot := uint32(1); slot < t.slots.len; slot++ {
+	for slot := noSlot + 1; slot < t.slots.len; slot++ {
 		key := t.blocks.key(slot)
 		if found := t.find(key[0], key[1], key[keyPrefixBytes:]).slot; found != slot {
 			return fmt.Errorf("row %q is in slot %d, but its key finds slot %d", key, slot, found)
@@ -23,9 +23,9 @@ func (t *rowTable) check() error {
 func (r *rowBlocks) check() error {
 	seen := make([]bool, r.slots.len)
 	seen[noSlot] = true
-	var queued, unused []uint32
+	var queued, unused []blockID
 	for i, b := range r.list {
-		block, live := uint32(i), 0
+		block, live := blockID(i), 0
 		for _, slot := range b.slots {
 			if r.contains(block, slot) && !seen[slot] {
 				seen[slot] = true
@@ -61,13 +61,13 @@ func (r *rowBlocks) check() error {
 }
 
 func (h *hashIndex) check() error {
-	rows, chained := h.slots.len-1, uint32(0)
+	rows, chained := uint32(h.slots.len-1), uint32(0)
 	for i := range h.buckets.len {
 		for slot := *h.buckets.at(i); slot != noSlot && chained <= rows; slot = h.slots.at(slot).next {
 			chained++
 		}
 	}
-	if chained != rows || h.buckets.len < rows || h.buckets.len/2 > h.slots.len {
+	if chained != rows || h.buckets.len < rows || h.buckets.len/2 > uint32(h.slots.len) {
 		return fmt.Errorf("the hash index has %d entries in %d buckets for %d rows", chained, h.buckets.len, rows)
 	}
 	return nil
@@ -75,7 +75,7 @@ func (h *hashIndex) check() error {
 
 func (o *rowOrder) check() error {
 	for i, slot := range o.pending {
-		if known := ^o.slots.at(slot).leaf; int(known) != i {
+		if known := o.slots.at(slot).position.pendingIndex(); known != i {
 			return fmt.Errorf("pending row %d is known as number %d", i, known)
 		}
 	}
@@ -102,7 +102,7 @@ func (o *rowOrder) check() error {
 	return nil
 }
 
-func (o *rowOrder) checkLeaf(n int32) error {
+func (o *rowOrder) checkLeaf(n leafID) error {
 	l, previous := &o.leaves[n], ""
 	mayBeSmall := n == firstLeaf || l.to == endRowKey // a restore ends with a small leaf
 	if len(l.slots) > o.layout.maxLeafRows || (len(l.slots) < o.layout.minLeafRows && !mayBeSmall) {
@@ -110,7 +110,7 @@ func (o *rowOrder) checkLeaf(n int32) error {
 	}
 	for _, slot := range l.slots {
 		key := o.blocks.key(slot)
-		if key <= previous || key < l.from || key >= l.to || o.slots.at(slot).leaf != n {
+		if key <= previous || key < l.from || key >= l.to || o.slots.at(slot).position != inLeaf(n) {
 			return fmt.Errorf("row %q does not belong after %q in leaf %d, from %q to %q", key, previous, n, l.from, l.to)
 		}
 		previous = key
