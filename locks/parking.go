@@ -7,13 +7,18 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// A lock is quiet if it has no waiter, and one exclusive holder that holds no other lock with the same claim and has no time limits.
+// A lock is quiet if all of this is true:
+//
+//   - It has one holder and no waiter, and is not a resized semaphore.
+//   - The holder's claim covers no other lock, and has no priority.
+//   - The holder is plain: exclusive, without hold times or a lock delay, and not caching the lock.
+//
 // The stored record says everything about a quiet lock. A large table therefore parks quiet locks: it drops the Lock and the Claim,
-// and keeps only a claimRef in the holder's session.
+// and keeps only a claimRef in the holder's session. Elections have a table of their own, which parks nothing.
 //
 //  1. A lock is parked exactly if its record has a holder and byName lacks the lock.
 //  2. A lookup returns a temporary copy of a parked lock. Reading therefore never makes the table grow.
-//  3. Before the table changes a lock, wake makes that copy the real lock.
+//  3. Before the table changes a lock, wake makes that copy the real lock. markChanged panics if a writer has forgotten that.
 //  4. Flush parks locks, after it has written their records.
 //
 // A claim keeps its claimRef until it ends, even while its lock is awake, and does not return to the session's linked list.
@@ -144,9 +149,9 @@ func (t *Table) wake(l *Lock) {
 	t.lastCopy = nil
 }
 
-// isQuiet reports whether the holder allows its lock to be parked. A lock with a lock delay stays in memory after its session has
+// isPlain reports whether the holder allows its lock to be parked. A lock with a lock delay stays in memory after its session has
 // expired, so parking it would let a node accept more locks than it can then hold.
-func (h *Holder) isQuiet() bool {
+func (h *Holder) isPlain() bool {
 	return h.Mode == Exclusive && h.Hold == nil && h.Delay == 0 && !h.Kept && !h.Primary
 }
 
@@ -156,7 +161,7 @@ func (l *Lock) isQuiet() bool {
 		return false
 	}
 	c, h := l.Holder(), l.holders[0].holderRecord()
-	return h.isQuiet() && len(c.parts) == 1 && c.Rank == 0
+	return h.isPlain() && len(c.parts) == 1 && c.Rank == 0
 }
 
 // scheduleParking makes a lock that the step has changed a candidate for parking.
@@ -212,7 +217,7 @@ func (r *Restorer) restoreParked(n Name, rec *Record) bool {
 		return false
 	}
 	h := &rec.Holders[0]
-	if _, resized := t.resizes[n]; resized || !h.isQuiet() || h.Order == 0 {
+	if _, resized := t.resizes[n]; resized || !h.isPlain() || h.Order == 0 {
 		return false
 	}
 	s := t.bySession[h.Claim.Session]

@@ -170,3 +170,18 @@ func TestTableParksNothingByDefault(t *testing.T) {
 		t.Errorf("Find returned the pointer %p, want %p, which Claim returned", found, first)
 	}
 }
+
+func TestChangeToParkedLockPanicsWithoutWake(t *testing.T) {
+	s := newStoredTable(0)
+	s.mustClaim(t, ClaimID{1, 1}, "woken")
+	s.mustClaim(t, ClaimID{1, 2}, "parked")
+	woken := s.Get("woken")
+	s.wake(woken)
+	s.markChanged(woken)
+	defer func() {
+		if got, want := fmt.Sprint(recover()), "locks: a parked lock was changed without wake"; got != want {
+			t.Errorf("markChanged of a parked lock panicked with %q, want %q", got, want)
+		}
+	}()
+	s.markChanged(s.Get("parked"))
+}

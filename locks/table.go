@@ -385,6 +385,9 @@ func (t *Table) grantWaiter(at Step, c *Claim) {
 }
 
 func (t *Table) markChanged(l *Lock) {
+	if l.parked {
+		panic("locks: a parked lock was changed without wake") // The change would be lost with the copy.
+	}
 	if !l.changed {
 		l.changed = true
 		t.changed = append(t.changed, l)
