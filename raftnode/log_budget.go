@@ -18,6 +18,12 @@ import (
 //   - Replay time: maxReplayRequests, and Tuning.SnapshotEntries.
 //
 // The trailing entries before the snapshot share the memory budget with the entries after it.
+//
+// A running replica drops entries from memory by three rules:
+//
+//  1. dropReplicatedEntries drops the applied entries that every member has. In a healthy cell, the other rules find nothing left.
+//  2. compactLog, after a snapshot, drops the trailing entries beyond fixed limits, even if a follower then needs the snapshot.
+//  3. trimLog drops the trailing entries beyond the memory budget, but waits while a responsive follower needs them.
 const (
 	// minLogBudget is how much memory the log may use, however small the state is.
 	minLogBudget = 1 << 20
@@ -45,9 +51,14 @@ const (
 	snapshotBytesPerPinnedByte = 16
 )
 
+// meteredSource is the source of a snapshot that reports how many bytes of old values it keeps in memory.
+type meteredSource interface {
+	Held() int64
+}
+
 // isOutrun reports whether the state changes too fast for the snapshot's normal pace.
 func (w *snapshotWriter) isOutrun() bool {
-	source, ok := w.source.(interface{ Held() int64 })
+	source, ok := w.source.(meteredSource)
 	return ok && w.bytes < snapshotBytesPerPinnedByte*(source.Held()-freePinnedBytes)
 }
 
