@@ -360,7 +360,7 @@ func (c *connector) tryFailover(l *conn, pause *backoff.ExponentialBackOff) *con
 func (c *connector) dialOther(ctx context.Context, l *conn) *conn {
 	c.mu.Lock()
 	c.dialer.avoidLocked(l)
-	failedExpedited := l.quorum.failed && l.quorum.expeditedAt != 0
+	failedExpedited := l.quorum.state() == quorumFailed && l.quorum.hasSymptom()
 	urgent := !failedExpedited && c.listener.maxAttemptDelayLocked(c.cfg.Now()) <= urgentAttemptDelay
 	c.mu.Unlock()
 	balanced := c.dialer.searchesBalancer()
@@ -388,7 +388,7 @@ func (c *connector) recovered(l *conn) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return l.Context().Err() == nil && max(l.ackedAt, l.quorum.confirmedAt) > l.suspectSince &&
-		!l.quorum.failed && !c.listener.needsFailoverLocked(l)
+		l.quorum.state() != quorumFailed && !c.listener.needsFailoverLocked(l)
 }
 
 // abandonUnlessRecovered fails a suspect connection, unless its node has recovered. It reports whether it failed the connection.
@@ -398,7 +398,7 @@ func (c *connector) abandonUnlessRecovered(l *conn) bool {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if l.quorum.failed {
+	if l.quorum.state() == quorumFailed {
 		l.Fail(errNoQuorum)
 	} else {
 		l.Fail(errUnacknowledged)

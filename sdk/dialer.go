@@ -295,7 +295,7 @@ func (d *dialer) recordFailureLocked(endpoint string, err error) { d.failures[en
 func (d *dialer) avoidLocked(l *conn) {
 	d.lastFailed = failover.Target{Endpoint: l.Endpoint, Address: l.Address}
 	d.lastNode = l.Node
-	d.timedOut = l.suspectSince != 0 || l.quorum.failed
+	d.timedOut = l.suspectSince != 0 || l.quorum.state() == quorumFailed
 	if l.Node != "" && d.leader.GetNode() == l.Node && d.leader.GetEndpoint() != l.Endpoint {
 		d.leader = nil
 	}

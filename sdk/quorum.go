@@ -31,13 +31,38 @@ var errNoQuorum = errors.New("the node is not in sync with a leader: it may be c
 // keep-alive confirms that, and so does the response to a probe.
 type quorumCheck struct {
 	confirmedAt  time.Duration // when the node was last known to be in sync; 0: never
-	waitingSince time.Duration // when the pending check began; 0: none is pending
+	waitingSince time.Duration // when the pending check sent its first probe; 0: it has not, or none is pending
 	expeditedAt  time.Duration // when a symptom of a bad node shortened the check; 0: not since the last check
 	probedAt     time.Duration // when the last probe was sent
 	probeID      uint64        // request ID of the probe in flight; 0: none is
 	retryAt      time.Duration // when to repeat a rejected probe
-	failed       bool          // the pending check has timed out
+	timedOut     bool          // the pending check has passed its deadline
 }
+
+// quorumState is the progress of a quorumCheck. A check only moves down this list, until its end returns it to quorumIdle.
+type quorumState int
+
+const (
+	quorumIdle      quorumState = iota // no check is pending
+	quorumProbing                      // the last confirmation is too old, and the node has quorumTimeout to give another
+	quorumExpedited                    // the node has shown a symptom, and has a short timeout
+	quorumFailed                       // the timeout has passed, so the client tries other nodes
+)
+
+func (q *quorumCheck) state() quorumState {
+	switch {
+	case q.timedOut:
+		return quorumFailed
+	case q.hasSymptom():
+		return quorumExpedited
+	case q.waitingSince != 0:
+		return quorumProbing
+	}
+	return quorumIdle
+}
+
+// hasSymptom reports whether a request has stalled or was rejected during the check. A failed check keeps that fact.
+func (q *quorumCheck) hasSymptom() bool { return q.expeditedAt != 0 }
 
 // checkQuorumLocked probes the node while the client waits for events or a request stalls, and has other nodes tried when the check
 // times out. It returns when to call it again.
@@ -47,17 +72,17 @@ func (l *conn) checkQuorumLocked(now time.Duration) time.Duration {
 	if now >= stallsAt {
 		l.expediteQuorumCheckLocked(now)
 	}
-	if q.expeditedAt != 0 {
+	if q.hasSymptom() {
 		stallsAt = never
 	}
 	// The check outlasts the calls, or callers with short timeouts would never get away from a bad node.
-	concernsCalls := q.expeditedAt != 0 && (!q.failed || len(l.conns.calls.pending) > 0 || l.isSilentLocked())
+	concernsCalls := q.state() == quorumExpedited || (q.hasSymptom() && (len(l.conns.calls.pending) > 0 || l.isSilentLocked()))
 	if !concernsCalls && !l.conns.listener.awaitsEventsLocked() {
 		l.endQuorumCheckLocked()
 		return stallsAt
 	}
 	if q.waitingSince == 0 {
-		if due := q.confirmedAt + quorumInterval; q.confirmedAt != 0 && now < due && q.expeditedAt == 0 {
+		if due := q.confirmedAt + quorumInterval; q.confirmedAt != 0 && now < due && q.state() == quorumIdle {
 			return min(due, stallsAt)
 		}
 		q.waitingSince = now
@@ -71,7 +96,7 @@ func (l *conn) checkQuorumLocked(now time.Duration) time.Duration {
 	}
 	next := l.probeDeadlineLocked()
 	if now >= next {
-		q.failed, next = true, now+clockPollInterval
+		q.timedOut, next = true, now+clockPollInterval
 		l.markSuspectLocked()
 	}
 	if q.probeID == 0 {
@@ -104,7 +129,7 @@ func (l *conn) silenceDeadlineLocked() time.Duration {
 func (l *conn) probeDeadlineLocked() time.Duration {
 	q := &l.quorum
 	deadline := min(max(q.waitingSince+quorumTimeout, l.transferUntil), l.silenceDeadlineLocked())
-	if q.expeditedAt == 0 {
+	if !q.hasSymptom() {
 		return deadline
 	}
 	// A read through a distant follower takes two round trips between the nodes, in addition to the client's own.
@@ -140,14 +165,14 @@ func (l *conn) recordRejectionLocked() {
 func (l *conn) failedQuorumCheck() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.quorum.failed
+	return l.quorum.state() == quorumFailed
 }
 
 // failedSilently reports whether the check has timed out without any message from the node.
 func (l *conn) failedSilently() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.quorum.failed && l.isSilentLocked()
+	return l.quorum.state() == quorumFailed && l.isSilentLocked()
 }
 
 // expediteQuorumCheckLocked starts a check with a short timeout, or shortens the timeout of the pending check.
@@ -183,7 +208,7 @@ func (l *conn) confirmQuorumLocked(at time.Duration) {
 // endQuorumCheckLocked ends the pending check. A late response to its probe is ignored.
 func (l *conn) endQuorumCheckLocked() {
 	l.forgetProbeLocked()
-	l.quorum.waitingSince, l.quorum.expeditedAt, l.quorum.failed, l.conns.unconfirmedSince = 0, 0, false, 0
+	l.quorum.waitingSince, l.quorum.expeditedAt, l.quorum.timedOut, l.conns.unconfirmedSince = 0, 0, false, 0
 }
 
 func (l *conn) forgetProbeLocked() {
