@@ -39,7 +39,7 @@ func (u Usage) Ceiling(sizes []uint64) (ceiling uint64, ok bool) {
 		return 0, false
 	}
 	total := bytesAbove(sizes, 0)
-	floor := max(levelThatFrees(sizes, total-min(total, u.Limit/floorDivisor)), minFloorBytes)
+	floor := max(ceilingToFree(sizes, total-min(total, u.Limit/floorDivisor)), minFloorBytes)
 	reclaimable := bytesAbove(sizes, floor)
 	if reclaimable < u.percent(minReliefPercent) {
 		return 0, false
@@ -47,26 +47,27 @@ func (u Usage) Ceiling(sizes []uint64) (ceiling uint64, ok bool) {
 	if u.Pressure() >= Short && u.Without(reclaimable).IsShort(true, 0) {
 		return 0, false
 	}
-	return max(levelThatFrees(sizes, u.Needed-u.percent(reliefTargetPercent)), floor), true
+	return max(ceilingToFree(sizes, u.Needed-u.percent(reliefTargetPercent)), floor), true
 }
 
-// bytesAbove returns how many bytes are freed if all sizes are limited to level.
-func bytesAbove(sizes []uint64, level uint64) (sum uint64) {
+// bytesAbove returns how many bytes are freed if all sizes are limited to ceiling.
+func bytesAbove(sizes []uint64, ceiling uint64) (sum uint64) {
 	for _, size := range sizes {
-		sum += size - min(size, level)
+		sum += size - min(size, ceiling)
 	}
 	return sum
 }
 
-// levelThatFrees is the inverse of bytesAbove. It returns 0 if the sizes add up to less than bytes.
-func levelThatFrees(sizes []uint64, bytes uint64) uint64 {
+// ceilingToFree returns the highest ceiling at which limiting all sizes frees the given bytes. It is the inverse of bytesAbove,
+// and returns 0 if the sizes add up to less than bytes.
+func ceilingToFree(sizes []uint64, bytes uint64) uint64 {
 	sorted := slices.Sorted(slices.Values(sizes))
 	var sum uint64 // of the sizes from index i on
 	for i, size := range slices.Backward(sorted) {
 		sum += size
-		level := (sum - min(sum, bytes)) / uint64(len(sorted)-i)
-		if i == 0 || level >= sorted[i-1] {
-			return level
+		ceiling := (sum - min(sum, bytes)) / uint64(len(sorted)-i)
+		if i == 0 || ceiling >= sorted[i-1] {
+			return ceiling
 		}
 	}
 	return 0
