@@ -55,8 +55,8 @@ func TestKVHistoryOfQuietKeyDoesNotWaitForProgressNotification(t *testing.T) {
 	})
 }
 
-// checkKVEdgeCases is the part of TestCommandsWorkAgainstDevCluster that checks edge cases of the kv commands.
-func checkKVEdgeCases(t *testing.T, c *testCluster) {
+func TestKVCommandsHandleEdgeCases(t *testing.T) {
+	c := startOneNode(t)
 	var last struct{ Revision uint64 }
 	c.mustRunJSON(&last, "kv", "put", "busy", "1")
 

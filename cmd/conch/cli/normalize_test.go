@@ -103,8 +103,8 @@ func TestGlobalFlagsAcceptVariationsInSpacingCaseAndUnits(t *testing.T) {
 	}
 }
 
-// checkValuesRoundTrip is the part of TestCommandsWorkAgainstDevCluster that checks that get returns exactly what put stored.
-func checkValuesRoundTrip(t *testing.T, c *testCluster) {
+func TestKVGetReturnsExactlyWhatPutStored(t *testing.T) {
+	c := startOneNode(t)
 	for _, tt := range []struct{ args, key, value string }{
 		{"typed -5", "typed", "-5"}, {"typed -5 --session 0", "typed", "-5"}, {"--timeout 20s typed -.5e3", "typed", "-.5e3"},
 		{"typed -- -x", "typed", "-x"}, {"-7 -8", "-7", "-8"},
@@ -129,9 +129,10 @@ func checkValuesRoundTrip(t *testing.T, c *testCluster) {
 	}
 }
 
-// checkPutWithLostResponse is the part of TestCommandsWorkAgainstDevCluster that checks that a put is retried after a lost response, and
+// TestKVPutWithLostResponseTakesEffectOnce checks that a put is retried after a lost response, and
 // takes effect once.
-func checkPutWithLostResponse(t *testing.T, c *testCluster) {
+func TestKVPutWithLostResponseTakesEffectOnce(t *testing.T) {
+	c := startOneNode(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
