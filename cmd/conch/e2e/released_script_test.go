@@ -62,16 +62,16 @@ func runCompatScript(t *testing.T, r released.Release, client, server string, le
 	u.useKeys()
 	u.useHTTPRoutes()
 	if r.Level >= 3 {
-		u.useLevel3Features(server)
+		u.useVersion0Features(server)
 	}
-	if r.Level >= 4 {
-		u.useLevel4Features()
+	if r.AtLeast("1.0.0") {
+		u.useVersion100Features()
 	}
-	if r.Level >= 5 {
-		u.useLevel5Features()
+	if r.AtLeast("1.1.0") {
+		u.useVersion110Features()
 	}
-	if r.Level >= 6 {
-		u.useLevel6Features()
+	if r.AtLeast("1.2.0") {
+		u.useVersion120Features()
 	}
 	if r.AtLeast("1.3.0") {
 		u.useVersion130Features()

@@ -9,11 +9,11 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// useLevel4Features uses what version 1.0.0 added.
-func (u *scriptUser) useLevel4Features() {
+// useVersion100Features uses what version 1.0.0 added.
+func (u *scriptUser) useVersion100Features() {
 	u.lockAlternatives()
 	u.waitingHolder()
-	u.level4Routes()
+	u.useVersion100Routes()
 
 	u.runCommand("once ls")
 	u.runCommand("once ls nothing")
@@ -75,8 +75,8 @@ func (u *scriptUser) waitingHolder() {
 	must(u.t, session.Close(ctx))
 }
 
-// level4Routes uses any-of claims, deadlock detection and lock values as an HTTP client does.
-func (u *scriptUser) level4Routes() {
+// useVersion100Routes uses any-of claims, deadlock detection and lock values as an HTTP client does.
+func (u *scriptUser) useVersion100Routes() {
 	session := u.postJSON("OpenSession", `{"nonce": "bGV2ZWwgZm91ciBub25jZQ==", "ttl_ms": 60000}`)["session"]
 	token := u.postJSON("Acquire", `{"session": %q, "sequence": 1, "items": [{"name": "v/1"}, {"name": "v/2"}], "any": true}`,
 		session)["token"]

@@ -5,8 +5,8 @@ import (
 	"syscall"
 )
 
-// useLevel5Features uses what version 1.1.0 added.
-func (u *scriptUser) useLevel5Features() {
+// useVersion110Features uses what version 1.1.0 added.
+func (u *scriptUser) useVersion110Features() {
 	u.useHandles()
 	u.useResize()
 

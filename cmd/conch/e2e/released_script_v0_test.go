@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// useLevel3Features uses what the release of level 3 added: the commands for jobs, operators and administrators.
-func (u *scriptUser) useLevel3Features(server string) {
+// useVersion0Features uses what the last release before 1.0.0 added: the commands for jobs, operators and administrators.
+func (u *scriptUser) useVersion0Features(server string) {
 	dir := u.t.TempDir()
 	file := func(name, text string) string {
 		path := filepath.Join(dir, name)

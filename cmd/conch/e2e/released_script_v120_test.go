@@ -5,8 +5,8 @@ import (
 	"path/filepath"
 )
 
-// useLevel6Features uses what version 1.2.0 added.
-func (u *scriptUser) useLevel6Features() {
+// useVersion120Features uses what version 1.2.0 added.
+func (u *scriptUser) useVersion120Features() {
 	const schedule = "--cron @yearly --tz Europe/Rome --grace 2h"
 	u.runCommand("once yearly "+schedule+" --attempts 1 --keep-stderr -- sh -c", "echo broken >&2; exit 3")
 	u.runCommand("once yearly "+schedule+" --attempts 1 --join --", "true")
