@@ -7,7 +7,7 @@
 //     (memoryconsumers.go).
 //   - A node with a zone sends a label with each report (zones.go), and a leader outside the leader zone transfers leadership
 //     to a voter inside that zone (leaderzone.go), unless that voter has more broken links (links.go) or keeps losing the leadership
-//     (leaderchanges.go).
+//     (leaderchanges.go). Zones stay out of the log: commands name nodes, so applying them needs no zone and no feature level.
 //   - Nodes compare hashes of their states, and a node that differs from the majority stops (consistency.go).
 //   - Any node can forward a leadership transfer (transfers.go) or a membership change (members.go) to the leader.
 //   - Any node of the default cell can query the other nodes for the status of their replicas of all cells (survey.go).

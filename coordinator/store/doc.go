@@ -71,6 +71,8 @@
 //   - buntdb is a good ordered in-memory store. Its file format is not used,
 //     because it has no checksums or transaction framing, so that a torn write
 //     would go unnoticed.
+//   - The history shares no string with current records. A restored state
+//     therefore needs no more memory than the original.
 //   - Reads may be nested although buntdb takes locks: an ordered read fetches
 //     leaves in pages, and no buntdb transaction is open while a page is visited.
 //   - Joining a wait queue creates no revision. Waiting claims are machine rows,
