@@ -162,16 +162,16 @@
 Object.defineProperty(exports, Symbol.toStringTag, { value: 'Module' });
 
 const node_util = require('node:util');
-const net = require('node:net');
 const node_fs = require('node:fs');
-const tls = require('node:tls');
-const node_crypto = require('node:crypto');
 const node_os = require('node:os');
 const node_perf_hooks = require('node:perf_hooks');
 const promises = require('node:timers/promises');
 const node_worker_threads = require('node:worker_threads');
-const http = require('node:http');
 const node_dns = require('node:dns');
+const net = require('node:net');
+const tls = require('node:tls');
+const http = require('node:http');
+const node_crypto = require('node:crypto');
 const node_path = require('node:path');
 
 // The errors of the client, and which of them permit a retry.
@@ -349,6 +349,394 @@ function splitArguments(name, rest) {
   return { options: given.length === 2 ? first : undefined, work: /** @type {() => unknown} */ (work) };
 }
 
+// The clock, pauses, and cancellation.
+
+
+const clockErrorMs = 12; // a margin for the rounding of the cluster's clock and of timers
+const maxTimerMs = 2 ** 31 - 1; // Node fires a longer timer at once
+
+const fineUptimeStepMs = 10;
+const coarseUptimeStepMs = 1_000; // without /proc/uptime, as under systemd's ProcSubset=pid
+const maxReadingAgeMs = 100;
+const wallClockNoiseMs = 2;
+
+/** Reads the uptime and the wall clock. The monotonic clock is read before and after, because the process may be paused in between. */
+function readClocks() {
+  const beforeMs = node_perf_hooks.performance.now();
+  const uptimeMs = node_os.uptime() * 1000;
+  const wallMs = Date.now();
+  return { beforeMs, uptimeMs, wallMs, afterMs: node_perf_hooks.performance.now() };
+}
+
+/**
+ * The monotonic clock plus the time for which the machine was suspended. On Linux, the monotonic clock stands still in a suspension.
+ * The uptime goes on, but its steps are too large for deadlines, so it only measures suspensions, and they are rounded up.
+ */
+class SuspendAwareClock {
+  #last = readClocks();
+  #baseline = this.#last; // the first reading after the last suspension
+  #offsetMs = this.#last.uptimeMs - this.#last.afterMs;
+  #uptimeStepMs = coarseUptimeStepMs; // until a reading has a fraction of a second
+
+  now() {
+    const monotonicMs = node_perf_hooks.performance.now();
+    // Node reads the uptime from a file, which is slow. After a suspension, the wall clock shows that a reading is old.
+    const ageMs = monotonicMs - this.#last.afterMs;
+    const fresh = ageMs < maxReadingAgeMs && Math.abs(Date.now() - this.#last.wallMs - ageMs) <= wallClockNoiseMs;
+    if (!fresh) this.#countSuspension(readClocks());
+    return monotonicMs + this.#offsetMs;
+  }
+
+  /** @param {ReturnType<typeof readClocks>} reading */
+  #countSuspension(reading) {
+    const baseline = this.#baseline;
+    if (reading.uptimeMs % 1000 || baseline.uptimeMs % 1000) this.#uptimeStepMs = fineUptimeStepMs;
+    const elapsedMs = reading.uptimeMs - baseline.uptimeMs;
+    const minMs = elapsedMs - this.#uptimeStepMs - (reading.afterMs - baseline.beforeMs);
+    const maxMs = elapsedMs + this.#uptimeStepMs - (reading.beforeMs - baseline.afterMs);
+    // A coarse uptime can hide a short suspension, which then shows only as a jump of the wall clock.
+    const jumpMs = reading.wallMs - this.#last.wallMs - (reading.afterMs - this.#last.beforeMs);
+    const mayBeHidden = this.#uptimeStepMs === coarseUptimeStepMs && jumpMs > wallClockNoiseMs;
+    this.#last = reading;
+    if (minMs <= 0 && !mayBeHidden) return;
+    this.#offsetMs += minMs > 0 ? maxMs : Math.min(jumpMs, maxMs);
+    this.#baseline = reading;
+  }
+}
+
+const clock = process.platform === "linux" ? new SuspendAwareClock() : node_perf_hooks.performance;
+
+/** Returns milliseconds on a clock that goes on while the machine is suspended. */
+const now = () => clock.now();
+
+/** Returns a random time between half of the given time and all of it. @param {number} ms */
+const jitter = (ms) => (ms * (1 + Math.random())) / 2;
+
+/** @type {WeakMap<AbortSignal, { callbacks: Set<() => void>, listener: () => void }>} */
+const subscriptions = new WeakMap();
+
+/**
+ * Calls a function when a signal aborts, until the returned function is called. All callers share one listener of the signal,
+ * because Node warns of more than ten.
+ * @param {AbortSignal | undefined} signal @param {() => void} callback
+ */
+function onAbort(signal, callback) {
+  if (signal?.aborted) callback();
+  if (!signal || signal.aborted) return () => {};
+  const callbacks = subscriptions.get(signal)?.callbacks ?? new Set();
+  const listener = subscriptions.get(signal)?.listener ?? (() => callbacks.forEach((call) => call()));
+  subscriptions.set(signal, { callbacks, listener });
+  if (!callbacks.size) signal.addEventListener("abort", listener);
+  callbacks.add(callback);
+  return () => {
+    callbacks.delete(callback);
+    if (!callbacks.size) signal.removeEventListener("abort", listener);
+  };
+}
+
+/**
+ * Returns a signal that aborts with the first of two signals, until unlink is called. Node 18 lacks AbortSignal.any.
+ * @param {AbortSignal} first @param {AbortSignal | undefined} second
+ * @returns {{ signal: AbortSignal, unlink: () => void }}
+ */
+function linkSignals(first, second) {
+  if (!second) return { signal: first, unlink: () => {} };
+  const linked = new AbortController();
+  const subscribed = [first, second].map((signal) => onAbort(signal, () => linked.abort(signal.reason)));
+  return { signal: linked.signal, unlink: () => subscribed.forEach((unsubscribe) => unsubscribe()) };
+}
+
+/**
+ * Waits for a time, or throws the reason of the signal.
+ * @param {number} ms @param {AbortSignal} [signal]
+ * @param {boolean} [background] The pause does not keep the process alive.
+ */
+async function pause(ms, signal, background) {
+  if (!signal) return promises.setTimeout(ms, undefined, { ref: !background });
+  const stop = new AbortController();
+  const unsubscribe = onAbort(signal, () => stop.abort());
+  try {
+    await promises.setTimeout(ms, undefined, { signal: stop.signal, ref: !background });
+  } catch {
+    signal.throwIfAborted();
+  } finally {
+    unsubscribe();
+  }
+}
+
+/**
+ * Keeps the process alive until a promise settles. Background requests do not, so Node would otherwise exit while work only
+ * waits for the loss of its lock.
+ * @template T @param {T} promise
+ */
+async function keepingProcessAlive(promise) {
+  const timer = setInterval(() => {}, maxTimerMs);
+  try {
+    return await promise;
+  } finally {
+    clearInterval(timer);
+  }
+}
+
+/** Waits for the next turn of the event loop. It uses no timer, because a program's tests may have replaced all timers with fakes. */
+function nextTurn() {
+  return new Promise((resolve) => new node_worker_threads.MessageChannel().port1.once("close", resolve).close());
+}
+
+// Limits on how many callers do something at the same time.
+
+
+/** Admits perKey callers for each key, and more while fewer than total are inside. The others wait in order, urgent ones first. */
+class Gate {
+  /** How many callers wait. */
+  waiting = 0;
+  #perKey;
+  #total;
+  #inside = 0;
+  /** @type {Map<string, { inside: number, urgent: Set<() => void>, queue: Set<() => void> }>} */
+  #keys = new Map();
+
+  /** @param {number} perKey @param {number} [total] */
+  constructor(perKey, total = 0) {
+    this.#perKey = perKey;
+    this.#total = total;
+  }
+
+  /** Reports whether a caller would have to wait. */
+  full(key = "") {
+    const state = this.#keys.get(key);
+    return !!state && (state.urgent.size + state.queue.size > 0 || (state.inside >= this.#perKey && this.#inside >= this.#total));
+  }
+
+  /** Admits the caller if it need not wait. A caller that was admitted must call leave. */
+  tryEnter(key = "") {
+    if (this.full(key)) return false;
+    const state = this.#keys.get(key) ?? { inside: 0, urgent: new Set(), queue: new Set() };
+    this.#keys.set(key, state);
+    state.inside++;
+    this.#inside++;
+    return true;
+  }
+
+  /**
+   * Reports whether the caller was admitted before the timeout.
+   * @param {string} key @param {AbortSignal} [signal] @param {number} [timeoutMs] @param {boolean} [urgent]
+   * @returns {Promise<boolean>}
+   */
+  async enter(key, signal, timeoutMs = Infinity, urgent = false) {
+    signal?.throwIfAborted();
+    const queue = this.tryEnter(key) ? undefined : this.#keys.get(key)?.[urgent ? "urgent" : "queue"];
+    if (!queue) return true;
+    return new Promise((resolve, reject) => {
+      const end = (/** @type {() => void} */ settle) => {
+        queue.delete(admit);
+        this.waiting--;
+        clearTimeout(timer);
+        unsubscribe();
+        settle();
+      };
+      const admit = () => end(() => resolve(true));
+      const timer = timeoutMs <= maxTimerMs ? setTimeout(end, timeoutMs, () => resolve(false)) : undefined;
+      const unsubscribe = onAbort(signal, () => end(() => reject(signal?.reason)));
+      queue.add(admit);
+      this.waiting++;
+    });
+  }
+
+  leave(key = "") {
+    const state = this.#keys.get(key);
+    if (!state) return;
+    const [admit] = state.urgent.size ? state.urgent : state.queue;
+    if (admit) return admit();
+    this.#inside--;
+    state.inside--;
+    if (!state.inside) this.#keys.delete(key);
+  }
+
+  /**
+   * Returns the result of work, which runs once it is admitted.
+   * @template T @param {() => Promise<T>} work @param {AbortSignal} [signal]
+   */
+  async run(work, signal) {
+    await this.enter("", signal);
+    try {
+      return await work();
+    } finally {
+      this.leave();
+    }
+  }
+}
+
+// How many connections a client uses. Each request in progress takes one, and requests beyond these limits wait in the client.
+
+
+/** Returns the process's limit of open files. Node raises it to the hard limit, which is small only on Linux. */
+function readFileLimit() {
+  try {
+    return Number(/^Max open files +(\d+)/m.exec(node_fs.readFileSync("/proc/self/limits", "utf8"))?.[1] ?? Infinity);
+  } catch {
+    return Infinity;
+  }
+}
+
+const fileLimit = readFileLimit();
+
+/** Returns a limit, lowered to a share of the file descriptors. @param {number} limit @param {number} share */
+const withinFileLimit = (limit, share) => Math.max(1, Math.min(limit, Math.floor(fileLimit * share)));
+
+/** The limit for requests that a node answers at once; also for releases, background closes and idle connections. */
+const maxRequests = withinFileLimit(32, 1 / 16);
+/** The limit for the long polls of waiters; also for the long polls of holders and watches. */
+const maxPolls = withinFileLimit(256, 1 / 4);
+const maxWaiters = Math.ceil((maxPolls * 3) / 4); // in the cluster's queues; further waiters queue in the client ...
+const minWaiters = 4; // ... if this many of the client's waiters for the same lock are ahead of them
+
+const processPolls = new Gate(withinFileLimit(Infinity, 1 / 4)); // the optional polls of all clients
+
+/** Reports whether a new descriptor would be in the lower half of the allowed range. The system hands out the lowest free number. */
+function hasSpareDescriptors() {
+  if (fileLimit === Infinity) return true;
+  try {
+    const descriptor = node_fs.openSync("/proc/self/limits", "r");
+    node_fs.closeSync(descriptor);
+    return descriptor < fileLimit / 2;
+  } catch {
+    return false;
+  }
+}
+
+/** The limits of one client. */
+class Limits {
+  requests = new Gate(maxRequests);
+  /** Releases have a limit of their own, so that none waits behind new requests. */
+  releases = new Gate(maxRequests);
+  /** Long polls of waiters. */
+  waiters = new Gate(maxPolls);
+  /** Places in the cluster's queues, by lock. */
+  admission = new Gate(minWaiters, maxWaiters);
+  #optionalPolls = new Gate(maxPolls);
+
+  /**
+   * Reports whether a holder or a watch may start a long poll, after which it must call endOptionalPoll. Without a poll, its
+   * periodic checks report a change later.
+   */
+  tryStartOptionalPoll() {
+    if (this.#optionalPolls.full() || processPolls.full() || !hasSpareDescriptors()) return false;
+    this.#optionalPolls.tryEnter();
+    processPolls.tryEnter();
+    return true;
+  }
+
+  endOptionalPoll() {
+    this.#optionalPolls.leave();
+    processPolls.leave();
+  }
+}
+
+// What all clients of the process know about the nodes: their IP addresses, and when they last failed.
+// Each address of a name counts as a node.
+
+
+/** @type {Map<string, number>} */
+const endpointFailures = new Map(); // when the last request to an endpoint failed
+/** @type {Map<string, number>} */
+const disruptions = new Map(); // when the connections to an endpoint last came into doubt; this outlasts the endpoint's recovery
+/** @type {Map<string, number>} */
+const addressFailures = new Map(); // when the last request to an IP address and port failed
+/** @type {Map<string, import("node:dns").LookupAddress[]>} */
+const hostAddresses = new Map(); // cached, so that an outage of the name server harms nothing
+
+/** @type {Map<string, Promise<Error | null>>} */
+const lookups = new Map(); // in progress, by name
+
+/**
+ * Looks a name up, and returns the error or null. Callers share one lookup of each name, because Node runs only two lookups at a
+ * time: repeated lookups of one name that hangs would block those of all other names.
+ * @param {string} host
+ */
+function refreshAddresses(host) {
+  /** @type {Promise<Error | null>} */
+  const running =
+    lookups.get(host) ??
+    new Promise((resolve) => {
+      node_dns.lookup(host, { all: true }, (error, found) => {
+        if (!error) hostAddresses.set(host, found);
+        resolve(error);
+      });
+    }).finally(() => lookups.delete(host));
+  lookups.set(host, running);
+  return running;
+}
+
+/** Returns the known addresses of an endpoint, ordered by their last failure, oldest first. @param {Endpoint} endpoint */
+function addressesOf({ host, port }) {
+  const failedAt = (/** @type {{ address: string }} */ { address }) => addressFailures.get(`${address} ${port}`) ?? -1;
+  return [...(hostAddresses.get(host) ?? [])].sort((a, b) => failedAt(a) - failedAt(b));
+}
+
+/**
+ * Returns a replacement for dns.lookup that prefers the addresses that have not failed.
+ * @param {Endpoint} endpoint @param {import("node:dns").LookupAddress} [only] Replaces the endpoint's addresses.
+ */
+function lookupFor(endpoint, only) {
+  return (/** @type {string} */ host, /** @type {any} */ options, /** @type {(...result: any[]) => void} */ done) => {
+    const report = (/** @type {Error | null} */ error) => {
+      const found = only ? [only] : addressesOf(endpoint);
+      if (error || options.all) return done(error, found);
+      const first = found.find(({ family }) => family === options.family) ?? found[0];
+      done(null, first.address, first.family);
+    };
+    if (hostAddresses.has(host)) process.nextTick(report, null);
+    else refreshAddresses(host).then(report, report);
+  };
+}
+
+/** Returns when a request to an endpoint last failed, or -1. @param {Endpoint} endpoint */
+const lastFailure = (endpoint) => endpointFailures.get(endpoint.text) ?? -1;
+
+/** Returns the time before which a long poll at an endpoint may be on a dead connection, or -1. @param {Endpoint} endpoint */
+const lastDisruption = (endpoint) => disruptions.get(endpoint.text) ?? -1;
+
+/** @param {Endpoint} endpoint */
+function markDisrupted(endpoint) {
+  disruptions.set(endpoint.text, now());
+}
+
+/** Makes new connections prefer the other addresses of an endpoint. @param {Endpoint} endpoint @param {string} [address] */
+function avoidAddress(endpoint, address = addressesOf(endpoint)[0]?.address) {
+  if (address) addressFailures.set(`${address} ${endpoint.port}`, now());
+}
+
+/** Sends the next requests to another node. @param {Endpoint} endpoint @param {string} [address] The address that failed, if known. */
+function markFailed(endpoint, address) {
+  avoidAddress(endpoint, address);
+  endpointFailures.set(endpoint.text, now());
+  markDisrupted(endpoint);
+  if (hostAddresses.has(endpoint.host)) refreshAddresses(endpoint.host); // the name may have moved
+}
+
+/** Gives an endpoint its place in the configured order back. @param {Endpoint} endpoint @param {string} [address] */
+function markServing(endpoint, address) {
+  if (address) addressFailures.delete(`${address} ${endpoint.port}`);
+  endpointFailures.delete(endpoint.text);
+}
+
+/** The way to one node. */
+class Route {
+  /** The request waits for a connection search. */
+  searches = false;
+  /** The standby connection, if the request takes it. @type {Connection | undefined} */
+  standby;
+
+  /** @param {Endpoint} endpoint @param {import("node:dns").LookupAddress} [pinned] One of several addresses of its name. */
+  constructor(endpoint, pinned) {
+    this.endpoint = endpoint;
+    this.pinned = pinned;
+    /** Is equal for routes to the same node. */
+    this.key = `${endpoint.text} ${pinned?.address}`;
+  }
+}
+
 // TLS settings, parsed once for all clients of the process. Parsing the system's CA bundle takes about 100 ms.
 
 
@@ -514,446 +902,6 @@ class Config {
       throw new ConchError("INVALID_ARGUMENT", "the access token has characters that no token has: its file must be text in UTF-8");
     }
     return { tls: tls && secureOptions(tls), token };
-  }
-}
-
-// The clock, pauses, and cancellation.
-
-
-const clockErrorMs = 12; // a margin for the rounding of the cluster's clock and of timers
-const maxTimerMs = 2 ** 31 - 1; // Node fires a longer timer at once
-
-const fineUptimeStepMs = 10;
-const coarseUptimeStepMs = 1_000; // without /proc/uptime, as under systemd's ProcSubset=pid
-const maxReadingAgeMs = 100;
-const wallClockNoiseMs = 2;
-
-/** Reads the uptime and the wall clock. The monotonic clock is read before and after, because the process may be paused in between. */
-function readClocks() {
-  const beforeMs = node_perf_hooks.performance.now();
-  const uptimeMs = node_os.uptime() * 1000;
-  const wallMs = Date.now();
-  return { beforeMs, uptimeMs, wallMs, afterMs: node_perf_hooks.performance.now() };
-}
-
-/**
- * The monotonic clock plus the time for which the machine was suspended. On Linux, the monotonic clock stands still in a suspension.
- * The uptime goes on, but its steps are too large for deadlines, so it only measures suspensions, and they are rounded up.
- */
-class SuspendAwareClock {
-  #last = readClocks();
-  #baseline = this.#last; // the first reading after the last suspension
-  #offsetMs = this.#last.uptimeMs - this.#last.afterMs;
-  #uptimeStepMs = coarseUptimeStepMs; // until a reading has a fraction of a second
-
-  now() {
-    const monotonicMs = node_perf_hooks.performance.now();
-    // Node reads the uptime from a file, which is slow. After a suspension, the wall clock shows that a reading is old.
-    const ageMs = monotonicMs - this.#last.afterMs;
-    const fresh = ageMs < maxReadingAgeMs && Math.abs(Date.now() - this.#last.wallMs - ageMs) <= wallClockNoiseMs;
-    if (!fresh) this.#countSuspension(readClocks());
-    return monotonicMs + this.#offsetMs;
-  }
-
-  /** @param {ReturnType<typeof readClocks>} reading */
-  #countSuspension(reading) {
-    const baseline = this.#baseline;
-    if (reading.uptimeMs % 1000 || baseline.uptimeMs % 1000) this.#uptimeStepMs = fineUptimeStepMs;
-    const elapsedMs = reading.uptimeMs - baseline.uptimeMs;
-    const minMs = elapsedMs - this.#uptimeStepMs - (reading.afterMs - baseline.beforeMs);
-    const maxMs = elapsedMs + this.#uptimeStepMs - (reading.beforeMs - baseline.afterMs);
-    // A coarse uptime can hide a short suspension, which then shows only as a jump of the wall clock.
-    const jumpMs = reading.wallMs - this.#last.wallMs - (reading.afterMs - this.#last.beforeMs);
-    const mayBeHidden = this.#uptimeStepMs === coarseUptimeStepMs && jumpMs > wallClockNoiseMs;
-    this.#last = reading;
-    if (minMs <= 0 && !mayBeHidden) return;
-    this.#offsetMs += minMs > 0 ? maxMs : Math.min(jumpMs, maxMs);
-    this.#baseline = reading;
-  }
-}
-
-const clock = process.platform === "linux" ? new SuspendAwareClock() : node_perf_hooks.performance;
-
-/** Returns milliseconds on a clock that goes on while the machine is suspended. */
-const now = () => clock.now();
-
-/** Returns a random time between half of the given time and all of it. @param {number} ms */
-const jitter = (ms) => (ms * (1 + Math.random())) / 2;
-
-/** @type {WeakMap<AbortSignal, { callbacks: Set<() => void>, listener: () => void }>} */
-const subscriptions = new WeakMap();
-
-/**
- * Calls a function when a signal aborts, until the returned function is called. All callers share one listener of the signal,
- * because Node warns of more than ten.
- * @param {AbortSignal | undefined} signal @param {() => void} callback
- */
-function onAbort(signal, callback) {
-  if (signal?.aborted) callback();
-  if (!signal || signal.aborted) return () => {};
-  const callbacks = subscriptions.get(signal)?.callbacks ?? new Set();
-  const listener = subscriptions.get(signal)?.listener ?? (() => callbacks.forEach((call) => call()));
-  subscriptions.set(signal, { callbacks, listener });
-  if (!callbacks.size) signal.addEventListener("abort", listener);
-  callbacks.add(callback);
-  return () => {
-    callbacks.delete(callback);
-    if (!callbacks.size) signal.removeEventListener("abort", listener);
-  };
-}
-
-/**
- * Returns a signal that aborts with the first of two signals, until unlink is called. Node 18 lacks AbortSignal.any.
- * @param {AbortSignal} first @param {AbortSignal | undefined} second
- * @returns {{ signal: AbortSignal, unlink: () => void }}
- */
-function linkSignals(first, second) {
-  if (!second) return { signal: first, unlink: () => {} };
-  const linked = new AbortController();
-  const subscribed = [first, second].map((signal) => onAbort(signal, () => linked.abort(signal.reason)));
-  return { signal: linked.signal, unlink: () => subscribed.forEach((unsubscribe) => unsubscribe()) };
-}
-
-/**
- * Waits for a time, or throws the reason of the signal.
- * @param {number} ms @param {AbortSignal} [signal]
- * @param {boolean} [background] The pause does not keep the process alive.
- */
-async function pause(ms, signal, background) {
-  if (!signal) return promises.setTimeout(ms, undefined, { ref: !background });
-  const stop = new AbortController();
-  const unsubscribe = onAbort(signal, () => stop.abort());
-  try {
-    await promises.setTimeout(ms, undefined, { signal: stop.signal, ref: !background });
-  } catch {
-    signal.throwIfAborted();
-  } finally {
-    unsubscribe();
-  }
-}
-
-/**
- * Keeps the process alive until a promise settles. Background requests do not, so Node would otherwise exit while work only
- * waits for the loss of its lock.
- * @template T @param {T} promise
- */
-async function keepingProcessAlive(promise) {
-  const timer = setInterval(() => {}, maxTimerMs);
-  try {
-    return await promise;
-  } finally {
-    clearInterval(timer);
-  }
-}
-
-/** Waits for the next turn of the event loop. It uses no timer, because a program's tests may have replaced all timers with fakes. */
-function nextTurn() {
-  return new Promise((resolve) => new node_worker_threads.MessageChannel().port1.once("close", resolve).close());
-}
-
-// The warning that a holder's credential is about to expire.
-
-
-const minNoticeMs = 30_000; // a JWT gets no more, because its file is usually renewed shortly before its end
-const maxNoticeMs = 14 * 24 * 3600_000;
-
-/** Returns a certificate's lifetime, or 0 if it is not in PEM format. @param {string} pem */
-function lifetimeMsOf(pem) {
-  try {
-    const { validFrom, validTo } = new node_crypto.X509Certificate(pem);
-    return Date.parse(validTo) - Date.parse(validFrom);
-  } catch {
-    return 0;
-  }
-}
-
-/** Asks the cluster once for the lifetime of each credential, and again when a warning is due. */
-class CredentialExpiry {
-  #config;
-  #transport;
-  #warn;
-  #credential = ""; // the token or the client certificate that the other fields describe
-  #checkAt = 0;
-  #noticeMs = 0; // the remaining lifetime from which on the client warns
-
-  /** @param {Config} config @param {Transport} transport @param {(message: string) => void} warn */
-  constructor(config, transport, warn) {
-    this.#config = config;
-    this.#transport = transport;
-    this.#warn = warn;
-  }
-
-  /** Warns if the credential expires soon. After an error, the next call tries again. @param {string} name Of a lock at risk. */
-  async check(name) {
-    const token = String(this.#config.readToken() ?? "");
-    const current = token || String(this.#config.readCertificate() ?? "");
-    if (!current || (current === this.#credential && now() < this.#checkAt)) return;
-    const { credential, expiresInMs } = await this.#transport.probe("WhoAmI", {}, this.#transport.timeoutMs());
-    const leftMs = Number(expiresInMs) || Infinity;
-    if (current !== this.#credential) {
-      const isJWT = token && !credential;
-      const lifetimeMs = (!token && lifetimeMsOf(current)) || leftMs;
-      this.#noticeMs = Math.max(minNoticeMs, isJWT ? 0 : Math.min(lifetimeMs / 3, maxNoticeMs));
-      this.#credential = current;
-    }
-    const isSoon = leftMs <= this.#noticeMs;
-    this.#checkAt = now() + (isSoon ? Math.max(minNoticeMs, leftMs / 2) : leftMs - this.#noticeMs);
-    const kind = token ? "credential" : "client certificate";
-    if (isSoon) this.#warn(`the ${kind} expires in ${Math.round(leftMs / 1000)} s: renew it, or ${JSON.stringify(name)} will be lost`);
-  }
-}
-
-// What all clients of the process know about the nodes: their IP addresses, and when they last failed.
-// Each address of a name counts as a node.
-
-
-/** @type {Map<string, number>} */
-const endpointFailures = new Map(); // when the last request to an endpoint failed
-/** @type {Map<string, number>} */
-const disruptions = new Map(); // when the connections to an endpoint last came into doubt; this outlasts the endpoint's recovery
-/** @type {Map<string, number>} */
-const addressFailures = new Map(); // when the last request to an IP address and port failed
-/** @type {Map<string, import("node:dns").LookupAddress[]>} */
-const hostAddresses = new Map(); // cached, so that an outage of the name server harms nothing
-
-/** @type {Map<string, Promise<Error | null>>} */
-const lookups = new Map(); // in progress, by name
-
-/**
- * Looks a name up, and returns the error or null. Callers share one lookup of each name, because Node runs only two lookups at a
- * time: repeated lookups of one name that hangs would block those of all other names.
- * @param {string} host
- */
-function refreshAddresses(host) {
-  /** @type {Promise<Error | null>} */
-  const running =
-    lookups.get(host) ??
-    new Promise((resolve) => {
-      node_dns.lookup(host, { all: true }, (error, found) => {
-        if (!error) hostAddresses.set(host, found);
-        resolve(error);
-      });
-    }).finally(() => lookups.delete(host));
-  lookups.set(host, running);
-  return running;
-}
-
-/** Returns the known addresses of an endpoint, ordered by their last failure, oldest first. @param {Endpoint} endpoint */
-function addressesOf({ host, port }) {
-  const failedAt = (/** @type {{ address: string }} */ { address }) => addressFailures.get(`${address} ${port}`) ?? -1;
-  return [...(hostAddresses.get(host) ?? [])].sort((a, b) => failedAt(a) - failedAt(b));
-}
-
-/**
- * Returns a replacement for dns.lookup that prefers the addresses that have not failed.
- * @param {Endpoint} endpoint @param {import("node:dns").LookupAddress} [only] Replaces the endpoint's addresses.
- */
-function lookupFor(endpoint, only) {
-  return (/** @type {string} */ host, /** @type {any} */ options, /** @type {(...result: any[]) => void} */ done) => {
-    const report = (/** @type {Error | null} */ error) => {
-      const found = only ? [only] : addressesOf(endpoint);
-      if (error || options.all) return done(error, found);
-      const first = found.find(({ family }) => family === options.family) ?? found[0];
-      done(null, first.address, first.family);
-    };
-    if (hostAddresses.has(host)) process.nextTick(report, null);
-    else refreshAddresses(host).then(report, report);
-  };
-}
-
-/** Returns when a request to an endpoint last failed, or -1. @param {Endpoint} endpoint */
-const lastFailure = (endpoint) => endpointFailures.get(endpoint.text) ?? -1;
-
-/** Returns the time before which a long poll at an endpoint may be on a dead connection, or -1. @param {Endpoint} endpoint */
-const lastDisruption = (endpoint) => disruptions.get(endpoint.text) ?? -1;
-
-/** @param {Endpoint} endpoint */
-function markDisrupted(endpoint) {
-  disruptions.set(endpoint.text, now());
-}
-
-/** Makes new connections prefer the other addresses of an endpoint. @param {Endpoint} endpoint @param {string} [address] */
-function avoidAddress(endpoint, address = addressesOf(endpoint)[0]?.address) {
-  if (address) addressFailures.set(`${address} ${endpoint.port}`, now());
-}
-
-/** Sends the next requests to another node. @param {Endpoint} endpoint @param {string} [address] The address that failed, if known. */
-function markFailed(endpoint, address) {
-  avoidAddress(endpoint, address);
-  endpointFailures.set(endpoint.text, now());
-  markDisrupted(endpoint);
-  if (hostAddresses.has(endpoint.host)) refreshAddresses(endpoint.host); // the name may have moved
-}
-
-/** Gives an endpoint its place in the configured order back. @param {Endpoint} endpoint @param {string} [address] */
-function markServing(endpoint, address) {
-  if (address) addressFailures.delete(`${address} ${endpoint.port}`);
-  endpointFailures.delete(endpoint.text);
-}
-
-/** The way to one node. */
-class Route {
-  /** The request waits for a connection search. */
-  searches = false;
-  /** The standby connection, if the request takes it. @type {Connection | undefined} */
-  standby;
-
-  /** @param {Endpoint} endpoint @param {import("node:dns").LookupAddress} [pinned] One of several addresses of its name. */
-  constructor(endpoint, pinned) {
-    this.endpoint = endpoint;
-    this.pinned = pinned;
-    /** Is equal for routes to the same node. */
-    this.key = `${endpoint.text} ${pinned?.address}`;
-  }
-}
-
-// Limits on how many callers do something at the same time.
-
-
-/** Admits perKey callers for each key, and more while fewer than total are inside. The others wait in order, urgent ones first. */
-class Gate {
-  /** How many callers wait. */
-  waiting = 0;
-  #perKey;
-  #total;
-  #inside = 0;
-  /** @type {Map<string, { inside: number, urgent: Set<() => void>, queue: Set<() => void> }>} */
-  #keys = new Map();
-
-  /** @param {number} perKey @param {number} [total] */
-  constructor(perKey, total = 0) {
-    this.#perKey = perKey;
-    this.#total = total;
-  }
-
-  /** Reports whether a caller would have to wait. */
-  full(key = "") {
-    const state = this.#keys.get(key);
-    return !!state && (state.urgent.size + state.queue.size > 0 || (state.inside >= this.#perKey && this.#inside >= this.#total));
-  }
-
-  /** Admits the caller if it need not wait. A caller that was admitted must call leave. */
-  tryEnter(key = "") {
-    if (this.full(key)) return false;
-    const state = this.#keys.get(key) ?? { inside: 0, urgent: new Set(), queue: new Set() };
-    this.#keys.set(key, state);
-    state.inside++;
-    this.#inside++;
-    return true;
-  }
-
-  /**
-   * Reports whether the caller was admitted before the timeout.
-   * @param {string} key @param {AbortSignal} [signal] @param {number} [timeoutMs] @param {boolean} [urgent]
-   * @returns {Promise<boolean>}
-   */
-  async enter(key, signal, timeoutMs = Infinity, urgent = false) {
-    signal?.throwIfAborted();
-    const queue = this.tryEnter(key) ? undefined : this.#keys.get(key)?.[urgent ? "urgent" : "queue"];
-    if (!queue) return true;
-    return new Promise((resolve, reject) => {
-      const end = (/** @type {() => void} */ settle) => {
-        queue.delete(admit);
-        this.waiting--;
-        clearTimeout(timer);
-        unsubscribe();
-        settle();
-      };
-      const admit = () => end(() => resolve(true));
-      const timer = timeoutMs <= maxTimerMs ? setTimeout(end, timeoutMs, () => resolve(false)) : undefined;
-      const unsubscribe = onAbort(signal, () => end(() => reject(signal?.reason)));
-      queue.add(admit);
-      this.waiting++;
-    });
-  }
-
-  leave(key = "") {
-    const state = this.#keys.get(key);
-    if (!state) return;
-    const [admit] = state.urgent.size ? state.urgent : state.queue;
-    if (admit) return admit();
-    this.#inside--;
-    state.inside--;
-    if (!state.inside) this.#keys.delete(key);
-  }
-
-  /**
-   * Returns the result of work, which runs once it is admitted.
-   * @template T @param {() => Promise<T>} work @param {AbortSignal} [signal]
-   */
-  async run(work, signal) {
-    await this.enter("", signal);
-    try {
-      return await work();
-    } finally {
-      this.leave();
-    }
-  }
-}
-
-// How many connections a client uses. Each request in progress takes one, and requests beyond these limits wait in the client.
-
-
-/** Returns the process's limit of open files. Node raises it to the hard limit, which is small only on Linux. */
-function readFileLimit() {
-  try {
-    return Number(/^Max open files +(\d+)/m.exec(node_fs.readFileSync("/proc/self/limits", "utf8"))?.[1] ?? Infinity);
-  } catch {
-    return Infinity;
-  }
-}
-
-const fileLimit = readFileLimit();
-
-/** Returns a limit, lowered to a share of the file descriptors. @param {number} limit @param {number} share */
-const withinFileLimit = (limit, share) => Math.max(1, Math.min(limit, Math.floor(fileLimit * share)));
-
-/** The limit for requests that a node answers at once; also for releases, background closes and idle connections. */
-const maxRequests = withinFileLimit(32, 1 / 16);
-/** The limit for the long polls of waiters; also for the long polls of holders and watches. */
-const maxPolls = withinFileLimit(256, 1 / 4);
-const maxWaiters = Math.ceil((maxPolls * 3) / 4); // in the cluster's queues; further waiters queue in the client ...
-const minWaiters = 4; // ... if this many of the client's waiters for the same lock are ahead of them
-
-const processPolls = new Gate(withinFileLimit(Infinity, 1 / 4)); // the optional polls of all clients
-
-/** Reports whether a new descriptor would be in the lower half of the allowed range. The system hands out the lowest free number. */
-function hasSpareDescriptors() {
-  if (fileLimit === Infinity) return true;
-  try {
-    const descriptor = node_fs.openSync("/proc/self/limits", "r");
-    node_fs.closeSync(descriptor);
-    return descriptor < fileLimit / 2;
-  } catch {
-    return false;
-  }
-}
-
-/** The limits of one client. */
-class Limits {
-  requests = new Gate(maxRequests);
-  /** Releases have a limit of their own, so that none waits behind new requests. */
-  releases = new Gate(maxRequests);
-  /** Long polls of waiters. */
-  waiters = new Gate(maxPolls);
-  /** Places in the cluster's queues, by lock. */
-  admission = new Gate(minWaiters, maxWaiters);
-  #optionalPolls = new Gate(maxPolls);
-
-  /**
-   * Reports whether a holder or a watch may start a long poll, after which it must call endOptionalPoll. Without a poll, its
-   * periodic checks report a change later.
-   */
-  tryStartOptionalPoll() {
-    if (this.#optionalPolls.full() || processPolls.full() || !hasSpareDescriptors()) return false;
-    this.#optionalPolls.tryEnter();
-    processPolls.tryEnter();
-    return true;
-  }
-
-  endOptionalPoll() {
-    this.#optionalPolls.leave();
-    processPolls.leave();
   }
 }
 
@@ -1263,11 +1211,13 @@ class Exchange {
     const headers = { "Content-Type": "application/json", Connection: "keep-alive" };
     if (token) headers.Authorization = `Bearer ${token}`;
     if (hostAsAddress && address) headers.Host = address.includes(":") ? `[${address}]:${port}` : `${address}:${port}`;
-    const options = { host, port, defaultPort: tls ? 443 : 80, method: body ? "POST" : "GET", path, headers };
+    const createConnection = () => socket;
+    const options = { host, port, defaultPort: tls ? 443 : 80, method: body ? "POST" : "GET", path, headers, createConnection };
     if (this.background) socket.unref();
     else socket.ref();
     try {
-      const request = http.request({ ...options, createConnection: () => socket });
+      // Tracing libraries wrap http.request, and would report each long poll that the client ends as a failed request.
+      const request = this.polled ? new http.ClientRequest(options) : http.request(options);
       socket.once("free", () => pool.put(connection)); // as for an http.Agent: the response is complete, and allows another request
       this.#abort = (reason) => request.destroy(reason);
       return request;
@@ -1966,11 +1916,134 @@ class Transport {
   }
 }
 
+// The releases and withdrawals that no node has confirmed in time.
+
+
+// A service goes on making calls during an outage, but only the first ones can have reached the cluster.
+const maxWithoutSession = 1_000;
+
+/**
+ * Repeats releases and withdrawals until the client is closed. Sessions outlive an outage, so the cluster would otherwise keep a
+ * lock for a whole TTL, or grant it to a request that nobody waits for. The requests do not keep the process alive.
+ */
+class Cleanups {
+  #transport;
+  #closed;
+  /** @type {Set<Hold>} */
+  #pending = new Set(); // oldest first
+  #running = false;
+
+  /** @param {Transport} transport @param {AbortSignal} closed */
+  constructor(transport, closed) {
+    this.#transport = transport;
+    this.#closed = closed;
+  }
+
+  /** @param {Hold} hold */
+  add(hold) {
+    if (!hold.session && this.#pending.size >= maxWithoutSession) return;
+    this.#pending.add(hold);
+    if (!this.#running) this.#run();
+  }
+
+  /** @param {Hold} hold */
+  has(hold) {
+    return this.#pending.has(hold);
+  }
+
+  /**
+   * Works through the pending holds until a request fails, and reports whether none has. The oldest hold goes alone, so that an
+   * outage costs one request at a time.
+   * @param {number} timeoutMs Of each request.
+   */
+  async flush(timeoutMs) {
+    /** @param {string} method @param {object} body */
+    const send = (method, body) => this.#transport.attempt(method, body, timeoutMs, { background: true });
+    /** @param {Hold} hold */
+    const finish = async (hold) => {
+      const isDecided = await hold.repeatCleanup(send).then(() => true, (error) => !isRetryable(error));
+      if (isDecided) this.#pending.delete(hold);
+      return isDecided;
+    };
+    for (let size = 1; this.#pending.size; size = maxRequests) {
+      const results = await Promise.all([...this.#pending].slice(0, size).map(finish));
+      if (results.includes(false)) return false;
+    }
+    return true;
+  }
+
+  async #run() {
+    this.#running = true;
+    for (let failures = 0; this.#pending.size; ) {
+      await pause(retryPauseMs(failures + 1), undefined, true);
+      if (this.#closed.aborted) break;
+      const succeeded = await this.flush(Math.min(this.#transport.timeoutMs(failures), maxProbeTimeoutMs));
+      failures = succeeded ? 0 : failures + 1;
+    }
+    this.#running = false;
+  }
+}
+
+// The warning that a holder's credential is about to expire.
+
+
+const minNoticeMs = 30_000; // a JWT gets no more, because its file is usually renewed shortly before its end
+const maxNoticeMs = 14 * 24 * 3600_000;
+
+/** Returns a certificate's lifetime, or 0 if it is not in PEM format. @param {string} pem */
+function lifetimeMsOf(pem) {
+  try {
+    const { validFrom, validTo } = new node_crypto.X509Certificate(pem);
+    return Date.parse(validTo) - Date.parse(validFrom);
+  } catch {
+    return 0;
+  }
+}
+
+/** Asks the cluster once for the lifetime of each credential, and again when a warning is due. */
+class CredentialExpiry {
+  #config;
+  #transport;
+  #warn;
+  #credential = ""; // the token or the client certificate that the other fields describe
+  #checkAt = 0;
+  #noticeMs = 0; // the remaining lifetime from which on the client warns
+
+  /** @param {Config} config @param {Transport} transport @param {(message: string) => void} warn */
+  constructor(config, transport, warn) {
+    this.#config = config;
+    this.#transport = transport;
+    this.#warn = warn;
+  }
+
+  /** Warns if the credential expires soon. After an error, the next call tries again. @param {string} name Of a lock at risk. */
+  async check(name) {
+    const token = String(this.#config.readToken() ?? "");
+    const current = token || String(this.#config.readCertificate() ?? "");
+    if (!current || (current === this.#credential && now() < this.#checkAt)) return;
+    const { credential, expiresInMs } = await this.#transport.probe("WhoAmI", {}, this.#transport.timeoutMs());
+    const leftMs = Number(expiresInMs) || Infinity;
+    if (current !== this.#credential) {
+      const isJWT = token && !credential;
+      const lifetimeMs = (!token && lifetimeMsOf(current)) || leftMs;
+      this.#noticeMs = Math.max(minNoticeMs, isJWT ? 0 : Math.min(lifetimeMs / 3, maxNoticeMs));
+      this.#credential = current;
+    }
+    const isSoon = leftMs <= this.#noticeMs;
+    this.#checkAt = now() + (isSoon ? Math.max(minNoticeMs, leftMs / 2) : leftMs - this.#noticeMs);
+    const kind = token ? "credential" : "client certificate";
+    if (isSoon) this.#warn(`the ${kind} expires in ${Math.round(leftMs / 1000)} s: renew it, or ${JSON.stringify(name)} will be lost`);
+  }
+}
+
 // The state of one acquisition, from its request to its release.
 
 
 /** The requests of all clients that close empty sessions in the background. @type {Set<Promise<unknown>>} */
 const closingSessions = new Set();
+
+/** Returns the body of CancelClaim. @param {string} session @param {number} claimSequence */
+const cancellation = (session, claimSequence) => ({ session, sequence: claimSequence + 1, claimSequence });
 
 /** One request for a lock or a leadership, with a session of its own. Once it has ended, it stays so. */
 class Hold {
@@ -1986,6 +2059,8 @@ class Hold {
   request;
   /** Finds the session while an OpenSession with the claim has no response. @type {object | undefined} */
   openRequest;
+  /** The OpenSession without a claim, whose nonce also finds the session. @type {object} */
+  plainOpenRequest = {};
 
   // The grant. The token is 0 until then.
   token = 0;
@@ -2006,14 +2081,17 @@ class Hold {
   hasWork = false;
   /** A transfer is in flight, or has succeeded. */
   transferring = false;
-  /** The loss was reported without its cause. The holder must stop without delay, so only close asks for the cause. */
+  /** The loss was reported without its cause, because the cluster was slow to tell it. close asks again. */
   reasonUnknown = false;
+  /** Set once the cluster has ended the session. Resolves when the hold has ended with the cause. @type {Promise<void> | undefined} */
+  sessionEndReport;
   /** The cluster did not confirm the cancellation of the claim. */
   leftBehind = false;
-  /** No node has decided the withdrawal, so the request may still be queued or granted. */
+  /** No node has decided the withdrawal in time, so the request may still be queued or granted. */
   withdrawalPending = false;
 
   #ended = new AbortController();
+  #isWithdrawn = false;
   #resignReason = "";
   #sequence = 0; // of the last request that changed something
   /** @type {Promise<unknown>} */
@@ -2144,7 +2222,7 @@ class Hold {
     this.needsRelease = true;
   }
 
-  /** Releases the lock, and ends its session. If no node responds, the TTL ends them. It never throws. */
+  /** Releases the lock, and ends its session. If no node responds in time, that goes on in the background. It never throws. */
   close() {
     const lost = this.signal.aborted && !hasCode(this.signal.reason, "CLOSED");
     const began = now();
@@ -2156,15 +2234,33 @@ class Hold {
     });
   }
 
-  /** Is close for a caller that never held the lock. If it was granted meanwhile, the next holder gets its predecessor's value. */
-  withdraw() {
+  /**
+   * Is close for a caller that never held the lock. If it was granted meanwhile, the next holder gets its predecessor's value.
+   * @param {boolean} [isOutage] The request has failed because no node responds, so the caller does not wait for its session again.
+   */
+  withdraw(isOutage) {
     const began = now();
-    return this.#closeWith(() => this.#sendWithdrawal(began));
+    this.#isWithdrawn = true;
+    return this.#closeWith(async () => {
+      if (this.session || !isOutage) await this.#sendWithdrawal(began);
+      else this.withdrawalPending = true;
+      if (this.withdrawalPending) this.core.cleanups.add(this);
+    });
   }
 
-  /** Sends a pending withdrawal again. @param {AbortSignal} signal */
-  repeatWithdrawal(signal) {
-    return this.core.limits.requests.run(() => this.#sendWithdrawal(now()), signal);
+  /**
+   * Sends an unconfirmed release or withdrawal again. The nonce identifies the session, because a cluster that was recreated during
+   * the outage may have given the session's ID to another client.
+   * @param {(method: string, body: object) => Promise<any>} send
+   */
+  async repeatCleanup(send) {
+    const { session } = await send("OpenSession", this.openRequest ?? this.plainOpenRequest);
+    if (this.#isWithdrawn) {
+      await send("CancelClaim", cancellation(session, this.request?.sequence ?? 1)).catch((error) => {
+        if (isRetryable(error)) throw error;
+      });
+    }
+    await send("CloseSession", { session });
   }
 
   /** @param {() => Promise<void>} send Runs after the listeners of the signal. */
@@ -2179,7 +2275,7 @@ class Hold {
     return this.#closed;
   }
 
-  /** Returns until when to retry: while the session lives, and while any node responds. @param {number} began @param {number} minMs */
+  /** Returns until when a caller waits: while the session lives, and while any node responds. @param {number} began @param {number} minMs */
   #closeDeadline(began, minMs) {
     const sessionEnd = Math.max(this.deadline, minMs && now() + minMs);
     return Math.min(sessionEnd, Math.max(began, this.core.transport.decidedAt) + silenceTimeoutMs);
@@ -2193,18 +2289,23 @@ class Hold {
   async #findReason(deadline) {
     const { transport } = this.core;
     if (hasCode(this.signal.reason, "SESSION_OVER")) {
-      const method = this.kind === "locks" ? "LockHistory" : "ElectionHistory";
-      const history = transport.readHistory(method, { name: this.name, limit: 100 }, Math.min(deadline, now() + transport.timeoutMs()));
-      const { tenures = [] } = await history.catch(() => ({}));
-      const ended = tenures.find((/** @type {any} */ tenure) => tenure.token === String(this.token) && tenure.reason);
-      if (!ended) return;
-      this.#replaceReason("SESSION_OVER", `its session was ended by an operator (${ended.by ?? ""}): ${ended.reason}`);
+      const why = await this.readOperatorReason(Math.min(deadline, now() + transport.timeoutMs())).catch(() => undefined);
+      if (!why) return;
+      this.#replaceReason("SESSION_OVER", why);
       this.core.log("warn", this.signal.reason.message);
     } else if (hasCode(this.signal.reason, "NOT_HOLDER") && this.request) {
       await transport.retryUntil(this.method, this.request, deadline).catch((error) => {
         if (hasCodePrefix(error, "CLAIM_")) this.#replaceReason(error.code, error.details.message);
       });
     }
+  }
+
+  /** Says who has ended the session and why; undefined if no operator has. It throws if the history is late. @param {number} deadline */
+  async readOperatorReason(deadline) {
+    const method = this.kind === "locks" ? "LockHistory" : "ElectionHistory";
+    const { tenures = [] } = await this.core.transport.readHistory(method, { name: this.name, limit: 100 }, deadline);
+    const ended = tenures.find((/** @type {any} */ tenure) => tenure.token === String(this.token) && tenure.reason);
+    return ended && `its session was ended by an operator (${ended.by ?? ended.byIdentity ?? ""}): ${ended.reason}`;
   }
 
   /** Changes the error in place, because callers recognize the loss by its identity. @param {string} code @param {string} why */
@@ -2238,10 +2339,8 @@ class Hold {
   /** @param {number} began */
   async #sendWithdrawal(began) {
     const { transport } = this.core;
-    this.withdrawalPending = false;
-    this.leftBehind = false;
     if (!this.session && this.openRequest) {
-      const opened = await transport.retryUntil("OpenSession", this.openRequest, now() + transport.timeoutMs()).catch((error) => {
+      const opened = await transport.retryUntil("OpenSession", this.openRequest, this.#closeDeadline(began, 0)).catch((error) => {
         this.withdrawalPending = isRetryable(error);
       });
       if (!opened) return;
@@ -2251,7 +2350,7 @@ class Hold {
     const deadline = this.#closeDeadline(began, firstTimeoutMs);
     const claimSequence = this.request?.sequence;
     if (claimSequence) {
-      const body = { session: this.session, sequence: claimSequence + 1, claimSequence };
+      const body = cancellation(this.session, claimSequence);
       await transport.retryUntil("CancelClaim", body, deadline).catch((error) => this.#noteLeftBehind(error));
     }
     await this.#closeSession(!claimSequence, deadline);
@@ -2275,7 +2374,7 @@ class Hold {
   async #closeSession(empty, deadline) {
     const closed = this.core.transport
       .retryUntil("CloseSession", { session: this.session }, deadline)
-      .catch(() => {}) // the session is over, or will be
+      .catch((error) => isRetryable(error) && this.core.cleanups.add(this))
       .finally(() => closingSessions.delete(closed));
     if (empty && !this.hasTemporaryKeys && closingSessions.size < maxRequests) closingSessions.add(closed);
     else await closed;
@@ -2619,8 +2718,9 @@ class KeepAlives {
 // How a holder learns that the cluster has ended its lock.
 
 
-const pollDelayMs = 100; // for which a holder has no long poll, because most holds are shorter
-const pollLingerMs = 1_000; // for which a long poll outlives its hold: the release answers it, which saves the connection
+// For how long a holder has no long poll. The end of a poll closes its connection, and most locks are held more briefly.
+// A new leader needs its poll sooner, because another candidate may preempt it.
+const pollDelayMs = { locks: 1_000, elections: 100 };
 const maxLockPolls = 16; // locks with a long poll; the others are checked in batches, if the client is permitted to
 const batchIntervalMs = 1_000; // between the checks of holders without a long poll
 const maxSingleProbes = 32; // holders that are checked one by one; more are checked in batches, if the client is permitted to
@@ -2674,7 +2774,7 @@ class Monitor {
       this.#young.delete(hold);
       this.refreshPoll(hold);
     };
-    this.#young.set(hold, setTimeout(startPoll, pollDelayMs).unref());
+    this.#young.set(hold, setTimeout(startPoll, pollDelayMs[hold.kind]).unref());
   }
 
   /** @param {Hold} hold */
@@ -2682,13 +2782,7 @@ class Monitor {
     this.#holds.delete(hold);
     clearTimeout(this.#young.get(hold));
     this.#young.delete(hold);
-    const exchange = this.#polls.get(hold);
-    if (exchange) setTimeout(() => exchange.abandon(), pollLingerMs).unref();
-  }
-
-  /** Ends the long polls that have outlived their holds. */
-  abandonPolls() {
-    for (const exchange of this.#polls.values()) exchange.abandon();
+    this.#polls.get(hold)?.abandon(); // the release would answer the poll with the status 404, which monitoring counts as an error
   }
 
   /** Moves a long poll to the node that the client's other requests go to. A holder that has none may start one. @param {Hold} hold */
@@ -2741,11 +2835,32 @@ class Monitor {
     }
   }
 
-  /** Ends a hold whose session the cluster no longer knows. The release looks up the reason. @param {Hold} hold */
+  /**
+   * Ends a hold whose session the cluster no longer knows. Before its deadline, only an operator can have ended the session, so the
+   * holder gets that operator's name and reason if the history responds quickly.
+   * @param {Hold} hold
+   */
   reportSessionEnd(hold) {
+    hold.sessionEndReport ??= this.#endWithOperatorReason(hold); // a poll, a probe and a keep-alive may all notice the end
+    return hold.sessionEndReport;
+  }
+
+  /** @param {Hold} hold */
+  async #endWithOperatorReason(hold) {
+    const { releases } = this.#limits;
+    let why;
     this.remove(hold);
-    if (!hold.isOver()) hold.reasonUnknown = true;
-    hold.end("SESSION_OVER", "the cluster has ended the session");
+    hold.reasonUnknown = !hold.isOver();
+    if (hold.token && hold.reasonUnknown && releases.tryEnter()) {
+      try {
+        why = await hold.readOperatorReason(now() + Math.min(hold.ttlMs / 6, this.#transport.timeoutMs()));
+        hold.reasonUnknown = false;
+      } catch {
+        // The release asks again.
+      }
+      releases.leave();
+    }
+    hold.end("SESSION_OVER", why ?? "the cluster has ended the session");
   }
 
   async #run() {
@@ -2851,7 +2966,7 @@ class Monitor {
     } catch (/** @type {any} */ error) {
       if (hold.signal.aborted) return;
       if (hasCodePrefix(error, "CLAIM_")) hold.end(error.code, error.details.message);
-      else if (hasCodePrefix(error, "SESSION_")) this.reportSessionEnd(hold);
+      else if (hasCodePrefix(error, "SESSION_")) await this.reportSessionEnd(hold);
       else if (isTransient(error)) throw error;
     }
   }
@@ -2893,6 +3008,8 @@ const debug = node_util.debuglog("conch");
 class Core {
   /** Until when sessions open without their claims, because a node has rejected the combination. */
   separateClaimsUntil = -Infinity;
+  /** When a watch last gave up on a history that did not respond. */
+  historyFailedAt = -Infinity;
   /** The holds that are granted and have not ended. @type {Set<Hold>} */
   held = new Set();
   /** The waits and acquisitions in progress. @type {Set<Promise<Hold>>} */
@@ -2912,6 +3029,7 @@ class Core {
     this.signal = this.#closing.signal;
     this.limits = new Limits();
     this.transport = new Transport(config, this.limits, (message) => this.log("warn", message));
+    this.cleanups = new Cleanups(this.transport, this.signal);
     const expiry = new CredentialExpiry(config, this.transport, (message) => this.#warn(message, "CREDENTIAL_EXPIRES"));
     /** @type {Monitor} */
     this.monitor = new Monitor(this.transport, this.limits, expiry, (dueAt) => this.keepAlives.delaysProbe(dueAt));
@@ -2961,6 +3079,7 @@ class Core {
   /** Implements Client.close. */
   async close() {
     this.#closing.abort(new ConchError("CLOSED", "the client is closed"));
+    const flushed = keepingProcessAlive(this.cleanups.flush(this.transport.timeoutMs()));
     for (const hold of this.held) {
       hold.end("CLOSED", "the client is closed");
       if (!hold.hasWork) hold.close(); // a lock must not change hands while its function still runs
@@ -2973,9 +3092,8 @@ class Core {
     });
     await Promise.allSettled(this.acquisitions); // each starts its withdrawal before it ends
     await Promise.all(this.releases);
-    await Promise.all(closingSessions);
+    await Promise.all([...closingSessions, flushed]);
     await nextTurn(); // Node emits warnings asynchronously, and the caller may exit at once
-    this.monitor.abandonPolls();
     this.keepAlives.standby.close();
     this.transport.closeIdleConnections();
   }
@@ -3151,6 +3269,7 @@ class Claim {
   /** Releases the lock. It throws Lost if the lock was lost and no call has thrown that yet. A second call does nothing. */
   release = async () => {
     try {
+      if (this.#hold.sessionEndReport) await this.#hold.sessionEndReport;
       if (!this.#hold.released && !this.#lossReported) this.check();
     } finally {
       await this.#hold.close();
@@ -3182,6 +3301,7 @@ async function runWhileHeld(hold, work) {
   try {
     hold.check();
     const result = await keepingProcessAlive(work(new Claim(hold)));
+    if (hold.sessionEndReport) await hold.sessionEndReport;
     if (!hold.released) hold.check();
     return result;
   } finally {
@@ -3344,7 +3464,7 @@ async function acquireThroughOutages(core, options, signal) {
       const again = outage && hasWaited && options.waitMs === undefined && options.under.every((claim) => claim.remainingMs() > 0);
       if (!again || signal.aborted) throw await giveUp(hold, error, signal);
       core.log("info", `${messageOf(error)}; requesting ${JSON.stringify(hold.name)} again when the cluster is back`);
-      await withdrawForCertain(hold, signal);
+      await awaitWithdrawal(hold, signal);
     } finally {
       unsubscribe();
     }
@@ -3353,7 +3473,7 @@ async function acquireThroughOutages(core, options, signal) {
 
 /** Withdraws a request, and returns the error for its caller. @param {Hold} hold @param {unknown} error @param {AbortSignal} signal */
 async function giveUp(hold, error, signal) {
-  const withdrawn = hold.withdraw();
+  const withdrawn = hold.withdraw(isRetryable(error));
   if (signal.aborted) {
     withdrawn.then(() => {
       // A request without a session blocks others for at most the default TTL, so only close reports it.
@@ -3369,18 +3489,14 @@ async function giveUp(hold, error, signal) {
 }
 
 /**
- * Withdraws a request, however long the cluster is away. Sessions outlive an outage, so the cluster could otherwise grant the
- * lock to the old request, which nobody would use or release.
+ * Withdraws a request, and waits until the cluster is back. A new request would otherwise queue behind the old one.
  * @param {Hold} hold @param {AbortSignal} signal
  */
-async function withdrawForCertain(hold, signal) {
+async function awaitWithdrawal(hold, signal) {
   try {
-    await hold.withdraw();
-    for (let failures = 1; ; failures++) {
-      await pause(retryPauseMs(failures), signal);
-      if (!hold.withdrawalPending) return;
-      await hold.repeatWithdrawal(signal);
-    }
+    await hold.withdraw(true);
+    do await pause(retryPauseMs(1), signal);
+    while (hold.core.cleanups.has(hold));
   } catch (error) {
     throw await giveUp(hold, error, signal);
   }
@@ -3483,6 +3599,7 @@ class Acquisition {
     // With the nonce, a repeated request opens one session. randomUUID is cheaper than randomBytes, because it caches entropy.
     const nonceBase64 = Buffer.from(node_crypto.randomUUID().replaceAll("-", ""), "hex").toString("base64");
     const body = { nonceBase64, ttlMs: Math.round(hold.ttlMs), labels: processLabels() };
+    hold.plainOpenRequest = body;
     // Without a response, a claim in this request cannot be cancelled. So it must not block others for long, or depose a leader.
     const lasting = hold.ttlMs > defaultTtlMs || hold.fields.atLeastMs || hold.fields.preempt;
     if (lasting || now() < this.#core.separateClaimsUntil) return this.#sendOpen(() => body);
@@ -3493,7 +3610,7 @@ class Acquisition {
       });
     } catch (error) {
       hold.signal.throwIfAborted();
-      hold.openRequest = undefined;
+      if (!isRetryable(error)) hold.openRequest = undefined; // otherwise the cluster may still grant the claim
       if (!hasCode(error, "NOT_ENABLED", "INVALID_ARGUMENT", "SESSION_NOT_FOUND")) throw error;
       if (hasCode(error, "SESSION_NOT_FOUND")) {
         // An earlier attempt may have acquired the lock in a session that has since ended.
@@ -3665,6 +3782,7 @@ async function runTerm(hold, work, stop) {
   try {
     return await runWhileHeld(hold, async (leader) => {
       const [outcome] = await Promise.allSettled([reportingOutcome(hold, () => work(leader, signal), stop)]);
+      await hold.sessionEndReport;
       if (hold.isOver()) return { error: hold.signal.reason, wasLost: true }; // an error of work is then only a consequence
       return outcome.status === "fulfilled" ? { value: outcome.value } : { error: outcome.reason };
     });
@@ -4600,7 +4718,7 @@ async function take(core, kind, name, rest) {
 
 
 const maxMissed = 1000; // values that a watch reads from the history at a time
-const catchUpMs = 3_000; // for which a watch may hold back the current value to read missed values
+const historyTimeoutMs = 3_000; // for one response of the history, after which a watch continues with the current value
 const slowCallerMs = 1_000; // a caller that takes longer for the values of a key is given the newest value next
 
 /** How a watch reads a key. */
@@ -4781,7 +4899,7 @@ class Watch {
       if (poll.outcome.status === "rejected") throw poll.outcome.reason;
       const response = poll.outcome.value;
       const overtaken = poll.after !== this.#seen.revision && Number(response?.revision) < Number(this.#seen.revision); // by a check
-      return !response || overtaken ? [] : await this.#accept(response, now() + catchUpMs, skip);
+      return !response || overtaken ? [] : await this.#accept(response, now(), skip);
     } catch (error) {
       if (!isTransient(error)) throw error;
       return await pause(transport.backoffMs(error), this.#signal);
@@ -4796,10 +4914,11 @@ class Watch {
     let connected = true;
     for (let failures = 0; ; failures++) {
       const timeoutMs = Math.min(transport.timeoutMs(failures), maxProbeTimeoutMs);
-      const deadline = now() + catchUpMs; // the wait for a slot counts, so that the slow histories of many watches do not add up
+      const queuedAt = now();
       const read = async () => {
         const response = await transport.attempt(this.#source.path, undefined, timeoutMs, { signal }).catch(allowNotFound);
-        return this.#accept(response, deadline, false);
+        // The wait for a slot counts only if the history has failed meanwhile, so that the timeouts of many watches do not add up.
+        return this.#accept(response, this.#core.historyFailedAt > queuedAt ? queuedAt : now(), false);
       };
       const values = await limits.requests.run(read, signal).catch((error) => {
         if (!isTransient(error)) throw error;
@@ -4839,19 +4958,29 @@ class Watch {
   }
 
   /**
-   * Advances the watch to a response, and returns the values up to it, oldest first. Missed values that cannot be read by the
-   * deadline are skipped.
-   * @param {any} response @param {number} deadline @param {boolean} skip Only the newest value is wanted.
+   * Advances the watch to a response, and returns the values up to it, oldest first. Catching up takes as long as the history keeps
+   * responding. If a node with a quorum does not deliver the missed values, they are skipped. If the node has failed, this throws.
+   * @param {any} response @param {number} since When the timeout of the first request starts.
+   * @param {boolean} skip Only the newest value is wanted.
    */
-  async #accept(response, deadline, skip) {
+  async #accept(response, since, skip) {
+    const { transport } = this.#core;
     const values = [this.#source.valueIn(response)];
     /** @param {string} method @param {object} body */
-    const request = (method, body) => this.#readHistory(method, body, deadline);
+    const request = async (method, body) => {
+      const past = await this.#readHistory(method, body, since + historyTimeoutMs);
+      since = now();
+      return past;
+    };
     try {
       if (!skip) for await (const value of this.#source.missedValues(this.#seen, response, request)) values.push(value);
     } catch (error) {
       this.#signal.throwIfAborted();
       if (!(error instanceof ConchError)) throw error;
+      if (isTransient(error)) {
+        await transport.attempt("WhoAmI", {}, transport.timeoutMs(), { signal: this.#signal });
+        this.#core.historyFailedAt = now();
+      }
       this.#skipLog.warn("watch", this.#source.name, error, "skipping any missed values");
     }
     this.#seen = response;

@@ -53,7 +53,7 @@ async function acquireThroughOutages(core, options, signal) {
       const again = outage && hasWaited && options.waitMs === undefined && options.under.every((claim) => claim.remainingMs() > 0);
       if (!again || signal.aborted) throw await giveUp(hold, error, signal);
       core.log("info", `${messageOf(error)}; requesting ${JSON.stringify(hold.name)} again when the cluster is back`);
-      await withdrawForCertain(hold, signal);
+      await awaitWithdrawal(hold, signal);
     } finally {
       unsubscribe();
     }
@@ -62,7 +62,7 @@ async function acquireThroughOutages(core, options, signal) {
 
 /** Withdraws a request, and returns the error for its caller. @param {Hold} hold @param {unknown} error @param {AbortSignal} signal */
 async function giveUp(hold, error, signal) {
-  const withdrawn = hold.withdraw();
+  const withdrawn = hold.withdraw(isRetryable(error));
   if (signal.aborted) {
     withdrawn.then(() => {
       // A request without a session blocks others for at most the default TTL, so only close reports it.
@@ -78,18 +78,14 @@ async function giveUp(hold, error, signal) {
 }
 
 /**
- * Withdraws a request, however long the cluster is away. Sessions outlive an outage, so the cluster could otherwise grant the
- * lock to the old request, which nobody would use or release.
+ * Withdraws a request, and waits until the cluster is back. A new request would otherwise queue behind the old one.
  * @param {Hold} hold @param {AbortSignal} signal
  */
-async function withdrawForCertain(hold, signal) {
+async function awaitWithdrawal(hold, signal) {
   try {
-    await hold.withdraw();
-    for (let failures = 1; ; failures++) {
-      await pause(retryPauseMs(failures), signal);
-      if (!hold.withdrawalPending) return;
-      await hold.repeatWithdrawal(signal);
-    }
+    await hold.withdraw(true);
+    do await pause(retryPauseMs(1), signal);
+    while (hold.core.cleanups.has(hold));
   } catch (error) {
     throw await giveUp(hold, error, signal);
   }
@@ -192,6 +188,7 @@ class Acquisition {
     // With the nonce, a repeated request opens one session. randomUUID is cheaper than randomBytes, because it caches entropy.
     const nonceBase64 = Buffer.from(randomUUID().replaceAll("-", ""), "hex").toString("base64");
     const body = { nonceBase64, ttlMs: Math.round(hold.ttlMs), labels: processLabels() };
+    hold.plainOpenRequest = body;
     // Without a response, a claim in this request cannot be cancelled. So it must not block others for long, or depose a leader.
     const lasting = hold.ttlMs > defaultTtlMs || hold.fields.atLeastMs || hold.fields.preempt;
     if (lasting || now() < this.#core.separateClaimsUntil) return this.#sendOpen(() => body);
@@ -202,7 +199,7 @@ class Acquisition {
       });
     } catch (error) {
       hold.signal.throwIfAborted();
-      hold.openRequest = undefined;
+      if (!isRetryable(error)) hold.openRequest = undefined; // otherwise the cluster may still grant the claim
       if (!hasCode(error, "NOT_ENABLED", "INVALID_ARGUMENT", "SESSION_NOT_FOUND")) throw error;
       if (hasCode(error, "SESSION_NOT_FOUND")) {
         // An earlier attempt may have acquired the lock in a session that has since ended.

@@ -120,6 +120,7 @@ export class Claim {
   /** Releases the lock. It throws Lost if the lock was lost and no call has thrown that yet. A second call does nothing. */
   release = async () => {
     try {
+      if (this.#hold.sessionEndReport) await this.#hold.sessionEndReport;
       if (!this.#hold.released && !this.#lossReported) this.check();
     } finally {
       await this.#hold.close();
@@ -151,6 +152,7 @@ export async function runWhileHeld(hold, work) {
   try {
     hold.check();
     const result = await keepingProcessAlive(work(new Claim(hold)));
+    if (hold.sessionEndReport) await hold.sessionEndReport;
     if (!hold.released) hold.check();
     return result;
   } finally {

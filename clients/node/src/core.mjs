@@ -1,6 +1,7 @@
 // The parts that the locks, jobs and watches of one client share, and how they are closed.
 
 import { debuglog } from "node:util";
+import { Cleanups } from "./cleanups.mjs";
 import { Config } from "./config.mjs";
 import { CredentialExpiry } from "./credential-expiry.mjs";
 import { ConchError, warn } from "./errors.mjs";
@@ -9,7 +10,7 @@ import { KeepAlives } from "./keep-alives.mjs";
 import { Limits } from "./limits.mjs";
 import { Monitor } from "./monitor.mjs";
 import { RetryLog } from "./retry-log.mjs";
-import { linkSignals, nextTurn } from "./timing.mjs";
+import { keepingProcessAlive, linkSignals, nextTurn } from "./timing.mjs";
 import { Transport } from "./transport.mjs";
 
 /** @import { Hold } from "./hold.mjs" */
@@ -22,6 +23,8 @@ const debug = debuglog("conch");
 export class Core {
   /** Until when sessions open without their claims, because a node has rejected the combination. */
   separateClaimsUntil = -Infinity;
+  /** When a watch last gave up on a history that did not respond. */
+  historyFailedAt = -Infinity;
   /** The holds that are granted and have not ended. @type {Set<Hold>} */
   held = new Set();
   /** The waits and acquisitions in progress. @type {Set<Promise<Hold>>} */
@@ -41,6 +44,7 @@ export class Core {
     this.signal = this.#closing.signal;
     this.limits = new Limits();
     this.transport = new Transport(config, this.limits, (message) => this.log("warn", message));
+    this.cleanups = new Cleanups(this.transport, this.signal);
     const expiry = new CredentialExpiry(config, this.transport, (message) => this.#warn(message, "CREDENTIAL_EXPIRES"));
     /** @type {Monitor} */
     this.monitor = new Monitor(this.transport, this.limits, expiry, (dueAt) => this.keepAlives.delaysProbe(dueAt));
@@ -90,6 +94,7 @@ export class Core {
   /** Implements Client.close. */
   async close() {
     this.#closing.abort(new ConchError("CLOSED", "the client is closed"));
+    const flushed = keepingProcessAlive(this.cleanups.flush(this.transport.timeoutMs()));
     for (const hold of this.held) {
       hold.end("CLOSED", "the client is closed");
       if (!hold.hasWork) hold.close(); // a lock must not change hands while its function still runs
@@ -102,9 +107,8 @@ export class Core {
     });
     await Promise.allSettled(this.acquisitions); // each starts its withdrawal before it ends
     await Promise.all(this.releases);
-    await Promise.all(closingSessions);
+    await Promise.all([...closingSessions, flushed]);
     await nextTurn(); // Node emits warnings asynchronously, and the caller may exit at once
-    this.monitor.abandonPolls();
     this.keepAlives.standby.close();
     this.transport.closeIdleConnections();
   }

@@ -146,11 +146,13 @@ export class Exchange {
     const headers = { "Content-Type": "application/json", Connection: "keep-alive" };
     if (token) headers.Authorization = `Bearer ${token}`;
     if (hostAsAddress && address) headers.Host = address.includes(":") ? `[${address}]:${port}` : `${address}:${port}`;
-    const options = { host, port, defaultPort: tls ? 443 : 80, method: body ? "POST" : "GET", path, headers };
+    const createConnection = () => socket;
+    const options = { host, port, defaultPort: tls ? 443 : 80, method: body ? "POST" : "GET", path, headers, createConnection };
     if (this.background) socket.unref();
     else socket.ref();
     try {
-      const request = http.request({ ...options, createConnection: () => socket });
+      // Tracing libraries wrap http.request, and would report each long poll that the client ends as a failed request.
+      const request = this.polled ? new http.ClientRequest(options) : http.request(options);
       socket.once("free", () => pool.put(connection)); // as for an http.Agent: the response is complete, and allows another request
       this.#abort = (reason) => request.destroy(reason);
       return request;

@@ -14,6 +14,9 @@ import { heldCompare } from "./wire.mjs";
 /** The requests of all clients that close empty sessions in the background. @type {Set<Promise<unknown>>} */
 export const closingSessions = new Set();
 
+/** Returns the body of CancelClaim. @param {string} session @param {number} claimSequence */
+const cancellation = (session, claimSequence) => ({ session, sequence: claimSequence + 1, claimSequence });
+
 /** One request for a lock or a leadership, with a session of its own. Once it has ended, it stays so. */
 export class Hold {
   session = "";
@@ -28,6 +31,8 @@ export class Hold {
   request;
   /** Finds the session while an OpenSession with the claim has no response. @type {object | undefined} */
   openRequest;
+  /** The OpenSession without a claim, whose nonce also finds the session. @type {object} */
+  plainOpenRequest = {};
 
   // The grant. The token is 0 until then.
   token = 0;
@@ -48,14 +53,17 @@ export class Hold {
   hasWork = false;
   /** A transfer is in flight, or has succeeded. */
   transferring = false;
-  /** The loss was reported without its cause. The holder must stop without delay, so only close asks for the cause. */
+  /** The loss was reported without its cause, because the cluster was slow to tell it. close asks again. */
   reasonUnknown = false;
+  /** Set once the cluster has ended the session. Resolves when the hold has ended with the cause. @type {Promise<void> | undefined} */
+  sessionEndReport;
   /** The cluster did not confirm the cancellation of the claim. */
   leftBehind = false;
-  /** No node has decided the withdrawal, so the request may still be queued or granted. */
+  /** No node has decided the withdrawal in time, so the request may still be queued or granted. */
   withdrawalPending = false;
 
   #ended = new AbortController();
+  #isWithdrawn = false;
   #resignReason = "";
   #sequence = 0; // of the last request that changed something
   /** @type {Promise<unknown>} */
@@ -186,7 +194,7 @@ export class Hold {
     this.needsRelease = true;
   }
 
-  /** Releases the lock, and ends its session. If no node responds, the TTL ends them. It never throws. */
+  /** Releases the lock, and ends its session. If no node responds in time, that goes on in the background. It never throws. */
   close() {
     const lost = this.signal.aborted && !hasCode(this.signal.reason, "CLOSED");
     const began = now();
@@ -198,15 +206,33 @@ export class Hold {
     });
   }
 
-  /** Is close for a caller that never held the lock. If it was granted meanwhile, the next holder gets its predecessor's value. */
-  withdraw() {
+  /**
+   * Is close for a caller that never held the lock. If it was granted meanwhile, the next holder gets its predecessor's value.
+   * @param {boolean} [isOutage] The request has failed because no node responds, so the caller does not wait for its session again.
+   */
+  withdraw(isOutage) {
     const began = now();
-    return this.#closeWith(() => this.#sendWithdrawal(began));
+    this.#isWithdrawn = true;
+    return this.#closeWith(async () => {
+      if (this.session || !isOutage) await this.#sendWithdrawal(began);
+      else this.withdrawalPending = true;
+      if (this.withdrawalPending) this.core.cleanups.add(this);
+    });
   }
 
-  /** Sends a pending withdrawal again. @param {AbortSignal} signal */
-  repeatWithdrawal(signal) {
-    return this.core.limits.requests.run(() => this.#sendWithdrawal(now()), signal);
+  /**
+   * Sends an unconfirmed release or withdrawal again. The nonce identifies the session, because a cluster that was recreated during
+   * the outage may have given the session's ID to another client.
+   * @param {(method: string, body: object) => Promise<any>} send
+   */
+  async repeatCleanup(send) {
+    const { session } = await send("OpenSession", this.openRequest ?? this.plainOpenRequest);
+    if (this.#isWithdrawn) {
+      await send("CancelClaim", cancellation(session, this.request?.sequence ?? 1)).catch((error) => {
+        if (isRetryable(error)) throw error;
+      });
+    }
+    await send("CloseSession", { session });
   }
 
   /** @param {() => Promise<void>} send Runs after the listeners of the signal. */
@@ -221,7 +247,7 @@ export class Hold {
     return this.#closed;
   }
 
-  /** Returns until when to retry: while the session lives, and while any node responds. @param {number} began @param {number} minMs */
+  /** Returns until when a caller waits: while the session lives, and while any node responds. @param {number} began @param {number} minMs */
   #closeDeadline(began, minMs) {
     const sessionEnd = Math.max(this.deadline, minMs && now() + minMs);
     return Math.min(sessionEnd, Math.max(began, this.core.transport.decidedAt) + silenceTimeoutMs);
@@ -235,18 +261,23 @@ export class Hold {
   async #findReason(deadline) {
     const { transport } = this.core;
     if (hasCode(this.signal.reason, "SESSION_OVER")) {
-      const method = this.kind === "locks" ? "LockHistory" : "ElectionHistory";
-      const history = transport.readHistory(method, { name: this.name, limit: 100 }, Math.min(deadline, now() + transport.timeoutMs()));
-      const { tenures = [] } = await history.catch(() => ({}));
-      const ended = tenures.find((/** @type {any} */ tenure) => tenure.token === String(this.token) && tenure.reason);
-      if (!ended) return;
-      this.#replaceReason("SESSION_OVER", `its session was ended by an operator (${ended.by ?? ""}): ${ended.reason}`);
+      const why = await this.readOperatorReason(Math.min(deadline, now() + transport.timeoutMs())).catch(() => undefined);
+      if (!why) return;
+      this.#replaceReason("SESSION_OVER", why);
       this.core.log("warn", this.signal.reason.message);
     } else if (hasCode(this.signal.reason, "NOT_HOLDER") && this.request) {
       await transport.retryUntil(this.method, this.request, deadline).catch((error) => {
         if (hasCodePrefix(error, "CLAIM_")) this.#replaceReason(error.code, error.details.message);
       });
     }
+  }
+
+  /** Says who has ended the session and why; undefined if no operator has. It throws if the history is late. @param {number} deadline */
+  async readOperatorReason(deadline) {
+    const method = this.kind === "locks" ? "LockHistory" : "ElectionHistory";
+    const { tenures = [] } = await this.core.transport.readHistory(method, { name: this.name, limit: 100 }, deadline);
+    const ended = tenures.find((/** @type {any} */ tenure) => tenure.token === String(this.token) && tenure.reason);
+    return ended && `its session was ended by an operator (${ended.by ?? ended.byIdentity ?? ""}): ${ended.reason}`;
   }
 
   /** Changes the error in place, because callers recognize the loss by its identity. @param {string} code @param {string} why */
@@ -280,10 +311,8 @@ export class Hold {
   /** @param {number} began */
   async #sendWithdrawal(began) {
     const { transport } = this.core;
-    this.withdrawalPending = false;
-    this.leftBehind = false;
     if (!this.session && this.openRequest) {
-      const opened = await transport.retryUntil("OpenSession", this.openRequest, now() + transport.timeoutMs()).catch((error) => {
+      const opened = await transport.retryUntil("OpenSession", this.openRequest, this.#closeDeadline(began, 0)).catch((error) => {
         this.withdrawalPending = isRetryable(error);
       });
       if (!opened) return;
@@ -293,7 +322,7 @@ export class Hold {
     const deadline = this.#closeDeadline(began, firstTimeoutMs);
     const claimSequence = this.request?.sequence;
     if (claimSequence) {
-      const body = { session: this.session, sequence: claimSequence + 1, claimSequence };
+      const body = cancellation(this.session, claimSequence);
       await transport.retryUntil("CancelClaim", body, deadline).catch((error) => this.#noteLeftBehind(error));
     }
     await this.#closeSession(!claimSequence, deadline);
@@ -317,7 +346,7 @@ export class Hold {
   async #closeSession(empty, deadline) {
     const closed = this.core.transport
       .retryUntil("CloseSession", { session: this.session }, deadline)
-      .catch(() => {}) // the session is over, or will be
+      .catch((error) => isRetryable(error) && this.core.cleanups.add(this))
       .finally(() => closingSessions.delete(closed));
     if (empty && !this.hasTemporaryKeys && closingSessions.size < maxRequests) closingSessions.add(closed);
     else await closed;

@@ -11,8 +11,9 @@ import { heldCompare, pathOf } from "./wire.mjs";
 /** @import { Limits } from "./limits.mjs" */
 /** @import { Transport } from "./transport.mjs" */
 
-const pollDelayMs = 100; // for which a holder has no long poll, because most holds are shorter
-const pollLingerMs = 1_000; // for which a long poll outlives its hold: the release answers it, which saves the connection
+// For how long a holder has no long poll. The end of a poll closes its connection, and most locks are held more briefly.
+// A new leader needs its poll sooner, because another candidate may preempt it.
+const pollDelayMs = { locks: 1_000, elections: 100 };
 const maxLockPolls = 16; // locks with a long poll; the others are checked in batches, if the client is permitted to
 const batchIntervalMs = 1_000; // between the checks of holders without a long poll
 const maxSingleProbes = 32; // holders that are checked one by one; more are checked in batches, if the client is permitted to
@@ -66,7 +67,7 @@ export class Monitor {
       this.#young.delete(hold);
       this.refreshPoll(hold);
     };
-    this.#young.set(hold, setTimeout(startPoll, pollDelayMs).unref());
+    this.#young.set(hold, setTimeout(startPoll, pollDelayMs[hold.kind]).unref());
   }
 
   /** @param {Hold} hold */
@@ -74,13 +75,7 @@ export class Monitor {
     this.#holds.delete(hold);
     clearTimeout(this.#young.get(hold));
     this.#young.delete(hold);
-    const exchange = this.#polls.get(hold);
-    if (exchange) setTimeout(() => exchange.abandon(), pollLingerMs).unref();
-  }
-
-  /** Ends the long polls that have outlived their holds. */
-  abandonPolls() {
-    for (const exchange of this.#polls.values()) exchange.abandon();
+    this.#polls.get(hold)?.abandon(); // the release would answer the poll with the status 404, which monitoring counts as an error
   }
 
   /** Moves a long poll to the node that the client's other requests go to. A holder that has none may start one. @param {Hold} hold */
@@ -133,11 +128,32 @@ export class Monitor {
     }
   }
 
-  /** Ends a hold whose session the cluster no longer knows. The release looks up the reason. @param {Hold} hold */
+  /**
+   * Ends a hold whose session the cluster no longer knows. Before its deadline, only an operator can have ended the session, so the
+   * holder gets that operator's name and reason if the history responds quickly.
+   * @param {Hold} hold
+   */
   reportSessionEnd(hold) {
+    hold.sessionEndReport ??= this.#endWithOperatorReason(hold); // a poll, a probe and a keep-alive may all notice the end
+    return hold.sessionEndReport;
+  }
+
+  /** @param {Hold} hold */
+  async #endWithOperatorReason(hold) {
+    const { releases } = this.#limits;
+    let why;
     this.remove(hold);
-    if (!hold.isOver()) hold.reasonUnknown = true;
-    hold.end("SESSION_OVER", "the cluster has ended the session");
+    hold.reasonUnknown = !hold.isOver();
+    if (hold.token && hold.reasonUnknown && releases.tryEnter()) {
+      try {
+        why = await hold.readOperatorReason(now() + Math.min(hold.ttlMs / 6, this.#transport.timeoutMs()));
+        hold.reasonUnknown = false;
+      } catch {
+        // The release asks again.
+      }
+      releases.leave();
+    }
+    hold.end("SESSION_OVER", why ?? "the cluster has ended the session");
   }
 
   async #run() {
@@ -243,7 +259,7 @@ export class Monitor {
     } catch (/** @type {any} */ error) {
       if (hold.signal.aborted) return;
       if (hasCodePrefix(error, "CLAIM_")) hold.end(error.code, error.details.message);
-      else if (hasCodePrefix(error, "SESSION_")) this.reportSessionEnd(hold);
+      else if (hasCodePrefix(error, "SESSION_")) await this.reportSessionEnd(hold);
       else if (isTransient(error)) throw error;
     }
   }

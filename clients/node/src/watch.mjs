@@ -11,7 +11,7 @@ import { allowNotFound, pathOf, textOf } from "./wire.mjs";
 /** @import { WatchOptions } from "./types.mjs" */
 
 const maxMissed = 1000; // values that a watch reads from the history at a time
-const catchUpMs = 3_000; // for which a watch may hold back the current value to read missed values
+const historyTimeoutMs = 3_000; // for one response of the history, after which a watch continues with the current value
 const slowCallerMs = 1_000; // a caller that takes longer for the values of a key is given the newest value next
 
 /** How a watch reads a key. */
@@ -192,7 +192,7 @@ export class Watch {
       if (poll.outcome.status === "rejected") throw poll.outcome.reason;
       const response = poll.outcome.value;
       const overtaken = poll.after !== this.#seen.revision && Number(response?.revision) < Number(this.#seen.revision); // by a check
-      return !response || overtaken ? [] : await this.#accept(response, now() + catchUpMs, skip);
+      return !response || overtaken ? [] : await this.#accept(response, now(), skip);
     } catch (error) {
       if (!isTransient(error)) throw error;
       return await pause(transport.backoffMs(error), this.#signal);
@@ -207,10 +207,11 @@ export class Watch {
     let connected = true;
     for (let failures = 0; ; failures++) {
       const timeoutMs = Math.min(transport.timeoutMs(failures), maxProbeTimeoutMs);
-      const deadline = now() + catchUpMs; // the wait for a slot counts, so that the slow histories of many watches do not add up
+      const queuedAt = now();
       const read = async () => {
         const response = await transport.attempt(this.#source.path, undefined, timeoutMs, { signal }).catch(allowNotFound);
-        return this.#accept(response, deadline, false);
+        // The wait for a slot counts only if the history has failed meanwhile, so that the timeouts of many watches do not add up.
+        return this.#accept(response, this.#core.historyFailedAt > queuedAt ? queuedAt : now(), false);
       };
       const values = await limits.requests.run(read, signal).catch((error) => {
         if (!isTransient(error)) throw error;
@@ -250,19 +251,29 @@ export class Watch {
   }
 
   /**
-   * Advances the watch to a response, and returns the values up to it, oldest first. Missed values that cannot be read by the
-   * deadline are skipped.
-   * @param {any} response @param {number} deadline @param {boolean} skip Only the newest value is wanted.
+   * Advances the watch to a response, and returns the values up to it, oldest first. Catching up takes as long as the history keeps
+   * responding. If a node with a quorum does not deliver the missed values, they are skipped. If the node has failed, this throws.
+   * @param {any} response @param {number} since When the timeout of the first request starts.
+   * @param {boolean} skip Only the newest value is wanted.
    */
-  async #accept(response, deadline, skip) {
+  async #accept(response, since, skip) {
+    const { transport } = this.#core;
     const values = [this.#source.valueIn(response)];
     /** @param {string} method @param {object} body */
-    const request = (method, body) => this.#readHistory(method, body, deadline);
+    const request = async (method, body) => {
+      const past = await this.#readHistory(method, body, since + historyTimeoutMs);
+      since = now();
+      return past;
+    };
     try {
       if (!skip) for await (const value of this.#source.missedValues(this.#seen, response, request)) values.push(value);
     } catch (error) {
       this.#signal.throwIfAborted();
       if (!(error instanceof ConchError)) throw error;
+      if (isTransient(error)) {
+        await transport.attempt("WhoAmI", {}, transport.timeoutMs(), { signal: this.#signal });
+        this.#core.historyFailedAt = now();
+      }
       this.#skipLog.warn("watch", this.#source.name, error, "skipping any missed values");
     }
     this.#seen = response;

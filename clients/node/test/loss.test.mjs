@@ -41,3 +41,28 @@ test("a loss is reported without its reason if a node fails, and the release fin
   };
   await Promise.all(cases.map(check));
 });
+
+test("a holder whose session an operator has ended learns the operator's name and reason with the loss", async (t) => {
+  let returnEarly;
+  const startNode = (onHistory) =>
+    startFakeNode(t, async (method) => {
+      if (method.startsWith("/")) return { code: "LOCK_NOT_FOUND", message: "injected" };
+      if (method === "Acquire" && returnEarly) return { code: "SESSION_NOT_FOUND", message: "injected" };
+      if (method !== "LockHistory") return granted;
+      onHistory();
+      return { tenures: [{ token: granted.token, byIdentity: "ann", reason: "maintenance" }] };
+    });
+  const loss = { code: "SESSION_OVER", message: /ended by an operator \(ann\): maintenance/ };
+
+  const waiting = new Client((await startNode(() => {})).endpoint).lock("job", { ttlMs: 600_000 }, async (lock) => {
+    returnEarly = () => {};
+    await until(() => lock.signal.aborted);
+    assert.throws(() => lock.check(), loss);
+  });
+  await assert.rejects(waiting, loss);
+
+  // Work that ends during the lookup has not been protected until its end.
+  returnEarly = undefined;
+  const client = new Client((await startNode(() => returnEarly())).endpoint);
+  await assert.rejects(client.lock("job", { ttlMs: 600_000 }, () => new Promise((resolve) => (returnEarly = resolve))), loss);
+});
