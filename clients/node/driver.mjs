@@ -75,6 +75,7 @@ const actions = {
   put: ({ claim, key, value, temporary }) => claims[claim].held.put(key, value, { temporary }).then(() => "done"),
   remaining: ({ claim }) => Math.ceil(claims[claim].held.remainingMs()),
   check: ({ claim }) => claims[claim].held.check() ?? "held",
+  reason: ({ claim }) => claims[claim].held.signal.reason?.message ?? "held",
   release: ({ claim }) => claims[claim].release(), // hold answers
 };
 

@@ -42,7 +42,12 @@ def act(held: conch.Claim, q: Dict[str, Any]) -> object:
     if q["do"] == "transfer":
         held.transfer(next((c for c in held.candidates() if c.value == q["value"]), held.session))
         return "done"
-    held.check()
+    try:
+        held.check()
+    except conch.Lost as e:
+        if q["do"] == "reason":
+            return e.message
+        raise
     return "held"
 
 

@@ -20,6 +20,9 @@ import (
 	"github.com/conch-lock/conch/sdk/once"
 )
 
+// operatorReason is the reason with which the operator breaks locks and ends sessions.
+const operatorReason = "maintenance"
+
 // runSharedStep runs a step that affects all clients together. The result is empty if each client must run the step
 // itself.
 func (s *clientSuite) runSharedStep(t *testing.T, d *datadriven.TestData) (string, error) {
@@ -167,7 +170,7 @@ func (s *clientSuite) runClientStep(t *testing.T, p *driverProcess, d *datadrive
 		return p.waitForValues(claim, strings.TrimSpace(d.Expected))
 	case d.Cmd == "break":
 		defer p.noteChange()
-		return "done", s.operator.BreakLock(timeoutContext(t, time.Minute), p.claims[claim].name, p.claims[claim].token, "test")
+		return "done", s.operator.BreakLock(timeoutContext(t, time.Minute), p.claims[claim].name, p.claims[claim].token, operatorReason)
 	case d.Cmd == "end":
 		return "done", s.endHolderSession(timeoutContext(t, time.Minute), p.claims[claim].name)
 	case d.Cmd == "set", d.Cmd == "lead":
@@ -179,6 +182,8 @@ func (s *clientSuite) runClientStep(t *testing.T, p *driverProcess, d *datadrive
 		}
 		names, err := p.readResponse(claim)
 		return strings.ReplaceAll(names, p.client+"/", ""), err
+	case d.Cmd == "reason":
+		return s.describeLoss(timeoutContext(t, time.Minute), p, claim)
 	case d.Cmd == "label":
 		return s.holderLabel(timeoutContext(t, time.Minute), p.claims[claim].name, q["value"].(string))
 	case d.Cmd == "command":
@@ -242,7 +247,28 @@ func (s *clientSuite) endHolderSession(ctx context.Context, name string) error {
 	if len(l.Holders) != 1 {
 		return fmt.Errorf("the holders are %+v, want one", l.Holders)
 	}
-	return s.operator.EndSession(ctx, l.Holders[0].Session, "test")
+	return s.operator.EndSession(ctx, l.Holders[0].Session, operatorReason)
+}
+
+// describeLoss returns the message with which a client reports a lost lock, or "operator and reason" if the message names both.
+func (s *clientSuite) describeLoss(ctx context.Context, p *driverProcess, claim string) (string, error) {
+	if err := p.sendRequest(claim, map[string]any{"do": "reason"}); err != nil {
+		return "", err
+	}
+	message, err := p.readResponse(claim)
+	if err != nil {
+		return "", err
+	}
+	history, err := s.operator.LockHistory(ctx, p.claims[claim].name, 0)
+	for _, tenure := range history.Tenures {
+		isNamed := slices.ContainsFunc([]string{tenure.By, tenure.ByIdentity}, func(name string) bool {
+			return name != "" && strings.Contains(message, name)
+		})
+		if tenure.Token == p.claims[claim].token && isNamed && strings.Contains(message, operatorReason) {
+			return "operator and reason", nil
+		}
+	}
+	return message, err
 }
 
 // holderLabel returns a label of a lock's only holder, which must also have the default labels.

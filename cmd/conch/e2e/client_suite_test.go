@@ -133,7 +133,7 @@ func (r conformanceRun) startSuite(t *testing.T, section caseSection, isUntimed 
 	must(t, err)
 	closeAtCleanup(t, c)
 	s := &clientSuite{c: c, isUntimed: isUntimed, endpoints: c.Endpoints()}
-	operator := sdk.Config{DialTimeout: testenv.Timeout}
+	operator := sdk.Config{DialTimeout: testenv.Timeout, Operator: "on-call"}
 	if section.fault != "" {
 		s.startRelays(t)
 		operator.Endpoints, operator.IgnoreLeader = c.Endpoints()[1:], true // The operator avoids the first node and the relays.

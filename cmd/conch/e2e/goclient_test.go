@@ -286,6 +286,8 @@ func serveClaim(client *sdk.Client, q driverRequest, requests <-chan driverReque
 		switch r.Do {
 		case "check":
 			printResponse(r.Claim, "held", claim.Err())
+		case "reason":
+			printResponse(r.Claim, fmt.Sprint(claim.Err()), nil)
 		case "remaining":
 			left := time.Until(claim.Deadline())
 			if claim.Err() != nil {

@@ -91,6 +91,7 @@ final class Driver {
       case "once" -> once(step);
       case "watch", "observe" -> watch(step);
       case "seen" -> String.join(" ", seen.get(step.text("claim")));
+      case "reason" -> describeLoss(lease);
       case "check" -> {
         lease.check();
         yield "held";
@@ -106,6 +107,15 @@ final class Driver {
         yield "done";
       }
     };
+  }
+
+  private static String describeLoss(Lease lease) {
+    try {
+      lease.check();
+      return "held";
+    } catch (LockLostException e) {
+      return e.getMessage();
+    }
   }
 
   private void change(Step step, Lease lease) throws InterruptedException {
