@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/internal/failedterms"
 	"github.com/conch-lock/conch/coordinator/internal/warnings"
 	"github.com/conch-lock/conch/elections"
 	"github.com/conch-lock/conch/locks"
@@ -225,7 +226,7 @@ type electionRow struct {
 	Since        int64       `json:"since,omitempty"`
 	Value        string      `json:"value,omitempty"`
 	LeaderLost   bool        `json:"lost,omitempty"`    // see catalog.hasLostLeader
-	Unhealthy    bool        `json:"-"`                 // the last leader has failed its health check
+	Failure      string      `json:"-"`                 // the cause, if the last leader has reported a failure
 	DelayedUntil int64       `json:"delayed,omitempty"` // end of the lock delay
 	Waiting      int         `json:"waiting,omitempty"`
 	Candidates   []candidate `json:"next,omitempty"` // the first waiting candidates
@@ -240,9 +241,10 @@ type candidate struct {
 // maxCandidates is how many waiting candidates a list shows for each election.
 const maxCandidates = 3
 
-// hasLostLeader reports whether an election without a leader has lost its last one, to a fault or to a failed health check.
+// hasLostLeader reports whether an election without a leader has lost its last one, to a fault or to a failure that the leader reported.
 func (c *catalog) hasLostLeader(r *elections.Record) bool {
-	return !r.Disposable(c.m.Now()) || r.Predecessor().EndedUnhealthy()
+	_, hasFailed := failedterms.ReportedFailure(r.Predecessor())
+	return hasFailed || !r.Disposable(c.m.Now())
 }
 
 func (c *catalog) electionRow(name string) (r electionRow, ok bool) {
@@ -255,7 +257,8 @@ func (c *catalog) electionRow(name string) (r electionRow, ok bool) {
 		r.Session, r.Labels, r.Token, r.Since, r.Value = jsonID(l.Claim.Session), briefLabels(l.Labels),
 			jsonID(v.Record.Token), l.Since, valueText(l.Value)
 	} else {
-		r.LeaderLost, r.Unhealthy = c.hasLostLeader(&v.Record), v.Record.Predecessor().EndedUnhealthy()
+		r.LeaderLost = c.hasLostLeader(&v.Record)
+		r.Failure, _ = failedterms.ReportedFailure(v.Record.Predecessor())
 		if v.Record.Delayed > c.m.Now() {
 			r.DelayedUntil = c.wallMillis(v.Record.Delayed)
 		}

@@ -128,7 +128,7 @@ func (p *Page) warningState(part *Part, status *api.StatusResponse, now int64) w
 		recent := record.Mod > c.m.Store().Compacted() && now-since < maxLeaderlessWarningAge.Milliseconds()
 		if r, ok := c.electionRow(name); ok && r.LeaderLost && recent {
 			s.Elections = append(s.Elections, warnings.LeaderlessElection{
-				Name: name, Term: uint64(r.Term), Since: since, Waiting: r.Waiting, Unhealthy: r.Unhealthy,
+				Name: name, Term: uint64(r.Term), Since: since, Waiting: r.Waiting, Failure: r.Failure,
 			})
 		}
 	}

@@ -73,6 +73,24 @@ func TestStatusOfThisAndReleasedCLINamesFailingElectionsAndPassesCheck(t *testin
 	}
 }
 
+func TestStatusNamesElectionWhoseLastLeaderFailedUntilItHasAnotherOrIsRemoved(t *testing.T) {
+	tier.Require(t, tier.CI, "it starts a node")
+	t.Parallel()
+	g := newShardGroup(t, startCluster(t))
+	status := func() string { return strings.Join(strings.Fields(g.conch("status --check")), " ") } // The exit code must be 0.
+	for _, remedy := range []string{"elect outbox -- true", "elections rm outbox"} {
+		runConch(t.Context(), g.dir, g.env, "elect", "outbox", "--lock-delay", "0s", "--", "false")
+		const want = "election outbox has no leader and no candidates: its last leader failed (exit code 1)"
+		if got := status(); !strings.Contains(got, want) {
+			t.Errorf("after one failure, conch status printed:\n%s\nwant the warning %q", got, want)
+		}
+		g.conch(remedy)
+		if got := status(); strings.Contains(got, "outbox") {
+			t.Errorf("after conch %s, conch status printed:\n%s\nwant no warning about the election", remedy, got)
+		}
+	}
+}
+
 func TestReleasedWorkerWithOtherCountWaitsForCommandsOfCutOffWorker(t *testing.T) {
 	tier.Require(t, tier.Release, "it waits for a session to expire, and for a lock delay")
 	t.Parallel()

@@ -165,16 +165,28 @@ const crashCause = "its session expired within a minute, as after a crash"
 // failureOf returns why a leader's work has failed. The term has ended at the given cluster time and wall-clock time.
 func failureOf(term locks.Tenure, leader *elections.Leader, now sessions.Time, nowMillis int64) (cause string, hasFailed bool) {
 	switch limit := leader.Hold.Ends(); {
-	case term.EndedUnhealthy():
-		return "the health check failed", true
 	case term.Ended == locks.Expired && limit != 0 && limit <= now:
 		return "the maximum time as leader expired", true
 	case term.Ended == locks.Expired:
 		lasted := time.Duration(nowMillis-leader.Since) * time.Millisecond
 		outage := lasted - time.Duration((now-leader.Began)/sessions.Millisecond)*time.Millisecond
 		return crashCause, lasted < healthyTerm && outage < minOutage
-	case term.Note != nil && (term.Ended == locks.Released || term.Ended == locks.Closed):
-		return termreason.Cause(term.Note.Reason)
+	}
+	return ReportedFailure(term)
+}
+
+// UnhealthyCause is the cause of a term whose leader has resigned after failing its health check.
+const UnhealthyCause = "the health check failed"
+
+// ReportedFailure returns the cause, if the leader of a term has resigned because its work or its health check failed.
+func ReportedFailure(term locks.Tenure) (cause string, hasFailed bool) {
+	if term.EndedUnhealthy() {
+		return UnhealthyCause, true
+	}
+	if term.Note != nil && (term.Ended == locks.Released || term.Ended == locks.Closed) {
+		if cause, ok := termreason.Cause(term.Note.Reason); ok {
+			return cause, true
+		}
 	}
 	return "", false
 }

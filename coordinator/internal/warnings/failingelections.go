@@ -58,10 +58,30 @@ func forFailingElection(e failedterms.Election, count int) Warning {
 	if e.Host != "" {
 		text += ", last on " + quoteIfNeeded(e.Host)
 	}
-	cause := e.Cause
-	if strings.ContainsFunc(cause, func(r rune) bool { return !unicode.IsPrint(r) }) {
-		cause = strconv.Quote(cause)
-	}
-	text += fmt.Sprintf(" (%s): see the leaders' logs, and %s", cause, shellcmd.Format("conch elections history %s", e.Name))
+	text += fmt.Sprintf(" (%s): see the leaders' logs, and %s", quoteIfUnprintable(e.Cause),
+		shellcmd.Format("conch elections history %s", e.Name))
 	return Warning{Kind: "election", Name: e.Name, Host: e.Host, Since: e.Since, Text: text}
+}
+
+// forLeaderlessElection returns the warning for an election without a leader. Unless the last leader has said why it resigned, the
+// viewer composes the text.
+func forLeaderlessElection(e LeaderlessElection) Warning {
+	w := Warning{Kind: "lost", Name: e.Name, Since: e.Since, Term: e.Term, Waiting: e.Waiting}
+	switch {
+	case e.Failure == failedterms.UnhealthyCause:
+		w.Text = "election " + e.Name + " has no leader: its last leader failed its health check"
+	case e.Failure != "" && e.Waiting == 0:
+		w.Text = fmt.Sprintf("election %s has no leader and no candidates: its last leader failed (%s); "+
+			"start a candidate, or if the election is retired, run %s",
+			quoteIfNeeded(e.Name), quoteIfUnprintable(e.Failure), shellcmd.Format("conch elections rm %s", e.Name))
+	}
+	return w
+}
+
+// quoteIfUnprintable makes a client's text safe for a terminal.
+func quoteIfUnprintable(text string) string {
+	if strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }) {
+		return strconv.Quote(text)
+	}
+	return text
 }

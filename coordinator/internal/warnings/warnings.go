@@ -36,7 +36,7 @@ type Warning struct {
 	// FailureTolerance is how many more voters may fail without a loss of quorum.
 	FailureTolerance int    `json:"spare"`
 	FreeBytes        uint64 `json:"free,omitempty"`
-	// Text is the complete message, for problems from the health check, for jobs, for unsafe settings, for an unhealthy
+	// Text is the complete message, for problems from the health check, for jobs, for unsafe settings, for a failed
 	// leader, for failing elections, for shards, for CAs, and for memory that another cell uses.
 	Text string `json:"text,omitempty"`
 }
@@ -74,13 +74,13 @@ type SilentHolder struct {
 	LastKeepAlive, Expiry int64
 }
 
-// LeaderlessElection is an election without a leader, whose last leader was lost or has failed its health check.
+// LeaderlessElection is an election without a leader, whose last leader was lost or has reported a failure.
 type LeaderlessElection struct {
-	Name      string
-	Term      uint64
-	Since     int64
-	Waiting   int
-	Unhealthy bool
+	Name    string
+	Term    uint64
+	Since   int64
+	Waiting int
+	Failure string // the cause that the last leader has reported; empty if there is none
 }
 
 // State is the input of [Find]. It contains only what the viewer may see.
@@ -135,14 +135,9 @@ func Find(s State) []Warning {
 	}
 	list = append(list, forShardGroups(s.ShardGroups, s.NowMillis)...)
 	for _, e := range s.Elections {
-		if isShardOf(s.ShardGroups, e.Name) {
-			continue
+		if !isShardOf(s.ShardGroups, e.Name) {
+			list = append(list, forLeaderlessElection(e))
 		}
-		w := Warning{Kind: "lost", Name: e.Name, Since: e.Since, Term: e.Term, Waiting: e.Waiting}
-		if e.Unhealthy {
-			w.Text = "election " + e.Name + " has no leader: its last leader failed its health check"
-		}
-		list = append(list, w)
 	}
 	list = append(list, forCertificates(s.Status, s.CAs, s.NowMillis)...)
 	return slices.Concat(list, forFailingElections(s.FailedTerms, s.ShardGroups), forTopology(s.Status), forPlainText(s.Status),
