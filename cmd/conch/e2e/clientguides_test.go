@@ -52,19 +52,21 @@ func TestClientGuideExamplesRunWithTLS(t *testing.T) {
 	runDocExamples(t, repository, pages)
 }
 
+// javaPlaceholder marks where the Java guide's first program takes the guide's other examples.
+const javaPlaceholder = "// The remaining examples go here."
+
 // TestJavaGuideExamplesRun inserts the examples of the Java client's guide into its first program, and runs the program with TLS and a
 // token.
 func TestJavaGuideExamplesRun(t *testing.T) {
 	tier.Require(t, tier.Release, "compiles and runs a Java program")
 	testenv.RequireIdle(t, "the examples have the default TTL")
 	requireJava(t)
-	const placeholder = "// The remaining examples go here."
 	page := markdownPage(t, "clients/java/README.md")
-	first := page.Examples[exampleIndex(t, page, placeholder)]
+	first := page.Examples[exampleIndex(t, page, javaPlaceholder)]
 	program, prints := first.Text, first.Prints
 	for _, e := range page.Examples {
 		if e.Language == "java" && e.Reason == "TestJavaGuideExamplesRun runs it" {
-			program = strings.Replace(program, placeholder, e.Text+placeholder, 1)
+			program = strings.Replace(program, javaPlaceholder, e.Text+javaPlaceholder, 1)
 			prints = append(prints, e.Prints...)
 		}
 	}
