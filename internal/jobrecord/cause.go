@@ -106,6 +106,14 @@ func EndOf(run *Run) (end time.Time, ok bool) {
 	return run.Started.Add(time.Duration(run.DurationMillis) * time.Millisecond), true
 }
 
+// endOrStart returns the [EndOf] a run, or its start if the end is unknown.
+func (r *Run) endOrStart() time.Time {
+	if end, ok := EndOf(r); ok {
+		return end
+	}
+	return r.Started
+}
+
 // IsUnexplained reports whether the record says nothing about the end of a run, which is then in progress or lost. run may be nil.
 func IsUnexplained(run *Run) bool {
 	return run != nil && run.Ended == nil && run.Exit == nil && run.DurationMillis == 0
@@ -127,6 +135,9 @@ func RecordLoss(r *Record, token uint64, cause string, took time.Duration) bool 
 func NeedsRestart(r *Record, s Schedule, t time.Time) bool {
 	last := r.Last()
 	if last == nil || last.Cause != CauseNotStarted {
+		return false
+	}
+	if last.Trigger != "" && last.Attempt > 1 { // The period has had its run, and nobody repeats a manual run.
 		return false
 	}
 	return (s.Grace == 0 || t.Sub(last.Begin) < s.Grace) && s.Period(t).Begin.Equal(last.Begin)

@@ -7,7 +7,7 @@ import (
 )
 
 // Any client can write a job's key, so these limits apply before a value is decoded. The largest record that a client writes has 51
-// entries, about 1,400 values, and 460 KiB if JSON escapes every byte of its texts. The rest is left for the fields of later versions.
+// entries, about 1,700 values, and 497 KiB if JSON escapes every byte of its texts. The rest is left for the fields of later versions.
 const (
 	// MaxBytes limits the size of a stored record.
 	MaxBytes = 512 << 10

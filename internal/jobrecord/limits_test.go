@@ -17,10 +17,11 @@ func largestRecord() Record {
 			Under: escaped(512), Host: escaped(256), User: escaped(256), Started: at, Ended: &at, Exit: &exit, Called: at,
 			MovedMillis: 1 << 40, Done: true, Cron: strings.Repeat("1", 512), Zone: strings.Repeat("z", 64), GraceMillis: 1 << 34,
 			MaxAttempts: 1 << 30, RetryDelayMillis: 1 << 35, Cause: CauseNotStarted, DurationMillis: 1 << 40, Keeps: KeepsOutput,
+			Trigger: TriggerRequest, scheduledEnd: at,
 			replaced: &Failure{Host: escaped(256), Started: at, Exit: &exit, Cause: CauseNotStarted, Attempt: 1 << 30},
 		})
 	}
-	r.Last().Stderr = escaped(MaxOutputBytes)
+	r.Last().Stderr, r.Last().first = escaped(MaxOutputBytes/2), r.Last().replaced.withStderr(escaped(MaxOutputBytes/2))
 	r.declared = &declaration{
 		Cron: r.Last().Cron, Zone: r.Last().Zone, GraceMillis: 1 << 34, Since: at.Add(time.Hour), Overdue: at, Missed: 1 << 30,
 	}
@@ -35,7 +36,7 @@ func TestLargestRecordStillParsesWithUnknownFieldsAdded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	extended := strings.ReplaceAll(string(value), `{"begin"`, `{"later":"`+strings.Repeat("x", 384)+`","begin"`)
+	extended := strings.ReplaceAll(string(value), `{"begin"`, `{"later":"`+strings.Repeat("x", 288)+`","begin"`)
 	t.Logf("%d bytes, and %d bytes with later fields", len(value), len(extended))
 	if parsed, err := Parse([]byte(extended)); err != nil || len(parsed.Runs) != MaxRuns {
 		t.Errorf("parsing the extended record gave %d runs and the error %v, want %d runs and no error", len(parsed.Runs), err, MaxRuns)

@@ -21,10 +21,10 @@ const (
 
 // outcome returns the letter of a run. A run without a recorded end counts as lost.
 func (r *Run) outcome() string {
-	switch {
-	case r.failed(false):
+	switch result := r.Result(false); {
+	case IsFailure(result):
 		return outcomeFailed
-	case !r.Succeeded():
+	case result == ResultEnded:
 		return outcomeEnded
 	case r.replaced != nil:
 		return outcomeRepaired

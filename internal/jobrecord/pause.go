@@ -74,8 +74,10 @@ func (r *Record) newRun(s Schedule, p Period, withoutRun int) Run {
 // storedRun is an element of the stored list of runs: a run, or a pause entry.
 type storedRun struct {
 	Run
-	Reason   string   `json:"reason,omitempty"`
-	Replaced *Failure `json:"replaced,omitempty"`
+	Reason       string    `json:"reason,omitempty"`
+	Replaced     *Failure  `json:"replaced,omitempty"`
+	First        *Failure  `json:"first,omitempty"`
+	ScheduledEnd time.Time `json:"scheduled_end,omitzero"`
 }
 
 // isPause reports whether the element is a pause entry, whose period is empty.
@@ -121,7 +123,7 @@ func (r *Record) setRuns(stored []storedRun) {
 			afterPause := min(s.Missed, int(max(0, s.Begin.Sub(p.Until)/r.every())))
 			s.Missed, s.Paused, r.Pause = p.Missed+afterPause, s.Missed-afterPause, nil
 		}
-		s.replaced = s.Replaced
+		s.replaced, s.first, s.scheduledEnd = s.Replaced, s.First, s.ScheduledEnd
 		r.Runs = append(r.Runs, s.Run)
 	}
 }

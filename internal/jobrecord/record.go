@@ -93,8 +93,13 @@ type Run struct {
 	RetryDelayMillis int64 `json:"retry_delay_ms,omitempty"`
 	// Keeps says which streams the caller stores if the run fails, or is empty. Versions up to 1.4 drop this field too.
 	Keeps string `json:"keeps,omitempty"`
+	// Trigger says what has started a run that was not scheduled, or is empty. Versions up to 1.5 drop this field and the fields first
+	// and scheduledEnd. The run then looks like a scheduled run.
+	Trigger string `json:"trigger,omitempty"`
 
-	replaced *Failure // see ReplacedFailure
+	replaced     *Failure  // see ReplacedFailure
+	first        *Failure  // see FirstFailure
+	scheduledEnd time.Time // see ScheduledEnd
 }
 
 // grace returns the recorded grace time, or 0 if there is no valid one.
@@ -244,23 +249,6 @@ func ExtraSchedule(r *Record, own Schedule) (s Schedule, ok bool) {
 	return LastSchedule(r, own.Zone), r.Last() != nil
 }
 
-// ExtraRun returns a manually requested run for the period that contains t. It does not prevent the next period's run.
-func ExtraRun(r *Record, s Schedule, t time.Time) Run {
-	if last := r.Last(); last != nil && t.Before(last.End) {
-		return Run{
-			Period:  last.Period,
-			Attempt: last.Attempt + 1,
-			Missed:  last.Missed,
-			Paused:  last.Paused,
-			Done:    last.Done || last.Succeeded(),
-		}
-	}
-	if run, due := r.Next(s, t, false); due {
-		return run
-	}
-	return Run{Period: s.Period(t), Attempt: 1}
-}
-
 // earliestNextBegin returns the earliest start of the period after the last run. After a schedule change, that is before the end
 // of the last period. Otherwise a run would be skipped, for example when a nightly job moves from 02:30 to 01:00.
 func (r *Record) earliestNextBegin(s Schedule) time.Time {
@@ -357,8 +345,7 @@ func (r *Record) Put(s Schedule, run Run) {
 		r.AtMillis = &at
 	}
 	if last := r.Last(); last != nil && last.Begin.Equal(run.Begin) {
-		run.replaced = last.failureReplacedBy(run)
-		*last = run
+		r.replaceLast(run)
 		return
 	}
 	if r.Paused(run.Started) { // This manual run has taken over the count of missed periods.
@@ -386,7 +373,7 @@ func (r *Record) Encode() ([]byte, error) {
 		stored.Runs = []storedRun{} // Released Python and Node clients need a list.
 	}
 	for _, run := range r.Runs {
-		stored.Runs = append(stored.Runs, storedRun{Run: run, Replaced: run.replaced})
+		stored.Runs = append(stored.Runs, storedRun{Run: run, Replaced: run.replaced, First: run.first, ScheduledEnd: run.scheduledEnd})
 	}
 	if r.Pause != nil {
 		stored.Runs = append(stored.Runs, pauseEntry(r.Pause, r.Last()))

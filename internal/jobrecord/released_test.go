@@ -78,6 +78,19 @@ func TestRecordOfVersion150KeepsItsFieldsAndTheirMeaning(t *testing.T) {
 	}
 }
 
+func TestRecordOfVersion160KeepsItsFieldsAndTheirMeaning(t *testing.T) {
+	r := parseReleasedRecord(t, "1.6.0")
+	if got, want := r.Runs[0].Trigger+" "+r.Runs[1].Trigger, TriggerManual+" "+TriggerRequest; got != want {
+		t.Errorf("the runs have the triggers %q, want %q", got, want)
+	}
+	if got := FirstFailure(r.Last()); got == nil || got.Stderr != "no space left" {
+		t.Errorf("the first failure is %+v, want the output of the first attempt", got)
+	}
+	if got, want := ScheduledEnd(r.Last()), time.Date(2026, time.March, 6, 0, 3, 0, 0, time.UTC); !got.Equal(want) {
+		t.Errorf("the last scheduled attempt ended at %v, want %v", got, want)
+	}
+}
+
 // The keys of conch jobs notify store these names. A renamed state would repeat every alert after an upgrade.
 func TestAlertingStatesOfVersion150KeepTheirNames(t *testing.T) {
 	for state, want := range map[State]string{

@@ -11,7 +11,7 @@ type Failure struct {
 	Started time.Time `json:"started"` // on the cluster's clock; later corrections of that clock do not change it
 	Exit    *int      `json:"exit"`    // the exit code; nil if the attempt was lost
 	Cause   string    `json:"cause,omitempty"`
-	// Stderr is the attempt's [Run.Stderr], until a later run fails.
+	// Stderr is the attempt's [Run.Stderr]; see KeepStderr for how long.
 	Stderr string `json:"stderr,omitempty"`
 	// Attempt is set only for an extra run in a period that already had a success. It shows whether another success has followed.
 	Attempt int `json:"attempt,omitempty"`
@@ -22,16 +22,40 @@ type Failure struct {
 // ReplacedFailure returns the latest failure among the earlier attempts of a run's period, or nil. The caller must not change it.
 func ReplacedFailure(run *Run) *Failure { return run.replaced }
 
-// failureReplacedBy returns the latest failure of the period, once next has taken the place of r.
-func (r *Run) failureReplacedBy(next Run) *Failure {
-	if (next.Attempt <= r.Attempt && r.Cause != CauseNotStarted) || !r.failed(false) {
+// FirstFailure returns the first failure of a run's period, if [ReplacedFailure] is a later failure. Otherwise it returns nil. Only one run
+// of a record has a first failure. The caller must not change it.
+func FirstFailure(run *Run) *Failure { return run.first }
+
+// replaceLast puts the next attempt in the place of the last run, and keeps the first and the latest failure of their period.
+func (r *Record) replaceLast(next Run) {
+	last := r.Last()
+	next.replaced, next.first = last.replaced, last.first
+	if (next.Attempt > last.Attempt || last.Cause == CauseNotStarted) && last.failed(false) {
+		next.replaced, next.first = last.asFailure(), last.firstAttempt()
+		if last.Done {
+			next.replaced.Attempt = last.Attempt
+		}
+	}
+	if next.first != nil {
+		for i := range r.Runs {
+			r.Runs[i].first = nil
+		}
+	}
+	*last = next
+}
+
+// firstAttempt returns the earlier attempt that probably shows why r has failed, because later attempts often fail on its debris. It
+// returns nil if r is that attempt itself, or if the period has had a success.
+func (r *Run) firstAttempt() *Failure {
+	switch {
+	case r.Done:
+		return nil
+	case r.first != nil:
+		return r.first
+	case r.replaced != nil && r.replaced.Cause != CauseNotStarted:
 		return r.replaced
 	}
-	failure := r.asFailure()
-	if r.Done {
-		failure.Attempt = r.Attempt
-	}
-	return failure
+	return nil
 }
 
 func (r *Run) asFailure() *Failure {
@@ -63,11 +87,20 @@ func (r *Record) failureBeforeLast() *Failure {
 	return nil
 }
 
-// dropStderr removes the standard error of a run, and that of the failure which the run has replaced.
-func (r *Run) dropStderr() {
-	r.Stderr = ""
-	if r.replaced != nil {
-		failure := *r.replaced
-		failure.Stderr, r.replaced = "", &failure
+// periodOfFailureBeforeLast returns the start of the period of failureBeforeLast, which must not be nil.
+func (r *Record) periodOfFailureBeforeLast() time.Time {
+	if last := r.Last(); last.replaced != nil || last.Attempt > 1 {
+		return last.Begin
 	}
+	return r.Runs[len(r.Runs)-2].Begin
+}
+
+// withStderr returns a copy of a failure with another text, or nil if f is nil. Copies of a Record share their failures.
+func (f *Failure) withStderr(text string) *Failure {
+	if f == nil {
+		return nil
+	}
+	changed := *f
+	changed.Stderr = text
+	return &changed
 }

@@ -49,12 +49,8 @@ func (p RetryPolicy) Remaining(r *Record, s Schedule, now time.Time) time.Durati
 	if last == nil || !p.isShared() {
 		return 0
 	}
-	since, ok := EndOf(last)
-	if !ok {
-		since = last.Started
-	}
 	backoff := p.Backoff(s, last.Attempt)
-	return min(max(since.Add(backoff).Sub(now), 0), backoff)
+	return min(max(last.endOrStart().Add(backoff).Sub(now), 0), backoff)
 }
 
 // RunOfPeriod returns the recorded run of a period, or nil. If a caller with another schedule has run the job in that period's place,

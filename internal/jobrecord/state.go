@@ -18,7 +18,7 @@ const (
 	StateMissed                // a period has ended without a run
 	StateWarning               // a due time was skipped, a crontab is rejected, or a pause has lasted for maxQuietPause
 	StatePaused                // also after a failure, which alerts again when the pause ends
-	StateRetrying              // see Summary.isRetrying
+	StateRetrying              // see Summary.IsRetrying
 	StateRunning
 	StateNew // the job is declared, and has never run
 	StateOK
@@ -46,7 +46,7 @@ func (s *Summary) State(now time.Time, running bool) State {
 	}
 	isFailing, isPaused, isOverdue := s.IsFailing(running), s.Paused(now), s.IsOverdue(now)
 	switch {
-	case isFailing && !isPaused && !s.isRetrying(now, running):
+	case isFailing && !isPaused && !s.IsRetrying(now, running):
 		return StateFailed
 	case isOverdue && running:
 		return StateOverrun
@@ -54,7 +54,7 @@ func (s *Summary) State(now time.Time, running bool) State {
 		return StateLate
 	case isOverdue:
 		return StateMissed
-	case !s.SkippedDue(now).IsZero(), s.HasRejectedCrontab(now), s.isPausedTooLong(now):
+	case !s.SkippedDue(now).IsZero(), s.HasRejectedCrontab(now), s.IsPausedTooLong(now):
 		return StateWarning
 	case isPaused:
 		return StatePaused
@@ -68,22 +68,23 @@ func (s *Summary) State(now time.Time, running bool) State {
 	return StateOK
 }
 
-// isRetrying reports whether a failing job's next attempt is running or still expected. A job whose previous period failed too gets no
-// such time, and neither does a job without a limit on its attempts.
-func (s *Summary) isRetrying(now time.Time, running bool) bool {
+// IsRetrying reports whether the job is failing, and its next attempt is running or still expected. A job whose previous period failed
+// too gets no such time, and neither does a job without a limit on its attempts.
+func (s *Summary) IsRetrying(now time.Time, running bool) bool {
 	last := s.Last()
-	if s.hasPreviousPeriodFailed || last.Done {
+	if !s.IsFailing(running) || s.hasPreviousPeriodFailed || last.Done {
 		return false
 	}
 	if !last.failed(running) {
 		return last.Attempt > 1 && last.Attempt <= last.MaxAttempts
 	}
-	end, ok := EndOf(last)
-	if !ok {
-		end = last.Started
-	}
-	backoff := RetryPolicy{MinDelay: last.retryDelay()}.Backoff(Schedule{Every: s.Every}, last.Attempt)
-	return last.Attempt < last.MaxAttempts && now.Before(last.End) && now.Before(end.Add(backoff+maxRetryLateness))
+	return last.isRetryExpected(s.Every, now)
+}
+
+// isRetryExpected reports whether another attempt should still follow a failed run. every is the job's shortest period.
+func (r *Run) isRetryExpected(every time.Duration, now time.Time) bool {
+	backoff := RetryPolicy{MinDelay: r.retryDelay()}.Backoff(Schedule{Every: every}, r.Attempt)
+	return r.Attempt < r.MaxAttempts && now.Before(r.End) && now.Before(r.endOrStart().Add(backoff+maxRetryLateness))
 }
 
 // retryDelay returns the recorded shortest time between two attempts, or 0 if there is no valid one.
@@ -94,7 +95,8 @@ func (r *Run) retryDelay() time.Duration {
 	return time.Duration(r.RetryDelayMillis) * time.Millisecond
 }
 
-func (s *Summary) isPausedTooLong(now time.Time) bool {
+// IsPausedTooLong reports whether a pause has lasted so long that it may have been forgotten.
+func (s *Summary) IsPausedTooLong(now time.Time) bool {
 	return s.Paused(now) && now.Sub(s.Pause.From) >= maxQuietPause
 }
 
@@ -112,7 +114,7 @@ func (s *Summary) Alert(now time.Time, running bool) string {
 	if state == StateOverrun {
 		reasons = append(reasons, "its last run has not ended")
 	}
-	if s.isPausedTooLong(now) {
+	if s.IsPausedTooLong(now) {
 		reasons = append(reasons, "has been paused since "+formatDue(s.Pause.From))
 	}
 	text := strings.Join(reasons, ", and ")

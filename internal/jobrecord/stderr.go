@@ -1,11 +1,6 @@
 package jobrecord
 
-import (
-	"strings"
-	"unicode/utf8"
-)
-
-// MaxOutputBytes limits [Run.Stderr]. With a longer text, the largest record would exceed [MaxBytes].
+// MaxOutputBytes limits all stored output of a record together. With more, the largest record would exceed [MaxBytes].
 const MaxOutputBytes = 8 << 10
 
 // The values of [Run.Keeps]. Readers ignore other values.
@@ -14,35 +9,45 @@ const (
 	KeepsOutput = "output" // both streams
 )
 
-// KeepStderr stores the output of a failed or lost run, and removes that of earlier runs. The text may be empty. The run with that
-// token must be over. KeepStderr returns false, and has no effect, if that run has succeeded or is not the last run.
+// KeepStderr stores the output of a failed or lost run. It keeps the output of the period's first attempt, and removes all other output.
+// The text may be empty. The run with that token must be over. KeepStderr returns false, and has no effect, if that run has succeeded or
+// is not the last run.
 func KeepStderr(r *Record, token uint64, text string) bool {
 	last := r.Last()
 	if last == nil || last.Token != token || !last.failed(false) {
 		return false
 	}
-	for i := range r.Runs {
-		r.Runs[i].dropStderr()
+	text = LastBytes(text, MaxOutputBytes)
+	first := last.firstAttempt()
+	isReplaced := first == last.replaced
+	DropOutput(r)
+	if first == nil {
+		last.Stderr, last.first = text, nil
+		return true
 	}
-	last.Stderr = LastBytes(text, MaxOutputBytes)
+	forFirst, forLast := divide(MaxOutputBytes, len(first.Stderr), len(text))
+	last.Stderr, first = shortenOutput(text, forLast), first.withStderr(shortenOutput(first.Stderr, forFirst))
+	if isReplaced {
+		last.replaced = first
+	} else {
+		last.first = first
+	}
 	return true
 }
 
-// LastBytes returns the end of a text as valid UTF-8 of at most n bytes.
-func LastBytes(text string, n int) string {
-	text = strings.ToValidUTF8(text, string(utf8.RuneError)) // JSON would replace each invalid byte by three bytes.
-	start := max(0, len(text)-n)
-	for start < len(text) && !utf8.RuneStart(text[start]) {
-		start++
+// DropOutput removes all stored output from a record.
+func DropOutput(r *Record) {
+	for i := range r.Runs {
+		run := &r.Runs[i]
+		run.Stderr, run.replaced, run.first = "", run.replaced.withStderr(""), run.first.withStderr("")
 	}
-	return text[start:]
 }
 
 // ExplainMissingOutput says where the output is, if a job's latest failure on a host has stored none. last is the job's last run.
 // isInLog is false if the failed run had no output at all.
 func ExplainMissingOutput(last *Run, host string) (text string, isInLog bool) {
 	seeLog := "see the scheduler's log on " + host
-	isSilent := last.Exit != nil && last.failed(false) // Otherwise the text may have been lost with the machine.
+	isSilent := last.Result(false) == ResultFailed // Otherwise the text may have been lost with the machine.
 	switch {
 	case last.Keeps == KeepsOutput && isSilent:
 		return "the command wrote no output", false

@@ -43,10 +43,11 @@ type Summary struct {
 	// LastDuration is how long the latest run with a known end took, or nil.
 	LastDuration *time.Duration
 
-	declaredSkip    *skip    // the first due time of the declared schedule, if that due time can get no run
-	priorFailure    *Failure // the failure directly before the last run, or nil
-	earlierFailures int      // failed or lost runs before the last run
-	toleratedGap    int      // periods without a run that are normal for this job
+	declaredSkip    *skip     // the first due time of the declared schedule, if that due time can get no run
+	priorFailure    *Failure  // the failure directly before the last run, or nil
+	priorPeriod     time.Time // the start of the period of priorFailure
+	earlierFailures int       // failed or lost runs before the last run
+	toleratedGap    int       // periods without a run that are normal for this job
 
 	hasPreviousPeriodFailed bool // the period before the last run's period ended with a failure
 
@@ -77,6 +78,9 @@ func Summarize(r Record) (s Summary, ok bool) {
 		return Summary{}, false
 	}
 	s.notes, s.priorFailure, s.LastSuccess = shortenNotes(r.currentNotes()), shortenFailure(r.failureBeforeLast()), r.lastSuccess()
+	if s.priorFailure != nil {
+		s.priorPeriod = r.periodOfFailureBeforeLast()
+	}
 	s.setLateAfter(grace)
 	if r.Pause != nil {
 		pause := *r.Pause
@@ -138,7 +142,8 @@ func shortenRun(run Run) Run {
 	run.Host, run.User = clonePrefix(run.Host, maxTextBytes), clonePrefix(run.User, maxTextBytes)
 	run.Under, run.Cron = clonePrefix(run.Under, maxLockNameBytes), clonePrefix(run.Cron, cron.MaxExpressionBytes)
 	run.Zone, run.Stderr, run.Keeps = clonePrefix(run.Zone, maxZoneBytes), "", ""
-	run.Cause, run.replaced = clonePrefix(run.Cause, maxCauseBytes), nil
+	run.Cause, run.Trigger = clonePrefix(run.Cause, maxCauseBytes), clonePrefix(run.Trigger, maxCauseBytes)
+	run.replaced, run.first = nil, nil
 	return run
 }
 
@@ -167,14 +172,6 @@ func (r *Record) effectiveGrace() time.Duration {
 // IsLate reports whether the job's next run has not started within the grace time.
 func (s *Summary) IsLate(now time.Time) bool { return !s.LateAfter.IsZero() && now.After(s.LateAfter) }
 
-// failed reports whether a run ended with a non-zero exit code, or was lost. running says that the run still holds its lock.
-func (r *Run) failed(running bool) bool {
-	if r.Exit != nil {
-		return *r.Exit != 0
-	}
-	return r.Ended == nil && (!running || !IsUnexplained(r))
-}
-
 // IsFailing reports whether the last finished run ended with a non-zero exit code, or was lost. A run in progress changes nothing.
 // running says that the last run still holds its lock.
 func (s *Summary) IsFailing(running bool) bool { return s.currentFailure(running) != nil }
@@ -193,6 +190,23 @@ func (s *Summary) currentFailure(running bool) *Failure {
 
 // IgnorePriorFailure is for a check that is part of the job's run in progress. Such a job could otherwise never succeed again.
 func (s *Summary) IgnorePriorFailure() { s.priorFailure = nil }
+
+// FailureIdentity returns the start of the period in which the last finished run has failed, and a text that is equal for failures with
+// the same cause. The text is empty if the job is not failing.
+func (s *Summary) FailureIdentity(running bool) (period time.Time, cause string) {
+	f := s.currentFailure(running)
+	if f == nil {
+		return time.Time{}, ""
+	}
+	period = s.Last().Begin
+	if f == s.priorFailure {
+		period = s.priorPeriod
+	}
+	if f.Cause == CauseSignal || f.Cause == CauseExpired { // Not every writer records these causes, or not at once.
+		return period, FailureLabel(f.Exit, "")
+	}
+	return period, FailureLabel(f.Exit, f.Cause)
+}
 
 // FailedRuns counts the recorded runs that failed or were lost.
 func (s *Summary) FailedRuns(running bool) int {
@@ -219,6 +233,14 @@ func (s *Summary) HasRejectedCrontab(now time.Time) bool {
 	return s.notes.Rejected != nil && now.Before(s.notes.Rejected.Until)
 }
 
+// DescribeRejectedCrontab returns the part of [Summary.Problem] that tells of a rejected crontab, or "".
+func (s *Summary) DescribeRejectedCrontab(now time.Time) string {
+	if !s.HasRejectedCrontab(now) {
+		return ""
+	}
+	return fmt.Sprintf("is in a crontab that a replica cannot reload on %q", s.notes.Rejected.Host)
+}
+
 // Problem says why the job needs attention, such as "failed with exit code 3", or returns "" for a healthy job. While a job is paused,
 // its missing runs are not reported.
 func (s *Summary) Problem(now time.Time, running bool) string {
@@ -235,8 +257,8 @@ func (s *Summary) Problem(now time.Time, running bool) string {
 	if due := s.SkippedDue(now); !due.IsZero() {
 		problems = append(problems, "skipped its run of "+formatDue(due)+", because it had already run under another schedule")
 	}
-	if s.HasRejectedCrontab(now) {
-		problems = append(problems, fmt.Sprintf("is in a crontab that a replica cannot reload on %q", s.notes.Rejected.Host))
+	if rejection := s.DescribeRejectedCrontab(now); rejection != "" {
+		problems = append(problems, rejection)
 	}
 	return strings.Join(problems, ", and ")
 }

@@ -65,7 +65,7 @@ type Ending struct {
 	Final bool  // the caller must exit, so no retry may follow
 	// Stderr is the command's standard error, or the end of it. The record keeps the last 2 KiB if the run has failed.
 	Stderr string
-	// Output is the caller's own excerpt of the command's output. If it is set, the record keeps its last 8 KiB instead of Stderr.
+	// Output is the caller's own excerpt of the command's output. If it is set, the record keeps up to 8 KiB of it instead of Stderr.
 	Output string
 	// Cause is stored in the run unless the lock was lost; see [Run]. After "not_started", a later call within the schedule's Grace runs
 	// the command even without Retry, so that cause must be certain.
@@ -90,6 +90,8 @@ type Caller struct {
 	RetryDelay time.Duration
 	// Keeps is stored in each run; see [Run].
 	Keeps string
+	// Requested says that User has asked for the Extra run from another machine.
+	Requested bool
 
 	state callState
 	skew  time.Duration // the clock skew that has moved the current call into another period, or 0
@@ -217,7 +219,11 @@ func (c *Caller) recordStart(lock Lock) (Record, Run, error) {
 		return r, run, err
 	}
 	run.Token, run.Host, run.User = lock.Token(), jobrecord.TruncateText(c.Host), jobrecord.TruncateText(c.User)
-	run.MaxAttempts, run.RetryDelayMillis, run.Keeps = max(c.Attempts, 0), c.RetryDelay.Milliseconds(), c.Keeps
+	run.MaxAttempts = cmp.Or(max(c.Attempts, 0), run.MaxAttempts) // An extra run may have the limits of the retries that it interrupts.
+	run.RetryDelayMillis, run.Keeps = cmp.Or(c.RetryDelay.Milliseconds(), run.RetryDelayMillis), c.Keeps
+	if c.Extra && c.Requested {
+		run.Trigger = jobrecord.TriggerRequest
+	}
 	run.At(called, clock)
 	if !now.IsZero() {
 		run.Started = now.UTC()

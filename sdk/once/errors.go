@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/conch-lock/conch/internal/jobrecord"
 )
 
 // ErrLost means that the lock was lost before the run was recorded.
@@ -30,18 +32,17 @@ type Skipped struct {
 
 // Error describes the period's run.
 func (s *Skipped) Error() string {
-	switch r := s.Run; {
+	switch result := s.Run.Result(false); {
 	case s.Pause != nil:
 		return "the job is paused"
 	case !s.Due.IsZero():
 		return "the run of " + s.Due.Format(time.RFC3339) + " was skipped, because the job had already run under another schedule"
-	case r.Exit == nil:
-		return "the job has already started in this period"
-	case *r.Exit == 0:
+	case result == jobrecord.ResultSucceeded:
 		return "the job already ran in this period"
-	default:
-		return fmt.Sprintf("the job already ran in this period, with exit code %d", *r.Exit)
+	case result == jobrecord.ResultFailed:
+		return fmt.Sprintf("the job already ran in this period, with exit code %d", *s.Run.Exit)
 	}
+	return "the job has already started in this period"
 }
 
 // ClockSkewError is the error of a call that counted for another period than the caller's clock shows, because the caller's

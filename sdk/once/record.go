@@ -96,12 +96,14 @@ type Record = jobrecord.Record
 //
 //	RetryDelayMillis int64  // the caller's shortest time between two attempts; only for monitoring
 //	Keeps            string // what the caller stores in Stderr: "stderr", "output" for both streams, or "" if that is unknown
+//	Trigger          string // "manual" for an extra run, "request" for an extra run that User has requested, or "" for a scheduled run
 //
 // The causes are "signal", "time_limit", "stalled", "broken", "expired" and "not_started". Later versions may add others.
 //
 // Methods:
 //
 //	At(called time.Time, cell Clock) // records the start on the caller's clock and on the cluster's clock
+//	Result(holdsLock bool) string    // returns "running", "succeeded", "failed", "lost", or "ended" if the exit code is unknown
 //	Succeeded() bool                 // reports whether the run ended with exit code 0
 type Run = jobrecord.Run
 

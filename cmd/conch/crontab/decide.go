@@ -205,32 +205,54 @@ func (s *jobState) decide(r *once.Record, now time.Time, clock once.Clock) decis
 }
 
 // joinsRetries reports whether this replica repeats a run that has not succeeded. It leaves an old failure alone, so that adding
-// --attempts to a line does not repeat last week's run. A run that was lost with its machine is repeated at any age.
+// --attempts to a line does not repeat last week's run. A run that was lost with its machine is repeated at any age. Only scheduled
+// attempts count, so a manual run causes no retry, and cancels none.
 func (s *jobState) joinsRetries(last *once.Run, cluster time.Time) bool {
-	end, _ := jobrecord.EndOf(last)
-	isMachineLost := last.Ended == nil && (last.Cause == "" || last.Cause == jobrecord.CauseExpired)
-	if isMachineLost || cluster.Sub(end) <= s.job.Schedule.Grace+max(retryJoinSlack, s.job.RetryDelay) {
+	isMachineLost := last.Trigger == "" && last.Ended == nil && (last.Cause == "" || last.Cause == jobrecord.CauseExpired)
+	if isMachineLost || cluster.Sub(jobrecord.ScheduledEnd(last)) <= s.job.Schedule.Grace+max(retryJoinSlack, s.job.RetryDelay) {
 		s.standBy = last.Begin
 	}
 	return s.standBy.Equal(last.Begin) && jobrecord.HasAttemptsLeft(*last, s.job.Attempts)
 }
 
-// retryDelay returns how long this replica waits before it repeats the last run. The cause of a failure is often local, so a replica
-// that has had an attempt lets the others go first. It leaves the last attempt to a busy replica for up to nine tenths of the period.
+// handicap returns how long this replica lets the others go first after the given run has failed. The cause of a failure is often local.
+func (s *jobState) handicap(failed *once.Run) time.Duration {
+	switch {
+	case !s.hasTried(*failed):
+		return 0
+	case s.ownRun.Attempt == failed.Attempt:
+		return 2 * retryHandicap
+	}
+	return retryHandicap
+}
+
+// retryDelay returns how long this replica waits before it repeats the last run. A replica that has had an attempt leaves the last
+// attempt to a busy replica for up to nine tenths of the period.
 func (s *jobState) retryDelay(r *once.Record, cluster time.Time) time.Duration {
 	last := r.Last()
-	backoff := jobrecord.RetryPolicy{MinDelay: s.job.RetryDelay}.Backoff(s.job.Schedule, last.Attempt)
 	if s.hasTried(*last) {
 		reservedFor := last.End.Sub(cluster) - last.End.Sub(last.Begin)/10
 		if last.Attempt+1 == s.job.Attempts && reservedFor > 0 && jobrecord.HasOtherStandby(r, s.replica, cluster) {
 			return min(reservedFor, standbyPollInterval)
 		}
-		backoff += retryHandicap
-		if s.ownRun.Attempt == last.Attempt {
-			backoff += retryHandicap
-		}
 	}
-	return jobrecord.RetryPolicy{MinDelay: backoff}.Remaining(r, s.job.Schedule, cluster)
+	backoff := jobrecord.RetryPolicy{MinDelay: s.job.RetryDelay}.Backoff(s.job.Schedule, last.Attempt)
+	return jobrecord.RetryPolicy{MinDelay: backoff + s.handicap(last)}.Remaining(r, s.job.Schedule, cluster)
+}
+
+// requestHandicap returns how long this replica leaves a request to the other replicas. The request has held the job's lock, so the last
+// run is over.
+func (s *jobState) requestHandicap(r *once.Record) time.Duration {
+	if last := r.Last(); last != nil && jobrecord.IsFailure(last.Result(false)) {
+		return s.handicap(last)
+	}
+	return 0
+}
+
+// requestedRun returns the period and the number of the run that a request would start now.
+func (s *jobState) requestedRun(r *once.Record, now time.Time, clock once.Clock) once.Run {
+	schedule, _ := jobrecord.ExtraSchedule(r, s.job.Schedule) // The line's own schedule serves if the record has none.
+	return jobrecord.ExtraRun(r, schedule, schedule.Called(now, clock.Now))
 }
 
 // explainSkip returns why a due time needs no call.

@@ -34,4 +34,7 @@
 // each job whose line has --allow-run, and reads the lock's history whenever that watch starts. For a request, the worker takes a slot
 // and starts a manual call of its current line. That call only tries the lock, and checks the request again under the lock. While the
 // lock is held by others, the worker repeats the call every second, until the record shows a later run or the request has expired.
+//
+// After a failure, a replica that has had an attempt lets the others go first, as it does before a retry. It leaves the request to no
+// busy replica, because the request would expire.
 package crontab

@@ -439,7 +439,7 @@ func (f *fakeCall) run() {
 		RetryDelay: f.job.RetryDelay,
 	}
 	if f.request != nil {
-		caller.Extra, caller.Retry, caller.Attempts = true, false, 0
+		caller.Extra, caller.Requested, caller.Retry, caller.Attempts = true, true, false, 0
 	}
 	if errors.Is(caller.Call(), sdk.ErrUnreachable) {
 		f.reports <- child.Report{Progress: child.Unavailable}

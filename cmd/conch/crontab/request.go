@@ -10,6 +10,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/cmd/conch/run"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/sdk/once"
 )
 
 // This file serves the requests of conch jobs run and the web UI.
@@ -63,7 +64,7 @@ func (s *Scheduler) forwardRequests(o order, requests chan Request) {
 func (w *worker) serve(r Request) {
 	ctx, cancel := context.WithTimeout(w.lineCtx, run.RequestTTL)
 	defer cancel()
-	isLogged := false
+	isLogged, received := false, time.Now()
 	for ; ctx.Err() == nil; sleep(ctx, pollInterval) {
 		found, err := w.group.store.Read(ctx, w.job.Name)
 		if err != nil {
@@ -81,11 +82,14 @@ func (w *worker) serve(r Request) {
 			isLogged = true
 			w.scheduler.Inform("%s: run requested%s", w.name(), r.describe())
 		}
+		if time.Since(received) < w.state.requestHandicap(&found.Record) {
+			continue
+		}
 		if !w.awaitSlot(ctx, r.Deadline().Sub(now)) {
 			w.warnOfRequest("this replica is at its limit of " + report.Count(w.scheduler.MaxRunning, "running job"))
 			return
 		}
-		mayRetry := w.callForRequest(r)
+		mayRetry := w.callForRequest(r, w.state.requestedRun(&found.Record, time.Now(), found.Clock))
 		w.releaseSlot()
 		if !mayRetry {
 			return
@@ -117,8 +121,8 @@ func (w *worker) awaitSlot(ctx context.Context, timeout time.Duration) bool {
 	return w.hasSlot
 }
 
-// callForRequest runs one conch once process for a request, and reports whether another process might start the run.
-func (w *worker) callForRequest(r Request) (mayRetry bool) {
+// callForRequest runs one conch once process for a request, and reports whether another process might start the run next.
+func (w *worker) callForRequest(r Request, next once.Run) (mayRetry bool) {
 	link, err := w.scheduler.start(w.lineCtx, w.job, &r.JobRequest)
 	if err != nil {
 		w.warnOfRequest(err.Error())
@@ -126,14 +130,14 @@ func (w *worker) callForRequest(r Request) (mayRetry bool) {
 	}
 	last := w.awaitCall(link, func() {})
 	if last.Progress == child.Started {
-		w.runEnded = time.Now()
+		w.state.ownRun, w.runEnded = next, time.Now()
 	}
 	return last.Progress == child.Busy || last.Progress == child.Unavailable
 }
 
 // describe returns the requester and the reason, such as " by ann on web1: disk cleaned".
 func (r *Request) describe() (text string) {
-	if who := cmp.Or(r.Identity, r.User); who != "" {
+	if who := r.Requester(); who != "" {
 		text += " by " + who
 	}
 	if r.Host != "" {

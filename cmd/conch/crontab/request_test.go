@@ -187,3 +187,78 @@ func TestRequestDoesNotBringBackRemovedJob(t *testing.T) {
 		c.expectRuns()
 	})
 }
+
+func TestFailedRequestedRunIsNotRetriedAfterEditOrRestart(t *testing.T) {
+	for name, change := range map[string]func(c *fakeCluster, r *fakeReplica, text string){
+		"edit": func(_ *fakeCluster, r *fakeReplica, text string) { r.reload(text) },
+		"restart": func(c *fakeCluster, r *fakeReplica, text string) {
+			r.kill()
+			c.startReplica("b", text, 0)
+		},
+	} {
+		for _, command := range []string{"1s 3", "1h 0"} { // A restart loses the long run with its machine.
+			t.Run(name+" and "+command, func(t *testing.T) {
+				simulate(t, func(c *fakeCluster) {
+					r := c.startReplica("a", line("job --allow-run --attempts=3", "0 6 * * *", command), 0)
+					c.advanceTo("1m")
+					c.requestRun("job")
+					c.advanceTo("2m")
+					change(c, r, line("job --allow-run --attempts=3", "0 6 * * *", "1s 0 corrected"))
+					c.advanceTo("6h1m")
+					c.expectRuns(command+" in 1m..1m1s", "1s 0 corrected in 6h..6h1s")
+				})
+			})
+		}
+	}
+}
+
+func TestRequestedRunDoesNotReviveRetriesOfOldFailure(t *testing.T) {
+	simulate(t, func(c *fakeCluster) {
+		r := c.startReplica("a", line("job --allow-run", nightly, "1s 3"), 0)
+		c.advanceTo("1h")
+		c.requestRun("job")
+		c.advanceTo("1h1m")
+		r.reload(line("job --allow-run --attempts=5", nightly, "1s 3"))
+		c.advanceTo("2h")
+		c.expectRuns("1s 3 in 10m..10m1s", "1s 3 in 1h..1h4s")
+	})
+}
+
+func TestRequestedRunNeitherCancelsScheduledRetriesNorRaisesAlert(t *testing.T) {
+	simulate(t, func(c *fakeCluster) {
+		text := line("job --allow-run --attempts=3 --retry-delay=30m", nightly, "1m 3")
+		r := c.startReplica("a", text, 0)
+		c.advanceTo("15m")
+		c.requestRun("job")
+		for _, at := range []string{"15m30s", "20m"} {
+			c.advanceTo(at)
+			if got := c.state("job"); got != jobrecord.StateRetrying {
+				t.Errorf("at %s, the job is %v, want retrying", at, got)
+			}
+		}
+		r.kill()
+		c.startReplica("b", text, 0)
+		c.advanceTo("3h")
+		c.expectRuns("1m 3 in 10m..10m1s", "1m 3 in 15m..15m4s", "1m 3 in 46m..46m6s")
+	})
+}
+
+func TestRequestAfterFailurePrefersAnotherReplica(t *testing.T) {
+	simulate(t, func(c *fakeCluster) {
+		text := line("job --allow-run", "0 6 * * *", "1s 0")
+		c.startReplica("broken", text, 0).setFault(commandFails)
+		c.advanceTo("1m")
+		c.requestRun("job")
+		c.advanceTo("2m")
+		c.requestRun("job") // The only replica takes the request after its handicap.
+		c.advanceTo("2m59.95s")
+		c.startReplica("healthy", text, 0) // This replica sees each request 50 ms after the other.
+		c.advanceTo("3m59.97s")
+		c.requestRun("job")
+		c.advanceTo("5m")
+		c.expectRuns("1s 0 in 1m..1m1s", "1s 0 in 2m3s..2m4s", "1s 0 in 4m..4m1s")
+		if got := c.state("job"); got != jobrecord.StateOK {
+			t.Errorf("after the runs %v, the job is %v, want a success on the healthy replica", c.runs, got)
+		}
+	})
+}

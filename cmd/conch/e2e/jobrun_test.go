@@ -201,7 +201,10 @@ func TestJobsRunAndPauseNameMissingPermissionAndWorkWithDocumentedRole(t *testin
 	}
 	s.expectRuns(1)
 	replica.awaitLog(t, "shop/export: run requested by ")
-	s.expect("conch jobs status shop/export", 0, "paused by ")
+	status := s.expect("conch jobs status shop/export", 0, "paused by ")
+	if !regexp.MustCompile("requested.* people/ann ").MatchString(status) {
+		t.Errorf("the status is\n%s\nwant a run that the identity people/ann has requested", status)
+	}
 }
 
 func TestRequestedRunSurvivesItsRequesterAndKilledRaftLeader(t *testing.T) {

@@ -2,6 +2,7 @@ package report
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -9,25 +10,63 @@ import (
 	"github.com/conch-lock/conch/internal/shellcmd"
 )
 
-// addRepairSteps ends the status of a job that has failed or lacks a run with what an operator needs next. No command has a
-// trailing comment, because an interactive zsh would pass the comment as arguments.
+// addRepairSteps ends the status of a job that alerts or has failed with what an operator needs next. No command has a trailing
+// comment, because an interactive zsh would pass the comment as arguments.
 func (t *textReport) addRepairSteps(j *Job, s *jobrecord.Summary) {
-	isFailing := s.IsFailing(j.Running)
-	if !isFailing && !s.IsLate(j.Now) && s.SkippedDue(j.Now).IsZero() {
+	state, isFailing := s.State(j.Now, j.Running), s.IsFailing(j.Running)
+	if !state.Alerts() && !isFailing {
 		return
 	}
 	t.addLine("")
 	if failure := j.latestFailure(); isFailing && failure != nil {
 		t.addFailure(failure, j.Last(), s.Cron != "")
 	}
+	if rejection := s.DescribeRejectedCrontab(j.Now); rejection != "" {
+		t.addLine("the job %s, so the last valid version stays in use", Escape(rejection))
+		t.addLine("to list the file's errors, on that host:")
+		t.addLine("  conch cron --check FILE")
+	}
+	if s.IsPausedTooLong(j.Now) {
+		t.addLine("to end the pause:")
+		t.addLine("  %s", j.resumeCommand())
+	}
+	if state != jobrecord.StateWarning || isFailing || !s.SkippedDue(j.Now).IsZero() {
+		t.addRunSteps(j, s)
+	}
+}
+
+// addRunSteps says how a job gets the successful run that it lacks.
+func (t *textReport) addRunSteps(j *Job, s *jobrecord.Summary) {
 	switch last := j.Last(); {
+	case j.Running && s.IsOverdue(j.Now) && last.Under == "":
+		t.addLine("a run is in progress on %s, and the next run waits for it: wait for its result or, if it hangs, stop it", Escape(last.Host))
+		t.addLine("  %s", j.StopCommand())
+		return
 	case j.Running:
 		t.addLine("a run is in progress on %s: wait for its result", Escape(last.Host))
 		return
-	case isFailing && last.Attempt < last.MaxAttempts && j.Now.Before(last.End) && !j.Paused(j.Now):
+	case s.IsOverdue(j.Now):
+		t.addLine("no machine has started the job in time: check that its scheduler is running and can reach the cluster")
+	case s.IsFailing(false) && last.Attempt < last.MaxAttempts && j.Now.Before(last.End) && !j.Paused(j.Now):
 		t.addLine("that was attempt %d of %d, so a retry may still follow", last.Attempt, last.MaxAttempts)
 	}
 	t.addRerunCommand(j, s.Cron != "")
+}
+
+func (j *Job) resumeCommand() string {
+	if j.Cell != "" {
+		return shellcmd.Format("conch jobs resume --cell=%s %s", j.Cell, j.Name)
+	}
+	return shellcmd.Format("conch jobs resume %s", j.Name)
+}
+
+// StopCommand returns the command that stops the job's last run. While the job is paused, no retry follows.
+func (j *Job) StopCommand() string {
+	token := strconv.FormatUint(j.Last().Token, 10)
+	if j.Cell != "" {
+		return shellcmd.Format("conch locks break --cell=%s %s --token=%s --reason=stopped", j.Cell, j.Name, token)
+	}
+	return shellcmd.Format("conch locks break %s --token=%s --reason=stopped", j.Name, token)
 }
 
 // addRerunCommand says how to run a job now. The record has neither the job's command nor its crontab, and does not say whether that
@@ -69,9 +108,9 @@ func (t *textReport) addFailure(f *jobrecord.Failure, last *jobrecord.Run, hasEx
 func (j *Job) latestFailure() *jobrecord.Failure {
 	for _, run := range slices.Backward(j.runs()) {
 		switch {
-		case run.State == "failed", run.State == "lost":
+		case jobrecord.IsFailure(run.State):
 			return &jobrecord.Failure{Host: run.Host, Started: run.Started, Exit: run.Exit, Cause: run.Cause, Stderr: run.Stderr}
-		case run.State != "running":
+		case run.State != jobrecord.ResultRunning:
 			return nil
 		case run.Replaced != nil, run.Attempt > 1:
 			return run.Replaced

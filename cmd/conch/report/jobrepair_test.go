@@ -39,6 +39,30 @@ func TestJobStatusEndsWithRepairSteps(t *testing.T) {
 		{"attempts left", func(j *Job) { j.Last().MaxAttempts = 3 }, "attempt 1 of 3", "in progress"},
 		{"healthy", func(j *Job) { j.Last().Exit = new(0) }, "succeeded", "conch"},
 		{"late", func(j *Job) { j.Last().Exit, j.Now = new(0), begin.Add(30*time.Hour) }, "conch jobs run backup", "failure"},
+		{"missed", func(j *Job) {
+			j.Last().Exit, j.Last().Cron, j.Now = new(0), "", begin.Add(72*time.Hour)
+		}, "conch once run backup -- CMD", "late"},
+		{"overrun", func(j *Job) {
+			j.Last().Exit, j.Last().Ended, j.Last().Token, j.Running, j.Now = nil, nil, 7, true, begin.Add(30*time.Hour)
+		}, "conch locks break backup --token 7", "jobs run"},
+		{"rejected crontab", func(j *Job) {
+			j.Last().Exit = new(0)
+			jobrecord.NoteRejectedCrontab(&j.Record, "web2", j.Now)
+		}, "on that host:\n  conch cron --check FILE", "jobs run"},
+		{"long pause", func(j *Job) {
+			j.Last().Exit = new(0)
+			jobrecord.StartPause(&j.Record, j.Now, 0, "ann", "")
+			j.Now = begin.AddDate(0, 0, 8)
+		}, "conch jobs resume backup", "jobs run"},
+		{"first attempt", func(j *Job) {
+			for attempt, text := range []string{"disk full", "second", "PID file"} {
+				run := *j.Last()
+				run.Attempt, run.Exit, run.Stderr = attempt+1, new(28-attempt), ""
+				j.Put(daily, run)
+				jobrecord.KeepStderr(&j.Record, run.Token, text)
+			}
+		}, "| disk full", "second"},
+		{"requested", func(j *Job) { j.Last().Trigger = "request" }, "exit code 3, requested", "retry"},
 		{"running again", func(j *Job) {
 			next := *j.Last()
 			next.Host, next.Exit, next.Ended = "web2", nil, nil

@@ -3,6 +3,7 @@ package report
 import (
 	"fmt"
 	"iter"
+	"slices"
 	"strings"
 	"time"
 
@@ -16,14 +17,26 @@ const SkipRemedy = "run the job by hand, and rename it if two services share its
 // jobRunJSON is the JSON form of one run of a job.
 type jobRunJSON struct {
 	once.Run
-	// State is "running", "succeeded", "failed", "lost", or "ended" if the exit code is unknown.
+	// State is the [jobrecord.Run.Result].
 	State string `json:"state"`
 	// Replaced is the latest failure among the earlier attempts in the run's period.
 	Replaced *jobrecord.Failure `json:"replaced,omitempty"`
+	// First is the first failure in the run's period, if Replaced is a later failure.
+	First *jobrecord.Failure `json:"first,omitempty"`
 }
 
 func newJobRunJSON(run once.Run, running bool) jobRunJSON {
-	return jobRunJSON{run, runState(run, running), jobrecord.ReplacedFailure(&run)}
+	return jobRunJSON{run, run.Result(running), jobrecord.ReplacedFailure(&run), jobrecord.FirstFailure(&run)}
+}
+
+// earlierFailures returns the recorded failures that the run has replaced, oldest first.
+func (r *jobRunJSON) earlierFailures() []*jobrecord.Failure {
+	return slices.DeleteFunc([]*jobrecord.Failure{r.First, r.Replaced}, func(f *jobrecord.Failure) bool { return f == nil })
+}
+
+// describeResult returns the exit code and the cause of a failed or lost run, or else the run's state.
+func (r *jobRunJSON) describeResult() string {
+	return jobrecord.DescribeResult(&r.Run, r.State == jobrecord.ResultRunning)
 }
 
 // declarationJSON is the JSON form of a schedule that conch cron has installed, and that no run has used yet.
@@ -205,21 +218,13 @@ func (p *Printer) Jobs(pages iter.Seq2[[]Job, error]) error {
 			}
 			started, result, host := "never", "", ""
 			if e.Last != nil {
-				started, result, host = p.FormatTime(e.Last.Started), describeRunResult(*e.Last), Escape(e.Last.Host)
+				started, result, host = p.FormatTime(e.Last.Started), e.Last.describeResult(), Escape(e.Last.Host)
 			}
 			return []string{
 				Escape(e.Name), strings.TrimPrefix(e.schedule, "every "), started, result, host,
 				next, fmt.Sprint(e.Failed), fmt.Sprint(e.Missed),
 			}
 		})
-}
-
-// describeRunResult returns the exit code and the cause of a failed or lost run, or else the run's state.
-func describeRunResult(run jobRunJSON) string {
-	if run.State == "failed" || run.State == "lost" {
-		return jobrecord.FailureLabel(run.Exit, run.Cause)
-	}
-	return run.State
 }
 
 // Job prints the runs of a job, oldest first, and its missed and paused periods.
@@ -255,9 +260,6 @@ func (p *Printer) Job(j Job) error {
 	if due := summary.SkippedDue(j.Now); !due.IsZero() {
 		t.addLine("skipped: the run of %s followed a run of another schedule too closely; %s", p.FormatTime(due), SkipRemedy)
 	}
-	if summary.HasRejectedCrontab(j.Now) {
-		t.addLine("a replica cannot reload its crontab, and uses the last valid version: check the file with conch cron --check")
-	}
 	if j.Paused(j.Now) {
 		t.addLine("%s", p.DescribePause(j.Pause))
 	}
@@ -268,8 +270,8 @@ func (p *Printer) Job(j Job) error {
 		t.addTable("", []string{"PERIOD", "RESULT", "STARTED", "TOOK", "HOST", "USER", "TOKEN"}, rows)
 	}
 	for _, run := range runs {
-		if run.Replaced != nil {
-			t.addOutput(run.Keeps, p.FormatTime(run.Replaced.Started), run.Replaced.Stderr)
+		for _, failure := range run.earlierFailures() {
+			t.addOutput(run.Keeps, p.FormatTime(failure.Started), failure.Stderr)
 		}
 		t.addOutput(run.Keeps, p.FormatTime(run.Started), run.Stderr)
 	}
@@ -303,16 +305,19 @@ func (p *Printer) historyRows(j *Job, runs []jobRunJSON) (rows [][]string) {
 	for _, run := range runs {
 		addGap(gapBegin, run.Missed, run.Paused)
 		gapBegin = p.FormatTime(run.End)
-		if failure := run.Replaced; failure != nil {
+		for _, failure := range run.earlierFailures() {
 			result := jobrecord.FailureLabel(failure.Exit, failure.Cause) + ", repeated"
 			rows = append(rows, []string{p.FormatTime(run.Begin), result, p.FormatTime(failure.Started), "", Escape(failure.Host)})
 		}
-		result, took := describeRunResult(run), ""
+		result, took := run.describeResult(), ""
 		if run.Attempt > 1 {
 			result += ", " + Ordinal(run.Attempt) + " run"
 		}
 		if run.Attempt > 1 && run.Attempt <= run.MaxAttempts {
 			result += fmt.Sprintf(" of %d", run.MaxAttempts)
+		}
+		if run.Trigger == jobrecord.TriggerRequest {
+			result += ", requested"
 		}
 		if end, ok := jobrecord.EndOf(&run.Run); ok {
 			took = Duration(max(0, end.Sub(run.Started)))
@@ -340,21 +345,6 @@ func (t *textReport) addOutput(keeps, started, text string) {
 	t.addLine("%s of the run started at %s:", what, started)
 	for line := range strings.Lines(text) {
 		t.addLine("  | %s", Escape(strings.ReplaceAll(strings.TrimRight(line, "\r\n"), "\t", "    ")))
-	}
-}
-
-func runState(r once.Run, running bool) string {
-	switch {
-	case running:
-		return "running"
-	case r.Ended == nil:
-		return "lost"
-	case r.Exit == nil:
-		return "ended"
-	case r.Succeeded():
-		return "succeeded"
-	default:
-		return "failed"
 	}
 }
 

@@ -50,9 +50,9 @@ func (k keptOutput) String() string {
 	if stdout == "" {
 		return stderr
 	}
-	text := "[standard output]\n" + stdout
+	text := jobrecord.StdoutHeading + stdout
 	if stderr != "" {
-		text = endLine(text) + "[standard error]\n" + stderr
+		text = endLine(text) + jobrecord.StderrHeading + stderr
 	}
 	return text
 }
@@ -101,12 +101,13 @@ func omissionLine(bytes int64) string { return fmt.Sprintf("[bytes omitted: %d]\
 
 func endLine(text string) string { return strings.TrimSuffix(text, "\n") + "\n" }
 
-// withoutOutput returns an encoded record in which a short note replaces the output of the last run. ok is false if that saves no space.
+// withoutOutput returns an encoded record in which a short note replaces all stored output. ok is false if that saves no space.
 func withoutOutput(record []byte) (shorter []byte, ok bool) {
 	r, err := jobrecord.Parse(record)
 	if err != nil || r.Last() == nil {
 		return nil, false
 	}
+	jobrecord.DropOutput(&r)
 	r.Last().Stderr = "[omitted because of a quota]\n"
 	shorter, err = r.Encode()
 	return shorter, err == nil && len(shorter) < len(record)

@@ -91,7 +91,7 @@ func (j *onceRun) run() error {
 		Keeps:      j.job.keeps(),
 	}
 	if j.job.Requested != nil {
-		caller.User = j.job.Requested.User
+		caller.Requested, caller.User = true, j.job.Requested.Requester()
 	}
 	return j.explainResult(caller.Call())
 }

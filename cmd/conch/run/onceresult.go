@@ -43,14 +43,14 @@ func (j *onceRun) explainResult(err error) error {
 
 // skippedError returns the result of a call that ran nothing, because the given run already covers the period.
 func (j *onceRun) skippedError(run once.Run) error {
-	isLost, joinedCode := false, 0
-	switch {
-	case run.Exit != nil && *run.Exit != 0:
+	joinedCode := 0
+	switch run.Result(!j.job.Join) { // A call with Join has held the lock after that run.
+	case jobrecord.ResultFailed:
 		joinedCode = *run.Exit
-	case run.Ended == nil && j.job.Join:
-		isLost, joinedCode = true, ExitLost
+	case jobrecord.ResultLost:
+		joinedCode = ExitLost
 	}
-	err := fmt.Errorf("%s: skipped, %s", report.Escape(j.job.Name), DescribeEarlierRun(j.program.Messages, run, isLost))
+	err := fmt.Errorf("%s: skipped, %s", report.Escape(j.job.Name), DescribeEarlierRun(j.program.Messages, run, j.job.Join))
 	switch {
 	case !j.job.Join:
 		return exitWith(j.job.SkippedExitCode, err)
@@ -66,15 +66,15 @@ func DescribeSkippedDue(p *report.Printer, s *once.Skipped) string {
 		p.FormatTime(s.Due), report.Escape(s.Run.Host), p.FormatTime(s.Run.Started), report.SkipRemedy)
 }
 
-// DescribeEarlierRun says which run makes a call unnecessary. isLost says that the run is known to have lost its lock.
-func DescribeEarlierRun(p *report.Printer, run once.Run, isLost bool) string {
+// DescribeEarlierRun says which run makes a call unnecessary. isOver says that the run is known to hold the lock no longer.
+func DescribeEarlierRun(p *report.Printer, run once.Run, isOver bool) string {
 	verb, result := "ran", ""
-	switch {
-	case run.Exit != nil && *run.Exit != 0:
+	switch r := run.Result(!isOver); {
+	case r == jobrecord.ResultFailed:
 		result = fmt.Sprintf(" and failed with exit code %d", *run.Exit)
-	case isLost:
+	case r == jobrecord.ResultLost && isOver:
 		result = " and lost its lock"
-	case run.Exit == nil:
+	case r != jobrecord.ResultSucceeded:
 		verb = "started"
 	}
 	return fmt.Sprintf("already %s on %s at %s%s", verb, report.Escape(run.Host), p.FormatTime(run.Started), result)

@@ -14,7 +14,6 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/cmd/conch/run"
 	"github.com/conch-lock/conch/internal/jobrecord"
-	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/once"
 )
@@ -288,15 +287,7 @@ func (j *jobControl) describeResult(a *app.App, job report.Job) (text string, fi
 		text += "; the current run on " + report.Escape(job.Last().Host) + " continues"
 	}
 	if job.Running && job.Last().Under == "" { // Otherwise the token belongs to a leader, which does other work too.
-		text += "; to stop it, run " + stopCommand(a.Global.Cell, j.name, sdk.Token(job.Last().Token))
+		text += "; to stop it, run " + job.StopCommand()
 	}
 	return text, map[string]any{"name": j.name, "paused": true, "until": report.PauseUntil(job.Pause)}
-}
-
-// stopCommand returns the command that stops the run with the given token. While the job is paused, no retry follows.
-func stopCommand(cell, job string, token sdk.Token) string {
-	if cell != app.DefaultCell {
-		return shellcmd.Format("conch locks break --cell=%s %s --token=%s --reason=stopped", cell, job, token.String())
-	}
-	return shellcmd.Format("conch locks break %s --token=%s --reason=stopped", job, token.String())
 }

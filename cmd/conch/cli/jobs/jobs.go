@@ -32,8 +32,8 @@ func jobsStatus() *cobra.Command {
 	return &cobra.Command{
 		Use: "status NAME", Short: "Show the recent runs and missed periods of a job",
 		Annotations: app.Traits{FirstArg: app.JobName}.Annotations(),
-		Long: `For a failed job, the output ends with how and where the run ended, where to find its standard error,
-and the command that runs the job again.`,
+		Long: `For a job that alerts, the output ends with the next step. For a failed job, it also says how and where
+the run ended, and where to find its output.`,
 		Example: "  conch jobs status backup\n  conch jobs status backup -o json | jq '.runs[-1].exit'",
 		Args:    app.NameAndArgs(),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
@@ -50,9 +50,6 @@ and the command that runs the job again.`,
 					return err
 				}
 				explainLosses(ctx, c, &j)
-				if a.Global.Cell != app.DefaultCell {
-					j.Cell = a.Global.Cell
-				}
 				return a.StdoutPrinter().Job(j)
 			})
 		}),

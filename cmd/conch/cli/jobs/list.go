@@ -91,6 +91,9 @@ func newJob(a *app.App, kv sdk.KeyValue, r once.Record, clock once.Clock) report
 	if j.Now.IsZero() {
 		j.Now = a.Now()
 	}
+	if a.Global.Cell != app.DefaultCell {
+		j.Cell = a.Global.Cell
+	}
 	j.IsOwnRun = r.Last() != nil && run.IsPartOfRun(a.Getenv, j.Name, sdk.Token(r.Last().Token))
 	return j
 }

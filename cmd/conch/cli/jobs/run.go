@@ -114,8 +114,9 @@ func (j *jobRunner) request(ctx context.Context) (*run.JobRequest, error) {
 	return &run.JobRequest{Token: uint64(lock.Token()), Granted: lock.Since()}, nil
 }
 
-// tryLock acquires the job's lock, unless a run is in progress or has started since the run with lastToken. It outlasts a holder that runs
-// nothing, such as another request, or a call that has just recorded the end of its run. Waiting in the queue would repeat a short run.
+// tryLock acquires the job's lock. It fails if the job is running, or has run since the run with lastToken. If another holder has the lock,
+// such as a second request, tryLock tries again for up to runStartTimeout. It does not join the lock's queue, because it could then get
+// the lock after a short run, and request a second run.
 func (j *jobRunner) tryLock(ctx context.Context, s *sdk.Session, labels map[string]string, lastToken uint64) (*sdk.Lock, error) {
 	for deadline := time.Now().Add(runStartTimeout); ; {
 		lock, err := s.TryLock(ctx, j.name, sdk.WithLockLabels(labels))
@@ -203,14 +204,14 @@ func (j *jobRunner) mayStillStart(ctx context.Context, request *run.JobRequest) 
 // printResult prints how a run ended, and returns its exit code.
 func (j *jobRunner) printResult(r once.Run) error {
 	code := app.ExitSuccess
-	switch {
-	case r.Exit == nil && r.Ended == nil:
+	switch r.Result(false) {
+	case jobrecord.ResultLost:
 		code = run.ExitLost
-	case r.Exit == nil: // A client library need not record an exit code.
-	case *r.Exit < 0 || *r.Exit > 255: // A client library can record any number, and 256 must not become a success.
-		code = app.ExitFailed
-	default:
+	case jobrecord.ResultFailed:
 		code = *r.Exit
+	}
+	if code < 0 || code > 255 { // A client library can record any number, and 256 must not become a success.
+		code = app.ExitFailed
 	}
 	var err error
 	switch p, name, host := j.app.StdoutPrinter(), report.Escape(j.name), report.Escape(r.Host); {

@@ -77,7 +77,8 @@ if the job is paused (see -E) or the period ended without a run.
 
 With --keep-output or --keep-stderr, each kept stream is a pipe, and is still passed on. Programs may
 then buffer their output, and the order between the streams is lost. Only the newest failed or lost
-run keeps its text. Everyone who may observe the lock can read that text, and backups contain it.
+run and the first attempt of its period keep their text, 8 kB in all. Everyone who may observe the lock
+can read that text, and backups contain it.
 
 CMD runs under the lock NAME, with the same signal handling and environment variables as in
 conch lock. CONCH_PERIOD contains the start time of the period. If --fence cannot advance the fence,
