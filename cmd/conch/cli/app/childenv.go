@@ -22,6 +22,12 @@ func EventVariables() []string {
 	return []string{EventVariable, "CONCH_KEY", "CONCH_VALUE", "CONCH_PREV_VALUE", "CONCH_REVISION"}
 }
 
+// The variables in which the command of conch jobs notify gets the subject of its message.
+const (
+	JobVariable      = "CONCH_JOB"
+	JobStateVariable = "CONCH_JOB_STATE"
+)
+
 // clusterVariables returns the environment variables that let nested conch commands reach the same cluster. File paths are
 // absolute, so they work from any directory.
 func clusterVariables(a *App) []string {

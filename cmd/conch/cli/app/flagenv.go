@@ -139,7 +139,8 @@ type KnownVariables []string
 // ListVariables returns the variables of all commands.
 func ListVariables(root *cobra.Command) KnownVariables {
 	known := slices.Concat(run.Variables(), pgfence.Variables(), EventVariables(),
-		[]string{tlsKeyVariable, run.OuterVariable, run.UnderVariable, run.ShardVariable, run.ShardCountVariable})
+		[]string{tlsKeyVariable, run.OuterVariable, run.UnderVariable, run.ShardVariable, run.ShardCountVariable},
+		[]string{JobVariable, JobStateVariable})
 	VisitFlags(root, func(f *pflag.Flag) { known = append(known, EnvVarName(f)) })
 	return known
 }

@@ -17,8 +17,6 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/cmd/conch/run"
-	"github.com/conch-lock/conch/internal/jobrecord"
-	"github.com/conch-lock/conch/internal/pagetimer"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -33,15 +31,19 @@ func jobsNotify() *cobra.Command {
 	return &cobra.Command{
 		Use: "notify [PREFIX] -- CMD [ARG…]", Short: "Send a message for each job that fails, is late or recovers",
 		Annotations: app.Traits{FirstArg: app.JobName}.Annotations(),
-		Long: `Makes one pass over the jobs, and runs CMD once for each job whose alert has begun, changed or ended.
-CMD reads the message from standard input. The message is one line with the job's name and the cause.
-A pass sends at most 20 messages, and leaves the others to the next pass. If CMD fails, this command
-fails too, and the next pass repeats the message.
+		Long: `Makes one pass over the jobs, and runs CMD once for each job whose alert has begun, changed or ended. A
+lasting alert is repeated once a day. CMD reads the message from standard input. The message is one line
+with the job's name and the cause. CONCH_JOB has the name, and CONCH_JOB_STATE has the job's state, or
+"removed". Any client can choose a job's name, so put these variables in double quotes.
 
-Run this command as a job, so that only one machine sends. The keys PREFIXnotified/SENDER/NAME record
-what was sent, so the command needs permission to read and write them. SENDER is the name of the job
-that runs this command, or "default".`,
-		Example: "  conch jobs notify -- mail -s 'Conch job' ops@example.com\n  conch jobs notify team-a/ -- ./send-to-chat",
+A pass sends at most 20 messages. The last message counts the others, which are left to the next pass.
+If CMD fails, this command fails too, and the next pass repeats the message.
+
+Run this command as a job, so that only one machine sends. A job may run it several times with different
+command lines, and each CMD gets all messages. The keys under PREFIXnotified/ record what was sent, so the
+command needs permission to read and write them.`,
+		Example: `  conch jobs notify -- sh -c 'mail -s "Conch job $CONCH_JOB: $CONCH_JOB_STATE" ops@example.com'
+  conch jobs notify team-a/ -- ./send-to-chat`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if dash := cmd.ArgsLenAtDash(); dash < 0 || dash > 1 || dash == len(args) {
 				return app.UsageErrorf("expected at most one PREFIX, and then -- and the command that sends a message")
@@ -57,12 +59,15 @@ that runs this command, or "default".`,
 			if err != nil {
 				return run.WithStartExitCode(err)
 			}
-			return a.WithListingClient(ctx, func(listing context.Context, c *sdk.Client) error {
-				messages, err := n.findMessages(listing, c)
-				if err != nil {
+			return a.WithClient(ctx, func(untilTimeout context.Context, c *sdk.Client) error {
+				n.keys = alertKeys{client: c, sender: n.prefix + "notified/" + url.PathEscape(cmp.Or(n.sender, "default"))}
+				if err := n.keys.takeSlot(untilTimeout, n.ownSlot()); err != nil {
 					return err
 				}
-				return n.sendAll(ctx, c, messages)
+				if err := n.findChanges(ctx, c); err != nil {
+					return err
+				}
+				return n.applyChanges(ctx)
 			})
 		}),
 	}
@@ -75,107 +80,111 @@ type notifier struct {
 	sender  string   // the job that runs this command; may be empty
 	command []string // sends one message
 	path    string   // of the command's binary
+	keys    alertKeys
+
+	// findChanges sets the remaining fields.
+	messages     []alertChange
+	silent       []alertChange // the changes without a message
+	alertingJobs int
 }
 
-// jobMessage tells of a change of one job's alert.
-type jobMessage struct {
-	name, text string
-	state      string // the state to record once the message is sent; empty if the alert has ended
+// ownSlot identifies the command, and the run of the job that makes this pass. Under conch lock or conch elect, a loop may make many
+// passes with one token.
+func (n *notifier) ownSlot() commandSlot {
+	own := commandSlot{Command: hashCommand(n.command)}
+	if period, _ := n.a.Getenv("CONCH_PERIOD"); period != "" {
+		own.Run, _ = n.a.Getenv("CONCH_TOKEN")
+	}
+	return own
 }
 
-// keyPrefix returns the prefix of the keys with the alerts that were sent. The sender has no slash there, so that no sender's keys are
-// among those of another sender.
-func (n *notifier) keyPrefix() string {
-	return n.prefix + "notified/" + url.PathEscape(cmp.Or(n.sender, "default")) + "/"
-}
-
-// findMessages compares the jobs with the alerts that were sent.
-func (n *notifier) findMessages(ctx context.Context, c *sdk.Client) (messages []jobMessage, err error) {
-	sent := map[string]string{} // the state, by job name
-	for page, err := range pagetimer.EachPage(ctx, c.RangePages(ctx, sdk.Prefix(n.keyPrefix()))) {
-		if err != nil {
-			return nil, err
-		}
-		for _, kv := range page.KVs {
-			sent[strings.TrimPrefix(kv.Key, n.keyPrefix())] = string(kv.Value)
-		}
+// findChanges compares the jobs with the alerts that were sent.
+func (n *notifier) findChanges(ctx context.Context, c *sdk.Client) error {
+	ctx, cancel := n.a.WithPageTimeout(ctx)
+	defer cancel()
+	sent, err := n.keys.read(ctx)
+	if err != nil {
+		return err
 	}
 	visit := func(j report.Job) {
 		name := j.Name[:min(len(j.Name), maxNotifiedNameBytes)]
-		if m, ok := messageFor(name, j.State(), sent[name]); ok && name != n.sender {
-			messages = append(messages, m)
-		}
+		status := statusOf(&j, name == n.sender)
+		before, hasKeys := sent[name]
 		delete(sent, name)
+		change := compareAlert(before, status)
+		change.name = name
+		if change.text != "" {
+			n.messages = append(n.messages, change)
+		} else if hasKeys && (change.record != before || before.State == "") {
+			n.silent = append(n.silent, change)
+		}
+		if status.alert != "" {
+			n.alertingJobs++
+		}
 	}
 	for _, err := range jobPages(ctx, n.a, c, n.prefix, visit) {
 		if err != nil {
-			return nil, err
+			return err
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(sent)) {
-		m, _ := messageFor(name, report.JobState{}, sent[name])
-		messages = append(messages, m)
+		visit(report.Job{Name: name})
 	}
-	return messages, nil
+	return nil
 }
 
-// messageFor returns the message about a job, given the state of its last alert, or "". ok is false if there is nothing to tell.
-func messageFor(name string, now report.JobState, sentState string) (m jobMessage, ok bool) {
-	switch {
-	case now.Alert != "":
-		return jobMessage{name, now.Alert, now.State}, now.State != sentState
-	case now.State == jobrecord.StateRetrying.String(): // The next attempt decides whether an earlier alert has ended.
-		return m, false
-	case now.State == jobrecord.StatePaused.String():
-		m.text = "was paused"
-	case now.State == "":
-		m.text = "was removed"
-	default:
-		m.text = "has recovered"
-	}
-	m.name = name
-	return m, sentState != ""
-}
-
-// sendAll records each message after sending it, so a crash may repeat a message, but loses none. If the cluster rejects the
+// applyChanges records each message after sending it, so a crash may repeat a message, but loses none. If the cluster rejects the
 // records, the other messages are still sent.
-func (n *notifier) sendAll(ctx context.Context, c *sdk.Client, messages []jobMessage) (recordErr error) {
-	for _, m := range messages[:min(len(messages), maxMessagesPerPass)] {
+func (n *notifier) applyChanges(ctx context.Context) error {
+	var news, reminders []alertChange
+	for _, m := range n.messages {
+		if m.isReminder {
+			reminders = append(reminders, m)
+		} else {
+			news = append(news, m)
+		}
+	}
+	messages := append(news, reminders...) // The reminders of an old outage must not delay a new alert.
+	if left := len(messages) - maxMessagesPerPass; left > 0 {
+		messages = messages[:maxMessagesPerPass]
+		messages[len(messages)-1].text += fmt.Sprintf("; %s alerting in total, and %s left for the next pass",
+			report.Count(n.alertingJobs, "job"), report.Count(left, "message"))
+		n.a.Notify("left %s for the next pass", report.Count(left, "message"))
+	}
+	for _, m := range messages {
 		if err := n.send(ctx, m); err != nil {
 			return fmt.Errorf("the message about job %s was not sent, and the next pass repeats it: %s: %w",
 				app.Quote(m.name), report.Escape(n.command[0]), err)
 		}
-		if recordErr == nil { // Further attempts would each take their timeout.
-			recordErr = n.record(ctx, c, m)
-		}
+		n.record(ctx, m)
 	}
-	if left := len(messages) - maxMessagesPerPass; left > 0 {
-		n.a.Notify("left %s for the next pass", report.Count(left, "message"))
+	for _, change := range n.silent {
+		n.record(ctx, change)
 	}
-	return recordErr
+	return n.keys.writeErr
 }
 
-// send passes a message only as input, because any client can choose the name of a job.
-func (n *notifier) send(ctx context.Context, m jobMessage) error {
-	line := strings.Map(func(c rune) rune {
+// send passes a message only as input and in variables, because any client can choose the name of a job.
+func (n *notifier) send(ctx context.Context, m alertChange) error {
+	cmd := exec.CommandContext(ctx, n.path)
+	cmd.Args, cmd.Err = n.command, nil // child.Lookup accepts a binary that a dot in PATH has found.
+	cmd.Env = append(n.a.Environ(), app.JobVariable+"="+blankControlCharacters(m.name), app.JobStateVariable+"="+m.state)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(blankControlCharacters("job "+m.name+" "+m.text)+"\n"), n.a.Out, n.a.Err
+	return cmd.Run()
+}
+
+// blankControlCharacters returns one line of valid UTF-8, which can neither add a header to a mail nor pose as a second message.
+func blankControlCharacters(text string) string {
+	return strings.Map(func(c rune) rune {
 		if unicode.In(c, unicode.Cc, unicode.Zl, unicode.Zp) {
 			return ' '
 		}
 		return c
-	}, "job "+m.name+" "+m.text)
-	cmd := exec.CommandContext(ctx, n.path)
-	cmd.Args, cmd.Err = n.command, nil // child.Lookup accepts a binary that a dot in PATH has found.
-	cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = n.a.Environ(), strings.NewReader(line+"\n"), n.a.Out, n.a.Err
-	return cmd.Run()
+	}, text)
 }
 
-func (n *notifier) record(ctx context.Context, c *sdk.Client, m jobMessage) (err error) {
+func (n *notifier) record(ctx context.Context, change alertChange) {
 	ctx, cancel := n.a.WithPageTimeout(ctx)
 	defer cancel()
-	if key := n.keyPrefix() + m.name; m.state == "" {
-		_, err = c.Delete(ctx, sdk.One(key))
-	} else {
-		_, err = c.Put(ctx, key, []byte(m.state))
-	}
-	return err
+	n.keys.write(ctx, change.name, change.record)
 }

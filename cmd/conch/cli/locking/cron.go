@@ -55,7 +55,7 @@ MAILTO has no effect. For failure notices, add a job that sends a message about 
 late or recovers. A heartbeat monitor alerts you if that job stops working:
 
   # conch: notify --at-most 50s
-  * * * * *  conch jobs notify -- mail -s 'Conch job' ops@example.com && curl -fsS -m 10 "$HEARTBEAT_URL"
+  * * * * *  conch jobs notify -- sh -c 'mail -s "$CONCH_JOB" ops@example.com' && curl -fsS -m 10 "$HEARTBEAT_URL"
 
 FILE is read again every minute and on SIGHUP. While it is invalid, the previous jobs stay in use,
 and its first job gets a warning. A running command is never stopped by an edit, and retries use the new

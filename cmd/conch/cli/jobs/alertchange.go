@@ -1,0 +1,152 @@
+package jobs
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/internal/jobrecord"
+)
+
+// This file decides which changes of a job cause a message of conch jobs notify. It implements the table in docs/jobs.md, and has no I/O.
+
+// reminderInterval is the time after which a lasting alert is sent again. It is just under a day, so that a pass that is scheduled once a
+// day finds the reminder due although it starts a little earlier.
+const reminderInterval = 24*time.Hour - time.Minute
+
+// stateRemoved is the state in a message about a job that no longer exists.
+const stateRemoved = "removed"
+
+// sentAlert is what a command has been told about a job. The zero value means that the job has no alert.
+type sentAlert struct {
+	State string `json:"-"` // has a key of its own; see alertKeys
+	// SentMillis is the time of the latest message on the cluster's clock. It is 0 if version 1.5 has recorded only the State.
+	SentMillis int64 `json:"sent_ms"`
+	// PeriodMillis and Cause are the [jobrecord.Summary.FailureIdentity] in the latest message.
+	PeriodMillis int64  `json:"period_ms,omitempty"`
+	Cause        string `json:"cause,omitempty"`
+	// SuccessMillis is the end of the job's latest success when the job was last seen to alert, or 0. Any other success is a recovery.
+	SuccessMillis      int64 `json:"success_ms,omitempty"`
+	HasRejectedCrontab bool  `json:"rejected,omitempty"`
+}
+
+// jobStatus is what a pass has found out about a job.
+type jobStatus struct {
+	// sentAlert is what to record after a message with the text alert.
+	sentAlert
+	alert string // empty unless the state alerts
+
+	isRunning, isRetrying, isPaused bool
+}
+
+// statusOf returns the status of a job. The job that sends the messages reports only its crontab: a heartbeat monitor notices its other
+// problems, which are over once it can send.
+func statusOf(j *report.Job, isSender bool) jobStatus {
+	state := j.State()
+	status := jobStatus{sentAlert: sentAlert{State: cmp.Or(state.State, stateRemoved), SentMillis: j.Now.UnixMilli()}, alert: state.Alert}
+	s, isJob := jobrecord.Summarize(j.Record)
+	if !isJob {
+		return status
+	}
+	status.HasRejectedCrontab = s.HasRejectedCrontab(j.Now)
+	if isSender {
+		status.State, status.alert = jobrecord.StateOK.String(), s.DescribeRejectedCrontab(j.Now)
+		if status.HasRejectedCrontab {
+			status.State = jobrecord.StateWarning.String()
+		}
+		return status
+	}
+	if period, cause := s.FailureIdentity(j.Running); cause != "" {
+		status.PeriodMillis, status.Cause = period.UnixMilli(), cause
+	}
+	if !s.LastSuccess.IsZero() {
+		status.SuccessMillis = s.LastSuccess.UnixMilli()
+	}
+	status.isRunning, status.isRetrying, status.isPaused = j.Running, s.IsRetrying(j.Now, j.Running), s.Paused(j.Now)
+	return status
+}
+
+func (s *sentAlert) is(state jobrecord.State) bool { return s.State == state.String() }
+
+// alertChange is what a pass does about one job.
+type alertChange struct {
+	name       string
+	text       string // of the message; empty if only the record changes
+	state      string // for the command's environment
+	isReminder bool
+	record     sentAlert // to be stored after the message
+}
+
+// compareAlert returns what to tell and to record about a job, given what was sent before.
+func compareAlert(sent sentAlert, now jobStatus) alertChange {
+	if sent.State != "" && sent.SentMillis == 0 {
+		sent = completeAlert(sent.State, now)
+	}
+	isNewRejection := now.HasRejectedCrontab && !sent.HasRejectedCrontab
+	switch {
+	case sent.State == "" && now.alert == "":
+		return alertChange{}
+	case sent.State != "" && awaitsResult(sent, now):
+		sent.HasRejectedCrontab = now.HasRejectedCrontab
+		if isNewRejection {
+			return alertChange{text: now.alert, state: now.State, record: sent}
+		}
+		return alertChange{record: sent}
+	case now.alert == "":
+		return describeEnd(sent, now)
+	}
+	isNewCause := now.is(jobrecord.StateFailed) && now.PeriodMillis != sent.PeriodMillis && now.Cause != sent.Cause
+	isNew := now.State != sent.State || isNewCause || isNewRejection
+	// The difference is negative after the cluster's clock was set back.
+	if isNew || (time.Duration(now.SentMillis-sent.SentMillis)*time.Millisecond).Abs() >= reminderInterval {
+		return alertChange{text: now.alert, state: now.State, isReminder: !isNew, record: now.sentAlert}
+	}
+	sent.SuccessMillis, sent.HasRejectedCrontab = now.SuccessMillis, now.HasRejectedCrontab
+	return alertChange{record: sent}
+}
+
+// completeAlert guesses the details of an alert that version 1.5 has sent, so that the alert is not repeated.
+func completeAlert(state string, now jobStatus) sentAlert {
+	sent := now.sentAlert
+	sent.State = state
+	if now.is(jobrecord.StateOK) { // The last run has most likely ended the alert.
+		sent.SuccessMillis = 0
+	}
+	return sent
+}
+
+// awaitsResult reports whether an alert stays as it is until a run in progress, or an expected retry, has a result.
+func awaitsResult(sent sentAlert, now jobStatus) bool {
+	switch {
+	case now.isPaused, now.alert != "" && !now.is(jobrecord.StateWarning):
+		return false
+	case sent.is(jobrecord.StateWarning) && (sent.HasRejectedCrontab || now.alert != ""): // No run has ended this warning.
+		return false
+	}
+	return now.isRetrying || (now.isRunning && !hasSucceededSince(sent, now))
+}
+
+func hasSucceededSince(sent sentAlert, now jobStatus) bool {
+	return now.SuccessMillis != 0 && now.SuccessMillis != sent.SuccessMillis
+}
+
+// describeEnd returns the message about a job that no longer alerts.
+func describeEnd(sent sentAlert, now jobStatus) alertChange {
+	end := alertChange{state: now.State}
+	if now.is(jobrecord.StateRunning) { // In a subject, that word would not say that the alert has ended.
+		end.state = jobrecord.StateOK.String()
+	}
+	switch {
+	case now.State == stateRemoved:
+		end.text = "was removed"
+	case now.isPaused:
+		end.text = "was paused"
+	case sent.is(jobrecord.StateWarning):
+		end.text = "no longer has a warning"
+	case hasSucceededSince(sent, now):
+		end.text = "has recovered"
+	default:
+		end.text = "no longer alerts, but has not succeeded since the alert"
+	}
+	return end
+}

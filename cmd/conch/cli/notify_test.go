@@ -1,0 +1,120 @@
+package cli
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/testing/memcell"
+	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/sdk/once"
+)
+
+const backupFailed = "job backup failed with exit code 3 (host a)|backup failed\n"
+
+// notifyIn runs conch jobs notify with a command line that ends with channel. token is that of the run of the job notify, or 0 for a pass
+// under conch lock.
+func notifyIn(t *testing.T, c *memcell.Node, token int, channel string) commandResult {
+	programs.Require(t, "sh")
+	env := map[string]string{"CONCH_LOCK": "notify", "CONCH_TOKEN": fmt.Sprint(token)}
+	if token != 0 {
+		env["CONCH_PERIOD"] = "2026-03-14T12:00:00Z"
+	}
+	return executeWith(c, env, "jobs", "notify", "--", "sh", "-c", echoMessage, channel)
+}
+
+func expectMessages(t *testing.T, what string, got commandResult, want string) {
+	t.Helper()
+	if got.code != 0 || got.out != want {
+		t.Errorf("%s: got %v, want exit code 0 and the messages %q", what, got, want)
+	}
+}
+
+func TestNotifyRejectsSameCommandLineTwiceInOneRun(t *testing.T) {
+	c := cellWithRuns(t, nightlyRun(0, 3))
+	expectMessages(t, "the first command", notifyIn(t, c, 1, "chat"), backupFailed)
+	checkExit(t, "the same command", notifyIn(t, c, 1, "chat"), 1, "make the two command lines differ")
+	expectMessages(t, "the same command in the next run", notifyIn(t, c, 2, "chat"), "")
+}
+
+func TestNotifyRepeatsNothingAfterItsCommandsAreEditedOrReordered(t *testing.T) {
+	c := cellWithRuns(t, nightlyRun(0, 3))
+	for i, channels := range []string{"chat mail", "mail chat", "chat new-mail", "new-chat new-mail"} {
+		for channel := range strings.FieldsSeq(channels) {
+			want := ""
+			if i == 0 {
+				want = backupFailed
+			}
+			expectMessages(t, channel+" of "+channels, notifyIn(t, c, i+1, channel), want)
+		}
+	}
+}
+
+func TestNotifyLimitsCommandsOfOneRun(t *testing.T) {
+	c := cellWithRuns(t, nightlyRun(0, 0))
+	for i := range 16 {
+		expectMessages(t, fmt.Sprint("command ", i), notifyIn(t, c, 1, fmt.Sprint(i)), "")
+	}
+	checkExit(t, "one more command", notifyIn(t, c, 1, "more"), 1, "at most 16 commands")
+}
+
+func TestNotifyOutsideJobSendsOnceToEachCommand(t *testing.T) {
+	c := cellWithRuns(t, nightlyRun(0, 3))
+	expectMessages(t, "the chat", notifyIn(t, c, 0, "chat"), backupFailed)
+	for i := range 15 {
+		expectMessages(t, fmt.Sprint("command ", i), notifyIn(t, c, 0, fmt.Sprint(i)), backupFailed)
+	}
+	expectMessages(t, "the chat's second pass", notifyIn(t, c, 0, "chat"), "")
+	expectMessages(t, "a command beyond the limit", notifyIn(t, c, 0, "more"), "")
+	c.Delete(once.Key("backup"))
+	for _, channel := range []string{"more", "chat"} { // The new command has replaced the command that was unused for longest.
+		expectMessages(t, channel, notifyIn(t, c, 0, channel), "job backup was removed|backup removed\n")
+	}
+}
+
+// The stored texts must not change, because clusters have them.
+func TestNotifyKeepsFormatOfItsKeysAndFollowsVersion150(t *testing.T) {
+	c := cellWithRuns(t, nightlyRun(1, 0), nightlyRun(0, 3))
+	c.StopWallClock()
+	const state, details = "notified/notify/backup", "notified/notify;0;details/backup"
+	expectKeys := func(want string) {
+		t.Helper()
+		got := ""
+		for _, kv := range c.Ask(&api.RangeRequest{Key: []byte("notified/"), RangeEnd: []byte("notified0")}).GetRange().GetKvs() {
+			if !strings.HasSuffix(string(kv.GetKey()), ";commands") {
+				got += fmt.Sprintf("%s=%s\n", kv.GetKey(), kv.GetValue())
+			}
+		}
+		if got != want {
+			t.Errorf("the keys are\n%swant\n%s", got, want)
+		}
+	}
+	c.Put(state, "failed", 0)
+	expectMessages(t, "after version 1.5 has sent the alert", notifyIn(t, c, 1, "chat"), "")
+	expectKeys(state + "=failed\n" +
+		details + `={"sent_ms":1773489600000,"period_ms":1773446400000,"cause":"exit code 3","success_ms":1773360300000}` + "\n")
+
+	c.Put(details, `{"sent_ms":1,"cause":"exit code 9"}`, 0)
+	c.Put(state, "failed", 0)
+	expectMessages(t, "after version 1.5 has sent a later alert", notifyIn(t, c, 2, "chat"), "")
+
+	c.Delete(state)
+	c.Delete(once.Key("backup"))
+	expectMessages(t, "after version 1.5 has reported the removal", notifyIn(t, c, 3, "chat"), "")
+	expectKeys("")
+
+	c.Put("notified/notify;commands", `[{"command":"a","run":"4","pass":1}]`, 0)
+	c.Put("notified/notify;1/backup", "late", 0)
+	expectMessages(t, "the second command of a run", notifyIn(t, c, 4, "mail"), "job backup was removed|backup removed\n")
+}
+
+func TestNotifyPassesOddJobNameAsOneLineOfText(t *testing.T) {
+	c := cellWithRuns(t, nightlyRun(0, 0))
+	c.Put(once.Key("$(a)\r\nBcc: b\x00\xff"), "42", 0)
+	const name = "$(a)  Bcc: b \uFFFD"
+	got := notifyIn(t, c, 1, "chat")
+	if !strings.HasPrefix(got.out, "job "+name+" has an invalid record") || !strings.HasSuffix(got.out, "|"+name+" invalid\n") {
+		t.Errorf("got %v, want the name %q in the message and in CONCH_JOB", got, name)
+	}
+}
