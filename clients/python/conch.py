@@ -39,6 +39,7 @@ import math
 import os
 import random
 import re
+import select
 import socket
 import ssl
 import sys
@@ -55,7 +56,7 @@ from pathlib import Path
 from types import FrameType, FunctionType, TracebackType
 from typing import (
     Any, AsyncGenerator, Awaitable, Callable, Coroutine, Dict, Generator, Generic, Hashable, Iterable, Iterator, List, Literal, Mapping,
-    NoReturn, Optional, Protocol, Sequence, Set, TYPE_CHECKING, Tuple, Type, TypeVar, TypedDict, Union, cast,
+    NamedTuple, NoReturn, Optional, Protocol, Sequence, Set, TYPE_CHECKING, Tuple, Type, TypeVar, TypedDict, Union, cast,
 )
 from urllib.parse import quote
 
@@ -412,20 +413,26 @@ async def _wait_for(events: Sequence[_Event], timeout: Optional[float], blocking
         return True
     if blocking:
         return _block(events, timeout)
-    loop, woken = asyncio.get_running_loop(), asyncio.Event()
-    wake = functools.partial(_call_in_loop, loop, woken.set)
-    timer = None if timeout is None or timeout == math.inf else loop.call_later(timeout, woken.set)
+    loop = asyncio.get_running_loop()
+    woken = loop.create_future()
+    wake = functools.partial(_call_in_loop, loop, functools.partial(_resolve, woken))
+    timer = None if timeout is None or timeout == math.inf else loop.call_later(timeout, _resolve, woken)
     try:
         for event in events:
             event.wakers[wake] = None
         if not _any_set(events):
-            await woken.wait()
+            await woken
         return _any_set(events)
     finally:
         for event in events:
             event.wakers.pop(wake, None)
         if timer:
             timer.cancel()
+
+
+def _resolve(future: asyncio.Future[None]) -> None:
+    if not future.done():
+        future.set_result(None)
 
 
 class _Gate:
@@ -435,6 +442,7 @@ class _Gate:
         self.per_key, self.total = per_key, total
         self.tickets: Dict[_Ticket, None] = {}  # one for each caller
         self.lines: Dict[Hashable, Dict[_Ticket, None]] = {}  # the same by key
+        self.waiting: Dict[_Ticket, None] = {}  # the tickets that are not admitted yet
 
 
 class _Ticket(_Event):
@@ -446,20 +454,28 @@ class _Ticket(_Event):
         self._line = gate.lines.setdefault(key, {})
 
     def join(self) -> None:
-        self._line[self] = self._gate.tickets[self] = None
-        self._admit()
+        gate = self._gate
+        gate.waiting[self] = self._line[self] = gate.tickets[self] = None
+        if len(self._line) <= gate.per_key or len(gate.tickets) <= gate.total:
+            self.set()
+            gate.waiting.pop(self, None)
+        else:
+            self._admit()
 
     def leave(self) -> None:
         self._line.pop(self, None)
         self._gate.tickets.pop(self, None)
-        self._admit()
+        self._gate.waiting.pop(self, None)
+        if self._gate.waiting:
+            self._admit()
         if not self._line and self._key is not None and self._gate.lines.get(self._key) is self._line:
             self._gate.lines.pop(self._key, None)  # a ticket that joins at this moment is at worst admitted early
 
     def _admit(self) -> None:
         for ticket in list(self._line)[: self._gate.per_key] + list(self._gate.tickets)[: self._gate.total]:
-            if not ticket.is_set or ticket.wakers:
+            if ticket in self._gate.waiting:
                 ticket.set()
+                self._gate.waiting.pop(ticket, None)
 
 
 # ---- _guard.py ----
@@ -609,19 +625,14 @@ class _Stream:
         while left:
             left = left[self._through_tls(self._tls.write, left[:_TLS_CHUNK]) :]
 
-    def receive_into(self, buffer: Any) -> int:
-        """Return the number of bytes that were read, which is 0 at the end of the stream."""
+    def receive(self, limit: int) -> bytes:
+        """Return the next bytes, or none at the end of the stream."""
         if not self._tls:
-            return self._when_ready(False, self._socket.recv_into, buffer)
+            return self._when_ready(False, self._socket.recv, limit)
         try:
-            data = self._through_tls(self._tls.read, len(buffer))
+            return self._through_tls(self._tls.read, limit)
         except (ssl.SSLEOFError, ssl.SSLZeroReturnError):  # HTTP and JSON show whether a response is complete
-            return 0
-        buffer[: len(data)] = data
-        return len(data)
-
-    def makefile(self, mode: str) -> io.BufferedReader:
-        return io.BufferedReader(_StreamReader(self))
+            return b""
 
     def shut_down(self) -> None:
         """End the operation that another worker waits in. In a forked child this does nothing, since it would reach the parent too."""
@@ -674,21 +685,30 @@ class _Stream:
 
 
 class _StreamReader(io.RawIOBase):
-    """The file of one response. Closing the file leaves the stream open."""
+    """The socket and the file from which http.client reads one response. Closing the file leaves the stream open."""
 
-    def __init__(self, stream: _Stream) -> None:
-        self._stream = stream
+    def __init__(self, stream: _Stream, received: bytes) -> None:
+        """received is the start of the response."""
+        self._stream, self._received = stream, received
+
+    def makefile(self, mode: str) -> io.BufferedReader:
+        return io.BufferedReader(self)
 
     def readable(self) -> bool:
         return True
 
     def readinto(self, buffer: Any) -> int:
-        return self._stream.receive_into(buffer)
+        data = self._received[: len(buffer)] or self._stream.receive(len(buffer))
+        self._received = self._received[len(data) :]
+        buffer[: len(data)] = data
+        return len(data)
 
 
 # ---- _connections.py ----
 # Resolves the names of nodes, and keeps the connections to them.
 
+_Prepare = Callable[[], Optional[Mapping[str, Any]]]  # returns the body of a first attempt, or None to make no such attempt
+_FIRST_READ = 8192  # bytes of a response
 _SURPLUS_IDLE = 1.0  # seconds after which idle connections beyond _MAX_CHECKS are closed
 
 # What all clients of the process know of the nodes, by endpoint.
@@ -704,20 +724,36 @@ class _OutOfDescriptors(Exception):
 
 
 class _Connection:
-    """An HTTP/1.1 connection. It sends a request in one write, which HTTPConnection cannot; http.client parses the response."""
+    """An HTTP/1.1 connection. It sends a request in one write, which HTTPConnection cannot."""
 
     def __init__(self, stream: _Stream, address: str) -> None:
         self.stream, self.address = stream, address
         self.created = _now()
         self.reusable = True
+        self.received: Optional[bytes] = None  # the start of the response to a request that was sent; None: no request is open
 
-    def request(self, verb: str, path: str, headers: Mapping[str, str], body: bytes, timeout: float) -> Tuple[int, bytes]:
-        """Return the status and the body of the response. The path and the headers must be ASCII without line breaks."""
+    def send(self, verb: str, path: str, headers: Mapping[str, str], body: bytes) -> None:
+        """Send a request. The path and the headers must be ASCII without line breaks."""
         fields = "".join([f"{name}: {value}\r\n" for name, value in headers.items()])
         head = f"{verb} {path} HTTP/1.1\r\n{fields}Accept-Encoding: identity\r\nContent-Length: {len(body)}\r\n\r\n"
-        self.stream.set_timeout(timeout)
         self.stream.send(head.encode("ascii") + body)
-        response = http.client.HTTPResponse(cast(socket.socket, self.stream), method=verb)  # it calls only makefile
+        self.received = b""
+
+    def receive(self) -> Optional[bytes]:
+        """Read the start of the response, and return the body if that is a complete and successful response."""
+        self.received = self.received or self.stream.receive(_FIRST_READ)
+        return _body_if_complete(self.received)
+
+    def request(self, verb: str, path: str, headers: Mapping[str, str], body: bytes, timeout: float) -> Tuple[int, bytes]:
+        """Return the status and the body of the response. The request is sent unless it is open already."""
+        self.stream.set_timeout(timeout)
+        if self.received is None:
+            self.send(verb, path, headers, body)
+        text = self.receive()
+        received, self.received = self.received or b"", None
+        if text is not None:
+            return 200, text
+        response = http.client.HTTPResponse(cast(socket.socket, _StreamReader(self.stream, received)), method=verb)
         try:
             response.begin()
             self.reusable = not response.will_close
@@ -729,6 +765,40 @@ class _Connection:
         self.stream.close()
 
 
+class _FirstAttempt:
+    """The attempt that the multiplexer may make for a request. The request's own code takes its response, or continues it."""
+
+    def __init__(self, method: str, prepare: _Prepare, max_wait: float) -> None:
+        self.method = method
+        self.prepare: Optional[_Prepare] = prepare  # None once it was used
+        self.max_wait = max_wait  # seconds after which a worker thread waits for the response instead
+        self.endpoint = ""
+        self.sent = math.inf
+        self._handed_over: List[_Connection] = []  # has the connection of the open request, once the multiplexer has left it
+        self.response: Optional[Dict[str, Any]] = None  # after a success
+
+    def hand_over(self, connection: _Connection) -> None:
+        self._handed_over.append(connection)
+
+    def take_connection(self) -> Optional[_Connection]:
+        try:
+            return self._handed_over.pop()
+        except IndexError:
+            return None
+
+
+def _body_if_complete(received: bytes) -> Optional[bytes]:
+    """Return the body if the bytes are exactly one successful response that leaves the connection open.
+
+    That is the usual case, in which the header parser of http.client would take a sixth of a lock cycle's CPU time.
+    """
+    head, separator, body = received.partition(b"\r\n\r\n")
+    head = head.lower() + separator
+    if not separator or not head.startswith(b"http/1.1 200 ") or b"close" in head or b"transfer-encoding" in head:
+        return None
+    return body if b"\r\ncontent-length: %d\r\n" % len(body) in head else None
+
+
 class _IdleConnections:
     """Connections that wait for their next request. The newest one is used first."""
 
@@ -737,20 +807,24 @@ class _IdleConnections:
 
     def take(self, endpoint: str) -> Optional[_Connection]:
         """Return a connection to a node, and close those to other nodes."""
-        with contextlib.suppress(IndexError):
-            while True:
+        while True:
+            try:
                 at, connection, _ = self._entries.pop()
-                if at == endpoint:
-                    return connection
-                connection.close()
-        return None
+            except IndexError:
+                return None
+            if at == endpoint:
+                return connection
+            connection.close()
 
     def put(self, endpoint: str, connection: _Connection) -> None:
         """Keep a connection, and close those that an earlier burst of requests has left."""
-        self._entries.append((endpoint, connection, _now()))
-        with contextlib.suppress(IndexError):
-            while len(self._entries) > _MAX_CHECKS and _now() - self._entries[0][2] > _SURPLUS_IDLE:
+        now = _now()
+        self._entries.append((endpoint, connection, now))
+        try:
+            while len(self._entries) > _MAX_CHECKS and now - self._entries[0][2] > _SURPLUS_IDLE:
                 self._entries.popleft()[1].close()
+        except IndexError:
+            pass  # other threads have taken them
 
     def close(self) -> None:
         with contextlib.suppress(IndexError):
@@ -836,6 +910,9 @@ def _format_address(address: Tuple[Any, ...]) -> str:
 # ---- _messages.py ----
 # Converts between Python values and the JSON of requests and responses.
 
+_JSON = json.JSONEncoder(ensure_ascii=False)  # json.dumps would create one for each request
+
+
 @dataclass(frozen=True)
 class Predecessor:
     """Describes how the previous holder of a lock, or the previous leader of an election, ended."""
@@ -859,6 +936,10 @@ class Candidate:
     labels: Mapping[str, str]
 
 
+def _encode(body: Mapping[str, Any]) -> bytes:
+    return _utf8(_JSON.encode(body))
+
+
 def _in_cell(path: str, cell: str) -> str:
     """Return a path with the parameter for a cell; none is needed for the first one."""
     return f"{path}{'&' if '?' in path else '?'}cell={quote(cell, safe='')}" if cell else path
@@ -867,7 +948,7 @@ def _in_cell(path: str, cell: str) -> str:
 def _parse_answer(status: int, text: bytes) -> Optional[Dict[str, Any]]:
     """Return the JSON of a node's response. None: it is not of Conch. A proxy's own errors may be JSON too."""
     try:
-        answer = json.loads(text)
+        answer = json.loads(text.decode())
     except ValueError:
         return None
     return answer if isinstance(answer, dict) and (status not in (502, 503, 504) or "definite" in answer) else None
@@ -1086,6 +1167,8 @@ def _labels_of_process(process: int) -> Mapping[str, str]:
 
 def _with_defaults(given: Mapping[str, str], defaults: Mapping[str, str]) -> Dict[str, str]:
     """Add default labels to those that the user has given, as far as the cluster's limits allow."""
+    if not given:
+        return dict(defaults)  # the defaults alone are within the limits
     labels = dict(given)
     size = len(_utf8("".join([*labels, *labels.values()])))
     for key, value in defaults.items():
@@ -1266,13 +1349,17 @@ class _Pool:
     """Runs jobs in order, a limited number at a time."""
 
     def __init__(self, size: int, linger: float = _SHORT_LINGER) -> None:
-        self.linger = linger
+        self.linger, self._size = linger, size
         self._slots = [None] * size  # only worker threads take and return slots
         self._queue: deque[_Job[Any]] = deque()  # one job for each caller that waits
         self._urgent: deque[_Job[Any]] = deque()  # jobs that run before those of _queue
 
     def queued(self) -> int:
         return len(self._urgent) + len(self._queue)
+
+    def busy(self) -> int:
+        """Return how many jobs are running or queued."""
+        return self._size - len(self._slots) + self.queued()
 
     def has_free_slot(self) -> bool:
         return len(self._slots) > self.queued()
@@ -1642,7 +1729,13 @@ class _Dialer:
             if only and only != _format_address(target[4]):
                 continue
             resumed = self._take_unfinished(_format_address(target[4]), tls)
-            connection, connected = resumed or _new_connection(target, optional), bool(resumed)
+            try:
+                connection, connected = resumed or _new_connection(target, optional), bool(resumed)
+            except OSError as e:
+                if e.errno != errno.EAFNOSUPPORT:
+                    raise
+                _failed_addresses[_format_address(target[4])], error = _now(), e  # as for ::1 on a machine without IPv6
+                continue
             try:
                 connection.stream.set_timeout(timeout)
                 with interrupter.attached(connection.stream.shut_down) if interrupter else contextlib.nullcontext():
@@ -1776,7 +1869,7 @@ class _Transport:
 
     def call(
         self, method: str, body: _Body, began: float, limit: float, stop: Optional[_Event] = None,
-        interrupter: Optional[_Interrupter] = None,
+        interrupter: Optional[_Interrupter] = None, first: Optional[_FirstAttempt] = None,
     ) -> Dict[str, Any]:
         """Call without knowing whether any node answers: the next one is asked soon, and silence is an error after 5 s.
 
@@ -1788,7 +1881,7 @@ class _Transport:
             sent = _now()
             timeout = max(0.05, min(limit / 3, self.timeout(tries), max(start, self._heard) + _LEAST - sent))
             try:
-                return self.attempt(method, body, timeout, interrupter=interrupter, until=start + limit)
+                return self.attempt(method, body, timeout, interrupter=interrupter, until=start + limit, first=first)
             except ConchError as e:
                 if e.code not in _REPEAT or (stop and stop.is_set):
                     raise
@@ -1811,12 +1904,14 @@ class _Transport:
 
     def repeat(
         self, method: str, body: Mapping[str, Any], until: float, stop: Optional[_Event] = None, transfer: float = 0,
+        first: Optional[_FirstAttempt] = None,
     ) -> Dict[str, Any]:
         """Repeat a request unchanged until a node has decided it, the time is over, or stop is set. transfer extends each attempt."""
         tries = 0
         while True:
             try:
-                return self.attempt(method, body, max(0.05, min(self.timeout(tries), until - _now())) + transfer, until=until + transfer)
+                timeout = max(0.05, min(self.timeout(tries), until - _now())) + transfer
+                return self.attempt(method, body, timeout, until=until + transfer, first=first)
             except ConchError as e:
                 left = until - _PAUSE - _now()
                 if e.code not in _REPEAT or left <= 0 or (stop and stop.is_set):
@@ -1835,14 +1930,15 @@ class _Transport:
 
     def timeout(self, tries: int = 0) -> float:
         """Return the seconds to wait for a response after so many failed attempts. They double once all nodes were tried."""
-        return min(max(_FIRST, 2 * self.latency), _LEAST / 2) * 2.0 ** min(tries // self._count_nodes(), 6)
+        first = min(max(_FIRST, 2 * self.latency), _LEAST / 2)
+        return first * 2.0 ** min(tries // self._count_nodes(), 6) if tries else first
 
     def _count_nodes(self) -> int:
         return sum(len(_addresses.get(e) or [e]) for e in self.endpoints)
 
     def attempt(
         self, method: str, body: _Body, timeout: float, probe: bool = False, interrupter: Optional[_Interrupter] = None,
-        until: float = math.inf,
+        until: float = math.inf, first: Optional[_FirstAttempt] = None,
     ) -> Dict[str, Any]:
         """Call the best node, or read a path of it (no body). If it fails, the next request goes to another one.
 
@@ -1850,10 +1946,13 @@ class _Transport:
         A probe does not wait for a connection search, because all holders would search at once during an election.
         During a connection search, the timeout applies first to the wait for a connection, and then to the request.
         That extends the attempt to the time until at most.
+        If first is still open, this attempt continues it.
         """
-        endpoint, sent, found = self._best(), _now(), None
+        endpoint, sent, found = self._best(), _now(), first.take_connection() if first else None
         try:
-            if not probe and self._search.is_active():
+            if first and found:
+                endpoint, sent, timeout = first.endpoint, first.sent, max(0.05, timeout - (sent - first.sent))
+            elif not probe and self._search.is_active():
                 found = self._search.take(endpoint, timeout, interrupter)
                 until, sent = max(until, sent + timeout), _now()
                 timeout = max(0.05, min(max(timeout, 1.5 * self._search.latency), until - sent))
@@ -1870,6 +1969,47 @@ class _Transport:
             raise
         self._record_response(endpoint, sent)
         return answer
+
+    def send_first(self, first: _FirstAttempt, prepare: _Prepare) -> Optional[_Connection]:
+        """Send a request on an idle connection, and return the connection. None: that is not possible without waiting."""
+        endpoint = self._best()
+        connection = None if self._search.is_active() else self._idle.take(endpoint)
+        if not connection:
+            return None
+        try:
+            body = prepare()
+            data, headers = _encode(body) if body else b"", self._headers(endpoint)
+        except Exception:  # the request's own code runs into the same error, and reports it
+            data = b""
+        if not data:
+            self._keep_idle(endpoint, connection)
+            return None
+        first.endpoint, first.sent = endpoint, _now()
+        try:
+            connection.stream.set_timeout(0)
+            connection.send("POST", _in_cell(_path_of(first.method), self.cell), headers, data)
+        except (OSError, ValueError):
+            connection.close()
+            return None
+        return connection
+
+    def receive_first(self, first: _FirstAttempt, connection: _Connection) -> None:
+        """Read a response that has arrived, without waiting. Anything but a success stays with the connection, for attempt."""
+        try:
+            text = connection.receive()
+        except (OSError, ValueError):
+            return
+        answer = _parse_answer(200, text) if text else None
+        if answer is not None and "code" not in answer:
+            first.response, connection.received = answer, None
+            self._heard, self.rejection = _now(), ""
+            self._keep_idle(first.endpoint, connection)
+            self._record_response(first.endpoint, first.sent)
+
+    def _keep_idle(self, endpoint: str, connection: _Connection) -> None:
+        self._idle.put(endpoint, connection)
+        if self.closed.is_set:  # after put, because the client may be closed at any moment
+            self.close_idle()
 
     def _update_search(self, error: ConchError, sent: float) -> None:
         """Search after a second without success at a single endpoint, unless attempts fail so quickly that retries are as fast."""
@@ -2003,9 +2143,7 @@ class _Transport:
                 connection = self._check_connection((endpoint, ""), None)
                 _failed.pop(endpoint, None)
                 if connection:
-                    self._idle.put(endpoint, connection)
-                if self.closed.is_set:
-                    self.close_idle()
+                    self._keep_idle(endpoint, connection)
                 return
 
     def _avoid(self, endpoint: str, error: ConchError, sent: float) -> None:
@@ -2024,7 +2162,8 @@ class _Transport:
 
     def _best(self) -> str:
         """Return the node that never failed, or whose last failure is the oldest."""
-        return min(self.endpoints, key=lambda e: _failed.get(e, -math.inf))
+        endpoints = self.endpoints
+        return min(endpoints, key=lambda e: _failed.get(e, -math.inf)) if endpoints[0] in _failed else endpoints[0]
 
     def exchange(
         self, endpoint: str, method: str, body: Optional[Mapping[str, Any]], timeout: float,
@@ -2066,8 +2205,7 @@ class _Transport:
             raise _forked()
         verb, path, data = "GET", method, b""
         if body is not None:
-            service = _NEWER_SERVICES.get(method, "Conch")
-            verb, path, data = "POST", f"/text/conch.v1.{service}/{method}", _utf8(json.dumps(body, ensure_ascii=False))
+            verb, path, data = "POST", _path_of(method), _encode(body)
         optional = polling and body is None
         pool = idle or (self._idle_polls if optional else self._idle)
         try:
@@ -2158,9 +2296,13 @@ class _Transport:
         return answer
 
 
+def _path_of(method: str) -> str:
+    return f"/text/conch.v1.{_NEWER_SERVICES.get(method, 'Conch')}/{method}"
+
+
 def _max_transfer(body: Mapping[str, Any]) -> int:
     """Return the seconds that a write may need to reach a node, the leader, and then the other nodes. It is 0 for a small write."""
-    return 3 * len(_utf8(json.dumps(body, ensure_ascii=False))) // _SLOW_LINK
+    return 3 * len(_encode(body)) // _SLOW_LINK
 
 
 def _unsupported(endpoint: str, feature: str, answer: Optional[Mapping[str, Any]]) -> ConchError:
@@ -2355,6 +2497,135 @@ class _Observer:
                 if tenure["token"] == str(hold.token) and tenure.get("reason"):
                     return f"its session was ended by an operator ({tenure.get('by', '')}): {tenure['reason']}"
         return None
+
+
+# ---- _multiplexer.py ----
+# Lets one thread make the first attempts of many concurrent lock requests and releases.
+#
+# With a thread for each request, most of a busy client's CPU time goes to handing the interpreter lock from thread to thread.
+# Greenlets have no such cost, and Windows has no poll, so there each request keeps its worker.
+
+_MIN_CONCURRENCY = 4  # jobs in a pool, below which a thread for each request is as cheap
+_TICK_MILLIS = 1  # for which a new request may wait behind open ones; a wake-up by a socket would make callers do I/O
+
+
+class _Lane:
+    """The requests of one pool. Each lane has its own limit, so that no release waits behind new requests."""
+
+    def __init__(self, pool: _Pool) -> None:
+        self.pool = pool
+        self.queue: deque[Tuple[_Job[Any], _FirstAttempt]] = deque()  # one entry for each caller that waits
+        self.started: Dict[_Job[Any], None] = {}  # the jobs that have left the queue, and are not done
+
+
+class _OpenRequest(NamedTuple):
+    lane: _Lane
+    job: _Job[Any]
+    first: _FirstAttempt
+    connection: _Connection
+    due: float  # when a worker thread takes over
+
+
+class _Multiplexer:
+    """Repeats these steps while it has requests:
+
+    1. Send the queued requests on idle connections.
+    2. Wait for responses. After a success, run the request's job, which then has nothing to wait for.
+    3. Give all other jobs to their pool, with the open connection if there is one. Retries and failover happen only there.
+    """
+
+    def __init__(self, transport: _Transport, requests: _Pool, releases: _Pool) -> None:
+        self._transport = transport
+        self.requests, self.releases = _Lane(requests), _Lane(releases)
+        self._open: Dict[int, _OpenRequest] = {}  # by file descriptor
+        self._pool = _Pool(1)
+        self._running = False
+        self._changed = _Event()
+
+    def submit(self, lane: _Lane, job: _Job[_T], first: _FirstAttempt, inline: bool) -> _Job[_T]:
+        """Queue a job, like _Pool.submit."""
+        useful = self._running or (lane.pool.busy() >= _MIN_CONCURRENCY and hasattr(select, "poll") and not _green())
+        if not useful or sys.is_finalizing():
+            return lane.pool.submit(job, inline)
+        lane.queue.append((job, first))
+        if self._running:
+            self._changed.set()
+        elif self._pool.submit(_Job(self._run)).was_cancelled:  # the process can start no thread
+            lane.pool.submit(job, inline)
+        return job
+
+    async def request(self, job: _Job[_T], first: _FirstAttempt, blocking: bool) -> _T:
+        """Return the result of a job, like _Pool.run."""
+        try:
+            await _wait_for((self.submit(self.requests, job, first, blocking).done,), None, blocking)
+        finally:
+            job.cancel()
+        return job.result()
+
+    def _run(self) -> None:
+        poller = select.poll()
+        while self.requests.queue or self.releases.queue:  # a caller may have seen _running just before it was cleared
+            self._running = True
+            try:
+                while self._open or self.requests.queue or self.releases.queue:
+                    self._changed = _Event()
+                    self._send(self.releases, poller)
+                    self._send(self.requests, poller)
+                    if self._open:
+                        self._receive(poller)
+                    elif self.requests.queue or self.releases.queue:  # the pools have all jobs that the limit allows
+                        self._changed.wait()
+            finally:
+                self._running = False
+
+    def _send(self, lane: _Lane, poller: select.poll) -> None:
+        while lane.queue and len(lane.started) < _MAX_REQUESTS:
+            job, first = lane.queue.popleft()
+            prepare, first.prepare = first.prepare, None
+            if not prepare or job.done.is_set:  # the job was submitted twice, or cancelled
+                continue
+            lane.started[job] = None
+            connection = self._transport.send_first(first, prepare)
+            if connection:
+                self._open[connection.stream.fileno()] = _OpenRequest(lane, job, first, connection, first.sent + first.max_wait)
+                poller.register(connection.stream.fileno(), select.POLLIN)
+            else:
+                self._hand_over(lane, job, first)
+
+    def _receive(self, poller: select.poll) -> None:
+        ready = [descriptor for descriptor, _ in poller.poll(_TICK_MILLIS)]
+        for descriptor in ready:
+            request = self._open[descriptor]
+            self._transport.receive_first(request.first, request.connection)
+        now = _now()
+        overdue = [descriptor for descriptor, request in self._open.items() if now >= request.due]
+        finished: List[_Job[Any]] = []
+        for descriptor in dict.fromkeys(ready + overdue):
+            lane, job, first, connection, due = self._open.pop(descriptor)
+            poller.unregister(descriptor)
+            if first.response is None:
+                first.hand_over(connection)
+            if first.response is None or _now() >= due:  # after a late response, the job may send a keep-alive
+                self._hand_over(lane, job, first)
+                continue
+            del lane.started[job]
+            if job.run():
+                finished.append(job)
+        for job in finished:  # only now, because each woken caller competes for the interpreter lock
+            job.done.set()
+
+    def _hand_over(self, lane: _Lane, job: _Job[Any], first: _FirstAttempt) -> None:
+        def run() -> None:
+            has_run = job.run()
+            connection = first.take_connection()  # a job that was cancelled has left its request open
+            if connection:
+                connection.close()
+            del lane.started[job]
+            self._changed.set()
+            if has_run:
+                job.done.set()
+
+        lane.pool.submit(_Job(run), inline=True)
 
 
 # ---- _retry_log.py ----
@@ -2801,6 +3072,7 @@ class _Runtime:
         self.max_polls = max(1, min(_MAX_POLLS, _descriptor_limit() // 4))
         self.requests = _Pool(_MAX_REQUESTS)
         self.releases = _Pool(_MAX_REQUESTS)  # so that no release waits behind new requests
+        self.multiplexer = _Multiplexer(transport, self.requests, self.releases)
         self.checks = _Pool(_MAX_CHECKS, _LONG_LINGER)  # of watches
         self.waiters = _Pool(self.max_polls)
         self.polls = _Pool(self.max_polls)  # of leaders and watches
@@ -2936,6 +3208,7 @@ class _Hold(_HoldState):
         self.observer = _Observer(self)
         self.opening_interrupter = _Interrupter(_Event())
         self.closing: _Job[None] = _Job(self._close)
+        self._first_close = _FirstAttempt("CloseSession", self._prepare_close, _FIRST / 2)
         self.withdrawn = _Event()  # the client has stopped trying to withdraw the claim, which may be long after closing
         self.requeues = False  # its caller waits for withdrawn, and then requests the lock again
         self._claim_sequence = 0  # of the claim to withdraw; 0: none was made
@@ -3003,7 +3276,8 @@ class _Hold(_HoldState):
             self.given_back = True
         if not self._closing_submitted:
             self.end("NOT_HOLDER", "it was released")
-            self.runtime.releases.submit(self.closing, inline=True)
+            multiplexer = self.runtime.multiplexer
+            multiplexer.submit(multiplexer.releases, self.closing, self._first_close, inline=True)
             self._closing_submitted = True
 
     def put(self, key: str, value: str, temporary: bool) -> None:
@@ -3068,11 +3342,20 @@ class _Hold(_HoldState):
                 raise
         return self.transport.repeat(method, body, self.deadline, transfer=transfer)
 
+    def _prepare_close(self) -> Optional[Dict[str, Any]]:
+        """Return the body of CloseSession, if the release needs no other request."""
+        if not self.delivered or self._was_lost or self.needs_release or self._transferring:
+            return None
+        self.observer.interrupter.interrupt()
+        return {"session": self.session}
+
     def _close(self) -> None:
         """End the session, and the claim with it. If no node answers, its TTL ends it."""
         try:
             self.report_loss()
             self.observer.interrupter.interrupt()
+            if self._first_close.response is not None:
+                return
             if self.delivered:
                 until = min(self.deadline, max(self._given_back_at, self.transport.served) + _LEAST)
                 if self._was_lost and self.reason_unknown:
@@ -3084,6 +3367,7 @@ class _Hold(_HoldState):
         finally:
             if self.on_closed:
                 self.on_closed(self)
+            self.on_closed = self._first_close.prepare = None  # they are parts of reference cycles
             for ticket in self.tickets:
                 ticket.leave()
             self._monitor.remove(self)
@@ -3201,7 +3485,7 @@ class _Hold(_HoldState):
 
         def close() -> None:
             with contextlib.suppress(ConchError):  # it is over, or will be
-                self.transport.repeat("CloseSession", {"session": self.session}, until)
+                self.transport.repeat("CloseSession", {"session": self.session}, until, first=self._first_close)
 
         if not empty or self._has_temporary_keys or not _workers().close_in_background(close):
             close()
@@ -3425,6 +3709,7 @@ class _Acquisition:
     def __init__(self, hold: _Hold, began: float, blocking: bool, check: Optional[_WaitCheck]) -> None:
         self._hold, self._runtime, self._transport = hold, hold.runtime, hold.transport
         self._began, self._blocking, self._check = began, blocking, check
+        self._nonce = ""  # with it a repeated request opens one session
         self._sent_at = 0.0  # when the claim was last sent
         self._upgrade_deadline = 0.0  # until when a claim that failed with NOT_ENABLED is retried
 
@@ -3438,7 +3723,9 @@ class _Acquisition:
             ticket = _Ticket(self._runtime.admission, queue)
             await self._wait_for_admission(ticket, wait)  # after a timeout, the cluster has the last word
         nested = {**fields, "under": under + enclosing} if under or enclosing else fields
-        granted = await self._runtime.request(functools.partial(self._open, nested, wait, _now()), blocking)
+        self._runtime.check_open()
+        first = _FirstAttempt("OpenSession", functools.partial(self._prepare_open, nested, wait), min(_FIRST / 2, hold.ttl / 6))
+        granted = await self._runtime.multiplexer.request(_Job(functools.partial(self._open, nested, wait, _now(), first)), first, blocking)
         try:
             granted = granted or await self._claim(nested, wait)
         except ConchError as e:
@@ -3497,13 +3784,33 @@ class _Acquisition:
             deadline = max(deadline, sent + int(response.get("atMostMs", 0)) / 1000)
         hold.max_hold_deadline = deadline
 
-    def _open(self, fields: Mapping[str, Any], wait: Optional[float], queued: float) -> Optional[Dict[str, Any]]:
+    def _prepare_open(self, fields: Mapping[str, Any], wait: Optional[float]) -> Optional[Dict[str, Any]]:
+        """Return the body of OpenSession with the claim, or None if the claim must be sent by itself."""
+        with self._hold.writing:
+            self._hold.check()
+            return self._opening_with_claim(fields, wait) if self._may_combine(fields) else None
+
+    def _may_combine(self, fields: Mapping[str, Any]) -> bool:
+        """Report whether OpenSession may carry the claim. Such a claim is hard to cancel, so it must not block for long, or preempt."""
+        lasting = self._hold.ttl > _DEFAULT_TTL or fields.get("atLeastMs") or fields.get("preempt")
+        return not lasting and _now() >= self._runtime.separate_until
+
+    def _opening_with_claim(self, fields: Mapping[str, Any], wait: Optional[float]) -> Dict[str, Any]:
+        hold = self._hold
+        hold.opening = hold.opening or {**self._opening(), "createdUnixMs": _wall_clock()}
+        return {**hold.opening, hold.method.lower(): self._claim_fields(fields, wait)}
+
+    def _opening(self) -> Dict[str, Any]:
+        self._nonce = self._nonce or base64.b64encode(os.urandom(16)).decode()
+        return {"nonceBase64": self._nonce, "ttlMs": round(self._hold.ttl * 1000), "labels": _labels()}
+
+    def _open(self, fields: Mapping[str, Any], wait: Optional[float], queued: float, first: _FirstAttempt) -> Optional[Dict[str, Any]]:
         """Open the session, and send the claim along. Return the grant, or None if the claim is queued or has not been made."""
         hold = self._hold
         with hold.writing:
             hold.check()
-            sent = self._sent_at = _now()
-            response = self._open_with_claim(fields, wait, queued)
+            sent = self._sent_at = min(first.sent, _now())
+            response = first.response or self._open_with_claim(fields, wait, queued, first)
             hold.session = response["session"]
             claim: Dict[str, Any] = response.get(hold.method.lower(), {})
             rejection = response.get("claimError", {})
@@ -3524,35 +3831,32 @@ class _Acquisition:
         _monitor().wake()
         return claim if "token" in claim else None
 
-    def _open_with_claim(self, fields: Mapping[str, Any], wait: Optional[float], queued: float) -> Dict[str, Any]:
+    def _open_with_claim(self, fields: Mapping[str, Any], wait: Optional[float], queued: float, first: _FirstAttempt) -> Dict[str, Any]:
         """Return the response to OpenSession. Old nodes reject a claim in that request, and so do all nodes if the clocks differ."""
         hold = self._hold
-        send = functools.partial(self._send_open, queued, _OPENING if wait is None else min(_OPENING, max(_LEAST, wait)))
-        nonce = base64.b64encode(os.urandom(16)).decode()  # with it a repeated request opens one session
-        body = {"nonceBase64": nonce, "ttlMs": round(hold.ttl * 1000), "labels": _labels()}
-        # Without a response, a claim in this request cannot be cancelled. So it must not block others for long, or depose a leader.
-        lasting = hold.ttl > _DEFAULT_TTL or fields.get("atLeastMs") or fields.get("preempt")
-        if lasting or _now() < self._runtime.separate_until:
-            return send(body, None)
-        dated = hold.opening = {**body, "createdUnixMs": _wall_clock()}
+        send = functools.partial(self._send_open, queued, _OPENING if wait is None else min(_OPENING, max(_LEAST, wait)), first)
+        if not hold.opening and not self._may_combine(fields):
+            return send(self._opening(), None)
         try:
-            return send(lambda: {**dated, hold.method.lower(): self._claim_fields(fields, wait)}, hold.opening_interrupter)
+            return send(functools.partial(self._opening_with_claim, fields, wait), hold.opening_interrupter)
         except ConchError as e:
             if not hold.ended.is_set:
                 hold.opening_timed_out = e.code in _REPEAT and hold.opening_interrupter.was_sent
-                hold.opening = dated if hold.opening_timed_out else None
+                hold.opening = hold.opening if hold.opening_timed_out else None
             if hold.opening or e.code not in ("NOT_ENABLED", "INVALID_ARGUMENT", "SESSION_NOT_FOUND"):
                 raise
             if e.code == "SESSION_NOT_FOUND":  # an earlier attempt may have acquired the lock in a session that has since ended
                 _log_later(logging.INFO, "the new session has ended, or the clocks differ; requesting %r again", hold.name)
-        response = send(body, None)
+        response = send(self._opening(), None)
         self._runtime.separate_until = _now() + _SEPARATE_CLAIMS
         return response
 
-    def _send_open(self, queued: float, timeout: float, body: _Body, interrupter: Optional[_Interrupter]) -> Dict[str, Any]:
+    def _send_open(
+        self, queued: float, timeout: float, first: _FirstAttempt, body: _Body, interrupter: Optional[_Interrupter]
+    ) -> Dict[str, Any]:
         closing = _workers().closing_sessions()
         try:
-            return self._transport.call("OpenSession", body, queued, timeout, self._hold.ended, interrupter)
+            return self._transport.call("OpenSession", body, queued, timeout, self._hold.ended, interrupter, first)
         except ConchError as e:
             if e.code != "LIMIT_REACHED" or not closing:
                 raise

@@ -153,3 +153,14 @@ def test_a_distant_node(name, round_trip):
             assert client.once(name + "/job", lambda *_: None, cron="@yearly").ran
     finally:
         far.close()
+
+
+def test_an_address_of_an_unsupported_family_is_skipped(name, monkeypatch):
+    """That is what localhost has on a machine without IPv6."""
+    port = int(os.environ["CONCH_ENDPOINTS"].rpartition(":")[2])
+    unsupported = 255, socket.SOCK_STREAM, 0, "", ("::1", port, 0, 0)
+    usable = socket.getaddrinfo("127.0.0.1", port, 0, socket.SOCK_STREAM)
+    monkeypatch.setitem(_connections._addresses, f"localhost:{port}", [unsupported, *usable])
+    monkeypatch.setitem(_connections._failed_addresses, f"127.0.0.1:{port}", 0)
+    with conch.Client(f"localhost:{port}") as client:
+        assert "kvs" not in client._transport.attempt("Range", {"key": name}, TIMEOUT)

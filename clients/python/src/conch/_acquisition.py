@@ -11,16 +11,16 @@ import os
 from typing import Any, Awaitable, Callable, Dict, List, Mapping, Optional
 
 from ._clock import _now, _wall_clock
-from ._connections import _Interrupter
+from ._connections import _FirstAttempt, _Interrupter
 from ._errors import ConchError, Lost, NotGranted
 from ._events import _Ticket, _wait_for
 from ._hold import _Hold
-from ._limits import _LEAST, _OPENING, _PROBE_TIMEOUT, _REPEAT, _SAFE
+from ._limits import _FIRST, _LEAST, _OPENING, _PROBE_TIMEOUT, _REPEAT, _SAFE
 from ._messages import _http_error
 from ._monitor import _monitor
 from ._options import _labels, _with_defaults
 from ._transport import _Body
-from ._workers import _log_later, _workers
+from ._workers import _Job, _log_later, _workers
 
 _DEFAULT_TTL = 10.0  # seconds; a claim with a longer TTL does not travel with OpenSession
 _UPGRADE_TIMEOUT = 3.0  # seconds that a new cluster may take to enable its newest features
@@ -36,6 +36,7 @@ class _Acquisition:
     def __init__(self, hold: _Hold, began: float, blocking: bool, check: Optional[_WaitCheck]) -> None:
         self._hold, self._runtime, self._transport = hold, hold.runtime, hold.transport
         self._began, self._blocking, self._check = began, blocking, check
+        self._nonce = ""  # with it a repeated request opens one session
         self._sent_at = 0.0  # when the claim was last sent
         self._upgrade_deadline = 0.0  # until when a claim that failed with NOT_ENABLED is retried
 
@@ -49,7 +50,9 @@ class _Acquisition:
             ticket = _Ticket(self._runtime.admission, queue)
             await self._wait_for_admission(ticket, wait)  # after a timeout, the cluster has the last word
         nested = {**fields, "under": under + enclosing} if under or enclosing else fields
-        granted = await self._runtime.request(functools.partial(self._open, nested, wait, _now()), blocking)
+        self._runtime.check_open()
+        first = _FirstAttempt("OpenSession", functools.partial(self._prepare_open, nested, wait), min(_FIRST / 2, hold.ttl / 6))
+        granted = await self._runtime.multiplexer.request(_Job(functools.partial(self._open, nested, wait, _now(), first)), first, blocking)
         try:
             granted = granted or await self._claim(nested, wait)
         except ConchError as e:
@@ -108,13 +111,33 @@ class _Acquisition:
             deadline = max(deadline, sent + int(response.get("atMostMs", 0)) / 1000)
         hold.max_hold_deadline = deadline
 
-    def _open(self, fields: Mapping[str, Any], wait: Optional[float], queued: float) -> Optional[Dict[str, Any]]:
+    def _prepare_open(self, fields: Mapping[str, Any], wait: Optional[float]) -> Optional[Dict[str, Any]]:
+        """Return the body of OpenSession with the claim, or None if the claim must be sent by itself."""
+        with self._hold.writing:
+            self._hold.check()
+            return self._opening_with_claim(fields, wait) if self._may_combine(fields) else None
+
+    def _may_combine(self, fields: Mapping[str, Any]) -> bool:
+        """Report whether OpenSession may carry the claim. Such a claim is hard to cancel, so it must not block for long, or preempt."""
+        lasting = self._hold.ttl > _DEFAULT_TTL or fields.get("atLeastMs") or fields.get("preempt")
+        return not lasting and _now() >= self._runtime.separate_until
+
+    def _opening_with_claim(self, fields: Mapping[str, Any], wait: Optional[float]) -> Dict[str, Any]:
+        hold = self._hold
+        hold.opening = hold.opening or {**self._opening(), "createdUnixMs": _wall_clock()}
+        return {**hold.opening, hold.method.lower(): self._claim_fields(fields, wait)}
+
+    def _opening(self) -> Dict[str, Any]:
+        self._nonce = self._nonce or base64.b64encode(os.urandom(16)).decode()
+        return {"nonceBase64": self._nonce, "ttlMs": round(self._hold.ttl * 1000), "labels": _labels()}
+
+    def _open(self, fields: Mapping[str, Any], wait: Optional[float], queued: float, first: _FirstAttempt) -> Optional[Dict[str, Any]]:
         """Open the session, and send the claim along. Return the grant, or None if the claim is queued or has not been made."""
         hold = self._hold
         with hold.writing:
             hold.check()
-            sent = self._sent_at = _now()
-            response = self._open_with_claim(fields, wait, queued)
+            sent = self._sent_at = min(first.sent, _now())
+            response = first.response or self._open_with_claim(fields, wait, queued, first)
             hold.session = response["session"]
             claim: Dict[str, Any] = response.get(hold.method.lower(), {})
             rejection = response.get("claimError", {})
@@ -135,35 +158,32 @@ class _Acquisition:
         _monitor().wake()
         return claim if "token" in claim else None
 
-    def _open_with_claim(self, fields: Mapping[str, Any], wait: Optional[float], queued: float) -> Dict[str, Any]:
+    def _open_with_claim(self, fields: Mapping[str, Any], wait: Optional[float], queued: float, first: _FirstAttempt) -> Dict[str, Any]:
         """Return the response to OpenSession. Old nodes reject a claim in that request, and so do all nodes if the clocks differ."""
         hold = self._hold
-        send = functools.partial(self._send_open, queued, _OPENING if wait is None else min(_OPENING, max(_LEAST, wait)))
-        nonce = base64.b64encode(os.urandom(16)).decode()  # with it a repeated request opens one session
-        body = {"nonceBase64": nonce, "ttlMs": round(hold.ttl * 1000), "labels": _labels()}
-        # Without a response, a claim in this request cannot be cancelled. So it must not block others for long, or depose a leader.
-        lasting = hold.ttl > _DEFAULT_TTL or fields.get("atLeastMs") or fields.get("preempt")
-        if lasting or _now() < self._runtime.separate_until:
-            return send(body, None)
-        dated = hold.opening = {**body, "createdUnixMs": _wall_clock()}
+        send = functools.partial(self._send_open, queued, _OPENING if wait is None else min(_OPENING, max(_LEAST, wait)), first)
+        if not hold.opening and not self._may_combine(fields):
+            return send(self._opening(), None)
         try:
-            return send(lambda: {**dated, hold.method.lower(): self._claim_fields(fields, wait)}, hold.opening_interrupter)
+            return send(functools.partial(self._opening_with_claim, fields, wait), hold.opening_interrupter)
         except ConchError as e:
             if not hold.ended.is_set:
                 hold.opening_timed_out = e.code in _REPEAT and hold.opening_interrupter.was_sent
-                hold.opening = dated if hold.opening_timed_out else None
+                hold.opening = hold.opening if hold.opening_timed_out else None
             if hold.opening or e.code not in ("NOT_ENABLED", "INVALID_ARGUMENT", "SESSION_NOT_FOUND"):
                 raise
             if e.code == "SESSION_NOT_FOUND":  # an earlier attempt may have acquired the lock in a session that has since ended
                 _log_later(logging.INFO, "the new session has ended, or the clocks differ; requesting %r again", hold.name)
-        response = send(body, None)
+        response = send(self._opening(), None)
         self._runtime.separate_until = _now() + _SEPARATE_CLAIMS
         return response
 
-    def _send_open(self, queued: float, timeout: float, body: _Body, interrupter: Optional[_Interrupter]) -> Dict[str, Any]:
+    def _send_open(
+        self, queued: float, timeout: float, first: _FirstAttempt, body: _Body, interrupter: Optional[_Interrupter]
+    ) -> Dict[str, Any]:
         closing = _workers().closing_sessions()
         try:
-            return self._transport.call("OpenSession", body, queued, timeout, self._hold.ended, interrupter)
+            return self._transport.call("OpenSession", body, queued, timeout, self._hold.ended, interrupter, first)
         except ConchError as e:
             if e.code != "LIMIT_REACHED" or not closing:
                 raise

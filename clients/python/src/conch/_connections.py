@@ -16,8 +16,10 @@ from ._clock import _now
 from ._events import _Event
 from ._green import _green, _start_thread
 from ._limits import _MAX_CHECKS
-from ._streams import _Stream
+from ._streams import _Stream, _StreamReader
 
+_Prepare = Callable[[], Optional[Mapping[str, Any]]]  # returns the body of a first attempt, or None to make no such attempt
+_FIRST_READ = 8192  # bytes of a response
 _SURPLUS_IDLE = 1.0  # seconds after which idle connections beyond _MAX_CHECKS are closed
 
 # What all clients of the process know of the nodes, by endpoint.
@@ -33,20 +35,36 @@ class _OutOfDescriptors(Exception):
 
 
 class _Connection:
-    """An HTTP/1.1 connection. It sends a request in one write, which HTTPConnection cannot; http.client parses the response."""
+    """An HTTP/1.1 connection. It sends a request in one write, which HTTPConnection cannot."""
 
     def __init__(self, stream: _Stream, address: str) -> None:
         self.stream, self.address = stream, address
         self.created = _now()
         self.reusable = True
+        self.received: Optional[bytes] = None  # the start of the response to a request that was sent; None: no request is open
 
-    def request(self, verb: str, path: str, headers: Mapping[str, str], body: bytes, timeout: float) -> Tuple[int, bytes]:
-        """Return the status and the body of the response. The path and the headers must be ASCII without line breaks."""
+    def send(self, verb: str, path: str, headers: Mapping[str, str], body: bytes) -> None:
+        """Send a request. The path and the headers must be ASCII without line breaks."""
         fields = "".join([f"{name}: {value}\r\n" for name, value in headers.items()])
         head = f"{verb} {path} HTTP/1.1\r\n{fields}Accept-Encoding: identity\r\nContent-Length: {len(body)}\r\n\r\n"
-        self.stream.set_timeout(timeout)
         self.stream.send(head.encode("ascii") + body)
-        response = http.client.HTTPResponse(cast(socket.socket, self.stream), method=verb)  # it calls only makefile
+        self.received = b""
+
+    def receive(self) -> Optional[bytes]:
+        """Read the start of the response, and return the body if that is a complete and successful response."""
+        self.received = self.received or self.stream.receive(_FIRST_READ)
+        return _body_if_complete(self.received)
+
+    def request(self, verb: str, path: str, headers: Mapping[str, str], body: bytes, timeout: float) -> Tuple[int, bytes]:
+        """Return the status and the body of the response. The request is sent unless it is open already."""
+        self.stream.set_timeout(timeout)
+        if self.received is None:
+            self.send(verb, path, headers, body)
+        text = self.receive()
+        received, self.received = self.received or b"", None
+        if text is not None:
+            return 200, text
+        response = http.client.HTTPResponse(cast(socket.socket, _StreamReader(self.stream, received)), method=verb)
         try:
             response.begin()
             self.reusable = not response.will_close
@@ -58,6 +76,40 @@ class _Connection:
         self.stream.close()
 
 
+class _FirstAttempt:
+    """The attempt that the multiplexer may make for a request. The request's own code takes its response, or continues it."""
+
+    def __init__(self, method: str, prepare: _Prepare, max_wait: float) -> None:
+        self.method = method
+        self.prepare: Optional[_Prepare] = prepare  # None once it was used
+        self.max_wait = max_wait  # seconds after which a worker thread waits for the response instead
+        self.endpoint = ""
+        self.sent = math.inf
+        self._handed_over: List[_Connection] = []  # has the connection of the open request, once the multiplexer has left it
+        self.response: Optional[Dict[str, Any]] = None  # after a success
+
+    def hand_over(self, connection: _Connection) -> None:
+        self._handed_over.append(connection)
+
+    def take_connection(self) -> Optional[_Connection]:
+        try:
+            return self._handed_over.pop()
+        except IndexError:
+            return None
+
+
+def _body_if_complete(received: bytes) -> Optional[bytes]:
+    """Return the body if the bytes are exactly one successful response that leaves the connection open.
+
+    That is the usual case, in which the header parser of http.client would take a sixth of a lock cycle's CPU time.
+    """
+    head, separator, body = received.partition(b"\r\n\r\n")
+    head = head.lower() + separator
+    if not separator or not head.startswith(b"http/1.1 200 ") or b"close" in head or b"transfer-encoding" in head:
+        return None
+    return body if b"\r\ncontent-length: %d\r\n" % len(body) in head else None
+
+
 class _IdleConnections:
     """Connections that wait for their next request. The newest one is used first."""
 
@@ -66,20 +118,24 @@ class _IdleConnections:
 
     def take(self, endpoint: str) -> Optional[_Connection]:
         """Return a connection to a node, and close those to other nodes."""
-        with contextlib.suppress(IndexError):
-            while True:
+        while True:
+            try:
                 at, connection, _ = self._entries.pop()
-                if at == endpoint:
-                    return connection
-                connection.close()
-        return None
+            except IndexError:
+                return None
+            if at == endpoint:
+                return connection
+            connection.close()
 
     def put(self, endpoint: str, connection: _Connection) -> None:
         """Keep a connection, and close those that an earlier burst of requests has left."""
-        self._entries.append((endpoint, connection, _now()))
-        with contextlib.suppress(IndexError):
-            while len(self._entries) > _MAX_CHECKS and _now() - self._entries[0][2] > _SURPLUS_IDLE:
+        now = _now()
+        self._entries.append((endpoint, connection, now))
+        try:
+            while len(self._entries) > _MAX_CHECKS and now - self._entries[0][2] > _SURPLUS_IDLE:
                 self._entries.popleft()[1].close()
+        except IndexError:
+            pass  # other threads have taken them
 
     def close(self) -> None:
         with contextlib.suppress(IndexError):

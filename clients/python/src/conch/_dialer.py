@@ -100,7 +100,13 @@ class _Dialer:
             if only and only != _format_address(target[4]):
                 continue
             resumed = self._take_unfinished(_format_address(target[4]), tls)
-            connection, connected = resumed or _new_connection(target, optional), bool(resumed)
+            try:
+                connection, connected = resumed or _new_connection(target, optional), bool(resumed)
+            except OSError as e:
+                if e.errno != errno.EAFNOSUPPORT:
+                    raise
+                _failed_addresses[_format_address(target[4])], error = _now(), e  # as for ::1 on a machine without IPv6
+                continue
             try:
                 connection.stream.set_timeout(timeout)
                 with interrupter.attached(connection.stream.shut_down) if interrupter else contextlib.nullcontext():

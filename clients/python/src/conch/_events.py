@@ -114,20 +114,26 @@ async def _wait_for(events: Sequence[_Event], timeout: Optional[float], blocking
         return True
     if blocking:
         return _block(events, timeout)
-    loop, woken = asyncio.get_running_loop(), asyncio.Event()
-    wake = functools.partial(_call_in_loop, loop, woken.set)
-    timer = None if timeout is None or timeout == math.inf else loop.call_later(timeout, woken.set)
+    loop = asyncio.get_running_loop()
+    woken = loop.create_future()
+    wake = functools.partial(_call_in_loop, loop, functools.partial(_resolve, woken))
+    timer = None if timeout is None or timeout == math.inf else loop.call_later(timeout, _resolve, woken)
     try:
         for event in events:
             event.wakers[wake] = None
         if not _any_set(events):
-            await woken.wait()
+            await woken
         return _any_set(events)
     finally:
         for event in events:
             event.wakers.pop(wake, None)
         if timer:
             timer.cancel()
+
+
+def _resolve(future: asyncio.Future[None]) -> None:
+    if not future.done():
+        future.set_result(None)
 
 
 class _Gate:
@@ -137,6 +143,7 @@ class _Gate:
         self.per_key, self.total = per_key, total
         self.tickets: Dict[_Ticket, None] = {}  # one for each caller
         self.lines: Dict[Hashable, Dict[_Ticket, None]] = {}  # the same by key
+        self.waiting: Dict[_Ticket, None] = {}  # the tickets that are not admitted yet
 
 
 class _Ticket(_Event):
@@ -148,17 +155,25 @@ class _Ticket(_Event):
         self._line = gate.lines.setdefault(key, {})
 
     def join(self) -> None:
-        self._line[self] = self._gate.tickets[self] = None
-        self._admit()
+        gate = self._gate
+        gate.waiting[self] = self._line[self] = gate.tickets[self] = None
+        if len(self._line) <= gate.per_key or len(gate.tickets) <= gate.total:
+            self.set()
+            gate.waiting.pop(self, None)
+        else:
+            self._admit()
 
     def leave(self) -> None:
         self._line.pop(self, None)
         self._gate.tickets.pop(self, None)
-        self._admit()
+        self._gate.waiting.pop(self, None)
+        if self._gate.waiting:
+            self._admit()
         if not self._line and self._key is not None and self._gate.lines.get(self._key) is self._line:
             self._gate.lines.pop(self._key, None)  # a ticket that joins at this moment is at worst admitted early
 
     def _admit(self) -> None:
         for ticket in list(self._line)[: self._gate.per_key] + list(self._gate.tickets)[: self._gate.total]:
-            if not ticket.is_set or ticket.wakers:
+            if ticket in self._gate.waiting:
                 ticket.set()
+                self._gate.waiting.pop(ticket, None)

@@ -12,7 +12,7 @@ from typing import Any, Callable, Dict, List, Mapping, Optional, Protocol
 
 from ._callers import _Caller
 from ._clock import _jitter, _now
-from ._connections import _Interrupter
+from ._connections import _FirstAttempt, _Interrupter
 from ._errors import ConchError, Lost, _log
 from ._events import _Event, _Ticket
 from ._guard import _Guard
@@ -77,6 +77,7 @@ class _Hold(_HoldState):
         self.observer = _Observer(self)
         self.opening_interrupter = _Interrupter(_Event())
         self.closing: _Job[None] = _Job(self._close)
+        self._first_close = _FirstAttempt("CloseSession", self._prepare_close, _FIRST / 2)
         self.withdrawn = _Event()  # the client has stopped trying to withdraw the claim, which may be long after closing
         self.requeues = False  # its caller waits for withdrawn, and then requests the lock again
         self._claim_sequence = 0  # of the claim to withdraw; 0: none was made
@@ -144,7 +145,8 @@ class _Hold(_HoldState):
             self.given_back = True
         if not self._closing_submitted:
             self.end("NOT_HOLDER", "it was released")
-            self.runtime.releases.submit(self.closing, inline=True)
+            multiplexer = self.runtime.multiplexer
+            multiplexer.submit(multiplexer.releases, self.closing, self._first_close, inline=True)
             self._closing_submitted = True
 
     def put(self, key: str, value: str, temporary: bool) -> None:
@@ -209,11 +211,20 @@ class _Hold(_HoldState):
                 raise
         return self.transport.repeat(method, body, self.deadline, transfer=transfer)
 
+    def _prepare_close(self) -> Optional[Dict[str, Any]]:
+        """Return the body of CloseSession, if the release needs no other request."""
+        if not self.delivered or self._was_lost or self.needs_release or self._transferring:
+            return None
+        self.observer.interrupter.interrupt()
+        return {"session": self.session}
+
     def _close(self) -> None:
         """End the session, and the claim with it. If no node answers, its TTL ends it."""
         try:
             self.report_loss()
             self.observer.interrupter.interrupt()
+            if self._first_close.response is not None:
+                return
             if self.delivered:
                 until = min(self.deadline, max(self._given_back_at, self.transport.served) + _LEAST)
                 if self._was_lost and self.reason_unknown:
@@ -225,6 +236,7 @@ class _Hold(_HoldState):
         finally:
             if self.on_closed:
                 self.on_closed(self)
+            self.on_closed = self._first_close.prepare = None  # they are parts of reference cycles
             for ticket in self.tickets:
                 ticket.leave()
             self._monitor.remove(self)
@@ -342,7 +354,7 @@ class _Hold(_HoldState):
 
         def close() -> None:
             with contextlib.suppress(ConchError):  # it is over, or will be
-                self.transport.repeat("CloseSession", {"session": self.session}, until)
+                self.transport.repeat("CloseSession", {"session": self.session}, until, first=self._first_close)
 
         if not empty or self._has_temporary_keys or not _workers().close_in_background(close):
             close()

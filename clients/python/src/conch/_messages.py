@@ -11,6 +11,8 @@ from urllib.parse import quote
 from ._clock import _format_time
 from ._errors import ConchError
 
+_JSON = json.JSONEncoder(ensure_ascii=False)  # json.dumps would create one for each request
+
 
 @dataclass(frozen=True)
 class Predecessor:
@@ -35,6 +37,10 @@ class Candidate:
     labels: Mapping[str, str]
 
 
+def _encode(body: Mapping[str, Any]) -> bytes:
+    return _utf8(_JSON.encode(body))
+
+
 def _in_cell(path: str, cell: str) -> str:
     """Return a path with the parameter for a cell; none is needed for the first one."""
     return f"{path}{'&' if '?' in path else '?'}cell={quote(cell, safe='')}" if cell else path
@@ -43,7 +49,7 @@ def _in_cell(path: str, cell: str) -> str:
 def _parse_answer(status: int, text: bytes) -> Optional[Dict[str, Any]]:
     """Return the JSON of a node's response. None: it is not of Conch. A proxy's own errors may be JSON too."""
     try:
-        answer = json.loads(text)
+        answer = json.loads(text.decode())
     except ValueError:
         return None
     return answer if isinstance(answer, dict) and (status not in (502, 503, 504) or "definite" in answer) else None

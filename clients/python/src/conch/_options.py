@@ -174,6 +174,8 @@ def _labels_of_process(process: int) -> Mapping[str, str]:
 
 def _with_defaults(given: Mapping[str, str], defaults: Mapping[str, str]) -> Dict[str, str]:
     """Add default labels to those that the user has given, as far as the cluster's limits allow."""
+    if not given:
+        return dict(defaults)  # the defaults alone are within the limits
     labels = dict(given)
     size = len(_utf8("".join([*labels, *labels.values()])))
     for key, value in defaults.items():

@@ -10,6 +10,7 @@ from ._config import _Credentials, _read_endpoints
 from ._errors import ConchError, _client_closed
 from ._events import _T, _Event, _Gate
 from ._limits import _MAX_CHECKS, _MAX_LOCK_POLLS, _MAX_POLLS, _MAX_REQUESTS, _descriptor_limit
+from ._multiplexer import _Multiplexer
 from ._retry_log import _RetryLog
 from ._sessions import _Sessions
 from ._transport import _Transport
@@ -26,6 +27,7 @@ class _Runtime:
         self.max_polls = max(1, min(_MAX_POLLS, _descriptor_limit() // 4))
         self.requests = _Pool(_MAX_REQUESTS)
         self.releases = _Pool(_MAX_REQUESTS)  # so that no release waits behind new requests
+        self.multiplexer = _Multiplexer(transport, self.requests, self.releases)
         self.checks = _Pool(_MAX_CHECKS, _LONG_LINGER)  # of watches
         self.waiters = _Pool(self.max_polls)
         self.polls = _Pool(self.max_polls)  # of leaders and watches

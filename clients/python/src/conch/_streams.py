@@ -78,19 +78,14 @@ class _Stream:
         while left:
             left = left[self._through_tls(self._tls.write, left[:_TLS_CHUNK]) :]
 
-    def receive_into(self, buffer: Any) -> int:
-        """Return the number of bytes that were read, which is 0 at the end of the stream."""
+    def receive(self, limit: int) -> bytes:
+        """Return the next bytes, or none at the end of the stream."""
         if not self._tls:
-            return self._when_ready(False, self._socket.recv_into, buffer)
+            return self._when_ready(False, self._socket.recv, limit)
         try:
-            data = self._through_tls(self._tls.read, len(buffer))
+            return self._through_tls(self._tls.read, limit)
         except (ssl.SSLEOFError, ssl.SSLZeroReturnError):  # HTTP and JSON show whether a response is complete
-            return 0
-        buffer[: len(data)] = data
-        return len(data)
-
-    def makefile(self, mode: str) -> io.BufferedReader:
-        return io.BufferedReader(_StreamReader(self))
+            return b""
 
     def shut_down(self) -> None:
         """End the operation that another worker waits in. In a forked child this does nothing, since it would reach the parent too."""
@@ -143,13 +138,20 @@ class _Stream:
 
 
 class _StreamReader(io.RawIOBase):
-    """The file of one response. Closing the file leaves the stream open."""
+    """The socket and the file from which http.client reads one response. Closing the file leaves the stream open."""
 
-    def __init__(self, stream: _Stream) -> None:
-        self._stream = stream
+    def __init__(self, stream: _Stream, received: bytes) -> None:
+        """received is the start of the response."""
+        self._stream, self._received = stream, received
+
+    def makefile(self, mode: str) -> io.BufferedReader:
+        return io.BufferedReader(self)
 
     def readable(self) -> bool:
         return True
 
     def readinto(self, buffer: Any) -> int:
-        return self._stream.receive_into(buffer)
+        data = self._received[: len(buffer)] or self._stream.receive(len(buffer))
+        self._received = self._received[len(data) :]
+        buffer[: len(data)] = data
+        return len(data)

@@ -6,7 +6,6 @@ import contextlib
 import functools
 import http.client
 import itertools
-import json
 import logging
 import math
 import os
@@ -25,18 +24,20 @@ from ._connections import (
     _disrupted,
     _failed,
     _failed_addresses,
+    _FirstAttempt,
     _format_address,
     _host_of,
     _IdleConnections,
     _Interrupter,
     _look_up,
+    _Prepare,
     _rotate_addresses,
 )
 from ._dialer import _ConnectTimeout, _Dialer
 from ._errors import ConchError, _forked
 from ._events import _Event, _pause
 from ._limits import _FIRST, _LEAST, _MAX_PAUSE, _OPENING, _PAUSE, _REPEAT
-from ._messages import _in_cell, _is_cut_short, _parse_answer, _utf8
+from ._messages import _encode, _in_cell, _is_cut_short, _parse_answer
 from ._workers import _Job, _log_later, _Pool
 
 _Body = Union[Mapping[str, Any], Callable[[], Mapping[str, Any]], None]  # a function is called for each attempt
@@ -120,7 +121,7 @@ class _Transport:
 
     def call(
         self, method: str, body: _Body, began: float, limit: float, stop: Optional[_Event] = None,
-        interrupter: Optional[_Interrupter] = None,
+        interrupter: Optional[_Interrupter] = None, first: Optional[_FirstAttempt] = None,
     ) -> Dict[str, Any]:
         """Call without knowing whether any node answers: the next one is asked soon, and silence is an error after 5 s.
 
@@ -132,7 +133,7 @@ class _Transport:
             sent = _now()
             timeout = max(0.05, min(limit / 3, self.timeout(tries), max(start, self._heard) + _LEAST - sent))
             try:
-                return self.attempt(method, body, timeout, interrupter=interrupter, until=start + limit)
+                return self.attempt(method, body, timeout, interrupter=interrupter, until=start + limit, first=first)
             except ConchError as e:
                 if e.code not in _REPEAT or (stop and stop.is_set):
                     raise
@@ -155,12 +156,14 @@ class _Transport:
 
     def repeat(
         self, method: str, body: Mapping[str, Any], until: float, stop: Optional[_Event] = None, transfer: float = 0,
+        first: Optional[_FirstAttempt] = None,
     ) -> Dict[str, Any]:
         """Repeat a request unchanged until a node has decided it, the time is over, or stop is set. transfer extends each attempt."""
         tries = 0
         while True:
             try:
-                return self.attempt(method, body, max(0.05, min(self.timeout(tries), until - _now())) + transfer, until=until + transfer)
+                timeout = max(0.05, min(self.timeout(tries), until - _now())) + transfer
+                return self.attempt(method, body, timeout, until=until + transfer, first=first)
             except ConchError as e:
                 left = until - _PAUSE - _now()
                 if e.code not in _REPEAT or left <= 0 or (stop and stop.is_set):
@@ -179,14 +182,15 @@ class _Transport:
 
     def timeout(self, tries: int = 0) -> float:
         """Return the seconds to wait for a response after so many failed attempts. They double once all nodes were tried."""
-        return min(max(_FIRST, 2 * self.latency), _LEAST / 2) * 2.0 ** min(tries // self._count_nodes(), 6)
+        first = min(max(_FIRST, 2 * self.latency), _LEAST / 2)
+        return first * 2.0 ** min(tries // self._count_nodes(), 6) if tries else first
 
     def _count_nodes(self) -> int:
         return sum(len(_addresses.get(e) or [e]) for e in self.endpoints)
 
     def attempt(
         self, method: str, body: _Body, timeout: float, probe: bool = False, interrupter: Optional[_Interrupter] = None,
-        until: float = math.inf,
+        until: float = math.inf, first: Optional[_FirstAttempt] = None,
     ) -> Dict[str, Any]:
         """Call the best node, or read a path of it (no body). If it fails, the next request goes to another one.
 
@@ -194,10 +198,13 @@ class _Transport:
         A probe does not wait for a connection search, because all holders would search at once during an election.
         During a connection search, the timeout applies first to the wait for a connection, and then to the request.
         That extends the attempt to the time until at most.
+        If first is still open, this attempt continues it.
         """
-        endpoint, sent, found = self._best(), _now(), None
+        endpoint, sent, found = self._best(), _now(), first.take_connection() if first else None
         try:
-            if not probe and self._search.is_active():
+            if first and found:
+                endpoint, sent, timeout = first.endpoint, first.sent, max(0.05, timeout - (sent - first.sent))
+            elif not probe and self._search.is_active():
                 found = self._search.take(endpoint, timeout, interrupter)
                 until, sent = max(until, sent + timeout), _now()
                 timeout = max(0.05, min(max(timeout, 1.5 * self._search.latency), until - sent))
@@ -214,6 +221,47 @@ class _Transport:
             raise
         self._record_response(endpoint, sent)
         return answer
+
+    def send_first(self, first: _FirstAttempt, prepare: _Prepare) -> Optional[_Connection]:
+        """Send a request on an idle connection, and return the connection. None: that is not possible without waiting."""
+        endpoint = self._best()
+        connection = None if self._search.is_active() else self._idle.take(endpoint)
+        if not connection:
+            return None
+        try:
+            body = prepare()
+            data, headers = _encode(body) if body else b"", self._headers(endpoint)
+        except Exception:  # the request's own code runs into the same error, and reports it
+            data = b""
+        if not data:
+            self._keep_idle(endpoint, connection)
+            return None
+        first.endpoint, first.sent = endpoint, _now()
+        try:
+            connection.stream.set_timeout(0)
+            connection.send("POST", _in_cell(_path_of(first.method), self.cell), headers, data)
+        except (OSError, ValueError):
+            connection.close()
+            return None
+        return connection
+
+    def receive_first(self, first: _FirstAttempt, connection: _Connection) -> None:
+        """Read a response that has arrived, without waiting. Anything but a success stays with the connection, for attempt."""
+        try:
+            text = connection.receive()
+        except (OSError, ValueError):
+            return
+        answer = _parse_answer(200, text) if text else None
+        if answer is not None and "code" not in answer:
+            first.response, connection.received = answer, None
+            self._heard, self.rejection = _now(), ""
+            self._keep_idle(first.endpoint, connection)
+            self._record_response(first.endpoint, first.sent)
+
+    def _keep_idle(self, endpoint: str, connection: _Connection) -> None:
+        self._idle.put(endpoint, connection)
+        if self.closed.is_set:  # after put, because the client may be closed at any moment
+            self.close_idle()
 
     def _update_search(self, error: ConchError, sent: float) -> None:
         """Search after a second without success at a single endpoint, unless attempts fail so quickly that retries are as fast."""
@@ -347,9 +395,7 @@ class _Transport:
                 connection = self._check_connection((endpoint, ""), None)
                 _failed.pop(endpoint, None)
                 if connection:
-                    self._idle.put(endpoint, connection)
-                if self.closed.is_set:
-                    self.close_idle()
+                    self._keep_idle(endpoint, connection)
                 return
 
     def _avoid(self, endpoint: str, error: ConchError, sent: float) -> None:
@@ -368,7 +414,8 @@ class _Transport:
 
     def _best(self) -> str:
         """Return the node that never failed, or whose last failure is the oldest."""
-        return min(self.endpoints, key=lambda e: _failed.get(e, -math.inf))
+        endpoints = self.endpoints
+        return min(endpoints, key=lambda e: _failed.get(e, -math.inf)) if endpoints[0] in _failed else endpoints[0]
 
     def exchange(
         self, endpoint: str, method: str, body: Optional[Mapping[str, Any]], timeout: float,
@@ -410,8 +457,7 @@ class _Transport:
             raise _forked()
         verb, path, data = "GET", method, b""
         if body is not None:
-            service = _NEWER_SERVICES.get(method, "Conch")
-            verb, path, data = "POST", f"/text/conch.v1.{service}/{method}", _utf8(json.dumps(body, ensure_ascii=False))
+            verb, path, data = "POST", _path_of(method), _encode(body)
         optional = polling and body is None
         pool = idle or (self._idle_polls if optional else self._idle)
         try:
@@ -502,9 +548,13 @@ class _Transport:
         return answer
 
 
+def _path_of(method: str) -> str:
+    return f"/text/conch.v1.{_NEWER_SERVICES.get(method, 'Conch')}/{method}"
+
+
 def _max_transfer(body: Mapping[str, Any]) -> int:
     """Return the seconds that a write may need to reach a node, the leader, and then the other nodes. It is 0 for a small write."""
-    return 3 * len(_utf8(json.dumps(body, ensure_ascii=False))) // _SLOW_LINK
+    return 3 * len(_encode(body)) // _SLOW_LINK
 
 
 def _unsupported(endpoint: str, feature: str, answer: Optional[Mapping[str, Any]]) -> ConchError:

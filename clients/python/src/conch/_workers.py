@@ -64,13 +64,17 @@ class _Pool:
     """Runs jobs in order, a limited number at a time."""
 
     def __init__(self, size: int, linger: float = _SHORT_LINGER) -> None:
-        self.linger = linger
+        self.linger, self._size = linger, size
         self._slots = [None] * size  # only worker threads take and return slots
         self._queue: deque[_Job[Any]] = deque()  # one job for each caller that waits
         self._urgent: deque[_Job[Any]] = deque()  # jobs that run before those of _queue
 
     def queued(self) -> int:
         return len(self._urgent) + len(self._queue)
+
+    def busy(self) -> int:
+        """Return how many jobs are running or queued."""
+        return self._size - len(self._slots) + self.queued()
 
     def has_free_slot(self) -> bool:
         return len(self._slots) > self.queued()
