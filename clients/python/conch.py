@@ -413,26 +413,20 @@ async def _wait_for(events: Sequence[_Event], timeout: Optional[float], blocking
         return True
     if blocking:
         return _block(events, timeout)
-    loop = asyncio.get_running_loop()
-    woken = loop.create_future()
-    wake = functools.partial(_call_in_loop, loop, functools.partial(_resolve, woken))
-    timer = None if timeout is None or timeout == math.inf else loop.call_later(timeout, _resolve, woken)
+    loop, woken = asyncio.get_running_loop(), asyncio.Event()
+    wake = functools.partial(_call_in_loop, loop, woken.set)
+    timer = None if timeout is None or timeout == math.inf else loop.call_later(timeout, woken.set)
     try:
         for event in events:
             event.wakers[wake] = None
         if not _any_set(events):
-            await woken
+            await woken.wait()
         return _any_set(events)
     finally:
         for event in events:
             event.wakers.pop(wake, None)
         if timer:
             timer.cancel()
-
-
-def _resolve(future: asyncio.Future[None]) -> None:
-    if not future.done():
-        future.set_result(None)
 
 
 class _Gate:

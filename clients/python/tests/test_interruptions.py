@@ -106,7 +106,10 @@ def test_exception_at_every_line_frees_the_lock(client, name, use, options, erro
 
 
 @pytest.mark.slow
-def test_exception_at_every_line_leaves_the_object_usable_at_once(client, name):
+@pytest.mark.parametrize("multiplexed", [False, True])
+def test_exception_at_every_line_leaves_the_object_usable_at_once(client, name, monkeypatch, multiplexed):
+    if multiplexed:
+        monkeypatch.setattr("conch._multiplexer._MIN_CONCURRENCY", 0)
     lock = client.lock(name)
 
     def attempt(_):
