@@ -236,6 +236,8 @@ func (c *comparison) measureMemory(ctx context.Context, sys system.System, recip
 		return
 	}
 	measure(load.HeldLock, c.held/5)
+	measure(load.SessionLock, c.held/10)
+	measure(load.CommandLock, c.held/10)
 	measure(load.Key, c.held/5)
 	measure(load.Session, c.held/50)
 	c.withSystem(ctx, sys, func(cluster system.Cluster) {

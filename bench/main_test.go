@@ -229,7 +229,7 @@ func TestBenchmarkOfConchServersReportsResultsForItsWorkloads(t *testing.T) {
 	for _, want := range []string{
 		"until the exit", "CPU of the busiest server", "CPU of the leader",
 		"own lock, 4 clients", "one lock, 2 waiters", "keys, 4 clients", "20 sessions idle", "held lock", "SIGKILL of the leader",
-		"20 separate clients", "SIGKILL of a holder",
+		"20 separate clients", "SIGKILL of a holder", "one-lock session", "lock-delay session",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the results lack %q", want)

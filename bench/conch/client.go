@@ -99,6 +99,7 @@ func (h *sessionGroup) Close() {
 type client struct {
 	connection *sdk.Client
 	session    *sdk.Session
+	opener     *sessionOpener
 }
 
 func (c *client) SessionLost() bool { return c.session.Err() != nil }

@@ -169,9 +169,14 @@ func (s *System) Dial(ctx context.Context, endpoints []string, recipe, clients i
 	if err != nil {
 		return nil, err
 	}
-	f := &system.Fleet{Close: h.Close, Connections: func() int { return int(h.dialed.Load()) }}
+	opener := newSessionOpener(endpoints[0])
+	f := &system.Fleet{Connections: func() int { return int(h.dialed.Load()) }}
+	f.Close = func() {
+		h.Close()
+		opener.http.CloseIdleConnections()
+	}
 	for i, session := range h.sessions {
-		f.Clients = append(f.Clients, &client{h.connections[i%len(h.connections)], session})
+		f.Clients = append(f.Clients, &client{h.connections[i%len(h.connections)], session, opener})
 	}
 	return f, nil
 }

@@ -9,6 +9,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 	"go.uber.org/zap"
 
 	"github.com/conch-lock/conch/bench/system"
@@ -112,6 +113,17 @@ func (k kvClient) Get(ctx context.Context, key string) ([]byte, error) {
 
 func (k kvClient) Put(ctx context.Context, key string, value []byte) error {
 	_, err := k.c.Put(ctx, key, string(value))
+	return err
+}
+
+// LockInNewSession implements [system.SessionLocker] with etcd's Lock API.
+func (k kvClient) LockInNewSession(ctx context.Context, name string, ttl, _ time.Duration) error {
+	lease, err := k.c.Grant(ctx, int64(ttl/time.Second))
+	if err != nil {
+		return err
+	}
+	request := &v3lockpb.LockRequest{Name: []byte("/locks/" + name), Lease: int64(lease.ID)}
+	_, err = v3lockpb.NewLockClient(k.c.ActiveConnection()).Lock(ctx, request)
 	return err
 }
 

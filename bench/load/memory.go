@@ -13,18 +13,21 @@ import (
 // MemoryItem is a kind of item whose memory [Memory] measures.
 type MemoryItem string
 
-// The kinds of item. A client is a session with its own connection.
+// The kinds of item. Many held locks share a session. A client is a session with its own connection.
 const (
-	HeldLock MemoryItem = "held lock"
-	Key      MemoryItem = "key"
-	Session  MemoryItem = "session"
-	Client   MemoryItem = "client"
+	HeldLock    MemoryItem = "held lock"
+	SessionLock MemoryItem = "one-lock session"   // as the Python, Node and Java clients hold a lock
+	CommandLock MemoryItem = "lock-delay session" // as conch lock holds a lock, without the connection
+	Key         MemoryItem = "key"
+	Session     MemoryItem = "session"
+	Client      MemoryItem = "client"
 )
 
 const (
-	memoryWorkers    = 256       // how many clients create locks and keys
-	memoryValueBytes = 256       // the size of a key's random value
-	memoryTTL        = time.Hour // long enough for keep-alives not to count
+	memoryWorkers    = 256                     // how many clients create locks and keys
+	memoryValueBytes = 256                     // the size of a key's random value
+	memoryTTL        = time.Hour               // long enough for keep-alives not to count
+	commandLockDelay = 5500 * time.Millisecond // the default of conch lock
 	// restartSettleTime lets a restarted server free its log and serve its reconnecting clients.
 	restartSettleTime = 3 * time.Second
 )
@@ -51,7 +54,8 @@ func Memory(ctx context.Context, cluster system.Cluster, sys system.System, reci
 		return err
 	}
 	create := func(from, to int) error { return dial(to - from) }
-	if item == HeldLock || item == Key {
+	isRecord := item != Session && item != Client
+	if isRecord {
 		if err := dial(min(n, memoryWorkers)); err != nil {
 			return nil, err
 		}
@@ -77,7 +81,7 @@ func Memory(ctx context.Context, cluster system.Cluster, sys system.System, reci
 		samples = append(samples,
 			memorySample(work, "CPU of all servers to create each", "µs", float64(grown.cpu.Microseconds())/float64(total)))
 	}
-	if item != HeldLock && item != Key {
+	if !isRecord {
 		return samples, nil
 	}
 	took, after, err := restartEach(ctx, cluster)
@@ -111,9 +115,14 @@ func restartEach(ctx context.Context, cluster system.Cluster) (mean time.Duratio
 // createRecords has the clients acquire the locks, or write the keys, with the numbers in [from, to).
 func createRecords(ctx context.Context, clients []system.Client, item MemoryItem, from, to int) error {
 	create := func(ctx context.Context, client system.Client, name string) error {
-		if item == HeldLock {
+		switch item {
+		case HeldLock:
 			_, err := client.Lock(ctx, name)
 			return err
+		case SessionLock:
+			return lockInNewSession(ctx, client, name, 0)
+		case CommandLock:
+			return lockInNewSession(ctx, client, name, commandLockDelay)
 		}
 		kv, ok := client.(system.KV)
 		if !ok {
@@ -124,6 +133,14 @@ func createRecords(ctx context.Context, clients []system.Client, item MemoryItem
 		return kv.Put(ctx, name, value)
 	}
 	return forEachItem(ctx, clients, from, to, create)
+}
+
+func lockInNewSession(ctx context.Context, client system.Client, name string, lockDelay time.Duration) error {
+	locker, ok := client.(system.SessionLocker)
+	if !ok {
+		return system.ErrNotOffered
+	}
+	return locker.LockInNewSession(ctx, name, memoryTTL, lockDelay)
 }
 
 // forEachItem spreads the names with the numbers in [from, to) over the clients, which work concurrently.

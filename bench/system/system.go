@@ -182,6 +182,12 @@ type Hurrier interface {
 	Hurry(ctx context.Context, name string) (unlock func(context.Context) error, err error)
 }
 
+// SessionLocker is a client that can give each lock a session of its own, as most clients of a lock service do.
+type SessionLocker interface {
+	// LockInNewSession acquires a free lock in a new session, which nobody renews. A system without lock delays ignores lockDelay.
+	LockInNewSession(ctx context.Context, name string, ttl, lockDelay time.Duration) error
+}
+
 // KV is a client that reads and writes keys.
 type KV interface {
 	// Get reads a key linearizably, or with the strongest consistency that the system offers.
