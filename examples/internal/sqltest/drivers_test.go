@@ -187,9 +187,14 @@ func testDriver(t *testing.T, b bank, port, command string, change driverChange)
 
 func TestDocumentedDriverTableMatchesTestedDrivers(t *testing.T) {
 	const header = "| Client | Direct connection | Through PgBouncer |\n| --- | --- | --- |\n"
-	want := header
+	var unchanged []string
+	changes := ""
 	for _, row := range driverRows() {
 		direct, pooled := row.direct.text, row.pooled.text
+		if direct == "" && pooled == "" {
+			unchanged = append(unchanged, row.name)
+			continue
+		}
 		if direct == "" {
 			direct = "no change"
 		}
@@ -199,8 +204,9 @@ func TestDocumentedDriverTableMatchesTestedDrivers(t *testing.T) {
 		case direct:
 			pooled = "the same change"
 		}
-		want += fmt.Sprintf("| %s | %s | %s |\n", row.name, direct, pooled)
+		changes += fmt.Sprintf("| %s | %s | %s |\n", row.name, direct, pooled)
 	}
+	want := header + "| " + strings.Join(unchanged, ", ") + " | no change | no change |\n" + changes
 	page, err := os.ReadFile("../../../docs/fencing.md")
 	requireNoError(t, err)
 	if !strings.Contains(string(page), "\n\n"+want+"\n") {
