@@ -220,6 +220,28 @@ func TestCloseReleasesLockOfCancelledWithFirstLockRequest(t *testing.T) {
 	})
 }
 
+// TestCancelledWithFirstLockRequestIsWithdrawnAfterOutageLongerThanTTL checks that the client goes on looking for the session of a
+// cancelled request. Sessions do not expire during an outage, so the lock would otherwise stay held for a TTL afterwards.
+func TestCancelledWithFirstLockRequestIsWithdrawnAfterOutageLongerThanTTL(t *testing.T) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		recovery, lookedUp := time.Now().Add(3*DefaultTTL), make(chan struct{}, 1)
+		setHookOnAllNodes(f, func(r *api.Request) fault {
+			lost := isOpen(r) && time.Now().Before(recovery)
+			if isOpen(r) && !lost && len(lookedUp) == 0 {
+				lookedUp <- struct{}{}
+			}
+			return fault{loseReply: lost, kill: lost}
+		})
+		_, err := c.NewSession(timeoutContext(t, time.Second), WithFirstLock("x"))
+		wantError(t, "NewSession", err, context.DeadlineExceeded)
+		select {
+		case <-lookedUp:
+		case <-time.After(time.Until(recovery) + DefaultTTL/2):
+			t.Error("the client has not looked up the session 5s after the outage, want it to withdraw the request")
+		}
+	})
+}
+
 // TestTimedOutWithFirstLockRequestNeverAcquiresLock checks that the client does not request the lock again after its caller gave up during
 // an outage. The client still looks up the session afterwards.
 func TestTimedOutWithFirstLockRequestNeverAcquiresLock(t *testing.T) {

@@ -185,8 +185,9 @@ func (op *pendingSession) handleResponseLocked(resp *api.Response, err error) {
 }
 
 // abandonLocked records that the caller no longer waits. If the request was sent, the cell may have opened the session. The client
-// then closes the session when the response arrives, or stops waiting once the session would have expired. Retries omit
-// the first claim, which could otherwise take the lock from a later request.
+// then closes the session when the response arrives. A session without a claim is given up after its TTL. A session with a first
+// claim is not, because it outlives an outage and would keep the lock. Retries omit the first claim, which could otherwise take the
+// lock from a later request.
 func (op *pendingSession) abandonLocked() {
 	c := op.table
 	select {
@@ -200,7 +201,9 @@ func (op *pendingSession) abandonLocked() {
 	op.abandoned = true
 	if op.call.sent {
 		op.call.req = withoutFirstClaim(op.call.req)
-		c.calls.setDeadlineLocked(op.call, c.cfg.Now()+op.options.ttl)
+		if op.firstClaim == nil {
+			c.calls.setDeadlineLocked(op.call, c.cfg.Now()+op.options.ttl)
+		}
 		return
 	}
 	c.calls.removeLocked(op.call)
