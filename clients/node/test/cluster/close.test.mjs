@@ -49,5 +49,5 @@ test("lead campaigns again after a loss, which the logger is told of", async () 
     signal.throwIfAborted();
   });
   assert.deepEqual(terms, [1, 2]);
-  assert.match(records.join("\n"), /^warn conch: lost leadership close\/leader: .*\nwarn .*operator.*test.*\ninfo .*campaigning again$/m);
+  assert.match(records.join("\n"), /^warn conch: lost leadership close\/leader: .*operator.*test.*\ninfo .*campaigning again$/m);
 });
