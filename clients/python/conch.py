@@ -317,6 +317,8 @@ def _forked() -> ConchError:
 # A signal handler can raise an exception between any two lines that a caller runs, or call the client again there. Code that runs
 # on a caller's thread therefore holds no mutex and does no I/O. It changes shared state only by single operations on built-in
 # containers, and its steps can be repeated. threading.Event and concurrent.futures do not meet these rules.
+#
+# A shared dict is copied with list(). Before Python 3.12, dict.copy can run the garbage collector, and with it other threads.
 
 _T = TypeVar("_T")
 _MAX_BLOCK = 1.0  # seconds; Windows delivers Ctrl-C only between two waits, and a wake-up may have been interrupted
@@ -1489,10 +1491,10 @@ class _Workers:
         return True
 
     def closing_sessions(self) -> List[_Job[None]]:
-        return [job for job, pool in self._background.copy().items() if pool is self._closes]
+        return [job for job in list(self._background) if self._background.get(job) is self._closes]
 
     def pending_logs(self) -> List[_Job[None]]:
-        return [job for job, pool in self._background.copy().items() if pool is self.logs]
+        return [job for job in list(self._background) if self._background.get(job) is self.logs]
 
     def finish(self) -> None:
         end = time.monotonic() + _LEAST
@@ -1565,8 +1567,8 @@ class _ConnectionSearch:
             woken.set()
 
     def _cancel_probes(self, started_before: float = math.inf) -> None:
-        for probe, started in self._probes.copy().items():
-            if started < started_before:
+        for probe in list(self._probes):
+            if self._probes.get(probe, math.inf) < started_before:
                 self._cancel(probe)
 
     def take(self, endpoint: str, timeout: float, interrupter: Optional[_Interrupter]) -> Optional[_Connection]:
@@ -1593,7 +1595,7 @@ class _ConnectionSearch:
                 woken = self._waiters[waiter] = _Event()
                 if interrupted.is_set or self._active_until == -math.inf:
                     return None
-                first = next(iter(self._waiters.copy())) is waiter
+                first = list(self._waiters)[:1] == [waiter]
                 connection = self._idle.take(endpoint) if first else None
                 if connection:
                     return connection
@@ -2723,7 +2725,7 @@ class _KeepAlive:
 
     def awaited_routes(self, since: float) -> List[_Route]:
         """Return the routes that have not responded yet, if the keep-alive was sent after a time."""
-        return [self._routes[i] for i in self._open.copy()] if self._sent > since else []
+        return [self._routes[i] for i in list(self._open)] if self._sent > since else []
 
     def end_when_useless(self, pool: _Pool) -> None:
         """End the open copies in the background, a second after no session can gain from them any more."""
@@ -2734,7 +2736,7 @@ class _KeepAlive:
                 needed = not self.answered and any(o.hold.is_live() and o.hold.renewed < self._sent for o in self.observers)
                 self._stopped.wait(_FIRST)
             self._stopped.set()
-            for interrupter in self._open.copy().values():
+            for interrupter in list(self._open.values()):
                 interrupter.interrupt()
 
         if self._open:

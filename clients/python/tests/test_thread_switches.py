@@ -1,10 +1,11 @@
 """Races between threads. Each test pauses one thread at the worst moment, and lets another thread run."""
 
+import gc
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from conch import _lock
+from conch import _lock, _workers
 from support import TIMEOUT, break_lock, spy, until
 
 
@@ -94,3 +95,24 @@ def test_two_threads_first_use_a_lock_after_a_fork(client, name, monkeypatch):
     monkeypatch.setattr(_lock, "_Holds", acquire_in_another_thread)
     assert not lock.acquire(blocking=False)
     assert lock.locked()
+
+
+@pytest.mark.parametrize("allocations", range(6))
+def test_a_background_job_ends_during_a_garbage_collection(allocations):
+    workers, thresholds = _workers._Workers(), gc.get_threshold()
+    workers._background = dict.fromkeys(range(20), workers._closes)
+
+    def end_a_job(*_):
+        workers._background.pop(19, None)
+
+    gc.collect()
+    dicts = [{} for _ in range(200)]  # a dict from the free list would start no collection
+    gc.callbacks.append(end_a_job)
+    gc.set_threshold(gc.get_count()[0] + allocations)
+    try:
+        closing = workers.closing_sessions()
+    finally:
+        gc.set_threshold(*thresholds)
+        gc.callbacks.remove(end_a_job)
+    del dicts
+    assert closing[:19] == list(range(19))

@@ -59,8 +59,8 @@ class _ConnectionSearch:
             woken.set()
 
     def _cancel_probes(self, started_before: float = math.inf) -> None:
-        for probe, started in self._probes.copy().items():
-            if started < started_before:
+        for probe in list(self._probes):
+            if self._probes.get(probe, math.inf) < started_before:
                 self._cancel(probe)
 
     def take(self, endpoint: str, timeout: float, interrupter: Optional[_Interrupter]) -> Optional[_Connection]:
@@ -87,7 +87,7 @@ class _ConnectionSearch:
                 woken = self._waiters[waiter] = _Event()
                 if interrupted.is_set or self._active_until == -math.inf:
                     return None
-                first = next(iter(self._waiters.copy())) is waiter
+                first = list(self._waiters)[:1] == [waiter]
                 connection = self._idle.take(endpoint) if first else None
                 if connection:
                     return connection

@@ -49,7 +49,7 @@ class _KeepAlive:
 
     def awaited_routes(self, since: float) -> List[_Route]:
         """Return the routes that have not responded yet, if the keep-alive was sent after a time."""
-        return [self._routes[i] for i in self._open.copy()] if self._sent > since else []
+        return [self._routes[i] for i in list(self._open)] if self._sent > since else []
 
     def end_when_useless(self, pool: _Pool) -> None:
         """End the open copies in the background, a second after no session can gain from them any more."""
@@ -60,7 +60,7 @@ class _KeepAlive:
                 needed = not self.answered and any(o.hold.is_live() and o.hold.renewed < self._sent for o in self.observers)
                 self._stopped.wait(_FIRST)
             self._stopped.set()
-            for interrupter in self._open.copy().values():
+            for interrupter in list(self._open.values()):
                 interrupter.interrupt()
 
         if self._open:

@@ -210,10 +210,10 @@ class _Workers:
         return True
 
     def closing_sessions(self) -> List[_Job[None]]:
-        return [job for job, pool in self._background.copy().items() if pool is self._closes]
+        return [job for job in list(self._background) if self._background.get(job) is self._closes]
 
     def pending_logs(self) -> List[_Job[None]]:
-        return [job for job, pool in self._background.copy().items() if pool is self.logs]
+        return [job for job in list(self._background) if self._background.get(job) is self.logs]
 
     def finish(self) -> None:
         end = time.monotonic() + _LEAST
