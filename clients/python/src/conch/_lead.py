@@ -32,12 +32,13 @@ def _check_leader_function(name: str, function: Callable[..., Any], blocking: bo
 
 async def _lead(candidate: _Claim, function: Callable[[Any], Any], retry: bool, blocking: bool) -> Any:
     """Return the result of the first call of function that ends while this process still leads."""
+    process = os.getpid()
     try:
         _check_leader_function(candidate.name, function, blocking)
         return await _campaign_until_done(candidate, function, retry, blocking)
     except Exception as e:
-        if not isinstance(e, NotGranted) and not (isinstance(e, ConchError) and e.code == "CLOSED"):
-            # Nobody sees the exception of a background task.
+        expected = process != os.getpid() or isinstance(e, NotGranted) or (isinstance(e, ConchError) and e.code == "CLOSED")
+        if not expected:  # nobody sees the exception of a background task
             _log_later(logging.ERROR, "election %r: %s; no longer campaigning", candidate.name, _describe_error(e))
         raise
 
