@@ -137,7 +137,7 @@ func (w *worker) callForRequest(r Request, next once.Run) (mayRetry bool) {
 
 // describe returns the requester and the reason, such as " by ann on web1: disk cleaned".
 func (r *Request) describe() (text string) {
-	if who := r.Requester(); who != "" {
+	if who := cmp.Or(r.Identity, r.User); who != "" {
 		text += " by " + who
 	}
 	if r.Host != "" {

@@ -199,13 +199,13 @@ func TestFailedRequestedRunIsNotRetriedAfterEditOrRestart(t *testing.T) {
 		for _, command := range []string{"1s 3", "1h 0"} { // A restart loses the long run with its machine.
 			t.Run(name+" and "+command, func(t *testing.T) {
 				simulate(t, func(c *fakeCluster) {
-					r := c.startReplica("a", line("job --allow-run --attempts=3", "0 6 * * *", command), 0)
+					r := c.startReplica("a", line("job --allow-run --attempts=3", nightly, command), 0)
 					c.advanceTo("1m")
 					c.requestRun("job")
 					c.advanceTo("2m")
-					change(c, r, line("job --allow-run --attempts=3", "0 6 * * *", "1s 0 corrected"))
-					c.advanceTo("6h1m")
-					c.expectRuns(command+" in 1m..1m1s", "1s 0 corrected in 6h..6h1s")
+					change(c, r, line("job --allow-run --attempts=3", nightly, "1s 0 corrected"))
+					c.advanceTo("11m")
+					c.expectRuns(command+" in 1m..1m1s", "1s 0 corrected in 10m..10m1s")
 				})
 			})
 		}
@@ -215,12 +215,12 @@ func TestFailedRequestedRunIsNotRetriedAfterEditOrRestart(t *testing.T) {
 func TestRequestedRunDoesNotReviveRetriesOfOldFailure(t *testing.T) {
 	simulate(t, func(c *fakeCluster) {
 		r := c.startReplica("a", line("job --allow-run", nightly, "1s 3"), 0)
-		c.advanceTo("1h")
+		c.advanceTo("30m")
 		c.requestRun("job")
-		c.advanceTo("1h1m")
+		c.advanceTo("31m")
 		r.reload(line("job --allow-run --attempts=5", nightly, "1s 3"))
-		c.advanceTo("2h")
-		c.expectRuns("1s 3 in 10m..10m1s", "1s 3 in 1h..1h4s")
+		c.advanceTo("35m")
+		c.expectRuns("1s 3 in 10m..10m1s", "1s 3 in 30m..30m4s")
 	})
 }
 
@@ -238,14 +238,14 @@ func TestRequestedRunNeitherCancelsScheduledRetriesNorRaisesAlert(t *testing.T) 
 		}
 		r.kill()
 		c.startReplica("b", text, 0)
-		c.advanceTo("3h")
+		c.advanceTo("50m")
 		c.expectRuns("1m 3 in 10m..10m1s", "1m 3 in 15m..15m4s", "1m 3 in 46m..46m6s")
 	})
 }
 
 func TestRequestAfterFailurePrefersAnotherReplica(t *testing.T) {
 	simulate(t, func(c *fakeCluster) {
-		text := line("job --allow-run", "0 6 * * *", "1s 0")
+		text := line("job --allow-run", nightly, "1s 0")
 		c.startReplica("broken", text, 0).setFault(commandFails)
 		c.advanceTo("1m")
 		c.requestRun("job")

@@ -14,14 +14,15 @@ import (
 // Request is a request to run a job now, with the details that only the log shows.
 type Request struct {
 	run.JobRequest
-	Host   string
-	Reason string
+	Identity string // the requester's authenticated identity, or ""
+	Host     string
+	Reason   string
 }
 
 // requestOf returns the request that a hold of a job's lock stands for. ok is false for any other hold.
 func requestOf(t sdk.Tenure) (r Request, ok bool) {
-	r.JobRequest = run.JobRequest{Token: uint64(t.Token), Granted: t.FromTime, User: t.Labels["user"], Identity: t.Identity}
-	r.Host, r.Reason = t.Labels["host"], t.Labels[run.ReasonLabel]
+	r.JobRequest = run.JobRequest{Token: uint64(t.Token), Granted: t.FromTime, User: t.Labels["user"]}
+	r.Identity, r.Host, r.Reason = t.Identity, t.Labels["host"], t.Labels[run.ReasonLabel]
 	return r, t.Labels[run.CallLabel] == run.RequestLabelValue
 }
 

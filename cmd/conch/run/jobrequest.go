@@ -1,7 +1,6 @@
 package run
 
 import (
-	"cmp"
 	"errors"
 	"time"
 
@@ -30,13 +29,8 @@ var (
 type JobRequest struct {
 	Token   uint64    `json:"token"`   // the fencing token of the hold
 	Granted time.Time `json:"granted"` // when the hold began, on the cluster's clock
-	User    string    `json:"user"`    // the requester's user label
-	// Identity is the requester's authenticated identity, or "".
-	Identity string `json:"identity,omitempty"`
+	User    string    `json:"user"`    // the requester's user label, which the run stores
 }
-
-// Requester returns the name that the run stores. The identity comes first, because a client can choose any label.
-func (q *JobRequest) Requester() string { return cmp.Or(q.Identity, q.User) }
 
 // Deadline returns the time on the cluster's clock from which the request starts no run.
 func (q *JobRequest) Deadline() time.Time { return q.Granted.Add(RequestTTL) }

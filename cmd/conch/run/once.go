@@ -91,7 +91,7 @@ func (j *onceRun) run() error {
 		Keeps:      j.job.keeps(),
 	}
 	if j.job.Requested != nil {
-		caller.Requested, caller.User = true, j.job.Requested.Requester()
+		caller.Requested, caller.User = true, j.job.Requested.User
 	}
 	return j.explainResult(caller.Call())
 }
