@@ -3,6 +3,7 @@ package page
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -52,6 +53,10 @@ type jobRunRow struct {
 	NoOutput    string `json:"noOutput,omitempty"` // for a failure without Stderr in that view: where to find the output
 	// Replaced is the latest failure among the earlier attempts in the run's period. Only the view of one job has it.
 	Replaced *jobRunRow `json:"replaced,omitempty"`
+	// First is the first failure in the run's period, if Replaced is a later failure. Only the view of one job has it.
+	First *jobRunRow `json:"first,omitempty"`
+	// RequestedBy is who has requested the run with conch jobs run or the web UI. It is empty for any other run.
+	RequestedBy string `json:"requestedBy,omitempty"`
 }
 
 // jobPauseRow is an active pause. Times are Unix milliseconds.
@@ -89,29 +94,40 @@ func newJobRow(j jobindex.Job, now time.Time, overdue int) jobRow {
 	return row
 }
 
+// maxOutputs is how many attempts show their output: the first and the last.
+const maxOutputs = 2
+
+// colourCode matches the escape sequences with which programs colour their output: control sequences, and the selection of a character
+// set that tput sgr0 adds.
+var colourCode = regexp.MustCompile(`\x1b(\[[0-?]*[ -/]*[@-~]|\(B)`)
+
 // jobRunTable returns a job's runs, the newest first. runs may be newer than the job's summary.
 func jobRunTable(runs []jobrecord.Run, j jobindex.Job) table {
 	result := table{total: len(runs)}
-	hasStderr, hasFailure := false, false
+	outputs, hasFailure := 0, false
 	addStderr := func(row *jobRunRow, text string) {
-		if !hasStderr && text != "" {
-			row.Stderr, hasStderr = jobrecord.LastBytes(text, jobrecord.MaxOutputBytes), true
+		if outputs < maxOutputs && text != "" {
+			row.Stderr = colourCode.ReplaceAllString(jobrecord.LastBytes(text, jobrecord.MaxOutputBytes), "")
+			outputs++
 		}
 		if !hasFailure && row.Failed && text == "" {
 			row.NoOutput, _ = jobrecord.ExplainMissingOutput(&runs[len(runs)-1], cmp.Or(row.Host, "its host"))
 		}
 		hasFailure = hasFailure || row.Failed
 	}
+	newFailureRow := func(period jobrecord.Period, f *jobrecord.Failure) *jobRunRow {
+		if f == nil {
+			return nil
+		}
+		row := newJobRunRow(&jobrecord.Run{Period: period, Host: f.Host, Started: f.Started, Exit: f.Exit, Cause: f.Cause}, false)
+		addStderr(&row, f.Stderr)
+		return &row
+	}
 	for i, run := range slices.Backward(runs) {
 		row := newJobRunRow(&run, i == len(runs)-1 && (j.Running || j.Last() == nil || run.Token != j.Last().Token))
 		addStderr(&row, run.Stderr)
-		if failure := jobrecord.ReplacedFailure(&run); failure != nil {
-			attempt := jobrecord.Run{
-				Period: run.Period, Host: failure.Host, Started: failure.Started, Exit: failure.Exit, Cause: failure.Cause,
-			}
-			row.Replaced = new(newJobRunRow(&attempt, false))
-			addStderr(row.Replaced, failure.Stderr)
-		}
+		row.Replaced = newFailureRow(run.Period, jobrecord.ReplacedFailure(&run))
+		row.First = newFailureRow(run.Period, jobrecord.FirstFailure(&run))
 		result.add(fmt.Sprint(i), row)
 	}
 	return result
@@ -129,17 +145,9 @@ func newJobRunRow(run *jobrecord.Run, holdsLock bool) jobRunRow {
 	if end, ok := jobrecord.EndOf(run); ok {
 		row.Ended = end.UnixMilli()
 	}
-	switch {
-	case run.Succeeded():
-		row.Result = "succeeded"
-	case run.Exit != nil:
-		row.Result, row.Failed = jobrecord.FailureLabel(run.Exit, run.Cause), true
-	case run.Ended != nil:
-		row.Result = "ended"
-	case holdsLock:
-		row.Result = "running"
-	default:
-		row.Result, row.Failed = jobrecord.FailureLabel(nil, run.Cause), true
+	if run.Trigger == jobrecord.TriggerRequest {
+		row.RequestedBy = cmp.Or(jobrecord.TruncateText(run.User), "an unknown user")
 	}
+	row.Result, row.Failed = jobrecord.DescribeResult(run, holdsLock), jobrecord.IsFailure(run.Result(holdsLock))
 	return row
 }

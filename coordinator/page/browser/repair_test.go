@@ -14,17 +14,25 @@ import (
 	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
-// repairCrontab has a job that fails until the file repaired exists, and then lasts while the file hold exists. It also has the job that
-// sends the messages. The schedule was due an hour ago, and is not due again for a year.
+// repairCrontab has the job to repair, and the job that sends the messages. The schedule was due an hour ago, and is not due again for
+// a year.
 const repairCrontab = `CONCH_TTL=1m
 CONCH_TIMEOUT=1m
 CONCH_KEEP_OUTPUT=true
 CONCH_ALLOW_RUN=true
 # conch: shop/export
-%[1]s test -e repaired || { echo "export: /srv/export is full" >&2; exit 3; }; echo run >>runs; while test -e hold; do sleep 0.05; done
+%[1]s sh export.sh
 # conch: shop/notify
 %[1]s conch jobs notify shop/ -- sh -c 'cat >message'
 `
+
+// exportScript fails until the file repaired exists. Only its first failure shows the cause, in colour. After the repair, the script lasts
+// while the file hold exists.
+const exportScript = `if ! test -e repaired; then
+	test -e pid && { echo "export: the PID file exists" >&2; exit 3; }
+	touch pid; printf '\033[1;31mexport:\033(B\033[m /srv/export is full <b>\n' >&2; exit 28
+fi
+echo run >>runs; while test -e hold; do sleep 0.05; done`
 
 // repairScene is a cluster with authentication, the roles of the manual, and a replica for repairCrontab.
 type repairScene struct {
@@ -45,6 +53,7 @@ func newRepairScene(t *testing.T) *repairScene {
 	s.runSteps(
 		func() error { return os.Symlink(program, s.path("conch")) },
 		func() error { return os.WriteFile(s.path("crontab"), crontab, 0o600) },
+		func() error { return os.WriteFile(s.path("export.sh"), []byte(exportScript), 0o600) },
 		s.shell("admin", string(roles)+`
 			conch auth grant add client shop/cron --under shop
 			conch auth credential create shop/cron --out cron
@@ -103,13 +112,15 @@ func clickButton(t *Tab, text string) func() error {
 // stops a second run that hangs.
 func TestOnCallUserGoesFromMessageToRepair(t *testing.T) {
 	s := newRepairScene(t)
-	s.runSteps(s.shell("cron", "conch cron crontab --run shop/export || test $? = 3"))
+	s.runSteps(s.shell("cron", "for code in 28 3 3; do conch cron crontab --run shop/export || test $? = $code; done"))
 	job := s.nextMessage(`^job (\S+) failed with exit code 3 `)
 
 	// A viewer sees the cause, and learns which permission a run needs. The node rejects the request that the view does not offer.
 	tab := s.openTab(1, "#/jobs?state=attention", desktop)
 	s.runSteps(
-		logIn(tab, s.path("bob")), followLink(tab, job), waitForText(tab, "/srv/export is full"),
+		logIn(tab, s.path("bob")), followLink(tab, job),
+		waitForText(tab, "Output of the first failure exit code 28"), waitForText(tab, "export: /srv/export is full <b>"),
+		waitForText(tab, "Output of the last failure exit code 3"), waitForText(tab, "export: the PID file exists"),
 		waitForText(tab, "you need the permission “acquire locks”"), waitUntil(tab, "!document.querySelector('.summary button')"),
 		func() error {
 			return tab.eval(fmt.Sprintf(`window.denial = ''; import('./page/jobrun.js')
@@ -125,6 +136,7 @@ func TestOnCallUserGoesFromMessageToRepair(t *testing.T) {
 			return tab.eval("const button = document.querySelector('dialog .primary'); button.click(); button.click(); button.click()")
 		},
 		waitForText(tab, "The run succeeded on "), waitUntil(tab, "!document.body.innerText.includes('Last failure')"),
+		waitUntil(tab, "document.querySelector('[data-label=\"requested by\"]')?.innerText === 'people/ann'"),
 		s.shell("ann", "conch locks history "+job+" -o json | grep -q fixed"),
 		s.shell("ann", "conch jobs status "+job+" | grep -q people/ann"),
 	)
@@ -140,6 +152,6 @@ func TestOnCallUserGoesFromMessageToRepair(t *testing.T) {
 	poll.Eventually(t, "the command of the second run", func() bool { return s.fileText("runs") == "run\nrun\n" })
 	s.runSteps(
 		clickButton(tab, "Stop run…"), waitForText(tab, "No retry follows"), pressKeys(tab, "Tab", "h", "u", "n", "g"),
-		clickButton(tab, "Stop run"), waitForText(tab, "lost (broken by an operator)"),
+		clickButton(tab, "Stop run"), waitForText(tab, "lost (broken by an operator)"), waitForText(tab, "Requested by people/ann"),
 	)
 }

@@ -19,9 +19,13 @@ function duration(v, run) {
 /** @param {JobRun} run */
 const attempt = ({ attempt: n = 0, attempts }) => (attempts ? `${n} of ${attempts}` : n > 1 && n);
 
-/** Describes the failed attempt that a run has replaced. @param {View} v @param {JobRun} run */
-function earlierFailure(v, { replaced }) {
-  return replaced && `${replaced.result}${replaced.host ? ` on ${replaced.host}` : ''} at ${moment(replaced.started, v.now)}`;
+/** Returns the runs and the failed attempts that they have replaced, newest first. @param {JobRun[]} runs */
+const allAttempts = (runs) => runs.flatMap((r) => [r, r.replaced ?? [], r.first ?? []].flat());
+
+/** Describes the failed attempts that a run has replaced. @param {View} v @param {JobRun} run */
+function earlierFailure(v, run) {
+  const earlier = allAttempts([run]).slice(1).reverse();
+  return earlier.map(({ result, host, started }) => `${result}${host ? ` on ${host}` : ''} at ${moment(started, v.now)}`).join('; ');
 }
 
 /** @type {(v: View) => Column<JobRun>[]} */
@@ -32,6 +36,7 @@ const columns = (v) => [
   { head: 'Duration', class: 'right low', label: 'took', show: (r) => duration(v, r) },
   { head: 'Due', class: 'right quiet rest', show: (r) => moment(r.due, v.now) },
   { head: 'Attempt', optional: true, class: 'right full', label: 'attempt', show: attempt },
+  { head: 'Requested by', optional: true, class: 'full wrap', label: 'requested by', show: (r) => r.requestedBy },
   { head: 'Earlier failure', optional: true, class: 'full wrap', label: 'earlier', mark: () => 'amber', show: (r) => earlierFailure(v, r) },
   {
     head: 'Missed before', optional: true, class: 'right full', label: 'missed before', mark: () => 'amber',
@@ -53,24 +58,26 @@ function facts(v, job) {
     <dt>Lock</dt><dd>${lockLink(job.name)}</dd></dl>`;
 }
 
-/** Renders the output that a failed run has kept. @param {View} v @param {JobRun[]} runs */
+/** Renders the output that the first and the last failed attempt have kept. @param {View} v @param {JobRun[]} runs */
 function keptOutput(v, runs) {
-  const run = runs.flatMap((r) => [r, r.replaced]).find((r) => r?.stderr);
-  if (!run?.stderr) return nothing;
-  const lines = run.stderr.trimEnd().split(/\r?\n/).map((line) => html`${line.replaceAll('\t', '    ')}<br>`);
-  return html`<h2>Output <small>of the run at ${moment(run.started, v.now)}</small></h2>
-    <div class="value" role="region" aria-label="Output" tabindex="0">${lines}</div>`;
+  return allAttempts(runs).filter((r) => r.stderr).reverse().map(({ stderr = '', started, result }, i, all) => {
+    const lines = stderr.trimEnd().split(/\r?\n/).map((line) => html`${line.replaceAll('\t', '    ')}<br>`);
+    const title = all.length === 1 ? 'Output' : `Output of the ${i === 0 ? 'first' : 'last'} failure`;
+    return html`<h2>${title} <small>${result}, started ${moment(started, v.now)}</small></h2>
+      <div class="value" role="region" aria-label=${title} tabindex="0">${lines}</div>`;
+  });
 }
 
 /** Says how and where the latest failure ended, and where its output is. @param {View} v @param {JobRun[]} runs */
 function lastFailure(v, runs) {
-  const run = runs.flatMap((r) => [r, r.replaced]).find((r) => r?.failed);
+  const run = allAttempts(runs).find((r) => r.failed);
   if (!run) return nothing;
   return html`<h2>Last failure</h2><dl>
     <dt>Result</dt><dd><span class="red">${run.result}</span>${run.ended ? ` after ${duration(v, run)}` : ''}${
     attempt(run) ? `, attempt ${attempt(run)}` : ''}</dd>
     <dt>Host</dt><dd>${hostLink(run.host) || 'unknown'}</dd>
     <dt>Started</dt><dd>${moment(run.started, v.now)} (${relative(v, run.started)})</dd>
+    ${run.requestedBy ? html`<dt>Requested by</dt><dd>${run.requestedBy}</dd>` : nothing}
     ${run.noOutput ? html`<dt>Output</dt><dd>${run.noOutput}</dd>` : nothing}</dl>`;
 }
 

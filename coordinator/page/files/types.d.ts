@@ -52,7 +52,7 @@ export interface Job {
 }
 export interface JobRun {
   due: Time; started: Time; ended?: Time; result: string; failed?: boolean; host?: string; attempt?: number; attempts?: number;
-  missed?: number; stderr?: string; noOutput?: string; replaced?: JobRun; token?: string;
+  missed?: number; stderr?: string; noOutput?: string; replaced?: JobRun; first?: JobRun; token?: string; requestedBy?: string;
 }
 export interface JobPause { from: Time; until?: Time; user?: string; reason?: string }
 
