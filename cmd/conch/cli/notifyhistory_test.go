@@ -57,6 +57,7 @@ type historyJob struct {
 	clock    *time.Time
 	name     string
 	attempts int
+	exits    []int // the possible results; see finish
 	record   []byte
 	claim    memcell.Claim
 }
@@ -150,7 +151,7 @@ func (j *historyJob) advance(now time.Time) {
 	mayRetry := j.last.result != "" && j.last.number < min(j.last.limit, j.attempts) && now.Sub(j.last.ended) >= historyRetryDelay
 	switch {
 	case j.isRunning():
-		j.finish(now, []int{0, 0, 0, 3, 3, 3, 28, -1}[j.rand.IntN(8)])
+		j.finish(now, j.exits[j.rand.IntN(len(j.exits))])
 	case !j.isPaused() && (isNewPeriod || mayRetry):
 		j.start(now, false)
 	}

@@ -191,12 +191,13 @@ func (m *notifyModel) checkPass(channel string, token int) {
 	}
 }
 
-// run makes the history of a seed. Some histories have two commands, and some have more jobs than a pass reports.
+// run makes the history of a seed. Some histories have two commands, more jobs than a pass reports, or a job that always fails.
 func (m *notifyModel) run(seed int) {
 	random := rand.New(rand.NewPCG(uint64(seed), 0))
+	exits := []int{0, 0, 0, 3, 3, 3, 28, -1}
 	newJob := func(name string) *historyJob {
 		facts := jobFacts{grace: 25 * time.Minute}
-		return &historyJob{jobFacts: facts, t: m.t, cell: m.cell, rand: random, clock: &m.now, name: name, attempts: 3}
+		return &historyJob{jobFacts: facts, t: m.t, cell: m.cell, rand: random, clock: &m.now, name: name, attempts: 3, exits: exits}
 	}
 	jobs, steps, channels := 3, 100, []string{"chat"}
 	switch seed % 4 {
@@ -204,6 +205,8 @@ func (m *notifyModel) run(seed int) {
 		channels, steps = append(channels, "mail"), 40
 	case 2:
 		jobs, steps = 30, 15
+	case 3:
+		jobs, exits = 1, []int{3}
 	}
 	for i := range jobs {
 		m.jobs = append(m.jobs, newJob(fmt.Sprint("job", i)))
@@ -236,7 +239,7 @@ func (m *notifyModel) run(seed int) {
 // runs and edits. A seed fixes the whole history.
 func TestNotifyMatchesDocumentedTableInRandomHistories(t *testing.T) {
 	programs.Require(t, "sh")
-	seeds := 3
+	seeds := 4
 	switch {
 	case tier.Includes(tier.Full):
 		seeds = 200

@@ -48,6 +48,18 @@ func TestJobStatesAndSentAlertsOfReleaseSurviveUpgrade(t *testing.T) {
 
 			restartWith(old)
 			u.expectAlert("")
+
+			// Both versions take turns, also with a record that has a first failure and a manual run.
+			for _, program := range []string{binary, old, binary} {
+				u.program = program
+				u.runCommand("once run team/loud --keep-output -- sh -c", "echo again; exit 1")
+				u.expectAlert("")
+			}
+			u.program = old
+			u.runCommand("once run team/loud -- true")
+			u.expectAlert("job team/loud has recovered")
+			u.program = binary
+			u.expectAlert("")
 		})
 	}
 }
