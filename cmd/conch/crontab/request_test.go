@@ -196,7 +196,7 @@ func TestFailedRequestedRunIsNotRetriedAfterEditOrRestart(t *testing.T) {
 			c.startReplica("b", text, 0)
 		},
 	} {
-		for _, command := range []string{"1s 3", "1h 0"} { // A restart loses the long run with its machine.
+		for _, command := range []string{"1s 3", "5m 0"} { // A restart loses the long run with its machine.
 			t.Run(name+" and "+command, func(t *testing.T) {
 				simulate(t, func(c *fakeCluster) {
 					r := c.startReplica("a", line("job --allow-run --attempts=3", nightly, command), 0)
