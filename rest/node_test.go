@@ -35,11 +35,14 @@ func clusterConfigs(t *testing.T, size int) []coordinator.Config {
 }
 
 // call sends a request and returns the status and the JSON body of the response.
-func call(t *testing.T, method, url, body string) (int, map[string]any) {
+func call(t *testing.T, method, url, body string, headerPairs ...string) (int, map[string]any) {
 	t.Helper()
 	q, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
+	}
+	for i := 0; i < len(headerPairs); i += 2 {
+		q.Header.Set(headerPairs[i], headerPairs[i+1])
 	}
 	r, err := testnet.HTTPClient(t).Do(q)
 	if err != nil {

@@ -199,3 +199,22 @@ func TestRequestSentBeforeClusterBootstrapSucceedsAfterIt(t *testing.T) {
 		<-answered
 	})
 }
+
+func TestHeaderReplacesOnlyStatusOfMissingResource(t *testing.T) {
+	testnet.Run(t, func(t *testing.T) {
+		_, node := newNode(t)
+		call(t, "PUT", node+"/keys/gone", "v")
+		call(t, "DELETE", node+"/keys/gone", "")
+		for path, want := range map[string]string{
+			"/locks/a":            "200 LOCK_NOT_FOUND",
+			"/elections/a":        "200 NOT_FOUND",
+			"/keys/gone?after=1":  "200 NOT_FOUND",
+			"/sessions/99":        "404 SESSION_NOT_FOUND",
+			"/locks/a?after=soon": "400 INVALID_ARGUMENT",
+		} {
+			if status, e := call(t, "GET", node+path, "", "Conch-Missing-Status", "200"); fmt.Sprint(status, " ", e["code"]) != want {
+				t.Errorf("GET %s returned %d %v, want %s", path, status, e, want)
+			}
+		}
+	})
+}

@@ -59,7 +59,7 @@ func (f *server) handler(r route) http.Handler {
 			f.runStream(w, q, func(ctx context.Context) { f.holdSession(ctx, w, who, r.newHoldSpec(request)) })
 			return
 		}
-		g := &cellRequest{caller: who, request: request[0]}
+		g := &cellRequest{caller: who, request: request[0], missingIsOK: q.Header.Get(missingStatusHeader) == "200"}
 		if r.watchSpace != nil && (acceptsEventStream(q) || q.URL.Query().Has(afterParameter)) {
 			g.space = *r.watchSpace
 			f.runStream(w, q, func(ctx context.Context) { f.serveWatch(ctx, w, q, g) })
@@ -100,9 +100,22 @@ func (f *server) runStream(w http.ResponseWriter, q *http.Request, stream func(c
 func (f *server) respond(ctx context.Context, w http.ResponseWriter, g *cellRequest) {
 	ctx, reading := f.local.Reading(ctx, g.caller)
 	defer reading.End()
-	if resp, e := f.execute(ctx, g); e != nil {
-		coordinator.WriteHTTPError(w, e)
-	} else {
+	switch resp, e := f.execute(ctx, g); {
+	case e == nil:
 		coordinator.WithText.Answer(w, resp)
+	case g.missingIsOK && isNotFound(e):
+		coordinator.WriteHTTPError(okWriter{w}, e)
+	default:
+		coordinator.WriteHTTPError(w, e)
 	}
 }
+
+// missingStatusHeader asks for the status 200 in place of 404 if a lock, election or key does not exist. That is a normal result for a
+// watcher, but tracing libraries report every 404 as an error. It is a header because older nodes reject unknown parameters.
+const missingStatusHeader = "Conch-Missing-Status"
+
+// okWriter writes a response with the status 200.
+type okWriter struct{ http.ResponseWriter }
+
+// WriteHeader implements http.ResponseWriter.
+func (w okWriter) WriteHeader(int) { w.ResponseWriter.WriteHeader(http.StatusOK) }

@@ -26,6 +26,8 @@ type cellRequest struct {
 	space   api.Space
 	request proto.Message
 	stream  *coordinator.LocalStream
+
+	missingIsOK bool // see missingStatusHeader
 }
 
 // startWatch opens g.stream and watches for changes after a revision, where 0 means from now on. The caller must close the

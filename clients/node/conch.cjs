@@ -1209,6 +1209,7 @@ class Exchange {
     this.address = address;
     /** @type {Record<string, string>} */
     const headers = { "Content-Type": "application/json", Connection: "keep-alive" };
+    if (!body) headers["Conch-Missing-Status"] = "200"; // monitoring would count the 404 for a released lock as an error
     if (token) headers.Authorization = `Bearer ${token}`;
     if (hostAsAddress && address) headers.Host = address.includes(":") ? `[${address}]:${port}` : `${address}:${port}`;
     const createConnection = () => socket;
@@ -2718,9 +2719,8 @@ class KeepAlives {
 // How a holder learns that the cluster has ended its lock.
 
 
-// For how long a holder has no long poll. The end of a poll closes its connection, and most locks are held more briefly.
-// A new leader needs its poll sooner, because another candidate may preempt it.
-const pollDelayMs = { locks: 1_000, elections: 100 };
+const pollDelayMs = 100; // for which a holder has no long poll, because most holds are shorter
+const pollLingerMs = 1_000; // for which a long poll outlives its hold: the release answers it, which saves the connection
 const maxLockPolls = 16; // locks with a long poll; the others are checked in batches, if the client is permitted to
 const batchIntervalMs = 1_000; // between the checks of holders without a long poll
 const maxSingleProbes = 32; // holders that are checked one by one; more are checked in batches, if the client is permitted to
@@ -2774,7 +2774,7 @@ class Monitor {
       this.#young.delete(hold);
       this.refreshPoll(hold);
     };
-    this.#young.set(hold, setTimeout(startPoll, pollDelayMs[hold.kind]).unref());
+    this.#young.set(hold, setTimeout(startPoll, pollDelayMs).unref());
   }
 
   /** @param {Hold} hold */
@@ -2782,7 +2782,13 @@ class Monitor {
     this.#holds.delete(hold);
     clearTimeout(this.#young.get(hold));
     this.#young.delete(hold);
-    this.#polls.get(hold)?.abandon(); // the release would answer the poll with the status 404, which monitoring counts as an error
+    const exchange = this.#polls.get(hold);
+    if (exchange) setTimeout(() => exchange.abandon(), pollLingerMs).unref();
+  }
+
+  /** Ends the long polls that have outlived their holds. */
+  abandonPolls() {
+    for (const exchange of this.#polls.values()) exchange.abandon();
   }
 
   /** Moves a long poll to the node that the client's other requests go to. A holder that has none may start one. @param {Hold} hold */
@@ -3094,6 +3100,7 @@ class Core {
     await Promise.all(this.releases);
     await Promise.all([...closingSessions, flushed]);
     await nextTurn(); // Node emits warnings asynchronously, and the caller may exit at once
+    this.monitor.abandonPolls();
     this.keepAlives.standby.close();
     this.transport.closeIdleConnections();
   }

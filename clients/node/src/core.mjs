@@ -109,6 +109,7 @@ export class Core {
     await Promise.all(this.releases);
     await Promise.all([...closingSessions, flushed]);
     await nextTurn(); // Node emits warnings asynchronously, and the caller may exit at once
+    this.monitor.abandonPolls();
     this.keepAlives.standby.close();
     this.transport.closeIdleConnections();
   }

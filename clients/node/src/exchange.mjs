@@ -144,6 +144,7 @@ export class Exchange {
     this.address = address;
     /** @type {Record<string, string>} */
     const headers = { "Content-Type": "application/json", Connection: "keep-alive" };
+    if (!body) headers["Conch-Missing-Status"] = "200"; // monitoring would count the 404 for a released lock as an error
     if (token) headers.Authorization = `Bearer ${token}`;
     if (hostAsAddress && address) headers.Host = address.includes(":") ? `[${address}]:${port}` : `${address}:${port}`;
     const createConnection = () => socket;

@@ -11,9 +11,8 @@ import { heldCompare, pathOf } from "./wire.mjs";
 /** @import { Limits } from "./limits.mjs" */
 /** @import { Transport } from "./transport.mjs" */
 
-// For how long a holder has no long poll. The end of a poll closes its connection, and most locks are held more briefly.
-// A new leader needs its poll sooner, because another candidate may preempt it.
-const pollDelayMs = { locks: 1_000, elections: 100 };
+const pollDelayMs = 100; // for which a holder has no long poll, because most holds are shorter
+const pollLingerMs = 1_000; // for which a long poll outlives its hold: the release answers it, which saves the connection
 const maxLockPolls = 16; // locks with a long poll; the others are checked in batches, if the client is permitted to
 const batchIntervalMs = 1_000; // between the checks of holders without a long poll
 const maxSingleProbes = 32; // holders that are checked one by one; more are checked in batches, if the client is permitted to
@@ -67,7 +66,7 @@ export class Monitor {
       this.#young.delete(hold);
       this.refreshPoll(hold);
     };
-    this.#young.set(hold, setTimeout(startPoll, pollDelayMs[hold.kind]).unref());
+    this.#young.set(hold, setTimeout(startPoll, pollDelayMs).unref());
   }
 
   /** @param {Hold} hold */
@@ -75,7 +74,13 @@ export class Monitor {
     this.#holds.delete(hold);
     clearTimeout(this.#young.get(hold));
     this.#young.delete(hold);
-    this.#polls.get(hold)?.abandon(); // the release would answer the poll with the status 404, which monitoring counts as an error
+    const exchange = this.#polls.get(hold);
+    if (exchange) setTimeout(() => exchange.abandon(), pollLingerMs).unref();
+  }
+
+  /** Ends the long polls that have outlived their holds. */
+  abandonPolls() {
+    for (const exchange of this.#polls.values()) exchange.abandon();
   }
 
   /** Moves a long poll to the node that the client's other requests go to. A holder that has none may start one. @param {Hold} hold */

@@ -22,11 +22,13 @@ test("short holds open no connection and start no long poll", async () => {
   assert(sockets.size <= 2, `${sockets.size} connections, want one, and one for periodic checks`);
 });
 
-test("the release of a longer hold ends its long poll, and finds its own connection open", async () => {
+test("the release answers the long poll of a longer hold, so the next hold reuses the connection", async () => {
   const client = new Client();
-  const before = await client.lock("longer", { ttlMs }, () => until(() => polls.size).then(() => sockets.size));
-  assert([...polls].every((request) => request.destroyed && !request.res?.complete));
-  assert.equal(sockets.size, before);
+  for (let i = 1; i <= 3; i++) {
+    await client.lock("longer", { ttlMs }, () => until(() => polls.size >= i));
+    await until(() => [...polls].every((request) => request.destroyed));
+  }
+  assert(new Set([...polls].map((request) => request.socket)).size < polls.size, "each poll has opened a connection");
 });
 
 test("many locks need at most 50 connections, and a lock without a long poll is told of a break", async () => {
