@@ -227,9 +227,9 @@ func commandsOf(t *testing.T, dir string, subnet loopbackSubnet, p docexamples.P
 		}
 	case "toml", "crontab", "ini", "text", "": // Package cli tests the first three.
 		return ""
-	case "java", "xml":
+	case "java", "xml", "sql":
 		if e.Reason == "" {
-			t.Errorf("%s:%d: the Java example names no test, want the name of the test that runs it", p.Name, e.Line)
+			t.Errorf("%s:%d: the %s example names no test, want the name of the test that runs it", p.Name, e.Line, e.Language)
 		}
 		return ""
 	default:
