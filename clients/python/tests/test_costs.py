@@ -3,6 +3,7 @@
 import os
 import shutil
 import ssl
+from unittest import mock
 
 import conch
 import pytest
@@ -179,3 +180,15 @@ def test_unchanged_tls_files_are_parsed_once(tmp_path, monkeypatch):
     os.remove(os.environ["CONCH_CACERT"])
     with pytest.raises(FileNotFoundError):
         conch.lock("unused")
+
+
+def test_the_connections_of_a_burst_are_closed_one_by_one(monkeypatch):
+    idle, connections, clock = conch._connections._IdleConnections(), [mock.Mock() for _ in range(20)], [0]
+    monkeypatch.setattr(conch._connections, "_now", lambda: clock[0])
+    for connection in connections:
+        idle.put("node", connection)
+    clock[0], closed = 60, []
+    for _ in range(6):
+        idle.put("node", idle.take("node"))
+        closed.append(sum(connection.close.called for connection in connections))
+    assert closed == [1, 2, 3, 4, 4, 4]

@@ -128,11 +128,11 @@ class _IdleConnections:
             connection.close()
 
     def put(self, endpoint: str, connection: _Connection) -> None:
-        """Keep a connection, and close those that an earlier burst of requests has left."""
+        """Keep a connection, and close one that an earlier burst has left. Closing them all would hit the start of the next burst."""
         now = _now()
         self._entries.append((endpoint, connection, now))
         try:
-            while len(self._entries) > _MAX_CHECKS and now - self._entries[0][2] > _SURPLUS_IDLE:
+            if len(self._entries) > _MAX_CHECKS and now - self._entries[0][2] > _SURPLUS_IDLE:
                 self._entries.popleft()[1].close()
         except IndexError:
             pass  # other threads have taken them
