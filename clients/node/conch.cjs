@@ -1095,6 +1095,8 @@ class Exchange {
   extra = false;
   /** The connection of the last request, if the request got one. @type {Connection | undefined} */
   connection;
+  /** Is called when a request has a connection, so that a node may receive it. @type {(() => void) | undefined} */
+  onSend;
   /** @type {((reason: Abandoned) => void) | undefined} */
   #abort; // ends the request in progress
   /** @type {Abandoned | undefined} */
@@ -1170,6 +1172,7 @@ class Exchange {
         pool.put(this.connection);
         throw this.#abandoned;
       }
+      this.onSend?.();
       const request = this.#open(this.connection, message, pool);
       return await new Promise((resolve, reject) => {
         request.on("error", reject);
@@ -1543,9 +1546,9 @@ class Transport {
    * Sends a request without knowing whether any node responds: the next node is tried soon, and silence is an error after 5 s.
    * The time that the request waits in the client counts only if the requests ahead of it failed.
    * @param {string} method @param {object | (() => object) | undefined} body A function is called for each attempt.
-   * @param {{ timeoutMs?: number, signal?: AbortSignal }} [options]
+   * @param {{ timeoutMs?: number, signal?: AbortSignal, onSend?: () => void }} [options]
    */
-  request(method, body, { timeoutMs = leaderlessTimeoutMs, signal } = {}) {
+  request(method, body, { timeoutMs = leaderlessTimeoutMs, signal, onSend } = {}) {
     const queuedAt = now();
     return this.#limits.requests.run(async () => {
       let start = this.#gaveUpAt > Math.max(queuedAt, this.decidedAt) ? queuedAt : now();
@@ -1556,7 +1559,7 @@ class Transport {
         const sent = now();
         const attemptMs = Math.max(50, Math.min(timeoutMs / 3, this.timeoutMs(failures), silentUntil() - sent));
         try {
-          return await this.attempt(method, body, attemptMs, { signal, deadline: start + timeoutMs });
+          return await this.attempt(method, body, attemptMs, { signal, onSend, deadline: start + timeoutMs });
         } catch (/** @type {any} */ error) {
           if (!isRetryable(error)) throw error;
           const endpoint = error.message.split(" ")[0];
@@ -1623,12 +1626,14 @@ class Transport {
    * @param {(error: unknown) => boolean} [options.harmless] Reports whether a retryable error is no failure of the node.
    * @param {Route} [options.route] Replaces the best node, and decides whether the request waits for a connection search.
    * @param {number} [options.deadline] A connection search does not extend the attempt beyond this time.
+   * @param {() => void} [options.onSend] See Exchange.
    */
-  async attempt(method, body, timeoutMs, { signal, background, harmless, route, deadline = Infinity } = {}) {
+  async attempt(method, body, timeoutMs, { signal, background, harmless, route, onSend, deadline = Infinity } = {}) {
     let endpoint = route?.endpoint ?? this.#bestEndpoint();
     const exchange = new Exchange(signal, background);
     exchange.pinned = route?.pinned;
     exchange.reserved = route?.standby;
+    exchange.onSend = onSend;
     if (route?.searches) this.#search.activate();
     let sent = now();
     const send = (limitMs = timeoutMs) => this.#send(endpoint, method, typeof body === "function" ? body() : body, limitMs, exchange);
@@ -2062,6 +2067,8 @@ class Hold {
   openRequest;
   /** The OpenSession without a claim, whose nonce also finds the session. @type {object} */
   plainOpenRequest = {};
+  /** An OpenSession has had a connection, so a node may have received it. */
+  wasSent = false;
 
   // The grant. The token is 0 until then.
   token = 0;
@@ -2243,6 +2250,7 @@ class Hold {
     const began = now();
     this.#isWithdrawn = true;
     return this.#closeWith(async () => {
+      if (!this.wasSent) return; // as for most calls in an outage, whose withdrawals would delay the requests after it
       if (this.session || !isOutage) await this.#sendWithdrawal(began);
       else this.withdrawalPending = true;
       if (this.withdrawalPending) this.core.cleanups.add(this);
@@ -3636,7 +3644,10 @@ class Acquisition {
       return body();
     };
     const timeoutMs = Math.min(leaderlessTimeoutMs, Math.max(silenceTimeoutMs, this.#waitMs ?? Infinity));
-    const send = () => this.#core.transport.request("OpenSession", timedBody, { timeoutMs, signal: this.#hold.signal });
+    const onSend = () => {
+      this.#hold.wasSent = true;
+    };
+    const send = () => this.#core.transport.request("OpenSession", timedBody, { timeoutMs, signal: this.#hold.signal, onSend });
     const closing = [...closingSessions];
     try {
       return await send();

@@ -218,7 +218,10 @@ class Acquisition {
       return body();
     };
     const timeoutMs = Math.min(leaderlessTimeoutMs, Math.max(silenceTimeoutMs, this.#waitMs ?? Infinity));
-    const send = () => this.#core.transport.request("OpenSession", timedBody, { timeoutMs, signal: this.#hold.signal });
+    const onSend = () => {
+      this.#hold.wasSent = true;
+    };
+    const send = () => this.#core.transport.request("OpenSession", timedBody, { timeoutMs, signal: this.#hold.signal, onSend });
     const closing = [...closingSessions];
     try {
       return await send();

@@ -30,6 +30,8 @@ export class Exchange {
   extra = false;
   /** The connection of the last request, if the request got one. @type {Connection | undefined} */
   connection;
+  /** Is called when a request has a connection, so that a node may receive it. @type {(() => void) | undefined} */
+  onSend;
   /** @type {((reason: Abandoned) => void) | undefined} */
   #abort; // ends the request in progress
   /** @type {Abandoned | undefined} */
@@ -105,6 +107,7 @@ export class Exchange {
         pool.put(this.connection);
         throw this.#abandoned;
       }
+      this.onSend?.();
       const request = this.#open(this.connection, message, pool);
       return await new Promise((resolve, reject) => {
         request.on("error", reject);

@@ -33,6 +33,8 @@ export class Hold {
   openRequest;
   /** The OpenSession without a claim, whose nonce also finds the session. @type {object} */
   plainOpenRequest = {};
+  /** An OpenSession has had a connection, so a node may have received it. */
+  wasSent = false;
 
   // The grant. The token is 0 until then.
   token = 0;
@@ -214,6 +216,7 @@ export class Hold {
     const began = now();
     this.#isWithdrawn = true;
     return this.#closeWith(async () => {
+      if (!this.wasSent) return; // as for most calls in an outage, whose withdrawals would delay the requests after it
       if (this.session || !isOutage) await this.#sendWithdrawal(began);
       else this.withdrawalPending = true;
       if (this.withdrawalPending) this.core.cleanups.add(this);

@@ -77,9 +77,9 @@ export class Transport {
    * Sends a request without knowing whether any node responds: the next node is tried soon, and silence is an error after 5 s.
    * The time that the request waits in the client counts only if the requests ahead of it failed.
    * @param {string} method @param {object | (() => object) | undefined} body A function is called for each attempt.
-   * @param {{ timeoutMs?: number, signal?: AbortSignal }} [options]
+   * @param {{ timeoutMs?: number, signal?: AbortSignal, onSend?: () => void }} [options]
    */
-  request(method, body, { timeoutMs = leaderlessTimeoutMs, signal } = {}) {
+  request(method, body, { timeoutMs = leaderlessTimeoutMs, signal, onSend } = {}) {
     const queuedAt = now();
     return this.#limits.requests.run(async () => {
       let start = this.#gaveUpAt > Math.max(queuedAt, this.decidedAt) ? queuedAt : now();
@@ -90,7 +90,7 @@ export class Transport {
         const sent = now();
         const attemptMs = Math.max(50, Math.min(timeoutMs / 3, this.timeoutMs(failures), silentUntil() - sent));
         try {
-          return await this.attempt(method, body, attemptMs, { signal, deadline: start + timeoutMs });
+          return await this.attempt(method, body, attemptMs, { signal, onSend, deadline: start + timeoutMs });
         } catch (/** @type {any} */ error) {
           if (!isRetryable(error)) throw error;
           const endpoint = error.message.split(" ")[0];
@@ -157,12 +157,14 @@ export class Transport {
    * @param {(error: unknown) => boolean} [options.harmless] Reports whether a retryable error is no failure of the node.
    * @param {Route} [options.route] Replaces the best node, and decides whether the request waits for a connection search.
    * @param {number} [options.deadline] A connection search does not extend the attempt beyond this time.
+   * @param {() => void} [options.onSend] See Exchange.
    */
-  async attempt(method, body, timeoutMs, { signal, background, harmless, route, deadline = Infinity } = {}) {
+  async attempt(method, body, timeoutMs, { signal, background, harmless, route, onSend, deadline = Infinity } = {}) {
     let endpoint = route?.endpoint ?? this.#bestEndpoint();
     const exchange = new Exchange(signal, background);
     exchange.pinned = route?.pinned;
     exchange.reserved = route?.standby;
+    exchange.onSend = onSend;
     if (route?.searches) this.#search.activate();
     let sent = now();
     const send = (limitMs = timeoutMs) => this.#send(endpoint, method, typeof body === "function" ? body() : body, limitMs, exchange);

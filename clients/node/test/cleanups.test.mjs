@@ -64,3 +64,19 @@ test("releases and withdrawals are completed after an outage", async (t) => {
     releases("7"), // a recreated cluster does not know the nonce, and another client may have the session 1
   ]);
 });
+
+test("a request that has never had a connection is not withdrawn", async (t) => {
+  const methods = [];
+  const node = await startFakeNode(t, (method) => methods.push(method) && granted);
+  const { core, lock } = openClient(node.endpoint);
+  const stop = new AbortController();
+  const attempt = core.transport.attempt.bind(core.transport);
+  t.mock.method(core.transport, "attempt", (...args) => {
+    const response = attempt(...args);
+    stop.abort(); // while the client connects
+    return response;
+  });
+  await assert.rejects(lock("job", { signal: stop.signal }), { name: "AbortError" });
+  await core.close();
+  assert.deepEqual(methods, []);
+});
