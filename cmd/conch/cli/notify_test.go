@@ -59,17 +59,16 @@ func TestNotifyLimitsCommandsOfOneRun(t *testing.T) {
 	checkExit(t, "one more command", notifyIn(t, c, 1, "more"), 1, "at most 16 commands")
 }
 
-func TestNotifyOutsideJobSendsOnceToEachCommand(t *testing.T) {
-	c := cellWithRuns(t, nightlyRun(0, 3))
-	expectMessages(t, "the chat", notifyIn(t, c, 0, "chat"), backupFailed)
-	for i := range 15 {
-		expectMessages(t, fmt.Sprint("command ", i), notifyIn(t, c, 0, fmt.Sprint(i)), backupFailed)
-	}
-	expectMessages(t, "the chat's second pass", notifyIn(t, c, 0, "chat"), "")
-	expectMessages(t, "a command beyond the limit", notifyIn(t, c, 0, "more"), "")
-	c.Delete(once.Key("backup"))
-	for _, channel := range []string{"more", "chat"} { // The new command has replaced the command that was unused for longest.
-		expectMessages(t, channel, notifyIn(t, c, 0, channel), "job backup was removed|backup removed\n")
+// A command line may contain a date, or a webhook's URL that is rotated.
+func TestNotifySendsEachChangeOnceAlthoughItsArgumentChanges(t *testing.T) {
+	for where, tokenStep := range map[string]int{"in a job": 1, "outside a job": 0} {
+		c := cellWithRuns(t, nightlyRun(0, 3))
+		for i, want := range []string{backupFailed, "", "job backup was removed|backup removed\n", ""} {
+			if i == 2 {
+				c.Delete(once.Key("backup"))
+			}
+			expectMessages(t, fmt.Sprint("pass ", i, " ", where), notifyIn(t, c, (i+1)*tokenStep, fmt.Sprint("12:0", i)), want)
+		}
 	}
 }
 
@@ -104,7 +103,7 @@ func TestNotifyKeepsFormatOfItsKeysAndFollowsVersion150(t *testing.T) {
 	expectMessages(t, "after version 1.5 has reported the removal", notifyIn(t, c, 3, "chat"), "")
 	expectKeys("")
 
-	c.Put("notified/notify;commands", `[{"command":"a","run":"4","pass":1}]`, 0)
+	c.Put("notified/notify;commands", `[{"command":"a","run":"4"}]`, 0)
 	c.Put("notified/notify;1/backup", "late", 0)
 	expectMessages(t, "the second command of a run", notifyIn(t, c, 4, "mail"), "job backup was removed|backup removed\n")
 }

@@ -98,3 +98,40 @@ conch once b --cron @yearly -- false
 conch jobs notify -- cat >sent && exit 8
 grep 'job a failed' sent && grep 'job b failed' sent`), 0)
 }
+
+// Version 1.5 needs only the keys notified/SENDER/NAME, and a role or a quota may allow no others.
+func TestNotifySendsEachChangeOnceWithOnlyTheKeysOfVersion150(t *testing.T) {
+	tier.Require(t, tier.CI, "starts a cluster")
+	requireShell(t)
+	t.Parallel()
+	for name, restrict := range map[string]string{
+		"quota": `conch auth quota set notified/ --keys 3`,
+		"role": `export CONCH_INSECURE=true
+conch auth enable --out admin.token
+export CONCH_CREDENTIAL_FILE=admin.token
+conch auth role set jobs "acquire locks everything" "observe elections everything" "read,write keys under notified/notify"
+conch auth grant add jobs cron
+conch auth credential create cron --out cron.token
+export CONCH_CREDENTIAL_FILE=cron.token`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRecipe(t, startCluster(t))
+			r.wantExit(r.startShell("set -ex\n"+restrict+`
+pass() { conch once run notify -- conch jobs notify -- cat 2>warnings; }
+conch once notify --cron @yearly -- conch jobs notify -- cat
+conch once backup --cron @yearly -- false || true
+conch once export --cron @yearly -- false || true
+pass >sent
+grep 'job backup failed' sent
+grep 'job export failed' sent
+grep 'need permission and quota' warnings
+pass >sent
+test ! -s sent
+conch once run backup -- true
+pass >sent
+grep 'job backup has recovered' sent
+pass >sent
+test ! -s sent`), 0)
+		})
+	}
+}

@@ -14,13 +14,11 @@ func (u *scriptUser) useVersion150Features() {
 	u.runCommand("jobs status loud")
 	u.runCommand("once run loud --keep-output -- false")
 	u.runCommand("jobs ls loud")
-	chat := filepath.Join(u.t.TempDir(), "chat") // Later versions keep a record for each command line, so both passes have the same line.
-	u.runCommand("jobs notify loud -- test -e", chat)
-	must(u.t, os.WriteFile(chat, nil, 0o600))
-	u.runCommand("jobs notify loud -- test -e", chat)
+	u.runCommand("jobs notify loud -- false")
+	u.runCommand("jobs notify loud -- true")
 	u.runCommand("jobs notify loud -- no-such-command")
 	u.runCommand("jobs notify loud")
-	u.runCommand("kv get --prefix loudnotified/default/")
+	u.runCommand("kv get --prefix loudnotified/default/") // Later versions add keys outside the documented prefix.
 	u.runCommand("jobs rm loud")
 
 	crontab := filepath.Join(u.t.TempDir(), "crontab")

@@ -14,8 +14,8 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// This file stores what conch jobs notify has sent. Each command of a sender has a numbered slot. The keys start with
-// PREFIXnotified/SENDER, and continue with:
+// This file stores what conch jobs notify has sent. Each command of a job has a numbered slot, and all passes outside a job use slot 0.
+// The keys start with PREFIXnotified/SENDER, and continue with:
 //
 //	;commands          a JSON list with the commandSlot of each slot
 //	/NAME, ;N/NAME     the state in the latest message of slot 0, or of slot N, about the job NAME
@@ -23,6 +23,8 @@ import (
 //
 // Version 1.5 reads and writes only the states of slot 0. It would repeat an alert whose key had another value, and report any other key
 // among them as a removed job. SENDER is escaped, and so has neither a slash nor a semicolon.
+//
+// A role or a quota may allow only the keys of version 1.5, so a pass needs only the states.
 
 // maxSlots limits the commands of one sender.
 const maxSlots = 16
@@ -36,9 +38,8 @@ var (
 
 // commandSlot says which command has last used a slot.
 type commandSlot struct {
-	Command string `json:"command"`       // a hash, because a command line may contain a secret
-	Run     string `json:"run,omitempty"` // the fencing token of the job's run; empty outside a job
-	Pass    uint64 `json:"pass"`          // higher for a later pass
+	Command string `json:"command"` // a hash, because a command line may contain a secret
+	Run     string `json:"run"`     // the fencing token of the job's run
 }
 
 func hashCommand(command []string) string {
@@ -46,32 +47,22 @@ func hashCommand(command []string) string {
 	return fmt.Sprintf("%x", sum[:8])
 }
 
-// chooseSlot returns the index of a command's slot, which is len(slots) for a new slot. In a job, an unknown command takes the first slot
-// that the run has not used, so that an edit of the command repeats no alert. Outside a job, nothing shows whether a command replaces
-// another, so it takes an old slot only at the limit.
+// chooseSlot returns the index of a command's slot, which is len(slots) for a new slot. An unknown command takes the first slot that the
+// run has not used, so that an edit of the command, or a date in its arguments, repeats no alert.
 func chooseSlot(slots []commandSlot, own commandSlot) (int, error) {
-	isUsedInRun := func(s commandSlot) bool { return own.Run != "" && s.Run == own.Run }
 	known := slices.IndexFunc(slots, func(s commandSlot) bool { return s.Command == own.Command })
-	unused := slices.IndexFunc(slots, func(s commandSlot) bool { return !isUsedInRun(s) })
+	unused := slices.IndexFunc(slots, func(s commandSlot) bool { return s.Run != own.Run })
 	switch {
-	case known >= 0 && isUsedInRun(slots[known]):
+	case known >= 0 && slots[known].Run == own.Run:
 		return 0, errSameCommand
 	case known >= 0:
 		return known, nil
-	case own.Run != "" && unused >= 0:
+	case unused >= 0:
 		return unused, nil
 	case len(slots) < maxSlots:
 		return len(slots), nil
-	case own.Run != "":
-		return 0, errTooManyCommands
 	}
-	oldest := 0
-	for i, s := range slots {
-		if s.Pass < slots[oldest].Pass {
-			oldest = i
-		}
-	}
-	return oldest, nil
+	return 0, errTooManyCommands
 }
 
 // alertKeys is the access to the keys of one command.
@@ -81,15 +72,34 @@ type alertKeys struct {
 	slot   int
 	// writeErr is the first failure of a write. It keeps no message from being sent, but ends the writes, which would each take a timeout.
 	writeErr error
+	// optionalErr is the latest rejection of the commands or the details by a role or a quota.
+	optionalErr error
 }
 
-// takeSlot chooses the slot of a command, and records the choice.
+// tolerateRejection returns the error of a request for the commands or the details, unless a role or a quota has rejected the request.
+func (k *alertKeys) tolerateRejection(err error) error {
+	if !isRejection(err) {
+		return err
+	}
+	k.optionalErr = err
+	return nil
+}
+
+func isRejection(err error) bool {
+	return errors.Is(err, sdk.ErrPermissionDenied) || errors.Is(err, sdk.ErrLimitReached) || errors.Is(err, sdk.ErrNoSpace)
+}
+
+// takeSlot chooses the slot of a command, and records the choice. Outside a job, nothing shows whether a command line is a second
+// command or the first command with another argument, so the slot stays 0.
 func (k *alertKeys) takeSlot(ctx context.Context, own commandSlot) error {
+	if own.Run == "" {
+		return nil
+	}
 	key := k.sender + ";commands"
 	for {
 		found, err := k.client.Range(ctx, sdk.One(key))
 		if err != nil {
-			return err
+			return k.tolerateRejection(err)
 		}
 		var stored sdk.KeyValue
 		var slots []commandSlot
@@ -103,14 +113,13 @@ func (k *alertKeys) takeSlot(ctx context.Context, own commandSlot) error {
 		if err != nil {
 			return err
 		}
-		own.Pass = stored.ModRevision
 		value, err := json.Marshal(slices.Replace(slots, k.slot, min(k.slot+1, len(slots)), own))
 		if err != nil {
 			return err
 		}
 		result, err := k.client.Txn(ctx, run.PutIfUnchanged(key, value, stored.ModRevision))
 		if err != nil || result.Succeeded {
-			k.writeErr = err
+			k.writeErr = k.tolerateRejection(err)
 			return nil
 		}
 	}
@@ -142,7 +151,7 @@ func (k *alertKeys) read(ctx context.Context) (map[string]sentAlert, error) {
 		}
 		sent[name] = alert
 	})
-	return sent, err
+	return sent, k.tolerateRejection(err)
 }
 
 func (k *alertKeys) readEach(ctx context.Context, prefix string, visit func(name string, kv sdk.KeyValue)) error {
@@ -157,7 +166,8 @@ func (k *alertKeys) readEach(ctx context.Context, prefix string, visit func(name
 	return nil
 }
 
-// write stores a job's alert, or deletes it if it has no State. A failure is in writeErr.
+// write stores a job's alert, or deletes it if it has no State. A failure is in writeErr. After a rejection, write stores the state
+// alone, if necessary in place of all details, because every pass would repeat an alert without a stored state.
 func (k *alertKeys) write(ctx context.Context, name string, alert sentAlert) {
 	if k.writeErr != nil {
 		return
@@ -168,5 +178,19 @@ func (k *alertKeys) write(ctx context.Context, name string, alert sentAlert) {
 		details, _ := json.Marshal(alert) // Strings and numbers always encode.
 		ops = []sdk.Op{sdk.PutOp(stateKey, []byte(alert.State)), sdk.PutOp(detailsKey, details)}
 	}
-	_, k.writeErr = k.client.Txn(ctx, sdk.Txn{Then: ops})
+	apply := func(ops ...sdk.Op) error {
+		_, err := k.client.Txn(ctx, sdk.Txn{Then: ops})
+		return err
+	}
+	err := apply(ops...)
+	if isRejection(err) {
+		k.optionalErr = err
+		err = apply(ops[0])
+	}
+	if errors.Is(err, sdk.ErrLimitReached) { // A quota does not count the deletions of the same transaction.
+		if apply(sdk.DeleteOp(sdk.Prefix(k.detailsPrefix()), false)) == nil {
+			err = apply(ops[0])
+		}
+	}
+	k.writeErr = err
 }

@@ -40,8 +40,8 @@ A pass sends at most 20 messages. The last message counts the others, which are 
 If CMD fails, this command fails too, and the next pass repeats the message.
 
 Run this command as a job, so that only one machine sends. A job may run it several times with different
-command lines, and each CMD gets all messages. The keys under PREFIXnotified/ record what was sent, so the
-command needs permission to read and write them.`,
+command lines, and each CMD gets all messages. Outside a job, only the first CMD gets a message. The
+command needs permission to read and write the keys under PREFIXnotified/, which record what was sent.`,
 		Example: `  conch jobs notify -- sh -c 'mail -s "Conch job $CONCH_JOB: $CONCH_JOB_STATE" ops@example.com'
   conch jobs notify team-a/ -- ./send-to-chat`,
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -159,7 +159,13 @@ func (n *notifier) applyChanges(ctx context.Context) error {
 		n.record(ctx, m)
 	}
 	for _, change := range n.silent {
-		n.record(ctx, change)
+		if n.keys.optionalErr == nil || change.record.State == "" { // Any other silent change is only in the details.
+			n.record(ctx, change)
+		}
+	}
+	if len(messages) > 0 && n.keys.writeErr == nil && n.keys.optionalErr != nil { // cron would mail a warning of every pass.
+		n.a.NotifyAlways("reminders and a second command need permission and quota for more keys under %s: %s",
+			app.Quote(n.prefix+"notified/"), report.Escape(n.keys.optionalErr.Error()))
 	}
 	return n.keys.writeErr
 }
