@@ -3407,6 +3407,8 @@ class _Hold(_HoldState):
             self.opening_interrupter.interrupt()
         self._claim_sequence = self.request["sequence"] if self.request else 0
         self.writing.release()
+        if not self.opening_interrupter.was_sent:  # as for most calls in an outage, whose withdrawals would delay releases after it
+            self.opening = None
         self._withdrawal_pending = bool(self._claim_sequence or (self.opening and not self.session))
         if not self.opening_timed_out:  # otherwise the caller has waited long enough for this cluster
             self._send_withdrawal(min(max(self.deadline, _now() + _FIRST), max(self._given_back_at, self.transport.served) + _LEAST))
@@ -3784,7 +3786,10 @@ class _Acquisition:
         """Return the body of OpenSession with the claim, or None if the claim must be sent by itself."""
         with self._hold.writing:
             self._hold.check()
-            return self._opening_with_claim(fields, wait) if self._may_combine(fields) else None
+            if not self._may_combine(fields):
+                return None
+            self._hold.opening_interrupter.was_sent = True  # the multiplexer has a connection for it
+            return self._opening_with_claim(fields, wait)
 
     def _may_combine(self, fields: Mapping[str, Any]) -> bool:
         """Report whether OpenSession may carry the claim. Such a claim is hard to cancel, so it must not block for long, or preempt."""
@@ -4691,6 +4696,10 @@ async def _campaign_until_done(candidate: _Claim, function: Callable[[Any], Any]
                             retry = False
                             raise TypeError(f"{name}: the function returned an awaitable: use AsyncClient.lead")
                         result = await result
+                except asyncio.CancelledError as e:
+                    if retry and not blocking and not _may_be_cancelled():
+                        raise RuntimeError("the function has awaited a task or future that was cancelled") from e
+                    raise
                 finally:
                     lost = not leader.locked()
                     pause = _MIN_CAMPAIGN_PAUSE if _now() - elected >= _LONG_TERM else pause
@@ -4712,6 +4721,12 @@ async def _campaign_until_done(candidate: _Claim, function: Callable[[Any], Any]
         await _wait_for((closed,), _jitter(pause), blocking)
         pause = min(2 * pause, _MAX_CAMPAIGN_PAUSE)
     raise _forked()
+
+
+def _may_be_cancelled() -> bool:
+    """Report whether the running task itself may have been cancelled. Before Python 3.11, that is unknown."""
+    cancelling = getattr(asyncio.current_task(), "cancelling", None)
+    return not cancelling or cancelling() > 0
 
 
 def _may_repeat_campaign(error: Exception, retry: bool, waits_forever: bool) -> bool:

@@ -189,16 +189,17 @@ def test_close_just_before_a_with_statement_gets_its_lock(client, name):
 @pytest.mark.deadline
 def test_close_warns_of_a_request_that_it_cannot_withdraw(client, name, caplog, monkeypatch, unanswered):
     monkeypatch.setattr(conch._hold, "_LEAST", 0.2)
-    sent = threading.Event()
+    sent, lock = threading.Event(), client.lock(name)
 
     def lose(method, _):
         if method == unanswered:
+            lock._hold().opening_interrupter.was_sent = True
             sent.set()
             raise conch.ConchError("UNKNOWN_OUTCOME", "the node does not answer")
 
     spy(client, lose)
     with ThreadPoolExecutor(1) as pool, conch.lock(name):
-        waiting = pool.submit(client.lock(name).acquire)
+        waiting = pool.submit(lock.acquire)
         until(lambda: sent.is_set() or shown(name).get("waiterCount"))
         client.close()
         assert until(lambda: caplog.text).count(f"so {name} may stay held for up to 10 s") == 1

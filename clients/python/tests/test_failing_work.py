@@ -7,7 +7,7 @@ from unittest import mock
 import conch
 import pytest
 from conch import _retry_log
-from support import python, raises, rpc, spy, until
+from support import async_until, python, raises, rpc, spy, until
 
 
 def endings(name):
@@ -104,3 +104,27 @@ def test_lasting_cause_is_repeated_at_a_low_rate(monkeypatch):
         monkeypatch.setattr(_retry_log, "_now", lambda second=second: second)
         log.warn("%r: %s", "name", OSError("first" if second < 65 else "second"))
     assert logged_at == [0, 30, 60, 65]
+
+
+@pytest.mark.skipif(sys.version_info < (3, 11), reason="older versions cannot tell which task was cancelled")
+def test_lead_with_retry_outlasts_the_cancellation_of_a_subtask(name, caplog):
+    terms = []
+
+    async def work(leader):
+        terms.append(leader.token)
+        subtask = asyncio.ensure_future(asyncio.Event().wait())
+        if len(terms) == 1:
+            subtask.cancel()
+        await subtask
+
+    async def main():
+        async with conch.AsyncClient() as client:
+            worker = asyncio.ensure_future(client.lead(name, work, retry=True))
+            await async_until(lambda: len(terms) == 2 or worker.done())
+            assert not worker.done()
+            worker.cancel()
+            await asyncio.wait([worker])
+            assert worker.cancelled() and len(terms) == 2
+
+    asyncio.run(main())
+    until(lambda: "was cancelled" in caplog.text)

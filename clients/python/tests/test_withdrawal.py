@@ -5,7 +5,7 @@ import threading
 
 import conch
 import pytest
-from support import TIMEOUT, async_until, free, raises, shown, until
+from support import TIMEOUT, async_until, free, raises, shown, spy, until
 
 
 class Stall:
@@ -65,3 +65,25 @@ def test_close_ends_the_withdrawal_with_a_warning(client, name, monkeypatch, cap
     client.close()
     assert lock._hold().withdrawn.wait(TIMEOUT)
     assert until(lambda: caplog.text).count(f"so {name} may stay held") == 1
+
+
+def test_request_that_has_never_had_a_connection_is_not_withdrawn(name):
+    async def main():
+        async with conch.AsyncClient() as client:
+            bodies = []
+            spy(client, lambda _, body: bodies.append(body))
+
+            def refuse(*_):
+                raise ConnectionRefusedError
+
+            client._transport._dialer.connect = refuse
+            client._transport._update_search = lambda *_: None
+            lock = client.lock(name)
+            request = asyncio.ensure_future(lock.acquire())
+            await async_until(lambda: bodies)
+            hold = lock._hold()
+            request.cancel()
+            await async_until(lambda: hold.closing.done.is_set)
+            assert [body for body in bodies if "acquire" not in body] == []
+
+    asyncio.run(main())

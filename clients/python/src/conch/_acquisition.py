@@ -115,7 +115,10 @@ class _Acquisition:
         """Return the body of OpenSession with the claim, or None if the claim must be sent by itself."""
         with self._hold.writing:
             self._hold.check()
-            return self._opening_with_claim(fields, wait) if self._may_combine(fields) else None
+            if not self._may_combine(fields):
+                return None
+            self._hold.opening_interrupter.was_sent = True  # the multiplexer has a connection for it
+            return self._opening_with_claim(fields, wait)
 
     def _may_combine(self, fields: Mapping[str, Any]) -> bool:
         """Report whether OpenSession may carry the claim. Such a claim is hard to cancel, so it must not block for long, or preempt."""

@@ -280,6 +280,8 @@ class _Hold(_HoldState):
             self.opening_interrupter.interrupt()
         self._claim_sequence = self.request["sequence"] if self.request else 0
         self.writing.release()
+        if not self.opening_interrupter.was_sent:  # as for most calls in an outage, whose withdrawals would delay releases after it
+            self.opening = None
         self._withdrawal_pending = bool(self._claim_sequence or (self.opening and not self.session))
         if not self.opening_timed_out:  # otherwise the caller has waited long enough for this cluster
             self._send_withdrawal(min(max(self.deadline, _now() + _FIRST), max(self._given_back_at, self.transport.served) + _LEAST))

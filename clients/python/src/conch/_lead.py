@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import inspect
 import logging
 import os
@@ -58,6 +59,10 @@ async def _campaign_until_done(candidate: _Claim, function: Callable[[Any], Any]
                             retry = False
                             raise TypeError(f"{name}: the function returned an awaitable: use AsyncClient.lead")
                         result = await result
+                except asyncio.CancelledError as e:
+                    if retry and not blocking and not _may_be_cancelled():
+                        raise RuntimeError("the function has awaited a task or future that was cancelled") from e
+                    raise
                 finally:
                     lost = not leader.locked()
                     pause = _MIN_CAMPAIGN_PAUSE if _now() - elected >= _LONG_TERM else pause
@@ -79,6 +84,12 @@ async def _campaign_until_done(candidate: _Claim, function: Callable[[Any], Any]
         await _wait_for((closed,), _jitter(pause), blocking)
         pause = min(2 * pause, _MAX_CAMPAIGN_PAUSE)
     raise _forked()
+
+
+def _may_be_cancelled() -> bool:
+    """Report whether the running task itself may have been cancelled. Before Python 3.11, that is unknown."""
+    cancelling = getattr(asyncio.current_task(), "cancelling", None)
+    return not cancelling or cancelling() > 0
 
 
 def _may_repeat_campaign(error: Exception, retry: bool, waits_forever: bool) -> bool:
