@@ -2491,7 +2491,8 @@ class _Observer:
         with contextlib.suppress(ConchError):
             for tenure in hold.transport.read_history(method, {"name": hold.name, "limit": 100}, deadline).get("tenures", []):
                 if tenure["token"] == str(hold.token) and tenure.get("reason"):
-                    return f"its session was ended by an operator ({tenure.get('by', '')}): {tenure['reason']}"
+                    operator = tenure.get("by") or tenure.get("byIdentity", "")
+                    return f"its session was ended by an operator ({operator}): {tenure['reason']}"
         return None
 
 
