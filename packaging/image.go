@@ -84,6 +84,12 @@ func buildImageArchive(r *artifacts) error {
 	}
 	defer f.Close()
 	t := tar.NewWriter(f)
+	// Without these entries, skopeo 1.9 tries to give the directories to root, which fails for other users.
+	for _, name := range []string{"blobs/", "blobs/sha256/"} {
+		if err := t.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: name, Mode: 0o755, ModTime: r.commitTime}); err != nil {
+			return err
+		}
+	}
 	if err := addToTar(t, dir, "", r.commitTime); err != nil {
 		return err
 	}
