@@ -22,6 +22,8 @@ const (
 	lookJobParseTime = 2500 * time.Millisecond
 	// maxOverdueCandidates is how many of the most contended locks, and of the longest held locks, are checked for being overdue.
 	maxOverdueCandidates = 50
+	// maxLeaderlessCandidates is how many of the elections that have most recently lost a leader are checked for a warning.
+	maxLeaderlessCandidates = 2048
 	// maxLeaderlessWarningAge ends the warning about an abandoned election, which never gets another leader. The warning ends
 	// earlier if the loss of the leader leaves the history.
 	maxLeaderlessWarningAge = 24 * time.Hour
@@ -122,17 +124,37 @@ func (p *Page) warningState(part *Part, status *api.StatusResponse, now int64) w
 			s.SilentHolders = append(s.SilentHolders, h)
 		}
 	}
-	for _, name := range top(kindElections, ByUrgent, warnings.MaxPerKind) {
+	s.Elections = c.leaderlessElections(top(kindElections, ByUrgent, maxLeaderlessCandidates), &s)
+	return s
+}
+
+// leaderlessElections returns the first elections among names that need a warning of their own. Shards and elections that keep failing
+// have other warnings. They lose a leader again and again, so they would displace an election that has had no leader for long.
+func (c *catalog) leaderlessElections(names []string, s *warnings.State) (list []warnings.LeaderlessElection) {
+	keepsFailing := map[string]bool{}
+	for _, e := range s.FailedTerms.Failing {
+		keepsFailing[e.Name] = true
+	}
+	for i, left := 0, warnings.MaxPerKind; i < len(names) && left > 0; i++ {
+		name := names[i]
+		if warnings.IsShardOf(s.ShardGroups, name) {
+			continue
+		}
+		r, ok := c.electionRow(name)
+		if !ok || (keepsFailing[name] && r.Failure != "" && r.Failure != failedterms.UnhealthyCause) {
+			continue
+		}
+		left--
 		record, _ := c.m.Store().Get(store.Elections, name)
 		since := c.electionChangeMillis(name)
-		recent := record.Mod > c.m.Store().Compacted() && now-since < maxLeaderlessWarningAge.Milliseconds()
-		if r, ok := c.electionRow(name); ok && r.LeaderLost && recent {
-			s.Elections = append(s.Elections, warnings.LeaderlessElection{
+		recent := record.Mod > c.m.Store().Compacted() && s.NowMillis-since < maxLeaderlessWarningAge.Milliseconds()
+		if r.LeaderLost && recent {
+			list = append(list, warnings.LeaderlessElection{
 				Name: name, Term: uint64(r.Term), Since: since, Waiting: r.Waiting, Failure: r.Failure,
 			})
 		}
 	}
-	return s
+	return list
 }
 
 // failedTerms returns the failing elections that a viewer may see.

@@ -5,6 +5,7 @@ package e2e
 import (
 	"os"
 	"os/exec"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -107,5 +108,21 @@ func TestReleasedWorkerWithOtherCountWaitsForCommandsOfCutOffWorker(t *testing.T
 	waitFor(t, "the released worker to start a command", func() bool { return g.read("started") != "" })
 	if got := g.read("overlap"); got != "" {
 		t.Errorf("the released worker started while the processes %q were running, want none", got)
+	}
+}
+
+func TestElectionsThatKeepFailingDoNotDisplaceWarningAboutAbandonedElection(t *testing.T) {
+	tier.Require(t, tier.CI, "it starts a node")
+	t.Parallel()
+	g := newShardGroup(t, startCluster(t))
+	fail := func(name string) { runConch(t.Context(), g.dir, g.env, "elect", name, "--lock-delay", "0s", "--", "false") }
+	fail("abandoned")
+	const maxWarningsPerKind, failuresUntilWarning = 20, 4
+	for i := range maxWarningsPerKind * failuresUntilWarning {
+		fail("failing-" + strconv.Itoa(i%maxWarningsPerKind))
+	}
+	got := strings.Join(strings.Fields(g.conch("status")), " ")
+	if want := "election abandoned has no leader and no candidates"; !strings.Contains(got, want) {
+		t.Errorf("conch status printed:\n%s\nwant the warning %q", got, want)
 	}
 }

@@ -48,8 +48,8 @@ func forShardGroups(groups []ShardGroup, nowMillis int64) (list []Warning) {
 	return list
 }
 
-// isShardOf reports whether an election is a shard of one of the groups.
-func isShardOf(groups []ShardGroup, election string) bool {
+// IsShardOf reports whether an election is a shard of one of the groups.
+func IsShardOf(groups []ShardGroup, election string) bool {
 	name, shard, ok := shardplan.ParseElectionName(election)
 	for _, g := range groups {
 		if ok && g.Name == name && shard < g.Shards {

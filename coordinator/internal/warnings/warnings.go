@@ -135,9 +135,7 @@ func Find(s State) []Warning {
 	}
 	list = append(list, forShardGroups(s.ShardGroups, s.NowMillis)...)
 	for _, e := range s.Elections {
-		if !isShardOf(s.ShardGroups, e.Name) {
-			list = append(list, forLeaderlessElection(e))
-		}
+		list = append(list, forLeaderlessElection(e))
 	}
 	list = append(list, forCertificates(s.Status, s.CAs, s.NowMillis)...)
 	return slices.Concat(list, forFailingElections(s.FailedTerms, s.ShardGroups), forTopology(s.Status), forPlainText(s.Status),
