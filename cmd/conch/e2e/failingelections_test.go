@@ -115,7 +115,9 @@ func TestElectionsThatKeepFailingDoNotDisplaceWarningAboutAbandonedElection(t *t
 	tier.Require(t, tier.CI, "it starts a node")
 	t.Parallel()
 	g := newShardGroup(t, startCluster(t))
-	fail := func(name string) { runConch(t.Context(), g.dir, g.env, "elect", name, "--lock-delay", "0s", "--", "false") }
+	fail := func(name string) {
+		runConch(t.Context(), g.dir, g.env, "elect", name, "--lock-delay", "0s", "--", "false")
+	}
 	fail("abandoned")
 	const maxWarningsPerKind, failuresUntilWarning = 20, 4
 	for i := range maxWarningsPerKind * failuresUntilWarning {
