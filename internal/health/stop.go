@@ -75,7 +75,7 @@ func (e Evidence) Stop(node string) StopJudgement {
 	// A backlog outlasts the check, and polling would add to the nodes' load, so it does not make the result pending.
 	if busy := e.nodesWithBacklog(); len(busy) > 0 && len(j.Blocking) == 0 && j.Reachable && newest.toleratesFailure() {
 		j.add(DefaultCell, cellVerdict{unsettled: true, blocker: fmt.Sprintf(
-			"clients are still reconnecting to %s, and another failover could cost them their locks: try again in a few seconds",
+			"TLS handshakes are backed up on %s, so a failover could cost holders their locks: try again, and add CPUs if this lasts",
 			strings.Join(busy, ", "))})
 	}
 	j.Proven = newest.proving && newest.status.GetLeader() != "" && !j.Pending && len(j.Blocking)+len(j.NoQuorum)+len(j.Unproven) == 0

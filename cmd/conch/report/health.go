@@ -22,7 +22,7 @@ func (p *Printer) StopCheck(node string, s sdk.StopCheck) error {
 	case len(s.Blocking) == 0:
 		t.addLine("%s can be stopped", Escape(node))
 	case s.InTransition:
-		t.addLine("do not stop %s: %s could lose quorum", Escape(node), Count(len(s.Blocking), "cell"))
+		t.addLine("do not stop %s: %s could lose quorum or locks", Escape(node), Count(len(s.Blocking), "cell"))
 	default:
 		t.addLine("do not stop %s: %s would lose quorum", Escape(node), Count(len(s.Blocking), "cell"))
 	}
