@@ -128,23 +128,23 @@ func (p *Page) warningState(part *Part, status *api.StatusResponse, now int64) w
 	return s
 }
 
-// leaderlessElections returns the first elections among names that need a warning of their own. Shards and elections that keep failing
-// have other warnings. They lose a leader again and again, so they would displace an election that has had no leader for long.
+// leaderlessElections returns the first elections among names that need a warning, except shards, whose group has the warning. Elections
+// that keep failing have a limit of their own. They lose a leader again and again, and would displace those that have long had none.
 func (c *catalog) leaderlessElections(names []string, s *warnings.State) (list []warnings.LeaderlessElection) {
 	keepsFailing := map[string]bool{}
 	for _, e := range s.FailedTerms.Failing {
 		keepsFailing[e.Name] = true
 	}
-	for i, left := 0, warnings.MaxPerKind; i < len(names) && left > 0; i++ {
-		name := names[i]
-		if warnings.IsShardOf(s.ShardGroups, name) {
+	examined := map[bool]int{} // by whether the election keeps failing
+	for _, name := range names {
+		if examined[keepsFailing[name]] == warnings.MaxPerKind || warnings.IsShardOf(s.ShardGroups, name) {
 			continue
 		}
 		r, ok := c.electionRow(name)
-		if !ok || (keepsFailing[name] && r.Failure != "" && r.Failure != failedterms.UnhealthyCause) {
+		if !ok {
 			continue
 		}
-		left--
+		examined[keepsFailing[name]]++
 		record, _ := c.m.Store().Get(store.Elections, name)
 		since := c.electionChangeMillis(name)
 		recent := record.Mod > c.m.Store().Compacted() && s.NowMillis-since < maxLeaderlessWarningAge.Milliseconds()

@@ -124,7 +124,9 @@ func TestElectionsThatKeepFailingDoNotDisplaceWarningAboutAbandonedElection(t *t
 		fail("failing-" + strconv.Itoa(i%maxWarningsPerKind))
 	}
 	got := strings.Join(strings.Fields(g.conch("status")), " ")
-	if want := "election abandoned has no leader and no candidates"; !strings.Contains(got, want) {
-		t.Errorf("conch status printed:\n%s\nwant the warning %q", got, want)
+	for _, name := range []string{"abandoned", "failing-0"} {
+		if want := "election " + name + " has no leader and no candidates"; !strings.Contains(got, want) {
+			t.Errorf("conch status printed:\n%s\nwant the warning %q", got, want)
+		}
 	}
 }
