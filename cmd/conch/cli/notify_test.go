@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -36,6 +37,16 @@ func TestNotifyRejectsSameCommandLineTwiceInOneRun(t *testing.T) {
 	expectMessages(t, "the first command", notifyIn(t, c, 1, "chat"), backupFailed)
 	checkExit(t, "the same command", notifyIn(t, c, 1, "chat"), 1, "make the two command lines differ")
 	expectMessages(t, "the same command in the next run", notifyIn(t, c, 2, "chat"), "")
+}
+
+func TestNotifyCanRetryFailedPassInOneRun(t *testing.T) {
+	programs.Require(t, "sh")
+	c := cellWithRuns(t, nightlyRun(0, 3))
+	env := map[string]string{"CONCH_LOCK": "notify", "CONCH_TOKEN": "1", "CONCH_PERIOD": "2026-03-14T12:00:00Z"}
+	const failOnce = `test -e "$0" || { : >"$0"; exit 1; }; ` + echoMessage
+	args := []string{"jobs", "notify", "--", "sh", "-c", failOnce, filepath.Join(t.TempDir(), "failed")}
+	checkExit(t, "the first pass", executeWith(c, env, args...), 1, "the next pass repeats it")
+	expectMessages(t, "the second pass", executeWith(c, env, args...), backupFailed)
 }
 
 func TestNotifyRepeatsNothingAfterItsCommandsAreEditedOrReordered(t *testing.T) {

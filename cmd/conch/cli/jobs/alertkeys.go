@@ -29,7 +29,7 @@ import (
 // maxSlots limits the commands of one sender.
 const maxSlots = 16
 
-// The reasons for which a command gets no slot.
+// The reasons for which a command gets no message.
 var (
 	errSameCommand = errors.New("this run of the job has already made a pass with the same command line, so this command would get " +
 		"no message: make the two command lines differ, as in conch jobs notify -- env CHANNEL=mail CMD")
@@ -53,8 +53,6 @@ func chooseSlot(slots []commandSlot, own commandSlot) (int, error) {
 	known := slices.IndexFunc(slots, func(s commandSlot) bool { return s.Command == own.Command })
 	unused := slices.IndexFunc(slots, func(s commandSlot) bool { return s.Run != own.Run })
 	switch {
-	case known >= 0 && slots[known].Run == own.Run:
-		return 0, errSameCommand
 	case known >= 0:
 		return known, nil
 	case unused >= 0:
@@ -70,6 +68,8 @@ type alertKeys struct {
 	client *sdk.Client
 	sender string // the start of all keys
 	slot   int
+	// isRepeat is set if the same run has already started a pass with the same command line.
+	isRepeat bool
 	// writeErr is the first failure of a write. It keeps no message from being sent, but ends the writes, which would each take a timeout.
 	writeErr error
 	// optionalErr is the latest rejection of the commands or the details by a role or a quota.
@@ -113,6 +113,7 @@ func (k *alertKeys) takeSlot(ctx context.Context, own commandSlot) error {
 		if err != nil {
 			return err
 		}
+		k.isRepeat = slices.Contains(slots, own)
 		value, err := json.Marshal(slices.Replace(slots, k.slot, min(k.slot+1, len(slots)), own))
 		if err != nil {
 			return err

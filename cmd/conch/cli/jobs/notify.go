@@ -67,6 +67,9 @@ command needs permission to read and write the keys under PREFIXnotified/, which
 				if err := n.findChanges(ctx, c); err != nil {
 					return err
 				}
+				if n.keys.isRepeat && len(n.messages) == 0 { // With messages, this is a retry of a pass that has failed.
+					return errSameCommand
+				}
 				return n.applyChanges(ctx)
 			})
 		}),
