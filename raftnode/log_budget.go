@@ -19,7 +19,7 @@ import (
 //
 // The trailing entries before the snapshot share the memory budget with the entries after it.
 //
-// A running replica drops entries from memory by three rules:
+// A snapshot from the leader replaces the whole log. Otherwise, a running replica drops entries from memory by three rules:
 //
 //  1. dropReplicatedEntries drops the applied entries that every member has. In a healthy cell, the other rules find nothing left.
 //  2. compactLog, after a snapshot, drops the trailing entries beyond fixed limits, even if a follower then needs the snapshot.

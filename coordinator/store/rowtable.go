@@ -52,7 +52,8 @@ func (x row) valueBytes() int { return len(x.value()) + int(x.lazyBytes) }
 //	order: leaves  ---slots---> +---------+ ---block, offset---> blocks: |key value|dead bytes|key value|
 //	       pending ---slots-------^                                      or a large row of its own
 //
-// Invariant: every slot except noSlot has a row, and is in exactly one bucket's chain, one block, and one leaf or the pending list.
+// Invariant: every slot except noSlot has a row, and is in exactly one bucket's chain, one block or large row, and one leaf or
+// the pending list.
 //
 // Invariant: the leaves cover [firstRowKey, endRowKey) without gaps, and each lists its rows in key order. Only the first and the
 // last leaf may have fewer than minLeafRows.
