@@ -275,7 +275,7 @@ type Stats struct {
 	CrowdedOut                  uint64 // connections closed because incomplete messages used too much memory
 	Received, Sent              uint64 // bytes received from and sent to clients
 	Unfinished                  int64  // bytes now reserved for incomplete messages
-	HandshakesBackedUp          bool   // TLS handshakes have recently waited long for CPU time
+	HandshakesBackedUp          bool   // many TLS handshakes have recently waited for CPU time
 }
 
 // Stats returns the listener's current counters and gauges.

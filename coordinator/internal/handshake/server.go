@@ -31,7 +31,7 @@ func NewServer() *Server {
 	return &Server{turns: turns{limit: func() int { return max(1, runtime.GOMAXPROCS(0)/2) }}}
 }
 
-// IsBackedUp reports whether a handshake has recently waited long for a turn. Many holders then have no standby connection yet.
+// IsBackedUp reports whether many handshakes have recently waited for a turn. Many holders then have no standby connection yet.
 func (s *Server) IsBackedUp() bool { return s.turns.isBackedUp() }
 
 // Client is a connection that is about to start its handshake.

@@ -202,12 +202,12 @@ func TestBacklogIsReportedUntilClientsHaveHadTimeToReturn(t *testing.T) {
 			}
 		}
 		var clients []*clientConn
-		for range 100 {
+		for range minBacklog {
 			clients = append(clients, p.connect("holder", &tls.Config{}))
 		}
-		expectBackedUp("right after a burst", false)
-		time.Sleep(backlogWait)
-		expectBackedUp("after a long wait", true)
+		expectBackedUp("with a short queue", false)
+		clients = append(clients, p.connect("standby", &tls.Config{NextProtos: []string{wire.StandbyProtocol}}))
+		expectBackedUp("with a long queue", true)
 		for _, c := range clients {
 			_ = c.Close()
 		}
@@ -215,18 +215,6 @@ func TestBacklogIsReportedUntilClientsHaveHadTimeToReturn(t *testing.T) {
 		expectBackedUp("soon after the queue has cleared", true)
 		time.Sleep(signingTime)
 		expectBackedUp("long after the queue has cleared", false)
-	})
-}
-
-func TestWaitingStandbyIsABacklog(t *testing.T) {
-	withPort(t, func(t *testing.T, p *testPort) {
-		p.connect("first", &tls.Config{})
-		p.connect("standby", &tls.Config{NextProtos: []string{wire.StandbyProtocol}})
-		time.Sleep(2 * signingTime)
-		p.expectResult("standby", nil)
-		if !p.server.IsBackedUp() {
-			t.Errorf("IsBackedUp() = false after a standby has waited for %v, want true", signingTime)
-		}
 	})
 }
 

@@ -8,9 +8,9 @@ import (
 )
 
 const (
-	// backlogWait is the wait for a turn that shows a fleet reconnecting faster than the node can serve it. The length of the queue
-	// would not show that, because a node with enough CPU time serves the burst of a connection pool within milliseconds.
-	backlogWait = 500 * time.Millisecond
+	// minBacklog is the number of waiting handshakes that shows a fleet reconnecting faster than the node can serve it. The time
+	// of their wait would show that too late: a fleet that still lacks its standbys can be served without long waits.
+	minBacklog = 32
 	// backlogMemory is how long a backlog counts after it has cleared. It covers the next attempts of clients that timed out, and
 	// the random delay after which a holder opens a standby.
 	backlogMemory = 10 * time.Second
@@ -21,15 +21,9 @@ type turns struct {
 	mu    sync.Mutex
 	taken int
 	limit func() int
-	// The lists have waiters, newest first.
+	// The waiters are channels, newest first. Closing a channel hands over a turn.
 	regular, standby list.List
 	backedUpUntil    time.Time
-}
-
-// waiter is a handshake without a turn.
-type waiter struct {
-	granted chan struct{} // is closed to hand over a turn
-	since   time.Time
 }
 
 // take waits for a turn. It returns false if ctx is done first.
@@ -44,7 +38,8 @@ func (t *turns) take(ctx context.Context, isStandby bool) bool {
 	if isStandby {
 		queue = &t.standby
 	}
-	entry := queue.PushFront(waiter{granted, time.Now()})
+	entry := queue.PushFront(granted)
+	t.recordBacklogLocked()
 	t.mu.Unlock()
 	select {
 	case <-granted:
@@ -69,7 +64,7 @@ func (t *turns) release() {
 	t.recordBacklogLocked()
 	for _, queue := range []*list.List{&t.regular, &t.standby} {
 		if next := queue.Front(); next != nil && t.taken <= t.limit() {
-			close(queue.Remove(next).(waiter).granted)
+			close(queue.Remove(next).(chan struct{}))
 			return
 		}
 	}
@@ -77,16 +72,13 @@ func (t *turns) release() {
 }
 
 func (t *turns) recordBacklogLocked() {
-	for _, queue := range []*list.List{&t.regular, &t.standby} {
-		if oldest := queue.Back(); oldest != nil && time.Since(oldest.Value.(waiter).since) >= backlogWait {
-			t.backedUpUntil = time.Now().Add(backlogMemory)
-		}
+	if t.regular.Len()+t.standby.Len() >= minBacklog {
+		t.backedUpUntil = time.Now().Add(backlogMemory)
 	}
 }
 
 func (t *turns) isBackedUp() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.recordBacklogLocked()
 	return time.Now().Before(t.backedUpUntil)
 }
