@@ -32,6 +32,7 @@ func TestFailoverCostsHoldersNoLockAndFewConnections(t *testing.T) {
 	faults := map[string]syscall.Signal{"SIGKILL": syscall.SIGKILL, "SIGTERM": syscall.SIGTERM, "SIGSTOP": syscall.SIGSTOP}
 	for name, signal := range faults {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel() // The nodes are idle again long before the faults.
 			var holders []*countedHolder
 			for _, driver := range available {
 				holders = append(holders, startCountedHolder(t, driver, clients))

@@ -48,14 +48,17 @@ var networkFaults = []networkFault{
 }
 
 // TestHoldersKeepLocksDuringNetworkFaults checks that no holder with default settings loses its lock while it can reach a quorum. Every
-// row has TLS, the worst supported links between its zones, and holders of all clients and of conch lock. The rows run one after the
-// other, because this process forwards their packets.
+// row has TLS, the worst supported links between its zones, and holders of all clients and of conch lock.
 func TestHoldersKeepLocksDuringNetworkFaults(t *testing.T) {
 	tier.Require(t, tier.Release, "waits for a TTL after each fault")
 	testenv.RequireIdle(t, "holders must keep locks with the default TTL")
 	wan.Require(t)
+	slots := make(chan struct{}, 3) // The rows mostly wait, but this process forwards their packets, and must keep time.
 	for _, fault := range networkFaults {
 		t.Run(fault.name, func(t *testing.T) {
+			t.Parallel()
+			slots <- struct{}{}
+			t.Cleanup(func() { <-slots })
 			c := startDistantCluster(t, fault)
 			c.startHolders()
 			c.retryUntilAccepted("leader transfer n1")

@@ -67,8 +67,10 @@ func (e *executor) runAll(ctx context.Context, steps []step) []result {
 	computing := func() {} // runs the steps that only compute and have been queued so far, or waits for them
 	var running sync.WaitGroup
 	for i, s := range steps {
-		if s.exclusive {
+		if s.exclusive || (i > 0 && s.phase != steps[i-1].phase) {
 			running.Wait()
+		}
+		if s.exclusive {
 			results[i] = e.runStep(ctx, s)
 			continue
 		}

@@ -2,7 +2,7 @@
 //
 //  1. It selects the steps of the tier from the table in plan.go. The release check leaves out the steps that have passed on
 //     the same commit, unless -steps names them.
-//  2. It runs a few steps at a time, and continues after a failure. A step also fails if it leaves anything in its
+//  2. It runs a few steps of one phase at a time, and continues after a failure. A step also fails if it leaves anything in its
 //     temporary directory, or skips a test that its tier must run (skips.go).
 //  3. With -user, it has run those steps as that user, and now runs as root the tests that were skipped for lack of root.
 //  4. It ends with the tests of deadlines, which run one at a time and beside nothing else (deadlines.go).

@@ -45,7 +45,7 @@ func planSteps(t tier.Tier, deadlineTests []deadlineTest) []step {
 	build.builds = "bin/conch"
 	// The end-to-end tests run the jars.
 	prepareCI := []step{build, prepare("npm", "npm-tools"), prepare("java", "java-smoke")}
-	prepareAll := []step{build, prepare("npm", "npm-tools", "compat-clients"), prepare("java", "java-all")}
+	prepareAll := append([]step{build, prepare("npm", "npm-tools", "compat-clients")}, javaAndAnalysisSteps()...)
 	var steps []step
 	switch t {
 	case tier.Quick:
@@ -121,13 +121,20 @@ func sampleSteps() []step {
 	}
 }
 
-// releaseSteps returns the steps that the release check shares with the full tier.
-func releaseSteps() []step {
-	steps := []step{
+// javaAndAnalysisSteps returns the step that builds and tests all jars, and the steps that use the CPUs while its tests wait for timers.
+func javaAndAnalysisSteps() []step {
+	return inPhase("java",
+		step{name: "java", command: makeTargets("java-all"), prepares: true},
 		compute("lint-go", "vet", "staticcheck"),
 		compute("lint-other", "lint-other", "page-types"),
 		compute("tidy", "check-tidy"),
 		compute("platforms", "vet-platforms"),
+	)
+}
+
+// releaseSteps returns the steps that the release check shares with the full tier.
+func releaseSteps() []step {
+	steps := []step{
 		goTest("end-to-end", "", []string{endToEnd}),
 		goTest("race", "", append([]string{"./...", "-" + endToEnd}, excludePatterns(withoutRace)...), "-race", "-p=3"),
 		goTest("unit", "", withoutRace),
@@ -135,20 +142,17 @@ func releaseSteps() []step {
 		goTest("redis-scripts", "", []string{"redis"}, "-run=TestRandomLuaScripts"), // It is not built with the race detector.
 		goTest("gocron", "sdk/gocron", []string{"./..."}),
 	}
-	// These steps run alone, because they run the programs of other projects, with those programs' timeouts.
 	kubernetes := goTest("kubernetes", "packaging", []string{"kubetest"})
 	kubernetes.needsRoot = true
-	for _, s := range []step{
-		goTest("compat", "chaos/compat", []string{"./..."}),
-		goTest("web-ui", "coordinator/page/browser", []string{"./..."}),
+	// These suites run the programs of other projects, with those programs' timeouts. They mostly wait, so they can run beside each
+	// other, but not beside the steps above.
+	return append(steps, inPhase("suites",
 		goTest("examples", "examples", []string{"./..."}),
 		goTest("packaging", "packaging", []string{"./...", "-kubetest"}),
+		goTest("compat", "chaos/compat", []string{"./..."}),
+		goTest("web-ui", "coordinator/page/browser", []string{"./..."}),
 		kubernetes,
-	} {
-		s.exclusive = true
-		steps = append(steps, s)
-	}
-	return steps
+	)...)
 }
 
 // fixedFaultSteps returns five minutes of faults with fixed seeds. The full tier has the step chaos instead.
@@ -174,6 +178,13 @@ func fullSteps() []step {
 		{name: "planted", command: strings.Fields("go run ./chaos planted -first"), needsRoot: true},
 		{name: "chaos", command: makeTargets("full-chaos"), exclusive: true, needsRoot: true},
 	}
+}
+
+func inPhase(phase string, steps ...step) []step {
+	for i := range steps {
+		steps[i].phase = phase
+	}
+	return steps
 }
 
 // prepare returns a step that builds files for the later steps.

@@ -264,3 +264,17 @@ func TestOnlyComputingStepsGetLowestPriority(t *testing.T) {
 	)
 	requireContains(t, progress, "linter has 19\n", string(own))
 }
+
+// Each step of a phase waits for the other one, and the step of the next phase requires that both have ended.
+func TestStepsOverlapOnlyWithinTheirPhase(t *testing.T) {
+	meeting := func(own, other string) step {
+		const script = `: >$0-started; for i in $(seq 600); do test -e $1-started && break; sleep 0.1; done
+			test -e $1-started && sleep 0.2 && : >$0-ended`
+		return step{name: own, command: []string{"sh", "-c", script, own, other}}
+	}
+	next := step{name: "next", command: []string{"sh", "-c", "test -e a-ended && test -e b-ended"}}
+	steps := append(inPhase("first", meeting("a", "b"), meeting("b", "a")), next)
+	if progress, summary, passed := runSteps(t, t.TempDir(), nil, steps...); !passed {
+		t.Errorf("a step failed, want a and b to overlap, and next to follow them:\n%s%s", progress, summary)
+	}
+}

@@ -25,6 +25,7 @@ type step struct {
 
 	command []string // the command to run if packages is empty
 
+	phase     string // the step runs only beside its neighbours in the plan that have the same phase
 	exclusive bool   // no other step runs at the same time
 	idle      bool   // the step runs the tests that call testenv.RequireIdle; it is exclusive
 	computes  bool   // the step keeps no time, and gets only the CPU time that other steps leave
