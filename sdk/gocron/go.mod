@@ -3,7 +3,7 @@ module github.com/conch-lock/conch/sdk/gocron
 go 1.26.0
 
 require (
-	github.com/conch-lock/conch v0.0.0-20270104144146-38db094c561a
+	github.com/conch-lock/conch v0.0.0-20270104155417-f8eeb983746d
 	github.com/go-co-op/gocron/v2 v2.23.2
 )
 
