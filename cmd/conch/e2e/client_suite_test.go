@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -157,7 +158,8 @@ func (r conformanceRun) startSuite(t *testing.T, section caseSection, isUntimed 
 	}
 	status, err := s.operator.Status(timeoutContext(t, time.Minute))
 	must(t, err)
-	s.hasOldNodes = status.Level < 6
+	// The cluster's level would not do: a follower of a new cluster may not have applied its rise yet.
+	s.hasOldNodes = !slices.ContainsFunc(status.Nodes, func(n sdk.NodeStatus) bool { return n.Level >= 6 })
 	s.drivers = startConnectedDrivers(t, r.drivers, r.clients, s.endpoints, s.env)
 	return s
 }
