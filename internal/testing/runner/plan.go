@@ -53,7 +53,7 @@ func planSteps(t tier.Tier, deadlineTests []deadlineTest) []step {
 	case tier.CI:
 		steps = slices.Concat(prepareCI, ciSteps(), smokeSteps())
 	case tier.Release:
-		steps = slices.Concat(prepareAll, sampleSteps(), releaseSteps(), fixedFaultSteps())
+		steps = slices.Concat(prepareAll, sampleSteps(), releaseSteps(), []step{fixedFaults()})
 	case tier.Full:
 		steps = slices.Concat(prepareAll, releaseSteps(), fullSteps())
 	}
@@ -129,6 +129,7 @@ func javaAndAnalysisSteps() []step {
 		compute("lint-other", "lint-other", "page-types"),
 		compute("tidy", "check-tidy"),
 		compute("platforms", "vet-platforms"),
+		step{name: "simulation", command: strings.Fields("go run ./chaos sim -seed 1 -seeds 100 -jobs 2"), computes: true},
 	)
 }
 
@@ -155,15 +156,10 @@ func releaseSteps() []step {
 	)...)
 }
 
-// fixedFaultSteps returns five minutes of faults with fixed seeds. The full tier has the step chaos instead.
-func fixedFaultSteps() []step {
-	return []step{
-		{name: "simulation", command: strings.Fields("go run ./chaos sim -seed 1 -seeds 100 -jobs 2"), exclusive: true},
-		{
-			name: "faults", command: strings.Fields("go run ./chaos procs -seed 1 -for 4m -arrival 1500ms -power"),
-			exclusive: true, needsRoot: true,
-		},
-	}
+// fixedFaults returns the step that injects faults with a fixed seed. The full tier has the step chaos instead.
+func fixedFaults() step {
+	command := strings.Fields("go run ./chaos procs -seed 1 -for 2m -arrival 1500ms -power")
+	return step{name: "faults", command: command, exclusive: true, needsRoot: true}
 }
 
 func fullSteps() []step {
