@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// MaxPerKind limits the number of warnings about locks, about sessions, about elections and about jobs.
+	// MaxPerKind limits the number of warnings about locks, about sessions, about jobs, and about each kind of election.
 	MaxPerKind = 20
 	// A lock is overdue once it has been held overdueFactor times as long as is typical, and for at least minOverdueHold.
 	overdueFactor  = 5

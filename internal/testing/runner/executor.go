@@ -59,8 +59,8 @@ func (e *executor) Write(p []byte) (int, error) {
 	return e.out.Write(p)
 }
 
-// runAll starts the steps in order, and returns their results in the same order. The steps that only compute have a lane of their
-// own, in which they fill the time that the tests spend waiting.
+// runAll starts the steps in order, and returns their results in the same order. A phase begins when the previous one has ended.
+// The steps that only compute have a lane of their own, in which they fill the time that the tests spend waiting.
 func (e *executor) runAll(ctx context.Context, steps []step) []result {
 	results := make([]result, len(steps))
 	slots := make(chan struct{}, parallelSteps)
