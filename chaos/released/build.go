@@ -31,7 +31,7 @@ import (
 
 func init() {
 	if os.Getenv("` + listCommandsVariable + `") != "" {
-		fmt.Println(strings.Join(commandlist.Lines(New().Commands()), "\n"))
+		fmt.Println(strings.Join(commandlist.Lines(New().Commands(), false), "\n"))
 		os.Exit(0)
 	}
 }

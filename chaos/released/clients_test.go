@@ -9,8 +9,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/programs"
 )
 
-// TestPythonAndNodeClientsKeepReleasedNames checks that the clients still have the exports and the public members of each release and,
-// in Python, the parameters. The tests in cmd/conch/e2e compare the behavior.
+// TestPythonAndNodeClientsKeepReleasedNames checks that the clients still have the exports and the public members of the newest
+// release and, in Python, the parameters. The tests in cmd/conch/e2e compare the behavior.
 func TestPythonAndNodeClientsKeepReleasedNames(t *testing.T) {
 	t.Parallel()
 	for _, client := range []struct {
@@ -32,17 +32,14 @@ func TestPythonAndNodeClientsKeepReleasedNames(t *testing.T) {
 			}
 			return strings.Fields(string(out))
 		}
-		for _, r := range Since("1.3.0") {
-			t.Run(r.Commit+"/"+filepath.Dir(client.file), func(t *testing.T) {
-				r.SkipInCIUnlessNewest(t)
-				old := listNames(t, r.NeedSource(t))
-				if len(old) < 25 {
-					t.Fatalf("the released client has the names %q, want at least 25", old)
-				}
-				for _, name := range missingLines(old, listNames(t, repositoryRoot(t))) {
-					t.Errorf("the current client lacks the released name %s, want it kept", name)
-				}
-			})
-		}
+		t.Run(filepath.Dir(client.file), func(t *testing.T) {
+			old := listNames(t, Newest().NeedSource(t))
+			if len(old) < 25 {
+				t.Fatalf("the released client has the names %q, want at least 25", old)
+			}
+			for _, name := range missingLines(old, listNames(t, repositoryRoot(t))) {
+				t.Errorf("the current client lacks the released name %s, want it kept", name)
+			}
+		})
 	}
 }

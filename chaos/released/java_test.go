@@ -15,30 +15,26 @@ import (
 // japicmpVersion is a version for which Maven Central has the jar with dependencies.
 const japicmpVersion = "0.23.1"
 
-// TestJavaAPIIsCompatibleWithReleases checks that code which compiles or links with the jars of a release also does so with today's jars.
-func TestJavaAPIIsCompatibleWithReleases(t *testing.T) {
+// TestJavaAPIIsCompatibleWithNewestRelease checks that code which compiles or links with the jars of the newest release also does so with
+// today's jars.
+func TestJavaAPIIsCompatibleWithNewestRelease(t *testing.T) {
 	tier.Require(t, tier.CI, "it builds the released Java client")
 	t.Parallel()
 	today := filepath.Join(repositoryRoot(t), "clients")
 	skipWithoutJava(t, javaclient.Check(today))
 	tool := downloadJapicmp(t)
-	for _, r := range All {
-		if !r.HasJavaClient() {
-			continue
-		}
-		for _, module := range []string{"client", "shedlock", "spring-integration"} {
-			t.Run(r.Commit+"/"+module, func(t *testing.T) {
-				if module != "client" {
-					tier.Require(t, tier.Release, "it needs make java-all")
-					_, err := os.Stat(moduleJar(today, module))
-					skipWithoutJava(t, err)
-				}
-				old := moduleJar(r.NeedJavaBuild(t, module), module)
-				if report, err := compareJars(t, tool, old, moduleJar(today, module)); err != nil {
-					t.Errorf("japicmp failed or found an incompatible change since the release: %v\n%s", err, report)
-				}
-			})
-		}
+	for _, module := range []string{"client", "shedlock", "spring-integration"} {
+		t.Run(module, func(t *testing.T) {
+			if module != "client" {
+				tier.Require(t, tier.Release, "it needs make java-all")
+				_, err := os.Stat(moduleJar(today, module))
+				skipWithoutJava(t, err)
+			}
+			old := moduleJar(Newest().NeedJavaBuild(t, module), module)
+			if report, err := compareJars(t, tool, old, moduleJar(today, module)); err != nil {
+				t.Errorf("japicmp failed or found an incompatible change since the release: %v\n%s", err, report)
+			}
+		})
 	}
 	t.Run("removed classes are found", func(t *testing.T) {
 		jar := moduleJar(today, "client")

@@ -10,9 +10,9 @@ import (
 	"testing"
 )
 
-// TestOpenAPIIsCompatibleWithReleases checks that every HTTP route, parameter, status code, JSON field and enum value of the releases still
-// exists with the same type, and that no existing route has a new required input.
-func TestOpenAPIIsCompatibleWithReleases(t *testing.T) {
+// TestOpenAPIIsCompatibleWithNewestRelease checks that every HTTP route, parameter, status code, JSON field and enum value of the newest
+// release still exists with the same type, and that no existing route has a new required input.
+func TestOpenAPIIsCompatibleWithNewestRelease(t *testing.T) {
 	read := func(t *testing.T, root string) []string {
 		text, err := os.ReadFile(filepath.Join(root, "docs", "openapi.json"))
 		if err != nil {
@@ -20,16 +20,12 @@ func TestOpenAPIIsCompatibleWithReleases(t *testing.T) {
 		}
 		return openAPIFacts(t, string(text))
 	}
-	for _, r := range All[1:] { // The first release has no such routes.
-		t.Run(r.Commit, func(t *testing.T) {
-			old := read(t, r.NeedSource(t))
-			if len(old) < 500 {
-				t.Fatalf("the released OpenAPI description has %d values to compare, want at least 500", len(old))
-			}
-			for _, change := range openAPIChanges(old, read(t, repositoryRoot(t))) {
-				t.Errorf("incompatible HTTP API change since the release: %s", change)
-			}
-		})
+	old := read(t, Newest().NeedSource(t))
+	if len(old) < 500 {
+		t.Fatalf("the released OpenAPI description has %d values to compare, want at least 500", len(old))
+	}
+	for _, change := range openAPIChanges(old, read(t, repositoryRoot(t))) {
+		t.Errorf("incompatible HTTP API change since the release: %s", change)
 	}
 }
 

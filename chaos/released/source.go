@@ -33,6 +33,7 @@ var All = []Release{
 	{Commit: "eb2501f", Level: 6, Version: "1.3.0"},
 	{Commit: "7f2faf9", Level: 6, Version: "1.4.0"},
 	{Commit: "ea0f3651", Level: 6, Version: "1.5.0"},
+	{Commit: "cc37517d", Level: 6, Version: "1.6.0"},
 }
 
 // Since returns the release with a version and all later releases. It panics if no release has the version.

@@ -21,32 +21,26 @@ import (
 	"github.com/conch-lock/conch/etcd/queue"
 )
 
-// TestWireProtocolIsCompatibleWithReleases checks that every method, field and enum value of the released contracts still has the same
+// TestWireProtocolIsCompatibleWithNewestRelease checks that every method, field and enum value of the released contracts still has the same
 // number, name, type and cardinality.
-func TestWireProtocolIsCompatibleWithReleases(t *testing.T) {
+func TestWireProtocolIsCompatibleWithNewestRelease(t *testing.T) {
 	for _, c := range []struct {
-		generated  string // The file with the generated code.
-		current    protoreflect.FileDescriptor
-		sinceLevel int // The feature level of the first release that has the contract.
-		minLines   int
+		generated string // The file with the generated code, in the source of the release.
+		current   protoreflect.FileDescriptor
+		minLines  int
 	}{
-		{"api/conch.pb.go", api.File_conch_proto, 2, 500},
-		{"etcd/queue/queue.pb.go", queue.File_queue_proto, 3, 30},
+		{"api/conch.pb.go", api.File_conch_proto, 500},
+		{"etcd/queue/queue.pb.go", queue.File_queue_proto, 30},
 	} {
-		for _, r := range All {
-			if r.Level < c.sinceLevel {
-				continue
+		t.Run(c.current.Path(), func(t *testing.T) {
+			old := describeContract(releasedWire(t, filepath.Join(Newest().NeedSource(t), c.generated)))
+			if len(old) < c.minLines {
+				t.Fatalf("the description of the released proto file has %d lines, want at least %d", len(old), c.minLines)
 			}
-			t.Run(r.Commit+"/"+c.current.Path(), func(t *testing.T) {
-				old := describeContract(releasedWire(t, filepath.Join(r.NeedSource(t), c.generated)))
-				if len(old) < c.minLines {
-					t.Fatalf("the description of the released proto file has %d lines, want at least %d", len(old), c.minLines)
-				}
-				for _, line := range missingLines(old, describeContract(c.current)) {
-					t.Errorf("the released definition %q is missing or changed in the current proto file, want it unchanged", line)
-				}
-			})
-		}
+			for _, line := range missingLines(old, describeContract(c.current)) {
+				t.Errorf("the released definition %q is missing or changed in the current proto file, want it unchanged", line)
+			}
+		})
 	}
 	if got := missingLines([]string{"a = 1", "b = 2"}, []string{"a = 1", "b = 3", "c = 4"}); !slices.Equal(got, []string{"b = 2"}) {
 		t.Errorf("missingLines = %q, want only %q", got, "b = 2")

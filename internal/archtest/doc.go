@@ -4,7 +4,6 @@
 //   - The packages of the state machine are deterministic (purity_test.go).
 //   - The step function of raftnode uses no clock or goroutine (stepfunction_test.go).
 //   - Few types of the server refer to each other in a cycle (cycles_test.go).
-//   - The server exports only the names in a golden file (exported_test.go).
 //   - The packages of the command line stay small (commandline_test.go).
 //   - Only a few packages instantiate B-trees, which are slow to compile (btree_test.go).
 //   - All Go files are formatted (format_test.go).

@@ -25,6 +25,7 @@ var customChartValues = map[string]string{
 image: example/conch:custom
 imagePullSecrets: [{name: login}]
 replicas: 5
+minReadySeconds: 20
 zones: {enabled: true, leader: east}
 storage: 7Gi
 storageClass: fast

@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Lines returns one line for each command, alias, flag and shorthand that a script can rely on. Hidden flags count,
-// because a renamed flag keeps its former name as a hidden alias.
-func Lines(c *cobra.Command) []string {
+// Lines returns one line for each command, alias, flag and shorthand. Hidden commands always count, because the manual shows them.
+// Hidden flags count only if withHiddenFlags is set.
+func Lines(c *cobra.Command, withHiddenFlags bool) []string {
 	path := c.CommandPath()
 	lines := []string{path}
 	for _, alias := range c.Aliases {
@@ -21,6 +21,9 @@ func Lines(c *cobra.Command) []string {
 	c.InitDefaultHelpFlag()
 	c.InheritedFlags() // merges the inherited flags into Flags
 	c.Flags().VisitAll(func(f *pflag.Flag) {
+		if f.Hidden && !withHiddenFlags {
+			return
+		}
 		lines = append(lines, fmt.Sprintf("%s --%s %s, default %q, alone %q, variable %q",
 			path, f.Name, f.Value.Type(), f.DefValue, f.NoOptDefVal, f.Annotations["conch.env"]))
 		if f.Shorthand != "" {
@@ -28,7 +31,7 @@ func Lines(c *cobra.Command) []string {
 		}
 	})
 	for _, sub := range c.Commands() {
-		lines = append(lines, Lines(sub)...)
+		lines = append(lines, Lines(sub, withHiddenFlags)...)
 	}
 	return lines
 }

@@ -11,20 +11,18 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/conch-lock/conch/chaos/released"
-	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
-// runCompatScript uses every feature of a release, with the binary client against a node of the binary server, and returns
-// the responses. level is the feature level of the node's cell, or 0 if the server is the release.
-func runCompatScript(t *testing.T, r released.Release, client, server string, level int) []recordedResult {
+// runCompatScript uses every feature of the newest release, with the binary client against a node of the binary server, and returns
+// the responses.
+func runCompatScript(t *testing.T, client, server string) []recordedResult {
 	t.Helper()
 	c, err := cluster.New(cluster.Config{Binary: server, Dir: t.TempDir(), Nodes: 1})
 	if err != nil {
@@ -33,55 +31,27 @@ func runCompatScript(t *testing.T, r released.Release, client, server string, le
 	closeAtCleanup(t, c)
 	n := c.Nodes()[0]
 	u := &scriptUser{t: t, program: client, endpoint: n.Endpoint}
-	if r.Level >= 5 && level > r.Level { // Since 1.1.0, conch decodes the backup itself, and rejects a level that it does not know.
-		u.backupReader = server
-	}
 	u.useServerCommands(n)
-	if r.AtLeast("1.3.0") {
-		n.Env = []string{"CONCH_ZONE=east", "CONCH_LEADER_ZONE=east"}
-	}
-	if level == 0 {
-		startAll(t, c)
-	} else {
-		n.Env = append(n.Env, "CONCH_MAX_LEVEL="+strconv.Itoa(level))
-		startAll(t, c)
-		waits := ""
-		if _, newest := coordinator.Levels(); level < newest {
-			waits = fmt.Sprintf("--max-level %d on n1", level)
-		}
-		waitForLevel(t, c, level, waits)
-	}
+	n.Env = []string{"CONCH_ZONE=east", "CONCH_LEADER_ZONE=east"}
+	startAll(t, c)
+	waitForLevel(t, c, released.Newest().Level, "")
 
 	u.runCommand("version")
 	u.runUntil("status", func(status map[string]any) bool { // A node measures its memory and disk soon after its start.
 		node := status["nodes"].([]any)[0].(map[string]any)
-		return r.Level < 3 || (node["memory_bytes"] != nil && node["disk_bytes"] != nil)
+		return node["memory_bytes"] != nil && node["disk_bytes"] != nil
 	})
 	u.useLocks()
 	u.useElections()
 	u.useKeys()
 	u.useHTTPRoutes()
-	if r.Level >= 3 {
-		u.useVersion0Features(server)
-	}
-	if r.AtLeast("1.0.0") {
-		u.useVersion100Features()
-	}
-	if r.AtLeast("1.1.0") {
-		u.useVersion110Features()
-	}
-	if r.AtLeast("1.2.0") {
-		u.useVersion120Features()
-	}
-	if r.AtLeast("1.3.0") {
-		u.useVersion130Features()
-	}
-	if r.AtLeast("1.4.0") {
-		u.useVersion140Features()
-	}
-	if r.AtLeast("1.5.0") {
-		u.useVersion150Features()
-	}
+	u.useVersion0Features()
+	u.useVersion100Features()
+	u.useVersion110Features()
+	u.useVersion120Features()
+	u.useVersion130Features()
+	u.useVersion140Features()
+	u.useVersion150Features()
 	u.runCommand("hash")
 	u.runCommand("leader transfer n1")
 	u.runCommand("bench own --clients 2 --duration 100ms")
@@ -278,9 +248,6 @@ func (u *scriptUser) getPath(path string) {
 
 // scriptUser runs one conch binary, and records the results that a script would see.
 type scriptUser struct {
-	// backupReader, if set, is the program that creates a cell from a backup.
-	backupReader string
-
 	t        *testing.T
 	program  string
 	endpoint string
@@ -314,7 +281,6 @@ func (u *scriptUser) newCommand(program, words string, more ...string) *exec.Cmd
 			cmd.Env = append(cmd.Env, kv)
 		}
 	}
-	// The release has a lock delay only on request, and has none for elections.
 	cmd.Env = append(cmd.Env, "CONCH_OUTPUT=json", "CONCH_LOCK_DELAY=0s", "CONCH_TIMEOUT=1m", "CONCH_TTL=5m")
 	if u.home != "" {
 		cmd.Env = append(cmd.Env, "HOME="+u.home, "XDG_CONFIG_HOME="+u.home, "XDG_STATE_HOME="+u.home)

@@ -9,7 +9,7 @@ import (
 )
 
 // useVersion0Features uses what the last release before 1.0.0 added: the commands for jobs, operators and administrators.
-func (u *scriptUser) useVersion0Features(server string) {
+func (u *scriptUser) useVersion0Features() {
 	dir := u.t.TempDir()
 	file := func(name, text string) string {
 		path := filepath.Join(dir, name)
@@ -31,10 +31,7 @@ func (u *scriptUser) useVersion0Features(server string) {
 	u.runCommand("audit")
 	backup := file("backup", "")
 	u.runCommand("snapshot save", backup)
-	client := u.program
-	u.program = server // A backup of a later level needs a later binary.
 	u.runCommand("snapshot verify", backup)
-	u.program = client
 
 	u.runCommand("auth status")
 	u.runCommand("auth role set deploys", "acquire locks under deploy")
@@ -51,7 +48,7 @@ func (u *scriptUser) useVersion0Features(server string) {
 	u.runCommand("auth issuer ls")
 	u.runCommand("auth quota set team-a/ --sessions 100 --locks 50 --waiting 40 --requests 500 --keys 30 --key-bytes 1MiB")
 	u.runCommand("auth quota ls")
-	u.normalizeList("quotas", "team-a/") // A new cell of the current version starts with some quotas.
+	u.normalizeList("quotas", "team-a/") // A new cell starts with some quotas.
 	u.runCommand("auth revocation add ci/ --before 2025-05-01T08:30:00Z")
 	u.runCommand("auth revocation ls")
 	password := file("password", "a long pass phrase")

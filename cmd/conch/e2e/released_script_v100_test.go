@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"cmp"
 	"path/filepath"
 	"syscall"
 	"time"
@@ -115,10 +114,7 @@ func (u *scriptUser) useCells() {
 	u.runCommand("cells admin billing --out", filepath.Join(dir, "token"))
 	backup := filepath.Join(dir, "backup")
 	u.runCommand("--cell billing snapshot save", backup)
-	program := u.program
-	u.program = cmp.Or(u.backupReader, program)
 	u.runCommand("cells create copy --quota 64MiB --from", backup)
-	u.program = program
 	u.runCommand("--cell copy kv get rate")
 	listed()
 	u.runCommand("cells delete copy")

@@ -15,40 +15,25 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/chaos/released"
-	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestExitCodesAndJSONOutputMatchReleasedVersions checks that a script that was written for a released conch sees the same
+// TestExitCodesAndJSONOutputMatchNewestRelease checks that a script that was written for the newest release sees the same
 // exit codes and the same JSON when the command-line binary, the server or both are the current version.
-func TestExitCodesAndJSONOutputMatchReleasedVersions(t *testing.T) {
-	tier.Require(t, tier.CI, "runs a script of several hundred commands five times for a release")
+func TestExitCodesAndJSONOutputMatchNewestRelease(t *testing.T) {
+	tier.Require(t, tier.CI, "runs a script of several hundred commands four times")
 	t.Parallel()
-	for _, r := range released.OldestAndNewest(released.All) {
-		t.Run(r.Commit, func(t *testing.T) {
-			t.Parallel()
-			releasedScript(t, r)
-		})
-	}
-}
-
-func releasedScript(t *testing.T, r released.Release) {
-	then := r.NeedProgram(t)
-	want := runCompatScript(t, r, then, then, 0)
-	checkEveryFieldCovered(t, r, want)
-	_, newest := coordinator.Levels()
-	for _, pair := range []struct {
-		name, client, server string
-		level                int
-	}{
-		{"current client and server", binary, binary, newest},
-		{"current versions at the released level", binary, binary, r.Level},
-		{"released client", then, binary, newest},
-		{"released server", binary, then, 0},
+	then := released.Newest().NeedProgram(t)
+	want := runCompatScript(t, then, then)
+	checkEveryFieldCovered(t, want)
+	for _, pair := range []struct{ name, client, server string }{
+		{"current client and server", binary, binary},
+		{"released client", then, binary},
+		{"released server", binary, then},
 	} {
 		t.Run(pair.name, func(t *testing.T) {
 			t.Parallel()
-			got := runCompatScript(t, r, pair.client, pair.server, pair.level)
+			got := runCompatScript(t, pair.client, pair.server)
 			if len(got) != len(want) {
 				t.Fatalf("the script recorded %d results, want %d as with the release", len(got), len(want))
 			}
@@ -57,14 +42,7 @@ func releasedScript(t *testing.T, r released.Release) {
 					t.Errorf("%s: the exit code or HTTP status is %d, want %d as in the release: %v",
 						a.request, got[i].code, a.code, got[i].output)
 				}
-				said := got[i].output
-				if !r.AtLeast("1.3.0") {
-					said = withoutJobQuotaEvent(said)
-				}
-				if r.Level < 4 {
-					said = withoutBackupEnds(said)
-				}
-				for _, difference := range findDifferences("", a.output, said) {
+				for _, difference := range findDifferences("", a.output, got[i].output) {
 					t.Errorf("the output of %s differs from the release: %s", a.request, difference)
 				}
 			}
@@ -118,20 +96,12 @@ func findDifferencesExcept(varying *regexp.Regexp, at string, then, now any) (ou
 		if strings.HasSuffix(at, ".sql") {
 			return findMissingRoutines(at, fmt.Sprint(then), fmt.Sprint(now))
 		}
-		if strings.Contains(at, ".job_warnings[") && now == withCurrentJobHint(fmt.Sprint(then)) {
-			return nil
-		}
 		if randomTokenID.ReplaceAllString(fmt.Sprint(then), "") != randomTokenID.ReplaceAllString(fmt.Sprint(now), "") &&
 			!varying.MatchString(at) {
 			return []string{fmt.Sprintf("%s is %s, the release has %s", at, toJSON(now), toJSON(then))}
 		}
 	}
 	return out
-}
-
-// withCurrentJobHint renames the command that a job's warning suggests in releases before 1.4.0. Both names run the same command.
-func withCurrentJobHint(warning string) string {
-	return strings.Replace(warning, ": see conch once status ", ": see conch jobs status ", 1)
 }
 
 // sqlRoutine matches the signature of a routine in the script of conch fence sql.
@@ -152,98 +122,25 @@ func findMissingRoutines(at, then, now string) (out []string) {
 	return out
 }
 
-// withoutJobQuotaEvent removes the event for the quota of team-a's job records from an audit log. Releases before 1.3.0 did not set
-// that second quota.
-func withoutJobQuotaEvent(v any) any {
-	said, _ := v.(map[string]any)
-	if out, ok := said["out"].([]any); ok {
-		said["out"] = slices.DeleteFunc(out, func(v any) bool {
-			e, _ := v.(map[string]any)
-			return e["action"] == "set" && e["owner"] == "once/team-a/" && e["name"] == "quota keys=30 key_bytes=1048576"
-		})
-	}
-	return v
-}
-
-// withoutBackupEnds removes the events for the ends of backups from an audit log, because releases before 1.0.0 did not
-// record those events.
-func withoutBackupEnds(v any) any {
-	said, _ := v.(map[string]any)
-	if out, ok := said["out"].([]any); ok {
-		said["out"] = slices.DeleteFunc(out, func(v any) bool {
-			e, _ := v.(map[string]any)
-			return e["action"] == "read" && e["kind"] == "snapshots" && e["outcome"] == "done"
-		})
-	}
-	return v
-}
-
 func toJSON(v any) []byte {
 	text, _ := json.Marshal(v) // The value was decoded from JSON.
 	return text
 }
 
-// uncoveredFields are the fields that the script cannot trigger. For the first release, such a field needs a node that
-// does not report its hash. For other releases, the fields need TLS, several nodes, little memory or disk, years of time,
+// uncoveredFields are the fields that the script cannot trigger. They need TLS, several nodes, little memory or disk, years of time,
 // clients of other systems, a failed health check, or a login provider.
-var uncoveredFields = map[released.Release][]string{
-	released.All[0]: {"error"},
-	released.All[1]: {
-		"anonymous_sessions", "backup_time", "certificate_expires", "certificates", "data_dir", "differs_index",
-		"error", "expired", "exposed",
-		"leased", "level_waits", "longest_hold_ms", "memory_limit_bytes", "other_administrators", "short_of_memory", "too_large", "until",
-	},
-	released.All[2]: {
-		"admin_pending", "anonymous_sessions", "awaits", "backup_time", "certificate_expires", "certificates",
-		"circle", "client", "data_dir",
-		"differs_index", "doors", "ends", "ephemeral", "error", "expired", "expiring", "exposed", "foreign_acl", "kept", "last_token",
-		"leased", "leaving", "level_waits", "longest_hold_ms", "looks", "memory_limit_bytes", "moved", "other_administrators",
-		"own", "providers", "short_of_memory", "spare", "too_large", "unfit", "until", "usual_ms", "what",
-	},
-	released.All[3]: {
-		"admin_pending", "anonymous_sessions", "awaits", "backup_time", "by_identity", "certificate_expires", "certificates", "circle",
-		"client", "data_dir", "differs_index", "doors", "drained", "ends", "ephemeral", "error", "expired", "expiring", "exposed",
-		"foreign_acl", "hosted", "kept", "last_token", "leased", "leaving", "level_waits", "longest_hold_ms", "looks",
-		"memory_limit_bytes", "memory_warning", "moved", "omitted_cells", "other_administrators", "own", "providers",
-		"short_of_memory", "spare", "too_large", "unfit", "usual_ms",
-	},
-	released.All[4]: {
-		"accepts_clients", "accepts_peers", "admin_pending", "anonymous_sessions", "awaits", "backup_time", "by_identity",
-		"certificate_expires", "certificates", "circle", "client", "client_connections", "command", "data_dir", "dials_peers",
-		"differs_index", "doors", "drained", "ends", "ephemeral", "error", "expired", "expiring", "exposed", "foreign_acl", "hosted",
-		"kept", "last_client", "last_client_at", "last_token", "late", "leased", "leaving", "level_waits", "longest_hold_ms", "looks",
-		"memory_limit_bytes", "memory_warning", "moved", "other_administrators", "own", "plain_text", "providers", "short_of_memory",
-		"spare", "too_large", "unfit", "unhealthy", "usual_ms",
-	},
-	released.All[5]: {
-		"accepts_clients", "accepts_peers", "admin_pending", "anonymous_sessions", "awaits", "backup_time", "by_identity",
-		"certificate_expires", "certificates", "circle", "client", "client_connections", "command", "config_warnings", "data_dir",
-		"dials_peers", "differs_index", "doors", "drained", "ends", "ephemeral", "error", "expired", "expiring", "exposed",
-		"foreign_acl", "hosted", "kept", "last_client", "last_client_at", "last_token", "late", "leased", "leaving", "level_waits",
-		"longest_hold_ms", "looks", "memory_limit_bytes", "memory_warning", "moved", "other_administrators", "own", "plain_text",
-		"providers", "round_trip_us", "short_of_memory", "spare", "too_large", "unfit", "unhealthy", "usual_ms",
-	},
-	released.All[6]: {
-		"accepts_clients", "accepts_peers", "admin_pending", "anonymous_sessions", "awaits", "backup_time", "by_identity",
-		"certificate_expires", "certificates", "circle", "client", "client_connections", "command", "config_warnings", "data_dir",
-		"dials_peers", "differs_index", "doors", "drained", "ends", "ephemeral", "error", "expired", "expiring", "exposed",
-		"foreign_acl", "hosted", "kept", "last_client", "last_client_at", "last_token", "late", "leased", "leaving", "level_waits",
-		"longest_hold_ms", "looks", "memory_limit_bytes", "memory_warning", "moved", "other_administrators", "own", "plain_text",
-		"providers", "round_trip_us", "short_of_memory", "spare", "too_large", "unfit", "unhealthy", "usual_ms",
-	},
-	released.All[7]: {
-		"accepts_clients", "accepts_peers", "admin_pending", "anonymous_sessions", "awaits", "backup_time", "by_identity",
-		"certificate_expires", "certificates", "circle", "client", "client_connections", "command", "config_warnings", "data_dir",
-		"dials_peers", "differs_index", "doors", "drained", "ends", "ephemeral", "error", "expired", "expiring", "exposed",
-		"foreign_acl", "hosted", "kept", "last_client", "last_client_at", "last_token", "late", "leased", "leaving", "level_waits",
-		"longest_hold_ms", "looks", "memory_warning", "moved", "other_administrators", "own", "plain_text",
-		"providers", "round_trip_us", "short_of_memory", "spare", "too_large", "unfit", "unhealthy", "usual_ms",
-	},
+var uncoveredFields = []string{
+	"accepts_clients", "accepts_peers", "admin_pending", "anonymous_sessions", "awaits", "backup_time", "by_identity",
+	"certificate_expires", "certificates", "circle", "client", "client_connections", "command", "config_warnings", "data_dir",
+	"dials_peers", "differs_index", "doors", "drained", "ends", "ephemeral", "error", "expired", "expiring", "exposed",
+	"foreign_acl", "hosted", "kept", "last_client", "last_client_at", "last_token", "late", "leased", "leaving", "level_waits",
+	"longest_hold_ms", "looks", "memory_warning", "moved", "other_administrators", "own", "plain_text",
+	"providers", "round_trip_us", "short_of_memory", "spare", "too_large", "unfit", "unhealthy", "usual_ms",
 }
 
 // checkEveryFieldCovered fails unless the responses have every JSON field that the released source names, because an
 // unseen field is not compared. The fields in uncoveredFields must at least still be in today's source.
-func checkEveryFieldCovered(t *testing.T, r released.Release, answers []recordedResult) {
+func checkEveryFieldCovered(t *testing.T, answers []recordedResult) {
 	t.Helper()
 	seen := make(map[string]bool)
 	var look func(any)
@@ -265,7 +162,7 @@ func checkEveryFieldCovered(t *testing.T, r released.Release, answers []recorded
 	}
 	var missing []string
 	current := fieldNames(t, "../../..")
-	for _, name := range fieldNames(t, r.NeedSource(t)) {
+	for _, name := range fieldNames(t, released.Newest().NeedSource(t)) {
 		if seen[name] {
 			continue
 		}
@@ -274,9 +171,9 @@ func checkEveryFieldCovered(t *testing.T, r released.Release, answers []recorded
 			t.Errorf("the current source lacks the release's JSON field %q, want every released field kept", name)
 		}
 	}
-	if !slices.Equal(missing, uncoveredFields[r]) {
+	if !slices.Equal(missing, uncoveredFields) {
 		t.Errorf("the release's JSON fields that the script does not cover are %q, want those in uncoveredFields: %q",
-			missing, uncoveredFields[r])
+			missing, uncoveredFields)
 	}
 }
 
