@@ -17,6 +17,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testcache"
 	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 func TestMain(m *testing.M) {
@@ -44,6 +45,7 @@ func TestExampleScriptsSucceed(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name == "terraform" {
+				tier.Require(t, tier.Release, "runs OpenTofu")
 				programs.Require(t, "tofu")
 			}
 			if name == "fencedjob" {

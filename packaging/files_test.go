@@ -16,6 +16,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 func checkZones(t *testing.T, set *apps.StatefulSet, leaderZone string) {
@@ -54,6 +55,7 @@ func checkRestricted(t *testing.T, set *apps.StatefulSet) {
 
 // TestNodeUnitPassesSystemdSecurityCheck checks that systemd-analyze rates the exposure of the node's unit as low.
 func TestNodeUnitPassesSystemdSecurityCheck(t *testing.T) {
+	tier.Require(t, tier.Release, "runs systemd-analyze")
 	analyze := programs.Path(t, "systemd-analyze")
 	out, err := exec.Command(analyze, "security", "--offline=true", "--threshold=30", "--no-pager", "files/conch.service").CombinedOutput()
 	if err != nil {

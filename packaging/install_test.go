@@ -13,11 +13,13 @@ import (
 
 	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestDebianPackageInstallsRunsAndUninstalls installs the Debian package into a root of its own, runs the node as the
 // unit does, and removes the package.
 func TestDebianPackageInstallsRunsAndUninstalls(t *testing.T) {
+	tier.Require(t, tier.Release, "runs dpkg")
 	testenv.RequireRoot(t, "it installs a package")
 	programs.Require(t, "dpkg")
 	root := scratchRoot(t)

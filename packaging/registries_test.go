@@ -9,10 +9,12 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestMavenBundleHasChecksumsAndSignatures verifies the bundle with other programs than those that built it.
 func TestMavenBundleHasChecksumsAndSignatures(t *testing.T) {
+	tier.Require(t, tier.Release, "runs gpg")
 	release := buildTestRelease(t)
 	programs.Require(t, "gpg", "python3")
 	runBash(t, t.TempDir(), `
@@ -69,6 +71,7 @@ func TestPOMsHaveElementsThatMavenCentralRequires(t *testing.T) {
 }
 
 func TestPackagesPassChecksOfPublishingTools(t *testing.T) {
+	tier.Require(t, tier.Release, "runs the publishing tools")
 	for program, script := range map[string]string{
 		"twine": `twine check --strict "$RELEASE"/conch_client-*`,
 		"npm":   `npm publish --dry-run --offline "$RELEASE"/conch-client-*.tgz`,

@@ -201,6 +201,7 @@ func unpackArchive(t *testing.T) string {
 
 // TestHomebrewFormulaHasArchiveChecksum checks that the Homebrew formula has the checksum and the URL of the archive.
 func TestHomebrewFormulaHasArchiveChecksum(t *testing.T) {
+	tier.Require(t, tier.Release, "runs Ruby")
 	dir := buildTestRelease(t)
 	text, err := os.ReadFile(filepath.Join(dir, "conch.rb"))
 	must(t, err)

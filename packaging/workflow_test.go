@@ -19,11 +19,13 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // These tests run the commands of the release workflow on the files of a release, against servers on loopback.
 
 func TestWorkflowPublishesImageAndChartThatUsesIt(t *testing.T) {
+	tier.Require(t, tier.Release, "runs skopeo")
 	w := newWorkflowRun(t)
 	programs.Require(t, "skopeo", "helm", "jq")
 	store := registry.New(registry.Logger(log.New(io.Discard, "", 0)))

@@ -11,6 +11,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 const alertsFile = "../files/monitoring/alerts.yaml"
@@ -56,6 +57,7 @@ func alertTestFiles(t *testing.T) []string {
 
 // TestAlertsPassPromtoolUnitTests runs the unit tests of the alerts with Prometheus.
 func TestAlertsPassPromtoolUnitTests(t *testing.T) {
+	tier.Require(t, tier.Release, "runs promtool")
 	programs.Require(t, "promtool")
 	dir := t.TempDir()
 	copyFile(t, alertsFile, filepath.Join(dir, "alerts.yaml"))

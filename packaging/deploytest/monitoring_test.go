@@ -16,11 +16,13 @@ import (
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/poll"
 	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // TestHealthyClusterFiresNoAlertAndFillsEveryDashboardQuery has Prometheus evaluate the alerts and the queries of the
 // dashboard against the metrics of a real cluster: no alert fires, and each query finds something.
 func TestHealthyClusterFiresNoAlertAndFillsEveryDashboardQuery(t *testing.T) {
+	tier.Require(t, tier.Release, "runs promtool")
 	programs.Require(t, "promtool")
 	dir := t.TempDir()
 	write := func(name string, content any) {

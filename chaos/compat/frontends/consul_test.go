@@ -175,6 +175,7 @@ consul lock job consul lock -timeout 100ms job true; consul lock -child-exit-cod
 // startConsul starts a real Consul, and returns its HTTP address.
 func startConsul(t *testing.T) string {
 	t.Helper()
+	tier.Require(t, tier.Release, "runs Consul")
 	programs.Require(t, "consul")
 	ports, err := cluster.FreePorts(3)
 	must(t, err)

@@ -64,6 +64,7 @@ func startLockerProcess(t *testing.T, s lockSettings, program, file, name string
 }
 
 func pythonLocker(t *testing.T, s lockSettings) locker {
+	tier.Require(t, tier.Release, "runs redis-py")
 	return startLockerProcess(t, s, programs.Path(t, "python3-redis"), "clients/lock.py", "redis-py")
 }
 

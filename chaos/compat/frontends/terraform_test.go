@@ -110,6 +110,7 @@ func (w *terraformDir) blockingLockID() string {
 }
 
 func TestConcurrentTofuRunsAreSerialized(t *testing.T) {
+	tier.Require(t, tier.Release, "runs OpenTofu")
 	programs.Require(t, "tofu")
 	c, token := startWithAuth(t, "ann", "terraform/team")
 	a, b := newTerraformDir(t, c, password), newTerraformDir(t, c, token)

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 //go:embed programs.txt
@@ -21,7 +22,8 @@ var list string
 // ErrMissing reports that a listed program is not installed.
 var ErrMissing = errors.New("not installed")
 
-// Require skips the test with [testenv.SkipMissing] if a program is not installed, and fails the test if a name is not listed.
+// Require skips the test with [testenv.SkipMissing] if a program is not installed. It fails the test if a name is not listed for the
+// test's tier, even if the program is installed, because the test would fail on a new machine.
 // Require also adds [Env] to the environment of this process.
 func Require(t testing.TB, names ...string) {
 	t.Helper()
@@ -33,7 +35,7 @@ func Require(t testing.TB, names ...string) {
 // Path requires a program as [Require] does, and returns its path. The path of a Python module is an interpreter that can import it.
 func Path(t testing.TB, name string) string {
 	t.Helper()
-	path, err := Find(name)
+	path, err := find(name, tier.Of(t))
 	if errors.Is(err, ErrMissing) {
 		testenv.SkipMissing(t, "%v", err)
 	} else if err != nil {
@@ -48,7 +50,10 @@ func Path(t testing.TB, name string) string {
 
 // Find returns the path of a program to a caller that has no test to skip. If the program is not installed, the error wraps
 // [ErrMissing] and names the package to install.
-func Find(name string) (string, error) {
+func Find(name string) (string, error) { return find(name, tier.Selected()) }
+
+// find returns the path of a program for a test of the given tier. The quick tier installs nothing, and may use the programs of CI.
+func find(name string, testTier tier.Tier) (string, error) {
 	entries, err := parseList(list)
 	if err != nil {
 		return "", err
@@ -56,6 +61,10 @@ func Find(name string) (string, error) {
 	e, ok := entries[name]
 	if !ok {
 		return "", fmt.Errorf("unknown program %q: add it to internal/testing/programs/programs.txt", name)
+	}
+	if e.firstTier > max(testTier, tier.CI) {
+		return "", fmt.Errorf("%s is installed only from the %s tier on: call tier.Require first, or change the program's tier in programs.txt",
+			name, e.firstTier)
 	}
 	for _, place := range e.places {
 		if path := locate(place); path != "" {
@@ -81,8 +90,9 @@ func Env() []string {
 
 // An entry is one line of the list.
 type entry struct {
-	remedy string   // how to install the program
-	places []string // where to look for the program
+	firstTier tier.Tier // the first tier for which .ci/run installs the program
+	remedy    string    // how to install the program
+	places    []string  // where to look for the program
 }
 
 func parseList(text string) (map[string]entry, error) {
@@ -101,9 +111,10 @@ func parseList(text string) (map[string]entry, error) {
 		if len(fields) < 4 {
 			return nil, fmt.Errorf("programs.txt: %q must have a name, a tier, a source and packages", line)
 		}
-		name, firstTier, source, packages, places := fields[0], fields[1], fields[2], fields[3], fields[4:]
-		if firstTier != "ci" && firstTier != "release" && firstTier != "full" {
-			return nil, fmt.Errorf("programs.txt: %s has the unknown tier %q", name, firstTier)
+		name, source, packages, places := fields[0], fields[2], fields[3], fields[4:]
+		firstTier, err := tier.Parse(fields[1])
+		if err != nil || firstTier == tier.Quick {
+			return nil, fmt.Errorf("programs.txt: %s has the unknown tier %q", name, fields[1])
 		}
 		if installers[source] == "" {
 			return nil, fmt.Errorf("programs.txt: %s has the unknown source %q", name, source)
@@ -114,7 +125,7 @@ func parseList(text string) (map[string]entry, error) {
 		if len(places) == 0 {
 			places = []string{name}
 		}
-		entries[name] = entry{remedy: installers[source] + " " + strings.ReplaceAll(packages, ",", " "), places: places}
+		entries[name] = entry{firstTier: firstTier, remedy: installers[source] + " " + strings.ReplaceAll(packages, ",", " "), places: places}
 	}
 	return entries, nil
 }

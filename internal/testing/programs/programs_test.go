@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/internal/testing/testcache"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
 // outcomeRecorder is a testing.TB that records a skip or a failure without ending the test.
@@ -33,6 +34,20 @@ func TestRequireSkipsForMissingProgramAndFailsForUnlistedName(t *testing.T) {
 		Require(r, name)
 		if r.outcome != want {
 			t.Errorf("Require(%q) had the outcome %q, want %q", name, r.outcome, want)
+		}
+	}
+}
+
+func TestRequireFailsForInstalledProgramOfLaterTier(t *testing.T) {
+	t.Setenv("NEW_JAVA_HOME", t.TempDir())
+	const rejection = "fail new-jdk is installed only from the full tier on: " +
+		"call tier.Require first, or change the program's tier in programs.txt"
+	for selected, want := range map[string]string{"full": "", "release": rejection, "ci": rejection, "quick": rejection} {
+		t.Setenv(tier.Variable, selected)
+		r := &outcomeRecorder{TB: t}
+		Require(r, "new-jdk")
+		if r.outcome != want {
+			t.Errorf("in the %s tier, Require had the outcome %q, want %q", selected, r.outcome, want)
 		}
 	}
 }

@@ -12,6 +12,8 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"strings"
+	"sync"
 	"testing"
 
 	"github.com/conch-lock/conch/internal/testing/testenv"
@@ -55,22 +57,40 @@ func Parse(name string) (Tier, error) {
 	return 0, fmt.Errorf("unknown tier %q: must be quick, ci, release or full", name)
 }
 
-// Includes reports whether the running tests include tier t. A test calls Includes to choose the size of its workload.
-func Includes(t Tier) bool {
+// Selected returns the tier of the running tests.
+func Selected() Tier {
 	selected, err := Parse(cmp.Or(os.Getenv(Variable), Quick.String()))
 	if err != nil { // A misspelled tier must not pass with fewer tests.
 		fmt.Fprintf(os.Stderr, "%s: %v\n", Variable, err)
 		os.Exit(2)
 	}
-	return t <= selected
+	return selected
+}
+
+// Includes reports whether the running tests include tier t. A test calls Includes to choose the size of its workload.
+func Includes(t Tier) bool { return t <= Selected() }
+
+// namedTests maps the name of each test that runs only because -run names it to the tier that the test requires.
+var namedTests sync.Map
+
+// Of returns the tier in which a test runs. That is the selected tier, unless [Require] has admitted the top-level test by its name.
+func Of(tb testing.TB) Tier {
+	topLevel, _, _ := strings.Cut(tb.Name(), "/")
+	if required, ok := namedTests.Load(topLevel); ok {
+		return required.(Tier)
+	}
+	return Selected()
 }
 
 // Require skips the test unless the running tests include tier t. The reason says what makes the test
 // expensive. A top-level test also runs if the -run flag spells out its whole name.
 func Require(tb testing.TB, t Tier, reason string) {
 	tb.Helper()
-	if Includes(t) || testenv.IsNamed(tb) {
-		return
+	switch {
+	case Includes(t):
+	case testenv.IsNamed(tb):
+		namedTests.Store(tb.Name(), max(t, Of(tb)))
+	default:
+		tb.Skip(t.SkipPrefix() + reason)
 	}
-	tb.Skip(t.SkipPrefix() + reason)
 }

@@ -40,6 +40,21 @@ func TestRequireSkipsTestsAboveSelectedTier(t *testing.T) {
 	}
 }
 
+// TestNamedTestRunsInItsOwnTier runs itself by name in a child process of the quick tier.
+func TestNamedTestRunsInItsOwnTier(t *testing.T) {
+	if os.Getenv(childVariable) != "" {
+		Require(t, Release, "it is a sample")
+		t.Run("subtest", func(t *testing.T) { t.Log("runs in the tier", Of(t)) })
+		return
+	}
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run="+t.Name(), "-test.v")
+	cmd.Env = append(os.Environ(), childVariable+"=1", Quick.Setting())
+	const want = "runs in the tier release"
+	if output, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(output), want) {
+		t.Errorf("the test ended with the error %v and the output %q, want %q", err, output, want)
+	}
+}
+
 func TestMisspelledTierFailsTheRun(t *testing.T) {
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=Require")
 	cmd.Env = append(os.Environ(), childVariable+"=1", Variable+"=nightly")
