@@ -15,18 +15,13 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestPackageUpgradeKeepsSettingsAndData installs this release over the package of an earlier one, whose node runs with settings and
-// data of its own. No question is asked, although both the user and, since version 1.2.0, the package have changed conch.toml.
+// TestPackageUpgradeKeepsSettingsAndData installs this release over the package of the previous one, whose node runs with settings
+// and data of its own. No question is asked, although the user has changed conch.toml.
 func TestPackageUpgradeKeepsSettingsAndData(t *testing.T) {
 	tier.Require(t, tier.Release, "builds a release")
 	testenv.RequireRoot(t, "it installs a package")
 	programs.Require(t, "dpkg")
-	for _, r := range released.OldestAndNewest(released.Since("1.2.0")) {
-		t.Run(r.Commit, func(t *testing.T) { upgradeReleasedPackage(t, r) })
-	}
-}
-
-func upgradeReleasedPackage(t *testing.T, old released.Release) {
+	old := released.Newest()
 	binary, source := old.NeedProgram(t), old.NeedSource(t)
 	root := scratchRoot(t)
 	copyTo(t, filepath.Join(buildTestRelease(t), "conch_"+testVersion+"_"+runtime.GOARCH+".deb"), filepath.Join(root, "new.deb"))

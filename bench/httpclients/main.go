@@ -1,11 +1,11 @@
 //go:build linux
 
-// Command httpclients compares the lock throughput of the Python and Node clients with that of an earlier release, and with etcd's
-// clients aetcd and etcd3. Run it in the directory bench:
+// Command httpclients compares the lock throughput of the Python and Node clients with that of etcd's clients aetcd and etcd3.
+// Run it in the directory bench:
 //
 //	go run ./httpclients
 //
-// The command needs python3 with pip, node with npm, and the repository's history.
+// The command needs python3 with pip, and node with npm.
 package main
 
 import (
@@ -21,12 +21,10 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/bench/etcd"
-	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
 const (
-	oldVersion   = "1.5.0"
 	aetcdPackage = "aetcd==1.0.0"
 	etcd3Package = "etcd3@1.1.2"
 )
@@ -40,7 +38,7 @@ type benchmark struct {
 
 	dir                     string // has the etcd clients, the certificates, the data and the logs
 	conchBinary, etcdBinary string
-	source, oldSource       string // the roots of this source and of oldVersion
+	source                  string // the root of the repository
 }
 
 func main() {
@@ -69,8 +67,8 @@ func (b *benchmark) run(ctx context.Context, data string) (err error) {
 	if err := b.prepare(ctx); err != nil {
 		return err
 	}
-	fmt.Printf("| Client | TLS | Callers | Conch | Conch %s | etcd | Speed-up over etcd | Client CPU, ms per cycle |\n", oldVersion)
-	fmt.Println("| --- | --- | --- | --- | --- | --- | --- | --- |")
+	fmt.Println("| Client | TLS | Callers | Conch | etcd | Speed-up over etcd | Client CPU, ms per cycle |")
+	fmt.Println("| --- | --- | --- | --- | --- | --- | --- |")
 	for _, withTLS := range []bool{false, true} {
 		if err := b.compare(ctx, withTLS); err != nil {
 			return err
@@ -82,10 +80,6 @@ func (b *benchmark) run(ctx context.Context, data string) (err error) {
 // prepare builds the servers, installs etcd's clients, and creates the certificates.
 func (b *benchmark) prepare(ctx context.Context) (err error) {
 	b.source, err = filepath.Abs("..")
-	if err != nil {
-		return err
-	}
-	b.oldSource, err = released.Version(oldVersion).Source(ctx)
 	if err != nil {
 		return err
 	}
@@ -122,20 +116,15 @@ func (b *benchmark) compare(ctx context.Context, withTLS bool) error {
 		return err
 	}
 	defer etcdNodes.close()
-	python := func(source string) string { return filepath.Join(source, "clients", "python") }
-	node := func(source string) string { return filepath.Join(source, "clients", "node", "conch.cjs") }
+	python, node := filepath.Join(b.source, "clients", "python"), filepath.Join(b.source, "clients", "node", "conch.cjs")
 	aetcd := &driver{style: "aetcd", library: filepath.Join(b.dir, "site-packages"), nodes: etcdNodes}
 	etcd3 := &driver{style: "etcd3", library: filepath.Join(b.dir, "node_modules", "etcd3"), nodes: etcdNodes}
-	newRow := func(name, style string, library func(source string) string, rival *driver) row {
-		return row{
-			name: name, withTLS: withTLS, etcd: rival,
-			current: &driver{style: style, library: library(b.source), nodes: conchNodes},
-			old:     &driver{style: style, library: library(b.oldSource), nodes: conchNodes},
-		}
+	newRow := func(name, style, library string, rival *driver) row {
+		return row{name: name, withTLS: withTLS, conch: &driver{style: style, library: library, nodes: conchNodes}, etcd: rival}
 	}
 	threads, asyncio := newRow("Python, threads", "threads", python, aetcd), newRow("Python, asyncio", "asyncio", python, aetcd)
 	js := newRow("Node", "node", node, etcd3)
-	drivers := []*driver{threads.old, threads.current, aetcd, asyncio.current, asyncio.old, js.old, js.current, etcd3}
+	drivers := []*driver{threads.conch, aetcd, asyncio.conch, js.conch, etcd3}
 	for _, d := range drivers {
 		if err := d.start(ctx); err != nil {
 			return err

@@ -7,27 +7,27 @@ import (
 	"slices"
 )
 
-// row is one way to use a client: with this source, with the earlier release, and with etcd.
+// row is one way to use a client, with Conch and with etcd.
 type row struct {
-	name               string
-	withTLS            bool
-	current, old, etcd *driver
+	name        string
+	withTLS     bool
+	conch, etcd *driver
 }
 
 // format returns a row of a Markdown table. The speed-up is computed within each round.
 func (r row) format(callers int) string {
 	var speedUps []float64
-	for round, rate := range r.current.rates[callers] {
+	for round, rate := range r.conch.rates[callers] {
 		speedUps = append(speedUps, rate/r.etcd.rates[callers][round])
 	}
 	tls := "no"
 	if r.withTLS {
 		tls = "yes"
 	}
-	return fmt.Sprintf("| %s | %s | %d | %.0f | %.0f | %.0f | %.1f× (%.1f–%.1f) | %.2f, %.2f, %.2f |", r.name, tls, callers,
-		median(r.current.rates[callers]), median(r.old.rates[callers]), median(r.etcd.rates[callers]),
+	return fmt.Sprintf("| %s | %s | %d | %.0f | %.0f | %.1f× (%.1f–%.1f) | %.2f, %.2f |", r.name, tls, callers,
+		median(r.conch.rates[callers]), median(r.etcd.rates[callers]),
 		median(speedUps), slices.Min(speedUps), slices.Max(speedUps),
-		median(r.current.cpuMillis[callers]), median(r.old.cpuMillis[callers]), median(r.etcd.cpuMillis[callers]))
+		median(r.conch.cpuMillis[callers]), median(r.etcd.cpuMillis[callers]))
 }
 
 func median(values []float64) float64 {

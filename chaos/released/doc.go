@@ -5,15 +5,15 @@
 // all released state machines to a build of the current module, where package witness compares them. Sources and binaries are
 // cached in .cache. In a clone without history, the tests are skipped (see [Release.NeedSource]).
 //
-// The quick tier uses no release, and CI compiles only the latest (see [Release.SkipInCIUnlessNewest]). The release tier checks the
-// API, the stored data and the state machine against all releases, and runs other tests with [OldestAndNewest].
+// Interfaces are compared with [Newest], and only that release runs beside the current code. Stored data and the state machine are
+// checked against all releases. The quick tier uses no release, and CI compiles only the latest (see [Release.SkipInCIUnlessNewest]).
 //
 // This package's own tests check that the public contracts have only additions:
 //
-//	api_test.go       the exported API of every importable package outside chaos and cmd
+//	api_test.go       the exported API of sdk, its subpackages and conchtest
 //	wire_test.go      api/conch.proto and etcd/queue/queue.proto
 //	openapi_test.go   the HTTP routes and JSON fields in docs/openapi.json
-//	commands_test.go  commands and flags of conch
+//	commands_test.go  commands and documented flags of conch
 //	java_test.go      the public classes of the Java client and its adapters
 //	clients_test.go   the public names of the Python and Node clients
 //

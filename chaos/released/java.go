@@ -9,14 +9,10 @@ import (
 	"github.com/conch-lock/conch/internal/testing/javaclient"
 )
 
-// HasJavaClient reports whether the release includes the Java client, which came with version 1.2.0.
-func (r Release) HasJavaClient() bool { return r.Level >= 6 }
-
 // NeedJavaBuild returns a copy of the release's directory clients, in which Maven has built a module of clients/java with its
-// tests. The copy stays in .cache, and the caller must not modify it. It skips the test in the same cases as NeedProgram.
+// tests. The copy stays in .cache, and the caller must not modify it. It skips the test in the same cases as NeedSource.
 func (r Release) NeedJavaBuild(t testing.TB, module string) (clients string) {
 	t.Helper()
-	r.SkipInCIUnlessNewest(t)
 	source := r.NeedSource(t)
 	root, err := createOnce(source+"-java-"+module, func(fresh string) error { return buildJava(t.Context(), source, fresh, module) })
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// Release is a released commit, whose clusters, clients and data the current code must stay compatible with.
+// Release is a released commit, whose data the current code must open.
 type Release struct {
 	Commit  string
 	Level   int    // The highest feature level that the release supports. Several releases can have the same level.
@@ -59,30 +59,11 @@ func Levels() (levels []int) {
 	return slices.Compact(levels)
 }
 
-// Newest returns the latest release. A test that needs a release without some feature must use [Version] instead.
+// Newest returns the latest release, the only one whose nodes, clients and programs must work with the current code.
 func Newest() Release { return All[len(All)-1] }
 
-// NewestBelow returns the latest release that does not support a feature level.
-func NewestBelow(level int) (newest Release) {
-	for _, r := range All {
-		if r.Level < level {
-			newest = r
-		}
-	}
-	return newest
-}
-
-// OldestAndNewest returns the releases for a test with live nodes or clients, so that the test does not grow with each release.
-// The argument lists the releases that have the tested feature, oldest first. The full tier keeps them all.
-func OldestAndNewest(releases []Release) []Release {
-	if len(releases) <= 2 || tier.Includes(tier.Full) {
-		return releases
-	}
-	return []Release{releases[0], releases[len(releases)-1]}
-}
-
-// SkipInCIUnlessNewest leaves the test to the release tier, unless r is the latest release. [Release.NeedProgram] and
-// [Release.NeedJavaBuild] call it, so CI compiles only one release.
+// SkipInCIUnlessNewest leaves the test to the release tier, unless r is the latest release. [Release.NeedProgram]
+// calls it, so CI compiles only one release.
 func (r Release) SkipInCIUnlessNewest(t testing.TB) {
 	t.Helper()
 	if r != Newest() {

@@ -91,6 +91,20 @@ func TestRecordOfVersion160KeepsItsFieldsAndTheirMeaning(t *testing.T) {
 	}
 }
 
+// The binary of version 1.6.0 wrote this record, after a failed attempt and two failed manual runs.
+func TestManualRunsOfVersion160KeepTheirFirstFailureAndScheduledEnd(t *testing.T) {
+	r := parseReleasedRecord(t, "1.6.0-manual")
+	if got, want := r.Last().Trigger, TriggerManual; got != want {
+		t.Errorf("the run has the trigger %q, want %q", got, want)
+	}
+	if got := FirstFailure(r.Last()); got == nil || got.Stderr != "no space left\n" {
+		t.Errorf("the first failure is %+v, want the output of the scheduled attempt", got)
+	}
+	if got, want := ScheduledEnd(r.Last()), time.Date(2027, time.January, 4, 20, 48, 40, 119e6, time.UTC); !got.Equal(want) {
+		t.Errorf("the scheduled attempt ended at %v, want %v", got, want)
+	}
+}
+
 // The keys of conch jobs notify store these names. A renamed state would repeat every alert after an upgrade.
 func TestAlertingStatesOfVersion150KeepTheirNames(t *testing.T) {
 	for state, want := range map[State]string{

@@ -18,7 +18,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/programs"
 )
 
-// customChartValues are installations that together change every value of every released chart. Values that hide each other's effect
+// customChartValues are installations that together change every value of the released chart. Values that hide each other's effect
 // are in different installations.
 var customChartValues = map[string]string{
 	"nodes": `
@@ -81,38 +81,33 @@ var optionalStableChartFields = []string{
 
 const chartContainer = "StatefulSet/locks.spec.template.spec.containers[locks]"
 
-// TestChartUpgradesInstallationsOfReleasedCharts renders each released chart and today's chart with the same values. Every object and
-// every stable field must stay, and every value must keep its effect.
-func TestChartUpgradesInstallationsOfReleasedCharts(t *testing.T) {
-	for _, r := range released.Since("1.0.0") {
-		t.Run(r.Commit, func(t *testing.T) {
-			r.SkipInCIUnlessNewest(t)
-			old := filepath.Join(r.NeedSource(t), "packaging", "files", "chart")
-			programs.Require(t, "helm")
-			oldDefault := renderFields(t, old)
+// TestChartUpgradesInstallationsOfReleasedChart renders the newest release's chart and today's chart with the same values. Every object
+// and every stable field must stay, and every value must keep its effect.
+func TestChartUpgradesInstallationsOfReleasedChart(t *testing.T) {
+	old := filepath.Join(released.Newest().NeedSource(t), "packaging", "files", "chart")
+	programs.Require(t, "helm")
+	oldDefault := renderFields(t, old)
 
-			// With --reuse-values, the defaults of the installed chart replace today's defaults, so newer values are absent.
-			reusing := t.TempDir()
-			must(t, os.CopyFS(reusing, os.DirFS("../files/chart")))
-			copyFile(t, filepath.Join(old, "values.yaml"), filepath.Join(reusing, "values.yaml"))
-			upgrades := map[string]string{"upgrade": "../files/chart", "upgrade --reuse-values": reusing}
+	// With --reuse-values, the defaults of the installed chart replace today's defaults, so newer values are absent.
+	reusing := t.TempDir()
+	must(t, os.CopyFS(reusing, os.DirFS("../files/chart")))
+	copyFile(t, filepath.Join(old, "values.yaml"), filepath.Join(reusing, "values.yaml"))
+	upgrades := map[string]string{"upgrade": "../files/chart", "upgrade --reuse-values": reusing}
 
-			for upgrade, chart := range upgrades {
-				t.Run("defaults/"+upgrade, func(t *testing.T) { checkStableFields(t, "locks", oldDefault, renderFields(t, chart)) })
-			}
-			for installation, values := range supportedCustomValues(t, old) {
-				file := writeValues(t, values)
-				oldCustom := renderFields(t, old, "--values", file)
-				name, _ := values["fullnameOverride"].(string)
-				for upgrade, chart := range upgrades {
-					t.Run(installation+"/"+upgrade, func(t *testing.T) {
-						current := renderFields(t, chart, "--values", file)
-						checkStableFields(t, cmp.Or(name, "locks"), oldCustom, current)
-						checkSameEffect(t, oldDefault, oldCustom, current)
-					})
-				}
-			}
-		})
+	for upgrade, chart := range upgrades {
+		t.Run("defaults/"+upgrade, func(t *testing.T) { checkStableFields(t, "locks", oldDefault, renderFields(t, chart)) })
+	}
+	for installation, values := range parseCustomValues(t, old) {
+		file := writeValues(t, values)
+		oldCustom := renderFields(t, old, "--values", file)
+		name, _ := values["fullnameOverride"].(string)
+		for upgrade, chart := range upgrades {
+			t.Run(installation+"/"+upgrade, func(t *testing.T) {
+				current := renderFields(t, chart, "--values", file)
+				checkStableFields(t, cmp.Or(name, "locks"), oldCustom, current)
+				checkSameEffect(t, oldDefault, oldCustom, current)
+			})
+		}
 	}
 }
 
@@ -131,8 +126,8 @@ func checkSameEffect(t *testing.T, oldDefault, oldCustom, current manifestFields
 	}
 }
 
-// supportedCustomValues returns the installations of customChartValues, without the values that a chart lacks.
-func supportedCustomValues(t *testing.T, chart string) map[string]map[string]any {
+// parseCustomValues returns the installations of customChartValues, and checks that they change every value of a chart.
+func parseCustomValues(t *testing.T, chart string) map[string]map[string]any {
 	var defaults map[string]any
 	text, err := os.ReadFile(filepath.Join(chart, "values.yaml"))
 	must(t, err)
@@ -141,21 +136,10 @@ func supportedCustomValues(t *testing.T, chart string) map[string]map[string]any
 	for installation, text := range customChartValues {
 		var custom map[string]any
 		must(t, yaml.Unmarshal([]byte(text), &custom))
-		deleteUnknownValues(custom, defaults)
-		// The other groups take any Kubernetes field, whether it has a default or not.
-		if backup, ok := custom["backup"].(map[string]any); ok {
-			deleteUnknownValues(backup, defaults["backup"].(map[string]any))
-		}
-		if len(custom) > 0 {
-			installations[installation] = custom
-		}
+		installations[installation] = custom
 	}
 	checkEveryValueChanged(t, "", defaults, slices.Collect(maps.Values(installations)))
 	return installations
-}
-
-func deleteUnknownValues(custom, defaults map[string]any) {
-	maps.DeleteFunc(custom, func(name string, _ any) bool { return defaults[name] == nil })
 }
 
 // checkEveryValueChanged fails unless each default, at any depth, has another value in at least one installation.
@@ -238,9 +222,6 @@ func (f manifestFields) withPrefix(prefix string) []string {
 // checkStableFields compares two manifests whose objects have the given name in place of locks.
 func checkStableFields(t *testing.T, name string, old, current manifestFields) {
 	t.Helper()
-	// Kubernetes has added these fields to the installed object. Argo CD reports a difference unless the chart has them too.
-	old = maps.Clone(old)
-	old.add("StatefulSet/"+name+".spec.volumeClaimTemplates[0]", map[string]any{"apiVersion": "v1", "kind": "PersistentVolumeClaim"})
 	for entry := range old {
 		if !strings.Contains(entry, "=") && !current[entry] {
 			t.Errorf("the chart lacks the released object %s, want it kept, because an upgrade would delete it", entry)

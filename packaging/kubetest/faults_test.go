@@ -12,8 +12,7 @@ import (
 
 const upgrade = `helm upgrade conch "$CHART" --reuse-values `
 
-// installWithOldValues installs a secure cluster with the values of the chart of 1.3.0, and starts the holders. The command line of
-// that version needs empty --cert and --key flags to ignore the node's certificate.
+// installWithOldValues installs a secure cluster with the values in testdata/old-values.yaml, and starts the holders.
 func installWithOldValues(t testing.TB, k *kubernetes, arguments string) *holders {
 	k.createCertificate(t, certificateNames+",DNS:*.conch-nodes")
 	k.run(t, `kubectl create namespace locks
@@ -30,7 +29,7 @@ kubectl exec conch-0 -- conch --cert= --key= auth enable >admin.token`)
 func TestUpgradeFromReleasedChartKeepsLocks(t *testing.T) {
 	tier.Require(t, tier.Full, "it runs a Kubernetes cluster for minutes")
 	requireMachine(t)
-	old := released.Version("1.3.0")
+	old := released.Newest()
 	k := startKubernetes(t, append(baseImages(t), conchImage("old", old.NeedProgram(t)))...)
 	k.env = append(k.env, "OLD_CHART="+filepath.Join(old.NeedSource(t), "packaging/files/chart"))
 	h := installWithOldValues(t, k, `"$OLD_CHART" --set image=conch:old`)

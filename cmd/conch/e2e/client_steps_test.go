@@ -28,7 +28,7 @@ const operatorReason = "maintenance"
 func (s *clientSuite) runSharedStep(t *testing.T, d *datadriven.TestData) (string, error) {
 	var err error
 	switch strings.TrimSpace(d.Cmd + " " + d.CmdArgs[0].Key) {
-	case "require current": // With old nodes, the cases end before this step.
+	case "require current": // The cases of version 1.6.0 have this step, which does nothing.
 	case "kill leader":
 		var leader *cluster.Node
 		leader, err = s.c.Leader(timeoutContext(t, time.Minute))

@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -116,8 +115,7 @@ type clientSuite struct {
 	operator *sdk.Client
 	drivers  []*driverProcess
 
-	isUntimed   bool // sessions and calls have long timeouts, and no step may have a time limit
-	hasOldNodes bool // the nodes run a release before 1.2.0
+	isUntimed bool // sessions and calls have long timeouts, and no step may have a time limit
 
 	endpoints                []string            // the endpoints that the drivers get
 	env                      []string            // the other settings of the drivers
@@ -156,10 +154,6 @@ func (r conformanceRun) startSuite(t *testing.T, section caseSection, isUntimed 
 	if r.startProxy != nil {
 		s.endpoints = []string{r.startProxy(t, c)}
 	}
-	status, err := s.operator.Status(timeoutContext(t, time.Minute))
-	must(t, err)
-	// The cluster's level would not do: a follower of a new cluster may not have applied its rise yet.
-	s.hasOldNodes = !slices.ContainsFunc(status.Nodes, func(n sdk.NodeStatus) bool { return n.Level >= 6 })
 	s.drivers = startConnectedDrivers(t, r.drivers, r.clients, s.endpoints, s.env)
 	return s
 }
@@ -195,10 +189,6 @@ func leadFromFirstNode(t *testing.T, c *cluster.Cluster, operator *sdk.Client) {
 
 // runCases runs cases. All clients execute each step at the same time.
 func (s *clientSuite) runCases(t *testing.T, cases string) {
-	var omitsCases bool
-	if s.hasOldNodes { // datadriven would log a skip within a case as a fatal error, which hides the reason.
-		cases, _, omitsCases = strings.Cut(cases, "\nrequire current\n")
-	}
 	datadriven.RunTestFromString(t, cases, func(t *testing.T, d *datadriven.TestData) string {
 		if answer, err := s.runSharedStep(t, d); err != nil {
 			t.Fatalf("the step at %s failed: %v", d.Pos, err)
@@ -210,9 +200,6 @@ func (s *clientSuite) runCases(t *testing.T, cases string) {
 		for i, p := range s.drivers {
 			all.Go(func() {
 				answer, err := s.runClientStep(t, p, d)
-				if p.client == "java" && s.hasOldNodes {
-					answer, err = withoutPlanRun(d, answer, err)
-				}
 				if err != nil {
 					answer = "error: " + err.Error()
 				}
@@ -230,7 +217,4 @@ func (s *clientSuite) runCases(t *testing.T, cases string) {
 		}
 		return text
 	})
-	if omitsCases {
-		t.Skip("the first cases have run, and nodes before 1.2.0 lack the features of the remaining cases")
-	}
 }

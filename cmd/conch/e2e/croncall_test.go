@@ -197,16 +197,8 @@ func TestOnceAcceptsFlagsPassedByReleasedCronVersion(t *testing.T) {
 func TestReleasedAndCurrentCronVersionsShareJobsWithoutDuplicateRuns(t *testing.T) {
 	tier.Require(t, tier.Release, "runs released replicas of conch cron")
 	t.Parallel()
-	for _, r := range released.OldestAndNewest(released.Since("1.2.0")) {
-		t.Run(r.Commit, func(t *testing.T) {
-			shareJobsWithReleasedCron(t, r)
-		})
-	}
-}
-
-func shareJobsWithReleasedCron(t *testing.T, r released.Release) {
 	s, due := newCronSite(t), anHourAgo()
-	programs := map[string]string{"old": r.NeedProgram(t), "new": binary}
+	programs := map[string]string{"old": released.Newest().NeedProgram(t), "new": binary}
 	const header = "CONCH_TTL=1m\nCONCH_TIMEOUT=1m\n"
 	runsOf := func(job string) []string { return strings.Fields(fileText(s.dir, job)) }
 	for first, second := range map[string]string{"old": "new", "new": "old"} {

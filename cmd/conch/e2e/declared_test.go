@@ -24,8 +24,8 @@ type declaredJobs struct {
 	client  *sdk.Client
 }
 
-func newDeclaredJobs(t *testing.T, server string) *declaredJobs {
-	c, err := cluster.New(cluster.Config{Binary: server, Dir: t.TempDir(), Nodes: 1})
+func newDeclaredJobs(t *testing.T) *declaredJobs {
+	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 1})
 	must(t, err)
 	closeAtCleanup(t, c)
 	startAll(t, c)
@@ -55,16 +55,16 @@ func (f *declaredJobs) readRecord(job string) string {
 	return string(found.KVs[0].Value)
 }
 
-// run runs a conch binary, checks its exit code, and returns its output with single spaces between the words. The command line is split
+// run runs conch, checks its exit code, and returns its output with single spaces between the words. The command line is split
 // at spaces, except for a shell script that follows "sh -c".
-func (f *declaredJobs) run(program, commandLine string, wantExit int) string {
+func (f *declaredJobs) run(commandLine string, wantExit int) string {
 	f.t.Helper()
 	words, script, hasScript := strings.Cut(commandLine, " sh -c ")
 	args := append([]string{endpointsFlag(f.cluster)}, strings.Fields(words)...)
 	if hasScript {
 		args = append(args, "sh", "-c", script)
 	}
-	cmd := exec.CommandContext(timeoutContext(f.t, time.Minute), program, args...)
+	cmd := exec.CommandContext(timeoutContext(f.t, time.Minute), binary, args...)
 	cmd.Env = append(os.Environ(), "TZ=UTC")
 	out, err := cmd.CombinedOutput()
 	if !errors.As(err, new(*exec.ExitError)) {
@@ -77,9 +77,9 @@ func (f *declaredJobs) run(program, commandLine string, wantExit int) string {
 }
 
 // expect is run, and checks that the output contains some texts.
-func (f *declaredJobs) expect(program, commandLine string, wantExit int, wantTexts ...string) {
+func (f *declaredJobs) expect(commandLine string, wantExit int, wantTexts ...string) {
 	f.t.Helper()
-	out := f.run(program, commandLine, wantExit)
+	out := f.run(commandLine, wantExit)
 	for _, want := range wantTexts {
 		if !strings.Contains(out, want) {
 			f.t.Errorf("conch %s printed %q, want it to contain %q", commandLine, out, want)
@@ -90,24 +90,24 @@ func (f *declaredJobs) expect(program, commandLine string, wantExit int, wantTex
 func TestOnceCanListPauseAndRunScheduledJobThatNeverRan(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a node and some twenty commands")
 	t.Parallel()
-	f := newDeclaredJobs(t, binary)
+	f := newDeclaredJobs(t)
 	f.declare("new", time.Now())
-	f.expect(binary, "once ls --check new", 0, "new @yearly (UTC) never")
-	f.expect(binary, "once status new", 0, "new: @yearly (UTC) scheduled since", "next run due at", "no recorded run")
-	f.expect(binary, "once status new -o json", 0, `"runs":[]`, `"declared":{"cron":"@yearly","tz":"UTC","grace_ms":600000,"since":`)
-	f.expect(binary, "once pause --prefix ne", 0, "paused new until it is resumed")
-	f.expect(binary, "once ls new -o json", 0, `"last":null,"next":null`)
-	f.expect(binary, "once new --cron @yearly -- false", 0, "skipped, paused")
-	f.expect(binary, "once resume new", 0, "resumed new")
-	f.expect(binary, "once rm new", 0, "removed new")
-	f.expect(binary, "once ls --check new", 1, "no job whose name starts with")
+	f.expect("once ls --check new", 0, "new @yearly (UTC) never")
+	f.expect("once status new", 0, "new: @yearly (UTC) scheduled since", "next run due at", "no recorded run")
+	f.expect("once status new -o json", 0, `"runs":[]`, `"declared":{"cron":"@yearly","tz":"UTC","grace_ms":600000,"since":`)
+	f.expect("once pause --prefix ne", 0, "paused new until it is resumed")
+	f.expect("once ls new -o json", 0, `"last":null,"next":null`)
+	f.expect("once new --cron @yearly -- false", 0, "skipped, paused")
+	f.expect("once resume new", 0, "resumed new")
+	f.expect("once rm new", 0, "removed new")
+	f.expect("once ls --check new", 1, "no job whose name starts with")
 
 	f.declare("late", time.Now().UTC().AddDate(-3, 0, 0))
-	f.expect(binary, "once ls --check late", 1, "(late) 0 2", "job late is late for its run of")
-	f.expect(binary, "once status late", 0, "late: a run was due at", "2 periods missed")
-	f.expect(binary, "once run late --keep-stderr -- sh -c echo disk full >&2; exit 3", 3)
-	f.expect(binary, "once run late -- echo STARTED", 0, "STARTED")
-	f.expect(binary, "once ls --check late", 0, "succeeded")
-	f.expect(binary, "once status late", 0, "before 2 periods missed", "exit code 3, repeated", "succeeded, 2nd run", "| disk full")
-	f.expect(binary, "once status late -o json", 0, `"replaced":{"host":`, `"exit":3,"stderr":"disk full\n"}`)
+	f.expect("once ls --check late", 1, "(late) 0 2", "job late is late for its run of")
+	f.expect("once status late", 0, "late: a run was due at", "2 periods missed")
+	f.expect("once run late --keep-stderr -- sh -c echo disk full >&2; exit 3", 3)
+	f.expect("once run late -- echo STARTED", 0, "STARTED")
+	f.expect("once ls --check late", 0, "succeeded")
+	f.expect("once status late", 0, "before 2 periods missed", "exit code 3, repeated", "succeeded, 2nd run", "| disk full")
+	f.expect("once status late -o json", 0, `"replaced":{"host":`, `"exit":3,"stderr":"disk full\n"}`)
 }

@@ -55,32 +55,24 @@ func TestDocumentationExamplesRun(t *testing.T) {
 		append(markdownPages(t, repository), clientHeaderExamples(t, repository), packageDocExamples(t, repository)))
 }
 
-// TestReleasedDocExamplesRunWithCurrentBinary checks that the examples of each release run with today's binary and Go client,
+// TestReleasedDocExamplesRunWithCurrentBinary checks that the examples of the newest release run with today's binary and Go client,
 // and with the release's other clients. It leaves pages with unchanged examples to TestDocumentationExamplesRun.
 func TestReleasedDocExamplesRunWithCurrentBinary(t *testing.T) {
-	tier.Require(t, tier.Release, "runs the examples of releases again")
+	tier.Require(t, tier.Release, "runs the examples of a release again")
 	t.Parallel()
 	today := map[string]string{}
 	for _, p := range append(markdownPages(t, repository), packageDocExamples(t, repository)) {
 		today[p.Name] = commandsIn(p)
 	}
-	for _, r := range released.OldestAndNewest(released.All[1:]) { // The pages of the first release do not mark which examples can run.
-		t.Run(r.Commit, func(t *testing.T) {
-			t.Parallel()
-			source := r.NeedSource(t)
-			pages := markdownPages(t, source)
-			if r.Level >= 4 { // The package comments of earlier releases have no runnable examples.
-				pages = append(pages, packageDocExamples(t, source))
-			}
-			pages = slices.DeleteFunc(pages, func(p docexamples.Page) bool { return commandsIn(p) == today[p.Name] })
-			for _, p := range pages {
-				for i := range p.Examples {
-					p.Examples[i].Prints = nil // Human-readable output may change between releases.
-				}
-			}
-			runDocExamples(t, source, append(pages, clientHeaderExamples(t, source)))
-		})
+	source := released.Newest().NeedSource(t)
+	pages := append(markdownPages(t, source), packageDocExamples(t, source))
+	pages = slices.DeleteFunc(pages, func(p docexamples.Page) bool { return commandsIn(p) == today[p.Name] })
+	for _, p := range pages {
+		for i := range p.Examples {
+			p.Examples[i].Prints = nil // Human-readable output may change between releases.
+		}
 	}
+	runDocExamples(t, source, append(pages, clientHeaderExamples(t, source)))
 }
 
 // markdownPages returns the Markdown files below root.

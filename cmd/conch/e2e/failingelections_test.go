@@ -61,11 +61,7 @@ func TestStatusOfThisAndReleasedCLINamesFailingElectionsAndPassesCheck(t *testin
 		}
 	}
 	checkStatus(t, binary)
-	for _, r := range released.OldestAndNewest(released.Since("1.3.0")) { // Version 1.3.0 does not know this kind of warning.
-		t.Run(r.Commit, func(t *testing.T) {
-			checkStatus(t, r.NeedProgram(t))
-		})
-	}
+	checkStatus(t, released.Newest().NeedProgram(t))
 	if got := g.conch("elect exits -- env"); strings.Contains(got, "CONCH_PREDECESSOR_REASON") {
 		t.Error("the successor of a failed leader has CONCH_PREDECESSOR_REASON, want it only after an operator's action")
 	}
@@ -96,7 +92,7 @@ func TestReleasedWorkerWithOtherCountWaitsForCommandsOfCutOffWorker(t *testing.T
 	tier.Require(t, tier.Release, "it waits for a session to expire, and for a lock delay")
 	t.Parallel()
 	g := newShardGroup(t, startCluster(t))
-	old := released.Version("1.3.0").NeedProgram(t)
+	old := released.Newest().NeedProgram(t)
 	g.touch("stubborn")
 	cutOff := g.startWorker("new", 2, "--ttl", "4s")
 	g.awaitOwners("new", "new")

@@ -7,11 +7,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"strings"
 	"testing"
 	"time"
-
-	"github.com/cockroachdb/datadriven"
 
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/cmd/conch/cli"
@@ -44,26 +41,14 @@ func includesJava(t *testing.T, from tier.Tier) bool {
 	return isBuilt
 }
 
-// withoutPlanRun translates the Java client's answer to a step on released nodes, which lack PlanRun. There, once must fail with
-// NOT_ENABLED, so the steps that look for its runs do not apply.
-func withoutPlanRun(d *datadriven.TestData, answer string, err error) (string, error) {
-	switch {
-	case d.Cmd == "once" && answer != "ConchError NOT_ENABLED":
-		return answer + ", want NOT_ENABLED", err
-	case d.Cmd == "once", d.Cmd == "command", d.Cmd == "runs":
-		return strings.TrimSpace(d.Expected), nil
-	}
-	return answer, err
-}
-
-// TestJavaClientWorksWithReleasedNodes runs the JUnit tests of the client with the binary of version 1.1.0.
+// TestJavaClientWorksWithReleasedNodes runs the JUnit tests of the client with the binary of the newest release.
 func TestJavaClientWorksWithReleasedNodes(t *testing.T) {
 	tier.Require(t, tier.Full, "runs the tests of the Java client again")
 	testenv.RequireIdle(t, "the JUnit tests have short TTLs")
 	requireJava(t)
-	program := released.All[3].NeedProgram(t)
+	program := released.Newest().NeedProgram(t)
 	cmd := exec.CommandContext(timeoutContext(t, 10*time.Minute), "mvn", "-B", "-pl", "client", "surefire:test")
-	cmd.Dir, cmd.Env = filepath.Join(repository, "clients", "java"), append(os.Environ(), "CONCH="+program, "CONCH_IS_RELEASED=1")
+	cmd.Dir, cmd.Env = filepath.Join(repository, "clients", "java"), append(os.Environ(), "CONCH="+program)
 	out, err := cmd.CombinedOutput()
 	if err != nil || !regexp.MustCompile(`Tests run: [1-9]\d*, .*Skipped: 0, .*RequestsTest`).Match(out) {
 		t.Fatalf("Maven ended with error %v, want no error and a run of RequestsTest without skipped tests:\n%s", err, out)

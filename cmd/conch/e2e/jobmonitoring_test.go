@@ -28,7 +28,7 @@ func (s *cronSite) awaitProblem(job, want string) {
 	waitFor(s.t, "the problem "+want, func() bool { return strings.Contains(s.conch("once", "ls", "--check", job).errors, want) })
 }
 
-// TestRecordSaysHowRunEnded also checks that released versions still report each of these runs.
+// TestRecordSaysHowRunEnded also checks that the newest release reports each of these runs.
 func TestRecordSaysHowRunEnded(t *testing.T) {
 	s := newCronSite(t)
 	runs := []struct{ job, flags, command, want string }{
@@ -44,14 +44,12 @@ func TestRecordSaysHowRunEnded(t *testing.T) {
 			t.Errorf("conch once ls printed %q, want the result %q", got, run.want)
 		}
 	}
-	for _, r := range released.OldestAndNewest(released.Since("1.3.0")) {
-		t.Run(r.Commit, func(t *testing.T) {
-			out, _ := exec.Command(r.NeedProgram(t), endpointsFlag(s.cluster), "once", "ls", "--check").CombinedOutput()
-			if strings.Count(string(out), "conch: job ") != len(runs) {
-				t.Errorf("the released check printed %s, want a problem for each job", out)
-			}
-		})
-	}
+	t.Run("newest release", func(t *testing.T) {
+		out, _ := exec.Command(released.Newest().NeedProgram(t), endpointsFlag(s.cluster), "once", "ls", "--check").CombinedOutput()
+		if strings.Count(string(out), "conch: job ") != len(runs) {
+			t.Errorf("the released check printed %s, want a problem for each job", out)
+		}
+	})
 }
 
 func TestOnceStatusExplainsRunOfLostMachine(t *testing.T) {

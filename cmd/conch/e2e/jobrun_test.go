@@ -272,16 +272,18 @@ func TestRequestedRunSurvivesItsRequesterAndKilledRaftLeader(t *testing.T) {
 	s.expectRuns(4)
 }
 
-func TestRequestStartsNothingOnReleasedReplicaOrWithoutOptIn(t *testing.T) {
+func TestRequestStartsJobOnEitherVersionButNotWithoutReplicaOrOptIn(t *testing.T) {
 	tier.Require(t, tier.Release, "waits until requests have expired")
-	old := released.Version("1.4.0").NeedProgram(t)
+	old := released.Newest().NeedProgram(t)
 	s := newRequestScene(t)
 	oldReplica := s.startReplica(old, "old")
+	s.expect("conch jobs run shop/export", 0, "")
+	oldReplica.stop(t)
 	s.expect("conch jobs run shop/export", 75, "no replica took the request")
 
 	current := s.startReplica(binary, "current")
 	s.expect("conch jobs run shop/invoices", 75, "CONCH_ALLOW_RUN=true")
-	s.expectRuns(0) // The new replica has left the expired request alone.
+	s.expectRuns(1) // The new replica has left the expired request alone.
 
 	// The request has the form that the web UI sends.
 	client := dialCluster(t, s.cluster)
@@ -294,8 +296,8 @@ func TestRequestStartsNothingOnReleasedReplicaOrWithoutOptIn(t *testing.T) {
 		t.Errorf("the run has the user %q, want the requester people/ann", user)
 	}
 	s.expect(old+" jobs ls --check shop/", 0, "succeeded")
-	oldReplica.stop(t)
-	if runs := fileText(s.dir, "runs"); runs != "current\n" {
-		t.Errorf("the jobs have run on %q, want one run on the current replica", runs)
+	s.expect(old+" jobs run shop/export", 0, "")
+	if runs := fileText(s.dir, "runs"); runs != "old\ncurrent\ncurrent\n" {
+		t.Errorf("the jobs have run on %q, want one run on the released replica, and two on the current replica", runs)
 	}
 }

@@ -118,12 +118,12 @@ func TestLeakedEtcdClientsGiveWayOnSmallFollowerAndHoldersStay(t *testing.T) {
 	}
 }
 
-// TestRollingUpgradeAndRollbackWhileHistoryIsCompactedEarly mixes nodes that compact early with nodes of 1.4.0, which only apply these
-// compactions. The nodes of 1.4.0 may reject writes while they are low on memory, but writes must resume while any node is upgraded.
+// TestRollingUpgradeAndRollbackWhileHistoryIsCompactedEarly replaces nodes that are short of memory. Writes and compactions must continue
+// with every mix of the two versions.
 func TestRollingUpgradeAndRollbackWhileHistoryIsCompactedEarly(t *testing.T) {
 	tier.Require(t, tier.Release, "writes hundreds of megabytes")
 	testenv.RequireIdle(t, "saturates the CPU beside sessions that must stay alive")
-	old := released.Version("1.4.0").NeedProgram(t)
+	old := released.Newest().NeedProgram(t)
 	c := prepareCluster(t)
 	for _, n := range c.Nodes() {
 		n.Binary, n.Env = old, []string{"GOMEMLIMIT=128MiB"}
@@ -133,19 +133,14 @@ func TestRollingUpgradeAndRollbackWhileHistoryIsCompactedEarly(t *testing.T) {
 	held, err := cluster.MustOpenSession(t, client).Lock(t.Context(), "held")
 	must(t, err)
 	rewriteUntilCleanup(t, client)
-	waitFor(t, "the history to fill the nodes of 1.4.0", func() bool {
-		s, _ := client.Status(t.Context())
-		return s.ShortOfMemory != ""
-	})
+	awaitCompactedRevisions(t, client, 100)
 
 	for step, program := range []string{binary, binary, binary, old, old, old} {
 		n := c.Nodes()[step%3]
 		stopNode(t, n)
 		n.Binary = program
 		startAll(t, c)
-		if step < 5 {
-			awaitCompactedRevisions(t, client, 100)
-		}
+		awaitCompactedRevisions(t, client, 100)
 		checkSameState(t, c, client)
 		if err := held.Err(); err != nil {
 			t.Fatalf("after step %d, the lock has ended with %v, want it still held", step+1, err)

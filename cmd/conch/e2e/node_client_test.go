@@ -59,25 +59,6 @@ func TestNodeClientPassesItsIntegrationTests(t *testing.T) {
 	runNodeTests(t, "node", "cluster/*.test.mjs", scriptEnv(startCluster(t)))
 }
 
-// TestNodeClientRunsJobsOnOldServersButRejectsOptionsTheyLack checks that everyMs works with nodes that lack PlanRun, and that the newer
-// options say what they need.
-func TestNodeClientRunsJobsOnOldServersButRejectsOptionsTheyLack(t *testing.T) {
-	tier.Require(t, tier.Release, "starts a cluster of version 1.1.0")
-	t.Parallel()
-	c := prepareCluster(t)
-	for _, n := range c.Nodes() {
-		n.Binary = released.All[3].NeedProgram(t)
-	}
-	startAll(t, c)
-	runNode(t, c, `
-const everyMs = 3_600_000;
-for (const options of [{ cron: "@daily" }, { everyMs, graceMs: 60_000 }, { everyMs, attempts: 2 }]) {
-  await assert.rejects(conch.once("job", options, assert.fail), { code: "NOT_ENABLED", message: /need Conch 1.2 or later/ });
-}
-assert((await conch.once("job", { everyMs, ttlMs: 600_000 }, () => {})).ran);
-`)
-}
-
 // TestNodeClientWorksOnOldestSupportedNodeJS runs the tests of the Node client, and its package, on the oldest Node that package.json
 // allows.
 func TestNodeClientWorksOnOldestSupportedNodeJS(t *testing.T) {
@@ -151,7 +132,7 @@ func TestNpmPackageWorksWithJestAndTypeScript(t *testing.T) {
 	}
 }
 
-// BenchmarkNodeCycle reports the Node client's CPU time for one acquire and release, beside that of the client of version 1.2.0.
+// BenchmarkNodeCycle reports the Node client's CPU time for one acquire and release, beside that of the newest release.
 func BenchmarkNodeCycle(b *testing.B) {
 	programs.Require(b, "node")
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: b.TempDir()})
@@ -173,7 +154,7 @@ func BenchmarkNodeCycle(b *testing.B) {
 		}
 		return millis
 	}
-	baselineSource := released.All[4].NeedSource(b)
+	baselineSource := released.Newest().NeedSource(b)
 	var current, baseline float64
 	for b.Loop() { // The clients take turns, so that a change of the machine's load affects both.
 		current += measure(repository)
@@ -181,6 +162,6 @@ func BenchmarkNodeCycle(b *testing.B) {
 	}
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(current/float64(b.N), "cpu-ms/cycle")
-	b.ReportMetric(baseline/float64(b.N), "1.2.0-cpu-ms/cycle")
-	b.ReportMetric(100*current/baseline, "%-of-1.2.0")
+	b.ReportMetric(baseline/float64(b.N), "released-cpu-ms/cycle")
+	b.ReportMetric(100*current/baseline, "%-of-released")
 }

@@ -85,26 +85,6 @@ func TestPythonClientWorksOnNewestPython(t *testing.T) {
 	}
 }
 
-// TestPythonOnceRunsOnReleasedNodesButRejectsNewerOptions checks that the every option works with nodes that lack PlanRun, and that the
-// newer options say what they need.
-func TestPythonOnceRunsOnReleasedNodesButRejectsNewerOptions(t *testing.T) {
-	tier.Require(t, tier.Release, "starts a cluster of version 1.1.0")
-	t.Parallel()
-	c := prepareCluster(t)
-	for _, n := range c.Nodes() {
-		n.Binary = released.All[3].NeedProgram(t)
-	}
-	startAll(t, c)
-	runPython(t, c, `
-for options in {"cron": "@daily"}, {"every": 3600, "grace": 60}, {"every": 3600, "attempts": 2}:
-    try:
-        raise AssertionError(conch.once("job", print, **options))
-    except conch.ConchError as e:
-        assert e.code == "NOT_ENABLED" and "need Conch 1.2 or later" in e.message, e
-assert conch.once("job", lambda *_: None, every=3600, ttl=600)
-`)
-}
-
 // TestPythonPackageInstallsFromGitAndInEditableMode installs the package from a git URL and in editable mode, and uses it outside the
 // repository.
 func TestPythonPackageInstallsFromGitAndInEditableMode(t *testing.T) {
@@ -143,7 +123,7 @@ with conch.lock("installed", ttl=600) as lock:
     lock.check()
 `
 
-// BenchmarkPythonCycle reports the Python client's CPU time for one acquire and release, beside that of version 1.2.0.
+// BenchmarkPythonCycle reports the Python client's CPU time for one acquire and release, beside that of the newest release.
 func BenchmarkPythonCycle(b *testing.B) {
 	env := startPythonBenchmarkCluster(b)
 	for _, style := range []string{"threads", "asyncio"} {
@@ -151,7 +131,7 @@ func BenchmarkPythonCycle(b *testing.B) {
 	}
 }
 
-// BenchmarkPythonThousandLocks reports what a process uses while it holds 1,000 locks, beside version 1.2.0.
+// BenchmarkPythonThousandLocks reports what a process uses while it holds 1,000 locks, beside the newest release.
 func BenchmarkPythonThousandLocks(b *testing.B) {
 	comparePythonClients(b, startPythonBenchmarkCluster(b), []string{"thousand_locks.py"}, "threads", "cpu-ms/s")
 }
@@ -171,13 +151,13 @@ func startPythonBenchmarkCluster(b *testing.B) []string {
 }
 
 // comparePythonClients runs a script of clients/python/tests, which prints one number for each unit. It reports the medians of
-// the current client and of version 1.2.0, and their ratio.
+// the current client and of the newest release, and their ratio.
 func comparePythonClients(b *testing.B, env, script []string, units ...string) {
 	current, err := filepath.Abs(repository)
 	if err != nil {
 		b.Fatal(err)
 	}
-	sources := []string{current, released.Version("1.2.0").NeedSource(b)}
+	sources := []string{current, released.Newest().NeedSource(b)}
 	samples := [2]map[string][]float64{{}, {}}
 	for b.Loop() { // The clients take turns, so that a change of the machine's load affects both.
 		for i, source := range sources {
@@ -202,7 +182,7 @@ func comparePythonClients(b *testing.B, env, script []string, units ...string) {
 	for _, unit := range units {
 		median := func(client int) float64 { return slices.Sorted(slices.Values(samples[client][unit]))[b.N/2] }
 		b.ReportMetric(median(0), unit)
-		b.ReportMetric(median(1), "1.2.0-"+unit)
-		b.ReportMetric(100*median(0)/median(1), "%-of-1.2.0-"+unit)
+		b.ReportMetric(median(1), "released-"+unit)
+		b.ReportMetric(100*median(0)/median(1), "%-of-released-"+unit)
 	}
 }

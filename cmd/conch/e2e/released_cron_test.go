@@ -23,20 +23,14 @@ import (
 func TestReleasedAndCurrentOnceCommandsRunSharedJobOncePerPeriod(t *testing.T) {
 	tier.Require(t, tier.Release, "runs released commands and servers")
 	t.Parallel()
-	for _, r := range released.OldestAndNewest(released.Since("1.0.0")) {
-		t.Run(r.Commit, func(t *testing.T) {
-			old := r.NeedProgram(t)
-			for name, server := range map[string]string{"released server": old, "today's server": binary} {
-				t.Run(name, func(t *testing.T) {
-					f := newMixedVersionCallers(t, server, old)
-					f.checkEveryOrder()
-					f.checkDaysWithoutADueTime()
-					f.checkOldManualRun(r)
-					if r.Level >= 5 {
-						f.checkOldPause()
-					}
-				})
-			}
+	old := released.Newest().NeedProgram(t)
+	for name, server := range map[string]string{"released server": old, "today's server": binary} {
+		t.Run(name, func(t *testing.T) {
+			f := newMixedVersionCallers(t, server, old)
+			f.checkEveryOrder()
+			f.checkDaysWithoutADueTime()
+			f.checkOldManualRun()
+			f.checkOldPause()
 		})
 	}
 }
@@ -159,24 +153,19 @@ func (f *mixedVersionCallers) checkDaysWithoutADueTime() {
 	}
 }
 
-// checkOldManualRun has the released version make up for a missed night. A version before 1.2.0 treats the cron job as a
-// job with a floating period.
-func (f *mixedVersionCallers) checkOldManualRun(r released.Release) {
+// checkOldManualRun has the released version make up for a missed night.
+func (f *mixedVersionCallers) checkOldManualRun() {
 	f.expectOneRun("manual", "the first night", binary)
 	f.moveBack("manual", 24*time.Hour)
 	f.runProgram(f.old, "once", "run", "manual", "--", "true")
 	if f.callJob(binary, "manual") != 0 {
 		f.t.Error("the job ran again after a manual run, want it skipped")
 	}
-	if r.Level < 6 {
-		f.moveBack("manual", 6*time.Hour) // The manual run was in the evening before the due time.
-	} else {
-		f.moveBack("manual", 24*time.Hour) // The record has the cron period, which can only move by whole days.
-	}
+	f.moveBack("manual", 24*time.Hour)
 	f.expectOneRun("manual", "the night after a manual run", binary, f.old, binary)
 }
 
-// checkOldPause has the released version rewrite the record, which drops the cron expression.
+// checkOldPause has the released version pause and resume a job.
 func (f *mixedVersionCallers) checkOldPause() {
 	f.expectOneRun("paused", "the first night", binary)
 	f.runProgram(f.old, "once", "pause", "paused")

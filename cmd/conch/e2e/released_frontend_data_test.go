@@ -109,10 +109,11 @@ func releasedFrontendData(t *testing.T, r released.Release) {
 		data := filepath.Join(dir, "restored")
 		mustRun(t, binary, n, "snapshot restore --name n1 --peer "+n.Peer+" --data-dir", data, filepath.Join(dir, "default.backup"))
 
-		// The restored directory must still open in the release, so that a rollback remains possible.
-		n.Binary, n.Data = old, data
-		startAll(t, c)
-		must(t, n.Kill())
+		if r == released.Newest() { // The restored directory must open in that release, so that a rollback remains possible.
+			n.Binary, n.Data = old, data
+			startAll(t, c)
+			must(t, n.Kill())
+		}
 
 		f := open(t, data)
 		mustRun(t, binary, n, "cells create "+frontendCell+" --from", filepath.Join(dir, frontendCell+".backup"))

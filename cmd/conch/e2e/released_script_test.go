@@ -52,6 +52,7 @@ func runCompatScript(t *testing.T, client, server string) []recordedResult {
 	u.useVersion130Features()
 	u.useVersion140Features()
 	u.useVersion150Features()
+	u.useVersion160Features()
 	u.runCommand("hash")
 	u.runCommand("leader transfer n1")
 	u.runCommand("bench own --clients 2 --duration 100ms")

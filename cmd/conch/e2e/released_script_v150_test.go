@@ -18,7 +18,7 @@ func (u *scriptUser) useVersion150Features() {
 	u.runCommand("jobs notify loud -- true")
 	u.runCommand("jobs notify loud -- no-such-command")
 	u.runCommand("jobs notify loud")
-	u.runCommand("kv get --prefix loudnotified/default/") // Later versions add keys outside the documented prefix.
+	u.runCommand("kv get --prefix loudnotified/default/")
 	u.runCommand("jobs rm loud")
 
 	crontab := filepath.Join(u.t.TempDir(), "crontab")

@@ -128,14 +128,15 @@ func toJSON(v any) []byte {
 }
 
 // uncoveredFields are the fields that the script cannot trigger. They need TLS, several nodes, little memory or disk, years of time,
-// clients of other systems, a failed health check, or a login provider.
+// clients of other systems, a failed health check, or a login provider. Some are not printed, but stored by conch jobs notify.
 var uncoveredFields = []string{
 	"accepts_clients", "accepts_peers", "admin_pending", "anonymous_sessions", "awaits", "backup_time", "by_identity",
-	"certificate_expires", "certificates", "circle", "client", "client_connections", "command", "config_warnings", "data_dir",
-	"dials_peers", "differs_index", "doors", "drained", "ends", "ephemeral", "error", "expired", "expiring", "exposed",
-	"foreign_acl", "hosted", "kept", "last_client", "last_client_at", "last_token", "late", "leased", "leaving", "level_waits",
-	"longest_hold_ms", "looks", "memory_warning", "moved", "other_administrators", "own", "plain_text",
-	"providers", "round_trip_us", "short_of_memory", "spare", "too_large", "unfit", "unhealthy", "usual_ms",
+	"certificate_expires", "certificates", "circle", "client", "client_connections", "client_id", "client_secret", "command",
+	"config_warnings", "data_dir", "dials_peers", "differs_index", "doors", "drained", "ends", "ephemeral", "error", "expired",
+	"expiring", "exposed", "foreign_acl", "hosted", "kept", "last_client", "last_client_at", "last_token", "late", "leased", "leaving",
+	"level_waits", "longest_hold_ms", "looks", "memory_warning", "moved", "other_administrators", "own", "period_ms", "plain_text",
+	"providers", "rejected", "round_trip_us", "sent_ms", "short_of_memory", "spare", "success_ms", "too_large", "unfit", "unhealthy",
+	"usual_ms",
 }
 
 // checkEveryFieldCovered fails unless the responses have every JSON field that the released source names, because an

@@ -16,10 +16,11 @@ import (
 )
 
 // TestDeclaredJobsZonesAndShardGroupsOfReleaseSurviveUpgrade has the nodes, conch cron and the shard workers of a release store their
-// data. Today's binary must report the same data after a crash and at each step of a rolling upgrade, and must then continue the work.
+// data. Today's binary must report the same data after a crash, and must then continue the work. The newest release is also rolled
+// back, and upgraded node by node.
 // A backup contains only the jobs, because zones belong to nodes and shards belong to sessions.
 func TestDeclaredJobsZonesAndShardGroupsOfReleaseSurviveUpgrade(t *testing.T) {
-	tier.Require(t, tier.CI, "upgrades and rolls back a cluster of each release")
+	tier.Require(t, tier.CI, "upgrades a cluster of each release")
 	t.Parallel()
 	for _, r := range released.Since("1.3.0") {
 		t.Run(r.Commit, func(t *testing.T) {
@@ -30,17 +31,10 @@ func TestDeclaredJobsZonesAndShardGroupsOfReleaseSurviveUpgrade(t *testing.T) {
 
 			w.restartWithoutLastNode(binary)
 			w.checkAll("after a crash and an upgrade", n1)
-			w.restartWithoutLastNode(w.old)
-			w.checkAll("after a rollback", n1)
-			startAll(t, w.Cluster)
-
-			for _, n := range w.Nodes() {
-				replaceBinary(t, n, binary, n.Env...)
-				w.waitUntil("the leader to be in zone b", func() bool { return w.listCells()["default"].Leader == "n2" })
-				w.checkAll("after the upgrade of "+n.Name, n)
-				checkSameState(t, w.Cluster, w.dialCell("default"))
+			if r == released.Newest() {
+				w.checkRollbackAndRollingUpgrade()
+				w.checkWorkersShareShards()
 			}
-			w.checkWorkersShareShards()
 			w.checkJobsContinue()
 
 			must(t, w.KillAll())
@@ -187,6 +181,19 @@ func (w *releasedWorkloads) checkAll(when string, n *cluster.Node) {
 		if !w.group.isRunning(c.pid) {
 			w.t.Errorf("%s, the command of shard %d has ended, want it still running", when, shard)
 		}
+	}
+}
+
+// checkRollbackAndRollingUpgrade returns all nodes to the release, and upgrades them one by one.
+func (w *releasedWorkloads) checkRollbackAndRollingUpgrade() {
+	w.restartWithoutLastNode(w.old)
+	w.checkAll("after a rollback", w.Nodes()[0])
+	startAll(w.t, w.Cluster)
+	for _, n := range w.Nodes() {
+		replaceBinary(w.t, n, binary, n.Env...)
+		w.waitUntil("the leader to be in zone b", func() bool { return w.listCells()["default"].Leader == "n2" })
+		w.checkAll("after the upgrade of "+n.Name, n)
+		checkSameState(w.t, w.Cluster, w.dialCell("default"))
 	}
 }
 

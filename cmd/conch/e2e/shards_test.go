@@ -168,17 +168,13 @@ func TestShardWorkersRunOnlyWithPermissionWhenAuthIsEnabled(t *testing.T) {
 }
 
 func TestShardsMoveBetweenWorkersOnReleasedServer(t *testing.T) {
-	tier.Require(t, tier.Release, "it builds releases")
+	tier.Require(t, tier.Release, "it builds a release")
 	t.Parallel()
-	for _, r := range released.OldestAndNewest(released.Since("1.2.0")) {
-		t.Run(r.Commit, func(t *testing.T) {
-			c, err := cluster.New(cluster.Config{Binary: r.NeedProgram(t), Dir: t.TempDir()})
-			must(t, err)
-			closeAtCleanup(t, c)
-			startAll(t, c)
-			newShardGroup(t, c).checkJoinAndStop()
-		})
-	}
+	c, err := cluster.New(cluster.Config{Binary: released.Newest().NeedProgram(t), Dir: t.TempDir()})
+	must(t, err)
+	closeAtCleanup(t, c)
+	startAll(t, c)
+	newShardGroup(t, c).checkJoinAndStop()
 }
 
 func TestStatusWarnsOfShardsLeftUnownedByLockQuota(t *testing.T) {

@@ -130,25 +130,16 @@ func TestLargeWriteThatDelaysKeepAlivesIsLogged(t *testing.T) {
 }
 
 // TestLargeWritesReplicateBetweenReleasedAndCurrentNodes replicates large values in both directions between two versions.
-// Nodes of version 1.2.0 have no bulk connection.
 func TestLargeWritesReplicateBetweenReleasedAndCurrentNodes(t *testing.T) {
 	tier.Require(t, tier.Release, "replicates large values between two versions")
-	t.Parallel()
-	for _, r := range released.OldestAndNewest(released.Since("1.2.0")) {
-		t.Run(r.Commit, func(t *testing.T) {
-			replicateLargeWritesWithRelease(t, r)
-		})
-	}
-}
-
-func replicateLargeWritesWithRelease(t *testing.T, r released.Release) {
+	r := released.Newest()
 	old := r.NeedProgram(t)
 	s := prepareSites(t, 3, wan.Link{Latency: 15 * time.Millisecond})
 	t.Parallel()
 	s.Nodes()[2].Binary = old
 	s.startNodes(s.Nodes()...)
 	for _, n := range s.Nodes() { // A mixed cluster raises its feature level after its start, and rejects large values until then.
-		awaitCellLevel(t, n, "default", int(r.Level), "")
+		awaitCellLevel(t, n, "default", r.Level, "")
 	}
 	for _, leader := range []string{"n1", "n3"} {
 		s.retryUntilAccepted("leader transfer %s", leader)

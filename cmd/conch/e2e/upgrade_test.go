@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"reflect"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -22,29 +21,19 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestRollingUpgradeAndRollbackUnderLoadLoseNoLocksOrData upgrades three nodes from a release to the current version, one by one, under
-// load and with rollbacks in between. No session may be lost, no request may fail, tokens must increase, and all data that the release
-// wrote must be readable. Then the feature level rises, and the released binary can no longer open the data. If the release has the
-// newest level, all nodes are rolled back instead. A release that supports cells is upgraded with several cells; see upgradeCells.
+// TestRollingUpgradeAndRollbackUnderLoadLoseNoLocksOrData upgrades three nodes from the newest release to the current version, one by one,
+// under load and with rollbacks in between. No session may be lost, no request may fail, tokens must increase, and all data that the
+// release wrote must be readable. Then the feature level rises, and the released binary can no longer open the data. If the release has the
+// newest level, all nodes are rolled back instead. The cluster has several cells; see upgradeCells.
 func TestRollingUpgradeAndRollbackUnderLoadLoseNoLocksOrData(t *testing.T) {
 	t.Parallel()
-	releases := released.OldestAndNewest(released.All)
-	_, newest := coordinator.Levels()
-	if r := released.NewestBelow(newest); !slices.Contains(releases, r) { // The first release has no cells whose level could rise.
-		releases = append(releases, r)
-	}
-	for _, r := range releases {
-		t.Run(r.Commit, func(t *testing.T) {
-			t.Parallel()
-			runUpgrade(t, r, 10*time.Minute)
-		})
-	}
+	runUpgrade(t, 10*time.Minute)
 }
 
 func TestRollingUpgradeAndRollbackKeepSessionsWithShortTTL(t *testing.T) {
 	tier.Require(t, tier.Release, "repeats the upgrade from the latest release")
 	testenv.RequireIdle(t, "sessions have a TTL of 5 s")
-	runUpgrade(t, released.Newest(), 5*time.Second)
+	runUpgrade(t, 5*time.Second)
 }
 
 // upgradeStep restarts a node with a program.
@@ -55,13 +44,11 @@ type upgradeStep struct {
 	waits   string // the reason why the level cannot rise then, as the first node reports
 }
 
-func runUpgrade(t *testing.T, r released.Release, ttl time.Duration) {
+func runUpgrade(t *testing.T, ttl time.Duration) {
+	r := released.Newest()
 	then := r.NeedProgram(t)
 	_, newest := coordinator.Levels()
-	runs := " runs an older version"
-	if r == released.All[0] { // This release does not report its highest level.
-		runs = " runs an older version (feature level 2)"
-	}
+	const runs = " runs an older version"
 	c, err := cluster.New(cluster.Config{Binary: then, Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
@@ -70,12 +57,8 @@ func runUpgrade(t *testing.T, r released.Release, ttl time.Duration) {
 	startAll(t, c)
 	client := dialCluster(t, c)
 	past := readHistory(t, client)
-	loads := []*upgradeLoad{newUpgradeLoad(t, c, "default", then, ttl)}
-	var cells *upgradeCells
-	if r.Level >= 4 {
-		cells = newUpgradeCells(t, c, r)
-		loads = append(loads, newUpgradeLoad(t, c, loadedCell, then, ttl))
-	}
+	cells := newUpgradeCells(t, c)
+	loads := []*upgradeLoad{newUpgradeLoad(t, c, "default", then, ttl), newUpgradeLoad(t, c, loadedCell, then, ttl)}
 
 	held := fmt.Sprintf("CONCH_MAX_LEVEL=%d", r.Level)
 	steps := []upgradeStep{
@@ -103,7 +86,7 @@ func runUpgrade(t *testing.T, r released.Release, ttl time.Duration) {
 		if step.waits != "" && r.Level < newest {
 			waitForLevel(t, c, r.Level, step.waits)
 		}
-		if cells != nil && i == 1 { // n1 and n2 are upgraded, and n2 is rolled back next.
+		if i == 1 { // n1 and n2 are upgraded, and n2 is rolled back next.
 			cells.checkMixed()
 		}
 		for _, l := range loads {
@@ -113,9 +96,7 @@ func runUpgrade(t *testing.T, r released.Release, ttl time.Duration) {
 		t.Logf("%s runs %s after %v", n.Name, step.program, time.Since(begin).Round(time.Millisecond))
 	}
 	waitForLevel(t, c, newest, "")
-	if cells != nil {
-		cells.checkAll(newest, "")
-	}
+	cells.checkAll(newest, "")
 	if r.Level < newest {
 		checkOldBinaryRejectsData(t, c.Nodes()[2], r, then)
 	}

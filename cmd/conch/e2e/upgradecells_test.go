@@ -26,17 +26,16 @@ const (
 type upgradeCells struct {
 	t       *testing.T
 	cluster *cluster.Cluster
-	release released.Release
 }
 
 // newUpgradeCells creates the first cells with the released binary.
-func newUpgradeCells(t *testing.T, c *cluster.Cluster, r released.Release) *upgradeCells {
+func newUpgradeCells(t *testing.T, c *cluster.Cluster) *upgradeCells {
 	t.Helper()
-	old, n2 := r.NeedProgram(t), c.Nodes()[1]
+	old, n2 := released.Newest().NeedProgram(t), c.Nodes()[1]
 	mustRun(t, old, n2, "cells create "+loadedCell)
 	mustRun(t, old, n2, "cells create "+singleCell+" --on n2")
 	mustRun(t, old, n2, "--cell "+singleCell+" kv put origin release")
-	return &upgradeCells{t, c, r}
+	return &upgradeCells{t, c}
 }
 
 // checkMixed runs while n1 and n2 are upgraded and n3 is not. New cells must work on all three nodes. No cell's level may
@@ -50,10 +49,10 @@ func (u *upgradeCells) checkMixed() {
 	mustRun(t, binary, n2, "cells create "+mixedCell)
 	mustRun(t, binary, n2, "--cell "+mixedCell+" kv put origin release")
 	waits := ""
-	if _, newest := coordinator.Levels(); u.release.Level < newest {
+	if _, newest := coordinator.Levels(); released.Newest().Level < newest {
 		waits = "n3 runs an older version"
 	}
-	u.checkAll(u.release.Level, waits)
+	u.checkAll(released.Newest().Level, waits)
 }
 
 // checkAll waits until every cell is at a level, and checks that its replicas agree and have their data.

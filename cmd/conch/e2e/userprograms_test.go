@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -20,9 +19,6 @@ import (
 	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
-
-// comparedReleases are the releases whose clients run the user programs.
-var comparedReleases = released.Since("1.1.0")
 
 // programLanguage says where the user programs of a client are, and how to run them.
 type programLanguage struct {
@@ -38,14 +34,14 @@ var programLanguages = []programLanguage{
 }
 
 // TestUserProgramsBehaveTheSameWithCurrentAndReleasedClients runs short programs, written as users of the released clients write them, with
-// released clients and with the current one. The standard output and the exit code must be the same.
+// the newest release's client and with the current one. The standard output and the exit code must be the same.
 //
 // A program finds its client in the directory CONCH_CLIENT_DIR, which is also PYTHONPATH. CONCH names the conch binary.
 // Each client has a node of its own, which the programs of a language share, so a program needs its own lock names.
 // The programs of a language run one after the other. A file whose name begins with "_" is a helper, not a program.
 //
 // The file differences.txt beside the programs lists the intended differences, one on a line, as in
-// "exit_stack.py 1.1.0 1.2.0: the reason". A line that begins with "#" is a comment. If a program differs from every
+// "exit_stack.py 1.6.0: the reason". A line that begins with "#" is a comment. If a program differs from the
 // release, a file such as exit_stack.py.out has its expected output.
 func TestUserProgramsBehaveTheSameWithCurrentAndReleasedClients(t *testing.T) {
 	tier.Require(t, tier.Release, "runs every program with released clients too")
@@ -64,10 +60,7 @@ func (l programLanguage) comparePrograms(t *testing.T) {
 	names := l.listPrograms(t, dir)
 	intended := readDifferences(t, filepath.Join(dir, "differences.txt"), names)
 	current := l.newRunner(t, absolutePath(t, repository))
-	runners := map[string]programRunner{}
-	for _, r := range released.OldestAndNewest(comparedReleases) {
-		runners[r.Version] = l.newRunner(t, r.NeedSource(t))
-	}
+	previous := l.newRunner(t, released.Newest().NeedSource(t))
 	for _, program := range names {
 		t.Run(program, func(t *testing.T) {
 			path := filepath.Join(dir, program)
@@ -76,18 +69,14 @@ func (l programLanguage) comparePrograms(t *testing.T) {
 				t.Fatalf("with the current client, the program ended with %v\nwant some output, and no uncaught exception (exit code 1)",
 					got)
 			}
-			for _, version := range slices.Sorted(maps.Keys(runners)) {
-				before, listed := runners[version].run(t, path), intended[program][version]
-				if before.equal(got) && listed {
-					t.Errorf("the current client and version %s have the same outcome, want the difference that differences.txt lists: %v",
-						version, got)
-				}
-				if !before.equal(got) && !listed {
-					t.Errorf("with the current client, the program ended with %v\nwant the outcome with version %s: %v",
-						got, version, before)
-				}
+			before := previous.run(t, path)
+			if before.equal(got) && intended[program] {
+				t.Errorf("the current and the released client have the same outcome, want the difference that differences.txt lists: %v", got)
 			}
-			if _, err := os.Stat(path + ".out"); err == nil || len(intended[program]) == len(comparedReleases) {
+			if !before.equal(got) && !intended[program] {
+				t.Errorf("with the current client, the program ended with %v\nwant the outcome with the released client: %v", got, before)
+			}
+			if _, err := os.Stat(path + ".out"); err == nil || intended[program] {
 				checkRecordedOutput(t, path+".out", got)
 			}
 		})
@@ -110,33 +99,28 @@ func (l programLanguage) listPrograms(t *testing.T, dir string) []string {
 	return programs
 }
 
-// readDifferences returns, for each program, the set of versions from which the program is meant to differ.
-func readDifferences(t *testing.T, path string, programs []string) map[string]map[string]bool {
+// readDifferences returns the set of programs that are meant to differ from the newest release.
+func readDifferences(t *testing.T, path string, programs []string) map[string]bool {
 	text, err := os.ReadFile(path)
 	must(t, err)
-	intended := map[string]map[string]bool{}
+	intended := map[string]bool{}
 	for i, line := range strings.Split(string(text), "\n") {
 		if line == "" || strings.HasPrefix(line, "#") {
 			continue
 		}
 		subject, reason, _ := strings.Cut(line, ":")
 		fields := strings.Fields(subject)
-		if len(fields) < 2 || strings.TrimSpace(reason) == "" {
-			t.Fatalf("%s:%d: the line is %q, want \"PROGRAM VERSION...: REASON\"", path, i+1, line)
+		if len(fields) != 2 || strings.TrimSpace(reason) == "" {
+			t.Fatalf("%s:%d: the line is %q, want \"PROGRAM VERSION: REASON\"", path, i+1, line)
 		}
 		program := fields[0]
 		if !slices.Contains(programs, program) {
 			t.Fatalf("%s:%d: the line names the program %s, want one of %q", path, i+1, program, programs)
 		}
-		if intended[program] == nil {
-			intended[program] = map[string]bool{}
+		if want := released.Newest().Version; fields[1] != want {
+			t.Fatalf("%s:%d: the line names version %s, want only differences from the newest release, %s", path, i+1, fields[1], want)
 		}
-		for _, version := range fields[1:] {
-			if !slices.ContainsFunc(comparedReleases, func(r released.Release) bool { return r.Version == version }) {
-				t.Fatalf("%s:%d: got version %s, want a release since %s", path, i+1, version, comparedReleases[0].Version)
-			}
-			intended[program][version] = true
-		}
+		intended[program] = true
 	}
 	return intended
 }
@@ -145,7 +129,7 @@ func readDifferences(t *testing.T, path string, programs []string) map[string]ma
 func checkRecordedOutput(t *testing.T, path string, got programOutcome) {
 	want, err := os.ReadFile(path)
 	if err != nil {
-		t.Fatalf("reading the expected output of a program that differs from every release failed: %v\nthe program ended with %v", err, got)
+		t.Fatalf("reading the expected output of a program that differs from the release failed: %v\nthe program ended with %v", err, got)
 	}
 	if got.stdout != string(want) {
 		t.Errorf("with the current client, the program ended with %v\nwant the output in %s:\n%s", got, filepath.Base(path), want)
@@ -164,7 +148,7 @@ func (l programLanguage) newRunner(t *testing.T, source string) programRunner {
 	closeAtCleanup(t, c)
 	startAll(t, c)
 	dir := filepath.Join(source, "clients", l.client)
-	if _, err := os.Stat(filepath.Join(dir, "src", "conch")); err == nil {
+	if l.client == "python" {
 		dir = filepath.Join(dir, "src") // This is the Python package, as pip installs it.
 	}
 	return programRunner{command: l.command, env: append(scriptEnv(c), "CONCH_CLIENT_DIR="+dir, "PYTHONPATH="+dir)}

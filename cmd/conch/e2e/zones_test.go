@@ -10,7 +10,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
@@ -163,12 +162,11 @@ func TestRaftLeadersReturnToPreferredZoneAfterItsOutage(t *testing.T) {
 	z.waitForCheck(0, "leadership returns to zone b")
 }
 
-// TestZonesSurviveRestartAndStatusReportsReleasedNodesWithoutZone checks that a node remembers the zone of a member that is down, and works
-// beside version 1.2.0, which has no zones.
-func TestZonesSurviveRestartAndStatusReportsReleasedNodesWithoutZone(t *testing.T) {
-	tier.Require(t, tier.Release, "restarts nodes, and builds version 1.2.0")
+// TestZonesSurviveRestartAndStatusReportsNodesWithoutZone checks that a node remembers the zone of a member that is down, and works
+// beside nodes that have no zone.
+func TestZonesSurviveRestartAndStatusReportsNodesWithoutZone(t *testing.T) {
+	tier.Require(t, tier.Release, "restarts nodes")
 	t.Parallel()
-	previous := released.Version("1.2.0").NeedProgram(t)
 	z := newZonedCluster(t, "", "a", "b", "c", "a")
 	n1, n4 := z.nodeNamed("n1"), z.nodeNamed("n4")
 	z.mustRun("cells create team --quota 16MiB --on n2,n3,n4")
@@ -180,15 +178,13 @@ func TestZonesSurviveRestartAndStatusReportsReleasedNodesWithoutZone(t *testing.
 		t.Fatalf("after its restart, n1 reports the zone %q for the stopped node n4, want \"a\"", got)
 	}
 
-	n4.Binary = previous
+	n4.Env = nil
 	z.startNodes(n4)
 	z.waitForCheck(1, "cell team runs on n4, which has no known zone")
-	n1.Binary = previous
+	n1.Env = nil
 	z.restart(n1)
 	z.env = append(z.env, "CONCH_ENDPOINTS="+z.nodeNamed("n2").Endpoint)
 	z.waitForCheck(0, "zones are not in use until every voter has one: start n1 with --zone")
 	z.retryUntilAccepted("status --check --endpoints %s", n1.Endpoint)
-	mustRun(t, previous, n1, "status --check")
-	mustRun(t, previous, z.nodeNamed("n2"), "status --check")
 	z.mustRun("--cell team lock job --wait 1m -- true")
 }

@@ -20,8 +20,8 @@ func releasedFenceScript(t testing.TB, r released.Release) string {
 }
 
 // TestReleasedFenceSchemaSurvivesUpgradeAndRollback sets up databases with the script of a released conch fence sql. They must work
-// with today's sdk/fence, with today's script on top, and after a return to the released script. The protection and the token must
-// survive each change.
+// with today's sdk/fence, with today's script on top, and after a return to the newest release's script. The protection and the
+// token must survive each change.
 func TestReleasedFenceSchemaSurvivesUpgradeAndRollback(t *testing.T) {
 	t.Parallel()
 	server := startPostgres(t)
@@ -38,6 +38,9 @@ func TestReleasedFenceSchemaSurvivesUpgradeAndRollback(t *testing.T) {
 					installReleased(t, db)
 				},
 			} {
+				if name == "rolled back" && r != released.Newest() {
+					continue
+				}
 				t.Run(name, func(t *testing.T) {
 					traps := postgresTraps
 					if name == "rolled back" {
@@ -76,9 +79,7 @@ const upgradeCommand = "conch fence sql | psql -Xq -v ON_ERROR_STOP=1"
 func TestFenceLosesNoUpdateDuringSchemaUpgradeAndRollback(t *testing.T) {
 	tier.Require(t, tier.Release, "it keeps a server busy for several seconds")
 	server := startPostgres(t)
-	for _, r := range released.OldestAndNewest(released.Since("1.2.0")) {
-		t.Run(r.Commit, func(t *testing.T) { changeSchemaUnderLoad(t, server, releasedFenceScript(t, r)) })
-	}
+	changeSchemaUnderLoad(t, server, releasedFenceScript(t, released.Newest()))
 }
 
 func changeSchemaUnderLoad(t *testing.T, server *pgServer, script string) {

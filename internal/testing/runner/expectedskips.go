@@ -17,7 +17,6 @@ var expectedSkips = []expectedSkip{
 	{"chaos/compat/zookeeper", "does not apply to Conch: ", "the test is from another project's suite, and the message has the reason"},
 	{"cmd/conch", "the portable supervisor ", "docs/macos-and-bsd.md states the limit, and the test runs with the supervisor of Linux"},
 	{"cmd/conch/e2e", "this measurement needs root and an idle machine", "it measures a figure for the docs"},
-	{"cmd/conch/e2e", "the first cases have run, and nodes before 1.2.0 lack", "the remaining cases run with newer nodes"},
 	{"coordinator", "it measures, for a minute of real time", "the step chaos of the full tier runs it"},
 	{"internal/frontend/conformance", "the API is always enabled", "the test is about APIs that a flag enables"},
 	{"packaging/kubetest", "the kubelets need cgroup v1", "most hosts have cgroup v2, and packaging/deploytest still checks the chart"},

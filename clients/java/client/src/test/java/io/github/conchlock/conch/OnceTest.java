@@ -14,7 +14,6 @@ import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
-import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 
 /** The loop around PlanRun. The server's tests cover the rules of the schedule. */
@@ -23,14 +22,6 @@ class OnceTest extends ClusterFixture {
   private static final Conch.Job<RuntimeException> NEVER_RUNS = (lease, run) -> {
     throw new AssertionError("the job ran");
   };
-
-  @BeforeEach
-  void requirePlanRun() {
-    if (TestNode.isReleased()) {
-      assertCode("NOT_ENABLED", () -> conch.once(name, YEARLY, NEVER_RUNS));
-      org.junit.jupiter.api.Assumptions.abort("the released node has no PlanRun");
-    }
-  }
 
   @Test
   void secondCallIsSkipped() throws Exception {

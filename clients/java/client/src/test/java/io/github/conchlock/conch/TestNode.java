@@ -105,11 +105,6 @@ public final class TestNode implements AutoCloseable {
     process.destroyForcibly().onExit().join();
   }
 
-  /** Reports whether the binary is that of an earlier release. */
-  static boolean isReleased() {
-    return System.getenv("CONCH_IS_RELEASED") != null;
-  }
-
   static int freePort() throws IOException {
     try (ServerSocket socket = new ServerSocket(0, 1, InetAddress.getLoopbackAddress())) {
       return socket.getLocalPort();
