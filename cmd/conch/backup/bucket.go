@@ -76,14 +76,27 @@ func OpenBucket(ctx context.Context, name string, getenv func(string) (string, b
 // IsSeries reports whether the URL is a prefix that holds a series of backups, like a directory.
 func (b *Bucket) IsSeries() bool { return b.key == "" || strings.HasSuffix(b.key, "/") }
 
-// Save uploads a backup, and replaces any object with the same key. If Save fails, the existing object is unchanged.
+// Save uploads a backup, and replaces any object with the same key. If Save fails, the existing object is unchanged. A backup whose
+// data the new one does not continue is copied aside first: see [Backup.EarlierFile] and [Backup.EarlierUnchecked].
 func (b *Bucket) Save(get Getter) (Backup, error) {
-	return b.put(get, func(context.Context, Backup) string { return b.urlOf(b.key) })
+	var aside string
+	var unchecked bool
+	named := func(context.Context, Backup) string { return b.urlOf(b.key) }
+	saved, err := b.put(get, named, func(ctx context.Context, next Backup, head []byte) (err error) {
+		aside, err = b.copyEarlierObjectAside(ctx, next, head)
+		if errors.Is(err, errReadDenied) {
+			unchecked, err = true, nil
+		}
+		return err
+	})
+	saved.EarlierFile, saved.EarlierUnchecked = aside, unchecked
+	return saved, err
 }
 
-// Exists reports whether the object is known to exist.
-func (b *Bucket) Exists() bool {
-	return b.withStallTimeout(func(ctx context.Context) error { return b.stat(ctx, b.key) }) == nil
+// MayExist reports whether the object exists, or the storage does not say.
+func (b *Bucket) MayExist() bool {
+	err := b.withStallTimeout(func(ctx context.Context) error { return b.stat(ctx, b.key) })
+	return minio.ToErrorResponse(err).StatusCode != http.StatusNotFound
 }
 
 func (b *Bucket) stat(ctx context.Context, key string) error {
@@ -94,7 +107,7 @@ func (b *Bucket) stat(ctx context.Context, key string) error {
 // Open returns a reader for the backup object.
 func (b *Bucket) Open() (io.ReadCloser, error) { return b.open(b.urlOf(b.key)) }
 
-// OpenSeries returns the series of backups under the bucket's prefix, which retains the newest keep backups.
+// OpenSeries returns the series of backups under the bucket's prefix, which retains the newest keep backups, or all if keep is 0.
 func (b *Bucket) OpenSeries(keep int) *Series { return &Series{store: b, keep: keep} }
 
 // Close implements [store].
@@ -107,20 +120,24 @@ func (b *Bucket) keyOf(name string) string { return strings.TrimPrefix(name, b.u
 // random number, so that two machines which save in the same second choose different names. A backup of `default` alone keeps the
 // plain name if that is free.
 func (b *Bucket) add(get Getter) (Backup, error) {
-	return b.put(get, func(ctx context.Context, head Backup) string {
+	named := func(ctx context.Context, head Backup) string {
 		first := 1
 		if head.scope() != "" {
 			first = 100_000_000 + rand.IntN(900_000_000)
 		}
 		return b.urlOf(b.key + unusedName(head, first, func(name string) bool { return b.stat(ctx, b.key+name) == nil }))
-	})
+	}
+	return b.put(get, named, func(context.Context, Backup, []byte) error { return nil })
 }
 
 // markNewest implements [store]. It does nothing, because object storage records the upload times.
 func (b *Bucket) markNewest(string) error { return nil }
 
-// put uploads a backup. named chooses the object's URL, which may depend on the backup's metadata.
-func (b *Bucket) put(get Getter, named func(context.Context, Backup) string) (saved Backup, err error) {
+// put uploads a backup. named chooses the object's URL, which may depend on the backup's metadata. beforeComplete gets the
+// metadata and the first bytes of the backup, just before the object is replaced.
+func (b *Bucket) put(
+	get Getter, named func(context.Context, Backup) string, beforeComplete func(context.Context, Backup, []byte) error,
+) (saved Backup, err error) {
 	r, w := io.Pipe()
 	got := make(chan error, 1)
 	go func() {
@@ -137,10 +154,11 @@ func (b *Bucket) put(get Getter, named func(context.Context, Backup) string) (sa
 	err = b.withStallTimeout(func(ctx context.Context) error {
 		in := bufio.NewReaderSize(&uploadSourceReader{r, b}, headerPeekBytes)
 		head, _ := in.Peek(headerPeekBytes) // a Peek error recurs on the next read
+		head = bytes.Clone(head)
 		info, err := readBackupHeader(b.endpoint, bytes.NewReader(head))
 		if err == nil {
 			name = named(ctx, info)
-			abortErr, err = b.upload(ctx, b.keyOf(name), in)
+			abortErr, err = b.upload(ctx, b.keyOf(name), in, func() error { return beforeComplete(ctx, info, head) })
 		}
 		return err
 	})

@@ -291,8 +291,9 @@ func TestClusterBackupsInS3AreListedAndPruned(t *testing.T) {
 	if cells, err := readAll(readBackup(t, openTestBucket(t, env, newest))); err != nil || summarizeCells(cells) != "default a b" {
 		t.Errorf("%s has the cells %v, error %v, want default, a and b and no error", newest, cells, err)
 	}
-	if got, missing := openTestBucket(t, env, newest).Exists(), openTestBucket(t, env, "s3://backups/none").Exists(); !got || missing {
-		t.Errorf("Exists = %t for %s and %t for s3://backups/none, want true and false", got, newest, missing)
+	if got, missing := openTestBucket(t, env, newest).MayExist(), openTestBucket(t, env, "s3://backups/none").MayExist(); !got || missing {
+		t.Errorf("MayExist = %t for %s and %t for s3://backups/none, want true and false", got, newest, missing)
 	}
 	testLoss(t, openTestBucket(t, env, "s3://backups/lost/").OpenSeries(2))
+	testFixedName(t, openTestBucket(t, env, "s3://backups/fixed/one").Save, openTestBucket(t, env, "s3://backups/fixed/").OpenSeries(0))
 }

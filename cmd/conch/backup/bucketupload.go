@@ -21,8 +21,9 @@ const (
 )
 
 // upload stores the content of in under key, as a multipart upload. If the upload fails or ctx ends, upload aborts it, because
-// the storage would otherwise keep the parts and charge for them. abortErr is set if the parts remain.
-func (b *Bucket) upload(ctx context.Context, key string, in io.Reader) (abortErr, err error) {
+// the storage would otherwise keep the parts and charge for them. abortErr is set if the parts remain. beforeComplete is called
+// when all parts are stored, and its error fails the upload.
+func (b *Bucket) upload(ctx context.Context, key string, in io.Reader, beforeComplete func() error) (abortErr, err error) {
 	// The requests that start and abort the upload outlive ctx. A canceled start could leave an upload whose ID is unknown.
 	lingering, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
@@ -33,6 +34,9 @@ func (b *Bucket) upload(ctx context.Context, key string, in io.Reader) (abortErr
 		return nil, err
 	}
 	parts, err := b.uploadParts(ctx, key, id, in)
+	if err == nil {
+		err = beforeComplete()
+	}
 	if err == nil {
 		_, err = b.core.CompleteMultipartUpload(ctx, b.bucket, key, id, parts, minio.PutObjectOptions{})
 		if err == nil {

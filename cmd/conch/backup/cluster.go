@@ -47,12 +47,21 @@ const maxProblemBytes = 500
 // CellGetter writes a backup of one cell to out. With stale, a replica without a leader may provide it.
 type CellGetter func(cell string, stale bool, out io.Writer) (Backup, error)
 
-// AllCells returns a Getter of cluster backups. It saves `default`, and then each cell that this backup of `default` lists. Unless
-// stale is requested, it tries for a current copy of each cell first, and falls back to a stale one. A cell that cannot be saved
-// does not fail the backup, unless it is `default`: see [Backup.CellsWithProblems].
-func AllCells(ctx context.Context, get CellGetter, stale bool) Getter {
+// StalePolicy says when a cluster backup may contain a copy of a cell that no leader has confirmed.
+type StalePolicy int
+
+// These are the policies, from the strictest to the most tolerant.
+const (
+	RequireCurrentDefault StalePolicy = iota // like PreferCurrent, but the backup fails without a current copy of `default`
+	PreferCurrent                            // a cell's copy is stale only if no current copy can be saved
+	AcceptStale                              // any replica may provide the copy
+)
+
+// AllCells returns a Getter of cluster backups. It saves `default`, and then each cell that this backup of `default` lists. A cell
+// that cannot be saved does not fail the backup, unless it is `default`: see [Backup.CellsWithProblems].
+func AllCells(ctx context.Context, get CellGetter, policy StalePolicy) Getter {
 	return func(out io.Writer) (Backup, error) {
-		s := &clusterSave{ctx: ctx, get: get, stale: stale, archive: newArchiveWriter(out)}
+		s := &clusterSave{ctx: ctx, get: get, policy: policy, archive: newArchiveWriter(out)}
 		first, err := s.saveCell(coordinator.DefaultCell)
 		if err != nil {
 			return Backup{}, err
@@ -86,7 +95,7 @@ func AllCells(ctx context.Context, get CellGetter, stale bool) Getter {
 type clusterSave struct {
 	ctx     context.Context
 	get     CellGetter
-	stale   bool
+	policy  StalePolicy
 	archive *archiveWriter
 	cells   []Cell
 
@@ -101,7 +110,7 @@ func (s *clusterSave) isFatal(err error) bool {
 // saveCell adds a cell to the archive and to the manifest. It makes at most three attempts.
 func (s *clusterSave) saveCell(name string) (Backup, error) {
 	var problem error // the reason why no current copy could be saved
-	for stale, retried := s.stale, false; ; {
+	for stale, retried := s.policy == AcceptStale, false; ; {
 		b, err := s.get(name, stale, s.archive)
 		interrupted := s.archive.cellStarted
 		s.archive.endCell(err == nil)
@@ -121,7 +130,7 @@ func (s *clusterSave) saveCell(name string) (Backup, error) {
 			return Backup{}, err
 		case interrupted && !retried: // retry once, because another node may provide the backup
 			retried = true
-		case !stale:
+		case !stale && (name != coordinator.DefaultCell || s.policy != RequireCurrentDefault):
 			stale, problem = true, err
 		default:
 			return Backup{}, err
@@ -151,24 +160,4 @@ func describeProblem(err error) string {
 		text = e.Message
 	}
 	return strings.ToValidUTF8(text[:min(len(text), maxProblemBytes)], "")
-}
-
-// RequireAllCells returns a Getter that fails if a cell is missing. It protects the existing backup called name from being
-// replaced with an incomplete one.
-func RequireAllCells(get Getter, name string) Getter {
-	return func(out io.Writer) (Backup, error) {
-		b, err := get(out)
-		var problems []string
-		for _, c := range b.Cells {
-			if c.Missing {
-				problems = append(problems, fmt.Sprintf("cell %s (%s)", c.Name, c.Problem))
-			}
-		}
-		if err == nil && len(problems) > 0 {
-			return Backup{}, fmt.Errorf(
-				"%s was not replaced, because the new backup lacks %s: to back up the remaining cells, save to a new file or a directory",
-				name, strings.Join(problems, ", "))
-		}
-		return b, err
-	}
 }

@@ -65,7 +65,7 @@ func (c *fakeCluster) cellGetter(cell string) Getter {
 }
 
 func (c *fakeCluster) clusterGetter() Getter {
-	return AllCells(context.Background(), c.backUpCell, false)
+	return AllCells(context.Background(), c.backUpCell, PreferCurrent)
 }
 
 func readAll(file []byte) ([]Cell, error) {
@@ -83,6 +83,19 @@ func summarizeCells(cells []Cell) string {
 		list = append(list, c.Name+[]string{":missing", ":stale", ""}[c.qualityRank()])
 	}
 	return strings.Join(list, " ")
+}
+
+func TestRequireCurrentDefaultAcceptsStaleCopiesOnlyOfOtherCells(t *testing.T) {
+	noLeader := &sdk.Error{Code: sdk.CodeNoLeader}
+	c := &fakeCluster{at: noon, faults: map[string][]error{"a": {noLeader}}}
+	get := AllCells(t.Context(), c.backUpCell, RequireCurrentDefault)
+	if b, err := get(io.Discard); err != nil || summarizeCells(b.Cells) != "default a:stale b" {
+		t.Errorf("without a leader of a, the backup has the cells %q and the error %v, want a stale copy of a", summarizeCells(b.Cells), err)
+	}
+	c.faults["default"] = []error{noLeader}
+	if _, err := get(io.Discard); !errors.Is(err, sdk.ErrNoLeader) {
+		t.Errorf("without a leader of default, the backup returned %v, want ErrNoLeader", err)
+	}
 }
 
 func TestClusterBackupRecordsStaleAndMissingCells(t *testing.T) {
@@ -135,7 +148,7 @@ func TestInterruptedClusterBackupFails(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	c := &fakeCluster{faults: map[string][]error{"a": {context.Canceled}}}
-	if b, err := AllCells(ctx, c.backUpCell, false)(io.Discard); !errors.Is(err, context.Canceled) {
+	if b, err := AllCells(ctx, c.backUpCell, PreferCurrent)(io.Discard); !errors.Is(err, context.Canceled) {
 		t.Errorf("the interrupted backup returned %+v, error %v, want context.Canceled", b, err)
 	}
 }

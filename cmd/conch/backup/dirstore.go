@@ -31,7 +31,7 @@ const (
 )
 
 // OpenSeries locks a backup directory, and removes partial files left by a crash. It does not create the directory, because a
-// missing directory may be on an unmounted disk.
+// missing directory may be on an unmounted disk. If keep is 0, the Series removes no backup.
 func OpenSeries(dir string, keep int) (*Series, error) {
 	lock, err := filelock.TryLock(filepath.Join(dir, dirLockFile))
 	if err != nil {

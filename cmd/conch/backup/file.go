@@ -17,7 +17,7 @@ import (
 type Getter func(out io.Writer) (Backup, error)
 
 // Save writes a backup to a file, and syncs it to disk. An existing file is replaced atomically, or left unchanged if Save
-// fails.
+// fails. A backup whose data the new one does not continue is moved aside first: see [Backup.EarlierFile].
 func Save(get Getter, file string) (Backup, error) {
 	file, err := resolveTargetFile(file)
 	if err != nil {
@@ -49,7 +49,8 @@ func writeAtomically(get Getter, to, dir, pattern string, named func(Backup) str
 	err = errors.Join(err, wrap(f.Close()))
 	if err == nil {
 		b.File = filepath.Join(dir, named(b))
-		err = wrap(os.Rename(f.Name(), b.File))
+		b.EarlierFile, err = replaceFile(b, f.Name())
+		err = wrap(err)
 	}
 	if err != nil {
 		return Backup{}, errors.Join(err, os.Remove(f.Name()))

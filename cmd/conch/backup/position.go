@@ -25,17 +25,27 @@ type scanKey struct {
 	info coordinator.BackupInfo
 }
 
-// maxScannedBackups limits Series.scanned.
+// maxScannedBackups limits positionReader.scanned.
 const maxScannedBackups = 10_000
 
-// readPosition reads the header and the lineage of a backup. If only the lineage is unreadable, it returns the header with the error.
-// Older versions have the lineage only in the state, so the Series remembers it instead of reading such a backup again.
+// positionReader reads the positions of backups. The zero value is ready to use.
+type positionReader struct {
+	// scanned has the lineages that older versions store only in the state, so that such a backup is read only once.
+	scanned map[scanKey]lineage.Lineage
+}
+
+// readPosition opens a backup of the Series, and reads its position.
 func (s *Series) readPosition(name string) (storedBackup, error) {
 	f, err := s.open(name)
 	if err != nil {
 		return storedBackup{}, err
 	}
 	defer f.Close()
+	return s.positions.read(name, f)
+}
+
+// read reads the header and the lineage of a backup. If only the lineage is unreadable, it returns the header with the error.
+func (p *positionReader) read(name string, f io.Reader) (storedBackup, error) {
 	in := &errorRecordingReader{Reader: f}
 	b, content, err := openFirstCell(name, in)
 	switch {
@@ -48,17 +58,17 @@ func (s *Series) readPosition(name string) (storedBackup, error) {
 	key := scanKey{name, b.BackupInfo}
 	l, found := lineage.FromHeader(content)
 	if !found {
-		l, found = s.scanned[key]
+		l, found = p.scanned[key]
 	}
 	if !found {
 		l, err = lineage.FromState(content)
 		if err != nil {
 			return storedBackup{Backup: b}, err
 		}
-		if s.scanned == nil || len(s.scanned) >= maxScannedBackups {
-			s.scanned = map[scanKey]lineage.Lineage{}
+		if p.scanned == nil || len(p.scanned) >= maxScannedBackups {
+			p.scanned = map[scanKey]lineage.Lineage{}
 		}
-		s.scanned[key] = l
+		p.scanned[key] = l
 	}
 	return storedBackup{b, lineage.Position{Lineage: l, Time: b.Time, Revision: b.Revision, Token: b.Token}}, nil
 }

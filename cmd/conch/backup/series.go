@@ -9,18 +9,16 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
-
-	"github.com/conch-lock/conch/internal/lineage"
 )
 
 // Series keeps the newest backups of each cell, and of the whole cluster, in a directory or in object storage.
 type Series struct {
 	store
-	keep int
+	keep int // the number of backups that Prune leaves; 0 leaves all
 	// OnLoss, if not nil, is called by Prune with the backups that it keeps because their cluster or cell was lost, oldest first.
 	OnLoss func(names []string)
 
-	scanned map[scanKey]lineage.Lineage // see [Series.readPosition]
+	positions positionReader
 }
 
 // store is the directory or bucket that holds a Series. A backup's name is its full path or URL.
@@ -50,7 +48,7 @@ func (s *Series) Add(get Getter) (Backup, error) { return s.add(get) }
 //
 // Prune keeps a file that it cannot read, because the file may belong to another cluster, and reports it in the error.
 func (s *Series) Prune(b Backup) error {
-	if err := s.markNewest(b.File); err != nil {
+	if err := s.markNewest(b.File); err != nil || s.keep == 0 {
 		return err
 	}
 	names, err := s.names()

@@ -51,6 +51,6 @@ func TestBackupSucceedsWithCredentialUnknownToPartitionedNode(t *testing.T) {
 		log, err := os.ReadFile(c.bad.LogFile)
 		return err == nil && strings.Contains(string(log), "node is stale")
 	})
-	must(t, run(c.addresses, newer, "snapshot", "save", filepath.Join(dir, "one")).err())
+	must(t, run(c.addresses, newer, "snapshot", "save", "--cell", "default", filepath.Join(dir, "one")).err())
 	must(t, run(c.addresses, newer, "snapshot", "save", "--all-cells", filepath.Join(dir, "all")).err())
 }

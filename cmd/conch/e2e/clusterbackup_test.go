@@ -46,11 +46,11 @@ func TestClusterIsRestoredFromBackupAfterLosingAllNodes(t *testing.T) {
 
 	// 1. One file contains all cells. A backup of a single cell names the cells that it leaves out.
 	must(t, os.Mkdir(filepath.Join(f.dir, "backups"), 0o700))
-	save := fmt.Sprintf("snapshot save --all-cells --endpoints %s ", n1.Endpoint)
+	save := fmt.Sprintf("snapshot save --endpoints %s ", n1.Endpoint)
 	f.expectOutput(0, save+"backups", "3 cells (default, billing, orders)")
 	f.expectOutput(0, "snapshot verify backups", "complete and valid", "orders")
-	f.expectOutput(0, "snapshot save plain", "leaves out billing, orders")
-	f.expectOutput(0, "snapshot verify plain", "leaves out the cells billing, orders")
+	f.expectOutput(0, "snapshot save --cell default plain", "leaves out billing, orders")
+	f.expectOutput(0, "snapshot verify plain", "has only the cell default", "leaves out the cells billing, orders")
 	for _, cell := range []string{"default", "billing", "orders"} {
 		tokens[cell] = uint64(f.holdLock(f.dialCell(cell), "after the backup").Token())
 	}

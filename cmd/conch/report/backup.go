@@ -82,7 +82,11 @@ func (p *Printer) Backup(b *coordinator.Backup, omitted []string) error {
 		}{b, omitted})
 	}
 	t := p.newTextReport()
-	t.addLine("the backup is complete and valid")
+	if len(omitted) == 0 {
+		t.addLine("the backup is complete and valid")
+	} else {
+		t.addLine("the backup is valid, but has only the cell %s", b.Cell)
+	}
 	from := b.Node
 	if b.Stale {
 		from += ", without a leader: the latest writes may be missing"
@@ -102,7 +106,7 @@ func (p *Printer) Backup(b *coordinator.Backup, omitted []string) error {
 		{"elections", intOrBlank(b.Elections)},
 	})
 	if len(omitted) > 0 {
-		t.addLine("the backup leaves out the cells %s: save them with conch snapshot save --all-cells", strings.Join(omitted, ", "))
+		t.addLine("the backup leaves out the cells %s: to include them, run conch snapshot save without --cell", strings.Join(omitted, ", "))
 	}
 	return t.write()
 }

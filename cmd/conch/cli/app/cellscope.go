@@ -20,7 +20,7 @@ const (
 	ScopeCluster  CellScope = "cluster"   // the command changes the whole cluster, and rejects --cell
 	ScopeAllCells CellScope = "all-cells" // the command applies to every cell, and prints a note if --cell is set
 	ScopeArgument CellScope = "argument"  // the command changes the cell that its first argument names, and rejects a different --cell
-	ScopeListing  CellScope = "listing"   // the command lists the whole cluster, or only the cell of --cell
+	ScopeListing  CellScope = "listing"   // the command reads the whole cluster, or only the cell of --cell
 	ScopeNone     CellScope = "none"      // the command uses no cell, and warns about --cell
 	ScopeServer   CellScope = "server"    // the command runs all cells; it rejects --cell and CONCH_CELL
 )

@@ -122,7 +122,7 @@ func openBackupFile(ctx context.Context, a *app.App, name string) (in io.ReadClo
 			return nil, "", err
 		}
 		if newest == "" {
-			return nil, "", app.UsageErrorf("%s is a directory: give the name of one backup in it, because none was saved with --all-cells",
+			return nil, "", app.UsageErrorf("%s is a directory: give the name of one backup in it, because none is a backup of all cells",
 				name)
 		}
 		a.Notify("using %s, the newest backup of all cells", newest)

@@ -34,7 +34,7 @@ cells, spread over the zones if the nodes have any. If authentication is enabled
 in the new cell, and --out is required.
 
 --from restores the keys, permissions and settings of a backup, with the same options and effects as
-conch snapshot restore. From a backup that was saved with --all-cells, it restores the cell NAME, or
+conch snapshot restore. From a backup of all cells, it restores the cell NAME, or
 the cell that --from-cell names. Credentials that were revoked after the backup are valid again,
 unless you pass --revoke-credentials.`,
 		Example: `  conch cells create billing --quota 64MiB

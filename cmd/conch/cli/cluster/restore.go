@@ -98,11 +98,10 @@ backup is read from standard input. The restore runs offline, without a running 
 restore, start the first node. Start the other nodes with empty data directories, and add each with
 conch members add.
 
-A backup that was saved with --all-cells restores every cell onto the first node. When you add the
-other nodes under their old names, each cell moves back to the nodes that hosted it. For a directory
-DIR, the command restores the newest backup that was saved with --all-cells, but fails if the cluster
-was recreated empty after an older one. --quota, --history-age and --history-revisions change only
-the default cell.
+A backup of all cells restores every cell onto the first node. When you add the other nodes under
+their old names, each cell moves back to the nodes that hosted it. For a directory DIR, the command
+restores the newest backup of all cells, but fails if the cluster was recreated empty after an older
+one. --quota, --history-age and --history-revisions change only the default cell.
 
 Stop all nodes of the old cluster first. Old nodes cannot join the new cluster with their old data.
 

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,37 +26,44 @@ import (
 // SnapshotCommand returns the command conch snapshot.
 func SnapshotCommand() *cobra.Command {
 	return app.CommandGroup("snapshot", "Back up and restore the cluster",
-		"  conch snapshot save --all-cells /backup/conch.snapshot\n  conch snapshot verify /backup/conch.snapshot",
+		"  conch snapshot save /backup/conch.snapshot\n  conch snapshot verify /backup/conch.snapshot",
 		snapshotSaveCommand(), snapshotListCommand(), snapshotVerifyCommand(), snapshotRestoreCommand())
 }
 
 // snapshotSave holds the flags of conch snapshot save.
 type snapshotSave struct {
-	allCells bool
+	allCells bool // the value of --all-cells
+	oneCell  bool // --cell is on the command line, and selects the only cell to save
 	stale    bool
 	every    time.Duration
-	keep     int
+	keep     int    // the number of backups to keep in a directory; 0 keeps all
 	dataDir  string // the data directory of a stopped node
 	cluster  string // the cluster that dataDir belongs to
 }
+
+// defaultScheduleKeep is the number of backups that --every keeps without --keep.
+const defaultScheduleKeep = 48
 
 func snapshotSaveCommand() *cobra.Command {
 	s := snapshotSave{}
 	c := &cobra.Command{
 		Use: "save FILE|DIR|-", Short: "Save a backup of a running cluster",
+		Annotations: app.Traits{Scope: app.ScopeListing}.Annotations(),
 		Long: `Writes a backup to FILE, or to standard output if FILE is "-". The backup can be taken from any node.
 The backup contains every write acknowledged before it started. FILE is replaced only by a complete,
-verified backup, and is readable only by its owner.
+verified backup, and is readable only by its owner. If FILE is a backup from before the cluster lost its
+data, or of another cluster or cell, the command moves it to FILE.before-TIME_NUMBER and warns.
 
-With --all-cells, the backup contains every cell, with its settings and placement. Without
---all-cells, the backup contains only the cell that --cell selects. If a cell has no quorum,
---all-cells saves a surviving replica, or leaves the cell out if there is none. The command names each
-cell without a quorum, and exits with code 1.
+The backup contains every cell, with its settings and placement. Only --cell on the command line limits
+it to one cell; CONCH_CELL and the configuration file do not. If a cell has no quorum, the command saves
+a surviving replica, or leaves the cell out if there is none. It names each such cell, and exits with
+code 1. If the default cell has no quorum, nothing is saved unless you pass --all-cells or --stale.
 
-With a directory DIR, each backup is named by its time in UTC and its cell. --keep limits the number
-of backups of the same cluster and cell in DIR. Other files are never removed, and neither are backups
-from before the cluster was recreated empty. With --every, the command runs until it is stopped,
-retries failed backups, and warns when one is overdue. A restart does not reset the schedule.
+With a directory DIR, each backup is named by its time in UTC and its contents. A single save removes
+old backups only with --keep, which limits the number of backups of the same cluster and contents in
+DIR. Other files are never removed, and neither are backups from before the cluster was recreated empty.
+With --every, the command runs until it is stopped, retries failed backups, and warns when one is
+overdue. A restart does not reset the schedule.
 
 For object storage, use s3://BUCKET/NAME as a file, or s3://BUCKET/PREFIX/ as a directory. Set the
 credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use a role (see docs/backup.md). For
@@ -66,17 +74,18 @@ If the cluster cannot start, --data-dir reads the data directory of a stopped no
 it. Among backups from several nodes, the newest has the highest Raft term, or on a tie the highest
 index (see conch snapshot verify).`,
 		Example: `  conch snapshot save /backup/conch.snapshot
-  conch snapshot save --all-cells /backup --every 1h --keep 48
-  conch snapshot save --all-cells s3://backups/conch/ --every 1h --keep 48
+  conch snapshot save /backup --every 1h --keep 48
+  conch snapshot save s3://backups/conch/ --every 1h --keep 48
   conch snapshot save rescued.snapshot --data-dir /var/lib/conch
-  conch snapshot save - | ssh backup 'cat > conch.snapshot'`,
+  conch snapshot save --cell billing billing.snapshot
+  conch snapshot save - | ssh backup 'cat > conch-$(date +%s).snapshot'`,
 		Args: app.ExactArgs("FILE"),
 	}
 	f := c.Flags()
-	f.BoolVar(&s.allCells, "all-cells", false, "save all cells of the cluster into one backup")
+	f.BoolVar(&s.allCells, "all-cells", false, "save all cells even if the default cell has no quorum")
 	f.BoolVar(&s.stale, "stale", false, "save a backup even if the cluster has no leader; the latest writes may be missing")
 	f.DurationVar(&s.every, "every", 0, "keep running, and save a backup at this interval")
-	f.IntVar(&s.keep, "keep", 48, "number of backups of the same cluster and cell to keep in DIR")
+	f.IntVar(&s.keep, "keep", 0, fmt.Sprintf("number of backups to keep in DIR (default: all, or %d with --every)", defaultScheduleKeep))
 	f.StringVar(&s.dataDir, "data-dir", "", "read from the data directory `DIR` of a stopped node")
 	app.SetEnvVarName(f, "data-dir", "CONCH_SNAPSHOT_DATA_DIR") // CONCH_DATA_DIR may name the directory of a running node
 	f.StringVar(&s.cluster, "cluster", "conch", "`NAME` of the cluster that --data-dir belongs to")
@@ -86,14 +95,14 @@ index (see conch snapshot verify).`,
 			return err
 		case s.every < 0 || (s.every > 0 && s.every < time.Second):
 			return app.UsageErrorf("--every must be at least 1s, got %v", s.every)
-		case s.keep < 1:
+		case s.keep < 1 && app.IsFlagSet(c, "keep"):
 			return app.UsageErrorf("--keep must be at least 1, got %d", s.keep)
+		case s.allCells && a.Global.Cell != app.DefaultCell:
+			return app.UsageErrorf("--all-cells saves the whole cluster, and cannot be used with --cell %s", app.Quote(a.Global.Cell))
 		}
-		if s.allCells {
-			if app.IsOnCommandLine(c, "cell") && a.Global.Cell != app.DefaultCell {
-				return app.UsageErrorf("--all-cells saves the whole cluster, and cannot be used with --cell %s", app.Quote(a.Global.Cell))
-			}
-			a.Global.Cell = app.DefaultCell
+		s.oneCell = app.IsOnCommandLine(c, "cell") && !s.allCells
+		if s.every > 0 {
+			s.keep = cmp.Or(s.keep, defaultScheduleKeep)
 		}
 		ctx, stop := app.CancelOnInterrupt(ctx)
 		defer stop()
@@ -152,8 +161,16 @@ func reportSaved(a *app.App, p *report.Printer, b backup.Backup) error {
 		app.Warn(a, "the backup is saved, but the cluster could not be told, so its metrics show an older backup: %s", a.DescribeError(err))
 	}
 	err := p.BackupSaved(b)
+	if b.EarlierFile != "" {
+		app.Warn(a, "moved the earlier backup to %s: it may be from before a data loss, or of another cluster or cell; "+
+			"restore or delete it by hand", b.EarlierFile)
+	}
+	if b.EarlierUnchecked {
+		app.Warn(a, "cannot read %s, so a backup from before a data loss would be replaced: "+
+			"allow s3:GetObject and s3:ListBucket, or save to a prefix that ends with a slash", b.File)
+	}
 	if len(b.OmittedCells) > 0 {
-		a.Notify("this backup contains only cell %s, and leaves out %s: use --all-cells to back up the whole cluster",
+		a.Notify("this backup contains only cell %s, and leaves out %s: omit --cell to back up the whole cluster",
 			b.Cell, strings.Join(b.OmittedCells, ", "))
 	}
 	return errors.Join(err, degradedError(b.CellsWithProblems()))
@@ -177,10 +194,27 @@ func (s snapshotSave) getter(ctx context.Context, a *app.App) (backup.Getter, er
 	if err != nil {
 		return nil, err
 	}
-	if s.allCells {
-		return backup.AllCells(ctx, get, s.stale || s.dataDir != ""), nil
+	if s.oneCell {
+		return func(out io.Writer) (backup.Backup, error) { return get(a.Global.Cell, s.stale, out) }, nil
 	}
-	return func(out io.Writer) (backup.Backup, error) { return get(a.Global.Cell, s.stale, out) }, nil
+	getAll := backup.AllCells(ctx, get, s.stalePolicy())
+	return func(out io.Writer) (backup.Backup, error) {
+		b, err := getAll(out)
+		if !s.allCells && (errors.Is(err, sdk.ErrUnauthenticated) || errors.Is(err, sdk.ErrPermissionDenied)) {
+			err = fmt.Errorf("%w; a backup of all cells needs a credential of the default cell: to save only your cell, pass --cell NAME", err)
+		}
+		return b, err
+	}, nil
+}
+
+func (s snapshotSave) stalePolicy() backup.StalePolicy {
+	switch {
+	case s.stale || s.dataDir != "":
+		return backup.AcceptStale
+	case s.allCells:
+		return backup.PreferCurrent
+	}
+	return backup.RequireCurrentDefault
 }
 
 // cellGetter returns the function that backs up one cell, from the running cluster or from a stopped node.
@@ -195,12 +229,12 @@ func (s snapshotSave) cellGetter(ctx context.Context, a *app.App) (backup.CellGe
 		return nil, err
 	}
 	source := backup.Source{
-		Endpoints: a.Global.Endpoints, TLS: cfg.GetTLS, Credential: cfg.Credential, UseDefaultCellCredential: s.allCells,
+		Endpoints: a.Global.Endpoints, TLS: cfg.GetTLS, Credential: cfg.Credential, UseDefaultCellCredential: !s.oneCell,
 		ListCells: func(ctx context.Context) ([]string, error) { return cellNames(ctx, a) },
 		Timeout:   a.Global.Timeout, StallTimeout: backupStallTimeout(a),
 	}
 	// The same conditions as in ConnectPreferringSocket.
-	if dir := a.LocalNode(a.Cmd).DataDir; s.allCells && dir != "" && !app.IsFlagSet(a.Cmd, "endpoints") && a.Global.Cert == "" {
+	if dir := a.LocalNode(a.Cmd).DataDir; !s.oneCell && dir != "" && !app.IsFlagSet(a.Cmd, "endpoints") && a.Global.Cert == "" {
 		source.Socket = func(ctx context.Context) (net.Conn, error) { return coordinator.DialSocket(ctx, dir) }
 	}
 	if a.ErrTerminal && a.Global.Output == "text" {
@@ -253,7 +287,7 @@ func (s snapshotSave) saveToBucket(ctx context.Context, a *app.App, name string,
 	case s.every > 0 || app.IsOnCommandLine(a.Cmd, "keep"):
 		return app.UsageErrorf("--every and --keep require a name that ends with a slash, such as %s/", name)
 	}
-	if s.allCells && b.Exists() {
+	if !s.oneCell && b.MayExist() {
 		get = backup.RequireAllCells(get, name)
 	}
 	saved, err := b.Save(get)
@@ -285,7 +319,7 @@ func (s snapshotSave) saveSeries(ctx context.Context, a *app.App, series *backup
 	app.IgnoreSIGPIPE()
 	a.Out, a.Err = &app.TimeoutWriter{To: a.Out}, &app.TimeoutWriter{To: a.Err}
 	schedule := backup.Schedule{
-		Series: series, Get: get, Scope: backup.ScopeOf(a.Global.Cell, s.allCells), Every: s.every,
+		Series: series, Get: get, Scope: backup.ScopeOf(a.Global.Cell, !s.oneCell), Every: s.every,
 		Saved: func(b backup.Backup) {
 			// Ignore errors from a closed output.
 			if err := reportSaved(a, a.StdoutPrinter(), b); err != nil && len(b.CellsWithProblems()) > 0 {
@@ -347,9 +381,9 @@ func snapshotVerifyCommand() *cobra.Command {
 		Annotations: app.Traits{Scope: app.ScopeNone}.Annotations(),
 		Long: `Loads a backup, and checks its checksums and the consistency of its data. The command runs offline,
 and needs as much memory as a node. If FILE is "-", the backup is read from standard input. For a
-directory DIR, the command verifies the newest backup that was saved with --all-cells.
+directory DIR, the command verifies the newest backup of all cells.
 
-The command fails if a cell of a backup that was saved with --all-cells is missing or damaged.`,
+The command fails if a backup of all cells has a missing or damaged cell.`,
 		Example: "  conch snapshot verify /backup/conch.snapshot",
 		Args:    app.ExactArgs("FILE"),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
