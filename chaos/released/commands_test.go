@@ -3,12 +3,18 @@ package released
 import (
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/conch-lock/conch/chaos/released/commandlist"
 	"github.com/conch-lock/conch/cmd/conch/cli"
 )
+
+// correctedDefaults lists the flags whose default in the newest release gave a wrong result. The flags still accept the same values.
+var correctedDefaults = []string{
+	"conch snapshot save --keep int, default \"48\"", // A single save deleted older backups. Only --every has that default.
+}
 
 // TestCommandsAreCompatibleWithNewestRelease checks that every command and documented flag of the newest release still exists, with the
 // same shorthand, type, default and environment variable. The manual shows no hidden flag, so a flag that the release hides may go.
@@ -25,6 +31,9 @@ func TestCommandsAreCompatibleWithNewestRelease(t *testing.T) {
 		t.Fatalf("the released conch lists %d commands and flags, want at least 400", len(old))
 	}
 	for _, line := range missingLines(old, commandlist.Lines(cli.New().Commands(), true)) {
+		if slices.ContainsFunc(correctedDefaults, func(flag string) bool { return strings.HasPrefix(line, flag) }) {
+			continue
+		}
 		t.Errorf("the released command or flag %q is missing or changed in the current conch, want it unchanged", line)
 	}
 }
