@@ -9,6 +9,18 @@ import { onAbort } from "./timing.mjs";
 /** @import { Endpoint } from "./config.mjs" */
 /** @import { Connection, Pool } from "./connections.mjs" */
 
+/**
+ * Returns Node's own class of requests. Libraries such as nock, msw and global-agent wrap http.request, and replace http.ClientRequest
+ * with a proxy or a subclass. They add an agent, which would open a plain connection in place of the client's TLS connection.
+ * @param {object} prototype @returns {typeof http.ClientRequest}
+ */
+function nativeRequestClass(prototype) {
+  const parent = Object.getPrototypeOf(prototype);
+  return parent instanceof http.OutgoingMessage ? nativeRequestClass(parent) : /** @type {any} */ (prototype).constructor;
+}
+
+const NativeRequest = nativeRequestClass(http.ClientRequest.prototype);
+
 /** The client has ended a request without a response. */
 export class Abandoned extends Error {}
 
@@ -150,13 +162,18 @@ export class Exchange {
     if (!body) headers["Conch-Missing-Status"] = "200"; // monitoring would count the 404 for a released lock as an error
     if (token) headers.Authorization = `Bearer ${token}`;
     if (hostAsAddress && address) headers.Host = address.includes(":") ? `[${address}]:${port}` : `${address}:${port}`;
-    const createConnection = () => socket;
+    let usesSocket = false;
+    const createConnection = () => {
+      usesSocket = true;
+      return socket;
+    };
     const options = { host, port, defaultPort: tls ? 443 : 80, method: body ? "POST" : "GET", path, headers, createConnection };
     if (this.background) socket.unref();
     else socket.ref();
     try {
-      // Tracing libraries wrap http.request, and would report each long poll that the client ends as a failed request.
-      const request = this.polled ? new http.ClientRequest(options) : http.request(options);
+      const request = new NativeRequest(options);
+      if (!usesSocket) socket.destroy(); // Bun 1.3 opens a plain connection of its own, once the request is ended
+      if (!usesSocket && tls) throw new Error("this JavaScript runtime cannot send requests over the client's TLS connection: use Node");
       socket.once("free", () => pool.put(connection)); // as for an http.Agent: the response is complete, and allows another request
       this.#abort = (reason) => request.destroy(reason);
       return request;
