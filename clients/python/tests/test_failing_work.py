@@ -1,13 +1,14 @@
 """A leader tells the cluster that its work has failed, and no retried error stays hidden."""
 
 import asyncio
+import contextlib
 import sys
 from unittest import mock
 
 import conch
 import pytest
 from conch import _retry_log
-from support import async_until, python, raises, rpc, spy, until
+from support import TIMEOUT, async_until, cli, python, raises, rpc, spy, until
 
 
 def endings(name):
@@ -17,7 +18,7 @@ def endings(name):
 def test_leader_reports_failures_until_a_success(client, name):
     client.lead(name, lambda leader: None)
     with pytest.raises(ValueError):
-        client.lead(name, lambda leader: int("a secret"))
+        client.lead(name, lambda leader: int("a secret"), retry=False)
     with pytest.raises(SystemExit), client.elect(name):
         sys.exit(3)
     for stop in KeyboardInterrupt(), asyncio.CancelledError(), SystemExit(0):
@@ -30,20 +31,20 @@ def test_leader_reports_failures_until_a_success(client, name):
 
 
 @pytest.mark.parametrize("error", [OSError("the database is down"), conch.NotGranted("HELD", "another lock")], ids=["own", "other lock"])
-def test_lead_with_retry_campaigns_again_and_logs_the_traceback(name, caplog, error):
+def test_lead_campaigns_again_and_logs_the_traceback(name, caplog, error):
     async def work(leader):
         if leader.term < 3:
             raise error
         return leader.term
 
-    assert asyncio.run(conch.AsyncClient().lead(name, work, retry=True)) == 3
+    assert asyncio.run(conch.AsyncClient().lead(name, work)) == 3
     until(lambda: caplog.records)
     assert caplog.messages == [f"election {name!r}: {type(error).__name__}: {error}; campaigning again"]
     assert caplog.records[0].exc_info[1] is error
     assert [reason for _, reason in endings(name)] == [f"failed: the function raised {type(error).__name__}"] * 2 + [""]
 
 
-def test_lead_with_retry_repeats_a_rejected_campaign(client, name):
+def test_lead_repeats_a_rejected_campaign(client, name):
     rejections = [conch.ConchError("PERMISSION_DENIED", "the role is missing")]
 
     def reject(method, body):
@@ -51,24 +52,24 @@ def test_lead_with_retry_repeats_a_rejected_campaign(client, name):
             raise rejections.pop()
 
     spy(client, reject)
-    assert client.lead(name, lambda leader: leader.term, retry=True) == 1 and not rejections
+    assert client.lead(name, lambda leader: leader.term) == 1 and not rejections
 
 
-def test_lead_with_retry_ends_when_another_term_cannot_help(client, name):
+def test_lead_ends_when_another_term_cannot_help(client, name):
     with pytest.raises(SystemExit):
-        client.lead(name, lambda leader: sys.exit(0), retry=True)
+        client.lead(name, lambda leader: sys.exit(0))
     with pytest.raises(TypeError, match="use AsyncClient.lead"):
-        client.lead(name, lambda leader: asyncio.Future(loop=mock.Mock()), retry=True)
+        client.lead(name, lambda leader: asyncio.Future(loop=mock.Mock()))
     with raises("INVALID_ARGUMENT"):
-        client.lead(name, print, retry=True, priority=5000)
+        client.lead(name, print, priority=5000)
     with conch.elect(name), raises("HELD"):
-        client.lead(name, print, retry=True, wait=0)
+        client.lead(name, print, wait=0)
     with raises("CLOSED"):
-        client.lead(name, lambda leader: client.close(), retry=True)
+        client.lead(name, lambda leader: client.close())
 
 
 def test_error_that_ends_a_background_task_is_printed_by_default(name):
-    task = f"asyncio.wait([asyncio.ensure_future(conch.AsyncClient().lead({name!r}, lambda leader: 1 / 0, ttl=600))])"
+    task = f"asyncio.wait([asyncio.ensure_future(conch.AsyncClient().lead({name!r}, lambda leader: 1 / 0, ttl=600, retry=False))])"
     output = python(f"import asyncio, conch, sys\nsys.stderr = sys.stdout\nasync def main(): await {task}\nasyncio.run(main())")
     assert f"election {name!r}: ZeroDivisionError: division by zero; no longer campaigning\n" in output
 
@@ -106,8 +107,7 @@ def test_lasting_cause_is_repeated_at_a_low_rate(monkeypatch):
     assert logged_at == [0, 30, 60, 65]
 
 
-@pytest.mark.skipif(sys.version_info < (3, 11), reason="older versions cannot tell which task was cancelled")
-def test_lead_with_retry_outlasts_the_cancellation_of_a_subtask(name, caplog):
+def test_lead_outlasts_the_cancellation_of_a_subtask(name, caplog):
     terms = []
 
     async def work(leader):
@@ -119,7 +119,7 @@ def test_lead_with_retry_outlasts_the_cancellation_of_a_subtask(name, caplog):
 
     async def main():
         async with conch.AsyncClient() as client:
-            worker = asyncio.ensure_future(client.lead(name, work, retry=True))
+            worker = asyncio.ensure_future(client.lead(name, work))
             await async_until(lambda: len(terms) == 2 or worker.done())
             assert not worker.done()
             worker.cancel()
@@ -128,3 +128,80 @@ def test_lead_with_retry_outlasts_the_cancellation_of_a_subtask(name, caplog):
 
     asyncio.run(main())
     until(lambda: "was cancelled" in caplog.text)
+
+
+def test_lead_without_retry_reports_the_cancellation_of_a_subtask(name):
+    async def work(leader):
+        subtask = asyncio.ensure_future(asyncio.Event().wait())
+        subtask.cancel()
+        await subtask
+
+    with pytest.raises(RuntimeError, match="was cancelled"):
+        asyncio.run(conch.AsyncClient().lead(name, work, retry=False))
+
+
+@pytest.mark.parametrize("shutdown", [SystemExit(0), KeyboardInterrupt()], ids=repr)
+@pytest.mark.parametrize("blocking", [True, False])
+def test_shutdown_ends_lead_although_the_cleanup_fails(name, caplog, shutdown, blocking):
+    def work(leader):
+        if leader.term == 1:
+            try:
+                raise shutdown
+            finally:
+                raise OSError("cannot flush")
+
+    with pytest.raises(type(shutdown)):
+        conch.lead(name, work) if blocking else asyncio.run(conch.AsyncClient().lead(name, work))
+    assert endings(name) == [("END_CLOSED", "")]
+    until(lambda: "cannot flush; this happened during the shutdown" in caplog.text)
+
+
+@pytest.mark.parametrize("deposed", [False, True], ids=["leading", "after a loss"])
+@pytest.mark.parametrize("cleanup_fails", [True, False])
+def test_cancellation_ends_lead_whatever_the_cleanup_does(name, deposed, cleanup_fails):
+    async def main():
+        waiting = asyncio.Event()
+
+        async def work(leader):
+            if leader.term > 1:
+                return
+            with contextlib.suppress(asyncio.CancelledError):
+                if deposed:
+                    cli("sessions", "end", leader.session, "--reason", "test")
+                    await asyncio.sleep(TIMEOUT)
+            with contextlib.suppress(asyncio.CancelledError):
+                waiting.set()
+                await asyncio.sleep(TIMEOUT)
+            if cleanup_fails:
+                raise OSError("cannot roll back")
+
+        async with conch.AsyncClient() as client:
+            worker = asyncio.ensure_future(client.lead(name, work))
+            await asyncio.wait_for(waiting.wait(), TIMEOUT)
+            worker.cancel()
+            await asyncio.wait([worker])
+            assert worker.cancelled()
+
+    asyncio.run(main())
+    assert len(endings(name)) == 1
+
+
+def test_neither_a_timeout_nor_an_earlier_interrupt_passes_for_a_shutdown(name):
+    def work(leader):
+        if leader.term == 1:
+            asyncio.run(asyncio.wait_for(asyncio.sleep(TIMEOUT), 0.001))
+        return leader.term
+
+    try:
+        raise KeyboardInterrupt
+    except KeyboardInterrupt:
+        assert conch.lead(name, work) == 2
+
+
+def test_async_leader_that_campaigns_against_itself_gets_an_error(name):
+    async def work(leader):
+        async with conch.elect(name):
+            pass
+
+    with raises("DEADLOCK"):
+        asyncio.run(asyncio.wait_for(conch.AsyncClient().lead(name, work, retry=False), TIMEOUT))

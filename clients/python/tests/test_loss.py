@@ -206,12 +206,12 @@ def test_lead_campaigns_again_after_a_loss(client, name):
 
 
 @pytest.mark.parametrize("error", [ZeroDivisionError(), conch.Lost("CLAIM_BROKEN", "another lock")], ids=["own", "other lock"])
-def test_lead_resigns_and_raises_other_errors(name, error):
+def test_lead_without_retry_resigns_and_raises_other_errors(name, error):
     def work(_):
         raise error
 
     with pytest.raises(type(error)):
-        conch.lead(name, work)
+        conch.lead(name, work, retry=False)
     with conch.elect(name, wait=0), raises("HELD"):
         conch.lead(name, work, wait=0)
 

@@ -1,4 +1,4 @@
-"""A singleton worker: it runs while this process leads, and campaigns again after a loss, or with retry after a failure."""
+"""A singleton worker: it runs while this process leads, and campaigns again after a loss or a failure."""
 
 from __future__ import annotations
 
@@ -6,13 +6,17 @@ import asyncio
 import inspect
 import logging
 import os
-from typing import Any, Callable
+import sys
+import weakref
+from typing import Any, Callable, List, Optional, Tuple
 
+from ._callers import _caller
 from ._claim import _Claim, _Section
 from ._clock import _jitter, _now
 from ._errors import ConchError, Lost, NotGranted, _forked
 from ._events import _wait_for
 from ._limits import _RENEWED
+from ._loss import _LossHandler
 from ._options import _accepts
 from ._retry_log import _describe_error, _RetryLog
 from ._workers import _log_later
@@ -38,8 +42,9 @@ async def _lead(candidate: _Claim, function: Callable[[Any], Any], retry: bool, 
         _check_leader_function(candidate.name, function, blocking)
         return await _campaign_until_done(candidate, function, retry, blocking)
     except Exception as e:
-        expected = process != os.getpid() or isinstance(e, NotGranted) or (isinstance(e, ConchError) and e.code == "CLOSED")
-        if not expected:  # nobody sees the exception of a background task
+        timed_out = isinstance(e, NotGranted) and candidate._lock.options.wait is not None
+        closed = isinstance(e, ConchError) and e.code == "CLOSED" and candidate._lock.runtimes.transport.closed.is_set
+        if process == os.getpid() and not timed_out and not closed:  # nobody sees the exception of a background task
             _log_later(logging.ERROR, "election %r: %s; no longer campaigning", candidate.name, _describe_error(e))
         raise
 
@@ -47,28 +52,32 @@ async def _lead(candidate: _Claim, function: Callable[[Any], Any], retry: bool, 
 async def _campaign_until_done(candidate: _Claim, function: Callable[[Any], Any], retry: bool, blocking: bool) -> Any:
     name, wait, closed = candidate.name, candidate._lock.options.wait, candidate._lock.runtimes.transport.closed
     pause, process, retry_log = _MIN_CAMPAIGN_PAUSE, os.getpid(), _RetryLog()
+    handled = sys.exc_info()[1]  # the caller may be in an except clause
     while process == os.getpid():  # a forked child must not campaign in its parent's place
         section, lost = _Section(candidate, wait, blocking), False
+        shutdown: Optional[BaseException] = None
         try:
             async with section as leader:
                 elected = _now()
                 try:
-                    result = function(leader)
-                    if inspect.isawaitable(result):
-                        if blocking:
-                            retry = False
-                            raise TypeError(f"{name}: the function returned an awaitable: use AsyncClient.lead")
-                        result = await result
-                except asyncio.CancelledError as e:
-                    if retry and not blocking and not _may_be_cancelled():
-                        raise RuntimeError("the function has awaited a task or future that was cancelled") from e
-                    raise
+                    result = function(leader) if blocking else await _run_as_task(function, leader)
+                    if blocking and inspect.isawaitable(result):
+                        retry = False
+                        raise TypeError(f"{name}: the function returned an awaitable: use AsyncClient.lead")
+                except BaseException as e:
+                    shutdown = _find_shutdown(e, handled) if isinstance(e, Exception) else e
+                    if shutdown is None or shutdown is e:
+                        raise
+                    _log_failed_cleanup(name, e)
+                    raise shutdown from None
                 finally:
                     lost = not leader.locked()
                     pause = _MIN_CAMPAIGN_PAUSE if _now() - elected >= _LONG_TERM else pause
                 leader.check()
                 return result
         except Exception as e:
+            if shutdown is not None:  # the resignation has failed
+                raise shutdown from e
             if process != os.getpid():
                 raise
             if not section.hold:
@@ -86,10 +95,62 @@ async def _campaign_until_done(candidate: _Claim, function: Callable[[Any], Any]
     raise _forked()
 
 
-def _may_be_cancelled() -> bool:
-    """Report whether the running task itself may have been cancelled. Before Python 3.11, that is unknown."""
-    cancelling = getattr(asyncio.current_task(), "cancelling", None)
-    return not cancelling or cancelling() > 0
+async def _run_as_task(function: Callable[[Any], Any], leader: _Claim) -> Any:
+    """Return the result of function, which runs as a task of its own. Raise CancelledError only if the calling task was cancelled.
+
+    Within one task, a shutdown would look like a loss, or like the cancellation of something that function awaits.
+    """
+    hold = leader._pinned
+    assert hold
+
+    async def run() -> Tuple[Any, Optional[BaseException]]:
+        hold.waiter = weakref.ref(_caller())  # so that a campaign in the same election is still recognized as a deadlock
+        try:
+            result = function(leader)
+            return (await result if inspect.isawaitable(result) else result), None
+        except (Exception, SystemExit, KeyboardInterrupt) as e:  # from a task, the last two would stop the loop before the resignation
+            return None, e
+
+    task = asyncio.ensure_future(run())
+    if isinstance(hold.on_loss, _LossHandler):
+        hold.on_loss.work = task
+    try:
+        await asyncio.gather(task, return_exceptions=True)  # it forwards a cancellation, and raises it once the task has ended
+    except asyncio.CancelledError:
+        cleanup_error = None if task.cancelled() else task.result()[1]
+        if isinstance(cleanup_error, Exception):
+            _log_failed_cleanup(leader.name, cleanup_error)
+        elif cleanup_error is not None:
+            raise cleanup_error from None
+        raise
+    try:
+        result, error = task.result()
+    except asyncio.CancelledError as e:
+        leader.check()
+        raise RuntimeError("the function has awaited a task or future that was cancelled") from e
+    if error is not None:
+        raise error
+    return result
+
+
+def _find_shutdown(error: Exception, handled: Optional[BaseException]) -> Optional[BaseException]:
+    """Return the exception of a shutdown that a failing cleanup has replaced with error. handled is older than the call of lead.
+
+    CancelledError does not count here, because it is also the context of every asyncio timeout.
+    """
+    shutdowns = SystemExit, KeyboardInterrupt, getattr(sys.modules.get("greenlet"), "GreenletExit", SystemExit)
+    seen: List[int] = [id(handled)]
+    context = error.__context__
+    while context is not None and id(context) not in seen:
+        if isinstance(context, shutdowns):
+            return context
+        seen.append(id(context))
+        context = context.__context__
+    return None
+
+
+def _log_failed_cleanup(name: str, error: BaseException) -> None:
+    _log_later(logging.WARNING, "election %r: %s; this happened during the shutdown", name, _describe_error(error), error=error)
 
 
 def _may_repeat_campaign(error: Exception, retry: bool, waits_forever: bool) -> bool:

@@ -30,6 +30,7 @@ class _LossHandler:
         self._hold, self._runner = hold, caller.runner
         self._loop = None if blocking else asyncio.get_running_loop()
         self._cancelled: Optional[asyncio.Task[Any]] = None
+        self.work: Optional[asyncio.Future[Any]] = None  # the task that a loss cancels in place of the holder's task
 
     def __call__(self, error: Lost) -> None:
         if self._loop:
@@ -41,9 +42,12 @@ class _LossHandler:
         if self._hold.process != os.getpid():  # a child has inherited the greenlet that runs this
             return
         options, task = self._hold.options, self._runner()
-        if options.cancel_on_loss and not self._hold.given_back and isinstance(task, asyncio.Task):
-            self._cancelled = task
-            task.cancel()
+        if options.cancel_on_loss and not self._hold.given_back:
+            if self.work:
+                self.work.cancel()
+            elif isinstance(task, asyncio.Task):
+                self._cancelled = task
+                task.cancel()
         callback: Optional[Callable[..., object]] = options.on_lost
         if not callback:
             return
