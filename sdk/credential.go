@@ -10,8 +10,8 @@ import (
 	"runtime"
 	"strings"
 
+	"github.com/conch-lock/conch/internal/secretfile"
 	"github.com/conch-lock/conch/internal/shellcmd"
-	"github.com/conch-lock/conch/rights/accesstoken"
 )
 
 // maxCredentialBytes limits the size of a credential file.
@@ -20,10 +20,7 @@ const maxCredentialBytes = 16 << 10
 // readCredential reads a credential from a file. Its errors never include the file's content.
 func readCredential(path string) (string, error) {
 	f, err := os.Open(path)
-	if err != nil && looksLikeCredential(path) {
-		return "", errors.New(
-			"cannot read the credential: expected a file name, but got the credential itself: write it to a file that only you can read")
-	}
+	err = secretfile.Redact(err)
 	if errors.Is(err, os.ErrPermission) {
 		return "", fmt.Errorf("cannot read the credential: %w: run as the file's owner, or change the owner with chown", err)
 	}
@@ -53,11 +50,6 @@ func readCredential(path string) (string, error) {
 			path, len(b), maxCredentialBytes)
 	}
 	return text, nil
-}
-
-// looksLikeCredential reports whether a supposed file name is really an access token or a JWT, which must not appear in errors.
-func looksLikeCredential(path string) bool {
-	return len(path) > 60 && (accesstoken.Is(path) || strings.HasPrefix(path, "eyJ"))
 }
 
 // credentialError means that the client could not obtain a credential to send.

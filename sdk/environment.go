@@ -13,6 +13,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"unicode"
+
+	"github.com/conch-lock/conch/internal/secretfile"
 )
 
 // defaultEndpoint is the client address of a node on this machine, such as the node of conch dev.
@@ -158,12 +160,9 @@ func (f tlsFiles) load() (*tls.Config, error) {
 
 // readPEM reads the file that an environment variable names. It removes a byte order mark, which would hide the first PEM block.
 func readPEM(variable, path string) ([]byte, error) {
-	if strings.Contains(path, "-----BEGIN") { // The error of ReadFile would reveal a private key.
-		return nil, fmt.Errorf("%s must be the name of a file, but contains PEM text", variable)
-	}
 	text, err := os.ReadFile(path)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", variable, err)
+		return nil, fmt.Errorf("%s: %w", variable, secretfile.Redact(err))
 	}
 	return bytes.TrimPrefix(text, []byte("\ufeff")), nil
 }

@@ -79,7 +79,7 @@ func TestConfigFromEnvNamesTheInvalidVariable(t *testing.T) {
 		"CACERT=ann.key":                    "CONCH_CACERT: ann.key contains no PEM certificate",
 		"CERT=ann.pem":                      "CONCH_CERT requires CONCH_KEY",
 		"CERT=ann.pem TLS_KEY=bob.key":      "CONCH_CERT and CONCH_TLS_KEY: tls: private key does not match",
-		"CERT=ann.pem KEY=-----BEGIN-----x": "CONCH_KEY must be the name of a file",
+		"CERT=ann.pem KEY=-----BEGIN-----x": "CONCH_KEY: expected a file name",
 	} {
 		_, err := configWithEnv(t, strings.Fields(entries)...)
 		if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), want) {

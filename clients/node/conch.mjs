@@ -738,6 +738,7 @@ class Route {
 
 const maxCached = 16; // contexts, and files
 const settledMs = 2_000; // a younger file may change again without a change of its timestamps
+const secretPattern = /^[\s"']*(conch_|eyJ|LS0tLS1).{50}|-----(BEGIN|END)/s; // an access token, a JWT, or PEM text, also in base64
 
 /** @type {Map<string, { version: string, text: string }>} */
 const cachedFiles = new Map();
@@ -745,13 +746,27 @@ const cachedFiles = new Map();
 let cachedContexts = []; // most recently used first
 let lastContextID = 0;
 
+/**
+ * Returns the result of a file operation. Its error does not show a secret that the user has given in place of the file's name.
+ * @template T @param {string} file @param {(file: string) => T} operation
+ */
+function accessFile(file, operation) {
+  try {
+    return operation(file);
+  } catch (error) {
+    if (!secretPattern.test(file)) throw error;
+    const message = "expected a file name, but got the token, key or certificate itself: write it to a file that only you can read";
+    throw new ConchError("INVALID_ARGUMENT", message);
+  }
+}
+
 /** Returns the text of a file, without a byte order mark. @param {string} file */
-const readText = (file) => readFileSync(file, "utf8").replace(/^\uFEFF/, "");
+const readText = (file) => accessFile(file, (name) => readFileSync(name, "utf8")).replace(/^\uFEFF/, "");
 
 /** Is readText, but reads a file again only if it has changed. @param {string | undefined} file */
 function readCached(file) {
   if (!file) return undefined;
-  const { ino, size, mtimeMs, ctimeMs } = statSync(file);
+  const { ino, size, mtimeMs, ctimeMs } = accessFile(file, (name) => statSync(name));
   const version = `${ino} ${size} ${mtimeMs} ${ctimeMs}`;
   const cached = cachedFiles.get(file);
   if (cached?.version === version) return cached.text;
@@ -1070,6 +1085,18 @@ async function connect(endpoint, secure, { pool, abandoned, quickMs, pinned, ext
 // One HTTP request and its response.
 
 
+/**
+ * Returns Node's own class of requests. Libraries such as nock, msw and global-agent wrap http.request, and replace http.ClientRequest
+ * with a proxy or a subclass. They add an agent, which would open a plain connection in place of the client's TLS connection.
+ * @param {object} prototype @returns {typeof http.ClientRequest}
+ */
+function nativeRequestClass(prototype) {
+  const parent = Object.getPrototypeOf(prototype);
+  return parent instanceof http.OutgoingMessage ? nativeRequestClass(parent) : /** @type {any} */ (prototype).constructor;
+}
+
+const NativeRequest = nativeRequestClass(http.ClientRequest.prototype);
+
 /** The client has ended a request without a response. */
 class Abandoned extends Error {}
 
@@ -1211,13 +1238,18 @@ class Exchange {
     if (!body) headers["Conch-Missing-Status"] = "200"; // monitoring would count the 404 for a released lock as an error
     if (token) headers.Authorization = `Bearer ${token}`;
     if (hostAsAddress && address) headers.Host = address.includes(":") ? `[${address}]:${port}` : `${address}:${port}`;
-    const createConnection = () => socket;
+    let usesSocket = false;
+    const createConnection = () => {
+      usesSocket = true;
+      return socket;
+    };
     const options = { host, port, defaultPort: tls ? 443 : 80, method: body ? "POST" : "GET", path, headers, createConnection };
     if (this.background) socket.unref();
     else socket.ref();
     try {
-      // Tracing libraries wrap http.request, and would report each long poll that the client ends as a failed request.
-      const request = this.polled ? new http.ClientRequest(options) : http.request(options);
+      const request = new NativeRequest(options);
+      if (!usesSocket) socket.destroy(); // Bun 1.3 opens a plain connection of its own, once the request is ended
+      if (!usesSocket && tls) throw new Error("this JavaScript runtime cannot send requests over the client's TLS connection: use Node");
       socket.once("free", () => pool.put(connection)); // as for an http.Agent: the response is complete, and allows another request
       this.#abort = (reason) => request.destroy(reason);
       return request;

@@ -1180,6 +1180,7 @@ def _with_defaults(given: Mapping[str, str], defaults: Mapping[str, str]) -> Dic
 
 _Endpoints = Union[str, Iterable[str], None]
 _MAX_TLS_CONTEXTS = 8
+_SECRET = re.compile(r"(?s)^[\s\"']*(conch_|eyJ|LS0tLS1).{50}|-----(BEGIN|END)")  # an access token, a JWT, or PEM text, also in base64
 
 _tls_contexts: Dict[Tuple[object, ...], ssl.SSLContext] = {}  # by the contents of their files, and whether they are for a standby
 
@@ -1254,8 +1255,14 @@ class _Credentials:
 def _read_file(path: Optional[str]) -> Optional[bytes]:
     if not path:
         return None
-    with open(path, "rb", buffering=0) as f:
-        return f.read()
+    try:
+        with open(path, "rb", buffering=0) as f:
+            return f.read()
+    except OSError:
+        if not _SECRET.search(path):
+            raise
+    # Inside the except clause, the OSError with the secret would become the context of this error.
+    raise ValueError("expected a file name, but got the token, key or certificate itself: write it to a file that only you can read")
 
 
 def _token_of_environment() -> Optional[str]:
@@ -3959,6 +3966,7 @@ class _LossHandler:
         self._hold, self._runner = hold, caller.runner
         self._loop = None if blocking else asyncio.get_running_loop()
         self._cancelled: Optional[asyncio.Task[Any]] = None
+        self.work: Optional[asyncio.Future[Any]] = None  # the task that a loss cancels in place of the holder's task
 
     def __call__(self, error: Lost) -> None:
         if self._loop:
@@ -3970,9 +3978,12 @@ class _LossHandler:
         if self._hold.process != os.getpid():  # a child has inherited the greenlet that runs this
             return
         options, task = self._hold.options, self._runner()
-        if options.cancel_on_loss and not self._hold.given_back and isinstance(task, asyncio.Task):
-            self._cancelled = task
-            task.cancel()
+        if options.cancel_on_loss and not self._hold.given_back:
+            if self.work:
+                self.work.cancel()
+            elif isinstance(task, asyncio.Task):
+                self._cancelled = task
+                task.cancel()
         callback: Optional[Callable[..., object]] = options.on_lost
         if not callback:
             return
@@ -4653,7 +4664,7 @@ else:
 
 
 # ---- _lead.py ----
-# A singleton worker: it runs while this process leads, and campaigns again after a loss, or with retry after a failure.
+# A singleton worker: it runs while this process leads, and campaigns again after a loss or a failure.
 
 # Seconds. The pause between campaigns doubles as long as the terms are short.
 _MIN_CAMPAIGN_PAUSE, _MAX_CAMPAIGN_PAUSE, _LONG_TERM = 0.1, 15.0, 30.0
@@ -4676,8 +4687,9 @@ async def _lead(candidate: _Claim, function: Callable[[Any], Any], retry: bool, 
         _check_leader_function(candidate.name, function, blocking)
         return await _campaign_until_done(candidate, function, retry, blocking)
     except Exception as e:
-        expected = process != os.getpid() or isinstance(e, NotGranted) or (isinstance(e, ConchError) and e.code == "CLOSED")
-        if not expected:  # nobody sees the exception of a background task
+        timed_out = isinstance(e, NotGranted) and candidate._lock.options.wait is not None
+        closed = isinstance(e, ConchError) and e.code == "CLOSED" and candidate._lock.runtimes.transport.closed.is_set
+        if process == os.getpid() and not timed_out and not closed:  # nobody sees the exception of a background task
             _log_later(logging.ERROR, "election %r: %s; no longer campaigning", candidate.name, _describe_error(e))
         raise
 
@@ -4685,28 +4697,32 @@ async def _lead(candidate: _Claim, function: Callable[[Any], Any], retry: bool, 
 async def _campaign_until_done(candidate: _Claim, function: Callable[[Any], Any], retry: bool, blocking: bool) -> Any:
     name, wait, closed = candidate.name, candidate._lock.options.wait, candidate._lock.runtimes.transport.closed
     pause, process, retry_log = _MIN_CAMPAIGN_PAUSE, os.getpid(), _RetryLog()
+    handled = sys.exc_info()[1]  # the caller may be in an except clause
     while process == os.getpid():  # a forked child must not campaign in its parent's place
         section, lost = _Section(candidate, wait, blocking), False
+        shutdown: Optional[BaseException] = None
         try:
             async with section as leader:
                 elected = _now()
                 try:
-                    result = function(leader)
-                    if inspect.isawaitable(result):
-                        if blocking:
-                            retry = False
-                            raise TypeError(f"{name}: the function returned an awaitable: use AsyncClient.lead")
-                        result = await result
-                except asyncio.CancelledError as e:
-                    if retry and not blocking and not _may_be_cancelled():
-                        raise RuntimeError("the function has awaited a task or future that was cancelled") from e
-                    raise
+                    result = function(leader) if blocking else await _run_as_task(function, leader)
+                    if blocking and inspect.isawaitable(result):
+                        retry = False
+                        raise TypeError(f"{name}: the function returned an awaitable: use AsyncClient.lead")
+                except BaseException as e:
+                    shutdown = _find_shutdown(e, handled) if isinstance(e, Exception) else e
+                    if shutdown is None or shutdown is e:
+                        raise
+                    _log_failed_cleanup(name, e)
+                    raise shutdown from None
                 finally:
                     lost = not leader.locked()
                     pause = _MIN_CAMPAIGN_PAUSE if _now() - elected >= _LONG_TERM else pause
                 leader.check()
                 return result
         except Exception as e:
+            if shutdown is not None:  # the resignation has failed
+                raise shutdown from e
             if process != os.getpid():
                 raise
             if not section.hold:
@@ -4724,10 +4740,62 @@ async def _campaign_until_done(candidate: _Claim, function: Callable[[Any], Any]
     raise _forked()
 
 
-def _may_be_cancelled() -> bool:
-    """Report whether the running task itself may have been cancelled. Before Python 3.11, that is unknown."""
-    cancelling = getattr(asyncio.current_task(), "cancelling", None)
-    return not cancelling or cancelling() > 0
+async def _run_as_task(function: Callable[[Any], Any], leader: _Claim) -> Any:
+    """Return the result of function, which runs as a task of its own. Raise CancelledError only if the calling task was cancelled.
+
+    Within one task, a shutdown would look like a loss, or like the cancellation of something that function awaits.
+    """
+    hold = leader._pinned
+    assert hold
+
+    async def run() -> Tuple[Any, Optional[BaseException]]:
+        hold.waiter = weakref.ref(_caller())  # so that a campaign in the same election is still recognized as a deadlock
+        try:
+            result = function(leader)
+            return (await result if inspect.isawaitable(result) else result), None
+        except (Exception, SystemExit, KeyboardInterrupt) as e:  # from a task, the last two would stop the loop before the resignation
+            return None, e
+
+    task = asyncio.ensure_future(run())
+    if isinstance(hold.on_loss, _LossHandler):
+        hold.on_loss.work = task
+    try:
+        await asyncio.gather(task, return_exceptions=True)  # it forwards a cancellation, and raises it once the task has ended
+    except asyncio.CancelledError:
+        cleanup_error = None if task.cancelled() else task.result()[1]
+        if isinstance(cleanup_error, Exception):
+            _log_failed_cleanup(leader.name, cleanup_error)
+        elif cleanup_error is not None:
+            raise cleanup_error from None
+        raise
+    try:
+        result, error = task.result()
+    except asyncio.CancelledError as e:
+        leader.check()
+        raise RuntimeError("the function has awaited a task or future that was cancelled") from e
+    if error is not None:
+        raise error
+    return result
+
+
+def _find_shutdown(error: Exception, handled: Optional[BaseException]) -> Optional[BaseException]:
+    """Return the exception of a shutdown that a failing cleanup has replaced with error. handled is older than the call of lead.
+
+    CancelledError does not count here, because it is also the context of every asyncio timeout.
+    """
+    shutdowns = SystemExit, KeyboardInterrupt, getattr(sys.modules.get("greenlet"), "GreenletExit", SystemExit)
+    seen: List[int] = [id(handled)]
+    context = error.__context__
+    while context is not None and id(context) not in seen:
+        if isinstance(context, shutdowns):
+            return context
+        seen.append(id(context))
+        context = context.__context__
+    return None
+
+
+def _log_failed_cleanup(name: str, error: BaseException) -> None:
+    _log_later(logging.WARNING, "election %r: %s; this happened during the shutdown", name, _describe_error(error), error=error)
 
 
 def _may_repeat_campaign(error: Exception, retry: bool, waits_forever: bool) -> bool:
@@ -5923,15 +5991,15 @@ class Client(_BaseClient[Claim]):
         """
         _complete(self._close(blocking=True))
 
-    def lead(self, name: str, fn: Callable[[Claim], _T], *, retry: bool = False, **options: Unpack[_LeadOptions]) -> _T:
+    def lead(self, name: str, fn: Callable[[Claim], _T], *, retry: bool = True, **options: Unpack[_LeadOptions]) -> _T:
         """Campaign in an election, call fn(leader) as the leader, resign, and return the result of fn.
 
         When the leadership is lost, fn must return or raise Lost: see Claim.check and Claim.wait_lost. lead then campaigns again,
-        as it does after an outage, with a pause that grows from 0.1 s to 15 s. After any other exception from fn, lead resigns,
-        logs the exception, and raises it.
+        with a pause that grows from 0.1 s to 15 s. It also does so, with a warning, after any other exception from fn, after an outage,
+        and after a campaign that the cluster has rejected. Invalid arguments end the call. So does a shutdown by cancellation, Ctrl-C or
+        sys.exit, even if the cleanup of fn then raises another exception.
 
-        retry: campaign again after such an exception, or after a campaign that the cluster has rejected, and log a warning.
-               Set this in a service. Cancellation, Ctrl-C, sys.exit and invalid arguments still end the call.
+        retry: if False, lead logs and raises an exception from fn, and the error of a campaign that has failed.
 
         The other options are the same as for elect.
         """
@@ -6023,11 +6091,11 @@ class AsyncClient(_BaseClient[AsyncClaim]):
         await self._close(blocking=False)
 
     async def lead(
-        self, name: str, fn: Callable[[AsyncClaim], Awaitable[_T]], *, retry: bool = False, **options: Unpack[_LeadOptions]
+        self, name: str, fn: Callable[[AsyncClaim], Awaitable[_T]], *, retry: bool = True, **options: Unpack[_LeadOptions]
     ) -> _T:
         """Campaign in an election, await fn(leader) as the leader, resign, and return the result of fn.
 
-        The loss of the leadership cancels fn, unless cancel_on_loss is False. See Client.lead for the details.
+        fn runs as a task of its own, which a loss cancels, unless cancel_on_loss is False. See Client.lead for the details.
         """
         options.setdefault("cancel_on_loss", True)
         result: _T = await _lead(self.elect(name, **options), fn, retry, blocking=False)
@@ -6175,15 +6243,15 @@ def elect(
     )
 
 
-def lead(name: str, fn: Callable[[Claim], _T], *, retry: bool = False, **options: Unpack[_LeadOptions]) -> _T:
+def lead(name: str, fn: Callable[[Claim], _T], *, retry: bool = True, **options: Unpack[_LeadOptions]) -> _T:
     """Campaign in an election, call fn(leader) as the leader, resign, and return the result of fn.
 
     When the leadership is lost, fn must return or raise Lost: see Claim.check and Claim.wait_lost. lead then campaigns again,
-    as it does after an outage, with a pause that grows from 0.1 s to 15 s. After any other exception from fn, lead resigns,
-    logs the exception, and raises it.
+    with a pause that grows from 0.1 s to 15 s. It also does so, with a warning, after any other exception from fn, after an outage,
+    and after a campaign that the cluster has rejected. Invalid arguments end the call. So does a shutdown by cancellation, Ctrl-C or
+    sys.exit, even if the cleanup of fn then raises another exception.
 
-    retry: campaign again after such an exception, or after a campaign that the cluster has rejected, and log a warning.
-           Set this in a service. Cancellation, Ctrl-C, sys.exit and invalid arguments still end the call.
+    retry: if False, lead logs and raises an exception from fn, and the error of a campaign that has failed.
 
     The other options are the same as for elect.
 

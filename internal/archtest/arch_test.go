@@ -19,6 +19,7 @@ var direction = []struct {
 }{
 	{"bounds", nil, "every package may import it"},
 	{"internal/ordered", nil, "every package may import it"},
+	{"internal/secretfile", nil, "every package may import it"},
 	{"internal/shellcmd", nil, "every package may import it"},
 	{"internal/slowlink", nil, "every package may import it"},
 	{"internal/memorybudget", nil, "every package may import it"},
@@ -334,7 +335,9 @@ func TestEmbeddedNodeAndClientDoNotLinkPgx(t *testing.T) {
 	}
 }
 
-var importableByAll = []string{"bounds", "internal/memorybudget", "internal/ordered", "internal/shellcmd", "internal/slowlink"}
+var importableByAll = []string{
+	"bounds", "internal/memorybudget", "internal/ordered", "internal/secretfile", "internal/shellcmd", "internal/slowlink",
+}
 
 // forbidden says why the package at path, below the module, may not import a
 // package; empty: it may.

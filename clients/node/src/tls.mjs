@@ -3,11 +3,13 @@
 import { readFileSync, statSync } from "node:fs";
 import { createSecureContext } from "node:tls";
 import { isDeepStrictEqual } from "node:util";
+import { ConchError } from "./errors.mjs";
 
 /** @import { TLS } from "./types.mjs" */
 
 const maxCached = 16; // contexts, and files
 const settledMs = 2_000; // a younger file may change again without a change of its timestamps
+const secretPattern = /^[\s"']*(conch_|eyJ|LS0tLS1).{50}|-----(BEGIN|END)/s; // an access token, a JWT, or PEM text, also in base64
 
 /** @type {Map<string, { version: string, text: string }>} */
 const cachedFiles = new Map();
@@ -15,13 +17,27 @@ const cachedFiles = new Map();
 let cachedContexts = []; // most recently used first
 let lastContextID = 0;
 
+/**
+ * Returns the result of a file operation. Its error does not show a secret that the user has given in place of the file's name.
+ * @template T @param {string} file @param {(file: string) => T} operation
+ */
+function accessFile(file, operation) {
+  try {
+    return operation(file);
+  } catch (error) {
+    if (!secretPattern.test(file)) throw error;
+    const message = "expected a file name, but got the token, key or certificate itself: write it to a file that only you can read";
+    throw new ConchError("INVALID_ARGUMENT", message);
+  }
+}
+
 /** Returns the text of a file, without a byte order mark. @param {string} file */
-export const readText = (file) => readFileSync(file, "utf8").replace(/^\uFEFF/, "");
+export const readText = (file) => accessFile(file, (name) => readFileSync(name, "utf8")).replace(/^\uFEFF/, "");
 
 /** Is readText, but reads a file again only if it has changed. @param {string | undefined} file */
 function readCached(file) {
   if (!file) return undefined;
-  const { ino, size, mtimeMs, ctimeMs } = statSync(file);
+  const { ino, size, mtimeMs, ctimeMs } = accessFile(file, (name) => statSync(name));
   const version = `${ino} ${size} ${mtimeMs} ${ctimeMs}`;
   const cached = cachedFiles.get(file);
   if (cached?.version === version) return cached.text;

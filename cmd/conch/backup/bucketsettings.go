@@ -14,6 +14,8 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
+
+	"github.com/conch-lock/conch/internal/secretfile"
 )
 
 // awsEnvironment looks up the AWS_* variables that configure a [Bucket].
@@ -157,7 +159,7 @@ func (p *roleProvider) RetrieveWithCredContext(cc *credentials.CredContext) (cre
 	}
 	if err != nil {
 		// The cause is not wrapped, because a missing token file must not pass for a missing backup.
-		return credentials.Value{}, fmt.Errorf("cannot get S3 credentials for %s: %v", p.source, err)
+		return credentials.Value{}, fmt.Errorf("cannot get S3 credentials for %s: %v", p.source, secretfile.Redact(err))
 	}
 	return value, nil
 }

@@ -144,6 +144,7 @@ func TestUnusableS3SettingsAreNamedAndNeverSelectAnotherRole(t *testing.T) {
 		{instance + "AWS_S3_FORCE_PATH_STYLE=dns", "AWS_S3_FORCE_PATH_STYLE must be true or false"},
 		{instance + "AWS_SECRET_ACCESS_KEY=b", "set both"},
 		{instance + "AWS_WEB_IDENTITY_TOKEN_FILE=$FILE.absent", "AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ROLE_ARN: open "},
+		{instance + "AWS_WEB_IDENTITY_TOKEN_FILE=eyJ" + strings.Repeat("a", 60), "AWS_ROLE_ARN: expected a file name"},
 		{instance + "AWS_CONTAINER_CREDENTIALS_FULL_URI=$URL/pod", "AWS_CONTAINER_CREDENTIALS_FULL_URI: 403"},
 		{instance + "AWS_CONTAINER_CREDENTIALS_FULL_URI=$URL/other", "the response has no access key"},
 	} {

@@ -56,7 +56,7 @@ that starts with a dash, put "--" before it; negative numbers do not need this. 
 			if cmd.Name() == cobra.ShellCompRequestCmd {
 				return nil // during shell completion, the flags belong to the command that is being typed
 			}
-			if err := cmp.Or(checkLong(cmd), a.ApplyEnvironment(cmd)); err != nil {
+			if err := cmp.Or(checkLong(cmd), a.ApplyEnvironment(cmd), app.CheckSecretFileFlags(cmd)); err != nil {
 				return err
 			}
 			a.Quiet, _ = cmd.Flags().GetBool("quiet") // commands without --quiet get false

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"strings"
 
@@ -38,6 +39,7 @@ func supervisesPrograms(root *cobra.Command, args []string) bool {
 func runCommandLine(a *app.App, args []string) int {
 	root := newRootCommand(a)
 	cmd, err := locking.ResolveOnceJobName(root, args)
+	err = cmp.Or(app.CheckSecretFileArgs(args), err)
 	root.SetArgs(protectNegativeNumbers(root, args))
 	log := &app.LogWriter{To: a.Err}
 	if supervisesPrograms(root, args) {

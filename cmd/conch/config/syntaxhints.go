@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/BurntSushi/toml"
+
+	"github.com/conch-lock/conch/internal/secretfile"
 )
 
 // typographyReplacer converts the typographic quotes, dashes and spaces of word processors and chats back to ASCII.
@@ -76,7 +78,8 @@ func normalizeKey(name string) string {
 	return strings.TrimPrefix(strings.ReplaceAll(strings.ToLower(name), "_", "-"), "conch-")
 }
 
-// formatAssignment returns the valid TOML line that sets key to a loosely written value. ok is false if the value is unclear.
+// formatAssignment returns the valid TOML line that sets key to a loosely written value. ok is false if the value is unclear,
+// or looks like a secret.
 func formatAssignment(key string, want valueType, value string) (line string, ok bool) {
 	if list, isList := strings.CutPrefix(value, "["); isList {
 		elements, err := SplitList(strings.Trim(list, "] "))
@@ -96,6 +99,8 @@ func formatAssignment(key string, want valueType, value string) (line string, ok
 	}
 	value = strings.Trim(value, `"' `)
 	switch {
+	case secretfile.LooksLikeSecret(value):
+		return "", false
 	case want == booleanType:
 		on, err := ParseBool(value)
 		return fmt.Sprintf("%s = %v", key, on), err == nil

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 )
@@ -64,5 +65,12 @@ func TestSyntaxErrorSuggestsCorrectedLine(t *testing.T) {
 		if _, err := parse("conch.toml", text, knownKeys); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("parse(%q) returned %v, want %q in the error", text, err, want)
 		}
+	}
+}
+
+func TestSyntaxErrorDoesNotRepeatPrivateKey(t *testing.T) {
+	_, err := parse("conch.toml", `key = '-----BEGIN PRIVATE KEY----- s3cret`, Schema{"key": "string"})
+	if message := fmt.Sprint(err); !strings.Contains(message, "line 1") || strings.Contains(message, "s3cret") {
+		t.Errorf("the error is %q, want it to name line 1 without the key", message)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"slices"
 	"strings"
@@ -63,9 +64,20 @@ func ParseSecret(text []byte) (string, error) {
 	return lines[0], nil
 }
 
-// ReadSecret reads a password file with [ReadText] and [ParseSecret].
-func ReadSecret(path string) (string, error) {
+// ReadSecretText is [ReadText] for a file with a password. If the file cannot be read, the error omits path, which may be the password
+// itself: unlike a token or a key, a password has no recognizable form.
+func ReadSecretText(path string) ([]byte, error) {
 	text, err := ReadText(path)
+	var failure *fs.PathError
+	if errors.As(err, &failure) {
+		return nil, fmt.Errorf("cannot read the file with the secret: %w: give the name of a readable file, not the secret itself", failure.Err)
+	}
+	return text, err
+}
+
+// ReadSecret reads a password file with [ReadSecretText] and [ParseSecret].
+func ReadSecret(path string) (string, error) {
+	text, err := ReadSecretText(path)
 	if err != nil {
 		return "", err
 	}

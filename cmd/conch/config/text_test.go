@@ -1,6 +1,8 @@
 package config
 
 import (
+	"errors"
+	"io/fs"
 	"strings"
 	"testing"
 )
@@ -22,5 +24,12 @@ func TestParseSecretAcceptsExactlyOneNonEmptyLine(t *testing.T) {
 		if err != nil && !strings.Contains(err.Error(), "a single non-empty line") {
 			t.Errorf("ParseSecret(%q) returned %v, want \"a single non-empty line\" in the error", text, err)
 		}
+	}
+}
+
+func TestPasswordInPlaceOfItsFileStaysOutOfTheError(t *testing.T) {
+	_, err := ReadSecret("hunter2")
+	if !errors.Is(err, fs.ErrNotExist) || strings.Contains(err.Error(), "hunter2") {
+		t.Errorf("ReadSecret of a missing file returned %v, want fs.ErrNotExist without the file's name", err)
 	}
 }

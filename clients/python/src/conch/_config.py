@@ -12,6 +12,7 @@ from ._errors import ConchError
 
 _Endpoints = Union[str, Iterable[str], None]
 _MAX_TLS_CONTEXTS = 8
+_SECRET = re.compile(r"(?s)^[\s\"']*(conch_|eyJ|LS0tLS1).{50}|-----(BEGIN|END)")  # an access token, a JWT, or PEM text, also in base64
 
 _tls_contexts: Dict[Tuple[object, ...], ssl.SSLContext] = {}  # by the contents of their files, and whether they are for a standby
 
@@ -86,8 +87,14 @@ class _Credentials:
 def _read_file(path: Optional[str]) -> Optional[bytes]:
     if not path:
         return None
-    with open(path, "rb", buffering=0) as f:
-        return f.read()
+    try:
+        with open(path, "rb", buffering=0) as f:
+            return f.read()
+    except OSError:
+        if not _SECRET.search(path):
+            raise
+    # Inside the except clause, the OSError with the secret would become the context of this error.
+    raise ValueError("expected a file name, but got the token, key or certificate itself: write it to a file that only you can read")
 
 
 def _token_of_environment() -> Optional[str]:

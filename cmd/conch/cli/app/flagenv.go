@@ -39,6 +39,14 @@ const sourceAnnotation = "conch.source"
 // SetSource records the environment variable or configuration file that set a flag.
 func SetSource(f *pflag.Flag, source string) { annotate(f, sourceAnnotation, source) }
 
+// flagSource returns the environment variable or configuration file that set a flag, or else the flag's name with its dashes.
+func flagSource(f *pflag.Flag) string {
+	if source := f.Annotations[sourceAnnotation]; source != nil {
+		return source[0]
+	}
+	return "--" + f.Name
+}
+
 // annotate sets one annotation of a flag, and keeps the others.
 func annotate(f *pflag.Flag, key, value string) {
 	if f.Annotations == nil {

@@ -18,7 +18,7 @@ type googleClient struct {
 // readClientSecret returns the secret of an OIDC client from a file that has only the secret, or from Google's JSON file.
 // The error never contains the secret.
 func readClientSecret(path, clientID string) (string, error) {
-	text, err := config.ReadText(path)
+	text, err := config.ReadSecretText(path)
 	if err != nil {
 		return "", err
 	}

@@ -33,6 +33,9 @@ func applyConfigFile(cmd *cobra.Command, file string) (*configFile, error) {
 		}
 		app.SetSource(f, fmt.Sprintf("configuration file %s: %s", file, name))
 	}
+	if err := app.CheckSecretFileFlags(cmd); err != nil {
+		return nil, err
+	}
 	return &configFile{cmd: cmd, path: file, initialValues: values}, nil
 }
 

@@ -3,6 +3,7 @@ package io.github.conchlock.conch;
 import java.io.IOException;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
+import java.nio.file.InvalidPathException;
 import java.nio.file.Path;
 import java.util.List;
 import java.util.Locale;
@@ -16,8 +17,8 @@ import javax.net.ssl.SSLContext;
 
 /** Where a client connects, and how it authenticates. Files are read again for each connection, so they can be renewed. */
 public final class ClientConfig {
-  /** Matches an access token, a JWT or a private key, which must not appear in errors. */
-  private static final Pattern SECRET = Pattern.compile("(?s)\\s*(conch_|eyJ).{50,}|.*PRIVATE KEY-----.*");
+  /** Matches an access token, a JWT or PEM text, also in base64, which must not appear in errors. */
+  private static final Pattern SECRET = Pattern.compile("(?s)^[\\s\"']*(conch_|eyJ|LS0tLS1).{50}|-----(BEGIN|END)");
 
   final List<Endpoint> endpoints;
   final String cell;
@@ -57,14 +58,14 @@ public final class ClientConfig {
     Builder builder = new Builder();
     variable.apply("CONCH_ENDPOINTS").ifPresent(builder::endpoints);
     variable.apply("CONCH_CELL").map(String::strip).ifPresent(builder::cell);
-    variable.apply("CONCH_CREDENTIAL_FILE").map(Path::of).ifPresent(builder::credentialFile);
+    variable.apply("CONCH_CREDENTIAL_FILE").map(ClientConfig::toPath).ifPresent(builder::credentialFile);
     builder.insecure(variable.apply("CONCH_INSECURE").orElse("").strip().matches("(?i)true|t|yes|y|on|1"));
-    Path ca = variable.apply("CONCH_CACERT").map(Path::of).orElse(null);
-    Path certificate = variable.apply("CONCH_CERT").map(Path::of).orElse(null);
+    Path ca = variable.apply("CONCH_CACERT").map(ClientConfig::toPath).orElse(null);
+    Path certificate = variable.apply("CONCH_CERT").map(ClientConfig::toPath).orElse(null);
     // conch passes the key to its commands as CONCH_TLS_KEY, because CONCH_KEY may be the key of an event.
     Optional<String> key = variable.apply("CONCH_TLS_KEY").or(() -> variable.apply("CONCH_KEY"));
     if (ca != null || certificate != null) {
-      builder.tlsFiles(ca, certificate, certificate == null ? null : key.map(Path::of).orElse(null));
+      builder.tlsFiles(ca, certificate, certificate == null ? null : key.map(ClientConfig::toPath).orElse(null));
     }
     return builder;
   }
@@ -93,9 +94,7 @@ public final class ClientConfig {
     try {
       text = new String(Files.readAllBytes(file), StandardCharsets.UTF_8).replace("\uFEFF", "").strip();
     } catch (IOException e) {
-      boolean isSecret = SECRET.matcher(file.toString()).matches();
-      throw ConchException.invalid(isSecret ? "expected a file name, but got the token or key itself: write it to a private file"
-          : "cannot read " + file + ": " + e);
+      throw unreadable(file.toString(), e);
     }
     if (text.isEmpty()) { // An empty token would make the client anonymous, which costs it its locks.
       throw ConchException.invalid(file + " is empty");
@@ -104,6 +103,21 @@ public final class ClientConfig {
       throw ConchException.invalid(file + " is binary or UTF-16: save it as UTF-8 text");
     }
     return text;
+  }
+
+  /** On Windows, the line breaks of a key make an invalid path. */
+  private static Path toPath(String name) {
+    try {
+      return Path.of(name);
+    } catch (InvalidPathException e) {
+      throw unreadable(name, e);
+    }
+  }
+
+  private static ConchException unreadable(String name, Exception error) {
+    return ConchException.invalid(SECRET.matcher(name).find()
+        ? "expected a file name, but got the token, key or certificate itself: write it to a file that only you can read"
+        : "cannot read " + name + ": " + error);
   }
 
   /** Builds a {@link ClientConfig}. */

@@ -61,7 +61,7 @@ class ConfigTest {
   @Test
   void secretInPlaceOfItsFileStaysOutOfTheError() {
     String secret = "s3cret".repeat(10);
-    for (String value : List.of("conch_" + secret, "eyJ" + secret, "-----BEGIN EC PRIVATE KEY-----\n" + secret)) {
+    for (String value : List.of("conch_" + secret, "-----BEGIN EC PRIVATE KEY-----\n" + secret, "eyJ" + secret + "\0 is in no path")) {
       String message = assertThrows(ConchException.class, () -> load("CONCH_CREDENTIAL_FILE", value)).getMessage();
       assertTrue(message.contains("expected a file name") && !message.contains(secret), message);
     }

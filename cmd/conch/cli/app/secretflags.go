@@ -1,0 +1,53 @@
+package app
+
+import (
+	"os"
+	"regexp"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/conch-lock/conch/internal/secretfile"
+)
+
+// secretFileFlag matches the names of the flags for a file with a credential, a key or a certificate.
+var secretFileFlag = regexp.MustCompile(`^[a-z-]*(key|keys|cert|(credential|password|secret)-file)$`)
+
+// CheckSecretFileArgs rejects a command line that has a secret in place of the name of its file. It must run before the command line is
+// parsed, because the errors of parsing repeat the arguments.
+func CheckSecretFileArgs(args []string) error {
+	for i, arg := range args {
+		if arg == "--" {
+			break
+		}
+		flag, value, hasValue := strings.Cut(arg, "=")
+		if !hasValue && i+1 < len(args) {
+			value = args[i+1]
+		}
+		if strings.HasPrefix(flag, "--") && isSecretInPlaceOfFile(flag[2:], value) {
+			return UsageErrorf("%s: %v", flag, secretfile.ErrNotAFileName)
+		}
+	}
+	return nil
+}
+
+// CheckSecretFileFlags is [CheckSecretFileArgs] for the flags that the environment or the configuration file has set. It must run before
+// any check that quotes flags.
+func CheckSecretFileFlags(cmd *cobra.Command) error {
+	var wrong error
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if isSecretInPlaceOfFile(f.Name, f.Value.String()) {
+			wrong = UsageErrorf("%s: %v", flagSource(f), secretfile.ErrNotAFileName)
+		}
+	})
+	return wrong
+}
+
+func isSecretInPlaceOfFile(flag, value string) bool {
+	if !secretFileFlag.MatchString(flag) || !secretfile.LooksLikeSecret(value) {
+		return false
+	}
+	_, err := os.Stat(value)
+	return err != nil
+}
