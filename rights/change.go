@@ -83,8 +83,9 @@ func (t *Table) clone() *Table {
 		return newTable()
 	}
 	next := *t
-	next.items, next.quotas, next.expiringGrants, next.expiringTokens = t.items.Clone(), t.quotas.Clone(),
-		t.expiringGrants.Clone(), t.expiringTokens.Clone()
+	next.items, next.quotas = t.items.Clone(), t.quotas.Clone()
+	next.expiringGrants, next.expiringTokens = t.expiringGrants.Clone(), t.expiringTokens.Clone()
+	next.expiringLogins = t.expiringLogins.Clone()
 	return &next
 }
 

@@ -15,6 +15,7 @@ type Table struct {
 	quotas                ordered.Map[string, *Quota]      // the quotas in items, by identity or path
 	expiringGrants        ordered.Map[string, *Grant]      // the temporary grants in items, by expiry time
 	expiringTokens        ordered.Map[string, *Credential] // the expiring access tokens in items, by expiry time
+	expiringLogins        ordered.Map[string, *Credential] // the login tokens in items, by expiry time
 	settings              Settings
 	roleCount             int
 	perIdentityOnlyQuotas int // number of quotas that have only per-identity limits
@@ -28,6 +29,7 @@ func newTable() *Table {
 	return &Table{
 		items: ordered.NewMap[string, Item](), quotas: ordered.NewMap[string, *Quota](),
 		expiringGrants: ordered.NewMap[string, *Grant](), expiringTokens: ordered.NewMap[string, *Credential](),
+		expiringLogins: ordered.NewMap[string, *Credential](),
 	}
 }
 
@@ -244,8 +246,8 @@ func (t *Table) put(x Item) []byte {
 			t.expiringGrants.Set(x.expiryKey(), x)
 		}
 	case *Credential:
-		if x.needsRotation() {
-			t.expiringTokens.Set(x.expiryKey(), x)
+		if x.Expires != 0 {
+			t.expiryIndex(x).Set(x.expiryKey(), x)
 		}
 	}
 	return row
@@ -267,8 +269,8 @@ func (t *Table) remove(key string) bool {
 				t.expiringGrants.Delete(x.expiryKey())
 			}
 		case *Credential:
-			if x.needsRotation() {
-				t.expiringTokens.Delete(x.expiryKey())
+			if x.Expires != 0 {
+				t.expiryIndex(x).Delete(x.expiryKey())
 			}
 		}
 	}

@@ -33,3 +33,32 @@ func (t *Table) Expiring(now int64, f func(*Credential) bool) {
 	}
 	ordered.Ascend(t.expiringTokens, (&Credential{Expires: now + 1}).expiryKey(), func(_ string, c *Credential) bool { return f(c) })
 }
+
+// expiryIndex returns the index that lists a credential if the credential expires.
+func (t *Table) expiryIndex(c *Credential) ordered.Map[string, *Credential] {
+	if c.Login {
+		return t.expiringLogins
+	}
+	return t.expiringTokens
+}
+
+// NextExpiry returns the cluster time at which the next role grant, access token or login token expires. It ignores the tokens that
+// have expired by now, which stay in the table. ok is false if nothing is left to expire.
+func (t *Table) NextExpiry(now int64) (at int64, ok bool) {
+	if t.empty() {
+		return 0, false
+	}
+	at, ok = t.NextEnd()
+	for _, index := range [...]ordered.Map[string, *Credential]{t.expiringTokens, t.expiringLogins} {
+		if index.Len() == 0 {
+			continue
+		}
+		ordered.Ascend(index, (&Credential{Expires: now + 1}).expiryKey(), func(_ string, c *Credential) bool {
+			if !ok || c.Expires < at {
+				at, ok = c.Expires, true
+			}
+			return false
+		})
+	}
+	return at, ok
+}

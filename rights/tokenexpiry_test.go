@@ -52,3 +52,24 @@ func TestExpiringAccessTokensAreListedInOrderOfExpiry(t *testing.T) {
 		}
 	}
 }
+
+func TestNextExpiryCoversGrantsAccessTokensAndLogins(t *testing.T) {
+	table := newTable()
+	for _, x := range []Item{
+		&Credential{ID: "a", Expires: 10}, &Credential{ID: "b", Expires: 20, Login: true}, &Credential{ID: "c"},
+		&Credential{ID: "d", Expires: 40}, &Credential{ID: "e", Expires: 5, Login: true},
+	} {
+		table.put(x)
+	}
+	table.remove((&Credential{ID: "e"}).Key())
+	withGrant := table.clone()
+	withGrant.put(&Grant{To: "ann", Role: "client", Until: 30})
+	for _, x := range []struct {
+		table     *Table
+		now, want int64
+	}{{table, 0, 10}, {table, 10, 20}, {table, 20, 40}, {table, 40, 0}, {withGrant, 10, 20}, {withGrant, 20, 30}, {nil, 0, 0}} {
+		if at, ok := x.table.NextExpiry(x.now); at != x.want || ok != (x.want != 0) {
+			t.Errorf("NextExpiry(%d) = %d, %t, want %d", x.now, at, ok, x.want)
+		}
+	}
+}

@@ -35,8 +35,9 @@ const (
 	backgroundWorkInterval = 5 * time.Millisecond
 	fullCompactionInterval = time.Millisecond // shorter, because an operator is waiting for space in a full cell
 
-	// idleEntryInterval is the interval between entries in a cell where only the history and role grants can expire.
-	idleEntryInterval = 10 * time.Second
+	// The limits of the interval between entries in a cell where only the history, role grants and credentials can expire.
+	minIdleEntryInterval = 10 * time.Second
+	maxIdleEntryInterval = 5 * time.Minute
 )
 
 // entryTimer measures elapsed time on the leader, and collects keep-alives. The leader puts them into its next entry, and a
@@ -138,9 +139,7 @@ func (t *entryTimer) entryDue(now time.Duration, m *machine.Machine) bool {
 	}
 	next, timers := m.NextDue()
 	if !timers && len(t.keepAlives) == 0 {
-		end, grants := m.Rights().NextEnd()
-		return (grants && len(t.inFlight) == 0 && sessions.Time(end) <= m.Now()+micros(t.elapsed)) ||
-			((grants || m.Store().Aging()) && now-t.lastProposedAt >= idleEntryInterval)
+		return t.idleEntryDue(now, m)
 	}
 	interval := min(max(time.Duration(m.Sessions().ShortestTTL())*time.Microsecond/10, minEntryInterval), maxEntryInterval)
 	if t.keepAlivesWaiting {
@@ -160,6 +159,25 @@ func (t *entryTimer) entryDue(now time.Duration, m *machine.Machine) bool {
 		coming += micros(u.elapsed)
 	}
 	return next > coming && next <= coming+micros(t.elapsed)
+}
+
+// idleEntryDue is entryDue for a cell without sessions and lock timers. A role grant or credential gets an entry at the moment of its
+// expiry. Until then, entries record the time at intervals of a hundredth of the time that is left, because a change of the leader
+// loses the time since the last entry.
+func (t *entryTimer) idleEntryDue(now time.Duration, m *machine.Machine) bool {
+	idle := now - t.lastProposedAt
+	if m.Store().Aging() && idle >= minIdleEntryInterval {
+		return true
+	}
+	expiry, expires := m.Rights().NextExpiry(int64(m.Now()))
+	if !expires {
+		return false
+	}
+	left := sessions.Time(expiry) - m.Now()
+	if len(t.inFlight) == 0 && left <= micros(t.elapsed) {
+		return true
+	}
+	return micros(idle) >= min(max(left/100, micros(minIdleEntryInterval)), micros(maxIdleEntryInterval))
 }
 
 // nextHeader returns the header for the next entry, with the counted time and as many keep-alives as fit.

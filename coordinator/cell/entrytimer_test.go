@@ -8,6 +8,7 @@ import (
 
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -71,6 +72,42 @@ func TestIdleCellAppendsEntriesOnlyUntilKeyHistoryIsCompacted(t *testing.T) {
 	if c.cells[1].Machine().Store().Aging() || c.cells[1].Machine().Store().Compacted() < 100 {
 		t.Fatalf("after 5 minutes, Aging (history is left to expire) = %v and the compacted revision is %d, want false and at least 100",
 			c.cells[1].Machine().Store().Aging(), c.cells[1].Machine().Store().Compacted())
+	}
+}
+
+func TestAccessTokenExpiresOnTimeInAnIdleCellWithFewEntries(t *testing.T) {
+	for lifetime, maxEntries := range map[time.Duration]int{20 * time.Second: 3, 12 * time.Hour: 500} {
+		r := newUpgradingCluster(t, 1, nil)
+		r.electLeader(1)
+		r.advanceTime(time.Second)
+		token := &rights.Credential{ID: "aaaaaaaaaaaaaaaa", Identity: "cron", Expires: lifetime.Microseconds()}
+		created := r.submitOp(1, &machine.ChangeRights{Changes: []rights.Change{{Item: token}}, Near: true})
+		r.runRound(1, 0)
+		expectOutcome(t, created, "ok")
+		m, entries := r.cells[1].Machine(), len(r.log)
+		isValidAfter := func(d time.Duration) bool {
+			for range d / maxTurnGap {
+				r.runRound(1, maxTurnGap)
+			}
+			return m.Rights().Valid(token.Identity, token.ID, int64(m.Now()))
+		}
+		if !isValidAfter(lifetime - time.Second) {
+			t.Errorf("a token with a lifetime of %v has expired a second early", lifetime)
+		}
+		if lag := lifetime - r.clusterTime(); lag > minIdleEntryInterval+time.Second {
+			t.Errorf("a new leader would lose %v of the lifetime %v, want at most %v", lag, lifetime, minIdleEntryInterval)
+		}
+		if isValidAfter(time.Second + maxTurnGap) {
+			t.Errorf("a token is still valid after its lifetime of %v", lifetime)
+		}
+		if n := len(r.log) - entries; n > maxEntries {
+			t.Errorf("the idle cell appended %d entries in %v, want at most %d", n, lifetime, maxEntries)
+		}
+		entries = len(r.log)
+		isValidAfter(2 * maxIdleEntryInterval)
+		if n := len(r.log) - entries; n > 0 {
+			t.Errorf("the idle cell appended %d entries after the token had expired, want 0", n)
+		}
 	}
 }
 
