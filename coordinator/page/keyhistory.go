@@ -40,8 +40,8 @@ type keySummary struct {
 	CompactedRevision jsonID `json:"compacted,omitempty"` // the oldest revision that can be read
 }
 
-// keyHistory collects one page of a key's versions. The store has no index by key, so keyHistory scans the retained history once,
-// and then only reads new events. The JSON API cannot do this: it has no watch, and a range read finds neither deletes nor times.
+// keyHistory collects one page of a key's versions. It reads the parts of the retained history that changed the key once, and then
+// only reads new events. The JSON API cannot do this: it has no watch, and a range read finds neither deletes nor times.
 type keyHistory struct {
 	key            string
 	beforeRevision uint64 // only versions below this revision are on the page; 0 means the newest versions
@@ -57,7 +57,7 @@ func (h *keyHistory) scanStep(s *store.Store) (complete bool) {
 	if first := max(s.Compacted()+1, s.WatchableFrom()); h.next < first { // first step, or compaction has overtaken the scan
 		*h = keyHistory{key: h.key, beforeRevision: h.beforeRevision, next: first}
 	}
-	events, next, err := s.Since(h.next, maxEventsPerStep, maxEventBytesPerStep)
+	events, next, err := s.Since(s.SkipToKey(h.key, h.next), maxEventsPerStep, maxEventBytesPerStep)
 	if err != nil {
 		panic("page: " + err.Error()) // cannot happen: h.next is not below WatchableFrom
 	}

@@ -58,7 +58,8 @@
 //     large revision is dropped in parts.
 //
 // A read at a past revision R takes the current records and undoes the events since R: the first event after R that touches a
-// key holds the key's record at R. The cost is proportional to the number of events since R.
+// key holds the key's record at R. The cost is proportional to the number of events since R. Each closed chunk lists the hashes of
+// its keys, so that a reader of one key can skip the other chunks (SkipToKey).
 //
 // A snapshot is read in pieces while writes continue. It is copy-on-write: the first change to a row that the snapshot has not
 // reached saves the old row.

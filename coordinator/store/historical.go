@@ -9,6 +9,8 @@ import (
 // historicalRange is a view of a key range as of a past revision. It can be read incrementally while the store changes.
 type historicalRange struct {
 	q Query // the range and revision of the view
+	// isOneKey is set if the range is the key q.Key of the Keys space, and the view may skip the events of other names.
+	isOneKey bool
 
 	// oldRecords holds the keys that have changed since the revision, with their records at that revision (the zero Record if
 	// absent). It covers the events before nextRevision, and the first seenEvents events of nextRevision.
@@ -25,8 +27,31 @@ func newHistoricalRange(q Query) *historicalRange {
 // loadChanges reads the events since the view's revision into oldRecords. It calls spend for every event and stops when spend
 // returns false. It reports whether it has read all events.
 func (p *historicalRange) loadChanges(s *Store, spend func() bool) bool {
+	if !p.isOneKey {
+		return p.loadChangesBefore(s, s.revision+1, spend)
+	}
+	for p.oldRecords.Len() == 0 && p.nextRevision <= s.revision { // only the key's first change matters
+		if next := s.SkipToKey(p.q.Key, p.nextRevision); next > p.nextRevision {
+			p.nextRevision, p.seenEvents = next, 0
+		}
+		end := s.revision + 1
+		if i := s.chunkIndex(p.nextRevision); i < len(s.closedChunks) {
+			end = s.revisionAfterChunk(i)
+		}
+		if !p.loadChangesBefore(s, end, spend) {
+			return false
+		}
+	}
+	return true
+}
+
+// loadChangesBefore is like loadChanges for the events before the revision end.
+func (p *historicalRange) loadChangesBefore(s *Store, end uint64, spend func() bool) bool {
 	going, revision, n := true, p.nextRevision, 0
 	s.replay(p.nextRevision, func(e *Event) bool {
+		if e.Revision() >= end {
+			return false
+		}
 		if e.Revision() != revision {
 			revision, n = e.Revision(), 0
 		}
@@ -48,7 +73,7 @@ func (p *historicalRange) loadChanges(s *Store, spend func() bool) bool {
 		return going
 	})
 	if going {
-		p.nextRevision, p.seenEvents = s.revision+1, 0
+		p.nextRevision, p.seenEvents = end, 0
 	}
 	return going
 }
@@ -156,6 +181,7 @@ func (s *Store) Read(q Query) (*IncrementalRead, error) {
 		at.Revision = s.revision
 	}
 	r := s.newReading(q, newHistoricalRange(at.withExplicitEnd()), nil)
+	r.view.isOneKey = q.Space == Keys && q.End == ""
 	r.enableCountCache()
 	return r, nil
 }

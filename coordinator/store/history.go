@@ -31,6 +31,7 @@ type history struct {
 	openChunk         []byte      // the encoded events of the chunk being filled, after openParts
 	openEvents        int         // number of events in the open chunk
 	openLastMillis    int64       // wall-clock time of the open chunk's last revision
+	openKeyHashes     []uint32    // the hashes of the keys in the open chunk's events
 
 	openChunkCopy string // a copy of openChunk as of the last read
 }
@@ -42,6 +43,8 @@ type chunkInfo struct {
 	bytes         int64
 	compressed    bool  // the chunk was compressed when it was closed or restored
 	storedOffset  int64 // the stored size of all chunks that this process has closed or restored before this chunk
+
+	keyHashes []uint32 // the sorted hashes of the keys that the chunk changed in the Keys space
 }
 
 // Revision returns the revision of the newest change, or 1 if the store has never changed.
@@ -66,7 +69,7 @@ func (h *history) checkRevision(rev uint64) error {
 // resetOpenChunk empties the open chunk, which will begin with the revision first.
 func (h *history) resetOpenChunk(first uint64) {
 	h.openFirstRevision, h.openChunk, h.openEvents, h.openChunkCopy = first, h.openChunk[:0], 0, ""
-	h.openParts = chunkParts{}
+	h.openParts, h.openKeyHashes = chunkParts{}, h.openKeyHashes[:0]
 }
 
 // openBytes returns the size of the open chunk.
@@ -80,7 +83,8 @@ func (h *history) addClosedChunk(m chunkInfo, head string) {
 	if m.compressed {
 		storedBytes = int64(len(head))
 	}
-	h.storedEnd += storedBytes
+	m.keyHashes = h.closeKeyIndex()
+	h.storedEnd += storedBytes + int64(keyHashBytes*len(m.keyHashes))
 	h.closedChunks = append(h.closedChunks, m)
 	h.closedBytes += m.bytes
 }
@@ -98,6 +102,7 @@ func (h *history) append(first bool, e *Event) int {
 	} else {
 		h.appendToParts(first, e)
 	}
+	h.indexEvent(e)
 	h.openEvents++
 	h.openLastMillis = e.Millis
 	return h.openBytes() - size

@@ -5,8 +5,8 @@ import "sort"
 // This file tells a node what compacting the history would free. The figures depend on compression, so they are private to the node, and
 // must not affect the state.
 
-// HistoryMemory returns the bytes in which the closed chunks of the history are stored. retained excludes the chunks that are
-// compacted, and wait to be dropped.
+// HistoryMemory returns the bytes in which the closed chunks of the history and their key indexes are stored. retained excludes the chunks
+// that are compacted, and wait to be dropped.
 func (h *history) HistoryMemory() (total, retained int64) {
 	return h.storedBytesFrom(0), h.storedBytesFrom(h.chunkIndex(h.firstRetainedRevision()))
 }

@@ -14,18 +14,25 @@ func compactTo(t *testing.T, s *Store, revision uint64) {
 	}
 }
 
+func keyIndexBytes(s *Store) (n int64) {
+	for _, chunk := range s.closedChunks {
+		n += int64(keyHashBytes * len(chunk.keyHashes))
+	}
+	return n
+}
+
 func TestHistoryMemoryCountsCompressedBytesAndExcludesCompactedChunks(t *testing.T) {
 	s := New(Options{})
 	defer s.Close()
 	putRevisions(s, 10_000, func(i int) (string, []byte) { return fmt.Sprint("k", i), make([]byte, 100) })
 	total, retained := s.HistoryMemory()
-	if want := storedHistoryBytes(s); total != want || retained != want {
+	if want := storedHistoryBytes(s) + keyIndexBytes(s); total != want || retained != want {
 		t.Fatalf("HistoryMemory = %d and %d, want %d for both", total, retained, want)
 	}
 	keep := total / 4
 	compactTo(t, s, s.RevisionKeeping(keep, 0))
 	total, retained = s.HistoryMemory()
-	if want := storedHistoryBytes(s); total != want {
+	if want := storedHistoryBytes(s) + keyIndexBytes(s); total != want {
 		t.Errorf("after the compaction, the total is %d bytes, want %d", total, want)
 	}
 	if retained < keep || retained > keep+chunkBytes/4 {

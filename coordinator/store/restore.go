@@ -232,11 +232,12 @@ func (l *loader) loadChunk(key, value string, tail chunkParts) error {
 	return nil
 }
 
-// scanEvents validates the events of a chunk, and returns their number.
+// scanEvents validates and indexes the events of a chunk, and returns their number.
 func (l *loader) scanEvents(r eventReader) (n int, err error) {
 	first := r.revision
 	var e Event
 	for r.next(&e) {
+		l.s.indexEvent(&e)
 		n++
 	}
 	if r.corrupt || r.revision > l.s.revision {

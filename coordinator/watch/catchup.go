@@ -2,6 +2,7 @@ package watch
 
 import (
 	"cmp"
+	"math"
 	"time"
 
 	"github.com/conch-lock/conch/api"
@@ -35,7 +36,9 @@ func (st *Set) CatchUp() {
 func (h *Hub) catchUpStep() {
 	h.catchUpScheduled = false
 	// 1. Start at the watch that is furthest behind. Other watches within the same batch share the step.
-	s, from := h.cfg.Store(), uint64(0)
+	s := h.cfg.Store()
+	var last *watch
+	from := uint64(math.MaxUint64) // at first, the lowest revision of the watches other than last
 	for _, st := range h.setsCatchingUp.Values() {
 		if !st.sink.Room(maxCatchUpBytes) {
 			if st.stalledSince == 0 {
@@ -58,15 +61,24 @@ func (h *Hub) catchUpStep() {
 			h.setsCatchingUp.Delete(st.id)
 		}
 		for _, w := range st.catchingUp {
-			if !w.blockedByPartialRevision() && (from == 0 || w.nextRevision < from) {
-				from = w.nextRevision
+			switch {
+			case w.blockedByPartialRevision():
+			case last == nil:
+				last = w
+			default:
+				from = min(from, max(w.nextRevision, last.nextRevision))
+				if w.nextRevision < last.nextRevision {
+					last = w
+				}
 			}
 		}
 	}
-	if from == 0 {
+	if last == nil {
 		h.continueCatchUp()
 		return
 	}
+	last.skipOtherNames(s) // for one watch only, which limits the work of a step
+	from = min(from, last.nextRevision)
 	m, next, err := h.readStep(s, from)
 	if err != nil { // cannot happen, because skipCompacted has checked every watch
 		h.cfg.Failed(from, err)
@@ -114,6 +126,13 @@ func (h *Hub) catchUpStep() {
 		}
 	}
 	h.continueCatchUp()
+}
+
+// skipOtherNames advances a watch of one key past the history that did not change the key.
+func (w *watch) skipOtherNames(s *store.Store) {
+	if w.space == store.Keys && w.end == "" && w.deliveredEvents == 0 && w.unverifiedRevision == 0 {
+		w.nextRevision = s.SkipToKey(w.key, w.nextRevision)
+	}
 }
 
 // largeRevision holds the events of a revision that takes many catch-up steps, so that each step does not allocate them again.
