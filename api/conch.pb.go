@@ -4087,6 +4087,7 @@ type SessionInfo struct {
 	LockCount       uint32                 `protobuf:"varint,9,opt,name=lock_count,json=lockCount,proto3" json:"lock_count,omitempty"` // the lists have at most 1000 entries; the counts are complete
 	KeyCount        uint32                 `protobuf:"varint,10,opt,name=key_count,json=keyCount,proto3" json:"key_count,omitempty"`
 	Owner           string                 `protobuf:"bytes,11,opt,name=owner,proto3" json:"owner,omitempty"` // identity that opened the session; empty if authentication was disabled
+	ElectionCount   uint32                 `protobuf:"varint,12,opt,name=election_count,json=electionCount,proto3" json:"election_count,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -4196,6 +4197,13 @@ func (x *SessionInfo) GetOwner() string {
 		return x.Owner
 	}
 	return ""
+}
+
+func (x *SessionInfo) GetElectionCount() uint32 {
+	if x != nil {
+		return x.ElectionCount
+	}
+	return 0
 }
 
 type ListSessionsRequest struct {
@@ -6123,11 +6131,13 @@ func (x *ShowLockResponse) GetUsualHoldMs() uint64 {
 	return 0
 }
 
+// LockHistory returns one page of tenures. The first page has the most recent ones.
 type LockHistoryRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cell          string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Limit         uint32                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"` // number of most recent tenures; 0 means 1000
+	Limit         uint32                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"` // 0 means 1000; a page also ends at 2 MiB
+	Page          string                 `protobuf:"bytes,4,opt,name=page,proto3" json:"page,omitempty"`    // LockHistoryResponse.next_page of the previous page
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6181,6 +6191,13 @@ func (x *LockHistoryRequest) GetLimit() uint32 {
 		return x.Limit
 	}
 	return 0
+}
+
+func (x *LockHistoryRequest) GetPage() string {
+	if x != nil {
+		return x.Page
+	}
+	return ""
 }
 
 type LockTenure struct {
@@ -6344,8 +6361,11 @@ type LockHistoryResponse struct {
 	Tenures           []*LockTenure          `protobuf:"bytes,1,rep,name=tenures,proto3" json:"tenures,omitempty"`                                               // oldest first
 	CompactedRevision uint64                 `protobuf:"varint,2,opt,name=compacted_revision,json=compactedRevision,proto3" json:"compacted_revision,omitempty"` // before this revision, only the last 20 tenures are kept, for 30 days
 	Revision          uint64                 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Exactly one of these fields is set. Nodes of version 1.6.0 set neither, and return only the first page.
+	NextPage      string `protobuf:"bytes,4,opt,name=next_page,json=nextPage,proto3" json:"next_page,omitempty"` // selects the page with the next older tenures
+	Complete      bool   `protobuf:"varint,5,opt,name=complete,proto3" json:"complete,omitempty"`                // no older tenure is recorded
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LockHistoryResponse) Reset() {
@@ -6397,6 +6417,20 @@ func (x *LockHistoryResponse) GetRevision() uint64 {
 		return x.Revision
 	}
 	return 0
+}
+
+func (x *LockHistoryResponse) GetNextPage() string {
+	if x != nil {
+		return x.NextPage
+	}
+	return ""
+}
+
+func (x *LockHistoryResponse) GetComplete() bool {
+	if x != nil {
+		return x.Complete
+	}
+	return false
 }
 
 // BreakLock forcibly ends the grant with the given token. Once all nodes are upgraded, it also
@@ -8516,11 +8550,13 @@ func (x *ShowElectionResponse) GetRevision() uint64 {
 	return 0
 }
 
+// ElectionHistory returns one page of tenures, like LockHistory.
 type ElectionHistoryRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cell          string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Limit         uint32                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"` // number of most recent tenures; 0 means 1000
+	Limit         uint32                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"` // 0 means 1000; a page also ends at 2 MiB
+	Page          string                 `protobuf:"bytes,4,opt,name=page,proto3" json:"page,omitempty"`    // ElectionHistoryResponse.next_page of the previous page
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8574,6 +8610,13 @@ func (x *ElectionHistoryRequest) GetLimit() uint32 {
 		return x.Limit
 	}
 	return 0
+}
+
+func (x *ElectionHistoryRequest) GetPage() string {
+	if x != nil {
+		return x.Page
+	}
+	return ""
 }
 
 type LeaderTenure struct {
@@ -8745,6 +8788,8 @@ type ElectionHistoryResponse struct {
 	Tenures           []*LeaderTenure        `protobuf:"bytes,1,rep,name=tenures,proto3" json:"tenures,omitempty"`                                               // oldest first
 	CompactedRevision uint64                 `protobuf:"varint,2,opt,name=compacted_revision,json=compactedRevision,proto3" json:"compacted_revision,omitempty"` // older tenures have been compacted
 	Revision          uint64                 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	NextPage          string                 `protobuf:"bytes,4,opt,name=next_page,json=nextPage,proto3" json:"next_page,omitempty"` // as in LockHistoryResponse
+	Complete          bool                   `protobuf:"varint,5,opt,name=complete,proto3" json:"complete,omitempty"`                // as in LockHistoryResponse
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -8798,6 +8843,20 @@ func (x *ElectionHistoryResponse) GetRevision() uint64 {
 		return x.Revision
 	}
 	return 0
+}
+
+func (x *ElectionHistoryResponse) GetNextPage() string {
+	if x != nil {
+		return x.NextPage
+	}
+	return ""
+}
+
+func (x *ElectionHistoryResponse) GetComplete() bool {
+	if x != nil {
+		return x.Complete
+	}
+	return false
 }
 
 type KeyValue struct {
@@ -15890,7 +15949,7 @@ const file_conch_proto_rawDesc = "" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12+\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x13.conch.v1.EndReasonR\x06reason\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessage\x12\x1a\n" +
-	"\brevision\x18\x04 \x01(\x04R\brevision\"\x92\x03\n" +
+	"\brevision\x18\x04 \x01(\x04R\brevision\"\xb9\x03\n" +
 	"\vSessionInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x15\n" +
 	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\x12!\n" +
@@ -15904,7 +15963,8 @@ const file_conch_proto_rawDesc = "" +
 	"lock_count\x18\t \x01(\rR\tlockCount\x12\x1b\n" +
 	"\tkey_count\x18\n" +
 	" \x01(\rR\bkeyCount\x12\x14\n" +
-	"\x05owner\x18\v \x01(\tR\x05owner\x1a9\n" +
+	"\x05owner\x18\v \x01(\tR\x05owner\x12%\n" +
+	"\x0eelection_count\x18\f \x01(\rR\relectionCount\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"k\n" +
@@ -16094,11 +16154,12 @@ const file_conch_proto_rawDesc = "" +
 	"\x10ShowLockResponse\x12&\n" +
 	"\x04lock\x18\x01 \x01(\v2\x12.conch.v1.LockInfoR\x04lock\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\"\n" +
-	"\rusual_hold_ms\x18\x03 \x01(\x04R\vusualHoldMs\"R\n" +
+	"\rusual_hold_ms\x18\x03 \x01(\x04R\vusualHoldMs\"f\n" +
 	"\x12LockHistoryRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
-	"\x05limit\x18\x03 \x01(\rR\x05limit\"\x90\x04\n" +
+	"\x05limit\x18\x03 \x01(\rR\x05limit\x12\x12\n" +
+	"\x04page\x18\x04 \x01(\tR\x04page\"\x90\x04\n" +
 	"\n" +
 	"LockTenure\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
@@ -16124,11 +16185,13 @@ const file_conch_proto_rawDesc = "" +
 	"byIdentity\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x90\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc9\x01\n" +
 	"\x13LockHistoryResponse\x12.\n" +
 	"\atenures\x18\x01 \x03(\v2\x14.conch.v1.LockTenureR\atenures\x12-\n" +
 	"\x12compacted_revision\x18\x02 \x01(\x04R\x11compactedRevision\x12\x1a\n" +
-	"\brevision\x18\x03 \x01(\x04R\brevision\"\x99\x01\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\x12\x1b\n" +
+	"\tnext_page\x18\x04 \x01(\tR\bnextPage\x12\x1a\n" +
+	"\bcomplete\x18\x05 \x01(\bR\bcomplete\"\x99\x01\n" +
 	"\x10BreakLockRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -16321,11 +16384,12 @@ const file_conch_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"f\n" +
 	"\x14ShowElectionResponse\x122\n" +
 	"\belection\x18\x01 \x01(\v2\x16.conch.v1.ElectionInfoR\belection\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"V\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"j\n" +
 	"\x16ElectionHistoryRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
-	"\x05limit\x18\x03 \x01(\rR\x05limit\"\xa8\x04\n" +
+	"\x05limit\x18\x03 \x01(\rR\x05limit\x12\x12\n" +
+	"\x04page\x18\x04 \x01(\tR\x04page\"\xa8\x04\n" +
 	"\fLeaderTenure\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x14\n" +
@@ -16350,11 +16414,13 @@ const file_conch_proto_rawDesc = "" +
 	"\tunhealthy\x18\xa6\x01 \x01(\bR\tunhealthy\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x96\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xcf\x01\n" +
 	"\x17ElectionHistoryResponse\x120\n" +
 	"\atenures\x18\x01 \x03(\v2\x16.conch.v1.LeaderTenureR\atenures\x12-\n" +
 	"\x12compacted_revision\x18\x02 \x01(\x04R\x11compactedRevision\x12\x1a\n" +
-	"\brevision\x18\x03 \x01(\x04R\brevision\"\xb2\x01\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\x12\x1b\n" +
+	"\tnext_page\x18\x04 \x01(\tR\bnextPage\x12\x1a\n" +
+	"\bcomplete\x18\x05 \x01(\bR\bcomplete\"\xb2\x01\n" +
 	"\bKeyValue\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12'\n" +

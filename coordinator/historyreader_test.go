@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -33,10 +34,11 @@ func TestHistoryWithALimitIsTheEndOfTheWholeHistory(t *testing.T) {
 			token := a.callAcquire(q).GetAcquire().GetToken()
 			held, tokens = append(held, grant{q.Session, token}), append(tokens, token)
 		}
-		history := func(limit int) []*api.LockTenure {
-			q := &api.LockHistoryRequest{Name: "x", Limit: uint32(limit)}
-			return a.mustCall(&api.Request{Op: &api.Request_LockHistory{LockHistory: q}}).GetLockHistory().GetTenures()
+		historyPage := func(limit int, page string) *api.LockHistoryResponse {
+			q := &api.LockHistoryRequest{Name: "x", Limit: uint32(limit), Page: page}
+			return a.mustCall(&api.Request{Op: &api.Request_LockHistory{LockHistory: q}}).GetLockHistory()
 		}
+		history := func(limit int) []*api.LockTenure { return historyPage(limit, "").GetTenures() }
 		whole := history(service.MaxPage)
 		if len(whole) != len(tokens) {
 			t.Fatalf("the whole history has %d tenures, want %d", len(whole), len(tokens))
@@ -51,6 +53,54 @@ func TestHistoryWithALimitIsTheEndOfTheWholeHistory(t *testing.T) {
 			got, want := history(limit), whole[len(whole)-limit:]
 			if !slices.EqualFunc(got, want, func(a, b *api.LockTenure) bool { return proto.Equal(a, b) }) {
 				t.Fatalf("the history with the limit %d is\n%v\nwant\n%v", limit, got, want)
+			}
+			got = nil
+			for r := (&api.LockHistoryResponse{}); !r.GetComplete() && len(got) <= len(whole); {
+				r = historyPage(limit, r.GetNextPage())
+				got = append(r.GetTenures(), got...)
+			}
+			if !slices.EqualFunc(got, whole, func(a, b *api.LockTenure) bool { return proto.Equal(a, b) }) {
+				t.Fatalf("the pages with the limit %d are\n%v\nwant\n%v", limit, got, whole)
+			}
+		}
+	})
+}
+
+func TestPagesOfAnElectionHistoryHaveEveryTermOnce(t *testing.T) {
+	for _, x := range []struct{ terms, limit, valueBytes int }{{20, 1, 0}, {20, 7, 0}, {20, 20, 0}, {150, 0, 60 << 10}} {
+		inVirtualTime(t, func(t *testing.T) {
+			a := newMemNode(t, nil).connectClient()
+			for range x.terms {
+				session := a.openSession(time.Hour)
+				token := a.mustLead(session, 1, "x", strings.Repeat("v", x.valueBytes)).GetToken()
+				a.mustCall(resignRequest(session, 2, "x", token))
+			}
+			var got []*api.LeaderTenure
+			for r := (&api.ElectionHistoryResponse{}); !r.GetComplete() && len(got) <= x.terms; {
+				q := &api.ElectionHistoryRequest{Name: "x", Limit: uint32(x.limit), Page: r.GetNextPage()}
+				r = a.mustCall(&api.Request{Op: &api.Request_ElectionHistory{ElectionHistory: q}}).GetElectionHistory()
+				got = append(r.GetTenures(), got...)
+			}
+			if len(got) != x.terms {
+				t.Fatalf("%+v: the pages have %d terms", x, len(got))
+			}
+			for i, tenure := range got {
+				if tenure.GetTerm() != uint64(i+1) || tenure.GetToRevision() <= tenure.GetFromRevision() {
+					t.Fatalf("%+v: tenure %d is the term %d from revision %d to %d, want the next term, ended",
+						x, i, tenure.GetTerm(), tenure.GetFromRevision(), tenure.GetToRevision())
+				}
+			}
+		})
+	}
+}
+
+func TestHistoryRejectsAnInvalidPage(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		a := newMemNode(t, nil).connectClient()
+		for page, want := range map[string]api.Code{"5-7": 0, "5": api.Code_INVALID_ARGUMENT, "0-7": api.Code_INVALID_ARGUMENT} {
+			r := a.callAndWait(&api.Request{Op: &api.Request_LockHistory{LockHistory: &api.LockHistoryRequest{Name: "x", Page: page}}})
+			if got := r.GetError().GetCode(); got != want {
+				t.Errorf("the page %q got the code %v, want %v", page, got, want)
 			}
 		}
 	})

@@ -26,6 +26,7 @@ type Tenure struct {
 type History struct {
 	limit   int
 	tenures []Tenure // oldest first; the last tenure may still be in progress
+	dropped bool     // older tenures have been removed from tenures
 }
 
 // NewHistory returns a History that keeps the newest limit tenures, and at least one.
@@ -69,6 +70,9 @@ func (h *History) Add(r *Record, revision uint64, millis int64) {
 // Tenures returns the retained tenures, oldest first.
 func (h *History) Tenures() []Tenure { return h.tenures[max(0, len(h.tenures)-h.limit):] }
 
+// HasDropped reports whether Tenures lacks an older tenure, because of the limit or of Trim.
+func (h *History) HasDropped() bool { return h.dropped || len(h.tenures) > h.limit }
+
 // Trim drops the oldest tenures until the remaining values total at most the given number of bytes. It always keeps the newest
 // tenure.
 func (h *History) Trim(bytes int) {
@@ -97,6 +101,7 @@ func (h *History) add(t Tenure) {
 
 // dropOldest removes the n oldest tenures.
 func (h *History) dropOldest(n int) {
+	h.dropped = h.dropped || n > 0
 	kept := copy(h.tenures, h.tenures[n:])
 	clear(h.tenures[kept:])
 	h.tenures = h.tenures[:kept]

@@ -29,31 +29,6 @@ func (c *Client) ShowElection(ctx context.Context, name string) (ElectionInfo, e
 	return electionInfoOf(resp.GetShowElection().GetElection(), time.Now()), nil
 }
 
-// ElectionHistory returns the most recent leaders of an election, oldest first. It returns at most limit entries,
-// or 1000 if limit is 0.
-func (c *Client) ElectionHistory(ctx context.Context, name string, limit int) (LeaderHistory, error) {
-	if err := checkElectionName("election history", name); err != nil {
-		return LeaderHistory{}, err
-	}
-	if limit < 0 || limit > 1<<31-1 {
-		return LeaderHistory{}, invalidArgument("election history", name, "invalid limit %d: must not be negative", limit)
-	}
-	resp, err := c.calls.do(ctx, "election history", name, &api.Request{
-		Op: &api.Request_ElectionHistory{ElectionHistory: &api.ElectionHistoryRequest{
-			Cell: c.cfg.Cell, Name: name, Limit: uint32(limit),
-		}},
-	}, idempotent)
-	if err != nil {
-		return LeaderHistory{}, err
-	}
-	h := resp.GetElectionHistory()
-	out := LeaderHistory{Tenures: []LeaderTenure{}, CompactedRevision: h.GetCompactedRevision(), Revision: h.GetRevision()}
-	for _, t := range h.GetTenures() {
-		out.Tenures = append(out.Tenures, leaderTenureOf(t))
-	}
-	return out, nil
-}
-
 // ProclaimAs sets the value of the leader with the given fencing token. It returns ErrTokenMismatch if the token is
 // not current, and ErrUnknownOutcome if the connection broke.
 func (c *Client) ProclaimAs(ctx context.Context, name string, token Token, value []byte) error {
@@ -228,6 +203,8 @@ type LeaderTenure struct {
 // LeaderHistory lists the recorded leaders of an election, oldest first.
 type LeaderHistory struct {
 	Tenures []LeaderTenure `json:"tenures"`
+	// More reports that the limit has left out older tenures.
+	More bool `json:"more,omitempty"`
 	// CompactedRevision is the revision up to which the history was compacted. Tenures that ended by then may be
 	// missing.
 	CompactedRevision uint64 `json:"compacted_revision"`

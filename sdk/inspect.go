@@ -137,6 +137,8 @@ type Tenure struct {
 // History lists the recorded holders of a lock, oldest first.
 type History struct {
 	Tenures []Tenure `json:"tenures"`
+	// More reports that the limit has left out older tenures.
+	More bool `json:"more,omitempty"`
 	// CompactedRevision is the revision up to which the history was compacted. Before it, only the last 20 tenures of
 	// a lock are kept, for 30 days.
 	CompactedRevision uint64 `json:"compacted_revision"`
@@ -155,6 +157,7 @@ type SessionInfo struct {
 	Locks           []string `json:"locks"`
 	LockCount       int      `json:"lock_count"`
 	Elections       []string `json:"elections"`
+	ElectionCount   int      `json:"election_count"`
 	Keys            []string `json:"keys"`
 	KeyCount        int      `json:"key_count"`
 	CreatedRevision uint64   `json:"created_revision"`
@@ -461,6 +464,7 @@ func sessionInfoOf(s *api.SessionInfo) SessionInfo {
 		out.Keys = append(out.Keys, string(k))
 	}
 	out.LockCount = max(out.LockCount, len(out.Locks))
+	out.ElectionCount = max(int(s.GetElectionCount()), len(out.Elections))
 	out.KeyCount = max(out.KeyCount, len(out.Keys))
 	return out
 }

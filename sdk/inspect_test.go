@@ -32,7 +32,7 @@ func TestLockSessionAndErrorJSONMatchesGoldenText(t *testing.T) {
 		{tenure, `{"name":"job","token":7,"session":0,"labels":{},"from_revision":2,"to_revision":0,"from_time":"2023-11-14T22:13:20Z","to_time":null,"ended":null}`},
 		{over, `{"name":"job","token":0,"session":0,"labels":{},"from_revision":0,"to_revision":3,"from_time":"2023-11-14T22:13:20Z","to_time":"2023-11-14T22:13:20Z","ended":"broken"}`},
 		{sessionInfoOf(&api.SessionInfo{Id: 3, TtlMs: 10000, RemainingMs: 9000, Keys: [][]byte{[]byte("k")}}),
-			`{"id":3,"ttl_ms":10000,"remaining_ms":9000,"labels":{},"locks":[],"lock_count":0,"elections":[],"keys":["k"],"key_count":1,"created_revision":0}`},
+			`{"id":3,"ttl_ms":10000,"remaining_ms":9000,"labels":{},"locks":[],"lock_count":0,"elections":[],"election_count":0,"keys":["k"],"key_count":1,"created_revision":0}`},
 		{errorFromWire("lock", "job", &api.Error{Code: api.Code_HELD, Message: "held", Definite: true, Holder: 3, Token: 7, Position: 2}),
 			`{"code":"HELD","message":"held","definite":true,"holder":3,"token":7,"position":2}`},
 	} {

@@ -3,13 +3,14 @@ package service
 import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/locks"
 )
 
 // maxHistoryStepRevisions limits the revisions that one step reads. Each revision may need a chunk of the history decompressed.
 const maxHistoryStepRevisions = 256
 
-// historyReader collects the newest tenures of a lock or election as of one revision. It reads only the revisions that changed that
-// name, in steps:
+// historyReader collects one page of the tenures of a lock or election as of one revision. It reads only the revisions that changed
+// that name, in steps:
 //
 //  1. Follow the previous revisions of the name's record, until enough tenures have begun or the retained history ends.
 //  2. Pass the changes of those revisions to the collector, oldest first.
@@ -17,7 +18,7 @@ type historyReader struct {
 	call    *Call
 	space   store.Space
 	name    string
-	limit   int
+	page    historyPage
 	tenures tenureCollector
 
 	revision uint64       // the store's revision when the read began
@@ -25,14 +26,16 @@ type historyReader struct {
 
 	earlier   uint64   // the revision that step 1 reads next; 0 once step 1 is complete
 	later     int      // the tenures that ended after the revision earlier, or have not ended
+	inPage    bool     // step 1 has passed the beginnings of the tenures that belong to earlier pages
+	hasOlder  bool     // step 1 has stopped before the end of the retained history
 	revisions []uint64 // the revisions that step 2 has yet to read, newest first
 	seeded    bool     // the collector has the record from before its first change
 }
 
 // tenureCollector reconstructs tenures from the successive records of one lock or election.
 type tenureCollector interface {
-	// countTenures returns how many tenures ended with a record, and how many are in progress.
-	countTenures(rec store.Record) (ended, active int)
+	// countTenures returns how many tenures ended with a record, and how many are in progress. newest is the last token that was granted.
+	countTenures(rec store.Record) (ended, active int, newest locks.Token)
 	// reset discards all records and events that the collector has received.
 	reset()
 	// setInitialRecord receives the record as it was before the first event.
@@ -40,22 +43,24 @@ type tenureCollector interface {
 	// addTenureEnd receives the record of a lock holder whose tenure ends with the next event.
 	addTenureEnd(rec store.Record)
 	addEvent(e *store.Event)
-	buildResponse(compacted, revision uint64, see identityFilter) *api.Response
+	// buildResponse returns the page. hasOlder is set if there are older records than those that the collector has received.
+	buildResponse(compacted, revision uint64, hasOlder bool, see identityFilter) *api.Response
 }
 
 func (in *queryHandler) lockHistory(c *Call, q *api.LockHistoryRequest) {
-	in.beginHistory(c, store.Locks, q, func(limit int) tenureCollector { return newLockTenures(q.GetName(), limit, in.eventLoop) })
+	in.beginHistory(c, store.Locks, q, func(p historyPage) tenureCollector { return newLockTenures(q.GetName(), p, in.eventLoop) })
 }
 
 func (in *queryHandler) electionHistory(c *Call, q *api.ElectionHistoryRequest) {
-	in.beginHistory(c, store.Elections, q, func(limit int) tenureCollector { return newLeaderTenures(q.GetName(), limit, in.eventLoop) })
+	in.beginHistory(c, store.Elections, q, func(p historyPage) tenureCollector { return newLeaderTenures(q.GetName(), p, in.eventLoop) })
 }
 
 func (in *queryHandler) beginHistory(c *Call, space store.Space, q interface {
 	GetName() string
 	GetLimit() uint32
-}, newCollector func(limit int) tenureCollector) {
-	limit, e := pageLimit(q.GetLimit())
+	GetPage() string
+}, newCollector func(historyPage) tenureCollector) {
+	page, e := decodeHistoryPage(q.GetLimit(), q.GetPage())
 	if e == nil {
 		e = checkName("name", q.GetName())
 	}
@@ -65,10 +70,12 @@ func (in *queryHandler) beginHistory(c *Call, space store.Space, q interface {
 	}
 	in.reads.runAfterCatchUp(c, func() {
 		s := in.machine().Store()
-		h := &historyReader{call: c, space: space, name: q.GetName(), limit: limit, tenures: newCollector(limit), revision: s.Revision()}
+		h := &historyReader{call: c, space: space, name: q.GetName(), page: page, tenures: newCollector(page), revision: s.Revision()}
 		h.current, _ = s.Get(space, h.name)
 		h.earlier = h.current.Mod
-		_, h.later = h.tenures.countTenures(h.current)
+		if page.revision != 0 {
+			h.earlier = min(h.earlier, page.revision)
+		}
 		in.continueHistory(h)
 	})
 }
@@ -91,7 +98,7 @@ func (in *queryHandler) continueHistory(h *historyReader) {
 	if !h.seeded && h.current.Exists() { // the record did not change within the retained history
 		h.tenures.setInitialRecord(h.current)
 	}
-	in.reply(h.call, h.tenures.buildResponse(s.Compacted(), h.revision, in.authorizer.identityFilterFor(h.call)))
+	in.reply(h.call, h.tenures.buildResponse(s.Compacted(), h.revision, h.hasOlder, in.authorizer.identityFilterFor(h.call)))
 }
 
 // findEarlierRevision takes step 1 for one revision.
@@ -105,8 +112,13 @@ func (h *historyReader) findEarlierRevision(s *store.Store) {
 		if !h.isOwnChange(&e) {
 			continue
 		}
+		ended, active, newest := h.tenures.countTenures(e.Record)
+		if !h.inPage { // the count of the page's tenures starts here at the earliest
+			h.later, h.inPage = active, h.page.includes(newest)
+		}
 		// The newest tenures have the highest tokens, so a tenure that began up to this revision cannot displace a later one.
-		if ended, active := h.tenures.countTenures(e.Record); h.later-active < h.limit {
+		h.hasOlder = h.later-active >= h.page.limit
+		if !h.hasOlder {
 			h.revisions, h.earlier, h.later = append(h.revisions, revision), e.Prev.Mod, h.later+ended
 		}
 		return
@@ -120,7 +132,7 @@ func (h *historyReader) collectOldestRevision(s *store.Store) {
 	h.revisions = h.revisions[:last]
 	if revision < s.WatchableFrom() { // Compaction has overtaken the read, which would miss the ends of tenures.
 		h.tenures.reset()
-		h.seeded = false
+		h.seeded, h.hasOlder = false, false
 		return
 	}
 	for _, e := range s.ChangesAt(revision) {

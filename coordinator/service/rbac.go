@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/rights"
@@ -197,9 +198,6 @@ func (a *rbacHandler) reportDenials(c *Call, _ *api.ReportRefusalsRequest) {
 	a.reply(c, &api.Response{Result: &api.Response_ReportRefusals{ReportRefusals: r}})
 }
 
-// maxQuotasInStatus is the largest number of quotas that a status response lists.
-const maxQuotasInStatus = 32
-
 // nearlyExhaustedQuotas lists the exhausted and nearly exhausted quotas that apply to the caller, or that the caller may see.
 func (a *rbacHandler) nearlyExhaustedQuotas(c Caller) (list []*api.RightsQuota) {
 	t := a.machine().Rights()
@@ -212,7 +210,7 @@ func (a *rbacHandler) nearlyExhaustedQuotas(c Caller) (list []*api.RightsQuota) 
 		if used := a.machine().Used(q.Of); q.NearLimit(used) && (viewer.Sees(q) || isOwnQuota(q, who.Identity)) {
 			list = append(list, encodeQuota(q, used))
 		}
-		return len(list) < maxQuotasInStatus
+		return len(list) < bounds.ListedQuotas
 	})
 	own := &rights.Quota{Of: who.Identity}
 	for r := range own.Limits {

@@ -100,6 +100,7 @@ func (in *queryHandler) sessionInfo(s *sessions.Session) *api.SessionInfo {
 			info.Elections = append(info.Elections, string(c.Election))
 		}
 	}
+	info.ElectionCount = uint32(m.Elections().HeldBy(s.ID))
 	info.KeyCount = uint32(m.Store().OwnedKeys(uint64(s.ID)))
 	info.Keys = in.sessionKeysAfter(s.ID, "")
 	return info

@@ -18,7 +18,7 @@ import (
 type lockTenures struct {
 	*eventLoop
 	name   string
-	limit  int
+	page   historyPage
 	found  bool
 	active map[locks.Token]*api.LockTenure
 	ended  []*api.LockTenure
@@ -28,8 +28,8 @@ type lockTenures struct {
 	recent  []machine.PastTenure
 }
 
-func newLockTenures(name string, limit int, l *eventLoop) *lockTenures {
-	h := &lockTenures{eventLoop: l, name: name, limit: limit, recent: l.machine().Tenures(locks.Name(name))}
+func newLockTenures(name string, page historyPage, l *eventLoop) *lockTenures {
+	h := &lockTenures{eventLoop: l, name: name, page: page, recent: l.machine().Tenures(locks.Name(name))}
 	if lock := l.machine().Locks().Get(locks.Name(name)); lock != nil {
 		h.holders = lock.Record().Holders
 	}
@@ -39,12 +39,12 @@ func newLockTenures(name string, limit int, l *eventLoop) *lockTenures {
 
 func (h *lockTenures) reset() { h.active, h.ended = map[locks.Token]*api.LockTenure{}, nil }
 
-func (h *lockTenures) countTenures(rec store.Record) (ended, active int) {
+func (h *lockTenures) countTenures(rec store.Record) (ended, active int, newest locks.Token) {
 	r, err := locks.ReadRecord([]byte(rec.Value))
 	if err != nil {
-		return 0, 0
+		return 0, 0, 0
 	}
-	return len(r.Ended), len(r.Holders) + r.Apart
+	return len(r.Ended), len(r.Holders) + r.Apart, r.Token
 }
 
 func (h *lockTenures) addTenureEnd(rec store.Record) {
@@ -84,6 +84,9 @@ func (h *lockTenures) addEvent(e *store.Event) {
 			x = &api.LockTenure{Name: h.name, Token: uint64(t.Token), Session: uint64(t.Session)}
 		}
 		delete(h.active, t.Token)
+		if !h.page.includes(t.Token) {
+			continue
+		}
 		x.ToRevision, x.ToUnixMs, x.Ended = e.Record.Mod, e.Millis, api.EndReason(t.Ended)
 		note := noteOrEmpty(t.Note)
 		x.Reason, x.By, x.ByIdentity = note.Reason, note.By, note.Identity
@@ -111,10 +114,10 @@ func (h *lockTenures) addCurrentState() {
 	}
 }
 
-// buildResponse returns the most recent tenures, ordered by fencing token, oldest first.
-func (h *lockTenures) buildResponse(compacted, revision uint64, see identityFilter) *api.Response {
+// buildResponse returns the page's tenures, ordered by fencing token, oldest first.
+func (h *lockTenures) buildResponse(compacted, revision uint64, hasOlder bool, see identityFilter) *api.Response {
 	h.addCurrentState()
-	if !h.found {
+	if !h.found && h.page.isFirst() {
 		return &api.Response{
 			Error: refusal.New(api.Code_LOCK_NOT_FOUND, "lock %q: it was never held, or its history was compacted", h.name),
 		}
@@ -123,38 +126,53 @@ func (h *lockTenures) buildResponse(compacted, revision uint64, see identityFilt
 	for _, x := range h.active {
 		list = append(list, x)
 	}
+	list = slices.DeleteFunc(list, func(x *api.LockTenure) bool { return !h.page.includes(locks.Token(x.Token)) })
 	slices.SortFunc(list, func(a, b *api.LockTenure) int { return cmp.Compare(a.Token, b.Token) })
-	list = list[max(0, len(list)-h.limit):]
-	for i, size := len(list)-1, 0; i >= 0; i-- {
-		list[i].Identity = see(list[i].Identity)
-		size += list[i].SizeVT() + 8
-		if size > maxPageBytes {
-			list = list[i+1:]
-			break
-		}
+	for _, x := range list {
+		x.Identity = see(x.Identity)
 	}
-	return &api.Response{Result: &api.Response_LockHistory{LockHistory: &api.LockHistoryResponse{
-		Tenures: list, CompactedRevision: compacted, Revision: revision,
-	}}}
+	older, list := splitPage(list, h.page.limit)
+	r := &api.LockHistoryResponse{Tenures: list, CompactedRevision: compacted, Revision: revision}
+	r.Complete = len(list) == 0 || (len(older) == 0 && !hasOlder)
+	if !r.Complete {
+		r.NextPage = nextLockPage(list[0], older)
+	}
+	return &api.Response{Result: &api.Response_LockHistory{LockHistory: r}}
+}
+
+// nextLockPage returns the page that follows the oldest tenure of a response. The older tenures of a shared lock may have ended after
+// that tenure began, or not at all.
+func nextLockPage(oldest *api.LockTenure, older []*api.LockTenure) string {
+	revision := oldest.FromRevision
+	for _, x := range older {
+		if x.ToRevision == 0 {
+			return encodeHistoryPage(oldest.Token, 0)
+		}
+		revision = max(revision, x.ToRevision)
+	}
+	return encodeHistoryPage(oldest.Token, revision)
 }
 
 // leaderTenures collects the tenures of an election, which has one leader at a time.
 type leaderTenures struct {
 	*eventLoop
 	name       locks.Name
-	limit      int
+	page       historyPage
 	found      bool
 	history    *elections.History
 	valueBytes int // upper bound on the total size of the values in history
 }
 
-func newLeaderTenures(name string, limit int, l *eventLoop) *leaderTenures {
-	return &leaderTenures{eventLoop: l, name: locks.Name(name), limit: limit, history: elections.NewHistory(limit)}
+func newLeaderTenures(name string, page historyPage, l *eventLoop) *leaderTenures {
+	h := &leaderTenures{eventLoop: l, name: locks.Name(name), page: page}
+	h.reset()
+	return h
 }
 
-func (h *leaderTenures) reset() { h.history, h.valueBytes = elections.NewHistory(h.limit), 0 }
+// reset leaves room for one more tenure, because the last record may begin the oldest tenure of the previous page.
+func (h *leaderTenures) reset() { h.history, h.valueBytes = elections.NewHistory(h.page.limit+1), 0 }
 
-func (h *leaderTenures) countTenures(rec store.Record) (ended, active int) {
+func (h *leaderTenures) countTenures(rec store.Record) (ended, active int, newest locks.Token) {
 	r, err := elections.ReadRecord([]byte(rec.Value))
 	if err == nil && r.Ended {
 		ended = 1
@@ -162,7 +180,7 @@ func (h *leaderTenures) countTenures(rec store.Record) (ended, active int) {
 	if err == nil && r.Leader != nil {
 		active = 1
 	}
-	return ended, active
+	return ended, active, r.Token
 }
 
 func (h *leaderTenures) setInitialRecord(rec store.Record) {
@@ -189,12 +207,12 @@ func (h *leaderTenures) addEvent(e *store.Event) {
 	}
 }
 
-// buildResponse returns the most recent tenures that fit into a response, oldest first.
-func (h *leaderTenures) buildResponse(compacted, revision uint64, see identityFilter) *api.Response {
-	if !h.found {
+// buildResponse returns the page's tenures, oldest first.
+func (h *leaderTenures) buildResponse(compacted, revision uint64, hasOlder bool, see identityFilter) *api.Response {
+	if !h.found && h.page.isFirst() {
 		return &api.Response{Error: electionNotFound(h.name)}
 	}
-	kept := h.history.Tenures()
+	kept := slices.DeleteFunc(h.history.Tenures(), func(t elections.Tenure) bool { return !h.page.includes(t.Token) })
 	list := make([]*api.LeaderTenure, len(kept))
 	for i, t := range kept {
 		note := noteOrEmpty(t.Note)
@@ -217,15 +235,11 @@ func (h *leaderTenures) buildResponse(compacted, revision uint64, see identityFi
 			Unhealthy:    note.Unhealthy,
 		}
 	}
-	size := 0
-	for i := len(list) - 1; i >= 0; i-- {
-		size += list[i].SizeVT() + 8
-		if size > maxPageBytes && i < len(list)-1 {
-			list = list[i+1:]
-			break
-		}
+	older, list := splitPage(list, h.page.limit)
+	r := &api.ElectionHistoryResponse{Tenures: list, CompactedRevision: compacted, Revision: revision}
+	r.Complete = len(list) == 0 || (len(older) == 0 && !hasOlder && !h.history.HasDropped())
+	if !r.Complete {
+		r.NextPage = encodeHistoryPage(list[0].Token, list[0].FromRevision)
 	}
-	return &api.Response{Result: &api.Response_ElectionHistory{ElectionHistory: &api.ElectionHistoryResponse{
-		Tenures: list, CompactedRevision: compacted, Revision: revision,
-	}}}
+	return &api.Response{Result: &api.Response_ElectionHistory{ElectionHistory: r}}
 }

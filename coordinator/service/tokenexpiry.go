@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/rights"
 )
 
@@ -11,10 +12,8 @@ const (
 	// tokenInUseWindow is how long after its last use an access token counts as in use. It exceeds a month, because some jobs
 	// run monthly.
 	tokenInUseWindow = 32 * 24 * time.Hour
-	// maxExpiringInStatus limits the access tokens that a status response lists, and maxExpiringScanned limits the tokens that
-	// are examined.
-	maxExpiringInStatus = 32
-	maxExpiringScanned  = 1000
+	// maxExpiringScanned limits the access tokens that are examined for a status response.
+	maxExpiringScanned = 1000
 )
 
 // currentTime returns the cluster time and the cell's wall time, for expiry checks.
@@ -40,7 +39,7 @@ func (a *rbacHandler) expiringTokensFor(c Caller) (list []*api.RightsCredential)
 		if x.ExpiresSoon(at) && (who.Sees(x) || who.Credential == x.ID) {
 			list = append(list, a.encodeCredential(x))
 		}
-		return len(list) < maxExpiringInStatus
+		return len(list) < bounds.ListedTokens
 	})
 	return list
 }

@@ -24,6 +24,9 @@ func (p *Printer) AuthStatus(mode sdk.RightsMode, roles, grants, credentials int
 			t.addLine("%s", p.describeTokenExpiry(c))
 		}
 	}
+	for _, text := range describeFullLists(sdk.Status{Expiring: expiring}) {
+		t.addLine("%s", text)
+	}
 	return t.write()
 }
 

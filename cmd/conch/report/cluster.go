@@ -35,7 +35,7 @@ func (p *Printer) Session(s sdk.SessionInfo) error {
 		{"labels", Labels(s.Labels)},
 		{"opened", "at revision " + strconv.FormatUint(s.CreatedRevision, 10)},
 		{"locks", formatNames(s.Locks, s.LockCount)},
-		{"elections", formatNames(s.Elections, len(s.Elections))},
+		{"elections", formatNames(s.Elections, s.ElectionCount)},
 		{"keys", formatNames(s.Keys, s.KeyCount)},
 	}
 	t := p.newTextReport()

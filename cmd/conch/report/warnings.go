@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/internal/health"
 	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/sdk"
@@ -47,6 +48,29 @@ func (p *Printer) Warnings(s sdk.Status) (list []string) {
 	for _, c := range s.Expiring {
 		if c.Expires != nil {
 			add("%s", p.describeTokenExpiry(c))
+		}
+	}
+	return append(list, describeFullLists(s)...)
+}
+
+// describeFullLists returns a sentence for each kind of warning of which the status has as many as a node reports.
+func describeFullLists(s sdk.Status) (list []string) {
+	counts := map[string]int{}
+	for _, l := range s.Looks {
+		counts[l.What]++
+	}
+	for _, kind := range []struct {
+		count, limit int
+		text         string
+	}{
+		{counts["held"], bounds.WarningsPerKind, "more locks may be held unusually long: see conch locks top"},
+		{counts["expiring"], bounds.WarningsPerKind, "more holders may be about to expire: see conch sessions ls"},
+		{counts["lost"], bounds.WarningsPerKind, "more elections may have no leader: see conch elections ls"},
+		{len(s.Quotas), bounds.ListedQuotas, "more quotas may be nearly exhausted: see conch auth quota ls"},
+		{len(s.Expiring), bounds.ListedTokens, "more access tokens may expire soon: see conch auth credential ls"},
+	} {
+		if kind.count >= kind.limit {
+			list = append(list, kind.text)
 		}
 	}
 	return list

@@ -1,11 +1,13 @@
 package report
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
 	"unicode/utf8"
 
+	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/internal/health"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -170,5 +172,15 @@ func TestQuorumLossWarningSaysToFixRejectedCertificatesFirst(t *testing.T) {
 	s.Looks = []sdk.Look{{What: health.KindDamage, Name: "n1", Text: health.UnusableCertificates("n1")}}
 	if got := p.Warnings(s)[0]; !strings.Contains(got, "correct the certificates first") {
 		t.Errorf("with a rejected certificate, the warning is %q, want \"correct the certificates first\" in it", got)
+	}
+}
+
+func TestWarningsSayThatAFullListMayBeIncomplete(t *testing.T) {
+	for n, want := range map[int]bool{bounds.WarningsPerKind - 1: false, bounds.WarningsPerKind: true} {
+		s := sdk.Status{Leader: "n1", Looks: slices.Repeat([]sdk.Look{{What: "lost", Text: "no leader"}}, n)}
+		list := New(&strings.Builder{}, false).Warnings(s)
+		if got := slices.Contains(list, "more elections may have no leader: see conch elections ls"); got != want {
+			t.Errorf("with %d warnings, the note about further ones is shown: %t, want %t", n, got, want)
+		}
 	}
 }

@@ -7,13 +7,14 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/coordinator/internal/certs"
 	"github.com/conch-lock/conch/coordinator/internal/failedterms"
 )
 
 const (
 	// MaxPerKind limits the number of warnings about locks, about sessions, about jobs, and about each kind of election.
-	MaxPerKind = 20
+	MaxPerKind = bounds.WarningsPerKind
 	// A lock is overdue once it has been held overdueFactor times as long as is typical, and for at least minOverdueHold.
 	overdueFactor  = 5
 	minOverdueHold = 10 * time.Minute

@@ -130,7 +130,9 @@ export function past(v, verb) {
   ];
   return html`<h2>History <small class="key">${[['held', now], ['waits', 'waiting'], ['', 'released'], ['expired', 'expired'], ['broken', 'broken']].map(
       ([how, word]) => html`<span><i class=${how}></i>${word}</span>`)}</small></h2>
-    ${timeline(v, all)}${table(v, 'History', columns, all, all.map((t) => t.token))}`;
+    ${timeline(v, all)}${table(v, 'History', columns, all, all.map((t) => t.token))}
+    ${v.history.hasOlder ? html`<p class="quiet">These are the last ${count(all.length)} entries. To see all of them, run
+      <code>${conch(v, verb === 'Led' ? 'elections history' : 'locks history', v.route.name)}</code></p>` : nothing}`;
 }
 
 /** The way back to the list, and the name of what a view is about. @param {View} v @param {string} [note] */

@@ -89,8 +89,8 @@ async function remember() {
   asked = performance.now();
   history = { ...(history.name === name ? history : { tenures: [], failed: '' }), name, of };
   try {
-    const answer = /** @type {{ tenures?: Tenure[] }} */ (await call(view === 'lock' ? 'LockHistory' : 'ElectionHistory', { name, limit: 40 }));
-    if (history.of === of) history = { name, of, tenures: answer.tenures ?? [], failed: '' };
+    const answer = /** @type {{ tenures?: Tenure[], nextPage?: string }} */ (await call(view === 'lock' ? 'LockHistory' : 'ElectionHistory', { name, limit: 40 }));
+    if (history.of === of) history = { name, of, tenures: answer.tenures ?? [], hasOlder: !!answer.nextPage, failed: '' };
   } catch (e) {
     const { code, message } = /** @type {Error & { code?: string }} */ (e);
     if (history.of === of) history = { name, of, tenures: [], failed: code?.endsWith('NOT_FOUND') ? 'No history is available.' : message };

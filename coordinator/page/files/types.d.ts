@@ -148,7 +148,7 @@ export interface View {
   ask: (action: Action) => void;
   /** What the last action did to the lock or list that is shown. */
   told: string;
-  history: { name: string; tenures: Tenure[]; failed: string };
+  history: { name: string; tenures: Tenure[]; hasOlder?: boolean; failed: string };
   redraw: () => void;
 }
 

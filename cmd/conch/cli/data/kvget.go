@@ -47,20 +47,20 @@ may be stale.`,
 			if !ok {
 				return app.UsageErrorf("--order must be key, version, create, mod or value, got %s", app.Quote(order))
 			}
-			opts := []sdk.RangeOption{sdk.AtRevision(revision), sdk.Limit(limit)}
+			opts := []sdk.RangeOption{sdk.AtRevision(revision)}
 			if serializable {
 				opts = append(opts, sdk.Serializable())
 			}
-			if keysOnly {
-				opts = append(opts, sdk.KeysOnly())
-			}
 			if prefix && !countOnly {
-				q := keyListQuery{keys: keys, limited: limit > 0, sortBy: by, descending: descending, keysOnly: keysOnly, opts: opts}
+				q := keyListQuery{keys: keys, limit: limit, sortBy: by, descending: descending, keysOnly: keysOnly, opts: opts}
 				size := func(page sdk.RangeResult) int { return len(page.KVs) }
 				return app.PrintPagedList(ctx, a, "keys", q.pages, size, a.StdoutPrinter().JSON || keysOnly,
 					func(pages iter.Seq2[sdk.RangeResult, error]) error {
 						return a.StdoutPrinter().Keys(pages, keysOnly)
 					})
+			}
+			if keysOnly {
+				opts = append(opts, sdk.KeysOnly())
 			}
 			if countOnly {
 				opts = append(opts, sdk.CountOnly())
@@ -104,44 +104,59 @@ may be stale.`,
 // keyListQuery holds the options of conch kv get --prefix.
 type keyListQuery struct {
 	keys       sdk.KeyRange
-	limited    bool
+	limit      int // 0 means all keys
 	sortBy     sdk.Order
 	descending bool
 	keysOnly   bool
-	opts       []sdk.RangeOption // further options for the range request
+	opts       []sdk.RangeOption // the revision and the consistency of the range requests
 }
 
-// pages fetches the keys page by page, all at one revision. Unless the cell must sort them, a sorted list is collected and
-// sorted here.
+// options returns the options of a range request.
+func (q *keyListQuery) options(keysOnly bool, more ...sdk.RangeOption) []sdk.RangeOption {
+	if keysOnly {
+		more = append(more, sdk.KeysOnly())
+	}
+	return slices.Concat(q.opts, more)
+}
+
+// pages fetches the keys page by page, all at one revision. A sorted list is a single page.
 func (q *keyListQuery) pages(ctx context.Context, c *sdk.Client) iter.Seq2[sdk.RangeResult, error] {
-	sorted := q.sortBy != sdk.ByKey || q.descending
-	if sorted && (q.limited || q.keysOnly) { // only the cell can sort before applying a limit, or by values that are not returned
-		return func(yield func(sdk.RangeResult, error) bool) {
-			yield(c.Range(ctx, q.keys, append(q.opts, sdk.SortBy(q.sortBy, q.descending))...))
+	switch {
+	case q.sortBy != sdk.ByKey || q.descending:
+		return func(yield func(sdk.RangeResult, error) bool) { yield(q.fetchSorted(ctx, c)) }
+	case q.limit == 0: // the total is the number of keys listed
+		return c.RangePages(ctx, q.keys, q.options(q.keysOnly, sdk.NoCount())...)
+	}
+	return c.RangePages(ctx, q.keys, q.options(q.keysOnly, sdk.Limit(q.limit))...)
+}
+
+// fetchSorted returns the sorted list. The cell sorts a list that leaves out keys or values, if the list fits into one response. Any
+// other list is collected and sorted here.
+func (q *keyListQuery) fetchSorted(ctx context.Context, c *sdk.Client) (all sdk.RangeResult, err error) {
+	if q.limit > 0 || q.keysOnly {
+		res, err := c.Range(ctx, q.keys, q.options(q.keysOnly, sdk.Limit(q.limit), sdk.SortBy(q.sortBy, q.descending))...)
+		if err != nil || !res.More || len(res.KVs) == q.limit {
+			return res, err
 		}
 	}
-	if !q.limited {
-		q.opts = append(q.opts, sdk.NoCount()) // without a limit, the total is the number of keys listed
-	}
-	pages := c.RangePages(ctx, q.keys, q.opts...)
-	if !sorted {
-		return pages
-	}
-	return func(yield func(sdk.RangeResult, error) bool) {
-		var all sdk.RangeResult
-		for page, err := range pagetimer.EachPage(ctx, pages) {
-			if err != nil {
-				yield(page, err)
-				return
-			}
-			if all.Revision == 0 {
-				all.Revision = page.Revision
-			}
-			all.KVs = append(all.KVs, page.KVs...)
+	pages := c.RangePages(ctx, q.keys, q.options(q.keysOnly && q.sortBy != sdk.ByValue, sdk.NoCount())...)
+	for page, err := range pagetimer.EachPage(ctx, pages) {
+		if err != nil {
+			return page, err
 		}
-		sortKeys(all.KVs, q.sortBy, q.descending)
-		yield(all, nil)
+		all.Revision, all.KVs = cmp.Or(all.Revision, page.Revision), append(all.KVs, page.KVs...)
 	}
+	sortKeys(all.KVs, q.sortBy, q.descending)
+	all.Count = uint64(len(all.KVs))
+	if q.limit > 0 && q.limit < len(all.KVs) {
+		all.KVs, all.More = all.KVs[:q.limit], true
+	}
+	if q.keysOnly {
+		for i := range all.KVs {
+			all.KVs[i].Value = nil
+		}
+	}
+	return all, nil
 }
 
 // sortKeys sorts keys in the same way as the cell: entries that compare equal stay in key order.

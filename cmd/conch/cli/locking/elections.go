@@ -25,7 +25,7 @@ func ElectionsCommand() *cobra.Command {
 			(*sdk.Client).ShowElection, (*report.Printer).Election),
 		historyCommand(app.ElectionName, "Show the past leaders of an election, and how each term ended",
 			"  conch elections history primary --limit 20",
-			"show only the last `N` leaders (default 1000)", (*sdk.Client).ElectionHistory, (*report.Printer).LeaderHistory),
+			"show only the last `N` leaders (default: all)", (*sdk.Client).ElectionHistory, (*report.Printer).LeaderHistory),
 		electionsObserve(), electionsProclaim(), electionsResign(), electionsTransfer(), electionsRemove())
 }
 
@@ -310,6 +310,10 @@ func resolveCandidate(ctx context.Context, c *sdk.Client, name, to string) (sdk.
 	if len(found) == 1 {
 		return found[0], nil
 	}
+	count := strconv.Itoa(len(found))
+	if len(e.Candidates) < e.CandidateCount {
+		count += fmt.Sprintf(" of the first %d", len(e.Candidates))
+	}
 	return 0, &sdk.Error{Op: "transfer", Name: name, Code: sdk.CodeNotFound, Definite: true,
-		Message: fmt.Sprintf("%d candidates have the value %s, expected exactly 1: pass a session ID instead", len(found), app.Quote(to))}
+		Message: fmt.Sprintf("%s candidates have the value %s, expected exactly 1: pass a session ID instead", count, app.Quote(to))}
 }

@@ -1,8 +1,10 @@
 package locking
 
 import (
+	"cmp"
 	"context"
 	"iter"
+	"math"
 
 	"github.com/spf13/cobra"
 
@@ -67,8 +69,8 @@ func historyCommand[T any](
 			if limit < 0 {
 				return app.UsageErrorf("--limit must not be negative, got %d", limit)
 			}
-			return a.WithClient(ctx, func(ctx context.Context, c *sdk.Client) error {
-				h, err := fetch(c, ctx, args[0], limit)
+			return a.WithListingClient(ctx, func(ctx context.Context, c *sdk.Client) error {
+				h, err := fetch(c, ctx, args[0], cmp.Or(limit, math.MaxInt))
 				if err != nil {
 					return err
 				}
