@@ -196,7 +196,6 @@ func TestOnceAcceptsFlagsPassedByReleasedCronVersion(t *testing.T) {
 // failed run of the other, and then both race for the same jobs.
 func TestReleasedAndCurrentCronVersionsShareJobsWithoutDuplicateRuns(t *testing.T) {
 	tier.Require(t, tier.Release, "runs released replicas of conch cron")
-	t.Parallel()
 	s, due := newCronSite(t), anHourAgo()
 	programs := map[string]string{"old": released.Newest().NeedProgram(t), "new": binary}
 	const header = "CONCH_TTL=1m\nCONCH_TIMEOUT=1m\n"
