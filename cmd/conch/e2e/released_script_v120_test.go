@@ -22,7 +22,7 @@ func (u *scriptUser) useVersion120Features() {
 
 	backups := filepath.Join(dir, "backups")
 	must(u.t, os.Mkdir(backups, 0o700))
-	u.runCommand("snapshot save", backups)
+	u.runCommand("snapshot save --cell default", backups)
 	u.runCommand("snapshot ls", backups)
 
 	u.runCommand("locks break nobody --force --reason stopped --token 1")
