@@ -120,7 +120,7 @@ func IsUnexplained(run *Run) bool {
 }
 
 // RecordLoss adds the cause, which may be empty, and the duration to the lost run with the given token. It reports whether the record
-// has that run. Ended and Exit stay nil, because versions up to 1.3 would take a run with an end and no exit code for healthy.
+// has that run. Ended and Exit stay nil, which is how readers recognize a lost run.
 func RecordLoss(r *Record, token uint64, cause string, took time.Duration) bool {
 	for i := range r.Runs {
 		if run := &r.Runs[i]; run.Token == token && run.Ended == nil && run.Exit == nil {

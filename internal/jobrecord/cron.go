@@ -104,7 +104,7 @@ func limitCountedSpan(from, to time.Time) time.Time {
 
 // isCronPeriodDue reports whether the period p of a cron schedule needs a run. The job must have a run.
 //
-// The decision must be safe without the last run's Cron, because released versions drop that field when they rewrite the record.
+// The decision must be safe without the last run's Cron, because a stored run may lack that field.
 func (r *Record) isCronPeriodDue(s Schedule, p Period) bool {
 	last := r.Last()
 	if !p.Begin.Before(last.End) {

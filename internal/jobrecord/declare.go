@@ -8,8 +8,7 @@ const maxDeclaredMissed = 1 << 30
 // maxBlockedDueTimes is how many due times of a new schedule can follow the last run so closely that they get no run.
 const maxBlockedDueTimes = 8
 
-// declaration is a cron schedule that conch cron has installed, and that no run has used yet. It decides nothing about who runs the job:
-// a writer that drops the field only makes the job unknown, or its old schedule current, until the next run.
+// declaration is a cron schedule that conch cron has installed, and that no run has used yet. It decides nothing about who runs the job.
 type declaration struct {
 	Cron        string `json:"cron"`
 	Zone        string `json:"tz"`
@@ -21,6 +20,7 @@ type declaration struct {
 	Missed  int       `json:"missed,omitempty"`
 
 	isCorrected bool // Since differs from the stored value, which was in the future
+	unknown     unknownFields
 }
 
 // sanitizeDeclaration returns a stored declaration without the values that no client writes, or nil if its start is such a value.
@@ -78,7 +78,7 @@ func Declare(r *Record, s Schedule, since time.Time) bool {
 		last.GraceMillis = d.GraceMillis
 		return isChanged
 	case old != nil && old.Cron == d.Cron && old.Zone == d.Zone:
-		d.Since, d.Overdue, d.Missed = old.Since, old.Overdue, old.Missed
+		d.Since, d.Overdue, d.Missed, d.unknown = old.Since, old.Overdue, old.Missed, old.unknown
 		r.declared = &d
 		return d.GraceMillis != old.GraceMillis || old.isCorrected
 	case old != nil:
@@ -197,7 +197,7 @@ func (r *Record) declaredPeriodsWithoutRun(begin time.Time) (n int, ok bool) {
 // restartDeclaration makes the declared schedule, if there is one, count from now on.
 func (r *Record) restartDeclaration(now time.Time) {
 	if d := r.activeDeclaration(); d != nil {
-		r.declared = &declaration{Cron: d.Cron, Zone: d.Zone, GraceMillis: d.GraceMillis, Since: now.UTC()}
+		r.declared = &declaration{Cron: d.Cron, Zone: d.Zone, GraceMillis: d.GraceMillis, Since: now.UTC(), unknown: d.unknown}
 	}
 }
 

@@ -6,10 +6,9 @@ import (
 	"time"
 )
 
-// notes holds the optional fields of a record that describe no single run. Versions up to 1.3 may drop a note when they rewrite the
-// record, and the Python and Node clients preserve a note without knowing it. So no note may prevent a double run, and a reader
-// decides from the runs and the time whether a note still applies. Copies of a Record share the notes, so a note is replaced instead
-// of changed.
+// notes holds the optional fields of a record that describe no single run. A writer preserves a note that it does not know, without
+// updating it. So no note may prevent a double run, and a reader decides from the runs and the time whether a note still applies.
+// Copies of a Record share the notes, so a note is replaced instead of changed.
 type notes struct {
 	// Overdue is the due time for which the job was reported when a pause began, or zero.
 	Overdue time.Time `json:"overdue,omitzero"`

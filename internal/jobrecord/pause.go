@@ -13,6 +13,7 @@ type Pause struct {
 
 	// legacyUntil replaces Until for callers that do not know pauses, if it is set. See [pauseEntry].
 	legacyUntil time.Time
+	unknown     unknownFields
 }
 
 // endOfTime is the Until of an indefinite pause.
@@ -37,7 +38,7 @@ func StartPause(r *Record, now time.Time, d time.Duration, user, reason string) 
 		p.Missed += r.Pause.Missed
 	}
 	if r.Paused(now) {
-		p.From = r.Pause.From
+		p.From, p.unknown = r.Pause.From, r.Pause.unknown
 	}
 	r.Pause = &p
 }
@@ -74,10 +75,10 @@ func (r *Record) newRun(s Schedule, p Period, withoutRun int) Run {
 // storedRun is an element of the stored list of runs: a run, or a pause entry.
 type storedRun struct {
 	Run
-	Reason       string    `json:"reason,omitempty"`
-	Replaced     *Failure  `json:"replaced,omitempty"`
-	First        *Failure  `json:"first,omitempty"`
-	ScheduledEnd time.Time `json:"scheduled_end,omitzero"`
+	Reason       string         `json:"reason,omitempty"`
+	Replaced     *storedFailure `json:"replaced,omitempty"`
+	First        *storedFailure `json:"first,omitempty"`
+	ScheduledEnd time.Time      `json:"scheduled_end,omitzero"`
 }
 
 // isPause reports whether the element is a pause entry, whose period is empty.
@@ -103,6 +104,7 @@ func pauseEntry(p *Pause, last *Run) storedRun {
 			Started: p.From,
 			Ended:   &p.Until,
 			Exit:    &exit,
+			unknown: p.unknown,
 		},
 		Reason: p.Reason,
 	}
@@ -114,6 +116,7 @@ func (r *Record) setRuns(stored []storedRun) {
 	for _, s := range stored {
 		if s.isPause() {
 			r.Pause = &Pause{From: s.Started, Until: s.End, User: s.User, Reason: s.Reason, Missed: s.Missed, legacyUntil: s.End}
+			r.Pause.unknown = s.unknown
 			if s.Ended != nil && s.Ended.After(s.End) {
 				r.Pause.Until = *s.Ended
 			}
@@ -123,7 +126,7 @@ func (r *Record) setRuns(stored []storedRun) {
 			afterPause := min(s.Missed, int(max(0, s.Begin.Sub(p.Until)/r.every())))
 			s.Missed, s.Paused, r.Pause = p.Missed+afterPause, s.Missed-afterPause, nil
 		}
-		s.replaced, s.first, s.scheduledEnd = s.Replaced, s.First, s.ScheduledEnd
+		s.replaced, s.first, s.scheduledEnd = (*Failure)(s.Replaced), (*Failure)(s.First), s.ScheduledEnd
 		r.Runs = append(r.Runs, s.Run)
 	}
 }

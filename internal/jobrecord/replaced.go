@@ -16,7 +16,8 @@ type Failure struct {
 	// Attempt is set only for an extra run in a period that already had a success. It shows whether another success has followed.
 	Attempt int `json:"attempt,omitempty"`
 
-	isImplied bool // only the number of the next attempt shows the failure, because versions up to 1.2 keep no replaced attempt
+	isImplied bool // only the number of the next attempt shows the failure, because the record has no replaced attempt
+	unknown   unknownFields
 }
 
 // ReplacedFailure returns the latest failure among the earlier attempts of a run's period, or nil. The caller must not change it.
@@ -97,10 +98,5 @@ func (r *Record) periodOfFailureBeforeLast() time.Time {
 
 // withStderr returns a copy of a failure with another text, or nil if f is nil. Copies of a Record share their failures.
 func (f *Failure) withStderr(text string) *Failure {
-	if f == nil {
-		return nil
-	}
-	changed := *f
-	changed.Stderr = text
-	return &changed
+	return changedCopy(f, func(f *Failure) { f.Stderr = text })
 }

@@ -18,14 +18,20 @@ const (
 type rejection struct {
 	Host  string    `json:"host"`
 	Until time.Time `json:"until"`
+
+	unknown unknownFields
 }
 
 // NoteRejectedCrontab records or confirms that a host rejects its edited crontab. It reports whether the record has changed.
 func NoteRejectedCrontab(r *Record, host string, now time.Time) bool {
-	if old := r.notes.Rejected; old != nil && old.Until.Sub(now) > rejectionTTL*2/3 {
+	old := r.notes.Rejected
+	if old != nil && old.Until.Sub(now) > rejectionTTL*2/3 {
 		return false
 	}
-	r.notes.Rejected = &rejection{TruncateText(host), now.Add(rejectionTTL).UTC()}
+	r.notes.Rejected = &rejection{Host: TruncateText(host), Until: now.Add(rejectionTTL).UTC()}
+	if old != nil && old.Host == r.notes.Rejected.Host {
+		r.notes.Rejected.unknown = old.unknown
+	}
 	return true
 }
 
@@ -42,6 +48,8 @@ func ClearRejectedCrontab(r *Record, host string) bool {
 type withdrawal struct {
 	cronID
 	At time.Time `json:"at"`
+
+	unknown unknownFields
 }
 
 // monitoredCron returns the schedule that decides when the job is late. It is zero unless that is a cron schedule.
@@ -67,7 +75,7 @@ func Withdraw(r *Record, s Schedule, now time.Time) bool {
 	if r.monitoredCron() != s.cronID() {
 		return false
 	}
-	r.notes.Withdrawn = &withdrawal{s.cronID(), now.UTC()}
+	r.notes.Withdrawn = &withdrawal{cronID: s.cronID(), At: now.UTC()}
 	return true
 }
 

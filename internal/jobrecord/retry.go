@@ -29,8 +29,7 @@ func (p RetryPolicy) Backoff(s Schedule, attempt int) time.Duration {
 	return max(p.MinDelay, min(minRetryBackoff<<min(max(attempt-1, 0), 10), maxRetryBackoff, s.Every/10))
 }
 
-// isShared reports whether the backoff applies to all callers. Callers without a limit have no attempts to save, and released versions
-// run at once.
+// isShared reports whether the backoff applies to all callers. Callers without a limit have no attempts to save.
 func (p RetryPolicy) isShared() bool { return p.Attempts > 0 || p.MinDelay > 0 }
 
 // OwnBackoff returns how long the caller of a failed attempt waits before it tries the next.

@@ -12,6 +12,8 @@ type skip struct {
 	// Until is the end of the grace time of the schedule's next due time. A schedule that is still in use has had a run or another skip
 	// by then.
 	Until time.Time `json:"until"`
+
+	unknown unknownFields
 }
 
 // cronID identifies a cron schedule.
@@ -32,7 +34,7 @@ func (r *Record) findSkip(s Schedule, t time.Time) *skip {
 	if r.hasRunSince(p.Begin) || r.Paused(p.Begin) || r.isCronPeriodDue(s, p) {
 		return nil
 	}
-	return &skip{s.cronID(), p.Begin.UTC(), p.End.Add(s.Grace).UTC()}
+	return &skip{cronID: s.cronID(), Due: p.Begin.UTC(), Until: p.End.Add(s.Grace).UTC()}
 }
 
 // findDeclaredSkip returns the skip of the first due time of the declared schedule s, or nil. That due time may be in the future.

@@ -57,11 +57,11 @@ type Summary struct {
 
 // Summarize returns the summary of a record. ok is false if the job has never run and is not declared.
 func Summarize(r Record) (s Summary, ok bool) {
-	s.Record, s.declared, s.Runs = r, nil, nil
+	s.Record, s.declared, s.Runs, s.unknown = r, nil, nil, ""
 	if last := r.Last(); last != nil {
 		s.Runs = []Run{shortenRun(*last)}
 	}
-	s.declaration, s.outcomes = r.activeDeclaration(), r.recordedOutcomes()
+	s.declaration, s.outcomes = changedCopy(r.activeDeclaration(), func(d *declaration) { d.unknown = "" }), r.recordedOutcomes()
 	var grace time.Duration
 	switch declared, since, isDeclared := DeclaredSchedule(&r); {
 	case isDeclared:
@@ -85,6 +85,7 @@ func Summarize(r Record) (s Summary, ok bool) {
 	if r.Pause != nil {
 		pause := *r.Pause
 		pause.User, pause.Reason = clonePrefix(pause.User, maxTextBytes), clonePrefix(pause.Reason, maxTextBytes)
+		pause.unknown = ""
 		s.Pause, s.MissedPeriods = &pause, pause.Missed
 	}
 	for i, run := range r.Runs {
@@ -132,18 +133,18 @@ func shortenNotes(n notes) notes {
 		short.Skipped = &skip{Due: n.Skipped.Due}
 	}
 	if n.Rejected != nil {
-		short.Rejected = &rejection{clonePrefix(n.Rejected.Host, maxTextBytes), n.Rejected.Until}
+		short.Rejected = &rejection{Host: clonePrefix(n.Rejected.Host, maxTextBytes), Until: n.Rejected.Until}
 	}
 	return short
 }
 
-// shortenRun drops a run's standard error, and cuts its other texts to the lengths that clients write.
+// shortenRun drops a run's standard error and unknown fields, and cuts its other texts to the lengths that clients write.
 func shortenRun(run Run) Run {
 	run.Host, run.User = clonePrefix(run.Host, maxTextBytes), clonePrefix(run.User, maxTextBytes)
 	run.Under, run.Cron = clonePrefix(run.Under, maxLockNameBytes), clonePrefix(run.Cron, cron.MaxExpressionBytes)
 	run.Zone, run.Stderr, run.Keeps = clonePrefix(run.Zone, maxZoneBytes), "", ""
 	run.Cause, run.Trigger = clonePrefix(run.Cause, maxCauseBytes), clonePrefix(run.Trigger, maxCauseBytes)
-	run.replaced, run.first = nil, nil
+	run.replaced, run.first, run.unknown = nil, nil, ""
 	return run
 }
 
@@ -222,7 +223,7 @@ func (s *Summary) SkippedDue(now time.Time) time.Time {
 	case s.Paused(now):
 	case noted != nil:
 		return noted.Due
-	case declared != nil && now.Sub(declared.Due) > s.Grace: // No replica was there to note the skip, or only an older version.
+	case declared != nil && now.Sub(declared.Due) > s.Grace: // No replica was there to note the skip.
 		return declared.Due
 	}
 	return time.Time{}

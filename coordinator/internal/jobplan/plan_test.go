@@ -280,3 +280,20 @@ func TestSkippedDueTimeOfLibraryIsReportedUntilManualRun(t *testing.T) {
 		t.Errorf("the manual run returned %v, and %v is reported as skipped, want no error and no skip", err, skippedDue())
 	}
 }
+
+func TestPlannedRecordKeepsUnknownFields(t *testing.T) {
+	stored := &api.KeyValue{Value: []byte(`{"every_ms":60000,"future":[1],"runs":[{"end":"2026-01-01T00:00:00Z","token":1,"future":2}]}`)}
+	clock := &api.CellClock{UnixMs: time.Date(2026, time.January, 2, 0, 0, 0, 0, time.UTC).UnixMilli()}
+	for _, q := range []*api.PlanRunRequest{{Token: 1, Ended: true}, {Token: 2}} {
+		q.Name, q.EveryMs = "job", 3_600_000
+		plan, err := Plan(q, stored, clock)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, want := range []string{`"future":[1]`, `"future":2`} {
+			if !strings.Contains(string(plan.GetRecord()), want) {
+				t.Errorf("the plan for {%v} has the record %s, want %s in it", q, plan.GetRecord(), want)
+			}
+		}
+	}
+}

@@ -41,6 +41,12 @@ func Seeds() map[string]string {
 			text := strings.Repeat("<", 250_000)
 			return `{"end":"2026-01-01T00:00:00Z","attempt":2,"replaced":{"host":"` + text + `","stderr":"` + text + `"}}`
 		}),
+		"long unknown field": record(1, func(int) string {
+			return `{"end":"2026-01-01T00:00:00Z","token":1,"replaced":{"x":"` + strings.Repeat("<", 87_000) + `"}}`
+		}),
+		"many unknown fields": record(50, func(int) string {
+			return `{"end":"2026-01-01T00:00:00Z","token":1,"replaced":{"x":1},"first":{"x":1},"x":"` + strings.Repeat("x", 10_300) + `"}`
+		}),
 		"long declared cron":    declared(strings.Repeat("1 ", 250_000), "2026-01-01", ""),
 		"declared long ago":     declared("* * * * *", "1800-01-01", ""),
 		"declared in year 9999": declared("0 0 1 1 *", "9999-12-31", ""),
