@@ -6976,7 +6976,7 @@ type RenewHandleResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	TtlMs         uint64                 `protobuf:"varint,2,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`                   // the session's TTL
-	RemainingMs   uint64                 `protobuf:"varint,3,opt,name=remaining_ms,json=remainingMs,proto3" json:"remaining_ms,omitempty"` // time until the lock expires: the TTL, or the rest of at_most_ms if that is less; 0 from older nodes
+	RemainingMs   uint64                 `protobuf:"varint,3,opt,name=remaining_ms,json=remainingMs,proto3" json:"remaining_ms,omitempty"` // time until the lock expires: the TTL, or the rest of at_most_ms if that is less
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -12773,7 +12773,7 @@ func (x *ListCellsRequest) GetProve() bool {
 type ListCellsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cells         []*CellInfo            `protobuf:"bytes,1,rep,name=cells,proto3" json:"cells,omitempty"`     // `default`, then the others by name
-	Status        *StatusResponse        `protobuf:"bytes,150,opt,name=status,proto3" json:"status,omitempty"` // for `prove`: the responding node's status at the same moment; older nodes omit it
+	Status        *StatusResponse        `protobuf:"bytes,150,opt,name=status,proto3" json:"status,omitempty"` // for `prove`: the responding node's status at the same moment
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13030,7 +13030,7 @@ type CellReplica struct {
 	Voters             []uint32               `protobuf:"varint,14,rep,packed,name=voters,proto3" json:"voters,omitempty"`                                              // on a leader with no membership change in progress: the `stay` of each voter
 	AdminResets        uint64                 `protobuf:"varint,15,opt,name=admin_resets,json=adminResets,proto3" json:"admin_resets,omitempty"`                        // number of ADMINISTER_CELL changes that the replica has applied
 	MachineMemoryBytes uint64                 `protobuf:"varint,70,opt,name=machine_memory_bytes,json=machineMemoryBytes,proto3" json:"machine_memory_bytes,omitempty"` // for `default`: the physical memory of the node's machine; 0 if unknown
-	Proof              *WriteProof            `protobuf:"bytes,150,opt,name=proof,proto3" json:"proof,omitempty"`                                                       // for `prove`; older nodes omit it
+	Proof              *WriteProof            `protobuf:"bytes,150,opt,name=proof,proto3" json:"proof,omitempty"`                                                       // for `prove`
 	SilentVoters       []string               `protobuf:"bytes,180,rep,name=silent_voters,json=silentVoters,proto3" json:"silent_voters,omitempty"`                     // the other voters from which the replica has had no message for 3 s
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache

@@ -34,7 +34,6 @@ func TestPeerResponsesDecideWhetherEmptyNodeBootstrapsJoinsOrWaits(t *testing.T)
 		}
 	}
 	other := probeResponse{Stage: stageEmpty, InitialMembers: encodeMembers(listOf(1, 2, 4))}
-	released := probeResponse{Stage: stageLegacy}
 	gone := probeResponse{probeError: reasonUnreachable}
 	for _, x := range []struct {
 		name    string
@@ -159,21 +158,6 @@ func TestPeerResponsesDecideWhetherEmptyNodeBootstrapsJoinsOrWaits(t *testing.T)
 			agreed:  three,
 			answers: []probeResponse{member(senderIsMember, 1, 2, 3), member(senderNotMember)},
 			want:    stepBootstrap,
-		},
-
-		{name: "released nodes alone", answers: []probeResponse{released, released}, want: stepAgree},
-		{
-			name:    "released nodes alone, after this node has agreed",
-			agreed:  three,
-			answers: []probeResponse{released, released},
-			want:    stepBootstrap,
-		},
-		{name: "a released node and one that is missing", answers: []probeResponse{released, gone}, want: stepWait, why: "n3 at host3"},
-		{
-			name:    "a released node and a cluster without this node",
-			answers: []probeResponse{released, member(senderNotMember)},
-			want:    stepWait,
-			why:     "n3 already belongs to a cluster",
 		},
 
 		{

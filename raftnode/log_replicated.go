@@ -8,9 +8,8 @@ import (
 // An entry that every member has is never sent again, whichever member leads. A replica therefore drops such an entry from memory once
 // the entry is applied, although no snapshot covers it yet. The entry remains in the write-ahead log.
 //
-// Only the leader knows what the members have. It tells them in the Index field of its heartbeats, which Raft does not use. Versions
-// before 1.5.0 neither set nor read that field, so their followers keep their entries. Safety does not depend on the index: a member that
-// needs a dropped entry after all, such as a new member, gets a new snapshot.
+// Only the leader knows what the members have. It tells them in the Index field of its heartbeats, which Raft does not use. Safety does
+// not depend on the index: a member that needs a dropped entry after all, such as a new member, gets a new snapshot.
 //
 // While a member is away or behind, all replicas keep the entries that it lacks, within the limits of log_budget.go.
 

@@ -27,13 +27,12 @@ const peersFile = "peers"
 
 const maxPeersBytes = 64 << 10
 
-// storedPeers is the content of peersFile: the directory ID and the address of each node, with all IDs in hexadecimal. Conch's
-// earliest version drops the addresses when it rewrites the file.
+// storedPeers is the content of peersFile: the directory ID and the address of each node, with all IDs in hexadecimal.
 type storedPeers struct {
 	Version     int                      `json:"version"`
 	Directories map[string]string        `json:"directories"`
 	Addresses   map[string]storedAddress `json:"addresses,omitempty"`
-	SourceIPs   map[string]string        `json:"source_ips,omitempty"` // versions up to 1.3.0 drop this field
+	SourceIPs   map[string]string        `json:"source_ips,omitempty"`
 }
 
 // peerRegistry stores the directory IDs and addresses of the other nodes, and rejects a node that comes back with a different

@@ -17,7 +17,7 @@ import (
 // The mark travels in the acknowledgement because a status report would come too late: a leader can commit more than the
 // reserve in a few milliseconds.
 
-// diskFullMark is the context of a MsgAppResp from a replica whose disk is full. Raft and older binaries ignore it.
+// diskFullMark is the context of a MsgAppResp from a replica whose disk is full. Raft ignores it.
 const diskFullMark = "disk full"
 
 // reserveUser is a [Machine] that can restrict its proposals while disks are full.

@@ -99,7 +99,7 @@ func TestNodeLearnsAddressesFromNewMemberButNotFromStranger(t *testing.T) {
 	for responderID, want := range map[string]string{"9": "n4", "2": ""} {
 		bubble.Test(t, func(t *testing.T) {
 			h, _ := restartBeside(t, probeResponse{
-				Directory: "99", SenderStatus: senderIsMember,
+				Node: responderID, Directory: "99", SenderStatus: senderIsMember,
 				MemberAddresses: []storedMember{{ID: responderID, Name: "n2"}, {ID: "4", Name: "n4", Address: "n4"}},
 			}, new(strings.Builder))
 			time.Sleep(2 * leaderlessTimeout)

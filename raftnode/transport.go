@@ -49,8 +49,7 @@ type Transport interface {
 	SetPeers(addresses map[NodeID][]string)
 
 	// Ask sends a one-off request about the group to a node, and returns the response from that node's Receiver.Asked. The node
-	// need not be a peer, and ID 0 matches any node at the address. Ask blocks for a few seconds at most. It returns
-	// ErrUnknownQuestion if the node's release does not support such requests.
+	// need not be a peer, and ID 0 matches any node at the address. Ask blocks for a few seconds at most.
 	Ask(ctx context.Context, group GroupID, to Member, question []byte) (answer []byte, err error)
 
 	// Close closes all connections and waits for all goroutines of the transport. It makes no call of the Receiver

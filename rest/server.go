@@ -111,7 +111,7 @@ func (f *server) respond(ctx context.Context, w http.ResponseWriter, g *cellRequ
 }
 
 // missingStatusHeader asks for the status 200 in place of 404 if a lock, election or key does not exist. That is a normal result for a
-// watcher, but tracing libraries report every 404 as an error. It is a header because older nodes reject unknown parameters.
+// watcher, but tracing libraries report every 404 as an error.
 const missingStatusHeader = "Conch-Missing-Status"
 
 // okWriter writes a response with the status 200.

@@ -300,10 +300,9 @@ func (e *Error) Is(target error) bool {
 // Unwrap returns the cause of the error, or nil if it is unknown.
 func (e *Error) Unwrap() error { return e.cause }
 
-// isUnknownRequest reports whether an INVALID_ARGUMENT message comes from a node that is older than the request. The first release
-// uses another wording than later releases.
+// isUnknownRequest reports whether an INVALID_ARGUMENT message comes from a node that is older than the request.
 func isUnknownRequest(message string) bool {
-	return strings.HasSuffix(message, "asks for nothing that is known") || strings.HasSuffix(message, "is empty or of an unknown kind")
+	return strings.HasSuffix(message, "is empty or of an unknown kind")
 }
 
 // errorFromWire converts the cell's error response to an Error.

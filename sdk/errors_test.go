@@ -63,7 +63,7 @@ func TestUnreachableErrorDoesNotRepeatEndpointAddress(t *testing.T) {
 func TestUnknownRequestErrorFromOldServerMapsToNotEnabled(t *testing.T) {
 	err := errorFromWire("add member", "n4", &api.Error{
 		Code:     api.Code_INVALID_ARGUMENT,
-		Message:  "op: the request 1 asks for nothing that is known",
+		Message:  "op: request 1 is empty or of an unknown kind",
 		Definite: true,
 	})
 	wantEqual(t, "the error's code", err.Code, CodeNotEnabled)

@@ -203,7 +203,7 @@ type Status struct {
 	ZooKeeperAddresses bool `json:"zookeeper_addresses,omitempty"`
 	// ShortOfMemory names a node that is close to its memory limit, if this cell's data cannot grow because of that.
 	ShortOfMemory string `json:"short_of_memory,omitempty"`
-	// Rights is the authentication mode. It is empty if the node's version has no authentication.
+	// Rights is the authentication mode.
 	Rights RightsMode `json:"rights,omitempty"`
 	// Exposed is the address at which other machines can reach the responding node while authentication is disabled.
 	Exposed string `json:"exposed,omitempty"`
@@ -214,7 +214,7 @@ type Status struct {
 	Quotas []Quota `json:"quotas,omitempty"`
 	// Expiring lists the access tokens that are in use, expire soon and are visible to this client, earliest first.
 	Expiring []Credential `json:"expiring,omitempty"`
-	// Usage breaks StateBytes down by kind. It is zero if the node's version does not report it.
+	// Usage breaks StateBytes down by kind.
 	Usage Usage `json:"usage"`
 	// Own is true if this client lacks permission to inspect the cluster. Sessions, Locks and Waiters then count only
 	// its own, and operator details are omitted.
@@ -287,14 +287,13 @@ type NodeStatus struct {
 	Term     uint64 `json:"term"`
 	Applied  uint64 `json:"applied"`
 	Version  string `json:"version"`
-	// Healthy is true if the node reported within about a second that it has a leader and has caught up. A node whose
-	// version sends no such reports is healthy if it sends any messages. HeardMillis is the age of the last report. It
-	// is 0 for the responding node and for a node that has never reported.
+	// Healthy is true if the node reported within about a second that it has a leader and has caught up. HeardMillis is
+	// the age of the last report. It is 0 for the responding node and for a node that has never reported.
 	Healthy     bool  `json:"healthy"`
 	HeardMillis int64 `json:"heard_ms"`
 	// State is starting, leaderless, catching-up, serving, read-only (the storage quota is exhausted, or a node is
 	// close to its memory limit), wrong-clock, disk-full or stopping. More states may be added. It is empty if the
-	// node has not reported recently, or its version sends no reports.
+	// node has not reported recently.
 	State string `json:"state"`
 	// Level is the highest feature level that the node supports.
 	Level int `json:"level"`

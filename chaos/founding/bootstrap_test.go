@@ -212,7 +212,7 @@ func TestBootstrapWaitsForEqualMemberLists(t *testing.T) {
 	})
 }
 
-// TestBootstrapWaitsForMissingNodeUnlessExcluded checks that two of three nodes wait for the third node until --found-without names
+// TestBootstrapWaitsForMissingNodeUnlessExcluded checks that two of three nodes wait for the third node until --bootstrap-without names
 // that node. The third node joins if it starts later.
 func TestBootstrapWaitsForMissingNodeUnlessExcluded(t *testing.T) {
 	withTestCluster(t, func(t *testing.T, f *testCluster) {

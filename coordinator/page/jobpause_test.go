@@ -17,7 +17,7 @@ func TestPausePlanNamesReasonOfRejection(t *testing.T) {
 	clock := func() (int64, int64) { return time.Now().UnixMilli(), 0 }
 	s.cfg.Jobs = jobindex.New(jobindex.Config{Do: s.cfg.Do, Machine: s.cfg.Machine, Clock: clock})
 	const fields = `"every_ms":60000,"runs":[{"exit":0}]}`
-	for name, value := range map[string]string{"a": `{"version":2,` + fields, "old": "{" + fields, "odd": "42"} {
+	for name, value := range map[string]string{"a": `{"version":2,` + fields, "odd": "42"} {
 		s.applyOps(&machine.Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "once/" + name, Value: []byte(value)}}}}})
 	}
 	s.hidden.Store(KeyViewPrefix + "once/secret")
@@ -26,7 +26,6 @@ func TestPausePlanNamesReasonOfRejection(t *testing.T) {
 		`{"name":"a","for":-1}`:      "between 1 second and 366 days",
 		`{"name":"a","resume":true}`: "not paused",
 		`{"name":"gone"}`:            "no longer exists",
-		`{"name":"old"}`:             "use the CLI",
 		`{"name":"odd"}`:             "not a job record",
 		`{"name":"secret"}`:          "PERMISSION_DENIED",
 		`{"name":"a","reason":"` + strings.Repeat("x", 257) + `"}`: "at most 256",

@@ -12,7 +12,6 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/refusal"
-	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/raftnode"
 	"github.com/conch-lock/conch/record"
 )
@@ -159,12 +158,6 @@ func (p *Peers) AsksToJoin(name, address string) {
 func (cs *memberChanger) timeoutError(e *pendingChange) *api.Error {
 	if e.leader == 0 {
 		return refusal.New(api.Code_NO_LEADER, "cannot change the membership: the cluster had no leader for %v", ChangeTimeout)
-	}
-	_, others := cs.cell.Levels()
-	if _, reportsLevel := others[e.leader]; e.leader != cs.self && !reportsLevel {
-		return refusal.New(api.Code_NOT_ENABLED,
-			"the leader %s runs a version that cannot change the membership: run %s, and retry",
-			cs.nameOf(e.leader), shellcmd.Format("conch leader transfer %s", cs.cfg.Self.Name))
 	}
 	return &api.Error{
 		Code: api.Code_UNKNOWN_OUTCOME,

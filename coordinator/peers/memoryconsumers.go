@@ -11,7 +11,7 @@ import (
 )
 
 // memoryConsumers is what takes a node's memory besides this cell. A node that stops the cell's growth sends these figures with each
-// status report, so that every node can name them in its errors. Nodes before version 1.5.0 neither send nor read them.
+// status report, so that every node can name them in its errors.
 type memoryConsumers struct {
 	connections    uint64
 	otherCellBytes uint64        // the data size of the node's other cells

@@ -11,7 +11,6 @@ import (
 	"github.com/conch-lock/conch/coordinator/cell"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/raftnode"
-	"github.com/conch-lock/conch/record"
 )
 
 // trio is three voters, and perhaps learners, with a clock that the test moves. The first one leads. Entries and messages reach all at
@@ -223,9 +222,9 @@ func TestReportInFlightDoesNotMakeDisconnectedNodeHealthy(t *testing.T) {
 	}
 }
 
-// TestStatusReportsFromOlderAndNewerVersionsAreAccepted checks that a node accepts status reports from a later version, which may have
-// unknown states, and from the first release, which has fewer fields.
-func TestStatusReportsFromOlderAndNewerVersionsAreAccepted(t *testing.T) {
+// TestStatusReportsFromNewerVersionsAreAccepted checks that a node accepts status reports from a later version, which may have
+// unknown states and further fields.
+func TestStatusReportsFromNewerVersionsAreAccepted(t *testing.T) {
 	c := newTrio(t)
 	here, later := c.nodes[0], c.nodes[1].localReport()
 	later.healthy, later.state, later.frontends = false, "a-later-word", "frontends"
@@ -243,18 +242,6 @@ func TestStatusReportsFromOlderAndNewerVersionsAreAccepted(t *testing.T) {
 	}
 	if got := here.Overview().GetNodes()[1].GetPlainText(); got.GetClientsIdleMs() != 5 || got.GetPeersIdleMs() != 7 {
 		t.Errorf("the idle times of the plaintext ports are %v, want %v", got, later.plainText)
-	}
-	released := record.AppendString(record.AppendString([]byte{messageReport}, "h:1"), "first")
-	here.Receive(2, append(released, byte(raftnode.Follower), 7, 9))
-	got = here.Overview().GetNodes()[1]
-	if !got.GetHealthy() {
-		t.Error("a node of the first release is shown as unhealthy, want healthy")
-	}
-	if got.GetState() != "" {
-		t.Errorf("a node of the first release is shown in the state %q, want no state", got.GetState())
-	}
-	if got.GetApplied() != 9 {
-		t.Errorf("a node of the first release is shown with the applied index %d, want 9", got.GetApplied())
 	}
 }
 

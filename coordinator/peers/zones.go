@@ -35,8 +35,7 @@ func (noSite) RoundTrips(m []raftnode.Member) []time.Duration { return make([]ti
 func (noSite) NoteSlowDisk(time.Duration)                     {}
 func (noSite) DiskWasSlow(time.Duration) bool                 { return false }
 
-// zoneLabel is what a node announces about its zone. The label has a message of its own: as a field at the end of the status report,
-// it would make older nodes read the optional field before it as present.
+// zoneLabel is what a node announces about its zone. The label has a message of its own.
 type zoneLabel struct {
 	zone, leaderZone string
 	// attractsLeaders is set if the node is in its own leader zone, and has not withdrawn because of a slow disk.
@@ -57,7 +56,7 @@ type receivedLabel struct {
 	received     bool // a label has arrived since this replica started
 	reportsSince int  // the number of status reports since the last label, up to maxReportsPerLabel + 1
 
-	silentVoters []string // the voters that the node does not hear; older nodes name none
+	silentVoters []string // the voters that the node does not hear
 }
 
 // localLabel returns this node's label.
@@ -84,9 +83,6 @@ func (ns *clusterView) labelMessage() []byte {
 // handleLabelMessage stores the content of a node's labelMessage.
 func (ns *clusterView) handleLabelMessage(from raftnode.NodeID, r *record.Reader) {
 	ns.handleLabel(from, r)
-	if r.Len() == 0 {
-		return
-	}
 	l := ns.labels[from]
 	l.silentVoters = nil
 	for range min(r.Count(), maxReportingNodes) {

@@ -9,7 +9,7 @@
 //  4. All nodes enable the same frontends for the same cells, and these cells exist.
 //  5. If every voter of the default cell has a zone, so has every node that hosts a cell. If these voters are in three or more
 //     zones, every cell of three or more voters keeps its quorum without any one zone.
-//  6. The voters of each cell hear each other. Nodes before version 1.4.0 do not say whom they hear.
+//  6. The voters of each cell hear each other.
 //
 // Every cell of a healthy cluster survives the loss of as many nodes as its size allows.
 //

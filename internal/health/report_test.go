@@ -227,7 +227,8 @@ func TestCellWarningsAreCappedAndOtherCellsAreNamedOnlyWithPermission(t *testing
 
 func TestEvaluateUsesNodeStatusWhenCellListIsMissing(t *testing.T) {
 	r := Evaluate(&api.StatusResponse{Level: 2, Leader: "n1", Nodes: []*api.NodeStatus{
-		{Name: "n1", Role: "leader", Healthy: true}, {Name: "n2", Role: "follower", Healthy: true}, {Name: "n3", Role: "unknown"},
+		{Name: "n1", Role: "leader", Healthy: true, State: "serving"}, {Name: "n2", Role: "follower", Healthy: true, State: "serving"},
+		{Name: "n3", Role: "unknown"},
 	}}, nil)
 	for node, want := range map[string]int{"n2": 1, "n3": 0} {
 		if got := r.Stop(node).Blocking; len(got) != want {

@@ -21,8 +21,6 @@ type StopCheck struct {
 	Reachable bool
 	// Member is set if the cluster has a node of this name.
 	Member bool
-	// Unproven lists the nodes that count for a quorum without a write proof, because of an older version.
-	Unproven []string
 	// RestartProblems says why the node could not start again.
 	RestartProblems []string
 }
@@ -51,7 +49,6 @@ type cellVerdict struct {
 	small, noQuorum bool
 	blocker         string // why the node must not stop
 	unsettled       bool   // the blocker may disappear in a moment
-	unproven        []string
 	unknown         []string
 }
 
@@ -78,7 +75,7 @@ func (e Evidence) Stop(node string) StopJudgement {
 			"TLS handshakes are backed up on %s, so a failover could cost holders their locks: try again, and add CPUs if this lasts",
 			strings.Join(busy, ", "))})
 	}
-	j.Proven = newest.proving && newest.status.GetLeader() != "" && !j.Pending && len(j.Blocking)+len(j.NoQuorum)+len(j.Unproven) == 0
+	j.Proven = newest.proving && newest.status.GetLeader() != "" && !j.Pending && len(j.Blocking)+len(j.NoQuorum) == 0
 	return j
 }
 
@@ -107,8 +104,6 @@ func (s *StopCheck) add(cell string, v cellVerdict) {
 		s.NoQuorum = append(s.NoQuorum, cell)
 	case v.small:
 		s.SmallCells = append(s.SmallCells, cell)
-	default:
-		s.Unproven = union(s.Unproven, v.unproven)
 	}
 }
 
@@ -217,12 +212,14 @@ func (r *Report) judgeCell(c *Cell, node string) cellVerdict {
 	case c.isSmall():
 		return cellVerdict{small: true}
 	case !reachable && isMajority(len(c.running), c.voters) && !r.proving:
-		return cellVerdict{unproven: c.running}
+		return cellVerdict{}
 	case c.Leader == "" || c.joint:
 		return cellVerdict{blocker: r.describe(c), unsettled: true}
 	case !c.isQuorum(others):
 		// If the node has just stopped, the others are about to catch up with a new leader, or the leader is about to step down.
 		return cellVerdict{blocker: r.describe(c), unsettled: !reachable || !isMajority(len(c.running), c.voters)}
+	case !r.proving:
+		return cellVerdict{}
 	}
 	return r.judgeProofs(c, others)
 }

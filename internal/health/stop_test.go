@@ -124,7 +124,7 @@ func TestNodeStopCheckIsNotMisledByPartitionedOrOutdatedReports(t *testing.T) {
 	for _, r := range slices.Concat(formerLeader.first.Replicas, formerLeader.team.Replicas) {
 		r.Term = 1
 	}
-	older := newCluster() // sends and requests no proofs
+	withoutProofs := newCluster()
 	hungDisk := provenCluster(3)
 	hungDisk.team.Replicas[2].Proof.SyncedAgeMs = 0
 	for name, x := range map[string]struct {
@@ -141,7 +141,7 @@ func TestNodeStopCheckIsNotMisledByPartitionedOrOutdatedReports(t *testing.T) {
 		}, "n3", "[] [default team] []"},
 		"two nodes know of no quorum":     {Evidence{Views: []*Report{cutOffView("n2"), cutOffView("n3")}}, "n2", "[] [default team] []"},
 		"a former leader":                 {Evidence{Views: []*Report{formerLeader.view(), majority.view()}}, "n2", "[default team] [] []"},
-		"an older node does not overrule": {Evidence{Views: []*Report{older.evaluate(), hungDisk.view()}}, "n2", "[team] [] []"},
+		"a mere report does not overrule": {Evidence{Views: []*Report{withoutProofs.evaluate(), hungDisk.view()}}, "n2", "[team] [] []"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for range 2 {
@@ -161,8 +161,8 @@ func TestNodeStopCheckReportsUnconfirmedPeerWritesAndFullDisk(t *testing.T) {
 	c.first.Replicas[2].Proof, c.team.Replicas[2].Proof = nil, nil
 	c.first.Replicas[1].Proof.RestartProblems = []string{DiskIsFull}
 	j := Evidence{Views: []*Report{c.view()}}.Stop("n2")
-	if got := fmt.Sprint(j.Blocking, j.Unproven, j.RestartProblems); got != "[] [n3] [its disk is full]" || j.Proven {
-		t.Errorf("Stop(n2) has Blocking %v, Unproven %v, RestartProblems %q and Proven %t, want [], [n3], [%q] and false",
-			j.Blocking, j.Unproven, j.RestartProblems, j.Proven, DiskIsFull)
+	if got := fmt.Sprint(j.Blocking, j.RestartProblems); got != "[default team] [its disk is full]" || j.Proven {
+		t.Errorf("Stop(n2) has Blocking %v, RestartProblems %q and Proven %t, want [default team], [%q] and false",
+			j.Blocking, j.RestartProblems, j.Proven, DiskIsFull)
 	}
 }

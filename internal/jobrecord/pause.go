@@ -11,7 +11,7 @@ type Pause struct {
 	// Missed is the number of periods without a run between the last run and From.
 	Missed int
 
-	// legacyUntil replaces Until for callers that do not know pauses, if it is set. See [pauseEntry].
+	// legacyUntil replaces Until as the period of the [pauseEntry], if it is set.
 	legacyUntil time.Time
 	unknown     unknownFields
 }
@@ -84,15 +84,13 @@ type storedRun struct {
 // isPause reports whether the element is a pause entry, whose period is empty.
 func (s *storedRun) isPause() bool { return !s.End.IsZero() && s.Begin.Equal(s.End) }
 
-// pauseEntry encodes a pause so that callers up to version 1.0, which know no pauses, obey it too. They take the entry for the
-// job's last run, and skip every period that starts before the entry's end. They also preserve the entry, whereas they would
-// drop an unknown field.
+// pauseEntry encodes a pause in its stored form, as a last run with an empty period. The previous release reads and writes the same form.
 func pauseEntry(p *Pause, last *Run) storedRun {
 	end, exit := p.legacyUntil, 0
 	if end.IsZero() {
 		end = p.Until
 	}
-	if last != nil && !end.After(last.Begin) { // The entry hides the last run from old callers, which must not repeat that run.
+	if last != nil && !end.After(last.Begin) { // The entries are in the order of their periods.
 		end = last.Begin.Add(time.Millisecond)
 	}
 	return storedRun{

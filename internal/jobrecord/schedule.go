@@ -133,7 +133,7 @@ func (s Schedule) Called(caller, cell time.Time) time.Time {
 
 // capSkew returns the time closest to the caller's time that is within the allowed skew of the cluster's time.
 func (s Schedule) capSkew(caller, cell time.Time) time.Time {
-	if cell.IsZero() { // Older servers do not report their clock.
+	if cell.IsZero() { // The caller does not know the cluster's clock.
 		return caller
 	}
 	skew := s.allowedSkew()

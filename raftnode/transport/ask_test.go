@@ -4,14 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/conch-lock/conch/raftnode"
-	"storj.io/drpc/drpcmanager"
 )
 
 // TestNodeRespondsToQueryFromNodeThatIsNotItsPeer checks that a node responds to a request from a node that is not its peer, and learns the
@@ -102,31 +100,5 @@ func TestConnectionClosedBeforeItsRequestIsNotCountedAsRejected(t *testing.T) {
 	})
 	if s := b.Stats(); s.Refused != 0 {
 		t.Errorf("%d connections were counted as rejected, want 0", s.Refused)
-	}
-}
-
-// TestQueryToReleaseWithoutQuerySupportFailsWithErrUnknownQuestion covers a node of release 690a838, which rejects the Ask method with this
-// exact message before it reads the hello.
-func TestQueryToReleaseWithoutQuerySupportFailsWithErrUnknownQuestion(t *testing.T) {
-	l := listenTCP(t, "127.0.0.1:0")
-	defer l.Close()
-	go func() {
-		c, err := l.Accept()
-		if err != nil {
-			return
-		}
-		man := drpcmanager.New(c)
-		defer man.Close()
-		stream, method, err := man.NewServerStream(t.Context())
-		if err != nil {
-			return
-		}
-		_ = stream.SendError(rejectionf(RefusedMessage,
-			"unknown method %.64q: this port is for the nodes of a cluster, clients have another", method))
-		_, _ = io.Copy(io.Discard, c)
-	}()
-	_, err := startNode(t, 1, nil).Ask(t.Context(), 1, raftnode.Member{ID: 2, Address: l.Addr().String()}, nil)
-	if !errors.Is(err, raftnode.ErrUnknownQuestion) {
-		t.Errorf("Ask to a node without the method = %v, want %v", err, raftnode.ErrUnknownQuestion)
 	}
 }

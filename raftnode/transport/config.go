@@ -65,8 +65,7 @@ type Config struct {
 	// PingInterval is how often the round-trip time to a peer is measured, and how often the peer sends keep-alives. Default 1 s.
 	PingInterval time.Duration
 
-	// SnapshotStallTimeout is how long a snapshot transfer may make no progress, on either side, and replaces SilenceTimeout
-	// for the answers of peers up to version 1.3.0. Default 30 s.
+	// SnapshotStallTimeout is how long a snapshot transfer may make no progress, on either side. Default 30 s.
 	SnapshotStallTimeout time.Duration
 	// SnapshotFinishTimeout is how long the receiver may take after the last
 	// byte, to make the snapshot durable and load it. Default 5 min.

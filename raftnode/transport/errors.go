@@ -39,8 +39,7 @@ const (
 	RefusedDirectory   Refusal = 9 // the dialing node's directory ID differs from the recorded ID, or the node was removed
 )
 
-// removedPrefix starts the text with which a removed node is rejected. The code is RefusedDirectory, because nodes of release
-// 690a838 also stop on that code.
+// removedPrefix starts the text with which a removed node is rejected. The code is RefusedDirectory.
 const removedPrefix = "removed from the cluster: node "
 
 // RefusedError means that the peer deliberately rejected or closed a connection.

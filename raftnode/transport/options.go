@@ -8,7 +8,7 @@ import (
 	"storj.io/drpc/drpcwire"
 )
 
-// callOptions extend the hello, whose size is fixed. They travel as DRPC metadata, which nodes up to version 1.3.0 ignore.
+// callOptions extend the hello, whose size is fixed. They travel as DRPC metadata.
 type callOptions struct {
 	expectedDirectory uint64        // the directory ID that the dialing node has recorded for the accepting node, or 0
 	keepAliveInterval time.Duration // how often the dialing node wants a keep-alive, or 0; see liveness.go

@@ -18,7 +18,7 @@ const (
 	rpcBulk     = "/conch.peer.v1.Peer/Bulk"     // like rpcMessages, for large messages; dialed only if the peer's welcome offers it
 	rpcStripe   = "/conch.peer.v1.Peer/Stripe"   // carries fragments for an rpcBulk stream
 	rpcSnapshot = "/conch.peer.v1.Peer/Snapshot" // carries a snapshot's header, chunks and trailer; the peer returns the result
-	rpcAsk      = "/conch.peer.v1.Peer/Ask"      // carries one request and its response; release 690a838 lacks this method
+	rpcAsk      = "/conch.peer.v1.Peer/Ask"      // carries one request and its response
 )
 
 // frameKind is the first byte of every DRPC message between nodes. Integers are big-endian unless they are called varints. The
@@ -37,7 +37,7 @@ const (
 	kindSnapshotEnd    frameKind = 9  // 8 bytes length, 4 bytes CRC32C of all chunks
 	kindSnapshotAck    frameKind = 10 // empty; the snapshot was accepted (a failure is a DRPC error)
 
-	// These kinds may appear only in an rpcAsk stream, because nodes of older releases close the connection on an unknown kind.
+	// These kinds may appear only in an rpcAsk stream.
 	kindAskRequest  frameKind = 11 // varint group, request
 	kindAskResponse frameKind = 12 // varint group, response
 

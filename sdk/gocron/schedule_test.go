@@ -159,51 +159,17 @@ func TestIntervalJobRunsOncePerInterval(t *testing.T) {
 	}
 }
 
-// TestScheduledRunExecutesOnceAcrossOldAndNewClientVersions checks that processes of the first release and current processes can share a
-// schedule during a rolling upgrade. The first release stores and compares the nearest multiple of Every.
-func TestScheduledRunExecutesOnceAcrossOldAndNewClientVersions(t *testing.T) {
-	const every = time.Hour
-	for _, minute := range []int{0, 10, 29, 31, 50} {
-		t.Run(fmt.Sprint(minute), func(t *testing.T) {
-			all := newProcesses(t, 2, every)
-			client := all[0].client
-			key := all[0].prefix + "job/last"
-			released := func(at time.Time) bool {
-				t.Helper()
-				due := at.Round(every)
-				kv, err := client.Get(t.Context(), key)
-				if err == nil {
-					last, err := time.Parse(time.RFC3339Nano, string(kv.Value))
-					if err != nil {
-						t.Fatal(err)
-					}
-					if !due.After(last) {
-						return false
-					}
-				}
-				if _, err := client.Put(t.Context(), key, []byte(due.Format(time.RFC3339Nano))); err != nil {
-					t.Fatal(err)
-				}
-				return true
-			}
-			for hour := range 8 {
-				at := time.Date(2026, 3, 27, hour, minute, 0, 0, time.UTC)
-				runs := 0
-				for i := range 3 { // A different process comes first each hour.
-					var ran bool
-					if late := at.Add(time.Duration(i) * time.Second); (i+hour)%3 == 0 {
-						ran = released(late)
-					} else {
-						_, ran = all[(i+hour)%3-1].tryTick(t, late)
-					}
-					if ran {
-						runs++
-					}
-				}
-				if runs != 1 {
-					t.Errorf("the tick of %v ran %d times, want once", at, runs)
-				}
-			}
-		})
+func TestJobWithoutRecordContinuesFromItsLastTickKey(t *testing.T) {
+	p, last := newProcesses(t, 1, time.Hour)[0], time.Date(2026, 3, 27, 1, 0, 0, 0, time.UTC)
+	if _, err := p.client.Put(t.Context(), p.prefix+"job/last", []byte(last.Format(time.RFC3339Nano))); err != nil {
+		t.Fatal(err)
+	}
+	for _, x := range []struct {
+		after time.Duration
+		want  bool
+	}{{time.Second, false}, {time.Hour, true}, {time.Hour + time.Second, false}} {
+		if _, ran := p.tryTick(t, last.Add(x.after)); ran != x.want {
+			t.Errorf("%v after the stored tick, the job ran: %t, want %t", x.after, ran, x.want)
+		}
 	}
 }

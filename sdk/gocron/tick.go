@@ -73,10 +73,9 @@ type activeRun struct {
 
 // history is a job's record as it was read from the cluster.
 type history struct {
-	record once.Record
-	clock  once.Clock
-	// The mod revisions of the record's key and of jobrecord.LastTickKey.
-	modRevision, legacyModRevision uint64
+	record      once.Record
+	clock       once.Clock
+	modRevision uint64 // of the record's key
 }
 
 // maxWriteAttempts limits how often a run reads and writes the record while operators keep changing it.
@@ -126,8 +125,7 @@ func (t tickRecorder) tryBeginRun(ctx context.Context, client *sdk.Client, h hol
 		began:  time.Now(),
 	}
 	read.record.Put(t.schedule(), run)
-	err = b.writeRecord(ctx, read, sdk.PutOp(jobrecord.LastTickKey(job), []byte(now.Round(t.every).Format(time.RFC3339Nano))))
-	if err != nil {
+	if err := b.writeRecord(ctx, read); err != nil {
 		return nil, err
 	}
 	return b, nil
@@ -135,19 +133,16 @@ func (t tickRecorder) tryBeginRun(ctx context.Context, client *sdk.Client, h hol
 
 func (t tickRecorder) schedule() once.Schedule { return once.Schedule{Every: t.every, Floating: true} }
 
-// writeRecord writes the job's record, and performs ops in the same transaction. It returns ErrLost unless the lock or leadership
-// is held, and once.ErrChanged if the history has changed since it was read.
-func (b *activeRun) writeRecord(ctx context.Context, h history, ops ...sdk.Op) error {
+// writeRecord writes the job's record. It returns ErrLost unless the lock or leadership is held, and once.ErrChanged if the history
+// has changed since it was read.
+func (b *activeRun) writeRecord(ctx context.Context, h history) error {
 	value, err := h.record.Encode()
 	if err != nil {
 		return fmt.Errorf("conchcron: %w", err)
 	}
 	ifUnchanged := sdk.Txn{
-		If: []sdk.Compare{
-			sdk.ModRevisionIs(once.Key(b.job), sdk.Equal, h.modRevision),
-			sdk.ModRevisionIs(jobrecord.LastTickKey(b.job), sdk.Equal, h.legacyModRevision),
-		},
-		Then: append(ops, sdk.PutOp(once.Key(b.job), value)),
+		If:   []sdk.Compare{sdk.ModRevisionIs(once.Key(b.job), sdk.Equal, h.modRevision)},
+		Then: []sdk.Op{sdk.PutOp(once.Key(b.job), value)},
 	}
 	res, err := b.holder.Session().Txn(ctx, sdk.Txn{
 		If:   []sdk.Compare{sdk.LockHeld(b.holder.Name(), b.holder.Token())},
@@ -164,12 +159,8 @@ func (b *activeRun) writeRecord(ctx context.Context, h history, ops ...sdk.Op) e
 	return nil
 }
 
-// readHistory reads the job's record. The record includes the last tick even if a process of the first release ran it.
+// readHistory reads the job's record. A job without a record may have its last tick in jobrecord.LastTickKey.
 func (t tickRecorder) readHistory(ctx context.Context, client *sdk.Client, job string) (history, error) {
-	legacy, _, err := t.readKey(ctx, client, jobrecord.LastTickKey(job))
-	if err != nil {
-		return history{}, err
-	}
 	kv, clock, err := t.readKey(ctx, client, once.Key(job))
 	if err != nil {
 		return history{}, err
@@ -179,14 +170,21 @@ func (t tickRecorder) readHistory(ctx context.Context, client *sdk.Client, job s
 		return history{}, fmt.Errorf("conchcron: key %q: %w", kv.Key, err)
 	}
 	r.Correct(time.UTC, clock)
-	if legacy.ModRevision > kv.ModRevision {
-		ran, err := time.Parse(time.RFC3339Nano, string(legacy.Value))
+	var last sdk.KeyValue
+	if kv.ModRevision == 0 {
+		last, _, err = t.readKey(ctx, client, jobrecord.LastTickKey(job))
 		if err != nil {
-			return history{}, fmt.Errorf("conchcron: key %q must contain the time of the job's last run: %w", legacy.Key, err)
+			return history{}, err
+		}
+	}
+	if last.ModRevision != 0 {
+		ran, err := time.Parse(time.RFC3339Nano, string(last.Value))
+		if err != nil {
+			return history{}, fmt.Errorf("conchcron: key %q must contain the time of the job's last run: %w", last.Key, err)
 		}
 		r.Put(t.schedule(), once.Run{Period: once.Period{Begin: ran, End: ran.Add(t.every)}, Attempt: 1, Started: ran})
 	}
-	return history{record: r, clock: clock, modRevision: kv.ModRevision, legacyModRevision: legacy.ModRevision}, nil
+	return history{record: r, clock: clock, modRevision: kv.ModRevision}, nil
 }
 
 // readKey returns a key and the cluster's clock. A missing key has no value and revision 0.

@@ -67,9 +67,6 @@ func (s *Source) upload(ctx context.Context, node *failover.Node, backup io.Read
 		return nil, fmt.Errorf("cannot upload the backup to %s: %w", endpoint, err)
 	}
 	defer resp.Body.Close()
-	if resp.StatusCode == http.StatusMethodNotAllowed {
-		return nil, errors.New(endpoint + " runs a version that does not support cells: upgrade it")
-	}
 	if resp.StatusCode != http.StatusOK {
 		return nil, parseErrorResponse(resp)
 	}

@@ -45,16 +45,12 @@ type PoolLink struct {
 	// Stop is closed when the Pool asks the process to stop waiting.
 	Stop <-chan struct{}
 
-	reports io.Writer // nil if the Pool belongs to version 1.2
+	reports io.Writer
 }
 
-// TakesReports reports whether there is a Pool that decides about further tries. The Pool of version 1.2 does not, and starts this
-// version on systems where an upgrade replaces the binary of a running process. l may be nil.
-func (l *PoolLink) TakesReports() bool { return l != nil && l.reports != nil }
-
-// Send reports to the Pool, if it takes reports. l may be nil.
+// Send reports to the Pool. It does nothing if l is nil.
 func (l *PoolLink) Send(r Report) {
-	if l.TakesReports() {
+	if l != nil {
 		_ = binary.Write(l.reports, binary.LittleEndian, r) // If the Pool's process has died, Stop is closed.
 	}
 }

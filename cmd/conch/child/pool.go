@@ -129,19 +129,14 @@ func (p *Pool) Signal(pid int, sig syscall.Signal) { _ = unix.Kill(pid, sig) }
 func OpenPoolLink() (*PoolLink, error) {
 	var info unix.Stat_t
 	err := unix.Fstat(linkFD, &info)
-	kind := info.Mode & unix.S_IFMT
-	if err != nil || (kind != unix.S_IFSOCK && kind != unix.S_IFIFO) {
+	if err != nil || info.Mode&unix.S_IFMT != unix.S_IFSOCK {
 		return nil, errors.New("this process was not started by conch cron")
 	}
 	unix.CloseOnExec(linkFD)
 	stop, file := make(chan struct{}), os.NewFile(linkFD, "link")
-	link := &PoolLink{Stop: stop}
-	if kind == unix.S_IFSOCK {
-		link.reports = file
-	}
 	go func() { // This goroutine ends with the link or the process.
 		defer close(stop)
 		_, _ = io.Copy(io.Discard, file)
 	}()
-	return link, nil
+	return &PoolLink{Stop: stop, reports: file}, nil
 }

@@ -3,13 +3,11 @@ package cli
 import (
 	"encoding/json"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
-	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/sdk/once"
 )
 
@@ -111,40 +109,5 @@ func TestOnceRmDeletesLastRunKeyOnlyIfWrittenByGocron(t *testing.T) {
 			t.Errorf("%s: once rm %s the key backup/last, want it %s", name, map[bool]string{true: "deleted", false: "kept"}[removed],
 				map[bool]string{true: "deleted", false: "kept"}[tt.removed])
 		}
-	}
-}
-
-// TestJobPauseSurvivesConcurrentRunByOldVersion pauses a job after a caller of version 1.0 has acquired the lock and read the record. That
-// caller then writes its own copy of the record twice: at the start of its run, and at the end.
-func TestJobPauseSurvivesConcurrentRunByOldVersion(t *testing.T) {
-	c := cellWithRuns(t, nightlyRun(1, 0))
-	c.Set(&api.StatusResponse{Level: 5})
-	c.Claim("backup")
-	writeRun := func(exit int, token uint64) {
-		run := nightlyRun(0, exit)
-		run.Token = token
-		value, _ := json.Marshal(once.Record{EveryMillis: 24 * 3600 * 1000, Runs: []once.Run{nightlyRun(1, 0), run}})
-		c.Put(once.Key("backup"), string(value), 0)
-	}
-	token := c.Lock("backup").GetToken()
-	startRun := sync.OnceFunc(func() { writeRun(-1, token) })
-	endRun := sync.OnceFunc(func() {
-		startRun()
-		writeRun(0, token)
-		c.Break("backup")
-	})
-	memcell.On(c, func(*api.ShowLockRequest) memcell.Fault {
-		startRun()
-		return memcell.Fault{}
-	})
-	memcell.On(c, func(*api.OpenSessionRequest) memcell.Fault {
-		endRun()
-		return memcell.Fault{}
-	})
-
-	got := execute(c, "once", "pause", "backup")
-	endRun()
-	if status := execute(c, "once", "status", "backup"); got.code != 0 || !strings.Contains(status.out, "paused by") {
-		t.Errorf("once pause: got %v, and once status printed %q; want exit code 0 and \"paused by\" in the status", got, status.out)
 	}
 }

@@ -164,7 +164,7 @@ func TestParseClusterAcceptsOnlyNamedAddresses(t *testing.T) {
 func TestReadFileParsesValidSettingsAndExplainsInvalidOnes(t *testing.T) {
 	known := Schema{
 		KeyAllowHost: "stringSlice", KeyName: "string", KeyDataDir: "string", KeyListenClient: "string", KeyInitialCluster: "string",
-		KeyJoin: "bool", KeyFoundWithout: "stringSlice", KeyMaxLevel: "int",
+		KeyJoin: "bool", KeyBootstrapWithout: "stringSlice", KeyMaxLevel: "int",
 	}
 	tests := []struct {
 		name, text string
@@ -176,13 +176,13 @@ func TestReadFileParsesValidSettingsAndExplainsInvalidOnes(t *testing.T) {
 		{"cluster as a list", `initial-cluster = ["n1=a:1", "n2=b:2"]`, map[string]string{"initial-cluster": "n1=a:1,n2=b:2"}, ""},
 		{"cluster as a table", "[initial-cluster]\nn2 = \"b:2\"\nn1 = \"a:1\"\n",
 			map[string]string{"initial-cluster": "n1=a:1,n2=b:2"}, ""},
-		{"nodes that are gone", `found-without = ["n2", "n3"]`, map[string]string{"found-without": "n2,n3"}, ""},
+		{"nodes that are gone", `bootstrap-without = ["n2", "n3"]`, map[string]string{"bootstrap-without": "n2,n3"}, ""},
 		{"a level", "max-level = 2", map[string]string{"max-level": "2"}, ""},
 		{"names of hosts", `allow-host = ["a.example", "b.example"]`, map[string]string{"allow-host": "a.example,b.example"}, ""},
 		{"empty", "", map[string]string{}, ""},
 		{"misspelled key", `listen-clinet = "x"`, nil, `unknown key "listen-clinet": did you mean "listen-client"?`},
 		{"unknown", `colour = "red"`, nil,
-			`unknown key "colour": valid keys are allow-host, data-dir, initial-cluster, join, listen-client, max-level, name`},
+			`unknown key "colour": valid keys are allow-host, bootstrap-without, data-dir, initial-cluster, join, listen-client, max-level, name`},
 		{"syntax", "name = \"n1\"\nname = = 3\n", nil, "line 2"},
 		{"twice", "name = \"n1\"\nname = \"n2\"\n", nil, "line 2"},
 		{"a number as a name", "name = 5", nil, `name: must be a quoted string, got 5: write name = "5"`},

@@ -9,7 +9,8 @@ import (
 var knownKeys = Schema{
 	KeyName: "string", KeyCluster: "string", KeyDataDir: "string", KeyListenClient: "string", KeyListenPeer: "string",
 	KeyAdvertiseClient: "string", KeyInitialCluster: "string", KeyJoin: "bool", KeyLogLevel: "string", KeyLogFormat: "string",
-	KeyHistoryAge: "duration", KeyQuota: "uint64", KeyHistoryRevs: "uint64", KeyAllowHost: "stringSlice", KeyFoundWithout: "stringSlice",
+	KeyHistoryAge: "duration", KeyQuota: "uint64", KeyHistoryRevs: "uint64", KeyAllowHost: "stringSlice",
+	KeyBootstrapWithout: "stringSlice",
 }
 
 // FuzzFile checks that any text either yields only known settings or is rejected.

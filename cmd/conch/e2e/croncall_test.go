@@ -5,7 +5,6 @@ package e2e
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -165,31 +164,6 @@ func TestCronPicksUpChangedConfigAndCredentialFiles(t *testing.T) {
 	r.awaitLog(t, "warning: b/job cannot run until this is resolved")
 	must(t, os.Rename(filepath.Join(s.dir, "valid.token"), filepath.Join(s.dir, "cron.token")))
 	r.awaitLog(t, "a/job: succeeded")
-}
-
-// TestOnceAcceptsFlagsPassedByReleasedCronVersion passes the flags and the pipe of conch cron 1.2, which starts a newer binary
-// after an upgrade on macOS and the BSDs.
-func TestOnceAcceptsFlagsPassedByReleasedCronVersion(t *testing.T) {
-	s, due := newCronSite(t), anHourAgo()
-	declareLastDueTime(t, s.client, "job", due, "UTC")
-	stop, keepOpen, err := os.Pipe()
-	must(t, err)
-	defer stop.Close()
-	defer keepOpen.Close()
-	call := func(flags ...string) string {
-		args := slices.Concat([]string{"once", "job", endpointsFlag(s.cluster), "--cron", due, "--tz=UTC", "--cron-call", "10m0s"},
-			flags, []string{"--attempts=2", "--", "sh", "-c", "echo RUN; false"})
-		cmd := exec.CommandContext(timeoutContext(t, time.Minute), binary, args...)
-		cmd.ExtraFiles = []*os.File{stop}
-		out, _ := cmd.CombinedOutput() // The output shows the result.
-		return string(out)
-	}
-	if out := call("--cron-catch-up"); !strings.Contains(out, "waiting for its first due time") {
-		t.Errorf("the catch-up of a job that never ran printed %q, want it to contain \"waiting for its first due time\"", out)
-	}
-	if out := call(); strings.Count(out, "RUN\n") != 2 {
-		t.Errorf("conch once --attempts=2 printed %q, want the line RUN twice", out)
-	}
 }
 
 // TestReleasedAndCurrentCronVersionsShareJobsWithoutDuplicateRuns runs a released conch cron beside today's. Each version takes over a

@@ -13,7 +13,7 @@ func (p *Printer) StopCheck(node string, s sdk.StopCheck) error {
 		return p.WriteJSON(map[string]any{
 			"name": node, "ok": len(s.Blocking) == 0, "blocking": list(s.Blocking), "reasons": list(s.Reasons),
 			"small": list(s.SmallCells), "no_quorum": list(s.NoQuorum),
-			"unproven": list(s.Unproven), "restart_problems": list(s.RestartProblems),
+			"unproven": list(nil), "restart_problems": list(s.RestartProblems),
 		})
 	}
 	t := p.newTextReport()
@@ -35,10 +35,6 @@ func (p *Printer) StopCheck(node string, s sdk.StopCheck) error {
 	}
 	if len(s.NoQuorum) > 0 {
 		t.addLine("cells that have already lost quorum: %s", Escape(strings.Join(s.NoQuorum, ", ")))
-	}
-	if len(s.Unproven) > 0 {
-		t.addLine("note: older versions cannot prove that they can write, so %s counted without a proof",
-			Escape(strings.Join(s.Unproven, ", ")))
 	}
 	for _, problem := range s.RestartProblems {
 		t.addLine("warning: %s could not start again: %s", Escape(node), SingleLine(problem))

@@ -13,10 +13,7 @@ import (
 	"github.com/conch-lock/conch/sdk/once"
 )
 
-var (
-	errStopped  = errors.New("stopped waiting, because conch cron is stopping or the job's line has changed")
-	errNeverRan = errors.New("waiting for its first due time")
-)
+var errStopped = errors.New("stopped waiting, because conch cron is stopping or the job's line has changed")
 
 // busyError ends a call of conch cron that would have to wait for another call. The scheduler waits instead, which needs no process.
 type busyError struct {
@@ -34,7 +31,7 @@ func CronCall(ctx context.Context, a *Program, r Request, j Job) (err error) {
 		return err
 	}
 	r.stop = j.link.Stop
-	j.Join = j.Join && !j.link.TakesReports() // The scheduler has no use for the result of another replica's run.
+	j.Join = false // The scheduler has no use for the result of another replica's run.
 	took, err := callOnce(ctx, a, r, j)
 	name := report.Escape(j.Name)
 	var status *Status
@@ -48,7 +45,7 @@ func CronCall(ctx context.Context, a *Program, r Request, j Job) (err error) {
 		return nil
 	case took == 0 && IsOutage(err):
 		j.link.Send(child.Report{Progress: child.Unavailable})
-	case errors.Is(err, errStopped), errors.Is(err, errNeverRan):
+	case errors.Is(err, errStopped):
 		a.printf("%s: %v", name, err)
 		return nil
 	case errors.As(err, &status) && status.Err == nil:

@@ -44,7 +44,7 @@ func (j *Job) keepOutput(h *holder) (k keptOutput) {
 	return k
 }
 
-// String puts standard error last, because older versions of the web UI show only the end of the text.
+// String puts standard error after standard output.
 func (k keptOutput) String() string {
 	stdout, stderr := k.stdout.String(), k.stderr.String()
 	if stdout == "" {

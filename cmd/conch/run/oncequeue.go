@@ -48,7 +48,7 @@ func (j *onceRun) checkWhileQueued(ctx context.Context, check func() error) erro
 		if err := check(); err != nil {
 			return err
 		}
-		if j.job.link.TakesReports() && j.isLastRunRunning(ctx) {
+		if j.job.isCronCall() && j.isLastRunRunning(ctx) {
 			return busyError{j.lastRun.Token}
 		}
 	}

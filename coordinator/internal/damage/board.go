@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// messageKind is the first byte of an announcement. Older versions ignore peer messages of an unknown kind.
+	// messageKind is the first byte of an announcement.
 	messageKind = 0xc0
 	// maxAnnouncementAge is how long an announcement is valid. A damaged node repeats its announcement several times a second.
 	maxAnnouncementAge = 3 * time.Second

@@ -20,7 +20,7 @@ type MemberAddresses struct {
 	Name   string `json:"name"`
 	Client string `json:"client,omitempty"` // empty if the member has never reported it
 	Peer   string `json:"peer"`
-	Zone   string `json:"zone,omitempty"` // versions without zones ignore and drop this field
+	Zone   string `json:"zone,omitempty"`
 }
 
 // WriteMemberAddresses stores the addresses, so that the members can be asked directly while this node is cut off or stopped.

@@ -107,13 +107,13 @@ function buttons(v, job) {
     ${mayStop && running?.token ? html`<button class="button" @click=${stop}>Stop run…</button>` : nothing}</span>`;
 }
 
-/** Names the permissions for the buttons that are missing. An older node does not send them. @param {View} v @param {Job} job */
+/** Names the permissions for the buttons that are missing. @param {View} v @param {Job} job */
 function missingPermissions({ picture: { mayRun, mayPause, mayStop } }, { cron, last }) {
-  const denied = [mayRun === false && cron && 'run', mayPause === false && 'pause'].filter(Boolean).join(' or ');
+  const denied = [!mayRun && cron && 'run', !mayPause && 'pause'].filter(Boolean).join(' or ');
   /** @param {string} action @param {string} permission */
   const note = (action, permission) => html`<p class="act quiet">To ${action}, you need the permission “${permission}” for its name.</p>`;
   return html`${denied ? note(`${denied} this job`, 'acquire locks') : nothing}
-    ${mayStop === false && last?.result === 'running' ? note('stop this job’s run', 'break locks') : nothing}`;
+    ${!mayStop && last?.result === 'running' ? note('stop this job’s run', 'break locks') : nothing}`;
 }
 
 /** @type {OnDemandView['streamRequest']} */

@@ -22,8 +22,8 @@ const states = {
   ok: { word: 'OK', colour: 'green', path: 'M2 9l4 4 8-9' },
 };
 
-/** During an upgrade, a load balancer may pick an older node, which sends no state or another one. @param {Job} job */
-export const stateOf = (job) => states[job.state ?? ''] ?? states[job.problem ? 'warning' : 'ok'];
+/** @param {Job} job */
+export const stateOf = (job) => states[job.state];
 
 /** @param {Job} job */
 export function stateMark(job) {

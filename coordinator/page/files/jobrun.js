@@ -76,7 +76,7 @@ export function requestStatus(v, { name, last }) {
   }
   if (v.now - request.granted < requestTTLMillis + displayLagMillis) return { text: 'Waiting for a replica to start the run…', isPending: true };
   return {
-    text: `No replica took the request within ${lasting(requestTTLMillis)}. Check that conch cron 1.5 or later is running and has a free slot, `
+    text: `No replica took the request within ${lasting(requestTTLMillis)}. Check that conch cron is running and has a free slot, `
       + 'and that its crontab sets CONCH_ALLOW_RUN=true above the job’s line.',
     isWarning: true,
   };

@@ -47,7 +47,7 @@ export interface Look {
 /** A job's summary, one of its runs and its active pause, as jobrows.go writes them. */
 export interface Job {
   name: string; invalid?: boolean; problem?: string; every?: number; at?: number; cron?: string; tz?: string; grace?: number; next?: Time;
-  declared?: Time; last?: JobRun; failed?: number; missed?: number; pause?: JobPause; state?: string; overdue?: number; recent?: string;
+  declared?: Time; last?: JobRun; failed?: number; missed?: number; pause?: JobPause; state: string; overdue?: number; recent?: string;
   failing?: boolean;
 }
 export interface JobRun {

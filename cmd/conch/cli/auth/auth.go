@@ -120,7 +120,7 @@ func cellsWithoutAuth(ctx context.Context, a *app.App, c *sdk.Client) (names []s
 	}
 	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout/4)
 	defer cancel()
-	list, _ := c.Cells(ctx) // nodes of older releases do not support cells
+	list, _ := c.Cells(ctx)
 	for _, x := range list {
 		if x.Name != app.DefaultCell && x.Rights != sdk.RightsOn {
 			names = append(names, x.Name)

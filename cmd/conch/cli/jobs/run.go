@@ -19,6 +19,9 @@ import (
 )
 
 const (
+	// runStartTimeout is how long a command waits for the holder of the job's lock to record a run. The holder may be no job at all.
+	runStartTimeout      = 2 * time.Second
+	runStartPollInterval = 50 * time.Millisecond
 	// maxRunPollInterval limits the time between two checks of a requested run, which is a tenth of the wait so far.
 	maxRunPollInterval = time.Second
 	// requestClockMargin covers the difference between the clock of the requester's node and the clock that dates the grants.
@@ -159,7 +162,7 @@ func (j *jobRunner) awaitRun(ctx context.Context, request *run.JobRequest) (once
 		case !jobrecord.IsJob(&job.Record):
 			return once.Run{}, fmt.Errorf("the result of %s is unknown, because %w", report.Escape(j.name), run.ErrJobRemoved)
 		case i < 0 && isExpired:
-			return once.Run{}, j.notStartedError(fmt.Sprintf("no replica took the request within %v: check that conch cron 1.5 or later "+
+			return once.Run{}, j.notStartedError(fmt.Sprintf("no replica took the request within %v: check that conch cron "+
 				"is running and has a free slot, and that its crontab sets CONCH_ALLOW_RUN=true above the job's line", run.RequestTTL))
 		case i < 0: // The record must be read again after the lock, because a run may start and end between the two reads.
 			isExpired = job.Now.Sub(request.Deadline()) > requestClockMargin && !j.mayStillStart(ctx, request)

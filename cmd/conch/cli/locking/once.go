@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -21,9 +20,8 @@ type onceOptions struct {
 	runOptions
 	run.Job
 	scheduleFlags scheduleFlags
-	clusterWait   time.Duration // the value of cronCallFlag
-	isCronRun     bool          // the value of cronRunFlag
-	allowRun      bool          // the value of --allow-run, which only conch cron reads
+	isCronRun     bool // the value of cronRunFlag
+	allowRun      bool // the value of --allow-run, which only conch cron reads
 }
 
 // OnceCommand returns the command conch once, with the given hidden subcommands.
@@ -136,7 +134,6 @@ func (r *onceOptions) run(ctx context.Context, a *app.App, args []string) error 
 		r.Manual, r.Retry, r.Attempts, r.Join = true, false, 0, false
 	}
 	if a.Cmd.Flags().Changed(cronCallFlag) {
-		a.Global.Timeout = max(a.Global.Timeout, r.clusterWait)
 		return run.CronCall(ctx, newProgram(a), r.Request, r.Job)
 	}
 	return run.Once(ctx, newProgram(a), r.Request, r.Job)
