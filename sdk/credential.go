@@ -1,7 +1,6 @@
 package sdk
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/conch-lock/conch/internal/secretfile"
 	"github.com/conch-lock/conch/internal/shellcmd"
+	"github.com/conch-lock/conch/internal/textfile"
 )
 
 // maxCredentialBytes limits the size of a credential file.
@@ -41,10 +41,7 @@ func readCredential(path string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("cannot read the credential: %w", err)
 	}
-	if bytes.HasPrefix(b, []byte("\xff\xfe")) || bytes.HasPrefix(b, []byte("\xfe\xff")) {
-		return "", fmt.Errorf("cannot read the credential: %s is UTF-16 text, as PowerShell writes it: save it as UTF-8", path)
-	}
-	text := strings.TrimSpace(strings.TrimPrefix(string(b), "\ufeff")) // Some editors start a file with a byte order mark.
+	text := strings.TrimSpace(string(textfile.Decode(b)))
 	if text == "" || len(b) > maxCredentialBytes {
 		return "", fmt.Errorf("cannot read the credential: %s has %d bytes: it must contain one credential of at most %d bytes",
 			path, len(b), maxCredentialBytes)

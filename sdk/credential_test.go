@@ -47,7 +47,6 @@ func TestCredentialFileMustBePrivateAndWellFormed(t *testing.T) {
 		{"second", 0o440, ""},
 		{"\ufeffthird\r\n", 0o600, ""},
 		{"secret", 0o644, "chmod 600"},
-		{"\xff\xfes\x00", 0o600, "UTF-16"},
 		{" \n", 0o600, "one credential"},
 		{strings.Repeat("x", maxCredentialBytes+1), 0o600, "at most"},
 	} {
@@ -65,6 +64,10 @@ func TestCredentialFileMustBePrivateAndWellFormed(t *testing.T) {
 		if err != nil && strings.Contains(err.Error(), "secret") {
 			t.Errorf("file %.10q, mode %o: the error %q reveals the credential", x.text, x.mode, err)
 		}
+	}
+	write("\xff\xfeo\x00k\x00\r\x00\n\x00", 0o600)
+	if text, err := c.Credential(nil); err != nil || text != "ok" {
+		t.Errorf("UTF-16 file: Credential returned %q and the error %v, want \"ok\" and no error", text, err)
 	}
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)

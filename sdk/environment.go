@@ -1,7 +1,6 @@
 package sdk
 
 import (
-	"bytes"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -15,6 +14,7 @@ import (
 	"unicode"
 
 	"github.com/conch-lock/conch/internal/secretfile"
+	"github.com/conch-lock/conch/internal/textfile"
 )
 
 // defaultEndpoint is the client address of a node on this machine, such as the node of conch dev.
@@ -158,11 +158,11 @@ func (f tlsFiles) load() (*tls.Config, error) {
 	return cfg, nil
 }
 
-// readPEM reads the file that an environment variable names. It removes a byte order mark, which would hide the first PEM block.
+// readPEM reads the file that an environment variable names.
 func readPEM(variable, path string) ([]byte, error) {
-	text, err := os.ReadFile(path)
+	text, err := textfile.Read(path)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", variable, secretfile.Redact(err))
 	}
-	return bytes.TrimPrefix(text, []byte("\ufeff")), nil
+	return text, nil
 }

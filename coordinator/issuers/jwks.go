@@ -8,6 +8,8 @@ import (
 	"slices"
 
 	"github.com/go-jose/go-jose/v4"
+
+	"github.com/conch-lock/conch/internal/textfile"
 )
 
 // CheckKeys returns an error unless text is a JSON Web Key Set with at least one key that can verify tokens.
@@ -19,7 +21,7 @@ func CheckKeys(text []byte) error {
 // parseKeySet returns the keys of a JSON Web Key Set that can verify tokens. It skips other keys, as RFC 7517 section 5
 // recommends, because issuers publish encryption keys and new key types beside their signing keys.
 func parseKeySet(text []byte) (keys []jose.JSONWebKey, err error) {
-	text = bytes.TrimSpace(bytes.TrimPrefix(text, []byte("\ufeff"))) // some editors start a file with a byte order mark
+	text = bytes.TrimSpace(textfile.Decode(text))
 	var set struct {
 		Keys []json.RawMessage `json:"keys"`
 		Type string            `json:"kty"`

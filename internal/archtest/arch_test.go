@@ -21,6 +21,7 @@ var direction = []struct {
 	{"internal/ordered", nil, "every package may import it"},
 	{"internal/secretfile", nil, "every package may import it"},
 	{"internal/shellcmd", nil, "every package may import it"},
+	{"internal/textfile", nil, "every package may import it"},
 	{"internal/slowlink", nil, "every package may import it"},
 	{"internal/memorybudget", nil, "every package may import it"},
 	{"internal/physicalmemory", nil, "the command sets the memory budget by it, and the server reports it"},

@@ -17,7 +17,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/conch-lock/conch/cmd/conch/config"
+	"github.com/conch-lock/conch/internal/textfile"
 )
 
 // Authority is a self-signed certificate authority (CA), stored in a directory as NAME-ca.pem and NAME-ca.key.
@@ -61,14 +61,14 @@ func authorityFiles(dir, name string) (certFile, keyFile string) {
 func ReadAuthority(dir, name string, now time.Time) (*Authority, error) {
 	a := &Authority{dir: dir, now: now}
 	certFile, keyFile := authorityFiles(dir, name)
-	text, err := config.ReadText(certFile)
+	text, err := textfile.Read(certFile)
 	if err == nil {
 		a.cert, err = parsePEM(text, x509.ParseCertificate)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", certFile, err)
 	}
-	text, err = config.ReadText(keyFile)
+	text, err = textfile.Read(keyFile)
 	if err == nil {
 		a.key, err = parsePEM(text, x509.ParseECPrivateKey)
 	}

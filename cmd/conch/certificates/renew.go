@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/conch-lock/conch/cmd/conch/config"
+	"github.com/conch-lock/conch/internal/textfile"
 )
 
 // Renewed describes a certificate that [Renew] has renewed.
@@ -98,7 +98,7 @@ func readCertificateDir(dir string) (files []pemFile, unread error) {
 }
 
 func readPEM(name string) (f pemFile, err error) {
-	text, err := config.ReadText(name)
+	text, err := textfile.Read(name)
 	if err != nil {
 		return f, err
 	}

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/conch-lock/conch/cmd/conch/config"
+	"github.com/conch-lock/conch/internal/textfile"
 )
 
 // File is the path of a PEM file and the flag that sets it. An empty Path means that no file is configured.
@@ -143,9 +143,9 @@ func (s *Set) read() (*loadedFiles, error) {
 	}
 	var err error
 	if s.files.Cert.Path != "" {
-		c.cert, err = config.ReadText(s.files.Cert.Path)
+		c.cert, err = textfile.Read(s.files.Cert.Path)
 		if err == nil {
-			c.key, err = config.ReadText(s.files.Key.Path)
+			c.key, err = textfile.Read(s.files.Key.Path)
 		}
 		if err == nil {
 			err = checkCompletePEM(c.cert)
@@ -183,7 +183,7 @@ func (s *Set) read() (*loadedFiles, error) {
 
 // readCertPool reads a file of CA certificates.
 func (f File) readCertPool() (text []byte, pool *x509.CertPool, err error) {
-	text, err = config.ReadText(f.Path)
+	text, err = textfile.Read(f.Path)
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", f.Flag, err)
 	}

@@ -117,15 +117,12 @@ func utf16Text(text string, bigEndian bool) string {
 	return string(b)
 }
 
-func TestDecodeTextStripsBOMAndConvertsUTF16(t *testing.T) {
+func TestConfigurationFileMayHaveBOMOrBeUTF16(t *testing.T) {
 	const text = "name = \"n1\" # ü€😀\r\n"
 	for what, saved := range map[string]string{
 		"plain": text, "with a BOM": "\ufeff" + text, "UTF-16": utf16Text(text, false),
 		"UTF-16, big-endian": utf16Text(text, true),
 	} {
-		if got, err := DecodeText([]byte(saved)); string(got) != text || err != nil {
-			t.Errorf("%s: DecodeText = %q, error %v, want %q and no error", what, got, err, text)
-		}
 		path := filepath.Join(t.TempDir(), "conch.toml")
 		if err := os.WriteFile(path, []byte(saved), 0o600); err != nil {
 			t.Fatal(err)
@@ -133,16 +130,6 @@ func TestDecodeTextStripsBOMAndConvertsUTF16(t *testing.T) {
 		if got, err := ReadFile(path, knownKeys); err != nil || got[KeyName] != "n1" {
 			t.Errorf("%s: ReadFile = %v, error %v, want the name n1 and no error", what, got, err)
 		}
-	}
-	for saved, says := range map[string]string{
-		"n\x00a\x00": "save it as UTF-8", "\x00n\x00a": "save it as UTF-8", "\xff\xfen": "may be truncated",
-	} {
-		if _, err := DecodeText([]byte(saved)); err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("DecodeText(%q) returned %v, want %q in the error", saved, err, says)
-		}
-	}
-	if got, err := DecodeText([]byte("\xff is not UTF-8")); string(got) != "\xff is not UTF-8" || err != nil {
-		t.Errorf("DecodeText of invalid UTF-8 = %q, error %v, want the input unchanged and no error", got, err)
 	}
 }
 

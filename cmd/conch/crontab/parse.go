@@ -12,7 +12,7 @@ import (
 	"unicode"
 
 	"github.com/conch-lock/conch/bounds"
-	"github.com/conch-lock/conch/cmd/conch/config"
+	"github.com/conch-lock/conch/internal/textfile"
 	"github.com/conch-lock/conch/sdk/once"
 )
 
@@ -100,8 +100,7 @@ func Read(r io.Reader) (string, error) {
 	if len(raw) > MaxFileBytes {
 		return "", fmt.Errorf("the file is larger than %d MiB: split it, and run one conch cron for each part", MaxFileBytes>>20)
 	}
-	text, err := config.DecodeText(raw)
-	return string(text), err
+	return string(textfile.Decode(raw)), nil
 }
 
 var (

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conch-lock/conch/cmd/conch/config"
+	"github.com/conch-lock/conch/internal/textfile"
 )
 
 // CellScope says how a command treats the selected cell. The cell comes from --cell, CONCH_CELL or the configuration file. Only
@@ -89,6 +90,6 @@ func fileSelectsCell(file string) bool {
 	if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() {
 		return false
 	}
-	text, err := config.ReadText(file)
+	text, err := textfile.Read(file)
 	return err == nil && cellKeyPattern.MatchString(string(text))
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
-	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/internal/issuerprobe"
+	"github.com/conch-lock/conch/internal/textfile"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -143,7 +143,7 @@ func readFlagFile(text *string, flag, path string) error {
 	if path == "" {
 		return nil
 	}
-	b, err := config.ReadText(path)
+	b, err := textfile.Read(path)
 	if err != nil {
 		return fmt.Errorf("%s: %w", flag, err)
 	}

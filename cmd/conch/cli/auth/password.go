@@ -13,6 +13,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/internal/textfile"
 	"github.com/conch-lock/conch/rights/password"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -77,13 +78,10 @@ func (p *passwordInput) read(ctx context.Context, a *app.App, prompt string) (st
 	in, ok := a.In.(*os.File)
 	if !ok || !term.IsTerminal(int(in.Fd())) {
 		text, err := io.ReadAll(io.LimitReader(a.In, 1<<20))
-		if err == nil {
-			text, err = config.DecodeText(text)
-		}
 		if err != nil {
 			return "", fmt.Errorf("cannot read the password from standard input: %w", err)
 		}
-		return config.ParseSecret(text)
+		return config.ParseSecret(textfile.Decode(text))
 	}
 	text, err := promptWithoutEcho(ctx, in, a.Err, prompt)
 	if err != nil || !p.confirm {

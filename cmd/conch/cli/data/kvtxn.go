@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
-	"github.com/conch-lock/conch/cmd/conch/config"
+	"github.com/conch-lock/conch/internal/textfile"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -75,11 +75,7 @@ func parseTxn(in io.Reader) (sdk.Txn, error) {
 	if len(text) > maxTxnInputBytes { // a truncated transaction must never run
 		return t, app.UsageErrorf("the transaction on standard input must be at most %d bytes", maxTxnInputBytes)
 	}
-	text, err = config.DecodeText(text)
-	if err != nil {
-		return t, app.UsageErrorf("standard input: %v", err)
-	}
-	lines := bufio.NewScanner(bytes.NewReader(text))
+	lines := bufio.NewScanner(bytes.NewReader(textfile.Decode(text)))
 	lines.Buffer(nil, maxTxnInputBytes+1)
 	for n := 1; lines.Scan(); n++ {
 		words, err := splitWords(lines.Text())

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
-	"github.com/conch-lock/conch/cmd/conch/config"
+	"github.com/conch-lock/conch/internal/textfile"
 )
 
 // FuzzTxn checks that any text is either parsed as a transaction or rejected with its line number. The transaction never
@@ -34,11 +34,7 @@ func FuzzTxn(f *testing.F) {
 			}
 			return
 		}
-		saved, err := config.DecodeText([]byte(text))
-		if err != nil {
-			t.Fatal(err)
-		}
-		text, lines := string(saved), 0
+		text, lines := string(textfile.Decode([]byte(text))), 0
 		for line := range strings.Lines(text) {
 			if s := strings.TrimSpace(line); s != "" && !strings.HasPrefix(s, "#") {
 				lines++

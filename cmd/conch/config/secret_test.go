@@ -7,6 +7,12 @@ import (
 	"testing"
 )
 
+func TestParseSecretRejectsNULCharacters(t *testing.T) {
+	if _, err := ParseSecret([]byte("p\x00w\x00")); err == nil || !strings.Contains(err.Error(), "save it as UTF-8") {
+		t.Errorf("ParseSecret of UTF-16 without a byte order mark returned %v, want \"save it as UTF-8\" in the error", err)
+	}
+}
+
 func TestParseSecretAcceptsExactlyOneNonEmptyLine(t *testing.T) {
 	for text, want := range map[string]string{
 		"pass": "pass", "pass\n": "pass", "pass\r\n\r\n": "pass", "pass\n\n \t\n": "pass", "\npass\n": "pass",
