@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
@@ -188,7 +189,7 @@ func (c *jsonCall) writeError(err error) {
 		writeJSONError(c.w, st, st.Message())
 		return
 	}
-	code := httpStatus(st.Code())
+	code := runtime.HTTPStatusFromCode(st.Code())
 	e := jsonStreamError{uint32(st.Code()), st.Message(), uint32(st.Code()), code, http.StatusText(code)}
 	if !c.responseStarted {
 		writeJSONError(c.w, st, e)
@@ -201,32 +202,7 @@ func writeJSONError(w http.ResponseWriter, st *status.Status, e any) {
 	if st.Code() == codes.Unauthenticated {
 		w.Header().Set("WWW-Authenticate", "Bearer")
 	}
-	writeJSON(w, httpStatus(st.Code()), jsonError{Error: e, Message: st.Message(), Code: uint32(st.Code())})
-}
-
-// httpStatus returns the HTTP status for a gRPC status code.
-func httpStatus(code codes.Code) int {
-	switch code {
-	case codes.InvalidArgument, codes.FailedPrecondition, codes.OutOfRange:
-		return http.StatusBadRequest
-	case codes.Unauthenticated:
-		return http.StatusUnauthorized
-	case codes.PermissionDenied:
-		return http.StatusForbidden
-	case codes.NotFound:
-		return http.StatusNotFound
-	case codes.AlreadyExists, codes.Aborted:
-		return http.StatusConflict
-	case codes.ResourceExhausted:
-		return http.StatusTooManyRequests
-	case codes.Unimplemented:
-		return http.StatusNotImplemented
-	case codes.Unavailable:
-		return http.StatusServiceUnavailable
-	case codes.DeadlineExceeded:
-		return http.StatusGatewayTimeout
-	}
-	return http.StatusInternalServerError
+	writeJSON(w, runtime.HTTPStatusFromCode(st.Code()), jsonError{Error: e, Message: st.Message(), Code: uint32(st.Code())})
 }
 
 // jsonStream is a stream whose messages are lines of JSON. It implements [grpc.ServerStream].
