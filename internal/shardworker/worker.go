@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/cenkalti/backoff/v4"
+
 	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/internal/shardplan"
 	"github.com/conch-lock/conch/sdk"
@@ -96,7 +98,10 @@ func (w *Worker) Run(ctx context.Context) error {
 	if w.retries == nil {
 		w.retries = make([]retryState, w.Shards)
 	}
-	backoff, warn := minJoinBackoff, w.newWarner()
+	warn := w.newWarner()
+	pause := backoff.NewExponentialBackOff(
+		backoff.WithInitialInterval(minJoinBackoff), backoff.WithMaxInterval(maxJoinBackoff),
+		backoff.WithMultiplier(2), backoff.WithRandomizationFactor(0), backoff.WithMaxElapsedTime(0))
 	for {
 		joined, err := w.joinAndWork(ctx)
 		switch {
@@ -108,12 +113,11 @@ func (w *Worker) Run(ctx context.Context) error {
 		case isPermanent(err):
 			return err
 		case joined:
-			backoff = minJoinBackoff
+			pause.Reset()
 		default:
 			warn("waiting to join: " + err.Error())
 		}
-		sleep(ctx, backoff)
-		backoff = min(2*backoff, maxJoinBackoff)
+		sleep(ctx, pause.NextBackOff())
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/cenkalti/backoff/v4"
 )
 
 const (
@@ -26,7 +28,10 @@ func retry(ctx context.Context, outageTimeout time.Duration, warn func(string), 
 	defer cancelOutage()
 	var previous error
 	connectCtx := ctx
-	for delay := minRetryDelay; ; delay = min(2*delay, maxRetryDelay) {
+	delay := backoff.NewExponentialBackOff(
+		backoff.WithInitialInterval(minRetryDelay), backoff.WithMaxInterval(maxRetryDelay),
+		backoff.WithMultiplier(2), backoff.WithRandomizationFactor(0), backoff.WithMaxElapsedTime(0))
+	for {
 		err := attempt(ctx, connectCtx)
 		retryCtx, timeout := outageCtx, min(outageTimeout, AdvanceTimeout)
 		if isBlocked(err) {
@@ -44,7 +49,7 @@ func retry(ctx context.Context, outageTimeout time.Duration, warn func(string), 
 		}
 		previous, connectCtx = err, retryCtx
 		select {
-		case <-time.After(delay):
+		case <-time.After(delay.NextBackOff()):
 		case <-retryCtx.Done():
 			return err
 		}
