@@ -8,7 +8,8 @@ import (
 	"fmt"
 	"io"
 	"iter"
-	"unicode/utf8"
+
+	"github.com/clipperhouse/displaywidth"
 )
 
 // writeListing prints a paged list, which may have millions of entries. JSON output is streamed as an object with one array
@@ -106,14 +107,14 @@ func (t *table) add(row []string) {
 			cell = row[i]
 		}
 		if cell != "" {
-			t.widths[i] = max(t.widths[i], utf8.RuneCountInString(cell), utf8.RuneCountInString(heading))
+			t.widths[i] = max(t.widths[i], displaywidth.String(cell), displaywidth.String(heading))
 		}
 		t.cells = binary.AppendUvarint(t.cells, uint64(len(cell)))
 		t.cells = append(t.cells, cell...)
 	}
 }
 
-// totalWidth returns the width of the table in characters.
+// totalWidth returns the width of the table in terminal columns.
 func (t *table) totalWidth() int {
 	sum := len(t.indent) - 2
 	for _, w := range t.widths {
@@ -133,7 +134,7 @@ func (t *table) write(to io.Writer) error {
 		}
 		if t.widths[i] > 0 {
 			line = append(line, cell...)
-			for range t.widths[i] - utf8.RuneCount(cell) + 2 {
+			for range t.widths[i] - displaywidth.Bytes(cell) + 2 {
 				line = append(line, ' ')
 			}
 		}
