@@ -190,15 +190,18 @@ func (Code) EnumDescriptor() ([]byte, []int) {
 	return file_conch_proto_rawDescGZIP(), []int{0}
 }
 
-// Cause is a machine-readable reason for INVALID_ARGUMENT. Most errors have none.
+// Cause is a machine-readable reason that details a Code. Most errors have none.
 type Cause int32
 
 const (
-	Cause_CAUSE_UNSPECIFIED   Cause = 0
-	Cause_DUPLICATE_KEY       Cause = 1 // a transaction writes a key twice
-	Cause_TOO_MANY_OPERATIONS Cause = 2 // a transaction has too many operations, or is nested too deeply
-	Cause_OUT_OF_BOUNDS       Cause = 3 // a key, a value or the whole request has an invalid size
-	Cause_SESSION_EXISTS      Cause = 4 // the requested lease ID is in use, or was used before
+	Cause_CAUSE_UNSPECIFIED       Cause = 0
+	Cause_DUPLICATE_KEY           Cause = 1 // a transaction writes a key twice
+	Cause_TOO_MANY_OPERATIONS     Cause = 2 // a transaction has too many operations, or is nested too deeply
+	Cause_OUT_OF_BOUNDS           Cause = 3 // a key, a value or the whole request has an invalid size
+	Cause_SESSION_EXISTS          Cause = 4 // the requested lease ID is in use, or was used before
+	Cause_RESPONSE_CACHE_FULL     Cause = 5 // LIMIT_REACHED: the session has too many unacknowledged responses
+	Cause_ISSUER_KEYS_UNAVAILABLE Cause = 6 // UNAUTHENTICATED: the node cannot fetch the signing keys of the JWT's issuer
+	Cause_ISSUER_PROBE            Cause = 7 // UNAUTHENTICATED: the credential is a probe for an issuer's keys, and the node found no problem with them
 )
 
 // Enum value maps for Cause.
@@ -209,13 +212,19 @@ var (
 		2: "TOO_MANY_OPERATIONS",
 		3: "OUT_OF_BOUNDS",
 		4: "SESSION_EXISTS",
+		5: "RESPONSE_CACHE_FULL",
+		6: "ISSUER_KEYS_UNAVAILABLE",
+		7: "ISSUER_PROBE",
 	}
 	Cause_value = map[string]int32{
-		"CAUSE_UNSPECIFIED":   0,
-		"DUPLICATE_KEY":       1,
-		"TOO_MANY_OPERATIONS": 2,
-		"OUT_OF_BOUNDS":       3,
-		"SESSION_EXISTS":      4,
+		"CAUSE_UNSPECIFIED":       0,
+		"DUPLICATE_KEY":           1,
+		"TOO_MANY_OPERATIONS":     2,
+		"OUT_OF_BOUNDS":           3,
+		"SESSION_EXISTS":          4,
+		"RESPONSE_CACHE_FULL":     5,
+		"ISSUER_KEYS_UNAVAILABLE": 6,
+		"ISSUER_PROBE":            7,
 	}
 )
 
@@ -17085,13 +17094,16 @@ const file_conch_proto_rawDesc = "" +
 	"\x11PERMISSION_DENIED\x10!\x12\f\n" +
 	"\bDEADLOCK\x10\"\x12\x12\n" +
 	"\x0eCELL_ELSEWHERE\x10#\x12\x10\n" +
-	"\fCELL_REFUSED\x10$*q\n" +
+	"\fCELL_REFUSED\x10$*\xb9\x01\n" +
 	"\x05Cause\x12\x15\n" +
 	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rDUPLICATE_KEY\x10\x01\x12\x17\n" +
 	"\x13TOO_MANY_OPERATIONS\x10\x02\x12\x11\n" +
 	"\rOUT_OF_BOUNDS\x10\x03\x12\x12\n" +
-	"\x0eSESSION_EXISTS\x10\x04*\x80\x01\n" +
+	"\x0eSESSION_EXISTS\x10\x04\x12\x17\n" +
+	"\x13RESPONSE_CACHE_FULL\x10\x05\x12\x1b\n" +
+	"\x17ISSUER_KEYS_UNAVAILABLE\x10\x06\x12\x10\n" +
+	"\fISSUER_PROBE\x10\a*\x80\x01\n" +
 	"\tEndReason\x12\f\n" +
 	"\bEND_NONE\x10\x00\x12\x10\n" +
 	"\fEND_RELEASED\x10\x01\x12\x0f\n" +

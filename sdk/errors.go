@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/issuerprobe"
 )
 
 // Code is an error code of the wire protocol, such as "HELD" or "NO_LEADER". New codes may be added, but existing
@@ -305,6 +306,27 @@ func isUnknownRequest(message string) bool {
 	return strings.HasSuffix(message, "is empty or of an unknown kind")
 }
 
+// errResponseCacheFull is the cause of ErrLimitReached if the session has too many unacknowledged responses.
+var errResponseCacheFull = errors.New("the session's response cache is full")
+
+// causeFromWire returns the error for a cause that the client or the conch command acts on, and otherwise nil.
+func causeFromWire(e *api.Error) error {
+	switch e.GetCause() {
+	case api.Cause_RESPONSE_CACHE_FULL:
+		return errResponseCacheFull
+	case api.Cause_ISSUER_KEYS_UNAVAILABLE:
+		return issuerprobe.ErrFetchFailed
+	case api.Cause_ISSUER_PROBE:
+		return issuerprobe.ErrNotCredential
+	case api.Cause_CAUSE_UNSPECIFIED:
+		// Nodes of version 1.6.0 send no cause for a full cache, and a rolling upgrade must not fail the command.
+		if e.GetCode() == api.Code_LIMIT_REACHED && strings.HasPrefix(e.GetMessage(), "too many unacknowledged replies in session ") {
+			return errResponseCacheFull
+		}
+	}
+	return nil
+}
+
 // errorFromWire converts the cell's error response to an Error.
 func errorFromWire(op, name string, e *api.Error) *Error {
 	out := &Error{
@@ -319,6 +341,7 @@ func errorFromWire(op, name string, e *api.Error) *Error {
 		RetryAfter:   durationFromMillis(e.GetRetryAfterMs()),
 		Revision:     e.GetRevision(),
 		Endpoints:    e.GetEndpoints(),
+		cause:        causeFromWire(e),
 	}
 	out.HolderExpiresIn = durationFromMillis(e.GetHolderExpiresMs())
 	if out.Code == CodeInvalidArgument && isUnknownRequest(out.Message) {

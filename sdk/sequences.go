@@ -2,7 +2,7 @@ package sdk
 
 import (
 	"container/list"
-	"strings"
+	"errors"
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/bounds"
@@ -93,10 +93,6 @@ func (s *Session) sendWithSequenceLocked(ca *call, seq uint64) {
 	s.table.calls.sendLocked(ca)
 }
 
-// responseCacheFullText appears in the error with which all server versions reject a command when the session's response cache
-// is full.
-const responseCacheFullText = "unacknowledged replies"
-
 // retryIfResponseCacheFullLocked resends a command that the cell rejected because the session's response cache was full, and reports
 // whether it does. The cache fills up if responses are large, or if many cleanups have overtaken a delayed command.
 //
@@ -105,7 +101,7 @@ const responseCacheFullText = "unacknowledged replies"
 // acknowledged. If the cell rejects that too, it rejects every attempt until the old number is acknowledged, and ignores them
 // afterwards.
 func (s *Session) retryIfResponseCacheFullLocked(ca *call, err *Error) bool {
-	if ca.seq == 0 || !strings.Contains(err.Message, responseCacheFullText) {
+	if ca.seq == 0 || !errors.Is(err, errResponseCacheFull) {
 		return false
 	}
 	q, old := &s.sequences, ca.seq

@@ -2,6 +2,7 @@ package sdk
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -202,5 +203,22 @@ func TestManyLockRequestsThatExpireWhileDisconnectedReportWhy(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestOnlyFullResponseCacheIsRecognizedAmongLimits(t *testing.T) {
+	for _, tt := range []struct {
+		cause   api.Cause
+		message string
+		want    bool
+	}{
+		{api.Cause_RESPONSE_CACHE_FULL, "any wording", true},
+		{api.Cause_CAUSE_UNSPECIFIED, "too many unacknowledged replies in session 7: 1024 of at most 1024", true},
+		{api.Cause_CAUSE_UNSPECIFIED, `lock "unacknowledged replies" has 9 waiters, which is the limit`, false},
+	} {
+		err := errorFromWire("lock", "x", &api.Error{Code: api.Code_LIMIT_REACHED, Cause: tt.cause, Message: tt.message})
+		if got := errors.Is(err, errResponseCacheFull); got != tt.want {
+			t.Errorf("the cause %v with the message %q means a full cache: %t, want %t", tt.cause, tt.message, got, tt.want)
+		}
 	}
 }

@@ -16,6 +16,8 @@ var (
 	ErrExists = errors.New("a session has or had this id")
 	// ErrTooMany means that the table is full, or that the session has too many unacknowledged replies.
 	ErrTooMany = errors.New("too many")
+	// ErrReplyCacheFull is the case of ErrTooMany in which the session has too many unacknowledged replies.
+	ErrReplyCacheFull = fmt.Errorf("%w unacknowledged replies", ErrTooMany)
 )
 
 // Table holds all sessions of a cell.
@@ -172,8 +174,8 @@ func (t *Table) Begin(id ID, q, acked Sequence, releases bool) (reply []byte, er
 		return nil, fmt.Errorf("session %d, sequence %d: %w", id, q, ErrTooOld)
 	}
 	if !releases && s.replies.atCapacity() {
-		return nil, fmt.Errorf("%w unacknowledged replies in session %d: %d of at most %d, %d bytes of at most %d",
-			ErrTooMany, id, len(s.replies.unacked), MaxReplies, s.replies.bytes, MaxReplyBytes)
+		return nil, fmt.Errorf("%w in session %d: %d of at most %d, %d bytes of at most %d",
+			ErrReplyCacheFull, id, len(s.replies.unacked), MaxReplies, s.replies.bytes, MaxReplyBytes)
 	}
 	return nil, nil
 }

@@ -66,6 +66,6 @@ func fetchFailure(at time.Time, cause error) error {
 	case errors.As(cause, new(*tls.CertificateVerificationError)):
 		advice = "the issuer's certificate is not trusted. If the issuer has a private CA, add the issuer with --keys-cacert FILE"
 	}
-	return fmt.Errorf("this node %s at %s, and retries after %v (see its log): %s",
-		issuerprobe.FetchFailed, formatTime(at), minRefetchInterval, advice)
+	return fmt.Errorf("this node %w at %s, and retries after %v (see its log): %s",
+		issuerprobe.ErrFetchFailed, formatTime(at), minRefetchInterval, advice)
 }

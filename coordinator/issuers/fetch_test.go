@@ -36,8 +36,9 @@ func TestProbeReportsOnlyItsIssuerAndIsRateLimited(t *testing.T) {
 	m := newMockIssuer(t)
 	working, withoutCA := m.recordWithoutKeys(), &rights.Issuer{Name: "other", URL: m.server.URL}
 	v, trusted := New(func(string, error) {}), []*rights.Issuer{working, withoutCA}
+	passed := issuerprobe.ErrNotCredential.Error()
 	for range 3 {
-		for name, want := range map[string]string{"k8s": errProbe.Error(), "other": "--keys-cacert", "unknown": errProbe.Error()} {
+		for name, want := range map[string]string{"k8s": passed, "other": "--keys-cacert", "unknown": passed} {
 			got := identityOrError(v.Verify(t.Context(), trusted, issuerprobe.New(name, m.server.URL)))
 			if !strings.Contains(got, want) || strings.Contains(got, "127.0.0.1") {
 				t.Errorf("the probe for the issuer %s gave %q, want an error with %q and without an address", name, got, want)

@@ -2,7 +2,6 @@ package issuers
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -10,13 +9,11 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-var errProbe = errors.New("a probe for an issuer's keys is not a credential")
-
 // rejectProbe returns the error for a probe, which says so if the keys of the probe's issuer cannot be fetched. See [issuerprobe].
 func (v *Verifier) rejectProbe(ctx context.Context, trusted []*rights.Issuer, probe string) error {
 	i := slices.IndexFunc(trusted, func(x *rights.Issuer) bool { return issuerprobe.New(x.Name, x.URL) == probe })
 	if i < 0 || trusted[i].Keys != "" {
-		return errProbe
+		return issuerprobe.ErrNotCredential
 	}
 	for _, k := range v.keySetsForURL(trusted, trusted[i].URL) {
 		if k.issuer.Name != trusted[i].Name {
@@ -26,7 +23,7 @@ func (v *Verifier) rejectProbe(ctx context.Context, trusted []*rights.Issuer, pr
 			return err
 		}
 	}
-	return errProbe
+	return issuerprobe.ErrNotCredential
 }
 
 // checkFetch returns the result of a recent fetch. Any client can send a probe, so minRefetchInterval applies.

@@ -244,8 +244,12 @@ func TestSessionWithFullReplyCacheCanReleaseButNotAcquire(t *testing.T) {
 		{&Cancel{Request: next(), Claim: 3}, OK},
 		{&Release{Request: Request{1, q + 1, q - 1}, Name: "z", Token: 99}, NotHolder},
 	} {
-		if p := applyOps(t, m, x.op); p[0].Code != x.want {
+		p := applyOps(t, m, x.op)
+		if p[0].Code != x.want {
 			t.Fatalf("step %d: %T got the reply %+v, want code %d", i, x.op, p[0], x.want)
+		}
+		if x.want == LimitReached && p[0].Cause != ResponseCacheFull {
+			t.Errorf("step %d: %T got the cause %d, want ResponseCacheFull", i, x.op, p[0].Cause)
 		}
 	}
 }

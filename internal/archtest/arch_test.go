@@ -112,7 +112,7 @@ var direction = []struct {
 	{"raftnode/...", []string{"record", "raftnode/...", "internal/wire"}, "it replicates entries and must know nothing of what is in them"},
 	{"api", nil, "the wire contract depends on nothing"},
 	{"internal/failover", nil, "it finds a node and knows nothing of the protocol"},
-	{"sdk/...", []string{"api", "sdk/...", "internal/failover", "internal/health", "internal/jobrecord",
+	{"sdk/...", []string{"api", "sdk/...", "internal/failover", "internal/health", "internal/issuerprobe", "internal/jobrecord",
 		"internal/pagetimer", "internal/shardworker", "internal/termreason", "internal/wire", "rights/accesstoken", "rights/password"},
 		"whoever imports the client must not get a server with it"},
 	{"conchtest", []string{"api", "sdk", "coordinator", "raftnode", "internal/testing/inproc",
@@ -338,6 +338,7 @@ func TestEmbeddedNodeAndClientDoNotLinkPgx(t *testing.T) {
 
 var importableByAll = []string{
 	"bounds", "internal/memorybudget", "internal/ordered", "internal/secretfile", "internal/shellcmd", "internal/slowlink",
+	"internal/textfile",
 }
 
 // forbidden says why the package at path, below the module, may not import a

@@ -110,8 +110,9 @@ func TestIssuerAddNamesRemedyIfIssuerRejectsAnonymousRequests(t *testing.T) {
 		if out := run("issuer add k8s --keys-cacert ca --url " + working.URL); strings.Count(out, "\n") != 1 {
 			t.Errorf("adding a working issuer printed %q, want no warning", out)
 		}
-		if out := run("issuer add k8s --keys-cacert ca --url " + rejecting.URL); !strings.Contains(out, "--kubernetes-issuer") {
-			t.Errorf("adding an issuer that responds with 401 printed %q, want the remedy --kubernetes-issuer", out)
+		out := run("issuer add k8s --keys-cacert ca --url " + rejecting.URL)
+		if !strings.Contains(out, "but this node failed to fetch") || !strings.Contains(out, "--kubernetes-issuer") {
+			t.Errorf("adding an issuer that responds with 401 printed %q, want the failure and the remedy --kubernetes-issuer", out)
 		}
 		if out := run("issuer ls"); !strings.Contains(out, rejecting.URL) {
 			t.Errorf("the issuers are %q, want %s among them", out, rejecting.URL)

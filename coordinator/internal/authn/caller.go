@@ -2,6 +2,7 @@ package authn
 
 import (
 	"context"
+	"errors"
 	"math"
 	"net"
 	"sync/atomic"
@@ -152,7 +153,7 @@ func (c *Caller) identify(cred *credential, t *rights.Table, now int64) (identit
 		return cred.internalIdentity, "", nil
 	}
 	if cred.parseErr != nil {
-		return rights.Anonymous, "", refusal.Unauthenticated("%v", cred.parseErr)
+		return rights.Anonymous, "", unverifiedCredentialError(cred.parseErr)
 	}
 	if cred.tokenID != "" {
 		if identity, ok := t.Identify(cred.tokenID, cred.hash, now); ok {
@@ -183,6 +184,18 @@ func (c *Caller) identify(cred *credential, t *rights.Table, now int64) (identit
 		return rights.Anonymous, "", refusal.Unauthenticated("%s is blocked", identity)
 	}
 	return identity, "", nil
+}
+
+// unverifiedCredentialError returns the rejection of a credential that is malformed or could not be verified.
+func unverifiedCredentialError(err error) *api.Error {
+	e := refusal.Unauthenticated("%v", err)
+	switch {
+	case errors.Is(err, issuerprobe.ErrFetchFailed):
+		e.Cause = api.Cause_ISSUER_KEYS_UNAVAILABLE
+	case errors.Is(err, issuerprobe.ErrNotCredential):
+		e.Cause = api.Cause_ISSUER_PROBE
+	}
+	return e
 }
 
 // NewInternalCaller returns a caller for work of the node itself, with a fixed identity and fixed permissions. It is valid in all cells.

@@ -28,10 +28,10 @@ func warnOfUnavailableKeys(ctx context.Context, a *app.App, issuer sdk.Issuer) {
 	_, err := identityOf(ctx, a, issuerprobe.New(issuer.Name, issuer.URL))
 	var rejection *sdk.Error
 	switch {
-	case errors.As(err, &rejection) && strings.Contains(rejection.Message, issuerprobe.FetchFailed):
+	case errors.Is(err, issuerprobe.ErrFetchFailed) && errors.As(err, &rejection):
 		a.Notify("the issuer is stored, but %s", report.Escape(rejection.Message))
-	case err != nil && !errors.Is(err, sdk.ErrUnauthenticated):
-		a.Notify("the issuer is stored, but it is unknown whether the nodes can fetch its signing keys: %v", err)
+	case err != nil && !errors.Is(err, issuerprobe.ErrNotCredential):
+		a.Notify("the issuer is stored, but it is unknown whether the nodes can fetch its signing keys: %s", a.DescribeError(err))
 	}
 }
 
