@@ -113,7 +113,6 @@
  */
 /**
  * The options of once for a job with a cron expression, such as "30 2 * * 1-5". Each due time starts a period.
- * cron, graceMs and attempts need nodes of version 1.2.
  * @typedef {{ cron: string } & Omit<OnceOptions, "everyMs" | "at">} CronOptions
  */
 /**
@@ -2110,7 +2109,6 @@ class Hold {
   /** @type {Predecessor | undefined} */
   predecessor;
   /** When the lock was granted, in Unix milliseconds on the cluster's clock. */
-  since = 0;
   /** The revision up to which the lock is known to be held. */
   revision = "";
 
@@ -3596,7 +3594,6 @@ class Acquisition {
     hold.names = fields.any ? grant.names : (fields.items ?? [fields]).map((/** @type {any} */ item) => item.name);
     hold.name = hold.names[0];
     hold.term = Number(grant.term ?? 0);
-    hold.since = Number(grant.sinceUnixMs ?? 0);
     hold.predecessor = parsePredecessor(grant.predecessor);
     hold.needsRelease = Boolean(fields.lockDelayMs || fields.atLeastMs);
     hold.revision = grant.revision;
@@ -3875,7 +3872,7 @@ async function runLead(core, name, rest) {
   });
 }
 
-// How a call of once acquires its job's lock, whether the client or the cluster plans the call.
+// How a call of once acquires its job's lock.
 
 
 const checkIntervalMs = 1000; // between two looks at the job while a call is queued
@@ -3920,7 +3917,7 @@ async function lockJobUnless(core, options, signal, findSkip) {
   }
 }
 
-// How a call of once stores and reports its outcome, whether the client or the cluster plans the call.
+// How a call of once stores and reports its outcome.
 
 
 const maxWriteAttempts = 10; // while operators keep changing a record
@@ -3958,376 +3955,113 @@ function clockSkewError(name, aheadMs, ran) {
   return new ConchError("CLOCK_SKEW", `${name}: ${problem}, so ${effect}: correct the clock that is wrong`, { ran });
 }
 
-// The periods of a once-per-period job. The rules are those of the Go package sdk/once, which explains them.
-// Times are Unix milliseconds, and durations are milliseconds.
+// Converts the schedule of a once-per-period job to the fields of PlanRun.
 
 
 const hourMs = 3_600_000;
-const dayMs = 24 * hourMs;
-const maxEveryMs = 366 * dayMs;
-const maxSkewMs = 120_000; // how far the clock of a caller may be from the cluster's clock
-const monday = 4 * dayMs; // periods are counted from here, so that weeks start on Monday
-
-/** Divides time into periods. */
-class Schedule {
-  /** @param {number} every @param {number} at The start of a period, as an offset from midnight. @param {Intl.DateTimeFormat} [zone] */
-  constructor(every, at, zone) {
-    this.every = every;
-    this.at = at;
-    this.zone = zone; // undefined is the zone of this machine
-    this.maxSkew = Math.min(maxSkewMs, Math.max(Math.floor(every / 10), 100)); // the limit is lower for short periods
-  }
-
-  /** Checks the options of once. @param {string} name @param {ScheduleOptions} options */
-  static of(name, { everyMs, at = "00:00", timeZone }) {
-    if (!(Number.isInteger(everyMs) && everyMs >= 1000 && everyMs <= maxEveryMs)) {
-      throw invalid(name, `everyMs must be a whole number of milliseconds between 1 s and 366 days, got ${everyMs}`);
-    }
-    const [, hours, minutes] = /^([01]?\d|2[0-3]):([0-5]\d)$/.exec(at) ?? [];
-    if (!hours) throw invalid(name, `at must be a time of day such as 02:30, got ${JSON.stringify(at)}`);
-    let zone;
-    try {
-      zone = timeZone === undefined ? undefined : new Intl.DateTimeFormat("en-US", { timeZone, timeZoneName: "longOffset" });
-    } catch {
-      throw invalid(name, `unknown time zone ${JSON.stringify(timeZone)}: use a name such as Europe/Rome`);
-    }
-    return new Schedule(everyMs, Number(hours) * hourMs + Number(minutes) * 60_000, zone);
-  }
-
-  /**
-   * Returns the effective time of a call: the caller's time, with its skew against the cluster's time capped.
-   * @param {number} caller @param {number} cluster
-   */
-  callTime(caller, cluster) {
-    return Math.min(Math.max(caller, cluster - this.maxSkew), cluster + this.maxSkew);
-  }
-
-  /** Returns the period that contains t. @param {number} t */
-  period(t) {
-    const n = this.#number(t);
-    return { begin: this.#begin(n), end: this.#begin(n + 1) };
-  }
-
-  /** Counts the whole periods between two times. @param {number} start @param {number} end */
-  countBetween(start, end) {
-    const n = this.#number(start);
-    return Math.max(0, this.#number(end) - n - (this.#begin(n) < start ? 1 : 0));
-  }
-
-  /** @param {number} t */
-  #number(t) {
-    t = Math.min(Math.max(t, -180 * 365 * dayMs), 180 * 365 * dayMs);
-    let n = Math.floor((t - monday + this.#offset(t) - this.at) / this.every);
-    while (this.#begin(n + 1) <= t) n++; // the clock was turned back across the start of the period
-    return n;
-  }
-
-  /** Returns when the wall clock first shows the start of period n, or skips it. @param {number} n */
-  #begin(n) {
-    const wall = monday + n * this.every + this.at;
-    for (let t = wall - 26 * hourMs; ;) {
-      // no zone is this far from UTC
-      const offset = this.#offset(t);
-      let begin = wall - offset;
-      if (begin < t || this.#offset(begin) === offset) return Math.max(begin, t);
-      while (begin - t > 1) {
-        // bisect to the change of the offset
-        const middle = Math.floor((t + begin) / 2);
-        [t, begin] = this.#offset(middle) === offset ? [middle, begin] : [t, middle];
-      }
-      t = begin;
-    }
-  }
-
-  /** @param {number} t */
-  #offset(t) {
-    if (this.every <= hourMs) return 0; // daylight saving time would skip or repeat such a period, so it follows UTC
-    if (!this.zone) return -new Date(t).getTimezoneOffset() * 60_000;
-    const [, sign, hours = 0, minutes = 0] = /GMT([+-])(\d+):(\d+)/.exec(this.zone.format(t)) ?? [];
-    return (sign === "-" ? -1 : 1) * (Number(hours) * hourMs + Number(minutes) * 60_000);
-  }
-}
-
-// The stored history of a once-per-period job, in the format of the Go package sdk/once.
-// Times are Unix milliseconds, and durations are milliseconds.
-
-const maxCounted = 2000; // periods that a count across a schedule change visits
-const runTimes = ["begin", "end", "started", "ended", "called"]; // the fields of a run that are times
-
-/**
- * Counts the periods between two runs. If their schedules differ, it returns the lowest count for any time of the change.
- * A number in place of a schedule is the length of periods whose times are unknown.
- * @param {Schedule | number} old @param {Schedule | number} current @param {number} start @param {number} end
- */
-function countMissed(old, current, start, end) {
-  const longer = Math.max(...[old, current].map((periods) => (typeof periods === "number" ? periods : periods.every)));
-  const longPeriods = Math.max(0, Math.floor((end - start) / longer));
-  if (typeof current === "number") return longPeriods;
-  if (typeof old === "number") return Math.min(longPeriods, current.countBetween(start, end));
-  if (old.every === current.every && old.at === current.at) return current.countBetween(start, end);
-  let [oldDue, currentDue] = [start, current.period(start - 1).end];
-  let [unchanged, changed] = [0, 0]; // the lowest counts so far, if the change is still to come and if it has happened
-  for (let i = 0; i < maxCounted; i++) {
-    const due = Math.min(oldDue, currentDue);
-    if (due >= end) break;
-    if (oldDue === due) [unchanged, oldDue] = [unchanged + 1, old.period(due).end];
-    if (currentDue === due) [changed, currentDue] = [Math.min(changed + 1, unchanged), current.period(due).end];
-  }
-  return changed;
-}
-
-/** Returns the latest failure of a run's period, for the attempt that takes the place of the run. @param {Record<string, any>} run */
-function failureReplaced({ host = "", started, ended = null, exit = null, stderr, replaced }) {
-  const hasFailed = exit === null ? ended === null : exit !== 0;
-  return hasFailed ? { host, started: new Date(started), exit, stderr } : replaced;
-}
-
-/** The run history of a job, as stored in the key once/NAME. It keeps the fields that it does not know. */
-class JobRecord {
-  /** As in the record, but with their times as numbers. @type {Record<string, any>[]} */
-  runs = [];
-  /** Stored after the runs, as an entry with an empty period. @type {Record<string, any> | undefined} */
-  #pause;
-  #fields;
-  #every;
-  #at; // undefined: each period starts with its run, as under sdk/gocron
-
-  /**
-   * Parses a record. A value that another program wrote is an error, so that a run never overwrites it.
-   * @param {string} key @param {string} text
-   */
-  constructor(key, text) {
-    try {
-      const fields = JSON.parse(text || "{}") ?? {};
-      if (typeof fields !== "object" || Array.isArray(fields)) throw new Error("it is not a JSON object");
-      const entries = (fields.runs ?? []).map(JobRecord.#parseRun);
-      const every = fields.every_ms ?? 0;
-      const at = fields.at_ms ?? undefined;
-      const empty = every === 0 && !entries.length && Object.keys(fields).every((field) => ["runs", "every_ms", "version"].includes(field));
-      if (!empty && !(Number.isInteger(every) && every > 0 && every <= 100 * maxEveryMs)) {
-        throw new Error(`every_ms ${every} is not a valid period`);
-      }
-      if (at !== undefined && !(Number.isInteger(at) && at >= 0 && at < dayMs)) throw new Error(`at_ms ${at} is not a valid time of day`);
-      this.#fields = fields;
-      this.#every = every;
-      this.#at = at;
-      for (const entry of entries) this.#addEntry(entry);
-    } catch (e) {
-      throw invalid(`key ${key}`, `not a job record: ${messageOf(e)}; delete the key with conch kv del`);
-    }
-  }
-
-  /** @param {Record<string, any>} stored */
-  static #parseRun(stored) {
-    /** @type {Record<string, any>} */
-    const run = { missed: 0, attempt: 0, ...stored };
-    for (const field of runTimes.filter((f) => run[f] || ["begin", "end", "started"].includes(f))) {
-      run[field] = /^\d{4}-\d\d-\d\dT/.test(run[field]) ? Date.parse(run[field]) : NaN;
-      if (Number.isNaN(run[field])) throw new Error(`${field} ${JSON.stringify(stored[field])} is not an RFC 3339 time`);
-    }
-    return run;
-  }
-
-  /** @param {Record<string, any>} entry */
-  #addEntry(entry) {
-    if (entry.begin === entry.end) {
-      this.#pause = entry;
-      return;
-    }
-    if (this.#pause) {
-      // a caller that does not know pauses has counted the paused periods as missed
-      const missed = Math.min(entry.missed, Math.max(0, Math.floor((entry.begin - this.pausedUntil) / this.#every)));
-      Object.assign(entry, { paused: entry.missed - missed, missed: missed + this.#pause.missed });
-      this.#pause = undefined;
-    }
-    this.runs.push(entry);
-  }
-
-  /** When the pause ends; -Infinity if there is none. */
-  get pausedUntil() {
-    return this.#pause ? Math.max(this.#pause.end, this.#pause.ended ?? 0) : -Infinity;
-  }
-
-  encode() {
-    const times = (/** @type {Record<string, any>} */ run) =>
-      runTimes.filter((f) => typeof run[f] === "number").map((f) => [f, new Date(run[f])]);
-    // Callers that do not know pauses take the pause for the last run, and must not repeat the real one.
-    const end = Math.max(this.#pause?.end, (this.runs.at(-1)?.begin ?? -Infinity) + 1);
-    const runs = this.runs
-      .concat(this.#pause ? { ...this.#pause, begin: end, end } : [])
-      .map((run) => ({ ...run, ...Object.fromEntries(times(run)) }));
-    return JSON.stringify({ ...this.#fields, version: 2, every_ms: this.#every, at_ms: this.#at, runs });
-  }
-
-  /** Records a run, and replaces any earlier attempt in the same period. @param {Schedule} schedule @param {Record<string, any>} run */
-  put(schedule, run) {
-    [this.#every, this.#at] = [schedule.every, schedule.at];
-    if (this.runs.at(-1)?.begin === run.begin) {
-      const last = this.runs.length - 1;
-      this.runs[last] = { ...run, replaced: failureReplaced(this.runs[last]) };
-      return;
-    }
-    this.runs = [...this.runs, run].slice(-50);
-    this.#pause = run.started < this.pausedUntil ? { ...this.#pause, missed: 0 } : undefined;
-  }
-
-  /**
-   * Returns the run that a call at t may start, or undefined if the job already ran in that period.
-   * @param {Schedule} schedule @param {number} t @param {boolean} retry
-   * @returns {Record<string, any> | undefined}
-   */
-  nextRun(schedule, t, retry) {
-    const period = schedule.period(t);
-    const last = this.runs.at(-1);
-    if (!last) return { ...period, missed: 0, attempt: 1 };
-    // Even under a changed schedule, a period that has had the run gets no second one.
-    const end = last.started >= period.begin ? last.end : Math.min(last.end, this.#earliestBegin(schedule, last.begin));
-    if (period.begin >= end) {
-      const skipped = countMissed(this.#periodsOf(last, schedule.zone), schedule, last.end, period.begin);
-      // Of the skipped periods, those that overlap the pause were not missed.
-      const missed = this.#pause ? Math.min(skipped, this.#pause.missed + schedule.countBetween(this.pausedUntil, period.begin)) : skipped;
-      return { ...period, missed, paused: skipped - missed, attempt: 1 };
-    }
-    if (!retry || last.exit === 0 || last.done || t >= last.end) return undefined;
-    return { begin: last.begin, end: last.end, missed: last.missed, paused: last.paused, attempt: last.attempt + 1 };
-  }
-
-  /**
-   * Reconstructs the schedule of a run, or only the length of its period. The record has every and at only for the last run.
-   * @param {Record<string, any>} run @param {Intl.DateTimeFormat | undefined} zone
-   * @returns {Schedule | number}
-   */
-  #periodsOf(run, zone) {
-    const length = run.end - run.begin;
-    const daylightSaving = this.#every > hourMs ? hourMs : 0;
-    if (run !== this.runs.at(-1) && length > 0 && Math.abs(length - this.#every) > daylightSaving) return length;
-    return this.#at === undefined ? this.#every : new Schedule(this.#every, this.#at, zone);
-  }
-
-  /**
-   * Returns when the next period may start after a schedule change, or Infinity if it must wait for the last period's end.
-   * @param {Schedule} schedule @param {number} begin The start of the last period.
-   */
-  #earliestBegin(schedule, begin) {
-    if (schedule.every < this.#every) return begin + schedule.every;
-    if (schedule.every > this.#every || this.#at === undefined) return Infinity;
-    if (schedule.at !== this.#at) return begin + Math.ceil(schedule.every / 2);
-    // The time zone has changed. Machines that always differ in their zones may cause only one extra run in seven.
-    const steady = this.runs
-      .slice(-7)
-      .every((run, i, runs) => !i || run.begin - runs[i - 1].begin >= this.#every - Math.min(hourMs, this.#every / 8));
-    return steady && schedule.period(begin).begin !== begin ? begin + Math.floor(schedule.every / 2) + 1 : Infinity;
-  }
-
-  /**
-   * Adjusts the runs to the cluster's clock.
-   * @param {Intl.DateTimeFormat | undefined} zone
-   * @param {number} time What that clock shows.
-   * @param {number} moved The sum of its corrections.
-   */
-  correct(zone, time, moved) {
-    const schedule = new Schedule(this.#every, this.#at ?? 0, zone);
-    const changed = new Set();
-    for (const run of this.runs) {
-      const located = JobRecord.#locate(run, schedule, moved - (run.moved_ms ?? 0), time);
-      if (!located) continue;
-      const [counted, ran] = located;
-      run.called ??= run.started;
-      run.moved_ms = (run.moved_ms ?? 0) + ran - counted;
-      for (const field of ["begin", "end", "started", "ended"]) if (typeof run[field] === "number") run[field] += ran - counted;
-      if (this.#periodsOf(run, zone) instanceof Schedule) Object.assign(run, schedule.period(ran));
-      changed.add(run);
-    }
-    if (changed.size && this.#at !== undefined) this.#recount(zone, changed);
-  }
-
-  /**
-   * Returns the time that a run was counted for and the time when it really ran, or undefined if it stays where it is.
-   * @param {Record<string, any>} run @param {Schedule} schedule @param {number} correction @param {number} time
-   * @returns {[number, number] | undefined}
-   */
-  static #locate({ started, called }, schedule, correction, time) {
-    const future = time + Math.max(10_000, schedule.maxSkew);
-    const latest = started + correction;
-    if (!called) return latest <= future && future < started ? [started, latest] : undefined; // the writer did not know the cluster's clock
-    const counted = schedule.callTime(called, started);
-    const offset = called - latest;
-    // No correction explains this case, but no run is in the future.
-    if (called <= future && future < Math.min(started, latest)) return [counted, called];
-    if (correction === 0 || (correction > 0 && (offset > schedule.maxSkew || Math.abs(offset) >= Math.abs(called - started)))) {
-      return undefined; // the cluster's clock was right, and perhaps no node ran for a while
-    }
-    return [counted, offset > schedule.maxSkew ? counted + correction : called];
-  }
-
-  /**
-   * Counts the missed periods around the changed runs again, and keeps the last run of each period.
-   * @param {Intl.DateTimeFormat | undefined} zone @param {Set<Record<string, any>>} changed
-   */
-  #recount(zone, changed) {
-    /** @type {Record<string, any>[]} */
-    const runs = [];
-    for (const run of this.runs) {
-      const earlier = runs.at(-1);
-      if (earlier && earlier.begin === run.begin) {
-        runs.pop();
-        Object.assign(run, { missed: earlier.missed, paused: earlier.paused, attempt: earlier.attempt + 1 });
-      } else if (earlier && (changed.has(earlier) || changed.has(run))) {
-        const skipped = countMissed(this.#periodsOf(earlier, zone), this.#periodsOf(run, zone), earlier.end, run.begin);
-        run.missed = Math.max(0, skipped - (run.paused ?? 0));
-      }
-      runs.push(run);
-    }
-    this.runs = runs;
-  }
-}
-
-// One call of a job whose steps the cluster plans, with the request PlanRun. Such a call needs no cron parser.
-
-
+const maxEveryMs = 366 * 24 * hourMs;
 const maxAttempts = 2 ** 30; // as the cluster allows
 
-/**
- * Returns the name of the time zone that conch once would use on this machine.
- * @param {string} name @param {Partial<OnceOptions & CronOptions>} options
- */
-function defaultTimeZone(name, { cron, everyMs = 0 }) {
-  if (!cron && everyMs <= hourMs) return "UTC"; // such periods ignore the time zone
-  if (cron && process.env.CRON_TZ) return process.env.CRON_TZ;
+/** Returns the usual name of a time zone, or of this machine's zone, if Intl knows one. @param {string} [timeZone] */
+function resolveZoneName(timeZone) {
+  try {
+    const name = new Intl.DateTimeFormat("en-US", { timeZone }).resolvedOptions().timeZone;
+    return /^([A-Z]+|[A-Za-z]+\/.+)$/.test(name) && name !== "Etc/Unknown" ? name : undefined;
+  } catch {
+    return undefined; // the cluster may still know the zone
+  }
+}
+
+/** Returns the name of the time zone that conch once --cron would use on this machine. @param {string} name */
+function defaultCronZone(name) {
+  if (process.env.CRON_TZ) return process.env.CRON_TZ;
   const variable = process.env.TZ?.replace(/^:/, "").replace(/^\/.*zoneinfo\//, "");
   if (variable === "" || variable === "UTC0") return "UTC";
   if (variable && !variable.startsWith("/")) return variable;
   const { timeZone } = new Intl.DateTimeFormat().resolvedOptions();
   if (timeZone && timeZone !== "Etc/Unknown") return timeZone;
-  throw invalid(name, "this machine's time zone has no name: set timeZone, such as Europe/Rome");
+  throw invalid(name, "this machine's time zone has no name, which cron needs: set timeZone, such as Europe/Rome");
+}
+
+/**
+ * Returns the fields for an offset from UTC. The cluster has a zone for each whole hour. The rest of the offset moves atMs, which
+ * yields the same periods.
+ * @param {number} atMs @param {number} offsetMinutes
+ */
+function offsetFields(atMs, offsetMinutes) {
+  const atUtcMs = atMs - offsetMinutes * 60_000;
+  const hours = Math.max(Math.floor(offsetMinutes / 60), Math.ceil(-atUtcMs / hourMs));
+  const tz = hours ? `Etc/GMT${hours > 0 ? "-" : "+"}${Math.abs(hours)}` : "UTC"; // these names have the opposite sign
+  return { atMs: atUtcMs + hours * hourMs, tz };
+}
+
+/** @param {string} name @param {Partial<OnceOptions>} options */
+function periodFields(name, { everyMs = NaN, at = "00:00", timeZone }) {
+  if (!(Number.isInteger(everyMs) && everyMs >= 1000 && everyMs <= maxEveryMs)) {
+    throw invalid(name, `everyMs must be a whole number of milliseconds between 1 s and 366 days, got ${everyMs}`);
+  }
+  const [, hours, minutes] = /^([01]?\d|2[0-3]):([0-5]\d)$/.exec(at) ?? [];
+  if (!hours) throw invalid(name, `at must be a time of day such as 02:30, got ${JSON.stringify(at)}`);
+  const atMs = Number(hours) * hourMs + Number(minutes) * 60_000;
+  const offsetMinutes = timeZone && parseOffsetMinutes(timeZone);
+  const hasOffset = typeof offsetMinutes === "number";
+  if (everyMs <= hourMs && (hasOffset || !timeZone)) return { everyMs, atMs, tz: "UTC" }; // such periods ignore the time zone
+  if (hasOffset) return { everyMs, ...offsetFields(atMs, offsetMinutes) };
+  const tz = resolveZoneName(timeZone) ?? timeZone;
+  return tz ? { everyMs, atMs, tz } : { everyMs, ...offsetFields(atMs, -new Date().getTimezoneOffset()) };
+}
+
+/** Returns undefined unless the text is an offset such as +05:30. @param {string} text */
+function parseOffsetMinutes(text) {
+  const [, sign, hours, minutes = 0] = /^([+-])(\d\d)(?::?([0-5]\d))?$/.exec(text) ?? [];
+  return sign ? (sign === "-" ? -1 : 1) * (Number(hours) * 60 + Number(minutes)) : undefined;
 }
 
 /** Checks the options, and returns them as fields of PlanRun. @param {string} name @param {Partial<OnceOptions & CronOptions>} options */
 function scheduleFields(name, options) {
-  const { cron, everyMs = NaN, at, timeZone, graceMs, attempts, retry } = options;
+  const { cron, everyMs, at, timeZone, graceMs, attempts, retry } = options;
   if (graceMs !== undefined && !(graceMs >= 1000 && graceMs <= maxEveryMs)) {
     throw invalid(name, `graceMs must be between 1 s and 366 days, got ${graceMs}`);
   }
   if (attempts !== undefined && !(Number.isInteger(attempts) && attempts >= 1 && attempts <= maxAttempts)) {
     throw invalid(name, `attempts must be a whole number between 1 and ${maxAttempts}, got ${attempts}`);
   }
-  if (cron && (options.everyMs ?? at) !== undefined) throw invalid(name, "cron defines the whole schedule: remove everyMs and at");
+  if (cron && (everyMs ?? at) !== undefined) throw invalid(name, "cron defines the whole schedule: remove everyMs and at");
   if (cron === "") throw invalid(name, "cron is empty: give an expression such as 30 2 * * *");
   if (timeZone !== undefined && !(timeZone && typeof timeZone === "string")) {
     throw invalid(name, `unknown time zone ${JSON.stringify(timeZone)}: use a name such as Europe/Rome`);
   }
-  const periods = cron ? { cron } : { everyMs, atMs: Schedule.of(name, { everyMs, at }).at };
-  return { ...periods, tz: timeZone ?? defaultTimeZone(name, options), graceMs: graceMs && Math.ceil(graceMs), attempts, retry };
+  const periods = cron ? { cron, tz: timeZone ?? defaultCronZone(name) } : periodFields(name, options);
+  return { ...periods, graceMs: graceMs && Math.ceil(graceMs), attempts, retry };
 }
 
+// One call of a once-per-period job. The cluster plans its steps, with the request PlanRun.
+
+
+const onceOptionTypes = {
+  cron: "string",
+  graceMs: "number",
+  attempts: "number",
+  retry: "boolean",
+  signal: "AbortSignal",
+  // scheduleFields and ClaimOptions check these options.
+  everyMs: "any",
+  at: "any",
+  timeZone: "any",
+  ttlMs: "any",
+  labels: "any",
+  lockDelayMs: "any",
+  atMostMs: "any",
+};
+
 /** @param {Record<string, any>} run A run in a plan. @returns {JobRun} */
-function plannedRun({ beginUnixMs, endUnixMs, startedUnixMs, attempt = 0, missed = 0, host = "", exited, exitCode = 0 }) {
+function jobRun({ beginUnixMs, endUnixMs, startedUnixMs, attempt = 0, missed = 0, host = "", exited, exitCode = 0 }) {
   const [begin, end, started] = [beginUnixMs, endUnixMs, startedUnixMs].map((ms) => new Date(Number(ms ?? 0)));
   return { begin, end, attempt, missed, host, started, exit: exited ? exitCode : undefined };
 }
 
-/** One call of once with cron, graceMs or attempts. docs/wire-protocol.md has its steps. */
-class PlannedJobCall {
+/** One call of once. docs/wire-protocol.md has its steps. */
+class JobCall {
   #core;
   #name;
   #retryLog;
@@ -4421,7 +4155,7 @@ class PlannedJobCall {
    */
   async #run(lock, plan, job) {
     const began = node_perf_hooks.performance.now();
-    const [outcome] = await Promise.allSettled([(async () => job(new Claim(lock), plannedRun(plan.run)))()]);
+    const [outcome] = await Promise.allSettled([(async () => job(new Claim(lock), jobRun(plan.run)))()]);
     const end = { ended: true, exitCode: outcome.status === "fulfilled" ? 0 : 1, durationMs: Math.floor(node_perf_hooks.performance.now() - began) };
     const held = lock.remainingMs() > 0;
     let next, recordError;
@@ -4438,7 +4172,7 @@ class PlannedJobCall {
       return { next };
     }
     if (skew) throw skew;
-    const run = { ...plannedRun(plan.run), exit: 0 };
+    const run = { ...jobRun(plan.run), exit: 0 };
     return { result: { ran: true, paused: false, value: outcome.value, run, ...(recordError && { recordError }) } };
   }
 
@@ -4454,7 +4188,7 @@ class PlannedJobCall {
    * @param {Record<string, any>} plan @returns {JobResult<never>}
    */
   #skipped(plan) {
-    const run = plan.run && plannedRun(plan.run);
+    const run = plan.run && jobRun(plan.run);
     if (this.#failure && run?.exit !== 0) throw this.#failure.error;
     if (plan.action === "PAUSED") return { ran: false, paused: true };
     if (plan.skewMs) throw clockSkewError(this.#name, Number(plan.skewMs), false);
@@ -4469,11 +4203,7 @@ class PlannedJobCall {
   async #plan(lock, end, signal) {
     const body = () => ({ ...this.#fields, ...end, token: lock?.token, state: this.#state, calledUnixMs: Date.now() });
     for (let i = 0; i < maxWriteAttempts; i++) {
-      const plan = await this.#core.transport.request("PlanRun", body, { signal }).catch((error) => {
-        if (!hasCode(error, "NOT_ENABLED")) throw error;
-        const problem = `${this.#name}: cron, graceMs and attempts need Conch 1.2 or later`;
-        throw new ConchError(error.code, `${problem}: ${error.message.replace(/ \(\w+\)$/, "")}`, error.details);
-      });
+      const plan = await this.#core.transport.request("PlanRun", body, { signal });
       const record = { value: plan.record, valueBase64: plan.recordBase64 };
       if (lock && (record.value || record.valueBase64)) {
         const revision = await writeRecord(lock, record, plan.modRevision ?? "0");
@@ -4486,252 +4216,6 @@ class PlannedJobCall {
   }
 }
 
-// One call of a once-per-period job.
-
-
-const onceOptionTypes = {
-  cron: "string",
-  graceMs: "number",
-  attempts: "number",
-  retry: "boolean",
-  signal: "AbortSignal",
-  // Schedule and ClaimOptions check these options.
-  everyMs: "any",
-  at: "any",
-  timeZone: "any",
-  ttlMs: "any",
-  labels: "any",
-  lockDelayMs: "any",
-  atMostMs: "any",
-};
-
-/** @param {Record<string, any>} run @returns {JobRun} */
-const jobRun = ({ begin, end, attempt, missed, host = "", started, exit }) => ({
-  begin: new Date(begin),
-  end: new Date(end),
-  attempt,
-  missed,
-  host,
-  started: new Date(started),
-  exit: exit ?? undefined,
-});
-
-/** A job's record and both clocks, as one read has found them. */
-class JobState {
-  /**
-   * @param {string} key @param {any} response The response to a Range request with the clock.
-   * @param {Schedule} schedule @param {number} grantedAt The time to use if the node does not report its clock; 0 if it is unknown.
-   */
-  constructor(key, { kvs, clock }, schedule, grantedAt) {
-    const clusterTime = Number(clock?.unixMs ?? grantedAt);
-    this.record = new JobRecord(key, textOf(key, kvs?.[0]) ?? "");
-    this.revision = kvs?.[0]?.modRevision ?? "0"; // at which the record was last changed
-    this.called = Date.now(); // on this machine's clock
-    this.time = clusterTime || this.called; // on the cluster's clock
-    this.moved = Number(clock?.movedMs ?? 0); // the sum of the corrections of the cluster's clock
-    this.callTime = schedule.callTime(this.called, this.time);
-    this.paused = this.time < this.record.pausedUntil;
-    if (clusterTime) this.record.correct(schedule.zone, clusterTime, this.moved);
-  }
-}
-
-/**
- * One call of once that works with nodes of every version: it acquires the job's lock, records the run that is due, runs the job, and
- * records the result.
- */
-class JobCall {
-  #core;
-  #name;
-  #retryLog;
-  #key;
-  #schedule;
-  #retry;
-  #lockOptions;
-  #signal; // ends waits and retries
-  /** @type {{ error: unknown, attempt: number } | undefined} */
-  #failure; // of the last attempt, if it may be retried
-
-  /** @param {Core} core @param {string} name @param {OnceOptions} options @param {AbortSignal} signal */
-  constructor(core, name, options, signal) {
-    const { everyMs, at, timeZone, retry = false, ttlMs, labels = {}, lockDelayMs, atMostMs } = options;
-    this.#core = core;
-    this.#retryLog = core.newRetryLog("ATTEMPT_FAILED");
-    this.#signal = signal;
-    this.#name = name;
-    this.#key = `once/${name}`;
-    this.#schedule = Schedule.of(name, { everyMs, at, timeZone });
-    this.#retry = retry;
-    checkLabels(name, labels);
-    // By the label once, conch once tells other calls of a job from ordinary waiters.
-    const labelled = withDefaultLabels(labels, { once: `${this.#schedule.every / 1000}s` });
-    this.#lockOptions = { ttlMs, labels: labelled, lockDelayMs, atMostMs };
-  }
-
-  /** @param {(lock: Claim, run: JobRun) => unknown} job @returns {Promise<JobResult<any>>} */
-  async call(job) {
-    const { every } = this.#schedule;
-    let lock;
-    try {
-      lock = await this.#lock(0);
-    } catch (held) {
-      if (!(held instanceof NotGranted)) throw held;
-      const state = await this.#read(undefined, this.#signal);
-      const last = state.record.runs.at(-1);
-      const running = last && String(last.token) === String(held.details.token) && state.callTime < last.end;
-      // With retry, the call may have to take over from the holder.
-      if ((running && !this.#retry) || !this.#dueRun(state)) return this.#skipped(state);
-      const waited = await lockJobUnless(this.#core, this.#claimOptions(every), this.#signal, async (signal) => {
-        const latest = await this.#read(undefined, signal);
-        return this.#dueRun(latest) ? undefined : latest;
-      });
-      if (!waited.lock) return this.#skipped(waited.skip);
-      lock = waited.lock;
-    }
-    for (;;) {
-      try {
-        const result = await keepingProcessAlive(this.#runIfDue(lock, job));
-        if (result) return result;
-      } finally {
-        await lock.close(); // a lost lock is reported as the failure of the attempt
-      }
-      await pause(Math.min(1000 * 2 ** ((this.#failure?.attempt ?? 1) - 1), 300_000, every / 10), this.#signal);
-      lock = await this.#lock(every);
-    }
-  }
-
-  /** @param {number} waitMs */
-  #claimOptions(waitMs) {
-    return new ClaimOptions("locks", this.#name, { ...this.#lockOptions, waitMs });
-  }
-
-  /** @param {number} waitMs */
-  async #lock(waitMs) {
-    return lockJob(this.#core, this.#claimOptions(waitMs), this.#signal);
-  }
-
-  /**
-   * Runs the job under its lock, if this period needs a run. undefined: the attempt has failed, and may be retried.
-   * @param {Hold} lock @param {(lock: Claim, run: JobRun) => unknown} job
-   * @returns {Promise<JobResult<unknown> | undefined>}
-   */
-  async #runIfDue(lock, job) {
-    let state, run;
-    try {
-      [state, run] = await this.#recordStart(lock);
-    } catch (e) {
-      if (!(e instanceof Lost)) throw e;
-      return this.#fail(e, 1);
-    }
-    if (!run) return this.#skipped(state);
-    const began = node_perf_hooks.performance.now();
-    const [outcome] = await Promise.allSettled([(async () => job(new Claim(lock), jobRun(run)))()]);
-    const held = lock.remainingMs() > 0;
-    const exit = outcome.status === "fulfilled" ? 0 : 1;
-    const recordError = held && (await this.#recordEnd(lock, state, Math.floor(node_perf_hooks.performance.now() - began), exit).catch((e) => e));
-    if (recordError) warnNotRecorded(this.#name, recordError);
-    const skew = this.#skewError(state, true);
-    if (outcome.status === "rejected" || !held) {
-      if (skew) warn(skew.message, skew.code); // the caller gets the job's own error
-      return this.#fail(outcome.status === "rejected" ? outcome.reason : lock.signal.reason, run.attempt);
-    }
-    if (skew) throw skew;
-    return { ran: true, paused: false, value: outcome.value, run: jobRun({ ...run, exit }), ...(recordError && { recordError }) };
-  }
-
-  /** Returns the run that the call may start. undefined: the job is paused, or already ran in this period. @param {JobState} state */
-  #dueRun(state) {
-    return state.paused ? undefined : state.record.nextRun(this.#schedule, state.callTime, this.#retry);
-  }
-
-  /**
-   * Records and returns the run that is due, if any. It throws the last failure if that cannot be retried any more.
-   * @param {Hold} lock
-   * @returns {Promise<[JobState, Record<string, any> | undefined]>}
-   */
-  async #recordStart(lock) {
-    const { host = "", user = "" } = { ...processLabels(), ...this.#lockOptions.labels };
-    for (let i = 0; i < maxWriteAttempts; i++) {
-      const state = await this.#read(lock, this.#signal);
-      const { record } = state;
-      const run = this.#dueRun(state);
-      if (this.#failure && (state.paused || run?.attempt === 1)) {
-        this.#retry = false;
-        throw this.#failure.error;
-      }
-      if (!run) return [state, undefined];
-      Object.assign(run, {
-        token: lock.token,
-        host,
-        user,
-        started: state.time,
-        ended: null,
-        exit: null,
-        called: state.called,
-        moved_ms: state.moved,
-      });
-      record.put(this.#schedule, run);
-      const written = await this.#write(lock, state);
-      if (written) return [state, run];
-    }
-    throw recordConflictError(this.#name);
-  }
-
-  /** @param {Hold} lock @param {JobState} state @param {number} elapsedMs @param {number} exit */
-  async #recordEnd(lock, state, elapsedMs, exit) {
-    for (let i = 0; i < maxWriteAttempts; i++) {
-      const last = state.record.runs.at(-1);
-      if (last?.token !== lock.token) return; // the job was removed while it ran
-      Object.assign(last, { ended: last.started + elapsedMs, exit });
-      const written = await this.#write(lock, state);
-      if (written) return;
-      state = await this.#read(lock);
-    }
-    throw recordConflictError(this.#name);
-  }
-
-  /** Writes the record. false: it has changed since it was read. @param {Hold} lock @param {JobState} state */
-  async #write(lock, state) {
-    const revision = await writeRecord(lock, { value: state.record.encode() }, state.revision);
-    if (revision) state.revision = revision;
-    return Boolean(revision);
-  }
-
-  /** @param {JobState} state @returns {JobResult<never>} */
-  #skipped(state) {
-    if (state.paused) return { ran: false, paused: true };
-    const skew = this.#skewError(state, false);
-    if (skew) throw skew;
-    return { ran: false, paused: false, run: jobRun(state.record.runs[state.record.runs.length - 1]) };
-  }
-
-  /**
-   * Returns the error CLOCK_SKEW if the call has counted for another period than its caller meant.
-   * @param {JobState} state @param {boolean} ran
-   */
-  #skewError({ called, time, callTime }, ran) {
-    const skewMs = Math.abs(called - time);
-    if (skewMs <= maxSkewMs || this.#schedule.period(called).begin === this.#schedule.period(callTime).begin) return undefined;
-    return clockSkewError(this.#name, called - time, ran);
-  }
-
-  /** Throws an error, unless the job is to be retried. @param {unknown} error @param {number} attempt @returns {undefined} */
-  #fail(error, attempt) {
-    if (!this.#retry || this.#signal.aborted) throw error;
-    this.#failure = { error, attempt };
-    this.#retryLog.warn("job", this.#name, error, "this attempt has failed");
-  }
-
-  /** @param {Hold} [lock] @param {AbortSignal} [signal] */
-  async #read(lock, signal) {
-    const { transport } = this.#core;
-    const response = await transport.request("Range", { key: this.#key, clock: true }, { signal }).catch((e) => {
-      if (e.code !== "NOT_ENABLED") throw e;
-      return transport.request("Range", { key: this.#key }, { signal });
-    });
-    return new JobState(this.#key, response, this.#schedule, lock?.since ?? 0);
-  }
-}
-
 /**
  * Implements Client.once.
  * @param {Core} core @param {string} name @param {unknown} options @param {(lock: Claim, run: JobRun) => unknown} job
@@ -4741,8 +4225,7 @@ async function runOnce(core, name, options, job) {
   checkWork(name, "job", job);
   const checked = readOptions(name, options, onceOptionTypes);
   if ((checked.cron ?? checked.everyMs) === undefined) throw invalid(name, "cron or everyMs is required, such as { cron: '30 2 * * *' }");
-  const Call = (checked.cron ?? checked.graceMs ?? checked.attempts) === undefined ? JobCall : PlannedJobCall;
-  return core.call(checked.signal, async (signal) => new Call(core, name, checked, signal).call(job));
+  return core.call(checked.signal, async (signal) => new JobCall(core, name, checked, signal).call(job));
 }
 
 // One call of lock or elect.

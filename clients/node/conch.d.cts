@@ -217,7 +217,6 @@ export type ScheduleOptions = {
 export type OnceOptions = ScheduleOptions & Pick<Options, "ttlMs" | "signal" | "labels" | "lockDelayMs" | "atMostMs">;
 /**
  * The options of once for a job with a cron expression, such as "30 2 * * 1-5". Each due time starts a period.
- * cron, graceMs and attempts need nodes of version 1.2.
  */
 export type CronOptions = {
     cron: string;

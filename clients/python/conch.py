@@ -262,14 +262,6 @@ def _format_time(t: int) -> str:
     return _datetime(t).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
-def _parse_time(text: str) -> int:
-    found = re.fullmatch(r"(.{19})(?:\.(\d+))?(Z|[+-]\d\d:\d\d)", text)
-    if not found:
-        raise ValueError(f"{text!r} is not an RFC 3339 time")
-    seconds = datetime.fromisoformat(found[1] + found[3].replace("Z", "+00:00"))
-    return (seconds - _EPOCH) // timedelta(milliseconds=1) + int((found[2] or "").ljust(3, "0")[:3])
-
-
 # ---- _errors.py ----
 # The exceptions of the client, and its logger.
 
@@ -4807,284 +4799,141 @@ def _may_repeat_campaign(error: Exception, retry: bool, waits_forever: bool) -> 
     return retry or isinstance(error, Lost) or error.code.startswith(("SESSION_", "CLAIM_"))
 
 
+# ---- _zone_name.py ----
+# Finds the name of a time zone, by which the cluster knows its rules.
+
+_Zone = Union[tzinfo, str, None]  # a string is a name such as Europe/Rome; None is the zone of this machine
+_LOCAL_TIME_FILE, _ZONE_NAME_FILE, _ZONE_DIRECTORY = "/etc/localtime", "/etc/timezone", "/usr/share/zoneinfo"
+
+
+def _zone_name(job: str, zone: Union[tzinfo, str]) -> Optional[str]:
+    """Return the name of a zone that the caller has given, if it has one."""
+    if not isinstance(zone, (tzinfo, str)):
+        raise TypeError(f"zone is {zone!r}, not a name such as 'Europe/Rome', or a tzinfo")
+    if zone == "":
+        raise _invalid(job, "zone is empty: pass a name, such as zone='Europe/Rome'")
+    if isinstance(zone, timezone):
+        hours, rest = divmod(zone.utcoffset(None), timedelta(hours=1))
+        return None if rest else _whole_hour_zone(hours)
+    name = zone if isinstance(zone, str) else getattr(zone, "key", None) or getattr(zone, "zone", None)  # zoneinfo, or pytz
+    return name if isinstance(name, str) else None
+
+
+def _whole_hour_zone(hours: int) -> str:
+    return f"Etc/GMT{-hours:+}" if hours else "UTC"  # these names have the opposite sign
+
+
+def _machine_zone_name(for_cron: bool) -> Optional[str]:
+    """Return the name of this machine's zone, if it has one."""
+    variable = os.environ.get("TZ", _LOCAL_TIME_FILE)
+    source = variable.lstrip(":") if variable != ":" else _LOCAL_TIME_FILE
+    if source in ("", "UTC0"):
+        return "UTC"
+    if not source.startswith("/"):
+        may_be_rule = re.match(r"[^/]*\d", source)  # such as IST-5:30; but EST5EDT is also a name, and cron has no other choice
+        return None if may_be_rule and not for_cron else _without_directory(source)
+    names = [_without_directory(path.partition("zoneinfo/")[2]) for path in (source, os.path.realpath(source))]
+    with contextlib.suppress(OSError, ValueError):  # in a container, the data is often a copy, and the name may be stale
+        name = Path(_ZONE_NAME_FILE).read_text(encoding="ascii").strip()
+        if Path(_ZONE_DIRECTORY, name).read_bytes() == Path(source).read_bytes():
+            names.append(name)
+    for name in names:
+        if name and not name.endswith("UTC"):  # mounting a file at /etc/localtime replaces the data of UTC, to which that link leads
+            return name
+    return "UTC" if time.timezone == time.altzone == 0 else None
+
+
+def _without_directory(name: str) -> str:
+    """Some systems have further copies of each zone's file, in directories that the cluster does not know."""
+    return re.sub("^(posix|right)/", "", name)
+
+
 # ---- _schedule.py ----
-# Divides time into the periods of a once-per-period job.
-#
-# Jobs follow the rules and the record format of the Go package sdk/once, which explains them.
-# Times are Unix milliseconds, and durations are milliseconds.
+# Converts the schedule of a once-per-period job to the fields of PlanRun.
 
-_HOUR, _DAY = 3_600_000, 86_400_000
-_MONDAY = 4 * _DAY  # periods are counted from here, so that weeks start on Monday
-_MAX_EVERY = 366 * _DAY
-_MAX_SKEW = 120_000  # how far the clock of a caller may be from that of the cluster
+_HOUR = 3_600_000  # milliseconds
+_MAX_EVERY = 366 * 24 * _HOUR
+_MAX_ATTEMPTS = 1 << 30  # as the cluster allows
 
 
-@dataclass(frozen=True)
-class _Schedule:
-    """Divides time into periods."""
-
-    every: int
-    at: int  # the start of a period, as an offset from midnight
-    zone: Optional[tzinfo]  # None is the zone of this machine
-
-    @staticmethod
-    def of(name: str, period: _Duration, at: str, zone: object) -> _Schedule:
-        """Check the options of once."""
-        every = _seconds(period)
-        if not 1 <= every <= _MAX_EVERY / 1000:
-            raise _invalid(name, f"every must be between 1 s and 366 days, got {every} s")
-        found = re.fullmatch(r"([01]?[0-9]|2[0-3]):([0-5][0-9])", at)
-        if not found:
-            raise _invalid(name, f"at must be a time of day such as 02:30, got {at!r}")
-        if zone is not None and not isinstance(zone, tzinfo):
-            raise TypeError(f"zone is {zone!r}, not a tzinfo such as zoneinfo.ZoneInfo('Europe/Rome')")
-        return _Schedule(round(every * 1000), int(found[1]) * _HOUR + int(found[2]) * 60_000, zone)
-
-    @property
-    def max_skew(self) -> int:
-        """The limit of clock skew, which is lower for short periods."""
-        return min(_MAX_SKEW, max(self.every // 10, 100))
-
-    def call_time(self, caller: int, cluster: int) -> int:
-        """Return the effective time of a call: the caller's time, with its skew against the cluster's time capped."""
-        return min(max(caller, cluster - self.max_skew), cluster + self.max_skew)
-
-    def period(self, t: int) -> Dict[str, int]:
-        """Return the begin and end of the period that contains t."""
-        n = self._number(t)
-        return {"begin": self._begin(n), "end": self._begin(n + 1)}
-
-    def count_between(self, start: int, end: int) -> int:
-        """Count the whole periods between two times."""
-        n = self._number(start)
-        return max(0, self._number(end) - n - (self._begin(n) < start))
-
-    def _number(self, t: int) -> int:
-        t = min(max(t, -180 * 365 * _DAY), 180 * 365 * _DAY)
-        n = (t - _MONDAY + self._offset(t) - self.at) // self.every
-        while self._begin(n + 1) <= t:  # the clock was turned back across the start of the period
-            n += 1
-        return n
-
-    def _begin(self, n: int) -> int:
-        """Return when the wall clock first shows the start of period n, or skips it."""
-        wall = _MONDAY + n * self.every + self.at
-        t = wall - 26 * _HOUR  # no zone is this far from UTC
-        while True:
-            offset = self._offset(t)
-            begin = wall - offset
-            if begin < t or self._offset(begin) == offset:
-                return max(begin, t)
-            while begin - t > 1:  # bisect to the change of the offset
-                middle = (t + begin) // 2
-                t, begin = (middle, begin) if self._offset(middle) == offset else (t, middle)
-            t = begin
-
-    def _offset(self, t: int) -> int:
-        if self.every <= _HOUR:  # daylight saving time would skip or repeat such a period, so it follows UTC
-            return 0
-        return (_datetime(t).astimezone(self.zone).utcoffset() or timedelta()) // timedelta(milliseconds=1)
+def _plan_fields(
+    name: str, cron: Optional[str], every: Optional[_Duration], at: str, zone: _Zone, grace: Optional[_Duration], attempts: Optional[int]
+) -> Dict[str, Any]:
+    """Check the options of once, and return them as fields of PlanRun. Without tz, the job needs this machine's time zone."""
+    fields: Dict[str, Any] = {}
+    if cron is None:
+        if every is None:
+            raise TypeError(f"{name}: once needs cron or every, such as cron='30 2 * * *'")
+        fields.update(_period_fields(name, every, at))
+    elif not isinstance(cron, str):
+        raise TypeError(f"{name}: cron is {cron!r}, not a string such as '30 2 * * *'")
+    elif not cron:
+        raise _invalid(name, "cron is empty: give an expression such as 30 2 * * *")
+    elif every is not None or at != "00:00":
+        raise _invalid(name, "cron defines the whole schedule: remove every and at")
+    else:
+        fields["cron"] = cron
+    if zone is not None:
+        zone_name = _zone_name(name, zone)
+        fields.update(_offset_fields(name, fields, zone) if isinstance(zone, tzinfo) and not zone_name else {"tz": zone_name})
+    elif cron is None and fields["everyMs"] <= _HOUR:  # such periods ignore the time zone
+        fields["tz"] = "UTC"
+    if grace is not None:
+        if not 1 <= _seconds(grace) <= _MAX_EVERY / 1000:
+            raise _invalid(name, f"grace must be between 1 s and 366 days, got {_seconds(grace)} s")
+        fields["graceMs"] = round(_seconds(grace) * 1000)
+    if attempts is not None:
+        if type(attempts) is not int or not 1 <= attempts <= _MAX_ATTEMPTS:
+            raise _invalid(name, f"attempts must be a whole number between 1 and {_MAX_ATTEMPTS}, got {attempts!r}")
+        fields["attempts"] = attempts
+    return fields
 
 
-# ---- _job_record.py ----
-# The stored run history of a once-per-period job.
-
-_MAX_RUNS = 50  # in a record
-_MAX_COUNTED = 2000  # periods that a count across a schedule change visits
-_RUN_TIMES = "begin", "end", "started", "ended", "called"  # the fields of a run that are times
-
-_Run = Dict[str, Any]  # a run as in the record, with its times as numbers
-_Periods = Union[_Schedule, int]  # a schedule, or only the length of periods whose times are unknown
-
-
-def _count_missed(old: _Periods, current: _Periods, start: int, end: int) -> int:
-    """Count the periods between two runs. If their schedules differ, return the lowest count for any time of the change."""
-    longer = max(periods if isinstance(periods, int) else periods.every for periods in (old, current))
-    long_periods = max(0, (end - start) // longer)
-    if isinstance(current, int):
-        return long_periods
-    if isinstance(old, int):
-        return min(long_periods, current.count_between(start, end))
-    if old == current:
-        return current.count_between(start, end)
-    old_due, current_due = start, current.period(start - 1)["end"]
-    unchanged = changed = 0  # the lowest counts so far, if the change is still to come and if it has happened
-    for _ in range(_MAX_COUNTED):
-        due = min(old_due, current_due)
-        if due >= end:
-            break
-        if old_due == due:
-            unchanged, old_due = unchanged + 1, old.period(due)["end"]
-        if current_due == due:
-            changed, current_due = min(changed + 1, unchanged), current.period(due)["end"]
-    return changed
+def _period_fields(name: str, every: _Duration, at: str) -> Dict[str, Any]:
+    seconds = _seconds(every)
+    if not 1 <= seconds <= _MAX_EVERY / 1000:
+        raise _invalid(name, f"every must be between 1 s and 366 days, got {seconds} s")
+    found = re.fullmatch(r"([01]?[0-9]|2[0-3]):([0-5][0-9])", at)
+    if not found:
+        raise _invalid(name, f"at must be a time of day such as 02:30, got {at!r}")
+    return {"everyMs": round(seconds * 1000), "atMs": int(found[1]) * _HOUR + int(found[2]) * 60_000}
 
 
-def _failure_replaced(run: _Run) -> Optional[Dict[str, Any]]:
-    """Return the latest failure of a run's period, for the attempt that takes the place of the run."""
-    has_failed = run.get("ended") is None if run.get("exit") is None else run["exit"] != 0
-    if not has_failed:
-        return run.get("replaced")
-    failure = {"host": run.get("host", ""), "started": _format_time(run["started"]), "exit": run.get("exit")}
-    return {**failure, "stderr": run["stderr"]} if run.get("stderr") else failure
+def _machine_zone_fields(name: str, schedule: Mapping[str, Any]) -> Dict[str, Any]:
+    """Return the fields for this machine's time zone. It reads files, so it runs on a worker thread."""
+    zone_name = ("cron" in schedule and os.environ.get("CRON_TZ")) or _machine_zone_name("cron" in schedule)
+    return {"tz": zone_name} if zone_name else _offset_fields(name, schedule, None)
 
 
-class _JobRecord:
-    """The run history of a job, as stored in the key once/NAME. It keeps the fields that it does not know."""
+def _offset_fields(name: str, schedule: Mapping[str, Any], zone: Optional[tzinfo]) -> Dict[str, Any]:
+    """Return the fields for a zone without a name, by its current offset from UTC. None is the zone of this machine.
 
-    def __init__(self, key: str, text: str) -> None:
-        """Parse a record. A value that another program wrote is an error, so that a run never overwrites it."""
-        try:
-            self._fields: Dict[str, Any] = {} if text.strip() in ("", "null") else json.loads(text)
-            entries = [self._parse_run(run) for run in self._fields.get("runs") or []]
-            every, at = self._fields.get("every_ms") or 0, self._fields.get("at_ms")
-            empty = not every and not entries and self._fields.keys() <= {"runs", "every_ms", "version"}
-            if not empty and not (type(every) is int and 0 < every <= 100 * _MAX_EVERY):
-                raise ValueError(f"every_ms {every!r} is not a valid period")
-            if at is not None and not (type(at) is int and 0 <= at < _DAY):
-                raise ValueError(f"at_ms {at!r} is not a valid time of day")
-        except (AttributeError, KeyError, TypeError, ValueError) as e:
-            raise _invalid(f"key {key}", f"not a job record: {e}; delete the key with conch kv del") from e
-        self._every: int = every
-        self._at: Optional[int] = at  # None: each period starts with its run, as under sdk/gocron
-        self.runs: List[_Run] = []
-        self._pause: Optional[_Run] = None  # stored after the runs, as an entry with an empty period
-        for entry in entries:
-            if entry["begin"] == entry["end"]:
-                self._pause = entry
-                continue
-            if self._pause:  # a caller that does not know pauses has counted the paused periods as missed
-                missed = min(entry["missed"], max(0, (entry["begin"] - self._paused_until()) // every))
-                entry.update(paused=entry["missed"] - missed, missed=missed + self._pause["missed"])
-                self._pause = None
-            self.runs.append(entry)
-
-    @staticmethod
-    def _parse_run(run: Mapping[str, Any]) -> _Run:
-        times = {field: _parse_time(run[field]) for field in _RUN_TIMES if field in ("begin", "end", "started") or run.get(field)}
-        return {"missed": 0, "attempt": 0, **run, **times}
-
-    def encode(self) -> str:
-        entries = list(self.runs)
-        if self._pause:  # callers that do not know pauses take this entry for the last run, and must not repeat the real one
-            end = max([self._pause["end"], *(run["begin"] + 1 for run in self.runs[-1:])])
-            entries.append({**self._pause, "begin": end, "end": end})
-        runs = [{**run, **{field: _format_time(run[field]) for field in _RUN_TIMES if run.get(field) is not None}} for run in entries]
-        fields = {**self._fields, "version": 2, "every_ms": self._every, "runs": runs}
-        return json.dumps(fields if self._at is None else {**fields, "at_ms": self._at}, separators=(",", ":"))
-
-    def is_paused(self, t: int) -> bool:
-        return self._pause is not None and t < self._paused_until()
-
-    def _paused_until(self) -> int:
-        return max(self._pause["end"], self._pause.get("ended") or 0) if self._pause else 0
-
-    def put(self, schedule: _Schedule, run: _Run) -> None:
-        """Record a run, and replace any earlier attempt in the same period."""
-        self._every, self._at = schedule.every, schedule.at
-        if self.runs and self.runs[-1]["begin"] == run["begin"]:
-            replaced = _failure_replaced(self.runs[-1])
-            self.runs[-1] = {**run, "replaced": replaced} if replaced else run
-            return
-        self.runs = [*self.runs, run][-_MAX_RUNS:]
-        self._pause = {**self._pause, "missed": 0} if self._pause and self.is_paused(run["started"]) else None
-
-    def next_run(self, schedule: _Schedule, t: int, retry: bool) -> Optional[_Run]:
-        """Return the run that a call at t may start, or None if the job already ran in that period."""
-        period = schedule.period(t)
-        if not self.runs:
-            return {**period, "missed": 0, "attempt": 1}
-        last, end = self.runs[-1], self._earliest_begin(schedule)
-        if last["started"] >= period["begin"]:  # even under a changed schedule, this period has had the run
-            end = last["end"]
-        if period["begin"] >= end:
-            missed = skipped = _count_missed(self._periods_of(last, schedule.zone), schedule, last["end"], period["begin"])
-            if self._pause:  # a period that overlaps the pause was not missed
-                missed = min(skipped, self._pause["missed"] + schedule.count_between(self._paused_until(), period["begin"]))
-            return {**period, "missed": missed, "paused": skipped - missed, "attempt": 1}
-        if retry and last.get("exit") != 0 and not last.get("done") and t < last["end"]:
-            counts = {"missed": last["missed"], "paused": last.get("paused", 0), "attempt": last["attempt"] + 1}
-            return {"begin": last["begin"], "end": last["end"], **counts}
-        return None
-
-    def _periods_of(self, run: _Run, zone: Optional[tzinfo]) -> _Periods:
-        """Reconstruct the schedule of a run. The record has every and at only for the last run."""
-        length: int = run["end"] - run["begin"]
-        daylight_saving = _HOUR if self._every > _HOUR else 0
-        if run is not self.runs[-1] and length > 0 and abs(length - self._every) > daylight_saving:
-            return length
-        return self._every if self._at is None else _Schedule(self._every, self._at, zone)
-
-    def _earliest_begin(self, schedule: _Schedule) -> int:
-        """Return when the next period may start. After a schedule change, that is before the last period's end."""
-        begin: int = self.runs[-1]["begin"]
-        end: int = self.runs[-1]["end"]
-        if schedule.every < self._every:
-            return min(end, begin + schedule.every)
-        if schedule.every > self._every or self._at is None:
-            return end
-        if schedule.at != self._at:
-            return min(end, begin + (schedule.every + 1) // 2)
-        # The time zone has changed. Machines that always differ in their zones may cause only one extra run in seven.
-        begins = [run["begin"] for run in self.runs[-7:]]
-        steady = all(b - a >= self._every - min(_HOUR, self._every / 8) for a, b in zip(begins, begins[1:]))
-        return min(end, begin + schedule.every // 2 + 1) if steady and schedule.period(begin)["begin"] != begin else end
-
-    def correct(self, zone: Optional[tzinfo], now: int, moved: int) -> None:
-        """Adjust the runs to the cluster's clock, which shows now and has been corrected by moved in total."""
-        schedule, changed = _Schedule(self._every, self._at or 0, zone), set()
-        for i, run in enumerate(self.runs):
-            located = self._locate(run, schedule, moved - run.get("moved_ms", 0), now)
-            if located:
-                counted, ran = located
-                run["called"] = run.get("called") or run["started"]
-                run["moved_ms"] = run.get("moved_ms", 0) + ran - counted
-                for field in "begin", "end", "started", "ended":
-                    if run.get(field) is not None:
-                        run[field] += ran - counted
-                if isinstance(self._periods_of(run, zone), _Schedule):
-                    run.update(schedule.period(ran))
-                changed.add(i)
-        if changed and self._at is not None:
-            self._recount(zone, changed)
-
-    @staticmethod
-    def _locate(run: _Run, schedule: _Schedule, correction: int, now: int) -> Optional[Tuple[int, int]]:
-        """Return the time that a run was counted for and the time when it really ran, or None if it stays where it is."""
-        future = now + max(10_000, schedule.max_skew)
-        started, called, latest = run["started"], run.get("called"), run["started"] + correction
-        if called is None:  # the writer did not know the cluster's clock
-            return (started, latest) if latest <= future < started else None
-        counted, offset = schedule.call_time(called, started), called - latest
-        if called <= future < min(started, latest):  # no correction explains it, but no run is in the future
-            return counted, called
-        if correction == 0 or correction > 0 and (offset > schedule.max_skew or abs(offset) >= abs(called - started)):
-            return None  # the cluster's clock was right, and perhaps no node ran for a while
-        return counted, counted + correction if offset > schedule.max_skew else called
-
-    def _recount(self, zone: Optional[tzinfo], changed: Set[int]) -> None:
-        """Count the missed periods around the changed runs again, and keep the last run of each period."""
-        runs: List[_Run] = []
-        for i, run in enumerate(self.runs):
-            if runs and runs[-1]["begin"] == run["begin"]:
-                earlier = runs.pop()
-                run.update(missed=earlier["missed"], paused=earlier.get("paused", 0), attempt=earlier["attempt"] + 1)
-            elif runs and changed & {i - 1, i}:
-                old, current = self._periods_of(runs[-1], zone), self._periods_of(run, zone)
-                run["missed"] = max(0, _count_missed(old, current, runs[-1]["end"], run["begin"]) - run.get("paused", 0))
-            runs.append(run)
-        self.runs = runs
+    The cluster has a zone for each whole hour. The rest of the offset moves atMs, which yields the same periods.
+    """
+    if "cron" in schedule:
+        subject = "this machine's time zone" if zone is None else f"the time zone {zone!r}"
+        raise _invalid(name, f"{subject} has no name, which cron needs: pass a name, such as zone='Europe/Rome'")
+    if schedule["everyMs"] <= _HOUR:
+        return {"tz": "UTC"}
+    offset = _datetime(_wall_clock()).astimezone(zone).utcoffset() or timedelta()
+    hours, rest = divmod(offset // timedelta(milliseconds=1), _HOUR)
+    at = schedule["atMs"] - rest
+    if at < 0:
+        hours, at = hours + 1, at + _HOUR
+    return {"tz": _whole_hour_zone(hours), "atMs": at}
 
 
 # ---- _once.py ----
-# Runs a job once per period.
+# Runs a job once per period. The cluster plans the steps with the request PlanRun, which docs/wire-protocol.md describes.
 
+_Plan = Mapping[str, Any]  # a response to PlanRun
 _MAX_WRITE_ATTEMPTS = 10  # while operators keep changing a record
 
 
-def _job_run(run: _Run) -> JobRun:
-    begin, end, started = _datetime(run["begin"]), _datetime(run["end"]), _datetime(run["started"])
-    return JobRun(begin, end, run["attempt"], run["missed"], run.get("host", ""), started, run.get("exit"))
+def _job_run(run: Mapping[str, Any]) -> JobRun:
+    begin, end, started = [_datetime(int(run.get(field, 0))) for field in ("beginUnixMs", "endUnixMs", "startedUnixMs")]
+    exit_code = run.get("exitCode", 0) if run.get("exited") else None
+    return JobRun(begin, end, run.get("attempt", 0), run.get("missed", 0), run.get("host", ""), started, exit_code)
 
 
 def _exit_code(error: Optional[BaseException]) -> int:
@@ -5132,286 +4981,12 @@ def _clock_skew_error(name: str, skew: int, ran: bool) -> ConchError:
 class _NothingToRun(Exception):
     """Ends a call's wait for the lock, because the job was paused or another call has started the period's run.
 
-    Its argument is the state or plan that shows this.
+    Its argument is the plan that shows this.
     """
 
 
-@dataclass
-class _JobState:
-    """A job's record and both clocks, as one read has found them."""
-
-    record: _JobRecord
-    revision: int  # at which the record was last changed; 0 if there is none
-    called: int  # the time on this machine's clock
-    now: int  # the time on the cluster's clock, or called if that is unknown
-    moved: int  # the sum of the corrections of the cluster's clock
-
-
 class _JobCall:
-    """One call of once that works with nodes of every version: it acquires the lock, and records the run that is due and its result."""
-
-    _hold: _Hold  # of the present attempt
-
-    def __init__(self, claim: _Claim, schedule: _Schedule, retry: bool, blocking: bool) -> None:
-        self._claim, self._schedule, self._retry, self._blocking = claim, schedule, retry, blocking
-        self._runtime = claim._lock.runtimes.current
-        self._key = f"once/{claim.name}"
-        self._failure: Optional[BaseException] = None  # of the last attempt, if it may be retried
-        self._attempt = 0  # the number of that attempt in its period
-        self._retry_log = _RetryLog()
-
-    async def call(self, job: Callable[[Any, JobRun], Any]) -> _JobOutcome[Any]:
-        _check_job(self._claim.name, job)
-        result, wait = None, 0.0
-        while result is None:
-            self._claim._lock.wait_check = self._check_still_due if self._failure is None else None
-            section = _Section(self._claim, wait, self._blocking)
-            try:
-                async with section as held:
-                    self._hold = cast(_Hold, section.hold)
-                    self._hold.needs_release = True
-                    result = await self._run_if_due(functools.partial(job, held))
-            except NotGranted as e:
-                if wait or section.hold:
-                    raise
-                result = await self._skip_for_holder(str(e.details.get("token")))
-            except _NothingToRun as e:
-                result = self._skip(e.args[0])
-            if result is None and section.hold:
-                delay = min(2.0 ** min(max(self._attempt - 1, 0), 10), 300, self._schedule.every / 10_000)
-                await _wait_for((self._runtime.transport.closed,), delay, self._blocking)
-            wait = self._schedule.every / 1000
-        return cast("_JobOutcome[Any]", result)
-
-    async def _skip_for_holder(self, token: str) -> Optional[JobResult[Any]]:
-        """Return the result of the call if the job is paused, or if the lock's holder or an earlier call has this period's run."""
-        state = await self._read(None)
-        last = state.record.runs[-1] if state.record.runs else None
-        running = last and str(last.get("token")) == token and self._schedule.call_time(state.called, state.now) < last["end"]
-        if (running and not self._retry) or not self._due_run(state):  # with retry, the call may have to take over from the holder
-            return self._skip(state)
-        return None
-
-    def _skip(self, state: _JobState) -> JobResult[Any]:
-        """Return the result of a call that has nothing to run."""
-        if state.record.is_paused(state.now):
-            return JobResult(False, None, None, paused=True)
-        return self._result(state, state.record.runs[-1], ran=False)
-
-    async def _check_still_due(self) -> None:
-        with contextlib.suppress(ConchError):  # the call keeps its place, and reads the record again once it has the lock
-            state = await self._read(None)
-            if not self._due_run(state):
-                raise _NothingToRun(state)
-
-    def _due_run(self, state: _JobState) -> Optional[_Run]:
-        """Return the run that the call may start, or None if the job is paused or already ran in this period."""
-        if state.record.is_paused(state.now):
-            return None
-        return state.record.next_run(self._schedule, self._schedule.call_time(state.called, state.now), self._retry)
-
-    async def _run_if_due(self, job: Callable[[JobRun], Any]) -> Optional[JobResult[Any]]:
-        """Run the job under its lock, if this period needs a run. None: the attempt has failed, and may be retried."""
-        try:
-            state, run = await self._record_start()
-        except Lost as e:
-            return self._fail(e)
-        if not run:
-            return self._skip(state)
-        self._attempt, began, value, error = run["attempt"], _now(), None, None
-        try:
-            value = await _invoke(self._claim.name, job, _job_run(run), self._blocking)
-        except BaseException as e:
-            error = e
-        lost, elapsed = self._hold.over(), int((_now() - began) * 1000)
-        run.update(ended=run["started"] + elapsed, exit=_exit_code(error))
-        record_error = None
-        if not lost and not isinstance(error, GeneratorExit):
-            try:
-                await self._record_end(state, elapsed, run["exit"])
-            except ConchError as e:
-                record_error = e
-                _warn_not_recorded(self._claim.name, e)
-        failure = error if error is not None else lost
-        if failure is None:
-            return self._result(state, run, ran=True, value=value, record_error=record_error)
-        if skew := self._skew_error(state, ran=True):  # the caller gets the job's own exception
-            _log.warning("%s", skew)
-        return self._fail(failure)
-
-    async def _record_start(self) -> Tuple[_JobState, Optional[_Run]]:
-        """Record and return the run that is due, if any. It raises the last failure if that cannot be retried any more."""
-        labels = {**_labels(), **self._hold.options.fields["labels"]}
-        for _ in range(_MAX_WRITE_ATTEMPTS):
-            state = await self._read(self._hold)
-            paused = state.record.is_paused(state.now)
-            run = self._due_run(state)
-            if self._failure is not None and (paused or run and run["attempt"] == 1):
-                self._retry = False
-                raise self._failure
-            if not run:
-                return state, None
-            run.update(token=self._hold.token, host=labels.get("host", ""), user=labels.get("user", ""))
-            run.update(started=state.now, ended=None, exit=None, called=state.called, moved_ms=state.moved)
-            state.record.put(self._schedule, run)
-            if await self._write(state):
-                return state, run
-        raise _conflict_error(self._claim.name)
-
-    async def _record_end(self, state: _JobState, elapsed: int, exit_code: int) -> None:
-        for _ in range(_MAX_WRITE_ATTEMPTS):
-            if not state.record.runs or state.record.runs[-1].get("token") != self._hold.token:
-                return  # the job was removed while it ran
-            last = state.record.runs[-1]
-            last.update(ended=last["started"] + elapsed, exit=exit_code)
-            if await self._write(state):
-                return
-            state = await self._read(self._hold)
-        raise _conflict_error(self._claim.name)
-
-    def _fail(self, failure: BaseException) -> Optional[JobResult[Any]]:
-        """Raise a failure, unless the job is to be retried. Cancellation, Ctrl-C and sys.exit end the call."""
-        if not self._retry or not isinstance(failure, Exception):
-            raise failure
-        self._failure = failure
-        self._retry_log.warn("job %r: %s; this attempt has failed", self._claim.name, failure)
-        return None
-
-    def _result(
-        self, state: _JobState, run: _Run, ran: bool, value: Any = None, record_error: Optional[ConchError] = None
-    ) -> JobResult[Any]:
-        """Return the result of the call, or raise CLOCK_SKEW."""
-        if skew := self._skew_error(state, ran):
-            raise skew
-        return JobResult(ran, value, _job_run(run), record_error=record_error)
-
-    def _skew_error(self, state: _JobState, ran: bool) -> Optional[ConchError]:
-        """Return the error CLOCK_SKEW if the call has counted for another period than its caller meant."""
-        schedule, skew = self._schedule, state.called - state.now
-        if abs(skew) <= _MAX_SKEW or schedule.period(state.called) == schedule.period(schedule.call_time(state.called, state.now)):
-            return None
-        return _clock_skew_error(self._claim.name, skew, ran)
-
-    async def _read(self, hold: Optional[_Hold]) -> _JobState:
-        transport, began = self._runtime.transport, _now()
-
-        def read() -> Dict[str, Any]:
-            try:
-                return transport.call("Range", {"key": self._key, "clock": True}, began, _OPENING)
-            except ConchError as e:
-                if e.code != "NOT_ENABLED":
-                    raise
-                return transport.call("Range", {"key": self._key}, began, _OPENING)
-
-        response = await self._runtime.request(read, self._blocking)
-        kvs, clock, called = response.get("kvs"), response.get("clock", {}), _wall_clock()
-        record = _JobRecord(self._key, _text_of(self._key, kvs) or "")
-        granted = hold.grant.get("sinceUnixMs") if hold else None  # for nodes that do not report their clock
-        now, moved = int(clock.get("unixMs") or granted or 0), int(clock.get("movedMs", 0))
-        if now:
-            record.correct(self._schedule.zone, now, moved)
-        return _JobState(record, int(kvs[0]["modRevision"]) if kvs else 0, called, now or called, moved)
-
-    async def _write(self, state: _JobState) -> bool:
-        """Write the record. False: it has changed since it was read, because conch jobs pause and rm do not take the lock."""
-        write = functools.partial(self._hold.put_if_unchanged, self._key, state.record.encode(), state.revision)
-        state.revision = await self._runtime.request(write, self._blocking)
-        return state.revision != 0
-
-
-# ---- _zone_name.py ----
-# Finds the name of a time zone, which PlanRun needs.
-
-_Zone = Union[tzinfo, str, None]  # a string is a name such as Europe/Rome; None is the zone of this machine
-_LOCAL_TIME_FILE, _ZONE_NAME_FILE, _ZONE_DIRECTORY = "/etc/localtime", "/etc/timezone", "/usr/share/zoneinfo"
-_ZONE_REMEDY = "pass a name, such as zone='Europe/Rome'"
-
-
-def _zone_name(job: str, zone: Union[tzinfo, str]) -> str:
-    """Return the name of a zone that the caller has given."""
-    if not isinstance(zone, (tzinfo, str)):
-        raise TypeError(f"zone is {zone!r}, not a name such as 'Europe/Rome', or a tzinfo")
-    name = zone if isinstance(zone, str) else getattr(zone, "key", None) or getattr(zone, "zone", None)  # zoneinfo, or pytz
-    if isinstance(zone, timezone):
-        hours, rest = divmod(zone.utcoffset(None), timedelta(hours=1))
-        if not rest:
-            name = f"Etc/GMT{-hours:+}" if hours else "UTC"  # these names have the opposite sign
-    if not name or not isinstance(name, str):
-        raise _invalid(job, f"the time zone {zone!r} has no name: {_ZONE_REMEDY}")
-    return name
-
-
-def _machine_zone_name(job: str, for_cron: bool) -> str:
-    """Return the name of the zone that conch once would use on this machine. It reads files, so it runs on a worker thread."""
-    if for_cron and os.environ.get("CRON_TZ"):
-        return os.environ["CRON_TZ"]
-    variable = os.environ.get("TZ", _LOCAL_TIME_FILE)
-    source = variable.lstrip(":") if variable != ":" else _LOCAL_TIME_FILE
-    if source in ("", "UTC0"):
-        return "UTC"
-    if not source.startswith("/"):
-        return source
-    names = [path.partition("zoneinfo/")[2] for path in (source, os.path.realpath(source))]
-    with contextlib.suppress(OSError, ValueError):  # in a container, the data is often a copy, and the name may be stale
-        name = Path(_ZONE_NAME_FILE).read_text(encoding="ascii").strip()
-        if Path(_ZONE_DIRECTORY, name).read_bytes() == Path(source).read_bytes():
-            names.append(name)
-    for name in names:
-        if name and not name.endswith("UTC"):  # mounting a file at /etc/localtime replaces the data of UTC, to which that link leads
-            return name
-    if time.timezone == time.altzone == 0:
-        return "UTC"
-    raise _invalid(job, f"this machine's time zone has no name: {_ZONE_REMEDY}")
-
-
-# ---- _planned_job.py ----
-# Runs a job whose steps the cluster plans with the request PlanRun, so that the client needs no cron parser.
-#
-# docs/wire-protocol.md describes the steps.
-
-_Plan = Mapping[str, Any]  # a response to PlanRun
-_MAX_ATTEMPTS = 1 << 30  # as the cluster allows
-
-
-def _plan_fields(
-    name: str, cron: Optional[str], every: Optional[_Duration], at: str, zone: _Zone, grace: Optional[_Duration], attempts: Optional[int]
-) -> Dict[str, Any]:
-    """Check the options of once, and return them as fields of PlanRun. Without tz, the job needs this machine's time zone."""
-    fields: Dict[str, Any] = {} if zone is None else {"tz": _zone_name(name, zone)}
-    if cron is None:
-        if every is None:
-            raise TypeError(f"{name}: once needs cron or every, such as cron='30 2 * * *'")
-        schedule = _Schedule.of(name, every, at, None)
-        fields.update(everyMs=schedule.every, atMs=schedule.at)
-        if schedule.every <= _HOUR:  # such periods ignore the time zone
-            fields.setdefault("tz", "UTC")
-    elif not isinstance(cron, str):
-        raise TypeError(f"{name}: cron is {cron!r}, not a string such as '30 2 * * *'")
-    elif not cron:
-        raise _invalid(name, "cron is empty: give an expression such as 30 2 * * *")
-    elif every is not None or at != "00:00":
-        raise _invalid(name, "cron defines the whole schedule: remove every and at")
-    else:
-        fields["cron"] = cron
-    if grace is not None:
-        if not 1 <= _seconds(grace) <= _MAX_EVERY / 1000:
-            raise _invalid(name, f"grace must be between 1 s and 366 days, got {_seconds(grace)} s")
-        fields["graceMs"] = round(_seconds(grace) * 1000)
-    if attempts is not None:
-        if type(attempts) is not int or not 1 <= attempts <= _MAX_ATTEMPTS:
-            raise _invalid(name, f"attempts must be a whole number between 1 and {_MAX_ATTEMPTS}, got {attempts!r}")
-        fields["attempts"] = attempts
-    return fields
-
-
-def _planned_run(run: Mapping[str, Any]) -> JobRun:
-    begin, end, started = [_datetime(int(run.get(field, 0))) for field in ("beginUnixMs", "endUnixMs", "startedUnixMs")]
-    exit_code = run.get("exitCode", 0) if run.get("exited") else None
-    return JobRun(begin, end, run.get("attempt", 0), run.get("missed", 0), run.get("host", ""), started, exit_code)
-
-
-class _PlannedJobCall:
-    """One call of once with cron, grace or attempts."""
+    """One call of once: it acquires the job's lock, and carries out the plans of the cluster."""
 
     def __init__(self, claim: _Claim, fields: Mapping[str, Any], retry: bool, blocking: bool) -> None:
         self._claim, self._name, self._blocking = claim, claim.name, blocking
@@ -5425,8 +5000,8 @@ class _PlannedJobCall:
     async def call(self, job: Callable[[Any, JobRun], Any]) -> _JobOutcome[Any]:
         _check_job(self._name, job)
         if "tz" not in self._fields:
-            find = functools.partial(_machine_zone_name, self._name, "cron" in self._fields)
-            self._fields["tz"] = await self._runtime.request(find, self._blocking)
+            find = functools.partial(_machine_zone_fields, self._name, self._fields)
+            self._fields.update(await self._runtime.request(find, self._blocking))
         result, wait = None, None
         while result is None:
             self._claim._lock.wait_check = self._check_still_due if self._failure is None else None
@@ -5465,7 +5040,7 @@ class _PlannedJobCall:
             return None, None
         if plan["action"] != "RUN":
             return None, plan
-        run, began, value, error = _planned_run(plan["run"]), _now(), None, None
+        run, began, value, error = _job_run(plan["run"]), _now(), None, None
         try:
             value = await _invoke(self._name, job, run, self._blocking)
         except BaseException as e:
@@ -5484,7 +5059,7 @@ class _PlannedJobCall:
         if failure is None:
             if skew:
                 raise skew
-            return JobResult(True, value, _planned_run({**plan["run"], "exited": True}), record_error=record_error), None
+            return JobResult(True, value, _job_run({**plan["run"], "exited": True}), record_error=record_error), None
         if skew:  # the caller gets the job's own exception
             _log.warning("%s", skew)
         self._fail(failure)
@@ -5499,7 +5074,7 @@ class _PlannedJobCall:
 
     def _skip(self, plan: _Plan) -> JobResult[Any]:
         """Return the result of a call that has nothing more to run. It raises the call's own failure, unless a later run has succeeded."""
-        run = _planned_run(plan["run"]) if "run" in plan else None
+        run = _job_run(plan["run"]) if "run" in plan else None
         if self._failure is not None and not (run and run.exit == 0):
             raise self._failure
         if "skewMs" in plan:
@@ -5523,12 +5098,7 @@ class _PlannedJobCall:
     def _request_plan(self, fields: Mapping[str, Any], began: float) -> _Plan:
         labels = {**_labels(), **self._claim._lock.options.fields["labels"]}
         fields = {**fields, "host": labels.get("host", ""), "user": labels.get("user", "")}
-        try:
-            return self._runtime.transport.call("PlanRun", lambda: {**fields, "calledUnixMs": _wall_clock()}, began, _OPENING)
-        except ConchError as e:
-            if e.code != "NOT_ENABLED":
-                raise
-            raise ConchError(e.code, f"{self._name}: cron, grace and attempts need Conch 1.2 or later: {e.message}", e.details) from None
+        return self._runtime.transport.call("PlanRun", lambda: {**fields, "calledUnixMs": _wall_clock()}, began, _OPENING)
 
 
 # ---- _watch.py ----
@@ -5921,17 +5491,11 @@ class _BaseClient(Generic[_C]):
         self, name: str, cron: Optional[str], every: Optional[_Duration], at: str, zone: _Zone, grace: Optional[_Duration], retry: bool,
         attempts: Optional[int], ttl: _Duration, labels: Optional[Mapping[str, str]], lock_delay: _Duration, at_most: _Duration,
         blocking: bool,
-    ) -> Union[_JobCall, _PlannedJobCall]:
-        def lock(every_millis: Optional[int]) -> _C:
-            # By the label once, conch once tells other calls of a job from ordinary waiters.
-            labelled = _with_defaults(labels or {}, {"once": f"{every_millis / 1000:.12g}s" if every_millis else "cron"})
-            return self.lock(name, ttl=ttl, labels=labelled, lock_delay=lock_delay, at_most=at_most)
-
-        if every is not None and cron is None and grace is None and attempts is None:
-            schedule = _Schedule.of(name, every, at, zone)
-            return _JobCall(lock(schedule.every), schedule, retry, blocking)
+    ) -> _JobCall:
         fields = _plan_fields(name, cron, every, at, zone, grace, attempts)
-        return _PlannedJobCall(lock(fields.get("everyMs")), fields, retry, blocking)
+        # By the label once, conch once tells other calls of a job from ordinary waiters.
+        labelled = _with_defaults(labels or {}, {"once": "cron" if cron else f"{fields['everyMs'] / 1000:.12g}s"})
+        return _JobCall(self.lock(name, ttl=ttl, labels=labelled, lock_delay=lock_delay, at_most=at_most), fields, retry, blocking)
 
     async def _get(self, key: str, blocking: bool) -> Optional[str]:
         read = functools.partial(self._transport.call, "Range", {"key": key}, _now(), _OPENING, self._transport.closed)
@@ -6033,11 +5597,11 @@ class Client(_BaseClient[Claim]):
         every:    instead of cron, the length of a period, from 1 s to 366 days.
         at:       with every, the time of day at which a period starts, as HH:MM.
         zone:     the time zone of cron, and of at for periods over one hour; by default that of this machine, or CRON_TZ with cron.
+                  It is a tzinfo, or a name such as "Europe/Rome".
         grace:    the job is reported as late if no run has started this long after its due time.
         retry:    rerun a failed job, here or on another machine, until it succeeds or the period ends.
         attempts: like retry, but with at most this many runs in a period, on all machines together.
 
-        cron, grace and attempts need nodes of version 1.2. With one of them, zone may also be a name such as "Europe/Rome".
         The other options are the same as for lock.
         """
         if inspect.iscoroutinefunction(job):
@@ -6286,11 +5850,11 @@ def once(
     every:    instead of cron, the length of a period, from 1 s to 366 days.
     at:       with every, the time of day at which a period starts, as HH:MM.
     zone:     the time zone of cron, and of at for periods over one hour; by default that of this machine, or CRON_TZ with cron.
+              It is a tzinfo, or a name such as "Europe/Rome".
     grace:    the job is reported as late if no run has started this long after its due time.
     retry:    rerun a failed job, here or on another machine, until it succeeds or the period ends.
     attempts: like retry, but with at most this many runs in a period, on all machines together.
 
-    cron, grace and attempts need nodes of version 1.2. With one of them, zone may also be a name such as "Europe/Rome".
     The other options are the same as for lock.
 
     The environment variable CONCH_ENDPOINTS names the nodes of the cluster.

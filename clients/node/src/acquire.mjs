@@ -138,7 +138,6 @@ class Acquisition {
     hold.names = fields.any ? grant.names : (fields.items ?? [fields]).map((/** @type {any} */ item) => item.name);
     hold.name = hold.names[0];
     hold.term = Number(grant.term ?? 0);
-    hold.since = Number(grant.sinceUnixMs ?? 0);
     hold.predecessor = parsePredecessor(grant.predecessor);
     hold.needsRelease = Boolean(fields.lockDelayMs || fields.atLeastMs);
     hold.revision = grant.revision;

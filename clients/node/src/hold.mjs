@@ -44,7 +44,6 @@ export class Hold {
   /** @type {Predecessor | undefined} */
   predecessor;
   /** When the lock was granted, in Unix milliseconds on the cluster's clock. */
-  since = 0;
   /** The revision up to which the lock is known to be held. */
   revision = "";
 

@@ -1,4 +1,4 @@
-// How a call of once acquires its job's lock, whether the client or the cluster plans the call.
+// How a call of once acquires its job's lock.
 
 import { acquire } from "./acquire.mjs";
 import { linkSignals, pause } from "./timing.mjs";

@@ -1,4 +1,4 @@
-// How a call of once stores and reports its outcome, whether the client or the cluster plans the call.
+// How a call of once stores and reports its outcome.
 
 import { ConchError, warn } from "./errors.mjs";
 

@@ -94,7 +94,6 @@
  */
 /**
  * The options of once for a job with a cron expression, such as "30 2 * * 1-5". Each due time starts a period.
- * cron, graceMs and attempts need nodes of version 1.2.
  * @typedef {{ cron: string } & Omit<OnceOptions, "everyMs" | "at">} CronOptions
  */
 /**

@@ -1,4 +1,4 @@
-"""Jobs with cron, grace or attempts, whose steps the cluster plans."""
+"""Jobs with cron, grace or attempts."""
 
 import asyncio
 import json
@@ -7,7 +7,7 @@ from datetime import timedelta, timezone
 
 import conch
 import pytest
-from conch import _planned_job, _zone_name
+from conch import _once, _schedule, _zone_name
 from support import TIMEOUT, break_lock, cli, free, raises, shown, spy, until
 
 YEARLY = "30 2 1 7 *"
@@ -103,7 +103,7 @@ def test_a_cancelled_cron_job_fails_without_a_retry(name):
 
 
 def test_a_wrong_clock_is_reported(name, monkeypatch):
-    monkeypatch.setattr(_planned_job, "_wall_clock", lambda: int(time.time() + 400 * 86400) * 1000)
+    monkeypatch.setattr(_once, "_wall_clock", lambda: int(time.time() + 400 * 86400) * 1000)
     for ran in True, False:
         with raises("CLOCK_SKEW") as caught:
             conch.once(name, lambda *_: None, cron=YEARLY)
@@ -133,7 +133,7 @@ def test_invalid_options_do_not_use_up_the_period(name):
 
 def test_the_default_time_zone_is_that_of_the_machine(name, monkeypatch, tmp_path):
     def default(for_cron=True):
-        return _zone_name._machine_zone_name(name, for_cron)
+        return _schedule._machine_zone_fields(name, {"cron": YEARLY} if for_cron else {})["tz"]
 
     monkeypatch.setenv("CRON_TZ", "Asia/Tokyo")
     monkeypatch.setenv("TZ", ":Europe/Rome")

@@ -1,13 +1,14 @@
-"""Once-per-period jobs. A test in cmd/conch/e2e compares their decisions with those of the Go package."""
+"""Once-per-period jobs. The server's tests cover the rules of the schedule."""
 
 import asyncio
 import json
 import os
 from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta, timezone, tzinfo
 
 import conch
 import pytest
-from support import TIMEOUT, break_lock, cli, free, raises
+from support import TIMEOUT, break_lock, cli, free, python, raises
 
 YEAR = 366 * 86400
 
@@ -115,3 +116,35 @@ def test_a_result_that_cannot_be_recorded_is_reported(name, caplog):
     result = conch.once(name, lambda lock, run: cli("kv", "put", "once/" + name, "text") and "value", every=YEAR)
     assert (result.value, result.record_error.code) == ("value", "INVALID_ARGUMENT")
     assert "could not be recorded" in caplog.text
+
+
+class Unnamed(tzinfo):
+    def utcoffset(self, _):
+        return timedelta(hours=-3, minutes=-30)
+
+    def dst(self, _):
+        return timedelta()
+
+
+@pytest.mark.parametrize("at", ["00:00", "02:30", "23:45"])
+@pytest.mark.parametrize("zone", [timezone(timedelta(hours=5, minutes=30)), Unnamed()], ids=["offset", "unnamed"])
+def test_a_week_begins_on_monday_in_a_zone_without_a_name(name, zone, at):
+    run = conch.once(name, lambda *_: None, every=timedelta(weeks=1), at=at, zone=zone).run
+    assert (f"{run.begin.astimezone(zone):%u %H:%M}", run.end - run.begin) == (f"1 {at}", timedelta(weeks=1))
+
+
+def test_an_offset_shares_its_periods_with_the_named_zone(name):
+    schedule = {"every": YEAR, "at": "00:15"}
+    run = conch.once(name, lambda *_: None, zone="Asia/Kolkata", **schedule).run
+    assert conch.once(name, print, zone=timezone(timedelta(hours=5, minutes=30)), **schedule).run == run
+
+
+def test_a_period_of_an_hour_ignores_the_offset(name):
+    assert conch.once(name, lambda *_: None, every=3600, zone=Unnamed()).run.begin.minute == 0
+
+
+@pytest.mark.parametrize("variable", ["IST-5:30", "CET-1CEST,M3.5.0,M10.5.0/3", "<+0545>-5:45"])
+def test_a_machine_whose_zone_has_no_name_uses_its_offset(name, monkeypatch, variable):
+    monkeypatch.setenv("TZ", variable)
+    begin = f"conch.once({name!r}, lambda *_: None, every=86400, at='02:30', ttl=600).run.begin"
+    assert python(f"import conch, datetime; print({begin}.astimezone(datetime.datetime.now().astimezone().tzinfo).time())") == "02:30:00\n"

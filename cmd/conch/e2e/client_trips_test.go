@@ -167,7 +167,7 @@ with client.lock("python", lock_delay=600, labels={"job": "import"}) as lock:
             raise AssertionError("granted twice")
     except conch.NotGranted as e:
         assert (e.message, {**e.details, "since": 0, "revision": 0}) == (rejected.message, {**rejected.details, "since": 0, "revision": 0}), (e.details, rejected.details)
-        assert conch._parse_time(e.details["since"]) == conch._parse_time(rejected.details["since"])
+        assert e.details["since"].rstrip("Z0.") == rejected.details["since"].rstrip("Z0.")  # the node omits trailing zeros
 with client.elect("python") as leader:
     leader.set_value("value")
 step("OpenSession OpenSession Release OpenSession Proclaim Resign")

@@ -4,7 +4,7 @@ import { hostname } from "node:os";
 import { test } from "node:test";
 import { promisify } from "node:util";
 import * as conch from "../../src/index.mjs";
-import { captureWarnings, cli, startFakeNode, times, until } from "../helpers.mjs";
+import { captureWarnings, cli, times, until } from "../helpers.mjs";
 
 // The next due time is always half a year away, so that no period ends during a test.
 const month = ((new Date().getUTCMonth() + 6) % 12) + 1;
@@ -144,16 +144,4 @@ test("invalid schedules are rejected with the reason", async () => {
     await assert.rejects(conch.once("node/cron-invalid", options, never), { code: "INVALID_ARGUMENT", message });
   }
   assert.equal(await conch.get("once/node/cron-invalid"), undefined);
-});
-
-test("a node without PlanRun causes NOT_ENABLED, and the lock is released", async (t) => {
-  const methods = [];
-  const node = await startFakeNode(t, (method, _, response) => {
-    methods.push(method);
-    if (method === "PlanRun") response.writeHead(404).end("404 page not found\n");
-    return method === "PlanRun" || method.startsWith("/") ? undefined : { session: "1", token: "1", revision: "1" };
-  });
-  const call = new conch.Client(node.endpoint).once("name", { cron, ttlMs: 600_000 }, never);
-  await assert.rejects(call, { code: "NOT_ENABLED", message: /cron, graceMs and attempts need Conch 1.2 or later/ });
-  assert(methods.includes("Release"), methods.join());
 });

@@ -132,3 +132,35 @@ for (const schedule of [{ everyMs }, { cron: "@yearly", timeZone: "UTC" }]) {
     );
   });
 }
+
+const weekMs = 7 * 86_400_000;
+
+/** Returns the day of the week and the time of day of a date, at an offset from UTC. */
+function localTime(date, offsetMinutes) {
+  const local = new Date(date.getTime() + offsetMinutes * 60_000);
+  return `${local.getUTCDay()} ${local.toISOString().slice(11, 16)}`;
+}
+
+test("a week begins on Monday at an offset, or in a zone that is spelled loosely", async () => {
+  for (const [timeZone, offsetMinutes] of Object.entries({ "+05:30": 330, "-0330": -210, "+09": 540, "asia/kolkata": 330 })) {
+    for (const at of ["00:00", "02:30", "23:45"]) {
+      const { run } = await conch.once(`node/zone${timeZone}-${at}`, { everyMs: weekMs, at, timeZone }, () => {});
+      assert.deepEqual([localTime(run.begin, offsetMinutes), run.end - run.begin], [`1 ${at}`, weekMs], timeZone);
+    }
+  }
+});
+
+test("a period of an hour ignores the offset", async () => {
+  const { run } = await conch.once("node/hourly", { everyMs: 3_600_000, timeZone: "+05:30" }, () => {});
+  assert.equal(run.begin.getUTCMinutes(), 0);
+});
+
+test("the default zone is that of the machine, even without a name", async (t) => {
+  const { TZ } = process.env;
+  t.after(() => (TZ === undefined ? delete process.env.TZ : (process.env.TZ = TZ)));
+  for (const zone of ["Asia/Kathmandu", "JST-9", "IST-5:30", "GMT+3"]) {
+    process.env.TZ = zone;
+    const { run } = await conch.once(`node/machine-${zone}`, { everyMs: weekMs, at: "02:30" }, () => {});
+    assert.equal(localTime(run.begin, -new Date().getTimezoneOffset()), "1 02:30", zone);
+  }
+});

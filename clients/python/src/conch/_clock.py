@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-import re
 import time
 from datetime import datetime, timedelta, timezone
 
@@ -32,11 +31,3 @@ def _datetime(t: int) -> datetime:
 
 def _format_time(t: int) -> str:
     return _datetime(t).isoformat(timespec="milliseconds").replace("+00:00", "Z")
-
-
-def _parse_time(text: str) -> int:
-    found = re.fullmatch(r"(.{19})(?:\.(\d+))?(Z|[+-]\d\d:\d\d)", text)
-    if not found:
-        raise ValueError(f"{text!r} is not an RFC 3339 time")
-    seconds = datetime.fromisoformat(found[1] + found[3].replace("Z", "+00:00"))
-    return (seconds - _EPOCH) // timedelta(milliseconds=1) + int((found[2] or "").ljust(3, "0")[:3])

@@ -158,11 +158,11 @@ def once(
     every:    instead of cron, the length of a period, from 1 s to 366 days.
     at:       with every, the time of day at which a period starts, as HH:MM.
     zone:     the time zone of cron, and of at for periods over one hour; by default that of this machine, or CRON_TZ with cron.
+              It is a tzinfo, or a name such as "Europe/Rome".
     grace:    the job is reported as late if no run has started this long after its due time.
     retry:    rerun a failed job, here or on another machine, until it succeeds or the period ends.
     attempts: like retry, but with at most this many runs in a period, on all machines together.
 
-    cron, grace and attempts need nodes of version 1.2. With one of them, zone may also be a name such as "Europe/Rome".
     The other options are the same as for lock.
 
     The environment variable CONCH_ENDPOINTS names the nodes of the cluster.

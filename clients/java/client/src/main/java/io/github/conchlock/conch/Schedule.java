@@ -8,6 +8,8 @@ import java.time.ZoneOffset;
 
 /** When the periods of a job begin. The cluster checks and evaluates the schedule, by the rules of {@code conch once}. */
 public final class Schedule {
+  private static final long HOUR_MILLIS = 3_600_000;
+
   final PlanRunRequest template;
 
   private Schedule(PlanRunRequest.Builder request, ZoneId zone) {
@@ -30,13 +32,23 @@ public final class Schedule {
 
   /** Returns periods of 1 second to 366 days. Periods over an hour are aligned to midnight in the JVM's time zone. */
   public static Schedule every(Duration period) {
-    boolean ignoresZone = period.compareTo(Duration.ofHours(1)) <= 0;
-    return every(period, LocalTime.MIDNIGHT, ignoresZone ? ZoneOffset.UTC : ZoneId.systemDefault());
+    return every(period, LocalTime.MIDNIGHT, ignoresZone(period) ? ZoneOffset.UTC : ZoneId.systemDefault());
   }
 
-  /** Returns periods of one length that are aligned to a time of day in a named time zone. */
+  /** Returns periods of one length that are aligned to a time of day in a time zone. */
   public static Schedule every(Duration period, LocalTime at, ZoneId zone) {
-    return new Schedule(PlanRunRequest.newBuilder().setEveryMs(Clock.toMillis("the period", period)).setAtMs(at.toNanoOfDay() / 1_000_000),
-        zone);
+    PlanRunRequest.Builder request = PlanRunRequest.newBuilder().setEveryMs(Clock.toMillis("the period", period));
+    long atMillis = at.toNanoOfDay() / 1_000_000;
+    if (!(zone.normalized() instanceof ZoneOffset offset) || ignoresZone(period)) {
+      return new Schedule(request.setAtMs(atMillis), zone.normalized() instanceof ZoneOffset ? ZoneOffset.UTC : zone);
+    }
+    // The cluster has a zone for each whole hour. The rest of the offset moves the time of day, which yields the same periods.
+    long atUtcMillis = atMillis - offset.getTotalSeconds() * 1000L;
+    long hours = Math.max(Math.floorDiv(offset.getTotalSeconds(), 3600), -Math.floorDiv(atUtcMillis, HOUR_MILLIS));
+    return new Schedule(request.setAtMs(atUtcMillis + hours * HOUR_MILLIS), ZoneOffset.ofHours((int) hours));
+  }
+
+  private static boolean ignoresZone(Duration period) {
+    return period.compareTo(Duration.ofHours(1)) <= 0;
   }
 }

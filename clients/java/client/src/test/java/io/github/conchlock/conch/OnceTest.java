@@ -7,6 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.EOFException;
 import java.time.LocalTime;
+import java.time.Duration;
 import java.time.ZoneId;
 import java.time.ZoneOffset;
 import java.util.ArrayList;
@@ -22,6 +23,16 @@ class OnceTest extends ClusterFixture {
   private static final Conch.Job<RuntimeException> NEVER_RUNS = (lease, run) -> {
     throw new AssertionError("the job ran");
   };
+
+  @Test
+  void periodBeginsAtTheTimeOfDayOfAnOffset() throws Exception {
+    for (String id : new String[] {"+05:30", "-03:30"}) {
+      for (LocalTime at : new LocalTime[] {LocalTime.MIDNIGHT, LocalTime.of(23, 45)}) {
+        Schedule daily = Schedule.every(Duration.ofDays(1), at, ZoneOffset.of(id));
+        conch.once(name + id + at, daily, (lease, run) -> assertEquals(at, LocalTime.ofInstant(run.begin(), ZoneOffset.of(id))));
+      }
+    }
+  }
 
   @Test
   void secondCallIsSkipped() throws Exception {
