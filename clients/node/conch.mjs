@@ -240,10 +240,6 @@ function describeSilence(errors) {
 // Checks of the arguments of public functions. A misplaced argument must throw, because ignoring it could leave a lock held.
 
 
-const maxIgnoredOptions = 100; // that are reported
-/** @type {Set<string>} */
-const ignoredOptions = new Set(); // so that each is reported once
-
 /** Returns a word for the type of a value, also if the value is from another realm, as under Jest. @param {unknown} value */
 function typeName(value) {
   if (value === null) return "null";
@@ -267,13 +263,6 @@ function checkWork(name, role, work) {
   }
 }
 
-/** Reports an option that has no effect. @param {string} name @param {string} option @param {string} problem */
-function warnIgnoredOption(name, option, problem) {
-  if (ignoredOptions.has(option) || ignoredOptions.size >= maxIgnoredOptions) return;
-  ignoredOptions.add(option);
-  warn(`${name}: the option ${option} is ignored: ${problem}`, "IGNORED_OPTION");
-}
-
 /**
  * Converts a value whose meaning is clear to a type, such as a number from an environment variable. It returns other values unchanged.
  * @param {any} value @param {string} type
@@ -291,18 +280,15 @@ function convert(value, type) {
  * stands for { signal }. Except for the type "any", null is the same as undefined.
  * @param {string} name @param {any} options
  * @param {Record<string, string>} known The type of each option, as typeName returns it; "any" if it is checked elsewhere.
- * @param {"throw" | "warn"} [onUnknown] Version 1.1 ignored the unknown options of some functions, so those functions only warn.
  * @returns {any}
  */
-function readOptions(name, options, known, onUnknown = "throw") {
+function readOptions(name, options, known) {
   if (options === undefined || options === null || options === false || options === "") return {};
   const type = typeName(options);
   if (type === "Promise") throw new TypeError(`${name}: got a Promise in place of the options: pass a function itself, not its result`);
   if (!["object", "Module", "AbortController"].includes(type)) throw new TypeError(`${name}: the options are ${type}, not an object`);
-  for (const option of Object.keys(options).filter((key) => !Object.hasOwn(known, key))) {
-    if (onUnknown === "throw") throw invalid(name, `there is no option ${option}`);
-    warnIgnoredOption(name, option, `the options are ${Object.keys(known).join(", ")}`);
-  }
+  const unknown = Object.keys(options).find((key) => !Object.hasOwn(known, key));
+  if (unknown !== undefined) throw invalid(name, `there is no option ${unknown}`);
   /** @type {Record<string, unknown>} */
   const checked = {};
   for (const [option, wanted] of Object.entries(known)) {
@@ -852,8 +838,7 @@ const clientOptionTypes = { token: "any", tls: "object", insecure: "boolean", ce
 /** Returns the logger if it is usable. @param {ClientOptions["logger"]} logger */
 function checkedLogger(logger) {
   if (!logger || (typeof logger.info === "function" && typeof logger.warn === "function")) return logger;
-  warnIgnoredOption("Client", "logger", "it must have the methods info and warn, as console does");
-  return undefined;
+  throw new TypeError("Client: logger must have the methods info and warn, as console does");
 }
 
 /** Where a client connects, and how it authenticates. */
@@ -863,7 +848,7 @@ class Config {
   /** @param {string | readonly string[] | undefined} endpoints @param {ClientOptions} options */
   constructor(endpoints, options) {
     const text = joinEndpoints(endpoints);
-    const { cell, logger } = readOptions("Client", options, clientOptionTypes, "warn");
+    const { cell, logger } = readOptions("Client", options, clientOptionTypes);
     this.#options = options || {}; // not a copy, because the caller may replace the access token or the certificate in it
     this.logger = checkedLogger(logger);
     this.endpoints = parseEndpoints(text);
@@ -1427,18 +1412,15 @@ function pathOf(kind, name) {
 }
 
 /** @type {Record<string, string | undefined>} */
-const newerServices = { ResizeSemaphore: "Locks", PlanRun: "Jobs" }; // by method
+const services = { ResizeSemaphore: "Locks", PlanRun: "Jobs" }; // by method
 
 /** @param {string} method */
-const serviceOf = (method) => newerServices[method] ?? "Conch";
-
-/** @param {string} method */
-const rpcPath = (method) => `/text/conch.v1.${serviceOf(method)}/${method}`;
+const rpcPath = (method) => `/text/conch.v1.${services[method] ?? "Conch"}/${method}`;
 
 /** Reports whether a second copy of a request is harmless. Other writes have a sequence number or a nonce. @param {string} method */
 const isRepeatable = (method) => method !== "ResizeSemaphore";
 
-/** @param {Endpoint} endpoint @param {string} feature @param {Record<string, any>} [details] */
+/** @param {Endpoint} endpoint @param {string} feature @param {Record<string, any>} details */
 function unsupported(endpoint, feature, details) {
   const problem = `${endpoint.text} runs a version that does not support "${feature}" in requests`;
   return new ConchError("NOT_ENABLED", `${problem}: upgrade all nodes`, details);
@@ -1446,11 +1428,10 @@ function unsupported(endpoint, feature, details) {
 
 /**
  * Returns the message of a node, which may be an error message. It throws if the response has none.
- * @param {Endpoint} endpoint @param {string} method @param {{ status: number, text: string }} response
+ * @param {Endpoint} endpoint @param {{ status: number, text: string }} response
  * @returns {Record<string, any>}
  */
-function parseResponse(endpoint, method, { status, text }) {
-  if (serviceOf(method) !== "Conch" && status === 404 && !text.startsWith("{")) throw unsupported(endpoint, method);
+function parseResponse(endpoint, { status, text }) {
   let message;
   try {
     message = JSON.parse(text);
@@ -1912,7 +1893,7 @@ class Transport {
     if (cell) path += `${path.includes("?") ? "&" : "?"}cell=${encodeURIComponent(cell)}`;
     const request = { path, body: body && JSON.stringify(body), token, tls, repeatable: isRepeatable(method), quickMs: this.timeoutMs() };
     const response = await (body ? exchange.send(endpoint, request, timeoutMs) : this.#get(endpoint, request, timeoutMs, exchange));
-    const message = parseResponse(endpoint, method, response);
+    const message = parseResponse(endpoint, response);
     this.#respondedAt = now();
     const succeeded = response.status === 200 && !("definite" in message); // an error after a long wait has the status 200, too
     if (succeeded) {
@@ -3251,7 +3232,7 @@ class Claim {
   async put(key, value, options = {}) {
     checkString("the key", key);
     checkString(`${key}: the value`, value);
-    const { temporary = false } = readOptions(key, options, { temporary: "boolean" }, "warn");
+    const { temporary = false } = readOptions(key, options, { temporary: "boolean" });
     this.#hold.hasTemporaryKeys ||= temporary;
     await this.#notingLoss(this.#hold.writeKey(key, { put: { key, value, session: temporary ? this.session : "0" } }));
   }
@@ -3468,7 +3449,6 @@ function modeFields(name, { shared, permits, capacity }) {
 
 
 const maxWaitMs = 31_536_000_000; // a year, which is the cluster's limit
-const upgradeTimeoutMs = 3_000; // that a new cluster may take to enable its newest features
 const separateClaimsMs = 60_000; // for which sessions open without their claims, after a node has rejected the combination
 
 /**
@@ -3560,7 +3540,6 @@ class Acquisition {
   #waitMs;
   #waitDeadline;
   #sentAt = 0; // when the claim was last sent
-  #upgradeDeadline = 0; // until when a claim that failed with NOT_ENABLED is retried
 
   /** @param {Hold} hold @param {number} [waitMs] */
   constructor(hold, waitMs) {
@@ -3585,7 +3564,6 @@ class Acquisition {
     } finally {
       if (admitted) admission.leave(queue);
     }
-    this.#checkSupported(grant);
     if (fields.atMostMs) await this.#startMaxHold(Number(grant.atMostMs));
     hold.names = fields.any ? grant.names : (fields.items ?? [fields]).map((/** @type {any} */ item) => item.name);
     hold.name = hold.names[0];
@@ -3633,7 +3611,7 @@ class Acquisition {
     return claim?.token ? claim : undefined;
   }
 
-  /** Returns the response to OpenSession. Old nodes reject a claim in that request, and so do all nodes if the clocks differ. */
+  /** Returns the response to OpenSession. If a node rejects the claim in that request, as when the clocks differ, it is left out. */
   async #openWithClaim() {
     const hold = this.#hold;
     // With the nonce, a repeated request opens one session. randomUUID is cheaper than randomBytes, because it caches entropy.
@@ -3722,17 +3700,10 @@ class Acquisition {
       const timeoutMs = (Math.min(maxProbeTimeoutMs, hold.ttlMs / 2) * maxPolls) / (maxPolls + limits.waiters.waiting);
       return await transport.poll(hold.method, request, Math.max(timeoutMs, 250 + 2 * transport.latencyMs), hold.exchange);
     } catch (/** @type {any} */ error) {
-      if (isRetryable(error) || this.#mayBeUpgrading(error)) return pause(transport.backoffMs(error), hold.signal);
+      if (isRetryable(error)) return pause(transport.backoffMs(error), hold.signal);
       if (hasCode(error, "HELD", "WAIT_TIMED_OUT", "DEADLOCK")) hold.request = undefined;
       throw hasCode(error, "HELD", "WAIT_TIMED_OUT") ? this.#notGranted(error.details) : error;
     }
-  }
-
-  /** @param {any} error */
-  #mayBeUpgrading(error) {
-    if (error.details?.code !== "NOT_ENABLED") return false;
-    this.#upgradeDeadline ||= now() + upgradeTimeoutMs;
-    return now() < this.#upgradeDeadline;
   }
 
   /** @param {Record<string, any>} details */
@@ -3740,17 +3711,6 @@ class Acquisition {
     const labels = Object.entries(details.holder_labels ?? {}).map(([key, value]) => `${key}=${value}`);
     const holder = labels.length ? `, ${labels.join(" ")}` : "";
     return new NotGranted(details.code, `${this.#hold.name}: ${details.message}${holder}`, details);
-  }
-
-  /** Throws NOT_ENABLED if the grant shows that the node has ignored an option. @param {Record<string, any>} grant */
-  #checkSupported(grant) {
-    const { fields, kind, name } = this.#hold;
-    if (fields.any && grant.names.length !== 1) {
-      throw new ConchError("NOT_ENABLED", `${name}: the node runs a version that cannot grant one of several locks`);
-    }
-    const echoed = ["atLeastMs", "atMostMs", ...(kind === "elections" ? ["lockDelayMs"] : [])];
-    const ignored = echoed.find((option) => fields[option] && !grant[option]);
-    if (ignored) throw new ConchError("NOT_ENABLED", `${name}: the cluster does not support ${ignored} yet: upgrade all nodes`);
   }
 
   /** Sets when atMostMs ends the hold. The time counts from sending the request, so the holder stops first. @param {number} leftMs */
@@ -4357,7 +4317,7 @@ class Watch {
   constructor(core, source, options) {
     this.#core = core;
     this.#source = source;
-    this.#options = readOptions(source.name, options, { signal: "AbortSignal", onConnection: "function" }, "warn");
+    this.#options = readOptions(source.name, options, { signal: "AbortSignal", onConnection: "function" });
     this.#signal = core.signal;
     this.#skipLog = core.newRetryLog("VALUES_SKIPPED");
   }
@@ -4521,23 +4481,9 @@ class Watch {
 // The public client.
 
 
-/** Returns what a watch follows as a string. Version 1.1 accepted a number. @param {string} what @param {unknown} name */
-function watchedName(what, name) {
-  if (!Number.isInteger(name)) checkString(what, name);
-  return String(name);
-}
-
 /** Returns the options of a watch, without the index that map passes. @param {IArguments} given @param {WatchOptions} options */
 function watchOptions([name, ...rest], options) {
   return isMapCallback(name, rest) ? {} : options;
-}
-
-/** Reports whether a subclass of Client defines a member. @param {Client} client @param {string} member */
-function isOverridden(client, member) {
-  for (let level = Object.getPrototypeOf(client); level && level !== Client.prototype; level = Object.getPrototypeOf(level)) {
-    if (Object.hasOwn(level, member)) return true;
-  }
-  return false;
 }
 
 /** A client of one cluster. Any number of tasks can share it. */
@@ -4551,8 +4497,6 @@ class Client {
    */
   constructor(endpoints, options = {}) {
     this.#core = new Core(endpoints, options);
-    // Version 1.1 lacked lead, so a subclass may have a member of that name, which the property of the instance would hide.
-    if (isOverridden(this, "lead")) Reflect.deleteProperty(this, "lead");
   }
 
   /**
@@ -4584,14 +4528,6 @@ class Client {
    */
   lead = (/** @type {string} */ name, /** @type {any[]} */ ...rest) => runLead(this.#core, name, rest);
 
-  static {
-    /** Serves super.lead in a subclass. @this {Client} @param {string} name @param {unknown[]} rest */
-    function lead(name, ...rest) {
-      return runLead(this.#core, name, rest);
-    }
-    Object.defineProperty(this.prototype, "lead", { value: lead, writable: true, configurable: true });
-  }
-
   /**
    * Calls job under the lock name, unless the job already ran in this period on any machine. The job shares its lock and history
    * with conch once. An error from the job is recorded as a failure, and thrown. If this machine's clock is so wrong that the
@@ -4615,7 +4551,7 @@ class Client {
    */
   async resize(name, capacity, options = {}) {
     checkString("the name", name);
-    const { reason = "" } = readOptions(name, options, { reason: "string" }, "warn");
+    const { reason = "" } = readOptions(name, options, { reason: "string" });
     this.#core.signal.throwIfAborted();
     const { user, host } = processLabels();
     const by = [user, host]
@@ -4644,7 +4580,8 @@ class Client {
    * @returns {AsyncGenerator<string | undefined, void, void>}
    */
   watch(key, options = {}) {
-    return new Watch(this.#core, new KeySource(watchedName("the key", key)), watchOptions(arguments, options)).values();
+    checkString("the key", key);
+    return new Watch(this.#core, new KeySource(key), watchOptions(arguments, options)).values();
   }
 
   /**
@@ -4654,7 +4591,8 @@ class Client {
    * @returns {AsyncGenerator<string | undefined, void, void>}
    */
   watchLeader(name, options = {}) {
-    return new Watch(this.#core, new LeaderSource(watchedName("the name", name)), watchOptions(arguments, options)).values();
+    checkString("the name", name);
+    return new Watch(this.#core, new LeaderSource(name), watchOptions(arguments, options)).values();
   }
 
   /**

@@ -1790,7 +1790,7 @@ _MAX_RETRY_AFTER = 1.0  # seconds by which an overloaded node can extend a pause
 _TIMER_ERROR = 0.02  # seconds by which a timeout may end early
 _MAX_NODES = 128  # that a client knows of
 _RETURN_INTERVAL = 30.0  # seconds after a node's failure, and between the checks whether the node serves again
-_NEWER_SERVICES = {"ResizeSemaphore": "Locks", "PlanRun": "Jobs"}  # by method
+_SERVICES = {"ResizeSemaphore": "Locks", "PlanRun": "Jobs"}  # by method; the other methods belong to the service Conch
 _UNREPEATABLE = {"ResizeSemaphore"}  # writes that neither a sequence number nor a nonce protects
 
 
@@ -2261,8 +2261,6 @@ class _Transport:
 
     def _decode(self, endpoint: str, address: str, method: str, status: int, text: bytes) -> Dict[str, Any]:
         """Return the JSON of a response, or raise the error that it reports."""
-        if method in _NEWER_SERVICES and status == 404 and not text.startswith(b"{"):  # the node lacks the service
-            raise _unsupported(endpoint, method, None)
         answer = _parse_answer(status, text)
         if answer is None or answer.get("code") in ("NO_LEADER", "UNAVAILABLE", "UNKNOWN_OUTCOME", "CELL_ELSEWHERE"):
             _failed_addresses[address] = _now()
@@ -2292,7 +2290,7 @@ class _Transport:
 
 
 def _path_of(method: str) -> str:
-    return f"/text/conch.v1.{_NEWER_SERVICES.get(method, 'Conch')}/{method}"
+    return f"/text/conch.v1.{_SERVICES.get(method, 'Conch')}/{method}"
 
 
 def _max_transfer(body: Mapping[str, Any]) -> int:
@@ -2300,7 +2298,7 @@ def _max_transfer(body: Mapping[str, Any]) -> int:
     return 3 * len(_encode(body)) // _SLOW_LINK
 
 
-def _unsupported(endpoint: str, feature: str, answer: Optional[Mapping[str, Any]]) -> ConchError:
+def _unsupported(endpoint: str, feature: str, answer: Mapping[str, Any]) -> ConchError:
     return ConchError("NOT_ENABLED", f"{endpoint} runs a version that does not support {feature!r} in requests: upgrade all nodes", answer)
 
 
@@ -3694,7 +3692,6 @@ def _monitor() -> _Monitor:
 # The requests from the opening of a hold's session to its grant.
 
 _DEFAULT_TTL = 10.0  # seconds; a claim with a longer TTL does not travel with OpenSession
-_UPGRADE_TIMEOUT = 3.0  # seconds that a new cluster may take to enable its newest features
 _SEPARATE_CLAIMS = 60.0  # seconds for which sessions open without their claims, after a node has rejected the combination
 _CHECK_INTERVAL = 1.0  # seconds between two calls of a _WaitCheck
 
@@ -3709,7 +3706,6 @@ class _Acquisition:
         self._began, self._blocking, self._check = began, blocking, check
         self._nonce = ""  # with it a repeated request opens one session
         self._sent_at = 0.0  # when the claim was last sent
-        self._upgrade_deadline = 0.0  # until when a claim that failed with NOT_ENABLED is retried
 
     async def run(self, under: List[int], enclosing: List[int], wait: Optional[float]) -> None:
         """Open the session and wait for the grant. enclosing are the tokens that the caller holds without having named them."""
@@ -3727,15 +3723,13 @@ class _Acquisition:
         try:
             granted = granted or await self._claim(nested, wait)
         except ConchError as e:
-            # A caller with a timeout expects that instead of DEADLOCK, and an old node does not know under.
-            if not enclosing or not ((e.code == "DEADLOCK" and wait is not None) or (e.code == "NOT_ENABLED" and not hold.request)):
+            if not enclosing or e.code != "DEADLOCK" or wait is None:  # a caller with a timeout expects that instead of DEADLOCK
                 raise
             granted = await self._claim({**fields, "under": under} if under else fields, wait)
         if ticket:
             ticket.leave()
             hold.tickets.remove(ticket)
         hold.check()
-        self._check_supported(granted)
         if fields.get("atMostMs"):
             await self._runtime.request(functools.partial(self._start_max_hold, int(granted["atMostMs"]) / 1000), blocking)
             hold.check()
@@ -3755,18 +3749,6 @@ class _Acquisition:
             await self._check()
             await _wait_for((ticket, self._hold.ended), min(left, _CHECK_INTERVAL), self._blocking)
             self._hold.check()
-
-    def _check_supported(self, granted: Mapping[str, Any]) -> None:
-        """Raise NOT_ENABLED if the grant shows that the node has ignored an option."""
-        name, fields = self._hold.name, self._hold.options.fields
-        if fields.get("any") and len(granted["names"]) != 1:
-            raise ConchError("NOT_ENABLED", f"{name}: the node runs a version that cannot grant one of several locks")
-        echoed = {"atLeastMs": "at_least", "atMostMs": "at_most"}
-        if self._hold.kind == "elections":
-            echoed["lockDelayMs"] = "lock_delay"
-        for field, option in echoed.items():
-            if field in fields and field not in granted:
-                raise ConchError("NOT_ENABLED", f"{name}: the cluster does not support {option} yet: upgrade all nodes")
 
     def _start_max_hold(self, left: float) -> None:
         """Set when at_most ends the hold. The seconds left count from sending the request, so the holder stops first."""
@@ -3833,7 +3815,7 @@ class _Acquisition:
         return claim if "token" in claim else None
 
     def _open_with_claim(self, fields: Mapping[str, Any], wait: Optional[float], queued: float, first: _FirstAttempt) -> Dict[str, Any]:
-        """Return the response to OpenSession. Old nodes reject a claim in that request, and so do all nodes if the clocks differ."""
+        """Return the response to OpenSession. If a node rejects the claim in that request, as when the clocks differ, it is left out."""
         hold = self._hold
         send = functools.partial(self._send_open, queued, _OPENING if wait is None else min(_OPENING, max(_LEAST, wait)), first)
         if not hold.opening and not self._may_combine(fields):
@@ -3916,12 +3898,10 @@ class _Acquisition:
                 timeout = min(timeout, _CHECK_INTERVAL)
             return transport.poll(hold.method, request, max(timeout, 0.25 + 2 * transport.latency), hold.observer.interrupter)
         except ConchError as e:
-            if e.details.get("code") == "NOT_ENABLED":  # the node knows the feature, so the cluster may be about to enable it
-                self._upgrade_deadline = self._upgrade_deadline or _now() + _UPGRADE_TIMEOUT
-            if e.code in _REPEAT or (e.code == "NOT_ENABLED" and _now() < self._upgrade_deadline):
+            if e.code in _REPEAT:
                 hold.ended.wait(transport.backoff(e))
                 return None
-            if e.code in ("HELD", "WAIT_TIMED_OUT", "DEADLOCK") or (e.code == "NOT_ENABLED" and not self._upgrade_deadline):
+            if e.code in ("HELD", "WAIT_TIMED_OUT", "DEADLOCK"):
                 hold.request = None
             if e.code in ("HELD", "WAIT_TIMED_OUT"):
                 raise self._not_granted(e.details) from None
@@ -4250,11 +4230,7 @@ def _coroutine_function(function: _T) -> _T:
 
 
 class _Claim:
-    """What a lock or a leadership is to threads and to tasks of asyncio alike.
-
-    Version 1.1 yielded the lock object itself from a with statement. The object for one acquisition therefore equals its lock object,
-    and shares the attributes that a program sets.
-    """
+    """What a lock or a leadership is to threads and to tasks of asyncio alike."""
 
     __slots__ = "_lock", "_pinned", "__dict__", "__weakref__"
 
@@ -4269,12 +4245,6 @@ class _Claim:
         else:
             state = f"{'lost' if hold.over() else 'held'}, token {hold.token}"
         return f"<conch.{type(self).__name__} {'lock' if self._lock.options.kind == 'locks' else 'election'} {self.name!r}: {state}>"
-
-    def __eq__(self, other: object) -> bool:
-        return self._lock is other._lock if isinstance(other, _Claim) else NotImplemented
-
-    def __hash__(self) -> int:
-        return hash(self._lock)
 
     def _meant(self, caller: Optional[_Caller] = None) -> Optional[_Hold]:
         """Return the acquisition that this object stands for, if any. After its end, that may be its holder's later acquire()."""
@@ -4363,7 +4333,6 @@ class _Claim:
             hold = await self._lock.acquire(scope, wait, _caller(), blocking, scoped=True)
             self._pinned, yielded = None, object.__new__(type(self))
             _Claim.__init__(yielded, self._lock, hold)
-            yielded.__dict__ = vars(self)
             if not scope.guard.awaits_exit():
                 self._lock.holds.entered_directly[hold] = None
             return yielded

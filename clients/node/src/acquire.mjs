@@ -16,7 +16,6 @@ import { heldDetails, lossyValue } from "./wire.mjs";
 /** @import { Predecessor } from "./types.mjs" */
 
 const maxWaitMs = 31_536_000_000; // a year, which is the cluster's limit
-const upgradeTimeoutMs = 3_000; // that a new cluster may take to enable its newest features
 const separateClaimsMs = 60_000; // for which sessions open without their claims, after a node has rejected the combination
 
 /**
@@ -108,7 +107,6 @@ class Acquisition {
   #waitMs;
   #waitDeadline;
   #sentAt = 0; // when the claim was last sent
-  #upgradeDeadline = 0; // until when a claim that failed with NOT_ENABLED is retried
 
   /** @param {Hold} hold @param {number} [waitMs] */
   constructor(hold, waitMs) {
@@ -133,7 +131,6 @@ class Acquisition {
     } finally {
       if (admitted) admission.leave(queue);
     }
-    this.#checkSupported(grant);
     if (fields.atMostMs) await this.#startMaxHold(Number(grant.atMostMs));
     hold.names = fields.any ? grant.names : (fields.items ?? [fields]).map((/** @type {any} */ item) => item.name);
     hold.name = hold.names[0];
@@ -181,7 +178,7 @@ class Acquisition {
     return claim?.token ? claim : undefined;
   }
 
-  /** Returns the response to OpenSession. Old nodes reject a claim in that request, and so do all nodes if the clocks differ. */
+  /** Returns the response to OpenSession. If a node rejects the claim in that request, as when the clocks differ, it is left out. */
   async #openWithClaim() {
     const hold = this.#hold;
     // With the nonce, a repeated request opens one session. randomUUID is cheaper than randomBytes, because it caches entropy.
@@ -270,17 +267,10 @@ class Acquisition {
       const timeoutMs = (Math.min(maxProbeTimeoutMs, hold.ttlMs / 2) * maxPolls) / (maxPolls + limits.waiters.waiting);
       return await transport.poll(hold.method, request, Math.max(timeoutMs, 250 + 2 * transport.latencyMs), hold.exchange);
     } catch (/** @type {any} */ error) {
-      if (isRetryable(error) || this.#mayBeUpgrading(error)) return pause(transport.backoffMs(error), hold.signal);
+      if (isRetryable(error)) return pause(transport.backoffMs(error), hold.signal);
       if (hasCode(error, "HELD", "WAIT_TIMED_OUT", "DEADLOCK")) hold.request = undefined;
       throw hasCode(error, "HELD", "WAIT_TIMED_OUT") ? this.#notGranted(error.details) : error;
     }
-  }
-
-  /** @param {any} error */
-  #mayBeUpgrading(error) {
-    if (error.details?.code !== "NOT_ENABLED") return false;
-    this.#upgradeDeadline ||= now() + upgradeTimeoutMs;
-    return now() < this.#upgradeDeadline;
   }
 
   /** @param {Record<string, any>} details */
@@ -288,17 +278,6 @@ class Acquisition {
     const labels = Object.entries(details.holder_labels ?? {}).map(([key, value]) => `${key}=${value}`);
     const holder = labels.length ? `, ${labels.join(" ")}` : "";
     return new NotGranted(details.code, `${this.#hold.name}: ${details.message}${holder}`, details);
-  }
-
-  /** Throws NOT_ENABLED if the grant shows that the node has ignored an option. @param {Record<string, any>} grant */
-  #checkSupported(grant) {
-    const { fields, kind, name } = this.#hold;
-    if (fields.any && grant.names.length !== 1) {
-      throw new ConchError("NOT_ENABLED", `${name}: the node runs a version that cannot grant one of several locks`);
-    }
-    const echoed = ["atLeastMs", "atMostMs", ...(kind === "elections" ? ["lockDelayMs"] : [])];
-    const ignored = echoed.find((option) => fields[option] && !grant[option]);
-    if (ignored) throw new ConchError("NOT_ENABLED", `${name}: the cluster does not support ${ignored} yet: upgrade all nodes`);
   }
 
   /** Sets when atMostMs ends the hold. The time counts from sending the request, so the holder stops first. @param {number} leftMs */

@@ -1,11 +1,7 @@
 // Checks of the arguments of public functions. A misplaced argument must throw, because ignoring it could leave a lock held.
 
 import { types } from "node:util";
-import { invalid, warn } from "./errors.mjs";
-
-const maxIgnoredOptions = 100; // that are reported
-/** @type {Set<string>} */
-const ignoredOptions = new Set(); // so that each is reported once
+import { invalid } from "./errors.mjs";
 
 /** Returns a word for the type of a value, also if the value is from another realm, as under Jest. @param {unknown} value */
 function typeName(value) {
@@ -30,13 +26,6 @@ export function checkWork(name, role, work) {
   }
 }
 
-/** Reports an option that has no effect. @param {string} name @param {string} option @param {string} problem */
-export function warnIgnoredOption(name, option, problem) {
-  if (ignoredOptions.has(option) || ignoredOptions.size >= maxIgnoredOptions) return;
-  ignoredOptions.add(option);
-  warn(`${name}: the option ${option} is ignored: ${problem}`, "IGNORED_OPTION");
-}
-
 /**
  * Converts a value whose meaning is clear to a type, such as a number from an environment variable. It returns other values unchanged.
  * @param {any} value @param {string} type
@@ -54,18 +43,15 @@ function convert(value, type) {
  * stands for { signal }. Except for the type "any", null is the same as undefined.
  * @param {string} name @param {any} options
  * @param {Record<string, string>} known The type of each option, as typeName returns it; "any" if it is checked elsewhere.
- * @param {"throw" | "warn"} [onUnknown] Version 1.1 ignored the unknown options of some functions, so those functions only warn.
  * @returns {any}
  */
-export function readOptions(name, options, known, onUnknown = "throw") {
+export function readOptions(name, options, known) {
   if (options === undefined || options === null || options === false || options === "") return {};
   const type = typeName(options);
   if (type === "Promise") throw new TypeError(`${name}: got a Promise in place of the options: pass a function itself, not its result`);
   if (!["object", "Module", "AbortController"].includes(type)) throw new TypeError(`${name}: the options are ${type}, not an object`);
-  for (const option of Object.keys(options).filter((key) => !Object.hasOwn(known, key))) {
-    if (onUnknown === "throw") throw invalid(name, `there is no option ${option}`);
-    warnIgnoredOption(name, option, `the options are ${Object.keys(known).join(", ")}`);
-  }
+  const unknown = Object.keys(options).find((key) => !Object.hasOwn(known, key));
+  if (unknown !== undefined) throw invalid(name, `there is no option ${unknown}`);
   /** @type {Record<string, unknown>} */
   const checked = {};
   for (const [option, wanted] of Object.entries(known)) {

@@ -61,7 +61,7 @@ export class Claim {
   async put(key, value, options = {}) {
     checkString("the key", key);
     checkString(`${key}: the value`, value);
-    const { temporary = false } = readOptions(key, options, { temporary: "boolean" }, "warn");
+    const { temporary = false } = readOptions(key, options, { temporary: "boolean" });
     this.#hold.hasTemporaryKeys ||= temporary;
     await this.#notingLoss(this.#hold.writeKey(key, { put: { key, value, session: temporary ? this.session : "0" } }));
   }

@@ -13,23 +13,9 @@ import { textOf } from "./wire.mjs";
 /** @import { ClientOptions, CronOptions, ElectOptions, JobResult, JobRun } from "./types.mjs" */
 /** @import { Lead, LockOptions, OnceOptions, Take, WatchOptions } from "./types.mjs" */
 
-/** Returns what a watch follows as a string. Version 1.1 accepted a number. @param {string} what @param {unknown} name */
-function watchedName(what, name) {
-  if (!Number.isInteger(name)) checkString(what, name);
-  return String(name);
-}
-
 /** Returns the options of a watch, without the index that map passes. @param {IArguments} given @param {WatchOptions} options */
 function watchOptions([name, ...rest], options) {
   return isMapCallback(name, rest) ? {} : options;
-}
-
-/** Reports whether a subclass of Client defines a member. @param {Client} client @param {string} member */
-function isOverridden(client, member) {
-  for (let level = Object.getPrototypeOf(client); level && level !== Client.prototype; level = Object.getPrototypeOf(level)) {
-    if (Object.hasOwn(level, member)) return true;
-  }
-  return false;
 }
 
 /** A client of one cluster. Any number of tasks can share it. */
@@ -43,8 +29,6 @@ export class Client {
    */
   constructor(endpoints, options = {}) {
     this.#core = new Core(endpoints, options);
-    // Version 1.1 lacked lead, so a subclass may have a member of that name, which the property of the instance would hide.
-    if (isOverridden(this, "lead")) Reflect.deleteProperty(this, "lead");
   }
 
   /**
@@ -76,14 +60,6 @@ export class Client {
    */
   lead = (/** @type {string} */ name, /** @type {any[]} */ ...rest) => runLead(this.#core, name, rest);
 
-  static {
-    /** Serves super.lead in a subclass. @this {Client} @param {string} name @param {unknown[]} rest */
-    function lead(name, ...rest) {
-      return runLead(this.#core, name, rest);
-    }
-    Object.defineProperty(this.prototype, "lead", { value: lead, writable: true, configurable: true });
-  }
-
   /**
    * Calls job under the lock name, unless the job already ran in this period on any machine. The job shares its lock and history
    * with conch once. An error from the job is recorded as a failure, and thrown. If this machine's clock is so wrong that the
@@ -107,7 +83,7 @@ export class Client {
    */
   async resize(name, capacity, options = {}) {
     checkString("the name", name);
-    const { reason = "" } = readOptions(name, options, { reason: "string" }, "warn");
+    const { reason = "" } = readOptions(name, options, { reason: "string" });
     this.#core.signal.throwIfAborted();
     const { user, host } = processLabels();
     const by = [user, host]
@@ -136,7 +112,8 @@ export class Client {
    * @returns {AsyncGenerator<string | undefined, void, void>}
    */
   watch(key, options = {}) {
-    return new Watch(this.#core, new KeySource(watchedName("the key", key)), watchOptions(arguments, options)).values();
+    checkString("the key", key);
+    return new Watch(this.#core, new KeySource(key), watchOptions(arguments, options)).values();
   }
 
   /**
@@ -146,7 +123,8 @@ export class Client {
    * @returns {AsyncGenerator<string | undefined, void, void>}
    */
   watchLeader(name, options = {}) {
-    return new Watch(this.#core, new LeaderSource(watchedName("the name", name)), watchOptions(arguments, options)).values();
+    checkString("the name", name);
+    return new Watch(this.#core, new LeaderSource(name), watchOptions(arguments, options)).values();
   }
 
   /**

@@ -1,7 +1,7 @@
 // The settings of a client, from its arguments and the environment.
 
 import { isIPv4 } from "node:net";
-import { readOptions, warnIgnoredOption } from "./arguments.mjs";
+import { readOptions } from "./arguments.mjs";
 import { ConchError, messageOf } from "./errors.mjs";
 import { readTLSFiles, readText, secureOptions } from "./tls.mjs";
 
@@ -54,8 +54,7 @@ const clientOptionTypes = { token: "any", tls: "object", insecure: "boolean", ce
 /** Returns the logger if it is usable. @param {ClientOptions["logger"]} logger */
 function checkedLogger(logger) {
   if (!logger || (typeof logger.info === "function" && typeof logger.warn === "function")) return logger;
-  warnIgnoredOption("Client", "logger", "it must have the methods info and warn, as console does");
-  return undefined;
+  throw new TypeError("Client: logger must have the methods info and warn, as console does");
 }
 
 /** Where a client connects, and how it authenticates. */
@@ -65,7 +64,7 @@ export class Config {
   /** @param {string | readonly string[] | undefined} endpoints @param {ClientOptions} options */
   constructor(endpoints, options) {
     const text = joinEndpoints(endpoints);
-    const { cell, logger } = readOptions("Client", options, clientOptionTypes, "warn");
+    const { cell, logger } = readOptions("Client", options, clientOptionTypes);
     this.#options = options || {}; // not a copy, because the caller may replace the access token or the certificate in it
     this.logger = checkedLogger(logger);
     this.endpoints = parseEndpoints(text);

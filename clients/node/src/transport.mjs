@@ -416,7 +416,7 @@ export class Transport {
     if (cell) path += `${path.includes("?") ? "&" : "?"}cell=${encodeURIComponent(cell)}`;
     const request = { path, body: body && JSON.stringify(body), token, tls, repeatable: isRepeatable(method), quickMs: this.timeoutMs() };
     const response = await (body ? exchange.send(endpoint, request, timeoutMs) : this.#get(endpoint, request, timeoutMs, exchange));
-    const message = parseResponse(endpoint, method, response);
+    const message = parseResponse(endpoint, response);
     this.#respondedAt = now();
     const succeeded = response.status === 200 && !("definite" in message); // an error after a long wait has the status 200, too
     if (succeeded) {

@@ -121,7 +121,7 @@ export class Watch {
   constructor(core, source, options) {
     this.#core = core;
     this.#source = source;
-    this.#options = readOptions(source.name, options, { signal: "AbortSignal", onConnection: "function" }, "warn");
+    this.#options = readOptions(source.name, options, { signal: "AbortSignal", onConnection: "function" });
     this.#signal = core.signal;
     this.#skipLog = core.newRetryLog("VALUES_SKIPPED");
   }

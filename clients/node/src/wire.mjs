@@ -14,18 +14,15 @@ export function pathOf(kind, name) {
 }
 
 /** @type {Record<string, string | undefined>} */
-const newerServices = { ResizeSemaphore: "Locks", PlanRun: "Jobs" }; // by method
+const services = { ResizeSemaphore: "Locks", PlanRun: "Jobs" }; // by method
 
 /** @param {string} method */
-const serviceOf = (method) => newerServices[method] ?? "Conch";
-
-/** @param {string} method */
-export const rpcPath = (method) => `/text/conch.v1.${serviceOf(method)}/${method}`;
+export const rpcPath = (method) => `/text/conch.v1.${services[method] ?? "Conch"}/${method}`;
 
 /** Reports whether a second copy of a request is harmless. Other writes have a sequence number or a nonce. @param {string} method */
 export const isRepeatable = (method) => method !== "ResizeSemaphore";
 
-/** @param {Endpoint} endpoint @param {string} feature @param {Record<string, any>} [details] */
+/** @param {Endpoint} endpoint @param {string} feature @param {Record<string, any>} details */
 function unsupported(endpoint, feature, details) {
   const problem = `${endpoint.text} runs a version that does not support "${feature}" in requests`;
   return new ConchError("NOT_ENABLED", `${problem}: upgrade all nodes`, details);
@@ -33,11 +30,10 @@ function unsupported(endpoint, feature, details) {
 
 /**
  * Returns the message of a node, which may be an error message. It throws if the response has none.
- * @param {Endpoint} endpoint @param {string} method @param {{ status: number, text: string }} response
+ * @param {Endpoint} endpoint @param {{ status: number, text: string }} response
  * @returns {Record<string, any>}
  */
-export function parseResponse(endpoint, method, { status, text }) {
-  if (serviceOf(method) !== "Conch" && status === 404 && !text.startsWith("{")) throw unsupported(endpoint, method);
+export function parseResponse(endpoint, { status, text }) {
   let message;
   try {
     message = JSON.parse(text);

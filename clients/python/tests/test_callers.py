@@ -6,6 +6,7 @@ import contextvars
 import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import conch
 import pytest
@@ -363,3 +364,29 @@ def test_exit_stack_releases_the_pushed_acquisition_and_not_a_later_one(client, 
     assert later.locked()
     later.__exit__(None, None, None)
     assert free(name)
+
+
+def test_the_yielded_object_stands_for_a_later_acquire_of_its_own_thread(name):
+    lock = conch.lock(name)
+    with lock as held:
+        pass
+    lock.acquire()
+    with ThreadPoolExecutor(1) as thread, raises("NOT_HOLDER"):
+        thread.submit(held.release).result()
+        thread.submit(held.check).result()
+    held.check()
+    assert held.token == lock.token
+    held.release()
+    assert free(name)
+
+
+def test_an_autospec_supports_with_statements():
+    lock, async_lock = (mock.create_autospec(spec, instance=True) for spec in (conch.Claim, conch.AsyncClaim))
+
+    async def main():
+        async with async_lock:
+            with lock:
+                pass
+
+    asyncio.run(main())
+    assert lock.__exit__.call_count == async_lock.__aexit__.await_count == 1

@@ -54,7 +54,7 @@ def test_endpoints_as_a_list(name, relay, caplog, monkeypatch):
         relay.cut()
         assert client.get(name) is None
     until(lambda: f"switched from node {relay.endpoint} to node {node}" in caplog.text)
-    assert node in repr(conch.Client([]))  # as in version 1.1, an empty value stands for the environment
+    assert node in repr(conch.Client([]))  # an empty value stands for the environment
     with pytest.raises(TypeError, match="not a list of strings"):
         conch.Client([("127.0.0.1", 7654)])
 
@@ -98,13 +98,6 @@ def test_labels_of_the_user_displace_the_default_ones(client, name):
     with client.lock(name, labels=labels):
         got = shown(name)["holders"][0]["labels"]
     assert len(got) == 16 and labels.items() <= got.items()
-
-
-def test_a_node_that_ignores_a_hold_limit_grants_no_lock(client, name):
-    spy(client, lambda _, body: body and body.get("acquire", body).pop("atMostMs", None))
-    with raises("NOT_ENABLED"):
-        client.lock(name, at_most=60).acquire()
-    assert free(name)
 
 
 def test_a_transfer_ends_a_with_statement_like_a_release(name):

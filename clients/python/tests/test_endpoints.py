@@ -8,8 +8,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import conch
 import pytest
-from conch import _acquisition, _connections, _transport
-from support import TIMEOUT, Relay, free, raises, spy, until
+from conch import _connections, _transport
+from support import TIMEOUT, Relay, free, spy, until
 
 
 @pytest.fixture(autouse=True)
@@ -115,26 +115,6 @@ def test_the_check_of_a_hung_first_node_delays_no_call(name, endpoint, hung, mon
             client.get(name)
         assert not client._transport._return_checks.has_free_slot()
     assert methods.count("WhoAmI") == 1
-
-
-@pytest.mark.parametrize("seconds, enabled", [(2.5, True), (3.5, False)])
-def test_a_new_cell_has_3_s_to_enable_a_feature(client, name, monkeypatch, seconds, enabled):
-    now, skipped, rejections = _acquisition._now, [0.0], []
-
-    def reject(method, _):
-        if method == "Acquire" and len(rejections) < 2:
-            skipped[0] = seconds if rejections else 0.0
-            rejections.append(method)
-            raise conch.ConchError("NOT_ENABLED", "not yet", {"code": "NOT_ENABLED"})
-
-    start = now()
-    monkeypatch.setattr(_acquisition, "_now", lambda: start + skipped[0])
-    spy(client, reject)
-    if enabled:
-        assert client.lock(name, ttl=600).acquire()
-    else:
-        with raises("NOT_ENABLED"):
-            client.lock(name, ttl=600).acquire()
 
 
 @pytest.mark.slow

@@ -2,7 +2,7 @@ import assert from "node:assert";
 import { setTimeout as sleep } from "node:timers/promises";
 import { test } from "node:test";
 import * as conch from "../../src/index.mjs";
-import { openClient, shown, until } from "../helpers.mjs";
+import { shown, until } from "../helpers.mjs";
 
 test("invalid options and names are rejected", async () => {
   await conch.lock("options", { permits: 1, capacity: 2, atMostMs: 600_000 }, () => {});
@@ -29,18 +29,6 @@ test("the default labels make room for those of the caller", async () => {
     assert(Object.keys(got).length === 16 && Object.keys(labels).every((key) => got[key]), JSON.stringify(got));
     await assert.rejects(lock.transfer("1"), { code: "INVALID_ARGUMENT" });
   });
-});
-
-test("an option that the node ignores is reported", async () => {
-  const client = openClient();
-  const { transport } = client.core;
-  const withoutLimit = ({ acquire, ...body }) => ({ ...body, atMostMs: undefined, acquire: acquire && withoutLimit(acquire) });
-  for (const name of ["attempt", "poll"]) {
-    const send = transport[name].bind(transport);
-    transport[name] = (method, body, ...rest) => send(method, body && withoutLimit(typeof body === "function" ? body() : body), ...rest);
-  }
-  await assert.rejects(client.lock("options", { atMostMs: 60_000 }), { code: "NOT_ENABLED" });
-  await conch.lock("options", { waitMs: 0 }, () => {});
 });
 
 test("the signal aborts at the end of the maximum hold time, without a call of check", async () => {

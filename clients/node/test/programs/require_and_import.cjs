@@ -1,4 +1,4 @@
-// A CommonJS program loads the client with import(), as version 1.1 required.
+// A CommonJS program loads the client with import().
 const { join } = require("node:path");
 const { pathToFileURL } = require("node:url");
 

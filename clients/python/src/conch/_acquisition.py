@@ -23,7 +23,6 @@ from ._transport import _Body
 from ._workers import _Job, _log_later, _workers
 
 _DEFAULT_TTL = 10.0  # seconds; a claim with a longer TTL does not travel with OpenSession
-_UPGRADE_TIMEOUT = 3.0  # seconds that a new cluster may take to enable its newest features
 _SEPARATE_CLAIMS = 60.0  # seconds for which sessions open without their claims, after a node has rejected the combination
 _CHECK_INTERVAL = 1.0  # seconds between two calls of a _WaitCheck
 
@@ -38,7 +37,6 @@ class _Acquisition:
         self._began, self._blocking, self._check = began, blocking, check
         self._nonce = ""  # with it a repeated request opens one session
         self._sent_at = 0.0  # when the claim was last sent
-        self._upgrade_deadline = 0.0  # until when a claim that failed with NOT_ENABLED is retried
 
     async def run(self, under: List[int], enclosing: List[int], wait: Optional[float]) -> None:
         """Open the session and wait for the grant. enclosing are the tokens that the caller holds without having named them."""
@@ -56,15 +54,13 @@ class _Acquisition:
         try:
             granted = granted or await self._claim(nested, wait)
         except ConchError as e:
-            # A caller with a timeout expects that instead of DEADLOCK, and an old node does not know under.
-            if not enclosing or not ((e.code == "DEADLOCK" and wait is not None) or (e.code == "NOT_ENABLED" and not hold.request)):
+            if not enclosing or e.code != "DEADLOCK" or wait is None:  # a caller with a timeout expects that instead of DEADLOCK
                 raise
             granted = await self._claim({**fields, "under": under} if under else fields, wait)
         if ticket:
             ticket.leave()
             hold.tickets.remove(ticket)
         hold.check()
-        self._check_supported(granted)
         if fields.get("atMostMs"):
             await self._runtime.request(functools.partial(self._start_max_hold, int(granted["atMostMs"]) / 1000), blocking)
             hold.check()
@@ -84,18 +80,6 @@ class _Acquisition:
             await self._check()
             await _wait_for((ticket, self._hold.ended), min(left, _CHECK_INTERVAL), self._blocking)
             self._hold.check()
-
-    def _check_supported(self, granted: Mapping[str, Any]) -> None:
-        """Raise NOT_ENABLED if the grant shows that the node has ignored an option."""
-        name, fields = self._hold.name, self._hold.options.fields
-        if fields.get("any") and len(granted["names"]) != 1:
-            raise ConchError("NOT_ENABLED", f"{name}: the node runs a version that cannot grant one of several locks")
-        echoed = {"atLeastMs": "at_least", "atMostMs": "at_most"}
-        if self._hold.kind == "elections":
-            echoed["lockDelayMs"] = "lock_delay"
-        for field, option in echoed.items():
-            if field in fields and field not in granted:
-                raise ConchError("NOT_ENABLED", f"{name}: the cluster does not support {option} yet: upgrade all nodes")
 
     def _start_max_hold(self, left: float) -> None:
         """Set when at_most ends the hold. The seconds left count from sending the request, so the holder stops first."""
@@ -162,7 +146,7 @@ class _Acquisition:
         return claim if "token" in claim else None
 
     def _open_with_claim(self, fields: Mapping[str, Any], wait: Optional[float], queued: float, first: _FirstAttempt) -> Dict[str, Any]:
-        """Return the response to OpenSession. Old nodes reject a claim in that request, and so do all nodes if the clocks differ."""
+        """Return the response to OpenSession. If a node rejects the claim in that request, as when the clocks differ, it is left out."""
         hold = self._hold
         send = functools.partial(self._send_open, queued, _OPENING if wait is None else min(_OPENING, max(_LEAST, wait)), first)
         if not hold.opening and not self._may_combine(fields):
@@ -245,12 +229,10 @@ class _Acquisition:
                 timeout = min(timeout, _CHECK_INTERVAL)
             return transport.poll(hold.method, request, max(timeout, 0.25 + 2 * transport.latency), hold.observer.interrupter)
         except ConchError as e:
-            if e.details.get("code") == "NOT_ENABLED":  # the node knows the feature, so the cluster may be about to enable it
-                self._upgrade_deadline = self._upgrade_deadline or _now() + _UPGRADE_TIMEOUT
-            if e.code in _REPEAT or (e.code == "NOT_ENABLED" and _now() < self._upgrade_deadline):
+            if e.code in _REPEAT:
                 hold.ended.wait(transport.backoff(e))
                 return None
-            if e.code in ("HELD", "WAIT_TIMED_OUT", "DEADLOCK") or (e.code == "NOT_ENABLED" and not self._upgrade_deadline):
+            if e.code in ("HELD", "WAIT_TIMED_OUT", "DEADLOCK"):
                 hold.request = None
             if e.code in ("HELD", "WAIT_TIMED_OUT"):
                 raise self._not_granted(e.details) from None

@@ -34,11 +34,7 @@ def _coroutine_function(function: _T) -> _T:
 
 
 class _Claim:
-    """What a lock or a leadership is to threads and to tasks of asyncio alike.
-
-    Version 1.1 yielded the lock object itself from a with statement. The object for one acquisition therefore equals its lock object,
-    and shares the attributes that a program sets.
-    """
+    """What a lock or a leadership is to threads and to tasks of asyncio alike."""
 
     __slots__ = "_lock", "_pinned", "__dict__", "__weakref__"
 
@@ -53,12 +49,6 @@ class _Claim:
         else:
             state = f"{'lost' if hold.over() else 'held'}, token {hold.token}"
         return f"<conch.{type(self).__name__} {'lock' if self._lock.options.kind == 'locks' else 'election'} {self.name!r}: {state}>"
-
-    def __eq__(self, other: object) -> bool:
-        return self._lock is other._lock if isinstance(other, _Claim) else NotImplemented
-
-    def __hash__(self) -> int:
-        return hash(self._lock)
 
     def _meant(self, caller: Optional[_Caller] = None) -> Optional[_Hold]:
         """Return the acquisition that this object stands for, if any. After its end, that may be its holder's later acquire()."""
@@ -147,7 +137,6 @@ class _Claim:
             hold = await self._lock.acquire(scope, wait, _caller(), blocking, scoped=True)
             self._pinned, yielded = None, object.__new__(type(self))
             _Claim.__init__(yielded, self._lock, hold)
-            yielded.__dict__ = vars(self)
             if not scope.guard.awaits_exit():
                 self._lock.holds.entered_directly[hold] = None
             return yielded

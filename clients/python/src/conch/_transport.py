@@ -47,7 +47,7 @@ _MAX_RETRY_AFTER = 1.0  # seconds by which an overloaded node can extend a pause
 _TIMER_ERROR = 0.02  # seconds by which a timeout may end early
 _MAX_NODES = 128  # that a client knows of
 _RETURN_INTERVAL = 30.0  # seconds after a node's failure, and between the checks whether the node serves again
-_NEWER_SERVICES = {"ResizeSemaphore": "Locks", "PlanRun": "Jobs"}  # by method
+_SERVICES = {"ResizeSemaphore": "Locks", "PlanRun": "Jobs"}  # by method; the other methods belong to the service Conch
 _UNREPEATABLE = {"ResizeSemaphore"}  # writes that neither a sequence number nor a nonce protects
 
 
@@ -518,8 +518,6 @@ class _Transport:
 
     def _decode(self, endpoint: str, address: str, method: str, status: int, text: bytes) -> Dict[str, Any]:
         """Return the JSON of a response, or raise the error that it reports."""
-        if method in _NEWER_SERVICES and status == 404 and not text.startswith(b"{"):  # the node lacks the service
-            raise _unsupported(endpoint, method, None)
         answer = _parse_answer(status, text)
         if answer is None or answer.get("code") in ("NO_LEADER", "UNAVAILABLE", "UNKNOWN_OUTCOME", "CELL_ELSEWHERE"):
             _failed_addresses[address] = _now()
@@ -549,7 +547,7 @@ class _Transport:
 
 
 def _path_of(method: str) -> str:
-    return f"/text/conch.v1.{_NEWER_SERVICES.get(method, 'Conch')}/{method}"
+    return f"/text/conch.v1.{_SERVICES.get(method, 'Conch')}/{method}"
 
 
 def _max_transfer(body: Mapping[str, Any]) -> int:
@@ -557,5 +555,5 @@ def _max_transfer(body: Mapping[str, Any]) -> int:
     return 3 * len(_encode(body)) // _SLOW_LINK
 
 
-def _unsupported(endpoint: str, feature: str, answer: Optional[Mapping[str, Any]]) -> ConchError:
+def _unsupported(endpoint: str, feature: str, answer: Mapping[str, Any]) -> ConchError:
     return ConchError("NOT_ENABLED", f"{endpoint} runs a version that does not support {feature!r} in requests: upgrade all nodes", answer)

@@ -299,11 +299,6 @@ final class Claim {
     boolean isFirst = grant == null;
     if (isFirst) {
       grant = response;
-      String ignored = spec.findIgnoredOption(response);
-      if (ignored != null) {
-        end(new ConchException(Code.NOT_ENABLED, "the cluster does not support the option " + ignored + ": upgrade all nodes"));
-        return;
-      }
     }
     if (spec.atMostMillis() != 0 && !granted.isDone()) {
       // The clocks count whole milliseconds, and the holder must stop first.

@@ -102,18 +102,4 @@ record ClaimSpec(String name, Request template, long ttlMillis, long waitMillis)
     return Request.newBuilder()
         .setAcquire(template.getAcquire().toBuilder().setSession(session).setSequence(Claim.SEQUENCE).setTry(isTry).setWaitMs(wait));
   }
-
-  /** Returns the name of an option that the node has ignored, as its grant shows, or null. */
-  String findIgnoredOption(Grant grant) {
-    if (template.getAcquire().getAny() && grant.names().size() != 1) {
-      return "or";
-    }
-    if (atLeastMillis() != 0 && grant.atLeastMillis() == 0) {
-      return "atLeast";
-    }
-    if (atMostMillis() != 0 && grant.atMostMillis() == 0) {
-      return "atMost";
-    }
-    return isElection() && lockDelayMillis() != 0 && grant.lockDelayMillis() == 0 ? "lockDelay" : null;
-  }
 }

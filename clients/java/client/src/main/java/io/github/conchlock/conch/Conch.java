@@ -1,7 +1,6 @@
 package io.github.conchlock.conch;
 
 import io.github.conchlock.conch.internal.api.ByteString;
-import io.github.conchlock.conch.internal.api.Code;
 import io.github.conchlock.conch.internal.api.Compare;
 import io.github.conchlock.conch.internal.api.DeleteOp;
 import io.github.conchlock.conch.internal.api.Op;
@@ -190,8 +189,7 @@ public final class Conch implements AutoCloseable {
    *
    * @throws NotGrantedException if the previous period's run outlasts this period
    * @throws LockLostException if the job has lost its lock
-   * @throws ConchException with the code CLOCK_SKEW if a wrong clock has moved the call into another period, or NOT_ENABLED if the node
-   *     is older than version 1.2
+   * @throws ConchException with the code CLOCK_SKEW if a wrong clock has moved the call into another period
    */
   public <E extends Exception> JobResult once(String name, Schedule schedule, JobOptions options, Job<E> job)
       throws E, InterruptedException {
@@ -210,11 +208,7 @@ public final class Conch implements AutoCloseable {
     String by = (Labels.user() + "@" + Labels.host()).replaceAll("[^ -~]", "?");
     ResizeSemaphoreRequest.Builder resize = ResizeSemaphoreRequest.newBuilder().setName(name).setCapacity(capacity)
         .setBy(by.substring(0, Math.min(by.length(), MAX_OPERATOR_LENGTH)));
-    try {
-      Futures.await(core.request(Request.newBuilder().setResizeSemaphore(resize), true)); // A late copy could undo a later resize.
-    } catch (ConchException e) {
-      throw explainUnknownRequest(e, "resize");
-    }
+    Futures.await(core.request(Request.newBuilder().setResizeSemaphore(resize), true)); // A late copy could undo a later resize.
   }
 
   /** Returns the value of a key as UTF-8 text, if the key exists. The read is linearizable. */
@@ -263,11 +257,5 @@ public final class Conch implements AutoCloseable {
       task.run(lease);
       return null;
     };
-  }
-
-  /** An older node reports a request that it does not know as an invalid argument. */
-  static ConchException explainUnknownRequest(ConchException error, String feature) {
-    boolean isUnknown = error.is(Code.INVALID_ARGUMENT) && error.description().endsWith("of an unknown kind");
-    return isUnknown ? new ConchException(Code.NOT_ENABLED, feature + " requires version 1.2: upgrade all nodes") : error;
   }
 }

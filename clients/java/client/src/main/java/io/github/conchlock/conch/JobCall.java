@@ -167,11 +167,7 @@ final class JobCall<E extends Exception> {
   }
 
   private PlanRunResponse ask() {
-    try {
-      return Futures.join(core.request(Request.newBuilder().setPlanRun(request), false)).getPlanRun();
-    } catch (ConchException e) {
-      throw Conch.explainUnknownRequest(e, "once");
-    }
+    return Futures.join(core.request(Request.newBuilder().setPlanRun(request), false)).getPlanRun();
   }
 
   /** Reports false if the record has changed since the plan was made. */

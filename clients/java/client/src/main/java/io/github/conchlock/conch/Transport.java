@@ -20,8 +20,6 @@ final class Transport {
   static final long SILENCE_TIMEOUT_MILLIS = 5_000;
   /** How long a call waits if the nodes respond, but have no leader. */
   static final long LEADERLESS_TIMEOUT_MILLIS = 30_000;
-  /** How long a new cluster may take to enable its newest features. */
-  private static final long UPGRADE_TIMEOUT_MILLIS = 3_000;
   /** How long sessions and watches wait for a valid credential. Other calls try one new connection. */
   private static final long REAUTHENTICATION_MILLIS = 60_000;
   private static final long MAX_RETRY_PAUSE_MILLIS = 100;
@@ -344,8 +342,6 @@ final class Transport {
     if (error.is(Code.UNAUTHENTICATED)) {
       retry = now - call.unauthenticatedAt < (call.outlastsOutage() ? REAUTHENTICATION_MILLIS : 0);
       call.unauthenticatedAt = Math.min(call.unauthenticatedAt, now);
-    } else if (error.is(Code.NOT_ENABLED)) {
-      retry = now - call.startedAt < UPGRADE_TIMEOUT_MILLIS;
     } else {
       retry = error.isRetryable() && !(call.atMostOnce && error.is(Code.UNKNOWN_OUTCOME));
     }

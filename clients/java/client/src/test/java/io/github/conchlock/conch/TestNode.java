@@ -44,7 +44,7 @@ public final class TestNode implements AutoCloseable {
     return start(directory, Map.of(), "");
   }
 
-  /** Starts a node, and waits until it has enabled the features of version 1.1. */
+  /** Starts a node, and waits until it has enabled its features. */
   public static TestNode start(Path directory, Map<String, String> clientEnvironment, String flags) throws Exception {
     String cellAtLevel5 = "(?s).*\"node\":\"[^\"]*\",\"level\":([5-9]|\\d\\d).*"; // Each node has a field "level" too.
     for (int i = 0; i < MAX_STARTS; i++) { // Another process may take a port first.

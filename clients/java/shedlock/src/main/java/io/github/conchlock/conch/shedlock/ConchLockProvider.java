@@ -29,7 +29,7 @@ public final class ConchLockProvider implements ExtensibleLockProvider {
   private static final Duration MAX_TTL = Duration.ofHours(24);
   private static final Duration MAX_HOLD_AT_LEAST = Duration.ofHours(1);
   /**
-   * The part of lockAtLeastFor that the lock itself enforces. It stops holders that ignore the key, such as providers of version 1.2.0,
+   * The part of lockAtLeastFor that the lock itself enforces. It stops holders that ignore the key, such as the command conch lock,
    * when their schedule fires at about the same time. It is short because the cluster's time stands still during an outage.
    */
   private static final Duration HOLD_AT_LEAST = Duration.ofSeconds(5);

@@ -115,7 +115,7 @@ class ConchLockProviderTest {
     lock(provider, "task", HOUR, ZERO).orElseThrow().unlock();
   }
 
-  /** The options are those with which version 1.2.0 acquires a lock. */
+  /** The options are those of a holder that ignores the provider's key. */
   @Test
   void providersOfBothVersionsExcludeEachOther() {
     LockOptions released = LockOptions.builder().ttl(HOUR).atMost(HOUR).atLeast(HOUR).outliveClient().build();
