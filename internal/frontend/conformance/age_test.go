@@ -205,6 +205,10 @@ var nativeRequests = []agedRequest{
 	{name: "txn,watch,cancel_watch", send: func(c *agedCell) error {
 		return c.watchOnce(must(c.client.Put(c.ctx, "subject", nil)).Revision)
 	}},
+	{name: "range of one key at a past revision", send: func(c *agedCell) error {
+		return errorOf(c.client.Get(c.ctx, "subject", sdk.AtRevision(c.past)))
+	}},
+	{name: "watch of one key from a past revision", send: func(c *agedCell) error { return c.watchOnce(c.past + 1) }},
 	{name: "plan_run", send: ask[api.PlanRunResponse](&api.PlanRunRequest{Name: "job", EveryMs: 60_000})},
 	{name: "list_locks", send: ask[api.ListLocksResponse](&api.ListLocksRequest{Limit: 10})},
 	{name: "list_elections", send: ask[api.ListElectionsResponse](&api.ListElectionsRequest{Limit: 10})},
@@ -222,10 +226,9 @@ var nativeRequests = []agedRequest{
 	{name: "close_session", send: func(c *agedCell) error { return c.session.Close(c.ctx) }},
 
 	{name: "range of all keys", scans: true, send: ask[api.RangeResponse](allKeys(api.Space_KEYS))},
-	{name: "range at a past revision", scans: true, send: func(c *agedCell) error {
-		return errorOf(c.client.Get(c.ctx, "subject", sdk.AtRevision(c.past)))
+	{name: "range of a prefix at a past revision", scans: true, send: func(c *agedCell) error {
+		return errorOf(c.client.Range(c.ctx, sdk.Prefix("subject"), sdk.AtRevision(c.past)))
 	}},
-	{name: "watch from a past revision", scans: true, send: func(c *agedCell) error { return c.watchOnce(c.past + 1) }},
 	{name: "status with warnings", scans: true, send: ask[api.StatusResponse](&api.StatusRequest{Look: true})},
 	{name: "hash", scans: true, send: ask[api.HashResponse](&api.HashRequest{})},
 }
