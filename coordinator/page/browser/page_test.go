@@ -135,6 +135,22 @@ func TestLockViewShowsAllHolderLabels(t *testing.T) {
 	}
 }
 
+func TestLockViewSaysThatItShowsOnlyTheLastHolders(t *testing.T) {
+	w := newUIHarness(t)
+	session := w.openSession("worker")
+	for range 41 {
+		held, err := session.Lock(t.Context(), "busy")
+		if err == nil {
+			err = held.Unlock(t.Context())
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	tab := w.openTab(0, "#/lock/busy", phone)
+	w.runSteps(waitForText(tab, "These are the last 40 entries."), waitForText(tab, "conch locks history"))
+}
+
 // TestSingleKeyShortcutsCanBeDisabled checks that single-key shortcuts can be disabled, and stay disabled after a reload.
 func TestSingleKeyShortcutsCanBeDisabled(t *testing.T) {
 	w := newUIHarness(t)
