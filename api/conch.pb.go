@@ -2975,7 +2975,7 @@ type HelloResponse struct {
 	Node    string                 `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"` // name of the node that serves this stream
 	Version string                 `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
 	Leader  *LeaderHint            `protobuf:"bytes,4,opt,name=leader,proto3" json:"leader,omitempty"`
-	Life    uint64                 `protobuf:"varint,5,opt,name=life,proto3" json:"life,omitempty"` // distinguishes a recreated cell from an earlier one with the same name; 0 until all nodes are upgraded
+	Life    uint64                 `protobuf:"varint,5,opt,name=life,proto3" json:"life,omitempty"` // distinguishes a recreated cell from an earlier one with the same name
 	// Remaining lifetime of the stream's credential; 0 if it never expires. Send Authenticate with a
 	// new credential before then.
 	CredentialExpiresInMs uint64 `protobuf:"varint,6,opt,name=credential_expires_in_ms,json=credentialExpiresInMs,proto3" json:"credential_expires_in_ms,omitempty"`
@@ -3230,14 +3230,12 @@ type OpenSessionRequest struct {
 	TtlMs  uint64                 `protobuf:"varint,3,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`                                                               // 500 to 86,400,000
 	Labels map[string]string      `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // at most 16 labels, 64 bytes per key, 256 bytes per value, and 1 KiB in total
 	// Opens an etcd-style lease: a session without labels, with a ttl_ms of 1,000 to
-	// 9,000,000,000,000. It gets the requested id if that is non-zero and was never used. Unavailable
-	// until all nodes are upgraded.
+	// 9,000,000,000,000. It gets the requested id if that is non-zero and was never used.
 	Lease bool   `protobuf:"varint,5,opt,name=lease,proto3" json:"lease,omitempty"`
 	Id    uint64 `protobuf:"varint,6,opt,name=id,proto3" json:"id,omitempty"`
 	// The client's time when it chose the nonce, unchanged in retries. If it is set, the request never
 	// opens a second session, even after the first one has ended. Instead it fails with
-	// SESSION_NOT_FOUND, as it does if this time is more than 10 s from the cell's time. Ignored until
-	// all nodes are upgraded.
+	// SESSION_NOT_FOUND, as it does if this time is more than 10 s from the cell's time.
 	CreatedUnixMs int64 `protobuf:"varint,96,opt,name=created_unix_ms,json=createdUnixMs,proto3" json:"created_unix_ms,omitempty"`
 	// The session's first claim, which saves a round trip. Set at most one of the two, together with
 	// created_unix_ms. The claim has sequence 1; its cell, session, sequence and acked are ignored.
@@ -4537,22 +4535,17 @@ type AcquireRequest struct {
 	WaitMs      uint64                 `protobuf:"varint,7,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"` // timeout, enforced by the cell; 0 means none
 	Labels      map[string]string      `protobuf:"bytes,8,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	LockDelayMs uint64                 `protobuf:"varint,9,opt,name=lock_delay_ms,json=lockDelayMs,proto3" json:"lock_delay_ms,omitempty"` // if the grant ends without a release, the lock is not granted again for this long; at most 3,600,000
-	// The next two fields fail with NOT_ENABLED until all nodes are upgraded. A server that does not
-	// know them ignores them, and omits them from its response.
-	AtLeastMs uint64 `protobuf:"varint,10,opt,name=at_least_ms,json=atLeastMs,proto3" json:"at_least_ms,omitempty"` // minimum hold time from the grant, even after an earlier release; an operator's break ends it; exclusive locks only; at most 3,600,000
-	AtMostMs  uint64 `protobuf:"varint,11,opt,name=at_most_ms,json=atMostMs,proto3" json:"at_most_ms,omitempty"`    // maximum hold time, after which the grant ends with CLAIM_EXPIRED; at most 31,536,000,000
-	// Acquire only the first free lock of the items. Fails with NOT_ENABLED until all nodes are
-	// upgraded. A server that does not know this field ignores it: its response has several names and
-	// no `any`.
+	AtLeastMs   uint64                 `protobuf:"varint,10,opt,name=at_least_ms,json=atLeastMs,proto3" json:"at_least_ms,omitempty"`      // minimum hold time from the grant, even after an earlier release; an operator's break ends it; exclusive locks only; at most 3,600,000
+	AtMostMs    uint64                 `protobuf:"varint,11,opt,name=at_most_ms,json=atMostMs,proto3" json:"at_most_ms,omitempty"`         // maximum hold time, after which the grant ends with CLAIM_EXPIRED; at most 31,536,000,000
+	// Acquire only the first free lock of the items.
 	Any bool `protobuf:"varint,12,opt,name=any,proto3" json:"any,omitempty"`
 	// The tokens of up to 64 grants that the caller holds while it waits. For a cached lock, pass the
 	// first token of its block. A claim that would complete a cycle of such callers fails with
-	// DEADLOCK. The claim passes the waiters that these grants block. Neither applies until all nodes
-	// are upgraded.
+	// DEADLOCK. The claim passes the waiters that these grants block.
 	Under []uint64 `protobuf:"varint,13,rep,packed,name=under,proto3" json:"under,omitempty"`
 	// Asks to cache the lock between uses. The client must return it when a Contention has give_back.
 	// Only for a single exclusive or shared lock, without at_least_ms and at_most_ms. Ignored in
-	// unary calls, and until all nodes are upgraded.
+	// unary calls.
 	Keep          bool `protobuf:"varint,14,opt,name=keep,proto3" json:"keep,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4806,7 +4799,7 @@ type AcquireResponse struct {
 	Position      uint32                 `protobuf:"varint,6,opt,name=position,proto3" json:"position,omitempty"` // set if queued; 1 is next
 	SinceUnixMs   int64                  `protobuf:"varint,7,opt,name=since_unix_ms,json=sinceUnixMs,proto3" json:"since_unix_ms,omitempty"`
 	Names         []string               `protobuf:"bytes,8,rep,name=names,proto3" json:"names,omitempty"`
-	Predecessor   *Predecessor           `protobuf:"bytes,9,opt,name=predecessor,proto3" json:"predecessor,omitempty"`                  // for the first lock in items; until all nodes are upgraded, for the first lock in name order
+	Predecessor   *Predecessor           `protobuf:"bytes,9,opt,name=predecessor,proto3" json:"predecessor,omitempty"`                  // for the first lock in items
 	AtLeastMs     uint64                 `protobuf:"varint,10,opt,name=at_least_ms,json=atLeastMs,proto3" json:"at_least_ms,omitempty"` // the minimum hold time in effect; 0 means none
 	AtMostMs      uint64                 `protobuf:"varint,11,opt,name=at_most_ms,json=atMostMs,proto3" json:"at_most_ms,omitempty"`    // the maximum hold time, or what remains of it if granted; 0 means unlimited
 	Any           bool                   `protobuf:"varint,12,opt,name=any,proto3" json:"any,omitempty"`                                // if queued, the claim waits for any one of names; once granted, names has only that lock
@@ -5034,7 +5027,7 @@ type WatchContentionRequest struct {
 	Sequence uint64                 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"` // the claim's sequence
 	// Send this in response to give_back if the cached lock is still in use. Claims that were waiting
 	// only for an idle lock to be returned then end at their own deadline. Queue changes are not
-	// pushed. A server that does not know this field ignores it.
+	// pushed.
 	InUse         bool `protobuf:"varint,4,opt,name=in_use,json=inUse,proto3" json:"in_use,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5320,7 +5313,7 @@ func (x *ReleaseResponse) GetSessionHasKeys() bool {
 }
 
 // CancelClaim ends a claim in any state: it withdraws a waiting claim, and releases a granted one.
-// Send it only if the caller never held the lock. Once all nodes are upgraded, a cancelled grant
+// Send it only if the caller never held the lock. A cancelled grant
 // that has set no value passes its predecessor on to the next holder, and its at_least_ms has no
 // effect.
 type CancelClaimRequest struct {
@@ -6222,7 +6215,7 @@ type LockTenure struct {
 	Ended         EndReason              `protobuf:"varint,9,opt,name=ended,proto3,enum=conch.v1.EndReason" json:"ended,omitempty"`
 	Reason        string                 `protobuf:"bytes,10,opt,name=reason,proto3" json:"reason,omitempty"`                           // the reason, if an operator ended the tenure
 	By            string                 `protobuf:"bytes,11,opt,name=by,proto3" json:"by,omitempty"`                                   // that operator's name, as reported by the client
-	Identity      string                 `protobuf:"bytes,12,opt,name=identity,proto3" json:"identity,omitempty"`                       // as in LockHolder; also empty if the tenure began before all nodes were upgraded
+	Identity      string                 `protobuf:"bytes,12,opt,name=identity,proto3" json:"identity,omitempty"`                       // as in LockHolder; also empty if the tenure began below feature level 4
 	LastToken     uint64                 `protobuf:"varint,13,opt,name=last_token,json=lastToken,proto3" json:"last_token,omitempty"`   // as in Predecessor
 	Value         []byte                 `protobuf:"bytes,14,opt,name=value,proto3" json:"value,omitempty"`                             // the last value that the holder set
 	ByIdentity    string                 `protobuf:"bytes,75,opt,name=by_identity,json=byIdentity,proto3" json:"by_identity,omitempty"` // as in Predecessor
@@ -6442,7 +6435,7 @@ func (x *LockHistoryResponse) GetComplete() bool {
 	return false
 }
 
-// BreakLock forcibly ends the grant with the given token. Once all nodes are upgraded, it also
+// BreakLock forcibly ends the grant with the given token. It also
 // accepts the token of the last ended grant, and ends that grant's remaining at_least_ms. It never
 // shortens a lock delay, except for the wait after a restore with force_token.
 type BreakLockRequest struct {
@@ -6453,8 +6446,7 @@ type BreakLockRequest struct {
 	Reason string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	By     string                 `protobuf:"bytes,5,opt,name=by,proto3" json:"by,omitempty"` // the operator's name, as reported by the client; at most 128 bytes
 	// Set instead of token for a forced break, which also ends the wait after a restore on all locks
-	// that the token held. It fails with NOT_ENABLED until all nodes are upgraded. A node that does not
-	// know the field rejects the request for its missing token.
+	// that the token held.
 	ForceToken    uint64 `protobuf:"varint,6,opt,name=force_token,json=forceToken,proto3" json:"force_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6699,7 +6691,7 @@ func (x *CheckTokenResponse) GetRevision() uint64 {
 // ResizeSemaphore changes the capacity of a semaphore. Waiters that now fit are granted. Holders
 // keep their permits, and waiters for more permits than the capacity end with CAPACITY_MISMATCH.
 // The resize also applies to later claims that name an earlier capacity, even after the semaphore
-// was idle. A retry is safe. It fails with NOT_ENABLED until all nodes are upgraded.
+// was idle. A retry is safe.
 type ResizeSemaphoreRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Cell     string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
@@ -6850,7 +6842,7 @@ func (x *ResizeSemaphoreResponse) GetRejectedWaiters() uint32 {
 // LockHandle identifies a grant, and proves that the sender may act for its holder. A request with
 // a handle may come from any identity with the acquire permission for every lock of the handle's
 // session. The session's owner needs no permission to release the handle. A request is safe to
-// retry, and fails with NOT_ENABLED until all nodes are upgraded.
+// retry.
 type LockHandle struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // any lock of the grant
@@ -7164,7 +7156,7 @@ type CampaignRequest struct {
 	Try           bool                   `protobuf:"varint,11,opt,name=try,proto3" json:"try,omitempty"`                          // fail with HELD instead of waiting
 	WaitMs        uint64                 `protobuf:"varint,12,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`      // timeout, enforced by the cell; 0 means none
 	Labels        map[string]string      `protobuf:"bytes,13,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	LockDelayMs   uint64                 `protobuf:"varint,14,opt,name=lock_delay_ms,json=lockDelayMs,proto3" json:"lock_delay_ms,omitempty"` // if the leader ends without resigning, no candidate is elected for this long; at most 3,600,000; ignored until all nodes are upgraded
+	LockDelayMs   uint64                 `protobuf:"varint,14,opt,name=lock_delay_ms,json=lockDelayMs,proto3" json:"lock_delay_ms,omitempty"` // if the leader ends without resigning, no candidate is elected for this long; at most 3,600,000
 	AtLeastMs     uint64                 `protobuf:"varint,15,opt,name=at_least_ms,json=atLeastMs,proto3" json:"at_least_ms,omitempty"`       // as in AcquireRequest
 	AtMostMs      uint64                 `protobuf:"varint,16,opt,name=at_most_ms,json=atMostMs,proto3" json:"at_most_ms,omitempty"`          // as in AcquireRequest
 	unknownFields protoimpl.UnknownFields
@@ -7474,8 +7466,7 @@ type ProclaimRequest struct {
 	Token    uint64                 `protobuf:"varint,6,opt,name=token,proto3" json:"token,omitempty"`
 	Value    []byte                 `protobuf:"bytes,7,opt,name=value,proto3" json:"value,omitempty"`
 	// Sets the value of an exclusive lock that the session holds, instead of an election's. The value
-	// is limited to 1 KiB. Fails with NOT_ENABLED until all nodes are upgraded, or with NOT_HOLDER on
-	// a server that does not know this field.
+	// is limited to 1 KiB.
 	Lock          bool `protobuf:"varint,8,opt,name=lock,proto3" json:"lock,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7622,7 +7613,7 @@ type ResignRequest struct {
 	Reason        string                 `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`          // the operator's reason, or "failed: CAUSE" from a leader whose work failed; at most 256 bytes
 	By            string                 `protobuf:"bytes,8,opt,name=by,proto3" json:"by,omitempty"`                  // the operator's name, as reported by the client; at most 128 bytes
 	Ended         bool                   `protobuf:"varint,9,opt,name=ended,proto3" json:"ended,omitempty"`           // as in ReleaseRequest; takes effect only if a candidate is waiting
-	Unhealthy     bool                   `protobuf:"varint,166,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"` // the leader resigns because it has failed its health check; stored once all nodes are upgraded
+	Unhealthy     bool                   `protobuf:"varint,166,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"` // the leader resigns because it has failed its health check
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9258,13 +9249,13 @@ func (x *CellClock) GetMovedMs() int64 {
 type PutOp struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Key         []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	Value       []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`      // at most 1,562,624 bytes, or 1 MiB until all nodes are upgraded
+	Value       []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`      // at most 1,562,624 bytes
 	Session     uint64                 `protobuf:"varint,3,opt,name=session,proto3" json:"session,omitempty"` // the key is deleted in the revision in which this session ends
 	Prev        bool                   `protobuf:"varint,4,opt,name=prev,proto3" json:"prev,omitempty"`
 	KeepValue   bool                   `protobuf:"varint,5,opt,name=keep_value,json=keepValue,proto3" json:"keep_value,omitempty"`
 	KeepSession bool                   `protobuf:"varint,6,opt,name=keep_session,json=keepSession,proto3" json:"keep_session,omitempty"`
 	// A counter key to increment at the end of the transaction. Its value is a decimal number, and a
-	// missing or empty key counts as 0. Unavailable until all nodes are upgraded.
+	// missing or empty key counts as 0.
 	Counter []byte `protobuf:"bytes,7,opt,name=counter,proto3" json:"counter,omitempty"`
 	// Appends the counter's value before this put to the key, as ten digits. Requires counter. If the
 	// resulting key exists, the transaction fails with the cause DUPLICATE_KEY.
@@ -9618,8 +9609,8 @@ func (*Op_Delete) isOp_Op() {}
 func (*Op_Txn) isOp_Op() {}
 
 // Txn runs a transaction. With a session and sequence, it runs exactly once. It can have 512
-// operations and comparisons in total, nested up to 16 deep (128 and 4 until all nodes are
-// upgraded). It fails with LIMIT_REACHED, and has no effect, if it would:
+// operations and comparisons in total, nested up to 16 deep.
+// It fails with LIMIT_REACHED, and has no effect, if it would:
 //
 //   - scan more than 1,048,576 records, including counted, read, deleted and compared records, and
 //     for a read at a past revision the changes since then
@@ -9635,19 +9626,16 @@ type TxnRequest struct {
 	Sequence     uint64                 `protobuf:"varint,6,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	Acked        uint64                 `protobuf:"varint,7,opt,name=acked,proto3" json:"acked,omitempty"`
 	Serializable bool                   `protobuf:"varint,8,opt,name=serializable,proto3" json:"serializable,omitempty"` // serve a read-only transaction from this node's local state, which may be stale
-	Large        bool                   `protobuf:"varint,9,opt,name=large,proto3" json:"large,omitempty"`               // allow 8,192 operations and comparisons; unavailable until all nodes are upgraded
+	Large        bool                   `protobuf:"varint,9,opt,name=large,proto3" json:"large,omitempty"`               // allow 8,192 operations and comparisons
 	// Grants to end in the same revision if the comparisons succeed: at most 512 entries and 10,000
-	// grants. Only for an outermost transaction that writes. Unavailable until all nodes are upgraded.
-	// A server that does not know this field ignores it.
+	// grants. Only for an outermost transaction that writes.
 	Unlocks []*TxnUnlock `protobuf:"bytes,95,rep,name=unlocks,proto3" json:"unlocks,omitempty"`
 	// Sessions that get a new TTL if the comparisons succeed: at most 128. Only for an outermost
 	// transaction that writes. A full cell accepts the transaction if no put creates a key or makes a
-	// value longer. Unavailable until all nodes are upgraded. A server that does not know this field
-	// ignores it.
+	// value longer.
 	Renewals []*SessionRenewal `protobuf:"bytes,80,rep,name=renewals,proto3" json:"renewals,omitempty"`
 	// An audit event to add if the comparisons succeed. Only for an outermost transaction whose only
-	// operation puts or deletes one key under once/. Unavailable until all nodes are upgraded. A server
-	// that does not know this field ignores it.
+	// operation puts or deletes one key under once/.
 	JobAudit      *JobAudit `protobuf:"bytes,65,opt,name=job_audit,json=jobAudit,proto3" json:"job_audit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -11810,7 +11798,7 @@ type StatusResponse struct {
 	// asked for them.
 	Looks  []*Look `protobuf:"bytes,31,rep,name=looks,proto3" json:"looks,omitempty"`
 	Looked bool    `protobuf:"varint,32,opt,name=looked,proto3" json:"looked,omitempty"`
-	// The warnings include the health of cells and frontends. Older nodes leave that to the client.
+	// The warnings include the health of cells and frontends.
 	CellsChecked bool `protobuf:"varint,40,opt,name=cells_checked,json=cellsChecked,proto3" json:"cells_checked,omitempty"`
 	// The warnings about failed and missed jobs, and about failing elections, that the client may see.
 	// They are not part of `looks`, because they say nothing about the cluster's health.
@@ -12132,7 +12120,7 @@ func (x *StatusResponse) GetRecentLeaderChanges() uint32 {
 	return 0
 }
 
-// Configure changes only the non-zero settings. It is unavailable until all nodes are upgraded.
+// Configure changes only the non-zero settings.
 type ConfigureRequest struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Cell             string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
@@ -12142,8 +12130,7 @@ type ConfigureRequest struct {
 	// Only in `default`: the largest storage quota that the other cells may set for themselves.
 	MaxCellQuotaBytes  uint64 `protobuf:"varint,70,opt,name=max_cell_quota_bytes,json=maxCellQuotaBytes,proto3" json:"max_cell_quota_bytes,omitempty"`
 	RemoveMaxCellQuota bool   `protobuf:"varint,71,opt,name=remove_max_cell_quota,json=removeMaxCellQuota,proto3" json:"remove_max_cell_quota,omitempty"`
-	// Whether /zookeeper/config lists the client addresses of the nodes: "on" or "off". Unavailable
-	// until all nodes are upgraded.
+	// Whether /zookeeper/config lists the client addresses of the nodes: "on" or "off".
 	ZookeeperAddresses string `protobuf:"bytes,90,opt,name=zookeeper_addresses,json=zookeeperAddresses,proto3" json:"zookeeper_addresses,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
@@ -15365,8 +15352,7 @@ func (x *ReportRefusalsResponse) GetRefusals() []*Refusals {
 // request continues after the previous page. The name, identity and time fields filter the events.
 //
 // The log keeps up to 100,000 events or 32 MiB. When it is full, the identity that uses the most
-// space loses its oldest events first. Nothing is recorded until all nodes are upgraded to support
-// it.
+// space loses its oldest events first.
 type AuditRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cell          string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`

@@ -22,7 +22,7 @@ const (
 )
 
 // A value without flags and without a token is stored unchanged, so that conch kv can show it. Other values get a header line.
-// releasedHeaderFormat is written only in the revision that also releases the lock, which needs feature level 5. Both headers
+// releasedHeaderFormat is written only in the revision that also releases the lock. Both headers
 // have the same length, so that a release fits into a full cell.
 const (
 	headerPrefix         = "\x00conch "

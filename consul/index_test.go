@@ -1,7 +1,6 @@
 package consul
 
 import (
-	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -22,10 +21,7 @@ func startNodeWith(t *testing.T, config Config, change func(*coordinator.Config)
 	configs := inproc.Configs(t, 1, NewFront(config))
 	change(&configs[0])
 	n := inproc.Run(t, configs[0])
-	_, newest := coordinator.Levels()
-	poll.Eventually(t, "the feature level", func() bool {
-		return n.Local.Level() == cmp.Or(configs[0].MaxLevel, newest) && n.Local.Life() != 0
-	})
+	poll.Eventually(t, "the first entry", func() bool { return n.Local.Life() != 0 })
 	return client{t: t, url: "http://" + n.ClientAddress()}
 }
 
@@ -42,62 +38,56 @@ func (c client) keyIndex(key string) uint64 {
 	return index
 }
 
-// TestIndexRisesOnlyWhenKeyOrLockChanges checks that a key's index rises exactly when the key or its lock changes. The test runs at
-// the newest feature level, and at the level of a rolling upgrade.
+// TestIndexRisesOnlyWhenKeyOrLockChanges checks that a key's index rises exactly when the key or its lock changes.
 func TestIndexRisesOnlyWhenKeyOrLockChanges(t *testing.T) {
-	for _, level := range []int{unlockLevel - 1, 0} {
-		t.Run(fmt.Sprint("max level ", level), func(t *testing.T) {
-			t.Parallel()
-			testnet.Run(t, func(t *testing.T) {
-				c := startNodeWith(t, Config{}, func(cfg *coordinator.Config) { cfg.MaxLevel = level })
-				a, b := c.createSession(`{"LockDelay":"0s"}`), c.createSession("")
-				var last uint64
-				for _, step := range []struct {
-					request, body string
-					changes       bool
-				}{
-					{"PUT kv/k", "1", true},
-					{"PUT kv/k", "1", false},
-					{"PUT kv/k?flags=2", "1", true},
-					{"PUT kv/k?acquire=" + a, "1", true},
-					{"PUT kv/k?acquire=" + a, "1", false},
-					{"PUT kv/k", "1", false},
-					{"PUT kv/k?acquire=" + a, "2", true},
-					{"PUT kv/k?release=" + a, "2", true},
-					{"PUT kv/k", "2", false},
-					{"PUT kv/k", "3", true},
-					{"PUT kv/k?acquire=" + a, "3", true},
-					{"PUT session/destroy/" + a, "", true},
-					{"PUT kv/k", "4", true},
-					{"PUT kv/k?acquire=" + b, "4", true},
-				} {
-					_, list := c.sendRequest("GET kv/?recurse", "")
-					c.expectResponse(step.request, step.body, "200 true")
-					index := c.keyIndex("k")
-					if index < last || (index > last) != step.changes {
-						t.Fatalf("%s with the body %q moved the index from %d to %d, want %s", step.request, step.body, last, index,
-							map[bool]string{true: "an increase", false: "no change"}[step.changes])
-					}
-					if step.changes && last != 0 {
-						c.expectResponse(fmt.Sprint("PUT kv/k?cas=", last), "stale", "200 false")
-						c.expectResponse(fmt.Sprint("DELETE kv/k?cas=", last), "", "200 false")
-					}
-					if !step.changes && c.expectResponse("GET kv/?recurse&wait=20ms&index="+list, "", "200 ") != list {
-						t.Errorf("%s with the body %q changed the index of a blocking query on the tree, want it to stay %s",
-							step.request, step.body, list)
-					}
-					last = index
-				}
-				c.expectTxn(fmt.Sprintf(`"ModifyIndex":%d}`, last+1+uint64(min(level, 1))),
-					operation{Verb: verbUnlock, Key: "k", Session: b})
-				for _, how := range []string{"k", "?recurse"} {
-					c.expectResponse("PUT kv/k?acquire="+c.createSession(""), "", "200 true")
-					c.expectResponse("DELETE kv/"+how, "", "200 true")
-				}
-				c.expectResponse("PUT kv/k?acquire="+b, "", "200 true")
-			})
-		})
-	}
+	testnet.Run(t, func(t *testing.T) {
+		c := startNodeWith(t, Config{}, func(*coordinator.Config) {})
+		a, b := c.createSession(`{"LockDelay":"0s"}`), c.createSession("")
+		var last uint64
+		for _, step := range []struct {
+			request, body string
+			changes       bool
+		}{
+			{"PUT kv/k", "1", true},
+			{"PUT kv/k", "1", false},
+			{"PUT kv/k?flags=2", "1", true},
+			{"PUT kv/k?acquire=" + a, "1", true},
+			{"PUT kv/k?acquire=" + a, "1", false},
+			{"PUT kv/k", "1", false},
+			{"PUT kv/k?acquire=" + a, "2", true},
+			{"PUT kv/k?release=" + a, "2", true},
+			{"PUT kv/k", "2", false},
+			{"PUT kv/k", "3", true},
+			{"PUT kv/k?acquire=" + a, "3", true},
+			{"PUT session/destroy/" + a, "", true},
+			{"PUT kv/k", "4", true},
+			{"PUT kv/k?acquire=" + b, "4", true},
+		} {
+			_, list := c.sendRequest("GET kv/?recurse", "")
+			c.expectResponse(step.request, step.body, "200 true")
+			index := c.keyIndex("k")
+			if index < last || (index > last) != step.changes {
+				t.Fatalf("%s with the body %q moved the index from %d to %d, want %s", step.request, step.body, last, index,
+					map[bool]string{true: "an increase", false: "no change"}[step.changes])
+			}
+			if step.changes && last != 0 {
+				c.expectResponse(fmt.Sprint("PUT kv/k?cas=", last), "stale", "200 false")
+				c.expectResponse(fmt.Sprint("DELETE kv/k?cas=", last), "", "200 false")
+			}
+			if !step.changes && c.expectResponse("GET kv/?recurse&wait=20ms&index="+list, "", "200 ") != list {
+				t.Errorf("%s with the body %q changed the index of a blocking query on the tree, want it to stay %s",
+					step.request, step.body, list)
+			}
+			last = index
+		}
+		c.expectTxn(fmt.Sprintf(`"ModifyIndex":%d}`, last+1),
+			operation{Verb: verbUnlock, Key: "k", Session: b})
+		for _, how := range []string{"k", "?recurse"} {
+			c.expectResponse("PUT kv/k?acquire="+c.createSession(""), "", "200 true")
+			c.expectResponse("DELETE kv/"+how, "", "200 true")
+		}
+		c.expectResponse("PUT kv/k?acquire="+b, "", "200 true")
+	})
 }
 
 // TestKeyIndexStaysStableAfterLockIsLost checks that a key's index stays the same after the key has lost its lock, although the lock's

@@ -58,7 +58,7 @@ func (cs *cellRegistry) recordAuthModes(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if cs.defaultCell.appliedLevel() < machine.MinLevel(&machine.NoteAuthMode{}) || cs.defaultCell.loop.Group.Status().Leader == 0 {
+		if cs.defaultCell.loop.Group.Status().Leader == 0 {
 			continue
 		}
 		for _, r := range cs.replicas() {

@@ -308,7 +308,7 @@ func (mgr *cellManager) startReplica(inc raftnode.Incarnation, origin *machine.C
 	cfg.cellName, cfg.self, cfg.log, cfg.background = inc.Cell, raftnode.ReplicaID(cfg.self, inc.Number),
 		cfg.log.With().Str("cell", inc.Cell).Logger(), tasks.Go
 	cfg.Settings, cfg.onDirectoryChange, cfg.replicaReports, cfg.host = store.Settings{}, nil, nil, replicaHost{mgr.host, inc.Group}
-	cfg.clusterLevel = mgr.cells.defaultCell.appliedLevel
+	cfg.clusterLevel = mgr.cells.defaultCell.writableLevel
 	cfg.connectionLosses = func(id raftnode.NodeID) uint64 { return mgr.defaultConfig.connectionLosses(mgr.host.NodeOf(id)) }
 	cfg.connected = func(id raftnode.NodeID) bool { return mgr.defaultConfig.connected(mgr.host.NodeOf(id)) }
 	server := newCellServerWithHTTP(tasks.Context(), cfg)

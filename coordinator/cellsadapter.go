@@ -64,7 +64,6 @@ func (n cellsAdapter) clusterView(list *api.ListCellsResponse) fleet.Cluster {
 		Status:    n.s.loop.Group.Status(),
 		Nodes:     n.s.peers.Overview().GetNodes(),
 		Cells:     list,
-		Level:     m.Level(),
 		Millis:    n.s.cell.WallMillis(),
 	}
 }

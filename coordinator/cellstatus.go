@@ -51,9 +51,9 @@ func (s *cellServer) directory() *machine.Directory {
 	return cmp.Or(s.stats.directory.Load(), &machine.Directory{})
 }
 
-// appliedLevel returns the feature level of the cell's state on this node. Any goroutine may call it.
-func (s *cellServer) appliedLevel() machine.Level {
-	return max(machine.Level(s.stats.level.Load()), machine.Released)
+// writableLevel returns the feature level of the cell's state on this node, and at least [machine.Writable]. Any goroutine may call it.
+func (s *cellServer) writableLevel() machine.Level {
+	return max(machine.Level(s.stats.level.Load()), machine.Writable)
 }
 
 // replicaReport describes this replica for a survey of the cluster. Any goroutine may call it.

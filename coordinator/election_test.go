@@ -8,9 +8,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/internal/testing/testnet"
-	"github.com/conch-lock/conch/sdk"
 )
 
 func campaignRequest(session, sequence uint64, name, value string) *api.CampaignRequest {
@@ -91,16 +89,17 @@ func infoOf(t *testing.T, kv *api.KeyValue) *api.ElectionInfo {
 }
 
 // TestInvalidElectionRequestsAreRejectedAndHaveNoEffect checks that invalid election requests get a definite rejection that names the
-// cause, and have no effect. The feature level is pinned, because the error messages differ between levels.
+// cause, and have no effect.
 func TestInvalidElectionRequestsAreRejectedAndHaveNoEffect(t *testing.T) {
 	testnet.Run(t, func(t *testing.T) {
-		node := newMemNode(t, func(cfg *Config) { cfg.MaxLevel = int(machine.Released) })
+		node := newMemNode(t, nil)
 		a := node.connectClient()
 		leader, waiter, other := a.openSession(time.Minute), a.openSession(time.Minute), a.openSession(time.Minute)
 		leads := a.mustLead(leader, 1, "e", "v")
 		a.mustQueue(waiter, 1, "e", "w")
 		before := a.electionInfo("e")
 		token := leads.GetToken()
+		const notHeld, noCandidate = "does not hold it with that token", "has no waiting candidate"
 		aging := campaignRequest(other, 9, "e", "")
 		aging.AgingMs = 5000
 		for i, x := range []struct {
@@ -117,18 +116,18 @@ func TestInvalidElectionRequestsAreRejectedAndHaveNoEffect(t *testing.T) {
 			},
 			{
 				"proclaim by a candidate", proclaimRequest(waiter, 2, "e", token, "x"),
-				api.Code_NOT_HOLDER, fmt.Sprintf("session %d", waiter),
+				api.Code_NOT_HOLDER, notHeld,
 			},
-			{"proclaim with an old token", proclaimRequest(leader, 2, "e", token+1, "x"), api.Code_NOT_HOLDER, `election "e"`},
+			{"proclaim with an old token", proclaimRequest(leader, 2, "e", token+1, "x"), api.Code_NOT_HOLDER, notHeld},
 			{
 				"proclaim for another token", proclaimRequest(0, 0, "e", token+1, "x"), api.Code_TOKEN_MISMATCH,
 				fmt.Sprintf("which is %d", token),
 			},
-			{"resign by another", resignRequest(other, 1, "e", token), api.Code_NOT_HOLDER, `election "e"`},
-			{"resign in an unknown election", resignRequest(leader, 3, "nowhere", token), api.Code_NOT_HOLDER, `election "nowhere"`},
-			{"transfer to nobody", transferTo(leader, 4, "e", token, 99), api.Code_NOT_FOUND, `election "e", session 99`},
-			{"transfer to no candidate", transferTo(leader, 5, "e", token, other), api.Code_NOT_FOUND, fmt.Sprintf("session %d", other)},
-			{"transfer to the leader", transferTo(leader, 6, "e", token, leader), api.Code_NOT_FOUND, fmt.Sprintf("session %d", leader)},
+			{"resign by another", resignRequest(other, 1, "e", token), api.Code_NOT_HOLDER, notHeld},
+			{"resign in an unknown election", resignRequest(leader, 3, "nowhere", token), api.Code_NOT_HOLDER, notHeld},
+			{"transfer to nobody", transferTo(leader, 4, "e", token, 99), api.Code_NOT_FOUND, noCandidate},
+			{"transfer to no candidate", transferTo(leader, 5, "e", token, other), api.Code_NOT_FOUND, noCandidate},
+			{"transfer to the leader", transferTo(leader, 6, "e", token, leader), api.Code_NOT_FOUND, noCandidate},
 			{"transfer by an operator to nobody", transferTo(0, 0, "e", token, 99), api.Code_NOT_FOUND, "session 99"},
 			{
 				"another aging interval", &api.Request{Op: &api.Request_Campaign{Campaign: aging}},
@@ -242,38 +241,6 @@ func campaignWithDelay(session, sequence uint64, name string, delay time.Duratio
 	q := campaignRequest(session, sequence, name, "")
 	q.LockDelayMs = uint64(delay.Milliseconds())
 	return q
-}
-
-// TestElectionLockDelayIsUnavailableAtOldFeatureLevel checks that a cell whose feature level has no lock delays for elections rejects a
-// campaign with a delay, and that the client then campaigns without the delay.
-func TestElectionLockDelayIsUnavailableAtOldFeatureLevel(t *testing.T) {
-	testnet.Run(t, func(t *testing.T) {
-		for _, x := range []struct {
-			level machine.Level
-			want  time.Duration
-		}{{machine.Released, 0}, {machine.Newest, 2 * time.Second}} {
-			node := newMemNode(t, func(cfg *Config) { cfg.MaxLevel = int(x.level) })
-			a := node.connectClient()
-			if x.level != machine.Newest {
-				e := a.callCampaign(campaignWithDelay(a.openSession(time.Minute), 1, "e", time.Second)).GetError()
-				if e.GetCode() != api.Code_NOT_ENABLED || !e.GetDefinite() {
-					t.Errorf("at feature level %d, a campaign with a lock delay got the error {%v}, want a definite NOT_ENABLED",
-						x.level, e)
-				}
-			}
-			s, err := node.dialSDK().NewSession(t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
-			l, err := s.Campaign(t.Context(), "e", nil, sdk.WithElectionDelay(2*time.Second))
-			if err != nil {
-				t.Fatal(err)
-			}
-			if l.Delay() != x.want {
-				t.Errorf("at feature level %d, the leadership has a lock delay of %v, want %v", x.level, l.Delay(), x.want)
-			}
-		}
-	})
 }
 
 // TestElectionResponsesWithLargeValuesArePagedOrTruncated checks that large values do not make a response exceed its size limit.

@@ -71,26 +71,21 @@ func TestAcquireInOpenSessionNeedsLockPermission(t *testing.T) {
 	}
 }
 
-func TestOpenSessionSucceedsButIgnoresUnsupportedOrInvalidLockRequest(t *testing.T) {
-	for name, c := range map[string]struct {
-		level  machine.Level
-		change func(*api.AcquireRequest)
-	}{
-		"below level 5":     {4, func(*api.AcquireRequest) {}},
-		"without locks":     {5, func(q *api.AcquireRequest) { q.Items = nil }},
-		"with a long delay": {5, func(q *api.AcquireRequest) { q.LockDelayMs = 1 << 40 }},
+func TestOpenSessionSucceedsButIgnoresInvalidLockRequest(t *testing.T) {
+	for name, change := range map[string]func(*api.AcquireRequest){
+		"without locks":     func(q *api.AcquireRequest) { q.Items = nil },
+		"with a long delay": func(q *api.AcquireRequest) { q.LockDelayMs = 1 << 40 },
 	} {
 		t.Run(name, func(t *testing.T) {
 			b, q := newCellHarness(t), openWithLock()
-			b.applyEntry((&machine.Header{Level: c.level}).Append(nil))
-			c.change(q.GetOpenSession().Acquire)
+			change(q.GetOpenSession().Acquire)
 			r := b.sendRequest(b.loginAs(""), q)
 			if r.GetOpenSession() == nil {
 				t.Fatalf("OpenSession got %v, want a session", r)
 			}
 			checkOpenedWithoutClaim(t, r.GetOpenSession())
 			if n := b.server.cell.Machine().Locks().Locked(); n != 0 {
-				t.Errorf("%d locks are held after OpenSession with an unsupported or invalid acquire, want 0", n)
+				t.Errorf("%d locks are held after OpenSession with an invalid acquire, want 0", n)
 			}
 		})
 	}

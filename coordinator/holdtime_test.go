@@ -2,12 +2,9 @@ package coordinator
 
 import (
 	"errors"
-	"strings"
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/internal/testing/testnet"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -61,23 +58,6 @@ func TestMinimumAndMaximumHoldTimesAreEnforced(t *testing.T) {
 		<-e.Done()
 		if !errors.Is(e.Err(), sdk.ErrHoldExpired) {
 			t.Errorf("the leadership ended with %v, want ErrHoldExpired", e.Err())
-		}
-	})
-}
-
-// TestMinimumAndMaximumHoldTimesAreRejectedAtOldFeatureLevel checks that a cell whose feature level has no hold time limits rejects them
-// with a specific error.
-func TestMinimumAndMaximumHoldTimesAreRejectedAtOldFeatureLevel(t *testing.T) {
-	testnet.Run(t, func(t *testing.T) {
-		node := newMemNode(t, func(cfg *Config) { cfg.MaxLevel = int(machine.Released) })
-		s := node.newSession()
-		for what, o := range map[string]sdk.LockOption{"at_most_ms": sdk.AtMost(time.Hour), "at_least_ms": sdk.AtLeast(time.Minute)} {
-			if _, err := s.Lock(t.Context(), "job", o); !errors.Is(err, sdk.ErrNotEnabled) || !strings.Contains(err.Error(), what) {
-				t.Errorf("Lock with a hold time at an old feature level returned the error %v, want ErrNotEnabled that names %s", err, what)
-			}
-		}
-		if _, err := s.TryLock(t.Context(), "job"); err != nil {
-			t.Errorf("TryLock after the rejected requests = %v, want the lock to be free", err)
 		}
 	})
 }

@@ -1,7 +1,6 @@
 package coordinator
 
 import (
-	"cmp"
 	"context"
 	"net"
 	"net/http"
@@ -11,7 +10,6 @@ import (
 	"storj.io/drpc/drpcconn"
 	"storj.io/drpc/drpcmigrate"
 
-	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/internal/testing/memnet"
 	"github.com/conch-lock/conch/sdk"
@@ -32,7 +30,7 @@ type memNode struct {
 	httpClient *http.Client
 }
 
-// newMemNode returns a node that has reached its highest feature level. change, if not nil, adjusts the configuration.
+// newMemNode returns a node that has applied its initial settings. change, if not nil, adjusts the configuration.
 func newMemNode(t *testing.T, change func(*Config)) *memNode {
 	t.Helper()
 	checkGoroutines(t)
@@ -61,13 +59,10 @@ func newMemNode(t *testing.T, change func(*Config)) *memNode {
 	})
 	waitReady(t, n.Server)
 
-	// From level 3 on, the leader also writes the settings to the log.
-	level := cmp.Or(machine.Level(cfg.MaxLevel), machine.Newest)
-	eventually(t, "the feature level", func() (reached bool) {
+	eventually(t, "the initial settings", func() (reached bool) {
 		n.runOnLoop(func() {
-			n.defaultCell.tick() // raises the level without waiting for the ticker
-			m := n.defaultCell.cell.Machine()
-			reached = m.Level() >= level && (level < 3 || m.Configured())
+			n.defaultCell.tick() // proposes the settings without waiting for the ticker
+			reached = n.defaultCell.cell.Machine().Configured()
 		})
 		return reached
 	})

@@ -86,9 +86,8 @@ func TestMeasuredSpareMemoryExcludesSentResponses(t *testing.T) {
 		}
 		return 20 << 20, 100 << 20
 	}
-	r := &Reading{server: s, reservation: admission.Reservation{Budget: &s.cfg.load.Responses}}
-	r.reservation.Budget.SetMemory(memorybudget.Usage{Needed: 80 << 20, Limit: 100 << 20})
-	if got := r.MeasureSpareMemory(); got != 60<<20 {
-		t.Errorf("MeasureSpareMemory = %d MiB, want 60 MiB", got>>20)
+	s.cfg.load.Responses.SetMemory(memorybudget.Usage{Needed: 80 << 20, Limit: 100 << 20})
+	if usage, _ := (memoryMeter{s}).Measure(); usage.Spare() != 60<<20 {
+		t.Errorf("the measured spare memory is %d MiB, want 60 MiB", usage.Spare()>>20)
 	}
 }

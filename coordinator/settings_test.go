@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/internal/datadir"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/internal/testing/testnet"
 )
@@ -61,21 +60,6 @@ func TestSettingsAreSharedByAllNodes(t *testing.T) {
 		e := a.callAndWait(&api.Request{Op: &api.Request_Configure{Configure: &api.ConfigureRequest{QuotaBytes: 7}}}).GetError()
 		if e.GetCode() != api.Code_INVALID_ARGUMENT {
 			t.Errorf("setting a quota of 7 bytes got %v, want INVALID_ARGUMENT", e)
-		}
-	})
-}
-
-// TestSettingsCannotBeChangedAtFeatureLevel2 checks that a cell below feature level 3 uses the default settings, and names the node that
-// prevents changing them.
-func TestSettingsCannotBeChangedAtFeatureLevel2(t *testing.T) {
-	testnet.Run(t, func(t *testing.T) {
-		node := newMemNode(t, func(cfg *Config) { cfg.MaxLevel, cfg.Settings.QuotaBytes = 2, 4<<20 })
-		a := node.connectClient()
-		e := a.callAndWait(&api.Request{Op: &api.Request_Configure{Configure: &api.ConfigureRequest{QuotaBytes: 8 << 20}}}).GetError()
-		checkRejection(t, "Configure at feature level 2", e, api.Code_NOT_ENABLED, "--max-level 2 on n1")
-		s := a.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus()
-		if s.GetQuotaBytes() != datadir.DefaultQuota {
-			t.Errorf("the quota at feature level 2 is %d bytes, want the default of %d", s.GetQuotaBytes(), datadir.DefaultQuota)
 		}
 	})
 }

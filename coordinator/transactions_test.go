@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -15,7 +16,7 @@ import (
 
 // newHarnessWithKeys returns a harness with n keys k/000000 ..., whose values share a prefix and differ at the end.
 func newHarnessWithKeys(t *testing.T, n, size int) *cellHarness {
-	b := newHarnessWithLimits(t, 1<<30, 0)
+	b := newHarnessWithConfig(t, 1<<30, Config{timeSlice: time.Nanosecond}) // Each step takes a turn, however fast the machine is.
 	b.applyEntry((&machine.Header{Level: machine.Newest}).Append(nil))
 	for i := 0; i < n; {
 		txn := &api.TxnRequest{}

@@ -284,7 +284,7 @@ func (c *callTable) handleRejectionLocked(l *conn, ca *call, e *api.Error) {
 		l.recordRejectionLocked()
 	case CodeOverloaded, CodeUnknownOutcome:
 	case CodeNotEnabled:
-		if err.RetryAfter == 0 || ca.owner != nil { // With RetryAfter, the cell is new and will raise its feature level in a moment.
+		if err.RetryAfter == 0 { // With RetryAfter, the cell will raise its feature level in a moment.
 			c.completeLocked(ca, nil, err)
 			return
 		}

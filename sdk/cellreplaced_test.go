@@ -177,22 +177,6 @@ func TestSessionDeadlineIsNotExtendedUntilReattachSucceeds(t *testing.T) {
 	})
 }
 
-// TestLockSurvivesReconnectsToOlderServer checks that a client can reattach its sessions to a server of an earlier release, which does not
-// compare nonces.
-func TestLockSurvivesReconnectsToOlderServer(t *testing.T) {
-	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		f.actsAsReleased = true
-		held := mustLock(t, mustOpenSession(t, c), "job")
-		for range 5 {
-			whileDisconnected(f, time.Second, func() {})
-			time.Sleep(20 * time.Second)
-		}
-		if err := held.Err(); err != nil {
-			t.Errorf("the lock ended with %v, want it to stay held across reconnects to an older server", err)
-		}
-	})
-}
-
 // TestWatchFailsIfCellIsRecreated checks that a watch and an observer fail if the cell is recreated. The new cell's revisions are unrelated
 // to the revisions that they have seen.
 func TestWatchFailsIfCellIsRecreated(t *testing.T) {

@@ -52,7 +52,7 @@ func (g *grant) Contended() <-chan struct{} {
 }
 
 // Contention returns the state of the queue, which the cluster reports after the first call of Contended. The error
-// is the same as from Err, or says why the queue is unknown, such as ErrNotEnabled if the node must be upgraded.
+// is the same as from Err, or says why the queue is unknown.
 func (g *grant) Contention() (Contention, error) {
 	g.session.table.mu.Lock()
 	defer g.session.table.mu.Unlock()

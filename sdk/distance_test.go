@@ -2,7 +2,6 @@ package sdk
 
 import (
 	"context"
-	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -72,45 +71,4 @@ func TestHighLatencyDoesNotDelayFailoverFromLeaderlessNode(t *testing.T) {
 			t.Errorf("Get returned %v, want the value from another node", err)
 		}
 	})
-}
-
-// TestRequestIsRetriedUntilHighLatencyClusterEnablesFeature checks that a request outlasts the start of a cell whose nodes are far apart,
-// and that a caller with a short timeout still learns that an old cell lacks the feature.
-func TestRequestIsRetriedUntilHighLatencyClusterEnablesFeature(t *testing.T) {
-	requests := map[string]func(context.Context, *Client, *Session) error{
-		"lock": func(ctx context.Context, _ *Client, s *Session) error {
-			_, err := s.Lock(ctx, "job", AtLeast(time.Second))
-			return err
-		},
-		"resize": func(ctx context.Context, c *Client, _ *Session) error {
-			_, err := c.ResizeSemaphore(ctx, "pool", 2, "")
-			return err
-		},
-	}
-	for _, tt := range []struct {
-		enabledAfter, timeout time.Duration
-		want                  error
-	}{
-		{2500 * time.Millisecond, time.Minute, nil},
-		{time.Hour, 2 * time.Second, ErrNotEnabled},
-		{time.Hour, 5 * time.Second, ErrNotEnabled},
-	} {
-		for name, request := range requests {
-			t.Run(fmt.Sprintf("%s, enabled after %v, timeout %v", name, tt.enabledAfter, tt.timeout), func(t *testing.T) {
-				withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-					s, began := mustOpenSession(t, c), time.Now()
-					f.withLock(func() { f.nodes["n1:1"].responseDelay = 150 * time.Millisecond })
-					setHookOnAllNodes(f, func(r *api.Request) fault {
-						if (r.GetAcquire() == nil && r.GetResizeSemaphore() == nil) || time.Since(began) >= tt.enabledAfter {
-							return fault{}
-						}
-						return fault{refuse: &api.Error{Code: api.Code_NOT_ENABLED, Message: "not enabled yet", Definite: true}}
-					})
-					ctx, cancel := context.WithTimeout(t.Context(), tt.timeout)
-					defer cancel()
-					wantError(t, name, request(ctx, c, s), tt.want)
-				})
-			})
-		}
-	}
 }

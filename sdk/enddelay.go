@@ -10,9 +10,8 @@ import (
 // EndDelay ends the lock delay ([WithLockDelay]) of a lost lock early, so that the next waiter can acquire it. Call
 // it only after all work that the lock protected has stopped. [Client.Do] calls it automatically.
 //
-// The delay remains if other holders shared the lock and may still be running. EndDelay has no effect until all
-// nodes are upgraded to support it. It returns ErrInvalid if the lock is still held, and the session's error if the
-// session has ended.
+// The delay remains if other holders shared the lock and may still be running. EndDelay returns ErrInvalid if the lock
+// is still held, and the session's error if the session has ended.
 func (l *Lock) EndDelay(ctx context.Context) error {
 	if l.markStoppedAndCheckReaders() {
 		return nil

@@ -59,7 +59,7 @@ func TestUnreachableErrorDoesNotRepeatEndpointAddress(t *testing.T) {
 	}
 }
 
-// TestUnknownRequestErrorFromOldServerMapsToNotEnabled covers a node of the first release, which rejects an unknown request as malformed.
+// TestUnknownRequestErrorFromOldServerMapsToNotEnabled covers an older node, which rejects an unknown request as malformed.
 func TestUnknownRequestErrorFromOldServerMapsToNotEnabled(t *testing.T) {
 	err := errorFromWire("add member", "n4", &api.Error{
 		Code:     api.Code_INVALID_ARGUMENT,

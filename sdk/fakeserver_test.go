@@ -34,7 +34,6 @@ type fakeCell struct {
 	credentialMillis uint64 // the credential's lifetime in milliseconds; 0 means no expiry
 	expiresSoon      bool   // the credential is about to expire
 	life             uint64 // the cell's incarnation, which hello responses report
-	actsAsReleased   bool   // imitates a released server, which ignores nonces, Keep, Or and hold times
 
 	dropEvent      func(*api.WatchEvent) bool // selects events to drop from watches
 	eventsPerPart  int                        // the most events in one watch response; 0 sends whole revisions
@@ -332,21 +331,10 @@ func (s *sessionUse) countUnacked() (n int) {
 	return n
 }
 
-// rewriteRequest reduces the page size of election lists, and removes the fields that a released server ignores.
+// rewriteRequest reduces the page size of election lists.
 func (f *fakeCell) rewriteRequest(r *api.Request) *api.Request {
 	if q := r.GetRange(); q.GetSpace() == api.Space_ELECTIONS {
 		q.Limit = 2
-	}
-	if !f.actsAsReleased {
-		return r
-	}
-	switch q := r.GetOp().(type) {
-	case *api.Request_AttachSession:
-		q.AttachSession.Nonce = nil
-	case *api.Request_Acquire:
-		q.Acquire.AtLeastMs, q.Acquire.AtMostMs, q.Acquire.Keep, q.Acquire.Any = 0, 0, false, false
-	case *api.Request_Campaign:
-		q.Campaign.AtLeastMs, q.Campaign.AtMostMs = 0, 0
 	}
 	return r
 }

@@ -2,7 +2,6 @@ package sdk
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/conch-lock/conch/api"
@@ -35,33 +34,6 @@ func TestMaxHoldTimeEndsLockWhileDisconnected(t *testing.T) {
 		wantError(t, "the lock without a hold time", free.Err(), nil)
 		wantEqual(t, "grants with a running hold time", len(s.claims.expiring), 0)
 		f.restoreNodes()
-	})
-}
-
-// TestHoldTimeLimitsFailWithErrNotEnabledOnOlderServer checks that the client releases a lock that a server of the first release has
-// granted, because that server ignores hold times.
-func TestHoldTimeLimitsFailWithErrNotEnabledOnOlderServer(t *testing.T) {
-	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		f.withLock(func() { f.actsAsReleased = true })
-		s := mustOpenSession(t, c)
-		_, err := s.Lock(t.Context(), "job", AtMost(time.Hour))
-		wantError(t, "Lock", err, ErrNotEnabled)
-		_, err = s.Campaign(t.Context(), "site", nil, AtLeast(time.Minute))
-		wantError(t, "Campaign", err, ErrNotEnabled)
-		held := mustLock(t, s, "other")
-		wantError(t, "a queued Lock with AtLeast",
-			<-lockInBackground(t.Context(), mustOpenSession(t, c), "other", AtLeast(time.Minute)), ErrNotEnabled)
-		synctest.Wait()
-		for _, name := range []string{"job", "election site", "other"} {
-			holders, waiters := f.queueSizes(name)
-			wantEqual(t, "waiters of "+name, waiters, 0)
-			if name != "other" {
-				wantEqual(t, "holders of "+name, holders, 0)
-			}
-		}
-		if held.Err() != nil {
-			t.Errorf("the lock without hold times ended with %v, want it to stay held", held.Err())
-		}
 	})
 }
 

@@ -45,7 +45,7 @@ func processLabels(name string) map[string]string {
 }
 
 // claimLabels merges the labels of a claim with the session's labels. It returns nil if the claim has no labels of its own,
-// because from feature level 4 the cell then applies the session's labels itself.
+// because the cell then applies the session's labels itself.
 func (s *Session) claimLabels(given map[string]string) map[string]string {
 	return mergeClaimLabels(given, s.labels)
 }

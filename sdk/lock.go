@@ -200,7 +200,7 @@ func And(names ...string) LockOption {
 // several are free, it picks the first in name order. [Lock.Name] reports the acquired lock; inside [Client.Do],
 // get it from [HeldLock]. With TryLock, Or skips held locks, like SKIP LOCKED in SQL.
 //
-// Or cannot be combined with [And]. It fails with ErrNotEnabled until all nodes are upgraded to support it.
+// Or cannot be combined with [And].
 func Or(names ...string) LockOption {
 	return lockOption(func(o *lockOptions) { o.orNames = append(o.orNames, names...) })
 }

@@ -33,8 +33,7 @@ const (
 //   - Until the client learns that an operator has broken the lock or ended the session, it can start new tenures
 //     with tokens lower than the next holder's. The resource must check fencing tokens.
 //
-// KeepFor cannot be combined with [And], [Or], [Permits], [AtLeast] or [AtMost]. It has no effect if d is 0, or
-// until all nodes are upgraded to support it.
+// KeepFor cannot be combined with [And], [Or], [Permits], [AtLeast] or [AtMost]. It has no effect if d is 0.
 func KeepFor(d time.Duration) LockOption { return lockOption(func(o *lockOptions) { o.keepFor = d }) }
 
 // lockCache holds the state of the locks that one session acquires with KeepFor.

@@ -255,11 +255,16 @@ func TestReadersShareCachedLockUntilWriterQueues(t *testing.T) {
 	})
 }
 
-// TestLockCachingOptionHasNoEffectOnOlderServer checks that KeepFor has no effect if the server grants no token block, as older servers do.
-func TestLockCachingOptionHasNoEffectOnOlderServer(t *testing.T) {
+// TestLockCachingOptionHasNoEffectIfCellDoesNotCache checks that KeepFor has no effect if the server grants no token block.
+func TestLockCachingOptionHasNoEffectIfCellDoesNotCache(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		f.withLock(func() { f.actsAsReleased = true })
 		s := sessionAllowedToCache(t, f, c, "a")
+		setHookOnAllNodes(f, func(r *api.Request) fault {
+			if q := r.GetAcquire(); q != nil {
+				q.Keep = false
+			}
+			return fault{}
+		})
 		w := mustLock(t, s, "a", keepFiveSeconds)
 		readers := []<-chan *Lock{
 			startLock(t.Context(), t, s, "a", keepFiveSeconds, Shared()), startLock(t.Context(), t, s, "a", keepFiveSeconds, Shared()),
@@ -331,20 +336,5 @@ func TestFullLockCacheEvictsLeastRecentlyUsedLock(t *testing.T) {
 		}
 		wantQueue(t, f, "0", 1, 0)
 		wantQueue(t, f, "1", 0, 0)
-	})
-}
-
-// TestAcquiringOneOfSeveralLocksFailsWithErrNotEnabledOnOlderServer checks that Or fails with ErrNotEnabled on an older server, which would
-// ignore the option and grant all the locks.
-func TestAcquiringOneOfSeveralLocksFailsWithErrNotEnabledOnOlderServer(t *testing.T) {
-	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		f.withLock(func() { f.actsAsReleased = true })
-		s := mustOpenSession(t, c)
-		mustLock(t, s, "c")
-		for _, other := range []string{"b", "c"} { // The request with b is granted, and the request with c is queued.
-			_, err := s.Lock(t.Context(), "a", Or(other))
-			wantError(t, "Lock with Or on an older server", err, ErrNotEnabled)
-			wantQueue(t, f, "a", 0, 0)
-		}
 	})
 }

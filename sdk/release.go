@@ -35,7 +35,7 @@ func (r *pendingRelease) finish(err error) {
 
 // Discard is like Unlock or Resign, for a caller that has not used the lock or leadership. The minimum hold time ([AtLeast])
 // then has no effect, and the next holder gets this holder's [Predecessor]. Discard is an ordinary release if the holder has set
-// a value, or until all nodes are upgraded.
+// a value.
 func (g *grant) Discard(ctx context.Context) error {
 	reason := ErrReleased
 	if g.source.term != 0 {

@@ -14,8 +14,7 @@ const MaxLockValue = 1 << 10
 // in its Predecessor, even if this holder dies. To pass the value on, that holder must set it again. The value of a
 // free lock is dropped with the history, so store durable data in a key.
 //
-// If the lock is not held, Proclaim returns the same error as Err. It returns ErrNotEnabled until all nodes are
-// upgraded to support lock values. A lock with a value is not cached ([KeepFor]).
+// If the lock is not held, Proclaim returns the same error as Err. A lock with a value is not cached ([KeepFor]).
 func (l *Lock) Proclaim(ctx context.Context, value []byte) error {
 	const op = "proclaim"
 	if len(value) > MaxLockValue {

@@ -64,7 +64,7 @@ func (w *world) placeCell() {
 func (w *world) requestPlacement(q *api.ChangeCellRequest, before []string) {
 	status, cells := w.survey()
 	op, e := fleet.Command(fleet.Cluster{
-		Directory: w.latestDirectory(), Nodes: status.GetNodes(), Cells: cells, Level: machine.Newest, Millis: w.wallMillis,
+		Directory: w.latestDirectory(), Nodes: status.GetNodes(), Cells: cells, Millis: w.wallMillis,
 	}, q)
 	if e != nil {
 		w.countSituation("a placement is rejected")

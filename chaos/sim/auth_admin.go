@@ -18,8 +18,8 @@ const everyClient = "client/"
 // arrive late.
 const permissionRestorePeriod = 20 * time.Second
 
-// authAdmin changes the clients' permissions and quotas while the clients work. It enables access control once the feature level
-// allows that, and then revokes, narrows and grants roles, blocks identities, and sets quotas.
+// authAdmin changes the clients' permissions and quotas while the clients work. It enables access control, and then revokes,
+// narrows and grants roles, blocks identities, and sets quotas.
 type authAdmin struct {
 	w   *world
 	rng *rand.Rand

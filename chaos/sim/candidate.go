@@ -35,7 +35,7 @@ func (c *client) campaign() {
 		op.Tenure = uint64(rng.IntN(3) * 300)
 	}
 	if rng.IntN(4) == 0 {
-		op.Delay = uint64(rng.IntN(1000) + 1) // a cell below level 3 refuses that
+		op.Delay = uint64(rng.IntN(1000) + 1)
 	}
 	c.trackClaim(c.sendNew(op, &op.Request), op)
 }

@@ -1,6 +1,11 @@
 package sim
 
-import "github.com/conch-lock/conch/chaos/sim/coverage"
+import (
+	"slices"
+
+	"github.com/conch-lock/conch/chaos/sim/coverage"
+	"github.com/conch-lock/conch/coordinator/machine"
+)
 
 // The situations, grouped by subject. Each situation must occur in a long run.
 var (
@@ -131,11 +136,19 @@ func (t *Tally) Add(o *Tally) {
 	}
 }
 
+// needOpenLevel lists the situations that need a feature level above the release's.
+var needOpenLevel = []coverage.Situation{directoryRefused, crashedAtFloor, floorFailed, joinedAbove, notEnabled}
+
+// canOccur reports whether the simulation of this version can reach a situation.
+func canOccur(s coverage.Situation) bool {
+	return machine.Newest > releasedLevel || !slices.Contains(needOpenLevel, s)
+}
+
 // Missing lists the situations that never happened, and the faults.
 func (t *Tally) Missing() []string {
 	var l []string
 	for i := range coverage.Names() {
-		if t.Situations[i] == 0 {
+		if t.Situations[i] == 0 && canOccur(coverage.Situation(i)) {
 			l = append(l, coverage.Situation(i).String())
 		}
 	}
@@ -151,7 +164,9 @@ func (t *Tally) Missing() []string {
 func (t *Tally) Counts() (happened, faults map[string]uint64) {
 	happened, faults = map[string]uint64{}, map[string]uint64{}
 	for i, name := range coverage.Names() {
-		happened[name] = t.Situations[i]
+		if canOccur(coverage.Situation(i)) {
+			happened[name] = t.Situations[i]
+		}
 	}
 	for i, n := range t.Faults {
 		faults[Fault(i).String()] = n

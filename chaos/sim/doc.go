@@ -49,9 +49,9 @@
 //
 // Each node runs the released version, the current version, or the current version pinned to the release's feature level
 // ([VersionMix]). Nodes are upgraded in any order, and may be rolled back whenever their process has ended. The released version
-// is simulated by current code that announces no level, and exits on an entry or state above its level. Data directories are
+// is simulated by current code that exits on an entry or state above its level. Data directories are
 // opened as in production: if a directory rejects the older version, the current version is started instead. When the faults
-// heal, all nodes are upgraded, and the cell's level must rise.
+// heal, all nodes are upgraded, and the cell must reach the newest level.
 //
 // # Properties
 //

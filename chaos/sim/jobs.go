@@ -16,7 +16,7 @@ import (
 // nodes have wrong clocks.
 type jobs struct {
 	w     *world
-	right time.Duration // since when a majority of the nodes has had right clocks, and the cell at least level 4
+	right time.Duration // since when a majority of the nodes has had right clocks, and the cell has applied its first entry
 	ran   []once.Run
 	// decidedAt is when a caller built each job record. A write whose outcome is unknown can commit much later, after a quorum loss.
 	decidedAt map[string]time.Duration
@@ -61,7 +61,7 @@ func newJobs(w *world) {
 
 // trackClocks records since when the cell is required to know the correct time.
 func (j *jobs) trackClocks() {
-	if !j.w.correctClocksPrevail(j.w.knownVoters()) || j.w.witness.machine.Level() < 4 {
+	if !j.w.correctClocksPrevail(j.w.knownVoters()) || j.w.witness.machine.Level() < machine.Writable {
 		j.right = j.w.now
 	}
 	j.w.after(50*time.Millisecond, j.trackClocks)

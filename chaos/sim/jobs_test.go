@@ -4,8 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/raftnode"
 )
 
@@ -51,26 +49,6 @@ func TestJobCheckerDeterminesWhetherCorrectClocksAreAMajority(t *testing.T) {
 		}
 		if got := w.correctClocksPrevail(voters); got != want {
 			t.Errorf("correctClocksPrevail for the voters %q = %v, want %v", states, got, want)
-		}
-	}
-}
-
-// TestSimulatedReleasesReportClockOnlyFromFeatureLevel4 checks that a simulated release reports the cell's clock only if the real release
-// does.
-func TestSimulatedReleasesReportClockOnlyFromFeatureLevel4(t *testing.T) {
-	w := newQuiet(t, 5)
-	w.until(t, "a leader", 20*time.Second, func() bool { return w.currentLeader() != nil })
-	c := &client{process: newProcess(w, 1<<22, w.newRNG(rngJobs, jobCallers))}
-	n := w.currentLeader()
-	n.version = releasedVersion
-	for level, want := range map[machine.Level]bool{2: false, 3: false, 4: true, 5: true} {
-		w.settings.release = level
-		var found *api.RangeResponse
-		request := &api.RangeRequest{Key: []byte(jobKey), Clock: true}
-		c.sendUnary(n, c.newCall("range", request, func(r *api.Response) { found = r.GetRange() }))
-		w.until(t, "the response", 5*time.Second, func() bool { return found != nil })
-		if got := found.Clock != nil; got != want {
-			t.Errorf("the response of a release with feature level %d has a clock = %t, want %t", level, got, want)
 		}
 	}
 }

@@ -41,7 +41,11 @@ func TestDataDirectoryRejectsDowngradeAfterFeatureLevelRise(t *testing.T) {
 	w := newQuiet(t, 5)
 	w.until(t, "the newest feature level", 20*time.Second, func() bool { return w.witness.machine.Level() == machine.Newest })
 	n := w.nodes[1]
+	if err := n.host.RaiseFloor(int(machine.Newest)); err != nil {
+		t.Fatal(err)
+	}
 	n.stop()
+	w.settings.release = machine.Newest - 1
 	n.version, n.chosen = releasedVersion, true
 	n.start()
 	if n.version != currentVersion {

@@ -142,9 +142,7 @@ func (n *node) start() {
 		Leadership: func(raftnode.NodeID) {},
 		Restored:   func() { n.server.handleRestore() },
 		Floor:      machine.Level(host.Floor()), RaiseFloor: n.raiseFloor, MaxLevel: n.levelLimit(),
-	}
-	if n.announcesLevels() {
-		config.Members = n.currentMembers
+		Members: n.currentMembers,
 	}
 	n.cell = cell.New(config)
 	n.server = newServer(n)

@@ -149,7 +149,7 @@ func (c *client) handleReply(q sessions.Sequence, a *pendingRequest, p machine.R
 	}
 }
 
-// handleNotEnabled handles the rejection of a campaign that needs a higher feature level.
+// handleNotEnabled handles the rejection of a claim that needs a higher feature level.
 func (c *client) handleNotEnabled(q sessions.Sequence, a *pendingRequest) {
 	c.w.cover(notEnabled)
 	if c.waiting == q {

@@ -8,10 +8,9 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// reuseSequence sends a different request with a sequence number that the client has already used, and ignores the reply. It does
-// nothing below level 4, where a cell may mistake the request for a retry.
+// reuseSequence sends a different request with a sequence number that the client has already used, and ignores the reply.
 func (c *client) reuseSequence(q sessions.Sequence) {
-	if c.session == 0 || c.w.nodeByID(c.node).cell == nil || c.w.nodeByID(c.node).cell.Machine().Level() < 4 {
+	if c.session == 0 || c.w.nodeByID(c.node).cell == nil {
 		return
 	}
 	as := machine.Request{Session: c.session, Sequence: q, Acked: min(c.acked, q-1)}

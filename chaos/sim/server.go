@@ -153,8 +153,8 @@ func (s *server) Error(message string, fields ...any) {
 }
 
 // NotEnabled implements [service.Peers].
-func (s *server) NotEnabled(what string) *api.Error {
-	return refusal.New(api.Code_NOT_ENABLED, "%sthe level of the cell is too low", what)
+func (s *server) NotEnabled() *api.Error {
+	return refusal.New(api.Code_NOT_ENABLED, "the level of the cell is too low")
 }
 
 // The service's remaining dependencies are not simulated.

@@ -4,7 +4,6 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/raftnode"
@@ -23,8 +22,8 @@ type runSettings struct {
 	pace    time.Duration // the factor by which clients pause longer than in the busiest runs
 
 	versions VersionMix
-	upgrade  time.Duration // how long a node runs an older version on average before its upgrade
 	release  machine.Level // the level of the released version
+	upgrade  time.Duration // how long a node runs an older version on average before its upgrade
 }
 
 // corruptionOneIn means that one in this many runs corrupts files.
@@ -137,8 +136,8 @@ func newRunSettings(rng *rand.Rand, cfg Config) runSettings {
 	if s.work&Auth != 0 {
 		s.limits.Counted = 1
 	}
-	levels := released.Levels() // A release without a new level must not change the run of a seed.
-	s.release = machine.Level(levels[rng.IntN(len(levels))])
+	s.release = releasedLevel
+	rng.Uint64() // The regression seeds depend on the position of the later draws.
 	if cfg.Work == 0 && s.work != Degradation && rng.IntN(cachingOneIn) == 0 {
 		s.work |= Caching
 	}

@@ -262,9 +262,6 @@ func (c *call) Deliver(r *api.Response) {
 		return
 	}
 	r.Id = c.ID
-	if found := r.GetRange(); found != nil && !c.at.n.reportsClock() {
-		found.Clock = nil
-	}
 	c.answer, c.revision = r, c.at.n.cell.Machine().Store().Revision()
 	c.checkResponse(r)
 	if c.stream == nil {

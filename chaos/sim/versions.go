@@ -7,9 +7,13 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/raftnode"
 )
+
+// releasedLevel is the highest feature level that the released version supports.
+var releasedLevel = machine.Level(released.Newest().Level)
 
 // version is the version of Conch that a node's process runs.
 type version uint8
@@ -17,7 +21,7 @@ type version uint8
 const (
 	currentVersion  version = iota
 	pinnedVersion           // the current version, pinned to the release's level
-	releasedVersion         // exits at an entry above its level; the first release announces no level
+	releasedVersion         // exits at an entry above its level
 )
 
 var versionNames = [...]string{"today's program", "today's program, held at the level of the release", "the released program"}
@@ -40,14 +44,6 @@ func (n *node) levelLimit() machine.Level {
 	}
 	return n.w.settings.release
 }
-
-// announcesLevels reports whether the node's version tells its peers which levels it supports.
-func (n *node) announcesLevels() bool {
-	return n.version != releasedVersion || n.w.settings.release > machine.Released
-}
-
-// reportsClock reports whether the node's version includes the cell's clock in the response to a range read.
-func (n *node) reportsClock() bool { return n.maxSupportedLevel() >= 4 }
 
 // VersionMix says which versions the nodes run until the faults heal. After that, all nodes run the current version.
 type VersionMix uint8
@@ -189,7 +185,7 @@ func (n *node) upgrade(pause time.Duration) {
 // reject older versions.
 func (n *node) mayJoin(l machine.Level) bool {
 	switch {
-	case l <= machine.Released:
+	case l <= machine.Writable:
 		return true
 	case !n.up:
 	case n.maxSupportedLevel() < l:

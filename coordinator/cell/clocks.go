@@ -21,7 +21,7 @@ import (
 //
 // A new leader waits briefly for the clocks of a quorum. On a node that knows only its own clock, or fewer than half of the clocks,
 // the time keeps running from the last entry (see compensateApplyLag). A leader whose last entry may be old follows the known
-// clocks. Below feature level 4, only the leader's own clock is used, and the time never goes back.
+// clocks.
 type clockSync struct {
 	*sharedState
 	peers         []peerClock
@@ -274,12 +274,7 @@ func compensateApplyLag(extrapolated int64, readings []int64) int64 {
 }
 
 // timeForProposal returns the wall time for a new entry, and whether that time is a correction.
-func (l *clockSync) timeForProposal(mayCorrect bool) (millis int64, correction bool) {
-	if !mayCorrect {
-		l.readLocalClock()
-		l.setBase(l.localMillis, true)
-		return l.localMillis, false
-	}
+func (l *clockSync) timeForProposal() (millis int64, correction bool) {
 	millis, extrapolated := l.wallTime()
 	l.setBase(millis, true)
 	return millis, exceedsDrift(millis, extrapolated) || l.machine.Wall()-millis >= minCorrectionMillis

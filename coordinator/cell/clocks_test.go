@@ -4,15 +4,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/raftnode"
 	"github.com/conch-lock/conch/record"
 	"pgregory.net/rapid"
 )
 
-// skewedCluster is a cluster at the newest feature level in which the test can set the clock of each node.
+// skewedCluster is a cluster in which the test can set the clock of each node.
 type skewedCluster struct {
-	*upgradingCluster
+	*cluster
 	offsets map[raftnode.NodeID]time.Duration // the error of each node's clock
 	leader  raftnode.NodeID
 }
@@ -21,12 +20,13 @@ const firstMillis = 1_700_000_000_000
 
 func newSkewedCluster(t *testing.T, n int) *skewedCluster {
 	c := &skewedCluster{offsets: map[raftnode.NodeID]time.Duration{}, leader: 1}
-	c.upgradingCluster = newUpgradingCluster(t, n, func(id raftnode.NodeID, cfg *Config) {
+	c.cluster = newEmptyCluster(t, n, func(cfg *Config) {
+		id := cfg.Self
+		cfg.Members = func() ([]raftnode.NodeID, bool) { return c.nodeIDs(), false }
 		cfg.Wall = func() int64 { return firstMillis + (c.now + c.offsets[id]).Milliseconds() }
 	})
 	c.electLeader(1)
 	c.advanceClocks(time.Second)
-	c.expectLevel(machine.Newest)
 	return c
 }
 
@@ -36,10 +36,6 @@ func (c *skewedCluster) advanceClocks(d time.Duration) {
 	for ; d > 0; d -= 100 * time.Millisecond {
 		c.submitOp(c.leader, putOp("k"))
 		c.runRound(c.leader, 100*time.Millisecond)
-		for id, l := range c.floors {
-			delete(c.floors, id)
-			c.cells[id].Floored(l)
-		}
 	}
 }
 

@@ -77,9 +77,9 @@ func TestIdleCellAppendsEntriesOnlyUntilKeyHistoryIsCompacted(t *testing.T) {
 
 func TestAccessTokenExpiresOnTimeInAnIdleCellWithFewEntries(t *testing.T) {
 	for lifetime, maxEntries := range map[time.Duration]int{20 * time.Second: 3, 12 * time.Hour: 500} {
-		r := newUpgradingCluster(t, 1, nil)
+		r := newCluster(t, 1, nil)
 		r.electLeader(1)
-		r.advanceTime(time.Second)
+		r.runRound(1, time.Second)
 		token := &rights.Credential{ID: "aaaaaaaaaaaaaaaa", Identity: "cron", Expires: lifetime.Microseconds()}
 		created := r.submitOp(1, &machine.ChangeRights{Changes: []rights.Change{{Item: token}}, Near: true})
 		r.runRound(1, 0)

@@ -39,7 +39,8 @@ type message struct {
 	payload []byte
 }
 
-func newCluster(t *testing.T, n int, change func(*Config)) *cluster {
+// newEmptyCluster returns a cluster that has not applied any entry.
+func newEmptyCluster(t *testing.T, n int, change func(*Config)) *cluster {
 	c := &cluster{t: t, cells: map[raftnode.NodeID]*node{}, term: 1}
 	for i := range n {
 		id := raftnode.NodeID(i + 1)
@@ -67,6 +68,13 @@ func newCluster(t *testing.T, n int, change func(*Config)) *cluster {
 		x.Cell = New(cfg)
 		c.cells[id] = x
 	}
+	return c
+}
+
+// newCluster returns a cluster at the oldest feature level that nodes write.
+func newCluster(t *testing.T, n int, change func(*Config)) *cluster {
+	c := newEmptyCluster(t, n, change)
+	c.commitEntries((&machine.Header{Level: machine.Writable}).Append(nil))
 	return c
 }
 

@@ -164,7 +164,7 @@ func TestMalformedMessagesAreDropped(t *testing.T) {
 		}
 	}
 	c.runRound(1, 0)
-	if len(c.log) != 1 {
-		t.Fatalf("after malformed messages the log has %d entries, want only the election's entry", len(c.log))
+	if len(c.log) != 2 {
+		t.Fatalf("after malformed messages the log has %d entries, want only the first entry and the election's", len(c.log))
 	}
 }

@@ -82,33 +82,25 @@ func TestCellCreateMoveAndDeleteAreValidatedAndChooseNodes(t *testing.T) {
 	}
 }
 
-// TestMinimumFencingTokenOfNewCellDependsOnBackupAndFeatureLevel checks which number a new cell must exceed. Below level 5 the command
-// carries the watermark, and needs a backup for a number of the user.
-func TestMinimumFencingTokenOfNewCellDependsOnBackupAndFeatureLevel(t *testing.T) {
-	const now = 1_800_000_000_000
+// TestNewCellExceedsNumberFromUserOrBackup checks which number the fencing tokens of a new cell must exceed.
+func TestNewCellExceedsNumberFromUserOrBackup(t *testing.T) {
 	for _, test := range []struct {
-		level  machine.Level
 		backup *api.CellBackup
 		above  uint64
 		code   api.Code // the code of the error, if an error is expected
 	}{
-		{level: 5},
-		{level: 5, backup: &api.CellBackup{Above: 9}, above: 9},
-		{level: 5, backup: &api.CellBackup{Above: 9, Node: "n1"}, code: api.Code_INVALID_ARGUMENT},
-		{level: 4, above: machine.Watermark(now)},
-		{level: 4, backup: &api.CellBackup{Above: 9, Node: "n1", Id: 7}, above: machine.Watermark(now)},
-		{level: 4, backup: &api.CellBackup{Above: 1 << 50, Node: "n1", Id: 7}, above: 1 << 50},
-		{level: 4, backup: &api.CellBackup{Above: 9}, code: api.Code_NOT_ENABLED},
+		{},
+		{backup: &api.CellBackup{Above: 9}, above: 9},
+		{backup: &api.CellBackup{Above: 1 << 50, Node: "n1", Id: 7}, above: 1 << 50},
+		{backup: &api.CellBackup{Above: 9, Node: "n1"}, code: api.Code_INVALID_ARGUMENT},
 	} {
-		k := someCluster()
-		k.Level, k.Millis = test.level, now
-		op, e := Command(k, &api.ChangeCellRequest{Change: api.CellChange_CREATE_CELL, Name: "new", Backup: test.backup})
+		op, e := Command(someCluster(), &api.ChangeCellRequest{Change: api.CellChange_CREATE_CELL, Name: "new", Backup: test.backup})
 		if e.GetCode() != test.code {
-			t.Errorf("feature level %d, backup {%v}: Command returned the error %v with the code %v, want the code %v",
-				test.level, test.backup, e, e.GetCode(), test.code)
+			t.Errorf("backup {%v}: Command returned the error %v with the code %v, want the code %v",
+				test.backup, e, e.GetCode(), test.code)
 		}
 		if e == nil && op.Above != test.above {
-			t.Errorf("feature level %d, backup {%v}: the command has Above = %d, want %d", test.level, test.backup, op.Above, test.above)
+			t.Errorf("backup {%v}: the command has Above = %d, want %d", test.backup, op.Above, test.above)
 		}
 	}
 }

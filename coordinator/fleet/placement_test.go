@@ -41,7 +41,7 @@ func TestPlacementAvoidsDrainedNodesAndSmallDisks(t *testing.T) {
 		{small: "n1", q: &api.ChangeCellRequest{Change: move, From: "n4", To: "n5"}, want: "[n1 n2 n5]"},
 	} {
 		k := someCluster()
-		k.Level, findCellInfo(k.Cells, 2).StateBytes = 5, 100<<20
+		findCellInfo(k.Cells, 2).StateBytes = 100 << 20
 		for i, n := range k.Nodes {
 			id := uint64(i + 1)
 			k.Directory.Nodes = append(k.Directory.Nodes, machine.Node{ID: id, Name: n.Name, Voter: !n.Learner})

@@ -184,12 +184,6 @@ func TestAcquireInOpenSessionNeedsFeatureLevel5(t *testing.T) {
 	if got := MinLevel(o); got != 5 {
 		t.Errorf("MinLevel of an OpenSession with an acquire = %d, want 5", got)
 	}
-	if !DowngradeToLevel(o, 4) {
-		t.Fatal("DowngradeToLevel(4) of an OpenSession with an acquire = false, want true")
-	}
-	if string(Command{Op: o}.Append(nil)) != string(Command{Op: openSessionOp(1, "")}.Append(nil)) {
-		t.Errorf("the command downgraded to level 4 is %+v, want a plain OpenSession", o)
-	}
 }
 
 // TestFutureDatedNonceStaysRejectedAfterClockCatchesUp checks that a request that was rejected because its client's clock is ahead

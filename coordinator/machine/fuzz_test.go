@@ -83,7 +83,7 @@ func FuzzApply(f *testing.F) {
 				if !errors.Is(err, ErrLevel) {
 					t.Fatalf("entry %d: Apply = %v, want nil or ErrLevel", i+1, err)
 				}
-				known := Level(e[0]) <= Newest && Level(e[0]) >= Released
+				known := Level(e[0]) <= Newest && Level(e[0]) >= Oldest
 				if known && !errors.Is(err, record.ErrField) {
 					t.Fatalf("entry %d of the known level %d: Apply = %v, want nil or ErrField", i+1, e[0], err)
 				}
@@ -197,7 +197,7 @@ func FuzzRecords(f *testing.F) {
 		Labels:  sessions.Labels{{Key: "a", Value: "b"}},
 		Txn:     &store.TxnResult{Results: []store.OpResult{{Put: &store.PutResult{}}}},
 	}
-	for l := Released; l <= Newest; l++ {
+	for l := Oldest; l <= Newest; l++ {
 		f.Add(p.append(nil, l))
 	}
 	for name, read := range map[string]func([]byte) error{

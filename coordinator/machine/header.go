@@ -10,7 +10,7 @@ import (
 
 // Header starts every log entry, and carries the leader's time and keep-alives. The commands follow it.
 type Header struct {
-	// Level is the entry's feature level, stored in its first byte. 0 is written as Released.
+	// Level is the entry's feature level, stored in its first byte. 0 is written as Oldest.
 	Level Level
 	// Millis is the wall time in Unix milliseconds. It may go back only if Corrects is set. See [wallTime].
 	Millis   int64
@@ -71,7 +71,7 @@ const (
 
 // Append appends the encoded header to b. Session IDs are delta-encoded.
 func (h *Header) Append(b []byte) []byte {
-	b = append(b, byte(max(h.Level, Released)))
+	b = append(b, byte(max(h.Level, Oldest)))
 	b = record.AppendInt(b, sessions.Time(h.Millis))
 	b = record.AppendInt(b, h.Elapsed)
 	b = record.AppendUint(b, uint64(len(h.Heard)))

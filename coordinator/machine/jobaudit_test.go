@@ -33,7 +33,7 @@ func TestClientCanAddAuditEventOnlyForJobThatItChanges(t *testing.T) {
 		if err != nil && !strings.Contains(fmt.Sprint(err), "job_audit:") {
 			t.Errorf("%s: check = %v, want an error that names job_audit", name, err)
 		}
-		if level := Needs(op.WithoutRanges().Within(1)); level != 5 {
+		if level := MinLevel(op.WithoutRanges().WithScanLimit(1)); level != 5 {
 			t.Errorf("%s: the transaction needs feature level %d, want 5", name, level)
 		}
 	}

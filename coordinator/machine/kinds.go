@@ -49,7 +49,7 @@ const (
 func kindLevel(kind byte) Level {
 	switch {
 	case kind < kindConfigure:
-		return Released
+		return Oldest
 	case kind < kindChangeCell:
 		return 3
 	case kind < kindInUse:

@@ -89,7 +89,7 @@ func TestCommandWithNewerFieldIsMalformedUntilFeatureLevelRises(t *testing.T) {
 func TestLogEntryWithMalformedHeaderIsCountedAndIgnored(t *testing.T) {
 	m := newMachine(t)
 	for i, header := range [][]byte{
-		{byte(Released)},
+		{byte(Oldest)},
 		(&Header{Elapsed: -1}).Append(nil),
 		(&Header{Elapsed: MaxElapsed + 1}).Append(nil),
 		(&Header{Elapsed: 5, Heard: []KeepAlive{{0, 1}}}).Append(nil),
@@ -208,7 +208,7 @@ func TestMinEncodedSizeUnderestimatesTxnResultByAtMost10Percent(t *testing.T) {
 		{Put: &store.PutResult{}},
 	}
 	result := &store.TxnResult{Results: append(results, store.OpResult{Txn: &store.TxnResult{Results: results}})}
-	is := len((&Reply{Txn: result}).append(nil, Released))
+	is := len((&Reply{Txn: result}).append(nil, Oldest))
 	if least := minEncodedSize(result); least > is || least < is*9/10 {
 		t.Errorf("minEncodedSize = %d, want 90 to 100%% of the encoded size, %d bytes", least, is)
 	}

@@ -158,7 +158,7 @@ func TestRetriedRequestsTakeEffectExactlyOnce(t *testing.T) {
 		defer func() { r.m.Close() }()
 		w := newEntryGenerator(rt)
 		w.noAuthChanges = true // a retry that was authorized before a permission change would get a different reply
-		w.level = rapid.SampledFrom([]Level{Released, 4, Newest}).Draw(rt, "level")
+		w.level = rapid.SampledFrom([]Level{Oldest, 4, Newest}).Draw(rt, "level")
 		taken := sequenceUses{}
 		for range rapid.IntRange(1, 80).Draw(rt, "entries") {
 			m := r.m

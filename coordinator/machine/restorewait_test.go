@@ -78,7 +78,7 @@ func TestForcedBreakKeepsAnOrdinaryLockDelay(t *testing.T) {
 			t.Error("after the forced break the lock has no lock delay, want the holder's delay to remain")
 		}
 	}
-	if DowngradeToLevel(force, 5) {
-		t.Error("DowngradeToLevel(5) of a forced break = true, want false: level 5 would apply it as a plain break")
+	if got := MinLevel(force); got != 6 {
+		t.Errorf("MinLevel of a forced break = %d, want 6: level 5 would apply it as a plain break", got)
 	}
 }

@@ -119,7 +119,7 @@ func (m *memoryMonitor) tick(now time.Duration) {
 		m.measure(now, false)
 	}
 	m.logChange()
-	if !m.cell.Leading() || m.machine().Level() < 3 {
+	if !m.cell.Leading() {
 		return
 	}
 	short := m.lowMemoryNode(m.finishCompaction())

@@ -96,9 +96,11 @@ func (c *trio) pass(d time.Duration) {
 }
 
 func (c *trio) run() {
-	entries, _ := c.nodes[0].cell.Propose(c.now, 1<<20)
-	for _, e := range entries {
-		c.apply(e)
+	if leader := c.nodes[0].cell; leader.Leading() {
+		entries, _ := leader.Propose(c.now, 1<<20)
+		for _, e := range entries {
+			c.apply(e)
+		}
 	}
 	for ; len(c.todo) > 0; c.todo = c.todo[1:] {
 		c.todo[0]()

@@ -19,14 +19,14 @@ type settingsInitializer struct {
 // settingsRetryInterval is the time after which the initial settings are proposed again.
 const settingsRetryInterval = time.Second
 
-// tick makes the leader propose its settings if the cell has no settings yet. Replicated settings require feature level 3.
+// tick makes the leader propose its settings if the cell has no settings yet.
 func (ss *settingsInitializer) tick(now time.Duration) {
 	m := ss.machine()
 	if m.Configured() {
 		ss.warnIfFlagsDiffer(m.Store().Settings())
 		return
 	}
-	if !ss.cell.Leading() || m.Level() < 3 || (ss.proposedAt != 0 && now-ss.proposedAt < settingsRetryInterval) {
+	if !ss.cell.Leading() || (ss.proposedAt != 0 && now-ss.proposedAt < settingsRetryInterval) {
 		return
 	}
 	ss.proposedAt = now

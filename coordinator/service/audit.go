@@ -150,11 +150,11 @@ func (s *Service) RecordAuditEvent(
 	})
 }
 
-// recordAuditEvent records in the audit log an action that is not itself a log command, and then calls f. Below feature level 3,
-// or after an error, only the node's own log is certain to have the event.
+// recordAuditEvent records in the audit log an action that is not itself a log command, and then calls f. After an error,
+// only the node's own log is certain to have the event.
 func (l *eventLoop) recordAuditEvent(from *machine.Asker, authRevision uint64, o *machine.RecordAudit, f func(outdated bool, err error)) {
 	l.cell.SubmitCommand(l.now(), machine.Command{Judged: authRevision, Asker: from, Op: o}, func(p machine.Reply, err error) {
-		if err != nil || p.Code == machine.NotEnabled {
+		if err != nil {
 			p.Audit = []machine.AuditEvent{{
 				Revision: l.machine().Store().Revision(),
 				Action:   o.Action,
@@ -169,8 +169,8 @@ func (l *eventLoop) recordAuditEvent(from *machine.Asker, authRevision uint64, o
 	})
 }
 
-// logAudit writes each audit event to the log of the node that received the request. It fills in the sender, which events lack
-// below feature level 3.
+// logAudit writes each audit event to the log of the node that received the request. It fills in the sender if an event has
+// none.
 func (l *eventLoop) logAudit(from *machine.Asker, events []machine.AuditEvent) {
 	for i := range events {
 		e := &events[i]

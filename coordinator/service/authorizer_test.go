@@ -31,20 +31,6 @@ func TestAssigningOwnerToEndedSessionOpensNoNewSession(t *testing.T) {
 	}
 }
 
-// TestAssigningSessionOwnerAtFeatureLevel4NeedsPermission checks that an identity that may not open a session cannot open one through an
-// adoption, at a level whose commands have no creation time.
-func TestAssigningSessionOwnerAtFeatureLevel4NeedsPermission(t *testing.T) {
-	for identity, want := range map[string]bool{"me": true, "stranger": false} {
-		n := newNodeWith(t, 1, func(cfg *cell.Config) { cfg.MaxLevel = 4 })
-		n.enableAuth()
-		ended := &sessions.Session{ID: 7, Nonce: sessions.Nonce{1}, TTL: 10 * sessions.Second}
-		_, it := n.prepareRequest(&fakeCaller{name: identity}, nil, "range", &api.RangeRequest{Key: []byte("k")})
-		if got := n.service.authorizer.adoptSession(it.Call, ended, func() {}); got != want {
-			t.Errorf("assigning a session to the identity %q: allowed = %t, want %t", identity, got, want)
-		}
-	}
-}
-
 // TestAttachDuringSessionOwnerChangeSucceedsOnlyForNewOwner checks that only the new owner attaches a session that was adopted while
 // the request waited for its read. An owner whose credential expired meanwhile must not be told that the session has ended.
 func TestAttachDuringSessionOwnerChangeSucceedsOnlyForNewOwner(t *testing.T) {

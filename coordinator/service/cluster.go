@@ -23,8 +23,8 @@ type Peers interface {
 	Hint() *api.LeaderHint
 	// Overview returns the status of the cell and its nodes.
 	Overview() *api.StatusResponse
-	// NotEnabled returns the error for a request that needs a higher feature level. The message begins with the prefix what.
-	NotEnabled(what string) *api.Error
+	// NotEnabled returns the error for a request that needs a higher feature level.
+	NotEnabled() *api.Error
 	// Refuses returns the reason why a command cannot be stored, or nil if the command is acceptable.
 	Refuses(op machine.Op) *api.Error
 	// Transfer starts to transfer the Raft leadership to the named node.

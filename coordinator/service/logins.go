@@ -163,8 +163,6 @@ func (ls *loginHandler) onPasswordCompared(key string, right bool) {
 		switch {
 		case err != nil:
 			ls.finish(key, func(c *Call) { ls.reject(c, refusal.FromError(err)) })
-		case p.Code == machine.NotEnabled:
-			ls.finish(key, func(c *Call) { ls.reject(c, ls.cfg.Peers.NotEnabled("")) })
 		case p.Code == machine.PermissionDenied: // the identity is blocked, or its password has just changed
 			ls.finish(key, ls.rejectWrongPassword)
 		case p.Code != machine.OK:

@@ -2,7 +2,6 @@ package service
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
 	"runtime/debug"
@@ -55,7 +54,7 @@ func newNodeWith(tb testing.TB, questions int, change func(*cell.Config)) *node 
 		Node: n, Peers: n, Secrets: noSecrets{}, Denials: n, Log: n,
 		Delivered: func(int) {},
 	})
-	n.applyEntry((&machine.Header{Level: cmp.Or(cfg.MaxLevel, machine.Newest), Millis: cfg.Wall()}).Append(nil))
+	n.applyEntry((&machine.Header{Level: machine.Newest, Millis: cfg.Wall()}).Append(nil))
 	n.cell.Lead(1)
 	return n
 }

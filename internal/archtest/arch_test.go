@@ -83,7 +83,7 @@ var direction = []struct {
 	{"internal/testing/testenv", nil, "it is for tests, and no package that is tested may come with it"},
 	{"internal/testing/jobfuzz", []string{"internal/testing/cost"}, "it is for tests, and no package that is tested may come with it"},
 	{"internal/testing/tier", []string{"internal/testing/testenv"}, "every test may import it"},
-	{"internal/testing/programs", []string{"internal/testing/testenv"}, "every test may import it"},
+	{"internal/testing/programs", []string{"internal/testing/testenv", "internal/testing/tier"}, "every test may import it"},
 	{"internal/testing/javaclient", []string{"internal/testing/programs"}, "it only finds and starts Java and Maven"},
 	{"internal/testing/postgres", []string{"internal/testing/programs"}, "it only starts PostgreSQL"},
 	{"internal/testing/testcache", nil, "every test may import it"},

@@ -18,7 +18,7 @@ type cluster struct {
 
 func newCluster() *cluster {
 	c := &cluster{
-		status: &api.StatusResponse{Node: "n1", Leader: "n1", Level: SurveyLevel},
+		status: &api.StatusResponse{Node: "n1", Leader: "n1"},
 		first:  cellOn(DefaultCell, 3),
 		team:   cellOn("team", 3),
 	}
@@ -226,9 +226,8 @@ func TestCellWarningsAreCappedAndOtherCellsAreNamedOnlyWithPermission(t *testing
 }
 
 func TestEvaluateUsesNodeStatusWhenCellListIsMissing(t *testing.T) {
-	r := Evaluate(&api.StatusResponse{Level: 2, Leader: "n1", Nodes: []*api.NodeStatus{
-		{Name: "n1", Role: "leader", Healthy: true, State: "serving"}, {Name: "n2", Role: "follower", Healthy: true, State: "serving"},
-		{Name: "n3", Role: "unknown"},
+	r := Evaluate(&api.StatusResponse{Leader: "n1", Nodes: []*api.NodeStatus{
+		{Name: "n1", Role: "leader", State: "serving"}, {Name: "n2", Role: "follower", State: "serving"}, {Name: "n3", Role: "unknown"},
 	}}, nil)
 	for node, want := range map[string]int{"n2": 1, "n3": 0} {
 		if got := r.Stop(node).Blocking; len(got) != want {

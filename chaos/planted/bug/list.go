@@ -126,7 +126,7 @@ const (
 	LearnersIgnored
 	SilentMemberIgnored
 	FloorNotAwaited
-	LevelNotAsked
+	OldLevelForwarded
 	LaterFieldsRead
 
 	// Access control and quotas.
@@ -138,7 +138,6 @@ const (
 	QuotaOutwaited
 	RangesInLog
 	AdoptionDated1970
-	AdoptionUnchecked
 	AttachIgnoresOwner
 
 	// Cached locks.
@@ -178,7 +177,6 @@ const (
 	BusyNodeAbandoned
 	StaysOnBadNode
 	SettingsRepeated
-	NewCellDropsDelay
 
 	FilesWithoutRow
 	StayIgnored
@@ -317,7 +315,7 @@ var bugs = [...]struct{ name, breaks string }{
 	LearnersIgnored:     {"learners-ignored", "the level rises without a look at the learners"},
 	SilentMemberIgnored: {"silent-member-ignored", "the level rises without a member that is not heard of"},
 	FloorNotAwaited:     {"floor-not-awaited", "the level rises when all members say that they can, before their floors are on disk"},
-	LevelNotAsked:       {"level-not-asked", "a command that only a higher level knows is taken and proposed"},
+	OldLevelForwarded:   {"old-level-forwarded", "a follower forwards a request to a leader that may write a level without the request's fields"},
 	LaterFieldsRead:     {"later-fields-read", "a command with fields of a higher level is carried out below it"},
 
 	OldRightsCount:      {"old-rights-count", "a command that was authorized earlier takes effect after its permission was revoked"},
@@ -327,7 +325,6 @@ var bugs = [...]struct{ name, breaks string }{
 	QuotaOutwaited:      {"quota-outwaited", "locks that are granted after a wait can exceed the holder's quota"},
 	RangesInLog:         {"ranges-in-log", "every node reads what a transaction reads while all others wait"},
 	AdoptionDated1970:   {"adoption-dated-1970", "in the first seconds of 1970, adopting an ended session opens a new session"},
-	AdoptionUnchecked:   {"adoption-unchecked", "below level 5, an identity without permissions opens a session through an adoption"},
 	AttachIgnoresOwner:  {"attach-ignores-owner", "a waiting request attaches a session that another identity has just adopted"},
 
 	CounterDoesNotJump: {"counter-does-not-jump", "the tokens of a block are granted again"},
@@ -364,7 +361,6 @@ var bugs = [...]struct{ name, breaks string }{
 	BusyNodeAbandoned:  {"busy-node-abandoned", "a client leaves a node that is only slow because other clients are reconnecting"},
 	StaysOnBadNode:     {"stays-on-bad-node", "a new client stays on a node without a leader until its call times out"},
 	SettingsRepeated:   {"settings-repeated", "a client repeats a change of the settings, whose late copy undoes a later change"},
-	NewCellDropsDelay:  {"new-cell-drops-delay", "a candidate gives up its lock delay without waiting for a new cell to enable it"},
 
 	LossNotNoticed:   {"loss-not-noticed", "the backups of a cluster that was recreated empty replace those of the lost cluster"},
 	DamageSpoilsRest: {"damage-spoils-rest", "a damaged frame in a cluster backup makes all later cells unreadable"},

@@ -79,7 +79,7 @@ func forcedEndOf(op machine.Op, l machine.Level) (t forcedEnd, ok bool) {
 		t = forcedEnd{o.Name, o.Token, locks.Transferred, machine.ClaimTransferred, locks.Note{Reason: o.Reason, By: o.By}}
 		ok = o.Session == 0
 	}
-	if l <= machine.Released {
+	if l <= machine.Oldest {
 		t.note = locks.Note{}
 	}
 	return t, ok

@@ -12,7 +12,7 @@ import (
 // TestCheckerDetectsDecreasingFeatureLevelAndCommandAboveIt checks that the checker detects a feature level that decreases, and a command
 // that needs a higher level than the cell has.
 func TestCheckerDetectsDecreasingFeatureLevelAndCommandAboveIt(t *testing.T) {
-	plain, named := []Command{{Op: &machine.Break{}}}, []Command{{Op: &machine.Break{By: "x"}}}
+	plain, named := []Command{{Op: &machine.Break{}}}, []Command{{Op: &machine.Configure{}}}
 	wantNoViolation(t, "a command of level 2 at level 2", checkLevel(2, 2, plain))
 	wantNoViolation(t, "a command of level 3 as the level rises to 3", checkLevel(3, 2, named))
 	wantViolation(t, "a command of level 3 at level 2", checkLevel(2, 2, named))

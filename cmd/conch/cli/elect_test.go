@@ -46,22 +46,6 @@ func TestElectRunsCommandWithLeaderVariablesAndReturnsItsExitCode(t *testing.T) 
 	awaitSessions(t, c)
 }
 
-// TestElectWinsWithWarningIfLockDelaysAreNotEnabled checks that a free election is won, with a warning, in a cluster that has not
-// enabled lock delays.
-func TestElectWinsWithWarningIfLockDelaysAreNotEnabled(t *testing.T) {
-	c := clitest.NewCell(t)
-	memcell.On(c, func(q *api.CampaignRequest) memcell.Fault {
-		if q.GetLockDelayMs() != 0 {
-			return memcell.Refuse(api.Code_NOT_ENABLED, "lock delays are not enabled")
-		}
-		return memcell.Fault{}
-	})
-	got := execute(c, "elect", "x", "--", "sh", "-c", "exit 3")
-	if got.code != 3 || strings.Count(got.err, "leading without a lock delay") != 1 {
-		t.Errorf("elect: got %v, want exit code 3 and \"leading without a lock delay\" once in stderr", got)
-	}
-}
-
 // handOver transfers the leadership of x to another candidate, which leaves immediately.
 func handOver(c *memcell.Node) {
 	other := c.Campaign(&api.CampaignRequest{Name: "x"})

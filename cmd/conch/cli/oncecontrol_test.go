@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/sdk/once"
 )
@@ -46,15 +45,6 @@ func TestOncePauseResumeAndRmTakeEffectAndAreAudited(t *testing.T) {
 		if got := execute(c, strings.Fields(step.line)...); got.code != step.code || !strings.Contains(got.out+got.err, step.output) {
 			t.Errorf("conch %s: got %v, want exit code %d and %q in the output", step.line, got, step.code, step.output)
 		}
-	}
-}
-
-// TestOncePauseIsRejectedAtFeatureLevel4 checks that no change reaches a node that would not audit it.
-func TestOncePauseIsRejectedAtFeatureLevel4(t *testing.T) {
-	c := cellWithRuns(t, nightlyRun(1, 0))
-	c.Set(&api.StatusResponse{Level: 4})
-	if got := execute(c, "once", "pause", "backup"); got.code != app.ExitFailed || !strings.Contains(got.err, "upgrade the nodes") {
-		t.Errorf("once pause at feature level 4: got %v, want exit code %d and %q in stderr", got, app.ExitFailed, "upgrade the nodes")
 	}
 }
 

@@ -140,10 +140,6 @@ func (c *electRun) campaignAndLead(ctx context.Context) error {
 		return c.explainRejection(ctx, err, c.addLeaderToError)
 	}
 	defer c.resign(l)
-	if l.Delay() == 0 && c.request.effectiveLockDelay() != 0 {
-		c.program.warnf("%s: leading without a lock delay, because the cluster has not enabled it for elections: see conch status",
-			c.request.Description)
-	}
 	c.health.setLeader(l)
 	h := holder{waiter: c.waiter, tenure: l, lockDelay: l.Delay()}
 	if c.request.path != "" {

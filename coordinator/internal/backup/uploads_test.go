@@ -69,22 +69,17 @@ func TestUploadAboveClusterFeatureLevelIsRejected(t *testing.T) {
 	file := backupFile(t, rowsOf(m), Describe(m, "conch", machine.DefaultCell, "n1"))
 	bubble.Test(t, func(t *testing.T) {
 		defer time.Sleep(time.Minute) // the goroutine of a closed store exits at its next tick
-		risesAt := time.Now().Add(levelWaitTimeout * 3 / 2)
-		level := func() machine.Level {
-			if time.Now().Before(risesAt) {
-				return machine.Newest - 1
-			}
-			return machine.Newest
-		}
-		u := newTestUploads(&machine.Directory{}, level)
+		level := machine.Newest - 1
+		u := newTestUploads(&machine.Directory{}, func() machine.Level { return level })
 		if _, e := u.Receive(bytes.NewReader(file)); e.GetCode() != api.Code_NOT_ENABLED {
 			t.Errorf("an upload while the cluster's feature level is below the backup's got the error %v, want NOT_ENABLED", e)
 		}
 		if names, _ := u.fs.List(u.dir); len(names) > 0 {
 			t.Errorf("the rejected upload left the files %v, want none", names)
 		}
+		level = machine.Newest
 		if _, e := u.Receive(bytes.NewReader(file)); e != nil {
-			t.Errorf("an upload while the feature level rises got %v, want no error", e)
+			t.Errorf("an upload after the feature level has risen got %v, want no error", e)
 		}
 	})
 }

@@ -20,7 +20,7 @@ const (
 // Evaluate returns the health of a surveyed cluster. The members and cells of a survey are from the same moment, so a promotion
 // cannot fall between the two.
 func Evaluate(cluster fleet.Cluster) *health.Report {
-	status := &api.StatusResponse{Level: uint32(cluster.Level), Nodes: cluster.Nodes}
+	status := &api.StatusResponse{Nodes: cluster.Nodes}
 	for _, m := range cluster.Status.Members {
 		if m.ID == cluster.Status.Node {
 			status.Node = m.Name

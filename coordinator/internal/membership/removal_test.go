@@ -27,7 +27,7 @@ func TestNodeRemovalIsBlockedIfCellWouldLackQuorumOrLeader(t *testing.T) {
 		"the node is down in election": {"eee-", false, ""},
 	} {
 		row := &machine.CellRow{Number: 2, Name: "team"}
-		k := fleet.Cluster{Directory: &machine.Directory{Cells: []*machine.CellRow{row}}, Level: machine.Newest}
+		k := fleet.Cluster{Directory: &machine.Directory{Cells: []*machine.CellRow{row}}}
 		var replicas []*api.CellReplica
 		for i, state := range x.states {
 			node := fmt.Sprint("n", i+1)

@@ -189,8 +189,8 @@ func (n *serviceHost) Random([]byte)                             {}
 func (n *serviceHost) Hint() *api.LeaderHint                     { return nil }
 func (n *serviceHost) Refuses(machine.Op) *api.Error             { return nil }
 
-func (n *serviceHost) NotEnabled(what string) *api.Error {
-	return refusal.New(api.Code_NOT_ENABLED, "%sthe level of the cell is too low", what)
+func (n *serviceHost) NotEnabled() *api.Error {
+	return refusal.New(api.Code_NOT_ENABLED, "the level of the cell is too low")
 }
 
 func (n *serviceHost) Overview() *api.StatusResponse {

@@ -125,7 +125,8 @@ func parseList(text string) (map[string]entry, error) {
 		if len(places) == 0 {
 			places = []string{name}
 		}
-		entries[name] = entry{firstTier: firstTier, remedy: installers[source] + " " + strings.ReplaceAll(packages, ",", " "), places: places}
+		remedy := installers[source] + " " + strings.ReplaceAll(packages, ",", " ")
+		entries[name] = entry{firstTier: firstTier, remedy: remedy, places: places}
 	}
 	return entries, nil
 }

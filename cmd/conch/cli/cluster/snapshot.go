@@ -230,8 +230,7 @@ func (s snapshotSave) cellGetter(ctx context.Context, a *app.App) (backup.CellGe
 	}
 	source := backup.Source{
 		Endpoints: a.Global.Endpoints, TLS: cfg.GetTLS, Credential: cfg.Credential, UseDefaultCellCredential: !s.oneCell,
-		ListCells: func(ctx context.Context) ([]string, error) { return cellNames(ctx, a) },
-		Timeout:   a.Global.Timeout, StallTimeout: backupStallTimeout(a),
+		Timeout: a.Global.Timeout, StallTimeout: backupStallTimeout(a),
 	}
 	// The same conditions as in ConnectPreferringSocket.
 	if dir := a.LocalNode(a.Cmd).DataDir; !s.oneCell && dir != "" && !app.IsFlagSet(a.Cmd, "endpoints") && a.Global.Cert == "" {
@@ -252,18 +251,6 @@ func (s snapshotSave) cellGetter(ctx context.Context, a *app.App) (backup.CellGe
 		source.Cell, source.Stale = cell, stale
 		return source.Copy(ctx, out)
 	}, nil
-}
-
-// cellNames asks the cluster for the names of its cells.
-func cellNames(ctx context.Context, a *app.App) (names []string, err error) {
-	err = a.WithClient(ctx, func(ctx context.Context, c *sdk.Client) error {
-		cells, err := c.Cells(ctx)
-		for _, cell := range cells {
-			names = append(names, cell.Name)
-		}
-		return err
-	})
-	return names, err
 }
 
 // defaultBackupStallTimeout is how long a backup may make no progress, unless --timeout is set.
