@@ -183,13 +183,11 @@ func sessionErrorReply(err error) Reply {
 		p := errorReply(InvalidArgument, err)
 		p.Cause = SessionExists
 		return p
-	case errors.Is(err, sessions.ErrReplyCacheFull):
-		p := errorReply(LimitReached, err)
-		p.Cause = ResponseCacheFull
-		return p
 	case errors.Is(err, sessions.ErrTooOld):
 		return errorReply(SequenceTooOld, err)
 	default:
-		return errorReply(LimitReached, err)
+		p := errorReply(LimitReached, err)
+		p.CacheFull = errors.Is(err, sessions.ErrReplyCacheFull)
+		return p
 	}
 }

@@ -248,8 +248,8 @@ func TestSessionWithFullReplyCacheCanReleaseButNotAcquire(t *testing.T) {
 		if p[0].Code != x.want {
 			t.Fatalf("step %d: %T got the reply %+v, want code %d", i, x.op, p[0], x.want)
 		}
-		if x.want == LimitReached && p[0].Cause != ResponseCacheFull {
-			t.Errorf("step %d: %T got the cause %d, want ResponseCacheFull", i, x.op, p[0].Cause)
+		if want := x.want == LimitReached; p[0].CacheFull != want {
+			t.Errorf("step %d: %T got CacheFull = %t, want %t", i, x.op, p[0].CacheFull, want)
 		}
 	}
 }

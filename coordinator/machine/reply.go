@@ -46,7 +46,7 @@ const (
 	Outdated Code = 0x7f
 )
 
-// Cause is the detailed reason why a command is rejected. Its values match the wire protocol.
+// Cause is the detailed reason why a command is invalid. Its values match the wire protocol.
 type Cause uint8
 
 // The causes that the state machine returns.
@@ -55,7 +55,6 @@ const (
 	TooManyOperations
 	OutOfBounds
 	SessionExists
-	ResponseCacheFull
 )
 
 // CauseOf returns the Cause for an error from [Command.Check], or 0 if the error has no specific cause.
@@ -101,7 +100,8 @@ type Reply struct {
 	Number, Limit uint64
 	Key           string          // in a rejection, the offending key, semaphore or node, or the identity or path of the exhausted quota
 	Resource      rights.Resource // the resource whose quota is exhausted, or 0
-	Cause         Cause           // details Code; not cached
+	Cause         Cause           // details InvalidArgument; not cached
+	CacheFull     bool            // details LimitReached: the session has too many unacknowledged replies; not cached
 	Operator      *locks.Note     // the operator who ended a grant, and why
 	// For Deadlock, Circle has the first steps and the last step of the cycle, at most MaxCycleSteps; Number is its full length.
 	Circle []locks.Link

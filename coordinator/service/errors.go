@@ -118,6 +118,10 @@ func replyError(m *machine.Machine, p *machine.Reply) *api.Error {
 		case p.Limit != 0: // a reply cached below feature level 3 has a message but no numbers
 			e.Message = quotaExhaustedMessage(m, p.Number, p.Limit)
 		}
+	case machine.LimitReached:
+		if p.CacheFull {
+			e.Cause = api.Cause_RESPONSE_CACHE_FULL
+		}
 	case machine.Compacted:
 		e.Revision = m.Store().Compacted()
 	case machine.FutureRevision:
