@@ -35,11 +35,16 @@ func TestCurrentBinaryOpensCrashedClusterAndBackupsOfEachRelease(t *testing.T) {
 			for _, n := range c.Nodes() {
 				n.Binary = binary
 			}
+			_, newest := coordinator.Levels()
+			(&multiCellCluster{Cluster: c, t: t}).startNodes(c.Nodes()[:2]...)
+			for _, cell := range cells {
+				awaitCellLevel(t, c.Nodes()[1], cell.name, newest, "") // A quorum is enough.
+			}
 			startAll(t, c)
 			for _, cell := range cells {
 				cell.checkAfterCrash()
 			}
-			if _, newest := coordinator.Levels(); r.Level < newest {
+			if r.Level < newest {
 				checkOldBinaryRejectsData(t, c.Nodes()[2], r, old)
 			}
 
@@ -140,8 +145,6 @@ func crashDuringWrites(t *testing.T, c *cluster.Cluster, cells []*releasedCell) 
 
 func (c *releasedCell) checkAfterCrash() {
 	t := c.t
-	_, newest := coordinator.Levels()
-	awaitCellLevel(t, c.cluster.Nodes()[1], c.name, newest, "")
 	for words, want := range c.reports {
 		for _, d := range findDifferences("", want, c.run(words)) {
 			t.Errorf("in cell %s, the output of conch %s differs from the release: %s", c.name, words, d)
