@@ -10,3 +10,6 @@ for (const [name, value] of Object.entries(client)) {
     }
   }
 }
+
+// Methods such as lock and lead are properties of each instance. A client connects only at its first call.
+for (const member of Object.keys(new client.Client("conch.invalid:7654"))) console.log(`Client.${member}`);
