@@ -2,7 +2,7 @@
 # make test   sets up and runs the quick test tier; it needs only Go
 # make help   lists the other targets
 #
-# docs/development/testing.md describes the test tiers. internal/testing/runner/plan.go lists their steps.
+# docs/development/testing.md describes the test tiers. testkit/runner/plan.go lists their steps.
 
 SHELL := /bin/bash
 .DEFAULT_GOAL := build
@@ -42,7 +42,7 @@ STEPS :=
 TEST_USER :=
 
 test: ## run the quick test tier; TIER=ci runs the steps of CI, STEPS=unit runs one step
-	@go run ./internal/testing/runner -tier '$(TIER)' -steps '$(STEPS)' -user '$(TEST_USER)'
+	@go run ./testkit/runner -tier '$(TIER)' -steps '$(STEPS)' -user '$(TEST_USER)'
 
 release-check: ## say whether this commit can ship; needs root, and resumes after the steps that have passed
 	@.ci/run TIER=release STEPS='$(STEPS)'
@@ -81,7 +81,7 @@ check-tidy: ## check that make tidy changes nothing
 
 lint-other: npm-tools ## lint the workflows, and the Python, JavaScript and shell files that tools/lint/exempt.txt does not list
 	actionlint .github/workflows/*.yml
-	go run ./internal/testing/lint
+	go run ./testkit/lint
 	python3 clients/python/bundle.py --check
 
 page-types: npm-tools ## check the types of the web UI and the Node client, and that the client's generated files are current
@@ -184,11 +184,11 @@ microbench: ## run the Go benchmarks of all packages
 # ---- pictures -----------------------------------------------------------------
 
 pictures: ## retake the screenshots of the web UI in docs/pictures; needs Chromium
-	cd coordinator/page/browser && PICTURES=$(CURDIR)/docs/pictures go test -count=1 -run TestPicturesForDocsStayWithinSizeLimit .
+	cd coordinator/webui/browser && PICTURES=$(CURDIR)/docs/pictures go test -count=1 -run TestPicturesForDocsStayWithinSizeLimit .
 
 # ---- code that is written by tools -------------------------------------------
 
-generate: ## api/*.pb.go and etcd/queue/*.pb.go from their protos; needs protoc (apt-get install protobuf-compiler)
+generate: ## api/*.pb.go and frontend/etcd/queue/*.pb.go from their protos; needs protoc (apt-get install protobuf-compiler)
 	@command -v protoc >/dev/null || { echo "protoc is missing: apt-get install protobuf-compiler"; exit 1; }
 	go build -modfile=tools/go.mod -o $(TOOLS)/ google.golang.org/protobuf/cmd/protoc-gen-go \
 		github.com/planetscale/vtprotobuf/cmd/protoc-gen-go-vtproto storj.io/drpc/cmd/protoc-gen-go-drpc
@@ -198,7 +198,7 @@ generate: ## api/*.pb.go and etcd/queue/*.pb.go from their protos; needs protoc 
 		--go-drpc_out=api --go-drpc_opt=paths=source_relative,protolib_marshalappend=false \
 		--go-drpc_opt=protolib=github.com/planetscale/vtprotobuf/codec/drpc \
 		conch.proto
-	PATH="$(TOOLS):$$PATH" protoc -I etcd/queue --go_out=etcd/queue --go_opt=paths=source_relative queue.proto
+	PATH="$(TOOLS):$$PATH" protoc -I frontend/etcd/queue --go_out=frontend/etcd/queue --go_opt=paths=source_relative queue.proto
 
 tzdata: ## the embedded time zone rules from the newest tzdata on PyPI; TZDATA=tzdata==2026.6 selects a version
 	dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && \

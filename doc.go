@@ -3,5 +3,5 @@
 // There is no code here. Applications import package sdk, and resources that check
 // fencing tokens import sdk/fence; cmd/conch is the server and the command line.
 // README.md shows how to begin, ARCHITECTURE.md where everything is. The tests in
-// internal/archtest enforce the rules that span packages.
+// testkit/archtest enforce the rules that span packages.
 package conch

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# .ci/run uses these functions to install the programs that internal/testing/programs/programs.txt lists. They look for each program
+# .ci/run uses these functions to install the programs that testkit/programs/programs.txt lists. They look for each program
 # with as_tester, because root may see other programs and Python modules than the user who runs the tests.
 
 # is_installed reports whether one of the given places has a program. The function locate of package programs must agree.
@@ -27,7 +27,7 @@ missing_packages() {
 		[[ $name != '#'* && $source == "$2" && " $1 " == *" $first_tier "* ]] || continue
 		read -ra places <<<"${rest:-$name}"
 		is_installed "${places[@]}" </dev/null || tr , '\n' <<<"$packages"
-	done <internal/testing/programs/programs.txt | sort -u
+	done <testkit/programs/programs.txt | sort -u
 }
 
 # install_debian installs packages without starting or enabling their services.

@@ -8,7 +8,7 @@ updates:
       - /
       - /bench
       - /chaos/compat
-      - /coordinator/page/browser
+      - /coordinator/webui/browser
       - /examples
       - /packaging
       - /sdk/gocron

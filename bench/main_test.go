@@ -14,8 +14,8 @@ import (
 	"github.com/conch-lock/conch/bench/load"
 	"github.com/conch-lock/conch/bench/memory"
 	"github.com/conch-lock/conch/bench/system"
-	"github.com/conch-lock/conch/internal/testing/testenv"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/testenv"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestMain runs the test binary as one of the benchmark's helper processes if it is started as such.

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/chaos/runs"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // longTest is a Go test that chaos runs for longer, or under more load, than make test does. Such checks must be Go tests, because

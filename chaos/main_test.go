@@ -9,8 +9,8 @@ import (
 
 	"github.com/conch-lock/conch/chaos/runs"
 	"github.com/conch-lock/conch/chaos/sim"
-	"github.com/conch-lock/conch/internal/testing/testcache"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/testcache"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 func TestMain(m *testing.M) {

@@ -10,7 +10,7 @@ import (
 	"github.com/conch-lock/conch/chaos/overlay"
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/chaos/sim"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestSimulationMatchesReleasedStateMachines checks that the released state machines match the current state machine in whole runs, and

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/conchtest"
-	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/testenv"
 )
 
 // sizes runs a test with one node and with three.

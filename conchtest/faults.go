@@ -7,8 +7,8 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator"
-	"github.com/conch-lock/conch/internal/testing/poll"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/poll"
 )
 
 // Expire ends a session of any client as if it had expired. The session's locks pass to the next waiters

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator"
-	"github.com/conch-lock/conch/internal/testing/inproc"
-	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/raftnode"
+	"github.com/conch-lock/conch/testkit/inproc"
+	"github.com/conch-lock/conch/testkit/memdisk"
 )
 
 // node is one node of the test cluster. Its disk and ports survive restarts of its server.

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/conchtest"
-	"github.com/conch-lock/conch/internal/testing/docexamples"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/docexamples"
 )
 
 func TestImportStopsWhenItsLockIsBroken(t *testing.T) {

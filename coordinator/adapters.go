@@ -14,9 +14,9 @@ import (
 	"github.com/conch-lock/conch/coordinator/internal/warnings"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/peers"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/service"
 	"github.com/conch-lock/conch/raftnode"
-	"github.com/conch-lock/conch/rights"
 )
 
 // This file gives the deterministic packages service and peers access to goroutines, clocks, files and the log.
@@ -40,7 +40,7 @@ func (n serviceAdapter) Stopping() bool { return n.s.cfg.load.Stopping() }
 func (n serviceAdapter) Show() { n.s.publishRevisions() }
 
 // Follow implements [service.Node].
-func (n serviceAdapter) Follow(t *rights.Table) (opened uint64) {
+func (n serviceAdapter) Follow(t *rbac.Table) (opened uint64) {
 	n.s.auth.SetTable(t)
 	n.s.admission.SetTable(t)
 	return n.s.streamsOpened.Load()
@@ -53,9 +53,9 @@ func (n serviceAdapter) Look(c service.Caller, then func([]*api.Look)) {
 		return
 	}
 	part := n.s.visiblePart(c.(*authn.Caller))
-	details := n.s.auth.Allows(c.(*authn.Caller), rights.ToAll(rights.Cluster, rights.Observe))
+	details := n.s.auth.Allows(c.(*authn.Caller), rbac.ToAll(rbac.Cluster, rbac.Observe))
 	var quotas []*api.Look
-	if n.s.auth.Allows(c.(*authn.Caller), rights.ToAll(rights.Identities, rights.Observe)) {
+	if n.s.auth.Allows(c.(*authn.Caller), rbac.ToAll(rbac.Identities, rbac.Observe)) {
 		quotas = warnings.Messages(warnings.ForJobQuotas(n.s.name, n.s.cell.Machine().Rights()))
 	}
 	n.s.loop.Go(func(ctx context.Context) { // computing the warnings takes several turns of the loop

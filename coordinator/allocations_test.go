@@ -7,8 +7,8 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/clientport"
 	"github.com/conch-lock/conch/coordinator/internal/admission"
-	"github.com/conch-lock/conch/internal/testing/cost"
 	"github.com/conch-lock/conch/internal/wire"
+	"github.com/conch-lock/conch/testkit/cost"
 )
 
 // The allocation limits for responses and requests between the event loop and the connection. A change that needs more

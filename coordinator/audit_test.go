@@ -8,8 +8,8 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -21,7 +21,7 @@ func readAudit(id, from uint64, wait time.Duration) *api.Request {
 // TestAuditLogRecordsAdministratorActions checks that the audit log records an administrator's actions on other clients with the
 // administrator's identity, and does not record rejected requests.
 func TestAuditLogRecordsAdministratorActions(t *testing.T) {
-	b := newAuthHarness(t, rights.On, "client")
+	b := newAuthHarness(t, rbac.On, "client")
 	mine, foreign := b.openSession("me"), b.openSession("other")
 	st, root := b.loginAs("me"), b.loginAs("root")
 	st.who.Address, root.who.Address = nil, clientAddress("10.0.0.5:4711")
@@ -75,7 +75,7 @@ func (a clientAddress) String() string { return string(a) }
 // TestAuditRequestWaitsForNextEvent checks that a request for the audit log waits for the next event, but no longer than its timeout. The
 // request is rejected if its sender loses the permission while it waits.
 func TestAuditRequestWaitsForNextEvent(t *testing.T) {
-	b := newAuthHarness(t, rights.On, "operator")
+	b := newAuthHarness(t, rbac.On, "operator")
 	st, root := b.loginAs("me"), b.loginAs("root")
 	next := b.sendRequest(st, readAudit(2, 0, time.Second)).GetAudit().GetNext()
 	if len(next) == 0 {
@@ -120,7 +120,7 @@ func TestAuditRequestWaitsForNextEvent(t *testing.T) {
 // TestFormerOwnerCannotAcquireLockWithReusedLeaseID checks that a command that was authorized while its sender owned a
 // lease does not affect the next owner of the same lease ID.
 func TestFormerOwnerCannotAcquireLockWithReusedLeaseID(t *testing.T) {
-	b := newAuthHarness(t, rights.On, "client")
+	b := newAuthHarness(t, rbac.On, "client")
 	const wanted = 1 << 40
 	open := func(nonce byte, owner string) {
 		b.mustApplyOp(&machine.OpenSession{Nonce: sessions.Nonce{nonce}, TTL: 60_000, Lease: true, Wanted: wanted, Opener: owner})
@@ -151,7 +151,7 @@ func TestFormerOwnerCannotAcquireLockWithReusedLeaseID(t *testing.T) {
 
 // TestAuditLogIsFilteredByNameIdentityAndTime checks that the node filters audit events by subject, identity and time.
 func TestAuditLogIsFilteredByNameIdentityAndTime(t *testing.T) {
-	b := newAuthHarness(t, rights.On, "client")
+	b := newAuthHarness(t, rbac.On, "client")
 	mine, me, root := b.openSession("me"), b.loginAs("me"), b.loginAs("root")
 	for i, name := range []string{"db/primary", "db/replica", "cache"} {
 		b.sendRequest(me, acquireOf(mine, uint64(i+1), name))
@@ -164,7 +164,7 @@ func TestAuditLogIsFilteredByNameIdentityAndTime(t *testing.T) {
 		{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte("db/a")}}}}}}})
 	b.sendRequest(root, &api.Request{Id: 21, Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{
 		{Op: &api.Op_Delete{Delete: &api.DeleteOp{Key: []byte("db/"), RangeEnd: []byte("db0")}}}}}}})
-	b.setQuota("team/a", rights.Amounts{rights.OpenSessions: 5})
+	b.setQuota("team/a", rbac.Amounts{rbac.OpenSessions: 5})
 	id := uint64(30)
 	for want, q := range map[string]*api.AuditRequest{
 		"break db/primary": {Name: "db/primary"},

@@ -11,10 +11,10 @@ import (
 	"github.com/cockroachdb/datadriven"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/internal/apierror"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/rights"
-	"github.com/conch-lock/conch/rights/accesstoken"
+	"github.com/conch-lock/conch/coordinator/rbac"
+	"github.com/conch-lock/conch/internal/accesstoken"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -26,11 +26,11 @@ func tokenOf(identity string) accesstoken.Token {
 }
 
 // withIdentity returns the changes that create an identity with a role. An empty role grants nothing.
-func withIdentity(name, role string) []rights.Change {
+func withIdentity(name, role string) []rbac.Change {
 	token := tokenOf(name)
-	list := []rights.Change{{Item: &rights.Credential{ID: token.ID(), Identity: name, Hash: token.Hash()}}}
+	list := []rbac.Change{{Item: &rbac.Credential{ID: token.ID(), Identity: name, Hash: token.Hash()}}}
 	if role != "" {
-		list = append(list, rights.Change{Item: &rights.Grant{To: name, Role: role}})
+		list = append(list, rbac.Change{Item: &rbac.Grant{To: name, Role: role}})
 	}
 	return list
 }
@@ -67,14 +67,14 @@ func (b *cellHarness) mustApplyOp(op machine.Op) machine.Reply {
 
 // newAuthHarness returns a harness in the given access control mode, with an administrator and an identity "me" that has
 // the given role.
-func newAuthHarness(tb testing.TB, mode rights.Mode, role string) *cellHarness {
+func newAuthHarness(tb testing.TB, mode rbac.Mode, role string) *cellHarness {
 	b := newCellHarness(tb)
 	b.applyEntry((&machine.Header{Level: machine.Newest}).Append(nil))
 	changes := slices.Concat(withIdentity("root", "admin"), withIdentity("me", role), withIdentity("other", "client"))
 	b.mustApplyOp(&machine.ChangeRights{
-		By:      rights.Anonymous,
+		By:      rbac.Anonymous,
 		Near:    true,
-		Changes: append(changes, rights.Change{Item: &rights.Settings{Mode: mode}}),
+		Changes: append(changes, rbac.Change{Item: &rbac.Settings{Mode: mode}}),
 	})
 	return b
 }
@@ -243,7 +243,7 @@ func authorizationRequests(mine, foreign, third uint64) (names []string, list []
 // request and every built-in role, with access control disabled, in dry-run mode and enabled.
 func TestAuthorizationOfEveryRequestMatchesGoldenTable(t *testing.T) {
 	datadriven.RunTest(t, "testdata/rights.txt", func(t *testing.T, d *datadriven.TestData) string {
-		mode := map[string]rights.Mode{"off": rights.Off, "trial": rights.Trial, "on": rights.On}[d.Cmd]
+		mode := map[string]rbac.Mode{"off": rbac.Off, "trial": rbac.Trial, "on": rbac.On}[d.Cmd]
 		roles := []string{"anonymous", "none", "reader", "client", "operator", "admin"}
 		names, list := authorizationRequests(0, 0, 0)
 		checkComplete(t, list)
@@ -259,9 +259,9 @@ func TestAuthorizationOfEveryRequestMatchesGoldenTable(t *testing.T) {
 			}
 			owner := who
 			if owner == "" {
-				owner = rights.Anonymous
+				owner = rbac.Anonymous
 			}
-			if mode == rights.Off {
+			if mode == rbac.Off {
 				owner = ""
 			}
 			_, list := authorizationRequests(b.openSession(owner), b.openSession("other"), b.openSession("third"))

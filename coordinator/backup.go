@@ -9,13 +9,13 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/clientport"
-	"github.com/conch-lock/conch/coordinator/internal/apierror"
 	"github.com/conch-lock/conch/coordinator/internal/authn"
 	"github.com/conch-lock/conch/coordinator/internal/backup"
+	"github.com/conch-lock/conch/coordinator/internal/httperror"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 const (
@@ -72,7 +72,7 @@ func (h *backupHandler) openSnapshot(ctx context.Context, client backupClient, s
 			return
 		}
 		if index, _ := h.server.cell.Applied(); index == 0 {
-			pinned <- apierror.Wrap(refusal.New(api.Code_NO_LEADER,
+			pinned <- apierror.Wrap(apierror.New(api.Code_NO_LEADER,
 				"this node has no data, because it has not joined a cluster yet: retry on another node"))
 			return
 		}
@@ -103,7 +103,7 @@ func (h *backupHandler) openSnapshot(ctx context.Context, client backupClient, s
 		}
 		return b, nil
 	case <-h.server.loop.Group.Done():
-		return nil, apierror.Wrap(refusal.Stopping())
+		return nil, apierror.Wrap(apierror.Stopping())
 	case <-timeout.C:
 		return nil, apierror.Wrap(unconfirmedBackupError())
 	case <-ctx.Done():
@@ -112,7 +112,7 @@ func (h *backupHandler) openSnapshot(ctx context.Context, client backupClient, s
 }
 
 func unconfirmedBackupError() *api.Error {
-	return refusal.New(api.Code_NO_LEADER,
+	return apierror.New(api.Code_NO_LEADER,
 		"no leader confirmed in time that this node is up to date: retry, or use --stale for a backup that may lack the latest writes")
 }
 
@@ -123,7 +123,7 @@ func (h *backupHandler) auditStart(client backupClient, stale bool, f func(*api.
 		f(e)
 		return
 	}
-	o := &machine.RecordAudit{Action: machine.ActionRead, Kind: rights.Snapshots, Reason: client.reason, Outcome: machine.Begun}
+	o := &machine.RecordAudit{Action: machine.ActionRead, Kind: rbac.Snapshots, Reason: client.reason, Outcome: machine.Begun}
 	h.server.service.RecordAuditEvent(client.caller, client.address, h.server.cell.Machine().Rights().AuthRevision(), o,
 		func(outdated bool, e *api.Error) {
 			switch {
@@ -151,7 +151,7 @@ func (h *backupHandler) cellAuthorizedClient(login *authn.Caller, address net.Ad
 	return backupClient{
 		caller: login, address: address, authorizedBy: h.server,
 		checkPermission: func() *api.Error {
-			return h.server.auth.CheckLocal(login, rights.ToAll(rights.Snapshots, rights.Read))
+			return h.server.auth.CheckLocal(login, rbac.ToAll(rbac.Snapshots, rbac.Read))
 		},
 	}
 }
@@ -161,7 +161,7 @@ func (h *backupHandler) cellAuthorizedClient(login *authn.Caller, address net.Ad
 func (h *backupHandler) serve(w http.ResponseWriter, r *http.Request, client backupClient) (begun, complete bool) {
 	query := r.URL.Query()
 	if e := client.authorizedBy.admitHTTP(r, clientport.LongLived); e != nil {
-		apierror.WriteHTTP(w, e)
+		httperror.WriteHTTP(w, e)
 		return false, false
 	}
 	if query.Has("stored") {
@@ -173,7 +173,7 @@ func (h *backupHandler) serve(w http.ResponseWriter, r *http.Request, client bac
 	case h.slots <- struct{}{}:
 		defer func() { <-h.slots }()
 	default:
-		apierror.WriteHTTP(w, refusal.Overloaded("too many concurrent backups on this node (limit %d): retry later, or use another node",
+		httperror.WriteHTTP(w, apierror.Overloaded("too many concurrent backups on this node (limit %d): retry later, or use another node",
 			maxConcurrentBackups))
 		return false, false
 	}
@@ -183,7 +183,7 @@ func (h *backupHandler) serve(w http.ResponseWriter, r *http.Request, client bac
 	defer cancel()
 	b, err := h.openSnapshot(ctx, client, query.Has("stale"))
 	if err != nil {
-		apierror.WriteHTTPError(w, err)
+		httperror.WriteHTTPError(w, err)
 		return false, false
 	}
 	began := time.Now()
@@ -212,7 +212,7 @@ func (h *backupHandler) serve(w http.ResponseWriter, r *http.Request, client bac
 // auditDone records the end of a backup in the audit log, which tells every node of the cell the time of the last backup.
 func (h *backupHandler) auditDone(client backupClient) {
 	h.server.loop.Post(func() {
-		o := &machine.RecordAudit{Action: machine.ActionRead, Kind: rights.Snapshots, Reason: client.reason, Outcome: machine.Done}
+		o := &machine.RecordAudit{Action: machine.ActionRead, Kind: rbac.Snapshots, Reason: client.reason, Outcome: machine.Done}
 		h.server.service.RecordAuditEvent(client.caller, client.address, 0, o, func(bool, *api.Error) {})
 	})
 }

@@ -16,12 +16,12 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/testnet"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/internal/accesstoken"
 	"github.com/conch-lock/conch/raftnode"
 	"github.com/conch-lock/conch/raftnode/disk"
 	"github.com/conch-lock/conch/raftnode/snapshot"
-	"github.com/conch-lock/conch/rights/accesstoken"
+	"github.com/conch-lock/conch/testkit/testnet"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // readBackup downloads a backup from a node. givenUp is the reason if the node aborted the backup.

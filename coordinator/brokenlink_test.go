@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/testnet"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 func TestLeaderReportsBrokenLinkBetweenItsFollowers(t *testing.T) {

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/internal/admission"
 	"github.com/conch-lock/conch/coordinator/internal/authn"
 	"github.com/conch-lock/conch/coordinator/issuers"
-	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/coordinator/service"
 )
 
@@ -81,7 +81,7 @@ func checkIssuerKeys(q *api.ChangeRightsRequest) *api.Error {
 	for i, x := range q.GetChanges() {
 		if issuer := x.GetItem().GetIssuer(); issuer.GetKeys() != "" {
 			if err := issuers.CheckKeys([]byte(issuer.GetKeys())); err != nil {
-				return refusal.Invalid("changes[%d]: invalid keys for issuer %q: %v", i, issuer.GetName(), err)
+				return apierror.Invalid("changes[%d]: invalid keys for issuer %q: %v", i, issuer.GetName(), err)
 			}
 		}
 	}

@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/internal/authn"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/service"
-	"github.com/conch-lock/conch/rights"
 )
 
 // While authentication is disabled in `default`, every client may manage cells. That must not open the cells that enforce
@@ -23,7 +23,7 @@ const authModeSyncInterval = time.Second
 
 // authorizePlatform rejects a request to the default cell that would expose the data of another cell on this node. c is the
 // caller as parsed by the default cell. Any goroutine may call it.
-func (cs *cellRegistry) authorizePlatform(c *authn.Caller, cell string, needs ...rights.Need) *api.Error {
+func (cs *cellRegistry) authorizePlatform(c *authn.Caller, cell string, needs ...rbac.Need) *api.Error {
 	if s := cs.lookup(cell); s != nil && !s.auth.Table().Mode().Enforced() {
 		return nil
 	}
@@ -32,9 +32,9 @@ func (cs *cellRegistry) authorizePlatform(c *authn.Caller, cell string, needs ..
 
 // AuthorizeCell implements [service.Platform]. The cell may run on other nodes, so its authentication mode is taken from the
 // reports of its replicas.
-func (cs *cellRegistry) AuthorizeCell(who service.Caller, cell *api.CellInfo, needs []rights.Need) *api.Error {
+func (cs *cellRegistry) AuthorizeCell(who service.Caller, cell *api.CellInfo, needs []rbac.Need) *api.Error {
 	c, _ := who.(*authn.Caller)
-	enforces := func(r *api.CellReplica) bool { return rights.Mode(r.GetRights()).Enforced() }
+	enforces := func(r *api.CellReplica) bool { return rbac.Mode(r.GetRights()).Enforced() }
 	switch {
 	case slices.ContainsFunc(cell.GetReplicas(), enforces):
 		return cs.requireCredential(c, cell.GetName(), "has authentication enabled", needs)
@@ -75,7 +75,7 @@ func (cs *cellRegistry) recordAuthModes(ctx context.Context) {
 
 // requireCredential accepts a caller that has the permissions in `default` or in the cell itself, or that can read the data
 // directory. A loopback connection proves nothing here, because a local proxy would give it to every client.
-func (cs *cellRegistry) requireCredential(c *authn.Caller, cell, why string, needs []rights.Need) *api.Error {
+func (cs *cellRegistry) requireCredential(c *authn.Caller, cell, why string, needs []rbac.Need) *api.Error {
 	if c != nil && (c.ViaSocket() || cs.defaultCell.auth.ProvesPermissions(c, needs)) {
 		return nil
 	}
@@ -83,7 +83,7 @@ func (cs *cellRegistry) requireCredential(c *authn.Caller, cell, why string, nee
 	if s := cs.lookup(cell); c != nil && s != nil && !c.HasJWT() && s.auth.ProvesPermissions(c, needs) {
 		return nil
 	}
-	return refusal.New(api.Code_PERMISSION_DENIED,
+	return apierror.New(api.Code_PERMISSION_DENIED,
 		"cell %s %s, so this request needs an administrator of cell %s: pass that access token with --credential-file "+
 			"(conch auth enable creates the first one), or run the command on a node's machine with CONCH_DATA_DIR set and without --endpoints",
 		cell, why, DefaultCell)

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -30,16 +30,16 @@ func TestCellAuthenticationCannotBeBypassedViaDefaultCell(t *testing.T) {
 	addAdministrator := func(cell string, mode sdk.RightsMode) string {
 		t.Helper()
 		eventually(t, "the cell to serve", func() bool { return putInCell(t, s, cell) == nil })
-		token, _, credential := sdk.NewCredential(rights.Administrator, 0)
+		token, _, credential := sdk.NewCredential(rbac.Administrator, 0)
 		socket := func(ctx context.Context, _ string) (net.Conn, error) { return DialSocket(ctx, s.cfg.DataDir) }
-		grant := sdk.Give(sdk.RoleGrant{Identity: rights.Administrator, Role: "admin"})
+		grant := sdk.Give(sdk.RoleGrant{Identity: rbac.Administrator, Role: "admin"})
 		err := dial(sdk.Config{Cell: cell, Dial: socket}, "").ChangeRights(t.Context(), credential, grant, sdk.SetRightsMode(mode))
 		if err != nil {
 			t.Fatal(err)
 		}
 		return token
 	}
-	newToken, _, _ := sdk.NewCredential(rights.Administrator, 0)
+	newToken, _, _ := sdk.NewCredential(rbac.Administrator, 0)
 	rejected := func(who, token string) {
 		t.Helper()
 		c := dial(sdk.Config{}, token)
@@ -52,7 +52,7 @@ func TestCellAuthenticationCannotBeBypassedViaDefaultCell(t *testing.T) {
 			}
 		}
 		caller := s.defaultCell.auth.NewCaller(t.Context(), token, nil, nil)
-		e := s.cells.authorizePlatform(caller, "team", rights.ToAll(rights.Snapshots, rights.Read))
+		e := s.cells.authorizePlatform(caller, "team", rbac.ToAll(rbac.Snapshots, rbac.Read))
 		if e.GetCode() != api.Code_PERMISSION_DENIED {
 			t.Fatalf("%s tried to read the cell and got the error %v, want PERMISSION_DENIED", who, e)
 		}
@@ -77,7 +77,7 @@ func TestCellAuthenticationCannotBeBypassedViaDefaultCell(t *testing.T) {
 	rejected("a client without credentials in dry-run mode", "")
 
 	// The cell stays protected while no replica can report its mode.
-	eventually(t, "the mode to be in the directory", func() bool { return s.defaultCell.directory().Named("team").AuthMode() == rights.On })
+	eventually(t, "the mode to be in the directory", func() bool { return s.defaultCell.directory().Named("team").AuthMode() == rbac.On })
 	s.cells.lookup("team").cfg.host.Distrust(7)
 	eventually(t, "the replica to stop", func() bool { return s.cells.replicas()["team"].runningReplica == nil })
 	rejected("a client without credentials while the cell is down", "")

@@ -6,9 +6,9 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/clientport"
-	"github.com/conch-lock/conch/coordinator/internal/apierror"
 	"github.com/conch-lock/conch/coordinator/internal/authn"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/internal/httperror"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 // newCellServerWithHTTP returns the server of a cell with its web UI and its HTTP routes. The web UI's streams end with ctx.
@@ -17,15 +17,15 @@ func newCellServerWithHTTP(ctx context.Context, cfg cellConfig) *cellServer {
 	s.page, s.http = newWebUI(ctx, s), mux
 	s.page.Register(mux)
 	mux.Handle("POST /page/account", authn.NewSSOProxy(s.auth))
-	mux.Handle("POST /snapshot", s.requirePermission(rights.Snapshots, rights.Read, s.backups))
+	mux.Handle("POST /snapshot", s.requirePermission(rbac.Snapshots, rbac.Read, s.backups))
 	return s
 }
 
 // requirePermission passes a request to h only if the sender has the permission v on all resources of kind k.
-func (s *cellServer) requirePermission(k rights.Kind, v rights.Verbs, h http.Handler) http.Handler {
+func (s *cellServer) requirePermission(k rbac.Kind, v rbac.Verbs, h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if e := s.checkBackupPermission(r, s.senderOf(r), rights.ToAll(k, v)); e != nil {
-			apierror.WriteHTTP(w, e)
+		if e := s.checkBackupPermission(r, s.senderOf(r), rbac.ToAll(k, v)); e != nil {
+			httperror.WriteHTTP(w, e)
 			return
 		}
 		if s.senderOf(r).HasCredential() {
@@ -37,7 +37,7 @@ func (s *cellServer) requirePermission(k rights.Kind, v rights.Verbs, h http.Han
 
 // checkBackupPermission authorizes the download or upload of a backup. Only a stale backup, which must work without a leader, can be
 // denied by a table that may be outdated.
-func (s *cellServer) checkBackupPermission(r *http.Request, sender *authn.Caller, need rights.Need) *api.Error {
+func (s *cellServer) checkBackupPermission(r *http.Request, sender *authn.Caller, need rbac.Need) *api.Error {
 	if r.URL.Query().Has("stale") {
 		return s.auth.Check(r.Context(), sender, need)
 	}

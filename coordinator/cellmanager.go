@@ -10,13 +10,13 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/fleet"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/internal/backup"
 	"github.com/conch-lock/conch/coordinator/internal/capacity"
 	"github.com/conch-lock/conch/coordinator/internal/sysinfo"
 	"github.com/conch-lock/conch/coordinator/internal/taskgroup"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/placement"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/raftnode"
 )
@@ -24,7 +24,7 @@ import (
 // reconcileRetryInterval is how long the cell manager waits before it retries a failed step or a lost proposal.
 const reconcileRetryInterval = time.Second
 
-// cellManager starts, stops and deletes this node's replicas of the cells other than the default cell. Package fleet decides the
+// cellManager starts, stops and deletes this node's replicas of the cells other than the default cell. Package placement decides the
 // steps, and one goroutine executes them in order.
 type cellManager struct {
 	cells         *cellRegistry
@@ -47,7 +47,7 @@ type cellManager struct {
 
 // stepKey identifies a step, to delay its repetition.
 type stepKey struct {
-	action      fleet.Action
+	action      placement.Action
 	group       raftnode.GroupID
 	incarnation uint16
 }
@@ -124,7 +124,7 @@ func (mgr *cellManager) reconcileReplicas(ctx context.Context) {
 			mgr.tasks.Go(mgr.reconcileMembers)
 			mgr.tasks.Go(mgr.cells.recordAuthModes)
 		}
-		steps := fleet.NextSteps(d, fleet.Node{
+		steps := placement.NextSteps(d, placement.Node{
 			ID:      mgr.defaultConfig.self,
 			Stays:   incarnations,
 			Seen:    seen,
@@ -147,7 +147,7 @@ func (mgr *cellManager) reconcileReplicas(ctx context.Context) {
 }
 
 // executeSteps executes the steps that are due, and reports whether anything has changed.
-func (mgr *cellManager) executeSteps(ctx context.Context, steps []fleet.Step) (changed bool) {
+func (mgr *cellManager) executeSteps(ctx context.Context, steps []placement.Step) (changed bool) {
 	for p, until := range mgr.retryAt {
 		if !time.Now().Before(until) {
 			delete(mgr.retryAt, p)
@@ -162,7 +162,7 @@ func (mgr *cellManager) executeSteps(ctx context.Context, steps []fleet.Step) (c
 		if err != nil {
 			mgr.handleStepFailure(step, err)
 		}
-		if err != nil || step.Action == fleet.Gone {
+		if err != nil || step.Action == placement.Gone {
 			mgr.retryAt[p] = time.Now().Add(reconcileRetryInterval)
 		} else {
 			changed = true
@@ -171,24 +171,24 @@ func (mgr *cellManager) executeSteps(ctx context.Context, steps []fleet.Step) (c
 	return changed
 }
 
-func (mgr *cellManager) executeStep(step fleet.Step) error {
+func (mgr *cellManager) executeStep(step placement.Step) error {
 	inc, incarnations := step.Stay, mgr.host.Incarnations()
 	switch step.Action {
-	case fleet.Add:
+	case placement.Add:
 		if err := mgr.files.resize(countIncarnations(mgr.host) + 1); err != nil {
 			return err
 		}
 		return incarnations.Add(inc.Cell, inc.Group, inc.Number)
-	case fleet.Start:
+	case placement.Start:
 		return mgr.startReplica(inc, step.Origin)
-	case fleet.MarkForRemoval:
+	case placement.MarkForRemoval:
 		r := mgr.cells.replicas()[inc.Cell]
 		mgr.cells.setReplica(inc.Cell, nil)
-		mgr.stopReplica(r, refusal.Unavailable("cell %s was moved off this node or deleted: reconnect", inc.Cell))
+		mgr.stopReplica(r, apierror.Unavailable("cell %s was moved off this node or deleted: reconnect", inc.Cell))
 		delete(mgr.started, inc.Group)
 		delete(mgr.snapshotGuards, inc.Group)
 		return incarnations.MarkForRemoval(inc.Group, step.Version)
-	case fleet.Remove:
+	case placement.Remove:
 		mgr.defaultConfig.log.Info().Str("cell", inc.Cell).Msg("removing the files of a moved or deleted cell")
 		if err := incarnations.Remove(inc.Group); err != nil {
 			return err
@@ -196,7 +196,7 @@ func (mgr *cellManager) executeStep(step fleet.Step) error {
 		mgr.defaultConfig.damage.own.ForgetCell(inc.Cell)
 		_ = mgr.files.resize(countIncarnations(mgr.host)) // the previous limit stays if the other cells still do not fit
 		return nil
-	case fleet.RecordVersion:
+	case placement.RecordVersion:
 		return incarnations.RecordVersion(step.Version)
 	default:
 		mgr.cells.defaultCell.loop.ProposeAsync(&machine.NoteSeat{Number: uint64(inc.Group), Stay: inc.Number, Gone: true})
@@ -212,12 +212,12 @@ func countIncarnations(host *raftnode.Host) int {
 
 // handleStepFailure logs and records the failure of a step. A step that ran out of disk space or file descriptors is retried.
 // Any other disk failure stops the node, and a replica with damaged data is not started again.
-func (mgr *cellManager) handleStepFailure(step fleet.Step, err error) {
+func (mgr *cellManager) handleStepFailure(step placement.Step, err error) {
 	inc, transient := step.Stay, errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EMFILE)
 	if raftnode.DiskFailed(err) && !transient {
 		mgr.stopNode(err)
 	}
-	if step.Action != fleet.Add && step.Action != fleet.Start {
+	if step.Action != placement.Add && step.Action != placement.Start {
 		mgr.defaultConfig.log.Error().Err(err).Str("cell", inc.Cell).
 			Msg("failed to remove the files of a moved or deleted cell; will retry")
 		return
@@ -226,7 +226,7 @@ func (mgr *cellManager) handleStepFailure(step fleet.Step, err error) {
 		mgr.defaultConfig.log.Error().Err(err).Str("cell", inc.Cell).
 			Msg("cell failed on this node; see conch cells ls for how to repair it")
 	}
-	mgr.started[inc.Group] = step.Action == fleet.Start && !transient
+	mgr.started[inc.Group] = step.Action == placement.Start && !transient
 	mgr.cells.setReplica(inc.Cell, &replica{incarnation: inc, failure: failureText(err)})
 }
 
@@ -254,8 +254,8 @@ func (mgr *cellManager) forgetUnassignedFailures(d *machine.Directory, incarnati
 func (mgr *cellManager) stopFailedReplicas() {
 	for name, r := range mgr.cells.replicas() {
 		if guard := mgr.snapshotGuards[r.incarnation.Group]; r.runningReplica != nil && guard != nil && guard.Err() != nil {
-			mgr.handleStepFailure(fleet.Step{Action: fleet.Start, Stay: r.incarnation}, guard.Err())
-			mgr.stopReplica(r, refusal.Unavailable("cell %s does not fit on this node's disk: connect to another node", name))
+			mgr.handleStepFailure(placement.Step{Action: placement.Start, Stay: r.incarnation}, guard.Err())
+			mgr.stopReplica(r, apierror.Unavailable("cell %s does not fit on this node's disk: connect to another node", name))
 			continue
 		}
 		if r.runningReplica == nil || r.group.Err() == nil {
@@ -266,7 +266,7 @@ func (mgr *cellManager) stopFailedReplicas() {
 			mgr.stopNode(err)
 		}
 		mgr.cells.setReplica(name, &replica{incarnation: r.incarnation, failure: failureText(err)})
-		mgr.stopReplica(r, refusal.Unavailable("cell %s has failed on this node: connect to another node", name))
+		mgr.stopReplica(r, apierror.Unavailable("cell %s has failed on this node: connect to another node", name))
 	}
 }
 
@@ -300,7 +300,7 @@ func (mgr *cellManager) startReplica(inc raftnode.Incarnation, origin *machine.C
 		defer m.Close()
 		state := m.Snapshot()
 		defer state.Close()
-		config.Initial, config.First = fleet.Founders(origin), &raftnode.FirstState{State: state}
+		config.Initial, config.First = placement.Founders(origin), &raftnode.FirstState{State: state}
 		config.First.Index, config.First.Term = m.Applied()
 	}
 	tasks := taskgroup.New()

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/testnet"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 // TestLowMemoryRejectsPutsOnlyInTheLargestCell checks that a node that is low on memory rejects growth in the cell that used up

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/fleet"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/internal/capacity"
-	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/placement"
 )
 
 // maxQuotaSyncTimeout is how long a cell waits to learn the current maximum cell quota. After that, the cell uses this node's
@@ -22,14 +22,14 @@ func (cs *cellRegistry) checkQuota(ctx context.Context, cell string, quota uint6
 		_ = cs.defaultCell.confirmLinearizableRead(sync)
 		cancel()
 		if limit := cs.MaxCellQuota(); limit != 0 && quota > limit {
-			return &api.Response{Error: refusal.New(api.Code_CELL_REFUSED,
+			return &api.Response{Error: apierror.New(api.Code_CELL_REFUSED,
 				"the quota of cell %s must be at most %.1f MiB, got %.1f MiB: ask an administrator of cell %s to run conch settings --max-cell-quota SIZE",
 				cell, float64(limit)/(1<<20), float64(quota)/(1<<20), DefaultCell)}
 		}
 	}
 	cluster, _ := cellsAdapter{cs.defaultCell}.surveyCluster(ctx) // a failed survey lists no cells
 	if raises {
-		if e := fleet.CheckQuotaIncrease(cluster, cell, quota); e != nil {
+		if e := placement.CheckQuotaIncrease(cluster, cell, quota); e != nil {
 			return &api.Response{Error: e}
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/testnet"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 // A cell enforces the maximum quota also while `default` has no quorum.

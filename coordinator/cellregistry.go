@@ -9,14 +9,14 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/bounds"
-	"github.com/conch-lock/conch/coordinator/fleet"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/internal/datadir"
 	"github.com/conch-lock/conch/coordinator/internal/sysinfo"
 	"github.com/conch-lock/conch/coordinator/internal/taskgroup"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/peers"
-	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/placement"
+	"github.com/conch-lock/conch/internal/bounds"
 	"github.com/conch-lock/conch/raftnode"
 )
 
@@ -108,7 +108,7 @@ func (cs *cellRegistry) find(ctx context.Context, name string) (*cellServer, *ap
 		return c, nil
 	}
 	if bounds.CheckCell(name) != nil {
-		return nil, fleet.NotFound(name)
+		return nil, placement.NotFound(name)
 	}
 	waitCtx, cancel := context.WithTimeout(ctx, findCellTimeout)
 	defer cancel()
@@ -116,7 +116,7 @@ func (cs *cellRegistry) find(ctx context.Context, name string) (*cellServer, *ap
 		r, row := cs.replicas()[name], cs.defaultCell.directory().Named(name)
 		starting := r != nil && r.runningReplica == nil && r.failure == ""
 		if row != nil && (r == nil || uint64(r.incarnation.Group) != row.Number) {
-			_, starting = fleet.SeatOf(row, cs.defaultCell.self)
+			_, starting = placement.SeatOf(row, cs.defaultCell.self)
 		}
 		switch {
 		case r.isServing():
@@ -126,9 +126,9 @@ func (cs *cellRegistry) find(ctx context.Context, name string) (*cellServer, *ap
 		case row != nil:
 			return nil, cs.redirectError(ctx, row, r)
 		case confirmed:
-			return nil, fleet.NotFound(name)
+			return nil, placement.NotFound(name)
 		case cs.defaultCell.loop.CatchUp(waitCtx) != nil: // the cell may have been created a moment ago
-			return nil, refusal.Unavailable("cell %q is unknown to this node, and the cluster's list of cells cannot be checked because cell %s has no leader: try another node",
+			return nil, apierror.Unavailable("cell %q is unknown to this node, and the cluster's list of cells cannot be checked because cell %s has no leader: try another node",
 				name, DefaultCell)
 		default:
 			confirmed = true
@@ -140,7 +140,7 @@ func (cs *cellRegistry) find(ctx context.Context, name string) (*cellServer, *ap
 func (cs *cellRegistry) redirectError(ctx context.Context, row *machine.CellRow, local *replica) *api.Error {
 	found := make(chan []*api.NodeStatus, 1)
 	if !cs.defaultCell.loop.Do(ctx, func() { found <- cs.defaultCell.peers.Overview().GetNodes() }) {
-		return refusal.Stopping()
+		return apierror.Stopping()
 	}
 	nodes, seats := <-found, slices.Concat(row.Wanted, row.Leaving)
 	var reachable, unreachable []string
@@ -160,9 +160,9 @@ func (cs *cellRegistry) redirectError(ctx context.Context, row *machine.CellRow,
 	}
 	endpoints := append(reachable, unreachable...)
 	if len(endpoints) == 0 {
-		return refusal.Unavailable("cell %s %s, and none of its other nodes is known to be up: see conch cells ls", row.Name, why)
+		return apierror.Unavailable("cell %s %s, and none of its other nodes is known to be up: see conch cells ls", row.Name, why)
 	}
-	e := refusal.New(api.Code_CELL_ELSEWHERE, "cell %s %s: connect to %s", row.Name, why, strings.Join(endpoints, ", "))
+	e := apierror.New(api.Code_CELL_ELSEWHERE, "cell %s %s: connect to %s", row.Name, why, strings.Join(endpoints, ", "))
 	e.Endpoints = endpoints
 	return e
 }

@@ -11,10 +11,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/internal/admission"
-	"github.com/conch-lock/conch/coordinator/internal/apierror"
+	"github.com/conch-lock/conch/coordinator/internal/httperror"
 	"github.com/conch-lock/conch/coordinator/internal/httpjson"
-	"github.com/conch-lock/conch/coordinator/refusal"
 )
 
 // routeToCell passes a request to the HTTP routes of its cell. A browser that requests the web UI is redirected to a node that
@@ -30,7 +30,7 @@ func (cs *cellRegistry) routeToCell(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Location", to.String())
 		w.WriteHeader(http.StatusTemporaryRedirect)
 	case e != nil:
-		apierror.WriteHTTP(w, e)
+		httperror.WriteHTTP(w, e)
 	case isWebUI && r.URL.Query().Has("cell") && c != cs.defaultCell: // the web UI takes its cell from the URL path
 		http.Redirect(w, r, to.String(), http.StatusTemporaryRedirect)
 	default:
@@ -46,8 +46,8 @@ func (cs *cellRegistry) cellPrefixHandler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		who, _ := CallerOf(r.Context())
 		if name := r.PathValue("cell"); who.Cell != "" && who.Cell != name {
-			apierror.WriteHTTP(w,
-				refusal.Invalid("the URL path names cell %.80q, but the parameter `cell` names %.80q: use the same cell in both",
+			httperror.WriteHTTP(w,
+				apierror.Invalid("the URL path names cell %.80q, but the parameter `cell` names %.80q: use the same cell in both",
 					name, who.Cell))
 			return
 		}
@@ -73,20 +73,20 @@ func (cs *cellRegistry) jsonAPIHandler(text bool) http.Handler {
 			err = decodeJSON(cs.defaultCell.decoder, http.MaxBytesReader(w, r.Body, maxMessageBytes), text, q)
 		}
 		if err != nil {
-			apierror.WriteHTTPError(w, err)
+			httperror.WriteHTTPError(w, err)
 			return
 		}
 		who, _ := CallerOf(ctx)
 		s, e := cs.find(ctx, cmp.Or(who.Cell, cellOf(q)))
 		if e != nil {
-			apierror.WriteHTTP(w, e)
+			httperror.WriteHTTP(w, e)
 			return
 		}
 		ctx, reading := s.withReading(ctx, who)
 		defer reading.End()
 		response, e := s.serveUnary(ctx, who, q)
 		if e != nil {
-			apierror.WriteHTTP(w, e)
+			httperror.WriteHTTP(w, e)
 			return
 		}
 		form := httpjson.Plain
@@ -102,13 +102,13 @@ func (cs *cellRegistry) jsonAPIHandler(text bool) http.Handler {
 func decodeJSON(d *admission.Decoder, body io.Reader, text bool, msg proto.Message) error {
 	b, err := io.ReadAll(body)
 	if err != nil {
-		return apierror.Wrap(refusal.Invalid("cannot read the request body: %v", err))
+		return apierror.Wrap(apierror.Invalid("cannot read the request body: %v", err))
 	}
 	if len(b) == 0 {
 		return nil
 	}
 	if err := api.MeasureJSON(b); err != nil {
-		return apierror.Wrap(refusal.Invalid("the request body %v", err))
+		return apierror.Wrap(apierror.Invalid("the request body %v", err))
 	}
 	defer d.AcquireSlot(len(b))()
 	if text {
@@ -118,7 +118,7 @@ func decodeJSON(d *admission.Decoder, body io.Reader, text bool, msg proto.Messa
 		err = protojson.Unmarshal(b, msg)
 	}
 	if err != nil {
-		return apierror.Wrap(refusal.Invalid("invalid JSON in the request body: %v", err))
+		return apierror.Wrap(apierror.Invalid("invalid JSON in the request body: %v", err))
 	}
 	return nil
 }

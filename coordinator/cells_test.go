@@ -10,8 +10,8 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/internal/testing/memdisk"
-	"github.com/conch-lock/conch/internal/testing/testnet"
+	"github.com/conch-lock/conch/testkit/memdisk"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 // callInCell sends a request to a cell on a node, and repeats the request while the node asks for a retry.

@@ -4,12 +4,12 @@ import (
 	"context"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/fleet"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/internal/capacity"
 	"github.com/conch-lock/conch/coordinator/internal/membership"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/peers"
-	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/placement"
 	"github.com/conch-lock/conch/coordinator/service"
 	"github.com/conch-lock/conch/raftnode"
 )
@@ -39,12 +39,12 @@ func (n cellsAdapter) listFrom(survey func(last bool) ([]*api.CellReplica, bool)
 	return func(last bool) *api.Response {
 		switch replicas, done := survey(last); {
 		case last:
-			return &api.Response{Error: refusal.Stopping()}
+			return &api.Response{Error: apierror.Stopping()}
 		case done:
 			nodes := n.s.peers.Overview().GetNodes()
 			return &api.Response{
 				Result: &api.Response_ListCells{
-					ListCells: capacity.AddMemoryWarnings(fleet.Describe(n.s.cell.Machine().Directory(), nodes, replicas), nodes),
+					ListCells: capacity.AddMemoryWarnings(placement.Describe(n.s.cell.Machine().Directory(), nodes, replicas), nodes),
 				},
 			}
 		}
@@ -54,12 +54,12 @@ func (n cellsAdapter) listFrom(survey func(last bool) ([]*api.CellReplica, bool)
 
 // Command implements [service.Cells].
 func (n cellsAdapter) Command(q *api.ChangeCellRequest, list *api.ListCellsResponse) (*machine.ChangeCell, *api.Error) {
-	return fleet.Command(n.clusterView(list), q)
+	return placement.Command(n.clusterView(list), q)
 }
 
-func (n cellsAdapter) clusterView(list *api.ListCellsResponse) fleet.Cluster {
+func (n cellsAdapter) clusterView(list *api.ListCellsResponse) placement.Cluster {
 	m := n.s.cell.Machine()
-	return fleet.Cluster{
+	return placement.Cluster{
 		Directory: m.Directory(),
 		Status:    n.s.loop.Group.Status(),
 		Nodes:     n.s.peers.Overview().GetNodes(),
@@ -70,9 +70,9 @@ func (n cellsAdapter) clusterView(list *api.ListCellsResponse) fleet.Cluster {
 
 // surveyCluster asks all nodes for the status of their cells, and reports whether the survey finished in time. It must not be
 // called from the loop.
-func (n cellsAdapter) surveyCluster(ctx context.Context) (fleet.Cluster, bool) {
+func (n cellsAdapter) surveyCluster(ctx context.Context) (placement.Cluster, bool) {
 	var list service.Errand
-	answer := make(chan fleet.Cluster, 1)
+	answer := make(chan placement.Cluster, 1)
 	n.s.loop.Await(ctx, peers.ChangeTimeout, func() bool {
 		if list == nil {
 			list = n.List()
@@ -87,7 +87,7 @@ func (n cellsAdapter) surveyCluster(ctx context.Context) (fleet.Cluster, bool) {
 	case cluster := <-answer:
 		return cluster, true
 	default:
-		return fleet.Cluster{}, false
+		return placement.Cluster{}, false
 	}
 }
 
@@ -119,7 +119,7 @@ func (n cellsAdapter) Raise(quota uint64) service.Errand {
 	})
 	return func(last bool) *api.Response {
 		if last {
-			return &api.Response{Error: refusal.Stopping()}
+			return &api.Response{Error: apierror.Stopping()}
 		}
 		select {
 		case r := <-result:

@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/cell"
 	"github.com/conch-lock/conch/coordinator/internal/admission"
 	"github.com/conch-lock/conch/coordinator/internal/authn"
@@ -23,10 +24,9 @@ import (
 	"github.com/conch-lock/conch/coordinator/internal/membership"
 	"github.com/conch-lock/conch/coordinator/internal/metrics"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/page"
 	"github.com/conch-lock/conch/coordinator/peers"
-	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/coordinator/service"
+	"github.com/conch-lock/conch/coordinator/webui"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/raftnode"
 )
@@ -60,7 +60,7 @@ type cellServer struct {
 	metrics   *metrics.Cell
 	jobs      *jobindex.Index
 	planner   *runPlanner
-	page      *page.Page   // nil in tests without a node
+	page      *webui.Page  // nil in tests without a node
 	http      http.Handler // the cell's own HTTP routes; nil in tests without a node
 
 	openStreams   sync.WaitGroup // counts the streams that are being served, even before their hello
@@ -430,7 +430,7 @@ func (s *cellServer) onGroupStopped() {
 // checkCell rejects a request that names another cell.
 func (s *cellServer) checkCell(cell string) *api.Error {
 	if cell != "" && cell != s.name {
-		return refusal.New(api.Code_CELL_NOT_FOUND, "the request names cell %.80q, but its connection or URL belongs to cell %q",
+		return apierror.New(api.Code_CELL_NOT_FOUND, "the request names cell %.80q, but its connection or URL belongs to cell %q",
 			cell, s.name)
 	}
 	return nil

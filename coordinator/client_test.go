@@ -14,8 +14,8 @@ import (
 	"storj.io/drpc/drpcmigrate"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/testenv"
-	"github.com/conch-lock/conch/internal/testing/testnet"
+	"github.com/conch-lock/conch/testkit/testenv"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 // testClient is a client with one stream. Responses are kept until the test asks for them.

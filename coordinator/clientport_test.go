@@ -12,7 +12,7 @@ import (
 	"storj.io/drpc/drpcwire"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/testnet"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 // TestClientPortSurvivesRandomBytes sends random bytes to the client port at every stage of the protocols.

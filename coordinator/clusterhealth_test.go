@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/memdisk"
-	"github.com/conch-lock/conch/internal/testing/testnet"
+	"github.com/conch-lock/conch/testkit/memdisk"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 func warningsOf(t *testing.T, s *Server, cell string) string {

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/testnet"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 // TestCompareAndSwapOrDeleteAppliesOnlyIfConditionHolds tests the SDK's shortcuts for transactions against a real cell.

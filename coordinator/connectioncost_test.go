@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/cost"
+	"github.com/conch-lock/conch/testkit/cost"
 )
 
 const (

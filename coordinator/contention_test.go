@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/testnet"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 func watchContention(session, sequence uint64) *api.Request {

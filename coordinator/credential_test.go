@@ -18,8 +18,8 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/internal/testing/testnet"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 // syncBuffer collects output for a later search, and is safe for concurrent use.
@@ -216,7 +216,7 @@ func TestOnlyValidClientCertificateAuthenticatesClient(t *testing.T) {
 			Subject:     pkix.Name{CommonName: "ann"},
 			ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 		}, 401, "incompatible key usage"},
-		{"none", nil, nil, 200, `"identity":"` + rights.Anonymous + `"`},
+		{"none", nil, nil, 200, `"identity":"` + rbac.Anonymous + `"`},
 	} {
 		if status, text := post(x.by, x.template, "WhoAmI", "{}"); status != x.status || !strings.Contains(text, x.want) {
 			t.Errorf("WhoAmI with a client certificate (case %q) got status %d and the body %s, want %d and %s in the body",

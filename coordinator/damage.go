@@ -10,9 +10,9 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/internal/damage"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/raftnode"
 	"github.com/conch-lock/conch/raftnode/disk"
-	"github.com/conch-lock/conch/rights"
 )
 
 // nodeDamage is what a node knows about its own damage and that of the other nodes. All cells of the node share it.
@@ -70,7 +70,7 @@ func (s *Server) serveDamagedReadiness(w http.ResponseWriter, r *http.Request, c
 	ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
 	defer cancel()
 	err, findings := check(ctx), s.damage.own.Findings()
-	details := s.defaultCell.auth.Allows(s.defaultCell.senderOf(r), rights.ToAll(rights.Cluster, rights.Observe))
+	details := s.defaultCell.auth.Allows(s.defaultCell.senderOf(r), rbac.ToAll(rbac.Cluster, rbac.Observe))
 	status, lines := http.StatusServiceUnavailable, []string(nil)
 	switch {
 	case err != nil && details:

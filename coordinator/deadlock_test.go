@@ -6,15 +6,15 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 )
 
 // TestDeadlockErrorHidesNamesOfLocksThatCallerMayNotRead checks that a deadlock error and the list of locks that a holder waits for name
 // only locks that the caller may see.
 func TestDeadlockErrorHidesNamesOfLocksThatCallerMayNotRead(t *testing.T) {
-	b := newAuthHarness(t, rights.On, "client")
-	b.changeAsAdmin(rights.Change{Item: &rights.Grant{To: "me", Role: "client", Within: rights.Under("my")}}, revokeRole("me", "client"))
+	b := newAuthHarness(t, rbac.On, "client")
+	b.changeAsAdmin(rbac.Change{Item: &rbac.Grant{To: "me", Role: "client", Within: rbac.Under("my")}}, revokeRole("me", "client"))
 	mine, foreign := b.openSession("me"), b.openSession("other")
 	st, other := b.loginAs("me"), b.loginAs("other")
 	under := func(q *api.Request, token uint64) *api.Request {
@@ -52,8 +52,8 @@ func TestDeadlockErrorHidesNamesOfLocksThatCallerMayNotRead(t *testing.T) {
 // TestHolderIsAskedToReleaseCachedLockWhenPermissionIsRevoked checks that the holder of a cached lock is asked to release it when the
 // holder loses its permission. Otherwise the holder would keep using the lock without contacting the cell.
 func TestHolderIsAskedToReleaseCachedLockWhenPermissionIsRevoked(t *testing.T) {
-	b := newAuthHarness(t, rights.On, "client")
-	b.changeAsAdmin(rights.Change{Item: &rights.Grant{To: "me", Role: "reader", Within: rights.Under("a")}})
+	b := newAuthHarness(t, rbac.On, "client")
+	b.changeAsAdmin(rbac.Change{Item: &rbac.Grant{To: "me", Role: "reader", Within: rbac.Under("a")}})
 	mine, st := b.openSession("me"), b.loginAs("me")
 	b.sendRequest(st, acquireOf(mine, 1, "x"))
 	b.sendRequest(st, &api.Request{

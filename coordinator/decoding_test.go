@@ -16,7 +16,7 @@ import (
 	"storj.io/drpc/drpcwire"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/testnet"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 // deepTxn returns a frame of size bytes with deeply nested transactions.

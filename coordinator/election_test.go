@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/testnet"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 func campaignRequest(session, sequence uint64, name, value string) *api.CampaignRequest {

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/testnet"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/fence"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 // TestElectedWorkerKeepsLeadingWhenRaftLeaderIsKilled starts three workers, one of which is elected and runs. That worker keeps

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/testnet"
 	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 // failingFS is the real file system, but can fail the log's next fsync or write. The file system counts the operations on

@@ -10,8 +10,8 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/internal/testing/testnet"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 // openWithLock returns a request that opens a session with a claim for the lock "x".
@@ -47,7 +47,7 @@ func checkOpenedWithoutClaim(t *testing.T, r *api.OpenSessionResponse) {
 }
 
 func TestAcquireInOpenSessionNeedsLockPermission(t *testing.T) {
-	b := newAuthHarness(t, rights.On, "client")
+	b := newAuthHarness(t, rbac.On, "client")
 	m := b.server.cell.Machine()
 	r := b.sendRequest(b.loginAs("me"), openWithLock()).GetOpenSession()
 	if r.GetAcquire().GetToken() == 0 {
@@ -57,8 +57,8 @@ func TestAcquireInOpenSessionNeedsLockPermission(t *testing.T) {
 		t.Fatalf("the new session belongs to %q, want \"me\"", owner)
 	}
 
-	keys := &rights.Role{Name: "keys", Rules: []rights.Rule{{Kind: rights.Keys, Verbs: rights.Write, Names: rights.Everything}}}
-	changes := append([]rights.Change{{Item: keys}}, withIdentity("writer", "keys")...)
+	keys := &rbac.Role{Name: "keys", Rules: []rbac.Rule{{Kind: rbac.Keys, Verbs: rbac.Write, Names: rbac.Everything}}}
+	changes := append([]rbac.Change{{Item: keys}}, withIdentity("writer", "keys")...)
 	b.mustApplyOp(&machine.ChangeRights{By: "root", Changes: changes})
 	st := b.loginAs("writer")
 	r = b.sendRequest(st, openWithLock()).GetOpenSession()

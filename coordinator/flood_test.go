@@ -13,7 +13,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/watch"
-	"github.com/conch-lock/conch/internal/testing/testnet"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 // TestFloodingClientIsLimitedWhileOthersAreServed checks that a client that opens sessions, queues claims and starts watches

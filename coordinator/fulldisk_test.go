@@ -8,8 +8,8 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/peers"
-	"github.com/conch-lock/conch/internal/testing/memdisk"
-	"github.com/conch-lock/conch/internal/testing/testnet"
+	"github.com/conch-lock/conch/testkit/memdisk"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 // TestFullDisksRejectWritesButAllowReleasesAndLoseNoData fills the leader's disk, and then the disks of all nodes.

@@ -27,9 +27,9 @@ import (
 	"github.com/conch-lock/conch/coordinator/internal/metrics"
 	"github.com/conch-lock/conch/coordinator/internal/sysinfo"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/internal/record"
 	"github.com/conch-lock/conch/internal/wire"
 	"github.com/conch-lock/conch/raftnode"
-	"github.com/conch-lock/conch/record"
 	"github.com/conch-lock/conch/sessions"
 )
 

@@ -6,30 +6,30 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
 // A handle holds a/x and b/x. The identity "me" may acquire only locks under a/, and "other" may acquire all locks.
 func TestLockHandleNeedsPermissionOnAllLocksUnlessOwnerReleasesIt(t *testing.T) {
 	for name, tt := range map[string]struct {
-		mode                 rights.Mode
+		mode                 rbac.Mode
 		owner, sender, named string
 		mayRenew, mayRelease bool
 	}{
-		"all permissions":             {rights.On, "root", "other", "a/x", true, true},
-		"only the named lock":         {rights.On, "root", "me", "a/x", false, false},
-		"only the other lock":         {rights.On, "root", "me", "b/x", false, false},
-		"owner, only the named lock":  {rights.On, "me", "me", "a/x", false, true},
-		"owner, only the other lock":  {rights.On, "me", "me", "b/x", false, true},
-		"no owner and no credential":  {rights.On, "", "", "a/x", false, false},
-		"dry run, only the named one": {rights.Trial, "root", "me", "a/x", true, true},
+		"all permissions":             {rbac.On, "root", "other", "a/x", true, true},
+		"only the named lock":         {rbac.On, "root", "me", "a/x", false, false},
+		"only the other lock":         {rbac.On, "root", "me", "b/x", false, false},
+		"owner, only the named lock":  {rbac.On, "me", "me", "a/x", false, true},
+		"owner, only the other lock":  {rbac.On, "me", "me", "b/x", false, true},
+		"no owner and no credential":  {rbac.On, "", "", "a/x", false, false},
+		"dry run, only the named one": {rbac.Trial, "root", "me", "a/x", true, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newAuthHarness(t, tt.mode, "")
-			onlyA := &rights.Grant{To: "me", Role: "client", Within: rights.Beginning("a/")}
-			b.mustApplyOp(&machine.ChangeRights{By: "root", Changes: []rights.Change{{Item: onlyA}}})
+			onlyA := &rbac.Grant{To: "me", Role: "client", Within: rbac.Beginning("a/")}
+			b.mustApplyOp(&machine.ChangeRights{By: "root", Changes: []rbac.Change{{Item: onlyA}}})
 			nonce := sessions.Nonce{7}
 			id := b.mustApplyOp(&machine.OpenSession{Nonce: nonce, TTL: 60_000, Opener: tt.owner}).Session
 			token := b.mustApplyOp(&machine.Acquire{

@@ -12,10 +12,10 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/clientport"
-	"github.com/conch-lock/conch/coordinator/internal/apierror"
 	"github.com/conch-lock/conch/coordinator/internal/authn"
+	"github.com/conch-lock/conch/coordinator/internal/httperror"
 	"github.com/conch-lock/conch/coordinator/internal/origins"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 // newHTTPServer returns the HTTP server of the client port. It serves the web UI, health checks, metrics, backups, and every
@@ -27,7 +27,7 @@ func (s *Server) newHTTPServer() *http.Server {
 	guard := origins.NewGuard(hosts, s.cfg.AllowOrigins, s.cfg.requiresClientTLS())
 	s.registerProbes(mux)
 	mux.Handle("GET /metrics", s.clientPortMetricsHandler())
-	mux.Handle("PUT /snapshot", s.defaultCell.requirePermission(rights.Cluster, rights.Admin, &uploadHandler{
+	mux.Handle("PUT /snapshot", s.defaultCell.requirePermission(rbac.Cluster, rbac.Admin, &uploadHandler{
 		uploads: s.cellManager.uploads, onStored: s.cellManager.wake,
 	}))
 	mux.HandleFunc("POST /snapshot", s.cells.serveBackup)
@@ -72,7 +72,7 @@ func (s *Server) probeHandler(check func(context.Context) error) http.Handler {
 		ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
 		defer cancel()
 		err := check(ctx)
-		if err != nil && !s.defaultCell.auth.Allows(s.defaultCell.senderOf(r), rights.ToAll(rights.Cluster, rights.Observe)) {
+		if err != nil && !s.defaultCell.auth.Allows(s.defaultCell.senderOf(r), rbac.ToAll(rbac.Cluster, rbac.Observe)) {
 			err = errors.New("not ok")
 		}
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
@@ -86,10 +86,10 @@ func (s *Server) probeHandler(check func(context.Context) error) http.Handler {
 }
 
 // WriteHTTPError responds to an HTTP request with the JSON form of an API error and the matching status.
-func WriteHTTPError(w http.ResponseWriter, e *api.Error) { apierror.WriteHTTP(w, e) }
+func WriteHTTPError(w http.ResponseWriter, e *api.Error) { httperror.WriteHTTP(w, e) }
 
 // ErrorJSON returns the JSON form of an error, which all HTTP responses use.
-func ErrorJSON(e *api.Error) []byte { return apierror.JSON(e) }
+func ErrorJSON(e *api.Error) []byte { return httperror.JSON(e) }
 
 // markConnInUse tells the client port that a connection is in use while h serves a request on it.
 func markConnInUse(h http.Handler) http.Handler {

@@ -4,13 +4,13 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 // TestHolderIdentitiesAreShownOnlyWithPermission checks that holders and waiters are shown with the identity that opened their
 // session, to that identity and to callers who may see its sessions. The history keeps the identity after the session has ended.
 func TestHolderIdentitiesAreShownOnlyWithPermission(t *testing.T) {
-	b := newAuthHarness(t, rights.On, "client")
+	b := newAuthHarness(t, rbac.On, "client")
 	mine, next := b.openSession("me"), b.openSession("other")
 	me, other, root := b.loginAs("me"), b.loginAs("other"), b.loginAs("root")
 	b.sendRequest(me, acquireOf(mine, 1, "x"))

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/testnet"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 // TestMetricsReportFailedMissedAndLostJobRuns checks that job records appear in the metrics. A value that conch did not write is

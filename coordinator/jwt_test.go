@@ -12,12 +12,12 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 // newIssuer creates an issuer named ci. sign signs a token with the claims of a CI job, and trust is the change that
 // trusts the issuer.
-func newIssuer(t *testing.T) (sign func(subject string, lasts time.Duration, issued any) string, trust rights.Change) {
+func newIssuer(t *testing.T) (sign func(subject string, lasts time.Duration, issued any) string, trust rbac.Change) {
 	public, private, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		t.Fatal(err)
@@ -50,8 +50,8 @@ func newIssuer(t *testing.T) (sign func(subject string, lasts time.Duration, iss
 		}
 		return text
 	}
-	return sign, rights.Change{
-		Item: &rights.Issuer{Name: "ci", URL: "https://issuer.example", Audience: "conch", Claim: "sub", Keys: string(keys)},
+	return sign, rbac.Change{
+		Item: &rbac.Issuer{Name: "ci", URL: "https://issuer.example", Audience: "conch", Claim: "sub", Keys: string(keys)},
 	}
 }
 
@@ -67,8 +67,8 @@ func (b *cellHarness) presentCredential(credential string) (*stream, *api.Respon
 func TestStreamAcceptsRenewedJWTAndClosesWhenIssuerIsRemoved(t *testing.T) {
 	sign, issuer := newIssuer(t)
 	token := func(subject string, lasts time.Duration) string { return sign(subject, lasts, nil) }
-	b := newAuthHarness(t, rights.On, "client")
-	b.mustApplyOp(&machine.ChangeRights{By: "root", Changes: []rights.Change{issuer, {Item: &rights.Grant{To: "ci/", Role: "client"}}}})
+	b := newAuthHarness(t, rbac.On, "client")
+	b.mustApplyOp(&machine.ChangeRights{By: "root", Changes: []rbac.Change{issuer, {Item: &rbac.Grant{To: "ci/", Role: "client"}}}})
 	if _, r := b.presentCredential(token("job", -2*time.Minute)); r.GetError().GetCode() != api.Code_UNAUTHENTICATED ||
 		!strings.Contains(r.GetError().GetMessage(), "this node's clock") {
 		t.Errorf("a hello with an expired token got %v, want UNAUTHENTICATED that mentions the node's clock", r)
@@ -102,7 +102,7 @@ func TestStreamAcceptsRenewedJWTAndClosesWhenIssuerIsRemoved(t *testing.T) {
 		t.Errorf("WhoAmI got %v, want ci/job with an expiry in at least 3000 s", who)
 	}
 	issuer.Remove = true
-	b.mustApplyOp(&machine.ChangeRights{By: "root", Changes: []rights.Change{issuer}})
+	b.mustApplyOp(&machine.ChangeRights{By: "root", Changes: []rbac.Change{issuer}})
 	if _, ended := st.out.Take(nil); ended.GetCode() != api.Code_UNAUTHENTICATED {
 		_, ended = st.out.Take(nil)
 		if ended.GetCode() != api.Code_UNAUTHENTICATED {
@@ -115,8 +115,8 @@ func TestStreamAcceptsRenewedJWTAndClosesWhenIssuerIsRemoved(t *testing.T) {
 // streams. Newer tokens are accepted, and the tokens of other identities are not affected.
 func TestRevocationByIssueTimeRejectsOnlyOlderJWTs(t *testing.T) {
 	sign, issuer := newIssuer(t)
-	b := newAuthHarness(t, rights.On, "client")
-	b.changeAsAdmin(issuer, rights.Change{Item: &rights.Grant{To: "ci/", Role: "client"}})
+	b := newAuthHarness(t, rbac.On, "client")
+	b.changeAsAdmin(issuer, rbac.Change{Item: &rbac.Grant{To: "ci/", Role: "client"}})
 	now := time.Now().Unix()
 	accepted := func(credential string) (*stream, bool) {
 		t.Helper()
@@ -136,14 +136,14 @@ func TestRevocationByIssueTimeRejectsOnlyOlderJWTs(t *testing.T) {
 		}
 		return list
 	}
-	b.changeAsAdmin(rights.Change{Item: &rights.Revocation{Of: "ci/job", Before: (now - 50) * 1000}})
+	b.changeAsAdmin(rbac.Change{Item: &rbac.Revocation{Of: "ci/job", Before: (now - 50) * 1000}})
 	if got := ended(); !slices.Equal(got, []bool{true, false, false}) {
 		t.Errorf("after revoking the old tokens of ci/job, ended = %v for the streams [job other newer], want [true false false]", got)
 	}
 	if _, ok := accepted(sign("job", time.Hour, nil)); ok {
 		t.Error("after the revocation, a JWT without an issue time is accepted, want it rejected")
 	}
-	b.changeAsAdmin(rights.Change{Item: &rights.Revocation{Of: "ci/", Before: now * 1000}})
+	b.changeAsAdmin(rbac.Change{Item: &rbac.Revocation{Of: "ci/", Before: now * 1000}})
 	if got := ended(); !slices.Equal(got, []bool{true, true, true}) {
 		t.Errorf("after revoking the issuer's old tokens, ended = %v for the streams [job other newer], want [true true true]", got)
 	}
@@ -157,8 +157,8 @@ func TestRevocationByIssueTimeRejectsOnlyOlderJWTs(t *testing.T) {
 	if _, ok := accepted(tokenOf("me").Reveal()); !ok {
 		t.Error("the access token of an unrelated identity is rejected after the revocation, want it accepted")
 	}
-	b.changeAsAdmin(rights.Change{Item: &rights.Revocation{Of: "ci/"}, Remove: true}, rights.Change{
-		Item: &rights.Revocation{Of: "ci/job"}, Remove: true,
+	b.changeAsAdmin(rbac.Change{Item: &rbac.Revocation{Of: "ci/"}, Remove: true}, rbac.Change{
+		Item: &rbac.Revocation{Of: "ci/job"}, Remove: true,
 	})
 	if _, ok := accepted(sign("job", time.Hour, now-100)); !ok {
 		t.Error("a JWT is rejected after its revocation was removed, want it accepted")

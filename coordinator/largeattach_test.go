@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/testnet"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 func TestSessionThatIsTooLargeToListLearnsOfLostLockAndLeadership(t *testing.T) {

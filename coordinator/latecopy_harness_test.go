@@ -17,8 +17,8 @@ import (
 	"storj.io/drpc/drpcwire"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/testnet"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 // delayingNetwork holds back the next request of one kind, and breaks the connection on which the client sent the request.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/service"
-	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/testenv"
 )
 
 // lateCopyScene is the start of each lateCopyCase: a session that holds the lock "held" and leads the election "led".

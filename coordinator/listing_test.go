@@ -8,8 +8,8 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/service"
-	"github.com/conch-lock/conch/internal/testing/testnet"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/testnet"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // callUnary makes a unary call, and returns the response and the number of event loop turns that the call took.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/testnet"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 // echoFrontend is a frontend that responds to each HTTP/2 connection with the connection's first line.

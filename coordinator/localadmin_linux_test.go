@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/testenv"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
+	"github.com/conch-lock/conch/testkit/testenv"
 )
 
 // firstAdministrator makes cert/first the first administrator.
@@ -96,7 +96,7 @@ func TestCreatingFirstAdministratorNeedsDataDirAccess(t *testing.T) {
 				t.Errorf("creating the first administrator as the directory's owner got %d %s, want status 200", status, answer)
 			}
 			eventually(t, "the first administrator", func() bool { return c.nodes[0].defaultCell.auth.Table().Administers("cert/first") })
-			if mode := c.nodes[0].defaultCell.auth.Table().Mode(); mode != rights.Off {
+			if mode := c.nodes[0].defaultCell.auth.Table().Mode(); mode != rbac.Off {
 				t.Errorf("the access control mode is %v, want it to stay off", mode)
 			}
 		})

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/clientport"
-	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/coordinator/service"
 )
 
@@ -79,7 +79,7 @@ func (s *LocalStream) Receive(ctx context.Context) ([]*api.Response, *api.Error)
 		select {
 		case <-s.Ready():
 		case <-ctx.Done():
-			return nil, refusal.Unavailable("the client has disconnected: %v", context.Cause(ctx))
+			return nil, apierror.Unavailable("the client has disconnected: %v", context.Cause(ctx))
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/store"
-	"github.com/conch-lock/conch/internal/testing/testnet"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 // TestLockHistoryKeepsLast20HoldersAfterCompaction checks that the last holders of a lock and its typical hold time are still shown

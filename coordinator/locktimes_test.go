@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/testnet"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 // TestLockWaitAndHoldTimesAreCountedOncePerCluster checks that only one of three nodes records lock times in its metrics.

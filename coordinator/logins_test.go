@@ -9,8 +9,8 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/internal/authn"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/rights"
-	"github.com/conch-lock/conch/rights/password"
+	"github.com/conch-lock/conch/coordinator/rbac"
+	"github.com/conch-lock/conch/internal/password"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -27,7 +27,7 @@ func TestLoginWorksAcrossNodesAndRevealsNoSecretsOrUserNames(t *testing.T) {
 	changePermissions(t, c.nodes[0], passwordChange("admin", "right horse"),
 		grantChange("admin", "admin"), modeChange(api.RightsMode_RIGHTS_ON))
 	for _, s := range c.nodes {
-		eventually(t, "access control to be enabled", func() bool { return s.defaultCell.auth.Table().Mode() == rights.On })
+		eventually(t, "access control to be enabled", func() bool { return s.defaultCell.auth.Table().Mode() == rbac.On })
 	}
 	login := func(node int, identity, text string) (*api.LoginResponse, *api.Error) {
 		answer, e := c.nodes[node].defaultCell.serveUnary(t.Context(), Caller{}, &api.LoginRequest{Identity: identity, Password: text})
@@ -66,13 +66,13 @@ func TestLoginWorksAcrossNodesAndRevealsNoSecretsOrUserNames(t *testing.T) {
 
 // TestUsingLoginTokenExtendsItsExpiryOnlyPeriodically checks that using a login extends its expiry, but not on every single use.
 func TestUsingLoginTokenExtendsItsExpiryOnlyPeriodically(t *testing.T) {
-	b := newAuthHarness(t, rights.On, "client")
+	b := newAuthHarness(t, rbac.On, "client")
 	b.mustApplyOp(&machine.ChangeRights{
 		By:      "root",
-		Changes: []rights.Change{{Item: &rights.Password{Identity: "me", KiB: 1024, Passes: 1, Threads: 1, Salt: [16]byte{1}}}},
+		Changes: []rbac.Change{{Item: &rbac.Password{Identity: "me", KiB: 1024, Passes: 1, Threads: 1, Salt: [16]byte{1}}}},
 	})
 	token := tokenOf("login of me")
-	b.mustApplyOp(&machine.Login{Login: rights.Login{ID: token.ID(), Identity: "me", Hash: token.Hash(), Salt: [16]byte{1}}})
+	b.mustApplyOp(&machine.Login{Login: rbac.Login{ID: token.ID(), Identity: "me", Hash: token.Hash(), Salt: [16]byte{1}}})
 	use := func() int64 {
 		t.Helper()
 		st := b.newStream()

@@ -10,9 +10,9 @@ import (
 	"storj.io/drpc/drpcconn"
 	"storj.io/drpc/drpcmigrate"
 
-	"github.com/conch-lock/conch/internal/testing/memdisk"
-	"github.com/conch-lock/conch/internal/testing/memnet"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/memdisk"
+	"github.com/conch-lock/conch/testkit/memnet"
 )
 
 // memNodeAddress is the address that a memNode advertises. The address is never resolved, because clients connect through

@@ -10,8 +10,8 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/internal/sysinfo"
 	"github.com/conch-lock/conch/coordinator/peers"
-	"github.com/conch-lock/conch/internal/testing/testnet"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/testnet"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestPutsAreRejectedWhileFollowerIsLowOnMemory checks that the cell rejects commands that grow its state while a follower is

@@ -5,7 +5,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/internal/memorybudget"
-	"github.com/conch-lock/conch/internal/testing/testnet"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 // growHistory rewrites a key of a cell, which adds 256 KiB to the history each time.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/clientport"
-	"github.com/conch-lock/conch/coordinator/internal/apierror"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/internal/httperror"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 // maxMetricsConnections limits the connections to the metrics port.
@@ -52,7 +52,7 @@ func (s *Server) registerProbes(mux *http.ServeMux) {
 func (s *Server) clientPortMetricsHandler() http.Handler {
 	all := s.metrics.Handler()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		e := s.defaultCell.auth.Check(r.Context(), s.defaultCell.senderOf(r), rights.ToAll(rights.Cluster, rights.Observe))
+		e := s.defaultCell.auth.Check(r.Context(), s.defaultCell.senderOf(r), rbac.ToAll(rbac.Cluster, rbac.Observe))
 		switch {
 		case e == nil:
 			all.ServeHTTP(w, r)
@@ -62,7 +62,7 @@ func (s *Server) clientPortMetricsHandler() http.Handler {
 				"# HELP conch_scrape_refused 1 if the scrape was rejected: use an access token, or scrape the --listen-metrics address.\n"+
 					"# TYPE conch_scrape_refused gauge\nconch_scrape_refused 1\n") // a failure means that the client is gone
 		default:
-			apierror.WriteHTTP(w, e)
+			httperror.WriteHTTP(w, e)
 		}
 	})
 }

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/internal/testing/testnet"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 // TestMetricsPortServesOnlyMetricsAndProbes checks that the metrics port serves metrics and health checks without a credential,
@@ -22,7 +22,7 @@ func TestMetricsPortServesOnlyMetricsAndProbes(t *testing.T) {
 		enabled := make(chan machine.Reply, 1)
 		s := c.nodes[0].defaultCell
 		s.loop.Do(t.Context(), func() {
-			changes := append(withIdentity("root", "admin"), rights.Change{Item: &rights.Settings{Mode: rights.On}})
+			changes := append(withIdentity("root", "admin"), rbac.Change{Item: &rbac.Settings{Mode: rbac.On}})
 			s.cell.SubmitCommand(s.loop.Now(), machine.Command{Op: &machine.ChangeRights{Near: true, Changes: changes}},
 				func(p machine.Reply, _ error) { enabled <- p })
 			s.cell.Flush()

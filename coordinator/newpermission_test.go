@@ -5,13 +5,13 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 // laggingNode is a node that lacks the newest access control changes until the node asks the leader.
 type laggingNode struct {
 	*cellHarness
-	missing []rights.Change
+	missing []rbac.Change
 	asked   int
 }
 
@@ -36,11 +36,11 @@ func (n *laggingNode) ReadIndex(done func(error)) error {
 // TestLaggingNodeAppliesNewPermissionsInsteadOfDenying checks that a node that has not applied a new permission yet catches up
 // before it rejects a request.
 func TestLaggingNodeAppliesNewPermissionsInsteadOfDenying(t *testing.T) {
-	grant := func(role string) []rights.Change { return []rights.Change{{Item: &rights.Grant{To: "me", Role: role}}} }
+	grant := func(role string) []rbac.Change { return []rbac.Change{{Item: &rbac.Grant{To: "me", Role: role}}} }
 	status := &api.Request{Id: 9, Op: &api.Request_Status{Status: &api.StatusRequest{}}}
 	for _, x := range []struct {
 		what    string
-		missing []rights.Change
+		missing []rbac.Change
 		ask     func(mine, foreign uint64) *api.Request
 	}{
 		{"a grant", grant("reader"), func(uint64, uint64) *api.Request { return status }},
@@ -48,12 +48,12 @@ func TestLaggingNodeAppliesNewPermissionsInsteadOfDenying(t *testing.T) {
 		{"a grant for the sessions of others", grant("operator"), func(_, foreign uint64) *api.Request {
 			return &api.Request{Id: 9, Op: &api.Request_ShowSession{ShowSession: &api.ShowSessionRequest{Session: foreign}}}
 		}},
-		{"access control is disabled", []rights.Change{{Item: &rights.Settings{Mode: rights.Off}}}, func(uint64, uint64) *api.Request {
+		{"access control is disabled", []rbac.Change{{Item: &rbac.Settings{Mode: rbac.Off}}}, func(uint64, uint64) *api.Request {
 			return status
 		}},
 	} {
 		t.Run(x.what, func(t *testing.T) {
-			b := newAuthHarness(t, rights.On, "")
+			b := newAuthHarness(t, rbac.On, "")
 			mine, foreign, st := b.openSession("me"), b.openSession("other"), b.loginAs("me")
 			b.server.loop.Group = &laggingNode{cellHarness: b, missing: x.missing}
 			if r := b.sendRequest(st, x.ask(mine, foreign)); r.GetResult() == nil {
@@ -66,13 +66,13 @@ func TestLaggingNodeAppliesNewPermissionsInsteadOfDenying(t *testing.T) {
 		})
 	}
 	t.Run("a credential", func(t *testing.T) {
-		b := newAuthHarness(t, rights.On, "client")
-		b.changeAsAdmin(rights.Change{Item: &rights.Identity{Name: "me", Blocked: true}})
-		b.server.loop.Group = &laggingNode{cellHarness: b, missing: []rights.Change{{Item: &rights.Identity{Name: "me"}}}}
+		b := newAuthHarness(t, rbac.On, "client")
+		b.changeAsAdmin(rbac.Change{Item: &rbac.Identity{Name: "me", Blocked: true}})
+		b.server.loop.Group = &laggingNode{cellHarness: b, missing: []rbac.Change{{Item: &rbac.Identity{Name: "me"}}}}
 		b.stopAndCheck(b.loginAs("me"))
 	})
 	t.Run("dry-run mode", func(t *testing.T) {
-		b := newAuthHarness(t, rights.Trial, "")
+		b := newAuthHarness(t, rbac.Trial, "")
 		st := b.loginAs("me")
 		b.server.loop.Group = &laggingNode{cellHarness: b, missing: grant("reader")}
 		b.sendRequest(st, status)

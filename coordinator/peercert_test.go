@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/internal/certs"
-	"github.com/conch-lock/conch/internal/testing/testnet"
 	"github.com/conch-lock/conch/raftnode"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 // testCA signs certificates of nodes and clients.

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/service"
-	"github.com/conch-lock/conch/rights"
 )
 
 // namesOf lists the subjects of access control records, with the roles of grants.
@@ -34,27 +34,27 @@ func namesOf(list []*api.RightsItem) (names []string) {
 // TestAdministratorOfPathListsOnlyPermissionsUnderThatPath checks that the administrator of a path can list the items under that
 // path, and sees no trace of other items.
 func TestAdministratorOfPathListsOnlyPermissionsUnderThatPath(t *testing.T) {
-	b := newAuthHarness(t, rights.On, "")
-	set := func(items ...rights.Item) {
+	b := newAuthHarness(t, rbac.On, "")
+	set := func(items ...rbac.Item) {
 		t.Helper()
 		for _, x := range items {
-			b.changeAsAdmin(rights.Change{Item: x})
+			b.changeAsAdmin(rbac.Change{Item: x})
 		}
 	}
-	everywhere := rights.Range{}
-	set(&rights.Role{
+	everywhere := rbac.Range{}
+	set(&rbac.Role{
 		Name:  "deploys",
-		Rules: []rights.Rule{{Kind: rights.Locks, Verbs: rights.Acquire, Names: rights.Under("jobs/deploy")}},
+		Rules: []rbac.Rule{{Kind: rbac.Locks, Verbs: rbac.Acquire, Names: rbac.Under("jobs/deploy")}},
 	},
-		&rights.Role{Name: "pays", Rules: []rights.Rule{{Kind: rights.Locks, Verbs: rights.Acquire, Names: rights.Under("pay")}}},
-		&rights.Role{Name: "runs", Rules: []rights.Rule{{Kind: rights.Locks, Verbs: rights.Acquire, Names: everywhere}}},
-		&rights.Grant{To: "me", Role: "admin", Within: rights.Under("jobs")})
+		&rbac.Role{Name: "pays", Rules: []rbac.Rule{{Kind: rbac.Locks, Verbs: rbac.Acquire, Names: rbac.Under("pay")}}},
+		&rbac.Role{Name: "runs", Rules: []rbac.Rule{{Kind: rbac.Locks, Verbs: rbac.Acquire, Names: everywhere}}},
+		&rbac.Grant{To: "me", Role: "admin", Within: rbac.Under("jobs")})
 	for _, who := range []string{"jobs", "jobs/a", "jobs/", "jobs2/a", "pay/a"} {
-		set(&rights.Grant{To: who, Role: "reader"}, &rights.Quota{Of: who, Limits: rights.Amounts{rights.OpenSessions: 5}},
-			&rights.Revocation{Of: who})
+		set(&rbac.Grant{To: who, Role: "reader"}, &rbac.Quota{Of: who, Limits: rbac.Amounts{rbac.OpenSessions: 5}},
+			&rbac.Revocation{Of: who})
 		if !strings.HasSuffix(who, "/") {
 			token := tokenOf(who)
-			set(&rights.Identity{Name: who, Blocked: true}, &rights.Credential{ID: token.ID(), Identity: who, Hash: token.Hash()})
+			set(&rbac.Identity{Name: who, Blocked: true}, &rbac.Credential{ID: token.ID(), Identity: who, Hash: token.Hash()})
 		}
 	}
 	st, stranger := b.loginAs("me"), b.loginAs("other")

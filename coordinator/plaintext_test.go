@@ -9,7 +9,7 @@ import (
 	"storj.io/drpc/drpcmigrate"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/testnet"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 // TestNodeWarnsIfPlaintextIsAllowedButUnused checks that a node that has had no plain client for an hour warns without becoming

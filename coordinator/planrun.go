@@ -5,8 +5,8 @@ import (
 	"sync"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/internal/jobplan"
-	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/coordinator/service"
 )
 
@@ -57,18 +57,18 @@ func (r *runPlanner) plan(c *service.Call, q *api.PlanRunRequest, record *api.Ke
 		defer func() {
 			if p := recover(); p != nil {
 				r.logPanic(p, c)
-				c.Reject(refusal.Internal(p))
+				c.Reject(apierror.Internal(p))
 			}
 		}()
 		done := r.awaitTurn(tenant)
 		defer done()
 		if ctx.Err() != nil || c.Over() {
-			c.Reject(refusal.Stopping())
+			c.Reject(apierror.Stopping())
 			return
 		}
 		plan, err := jobplan.Plan(q, record, clock)
 		if err != nil {
-			c.Reject(refusal.Invalid("%v", err))
+			c.Reject(apierror.Invalid("%v", err))
 			return
 		}
 		c.Respond(&api.Response{Result: &api.Response_PlanRun{PlanRun: plan}})

@@ -5,15 +5,15 @@ import (
 	"strings"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/internal/apierror"
 	"github.com/conch-lock/conch/coordinator/internal/authn"
+	"github.com/conch-lock/conch/coordinator/internal/httperror"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 // platformBackupIdentity is the identity under which a cell's audit log records a backup that the default cell has authorized.
 // No client can have this identity.
-const platformBackupIdentity = rights.FrontendIdentityPrefix + "cluster-backup"
+const platformBackupIdentity = rbac.FrontendIdentityPrefix + "cluster-backup"
 
 // serveBackup serves POST /snapshot. With the parameter `platform`, an administrator of snapshots in `default` may back up another
 // cell without a credential of that cell. The audit logs of both cells record that.
@@ -25,12 +25,12 @@ func (cs *cellRegistry) serveBackup(w http.ResponseWriter, r *http.Request) {
 	}
 	cell, e := cs.find(r.Context(), who.Cell)
 	if e != nil {
-		apierror.WriteHTTP(w, e)
+		httperror.WriteHTTP(w, e)
 		return
 	}
-	platform, need := cs.defaultCell, rights.ToAll(rights.Snapshots, rights.Admin)
+	platform, need := cs.defaultCell, rbac.ToAll(rbac.Snapshots, rbac.Admin)
 	sender := platform.senderOf(r)
-	if !platform.auth.Allows(sender, need) && cell.auth.Allows(cell.senderOf(r), rights.ToAll(rights.Snapshots, rights.Read)) {
+	if !platform.auth.Allows(sender, need) && cell.auth.Allows(cell.senderOf(r), rbac.ToAll(rbac.Snapshots, rbac.Read)) {
 		cell.http.ServeHTTP(w, r) // the cell's own permissions suffice
 		return
 	}
@@ -39,12 +39,12 @@ func (cs *cellRegistry) serveBackup(w http.ResponseWriter, r *http.Request) {
 		e = cs.authorizePlatform(sender, who.Cell, need)
 	}
 	if e != nil {
-		apierror.WriteHTTP(w, e)
+		httperror.WriteHTTP(w, e)
 		return
 	}
 	identity := platform.auth.Resolve(sender).Identity
 	reader := backupClient{
-		caller: authn.NewInternalCaller(platformBackupIdentity, rights.All()), address: who.Address, authorizedBy: platform,
+		caller: authn.NewInternalCaller(platformBackupIdentity, rbac.All()), address: who.Address, authorizedBy: platform,
 		reason:          platformBackupReason(identity),
 		checkPermission: func() *api.Error { return platform.auth.CheckLocal(sender, need) },
 	}
@@ -60,7 +60,7 @@ func (cs *cellRegistry) serveBackup(w http.ResponseWriter, r *http.Request) {
 	cs.defaultCell.loop.Post(func() {
 		o := &machine.RecordAudit{
 			Action:  machine.ActionRead,
-			Kind:    rights.Cluster,
+			Kind:    rbac.Cluster,
 			Name:    "cell " + who.Cell,
 			Reason:  "backup",
 			Outcome: outcome,

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/testnet"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 // TestProbesAnswerHTTPOptionsLikeGet sends HAProxy's default check, which must fail like a GET even where CORS allows all origins.

@@ -7,18 +7,18 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/internal/admission"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
-	"github.com/conch-lock/conch/internal/testing/bubble"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/sessions"
+	"github.com/conch-lock/conch/testkit/bubble"
 )
 
 // setQuota sets a quota.
-func (b *cellHarness) setQuota(of string, limits rights.Amounts) {
+func (b *cellHarness) setQuota(of string, limits rbac.Amounts) {
 	b.tb.Helper()
-	b.mustApplyOp(&machine.ChangeRights{By: "root", Near: true, Changes: []rights.Change{{Item: &rights.Quota{Of: of, Limits: limits}}}})
+	b.mustApplyOp(&machine.ChangeRights{By: "root", Near: true, Changes: []rbac.Change{{Item: &rbac.Quota{Of: of, Limits: limits}}}})
 }
 
 // inVirtualTime runs a test that uses a harness in virtual time. The store's goroutine ends a second after the harness.
@@ -39,8 +39,8 @@ func meteredRequest(id uint64) *api.Request {
 // release resources bypass the limit.
 func TestRateLimitRejectsRequestsBeforeEventLoopAndSparesOtherTenants(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
-		b := newAuthHarness(t, rights.On, "client")
-		b.setQuota("me", rights.Amounts{rights.RequestRate: 10})
+		b := newAuthHarness(t, rbac.On, "client")
+		b.setQuota("me", rbac.Amounts{rbac.RequestRate: 10})
 		greedy, calm := b.loginAs("me"), b.loginAs("other")
 		session := b.openSession("me")
 		turnsOf := func(st *stream, q *api.Request) (int, *api.Response) {
@@ -59,9 +59,9 @@ func TestRateLimitRejectsRequestsBeforeEventLoopAndSparesOtherTenants(t *testing
 				served++
 			case turns != 0:
 				t.Fatalf("a rate-limited request took %d event loop iterations, want 0", turns)
-			case !r.GetError().GetDefinite() || r.GetError().GetRetryAfterMs() < refusal.RetryOverload:
+			case !r.GetError().GetDefinite() || r.GetError().GetRetryAfterMs() < apierror.RetryOverload:
 				t.Fatalf("a rate-limited request got %v, want a definite rejection with a retry delay of at least %d ms",
-					r, refusal.RetryOverload)
+					r, apierror.RetryOverload)
 			}
 			if i%100 == 0 {
 				if turns, r := turnsOf(calm, meteredRequest(10+i)); turns != alone || r.GetError().GetCode() == api.Code_OVERLOADED {
@@ -86,7 +86,7 @@ func TestRateLimitRejectsRequestsBeforeEventLoopAndSparesOtherTenants(t *testing
 		}
 		// An administrator can change a quota that is used up.
 		admin := b.loginAs("root")
-		b.setQuota("root", rights.Amounts{rights.RequestRate: 1})
+		b.setQuota("root", rbac.Amounts{rbac.RequestRate: 1})
 		for i := range uint64(5) {
 			if r := b.sendRequest(admin, &api.Request{Id: 5100 + i, Op: &api.Request_ChangeRights{ChangeRights: &api.ChangeRightsRequest{
 				Changes: []*api.RightsChange{
@@ -118,8 +118,8 @@ func TestRateLimitRejectsRequestsBeforeEventLoopAndSparesOtherTenants(t *testing
 // period, and no other free read.
 func TestRateLimitExemptsOneSessionOrTokenCheckPerSessionAndPeriod(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
-		b := newAuthHarness(t, rights.On, "client")
-		b.setQuota("me", rights.Amounts{rights.RequestRate: 1})
+		b := newAuthHarness(t, rbac.On, "client")
+		b.setQuota("me", rbac.Amounts{rbac.RequestRate: 1})
 		b.openSession("other")
 		var mine []uint64
 		for i := range byte(3) {
@@ -170,9 +170,9 @@ func TestRateLimitExemptsOneSessionOrTokenCheckPerSessionAndPeriod(t *testing.T)
 // rejects is not charged to the other quotas.
 func TestLowestOfSeveralRateLimitsApplies(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
-		b := newAuthHarness(t, rights.Off, "client") // all clients are anonymous
-		b.setQuota(rights.Everybody, rights.Amounts{rights.RequestRate: 15})
-		b.setQuota(rights.Anonymous, rights.Amounts{rights.RequestRate: 10})
+		b := newAuthHarness(t, rbac.Off, "client") // all clients are anonymous
+		b.setQuota(rbac.Everybody, rbac.Amounts{rbac.RequestRate: 15})
+		b.setQuota(rbac.Anonymous, rbac.Amounts{rbac.RequestRate: 10})
 		count := func(st *stream, n int) (served int) {
 			for i := range n {
 				if b.sendRequest(st, meteredRequest(uint64(10+i))).GetError().GetCode() != api.Code_OVERLOADED {
@@ -185,7 +185,7 @@ func TestLowestOfSeveralRateLimitsApplies(t *testing.T) {
 		if n := count(st, 100); n != 10 {
 			t.Errorf("%d of 100 requests were served, want 10, the rate limit of the identity", n)
 		}
-		b.setQuota(rights.Anonymous, rights.Amounts{rights.RequestRate: 100})
+		b.setQuota(rbac.Anonymous, rbac.Amounts{rbac.RequestRate: 100})
 		time.Sleep(time.Second)
 		other := b.loginAs("")
 		if n := count(other, 100); n != 15 {
@@ -198,7 +198,7 @@ func TestLowestOfSeveralRateLimitsApplies(t *testing.T) {
 // TestQuotaErrorStatesUsageAndHowToRaiseQuota checks that a quota's limits are shown together with the usage, and that a rejection
 // tells the client what to do.
 func TestQuotaErrorStatesUsageAndHowToRaiseQuota(t *testing.T) {
-	b := newAuthHarness(t, rights.On, "client")
+	b := newAuthHarness(t, rbac.On, "client")
 	admin, me := b.loginAs("root"), b.loginAs("me")
 	set := &api.RightsQuota{Identity: "me", Limits: &api.RightsAmounts{Sessions: 1, Locks: 5}}
 	if r := b.sendRequest(admin, &api.Request{Id: 2, Op: &api.Request_ChangeRights{ChangeRights: &api.ChangeRightsRequest{
@@ -233,7 +233,7 @@ func TestQuotaErrorStatesUsageAndHowToRaiseQuota(t *testing.T) {
 	}}}); r.GetError().GetCode() != api.Code_PERMISSION_DENIED {
 		t.Errorf("a client that removes its own quota got %v, want PERMISSION_DENIED", r)
 	}
-	b.setQuota("k/", rights.Amounts{rights.StoredKeys: 1, rights.KeyBytes: 100})
+	b.setQuota("k/", rbac.Amounts{rbac.StoredKeys: 1, rbac.KeyBytes: 100})
 	put := func(id uint64, key string, size int) *api.Response {
 		return b.sendRequest(me, &api.Request{
 			Id: id,
@@ -261,9 +261,9 @@ func TestQuotaErrorStatesUsageAndHowToRaiseQuota(t *testing.T) {
 // TestStatusNamesNearlyExhaustedQuotas checks that a cell's status names the quotas that are nearly exhausted, and that a tenant
 // sees only its own quotas.
 func TestStatusNamesNearlyExhaustedQuotas(t *testing.T) {
-	b := newAuthHarness(t, rights.On, "client")
-	for _, of := range []string{"me", "other", rights.Everybody} {
-		b.setQuota(of, rights.Amounts{rights.OpenSessions: 3, rights.RequestRate: 100_000})
+	b := newAuthHarness(t, rbac.On, "client")
+	for _, of := range []string{"me", "other", rbac.Everybody} {
+		b.setQuota(of, rbac.Amounts{rbac.OpenSessions: 3, rbac.RequestRate: 100_000})
 	}
 	id := uint64(1)
 	named := func(who string) (list []string) {
@@ -282,7 +282,7 @@ func TestStatusNamesNearlyExhaustedQuotas(t *testing.T) {
 	}
 	open("other", 1)
 	open("other", 2)
-	b.setQuota("other", rights.Amounts{rights.OpenSessions: 2})
+	b.setQuota("other", rbac.Amounts{rbac.OpenSessions: 2})
 	open("me", 3)
 	for who, want := range map[string][]string{"root": {"/ 3", "other 2"}, "other": {"/ 3", "other 2"}, "me": {"/ 3"}} {
 		if list := named(who); !slices.Equal(list, want) {

@@ -12,7 +12,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/internal/admission"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/internal/memorybudget"
-	"github.com/conch-lock/conch/internal/testing/testnet"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 // readHook is an empty reader that calls a function.

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/testnet"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 // TestReconnectJitterHintCountsRemoteClientsOfAllCells checks that the hint for spreading reconnects depends on the clients

@@ -10,7 +10,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/peers"
-	"github.com/conch-lock/conch/internal/testing/testnet"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 func TestSessionsWorkThroughFollowersAndCanReattachToAnotherNode(t *testing.T) {

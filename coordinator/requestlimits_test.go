@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/testnet"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 // TestRequestValidationNamesFieldAndLimit checks that request validation rejects invalid input with a message that names the

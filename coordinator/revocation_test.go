@@ -9,13 +9,13 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
 // changeAsAdmin applies access control changes as the administrator.
-func (b *cellHarness) changeAsAdmin(changes ...rights.Change) {
+func (b *cellHarness) changeAsAdmin(changes ...rbac.Change) {
 	b.tb.Helper()
 	b.mustApplyOp(&machine.ChangeRights{By: "root", Changes: changes})
 }
@@ -38,20 +38,20 @@ func acquireOf(session uint64, sequence uint64, name string) *api.Request {
 	}
 }
 
-func revokeRole(to, role string) rights.Change {
-	return rights.Change{Item: &rights.Grant{To: to, Role: role}, Remove: true}
+func revokeRole(to, role string) rbac.Change {
+	return rbac.Change{Item: &rbac.Grant{To: to, Role: role}, Remove: true}
 }
 
 // TestRevokedAccessTokenClosesStreamButKeepsSession checks that revoking an access token closes its stream immediately, leaves its
 // session alive for the TTL, and rejects the token from then on.
 func TestRevokedAccessTokenClosesStreamButKeepsSession(t *testing.T) {
-	b := newAuthHarness(t, rights.On, "client")
+	b := newAuthHarness(t, rbac.On, "client")
 	mine := b.openSession("me")
 	st, other := b.loginAs("me"), b.loginAs("other")
 	if r := b.sendRequest(st, acquireOf(mine, 1, "x")); r.GetAcquire().GetToken() == 0 {
 		t.Fatalf("the acquire before the revocation got %v, want a grant", r)
 	}
-	b.changeAsAdmin(rights.Change{Item: &rights.Credential{ID: tokenOf("me").ID()}, Remove: true})
+	b.changeAsAdmin(rbac.Change{Item: &rbac.Credential{ID: tokenOf("me").ID()}, Remove: true})
 	if _, ended := responsesForID(st, 0); ended.GetCode() != api.Code_UNAUTHENTICATED {
 		t.Errorf("the stream of the revoked credential has the end reason %v, want UNAUTHENTICATED", ended)
 	}
@@ -76,8 +76,8 @@ func TestRevokedAccessTokenClosesStreamButKeepsSession(t *testing.T) {
 // TestRevokedRoleEndsWatchesAndLockWaitsButKeepsHeldLocks checks that revoking a role ends the watches and waiting lock requests
 // that are no longer permitted, but not the held locks.
 func TestRevokedRoleEndsWatchesAndLockWaitsButKeepsHeldLocks(t *testing.T) {
-	b := newAuthHarness(t, rights.On, "client")
-	b.changeAsAdmin(rights.Change{Item: &rights.Grant{To: "me", Role: "reader", Within: rights.Under("a")}})
+	b := newAuthHarness(t, rbac.On, "client")
+	b.changeAsAdmin(rbac.Change{Item: &rbac.Grant{To: "me", Role: "reader", Within: rbac.Under("a")}})
 	mine, foreign := b.openSession("me"), b.openSession("other")
 	st, other := b.loginAs("me"), b.loginAs("other")
 	watch := func(id uint64, key string) *api.Request {
@@ -119,7 +119,7 @@ func TestRevokedRoleEndsWatchesAndLockWaitsButKeepsHeldLocks(t *testing.T) {
 // TestBackupIsAbortedWhenPermissionIsRevoked checks that a running backup is aborted with the reason when its client loses the permission
 // for it.
 func TestBackupIsAbortedWhenPermissionIsRevoked(t *testing.T) {
-	b := newAuthHarness(t, rights.On, "admin")
+	b := newAuthHarness(t, rbac.On, "admin")
 	writer := b.loginAs("me")
 	for i := range 12 {
 		put := &api.Op{Op: &api.Op_Put{Put: &api.PutOp{Key: fmt.Append(nil, "k", i), Value: make([]byte, 50_000)}}}
@@ -152,13 +152,13 @@ func TestBackupIsAbortedWhenPermissionIsRevoked(t *testing.T) {
 // TestPendingCommandIsReauthorizedAfterPermissionsShrink checks that a command that was authorized before a restriction is authorized again
 // when it is applied, and is rejected only if the restriction affects it.
 func TestPendingCommandIsReauthorizedAfterPermissionsShrink(t *testing.T) {
-	b := newAuthHarness(t, rights.On, "client")
+	b := newAuthHarness(t, rbac.On, "client")
 	mine, foreign := b.openSession("me"), b.openSession("other")
 	st, other := b.loginAs("me"), b.loginAs("other")
 	old := b.server.cell.Machine().Rights().AuthRevision()
 	_ = b.Do(func() { // these commands share one log entry
 		b.server.cell.SubmitCommand(b.server.loop.Now(), machine.Command{Judged: old,
-			Op: &machine.ChangeRights{By: "root", Changes: []rights.Change{revokeRole("me", "client")}}}, func(machine.Reply, error) {})
+			Op: &machine.ChangeRights{By: "root", Changes: []rbac.Change{revokeRole("me", "client")}}}, func(machine.Reply, error) {})
 		b.sendRequest(st, acquireOf(mine, 1, "x"))
 		b.sendRequest(other, acquireOf(foreign, 1, "y"))
 		b.runQueued()
@@ -182,11 +182,11 @@ func TestPendingCommandIsReauthorizedAfterPermissionsShrink(t *testing.T) {
 // disabled stay alive after it is enabled, but cannot acquire anything. A client that presents the nonce of such a session becomes
 // its owner.
 func TestSessionOpenedBeforeAuthWasEnabledMustShowNonceToAcquireLocks(t *testing.T) {
-	b := newAuthHarness(t, rights.Off, "client")
+	b := newAuthHarness(t, rbac.Off, "client")
 	mine := b.openSession("")
 	early := b.loginAs("")
 	b.sendRequest(early, acquireOf(mine, 1, "x"))
-	b.changeAsAdmin(rights.Change{Item: &rights.Settings{Mode: rights.On}})
+	b.changeAsAdmin(rbac.Change{Item: &rbac.Settings{Mode: rbac.On}})
 	if _, ended := responsesForID(early, 0); ended.GetCode() != api.Code_UNAVAILABLE {
 		t.Errorf("a stream from before access control was enabled has the end reason %v, want UNAVAILABLE", ended)
 	}
@@ -217,10 +217,10 @@ func TestSessionOpenedBeforeAuthWasEnabledMustShowNonceToAcquireLocks(t *testing
 
 // TestStreamClosesWhenCredentialExpires checks that a stream is closed when cluster time reaches the expiry of its credential.
 func TestStreamClosesWhenCredentialExpires(t *testing.T) {
-	b := newAuthHarness(t, rights.On, "client")
+	b := newAuthHarness(t, rbac.On, "client")
 	token := tokenOf("brief")
-	b.changeAsAdmin(rights.Change{
-		Item: &rights.Credential{ID: token.ID(), Identity: "brief", Hash: token.Hash(), Expires: int64(10 * sessions.Second)},
+	b.changeAsAdmin(rbac.Change{
+		Item: &rbac.Credential{ID: token.ID(), Identity: "brief", Hash: token.Hash(), Expires: int64(10 * sessions.Second)},
 	})
 	st := b.loginAs("brief")
 	b.applyEntry((&machine.Header{Level: machine.Newest, Elapsed: 9 * sessions.Second}).Append(nil))
@@ -241,13 +241,13 @@ func TestStreamClosesWhenCredentialExpires(t *testing.T) {
 func TestRemoteClientCannotCreateFirstAdministrator(t *testing.T) {
 	b := newCellHarness(t)
 	b.applyEntry((&machine.Header{Level: machine.Newest}).Append(nil))
-	changes := append(withIdentity("thief", "admin"), rights.Change{Item: &rights.Settings{Mode: rights.On}})
-	p := b.applyOp(&machine.ChangeRights{By: rights.Anonymous, Changes: changes})
+	changes := append(withIdentity("thief", "admin"), rbac.Change{Item: &rbac.Settings{Mode: rbac.On}})
+	p := b.applyOp(&machine.ChangeRights{By: rbac.Anonymous, Changes: changes})
 	if p.Code != machine.PermissionDenied || !strings.Contains(p.Message, "loopback") {
 		t.Errorf("a remote client that creates the first administrator got code %d (%s), want PermissionDenied that mentions loopback",
 			p.Code, p.Message)
 	}
-	if b.server.cell.Machine().Rights().Mode() != rights.Off {
+	if b.server.cell.Machine().Rights().Mode() != rbac.Off {
 		t.Errorf("after the rejected request, the access control mode is %v, want off", b.server.cell.Machine().Rights().Mode())
 	}
 	b.stopAndCheck()
@@ -256,7 +256,7 @@ func TestRemoteClientCannotCreateFirstAdministrator(t *testing.T) {
 // TestRevokingRoleCancelsItsLockWaitsAndGrantsLockToNextWaiter checks that a restriction ends waiting claims on several locks without
 // granting other claims that it also forbids.
 func TestRevokingRoleCancelsItsLockWaitsAndGrantsLockToNextWaiter(t *testing.T) {
-	b := newAuthHarness(t, rights.On, "client")
+	b := newAuthHarness(t, rbac.On, "client")
 	mine, foreign := b.openSession("me"), b.openSession("other")
 	claim := func(session uint64, sequence sessions.Sequence, names ...locks.Name) machine.Reply {
 		op := &machine.Acquire{Request: machine.Request{Session: sessions.ID(session), Sequence: sequence}}
@@ -285,7 +285,7 @@ func TestRevokingRoleCancelsItsLockWaitsAndGrantsLockToNextWaiter(t *testing.T) 
 // TestViewingSessionsOfOtherIdentitiesNeedsPermission checks that the list of a client's own sessions contains no other sessions, and that
 // the names in another identity's session are shown only to callers who may see them.
 func TestViewingSessionsOfOtherIdentitiesNeedsPermission(t *testing.T) {
-	b := newAuthHarness(t, rights.On, "client")
+	b := newAuthHarness(t, rbac.On, "client")
 	mine, foreign := b.openSession("me"), b.openSession("other")
 	st, other, root := b.loginAs("me"), b.loginAs("other"), b.loginAs("root")
 	b.sendRequest(other, acquireOf(foreign, 1, "secret"))
@@ -302,9 +302,9 @@ func TestViewingSessionsOfOtherIdentitiesNeedsPermission(t *testing.T) {
 	if l := b.sendRequest(root, list(2, "")).GetListSessions().GetSessions(); len(l) != 2 || len(l[1].GetLocks()) != 2 {
 		t.Errorf("ListSessions by the administrator returned %v, want 2 sessions, the second with 2 locks", l)
 	}
-	b.changeAsAdmin(rights.Change{Item: &rights.Role{Name: "some", Rules: []rights.Rule{
-		{Kind: rights.Sessions, Verbs: rights.Observe}, {Kind: rights.Locks, Verbs: rights.Observe, Names: rights.Exactly("shown")},
-	}}}, rights.Change{Item: &rights.Grant{To: "me", Role: "some"}}, revokeRole("me", "client"))
+	b.changeAsAdmin(rbac.Change{Item: &rbac.Role{Name: "some", Rules: []rbac.Rule{
+		{Kind: rbac.Sessions, Verbs: rbac.Observe}, {Kind: rbac.Locks, Verbs: rbac.Observe, Names: rbac.Exactly("shown")},
+	}}}, rbac.Change{Item: &rbac.Grant{To: "me", Role: "some"}}, revokeRole("me", "client"))
 	show := &api.Request{Id: 4, Op: &api.Request_ShowSession{ShowSession: &api.ShowSessionRequest{Session: foreign}}}
 	if s := b.sendRequest(st, show).GetShowSession().GetSession(); !slices.Equal(s.GetLocks(), []string{"shown"}) || s.GetLockCount() != 2 {
 		t.Errorf("another identity's session is shown as {%v}, want a count of 2 locks and only the name \"shown\"", s)

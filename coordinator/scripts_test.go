@@ -16,12 +16,12 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/internal/apierror"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/internal/httpjson"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/rbac"
+	"github.com/conch-lock/conch/internal/record"
 	"github.com/conch-lock/conch/raftnode"
-	"github.com/conch-lock/conch/record"
-	"github.com/conch-lock/conch/rights"
 )
 
 // TestClientStreamsMatchGoldenScripts replays client requests, and compares everything that node n1 sends to each client with the
@@ -52,7 +52,7 @@ func TestClientStreamsMatchGoldenScripts(t *testing.T) {
 					mode, queue := "off", 0
 					d.MaybeScanArgs(t, "rights", &mode)
 					d.MaybeScanArgs(t, "queue", &queue)
-					s = newScriptRunner(t, map[string]rights.Mode{"off": rights.Off, "trial": rights.Trial, "on": rights.On}[mode], queue)
+					s = newScriptRunner(t, map[string]rbac.Mode{"off": rbac.Off, "trial": rbac.Trial, "on": rbac.On}[mode], queue)
 					d.MaybeScanArgs(t, "decode", &s.decode)
 				} else {
 					s.runStep(t, d)
@@ -88,15 +88,15 @@ type scriptClient struct {
 	got          strings.Builder // output that has not been printed yet
 }
 
-func newScriptRunner(t *testing.T, mode rights.Mode, queue int) *scriptRunner {
+func newScriptRunner(t *testing.T, mode rbac.Mode, queue int) *scriptRunner {
 	s := &scriptRunner{leader: 1, wake: make(chan struct{}, 1), ended: make(chan struct{})}
 	s.cellHarness = newHarnessWithLimits(t, 1<<20, queue)
 	s.applyEntry((&machine.Header{Level: machine.Newest, Millis: time.Now().UnixMilli()}).Append(nil))
 	changes := slices.Concat(withIdentity("root", "admin"), withIdentity("me", "client"), withIdentity("other", "client"))
 	s.mustApplyOp(&machine.ChangeRights{
-		By:      rights.Anonymous,
+		By:      rbac.Anonymous,
 		Near:    true,
-		Changes: append(changes, rights.Change{Item: &rights.Settings{Mode: mode}}),
+		Changes: append(changes, rbac.Change{Item: &rbac.Settings{Mode: mode}}),
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	t.Cleanup(cancel)

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/testnet"
 	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 // TestStopEndsPendingCallsAndHeldLockSurvivesRestart checks that stopping a node answers a waiting unary call and closes the port, and that

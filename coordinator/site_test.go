@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/memdisk"
-	"github.com/conch-lock/conch/internal/testing/testnet"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/memdisk"
+	"github.com/conch-lock/conch/testkit/testnet"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestLeadershipDoesNotReturnSoonToNodeWithSlowDisk checks that leadership does not return to a node that gave it up because of its disk.

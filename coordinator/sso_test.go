@@ -13,10 +13,10 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/internal/authn"
-	"github.com/conch-lock/conch/internal/testing/openid"
-	"github.com/conch-lock/conch/internal/testing/poll"
-	"github.com/conch-lock/conch/internal/testing/testnet"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/openid"
+	"github.com/conch-lock/conch/testkit/poll"
+	"github.com/conch-lock/conch/testkit/testnet"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestSSOLoginSucceedsOnlyWithValidCodeAndWorkingProvider checks that the node exchanges an authorization code for tokens only at the

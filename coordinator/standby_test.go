@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/testnet"
 	"github.com/conch-lock/conch/internal/wire"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 // TestStandbyGivesWayAtConnectionLimitUntilItIsUsed has a limit of four connections, of which one is reserved.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/testnet"
 	"github.com/conch-lock/conch/raftnode"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 // corruptState changes the state of a node outside the log, as a defect would.

@@ -13,11 +13,10 @@ import (
 	"storj.io/drpc/drpcwire"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/clientport"
 	"github.com/conch-lock/conch/coordinator/internal/admission"
-	"github.com/conch-lock/conch/coordinator/internal/apierror"
 	"github.com/conch-lock/conch/coordinator/internal/authn"
-	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/coordinator/service"
 	"github.com/conch-lock/conch/internal/wire"
 )
@@ -87,7 +86,7 @@ func (st *stream) readLoop(ctx context.Context, in messageReader) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			st.server.log.Error().Interface("panic", p).Str("stack", string(debug.Stack())).Msg("reading a stream panicked")
-			err = apierror.Wrap(refusal.Internal(p))
+			err = apierror.Wrap(apierror.Internal(p))
 		}
 	}()
 	var items []service.Item
@@ -119,7 +118,8 @@ func (st *stream) submitFrame(ctx context.Context, b []byte, items *[]service.It
 	}
 	defer release()
 	if n := len(frame.Requests); n > maxRequestsPerFrame {
-		return apierror.Wrap(refusal.Invalid("a message from the client has %d requests: must be between 1 and %d", n, maxRequestsPerFrame))
+		return apierror.Wrap(apierror.Invalid("a message from the client has %d requests: must be between 1 and %d",
+			n, maxRequestsPerFrame))
 	}
 	began := time.Now()
 	st.conn.Asked(began)
@@ -169,16 +169,16 @@ func (st *stream) admitRequest(ctx context.Context, req *api.Request, began time
 	k, q := kindOf(req)
 	if q == nil {
 		if req.GetId() != 0 {
-			st.Push(&api.Response{Id: req.GetId(), Error: refusal.Invalid("op: request %d is empty or of an unknown kind", req.GetId())})
+			st.Push(&api.Response{Id: req.GetId(), Error: apierror.Invalid("op: request %d is empty or of an unknown kind", req.GetId())})
 			st.out.Signal()
 		}
 		return service.Item{}, nil
 	}
 	if st.helloDone == k.Greets {
 		if st.helloDone {
-			return service.Item{}, apierror.Wrap(refusal.Invalid("the client sent a second handshake (hello) on the same stream"))
+			return service.Item{}, apierror.Wrap(apierror.Invalid("the client sent a second handshake (hello) on the same stream"))
 		}
-		return service.Item{}, apierror.Wrap(refusal.Invalid("the first request of a stream must be hello, not %s", k.Name))
+		return service.Item{}, apierror.Wrap(apierror.Invalid("the first request of a stream must be hello, not %s", k.Name))
 	}
 	c := st.server.newCall(k, st.who, st.caller(), began)
 	c.ID, c.Stream, c.stream = req.GetId(), &st.Stream, st
@@ -288,7 +288,7 @@ func (st *stream) writeNext() (wrote bool, err error) {
 	if err != nil {
 		st.server.log.Error().Err(err).Msg("cannot encode a response: closing the stream")
 		st.out.Written()
-		return false, apierror.Wrap(refusal.Internal(err))
+		return false, apierror.Wrap(apierror.Internal(err))
 	}
 	st.packets.Add(drpcwire.KindMessage, st.buf)
 	err = st.packets.Flush()

@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 // counterFields are the fields that hold times, or that reveal how busy other tenants are.
@@ -148,11 +148,11 @@ func TestResponsesToTenantDoNotDependOnAnotherTenant(t *testing.T) {
 
 // newTenantHarness returns a harness with access control enabled, and two tenants with a path each.
 func newTenantHarness(t *testing.T) *cellHarness {
-	b := newAuthHarness(t, rights.On, "")
+	b := newAuthHarness(t, rbac.On, "")
 	for _, name := range []string{"a", "b"} {
 		changes := withIdentity("tenant/"+name, "")
-		b.changeAsAdmin(append(changes, rights.Change{
-			Item: &rights.Grant{To: "tenant/" + name, Role: "client", Within: rights.Under(name)},
+		b.changeAsAdmin(append(changes, rbac.Change{
+			Item: &rbac.Grant{To: "tenant/" + name, Role: "client", Within: rbac.Under(name)},
 		})...)
 	}
 	return b

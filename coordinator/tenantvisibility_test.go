@@ -10,8 +10,8 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/page"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
+	"github.com/conch-lock/conch/coordinator/webui"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -21,7 +21,7 @@ import (
 func TestTenantStatusShowsOnlyOwnResources(t *testing.T) {
 	b := newTenantHarness(t)
 	for _, of := range []string{"tenant/", "tenant/a", "tenant/b", "other/"} {
-		b.setQuota(of, rights.Amounts{rights.OpenSessions: 5})
+		b.setQuota(of, rbac.Amounts{rbac.OpenSessions: 5})
 	}
 	for i, owner := range []string{"tenant/a", "tenant/b", "tenant/b"} {
 		b.mustApplyOp(&machine.OpenSession{Nonce: sessions.Nonce{byte(i + 1)}, TTL: 60_000, Opener: owner})
@@ -76,8 +76,8 @@ func TestTenantStatusShowsOnlyOwnResources(t *testing.T) {
 // per-identity quota, and nobody else.
 func TestStatusWarnsOnlyTheIdentityThatUsedUpPerIdentityQuota(t *testing.T) {
 	b := newTenantHarness(t)
-	each := &rights.Quota{Of: "tenant/", Each: rights.Amounts{rights.OpenSessions: 1}}
-	b.mustApplyOp(&machine.ChangeRights{By: "root", Near: true, Changes: []rights.Change{{Item: each}}})
+	each := &rbac.Quota{Of: "tenant/", Each: rbac.Amounts{rbac.OpenSessions: 1}}
+	b.mustApplyOp(&machine.ChangeRights{By: "root", Near: true, Changes: []rbac.Change{{Item: each}}})
 	b.mustApplyOp(&machine.OpenSession{Nonce: sessions.Nonce{1}, TTL: 60_000, Opener: "tenant/a"})
 	var streams []*stream
 	for who, want := range map[string]string{"tenant/a": "tenant/a 1 of 1", "tenant/b": "", "root": ""} {
@@ -98,7 +98,7 @@ func TestStatusWarnsOnlyTheIdentityThatUsedUpPerIdentityQuota(t *testing.T) {
 // sessions, and shows other users nothing.
 func TestWebUIShowsOnlyPermittedResources(t *testing.T) {
 	b := newTenantHarness(t)
-	b.changeAsAdmin(append(withIdentity("ann", ""), rights.Change{Item: &rights.Grant{To: "ann", Role: "reader"}})...)
+	b.changeAsAdmin(append(withIdentity("ann", ""), rbac.Change{Item: &rbac.Grant{To: "ann", Role: "reader"}})...)
 	for i, owner := range []string{"tenant/a", "tenant/b"} {
 		b.mustApplyOp(&machine.OpenSession{Nonce: sessions.Nonce{byte(i + 1)}, TTL: 60_000, Opener: owner})
 	}
@@ -136,7 +136,7 @@ func TestWebUIShowsOnlyPermittedResources(t *testing.T) {
 			}
 		}
 		for id := range sessions.ID(3) {
-			if part != nil && part.Sessions.Has(page.SessionName(id+1)) != (fmt.Sprint(id+1) == x.sessions) {
+			if part != nil && part.Sessions.Has(webui.SessionName(id+1)) != (fmt.Sprint(id+1) == x.sessions) {
 				t.Errorf("in the web UI of the identity %q, session %d has visible = %t, want %t",
 					x.who, id+1, fmt.Sprint(id+1) != x.sessions, fmt.Sprint(id+1) == x.sessions)
 			}

@@ -7,17 +7,17 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/internal/authn"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 // TestStatusNamesExpiringAccessTokens checks that a cell's status names access tokens that are in use and expire soon, and that a client
 // sees only its own tokens.
 func TestStatusNamesExpiringAccessTokens(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
-		b := newAuthHarness(t, rights.On, "client")
+		b := newAuthHarness(t, rbac.On, "client")
 		time.Sleep(time.Minute) // the next entry updates the cell's wall time
 		for _, who := range []string{"job", "idle"} {
-			b.mustApplyOp(&machine.ChangeRights{By: "root", Near: true, Changes: []rights.Change{{Item: &rights.Credential{
+			b.mustApplyOp(&machine.ChangeRights{By: "root", Near: true, Changes: []rbac.Change{{Item: &rbac.Credential{
 				ID: tokenOf(who).ID(), Identity: who, Hash: tokenOf(who).Hash(), Expires: time.Hour.Microseconds(),
 			}}}})
 		}

@@ -7,13 +7,13 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/internal/authn"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 // TestAccessTokenLastUseIsRecordedHourly checks that the list of access tokens shows the hour in which each token was last used,
 // even for a token whose stream stays open. Recording the use costs one log command per hour.
 func TestAccessTokenLastUseIsRecordedHourly(t *testing.T) {
-	for _, mode := range []rights.Mode{rights.Off, rights.Trial, rights.On} {
+	for _, mode := range []rbac.Mode{rbac.Off, rbac.Trial, rbac.On} {
 		t.Run(mode.String(), func(t *testing.T) {
 			inVirtualTime(t, func(t *testing.T) {
 				b := newAuthHarness(t, mode, "client")
@@ -61,7 +61,7 @@ func TestAccessTokenLastUseIsRecordedHourly(t *testing.T) {
 				b.mustApplyOp(&machine.ChangeRights{
 					By:      "root",
 					Near:    true,
-					Changes: []rights.Change{{Item: &rights.Credential{ID: tokenOf("me").ID()}, Remove: true}},
+					Changes: []rbac.Change{{Item: &rbac.Credential{ID: tokenOf("me").ID()}, Remove: true}},
 				})
 				if u := b.server.cell.Machine().LastUse(tokenOf("me").ID()); u != (machine.Use{}) {
 					t.Errorf("a removed token has the last use %+v, want none", u)

@@ -10,7 +10,7 @@ import (
 	"storj.io/drpc/drpcerr"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/testnet"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 func TestLockKeyAndSessionRequestsWorkAsUnaryCalls(t *testing.T) {

@@ -6,11 +6,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/clientport"
-	"github.com/conch-lock/conch/coordinator/internal/apierror"
 	"github.com/conch-lock/conch/coordinator/internal/backup"
+	"github.com/conch-lock/conch/coordinator/internal/httperror"
 	"github.com/conch-lock/conch/coordinator/internal/httpjson"
-	"github.com/conch-lock/conch/coordinator/refusal"
 )
 
 // uploadHandler serves PUT /snapshot, whose body is a backup. The response is the value for [api.ChangeCellRequest.Backup].
@@ -22,7 +22,7 @@ type uploadHandler struct {
 
 func (h *uploadHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if !h.receiving.TryLock() {
-		apierror.WriteHTTP(w, refusal.Overloaded("this node is already receiving a backup: retry later, or use another node"))
+		httperror.WriteHTTP(w, apierror.Overloaded("this node is already receiving a backup: retry later, or use another node"))
 		return
 	}
 	defer h.receiving.Unlock()
@@ -32,7 +32,7 @@ func (h *uploadHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	conn, _ := who.Conn.(*clientport.Conn)
 	stored, e := h.uploads.Receive(spooledBody{r.Body, conn})
 	if e != nil {
-		apierror.WriteHTTP(w, e)
+		httperror.WriteHTTP(w, e)
 		return
 	}
 	h.onStored()

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/testnet"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 func watchKeys(key, end string, from uint64) *api.WatchRequest {

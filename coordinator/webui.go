@@ -10,15 +10,15 @@ import (
 	"github.com/conch-lock/conch/coordinator/clientport"
 	"github.com/conch-lock/conch/coordinator/internal/authn"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/page"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/service"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/webui"
 	"github.com/conch-lock/conch/sessions"
 )
 
 // newWebUI returns the web UI of a cell. Its streams end with ctx.
-func newWebUI(ctx context.Context, c *cellServer) *page.Page {
-	return page.New(page.Config{
+func newWebUI(ctx context.Context, c *cellServer) *webui.Page {
+	return webui.New(webui.Config{
 		Cluster: c.cfg.Cluster, Jobs: c.jobs, FailedTerms: c.reportFailedTerms, Certificates: c.cfg.certificates,
 		Do:          func(ctx context.Context, f func()) bool { return c.loop.Do(ctx, func() { c.loop.RunRecovering(f) }) },
 		Machine:     func() *machine.Machine { return c.cell.Machine() },
@@ -42,7 +42,7 @@ func newWebUI(ctx context.Context, c *cellServer) *page.Page {
 			}
 			return nil
 		},
-		Part: func(r *http.Request) *page.Part { return c.visiblePart(c.senderOf(r)) },
+		Part: func(r *http.Request) *webui.Part { return c.visiblePart(c.senderOf(r)) },
 		See:  c.authorizeView, Shows: func(r *http.Request, view string) bool {
 			return c.auth.Allows(c.senderOf(r), permissionsForView(view)...)
 		},
@@ -52,25 +52,25 @@ func newWebUI(ctx context.Context, c *cellServer) *page.Page {
 
 // visiblePart returns the part of the web UI's data that a caller with limited permissions may see. It returns nil if the caller
 // may see everything.
-func (s *cellServer) visiblePart(c *authn.Caller) *page.Part {
+func (s *cellServer) visiblePart(c *authn.Caller) *webui.Part {
 	if s.auth.Allows(c, permissionsForView("overview")...) {
 		return nil
 	}
 	t := s.auth.Table()
 	held := c.Under(t, s.auth.Now()).Held
-	observes := func(k rights.Kind) page.Among {
-		return page.Among{Has: func(name string) bool {
-			return held.May(rights.Need{Kind: k, Verb: rights.Observe, Names: rights.Exactly(name)})
+	observes := func(k rbac.Kind) webui.Among {
+		return webui.Among{Has: func(name string) bool {
+			return held.May(rbac.Need{Kind: k, Verb: rbac.Observe, Names: rbac.Exactly(name)})
 		}}
 	}
-	owned := observes(rights.Sessions)
-	return &page.Part{
-		Version: t.Changes() + 1, Locks: observes(rights.Locks), Elections: observes(rights.Elections),
+	owned := observes(rbac.Sessions)
+	return &webui.Part{
+		Version: t.Changes() + 1, Locks: observes(rbac.Locks), Elections: observes(rbac.Elections),
 		MaySeeJob: func(name string) bool {
-			return held.May(rights.Need{Kind: rights.Keys, Verb: rights.Read, Names: rights.Exactly(rights.Runs + name)})
+			return held.May(rbac.Need{Kind: rbac.Keys, Verb: rbac.Read, Names: rbac.Exactly(rbac.Runs + name)})
 		},
-		Sessions: page.Among{Has: func(name string) bool {
-			session := s.cell.Machine().Sessions().Get(page.SessionOf(name))
+		Sessions: webui.Among{Has: func(name string) bool {
+			session := s.cell.Machine().Sessions().Get(webui.SessionOf(name))
 			return session != nil && session.Owner() != "" && owned.Has(session.Owner())
 		}},
 	}
@@ -83,13 +83,13 @@ func (s *cellServer) authorizeView(r *http.Request, view string) *api.Error {
 	limited := func() bool {
 		held := s.auth.Resolve(s.senderOf(r)).Held
 		switch {
-		case view == page.KeysView:
-			return held.Some(rights.ToAll(rights.Keys, rights.Read))
-		case view == page.AuditView, strings.HasPrefix(view, page.KeyViewPrefix):
+		case view == webui.KeysView:
+			return held.Some(rbac.ToAll(rbac.Keys, rbac.Read))
+		case view == webui.AuditView, strings.HasPrefix(view, webui.KeyViewPrefix):
 			return false
 		}
 		return s.visiblePart(s.senderOf(r)) != nil &&
-			(held.Some(rights.ToAll(rights.Locks, rights.Observe)) || held.Some(rights.ToAll(rights.Elections, rights.Observe)))
+			(held.Some(rbac.ToAll(rbac.Locks, rbac.Observe)) || held.Some(rbac.ToAll(rbac.Elections, rbac.Observe)))
 	}
 	if !limited() {
 		e := s.auth.Check(r.Context(), s.senderOf(r), permissionsForView(view)...)
@@ -102,21 +102,21 @@ func (s *cellServer) authorizeView(r *http.Request, view string) *api.Error {
 
 // permissionsForView lists the permissions that a view of the web UI requires. Sessions have a separate view, because a reader
 // of locks may be unable to list sessions. The locks of etcd clients are keys, so their view requires permission to read keys.
-func permissionsForView(view string) []rights.Need {
-	switch key, isKeyView := strings.CutPrefix(view, page.KeyViewPrefix); {
+func permissionsForView(view string) []rbac.Need {
+	switch key, isKeyView := strings.CutPrefix(view, webui.KeyViewPrefix); {
 	case isKeyView:
-		return []rights.Need{{Kind: rights.Keys, Verb: rights.Read, Names: rights.Exactly(key)}}
-	case view == page.KeyLocks, view == page.KeysView:
-		return []rights.Need{rights.ToAll(rights.Keys, rights.Read)}
-	case view == page.AuditView:
-		return []rights.Need{rights.ToAll(rights.Identities, rights.Observe)}
+		return []rbac.Need{{Kind: rbac.Keys, Verb: rbac.Read, Names: rbac.Exactly(key)}}
+	case view == webui.KeyLocks, view == webui.KeysView:
+		return []rbac.Need{rbac.ToAll(rbac.Keys, rbac.Read)}
+	case view == webui.AuditView:
+		return []rbac.Need{rbac.ToAll(rbac.Identities, rbac.Observe)}
 	}
-	list := []rights.Need{
-		rights.ToAll(rights.Locks, rights.Observe), rights.ToAll(rights.Elections, rights.Observe),
-		rights.ToAll(rights.Cluster, rights.Observe),
+	list := []rbac.Need{
+		rbac.ToAll(rbac.Locks, rbac.Observe), rbac.ToAll(rbac.Elections, rbac.Observe),
+		rbac.ToAll(rbac.Cluster, rbac.Observe),
 	}
 	if view == "sessions" {
-		list = append(list, rights.ToAll(rights.Sessions, rights.Observe))
+		list = append(list, rbac.ToAll(rbac.Sessions, rbac.Observe))
 	}
 	return list
 }
@@ -131,27 +131,27 @@ func (s *cellServer) viewerIdentity(r *http.Request) string {
 
 // mayPerformAction reports whether the sender of a request may break a lock, hand over an election, pause or run a job, or end a
 // session. It runs on the loop.
-func (s *cellServer) mayPerformAction(r *http.Request, a page.Action, name string) bool {
+func (s *cellServer) mayPerformAction(r *http.Request, a webui.Action, name string) bool {
 	m := s.cell.Machine()
 	p := service.PrincipalOf(s.senderOf(r), m.Rights(), int64(m.Now()))
 	if !p.Mode.Enforced() {
 		return true
 	}
-	n := rights.Need{Kind: rights.Locks, Verb: rights.Break, Names: rights.Exactly(name)}
+	n := rbac.Need{Kind: rbac.Locks, Verb: rbac.Break, Names: rbac.Exactly(name)}
 	switch a {
-	case page.HandOver:
-		n.Kind = rights.Elections
-	case page.RunJob:
-		n.Verb = rights.Acquire
-	case page.PauseJob:
-		n = rights.Need{Kind: rights.Keys, Verb: rights.Write, Names: rights.Exactly(rights.Runs + name)}
-	case page.EndSession:
+	case webui.HandOver:
+		n.Kind = rbac.Elections
+	case webui.RunJob:
+		n.Verb = rbac.Acquire
+	case webui.PauseJob:
+		n = rbac.Need{Kind: rbac.Keys, Verb: rbac.Write, Names: rbac.Exactly(rbac.Runs + name)}
+	case webui.EndSession:
 		id, err := strconv.ParseUint(name, 10, 64)
 		session := m.Sessions().Get(sessions.ID(id))
 		if err != nil || session == nil {
 			return false
 		}
-		n.Kind, n.Names = rights.Sessions, rights.Exactly(session.Owner())
+		n.Kind, n.Names = rbac.Sessions, rbac.Exactly(session.Owner())
 	}
 	return p.May(n)
 }

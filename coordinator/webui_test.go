@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/testnet"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 // TestWebUIIsServedAndItsEventStreamReportsLocksAndWaiters checks that a node serves the web UI and its event stream, which reports locks

@@ -1,9 +1,9 @@
 package elections
 
 import (
+	"github.com/conch-lock/conch/internal/record"
 	"github.com/conch-lock/conch/internal/termreason"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/record"
 	"github.com/conch-lock/conch/sessions"
 )
 

@@ -5,8 +5,8 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/conch-lock/conch/bounds"
-	"github.com/conch-lock/conch/record"
+	"github.com/conch-lock/conch/internal/bounds"
+	"github.com/conch-lock/conch/internal/record"
 	"github.com/conch-lock/conch/sessions"
 )
 

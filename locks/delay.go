@@ -3,7 +3,7 @@ package locks
 import (
 	"slices"
 
-	"github.com/conch-lock/conch/record"
+	"github.com/conch-lock/conch/internal/record"
 	"github.com/conch-lock/conch/sessions"
 )
 

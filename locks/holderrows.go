@@ -3,7 +3,7 @@ package locks
 import (
 	"fmt"
 
-	"github.com/conch-lock/conch/record"
+	"github.com/conch-lock/conch/internal/record"
 )
 
 // A shared lock or semaphore can store each holder in a separate row, so that the cost of a change does not depend on the number

@@ -7,8 +7,8 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sessions"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // model is a simple reference implementation of Table: one slice of all claims, in order of acceptance. After every

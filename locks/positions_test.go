@@ -7,9 +7,9 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/cost"
-	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sessions"
+	"github.com/conch-lock/conch/testkit/cost"
+	"github.com/conch-lock/conch/testkit/tier"
 	"pgregory.net/rapid"
 )
 

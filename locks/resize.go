@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/conch-lock/conch/record"
+	"github.com/conch-lock/conch/internal/record"
 )
 
 // The claims of a semaphore normally agree on its capacity, which lasts only while the semaphore is in use. From level 5 on, an

@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/programs"
-	"github.com/conch-lock/conch/internal/testing/testenv"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/programs"
+	"github.com/conch-lock/conch/testkit/testenv"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // basePackages are the packages that the containers have beyond a minimal Debian. ifupdown takes the network down at shutdown.

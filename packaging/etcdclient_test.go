@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // etcdProgram uses etcd's client and the SDK together, as a program does during a migration.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/google/go-containerregistry/pkg/v1/layout"
 
-	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/testkit/testenv"
 )
 
 // TestContainerImageStartsNodeAsConfiguredUser unpacks the image and runs it as a container does: with nothing else in its

@@ -11,9 +11,9 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/programs"
-	"github.com/conch-lock/conch/internal/testing/testenv"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/programs"
+	"github.com/conch-lock/conch/testkit/testenv"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestDebianPackageInstallsRunsAndUninstalls installs the Debian package into a root of its own, runs the node as the

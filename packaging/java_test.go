@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/cmd/conch/cli"
-	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/testkit/programs"
 )
 
 // TestJavaClientBuildProducesSelfContainedJarsAndPOM builds the jars for a pre-release. A class outside the client's package could

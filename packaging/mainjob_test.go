@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/cmd/conch/cli"
-	"github.com/conch-lock/conch/internal/testing/cluster"
-	"github.com/conch-lock/conch/internal/testing/programs"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/cluster"
+	"github.com/conch-lock/conch/testkit/programs"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // Each worker acquires the lock "ledger" repeatedly until the file "stop" exists. While holding the lock, the worker

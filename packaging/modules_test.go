@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/cmd/conch/cli"
-	"github.com/conch-lock/conch/internal/testing/testenv"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/testenv"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // isolatedGoEnv returns environment variables that give a test its own Go settings and module cache. The settings start as

@@ -11,7 +11,7 @@ import (
 	apps "k8s.io/api/apps/v1"
 
 	"github.com/conch-lock/conch/cmd/conch/cli"
-	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/testkit/programs"
 )
 
 // packageParts builds the parts of make package that need no compiler.

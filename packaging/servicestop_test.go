@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/testenv"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/testenv"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // signalCounter logs each SIGTERM, and exits a second after the first, which is long enough for a duplicate to arrive.

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/testenv"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/testenv"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // nodeSettings is added to /etc/conch.toml. Its argument is the number of the machine.

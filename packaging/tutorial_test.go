@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/docexamples"
-	"github.com/conch-lock/conch/internal/testing/testenv"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/docexamples"
+	"github.com/conch-lock/conch/testkit/testenv"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 const tutorialPage = "docs/tutorial.md"

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/bubble"
+	"github.com/conch-lock/conch/testkit/bubble"
 )
 
 // TestEmptyNodeWaitsLimitedTimeForSlowPeerBeforeJoining checks that a node that has lost its data does not join under its old ID just

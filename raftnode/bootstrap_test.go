@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // listOf returns members with the given IDs, and with names and addresses derived from the IDs.

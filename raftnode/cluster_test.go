@@ -19,7 +19,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/conch-lock/conch/internal/testing/memdisk"
+	"github.com/conch-lock/conch/testkit/memdisk"
 )
 
 // simCluster runs replicas in virtual time on one goroutine. Messages take time, and can be blocked, lost and duplicated.

@@ -11,9 +11,9 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/conch-lock/conch/internal/testing/memdisk"
-	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/testkit/memdisk"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // These environment variables set the length of the trace in disk operations, and the number of seeds. 1000 operations is

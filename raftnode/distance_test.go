@@ -9,7 +9,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/conch-lock/conch/internal/testing/memdisk"
+	"github.com/conch-lock/conch/testkit/memdisk"
 )
 
 // equalDistances puts every node into a site of its own.

@@ -11,8 +11,8 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/conch-lock/conch/internal/testing/memdisk"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/memdisk"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestNodeStopsWithoutDataLossWhenAnyDiskOperationFails fails each disk operation of a leader and of a follower, one operation per run.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/memdisk"
+	"github.com/conch-lock/conch/testkit/memdisk"
 )
 
 // TestFollowerWithFullDiskVotesAndCatchesUp checks that a follower whose disk is too full for entries keeps running and voting, and catches

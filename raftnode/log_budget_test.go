@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/raftnode/wal"
+	"github.com/conch-lock/conch/testkit/memdisk"
 )
 
 // sizedState is a machine whose state has a given size, and whose entries each hold a given number of requests.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/memdisk"
+	"github.com/conch-lock/conch/testkit/memdisk"
 )
 
 func TestEntriesLeaveMemoryOnceEveryMemberHasThem(t *testing.T) {

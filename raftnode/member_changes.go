@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 
-	"github.com/conch-lock/conch/record"
+	"github.com/conch-lock/conch/internal/record"
 )
 
 // ChangeKind is the type of a membership change.

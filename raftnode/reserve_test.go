@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/memdisk"
+	"github.com/conch-lock/conch/testkit/memdisk"
 )
 
 // TestSmallEntriesCommitOnFullDiskWhileLargeEntriesWait fills disks at several ages of the log, and then proposes far more than the

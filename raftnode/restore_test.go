@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/memdisk"
+	"github.com/conch-lock/conch/testkit/memdisk"
 )
 
 // TestInterruptedRestoreIsNeverPartlyVisible stops a restore before each disk operation, by a kill and by a power cut. A node must then

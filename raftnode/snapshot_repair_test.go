@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/raftnode/disk"
 	"github.com/conch-lock/conch/raftnode/snapshot"
+	"github.com/conch-lock/conch/testkit/memdisk"
 )
 
 // snapshotDamages lists ways to damage the snapshots of a replica, which are given newest first.

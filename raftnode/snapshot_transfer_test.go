@@ -13,8 +13,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/raftnode/snapshot"
+	"github.com/conch-lock/conch/testkit/memdisk"
 )
 
 func TestLaggingFollowerGetsSnapshot(t *testing.T) {

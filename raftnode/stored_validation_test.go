@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/testkit/memdisk"
 )
 
 func TestInitialMembersFileWithUnknownVersionOrNoNodesIsRejected(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"github.com/rs/zerolog"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/conch-lock/conch/internal/testing/memdisk"
+	"github.com/conch-lock/conch/testkit/memdisk"
 )
 
 // actionLog records a replica's actions in order.

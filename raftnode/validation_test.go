@@ -14,8 +14,8 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/conch-lock/conch/internal/testing/bubble"
-	"github.com/conch-lock/conch/internal/testing/memdisk"
+	"github.com/conch-lock/conch/testkit/bubble"
+	"github.com/conch-lock/conch/testkit/memdisk"
 )
 
 // wantError reports a failure unless err contains text. An empty text means that err must be nil.

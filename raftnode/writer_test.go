@@ -11,9 +11,9 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/conch-lock/conch/internal/testing/bubble"
-	"github.com/conch-lock/conch/internal/testing/memdisk"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/bubble"
+	"github.com/conch-lock/conch/testkit/memdisk"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // heldWriter runs a write only when the test or the replica waits for the write.

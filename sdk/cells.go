@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/rights/accesstoken"
+	"github.com/conch-lock/conch/internal/accesstoken"
 )
 
 // Cell describes a cell, which is one of the independent Raft groups of a cluster. Only a client of the cell

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/bubble"
+	"github.com/conch-lock/conch/testkit/bubble"
 )
 
 // withFakeCell runs a test in virtual time against the real service behind three endpoints. The synctest bubble ends only

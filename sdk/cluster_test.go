@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/conchtest"
-	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/testenv"
 )
 
 // The tests of this file run the client against the real server.

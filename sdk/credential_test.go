@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/bubble"
+	"github.com/conch-lock/conch/testkit/bubble"
 )
 
 // remoteConn is a connection whose addresses make the peer look like another machine.

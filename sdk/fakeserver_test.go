@@ -16,9 +16,9 @@ import (
 	"storj.io/drpc/drpcerr"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/locks"
 	table "github.com/conch-lock/conch/sessions"
+	"github.com/conch-lock/conch/testkit/memcell"
 )
 
 // fakeCell is any number of fake nodes in front of one real in-memory cell. Faults are configured for each node.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/bubble"
+	"github.com/conch-lock/conch/testkit/bubble"
 )
 
 // roundTrip is the virtual time that the TCP handshake and each response take in these tests.

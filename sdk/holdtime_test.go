@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/bubble"
-	"github.com/conch-lock/conch/internal/testing/memcell"
+	"github.com/conch-lock/conch/testkit/bubble"
+	"github.com/conch-lock/conch/testkit/memcell"
 )
 
 // TestMaxHoldTimeEndsLockWhileDisconnected checks that a disconnected holder loses its lock when its maximum hold time is over, without

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/bounds"
+	"github.com/conch-lock/conch/internal/bounds"
 )
 
 // TestDefaultLabelsAreAddedToUserLabels checks that each session and lock request has labels that tell operators where the client runs,

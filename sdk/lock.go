@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/bounds"
+	"github.com/conch-lock/conch/internal/bounds"
 )
 
 // Lock is an acquired lock, or a set of locks that were acquired together. It is safe for concurrent use.

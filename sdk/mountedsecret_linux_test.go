@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/testkit/testenv"
 )
 
 // TestWorldReadableCredentialIsAcceptedOnReadOnlyTmpfs covers credential files on a read-only in-memory mount, which is how Docker

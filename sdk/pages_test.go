@@ -8,7 +8,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/conch-lock/conch/internal/testing/bubble"
+	"github.com/conch-lock/conch/testkit/bubble"
 )
 
 // TestRangePagesReturnKeysOfOneRevisionInOrder checks that the pages of a range read return the keys of a single revision, in order and

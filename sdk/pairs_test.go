@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // The durations that the options of the table get.

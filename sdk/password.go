@@ -6,7 +6,7 @@ import (
 	"net"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/rights/password"
+	"github.com/conch-lock/conch/internal/password"
 )
 
 // SetPassword sets an identity's password, for people and for etcd clients. It hashes the password locally, which

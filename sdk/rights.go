@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/accesstoken"
 	"github.com/conch-lock/conch/internal/pagetimer"
-	"github.com/conch-lock/conch/rights/accesstoken"
 )
 
 // RightsMode is the authentication mode, which determines whether the cluster enforces access control.

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/bubble"
+	"github.com/conch-lock/conch/testkit/bubble"
 )
 
 func TestInFlightRequestLimiterBlocksWhenFullAndAdmitsInOrder(t *testing.T) {

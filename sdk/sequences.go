@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/bounds"
+	"github.com/conch-lock/conch/internal/bounds"
 )
 
 // sequenceTracker numbers the commands of a session from 1, and tracks up to which number all responses have arrived. The cell

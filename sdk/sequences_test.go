@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/bounds"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/internal/bounds"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 func TestSequenceNumberIsAcknowledgedOnlyAfterAllEarlierOnes(t *testing.T) {

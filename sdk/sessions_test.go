@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/cost"
+	"github.com/conch-lock/conch/testkit/cost"
 )
 
 // TestKeepAlivesOfSessionsOpenedAtDifferentTimesAreBatched checks that sessions that were opened one after another send their keep-alives

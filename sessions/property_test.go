@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/conch-lock/conch/record"
+	"github.com/conch-lock/conch/internal/record"
 	"pgregory.net/rapid"
 )
 

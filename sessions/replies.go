@@ -3,7 +3,7 @@ package sessions
 import (
 	"sort"
 
-	"github.com/conch-lock/conch/record"
+	"github.com/conch-lock/conch/internal/record"
 )
 
 // replyCache holds the replies to a session's requests, so that a retry gets the same reply. A nil cache is empty.

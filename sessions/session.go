@@ -6,8 +6,8 @@ import (
 	"sort"
 	"unicode/utf8"
 
-	"github.com/conch-lock/conch/bounds"
-	"github.com/conch-lock/conch/record"
+	"github.com/conch-lock/conch/internal/bounds"
+	"github.com/conch-lock/conch/internal/record"
 )
 
 // ID identifies a session permanently. It is taken from the cell's counter when the entry that opens the session is applied.

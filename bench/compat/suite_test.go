@@ -7,7 +7,7 @@ import (
 	"github.com/conch-lock/conch/bench/conch"
 	"github.com/conch-lock/conch/bench/system"
 	"github.com/conch-lock/conch/bench/system/systemtest"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 func TestConchViaEtcdAndZooKeeperAPIsPassesConformanceSuite(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"os/exec"
 	"strings"
 
-	"github.com/conch-lock/conch/internal/testing/testcache"
+	"github.com/conch-lock/conch/testkit/testcache"
 )
 
 // describeBuild returns the commit from which a binary was built, and any unusual build settings. named is true if the

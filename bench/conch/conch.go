@@ -14,8 +14,8 @@ import (
 	"github.com/conch-lock/conch/bench/process"
 	"github.com/conch-lock/conch/bench/relay"
 	"github.com/conch-lock/conch/bench/system"
-	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/cluster"
 )
 
 // The indexes of the recipes that Recipes returns.

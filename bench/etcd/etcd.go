@@ -13,7 +13,7 @@ import (
 	"github.com/conch-lock/conch/bench/process"
 	"github.com/conch-lock/conch/bench/relay"
 	"github.com/conch-lock/conch/bench/system"
-	"github.com/conch-lock/conch/internal/testing/testcache"
+	"github.com/conch-lock/conch/testkit/testcache"
 )
 
 // The indexes of the recipes that Recipes returns.

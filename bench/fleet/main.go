@@ -23,7 +23,7 @@ import (
 	"syscall"
 
 	"github.com/conch-lock/conch/bench/etcd"
-	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/testkit/cluster"
 )
 
 const (

@@ -21,7 +21,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/bench/etcd"
-	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/testkit/cluster"
 )
 
 const (

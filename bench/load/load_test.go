@@ -15,8 +15,8 @@ import (
 	"github.com/conch-lock/conch/bench/process"
 	"github.com/conch-lock/conch/bench/system"
 	"github.com/conch-lock/conch/bench/table"
-	"github.com/conch-lock/conch/internal/testing/bubble"
-	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/testkit/bubble"
+	"github.com/conch-lock/conch/testkit/testenv"
 )
 
 // shortTiming is long enough for every workload to complete an operation.

@@ -8,7 +8,7 @@ import (
 	"github.com/conch-lock/conch/bench/load"
 	"github.com/conch-lock/conch/bench/relay"
 	"github.com/conch-lock/conch/bench/system"
-	"github.com/conch-lock/conch/internal/testing/bubble"
+	"github.com/conch-lock/conch/testkit/bubble"
 )
 
 // distantSystem has one lock. Its operations take a known number of round trips, plus one millisecond.

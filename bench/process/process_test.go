@@ -12,7 +12,7 @@ import (
 
 	"github.com/conch-lock/conch/bench/process"
 	"github.com/conch-lock/conch/bench/system"
-	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/testkit/testenv"
 )
 
 func TestKilledProcessIsGoneAndRestartsWithNewPID(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 
 	"github.com/conch-lock/conch/bench/redis"
 	"github.com/conch-lock/conch/bench/system/systemtest"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 func TestRedisBenchmarkDriverPassesConformanceSuite(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/latency"
+	"github.com/conch-lock/conch/testkit/latency"
 )
 
 // Delays are the one-way latencies of the two kinds of link.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/bench/system"
-	"github.com/conch-lock/conch/internal/testing/wan"
+	"github.com/conch-lock/conch/testkit/wan"
 )
 
 const (

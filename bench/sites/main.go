@@ -21,7 +21,7 @@ import (
 	"github.com/conch-lock/conch/bench/etcd"
 	"github.com/conch-lock/conch/bench/system"
 	"github.com/conch-lock/conch/bench/table"
-	"github.com/conch-lock/conch/internal/testing/wan"
+	"github.com/conch-lock/conch/testkit/wan"
 )
 
 // maxRoundTrip limits -rtt, because both systems elect no stable leader far beyond it.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/conch-lock/conch/bench/conch"
 	"github.com/conch-lock/conch/bench/table"
-	"github.com/conch-lock/conch/internal/testing/tier"
-	"github.com/conch-lock/conch/internal/testing/wan"
+	"github.com/conch-lock/conch/testkit/tier"
+	"github.com/conch-lock/conch/testkit/wan"
 )
 
 func TestBadFlagsAreRejected(t *testing.T) {

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator"
-	"github.com/conch-lock/conch/internal/testing/inproc"
-	"github.com/conch-lock/conch/internal/testing/memdisk"
-	"github.com/conch-lock/conch/internal/testing/memnet"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/inproc"
+	"github.com/conch-lock/conch/testkit/memdisk"
+	"github.com/conch-lock/conch/testkit/memnet"
 )
 
 // fault is a way in which the first node of a cluster fails.

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/conch-lock/conch/internal/testing/testcache"
+	"github.com/conch-lock/conch/testkit/testcache"
 )
 
 // Source describes the changes to the source for one build. Paths are relative to the module root.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/chaos/planted/bug"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // Command runs "chaos planted" with the given flags, and returns the exit code.

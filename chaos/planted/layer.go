@@ -14,7 +14,7 @@ import (
 
 	"github.com/conch-lock/conch/chaos/planted/bug"
 	"github.com/conch-lock/conch/chaos/runs"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // layer is a test program that finds a bug by failing: the simulation, or the tests of a package.

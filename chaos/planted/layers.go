@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/testcache"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/testcache"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // maxWorkloadSeeds is how many seeds of a specific workload a bug may survive. A seed with corrupt files takes about seven times as

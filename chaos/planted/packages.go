@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/conch-lock/conch/internal/testing/testcache"
+	"github.com/conch-lock/conch/testkit/testcache"
 )
 
 // module is the path of this module, and of its root package.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/chaos/planted/bug"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 func TestCodeImportersAreListedSeparatelyFromTestOnlyImporters(t *testing.T) {

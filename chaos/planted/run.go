@@ -8,7 +8,7 @@ import (
 
 	"github.com/conch-lock/conch/chaos/overlay"
 	"github.com/conch-lock/conch/chaos/planted/bug"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // runner enables the bugs one by one, and runs the layers that may find each bug.
@@ -91,8 +91,8 @@ func (r *runner) searchForBug(ctx context.Context, b bug.Bug) (res *bugResult, e
 	home := packageAt(r.packages, r.bugPackages[b])
 	others := transitiveImporters(r.packages, home)
 	test(home)
-	if home.relativePath() == "coordinator/fleet" { // Package fleet has its own simulation.
-		others = slices.Insert(others, 0, packageAt(r.packages, "chaos/fleetsim"))
+	if home.relativePath() == "coordinator/placement" { // Package placement has its own simulation.
+		others = slices.Insert(others, 0, packageAt(r.packages, "chaos/placementsim"))
 	}
 	simulation := packageAt(r.packages, "chaos/sim")
 	simulated, searches := slices.Contains(others, simulation), r.tier == tier.Full

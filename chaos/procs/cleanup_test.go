@@ -14,7 +14,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/testkit/cluster"
 )
 
 // deadPid returns the PID of a process that has exited.

@@ -14,7 +14,7 @@ import (
 	"unicode"
 
 	"github.com/conch-lock/conch/chaos/runs"
-	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/testkit/cluster"
 )
 
 // Command runs "chaos procs" with the given flags, and returns the exit code.

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/testkit/testenv"
 )
 
 // TestDiskRecoversFromPowerCutWhileAnotherNamespaceHasItsMount covers a container that starts on the machine during a run.

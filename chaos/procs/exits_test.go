@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/testkit/cluster"
 )
 
 // TestNodeExitWithUnexpectedCodeOrErrorMessageIsReported checks that a panic, a data race, a signal and a wrong reason are unexpected

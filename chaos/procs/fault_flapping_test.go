@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/chaos/recorder"
-	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/testkit/cluster"
 )
 
 // TestCheckerAllowsSessionLossOnFollowerCutOffByFlappingLink checks whether a 4 s session may be lost at second 6, while the link of n1

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/chaos/recorder"
-	"github.com/conch-lock/conch/internal/testing/faultproxy"
+	"github.com/conch-lock/conch/testkit/faultproxy"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/testkit/cluster"
 )
 
 // defaultCell is the cell of the recorded clients.

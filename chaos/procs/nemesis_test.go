@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/bubble"
-	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/testkit/bubble"
+	"github.com/conch-lock/conch/testkit/cluster"
 )
 
 // TestEveryFaultKindIsInjected checks that every kind of fault occurs, however small its weight. This includes a fault that needs all

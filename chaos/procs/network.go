@@ -9,7 +9,7 @@ import (
 	"os/exec"
 	"strings"
 
-	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/testkit/cluster"
 )
 
 // network has one network namespace for each node, connected to a port of a shared bridge. Clients run in the host's namespace and use

@@ -14,8 +14,8 @@ import (
 
 	"github.com/conch-lock/conch/chaos/overlay"
 	"github.com/conch-lock/conch/chaos/recorder"
-	"github.com/conch-lock/conch/internal/testing/cluster"
-	"github.com/conch-lock/conch/internal/testing/wan"
+	"github.com/conch-lock/conch/testkit/cluster"
+	"github.com/conch-lock/conch/testkit/wan"
 )
 
 // nodeSet manages the processes of the cluster, with their network and disks. It checks every process exit, and records a violation if

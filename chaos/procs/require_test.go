@@ -5,7 +5,7 @@ package procs
 import (
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/testkit/testenv"
 )
 
 // canBreakNetwork reports whether network faults are possible. Otherwise it reports the reason as a skipped subtest.

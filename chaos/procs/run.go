@@ -21,10 +21,10 @@ import (
 
 	"github.com/conch-lock/conch/chaos/overlay"
 	"github.com/conch-lock/conch/chaos/recorder"
-	"github.com/conch-lock/conch/internal/testing/cluster"
-	"github.com/conch-lock/conch/internal/testing/javaclient"
-	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/cluster"
+	"github.com/conch-lock/conch/testkit/javaclient"
+	"github.com/conch-lock/conch/testkit/testenv"
 )
 
 // config holds the settings of a run. registerFlags describes the fields.

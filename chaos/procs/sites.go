@@ -16,8 +16,8 @@ import (
 
 	"github.com/conch-lock/conch/chaos/check"
 	"github.com/conch-lock/conch/chaos/recorder"
-	"github.com/conch-lock/conch/internal/testing/wan"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/wan"
 )
 
 // siteConfig holds the settings of a run with -sites. registerFlags describes the fields.

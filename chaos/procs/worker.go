@@ -22,8 +22,8 @@ import (
 
 	"github.com/conch-lock/conch/chaos/check"
 	"github.com/conch-lock/conch/chaos/recorder"
-	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/cluster"
 )
 
 // instant is a reading of CLOCK_BOOTTIME, which all processes on the host share and which counts suspended time. The SDK uses the same

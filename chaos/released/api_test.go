@@ -15,8 +15,8 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/chaos/overlay"
-	"github.com/conch-lock/conch/internal/testing/testcache"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/testcache"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // isPublic reports whether a directory, relative to the repository's root, belongs to the public Go API.

@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/chaos/overlay"
-	"github.com/conch-lock/conch/internal/testing/testcache"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/testcache"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // listCommandsVariable names the environment variable that makes a released binary print its commands and flags, and

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/testkit/programs"
 )
 
 // TestPythonAndNodeClientsKeepReleasedNames checks that the clients still have the exports and the public members of the newest

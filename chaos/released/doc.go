@@ -11,7 +11,7 @@
 // This package's own tests check that the public contracts have only additions:
 //
 //	api_test.go       the exported API of sdk, its subpackages and conchtest
-//	wire_test.go      api/conch.proto and etcd/queue/queue.proto
+//	wire_test.go      api/conch.proto and frontend/etcd/queue/queue.proto
 //	openapi_test.go   the HTTP routes and JSON fields in docs/openapi.json
 //	commands_test.go  commands and documented flags of conch
 //	java_test.go      the public classes of the Java client and its adapters

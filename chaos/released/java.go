@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/javaclient"
+	"github.com/conch-lock/conch/testkit/javaclient"
 )
 
 // NeedJavaBuild returns a copy of the release's directory clients, in which Maven has built a module of clients/java with its

@@ -12,8 +12,8 @@ import (
 	"text/template"
 
 	"github.com/conch-lock/conch/chaos/overlay"
-	"github.com/conch-lock/conch/internal/testing/testcache"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/testcache"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // module is the path of this module.

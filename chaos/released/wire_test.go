@@ -18,7 +18,7 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/etcd/queue"
+	"github.com/conch-lock/conch/frontend/etcd/queue"
 )
 
 // TestWireProtocolIsCompatibleWithNewestRelease checks that every method, field and enum value of the released contracts still has the same

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/testkit/cluster"
 )
 
 // ErrHung is the cancellation cause for a command that does not finish. The command's processes get SIGQUIT, and print their goroutine

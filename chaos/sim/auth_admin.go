@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 // rootIdentity is the administrator that changes the clients' permissions.
@@ -46,12 +46,12 @@ func (g *authAdmin) applyChange() {
 	switch {
 	case g.w.healed != 0:
 		op.Changes = g.restorePermissions(t)
-	case t.Mode() != rights.On:
+	case t.Mode() != rbac.On:
 		op.Changes = g.enableAuth()
 	case g.rng.IntN(4) == 0:
-		op.Changes = []rights.Change{g.randomQuota()}
+		op.Changes = []rbac.Change{g.randomQuota()}
 	default:
-		op.Changes = []rights.Change{g.randomPermissionChange()}
+		op.Changes = []rbac.Change{g.randomPermissionChange()}
 	}
 	n.calls = append(n.calls, func() {
 		command := machine.Command{Judged: n.cell.Machine().Rights().AuthRevision(), Op: op}
@@ -66,56 +66,56 @@ func (g *authAdmin) applyChange() {
 }
 
 // enableAuth enables access control. At first, every client has all permissions.
-func (g *authAdmin) enableAuth() []rights.Change {
-	return []rights.Change{
-		{Item: &rights.Credential{ID: rootIdentity, Identity: rootIdentity}},
-		{Item: &rights.Grant{To: rootIdentity, Role: "admin"}}, {Item: &rights.Grant{To: rootIdentity, Role: "client"}},
-		{Item: g.randomRole()}, {Item: &rights.Grant{To: everyClient, Role: "client"}}, {Item: &rights.Settings{Mode: rights.On}},
+func (g *authAdmin) enableAuth() []rbac.Change {
+	return []rbac.Change{
+		{Item: &rbac.Credential{ID: rootIdentity, Identity: rootIdentity}},
+		{Item: &rbac.Grant{To: rootIdentity, Role: "admin"}}, {Item: &rbac.Grant{To: rootIdentity, Role: "client"}},
+		{Item: g.randomRole()}, {Item: &rbac.Grant{To: everyClient, Role: "client"}}, {Item: &rbac.Settings{Mode: rbac.On}},
 	}
 }
 
 // randomRole returns random rules for a role.
-func (g *authAdmin) randomRole() *rights.Role {
-	r := rights.Rule{Kind: rights.Keys, Verbs: rights.Read, Names: rights.Everything}
+func (g *authAdmin) randomRole() *rbac.Role {
+	r := rbac.Rule{Kind: rbac.Keys, Verbs: rbac.Read, Names: rbac.Everything}
 	if g.rng.IntN(2) == 0 {
-		r.Verbs |= rights.Write
+		r.Verbs |= rbac.Write
 	}
 	if g.rng.IntN(2) == 0 {
 		r.Names = g.randomNameRange()
 	}
-	return &rights.Role{Name: "some", Rules: []rights.Rule{r, {Kind: rights.Locks, Verbs: rights.Acquire, Names: g.randomNameRange()}}}
+	return &rbac.Role{Name: "some", Rules: []rbac.Rule{r, {Kind: rbac.Locks, Verbs: rbac.Acquire, Names: g.randomNameRange()}}}
 }
 
 // randomNameRange returns a random range of the names that clients use.
-func (g *authAdmin) randomNameRange() rights.Range {
+func (g *authAdmin) randomNameRange() rbac.Range {
 	_, key, end := randomRange(g.rng)
-	return rights.OfKeys(key, end)
+	return rbac.OfKeys(key, end)
 }
 
 // randomPermissionChange returns a random change to the permissions of one client or of all clients.
-func (g *authAdmin) randomPermissionChange() rights.Change {
+func (g *authAdmin) randomPermissionChange() rbac.Change {
 	who := g.w.clients[g.rng.IntN(len(g.w.clients))].identity()
 	switch g.rng.IntN(8) {
 	case 0:
-		return rights.Change{Item: g.randomRole()}
+		return rbac.Change{Item: g.randomRole()}
 	case 1:
-		return rights.Change{Item: &rights.Identity{Name: who, Blocked: g.rng.IntN(3) == 0}}
+		return rbac.Change{Item: &rbac.Identity{Name: who, Blocked: g.rng.IntN(3) == 0}}
 	case 2, 3:
 		who = everyClient
 	}
 	if list := g.clientGrants(); len(list) > 0 && g.rng.IntN(2) == 0 {
-		return rights.Change{Item: list[g.rng.IntN(len(list))], Remove: true}
+		return rbac.Change{Item: list[g.rng.IntN(len(list))], Remove: true}
 	}
-	grant := &rights.Grant{To: who, Role: [...]string{"client", "client", "client", "operator", "reader", "some"}[g.rng.IntN(6)]}
+	grant := &rbac.Grant{To: who, Role: [...]string{"client", "client", "client", "operator", "reader", "some"}[g.rng.IntN(6)]}
 	if g.rng.IntN(2) == 0 {
 		grant.Within = g.randomNameRange()
 	}
-	return rights.Change{Item: grant}
+	return rbac.Change{Item: grant}
 }
 
 // clientGrants lists the role grants of all clients.
-func (g *authAdmin) clientGrants() (list []rights.Item) {
-	g.w.witness.machine.Rights().Each(rights.KeyGrant+everyClient, "", func(_ string, x rights.Item) bool {
+func (g *authAdmin) clientGrants() (list []rbac.Item) {
+	g.w.witness.machine.Rights().Each(rbac.KeyGrant+everyClient, "", func(_ string, x rbac.Item) bool {
 		list = append(list, x)
 		return true
 	})
@@ -123,41 +123,41 @@ func (g *authAdmin) clientGrants() (list []rights.Item) {
 }
 
 // randomQuota returns a random quota change. It never limits the total number of sessions, because the final checks open sessions.
-func (g *authAdmin) randomQuota() rights.Change {
-	q := &rights.Quota{Of: [...]string{everyClient, everyClient, rights.Everybody, "client/0", "client/1"}[g.rng.IntN(5)]}
-	limit := func(r rights.Resource, from, to int) {
+func (g *authAdmin) randomQuota() rbac.Change {
+	q := &rbac.Quota{Of: [...]string{everyClient, everyClient, rbac.Everybody, "client/0", "client/1"}[g.rng.IntN(5)]}
+	limit := func(r rbac.Resource, from, to int) {
 		if g.rng.IntN(2) == 0 {
 			q.Limits[r] = uint64(from + g.rng.IntN(to-from+1))
 		}
 	}
-	if q.Of != rights.Everybody {
-		limit(rights.OpenSessions, 1, 6)
+	if q.Of != rbac.Everybody {
+		limit(rbac.OpenSessions, 1, 6)
 	} else {
-		limit(rights.StoredKeys, 1, len(keyNames))
-		limit(rights.KeyBytes, 10, 60)
+		limit(rbac.StoredKeys, 1, len(keyNames))
+		limit(rbac.KeyBytes, 10, 60)
 	}
-	limit(rights.HeldLocks, 1, 4)
-	limit(rights.WaitingClaims, 1, 4)
-	limit(rights.RequestRate, 1, 100) // nodes apply it, and the state machine must count and refuse nothing for it
-	return rights.Change{Item: q, Remove: q.Limits == rights.Amounts{}}
+	limit(rbac.HeldLocks, 1, 4)
+	limit(rbac.WaitingClaims, 1, 4)
+	limit(rbac.RequestRate, 1, 100) // nodes apply it, and the state machine must count and refuse nothing for it
+	return rbac.Change{Item: q, Remove: q.Limits == rbac.Amounts{}}
 }
 
 // restorePermissions gives every client all permissions and no quota, because the final checks require every client to make
 // progress.
-func (g *authAdmin) restorePermissions(t *rights.Table) (list []rights.Change) {
-	t.Each(rights.KeyQuota, "", func(_ string, x rights.Item) bool {
-		list = append(list, rights.Change{Item: x, Remove: true})
+func (g *authAdmin) restorePermissions(t *rbac.Table) (list []rbac.Change) {
+	t.Each(rbac.KeyQuota, "", func(_ string, x rbac.Item) bool {
+		list = append(list, rbac.Change{Item: x, Remove: true})
 		return true
 	})
 	// Replacing an identity or a role makes every write in flight start again, for which the distanceCheck would blame distance.
-	onlyNecessary := g.w.net.geography != nil && g.w.now >= g.w.healed+faultAftermath && t.Mode() == rights.On
+	onlyNecessary := g.w.net.geography != nil && g.w.now >= g.w.healed+faultAftermath && t.Mode() == rbac.On
 	for _, c := range g.w.clients {
 		if !onlyNecessary || t.Blocked(c.identity()) {
-			list = append(list, rights.Change{Item: &rights.Identity{Name: c.identity()}})
+			list = append(list, rbac.Change{Item: &rbac.Identity{Name: c.identity()}})
 		}
 	}
 	if onlyNecessary {
-		return append(list, rights.Change{Item: &rights.Grant{To: everyClient, Role: "client"}})
+		return append(list, rbac.Change{Item: &rbac.Grant{To: everyClient, Role: "client"}})
 	}
 	return append(list, g.enableAuth()...)
 }

@@ -8,11 +8,11 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/conch-lock/conch/chaos/sim/invariants"
-	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/raftnode"
 	"github.com/conch-lock/conch/raftnode/wal"
 	"github.com/conch-lock/conch/sessions"
+	"github.com/conch-lock/conch/testkit/memdisk"
 )
 
 func wantViolation(t *testing.T, what string, err error) {

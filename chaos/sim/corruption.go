@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/raftnode/wal"
+	"github.com/conch-lock/conch/testkit/memdisk"
 )
 
 // corruptNode kills a node and corrupts its data while the node is down. At most a minority of the voters is ever corrupted, because

@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/testkit/memdisk"
 )
 
 // The directories of a node's files.

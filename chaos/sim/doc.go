@@ -37,7 +37,7 @@
 //     late or never. Most of their multi-lock claims ask for any one of the locks.
 //   - In one run in 16, replica IDs include an incarnation, as in every cell except default ([Incarnations]). Membership
 //     changes more often. Most new members are former members, which return with a new incarnation and no files
-//     while messages of their earlier incarnation still arrive. Package fleetsim tests replica placement.
+//     while messages of their earlier incarnation still arrive. Package placementsim tests replica placement.
 //   - In one run in 8, the nodes are in three sites ([Distant]). Each directed link has a latency of up to 150 ms and a
 //     bandwidth for the whole run, and a first-in, first-out queue for its main and its bulk connection (geography).
 //     Clients are near every node. After the cell has recovered, such a run continues without faults for 14 s.

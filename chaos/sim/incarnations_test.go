@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/chaos/sim/coverage"
-	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/raftnode"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestSimulationsWithRejoiningNodesViolateNoInvariant has nodes leave a cell and rejoin it, while messages from their earlier incarnations

@@ -6,7 +6,7 @@ import (
 
 	"github.com/conch-lock/conch/chaos/sim/coverage"
 	"github.com/conch-lock/conch/chaos/sim/invariants"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestSimulationsWithNestedLockRequestsViolateNoInvariant checks that runs with claims for several locks reach two situations: a claim

@@ -10,8 +10,8 @@ import (
 
 	"github.com/conch-lock/conch/coordinator/cell"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/raftnode"
+	"github.com/conch-lock/conch/testkit/memdisk"
 )
 
 // The cluster and group that is simulated.

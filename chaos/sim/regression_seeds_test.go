@@ -3,7 +3,7 @@ package sim
 import (
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestRegressionSeedsViolateNoInvariant runs the seeds that have found a defect.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/conch-lock/conch/chaos/sim/coverage"
 	"github.com/conch-lock/conch/chaos/sim/invariants"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestSimulationsWithSemaphoreResizesViolateNoInvariant checks that runs with semaphores reach every situation of a resize.

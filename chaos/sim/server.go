@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/service"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -50,7 +50,7 @@ func newServer(n *node) *server {
 		Now: func() time.Duration { return n.clock.localTime(n.w.now) }, Wall: n.wallMillis,
 		WatchStall: watchStall, CrowdedStay: 3 * time.Millisecond, Questions: 20,
 		Node: s, Peers: s, Secrets: s, Denials: s, Log: s,
-		Delivered: func(int) {}, Lagging: func() { n.w.cover(watchLagged) }, Beyond: func(string, rights.Resource) {},
+		Delivered: func(int) {}, Lagging: func() { n.w.cover(watchLagged) }, Beyond: func(string, rbac.Resource) {},
 	})
 	return s
 }
@@ -142,7 +142,7 @@ func (s *server) ReadIndex(done func(error)) error {
 }
 
 // Follow implements [service.Node].
-func (s *server) Follow(*rights.Table) uint64 { return s.opened }
+func (s *server) Follow(*rbac.Table) uint64 { return s.opened }
 
 // Panicked implements [service.Node].
 func (s *server) Panicked(p any, _ *service.Call) { s.n.w.fail(Panics, "%v\n%s", p, debug.Stack()) }
@@ -154,7 +154,7 @@ func (s *server) Error(message string, fields ...any) {
 
 // NotEnabled implements [service.Peers].
 func (s *server) NotEnabled() *api.Error {
-	return refusal.New(api.Code_NOT_ENABLED, "the level of the cell is too low")
+	return apierror.New(api.Code_NOT_ENABLED, "the level of the cell is too low")
 }
 
 // The service's remaining dependencies are not simulated.
@@ -173,7 +173,7 @@ type caller struct {
 	service.Caller // it shows no other credential, and makes no administrator
 	name           string
 
-	by       *rights.Table
+	by       *rbac.Table
 	standing *service.Standing
 }
 
@@ -181,11 +181,11 @@ type caller struct {
 func (c *caller) Host() string { return "" }
 
 // Under implements [service.Caller].
-func (c *caller) Under(t *rights.Table, _ int64) *service.Standing {
+func (c *caller) Under(t *rbac.Table, _ int64) *service.Standing {
 	if c.standing == nil || c.by != t {
 		s := &service.Standing{Identity: c.name, Shows: true}
-		if t.Mode() != rights.Off && t.Blocked(c.name) {
-			s.Identity, s.Refusal = rights.Anonymous, refusal.Unauthenticated("%s is blocked", c.name)
+		if t.Mode() != rbac.Off && t.Blocked(c.name) {
+			s.Identity, s.Refusal = rbac.Anonymous, apierror.Unauthenticated("%s is blocked", c.name)
 		}
 		s.Held = t.EffectivePermissions(s.Identity)
 		c.by, c.standing = t, s

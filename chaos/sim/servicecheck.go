@@ -4,16 +4,16 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/chaos/sim/invariants"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
 // Each message that a node's service sends is checked immediately against the node's last applied entry, even if it is lost.
 
 // readPermission returns the permission that a range read or a watch needs. ok is false for other calls.
-func (c *call) readPermission() (need rights.Need, ok bool) {
+func (c *call) readPermission() (need rbac.Need, ok bool) {
 	switch q := c.request.(type) {
 	case *api.RangeRequest:
 		return machine.ReadPermission(store.Space(q.Space), string(q.Key), string(q.RangeEnd)), true
@@ -112,7 +112,7 @@ func (s *server) checkDenial(c *client, what any, by func(*invariants.Policy) er
 }
 
 // checkVisible checks that a client may see the data that it is sent. acked is the floor of [invariants.AuthChecker.CheckRead].
-func (s *server) checkVisible(c *client, need rights.Need, acked uint64) {
+func (s *server) checkVisible(c *client, need rbac.Need, acked uint64) {
 	if c.w.settings.work&Auth == 0 {
 		return
 	}

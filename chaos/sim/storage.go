@@ -7,9 +7,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/raftnode/snapshot"
 	"github.com/conch-lock/conch/raftnode/wal"
+	"github.com/conch-lock/conch/testkit/memdisk"
 )
 
 // crashPoint is a place in a turn at which a node can crash.

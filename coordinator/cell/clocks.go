@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/conch-lock/conch/internal/record"
 	"github.com/conch-lock/conch/raftnode"
-	"github.com/conch-lock/conch/record"
 )
 
 // clockSync derives the cell's wall time from the clocks of all nodes, so that a single wrong clock has no effect:

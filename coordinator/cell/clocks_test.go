@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/internal/record"
 	"github.com/conch-lock/conch/raftnode"
-	"github.com/conch-lock/conch/record"
 	"pgregory.net/rapid"
 )
 

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/store"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -80,8 +80,8 @@ func TestAccessTokenExpiresOnTimeInAnIdleCellWithFewEntries(t *testing.T) {
 		r := newCluster(t, 1, nil)
 		r.electLeader(1)
 		r.runRound(1, time.Second)
-		token := &rights.Credential{ID: "aaaaaaaaaaaaaaaa", Identity: "cron", Expires: lifetime.Microseconds()}
-		created := r.submitOp(1, &machine.ChangeRights{Changes: []rights.Change{{Item: token}}, Near: true})
+		token := &rbac.Credential{ID: "aaaaaaaaaaaaaaaa", Identity: "cron", Expires: lifetime.Microseconds()}
+		created := r.submitOp(1, &machine.ChangeRights{Changes: []rbac.Change{{Item: token}}, Near: true})
 		r.runRound(1, 0)
 		expectOutcome(t, created, "ok")
 		m, entries := r.cells[1].Machine(), len(r.log)

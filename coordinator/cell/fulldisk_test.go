@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 // TestLockReleaseIsAppliedWhileWritesWaitForDiskSpace checks that a release overtakes the commands that wait for disk space. The
@@ -51,8 +51,8 @@ func TestFullDisksRejectWritesButAllowAuditAndLoginCommands(t *testing.T) {
 	c.electLeader(1)
 	c.cells[1].SetDisksFull(true)
 	for _, op := range []machine.Op{
-		&machine.RecordAudit{Action: machine.ActionReplace, Kind: rights.Cluster, Name: "member n3", Outcome: machine.Begun},
-		&machine.Login{Login: rights.Login{ID: "aaaaaaaaaaaaaaaa"}},
+		&machine.RecordAudit{Action: machine.ActionReplace, Kind: rbac.Cluster, Name: "member n3", Outcome: machine.Begun},
+		&machine.Login{Login: rbac.Login{ID: "aaaaaaaaaaaaaaaa"}},
 	} {
 		write, local, forwarded := c.submitOp(2, putOp("a")), c.submitOp(1, op), c.submitOp(2, op)
 		for range 3 {

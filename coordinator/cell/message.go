@@ -4,8 +4,8 @@ import (
 	"sort"
 
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/internal/record"
 	"github.com/conch-lock/conch/raftnode"
-	"github.com/conch-lock/conch/record"
 	"github.com/conch-lock/conch/sessions"
 )
 

@@ -4,7 +4,7 @@ import (
 	"net"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/testkit/poll"
 )
 
 func TestPeerCloseIsDetectedDespiteUnreadData(t *testing.T) {

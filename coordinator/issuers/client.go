@@ -12,7 +12,7 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 // maxResponseBytes limits the size of an HTTP response from an issuer.
@@ -20,11 +20,11 @@ const maxResponseBytes = 256 << 10
 
 // client is the HTTP client for one issuer. It does not follow redirects.
 type client struct {
-	issuer *rights.Issuer
+	issuer *rbac.Issuer
 	http   *http.Client
 }
 
-func newClient(issuer *rights.Issuer) (*client, error) {
+func newClient(issuer *rbac.Issuer) (*client, error) {
 	conf := &tls.Config{MinVersion: tls.VersionTLS12}
 	if issuer.Authorities != "" {
 		conf.RootCAs = x509.NewCertPool()

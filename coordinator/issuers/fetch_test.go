@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/internal/issuerprobe"
-	"github.com/conch-lock/conch/rights"
 )
 
 func TestKeySourceReplacesOnlyDiscoveryOfItsIssuer(t *testing.T) {
@@ -21,9 +21,9 @@ func TestKeySourceReplacesOnlyDiscoveryOfItsIssuer(t *testing.T) {
 	}})
 	sameURL := own.recordWithoutKeys()
 	sameURL.KeysURL = other.server.URL + "/keys"
-	signers := map[*rights.Issuer]*mockIssuer{own.recordWithoutKeys(): own, other.recordWithoutKeys(): other, sameURL: other}
+	signers := map[*rbac.Issuer]*mockIssuer{own.recordWithoutKeys(): own, other.recordWithoutKeys(): other, sameURL: other}
 	for issuer, signer := range signers {
-		if _, err := v.Verify(t.Context(), []*rights.Issuer{issuer}, signer.token(map[string]any{"iss": issuer.URL})); err != nil {
+		if _, err := v.Verify(t.Context(), []*rbac.Issuer{issuer}, signer.token(map[string]any{"iss": issuer.URL})); err != nil {
 			t.Errorf("Verify for the issuer %s with the keys at %q failed: %v", issuer.URL, issuer.KeysURL, err)
 		}
 	}
@@ -34,8 +34,8 @@ func TestKeySourceReplacesOnlyDiscoveryOfItsIssuer(t *testing.T) {
 
 func TestProbeReportsOnlyItsIssuerAndIsRateLimited(t *testing.T) {
 	m := newMockIssuer(t)
-	working, withoutCA := m.recordWithoutKeys(), &rights.Issuer{Name: "other", URL: m.server.URL}
-	v, trusted := New(func(string, error) {}), []*rights.Issuer{working, withoutCA}
+	working, withoutCA := m.recordWithoutKeys(), &rbac.Issuer{Name: "other", URL: m.server.URL}
+	v, trusted := New(func(string, error) {}), []*rbac.Issuer{working, withoutCA}
 	passed := issuerprobe.ErrNotCredential.Error()
 	for range 3 {
 		for name, want := range map[string]string{"k8s": passed, "other": "--keys-cacert", "unknown": passed} {
@@ -57,7 +57,7 @@ func TestProbeReportsOnlyItsIssuerAndIsRateLimited(t *testing.T) {
 func TestTokenOfWithdrawnKeyIsRejectedAfterIssuerIsAddedAgain(t *testing.T) {
 	m := newMockIssuer(t)
 	v := New(func(string, error) {})
-	trusted, token := []*rights.Issuer{m.recordWithoutKeys()}, m.token(nil)
+	trusted, token := []*rbac.Issuer{m.recordWithoutKeys()}, m.token(nil)
 	if _, err := v.Verify(t.Context(), trusted, token); err != nil {
 		t.Fatal(err)
 	}

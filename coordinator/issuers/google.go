@@ -4,7 +4,7 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 // googleIssuer is the issuer of Google's ID tokens, which Google spells with and without https://.
@@ -18,7 +18,7 @@ var errNotGoogleLogin = errors.New("the token is not from a login with Conch's c
 // The audience proves nothing at Google: all customers share one issuer, and any service account may choose the audience of its token.
 // The azp claim names the requester, and Google sets it for both users and service accounts. At other providers, the user's own
 // organization decides which clients get Conch's audience, so their tokens may have any azp.
-func checkAuthorizedParty(issuer *rights.Issuer, claims map[string]any) error {
+func checkAuthorizedParty(issuer *rbac.Issuer, claims map[string]any) error {
 	if !issuer.Login || strings.TrimPrefix(issuer.URL, "https://") != googleIssuer {
 		return nil
 	}

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 // The keys are pinned, so the verifier contacts no issuer.
@@ -30,10 +30,10 @@ func TestGoogleLoginMustComeFromConchsOwnClient(t *testing.T) {
 		{"another provider's service", m.server.URL, m.server.URL, true, "billing", accepted},
 		{"another provider without azp", m.server.URL, m.server.URL, true, nil, accepted},
 	} {
-		issuer := &rights.Issuer{Name: "people", URL: x.url, Audience: client, Claim: "sub", Keys: m.keys(), Login: x.login}
+		issuer := &rbac.Issuer{Name: "people", URL: x.url, Audience: client, Claim: "sub", Keys: m.keys(), Login: x.login}
 		v := New(func(_ string, err error) { t.Errorf("the verifier reported the failure %v, want none", err) })
 		text := m.token(map[string]any{"iss": x.iss, "aud": client, "sub": "1001", "azp": x.azp})
-		if got := identityOrError(v.Verify(t.Context(), []*rights.Issuer{issuer}, text)); !strings.Contains(got, x.want) {
+		if got := identityOrError(v.Verify(t.Context(), []*rbac.Issuer{issuer}, text)); !strings.Contains(got, x.want) {
 			t.Errorf("case %q: Verify returned the identity or error %q, want it to contain %q", x.what, got, x.want)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 // TestUnusableKeysInKeySetAreSkipped checks that keys which cannot verify a token are skipped, and that a set without a usable
@@ -93,7 +93,7 @@ func TestVerifyAcceptsJWTsOfEverySupportedSignatureAlgorithm(t *testing.T) {
 	v := New(func(_ string, err error) { t.Errorf("the verifier reported the failure %v, want none", err) })
 	for name, key := range of {
 		m.key = jose.JSONWebKey{Key: key, KeyID: name, Algorithm: name}
-		trusted := []*rights.Issuer{{Name: "k8s", URL: m.server.URL, Audience: "conch", Keys: m.keys()}}
+		trusted := []*rbac.Issuer{{Name: "k8s", URL: m.server.URL, Audience: "conch", Keys: m.keys()}}
 		got := identityOrError(v.Verify(t.Context(), trusted, m.sign(jose.SignatureAlgorithm(name), m.key, m.claims(nil))))
 		if got != "k8s/team-a/cron" {
 			t.Errorf("Verify of a token signed with %s gave %q, want the identity k8s/team-a/cron", name, got)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 const (
@@ -22,7 +22,7 @@ const (
 
 // keySet caches the public keys of one issuer.
 type keySet struct {
-	issuer            *rights.Issuer
+	issuer            *rbac.Issuer
 	onFetchError      func(issuer string, err error)
 	source            func(context.Context) ([]byte, error) // if not nil, replaces OIDC discovery
 	store             KeyStore                              // nil if keys are not saved
@@ -37,7 +37,7 @@ type keySet struct {
 	prefetched  bool          // no token asked for the last fetch, so it does not count against minRefetchInterval
 }
 
-func newKeySet(issuer *rights.Issuer, onFetchError func(issuer string, err error), store KeyStore) *keySet {
+func newKeySet(issuer *rbac.Issuer, onFetchError func(issuer string, err error), store KeyStore) *keySet {
 	k := &keySet{issuer: issuer, onFetchError: onFetchError, store: store}
 	k.saved = sync.OnceValue(func() savedKeys { return loadSavedKeys(store, issuer) })
 	if issuer.Keys != "" {

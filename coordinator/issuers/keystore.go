@@ -5,7 +5,7 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 // savedKeysLifetime is how long after their fetch the keys from a KeyStore are accepted.
@@ -14,9 +14,9 @@ const savedKeysLifetime = 24 * time.Hour
 // KeyStore keeps the keys that were last fetched from each issuer across restarts. It must be safe for concurrent use.
 type KeyStore interface {
 	// Save stores a JSON Web Key Set that has just been fetched.
-	Save(issuer *rights.Issuer, keySet []byte)
+	Save(issuer *rbac.Issuer, keySet []byte)
 	// Load returns the stored key set and when it was saved, or nil.
-	Load(issuer *rights.Issuer) (keySet []byte, fetched time.Time)
+	Load(issuer *rbac.Issuer) (keySet []byte, fetched time.Time)
 }
 
 // UseKeyStore makes the Verifier save the keys that it fetches. Until the Verifier has fetched an issuer's keys itself, it accepts the
@@ -29,7 +29,7 @@ type savedKeys struct {
 	fetched time.Time
 }
 
-func loadSavedKeys(store KeyStore, issuer *rights.Issuer) savedKeys {
+func loadSavedKeys(store KeyStore, issuer *rbac.Issuer) savedKeys {
 	if store == nil || issuer.Keys != "" {
 		return savedKeys{}
 	}

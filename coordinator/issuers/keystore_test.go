@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 // memoryStore is a KeyStore for one issuer.
@@ -18,13 +18,13 @@ type memoryStore struct {
 	fetched time.Time
 }
 
-func (s *memoryStore) Save(_ *rights.Issuer, keySet []byte) {
+func (s *memoryStore) Save(_ *rbac.Issuer, keySet []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.keySet, s.fetched = keySet, time.Now()
 }
 
-func (s *memoryStore) Load(*rights.Issuer) ([]byte, time.Time) {
+func (s *memoryStore) Load(*rbac.Issuer) ([]byte, time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.keySet, s.fetched
@@ -32,7 +32,7 @@ func (s *memoryStore) Load(*rights.Issuer) ([]byte, time.Time) {
 
 func TestSavedKeysVerifyTokensForOneDayWhileIssuerIsDown(t *testing.T) {
 	m, store := newMockIssuer(t), &memoryStore{}
-	trusted, token := []*rights.Issuer{m.recordWithoutKeys()}, m.token(nil)
+	trusted, token := []*rbac.Issuer{m.recordWithoutKeys()}, m.token(nil)
 	trusted[0].Login = true
 	restartAndVerify := func() error {
 		v := New(func(string, error) {})

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/openid"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
+	"github.com/conch-lock/conch/testkit/openid"
 )
 
 func TestOIDCScopesAndPromptAreChosenFromDiscoveryDocument(t *testing.T) {
@@ -34,10 +34,10 @@ func TestOIDCScopesAndPromptAreChosenFromDiscoveryDocument(t *testing.T) {
 	}
 }
 
-func newLoginIssuer(t *testing.T) (*openid.Provider, *rights.Issuer) {
+func newLoginIssuer(t *testing.T) (*openid.Provider, *rbac.Issuer) {
 	p := openid.New(t)
 	p.Refresh = "first"
-	return p, &rights.Issuer{Name: "work", URL: p.URL, Audience: p.ClientID, Authorities: p.Authorities(), Login: true}
+	return p, &rbac.Issuer{Name: "work", URL: p.URL, Audience: p.ClientID, Authorities: p.Authorities(), Login: true}
 }
 
 // TestReusedRefreshTokenReturnsSameNewTokensUntilLogout checks that a browser that reloads during a renewal gets the rotated refresh

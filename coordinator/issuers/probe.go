@@ -5,13 +5,13 @@ import (
 	"slices"
 	"time"
 
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/internal/issuerprobe"
-	"github.com/conch-lock/conch/rights"
 )
 
 // rejectProbe returns the error for a probe, which says so if the keys of the probe's issuer cannot be fetched. See [issuerprobe].
-func (v *Verifier) rejectProbe(ctx context.Context, trusted []*rights.Issuer, probe string) error {
-	i := slices.IndexFunc(trusted, func(x *rights.Issuer) bool { return issuerprobe.New(x.Name, x.URL) == probe })
+func (v *Verifier) rejectProbe(ctx context.Context, trusted []*rbac.Issuer, probe string) error {
+	i := slices.IndexFunc(trusted, func(x *rbac.Issuer) bool { return issuerprobe.New(x.Name, x.URL) == probe })
 	if i < 0 || trusted[i].Keys != "" {
 		return issuerprobe.ErrNotCredential
 	}

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 const (
@@ -42,7 +42,7 @@ type sharedRenewal struct {
 
 // Renew is like [Renew], but shares the result. The request to the issuer ends at ctx's deadline, but is not canceled with ctx,
 // because a browser that has disconnected needs the rotated refresh token when it returns.
-func (r *Renewals) Renew(ctx context.Context, issuer *rights.Issuer, refresh string) (*Tokens, error) {
+func (r *Renewals) Renew(ctx context.Context, issuer *rbac.Issuer, refresh string) (*Tokens, error) {
 	key := renewalKey{issuer.Name, sha256.Sum256([]byte(refresh))}
 	shared, isNew := r.findOrAdd(key)
 	if !isNew {
@@ -91,7 +91,7 @@ func (r *Renewals) findOrAdd(key renewalKey) (shared *sharedRenewal, isNew bool)
 }
 
 // Revoke is like [RevokeRefreshToken], and also stops sharing the renewal that returned the refresh token.
-func (r *Renewals) Revoke(ctx context.Context, issuer *rights.Issuer, refresh string) error {
+func (r *Renewals) Revoke(ctx context.Context, issuer *rbac.Issuer, refresh string) error {
 	r.mu.Lock()
 	maps.DeleteFunc(r.recent, func(_ renewalKey, s *sharedRenewal) bool { return s.tokens != nil && s.tokens.Refresh == refresh })
 	r.mu.Unlock()

@@ -22,8 +22,8 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 	"github.com/go-jose/go-jose/v4"
 
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/internal/issuerprobe"
-	"github.com/conch-lock/conch/rights"
 )
 
 const (
@@ -47,7 +47,7 @@ type Token struct {
 	Identity string
 	Issued   time.Time // the iat claim; zero if the token has none
 	Expires  time.Time
-	Issuer   *rights.Issuer // the issuer's configuration when the token was verified
+	Issuer   *rbac.Issuer // the issuer's configuration when the token was verified
 
 	issuerClockSkew *atomic.Int64 // points to the issuer's keySet.maxClockSkewNanos; nil means no skew
 	verifiedAt      time.Time
@@ -55,7 +55,7 @@ type Token struct {
 
 // CheckStillValid returns an error if the token has expired, or if its issuer has been removed from trusted or changed since the token was
 // verified.
-func (t *Token) CheckStillValid(trusted []*rights.Issuer) error {
+func (t *Token) CheckStillValid(trusted []*rbac.Issuer) error {
 	if now := time.Now(); now.After(t.Expires.Add(Leeway)) {
 		return expiredError(t.Expires, now)
 	}
@@ -108,13 +108,13 @@ type Verifier struct {
 
 	mu      sync.Mutex
 	cache   map[[sha256.Size]byte]*Token
-	keySets map[rights.Issuer]*keySet
+	keySets map[rbac.Issuer]*keySet
 }
 
 // New returns a Verifier with empty caches. The Verifier calls onFetchError when it cannot fetch an issuer's keys. That error
 // may contain details that only operators should see.
 func New(onFetchError func(issuer string, err error)) *Verifier {
-	return &Verifier{onFetchError: onFetchError, cache: map[[sha256.Size]byte]*Token{}, keySets: map[rights.Issuer]*keySet{}}
+	return &Verifier{onFetchError: onFetchError, cache: map[[sha256.Size]byte]*Token{}, keySets: map[rbac.Issuer]*keySet{}}
 }
 
 var (
@@ -132,7 +132,7 @@ func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
 // Verify checks a JWT's signature and claims against the trusted issuers. Errors reveal nothing about an issuer's settings
 // unless the signature is valid, and never quote the raw token.
-func (v *Verifier) Verify(ctx context.Context, trusted []*rights.Issuer, text string) (*Token, error) {
+func (v *Verifier) Verify(ctx context.Context, trusted []*rbac.Issuer, text string) (*Token, error) {
 	hash := sha256.Sum256([]byte(text))
 	v.mu.Lock()
 	t := v.cache[hash]
@@ -159,7 +159,7 @@ func (v *Verifier) Verify(ctx context.Context, trusted []*rights.Issuer, text st
 
 // Prefetch fetches the missing or old keys of the trusted issuers that are used for single sign-on. A node that calls it regularly
 // can take over the clients of a failed node while the issuer is unreachable.
-func (v *Verifier) Prefetch(ctx context.Context, trusted []*rights.Issuer) {
+func (v *Verifier) Prefetch(ctx context.Context, trusted []*rbac.Issuer) {
 	var wg sync.WaitGroup
 	for _, issuer := range trusted {
 		if !issuer.Login {
@@ -172,7 +172,7 @@ func (v *Verifier) Prefetch(ctx context.Context, trusted []*rights.Issuer) {
 	wg.Wait()
 }
 
-func (v *Verifier) verify(ctx context.Context, trusted []*rights.Issuer, text string) (*Token, error) {
+func (v *Verifier) verify(ctx context.Context, trusted []*rbac.Issuer, text string) (*Token, error) {
 	if len(text) > MaxSize {
 		return nil, errMalformed
 	}
@@ -253,11 +253,11 @@ func (k *keySet) verifyToken(ctx context.Context, signed *jose.JSONWebSignature,
 
 // ForgetUntrusted drops the cached keys and tokens of all issuers except the trusted ones. If such an issuer is added again, its tokens
 // are verified with newly fetched keys.
-func (v *Verifier) ForgetUntrusted(trusted []*rights.Issuer) {
+func (v *Verifier) ForgetUntrusted(trusted []*rbac.Issuer) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for old := range v.keySets {
-		if !slices.ContainsFunc(trusted, func(i *rights.Issuer) bool { return *i == old }) {
+		if !slices.ContainsFunc(trusted, func(i *rbac.Issuer) bool { return *i == old }) {
 			delete(v.keySets, old)
 			maps.DeleteFunc(v.cache, func(_ [sha256.Size]byte, t *Token) bool { return *t.Issuer == old })
 		}
@@ -266,7 +266,7 @@ func (v *Verifier) ForgetUntrusted(trusted []*rights.Issuer) {
 
 // keySetsForURL returns the key sets of the trusted issuers with the given URL. It also drops the key sets of issuers that are
 // no longer trusted.
-func (v *Verifier) keySetsForURL(trusted []*rights.Issuer, url string) (sets []*keySet) {
+func (v *Verifier) keySetsForURL(trusted []*rbac.Issuer, url string) (sets []*keySet) {
 	v.ForgetUntrusted(trusted)
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -290,7 +290,7 @@ type verifiedPayload []byte
 func (p verifiedPayload) VerifySignature(context.Context, string) ([]byte, error) { return p, nil }
 
 // validateClaims checks the claims of a token whose signature is valid, and derives the identity from them.
-func validateClaims(ctx context.Context, issuer *rights.Issuer, text string, payload []byte) (*Token, error) {
+func validateClaims(ctx context.Context, issuer *rbac.Issuer, text string, payload []byte) (*Token, error) {
 	now := time.Now()
 	var claims map[string]any
 	if err := json.Unmarshal(payload, &claims); err != nil {
@@ -324,7 +324,7 @@ func validateClaims(ctx context.Context, issuer *rights.Issuer, text string, pay
 		return nil, err
 	}
 	identity := issuer.Name + "/" + name
-	if err := rights.CheckIdentity(identity); err != nil {
+	if err := rbac.CheckIdentity(identity); err != nil {
 		return nil, fmt.Errorf("invalid identity in the token: %w", err)
 	}
 	return &Token{Identity: identity, Issued: token.IssuedAt, Expires: token.Expiry, Issuer: issuer, verifiedAt: now}, nil

@@ -16,7 +16,7 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 // mockIssuer is an issuer on a loopback address.
@@ -67,9 +67,9 @@ func (m *mockIssuer) keys() string {
 }
 
 // recordWithoutKeys returns the issuer's configuration without keys, so that the verifier must fetch them.
-func (m *mockIssuer) recordWithoutKeys() *rights.Issuer {
+func (m *mockIssuer) recordWithoutKeys() *rbac.Issuer {
 	cert := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: m.server.Certificate().Raw})
-	return &rights.Issuer{Name: "k8s", URL: m.server.URL, Audience: "conch", Authorities: string(cert)}
+	return &rbac.Issuer{Name: "k8s", URL: m.server.URL, Audience: "conch", Authorities: string(cert)}
 }
 
 // claims returns the claims of a service account token with the given changes. A nil value deletes a claim.
@@ -118,13 +118,13 @@ func (m *mockIssuer) token(change map[string]any) string {
 func TestVerifyAcceptsOnlyJWTsWithValidClaimsAndSignature(t *testing.T) {
 	m := newMockIssuer(t)
 	v := New(func(_ string, err error) { t.Errorf("the verifier reported the failure %v, want none", err) })
-	given := &rights.Issuer{Name: "k8s", URL: m.server.URL, Audience: "conch", Keys: m.keys()}
+	given := &rbac.Issuer{Name: "k8s", URL: m.server.URL, Audience: "conch", Keys: m.keys()}
 	byClaim, byEmail := *given, *given
 	byClaim.Claim, byEmail.Claim = "sub", "email"
 	at := func(d time.Duration) int64 { return time.Now().Add(d).Unix() }
 	for _, x := range []struct {
 		what   string
-		issuer *rights.Issuer
+		issuer *rbac.Issuer
 		change map[string]any
 		want   string // the identity, or a part of the error
 	}{
@@ -151,12 +151,12 @@ func TestVerifyAcceptsOnlyJWTsWithValidClaimsAndSignature(t *testing.T) {
 		{"unverified, but not the identity", &byClaim, map[string]any{"sub": "a", "email_verified": false}, "k8s/a"},
 		{"too long", given, map[string]any{"x": strings.Repeat("x", MaxSize)}, "16 KiB"},
 	} {
-		token, err := v.Verify(t.Context(), []*rights.Issuer{x.issuer}, m.token(x.change))
+		token, err := v.Verify(t.Context(), []*rbac.Issuer{x.issuer}, m.token(x.change))
 		if got := identityOrError(token, err); !strings.Contains(got, x.want) {
 			t.Errorf("case %q: Verify returned the identity or error %q, want it to contain %q", x.what, got, x.want)
 		}
 	}
-	trusted := []*rights.Issuer{given}
+	trusted := []*rbac.Issuer{given}
 	good := m.token(nil)
 	old := m.key
 	m.rotate("first") // a different key with the same key ID
@@ -180,7 +180,7 @@ func TestVerifyAcceptsOnlyJWTsWithValidClaimsAndSignature(t *testing.T) {
 	if err := token.CheckStillValid(trusted); err != nil {
 		t.Fatalf("CheckStillValid with the token's issuer = %v, want no error", err)
 	}
-	for _, others := range [][]*rights.Issuer{{&byClaim}, nil} {
+	for _, others := range [][]*rbac.Issuer{{&byClaim}, nil} {
 		if err := token.CheckStillValid(others); !strings.Contains(fmt.Sprint(err), "issuer is not trusted") {
 			t.Errorf("CheckStillValid with %d other issuers = %v, want an error with \"issuer is not trusted\"", len(others), err)
 		}
@@ -198,10 +198,10 @@ func TestIssuersWithSameURLAreDistinguishedByKeyAndAudience(t *testing.T) {
 	elsewhere := away.recordWithoutKeys()
 	elsewhere.URL, elsewhere.KeysURL = "https://kubernetes.example", away.server.URL+"/keys"
 	east.server.URL, west.server.URL = elsewhere.URL, elsewhere.URL
-	of := func(name, audience string, m *mockIssuer) *rights.Issuer {
-		return &rights.Issuer{Name: name, URL: elsewhere.URL, Audience: audience, Keys: m.keys()}
+	of := func(name, audience string, m *mockIssuer) *rbac.Issuer {
+		return &rbac.Issuer{Name: name, URL: elsewhere.URL, Audience: audience, Keys: m.keys()}
 	}
-	trusted := []*rights.Issuer{elsewhere, of("east", "conch", east), of("west", "conch", west), of("people", "app", west)}
+	trusted := []*rbac.Issuer{elsewhere, of("east", "conch", east), of("west", "conch", west), of("people", "app", west)}
 	v := New(func(string, error) {})
 	for want, token := range map[string]string{
 		"east/team-a/cron":   east.token(nil),
@@ -236,7 +236,7 @@ func TestSigningKeysAreFetchedOnDemandAndRefetchesAreRateLimited(t *testing.T) {
 	m := newMockIssuer(t)
 	failures := 0
 	v := New(func(string, error) { failures++ })
-	trusted := []*rights.Issuer{m.recordWithoutKeys()}
+	trusted := []*rbac.Issuer{m.recordWithoutKeys()}
 	verify := func(want string) {
 		t.Helper()
 		got := identityOrError(v.Verify(context.Background(), trusted, m.token(map[string]any{"jti": m.requests})))
@@ -275,7 +275,7 @@ func TestSigningKeysAreFetchedOnDemandAndRefetchesAreRateLimited(t *testing.T) {
 // cached keys.
 func TestHangingKeyRefreshDoesNotBlockVerifyWithCachedKeys(t *testing.T) {
 	m := newMockIssuer(t)
-	v, trusted := New(func(string, error) {}), []*rights.Issuer{m.recordWithoutKeys()}
+	v, trusted := New(func(string, error) {}), []*rbac.Issuer{m.recordWithoutKeys()}
 	if _, err := v.Verify(t.Context(), trusted, m.token(nil)); err != nil {
 		t.Fatal(err)
 	}
@@ -299,7 +299,7 @@ func TestHangingKeyRefreshDoesNotBlockVerifyWithCachedKeys(t *testing.T) {
 // while the provider is down, and that a prefetch does not hold back the fetch for an unknown key.
 func TestPrefetchedKeysVerifyTokensWhileProviderIsDown(t *testing.T) {
 	m := newMockIssuer(t)
-	v, trusted := New(func(string, error) {}), []*rights.Issuer{m.recordWithoutKeys()}
+	v, trusted := New(func(string, error) {}), []*rbac.Issuer{m.recordWithoutKeys()}
 	v.Prefetch(t.Context(), trusted)
 	if m.requests != 0 {
 		t.Errorf("Prefetch made %d requests to an issuer without single sign-on, want 0", m.requests)
@@ -323,7 +323,7 @@ func TestPrefetchedKeysVerifyTokensWhileProviderIsDown(t *testing.T) {
 // clock is ahead.
 func TestRevocationAppliesWhenIssuerClockIsAhead(t *testing.T) {
 	m := newMockIssuer(t)
-	trusted := []*rights.Issuer{{Name: "ci", URL: m.server.URL, Audience: "conch", Keys: m.keys()}}
+	trusted := []*rbac.Issuer{{Name: "ci", URL: m.server.URL, Audience: "conch", Keys: m.keys()}}
 	v := New(func(string, error) {})
 	at := func(ahead time.Duration) *Token {
 		t.Helper()
@@ -364,7 +364,7 @@ func TestRejectionNamesRotationOfPinnedKeys(t *testing.T) {
 	pinned.Keys = m.keys()
 	v := New(func(string, error) {})
 	for _, want := range []string{"k8s/team-a/cron", "may have rotated its keys"} {
-		if got := identityOrError(v.Verify(t.Context(), []*rights.Issuer{pinned}, m.token(nil))); !strings.Contains(got, want) {
+		if got := identityOrError(v.Verify(t.Context(), []*rbac.Issuer{pinned}, m.token(nil))); !strings.Contains(got, want) {
 			t.Errorf("Verify returned the identity or error %q, want it to contain %q", got, want)
 		}
 		m.rotate("second")

@@ -1,16 +1,16 @@
 package machine
 
 import (
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
 // Access lists the permissions and sessions that a request needs when authentication is enabled. The request is allowed or
 // denied as a whole.
 type Access struct {
-	Rights   []rights.Need
+	Rights   []rbac.Need
 	Sessions []UsedSession
 	Takes    bool // the identity needs an acquire or write permission on at least one name
 	Part     bool // having the single entry of Rights for at least one name suffices, because the response is filtered
@@ -21,22 +21,22 @@ type Access struct {
 type UsedSession struct {
 	ID sessions.ID
 	// Others is the permission on sessions that lets another identity make the request. If it is 0, only the owner may.
-	Others rights.Verbs
+	Others rbac.Verbs
 	// Takes is set if the request gives the session a lock or key. A session without an owner may not acquire anything new.
 	Takes bool
 }
 
 // RequirePermission returns an Access that requires a single permission.
-func RequirePermission(k rights.Kind, v rights.Verbs, names rights.Range) Access {
-	return Access{Rights: []rights.Need{{Kind: k, Verb: v, Names: names}}}
+func RequirePermission(k rbac.Kind, v rbac.Verbs, names rbac.Range) Access {
+	return Access{Rights: []rbac.Need{{Kind: k, Verb: v, Names: names}}}
 }
 
 // observeSessionsNeed is a permission that every authenticated identity has in part, namely for its own sessions.
-var observeSessionsNeed = rights.Need{Kind: rights.Sessions, Verb: rights.Observe, Names: rights.Everything}
+var observeSessionsNeed = rbac.Need{Kind: rbac.Sessions, Verb: rbac.Observe, Names: rbac.Everything}
 
 // Authorize reports whether the permissions in held allow the request, and otherwise which permission is missing. If the request is
 // denied and missing is nil, the identity has no acquire or write permission at all.
-func (n *Access) Authorize(held *rights.Permissions) (missing *rights.Need, allowed bool) {
+func (n *Access) Authorize(held *rbac.Permissions) (missing *rbac.Need, allowed bool) {
 	if (n.Part && held.Some(n.Rights[0])) || (n.Own && held.Some(observeSessionsNeed)) {
 		return nil, true
 	}
@@ -56,12 +56,12 @@ const (
 
 // Authorize decides whether an identity with the permissions in held may use a session that belongs to owner. owner is empty if the
 // session was opened while authentication was disabled.
-func (s UsedSession) Authorize(owner, identity string, held *rights.Permissions) Verdict {
+func (s UsedSession) Authorize(owner, identity string, held *rbac.Permissions) Verdict {
 	switch {
 	case owner == identity:
 		return Allowed
 	case s.Others != 0:
-		if held.May(rights.Need{Kind: rights.Sessions, Verb: s.Others, Names: rights.Exactly(owner)}) {
+		if held.May(rbac.Need{Kind: rbac.Sessions, Verb: s.Others, Names: rbac.Exactly(owner)}) {
 			return Allowed
 		}
 		return Foreign
@@ -79,12 +79,12 @@ func ownSessionAccess(id sessions.ID) Access { return Access{Sessions: []UsedSes
 func acquireAccess(o *Acquire) Access {
 	buf := &struct { // one allocation, since most requests are for one lock
 		session [1]UsedSession
-		right   [1]rights.Need
+		right   [1]rbac.Need
 	}{}
 	buf.session[0] = UsedSession{ID: o.Session, Takes: true}
 	n := Access{Sessions: buf.session[:], Rights: buf.right[:0]}
 	for i := range o.Items {
-		n.Rights = append(n.Rights, rights.Need{Kind: rights.Locks, Verb: rights.Acquire, Names: rights.Exactly(string(o.Items[i].Name))})
+		n.Rights = append(n.Rights, rbac.Need{Kind: rbac.Locks, Verb: rbac.Acquire, Names: rbac.Exactly(string(o.Items[i].Name))})
 	}
 	return n
 }
@@ -92,23 +92,23 @@ func acquireAccess(o *Acquire) Access {
 // electionAccess returns the Access for a candidate or leader. If id is 0 the sender is an operator, who needs the break
 // permission instead.
 func electionAccess(id sessions.ID, election locks.Name) Access {
-	name := rights.Exactly(string(election))
+	name := rbac.Exactly(string(election))
 	if id == 0 {
-		return RequirePermission(rights.Elections, rights.Break, name)
+		return RequirePermission(rbac.Elections, rbac.Break, name)
 	}
-	n := RequirePermission(rights.Elections, rights.Acquire, name)
+	n := RequirePermission(rbac.Elections, rbac.Acquire, name)
 	n.Sessions = []UsedSession{{ID: id, Takes: true}}
 	return n
 }
 
 // ReadPermission returns the permission that is needed to read or watch a range of keys, locks or elections.
-func ReadPermission(space store.Space, key, end string) rights.Need {
-	n := rights.Need{Kind: rights.Keys, Verb: rights.Read, Names: rights.OfKeys(key, end)}
+func ReadPermission(space store.Space, key, end string) rbac.Need {
+	n := rbac.Need{Kind: rbac.Keys, Verb: rbac.Read, Names: rbac.OfKeys(key, end)}
 	switch space {
 	case store.Locks:
-		n.Kind, n.Verb = rights.Locks, rights.Observe
+		n.Kind, n.Verb = rbac.Locks, rbac.Observe
 	case store.Elections:
-		n.Kind, n.Verb = rights.Elections, rights.Observe
+		n.Kind, n.Verb = rbac.Elections, rbac.Observe
 	}
 	return n
 }
@@ -158,7 +158,7 @@ func (n *Access) addPut(p *store.PutOp) {
 // addWrite adds the write permission for a key range. If prev is set, the write returns the previous values, and also needs the
 // read permission.
 func (n *Access) addWrite(key, end string, prev bool) {
-	n.Rights = append(n.Rights, rights.Need{Kind: rights.Keys, Verb: rights.Write, Names: rights.OfKeys(key, end)})
+	n.Rights = append(n.Rights, rbac.Need{Kind: rbac.Keys, Verb: rbac.Write, Names: rbac.OfKeys(key, end)})
 	if prev {
 		n.Rights = append(n.Rights, ReadPermission(store.Keys, key, end))
 	}
@@ -166,5 +166,5 @@ func (n *Access) addWrite(key, end string, prev bool) {
 
 // clusterAdminAccess returns the Access for commands that administer the cell, and for internal commands that only nodes send.
 func clusterAdminAccess() Access {
-	return RequirePermission(rights.Cluster, rights.Admin, rights.Everything)
+	return RequirePermission(rbac.Cluster, rbac.Admin, rbac.Everything)
 }

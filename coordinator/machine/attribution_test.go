@@ -9,10 +9,10 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/elections"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -122,7 +122,7 @@ func TestNoisyIdentityEvictsItsOwnAuditEvents(t *testing.T) {
 	session := x.openSession(1, "team-b/job")
 	deletes := func(identity string, n int) {
 		for range n {
-			x.applyOp(identity, &RecordAudit{Action: ActionDelete, Kind: rights.Keys, Name: "under " + identity, Outcome: Done})
+			x.applyOp(identity, &RecordAudit{Action: ActionDelete, Kind: rbac.Keys, Name: "under " + identity, Outcome: Done})
 		}
 	}
 	deletes("team-c/cron", 3)
@@ -165,7 +165,7 @@ func TestAuditLogEvictsOldestAtFeatureLevel3AndBusiestIdentityAtLevel4(t *testin
 	x.h.Level = 3
 	for i := range 30 {
 		x.applyOp([]string{"ann", "bob", "bob"}[i%3], &RecordAudit{
-			Action: ActionAdd, Kind: rights.Cluster, Name: fmt.Sprint(i), Outcome: Done,
+			Action: ActionAdd, Kind: rbac.Cluster, Name: fmt.Sprint(i), Outcome: Done,
 		})
 	}
 	var left []uint64
@@ -179,7 +179,7 @@ func TestAuditLogEvictsOldestAtFeatureLevel3AndBusiestIdentityAtLevel4(t *testin
 	}
 	x.h.Level = 4 // from now on, the team with the most events loses its events first
 	for i := range 20 {
-		x.applyOp("bob", &RecordAudit{Action: ActionAdd, Kind: rights.Cluster, Name: fmt.Sprint(i), Outcome: Done})
+		x.applyOp("bob", &RecordAudit{Action: ActionAdd, Kind: rbac.Cluster, Name: fmt.Sprint(i), Outcome: Done})
 	}
 	left = nil
 	x.m.Audit("", note)

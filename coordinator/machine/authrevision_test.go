@@ -3,19 +3,19 @@ package machine
 import (
 	"testing"
 
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 )
 
 // newEnforcingReplica returns a machine in which identities under a/ may do everything.
 func newEnforcingReplica(t *testing.T) *replica {
 	r := newQuotaReplica(t)
-	var changes []rights.Change
-	for _, x := range []rights.Item{
-		&rights.Credential{ID: "root", Identity: "root"}, &rights.Grant{To: "root", Role: "admin"},
-		&rights.Grant{To: "a/", Role: "client"}, &rights.Settings{Mode: rights.On},
+	var changes []rbac.Change
+	for _, x := range []rbac.Item{
+		&rbac.Credential{ID: "root", Identity: "root"}, &rbac.Grant{To: "root", Role: "admin"},
+		&rbac.Grant{To: "a/", Role: "client"}, &rbac.Settings{Mode: rbac.On},
 	} {
-		changes = append(changes, rights.Change{Item: x})
+		changes = append(changes, rbac.Change{Item: x})
 	}
 	if p := applyOps(t, r.m, &ChangeRights{Near: true, Changes: changes}); p[0].Code != OK {
 		t.Fatalf("enabling access control was rejected: %s", p[0].Message)
@@ -43,7 +43,7 @@ func TestCommandAuthorizedBeforeRevocationIsRejected(t *testing.T) {
 	if p := r.applyAuthorizedAt(t, old, openSessionOp(1, "a/x")); p.Code != OK {
 		t.Fatalf("opening a session returned code %d (%s), want OK", p.Code, p.Message)
 	}
-	restrict := &ChangeRights{By: "root", Changes: []rights.Change{{Item: &rights.Grant{To: "a/", Role: "client"}, Remove: true}}}
+	restrict := &ChangeRights{By: "root", Changes: []rbac.Change{{Item: &rbac.Grant{To: "a/", Role: "client"}, Remove: true}}}
 	if p := r.applyAuthorizedAt(t, old, restrict); p.Code != OK {
 		t.Fatalf("revoking the role returned code %d (%s), want OK", p.Code, p.Message)
 	}
@@ -70,7 +70,7 @@ func TestBlockingAnIdentityEndsItsWaitsButKeepsItsLocks(t *testing.T) {
 			t.Fatalf("%T returned code %d (%s), want OK", op, p.Code, p.Message)
 		}
 	}
-	block := &ChangeRights{By: "root", Changes: []rights.Change{{Item: &rights.Identity{Name: "a/x", Blocked: true}}}}
+	block := &ChangeRights{By: "root", Changes: []rbac.Change{{Item: &rbac.Identity{Name: "a/x", Blocked: true}}}}
 	if p := r.applyAuthorizedAt(t, now, block); p.Code != OK {
 		t.Fatalf("blocking the identity returned code %d (%s), want OK", p.Code, p.Message)
 	}

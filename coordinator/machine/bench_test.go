@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/cost"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
+	"github.com/conch-lock/conch/testkit/cost"
 )
 
 // startCPUTimer resets the timer. The returned function reports the CPU time since the reset.

@@ -3,14 +3,14 @@ package machine
 import (
 	"testing"
 
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 // The authentication mode of a cell and the maximum quota are read back from the stored rows.
 func TestCellAuthModeAndMaxQuotaSurviveSnapshotReload(t *testing.T) {
 	l := newDirectoryDriver(t)
 	number := l.mustChange(&ChangeCell{Change: CreateCell, Name: "team"}).Number
-	for i, mode := range []rights.Mode{rights.On, rights.Off} {
+	for i, mode := range []rbac.Mode{rbac.On, rbac.Off} {
 		quota := uint64(1-i) * MinQuota
 		l.applyOp(&NoteAuthMode{Number: number, Mode: mode})
 		l.applyOp(&Configure{SetsMaxCellQuota: true, MaxCellQuota: quota})

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/tier"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // someNodes are three voters and two non-voters.
@@ -266,7 +266,7 @@ func TestFencingTokensKeepIncreasingWhenACellIsRecreated(t *testing.T) {
 func TestNewCellStateIsDeterministicAndHasItsAuthAndQuota(t *testing.T) {
 	l, key := newDirectoryDriver(t), Key{ID: "first", Hash: [32]byte{1}}
 	l.applyOp(&ResetRights{ID: "root"})
-	l.applyOp(&ChangeRights{By: rights.Administrator, Changes: []rights.Change{{Item: &rights.Settings{Mode: rights.On}}}})
+	l.applyOp(&ChangeRights{By: rbac.Administrator, Changes: []rbac.Change{{Item: &rbac.Settings{Mode: rbac.On}}}})
 	l.expectRejected(&ChangeCell{Change: CreateCell, Name: "c"}, InvalidArgument, "needs an administrator")
 	row := l.mustChange(&ChangeCell{Change: CreateCell, Name: "c", QuotaBytes: 5 << 20, Administrator: key})
 	var states [2][]byte
@@ -289,8 +289,8 @@ func TestNewCellStateIsDeterministicAndHasItsAuthAndQuota(t *testing.T) {
 		_, ok := c.m.Rights().Identify(k.ID, k.Hash, 0)
 		return ok
 	}
-	if got := c.m.Rights().Mode(); got != rights.On {
-		t.Errorf("the initial state has authentication mode %v, want %v", got, rights.On)
+	if got := c.m.Rights().Mode(); got != rbac.On {
+		t.Errorf("the initial state has authentication mode %v, want %v", got, rbac.On)
 	}
 	if !valid(key) {
 		t.Error("the initial state does not accept the administrator's access token")

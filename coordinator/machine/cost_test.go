@@ -7,9 +7,9 @@ import (
 	"runtime"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/cost"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
+	"github.com/conch-lock/conch/testkit/cost"
 )
 
 // The limits on allocations and bytes of frequent requests. A change that needs more must give the reason here, and a

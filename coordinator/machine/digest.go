@@ -6,8 +6,8 @@ import (
 	"hash/crc32"
 	"slices"
 
+	"github.com/conch-lock/conch/internal/record"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/record"
 )
 
 // A sequence number identifies one request. A client that reuses the number for a different request must not get the first

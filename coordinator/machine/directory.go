@@ -6,9 +6,9 @@ import (
 	"math"
 	"slices"
 
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/store"
-	"github.com/conch-lock/conch/record"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/internal/record"
 )
 
 // Limits on the cell directory.
@@ -92,7 +92,7 @@ type CellRow struct {
 	Adoptions     uint64
 
 	// reportedMode overrides Origin.Mode if hasReportedMode is set: see [NoteAuthMode].
-	reportedMode    rights.Mode
+	reportedMode    rbac.Mode
 	hasReportedMode bool
 }
 
@@ -104,7 +104,7 @@ type Origin struct {
 	Life     uint64
 	Level    Level
 	Settings store.Settings
-	Mode     rights.Mode
+	Mode     rbac.Mode
 	Admin    Key
 	// Above is where the cell's tokens, revisions and session IDs start. Lead is how far Above was ahead of [level4Watermark],
 	// and is nonzero whenever Above is.

@@ -3,7 +3,7 @@ package machine
 import (
 	"math"
 
-	"github.com/conch-lock/conch/record"
+	"github.com/conch-lock/conch/internal/record"
 )
 
 // This file encodes the cell directory, and the directory's types that occur in commands.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 // IsDrained reports whether the node with this name gets no cell unless a request names it.
@@ -54,7 +54,7 @@ func (o *ChangeCell) drain(m *Machine, d *Directory) Reply {
 	}
 	if len(added) > 0 {
 		m.directoryState.edit(func(next *Directory) { *next = *d })
-		m.auditLog.add(AuditEvent{Action: ActionMove, Kind: rights.Cluster, Name: "node " + strings.Join(added, ", "), Reason: "drained"})
+		m.auditLog.add(AuditEvent{Action: ActionMove, Kind: rbac.Cluster, Name: "node " + strings.Join(added, ", "), Reason: "drained"})
 	}
 	return Reply{}
 }

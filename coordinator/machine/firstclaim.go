@@ -3,7 +3,7 @@ package machine
 import (
 	"errors"
 
-	"github.com/conch-lock/conch/record"
+	"github.com/conch-lock/conch/internal/record"
 	"github.com/conch-lock/conch/sessions"
 )
 

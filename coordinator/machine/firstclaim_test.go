@@ -3,8 +3,8 @@ package machine
 import (
 	"testing"
 
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -141,7 +141,7 @@ func TestOpenSessionWithAcquireNeedsRecentNonce(t *testing.T) {
 }
 
 func TestOpenSessionWithAcquireKeepsOwnerAndLabelsAndObeysQuotas(t *testing.T) {
-	r := newQuotaReplica(t, &rights.Quota{Of: "ann", Limits: rights.Amounts{rights.OpenSessions: 2, rights.HeldLocks: 1}})
+	r := newQuotaReplica(t, &rbac.Quota{Of: "ann", Limits: rbac.Amounts{rbac.OpenSessions: 2, rbac.HeldLocks: 1}})
 	setWallTime(t, r.m, openingMillis)
 	var ops []Op
 	for i, name := range lockNames[:3] {
@@ -160,11 +160,11 @@ func TestOpenSessionWithAcquireKeepsOwnerAndLabelsAndObeysQuotas(t *testing.T) {
 	if !p[0].FirstClaim.Claim.Granted {
 		t.Errorf("the first session's lock request is %+v, want a granted one", p[0].FirstClaim.Claim)
 	}
-	if p[1].Code != OK || p[1].FirstClaim.Resource != rights.HeldLocks {
+	if p[1].Code != OK || p[1].FirstClaim.Resource != rbac.HeldLocks {
 		t.Errorf("the second session got code %d and its acquire %+v, want OK and a rejection by the lock quota",
 			p[1].Code, p[1].FirstClaim)
 	}
-	if p[2].Resource != rights.OpenSessions || p[2].FirstClaim != nil {
+	if p[2].Resource != rbac.OpenSessions || p[2].FirstClaim != nil {
 		t.Errorf("the third session got %+v, want a rejection by the session quota and no reply to its acquire", p[2])
 	}
 	needs := ops[0].Access()

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/internal/record"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/record"
 	"github.com/conch-lock/conch/sessions"
 	"pgregory.net/rapid"
 )

@@ -6,10 +6,10 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/elections"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -221,16 +221,16 @@ func (g *grantTables) notifyExpired(kind byte, c *locks.Claim, what string) {
 
 // waitingClaims returns the waiting claims and candidates of the given sessions for which pick returns true.
 func (g *grantTables) waitingClaims(
-	of []*sessions.Session, pick func(*sessions.Session, rights.Kind, ...locks.Name) bool,
+	of []*sessions.Session, pick func(*sessions.Session, rbac.Kind, ...locks.Name) bool,
 ) (claims []*locks.Claim, candidates []*elections.Candidate) {
 	for _, s := range of {
 		g.locks.WaitingOrCached(s.ID, func(c *locks.Claim) {
-			if !c.Granted() && pick(s, rights.Locks, c.Names(nil)...) {
+			if !c.Granted() && pick(s, rbac.Locks, c.Names(nil)...) {
 				claims = append(claims, c)
 			}
 		})
 		g.elections.ForEachCandidacy(s.ID, func(c *elections.Candidate) {
-			if !c.Granted() && pick(s, rights.Elections, c.Election) {
+			if !c.Granted() && pick(s, rbac.Elections, c.Election) {
 				candidates = append(candidates, c)
 			}
 		})
@@ -239,10 +239,10 @@ func (g *grantTables) waitingClaims(
 }
 
 // recallCachedLocks asks the given sessions to return the cached locks for which pick returns true.
-func (g *grantTables) recallCachedLocks(of []*sessions.Session, pick func(*sessions.Session, rights.Kind, ...locks.Name) bool) {
+func (g *grantTables) recallCachedLocks(of []*sessions.Session, pick func(*sessions.Session, rbac.Kind, ...locks.Name) bool) {
 	for _, s := range of {
 		g.locks.WaitingOrCached(s.ID, func(c *locks.Claim) {
-			if c.IsCached() && pick(s, rights.Locks, c.First()) {
+			if c.IsCached() && pick(s, rbac.Locks, c.First()) {
 				(*lockSink)(g).Wanted(c)
 			}
 		})

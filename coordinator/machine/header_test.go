@@ -6,7 +6,7 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/conch-lock/conch/record"
+	"github.com/conch-lock/conch/internal/record"
 )
 
 func TestEntryHeaderFlagsImpliedByFeatureLevelAreDecodedButNotEncoded(t *testing.T) {

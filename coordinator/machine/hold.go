@@ -1,8 +1,8 @@
 package machine
 
 import (
+	"github.com/conch-lock/conch/internal/record"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/record"
 	"github.com/conch-lock/conch/sessions"
 )
 

@@ -6,9 +6,9 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/coordinator/store"
-	"github.com/conch-lock/conch/internal/testing/cost"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
+	"github.com/conch-lock/conch/testkit/cost"
 )
 
 // bytesOfSharedHold is how many bytes an acquire and a release of a shared lock write into the state and the history, for

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/store"
-	"github.com/conch-lock/conch/record"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/internal/record"
 )
 
 // JobAudit describes the audit event of a transaction in which an operator pauses, resumes or removes a periodic job. The zero
@@ -44,10 +44,10 @@ func (j *JobAudit) check(t *store.Txn) error {
 	if !j.isRequested() {
 		return nil
 	}
-	if !strings.HasPrefix(j.recordKey(t), rights.Runs) {
+	if !strings.HasPrefix(j.recordKey(t), rbac.Runs) {
 		return fmt.Errorf(
 			"job_audit: the transaction's only operation must put (action pause or resume) or delete (action remove) one key under %s",
-			rights.Runs)
+			rbac.Runs)
 	}
 	return checkReason(j.Reason, j.By)
 }
@@ -55,6 +55,6 @@ func (j *JobAudit) check(t *store.Txn) error {
 // recordJobChange adds the event that a successful transaction has requested, if any.
 func (a *auditLog) recordJobChange(j *JobAudit, t *store.Txn) {
 	if j.isRequested() {
-		a.add(AuditEvent{Action: j.Action, Kind: rights.Keys, Name: j.recordKey(t), Reason: j.Reason, By: j.By})
+		a.add(AuditEvent{Action: j.Action, Kind: rbac.Keys, Name: j.recordKey(t), Reason: j.Reason, By: j.By})
 	}
 }

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/store"
-	"github.com/conch-lock/conch/rights"
 )
 
 // keyQuotaCounter makes the store count the keys under each path that has a key quota. Counting millions of keys at once would
@@ -18,11 +18,11 @@ type keyQuotaCounter struct {
 }
 
 // keyLimitsOf returns a quota's limits on the number and total size of keys.
-func keyLimitsOf(q *rights.Quota) store.Usage {
+func keyLimitsOf(q *rbac.Quota) store.Usage {
 	if q == nil {
 		return store.Usage{}
 	}
-	return store.Usage{Keys: int64(q.Limits[rights.StoredKeys]), Bytes: int64(q.Limits[rights.KeyBytes])}
+	return store.Usage{Keys: int64(q.Limits[rbac.StoredKeys]), Bytes: int64(q.Limits[rbac.KeyBytes])}
 }
 
 // applyQuota passes the current key quota of a path to the store, and starts or stops counting its keys.
@@ -58,8 +58,8 @@ func (k *keyQuotaCounter) finishCounting(at int) {
 
 // rebuild recounts the keys under each path, up to the point that counting had reached.
 func (k *keyQuotaCounter) rebuild() error {
-	k.authority.rights.Each(rights.KeyQuota, "", func(_ string, x rights.Item) bool {
-		q := x.(*rights.Quota)
+	k.authority.rights.Each(rbac.KeyQuota, "", func(_ string, x rbac.Item) bool {
+		q := x.(*rbac.Quota)
 		if limit := keyLimitsOf(q); limit != (store.Usage{}) {
 			next, counting := k.store.Row(tableKeyCountCursor, []byte(q.Of))
 			k.store.Limit(q.Of, limit)

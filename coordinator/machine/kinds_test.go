@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/record"
+	"github.com/conch-lock/conch/internal/record"
 )
 
 // renumberedOp is a command with fixed and numbered fields under any kind.

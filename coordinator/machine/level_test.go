@@ -16,7 +16,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/coordinator/store"
-	"github.com/conch-lock/conch/record"
+	"github.com/conch-lock/conch/internal/record"
 	"pgregory.net/rapid"
 )
 
@@ -69,7 +69,7 @@ const openTables = ""
 
 // TestReleasedFeatureLevelsKeepTheirFields checks that the closed levels have exactly their released fields.
 func TestReleasedFeatureLevelsKeepTheirFields(t *testing.T) {
-	declared := declaredConstants(t, "../../record", "Field")
+	declared := declaredConstants(t, "../../internal/record", "Field")
 	for level, fields := range closedFields {
 		for name, number := range fields {
 			if got := declared[name]; got != strconv.Itoa(int(number)) || int(number.Level()) != level {

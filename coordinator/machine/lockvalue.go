@@ -4,8 +4,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/conch-lock/conch/internal/record"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/record"
 )
 
 // From level 4 on, the holder of an exclusive lock can set a value, as an election's leader can. The next holder receives the

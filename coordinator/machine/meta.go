@@ -1,10 +1,10 @@
 package machine
 
 import (
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/internal/record"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/record"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -123,8 +123,8 @@ func (m *cellMeta) raiseLevel(l Level) {
 }
 
 // currentTime returns the cluster time and the wall time, against which credentials expire.
-func (m *cellMeta) currentTime() rights.Moment {
-	return rights.Moment{Now: int64(m.now), Millis: m.wallMillis}
+func (m *cellMeta) currentTime() rbac.Moment {
+	return rbac.Moment{Now: int64(m.now), Millis: m.wallMillis}
 }
 
 // Applied returns the index and term of the last entry applied.

@@ -4,9 +4,9 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/elections"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -22,7 +22,7 @@ func (o *Break) breakMinHold(m *Machine) (ok bool) {
 	var last locks.Tenure
 	m.inRevision(func(at locks.Step) { last, ok = m.locks.EndSurplus(at, o.Name, o.Token) })
 	if ok {
-		m.auditLog.recordIntervention(ActionBreak, rights.Locks, o.Name, last.Session, last.Token, o.Reason, o.By)
+		m.auditLog.recordIntervention(ActionBreak, rbac.Locks, o.Name, last.Session, last.Token, o.Reason, o.By)
 	}
 	return ok
 }
@@ -38,7 +38,7 @@ func (o *Resign) breakMinHold(m *Machine) (ok bool) {
 	if ok {
 		m.dropExpiredHoldMarks()
 		m.tx.Set(tableBrokenHold, brokenHoldKey(&r), nil)
-		m.auditLog.recordIntervention(ActionBreak, rights.Elections, o.Name, r.Last.Session, o.Token, o.Reason, o.By)
+		m.auditLog.recordIntervention(ActionBreak, rbac.Elections, o.Name, r.Last.Session, o.Token, o.Reason, o.By)
 	}
 	return ok
 }

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/cost"
 	"github.com/conch-lock/conch/sessions"
+	"github.com/conch-lock/conch/testkit/cost"
 )
 
 func TestRestoredSessionsElectionsAndResizesPinNoBlockOfTheStore(t *testing.T) {

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/elections"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -29,7 +29,7 @@ type usageAccount struct {
 
 func newQuotaUsage(g *grantTables, t *authState) *quotaUsage {
 	a := &quotaUsage{grants: g, authority: t, byName: map[string]*usageAccount{}}
-	a.anonymous = a.getOrCreateAccount(rights.Anonymous)
+	a.anonymous = a.getOrCreateAccount(rbac.Anonymous)
 	return a
 }
 
@@ -47,7 +47,7 @@ func (a *quotaUsage) getOrCreateAccount(name string) *usageAccount {
 	if x == nil {
 		x = &usageAccount{name: name}
 		a.byName[name] = x
-		if wider := rights.Wider(name); wider != "" {
+		if wider := rbac.Wider(name); wider != "" {
 			x.parent = a.getOrCreateAccount(wider)
 		}
 	}
@@ -57,7 +57,7 @@ func (a *quotaUsage) getOrCreateAccount(name string) *usageAccount {
 // addSession adds a session, with its held and waiting claims, to the usage of its owner.
 func (a *quotaUsage) addSession(s *sessions.Session) {
 	held, waiting := a.grants.countClaims(s.ID)
-	for x := a.getOrCreateAccount(cmp.Or(s.Owner(), rights.Anonymous)); x != nil; x = x.parent {
+	for x := a.getOrCreateAccount(cmp.Or(s.Owner(), rbac.Anonymous)); x != nil; x = x.parent {
 		x.sessions++
 		x.held += held
 		x.waiting += waiting
@@ -90,24 +90,24 @@ func (a *quotaUsage) adjustClaims(id sessions.ID, held, waiting int) {
 }
 
 // Used returns the resource usage of an identity or path. Keys are counted only where a quota limits them.
-func (a *quotaUsage) Used(of string) (used rights.Amounts) {
+func (a *quotaUsage) Used(of string) (used rbac.Amounts) {
 	if x := a.byName[of]; x != nil {
-		used[rights.OpenSessions], used[rights.HeldLocks], used[rights.WaitingClaims] = uint64(x.sessions),
+		used[rbac.OpenSessions], used[rbac.HeldLocks], used[rbac.WaitingClaims] = uint64(x.sessions),
 			uint64(x.held), uint64(x.waiting)
 	}
 	keys := a.grants.store.Used(of)
-	used[rights.StoredKeys], used[rights.KeyBytes] = uint64(keys.Keys), uint64(keys.Bytes)
+	used[rbac.StoredKeys], used[rbac.KeyBytes] = uint64(keys.Keys), uint64(keys.Bytes)
 	return used
 }
 
 // checkQuotas rejects a request for amount more of a resource if that exceeds a quota that applies to the owner. Locks that were
 // granted from the queue beyond the lock quota count against the quota for waiting claims. Otherwise the owner could queue again
 // and again, and end up holding any number of locks.
-func (a *quotaUsage) checkQuotas(owner string, r rights.Resource, amount int) (p Reply, rejected bool) {
+func (a *quotaUsage) checkQuotas(owner string, r rbac.Resource, amount int) (p Reply, rejected bool) {
 	t := a.authority.rights
 	if owner != "" { // sessions that were opened while authentication was disabled have no owner
 		if limit := t.ForEach(owner, r); limit > 0 {
-			p, rejected = a.checkLimit(owner, r, amount, limit, t.ForEach(owner, rights.HeldLocks))
+			p, rejected = a.checkLimit(owner, r, amount, limit, t.ForEach(owner, rbac.HeldLocks))
 			if rejected {
 				return p, true
 			}
@@ -116,9 +116,9 @@ func (a *quotaUsage) checkQuotas(owner string, r rights.Resource, amount int) (p
 	if t.Quotas() == 0 {
 		return p, false
 	}
-	for of := cmp.Or(owner, rights.Anonymous); of != "" && !rejected; of = rights.Wider(of) {
+	for of := cmp.Or(owner, rbac.Anonymous); of != "" && !rejected; of = rbac.Wider(of) {
 		if q := t.Quota(of); q != nil && q.Limits[r] > 0 {
-			p, rejected = a.checkLimit(of, r, amount, q.Limits[r], q.Limits[rights.HeldLocks])
+			p, rejected = a.checkLimit(of, r, amount, q.Limits[r], q.Limits[rbac.HeldLocks])
 		}
 	}
 	return p, rejected
@@ -126,13 +126,13 @@ func (a *quotaUsage) checkQuotas(owner string, r rights.Resource, amount int) (p
 
 // checkLimit rejects a request for amount more of a resource if the identity or path would then exceed limit. maxHeld is its
 // quota for held locks, or 0 if it has none.
-func (a *quotaUsage) checkLimit(of string, r rights.Resource, amount int, limit, maxHeld uint64) (p Reply, rejected bool) {
+func (a *quotaUsage) checkLimit(of string, r rbac.Resource, amount int, limit, maxHeld uint64) (p Reply, rejected bool) {
 	used, wanted := a.Used(of), uint64(amount)
-	switch has := used[rights.HeldLocks]; {
+	switch has := used[rbac.HeldLocks]; {
 	case used[r]+wanted > limit:
 		return Reply{Code: LimitReached, Key: of, Resource: r, Number: used[r], Limit: limit}, true
-	case r == rights.WaitingClaims && maxHeld > 0 && has > maxHeld && used[r]+wanted+has-maxHeld > limit:
-		return Reply{Code: LimitReached, Key: of, Resource: rights.HeldLocks, Number: has, Limit: maxHeld}, true
+	case r == rbac.WaitingClaims && maxHeld > 0 && has > maxHeld && used[r]+wanted+has-maxHeld > limit:
+		return Reply{Code: LimitReached, Key: of, Resource: rbac.HeldLocks, Number: has, Limit: maxHeld}, true
 	}
 	return p, false
 }
@@ -173,11 +173,11 @@ func (a *quotaUsage) checkCandidacyQuota(q *elections.Request) (Reply, bool) {
 func (a *quotaUsage) checkHoldOrWaitQuota(id sessions.ID, items int, free, try bool) (Reply, bool) {
 	switch owner := a.grants.sessions.Get(id).Owner(); {
 	case free:
-		return a.checkQuotas(owner, rights.HeldLocks, items)
+		return a.checkQuotas(owner, rbac.HeldLocks, items)
 	case try: // a try-lock never waits, and fails because the lock is held
 		return Reply{}, false
 	default:
-		return a.checkQuotas(owner, rights.WaitingClaims, items)
+		return a.checkQuotas(owner, rbac.WaitingClaims, items)
 	}
 }
 

@@ -4,14 +4,14 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
 // newQuotaReplica returns a machine with quotas.
-func newQuotaReplica(t *testing.T, list ...*rights.Quota) *replica {
+func newQuotaReplica(t *testing.T, list ...*rbac.Quota) *replica {
 	r := &replica{m: New(Limits{})}
 	t.Cleanup(func() { r.m.Close() })
 	r.m.Begin()
@@ -25,9 +25,9 @@ func newQuotaReplica(t *testing.T, list ...*rights.Quota) *replica {
 	return r
 }
 
-func (r *replica) setQuota(t *testing.T, q *rights.Quota) {
+func (r *replica) setQuota(t *testing.T, q *rbac.Quota) {
 	t.Helper()
-	if p := applyOps(t, r.m, &ChangeRights{Near: true, Changes: []rights.Change{{Item: q}}}); p[0].Code != OK {
+	if p := applyOps(t, r.m, &ChangeRights{Near: true, Changes: []rbac.Change{{Item: q}}}); p[0].Code != OK {
 		t.Fatalf("setting the quota of %q was rejected: %s", q.Of, p[0].Message)
 	}
 }
@@ -58,8 +58,8 @@ func expectQuotaResult(t *testing.T, p Reply, want string) {
 // TestSessionsCountAgainstIdentityAndParentQuotas checks that a session counts against the quota of the identity that opened it,
 // and against the quota of every parent path.
 func TestSessionsCountAgainstIdentityAndParentQuotas(t *testing.T) {
-	r := newQuotaReplica(t, &rights.Quota{Of: "a/", Limits: rights.Amounts{rights.OpenSessions: 3}}, &rights.Quota{
-		Of: "a/x", Limits: rights.Amounts{rights.OpenSessions: 2},
+	r := newQuotaReplica(t, &rbac.Quota{Of: "a/", Limits: rbac.Amounts{rbac.OpenSessions: 3}}, &rbac.Quota{
+		Of: "a/x", Limits: rbac.Amounts{rbac.OpenSessions: 2},
 	})
 	p := applyOps(t, r.m, openSessionOp(1, "a/x"), openSessionOp(2, "a/x"), openSessionOp(3, "a/x"),
 		openSessionOp(4, "a/y"), openSessionOp(5, "a/y"), openSessionOp(6, "b"), openSessionOp(7, ""), openSessionOp(1, "a/x"))
@@ -75,8 +75,8 @@ func TestSessionsCountAgainstIdentityAndParentQuotas(t *testing.T) {
 	expectQuotaResult(t, applyOps(t, r.m, openSessionOp(8, "a/z"))[0], "")
 
 	// Lowering a quota does not end existing sessions.
-	r.setQuota(t, &rights.Quota{Of: "a/", Limits: rights.Amounts{rights.OpenSessions: 1}})
-	if used := r.m.Used("a/")[rights.OpenSessions]; used != 3 {
+	r.setQuota(t, &rbac.Quota{Of: "a/", Limits: rbac.Amounts{rbac.OpenSessions: 1}})
+	if used := r.m.Used("a/")[rbac.OpenSessions]; used != 3 {
 		t.Errorf("after its quota was lowered, a/ has %d sessions, want 3", used)
 	}
 	expectQuotaResult(t, applyOps(t, r.m, openSessionOp(9, "a/z"))[0], "a/: 3 of 1 sessions")
@@ -85,8 +85,8 @@ func TestSessionsCountAgainstIdentityAndParentQuotas(t *testing.T) {
 // TestGlobalQuotaAppliesToAnonymousClients checks that every client is anonymous while access control is disabled, and that the
 // quota for all identities applies to it.
 func TestGlobalQuotaAppliesToAnonymousClients(t *testing.T) {
-	r := newQuotaReplica(t, &rights.Quota{Of: rights.Everybody, Limits: rights.Amounts{rights.OpenSessions: 3}}, &rights.Quota{
-		Of: rights.Anonymous, Limits: rights.Amounts{rights.OpenSessions: 2},
+	r := newQuotaReplica(t, &rbac.Quota{Of: rbac.Everybody, Limits: rbac.Amounts{rbac.OpenSessions: 3}}, &rbac.Quota{
+		Of: rbac.Anonymous, Limits: rbac.Amounts{rbac.OpenSessions: 2},
 	})
 	p := applyOps(t, r.m, openSessionOp(1, ""), openSessionOp(2, ""), openSessionOp(3, ""), openSessionOp(4, "a/x"),
 		openSessionOp(5, "a/x"))
@@ -98,18 +98,18 @@ func TestGlobalQuotaAppliesToAnonymousClients(t *testing.T) {
 		Request: Request{Session: p[0].Session, Sequence: 1}, Items: []locks.Item{{Name: "l"}},
 	})[0], "")
 	expectQuotaResult(t, applyOps(t, r.m, openSessionOp(1, "b/x"))[0], "")
-	if used := r.m.Used("b/"); used[rights.OpenSessions] != 1 || used[rights.HeldLocks] != 1 {
-		t.Errorf("b/ uses %d sessions and %d locks, want 1 and 1", used[rights.OpenSessions], used[rights.HeldLocks])
+	if used := r.m.Used("b/"); used[rbac.OpenSessions] != 1 || used[rbac.HeldLocks] != 1 {
+		t.Errorf("b/ uses %d sessions and %d locks, want 1 and 1", used[rbac.OpenSessions], used[rbac.HeldLocks])
 	}
-	if used := r.m.Used(rights.Anonymous); used[rights.OpenSessions] != 1 || used[rights.HeldLocks] != 0 {
-		t.Errorf("anonymous clients use %d sessions and %d locks, want 1 and 0", used[rights.OpenSessions], used[rights.HeldLocks])
+	if used := r.m.Used(rbac.Anonymous); used[rbac.OpenSessions] != 1 || used[rbac.HeldLocks] != 0 {
+		t.Errorf("anonymous clients use %d sessions and %d locks, want 1 and 0", used[rbac.OpenSessions], used[rbac.HeldLocks])
 	}
 }
 
 // TestLockRequestsCountAgainstLockAndWaiterQuotas checks that an immediately granted claim counts against the quota of held locks, and
 // a waiting claim against the quota of waiting claims. A release is never rejected.
 func TestLockRequestsCountAgainstLockAndWaiterQuotas(t *testing.T) {
-	r := newQuotaReplica(t, &rights.Quota{Of: "a/", Limits: rights.Amounts{rights.HeldLocks: 2, rights.WaitingClaims: 1}})
+	r := newQuotaReplica(t, &rbac.Quota{Of: "a/", Limits: rbac.Amounts{rbac.HeldLocks: 2, rbac.WaitingClaims: 1}})
 	a, b := applyOps(t, r.m, openSessionOp(1, "a/x"))[0].Session, applyOps(t, r.m, openSessionOp(2, "b"))[0].Session
 	sequence := map[sessions.ID]sessions.Sequence{}
 	ask := func(id sessions.ID, try bool, names ...locks.Name) Reply {
@@ -142,8 +142,8 @@ func TestLockRequestsCountAgainstLockAndWaiterQuotas(t *testing.T) {
 
 	// The waiting claim is granted, although two locks are already held.
 	expectQuotaResult(t, applyOps(t, r.m, &EndSession{Session: b, Why: locks.Closed})[0], "")
-	if used := r.m.Used("a/"); used[rights.HeldLocks] != 3 || used[rights.WaitingClaims] != 0 {
-		t.Errorf("a/ has %d held locks and %d waiting lock requests, want 3 and 0", used[rights.HeldLocks], used[rights.WaitingClaims])
+	if used := r.m.Used("a/"); used[rbac.HeldLocks] != 3 || used[rbac.WaitingClaims] != 0 {
+		t.Errorf("a/ has %d held locks and %d waiting lock requests, want 3 and 0", used[rbac.HeldLocks], used[rbac.WaitingClaims])
 	}
 	expectQuotaResult(t, ask(a, false, "4"), "a/: 3 of 2 locks") // another waiting claim could lead to four held locks
 	sequence[a]++
@@ -163,7 +163,7 @@ func TestKeysCountAgainstTheQuotaOfTheirPrefix(t *testing.T) {
 	}
 	do := func(ops ...store.Op) Reply { return applyOps(t, r.m, &Txn{Txn: store.Txn{Success: ops}})[0] }
 	expectQuotaResult(t, do(put("a/1", 7), put("a/2", 7), put("a/3", 7), put("a/b/4", 5), put("a2", 100)), "")
-	r.setQuota(t, &rights.Quota{Of: "a/", Limits: rights.Amounts{rights.StoredKeys: 5, rights.KeyBytes: 60}})
+	r.setQuota(t, &rbac.Quota{Of: "a/", Limits: rbac.Amounts{rbac.StoredKeys: 5, rbac.KeyBytes: 60}})
 	if at, more := r.m.NextDue(); !more || at != r.m.Now() {
 		t.Errorf("while keys remain to be counted, NextDue = %d, %v, want %d (now), true", at, more, r.m.Now())
 	}
@@ -174,29 +174,29 @@ func TestKeysCountAgainstTheQuotaOfTheirPrefix(t *testing.T) {
 	if _, more := r.m.NextDue(); more {
 		t.Error("NextDue still reports pending work after 3 log entries, want the existing keys to be counted for the quota by then")
 	}
-	if used := r.m.Used("a/"); used[rights.StoredKeys] != 4 || used[rights.KeyBytes] != 40 {
-		t.Errorf("a/ uses %d keys and %d bytes, want 4 and 40", used[rights.StoredKeys], used[rights.KeyBytes])
+	if used := r.m.Used("a/"); used[rbac.StoredKeys] != 4 || used[rbac.KeyBytes] != 40 {
+		t.Errorf("a/ uses %d keys and %d bytes, want 4 and 40", used[rbac.StoredKeys], used[rbac.KeyBytes])
 	}
 	expectQuotaResult(t, do(put("a/5", 0), put("a/6", 0)), "a/: 4 of 5 keys")
 	expectQuotaResult(t, do(put("a/5", 20)), "a/: 40 of 60 bytes of keys and values")
 	expectQuotaResult(t, do(put("a/5", 0), put("b", 1000)), "")
 	expectQuotaResult(t, do(put("a/6", 0)), "a/: 5 of 5 keys")
-	r.setQuota(t, &rights.Quota{Of: "a/", Limits: rights.Amounts{rights.StoredKeys: 1, rights.KeyBytes: 1}})
+	r.setQuota(t, &rbac.Quota{Of: "a/", Limits: rbac.Amounts{rbac.StoredKeys: 1, rbac.KeyBytes: 1}})
 	expectQuotaResult(t, do(put("a/1", 7), put("a/2", 3)), "") // one value keeps its size, and the other shrinks
 	expectQuotaResult(t, do(put("a/2", 4)), "a/: 39 of 1 bytes of keys and values")
 	expectQuotaResult(t, do(store.Op{Delete: &store.DeleteOp{Key: "a/", End: "a0"}}), "")
-	if used := r.m.Used("a/"); used[rights.StoredKeys] != 0 || used[rights.KeyBytes] != 0 {
-		t.Errorf("after the deletion a/ uses %d keys and %d bytes, want 0 and 0", used[rights.StoredKeys], used[rights.KeyBytes])
+	if used := r.m.Used("a/"); used[rbac.StoredKeys] != 0 || used[rbac.KeyBytes] != 0 {
+		t.Errorf("after the deletion a/ uses %d keys and %d bytes, want 0 and 0", used[rbac.StoredKeys], used[rbac.KeyBytes])
 	}
-	r.setQuota(t, &rights.Quota{Of: "a/", Limits: rights.Amounts{rights.OpenSessions: 1}})
+	r.setQuota(t, &rbac.Quota{Of: "a/", Limits: rbac.Amounts{rbac.OpenSessions: 1}})
 	expectQuotaResult(t, do(put("a/1", 7), put("a/2", 7)), "")
 }
 
 // TestPerIdentityQuotaRejectsOnlyTheIdentityThatExceedsIt checks that an identity that would exceed the per-identity quota is rejected,
 // while other identities are not affected.
 func TestPerIdentityQuotaRejectsOnlyTheIdentityThatExceedsIt(t *testing.T) {
-	r := newQuotaReplica(t, &rights.Quota{Of: rights.Everybody, Each: rights.Amounts{rights.OpenSessions: 2, rights.HeldLocks: 1}},
-		&rights.Quota{Of: "big", Limits: rights.Amounts{rights.OpenSessions: 3}})
+	r := newQuotaReplica(t, &rbac.Quota{Of: rbac.Everybody, Each: rbac.Amounts{rbac.OpenSessions: 2, rbac.HeldLocks: 1}},
+		&rbac.Quota{Of: "big", Limits: rbac.Amounts{rbac.OpenSessions: 3}})
 	p := applyOps(t, r.m, openSessionOp(1, "a"), openSessionOp(2, "a"), openSessionOp(3, "a"), openSessionOp(4, "b"),
 		openSessionOp(5, "big"), openSessionOp(6, "big"), openSessionOp(7, "big"), openSessionOp(8, "big"),
 		openSessionOp(9, ""), openSessionOp(10, ""), openSessionOp(11, ""))
@@ -226,9 +226,9 @@ func TestOnlyANewCellGetsTheDefaultQuota(t *testing.T) {
 			t.Fatal(err)
 		}
 		m.Commit()
-		if got := m.Rights().ForEach("a", rights.OpenSessions) > 0; got != x.want || m.Rights().Quotas() != 0 {
+		if got := m.Rights().ForEach("a", rbac.OpenSessions) > 0; got != x.want || m.Rights().Quotas() != 0 {
 			t.Errorf("a cell of feature level %d and age %d µs has a per-identity session quota of %d and Quotas() = %d, want %s and 0",
-				x.level, x.age, m.Rights().ForEach("a", rights.OpenSessions), m.Rights().Quotas(),
+				x.level, x.age, m.Rights().ForEach("a", rbac.OpenSessions), m.Rights().Quotas(),
 				map[bool]string{true: "a positive quota", false: "0"}[x.want])
 		}
 	}

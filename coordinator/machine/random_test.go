@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 	"pgregory.net/rapid"
 )
@@ -269,7 +269,7 @@ func (w *entryGenerator) drawNewOp() Op {
 		return o
 	}
 	if w.level >= 5 && w.drawInt(2, "mode") == 0 {
-		return &NoteAuthMode{Number: 2, Mode: rights.Mode(w.drawInt(3, "mode"))}
+		return &NoteAuthMode{Number: 2, Mode: rbac.Mode(w.drawInt(3, "mode"))}
 	}
 	return &Hash{}
 }

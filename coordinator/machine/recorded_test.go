@@ -14,8 +14,8 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/coordinator/store"
-	"github.com/conch-lock/conch/internal/testing/tier"
-	"github.com/conch-lock/conch/record"
+	"github.com/conch-lock/conch/internal/record"
+	"github.com/conch-lock/conch/testkit/tier"
 	"pgregory.net/rapid"
 )
 

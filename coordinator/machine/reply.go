@@ -4,10 +4,10 @@ import (
 	"encoding/binary"
 	"errors"
 
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/internal/record"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/record"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -98,11 +98,11 @@ type Reply struct {
 
 	// In a rejection, Number is the actual value, and Limit is the allowed or requested value.
 	Number, Limit uint64
-	Key           string          // in a rejection, the offending key, semaphore or node, or the identity or path of the exhausted quota
-	Resource      rights.Resource // the resource whose quota is exhausted, or 0
-	Cause         Cause           // details InvalidArgument; not cached
-	CacheFull     bool            // details LimitReached: the session has too many unacknowledged replies; not cached
-	Operator      *locks.Note     // the operator who ended a grant, and why
+	Key           string        // in a rejection, the offending key, semaphore or node, or the identity or path of the exhausted quota
+	Resource      rbac.Resource // the resource whose quota is exhausted, or 0
+	Cause         Cause         // details InvalidArgument; not cached
+	CacheFull     bool          // details LimitReached: the session has too many unacknowledged replies; not cached
+	Operator      *locks.Note   // the operator who ended a grant, and why
 	// For Deadlock, Circle has the first steps and the last step of the cycle, at most MaxCycleSteps; Number is its full length.
 	Circle []locks.Link
 
@@ -248,7 +248,7 @@ func readSparseReply(code Code, r *record.Reader) Reply {
 	if has&hasTxn != 0 {
 		p.Txn = readTxnResult(r, 1)
 	}
-	p.Resource = rights.Resource(number(hasResource))
+	p.Resource = rbac.Resource(number(hasResource))
 	for range min(number(hasCycle), MaxCycleSteps) {
 		p.Circle = append(p.Circle, locks.ReadLink(r))
 	}

@@ -7,10 +7,10 @@ import (
 	"hash/crc64"
 	"math"
 
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/elections"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -25,7 +25,7 @@ type Renewal struct {
 	Above uint64
 	// Administrator is a credential for the identity admin that replaces all other credentials, because the backup lacks later
 	// revocations. If it is nil, the existing credentials are kept.
-	Administrator *rights.Credential
+	Administrator *rbac.Credential
 	// Blocked lists identities to block immediately, because they were blocked after the backup was taken.
 	Blocked []string
 	// Settings overrides the settings in the backup. Zero fields keep the backup's values.
@@ -106,7 +106,7 @@ func (m *Machine) renewWith(r Renewal, after func(n uint64) uint64) error {
 	m.sessions.RestoreLast(last, last)
 	m.tx.Jump(after(m.store.Revision()))
 	m.recreateElections()
-	m.auditLog.add(AuditEvent{Action: ActionRestore, Kind: rights.Cluster, Name: "backup"})
+	m.auditLog.add(AuditEvent{Action: ActionRestore, Kind: rbac.Cluster, Name: "backup"})
 	m.flushRows()
 	m.Commit()
 	m.out, m.committedChanges, m.auditLog.commandEvents = Output{}, nil, nil
@@ -143,7 +143,7 @@ func (m *Machine) applyRestoreOptions(r Renewal) (p Reply) {
 		m.store.Configure(m.settings)
 	}
 	if c := r.Administrator; c != nil {
-		p = m.replaceRights(m.rights.ResetAll(rights.Moment{Now: int64(m.now), Millis: r.Millis}, c))
+		p = m.replaceRights(m.rights.ResetAll(rbac.Moment{Now: int64(m.now), Millis: r.Millis}, c))
 	}
 	if len(r.Blocked) > 0 {
 		if blocked := m.replaceRights(m.rights.Block(r.Blocked)); p.Code == OK {
@@ -161,7 +161,7 @@ func (m *Machine) endAllSessions() {
 		all = append(all, &sessions.Session{ID: id})
 		m.endingSessions.remove(id)
 	}
-	everything := func(*sessions.Session, rights.Kind, ...locks.Name) bool { return true }
+	everything := func(*sessions.Session, rbac.Kind, ...locks.Name) bool { return true }
 	claims, candidates := m.waitingClaims(all, everything)
 	m.inRevision(func(at locks.Step) {
 		at.Note = m.operatorNote(restoreReason, "")

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 )
 
 // After a restore, a lock that was held in the backup stays unavailable for its holder's TTL, which is up to a day for a handle:
@@ -64,7 +64,7 @@ func (o *Break) endRestoreWait(m *Machine) bool {
 		}
 	})
 	for _, n := range names {
-		m.auditLog.recordIntervention(actionForceBreak, rights.Locks, n, tenure.Session, tenure.Token, o.Reason, o.By)
+		m.auditLog.recordIntervention(actionForceBreak, rbac.Locks, n, tenure.Session, tenure.Token, o.Reason, o.By)
 	}
 	return true
 }

@@ -3,7 +3,7 @@ package machine
 import (
 	"strings"
 
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -26,14 +26,14 @@ func (w *entryGenerator) drawAsker() *Asker {
 // changeRights draws a change by an administrator, who exists from the first change on.
 func (w *entryGenerator) changeRights() Op {
 	o := &ChangeRights{By: "root", Near: true}
-	set := func(x rights.Item) {
-		o.Changes = append(o.Changes, rights.Change{Item: x, Remove: w.drawInt(3, "remove") == 0})
+	set := func(x rbac.Item) {
+		o.Changes = append(o.Changes, rbac.Change{Item: x, Remove: w.drawInt(3, "remove") == 0})
 	}
 	if w.drawInt(8, "used") == 0 {
 		return &Used{Tokens: []UsedToken{{w.drawOwner(), "10.0.0.1"}, {"l1", "10.0.0.2"}}}
 	}
 	if w.drawInt(3, "login") == 0 {
-		l := rights.Login{ID: []string{"l1", "l2"}[w.drawInt(2, "id")], Salt: [16]byte{1}}
+		l := rbac.Login{ID: []string{"l1", "l2"}[w.drawInt(2, "id")], Salt: [16]byte{1}}
 		if w.drawInt(3, "used") > 0 {
 			l.Identity = w.drawOwner()
 		}
@@ -41,24 +41,24 @@ func (w *entryGenerator) changeRights() Op {
 	}
 	switch w.drawInt(8, "change") {
 	case 4:
-		set(&rights.Password{Identity: w.drawOwner(), KiB: 1024, Passes: 1, Threads: 1, Salt: [16]byte{1}})
+		set(&rbac.Password{Identity: w.drawOwner(), KiB: 1024, Passes: 1, Threads: 1, Salt: [16]byte{1}})
 	case 0:
-		o.Changes = []rights.Change{
-			{Item: &rights.Credential{ID: "r", Identity: "root"}}, {Item: &rights.Grant{To: "root", Role: "admin"}},
-			{Item: &rights.Settings{Mode: rights.Mode(w.drawInt(3, "mode"))}},
+		o.Changes = []rbac.Change{
+			{Item: &rbac.Credential{ID: "r", Identity: "root"}}, {Item: &rbac.Grant{To: "root", Role: "admin"}},
+			{Item: &rbac.Settings{Mode: rbac.Mode(w.drawInt(3, "mode"))}},
 		}
 	case 1:
-		set(&rights.Grant{To: w.drawOwner(), Role: "client", Within: rights.Exactly("a")})
+		set(&rbac.Grant{To: w.drawOwner(), Role: "client", Within: rbac.Exactly("a")})
 	case 2:
-		g := &rights.Grant{To: w.drawOwner(), Role: "client"}
+		g := &rbac.Grant{To: w.drawOwner(), Role: "client"}
 		if w.level >= 4 {
 			g.Until = int64(w.drawInt(3, "until")) * int64(100*sessions.Millisecond)
 		}
 		set(g)
 	case 3:
-		set(&rights.Credential{ID: w.drawOwner(), Identity: w.drawOwner(), Expires: int64(100 * sessions.Millisecond)})
+		set(&rbac.Credential{ID: w.drawOwner(), Identity: w.drawOwner(), Expires: int64(100 * sessions.Millisecond)})
 	case 5:
-		i := &rights.Issuer{
+		i := &rbac.Issuer{
 			Name:     w.drawOwner()[:1],
 			URL:      "https://x",
 			Audience: []string{"conch", "app"}[w.drawInt(2, "audience")],
@@ -75,15 +75,15 @@ func (w *entryGenerator) changeRights() Op {
 }
 
 // drawQuota draws small limits of a few resources.
-func (w *entryGenerator) drawQuota() *rights.Quota {
-	q := &rights.Quota{Of: []string{rights.Everybody, rights.Anonymous, "x", "y/", "y/z"}[w.drawInt(5, "of")]}
-	for _, r := range []rights.Resource{rights.OpenSessions, rights.HeldLocks, rights.WaitingClaims} {
+func (w *entryGenerator) drawQuota() *rbac.Quota {
+	q := &rbac.Quota{Of: []string{rbac.Everybody, rbac.Anonymous, "x", "y/", "y/z"}[w.drawInt(5, "of")]}
+	for _, r := range []rbac.Resource{rbac.OpenSessions, rbac.HeldLocks, rbac.WaitingClaims} {
 		q.Limits[r] = uint64(w.drawInt(6, "limit"))
 	}
 	if strings.HasSuffix(q.Of, "/") {
-		q.Limits[rights.StoredKeys], q.Limits[rights.KeyBytes] = uint64(w.drawInt(4, "keys")), uint64(w.drawInt(400, "bytes"))
+		q.Limits[rbac.StoredKeys], q.Limits[rbac.KeyBytes] = uint64(w.drawInt(4, "keys")), uint64(w.drawInt(400, "bytes"))
 		if w.level >= 4 && w.drawInt(2, "of each") == 0 {
-			q.Each[rights.OpenSessions], q.Each[rights.HeldLocks] = uint64(w.drawInt(4, "each")), uint64(w.drawInt(4, "each"))
+			q.Each[rbac.OpenSessions], q.Each[rbac.HeldLocks] = uint64(w.drawInt(4, "each")), uint64(w.drawInt(4, "each"))
 		}
 	}
 	return q

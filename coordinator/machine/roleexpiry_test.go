@@ -4,8 +4,8 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/conch-lock/conch/record"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
+	"github.com/conch-lock/conch/internal/record"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -30,10 +30,10 @@ func TestTemporaryRoleGrantExpires(t *testing.T) {
 			}
 		}
 	}
-	pass(0, &ChangeRights{By: "root", Near: true, Changes: []rights.Change{
-		{Item: &rights.Credential{ID: "r", Identity: "root"}}, {Item: &rights.Grant{To: "root", Role: "admin"}},
-		{Item: &rights.Settings{Mode: rights.On}},
-		{Item: &rights.Grant{To: "ann", Role: "client", Until: int64(2 * sessions.Second)}},
+	pass(0, &ChangeRights{By: "root", Near: true, Changes: []rbac.Change{
+		{Item: &rbac.Credential{ID: "r", Identity: "root"}}, {Item: &rbac.Grant{To: "root", Role: "admin"}},
+		{Item: &rbac.Settings{Mode: rbac.On}},
+		{Item: &rbac.Grant{To: "ann", Role: "client", Until: int64(2 * sessions.Second)}},
 	}})
 	pass(sessions.Second)
 	if !m.Rights().Has("ann", "client") {
@@ -56,7 +56,7 @@ func TestTemporaryRoleGrantExpires(t *testing.T) {
 // TestUnknownCommandFieldFailsApplyFromFeatureLevel4 checks that a command with a field from a newer binary stops this binary, instead
 // of being counted as malformed. Below feature level 4, the command is counted as malformed.
 func TestUnknownCommandFieldFailsApplyFromFeatureLevel4(t *testing.T) {
-	c := Command{Op: &ChangeRights{Changes: []rights.Change{{Item: &rights.Grant{To: "x", Role: "client", Until: 5}}}}}.Append(nil)
+	c := Command{Op: &ChangeRights{Changes: []rbac.Change{{Item: &rbac.Grant{To: "x", Role: "client", Until: 5}}}}}.Append(nil)
 	later := append([]byte(nil), c...)
 	for i := range later { // find the field number, which follows the kind, the origin, the request and the block length
 		if later[i] == byte(record.RightsFields) {
@@ -73,7 +73,7 @@ func TestUnknownCommandFieldFailsApplyFromFeatureLevel4(t *testing.T) {
 				l, err, m.Malformed(), map[bool]string{true: "ErrLevel and 0", false: "no ErrLevel and 1"}[l >= 4])
 		}
 	}
-	if got := MinLevel(&ChangeRights{Changes: []rights.Change{{Item: &rights.Grant{Until: 5}}}}); got != 4 {
+	if got := MinLevel(&ChangeRights{Changes: []rbac.Change{{Item: &rbac.Grant{Until: 5}}}}); got != 4 {
 		t.Errorf("MinLevel of a role grant with an expiry = %d, want 4", got)
 	}
 }

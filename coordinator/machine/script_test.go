@@ -10,11 +10,11 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/datadriven"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/store"
-	"github.com/conch-lock/conch/internal/testing/cost"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
+	"github.com/conch-lock/conch/testkit/cost"
 )
 
 // TestStateMachineMatchesGoldenScripts runs testdata/*.txt. Each block is one step:
@@ -325,7 +325,7 @@ func parseOp(words []string) Op {
 	case "delete":
 		return &Txn{Txn: store.Txn{Success: []store.Op{{Delete: &store.DeleteOp{Key: w[1], End: strings.Join(w[2:], "")}}}}}
 	case "attest":
-		return &RecordAudit{Action: Action(w[1]), Kind: rights.Cluster, Name: w[2], Outcome: Outcome(w[3])}
+		return &RecordAudit{Action: Action(w[1]), Kind: rbac.Cluster, Name: w[2], Outcome: Outcome(w[3])}
 	case "compact":
 		return &Compact{Revision: at(1)}
 	case "short":

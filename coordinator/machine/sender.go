@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"unicode/utf8"
 
-	"github.com/conch-lock/conch/bounds"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/store"
-	"github.com/conch-lock/conch/record"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/internal/bounds"
+	"github.com/conch-lock/conch/internal/record"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -24,7 +24,7 @@ const MaxAddress = 64
 
 func (a *Asker) serialize(c record.Codec) record.Codec {
 	record.String(&c, &a.Identity, &a.Credential, &a.Address, &a.Node)
-	if len(a.Identity) > rights.MaxIdentity || len(a.Credential) > rights.MaxCredential ||
+	if len(a.Identity) > rbac.MaxIdentity || len(a.Credential) > rbac.MaxCredential ||
 		len(a.Address) > MaxAddress || len(a.Node) > 255 {
 		c.Fail("a name of the asker is too long")
 	}

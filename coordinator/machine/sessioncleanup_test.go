@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/coordinator/store"
-	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // newLargeSession gives a session locks and keys, and queues another session for every hundredth lock.

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/internal/record"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/record"
 	"github.com/conch-lock/conch/sessions"
 )
 

@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/coordinator/store"
-	"github.com/conch-lock/conch/internal/testing/cost"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
+	"github.com/conch-lock/conch/testkit/cost"
 )
 
 // bytesOfTenure is the size of a tenure whose history is gone, with a name of 12 bytes.

@@ -2,7 +2,7 @@ package machine
 
 import (
 	"github.com/conch-lock/conch/coordinator/store"
-	"github.com/conch-lock/conch/record"
+	"github.com/conch-lock/conch/internal/record"
 )
 
 // appendCounters encodes the counters of a transaction's puts. For each put with a counter it writes the number of preceding

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/conch-lock/conch/bounds"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/internal/bounds"
+	"github.com/conch-lock/conch/internal/record"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/record"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -61,7 +61,7 @@ func (n *Access) addUnlocks(list []Unlock) {
 	for _, u := range list {
 		n.Rights = append(n.Rights, ReadPermission(store.Locks, u.Name, u.End))
 		if u.Break {
-			n.Rights = append(n.Rights, rights.Need{Kind: rights.Locks, Verb: rights.Break, Names: rights.OfKeys(u.Name, u.End)})
+			n.Rights = append(n.Rights, rbac.Need{Kind: rbac.Locks, Verb: rbac.Break, Names: rbac.OfKeys(u.Name, u.End)})
 		}
 	}
 }
@@ -125,7 +125,7 @@ func (m *Machine) exclusiveGrant(name locks.Name, client string) *locks.Claim {
 // isForeign reports whether an open session belongs to another identity than the sender of the current command.
 func (m *Machine) isForeign(id sessions.ID) bool {
 	owner, sender := m.sessions.Get(id).Owner(), m.auditLog.sender
-	return m.rights.Mode() == rights.On && owner != "" && (sender == nil || sender.Identity != owner)
+	return m.rights.Mode() == rbac.On && owner != "" && (sender == nil || sender.Identity != owner)
 }
 
 // runWithUnlocks executes a transaction, and ends the grants of its unlocks in the same revision.
@@ -158,7 +158,7 @@ func (m *Machine) runWithUnlocks(t store.Txn, selected []selectedGrant) (result 
 			continue
 		}
 		m.notifyClaimEnded(kindAcquire, c, Reply{Code: ClaimBroken, Revision: m.store.Revision(), Token: c.Token, Operator: note})
-		m.auditLog.recordIntervention(ActionBreak, rights.Locks, c.First(), c.ID.Session, c.Token, unlockReason, "")
+		m.auditLog.recordIntervention(ActionBreak, rbac.Locks, c.First(), c.ID.Session, c.Token, unlockReason, "")
 	}
 	return result, err
 }

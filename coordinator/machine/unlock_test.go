@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -75,7 +75,7 @@ func TestTxnThatReleasesLocksNeedsPermissionsAndFeatureLevel5(t *testing.T) {
 	if len(n) != 2 {
 		t.Fatalf("the unlock needs the permissions %+v, want exactly two: Observe and Break", n)
 	}
-	if n[0].Verb != rights.Observe || n[1].Verb != rights.Break {
+	if n[0].Verb != rbac.Observe || n[1].Verb != rbac.Break {
 		t.Errorf("the unlock needs the permissions %+v, want Observe and Break", n)
 	}
 	if l := MinLevel(op.WithoutRanges().WithScanLimit(1)); l != 5 {

@@ -1,7 +1,7 @@
 package machine
 
 import (
-	"github.com/conch-lock/conch/record"
+	"github.com/conch-lock/conch/internal/record"
 	"github.com/conch-lock/conch/sessions"
 )
 

@@ -3,8 +3,8 @@ package machine
 import (
 	"fmt"
 
-	"github.com/conch-lock/conch/record"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
+	"github.com/conch-lock/conch/internal/record"
 )
 
 // Switch is a setting that is on or off. The zero value means that it has not been set, or is not changed.
@@ -45,7 +45,7 @@ func (m *cellMeta) keepZooKeeperAddresses() {
 // setZooKeeperAddresses applies [Configure.ZooKeeperAddresses].
 func (m *Machine) setZooKeeperAddresses(to Switch) {
 	if to != m.ZooKeeperAddresses() {
-		m.auditLog.add(AuditEvent{Action: ActionConfigure, Kind: rights.Cluster, Name: fmt.Sprintf("zookeeper_addresses=%v", to)})
+		m.auditLog.add(AuditEvent{Action: ActionConfigure, Kind: rbac.Cluster, Name: fmt.Sprintf("zookeeper_addresses=%v", to)})
 	}
 	m.zooKeeperAddresses = to
 }

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/internal/memorybudget"
 	"github.com/conch-lock/conch/raftnode"
@@ -23,8 +23,8 @@ func (p *Peers) Refuses(op machine.Op) *api.Error {
 	if p.disks.fullNodes == "" || op.Relieves() {
 		return nil
 	}
-	e := refusal.Overloaded("no disk space is left on %s; the request was not applied: free disk space on that node", p.disks.fullNodes)
-	e.RetryAfterMs = refusal.RetryDisk
+	e := apierror.Overloaded("no disk space is left on %s; the request was not applied: free disk space on that node", p.disks.fullNodes)
+	e.RetryAfterMs = apierror.RetryDisk
 	return e
 }
 

@@ -10,10 +10,10 @@ import (
 	"unicode/utf8"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/internal/record"
 	"github.com/conch-lock/conch/raftnode"
-	"github.com/conch-lock/conch/record"
 )
 
 // The leader executes membership changes, whichever node received the request. Each attempt starts from the current membership,
@@ -82,21 +82,21 @@ func Named(members []raftnode.Member, name string) (voter, learner raftnode.Memb
 // CheckChange returns an error if a membership change request is malformed.
 func (ns *clusterView) CheckChange(q *api.ChangeMemberRequest) *api.Error {
 	if err := CheckName(q.GetNode()); err != nil {
-		return refusal.Invalid("node: %v", err)
+		return apierror.Invalid("node: %v", err)
 	}
 	change, known := api.MemberChange_name[int32(q.GetChange())]
 	if !known || q.GetChange() == api.MemberChange_MEMBER_CHANGE_UNSPECIFIED {
-		return refusal.Invalid("invalid change %d: it must be ADD_MEMBER, REMOVE_MEMBER, PROMOTE_MEMBER or REPLACE_MEMBER", q.GetChange())
+		return apierror.Invalid("invalid change %d: it must be ADD_MEMBER, REMOVE_MEMBER, PROMOTE_MEMBER or REPLACE_MEMBER", q.GetChange())
 	}
 	if q.GetPeer() == "" && q.GetChange() == api.MemberChange_ADD_MEMBER {
-		return refusal.Invalid("peer is required: give the peer address of %q", q.GetNode())
+		return apierror.Invalid("peer is required: give the peer address of %q", q.GetNode())
 	}
 	if q.GetPeer() != "" {
 		if q.GetChange() == api.MemberChange_REMOVE_MEMBER || q.GetChange() == api.MemberChange_PROMOTE_MEMBER {
-			return refusal.Invalid("the peer address %q must be omitted, because %s takes no address", q.GetPeer(), change)
+			return apierror.Invalid("the peer address %q must be omitted, because %s takes no address", q.GetPeer(), change)
 		}
 		if err := ns.cfg.Node.CheckAddress(q.GetPeer()); err != nil {
-			return refusal.Invalid("peer: %v", err)
+			return apierror.Invalid("peer: %v", err)
 		}
 	}
 	return nil
@@ -112,7 +112,7 @@ func (p *Peers) Change(q *api.ChangeMemberRequest) func(last bool) *api.Response
 		switch now, leader := cs.now(), cs.cell.Leader(); {
 		case e.response != nil:
 		case last && e.leader == 0:
-			e.response = &api.Response{Error: refusal.Stopping()}
+			e.response = &api.Response{Error: apierror.Stopping()}
 		case last: // this node may be stopping because the change removed it
 			e.response = &api.Response{
 				Error: &api.Error{
@@ -157,7 +157,7 @@ func (p *Peers) AsksToJoin(name, address string) {
 // timeoutError explains why no leader responded to a membership change in time.
 func (cs *memberChanger) timeoutError(e *pendingChange) *api.Error {
 	if e.leader == 0 {
-		return refusal.New(api.Code_NO_LEADER, "cannot change the membership: the cluster had no leader for %v", ChangeTimeout)
+		return apierror.New(api.Code_NO_LEADER, "cannot change the membership: the cluster had no leader for %v", ChangeTimeout)
 	}
 	return &api.Error{
 		Code: api.Code_UNKNOWN_OUTCOME,
@@ -254,20 +254,20 @@ func memberError(err error) *api.Error {
 		return nil
 	}
 	if errors.As(err, &known) {
-		return refusal.New(known.code, "%s", known.text)
+		return apierror.New(known.code, "%s", known.text)
 	}
 	text := strings.TrimPrefix(err.Error(), "raftnode: ")
 	switch {
 	case errors.Is(err, raftnode.ErrNoFailureTolerance):
-		return refusal.New(api.Code_NO_QUORUM, "%s; use --force to proceed anyway", text)
+		return apierror.New(api.Code_NO_QUORUM, "%s; use --force to proceed anyway", text)
 	case errors.Is(err, raftnode.ErrQuorum):
-		return refusal.New(api.Code_NO_QUORUM, "%s", text)
+		return apierror.New(api.Code_NO_QUORUM, "%s", text)
 	case errors.Is(err, raftnode.ErrUnknownOutcome):
 		return &api.Error{Code: api.Code_UNKNOWN_OUTCOME, Message: text}
 	case errors.Is(err, raftnode.ErrBadChange), errors.Is(err, raftnode.ErrNotInvited):
-		return refusal.New(api.Code_MEMBER_REFUSED, "%s", text)
+		return apierror.New(api.Code_MEMBER_REFUSED, "%s", text)
 	}
-	return refusal.New(api.Code_UNAVAILABLE, "%s", text)
+	return apierror.New(api.Code_UNAVAILABLE, "%s", text)
 }
 
 // promoteLearners makes the leader promote a learner that is waiting to become a voter, once the learner has caught up.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/memorybudget"
+	"github.com/conch-lock/conch/internal/record"
 	"github.com/conch-lock/conch/raftnode"
-	"github.com/conch-lock/conch/record"
 )
 
 // memoryConsumers is what takes a node's memory besides this cell. A node that stops the cell's growth sends these figures with each

@@ -4,8 +4,8 @@ import (
 	"fmt"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/internal/memorybudget"
 )
@@ -73,9 +73,9 @@ func (m *memoryMonitor) checkTxn(t *machine.Txn) *api.Error {
 // already in the log, so only the state machine may reject it for good.
 func rejectTxn(t *machine.Txn, message string) *api.Error {
 	if t.Session != 0 {
-		return refusal.Overloaded("%s", message)
+		return apierror.Overloaded("%s", message)
 	}
-	return refusal.New(api.Code_NO_SPACE, "%s", message)
+	return apierror.New(api.Code_NO_SPACE, "%s", message)
 }
 
 // valueBytes returns the size of the values that a transaction puts, and of the existing values that the puts of one of its

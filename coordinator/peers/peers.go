@@ -7,8 +7,8 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/cell"
 	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/internal/record"
 	"github.com/conch-lock/conch/raftnode"
-	"github.com/conch-lock/conch/record"
 )
 
 // Config configures Peers. All fields are required, except Exposed, Settings, Doors, Replicas, ProvenReplicas, CellSizes,

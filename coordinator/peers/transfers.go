@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/apierror"
+	"github.com/conch-lock/conch/internal/record"
 	"github.com/conch-lock/conch/raftnode"
-	"github.com/conch-lock/conch/record"
 )
 
 // TransferTimeout is the timeout of a leadership transfer.
@@ -47,7 +47,7 @@ func (p *Peers) Transfer(name string) (func(last bool) *api.Response, *api.Error
 		case ts.cell.Leader() == to:
 			r = &api.Response{Result: &api.Response_TransferLeader{TransferLeader: &api.TransferLeaderResponse{Leader: ts.nameOf(to)}}}
 		case last:
-			r = &api.Response{Error: refusal.Stopping()}
+			r = &api.Response{Error: apierror.Stopping()}
 		case ts.now() >= deadline:
 			r = &api.Response{Error: &api.Error{
 				Code:    api.Code_UNKNOWN_OUTCOME,
@@ -64,18 +64,18 @@ func (p *Peers) Transfer(name string) (func(last bool) *api.Response, *api.Error
 // resolveTarget returns the ID of the named voter, or an error if leadership cannot be transferred to it.
 func (ts *leaderTransfers) resolveTarget(name string) (raftnode.NodeID, *api.Error) {
 	if err := CheckName(name); err != nil {
-		return 0, refusal.Invalid("node: %v", err)
+		return 0, apierror.Invalid("node: %v", err)
 	}
 	voter, learner := Named(ts.group.Status().Members, name)
 	switch {
 	case ts.cell.Leader() == 0: // This comes first, because a node without a leader may not know the members.
-		e := refusal.New(api.Code_NO_LEADER, "cannot transfer leadership: the cluster has no leader")
-		e.RetryAfterMs = refusal.RetryElection
+		e := apierror.New(api.Code_NO_LEADER, "cannot transfer leadership: the cluster has no leader")
+		e.RetryAfterMs = apierror.RetryElection
 		return 0, e
 	case learner.ID != 0:
-		return 0, refusal.Invalid("node: %q is a learner and cannot become leader", name)
+		return 0, apierror.Invalid("node: %q is a learner and cannot become leader", name)
 	case voter.ID == 0:
-		return 0, refusal.New(api.Code_NOT_FOUND, "node %q is not a member of the cluster", name)
+		return 0, apierror.New(api.Code_NOT_FOUND, "node %q is not a member of the cluster", name)
 	}
 	return voter.ID, nil
 }
@@ -112,7 +112,7 @@ func (ts *leaderTransfers) handleFailure(r *record.Reader) {
 func (ts *leaderTransfers) failPending(to raftnode.NodeID, text string) {
 	for _, t := range ts.pending {
 		if t.to == to {
-			t.failure = refusal.Unavailable("leadership transfer to %q failed: %s", ts.nameOf(to), text)
+			t.failure = apierror.Unavailable("leadership transfer to %q failed: %s", ts.nameOf(to), text)
 		}
 	}
 }

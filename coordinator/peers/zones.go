@@ -8,8 +8,8 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
 	clusterhealth "github.com/conch-lock/conch/internal/health"
+	"github.com/conch-lock/conch/internal/record"
 	"github.com/conch-lock/conch/raftnode"
-	"github.com/conch-lock/conch/record"
 )
 
 // site describes where a node runs. All cells of the node share it.

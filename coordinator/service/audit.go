@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 const (
@@ -35,9 +35,9 @@ func (a *auditHandler) readEvents(c *Call, q *api.AuditRequest) {
 	switch n := len(q.GetAfter()); {
 	case e != nil:
 	case n != 0 && n != len(machine.AuditKey(0)):
-		e = refusal.Invalid("after: got %d bytes: must be empty, or the value of next from the previous page", n)
+		e = apierror.Invalid("after: got %d bytes: must be empty, or the value of next from the previous page", n)
 	case time.Duration(q.GetWaitMs())*time.Millisecond > maxAuditWait:
-		e = refusal.Invalid("wait_ms: got %d: must be at most %d", q.GetWaitMs(), maxAuditWait.Milliseconds())
+		e = apierror.Invalid("wait_ms: got %d: must be at most %d", q.GetWaitMs(), maxAuditWait.Milliseconds())
 	}
 	if e != nil {
 		a.reject(c, e)
@@ -74,7 +74,7 @@ func (a *auditHandler) continueRead(w *auditQuery) {
 			Events: w.list, Next: []byte(w.afterKey), More: w.hasMore, Revision: m.Store().Revision(),
 		}}})
 	case a.polled.countSameKind(w.call) >= maxAuditWaits:
-		a.reject(w.call, refusal.Overloaded("too many requests are waiting for audit events on this node (limit %d)", maxAuditWaits))
+		a.reject(w.call, apierror.Overloaded("too many requests are waiting for audit events on this node (limit %d)", maxAuditWaits))
 	default:
 		a.awaitEvents(w)
 	}
@@ -86,7 +86,7 @@ func (a *auditHandler) awaitEvents(w *auditQuery) {
 	a.polled.add(w.call, func(last bool) bool {
 		switch {
 		case last:
-			w.call.Reject(refusal.Stopping())
+			w.call.Reject(apierror.Stopping())
 		case a.machine().Audited() == seen && a.now() < w.deadline:
 			return false
 		case a.authorizer.authorizeOrReject(w.call):
@@ -100,9 +100,9 @@ func (a *auditHandler) awaitEvents(w *auditQuery) {
 func matchesAuditFilter(q *api.AuditRequest, e *machine.AuditEvent) bool {
 	named := matchesNameOrPrefix(e.Name, q.GetName())
 	switch e.Kind {
-	case rights.Keys: // the event's name is a list of key ranges
+	case rbac.Keys: // the event's name is a list of key ranges
 		named = strings.Contains(e.Name, strings.TrimSuffix(q.GetName(), "/"))
-	case rights.Identities, rights.Sessions: // these events also match by the identity that they concern
+	case rbac.Identities, rbac.Sessions: // these events also match by the identity that they concern
 		named = named || matchesNameOrPrefix(e.Owner, q.GetName())
 	}
 	return named && matchesNameOrPrefix(e.Identity, q.GetIdentity()) && e.Millis >= q.GetSinceUnixMs()

@@ -6,7 +6,7 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/cell"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -67,7 +67,7 @@ func TestAttachDuringSessionOwnerChangeSucceedsOnlyForNewOwner(t *testing.T) {
 		waiting := attach(caller, 2, nil)
 		turn()
 		if tc.expires {
-			caller.last.Identity, caller.last.Refusal = rights.Anonymous, &api.Error{Code: api.Code_UNAUTHENTICATED}
+			caller.last.Identity, caller.last.Refusal = rbac.Anonymous, &api.Error{Code: api.Code_UNAUTHENTICATED}
 		}
 		adoption, _ := n.cell.Propose(n.now, 1<<20)
 		for _, entry := range adoption {

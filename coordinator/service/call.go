@@ -5,8 +5,8 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/watch"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -147,7 +147,7 @@ func (st *Stream) RequestProgress() {
 // Caller is the sender of requests, identified by the credential that it presented. Any goroutine may call its methods.
 type Caller interface {
 	// Under authenticates the caller against the permission table t at the cluster time now.
-	Under(t *rights.Table, now int64) *Standing
+	Under(t *rbac.Table, now int64) *Standing
 	// Host returns the caller's address without the port, or "" if it is unknown.
 	Host() string
 	// Unproven returns nil if the caller is a local process that can read the data directory. Otherwise it returns why that
@@ -161,12 +161,12 @@ type Caller interface {
 type Standing struct {
 	Identity string
 	// Held is the set of permissions that the identity has.
-	Held       *rights.Permissions
-	Shows      bool               // the caller presented a credential, valid or not
-	Credential string             // ID of the caller's access token, or empty
-	Login      *rights.Credential // the access token, if it came from a login and is renewed by use
-	Certified  bool               // the caller was authenticated by a client certificate
-	Expires    int64              // expiry of the caller's JWT or client certificate in Unix milliseconds, or 0
-	Renewal    int64              // Unix milliseconds from which on the caller's client certificate expires soon, or 0
-	Refusal    *api.Error         // why the credential is invalid; Identity is then the anonymous identity
+	Held       *rbac.Permissions
+	Shows      bool             // the caller presented a credential, valid or not
+	Credential string           // ID of the caller's access token, or empty
+	Login      *rbac.Credential // the access token, if it came from a login and is renewed by use
+	Certified  bool             // the caller was authenticated by a client certificate
+	Expires    int64            // expiry of the caller's JWT or client certificate in Unix milliseconds, or 0
+	Renewal    int64            // Unix milliseconds from which on the caller's client certificate expires soon, or 0
+	Refusal    *api.Error       // why the credential is invalid; Identity is then the anonymous identity
 }

@@ -6,8 +6,8 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/cell"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/raftnode"
-	"github.com/conch-lock/conch/rights"
 )
 
 // TestReadingClusterTimeWaitsForMajorityOfClocksOrTimeout checks that a node that knows only its own clock delays a read of the time, but
@@ -26,8 +26,8 @@ func TestReadingClusterTimeWaitsForMajorityOfClocksOrTimeout(t *testing.T) {
 				cfg.Members = func() ([]raftnode.NodeID, bool) { return members, false }
 			})
 			n.cell.Tick(n.now)
-			plain := n.submitRequest(rights.Anonymous, nil, "range", &api.RangeRequest{Key: []byte("k")})
-			timed := n.submitRequest(rights.Anonymous, nil, "range", &api.RangeRequest{Key: []byte("k"), Clock: true})
+			plain := n.submitRequest(rbac.Anonymous, nil, "range", &api.RangeRequest{Key: []byte("k")})
+			timed := n.submitRequest(rbac.Anonymous, nil, "range", &api.RangeRequest{Key: []byte("k"), Clock: true})
 			n.runUntilIdle()
 			n.now += maxClockWait - time.Millisecond
 			n.runUntilIdle()
@@ -55,7 +55,7 @@ func TestReadingClusterTimeWaitsForPeersOnlyOncePerOutage(t *testing.T) {
 	readWaits := func() bool {
 		n.cell.Tick(n.now)
 		n.service.Tick()
-		read := n.submitRequest(rights.Anonymous, nil, "range", &api.RangeRequest{Key: []byte("k"), Clock: true})
+		read := n.submitRequest(rbac.Anonymous, nil, "range", &api.RangeRequest{Key: []byte("k"), Clock: true})
 		n.runUntilIdle()
 		waits := read.answer == nil
 		n.now += maxClockWait

@@ -4,9 +4,9 @@ import (
 	"cmp"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 // maxClusterOps limits the leadership transfers, membership changes and hash checks that a node runs concurrently. Each of the
@@ -57,10 +57,10 @@ func (cl *clusterHandler) awaitResponse(c *Call, errand Errand, then func(*api.R
 // status responds from this node's local knowledge of the cell, because it must also work without a leader.
 func (cl *clusterHandler) status(c *Call, q *api.StatusRequest) {
 	m, r := cl.machine(), cl.cfg.Peers.Overview()
-	if who := cl.principalOf(c.Caller); who.Authorize(rights.ToAll(rights.Cluster, rights.Observe)) == Deny {
+	if who := cl.principalOf(c.Caller); who.Authorize(rbac.ToAll(rbac.Cluster, rbac.Observe)) == Deny {
 		used := m.Used(who.Identity)
 		r = RedactStatus(r)
-		r.Sessions, r.Locks, r.Waiters = used[rights.OpenSessions], used[rights.HeldLocks], used[rights.WaitingClaims]
+		r.Sessions, r.Locks, r.Waiters = used[rbac.OpenSessions], used[rbac.HeldLocks], used[rbac.WaitingClaims]
 	}
 	r.MaxCellQuotaBytes = cl.maxCellQuota()
 	a := rbacHandler{cl.eventLoop}
@@ -128,7 +128,7 @@ func (cl *clusterHandler) transferLeader(c *Call, q *api.TransferLeaderRequest) 
 		return
 	}
 	if cl.polled.countSameKind(c) >= maxClusterOps {
-		cl.reject(c, refusal.Overloaded("too many leadership transfers are in progress (limit %d)", maxClusterOps))
+		cl.reject(c, apierror.Overloaded("too many leadership transfers are in progress (limit %d)", maxClusterOps))
 		return
 	}
 	errand, e := cl.cfg.Peers.Transfer(q.GetNode())
@@ -144,7 +144,7 @@ func (cl *clusterHandler) transferLeader(c *Call, q *api.TransferLeaderRequest) 
 func (cl *clusterHandler) changeMember(c *Call, q *api.ChangeMemberRequest) {
 	e := cmp.Or(cl.requireDefaultCell("the members of the cluster"), cl.cfg.Peers.CheckChange(q), cl.outOfSyncError())
 	if e == nil && cl.polled.countSameKind(c) >= maxClusterOps {
-		e = refusal.Overloaded("too many membership changes are in progress (limit %d)", maxClusterOps)
+		e = apierror.Overloaded("too many membership changes are in progress (limit %d)", maxClusterOps)
 	}
 	if e != nil {
 		cl.reject(c, e)
@@ -163,7 +163,7 @@ func (cl *clusterHandler) changeMember(c *Call, q *api.ChangeMemberRequest) {
 		case outdated:
 			cl.resubmit(c, func() { cl.changeMember(c, q) })
 		case err != nil:
-			e := refusal.FromError(err)
+			e := apierror.FromError(err)
 			e.Definite = true // the membership is unchanged
 			cl.reject(c, e)
 		default:
@@ -178,14 +178,14 @@ func MemberChangeAuditEvent(q *api.ChangeMemberRequest, o machine.Outcome) *mach
 		api.MemberChange_ADD_MEMBER: machine.ActionAdd, api.MemberChange_REMOVE_MEMBER: machine.ActionRemove,
 		api.MemberChange_PROMOTE_MEMBER: machine.ActionPromote, api.MemberChange_REPLACE_MEMBER: machine.ActionReplace,
 	}
-	return &machine.RecordAudit{Action: did[q.GetChange()], Kind: rights.Cluster, Name: "member " + q.GetNode(), Outcome: o}
+	return &machine.RecordAudit{Action: did[q.GetChange()], Kind: rbac.Cluster, Name: "member " + q.GetNode(), Outcome: o}
 }
 
 func decodeHash(*api.HashRequest) (*machine.Hash, *api.Error) { return &machine.Hash{}, nil }
 
 func encodeHash(s *Service, c *Call, _ machine.Reply) *api.Response {
 	if s.polled.countSameKind(c) >= maxClusterOps {
-		return &api.Response{Error: refusal.Overloaded("too many hash checks are in progress (limit %d)", maxClusterOps)}
+		return &api.Response{Error: apierror.Overloaded("too many hash checks are in progress (limit %d)", maxClusterOps)}
 	}
 	s.cluster.awaitResponse(c, s.cfg.Peers.Gather(), func(r *api.Response) { s.reply(c, r) })
 	return nil
@@ -193,11 +193,11 @@ func encodeHash(s *Service, c *Call, _ machine.Reply) *api.Response {
 
 func decodeConfigure(q *api.ConfigureRequest) (*machine.Configure, *api.Error) {
 	if q.GetRemoveMaxCellQuota() && q.GetMaxCellQuotaBytes() != 0 {
-		return nil, refusal.Invalid("max_cell_quota_bytes and remove_max_cell_quota cannot be used together")
+		return nil, apierror.Invalid("max_cell_quota_bytes and remove_max_cell_quota cannot be used together")
 	}
 	addresses, valid := map[string]machine.Switch{"": 0, "off": machine.SwitchOff, "on": machine.SwitchOn}[q.GetZookeeperAddresses()]
 	if !valid {
-		return nil, refusal.Invalid("zookeeper_addresses: got %.32q: must be on or off", q.GetZookeeperAddresses())
+		return nil, apierror.Invalid("zookeeper_addresses: got %.32q: must be on or off", q.GetZookeeperAddresses())
 	}
 	return &machine.Configure{
 		ZooKeeperAddresses: addresses,

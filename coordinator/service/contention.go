@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
 )
@@ -37,10 +37,10 @@ func (n *contentionNotifier) watchContention(c *Call, q *api.WatchContentionRequ
 	waiters, first, held := n.queueBehind(id)
 	switch {
 	case n.sessionStreams.streams[id.Session] != c.Stream:
-		n.reject(c, refusal.Invalid("session %d is not attached to this connection: send AttachSession first", id.Session))
+		n.reject(c, apierror.Invalid("session %d is not attached to this connection: send AttachSession first", id.Session))
 		return
 	case !held:
-		n.reject(c, refusal.New(api.Code_NOT_HOLDER, "request %d of session %d does not currently hold a lock or lead an election",
+		n.reject(c, apierror.New(api.Code_NOT_HOLDER, "request %d of session %d does not currently hold a lock or lead an election",
 			id.Sequence, id.Session))
 		return
 	case q.GetInUse():
@@ -48,7 +48,7 @@ func (n *contentionNotifier) watchContention(c *Call, q *api.WatchContentionRequ
 		n.reply(c, (&contentionWatch{}).newNotification(id, waiters, first))
 		return
 	case n.grants[id] == nil && len(n.grants) >= maxWatchedGrants:
-		n.reject(c, refusal.New(api.Code_LIMIT_REACHED,
+		n.reject(c, apierror.New(api.Code_LIMIT_REACHED,
 			"cannot notify this lock holder of waiters: too many holders on this node watch for waiters (limit %d)", len(n.grants)))
 		return
 	}

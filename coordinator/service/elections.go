@@ -2,8 +2,8 @@ package service
 
 import (
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
@@ -113,7 +113,7 @@ func (in *queryHandler) showElection(c *Call, q *api.ShowElectionRequest) {
 }
 
 func electionNotFound(n locks.Name) *api.Error {
-	return refusal.New(api.Code_NOT_FOUND, "election %q: it never had a leader, or its history was compacted", string(n))
+	return apierror.New(api.Code_NOT_FOUND, "election %q: it never had a leader, or its history was compacted", string(n))
 }
 
 // electionInfo encodes an election without its candidates.

@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/internal/memorybudget"
 	"github.com/conch-lock/conch/locks"
@@ -22,14 +22,14 @@ const (
 
 func checkSession(id uint64) *api.Error {
 	if id == 0 {
-		return refusal.Invalid("session: must be set and non-zero")
+		return apierror.Invalid("session: must be set and non-zero")
 	}
 	return nil
 }
 
 func checkName(field, name string) *api.Error {
 	if err := locks.Name(name).Check(); err != nil {
-		return refusal.Invalid("%s: %v", field, err)
+		return apierror.Invalid("%s: %v", field, err)
 	}
 	return nil
 }
@@ -45,11 +45,11 @@ func checkPrefix(field, s string) *api.Error {
 // decodeLabels validates labels, and sorts them by key.
 func decodeLabels(m map[string]string) (sessions.Labels, *api.Error) {
 	if len(m) > sessions.MaxLabels { // checked first, to avoid sorting an oversized map
-		return nil, refusal.Invalid("labels: got %d: must be at most %d", len(m), sessions.MaxLabels)
+		return nil, apierror.Invalid("labels: got %d: must be at most %d", len(m), sessions.MaxLabels)
 	}
 	l := sessions.LabelsOf(m)
 	if err := l.Check(); err != nil {
-		return nil, refusal.Invalid("labels: %v", err)
+		return nil, apierror.Invalid("labels: %v", err)
 	}
 	return l, nil
 }
@@ -60,14 +60,14 @@ func pageLimit(limit uint32) (int, *api.Error) {
 		return DefaultPage, nil
 	}
 	if limit > MaxPage {
-		return 0, refusal.Invalid("limit: got %d: must be at most %d, or 0 for the default of %d", limit, MaxPage, DefaultPage)
+		return 0, apierror.Invalid("limit: got %d: must be at most %d, or 0 for the default of %d", limit, MaxPage, DefaultPage)
 	}
 	return int(limit), nil
 }
 
 func checkSpace(s api.Space) *api.Error {
 	if s < api.Space_KEYS || s > api.Space_ELECTIONS {
-		return refusal.Invalid("space: got %d: must be 0 (keys), 1 (locks) or 2 (elections)", s)
+		return apierror.Invalid("space: got %d: must be 0 (keys), 1 (locks) or 2 (elections)", s)
 	}
 	return nil
 }
@@ -75,10 +75,10 @@ func checkSpace(s api.Space) *api.Error {
 // checkKeyRange validates the lengths of the start and end of a key range.
 func checkKeyRange(key, end []byte) *api.Error {
 	if len(key) < 1 || len(key) > store.MaxKey {
-		return refusal.Because(api.Cause_OUT_OF_BOUNDS, "key: got %d bytes: must be between 1 and %d", len(key), store.MaxKey)
+		return apierror.Because(api.Cause_OUT_OF_BOUNDS, "key: got %d bytes: must be between 1 and %d", len(key), store.MaxKey)
 	}
 	if len(end) > store.MaxKey {
-		return refusal.Because(api.Cause_OUT_OF_BOUNDS, "range_end: got %d bytes: must be at most %d", len(end), store.MaxKey)
+		return apierror.Because(api.Cause_OUT_OF_BOUNDS, "range_end: got %d bytes: must be at most %d", len(end), store.MaxKey)
 	}
 	return nil
 }
@@ -87,15 +87,15 @@ func checkKeyRange(key, end []byte) *api.Error {
 func readError(s *store.Store, err error) *api.Error {
 	switch {
 	case errors.Is(err, store.ErrCompacted):
-		e := refusal.New(api.Code_COMPACTED, "%v", err)
+		e := apierror.New(api.Code_COMPACTED, "%v", err)
 		e.Revision = s.Compacted()
 		return e
 	case errors.Is(err, store.ErrFuture):
-		e := refusal.New(api.Code_FUTURE_REVISION, "%v", err)
+		e := apierror.New(api.Code_FUTURE_REVISION, "%v", err)
 		e.Revision = s.Revision()
 		return e
 	}
-	return refusal.Invalid("%v", err)
+	return apierror.Invalid("%v", err)
 }
 
 // replyError converts a state machine reply into an API error. It returns nil if the command succeeded.

@@ -4,9 +4,9 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/cell"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
 )
 
 // MaxRequestsPerTurn is the largest number of requests that are handled in arrival order between two Raft steps.
@@ -96,7 +96,7 @@ func (l *eventLoop) recoverPanic(c *Call) {
 	if p := recover(); p != nil {
 		l.cfg.Node.Panicked(p, c)
 		if c != nil {
-			c.Reject(refusal.Internal(p))
+			c.Reject(apierror.Internal(p))
 		}
 	}
 }
@@ -133,7 +133,7 @@ func (l *eventLoop) markDirty(st *Stream) {
 // apiError converts the error of a command or read that got no reply. If there is no leader, the result names the last known
 // leader.
 func (l *eventLoop) apiError(err error) *api.Error {
-	e := refusal.FromError(err)
+	e := apierror.FromError(err)
 	if e.Code == api.Code_NO_LEADER || e.Code == api.Code_UNKNOWN_OUTCOME {
 		e.LeaderEndpoint = l.cfg.Peers.Hint().GetEndpoint()
 	}

@@ -2,9 +2,9 @@ package service
 
 import (
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 // This file handles the claim that an OpenSession request can carry. A claim that is invalid or not permitted is skipped, and
@@ -15,9 +15,9 @@ func decodeFirstClaim(op *machine.OpenSession, q *api.OpenSessionRequest) *api.E
 	acquire, campaign, created := q.GetAcquire(), q.GetCampaign(), q.GetCreatedUnixMs()
 	switch {
 	case acquire != nil && campaign != nil:
-		return refusal.Invalid("acquire and campaign are both set: a session can open with only one of them")
+		return apierror.Invalid("acquire and campaign are both set: a session can open with only one of them")
 	case created < 0 || (created == 0 && (acquire != nil || campaign != nil)):
-		return refusal.Invalid(
+		return apierror.Invalid(
 			"created_unix_ms: got %d: must be the Unix time in milliseconds at which the client chose the session's nonce", created)
 	}
 	op.CreatedMillis = uint64(created)
@@ -43,7 +43,7 @@ func firstClaimOf(request any) machine.Op {
 }
 
 // skipForbiddenFirstClaim removes the first claim from a prepared call if the caller lacks a permission for the claim.
-func skipForbiddenFirstClaim(c *Call, t *rights.Table, now int64) {
+func skipForbiddenFirstClaim(c *Call, t *rbac.Table, now int64) {
 	if firstClaimOf(c.request) != nil && PrincipalOf(c.Caller, t, now).Authorize(c.Needs().Rights...) != Allow {
 		c.request.(*machine.OpenSession).FirstClaim = nil
 	}

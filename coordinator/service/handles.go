@@ -4,10 +4,10 @@ import (
 	"cmp"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -16,7 +16,7 @@ import (
 func decodeHandle(q *api.LockHandle) (machine.Handle, *api.Error) {
 	h := machine.Handle{Name: locks.Name(q.GetName()), Token: locks.Token(q.GetToken()), Session: sessions.ID(q.GetSession())}
 	if len(q.GetNonce()) != len(h.Nonce) {
-		return h, refusal.Invalid("handle.nonce: got %d bytes: must be %d", len(q.GetNonce()), len(h.Nonce))
+		return h, apierror.Invalid("handle.nonce: got %d bytes: must be %d", len(q.GetNonce()), len(h.Nonce))
 	}
 	copy(h.Nonce[:], q.GetNonce())
 	return h, nil
@@ -95,8 +95,8 @@ func (g *authorizer) resolveHandleAccess(c *Call) (held bool) {
 	access := h.Access()
 	m.Locks().Claims(s.ID, func(claim *locks.Claim) {
 		for _, name := range claim.Names(nil) {
-			access.Rights = append(access.Rights, rights.Need{
-				Kind: rights.Locks, Verb: rights.Acquire, Names: rights.Exactly(string(name)),
+			access.Rights = append(access.Rights, rbac.Need{
+				Kind: rbac.Locks, Verb: rbac.Acquire, Names: rbac.Exactly(string(name)),
 			})
 		}
 	})

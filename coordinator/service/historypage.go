@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/locks"
 )
 
@@ -29,7 +29,7 @@ func decodeHistoryPage(limit uint32, page string) (historyPage, *api.Error) {
 	token, tokenErr := strconv.ParseUint(tokenText, 10, 64)
 	revision, revisionErr := strconv.ParseUint(revisionText, 10, 64)
 	if tokenErr != nil || revisionErr != nil || token == 0 {
-		return historyPage{}, refusal.Invalid("page: got %.50q: must be the next_page of the previous response, or empty", page)
+		return historyPage{}, apierror.Invalid("page: got %.50q: must be the next_page of the previous response, or empty", page)
 	}
 	return historyPage{limit: n, beforeToken: locks.Token(token), revision: revision}, nil
 }

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/coordinator/store"
 )
 
@@ -65,7 +65,7 @@ func (in *queryHandler) runWithClocks(c *Call, f func()) {
 		done = true // also after a panic
 		defer in.recoverPanic(c)
 		if last {
-			c.Reject(refusal.Stopping())
+			c.Reject(apierror.Stopping())
 		} else if in.authorizer.authorizeOrReject(c) {
 			f()
 		}
@@ -82,7 +82,7 @@ func decodeQuery(q *api.RangeRequest) (store.Query, *api.Error) {
 		return store.Query{}, e
 	}
 	if o := q.GetOrder(); o < api.Order_ORDER_KEY || o > api.Order_ORDER_VALUE {
-		return store.Query{}, refusal.Invalid("order: got %d: must be between 0 (key) and 4 (value)", o)
+		return store.Query{}, apierror.Invalid("order: got %d: must be between 0 (key) and 4 (value)", o)
 	}
 	return store.Query{
 		Space: store.Space(q.GetSpace()), Key: string(q.GetKey()), End: string(q.GetRangeEnd()),
@@ -293,23 +293,23 @@ type txnOpCounter struct{ count, limit int }
 
 func decodeStoreTxn(q *api.TxnRequest, depth int, ops *txnOpCounter) (t store.Txn, e *api.Error) {
 	if depth > store.MaxDepth {
-		return t, refusal.Because(api.Cause_TOO_MANY_OPERATIONS, "transactions are nested too deeply (limit %d)", store.MaxDepth)
+		return t, apierror.Because(api.Cause_TOO_MANY_OPERATIONS, "transactions are nested too deeply (limit %d)", store.MaxDepth)
 	}
 	if depth > 1 && len(q.GetUnlocks()) > 0 {
-		return t, refusal.Invalid("unlocks: a nested transaction cannot release locks: set this field in the outermost transaction")
+		return t, apierror.Invalid("unlocks: a nested transaction cannot release locks: set this field in the outermost transaction")
 	}
 	if depth > 1 && q.GetJobAudit() != nil {
-		return t, refusal.Invalid("job_audit: must be set only in the outermost transaction")
+		return t, apierror.Invalid("job_audit: must be set only in the outermost transaction")
 	}
 	ops.count += len(q.GetCompares()) + len(q.GetSuccess()) + len(q.GetFailure())
 	if ops.count > ops.limit {
-		return t, refusal.Because(api.Cause_TOO_MANY_OPERATIONS,
+		return t, apierror.Because(api.Cause_TOO_MANY_OPERATIONS,
 			"too many comparisons and operations in one transaction: %d or more (limit %d)", ops.count, ops.limit)
 	}
 	for i, x := range q.GetCompares() {
 		if x.GetTarget() < api.Compare_VALUE || x.GetTarget() > api.Compare_HELD_LOCK ||
 			x.GetResult() < api.Compare_EQUAL || x.GetResult() > api.Compare_NOT_EQUAL {
-			return t, refusal.Invalid("compares[%d]: got target %d and result %d: the target must be 0 to 5, and the result 0 to 3",
+			return t, apierror.Invalid("compares[%d]: got target %d and result %d: the target must be 0 to 5, and the result 0 to 3",
 				i, x.GetTarget(), x.GetResult())
 		}
 		t.Compares = append(t.Compares, store.Compare{
@@ -353,7 +353,7 @@ func decodeStoreOps(list []*api.Op, depth int, ops *txnOpCounter) ([]store.Op, *
 			}
 			op.Txn = &nested
 		default:
-			return nil, refusal.Invalid("operation %d is empty or unknown: must be range, put, delete or txn", i)
+			return nil, apierror.Invalid("operation %d is empty or unknown: must be range, put, delete or txn", i)
 		}
 		out = append(out, op)
 	}

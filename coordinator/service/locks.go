@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
@@ -33,7 +33,7 @@ func decodeAcquire(q *api.AcquireRequest) (*machine.Acquire, *api.Error) {
 		op.Primary = uint8(slices.IndexFunc(items, func(it locks.Item) bool { return it.Name == first }))
 	}
 	if n := len(q.GetUnder()); n > locks.MaxEnclosingGrants {
-		return nil, refusal.Invalid("under: got %d fencing tokens of locks that the caller already holds: must be at most %d",
+		return nil, apierror.Invalid("under: got %d fencing tokens of locks that the caller already holds: must be at most %d",
 			n, locks.MaxEnclosingGrants)
 	}
 	for _, t := range q.GetUnder() {
@@ -45,25 +45,25 @@ func decodeAcquire(q *api.AcquireRequest) (*machine.Acquire, *api.Error) {
 // decodeClaimItems validates the locks of an acquire request, and sorts them by name.
 func decodeClaimItems(list []*api.ClaimItem) ([]locks.Item, *api.Error) {
 	if len(list) < 1 || len(list) > locks.MaxItems {
-		return nil, refusal.Invalid("items: got %d locks: must be between 1 and %d", len(list), locks.MaxItems)
+		return nil, apierror.Invalid("items: got %d locks: must be between 1 and %d", len(list), locks.MaxItems)
 	}
 	items := make([]locks.Item, len(list))
 	for i, it := range list {
 		if mode := it.GetMode(); mode < api.Mode_EXCLUSIVE || mode > api.Mode_PERMITS {
-			return nil, refusal.Invalid("items[%d].mode: got %d: must be 0 (exclusive), 1 (shared) or 2 (permits)", i, mode)
+			return nil, apierror.Invalid("items[%d].mode: got %d: must be 0 (exclusive), 1 (shared) or 2 (permits)", i, mode)
 		}
 		items[i] = locks.Item{
 			Name: locks.Name(it.GetName()), Mode: locks.Mode(it.GetMode()),
 			Permits: it.GetPermits(), Capacity: it.GetCapacity(),
 		}
 		if err := items[i].Check(); err != nil {
-			return nil, refusal.Invalid("items[%d]: %v", i, err)
+			return nil, apierror.Invalid("items[%d]: %v", i, err)
 		}
 	}
 	slices.SortFunc(items, func(a, b locks.Item) int { return strings.Compare(string(a.Name), string(b.Name)) })
 	for i := 1; i < len(items); i++ {
 		if items[i-1].Name == items[i].Name {
-			return nil, refusal.Invalid("items: lock %q is listed twice: list each lock only once", string(items[i].Name))
+			return nil, apierror.Invalid("items: lock %q is listed twice: list each lock only once", string(items[i].Name))
 		}
 	}
 	return items, nil
@@ -79,7 +79,7 @@ func checkMinimumHold(items []locks.Item, atLeastMillis uint64) *api.Error {
 	if items[i].Mode != locks.Shared {
 		kind = "a semaphore"
 	}
-	return refusal.Invalid("at_least_ms: requires an exclusive lock, but %q is %s", string(items[i].Name), kind)
+	return apierror.Invalid("at_least_ms: requires an exclusive lock, but %q is %s", string(items[i].Name), kind)
 }
 
 // decodeHoldLimits returns the minimum and maximum hold time of a request.
@@ -100,7 +100,7 @@ func (s *Service) respondToClaim(c *Call, p *machine.Reply) *api.Response {
 	if p.Claim == nil {
 		// Only the cached reply to a rejected request may lack the claim.
 		return &api.Response{
-			Error: refusal.Internal("internal error: the reply to a lock or election request does not say whether the request was granted"),
+			Error: apierror.Internal("internal error: the reply to a lock or election request does not say whether the request was granted"),
 		}
 	}
 	if c.Stream == nil && !p.Claim.Granted {
@@ -207,7 +207,7 @@ func encodeCancelClaim(_ *Service, _ *Call, p machine.Reply) *api.Response {
 
 func decodeBreakLock(q *api.BreakLockRequest) (*machine.Break, *api.Error) {
 	if q.GetToken() != 0 && q.GetForceToken() != 0 {
-		return nil, refusal.Invalid("token and force_token are both set: set only one of them")
+		return nil, apierror.Invalid("token and force_token are both set: set only one of them")
 	}
 	return &machine.Break{
 		Name: locks.Name(q.GetName()), Token: locks.Token(cmp.Or(q.GetToken(), q.GetForceToken())), Force: q.GetForceToken() != 0,
@@ -269,7 +269,7 @@ func lockNotFound(t *locks.Table, n locks.Name) *api.Error {
 	if r, ok := t.Resized(n); ok {
 		resized = fmt.Sprintf(", and was resized to a capacity of %d", r.Capacity)
 	}
-	return refusal.New(api.Code_LOCK_NOT_FOUND, "lock %q: it has no holder and no waiters%s", string(n), resized)
+	return apierror.New(api.Code_LOCK_NOT_FOUND, "lock %q: it has no holder and no waiters%s", string(n), resized)
 }
 
 func (in *queryHandler) encodeWaiter(w *locks.Claim, it locks.Item, position int, see identityFilter) *api.LockWaiter {
@@ -331,7 +331,7 @@ func (in *queryHandler) encodeLockValue(rec store.Record, see identityFilter) []
 func (in *queryHandler) checkToken(c *Call, q *api.CheckTokenRequest) {
 	e := checkName("name", q.GetName())
 	if q.GetToken() == 0 {
-		e = refusal.Invalid("token: must be set and non-zero")
+		e = apierror.Invalid("token: must be set and non-zero")
 	}
 	if e != nil {
 		in.reject(c, e)

@@ -6,12 +6,12 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/rbac"
+	"github.com/conch-lock/conch/internal/accesstoken"
 	"github.com/conch-lock/conch/internal/ordered"
-	"github.com/conch-lock/conch/rights"
-	"github.com/conch-lock/conch/rights/accesstoken"
-	"github.com/conch-lock/conch/rights/password"
+	"github.com/conch-lock/conch/internal/password"
 )
 
 // maxCachedLogins is the capacity of a node's cache of recent logins.
@@ -26,7 +26,7 @@ type Secrets interface {
 	Showing(was Caller, credential string) Caller
 	// Compare checks the password text against the stored hash known, and submits then with the result. It may reject the call
 	// instead. known is nil if the identity has no password.
-	Compare(c *Call, known *rights.Password, text string, then func(right bool))
+	Compare(c *Call, known *rbac.Password, text string, then func(right bool))
 	// Answer responds to a login, after a delay that grows with the failed logins from the client's address.
 	Answer(c *Call, r *api.Response, wrong bool)
 }
@@ -44,10 +44,10 @@ type loginHandler struct {
 }
 
 // pendingLogin is a group of equal logins, which share one password hash and one access token. Otherwise a pool of clients
-// would evict its own tokens: an identity has at most [rights.MaxLogins].
+// would evict its own tokens: an identity has at most [rbac.MaxLogins].
 type pendingLogin struct {
 	calls      []*Call // Secrets.Compare runs for the first; limited by the node's requests in flight
-	storedHash *rights.Password
+	storedHash *rbac.Password
 	password   string
 	committing bool // the password was right
 }
@@ -62,9 +62,9 @@ func newLoginHandler(l *eventLoop) *loginHandler {
 }
 
 func (ls *loginHandler) login(c *Call, q *api.LoginRequest) {
-	if n := len(q.GetPassword()); n > password.MaxSize || len(q.GetIdentity()) > rights.MaxIdentity {
-		ls.reject(c, refusal.Invalid("got an identity of %d bytes and a password of %d: must be at most %d and %d bytes",
-			len(q.GetIdentity()), n, rights.MaxIdentity, password.MaxSize))
+	if n := len(q.GetPassword()); n > password.MaxSize || len(q.GetIdentity()) > rbac.MaxIdentity {
+		ls.reject(c, apierror.Invalid("got an identity of %d bytes and a password of %d: must be at most %d and %d bytes",
+			len(q.GetIdentity()), n, rbac.MaxIdentity, password.MaxSize))
 		return
 	}
 	ls.reads.runAfterCatchUp(c, func() { // the password may be newer than what this node has applied
@@ -82,7 +82,7 @@ func (ls *loginHandler) login(c *Call, q *api.LoginRequest) {
 }
 
 // joinPendingLogin adds a call to the pending login with the same key, or starts that login.
-func (ls *loginHandler) joinPendingLogin(c *Call, key string, known *rights.Password, password string) {
+func (ls *loginHandler) joinPendingLogin(c *Call, key string, known *rbac.Password, password string) {
 	if p, ok := ls.pending.Get(key); ok {
 		p.calls = append(p.calls, c)
 		return
@@ -114,7 +114,7 @@ func (ls *loginHandler) restartOrphanedLogins() {
 func (ls *loginHandler) stop() {
 	for _, p := range ordered.All(ls.pending) {
 		for _, c := range p.calls {
-			ls.reject(c, refusal.Stopping())
+			ls.reject(c, apierror.Stopping())
 		}
 	}
 }
@@ -131,7 +131,7 @@ func (ls *loginHandler) finish(key string, respond func(*Call)) {
 }
 
 // loginKey returns the key of a login in ls.cache and ls.pending.
-func (ls *loginHandler) loginKey(known *rights.Password, q *api.LoginRequest) string {
+func (ls *loginHandler) loginKey(known *rbac.Password, q *api.LoginRequest) string {
 	h := hmac.New(sha256.New, ls.hmacKey[:])
 	if known != nil {
 		h.Write(known.Salt[:]) // a new password has a new salt, which invalidates cached logins
@@ -156,13 +156,13 @@ func (ls *loginHandler) onPasswordCompared(key string, right bool) {
 	var random [accesstoken.Random]byte
 	ls.cfg.Secrets.Random(random[:])
 	token := accesstoken.New(random)
-	op := &machine.Login{Login: rights.Login{ID: token.ID(), Identity: known.Identity, Hash: token.Hash(), Salt: known.Salt}}
+	op := &machine.Login{Login: rbac.Login{ID: token.ID(), Identity: known.Identity, Hash: token.Hash(), Salt: known.Salt}}
 	from := ls.authorizer.auditActor(c.Caller, c.Address)
 	ls.cell.SubmitCommand(ls.now(), machine.Command{Asker: from, Op: op}, func(p machine.Reply, err error) {
 		ls.logAudit(from, p.Audit)
 		switch {
 		case err != nil:
-			ls.finish(key, func(c *Call) { ls.reject(c, refusal.FromError(err)) })
+			ls.finish(key, func(c *Call) { ls.reject(c, apierror.FromError(err)) })
 		case p.Code == machine.PermissionDenied: // the identity is blocked, or its password has just changed
 			ls.finish(key, ls.rejectWrongPassword)
 		case p.Code != machine.OK:
@@ -179,10 +179,10 @@ func (ls *loginHandler) onPasswordCompared(key string, right bool) {
 
 // rejectWrongPassword rejects a login with one fixed message, which does not reveal the cause.
 func (ls *loginHandler) rejectWrongPassword(c *Call) {
-	ls.cfg.Secrets.Answer(c, &api.Response{Error: refusal.Unauthenticated("the name or the password is wrong")}, true)
+	ls.cfg.Secrets.Answer(c, &api.Response{Error: apierror.Unauthenticated("the name or the password is wrong")}, true)
 }
 
 func (ls *loginHandler) respondWithToken(c *Call, token string) {
-	lasts := uint64(time.Duration(rights.LoginLasts) * time.Microsecond / time.Millisecond)
+	lasts := uint64(time.Duration(rbac.LoginLasts) * time.Microsecond / time.Millisecond)
 	ls.cfg.Secrets.Answer(c, &api.Response{Result: &api.Response_Login{Login: &api.LoginResponse{Token: token, ExpiresInMs: lasts}}}, false)
 }

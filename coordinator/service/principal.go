@@ -1,20 +1,20 @@
 package service
 
-import "github.com/conch-lock/conch/rights"
+import "github.com/conch-lock/conch/coordinator/rbac"
 
 // Principal is a client as access control and overload control see it: its identity and permissions under one version of the
 // permission table, and the authentication mode of that table. While authentication is disabled, every client is anonymous and
 // has all permissions, whatever credential it presents.
 type Principal struct {
 	*Standing
-	Mode rights.Mode
+	Mode rbac.Mode
 }
 
 // unrestricted describes every client while authentication is disabled.
-var unrestricted = &Standing{Identity: rights.Anonymous, Held: rights.All()}
+var unrestricted = &Standing{Identity: rbac.Anonymous, Held: rbac.All()}
 
 // PrincipalOf returns the principal of a caller under a permission table at a cluster time. Any goroutine may call it.
-func PrincipalOf(c Caller, t *rights.Table, now int64) Principal {
+func PrincipalOf(c Caller, t *rbac.Table, now int64) Principal {
 	if !t.Mode().Enabled() {
 		return Principal{Standing: unrestricted}
 	}
@@ -32,7 +32,7 @@ const (
 )
 
 // Authorize decides about a request that needs a valid credential, or none at all, and the given permissions.
-func (p Principal) Authorize(needs ...rights.Need) Decision {
+func (p Principal) Authorize(needs ...rbac.Need) Decision {
 	if p.Standing == unrestricted || (p.Refusal == nil && p.Held.Missing(needs) == nil) {
 		return Allow
 	}
@@ -40,11 +40,11 @@ func (p Principal) Authorize(needs ...rights.Need) Decision {
 }
 
 // onViolation returns the decision for a request that is not permitted.
-func onViolation(m rights.Mode) Decision {
+func onViolation(m rbac.Mode) Decision {
 	switch m {
-	case rights.Off:
+	case rbac.Off:
 		return Allow
-	case rights.Trial:
+	case rbac.Trial:
 		return CountOnly
 	}
 	return Deny
@@ -52,10 +52,10 @@ func onViolation(m rights.Mode) Decision {
 
 // May reports whether the principal can use a permission: it has the permission, or permissions are not enforced. Unlike
 // [Principal.Authorize], May treats a client with an invalid credential like an anonymous client.
-func (p Principal) May(n rights.Need) bool { return !p.Mode.Enforced() || p.Held.May(n) }
+func (p Principal) May(n rbac.Need) bool { return !p.Mode.Enforced() || p.Held.May(n) }
 
 // LoginRequired reports whether permissions are enforced and the principal is anonymous.
-func (p Principal) LoginRequired() bool { return p.Mode.Enforced() && p.Identity == rights.Anonymous }
+func (p Principal) LoginRequired() bool { return p.Mode.Enforced() && p.Identity == rbac.Anonymous }
 
 // Sees reports whether the principal may read a record of the permission table.
-func (p Principal) Sees(x rights.Item) bool { return !p.Mode.Enforced() || p.Held.Sees(x) }
+func (p Principal) Sees(x rbac.Item) bool { return !p.Mode.Enforced() || p.Held.Sees(x) }

@@ -4,10 +4,10 @@ import (
 	"slices"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/bounds"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
+	"github.com/conch-lock/conch/internal/bounds"
 )
 
 // rbacHandler serves the requests that read the cell's identities, roles, quotas and other access control records.
@@ -34,7 +34,7 @@ func (a *rbacHandler) whoAmI(c *Call, _ *api.WhoAmIRequest) {
 }
 
 // loginProviders lists the single sign-on providers. It includes only data that a user's browser would see anyway.
-func loginProviders(t *rights.Table) (list []*api.LoginProvider) {
+func loginProviders(t *rbac.Table) (list []*api.LoginProvider) {
 	for _, i := range t.Issuers() {
 		if i.Login {
 			list = append(list, &api.LoginProvider{Name: i.Name, Url: i.URL, Client: i.Audience, Authorities: i.Authorities})
@@ -46,7 +46,7 @@ func loginProviders(t *rights.Table) (list []*api.LoginProvider) {
 // needsObserveAnyIdentity accepts the observe permission on any identity, because the response is filtered to what the caller
 // may see.
 func needsObserveAnyIdentity[Q any](*Q) machine.Access {
-	n := machine.RequirePermission(rights.Identities, rights.Observe, rights.Everything)
+	n := machine.RequirePermission(rbac.Identities, rbac.Observe, rbac.Everything)
 	n.Part = true
 	return n
 }
@@ -63,23 +63,23 @@ func accessForListRights(q *api.ListRightsRequest) machine.Access {
 }
 
 // itemMatchesName reports whether x is the role or issuer with the given name, or belongs to the identity with that name.
-func itemMatchesName(name string, x rights.Item) bool {
+func itemMatchesName(name string, x rbac.Item) bool {
 	switch x := x.(type) {
-	case *rights.Role:
+	case *rbac.Role:
 		return x.Name == name
-	case *rights.Issuer:
+	case *rbac.Issuer:
 		return x.Name == name
 	}
-	return rights.Of(x) == name
+	return rbac.Of(x) == name
 }
 
 // itemKeyPrefixes maps each kind of access control record to the prefix of its keys.
 var itemKeyPrefixes = map[api.RightsItems]string{
-	api.RightsItems_RIGHTS_ROLES: rights.KeyRole, api.RightsItems_RIGHTS_GRANTS: rights.KeyGrant,
-	api.RightsItems_RIGHTS_IDENTITIES: rights.KeyIdentity, api.RightsItems_RIGHTS_CREDENTIALS: rights.KeyCredential,
-	api.RightsItems_RIGHTS_PASSWORDS: rights.KeyPassword,
-	api.RightsItems_RIGHTS_QUOTAS:    rights.KeyQuota,
-	api.RightsItems_RIGHTS_ISSUERS:   rights.KeyIssuer, api.RightsItems_RIGHTS_REVOCATIONS: rights.KeyRevocation,
+	api.RightsItems_RIGHTS_ROLES: rbac.KeyRole, api.RightsItems_RIGHTS_GRANTS: rbac.KeyGrant,
+	api.RightsItems_RIGHTS_IDENTITIES: rbac.KeyIdentity, api.RightsItems_RIGHTS_CREDENTIALS: rbac.KeyCredential,
+	api.RightsItems_RIGHTS_PASSWORDS: rbac.KeyPassword,
+	api.RightsItems_RIGHTS_QUOTAS:    rbac.KeyQuota,
+	api.RightsItems_RIGHTS_ISSUERS:   rbac.KeyIssuer, api.RightsItems_RIGHTS_REVOCATIONS: rbac.KeyRevocation,
 }
 
 // rightsListing is the state of a request that lists one page of access control records.
@@ -98,14 +98,14 @@ func (a *rbacHandler) listRights(c *Call, q *api.ListRightsRequest) {
 	limit, e := pageLimit(q.GetLimit())
 	prefix, known := itemKeyPrefixes[q.GetItems()]
 	if !known {
-		e = refusal.Invalid("items: got %d: must be 0 (roles), 1 (grants), 2 (identities), 3 (credentials), 4 (quotas), 5 (passwords), 6 "+
+		e = apierror.Invalid("items: got %d: must be 0 (roles), 1 (grants), 2 (identities), 3 (credentials), 4 (quotas), 5 (passwords), 6 "+
 			"(issuers) or 7 (revocations)", q.GetItems())
 	}
 	if e != nil {
 		a.reject(c, e)
 		return
 	}
-	if q.GetName() != "" && prefix != rights.KeyCredential { // credentials are keyed by ID, not by name
+	if q.GetName() != "" && prefix != rbac.KeyCredential { // credentials are keyed by ID, not by name
 		prefix += q.GetName()
 	}
 	w := &rightsListing{call: c, request: q, keyPrefix: prefix, lastScannedKey: string(q.GetAfter())}
@@ -122,7 +122,7 @@ func (a *rbacHandler) continueListing(w *rightsListing) {
 	}
 	name, unfinished := w.request.GetName(), false
 	w.beginStep()
-	a.machine().Rights().Each(w.keyPrefix, w.lastScannedKey, func(key string, x rights.Item) bool {
+	a.machine().Rights().Each(w.keyPrefix, w.lastScannedKey, func(key string, x rbac.Item) bool {
 		if !w.countVisited(1) {
 			unfinished = true
 			return false
@@ -142,7 +142,7 @@ func (a *rbacHandler) continueListing(w *rightsListing) {
 	}
 	r := &api.ListRightsResponse{Revision: a.machine().Store().Revision()}
 	if w.request.GetItems() == api.RightsItems_RIGHTS_ROLES && len(w.request.GetAfter()) == 0 {
-		for _, role := range rights.BuiltIn() {
+		for _, role := range rbac.BuiltIn() {
 			if name == "" || name == role.Name {
 				r.Items = append(r.Items, a.encodeRightsItem(role))
 			}
@@ -157,7 +157,7 @@ func (a *rbacHandler) continueListing(w *rightsListing) {
 
 // visibleItemFilter returns a predicate for the records that a caller may see: all records of the identities that it may observe
 // and, in a request by name, also its own roles and records.
-func (a *rbacHandler) visibleItemFilter(c *Call, q *api.ListRightsRequest) (sees func(rights.Item) bool, e *api.Error) {
+func (a *rbacHandler) visibleItemFilter(c *Call, q *api.ListRightsRequest) (sees func(rbac.Item) bool, e *api.Error) {
 	t := a.machine().Rights()
 	who := a.principalOf(c.Caller)
 	own := q.GetName() != "" && who.Identity == q.GetName()
@@ -165,22 +165,22 @@ func (a *rbacHandler) visibleItemFilter(c *Call, q *api.ListRightsRequest) (sees
 		own = t.Has(who.Identity, q.GetName())
 	}
 	if own {
-		return func(rights.Item) bool { return true }, nil
+		return func(rbac.Item) bool { return true }, nil
 	}
 	if q.GetName() != "" && !who.Held.Some(needsObserveAnyIdentity(q).Rights[0]) { // a request without a name was already authorized
 		if e := a.authorizer.recordDenial(t, c.Caller, who.checkPermissions(needsObserveAnyIdentity(q).Rights...)); e != nil {
 			return nil, e
 		}
 	}
-	return func(x rights.Item) bool {
-		quota, ok := x.(*rights.Quota)
+	return func(x rbac.Item) bool {
+		quota, ok := x.(*rbac.Quota)
 		return who.Sees(x) || (ok && isOwnQuota(quota, who.Identity))
 	}, nil
 }
 
 // isOwnQuota reports whether a quota limits an identity, or the job records under one of the identity's paths.
-func isOwnQuota(q *rights.Quota, identity string) bool {
-	return q.Applies(identity) || q.Applies(rights.Runs+identity)
+func isOwnQuota(q *rbac.Quota, identity string) bool {
+	return q.Applies(identity) || q.Applies(rbac.Runs+identity)
 }
 
 // reportDenials responds with the node's counts of denied requests, for the identities that the caller may see.
@@ -189,11 +189,11 @@ func (a *rbacHandler) reportDenials(c *Call, _ *api.ReportRefusalsRequest) {
 	r.Node = a.cfg.NodeName
 	who := a.principalOf(c.Caller)
 	r.Refusals = slices.DeleteFunc(r.Refusals, func(x *api.Refusals) bool {
-		names := rights.Exactly(x.GetIdentity())
+		names := rbac.Exactly(x.GetIdentity())
 		if x.GetIdentity() == Others {
-			names = rights.Everything
+			names = rbac.Everything
 		}
-		return !who.May(rights.Need{Kind: rights.Identities, Verb: rights.Observe, Names: names})
+		return !who.May(rbac.Need{Kind: rbac.Identities, Verb: rbac.Observe, Names: names})
 	})
 	a.reply(c, &api.Response{Result: &api.Response_ReportRefusals{ReportRefusals: r}})
 }
@@ -205,16 +205,16 @@ func (a *rbacHandler) nearlyExhaustedQuotas(c Caller) (list []*api.RightsQuota) 
 		return nil
 	}
 	who, viewer := a.standingOf(c), a.principalOf(c)
-	t.Each(rights.KeyQuota, "", func(_ string, x rights.Item) bool {
-		q := x.(*rights.Quota)
+	t.Each(rbac.KeyQuota, "", func(_ string, x rbac.Item) bool {
+		q := x.(*rbac.Quota)
 		if used := a.machine().Used(q.Of); q.NearLimit(used) && (viewer.Sees(q) || isOwnQuota(q, who.Identity)) {
 			list = append(list, encodeQuota(q, used))
 		}
 		return len(list) < bounds.ListedQuotas
 	})
-	own := &rights.Quota{Of: who.Identity}
+	own := &rbac.Quota{Of: who.Identity}
 	for r := range own.Limits {
-		own.Limits[r] = t.ForEach(who.Identity, rights.Resource(r))
+		own.Limits[r] = t.ForEach(who.Identity, rbac.Resource(r))
 	}
 	if used := a.machine().Used(who.Identity); own.NearLimit(used) {
 		list = append(list, encodeQuota(own, used))

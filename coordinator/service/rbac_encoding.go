@@ -5,10 +5,10 @@ import (
 	"fmt"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
-	"github.com/conch-lock/conch/rights"
-	"github.com/conch-lock/conch/rights/password"
+	"github.com/conch-lock/conch/coordinator/rbac"
+	"github.com/conch-lock/conch/internal/password"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -23,38 +23,38 @@ func remainingMillis(end, now int64) uint64 {
 }
 
 // encodeRightsItem encodes an access control record for a client. Hashes of tokens and passwords are never included.
-func (a *rbacHandler) encodeRightsItem(x rights.Item) *api.RightsItem {
+func (a *rbacHandler) encodeRightsItem(x rbac.Item) *api.RightsItem {
 	switch x := x.(type) {
-	case *rights.Role:
-		r := &api.RightsRole{Name: x.Name, BuiltIn: rights.IsBuiltIn(x.Name)}
+	case *rbac.Role:
+		r := &api.RightsRole{Name: x.Name, BuiltIn: rbac.IsBuiltIn(x.Name)}
 		for _, rule := range x.Rules {
 			r.Rules = append(r.Rules, rule.String())
 		}
 		return &api.RightsItem{Item: &api.RightsItem_Role{Role: r}}
-	case *rights.Grant:
+	case *rbac.Grant:
 		g := &api.RightsGrant{Identity: x.To, Role: x.Role}
-		if x.Within != rights.Everything {
+		if x.Within != rbac.Everything {
 			g.Names = x.Within.String()
 		}
 		g.ExpiresInMs = remainingMillis(x.Until, int64(a.machine().Now()))
 		return &api.RightsItem{Item: &api.RightsItem_Grant{Grant: g}}
-	case *rights.Identity:
+	case *rbac.Identity:
 		return &api.RightsItem{
 			Item: &api.RightsItem_Identity{Identity: &api.RightsIdentity{Name: x.Name, Blocked: x.Blocked, ByCertificate: x.ByCertificate}},
 		}
-	case *rights.Credential:
+	case *rbac.Credential:
 		return &api.RightsItem{Item: &api.RightsItem_Credential{Credential: a.encodeCredential(x)}}
-	case *rights.Password:
+	case *rbac.Password:
 		return &api.RightsItem{Item: &api.RightsItem_Password{Password: &api.RightsPassword{Identity: x.Identity}}}
-	case *rights.Quota:
+	case *rbac.Quota:
 		return &api.RightsItem{Item: &api.RightsItem_Quota{Quota: encodeQuota(x, a.machine().Used(x.Of))}}
-	case *rights.Revocation:
+	case *rbac.Revocation:
 		return &api.RightsItem{Item: &api.RightsItem_Revocation{Revocation: &api.RightsRevocation{Identity: x.Of, BeforeUnixMs: x.Before}}}
 	}
 	return encodeIssuer(x)
 }
 
-func (l *eventLoop) encodeCredential(x *rights.Credential) *api.RightsCredential {
+func (l *eventLoop) encodeCredential(x *rbac.Credential) *api.RightsCredential {
 	now, used := int64(l.machine().Now()), l.machine().LastUse(x.ID)
 	return &api.RightsCredential{
 		Id:             x.ID,
@@ -68,57 +68,57 @@ func (l *eventLoop) encodeCredential(x *rights.Credential) *api.RightsCredential
 	}
 }
 
-func encodeQuota(x *rights.Quota, used rights.Amounts) *api.RightsQuota {
+func encodeQuota(x *rbac.Quota, used rbac.Amounts) *api.RightsQuota {
 	q := &api.RightsQuota{Identity: x.Of, Limits: encodeAmounts(x.Limits), Used: encodeAmounts(used)}
-	if x.Each != (rights.Amounts{}) {
+	if x.Each != (rbac.Amounts{}) {
 		q.Each = encodeAmounts(x.Each)
 	}
 	return q
 }
 
-func encodeAmounts(x rights.Amounts) *api.RightsAmounts {
+func encodeAmounts(x rbac.Amounts) *api.RightsAmounts {
 	return &api.RightsAmounts{
-		Sessions:          x[rights.OpenSessions],
-		Locks:             x[rights.HeldLocks],
-		Waiting:           x[rights.WaitingClaims],
-		RequestsPerSecond: x[rights.RequestRate],
-		Keys:              x[rights.StoredKeys],
-		KeyBytes:          x[rights.KeyBytes],
+		Sessions:          x[rbac.OpenSessions],
+		Locks:             x[rbac.HeldLocks],
+		Waiting:           x[rbac.WaitingClaims],
+		RequestsPerSecond: x[rbac.RequestRate],
+		Keys:              x[rbac.StoredKeys],
+		KeyBytes:          x[rbac.KeyBytes],
 	}
 }
 
 func decodeChangeRights(q *api.ChangeRightsRequest) (*machine.ChangeRights, *api.Error) {
-	if n := len(q.GetChanges()); n < 1 || n > rights.MaxChanges {
-		return nil, refusal.Invalid("changes: got %d: must be between 1 and %d", n, rights.MaxChanges)
+	if n := len(q.GetChanges()); n < 1 || n > rbac.MaxChanges {
+		return nil, apierror.Invalid("changes: got %d: must be between 1 and %d", n, rbac.MaxChanges)
 	}
 	op := &machine.ChangeRights{}
 	for i, x := range q.GetChanges() {
 		it, err := decodeRightsItem(x.GetItem())
 		if err != nil {
-			return nil, refusal.Invalid("changes[%d]: %v", i, err)
+			return nil, apierror.Invalid("changes[%d]: %v", i, err)
 		}
 		if it == nil {
-			return nil, refusal.Invalid(
+			return nil, apierror.Invalid(
 				"changes[%d]: the item is missing: set one of mode, role, grant, identity, credential, quota, password, issuer,"+
 					" revocation or role_rule", i)
 		}
-		op.Changes = append(op.Changes, rights.Change{Item: it, Remove: x.GetRemove()})
+		op.Changes = append(op.Changes, rbac.Change{Item: it, Remove: x.GetRemove()})
 	}
 	return op, nil
 }
 
 // decodeRightsItem decodes the record in a permission change. It returns nil if x is empty.
-func decodeRightsItem(x *api.RightsItem) (rights.Item, error) {
+func decodeRightsItem(x *api.RightsItem) (rbac.Item, error) {
 	switch x := x.GetItem().(type) {
 	case *api.RightsItem_Mode:
 		if _, known := api.RightsMode_name[int32(x.Mode)]; !known {
 			return nil, fmt.Errorf("invalid mode %d: must be 0 (off), 1 (trial) or 2 (on)", x.Mode)
 		}
-		return &rights.Settings{Mode: rights.Mode(x.Mode)}, nil
+		return &rbac.Settings{Mode: rbac.Mode(x.Mode)}, nil
 	case *api.RightsItem_Role:
-		r := &rights.Role{Name: x.Role.GetName()}
+		r := &rbac.Role{Name: x.Role.GetName()}
 		for _, text := range x.Role.GetRules() {
-			rule, err := rights.ParseRule(text)
+			rule, err := rbac.ParseRule(text)
 			if err != nil {
 				return nil, err
 			}
@@ -130,16 +130,16 @@ func decodeRightsItem(x *api.RightsItem) (rights.Item, error) {
 		if err != nil {
 			return nil, err
 		}
-		g := &rights.Grant{To: x.Grant.GetIdentity(), Role: x.Grant.GetRole(), Until: lasts}
+		g := &rbac.Grant{To: x.Grant.GetIdentity(), Role: x.Grant.GetRole(), Until: lasts}
 		if names := x.Grant.GetNames(); names != "" {
-			g.Within, err = rights.ParseNames(names)
+			g.Within, err = rbac.ParseNames(names)
 			if err != nil {
 				return nil, err
 			}
 		}
 		return g, nil
 	case *api.RightsItem_Identity:
-		return &rights.Identity{
+		return &rbac.Identity{
 			Name:          x.Identity.GetName(),
 			Blocked:       x.Identity.GetBlocked(),
 			ByCertificate: x.Identity.GetByCertificate(),
@@ -151,10 +151,10 @@ func decodeRightsItem(x *api.RightsItem) (rights.Item, error) {
 	case *api.RightsItem_Issuer:
 		return decodeIssuer(x.Issuer)
 	case *api.RightsItem_Revocation:
-		return &rights.Revocation{Of: x.Revocation.GetIdentity(), Before: x.Revocation.GetBeforeUnixMs()}, nil
+		return &rbac.Revocation{Of: x.Revocation.GetIdentity(), Before: x.Revocation.GetBeforeUnixMs()}, nil
 	case *api.RightsItem_RoleRule:
-		rule, err := rights.ParseRule(x.RoleRule.GetRule())
-		return &rights.RoleRule{Role: x.RoleRule.GetRole(), Rule: rule}, err
+		rule, err := rbac.ParseRule(x.RoleRule.GetRule())
+		return &rbac.RoleRule{Role: x.RoleRule.GetRole(), Rule: rule}, err
 	case *api.RightsItem_Quota:
 		l := x.Quota.GetLimits()
 		each := x.Quota.GetEach()
@@ -162,25 +162,25 @@ func decodeRightsItem(x *api.RightsItem) (rights.Item, error) {
 			return nil, errors.New(
 				"invalid per-identity quota (field `each`): only sessions, locks and waiting requests can be limited per identity")
 		}
-		return &rights.Quota{
+		return &rbac.Quota{
 			Of: x.Quota.GetIdentity(),
-			Limits: rights.Amounts{
-				rights.OpenSessions: l.GetSessions(), rights.HeldLocks: l.GetLocks(), rights.WaitingClaims: l.GetWaiting(),
-				rights.RequestRate: l.GetRequestsPerSecond(),
-				rights.StoredKeys:  l.GetKeys(), rights.KeyBytes: l.GetKeyBytes(),
+			Limits: rbac.Amounts{
+				rbac.OpenSessions: l.GetSessions(), rbac.HeldLocks: l.GetLocks(), rbac.WaitingClaims: l.GetWaiting(),
+				rbac.RequestRate: l.GetRequestsPerSecond(),
+				rbac.StoredKeys:  l.GetKeys(), rbac.KeyBytes: l.GetKeyBytes(),
 			},
-			Each: rights.Amounts{
-				rights.OpenSessions:  each.GetSessions(),
-				rights.HeldLocks:     each.GetLocks(),
-				rights.WaitingClaims: each.GetWaiting(),
+			Each: rbac.Amounts{
+				rbac.OpenSessions:  each.GetSessions(),
+				rbac.HeldLocks:     each.GetLocks(),
+				rbac.WaitingClaims: each.GetWaiting(),
 			},
 		}, nil
 	}
 	return nil, nil
 }
 
-func decodeCredential(x *api.RightsCredential) (rights.Item, error) {
-	c := &rights.Credential{ID: x.GetId(), Identity: x.GetIdentity()}
+func decodeCredential(x *api.RightsCredential) (rbac.Item, error) {
+	c := &rbac.Credential{ID: x.GetId(), Identity: x.GetIdentity()}
 	if n := len(x.GetHash()); n != 0 && n != len(c.Hash) {
 		return nil, fmt.Errorf("hash: got %d bytes: must be the %d bytes of a SHA-256 hash", n, len(c.Hash))
 	}
@@ -200,8 +200,8 @@ func lifetimeMicros(ms uint64) (int64, error) {
 }
 
 // decodePassword decodes a password hash. A request that removes a password needs only the identity.
-func decodePassword(x *api.RightsPassword) (rights.Item, error) {
-	p := &rights.Password{Identity: x.GetIdentity(), KiB: x.GetMemoryKib(), Passes: x.GetPasses(), Threads: uint8(min(x.GetThreads(), 255))}
+func decodePassword(x *api.RightsPassword) (rbac.Item, error) {
+	p := &rbac.Password{Identity: x.GetIdentity(), KiB: x.GetMemoryKib(), Passes: x.GetPasses(), Threads: uint8(min(x.GetThreads(), 255))}
 	if len(x.GetHash()) == 0 {
 		return p, nil
 	}
@@ -218,8 +218,8 @@ func encodeChangeRights(_ *Service, _ *Call, p machine.Reply) *api.Response {
 	return &api.Response{Result: &api.Response_ChangeRights{ChangeRights: &api.ChangeRightsResponse{Revision: p.Revision}}}
 }
 
-func encodeIssuer(x rights.Item) *api.RightsItem {
-	i, ok := x.(*rights.Issuer)
+func encodeIssuer(x rbac.Item) *api.RightsItem {
+	i, ok := x.(*rbac.Issuer)
 	if !ok {
 		return &api.RightsItem{}
 	}
@@ -229,8 +229,8 @@ func encodeIssuer(x rights.Item) *api.RightsItem {
 	}}}
 }
 
-func decodeIssuer(x *api.RightsIssuer) (rights.Item, error) {
-	return &rights.Issuer{
+func decodeIssuer(x *api.RightsIssuer) (rbac.Item, error) {
+	return &rbac.Issuer{
 		Name: x.GetName(), URL: x.GetUrl(), Audience: x.GetAudience(), Claim: x.GetClaim(),
 		Keys: x.GetKeys(), KeysURL: x.GetKeysUrl(), Authorities: x.GetAuthorities(),
 		Apart: true, Login: x.GetLogin(),

@@ -5,7 +5,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 // requestTable defines how each type of request is handled. A new request needs a message in conch.proto, a row here, and a
@@ -37,9 +37,9 @@ var requestTable = []requestSpec{
 	{requestHandler: commandHandler(decodeResizeSemaphore, encodeResizeSemaphore)},
 	{requestHandler: commandHandler(decodeRenewHandle, encodeRenewHandle)},
 	{requestHandler: commandHandler(decodeReleaseHandle, encodeReleaseHandle)},
-	{requestHandler: localHandler(queryHandlerOf, (*queryHandler).listLocks, needsObservePrefix[api.ListLocksRequest](rights.Locks))},
-	{requestHandler: localHandler(queryHandlerOf, (*queryHandler).showLock, needsObserveName[api.ShowLockRequest](rights.Locks))},
-	{requestHandler: localHandler(queryHandlerOf, (*queryHandler).lockHistory, needsObserveName[api.LockHistoryRequest](rights.Locks))},
+	{requestHandler: localHandler(queryHandlerOf, (*queryHandler).listLocks, needsObservePrefix[api.ListLocksRequest](rbac.Locks))},
+	{requestHandler: localHandler(queryHandlerOf, (*queryHandler).showLock, needsObserveName[api.ShowLockRequest](rbac.Locks))},
+	{requestHandler: localHandler(queryHandlerOf, (*queryHandler).lockHistory, needsObserveName[api.LockHistoryRequest](rbac.Locks))},
 	{requestHandler: localHandler(queryHandlerOf, (*queryHandler).checkToken, accessForCheckToken)},
 
 	{requestHandler: localHandler(contentionNotifierOf, (*contentionNotifier).watchContention, needsOwnSession)},
@@ -53,15 +53,15 @@ var requestTable = []requestSpec{
 	{requestHandler: commandHandler(decodeTransfer, encodeTransfer)},
 	{
 		requestHandler: localHandler(queryHandlerOf, (*queryHandler).listElections,
-			needsObservePrefix[api.ListElectionsRequest](rights.Elections)),
+			needsObservePrefix[api.ListElectionsRequest](rbac.Elections)),
 	},
 	{
 		requestHandler: localHandler(queryHandlerOf, (*queryHandler).showElection,
-			needsObserveName[api.ShowElectionRequest](rights.Elections)),
+			needsObserveName[api.ShowElectionRequest](rbac.Elections)),
 	},
 	{
 		requestHandler: localHandler(queryHandlerOf, (*queryHandler).electionHistory,
-			needsObserveName[api.ElectionHistoryRequest](rights.Elections)),
+			needsObserveName[api.ElectionHistoryRequest](rbac.Elections)),
 	},
 
 	{requestHandler: localHandler(queryHandlerOf, (*queryHandler).rangeKeys, needsReadRange)},
@@ -83,11 +83,11 @@ var requestTable = []requestSpec{
 	{requestHandler: withQuotaMemoryCheck(commandHandler(decodeConfigure, encodeConfigure))},
 	{
 		requestHandler: localHandler(clusterHandlerOf, (*clusterHandler).transferLeader,
-			needsClusterPermission[api.TransferLeaderRequest](rights.Admin)),
+			needsClusterPermission[api.TransferLeaderRequest](rbac.Admin)),
 	},
 	{
 		requestHandler: localHandler(clusterHandlerOf, (*clusterHandler).changeMember,
-			needsClusterPermission[api.ChangeMemberRequest](rights.Admin)),
+			needsClusterPermission[api.ChangeMemberRequest](rbac.Admin)),
 	},
 
 	{requestHandler: localHandler(rbacHandlerOf, (*rbacHandler).whoAmI, needsNoPermission)},
@@ -97,7 +97,7 @@ var requestTable = []requestSpec{
 	{requestHandler: localHandler(loginHandlerOf, (*loginHandler).login, needsNoPermission)},
 	{requestHandler: localHandler(auditHandlerOf, (*auditHandler).readEvents, accessForAudit)},
 	{requestHandler: authenticateHandler()},
-	{requestHandler: localHandler(cellsHandlerOf, cellsHandler.listCells, needsClusterPermission[api.ListCellsRequest](rights.Observe))},
+	{requestHandler: localHandler(cellsHandlerOf, cellsHandler.listCells, needsClusterPermission[api.ListCellsRequest](rbac.Observe))},
 	{requestHandler: localHandler(cellsHandlerOf, cellsHandler.changeCell, accessForChangeCell)},
 }
 
@@ -158,7 +158,7 @@ func (k *Kind) Weight(q any) int {
 
 // Prepare validates a request, authorizes it against the permission table t at the cluster time now, and returns the item to
 // pass to [Service.Turn]. Any goroutine may call it.
-func (s *Service) Prepare(c *Call, q any, t *rights.Table, now int64) (Item, *api.Error) {
+func (s *Service) Prepare(c *Call, q any, t *rbac.Table, now int64) (Item, *api.Error) {
 	run, e := requestTable[c.Kind.Number].prepare(s, c, q)
 	if e != nil {
 		return Item{}, e

@@ -3,8 +3,8 @@ package service
 import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/store"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -20,17 +20,17 @@ func needsOwnSession[Q any, P interface {
 }
 
 func accessForShowSession(q *api.ShowSessionRequest) machine.Access {
-	return machine.Access{Sessions: []machine.UsedSession{{ID: sessions.ID(q.GetSession()), Others: rights.Observe}}}
+	return machine.Access{Sessions: []machine.UsedSession{{ID: sessions.ID(q.GetSession()), Others: rbac.Observe}}}
 }
 
 // needsClusterPermission returns the access rule for requests that need the verbs v on the cluster.
-func needsClusterPermission[Q any](v rights.Verbs) func(*Q) machine.Access {
-	return func(*Q) machine.Access { return machine.RequirePermission(rights.Cluster, v, rights.Everything) }
+func needsClusterPermission[Q any](v rbac.Verbs) func(*Q) machine.Access {
+	return func(*Q) machine.Access { return machine.RequirePermission(rbac.Cluster, v, rbac.Everything) }
 }
 
 // accessForStatus lets every authenticated client see the cell's health and the client's own resource usage.
 func accessForStatus(q *api.StatusRequest) machine.Access {
-	n := needsClusterPermission[api.StatusRequest](rights.Observe)(q)
+	n := needsClusterPermission[api.StatusRequest](rbac.Observe)(q)
 	n.Own = true
 	return n
 }
@@ -39,9 +39,9 @@ func accessForStatus(q *api.StatusRequest) machine.Access {
 func needsObserveName[Q any, P interface {
 	*Q
 	GetName() string
-}](k rights.Kind) func(*Q) machine.Access {
+}](k rbac.Kind) func(*Q) machine.Access {
 	return func(q *Q) machine.Access {
-		return machine.RequirePermission(k, rights.Observe, rights.Exactly(P(q).GetName()))
+		return machine.RequirePermission(k, rbac.Observe, rbac.Exactly(P(q).GetName()))
 	}
 }
 
@@ -49,29 +49,29 @@ func needsObserveName[Q any, P interface {
 func needsObservePrefix[Q any, P interface {
 	*Q
 	GetPrefix() string
-}](k rights.Kind) func(*Q) machine.Access {
+}](k rbac.Kind) func(*Q) machine.Access {
 	return func(q *Q) machine.Access {
-		return machine.RequirePermission(k, rights.Observe, rights.Beginning(P(q).GetPrefix()))
+		return machine.RequirePermission(k, rbac.Observe, rbac.Beginning(P(q).GetPrefix()))
 	}
 }
 
 func accessForAudit(*api.AuditRequest) machine.Access {
-	return machine.RequirePermission(rights.Identities, rights.Observe, rights.Everything)
+	return machine.RequirePermission(rbac.Identities, rbac.Observe, rbac.Everything)
 }
 
 func accessForListSessions(q *api.ListSessionsRequest) machine.Access {
-	names := rights.Everything
+	names := rbac.Everything
 	if q.GetOwner() != "" {
-		names = rights.Exactly(q.GetOwner())
+		names = rbac.Exactly(q.GetOwner())
 	}
-	return machine.RequirePermission(rights.Sessions, rights.Observe, names)
+	return machine.RequirePermission(rbac.Sessions, rbac.Observe, names)
 }
 
 // accessForCheckToken requires permission for both the lock and the election with the name, because the response may describe
 // either.
 func accessForCheckToken(q *api.CheckTokenRequest) machine.Access {
 	return machine.Access{
-		Rights: []rights.Need{
+		Rights: []rbac.Need{
 			machine.ReadPermission(store.Locks, q.GetName(), ""), machine.ReadPermission(store.Elections, q.GetName(), ""),
 		},
 	}
@@ -86,6 +86,6 @@ func needsReadRange[Q any, P interface {
 }](q *Q) machine.Access {
 	p := P(q)
 	return machine.Access{
-		Rights: []rights.Need{machine.ReadPermission(store.Space(p.GetSpace()), string(p.GetKey()), string(p.GetRangeEnd()))},
+		Rights: []rbac.Need{machine.ReadPermission(store.Space(p.GetSpace()), string(p.GetKey()), string(p.GetRangeEnd()))},
 	}
 }

@@ -4,11 +4,11 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/cell"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -48,9 +48,9 @@ type Config struct {
 	PlanRun func(c *Call, q *api.PlanRunRequest, record *api.KeyValue, clock *api.CellClock)
 
 	// The remaining callbacks update metrics.
-	Delivered func(events int)                       // counts events sent to watches
-	Lagging   func()                                 // counts watches that fell too far behind
-	Beyond    func(quota string, of rights.Resource) // counts requests rejected by a quota
+	Delivered func(events int)                     // counts events sent to watches
+	Lagging   func()                               // counts watches that fell too far behind
+	Beyond    func(quota string, of rbac.Resource) // counts requests rejected by a quota
 }
 
 // Node is the server process that hosts a Service.
@@ -67,7 +67,7 @@ type Node interface {
 	Show()
 	// Follow publishes a new permission table, which authorizes the requests that are prepared from now on. It returns the
 	// number of the most recently opened stream.
-	Follow(t *rights.Table) (opened uint64)
+	Follow(t *rbac.Table) (opened uint64)
 	// Look computes, outside the event loop, the status warnings that the caller may see, and passes them to then in a later
 	// turn.
 	Look(c Caller, then func([]*api.Look))
@@ -157,7 +157,7 @@ func (s *Service) Output(out machine.Output) {
 // must reconnect and reattach their sessions.
 func (s *Service) Restored() {
 	s.runRecovering(s.streams.syncRights)
-	s.EndStreams(refusal.Unavailable("the node has replaced its state with a Raft snapshot from another node: reconnect"))
+	s.EndStreams(apierror.Unavailable("the node has replaced its state with a Raft snapshot from another node: reconnect"))
 	s.sessionStreams.waits.rejectAfterSnapshot()
 }
 
@@ -194,7 +194,7 @@ func (s *Service) Stop() {
 
 // Ended responds to all calls that remain after the last turn.
 func (s *Service) Ended() {
-	s.Shed(refusal.Stopping())
+	s.Shed(apierror.Stopping())
 	s.Stop()
 	s.reads.stop()
 	s.streams.each(func(st *Stream) { st.Out.Write(false) })

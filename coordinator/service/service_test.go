@@ -11,12 +11,12 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/cell"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/rbac"
+	"github.com/conch-lock/conch/internal/accesstoken"
 	"github.com/conch-lock/conch/raftnode"
-	"github.com/conch-lock/conch/rights"
-	"github.com/conch-lock/conch/rights/accesstoken"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -63,7 +63,7 @@ func (n *node) Submit(items ...Item)           { n.inbox = append(n.inbox, items
 func (n *node) Wake() *api.Error               { return nil }
 func (n *node) Stopping() bool                 { return false }
 func (n *node) Show()                          {}
-func (n *node) Follow(*rights.Table) uint64    { return 0 }
+func (n *node) Follow(*rbac.Table) uint64      { return 0 }
 func (n *node) Look(Caller, func([]*api.Look)) {}
 func (n *node) Panicked(p any, _ *Call)        { n.tb.Errorf("panic: %v\n%s", p, debug.Stack()) }
 func (n *node) Refuses(machine.Op) *api.Error  { return nil }
@@ -121,15 +121,15 @@ func (n *node) runTurn() (more bool) {
 
 // enableAuth enables authentication, with "root" as an administrator and "me" as an ordinary client.
 func (n *node) enableAuth() {
-	op := &machine.ChangeRights{By: rights.Anonymous, Near: true, Changes: []rights.Change{
-		{Item: &rights.Credential{ID: accesstoken.New([accesstoken.Random]byte{1}).ID(), Identity: "root", Hash: [32]byte{1}}},
-		{Item: &rights.Grant{To: "root", Role: "admin"}}, {Item: &rights.Grant{To: "me", Role: "client"}},
-		{Item: &rights.Settings{Mode: rights.On}},
+	op := &machine.ChangeRights{By: rbac.Anonymous, Near: true, Changes: []rbac.Change{
+		{Item: &rbac.Credential{ID: accesstoken.New([accesstoken.Random]byte{1}).ID(), Identity: "root", Hash: [32]byte{1}}},
+		{Item: &rbac.Grant{To: "root", Role: "admin"}}, {Item: &rbac.Grant{To: "me", Role: "client"}},
+		{Item: &rbac.Settings{Mode: rbac.On}},
 	}}
 	n.cell.Submit(n.now, op, func(machine.Reply, error) {})
 	n.runUntilIdle()
-	if n.cell.Machine().Rights().Mode() != rights.On {
-		n.tb.Fatalf("after enabling authentication the mode is %v, want %v", n.cell.Machine().Rights().Mode(), rights.On)
+	if n.cell.Machine().Rights().Mode() != rbac.On {
+		n.tb.Fatalf("after enabling authentication the mode is %v, want %v", n.cell.Machine().Rights().Mode(), rbac.On)
 	}
 }
 
@@ -138,12 +138,12 @@ type fakeCaller struct {
 	Caller
 	name string
 	last Standing
-	by   *rights.Table
+	by   *rbac.Table
 }
 
 func (c *fakeCaller) Host() string { return "" }
 
-func (c *fakeCaller) Under(t *rights.Table, _ int64) *Standing {
+func (c *fakeCaller) Under(t *rbac.Table, _ int64) *Standing {
 	if c.last.Held == nil || c.by != t {
 		c.by, c.last = t, Standing{Identity: c.name, Held: t.EffectivePermissions(c.name), Shows: true}
 	}
@@ -319,7 +319,7 @@ func TestPendingRequestIsPolledUntilResponseDisconnectOrShutdown(t *testing.T) {
 			switch {
 			case last:
 				lasts = append(lasts, name)
-				return &api.Response{Error: refusal.Stopping()}
+				return &api.Response{Error: apierror.Stopping()}
 			case ready && name == "answered":
 				return &api.Response{}
 			}
@@ -367,10 +367,10 @@ func TestIdleTickDoesNotAllocate(t *testing.T) {
 
 // BenchmarkGate measures decoding and authorizing the acquire of one lock, without executing it.
 func BenchmarkGate(b *testing.B) {
-	for _, mode := range []rights.Mode{rights.Off, rights.On} {
+	for _, mode := range []rbac.Mode{rbac.Off, rbac.On} {
 		b.Run(mode.String(), func(b *testing.B) {
 			n := newNode(b, 1)
-			if mode == rights.On {
+			if mode == rbac.On {
 				n.enableAuth()
 			}
 			opened := n.submitRequest("me", nil, "open_session", &api.OpenSessionRequest{
@@ -389,7 +389,7 @@ func BenchmarkGate(b *testing.B) {
 				if !n.service.authorizer.authorizeOrDefer(it.Call, it.Run) {
 					b.Fatal("the acquire was not authorized immediately")
 				}
-				if mode == rights.On {
+				if mode == rbac.On {
 					if _, d := n.service.authorizer.checkSessions(it.Call); d != nil {
 						b.Fatalf("the use of the session was denied: %v", d.reason)
 					}
@@ -411,7 +411,7 @@ func TestReadIndexDiskErrorIsReportedAsUnavailable(t *testing.T) {
 			t.Errorf("readIndexError(%v) has code %v and definite = %v, want %v and true", err, e.GetCode(), e.GetDefinite(), want)
 		}
 	}
-	if e := refusal.FromError(errors.New("anything else")); e.GetDefinite() {
+	if e := apierror.FromError(errors.New("anything else")); e.GetDefinite() {
 		t.Error("an unrecognized error has definite = true, want false because the outcome is unknown")
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
 )
@@ -41,10 +41,10 @@ func (a *sessionRouter) attach(st *Stream, id sessions.ID) *api.Error {
 		return nil
 	}
 	if old != nil && old.Number > st.Number {
-		return refusal.Invalid("session %d is already in use on a newer connection to this node", id)
+		return apierror.Invalid("session %d is already in use on a newer connection to this node", id)
 	}
 	if st.closed || len(st.attached) >= maxSessionsPerStream {
-		return refusal.New(api.Code_LIMIT_REACHED, "cannot resume session %d: this connection has too many sessions (limit %d)",
+		return apierror.New(api.Code_LIMIT_REACHED, "cannot resume session %d: this connection has too many sessions (limit %d)",
 			id, maxSessionsPerStream)
 	}
 	if old != nil {
@@ -91,7 +91,7 @@ func (a *sessionRouter) attachSession(c *Call, q *api.AttachSessionRequest) {
 	id, nonce := sessions.ID(q.GetSession()), q.GetNonce()
 	e := checkSession(q.GetSession())
 	if n := len(nonce); e == nil && n != 0 && n != len(sessions.Nonce{}) {
-		e = refusal.Invalid("nonce: got %d bytes: must be empty, or the same %d random bytes that the client sent to open the session",
+		e = apierror.Invalid("nonce: got %d bytes: must be empty, or the same %d random bytes that the client sent to open the session",
 			n, len(sessions.Nonce{}))
 	}
 	if e != nil {
@@ -149,7 +149,7 @@ func (a *sessionRouter) replyWithClaims(c *Call, s *sessions.Session) {
 		a.reply(c, &api.Response{Result: &api.Response_AttachSession{AttachSession: r}})
 		return
 	}
-	e := refusal.New(api.Code_LIMIT_REACHED,
+	e := apierror.New(api.Code_LIMIT_REACHED,
 		"session %d is attached, but the list of its locks exceeds %d MiB: resend the request of each lock", s.ID, MaxResponseBytes>>20)
 	e.Definite = false // The request has taken effect.
 	a.reject(c, e)
@@ -163,13 +163,13 @@ func (a *sessionRouter) replyWithClaims(c *Call, s *sessions.Session) {
 func (a *sessionRouter) keepAlive(c *Call, q *api.KeepAliveRequest) {
 	list := q.GetSessions()
 	if n := len(list); n < 1 || n > MaxKeepAlives {
-		a.reject(c, refusal.Invalid("sessions: got %d: must be between 1 and %d", n, MaxKeepAlives))
+		a.reject(c, apierror.Invalid("sessions: got %d: must be between 1 and %d", n, MaxKeepAlives))
 		return
 	}
 	for i, k := range list {
 		if k.GetSession() == 0 || k.GetNumber() == 0 {
 			a.reject(c,
-				refusal.Invalid("sessions[%d]: a keep-alive needs a non-zero session ID and sequence number, got ID %d and number %d",
+				apierror.Invalid("sessions[%d]: a keep-alive needs a non-zero session ID and sequence number, got ID %d and number %d",
 					i, k.GetSession(), k.GetNumber()))
 			return
 		}

@@ -2,8 +2,8 @@ package service
 
 import (
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
 )
@@ -13,11 +13,11 @@ import (
 func decodeOpenSession(q *api.OpenSessionRequest) (*machine.OpenSession, *api.Error) {
 	op := &machine.OpenSession{TTL: q.GetTtlMs(), Lease: q.GetLease(), Wanted: sessions.ID(q.GetId())}
 	if op.Wanted != 0 && !op.Lease {
-		return nil, refusal.Invalid("id: got %d: must be 0 for a session; only an etcd lease can have an ID chosen by the client",
+		return nil, apierror.Invalid("id: got %d: must be 0 for a session; only an etcd lease can have an ID chosen by the client",
 			op.Wanted)
 	}
 	if len(q.GetNonce()) != len(op.Nonce) {
-		return nil, refusal.Invalid("nonce: got %d bytes: must be %d random bytes", len(q.GetNonce()), len(op.Nonce))
+		return nil, apierror.Invalid("nonce: got %d bytes: must be %d random bytes", len(q.GetNonce()), len(op.Nonce))
 	}
 	copy(op.Nonce[:], q.GetNonce())
 	var e *api.Error
@@ -158,5 +158,5 @@ func (in *queryHandler) continueSessionListing(c *Call, p *listPage[*api.Session
 }
 
 func sessionNotFound(id sessions.ID) *api.Error {
-	return refusal.New(api.Code_SESSION_NOT_FOUND, "session %d: %v", id, sessions.ErrNotFound)
+	return apierror.New(api.Code_SESSION_NOT_FOUND, "session %d: %v", id, sessions.ErrNotFound)
 }

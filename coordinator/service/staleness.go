@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/apierror"
 )
 
 const (
@@ -86,8 +86,8 @@ func (s *stalenessDetector) setStale(stale bool) {
 func (l *eventLoop) outOfSyncError() *api.Error {
 	switch index, _ := l.cell.Applied(); {
 	case index == 0 && l.cell.Leader() == 0:
-		e := refusal.New(api.Code_NO_LEADER, "this node has no leader, because it has not joined a cluster yet: retry on another node")
-		e.RetryAfterMs = refusal.RetryElection
+		e := apierror.New(api.Code_NO_LEADER, "this node has no leader, because it has not joined a cluster yet: retry on another node")
+		e.RetryAfterMs = apierror.RetryElection
 		return e
 	case l.staleness.stale:
 		return staleError(api.Code_NO_LEADER)
@@ -98,8 +98,8 @@ func (l *eventLoop) outOfSyncError() *api.Error {
 // staleError returns the error with which a stale node rejects a request or ends a stream. Clients retry all of the codes
 // NO_LEADER, UNAVAILABLE and UNKNOWN_OUTCOME. The error names no leader, because the node's knowledge is out of date.
 func staleError(code api.Code) *api.Error {
-	e := refusal.New(code, "this node has been out of sync with a leader for %v and may miss changes: retry on another node", StaleAfter)
-	e.RetryAfterMs = refusal.RetryElection
+	e := apierror.New(code, "this node has been out of sync with a leader for %v and may miss changes: retry on another node", StaleAfter)
+	e.RetryAfterMs = apierror.RetryElection
 	e.Definite = code != api.Code_UNKNOWN_OUTCOME
 	return e
 }

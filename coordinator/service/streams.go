@@ -4,13 +4,13 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/coordinator/watch"
 	"github.com/conch-lock/conch/internal/ordered"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 )
 
 // reauthorizeInterval is how often open streams are checked for expired credentials.
@@ -23,7 +23,7 @@ type streamRegistry struct {
 	waits *unaryWaits
 	open  ordered.Map[uint64, *Stream] // keyed by Stream.Number
 
-	rightsTable          *rights.Table // the permission table that syncRights published last
+	rightsTable          *rbac.Table   // the permission table that syncRights published last
 	lastStreamBeforeAuth uint64        // number of the last stream opened while authentication was disabled
 	lastReauthorized     time.Duration // when reauthorize last ran on a tick
 }
@@ -97,7 +97,7 @@ func authenticateHandler() requestHandler {
 		requiredAccess: func(any) machine.Access { return machine.Access{} },
 		prepare: func(s *Service, c *Call, q any) (func(), *api.Error) {
 			if c.Stream == nil {
-				return nil, refusal.Invalid("authenticate: only valid on a stream, not as a single HTTP request")
+				return nil, apierror.Invalid("authenticate: only valid on a stream, not as a single HTTP request")
 			}
 			next := s.cfg.Secrets.Showing(c.Caller, q.(*api.AuthenticateRequest).GetCredential())
 			return func() { s.streams.authenticate(c, next) }, nil
@@ -117,7 +117,7 @@ func (ss *streamRegistry) authenticate(c *Call, next Caller) {
 			ss.reject(c, is.Refusal)
 			return
 		case was.Identity != is.Identity:
-			ss.reject(c, refusal.New(api.Code_PERMISSION_DENIED,
+			ss.reject(c, apierror.New(api.Code_PERMISSION_DENIED,
 				"the credential belongs to %s, but this connection is authenticated as %s: reconnect to change the identity",
 				is.Identity, was.Identity))
 			return
@@ -173,8 +173,8 @@ func (ss *streamRegistry) syncRights() {
 // presented a credential, because its session may end with the stream.
 func (ss *streamRegistry) endStreamsFromBeforeAuth() {
 	ss.each(func(st *Stream) {
-		if st.Number <= ss.lastStreamBeforeAuth && (!st.Local || ss.standingOf(st.Caller).Identity == rights.Anonymous) {
-			st.Out.End(refusal.Unavailable("authentication was enabled: reconnect"))
+		if st.Number <= ss.lastStreamBeforeAuth && (!st.Local || ss.standingOf(st.Caller).Identity == rbac.Anonymous) {
+			st.Out.End(apierror.Unavailable("authentication was enabled: reconnect"))
 		}
 	})
 }

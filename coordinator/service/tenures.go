@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/elections"
 	"github.com/conch-lock/conch/locks"
@@ -119,7 +119,7 @@ func (h *lockTenures) buildResponse(compacted, revision uint64, hasOlder bool, s
 	h.addCurrentState()
 	if !h.found && h.page.isFirst() {
 		return &api.Response{
-			Error: refusal.New(api.Code_LOCK_NOT_FOUND, "lock %q: it was never held, or its history was compacted", h.name),
+			Error: apierror.New(api.Code_LOCK_NOT_FOUND, "lock %q: it was never held, or its history was compacted", h.name),
 		}
 	}
 	list := h.ended

@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/bounds"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
+	"github.com/conch-lock/conch/internal/bounds"
 )
 
 const (
@@ -17,14 +17,14 @@ const (
 )
 
 // currentTime returns the cluster time and the cell's wall time, for expiry checks.
-func (l *eventLoop) currentTime() rights.Moment {
-	return rights.Moment{Now: int64(l.machine().Now()), Millis: l.cell.WallMillis()}
+func (l *eventLoop) currentTime() rbac.Moment {
+	return rbac.Moment{Now: int64(l.machine().Now()), Millis: l.cell.WallMillis()}
 }
 
 // eachExpiringToken calls f for each access token that is in use and has an expiry, earliest first, until f returns false.
-func (a *rbacHandler) eachExpiringToken(at rights.Moment, f func(*rights.Credential) bool) {
+func (a *rbacHandler) eachExpiringToken(at rbac.Moment, f func(*rbac.Credential) bool) {
 	seen := 0
-	a.machine().Rights().Expiring(at.Now, func(x *rights.Credential) bool {
+	a.machine().Rights().Expiring(at.Now, func(x *rbac.Credential) bool {
 		seen++
 		used := a.machine().LastUse(x.ID).Millis
 		return (used == 0 || at.Millis-used > tokenInUseWindow.Milliseconds() || f(x)) && seen < maxExpiringScanned
@@ -35,7 +35,7 @@ func (a *rbacHandler) eachExpiringToken(at rights.Moment, f func(*rights.Credent
 func (a *rbacHandler) expiringTokensFor(c Caller) (list []*api.RightsCredential) {
 	t, at := a.machine().Rights(), a.currentTime()
 	who := PrincipalOf(c, t, at.Now)
-	a.eachExpiringToken(at, func(x *rights.Credential) bool {
+	a.eachExpiringToken(at, func(x *rbac.Credential) bool {
 		if x.ExpiresSoon(at) && (who.Sees(x) || who.Credential == x.ID) {
 			list = append(list, a.encodeCredential(x))
 		}
@@ -48,7 +48,7 @@ func (a *rbacHandler) expiringTokensFor(c Caller) (list []*api.RightsCredential)
 // expire soon. first is 0 if no token expires.
 func (a *rbacHandler) firstTokenExpiry() (first int64, soon int) {
 	at := a.currentTime()
-	a.eachExpiringToken(at, func(x *rights.Credential) bool {
+	a.eachExpiringToken(at, func(x *rbac.Credential) bool {
 		if first == 0 {
 			first = a.cfg.Wall() + (x.Expires-at.Now)/1000
 		}

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/cell"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
 )
@@ -139,7 +139,7 @@ func (w *unaryWaits) handleEvent(e *machine.Event, r *api.Response) {
 		delete(w.keepAlives, e.Session)
 		for seq, list := range w.claims[e.Session] {
 			for _, x := range list {
-				x.call.Reject(refusal.New(api.Code_SESSION_OVER, "claim %d: %s", seq, r.GetSessionEnded().GetMessage()))
+				x.call.Reject(apierror.New(api.Code_SESSION_OVER, "claim %d: %s", seq, r.GetSessionEnded().GetMessage()))
 			}
 		}
 		delete(w.claims, e.Session)
@@ -186,7 +186,7 @@ func (w *unaryWaits) expire(now time.Duration) {
 		kept := list[:0]
 		for _, b := range list {
 			if now >= b.deadline {
-				b.call.Reject(refusal.New(api.Code_NO_LEADER, "no leader acknowledged the keep-alive of session %d in time: retry",
+				b.call.Reject(apierror.New(api.Code_NO_LEADER, "no leader acknowledged the keep-alive of session %d in time: retry",
 					slices.Sorted(maps.Keys(b.unacked))[0]))
 			}
 			if !b.call.Over() {
@@ -198,7 +198,7 @@ func (w *unaryWaits) expire(now time.Duration) {
 }
 
 func stillWaitingError(id locks.ClaimID) *api.Error {
-	e := refusal.FromError(cell.ErrUnknown)
+	e := apierror.FromError(cell.ErrUnknown)
 	e.Message = "the claim is still waiting: retry with the same session and sequence, or cancel it"
 	return e
 }
@@ -239,7 +239,7 @@ func (w *unaryWaits) stop() {
 	clear(w.claims)
 	for _, list := range w.keepAlives {
 		for _, b := range list {
-			b.call.Reject(refusal.Stopping())
+			b.call.Reject(apierror.Stopping())
 		}
 	}
 	clear(w.keepAlives)

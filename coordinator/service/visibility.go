@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 )
 
 // This file decides what a response may reveal about other identities and their locks.
@@ -26,7 +26,7 @@ func (g *authorizer) identityFilterFor(c *Call) identityFilter {
 		return showAllIdentities
 	}
 	return func(identity string) string {
-		if identity == who.Identity || who.May(rights.Need{Kind: rights.Sessions, Verb: rights.Observe, Names: rights.Exactly(identity)}) {
+		if identity == who.Identity || who.May(rbac.Need{Kind: rbac.Sessions, Verb: rbac.Observe, Names: rbac.Exactly(identity)}) {
 			return identity
 		}
 		return ""
@@ -36,7 +36,7 @@ func (g *authorizer) identityFilterFor(c *Call) identityFilter {
 // maySeeHolders reports whether a caller's watch events include the identities of lock holders. Events are encoded once for many
 // callers, so this requires permission to observe the sessions of all identities.
 func (g *authorizer) maySeeHolders(c Caller) bool {
-	return g.principalOf(c).May(rights.ToAll(rights.Sessions, rights.Observe))
+	return g.principalOf(c).May(rbac.ToAll(rbac.Sessions, rbac.Observe))
 }
 
 // redactSession removes the lock, election and key names that the caller may not see from the description of another identity's
@@ -46,12 +46,12 @@ func (g *authorizer) redactSession(c *Call, info *api.SessionInfo) *api.SessionI
 	if info.GetOwner() == who.Identity {
 		return info
 	}
-	hidden := func(k rights.Kind, v rights.Verbs, name string) bool {
-		return !who.May(rights.Need{Kind: k, Verb: v, Names: rights.Exactly(name)})
+	hidden := func(k rbac.Kind, v rbac.Verbs, name string) bool {
+		return !who.May(rbac.Need{Kind: k, Verb: v, Names: rbac.Exactly(name)})
 	}
-	info.Locks = slices.DeleteFunc(info.Locks, func(n string) bool { return hidden(rights.Locks, rights.Observe, n) })
-	info.Elections = slices.DeleteFunc(info.Elections, func(n string) bool { return hidden(rights.Elections, rights.Observe, n) })
-	info.Keys = slices.DeleteFunc(info.Keys, func(k []byte) bool { return hidden(rights.Keys, rights.Read, string(k)) })
+	info.Locks = slices.DeleteFunc(info.Locks, func(n string) bool { return hidden(rbac.Locks, rbac.Observe, n) })
+	info.Elections = slices.DeleteFunc(info.Elections, func(n string) bool { return hidden(rbac.Elections, rbac.Observe, n) })
+	info.Keys = slices.DeleteFunc(info.Keys, func(k []byte) bool { return hidden(rbac.Keys, rbac.Read, string(k)) })
 	return info
 }
 
@@ -62,9 +62,9 @@ func (g *authorizer) hidesNodeAddresses(c Caller) bool { return g.principalOf(c)
 func (g *authorizer) visibleLockFilter(c *Call) func(locks.Name) bool {
 	who := g.principalOf(c.Caller)
 	return func(n locks.Name) bool {
-		name := rights.Exactly(string(n))
-		return who.May(rights.Need{Kind: rights.Locks, Verb: rights.Observe, Names: name}) ||
-			who.May(rights.Need{Kind: rights.Locks, Verb: rights.Acquire, Names: name})
+		name := rbac.Exactly(string(n))
+		return who.May(rbac.Need{Kind: rbac.Locks, Verb: rbac.Observe, Names: name}) ||
+			who.May(rbac.Need{Kind: rbac.Locks, Verb: rbac.Acquire, Names: name})
 	}
 }
 

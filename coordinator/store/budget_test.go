@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // returnedBytes returns the number of bytes of a result that count towards MaxReturned.

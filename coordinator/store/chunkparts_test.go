@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/cost"
+	"github.com/conch-lock/conch/testkit/cost"
 )
 
 func allocatedBytes(f func()) float64 {

@@ -7,7 +7,7 @@ import (
 	"runtime"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/cost"
+	"github.com/conch-lock/conch/testkit/cost"
 )
 
 // storedHistoryBytes returns the size of the closed chunks in their stored form.

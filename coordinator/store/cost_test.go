@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/cost"
+	"github.com/conch-lock/conch/testkit/cost"
 )
 
 // These are the allocation limits. A change that raises a limit gives the reason here; a change that allocates less lowers

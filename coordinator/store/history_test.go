@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/bubble"
+	"github.com/conch-lock/conch/testkit/bubble"
 )
 
 // TestHistoryIsCompactedBeforeItFillsStorageQuota checks that fast-growing history is dropped by size, so that it never fills the quota,

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/conch-lock/conch/bounds"
+	"github.com/conch-lock/conch/internal/bounds"
 )
 
 // txnBudget computes the cost of a transaction before its first write: the records that it reads, the bytes that it returns, and

@@ -7,7 +7,7 @@ import (
 	"runtime"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // newSampleStore returns a small store that contains every kind of data.

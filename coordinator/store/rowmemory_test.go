@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/cost"
+	"github.com/conch-lock/conch/testkit/cost"
 )
 
 // memoryTestRows is large enough that the fixed buffers of a store count little.

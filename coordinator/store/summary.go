@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/conch-lock/conch/record"
+	"github.com/conch-lock/conch/internal/record"
 )
 
 // Limits of the summary. Its row takes at most about 10 KiB.

@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/cluster"
-	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/cluster"
+	"github.com/conch-lock/conch/testkit/testenv"
 )
 
 // asCommand is the environment variable that makes the test binary run as campaign, so that tests can start member processes.

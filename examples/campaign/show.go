@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/cluster"
 )
 
 const (

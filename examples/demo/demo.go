@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/testkit/cluster"
 )
 
 // demo is one run of the demonstration.

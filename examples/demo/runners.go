@@ -10,7 +10,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/testkit/cluster"
 )
 
 // runnerGroup manages the processes of the competing runners.

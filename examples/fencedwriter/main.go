@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/postgres"
+	"github.com/conch-lock/conch/testkit/postgres"
 )
 
 const usage = `Fencedwriter deposits money into an account in an SQL database while it holds a Conch lock.

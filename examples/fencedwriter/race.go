@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/testkit/cluster"
 )
 
 // The amounts in the race.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/bubble"
+	"github.com/conch-lock/conch/testkit/bubble"
 )
 
 // TestConnectionRacePrefersHealthyNode gives each address, or each connection to a load balancer, one of the behaviors good, degraded,

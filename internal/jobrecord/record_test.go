@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/jobfuzz"
+	"github.com/conch-lock/conch/testkit/jobfuzz"
 )
 
 // parsed are values of a job's key, and what Parse says about them.

@@ -1,7 +1,7 @@
 // Package shellcmd formats the commands that messages suggest, so that they are safe to paste into a POSIX shell. Any tenant can
 // choose the name of a lock or job, and an operator may paste the command that contains it.
 //
-// The package is pure, and imports no other Conch package. The web UI has its own version in coordinator/page/files/shell.js.
+// The package is pure, and imports no other Conch package. The web UI has its own version in coordinator/webui/files/shell.js.
 package shellcmd
 
 import (

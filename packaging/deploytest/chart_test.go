@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/testkit/programs"
 )
 
 var update = flag.Bool("update", false, "regenerate files/kubernetes/conch.yaml from the chart")

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/testcache"
-	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/testkit/testcache"
+	"github.com/conch-lock/conch/testkit/testenv"
 )
 
 func TestMain(m *testing.M) {

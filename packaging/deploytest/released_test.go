@@ -15,7 +15,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/conch-lock/conch/chaos/released"
-	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/testkit/programs"
 )
 
 // customChartValues are installations that together change every value of the released chart. Values that hide each other's effect

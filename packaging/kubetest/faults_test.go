@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/chaos/released"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 const upgrade = `helm upgrade conch "$CHART" --reuse-values `

@@ -1,7 +1,7 @@
 // Package disk is the file system interface of the write-ahead log and the snapshots: a few operations, each with a stated
 // durability.
 //
-// [OS] is the real file system. Tests and the simulation substitute internal/testing/memdisk, which can lose unsynced data, and
+// [OS] is the real file system. Tests and the simulation substitute testkit/memdisk, which can lose unsynced data, and
 // which has the conformance tests for both.
 //
 // Durability:

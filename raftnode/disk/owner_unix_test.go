@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/testkit/testenv"
 )
 
 // TestFilesCreatedByRootGetDirectoryOwner checks that a node that runs as the owner of a directory can use the files that root creates

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/bubble"
-	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/testkit/bubble"
+	"github.com/conch-lock/conch/testkit/memdisk"
 )
 
 // TestTimedFileSystemReportsDurationOfSyncsOnly checks that every sync, and no other operation, is reported with its file and

@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/testkit/memdisk"
 )
 
 const testDir = "/cell/snap"

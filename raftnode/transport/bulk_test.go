@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/raftnode"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // bulkFaults injects faults into the bulk connections that a node dials. The node's first connection is its main connection.

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/raftnode"
+	"github.com/conch-lock/conch/testkit/testenv"
 	"github.com/rs/zerolog"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"

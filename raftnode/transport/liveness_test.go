@@ -14,9 +14,9 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/conch-lock/conch/internal/testing/bubble"
-	"github.com/conch-lock/conch/internal/testing/memnet"
 	"github.com/conch-lock/conch/raftnode"
+	"github.com/conch-lock/conch/testkit/bubble"
+	"github.com/conch-lock/conch/testkit/memnet"
 )
 
 // proxiedLink imitates a proxy for the connections that one node dials.

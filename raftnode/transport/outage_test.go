@@ -8,7 +8,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/conch-lock/conch/internal/testing/bubble"
+	"github.com/conch-lock/conch/testkit/bubble"
 )
 
 // TestOnlyLongPeerOutageLogsWarning checks that a restarting peer causes no warning, and a peer that stays away causes one.

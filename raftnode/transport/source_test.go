@@ -10,9 +10,9 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/conch-lock/conch/internal/testing/bubble"
-	"github.com/conch-lock/conch/internal/testing/memnet"
 	"github.com/conch-lock/conch/raftnode"
+	"github.com/conch-lock/conch/testkit/bubble"
+	"github.com/conch-lock/conch/testkit/memnet"
 )
 
 // onePeerRecords is a Receiver with the records of one peer.

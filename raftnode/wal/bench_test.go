@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/testkit/memdisk"
 )
 
 // BenchmarkAppend appends batches of 200-byte entries to a real disk, with one sync per batch, and releases entries that are 8

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/memdisk"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/memdisk"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // model is the content that a log must have after a sequence of batches.

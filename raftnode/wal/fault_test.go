@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/memdisk"
+	"github.com/conch-lock/conch/testkit/memdisk"
 )
 
 // TestFailedSyncIsNeverRetried checks that a sync that failed is never tried again,

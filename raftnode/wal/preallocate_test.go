@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/memdisk"
+	"github.com/conch-lock/conch/testkit/memdisk"
 )
 
 // deferredTasks collects the background work of a log, so that the test decides when the work runs.

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/raftnode/disk"
+	"github.com/conch-lock/conch/testkit/memdisk"
 )
 
 const testDir = "/cell/wal"

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/poll"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/poll"
 )
 
 // TestCloseKeepsOtherProcessesExcludedUntilJobReturns checks that other processes stay excluded until a job returns, even if the job

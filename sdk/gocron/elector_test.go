@@ -10,8 +10,8 @@ import (
 
 	"github.com/go-co-op/gocron/v2"
 
-	"github.com/conch-lock/conch/internal/testing/poll"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/poll"
 )
 
 func newTestElector(t *testing.T, election string) (*Elector, *sdk.Client) {

@@ -9,8 +9,8 @@ import (
 	"time"
 	_ "time/tzdata"
 
-	"github.com/conch-lock/conch/internal/testing/bubble"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/bubble"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 const (

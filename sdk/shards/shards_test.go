@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/shards"
+	"github.com/conch-lock/conch/testkit/memcell"
 )
 
 func TestJoinMovesOnlyShardsAssignedToNewWorker(t *testing.T) {

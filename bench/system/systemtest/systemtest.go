@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/bench/system"
-	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/testkit/testenv"
 )
 
 // suiteTimeout limits the whole suite for one system.

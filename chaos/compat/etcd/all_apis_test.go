@@ -27,11 +27,11 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/conch-lock/conch/coordinator"
-	"github.com/conch-lock/conch/etcd"
-	"github.com/conch-lock/conch/internal/testing/inproc"
-	"github.com/conch-lock/conch/internal/testing/poll"
-	"github.com/conch-lock/conch/rest"
+	"github.com/conch-lock/conch/frontend/etcd"
+	"github.com/conch-lock/conch/frontend/httpapi"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/inproc"
+	"github.com/conch-lock/conch/testkit/poll"
 )
 
 // multiAPINode is an in-process cluster of one node that serves the native, HTTP and etcd APIs.
@@ -48,7 +48,7 @@ type multiAPINode struct {
 // newMultiAPINode starts a node with access control in the given mode.
 func newMultiAPINode(t *testing.T, mode sdk.RightsMode, configure ...func(*coordinator.Config)) *multiAPINode {
 	t.Helper()
-	configs := inproc.Configs(t, 1, etcd.New, rest.New)
+	configs := inproc.Configs(t, 1, etcd.New, httpapi.New)
 	for _, f := range configure {
 		f(&configs[0])
 	}

@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
-	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/testkit/cluster"
 )
 
 // httpCase is an HTTP request that is sent to both etcd and Conch.

@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/testkit/poll"
 )
 
 func grantLease(t *testing.T, c *clientv3.Client, id, ttl int64) (*etcdserverpb.LeaseGrantResponse, error) {

@@ -17,7 +17,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/conch-lock/conch/chaos/check"
-	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/testkit/cluster"
 )
 
 // recorder records the requests and responses of etcd clients.

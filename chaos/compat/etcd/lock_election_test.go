@@ -17,7 +17,7 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 func newEtcdSession(t *testing.T, c *clientv3.Client) *concurrency.Session {

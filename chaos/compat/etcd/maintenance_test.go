@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/testkit/poll"
 )
 
 // TestMaintenanceAndMemberAPIsReportClusterStateAndMoveLeader sends the requests with which etcdctl and dashboards inspect a cluster.

@@ -3,7 +3,7 @@
 // Conch's and etcd's client. All revisions, versions, counts, orders and errors must match.
 //
 // The timing of watch events differs between servers, so watches are not compared directly. Instead, random clients watch Conch
-// and etcd, and package etcd/watching/reader checks what each client received.
+// and etcd, and package frontend/etcd/watching/reader checks what each client received.
 //
 // The package contains only tests. The generator avoids the cases in which Conch differs on purpose.
 // TestListedDifferencesFromEtcdStillExist and docs/compatibility/etcd.md list those cases, with the reasons.

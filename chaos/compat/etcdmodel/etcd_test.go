@@ -15,7 +15,7 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3client"
 	"go.uber.org/zap"
 
-	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/testkit/testenv"
 )
 
 // etcdSystem is a server that is accessed through etcd's client.

@@ -16,7 +16,7 @@ import (
 
 	consul "github.com/hashicorp/consul/api"
 
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 var consulSeeds = flag.Int("consul.seeds", 4, "number of seeds for TestRandomConsulOperationsMatchConsul")

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/programs"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/programs"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestTofuConsulBackendLocksSavesAndChunksState runs OpenTofu's consul backend with authentication: it saves a state, excludes a second

@@ -3,7 +3,7 @@ package frontends
 import (
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 func TestNodeEtcd3UsesKeysWatchesLeasesLocksAndElections(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/testkit/poll"
 )
 
 // tenure is an interval in which a client certainly believed that it held the lock. The interval starts with the client's response. It

@@ -15,8 +15,8 @@ import (
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/redis/go-redis/v9"
 
-	"github.com/conch-lock/conch/internal/testing/programs"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/programs"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // lockSettings configures a lock client. Several addresses are treated as Redis sentinels.

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/frontend/frontendtest"
-	"github.com/conch-lock/conch/internal/testing/poll"
-	"github.com/conch-lock/conch/internal/testing/programs"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/frontend/frontendtest"
+	"github.com/conch-lock/conch/testkit/poll"
+	"github.com/conch-lock/conch/testkit/programs"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestRedisLockLibrariesExcludeSecondClientWithAuthEnabled has two clients of each library share a lock, with authentication enabled.
@@ -98,5 +98,5 @@ func TestRedisFrontendTestCasesPassOnRealRedis(t *testing.T) {
 		conn, err := net.Dial("unix", socket) // The socket file exists before Redis listens.
 		return err == nil && conn.Close() == nil
 	})
-	frontendtest.DialRedis(t, "unix", socket).ExpectFile("../../../redis/testdata/commands.txt", false)
+	frontendtest.DialRedis(t, "unix", socket).ExpectFile("../../../frontend/redis/testdata/commands.txt", false)
 }

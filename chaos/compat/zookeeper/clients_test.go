@@ -15,9 +15,9 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
-	"github.com/conch-lock/conch/internal/testing/programs"
-	"github.com/conch-lock/conch/internal/testing/testenv"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/programs"
+	"github.com/conch-lock/conch/testkit/testenv"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestClientsGetSameResponsesFromConchAsFromZooKeeper has clients send the same requests to Conch and to ZooKeeper, and compares the

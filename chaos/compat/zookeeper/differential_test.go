@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/tier"
-	"github.com/conch-lock/conch/zookeeper/znode"
+	"github.com/conch-lock/conch/frontend/zookeeper/znode"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 var (

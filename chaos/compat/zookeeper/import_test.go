@@ -10,9 +10,9 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
-	"github.com/conch-lock/conch/internal/testing/poll"
-	"github.com/conch-lock/conch/internal/testing/programs"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/poll"
+	"github.com/conch-lock/conch/testkit/programs"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // dumpTree describes the data and metadata that an import preserves, for a znode and its descendants.

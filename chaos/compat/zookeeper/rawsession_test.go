@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/zookeeper/jute"
-	"github.com/conch-lock/conch/zookeeper/znode"
+	"github.com/conch-lock/conch/frontend/zookeeper/jute"
+	"github.com/conch-lock/conch/frontend/zookeeper/znode"
 )
 
 // Opcodes of the ZooKeeper protocol.

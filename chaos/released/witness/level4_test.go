@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -50,14 +50,14 @@ func (w *entryGenerator) level4Op() machine.Op {
 	case 11, 12:
 		return w.level4Txn()
 	case 13, 14:
-		return &machine.ChangeRights{By: "root", Near: true, Changes: []rights.Change{{Item: w.level4Item()}}}
+		return &machine.ChangeRights{By: "root", Near: true, Changes: []rbac.Change{{Item: w.level4Item()}}}
 	}
 	// The commands above leave fewer draws for a login, which succeeds only after its password was set.
 	if w.oneIn(2) {
-		password := &rights.Password{Identity: "x", KiB: 1024, Passes: 1, Threads: 1, Salt: [16]byte{1}}
-		return &machine.ChangeRights{By: "root", Near: true, Changes: []rights.Change{{Item: password}}}
+		password := &rbac.Password{Identity: "x", KiB: 1024, Passes: 1, Threads: 1, Salt: [16]byte{1}}
+		return &machine.ChangeRights{By: "root", Near: true, Changes: []rbac.Change{{Item: password}}}
 	}
-	return &machine.Login{Login: rights.Login{ID: w.randomCredential(), Identity: "x", Salt: [16]byte{1}}}
+	return &machine.Login{Login: rbac.Login{ID: w.randomCredential(), Identity: "x", Salt: [16]byte{1}}}
 }
 
 // acquireUnder draws a claim of a session that keeps a grant while it waits, which can close a cycle.
@@ -131,13 +131,13 @@ func (w *entryGenerator) level4Txn() machine.Op {
 	return o
 }
 
-func (w *entryGenerator) level4Item() rights.Item {
+func (w *entryGenerator) level4Item() rbac.Item {
 	switch w.IntN(3) {
 	case 0:
 		until := w.machine.Now() + sessions.Time(1+w.IntN(900))*sessions.Millisecond
-		return &rights.Grant{To: w.randomIdentity(), Role: "client", Within: w.randomNameRange(), Until: int64(until)}
+		return &rbac.Grant{To: w.randomIdentity(), Role: "client", Within: w.randomNameRange(), Until: int64(until)}
 	case 1:
-		return &rights.Issuer{
+		return &rbac.Issuer{
 			Name:     []string{"k8s", "sso"}[w.IntN(2)],
 			URL:      "https://issuer.example",
 			Audience: []string{"conch", "app"}[w.IntN(2)],
@@ -146,8 +146,8 @@ func (w *entryGenerator) level4Item() rights.Item {
 			Login:    w.oneIn(2),
 		}
 	}
-	q := &rights.Quota{Of: "y/"}
-	q.Each[rights.OpenSessions], q.Each[rights.HeldLocks] = uint64(1+w.IntN(3)), uint64(w.IntN(4))
+	q := &rbac.Quota{Of: "y/"}
+	q.Each[rbac.OpenSessions], q.Each[rbac.HeldLocks] = uint64(1+w.IntN(3)), uint64(w.IntN(4))
 	return q
 }
 
@@ -274,13 +274,13 @@ func (s situations) noteLevel4(op machine.Op, reply machine.Reply) {
 	case *machine.ChangeRights:
 		for _, change := range o.Changes {
 			switch item := change.Item.(type) {
-			case *rights.Grant:
+			case *rbac.Grant:
 				s.count("grant with an expiry", item.Until != 0)
-			case *rights.Issuer:
+			case *rbac.Issuer:
 				s.count("issuer apart", item.Apart)
 				s.count("issuer for logins", item.Login)
-			case *rights.Quota:
-				s.count("quota for each identity", item.Each != rights.Amounts{})
+			case *rbac.Quota:
+				s.count("quota for each identity", item.Each != rbac.Amounts{})
 			}
 		}
 	}

@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -124,7 +124,7 @@ func (w *entryGenerator) level5DirectoryOp() machine.Op {
 	switch o := w.directoryOp().(type) {
 	case *machine.NoteSeat:
 		if w.oneIn(2) {
-			return &machine.NoteAuthMode{Number: o.Number, Mode: rights.Mode(w.IntN(3))}
+			return &machine.NoteAuthMode{Number: o.Number, Mode: rbac.Mode(w.IntN(3))}
 		}
 		o.SoleVoter = true
 		return o

@@ -2,7 +2,7 @@ package witness
 
 import (
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 // operatorOp returns a command of an operator, an administrator or a node. All of these commands are new in level 3.
@@ -20,7 +20,7 @@ func (w *entryGenerator) operatorOp() machine.Op {
 	case 2:
 		return &machine.RecordAudit{
 			Action:  "backup",
-			Kind:    rights.Snapshots,
+			Kind:    rbac.Snapshots,
 			Name:    w.randomIdentity(),
 			Reason:  "nightly",
 			Outcome: machine.Begun,
@@ -30,7 +30,7 @@ func (w *entryGenerator) operatorOp() machine.Op {
 			Tokens: []machine.UsedToken{{ID: w.randomCredential(), Address: "10.0.0.1"}, {ID: w.randomCredential(), Address: "10.0.0.2"}},
 		}
 	case 4, 5:
-		o := &machine.Login{Login: rights.Login{ID: w.randomCredential(), Salt: [16]byte{1}}}
+		o := &machine.Login{Login: rbac.Login{ID: w.randomCredential(), Salt: [16]byte{1}}}
 		if !w.oneIn(3) {
 			o.Identity = w.randomIdentity()
 		}
@@ -42,44 +42,44 @@ func (w *entryGenerator) operatorOp() machine.Op {
 	}
 	o := &machine.ChangeRights{By: []string{"root", "root", "x"}[w.IntN(3)], Near: !w.oneIn(6)}
 	if w.machine.Rights().Open(int64(w.machine.Now())) && !w.oneIn(4) { // Create the first administrator.
-		o.Changes = []rights.Change{{Item: &rights.Credential{ID: "r", Identity: "root"}}, {Item: &rights.Grant{To: "root", Role: "admin"}}}
+		o.Changes = []rbac.Change{{Item: &rbac.Credential{ID: "r", Identity: "root"}}, {Item: &rbac.Grant{To: "root", Role: "admin"}}}
 	}
 	for range 1 + w.IntN(3) {
-		o.Changes = append(o.Changes, rights.Change{Item: w.randomAuthItem(), Remove: w.oneIn(4)})
+		o.Changes = append(o.Changes, rbac.Change{Item: w.randomAuthItem(), Remove: w.oneIn(4)})
 	}
 	return o
 }
 
 // randomAuthItem returns a random record of the access control state.
-func (w *entryGenerator) randomAuthItem() rights.Item {
+func (w *entryGenerator) randomAuthItem() rbac.Item {
 	of := w.randomIdentity()
 	switch w.IntN(12) {
 	case 0:
-		return &rights.Settings{Mode: rights.Mode(w.IntN(3))}
+		return &rbac.Settings{Mode: rbac.Mode(w.IntN(3))}
 	case 1:
-		return &rights.Role{
+		return &rbac.Role{
 			Name:  "own",
-			Rules: []rights.Rule{{Kind: rights.Kind(w.IntN(7)), Verbs: rights.Verbs(1 + w.IntN(31)), Names: w.randomNameRange()}},
+			Rules: []rbac.Rule{{Kind: rbac.Kind(w.IntN(7)), Verbs: rbac.Verbs(1 + w.IntN(31)), Names: w.randomNameRange()}},
 		}
 	case 2:
-		return &rights.Identity{Name: of, Blocked: w.oneIn(2), ByCertificate: w.oneIn(3)}
+		return &rbac.Identity{Name: of, Blocked: w.oneIn(2), ByCertificate: w.oneIn(3)}
 	case 3:
-		return &rights.Credential{ID: w.randomCredential(), Identity: of, Expires: w.Int64N(3) * 400_000}
+		return &rbac.Credential{ID: w.randomCredential(), Identity: of, Expires: w.Int64N(3) * 400_000}
 	case 4:
-		return &rights.Password{Identity: of, KiB: 1024, Passes: 1, Threads: 1, Salt: [16]byte{byte(1 + w.IntN(2))}}
+		return &rbac.Password{Identity: of, KiB: 1024, Passes: 1, Threads: 1, Salt: [16]byte{byte(1 + w.IntN(2))}}
 	case 5:
-		return &rights.Issuer{Name: "k8s", URL: "https://issuer.example", Audience: "conch", Keys: `{"keys":[]}`}
+		return &rbac.Issuer{Name: "k8s", URL: "https://issuer.example", Audience: "conch", Keys: `{"keys":[]}`}
 	case 6:
-		return &rights.Revocation{Of: []string{of, "y/"}[w.IntN(2)], Before: w.Int64N(2) * w.millis}
+		return &rbac.Revocation{Of: []string{of, "y/"}[w.IntN(2)], Before: w.Int64N(2) * w.millis}
 	case 7, 8, 9:
-		return &rights.Grant{
+		return &rbac.Grant{
 			To:     []string{of, "y/"}[w.IntN(2)],
 			Role:   []string{"client", "admin", "own"}[w.IntN(3)],
 			Within: w.randomNameRange(),
 		}
 	}
-	q := &rights.Quota{Of: []string{rights.Everybody, rights.Anonymous, of, "y/", "k/"}[w.IntN(5)]}
-	for r := rights.OpenSessions; r <= rights.KeyBytes; r++ {
+	q := &rbac.Quota{Of: []string{rbac.Everybody, rbac.Anonymous, of, "y/", "k/"}[w.IntN(5)]}
+	for r := rbac.OpenSessions; r <= rbac.KeyBytes; r++ {
 		if w.oneIn(2) {
 			q.Limits[r] = uint64(w.IntN(8))
 		}
@@ -87,8 +87,8 @@ func (w *entryGenerator) randomAuthItem() rights.Item {
 	return q
 }
 
-func (w *entryGenerator) randomNameRange() rights.Range {
-	return []rights.Range{rights.Everything, rights.Everything, rights.Exactly("a"), rights.Under("a"), rights.Beginning("k")}[w.IntN(5)]
+func (w *entryGenerator) randomNameRange() rbac.Range {
+	return []rbac.Range{rbac.Everything, rbac.Everything, rbac.Exactly("a"), rbac.Under("a"), rbac.Beginning("k")}[w.IntN(5)]
 }
 
 func (w *entryGenerator) randomIdentity() string {

@@ -13,8 +13,8 @@ import (
 	"github.com/conch-lock/conch/chaos/overlay"
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/internal/testing/tier"
-	"github.com/conch-lock/conch/record"
+	"github.com/conch-lock/conch/internal/record"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestStateMachineMatchesReleasedVersionsOnRandomLogs checks that the released state machines and the current state machine give the same

@@ -6,8 +6,8 @@ import (
 
 	"github.com/conch-lock/conch/chaos/sim/coverage"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -72,9 +72,9 @@ func (c *AuthChecker) Check(e *AppliedEntry) error {
 	for _, event := range e.Output.Events {
 		switch {
 		case event.Kind == machine.ClaimGranted:
-			g, kind := event.Reply.Claim, rights.Locks
+			g, kind := event.Reply.Claim, rbac.Locks
 			if g.Election {
-				kind = rights.Elections
+				kind = rbac.Elections
 			}
 			if err := c.checkGrant(g.ID, kind, g.Names); err != nil {
 				return err
@@ -174,12 +174,12 @@ func (c *AuthChecker) checkOpen(o *machine.OpenSession, id sessions.ID, who stri
 
 // checkGrant checks the grant of a waiting claim. The claim's owner must have had all permissions at some point within the entry.
 // Sessions that were opened while access control was disabled keep their claims, even after adoption.
-func (c *AuthChecker) checkGrant(id locks.ClaimID, k rights.Kind, names []locks.Name) (err error) {
+func (c *AuthChecker) checkGrant(id locks.ClaimID, k rbac.Kind, names []locks.Name) (err error) {
 	owner := c.owners[id.Session]
 	for _, b := range c.stages {
 		err = nil
 		for _, n := range names {
-			e := b.CheckPermission(owner, rights.Need{Kind: k, Verb: rights.Acquire, Names: rights.Exactly(string(n))})
+			e := b.CheckPermission(owner, rbac.Need{Kind: k, Verb: rbac.Acquire, Names: rbac.Exactly(string(n))})
 			if e != nil && owner != "" && !c.queuedBeforeAdoption[id] {
 				err = fmt.Errorf("a claim of session %d that waited was granted: %w", id.Session, e)
 			}
@@ -193,7 +193,7 @@ func (c *AuthChecker) checkGrant(id locks.ClaimID, k rights.Kind, names []locks.
 
 // CheckRead checks data that a node returns to an identity. applied is the node's last applied entry. floor is the value of
 // AckedIndex when the request was sent, or 0 for a stale read.
-func (c *AuthChecker) CheckRead(who string, n rights.Need, applied, floor uint64) error {
+func (c *AuthChecker) CheckRead(who string, n rbac.Need, applied, floor uint64) error {
 	if err := c.PolicyAt(applied).CheckPermission(who, n); err != nil {
 		return fmt.Errorf("a node at entry %d shows %v %v: %w", applied, n.Kind, n.Names, err)
 	}

@@ -4,30 +4,30 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 )
 
 // changes has a checker of rights take changes as one entry.
-func (c *AuthChecker) changes(index uint64, items ...rights.Item) {
+func (c *AuthChecker) changes(index uint64, items ...rbac.Item) {
 	c.beginEntry()
 	o := &machine.ChangeRights{}
 	for _, x := range items {
-		o.Changes = append(o.Changes, rights.Change{Item: x})
+		o.Changes = append(o.Changes, rbac.Change{Item: x})
 	}
 	c.applyChanges(index, o)
 }
 
 // takeBack removes a grant within an entry that has begun.
-func (c *AuthChecker) takeBack(index uint64, g *rights.Grant) {
-	c.applyChanges(index, &machine.ChangeRights{Changes: []rights.Change{{Item: g, Remove: true}}})
+func (c *AuthChecker) takeBack(index uint64, g *rbac.Grant) {
+	c.applyChanges(index, &machine.ChangeRights{Changes: []rbac.Change{{Item: g, Remove: true}}})
 }
 
 func TestAuthCheckerLetsOneIdentityTakeOverUnownedSession(t *testing.T) {
 	c, open := NewAuthChecker(nil), &machine.OpenSession{}
 	c.owners[1] = ""
-	c.changes(2, &rights.Settings{Mode: rights.On})
+	c.changes(2, &rbac.Settings{Mode: rbac.On})
 	if err := c.checkOpen(open, 1, "team/a"); err != nil {
 		t.Errorf("the checker found a violation when an identity took over an unowned session without permissions, want none: %v", err)
 	}
@@ -51,17 +51,17 @@ func TestAuthCheckerDetectsUnauthorizedCommands(t *testing.T) {
 		return c.checkCommand(&machine.Acquire{Request: machine.Request{Session: 1}, Items: []locks.Item{{Name: name}}}, "team/a")
 	}
 	waited := func(name locks.Name) error {
-		return c.checkGrant(locks.ClaimID{Session: 1}, rights.Locks, []locks.Name{name})
+		return c.checkGrant(locks.ClaimID{Session: 1}, rbac.Locks, []locks.Name{name})
 	}
 	c.owners[1] = "team/a"
 	wantNoViolation(t, "an acquire while authentication is disabled", acquire("x"))
-	c.changes(2, &rights.Settings{Mode: rights.On})
+	c.changes(2, &rbac.Settings{Mode: rbac.On})
 	opened := func() error { return c.checkCommand(&machine.OpenSession{}, "team/a") }
 	c.beginEntry()
 	wantViolation(t, "an acquire without a permission", acquire("x"))
 	wantViolation(t, "a grant to a waiter without a permission", waited("x"))
 	wantViolation(t, "a new session without a permission", opened())
-	grant := &rights.Grant{To: "team/", Role: "client", Within: rights.Exactly("x")}
+	grant := &rbac.Grant{To: "team/", Role: "client", Within: rbac.Exactly("x")}
 	c.changes(3, grant)
 	wantNoViolation(t, "an acquire of x with a permission for x", acquire("x"))
 	wantViolation(t, "an acquire of y with a permission for x", acquire("y"))
@@ -76,10 +76,10 @@ func TestAuthCheckerDetectsUnauthorizedCommands(t *testing.T) {
 	wantNoViolation(t, "a grant to a waiter in the entry of the revocation", waited("x"))
 	c.beginEntry()
 	wantViolation(t, "a grant to a waiter in an entry after the revocation", waited("x"))
-	c.changes(5, grant, &rights.Identity{Name: "team/a", Blocked: true})
+	c.changes(5, grant, &rbac.Identity{Name: "team/a", Blocked: true})
 	wantViolation(t, "an acquire of a blocked identity", acquire("x"))
 	wantViolation(t, "a release of a blocked identity", c.checkCommand(&machine.Release{Request: machine.Request{Session: 1}}, "team/a"))
-	c.changes(6, &rights.Identity{Name: "team/a"}, &rights.Grant{To: "team/a", Role: "operator"})
+	c.changes(6, &rbac.Identity{Name: "team/a"}, &rbac.Grant{To: "team/a", Role: "operator"})
 	wantNoViolation(t, "an acquire after the identity was unblocked", acquire("x"))
 	wantNoViolation(t, "a break with the operator role", c.checkCommand(broken, "team/a"))
 	delete(c.owners, 1)
@@ -91,9 +91,9 @@ func TestAuthCheckerDetectsUnauthorizedCommands(t *testing.T) {
 // permissions at the node's last applied entry.
 func TestAuthCheckerDetectsWronglyServedOrDeniedReads(t *testing.T) {
 	c := NewAuthChecker(nil)
-	low := &rights.Grant{To: "a", Role: "reader", Within: rights.Range{From: "k1", To: "k3"}}
-	high := &rights.Grant{To: "a", Role: "reader", Within: rights.Range{From: "k3"}}
-	c.changes(10, &rights.Settings{Mode: rights.On}, low, high)
+	low := &rbac.Grant{To: "a", Role: "reader", Within: rbac.Range{From: "k1", To: "k3"}}
+	high := &rbac.Grant{To: "a", Role: "reader", Within: rbac.Range{From: "k3"}}
+	c.changes(10, &rbac.Settings{Mode: rbac.On}, low, high)
 	c.beginEntry()
 	c.takeBack(20, high)
 	for _, x := range []struct {

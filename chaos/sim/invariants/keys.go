@@ -7,9 +7,9 @@ import (
 
 	"github.com/conch-lock/conch/chaos/sim/coverage"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -126,7 +126,7 @@ func (c *KeyChecker) CheckRead(revision uint64, key string, rec store.Record) er
 func (c *KeyChecker) CheckRange(q store.Query, got store.RangeResult) error {
 	var want []store.Record
 	for _, key := range slices.Sorted(maps.Keys(c.keys)) {
-		if rec := c.recordAt(q.Revision, key); rec.Exists() && inRange(key, rights.OfKeys(q.Key, q.End)) {
+		if rec := c.recordAt(q.Revision, key); rec.Exists() && inRange(key, rbac.OfKeys(q.Key, q.End)) {
 			want = append(want, rec)
 		}
 	}

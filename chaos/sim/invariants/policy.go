@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -18,27 +18,27 @@ import (
 type Policy struct {
 	index   uint64 // the entry that made this policy
 	enabled bool
-	grants  map[rights.Grant]bool
-	roles   map[string][]rights.Rule
+	grants  map[rbac.Grant]bool
+	roles   map[string][]rbac.Rule
 	blocked map[string]bool
 }
 
 func newPolicy() *Policy {
-	return &Policy{grants: map[rights.Grant]bool{}, blocked: map[string]bool{}, roles: map[string][]rights.Rule{
+	return &Policy{grants: map[rbac.Grant]bool{}, blocked: map[string]bool{}, roles: map[string][]rbac.Rule{
 		"reader": {
-			{Kind: rights.Locks, Verbs: rights.Observe},
-			{Kind: rights.Elections, Verbs: rights.Observe},
-			{Kind: rights.Keys, Verbs: rights.Read},
+			{Kind: rbac.Locks, Verbs: rbac.Observe},
+			{Kind: rbac.Elections, Verbs: rbac.Observe},
+			{Kind: rbac.Keys, Verbs: rbac.Read},
 		},
 		"client": {
-			{Kind: rights.Locks, Verbs: rights.Acquire},
-			{Kind: rights.Elections, Verbs: rights.Acquire},
-			{Kind: rights.Keys, Verbs: rights.Read | rights.Write},
+			{Kind: rbac.Locks, Verbs: rbac.Acquire},
+			{Kind: rbac.Elections, Verbs: rbac.Acquire},
+			{Kind: rbac.Keys, Verbs: rbac.Read | rbac.Write},
 		},
 		"operator": {
-			{Kind: rights.Locks, Verbs: rights.Break},
-			{Kind: rights.Elections, Verbs: rights.Break},
-			{Kind: rights.Keys, Verbs: rights.Read},
+			{Kind: rbac.Locks, Verbs: rbac.Break},
+			{Kind: rbac.Elections, Verbs: rbac.Break},
+			{Kind: rbac.Keys, Verbs: rbac.Read},
 		},
 	}}
 }
@@ -48,13 +48,13 @@ func (b *Policy) withChanges(o *machine.ChangeRights) *Policy {
 	next := &Policy{enabled: b.enabled, grants: maps.Clone(b.grants), roles: maps.Clone(b.roles), blocked: maps.Clone(b.blocked)}
 	for _, x := range o.Changes {
 		switch it := x.Item.(type) {
-		case *rights.Settings:
-			next.enabled = it.Mode == rights.On
-		case *rights.Role:
+		case *rbac.Settings:
+			next.enabled = it.Mode == rbac.On
+		case *rbac.Role:
 			next.roles[it.Name] = it.Rules
-		case *rights.Identity:
+		case *rbac.Identity:
 			next.blocked[it.Name] = it.Blocked
-		case *rights.Grant:
+		case *rbac.Grant:
 			next.grants[*it] = true
 			if x.Remove {
 				delete(next.grants, *it)
@@ -98,7 +98,7 @@ func (b *Policy) CheckCommand(who string, op machine.Op) error {
 func (b *Policy) mayAcquireOrWrite(who string) bool {
 	for g := range b.grants {
 		for _, r := range b.roles[g.Role] {
-			if v := r.Verbs & (rights.Acquire | rights.Write); v != 0 && b.allowsName(who, r.Kind, v, max(g.Within.From, r.Names.From)) {
+			if v := r.Verbs & (rbac.Acquire | rbac.Write); v != 0 && b.allowsName(who, r.Kind, v, max(g.Within.From, r.Names.From)) {
 				return true
 			}
 		}
@@ -108,7 +108,7 @@ func (b *Policy) mayAcquireOrWrite(who string) bool {
 
 // CheckPermission returns an error unless an identity has a permission for all names of a range. Permissions change only where a
 // grant or rule begins or ends, so it is enough to check those names and the range's first name.
-func (b *Policy) CheckPermission(who string, n rights.Need) error {
+func (b *Policy) CheckPermission(who string, n rbac.Need) error {
 	if !b.enabled {
 		return nil
 	}
@@ -116,7 +116,7 @@ func (b *Policy) CheckPermission(who string, n rights.Need) error {
 		return fmt.Errorf("%s is blocked", who)
 	}
 	names := []string{n.Names.From}
-	edges := func(r rights.Range) {
+	edges := func(r rbac.Range) {
 		for _, edge := range [...]string{r.From, r.To} {
 			if inRange(edge, n.Names) {
 				names = append(names, edge)
@@ -139,10 +139,10 @@ func (b *Policy) CheckPermission(who string, n rights.Need) error {
 }
 
 // inRange reports whether a name is in a range, whose end may be open.
-func inRange(name string, r rights.Range) bool { return name >= r.From && (r.To == "" || name < r.To) }
+func inRange(name string, r rbac.Range) bool { return name >= r.From && (r.To == "" || name < r.To) }
 
 // allowsName reports whether some grant allows a verb on one name.
-func (b *Policy) allowsName(who string, k rights.Kind, v rights.Verbs, name string) bool {
+func (b *Policy) allowsName(who string, k rbac.Kind, v rbac.Verbs, name string) bool {
 	for g := range b.grants {
 		path, all := strings.CutSuffix(g.To, "/")
 		if (all && !strings.HasPrefix(who, path+"/")) || (!all && who != path) || !inRange(name, g.Within) {
@@ -150,8 +150,8 @@ func (b *Policy) allowsName(who string, k rights.Kind, v rights.Verbs, name stri
 		}
 		for _, r := range b.roles[g.Role] {
 			can := r.Verbs
-			if can&(rights.Acquire|rights.Break) != 0 {
-				can |= rights.Observe // of locks and elections; writing a key does not include reading it
+			if can&(rbac.Acquire|rbac.Break) != 0 {
+				can |= rbac.Observe // of locks and elections; writing a key does not include reading it
 			}
 			if r.Kind == k && can&v != 0 && inRange(name, r.Names) {
 				return true
@@ -163,28 +163,28 @@ func (b *Policy) allowsName(who string, k rights.Kind, v rights.Verbs, name stri
 
 // RequiredPermissions lists the permissions that a command needs. taker is the session that gains a lock or key by the command, or
 // 0.
-func RequiredPermissions(op machine.Op) (list []rights.Need, taker sessions.ID) {
-	add := func(k rights.Kind, v rights.Verbs, names rights.Range) {
-		list = append(list, rights.Need{Kind: k, Verb: v, Names: names})
+func RequiredPermissions(op machine.Op) (list []rbac.Need, taker sessions.ID) {
+	add := func(k rbac.Kind, v rbac.Verbs, names rbac.Range) {
+		list = append(list, rbac.Need{Kind: k, Verb: v, Names: names})
 	}
 	lead := func(id sessions.ID, election locks.Name) {
-		verb := rights.Acquire
+		verb := rbac.Acquire
 		taker = id
 		if id == 0 { // an operator
-			verb = rights.Break
+			verb = rbac.Break
 		}
-		add(rights.Elections, verb, rights.Exactly(string(election)))
+		add(rbac.Elections, verb, rbac.Exactly(string(election)))
 	}
 	switch o := op.(type) {
 	case *machine.Acquire:
 		taker = o.Session
 		for _, it := range o.Items {
-			add(rights.Locks, rights.Acquire, rights.Exactly(string(it.Name)))
+			add(rbac.Locks, rbac.Acquire, rbac.Exactly(string(it.Name)))
 		}
 	case *machine.Break:
-		add(rights.Locks, rights.Break, rights.Exactly(string(o.Name)))
+		add(rbac.Locks, rbac.Break, rbac.Exactly(string(o.Name)))
 	case *machine.Resize:
-		add(rights.Locks, rights.Break, rights.Exactly(string(o.Name)))
+		add(rbac.Locks, rbac.Break, rbac.Exactly(string(o.Name)))
 	case *machine.Campaign:
 		lead(o.Session, o.Name)
 	case *machine.Proclaim:
@@ -202,19 +202,19 @@ func RequiredPermissions(op machine.Op) (list []rights.Need, taker sessions.ID) 
 }
 
 // addTxnPermissions calls add for each permission that a transaction needs, for its conditions and for both branches.
-func addTxnPermissions(t *store.Txn, add func(rights.Kind, rights.Verbs, rights.Range)) (taker sessions.ID) {
+func addTxnPermissions(t *store.Txn, add func(rbac.Kind, rbac.Verbs, rbac.Range)) (taker sessions.ID) {
 	for _, x := range t.Compares {
-		if name := rights.Exactly(x.Key); x.Target == store.TargetHeldLock {
-			add(rights.Locks, rights.Observe, name)
-			add(rights.Elections, rights.Observe, name)
+		if name := rbac.Exactly(x.Key); x.Target == store.TargetHeldLock {
+			add(rbac.Locks, rbac.Observe, name)
+			add(rbac.Elections, rbac.Observe, name)
 		} else {
-			add(rights.Keys, rights.Read, name)
+			add(rbac.Keys, rbac.Read, name)
 		}
 	}
 	change := func(key string, prev bool) {
-		add(rights.Keys, rights.Write, rights.Exactly(key))
+		add(rbac.Keys, rbac.Write, rbac.Exactly(key))
 		if prev {
-			add(rights.Keys, rights.Read, rights.Exactly(key))
+			add(rbac.Keys, rbac.Read, rbac.Exactly(key))
 		}
 	}
 	for _, x := range slices.Concat(t.Success, t.Failure) {
@@ -225,7 +225,7 @@ func addTxnPermissions(t *store.Txn, add func(rights.Kind, rights.Verbs, rights.
 		case x.Delete != nil:
 			change(x.Delete.Key, x.Delete.Prev)
 		case x.Range != nil:
-			add(rights.Keys, rights.Read, rights.OfKeys(x.Range.Key, x.Range.End))
+			add(rbac.Keys, rbac.Read, rbac.OfKeys(x.Range.Key, x.Range.End))
 		}
 	}
 	return taker

@@ -9,9 +9,9 @@ import (
 
 	"github.com/conch-lock/conch/chaos/sim/coverage"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -23,9 +23,9 @@ var QuotaReached = coverage.Register("request refused for a quota")
 type QuotaChecker struct {
 	sources UsageSources
 
-	limits             map[string]rights.Amounts // by identity or path
-	before             map[string]rights.Amounts // the usage after the previous entry
-	reset              bool                      // whether the current entry changed a quota or the owner of a session
+	limits             map[string]rbac.Amounts // by identity or path
+	before             map[string]rbac.Amounts // the usage after the previous entry
+	reset              bool                    // whether the current entry changed a quota or the owner of a session
 	entriesSinceChange int
 	sessionByToken     map[locks.Token]sessions.ID
 	grantedFromQueue   map[string]uint64 // the locks granted to waiting claims in the current entry, by identity
@@ -44,8 +44,8 @@ type UsageSources struct {
 func NewQuotaChecker(sources UsageSources) *QuotaChecker {
 	return &QuotaChecker{
 		sources:          sources,
-		limits:           map[string]rights.Amounts{},
-		before:           map[string]rights.Amounts{},
+		limits:           map[string]rbac.Amounts{},
+		before:           map[string]rbac.Amounts{},
 		sessionByToken:   map[locks.Token]sessions.ID{},
 		grantedFromQueue: map[string]uint64{},
 	}
@@ -82,13 +82,13 @@ func (c *QuotaChecker) Check(e *AppliedEntry) error {
 
 // ownerOf returns the identity whose quotas a session uses.
 func (c *QuotaChecker) ownerOf(id sessions.ID) string {
-	return cmp.Or(c.sources.Auth.owners[id], rights.Anonymous)
+	return cmp.Or(c.sources.Auth.owners[id], rbac.Anonymous)
 }
 
 // recountUsage counts what each identity uses, and returns a function that sums the usage of an identity or path.
-func (c *QuotaChecker) recountUsage(m *machine.Machine) func(of string) rights.Amounts {
-	all := map[string]rights.Amounts{}
-	add := func(id sessions.ID, r rights.Resource, n int) {
+func (c *QuotaChecker) recountUsage(m *machine.Machine) func(of string) rbac.Amounts {
+	all := map[string]rbac.Amounts{}
+	add := func(id sessions.ID, r rbac.Resource, n int) {
 		if m.Sessions().Get(id) != nil { // what is left of a closed session does not count
 			has := all[c.ownerOf(id)]
 			has[r] += uint64(n)
@@ -96,17 +96,17 @@ func (c *QuotaChecker) recountUsage(m *machine.Machine) func(of string) rights.A
 		}
 	}
 	for id := range c.sources.Auth.owners {
-		add(id, rights.OpenSessions, 1)
+		add(id, rbac.OpenSessions, 1)
 	}
 	for _, tokens := range c.sources.Delays.holders {
 		for t := range tokens {
-			add(c.sessionByToken[t], rights.HeldLocks, 1)
+			add(c.sessionByToken[t], rbac.HeldLocks, 1)
 		}
 	}
 	for id := range c.sources.Waits.waiting {
-		add(id.Session, rights.WaitingClaims, max(1, len(c.sources.FIFO.open[id]))) // a candidate has one place
+		add(id.Session, rbac.WaitingClaims, max(1, len(c.sources.FIFO.open[id]))) // a candidate has one place
 	}
-	return func(of string) (sum rights.Amounts) {
+	return func(of string) (sum rbac.Amounts) {
 		for who, has := range all {
 			for r := range has {
 				if quotaCovers(of, who) {
@@ -116,8 +116,8 @@ func (c *QuotaChecker) recountUsage(m *machine.Machine) func(of string) rights.A
 		}
 		for key, list := range c.sources.Keys.keys {
 			if rec := list[len(list)-1]; rec.Version > 0 && quotaCovers(of, key) {
-				sum[rights.StoredKeys]++
-				sum[rights.KeyBytes] += uint64(len(rec.Key) + len(rec.Value))
+				sum[rbac.StoredKeys]++
+				sum[rbac.KeyBytes] += uint64(len(rec.Key) + len(rec.Value))
 			}
 		}
 		return sum
@@ -127,7 +127,7 @@ func (c *QuotaChecker) recountUsage(m *machine.Machine) func(of string) rights.A
 // applyChanges records the quotas that a command sets or removes.
 func (c *QuotaChecker) applyChanges(o *machine.ChangeRights) {
 	for _, x := range o.Changes {
-		if q, ok := x.Item.(*rights.Quota); ok {
+		if q, ok := x.Item.(*rbac.Quota); ok {
 			c.limits[q.Of] = q.Limits
 			if x.Remove {
 				delete(c.limits, q.Of)
@@ -142,11 +142,11 @@ const maxRecountEntries = 100
 
 // quotaCovers reports whether the quota named of applies to the identity who.
 func quotaCovers(of, who string) bool {
-	return of == who || of == rights.Everybody || (strings.HasSuffix(of, "/") && strings.HasPrefix(who, of))
+	return of == who || of == rbac.Everybody || (strings.HasSuffix(of, "/") && strings.HasPrefix(who, of))
 }
 
 // checkUsage checks the usage after an entry. all returns the recounted usage, and counted returns the cell's counters.
-func (c *QuotaChecker) checkUsage(all func(of string) rights.Amounts, counted func(of string) rights.Amounts) error {
+func (c *QuotaChecker) checkUsage(all func(of string) rbac.Amounts, counted func(of string) rbac.Amounts) error {
 	defer func() {
 		c.reset = false
 		c.entriesSinceChange++
@@ -158,29 +158,29 @@ func (c *QuotaChecker) checkUsage(all func(of string) rights.Amounts, counted fu
 		c.before[of] = is
 		says := counted(of)
 		for r, n := range is {
-			ofKeys := r == int(rights.StoredKeys) || r == int(rights.KeyBytes)
+			ofKeys := r == int(rbac.StoredKeys) || r == int(rbac.KeyBytes)
 			switch {
-			case ofKeys && (limits[rights.StoredKeys]+limits[rights.KeyBytes] == 0 || c.entriesSinceChange < maxRecountEntries):
+			case ofKeys && (limits[rbac.StoredKeys]+limits[rbac.KeyBytes] == 0 || c.entriesSinceChange < maxRecountEntries):
 				continue // they are not counted, or not all
 			case says[r] != n:
-				return fmt.Errorf("%s has %d %v, and the cell counts %d", of, n, rights.Resource(r), says[r])
+				return fmt.Errorf("%s has %d %v, and the cell counts %d", of, n, rbac.Resource(r), says[r])
 			case c.reset || limits[r] == 0:
 				continue
 			}
 			most := max(limits[r], was[r])
 			for who, turned := range c.grantedFromQueue { // a claim that waited is granted when its turn comes
-				if r == int(rights.HeldLocks) && quotaCovers(of, who) {
+				if r == int(rbac.HeldLocks) && quotaCovers(of, who) {
 					most += turned
 				}
 			}
 			if n > most {
-				return fmt.Errorf("%s has %d %v after %d, and may have %d", of, n, rights.Resource(r), was[r], limits[r])
+				return fmt.Errorf("%s has %d %v after %d, and may have %d", of, n, rbac.Resource(r), was[r], limits[r])
 			}
 		}
 		// A waiting claim is granted even if its owner then exceeds the quota of held locks. The excess uses up the quota
 		// of waiting claims, so held and waiting together never exceed the sum of both quotas.
-		const held, waits = rights.HeldLocks, rights.WaitingClaims
-		beyond := func(has rights.Amounts) uint64 { return has[waits] + max(has[held], limits[held]) - limits[held] }
+		const held, waits = rbac.HeldLocks, rbac.WaitingClaims
+		beyond := func(has rbac.Amounts) uint64 { return has[waits] + max(has[held], limits[held]) - limits[held] }
 		if most := max(limits[waits], beyond(was)); !c.reset && limits[held] > 0 && limits[waits] > 0 && beyond(is) > most {
 			return fmt.Errorf("%s holds %d locks and waits for %d, %d and %d before, and may hold %d and wait for %d",
 				of, is[held], is[waits], was[held], was[waits], limits[held], limits[waits])

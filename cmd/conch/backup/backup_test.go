@@ -19,10 +19,10 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator"
-	"github.com/conch-lock/conch/internal/testing/poll"
 	"github.com/conch-lock/conch/raftnode/disk"
 	"github.com/conch-lock/conch/raftnode/snapshot"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/poll"
 )
 
 // sampleBackup returns the bytes of a well-formed backup file whose content is not a real state.

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/testkit/testenv"
 )
 
 // setAWSEnvironment replaces the process's AWS variables, which minio-go reads, with settings such as "AWS_REGION=a". The storage,

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator"
-	"github.com/conch-lock/conch/internal/lineage"
+	"github.com/conch-lock/conch/coordinator/lineage"
 	"github.com/conch-lock/conch/raftnode/snapshot"
 	"github.com/conch-lock/conch/sdk"
 )

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/lineage"
+	"github.com/conch-lock/conch/coordinator/lineage"
 )
 
 // backupHistory saves hourly backups of a cluster that can be lost, restored and recovered.

@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/coordinator"
+	"github.com/conch-lock/conch/internal/bounds"
 )
 
 // A backup in a series is named conch-TIME[_NUMBER][.SCOPE].snapshot. The time is in UTC, and the number distinguishes backups of

@@ -6,7 +6,7 @@ import (
 	"io"
 
 	"github.com/conch-lock/conch/coordinator"
-	"github.com/conch-lock/conch/internal/lineage"
+	"github.com/conch-lock/conch/coordinator/lineage"
 	"github.com/conch-lock/conch/raftnode/snapshot"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/lineage"
+	"github.com/conch-lock/conch/coordinator/lineage"
 )
 
 // testFixedName saves to one name while the cluster loses its data. location lists the directory or prefix of that name.

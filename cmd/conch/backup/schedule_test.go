@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator"
-	"github.com/conch-lock/conch/internal/testing/bubble"
+	"github.com/conch-lock/conch/testkit/bubble"
 )
 
 // TestScheduleRetriesAndReportsOverdueBackups runs for hours of virtual time, in which backups succeed, fail and hang. Each

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/bubble"
+	"github.com/conch-lock/conch/testkit/bubble"
 )
 
 // TestTimedReaderAndWriterFailOnStalledPipeButNotOnSlowPipe checks that a slow pipe is waited for, and that a stalled pipe times out.

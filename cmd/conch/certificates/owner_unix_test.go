@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/testkit/testenv"
 )
 
 func TestRenewKeepsOwnerAndGroupOfCertificateFile(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/bubble"
+	"github.com/conch-lock/conch/testkit/bubble"
 )
 
 // testCA is a certificate authority for tests. The field pem holds the CA's own certificate.

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/testkit/testenv"
 )
 
 // TestAllZombieProcessesAreReapedInOnePass checks that one call of reapDead reaps all dead processes. When hundreds of processes

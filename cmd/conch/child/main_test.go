@@ -17,7 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/testkit/testenv"
 )
 
 // waitTimeout limits every wait for a condition.

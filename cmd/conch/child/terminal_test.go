@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/testkit/programs"
 )
 
 func itoa(n int) string { return strconv.Itoa(n) }

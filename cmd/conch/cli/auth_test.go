@@ -13,8 +13,8 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
-	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/memcell"
 )
 
 // withAuthResponses gives a cell the responses of a cluster whose access control is in trial mode. The cell accepts all

@@ -7,7 +7,7 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
-	"github.com/conch-lock/conch/internal/testing/memcell"
+	"github.com/conch-lock/conch/testkit/memcell"
 )
 
 // Package e2e tests the commands for cells against real nodes.

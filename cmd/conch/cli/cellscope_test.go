@@ -16,10 +16,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
-	"github.com/conch-lock/conch/internal/testing/inproc"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/frontend/zookeeper"
 	"github.com/conch-lock/conch/sdk"
-	"github.com/conch-lock/conch/zookeeper"
+	"github.com/conch-lock/conch/testkit/inproc"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // cellProbe runs commands, and records the cells to which the commands connect. No connection succeeds.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 func TestStatusLeaderTransferHashAndSessionListSucceed(t *testing.T) {

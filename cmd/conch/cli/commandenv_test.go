@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestLockLossDoesNotStopCommandUnderSameLockNameInOtherCell checks that a holder that loses its lock does not take the command of another

@@ -6,7 +6,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
-	"github.com/conch-lock/conch/internal/testing/memcell"
+	"github.com/conch-lock/conch/testkit/memcell"
 )
 
 func TestElectionIsRemovedOnlyWithoutLeaderAndCandidates(t *testing.T) {

@@ -4,8 +4,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/testenv"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/testenv"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 func TestLockOfKilledOrPausedHolderExpires(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
-	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestHelpShowsDescriptionOnlyWithLongFlag checks that the help starts with the usage and examples, and includes the explanation

@@ -8,9 +8,9 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
-	"github.com/conch-lock/conch/internal/testing/memcell"
-	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/memcell"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestQuotaCommandsCopyKeyLimitsOfPathToItsJobRecords checks that the quota of a path's job records follows the key limits of the path, and

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk/once"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 func TestJobsSubcommandsAlsoWorkAfterOnce(t *testing.T) {

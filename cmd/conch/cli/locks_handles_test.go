@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
-	"github.com/conch-lock/conch/internal/testing/memcell"
+	"github.com/conch-lock/conch/testkit/memcell"
 )
 
 func TestLocksAcquireRenewReleaseAndResizeReportTheirOutcomes(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
-	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/memcell"
 )
 
 // TestMemberChangeThatCannotCompleteFailsWithinItsTimeout checks that a membership change never hangs. It fails after --timeout, or when

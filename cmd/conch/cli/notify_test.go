@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/memcell"
-	"github.com/conch-lock/conch/internal/testing/programs"
 	"github.com/conch-lock/conch/sdk/once"
+	"github.com/conch-lock/conch/testkit/memcell"
+	"github.com/conch-lock/conch/testkit/programs"
 )
 
 const backupFailed = "job backup failed with exit code 3 (host a)|backup failed\n"

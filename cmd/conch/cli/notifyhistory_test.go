@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/jobrecord"
-	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/sdk/once"
+	"github.com/conch-lock/conch/testkit/memcell"
 )
 
 // This file makes random changes to a job. Each change goes to the job's record through the product's own writers, and to the job's facts,

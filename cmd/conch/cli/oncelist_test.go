@@ -10,8 +10,8 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
-	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/sdk/once"
+	"github.com/conch-lock/conch/testkit/memcell"
 )
 
 // TestTimeoutAppliesToEachRequestOfListing delays each request, so that only a whole listing takes longer than --timeout.

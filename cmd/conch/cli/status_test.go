@@ -8,7 +8,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
-	"github.com/conch-lock/conch/internal/testing/memcell"
+	"github.com/conch-lock/conch/testkit/memcell"
 )
 
 // TestStatusCheckExitCodeReportsHealth checks that the exit code of conch status --check reports the cell's health. Without

@@ -11,8 +11,8 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/cmd/conch/child"
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
-	"github.com/conch-lock/conch/internal/testing/memcell"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/memcell"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // requireHandlerDetection skips the test if the supervisor sends the --on-contention signal without waiting for a handler.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestHistorySettingsHashAndCompactWorkWithLimitedRoles checks that each command works with only the permission for its purpose, whatever

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/bounds"
+	"github.com/conch-lock/conch/internal/bounds"
 )
 
 // TestInvalidCommandLineExitsWith64AndNamesTheMistake checks that an invalid command line is reported with exit code 64, without needing

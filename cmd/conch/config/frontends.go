@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conch-lock/conch/bounds"
+	"github.com/conch-lock/conch/internal/bounds"
 )
 
 // NoCell is the cell name that disables a frontend.

@@ -18,9 +18,9 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/cmd/conch/run"
 	"github.com/conch-lock/conch/internal/jobrecord"
-	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/once"
+	"github.com/conch-lock/conch/testkit/bubble"
 )
 
 // fakeCluster holds the records and locks of a test in virtual time, which begins at midnight. It implements Store.

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/jobrecord"
-	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/once"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 var modelSeeds = flag.Int("seeds", 0, "the number of random histories; 0 for the default of the tier")

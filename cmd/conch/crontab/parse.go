@@ -11,7 +11,7 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/conch-lock/conch/bounds"
+	"github.com/conch-lock/conch/internal/bounds"
 	"github.com/conch-lock/conch/internal/textfile"
 	"github.com/conch-lock/conch/sdk/once"
 )

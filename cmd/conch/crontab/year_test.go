@@ -9,8 +9,8 @@ import (
 	_ "time/tzdata"
 
 	"github.com/conch-lock/conch/internal/jobrecord"
-	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk/once"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // yearJobs are the jobs of the simulation. matches restates each expression, so that the expected due times do not come from the

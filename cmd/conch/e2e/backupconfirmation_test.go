@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestBackupWithFailedUploadIsNotRecordedAsDone checks that a backup whose upload fails after the download is not recorded as done. The

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestSaveWithDefaultFlagsOmitsAndDeletesNothing saves to a file, a pipe and a directory while the environment and the configuration

@@ -15,9 +15,9 @@ import (
 
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/cmd/conch/backup"
-	"github.com/conch-lock/conch/internal/testing/cluster"
-	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/raftnode"
+	"github.com/conch-lock/conch/testkit/cluster"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // newSingleNodeCluster starts one node of the given binary.

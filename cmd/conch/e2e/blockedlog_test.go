@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/cluster"
 )
 
 // fullPipe returns a pipe that blocks every write.

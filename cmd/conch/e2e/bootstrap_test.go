@@ -5,7 +5,7 @@ import (
 
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/coordinator"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestClusterBootstrappedWithReleasedNodeUsesItsFeatureLevel checks that a new cluster with a node of the newest release runs at that

@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/cluster"
-	"github.com/conch-lock/conch/internal/testing/tier"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/cluster"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // lossyNetwork is a client's network that can drop all responses.
@@ -87,7 +87,7 @@ func TestCellChangeWithLostResponseIsNotAppliedTwice(t *testing.T) {
 		t.Fatal("the retried CreateCell created the deleted cell again, want it to stay deleted")
 	}
 	again()
-	token, _, _ := sdk.NewCredential(rights.Administrator, 0)
+	token, _, _ := sdk.NewCredential(rbac.Administrator, 0)
 	administered := func() bool { return strings.Contains(f.runCommand("audit").out, "credential ") }
 	for _, c := range []struct {
 		name      string

@@ -20,9 +20,9 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/conch-lock/conch/coordinator"
-	"github.com/conch-lock/conch/internal/testing/cluster"
-	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/cluster"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // multiCellCluster is a cluster with several cells, with helpers that run an operator's commands.

@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // statusLog is an HTTP proxy in front of a node. It records the error statuses that reach the client.

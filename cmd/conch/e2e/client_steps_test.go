@@ -14,10 +14,10 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
-	"github.com/conch-lock/conch/internal/testing/cluster"
-	"github.com/conch-lock/conch/internal/testing/faultproxy"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/once"
+	"github.com/conch-lock/conch/testkit/cluster"
+	"github.com/conch-lock/conch/testkit/faultproxy"
 )
 
 // operatorReason is the reason with which the operator breaks locks and ends sessions.

@@ -13,10 +13,10 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
-	"github.com/conch-lock/conch/internal/testing/cluster"
-	"github.com/conch-lock/conch/internal/testing/faultproxy"
-	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/cluster"
+	"github.com/conch-lock/conch/testkit/faultproxy"
+	"github.com/conch-lock/conch/testkit/testenv"
 )
 
 // The files with the conformance cases, in the directory clients.

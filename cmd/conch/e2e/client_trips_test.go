@@ -17,8 +17,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/testenv"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/testenv"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // requestLog is an HTTP proxy in front of a node. It records the RPCs of a client, and injects faults.

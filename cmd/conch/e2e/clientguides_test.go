@@ -9,10 +9,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/docexamples"
-	"github.com/conch-lock/conch/internal/testing/javaclient"
-	"github.com/conch-lock/conch/internal/testing/testenv"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/docexamples"
+	"github.com/conch-lock/conch/testkit/javaclient"
+	"github.com/conch-lock/conch/testkit/testenv"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // secureNodeSetup starts a node with TLS and authentication, and creates the files that the clients' guides name.

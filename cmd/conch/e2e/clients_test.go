@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/chaos/released"
-	"github.com/conch-lock/conch/internal/testing/testenv"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/testenv"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestClientsPassConformanceCases runs clients/cases.txt as production runs, with TLS and authentication.

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/cluster"
-	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/cluster"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestDocumentedMaintenanceWorksOnMultiCellClusterUnderLoad follows the documented procedures on four nodes with three cells under

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestDataDirectoryMovedUnderRunningNodeIsReported moves the data directory of a running node away and back, and checks that the damage

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/chaos/released"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 func TestStatusOfThisAndReleasedCLINamesFailingElectionsAndPassesCheck(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestCellsCreateAndAuthEnableWaitForNewClusterToBootstrap runs commands that need a high feature level while a new cluster starts, as a

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/cluster"
-	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/cluster"
+	"github.com/conch-lock/conch/testkit/testenv"
 )
 
 // TestNextHolderSkipsLockDelayOncePreviousCommandHasExited has an operator break a lock or transfer a leadership. The next command must

@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/cluster"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/cluster"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestOKToStopAndStatusCheckConsiderQuorumOfEveryCell checks that an operator who trusts the exit codes never causes a cell to lose its

@@ -19,8 +19,8 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 
-	"github.com/conch-lock/conch/internal/testing/openid"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/openid"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestRestartedNodeVerifiesJWTsWithSavedKeysWhileIssuerIsDown checks in two cells that a killed node accepts tokens with its saved

@@ -16,8 +16,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/javaclient"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/javaclient"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestJavaCodecMatchesGoEncoding sends random messages in the Go encoding to the codec of the Java client. Each getter must return the

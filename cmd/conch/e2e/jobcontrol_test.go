@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestJobPauseAndResumeWorkAcrossLeaderFailover monitors, pauses, resumes and removes jobs, and kills the Raft leader during the pause.

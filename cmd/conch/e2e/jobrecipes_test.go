@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/cluster"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/cluster"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestDocumentedJobRecipesRun runs the recipes for jobs that TestDocumentationExamplesRun cannot type into a shell: crontabs, systemd

@@ -24,8 +24,8 @@ import (
 	"github.com/go-jose/go-jose/v4"
 
 	"github.com/conch-lock/conch/coordinator/issuers"
-	"github.com/conch-lock/conch/internal/testing/programs"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/programs"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // jwtAcceptedFor is how long a node accepts the short JWTs of a jwtCluster. They are within the allowed clock skew from the start.

@@ -17,10 +17,10 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/conch-lock/conch/internal/testing/cluster"
-	"github.com/conch-lock/conch/internal/testing/testenv"
-	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/cluster"
+	"github.com/conch-lock/conch/testkit/testenv"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 const smallNodeMiB = 256

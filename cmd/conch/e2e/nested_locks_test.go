@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // startClusterForScripts starts a cluster, and returns a client and the environment for scripts.

@@ -16,11 +16,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/cluster"
-	"github.com/conch-lock/conch/internal/testing/testenv"
-	"github.com/conch-lock/conch/internal/testing/tier"
-	"github.com/conch-lock/conch/internal/testing/wan"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/cluster"
+	"github.com/conch-lock/conch/testkit/testenv"
+	"github.com/conch-lock/conch/testkit/tier"
+	"github.com/conch-lock/conch/testkit/wan"
 )
 
 // worstLink is the worst link that Conch supports with default settings.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestNestedOnceOfSameJobFailsWithCronFlagAndSkipsWithEveryFlag covers a script that still has its own conch once after its line has moved

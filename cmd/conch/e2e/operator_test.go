@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/cluster"
-	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/cluster"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // killLeaderWithAuth kills the Raft leader of a cluster in which authentication is enabled.

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/testenv"
-	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/testenv"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestParkedLocksFitIntoMemoryOfFullNodes fills three nodes of 256 MiB with the locks of one session. The nodes can hold these locks only

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/programs"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/programs"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestPythonLockIsExclusiveAmongThreadsAndNotInheritedByFork checks that threads exclude each other with a lock, that the lock object is

@@ -5,8 +5,8 @@ package e2e
 import (
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/docexamples"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/docexamples"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestQuickStartRunsJobOnOneReplica follows the README, and waits for the job's first due time as its reader does.

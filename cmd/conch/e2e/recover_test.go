@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/cluster"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/cluster"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestMembersRecoverKeepsDataAfterMajorityLosesDisks first checks that a clone of a node exits while the original is running. Then two of

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/cluster"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/cluster"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestRecoveredCellKeepsDataAndItsOldReplicasCannotServe recovers one cell while default is healthy. Its lost replicas then return with

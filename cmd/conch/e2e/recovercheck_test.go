@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/cluster"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/cluster"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestMembersRecoverIsRejectedWhileClusterMayHaveQuorum runs conch members recover on a stopped node of a cluster with TLS and

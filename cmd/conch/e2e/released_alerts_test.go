@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/chaos/released"
-	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/testkit/cluster"
 )
 
 // TestJobStatesAndSentAlertsOfReleaseSurviveUpgrade has a release record failed runs, and the alerts that conch jobs notify has sent.

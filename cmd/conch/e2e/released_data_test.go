@@ -12,8 +12,8 @@ import (
 
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/coordinator"
-	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/cluster"
 )
 
 // TestCurrentBinaryOpensCrashedClusterAndBackupsOfEachRelease kills three nodes of each release while clients write, and starts the current

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/chaos/released"
-	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/testkit/cluster"
 )
 
 // runCompatScript uses every feature of the newest release, with the binary client against a node of the binary server, and returns

@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/chaos/released"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestExitCodesAndJSONOutputMatchNewestRelease checks that a script that was written for the newest release sees the same

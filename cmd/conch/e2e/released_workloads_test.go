@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/chaos/released"
-	"github.com/conch-lock/conch/internal/testing/cluster"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/cluster"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestDeclaredJobsZonesAndShardGroupsOfReleaseSurviveUpgrade has the nodes, conch cron and the shard workers of a release store their

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/programs"
+	"github.com/conch-lock/conch/testkit/programs"
 )
 
 // requireCommand requires the program that a command runs, unless the command gives an absolute path, as for the test binary.

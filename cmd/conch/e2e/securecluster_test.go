@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/cluster"
-	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/testkit/cluster"
+	"github.com/conch-lock/conch/testkit/testenv"
 )
 
 // startSecureCluster starts a prepared cluster with TLS and authentication, by the commands of docs/security.md. It returns the variables

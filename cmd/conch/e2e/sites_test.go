@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/cluster"
-	"github.com/conch-lock/conch/internal/testing/tier"
-	"github.com/conch-lock/conch/internal/testing/wan"
+	"github.com/conch-lock/conch/testkit/cluster"
+	"github.com/conch-lock/conch/testkit/tier"
+	"github.com/conch-lock/conch/testkit/wan"
 )
 
 // siteCluster is a cluster with one node in each site of an emulated network. Commands reach every site without delay.

@@ -14,10 +14,10 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/chaos/released"
-	"github.com/conch-lock/conch/internal/testing/cluster"
-	"github.com/conch-lock/conch/internal/testing/testenv"
-	"github.com/conch-lock/conch/internal/testing/tier"
-	"github.com/conch-lock/conch/internal/testing/wan"
+	"github.com/conch-lock/conch/testkit/cluster"
+	"github.com/conch-lock/conch/testkit/testenv"
+	"github.com/conch-lock/conch/testkit/tier"
+	"github.com/conch-lock/conch/testkit/wan"
 )
 
 // largeValue returns 1.4 MB that cannot be compressed.

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/openid"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/openid"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestSSOLoginIsRenewedUntilLogout logs a user in at an OIDC provider, with a browser and with a device code. The login must be renewed

@@ -25,8 +25,8 @@ import (
 
 	"golang.org/x/oauth2"
 
-	"github.com/conch-lock/conch/internal/testing/programs"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/programs"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // realProvider is the npm package oidc-provider, behind a TLS proxy that can count and hold back requests.

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/openid"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/openid"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestSSOSetupAcceptsValuesFromProvidersConsoles follows each row of the manual's provider table against a mock. A URL that cannot work

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/testenv"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/testenv"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestServerSetsTimerSlackOnEveryThread checks that every thread of a server has the timer slack that halves its wakeups, and that the

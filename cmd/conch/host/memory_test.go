@@ -13,7 +13,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/conch-lock/conch/internal/physicalmemory"
-	"github.com/conch-lock/conch/internal/testing/bubble"
+	"github.com/conch-lock/conch/testkit/bubble"
 )
 
 func TestCgroupMemoryLimitFindsLowestLimitInV1AndV2(t *testing.T) {

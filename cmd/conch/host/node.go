@@ -12,15 +12,15 @@ import (
 
 	"github.com/conch-lock/conch/cmd/conch/certificates"
 	"github.com/conch-lock/conch/cmd/conch/config"
-	"github.com/conch-lock/conch/consul"
 	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/coordinator/store"
-	"github.com/conch-lock/conch/etcd"
-	"github.com/conch-lock/conch/internal/frontend/disabled"
-	"github.com/conch-lock/conch/redis"
-	"github.com/conch-lock/conch/rest"
-	"github.com/conch-lock/conch/terraform"
-	"github.com/conch-lock/conch/zookeeper"
+	"github.com/conch-lock/conch/frontend/consul"
+	"github.com/conch-lock/conch/frontend/disabled"
+	"github.com/conch-lock/conch/frontend/etcd"
+	"github.com/conch-lock/conch/frontend/httpapi"
+	"github.com/conch-lock/conch/frontend/redis"
+	"github.com/conch-lock/conch/frontend/terraform"
+	"github.com/conch-lock/conch/frontend/zookeeper"
 )
 
 // Node is a running node. *coordinator.Server implements it.
@@ -154,7 +154,7 @@ func Start(s Spec) (Node, error) {
 // frontendConstructors returns the constructors of the REST, Terraform and compatible APIs. A disabled API gets a stub that
 // tells clients so.
 func frontendConstructors(d config.Frontends) []func(*coordinator.Local) coordinator.Frontend {
-	list := []func(*coordinator.Local) coordinator.Frontend{rest.New, terraform.Front()}
+	list := []func(*coordinator.Local) coordinator.Frontend{httpapi.New, terraform.Front()}
 	if d.Etcd != config.NoCell {
 		list = append(list, etcd.Front(d.Etcd))
 	} else {

@@ -1,5 +1,5 @@
 // Package importer writes the data of an etcd cluster or a ZooKeeper ensemble into a cell, for conch import. Packages
-// etcd/source and zookeeper/source read the data.
+// frontend/etcd/source and frontend/zookeeper/source read the data.
 //
 // Every write is safe to repeat, so an interrupted import can be run again. An import is not atomic: it writes many
 // transactions, and clients of the cell can see a partial copy. Data that exceeds Conch's size limits is skipped and reported.

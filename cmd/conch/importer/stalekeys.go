@@ -8,8 +8,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/internal/bounds"
 	"github.com/conch-lock/conch/sdk"
 )
 

@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/frontend/zookeeper/source"
+	"github.com/conch-lock/conch/frontend/zookeeper/znode"
 	"github.com/conch-lock/conch/sdk"
-	"github.com/conch-lock/conch/zookeeper/source"
-	"github.com/conch-lock/conch/zookeeper/znode"
 )
 
 // maxZnodeDataBytes limits the data of an imported znode. ZooKeeper clients cannot write larger znodes to Conch either.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/conch-lock/conch/internal/testing/bubble"
+	"github.com/conch-lock/conch/testkit/bubble"
 )
 
 func TestOutageIsTransientAndWrongSetupIsNot(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"unicode/utf8"
 )
 
-// These constants list Unicode ranges in hexadecimal. The web UI has the same lists in coordinator/page/files/text.js.
+// These constants list Unicode ranges in hexadecimal. The web UI has the same lists in coordinator/webui/files/text.js.
 const (
 	// invisibleRanges are the characters that are invisible or change how other characters appear: controls, unusual spaces,
 	// direction marks, joiners, variation selectors, tags and private-use characters.

@@ -14,12 +14,12 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/conch-lock/conch/internal/testing/programs"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/programs"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // pageText is the same in the page.
-const pageText = "../../../coordinator/page/files/text.js"
+const pageText = "../../../coordinator/webui/files/text.js"
 
 // texts are what is shown, by what others chose.
 var texts = map[string]string{

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conch-lock/conch/bounds"
+	"github.com/conch-lock/conch/internal/bounds"
 	"github.com/conch-lock/conch/internal/health"
 	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/sdk"

@@ -7,7 +7,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/conch-lock/conch/bounds"
+	"github.com/conch-lock/conch/internal/bounds"
 	"github.com/conch-lock/conch/internal/health"
 	"github.com/conch-lock/conch/sdk"
 )

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/memcell"
 )
 
 func TestWaiterRepeatsWarningWhileItsCredentialIsRejected(t *testing.T) {

@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/conch-lock/conch/cmd/conch/child"
-	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/memcell"
 )
 
 // TestLockLossMessageDoesNotRepeatLockName checks that the message about a lost lock or leadership names the lock or election only once.

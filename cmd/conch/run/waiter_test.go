@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/bubble"
-	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/bubble"
+	"github.com/conch-lock/conch/testkit/memcell"
 )
 
 // waitResult is the outcome of a "conch lock x" that waited in virtual time.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/openid"
+	"github.com/conch-lock/conch/testkit/openid"
 )
 
 func TestClientSecretServesLoginRenewalAndRevocation(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/openid"
-	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/testkit/openid"
+	"github.com/conch-lock/conch/testkit/poll"
 )
 
 // savedLogin starts a provider, and saves a login whose token "old" was issued five hours ago and expires after validFor.

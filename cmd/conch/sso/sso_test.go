@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/oauth2"
 
-	"github.com/conch-lock/conch/internal/testing/bubble"
+	"github.com/conch-lock/conch/testkit/bubble"
 )
 
 // TestDeviceFlowPollingBacksOffAndStopsOnDenialOrExpiry checks the pause between each response and the next request of the device flow.

@@ -7,17 +7,17 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/service"
-	"github.com/conch-lock/conch/rights"
 )
 
 // Controller admits the requests of one cell. Any goroutine may use it, unless a method says otherwise.
 type Controller struct {
 	load          *Load
 	principal     func(service.Caller) service.Principal
-	onRateLimited func(quota string, r rights.Resource)
+	onRateLimited func(quota string, r rbac.Resource)
 	// cellTenant is the tenant of the clients whose quotas give them none, so that the whole cell has one share of an overloaded
 	// node. It is nil in `default`.
 	cellTenant *tenant
@@ -29,7 +29,7 @@ type Controller struct {
 // NewController returns the controller of a cell. principal returns the current principal of a caller, and onRateLimited is called
 // for each request that a rate limit rejects.
 func NewController(
-	cell string, load *Load, principal func(service.Caller) service.Principal, onRateLimited func(quota string, r rights.Resource),
+	cell string, load *Load, principal func(service.Caller) service.Principal, onRateLimited func(quota string, r rbac.Resource),
 ) *Controller {
 	c := &Controller{load: load, principal: principal, onRateLimited: onRateLimited}
 	if cell != machine.DefaultCell {
@@ -80,7 +80,7 @@ func (c *Controller) Admit(ctx context.Context, t *Ticket, r Request) (service.I
 		return service.Item{}, StepLoad, e
 	}
 	if r.Stream != nil && call.ID == 0 && !call.Kind.Unnumbered {
-		return service.Item{}, StepRequestID, refusal.Invalid("the request ID must be non-zero in a request of type %s", call.Kind.Name)
+		return service.Item{}, StepRequestID, apierror.Invalid("the request ID must be non-zero in a request of type %s", call.Kind.Name)
 	}
 	if e := r.Checks.Authenticate(ctx, r.Message); e != nil {
 		return service.Item{}, StepAuthenticate, e

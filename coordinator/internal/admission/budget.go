@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/internal/memorybudget"
 )
 
@@ -187,6 +187,6 @@ func rotateTenant(queue []*budgetWaiter, served int) []*budgetWaiter {
 
 // budgetExhausted is the error for a request that got no response memory. The request has had no effect.
 func budgetExhausted(tenant string) *api.Error {
-	return refusal.Overloaded(
+	return apierror.Overloaded(
 		"too many unread responses for %s on this node: read them, request less data at a time, or send requests sequentially", tenant)
 }

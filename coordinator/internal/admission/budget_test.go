@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/memorybudget"
-	"github.com/conch-lock/conch/internal/testing/bubble"
+	"github.com/conch-lock/conch/testkit/bubble"
 )
 
 // TestEachTenantReservesAtMostHalfOfFreeResponseMemory checks that a greedy tenant leaves as much memory free as it uses, so that

@@ -5,8 +5,8 @@ import (
 	"net"
 
 	"github.com/conch-lock/conch/coordinator/clientport"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/service"
-	"github.com/conch-lock/conch/rights"
 )
 
 // This file derives from a caller's [service.Principal] who the client is for each limit. The tenant of a principal is the
@@ -22,7 +22,7 @@ func (c *Controller) quotasOf(caller service.Caller) *quotaChain {
 	if chains == nil {
 		return nil
 	}
-	for name := c.principal(caller).Identity; name != ""; name = rights.Wider(name) {
+	for name := c.principal(caller).Identity; name != ""; name = rbac.Wider(name) {
 		if chain := (*chains)[name]; chain != nil {
 			return chain
 		}
@@ -52,7 +52,7 @@ func (c *Controller) tenantNameInCell(caller service.Caller, address fmt.Stringe
 	if quotas := c.quotasOf(caller); quotas != nil && quotas.tenant != nil {
 		return quotas.tenant.name
 	}
-	if identity := c.principal(caller).Identity; identity != rights.Anonymous || address == nil {
+	if identity := c.principal(caller).Identity; identity != rbac.Anonymous || address == nil {
 		return identity
 	}
 	host, _, err := net.SplitHostPort(address.String())
@@ -64,7 +64,7 @@ func (c *Controller) tenantNameInCell(caller service.Caller, address fmt.Stringe
 
 // connectionOwner names the client whose share of the connection slots conn uses.
 func connectionOwner(p service.Principal, conn *clientport.Conn) string {
-	if p.Identity != rights.Anonymous {
+	if p.Identity != rbac.Anonymous {
 		return p.Identity
 	}
 	return clientport.Source(conn.RemoteAddr()).String()

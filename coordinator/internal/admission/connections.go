@@ -4,17 +4,17 @@ import (
 	"slices"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/clientport"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/service"
-	"github.com/conch-lock/conch/rights"
 )
 
 // ConnectionLimitError is the error for a client whose connection gets no slot, or loses its slot, on a full node.
 func ConnectionLimitError(why error) *api.Error {
-	e := refusal.New(api.Code_UNAVAILABLE, "%v: connect to another node, or retry later", why)
-	e.RetryAfterMs = refusal.RetryOverload
+	e := apierror.New(api.Code_UNAVAILABLE, "%v: connect to another node, or retry later", why)
+	e.RetryAfterMs = apierror.RetryOverload
 	return e
 }
 
@@ -73,7 +73,7 @@ func (c *Controller) AdmitConn(caller service.Caller, conn *clientport.Conn, dem
 // not enforced, a local administrator may use such a slot for an administrative request.
 func mayUseReserved(p service.Principal, caller service.Caller, adminRequest bool) bool {
 	if p.Mode.Enforced() {
-		return p.Held.May(rights.ToAll(rights.Cluster, rights.Admin))
+		return p.Held.May(rbac.ToAll(rbac.Cluster, rbac.Admin))
 	}
 	return adminRequest && caller.Unproven() == nil
 }
@@ -82,7 +82,7 @@ func mayUseReserved(p service.Principal, caller service.Caller, adminRequest boo
 // locks and sessions.
 func isAdministrative(n machine.Access) bool {
 	return !n.Takes && !slices.ContainsFunc(n.Sessions, func(s machine.UsedSession) bool { return s.Others == 0 }) &&
-		!slices.ContainsFunc(n.Rights, func(r rights.Need) bool {
-			return r.Verb != rights.Break && (r.Kind == rights.Locks || r.Kind == rights.Elections || r.Kind == rights.Keys)
+		!slices.ContainsFunc(n.Rights, func(r rbac.Need) bool {
+			return r.Verb != rbac.Break && (r.Kind == rbac.Locks || r.Kind == rbac.Elections || r.Kind == rbac.Keys)
 		})
 }

@@ -4,8 +4,7 @@ import (
 	"errors"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/internal/apierror"
-	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/apierror"
 )
 
 const (
@@ -33,7 +32,7 @@ func NewDecoder() *Decoder {
 func (d *Decoder) Decode(b []byte, msg any) (release func(), err error) {
 	err = d.shapes.Measure(msg, b, api.MaxClientParts)
 	if e, ok := errors.AsType[*api.BoundsError](err); ok {
-		return nil, apierror.Wrap(refusal.Invalid("%s", e.Reason))
+		return nil, apierror.Wrap(apierror.Invalid("%s", e.Reason))
 	}
 	release = func() {}
 	if err == nil {
@@ -42,7 +41,7 @@ func (d *Decoder) Decode(b []byte, msg any) (release func(), err error) {
 	}
 	if err != nil {
 		release()
-		return nil, apierror.Wrap(refusal.Invalid("cannot decode the message: %v", err))
+		return nil, apierror.Wrap(apierror.Invalid("cannot decode the message: %v", err))
 	}
 	return release, nil
 }

@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/apierror"
 )
 
 const (
@@ -65,11 +65,11 @@ func (l *Load) add(t *Ticket, releases bool) *api.Error {
 	case releases:
 		return nil
 	case l.Stopping():
-		return refusal.Stopping()
+		return apierror.Stopping()
 	case streamBytes > maxStreamBytes:
-		return refusal.Overloaded("too much pending request data on this stream: %d bytes (limit %d)", streamBytes, maxStreamBytes)
+		return apierror.Overloaded("too much pending request data on this stream: %d bytes (limit %d)", streamBytes, maxStreamBytes)
 	case nodeBytes > maxNodeBytes:
-		return refusal.Overloaded("too much pending request data on this node: %d bytes (limit %d)", nodeBytes, maxNodeBytes)
+		return apierror.Overloaded("too much pending request data on this node: %d bytes (limit %d)", nodeBytes, maxNodeBytes)
 	case nodeRequests > int64(l.maxInFlight):
 		return l.checkShare(t, streamRequests)
 	}
@@ -88,9 +88,9 @@ func (l *Load) checkShare(ticket *Ticket, streamRequests int) *api.Error {
 	share, t := l.fairShare(), ticket.tenant
 	switch {
 	case t == nil && streamRequests > share:
-		return refusal.Overloaded("too many concurrent requests: %d on this node, and a stream is limited to %d", l.requests.Load(), share)
+		return apierror.Overloaded("too many concurrent requests: %d on this node, and a stream is limited to %d", l.requests.Load(), share)
 	case t != nil && t.requests.Load() > int64(share) && (ticket.stream == nil || streamRequests > share/int(max(1, t.streams.Load()))):
-		return refusal.Overloaded("too many concurrent requests: %d on this node, and %s is limited to %d",
+		return apierror.Overloaded("too many concurrent requests: %d on this node, and %s is limited to %d",
 			l.requests.Load(), t.name, share)
 	}
 	return nil

@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/service"
 )
 
@@ -75,7 +75,7 @@ func (o *Outbox) Add(r *api.Response) (overflowed bool) {
 	}
 	if o.bytes+size > o.limit || (o.bytes+size > guaranteedQueueBytes && o.budget.isFull()) {
 		o.ended = &api.Error{
-			Code: api.Code_OVERLOADED, RetryAfterMs: refusal.RetryOverload,
+			Code: api.Code_OVERLOADED, RetryAfterMs: apierror.RetryOverload,
 			Message: "stream closed: the client did not read its responses, and the send buffer is full",
 		}
 		o.overflowed = true
@@ -123,7 +123,7 @@ func (o *Outbox) Close() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.ended == nil {
-		o.ended = refusal.Unavailable("the stream is closed")
+		o.ended = apierror.Unavailable("the stream is closed")
 	}
 	o.queue, o.sizes, o.bytes, o.bytesBeingWritten = nil, nil, 0, 0
 	o.updateBudgetLocked()

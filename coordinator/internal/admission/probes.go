@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 // ProbePeriod is how often a probe allowance is refilled. Clients probe every 3 s.
@@ -50,6 +50,6 @@ func (c *Controller) RefillProbes(m *machine.Machine) {
 	}
 	c.probesRefilled = time.Now()
 	for name, chain := range *chains {
-		chain.mostSpecific().probes.refill(m.Used(name)[rights.OpenSessions])
+		chain.mostSpecific().probes.refill(m.Used(name)[rbac.OpenSessions])
 	}
 }

@@ -9,9 +9,9 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/apierror"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/service"
-	"github.com/conch-lock/conch/rights"
 )
 
 // quota is this node's state for one quota of a cell. It survives changes of the permission table. Only the request rate and the
@@ -31,19 +31,19 @@ type quotaChain struct {
 func (c *quotaChain) mostSpecific() *quota { return c.quotas[0] }
 
 // SetTable adopts the quotas of a new permission table. It runs on the loop.
-func (c *Controller) SetTable(t *rights.Table) {
+func (c *Controller) SetTable(t *rbac.Table) {
 	if t.Quotas() == 0 {
 		c.chains.Store(nil)
 		return
 	}
 	old, quotas := c.chains.Load(), map[string]*quota{}
-	t.Each(rights.KeyQuota, "", func(_ string, item rights.Item) bool {
-		config := item.(*rights.Quota)
+	t.Each(rbac.KeyQuota, "", func(_ string, item rbac.Item) bool {
+		config := item.(*rbac.Quota)
 		q := &quota{tenant: tenant{name: config.Of}}
 		if old != nil && (*old)[config.Of] != nil {
 			q = (*old)[config.Of].mostSpecific()
 		}
-		q.setRate(config.Limits[rights.RequestRate])
+		q.setRate(config.Limits[rbac.RequestRate])
 		quotas[config.Of] = q
 		return true
 	})
@@ -57,10 +57,10 @@ func (c *Controller) SetTable(t *rights.Table) {
 // newQuotaChain returns the chain that begins with the named quota.
 func newQuotaChain(name string, quotas map[string]*quota) *quotaChain {
 	chain := &quotaChain{}
-	for ; name != ""; name = rights.Wider(name) {
+	for ; name != ""; name = rbac.Wider(name) {
 		if q := quotas[name]; q != nil {
 			chain.quotas = append(chain.quotas, q)
-			if name != rights.Everybody {
+			if name != rbac.Everybody {
 				chain.tenant = &q.tenant
 			}
 		}
@@ -75,7 +75,7 @@ func (c *Controller) checkRate(quotas *quotaChain, r Request) *api.Error {
 	}
 	exceeded, e := quotas.take(time.Now())
 	if e != nil {
-		c.onRateLimited(exceeded.name, rights.RequestRate)
+		c.onRateLimited(exceeded.name, rbac.RequestRate)
 	}
 	return e
 }
@@ -104,7 +104,7 @@ func (c *Controller) isRateExempt(quotas *quotaChain, r Request) bool {
 // isAuthAdmin reports whether a caller may change all permissions. While authentication is disabled, local administrators may.
 func (c *Controller) isAuthAdmin(caller service.Caller) bool {
 	if p := c.principal(caller); p.Mode.Enabled() {
-		return p.Held.May(rights.ToAll(rights.Identities, rights.Admin))
+		return p.Held.May(rbac.ToAll(rbac.Identities, rbac.Admin))
 	}
 	return caller.Unproven() == nil
 }
@@ -134,9 +134,9 @@ func (c *quotaChain) take(now time.Time) (exceeded *quota, e *api.Error) {
 			for _, r := range taken {
 				r.CancelAt(now)
 			}
-			e := refusal.Overloaded("%s: rate limit of %.0f requests per second exceeded on this node: send fewer requests, or raise the quota (conch auth quota set)",
+			e := apierror.Overloaded("%s: rate limit of %.0f requests per second exceeded on this node: send fewer requests, or raise the quota (conch auth quota set)",
 				q.name, limit.Limit())
-			e.RetryAfterMs = max(refusal.RetryOverload, uint64((wait+time.Millisecond-1)/time.Millisecond))
+			e.RetryAfterMs = max(apierror.RetryOverload, uint64((wait+time.Millisecond-1)/time.Millisecond))
 			return q, e
 		}
 	}

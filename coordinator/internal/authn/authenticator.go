@@ -9,8 +9,8 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/internal/eventloop"
 	"github.com/conch-lock/conch/coordinator/issuers"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/service"
-	"github.com/conch-lock/conch/rights"
 )
 
 // Authenticator authenticates the clients of one cell. It has a copy of the newest permission table and the cluster time, for the
@@ -20,7 +20,7 @@ type Authenticator struct {
 	// adminBySocket allows only clients of the Unix socket to count as local administrators.
 	adminBySocket bool
 
-	table atomic.Pointer[rights.Table]
+	table atomic.Pointer[rbac.Table]
 	now   atomic.Int64 // cluster time, in microseconds
 
 	verifier  *issuers.Verifier
@@ -49,7 +49,7 @@ func (a *Authenticator) UseKeySources(sources map[string]func(context.Context) (
 }
 
 // SetTable publishes a new permission table. It runs on the loop.
-func (a *Authenticator) SetTable(t *rights.Table) {
+func (a *Authenticator) SetTable(t *rbac.Table) {
 	old := a.table.Swap(t)
 	a.verifier.ForgetUntrusted(t.Issuers())
 	if a.savedKeys != nil {
@@ -62,7 +62,7 @@ func (a *Authenticator) SetTable(t *rights.Table) {
 }
 
 // Table returns the newest permission table that this node has applied.
-func (a *Authenticator) Table() *rights.Table { return a.table.Load() }
+func (a *Authenticator) Table() *rbac.Table { return a.table.Load() }
 
 // SetNow publishes the cluster time in microseconds. It runs on the loop.
 func (a *Authenticator) SetNow(now int64) { a.now.Store(now) }
@@ -85,7 +85,7 @@ func (a *Authenticator) PrefetchIssuerKeys() {
 		return
 	}
 	a.nextPrefetch = time.Now().Add(prefetchCheckInterval)
-	if trusted := a.Table().Issuers(); slices.ContainsFunc(trusted, func(i *rights.Issuer) bool { return i.Login }) {
+	if trusted := a.Table().Issuers(); slices.ContainsFunc(trusted, func(i *rbac.Issuer) bool { return i.Login }) {
 		a.loop.Go(func(ctx context.Context) { a.verifier.Prefetch(ctx, trusted) })
 	}
 }
@@ -122,7 +122,7 @@ func (a *Authenticator) Authenticate(ctx context.Context, c *Caller) *api.Error 
 
 // Check returns the error for a caller that lacks a permission, and counts the denial. Before it rejects a caller, it tries to
 // catch up with the leader. It must not be called from the loop.
-func (a *Authenticator) Check(ctx context.Context, c *Caller, needs ...rights.Need) *api.Error {
+func (a *Authenticator) Check(ctx context.Context, c *Caller, needs ...rbac.Need) *api.Error {
 	if !a.Allows(c, needs...) {
 		_ = a.loop.CatchUp(ctx) // without a leader, the local table decides
 	}
@@ -131,7 +131,7 @@ func (a *Authenticator) Check(ctx context.Context, c *Caller, needs ...rights.Ne
 
 // CheckConfirmed is like Check, but returns a retryable error instead of a denial that no leader has confirmed. The caller's
 // credential or grant may be newer than this node's table.
-func (a *Authenticator) CheckConfirmed(ctx context.Context, c *Caller, needs ...rights.Need) *api.Error {
+func (a *Authenticator) CheckConfirmed(ctx context.Context, c *Caller, needs ...rbac.Need) *api.Error {
 	if !a.Allows(c, needs...) {
 		if e := a.loop.CatchUp(ctx); e != nil {
 			return e
@@ -141,17 +141,17 @@ func (a *Authenticator) CheckConfirmed(ctx context.Context, c *Caller, needs ...
 }
 
 // CheckLocal is like Check, but neither waits for the leader nor counts a denial.
-func (a *Authenticator) CheckLocal(c *Caller, needs ...rights.Need) *api.Error {
+func (a *Authenticator) CheckLocal(c *Caller, needs ...rbac.Need) *api.Error {
 	return a.loop.Service.Forbids(c, a.Table(), a.Now(), needs...)
 }
 
 // Allows reports whether CheckLocal accepts a caller.
-func (a *Authenticator) Allows(c *Caller, needs ...rights.Need) bool {
+func (a *Authenticator) Allows(c *Caller, needs ...rbac.Need) bool {
 	return a.CheckLocal(c, needs...) == nil
 }
 
 // ProvesPermissions reports whether a caller has a valid credential with the permissions, whether or not the cell enforces them.
-func (a *Authenticator) ProvesPermissions(c *Caller, needs []rights.Need) bool {
+func (a *Authenticator) ProvesPermissions(c *Caller, needs []rbac.Need) bool {
 	s := a.Resolve(c)
-	return s.Refusal == nil && s.Identity != rights.Anonymous && s.Held.Missing(needs) == nil
+	return s.Refusal == nil && s.Identity != rbac.Anonymous && s.Held.Missing(needs) == nil
 }

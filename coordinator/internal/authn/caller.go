@@ -8,14 +8,14 @@ import (
 	"sync/atomic"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/clientport"
 	"github.com/conch-lock/conch/coordinator/issuers"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/service"
+	"github.com/conch-lock/conch/internal/accesstoken"
 	"github.com/conch-lock/conch/internal/issuerprobe"
-	"github.com/conch-lock/conch/rights"
-	"github.com/conch-lock/conch/rights/accesstoken"
 )
 
 // Caller is the sender of the requests on a stream or of a unary call, with the credentials that it has presented. Its identity
@@ -31,13 +31,13 @@ type Caller struct {
 
 // credential is a parsed, immutable credential. It takes precedence over a client certificate.
 type credential struct {
-	tokenID             string              // ID of the access token; empty for other credentials
-	hash                [32]byte            // hash of the access token's secret
-	isProbe             bool                // see package issuerprobe
-	jwt                 *issuers.Token      // verified JWT of a trusted issuer; nil for other credentials
-	parseErr            error               // why the credential is malformed or could not be verified
-	internalIdentity    string              // identity of the node's own work; empty for a client
-	internalPermissions *rights.Permissions // all permissions of internalIdentity
+	tokenID             string            // ID of the access token; empty for other credentials
+	hash                [32]byte          // hash of the access token's secret
+	isProbe             bool              // see package issuerprobe
+	jwt                 *issuers.Token    // verified JWT of a trusted issuer; nil for other credentials
+	parseErr            error             // why the credential is malformed or could not be verified
+	internalIdentity    string            // identity of the node's own work; empty for a client
+	internalPermissions *rbac.Permissions // all permissions of internalIdentity
 }
 
 // noCredential is the credential of clients that have presented none.
@@ -46,7 +46,7 @@ var noCredential = &credential{}
 // resolvedIdentity is an immutable result of [Caller.Under], with the inputs on which the result depends.
 type resolvedIdentity struct {
 	service.Standing
-	table      *rights.Table
+	table      *rbac.Table
 	credential *credential
 	validUntil int64 // cluster time at which the access token expires
 }
@@ -100,7 +100,7 @@ var anonymous = &Caller{}
 func (c *Caller) Become(next service.Caller) { c.credential.Store(next.(*Caller).current()) }
 
 // Under implements [service.Caller].
-func (c *Caller) Under(t *rights.Table, now int64) *service.Standing {
+func (c *Caller) Under(t *rbac.Table, now int64) *service.Standing {
 	if c == nil {
 		c = anonymous
 	}
@@ -116,7 +116,7 @@ func (c *Caller) Under(t *rights.Table, now int64) *service.Standing {
 		s.Held = t.EffectivePermissions(s.Identity)
 	}
 	s.Shows = cred != noCredential
-	s.Certified = s.Refusal == nil && !s.Shows && s.Identity != rights.Anonymous
+	s.Certified = s.Refusal == nil && !s.Shows && s.Identity != rbac.Anonymous
 	if cred.jwt != nil {
 		s.Expires = cred.jwt.Expires.UnixMilli()
 	}
@@ -148,19 +148,19 @@ func (c *Caller) Host() string {
 
 // identify returns the identity that a credential proves, or else the identity in the client certificate. After an error the
 // identity is anonymous.
-func (c *Caller) identify(cred *credential, t *rights.Table, now int64) (identity, tokenID string, e *api.Error) {
+func (c *Caller) identify(cred *credential, t *rbac.Table, now int64) (identity, tokenID string, e *api.Error) {
 	if cred.internalIdentity != "" {
 		return cred.internalIdentity, "", nil
 	}
 	if cred.parseErr != nil {
-		return rights.Anonymous, "", unverifiedCredentialError(cred.parseErr)
+		return rbac.Anonymous, "", unverifiedCredentialError(cred.parseErr)
 	}
 	if cred.tokenID != "" {
 		if identity, ok := t.Identify(cred.tokenID, cred.hash, now); ok {
 			return identity, cred.tokenID, nil
 		}
-		return rights.Anonymous, "",
-			refusal.Unauthenticated("access token %s is invalid, expired or revoked: get a new token, or log in again", cred.tokenID)
+		return rbac.Anonymous, "",
+			apierror.Unauthenticated("access token %s is invalid, expired or revoked: get a new token, or log in again", cred.tokenID)
 	}
 	var err error
 	if cred.jwt != nil {
@@ -177,18 +177,18 @@ func (c *Caller) identify(cred *credential, t *rights.Table, now int64) (identit
 	}
 	switch {
 	case err != nil:
-		return rights.Anonymous, "", refusal.Unauthenticated("%v", err)
+		return rbac.Anonymous, "", apierror.Unauthenticated("%v", err)
 	case identity == "":
-		return rights.Anonymous, "", nil
+		return rbac.Anonymous, "", nil
 	case t.Blocked(identity):
-		return rights.Anonymous, "", refusal.Unauthenticated("%s is blocked", identity)
+		return rbac.Anonymous, "", apierror.Unauthenticated("%s is blocked", identity)
 	}
 	return identity, "", nil
 }
 
 // unverifiedCredentialError returns the rejection of a credential that is malformed or could not be verified.
 func unverifiedCredentialError(err error) *api.Error {
-	e := refusal.Unauthenticated("%v", err)
+	e := apierror.Unauthenticated("%v", err)
 	switch {
 	case errors.Is(err, issuerprobe.ErrFetchFailed):
 		e.Cause = api.Cause_ISSUER_KEYS_UNAVAILABLE
@@ -199,7 +199,7 @@ func unverifiedCredentialError(err error) *api.Error {
 }
 
 // NewInternalCaller returns a caller for work of the node itself, with a fixed identity and fixed permissions. It is valid in all cells.
-func NewInternalCaller(identity string, permissions *rights.Permissions) *Caller {
+func NewInternalCaller(identity string, permissions *rbac.Permissions) *Caller {
 	c := &Caller{}
 	c.credential.Store(&credential{internalIdentity: identity, internalPermissions: permissions})
 	return c

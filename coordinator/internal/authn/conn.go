@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/clientport"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 // Conn is a client's connection with the identity in its TLS client certificate. Certificates are optional. They are verified
@@ -82,8 +82,8 @@ func (c *Conn) verifyCert() (string, error) {
 		return "", errors.New("client certificate has no identity: it must have a URI SAN or a common name")
 	}
 	c.expires = leaf.NotAfter
-	identity := rights.Certified + name
-	if err := rights.CheckIdentity(identity); err != nil {
+	identity := rbac.Certified + name
+	if err := rbac.CheckIdentity(identity); err != nil {
 		return "", fmt.Errorf("invalid identity in the client certificate: %w", err)
 	}
 	c.renewal = c.checkExpiry(identity, leaf)

@@ -10,7 +10,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/internal/testing/bubble"
+	"github.com/conch-lock/conch/testkit/bubble"
 )
 
 // TestDenialsAreLoggedOncePerMinute checks that the log has one message a minute for each denied identity, with the number of denials.

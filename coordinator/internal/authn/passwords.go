@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/apierror"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/service"
-	"github.com/conch-lock/conch/rights"
-	"github.com/conch-lock/conch/rights/password"
+	"github.com/conch-lock/conch/internal/password"
 )
 
 const (
@@ -55,7 +55,7 @@ func (p *Passwords) Showing(old service.Caller, credential string) service.Calle
 }
 
 // Compare implements [service.Secrets].
-func (p *Passwords) Compare(c *service.Call, known *rights.Password, text string, then func(matches bool)) {
+func (p *Passwords) Compare(c *service.Call, known *rbac.Password, text string, then func(matches bool)) {
 	if p.pending.Add(1) > MaxConcurrentHashes+MaxQueuedHashes {
 		p.pending.Add(-1)
 		c.Reject(tooManyLogins())
@@ -65,7 +65,7 @@ func (p *Passwords) Compare(c *service.Call, known *rights.Password, text string
 		if matches, done := p.compare(ctx, known, text); done {
 			p.auth.loop.Submit(service.Item{Call: c, Run: func() { then(matches) }})
 		} else {
-			c.Reject(refusal.Stopping())
+			c.Reject(apierror.Stopping())
 		}
 	})
 }
@@ -85,7 +85,7 @@ func (p *Passwords) Answer(c *service.Call, r *api.Response, wrong bool) {
 
 // compare reports whether a password matches; done is false if ctx ended first. It takes just as long without a known password,
 // so that the response time does not reveal which identities exist.
-func (p *Passwords) compare(ctx context.Context, known *rights.Password, text string) (matches, done bool) {
+func (p *Passwords) compare(ctx context.Context, known *rbac.Password, text string) (matches, done bool) {
 	defer p.pending.Add(-1)
 	if ctx.Err() != nil {
 		return false, false
@@ -96,7 +96,7 @@ func (p *Passwords) compare(ctx context.Context, known *rights.Password, text st
 	case <-ctx.Done():
 		return false, false
 	}
-	cost, want := password.Usual(), &rights.Password{}
+	cost, want := password.Usual(), &rbac.Password{}
 	if known != nil {
 		cost, want = password.Cost{KiB: known.KiB, Passes: known.Passes, Threads: known.Threads}, known
 	}
@@ -107,7 +107,7 @@ func (p *Passwords) compare(ctx context.Context, known *rights.Password, text st
 // Hash returns the record for a new password. It shares the limits of the hashes for logins.
 func (p *Passwords) Hash(ctx context.Context, identity, text string) (*api.RightsPassword, *api.Error) {
 	if n := len(text); n > password.MaxSize {
-		return nil, refusal.Invalid("password too long: %d bytes (limit %d)", n, password.MaxSize)
+		return nil, apierror.Invalid("password too long: %d bytes (limit %d)", n, password.MaxSize)
 	}
 	defer p.pending.Add(-1)
 	if p.pending.Add(1) > MaxConcurrentHashes+MaxQueuedHashes {
@@ -118,11 +118,11 @@ func (p *Passwords) Hash(ctx context.Context, identity, text string) (*api.Right
 		defer func() { <-p.slots }()
 		return password.New(identity, text), nil
 	case <-ctx.Done():
-		return nil, refusal.New(api.Code_UNAVAILABLE,
+		return nil, apierror.New(api.Code_UNAVAILABLE,
 			"the request was canceled or timed out while the password was being hashed; it was not applied")
 	}
 }
 
 func tooManyLogins() *api.Error {
-	return refusal.Overloaded("too many pending logins on this node (limit %d)", MaxQueuedHashes)
+	return apierror.Overloaded("too many pending logins on this node (limit %d)", MaxQueuedHashes)
 }

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/internal/datadir"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/raftnode/disk"
-	"github.com/conch-lock/conch/rights"
 )
 
 // maxSavedKeysBytes limits the size of a file with signing keys, which is above the limit of an issuer's response.
@@ -34,7 +34,7 @@ type savedKeys struct {
 // savedKeysFile is the content of a file of savedKeys.
 type savedKeysFile struct {
 	Fetched time.Time `json:"fetched"`
-	// TableChanges is [rights.Table.Changes] at the time of the fetch.
+	// TableChanges is [rbac.Table.Changes] at the time of the fetch.
 	TableChanges uint64 `json:"table_changes"`
 	KeySet       []byte `json:"jwks"`
 }
@@ -47,13 +47,13 @@ func (a *Authenticator) SaveIssuerKeysIn(filesystem disk.FS, dir string) {
 }
 
 // fileOf returns the issuer's file. Its name depends on the settings that determine the keys, so a changed issuer has no saved keys.
-func (s *savedKeys) fileOf(issuer *rights.Issuer) string {
+func (s *savedKeys) fileOf(issuer *rbac.Issuer) string {
 	hash := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", issuer.Name, issuer.URL, issuer.KeysURL, issuer.Authorities))
 	return path.Join(s.dir, fmt.Sprintf("issuer-%x.json", hash[:16]))
 }
 
 // Load implements [issuers.KeyStore].
-func (s *savedKeys) Load(issuer *rights.Issuer) (keySet []byte, fetched time.Time) {
+func (s *savedKeys) Load(issuer *rbac.Issuer) (keySet []byte, fetched time.Time) {
 	saved, err := s.read(issuer)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		s.auth.loop.Log.Warn().Str("issuer", issuer.Name).Err(err).Msg("cannot read the saved signing keys of the issuer")
@@ -61,7 +61,7 @@ func (s *savedKeys) Load(issuer *rights.Issuer) (keySet []byte, fetched time.Tim
 	return saved.KeySet, saved.Fetched
 }
 
-func (s *savedKeys) read(issuer *rights.Issuer) (savedKeysFile, error) {
+func (s *savedKeys) read(issuer *rbac.Issuer) (savedKeysFile, error) {
 	f, err := s.fs.Open(s.fileOf(issuer))
 	if err != nil {
 		return savedKeysFile{}, err
@@ -75,7 +75,7 @@ func (s *savedKeys) read(issuer *rights.Issuer) (savedKeysFile, error) {
 }
 
 // Save implements [issuers.KeyStore].
-func (s *savedKeys) Save(issuer *rights.Issuer, keySet []byte) {
+func (s *savedKeys) Save(issuer *rbac.Issuer, keySet []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	table := s.auth.Table()
@@ -91,13 +91,13 @@ func (s *savedKeys) Save(issuer *rights.Issuer, keySet []byte) {
 	}
 }
 
-func (s *savedKeys) isTrusted(issuer *rights.Issuer, table *rights.Table) bool {
-	return slices.ContainsFunc(table.Issuers(), func(other *rights.Issuer) bool { return s.fileOf(other) == s.fileOf(issuer) })
+func (s *savedKeys) isTrusted(issuer *rbac.Issuer, table *rbac.Table) bool {
+	return slices.ContainsFunc(table.Issuers(), func(other *rbac.Issuer) bool { return s.fileOf(other) == s.fileOf(issuer) })
 }
 
 // forgetRemoved deletes the keys of the issuers that a change of the permission table has removed, because an issuer is removed when its
 // key has leaked. It runs on the loop.
-func (s *savedKeys) forgetRemoved(before, after *rights.Table) {
+func (s *savedKeys) forgetRemoved(before, after *rbac.Table) {
 	if before.Changes() == after.Changes() {
 		return
 	}
@@ -109,7 +109,7 @@ func (s *savedKeys) forgetRemoved(before, after *rights.Table) {
 }
 
 // remove deletes an issuer's keys, unless they were fetched after the given table change. That happens when a restart replays the log.
-func (s *savedKeys) remove(issuer *rights.Issuer, tableChanges uint64) {
+func (s *savedKeys) remove(issuer *rbac.Issuer, tableChanges uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	saved, err := s.read(issuer)

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/clientport"
-	"github.com/conch-lock/conch/coordinator/internal/apierror"
+	"github.com/conch-lock/conch/coordinator/internal/httperror"
 	"github.com/conch-lock/conch/coordinator/issuers"
-	"github.com/conch-lock/conch/coordinator/refusal"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 const (
@@ -81,12 +81,12 @@ type ssoRequest struct {
 func (p *SSOProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	q := &ssoRequest{}
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, MaxSSORequestBytes)).Decode(q); err != nil {
-		apierror.WriteHTTP(w, refusal.Invalid("invalid JSON in the login request: %v", err))
+		httperror.WriteHTTP(w, apierror.Invalid("invalid JSON in the login request: %v", err))
 		return
 	}
 	response, e := p.forward(r.Context(), q, r.Header.Get("Origin"))
 	if e != nil {
-		apierror.WriteHTTP(w, e)
+		httperror.WriteHTTP(w, e)
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
@@ -98,12 +98,12 @@ func (p *SSOProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (p *SSOProxy) forward(ctx context.Context, q *ssoRequest, origin string) (any, *api.Error) {
 	issuer := p.loginIssuer(q.Provider)
 	if issuer == nil {
-		return nil, refusal.Invalid(
+		return nil, apierror.Invalid(
 			"single sign-on is not configured for provider %.100q: an administrator can add it with conch auth issuer add --client-id",
 			q.Provider)
 	}
 	if q.Code != "" && origin == "" {
-		return nil, refusal.Invalid(
+		return nil, apierror.Invalid(
 			"only the web UI may send an OIDC authorization code to a node, and this request has no Origin header: use conch login --sso")
 	}
 	var from netip.Prefix
@@ -111,7 +111,7 @@ func (p *SSOProxy) forward(ctx context.Context, q *ssoRequest, origin string) (a
 		from = clientport.Source(conn.RemoteAddr())
 	}
 	if !p.acquireSlot(from) {
-		return nil, refusal.Overloaded("too many concurrent single sign-on logins on this node (limit %d, or %d per address): retry later",
+		return nil, apierror.Overloaded("too many concurrent single sign-on logins on this node (limit %d, or %d per address): retry later",
 			maxSSORequests, MaxSSORequestsPerAddress)
 	}
 	defer p.releaseSlot(from)
@@ -130,18 +130,18 @@ func (p *SSOProxy) forward(ctx context.Context, q *ssoRequest, origin string) (a
 		response, err = issuers.Enter(ctx, issuer)
 	}
 	if refused := (*issuers.Refusal)(nil); errors.As(err, &refused) {
-		return nil, refusal.Unauthenticated("%v", refused)
+		return nil, apierror.Unauthenticated("%v", refused)
 	}
 	if err != nil {
 		p.auth.loop.Log.Warn().Str("issuer", issuer.Name).Err(err).Msg("login failed: no valid response from the issuer")
-		return nil, refusal.New(api.Code_UNAVAILABLE,
+		return nil, apierror.New(api.Code_UNAVAILABLE,
 			"no valid response from issuer %s: retry, or ask an administrator to check this node's log", issuer.Name)
 	}
 	return response, nil
 }
 
 // loginIssuer returns the issuer with this name if the issuer offers single sign-on, and otherwise nil.
-func (p *SSOProxy) loginIssuer(name string) *rights.Issuer {
+func (p *SSOProxy) loginIssuer(name string) *rbac.Issuer {
 	for _, i := range p.auth.Table().Issuers() {
 		if i.Login && i.Name == name {
 			return i

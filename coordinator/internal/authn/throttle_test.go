@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/bubble"
+	"github.com/conch-lock/conch/testkit/bubble"
 )
 
 // TestWrongPasswordsDelayLoginsFromSameAddress checks that an address is throttled after ten wrong passwords in a minute, and that

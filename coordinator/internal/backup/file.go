@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/internal/datadir"
+	"github.com/conch-lock/conch/coordinator/lineage"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/elections"
-	"github.com/conch-lock/conch/internal/lineage"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/raftnode/snapshot"
 	"github.com/conch-lock/conch/sessions"

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/coordinator/lineage"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/internal/lineage"
 	"github.com/conch-lock/conch/raftnode/snapshot"
 )
 

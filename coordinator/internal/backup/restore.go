@@ -12,11 +12,11 @@ import (
 	"github.com/conch-lock/conch/coordinator/internal/hostport"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/peers"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/internal/accesstoken"
 	"github.com/conch-lock/conch/raftnode"
 	"github.com/conch-lock/conch/raftnode/disk"
-	"github.com/conch-lock/conch/rights"
-	"github.com/conch-lock/conch/rights/accesstoken"
 )
 
 // RestoreConfig describes the node that a backup is restored to.
@@ -42,7 +42,7 @@ type RestoreConfig struct {
 func (cfg RestoreConfig) stateChanges() machine.Renewal {
 	r := machine.Renewal{Millis: time.Now().UnixMilli(), Blocked: cfg.Blocked, Settings: cfg.Settings}
 	if t := cfg.Administrator; t != nil {
-		r.Administrator = &rights.Credential{ID: t.ID(), Identity: rights.Administrator, Hash: t.Hash()}
+		r.Administrator = &rbac.Credential{ID: t.ID(), Identity: rbac.Administrator, Hash: t.Hash()}
 	}
 	return r
 }
@@ -61,7 +61,7 @@ func (cfg RestoreConfig) Check() error {
 		return fmt.Errorf("peer address: %w", err)
 	}
 	for _, name := range cfg.Blocked {
-		if err := rights.CheckIdentity(name); err != nil {
+		if err := rbac.CheckIdentity(name); err != nil {
 			return err
 		}
 	}
@@ -98,8 +98,8 @@ type AccessToken struct {
 // validAccessTokens lists the access tokens that m accepts.
 func validAccessTokens(m *machine.Machine) (list []AccessToken) {
 	t := m.Rights()
-	t.Each(rights.KeyCredential, "", func(_ string, x rights.Item) bool {
-		if c := x.(*rights.Credential); t.Valid(c.Identity, c.ID, int64(m.Now())) {
+	t.Each(rbac.KeyCredential, "", func(_ string, x rbac.Item) bool {
+		if c := x.(*rbac.Credential); t.Valid(c.Identity, c.ID, int64(m.Now())) {
 			list = append(list, AccessToken{c.ID, c.Identity})
 		}
 		return true

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/raftnode/disk"
-	"github.com/conch-lock/conch/rights"
 )
 
 // RestoredCell describes a restored cell other than the default cell.
@@ -118,7 +118,7 @@ func (r *cellRestore) storeUpload(b *Backup, millis int64) error {
 	if r.cfg.Administrator != nil {
 		// The administrator of the default cell has no permissions in other cells. This random credential has no known secret,
 		// and conch cells admin replaces it.
-		amendments.Administrator = &rights.Credential{ID: r.cfg.Administrator.ID(), Identity: rights.Administrator}
+		amendments.Administrator = &rbac.Credential{ID: r.cfg.Administrator.ID(), Identity: rbac.Administrator}
 		_, _ = crand.Read(amendments.Administrator.Hash[:]) // it cannot fail
 	}
 	id := newUploadID()

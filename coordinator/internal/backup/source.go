@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/lineage"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/store"
-	"github.com/conch-lock/conch/internal/lineage"
 	"github.com/conch-lock/conch/raftnode"
 )
 

@@ -6,8 +6,8 @@ import (
 
 	"github.com/conch-lock/conch/coordinator/cell"
 	"github.com/conch-lock/conch/coordinator/internal/datadir"
+	"github.com/conch-lock/conch/coordinator/lineage"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/internal/lineage"
 	"github.com/conch-lock/conch/raftnode"
 )
 

@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/fleet"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/placement"
 )
 
 // memoryForQuotas returns the memory that a node needs when cells with these quotas are full: 2.5 times the quotas. The documented
@@ -47,7 +47,7 @@ func AddMemoryWarnings(list *api.ListCellsResponse, nodes []*api.NodeStatus) *ap
 }
 
 // MemoryWarningFor returns the memory warning that a cell would have with another quota. It modifies cluster.Cells.
-func MemoryWarningFor(cluster fleet.Cluster, cell string, quota uint64) string {
+func MemoryWarningFor(cluster placement.Cluster, cell string, quota uint64) string {
 	cells := cluster.Cells.GetCells()
 	i := slices.IndexFunc(cells, func(c *api.CellInfo) bool { return c.GetName() == cell })
 	if i < 0 {

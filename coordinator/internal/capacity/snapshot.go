@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/conch-lock/conch/coordinator/fleet"
+	"github.com/conch-lock/conch/coordinator/placement"
 )
 
 const (
@@ -19,7 +19,7 @@ const (
 )
 
 // SnapshotGuard keeps the first snapshot of a new replica from filling the disk, on which the logs of all cells depend. It
-// aborts a transfer that reaches [fleet.DiskReserve]. The cell manager then stops the replica, so that the leader does not send
+// aborts a transfer that reaches [placement.DiskReserve]. The cell manager then stops the replica, so that the leader does not send
 // the snapshot again.
 type SnapshotGuard struct {
 	Measure func() (total, free uint64) // returns the size and free space of the disk in bytes; a total of 0 means unknown
@@ -37,7 +37,7 @@ type diskSpaceError struct {
 
 func (e *diskSpaceError) Error() string {
 	return fmt.Sprintf("%s for the cell's data (%d MiB free, of which %d MiB are reserved)",
-		fleet.NoDiskSpace, e.free>>20, fleet.DiskReserve>>20)
+		placement.NoDiskSpace, e.free>>20, placement.DiskReserve>>20)
 }
 
 func (*diskSpaceError) Unwrap() error { return syscall.ENOSPC }
@@ -57,7 +57,7 @@ func (s *SnapshotGuard) Retry() error {
 	_, free := s.Measure()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if e := s.lastErr; e != nil && free < e.free+fleet.DiskReserve/2 && time.Since(e.at) < spaceRetryInterval {
+	if e := s.lastErr; e != nil && free < e.free+placement.DiskReserve/2 && time.Since(e.at) < spaceRetryInterval {
 		return e
 	}
 	s.lastErr = nil
@@ -97,7 +97,7 @@ func (r *spaceLimitedReader) check() error {
 	if err := s.Err(); err != nil {
 		return err
 	}
-	if total, free := s.Measure(); total == 0 || free >= fleet.DiskReserve {
+	if total, free := s.Measure(); total == 0 || free >= placement.DiskReserve {
 		return nil
 	}
 	e := &diskSpaceError{free: r.freeBefore, at: time.Now()}

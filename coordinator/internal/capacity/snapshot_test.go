@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/coordinator/fleet"
-	"github.com/conch-lock/conch/internal/testing/bubble"
+	"github.com/conch-lock/conch/coordinator/placement"
+	"github.com/conch-lock/conch/testkit/bubble"
 )
 
 // smallDisk counts the free bytes that remain after writes.
@@ -46,8 +46,8 @@ func TestSnapshotTransferIsAbortedBeforeItFillsTheDisk(t *testing.T) {
 		if err := receive(20 * mib); err != nil {
 			t.Errorf("the transfer after disk space was freed failed: %v", err)
 		}
-		if disk.lowest < fleet.DiskReserve-spaceCheckBytes {
-			t.Errorf("the free space fell to %d bytes, want at least %d", disk.lowest, fleet.DiskReserve-spaceCheckBytes)
+		if disk.lowest < placement.DiskReserve-spaceCheckBytes {
+			t.Errorf("the free space fell to %d bytes, want at least %d", disk.lowest, placement.DiskReserve-spaceCheckBytes)
 		}
 	})
 }

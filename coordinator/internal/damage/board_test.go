@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/health"
-	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/raftnode"
+	"github.com/conch-lock/conch/testkit/bubble"
 )
 
 const node, otherNode raftnode.NodeID = 7 << 32, 8 << 32

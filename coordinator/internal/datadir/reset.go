@@ -8,8 +8,8 @@ import (
 	"path"
 
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/raftnode/disk"
-	"github.com/conch-lock/conch/rights"
 )
 
 // CellsDir is the subdirectory of a data directory that has one directory for each cell.
@@ -28,13 +28,13 @@ func resetDir(dataDir, cell string) string {
 }
 
 // ReadReset returns the credential that [WriteReset] left for a cell, or nil if no reset is pending.
-func ReadReset(filesystem disk.FS, dataDir, cell string) (*rights.Credential, error) {
+func ReadReset(filesystem disk.FS, dataDir, cell string) (*rbac.Credential, error) {
 	dir := resetDir(dataDir, cell)
 	b, err := readSmall(filesystem, path.Join(dir, ResetFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
-	c, text := &rights.Credential{Identity: rights.Administrator}, ""
+	c, text := &rbac.Credential{Identity: rbac.Administrator}, ""
 	if err == nil {
 		_, err = fmt.Sscanf(string(b), "%s %s\n", &c.ID, &text)
 	}

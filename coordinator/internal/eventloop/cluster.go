@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/refusal"
 )
 
 // CatchUp waits until this node has applied all entries that were committed when CatchUp was called.
@@ -17,13 +17,13 @@ func (l *Loop) CatchUp(ctx context.Context) *api.Error {
 	select {
 	case err := <-confirmed:
 		if err != nil {
-			return refusal.FromError(err)
+			return apierror.FromError(err)
 		}
 		return nil
 	case <-l.Group.Done():
-		return refusal.Stopping()
+		return apierror.Stopping()
 	case <-ctx.Done():
-		return refusal.New(api.Code_UNAVAILABLE,
+		return apierror.New(api.Code_UNAVAILABLE,
 			"this node did not catch up with the leader in time; the request was not applied: try another node")
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/cell"
-	"github.com/conch-lock/conch/coordinator/refusal"
 	"github.com/conch-lock/conch/coordinator/service"
 	"github.com/conch-lock/conch/raftnode"
 )
@@ -84,7 +84,7 @@ func (l *Loop) Submit(items ...service.Item) {
 	l.inbox.mu.Lock()
 	if l.inbox.closed {
 		l.inbox.mu.Unlock()
-		service.RejectItems(items, refusal.Stopping())
+		service.RejectItems(items, apierror.Stopping())
 		return
 	}
 	l.inbox.items = append(l.inbox.items, items...)
@@ -118,17 +118,17 @@ func (l *Loop) schedule() *api.Error {
 	case err == nil:
 		return nil
 	case errors.Is(err, raftnode.ErrBusy):
-		e := refusal.Overloaded("the node's request queue is full; the request was not applied")
+		e := apierror.Overloaded("the node's request queue is full; the request was not applied")
 		l.rejectInbox(e, false)
 		return e
 	default:
 		l.Close()
-		return refusal.Stopping()
+		return apierror.Stopping()
 	}
 }
 
 // Close rejects the queued items and all later items.
-func (l *Loop) Close() { l.rejectInbox(refusal.Stopping(), true) }
+func (l *Loop) Close() { l.rejectInbox(apierror.Stopping(), true) }
 
 func (l *Loop) rejectInbox(e *api.Error, closed bool) {
 	l.inbox.mu.Lock()
@@ -145,7 +145,7 @@ func (l *Loop) drain() {
 	defer l.Service.Flush()
 	if l.stateLost {
 		l.Close()
-		l.Service.Shed(refusal.Stopping())
+		l.Service.Shed(apierror.Stopping())
 		return
 	}
 	l.inbox.mu.Lock()

@@ -16,8 +16,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/internal/wire"
+	"github.com/conch-lock/conch/testkit/bubble"
 )
 
 const signingTime = time.Second

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/fleet"
+	"github.com/conch-lock/conch/coordinator/placement"
 	"github.com/conch-lock/conch/internal/health"
 )
 
@@ -19,7 +19,7 @@ const (
 
 // Evaluate returns the health of a surveyed cluster. The members and cells of a survey are from the same moment, so a promotion
 // cannot fall between the two.
-func Evaluate(cluster fleet.Cluster) *health.Report {
+func Evaluate(cluster placement.Cluster) *health.Report {
 	status := &api.StatusResponse{Nodes: cluster.Nodes}
 	for _, m := range cluster.Status.Members {
 		if m.ID == cluster.Status.Node {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/health"
-	"github.com/conch-lock/conch/internal/testing/bubble"
+	"github.com/conch-lock/conch/testkit/bubble"
 )
 
 // TestConcurrentCallersShareOneCheckStartedAfterTheirCall checks that concurrent callers share a health check, but never a check

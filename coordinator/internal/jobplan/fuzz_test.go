@@ -5,7 +5,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/internal/jobrecord"
-	"github.com/conch-lock/conch/internal/testing/jobfuzz"
+	"github.com/conch-lock/conch/testkit/jobfuzz"
 )
 
 // FuzzPlan checks that no record and no request makes a plan panic, or take much time or memory, and that a planned record is valid.

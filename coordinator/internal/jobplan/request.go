@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/bounds"
+	"github.com/conch-lock/conch/internal/bounds"
 	"github.com/conch-lock/conch/internal/jobrecord"
 )
 

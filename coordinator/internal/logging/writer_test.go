@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/bubble"
+	"github.com/conch-lock/conch/testkit/bubble"
 )
 
 func TestFullLogQueueDropsLinesInsteadOfBlocking(t *testing.T) {

@@ -5,15 +5,15 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/conch-lock/conch/coordinator/fleet"
 	"github.com/conch-lock/conch/coordinator/internal/healthcheck"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/placement"
 	"github.com/conch-lock/conch/raftnode"
 )
 
 // RemovalBlocker returns the reason why other cells still need a member of `default`, or "" if the member can be removed.
 // Removing an unreachable node is a repair, which the poor health of a cell does not block.
-func RemovalBlocker(cluster fleet.Cluster, m raftnode.Member, force bool) string {
+func RemovalBlocker(cluster placement.Cluster, m raftnode.Member, force bool) string {
 	stop, remaining := healthcheck.Evaluate(cluster).Stop(m.Name), *cluster.Directory
 	remaining.Cells = nil
 	why := ""
@@ -34,5 +34,5 @@ func RemovalBlocker(cluster fleet.Cluster, m raftnode.Member, force bool) string
 			remaining.Cells = append(remaining.Cells, row)
 		}
 	}
-	return cmp.Or(fleet.WhyNotRemovable(&remaining, cluster.Cells, machine.Node{ID: uint64(m.ID), Name: m.Name}), why)
+	return cmp.Or(placement.WhyNotRemovable(&remaining, cluster.Cells, machine.Node{ID: uint64(m.ID), Name: m.Name}), why)
 }

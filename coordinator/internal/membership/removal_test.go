@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/fleet"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/placement"
 	"github.com/conch-lock/conch/raftnode"
 )
 
@@ -27,7 +27,7 @@ func TestNodeRemovalIsBlockedIfCellWouldLackQuorumOrLeader(t *testing.T) {
 		"the node is down in election": {"eee-", false, ""},
 	} {
 		row := &machine.CellRow{Number: 2, Name: "team"}
-		k := fleet.Cluster{Directory: &machine.Directory{Cells: []*machine.CellRow{row}}}
+		k := placement.Cluster{Directory: &machine.Directory{Cells: []*machine.CellRow{row}}}
 		var replicas []*api.CellReplica
 		for i, state := range x.states {
 			node := fmt.Sprint("n", i+1)
@@ -47,7 +47,7 @@ func TestNodeRemovalIsBlockedIfCellWouldLackQuorumOrLeader(t *testing.T) {
 				replicas = append(replicas, r, &api.CellReplica{Node: node, Number: 1})
 			}
 		}
-		k.Cells = fleet.Describe(k.Directory, k.Nodes, replicas)
+		k.Cells = placement.Describe(k.Directory, k.Nodes, replicas)
 		why := RemovalBlocker(k, raftnode.Member{ID: 4, Name: "n4"}, x.force)
 		if !strings.Contains(why, x.why) || (why == "") != (x.why == "") {
 			want := "no reason"

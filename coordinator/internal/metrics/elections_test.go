@@ -9,7 +9,7 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/internal/failedterms"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/internal/testing/memcell"
+	"github.com/conch-lock/conch/testkit/memcell"
 )
 
 func TestElectionMetricsShowLeadersAndCandidatesUpToSeriesLimit(t *testing.T) {

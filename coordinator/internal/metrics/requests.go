@@ -6,9 +6,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/service"
 	"github.com/conch-lock/conch/locks"
-	"github.com/conch-lock/conch/rights"
 )
 
 // Requests has the metrics that request handling updates. All cells of a node share them.
@@ -69,7 +69,7 @@ func (m *Requests) ObserveResponse(k *service.Kind, code api.Code, began time.Ti
 }
 
 // CountQuotaExceeded counts a request that exceeded a quota.
-func (m *Requests) CountQuotaExceeded(quota string, r rights.Resource) {
+func (m *Requests) CountQuotaExceeded(quota string, r rbac.Resource) {
 	m.quotas.WithLabelValues(quota, r.Label()).Inc()
 }
 

@@ -12,8 +12,8 @@ import (
 	"strings"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/coordinator/internal/apierror"
-	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/coordinator/apierror"
+	"github.com/conch-lock/conch/coordinator/internal/httperror"
 	"github.com/conch-lock/conch/internal/shellcmd"
 )
 
@@ -106,7 +106,7 @@ func (g *Guard) RequireKnownHost(h http.Handler) http.Handler {
 		read := r.Method == http.MethodGet || r.Method == http.MethodHead
 		hasToken := r.Header.Get("Authorization") != "" || r.Header.Get("X-Consul-Token") != ""
 		if name := hostName(r.Host); read && !g.isKnownHost(name) && !hasToken {
-			apierror.WriteHTTP(w, refusal.New(api.Code_PERMISSION_DENIED,
+			httperror.WriteHTTP(w, apierror.New(api.Code_PERMISSION_DENIED,
 				"%q is not a known host name of this node, and is rejected to prevent DNS rebinding: "+
 					"use the node's address, or start the node with --allow-host %s", name, shellcmd.Quote(name)))
 			return

@@ -9,8 +9,8 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/coordinator/internal/jobindex"
+	"github.com/conch-lock/conch/internal/bounds"
 	"github.com/conch-lock/conch/internal/shellcmd"
 )
 

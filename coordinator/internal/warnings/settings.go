@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/internal/health"
 	"github.com/conch-lock/conch/internal/jobrecord"
 	"github.com/conch-lock/conch/internal/shellcmd"
-	"github.com/conch-lock/conch/rights"
 )
 
 // This file has the warnings about unsafe settings. They do not make a cluster unhealthy, because the health check must pass
@@ -56,13 +56,13 @@ func forPlainText(s *api.StatusResponse) (list []Warning) {
 
 // ForJobQuotas returns a warning for each of a cell's quotas that limits the keys under a path, but not the records of the jobs
 // under that path. After MaxPerKind warnings, one more warning counts the remaining quotas.
-func ForJobQuotas(cell string, t *rights.Table) (list []Warning) {
+func ForJobQuotas(cell string, t *rbac.Table) (list []Warning) {
 	if !t.Limits() {
 		return nil
 	}
 	omitted := 0
-	t.Each(rights.KeyQuota, "", func(_ string, x rights.Item) bool {
-		q := x.(*rights.Quota)
+	t.Each(rbac.KeyQuota, "", func(_ string, x rbac.Item) bool {
+		q := x.(*rbac.Quota)
 		records, needsQuota := jobrecord.QuotaPath(q.Of)
 		switch {
 		case !needsQuota || !limitsKeys(q) || areRecordsLimited(t, records):
@@ -84,8 +84,8 @@ func ForJobQuotas(cell string, t *rights.Table) (list []Warning) {
 
 // areRecordsLimited reports whether a path of job records, or a path above it, has key limits. A quota on all job records does not
 // count, because one team could exhaust it for the others.
-func areRecordsLimited(t *rights.Table, records string) bool {
-	for path := records; len(path) > len(jobrecord.KeyPrefix); path = rights.Wider(path) {
+func areRecordsLimited(t *rbac.Table, records string) bool {
+	for path := records; len(path) > len(jobrecord.KeyPrefix); path = rbac.Wider(path) {
 		if limitsKeys(t.Quota(path)) {
 			return true
 		}
@@ -93,17 +93,17 @@ func areRecordsLimited(t *rights.Table, records string) bool {
 	return false
 }
 
-func limitsKeys(q *rights.Quota) bool {
-	return q != nil && (q.Limits[rights.StoredKeys] > 0 || q.Limits[rights.KeyBytes] > 0)
+func limitsKeys(q *rbac.Quota) bool {
+	return q != nil && (q.Limits[rbac.StoredKeys] > 0 || q.Limits[rbac.KeyBytes] > 0)
 }
 
 // setQuotaCommand returns the command that sets a quota again. It repeats every limit, because the command replaces them all.
 // It names the cell, because in another cell it would replace that cell's quota.
-func setQuotaCommand(cell string, q *rights.Quota) string {
+func setQuotaCommand(cell string, q *rbac.Quota) string {
 	flags := ""
 	for r, limit := range q.Limits {
 		if limit > 0 {
-			flags += fmt.Sprintf(" --%s=%d", strings.ReplaceAll(rights.Resource(r).Label(), "_", "-"), limit)
+			flags += fmt.Sprintf(" --%s=%d", strings.ReplaceAll(rbac.Resource(r).Label(), "_", "-"), limit)
 		}
 	}
 	return shellcmd.Format("conch --cell=%s auth quota set %s"+flags, cell, q.Of)

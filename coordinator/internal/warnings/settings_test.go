@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
 func TestWarningToDisablePlaintextAppearsOnlyAfterAnIdleHour(t *testing.T) {
@@ -47,7 +47,7 @@ func TestWarningToDisablePlaintextMentionsInfrequentJobs(t *testing.T) {
 }
 
 func TestSuggestedQuotaCommandNamesCellAndEveryLimit(t *testing.T) {
-	q := &rights.Quota{Of: "-a;b/", Limits: rights.Amounts{0, 1, 2, 3, 4, 5, 6}}
+	q := &rbac.Quota{Of: "-a;b/", Limits: rbac.Amounts{0, 1, 2, 3, 4, 5, 6}}
 	const want = "conch --cell two auth quota set --sessions 1 --locks 2 --waiting 3 --requests 4 --keys 5 --key-bytes 6 -- '-a;b/'"
 	if got := setQuotaCommand("two", q); got != want {
 		t.Errorf("setQuotaCommand = %s, want %s", got, want)

@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestFencingGuideAdviceWorks follows the advice of the fencing pages for paused programs, poolers and deployments.

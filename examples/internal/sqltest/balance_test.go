@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/poll"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/fence"
+	"github.com/conch-lock/conch/testkit/poll"
 )
 
 // fencingRule is the method by which a worker fences its writes.

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/poll"
+	"github.com/conch-lock/conch/testkit/poll"
 )
 
 // This file tests the recipes of docs/migrating.md against the real systems.

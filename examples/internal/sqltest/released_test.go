@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/chaos/released"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // releasedFenceScript returns the file that a released conch fence sql prints. Reading the file saves the build of the release.

@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/programs"
-	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/testkit/programs"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // The database calls of a transfer, counted from 1, are two claims, a commit, two reads, two writes and a commit.

@@ -15,10 +15,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/cluster"
-	"github.com/conch-lock/conch/internal/testing/javaclient"
-	"github.com/conch-lock/conch/internal/testing/poll"
-	"github.com/conch-lock/conch/internal/testing/postgres"
+	"github.com/conch-lock/conch/testkit/cluster"
+	"github.com/conch-lock/conch/testkit/javaclient"
+	"github.com/conch-lock/conch/testkit/poll"
+	"github.com/conch-lock/conch/testkit/postgres"
 )
 
 // TestSpringBootExampleLosesNoUpdateWhenInstanceIsPaused pauses one of two instances between its read and its write. The balance must

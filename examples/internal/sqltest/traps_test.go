@@ -13,9 +13,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/conch-lock/conch/internal/testing/poll"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/fence"
+	"github.com/conch-lock/conch/testkit/poll"
 )
 
 // postgresTraps are scripts whose lines read "CONNECTION: STATEMENT", with " => TEXT" if the statement must fail with that text.

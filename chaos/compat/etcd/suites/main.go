@@ -25,8 +25,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/cluster"
-	"github.com/conch-lock/conch/internal/testing/testcache"
+	"github.com/conch-lock/conch/testkit/cluster"
+	"github.com/conch-lock/conch/testkit/testcache"
 )
 
 // testTimeout is how long a single test may take.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/bubble"
+	"github.com/conch-lock/conch/testkit/bubble"
 )
 
 // TestBlockedOutputWriteTimesOut checks that a failed node exits even if nobody reads its standard error.

@@ -14,10 +14,10 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/coordinator"
+	"github.com/conch-lock/conch/coordinator/rbac"
+	"github.com/conch-lock/conch/internal/accesstoken"
 	"github.com/conch-lock/conch/internal/pagetimer"
 	"github.com/conch-lock/conch/internal/shellcmd"
-	"github.com/conch-lock/conch/rights"
-	"github.com/conch-lock/conch/rights/accesstoken"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -59,7 +59,7 @@ func (e *authEditor) applyChanges(done string, fields map[string]any, changes ..
 
 func authEnableCommand() *cobra.Command {
 	var trial, now bool
-	dir, token := "", tokenRequest{identity: rights.Administrator}
+	dir, token := "", tokenRequest{identity: rbac.Administrator}
 	c := &cobra.Command{
 		Use: "enable", Short: "Enable authentication and access control",
 		Long: `Enables authentication and role-based access control (RBAC). Once authentication is enabled, clients
@@ -164,7 +164,7 @@ func (e *authEditor) enable(mode sdk.RightsMode, now bool, token tokenRequest) e
 		return nil
 	}
 	return token.issue(e.a, map[string]any{"mode": mode}, func(_ accesstoken.Token, x sdk.RightsChange) error {
-		return e.createFirstAdmin(x, sdk.Give(sdk.RoleGrant{Identity: rights.Administrator, Role: "admin"}), sdk.SetRightsMode(mode))
+		return e.createFirstAdmin(x, sdk.Give(sdk.RoleGrant{Identity: rbac.Administrator, Role: "admin"}), sdk.SetRightsMode(mode))
 	})
 }
 
@@ -276,7 +276,7 @@ func whoamiCommand() *cobra.Command {
 }
 
 func authResetCommand() *cobra.Command {
-	dir, token := "", tokenRequest{identity: rights.Administrator}
+	dir, token := "", tokenRequest{identity: rbac.Administrator}
 	c := &cobra.Command{
 		Use: "reset", Short: "Recover admin access by creating a new access token offline",
 		Long: `Use this command when no administrator can log in. Stop a node, run this command on its data
@@ -302,7 +302,7 @@ administrators, run conch auth grant ls and conch auth credential ls.`,
 				return app.UsageErrorf("--data-dir is required: the data directory of a stopped node")
 			}
 			others, unknown := coordinator.CellAdministrators(dir, a.Global.Cell)
-			others = slices.DeleteFunc(others, func(who string) bool { return who == rights.Administrator })
+			others = slices.DeleteFunc(others, func(who string) bool { return who == rbac.Administrator })
 			if len(others) > 0 {
 				a.Notify("these other administrators keep their access tokens: %s", report.Escape(strings.Join(others, ", ")))
 			}

@@ -12,9 +12,9 @@ import (
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/coordinator/rbac"
+	"github.com/conch-lock/conch/internal/accesstoken"
 	"github.com/conch-lock/conch/internal/shellcmd"
-	"github.com/conch-lock/conch/rights"
-	"github.com/conch-lock/conch/rights/accesstoken"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -159,7 +159,7 @@ func (e *authEditor) warnOfUnknownIdentity(identity string) {
 	credentials, err := e.c.Credentials(e.ctx)
 	passwords, err2 := e.c.Passwords(e.ctx)
 	issuers, err3 := e.c.Issuers(e.ctx)
-	if errors.Join(err, err2, err3) != nil || identity == rights.Anonymous || strings.HasPrefix(identity, rights.Certified) ||
+	if errors.Join(err, err2, err3) != nil || identity == rbac.Anonymous || strings.HasPrefix(identity, rbac.Certified) ||
 		slices.ContainsFunc(credentials, func(x sdk.Credential) bool { return is(x.Identity) }) || slices.ContainsFunc(passwords, is) ||
 		slices.ContainsFunc(issuers, func(x sdk.Issuer) bool { return strings.HasPrefix(identity, x.Name+"/") }) {
 		return

@@ -13,7 +13,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/cmd/conch/sso"
-	"github.com/conch-lock/conch/rights/accesstoken"
+	"github.com/conch-lock/conch/internal/accesstoken"
 	"github.com/conch-lock/conch/sdk"
 )
 

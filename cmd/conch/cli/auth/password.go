@@ -13,8 +13,8 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/internal/password"
 	"github.com/conch-lock/conch/internal/textfile"
-	"github.com/conch-lock/conch/rights/password"
 	"github.com/conch-lock/conch/sdk"
 )
 

@@ -9,10 +9,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
-	"github.com/conch-lock/conch/coordinator/fleet"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/placement"
+	"github.com/conch-lock/conch/coordinator/rbac"
+	"github.com/conch-lock/conch/internal/bounds"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -68,7 +68,7 @@ const forceMemoryUsage = "proceed even if the storage quotas of a node's cells a
 
 // withNewAdminToken generates an administrator's access token, saves it in a new file, and calls use to register the token.
 func withNewAdminToken(file string, use func(secret string) error) error {
-	secret, _, _ := sdk.NewCredential(rights.Administrator, 0)
+	secret, _, _ := sdk.NewCredential(rbac.Administrator, 0)
 	return app.SaveTokenAndCreate("--out", file, secret, func() error { return use(secret) })
 }
 
@@ -181,7 +181,7 @@ func pollCell(ctx context.Context, a *app.App, name, done string, complete func(
 			(app.IsFlagSet(a.Cmd, "timeout") && time.Since(began) > a.Global.Timeout) {
 			return x, fmt.Errorf("cell %s is not %s yet; the change continues in the background: see conch cells ls%s", name, done, why)
 		}
-		if noSpace := strings.Contains(x.Problem, fleet.NoDiskSpace); time.Since(said) > 10*time.Second || (noSpace && !saidNoSpace) {
+		if noSpace := strings.Contains(x.Problem, placement.NoDiskSpace); time.Since(said) > 10*time.Second || (noSpace && !saidNoSpace) {
 			said, saidNoSpace = time.Now(), noSpace
 			a.Notify("waiting until cell %s is %s%s", name, done, why)
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/coordinator"
-	"github.com/conch-lock/conch/rights"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -140,7 +140,7 @@ func (x *cellCreation) restore(ctx context.Context, a *app.App, cfg coordinator.
 	restored.Name = x.name
 	if secret != "" { // the new token replaces the administrator's restored tokens
 		restored.AccessTokens = slices.DeleteFunc(restored.AccessTokens, func(t coordinator.AccessToken) bool {
-			return t.Identity == rights.Administrator
+			return t.Identity == rbac.Administrator
 		})
 	}
 	for _, line := range report.RestoredCellWarnings(restored, b, cfg, a.Now()) {

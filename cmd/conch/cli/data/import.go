@@ -14,7 +14,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/cmd/conch/importer"
-	"github.com/conch-lock/conch/etcd/source"
+	"github.com/conch-lock/conch/frontend/etcd/source"
 	"github.com/conch-lock/conch/sdk"
 )
 

@@ -14,9 +14,9 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/cmd/conch/importer"
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/frontend/zookeeper/source"
+	"github.com/conch-lock/conch/frontend/zookeeper/znode"
 	"github.com/conch-lock/conch/sdk"
-	"github.com/conch-lock/conch/zookeeper/source"
-	"github.com/conch-lock/conch/zookeeper/znode"
 )
 
 // zooKeeperImport holds the flags of conch import zookeeper.

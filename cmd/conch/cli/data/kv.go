@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/internal/bounds"
 	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/internal/slowlink"
 	"github.com/conch-lock/conch/sdk"

@@ -9,8 +9,8 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/cmd/conch/report"
-	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/memcell"
 )
 
 func TestFindKeyLocksListsLocksHeldByEtcdAndZooKeeperClients(t *testing.T) {

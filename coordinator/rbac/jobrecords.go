@@ -1,0 +1,27 @@
+package rbac
+
+// Runs is the key prefix of the run records of periodic jobs: the job with the lock NAME stores its record at once/NAME.
+const Runs = "once/"
+
+// EffectivePermissions returns the permissions that a node applies to an identity's requests. They extend [Table.PermissionsOf], so that
+// permission on a lock also covers the run record of the job with that name. The state machine uses Of instead, because an access control
+// change must have the same outcome on nodes of all versions.
+func (t *Table) EffectivePermissions(identity string) *Permissions {
+	rules := t.RulesOf(identity)
+	for _, r := range rules[:len(rules):len(rules)] {
+		if r.Kind != Locks {
+			continue
+		}
+		names := Beginning(Runs)
+		names.From += r.Names.From
+		if r.Names.To != "" {
+			names.To = Runs + r.Names.To
+		}
+		if r.Verbs&Acquire != 0 {
+			rules = append(rules, Rule{Keys, Read | Write, names})
+		} else if r.Verbs&Observe != 0 {
+			rules = append(rules, Rule{Keys, Read, names})
+		}
+	}
+	return newHeld(rules)
+}

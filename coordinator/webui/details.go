@@ -1,0 +1,129 @@
+package webui
+
+import (
+	"slices"
+	"strconv"
+
+	"github.com/conch-lock/conch/locks"
+	"github.com/conch-lock/conch/sessions"
+)
+
+// This file has the detail views of one lock, election, session or host.
+
+// lockDetails is the header of a lock's detail view.
+type lockDetails struct {
+	lockRow
+	Found    bool `json:"found"` // the lock has a holder or a waiter
+	MayBreak bool `json:"may"`   // the viewer may break the lock
+}
+
+// electionDetails is the header of an election's detail view.
+type electionDetails struct {
+	electionRow
+	Found bool `json:"found"`
+}
+
+// sessionDetails is the header of a session's detail view.
+type sessionDetails struct {
+	sessionRow
+	Found     bool      `json:"found"`
+	AllLabels allLabels `json:"all,omitempty"`
+	Identity  string    `json:"identity,omitempty"` // the identity that opened the session
+}
+
+// addLock adds a lock, its holders and one page of its queue to the frame.
+func (p *Page) addLock(f *frame, t *tab) {
+	name, q := locks.Name(t.request.Name), &t.request
+	c := p.catalog
+	row, found := c.lockRow(string(name))
+	row.Name = string(name)
+	may := t.mayPerform(BreakLock, string(name))
+	f.objects["lock"] = lockDetails{row, found, may}
+	holders, queue := &table{total: row.Holders}, &table{total: row.Waiting, firstRow: q.First}
+	f.tables["holders"], f.tables["queue"] = holders, queue
+	if !found {
+		return
+	}
+	l := c.m.Locks().Get(name)
+	l.Holding(func(h *locks.Claim, item locks.Item) bool {
+		r := c.holderRow(name, h, item)
+		r.MayBreak, r.Identity, r.Waits = may, c.sessionOwner(t, h), c.holderWaits(t, h)
+		holders.add(strconv.FormatUint(uint64(h.Token), 10), r)
+		return len(holders.keys) < q.Rows
+	})
+	if queue.firstRow >= queue.total {
+		queue.firstRow = max(0, queue.total-1) / q.Rows * q.Rows
+	}
+	place := 0
+	l.Waiters(func(w *locks.Claim, _ locks.Item) bool {
+		place++
+		if place > queue.firstRow {
+			r := c.waiterRow(w)
+			r.Identity = c.sessionOwner(t, w)
+			queue.add(claimKey(w), r)
+		}
+		return len(queue.keys) < q.Rows
+	})
+}
+
+func claimKey(c *locks.Claim) string {
+	return sessionText(c.ID.Session) + "/" + strconv.FormatUint(uint64(c.ID.Sequence), 10)
+}
+
+// addElection adds an election and its first candidates to the frame.
+func (p *Page) addElection(f *frame, t *tab) {
+	c, name := p.catalog, t.request.Name
+	row, found := c.electionRow(name)
+	row.Name, row.MayHandOver = name, t.mayPerform(HandOver, name)
+	f.objects["election"] = electionDetails{row, found}
+	queue := &table{total: row.Waiting}
+	f.tables["queue"] = queue
+	v, _ := c.m.Election(locks.Name(name), t.request.Rows)
+	for _, s := range v.Standing {
+		r := c.waiterRow(s.Claim)
+		r.Identity = c.sessionOwner(t, s.Claim)
+		queue.add(claimKey(s.Claim), r)
+	}
+}
+
+// addSession adds a session and its oldest claims to the frame. A session that the viewer may not see is reported as not found.
+func (p *Page) addSession(f *frame, t *tab) {
+	c, n := p.catalog, t.request.session()
+	fact, claims := sessionDetails{sessionRow: sessionRow{ID: jsonID(n)}}, &table{}
+	if s := c.m.Sessions().Get(n); s != nil && t.maySeeSession(n) {
+		fact.sessionRow, fact.Found = c.sessionRow(SessionName(n))
+		fact.MayEnd, fact.AllLabels, fact.Identity = t.mayPerform(EndSession, sessionText(n)), allLabels(s.Labels), s.Owner()
+		claims.total = fact.Claims
+		for i, h := range c.claimsOf(n, t.request.Rows) {
+			claims.add(strconv.Itoa(i), h)
+		}
+	}
+	f.objects["session"], f.tables["claims"] = fact, claims
+}
+
+// session returns the session ID that the request names, or 0 if the name is not a number.
+func (q *Request) session() sessions.ID {
+	n, err := strconv.ParseUint(q.Name, 10, 64)
+	if err != nil {
+		return 0
+	}
+	return sessions.ID(n)
+}
+
+// addHost adds the locks, elections and sessions of a host to the frame, as far as the viewer may see them.
+func (p *Page) addHost(f *frame, t *tab) {
+	for kind, name := range [numCountedKinds]string{"locks", "elections", "sessions"} {
+		if u := t.request.hostList(kind); slices.Contains(t.lists, u) {
+			f.tables[name] = p.visibleRows(t, u, 0, t.request.Rows, false)
+		}
+	}
+}
+
+// hostList returns the list of one kind for the detail view of a host.
+func (q *Request) hostList(kind int) listRef {
+	key := Key{Host: q.Name}
+	if kind == kindElections && q.key().Order == byShard {
+		key.Order = byShard
+	}
+	return q.visiblePart.list(kind, key)
+}

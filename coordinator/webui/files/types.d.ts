@@ -1,0 +1,156 @@
+// The JSON of the stream, as coordinator/webui/rows.go and picture.go write it, and what the page
+// keeps. For the type checker alone: no browser loads this file.
+
+/** Unix milliseconds; left out where there is none. */
+export type Time = number;
+export type Labels = Record<string, string>;
+
+export interface Cell {
+  cluster: string; rights: string; exposed?: string; blind?: boolean; omitted?: boolean;
+  cell: string; who?: string; node: string; endpoint: string; others: string[] | null; state: string; leader: string; since?: Time;
+  voters: number; up: number; locks: number; elections: number; sessions: number; bytes: number; quota: number; reading?: boolean; part?: boolean; kept?: string;
+}
+export interface Lock {
+  name: string; mode: string; capacity?: number; used?: number; holders?: number; session?: string; labels?: Labels; token?: string;
+  since?: Time; ends?: Time; delayed?: Time; waiting?: number; first?: Time; next?: string; usual?: number; long?: Time; kept?: boolean;
+  expires?: Time;
+}
+export interface KeyLock { name: string; session?: string; value?: string; waiting?: number }
+export interface LockFact extends Lock { found: boolean; may: boolean }
+export interface Holder { session: string; token: string; since: Time; queued: Time; labels: Labels | null; permits?: number; ends?: Time; expires?: Time; until?: Time; delay?: number; with?: string[]; may: boolean; identity?: string; kept?: boolean; value?: string; waits?: Wait[] }
+/** A claim that a holder waits for. An empty name is a lock that the reader may not see. */
+export interface Wait { names: string[]; any?: boolean; since: Time; under?: boolean }
+export interface Waiter { session: string; sequence: string; since: Time; labels: Labels | null; deadline?: Time; identity?: string }
+export interface Election {
+  name: string; term: string; session?: string; labels?: Labels; token?: string; since?: Time; value?: string; lost?: boolean;
+  delayed?: Time; waiting?: number; next?: { session: string; labels: Labels | null }[]; may: boolean;
+}
+export interface ShardGroup {
+  name: string; shards: number; ownerless?: number; owners?: { host: string; shards: number }[]; others?: number;
+}
+export interface Session {
+  id: string; labels: Labels | null; ttl: number; ends?: Time; has?: Has[]; claims: number; keys?: number; may: boolean;
+}
+export interface Has { verb: string; name: string; since: Time; token?: string }
+export interface ElectionFact extends Election { found: boolean }
+export interface SessionFact extends Session { found: boolean; all?: Labels; identity?: string }
+export interface Recent { name: string; labels?: Labels; session: string; since?: Time; until: Time; ended: string }
+export interface Node {
+  name: string; endpoint?: string; role: string; state?: string; up: boolean; voter: boolean; heard?: Time; behind?: number; version?: string;
+  certificate?: Time; expiring?: boolean; disk?: number; free?: number; scarce?: boolean; differs?: boolean; zone?: string;
+}
+export interface Look {
+  what: string; name?: string; host?: string; since?: Time; ends?: Time; usual?: number; waiting?: number; next?: string; term?: string;
+  spare: number; free?: number; text?: string;
+}
+
+/** A job's summary, one of its runs and its active pause, as jobrows.go writes them. */
+export interface Job {
+  name: string; invalid?: boolean; problem?: string; every?: number; at?: number; cron?: string; tz?: string; grace?: number; next?: Time;
+  declared?: Time; last?: JobRun; failed?: number; missed?: number; pause?: JobPause; state: string; overdue?: number; recent?: string;
+  failing?: boolean;
+}
+export interface JobRun {
+  due: Time; started: Time; ended?: Time; result: string; failed?: boolean; host?: string; attempt?: number; attempts?: number;
+  missed?: number; stderr?: string; noOutput?: string; replaced?: JobRun; first?: JobRun; token?: string; requestedBy?: string;
+}
+export interface JobPause { from: Time; until?: Time; user?: string; reason?: string }
+
+/** A tenure as LockHistory of the contract has it. */
+export interface Tenure {
+  token: string; lastToken?: string; session: string; labels?: Labels; fromUnixMs?: string; toUnixMs?: string; ended?: string; reason?: string; by?: string; identity?: string;
+  byIdentity?: string; unhealthy?: boolean;
+}
+
+/** A row of a key's history, and the other data of the key view, as keyhistory.go writes them. */
+export interface KeyVersion { revision: string; time?: Time; deleted?: boolean; version?: string; size: number; preview?: string }
+export interface KeySummary { modified?: string; compacted?: string }
+
+/** Messages of the JSON API. Keys and values are in base64. */
+export interface KeyValue { key: string; value?: string; createRevision: string; modRevision: string; version: string; session?: string }
+export interface RangeResponse { kvs?: KeyValue[]; more?: boolean }
+export interface AuditEvent {
+  number: string; revision: string; timeUnixMs: string; identity?: string; credential?: string; address?: string; node?: string; by?: string;
+  action: string; kind: string; name?: string; owner?: string; session?: string; token?: string; count?: string; reason?: string; outcome: string;
+}
+export interface AuditResponse { events?: AuditEvent[]; next: string; more?: boolean; revision: string }
+
+export interface Rows {
+  locks: Lock; keylocks: KeyLock; elections: Election; sessions: Session; nodes: Node; look: Look; holders: Holder; queue: Waiter; claims: Has; recent: Recent;
+  versions: KeyVersion; jobs: Job; runs: JobRun; leaders: Election | ShardGroup;
+}
+export interface Table<R> { total: number; first: number; keys: string[]; rows: Map<string, R> }
+export type Tables = { [K in keyof Rows]?: Table<Rows[K]> };
+
+/** What the node last said. */
+export interface Picture extends Facts { now: Time; at: number; revision: string; tables: Tables }
+export interface Facts {
+  cell?: Cell; lock?: LockFact; election?: ElectionFact; session?: SessionFact; key?: KeySummary; jobsNotice?: string;
+  jobProblems?: { count: number; incomplete?: boolean }; jobCounts?: Record<string, number> | null; mayPause?: boolean;
+  mayRun?: boolean; mayStop?: boolean;
+}
+
+export interface StreamEvent {
+  now: Time; revision: string; facts?: Facts;
+  tables?: Record<string, { total: number; first: number; keys: string[] | null; rows?: Record<string, unknown> }>;
+}
+
+export interface Route {
+  view: string; name: string; search: string; order: string; reverse: boolean; first: number; state: string; params: URLSearchParams;
+}
+
+/** The exports of a view that is loaded on demand. */
+export interface OnDemandView {
+  draw: (v: View) => unknown;
+  /** Returns the fields of the stream's request that differ from the route. */
+  streamRequest?: (route: Route) => object;
+  /** Returns the address that Esc opens. */
+  parent?: (route: Route) => string;
+}
+
+export type Connection = { state: 'opening' | 'live' | 'lost' | 'refused'; message: string; status: number };
+
+/** A login with the account at a provider. */
+export interface Account {
+  provider: string;
+  token: string;
+  /** Brings the next token; empty: the person has to log in again. */
+  refresh: string;
+  nonce?: string;
+  /** How long the token is valid, in milliseconds. */
+  lasts: number;
+}
+
+/** Something that a person is asked to confirm. */
+export type Action =
+  | { does: 'break'; name: string; holder: Holder; next: string; others: number }
+  | { does: 'end'; session: Session }
+  | { does: 'hand over'; election: Election }
+  | { does: 'pause'; job: Job; hours: number }
+  /** The action of a view that is loaded on demand, and brings its own dialog. */
+  | { does: 'ask'; question: (v: View) => Question };
+
+/** The dialog of an action. */
+export interface Question {
+  verb: string; title: unknown; facts: unknown[][]; happens: unknown[]; shell: string; done: string; stale: string;
+  /** A reversible action needs no reason. */
+  isReversible?: boolean;
+  /** Says where the reason is recorded, if that is not the audit log. */
+  reasonNote?: string;
+  send: (reason: string, by: string) => Promise<unknown>;
+}
+
+/** What a view is made of. */
+export interface View {
+  route: Route; picture: Picture; now: Time;
+  /** The node answers and there is a leader, so that actions can be offered. */
+  acts: boolean;
+  ask: (action: Action) => void;
+  /** What the last action did to the lock or list that is shown. */
+  told: string;
+  history: { name: string; tenures: Tenure[]; hasOlder?: boolean; failed: string };
+  redraw: () => void;
+}
+
+/** A column of a table. `class` places it on small screens, see page.css. */
+export interface Column<R> { head: unknown; optional?: boolean; order?: string; class?: string; label?: string; mark?: (row: R) => string; show: (row: R) => unknown }

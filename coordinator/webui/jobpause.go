@@ -1,0 +1,92 @@
+package webui
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/internal/jobindex"
+	"github.com/conch-lock/conch/internal/bounds"
+	"github.com/conch-lock/conch/internal/jobrecord"
+)
+
+// pauseRequest asks for the record that pauses or resumes a job.
+type pauseRequest struct {
+	Name      string `json:"name"`
+	Resume    bool   `json:"resume"`
+	ForMillis int64  `json:"for"` // 0 for a pause without an end
+	Reason    string `json:"reason"`
+}
+
+// pausePlan is the new value of a job's key. The value may be written only while the key has ModRevision.
+type pausePlan struct {
+	Key         []byte `json:"key"`
+	Value       []byte `json:"value"`
+	ModRevision jsonID `json:"modRevision"`
+}
+
+// servePausePlan responds with a pausePlan, and changes nothing. The browser writes the record with the transaction that the CLI uses, so
+// the same permissions, quotas and audit apply.
+func (p *Page) servePausePlan(w http.ResponseWriter, r *http.Request) {
+	respond := func(status int, body any) {
+		w.Header().Set("Content-Type", "application/json")
+		w.WriteHeader(status)
+		_ = json.NewEncoder(w).Encode(body) // A failure means that the client is gone.
+	}
+	reject := func(status int, code api.Code, message string) {
+		respond(status, map[string]string{"code": code.String(), "message": message})
+	}
+	var q pauseRequest
+	err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequestBytes)).Decode(&q)
+	if err := cmp.Or(err, q.check()); err != nil {
+		reject(http.StatusBadRequest, api.Code_INVALID_ARGUMENT, err.Error())
+		return
+	}
+	key := jobrecord.KeyPrefix + q.Name
+	if e := p.cfg.See(r, KeyViewPrefix+key); e != nil {
+		reject(http.StatusForbidden, e.GetCode(), e.GetMessage())
+		return
+	}
+	stored, err := p.cfg.Jobs.ReadRecord(r.Context(), q.Name)
+	var value []byte
+	if err == nil {
+		value, err = q.apply(stored, cmp.Or(p.cfg.Who(r), "the web UI"))
+	}
+	switch {
+	case errors.Is(err, jobindex.ErrBusy):
+		reject(http.StatusServiceUnavailable, api.Code_UNAVAILABLE, err.Error())
+	case err != nil:
+		reject(http.StatusBadRequest, api.Code_INVALID_ARGUMENT, err.Error())
+	default:
+		respond(http.StatusOK, pausePlan{[]byte(key), value, jsonID(stored.ModRevision)})
+	}
+}
+
+func (q *pauseRequest) check() error {
+	switch {
+	case q.ForMillis != 0 && (q.ForMillis < jobrecord.MinEvery.Milliseconds() || q.ForMillis > jobrecord.MaxEvery.Milliseconds()):
+		return fmt.Errorf("the pause lasts %d ms: must be between 1 second and 366 days", q.ForMillis)
+	case len(q.Reason) > bounds.Reason:
+		return fmt.Errorf("the reason is %d bytes long: must be at most %d", len(q.Reason), bounds.Reason)
+	}
+	return bounds.CheckName(q.Name)
+}
+
+// apply returns the encoded record after the requested change.
+func (q *pauseRequest) apply(s jobindex.StoredRecord, user string) ([]byte, error) {
+	switch {
+	case !jobrecord.IsJob(&s.Record):
+		return nil, errors.New("the job no longer exists")
+	case q.Resume && !s.Paused(s.Now):
+		return nil, errors.New("the job is not paused")
+	case q.Resume:
+		jobrecord.EndPause(&s.Record, s.Now)
+	default:
+		jobrecord.StartPause(&s.Record, s.Now, time.Duration(q.ForMillis)*time.Millisecond, user, q.Reason)
+	}
+	return s.Encode()
+}

@@ -1,0 +1,153 @@
+package webui
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/conch-lock/conch/coordinator/internal/jobindex"
+	"github.com/conch-lock/conch/internal/jobrecord"
+)
+
+// jobRow is a job's summary. If the job's record is invalid, only Name, Invalid, Problem and State are set. Times are Unix milliseconds.
+type jobRow struct {
+	Name    string `json:"name"`
+	Invalid bool   `json:"invalid,omitempty"`
+	Problem string `json:"problem,omitempty"`
+
+	EveryMillis int64  `json:"every,omitempty"`
+	AtMillis    *int64 `json:"at,omitempty"`
+	Cron        string `json:"cron,omitempty"`
+	Zone        string `json:"tz,omitempty"`
+	GraceMillis int64  `json:"grace,omitempty"`
+	NextDue     int64  `json:"next,omitempty"`     // 0 during a pause without an end
+	Declared    int64  `json:"declared,omitempty"` // when conch cron installed the schedule, if no run has used it yet
+
+	Last          *jobRunRow   `json:"last,omitempty"` // nil if the job has never run
+	FailedRuns    int          `json:"failed,omitempty"`
+	MissedPeriods int          `json:"missed,omitempty"`
+	Pause         *jobPauseRow `json:"pause,omitempty"` // nil unless the job is paused now
+
+	State   string `json:"state"`             // see [jobrecord.State]
+	Failing bool   `json:"failing,omitempty"` // the last finished run has failed, even if the job is paused or retrying
+	Overdue int    `json:"overdue,omitempty"` // the periods missed since the last run or pause, which MissedPeriods omits
+	Recent  string `json:"recent,omitempty"`  // see [jobrecord.Summary.RecentOutcomes]
+}
+
+// jobRunRow is one run of a job. Times are Unix milliseconds.
+type jobRunRow struct {
+	Due         int64  `json:"due"`
+	Started     int64  `json:"started"`
+	Ended       int64  `json:"ended,omitempty"`
+	Result      string `json:"result"` // running, lost, stopped, ended, succeeded or "exit code N", and any cause in parentheses
+	Failed      bool   `json:"failed,omitempty"`
+	Host        string `json:"host,omitempty"`
+	Token       jsonID `json:"token,omitempty"` // 0 unless the job's own lock has issued the token
+	Attempt     int    `json:"attempt,omitempty"`
+	MaxAttempts int    `json:"attempts,omitempty"`
+	Missed      int    `json:"missed,omitempty"`   // periods without a run before this run
+	Stderr      string `json:"stderr,omitempty"`   // only in the view of one job
+	NoOutput    string `json:"noOutput,omitempty"` // for a failure without Stderr in that view: where to find the output
+	// Replaced is the latest failure among the earlier attempts in the run's period. Only the view of one job has it.
+	Replaced *jobRunRow `json:"replaced,omitempty"`
+	// First is the first failure in the run's period, if Replaced is a later failure. Only the view of one job has it.
+	First *jobRunRow `json:"first,omitempty"`
+	// RequestedBy is who has requested the run with conch jobs run or the web UI. It is empty for any other run.
+	RequestedBy string `json:"requestedBy,omitempty"`
+}
+
+// jobPauseRow is an active pause. Times are Unix milliseconds.
+type jobPauseRow struct {
+	From   int64  `json:"from"`
+	Until  int64  `json:"until,omitempty"` // 0 if the pause has no end
+	User   string `json:"user,omitempty"`
+	Reason string `json:"reason,omitempty"`
+}
+
+func newJobRow(j jobindex.Job, now time.Time, overdue int) jobRow {
+	row := jobRow{Name: strings.ToValidUTF8(j.Name, "\uFFFD"), Invalid: j.Invalid != nil, Problem: j.Problem(now)}
+	row.State = j.State(now).String()
+	if row.Invalid {
+		return row
+	}
+	row.Failing, row.Overdue, row.Recent = j.IsFailing(j.Running), overdue, j.RecentOutcomes(j.Running, overdue)
+	row.EveryMillis, row.Cron, row.Zone, row.GraceMillis = j.Every.Milliseconds(), j.Cron, j.Zone, j.Grace.Milliseconds()
+	row.NextDue, row.FailedRuns, row.MissedPeriods = j.NextPeriod.UnixMilli(), j.FailedRuns(j.Running), j.MissedPeriods
+	if j.DeclaredSince.IsZero() {
+		row.AtMillis = j.AtMillis
+	} else {
+		row.Declared = j.DeclaredSince.UnixMilli()
+	}
+	if last := j.Last(); last != nil {
+		row.Last = new(newJobRunRow(last, j.Running))
+	}
+	if j.Paused(now) {
+		pause := j.Pause
+		row.Pause = &jobPauseRow{From: pause.From.UnixMilli(), Until: pause.Until.UnixMilli(), User: pause.User, Reason: pause.Reason}
+		if pause.Indefinite() {
+			row.NextDue, row.Pause.Until = 0, 0
+		}
+	}
+	return row
+}
+
+// maxOutputs is how many attempts show their output: the first and the last.
+const maxOutputs = 2
+
+// colourCode matches the escape sequences with which programs colour their output: control sequences, and the selection of a character
+// set that tput sgr0 adds.
+var colourCode = regexp.MustCompile(`\x1b(\[[0-?]*[ -/]*[@-~]|\(B)`)
+
+// jobRunTable returns a job's runs, the newest first. runs may be newer than the job's summary.
+func jobRunTable(runs []jobrecord.Run, j jobindex.Job) table {
+	result := table{total: len(runs)}
+	outputs, hasFailure := 0, false
+	addStderr := func(row *jobRunRow, text string) {
+		if outputs < maxOutputs && text != "" {
+			row.Stderr = colourCode.ReplaceAllString(jobrecord.LastBytes(text, jobrecord.MaxOutputBytes), "")
+			outputs++
+		}
+		if !hasFailure && row.Failed && text == "" {
+			row.NoOutput, _ = jobrecord.ExplainMissingOutput(&runs[len(runs)-1], cmp.Or(row.Host, "its host"))
+		}
+		hasFailure = hasFailure || row.Failed
+	}
+	newFailureRow := func(period jobrecord.Period, f *jobrecord.Failure) *jobRunRow {
+		if f == nil {
+			return nil
+		}
+		row := newJobRunRow(&jobrecord.Run{Period: period, Host: f.Host, Started: f.Started, Exit: f.Exit, Cause: f.Cause}, false)
+		addStderr(&row, f.Stderr)
+		return &row
+	}
+	for i, run := range slices.Backward(runs) {
+		row := newJobRunRow(&run, i == len(runs)-1 && (j.Running || j.Last() == nil || run.Token != j.Last().Token))
+		addStderr(&row, run.Stderr)
+		row.Replaced = newFailureRow(run.Period, jobrecord.ReplacedFailure(&run))
+		row.First = newFailureRow(run.Period, jobrecord.FirstFailure(&run))
+		result.add(fmt.Sprint(i), row)
+	}
+	return result
+}
+
+// newJobRunRow describes a run. holdsLock says that the run, if it has not ended, is still in progress.
+func newJobRunRow(run *jobrecord.Run, holdsLock bool) jobRunRow {
+	row := jobRunRow{
+		Due: run.Begin.UnixMilli(), Started: run.Started.UnixMilli(), Host: jobrecord.TruncateText(run.Host),
+		Attempt: run.Attempt, MaxAttempts: run.MaxAttempts, Missed: run.Missed,
+	}
+	if run.Under == "" {
+		row.Token = jsonID(run.Token)
+	}
+	if end, ok := jobrecord.EndOf(run); ok {
+		row.Ended = end.UnixMilli()
+	}
+	if run.Trigger == jobrecord.TriggerRequest {
+		row.RequestedBy = cmp.Or(jobrecord.TruncateText(run.User), "an unknown user")
+	}
+	row.Result, row.Failed = jobrecord.DescribeResult(run, holdsLock), jobrecord.IsFailure(run.Result(holdsLock))
+	return row
+}

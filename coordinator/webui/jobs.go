@@ -1,0 +1,160 @@
+package webui
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/conch-lock/conch/coordinator/internal/jobindex"
+	"github.com/conch-lock/conch/coordinator/internal/warnings"
+	"github.com/conch-lock/conch/internal/jobrecord"
+)
+
+const (
+	// jobsView shows one page of the jobs or, if the request has a name, one job with its runs.
+	jobsView = "jobs"
+	// jobsPerPage is how many jobs a page has in name order, regardless of the request's number of rows.
+	jobsPerPage = 500
+	// tabJobParseTime limits the time that one update of a tab spends on changed job records. The browser reconnects after 3 s of silence.
+	tabJobParseTime = 500 * time.Millisecond
+	// A view that shows only the number of jobs with a problem updates that number every jobCountInterval, and spends at most
+	// jobCountParseTime on changed records.
+	jobCountInterval  = 5 * time.Second
+	jobCountParseTime = 50 * time.Millisecond
+	// maxOverdueCountTime limits the time that one update of a tab spends on cron expressions. The next update continues the work.
+	maxOverdueCountTime = 100 * time.Millisecond
+)
+
+// jobProblems is the number that the navigation shows for the jobs.
+type jobProblems struct {
+	Count        int  `json:"count"`
+	IsIncomplete bool `json:"incomplete,omitempty"` // further jobs may have a problem
+}
+
+// jobsState is what a tab shows of the jobs. The tab's goroutine computes it outside the event loop.
+type jobsState struct {
+	updated  time.Time
+	counted  time.Time // when problems last covered all records
+	problems jobProblems
+	warnings []warnings.Warning // only in the overview
+
+	jobs    table
+	counts  map[string]int          // the jobs that match the search, by the name of a filter, and under "all"
+	overdue map[string]overdueCount // by name, for the rows of jobs
+	notice  string                  // says which jobs a limit has left out
+	runs    table                   // only in the view of one job
+	runsOf  jobindex.Job
+}
+
+// overdueCount caches [jobrecord.Summary.CountOverdue]. For a cron expression, the count changes only at a full minute.
+type overdueCount struct {
+	summary *jobrecord.Summary
+	minute  time.Time
+	periods int
+}
+
+// updateJobs keeps a tab's jobs up to date. It must not be called on the event loop.
+func (p *Page) updateJobs(ctx context.Context, t *tab) {
+	q, state := &t.request, &t.jobs
+	if p.cfg.Jobs == nil || time.Since(state.updated) < warningInterval {
+		return
+	}
+	query := jobindex.Query{MaxAge: warningInterval, ParseTime: tabJobParseTime, IsVisible: q.visiblePart.showsJob}
+	var all *jobindex.Snapshot
+	switch {
+	case q.View == "overview":
+		all = p.cfg.Jobs.Read(ctx, query)
+		state.warnings = jobWarnings(all)
+	case q.View == jobsView && q.Name == "":
+		all = p.cfg.Jobs.Read(ctx, query)
+		state.setList(all, q)
+	case q.View == jobsView:
+		query.IsVisible = func(name string) bool { return name == q.Name && q.visiblePart.showsJob(name) }
+		one := p.cfg.Jobs.Read(ctx, query)
+		state.setList(one, &Request{})
+		state.updateRuns(ctx, p.cfg.Jobs, one)
+	}
+	if all == nil && time.Since(state.counted) >= jobCountInterval {
+		all = p.cfg.Jobs.Read(ctx, jobindex.Query{MaxAge: warningInterval, ParseTime: jobCountParseTime, IsVisible: q.visiblePart.showsJob})
+	}
+	if all != nil {
+		state.countProblems(all)
+	}
+	state.updated = time.Now()
+}
+
+func (s *jobsState) countProblems(all *jobindex.Snapshot) {
+	s.problems = jobProblems{IsIncomplete: all.IsIncomplete()}
+	for _, j := range all.Jobs {
+		if needsAttention(&j, j.State(all.Now), all.Now) {
+			s.problems.Count++
+		}
+	}
+	if all.Unparsed == 0 {
+		s.counted = time.Now()
+	}
+}
+
+// updateRuns reads the runs of a snapshot's only job, if the job has changed.
+func (s *jobsState) updateRuns(ctx context.Context, index *jobindex.Index, one *jobindex.Snapshot) {
+	switch {
+	case len(one.Jobs) == 0 || one.Jobs[0].Invalid != nil:
+		s.runs, s.runsOf = table{}, jobindex.Job{}
+	case one.Jobs[0] != s.runsOf:
+		if record, err := index.ReadRecord(ctx, one.Jobs[0].Name); err == nil {
+			s.runs, s.runsOf = jobRunTable(record.Runs, one.Jobs[0]), one.Jobs[0]
+		}
+	}
+}
+
+// addTo adds the state to a frame.
+func (s *jobsState) addTo(f *frame) {
+	jobs, runs := s.jobs, s.runs
+	f.tables[jobsView], f.tables["runs"] = &jobs, &runs
+	f.objects["jobsNotice"], f.objects["jobCounts"] = s.notice, s.counts
+}
+
+// setList selects the requested page of the jobs. If the page starts beyond the end, setList selects the last page.
+func (s *jobsState) setList(snapshot *jobindex.Snapshot, q *Request) {
+	jobs, counts := selectJobs(snapshot, q)
+	first, rows := q.First, jobsPerPage
+	if q.key().Order == ByUrgent {
+		rows = q.Rows
+	}
+	if first >= len(jobs) {
+		first = max(0, len(jobs)-1) / rows * rows
+	}
+	s.jobs, s.counts, s.notice = table{total: len(jobs), firstRow: first}, counts, ""
+	jobs = jobs[first:min(len(jobs), first+rows)]
+	s.countOverdue(jobs, snapshot.Now)
+	seen := map[string]bool{} // Names that are not UTF-8 may look alike, and the keys of rows must differ.
+	for _, j := range jobs {
+		if row := newJobRow(*j, snapshot.Now, s.overdue[j.Name].periods); !seen[row.Name] {
+			seen[row.Name] = true
+			s.jobs.add(row.Name, row)
+		}
+	}
+	for _, w := range warnings.ForUnmonitoredJobs(snapshot) {
+		s.notice = w.Text
+	}
+	if snapshot.Unparsed > 0 {
+		s.notice = fmt.Sprintf("reading the remaining jobs (%d)", snapshot.Unparsed)
+	}
+}
+
+// countOverdue updates the counts of the listed jobs, and drops the other counts.
+func (s *jobsState) countOverdue(jobs []*jobindex.Job, now time.Time) {
+	counts, minute, start := map[string]overdueCount{}, now.Truncate(time.Minute), time.Now()
+	for _, j := range jobs {
+		if j.Invalid != nil || !now.After(j.NextPeriod) {
+			continue
+		}
+		count := s.overdue[j.Name]
+		isCurrent := count.summary == j.Summary && count.minute.Equal(minute)
+		if j.Cron == "" || (!isCurrent && time.Since(start) < maxOverdueCountTime) {
+			count = overdueCount{j.Summary, minute, j.CountOverdue(now)}
+		}
+		counts[j.Name] = count
+	}
+	s.overdue = counts
+}

@@ -1,0 +1,415 @@
+package webui
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+	"strconv"
+	"unicode/utf8"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/internal/failedterms"
+	"github.com/conch-lock/conch/coordinator/internal/warnings"
+	"github.com/conch-lock/conch/coordinator/rbac"
+	"github.com/conch-lock/conch/elections"
+	"github.com/conch-lock/conch/locks"
+	"github.com/conch-lock/conch/sessions"
+)
+
+// The types in this file are the JSON of table rows; files/types.d.ts describes them for the browser. Times are Unix
+// milliseconds, and 0 or omitted if unset. IDs and tokens are strings, because JavaScript numbers have only 53 bits.
+
+// maxTextBytes is how many bytes of a label or a value a list shows.
+const maxTextBytes = 120
+
+type jsonID uint64
+
+func (n jsonID) MarshalJSON() ([]byte, error) { return json.Marshal(strconv.FormatUint(uint64(n), 10)) }
+
+func sessionText(n sessions.ID) string { return strconv.FormatUint(uint64(n), 10) }
+
+// allLabels encodes all labels of a claim or session as a JSON object.
+type allLabels sessions.Labels
+
+func (l allLabels) MarshalJSON() ([]byte, error) { return json.Marshal(sessions.Labels(l).Map()) }
+
+// briefLabels encodes only the well-known labels, truncated for lists.
+type briefLabels sessions.Labels
+
+func (l briefLabels) MarshalJSON() ([]byte, error) {
+	m := map[string]string{}
+	for _, x := range l {
+		switch x.Key {
+		case "host", "cmd", "client", "team", "user":
+			m[x.Key] = truncateText(x.Value)
+		}
+	}
+	return json.Marshal(m)
+}
+
+// truncateText shortens s to maxTextBytes at a character boundary.
+func truncateText(s string) string {
+	if len(s) <= maxTextBytes {
+		return s
+	}
+	end := maxTextBytes
+	for end > 0 && !utf8.RuneStart(s[end]) {
+		end--
+	}
+	return s[:end] + "…"
+}
+
+// lockRow is a lock in a list.
+type lockRow struct {
+	Name          string      `json:"name"`
+	Mode          string      `json:"mode"`
+	Capacity      uint32      `json:"capacity,omitempty"`
+	UsedPermits   uint32      `json:"used,omitempty"`
+	Holders       int         `json:"holders,omitempty"` // number of holders
+	Session       jsonID      `json:"session,omitempty"` // this field and the next four describe the first holder
+	Labels        briefLabels `json:"labels,omitempty"`
+	Token         jsonID      `json:"token,omitempty"`
+	Since         int64       `json:"since,omitempty"`
+	SessionExpiry int64       `json:"ends,omitempty"`    // set only if the holder has missed keep-alives
+	DelayedUntil  int64       `json:"delayed,omitempty"` // end of the lock delay
+	Waiting       int         `json:"waiting,omitempty"`
+	FirstQueuedAt int64       `json:"first,omitempty"`   // when the first waiter joined the queue
+	NextHost      string      `json:"next,omitempty"`    // the first waiter's host
+	TypicalHold   int64       `json:"usual,omitempty"`   // median hold time in milliseconds
+	OverdueAt     int64       `json:"long,omitempty"`    // when the current hold becomes unusually long
+	HandleExpiry  int64       `json:"expires,omitempty"` // set only if the first holder is a lock handle
+	Cached        bool        `json:"kept,omitempty"`    // the first holder may cache the lock between uses
+}
+
+func (c *catalog) lockRow(name string) (r lockRow, ok bool) {
+	l := c.m.Locks().Get(locks.Name(name))
+	if l == nil {
+		return r, false
+	}
+	r = lockRow{Name: name, Mode: locks.Exclusive.String(), Holders: l.Holders(), Waiting: l.Waiting()}
+	l.Holding(func(h *locks.Claim, item locks.Item) bool {
+		if r.Token == 0 {
+			r.Mode, r.Capacity = item.Mode.String(), l.Effective(item).Capacity
+			r.Session, r.Token, r.Since, r.Labels = jsonID(h.ID.Session), jsonID(h.Token), h.Since, briefLabels(c.labelsOf(h))
+			r.SessionExpiry, r.Cached = c.expiryIfSilent(c.m.Sessions().Get(h.ID.Session)), h.IsCached()
+			r.HandleExpiry = c.handleExpiry(h)
+		}
+		r.UsedPermits += item.Permits
+		return true
+	})
+	l.Waiters(func(w *locks.Claim, item locks.Item) bool {
+		r.FirstQueuedAt, r.NextHost = w.Queued, truncateText(labelValue(c.labelsOf(w), "host"))
+		if r.Holders == 0 {
+			r.Mode, r.Capacity = item.Mode.String(), l.Effective(item).Capacity
+		}
+		return false
+	})
+	if l.Delayed() != 0 {
+		r.DelayedUntil = c.wallMillis(l.Delayed())
+	}
+	r.TypicalHold = c.typicalHoldMillis(&r)
+	r.OverdueAt = warnings.OverdueAt(r.Since, r.TypicalHold)
+	return r, true
+}
+
+// holderRow is a holder in the detail view of a lock.
+type holderRow struct {
+	Session       jsonID    `json:"session"`
+	Token         jsonID    `json:"token"`
+	Since         int64     `json:"since"`
+	Queued        int64     `json:"queued"` // when the holder requested the lock
+	Labels        allLabels `json:"labels"`
+	Permits       uint32    `json:"permits,omitempty"`
+	SessionExpiry int64     `json:"ends,omitempty"`
+	HandleExpiry  int64     `json:"expires,omitempty"` // set only if the holder is a lock handle
+	MaxHoldUntil  int64     `json:"until,omitempty"`   // end of the maximum hold time
+	Delay         int64     `json:"delay,omitempty"`   // lock delay in milliseconds
+	OtherLocks    []string  `json:"with,omitempty"`    // the claim's other locks, which are released together with this lock
+	MayBreak      bool      `json:"may"`               // the viewer may break the lock
+	Cached        bool      `json:"kept,omitempty"`    // the holder may cache the lock between uses
+	Value         string    `json:"value,omitempty"`
+	Waits         []waitRow `json:"waits,omitempty"`
+
+	Identity string `json:"identity,omitempty"` // the identity that opened the session
+}
+
+// waitRow is a pending claim that a lock's holder is waiting for.
+type waitRow struct {
+	Names  []string `json:"names"` // a lock that the viewer may not see has an empty name
+	Any    bool     `json:"any,omitempty"`
+	Since  int64    `json:"since"`
+	Nested bool     `json:"under,omitempty"` // the claim is nested in the holder's grant, and does not merely share its session
+}
+
+// holderWaits returns the pending claims of a holder, without the lock names that the viewer may not see.
+func (c *catalog) holderWaits(t *tab, holder *locks.Claim) (rows []waitRow) {
+	for _, w := range c.m.Locks().Awaited(holder, maxListedClaims) {
+		r := waitRow{Any: w.Any(), Since: w.Queued, Nested: w.Under}
+		for _, n := range w.Names(nil) {
+			if part := t.request.visiblePart; part != nil && !part.Locks.Has(string(n)) {
+				n = ""
+			}
+			r.Names = append(r.Names, string(n))
+		}
+		rows = append(rows, r)
+	}
+	return rows
+}
+
+// waiterRow is a claim in the queue of a lock.
+type waiterRow struct {
+	Session  jsonID    `json:"session"`
+	Sequence jsonID    `json:"sequence"`
+	Since    int64     `json:"since"`
+	Labels   allLabels `json:"labels"`
+	Deadline int64     `json:"deadline,omitempty"` // when the waiter times out
+	Identity string    `json:"identity,omitempty"` // the identity that opened the session
+}
+
+// sessionOwner returns the identity that opened a claim's session, or "" if the viewer may not see the session.
+func (c *catalog) sessionOwner(t *tab, claim *locks.Claim) string {
+	if s := c.m.Sessions().Get(claim.ID.Session); s != nil && t.maySeeSession(s.ID) {
+		return s.Owner()
+	}
+	return ""
+}
+
+func (c *catalog) holderRow(name locks.Name, h *locks.Claim, item locks.Item) holderRow {
+	r := holderRow{
+		Session:       jsonID(h.ID.Session),
+		Token:         jsonID(h.Token),
+		Since:         h.Since,
+		Queued:        h.Queued,
+		Labels:        allLabels(c.labelsOf(h)),
+		Permits:       item.Permits,
+		SessionExpiry: c.expiryIfSilent(c.m.Sessions().Get(h.ID.Session)),
+		Delay:         int64(h.Delay / sessions.Millisecond),
+		Cached:        h.IsCached(),
+		Value:         valueText(h.Value),
+	}
+	r.HandleExpiry = c.handleExpiry(h)
+	if h.Deadline != 0 {
+		r.MaxHoldUntil = c.wallMillis(h.Deadline)
+	}
+	for _, other := range h.Names(nil) {
+		if other != name {
+			r.OtherLocks = append(r.OtherLocks, string(other))
+		}
+	}
+	return r
+}
+
+// handleExpiry returns when a detached lock expires without a renewal, in Unix milliseconds, and 0 for any other grant.
+func (c *catalog) handleExpiry(h *locks.Claim) int64 {
+	s := c.m.Sessions().Get(h.ID.Session)
+	if s == nil || !s.Detached() {
+		return 0
+	}
+	return c.wallMillis(min(s.Deadline, cmp.Or(h.Deadline, s.Deadline)))
+}
+
+func (c *catalog) waiterRow(w *locks.Claim) waiterRow {
+	r := waiterRow{Session: jsonID(w.ID.Session), Sequence: jsonID(w.ID.Sequence), Since: w.Queued, Labels: allLabels(c.labelsOf(w))}
+	if w.Deadline != 0 {
+		r.Deadline = c.wallMillis(w.Deadline)
+	}
+	return r
+}
+
+// electionRow is an election in a list.
+type electionRow struct {
+	Name         string      `json:"name"`
+	Term         jsonID      `json:"term"`
+	Session      jsonID      `json:"session,omitempty"` // this field and the next four describe the leader
+	Labels       briefLabels `json:"labels,omitempty"`
+	Token        jsonID      `json:"token,omitempty"`
+	Since        int64       `json:"since,omitempty"`
+	Value        string      `json:"value,omitempty"`
+	LeaderLost   bool        `json:"lost,omitempty"`    // see catalog.hasLostLeader
+	Failure      string      `json:"-"`                 // the cause, if the last leader has reported a failure
+	DelayedUntil int64       `json:"delayed,omitempty"` // end of the lock delay
+	Waiting      int         `json:"waiting,omitempty"`
+	Candidates   []candidate `json:"next,omitempty"` // the first waiting candidates
+	MayHandOver  bool        `json:"may"`            // the viewer may transfer the leadership
+}
+
+type candidate struct {
+	Session jsonID      `json:"session"`
+	Labels  briefLabels `json:"labels"`
+}
+
+// maxCandidates is how many waiting candidates a list shows for each election.
+const maxCandidates = 3
+
+// hasLostLeader reports whether an election without a leader has lost its last one, to a fault or to a failure that the leader reported.
+func (c *catalog) hasLostLeader(r *elections.Record) bool {
+	_, hasFailed := failedterms.ReportedFailure(r.Predecessor())
+	return hasFailed || !r.Disposable(c.m.Now())
+}
+
+func (c *catalog) electionRow(name string) (r electionRow, ok bool) {
+	v, ok := c.m.Election(locks.Name(name), maxCandidates)
+	if !ok {
+		return r, false
+	}
+	r = electionRow{Name: name, Term: jsonID(v.Record.Term), Waiting: v.Waiting}
+	if l := v.Record.Leader; l != nil {
+		r.Session, r.Labels, r.Token, r.Since, r.Value = jsonID(l.Claim.Session), briefLabels(l.Labels),
+			jsonID(v.Record.Token), l.Since, valueText(l.Value)
+	} else {
+		r.LeaderLost = c.hasLostLeader(&v.Record)
+		r.Failure, _ = failedterms.ReportedFailure(v.Record.Predecessor())
+		if v.Record.Delayed > c.m.Now() {
+			r.DelayedUntil = c.wallMillis(v.Record.Delayed)
+		}
+	}
+	for _, s := range v.Standing {
+		r.Candidates = append(r.Candidates, candidate{jsonID(s.ID.Session), briefLabels(s.Labels)})
+	}
+	return r, true
+}
+
+// valueText returns a lock's or leader's value for display: truncated text, or the size of binary data.
+func valueText(value string) string {
+	if !utf8.ValidString(value) {
+		return strconv.Itoa(len(value)) + " bytes"
+	}
+	return truncateText(value)
+}
+
+// sessionRow is a session in a list.
+type sessionRow struct {
+	ID           jsonID      `json:"id"`
+	Labels       briefLabels `json:"labels"`
+	TTL          int64       `json:"ttl"` // in milliseconds
+	Expiry       int64       `json:"ends,omitempty"`
+	OldestClaims []claimRow  `json:"has,omitempty"` // at most maxListedClaims, the oldest first
+	Claims       int         `json:"claims"`        // number of locks and elections that the session holds or waits for
+	Keys         int         `json:"keys,omitempty"`
+	MayEnd       bool        `json:"may"` // the viewer may end the session
+}
+
+type claimRow struct {
+	Verb  string `json:"verb"` // holds, waits for, leads or stands for
+	Name  string `json:"name"`
+	Since int64  `json:"since"`
+	Token jsonID `json:"token,omitempty"`
+}
+
+// maxListedClaims is how many claims a list shows for each session or holder.
+const maxListedClaims = 3
+
+func (c *catalog) sessionRow(name string) (r sessionRow, ok bool) {
+	s := c.m.Sessions().Get(SessionOf(name))
+	if s == nil {
+		return r, false
+	}
+	r = sessionRow{
+		ID: jsonID(s.ID), Labels: briefLabels(c.labelsOfSession(s)), TTL: int64(s.TTL / sessions.Millisecond), Expiry: c.expiryIfSilent(s),
+		Claims: c.m.Locks().Items(s.ID) + c.m.Elections().Items(s.ID), Keys: c.m.Store().OwnedKeys(uint64(s.ID)),
+	}
+	r.OldestClaims = c.claimsOf(s.ID, maxListedClaims)
+	return r, true
+}
+
+// claimsOf returns up to limit of a session's oldest claims, locks before elections.
+func (c *catalog) claimsOf(session sessions.ID, limit int) (list []claimRow) {
+	add := func(claim *locks.Claim, yes, no string, name locks.Name) {
+		h := claimRow{no, string(name), claim.Queued, 0}
+		if claim.Granted() {
+			h = claimRow{yes, string(name), claim.Since, jsonID(claim.Token)}
+		}
+		list = append(list, h)
+	}
+	for _, claim := range c.m.Locks().Oldest(session, limit) {
+		for _, name := range claim.Names(nil) {
+			add(claim, "holds", "waits for", name)
+		}
+	}
+	for _, d := range c.m.Elections().Oldest(session, limit) {
+		add(d.Claim, "leads", "stands for", d.Election)
+	}
+	return list[:min(len(list), limit)]
+}
+
+// labelsOf returns the labels of a claim. A claim without labels shows its session's labels, but only while authentication is
+// disabled: permission to observe a lock does not include its sessions.
+func (c *catalog) labelsOf(claim *locks.Claim) sessions.Labels {
+	if len(claim.Labels) == 0 && c.m.Rights().Mode() == rbac.Off {
+		if s := c.m.Sessions().Get(claim.ID.Session); s != nil {
+			return s.Labels
+		}
+	}
+	return claim.Labels
+}
+
+// labelsOfSession returns the labels of a session. A session without labels shows the labels of its oldest claim.
+func (c *catalog) labelsOfSession(s *sessions.Session) sessions.Labels {
+	if len(s.Labels) > 0 {
+		return s.Labels
+	}
+	for _, claim := range c.m.Locks().Oldest(s.ID, 1) {
+		if len(claim.Labels) > 0 {
+			return claim.Labels
+		}
+	}
+	for _, d := range c.m.Elections().Oldest(s.ID, 1) {
+		return d.Labels
+	}
+	return nil
+}
+
+// nodeRow is a cluster member in the table of nodes.
+type nodeRow struct {
+	Name              string `json:"name"`
+	Endpoint          string `json:"endpoint,omitempty"`
+	Role              string `json:"role"`
+	State             string `json:"state,omitempty"`
+	Zone              string `json:"zone,omitempty"`
+	Up                bool   `json:"up"`
+	Voter             bool   `json:"voter"`
+	LastSeen          int64  `json:"heard,omitempty"`  // set only if the node is down
+	Behind            uint64 `json:"behind,omitempty"` // Raft entries that the node has not applied yet
+	Version           string `json:"version,omitempty"`
+	CertificateExpiry int64  `json:"certificate,omitempty"` // when the node's first certificate expires
+	Expiring          bool   `json:"expiring,omitempty"`    // a certificate expires soon
+	Disk              uint64 `json:"disk,omitempty"`        // size of the disk in bytes
+	Free              uint64 `json:"free,omitempty"`
+	LowOnDisk         bool   `json:"scarce,omitempty"`
+	Diverged          bool   `json:"differs,omitempty"` // the node's state hash differs from the other nodes'
+}
+
+// maxNormalLag is how many entries a node may lag without being shown as behind. A node's report is up to 250 ms old.
+const maxNormalLag = 1000
+
+func nodeRows(s *api.StatusResponse, now int64) (rows []nodeRow) {
+	newest := uint64(0)
+	for _, n := range s.GetNodes() {
+		newest = max(newest, n.GetApplied())
+	}
+	for _, n := range s.GetNodes() {
+		r := nodeRow{
+			Name:              n.GetName(),
+			Endpoint:          n.GetEndpoint(),
+			Role:              n.GetRole(),
+			State:             n.GetState(),
+			Zone:              n.GetZone(),
+			Up:                n.GetHealthy(),
+			Voter:             !n.GetLearner(),
+			Version:           n.GetVersion(),
+			CertificateExpiry: int64(n.GetCertificateExpiresUnixMs()),
+			Diverged:          n.GetDiffersIndex() != 0,
+			Disk:              n.GetDiskBytes(),
+			Free:              warnings.FreeDiskBytes(n),
+			LowOnDisk:         warnings.LowOnDisk(n),
+			Expiring:          warnings.CertificateExpiresSoon(n, now),
+			LastSeen:          warnings.LastSeen(n, now),
+		}
+		if behind := newest - n.GetApplied(); behind > maxNormalLag {
+			r.Behind = behind / maxNormalLag * maxNormalLag
+		}
+		rows = append(rows, r)
+	}
+	slices.SortFunc(rows, func(a, b nodeRow) int { return cmp.Compare(a.Name, b.Name) })
+	return rows
+}

@@ -1,0 +1,251 @@
+package terraform
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/frontend"
+)
+
+const (
+	// runLockTTL is how long a Terraform run holds its lock if it never unlocks. Terraform expects locks not to expire at all.
+	runLockTTL = 30 * 24 * time.Hour
+	// clientKind is the value of the label "client" on this frontend's claims.
+	clientKind     = "terraform"
+	maxLockIDBytes = 128
+	// Each session makes only one claim, so its two requests have fixed sequence numbers.
+	acquireSequence, releaseSequence = 1, 2
+)
+
+// lockInfo is Terraform's JSON description of a lock. A run sends it with LOCK, and receives it when another run holds the lock.
+type lockInfo struct {
+	ID        string
+	Operation string
+	Info      string
+	Who       string
+	Version   string
+	Created   time.Time
+	Path      string
+}
+
+// readLockInfo parses the body of a LOCK or UNLOCK request. Terraform's force-unlock sends an empty body.
+func readLockInfo(body io.Reader, mayBeEmpty bool) (i lockInfo, e *api.Error) {
+	text, err := io.ReadAll(io.LimitReader(body, maxLockInfoBytes+1))
+	switch {
+	case err != nil:
+		return i, frontend.Errorf(api.Code_UNAVAILABLE, "failed to receive the request: %v", err)
+	case len(text) > maxLockInfoBytes:
+		return i, frontend.Invalid("lock info too large (limit %d bytes)", maxLockInfoBytes)
+	case mayBeEmpty && len(bytes.TrimSpace(text)) == 0:
+		return i, nil
+	}
+	if err := json.Unmarshal(text, &i); err != nil {
+		return i, frontend.Invalid(`invalid lock info: it must be a JSON object such as {"ID": "…"}: %v`, err)
+	}
+	if i.ID == "" || frontend.TruncateLabel(i.ID, maxLockIDBytes) != i.ID {
+		return i, frontend.Invalid("invalid lock ID %.140q: it must be 1 to %d bytes without control characters", i.ID, maxLockIDBytes)
+	}
+	return i, nil
+}
+
+// claimLabels returns the labels that record a run's lock info. Values are truncated to stay within the cell's limit on labels.
+func (c *stateRequest) claimLabels(i lockInfo) map[string]string {
+	labels := c.Labels(clientKind)
+	user, host, _ := strings.Cut(i.Who, "@")
+	for name, text := range map[string]string{
+		"id":        i.ID,
+		"operation": i.Operation,
+		"user":      user,
+		"host":      host,
+		"version":   i.Version,
+		"info":      i.Info,
+	} {
+		if text != "" {
+			labels[name] = frontend.TruncateLabel(text, maxLockIDBytes)
+		}
+	}
+	return labels
+}
+
+// lockHolder describes the current holder of a state's lock.
+type lockHolder struct {
+	session, token uint64 // both are 0 if the lock has no holder but is unavailable, as during its lock delay
+	isTerraform    bool   // the lock was acquired through this frontend
+	forSingleWrite bool   // the lock is held only for one write by a run that does not use locking
+	cached         bool   // a Go client has cached the lock, and may not be using it
+	info           lockInfo
+}
+
+// currentHolder returns the holder of the state's lock, or nil if the lock is free. Other clients, such as conch lock, are
+// described in the same form as Terraform runs.
+func (c *stateRequest) currentHolder(ctx context.Context) (*lockHolder, *api.Error) {
+	r, e := frontend.DoIdempotent[*api.ShowLockResponse](ctx, c.Client, &api.ShowLockRequest{Name: c.key})
+	switch {
+	case e.GetCode() == api.Code_LOCK_NOT_FOUND:
+		return nil, nil
+	case e != nil:
+		return nil, e
+	case len(r.GetLock().GetHolders()) == 0 && r.GetLock().GetDelayedMs() == 0 && r.GetLock().GetWaiterCount() == 0:
+		return nil, nil
+	case len(r.GetLock().GetHolders()) == 0:
+		return &lockHolder{
+			info: lockInfo{ID: "none", Path: c.key, Info: "the lock is in its lock delay after a lost holder, or reserved for a waiter"},
+		}, nil
+	}
+	first := r.GetLock().GetHolders()[0]
+	l := first.GetLabels()
+	ours := l["client"] == clientKind
+	return &lockHolder{
+		session:        first.GetSession(),
+		token:          first.GetToken(),
+		isTerraform:    ours,
+		forSingleWrite: ours && l["id"] == "",
+		cached:         frontend.MayBeFree(r.GetLock()),
+		info: lockInfo{
+			ID:        cmp.Or(l["id"], fmt.Sprintf("token-%d", first.GetToken())),
+			Operation: l["operation"],
+			Info:      l["info"],
+			Version:   l["version"],
+			Who:       strings.Trim(l["user"]+"@"+l["host"], "@"),
+			Created:   time.UnixMilli(first.GetSinceUnixMs()).UTC(),
+			Path:      c.key,
+		},
+	}, nil
+}
+
+// acquireOrGetHolder tries to acquire the lock with a new session, and returns the lock's holder. taken reports whether the
+// holder is the caller. It waits while the lock is held for a single write.
+func (c *stateRequest) acquireOrGetHolder(ctx context.Context, i lockInfo, ttl time.Duration) (h *lockHolder, taken bool, e *api.Error) {
+	for end, claimed := time.Now().Add(frontend.RetryTimeout), false; ; {
+		h, e = c.currentHolder(ctx)
+		if e != nil {
+			return nil, false, e
+		}
+		if h == nil || (h.cached && !claimed) {
+			h, e = c.tryAcquire(ctx, i, ttl)
+			if e.GetCode() != api.Code_HELD {
+				return h, e == nil, e
+			}
+			claimed = true
+		} else if !h.forSingleWrite {
+			return h, false, nil
+		}
+		if time.Now().After(end) || !frontend.Sleep(ctx, 20*time.Millisecond) {
+			return h, false, e
+		}
+	}
+}
+
+func (c *stateRequest) tryAcquire(ctx context.Context, i lockInfo, ttl time.Duration) (*lockHolder, *api.Error) {
+	session, e := c.OpenSession(ctx, &api.OpenSessionRequest{TtlMs: uint64(ttl.Milliseconds()), Lease: true})
+	if e != nil {
+		return nil, e
+	}
+	r, e := frontend.DoIdempotent[*api.AcquireResponse](ctx, c.Client, &api.AcquireRequest{
+		Session: session, Sequence: acquireSequence, Items: []*api.ClaimItem{{Name: c.key}}, Try: true, Labels: c.claimLabels(i),
+	})
+	if e != nil {
+		_ = c.CloseSession(ctx, session) // if this fails and the lock was granted, the run's retry finds its own ID on the lock
+		return nil, e
+	}
+	return &lockHolder{session: session, token: r.GetToken(), isTerraform: true, info: i}, nil
+}
+
+// lock acquires the lock for a run, or returns the other holder. It succeeds if the run already holds the lock, as after a lost
+// response.
+func (c *stateRequest) lock(ctx context.Context, i lockInfo) (*lockHolder, *api.Error) {
+	h, _, e := c.acquireOrGetHolder(ctx, i, runLockTTL)
+	if e != nil || (h.isTerraform && h.info.ID == i.ID) {
+		return nil, e
+	}
+	return h, nil
+}
+
+// releaseLock releases a lock that the caller's identity holds, and closes its session.
+func (c *stateRequest) releaseLock(ctx context.Context, h *lockHolder) *api.Error {
+	_, e := frontend.DoIdempotent[*api.ReleaseResponse](ctx, c.Client, &api.ReleaseRequest{
+		Session: h.session, Sequence: releaseSequence, Name: c.key, Token: h.token,
+	})
+	if e == nil || e.GetCode() == api.Code_NOT_HOLDER {
+		_ = c.CloseSession(ctx, h.session) // the session held only this lock
+		return nil
+	}
+	return e
+}
+
+// unlock releases the lock, or returns its holder if the holder has a different ID. A normal unlock repeats the lock info from
+// LOCK. force-unlock sends only an ID or nothing, and breaks the lock, which the audit log records.
+func (c *stateRequest) unlock(ctx context.Context, i lockInfo) (*lockHolder, *api.Error) {
+	h, e := c.currentHolder(ctx)
+	switch {
+	case e != nil || h == nil || h.token == 0:
+		return nil, e
+	case i.ID != "" && i.ID != h.info.ID:
+		return h, nil
+	}
+	if forced := i.ID == "" || (i.Operation == "" && h.info.Operation != ""); !forced && h.isTerraform {
+		// SESSION_NOT_FOUND means that another identity holds the lock
+		if e := c.releaseLock(ctx, h); e.GetCode() != api.Code_SESSION_NOT_FOUND {
+			return nil, e
+		}
+	}
+	_, e = frontend.DoIdempotent[*api.BreakLockResponse](ctx, c.Client, &api.BreakLockRequest{
+		Name:   c.key,
+		Token:  h.token,
+		Reason: "force-unlock of " + frontend.TruncateLabel(h.info.ID, maxLockIDBytes),
+	})
+	switch e.GetCode() {
+	case api.Code_OK:
+		if h.isTerraform && c.CloseSession(ctx, h.session).GetCode() == api.Code_SESSION_NOT_FOUND {
+			// Without permission to end the empty session, it remains until its TTL expires.
+			_, _ = frontend.Do[*api.EndSessionResponse](ctx, c.Client, &api.EndSessionRequest{
+				Session: h.session, Reason: "its lock was broken by force-unlock",
+			})
+		}
+	case api.Code_TOKEN_MISMATCH, api.Code_LOCK_NOT_FOUND: // the grant has ended meanwhile
+	case api.Code_PERMISSION_DENIED: // an identity needs no permission to release its own lock
+		if !h.isTerraform || c.releaseLock(ctx, h) != nil {
+			return nil, e
+		}
+	default:
+		return nil, e
+	}
+	return nil, nil
+}
+
+// withLock calls change with the fencing token of the state's lock. With an id, the run with that ID must hold the lock. Without
+// an id, the lock is acquired for this change alone, and withLock returns the holder if the lock is taken.
+func (c *stateRequest) withLock(ctx context.Context, id, operation string, change func(token uint64) *api.Error) (*lockHolder, *api.Error) {
+	if id == "" {
+		h, taken, e := c.acquireOrGetHolder(ctx, lockInfo{Operation: operation}, requestTimeout)
+		if !taken {
+			return h, e
+		}
+		defer func() {
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), frontend.RetryTimeout)
+			defer cancel()
+			_ = c.releaseLock(ctx, h) // if this fails, the lock expires by its TTL
+		}()
+		return nil, change(h.token)
+	}
+	switch h, e := c.currentHolder(ctx); {
+	case e != nil:
+		return nil, e
+	case h == nil || !h.isTerraform || h.info.ID != id:
+		return nil, c.lockLostError()
+	default:
+		return nil, change(h.token)
+	}
+}
+
+func (c *stateRequest) lockLostError() *api.Error {
+	return frontend.Errorf(api.Code_NOT_HOLDER, "this run no longer holds lock %s, and the state was not changed: "+
+		"see conch locks history, and push errored.tfstate if no other run has written since", c.key)
+}
